@@ -118,7 +118,7 @@ func addLinkedActs(t testing.TB, s *Service, n int, photo []byte, caption string
 func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 	const limitKiB = 256 << 10
 	const narrow, originals, lists = 20, 300, 300
-	dir, metrics := t.TempDir(), testutil.FreeAddr(t)
+	dir, metrics := t.TempDir(), testutil.ReserveAddr()
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", dir, "--metrics", metrics)
 	seedUserAndCategory(t, p.url)
 	s := newTestService(t, Config{Data: dir})

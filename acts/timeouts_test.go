@@ -154,7 +154,7 @@ func TestClientDisconnectCountsAs499(t *testing.T) {
 // TestSIGTERMFinishesInFlightRequests also checks that the process stops accepting connections, and
 // exits with status 0 without waiting out the grace period.
 func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
-	metrics := testutil.FreeAddr(t)
+	metrics := testutil.ReserveAddr()
 	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", metrics)
 	seedUserAndCategory(t, p.url)
 	http.DefaultClient.CloseIdleConnections()
@@ -188,7 +188,7 @@ func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 // TestMetricsAreLabelledByRoute also checks that metrics are served only on their own port.
 func TestMetricsAreLabelledByRoute(t *testing.T) {
 	t.Parallel()
-	addr := testutil.FreeAddr(t)
+	addr := testutil.ReserveAddr()
 	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", addr)
 	seedUserAndCategory(t, p.url)
 	for _, path := range []string{"/api/v1/acts/1/image", "/api/v1/acts/2/image", "/api/v1/nothing", "/metrics"} {

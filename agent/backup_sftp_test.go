@@ -23,7 +23,7 @@ func startSFTP(t *testing.T) (url, key, knownHosts string) {
 	if err != nil || os.Geteuid() != 0 || os.MkdirAll("/run/sshd", 0o755) != nil {
 		t.Skip("needs root and sshd: apt install openssh-server")
 	}
-	file, addr := filepath.Join(t.TempDir(), "key"), testutil.FreeAddr(t)
+	file, addr := filepath.Join(t.TempDir(), "key"), testutil.ReserveAddr()
 	keys, err := exec.Command("sh", "-ec", `ssh-keygen -q -t ed25519 -N '' -f "$0"; cat "$0.pub" "$0"`, file).Output()
 	if err != nil {
 		t.Fatal(err)

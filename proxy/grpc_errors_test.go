@@ -23,7 +23,7 @@ import (
 // call.
 func TestGRPCRetriesOnNextRow(t *testing.T) {
 	row, _, _ := serveGRPC(t, 2)
-	gone := Row{Number: 1, Generation: 1, Addr: testutil.FreeAddr(t), Direct: true, HTTP2: true}
+	gone := Row{Number: 1, Generation: 1, Addr: testutil.ReserveAddr(), Direct: true, HTTP2: true}
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, gone, row))
 	c := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

@@ -57,7 +57,7 @@ func testMetricsTrackRequests(t *testing.T, via requestPath) {
 		}
 	})
 	dead := startBackend(t, 1, nil)
-	dead.Addr = testutil.FreeAddr(t)
+	dead.Addr = testutil.ReserveAddr()
 	registry := prometheus.NewRegistry()
 	p := via.startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
 	for range 4 { // the first turn goes to row 1, which is down and is then ejected

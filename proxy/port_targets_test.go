@@ -194,7 +194,7 @@ func TestPreparedConnectionServesItsClient(t *testing.T) {
 	var accepted atomic.Int32
 	backend := netip.MustParseAddrPort(testutil.Serve(t, func(conn *net.TCPConn) { fmt.Fprint(conn, "connection ", accepted.Add(1)) }))
 	p := startProxy(t, "n1", &turnCounter{}, targetTable(1, 5432, localTarget("n1")))
-	from, to := netip.MustParseAddrPort(testutil.FreeAddr(t)), netip.AddrPortFrom(insideIP, backend.Port())
+	from, to := netip.MustParseAddrPort(testutil.ReserveAddr()), netip.AddrPortFrom(insideIP, backend.Port())
 	addListener(t, p, to.String(), func(l net.Listener) net.Listener { return l })
 	for _, closed := range []netip.AddrPort{netip.AddrPortFrom(insideIP, 1), netip.AddrPortFrom(insideIP.Next(), backend.Port())} {
 		if p.Prepare(t.Context(), from, closed) {

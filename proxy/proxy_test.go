@@ -299,7 +299,7 @@ func TestRetries(t *testing.T) { onBothPaths(t, testRetries) }
 
 func testRetries(t *testing.T, via requestPath) {
 	closed := func(number int) Row {
-		return Row{Number: number, Generation: 1, Addr: testutil.FreeAddr(t), Direct: true}
+		return Row{Number: number, Generation: 1, Addr: testutil.ReserveAddr(), Direct: true}
 	}
 	hangup := func(number int) Row { // reads the request and closes the connection
 		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {

@@ -93,7 +93,7 @@ func dialTCPService(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, str
 // TestTCPConnectionsAreBalanced checks that connections skip a row that is down, and that
 // half-close works.
 func TestTCPConnectionsAreBalanced(t *testing.T) {
-	dead := Row{Number: 2, Generation: 1, Node: "n1", Addr: testutil.FreeAddr(t), Direct: true}
+	dead := Row{Number: 2, Generation: 1, Node: "n1", Addr: testutil.ReserveAddr(), Direct: true}
 	p := startProxy(t, "n1", &turnCounter{}, tcpTable(1, tcpEchoRow(t, 1), dead, tcpEchoRow(t, 3)))
 	addr := addServiceListener(t, p, "db")
 	got := map[string]int{}

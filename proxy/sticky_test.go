@@ -117,7 +117,7 @@ func TestStickyClientLeavesUnavailableRow(t *testing.T) {
 		for name, change := range map[string]func(*testProxy, *Row){
 			"draining":    func(_ *testProxy, r *Row) { r.Draining = true },
 			"degraded":    func(_ *testProxy, r *Row) { r.Fallback = true },
-			"unreachable": func(_ *testProxy, r *Row) { r.Addr = testutil.FreeAddr(t) },
+			"unreachable": func(_ *testProxy, r *Row) { r.Addr = testutil.ReserveAddr() },
 			"ejected":     func(p *testProxy, _ *Row) { p.ejectFor(2, time.Hour) },
 		} {
 			c, changed := pp.start(t, Config{}, stickyTable("key", rows...)), rows[1]

@@ -18,7 +18,7 @@ import (
 // startServer runs a server on loopback until the test ends, and returns its address.
 func startServer(t *testing.T, s *Server) string {
 	t.Helper()
-	addr := testutil.FreeAddr(t)
+	addr := testutil.ReserveAddr()
 	stream, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)

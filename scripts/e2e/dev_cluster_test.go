@@ -59,7 +59,7 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 	}
 	dev := &devCluster{t: t, rootDir: dir, workDir: dir, up: append(makeArgs, "up"), down: append(slices.Clone(makeArgs), "down"),
 		stateDir: filepath.Join(dir, "run"),
-		env:      append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testcluster.ReserveNetwork())}
+		env:      append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testutil.ReserveNetwork())}
 	dev.registerCleanup()
 	return dev
 }
@@ -312,7 +312,7 @@ func (c *devCluster) checkDownLeavesNothing() {
 func TestDownCleansUpInterruptedUp(t *testing.T) {
 	runParallel(t)
 	dev := newClone(t, "process", 3)
-	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", testcluster.ReserveNetwork())
+	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", testutil.ReserveNetwork())
 	up.Dir = dev.workDir
 	if err := up.Start(); err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -49,9 +48,7 @@ func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.C
 // startOwnEngine gives a node its own engine, which is stopped with the cluster.
 func startOwnEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
-	net, i := 100+rand.IntN(100), rand.IntN(250)
-	e, err := testcluster.StartEngine(stepContext(t, ctx, 30*time.Second),
-		filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
+	e, err := testutil.StartTemporaryEngine(stepContext(t, ctx, 30*time.Second), testutil.SelectedEngine())
 	if err != nil {
 		t.Fatal(err)
 	}

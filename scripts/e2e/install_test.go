@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // installInto clones the repository and runs `make install` into a directory, with the binaries
@@ -55,7 +56,7 @@ func TestInstalledDevUpAndDown(t *testing.T) {
 	installInto(t, root)
 	ctl := filepath.Join(root, "usr/bin/orchctl")
 	dev := &devCluster{t: t, rootDir: root, workDir: "/",
-		up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
+		up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testutil.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
 		env: append(os.Environ(), "XDG_STATE_HOME="+root), stateDir: filepath.Join(root, "orch-dev")}
 	dev.registerCleanup()
 	dev.start()

@@ -160,7 +160,7 @@ func startDualStackNode(t *testing.T) dualStackNode {
 	d, ctx := newDualStackNode(t), stepContext(t, t.Context(), 3*time.Minute)
 	d.image = testdataImage(t, "ports")
 	d.must(d.machine.runInside(func() (err error) {
-		d.Engine, err = testcluster.StartEngine(ctx, filepath.Join(d.cluster.Dir, "e"), 99, 0)
+		d.Engine, err = testcluster.StartEngine(ctx, filepath.Join(d.cluster.Dir, "e"))
 		return err
 	}))
 	archive := filepath.Join(t.TempDir(), "image.tar")

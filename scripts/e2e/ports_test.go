@@ -26,6 +26,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // netNamespace is a network namespace with two addresses, connected to this machine by a veth pair.
@@ -197,7 +198,7 @@ func (nn *netNamespace) checkReachable(from string, row testcluster.Row, timeout
 // addNodes configures one node on this machine and its peer in the namespace.
 func (nn *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
 	n, peer := testcluster.AddNode(c, "n1", nn.hostIP), testcluster.AddNode(c, "n2", nn.nodeIP)
-	metrics := testcluster.ReserveNetwork() + ".1:7483"
+	metrics := testutil.ReserveNetwork() + ".1:7483"
 	n.ExtraArgs = []string{"--metrics-addr=" + metrics}
 	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes ports only outside the namespace
 	peer.Wrapper = []string{"ip", "netns", "exec", nn.ns}

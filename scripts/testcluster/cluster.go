@@ -116,7 +116,7 @@ type Cluster struct {
 // (127.X.Y.1 to 127.X.Y.n, with random X and Y). It starts nothing.
 func New(b *Binaries, dir string, n int) *Cluster {
 	c := &Cluster{Binaries: b, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
-	net := ReserveNetwork()
+	net := testutil.ReserveNetwork()
 	for i := 1; i <= n; i++ {
 		AddNode(c, fmt.Sprintf("n%d", i), fmt.Sprintf("%s.%d", net, i))
 	}

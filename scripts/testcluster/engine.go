@@ -10,6 +10,6 @@ import (
 type Engine = testutil.Engine
 
 // StartEngine is testutil.StartEngine for the kind of engine that the environment selects.
-func StartEngine(ctx context.Context, dir string, net, n int) (*Engine, error) {
-	return testutil.StartEngine(ctx, testutil.SelectedEngine(), dir, net, n)
+func StartEngine(ctx context.Context, dir string) (*Engine, error) {
+	return testutil.StartEngine(ctx, testutil.SelectedEngine(), dir)
 }

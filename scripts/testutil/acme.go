@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"syscall"
 	"testing"
@@ -49,7 +50,7 @@ func ACME(t *testing.T, port int, lifetime time.Duration, addresses func(name st
 // requires external account binding with one of them.
 func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
 	t.Helper()
-	return startACME(t, "127.0.0.2", port, lifetime, serveDNS(t, addresses), hmacKeys)
+	return startACME(t, "127.0.0.1", port, lifetime, serveDNS(t, addresses), hmacKeys)
 }
 
 // ACMEAt is like ACME, but listens on ip, such as this host's address in the network of a lab.
@@ -61,7 +62,7 @@ func ACMEAt(t *testing.T, ip string, port int, lifetime time.Duration, addresses
 // ACMEWithNameServer is like ACME for DNS-01 challenges, which it looks up at nameServer over TCP.
 func ACMEWithNameServer(t *testing.T, lifetime time.Duration, nameServer string) ACMEServer {
 	t.Helper()
-	return startACME(t, "127.0.0.2", 1, lifetime, nameServer, nil)
+	return startACME(t, "127.0.0.1", 1, lifetime, nameServer, nil)
 }
 
 func startACME(t *testing.T, ip string, port int, lifetime time.Duration, nameServer string, hmacKeys map[string]string) ACMEServer {
@@ -74,9 +75,9 @@ func startACME(t *testing.T, ip string, port int, lifetime time.Duration, nameSe
 		}
 		t.Skip(err)
 	}
-	_, freePort, _ := net.SplitHostPort(FreeAddr(t))
-	public, private := net.JoinHostPort(ip, freePort), FreeAddr(t)
-	cert, key := Certificate(t, dir, ip, "127.0.0.2") // the second is the address that FreeAddr uses
+	public := net.JoinHostPort(ip, strconv.Itoa(ReservePort()))
+	private := net.JoinHostPort("127.0.0.1", strconv.Itoa(ReservePort()))
+	cert, key := Certificate(t, dir, ip, "127.0.0.1")
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1,
 		"keyAlgorithm":                   "ecdsa",

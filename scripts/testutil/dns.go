@@ -70,7 +70,7 @@ func NewDNS(t testing.TB, records ...string) *DNS {
 		}
 		t.Skip("knotd is missing: apt install knot")
 	}
-	d := &DNS{Addr: FreeAddr(t), t: t, dir: t.TempDir()}
+	d := &DNS{Addr: ReserveAddr(), t: t, dir: t.TempDir()}
 	d.Key = filepath.Join(d.dir, "key")
 	secret := base64.StdEncoding.EncodeToString([]byte("a secret of the test, 32 le\xff\xff\xffrs")) // its base64 contains //
 	host, port, _ := net.SplitHostPort(d.Addr)

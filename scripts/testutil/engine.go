@@ -22,17 +22,18 @@ type Engine struct {
 	dockerd, containerd *daemon
 }
 
-// StartEngine starts an engine in dir. Its containers get addresses in 10.net.n.0/24 on a separate
+// StartEngine starts an engine in dir. Its containers get addresses in a reserved subnet on a separate
 // bridge. It needs root. Call Stop to shut it down.
-func StartEngine(ctx context.Context, kind EngineKind, dir string, net, n int) (*Engine, error) {
+func StartEngine(ctx context.Context, kind EngineKind, dir string) (*Engine, error) {
 	e := &Engine{Dir: dir, Host: "unix://" + filepath.Join(dir, "s")}
-	bridge := bridgeName(net, n)
+	subnet := ReserveSubnet()
+	bridge := "orch" + strings.ReplaceAll(subnet, ".", "x")
 	if err := runIP(ctx, "link", "add", bridge, "type", "bridge"); err != nil {
 		return e, err // the bridge may be another engine's, so nothing is removed
 	}
 	e.bridge = bridge
 	err := errors.Join(
-		runIP(ctx, "addr", "add", fmt.Sprintf("10.%d.%d.1/24", net, n), "dev", bridge),
+		runIP(ctx, "addr", "add", subnet+".1/24", "dev", bridge),
 		runIP(ctx, "link", "set", bridge, "up"),
 		os.MkdirAll(dir, 0o755),
 	)

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -73,29 +71,16 @@ func Debian13Programs(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(dir)), nil
 }
 
-// StartTemporaryEngine starts an engine in a new temporary directory, on an unused network.
+// StartTemporaryEngine starts an engine in a new temporary directory.
 func StartTemporaryEngine(ctx context.Context, kind EngineKind) (*Engine, error) {
 	dir, err := os.MkdirTemp("", "engine")
 	if err != nil {
 		return nil, err
 	}
-	second, third := unusedNetwork()
-	e, err := StartEngine(ctx, kind, dir, second, third)
+	e, err := StartEngine(ctx, kind, dir)
 	if err != nil {
 		os.Remove(dir)
 		return nil, err
 	}
 	return e, nil
 }
-
-// unusedNetwork returns the second and third number of a network that no engine has a bridge for.
-func unusedNetwork() (second, third int) {
-	for {
-		second, third = 100+rand.IntN(100), rand.IntN(250)
-		if _, err := net.InterfaceByName(bridgeName(second, third)); err != nil {
-			return second, third
-		}
-	}
-}
-
-func bridgeName(second, third int) string { return fmt.Sprintf("orch%dx%d", second, third) }

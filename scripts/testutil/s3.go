@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -34,7 +35,7 @@ func BuildS3(ctx context.Context, into string) error { return buildTool(ctx, gat
 // that holds the bucket. If the server cannot be built, the test is skipped, or fails in CI.
 func S3(t *testing.T) (url, dir string) {
 	t.Helper()
-	return S3At(t, "127.0.0.2")
+	return S3At(t, "127.0.0.1")
 }
 
 // S3At is like S3, but listens on ip, such as this host's address in the network of a lab.
@@ -60,8 +61,7 @@ func S3At(t *testing.T, ip string) (url, dir string) {
 			t.Setenv(name, value)
 		}
 	}
-	_, port, _ := net.SplitHostPort(FreeAddr(t))
-	addr := net.JoinHostPort(ip, port)
+	addr := net.JoinHostPort(ip, strconv.Itoa(ReservePort()))
 	cmd := exec.Command(filepath.Join(bin, "versitygw"), "--quiet", "--port", addr, "--region", "us-east-1", "posix", "--sidecar",
 		filepath.Join(root, "meta"), filepath.Join(root, "data"))
 	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+Credentials["AWS_ACCESS_KEY_ID"],
@@ -91,15 +91,4 @@ func S3At(t *testing.T, ip string) (url, dir string) {
 		}
 	}
 	return "s3://bucket?region=us-east-1&use_path_style=true&endpoint=http://" + addr, dir
-}
-
-// FreeAddr returns an address that is currently unused.
-func FreeAddr(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.2:0") // not 127.0.0.1, where another test could be given the same port
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }

@@ -54,7 +54,7 @@ func TestOutputOfAProcessIsFollowedAndKept(t *testing.T) {
 	cfg.Containers = func(ctx context.Context) ([]engine.Container, error) { return eng.List(ctx, nil) }
 	f := searchFixture{History: NewHistory(cfg)}
 	eng.BeforeRemoval(f.Keep)
-	addr, _ := net.ResolveTCPAddr("tcp", testutil.FreeAddr(t))
+	addr, _ := net.ResolveTCPAddr("tcp", testutil.ReserveAddr())
 	c, err := eng.Run(t.Context(), engine.Spec{
 		Name: "web", Image: "script", Command: []string{script}, Labels: webLabels, HostIP: addr.IP.String(), HostPort: addr.Port, ContainerPort: 1,
 	})

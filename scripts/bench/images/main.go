@@ -64,7 +64,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		}
 	}()
 	for i, n := range c.Nodes {
-		if n.Engine, err = testcluster.StartEngine(ctx, filepath.Join(binaries.Dir, "engine"+strconv.Itoa(i)), 99, i); err != nil {
+		if n.Engine, err = testcluster.StartEngine(ctx, filepath.Join(binaries.Dir, "engine"+strconv.Itoa(i))); err != nil {
 			return err
 		}
 	}
