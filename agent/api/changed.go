@@ -4,45 +4,38 @@ import (
 	"context"
 	"net/http"
 	"strconv"
-	"sync"
+	"sync/atomic"
 )
 
 // changedHeader says whether the commands of a request changed the state. It is absent if that is unknown.
 const changedHeader = "Orch-Changed"
 
-// effect is what commands did to the state. Of two effects, the greater describes both.
-type effect int
-
+// What a command did to the state.
 const (
-	effectNone effect = iota // there was no command
-	effectUnchanged
-	effectUnknown
+	effectUnchanged = 1 << iota
 	effectChanged
+	effectUnknown
 )
 
-// effectRecorder collects the effect of the commands that are proposed or sent with a context.
+// effectRecorder collects the effects of the commands that are proposed or sent with a context.
 type effectRecorder struct {
+	seen     atomic.Uint32
 	response http.Header // nil in a client
-
-	mu     sync.Mutex
-	effect effect
 }
 
 type effectKey struct{}
 
-func recordEffect(ctx context.Context, e effect) {
+func recordEffect(ctx context.Context, effect uint32) {
 	if r, ok := ctx.Value(effectKey{}).(*effectRecorder); ok {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.effect = max(r.effect, e)
+		r.seen.Or(effect)
 	}
 }
 
-// result returns whether the state has changed, and whether that is known.
+// result returns whether any command has changed the state, and whether that is known.
 func (r *effectRecorder) result() (changed, known bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.effect == effectChanged, r.effect == effectChanged || r.effect == effectUnchanged
+	seen := r.seen.Load()
+	changed = seen&effectChanged != 0
+	return changed, changed || seen == effectUnchanged
 }
 
 // RecordChange is how a Proposer tells the server whether a command that it has committed with ctx
@@ -67,7 +60,8 @@ func recordResponse(ctx context.Context, response http.Header) {
 // recordEffects gives each request an effectRecorder.
 func recordEffects(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), effectKey{}, &effectRecorder{response: w.Header()})))
+		ctx := context.WithValue(r.Context(), effectKey{}, &effectRecorder{response: w.Header()})
+		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 
