@@ -14,6 +14,9 @@ func (p PutService) newRevision(last Revision) Revision {
 	if p.image() == (Image{}) && last.Spec.Image == p.Spec.Image {
 		r.ImageID, r.Fingerprint, r.Digest = last.ImageID, last.Fingerprint, last.Digest
 	}
+	if r.Marks = p.Marks; sameSpec(last.Spec, p.Spec) {
+		r.Marks = cmp.Or(p.Marks, last.Marks)
+	}
 	if last.Number == 0 || p.Restart != "" || !SameContainers(last.Spec, p.Spec) || last.Retagged(p.Spec, p.image()) {
 		r.Build = r.Number
 	}
@@ -111,7 +114,9 @@ func (b RollBack) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s.Index = d.index
-	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: spec, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})
+	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: spec,
+		Marks: to.Marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
+		By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})
 	d.recordRolledBackImage(s, b, newest, to)
 	d.assignReplicaAddresses()
 	d.syncImages()

@@ -73,6 +73,8 @@ type PutService struct {
 	Manual int `json:"manual,omitempty" level:"18"`
 	// RolledBackImages are those of a new service, for a restore.
 	RolledBackImages []RolledBackImage `json:"rolled_back_images,omitempty" level:"19"`
+	// Marks are those of the new revision. Without any, an unchanged spec keeps its own.
+	Marks SpecMarks `json:"marks,omitzero" level:"19"`
 }
 
 // RemoveService starts deleting a service. The service is removed with its last container.

@@ -245,6 +245,7 @@ func samples() map[string]Command {
 	}
 	maps.Copy(all, restoreOriginSamples())
 	maps.Copy(all, rolledBackImageSamples())
+	maps.Copy(all, specMarksSamples())
 	return all
 }
 

@@ -150,6 +150,14 @@ type Spec struct {
 	Source SpecSource `json:"-" yaml:"-"`
 }
 
+// SpecMarks say how a spec was made. They are stored beside it, so that they never make a revision.
+// Without them, its origin is unknown.
+type SpecMarks struct {
+	Compose bool `json:"compose,omitempty"` // it was converted from a Compose file
+	// GuessedCheck is set if the conversion, and not the file, decided whether the port is checked.
+	GuessedCheck bool `json:"guessed_check,omitempty"`
+}
+
 // The values of Spec.Pull; empty is PullMissing.
 const (
 	// PullMissing queries the registry, and falls back to the cluster's image if that fails.

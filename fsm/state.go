@@ -227,6 +227,7 @@ type Revision struct {
 	Responses Comparison `json:"responses,omitzero" level:"15"`
 	// Trial is set until the revision is good, if it changes the checks.
 	Trial *CheckTrial `json:"trial,omitempty" level:"19"`
+	Marks SpecMarks   `json:"marks,omitzero" level:"19"`
 }
 
 // Bucket holds the request statistics of one second.

@@ -110,6 +110,7 @@ type SpecSource struct {
 	DataFrom string
 	// DefaultBackup is the backup of the volumes that the client adds under generated names.
 	DefaultBackup *Backup
+	Marks         SpecMarks // for PutService.Marks
 }
 
 // VolumeKey returns NAME for replica 0, which stands for the whole volume, and otherwise

@@ -152,10 +152,17 @@ func encodeSource(q url.Values, spec fsm.Spec) {
 	if spec.Source.DataFrom != "" {
 		q.Set("data_from", spec.Source.DataFrom)
 	}
+	if spec.Source.Marks.Compose {
+		q.Set("mark_compose", "1")
+	}
+	if spec.Source.Marks.GuessedCheck {
+		q.Set("mark_guessed_check", "1")
+	}
 }
 
 func decodeSource(q url.Values) fsm.SpecSource {
-	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from")}
+	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from"),
+		Marks: fsm.SpecMarks{Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1"}}
 }
 
 // reasonFieldRE matches the names of the fields that may quote a container. Others, such as the

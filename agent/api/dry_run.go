@@ -30,6 +30,9 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 		c.KeepProject, c.OwnVolumes, c.Share = query.Get("keep_project") == "1", query["own_volume"], query.Get("share") == "1"
 		c.StartPending = c.Stopped && query.Get("start_pending") == "1"
 	}
+	if level >= fsm.DeploymentLevel {
+		c.Marks = spec.Source.Marks
+	}
 	return c
 }
 

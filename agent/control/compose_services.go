@@ -8,12 +8,17 @@ import (
 )
 
 // Under Compose, a container is neither moved nor replaced while it runs, so applications keep state
-// in it. The state does not record which specs came from a Compose file. They are recognized by what
-// the conversion always sets, which also covers those that an earlier release has converted.
+// in it.
 
-// isFromCompose reports whether a spec was converted from a Compose file.
-func isFromCompose(s fsm.Spec) bool {
-	return s.Project != "" && s.ReadOnly != nil && (s.Init != nil || s.DefaultsLevel == 0)
+// marksOf returns the marks of a revision. One that has none may still come from a Compose file, through
+// an earlier release or 'orchctl get'. That is recognized by what the conversion always sets.
+func marksOf(r fsm.Revision) fsm.SpecMarks {
+	if r.Marks.Compose {
+		return r.Marks
+	}
+	s := r.Spec
+	compose := s.Project != "" && s.ReadOnly != nil && (s.Init != nil || s.DefaultsLevel == 0)
+	return fsm.SpecMarks{Compose: compose, GuessedCheck: compose && time.Duration(s.Health.Silence) == guessedCheckDelay}
 }
 
 // guessedCheckDelay is how long a container may fail a guessed check before it is replaced. It is the
@@ -32,7 +37,7 @@ const (
 // while when they reload.
 func failsGuessedCheck(row fsm.Container, sv fsm.Service, o probeState) bool {
 	s := sv.SpecOf(row)
-	return o.WasHealthy && !o.TimedOut && isFromCompose(s) && time.Duration(s.Health.Silence) == guessedCheckDelay &&
+	return o.WasHealthy && !o.TimedOut && marksOf(sv.RevisionOf(row)).GuessedCheck &&
 		(s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1 || strings.HasPrefix(o.Reason, fallbackMark))
 }
 

@@ -206,3 +206,20 @@ func TestOptionalDependencyThatIsCreatedStoppedIsAwaited(t *testing.T) {
 	c.deploy(dependent("app:1", "migrate", fsm.ConditionCompleted+fsm.OptionalSuffix))
 	c.wantStarts("app:1", 0)
 }
+
+func TestMarksOutrankTheValuesOfASpec(t *testing.T) {
+	both, written := fsm.SpecMarks{Compose: true, GuessedCheck: true}, fsm.SpecMarks{Compose: true}
+	for name, tc := range map[string]struct {
+		revision fsm.Revision
+		want     fsm.SpecMarks
+	}{
+		"unmarked conversion":           {fsm.Revision{Spec: composeSpec("web")}, both},
+		"unmarked spec file":            {fsm.Revision{}, fsm.SpecMarks{}},
+		"written check of five minutes": {fsm.Revision{Spec: composeSpec("web"), Marks: written}, written},
+		"marked, with other values":     {fsm.Revision{Marks: both}, both},
+	} {
+		if got := marksOf(tc.revision); got != tc.want {
+			t.Errorf("%s: marks = %+v, want %+v", name, got, tc.want)
+		}
+	}
+}

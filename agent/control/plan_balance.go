@@ -49,7 +49,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		}
 		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.PlacementMemoryMiB()
 		memory.addService(s, limit[sv.Name])
-		stays := s.stopFirst || hasUnscoped(v, sv.Spec) || s.wanted == 1 && isFromCompose(sv.Spec)
+		stays := s.stopFirst || hasUnscoped(v, sv.Spec) || s.wanted == 1 && marksOf(sv.Newest()).Compose
 		for _, row := range s.kept {
 			steady := row.Status && !row.Paused && now-row.Since >= fsm.StableAfter
 			if !steady && !isRestartedByCopy(v, row, now) {

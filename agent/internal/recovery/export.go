@@ -68,6 +68,7 @@ type exportedService struct {
 
 	LeftOut          statebackup.LeftOut   `json:"left_out,omitzero"`
 	RolledBackImages []fsm.RolledBackImage `json:"rolled_back_images,omitempty"`
+	Marks            fsm.SpecMarks         `json:"marks,omitzero"`
 }
 
 // storedImage returns the key of the service's image, unless a registry has that.
@@ -152,7 +153,7 @@ func exportService(v *fsm.State, sv fsm.Service, leftOut statebackup.LeftOut) ex
 	if _, single := v.SingleWriter(s.Spec); single { // a new service with the stored scale would be refused
 		s.Spec.Scale.Min, s.Spec.Scale.Max = 1, 1
 	}
-	s.Fingerprint, s.Digest = r.Fingerprint, r.Digest
+	s.Fingerprint, s.Digest, s.Marks = r.Fingerprint, r.Digest, r.Marks
 	actual, _ := v.Service(sv.Name) // in sv, an update that is left out counts as rolled back
 	s.RolledBackImages = mapSlice(actual.RolledBackImages, func(i *fsm.RolledBackImage) { i.Revision = 0 })
 	return s

@@ -224,7 +224,7 @@ func (p *restorePlan) putService(s exportedService) fsm.PutService {
 	h := p.holds[s.Spec.Name]
 	return fsm.PutService{Spec: s.Spec, Fingerprint: s.Fingerprint, Digest: s.Digest, Shadowed: true, IfAbsent: true, Manual: s.Manual,
 		Stopped: true, StartPending: !s.Stopped && !p.request.Rehearse && (h == nil || h.pending), By: p.by,
-		Why: "restored from cluster " + p.Cluster, RolledBackImages: s.RolledBackImages}
+		Why: "restored from cluster " + p.Cluster, RolledBackImages: s.RolledBackImages, Marks: s.Marks}
 }
 
 // lacksImage reports whether the source has an image that no live node has.

@@ -169,7 +169,7 @@ services:
 	}
 	yes := true
 	want := fsm.Spec{
-		ReadOnly: &yes, Source: fsm.SpecSource{Compose: true},
+		ReadOnly: &yes, Source: fsm.SpecSource{Compose: true, Marks: fsm.SpecMarks{Compose: true}},
 		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
 		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"},
 		Capabilities:  []string{"NET_BIND_SERVICE"},

@@ -25,8 +25,8 @@ const (
 	// within these bounds.
 	minIgnoreAfter = time.Minute
 	maxIgnoreAfter = 5 * time.Minute
-	// healthSilence replaces the default of health.silence, which would be responseTimeout. The leader
-	// recognizes a guessed check by this value; see guessedCheckDelay in agent/control.
+	// healthSilence replaces the default of health.silence, which would be responseTimeout. In a spec
+	// without marks, the leader recognizes a guessed check by this value; see marksOf in agent/control.
 	healthSilence = 5 * time.Minute
 )
 

@@ -63,3 +63,14 @@ func TestHealthyWithinShortensTheStartDeadline(t *testing.T) {
 		}
 	}
 }
+
+func TestMarksAreSentOnlyToAClusterThatRecordsThem(t *testing.T) {
+	for level, want := range map[int]fsm.SpecMarks{
+		fsm.DeploymentLevel - 1: {},
+		fsm.DeploymentLevel:     {Compose: true, GuessedCheck: true},
+	} {
+		if got := mustConvertServices(t, Cluster{Level: level}, "web: {image: x}").Specs[0].Source.Marks; got != want {
+			t.Errorf("marks at level %d = %+v, want %+v", level, got, want)
+		}
+	}
+}

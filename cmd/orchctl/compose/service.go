@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -40,6 +41,10 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 		return spec, "", false
 	}
 	spec.Source.Compose, spec.Source.DefaultBackup = true, cr.generatedVolumeBackup(spec)
+	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.DeploymentLevel {
+		guessed := !cr.keepsEarlierDefaults(s.Name) && mappingValue(extension, "health") == nil
+		spec.Source.Marks = fsm.SpecMarks{Compose: true, GuessedCheck: guessed}
+	}
 	cr.anonymousVolumes(s, spec, extension)
 	if spec.RunOnce {
 		exposure = "runs once"

@@ -1,0 +1,16 @@
+package recovery
+
+import (
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestMarksReturnWithARestore(t *testing.T) {
+	old, marks := newState(t, oldCluster, "n1"), fsm.SpecMarks{Compose: true, GuessedCheck: true}
+	old.do(fsm.PutService{Spec: service("shop", "web"), Marks: marks})
+	s, _ := restore(t, exportOf(old.State))
+	if web, _ := s.Service("web"); web.Newest().Marks != marks {
+		t.Errorf("marks = %+v, want %+v", web.Newest().Marks, marks)
+	}
+}
