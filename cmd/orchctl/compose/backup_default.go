@@ -133,6 +133,6 @@ func (cr *converter) noteMisplacedBackup(n *yaml.Node, at []string, included boo
 		default:
 			continue
 		}
-		cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: key.Line, Text: dottedPath(append(slices.Clone(at), key.Value)) + ": " + text})
+		cr.notes = append(cr.notes, note{line: key.Line, key: dottedPath(append(slices.Clone(at), key.Value)), text: text})
 	}
 }

@@ -61,9 +61,9 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 	case !dir.content.occupied:
 		cr.addNote("a missing or empty directory becomes a volume of the project, so files that you put there later are not sent. "+toCopy, at...)
 	case reason == "":
-		cr.addNote(fmt.Sprintf("%s becomes a volume because containers may keep data in it, so later local changes are not sent. %s", dir.name, toCopy), at...)
+		cr.explain(fmt.Sprintf("%s becomes a volume because containers may keep data in it, so later local changes are not sent. %s", dir.name, toCopy), at...)
 	default:
-		cr.addNote(fmt.Sprintf("%s becomes a volume because %s", dir.name, reason), at...)
+		cr.explain(fmt.Sprintf("%s becomes a volume because %s", dir.name, reason), at...)
 	}
 }
 

@@ -117,7 +117,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 				m.toSeal[f.Target] = u.at
 			}
 		}
-		cr.addNote("its files are copied as they are now, and added to the image's files in that directory", u.at...)
+		cr.explain("its files are copied as they are now, and added to the image's files in that directory", u.at...)
 		return
 	default:
 		if err := cr.packDirectory(dir); err != nil {
@@ -129,9 +129,9 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 		switch {
 		case u.readOnly || dir.chosen != "":
 		case dir.hasPurpose(purposeConfig): // as a volume, it would no longer get local changes
-			cr.addNote(writableCopyNote, u.at...)
+			cr.explain(writableCopyNote, u.at...)
 		default:
-			cr.addNote(writableCopyNote+". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount", u.at...)
+			cr.explain(writableCopyNote+". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount", u.at...)
 		}
 	}
 	for _, p := range cr.volumesIn(dir) {
@@ -187,11 +187,11 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 	case problem == "" && (v.ReadOnly || keepsForm):
 		m.files = append(m.files, file)
 		if !v.ReadOnly {
-			cr.addNote("the file is read-only in the container", at...)
+			cr.explain("the file is read-only in the container", at...)
 		}
 	case problem == "" && hasVariables && chosen == nil:
 		m.files = append(m.files, file)
-		cr.addNote("the file is sealed, and so read-only in the container. For a writable copy that is stored unencrypted, "+
+		cr.explain("the file is sealed, and so read-only in the container. For a writable copy that is stored unencrypted, "+
 			"set 'x-orch: {as: copy}' in the long form of the mount", at...)
 	case !cr.upgraded():
 		cr.addError(needsUpgrade, at...)
@@ -206,7 +206,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 		}
 		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
-			cr.addNote(writableCopyNote, at...)
+			cr.explain(writableCopyNote, at...)
 		}
 		if hasVariables && chosen == nil {
 			cr.addNote(tooLargeToSeal(file), at...)

@@ -37,6 +37,8 @@ type Project struct {
 	UnaskedPort80 string
 	// Notes lists the ignored settings, with file and line. Notes with the same text are one entry.
 	Notes []string
+	// Warnings are the Notes that may say why an edit of the file changes nothing.
+	Warnings []string
 	// OwnVolumes names the volumes that belong to the project, which are those without name: or
 	// external.
 	OwnVolumes []string
@@ -100,7 +102,7 @@ type converter struct {
 	project *types.Project
 	cluster Cluster
 	errs    specfile.Error
-	notes   specfile.Error
+	notes   []note
 	noted   map[string]bool // file-wide notes that were already added
 
 	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
@@ -172,11 +174,9 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 		r.dropErrors(loadErrors, r.faultyLines)
 		return Project{}, r.reportErrors()
 	}
-	out.Notes = r.reportNotes()
+	out.Notes, out.Warnings = r.reportNotes()
 	return out, nil
 }
-
-func byLine(a, b specfile.Fault) int { return cmp.Compare(a.Line, b.Line) }
 
 // addError records an error for the key at the given path.
 func (cr *converter) addError(text string, at ...string) {
@@ -184,7 +184,12 @@ func (cr *converter) addError(text string, at ...string) {
 }
 
 func (cr *converter) addNote(text string, at ...string) {
-	cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
+	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), text: text})
+}
+
+// explain records a note that only describes the conversion, and so is no warning.
+func (cr *converter) explain(text string, at ...string) {
+	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), text: text, explanatory: true})
 }
 
 // addNoteOnce records a note that applies to the whole file, unless it was already recorded.

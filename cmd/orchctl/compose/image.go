@@ -17,7 +17,7 @@ func (cr *converter) convertImage(s types.ServiceConfig, d specDraft) {
 	case types.PullPolicyAlways, types.PullPolicyNever:
 		d.set(policyLine, policy, "pull")
 	case types.PullPolicyRefresh:
-		cr.addNote("the registry is only checked by 'orchctl apply'", "services", s.Name, "pull_policy")
+		cr.explain("the registry is only checked by 'orchctl apply'", "services", s.Name, "pull_policy")
 	}
 	if s.Build != nil {
 		cr.addBuild(s, nil)

@@ -10,8 +10,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/template"
 	"gopkg.in/yaml.v3"
-
-	"orch/agent/specfile"
 )
 
 var (
@@ -114,5 +112,5 @@ func (cr *converter) noteUnsetVariables(warnings []string) {
 	if len(names) > 1 {
 		text = "variables " + joinLimited(names, maxListedVariables) + " are not set: using empty strings"
 	}
-	cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: firstUse[names[0]], Text: text})
+	cr.notes = append(cr.notes, note{line: firstUse[names[0]], text: text})
 }

@@ -122,9 +122,9 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 			d.set(line, fsm.RestartOnFailure, "restart")
 		}
 		if n := cr.network.find(s.Name); limitsRestarts && n.port != 0 {
-			cr.addNote("a container that fails is restarted without limit", policy.at...)
+			cr.explain("a container that fails is restarted without limit", policy.at...)
 		} else if limitsRestarts {
-			cr.addNote("a container that fails is restarted without limit; if this is a task that must not be, set x-orch: {run_once: true}", policy.at...)
+			cr.explain("a container that fails is restarted without limit; if this is a task that must not be, set x-orch: {run_once: true}", policy.at...)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy,
 		d.set(line, fsm.RestartOnFailure, "restart")
 	}
 	if policy.name == fsm.RestartAlways {
-		cr.addNote("the service runs once, so it is restarted only after a failure", policy.at...)
+		cr.explain("the service runs once, so it is restarted only after a failure", policy.at...)
 	}
 }
 

@@ -20,9 +20,9 @@ func (cr *converter) checkNetworks() {
 	const text = "networks do not isolate services here: every service of the project can reach every other"
 	switch {
 	case internal:
-		cr.addNote(text+", and hosts outside the cluster despite 'internal: true'", "networks")
+		cr.explain(text+", and hosts outside the cluster despite 'internal: true'", "networks")
 	case separated:
-		cr.addNote(text, "networks")
+		cr.explain(text, "networks")
 	}
 }
 
@@ -34,8 +34,9 @@ func (cr *converter) checkNetwork(n *serviceNetwork, name string) {
 			n.at("networks", name)...)
 	case network.Driver == "host" || network.Name == "host":
 		cr.refuseIfNew(n, "a container cannot use the node's network: remove this network, and publish the service's ports", n.at("networks", name)...)
-	case bool(network.External) && cr.hasProjects():
-		cr.addNoteOnce(fmt.Sprintf("an external network connects no projects: if either is isolated, a service that this project calls needs 'x-orch: {shared_with: [%s]}', "+
+	case bool(network.External) && cr.hasProjects() && !cr.noted["external network"]:
+		cr.noted["external network"] = true
+		cr.explain(fmt.Sprintf("an external network connects no projects: if either is isolated, a service that this project calls needs 'x-orch: {shared_with: [%s]}', "+
 			"and one of this file needs the name of the project that calls it there", cr.project.Name), "networks", name)
 	}
 	settings := n.Networks[name]

@@ -130,11 +130,16 @@ func (a portAssigner) assignFixed(n *serviceNetwork, m *portMapping) {
 // leaveTLSToNodes handles a published port 443 where the nodes terminate TLS.
 func (a portAssigner) leaveTLSToNodes(n *serviceNetwork, m *portMapping) {
 	if servesHTTP := (n.routed() || n.root) && n.port != httpsPort; servesHTTP && (n.routed() || n.earlier || m.target == n.port) {
-		a.addNote("the nodes terminate TLS on port 443 with their own certificates ('orchctl cert') and send plain HTTP to containers", m.at...)
+		a.explain("the nodes terminate TLS on port 443 with their own certificates ('orchctl cert') and send plain HTTP to containers", m.at...)
 		return
 	}
-	a.refuseIfNew(n, "the nodes terminate TLS on port 443 with their own certificates ('orchctl cert'): make the service listen for plain HTTP, "+
-		"publish that port instead and set x-orch: {hosts: [NAME]}, or choose another host port", m.at...)
+	const text = "the nodes terminate TLS on port 443 with their own certificates ('orchctl cert'): make the service " +
+		"listen for plain HTTP, publish that port instead and set x-orch: {hosts: [NAME]}, or choose another host port"
+	if n.earlier {
+		a.explain("ignored: "+text, m.at...)
+		return
+	}
+	a.addError(text, m.at...)
 }
 
 // assignAny publishes a port that the file leaves to chance. It keeps the port that it has.

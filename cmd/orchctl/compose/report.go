@@ -34,7 +34,9 @@ func (cr *converter) dropErrors(first int, lines map[int]bool) {
 // reportErrors returns each error once, in the order of the files.
 func (cr *converter) reportErrors() (faults specfile.Error) {
 	fileOrder := func(f specfile.Fault) string { return strings.TrimPrefix(f.File, cr.file) }
-	slices.SortStableFunc(cr.errs, func(a, b specfile.Fault) int { return cmp.Or(cmp.Compare(fileOrder(a), fileOrder(b)), byLine(a, b)) })
+	slices.SortStableFunc(cr.errs, func(a, b specfile.Fault) int {
+		return cmp.Or(cmp.Compare(fileOrder(a), fileOrder(b)), cmp.Compare(a.Line, b.Line))
+	})
 	seen := map[specfile.Fault]bool{}
 	for _, f := range cr.errs {
 		if !seen[f] {
@@ -44,37 +46,47 @@ func (cr *converter) reportErrors() (faults specfile.Error) {
 	return faults
 }
 
+// note is a remark on the file.
+type note struct {
+	line        int    // in the lineIndex
+	key         string // empty if it is about the whole file
+	text        string
+	explanatory bool
+}
+
 // reportNotes returns one line for each text: the first note that has it, and the other places.
-func (cr *converter) reportNotes() (lines []string) {
-	slices.SortStableFunc(cr.notes, byLine)
+func (cr *converter) reportNotes() (all, warnings []string) {
+	slices.SortStableFunc(cr.notes, func(a, b note) int { return cmp.Compare(a.line, b.line) })
 	type group struct {
-		first  specfile.Fault
-		others []string
+		first       specfile.Fault
+		others      []string
+		explanatory bool
 	}
 	var groups []*group
 	byText, seen := map[string]*group{}, map[specfile.Fault]bool{}
-	for _, note := range cr.notes {
-		note = cr.inFile(note)
-		key, text, _ := strings.Cut(note.Text, ": ")
-		switch g := byText[text]; {
-		case seen[note]:
+	for _, n := range cr.notes {
+		f := cr.inFile(specfile.Fault{File: cr.file, Line: n.line, Text: strings.TrimPrefix(n.key+": ", ": ") + n.text})
+		switch g := byText[n.text]; {
+		case seen[f]:
 		case g == nil:
-			byText[text] = &group{first: note}
-			groups = append(groups, byText[text])
-		case note.File == g.first.File:
-			g.others = append(g.others, fmt.Sprintf("%s on line %d", strings.TrimPrefix(key, "services."), note.Line))
+			byText[n.text] = &group{first: f, explanatory: n.explanatory}
+			groups = append(groups, byText[n.text])
+		case f.File == g.first.File:
+			g.others = append(g.others, fmt.Sprintf("%s on line %d", strings.TrimPrefix(n.key, "services."), f.Line))
 		default:
-			g.others = append(g.others, fmt.Sprintf("%s in %s:%d", strings.TrimPrefix(key, "services."), note.File, note.Line))
+			g.others = append(g.others, fmt.Sprintf("%s in %s:%d", strings.TrimPrefix(n.key, "services."), f.File, f.Line))
 		}
-		seen[note] = true
+		seen[f] = true
 	}
 	for _, g := range groups {
 		if len(g.others) > 0 {
 			g.first.Text += " (also " + joinLimited(g.others, maxListedPlaces) + ")"
 		}
-		lines = append(lines, g.first.String())
+		if all = append(all, g.first.String()); !g.explanatory {
+			warnings = append(warnings, g.first.String())
+		}
 	}
-	return lines
+	return all, warnings
 }
 
 // joinLimited lists at most limit items, and counts the others.
@@ -98,6 +110,6 @@ func (cr *converter) noteSkippedProfiles() {
 	for i, name := range names {
 		skipped[i] = fmt.Sprintf("%s (%s)", name, strings.Join(cr.project.DisabledServices[name].Profiles, ", "))
 	}
-	cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: cr.lines.lineOf("services", names[0]),
-		Text: "skipped, because their profiles are not selected with --profile: " + strings.Join(skipped, ", ")})
+	cr.notes = append(cr.notes, note{line: cr.lines.lineOf("services", names[0]),
+		text: "skipped, because their profiles are not selected with --profile: " + strings.Join(skipped, ", ")})
 }

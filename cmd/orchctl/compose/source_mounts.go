@@ -132,7 +132,7 @@ func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceM
 		return nil
 	})
 	if len(sent) > 0 {
-		cr.addNote("sent as read-only files, because the image is built without them: "+joinLimited(sent, maxListedFiles), u.at...)
+		cr.explain("sent as read-only files, because the image is built without them: "+joinLimited(sent, maxListedFiles), u.at...)
 	}
 	if len(missing) > 0 {
 		cr.addNote("containers do not get these files, because the image is built without them (see .dockerignore): "+

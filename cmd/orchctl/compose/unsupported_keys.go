@@ -78,7 +78,7 @@ func (cr *converter) checkUnsupportedKeys(s types.ServiceConfig) {
 		}
 	}
 	if s.Logging != nil && !slices.Contains([]string{"", "json-file", "local"}, s.Logging.Driver) {
-		cr.addNote("ignored: 'orchctl logs' shows container output, up to 30 MB per container", "services", s.Name, "logging")
+		cr.explain("ignored: 'orchctl logs' shows container output, up to 30 MB per container", "services", s.Name, "logging")
 	}
 	// A Linux platform needs no note: each node runs the image for its own architecture.
 	if system, _, _ := strings.Cut(s.Platform, "/"); system == "windows" || system == "wasi" {

@@ -2,17 +2,10 @@ package apply
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 
 	"orch/cmd/orchctl/compose"
 )
-
-// explanatoryNote matches the notes that only describe how a Compose file is converted. All others
-// are warnings, and may be why an edit of the file changes nothing.
-var explanatoryNote = regexp.MustCompile(`its files are copied as they are now|each container gets its own copy|read-only in the container|` +
-	`becomes a volume because|sent as read-only files|the volume starts empty unless|is restarted without limit|restarted only after a failure|` +
-	`networks do not isolate|an external network connects no projects|'orchctl logs' shows container output|the nodes terminate TLS|the registry is only checked`)
 
 // composeReport says how a Compose file was converted.
 type composeReport struct {
@@ -35,9 +28,9 @@ func newComposeReport(p *compose.Project, files []compose.File) composeReport {
 	}
 	for _, line := range p.Notes {
 		fmt.Fprintln(&full, line)
-		if !explanatoryNote.MatchString(line) {
-			fmt.Fprintln(&warnings, line)
-		}
+	}
+	for _, line := range p.Warnings {
+		fmt.Fprintln(&warnings, line)
 	}
 	if full.Len() == heading {
 		return composeReport{}
