@@ -29,6 +29,9 @@ const (
 	CauseStartService CauseCode = "start-service"
 	CauseRollOut      CauseCode = "roll-out"
 	CauseRollBack     CauseCode = "roll-back"
+
+	CauseImageMissing CauseCode = "image-missing" // a plan advises pushing the image
+	CauseImageKept    CauseCode = "image-kept"    // a plan keeps the running image in place of a rolled-back one
 )
 
 // Cause is a code and its subjects. Service is the cluster's name of a service, and Volume a volume's key.
@@ -48,6 +51,7 @@ const (
 	TextOfRevision = "revision"
 	TextOfCopy     = "copy"    // why a standby copy failed
 	TextOfPending  = "pending" // what a pending action does
+	TextOfPlanNote = "plan"
 )
 
 var (
@@ -106,6 +110,8 @@ func ParseCause(source, text string) Cause {
 		if key, isVolume := strings.CutPrefix(name, "volume "); isVolume { // or else the export
 			c.Volume = key
 		}
+	case TextOfPlanNote:
+		is(CauseImageMissing, strings.HasSuffix(text, " where it was built"))
 	}
 	return c
 }

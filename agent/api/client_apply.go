@@ -68,9 +68,7 @@ func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
 // Plan returns what applying a spec would do.
 func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
 	notes, err := c.sendSpec(ctx, "/v1/plan", s, o, &p)
-	for _, note := range notes {
-		p.Note = strings.TrimPrefix(p.Note+"; "+note, "; ")
-	}
+	p.SetNotes(append(p.CodedNotes, fsm.NewNotes("key-ignored", nil, notes...)...))
 	return p, err
 }
 

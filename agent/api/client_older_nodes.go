@@ -31,6 +31,13 @@ func complete(response any) {
 		for i := range *r {
 			completeRow(&(*r)[i])
 		}
+	case *Plan:
+		if r.CodedNotes == nil {
+			for part := range strings.SplitSeq(r.Note, "; ") {
+				code := fsm.ParseCause(fsm.TextOfPlanNote, part).Code
+				r.CodedNotes = append(r.CodedNotes, fsm.NewNotes(code, nil, part)...)
+			}
+		}
 	case *RollbackPlan:
 		risky := func(c Change) bool { return c.Key == "volumes" || strings.HasPrefix(c.Key, "secret") }
 		r.NeedsConfirmation = r.NeedsConfirmation || r.Update == nil && slices.ContainsFunc(r.Changes, risky)

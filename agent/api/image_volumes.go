@@ -15,19 +15,19 @@ import (
 // imageVolumesTimeout is how long a plan waits for an image's configuration.
 const imageVolumesTimeout = 10 * time.Second
 
-// planImage resolves the spec's image, and adds a warning to its note for each VOLUME that is not
-// backed by a volume of the spec. It also returns Plan.ImageVolumes.
-func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image ResolvedImage, unused []string, err error) {
+// planImage resolves the spec's image, and returns Plan.ImageVolumes and a note for each VOLUME that is
+// not backed by a volume of the spec.
+func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image ResolvedImage, unused, notes []string, err error) {
 	image, err = s.resolveImage(r, submitted)
 	spec := *submitted
 	reader := s.backend.ImageVolumes
 	if err != nil || reader == nil {
-		return image, nil, err
+		return image, nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), imageVolumesTimeout)
 	defer cancel()
 	paths, err := readImageVolumes(ctx, reader, spec.Image, image)
-	notes := plan.ImageVolumeWarnings(spec, paths)
+	notes = plan.ImageVolumeWarnings(spec, paths)
 	var inUse []string
 	if old, exists := s.view().Service(spec.Name); exists && !old.Removing {
 		inUse = imageVolumesInUse(ctx, reader, old, paths)
@@ -37,11 +37,7 @@ func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image Resolved
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("could not check whether %s has a VOLUME that is missing from 'volumes': %v", spec.Image, err))
 	}
-	if image.Note != "" {
-		notes = append(notes, image.Note)
-	}
-	image.Note = strings.Join(notes, "; ")
-	return image, unused, nil
+	return image, unused, notes, nil
 }
 
 // readImageVolumes returns the VOLUMEs of an image. The result is nil only if they are unknown.

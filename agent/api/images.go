@@ -30,8 +30,17 @@ type ResolvedImage struct {
 	Unchecked, RegistryDown bool
 	// BuiltAt is when this node's engine gave the name to an image that was not pushed, in ms, or 0.
 	BuiltAt int64
-	// KeptNote is the part of Note which says that this is the running image, in place of a rolled-back one.
-	KeptNote string
+	// PushAdvice says how to provide an image that is Missing.
+	PushAdvice string
+
+	kept bool // Note says that this is the running image, in place of a rolled-back one
+}
+
+func (i ResolvedImage) notes() []fsm.CodedNote {
+	if i.kept {
+		return fsm.NewNotes(fsm.CauseImageKept, nil, i.Note)
+	}
+	return append(fsm.NewNotes("image-lookup", nil, i.Note), fsm.NewNotes(fsm.CauseImageMissing, nil, i.PushAdvice)...)
 }
 
 // ImageDetails describes an image as stored on one node.

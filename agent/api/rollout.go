@@ -68,9 +68,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		err = s.view().VolumeConflict(spec, spec.Source.DataFrom)
 	}
 	var image ResolvedImage
-	var imageVolumes []string
+	var imageVolumes, warnings []string
 	if err == nil {
-		image, imageVolumes, err = s.planImage(r, &spec)
+		image, imageVolumes, warnings, err = s.planImage(r, &spec)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -87,11 +87,12 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
-	if p.KeptImageNote = image.KeptNote; image.KeptNote != "" {
+	if image.kept {
 		p.Digest = "" // the apply would take it for the digest of the spec's image name
 	}
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
-	p.Note, p.PlacementWarnings = plan.Notes(v, spec, p, image.Note), s.placementWarnings(r.Context(), v, spec)
+	p.SetNotes(plan.Notes(v, spec, p, append(fsm.NewNotes("image-volume", nil, warnings...), image.notes()...)))
+	p.PlacementWarnings = s.placementWarnings(r.Context(), v, spec)
 	writeJSON(w, http.StatusOK, p)
 }
 
@@ -144,7 +145,7 @@ func (s *Server) resolveImage(r *http.Request, spec *fsm.Spec) (ResolvedImage, e
 	}
 	spec.Image, spec.Pull = sv.Spec.Image, sv.Spec.Pull
 	running := fsm.Image{ID: sv.Newest().ImageID, Fingerprint: sv.Newest().Fingerprint, Digest: sv.Newest().Digest}
-	return ResolvedImage{Image: running, Note: note, KeptNote: note}, nil
+	return ResolvedImage{Image: running, Note: note, kept: true}, nil
 }
 
 // ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry

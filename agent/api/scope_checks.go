@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 
 	"orch/agent/internal/scope"
@@ -39,7 +40,7 @@ func (s *Server) lookUpImage(ctx context.Context, spec fsm.Spec, digest string) 
 	image, err := s.backend.ImageResolver.Image(ctx, spec, digest)
 	if s.scope != nil && err == nil && image.Image != (fsm.Image{}) && !s.scope.access().MayRun(image.Image) {
 		note := fmt.Sprintf("project %s does not have %s: run 'orchctl push -p %[1]s %s' where it was built", spec.Project, spec.Image, spec.Image)
-		return ResolvedImage{Missing: true, Note: note}, nil
+		return ResolvedImage{Missing: true, PushAdvice: note}, nil
 	}
 	return image, err
 }
@@ -50,7 +51,8 @@ func (s *Server) checkImageKnown(spec fsm.Spec, image ResolvedImage) error {
 	if s.scope == nil || !image.Missing && (image.Image != fsm.Image{} || image.Note == "" || image.Unchecked) {
 		return nil
 	}
-	return fmt.Errorf("%w: a scoped user needs an image from a registry, or one that was pushed for the project: %s", ErrForbidden, image.Note)
+	return fmt.Errorf("%w: a scoped user needs an image from a registry, or one that was pushed for the project: %s",
+		ErrForbidden, strings.Join(fsm.NoteMessages(image.notes()), "; "))
 }
 
 func (s *Server) checkOffer(ctx context.Context, o ImageOffer) error {

@@ -101,7 +101,7 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 		err = s.identifyBuild(ctx, v, &resolved.Image)
 	}
 	if resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil; resolved.Missing {
-		resolved.Note = strings.TrimPrefix(resolved.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
+		resolved.PushAdvice = fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
 			s.node, spec.Image, spec.Image)
 	}
 	return resolved, err

@@ -29,8 +29,8 @@ type Plan struct {
 	RegistryDown   bool `json:"registry_down,omitempty"`
 	// ImageWarning says that the plan deploys an image which was rolled back.
 	ImageWarning string `json:"image_warning,omitempty"`
-	// KeptImageNote is the part of Note which says that the running image stays in place of a rolled-back one.
-	KeptImageNote string `json:"kept_image_note,omitempty"`
+	// CodedNotes are the parts of Note.
+	CodedNotes []fsm.CodedNote `json:"coded_notes,omitempty"`
 	// Volumes are all volumes of the spec.
 	Volumes []PlanVolume `json:"volumes,omitempty"`
 	// BackupLosses say which backups end or are deleted, also of volumes that the spec no longer has.
@@ -175,14 +175,24 @@ func planRuns(sv fsm.Service, spec fsm.Spec, renew bool, rows []PlanRow) []PlanR
 	return rows
 }
 
-// Notes returns the Note of a plan for spec. imageNote is what resolving the image has found.
-func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNote string) string {
-	notes := slices.Concat(sharedVolumeWarnings(v, spec), droppedVolumeNotes(v, spec),
-		[]string{maxErrorsNote(spec, p), failedRevisionNote(v, p), takeoverNote(v, spec), sharedWithNote(v, spec), imageNote})
+// SetNotes sets CodedNotes and Note.
+func (p *Plan) SetNotes(notes []fsm.CodedNote) {
+	p.CodedNotes, p.Note = notes, strings.Join(fsm.NoteMessages(notes), "; ")
+}
+
+// Notes returns the notes of a plan for spec. imageNotes are what resolving the image has found.
+func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fsm.CodedNote {
+	notes := slices.Concat(fsm.NewNotes("shared-volume", nil, sharedVolumeWarnings(v, spec)...),
+		fsm.NewNotes("dropped-volume", nil, droppedVolumeNotes(v, spec)...),
+		fsm.NewNotes("max-errors-unchecked", nil, maxErrorsNote(spec, p)),
+		fsm.NewNotes("revision-failed", nil, failedRevisionNote(v, p)),
+		fsm.NewNotes("takeover", nil, takeoverNote(v, spec)),
+		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)), imageNotes)
 	if p.StartPending {
-		notes = append(notes, "an interrupted apply has created the service, and this one starts it")
+		const message = "an interrupted apply has created the service, and this one starts it"
+		notes = append(notes, fsm.CodedNote{Code: "start-pending", Message: message})
 	}
-	return strings.Join(slices.DeleteFunc(notes, func(s string) bool { return s == "" }), "; ")
+	return notes
 }
 
 // maxErrorsNote warns if a plan leaves no old container to compare the new version with.

@@ -74,3 +74,10 @@ func TestMarksAreSentOnlyToAClusterThatRecordsThem(t *testing.T) {
 		}
 	}
 }
+
+func TestExplanationsAreNoWarnings(t *testing.T) {
+	p := mustConvertServices(t, Cluster{}, "web: {image: x, cpu_shares: 2, logging: {driver: syslog}}")
+	if len(p.Notes) != 2 || len(p.Warnings) != 1 || !strings.Contains(p.Warnings[0], "cpu_shares") {
+		t.Errorf("notes = %q, warnings = %q; want two notes, and a warning of cpu_shares", p.Notes, p.Warnings)
+	}
+}

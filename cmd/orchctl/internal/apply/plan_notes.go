@@ -14,6 +14,7 @@ import (
 func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuilds) {
 	describeBuilds(plans, specs, unbuilt, file.builds)
 	for i, spec := range specs {
+		plans[i].CodedNotes = nil // they would lack what is added to Note
 		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
 		if len(spec.Volumes) > 0 && compose.IsStatefulImage(spec.Image) { // a second container would damage its data
 			plans[i].AvoidPause = ""
@@ -30,13 +31,10 @@ func describeBuilds(plans []Result, specs []fsm.Spec, chosen imageBuilds, all []
 	for i, spec := range specs {
 		p := &plans[i]
 		if chosen.makes(spec.Image) {
-			if p.Build = spec.Image; p.Missing { // the note ends with the advice to push it
-				p.Missing, p.Note = false, p.Note[:max(0, strings.LastIndex(p.Note, "; "))]
-			}
-			if p.KeptImageNote != "" { // the build ends that
-				p.Note = strings.TrimSuffix(strings.Replace(p.Note+"; ", p.KeptImageNote+"; ", "", 1), "; ")
-				p.KeptImageNote = ""
-			}
+			p.Build, p.Missing = spec.Image, false
+			p.SetNotes(slices.DeleteFunc(p.CodedNotes, func(n fsm.CodedNote) bool { // the build ends these
+				return n.Code == fsm.CauseImageMissing || n.Code == fsm.CauseImageKept
+			}))
 			continue
 		}
 		if j := slices.IndexFunc(all, func(b compose.Build) bool { return buildMakes(b, spec.Image) }); j >= 0 && p.Missing && all[j].NoSource != "" {
