@@ -39,7 +39,7 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 			case err != nil:
 				return err
 			}
-			if cli.FillStates(s.Services); !check {
+			if !check {
 				return a.Print(s, func(w io.Writer) { statusTable(w, s, a.Wide) })
 			}
 			problems := cli.StatusProblems(s)
@@ -148,7 +148,7 @@ func healthSentence(s api.Status) string {
 	}
 	for _, v := range s.Services {
 		problem := ""
-		switch v = cli.WithState(v); {
+		switch {
 		case v.Preview:
 		case v.Cause != "" && v.State != api.StateUpdating:
 			problem = strings.Replace(fmt.Sprintf("%s is %s", v.Name, v.State), " is failed", " has failed", 1)

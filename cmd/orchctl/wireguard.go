@@ -59,7 +59,9 @@ func (a *app) wireGuardCommand() *cobra.Command {
 	return cli.ParentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
 		subcommand("on", "Turn the tunnel on, and wait until every node uses it", a.turnWireGuardOn),
 		subcommand("off", "Send requests between nodes unencrypted", func(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
-			unchanged, err := cli.RunChange(ctx, c, "wireguard-off", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOff) })
+			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
+				return c.SetWireGuard(ctx, fsm.WireGuardOff)
+			})
 			return wireGuardStatus{Mode: fsm.WireGuardOff, unchanged: unchanged}, err
 		}),
 		subcommand("status", "Show whether the tunnel is on, and its problems", readWireGuardStatus))
@@ -78,7 +80,7 @@ func readWireGuardStatus(ctx context.Context, c *api.Client) (wireGuardStatus, e
 
 func (a *app) turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
 	last := wireGuardStatus{Mode: fsm.WireGuardStarting}
-	unchanged, err := cli.RunChange(ctx, c, "wireguard-starting", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOn) })
+	unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.SetWireGuard(ctx, fsm.WireGuardOn) })
 	if err != nil {
 		return last, err
 	}

@@ -62,7 +62,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
-					unchanged, err := cli.RunChange(ctx, c, "acme", "", func() error { return c.DisableACME(ctx) })
+					unchanged, err := c.RunChange(ctx, c.DisableACME)
 					if err != nil {
 						return err
 					}
@@ -72,7 +72,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				var i api.ACMEInfo
 				var unchanged bool
 				set := func() (err error) {
-					unchanged, err = cli.RunChange(ctx, c, "acme", "", func() (err error) {
+					unchanged, err = c.RunChange(ctx, func(ctx context.Context) (err error) {
 						i, err = c.SetACME(ctx, account)
 						return err
 					})

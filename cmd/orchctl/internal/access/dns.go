@@ -131,7 +131,9 @@ func (a Commands) dnsAddressCommand() *cobra.Command {
 		Example: "  orchctl dns address n1 203.0.113.7",
 		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, args []string) error {
 			node, addrs := args[0], args[1:]
-			unchanged, err := cli.RunChange(ctx, c, "dns-address", node, func() error { return c.AssignAddresses(ctx, node, addrs) })
+			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
+				return c.AssignAddresses(ctx, node, addrs)
+			})
 			if err != nil {
 				return err
 			}
@@ -146,7 +148,7 @@ func (a Commands) dnsLogoutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "logout", Short: "Remove the token, and leave the records as they are", Args: cobra.NoArgs, Example: "  orchctl dns logout",
 		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			unchanged, err := cli.RunChange(ctx, c, "dns-logout", "", func() error { return c.DNSLogout(ctx, force) })
+			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.DNSLogout(ctx, force) })
 			if err != nil {
 				return err
 			}

@@ -83,7 +83,7 @@ func (a Commands) backupInitCommand() *cobra.Command {
 			switch err := run(); {
 			case errors.Is(err, errRepositoryMissing):
 				question = fmt.Sprintf("%s has no repository; if you expected backups there, the location is wrong. Create an empty one?", args[0])
-			case err != nil && strings.Contains(err.Error(), `unknown field "no_create"`): // an earlier orchd has no code for this
+			case errors.Is(err, errors.ErrUnsupported):
 				question = fmt.Sprintf("This release of orchd cannot check first. If %s has no repository, create an empty one?", args[0])
 			default:
 				return err

@@ -113,3 +113,20 @@ func (s *Session) PrintJSONLine(v any) error {
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)
 }
+
+// PrintState is PrintResult for a message that describes a state. With unchanged, it adds that the
+// command found that state.
+func (s *Session) PrintState(unchanged bool, v any, format string, args ...any) error {
+	if !unchanged {
+		return s.PrintResult(v, format, args...)
+	}
+	object := map[string]json.RawMessage{"unchanged": json.RawMessage("true")}
+	data, err := json.Marshal(v)
+	if err == nil {
+		err = json.Unmarshal(data, &object)
+	}
+	if err != nil {
+		return err
+	}
+	return s.PrintResult(object, "nothing changed: "+format, args...)
+}

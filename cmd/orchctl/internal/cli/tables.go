@@ -74,33 +74,6 @@ func healthCheckCell(r api.Row) string {
 	return "False"
 }
 
-// WithState fills in what it can of the state that an older node does not report.
-func WithState(v api.ServiceStatus) api.ServiceStatus {
-	if v.State != "" {
-		return v
-	}
-	switch v.Ready = v.Healthy; {
-	case v.Completed:
-		v.State = api.StateCompleted
-	case v.Desired == 0 && strings.HasPrefix(v.ScaleReason, "stopped"):
-		v.State = api.StateStopped
-	case v.Rollout != nil && v.Rollout.Outcome == fsm.Rolling:
-		v.State = api.StateUpdating
-	case v.Healthy < v.Desired || v.Healthy == 0:
-		v.State, v.Cause = api.StateUnhealthy, fmt.Sprintf("see 'orchctl ps %s'", v.Name)
-	default:
-		v.State = api.StateHealthy
-	}
-	return v
-}
-
-// FillStates applies WithState to each service, for JSON output.
-func FillStates(services []api.ServiceStatus) {
-	for i, v := range services {
-		services[i] = WithState(v)
-	}
-}
-
 // ServiceTable writes the table of 'orchctl ls'.
 func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 	header := "SERVICE\tPROJECT\tSTATE\tREADY\tIMAGE\tADDRESS\tAGE\t"

@@ -9,7 +9,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -112,7 +111,7 @@ func (a Commands) Undrain() *cobra.Command {
 		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
 		ValidArgsFunction: a.CompleteNode,
 		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, args []string) error {
-			unchanged, err := cli.RunChange(ctx, c, "node-undrained", args[0], func() error { return c.UndrainNode(ctx, args[0]) })
+			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.UndrainNode(ctx, args[0]) })
 			if err != nil {
 				return err
 			}

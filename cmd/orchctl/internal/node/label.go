@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 )
 
 // Label returns 'orchctl label'.
@@ -33,7 +32,9 @@ containers of every service are first spread across the values of the zone label
 				}
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := cli.RunChange(ctx, c, "node-labelled", args[0], func() error { return c.LabelNode(ctx, args[0], l) })
+				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
+					return c.LabelNode(ctx, args[0], l)
+				})
 				if err != nil {
 					return err
 				}

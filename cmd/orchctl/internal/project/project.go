@@ -122,7 +122,7 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 				return err
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := cli.RunChange(ctx, c, "project-", "", func() error {
+				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
 					return c.CreateProject(ctx, api.NewProject{Name: args[0], ProjectSettings: settings})
 				})
 				if err != nil {
@@ -167,7 +167,9 @@ that are running keep their hosts and ports.`,
 				return fmt.Errorf("nothing to set for project %s: pass a flag such as --host, --port, --call-all or --preview-domain", args[0])
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := cli.RunChange(ctx, c, "project-", "", func() error { return c.SetProject(ctx, args[0], change) })
+				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
+					return c.SetProject(ctx, args[0], change)
+				})
 				if err != nil {
 					return err
 				}

@@ -158,9 +158,6 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 	}
 	if rule.Whole && len(args) == 0 {
 		inside, err = true, cli.WithUsage(cmd, a.Project.Require())
-		if err == nil && rule.Changes {
-			err = a.Project.ReadDependencies(ctx, c)
-		}
 	}
 	if err == nil && inside && rule.Changes && !quiet {
 		fmt.Fprintf(a.Stderr, "project %s (%s)\n", a.Project.Name, a.Project.Origin)

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/connection"
 	"orch/cmd/orchctl/internal/credentials"
 	"orch/cmd/orchctl/internal/describe"
@@ -53,7 +52,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 		return d, fmt.Errorf("%w: %q; run 'orchctl ls' to list services", fsm.ErrNoSuchService, name)
 	}
 	a.warnIfStale(s)
-	d.ServiceStatus, d.Events = cli.WithState(s.Services[i]), []api.Event{}
+	d.ServiceStatus, d.Events = s.Services[i], []api.Event{}
 	if d.Containers, err = c.PSAll(ctx); err != nil {
 		return d, err
 	}

@@ -64,7 +64,6 @@ func (a Commands) List() *cobra.Command {
 			a.warnIfStale(s)
 			services := append([]api.ServiceStatus{}, s.Services...) // [] rather than null in JSON
 			services = slices.DeleteFunc(services, func(v api.ServiceStatus) bool { return a.Project.HidesService(v.Name) })
-			cli.FillStates(services)
 			return a.Print(services, func(w io.Writer) {
 				cli.ServiceTable(w, services, a.Wide)
 				if len(services) == 0 {

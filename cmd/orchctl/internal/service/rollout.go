@@ -57,7 +57,6 @@ services that still run an image that it leaves.`,
 func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to uint64,
 	yes bool) (map[string]api.RollbackPlan, error) {
 	plans, ask, screen := map[string]api.RollbackPlan{}, false, cli.Session{Stdout: a.Stderr}
-	risky := func(c api.Change) bool { return c.Key == "volumes" || strings.HasPrefix(c.Key, "secret") }
 	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		p, err := c.PlanRollback(ctx, name, to)
 		if errors.Is(err, api.ErrNoRoute) {
@@ -66,7 +65,7 @@ func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to u
 			return err
 		}
 		plans[name] = p
-		ask = ask || p.NeedsConfirmation || p.Update == nil && slices.ContainsFunc(p.Changes, risky) // an older node's
+		ask = ask || p.NeedsConfirmation
 		err = screen.Print(nil, func(w io.Writer) { apply.RollbackTable(w, p) })
 		return cmp.Or(err, apply.CheckRollback(ctx, c, p, a.Stderr))
 	})

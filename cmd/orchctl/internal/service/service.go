@@ -53,7 +53,7 @@ such as in a script, it does not ask.`,
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			var errs []error
 			for _, name := range args {
-				unchanged, err := cli.RunChange(ctx, c, "service-removing", name, func() error { return c.Delete(ctx, name) })
+				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.Delete(ctx, name) })
 				if err == nil {
 					err = a.PrintState(unchanged, map[string]string{"deleted": name},
 						"service %s is draining; it will be removed when its last request has finished", name)
@@ -85,11 +85,7 @@ func (a Commands) Scale() *cobra.Command {
 			count = n
 		}
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-			kind := "scale-by-hand"
-			if count == 0 {
-				kind = "scale-auto"
-			}
-			unchanged, err := cli.RunChange(ctx, c, kind, args[0], func() error { return c.Scale(ctx, args[0], count) })
+			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.Scale(ctx, args[0], count) })
 			if err != nil {
 				return err
 			}

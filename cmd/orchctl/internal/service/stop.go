@@ -11,7 +11,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 )
 
@@ -39,13 +38,14 @@ Without SERVICE, the whole project is stopped, each service before those that it
 }
 
 // changeServices requests a change of all services before it waits for any with finish, because they
-// may need each other without saying so. kind is that of cli.RunChange.
-func (a invocation) changeServices(cmd *cobra.Command, services []string, kind string, change func(*api.Client, context.Context, string) error,
+// may need each other without saying so.
+func (a invocation) changeServices(cmd *cobra.Command, services []string, change func(*api.Client, context.Context, string) error,
 	finish func(c *api.Client, name string, unchanged bool) error) error {
 	var requested []string
 	unchanged := map[string]bool{}
 	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) (err error) {
-		if unchanged[name], err = cli.RunChange(ctx, c, kind, name, func() error { return change(c, ctx, name) }); err == nil {
+		unchanged[name], err = c.RunChange(ctx, func(ctx context.Context) error { return change(c, ctx, name) })
+		if err == nil {
 			requested = append(requested, name)
 		}
 		return err
@@ -59,7 +59,7 @@ func (a invocation) changeServices(cmd *cobra.Command, services []string, kind s
 }
 
 func (a invocation) stopServices(cmd *cobra.Command, services []string, wait time.Duration) error {
-	return a.changeServices(cmd, services, "service-stopped", (*api.Client).StopService, func(c *api.Client, name string, unchanged bool) error {
+	return a.changeServices(cmd, services, (*api.Client).StopService, func(c *api.Client, name string, unchanged bool) error {
 		if wait == 0 {
 			return a.PrintState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'", name)
 		}
@@ -97,7 +97,7 @@ that it depends on. A service that has completed does not run again.`,
 }
 
 func (a invocation) startServices(cmd *cobra.Command, services []string, wait time.Duration) error {
-	return a.changeServices(cmd, services, "service-started", (*api.Client).StartService, func(c *api.Client, name string, unchanged bool) error {
+	return a.changeServices(cmd, services, (*api.Client).StartService, func(c *api.Client, name string, unchanged bool) error {
 		if wait == 0 {
 			return a.PrintState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'", name)
 		}
