@@ -61,10 +61,7 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 			}
 		}
 		_, digits, _ := strings.Cut(i.Key, ":")
-		revisions := strings.Join(i.Services, ", ")
-		if revisions == "" {
-			revisions = "-"
-		}
+		revisions := cli.OrDash(strings.Join(i.Services, ", "))
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s", i.Name, digits[:min(12, len(digits))], size, revisions, strings.Join(nodes, ", "))
 		if hasProjects {
 			var projects []string
@@ -166,17 +163,11 @@ func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List the registries with stored credentials", Args: cobra.NoArgs,
 		Example: "  orchctl registry list",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			list, err := c.Registries(ctx)
-			if err != nil {
-				return err
+		RunE: cli.Show(&a.Session, (*api.Client).Registries, func(w io.Writer, list []api.RegistryInfo) {
+			fmt.Fprintln(w, "REGISTRY\tUSER\tSINCE\tBY")
+			for _, r := range list {
+				cli.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Host, r.User, r.Since.Local().Format(time.DateTime), r.By)
 			}
-			return a.Print(list, func(w io.Writer) {
-				fmt.Fprintln(w, "REGISTRY\tUSER\tSINCE\tBY")
-				for _, r := range list {
-					cli.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Host, r.User, r.Since.Local().Format(time.DateTime), r.By)
-				}
-			})
 		}),
 	}
 }

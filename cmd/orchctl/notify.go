@@ -90,13 +90,7 @@ func (a *app) notifyListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the notification targets and their delivery status", Args: cobra.NoArgs,
 		Example: "  orchctl notify ls",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			list, err := c.NotifyTargets(ctx)
-			if err != nil {
-				return err
-			}
-			return a.Print(list, func(w io.Writer) { notifyTable(w, list) })
-		}),
+		RunE:    cli.Show(&a.Session, (*api.Client).NotifyTargets, notifyTable),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -86,6 +87,23 @@ func TestEveryCommandWithNamesKnowsItsProject(t *testing.T) {
 		})
 		for _, line := range lines { // a failure here usually means that the command does not use selection.Bind
 			wantRejectedWithoutChange(t, c.fakeLeader, name+" -p staging "+line, "belongs to project live, not to staging")
+		}
+	}
+}
+
+func TestEveryListKnowsItsProject(t *testing.T) {
+	serveTwoCopies(t, false)
+	lists := regexp.MustCompile(`^(List|Show|Print|Back up) .*\b(services?|volumes?|containers|jobs|backups)\b`)
+	var checked []string
+	for _, cmd := range leafCommands((&app{}).rootCommand()) {
+		if lists.MatchString(cmd.Short) && cmd.ValidateArgs(nil) == nil {
+			checked = append(checked, commandName(cmd))
+			wantRejected(t, commandName(cmd)+" -p none", "no such project") // or it does not use selection.Bind
+		}
+	}
+	for _, name := range []string{"ls", "ps", "volume ls", "job ls", "backup status"} {
+		if !slices.Contains(checked, name) {
+			t.Errorf("checked %q, want %s among them", checked, name)
 		}
 	}
 }

@@ -122,9 +122,7 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 			}
 		}
 		progress.Show(cmp.Or(strings.Join(missing, "; "), "the node has not listed the image"))
-		select {
-		case <-time.After(imagePollInterval):
-		case <-ctx.Done():
+		if await.Sleep(ctx, imagePollInterval) != nil {
 			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s",
 				fsm.FormatDuration(limit), strings.Join(missing, "; "))
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/connection"
 	"orch/cmd/orchctl/ui"
 	"orch/fsm"
@@ -68,7 +69,7 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 
 // uiConfig selects the cluster as every command does, and lists all the ways to reach it.
 func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
-	c, err := a.Connect(ctx)
+	c, err := a.connector.Connect(ctx)
 	if err != nil {
 		return ui.Config{}, err
 	}
@@ -124,10 +125,8 @@ func onEnter(ctx context.Context, in io.Reader, f func()) {
 		if !errors.Is(lines.Err(), syscall.EIO) {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if await.Sleep(ctx, time.Second) != nil {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

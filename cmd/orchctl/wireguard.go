@@ -85,10 +85,8 @@ func (a *app) turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStat
 		return last, err
 	}
 	for progress := await.NewProgress(&a.Session); ; progress.Show(last.String()) {
-		select {
-		case <-ctx.Done():
+		if await.Sleep(ctx, wireGuardPoll) != nil {
 			return last, fmt.Errorf("stopped waiting, but the nodes keep trying. %s", last)
-		case <-time.After(wireGuardPoll):
 		}
 		switch s, err := readWireGuardStatus(ctx, c); {
 		case err == nil && s.Mode == fsm.WireGuardOn && len(s.Problems) == 0:

@@ -2,6 +2,7 @@ package access
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -32,16 +33,13 @@ code is 1 if the entries of a node are missing.`,
 			if q.Since, q.Until, err = times.Parse(time.Now()); err != nil || q.Validate() != nil {
 				return cmp.Or(err, q.Validate())
 			}
-			c, err := a.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			p := auditPrinter{Session: a.Session, table: tabwriter.NewWriter(a.Stdout, 0, 0, 3, ' ', 0)}
-			if err = c.Audit(cmd.Context(), q, p.print); errors.Is(err, api.ErrNoRoute) {
-				return fmt.Errorf("the orchd at %s is too old to keep an audit log: upgrade it, or choose another node with --addr", c.Addr())
-			}
-			return errors.Join(err, p.finish(err == nil))
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) (err error) {
+				p := auditPrinter{Session: a.Session, table: tabwriter.NewWriter(a.Stdout, 0, 0, 3, ' ', 0)}
+				if err = c.Audit(cmd.Context(), q, p.print); errors.Is(err, api.ErrNoRoute) {
+					return fmt.Errorf("the orchd at %s is too old to keep an audit log: upgrade it, or choose another node with --addr", c.Addr())
+				}
+				return errors.Join(err, p.finish(err == nil))
+			})
 		},
 	}
 	f := cmd.Flags()

@@ -143,13 +143,7 @@ func (a Commands) certListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List certificates, their expiry, and hosts without one", Args: cobra.NoArgs,
 		Example: "  orchctl cert list",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			list, err := c.Certificates(ctx)
-			if err != nil {
-				return err
-			}
-			return a.Print(list, func(w io.Writer) { certTable(w, list) })
-		}),
+		RunE:    cli.Show(a.Session, (*api.Client).Certificates, certTable),
 	}
 }
 

@@ -86,10 +86,8 @@ func (a Commands) setPublicAPI(ctx context.Context, c *api.Client, want fsm.Publ
 		default:
 			last = strings.Join(publicAPIWarnings(s), "; ")
 		}
-		select {
-		case <-ctx.Done():
+		if await.Sleep(ctx, publicAPIPoll) != nil {
 			return fmt.Errorf("stopped waiting, but the setting is on: %s", last)
-		case <-time.After(publicAPIPoll):
 		}
 	}
 }

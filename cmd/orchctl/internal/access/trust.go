@@ -65,13 +65,7 @@ func DescribeUnconfirmed(o api.RevocationResult) (text string) {
 func (a Commands) Trust() *cobra.Command {
 	return &cobra.Command{
 		Use: "trust", Short: "Show the CA, certificates, join token and users", Args: cobra.NoArgs, Example: "  orchctl trust",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			t, err := c.Trust(ctx)
-			if err != nil {
-				return err
-			}
-			return a.Print(t, func(w io.Writer) { trustTable(w, t) })
-		}),
+		RunE: cli.Show(a.Session, (*api.Client).Trust, trustTable),
 	}
 }
 

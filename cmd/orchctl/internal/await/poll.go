@@ -112,3 +112,13 @@ func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Clien
 		}
 	}
 }
+
+// Sleep waits for d, or until ctx is canceled.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
@@ -216,7 +217,7 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 		cancel()
 		probes.stop()
 	}()
-	if err := sleep(ctx, probeMargin); err != nil {
+	if err := await.Sleep(ctx, probeMargin); err != nil {
 		return result, err
 	}
 	w, err := newRecoveryWatcher(ctx, c, result.ChaosTarget, probes.isServing)
@@ -231,7 +232,7 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	if err := w.waitForRecovery(ctx, done, opts.within+time.Duration(o.PauseMS)*time.Millisecond); err != nil {
 		return result, err
 	}
-	if err := sleep(ctx, probeMargin); err != nil {
+	if err := await.Sleep(ctx, probeMargin); err != nil {
 		return result, err
 	}
 	result.Noticed, result.NewLeader, result.Healthy = w.secondsUntil(w.noticed), w.secondsUntil(w.elected), w.secondsUntil(w.healthy)
@@ -254,19 +255,9 @@ func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosRequest, withi
 		if t, err = c.Chaos(ctx, o); err == nil || ctx.Err() != nil || time.Now().After(deadline) {
 			return t, err
 		}
-		if perr := sleep(ctx, probeMargin/4); perr != nil {
+		if perr := await.Sleep(ctx, probeMargin/4); perr != nil {
 			return t, perr
 		}
-	}
-}
-
-// sleep waits for d, or until ctx is canceled.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
 	}
 }
 

@@ -73,17 +73,31 @@ type ExitError struct {
 func (e ExitError) Error() string { return e.Err.Error() }
 
 // WithSlowClient is WithClient for a command whose --timeout has a longer default.
-func (s *Session) WithSlowClient(cmd *cobra.Command, timeout time.Duration, f func(context.Context, *api.Client) error) error {
+func (s *Session) WithSlowClient(cmd *cobra.Command, timeout time.Duration,
+	f func(context.Context, *api.Client) error) error {
 	if !cmd.Flags().Changed("timeout") {
 		s.Timeout = timeout
 	}
 	return s.WithClient(cmd, f)
 }
 
+// RunFunc is the RunE of a command.
+type RunFunc = func(cmd *cobra.Command, args []string) error
+
 // RunWithClient returns the RunE of a command that needs nothing before it connects.
-func (s *Session) RunWithClient(
-	f func(ctx context.Context, c *api.Client, args []string) error) func(*cobra.Command, []string) error {
+func (s *Session) RunWithClient(f func(ctx context.Context, c *api.Client, args []string) error) RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		return s.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return f(ctx, c, args) })
 	}
+}
+
+// Show returns the RunE of a command that only prints one response.
+func Show[T any](s *Session, fetch func(*api.Client, context.Context) (T, error), table func(io.Writer, T)) RunFunc {
+	return s.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+		v, err := fetch(c, ctx)
+		if err != nil {
+			return err
+		}
+		return s.Print(v, func(w io.Writer) { table(w, v) })
+	})
 }

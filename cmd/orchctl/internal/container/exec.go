@@ -1,6 +1,7 @@
 package container
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/term"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 )
@@ -165,12 +167,7 @@ func (i interruptibleInput) Read(b []byte) (int, error) {
 	if err != io.EOF {
 		return n, err
 	}
-	select {
-	case <-i.ctx.Done():
-		return n, context.Cause(i.ctx)
-	case <-time.After(interruptWait):
-		return n, io.EOF
-	}
+	return n, cmp.Or(await.Sleep(i.ctx, interruptWait), io.EOF)
 }
 
 // attachTerminal puts the terminal into raw mode and forwards its size. Calling restore undoes

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 )
 
@@ -39,9 +40,7 @@ func (a invocation) followSearch(ctx context.Context, c *api.Client, search api.
 			failedAt = time.Now()
 			fmt.Fprintf(a.Stderr, "warning: lost the connection to %s; the log continues where it stopped once a node responds\n", c.Addr())
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
+		if await.Sleep(ctx, time.Second) == nil {
 			c = a.Reconnect(ctx, c)
 		}
 	}

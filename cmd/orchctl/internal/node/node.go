@@ -2,7 +2,6 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -33,13 +32,7 @@ func (a Commands) Node() *cobra.Command {
 func (a Commands) List() *cobra.Command {
 	return &cobra.Command{
 		Use: "nodes", Short: "List nodes", Args: cobra.NoArgs, Example: "  orchctl nodes",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			nodes, err := c.Nodes(ctx)
-			if err != nil {
-				return err
-			}
-			return a.Print(nodes, func(w io.Writer) { Table(w, nodes) })
-		}),
+		RunE: cli.Show(a.Session, (*api.Client).Nodes, Table),
 	}
 }
 

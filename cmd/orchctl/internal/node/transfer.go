@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 )
 
 // Transfer returns 'orchctl transfer'.
@@ -51,9 +52,7 @@ func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (ap
 		if err == nil && s.Leader != "" && (s.Leader == to || to == "" && s.Leader != before) {
 			return s, nil
 		}
-		select {
-		case <-time.After(newLeaderPollInterval):
-		case <-ctx.Done():
+		if await.Sleep(ctx, newLeaderPollInterval) != nil {
 			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again",
 				newLeaderTimeout, s.Leader)
 		}

@@ -34,13 +34,7 @@ func (a Commands) Project() *cobra.Command {
 func (a Commands) listProjectsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List projects", Args: cobra.NoArgs, Example: "  orchctl project ls",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			list, err := c.Projects(ctx)
-			if err != nil {
-				return err
-			}
-			return a.Print(list, func(w io.Writer) { projectsTable(w, list) })
-		}),
+		RunE: cli.Show(a.Session, (*api.Client).Projects, projectsTable),
 	}
 }
 
@@ -87,8 +81,8 @@ func (f *projectFlags) register(cmd *cobra.Command) {
 	f.previews.register(cmd)
 }
 
-func (f *projectFlags) settings() (fsm.ProjectSettings, error) {
-	s := fsm.ProjectSettings{Hosts: []string{}, Ports: []int{}, CallAll: f.callAll}
+func (a Commands) readSettings(cmd *cobra.Command, f projectFlags) (s fsm.ProjectSettings, err error) {
+	s = fsm.ProjectSettings{Hosts: []string{}, Ports: []int{}, CallAll: f.callAll}
 	for _, host := range f.hosts {
 		s.Hosts = append(s.Hosts, fsm.NormalHost(strings.TrimSpace(host)))
 	}
@@ -102,7 +96,8 @@ func (f *projectFlags) settings() (fsm.ProjectSettings, error) {
 	slices.Sort(s.Hosts)
 	slices.Sort(s.Ports)
 	s.Hosts, s.Ports = slices.Compact(s.Hosts), slices.Compact(s.Ports)
-	return s, nil
+	s.Previews, err = a.readPreviewSettings(cmd, f.previews)
+	return s, err
 }
 
 func (a Commands) createProjectCommand() *cobra.Command {
@@ -114,10 +109,7 @@ containers call only its own services and those that name it in shared_with, and
 cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 		Example: "  orchctl project create shop-staging --host staging.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			settings, err := flags.settings()
-			if err == nil {
-				settings.Previews, err = a.readPreviewSettings(cmd, flags.previews)
-			}
+			settings, err := a.readSettings(cmd, flags)
 			if err != nil {
 				return err
 			}
@@ -146,10 +138,7 @@ that are running keep their hosts and ports.`,
 		Example: "  orchctl project set shop-staging --host staging.example.com --port 5433\n  orchctl project set monitoring --call-all=false\n" +
 			"  orchctl project set shop-staging --preview-domain preview.example.net --preview-auth team",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			settings, err := flags.settings()
-			if err == nil {
-				settings.Previews, err = a.readPreviewSettings(cmd, flags.previews)
-			}
+			settings, err := a.readSettings(cmd, flags)
 			if err != nil {
 				return err
 			}

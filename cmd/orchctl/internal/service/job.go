@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -211,10 +210,8 @@ func (a invocation) fetchJob(ctx context.Context, c *api.Client, q api.JobLogQue
 		if j, err := findJob(jobs, q.Service, q.Job); err != nil || !q.Follow || j.Request == "" || j.Stopped {
 			return j, err
 		}
-		select {
-		case <-time.After(await.PollInterval):
-		case <-ctx.Done():
-			return api.JobInfo{}, context.Cause(ctx)
+		if err := await.Sleep(ctx, await.PollInterval); err != nil {
+			return api.JobInfo{}, err
 		}
 	}
 }
@@ -235,11 +232,9 @@ func (a invocation) printRunOutput(ctx context.Context, c *api.Client, q api.Job
 	}
 	out := a.Stdout
 	if q.Times {
-		enc := json.NewEncoder(a.Stdout)
-		enc.SetEscapeHTML(false)
 		out = &cli.LineWriter{Each: func(line []byte) error {
 			at, text := logline.CutTimestamp(string(line))
-			return enc.Encode(jobLogLine{at, run.ID, text})
+			return a.PrintJSONLine(jobLogLine{at, run.ID, text})
 		}}
 	} else {
 		fmt.Fprintf(out, "--- run of %s %s, %s\n", formatJobTime(j, run.Started), j.Timezone, describeRun(run))

@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"orch/agent/api"
 	"orch/agent/stats"
@@ -86,7 +84,7 @@ func (a invocation) fetchStats(cmd *cobra.Command, q api.StatsQuery) (s api.Stat
 // only if a node refuses the query.
 func (a invocation) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 	separator := "\n"
-	if f, ok := a.Stdout.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if cli.IsTerminal(a.Stdout) {
 		separator = clearScreen
 	}
 	tick := time.NewTicker(statsRefreshInterval)
