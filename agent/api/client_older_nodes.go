@@ -102,6 +102,15 @@ func (c *Client) appliedWithoutEvent(ctx context.Context, since uint64) bool {
 	return true
 }
 
+// restartedRevision finds the revision of a restart, which may have been rolled back already.
+func (c *Client) restartedRevision(ctx context.Context, service string) uint64 {
+	list, _ := c.History(ctx, service) // the restart has succeeded in any case
+	if i := slices.IndexFunc(list, func(r RevisionInfo) bool { return r.From == 0 }); i >= 0 {
+		return list[i].Revision
+	}
+	return 0
+}
+
 // assembleOverview uses the routes that every release has.
 func (c *Client) assembleOverview(ctx context.Context) (Overview, error) {
 	report, err := c.Report(ctx)

@@ -73,6 +73,16 @@ func TestOwnersOfAnOlderNodeComeFromItsSpecs(t *testing.T) {
 	}
 }
 
+func TestRestartOnAnOlderNodeNamesItsRevision(t *testing.T) {
+	c := clientOf(respondWith(map[string]string{
+		"/v1/services/web/restart":   "{}",
+		"/v1/services/web/revisions": `[{"revision": 3, "from": 1}, {"revision": 2}, {"revision": 1}]`,
+	}))
+	if r, err := c.RestartService(t.Context(), "web", ""); err != nil || r.Revision != 2 {
+		t.Errorf("restart = %+v, %v; want revision 2, which 3 has rolled back", r, err)
+	}
+}
+
 func TestOlderNodeDoesNotSupportNoCreate(t *testing.T) {
 	older := clientOf(func(w http.ResponseWriter, r *http.Request) {
 		var request struct {

@@ -17,7 +17,7 @@ const movedTagTimeout = 4 * time.Second
 
 // Restarted is the response to a restart.
 type Restarted struct {
-	// Revision is the one that the restart has created. An older node leaves it out.
+	// Revision is the one that the restart has created. It is 0 if that is unknown.
 	Revision uint64 `json:"revision,omitempty"`
 	// Note says that the image's tag has moved, or that this could not be checked.
 	Note string `json:"note,omitempty"`
@@ -64,7 +64,11 @@ func hasImage(sv fsm.Service, name string) bool {
 
 // RestartService is Restart with the node's response.
 func (c *Client) RestartService(ctx context.Context, service, why string) (r Restarted, err error) {
-	return r, c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/restart", map[string]string{"why": why}, &r)
+	path := "/v1/services/" + url.PathEscape(service) + "/restart"
+	if err = c.call(ctx, http.MethodPost, path, map[string]string{"why": why}, &r); err == nil && r.Revision == 0 {
+		r.Revision = c.restartedRevision(ctx, service)
+	}
+	return r, err
 }
 
 // Restart replaces every container of a service with a rolling update.

@@ -160,8 +160,9 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 			end.Local().Format(time.DateTime), m.cfg.User, m.cfg.Role)
 		return r
 	}
-	if r.overview, r.err = n.client.Overview(ctx); r.overview.Services == nil { // an older node does not name the caller either
-		r.overview.User, r.overview.Role, r.overview.Services = m.cfg.User, m.cfg.Role, map[string]api.ServiceSettings{}
+	r.overview, r.err = n.client.Overview(ctx)
+	if o := &r.overview; o.Services == nil { // an older node does not name the caller either
+		o.User, o.Role, o.Services = m.cfg.User, m.cfg.Role, map[string]api.ServiceSettings{}
 	}
 	switch got, want := r.overview.Status.ClusterID, m.current().overview.Status.ClusterID; {
 	case r.err != nil:

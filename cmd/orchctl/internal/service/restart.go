@@ -96,13 +96,8 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		if err != nil || wait == 0 {
 			return err
 		}
-		if r.Revision == 0 { // an older node does not name it
-			list, err := c.History(ctx, name)
-			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.From == 0 }) // it may have been rolled back already
-			if err != nil || i < 0 {
-				return errors.Join(fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", name), err)
-			}
-			r.Revision = list[i].Revision
+		if r.Revision == 0 {
+			return fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", name)
 		}
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
