@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// changedHeader says whether the commands of a request changed the state. It is absent if that is unknown.
+// changedHeader reports whether the commands of a request changed the state. It is absent if that is unknown.
 const changedHeader = "Orch-Changed"
 
 // What a command did to the state.

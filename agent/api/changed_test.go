@@ -95,7 +95,8 @@ func TestRunChangeReadsTheEventsOfAnOlderNode(t *testing.T) {
 		bodies := map[string]string{"/v1/node/report": `{"applied_index": 7}`, "/v1/nodes/n1/undrain": "{}"}
 		c := clientOf(respondWith(bodies))
 		unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error {
-			bodies["/v1/node/report"], bodies["/v1/events"] = fmt.Sprintf(`{"applied_index": %d}`, node.applied), node.events
+			bodies["/v1/node/report"] = fmt.Sprintf(`{"applied_index": %d}`, node.applied)
+			bodies["/v1/events"] = node.events
 			return c.UndrainNode(ctx, "n1")
 		})
 		if err != nil || unchanged != node.want {

@@ -51,7 +51,7 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 const retryInterval = 50 * time.Millisecond
 
 // commit retries a user's write, and then waits until this node has applied it, so that the user
-// can read it back. The response says whether it changed anything.
+// can read it back. The response reports whether it changed anything.
 func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
 	err := retry(ctx, repeat, f)
 	setChangedHeader(ctx)
