@@ -120,7 +120,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "")
 	n1 := c.Nodes[0]
-	other := testcluster.New(binaries, filepath.Join(c.Dir, "o"), 1).Nodes[0]
+	other := testcluster.New(binariesFor(t), filepath.Join(c.Dir, "o"), 1).Nodes[0]
 	other.ID = "n1"
 	t.Cleanup(other.Kill)
 	if err := other.Start(ctx); err != nil {
@@ -278,6 +278,7 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 // can still join.
 func TestCARotatesUnderLoad(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3), "--profile=cloud") // as in TestClusterSurvivesHostileTraffic
 	n1 := c.Nodes[0]
 	if _, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {

@@ -50,15 +50,10 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	ec2 := httptest.NewServer(&a.ec2)
 	t.Cleanup(ec2.Close)
 	a.ec2Addr = ec2.Listener.Addr().String()
-	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // a closed port
-	a.cluster = testcluster.New(binaries, testutil.TempDir(t), 0)
+	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://"+testutil.ReserveAddr()) // a closed port
+	a.cluster = testcluster.New(binariesFor(t), testutil.TempDir(t), 0)
 	cleanUpCluster(t, a.cluster)
-	// Build with the same flags as orchd, to reuse the build cache.
-	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(binaries.Dir, "orchaws"), "-race", "./cmd/orchaws")
-	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=1")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	buildProgram(t, "../../cmd/orchaws")
 	return a
 }
 
@@ -75,7 +70,7 @@ func (a *fakeAWS) launch(ip string) *awsInstance {
 
 // command returns an orchaws command for this machine, with the fake systemctl in PATH.
 func (i *awsInstance) command(args ...string) *exec.Cmd {
-	argv := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "orchaws")}, args, []string{
+	argv := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "programs", "orchaws")}, args, []string{
 		"--notices=" + i.aws.bucket + "&prefix=notices/", "--snapshots=" + i.aws.bucket + "&prefix=snapshots/",
 		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s",
 		"--acts=" + filepath.Join(binaries.Dir, "context"),
@@ -247,7 +242,7 @@ func (a *fakeAWS) waitForCluster(limit time.Duration, machines ...*awsInstance) 
 func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 	runParallelIdle(t)
 	a := newFakeAWS(t)
-	at := testcluster.New(binaries, "", 3).Nodes // only for their addresses
+	at := testcluster.New(binariesFor(t), "", 3).Nodes // only for their addresses
 	one, two, three := a.launch(at[0].IP), a.launch(at[1].IP), a.launch(at[2].IP)
 	a.uploadService(withSecret(actsSpec(1, 1), secretValue))
 	a.boot(one, two, three)

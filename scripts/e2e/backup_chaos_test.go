@@ -67,6 +67,7 @@ func skipUnlessBackupChaos(t *testing.T) {
 // TestBackupChaos kills each party in each phase of a backup and of a restore.
 func TestBackupChaos(t *testing.T) {
 	skipUnlessBackupChaos(t)
+	runParallel(t)
 	disk := t.TempDir() // on tmpfs, each round would read all files instead of the changed ones
 	c := newVolumeCluster(t, 3, postgresImage(t), func(n *testcluster.Node) { n.VolumeDisk = filepath.Join(disk, n.ID) })
 	c.ctx = t.Context() // all cases together may take longer than one test

@@ -19,6 +19,7 @@ import (
 // impact. It reverts its faults even if it is killed.
 func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	dev := newClone(t, "process", 3)
 	file := filepath.Join(dev.workDir, "deploy/acts.yaml")
 	spec, err := os.ReadFile(file)

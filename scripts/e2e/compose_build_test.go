@@ -38,11 +38,7 @@ func TestComposeBuild(t *testing.T) {
 	runParallel(t)
 	c, ctx := clusterWithOwnEngines(t, 1, "--registries=off")
 	node, dir, project := c.Nodes[0], t.TempDir(), fmt.Sprintf("build%08x", rand.Uint32())
-	compile := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, "app", "owner"), "./testdata/owner")
-	compile.Env = testutil.StaticBuildEnv()
-	if out, err := compile.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	copyProgram(t, "./testdata/owner", filepath.Join(dir, "app", "owner"))
 	write := func(name, content string) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {

@@ -73,12 +73,9 @@ func busyboxImage(t *testing.T) string {
 		}
 		t.Skip("needs root, a Docker Engine and two packages (apt-get install busybox-static mmdebstrap)")
 	}
-	image := fmt.Sprintf("%s-busybox-%08x", binaries.Image, rand.Uint32())
-	if out, err := exec.CommandContext(t.Context(), "sh", "testdata/busybox.sh", t.TempDir(), image).CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", image, err, out)
-	}
-	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
-	return image
+	return sharedImage(t, "busybox", func(dir, image string) error {
+		return runBuild(".", "sh", "testdata/busybox.sh", dir, image)
+	})
 }
 
 // composeProject is a copy of a directory in testdata/compose.
@@ -97,25 +94,10 @@ func newComposeProject(t *testing.T, name, image string) *composeProject {
 	p.restoreFiles()
 	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", project+"-"+name) }) // if it was built
 	for i := 1; strings.Contains(p.read("compose.yaml"), fmt.Sprintf("${PORT_%d}", i)); i++ {
-		p.ports = append(p.ports, unusedFixedPort(t))
+		p.ports = append(p.ports, strconv.Itoa(testutil.ReservePort()))
 		p.env = append(p.env, fmt.Sprintf("PORT_%d=%s", i, p.ports[i-1]))
 	}
 	return p
-}
-
-// unusedFixedPort returns a free port below the range from which the kernel assigns them, so that
-// no outgoing connection takes it in the meantime.
-func unusedFixedPort(t *testing.T) string {
-	t.Helper()
-	for range 100 {
-		port := strconv.Itoa(20000 + rand.IntN(10000))
-		if l, err := net.Listen("tcp", ":"+port); err == nil {
-			l.Close()
-			return port
-		}
-	}
-	t.Fatal("found no free port")
-	return ""
 }
 
 // restoreFiles undoes what containers wrote to the directory, and adds a configuration file that is

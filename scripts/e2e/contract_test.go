@@ -31,7 +31,7 @@ func TestAPIContractThroughProxy(t *testing.T) {
 func TestAPIContractWithSeparateUsersService(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 0, "")
-	n := testcluster.AddNode(c, "n1", "127.0.77.1")
+	n := testcluster.AddNode(c, "n1", testutil.ReserveNetwork()+".1")
 	if err := c.Up(ctx, ""); err != nil {
 		t.Fatal(err)
 	}

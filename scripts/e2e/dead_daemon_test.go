@@ -14,6 +14,7 @@ import (
 // shown as degraded, and that the same container serves again when orchd is back.
 func TestRequestsAvoidADeadDaemon(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, strings.Replace(statelessSpec(3, 3), "max: 3}", "max: 3, per_node: 1}", 1))
 	via, victim := c.Nodes[0], c.Nodes[2]
 	before, err := via.WaitHealthy(stepContext(t, ctx, time.Minute), 3)

@@ -20,6 +20,7 @@ import (
 // automatically once there is space.
 func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx, leader, small := clusterWithSmallDisk(t, 3)
 	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 100*time.Millisecond, func() error {
 		_, err := leader.Ctl(ctx, "transfer", small.ID)
@@ -58,6 +59,7 @@ func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
 // at a time and stop there, and no request may fail, not even through that node.
 func TestDrainNodeWithFullDisk(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx, leader, small := clusterWithSmallDisk(t, 6)
 	var before []testcluster.Row
 	err := testcluster.Poll(stepContext(t, ctx, 90*time.Second), 50*time.Millisecond, func() error {

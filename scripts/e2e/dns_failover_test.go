@@ -41,6 +41,7 @@ func waitForDNS(t *testing.T, ctx context.Context, d *testutil.DNS, what string,
 // drained and restarted. Every node reports failed updates.
 func TestDNSFailover(t *testing.T) {
 	runParallelIdle(t)
+	useRaceDetector(t)
 	d := testutil.NewDNS(t)
 	c, ctx := startCluster(t, 3, "", "--dns-name="+actsDomain, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 	waitForDNS(t, ctx, d, "a new cluster", c.Nodes...)

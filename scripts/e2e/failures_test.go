@@ -17,6 +17,7 @@ import (
 // through a live node fails, except those in flight in the container that died.
 func TestThreeNodesUnderLoad(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(6, 6))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)

@@ -21,29 +21,6 @@ import (
 	"orch/scripts/testutil"
 )
 
-// testdataImage builds an image that contains only a binary from testdata.
-func testdataImage(t *testing.T, name string) string {
-	t.Helper()
-	if binaries.Engine != "docker" {
-		t.Skip("needs a Docker Engine")
-	}
-	// Parallel tests may build the same binary. The label gives each its own image.
-	dir, image := t.TempDir(), fmt.Sprintf("%s-%s-%08x", binaries.Image, name, rand.Uint32())
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), "./testdata/"+name)
-	build.Env = testutil.StaticBuildEnv()
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), fmt.Appendf(nil, "FROM scratch\nCOPY %s /\nENTRYPOINT [\"/%s\"]\n", name, name), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := testcluster.Docker(t.Context(), "build", "-q", "--no-cache", "--label", "test="+image, "-t", image, dir); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
-	return image
-}
-
 // A gRPC server runs with a minimal spec, every node accepts calls for it, and no call fails while
 // its containers are replaced.
 func TestGRPCService(t *testing.T) {

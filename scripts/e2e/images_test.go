@@ -33,7 +33,7 @@ func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.C
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(binaries, dir, n)
+	c := testcluster.New(binariesFor(t), dir, n)
 	cleanUpCluster(t, c)
 	for _, n := range c.Nodes {
 		n.ExtraArgs = flags

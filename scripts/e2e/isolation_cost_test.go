@@ -14,6 +14,7 @@ import (
 // TestIsolationCost is a benchmark. It alternates between an open and an isolated project on one node,
 // before and after that node has got 100 isolated projects, and prints the medians.
 func TestIsolationCost(t *testing.T) {
+	runAlone(t, isBenchmark)
 	if os.Getenv("BENCH_ISOLATION") == "" {
 		t.Skip("run make bench-isolation")
 	}

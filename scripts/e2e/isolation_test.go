@@ -99,9 +99,9 @@ func (c callerCluster) waitForCall(caller, callee string, matches func(api.Call)
 	}))
 }
 
-// One node has all the containers, so that each could reach the others' addresses. The test runs alone,
-// because another test's node could take this one's service addresses while it restarts.
+// One node has all the containers, so that each could reach the others' addresses.
 func TestStagingCannotCallProduction(t *testing.T) {
+	runParallel(t)
 	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
 	const db = "name: db, command: [serve, shop], aliases: [shop_db]"
 	c.apply("shop", db, "name: cache, command: [serve, shop]")
@@ -155,7 +155,7 @@ func TestStagingCannotCallProduction(t *testing.T) {
 // the calls that it would cut.
 func TestUpgradeKeepsCallsBetweenProjects(t *testing.T) {
 	runParallelIdle(t)
-	orchd := buildRelease(t, stepContext(t, context.Background(), 10*time.Minute), thirdRelease)
+	orchd := buildRelease(t, thirdRelease)
 	c := startCallerCluster(t, 2, func(n *testcluster.Node) {
 		manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 // then a run that times out.
 func TestJobsRunOnce(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	spec := "name: shop\nimage: " + testdataImage(t, "migrate") + "\nrollout: {steady: 1s, healthy_within: 5m}\njobs:\n" +
 		"  backup: {schedule: '30 2 29 2 *', timezone: Europe/Berlin, command: [/migrate, backup]}\n"
 	c, ctx := startCluster(t, 2, "")

@@ -13,6 +13,7 @@ import (
 // A command waits for an election instead of failing.
 func TestWriteDuringElection(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10))
 	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {
@@ -40,6 +41,7 @@ func TestWriteDuringElection(t *testing.T) {
 // caught up when join returns.
 func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
@@ -84,8 +86,9 @@ func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
 // init can be run again.
 func TestInterruptedInitCanBeFinished(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 1, "")
-	outsider := testcluster.New(binaries, filepath.Join(c.Dir, "x"), 1).Nodes[0]
+	outsider := testcluster.New(binariesFor(t), filepath.Join(c.Dir, "x"), 1).Nodes[0]
 	outsider.ID = "n2"
 	t.Cleanup(outsider.Kill)
 	if err := outsider.Start(ctx); err != nil {
@@ -116,6 +119,7 @@ func TestInterruptedInitCanBeFinished(t *testing.T) {
 // failing.
 func TestJoinDuringElection(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, "")
 	leader, err := c.Leader(stepContext(t, ctx, 10*time.Second))
 	if err != nil {

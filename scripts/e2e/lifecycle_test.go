@@ -20,6 +20,7 @@ import (
 // 0. Its containers keep running.
 func TestGracefulShutdownOnSIGTERM(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 10))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
@@ -134,6 +135,7 @@ func checkLocalRestart(t *testing.T, ctx context.Context, n *testcluster.Node) {
 // that need a leader fail with an error that says so.
 func TestServesWithoutQuorum(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3))
 	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
 	if err != nil {
@@ -211,7 +213,7 @@ func TestServesWithoutQuorum(t *testing.T) {
 func TestDuplicateNodeIDOrAddressIsRejected(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 2, "")
-	outsider := testcluster.New(binaries, filepath.Join(c.Dir, "x"), 1).Nodes[0]
+	outsider := testcluster.New(binariesFor(t), filepath.Join(c.Dir, "x"), 1).Nodes[0]
 	t.Cleanup(outsider.Kill)
 	outsider.ID = c.Nodes[1].ID
 	if err := outsider.Start(ctx); err != nil {
@@ -226,7 +228,7 @@ func TestDuplicateNodeIDOrAddressIsRejected(t *testing.T) {
 		t.Error(err)
 	}
 	n := c.Nodes[1]
-	twin := testcluster.New(binaries, filepath.Join(c.Dir, "y"), 1).Nodes[0]
+	twin := testcluster.New(binariesFor(t), filepath.Join(c.Dir, "y"), 1).Nodes[0]
 	twin.ID, twin.IP = "n9", n.IP
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -137,7 +137,7 @@ func newDualStackNode(t *testing.T) dualStackNode {
 	if os.Geteuid() != 0 {
 		t.Skip("network namespaces need root")
 	}
-	d := dualStackNode{t: t, cluster: testcluster.New(binaries, testutil.TempDir(t), 0)}
+	d := dualStackNode{t: t, cluster: testcluster.New(binariesFor(t), testutil.TempDir(t), 0)}
 	d.machine, d.client = d.addNamespace(), d.addNamespace()
 	d.ip(d.machine, "link add eth0 type veth peer name eth0 netns "+d.client.ns)
 	for nn, host := range map[*netNamespace]string{d.machine: "1", d.client: "100"} {

@@ -30,6 +30,7 @@ func medianOf(samples []time.Duration) time.Duration {
 // TestLogSearchCost is a benchmark. It compares 'logs --grep' on 1 GiB of kept output with gzip and grep on
 // the same files, and prints the medians.
 func TestLogSearchCost(t *testing.T) {
+	runAlone(t, isBenchmark)
 	skipUnlessLogsBenchmark(t)
 	c := newVolumeCluster(t, 1, "")
 	c.must(c.via.Stop(time.Minute))
@@ -92,6 +93,7 @@ func peakMemory(n *testcluster.Node) string {
 // TestRepairCostOfLogs is a benchmark. It alternates between a container without output and one with 30 MB,
 // on a node that keeps logs and on one that does not, and prints the medians.
 func TestRepairCostOfLogs(t *testing.T) {
+	runAlone(t, isBenchmark)
 	skipUnlessLogsBenchmark(t)
 	const rounds = 9
 	image, samples := testdataImage(t, "talker"), map[string][]time.Duration{}

@@ -59,6 +59,7 @@ func (c *volumeCluster) followLogs(via *testcluster.Node, args ...string) func()
 // the removal of the service, and until its project is removed.
 func TestLogsOutliveContainers(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "talker"))
 	deploy := func(spec string) {
 		path, err := c.WriteSpec("spec", strings.ReplaceAll(spec, "IMAGE", c.image))

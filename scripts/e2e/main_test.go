@@ -44,13 +44,13 @@ func runTests(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	// The race detector would distort the benchmarks, and make the chaos cases take several times as long.
-	binaries, err = testcluster.Build(ctx, root, dir, os.Getenv("BENCH_FREEZE")+os.Getenv("BENCH_ISOLATION")+os.Getenv("BENCH_LOGS")+os.Getenv("BENCH_PREVIEWS")+os.Getenv("CHAOS_BACKUPS") == "")
+	binaries, err = testcluster.Build(ctx, root, dir)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
 	}
 	defer binaries.Close()
+	defer removeBaseImages()
 	return m.Run()
 }
 
@@ -91,7 +91,7 @@ func startClusterWith(t *testing.T, n int, yaml string, configure func(*testclus
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	c := testcluster.New(binaries, testutil.TempDir(t), n)
+	c := testcluster.New(binariesFor(t), testutil.TempDir(t), n)
 	for _, n := range c.Nodes {
 		configure(n)
 	}
@@ -111,6 +111,8 @@ func startClusterWith(t *testing.T, n int, yaml string, configure func(*testclus
 
 // cleanUpCluster stops a cluster and removes its directory when the test ends.
 func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
+	t.Helper()
+	requireScheduled(t)
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, n := range c.Nodes {
@@ -135,7 +137,7 @@ func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
 				}
 			}
 		}
-		for _, n := range c.Nodes { // orchd is built with the race detector
+		for _, n := range c.Nodes { // see useRaceDetector
 			log, err := os.ReadFile(n.LogFile())
 			if i := strings.Index(string(log), "WARNING: DATA RACE"); err == nil && i >= 0 {
 				t.Errorf("%s:\n%.4000s", n.ID, log[i:])

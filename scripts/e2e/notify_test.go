@@ -102,6 +102,7 @@ func (w *webhook) waitForOne(ctx context.Context, messages ...string) {
 // Two clusters lose their leaders during the same minute. Only the larger one can elect another.
 func TestNotificationsSurviveTheLeader(t *testing.T) {
 	runParallelIdle(t)
+	useRaceDetector(t)
 	large, ctx := startCluster(t, 3, "")
 	small, _ := startCluster(t, 2, "")
 	waitForRoles(t, ctx, large.Nodes[0], map[string]string{"n1": "leader", "n2": "voter", "n3": "voter"})

@@ -1,16 +1,18 @@
 package e2e
 
 import (
+	"strings"
+	"sync"
 	"testing"
 	"time"
 )
 
 // More busy clusters than this starve each other on two cores. Tests that mostly wait have their
-// own slot, because with -parallel alone they would either occupy the busy tests' slots or run
+// own slots, because with -parallel alone they would either occupy the busy tests' slots or run
 // last.
 var (
-	busySlots = make(chan struct{}, 3)
-	idleSlots = make(chan struct{}, 1)
+	busySlots = make(chan struct{}, 4)
+	idleSlots = make(chan struct{}, 2)
 )
 
 // runParallel runs a test in parallel with a limited number of others.
@@ -25,8 +27,24 @@ func runParallelIdle(t *testing.T) {
 	acquireSlot(t, idleSlots)
 }
 
+// aloneReason is why a test cannot run beside others.
+type aloneReason string
+
+const (
+	needsHostFirewall aloneReason = "it changes or inspects this machine's firewall"
+	isBenchmark       aloneReason = "it measures time"
+)
+
+// runAlone runs a test before the parallel ones.
+func runAlone(t *testing.T, reason aloneReason) {
+	t.Helper()
+	t.Log("runs alone, because", reason)
+	scheduled.add(t)
+}
+
 func acquireSlot(t *testing.T, slots chan struct{}) {
 	t.Helper()
+	scheduled.add(t)
 	t.Parallel()
 	slots <- struct{}{}
 	began := time.Now()
@@ -34,4 +52,33 @@ func acquireSlot(t *testing.T, slots chan struct{}) {
 		t.Logf("took %.1f s after getting a slot", time.Since(began).Seconds())
 		<-slots
 	})
+}
+
+// scheduled has the tests that have said how they run.
+var scheduled testSet
+
+// requireScheduled keeps a test from running alone by omission, and from coming to depend on that.
+func requireScheduled(t *testing.T) {
+	t.Helper()
+	if !scheduled.has(t) {
+		t.Fatal("call runParallel, runParallelIdle or runAlone before starting a cluster")
+	}
+}
+
+// testSet is a set of running tests, each with its subtests.
+type testSet struct{ names sync.Map }
+
+func (s *testSet) add(t *testing.T) {
+	s.names.Store(t.Name(), true)
+	t.Cleanup(func() { s.names.Delete(t.Name()) })
+}
+
+func (s *testSet) has(t *testing.T) bool {
+	for name := t.Name() + "/"; strings.Contains(name, "/"); {
+		name = name[:strings.LastIndex(name, "/")]
+		if _, ok := s.names.Load(name); ok {
+			return true
+		}
+	}
+	return false
 }

@@ -85,6 +85,7 @@ func nginxImage(t *testing.T, conf string) string {
 // longer than --hold and nginx's connect timeout. So do connections to a published port.
 func TestPlannedPauseFailsNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	if testcluster.ProxyPort() != "80" {
 		t.Skip("service addresses need root")
 	}

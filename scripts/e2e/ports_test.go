@@ -208,6 +208,7 @@ func (nn *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
 // Of all 65,535 ports, only the public one serves a client without a certificate. A container's
 // port is reachable only from nodes, even after the firewall rules are flushed.
 func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
+	runAlone(t, needsHostFirewall)
 	nn := newNetNamespace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
@@ -215,7 +216,7 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(binaries, dir, 0)
+	c := testcluster.New(binariesFor(t), dir, 0)
 	cleanUpCluster(t, c)
 	foreign := nn.scanPorts(nn.outsiderIP) // ports that other services have open
 	n := nn.addNodes(c)

@@ -64,6 +64,7 @@ func TestPostgresRecipe(t *testing.T) {
 	if os.Getenv("POSTGRES") == "" {
 		t.Skip("takes several minutes: run make test-postgres")
 	}
+	runParallel(t)
 	dir := t.TempDir()
 	// The recoveries need the repository that the update fills.
 	for _, step := range []struct {

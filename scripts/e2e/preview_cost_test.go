@@ -53,6 +53,7 @@ func previewBenchmarkImage(t *testing.T) string {
 // TestWakeCost is a benchmark. It alternates between a request to a sleeping preview and 'compose up' of the
 // same file, each until the first response, and prints the medians.
 func TestWakeCost(t *testing.T) {
+	runAlone(t, isBenchmark)
 	c, file := newPreviewBenchmark(t, previewBenchmarkImage(t))
 	programs, err := testutil.Debian13Programs(t.Context())
 	c.must(err)
@@ -91,6 +92,7 @@ func TestWakeCost(t *testing.T) {
 // TestSleepCost is a benchmark. It compares, at the same time, the CPU time of two idle nodes that run the
 // same project. One of them also has 100 sleeping previews of it.
 func TestSleepCost(t *testing.T) {
+	runAlone(t, isBenchmark)
 	const previews, span = 100, 30 * time.Second
 	image := previewBenchmarkImage(t)
 	without, _ := newPreviewBenchmark(t, image)

@@ -57,6 +57,7 @@ func (c *volumeCluster) awaitNoContainers(services ...string) {
 
 func TestPreviewSleepsAndWakesWithoutItsLeader(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	c.ctl("project", "create", "shop", "--preview-domain", "test")
 	c.ctl("preview", "up", "a", "-p", "shop", "-f", c.previewFile(sleepingFile))

@@ -28,11 +28,7 @@ func TestIsolatedProjectsRunTheirOwnBuilds(t *testing.T) {
 	runParallel(t)
 	c, ctx := clusterWithOwnEngines(t, 1, "--registries=off")
 	node, dir := c.Nodes[0], t.TempDir()
-	compile := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, "owner"), "./testdata/owner")
-	compile.Env = testutil.StaticBuildEnv()
-	if out, err := compile.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	copyProgram(t, "./testdata/owner", filepath.Join(dir, "owner"))
 	for name, content := range map[string]string{
 		"Dockerfile": "FROM scratch\nCOPY owner /\nARG RELEASE\nLABEL release=$RELEASE\nENTRYPOINT [\"/owner\"]\n",
 		"run.yaml":   projectBuildFile, "build.yaml": projectBuildFile + "    pull_policy: build\n    build: {context: ., args: [RELEASE]}\n",

@@ -19,6 +19,7 @@ import (
 // A lost node that returns is excluded and can rejoin.
 func TestRecoverFromLostQuorum(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 5, actsSpec(2, 6))
 	first := c.Nodes[0]
 	if _, err := first.WaitHealthy(stepContext(t, ctx, 60*time.Second), 2); err != nil {

@@ -16,6 +16,7 @@ import (
 // the same port.
 func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 1, actsSpec(2, 10)+"health: {silence: 2s}\n")
 	n := c.Nodes[0]
 	rows, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2)

@@ -54,6 +54,7 @@ func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster
 // wait.
 func TestNodeRestartFailsNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx, end := startClusterUnderLoad(t, nil)
 	for _, n := range c.Nodes {
 		began := time.Now()
@@ -78,6 +79,7 @@ func TestNodeRestartFailsNoRequest(t *testing.T) {
 // away waits for the old process's connections to drain.
 func TestHandoverFailsNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	const drain = 10 * time.Second
 	flags, streamSpec := streamService(t, 3, drain)
 	c, ctx, end := startClusterUnderLoad(t, flags)

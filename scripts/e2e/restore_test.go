@@ -17,6 +17,7 @@ import (
 // runs the exact commands from docs/recovery.md. Without the key the restore is rejected. With it,
 // the services run as before, including the secret in their environment.
 func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
+	runParallel(t)
 	page, err := os.ReadFile("../../docs/recovery.md")
 	if err != nil {
 		t.Fatal(err)
@@ -30,14 +31,15 @@ func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 		}
 		return n.Ctl(ctx, append(strings.Fields(command), "--yes")...)
 	}
-	t.Chdir(t.TempDir())
+	dir := t.TempDir()
 	var lost string
-	t.Run("save", func(t *testing.T) { lost = saveSnapshotsWithSecret(t, "monday.snap", "cluster.key") })
+	t.Run("save", func(t *testing.T) { lost = saveSnapshotsWithSecret(t, dir, "monday.snap", "cluster.key") })
 	if lost == "" {
 		t.FailNow()
 	}
 	c, ctx := startCluster(t, 1, "")
 	n := c.Nodes[0]
+	n.WorkDir = dir
 	s, err := n.Status(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -67,10 +69,11 @@ func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 }
 
 // saveSnapshotsWithSecret runs a cluster whose service has a secret and was scaled manually. It
-// saves a scheduled snapshot, a manual snapshot and the cluster key, and returns the cluster ID.
-func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
+// saves a scheduled snapshot, a manual one and the cluster key in dir, and returns the cluster ID.
+func saveSnapshotsWithSecret(t *testing.T, dir, file, key string) string {
 	c, ctx := startCluster(t, 1, withSecret(actsSpec(1, 4), secretValue))
 	n := c.Nodes[0]
+	n.WorkDir = dir
 	if _, err := n.Ctl(ctx, "scale", "acts", "2"); err != nil {
 		t.Fatal(err)
 	}
@@ -85,10 +88,7 @@ func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
 	if err := n.Stop(10 * time.Second); err != nil {
 		t.Error(err)
 	}
-	kept, err := filepath.Abs("kept")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kept := filepath.Join(dir, "kept")
 	n.ExtraArgs = []string{"--snapshot-to=" + kept, "--snapshot-every=10s", "--snapshot-keep=2"}
 	if err := n.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -104,14 +104,14 @@ func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(scheduled[0], file); err != nil {
+	if err := os.Rename(scheduled[0], filepath.Join(dir, file)); err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range []string{file, "by-hand.snap"} {
 		if out, err := n.Ctl(ctx, "snapshot", "inspect", f); err != nil || !strings.Contains(out, "2 (manual)") {
 			t.Errorf("%s: %v\n%s", f, err, out)
 		}
-		if b, err := os.ReadFile(f); err != nil || bytes.Contains(b, []byte(secretValue)) {
+		if b, err := os.ReadFile(filepath.Join(dir, f)); err != nil || bytes.Contains(b, []byte(secretValue)) {
 			t.Errorf("the secret is in %s, %v", f, err)
 		}
 	}
@@ -119,7 +119,7 @@ func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(key, b, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, key), b, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s, err := n.Status(ctx)

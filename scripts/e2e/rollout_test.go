@@ -143,6 +143,7 @@ func specWithImage(yaml, image string, more ...string) string {
 // numbers and ports.
 func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	second := derivedImage(t, "second", "LABEL release=2", "ENV RELEASE=2")
 	base := actsSpec(3, 3)
 	c, ctx := startCluster(t, 3, base)
@@ -228,6 +229,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 // serving container. Then the test runs `orchctl rollback` and `orchctl restart`.
 func TestFailedUpdateRollsBack(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	bad := derivedImage(t, "bad", `ENTRYPOINT ["/acts", "--no-such-flag"]`)
 	second := derivedImage(t, "good", "ENV RELEASE=2")
 	base := actsSpec(3, 3)
@@ -292,6 +294,7 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 // undrained. The node keeps proxying and stays a member.
 func TestDrainFailsNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, statelessSpec(6, 6))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
@@ -346,6 +349,7 @@ func TestDrainFailsNoRequest(t *testing.T) {
 // After a lost machine returns, rows move back to it one at a time without a failed request.
 func TestRowsRebalanceToReturnedNode(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, statelessSpec(6, 6))
 	rows, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6)
 	if err != nil {

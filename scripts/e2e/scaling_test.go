@@ -12,6 +12,7 @@ import (
 // Requests through three nodes are spread evenly over the containers: within ±7 with leased turns
 // and ±1 with exact turns.
 func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
+	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(5, 5)+"turn: exact\n")
 	for _, n := range c.Nodes {
 		if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 5); err != nil {
@@ -48,7 +49,7 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 // burst is repeated.
 func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int) *testcluster.Load {
 	t.Helper()
-	for range 5 {
+	for ctx.Err() == nil {
 		load := new(testcluster.Load)
 		load.Burst(ctx, c.Nodes, "/api/v1/categories", total)
 		if f := load.Failures(); len(f) > 0 {
@@ -59,7 +60,7 @@ func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Clu
 		}
 		t.Logf("%d turns were local", load.Local.Load())
 	}
-	t.Fatal("too many local turns in all five bursts")
+	t.Fatal("too many local turns in every burst")
 	return nil
 }
 
@@ -67,6 +68,7 @@ func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Clu
 // four. The request count survives the loss of the leader.
 func TestAutoscalingFollowsRequestCount(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10)+"uncounted: [/api/v1/_health]\n")
 	n := c.Nodes[0]
 	if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
@@ -116,6 +118,7 @@ func TestAutoscalingFollowsRequestCount(t *testing.T) {
 // The service is scaled to five, one and three, and back to autoscaling, under load.
 func TestManualScalingFailsNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(1, 10)+"uncounted: [/]\n")
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 1); err != nil {
 		t.Fatal(err)

@@ -147,7 +147,7 @@ func TestOnlyProxyServesUnauthenticatedClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	from := net.ParseIP("127.99.99.99")
+	from := net.ParseIP(testutil.ReserveNetwork() + ".1")
 	garbage := make([]byte, 2048)
 	rand.Read(garbage)
 	ports := listenAddrs(t, n.Pid())
@@ -236,6 +236,7 @@ func metricValue(t *testing.T, n *testcluster.Node, name string) float64 {
 // succeed, a legitimate node must be able to join meanwhile, the log must stay short, and nothing
 // may leak.
 func TestClusterSurvivesHostileTraffic(t *testing.T) {
+	runParallel(t)
 	// The disk that the three nodes share may stall for longer than the lan profile's election
 	// timeout.
 	c, ctx := startCluster(t, 3, actsSpec(2, 2), "--profile=cloud")
@@ -286,7 +287,7 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	}
 	udp.Close()
 
-	from := net.ParseIP("127.99.99.99")
+	from := net.ParseIP(testutil.ReserveNetwork() + ".1")
 	s, err := leader.Status(ctx)
 	if err != nil {
 		t.Fatal(err)

@@ -58,7 +58,7 @@ func TestEveryPortIsReachable(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	loopback := 20000 + rand.IntN(10000) // below the ephemeral ports
+	loopback := testutil.ReservePort()
 	applySpec(t, c, c.Nodes[0], "db", fmt.Sprintf(multiPortDB, image, loopback))
 	applySpec(t, c, c.Nodes[0], "web", fmt.Sprintf(multiPortWeb, image, ", {public: 8901, container: 443}"))
 	var rows []testcluster.Row

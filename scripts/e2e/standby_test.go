@@ -62,6 +62,7 @@ func TestStandbyCopies(t *testing.T) {
 		t.Skip("only root can read the copies")
 	}
 	runParallel(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	c.apply(notesSpec("paused", "volumes: [{name: paused, target: /data, backup: {}}, {name: extra, target: /extra, backup: {}}]"))
 	c.apply(notesSpec("stopped", "volumes: [{name: stopped, target: /data, backup: {quiesce: stop}}]"))
@@ -133,6 +134,7 @@ func copyWhilePaused(c *volumeCluster) {
 // Without another location, the copy is made on the volume's own disk.
 func TestStandbyCopyOnOneNode(t *testing.T) {
 	skipUnlessBackupChaos(t)
+	runParallel(t)
 	c := newVolumeCluster(t, 1, testdataImage(t, "notes"))
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data, backup: {}}]"))
 	c.addNote("store", "first")
@@ -150,6 +152,7 @@ func TestStandbyCopyOnOneNode(t *testing.T) {
 // files. Ten of them are rewritten just before each copy, too recently for their times to be trusted,
 // so the last round reads them again.
 func TestMeasureFreeze(t *testing.T) {
+	runAlone(t, isBenchmark)
 	if os.Getenv("BENCH_FREEZE") == "" {
 		t.Skip("run 'make bench-freeze'")
 	}

@@ -24,11 +24,7 @@ func streamService(t *testing.T, replicas int, drain time.Duration) (flags []str
 	t.Helper()
 	dir := t.TempDir()
 	binary, image := filepath.Join(dir, "stream"), binaries.Image+"-stream"
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../streamserver")
-	build.Env = testutil.StaticBuildEnv()
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	copyProgram(t, "../streamserver", binary)
 	if binaries.Engine == "docker" {
 		if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY stream /\nENTRYPOINT [\"/stream\"]\n"), 0o600); err != nil {
 			t.Fatal(err)

@@ -24,50 +24,18 @@ const (
 	fourthRelease = "de7fde66"
 )
 
-// buildReleaseMu ensures that each release is built only once.
-var buildReleaseMu sync.Mutex
-
-// buildRelease builds the orchd of an earlier release.
-func buildRelease(t *testing.T, ctx context.Context, commit string) string {
-	t.Helper()
-	return buildReleasedProgram(t, ctx, commit, "orchd")
-}
-
-func buildReleasedProgram(t *testing.T, ctx context.Context, commit, program string) string {
-	t.Helper()
-	buildReleaseMu.Lock()
-	defer buildReleaseMu.Unlock()
-	binary := filepath.Join(binaries.Dir, commit, program)
-	if _, err := os.Stat(binary); err == nil {
-		return binary
-	}
-	dir := t.TempDir()
-	sources := filepath.Join(dir, "sources.tar")
-	if out, err := exec.CommandContext(ctx, "git", "-C", "../..", "archive", "-o", sources, commit).CombinedOutput(); err != nil {
-		t.Skipf("this checkout does not have the release %s (git fetch --unshallow): %v: %s", commit, err, out)
-	}
-	for _, args := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", binary, "./cmd/" + program}} {
-		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Dir, cmd.Env = dir, testutil.StaticBuildEnv()
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	return binary
-}
-
 // Nodes of the first release and this one share a log and send each other snapshots. New features
 // need `upgrade --finish`, which needs every node to be upgraded. After that, a node of the first
 // release exits with instructions.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	runParallelIdle(t)
+	releasedBinary := buildRelease(t, firstRelease)
 	ctx := stepContext(t, t.Context(), 5*time.Minute)
-	releasedBinary := buildRelease(t, ctx, firstRelease)
 	dir, err := os.MkdirTemp("", "e2e")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(binaries, dir, 3)
+	c := testcluster.New(binariesFor(t), dir, 3)
 	cleanUpCluster(t, c)
 	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	old.Binary, late.Binary = releasedBinary, releasedBinary

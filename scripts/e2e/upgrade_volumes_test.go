@@ -37,7 +37,7 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {
 		t.Run(release, func(t *testing.T) {
 			runParallelIdle(t)
-			binary := buildRelease(t, stepContext(t, t.Context(), 5*time.Minute), release)
+			binary := buildRelease(t, release)
 			c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = binary, flags })
 			s := &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0], files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()

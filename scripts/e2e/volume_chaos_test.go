@@ -45,6 +45,7 @@ var (
 // stopped for the move, and has to come back without the target.
 func TestMoveSurvivesKilledTarget(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	m := newMoveScenario(t, testdataImage(t, "notes"))
 	m.outage(inLastRound, m.target, m.kill)
 }
@@ -58,6 +59,7 @@ func TestVolumeChaos(t *testing.T) {
 	add := func(name string, run func(*moveScenario)) {
 		t.Run(name, func(t *testing.T) {
 			runParallel(t)
+			useRaceDetector(t)
 			run(newMoveScenario(t, image))
 		})
 	}

@@ -12,6 +12,7 @@ import (
 
 func TestOwnerStopsWritingWhenItsDaemonDies(t *testing.T) {
 	runParallelIdle(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 1, testdataImage(t, "notes"))
 	c.apply(notesSpec("db", "grace: 5m", "volumes: [{name: db, target: /data, backup: {}, if_lost: restore, restore_after: 30s}]"))
 	node, dir := c.via, filepath.Join(c.via.VolumeDir(), "db")

@@ -15,6 +15,7 @@ import (
 // status reports why, and only --abandon-data starts it again.
 func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	checkOneContainer := c.watchOneContainer("store")
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))

@@ -143,11 +143,7 @@ func postgresImage(t *testing.T) string {
 		}
 		t.Skip("needs a Docker Engine and a PostgreSQL server (apt-get install postgresql)")
 	}
-	image := fmt.Sprintf("%s-postgres-%08x", binaries.Image, rand.Uint32()) // parallel tests remove their own
-	build := exec.CommandContext(t.Context(), "sh", "testdata/postgres.sh", filepath.Dir(found[len(found)-1]), t.TempDir(), image)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", image, err, out)
-	}
-	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", image) })
-	return image
+	return sharedImage(t, "postgres", func(dir, image string) error {
+		return runBuild(".", "sh", "testdata/postgres.sh", filepath.Dir(found[len(found)-1]), dir, image)
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 func newRestoreCluster(t *testing.T) *volumeCluster {
 	skipUnlessBackupChaos(t)
+	runParallel(t)
 	return newVolumeCluster(t, 3, testdataImage(t, "notes"))
 }
 

@@ -18,6 +18,7 @@ func TestLostVolumeIsRestoredAutomatically(t *testing.T) {
 		t.Skip("only root can read the copies")
 	}
 	runParallelIdle(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	checkOneContainer := c.watchOneContainer("store")
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data, backup: {}, if_lost: restore, restore_after: 20s}]"))

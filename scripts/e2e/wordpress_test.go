@@ -26,6 +26,7 @@ func TestWordPress(t *testing.T) {
 	if os.Getenv("WORDPRESS") == "" {
 		t.Skip("takes several minutes: run make test-wordpress")
 	}
+	runParallel(t)
 	image := applicationsImage(t, "wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "mariadb-server")
 	c := newVolumeCluster(t, 3, image)
 	// The second site publishes a port that a container of the first one has by then.

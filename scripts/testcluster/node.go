@@ -39,6 +39,8 @@ type Node struct {
 	SharedVolumes bool
 	// VolumeDisk, if not empty, is where the node has its own volume directory. Dir may be on tmpfs.
 	VolumeDisk string
+	// WorkDir, if not empty, is the directory in which Ctl runs orchctl.
+	WorkDir string
 
 	cluster *Cluster
 	nodeProcess
@@ -253,7 +255,9 @@ func (n *Node) Log(lines int) string {
 
 // Ctl runs orchctl against this node and returns what it printed.
 func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), append([]string{"--addr", n.Socket}, args...)...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), append([]string{"--addr", n.Socket}, args...)...)
+	cmd.Dir = n.WorkDir
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("orchctl %s on %s: %w: %s", strings.Join(args, " "), n.ID, err, out)
 	}
