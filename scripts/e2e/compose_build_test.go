@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"orch/scripts/testcluster"
-	"orch/scripts/testutil"
 )
 
 // buildFile has two services that share a build, and one that uses the image of another.

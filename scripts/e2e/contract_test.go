@@ -13,6 +13,7 @@ import (
 
 	"orch/acts/contract"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // Five containers on three nodes with separate volume directories satisfy the API contract. Each

@@ -3,10 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,7 +14,6 @@ import (
 	"google.golang.org/grpc/interop/grpc_testing"
 
 	"orch/scripts/testcluster"
-	"orch/scripts/testutil"
 )
 
 // A gRPC server runs with a minimal spec, every node accepts calls for it, and no call fails while

@@ -25,6 +25,7 @@ import (
 	"orch/agent/pki"
 	"orch/fsm"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // listenAddrs returns the TCP addresses that a process listens on, according to /proc.

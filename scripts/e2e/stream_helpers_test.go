@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/coder/websocket"
 
 	"orch/scripts/testcluster"
-	"orch/scripts/testutil"
 )
 
 // streamService builds scripts/streamserver and returns the node flags and the spec that run it

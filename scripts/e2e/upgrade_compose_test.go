@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"orch/scripts/testcluster"
 )
@@ -42,7 +41,7 @@ type releasedProject struct {
 
 func deployWithRelease(t *testing.T, release string) *releasedProject {
 	t.Helper()
-	image, building := testdataImage(t, "owner"), stepContext(t, t.Context(), 15*time.Minute)
+	image := testdataImage(t, "owner")
 	orchd, orchctl := buildRelease(t, release), buildReleasedProgram(t, release, "orchctl")
 	c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = orchd, []string{"--registries=off"} })
 	p := &releasedProject{upgradeScenario: &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0]}, orchctl: orchctl}

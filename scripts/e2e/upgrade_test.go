@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"orch/scripts/testcluster"
-	"orch/scripts/testutil"
 )
 
 // The commits of the releases. The first one has no levels.

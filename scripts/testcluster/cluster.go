@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,8 +20,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"orch/scripts/testutil"
 )
 
 // Cluster is a set of nodes on loopback.

@@ -146,6 +146,9 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Join(n.Dir, "data"), 0o700); err != nil {
 		return err
 	}
+	if err := n.assignServiceAddresses(); err != nil {
+		return err
+	}
 	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
