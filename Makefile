@@ -48,6 +48,10 @@ $(OUT)/%: $(SOURCES)
 	@mkdir -p $(OUT)
 	$(GO) build -ldflags '$(LDFLAGS)' -o $@ ./cmd/$*
 
+# For the end-to-end tests of failures and concurrency.
+bin/race/orchd: $(SOURCES)
+	CGO_ENABLED=1 go build -race -ldflags '$(LDFLAGS)' -o $@ ./cmd/orchd
+
 image: bin/acts ## Build the image acts:latest, if Docker is available
 	@if docker version >/dev/null 2>&1; then \
 		output=$$(docker build -q -t acts:latest -f deploy/Dockerfile.acts . 2>&1) || { echo "$$output" >&2; exit 1; }; \
@@ -93,9 +97,6 @@ test: build lint check-api test-packages test-smoke ## Run the fast tier; uses D
 test-all: test test-slow ## Run the fast tier, then the slow tier
 
 test-slow: build test-programs check-macos test-e2e ## Run the slow tier
-	@if [ "$$CI" = true ] || { [ "$$(id -u)" = 0 ] && command -v docker && command -v mmdebstrap && command -v docker-registry; } >/dev/null; then \
-		$(MAKE) --no-print-directory test-containerd; \
-	else echo 'Skipped test-containerd: it needs root, Docker, mmdebstrap and docker-registry.'; fi
 	@if [ "$$CI" = true ] || { docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
 		$(MAKE) --no-print-directory test-machines test-installed; \
 	else echo 'Skipped test-machines and test-installed: they need a Docker Engine and mmdebstrap.'; fi
@@ -131,9 +132,9 @@ test-packages: ## Run the tests of every package that need no outside program
 	$(GO_TEST_RACE) $(PARALLEL) -short $(PACKAGES)
 	$(GO_TEST) $(PARALLEL) -short $(call deferred,fast)
 
-# End-to-end tests build the binaries themselves, which the test cache cannot see, and limit their
-# own parallelism.
-GO_TEST_E2E := $(GO_TEST_RACE) -count=1 -parallel 100
+# End-to-end tests make the binaries themselves, which the test cache cannot see. They also limit their
+# own parallelism, and choose whether their nodes have the race detector.
+GO_TEST_E2E := $(GO_TEST) -count=1 -parallel 100
 SMOKE_TESTS := TestThreeNodesUnderLoad|TestAutoscalingFollowsRequestCount
 
 test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
@@ -143,7 +144,7 @@ test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling a
 	$(GO_TEST_E2E) -timeout 20m -run '^($(SMOKE_TESTS))$$' ./scripts/e2e
 
 ##@ Parts of the slow tier
-.PHONY: test-programs check-macos test-e2e test-containerd test-machines test-installed
+.PHONY: test-programs check-macos test-e2e test-machines test-installed
 
 test-programs: test-packages ## Run the tests that test-packages skips: Docker, Chromium, PostgreSQL, restic, namespaces
 	$(GO_TEST_RACE) $(PARALLEL) $(call deferred,slow-race)
@@ -156,22 +157,12 @@ check-macos: ## Compile orchctl for macOS
 test-e2e: ## Run all other end-to-end tests
 	$(GO_TEST_E2E) -timeout 40m -skip '^($(SMOKE_TESTS))$$' ./scripts/e2e
 
-WITH_ENGINE = go run -race ./scripts/with-engine -store '$(STORE)'
-# All end-to-end tests of images, and one of volumes.
-CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go | tr '\n' '|')TestVolumeScopes
-
-test-containerd: ## Test images and volumes on Debian 13's Docker (STORE=containerd or classic)
-	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
-	@grep -q '^func TestVolumeScopes(' scripts/e2e/*_test.go || { echo 'scripts/e2e has no TestVolumeScopes: update CONTAINERD_TESTS in the Makefile' >&2; exit 1; }
-	$(WITH_ENGINE) $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m ./agent/engine ./agent/images
-	$(WITH_ENGINE) $(GO_TEST_E2E) -timeout 20m -run '^($(CONTAINERD_TESTS))$$' ./scripts/e2e
-
 test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases
-	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m ./scripts/machines
+	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST) -count=1 -timeout 25m ./scripts/machines
 
 test-installed: ## Test installing the .deb and .rpm in dist/; run `make package` first
-	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
+	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_E2E) -timeout 25m -run TestInstalled ./scripts/e2e
 
 ##@ Release check (not in CI)
 .PHONY: release-check release-status release-runner
@@ -211,6 +202,17 @@ PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog te
 .PHONY: $(PROOF_TARGETS)
 $(PROOF_TARGETS): release-runner
 	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))
+
+WITH_ENGINE = $(GO) run ./scripts/with-engine -store '$(STORE)'
+# All end-to-end tests of images, and one of volumes.
+CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go | tr '\n' '|')TestVolumeScopes
+
+.PHONY: test-containerd
+test-containerd: ## Test images and volumes on Debian 13's Docker (STORE=containerd or classic)
+	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
+	@grep -q '^func TestVolumeScopes(' scripts/e2e/*_test.go || { echo 'scripts/e2e has no TestVolumeScopes: update CONTAINERD_TESTS in the Makefile' >&2; exit 1; }
+	$(WITH_ENGINE) env CGO_ENABLED=1 $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m ./agent/engine ./agent/images
+	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m -run '^($(CONTAINERD_TESTS))$$' ./scripts/e2e
 
 ##@ Further checks
 .PHONY: fuzz simulate-faults soak
