@@ -13,6 +13,7 @@ import (
 
 	"orch/fsm"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // backupScenario is one case of TestBackupChaos. All cases share a cluster, in which PostgreSQL runs
@@ -70,7 +71,7 @@ func TestBackupChaos(t *testing.T) {
 	runParallel(t)
 	disk := t.TempDir() // on tmpfs, each round would read all files instead of the changed ones
 	c := newVolumeCluster(t, 3, postgresImage(t), func(n *testcluster.Node) { n.VolumeDisk = filepath.Join(disk, n.ID) })
-	c.ctx = t.Context() // all cases together may take longer than one test
+	c.ctx = testutil.InterruptibleContext(t) // all cases together may take longer than one test
 	s := &backupScenario{volumeCluster: *c, repository: filepath.Join(c.Dir, "repository")}
 	checkOneServer := c.watchOneContainer("db")
 	s.ctl("backup", "init", s.repository)

@@ -27,7 +27,7 @@ func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.C
 	if binaries.Engine != "docker" || os.Getuid() != 0 {
 		t.Skip("a Docker Engine per node needs Docker and root")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
+	ctx, cancel := context.WithTimeout(testutil.InterruptibleContext(t), 15*time.Minute)
 	t.Cleanup(cancel)
 	dir, err := os.MkdirTemp("", "e2e")
 	if err != nil {

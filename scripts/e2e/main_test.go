@@ -89,7 +89,7 @@ func startCluster(t *testing.T, n int, yaml string, flags ...string) (*testclust
 // startClusterWith is like startCluster, but calls configure on each node before it starts.
 func startClusterWith(t *testing.T, n int, yaml string, configure func(*testcluster.Node)) (*testcluster.Cluster, context.Context) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
+	ctx, cancel := context.WithTimeout(testutil.InterruptibleContext(t), 15*time.Minute)
 	t.Cleanup(cancel)
 	c := testcluster.New(binariesFor(t), testutil.TempDir(t), n)
 	for _, n := range c.Nodes {
