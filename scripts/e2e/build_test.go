@@ -171,3 +171,19 @@ func testdataImage(t *testing.T, name string) string {
 		return runBuild(dir, "docker", "build", "-q", "--no-cache", "-t", image, ".")
 	})
 }
+
+// derivedImage builds an image from the acts image and extra Dockerfile lines.
+func derivedImage(t *testing.T, name string, lines ...string) string {
+	t.Helper()
+	if binaries.Engine != "docker" {
+		t.Skip("needs a Docker Engine")
+	}
+	tag := binaries.Image + "-" + name
+	cmd := exec.CommandContext(t.Context(), "docker", "build", "-q", "-t", tag, "-")
+	cmd.Stdin = strings.NewReader("FROM " + binaries.Image + "\n" + strings.Join(lines, "\n") + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", tag, err, out)
+	}
+	t.Cleanup(func() { exec.Command("docker", "rmi", "-f", tag).Run() })
+	return tag
+}

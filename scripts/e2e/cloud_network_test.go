@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	mrand "math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -39,11 +38,10 @@ func secondaryIP(machine int) string { return fmt.Sprintf("10.77.0.%d", 111+mach
 
 func newCloudNetwork(t *testing.T) *cloudNetwork {
 	t.Helper()
-	newNetNamespace(t) // skips the test if namespaces are unavailable
-	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
+	reserved := newNetNamespace(t).ns // also skips the test if namespaces are unavailable
 	cn := &cloudNetwork{t: t, natRules: map[string]string{}}
 	newNamespace := func(name string) *netNamespace {
-		s := &netNamespace{t: t, ns: "orche2e-" + tag + name}
+		s := &netNamespace{t: t, ns: reserved + "-" + name}
 		cn.mustRun("ip", "netns add "+s.ns)
 		t.Cleanup(func() { cn.mustRun("ip", "netns del "+s.ns) })
 		cn.mustRun("ip", "-n "+s.ns+" link set lo up")

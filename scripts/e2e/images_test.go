@@ -117,12 +117,7 @@ func startRegistry(t *testing.T) (addr string, stop func()) {
 	if err != nil {
 		t.Skip("no docker-registry is installed")
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr = l.Addr().String()
-	l.Close()
+	addr = fmt.Sprint("127.0.0.1:", testutil.ReservePort())
 	dir := t.TempDir()
 	hash, err := bcrypt.GenerateFromPassword([]byte("pass"), bcrypt.MinCost)
 	if err != nil {

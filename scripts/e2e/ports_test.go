@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	mrand "math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -59,9 +58,9 @@ func newNetNamespace(t *testing.T) *netNamespace {
 		_, err := exec.LookPath(name)
 		need(err)
 	}
-	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
-	net := fmt.Sprintf("10.%d.%d.", 200+mrand.IntN(50), mrand.IntN(256))
-	nn := &netNamespace{t: t, ns: "orche2e-" + tag, hostIP: net + "1", nodeIP: net + "2", outsiderIP: net + "3"}
+	subnet := testutil.ReserveSubnet()
+	tag := strings.ReplaceAll(subnet, ".", "x")
+	nn := &netNamespace{t: t, ns: "orche2e-" + tag, hostIP: subnet + ".1", nodeIP: subnet + ".2", outsiderIP: subnet + ".3"}
 	_, err := runCommand("ip", "netns", "add", nn.ns)
 	need(err)
 	t.Cleanup(func() { // also removes the veth pair
@@ -69,7 +68,7 @@ func newNetNamespace(t *testing.T) *netNamespace {
 			t.Error(err)
 		}
 	})
-	link := "orche2e" + tag
+	link := "orch" + tag
 	for _, args := range []string{
 		"link add " + link + " type veth peer name eth0 netns " + nn.ns,
 		"addr add " + nn.hostIP + "/24 dev " + link,

@@ -15,22 +15,6 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// derivedImage builds an image from the acts image and extra Dockerfile lines.
-func derivedImage(t *testing.T, name string, lines ...string) string {
-	t.Helper()
-	if binaries.Engine != "docker" {
-		t.Skip("needs a Docker Engine")
-	}
-	tag := binaries.Image + "-" + name
-	cmd := exec.CommandContext(t.Context(), "docker", "build", "-q", "-t", tag, "-")
-	cmd.Stdin = strings.NewReader("FROM " + binaries.Image + "\n" + strings.Join(lines, "\n") + "\n")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", tag, err, out)
-	}
-	t.Cleanup(func() { exec.Command("docker", "rmi", "-f", tag).Run() })
-	return tag
-}
-
 // startPOSTs creates categories through each node, one at a time, until stop is called. Any status
 // but 201 fails the test. The proxy does not retry a POST whose outcome is unknown.
 func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []*testcluster.Node) (stop func() int64) {

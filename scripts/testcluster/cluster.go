@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"orch/scripts/testutil"
 )
 
 // Cluster is a set of nodes on loopback.
