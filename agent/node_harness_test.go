@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,13 +25,8 @@ type testNode struct {
 	wait        func()               // waits until the node exits
 }
 
-// loopbacks counts the addresses handed out. All of 127.0.0.0/8 is local.
-var loopbacks atomic.Uint32
-
-func nextLoopback() string {
-	n := loopbacks.Add(1)
-	return fmt.Sprintf("127.%d.%d.%d", 20+os.Getpid()%200, 1+n/200, 1+n%200)
-}
+// nextLoopback returns an address on which all ports belong to the caller.
+func nextLoopback() string { return testutil.ReserveNetwork() + ".1" }
 
 // startNode starts a node with an empty data directory. options modify its configuration.
 func startNode(t *testing.T, id, ip string, options ...func(*Config)) *testNode {

@@ -157,7 +157,7 @@ func TestDiscoveryAddressSkipsAccessRulesAndCompression(t *testing.T) {
 func TestOnlyLocalPeersReachDiscoveryAddresses(t *testing.T) {
 	table := tcpTable(1, tcpEchoRow(t, 1))
 	table.Services[0].Inside = insideIP
-	local := netip.MustParseAddr("127.0.77.2")
+	local := netip.MustParseAddr(insideNetwork + ".2")
 	p := startWithConfig(t, Config{IsLocalPeer: func(a netip.Addr) bool { return a == local }}, table)
 	inside := addListener(t, p, insideIP.String()+":0", func(l net.Listener) net.Listener { return l }) // unfiltered, like port 80
 	expectGreetingAndEcho(t, dialAndSendFrom(t, local.String(), inside, ""), "")

@@ -97,7 +97,7 @@ func (s *grpcServer) FullDuplexCall(stream grpc_testing.TestService_FullDuplexCa
 // serveGRPC starts a gRPC row. stop kills it as if its container had stopped.
 func serveGRPC(t *testing.T, number int) (row Row, s *grpcServer, stop func()) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testutil.ReserveAddr())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -135,7 +135,7 @@ func TestDisconnectedClientFreesItsPlace(t *testing.T) {
 }
 
 func TestConnectionsWaitForAnExpectedContainer(t *testing.T) {
-	row, replicaIP := tcpEchoRow(t, 1), netip.MustParseAddr("127.0.77.11")
+	row, replicaIP := tcpEchoRow(t, 1), netip.MustParseAddr(insideNetwork+".11")
 	port := int(netip.MustParseAddrPort(row.Addr).Port())
 	paused, serving := withExpected(targetTable(1, 5432)), targetTable(2, 5432, localTarget("n1"))
 	paused.Services[0].Replicas = []Replica{{Target: Target{Number: 1}, Inside: replicaIP, Expected: true}}

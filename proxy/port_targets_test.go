@@ -15,8 +15,9 @@ import (
 )
 
 var (
-	loopbackIP = netip.MustParseAddr("127.0.0.1")
-	insideIP   = netip.MustParseAddr("127.0.77.9")
+	loopbackIP    = netip.MustParseAddr("127.0.0.1")
+	insideNetwork = testutil.ReserveNetwork() // for the addresses of services and replicas
+	insideIP      = netip.MustParseAddr(insideNetwork + ".9")
 )
 
 // echoPort starts a tcpEchoRow and returns its port.

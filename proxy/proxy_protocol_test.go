@@ -70,7 +70,7 @@ func startBalancedProxy(t *testing.T, cfg Config) balancedProxy {
 	row := tcpEchoRow(t, 1)
 	container := netip.MustParseAddrPort(row.Addr)
 	db := tcpTable(1, row).Services[0]
-	db.Inside = netip.MustParseAddr("127.0.77.7")
+	db.Inside = netip.MustParseAddr(insideNetwork + ".7")
 	db.Targets = []Target{{Number: 1, Generation: 1, Node: "n1", IP: container.Addr()}}
 	table.Services = append(table.Services, db)
 	p := startProxyWith(t, cfg, &turnCounter{}, table)
@@ -94,7 +94,8 @@ func startBalancedProxy(t *testing.T, cfg Config) balancedProxy {
 	}
 	return balancedProxy{
 		testProxy: p, http: strings.TrimPrefix(p.url, "http://"), https: add(secure), tcp: addServiceListener(t, p, "db"),
-		port: add(PortListener{listen("127.0.0.1"), "db", int(container.Port())}), inside: add(ServiceListener{listen("127.0.77.7"), "db"}),
+		port:   add(PortListener{listen("127.0.0.1"), "db", int(container.Port())}),
+		inside: add(ServiceListener{listen(insideNetwork + ".7"), "db"}),
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 func TestReplicaAddressLeadsToOneContainerUntilItsNodeIsLost(t *testing.T) {
-	port, address := echoPort(t, 1), netip.MustParseAddr("127.0.77.10")
+	port, address := echoPort(t, 1), netip.MustParseAddr(insideNetwork+".10")
 	// Replica 2 is stopping, so it is no target of the service. Replica 1 does not listen.
 	table := func(index uint64, lost bool) Table {
 		next := targetTable(index, port)

@@ -160,7 +160,7 @@ func TestTCPConnectionWithoutRowIsReset(t *testing.T) {
 func TestServiceAddressSelectsService(t *testing.T) {
 	table := actsTable(1, startBackends(t, 1)...)
 	table.Services = append(table.Services, Service{
-		Name: "users", Mode: "leased", Inside: netip.MustParseAddr("127.0.77.7"),
+		Name: "users", Mode: "leased", Inside: netip.MustParseAddr(insideNetwork + ".7"),
 		Rows: []Row{startBackend(t, 7, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "users") })},
 	})
 	p := startProxy(t, "n1", &turnCounter{}, table)
@@ -172,7 +172,7 @@ func TestServiceAddressSelectsService(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
-	for host, want := range map[string]string{"127.0.77.7": "users", "127.0.77.8": "1"} {
+	for host, want := range map[string]string{insideNetwork + ".7": "users", insideNetwork + ".8": "1"} {
 		if _, body := doRequest(t, "GET", "http://"+net.JoinHostPort(host, port)+"/", ""); body != want {
 			t.Errorf("%s: body = %s, want %s", host, body, want)
 		}

@@ -148,12 +148,7 @@ func TestSmugglingPastNginx(t *testing.T) {
 		t.Skip("nginx is not installed (apt-get install nginx-light)")
 	}
 	dir := t.TempDir()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := testutil.ReserveAddr()
 	config := fmt.Sprintf(`daemon off; master_process off; pid %[1]s/pid; error_log %[1]s/error.log;
 events {}
 http {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -17,17 +16,13 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // Nothing was sent, so nothing was changed, and the follower retries until there is a new leader.
 func TestUnreachableLeaderIsRetried(t *testing.T) {
 	leader, toLeader := startLeader(t)
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone.Close()
-	toGone := NewClient(gone.Addr().String(), nil)
+	toGone := NewClient(testutil.ReserveAddr(), nil)
 	if _, err := toGone.Propose(t.Context(), fsm.ManualScale{Service: "acts", Count: 2}); !errors.Is(err, ErrNoLeader) || errors.Is(err, ErrUnknown) {
 		t.Errorf("%v, want no leader", err)
 	}

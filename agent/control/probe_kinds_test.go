@@ -35,7 +35,7 @@ func TestProbeTCP(t *testing.T) {
 	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
 	wantProbeResult(t, testutil.Serve(t, untilClosed), tcp, "")
 	wantProbeResult(t, testutil.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
-	closed := closedAddr(t)
+	closed := testutil.ReserveAddr()
 	// Like Docker's proxy, this accepts the connection and then finds no listener behind it.
 	wantProbeResult(t, testutil.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", closed, time.Second) }), tcp, "connection closed immediately")
 	wantProbeResult(t, closed, tcp, "connection refused")
@@ -66,7 +66,7 @@ func TestProbeGRPC(t *testing.T) {
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_SERVING), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "gRPC health check returned NOT_SERVING")
-	wantProbeResult(t, closedAddr(t), s, "connection refused")
+	wantProbeResult(t, testutil.ReserveAddr(), s, "connection refused")
 	wantProbeResult(t, testutil.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 200ms")
 
 	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

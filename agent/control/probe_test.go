@@ -12,18 +12,8 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
-
-// closedAddr returns a loopback address on which nothing listens.
-func closedAddr(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
 
 // probeTimeoutFor returns a short timeout if the expected result is a timeout, and otherwise one that
 // a slow machine does not reach.
@@ -67,7 +57,7 @@ func TestProbeHTTP(t *testing.T) {
 	srv := httptest.NewServer(mux)
 	defer srv.Close()
 	defer close(block)
-	closed := closedAddr(t)
+	closed := testutil.ReserveAddr()
 	p := newProber(nil)
 	defer p.close()
 	addr := srv.Listener.Addr().String()

@@ -141,7 +141,7 @@ func expectService(t *testing.T, addr, service string) {
 // as the service exists.
 func TestServicesAreReachableByName(t *testing.T) {
 	users, db := Service{Name: "users", Number: 1, Ports: []int{8000, 80}}, Service{
-		Name: "db", Number: 700, Ports: []int{5432}, Public: 25432,
+		Name: "db", Number: 700, Ports: []int{5432}, Public: testutil.ReservePort(),
 	}
 	node, _, _ := startNode(t, t.TempDir(), users, db)
 	for name, number := range map[string]int{"users": 1, "db": 700, "nobody": 0} {
@@ -155,7 +155,7 @@ func TestServicesAreReachableByName(t *testing.T) {
 	expectService(t, at(users, 80), "users")
 	expectService(t, at(users, 8000), "users")
 	expectService(t, at(db, 5432), "db")
-	expectService(t, "127.0.0.1:25432", "db")
+	expectService(t, fmt.Sprint("127.0.0.1:", db.Public), "db")
 	expectService(t, node.ProxyAddress(), "")
 	node.setServices(users)
 	eventually(t, func() error {
@@ -208,12 +208,12 @@ func TestNewNodeLeavesTheBlockOfARestartingNode(t *testing.T) {
 // TestPortInUseIsReported checks that the fault is reported, and that the port is opened once it is
 // free.
 func TestPortInUseIsReported(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port := testutil.ReservePort()
+	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	port := l.Addr().(*net.TCPAddr).Port
 	node, _, _ := startNode(t, t.TempDir(), Service{Name: "db", Number: 1, Ports: []int{5432}, Public: port})
 	eventually(t, func() error {
 		faults := node.PortFaults()

@@ -52,7 +52,8 @@ func query(t *testing.T, addr, network, name string, rrtype uint16) *dns.Msg {
 // TestServerResolvesZoneAndForwardsOtherQueries also checks that the server uses the first resolver
 // that responds, and never itself.
 func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
-	const resolver = "127.0.77.53"
+	subnet := testutil.ReserveNetwork()
+	resolver := subnet + ".53"
 	packets, err := net.ListenPacket("udp", net.JoinHostPort(resolver, "53"))
 	if err != nil {
 		t.Skipf("cannot listen on port 53: %v", err)
@@ -71,9 +72,9 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	<-started
 	t.Cleanup(func() { r.Shutdown(); <-ended })
 
-	self := netip.MustParseAddr("127.0.77.1")
+	self := netip.MustParseAddr(subnet + ".1")
 	conf := filepath.Join(t.TempDir(), "resolv.conf")
-	text := fmt.Sprintf("search example.com\nnameserver %s\nnameserver 127.0.77.54\nnameserver %s\n", self, resolver)
+	text := fmt.Sprintf("search example.com\nnameserver %s\nnameserver %s.54\nnameserver %s\n", self, subnet, resolver)
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +147,7 @@ func TestServerResolvesNamesOutsideTheZoneForSomeClients(t *testing.T) {
 }
 
 func TestContainersGetIPv4ResolversFirst(t *testing.T) {
-	conf := ResolvConf{[]string{filepath.Join(t.TempDir(), "resolv.conf")}, netip.MustParseAddr("127.0.77.1")}
+	conf := ResolvConf{[]string{filepath.Join(t.TempDir(), "resolv.conf")}, netip.MustParseAddr("127.0.0.2")}
 	for ipv4, want := range map[string][]string{
 		"nameserver 192.0.2.1\nnameserver 192.0.2.2\n": {"192.0.2.1", "192.0.2.2"},
 		"nameserver 192.0.2.1\n":                       {"192.0.2.1", "2001:db8::1"},

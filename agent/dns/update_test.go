@@ -75,7 +75,7 @@ func TestUpdateErrorsSuggestFix(t *testing.T) {
 		{"acts.example.com", d.Addr, edit(`"orch"`, `"other"`), "key other was rejected: "},
 		{"acts.example.com", d.Addr, edit(`secret "`, `secret "AAAA`), "the secret of key orch in"},
 		{"acts.example.com", d.Addr, edit("sha256", "md5"), "unsupported algorithm"},
-		{"acts.example.com", "127.0.0.2:1", d.Key, "connection refused"},
+		{"acts.example.com", testutil.ReserveAddr(), d.Key, "connection refused"},
 		{"else.example.com", d.Addr, d.Key, "and allows it to update else.example.com"},
 		{"acts.example.org", d.Addr, d.Key, "request refused: check that the server is authoritative for acts.example.org"},
 		{"other.example.com", d.Addr, d.Key, "remove the CNAME"},

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 func testPortHeldByContainer(t *testing.T, b engineFixture) {
@@ -56,7 +58,7 @@ func testNameHeldByForeignContainer(t *testing.T, b engineFixture) {
 	c := b.run(t, s)
 	other := s
 	other.Labels = map[string]string{"orch.test": service.run, "case": "foreign"}
-	other.HostPort = freePort(t)
+	other.HostPort = testutil.ReservePort()
 	if _, err := b.Run(t.Context(), other); !errors.Is(err, ErrNameTaken) {
 		t.Fatalf("run with a foreign container's name: %v; want ErrNameTaken", err)
 	}

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -108,7 +107,7 @@ func (f engineFixture) spec(t *testing.T, env ...string) Spec {
 	s := Spec{
 		Name: name, Image: f.image, Env: append([]string{"WHO=" + name}, env...),
 		Labels: map[string]string{"orch.test": service.run, "case": t.Name()},
-		HostIP: service.addr, HostPort: freePort(t), ContainerPort: 8000,
+		HostIP: service.addr, HostPort: testutil.ReservePort(), ContainerPort: 8000,
 		MemoryBytes: 64 << 20, NanoCPUs: 1e9, PidsLimit: 64,
 	}
 	t.Cleanup(func() { f.kill(t, s.Name) })
@@ -138,23 +137,6 @@ func (f engineFixture) run(t *testing.T, s Spec) Container {
 		t.Fatal(err)
 	}
 	return c
-}
-
-// issuedPorts keeps two parallel tests from getting one port, which is free until a container has started.
-var issuedPorts sync.Map
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", service.addr+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	port := l.Addr().(*net.TCPAddr).Port
-	if _, issued := issuedPorts.LoadOrStore(port, true); issued {
-		return freePort(t)
-	}
-	return port
 }
 
 // httpGet uses a new connection, because a keep-alive connection would outlive the container.

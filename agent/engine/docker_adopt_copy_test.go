@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // The containerd image store forgets an image as soon as a new build takes its only tag, and
@@ -29,9 +31,10 @@ func TestAdoptionDoesNotNeedTheImage(t *testing.T) {
 	wantInContainer(t, s, "/store/data/note", "before")
 	wantOwner(t, b.path("data"), "1000:2000 700")
 	wantDockerVolume(t, anonymous, false)
-	if left := dockerCLI(t, "images", "-aq", "-f", "label="+helperImageLabel, "-f", "since="+b.image); left != "" {
-		t.Errorf("helper images are left: %s", left)
-	}
+	// Other tests on this engine have helper images too, for a moment.
+	testutil.WaitFor(t, "no helper image is left", func() bool {
+		return dockerCLI(t, "images", "-aq", "-f", "label="+helperImageLabel, "-f", "since="+b.image) == ""
+	})
 }
 
 // The original is deleted after dockerd has copied it, so the copy must be exact on every engine.

@@ -22,7 +22,7 @@ type testService struct {
 	binary string
 	image  string // empty without a Docker Engine
 	run    string // label value of this test run
-	addr   string // a loopback address whose ports other tests do not use up
+	addr   string // the loopback address on which containers are published
 }
 
 var service testService
@@ -61,7 +61,7 @@ func buildTestService() (clean func(), err error) {
 	var id [4]byte
 	rand.Read(id[:])
 	service = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
-	service.addr = fmt.Sprintf("127.%d.%d.%d", 100+id[0]%100, id[1], 1+id[2]%254)
+	service.addr = testutil.ReserveNetwork() + ".1"
 	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", service.binary, "./testdata/served")
 	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {

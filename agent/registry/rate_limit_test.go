@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 func TestRetryDelayFromHeaders(t *testing.T) {
@@ -53,7 +55,7 @@ func TestOnlyRateLimitErrorsProbeTheRegistry(t *testing.T) {
 	if !errors.As(err, &l) || l.Until.Before(start.Add(10*time.Minute)) || !strings.Contains(err.Error(), "retrying in 10m0s") || requests == 0 {
 		t.Errorf("rate limit: got %v after %d requests, want a retry in 10 minutes", err, requests)
 	}
-	s.Close()
+	image = testutil.ReserveAddr() + "/shop:7"
 	if err := k.CheckRateLimit(t.Context(), image, errors.New("toomanyrequests")); errors.As(err, &l) || err == nil {
 		t.Errorf("unreachable registry: got %v, want the original error", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"net"
 	"os"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // An inherited socket is used only for its own address and port, and stays open when the listener
@@ -62,11 +64,11 @@ func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 }
 
 func TestReleaseClosesAnInheritedPort(t *testing.T) {
-	first, err := net.Listen("tcp", "127.0.0.1:0")
+	addr := testutil.ReserveAddr()
+	first, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := first.Addr().String()
 	inherited, done, err := Sockets{}.WithListeners(first)
 	defer done()
 	if first.Close(); err != nil {

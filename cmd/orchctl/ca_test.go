@@ -4,14 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,10 +20,8 @@ import (
 	"orch/agent/pki"
 	"orch/cmd/orchctl/internal/connection"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
-
-// realNodes counts the nodes started, so that each gets its own loopback address.
-var realNodes atomic.Uint32
 
 // startRealNode starts a single-node cluster and returns its configuration and join token.
 func startRealNode(t *testing.T) (agent.Config, string) {
@@ -36,7 +32,7 @@ func startRealNode(t *testing.T) (agent.Config, string) {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	c := agent.Default()
-	c.Addr = fmt.Sprintf("127.19.%d.%d", 1+os.Getpid()%250, 1+realNodes.Add(1)%250)
+	c.Addr = testutil.ReserveNetwork() + ".1"
 	c.NodeID, c.DataDir, c.Socket = "n1", filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr, c.Requests.TLSAddr = c.Addr+":8480", c.Addr+":7483", c.Addr+":9443"
 	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, "off", "v1"
@@ -105,7 +101,7 @@ func admitUnreachableNode(t *testing.T, addr, token string) {
 		return conns.Dial(ctx, addr, tls)
 	}})
 	defer c.Close()
-	const ip = "127.19.255.9"
+	ip := testutil.ReserveNetwork() + ".1"
 	silent := fsm.Node{ID: "n9", Addr: ip, APIAddr: ip + ":1", RaftAddr: ip + ":2", GossipAddr: ip + ":3", ProxyAddr: ip + ":4",
 		Version: "v1", Key: digest}
 	if _, err := c.Admit(t.Context(), api.AdmitRequest{Node: silent, Secret: secret.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: agent.Protocol}); err != nil {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"orch/acts"
+	"orch/scripts/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -27,12 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // startActs runs a real acts server in a temporary directory and returns its base URL.
 func startActs(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := testutil.ReserveAddr()
 	ctx, cancel := context.WithCancel(context.Background())
 	c := acts.Config{Listen: addr, Data: t.TempDir(), MaxPhoto: acts.DefaultMaxPhoto,
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
@@ -182,13 +177,8 @@ func TestFailuresAreReportedAndCounted(t *testing.T) {
 }
 
 func TestUnreachableServiceIsReported(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
-	err = run(t.Context(), []string{"-addr", "http://" + addr}, io.Discard)
+	addr := testutil.ReserveAddr()
+	err := run(t.Context(), []string{"-addr", "http://" + addr}, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "is the service running at this address?") {
 		t.Errorf("error = %v, want a hint about the address", err)
 	}

@@ -34,6 +34,9 @@ var agentTiers = []string{"agent/datadir", "agent/auth", "agent/cluster"}
 // lowInternal, which the public packages import.
 const agentInternal = "agent/internal"
 
+// fixtureDir holds helpers that only tests may import, so it may import the test libraries.
+const fixtureDir = agentInternal + "/fixture"
+
 // lowInternal maps the internal packages that lie below the public ones to what they may import.
 var lowInternal = map[string][]string{
 	"agent/internal/backoff": nil,
@@ -114,9 +117,9 @@ func checkImports(t *sourceTree) (found []finding) {
 			switch {
 			case t.isForwardingPackage(dir) && f.dir != dir:
 				found = append(found, f.findingAt(at, "%s is deprecated; import the package that replaces it", dir))
-			case dir == agentInternal+"/fixture" && !f.test:
+			case dir == fixtureDir && !f.test:
 				found = append(found, f.findingAt(at, "only tests may import %s", dir))
-			case !mayImport(from, to) && !(f.test && slices.Contains(testLibraries, to)):
+			case !mayImport(from, to) && !((f.test || f.dir == fixtureDir) && slices.Contains(testLibraries, to)):
 				found = append(found, f.findingAt(at,
 					"%s may not import %s; declare the interface that you need, and let a higher tier pass it in", from, dir))
 			}

@@ -3,7 +3,6 @@ package vm_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -138,7 +137,11 @@ func boot(t *testing.T, deb string) machine {
 		}
 	}
 	image := newMachine(t, ".", nil).host.run("./image")
-	dir, forwarded := t.TempDir(), freeAddresses(t, 3)
+	dir := t.TempDir()
+	var forwarded [3]string
+	for i := range forwarded {
+		forwarded[i] = fmt.Sprint("127.0.0.1:", testutil.ReservePort())
+	}
 	if err := os.CopyFS(filepath.Join(dir, "app"), os.DirFS("testdata")); err != nil {
 		t.Fatal(err)
 	}
@@ -168,16 +171,4 @@ func boot(t *testing.T, deb string) machine {
 	})
 	m.guest.waitFor("systemctl is-system-running --wait")
 	return m
-}
-
-func freeAddresses(t *testing.T, n int) (addresses []string) {
-	for range n {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer listener.Close()
-		addresses = append(addresses, listener.Addr().String())
-	}
-	return addresses
 }

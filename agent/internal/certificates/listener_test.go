@@ -18,7 +18,7 @@ import (
 )
 
 func TestPortClosesIfTheAPIWasTurnedOffDuringARestart(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testutil.ReserveAddr())
 	if err != nil {
 		t.Fatal(err)
 	}

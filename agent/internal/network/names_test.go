@@ -48,7 +48,9 @@ func twoProjectNames(t *testing.T, commands ...fsm.Command) nodeNames {
 		t.Skip("adding service addresses requires root")
 	}
 	v := twoProjectState(t, commands...)
-	d := discovery.Open(discovery.Config{Folder: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+	dataDir := t.TempDir()
+	t.Cleanup(func() { discovery.Remove(dataDir) }) // the route would keep the block from other tests
+	d := discovery.Open(discovery.Config{Folder: dataDir, Logger: slog.New(slog.DiscardHandler),
 		Services: func() []discovery.Service { return discoveryServices(v) }})
 	t.Cleanup(d.Close)
 	if reason, _ := d.State(); reason != "" {

@@ -44,7 +44,7 @@ func newState(nodes, rows, perService int) *fsm.State {
 	hour := time.Hour.Milliseconds()
 	s := &fsm.State{Level: fsm.NewestLevel, ClusterID: "simulated", Applied: 10, Term: 1, Changed: 10, Stamp: now}
 	for i := range nodes {
-		addr := fmt.Sprintf("127.1.%d.%d", i/250, i%250+1)
+		addr := fmt.Sprintf("10.1.%d.%d", i/250, i%250+1)
 		s.Nodes = append(s.Nodes, fsm.Node{
 			ID: fmt.Sprintf("n%03d", i+1), Addr: addr, APIAddr: addr + ":7480", RaftAddr: addr + ":7481", GossipAddr: addr + ":7482", ProxyAddr: addr + ":80",
 			Status: fsm.NodeAlive, Since: now - hour, Index: 1, Labels: fmt.Sprintf("zone=%c", 'a'+i%3),

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // peerProxy is a proxy that the benchmark can measure.
@@ -198,11 +200,7 @@ func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error
 		return nil, err
 	}
 	for range 3 {
-		addr, err := freeAddr()
-		if err != nil {
-			return nil, err
-		}
-		b.backends = append(b.backends, addr)
+		b.backends = append(b.backends, reserveAddr())
 	}
 	p, err := b.startProcess(ctx, peerSite{name: "backend", addr: b.backends[0]}, self, "-role=backend", "-addr="+strings.Join(b.backends, ","))
 	if err != nil {
@@ -235,16 +233,8 @@ func (b *benchmark) startPeer(ctx context.Context, p peerProxy) error {
 		}
 		binary = path
 	}
-	addr, err := freeAddr()
-	if err != nil {
-		return err
-	}
-	tlsAddr, err := freeAddr()
-	if err != nil {
-		return err
-	}
 	dir := filepath.Join(b.dir, p.name)
-	at := peerSite{name: p.name, addr: addr, tlsAddr: tlsAddr, dir: dir}
+	at := peerSite{name: p.name, addr: reserveAddr(), tlsAddr: reserveAddr(), dir: dir}
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
@@ -311,12 +301,5 @@ func (b *benchmark) stop() error {
 	return errors.Join(errs...)
 }
 
-// freeAddr returns an unused loopback address.
-func freeAddr() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	return l.Addr().String(), nil
-}
+// reserveAddr returns an address on 127.0.0.1, for which the certificate is issued.
+func reserveAddr() string { return fmt.Sprint("127.0.0.1:", testutil.ReservePort()) }

@@ -12,10 +12,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"orch/cmd/orchctl/internal/cli"
+	"orch/scripts/testutil"
 )
 
 // createLayout creates a directory with the given files, and returns it and the path of its
@@ -126,13 +130,18 @@ func TestDevDirectoryIsLocked(t *testing.T) {
 // An installed node uses 127.0.0.1 for its metrics, so the development cluster must move to other
 // addresses.
 func TestDevAvoidsAddressesInUse(t *testing.T) {
-	if l, err := net.Listen("tcp", "127.0.0.1:7483"); err == nil { // otherwise it is already in use
+	// The default address cannot be reserved, so simultaneous runs of this test share it.
+	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+	}}
+	if l, err := shared.Listen(t.Context(), "tcp", "127.0.0.1:7483"); err == nil { // otherwise it is already in use
 		defer l.Close()
 	}
 	d := &devCluster{nodes: 2}
 	if err := d.chooseAddresses(t.Context(), devOptions{nodes: 3}); err != nil || d.network == defaultDevNetwork || d.nodes != 3 || d.port == "" {
 		t.Errorf("nodes on %s, port %q: %v", d.network, d.port, err)
 	}
+	d.network = testutil.ReserveNetwork()
 	l, err := net.Listen("tcp", d.ip(2)+":7480")
 	if err != nil {
 		t.Fatal(err)
