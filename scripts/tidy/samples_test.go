@@ -85,6 +85,15 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"fsm/c_test.go": timeTest + "select {\ncase <-time.After(2 * time.Second): t.Fatal()\ncase <-time.After(time.Minute): t.Fatal()\ncase <-time.After(time.Second):\n}\n}\n",
 			"fsm/d_test.go": virtualTimeTest + "if time.Since(a) > b { t.Error() }\n}\n",
 		}, []string{"fsm/a_test.go:4", "fsm/b_test.go:5", "fsm/c_test.go:5"}},
+		{"no fixed addresses in tests", map[string]string{
+			"scripts/testutil/a.go": addressSample(`net.Listen("tcp", ":80")`),
+		}, []string{"scripts/testutil/a.go:4"}},
+		{"no guessed addresses in tests", map[string]string{
+			"scripts/bench/a/a.go": addressSample(`port := 9000 + os.Getpid()`),
+		}, []string{"scripts/bench/a/a.go:4"}},
+		{"no released ports in tests", map[string]string{
+			"agent/internal/fixture/a.go": addressSample(`s := httptest.NewServer(nil); s.Close(); get(s.URL)`),
+		}, []string{"agent/internal/fixture/a.go:4"}},
 		{"retired words", map[string]string{
 			"agent/a.go":          "package agent\n\n// It Can not start.\nfunc beginAnew() {}\n\n// Their amendment: run 'orchd anew'.\n",
 			"agent/deprecated.go": "package agent\n\nfunc Anew() {}\n",
