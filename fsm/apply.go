@@ -136,7 +136,8 @@ func (ne Note) apply(d *draft) (any, error) {
 	if slices.ContainsFunc(d.Events, func(e Event) bool { return ne.ID != "" && e.ID == ne.ID }) {
 		return nil, nil
 	}
-	d.appendEvent(Event{Kind: ne.What, Service: ne.Service, Number: ne.Number, Node: ne.Node, Reason: d.truncateReason(ne.Reason), ID: ne.ID})
+	d.addCausedEvent(Event{Kind: ne.What, Service: ne.Service, Number: ne.Number, Node: ne.Node, ID: ne.ID},
+		ne.Code, ne.Reason)
 	return nil, nil
 }
 

@@ -50,7 +50,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	s.Revisions = slices.Clone(s.Revisions)
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
 		old := &s.Revisions[n-1]
-		old.Outcome, old.Ended, old.Reason = Replaced, d.Stamp, fmt.Sprintf("by revision %d", r.Number)
+		d.setOutcome(old, Replaced, "", fmt.Sprintf("by revision %d", r.Number))
 		if old.Build == r.Build { // the same update continues with other settings
 			r.Responses = old.Responses
 		}
@@ -108,8 +108,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 	spec := d.WithCurrentBackups(d.withCurrentScopes(was, d.withoutTakenRoutes(*s, d.withCurrentProject(was, to.Spec))))
 	if b.Failed {
 		s.Revisions = slices.Clone(s.Revisions)
-		last := &s.Revisions[len(s.Revisions)-1]
-		last.Outcome, last.Reason, last.Ended = Failed, d.truncateReason(b.Reason), d.Stamp
+		d.setOutcome(&s.Revisions[len(s.Revisions)-1], Failed, CauseOther, b.Reason)
 	} else if err := cmp.Or(d.checkRollbackUnambiguous(b.Service, to), d.checkRollbackShares(spec, b.To)); err != nil {
 		return nil, err
 	}
@@ -148,7 +147,7 @@ func (e EndRollout) apply(d *draft) (any, error) {
 	}
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
-	r.Outcome, r.Reason, r.Ended = e.Outcome, d.truncateReason(e.Reason), d.Stamp
+	d.setOutcome(r, e.Outcome, e.Code, e.Reason)
 	s.Index, s.ResponseReports = d.index, nil
 	kind := "rolled-out"
 	if e.Outcome == Failed {
@@ -192,7 +191,8 @@ func (rw Renew) apply(d *draft) (any, error) {
 	if err := d.reserveNextPort(r, rw.Node, rw.Port); err != nil {
 		return nil, err
 	}
-	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, rw.Deadline, rw.Node, d.truncateReason(rw.Reason)
+	r.Desired, r.DrainDeadline, r.NextNode = Draining, rw.Deadline, rw.Node
+	d.setReason(r, "", rw.Reason)
 	d.addEvent("renewing", r.Service, r.Number, r.Node, rw.Reason)
 	return nil, nil
 }
@@ -226,7 +226,7 @@ func (d *draft) handleRowStopped(r *Container) {
 	if node != r.Node {
 		reason = "moved from node " + r.Node
 	}
-	d.startGeneration(r, node, reason)
+	d.startGeneration(r, node, "", reason)
 	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }
 

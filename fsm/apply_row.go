@@ -87,7 +87,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 	if s.Status && r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d is %s, not running", ErrStale, r.Service, r.Number, r.Observed)
 	}
-	r.Reason = d.truncateReason(s.Reason)
+	d.setReason(r, s.Code, s.Reason)
 	kind, was := "unhealthy", r.Silent
 	switch {
 	case !s.Silent:
@@ -106,7 +106,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 	if s.Status && !s.Silent {
 		kind = "healthy"
 	}
-	d.addEvent(kind, r.Service, r.Number, r.Node, s.Reason)
+	d.addRowEvent(kind, r, s.Code, s.Reason)
 	return nil, nil
 }
 
@@ -147,8 +147,8 @@ func (rh Relaunch) apply(d *draft) (any, error) {
 		r.Began = d.Stamp
 	}
 	r.Port, r.Failures = rh.Port, rh.Failures
-	d.startGeneration(r, rh.Node, rh.Reason)
-	d.addEvent("relaunched", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, rh.Reason))
+	d.startGeneration(r, rh.Node, rh.Code, rh.Reason)
+	d.addRowEvent("relaunched", r, rh.Code, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, rh.Reason))
 	return nil, nil
 }
 
@@ -165,11 +165,12 @@ func (d *draft) countRestart(r *Container, reason string) {
 }
 
 // startGeneration starts the next generation of a row, keeping its build.
-func (d *draft) startGeneration(r *Container, node, reason string) {
+func (d *draft) startGeneration(r *Container, node string, code CauseCode, reason string) {
 	d.noteCheckEnded(r)
 	r.Generation++
 	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
-	r.PortTaken, r.RetryAt, r.Reason, r.Since = false, 0, d.truncateReason(reason), d.Stamp
+	r.PortTaken, r.RetryAt, r.Since = false, 0, d.Stamp
+	d.setReason(r, code, reason)
 	r.DrainDeadline, r.NextNode, r.Silent, r.WasHealthy = 0, "", 0, false
 	r.Ready, r.Checked, r.UnreadyReason, r.OnDefaultNetwork = false, false, "", false
 	r.Port, r.NextPort, r.TrialFailure = cmp.Or(r.NextPort, r.Port), 0, ""
@@ -183,8 +184,9 @@ func (o BackOff) apply(d *draft) (any, error) {
 	if r.Status {
 		d.setHealthy(r, false)
 	}
-	r.RetryAt, r.Failures, r.Reason = o.RetryAt, o.Failures, d.truncateReason(o.Reason)
-	d.addEvent("back-off", r.Service, r.Number, r.Node, o.Reason)
+	r.RetryAt, r.Failures = o.RetryAt, o.Failures
+	d.setReason(r, o.Code, o.Reason)
+	d.addRowEvent("back-off", r, o.Code, o.Reason)
 	return nil, nil
 }
 
@@ -199,7 +201,8 @@ func (dn Drain) apply(d *draft) (any, error) {
 	if err := d.checkReplicaStop(r.Service, r.Number); err != nil {
 		return nil, err
 	}
-	r.Desired, r.DrainDeadline, r.Reason = Draining, dn.Deadline, d.truncateReason(dn.Reason)
+	r.Desired, r.DrainDeadline = Draining, dn.Deadline
+	d.setReason(r, "", dn.Reason)
 	d.addEvent("draining", r.Service, r.Number, r.Node, dn.Reason)
 	return nil, nil
 }
@@ -212,7 +215,8 @@ func (s Stop) apply(d *draft) (any, error) {
 	if r.Desired == Stopped {
 		return nil, fmt.Errorf("%w: %s/%d is already being stopped", ErrStale, r.Service, r.Number)
 	}
-	r.Desired, r.Reason = Stopped, d.truncateReason(s.Reason)
+	r.Desired = Stopped
+	d.setReason(r, "", s.Reason)
 	d.setHealthy(r, false)
 	d.addEvent("stopping", r.Service, r.Number, r.Node, s.Reason)
 	if r.Observed == Stopped {
@@ -257,7 +261,7 @@ func (o Observe) apply(d *draft) (any, error) {
 	next := have
 	next.Observed, next.LocalAddr, next.PortTaken = o.Phase, o.LocalAddr, o.PortTaken
 	if o.Reason != "" {
-		next.Reason = d.truncateReason(o.Reason)
+		d.setReason(&next, o.Code, o.Reason)
 	}
 	if next == have {
 		return nil, nil
@@ -273,7 +277,7 @@ func (o Observe) apply(d *draft) (any, error) {
 	next.Index = r.Index
 	*r = next
 	if o.PortTaken && !have.PortTaken {
-		d.addEvent("port-taken", r.Service, r.Number, r.Node, o.Reason)
+		d.addRowEvent("port-taken", r, o.Code, o.Reason)
 	}
 	if o.Phase != Stopped || have.Observed == Stopped || d.finishRow(*r, o) {
 		return nil, nil
@@ -282,10 +286,10 @@ func (o Observe) apply(d *draft) (any, error) {
 		d.setHealthy(r, false)
 	}
 	if r.Desired != Running {
-		d.addEvent("stopped", r.Service, r.Number, r.Node, o.Reason)
+		d.addRowEvent("stopped", r, o.Code, o.Reason)
 		d.handleRowStopped(r)
 		return nil, nil
 	}
-	d.addEvent("died", r.Service, r.Number, r.Node, o.Reason)
+	d.addRowEvent("died", r, o.Code, o.Reason)
 	return nil, nil
 }

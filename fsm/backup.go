@@ -50,9 +50,10 @@ type StandbyCopy struct {
 
 // BackupFailure is the last attempt that failed. A success clears it.
 type BackupFailure struct {
-	At     int64  `json:"at"`    // timestamp, ms
-	Count  int    `json:"count"` // failures in a row
-	Reason string `json:"reason"`
+	At     int64     `json:"at"`    // timestamp, ms
+	Count  int       `json:"count"` // failures in a row
+	Reason string    `json:"reason"`
+	Code   CauseCode `json:"code,omitempty" level:"19"`
 }
 
 func findBackup(s []BackupRecord, key string) (int, bool) {

@@ -73,7 +73,7 @@ func (c ReportExport) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	if e.Failure.Count == 0 {
-		d.addEvent("backup-failed", "", 0, c.Node, "the export: "+c.Error)
+		d.addCausedEvent(Event{Kind: "backup-failed", Node: c.Node}, CauseOther, "the export: "+c.Error)
 	}
 	e.Failure = BackupFailure{At: d.Stamp, Count: e.Failure.Count + 1, Reason: truncate(c.Error)}
 	return nil, nil

@@ -50,7 +50,8 @@ func (r ReportBackup) apply(d *draft) (any, error) {
 			return nil, nil
 		}
 		if old.Failure.Count == 0 {
-			d.addEvent("backup-failed", "", 0, r.Node, fmt.Sprintf("volume %s: %s", r.Key, r.Error))
+			d.addCausedEvent(Event{Kind: "backup-failed", Node: r.Node, Volume: r.Key}, CauseOther,
+				fmt.Sprintf("volume %s: %s", r.Key, r.Error))
 		}
 		d.editBackup(r.Key).History.Failure = BackupFailure{At: d.Stamp, Count: r.Failures, Reason: truncate(r.Error)}
 	case r.Stored.ID == "" || len(r.Stored.ID) > maxResticID || r.Series == 0:

@@ -61,12 +61,13 @@ type BeginVerification struct {
 // EndVerification records the result of a run. A canceled run says nothing about the backup, and is
 // repeated.
 type EndVerification struct {
-	Key      string `json:"key" level:"14"`
-	Run      uint64 `json:"run"`
-	Node     string `json:"node"`
-	Passed   bool   `json:"passed,omitempty"`
-	Canceled bool   `json:"canceled,omitempty"`
-	Reason   string `json:"reason,omitempty"`
+	Key      string    `json:"key" level:"14"`
+	Run      uint64    `json:"run"`
+	Node     string    `json:"node"`
+	Passed   bool      `json:"passed,omitempty"`
+	Canceled bool      `json:"canceled,omitempty"`
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
 }
 
 // Kind implements Command.
@@ -128,7 +129,8 @@ func (c EndVerification) apply(d *draft) (any, error) {
 		d.addEvent("verify-passed", sv.Name, 0, c.Node, c.Key+": "+c.Reason)
 	default:
 		state.Ended, state.Failure = run.ID, BackupFailure{At: d.Stamp, Count: state.Failure.Count + 1, Reason: truncate(c.Reason)}
-		d.addEvent("verify-failed", sv.Name, 0, c.Node, d.verifyFailureReason(c.Key+": "+c.Reason))
+		d.addCausedEvent(Event{Kind: "verify-failed", Service: sv.Name, Node: c.Node, Volume: c.Key}, c.Code,
+			d.verifyFailureReason(c.Key+": "+c.Reason))
 	}
 	return nil, nil
 }

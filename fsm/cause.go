@@ -1,6 +1,9 @@
 package fsm
 
 import (
+	"errors"
+	"fmt"
+	"reflect"
 	"regexp"
 	"strings"
 )
@@ -18,9 +21,10 @@ const (
 	CauseNoEngine    CauseCode = "no-engine"  // the row waits for its node's container engine
 	CauseNodeFault   CauseCode = "node-fault" // the row is replaced because its node is down or does not start it
 	CauseOutOfMemory CauseCode = "out-of-memory"
-	CauseRequested   CauseCode = "requested"   // a container or a reboot was stopped on request
+	CauseRequested   CauseCode = "requested"   // a user or the leader has asked for it
 	CauseSlowStart   CauseCode = "slow-start"  // the first health check has yet to pass
 	CauseClosedPort  CauseCode = "closed-port" // the container fails a health check that was guessed
+	CauseDependency  CauseCode = "dependency"  // the container waits for depends_on
 	CauseFallback    CauseCode = "fallback"    // the check that failed is health.fallback
 
 	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
@@ -44,9 +48,62 @@ type Cause struct {
 	Node    string    `json:"node,omitempty"`
 }
 
+// Cause returns what the row's reason is about.
+func (c Container) Cause() Cause {
+	return Cause{Code: c.Code.OrParsed(TextOfRow, c.Reason), Service: c.Service, Node: c.Node}
+}
+
+// Cause returns what the event's reason is about.
+func (e Event) Cause() Cause {
+	c := Cause{Code: e.Code, Job: e.Job, Volume: e.Volume}
+	if c.Code == "" {
+		c = ParseCause(e.Kind, e.Reason)
+	}
+	c.Project, c.Service, c.Node = e.Project, e.Service, e.Node
+	return c
+}
+
+// OrParsed returns c, or else the code that ParseCause finds in the text beside it.
+func (c CauseCode) OrParsed(source, text string) CauseCode {
+	if c != "" {
+		return c
+	}
+	return ParseCause(source, text).Code
+}
+
+// ForLevel returns c as it is proposed at a level: below DeploymentLevel, without its code.
+func ForLevel(c Command, level int) Command {
+	v := reflect.Indirect(reflect.ValueOf(c))
+	if level >= DeploymentLevel || !v.FieldByName("Code").IsValid() {
+		return c
+	}
+	stripped := reflect.New(v.Type()).Elem()
+	stripped.Set(v)
+	stripped.FieldByName("Code").SetZero()
+	return stripped.Interface().(Command)
+}
+
+type codedError struct {
+	error
+	code CauseCode
+}
+
+// Errorf returns an error that will become a reason with this code.
+func (c CauseCode) Errorf(format string, args ...any) error {
+	return codedError{fmt.Errorf(format, args...), c}
+}
+
+// CauseCodeOf returns the code of an error that is or wraps one from Errorf, or else CauseOther.
+func CauseCodeOf(err error) CauseCode {
+	coded := codedError{code: CauseOther}
+	errors.As(err, &coded)
+	return coded.code
+}
+
 // The sources of a text for ParseCause, besides the kinds of events.
 const (
 	TextOfRow      = "row"
+	TextOfAPIRow   = "api-row" // reworded for display
 	TextOfProbe    = "probe"
 	TextOfRevision = "revision"
 	TextOfCopy     = "copy"    // why a standby copy failed
@@ -57,12 +114,16 @@ const (
 var (
 	nodeFaultRE = regexp.MustCompile(`^(port \d+ generation \d+: )?` +
 		`(node \S+ (is down|has not started)|on \S+ the container engine)`)
-	pendingRE = regexp.MustCompile(`^(?:start ([^ /]+)$|roll out (\S+) revision |roll (\S+) back )`)
+	dependencyRE = regexp.MustCompile(`^waiting for \S+ to (start|be healthy|complete)`)
+	pendingRE    = regexp.MustCompile(`^(?:start ([^ /]+)$|roll out (\S+) revision |roll (\S+) back )`)
 )
 
 // ParseCause returns the cause of a text that has no code, because it was stored below DeploymentLevel
 // or sent by an older node. Nothing else may decide by a text. A new cause needs no case here.
 func ParseCause(source, text string) Cause {
+	if text == "" {
+		return Cause{}
+	}
 	c := Cause{Code: CauseOther}
 	is := func(code CauseCode, matches bool) {
 		if matches && c.Code == CauseOther {
@@ -72,14 +133,19 @@ func ParseCause(source, text string) Cause {
 	name, _, _ := strings.Cut(text, ": ")
 	interrupted := strings.HasSuffix(text, " during the copy") || strings.HasSuffix(text, " is being restored")
 	switch source {
-	case TextOfRow: // the API rewords the first two
-		is(CauseCannotRun, strings.HasPrefix(text, ReasonCannotRun) || strings.HasPrefix(text, "cannot run on "))
-		is(CauseNoEngine, strings.HasPrefix(text, ReasonNoEngine) || name == "the container engine is not responding")
+	case TextOfAPIRow:
+		is(CauseCannotRun, strings.HasPrefix(text, "cannot run on "))
+		is(CauseNoEngine, name == "the container engine is not responding")
+		is(CauseDependency, dependencyRE.MatchString(text))
+		fallthrough
+	case TextOfRow: // Apply decides by CauseCannotRun, so its pattern must not change
+		is(CauseCannotRun, strings.HasPrefix(text, ReasonCannotRun))
+		is(CauseNoEngine, strings.HasPrefix(text, ReasonNoEngine))
 		is(CauseSlowStart, name == "not healthy yet")
 		is(CauseClosedPort, name == "stopped accepting connections")
 		is(CauseRequested, text == "stopped as requested")
 		is(CauseNodeFault, nodeFaultRE.MatchString(text))
-		is(CauseOutOfMemory, strings.HasSuffix(text, ReasonOutOfMemory))
+		is(CauseOutOfMemory, strings.HasSuffix(WithoutBackOff(text), ReasonOutOfMemory))
 	case TextOfProbe:
 		is(CauseFallback, name == "health.fallback")
 	case TextOfRevision:
@@ -101,11 +167,14 @@ func ParseCause(source, text string) Cause {
 		is(CauseRequested, strings.HasPrefix(text, RebootCanceled))
 	case "job-failed":
 		c.Job = name
+		is(CauseOutOfMemory, strings.Contains(text, ReasonOutOfMemory))
 	case "standby-failed":
 		c.Volume = name
 		is(CauseCopyInterrupted, interrupted)
-	case "verify-failed", "backup-requested":
+	case "verify-failed":
 		c.Volume = name
+	case "backup-requested":
+		c.Code, c.Volume = CauseRequested, text
 	case "backup-failed":
 		if key, isVolume := strings.CutPrefix(name, "volume "); isVolume { // or else the export
 			c.Volume = key

@@ -118,19 +118,21 @@ type Row struct {
 // SetStatus records the result of a health check. Silent means that the check timed out rather than
 // failed: the container is busy or hung.
 type SetStatus struct {
-	Row    Row    `json:"row"`
-	Status bool   `json:"status"`
-	Reason string `json:"reason,omitempty"`
-	Silent bool   `json:"silent,omitempty" level:"3"`
+	Row    Row       `json:"row"`
+	Status bool      `json:"status"`
+	Reason string    `json:"reason,omitempty"`
+	Code   CauseCode `json:"code,omitempty" level:"19"`
+	Silent bool      `json:"silent,omitempty" level:"3"`
 }
 
 // Relaunch starts the next generation of a row, on Node and Port.
 type Relaunch struct {
-	Row      Row    `json:"row"`
-	Node     string `json:"node"`
-	Port     int    `json:"port"`
-	Failures int    `json:"failures"`
-	Reason   string `json:"reason,omitempty"`
+	Row      Row       `json:"row"`
+	Node     string    `json:"node"`
+	Port     int       `json:"port"`
+	Failures int       `json:"failures"`
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
 	// Unfit means that the row moves because its node could not run it. The service records that
 	// node.
 	Unfit bool `json:"unfit,omitempty" level:"4"`
@@ -138,10 +140,11 @@ type Relaunch struct {
 
 // BackOff delays a row's next relaunch until RetryAt (ms).
 type BackOff struct {
-	Row      Row    `json:"row"`
-	RetryAt  int64  `json:"retry_at"`
-	Failures int    `json:"failures"`
-	Reason   string `json:"reason,omitempty"`
+	Row      Row       `json:"row"`
+	RetryAt  int64     `json:"retry_at"`
+	Failures int       `json:"failures"`
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
 }
 
 // Drain takes a row out of rotation permanently. Deadline is a timestamp in ms.
@@ -167,15 +170,16 @@ type Forget struct {
 // generation only move forward. Created is the row's Created index, which keeps a late report about
 // a removed row from affecting its successor; 0 matches any.
 type Observe struct {
-	Node       string `json:"node"`
-	Service    string `json:"service"`
-	Number     int    `json:"number"`
-	Generation uint64 `json:"generation"`
-	Created    uint64 `json:"created,omitempty"`
-	Phase      Phase  `json:"phase"`
-	LocalAddr  string `json:"local_addr,omitempty"`
-	PortTaken  bool   `json:"port_taken,omitempty"`
-	Reason     string `json:"reason,omitempty"`
+	Node       string    `json:"node"`
+	Service    string    `json:"service"`
+	Number     int       `json:"number"`
+	Generation uint64    `json:"generation"`
+	Created    uint64    `json:"created,omitempty"`
+	Phase      Phase     `json:"phase"`
+	LocalAddr  string    `json:"local_addr,omitempty"`
+	PortTaken  bool      `json:"port_taken,omitempty"`
+	Reason     string    `json:"reason,omitempty"`
+	Code       CauseCode `json:"code,omitempty" level:"19"`
 	// ImageID and Fingerprint identify the image that the container was started from; see Image.
 	ImageID     string `json:"image_id,omitempty" level:"4"`
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
@@ -202,13 +206,14 @@ type TakeTurns struct {
 // Note adds an event and changes nothing else. The proposer chooses ID so that a repeated note is
 // recorded once. Notes without an ID are not deduplicated.
 type Note struct {
-	ID      string `json:"id"`
-	What    string `json:"kind"`
-	Service string `json:"service,omitempty"`
-	Number  int    `json:"number,omitempty"`
-	Node    string `json:"node,omitempty"`
-	Reason  string `json:"reason,omitempty"`
-	By      string `json:"by,omitempty"`
+	ID      string    `json:"id"`
+	What    string    `json:"kind"`
+	Service string    `json:"service,omitempty"`
+	Number  int       `json:"number,omitempty"`
+	Node    string    `json:"node,omitempty"`
+	Reason  string    `json:"reason,omitempty"`
+	Code    CauseCode `json:"code,omitempty" level:"19"`
+	By      string    `json:"by,omitempty"`
 }
 
 // Renew drains a row and, once it has stopped, restarts it on Node with the same number and port.
@@ -237,10 +242,11 @@ type RollBack struct {
 
 // EndRollout records the outcome of a service's newest revision.
 type EndRollout struct {
-	Service  string  `json:"service"`
-	Revision uint64  `json:"revision"`
-	Outcome  Outcome `json:"outcome"` // good or failed
-	Reason   string  `json:"reason,omitempty"`
+	Service  string    `json:"service"`
+	Revision uint64    `json:"revision"`
+	Outcome  Outcome   `json:"outcome"` // good or failed
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
 }
 
 // DrainNode moves all containers off a node by Deadline (ms), and keeps new ones away. Deadline 0

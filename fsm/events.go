@@ -35,6 +35,18 @@ func (d *draft) addEvent(kind, service string, number int, node, reason string) 
 	d.appendEvent(Event{Kind: kind, Service: service, Number: number, Node: node, Reason: d.truncateReason(reason)})
 }
 
+// addCausedEvent appends e with a reason and its code. Without a code, the subjects are parsed from the reason.
+func (d *draft) addCausedEvent(e Event, code CauseCode, reason string) {
+	if e.Reason, e.Code = d.storedReason(code, reason); e.Code == "" {
+		e.Job, e.Volume = "", ""
+	}
+	d.appendEvent(e)
+}
+
+func (d *draft) addRowEvent(kind string, r *Container, code CauseCode, reason string) {
+	d.addCausedEvent(Event{Kind: kind, Service: r.Service, Number: r.Number, Node: r.Node}, code, reason)
+}
+
 func (d *draft) appendEvent(e Event) {
 	d.Changed = d.index
 	e.Index, e.At, e.By = d.index, d.Stamp, d.by

@@ -54,6 +54,7 @@ type EndJob struct {
 	Node    string    `json:"node"`
 	Status  JobStatus `json:"status"`
 	Reason  string    `json:"reason,omitempty"`
+	Code    CauseCode `json:"code,omitempty" level:"19"`
 }
 
 // Kind implements Command.
@@ -204,7 +205,8 @@ func (c EndJob) apply(d *draft) (any, error) {
 	switch failing := j.Failure.ID != 0; {
 	case c.Status.failed():
 		if j.Failure = *run; !failing {
-			d.addEvent("job-failed", c.Service, 0, c.Node, c.Job+": "+c.Reason)
+			d.addCausedEvent(Event{Kind: "job-failed", Service: c.Service, Node: c.Node, Job: c.Job}, c.Code,
+				c.Job+": "+c.Reason)
 		}
 	case c.Status == JobCanceled:
 		d.addEvent("job-canceled", c.Service, 0, c.Node, c.Job+": "+c.Reason)

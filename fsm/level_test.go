@@ -157,6 +157,9 @@ func TestRequiredLevel(t *testing.T) {
 		if samples()[name].Kind() >= KindPutPreview { // all of level 18, whichever key says so
 			want.level, want.key = 18, key
 		}
+		if _, hasCode := causeSamples()[name]; hasCode {
+			want.level, want.key = 19, "code"
+		}
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)
 		}

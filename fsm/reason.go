@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Workers write the prefixes below into the state, and the leader matches them. The two may run
-// different releases, so the texts must not change. Package api rewords them for display.
+// Older nodes and clients match the texts below, as ParseCause does, so they must not change. Package api
+// rewords them for display.
 
 // ReasonExposedPort starts the reason of an Observe if the image exposes ports other than
 // container_port, where the container may therefore never respond.
@@ -22,6 +22,41 @@ const ReasonNoEngine = "the container engine does not answer: "
 
 // ReasonOutOfMemory ends the reason of a container that exited because the kernel killed a process in it.
 const ReasonOutOfMemory = "out of memory"
+
+// ReasonBackOff separates a row's failure from the details of its backoff.
+const ReasonBackOff = "; relaunches so far: "
+
+// WithoutBackOff returns a row's reason as other texts quote it.
+func WithoutBackOff(reason string) string {
+	failure, _, _ := strings.Cut(reason, ReasonBackOff)
+	return failure
+}
+
+// WithExposedPort appends to text what a row's reason says about the ports of its image.
+func WithExposedPort(text string, row Container) string {
+	if i := strings.Index(row.Reason, ReasonExposedPort); i >= 0 {
+		return text + " " + row.Reason[i:]
+	}
+	return text
+}
+
+// storedReason returns a reason and its code as the state keeps them. Whatever has a code is written only
+// through it, so that a code never outlives its text.
+func (s *State) storedReason(code CauseCode, reason string) (string, CauseCode) {
+	if s.AtLevel() < DeploymentLevel || reason == "" {
+		code = ""
+	}
+	return s.truncateReason(reason), CauseCode(truncate(string(code)))
+}
+
+func (d *draft) setReason(r *Container, code CauseCode, reason string) {
+	r.Reason, r.Code = d.storedReason(code, reason)
+}
+
+func (d *draft) setOutcome(r *Revision, outcome Outcome, code CauseCode, reason string) {
+	r.Outcome, r.Ended = outcome, d.Stamp
+	r.Reason, r.Code = d.storedReason(code, reason)
+}
 
 // maxQuotingReason is the limit from ProjectLevel on for the reasons of rows, revisions and events,
 // which quote other reasons.

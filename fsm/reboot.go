@@ -101,8 +101,9 @@ type AdvanceReboot struct {
 
 // StopReboot ends a rolling reboot early, and returns the current node to normal operation.
 type StopReboot struct {
-	ID     string `json:"id,omitempty"` // empty for whichever is in progress
-	Reason string `json:"reason" level:"18"`
+	ID     string    `json:"id,omitempty"` // empty for whichever is in progress
+	Reason string    `json:"reason" level:"18"`
+	Code   CauseCode `json:"code,omitempty" level:"19"`
 	// AwaitBoot lets a machine that is already rebooting come back first, so that its volumes are
 	// not restored elsewhere.
 	AwaitBoot bool   `json:"await_boot,omitempty"`
@@ -133,7 +134,7 @@ func (c BeginReboot) apply(d *draft) (any, error) {
 			ErrExists, d.Reboot.Node())
 	}
 	d.Reboot = RollingReboot{RebootRequest: c.Request, Accepted: c.Accepted}
-	d.enterRebootPhase(RebootDraining, "")
+	d.enterRebootPhase(RebootDraining, "", "")
 	return nil, nil
 }
 
@@ -145,22 +146,22 @@ func (c AdvanceReboot) apply(d *draft) (any, error) {
 		r.Reason, r.Index, d.Changed = truncate(c.Waiting), d.index, d.index
 	case r.Phase == RebootDraining:
 		r.BootID = truncate(c.BootID)
-		d.enterRebootPhase(RebootStopping, "")
+		d.enterRebootPhase(RebootStopping, "", "")
 		d.pauseForReboot()
 	case r.Phase == RebootStopping:
 		if !d.pauseForReboot() {
-			d.enterRebootPhase(RebootBooting, "")
+			d.enterRebootPhase(RebootBooting, "", "")
 		}
 	case r.Canceled:
-		d.enterRebootPhase(RebootStopped, RebootCanceled+"; the node has rebooted")
+		d.enterRebootPhase(RebootStopped, CauseRequested, RebootCanceled+"; the node has rebooted")
 	case r.Phase == RebootBooting:
-		d.enterRebootPhase(RebootRecovering, "")
+		d.enterRebootPhase(RebootRecovering, "", "")
 	case r.Done+1 < len(r.Nodes):
 		r.Done++
-		d.enterRebootPhase(RebootDraining, "")
+		d.enterRebootPhase(RebootDraining, "", "")
 	default:
 		r.Done++
-		d.enterRebootPhase(RebootFinished, "")
+		d.enterRebootPhase(RebootFinished, "", "")
 	}
 	d.Reboot.Accepted = filter(d.Reboot.Accepted, func(key string) bool { return !slices.Contains(c.Resolved, key) })
 	return nil, nil
@@ -189,7 +190,7 @@ func (c StopReboot) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: that reboot has ended", ErrStale)
 	case !r.Active():
 	case !c.AwaitBoot || r.Phase != RebootBooting:
-		d.enterRebootPhase(RebootStopped, c.Reason)
+		d.enterRebootPhase(RebootStopped, c.Code, c.Reason)
 	case !r.Canceled:
 		r.Canceled, r.Index = true, d.index
 		d.addEvent("reboot-canceled", "", 0, r.Node(), "")
@@ -197,14 +198,14 @@ func (c StopReboot) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (d *draft) enterRebootPhase(phase RebootPhase, reason string) {
+func (d *draft) enterRebootPhase(phase RebootPhase, code CauseCode, reason string) {
 	r := &d.Reboot
 	r.Phase, r.Since, r.Reason, r.Index = phase, d.Stamp, truncate(reason), d.index
 	d.Nodes = slices.Clone(d.Nodes)
 	for i, n := range d.Nodes {
 		d.Nodes[i].Rebooting = r.takesOut(n.ID)
 	}
-	d.addEvent("reboot-"+string(phase), "", 0, r.Node(), reason)
+	d.addCausedEvent(Event{Kind: "reboot-" + string(phase), Node: r.Node()}, code, reason)
 	d.resumeAll()
 }
 

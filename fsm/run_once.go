@@ -110,7 +110,7 @@ func (s *State) RowsWithFinished(service string) []Container {
 
 // FailedToStart reports whether the row's node could not start its current container.
 func (c Container) FailedToStart() bool {
-	return c.PortTaken || strings.HasPrefix(c.Reason, ReasonCannotRun)
+	return c.PortTaken || c.Cause().Code == CauseCannotRun
 }
 
 // finishRow removes a row whose container has just exited, if it must not be restarted. It reports
@@ -123,15 +123,15 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 	case o.Completed && spec.MayComplete() && (spec.RunOnce || !d.isServer(sv, r)):
 		d.markUsed(d.RowVolumes(r), r.Node) // it may have exited before it was reported as running
 		d.recordFinished(r, false)
-		d.addEvent("completed", r.Service, r.Number, r.Node, o.Reason)
+		d.addRowEvent("completed", &r, o.Code, o.Reason)
 	case !spec.RunOnce:
 		return false
 	case r.Build != sv.Newest().Build: // a superseded migration must not run again
-		d.addEvent("stopped", r.Service, r.Number, r.Node, o.Reason)
+		d.addRowEvent("stopped", &r, o.Code, o.Reason)
 	case r.Desired == Running && !r.FailedToStart() && limited && r.Failures >= retries:
 		d.markUsed(d.RowVolumes(r), r.Node)
 		d.recordFinished(r, true)
-		d.addEvent("died", r.Service, r.Number, r.Node, o.Reason)
+		d.addRowEvent("died", &r, o.Code, o.Reason)
 	default:
 		return false
 	}

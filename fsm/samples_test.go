@@ -246,6 +246,7 @@ func samples() map[string]Command {
 	maps.Copy(all, restoreOriginSamples())
 	maps.Copy(all, rolledBackImageSamples())
 	maps.Copy(all, specMarksSamples())
+	maps.Copy(all, causeSamples())
 	return all
 }
 

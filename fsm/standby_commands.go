@@ -55,9 +55,10 @@ type FinishStandby struct {
 // AbortStandby ends a copy and its freeze. The last good copy stays. Node is the source or the
 // target if it gives up, and empty if the leader does.
 type AbortStandby struct {
-	ID     uint64 `json:"id" level:"14"`
-	Node   string `json:"node,omitempty"`
-	Reason string `json:"reason"`
+	ID     uint64    `json:"id" level:"14"`
+	Node   string    `json:"node,omitempty"`
+	Reason string    `json:"reason"`
+	Code   CauseCode `json:"code,omitempty" level:"19"`
 }
 
 // ObserveStandby reports whether a node has the last good copy, whose ID it names.
@@ -105,7 +106,7 @@ func (c RequestStandby) apply(d *draft) (any, error) {
 	}
 	if b, _ := d.BackupRecord(c.Key); !b.Requested {
 		d.editBackup(c.Key).Requested = true
-		d.addEvent("backup-requested", "", 0, "", c.Key)
+		d.addCausedEvent(Event{Kind: "backup-requested", Volume: c.Key}, CauseRequested, c.Key)
 	}
 	return nil, nil
 }
@@ -275,13 +276,13 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 func (c AbortStandby) apply(d *draft) (any, error) {
 	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool { return c.Node == "" || c.Node == run.From || c.Node == run.To })
 	if err == nil {
-		d.abortStandby(records, c.Reason)
+		d.abortStandby(records, c.Code, c.Reason)
 	}
 	return nil, err
 }
 
 // abortStandby leaves PausedUntil as it is, because the source may not learn of the end before then.
-func (d *draft) abortStandby(records []BackupRecord, reason string) {
+func (d *draft) abortStandby(records []BackupRecord, code CauseCode, reason string) {
 	if len(records) > 0 && records[0].Run.Of != "" {
 		d.failPreviewData(d.projectOfKey(records[0].Key), reason)
 		return
@@ -289,10 +290,15 @@ func (d *draft) abortStandby(records []BackupRecord, reason string) {
 	for _, old := range records {
 		b := d.editBackup(old.Key)
 		b.Run, b.FailedID, b.FailedOn = StandbyRun{}, old.Run.ID, old.Run.To
-		b.CopyFailure = BackupFailure{At: d.Stamp, Count: old.CopyFailure.Count + 1, Reason: truncate(reason)}
-		d.addEvent("standby-failed", "", 0, old.Run.To, old.Key+": "+reason)
+		b.CopyFailure = BackupFailure{At: d.Stamp, Count: old.CopyFailure.Count + 1}
+		b.CopyFailure.Reason, b.CopyFailure.Code = d.storedReason(code, truncate(reason))
+		d.addCausedEvent(Event{Kind: "standby-failed", Node: old.Run.To, Volume: old.Key}, code, old.Key+": "+reason)
 	}
 	d.restartAfterCopy(records)
+}
+
+func (d *draft) interruptStandby(run StandbyRun, reason string) {
+	d.abortStandby(d.StandbyRunOf(run.ID), CauseCopyInterrupted, reason)
 }
 
 // abortSupersededStandbys runs after every command. Whatever moves a volume or replaces its
@@ -306,11 +312,11 @@ func (d *draft) abortSupersededStandbys() {
 		key := b.SourceKey()
 		switch r, _ := d.Volume(key); {
 		case r.Epoch != b.Run.Epoch:
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "the data of volume "+key+" were replaced during the copy")
+			d.interruptStandby(b.Run, "the data of volume "+key+" were replaced during the copy")
 		case d.checkNotRestoring(key) != nil: // a new copy would replace the one that is being restored
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+key+" is being restored")
+			d.interruptStandby(b.Run, "volume "+key+" is being restored")
 		case r.Moving() && b.Run.Method != StandbyDump:
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+key+" began to move during the copy")
+			d.interruptStandby(b.Run, "volume "+key+" began to move during the copy")
 		}
 	}
 }
@@ -320,7 +326,7 @@ func (d *draft) removeBackups(key string) {
 	for _, b := range d.Backups {
 		for _, removed := range []string{b.Key, b.Run.Of} {
 			if keyCovers(key, removed) && b.Run.ID != 0 {
-				d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+removed+" was removed during the copy")
+				d.interruptStandby(b.Run, "volume "+removed+" was removed during the copy")
 			}
 		}
 	}

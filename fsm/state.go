@@ -219,10 +219,11 @@ type Revision struct {
 	// From is the revision that this one rolls back to, or 0.
 	From uint64 `json:"from,omitempty"`
 	// Restart identifies a restart request, so that a retry is not mistaken for another one.
-	Restart string  `json:"restart,omitempty"`
-	Outcome Outcome `json:"outcome"`
-	Reason  string  `json:"reason,omitempty"`
-	Ended   int64   `json:"ended,omitempty"` // timestamp of the outcome, ms
+	Restart string    `json:"restart,omitempty"`
+	Outcome Outcome   `json:"outcome"`
+	Reason  string    `json:"reason,omitempty"`
+	Code    CauseCode `json:"code,omitempty" level:"19"`
+	Ended   int64     `json:"ended,omitempty"` // timestamp of the outcome, ms
 	// Responses compares its build with the one that it replaced, while both were serving.
 	Responses Comparison `json:"responses,omitzero" level:"15"`
 	// Trial is set until the revision is good, if it changes the checks.
@@ -278,10 +279,11 @@ type Container struct {
 	Paused bool `json:"paused,omitempty" level:"11"`
 	// StandIn is true for a temporary row that serves while others are replaced. It is removed
 	// first.
-	StandIn bool   `json:"stand_in,omitempty"`
-	Image   string `json:"image"`
-	ImageID string `json:"image_id,omitempty"` // the image to run, if the node has it
-	Reason  string `json:"reason,omitempty"`
+	StandIn bool      `json:"stand_in,omitempty"`
+	Image   string    `json:"image"`
+	ImageID string    `json:"image_id,omitempty"` // the image to run, if the node has it
+	Reason  string    `json:"reason,omitempty"`
+	Code    CauseCode `json:"code,omitempty" level:"19"`
 	// PortTaken is true if the node found the port in use by another process.
 	PortTaken bool `json:"port_taken,omitempty"`
 	// Failures counts the relaunches since it was last healthy for StableFor.
@@ -395,6 +397,10 @@ type Event struct {
 	ID string `json:"id,omitempty"`
 	// Project is the project that it concerns, or that its service had at the time.
 	Project string `json:"project,omitempty" level:"18"`
+	// Code, Job and Volume are read with Cause.
+	Code   CauseCode `json:"code,omitempty" level:"19"`
+	Job    string    `json:"job,omitempty" level:"19"`
+	Volume string    `json:"volume,omitempty" level:"19"`
 }
 
 // Limits of the state.

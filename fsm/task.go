@@ -37,12 +37,13 @@ type BeginTask struct {
 
 // EndTask is the node's report that a task has finished.
 type EndTask struct {
-	Service string `json:"service" level:"8"`
-	Build   uint64 `json:"build"`
-	Attempt int    `json:"attempt"`
-	Node    string `json:"node"`
-	Good    bool   `json:"good,omitempty"`
-	Reason  string `json:"reason,omitempty"`
+	Service string    `json:"service" level:"8"`
+	Build   uint64    `json:"build"`
+	Attempt int       `json:"attempt"`
+	Node    string    `json:"node"`
+	Good    bool      `json:"good,omitempty"`
+	Reason  string    `json:"reason,omitempty"`
+	Code    CauseCode `json:"code,omitempty" level:"19"`
 	// Canceled is set if it was stopped, or its node was lost, after it was no longer needed.
 	Canceled bool `json:"canceled,omitempty" level:"12"`
 }
@@ -102,11 +103,13 @@ func (t EndTask) apply(d *draft) (any, error) {
 	s.Task.Phase = Stopped
 	if !s.Task.TimedOut {
 		s.Task.Good, s.Task.Canceled, s.Task.Reason = t.Good, t.Canceled, truncate(t.Reason)
+	} else {
+		t.Code = "" // it belongs to the reason that is dropped
 	}
 	if t.Good {
 		d.markUsed(d.VolumesOf(s.TaskRevision().Spec, 0), t.Node)
 	}
-	d.addEvent("task-ended", t.Service, 0, t.Node, s.Task.Reason)
+	d.addCausedEvent(Event{Kind: "task-ended", Service: t.Service, Node: t.Node}, t.Code, s.Task.Reason)
 	if d.AtLevel() >= TaskLevel {
 		d.removeServiceIfEmpty(t.Service)
 	}

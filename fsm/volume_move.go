@@ -310,7 +310,8 @@ func (d *draft) pause(row Container, reason string) {
 	sv, _ := d.Service(row.Service)
 	i, _ := findContainer(d.Containers, row.Service, row.Number)
 	r := d.touchRow(i)
-	r.Paused, r.NextNode, r.NextPort, r.Reason = true, "", 0, truncate(reason)
+	r.Paused, r.NextNode, r.NextPort = true, "", 0
+	d.setReason(r, "", truncate(reason))
 	if r.Desired == Running {
 		r.Desired, r.DrainDeadline = Draining, d.Stamp
 		if sv.Spec.Protocol != TCP || d.AtLevel() >= ProjectLevel {
@@ -350,7 +351,7 @@ func (d *draft) resume(r *Container) {
 	}
 	d.setHealthy(r, false)
 	r.Paused, r.Began = false, d.Stamp
-	d.startGeneration(r, node, reason)
+	d.startGeneration(r, node, "", reason)
 	d.addEvent("resumed", r.Service, r.Number, r.Node, reason)
 }
 

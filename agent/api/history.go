@@ -2,7 +2,6 @@ package api
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -68,5 +67,6 @@ func responsesOf(r fsm.Revision) RolloutResponses {
 	version := func(c fsm.ResponseCounts) VersionResponses {
 		return VersionResponses{c.Requests, c.Failures, float64(c.LatencyUS/max(1, c.Requests)) / 1000}
 	}
-	return RolloutResponses{version(r.Responses.New), version(r.Responses.Old), strings.HasSuffix(r.Reason, fsm.ReasonTooFewRequests)}
+	tooFew := r.Code.OrParsed(fsm.TextOfRevision, r.Reason) == fsm.CauseTooFewRequests
+	return RolloutResponses{version(r.Responses.New), version(r.Responses.Old), tooFew}
 }

@@ -38,7 +38,7 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 	for _, sv := range v.Services {
 		for _, f := range sv.FinishedContainers() {
 			row := Row{Service: sv.Name, Number: f.Number, Node: f.Node, Generation: f.Generation, Phase: PhaseCompleted,
-				Image: sv.Spec.Image, Reason: displayRowReason(f.Reason), State: StateCompleted}
+				Image: sv.Spec.Image, Reason: displayRowReason(f.Reason), Code: fsm.CauseOther, State: StateCompleted}
 			if f.Failed {
 				row.Phase, row.State, row.Reason = PhaseFailed, StateFailed, row.Reason+"; "+rerunAdvice(sv.Name)
 			}
@@ -46,7 +46,8 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		}
 		wait, _ := v.DependencyWait(sv)
 		next, placeable := v.RevisionToPlace(sv)
-		row := Row{Service: sv.Name, Number: 1, Phase: fsm.Pending, State: StatePending, Image: sv.Spec.Image}
+		row := Row{Service: sv.Name, Number: 1, Phase: fsm.Pending, State: StatePending, Image: sv.Spec.Image,
+			Code: fsm.CauseOther}
 		switch missing, ok := unplaced[sv.Name]; {
 		case ok:
 			row.Number, row.State, row.Reason = missing.Number, StateUnplaced, missing.Reason
@@ -58,7 +59,7 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		case !placeable && sv.Newest().Outcome == fsm.Failed && sv.Task.Failed():
 			row.Phase, row.State, row.Reason = PhaseFailed, StateFailed, displayRowReason(sv.Newest().Reason)+"; "+rerunAdvice(sv.Name)
 		default:
-			row.Reason = wait
+			row.Reason, row.Code = wait, fsm.CauseDependency
 		}
 		if row.Reason != "" {
 			rows = append(rows, row)
@@ -68,7 +69,7 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		}
 		for i, row := range rows {
 			if row.Service == sv.Name && row.Reason == "" {
-				rows[i].Reason = fmt.Sprintf("revision %d is %s", sv.Newest().Number, wait)
+				rows[i].Reason, rows[i].Code = fmt.Sprintf("revision %d is %s", sv.Newest().Number, wait), fsm.CauseOther
 			}
 		}
 	}

@@ -66,7 +66,7 @@ func displayRowReason(reason string) string {
 }
 
 // backOffDetails matches what the leader appends to the reason of a row in backoff.
-var backOffDetails = regexp.MustCompile(`; relaunches so far: \d+, next in [\w.]+`)
+var backOffDetails = regexp.MustCompile(fsm.ReasonBackOff + `\d+, next in [\w.]+`)
 
 // withCountdown replaces the whole delay of a backoff, which the state has, with what is left of it (ms).
 func withCountdown(reason string, left int64) string {
@@ -75,6 +75,14 @@ func withCountdown(reason string, left int64) string {
 		countdown = "; next restart in " + fsm.FormatDuration(time.Duration((left+999)/1000)*time.Second)
 	}
 	return backOffDetails.ReplaceAllLiteralString(reason, countdown)
+}
+
+// withNodeStatus begins a row's reason with the status of its node, unless the reason names the node.
+func withNodeStatus(reason, node string, status fsm.NodeStatus) string {
+	if strings.Contains(reason, node) {
+		return reason
+	}
+	return strings.TrimSuffix(fmt.Sprintf("node %s is %s; %s", node, status, reason), "; ")
 }
 
 // displayEventReason returns the reason of an event of v as users see it.

@@ -76,7 +76,8 @@ func (s *Server) cancelReboot(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, fsm.StopReboot{Reason: fsm.RebootCanceled, AwaitBoot: !request.Force, By: s.callerName(r)})
+	s.proposeAndReply(w, r, fsm.StopReboot{Reason: fsm.RebootCanceled, Code: fsm.CauseRequested,
+		AwaitBoot: !request.Force, By: s.callerName(r)})
 }
 
 // Reboot plans a rolling reboot and, unless the request is dry, begins it.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -110,8 +109,9 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	switch n, _ := v.Node(c.Node); {
 	case r.State == StateCrashing && c.Status:
 		r.Reason = cmp.Or(r.LastRestart.Reason, fmt.Sprintf("restarted %d times in a row", c.Failures))
-	case r.State == StateUnknown && !strings.Contains(r.Reason, c.Node):
-		r.Reason = strings.TrimSuffix(fmt.Sprintf("node %s is %s; %s", c.Node, n.Status, r.Reason), "; ")
+		r.Code = fsm.CauseOther
+	case r.State == StateUnknown:
+		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
 	}
 	return r
 }

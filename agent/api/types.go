@@ -17,17 +17,18 @@ import (
 
 // Row is a container as `ps` shows it.
 type Row struct {
-	Service    string    `json:"service"`
-	Number     int       `json:"number"`
-	Node       string    `json:"node"`
-	Addr       string    `json:"addr"` // node address:port
-	Port       int       `json:"port"`
-	Status     bool      `json:"status"`
-	Turn       int       `json:"turn"` // 1 for the row that gets the next request
-	Generation uint64    `json:"generation"`
-	Phase      fsm.Phase `json:"phase"`
-	Image      string    `json:"image"`
-	Reason     string    `json:"reason"`
+	Service    string        `json:"service"`
+	Number     int           `json:"number"`
+	Node       string        `json:"node"`
+	Addr       string        `json:"addr"` // node address:port
+	Port       int           `json:"port"`
+	Status     bool          `json:"status"`
+	Turn       int           `json:"turn"` // 1 for the row that gets the next request
+	Generation uint64        `json:"generation"`
+	Phase      fsm.Phase     `json:"phase"`
+	Image      string        `json:"image"`
+	Reason     string        `json:"reason"`
+	Code       fsm.CauseCode `json:"code,omitempty"`
 	// Degraded is set if the container passes its health check but its node is dead.
 	Degraded bool `json:"degraded,omitempty"`
 	// Ready reports whether it gets traffic. It is absent without a readiness check.
@@ -154,6 +155,7 @@ type Pending struct {
 	What    string `json:"what"`
 	Reason  string `json:"reason"`
 	DueInMS int64  `json:"due_in_ms"`
+	fsm.Cause
 }
 
 // Impairment is a part of the responding node that is not working properly.
@@ -169,14 +171,15 @@ type Impairment struct {
 
 // Event is a line of `events`.
 type Event struct {
-	Index   uint64    `json:"index"`
-	At      time.Time `json:"at"`
-	Kind    string    `json:"kind"`
-	Service string    `json:"service"`
-	Number  int       `json:"number"`
-	Node    string    `json:"node"`
-	Reason  string    `json:"reason"`
-	By      string    `json:"by,omitempty"` // who requested it; empty for the cluster itself
+	Index   uint64        `json:"index"`
+	At      time.Time     `json:"at"`
+	Kind    string        `json:"kind"`
+	Service string        `json:"service"`
+	Number  int           `json:"number"`
+	Node    string        `json:"node"`
+	Reason  string        `json:"reason"`
+	Code    fsm.CauseCode `json:"code,omitempty"`
+	By      string        `json:"by,omitempty"` // who requested it; empty for the cluster itself
 	// Project is the project that it concerns, or that its service had at the time.
 	Project string `json:"project,omitempty"`
 }
@@ -237,9 +240,10 @@ type RowRef struct {
 
 // ProbeResult is the result of a health check by the container's own node.
 type ProbeResult struct {
-	Healthy bool   `json:"healthy"`
-	Reason  string `json:"reason"`
-	Silent  bool   `json:"silent,omitempty"` // the check timed out
+	Healthy bool          `json:"healthy"`
+	Reason  string        `json:"reason"`
+	Code    fsm.CauseCode `json:"code,omitempty"`
+	Silent  bool          `json:"silent,omitempty"` // the check timed out
 }
 
 // Admission is the response to a joining node.
@@ -278,12 +282,15 @@ func rowOf(v *fsm.State, c fsm.Container, now int64) Row {
 	r := Row{
 		Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
 		Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
+		Code: c.Cause().Code,
 	}.withReadiness(v, c).withState(v, c, now)
 	if r.Degraded = v.Degraded(c); r.Degraded {
+		r.Code = fsm.CauseOther
 		r.Reason = fmt.Sprintf("orchd on %s is down: it cannot reach other services, and gets requests only when no other container can take them", c.Node)
 	}
 	for _, volume := range v.RowVolumes(c) {
 		if volume.Moving() {
+			r.Code = fsm.CauseOther
 			r.Reason = fmt.Sprintf("volume %s is moving to %s: %s", volume.Key, volume.Move.To, v.MoveProgress(volume))
 		}
 	}
@@ -328,6 +335,6 @@ func rolloutOf(s fsm.Service) *Rollout {
 func toEvent(v *fsm.State, e fsm.Event) Event {
 	return Event{
 		Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node,
-		Reason: displayEventReason(v, e), By: e.By, Project: e.Project,
+		Reason: displayEventReason(v, e), Code: e.Cause().Code, By: e.By, Project: e.Project,
 	}
 }

@@ -43,7 +43,8 @@ func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
 // Propose commits a command, locally on the leader and otherwise by forwarding it once. It does not
 // retry, but the caller may propose the same command again.
 func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
-	if err := p.Understood(ctx, c); err != nil {
+	c, err := p.prepare(ctx, c)
+	if err != nil {
 		return nil, err
 	}
 	if p.views.IsLeader() {
@@ -54,10 +55,17 @@ func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 
 // ProposeHere commits a command only if this node is the leader.
 func (p *Proposer) ProposeHere(ctx context.Context, c fsm.Command) (any, error) {
-	if err := p.Understood(ctx, c); err != nil {
+	c, err := p.prepare(ctx, c)
+	if err != nil {
 		return nil, err
 	}
 	return p.commit(ctx, c)
+}
+
+// prepare drops the code of a command if the cluster's level has no codes, and checks the rest.
+func (p *Proposer) prepare(ctx context.Context, c fsm.Command) (fsm.Command, error) {
+	c = fsm.ForLevel(c, p.views.Committed().AtLevel())
+	return c, p.Understood(ctx, c)
 }
 
 func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {

@@ -201,7 +201,8 @@ func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by st
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	if r.views.Committed().Reboot.Active() {
-		err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.StopReboot{Reason: fsm.RebootCanceled + " by a recovery", By: by}))
+		stop := fsm.StopReboot{Reason: fsm.RebootCanceled + " by a recovery", Code: fsm.CauseRequested, By: by}
+		err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, stop))
 	}
 	var lost []string
 	for _, m := range plan.Members {

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -25,32 +24,25 @@ func marksOf(r fsm.Revision) fsm.SpecMarks {
 // health.silence of converted checks, which a check in x-orch does not inherit.
 const guessedCheckDelay = 5 * time.Minute
 
-const (
-	// closedPortMark starts the reason of a row that waits for guessedCheckDelay.
-	closedPortMark = "stopped accepting connections: "
-	// fallbackMark starts the result of health.fallback, which may come from another node.
-	fallbackMark = "health.fallback: "
-)
-
 // failsGuessedCheck reports whether a container that was healthy refuses connections on a port that
 // is checked although its Compose file does not ask for that. Programs close their port for a
 // while when they reload.
 func failsGuessedCheck(row fsm.Container, sv fsm.Service, o probeState) bool {
 	s := sv.SpecOf(row)
 	return o.WasHealthy && !o.TimedOut && marksOf(sv.RevisionOf(row)).GuessedCheck &&
-		(s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1 || strings.HasPrefix(o.Reason, fallbackMark))
+		(s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1 || o.Code == fsm.CauseFallback)
 }
 
 // hasClosedPort reports whether a row is out of rotation because of planClosedPort.
-func hasClosedPort(row fsm.Container) bool { return strings.HasPrefix(row.Reason, closedPortMark) }
+func hasClosedPort(row fsm.Container) bool { return row.Cause().Code == fsm.CauseClosedPort }
 
 // planClosedPort takes a container that fails a guessed check out of rotation, and replaces it after
 // guessedCheckDelay. It gets no stand-in, which would serve without its state.
 func (rp *repairPlanner) planClosedPort(row fsm.Container, reason string) {
 	switch {
 	case !row.Status && rp.now-row.Since >= guessedCheckDelay.Milliseconds():
-		rp.restart(row, "no connection accepted for "+fsm.FormatDuration(guessedCheckDelay)+": "+reason)
+		rp.restart(row, fsm.CauseOther, "no connection accepted for "+fsm.FormatDuration(guessedCheckDelay)+": "+reason)
 	case row.Status || !hasClosedPort(row):
-		rp.setStatus(row, false, closedPortMark+reason)
+		rp.setStatus(row, false, fsm.CauseClosedPort, "stopped accepting connections: "+reason)
 	}
 }

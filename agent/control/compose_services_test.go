@@ -123,7 +123,7 @@ func TestServerThatClosesItsPortBeforeItExitsIsRestarted(t *testing.T) {
 	spec.Restart = fsm.RestartOnFailure
 	c.deploy(spec)
 	c.advance(11 * time.Minute)
-	c.apply(fsm.SetStatus{Row: c.s.Rows("web")[0].Row(), Reason: closedPortMark})
+	c.apply(fsm.SetStatus{Row: c.s.Rows("web")[0].Row(), Reason: "stopped accepting connections: "})
 	c.exit("web", true)
 	c.wantStarts("web:1", 2)
 }

@@ -129,7 +129,7 @@ func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	}
 	for _, row := range slices.Concat(s.extra, s.kept) {
 		if row.Node != node && !row.Status && (row.Failures > 0 || !s.mayRecover(row, now)) {
-			reason, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
+			reason := fsm.WithoutBackOff(reasonOrDefault(row.Reason))
 			return fmt.Sprintf("waiting for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, reason)
 		}
 	}
@@ -143,19 +143,18 @@ func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 // replaced, or why it will not.
 func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) Pending {
 	n, _ := v.Node(row.Node)
-	name := fmt.Sprintf("%s/%d", row.Service, row.Number)
 	switch {
 	case awaitsNodeReason(v, sv, row) == "" && mustMove(v, sv, row, now):
 		reason := fmt.Sprintf("node %s is dead; a replacement on another node must become healthy first", n.ID)
 		if obstacle := replicaSetOf(v, sv, optionalMoves{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
 			reason = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
 		}
-		return Pending{"replace " + name, reason, noDueTime}
+		return pendingRow("replace", row, "", reason, noDueTime)
 	case canReplaceUnstopped(v, sv, row):
-		return Pending{"replace " + name, fmt.Sprintf("unless node %s comes back first", n.ID), replacementDue(n) - now}
+		return pendingRow("replace", row, "", fmt.Sprintf("unless node %s comes back first", n.ID), replacementDue(n)-now)
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
-		return Pending{"keep " + name + " on " + n.ID, "its data is on that node: start orchd there", noDueTime}
+		return pendingRow("keep", row, " on "+n.ID, "its data is on that node: start orchd there", noDueTime)
 	}
-	return Pending{"keep " + name + " on " + n.ID,
-		"it must stop before its replacement starts (rollout.order): start orchd on that node", noDueTime}
+	return pendingRow("keep", row, " on "+n.ID,
+		"it must stop before its replacement starts (rollout.order): start orchd on that node", noDueTime)
 }

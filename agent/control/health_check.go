@@ -54,7 +54,7 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 		}
 		err := c.probePort(ctx, v, row, s, c.probeTimeout(s))
 		if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) {
-			unhealthy.Reason = fallbackMark + unhealthy.Reason
+			unhealthy.Code, unhealthy.Reason = fsm.CauseFallback, "health.fallback: "+unhealthy.Reason
 		}
 		return err
 	default:
@@ -135,7 +135,7 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 	defer cancel()
 	err := c.peers.ProbeFrom(ctx, row.Node, row)
 	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok {
-		return &Unhealthy{Reason: unhealthy.Reason, Silent: unhealthy.Silent, responded: !unhealthy.Silent}
+		return &Unhealthy{Reason: unhealthy.Reason, Code: unhealthy.Code, Silent: unhealthy.Silent, responded: !unhealthy.Silent}
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)

@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ const (
 	promiseMigration   = "a version starts only after its before command"
 	promiseStopped     = "no container is placed for a stopped service"
 	promiseVerdict     = "a rollout fails only if its version is bad, and succeeds only if it is good"
+	promiseCauses      = "a code agrees with its text"
 	promiseUndisturbed = "a working container is not restarted"
 )
 
@@ -46,6 +48,11 @@ func newPromises() promises {
 
 // checkCommand checks the promises after a command that was accepted.
 func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, before *fsm.State) {
+	if m.isLoop(source) {
+		if err := cmp.Or(checkCode(c), checkPendingCodes(Upcoming(m.s, m.now, nil))); err != nil {
+			m.fail(promiseCauses, "%v", err)
+		}
+	}
 	switch c := c.(type) {
 	case fsm.Place:
 		m.stats.checks[promiseStopped]++

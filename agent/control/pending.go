@@ -15,6 +15,27 @@ type Pending struct {
 	What   string `json:"what"`
 	Reason string `json:"reason"`
 	DueMS  int64  `json:"due_in_ms"`
+	fsm.Cause
+}
+
+// The verb of these three is also part of the code, and older clients match What, so neither may change.
+
+func pendingRow(verb string, row fsm.Container, details, reason string, due int64) Pending {
+	cause := fsm.Cause{Code: fsm.CauseCode(verb + "-container"), Service: row.Service, Node: row.Node}
+	return Pending{fmt.Sprintf("%s %s/%d%s", verb, row.Service, row.Number, details), reason, due, cause}
+}
+
+func pendingService(verb, name, details, reason string, due int64) Pending {
+	return Pending{verb + " " + name + details, reason, due, fsm.Cause{Code: fsm.CauseCode(verb + "-service"), Service: name}}
+}
+
+func pendingVolume(verb, key, details, reason string, due int64) Pending {
+	cause := fsm.Cause{Code: fsm.CauseCode(verb + "-volume"), Volume: key}
+	return Pending{verb + " volume " + key + details, reason, due, cause}
+}
+
+func pendingRemoval(n fsm.Node, reason string, due int64) Pending {
+	return Pending{"remove node " + n.ID, reason, due, fsm.Cause{Code: "remove-node", Node: n.ID}}
 }
 
 // noDueTime is the DueMS of something that waits for a condition.
@@ -66,21 +87,20 @@ func MarkLeaderless(list []Pending) []Pending {
 }
 
 func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
-	name := fmt.Sprintf("%s/%d", row.Service, row.Number)
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
 	switch {
 	case row.Paused && n.Rebooting:
-		return Pending{"start " + name, "when node " + n.ID + " has rebooted", noDueTime}, true
+		return pendingRow("start", row, "", "when node "+n.ID+" has rebooted", noDueTime), true
 	case row.Desired != fsm.Running && isDown(n.Status) && stopUnconfirmed(v, row):
-		return Pending{"stop " + name, awaitsNodeReason(v, sv, row), noDueTime}, true
+		return pendingRow("stop", row, "", awaitsNodeReason(v, sv, row), noDueTime), true
 	case row.Desired == fsm.Stopped:
 		return Pending{}, false // its node is about to stop it
 	case row.Desired == fsm.Draining && row.NextNode != "":
-		return Pending{"restart " + name + " on " + row.NextNode, row.Reason + "; sooner if no requests are in flight",
-			max(0, row.DrainDeadline-now)}, true
+		return pendingRow("restart", row, " on "+row.NextNode, row.Reason+"; sooner if no requests are in flight",
+			max(0, row.DrainDeadline-now)), true
 	case row.Desired == fsm.Draining:
-		return Pending{"stop " + name, row.Reason + "; sooner if no requests are in flight", max(0, row.DrainDeadline-now)}, true
+		return pendingRow("stop", row, "", row.Reason+"; sooner if no requests are in flight", max(0, row.DrainDeadline-now)), true
 	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
 		return upcomingUnresponsive(sv, row, now), true
 	case v.Degraded(row):
@@ -88,18 +108,18 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case row.Status:
 		return Pending{}, false
 	case isDown(n.Status) && awaitsNodeReason(v, sv, row) != "":
-		return Pending{"relaunch " + name, row.Reason, noDueTime}, true
+		return pendingRow("relaunch", row, "", row.Reason, noDueTime), true
 	case isDown(n.Status):
-		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; the container moves to a live node",
-			noDueTime}, true
+		return pendingRow("relaunch", row, "", "node "+row.Node+" is "+string(n.Status)+"; the container moves to a live node",
+			noDueTime), true
 	case row.RetryAt > max(row.Since, now):
-		return Pending{"relaunch " + name, row.Reason, row.RetryAt - now}, true
+		return pendingRow("relaunch", row, "", row.Reason, row.RetryAt-now), true
 	case row.Observed == fsm.Running && hasClosedPort(row):
-		return Pending{"replace " + name, row.Reason + "; unless it accepts them again by then",
-			max(0, row.Since+guessedCheckDelay.Milliseconds()-now)}, true
+		return pendingRow("replace", row, "", row.Reason+"; unless it accepts them again by then",
+			max(0, row.Since+guessedCheckDelay.Milliseconds()-now)), true
 	case row.Observed == fsm.Running:
 		if left := row.Since + startLimit(v, row) - now; left > 0 {
-			return Pending{"relaunch " + name, "unless it passes its health check first", left}, true
+			return pendingRow("relaunch", row, "", "unless it passes its health check first", left), true
 		}
 	}
 	return Pending{}, false
@@ -127,38 +147,38 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 	switch old := oldCopiesOn(v, n.ID); {
 	case n.Rebooting:
 	case n.Status == fsm.NodeDraining && !inUse && len(old) > 0:
-		return Pending{"remove node " + n.ID,
-			"it is leaving; waiting for the new owner to confirm the data and for the old copy to be set aside: " + joinNames(old),
-			noDueTime}, true
+		return pendingRemoval(n,
+			"it is leaving; waiting for the new owner to confirm the data and for the old copy to be set aside: "+joinNames(old),
+			noDueTime), true
 	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID,
-			"it is leaving, but remains a voter until a majority of the other nodes is healthy: " +
-				"start or repair the unhealthy nodes, or run 'orchctl node rm' for those that are permanently lost", noDueTime}, true
+		return pendingRemoval(n,
+			"it is leaving, but remains a voter until a majority of the other nodes is healthy: "+
+				"start or repair the unhealthy nodes, or run 'orchctl node rm' for those that are permanently lost", noDueTime), true
 	case n.Status == fsm.NodeDraining:
-		return Pending{"remove node " + n.ID,
-			fmt.Sprintf("it is leaving; %s left", containerCount(rows)) +
-				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
+		return pendingRemoval(n,
+			fmt.Sprintf("it is leaving; %s left", containerCount(rows))+
+				drainObstaclesSuffix(v, n.ID, now)+drainedDataSuffix(v, n.ID), noDueTime), true
 	case n.DrainDeadline != 0 && drainUnfinished(v, n):
 		return Pending{"move remaining containers off node " + n.ID,
 			fmt.Sprintf("it is draining; %s left; after the deadline, containers move without waiting for a replacement", containerCount(rows)) +
 				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID),
-			max(0, n.DrainDeadline-now)}, true
+			max(0, n.DrainDeadline-now), fsm.Cause{Code: "drain-node", Node: n.ID}}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID,
+		return pendingRemoval(n,
 			"it is dead, but remains a voter until a majority of the other nodes is healthy: start or repair the unhealthy nodes",
-			noDueTime}, true
+			noDueTime), true
 	case n.Status == fsm.NodeDead && len(movableRows(v, n.ID)) > 0 && deadTooLong(n, now):
-		return Pending{"remove node " + n.ID,
+		return pendingRemoval(n,
 			fmt.Sprintf("it has been dead for too long; containers that still respond and must be replaced first: %d",
-				len(movableRows(v, n.ID))) + drainObstaclesSuffix(v, n.ID, now), noDueTime}, true
+				len(movableRows(v, n.ID)))+drainObstaclesSuffix(v, n.ID, now), noDueTime), true
 	case n.Status == fsm.NodeDead && inUse && deadTooLong(n, now):
-		return Pending{"remove node " + n.ID, "it has data that a service is waiting for", noDueTime}, true
+		return pendingRemoval(n, "it has data that a service is waiting for", noDueTime), true
 	case n.Status == fsm.NodeDead:
 		reason := "it is dead and will be removed as a voter unless it comes back"
 		if n.Leaves {
 			reason = "it died while leaving; it will continue to leave if it comes back, and be removed as a voter if it does not"
 		}
-		return Pending{"remove node " + n.ID, reason, max(0, n.Since+reapAfter.Milliseconds()-now)}, true
+		return pendingRemoval(n, reason, max(0, n.Since+reapAfter.Milliseconds()-now)), true
 	}
 	return Pending{}, false
 }
@@ -197,10 +217,8 @@ func upcomingScaleDown(sv fsm.Service, now int64) (Pending, bool) {
 	}
 	for s := int64(1); s <= wholeSeconds(sv.Spec.Scale.Window)+wholeSeconds(sv.Spec.Scale.Cooldown)+1; s++ {
 		if d := decideReplicas(sv, now+s*1000); d.Desired < current {
-			return Pending{
-				What:   fmt.Sprintf("scale %s from %d to %d", sv.Name, current, d.Desired),
-				Reason: "load has dropped (cancelled if it rises again)", DueMS: s * 1000,
-			}, true
+			return pendingService("scale", sv.Name, fmt.Sprintf(" from %d to %d", current, d.Desired),
+				"load has dropped (cancelled if it rises again)", s*1000), true
 		}
 	}
 	return Pending{}, false

@@ -17,7 +17,7 @@ func upcomingReplicas(v *fsm.State, now int64) (out []Pending) {
 			if obstacle := emptyReplicaObstacle(v, sv, r); obstacle != "" {
 				reason += "; waiting: " + obstacle
 			}
-			out = append(out, Pending{"replace volume " + r.Key + " with an empty one", reason, noDueTime})
+			out = append(out, pendingVolume("replace", r.Key, " with an empty one", reason, noDueTime))
 		}
 	}
 	for _, sv := range v.Services {
@@ -27,12 +27,12 @@ func upcomingReplicas(v *fsm.State, now int64) (out []Pending) {
 		s, sched := replicaSetOf(v, sv, optionalMoves{}, now), newScheduler(v)
 		for _, number := range s.freeNumbers() {
 			if reason := sched.unplacedReason(sv, number); reason != "" {
-				out = append(out, Pending{fmt.Sprintf("start %s/%d", sv.Name, number), reason, noDueTime})
+				out = append(out, pendingRow("start", fsm.Container{Service: sv.Name, Number: number}, "", reason, noDueTime))
 			}
 		}
 		for _, row := range s.extra {
 			if other := s.stopObstacle(v, row, now); other != "" && row.Desired == fsm.Running {
-				out = append(out, Pending{fmt.Sprintf("stop %s/%d", sv.Name, row.Number), waitsForReplica(other), noDueTime})
+				out = append(out, pendingRow("stop", row, "", waitsForReplica(other), noDueTime))
 			}
 		}
 	}

@@ -20,7 +20,7 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 			if obstacle := freezeObstacle(v, r.Move); r.Move.Phase == fsm.MoveCopied && obstacle != "" {
 				reason += "; waiting: " + obstacle
 			}
-			out = append(out, Pending{fmt.Sprintf("move volume %s from %s to %s", r.Key, r.Node, r.Move.To), reason, noDueTime})
+			out = append(out, pendingVolume("move", r.Key, " from "+r.Node+" to "+r.Move.To, reason, noDueTime))
 		case staysDuringDrain(v, r):
 		case nodeRunning(owner) && !r.Missing && (owner.Drained() || split[r.Key] && r.Failure.Count > 0):
 			out = append(out, upcomingMove(v, r, now))
@@ -28,8 +28,7 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 	}
 	for _, sv := range v.Services {
 		if reason := startObstacle(v, sv); reason != "" {
-			// 'orchctl start' looks for this What, so it must not change.
-			out = append(out, Pending{"start " + sv.Name, reason, noDueTime})
+			out = append(out, pendingService("start", sv.Name, "", reason, noDueTime))
 		}
 	}
 	return out
@@ -37,8 +36,8 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 
 // upcomingMove explains why a volume that has to move is not moving.
 func upcomingMove(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
-	p := Pending{What: fmt.Sprintf("move volume %s off node %s", r.Key, r.Node),
-		Reason: "its containers keep running there until it has been copied"}
+	p := pendingVolume("move", r.Key, " off node "+r.Node,
+		"its containers keep running there until it has been copied", noDueTime)
 	switch err := checkCopyable(v, r); {
 	case err != nil:
 		p.Reason += "; " + err.Error()

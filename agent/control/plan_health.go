@@ -19,10 +19,6 @@ const (
 	restartJitter   = 0.25
 )
 
-// backOffMark separates a failure from the backoff details in a row's reason. Leaders of every
-// release split stored reasons at it, so it must not change.
-const backOffMark = "; relaunches so far: "
-
 // restartDelay returns the delay before restarting a container after the given number of failures.
 func restartDelay(failures int, jitter float64) time.Duration {
 	if failures <= 0 {
@@ -102,41 +98,40 @@ func (rp *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeState, status fsm.NodeStatus) {
 	if row.Observed == fsm.Running && status != fsm.NodeLeft && !hasStaleVolume(rp.v, row) {
 		if o.Probed && o.Healthy && !row.Status {
-			rp.setStatus(row, true, "healthy")
+			rp.setStatus(row, true, "", "healthy")
 		}
 		if !o.Probed || o.Healthy || o.Held || o.Failures < sv.SpecOf(row).Health.Failures {
 			return
 		}
 	}
 	if reason := awaitsNodeReason(rp.v, sv, row); reason != "" {
-		rp.reportStuck(row, reason)
+		rp.reportStuck(row, fsm.CauseOther, reason)
 		return
 	}
 	if row.RetryAt > max(rp.now, row.Since) {
 		return
 	}
 	if node, ok := rp.scheduler().nodeFor(placementRequest{spec: sv.SpecOf(row), number: row.Number}); ok {
-		rp.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is down"+dataLeftBehindSuffix(rp.v, sv.SpecOf(row), row.Node))
+		reason := "node " + row.Node + " is down" + dataLeftBehindSuffix(rp.v, sv.SpecOf(row), row.Node)
+		rp.relaunch(row, node, row.Port, row.Failures, fsm.CauseNodeFault, reason)
 	}
 }
 
 // planExited handles a row whose node reports that it has exited or could not be started.
 func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 	if !row.PortTaken {
-		// Strip the backoff details.
-		reason, _, _ := strings.Cut(row.Reason, backOffMark)
-		rp.restart(row, reason)
+		rp.restart(row, row.Cause().Code, fsm.WithoutBackOff(row.Reason))
 		return
 	}
 	port := rp.scheduler().allocatePort(sv.Spec.PortBase)
 	reason := fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)
 	switch {
 	case port == 0:
-		rp.restart(row, reason+", and no other port is free")
+		rp.restart(row, fsm.CauseOther, reason+", and no other port is free")
 	case port > row.Port:
-		rp.relaunch(row, row.Node, port, row.Failures, reason)
+		rp.relaunch(row, row.Node, port, row.Failures, fsm.CauseOther, reason)
 	default: // the port range has wrapped around, so back off
-		rp.restartOn(row, row.Node, port, reason)
+		rp.restartOn(row, row.Node, port, fsm.CauseOther, reason)
 	}
 }
 
@@ -144,23 +139,23 @@ func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeState, leaving bool) {
 	switch {
 	case o.Probed && o.Healthy && (!row.Status || row.Silent != 0):
-		rp.setStatus(row, true, "healthy")
+		rp.setStatus(row, true, "", "healthy")
 		return
 	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
 	case isSlowToStart(row, sv, o, rp.now):
-		rp.setStatus(row, false, slowStartMark+startFailureReason(row, sv.SpecOf(row), o))
+		rp.setStatus(row, false, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
 		return
 	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return
 	}
 	reason := o.Reason
-	switch previous, _, inBackoff := strings.Cut(row.Reason, backOffMark); {
+	switch previous := fsm.WithoutBackOff(row.Reason); {
 	case o.WasHealthy:
 	case row.RetryAt <= row.Since:
 		reason = fmt.Sprintf("not healthy within %s of starting: %s",
 			fsm.FormatDuration(startTimeout(sv, row)), startFailureReason(row, sv.SpecOf(row), o))
-	case inBackoff: // in backoff, so keep the reason that was already recorded
+	case previous != row.Reason: // keep the reason that the backoff has recorded
 		reason = previous
 	}
 	switch {
@@ -170,29 +165,26 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	case o.NeedsOpinion && o.Owner == ownerUnreachable, leaving:
 		// Take it out of rotation, but restart it only once its node agrees or is dead.
 		if row.Status {
-			rp.setStatus(row, false, reason)
+			rp.setStatus(row, false, fsm.CauseOther, reason)
 		}
 	case failsGuessedCheck(row, sv, o):
 		rp.planClosedPort(row, reason)
 	case isUnresponsive(row, sv, o, rp.now) && rp.v.AtLevel() >= 3: // level 3 added the silent status
 		rp.planUnresponsive(row, sv, reason)
 	default:
-		rp.restart(row, reason)
+		rp.restart(row, fsm.CauseOther, reason)
 	}
 }
 
 // A start deadline of minutes would hide a failing check for that long, so the failure becomes the
 // row's reason after slowStartAfter.
-const (
-	slowStartAfter = 30 * time.Second
-	slowStartMark  = "not healthy yet: "
-)
+const slowStartAfter = 30 * time.Second
 
 // isSlowToStart reports whether the failing check of a starting row has yet to be shown.
 func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	age, limit := time.Duration(now-row.Since)*time.Millisecond, startTimeout(sv, row)
 	return o.Probed && !o.WasHealthy && !row.Status && limit > crashLoopLimit && age >= slowStartAfter && age < limit &&
-		row.RetryAt <= row.Since && !strings.HasPrefix(row.Reason, slowStartMark)
+		row.RetryAt <= row.Since && row.Cause().Code != fsm.CauseSlowStart
 }
 
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
@@ -219,10 +211,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	if s.Protocol == fsm.HTTP2 {
 		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"
 	}
-	if i := strings.Index(row.Reason, fsm.ReasonExposedPort); i >= 0 {
-		reason += " " + row.Reason[i:]
-	}
-	return reason
+	return fsm.WithExposedPort(reason, row)
 }
 
 // planLaunching handles a row that its node has not reported as running yet. A node that takes too
@@ -230,23 +219,24 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 func (rp *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 	limit := startLimit(rp.v, row) + launchLimit.Milliseconds()
 	reason := fmt.Sprintf("node %s has not started it within %s", row.Node, fsm.FormatDuration(time.Duration(limit)*time.Millisecond))
-	if strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
-		reason, _, _ = strings.Cut(row.Reason, backOffMark)
+	code := fsm.CauseNodeFault
+	if row.Cause().Code == fsm.CauseNoEngine {
+		code, reason = fsm.CauseNoEngine, fsm.WithoutBackOff(row.Reason)
 	} else if rp.now-row.Since < limit {
 		return
 	}
 	if suffix := "; " + pinnedReason(rp.v, sv.SpecOf(row), row.Node); suffix != "; " {
 		reason = strings.TrimSuffix(reason, suffix) // do not append it twice
-		rp.reportStuck(row, rp.v.ShortenReason(reason, len(suffix))+suffix)
+		rp.reportStuck(row, code, rp.v.ShortenReason(reason, len(suffix))+suffix)
 	} else if node, ok := rp.scheduler().pickNode(row.Node, row.Service); ok {
-		rp.restartOn(row, node, row.Port, reason)
+		rp.restartOn(row, node, row.Port, code, reason)
 	}
 }
 
 // reportStuck records in a row's reason why it is not being repaired.
-func (rp *repairPlanner) reportStuck(row fsm.Container, reason string) {
+func (rp *repairPlanner) reportStuck(row fsm.Container, code fsm.CauseCode, reason string) {
 	if reason = rp.v.ShortenReason(reason, 0); row.Status || row.Reason != reason {
-		rp.setStatus(row, false, reason)
+		rp.setStatus(row, false, code, reason)
 	}
 }
 
@@ -290,21 +280,21 @@ func startTimeout(sv fsm.Service, row fsm.Container) time.Duration {
 // restart restarts a row in place, or on another node if its own cannot run it. It moves
 // immediately to a node that may be able to run it. If all nodes have failed, it tries each in turn
 // with backoff.
-func (rp *repairPlanner) restart(row fsm.Container, reason string) {
-	switch node, fit, ok := rp.alternativeNode(row, reason); {
+func (rp *repairPlanner) restart(row fsm.Container, code fsm.CauseCode, reason string) {
+	switch node, fit, ok := rp.alternativeNode(row, code); {
 	case !ok:
-		rp.restartOn(row, row.Node, row.Port, reason)
-	case fit && strings.HasPrefix(reason, fsm.ReasonCannotRun):
-		rp.relaunch(row, node, row.Port, row.Failures, reason)
+		rp.restartOn(row, row.Node, row.Port, code, reason)
+	case fit && code == fsm.CauseCannotRun:
+		rp.relaunch(row, node, row.Port, row.Failures, code, reason)
 	case fit:
-		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: reason, Unfit: true}, reason)
+		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: reason, Code: code, Unfit: true}, reason)
 	default:
-		rp.restartOn(row, node, row.Port, reason)
+		rp.restartOn(row, node, row.Port, code, reason)
 	}
 }
 
 // restartOn restarts a row on the given node and port, after a backoff if it keeps crashing.
-func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, reason string) {
+func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, code fsm.CauseCode, reason string) {
 	failures := row.Failures
 	if row.Status && rp.now-row.Since >= fsm.StableAfter {
 		failures = 0
@@ -313,38 +303,40 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, rea
 	inBackoff := row.RetryAt > row.Since // an older RetryAt belongs to an earlier crash
 	switch {
 	case wait == 0, inBackoff && rp.now >= row.RetryAt:
-		rp.relaunch(row, node, port, failures+1, reason)
+		rp.relaunch(row, node, port, failures+1, code, reason)
 	case row.Status:
 		// Take it out of rotation first. The next pass starts the backoff.
-		rp.setStatus(row, false, reason)
+		rp.setStatus(row, false, code, reason)
 	case !inBackoff:
-		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
-		if sv, ok := rp.v.Service(row.Service); ok && (strings.HasPrefix(reason, fsm.ReasonCannotRun) || rp.nodeAtFault(row)) {
+		next := fmt.Sprintf("%s%d, next in %s", fsm.ReasonBackOff, failures, wait.Round(100*time.Millisecond))
+		if sv, ok := rp.v.Service(row.Service); ok && (code == fsm.CauseCannotRun || rp.nodeAtFault(row)) {
 			if pinned := pinnedReason(rp.v, sv.SpecOf(row), row.Node); pinned != "" &&
 				!slices.ContainsFunc(rp.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + pinned
 			}
 		}
 		rp.add(fsm.BackOff{Row: row.Row(), RetryAt: rp.now + max(1, wait.Milliseconds()), Failures: failures,
-			Reason: rp.v.ShortenReason(reason, len(next)) + next}, reason)
+			Reason: rp.v.ShortenReason(reason, len(next)) + next, Code: code}, reason)
 	}
 }
 
-func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, reason string) {
+func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, code fsm.CauseCode, reason string) {
 	port = rp.portForRelaunch(row, port)
-	unfit := node != row.Node && strings.HasPrefix(reason, fsm.ReasonCannotRun) && rp.v.AtLevel() >= 4
-	if strings.HasPrefix(reason, fsm.ReasonNoEngine) { // otherwise it would look like a report from the next node
-		reason = rp.v.ShortenReason("on "+row.Node+" "+reason, 0)
+	unfit := node != row.Node && code == fsm.CauseCannotRun && rp.v.AtLevel() >= 4
+	if code == fsm.CauseNoEngine { // otherwise it would look like a report from the next node
+		code, reason = fsm.CauseNodeFault, rp.v.ShortenReason("on "+row.Node+" "+reason, 0)
 	}
-	rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: reason, Unfit: unfit}, reason)
+	rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Unfit: unfit,
+		Reason: reason, Code: code}, reason)
 }
 
-func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, reason string) {
+func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, code fsm.CauseCode, reason string) {
 	recorded := reason
 	if healthy {
 		recorded = ""
 	}
-	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Reason: recorded, Silent: !healthy && row.Silent != 0}, reason)
+	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Silent: !healthy && row.Silent != 0,
+		Reason: recorded, Code: code}, reason)
 }
 
 func (rp *repairPlanner) add(c fsm.Command, reason string) {

@@ -50,7 +50,7 @@ func planReboot(v *fsm.State, seen RebootObservation, now int64) []Action {
 	}
 	switch {
 	case failure != "":
-		return []Action{{fsm.StopReboot{ID: r.ID, Reason: failure}, failure}}
+		return []Action{{fsm.StopReboot{ID: r.ID, Reason: failure, Code: fsm.CauseOther}, failure}}
 	case waiting == "" || waiting != r.Reason:
 		c := fsm.AdvanceReboot{Seen: v.Changed, Waiting: waiting, BootID: seen.BootIDs[r.Node()], Resolved: recoveredContainers(v, now)}
 		return []Action{{c, waiting}}
@@ -200,5 +200,6 @@ func upcomingReboot(r fsm.RollingReboot) []Pending {
 	if !r.Active() {
 		return nil
 	}
-	return []Pending{{fmt.Sprintf("reboot node %s (%d of %d)", r.Node(), r.Done+1, len(r.Nodes)), cmp.Or(r.Reason, string(r.Phase)), noDueTime}}
+	return []Pending{{fmt.Sprintf("reboot node %s (%d of %d)", r.Node(), r.Done+1, len(r.Nodes)),
+		cmp.Or(r.Reason, string(r.Phase)), noDueTime, fsm.Cause{Code: "reboot-node", Node: r.Node()}}}
 }

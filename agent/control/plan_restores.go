@@ -184,7 +184,7 @@ func upcomingRestores(v *fsm.State, now int64) (out []Pending) {
 			reason += "; waiting: " + obstacle
 		}
 		for _, volume := range r.Volumes {
-			out = append(out, Pending{fmt.Sprintf("restore volume %s from %s", volume.Key, volume.From.Describe()), reason, noDueTime})
+			out = append(out, pendingVolume("restore", volume.Key, " from "+volume.From.Describe(), reason, noDueTime))
 		}
 	}
 	for _, r := range v.Volumes {
@@ -197,12 +197,12 @@ func upcomingRestores(v *fsm.State, now int64) (out []Pending) {
 
 func (a automaticRestore) pending(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
 	if a.obstacle != nil {
-		return Pending{fmt.Sprintf("keep volume %s on %s", r.Key, r.Node), fmt.Sprintf("it cannot be restored automatically: %s; start %s, %s",
-			refusalText(a.obstacle), r.Node, v.LostVolumeRemedy(r.Key)), noDueTime}
+		return pendingVolume("keep", r.Key, " on "+r.Node, fmt.Sprintf("it cannot be restored automatically: %s; start %s, %s",
+			refusalText(a.obstacle), r.Node, v.LostVolumeRemedy(r.Key)), noDueTime)
 	}
 	from, _ := v.StandbyOf(r.Key)
-	p := Pending{What: fmt.Sprintf("restore volume %s on %s", r.Key, a.command.Node), DueMS: max(0, a.due-now),
-		Reason: fmt.Sprintf("unless node %s comes back first; the standby copy is %s old", r.Node, fsm.FormatDuration(from.Age(now)))}
+	reason := fmt.Sprintf("unless node %s comes back first; the standby copy is %s old", r.Node, fsm.FormatDuration(from.Age(now)))
+	p := pendingVolume("restore", r.Key, " on "+a.command.Node, reason, max(0, a.due-now))
 	if last, _ := v.LastRestore(r.Key); last.Phase == fsm.RestoreFailed && last.Since >= a.owner.loss.Since {
 		p.Reason += "; the last attempt failed: " + last.Reason
 	}

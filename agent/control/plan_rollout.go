@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -32,12 +31,14 @@ func planRollout(v *fsm.State, now int64) []Action {
 		s := replicaSetOf(v, sv, moves, now)
 		failedRequests := responseFailure(sv)
 		if failedRequests == "" && !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(newest, now)) {
-			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted) + tooFewRequestsSuffix(sv)
+			code, reason := fsm.CauseOther, fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
 			if sv.Completed() {
 				reason = "completed with exit code 0"
+			} else if hasTooFewRequests(sv) {
+				code, reason = fsm.CauseTooFewRequests, reason+fsm.ReasonTooFewRequests
 			}
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,
-				Outcome: fsm.Good, Reason: reason}, reason})
+				Outcome: fsm.Good, Reason: reason, Code: code}, reason})
 			continue
 		}
 		reason, bad := rolloutFailure(v, sv, now)
@@ -61,7 +62,8 @@ func planRollout(v *fsm.State, now int64) []Action {
 				Failed: true, By: "orchd", Reason: reason}, reason})
 			continue
 		}
-		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed, Reason: reason}, reason})
+		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed,
+			Reason: reason, Code: fsm.CauseOther}, reason})
 	}
 	return limitActions(plan)
 }
@@ -165,8 +167,7 @@ func keepsExitingAtStart(spec fsm.Spec, row fsm.Container, now int64) bool {
 
 // withRowReason appends a row's reason to what, shortened so that both fit in a reason.
 func withRowReason(v *fsm.State, what string, row fsm.Container) string {
-	reason, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
-	return what + v.ShortenReason(reason, len(what))
+	return what + v.ShortenReason(fsm.WithoutBackOff(reasonOrDefault(row.Reason)), len(what))
 }
 
 func reasonOrDefault(reason string) string {
@@ -179,14 +180,13 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	newest := sv.Newest()
 	s := replicaSetOf(v, sv, optionalMoves{}, now)
 	if !sv.Removing && newest.Number == 1 && s.awaitsImage && (!sv.Stopped || sv.StartPending) {
-		// 'orchctl start' looks for this What, so it must not change.
-		return Pending{"start " + sv.Name, s.pull.waitReason, noDueTime}, true
+		return pendingService("start", sv.Name, "", s.pull.waitReason, noDueTime), true
 	}
 	if wait, _ := v.DependencyWait(sv); wait != "" && len(v.Rows(sv.Name)) == 0 {
-		return Pending{"start " + sv.Name, wait, noDueTime}, true
+		return pendingService("start", sv.Name, "", wait, noDueTime), true
 	}
 	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
-		return Pending{"delete " + sv.Name, taskWaitReason(v, sv), noDueTime}, true
+		return pendingService("delete", sv.Name, "", taskWaitReason(v, sv), noDueTime), true
 	}
 	if sv.Spec.RunOnce && !sv.Removing && !sv.Stopped {
 		return upcomingRun(sv, s)
@@ -200,10 +200,11 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 			updated++
 		}
 	}
-	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: noDueTime}
+	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: noDueTime,
+		Cause: fsm.Cause{Code: fsm.CauseRollOut, Service: sv.Name}}
 	p.Reason = fmt.Sprintf("%d of %d containers updated and healthy", updated, s.wanted)
 	if newest.From != 0 {
-		p.What = fmt.Sprintf("roll %s back to revision %d", sv.Name, newest.From)
+		p.Code, p.What = fsm.CauseRollBack, fmt.Sprintf("roll %s back to revision %d", sv.Name, newest.From)
 		p.Reason += "; " + newest.Why
 	}
 	if newest.Outcome == fsm.Failed {
@@ -225,9 +226,12 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + reason
 	}
 	target, ok := rollbackTarget(v, sv)
-	if f, failing := s.firstCheckFailure(v); failing && ok && newest.From == 0 {
+	rollBack := func(reason string, due int64) Pending {
 		what := fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
-		return Pending{what, f.reason, max(0, f.deadline-now)}, true
+		return Pending{what, reason, due, fsm.Cause{Code: fsm.CauseRollBack, Service: sv.Name}}
+	}
+	if f, failing := s.firstCheckFailure(v); failing && ok && newest.From == 0 {
+		return rollBack(f.reason, max(0, f.deadline-now)), true
 	}
 	if updated == s.wanted && !checksPassed(sv, s.kept) {
 		p.Reason += "; waiting for one of them to pass the readiness check"
@@ -238,14 +242,10 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	for _, row := range v.Rows(sv.Name) {
 		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
 		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == noDueTime || left < p.DueMS) {
-			p.DueMS = left
-			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
-			p.Reason = fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, reasonOrDefault(row.Reason))
+			p = rollBack(fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, reasonOrDefault(row.Reason)), left)
 		}
 		if deadline, waits := checkDeadline(sv, row); waits && deadline > now && (p.DueMS == noDueTime || deadline-now < p.DueMS) {
-			p.DueMS = deadline - now
-			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
-			p.Reason = fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number)
+			p = rollBack(fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number), deadline-now)
 		}
 	}
 	return p, true

@@ -149,7 +149,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 // advanceStandby aborts a copy that cannot succeed, and starts its freeze once the target is ready.
 func advanceStandby(v *fsm.State, run fsm.StandbyRun, now int64) []Action {
 	if reason := standbyAbortReason(v, run, now); reason != "" {
-		return []Action{{fsm.AbortStandby{ID: run.ID, Reason: reason}, reason}}
+		return []Action{{fsm.AbortStandby{ID: run.ID, Reason: reason, Code: fsm.CauseOther}, reason}}
 	}
 	if run.Phase == fsm.StandbyCopied && standbyFreezeObstacle(v, run) == "" {
 		return []Action{{fsm.FreezeStandby{ID: run.ID, Deadline: now + freezeLimit(v, run).Milliseconds()}, "little is left to copy"}}

@@ -20,6 +20,7 @@ const maxHealthBody = 4 << 10
 // Unhealthy is a failed health check. Reason is short enough for a table column.
 type Unhealthy struct {
 	Reason string
+	Code   fsm.CauseCode
 	// Silent is true if the check timed out, so the container may only be busy.
 	Silent bool
 	// responded is true if the container itself reported that it is unhealthy.

@@ -35,10 +35,11 @@ type probeState struct {
 	// WasHealthy is true if this generation has been healthy before, so that a failure is not just
 	// a slow start.
 	WasHealthy bool
-	Failures   int    // consecutive
-	Reason     string // of the last failure
-	TimedOut   bool   // the last failure was a timeout
-	Responded  bool   // the last failure was a bad response
+	Failures   int           // consecutive
+	Reason     string        // of the last failure
+	Code       fsm.CauseCode // of Reason
+	TimedOut   bool          // the last failure was a timeout
+	Responded  bool          // the last failure was a bad response
 	// Held is true while it is too early to act on the last failure.
 	Held bool
 	// NeedsOpinion is true if the fault may be the leader's, so that the owner must be asked first.
@@ -82,8 +83,10 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 	if unhealthy == nil || !unhealthy.responded {
 		w.heldUntil = now.Add(failureHold)
 	}
-	w.state.NeedsOpinion = unhealthy != nil && unhealthy.dialFailed && !local
-	w.state.TimedOut, w.state.Responded = unhealthy != nil && unhealthy.Silent, unhealthy != nil && unhealthy.responded
+	if unhealthy != nil {
+		w.state.NeedsOpinion = unhealthy.dialFailed && !local
+		w.state.Code, w.state.TimedOut, w.state.Responded = unhealthy.Code, unhealthy.Silent, unhealthy.responded
+	}
 	w.next = nextRound
 	if starting {
 		w.next = now.Add(min(fastProbeInterval, firstProbeInterval+time.Duration(old.Failures)*time.Millisecond))

@@ -1,8 +1,6 @@
 package control
 
 import (
-	"fmt"
-
 	"orch/fsm"
 )
 
@@ -26,7 +24,7 @@ func upcomingNetworkChanges(v *fsm.State) (out []Pending) {
 		case !row.Status:
 			reason += "; waiting for it to become healthy"
 		}
-		out = append(out, Pending{fmt.Sprintf("move %s/%d to the network of project %s", row.Service, row.Number, sv.Spec.Project), reason, noDueTime})
+		out = append(out, pendingRow("move", row, " to the network of project "+sv.Spec.Project, reason, noDueTime))
 	}
 	return out
 }

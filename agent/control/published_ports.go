@@ -62,7 +62,7 @@ func upcomingPortChanges(sr *scheduler) (out []Pending) {
 		case !row.Status:
 			reason += "; waiting for the container to become healthy"
 		}
-		out = append(out, Pending{fmt.Sprintf("move %s/%d off port %d", row.Service, row.Number, row.Port), reason, noDueTime})
+		out = append(out, pendingRow("move", row, fmt.Sprintf(" off port %d", row.Port), reason, noDueTime))
 	}
 	return out
 }

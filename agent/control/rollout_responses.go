@@ -22,10 +22,7 @@ func responseFailure(sv fsm.Service) string {
 	return fmt.Sprintf("more failed requests than rollout.max_errors (%s) allows: %s", limit, responses.Summary())
 }
 
-// tooFewRequestsSuffix returns a note for the reason of a rollout that succeeds without a verdict.
-func tooFewRequestsSuffix(sv fsm.Service) string {
-	if !judgedByResponses(sv) || !sv.Newest().Responses.TooFew(sv.Spec.Rollout.MaxErrors) {
-		return ""
-	}
-	return fsm.ReasonTooFewRequests
+// hasTooFewRequests reports whether a rollout would succeed without a verdict on its responses.
+func hasTooFewRequests(sv fsm.Service) bool {
+	return judgedByResponses(sv) && sv.Newest().Responses.TooFew(sv.Spec.Rollout.MaxErrors)
 }

@@ -55,7 +55,7 @@ func runsToCompletion(sv fsm.Service, r fsm.Revision) bool {
 
 // upcomingRun describes the newest revision of a service that runs once, until it has an outcome.
 func upcomingRun(sv fsm.Service, s replicaSet) (Pending, bool) {
-	p := Pending{What: "complete " + sv.Name, Reason: s.pull.waitReason, DueMS: noDueTime}
+	p := pendingService("complete", sv.Name, "", s.pull.waitReason, noDueTime)
 	if p.Reason == "" {
 		p.Reason = "it runs once; waiting for it to exit with code 0"
 	}

@@ -3,7 +3,6 @@ package control
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -37,9 +36,9 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 
 // alternativeNode picks another node for a row that its own node cannot run. fit is true if the new
 // node is not known to be unfit as well.
-func (rp *repairPlanner) alternativeNode(row fsm.Container, reason string) (node string, fit, ok bool) {
+func (rp *repairPlanner) alternativeNode(row fsm.Container, code fsm.CauseCode) (node string, fit, ok bool) {
 	sv, _ := rp.v.Service(row.Service)
-	cannotRun := strings.HasPrefix(reason, fsm.ReasonCannotRun)
+	cannotRun := code == fsm.CauseCannotRun
 	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) || !cannotRun && !rp.nodeAtFault(row) {
 		return "", false, false
 	}

@@ -23,13 +23,13 @@ func isUnresponsive(row fsm.Container, sv fsm.Service, o probeState, now int64) 
 // health.silence.
 func (rp *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, reason string) {
 	if limit := sv.SpecOf(row).SilentFor(); row.Silent != 0 && rp.now-row.Silent >= limit.Milliseconds() {
-		rp.restart(row, fmt.Sprintf("unresponsive for %s: %s", fsm.FormatDuration(limit), reason))
+		rp.restart(row, fsm.CauseOther, fmt.Sprintf("unresponsive for %s: %s", fsm.FormatDuration(limit), reason))
 		return
 	}
 	serves := row.Status && !rp.hasResponsiveRow(sv)
 	if row.Silent == 0 || row.Status != serves {
 		reason = "busy or hung: " + reason
-		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true, Reason: reason}, reason)
+		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true, Reason: reason, Code: fsm.CauseOther}, reason)
 	}
 }
 
@@ -47,9 +47,6 @@ func (rp *repairPlanner) hasResponsiveRow(sv fsm.Service) bool {
 
 // upcomingUnresponsive describes when an unresponsive container will be replaced.
 func upcomingUnresponsive(sv fsm.Service, row fsm.Container, now int64) Pending {
-	return Pending{
-		What:   fmt.Sprintf("replace %s/%d", row.Service, row.Number),
-		Reason: row.Reason + "; unless it responds by then",
-		DueMS:  max(0, row.Silent+sv.SpecOf(row).SilentFor().Milliseconds()-now),
-	}
+	return pendingRow("replace", row, "", row.Reason+"; unless it responds by then",
+		max(0, row.Silent+sv.SpecOf(row).SilentFor().Milliseconds()-now))
 }

@@ -36,3 +36,23 @@ func TestNoLeaderNamesAFullDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestCodeDecidesInsteadOfTheText(t *testing.T) {
+	for _, tt := range []struct {
+		event fsm.Event
+		key   string
+	}{
+		{fsm.Event{Kind: "died", Service: "web", Reason: "exit code 1: out of memory", Code: fsm.CauseOther}, ""},
+		{fsm.Event{Kind: "died", Service: "web", Reason: "killed", Code: fsm.CauseOutOfMemory}, "oom:web"},
+		{fsm.Event{Kind: "standby-failed", Volume: "db", Reason: "db: disk full during the copy", Code: fsm.CauseOther},
+			"backup:db/copy"},
+		{fsm.Event{Kind: "standby-failed", Volume: "db", Reason: "db: moved", Code: fsm.CauseCopyInterrupted}, ""},
+		{fsm.Event{Kind: "reboot-stopped", Reason: "it was canceled by systemd", Code: fsm.CauseOther}, "reboot"},
+		{fsm.Event{Kind: "job-failed", Service: "web", Job: "mail", Reason: "a: b", Code: fsm.CauseOther}, "job:web/mail"},
+		{fsm.Event{Kind: "backup-failed", Reason: "the export: full", Code: fsm.CauseOther}, "backup:the export/backup"},
+	} {
+		if _, p := describeEvent(tt.event); p.Key != tt.key {
+			t.Errorf("problem of %+v = %q, want %q", tt.event, p.Key, tt.key)
+		}
+	}
+}

@@ -1,9 +1,9 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -52,27 +52,27 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string) (c fsm.
 // describeEvent returns the type of notice for an event, or "". The event's reason completes the
 // summary. A failed job or backup has the key of the problem that lasts until it succeeds.
 func describeEvent(e fsm.Event) (noticeType string, p Problem) {
-	name, _, _ := strings.Cut(e.Reason, ": ") // the texts in the state never change
+	cause := e.Cause()
 	switch {
 	case e.Kind == "roll-out-failed":
 		return typeFailure, failedUpdate(e.Service, ": ")
 	case e.Kind == "rolled-back" && e.By == "orchd":
 		return typeFailure, failedUpdate(e.Service, " and is rolled back ")
-	case e.Kind == "reboot-stopped" && !strings.HasPrefix(e.Reason, fsm.RebootCanceled):
+	case e.Kind == "reboot-stopped" && cause.Code != fsm.CauseRequested:
 		return typeFailure, Problem{Key: "reboot", Summary: "the reboot stopped at node " + e.Node + ": ", Advice: "see 'orchctl status'"}
 	case e.Kind == "job-failed":
-		job := e.Service + "/" + name
+		job := e.Service + "/" + cause.Job
 		return typeProblem, Problem{Key: "job:" + job, Summary: "a job failed: " + e.Service + "/",
 			Advice: fmt.Sprintf("further failures are not reported until a run succeeds; see 'orchctl job logs %s'", job)}
-	case e.Kind == fsm.EventOOMKilled, e.Kind == "died" && strings.HasSuffix(e.Reason, fsm.ReasonOutOfMemory):
+	case e.Kind == fsm.EventOOMKilled, e.Kind == "died" && cause.Code == fsm.CauseOutOfMemory:
 		return typeProblem, Problem{Key: "oom:" + e.Service, Summary: "service " + e.Service + " on " + e.Node + ": ",
 			Advice: fmt.Sprintf("repeats are not reported; check its memory limit in 'orchctl describe %s'", e.Service)}
-	case e.Kind == "standby-failed" && !CopyInterrupted(e.Reason):
-		return typeProblem, FailedBackup(name, fsm.StageCopy, "")
+	case e.Kind == "standby-failed" && cause.Code != fsm.CauseCopyInterrupted:
+		return typeProblem, FailedBackup(cause.Volume, fsm.StageCopy, "")
 	case e.Kind == "backup-failed":
-		return typeProblem, FailedBackup(strings.TrimPrefix(name, "volume "), fsm.StageBackup, "")
+		return typeProblem, FailedBackup(cmp.Or(cause.Volume, "the export"), fsm.StageBackup, "")
 	case e.Kind == "verify-failed":
-		return typeProblem, FailedBackup(name, fsm.StageVerification, "")
+		return typeProblem, FailedBackup(cause.Volume, fsm.StageVerification, "")
 	case e.Kind == leaderRestoredEvent:
 		return typeResolved, Problem{Key: noLeaderKey}
 	}
@@ -92,12 +92,6 @@ func recentOOMKills(v *fsm.State, now int64) (out []Problem) {
 func failedUpdate(service, outcome string) Problem {
 	return Problem{Key: "update:" + service, Summary: "the update of " + service + " failed" + outcome,
 		Advice: fmt.Sprintf("see 'orchctl history %s' and 'orchctl logs %[1]s'", service)}
-}
-
-// CopyInterrupted reports whether a standby copy failed because of another operation, such as an
-// update, a move or a restart of orchd. The state records only the text of the reason.
-func CopyInterrupted(reason string) bool {
-	return strings.HasSuffix(reason, " during the copy") || strings.HasSuffix(reason, " is being restored")
 }
 
 // FailedBackup returns the problem of a volume whose last attempt at a stage of its backup failed.

@@ -140,7 +140,7 @@ func (in planInput) hasCompleted(c *Container) bool {
 
 // completion returns the report that the row's container is done.
 func (in planInput) completion() *fsm.Observe {
-	o := in.observation(fsm.Stopped, "exit code 0")
+	o := in.observation(fsm.Stopped, fsm.CauseOther, "exit code 0")
 	o.Completed = true
 	return o
 }

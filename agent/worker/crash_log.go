@@ -201,7 +201,7 @@ func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
 	}
 	reason := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
 	if err := w.proposeNote(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service,
-		Number: k.number, Node: w.cfg.Node, Reason: reason}); err != nil {
+		Number: k.number, Node: w.cfg.Node, Reason: reason, Code: causeOfExit(c)}); err != nil {
 		w.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
 	}
 }

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -23,13 +22,14 @@ func (w *Worker) reportEngineDown(ctx context.Context) {
 	v := w.views.View()
 	for _, row := range v.RowsOn(w.cfg.Node) {
 		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken ||
-			strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
+			row.Cause().Code == fsm.CauseNoEngine {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		_, err := w.proposer.Propose(ctx, fsm.Observe{
 			Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created,
-			Phase: row.Observed, Reason: fsm.ReasonNoEngine + v.ShortenReason(reason, len(fsm.ReasonNoEngine)+leaderReasonReserve),
+			Phase: row.Observed, Code: fsm.CauseNoEngine,
+			Reason: fsm.ReasonNoEngine + v.ShortenReason(reason, len(fsm.ReasonNoEngine)+leaderReasonReserve),
 		})
 		cancel()
 		if err != nil {

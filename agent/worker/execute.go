@@ -127,7 +127,7 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 			return err
 		}
 		if revision.Spec.MayComplete() && observed.Phase == fsm.Stopped && state.exitReason == "" {
-			observed.Phase, observed.Reason = fsm.Running, "" // it has exited already, and the next pass finds out why
+			observed.Phase, observed.Reason, observed.Code = fsm.Running, "", "" // it has exited already, and the next pass finds out why
 		}
 		if a.localRestart {
 			w.recordLocalRestart(state, *row, observed)
@@ -246,7 +246,7 @@ func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Obse
 	}
 	state.sent, state.sentAt = o, time.Now()
 	if o.Phase == fsm.Stopped && err == nil {
-		state.exitReason, state.exitReported = o.Reason, rowVersion{o.Created, o.Generation}
+		state.exitReason, state.exitCause, state.exitReported = o.Reason, o.Code, rowVersion{o.Created, o.Generation}
 	}
 	return nil
 }

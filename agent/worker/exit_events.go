@@ -63,6 +63,14 @@ func (e exitEvent) exitedBefore(killed time.Time) bool {
 	return !e.at.IsZero() && (e.outOfMemory() || e.code >= 0 && e.code != killedCode || e.at.Before(killed))
 }
 
+// causeOfExit returns the code of a container's exit. Engines report a kill as exactly this Reason.
+func causeOfExit(c Container) fsm.CauseCode {
+	if c.Reason == fsm.ReasonOutOfMemory {
+		return fsm.CauseOutOfMemory
+	}
+	return fsm.CauseOther
+}
+
 // applyTo returns c with the exit details from the event.
 func (e exitEvent) applyTo(c Container) Container {
 	c.State, c.ExitCode = stateDying, e.code
@@ -90,7 +98,7 @@ func (w *Worker) markDying(list []Container, now time.Time) {
 			continue
 		}
 		survived := !exit.oomAt.IsZero() && cmp.Or(exit.at, now).Sub(exit.oomAt) >= oomExitWindow
-		if survived && c.Reason == fsm.ReasonOutOfMemory {
+		if survived && causeOfExit(*c) == fsm.CauseOutOfMemory {
 			c.Reason = "" // Docker keeps it set after any kill
 		}
 		if exit.at.IsZero() {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"orch/fsm"
 )
 
 // stateFrozen is specific to the worker. FreezeVolumes has paused the container, which counts as
@@ -178,11 +180,11 @@ func (fr *freezer) checkUnbroken() error {
 	}
 	for _, u := range fr.freeze.users {
 		if !slices.ContainsFunc(users, func(now VolumeUser) bool { return now.ID == u.ID }) {
-			return fmt.Errorf("container %s exited during the copy", u.Name)
+			return fsm.CauseCopyInterrupted.Errorf("container %s exited during the copy", u.Name)
 		}
 	}
 	if ran != "" {
-		return fmt.Errorf("container %s ran during the copy", ran)
+		return fsm.CauseCopyInterrupted.Errorf("container %s ran during the copy", ran)
 	}
 	return nil
 }

@@ -48,19 +48,20 @@ type jobSupervisor struct {
 	// attempted is set before the engine is asked to start the container. It is never asked again,
 	// because after an error the command may have run.
 	attempted bool
-	began     time.Time // zero until this daemon has seen the container run
+	began     time.Time     // zero until this daemon has seen the container run
+	cause     fsm.CauseCode // of the result
 }
 
 // superviseJob is superviseTask for the run of a job. It also enforces the timeout, so that this
 // works without a leader.
 func (w *Worker) superviseJob(ctx context.Context, k taskKey) {
-	s := &jobSupervisor{Worker: w, key: k, claim: rand.Text()}
+	s := &jobSupervisor{Worker: w, key: k, claim: rand.Text(), cause: fsm.CauseOther}
 	end := fsm.EndJob{Service: k.service, Job: k.job, Run: k.build, Node: w.cfg.Node}
 	w.retryTask(ctx, k, func() (err error) {
 		end.Status, end.Reason, err = s.awaitResult(ctx)
 		return err
 	})
-	end.Reason = fsm.ShortenReason(end.Reason, 0)
+	end.Reason, end.Code = fsm.ShortenReason(end.Reason, 0), s.cause
 	if end.Status != fsm.JobSucceeded && end.Status != fsm.JobFailed {
 		w.retryTask(ctx, k, func() error { return w.stopTask(ctx, k) })
 	}
@@ -124,6 +125,7 @@ func (s *jobSupervisor) exitResult(ctx context.Context, c Container) (fsm.JobSta
 	case c.ExitCode == exitCodeUnknown && !s.attempted && s.began.IsZero():
 		return fsm.JobLost, "it ended with exit code 255 while orchd was down, as after a reboot"
 	}
+	s.cause = causeOfExit(c)
 	return fsm.JobFailed, s.taskExitReason(ctx, c)
 }
 

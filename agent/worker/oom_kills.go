@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/fsm"
@@ -50,7 +49,7 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 		v := w.views.View()
 		exitReported := slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
 			return e.Index > seen && e.Service == source.service && e.Number == number &&
-				e.Kind != fsm.EventOOMKilled && strings.Contains(e.Reason, fsm.ReasonOutOfMemory)
+				e.Kind != fsm.EventOOMKilled && e.Cause().Code == fsm.CauseOutOfMemory
 		})
 		sv, exists := v.Service(source.service)
 		removed := !exists || source.added != "" && source.added != fmt.Sprint(sv.Added)
@@ -58,7 +57,7 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 			continue
 		}
 		note := fsm.Note{What: fsm.EventOOMKilled, Service: source.service, Number: number, Node: w.cfg.Node,
-			ID: fmt.Sprintf("oom-%x", rand.Uint64())}
+			ID: fmt.Sprintf("oom-%x", rand.Uint64()), Code: fsm.CauseOutOfMemory}
 		note.Reason = fmt.Sprintf("%s: the kernel killed a process of %s/%s",
 			fsm.ReasonOutOfMemory, source.service, cmp.Or(source.replica, "(one-off)"))
 		if wait = oomFoldInterval; count > 1 {

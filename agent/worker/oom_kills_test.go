@@ -117,6 +117,22 @@ func TestSurvivedOOMKillIsNotTheCauseOfALaterExit(t *testing.T) {
 	})
 }
 
+func TestExitHasTheCodeOfAKillOnlyIfTheEngineSaysSo(t *testing.T) {
+	for reason, want := range map[string]fsm.CauseCode{
+		"out of memory":        fsm.CauseOutOfMemory,
+		"mount: out of memory": fsm.CauseOther,
+	} {
+		withRunningReplica(t, fsm.DeploymentLevel, func(h *testNode) {
+			h.engine.crash(h.containerName(1), 137, reason)
+			h.advance(soon)
+			v := h.View()
+			if row, e := v.Rows("acts")[0], v.Events[len(v.Events)-1]; row.Code != want || e.Code != want {
+				t.Errorf("%s: row = %+v, event = %+v; want the code %q", reason, row, e, want)
+			}
+		})
+	}
+}
+
 func TestOOMKillInAJobIsReportedUnlessItsFailureSaysSo(t *testing.T) {
 	for failure, want := range map[string][]string{
 		"mail: exit code 137, out of memory": nil,

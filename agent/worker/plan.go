@@ -115,10 +115,9 @@ func planStop(in planInput) rowAction {
 	default:
 		a.stop = []Container{*current}
 	}
-	reason := in.state.exitReason
-	reason = cmp.Or(reason, "stopped as requested")
+	code, reason := cmp.Or(in.state.exitCause, fsm.CauseRequested), cmp.Or(in.state.exitReason, "stopped as requested")
 	if in.row.Observed != fsm.Stopped {
-		a.report = in.observation(fsm.Stopped, reason)
+		a.report = in.observation(fsm.Stopped, code, reason)
 	}
 	return a.dropIfIdle(in)
 }
@@ -142,14 +141,14 @@ func planRow(in planInput) rowAction {
 		a.kill = append(a.kill, *current)
 		a = a.asLocalRestart(in)
 	case hasExited(*current) && r.Observed != fsm.Stopped:
-		a.verb, a.report = verbReport, in.observation(fsm.Stopped, in.failureReason(*current))
+		a.verb, a.report = verbReport, in.observation(fsm.Stopped, causeOfExit(*current), in.failureReason(*current))
 	case hasExited(*current):
 		// Already reported. It is kept for its logs until the next generation.
 	case r.Observed == fsm.Stopped || state.exitReason != "":
 		a.kill = append(a.kill, *current)
 		a.reason = "this generation was reported as stopped; waiting for the leader to start the next one"
 	case r.Observed != fsm.Running || r.LocalAddr != current.Addr && current.State == stateRunning:
-		a.verb, a.report = verbReport, in.observation(fsm.Running, "")
+		a.verb, a.report = verbReport, in.observation(fsm.Running, "", "")
 		a.report.LocalAddr = current.Addr
 	}
 	return a.dropIfIdle(in)
@@ -158,14 +157,14 @@ func planRow(in planInput) rowAction {
 // planMissing handles a row that has no container of its current version.
 func planMissing(in planInput, a rowAction) rowAction {
 	r, state := in.row, in.state
-	reason := ""
+	code, reason := fsm.CauseOther, ""
 	switch {
 	case r.Observed == fsm.Stopped:
 		return a
 	case state.exitReason == "" && in.restartsLocally():
 		return a.asLocalRestart(in)
 	case state.exitReason != "":
-		reason = state.exitReason
+		code, reason = state.exitCause, state.exitReason
 	case r.Observed == fsm.Running || state.started:
 		reason = "removed externally"
 	case r.Desired == fsm.Draining:
@@ -173,9 +172,9 @@ func planMissing(in planInput, a rowAction) rowAction {
 	}
 	switch {
 	case reason != "":
-		a.verb, a.report = verbReport, in.observation(fsm.Stopped, reason)
+		a.verb, a.report = verbReport, in.observation(fsm.Stopped, code, reason)
 	case state.portTakenReason != "" && !r.PortTaken:
-		a.verb, a.report = verbReport, in.observation(r.Observed, state.portTakenReason)
+		a.verb, a.report = verbReport, in.observation(r.Observed, fsm.CauseOther, state.portTakenReason)
 		a.report.PortTaken = true
 	case state.portTakenReason != "" && in.now.Before(state.portRetryAt):
 		a.recheckAt = state.portRetryAt
@@ -222,10 +221,10 @@ func (a rowAction) dropIfIdle(in planInput) rowAction {
 	return a
 }
 
-func (in planInput) observation(p fsm.Phase, reason string) *fsm.Observe {
+func (in planInput) observation(p fsm.Phase, code fsm.CauseCode, reason string) *fsm.Observe {
 	r := in.row
 	return &fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation,
-		Created: r.Created, Phase: p, Reason: truncateReason(in.level, reason)}
+		Created: r.Created, Phase: p, Reason: truncateReason(in.level, reason), Code: code}
 }
 
 // leaderReasonReserve is how many bytes of a reason are left for the leader to append to.

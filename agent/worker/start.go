@@ -38,10 +38,10 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 			observed.ImageID, observed.Fingerprint = c.ImageID, c.Fingerprint
 		}
 		if c.Exposes != "" {
-			observed.Reason = fsm.ReasonExposedPort + c.Exposes
+			observed.Reason, observed.Code = fsm.ReasonExposedPort+c.Exposes, fsm.CauseOther
 		}
 		if !isAlive(c) {
-			observed.Phase, observed.LocalAddr, observed.Reason = fsm.Stopped, "", exitReason(c)
+			observed.Phase, observed.LocalAddr, observed.Reason, observed.Code = fsm.Stopped, "", exitReason(c), causeOfExit(c)
 		}
 		return observed, nil
 	}
@@ -51,13 +51,13 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 	case failure.portTaken:
 		alreadyLogged := state.portTakenReason == failure.reason
 		state.portTakenReason, state.portRetryAt = failure.reason, time.Now().Add(portRetry)
-		observed.PortTaken, observed.Reason = true, failure.reason
+		observed.PortTaken, observed.Reason, observed.Code = true, failure.reason, fsm.CauseOther
 		if alreadyLogged {
 			return observed, nil
 		}
 	default:
-		state.exitReason = truncateReason(w.views.View().Level, failure.reason)
-		observed.Phase, observed.Reason = fsm.Stopped, state.exitReason
+		state.exitReason, state.exitCause = truncateReason(w.views.View().Level, failure.reason), fsm.CauseCannotRun
+		observed.Phase, observed.Reason, observed.Code = fsm.Stopped, state.exitReason, state.exitCause
 	}
 	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
 		"reason", observed.Reason)

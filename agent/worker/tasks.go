@@ -197,6 +197,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 		case len(found) > 0 && found[0].State == stateExited:
 			w.saveTaskOutput(k, w.readTaskOutput(ctx, found[0]))
 			end.Good, end.Reason = found[0].ExitCode == 0, fsm.ShortenReason(w.taskExitReason(ctx, found[0]), 0)
+			end.Code = causeOfExit(found[0])
 			return true, nil
 		case len(found) == 0 && started:
 			end.Reason = "its container was removed externally"

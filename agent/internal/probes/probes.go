@@ -3,6 +3,7 @@
 package probes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +90,8 @@ func (p *Service) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, err
 	}
 	var unhealthy *control.Unhealthy
 	if errors.As(err, &unhealthy) {
-		return api.ProbeResult{Reason: unhealthy.Reason, Silent: unhealthy.Silent}, nil
+		code := cmp.Or(unhealthy.Code, fsm.CauseOther)
+		return api.ProbeResult{Reason: unhealthy.Reason, Code: code, Silent: unhealthy.Silent}, nil
 	}
 	return api.ProbeResult{Healthy: err == nil}, err
 }

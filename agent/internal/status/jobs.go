@@ -59,13 +59,15 @@ func pendingJobs(v *fsm.State) (out []control.Pending) {
 			run, _ := j.ActiveRun()
 			if n, _ := v.Node(run.Node); n.Leaving() {
 				out = append(out, control.Pending{What: "finish job " + sv.Name + "/" + j.Name,
-					Reason: fmt.Sprintf("it is %s on %s, which is draining; wait for it before you shut the node down", run.Status, n.ID)})
+					Reason: fmt.Sprintf("it is %s on %s, which is draining; wait for it before you shut the node down", run.Status, n.ID),
+					Cause:  fsm.Cause{Code: "finish-job", Service: sv.Name, Job: j.Name, Node: n.ID}})
 			}
 			if j.Request == "" || !sv.JobWanted(j.Name) {
 				continue
 			}
 			if obstacle := control.JobObstacle(v, sv, j.Name); obstacle != "" {
-				out = append(out, control.Pending{What: "run job " + sv.Name + "/" + j.Name, Reason: obstacle})
+				out = append(out, control.Pending{What: "run job " + sv.Name + "/" + j.Name, Reason: obstacle,
+					Cause: fsm.Cause{Code: "run-job", Service: sv.Name, Job: j.Name}})
 			}
 		}
 	}

@@ -100,7 +100,8 @@ func failingBackups(v *fsm.State, now int64) (out []notify.Problem) {
 		for _, stage := range v.BackupStages(key, now) {
 			if stage.Failure.Count > 0 {
 				p := notify.FailedBackup(key, stage.Name, key+": "+stage.Failure.Reason)
-				p.Expected = stage.Name == fsm.StageCopy && !stage.Overdue && notify.CopyInterrupted(stage.Failure.Reason)
+				code := stage.Failure.Code.OrParsed(fsm.TextOfCopy, stage.Failure.Reason)
+				p.Expected = stage.Name == fsm.StageCopy && !stage.Overdue && code == fsm.CauseCopyInterrupted
 				out = append(out, p)
 			}
 		}

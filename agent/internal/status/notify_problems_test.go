@@ -1,6 +1,7 @@
 package status
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -38,6 +39,19 @@ func TestObservedProblemsHaveDistinctKeys(t *testing.T) {
 	}
 	if !slices.Equal(seen.Unreachable, []string{"n2", "n3"}) {
 		t.Errorf("unreachable = %q, want n2 and n3", seen.Unreachable)
+	}
+}
+
+func TestCopyErrorIsNotMistakenForAnInterruption(t *testing.T) {
+	for err, want := range map[error]bool{
+		storage.FreezeFailure(engine.ErrNotFound):                          true,
+		storage.FreezeFailure(errors.New("engine failed during the copy")): false,
+	} {
+		failure := fsm.BackupFailure{Count: 1, Reason: err.Error(), Code: fsm.CauseCodeOf(err)}
+		got := failingBackups(fixture.StateWithBackup(fsm.BackupRecord{Key: "a", CopyFailure: failure}), 2)
+		if len(got) != 1 || got[0].Expected != want {
+			t.Errorf("problems after %q = %+v, want one with Expected = %v", err, got, want)
+		}
 	}
 }
 

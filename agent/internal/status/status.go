@@ -149,11 +149,12 @@ func (sr *Reporter) pendingActions(ctx context.Context, v *fsm.State, now int64,
 	list := append(control.Upcoming(v, now, unhealthy), pendingJobs(v)...)
 	list = append(list, storage.PendingVerifications(v)...)
 	if _, waits, _ := sr.Keyring.RotationProgress(ctx).Plan(v); waits != "" {
-		list = append(list, control.Pending{What: "rotate keys", Reason: waits})
+		list = append(list, control.Pending{What: "rotate keys", Reason: waits, Cause: fsm.Cause{Code: "rotate-keys"}})
 	}
 	if sr.Backups != nil {
 		if what, in, ok := sr.Backups.Next(); ok {
-			list = append(list, control.Pending{What: what, Reason: "it is scheduled", DueMS: in.Milliseconds()})
+			list = append(list, control.Pending{What: what, Reason: "it is scheduled", DueMS: in.Milliseconds(),
+				Cause: fsm.Cause{Code: "write-snapshot"}})
 		}
 	}
 	if !hasLeader {
@@ -161,7 +162,7 @@ func (sr *Reporter) pendingActions(ctx context.Context, v *fsm.State, now int64,
 	}
 	out := make([]api.Pending, len(list))
 	for i, p := range list {
-		out[i] = api.Pending{What: p.What, Reason: p.Reason, DueInMS: p.DueMS}
+		out[i] = api.Pending{What: p.What, Reason: p.Reason, DueInMS: p.DueMS, Cause: p.Cause}
 	}
 	return out
 }

@@ -128,7 +128,8 @@ func PendingVerifications(v *fsm.State) (out []control.Pending) {
 			continue
 		}
 		if obstacle := control.VerificationObstacle(v, r.Key); obstacle != "" {
-			out = append(out, control.Pending{What: "verify volume " + r.Key, Reason: obstacle})
+			out = append(out, control.Pending{What: "verify volume " + r.Key, Reason: obstacle,
+				Cause: fsm.Cause{Code: "verify-volume", Volume: r.Key}})
 		}
 	}
 	return out

@@ -117,7 +117,7 @@ func hasRequestedCopy(v *fsm.State, key string, since uint64) bool {
 	record, _ := v.BackupRecord(key)
 	// BackupRecord.Requested lasts only until the copy begins, which this node may never see.
 	return record.Standby.ID > since && slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
-		return e.Index > since && e.Index < record.Standby.ID && e.Kind == "backup-requested" && e.Reason == key
+		return e.Index > since && e.Index < record.Standby.ID && e.Kind == "backup-requested" && e.Cause().Volume == key
 	})
 }
 

@@ -71,11 +71,14 @@ func (b backupCommands) redactor(sv fsm.Service) func(string) string {
 	return func(text string) string { return sv.RedactSecrets(text, b.unseal) }
 }
 
+// killedCode is the exit code after SIGKILL.
+const killedCode = 137
+
 func describeExit(code int) string {
 	switch code {
 	case 126, 127: // Docker writes its explanation to stdout, which is not shown
 		return fmt.Sprintf("exited with code %d (a program is missing or not executable)", code)
-	case 137:
+	case killedCode:
 		return "was killed (out of memory, or its container stopped)"
 	}
 	return fmt.Sprintf("exited with code %d", code)

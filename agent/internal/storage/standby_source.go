@@ -191,7 +191,7 @@ func (nv *Volumes) whileFrozen(ctx context.Context, run fsm.StandbyRun, keys []s
 // FreezeFailure returns the reason to record when containers could not be paused.
 func FreezeFailure(err error) error {
 	if errors.Is(err, engine.ErrNotFound) {
-		return errors.New("a container was removed during the copy") // see notify.CopyInterrupted
+		return fsm.CauseCopyInterrupted.Errorf("a container was removed during the copy")
 	}
 	return fmt.Errorf("pause the containers: %w", err)
 }

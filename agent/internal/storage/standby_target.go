@@ -68,7 +68,8 @@ func (nv *Volumes) abortStandby(ctx context.Context, id uint64, err error) {
 	}
 	nv.log.Warn("standby copy failed; the last good copy stays", "copy", id, "reason", err)
 	// If this is lost, the leader aborts the copy.
-	_ = nv.proposeUntilDecided(ctx, fsm.AbortStandby{ID: id, Node: nv.Store.Node, Reason: fsm.ShortenReason(err.Error(), 0)})
+	_ = nv.proposeUntilDecided(ctx, fsm.AbortStandby{ID: id, Node: nv.Store.Node,
+		Reason: fsm.ShortenReason(err.Error(), 0), Code: fsm.CauseCodeOf(err)})
 }
 
 // receiveStandby makes a copy and finishes it, or aborts it with the reason. resumed means that it
@@ -77,7 +78,7 @@ func (nv *Volumes) receiveStandby(ctx context.Context, v *fsm.State, run fsm.Sta
 	ctx, stop := nv.whileStandbyRuns(ctx, run.ID)
 	defer stop()
 	if resumed && (run.Method == fsm.StandbyDump || run.Phase != fsm.StandbyCopying) {
-		nv.abortStandby(ctx, run.ID, fmt.Errorf("orchd on %s was restarted during the copy", nv.Store.Node))
+		nv.abortStandby(ctx, run.ID, fsm.CauseCopyInterrupted.Errorf("orchd on %s was restarted during the copy", nv.Store.Node))
 		return
 	}
 	t := &standbyTarget{Volumes: nv, run: run, records: v.StandbyRunOf(run.ID)}

@@ -52,6 +52,7 @@ func (nv *Volumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 	end.Reason, err = nv.verify(runCtx, v, key, run, scratch)
 	if end.Passed = err == nil; err != nil {
 		end.Canceled, end.Reason = errors.Is(err, errBackupExpired), fsm.ShortenReason(err.Error(), 0)
+		end.Code = fsm.CauseCodeOf(err)
 	}
 	err = nv.removeScratch(ctx, scratch)
 	if runCtx.Err() == nil {
@@ -138,6 +139,9 @@ func (nv *Volumes) runVerifyCommand(ctx context.Context, sv fsm.Service, revisio
 	})
 	if err == nil && code != 0 {
 		err = errors.New(output.explain(nv.commands.redactor(sv), "the command "+describeExit(code)))
+		if code == killedCode {
+			err = fsm.CauseOutOfMemory.Errorf("%w", err)
+		}
 	}
 	return err
 }

@@ -88,7 +88,7 @@ func TestStartDoesNotTrustAContainerThatHasJustBegunToRun(t *testing.T) {
 }
 
 func TestStartFailsIfADependencyIsBlocked(t *testing.T) {
-	s := watchedService{name: "web", rows: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending}}}
+	s := watchedService{name: "web", rows: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending, Code: fsm.CauseDependency}}}
 	s.cluster.Status.Impaired = []api.Impairment{{What: "dependency", Subject: "web", Reason: "db is stopped"}}
 	_, err := (&startWatch{}).check(s)
 	wantError(t, err, "db is stopped")
@@ -126,7 +126,8 @@ func TestStartWaitsForLastGoodVersion(t *testing.T) {
 	const wait = "waiting for migrate to complete, but it has failed"
 	for reason, fails := range map[string]bool{wait: true, "starting revision 1, the last good one": false} {
 		o := api.Overview{Services: map[string]api.ServiceSettings{"web": {}},
-			Containers: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending, Reason: reason}},
+			Containers: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending, Reason: reason,
+				Code: fsm.ParseCause(fsm.TextOfAPIRow, reason).Code}},
 			Status: api.Status{Services: []api.ServiceStatus{{Name: "web"}},
 				Impaired: []api.Impairment{{What: "dependency", Subject: "web", Reason: "web is " + wait}}}}
 		if _, err := (&startWatch{}).check(watchService(o, "web")); (err != nil) != fails {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 // watchedService is what a command that waits knows about a service.
@@ -52,8 +53,7 @@ func (s watchedService) progress() string {
 		return describeRow(row)
 	}
 	for _, p := range s.cluster.Status.Pending {
-		// These are the texts of pending actions in agent/control.
-		if p.What == "start "+s.name || strings.HasPrefix(p.What, "roll out "+s.name+" revision ") || strings.HasPrefix(p.What, "roll "+s.name+" back ") {
+		if p.Service == s.name && (p.Code == fsm.CauseStartService || p.Code == fsm.CauseRollOut || p.Code == fsm.CauseRollBack) {
 			return p.What + ": " + p.Reason
 		}
 	}

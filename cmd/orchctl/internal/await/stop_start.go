@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -110,7 +109,7 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 		return "", fmt.Errorf("it keeps crashing, and is still being restarted (%s); see 'orchctl logs %s --previous'", s.progress(), s.name)
 	case scheduled == 0 && blocked >= 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool {
 		// A container that waits for something else is one of the last good version.
-		return row.Phase == fsm.Pending && !strings.HasSuffix(impaired[blocked].Reason, row.Reason)
+		return row.Phase == fsm.Pending && row.Code != fsm.CauseDependency
 	}):
 		return "", errors.New(impaired[blocked].Reason)
 	case scheduled > 0 || len(s.rows) == 0 || slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Phase == fsm.Pending }):

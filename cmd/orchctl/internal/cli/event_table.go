@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -114,11 +113,10 @@ func FoldEvents(events []api.Event) []api.Event {
 	return slices.DeleteFunc(events, func(e api.Event) bool { return e == api.Event{} })
 }
 
-// nodeFaultRE matches the reason of a relaunch that is not the container's fault.
-var nodeFaultRE = regexp.MustCompile(`^port \d+ generation \d+: (node \S+ (is down|has not started)|on \S+ the container engine)`)
-
 func repeats(previous, e api.Event) bool {
-	isHealth := func(e api.Event) bool { return fsm.IsHealthEvent(e.Kind) && !nodeFaultRE.MatchString(e.Reason) }
+	isHealth := func(e api.Event) bool {
+		return fsm.IsHealthEvent(e.Kind) && (e.Kind != "relaunched" || e.Code.OrParsed(e.Kind, e.Reason) != fsm.CauseNodeFault)
+	}
 	if isHealth(previous) && isHealth(e) {
 		return e.At.Sub(previous.At) <= maxCycleGap
 	}
@@ -167,7 +165,7 @@ func foldCrashLoop(s []*api.Event) {
 	}
 	s = s[crashes[0] : crashes[len(crashes)-1]+1]
 	last, since := s[len(s)-1], s[0].At.Local().Format(time.DateTime)
-	cause, _, _ := strings.Cut(last.Reason, "; relaunches so far: ")
+	cause := fsm.WithoutBackOff(last.Reason)
 	if last.Kind == "relaunched" || strings.HasPrefix(cause, "generation ") {
 		_, cause, _ = strings.Cut(cause, ": ") // after the port and the generation
 	}

@@ -54,12 +54,12 @@ export function serviceState(cluster, service) {
 }
 
 /** @param {Container} container @returns {State} */
-export function containerState({ state, phase, status, degraded, ready, reason }) {
+export function containerState({ state, phase, status, degraded, ready, code }) {
   if (state && FAULTY_STATES.includes(state)) return [state, 'bad'];
   if (state === 'unknown') return [state, 'warn'];
   if (degraded) return ['degraded', 'warn'];
-  // The API has one phase for a crash and for a planned stop, so only the reason can choose the colour.
-  if (phase === 'failed' || (phase === 'stopped' && !reason.includes('as requested'))) return [phase, 'bad'];
+  // The API has one phase for a crash and for a planned stop, so only the code can choose the colour.
+  if (phase === 'failed' || (phase === 'stopped' && code !== 'requested')) return [phase, 'bad'];
   if (phase === 'pending' || phase === 'starting') return [phase, 'info'];
   if (phase !== 'running') return [phase, 'idle'];
   if (!status) return ['unhealthy', 'bad'];

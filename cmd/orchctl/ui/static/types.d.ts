@@ -36,7 +36,7 @@ interface ServiceSettings {
 }
 interface Container {
   service: string; number: number; node: string; addr: string; status: boolean; turn: number; generation: number;
-  phase: string; image: string; reason: string; degraded?: boolean; ready?: boolean;
+  phase: string; image: string; reason: string; code?: string; degraded?: boolean; ready?: boolean;
   state?: string; restarts?: number;
 }
 interface NodeInfo {
