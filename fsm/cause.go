@@ -25,14 +25,15 @@ const (
 	CauseSlowStart   CauseCode = "slow-start"  // the first health check has yet to pass
 	CauseClosedPort  CauseCode = "closed-port" // the container fails a health check that was guessed
 	CauseDependency  CauseCode = "dependency"  // the container waits for depends_on
+	CauseBackOff     CauseCode = "back-off"    // only from TextOfState; a row has RetryAt
 	CauseFallback    CauseCode = "fallback"    // the check that failed is health.fallback
 
 	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
 	CauseTooFewRequests  CauseCode = "too-few-requests" // a rollout succeeded without a verdict on its responses
 
 	CauseStartService CauseCode = "start-service"
-	CauseRollOut      CauseCode = "roll-out"
-	CauseRollBack     CauseCode = "roll-back"
+	CauseRollOut      CauseCode = "rollout"
+	CauseRollBack     CauseCode = "rollback"
 
 	CauseImageMissing CauseCode = "image-missing" // a plan advises pushing the image
 	CauseImageKept    CauseCode = "image-kept"    // a plan keeps the running image in place of a rolled-back one
@@ -104,6 +105,7 @@ func CauseCodeOf(err error) CauseCode {
 const (
 	TextOfRow      = "row"
 	TextOfAPIRow   = "api-row" // reworded for display
+	TextOfState    = "state"   // the reason of a row or a scaling decision, from a node that reports no state
 	TextOfProbe    = "probe"
 	TextOfRevision = "revision"
 	TextOfCopy     = "copy"    // why a standby copy failed
@@ -146,6 +148,9 @@ func ParseCause(source, text string) Cause {
 		is(CauseRequested, text == "stopped as requested")
 		is(CauseNodeFault, nodeFaultRE.MatchString(text))
 		is(CauseOutOfMemory, strings.HasSuffix(WithoutBackOff(text), ReasonOutOfMemory))
+	case TextOfState:
+		is(CauseBackOff, strings.Contains(text, ReasonBackOff))
+		is(CauseRequested, strings.HasPrefix(text, "stopped"))
 	case TextOfProbe:
 		is(CauseFallback, name == "health.fallback")
 	case TextOfRevision:

@@ -64,6 +64,8 @@ func TestParseCause(t *testing.T) {
 		{TextOfRow, "exit code 137: out of memory" + backOff, Cause{Code: CauseOutOfMemory}},
 		{TextOfAPIRow, "stopped as requested", Cause{Code: CauseRequested}},
 		{TextOfAPIRow, "waiting for db to be healthy, but it is stopped", Cause{Code: CauseDependency}},
+		{TextOfState, "can not run on n1: no image" + backOff, Cause{Code: CauseBackOff}},
+		{TextOfState, "stopped; run 'orchctl start web' to start it", Cause{Code: CauseRequested}},
 		{TextOfProbe, "health.fallback: refused", Cause{Code: CauseFallback}},
 		{TextOfRevision, "2 of 2" + ReasonTooFewRequests, Cause{Code: CauseTooFewRequests}},
 		{TextOfCopy, "volume db is being restored", Cause{Code: CauseCopyInterrupted}},

@@ -208,7 +208,7 @@ func startLeader(t *testing.T) (*fakeNode, *Client) {
 func TestJSONKeysAreStable(t *testing.T) {
 	_, c := startLeader(t)
 	for path, want := range map[string]string{
-		"/v1/ps": `[{"service":"acts","number":1,"node":"n1","addr":"10.0.0.1:8000","port":8000,"status":true,"turn":1,"generation":1,"phase":"running","image":"acts:1","reason":"healthy",` +
+		"/v1/ps": `[{"service":"acts","number":1,"node":"n1","addr":"10.0.0.1:8000","port":8000,"status":true,"turn":1,"generation":1,"phase":"running","image":"acts:1","reason":"healthy","code":"other",` +
 			`"state":"healthy","started":"1970-01-01T00:00:04Z","restarts":0}]`,
 		"/v1/nodes": `[{"id":"n1","addr":"10.0.0.1","proxy_addr":"10.0.0.1:80","role":"leader","status":"alive","applied_index":6,"version":"v1"}]`,
 		"/v1/status": `{"cluster_id":"c1","leader":"n1","term":1,"commit_index":6,"quorum":true,"turn_mode":"leased",` +
@@ -216,7 +216,7 @@ func TestJSONKeysAreStable(t *testing.T) {
 			`"project":"","state":"updating","cause":"","image":"acts:1","ready":1,"routes":["/"],"container_port":8000}],` +
 			`"nodes":[{"id":"n1","addr":"10.0.0.1","proxy_addr":"10.0.0.1:80","role":"leader","status":"alive","applied_index":6,"version":"v1"}],` +
 			`"pending":[{"what":"relaunch acts/1","reason":"exit code 1","due_in_ms":500}],"impaired":[],"upgrade":{"level":1,"to":1,"waits":[]},"votes":{"all":0,"able":0,"may_lose":0}}`,
-		"/v1/events?since=5": `{"index":6,"at":"1970-01-01T00:00:06Z","kind":"healthy","service":"acts","number":1,"node":"n1","reason":"healthy"}`,
+		"/v1/events?since=5": `{"index":6,"at":"1970-01-01T00:00:06Z","kind":"healthy","service":"acts","number":1,"node":"n1","reason":"healthy","code":"other"}`,
 	} {
 		var b bytes.Buffer
 		if err := c.stream(t.Context(), path, &b); err != nil {

@@ -27,6 +27,11 @@ func complete(response any) {
 		for i := range r.Services {
 			completeService(&r.Services[i])
 		}
+		for i, p := range r.Pending {
+			if p.Code == "" {
+				r.Pending[i].Cause = fsm.ParseCause(fsm.TextOfPending, p.What)
+			}
+		}
 	case *[]Row:
 		for i := range *r {
 			completeRow(&(*r)[i])
@@ -51,7 +56,7 @@ func completeService(v *ServiceStatus) {
 	switch v.Ready = v.Healthy; {
 	case v.Completed:
 		v.State = StateCompleted
-	case v.Desired == 0 && strings.HasPrefix(v.ScaleReason, "stopped"):
+	case v.Desired == 0 && fsm.ParseCause(fsm.TextOfState, v.ScaleReason).Code == fsm.CauseRequested:
 		v.State = StateStopped
 	case v.Rollout != nil && v.Rollout.Outcome == fsm.Rolling:
 		v.State = StateUpdating
@@ -63,6 +68,7 @@ func completeService(v *ServiceStatus) {
 }
 
 func completeRow(r *Row) {
+	r.Code = r.Code.OrParsed(fsm.TextOfAPIRow, r.Reason)
 	if r.State != "" {
 		return
 	}
@@ -71,7 +77,7 @@ func completeRow(r *Row) {
 		r.State = StateDegraded
 	case r.Phase == fsm.Running && r.Status:
 		r.State = StateHealthy
-	case strings.Contains(r.Reason, "; relaunches so far: "):
+	case fsm.ParseCause(fsm.TextOfState, r.Reason).Code == fsm.CauseBackOff:
 		r.State = StateCrashing
 	case r.Phase == fsm.Running:
 		r.State = StateUnhealthy

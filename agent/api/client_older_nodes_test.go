@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"reflect"
 	"testing"
+
+	"orch/fsm"
 )
 
 // handlerTransport serves requests without a network.
@@ -97,5 +99,20 @@ func TestOlderNodeDoesNotSupportNoCreate(t *testing.T) {
 	_, err = older.InitBackups(t.Context(), BackupInitRequest{Replace: true})
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("with another key: error = %v, want a plain bad request", err)
+	}
+}
+
+func TestResponsesOfAnOlderNodeGetCodes(t *testing.T) {
+	o, err := clientOf(respondWith(map[string]string{"/v1/overview": `{
+		"status": {"pending": [{"what": "roll out web revision 2"}, {"what": "start db", "code": "other"}]},
+		"containers": [{"state": "crashing", "reason": "cannot run on n1: no image"},
+			{"state": "crashing", "reason": "exit code 1: out of memory", "code": "other"}]}`})).Overview(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := []fsm.Cause{o.Status.Pending[0].Cause, o.Status.Pending[1].Cause, {Code: o.Containers[0].Code}, {Code: o.Containers[1].Code}}
+	want := []fsm.Cause{{Code: fsm.CauseRollOut, Service: "web"}, {Code: fsm.CauseOther}, {Code: fsm.CauseCannotRun}, {Code: fsm.CauseOther}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("causes = %+v, want %+v", got, want)
 	}
 }

@@ -30,3 +30,15 @@ func TestTransitionSeesEveryChange(t *testing.T) {
 		state = next
 	}
 }
+
+func TestCodeIsProposedOnlyFromItsLevel(t *testing.T) {
+	for level, code := range map[int]fsm.CauseCode{fsm.ProjectLevel: "", fsm.DeploymentLevel: fsm.CauseOutOfMemory} {
+		store := fsm.NewStore()
+		applyCommand(t, store, 1, fsm.InitCluster{ClusterID: "c1", Level: level})
+		m := newStoppedMember(t, Config{}, store)
+		got, err := m.prepare(t.Context(), fsm.Note{What: "died", Reason: "killed", Code: fsm.CauseOutOfMemory})
+		if want := (fsm.Note{What: "died", Reason: "killed", Code: code}); err != nil || got != want {
+			t.Errorf("level %d: command = %+v, %v; want %+v", level, got, err, want)
+		}
+	}
+}

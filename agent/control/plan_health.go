@@ -105,7 +105,7 @@ func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probe
 		}
 	}
 	if reason := awaitsNodeReason(rp.v, sv, row); reason != "" {
-		rp.reportStuck(row, fsm.CauseOther, reason)
+		rp.reportStuck(row, fsm.CauseNodeFault, reason)
 		return
 	}
 	if row.RetryAt > max(rp.now, row.Since) {
