@@ -104,7 +104,7 @@ func dialPublic(t *testing.T, b *connection.Bundle, addr, path string) net.Conn 
 	live.Set(creds)
 	config := live.Client("", nil)
 	config.NextProtos = []string{api.PublicProtocol}
-	conn, err := b.Dial(t.Context(), addr, config)
+	conn, err := pki.NewConns().Dial(t.Context(), addr, config)
 	if err != nil {
 		t.Fatal(err)
 	}

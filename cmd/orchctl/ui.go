@@ -74,7 +74,8 @@ func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
 		return ui.Config{}, err
 	}
 	c.Close()
-	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()}, Context: a.connector.Context, ByAddr: a.connector.Addr != ""}
+	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()},
+		Context: a.connector.Context, ByAddr: a.connector.Addr != ""}
 	if b := a.connector.ActiveBundle; b != nil {
 		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.Client, true
 		if public, _ := connection.ResolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) { // the API ports may be closed to this user

@@ -14,7 +14,8 @@ func (a *app) versionCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": buildVersion()}
 			c, err := a.Connect(cmd.Context())
-			chosen := a.connector.Addr != "" || a.connector.Context != "" || a.connector.BundleText != "" // otherwise there need not be a node
+			// Unless the user has chosen a node, there need not be one.
+			chosen := a.connector.Addr != "" || a.connector.Context != "" || a.connector.BundleText != ""
 			if err != nil && chosen {
 				return err
 			}

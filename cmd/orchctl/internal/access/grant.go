@@ -141,8 +141,8 @@ func (a Commands) warnOfUnlistedHosts(ctx context.Context, c *api.Client, user s
 
 // encodeBundle returns the file or the line, and warns if its public addresses may not be enough.
 func (a Commands) encodeBundle(g api.Granted, key *ecdsa.PrivateKey, line bool) (content []byte, err error) {
-	b := connection.Bundle{Version: connection.BundleVersion, ClusterID: g.ClusterID, Name: g.Name, Role: g.Role, Addrs: g.Addrs,
-		Certificate: g.Certificate, Authorities: g.Authorities, Until: g.Until}
+	b := connection.Bundle{Version: connection.BundleVersion, ClusterID: g.ClusterID, Name: g.Name, Role: g.Role,
+		Addrs: g.Addrs, Certificate: g.Certificate, Authorities: g.Authorities, Until: g.Until}
 	if b.Key, err = pki.EncodeKey(key); err != nil {
 		return nil, err
 	}

@@ -133,8 +133,8 @@ func (b *Bundle) checkHealth(ctx context.Context, c *api.Client) error {
 	return c.Healthy(ctx)
 }
 
-// Dial connects to a node's API. With ssh, a node without a route is reached through another.
-func (b *Bundle) Dial(ctx context.Context, addr string, config *tls.Config) (conn *tls.Conn, err error) {
+// dial connects to a node's API. With ssh, a node without a route is reached through another.
+func (b *Bundle) dial(ctx context.Context, addr string, config *tls.Config) (conn *tls.Conn, err error) {
 	if b.proxy != nil {
 		return dialByProxy(ctx, b.proxy, addr, config)
 	}
@@ -192,7 +192,7 @@ func (b *Bundle) Client(addr string) (*api.Client, error) {
 		idle = sshIdleTimeout
 	}
 	return api.NewClient(addr, &http.Transport{IdleConnTimeout: idle, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		c, err := b.Dial(ctx, addr, config)
+		c, err := b.dial(ctx, addr, config)
 		if errors.Is(err, pki.ErrUntrusted) {
 			err = fmt.Errorf("%w (if the cluster CA was rotated, ask an admin for a new bundle: 'orchctl grant %s --role %s')",
 				err, b.Name, b.Role)

@@ -22,7 +22,8 @@ import (
 
 // showCurrentLogs reads one service at a time, and only its current containers or its crash logs. Nodes of
 // every release support that.
-func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search api.LogSearch, o logOptions) (errs error) {
+func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search api.LogSearch,
+	o logOptions) (errs error) {
 	stages, err := a.StagesOf(cmd, search.Sources, "")
 	if err != nil {
 		return err

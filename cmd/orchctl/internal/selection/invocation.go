@@ -64,7 +64,8 @@ func (a Invocation) StagesOf(cmd *cobra.Command, named []string, verb string) ([
 }
 
 // ForEachService calls f for each service, even after an error. With several, errors name theirs.
-func (a Invocation) ForEachService(cmd *cobra.Command, services []string, f func(ctx context.Context, c *api.Client, name string) error) error {
+func (a Invocation) ForEachService(cmd *cobra.Command, services []string,
+	f func(ctx context.Context, c *api.Client, name string) error) error {
 	return a.WithClient(cmd, func(_ context.Context, c *api.Client) (errs error) {
 		for _, name := range services {
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)

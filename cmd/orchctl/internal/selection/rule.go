@@ -81,7 +81,8 @@ func Bind[I ~struct{ Invocation }](cmd *cobra.Command, session *cli.Session, rul
 func (r Rule) addCompletion(cmd *cobra.Command, session *cli.Session) {
 	nodes, hasNodeFlag := session.CompleteNode, cmd.Flags().Lookup("node") != nil
 	if hasNodeFlag {
-		cmd.RegisterFlagCompletionFunc("node", func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		cmd.RegisterFlagCompletionFunc("node", func(cmd *cobra.Command, _ []string,
+			prefix string) ([]string, cobra.ShellCompDirective) {
 			return nodes(cmd, nil, prefix)
 		})
 	}
@@ -127,12 +128,13 @@ func (r Rule) needsProject(cmd *cobra.Command, args []string, clusterNames bool)
 }
 
 // translateNames returns the arguments with the cluster's names, and translates the rule's flag.
-func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule, args []string) (_ []string, err error) {
+func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule, args []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
 	// A script that captures both streams together would take a notice for a part of the result.
 	quiet := (rule.PassesOutput || a.Output == "json") && isOnePipe(a.Stdout, a.Stderr)
 	inside := a.Project.Strict
+	var err error
 	translate := func(arg string) string {
 		t, suffix, nameErr := a.Project.resolve(ctx, c, rule.Kind, arg)
 		if nameErr != nil && rule.Removed && a.Project.Exists {
@@ -166,16 +168,16 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 }
 
 // resolve resolves the name in SERVICE/NUMBER, SERVICE/JOB or VOLUME.REPLICA, and returns the rest.
-func (p Project) resolve(ctx context.Context, c *api.Client, kind Kind, arg string) (t Target, suffix string, err error) {
+func (p Project) resolve(ctx context.Context, c *api.Client, kind Kind, arg string) (Target, string, error) {
 	name, _, _ := strings.Cut(arg, "/")
 	if kind != Volumes {
-		t, err = p.Service(name)
+		t, err := p.Service(name)
 		return t, arg[len(name):], err
 	}
 	if short, isReplica := strings.CutSuffix(strings.TrimRight(name, "0123456789"), "."); isReplica {
 		name = short
 	}
-	t, err = p.Volume(ctx, c, name)
+	t, err := p.Volume(ctx, c, name)
 	return t, arg[len(name):], err
 }
 

@@ -1,6 +1,6 @@
 // Package selection decides which project a command means, and translates the names of that
 // project's file into those of the cluster. It never chooses another project's service or volume
-// without an error or a warning.
+// without an error or a warning. A command declares how it uses the project with Bind.
 package selection
 
 import (

@@ -110,8 +110,8 @@ func (a invocation) readEvents(ctx context.Context, c *api.Client, q *eventQuery
 }
 
 // printPastEvents prints the events that the cluster has now. A removed service may still have some.
-func (a invocation) printPastEvents(ctx context.Context, c *api.Client, q *eventQuery, table *cli.EventTable, follow bool,
-	print func(api.Event, []byte) error) error {
+func (a invocation) printPastEvents(ctx context.Context, c *api.Client, q *eventQuery, table *cli.EventTable,
+	follow bool, print func(api.Event, []byte) error) error {
 	var events []api.Event
 	var lines [][]byte // printed afterwards, because --timeout must not count the wait for a pager
 	err := a.readEvents(ctx, c, q, false, func(e api.Event, line []byte) error {

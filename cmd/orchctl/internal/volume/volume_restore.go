@@ -231,7 +231,8 @@ func checkRestored(plan api.RestorePlan, list []api.VolumeInfo, listed map[strin
 }
 
 // restoresWithStalls returns a fetch for poll, which also prints it when status reports the restore as stalled.
-func (a invocation) restoresWithStalls(plan api.RestorePlan) func(*api.Client, context.Context) ([]fsm.VolumeRestore, error) {
+func (a invocation) restoresWithStalls(
+	plan api.RestorePlan) func(*api.Client, context.Context) ([]fsm.VolumeRestore, error) {
 	checkedAt := time.Now()
 	return func(c *api.Client, ctx context.Context) ([]fsm.VolumeRestore, error) {
 		list, err := c.Restores(ctx)
