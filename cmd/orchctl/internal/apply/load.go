@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
 )
 
 // fileFlags select the files that apply reads, with the flags of 'docker compose'.
@@ -37,11 +37,7 @@ func (f *fileFlags) register(cmd *cobra.Command) {
 func (a *applier) load() (compose.Input, error) {
 	in := a.source.input
 	in.ProjectName, _ = a.ExplicitProject()
-	in.Env = map[string]string{}
-	for _, e := range os.Environ() {
-		name, value, _ := strings.Cut(e, "=")
-		in.Env[name] = value
-	}
+	in.Env = selection.Environment()
 	for _, file := range a.source.files {
 		name, content, err := readSpecSource(file, a.cmd.InOrStdin())
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/await"
 	"orch/fsm"
 )
 
@@ -117,9 +118,7 @@ func (a *applier) takeLocks(in compose.Input) error {
 			reported = time.Now()
 		}
 		a.locks.release(a.cmd.Context()) // holding some while waiting for others could deadlock
-		select {
-		case <-time.After(lockRetryInterval):
-		case <-a.cmd.Context().Done():
+		if await.Sleep(a.cmd.Context(), lockRetryInterval) != nil {
 			return fmt.Errorf("the wait was interrupted, and nothing was done: %w", err)
 		}
 	}

@@ -335,18 +335,17 @@ func (a Commands) warnOfTakeovers(snapshot, cluster *fsm.State) {
 	}
 }
 
-// warnOfMissingTargets names the notification targets of a snapshot that a restore leaves out.
-func (a Commands) warnOfMissingTargets(from, to *fsm.State) {
-	for _, t := range from.Notifications.Targets {
-		if _, exists := to.Notifications.Target(t.Name); !exists {
-			fmt.Fprintf(a.Stderr, "warning: notification target %s is not restored: add it again with 'orchctl notify add'\n", t.Name)
+// decryptPreviewAuth is decryptSecrets for the hashes of --preview-auth.
+func decryptPreviewAuth(from *fsm.State, key []byte) (projects []fsm.Project, err error) {
+	projects = slices.Clone(from.Projects)
+	for i, p := range projects {
+		// The nodes seal them like those of a service with this name.
+		spec := fsm.Spec{Name: fsm.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}
+		opened, err := spec.MapSecrets(func(_, name, value string) (string, error) { return pki.OpenEnv(key, spec.Name, name, value) })
+		if err != nil {
+			return nil, fmt.Errorf("--cluster-key: --preview-auth of project %s: %w: is it the key of cluster %s?", p.Name, err, from.ClusterID)
 		}
+		projects[i].Settings.Previews.BasicAuth = opened.BasicAuth
 	}
-}
-
-// warnOfMissingDNSLogin explains what a restore omits. A copy of a cluster must not edit the original's zones.
-func (a Commands) warnOfMissingDNSLogin(from, to *fsm.State) {
-	if provider := from.DNS.Login.Provider; provider != "" && to.DNS.Login.Provider == "" {
-		fmt.Fprintf(a.Stderr, "warning: the DNS login is not restored: point the records to this cluster's nodes, and run 'orchctl dns login %s'\n", provider)
-	}
+	return projects, nil
 }

@@ -21,9 +21,8 @@ import (
 
 // Snapshot returns 'orchctl snapshot'.
 func (a Commands) Snapshot() *cobra.Command {
-	cmd := &cobra.Command{Use: "snapshot", Short: "Save, inspect and restore snapshots of the cluster state"}
-	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotInspectCommand(), a.snapshotRestoreCommand())
-	return cmd
+	return cli.ParentCommand("snapshot", "Save, inspect and restore snapshots of the cluster state",
+		a.snapshotSaveCommand(), a.snapshotInspectCommand(), a.snapshotRestoreCommand())
 }
 
 func (a Commands) snapshotSaveCommand() *cobra.Command {

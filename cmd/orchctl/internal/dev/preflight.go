@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"strings"
 	"time"
+
+	"orch/cmd/orchctl/internal/await"
 )
 
 // devOptions holds the flags of `dev up`. Empty values are chosen automatically.
@@ -146,9 +148,7 @@ func retryFor(ctx context.Context, limit time.Duration, f func() error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(devPollInterval):
-		case <-ctx.Done():
+		if await.Sleep(ctx, devPollInterval) != nil {
 			return err
 		}
 	}

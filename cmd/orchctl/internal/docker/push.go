@@ -15,6 +15,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/engine"
 	"orch/agent/images"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
@@ -84,10 +85,7 @@ func Push(ctx context.Context, session *cli.Session, c *api.Client, local string
 			return out, err
 		}
 		fmt.Fprintf(session.Stderr, "%v; resuming the upload\n", err)
-		select {
-		case <-time.After(pushRetryDelay):
-		case <-ctx.Done():
-		}
+		await.Sleep(ctx, pushRetryDelay) // the next attempt reports an interruption
 	}
 }
 

@@ -60,7 +60,7 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofF
 // ProjectOfDirectory returns the project of the Compose file that apply would read, or "" if it is
 // not certain.
 func ProjectOfDirectory() string {
-	if outline := compose.ReadOutline(environment()); outline.Fault == nil {
+	if outline := compose.ReadOutline(Environment()); outline.Fault == nil {
 		return outline.Project
 	}
 	return ""

@@ -41,7 +41,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	if given && name == "" {
 		return Project{}, nil
 	}
-	p := Project{Strict: given, File: compose.ReadOutline(environment())}
+	p := Project{Strict: given, File: compose.ReadOutline(Environment())}
 	var err error
 	p.all, err = c.ProjectMembers(ctx, cmp.Or(name, p.File.Project))
 	switch {
@@ -79,7 +79,8 @@ func (p *Project) Reload(ctx context.Context, c *api.Client) (err error) {
 	return p.Require()
 }
 
-func environment() map[string]string {
+// Environment returns the variables that a Compose file may use.
+func Environment() map[string]string {
 	env := map[string]string{}
 	for _, e := range os.Environ() {
 		name, value, _ := strings.Cut(e, "=")
