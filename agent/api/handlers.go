@@ -38,7 +38,9 @@ var statusRoutes = []route{
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	status := displayStatus(s.backend.Status.Status(r.Context()))
-	status.Notes = append(s.bundleNotes(r), status.Notes...)
+	expiring := s.bundleNotes(r)
+	status.CodedNotes = append(fsm.NewNotes("bundle-expires", nil, expiring...), status.CodedNotes...)
+	status.Notes = append(expiring, status.Notes...)
 	writeJSON(w, http.StatusOK, status)
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"orch/agent/internal/plan"
 	"orch/agent/internal/scope"
 	"orch/fsm"
 )
@@ -91,21 +92,32 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 		ClusterID: all.ClusterID, Leader: all.Leader, Term: all.Term, CommitIndex: all.CommitIndex, Quorum: all.Quorum,
 		TurnMode: all.TurnMode, WireGuard: all.WireGuard, Upgrade: all.Upgrade, Votes: all.Votes, Nodes: slices.Clone(all.Nodes),
 		Services: slices.DeleteFunc(slices.Clone(all.Services), func(sv ServiceStatus) bool { return !a.HasService(sv.Name) }),
-		Pending:  slices.DeleteFunc(slices.Clone(all.Pending), func(p Pending) bool { return !a.Concerns(p.What) }),
-		Notes:    slices.DeleteFunc(slices.Clone(all.Notes), func(note string) bool { return !a.Concerns(note) }),
-		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool {
-			subject, _, _ := strings.Cut(i.Subject, "/")
-			return !slices.Contains(projectImpairments, i.What) || !a.Concerns(subject)
-		}),
+		Pending:  slices.DeleteFunc(slices.Clone(all.Pending), func(p Pending) bool { return !a.ConcernsAction(p.Cause) }),
+		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool { return !a.Concerns(i.subject()) }),
 	}
+	// A note on backups lists the volumes of all projects, so the scope gets its own in its place.
+	backups := plan.BackupNotes(s.state.StateReader.View().WithoutPreviews(), a.OwnsVolume)
+	out.CodedNotes = append(slices.DeleteFunc(slices.Clone(all.CodedNotes), func(n fsm.CodedNote) bool {
+		replaced := slices.ContainsFunc(backups, func(own fsm.CodedNote) bool { return own.Code == n.Code })
+		return replaced || !a.Concerns(n.Subjects...)
+	}), backups...)
+	out.Notes = fsm.NoteMessages(out.CodedNotes)
 	for i := range out.Nodes {
 		out.Nodes[i].Data, out.Nodes[i].Blocked, out.Nodes[i].Remaining = "", "", "" // they name volumes and containers
 	}
 	return out
 }
 
-// projectImpairments are the kinds whose subject begins with a service or a volume.
-var projectImpairments = []string{"service", ServiceDownImpairment, "dependency", "job", "volume", "backup"}
+// subject returns the service or volume with which Subject begins, if it is of such a kind.
+func (i Impairment) subject() (c fsm.Cause) {
+	switch name, _, hasStage := strings.Cut(i.Subject, "/"); {
+	case slices.Contains([]string{"service", ServiceDownImpairment, "dependency", "job"}, i.What):
+		c.Service = name
+	case i.What == "volume", i.What == "backup" && hasStage: // without one, it is about the whole cluster
+		c.Volume = name
+	}
+	return c
+}
 
 func (s scopedStatus) Report() Report {
 	r := s.StatusReporter.Report()

@@ -153,16 +153,20 @@ func (f fixedStatus) Status(context.Context) Status { return f.status }
 
 func TestScopedStatusAndFigures(t *testing.T) {
 	status := Status{Nodes: []NodeInfo{{ID: "n1", Data: "volume prod-db moves", Blocked: "prod-db/1 has no node"}},
-		Notes: []string{"prod-db and staging-db share a node"}, Impaired: []Impairment{{What: "notify", Subject: "staging-db", Reason: "prod"}}}
+		CodedNotes: []fsm.CodedNote{{Message: "staging-db, without a subject"},
+			{Message: "prod-db and staging-db share a node", Subjects: []fsm.Cause{{Service: "prod-db"}, {Service: "staging-db"}}}},
+		Impaired: []Impairment{{What: "notify", Subject: "staging-db", Reason: "prod"}}}
 	for _, name := range []string{"prod-db", "staging-db"} {
 		status.Services = append(status.Services, ServiceStatus{Name: name})
-		status.Pending = append(status.Pending, Pending{What: "relaunch " + name + "/1"})
+		status.Pending = append(status.Pending, Pending{What: "relaunch " + name + "/1", Cause: fsm.Cause{Service: name}})
 		status.Impaired = append(status.Impaired, Impairment{What: "job", Subject: name + "/report"})
-		status.Notes = append(status.Notes, "volume "+name+".1 has no backup")
+		status.CodedNotes = append(status.CodedNotes,
+			fsm.CodedNote{Message: "volume " + name + ".1 has no backup", Subjects: []fsm.Cause{{Volume: name + ".1"}}})
 	}
 	server := New(Backend{State: startTwoProjects(t), Status: fixedStatus{status: status}}, slog.New(slog.DiscardHandler)).scopedTo(stagingAdmin)
 	text, _ := json.Marshal(server.backend.Status.Status(t.Context()))
-	if strings.Contains(string(text), "prod") || strings.Count(string(text), "staging-db") != 4 {
+	// The action also has it as its subject, and the note in both forms and as its subject.
+	if strings.Contains(string(text), "prod") || strings.Count(string(text), "staging-db") != 7 {
 		t.Errorf("status = %s, want the service, action, impairment and note of staging only", text)
 	}
 

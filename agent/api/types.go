@@ -88,6 +88,8 @@ type Status struct {
 	Votes     Votes             `json:"votes"`
 	// Notes describe things that work but deserve attention.
 	Notes []string `json:"notes,omitempty"`
+	// CodedNotes are the Notes with their codes and subjects. Older nodes do not send them.
+	CodedNotes []fsm.CodedNote `json:"coded_notes,omitempty"`
 	// RehearsalOf is the cluster whose recovery this one rehearses, if any.
 	RehearsalOf string `json:"rehearsal_of,omitempty"`
 }

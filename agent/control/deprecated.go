@@ -19,3 +19,9 @@ func Wanted(sv fsm.Service, now int64) string { return ScaleReason(sv, now) }
 
 // Deprecated: Use [MarkLeaderless].
 func Stalled(list []Pending) []Pending { return MarkLeaderless(list) }
+
+// Deprecated: Use [StatusNotes].
+func ReplicaNotes(v *fsm.State) (notes []string) { return fsm.NoteMessages(replicaNotes(v)) }
+
+// Deprecated: Use [StatusNotes].
+func MemoryNotes(v *fsm.State) (notes []string) { return fsm.NoteMessages(memoryNotes(v)) }

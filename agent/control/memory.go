@@ -100,9 +100,9 @@ func (sr *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (stri
 	return node, ok
 }
 
-// MemoryNotes reports nodes that are overcommitted, and nodes whose containers would not fit on the
+// memoryNotes reports nodes that are overcommitted, and nodes whose containers would not fit on the
 // others if they failed. Only explicit limits count.
-func MemoryNotes(v *fsm.State) (notes []string) {
+func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 	m, movable := newMemoryUse(v), map[string][]fsm.Spec{}
 	for _, sv := range v.Services {
 		s, limit := splitRows(v, sv), sv.Spec.Resources.ExplicitMemoryMiB()
@@ -114,24 +114,29 @@ func MemoryNotes(v *fsm.State) (notes []string) {
 		}
 	}
 	var over, uncovered []string
+	var overNodes, uncoveredServices []fsm.Cause
 	for _, n := range v.Nodes {
 		if !isDown(n.Status) && m.fit(n.ID, 0, false) != hasCapacity {
 			over = append(over, fmt.Sprintf("%s (%d of %d MiB)", n.ID, m.kept[n.ID], n.MemoryMiB))
+			overNodes = append(overNodes, fsm.Cause{Node: n.ID})
 		}
 		if services := m.servicesWithoutCapacity(v, n.ID, movable[n.ID]); len(services) > 0 {
 			uncovered = append(uncovered, fmt.Sprintf("%s (%s)", n.ID, strings.Join(services, ", ")))
+			for _, name := range services {
+				uncoveredServices = append(uncoveredServices, fsm.Cause{Service: name, Node: n.ID})
+			}
 		}
 	}
 	const advice = "add a node or memory, or lower resources.memory_mib"
 	if len(over) > 0 {
-		notes = append(notes, fmt.Sprintf(
+		notes = append(notes, fsm.CodedNote{Code: "memory-overcommitted", Subjects: overNodes, Message: fmt.Sprintf(
 			"memory limits add up to more than the node has on %s; containers may be killed for lack of memory: %s",
-			joinNames(over), advice))
+			joinNames(over), advice)})
 	}
 	if len(uncovered) > 0 {
-		notes = append(notes, fmt.Sprintf(
+		notes = append(notes, fsm.CodedNote{Code: "no-memory-for-failover", Subjects: uncoveredServices, Message: fmt.Sprintf(
 			"the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s",
-			joinNames(uncovered), advice))
+			joinNames(uncovered), advice)})
 	}
 	return notes
 }

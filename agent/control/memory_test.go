@@ -131,6 +131,10 @@ func TestMemoryNotes(t *testing.T) {
 			if !strings.Contains(notes[i], want) {
 				t.Errorf("%s: note = %q, want %q", name, notes[i], want)
 			}
+			subjects := StatusNotes(m.s)[i].Subjects
+			if len(subjects) == 0 || (subjects[0].Service == "web") != strings.Contains(want, "(web)") {
+				t.Errorf("%s: subjects = %+v, want those of %q", name, subjects, want)
+			}
 		}
 	}
 }

@@ -102,8 +102,11 @@ func replicaDrainObstacle(v *fsm.State, sv fsm.Service, node string, now int64) 
 	return ""
 }
 
-// ReplicaNotes reports the replicas that share a node although their service does not ask for that.
-func ReplicaNotes(v *fsm.State) (notes []string) {
+// StatusNotes returns the notes of a status on where containers are placed.
+func StatusNotes(v *fsm.State) []fsm.CodedNote { return append(replicaNotes(v), memoryNotes(v)...) }
+
+// replicaNotes reports the replicas that share a node although their service does not ask for that.
+func replicaNotes(v *fsm.State) (notes []fsm.CodedNote) {
 	for _, sv := range v.Services {
 		if !v.Replicated(sv.Spec) || sv.Spec.Scale.PerNode != 0 || sv.Removing {
 			continue
@@ -115,8 +118,11 @@ func ReplicaNotes(v *fsm.State) (notes []string) {
 				continue
 			}
 			if other, taken := first[nodes[number]]; taken {
-				notes = append(notes, fmt.Sprintf("service %s: replicas %d and %d are both on %s, and would be lost together: "+
-					"run 'orchctl volume move %s NODE', or accept it with scale.per_node", sv.Name, other, number, nodes[number], r.Key))
+				notes = append(notes, fsm.CodedNote{Code: "replicas-share-node",
+					Subjects: []fsm.Cause{{Service: sv.Name, Volume: r.Key}},
+					Message: fmt.Sprintf("service %s: replicas %d and %d are both on %s, and would be lost together: "+
+						"run 'orchctl volume move %s NODE', or accept it with scale.per_node",
+						sv.Name, other, number, nodes[number], r.Key)})
 			}
 			first[nodes[number]] = cmp.Or(first[nodes[number]], number)
 		}

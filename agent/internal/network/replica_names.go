@@ -38,15 +38,18 @@ func (nn nodeNames) replicaHosts(spec fsm.Spec) (hosts []string) {
 }
 
 // ReplicaNameNotes reports the replicas that cannot be reached by their short names, or by any.
-func ReplicaNameNotes(v *fsm.State) (notes []string) {
+func ReplicaNameNotes(v *fsm.State) (notes []fsm.CodedNote) {
 	for _, sv := range v.Services {
 		for _, name := range v.HiddenReplicaNames(sv) {
-			notes = append(notes, fmt.Sprintf("service %s: the name %s leads to another service; its replica is %[2]s.%[1]s.%[3]s",
-				sv.Name, name, discovery.Zone))
+			notes = append(notes, fsm.CodedNote{Code: "replica-name-taken",
+				Subjects: []fsm.Cause{{Service: sv.Name}, {Service: name}},
+				Message: fmt.Sprintf("service %s: the name %s leads to another service; its replica is %[2]s.%[1]s.%[3]s",
+					sv.Name, name, discovery.Zone)})
 		}
 		if v.AtLevel() >= fsm.BackupLevel && sv.Spec.HasScope(fsm.ScopeReplica) && len(sv.ReplicaAddresses) < sv.Decision.Desired {
-			notes = append(notes, fmt.Sprintf("service %s: some replicas have no name, because services and replicas use all %d addresses: "+
-				"remove a service, and apply this one again", sv.Name, fsm.MaxServiceAddress))
+			notes = append(notes, fsm.CodedNote{Code: "replica-without-name", Subjects: []fsm.Cause{{Service: sv.Name}},
+				Message: fmt.Sprintf("service %s: some replicas have no name, because services and replicas use all %d addresses: "+
+					"remove a service, and apply this one again", sv.Name, fsm.MaxServiceAddress)})
 		}
 	}
 	return notes

@@ -128,10 +128,11 @@ func (m *Machine) read(name string) string {
 }
 
 // Notes names the nodes that need a reboot, for 'orchctl status'.
-func Notes(v *fsm.State, reports map[string]api.Report) (notes []string) {
+func Notes(v *fsm.State, reports map[string]api.Report) (notes []fsm.CodedNote) {
 	for _, n := range v.Nodes {
 		if reason := reports[n.ID].Boot.RebootReason; reason != "" && !v.Reboot.Active() {
-			notes = append(notes, fmt.Sprintf("node %s needs a reboot, because %s: run 'orchctl node reboot %[1]s'", n.ID, reason))
+			notes = append(notes, fsm.CodedNote{Code: "reboot-needed", Subjects: []fsm.Cause{{Node: n.ID}},
+				Message: fmt.Sprintf("node %s needs a reboot, because %s: run 'orchctl node reboot %[1]s'", n.ID, reason)})
 		}
 	}
 	return notes

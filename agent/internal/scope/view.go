@@ -122,20 +122,30 @@ func (a Access) images() (list []fsm.KeptImage) {
 	return list
 }
 
-// Concerns reports whether a line of the status names something of the scope, and no service or
-// volume outside it.
-func (a Access) Concerns(text string) bool {
+// Concerns reports whether the subjects of a line of the status include something of the scope, and no
+// service or volume outside it.
+func (a Access) Concerns(subjects ...fsm.Cause) bool {
 	own := false
-	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" /.,:;'()", r) }) {
-		_, isService := a.full.Service(word)
-		_, isVolume := a.full.VolumeOwner(word)
-		if a.HasService(word) && (!isVolume || a.seesVolume(word)) || !isService && isVolume && a.OwnsVolume(word) {
-			own = true
-		} else if isService || isVolume && !a.seesVolume(word) {
+	for _, s := range subjects {
+		_, isService := a.full.Service(s.Service)
+		_, isVolume := a.full.VolumeOwner(volumeName(s.Volume))
+		if isService && !a.HasService(s.Service) || isVolume && !a.seesVolume(s.Volume) {
 			return false
 		}
+		own = own || isService || a.OwnsVolume(s.Volume)
 	}
 	return own
+}
+
+// ConcernsAction is Concerns for a pending action. That of a restore also names the volume that it reads.
+func (a Access) ConcernsAction(action fsm.Cause) bool {
+	subjects := []fsm.Cause{action}
+	for _, r := range filter(a.full.Restores, fsm.VolumeRestore.Active) {
+		for _, v := range filter(r.Volumes, func(v fsm.RestoredVolume) bool { return v.Key == action.Volume }) {
+			subjects = append(subjects, fsm.Cause{Volume: v.From.Key})
+		}
+	}
+	return a.Concerns(subjects...)
 }
 
 func filter[T any](list []T, keep func(T) bool) (kept []T) {

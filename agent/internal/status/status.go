@@ -20,6 +20,7 @@ import (
 	"orch/agent/images"
 	"orch/agent/internal/certificates"
 	"orch/agent/internal/network"
+	"orch/agent/internal/plan"
 	"orch/agent/internal/reboot"
 	"orch/agent/internal/storage"
 	"orch/agent/worker"
@@ -132,15 +133,29 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
-	s.Notes = slices.Concat(reboot.Notes(v, reports), storage.VolumeNotes(v.WithoutPreviews()), network.ReplicaNameNotes(v), control.ReplicaNotes(v), control.MemoryNotes(v),
-		storage.BackupNotes(v.WithoutPreviews()), sr.Network.Redirect.Notes(), sr.Network.IsolationNotes())
+	s.CodedNotes = sr.notes(v, reports)
+	s.Notes = fsm.NoteMessages(s.CodedNotes)
 	if v.ClusterRestore.Rehearsal {
 		s.RehearsalOf = v.ClusterRestore.Cluster
 	}
-	for _, o := range v.Nodes {
-		s.Notes = append(s.Notes, reports[o.ID].Notes...)
-	}
 	return s
+}
+
+// notes returns what works but deserves attention. A scoped user sees a note because of its subjects.
+func (sr *Reporter) notes(v *fsm.State, reports map[string]api.Report) []fsm.CodedNote {
+	withoutPreviews, self := v.WithoutPreviews(), []fsm.Cause{{Node: sr.Self}}
+	notes := slices.Concat(reboot.Notes(v, reports), storage.VolumeNotes(withoutPreviews), network.ReplicaNameNotes(v),
+		control.StatusNotes(v), plan.BackupNotes(withoutPreviews, func(string) bool { return true }))
+	if r := v.ClusterRestore; r.Rehearsal {
+		notes = append(notes, fsm.CodedNote{Code: "rehearsal",
+			Message: "this cluster is a rehearsal of cluster " + r.Cluster + ": its services hold real credentials"})
+	}
+	notes = slices.Concat(notes, fsm.NewNotes("firewall-off", self, sr.Network.Redirect.Notes()...),
+		fsm.NewNotes("partial-isolation", self, sr.Network.IsolationNotes()...))
+	for _, n := range v.Nodes {
+		notes = append(notes, fsm.NewNotes("unserved-address", []fsm.Cause{{Node: n.ID}}, reports[n.ID].Notes...)...)
+	}
+	return notes
 }
 
 // pendingActions lists the automatic actions that are coming. Without a leader they have no due

@@ -45,14 +45,16 @@ func ImpairedVolumes(v *fsm.State) (out []api.Impairment) {
 }
 
 // VolumeNotes returns warnings about volumes that work, but whose data are at risk or unused.
-func VolumeNotes(v *fsm.State) (notes []string) {
+func VolumeNotes(v *fsm.State) (notes []fsm.CodedNote) {
 	for _, sv := range v.Services {
 		if sv.Removing || len(v.Rows(sv.Name)) == 0 {
 			continue
 		}
 		for _, volume := range sv.Spec.Volumes {
 			if note := api.UnscopedWarning(v, sv.Spec, volume); note != "" {
-				notes = append(notes, fmt.Sprintf("service %s: volume %s: %s", sv.Name, volume.Name, note))
+				notes = append(notes, fsm.CodedNote{Code: "volume-without-scope",
+					Subjects: []fsm.Cause{{Service: sv.Name, Volume: volume.Name}},
+					Message:  fmt.Sprintf("service %s: volume %s: %s", sv.Name, volume.Name, note)})
 			}
 		}
 	}
@@ -65,13 +67,17 @@ func VolumeNotes(v *fsm.State) (notes []string) {
 			// Nobody must be told to delete the only copy of the last writes.
 			if i := slices.Index(others, dir.Node); i >= 0 && r.LostEpoch != 0 && dir.Epoch == r.LostEpoch {
 				others = slices.Delete(others, i, i+1)
-				notes = append(notes, fmt.Sprintf("volume %s was restored without its last writes; they are only on %s, which keeps them in .previous when it returns",
-					r.Key, dir.Node))
+				notes = append(notes, fsm.CodedNote{Code: "writes-not-restored",
+					Subjects: []fsm.Cause{{Volume: r.Key, Node: dir.Node}},
+					Message: fmt.Sprintf("volume %s was restored without its last writes; they are only on %s, "+
+						"which keeps them in .previous when it returns", r.Key, dir.Node)})
 			}
 		}
 		if len(others) > 0 {
-			notes = append(notes, fmt.Sprintf("volume %s is on %s; data under its name on %s are not used: see 'orchctl volume ls', and delete them with 'orchctl volume rm %[1]s --node NODE'",
-				r.Key, r.Node, strings.Join(others, ", ")))
+			notes = append(notes, fsm.CodedNote{Code: "unused-data", Subjects: []fsm.Cause{{Volume: r.Key}},
+				Message: fmt.Sprintf("volume %s is on %s; data under its name on %s are not used: "+
+					"see 'orchctl volume ls', and delete them with 'orchctl volume rm %[1]s --node NODE'",
+					r.Key, r.Node, strings.Join(others, ", "))})
 		}
 	}
 	return notes

@@ -1,0 +1,78 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// maxNamedVolumes is how many volumes a note names.
+const maxNamedVolumes = 3
+
+// BackupNotes returns one line for each way in which volumes are less protected than they could be.
+// It is about the volumes whose keys include accepts.
+func BackupNotes(v *fsm.State, include func(key string) bool) (notes []fsm.CodedNote) {
+	if v.AtLevel() < fsm.BackupLevel {
+		return nil
+	}
+	var unprotected, sameDisk, unpruned, inexact []string
+	var pruneReason, warning string
+	for _, r := range v.Volumes {
+		if !include(r.Key) {
+			continue
+		}
+		_, _, declared := v.BackupOwner(r.Key)
+		b, _ := v.BackupRecord(v.BackupKey(r.Key))
+		switch {
+		case r.State == fsm.VolumeNew || len(v.VolumeUsers(r.Name())) == 0:
+		case !declared:
+			unprotected = append(unprotected, r.Name())
+		case b.Standby.ID != 0 && !slices.ContainsFunc(v.Volumes, func(other fsm.VolumeRecord) bool {
+			// A dump is safe enough next to one replica if another is elsewhere.
+			return other.Name() == r.Name() && v.BackupKey(other.Key) == b.Key && !v.SameLocation(other.Node, b.Standby.Node)
+		}):
+			sameDisk = append(sameDisk, b.Key)
+		}
+		if declared && b.History.PruneFailure.Count > 0 {
+			unpruned, pruneReason = append(unpruned, b.Key), b.History.PruneFailure.Reason
+		}
+		if declared && b.History.Newest.Warning != "" {
+			inexact, warning = append(inexact, b.Key), b.History.Newest.Warning
+		}
+	}
+	note := func(code fsm.CauseCode, volumes []string, format string, args ...any) {
+		volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
+		var subjects []fsm.Cause
+		for _, key := range volumes {
+			subjects = append(subjects, fsm.Cause{Volume: key})
+		}
+		if len(volumes) > 0 {
+			message := fmt.Sprintf(format, append([]any{nameVolumes(volumes)}, args...)...)
+			notes = append(notes, fsm.CodedNote{Code: code, Message: message, Subjects: subjects})
+		}
+	}
+	note("no-backup", unprotected, "no backup of %s: add 'backup: {}' to a volume whose data must survive its node; "+
+		"in a Compose file, add 'x-orch: {backup: {}}' at the top level for all volumes, or to one volume or directory mount")
+	note("standby-on-same-disk", sameDisk,
+		"the standby copy of %s is on the same disk as the data; it moves to another node's disk when there is one")
+	note("prune-failed", unpruned, "expired backups of %s are not being deleted: %s", pruneReason)
+	note("inexact-backup", inexact, "a restore of %s from the repository would differ: %s", warning)
+	if v.BackupRepository == nil {
+		note("no-repository", slices.DeleteFunc(v.BackupKeys(), func(key string) bool { return !include(key) }),
+			"only the last copy of %s is kept, on the nodes: run 'orchctl backup init' to keep backups elsewhere")
+	}
+	return notes
+}
+
+// nameVolumes returns "volume a", or "volumes a, b, c and 2 more".
+func nameVolumes(names []string) string {
+	switch {
+	case len(names) == 1:
+		return "volume " + names[0]
+	case len(names) > maxNamedVolumes:
+		return fmt.Sprintf("volumes %s and %d more", strings.Join(names[:maxNamedVolumes], ", "), len(names)-maxNamedVolumes)
+	}
+	return "volumes " + strings.Join(names, ", ")
+}
