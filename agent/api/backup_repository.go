@@ -92,7 +92,7 @@ type BackupAccess struct {
 }
 
 var backupRepositoryRoutes = []route{
-	{"POST /v1/backup/init", (*Server).initBackups, admin, denied, action("backup init")},
+	{"POST /v1/backup/init", withBody((*Server).initBackups), admin, denied, action("backup init")},
 	{"POST /v1/backup/confirm-password", (*Server).confirmBackupPassword,
 		admin, denied, action("backup confirm password")},
 	{"POST /v1/backup/restore", (*Server).restoreCluster,
@@ -100,26 +100,16 @@ var backupRepositoryRoutes = []route{
 	{"GET /v1/backup/export", (*Server).getExport, anyRole, denied, read("backup now")},
 	{"GET /v1/backup", (*Server).backupStatus, anyRole, denied, read("backup status")},
 	{"GET /v1/volumes/{key}/backups", (*Server).volumeBackups, anyRole, volumeInPath, read("volume backups")},
-	nodeRoute("POST /v1/node/backup-prepare", (*Server).prepareRepository),
-	nodeRoute("POST /v1/node/backup-check", (*Server).checkRepository),
+	nodeRoute("POST /v1/node/backup-prepare", withBody((*Server).prepareRepository)),
+	nodeRoute("POST /v1/node/backup-check", withBody((*Server).checkRepository)),
 }
 
-func (s *Server) prepareRepository(w http.ResponseWriter, r *http.Request) {
-	var request BackupInitRequest
-	if err := readJSON(w, r, &request); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) prepareRepository(w http.ResponseWriter, r *http.Request, request BackupInitRequest) {
 	prepared, err := s.backend.Backups.PrepareHere(r.Context(), request)
 	reply(w, prepared, err)
 }
 
-func (s *Server) checkRepository(w http.ResponseWriter, r *http.Request) {
-	var check RepositoryCheck
-	if err := readJSON(w, r, &check); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) checkRepository(w http.ResponseWriter, r *http.Request, check RepositoryCheck) {
 	writeJSON(w, http.StatusOK, s.backend.Backups.CheckHere(r.Context(), check))
 }
 
@@ -153,12 +143,8 @@ func (r BackupInitRequest) validate() error {
 	return nil
 }
 
-func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
-	var request BackupInitRequest
-	err := readJSON(w, r, &request)
-	if err == nil {
-		err = request.validate()
-	}
+func (s *Server) initBackups(w http.ResponseWriter, r *http.Request, request BackupInitRequest) {
+	err := request.validate()
 	if err == nil {
 		_, err = s.repositoryView(r.Context())
 	}

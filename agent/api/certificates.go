@@ -141,7 +141,7 @@ var certificateRoutes = []route{
 	{"POST /v1/certificates", (*Server).putCertificate, deploy, denied, action("cert put")},
 	{"DELETE /v1/certificates", (*Server).removeCertificate, deploy, denied, action("cert rm")},
 	{"POST /v1/certificates/order", (*Server).orderCertificate, deploy, denied, action("cert order", "name")},
-	{"POST /v1/acme", (*Server).setACME, admin, denied, action("cert auto")},
+	{"POST /v1/acme", withBody((*Server).setACME), admin, denied, action("cert auto")},
 	{"DELETE /v1/acme", (*Server).removeACME, admin, denied, action("cert auto off")},
 }
 
@@ -245,12 +245,8 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	return names, nil
 }
 
-func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
-	var body ACMEAccount
-	err := readJSON(w, r, &body)
-	if err == nil {
-		err = s.backend.Upgrader.Understood(r.Context(), fsm.SetACME{By: "x"})
-	}
+func (s *Server) setACME(w http.ResponseWriter, r *http.Request, body ACMEAccount) {
+	err := s.backend.Upgrader.Understood(r.Context(), fsm.SetACME{By: "x"})
 	if err == nil { // before an account is registered
 		err = s.view().CheckHTTPSPort()
 	}

@@ -79,15 +79,12 @@ func JoinOr[T ~string](words []T) string {
 }
 
 var chaosRoutes = []route{
-	{"POST /v1/chaos", (*Server).chaos, adminOrNode, denied, action("chaos", "service", "fault").unless(dryInBody)},
+	{"POST /v1/chaos", withBody((*Server).chaos),
+		adminOrNode, denied, action("chaos", "service", "fault").unless(dryInBody)},
 }
 
-func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
-	var o ChaosRequest
-	err := readJSON(w, r, &o)
-	if err == nil {
-		err = o.Check()
-	}
+func (s *Server) chaos(w http.ResponseWriter, r *http.Request, o ChaosRequest) {
+	err := o.Check()
 	if err == nil && o.Local && s.identify(r).Node == "" {
 		err = fmt.Errorf("%w: local is reserved for requests between nodes: omit it", ErrBadRequest)
 	}

@@ -66,12 +66,7 @@ type checkedSpec struct {
 
 // checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
 // which their individual plans cannot detect.
-func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
-	var list []checkedSpec
-	if err := readJSON(w, r, &list); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []checkedSpec) {
 	before := s.view()
 	v := before
 	for _, item := range list {

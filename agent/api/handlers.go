@@ -188,8 +188,8 @@ var clusterRoutes = []route{
 	nodeRoute("DELETE /v1/node/votes/{id}", (*Server).takeVote),
 	nodeRoute("POST /v1/propose", (*Server).propose),
 	nodeRoute("GET /v1/node/table", (*Server).getState),
-	nodeRoute("POST /v1/node/probe", (*Server).probe),
-	nodeRoute("POST /v1/suspect", (*Server).suspect),
+	nodeRoute("POST /v1/node/probe", withBody((*Server).probe)),
+	nodeRoute("POST /v1/suspect", withBody((*Server).suspect)),
 }
 
 func (s *Server) initCluster(w http.ResponseWriter, r *http.Request) {
@@ -248,22 +248,12 @@ func (s *Server) takeVote(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, s.backend.Quorum.TakeVote(r.Context(), r.PathValue("id")))
 }
 
-func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
-	var ref RowRef
-	if err := readJSON(w, r, &ref); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) probe(w http.ResponseWriter, r *http.Request, ref RowRef) {
 	result, err := s.backend.Prober.Probe(r.Context(), ref)
 	reply(w, result, err)
 }
 
-func (s *Server) suspect(w http.ResponseWriter, r *http.Request) {
-	var ref RowRef
-	if err := readJSON(w, r, &ref); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) suspect(w http.ResponseWriter, r *http.Request, ref RowRef) {
 	s.backend.Prober.Suspect(ref)
 	writeJSON(w, http.StatusOK, struct{}{})
 }

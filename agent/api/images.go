@@ -136,17 +136,17 @@ func Images(v *fsm.State) []ImageInfo {
 var imageRoutes = []route{
 	{"GET /v1/images", (*Server).listImages, anyRole, filtered, read("images")},
 	{"GET /v1/images/platform", (*Server).serveImagePlatform, deploy, filtered, read("push")},
-	{"POST /v1/images/offer", (*Server).offerImage, deploy, checkedByHandler, read("push")},
+	{"POST /v1/images/offer", withBody((*Server).offerImage), deploy, checkedByHandler, read("push")},
 	// A layer needs an offer, and must match its digest.
 	{"PUT /v1/images/layer", (*Server).uploadLayer, deploy, filtered, action("upload layer")},
-	{"POST /v1/images", (*Server).pushImage, deploy, checkedByHandler, action("push", "name", "key")},
+	{"POST /v1/images", withBody((*Server).pushImage), deploy, checkedByHandler, action("push", "name", "key")},
 	{"POST /v1/images/prune", (*Server).pruneImages, deploy, denied, action("images prune").unless(dryInQuery)},
 	{"GET /v1/registries", (*Server).listRegistries, anyRole, denied, read("registry list")},
 	{"POST /v1/registries", (*Server).putRegistry, deploy, denied, action("registry login", "host")},
 	{"DELETE /v1/registries/{host}", (*Server).removeRegistry, deploy, denied, action("registry logout")},
 	nodeRoute("GET /v1/node/image", (*Server).describeImage),
 	nodeRoute("GET /v1/node/image/archive", (*Server).sendImageArchive),
-	nodeRoute("POST /v1/node/machine", (*Server).describeMachine),
+	nodeRoute("POST /v1/node/machine", withBody((*Server).describeMachine)),
 }
 
 func (s *Server) listRegistries(w http.ResponseWriter, _ *http.Request) {
@@ -158,13 +158,8 @@ func (s *Server) describeImage(w http.ResponseWriter, r *http.Request) {
 	reply(w, details, err)
 }
 
-func (s *Server) describeMachine(w http.ResponseWriter, r *http.Request) {
-	var layers []string
-	err := readJSON(w, r, &layers)
-	var m NodeImageInfo
-	if err == nil {
-		m, err = s.backend.ImageSource.Machine(r.Context(), layers)
-	}
+func (s *Server) describeMachine(w http.ResponseWriter, r *http.Request, layers []string) {
+	m, err := s.backend.ImageSource.Machine(r.Context(), layers)
 	reply(w, m, err)
 }
 
@@ -217,12 +212,8 @@ func (w *trackingWriter) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(p)
 }
 
-func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
-	var o ImageOffer
-	err := readJSON(w, r, &o)
-	if err == nil {
-		err = s.checkOffer(r.Context(), o)
-	}
+func (s *Server) offerImage(w http.ResponseWriter, r *http.Request, o ImageOffer) {
+	err := s.checkOffer(r.Context(), o)
 	if err == nil {
 		err = s.backend.Upgrader.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project})
 	}
@@ -272,12 +263,8 @@ func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, err)
 }
 
-func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
-	var o ImageOffer
-	err := readJSON(w, r, &o)
-	if err == nil {
-		err = s.checkOffer(r.Context(), o)
-	}
+func (s *Server) pushImage(w http.ResponseWriter, r *http.Request, o ImageOffer) {
+	err := s.checkOffer(r.Context(), o)
 	if err == nil {
 		err = s.backend.ImageReceiver.PushImage(r.Context(), o)
 	}

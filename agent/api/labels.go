@@ -16,15 +16,10 @@ type Labels struct {
 }
 
 var labelRoutes = []route{
-	{"POST /v1/nodes/{id}/labels", (*Server).labelNode, admin, denied, action("label")},
+	{"POST /v1/nodes/{id}/labels", withBody((*Server).labelNode), admin, denied, action("label")},
 }
 
-func (s *Server) labelNode(w http.ResponseWriter, r *http.Request) {
-	var l Labels
-	if err := readJSON(w, r, &l); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) labelNode(w http.ResponseWriter, r *http.Request, l Labels) {
 	for k, v := range l.Set {
 		if !fsm.ValidLabel(k, v) {
 			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd",

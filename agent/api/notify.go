@@ -71,7 +71,8 @@ func EventReason(v *fsm.State, e fsm.Event) string { return displayEventReason(v
 
 var notifyRoutes = []route{
 	{"GET /v1/notify", withNotifier((*Server).listNotifyTargets), admin, denied, read("notify ls")},
-	{"POST /v1/notify", withNotifier((*Server).addNotifyTarget), admin, denied, action("notify add", "name")},
+	{"POST /v1/notify", withNotifier(withBody((*Server).addNotifyTarget)),
+		admin, denied, action("notify add", "name")},
 	{"DELETE /v1/notify/{name}", withNotifier((*Server).removeNotifyTarget), admin, denied, action("notify rm")},
 	{"POST /v1/notify/{name}/test", withNotifier((*Server).testNotifyTarget), admin, denied, action("notify test")},
 	nodeRoute("GET /v1/node/problems", withNotifier((*Server).nodeProblems)),
@@ -106,12 +107,7 @@ func (s *Server) listNotifyTargets(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, list)
 }
 
-func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request) {
-	var request NotifyRequest
-	if err := readJSON(w, r, &request); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request, request NotifyRequest) {
 	s.backend.Proposer.CatchUp(r.Context())
 	c, secret, err := s.backend.Notifier.PrepareTarget(s.view(), request)
 	if c.By = s.callerName(r); err == nil {

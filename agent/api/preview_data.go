@@ -39,18 +39,14 @@ type PreviewDataProgress struct {
 }
 
 var previewDataRoutes = []route{
-	{"POST /v1/projects/{name}/data", (*Server).requestPreviewData, deploy, projectInPath, action("preview copy data")},
+	{"POST /v1/projects/{name}/data", withBody((*Server).requestPreviewData),
+		deploy, projectInPath, action("preview copy data")},
 	{"GET /v1/projects/{name}/data", (*Server).getPreviewData, anyRole, projectInPath, read("preview up")},
 }
 
-func (s *Server) requestPreviewData(w http.ResponseWriter, r *http.Request) {
-	var request PreviewDataRequest
-	var response PreviewDataResponse
-	err := readJSON(w, r, &request)
-	if err == nil {
-		c := fsm.CopyPreviewData{Project: r.PathValue("name"), By: s.callerName(r)}
-		response, err = s.copyPreviewData(r.Context(), c, request.Services)
-	}
+func (s *Server) requestPreviewData(w http.ResponseWriter, r *http.Request, request PreviewDataRequest) {
+	c := fsm.CopyPreviewData{Project: r.PathValue("name"), By: s.callerName(r)}
+	response, err := s.copyPreviewData(r.Context(), c, request.Services)
 	reply(w, response, err)
 }
 

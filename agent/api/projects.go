@@ -116,15 +116,15 @@ type ProjectNames struct {
 
 var projectRoutes = []route{
 	{"GET /v1/projects", (*Server).listProjects, anyRole, filtered, read("project ls")},
-	{"POST /v1/projects", atProjectLevel((*Server).createProject),
+	{"POST /v1/projects", atProjectLevel(withBody((*Server).createProject)),
 		deploy, denied, action("project create", append([]string{"name"}, projectKeys...)...)},
-	{"POST /v1/projects/{name}", atProjectLevel((*Server).setProject),
+	{"POST /v1/projects/{name}", atProjectLevel(withBody((*Server).setProject)),
 		deploy, denied, action("project set", projectKeys...)},
 	{"GET /v1/projects/{name}/isolate", atProjectLevel((*Server).planIsolation),
 		deploy, denied, read("project isolate")},
 	{"POST /v1/projects/{name}/isolate", atProjectLevel((*Server).isolateProject),
 		deploy, denied, action("project isolate")},
-	{"POST /v1/projects/{name}/names", atProjectLevel((*Server).defineNames),
+	{"POST /v1/projects/{name}/names", atProjectLevel(withBody((*Server).defineNames)),
 		deploy, projectInPath, action("define names")},
 	// A lock only makes another apply wait, so it counts as a read.
 	{"POST /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, read("apply")},
@@ -171,25 +171,17 @@ func validateProject(name string, settings fsm.ProjectSettings) error {
 	return nil
 }
 
-func (s *Server) createProject(w http.ResponseWriter, r *http.Request) {
-	var p NewProject
-	err := readJSON(w, r, &p)
-	if err == nil {
-		err = s.commitProject(r, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.ProjectSettings, By: s.callerName(r)})
-	}
-	reply(w, struct{}{}, err)
+func (s *Server) createProject(w http.ResponseWriter, r *http.Request, p NewProject) {
+	c := fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.ProjectSettings, By: s.callerName(r)}
+	reply(w, struct{}{}, s.commitProject(r, c))
 }
 
-func (s *Server) setProject(w http.ResponseWriter, r *http.Request) {
-	var change ProjectChange
-	err := readJSON(w, r, &change)
-	if err == nil {
-		err = s.changeProject(r, func(c *fsm.PutProject) {
-			to := &c.Settings
-			to.Hosts, to.Ports, to.CallAll = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports), *cmp.Or(change.CallAll, &to.CallAll)
-			change.Previews.applyTo(&to.Previews)
-		})
-	}
+func (s *Server) setProject(w http.ResponseWriter, r *http.Request, change ProjectChange) {
+	err := s.changeProject(r, func(c *fsm.PutProject) {
+		to := &c.Settings
+		to.Hosts, to.Ports, to.CallAll = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports), *cmp.Or(change.CallAll, &to.CallAll)
+		change.Previews.applyTo(&to.Previews)
+	})
 	reply(w, struct{}{}, err)
 }
 
@@ -206,10 +198,9 @@ func (s *Server) changeProject(r *http.Request, edit func(*fsm.PutProject)) erro
 	})
 }
 
-func (s *Server) defineNames(w http.ResponseWriter, r *http.Request) {
-	var body ProjectNames
+func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body ProjectNames) {
 	name := r.PathValue("name")
-	err := cmp.Or(readJSON(w, r, &body), validateProject(name, fsm.ProjectSettings{}))
+	err := validateProject(name, fsm.ProjectSettings{})
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
 		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}

@@ -59,7 +59,7 @@ func (s *Server) publicAPIStatus(ctx context.Context) PublicAPIStatus {
 
 var publicAPIRoutes = []route{
 	{"GET /v1/public-api", (*Server).getPublicAPI, anyRole, denied, read("api public")},
-	{"POST /v1/public-api", (*Server).setPublicAPI, admin, denied, action("api public", "enabled", "hosts")},
+	{"POST /v1/public-api", withBody((*Server).setPublicAPI), admin, denied, action("api public", "enabled", "hosts")},
 }
 
 func (s *Server) getPublicAPI(w http.ResponseWriter, r *http.Request) {
@@ -67,12 +67,7 @@ func (s *Server) getPublicAPI(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, s.publicAPIStatus(r.Context()))
 }
 
-func (s *Server) setPublicAPI(w http.ResponseWriter, r *http.Request) {
-	var body fsm.PublicAPI
-	if err := readJSON(w, r, &body); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) setPublicAPI(w http.ResponseWriter, r *http.Request, body fsm.PublicAPI) {
 	s.proposeAndReply(w, r, fsm.SetPublicAPI{Enabled: body.Enabled, Hosts: body.Hosts, By: s.callerName(r)})
 }
 

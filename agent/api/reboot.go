@@ -44,19 +44,14 @@ type cancelRebootRequest struct {
 
 var rebootRoutes = []route{
 	{"GET /v1/reboot", (*Server).rebootProgress, admin, denied, read("node reboot")},
-	{"POST /v1/reboot", (*Server).beginReboot,
+	{"POST /v1/reboot", withBody((*Server).beginReboot),
 		admin, denied, action("node reboot", "nodes", "all", "force").unless(dryInBody)},
-	{"POST /v1/reboot/cancel", (*Server).cancelReboot, admin, denied, action("node reboot --cancel")},
+	{"POST /v1/reboot/cancel", withBody((*Server).cancelReboot), admin, denied, action("node reboot --cancel")},
 }
 
-func (s *Server) beginReboot(w http.ResponseWriter, r *http.Request) {
-	var request RebootRequest
-	err := readJSON(w, r, &request)
-	if err == nil && s.backend.Reboots == nil {
-		err = fmt.Errorf("%w: this node cannot plan a reboot", ErrBadRequest)
-	}
-	if err != nil {
-		writeError(w, err)
+func (s *Server) beginReboot(w http.ResponseWriter, r *http.Request, request RebootRequest) {
+	if s.backend.Reboots == nil {
+		writeError(w, fmt.Errorf("%w: this node cannot plan a reboot", ErrBadRequest))
 		return
 	}
 	steps, begin, err := s.backend.Reboots.PlanReboot(r.Context(), request)
@@ -70,12 +65,7 @@ func (s *Server) rebootProgress(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, s.view().Reboot)
 }
 
-func (s *Server) cancelReboot(w http.ResponseWriter, r *http.Request) {
-	var request cancelRebootRequest
-	if err := readJSON(w, r, &request); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) cancelReboot(w http.ResponseWriter, r *http.Request, request cancelRebootRequest) {
 	s.proposeAndReply(w, r, fsm.StopReboot{Reason: fsm.RebootCanceled, Code: fsm.CauseRequested,
 		AwaitBoot: !request.Force, By: s.callerName(r)})
 }

@@ -59,8 +59,8 @@ type FollowRequest struct {
 
 var recoveryRoutes = []route{
 	{"GET /v1/recover", (*Server).getRecovery, anyRole, denied, read("recover")},
-	{"POST /v1/recover", (*Server).recoverCluster, admin, denied, action("recover")},
-	nodeRoute("POST /v1/node/follow", (*Server).follow),
+	{"POST /v1/recover", withBody((*Server).recoverCluster), admin, denied, action("recover")},
+	nodeRoute("POST /v1/node/follow", withBody((*Server).follow)),
 	// The snapshot contains specs.
 	{"GET /v1/snapshot", (*Server).getSnapshot, admin, denied, action("snapshot save")},
 }
@@ -70,24 +70,14 @@ func (s *Server) getRecovery(w http.ResponseWriter, r *http.Request) {
 	reply(w, p, err)
 }
 
-func (s *Server) recoverCluster(w http.ResponseWriter, r *http.Request) {
-	var o RecoverRequest
-	if err := readJSON(w, r, &o); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) recoverCluster(w http.ResponseWriter, r *http.Request, o RecoverRequest) {
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout) // limits the initial checks
 	defer cancel()
 	p, err := s.backend.Recoverer.Recover(ctx, o, s.callerName(r))
 	reply(w, p, err)
 }
 
-func (s *Server) follow(w http.ResponseWriter, r *http.Request) {
-	var o FollowRequest
-	if err := readJSON(w, r, &o); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) follow(w http.ResponseWriter, r *http.Request, o FollowRequest) {
 	reply(w, struct{}{}, s.backend.Recoverer.Follow(r.Context(), o))
 }
 

@@ -12,7 +12,7 @@ import (
 
 var serviceRoutes = []route{
 	{"GET /v1/owners", (*Server).owners, deploy, filtered, read("apply")},
-	{"POST /v1/check", (*Server).checkTogether, deploy, filtered, read("apply")},
+	{"POST /v1/check", withBody((*Server).checkTogether), deploy, filtered, read("apply")},
 	{"POST /v1/plan", (*Server).plan, deploy, checkedByHandler, read("apply", "name", "image")},
 	{"POST /v1/services", (*Server).apply, deploy, checkedByHandler, action("apply", "name", "image")},
 	// The spec contains env, so the role read does not get it.

@@ -187,6 +187,18 @@ func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
 	return wrapBodyError(err)
 }
 
+// withBody decodes the request body with readJSON, and calls next only if that succeeds.
+func withBody[T any](next func(*Server, http.ResponseWriter, *http.Request, T)) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
+		var body T
+		if err := readJSON(w, r, &body); err != nil {
+			writeError(w, err)
+			return
+		}
+		next(s, w, r, body)
+	}
+}
+
 func wrapBodyError(err error) error {
 	var tooLarge *http.MaxBytesError
 	switch {

@@ -47,7 +47,7 @@ type RestoreRequest struct {
 
 var restoreRoutes = []route{
 	{"GET /v1/restores", (*Server).listRestores, anyRole, filtered, read("volume restore")},
-	{"POST /v1/volumes/{key}/restore", (*Server).restoreVolume,
+	{"POST /v1/volumes/{key}/restore", withBody((*Server).restoreVolume),
 		admin, volumeInPath, action("volume restore", "from", "as").unless(dryInBody)},
 	{"DELETE /v1/volumes/{key}/restore", (*Server).cancelRestore,
 		admin, volumeInPath, action("volume restore --cancel")},
@@ -75,12 +75,7 @@ func (s *Server) restoreView(ctx context.Context, key, node string) (*fsm.State,
 	return v, nil
 }
 
-func (s *Server) restoreVolume(w http.ResponseWriter, r *http.Request) {
-	var req RestoreRequest
-	if err := readJSON(w, r, &req); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) restoreVolume(w http.ResponseWriter, r *http.Request, req RestoreRequest) {
 	p, err := s.beginRestore(r.Context(), r.PathValue("key"), req, s.callerName(r))
 	reply(w, p, err)
 }

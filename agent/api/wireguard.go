@@ -17,15 +17,10 @@ type WireGuardRequest struct {
 }
 
 var wireGuardRoutes = []route{
-	{"POST /v1/wireguard", (*Server).setWireGuard, admin, denied, action("wireguard", "mode")},
+	{"POST /v1/wireguard", withBody((*Server).setWireGuard), admin, denied, action("wireguard", "mode")},
 }
 
-func (s *Server) setWireGuard(w http.ResponseWriter, r *http.Request) {
-	var request WireGuardRequest
-	if err := readJSON(w, r, &request); err != nil {
-		writeError(w, err)
-		return
-	}
+func (s *Server) setWireGuard(w http.ResponseWriter, r *http.Request, request WireGuardRequest) {
 	if request.Mode == "" { // without a mode the command would pass the level check
 		writeError(w, fmt.Errorf(`%w: mode is missing, expected "on" or "off"`, ErrBadRequest))
 		return
