@@ -57,14 +57,14 @@ type CertificateList struct {
 func Certificates(v *fsm.State, now time.Time) CertificateList {
 	out := CertificateList{Certificates: []CertificateInfo{}}
 	if a := v.ACME; a.Directory != "" {
-		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: timeFromMillis(a.Since), By: a.By}
+		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: timeOf(a.Since), By: a.By}
 	}
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
-		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeFromMillis(c.Pair.Until), Reason: c.Reason,
-			Tried: timeFromMillis(c.TriedAt), By: c.By}
+		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until), Reason: c.Reason,
+			Tried: timeOf(c.TriedAt), By: c.By}
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
-			i.Next = timeFromMillis(v.ACME.NextOrder(c))
+			i.Next = timeOf(v.ACME.NextOrder(c))
 		}
 		i.Overridden = certificateOverrides(v, c, now.UnixMilli())
 		switch {
@@ -100,13 +100,6 @@ func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) 
 		}
 	}
 	return out
-}
-
-func timeFromMillis(ms int64) time.Time {
-	if ms == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(ms).UTC()
 }
 
 // uncoveredHosts returns the hosts of services that no certificate entry covers.
@@ -175,7 +168,7 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stored, _ := v.Certificate(c.Names...)
-	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeFromMillis(c.Pair.Until), State: "valid", By: c.By}
+	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until), State: "valid", By: c.By}
 	i.Overridden = certificateOverrides(v, stored, time.Now().UnixMilli())
 	reply(w, i, checkServed(stored, i.Overridden))
 }

@@ -138,7 +138,7 @@ func (s *Server) jobLogs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	out := &startedWriter{Writer: &flushWriter{w, http.NewResponseController(w)}}
+	out := &trackingWriter{ResponseWriter: &flushWriter{w, http.NewResponseController(w)}}
 	switch err := s.backend.JobLogs.JobLogs(r.Context(), q, node, out); {
 	case err == nil || r.Context().Err() != nil:
 	case out.started:
@@ -164,17 +164,6 @@ func (s *Server) jobLogQuery(r *http.Request) (q JobLogQuery, node string, err e
 		err = fmt.Errorf("%w: job %s/%s has no run %q; only its last runs are kept", ErrBadRequest, q.Service, q.Job, r.PathValue("run"))
 	}
 	return q, run.Node, err
-}
-
-// startedWriter records whether the response has begun.
-type startedWriter struct {
-	io.Writer
-	started bool
-}
-
-func (s *startedWriter) Write(p []byte) (int, error) {
-	s.started = true
-	return s.Writer.Write(p)
 }
 
 // Jobs lists the jobs of a service, or of all services if service is empty.

@@ -66,9 +66,6 @@ type Notifier interface {
 	NodeProblems() NodeProblems
 }
 
-// EventReason returns the reason of an event of v as users see it.
-func EventReason(v *fsm.State, e fsm.Event) string { return displayEventReason(v, e) }
-
 var notifyRoutes = []route{
 	{"GET /v1/notify", withNotifier((*Server).listNotifyTargets), admin, denied, read("notify ls")},
 	{"POST /v1/notify", withNotifier(withBody((*Server).addNotifyTarget)),
@@ -96,9 +93,7 @@ func (s *Server) listNotifyTargets(w http.ResponseWriter, _ *http.Request) {
 	n, list := s.view().Notifications, []NotifyTargetInfo{}
 	for _, t := range n.Targets {
 		info := NotifyTargetInfo{Name: t.Name, Format: t.Format, Waiting: len(n.Undelivered(t)), Dropped: t.Dropped}
-		if t.DeliveredAt != 0 {
-			info.DeliveredAt = time.UnixMilli(t.DeliveredAt).UTC()
-		}
+		info.DeliveredAt = timeOf(t.DeliveredAt)
 		if t.Failure.Count > 0 {
 			info.Error, info.FailingSince = t.Failure.Reason, time.UnixMilli(t.Failure.Since).UTC()
 		}

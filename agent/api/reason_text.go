@@ -85,8 +85,8 @@ func withNodeStatus(reason, node string, status fsm.NodeStatus) string {
 	return strings.TrimSuffix(fmt.Sprintf("node %s is %s; %s", node, status, reason), "; ")
 }
 
-// displayEventReason returns the reason of an event of v as users see it.
-func displayEventReason(v *fsm.State, e fsm.Event) string {
+// EventReason returns the reason of an event of v as users see it.
+func EventReason(v *fsm.State, e fsm.Event) string {
 	verbatim, reason := "", e.Reason
 	switch {
 	case e.Kind == "rolled-back" && e.By != clusterAuthor:

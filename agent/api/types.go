@@ -337,6 +337,6 @@ func rolloutOf(s fsm.Service) *Rollout {
 func toEvent(v *fsm.State, e fsm.Event) Event {
 	return Event{
 		Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node,
-		Reason: displayEventReason(v, e), Code: e.Cause().Code, By: e.By, Project: e.Project,
+		Reason: EventReason(v, e), Code: e.Cause().Code, By: e.By, Project: e.Project,
 	}
 }
