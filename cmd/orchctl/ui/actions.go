@@ -186,10 +186,3 @@ func shellJoin(words []string) string {
 	}
 	return strings.Join(quoted, " ")
 }
-
-func countContainers(n int) string {
-	if n == 1 {
-		return "1 container"
-	}
-	return fmt.Sprintf("%d containers", n)
-}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -41,7 +42,8 @@ func (p *preview) planDrain(ctx context.Context, s state) error {
 	p.Title, p.args = "Drain "+id, []string{"node", "drain", id}
 	p.effect("Node %s stays in the cluster, and gets no new containers until you undrain it.", id)
 	if containers > 0 {
-		p.effect("It has %s. Containers move one at a time; any left after %.0f minutes move at once.", countContainers(containers), drainDeadline.Minutes())
+		p.effect("It has %s. Containers move one at a time; any left after %.0f minutes move at once.",
+			cli.Plural(containers, "container"), drainDeadline.Minutes())
 	}
 	if !slices.ContainsFunc(s.overview.Status.Nodes, func(n api.NodeInfo) bool { return n.ID != id && n.Status == fsm.NodeAlive }) {
 		p.warn("No other node can take its containers.")

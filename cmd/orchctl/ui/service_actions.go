@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/credentials"
 )
 
@@ -44,14 +45,15 @@ func (p *preview) planScale(_ context.Context, s state) error {
 		return errorf("out_of_range", "invalid count %d: %s allows %d to %d; for another number, change scale.min or scale.max and apply the file",
 			count, sv.Name, sv.Min, sv.Max)
 	default:
-		p.Title, p.args = fmt.Sprintf("Scale %s to %s", sv.Name, countContainers(count)), []string{"scale", sv.Name, strconv.Itoa(count)}
+		p.Title = fmt.Sprintf("Scale %s to %s", sv.Name, cli.Plural(count, "container"))
+		p.args = []string{"scale", sv.Name, strconv.Itoa(count)}
 		if count > sv.Desired && !sv.Stopped {
-			p.effect("%s will be added.", countContainers(count-sv.Desired))
+			p.effect("%s will be added.", cli.Plural(count-sv.Desired, "container"))
 		} else if count < sv.Desired {
-			p.effect("%s will be drained and removed.", countContainers(sv.Desired-count))
+			p.effect("%s will be drained and removed.", cli.Plural(sv.Desired-count, "container"))
 		}
 		p.effect("The number stays at %d until you return the service to autoscaling.", count)
-		p.accepted = fmt.Sprintf("Service %s is set to %s.", sv.Name, countContainers(count))
+		p.accepted = fmt.Sprintf("Service %s is set to %s.", sv.Name, cli.Plural(count, "container"))
 	}
 	p.warnIfStopped(sv)
 	p.send = func(ctx context.Context, c *api.Client) error { return c.Scale(ctx, sv.Name, count) }
@@ -76,7 +78,7 @@ func (p *preview) planRestart(_ context.Context, s state) error {
 	case sv.RunOnce || sv.Completed:
 		p.effect("The service runs again.")
 	default:
-		p.effect("A rolling update replaces %s.", countContainers(sv.Desired))
+		p.effect("A rolling update replaces %s.", cli.Plural(sv.Desired, "container"))
 		if sv.StopsFirst {
 			p.warn(stopFirstWarning)
 		}
