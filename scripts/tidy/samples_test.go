@@ -127,6 +127,12 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"proxy/m_test.go":  "package proxy\n\nimport \"os\"\n\nfunc TestMain() { os.Exit(0) }\n",
 			"proxy/testdata/a": "os.Exit",
 		}, []string{"agent/a.go:10", "agent/a.go:9", "agent/b.go:6", "agent/b.go:8", "cmd/x/main.go:13", "fsm/a_test.go:5"}},
+		{"no matching of reasons", map[string]string{
+			"agent/a.go": "package agent\n\nimport \"strings\"\n\nvar a = strings.HasPrefix(row.Reason, \"x\")\n" +
+				"var b = re.MatchString(p.Note)\nvar c = strings.HasPrefix(row.Image, \"x\")\nvar d = strings.ToLower(row.Reason)\n",
+			"agent/a_test.go": "package agent\n\nvar b = re.MatchString(p.Note)\n",
+			"fsm/cause.go":    "package fsm\n\nvar b = re.MatchString(p.Note)\n",
+		}, []string{"agent/a.go:5", "agent/a.go:6"}},
 		{"no init", map[string]string{"fsm/a.go": "package fsm\n\nfunc init() {}\n\ntype t int\n\nfunc (t) init() {}\n"}, []string{"fsm/a.go:3"}},
 		{"no iota in the command table", map[string]string{"fsm/command.go": "package fsm\n\nconst a = iota\n", "fsm/a.go": "package fsm\n\nconst b = iota\n"}, []string{"fsm/command.go:3"}},
 		{"no replace", map[string]string{"go.mod": "module orch\n\nreplace a => ../a\n\nreplace (\n\tb => c v1\n)\n"}, []string{"go.mod:3", "go.mod:5", "go.mod:6"}},

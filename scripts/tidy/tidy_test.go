@@ -43,6 +43,7 @@ func rules() []rule {
 		{"package names", checkPackageNames},
 		{"package comments", checkPackageComments},
 		{"banned calls", checkBannedCalls},
+		{"no matching of reasons", checkNoReasonMatching},
 		{"no init", checkNoInit},
 		{"no iota in the command table", checkNoIota},
 		{"no replace", checkNoReplace},
