@@ -69,7 +69,8 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		}
 		for i, row := range rows {
 			if row.Service == sv.Name && row.Reason == "" {
-				rows[i].Reason, rows[i].Code = fmt.Sprintf("revision %d is %s", sv.Newest().Number, wait), fsm.CauseOther
+				rows[i].Reason = fmt.Sprintf("revision %d is %s", sv.Newest().Number, wait)
+				rows[i].Code = fsm.CauseOther
 			}
 		}
 	}

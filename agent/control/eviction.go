@@ -151,7 +151,7 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 		}
 		return pendingRow("replace", row, "", reason, noDueTime)
 	case canReplaceUnstopped(v, sv, row):
-		return pendingRow("replace", row, "", fmt.Sprintf("unless node %s comes back first", n.ID), replacementDue(n)-now)
+		return pendingRow("replace", row, "", "unless node "+n.ID+" comes back first", replacementDue(n)-now)
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
 		return pendingRow("keep", row, " on "+n.ID, "its data is on that node: start orchd there", noDueTime)
 	}

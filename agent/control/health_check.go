@@ -135,7 +135,8 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 	defer cancel()
 	err := c.peers.ProbeFrom(ctx, row.Node, row)
 	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok {
-		return &Unhealthy{Reason: unhealthy.Reason, Code: unhealthy.Code, Silent: unhealthy.Silent, responded: !unhealthy.Silent}
+		return &Unhealthy{Reason: unhealthy.Reason, Code: unhealthy.Code, Silent: unhealthy.Silent,
+			responded: !unhealthy.Silent}
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)

@@ -26,7 +26,8 @@ func pendingRow(verb string, row fsm.Container, details, reason string, due int6
 }
 
 func pendingService(verb, name, details, reason string, due int64) Pending {
-	return Pending{verb + " " + name + details, reason, due, fsm.Cause{Code: fsm.CauseCode(verb + "-service"), Service: name}}
+	cause := fsm.Cause{Code: fsm.CauseCode(verb + "-service"), Service: name}
+	return Pending{verb + " " + name + details, reason, due, cause}
 }
 
 func pendingVolume(verb, key, details, reason string, due int64) Pending {
@@ -100,7 +101,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 		return pendingRow("restart", row, " on "+row.NextNode, row.Reason+"; sooner if no requests are in flight",
 			max(0, row.DrainDeadline-now)), true
 	case row.Desired == fsm.Draining:
-		return pendingRow("stop", row, "", row.Reason+"; sooner if no requests are in flight", max(0, row.DrainDeadline-now)), true
+		return pendingRow("stop", row, "", row.Reason+"; sooner if no requests are in flight",
+			max(0, row.DrainDeadline-now)), true
 	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
 		return upcomingUnresponsive(sv, row, now), true
 	case v.Degraded(row):
@@ -110,8 +112,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case isDown(n.Status) && awaitsNodeReason(v, sv, row) != "":
 		return pendingRow("relaunch", row, "", row.Reason, noDueTime), true
 	case isDown(n.Status):
-		return pendingRow("relaunch", row, "", "node "+row.Node+" is "+string(n.Status)+"; the container moves to a live node",
-			noDueTime), true
+		return pendingRow("relaunch", row, "",
+			"node "+row.Node+" is "+string(n.Status)+"; the container moves to a live node", noDueTime), true
 	case row.RetryAt > max(row.Since, now):
 		return pendingRow("relaunch", row, "", row.Reason, row.RetryAt-now), true
 	case row.Observed == fsm.Running && hasClosedPort(row):

@@ -27,7 +27,8 @@ func upcomingReplicas(v *fsm.State, now int64) (out []Pending) {
 		s, sched := replicaSetOf(v, sv, optionalMoves{}, now), newScheduler(v)
 		for _, number := range s.freeNumbers() {
 			if reason := sched.unplacedReason(sv, number); reason != "" {
-				out = append(out, pendingRow("start", fsm.Container{Service: sv.Name, Number: number}, "", reason, noDueTime))
+				row := fsm.Container{Service: sv.Name, Number: number}
+				out = append(out, pendingRow("start", row, "", reason, noDueTime))
 			}
 		}
 		for _, row := range s.extra {

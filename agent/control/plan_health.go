@@ -287,7 +287,8 @@ func (rp *repairPlanner) restart(row fsm.Container, code fsm.CauseCode, reason s
 	case fit && code == fsm.CauseCannotRun:
 		rp.relaunch(row, node, row.Port, row.Failures, code, reason)
 	case fit:
-		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: reason, Code: code, Unfit: true}, reason)
+		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Unfit: true,
+			Reason: reason, Code: code}, reason)
 	default:
 		rp.restartOn(row, node, row.Port, code, reason)
 	}
@@ -320,7 +321,8 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, cod
 	}
 }
 
-func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, code fsm.CauseCode, reason string) {
+func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int,
+	code fsm.CauseCode, reason string) {
 	port = rp.portForRelaunch(row, port)
 	unfit := node != row.Node && code == fsm.CauseCannotRun && rp.v.AtLevel() >= 4
 	if code == fsm.CauseNoEngine { // otherwise it would look like a report from the next node

@@ -197,11 +197,13 @@ func upcomingRestores(v *fsm.State, now int64) (out []Pending) {
 
 func (a automaticRestore) pending(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
 	if a.obstacle != nil {
-		return pendingVolume("keep", r.Key, " on "+r.Node, fmt.Sprintf("it cannot be restored automatically: %s; start %s, %s",
-			refusalText(a.obstacle), r.Node, v.LostVolumeRemedy(r.Key)), noDueTime)
+		return pendingVolume("keep", r.Key, " on "+r.Node,
+			fmt.Sprintf("it cannot be restored automatically: %s; start %s, %s",
+				refusalText(a.obstacle), r.Node, v.LostVolumeRemedy(r.Key)), noDueTime)
 	}
 	from, _ := v.StandbyOf(r.Key)
-	reason := fmt.Sprintf("unless node %s comes back first; the standby copy is %s old", r.Node, fsm.FormatDuration(from.Age(now)))
+	reason := fmt.Sprintf("unless node %s comes back first; the standby copy is %s old",
+		r.Node, fsm.FormatDuration(from.Age(now)))
 	p := pendingVolume("restore", r.Key, " on "+a.command.Node, reason, max(0, a.due-now))
 	if last, _ := v.LastRestore(r.Key); last.Phase == fsm.RestoreFailed && last.Since >= a.owner.loss.Since {
 		p.Reason += "; the last attempt failed: " + last.Reason

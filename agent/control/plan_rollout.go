@@ -31,7 +31,8 @@ func planRollout(v *fsm.State, now int64) []Action {
 		s := replicaSetOf(v, sv, moves, now)
 		failedRequests := responseFailure(sv)
 		if failedRequests == "" && !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(newest, now)) {
-			code, reason := fsm.CauseOther, fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
+			code := fsm.CauseOther
+			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
 			if sv.Completed() {
 				reason = "completed with exit code 0"
 			} else if hasTooFewRequests(sv) {
@@ -242,7 +243,8 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	for _, row := range v.Rows(sv.Name) {
 		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
 		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == noDueTime || left < p.DueMS) {
-			p = rollBack(fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, reasonOrDefault(row.Reason)), left)
+			p = rollBack(fmt.Sprintf("unless %s/%d is healthy by then (%s)",
+				sv.Name, row.Number, reasonOrDefault(row.Reason)), left)
 		}
 		if deadline, waits := checkDeadline(sv, row); waits && deadline > now && (p.DueMS == noDueTime || deadline-now < p.DueMS) {
 			p = rollBack(fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number), deadline-now)

@@ -29,7 +29,8 @@ func (rp *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, rea
 	serves := row.Status && !rp.hasResponsiveRow(sv)
 	if row.Silent == 0 || row.Status != serves {
 		reason = "busy or hung: " + reason
-		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true, Reason: reason, Code: fsm.CauseOther}, reason)
+		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true,
+			Reason: reason, Code: fsm.CauseOther}, reason)
 	}
 }
 

@@ -127,7 +127,8 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 			return err
 		}
 		if revision.Spec.MayComplete() && observed.Phase == fsm.Stopped && state.exitReason == "" {
-			observed.Phase, observed.Reason, observed.Code = fsm.Running, "", "" // it has exited already, and the next pass finds out why
+			// It has exited already, and the next pass finds out why.
+			observed.Phase, observed.Reason, observed.Code = fsm.Running, "", ""
 		}
 		if a.localRestart {
 			w.recordLocalRestart(state, *row, observed)

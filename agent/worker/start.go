@@ -41,7 +41,8 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 			observed.Reason, observed.Code = fsm.ReasonExposedPort+c.Exposes, fsm.CauseOther
 		}
 		if !isAlive(c) {
-			observed.Phase, observed.LocalAddr, observed.Reason, observed.Code = fsm.Stopped, "", exitReason(c), causeOfExit(c)
+			observed.Phase, observed.LocalAddr = fsm.Stopped, ""
+			observed.Reason, observed.Code = exitReason(c), causeOfExit(c)
 		}
 		return observed, nil
 	}

@@ -96,7 +96,8 @@ func (m *Machine) reboot(ctx context.Context, order string) (accepted bool) {
 		return true
 	}
 	reason := fmt.Sprintf("'systemctl reboot' failed (%v): %s", err, bytes.Join(bytes.Fields(output), []byte(" ")))
-	if _, err := m.Propose(ctx, fsm.StopReboot{ID: order, Node: m.Self, Reason: reason, Code: fsm.CauseOther}); err != nil {
+	stop := fsm.StopReboot{ID: order, Node: m.Self, Reason: reason, Code: fsm.CauseOther}
+	if _, err := m.Propose(ctx, stop); err != nil {
 		m.Logger.Warn("failed to reboot, and to report that; retrying", "cause", reason, "reason", err)
 	}
 	return false

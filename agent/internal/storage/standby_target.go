@@ -78,7 +78,8 @@ func (nv *Volumes) receiveStandby(ctx context.Context, v *fsm.State, run fsm.Sta
 	ctx, stop := nv.whileStandbyRuns(ctx, run.ID)
 	defer stop()
 	if resumed && (run.Method == fsm.StandbyDump || run.Phase != fsm.StandbyCopying) {
-		nv.abortStandby(ctx, run.ID, fsm.CauseCopyInterrupted.Errorf("orchd on %s was restarted during the copy", nv.Store.Node))
+		err := fsm.CauseCopyInterrupted.Errorf("orchd on %s was restarted during the copy", nv.Store.Node)
+		nv.abortStandby(ctx, run.ID, err)
 		return
 	}
 	t := &standbyTarget{Volumes: nv, run: run, records: v.StandbyRunOf(run.ID)}

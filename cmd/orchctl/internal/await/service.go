@@ -53,7 +53,8 @@ func (s watchedService) progress() string {
 		return describeRow(row)
 	}
 	for _, p := range s.cluster.Status.Pending {
-		if p.Service == s.name && (p.Code == fsm.CauseStartService || p.Code == fsm.CauseRollOut || p.Code == fsm.CauseRollBack) {
+		startsIt := p.Code == fsm.CauseStartService || p.Code == fsm.CauseRollOut || p.Code == fsm.CauseRollBack
+		if startsIt && p.Service == s.name {
 			return p.What + ": " + p.Reason
 		}
 	}

@@ -115,7 +115,8 @@ func FoldEvents(events []api.Event) []api.Event {
 
 func repeats(previous, e api.Event) bool {
 	isHealth := func(e api.Event) bool {
-		return fsm.IsHealthEvent(e.Kind) && (e.Kind != "relaunched" || e.Code.OrParsed(e.Kind, e.Reason) != fsm.CauseNodeFault)
+		nodeAtFault := e.Kind == "relaunched" && e.Code.OrParsed(e.Kind, e.Reason) == fsm.CauseNodeFault
+		return fsm.IsHealthEvent(e.Kind) && !nodeAtFault
 	}
 	if isHealth(previous) && isHealth(e) {
 		return e.At.Sub(previous.At) <= maxCycleGap
