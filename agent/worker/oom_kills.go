@@ -27,17 +27,18 @@ type oomSource struct{ service, added, revision, replica string }
 func (w *Worker) countOOMKill(ctx context.Context, e Event) {
 	c := Container{ID: e.ID, Labels: e.Labels}
 	source := oomSource{e.Labels[LabelService], e.Labels[LabelServiceAdded], e.Labels[LabelRevision], ReplicaOf(c)}
+	seen := w.views.View().Applied // now, or the exit could be reported first
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if _, reporting := w.oomKills[source]; !reporting {
-		w.ops.Go(func() { w.reportOOMKills(ctx, source, rowKeyOf(c).number) })
+		w.ops.Go(func() { w.reportOOMKills(ctx, source, rowKeyOf(c).number, seen) })
 	}
 	w.oomKills[source]++
 }
 
-// reportOOMKills records events until the kills have stopped.
-func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number int) {
-	for wait, seen := oomReportDelay, w.views.View().Applied; sleep(ctx, wait); {
+// reportOOMKills records events until the kills have stopped. seen is the index at the first kill.
+func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number int, seen uint64) {
+	for wait := oomReportDelay; sleep(ctx, wait); {
 		w.mu.Lock()
 		count := w.oomKills[source]
 		if w.oomKills[source] = 0; count == 0 {
