@@ -268,8 +268,7 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 // ClassifyForwardError classifies a network error from a request to the leader. A failed dial
 // becomes ErrNoLeader, because nothing was written. Any other failure becomes ErrUnknown.
 func ClassifyForwardError(err error) error {
-	var apiErr *Error
-	if err == nil || errors.As(err, &apiErr) {
+	if err == nil || errors.As(err, new(*Error)) {
 		return err
 	}
 	var op *net.OpError

@@ -153,8 +153,7 @@ func levelError(v *fsm.State, feature string, level int) error {
 // toAPIError converts err to an error response and its HTTP status.
 func toAPIError(err error) (e *Error, status int) {
 	e, status, hint := &Error{"internal", userMessage(err)}, http.StatusInternalServerError, "see the orchd log on this node for details"
-	var invalid fsm.SpecError
-	if errors.As(err, &invalid) {
+	if errors.As(err, new(fsm.SpecError)) {
 		err = fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
 	for _, r := range errorCodes {
@@ -164,8 +163,7 @@ func toAPIError(err error) (e *Error, status int) {
 		}
 	}
 	// An error from another node, of any release, already has its hint.
-	var remote *Error
-	if hint != "" && !errors.As(err, &remote) && !strings.Contains(e.Message, "orchctl") {
+	if hint != "" && !errors.As(err, new(*Error)) && !strings.Contains(e.Message, "orchctl") {
 		e.Message += "; " + hint
 	}
 	return e, status

@@ -86,14 +86,13 @@ func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Clien
 		attempt, cancelAttempt := context.WithTimeout(ctx, session.Timeout)
 		value, err := fetch(c, attempt)
 		cancelAttempt()
-		var refusal *api.Error
 		switch {
 		case err == nil:
 			if pending, err = check(value); err != nil || pending == "" {
 				return err
 			}
 			progress.Show(pending)
-		case errors.As(err, &refusal) && !errors.Is(err, api.ErrNotMember):
+		case errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrNotMember):
 			return err
 		case ctx.Err() == nil:
 			if pending = err.Error(); responding {

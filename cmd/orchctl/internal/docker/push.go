@@ -80,8 +80,7 @@ func Push(ctx context.Context, session *cli.Session, c *api.Client, local string
 		if err == nil {
 			err = c.PushImage(ctx, o)
 		}
-		var apiErr *api.Error
-		if err == nil || errors.As(err, &apiErr) || ctx.Err() != nil || attempt == maxPushAttempts {
+		if err == nil || errors.As(err, new(*api.Error)) || ctx.Err() != nil || attempt == maxPushAttempts {
 			return out, err
 		}
 		fmt.Fprintf(session.Stderr, "%v; resuming the upload\n", err)

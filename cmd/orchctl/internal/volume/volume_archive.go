@@ -83,7 +83,7 @@ content is kept for a day. --timeout does not apply to the upload.`,
 				return err
 			}
 			plan, err := c.ImportVolume(cmd.Context(), name, options, cmd.InOrStdin())
-			if refusal := (*api.Error)(nil); err != nil && !errors.As(err, &refusal) {
+			if err != nil && !errors.As(err, new(*api.Error)) {
 				return fmt.Errorf("the import was interrupted; 'orchctl events' shows volume-imported if it completed: %w", err)
 			}
 			if err != nil {

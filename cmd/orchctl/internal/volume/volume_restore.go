@@ -115,7 +115,7 @@ func (a invocation) restoreVolume(cmd *cobra.Command, c *api.Client, name string
 	// Naming the source keeps a backup that is stored meanwhile from changing the plan.
 	req.From, req.Confirmed = cmp.Or(shown.Volumes[0].From.Backup, api.FromStandby), &shown
 	plan, err := send(req)
-	if refusal := (*api.Error)(nil); err != nil && !errors.As(err, &refusal) {
+	if err != nil && !errors.As(err, new(*api.Error)) {
 		return fmt.Errorf("%w; the restore of %s may have begun, and then continues: see 'orchctl status'", err, target)
 	} else if err != nil {
 		return err
