@@ -16,6 +16,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"orch/agent/internal/sleep"
 )
 
 // Orchd is the local daemon.
@@ -105,10 +107,8 @@ func (c *Controller) Run(ctx context.Context) error {
 		if c.reconcile(ctx) {
 			wait = 0
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, wait) {
 			return nil
-		case <-time.After(wait):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/consensus"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -94,10 +95,8 @@ func (q *Quorum) forceStepDown(ctx context.Context, id, to string) error {
 		if leader := q.views.Leader(); leader != "" && leader != id {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, leaderRetryInterval) {
 			return context.Cause(ctx)
-		case <-time.After(leaderRetryInterval):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/auth"
 	"orch/agent/datadir"
+	"orch/agent/internal/sleep"
 	"orch/agent/pki"
 	"orch/fsm"
 )
@@ -92,10 +93,8 @@ func (j *Joiner) waitForAdmission(ctx context.Context, addr string, token pki.To
 		default:
 			return a, err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, admissionRetryInterval) {
 			return a, addrInUse
-		case <-time.After(admissionRetryInterval):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/auth"
 	"orch/agent/control"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -164,10 +165,8 @@ func (p *Peers) WaitCaughtUp(ctx context.Context) error {
 		if err == nil {
 			return p.views.WaitFor(ctx, func(v *fsm.State) bool { return v.Applied >= index })
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, leaderRetryInterval) {
 			return fmt.Errorf("catch up with the leader: %w", context.Cause(ctx))
-		case <-time.After(leaderRetryInterval):
 		}
 	}
 }

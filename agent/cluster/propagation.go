@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -51,9 +52,6 @@ func (p *Proposer) Unconfirmed(ctx context.Context) []string {
 		if len(behind) == 0 || ctx.Err() != nil {
 			return slices.Sorted(slices.Values(append(unreachable, behind...)))
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval):
-		}
+		sleep.For(ctx, pollInterval)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/consensus"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -115,10 +116,8 @@ func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 		if !errors.Is(err, api.ErrNoLeader) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return err
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

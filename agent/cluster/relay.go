@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/auth"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -49,10 +50,8 @@ func (r *stateRelay) run(ctx context.Context) error {
 		return nil
 	}
 	for wait := relayInterval; ; {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, wait) {
 			return nil
-		case <-time.After(wait):
 		}
 		next := time.Now().Add(relayInterval)
 		applied := r.views.Store.View().Applied
@@ -137,10 +136,8 @@ func waitForLeaderState(ctx context.Context, keys *auth.Manager, self string, no
 		if err == nil {
 			return current, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, relayInterval) {
 			return nil, err
-		case <-time.After(relayInterval):
 		}
 	}
 }

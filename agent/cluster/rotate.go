@@ -10,6 +10,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/auth"
 	"orch/agent/control"
+	"orch/agent/internal/sleep"
 	"orch/agent/pki"
 	"orch/fsm"
 )
@@ -98,10 +99,8 @@ func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
 		if !behind {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pollInterval) {
 			return
-		case <-time.After(pollInterval):
 		}
 	}
 }

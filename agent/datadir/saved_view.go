@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -79,10 +80,8 @@ func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Log
 				log.Warn("writing the saved state", "ok", !failing, "err", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, viewSaveInterval) {
 			return nil
-		case <-time.After(viewSaveInterval):
 		}
 		select {
 		case <-ctx.Done():

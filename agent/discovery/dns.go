@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"time"
+
+	"orch/agent/internal/sleep"
 )
 
 // Zone is the DNS zone of service names.
@@ -18,10 +19,7 @@ const dnsFaultKey = "DNS"
 func (d *Discovery) runDNS(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.setFault(dnsFaultKey, d.serveDNS(ctx, net.JoinHostPort(d.block.firstAddr().String(), "53")))
-		select {
-		case <-ctx.Done():
-		case <-time.After(listenRetryInterval):
-		}
+		sleep.For(ctx, listenRetryInterval)
 	}
 	return nil
 }

@@ -7,7 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"time"
+
+	"orch/agent/internal/sleep"
 )
 
 // A DNS query does not identify the container that sent it. The containers of a service whose
@@ -112,10 +113,7 @@ func (d *Discovery) runResolver(ctx context.Context, r serviceResolver) {
 	defer d.setFault(r.faultKey(), nil)
 	for ctx.Err() == nil {
 		d.setFault(r.faultKey(), d.serveResolver(ctx, r))
-		select {
-		case <-ctx.Done():
-		case <-time.After(listenRetryInterval):
-		}
+		sleep.For(ctx, listenRetryInterval)
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/client"
+
+	"orch/agent/internal/sleep"
 )
 
 // Docker runs containers on a Docker Engine. The client library is frozen upstream, so only the
@@ -164,12 +166,8 @@ func (d *Docker) connect(ctx context.Context) error {
 	}
 	var err error
 	for try := range connectTries {
-		if try > 0 {
-			select {
-			case <-ctx.Done():
-				return err
-			case <-time.After(connectRetryDelay):
-			}
+		if try > 0 && !sleep.For(ctx, connectRetryDelay) {
+			return err
 		}
 		if err = d.Ping(ctx); err == nil {
 			return nil

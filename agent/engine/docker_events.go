@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/events"
+
+	"orch/agent/internal/sleep"
 )
 
 // eventsRetryDelay is the wait before a broken event stream is reopened.
@@ -24,10 +26,7 @@ func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan Ev
 			since = d.streamEvents(ctx, labels, since, gap, out)
 			gap = true
 			d.recordDisconnect()
-			select {
-			case <-ctx.Done():
-			case <-time.After(eventsRetryDelay):
-			}
+			sleep.For(ctx, eventsRetryDelay)
 		}
 	}()
 	return out

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/docker/docker/client"
+
+	"orch/agent/internal/sleep"
 )
 
 // Exec runs a command in a running container, with the container's environment and working
@@ -73,10 +74,8 @@ func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, 
 		if !i.Running {
 			return i.ExitCode, true, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, execPollInterval) {
 			return 0, false, nil
-		case <-time.After(execPollInterval):
 		}
 	}
 }

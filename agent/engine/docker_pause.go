@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+
+	"orch/agent/internal/sleep"
 )
 
 // A pause that freezes a command while runc is starting it deadlocks the shim of containerd 1.6.20,
@@ -64,10 +66,8 @@ func (d *Docker) awaitExecStarts(ctx context.Context, id string) error {
 		if starting, err := d.isExecStarting(ctx, id); err != nil || !starting {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pauseRetryInterval) {
 			return fmt.Errorf("wait for a command in it to start: %w", ctx.Err())
-		case <-time.After(pauseRetryInterval):
 		}
 	}
 }

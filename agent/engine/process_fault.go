@@ -4,7 +4,8 @@ import (
 	"context"
 	"fmt"
 	"syscall"
-	"time"
+
+	"orch/agent/internal/sleep"
 )
 
 // Pause freezes a container's process group. It succeeds if the container is already paused.
@@ -23,10 +24,8 @@ func (p *Process) Pause(ctx context.Context, id string) error {
 			p.refreshState(c)
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, exitPollInterval) {
 			return fmt.Errorf("pause %s: %w", c.Name, context.Cause(ctx))
-		case <-time.After(exitPollInterval):
 		}
 	}
 }

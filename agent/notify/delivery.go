@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/internal/backoff"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -59,7 +60,7 @@ func (n *Notifier) deliver(ctx context.Context, target fsm.NotifyTarget) error {
 				return err
 			}
 		}
-		if err != nil || !sleep(ctx, pause) {
+		if err != nil || !sleep.For(ctx, pause) {
 			return nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -80,7 +81,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if len(n.state.View().Notifications.Targets) > 0 {
 			n.runPass(ctx)
-			sleep(ctx, passInterval)
+			sleep.For(ctx, passInterval)
 			continue
 		}
 		select {
@@ -156,14 +157,4 @@ func (n *Notifier) leaderView(ctx context.Context) (*fsm.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	return n.state.LeaderView(ctx)
-}
-
-// sleep reports whether d has passed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"orch/agent/internal/sleep"
 )
 
 const (
@@ -90,10 +92,8 @@ func NewRecorder(self string, now func() int64, read func() Reading) *Recorder {
 // Run takes samples until ctx is done.
 func (r *Recorder) Run(ctx context.Context) error {
 	for {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Duration(1000-r.now()%1000)*time.Millisecond) {
 			return nil
-		case <-time.After(time.Duration(1000-r.now()%1000) * time.Millisecond):
 		}
 		r.mu.Lock()
 		r.sampleIfDue()

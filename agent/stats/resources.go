@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"orch/agent/internal/sleep"
 )
 
 const (
@@ -78,10 +80,8 @@ func (s *ResourceSampler) Run(ctx context.Context) error {
 		s.mu.Lock()
 		s.latest, s.expires = next, time.Now().Add(pause+2*resourceTimeout)
 		s.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package worker
 
-import "context"
+import (
+	"context"
+
+	"orch/agent/internal/sleep"
+)
 
 // The engine gives the address of a stopped container to the next one that starts. While the worker
 // cannot write to the state, the state may therefore name an address at which another container
@@ -34,7 +38,7 @@ func (w *Worker) watchAddresses(ctx context.Context) {
 		if list, err := w.listContainers(ctx); err == nil {
 			w.reportAddresses(list, nil)
 		}
-		if !sleep(ctx, w.cfg.Interval) {
+		if !sleep.For(ctx, w.cfg.Interval) {
 			return
 		}
 	}

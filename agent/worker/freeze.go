@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -119,7 +120,7 @@ func (fr *freezer) pauseContainer(ctx context.Context, id string) error {
 	for attempt := 1; ; attempt++ {
 		// The engine would finish a canceled pause, possibly after the resume.
 		err := fr.cfg.Pauser.Pause(context.WithoutCancel(ctx), id)
-		if err == nil || attempt == pauseAttempts || !sleep(ctx, pauseRetry) {
+		if err == nil || attempt == pauseAttempts || !sleep.For(ctx, pauseRetry) {
 			return err
 		}
 	}
@@ -145,7 +146,7 @@ func (fr *freezer) settledUsers(ctx context.Context) ([]VolumeUser, error) {
 				return users, nil
 			}
 		}
-		if !sleep(ctx, settleInterval) {
+		if !sleep.For(ctx, settleInterval) {
 			return nil, fmt.Errorf("container %s is still starting, stopping or paused for another copy: %w", busy, ctx.Err())
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -106,7 +107,7 @@ func (s *jobSupervisor) awaitResult(ctx context.Context) (fsm.JobStatus, string,
 			}
 			continue
 		}
-		if !sleep(ctx, interval) {
+		if !sleep.For(ctx, interval) {
 			return "", "", context.Cause(ctx)
 		}
 	}

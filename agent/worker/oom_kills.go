@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -38,7 +39,7 @@ func (w *Worker) countOOMKill(ctx context.Context, e Event) {
 
 // reportOOMKills records events until the kills have stopped. seen is the index at the first kill.
 func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number int, seen uint64) {
-	for wait := oomReportDelay; sleep(ctx, wait); {
+	for wait := oomReportDelay; sleep.For(ctx, wait); {
 		w.mu.Lock()
 		count := w.oomKills[source]
 		if w.oomKills[source] = 0; count == 0 {
@@ -64,7 +65,7 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 		if wait = oomFoldInterval; count > 1 {
 			note.Reason += fmt.Sprintf(", about %d times", count)
 		}
-		for w.proposeNote(ctx, note) != nil && sleep(ctx, maxRetryDelay) { // until there is a leader
+		for w.proposeNote(ctx, note) != nil && sleep.For(ctx, maxRetryDelay) { // until there is a leader
 		}
 	}
 }

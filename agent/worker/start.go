@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -128,7 +129,7 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 	reportCtx, cancelReport := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
-		if row.Observed == fsm.Pending && sleep(reportCtx, slowStart) {
+		if row.Observed == fsm.Pending && sleep.For(reportCtx, slowStart) {
 			// A failure does not matter, because the next report supersedes this one.
 			_, _ = w.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service,
 				Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/atomicfile"
 	"orch/agent/engine"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -111,7 +112,7 @@ func (w *Worker) copyTaskOutput(ctx context.Context, k taskKey, o Output, out io
 			return err
 		case len(found) > 0 && found[0].State != stateCreated:
 			return w.liveTaskOutput(ctx, k, found[0], o, out)
-		case !o.Follow || !sleep(ctx, taskInterval):
+		case !o.Follow || !sleep.For(ctx, taskInterval):
 			return w.savedTaskOutput(k, o, out) // its container may just have been removed
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -158,7 +159,7 @@ func (w *Worker) reportTaskEnd(ctx context.Context, k taskKey, end fsm.Command) 
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			w.log.Debug("failed to report result of "+k.describe(), "service", k.service, "reason", err)
 		}
-		sleep(ctx, retryDelay(n))
+		sleep.For(ctx, retryDelay(n))
 	}
 }
 
@@ -171,7 +172,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 		if n == 1 {
 			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", w.redactSecrets(k.service, err.Error()))
 		}
-		sleep(ctx, retryDelay(n))
+		sleep.For(ctx, retryDelay(n))
 	}
 }
 
@@ -213,7 +214,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			started = true
 			continue
 		}
-		if !sleep(ctx, taskInterval) {
+		if !sleep.For(ctx, taskInterval) {
 			return false, context.Cause(ctx)
 		}
 	}

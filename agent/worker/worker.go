@@ -30,6 +30,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/internal/backoff"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -216,7 +217,7 @@ func (w *Worker) Reconciled() <-chan struct{} { return w.reconciled }
 // if ctx is done first.
 func (w *Worker) waitForCluster(ctx context.Context) bool {
 	for w.cfg.ClusterID() == "" {
-		if !sleep(ctx, joinPollInterval) {
+		if !sleep.For(ctx, joinPollInterval) {
 			return false
 		}
 	}
@@ -233,7 +234,7 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 		if n == 1 && ctx.Err() == nil {
 			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
 		}
-		if !sleep(ctx, retryDelay(n)) {
+		if !sleep.For(ctx, retryDelay(n)) {
 			return false
 		}
 	}
@@ -244,14 +245,14 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 	var last time.Time
 	for ctx.Err() == nil {
 		if gap := passGap - time.Since(last); gap > 0 {
-			sleep(ctx, gap)
+			sleep.For(ctx, gap)
 		}
 		wait, err := w.pass(ctx)
 		w.engineHealth.update(ctx, w.log, err)
 		if err != nil {
 			failures++
 			w.reportEngineDown(ctx)
-			sleep(ctx, retryDelay(failures))
+			sleep.For(ctx, retryDelay(failures))
 			continue
 		}
 		failures, last = 0, time.Now()
@@ -279,7 +280,7 @@ func (w *Worker) watchEvents(ctx context.Context) {
 			}
 			w.wake()
 		}
-		sleep(ctx, retryDelay(n))
+		sleep.For(ctx, retryDelay(n))
 		w.wake()
 	}
 }
@@ -295,16 +296,6 @@ func (w *Worker) wake() {
 func retryDelay(n int) time.Duration {
 	d := backoff.Doubled(minRetryDelay, n-1, maxRetryDelay)
 	return d/2 + rand.N(d/2+1)
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // engineHealth records why the engine is unavailable, and since when.

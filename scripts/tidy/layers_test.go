@@ -42,6 +42,7 @@ var lowInternal = map[string][]string{
 	"agent/internal/backoff": nil,
 	"agent/internal/plan":    {"fsm"},
 	"agent/internal/scope":   {"fsm"},
+	"agent/internal/sleep":   nil,
 }
 
 // extraImports are the exceptions for leaf packages.

@@ -18,6 +18,7 @@ import (
 	"orch/agent/datadir"
 	"orch/agent/engine"
 	"orch/agent/handover"
+	"orch/agent/internal/sleep"
 	"orch/agent/systemd"
 	"orch/agent/worker"
 	"orch/fsm"
@@ -177,10 +178,7 @@ func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) erro
 	if err := i.Engine.Pause(ctx, name); err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(time.Duration(req.PauseMS) * time.Millisecond):
-	}
+	sleep.For(ctx, time.Duration(req.PauseMS)*time.Millisecond)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
 	if err := i.Engine.Resume(ctx, name); err != nil && !errors.Is(err, engine.ErrNotFound) { // it may have been replaced

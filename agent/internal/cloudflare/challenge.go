@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -111,12 +112,15 @@ func waitForTXT(ctx context.Context, servers []string, query func(server string)
 			} else if late {
 				break
 			}
-			if err := sleep(ctx, time.Second); err != nil {
-				return err
+			if !sleep.For(ctx, time.Second) {
+				return context.Cause(ctx)
 			}
 		}
 	}
-	return sleep(ctx, propagationMargin)
+	if !sleep.For(ctx, propagationMargin) {
+		return context.Cause(ctx)
+	}
+	return nil
 }
 
 // hasTXT queries an authoritative server, because a resolver would cache the record's absence.
@@ -134,13 +138,4 @@ func hasTXT(ctx context.Context, server, name, value string) (bool, error) {
 		return false, nil
 	}
 	return slices.Contains(values, value), err
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -107,10 +108,8 @@ func (n *nodeStream) run(ctx context.Context) {
 		if endHistory(); !q.Follow || hasLeft {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, logResumeInterval) {
 			return
-		case <-time.After(logResumeInterval):
 		}
 		if !n.complete.IsZero() && n.search.cfg.Timed {
 			q.Since, q.Tail = later(n.complete, n.newest.Add(-resumeOverlap)), 0

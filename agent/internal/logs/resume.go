@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -53,10 +54,8 @@ func (l *resumingLog) follow(ctx context.Context) {
 
 func (l *resumingLog) waitToResume(ctx context.Context) bool {
 	for exists := true; exists; {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, logResumeInterval) {
 			return false
-		case <-time.After(logResumeInterval):
 		}
 		exists = false
 		for _, row := range l.rows() {

@@ -13,6 +13,7 @@ import (
 	"orch/agent/datadir"
 	"orch/agent/discovery"
 	"orch/agent/firewall"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -87,10 +88,8 @@ const isolationPollInterval = 10 * time.Millisecond
 // missing after a reboot, and when the first project has just been isolated.
 func (r *portRedirect) waitForIsolation(ctx context.Context) error {
 	for r != nil && r.rules != nil && !r.rules.Isolating() && r.views.View().HasIsolatedProject() {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, isolationPollInterval) {
 			return fmt.Errorf("wait for the firewall rules that isolate projects: %w", ctx.Err())
-		case <-time.After(isolationPollInterval):
 		}
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/api"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -68,10 +69,8 @@ func (m *Machine) Run(ctx context.Context) error {
 			obeyed = order
 		}
 		cancel()
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, checkInterval) {
 			return nil
-		case <-time.After(checkInterval):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/images"
+	"orch/agent/internal/sleep"
 	"orch/agent/restic"
 	"orch/fsm"
 )
@@ -249,10 +250,8 @@ func (s *Service) commit(ctx context.Context, c fsm.Command) error {
 			s.Member.Proposer.CatchUp(ctx)
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, commitRetry) {
 			return err
-		case <-time.After(commitRetry):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/engine"
 	"orch/agent/handover"
+	"orch/agent/internal/sleep"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -123,10 +124,8 @@ func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Durat
 		}
 		last = now
 		f(services, span)
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, interval) {
 			return nil
-		case <-time.After(interval):
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/engine"
+	"orch/agent/internal/sleep"
 	"orch/agent/volumecopy"
 	"orch/agent/volumes"
 	"orch/agent/watchdog"
@@ -148,10 +149,8 @@ func (nv *Volumes) runPeriodically(ctx context.Context, what string, pass func(c
 			nv.log.Warn("failed to "+what+"; retrying", "reason", err)
 		}
 		failing = err != nil
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, volumePassGap) {
 			return nil
-		case <-time.After(volumePassGap):
 		}
 		select {
 		case <-ctx.Done():
