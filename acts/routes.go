@@ -2,6 +2,7 @@ package acts
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"runtime/debug"
@@ -223,11 +224,7 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, matched route
 		f(w, r)
 		return
 	}
-	allowed := make([]string, 0, len(matched.methods)+1)
-	for m := range matched.methods {
-		allowed = append(allowed, m)
-	}
-	slices.Sort(allowed)
+	allowed := slices.Sorted(maps.Keys(matched.methods))
 	list := strings.Join(allowed, ", ")
 	if r.Method == http.MethodOptions {
 		w.Header().Set("Access-Control-Allow-Methods", list)

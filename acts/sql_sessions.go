@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 )
@@ -112,10 +113,8 @@ func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (
 		return "", err
 	}
 	for _, f := range forms {
-		for _, h := range stored {
-			if f == h {
-				return f, nil
-			}
+		if slices.Contains(stored, f) {
+			return f, nil
 		}
 	}
 	return name, nil

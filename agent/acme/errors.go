@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -65,8 +66,5 @@ func problemDetail(err error) string {
 	for _, s := range e.Subproblems {
 		out += "; " + s.Detail
 	}
-	if out == "" {
-		out = strings.TrimPrefix(e.ProblemType, "urn:ietf:params:acme:error:")
-	}
-	return out
+	return cmp.Or(out, strings.TrimPrefix(e.ProblemType, "urn:ietf:params:acme:error:"))
 }

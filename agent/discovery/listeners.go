@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
 	"strconv"
@@ -192,9 +193,5 @@ func (d *Discovery) pruneFaults(wanted map[endpoint]bool) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for addr := range d.faults {
-		if !keep[addr] {
-			delete(d.faults, addr)
-		}
-	}
+	maps.DeleteFunc(d.faults, func(addr, _ string) bool { return !keep[addr] })
 }

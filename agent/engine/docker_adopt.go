@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -154,9 +155,7 @@ func layoutOf(c container.InspectResponse) (l volumeLayout) {
 			l.mounts = append(l.mounts, Mount{Source: m.Source, Target: m.Destination, ReadOnly: !m.RW})
 		}
 	}
-	for target := range c.HostConfig.Tmpfs {
-		l.tmpfs = append(l.tmpfs, target)
-	}
+	l.tmpfs = slices.AppendSeq(l.tmpfs, maps.Keys(c.HostConfig.Tmpfs))
 	return l
 }
 

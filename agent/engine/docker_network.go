@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -148,9 +149,7 @@ func (d *Docker) findLabelsAt(networkID string, addr netip.Addr) (map[string]str
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
-	if networkID == "" {
-		networkID = network.NetworkBridge
-	}
+	networkID = cmp.Or(networkID, network.NetworkBridge)
 	n, err := d.api().NetworkInspect(ctx, networkID, network.InspectOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("inspect network %.12s: %w", networkID, classify(err))

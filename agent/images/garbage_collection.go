@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -34,11 +35,7 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 	if err != nil {
 		return // retried in a later pass
 	}
-	for name := range s.unused {
-		if !slices.Contains(names, name) {
-			delete(s.unused, name)
-		}
-	}
+	maps.DeleteFunc(s.unused, func(name string, _ time.Time) bool { return !slices.Contains(names, name) })
 	for _, name := range names {
 		needed := slices.ContainsFunc(v.Images, func(i fsm.KeptImage) bool { return s.localName(i.Key) == name })
 		since, known := s.unused[name]

@@ -115,8 +115,7 @@ func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
 		spec.Private = spec.Protocol == ""
 	}
 	spec = Normalize(spec)
-	var invalid fsm.SpecError
-	if errors.As(Validate(spec), &invalid) {
+	if invalid, ok := errors.AsType[fsm.SpecError](Validate(spec)); ok {
 		for _, f := range invalid {
 			if !c.hasFault(f.Key) {
 				c.faults = append(c.faults, Fault{file, c.lineOf(f.Key, root.Line), f.String()})

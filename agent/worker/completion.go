@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -125,11 +126,9 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 			causes[c.ID] = causeUnwitnessed
 		}
 	}
-	for id, h := range ew.containers {
-		if now.Sub(h.updated) > exitEventRetention {
-			delete(ew.containers, id)
-		}
-	}
+	maps.DeleteFunc(ew.containers, func(_ string, h *containerHistory) bool {
+		return now.Sub(h.updated) > exitEventRetention
+	})
 	return causes
 }
 

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"orch/fsm"
@@ -70,11 +71,7 @@ func (o *rowOperation) superseded(row *fsm.Container) bool {
 
 // pruneRowStates drops the state of rows that are neither live nor busy.
 func (w *Worker) pruneRowStates(live func(rowKey) bool) {
-	for k, state := range w.rowStates {
-		if state.op == nil && !live(k) {
-			delete(w.rowStates, k)
-		}
-	}
+	maps.DeleteFunc(w.rowStates, func(k rowKey, state *rowState) bool { return state.op == nil && !live(k) })
 }
 
 func (w *Worker) rowState(k rowKey) *rowState {

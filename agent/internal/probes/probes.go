@@ -88,8 +88,7 @@ func (p *Service) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, err
 	} else {
 		err = p.Control.RunCheck(ctx, row, control.Check(r.Check))
 	}
-	var unhealthy *control.Unhealthy
-	if errors.As(err, &unhealthy) {
+	if unhealthy, ok := errors.AsType[*control.Unhealthy](err); ok {
 		code := cmp.Or(unhealthy.Code, fsm.CauseOther)
 		return api.ProbeResult{Reason: unhealthy.Reason, Code: code, Silent: unhealthy.Silent}, nil
 	}
