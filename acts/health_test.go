@@ -154,7 +154,7 @@ func TestHealthToleratesBusySQLite(t *testing.T) {
 	s := newTestService(t, Config{Data: dir})
 	s.stall.limit = time.Hour // a ping that merely times out must not be what fails the check
 	url := startServer(t, s).URL
-	other, err := sql.Open("sqlite", sqliteDSN(dir, 1000, true))
+	other, err := sql.Open("sqlite", sqliteDSN(dir, 1000))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,20 +81,16 @@ func (s *sqlStore) actSummary(ctx context.Context, id int64, maxChars int) (a ac
 // errNotOwner means that an act belongs to another user.
 var errNotOwner = errors.New("belongs to another user")
 
-// updateOwnedAct runs a statement on an act that owner must own, and gives its category a new
-// version.
-func (s *sqlStore) updateOwnedAct(ctx context.Context, id int64, owner, statement string, args ...any) error {
+// setCaption changes an act that owner must own, and gives its category a new version.
+func (s *sqlStore) setCaption(ctx context.Context, id int64, owner, caption string) error {
 	return s.writeTx(ctx, func(tx *sql.Tx) error {
 		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil {
 			return err
 		}
-		r, err := tx.ExecContext(ctx, s.rebind(statement), append([]any{id, owner}, args...)...)
+		r, err := tx.ExecContext(ctx,
+			s.rebind("UPDATE acts SET caption = ?3 WHERE id = ?1 AND username = ?2"), id, owner, caption)
 		return requireRowAffected(r, err, errNotOwner)
 	})
-}
-
-func (s *sqlStore) setCaption(ctx context.Context, id int64, owner, caption string) error {
-	return s.updateOwnedAct(ctx, id, owner, "UPDATE acts SET caption = ?3 WHERE id = ?1 AND username = ?2", caption)
 }
 
 func (s *sqlStore) vote(ctx context.Context, id int64, username string, up bool) (upvotes int64, err error) {

@@ -42,22 +42,21 @@ type sqliteStore struct {
 	lastAlive int64     // alive.at as of the last ping
 }
 
-func sqliteDSN(dir string, busyTimeoutMillis int, immediate bool) string {
+func sqliteDSN(dir string, busyTimeoutMillis int) string {
 	q := url.Values{"_pragma": {fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis), "journal_mode(WAL)", "synchronous(NORMAL)", "foreign_keys(1)"}}
-	if immediate { // take the write lock at BEGIN, so that a transaction never fails upgrading from a read
-		q.Set("_txlock", "immediate")
-	}
+	// Take the write lock at BEGIN, so that a transaction never fails upgrading from a read.
+	q.Set("_txlock", "immediate")
 	return "file:" + filepath.Join(dir, "acts.db") + "?" + q.Encode()
 }
 
 func openSQLite(ctx context.Context, dir string) (_ *sqliteStore, err error) {
 	s := &sqliteStore{dir: dir}
-	if s.db, err = openSQLitePool(sqliteDSN(dir, busyTimeout, true)); err != nil {
+	if s.db, err = openSQLitePool(sqliteDSN(dir, busyTimeout)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	s.db.SetMaxOpenConns(maxReaders)
 	s.db.SetMaxIdleConns(maxReaders)
-	if s.pinger, err = openSQLitePool(sqliteDSN(dir, pingBusyTimeout, true)); err != nil {
+	if s.pinger, err = openSQLitePool(sqliteDSN(dir, pingBusyTimeout)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	s.pinger.SetMaxOpenConns(1)

@@ -28,7 +28,7 @@ func (c *delayedConnector) Connect(ctx context.Context) (driver.Conn, error) {
 }
 
 func TestPoolCloseWaitsForOpeningConnections(t *testing.T) {
-	c, err := sqlite.NewConnector(sqliteDSN(t.TempDir(), busyTimeout, true))
+	c, err := sqlite.NewConnector(sqliteDSN(t.TempDir(), busyTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}

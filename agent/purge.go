@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"path/filepath"
 
 	"orch/agent/datadir"
@@ -92,7 +91,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			cfg.Addr = self.Addr
 		}
 	}
-	fw, err := network.NewFirewall(cfg.networkConfig(e), id.ClusterID, netip.Prefix{}, nil)
+	fw, err := network.NewFirewall(cfg.networkConfig(e), id.ClusterID)
 	if err == nil {
 		err = network.RemoveRules(ctx, fw)
 	}

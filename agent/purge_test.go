@@ -147,7 +147,7 @@ func TestPurgeRemovesFirewallRules(t *testing.T) {
 
 // installRules creates a node's rules as the daemon does, and leaves them in place.
 func installRules(ctx context.Context, cfg Config, cluster string) error {
-	fw, err := network.NewFirewall(cfg.networkConfig(nil), cluster, netip.Prefix{}, nil)
+	fw, err := network.NewFirewall(cfg.networkConfig(nil), cluster)
 	if err != nil {
 		return err
 	}

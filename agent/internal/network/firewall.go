@@ -83,8 +83,8 @@ func RemoveRules(ctx context.Context, fw *firewall.Firewall) error {
 }
 
 // NewFirewall returns the rules of a node without installing them.
-func NewFirewall(c Config, cluster string, discoveryBlock netip.Prefix, containers func() []netip.Addr) (*firewall.Firewall, error) {
-	cfg, err := firewallConfig(c, cluster, discoveryBlock, containers)
+func NewFirewall(c Config, cluster string) (*firewall.Firewall, error) {
+	cfg, err := firewallConfig(c, cluster, netip.Prefix{}, nil)
 	if err != nil {
 		return nil, err
 	}
