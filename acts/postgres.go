@@ -58,8 +58,12 @@ func poolConfig(dsn string) (*pgxpool.Config, error) {
 
 // outOfConnections reports whether the server refused a connection because it has too many.
 func outOfConnections(err error) bool {
-	var pgErr *pgconn.PgError
-	return errors.As(err, &pgErr) && pgErr.Code == "53300" // too_many_connections
+	return hasSQLState(err, "53300") // too_many_connections
+}
+
+func hasSQLState(err error, code string) bool {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pgErr.Code == code
 }
 
 // openPostgres connects to the database and migrates it. Errors never include the DSN, which
@@ -83,15 +87,10 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	s.db.SetMaxOpenConns(int(cfg.MaxConns) - 1)
 	s.db.SetMaxIdleConns(int(cfg.MaxConns) - 1)
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
-	s.isForeignKeyError = func(err error) bool {
-		var pgErr *pgconn.PgError
-		return errors.As(err, &pgErr) && pgErr.Code == "23503" // foreign_key_violation
-	}
-	s.isTooLongError = func(err error) bool {
-		var pgErr *pgconn.PgError
-		return errors.As(err, &pgErr) && pgErr.Code == "54000" // program_limit_exceeded
-	}
-	s.isDefiniteFailure = func(err error) bool { // nothing was sent, or the server reported a rollback
+	s.isForeignKeyError = func(err error) bool { return hasSQLState(err, "23503") } // foreign_key_violation
+	s.isTooLongError = func(err error) bool { return hasSQLState(err, "54000") }    // program_limit_exceeded
+	s.isDefiniteFailure = func(err error) bool {
+		// Nothing was sent, or the server reported a rollback.
 		var pgErr *pgconn.PgError
 		var connectErr *pgconn.ConnectError
 		return errors.As(err, &connectErr) || errors.As(err, &pgErr) && pgErr.SeverityUnlocalized == "ERROR"
