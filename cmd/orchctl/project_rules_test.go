@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/spf13/pflag"
@@ -335,4 +336,18 @@ func TestDownOfAnIsolatedProjectNeedsNoFile(t *testing.T) {
 	}
 	interceptRequests(t, respondAt("/v1/overview", `{"user":"ci","role":"deploy"}`))
 	wantRejectedWithoutChange(t, c.fakeLeader, "down -p live --volumes --yes", api.ErrForbidden.Error())
+}
+
+func TestDownRemovesAServiceThatTheNodeHadNotYetApplied(t *testing.T) {
+	c := serveTwoCopies(t, true)
+	var caughtUp atomic.Bool
+	lagging := respondAt("/v1/projects", `[{"name":"staging","services":[{"name":"staging-web"}]}]`)
+	interceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == "/v1/owners" {
+			caughtUp.Store(true)
+		}
+		return !caughtUp.Load() && lagging(w, r)
+	})
+	mustRun(t, "down", "-p", "staging", "--yes", "--wait", "30s")
+	wantServices(t, c.fakeLeader, "live/cache live/db:db-data live/web")
 }

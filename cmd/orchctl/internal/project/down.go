@@ -75,7 +75,8 @@ It also keeps each volume that no apply has recorded as the project's own.`,
 	})
 }
 
-func (a invocation) planDown(ctx context.Context, c *api.Client, volumes bool) (downPlan, error) {
+// planDown also reloads a.Project, from which runDown takes the services.
+func (a *invocation) planDown(ctx context.Context, c *api.Client, volumes bool) (downPlan, error) {
 	plan := downPlan{Project: a.Project.Name, Services: []string{}, Volumes: []string{}, Kept: []selection.KeptVolume{}}
 	if a.Project.PreviewOf != "" {
 		return plan, errIsPreview(a.Project.ProjectInfo)
