@@ -89,6 +89,8 @@ type codedError struct {
 	code CauseCode
 }
 
+func (e codedError) Unwrap() error { return e.error }
+
 // Errorf returns an error that will become a reason with this code.
 func (c CauseCode) Errorf(format string, args ...any) error {
 	return codedError{fmt.Errorf(format, args...), c}

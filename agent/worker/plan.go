@@ -115,7 +115,7 @@ func planStop(in planInput) rowAction {
 	default:
 		a.stop = []Container{*current}
 	}
-	code, reason := cmp.Or(in.state.exitCause, fsm.CauseRequested), cmp.Or(in.state.exitReason, "stopped as requested")
+	code, reason := cmp.Or(in.state.exitReasonCode, fsm.CauseRequested), cmp.Or(in.state.exitReason, "stopped as requested")
 	if in.row.Observed != fsm.Stopped {
 		a.report = in.observation(fsm.Stopped, code, reason)
 	}
@@ -164,7 +164,7 @@ func planMissing(in planInput, a rowAction) rowAction {
 	case state.exitReason == "" && in.restartsLocally():
 		return a.asLocalRestart(in)
 	case state.exitReason != "":
-		code, reason = state.exitCause, state.exitReason
+		code, reason = state.exitReasonCode, state.exitReason
 	case r.Observed == fsm.Running || state.started:
 		reason = "removed externally"
 	case r.Desired == fsm.Draining:

@@ -19,11 +19,11 @@ type rowState struct {
 	version rowVersion
 	desired fsm.Phase
 
-	adopted         bool          // it was found at startup, and that was logged
-	started         bool          // this process started it, so if it is missing it was removed
-	exitReason      string        // set once this version has exited; it is not started again
-	exitCause       fsm.CauseCode // of exitReason
-	portTakenReason string        // set if its port was in use
+	adopted         bool   // it was found at startup, and that was logged
+	started         bool   // this process started it, so if it is missing it was removed
+	exitReason      string // set once this version has exited; it is not started again
+	exitReasonCode  fsm.CauseCode
+	portTakenReason string // set if its port was in use
 	portRetryAt     time.Time
 
 	localRestarts  int       // restarts without a leader

@@ -58,8 +58,8 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 			return observed, nil
 		}
 	default:
-		state.exitReason, state.exitCause = truncateReason(w.views.View().Level, failure.reason), fsm.CauseCannotRun
-		observed.Phase, observed.Reason, observed.Code = fsm.Stopped, state.exitReason, state.exitCause
+		state.exitReason, state.exitReasonCode = truncateReason(w.views.View().Level, failure.reason), fsm.CauseCannotRun
+		observed.Phase, observed.Reason, observed.Code = fsm.Stopped, state.exitReason, state.exitReasonCode
 	}
 	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
 		"reason", observed.Reason)
