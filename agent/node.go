@@ -152,7 +152,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
-		ObserveReboot: n.reboots.Observe,
+		ObserveReboot: n.reboots.Observe, Reconciled: n.worker.Ready,
 		DialAddr: func(v *fsm.State, row fsm.Container) string {
 			addr, _ := routing.DialAddr(v, row, cfg.NodeID)
 			return addr

@@ -115,6 +115,9 @@ type Config struct {
 	Interval time.Duration // between health checks of a container
 	// DialAddr returns the address at which this node reaches a row.
 	DialAddr func(v *fsm.State, row fsm.Container) string
+	// Reconciled reports whether this node has compared its rows with its containers since it started.
+	// Until then, the address of such a row may be another container's. If it is nil, the node has.
+	Reconciled func() bool
 	// Dial connects to a row. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Exec runs a command in a container on this node until it exits or ctx is done. An error means

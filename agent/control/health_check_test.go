@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -188,6 +189,31 @@ func TestRolloutWithDefaultHealthPath(t *testing.T) {
 		if !strings.Contains(c.dump(), "GET /api/v1/_health returned 404; is health.path correct?") {
 			t.Error(c.dump())
 		}
+	})
+}
+
+// A container died while its orchd was down, and one that has the default path got its bridge address.
+func TestStaleAddressTeachesNoDefaultPath(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a")
+		defer c.startDefaultWorkers("a")()
+		_, stop := c.startLeader("a")
+		c.mustPropose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "site"}.WithDefaults()})
+		c.waitUntil(30*time.Second, "an application without the path", revisionIs(1, fsm.Good))
+		stop()
+
+		before, atAddress := c.generations(), c.net.container(rowAddr(c.View().Rows("acts")[0]))
+		atAddress.locked(func() { atAddress.hasDefaultPath = true })
+		var reconciled atomic.Bool
+		restarted := c.newControl("a")
+		restarted.cfg.Reconciled = reconciled.Load
+		defer runControl(t, restarted, true)()
+		c.holdsFor(3*time.Second, "the container stays", c.sameGenerations(before))
+
+		atAddress.locked(func() { atAddress.hasDefaultPath = false })
+		synctest.Wait()
+		reconciled.Store(true)
+		c.holdsFor(time.Minute, "a 404 is still healthy", c.sameGenerations(before))
 	})
 }
 

@@ -216,7 +216,11 @@ func (h *healthChecker) handleResult(r probeResult) {
 		return
 	}
 	w.unavailable = false
-	r.err = h.ignoreBrokenCheck(w, sv, h.defaultPaths.interpret(sv, w.row, r.err))
+	mayBeAnother := w.row.Node == h.cfg.Node && h.cfg.Reconciled != nil && !h.cfg.Reconciled()
+	if r.err != nil || !mayBeAnother { // its success would make every later 404 of this build a failure
+		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
+	}
+	r.err = h.ignoreBrokenCheck(w, sv, r.err)
 	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
 	h.scheduleNextProbe(w, sv, now, starting)
