@@ -31,7 +31,8 @@ type fakeAWS struct {
 	env          []string
 	ec2          testutil.EC2
 	ec2Addr      string
-	lastInstance int // number of the most recent instance
+	orchaws      string // built with the race detector
+	lastInstance int    // number of the most recent instance
 }
 
 // awsInstance is a machine that runs orchd and orchaws.
@@ -53,7 +54,10 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://"+testutil.ReserveAddr()) // a closed port
 	a.cluster = testcluster.New(binariesFor(t), testutil.TempDir(t), 0)
 	cleanUpCluster(t, a.cluster)
-	buildProgram(t, "../../cmd/orchaws")
+	a.orchaws = buildOnce(t, "orchaws", func() (string, error) {
+		binary := filepath.Join(binaries.Dir, "orchaws")
+		return binary, runBuild("../..", "env", "CGO_ENABLED=1", "go", "build", "-race", "-o", binary, "./cmd/orchaws")
+	})
 	return a
 }
 
@@ -70,7 +74,7 @@ func (a *fakeAWS) launch(ip string) *awsInstance {
 
 // command returns an orchaws command for this machine, with the fake systemctl in PATH.
 func (i *awsInstance) command(args ...string) *exec.Cmd {
-	argv := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "programs", "orchaws")}, args, []string{
+	argv := slices.Concat(i.Wrapper, []string{i.aws.orchaws}, args, []string{
 		"--notices=" + i.aws.bucket + "&prefix=notices/", "--snapshots=" + i.aws.bucket + "&prefix=snapshots/",
 		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s",
 		"--acts=" + filepath.Join(binaries.Dir, "context"),

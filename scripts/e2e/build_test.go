@@ -51,6 +51,15 @@ func useRaceDetector(t *testing.T) {
 	binariesFor(t) // builds them before the test sets its deadlines
 }
 
+// reportDataRace fails the test if a program's log has a report of the race detector.
+func reportDataRace(t *testing.T, logFile string) {
+	t.Helper()
+	log, err := os.ReadFile(logFile)
+	if i := strings.Index(string(log), "WARNING: DATA RACE"); err == nil && i >= 0 {
+		t.Errorf("%s:\n%.4000s", logFile, log[i:])
+	}
+}
+
 func binariesFor(t *testing.T) *testcluster.Binaries {
 	t.Helper()
 	if !raceTests.has(t) {

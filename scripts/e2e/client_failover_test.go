@@ -123,6 +123,7 @@ func (cn *cloudNetwork) checkServed(clients map[string][]string, d *testutil.DNS
 // clients wait in the seconds after the loss, with and without DNS failover.
 func TestDNSFailoverServesNewClients(t *testing.T) {
 	runParallelIdle(t)
+	useRaceDetector(t)
 	clients := clientCommands(t)
 	for _, failover := range []bool{true, false} {
 		if !failover && !testing.Verbose() {
@@ -164,6 +165,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 // clients are served there.
 func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	runParallelIdle(t)
+	useRaceDetector(t)
 	cn, d, a := newCloudNetwork(t), testutil.NewDNS(t), newFakeAWS(t)
 	cn.useDNS(d)
 	clients := clientCommands(t)

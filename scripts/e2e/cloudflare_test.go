@@ -106,6 +106,7 @@ func (c cloudflareCluster) waitForZone(txt int, nodes ...*testcluster.Node) {
 // records, gets both certificates and cleans up. Records return unchanged, and the wildcard is renewed.
 func TestCloudflareFailoverAndWildcards(t *testing.T) {
 	runParallelIdle(t)
+	useRaceDetector(t)
 	c := startCloudflareCluster(t)
 	server := testutil.ACMEWithNameServer(t, 45*time.Second, c.api.NameServer)
 	c.ctl(c.Nodes[0], "cert", "auto", server.Directory, "--ca", server.CA, "--agree")

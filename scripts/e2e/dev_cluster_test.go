@@ -51,7 +51,7 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 		os.WriteFile(filepath.Join(dir, "deploy/acts.yaml"), spec, 0o644), os.WriteFile(filepath.Join(dir, "Makefile"), makefile, 0o644))
 	makeArgs := []string{"make", "-s", "-o", "image"}
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
-		err = errors.Join(err, os.Link(filepath.Join(binaries.Dir, name), filepath.Join(dir, "bin", name)))
+		err = errors.Join(err, os.Link(filepath.Join(binariesFor(t).Dir, name), filepath.Join(dir, "bin", name)))
 		makeArgs = append(makeArgs, "-o", "bin/"+name)
 	}
 	if err != nil {
@@ -66,7 +66,12 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 
 // registerCleanup stops the cluster and removes its files when the test ends.
 func (c *devCluster) registerCleanup() {
+	requireScheduled(c.t)
 	c.t.Cleanup(func() {
+		logs, _ := filepath.Glob(filepath.Join(c.stateDir, "node*/orchd.log")) // the pattern is valid
+		for _, log := range logs {
+			reportDataRace(c.t, log)
+		}
 		if out, err := c.run(c.down); err != nil {
 			c.t.Errorf("%v\n%s", err, out)
 			return // keep the files for a manual cleanup
@@ -203,6 +208,7 @@ func (c *devCluster) checkSharedVolumeDir(nodes int) {
 // on no particular node.
 func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	dev := newClone(t, "process", 3)
 	dev.start()
 	ctx := stepContext(t, t.Context(), time.Minute)

@@ -137,11 +137,8 @@ func cleanUpCluster(t *testing.T, c *testcluster.Cluster) {
 				}
 			}
 		}
-		for _, n := range c.Nodes { // see useRaceDetector
-			log, err := os.ReadFile(n.LogFile())
-			if i := strings.Index(string(log), "WARNING: DATA RACE"); err == nil && i >= 0 {
-				t.Errorf("%s:\n%.4000s", n.ID, log[i:])
-			}
+		for _, n := range c.Nodes {
+			reportDataRace(t, n.LogFile())
 		}
 		os.RemoveAll(c.Dir)
 	})

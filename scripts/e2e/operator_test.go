@@ -16,6 +16,7 @@ import (
 // transfer, an invalid spec and a leave. No request through the remaining nodes may fail.
 func TestRoutineOperationsFailNoRequest(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 // update. A good version then passes.
 func TestFailedRequestsRollBackUpdate(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	image := testdataImage(t, "status")
 	c, ctx := startCluster(t, 3, "")
 	leader, err := c.Leader(ctx)

@@ -41,6 +41,7 @@ func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 // when that node rejoins with its disk.
 func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 2, testdataImage(t, "notes"))
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data}]"))
 	c.addNote("store", "first")

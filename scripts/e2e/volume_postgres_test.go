@@ -29,6 +29,7 @@ volumes: [{name: pg, target: /data}]
 // a new apply, and a leave.
 func TestPostgresKeepsAcknowledgedRows(t *testing.T) {
 	runParallel(t)
+	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, postgresImage(t))
 	checkOneServer := c.watchOneContainer("db")
 	if plan := c.apply(postgresSpec); !strings.Contains(plan, "pg") || !strings.Contains(plan, "cluster") {

@@ -120,6 +120,11 @@ func (c *Cluster) Down() error {
 		purging.Go(func() { errs[i] = n.purge() })
 	}
 	purging.Wait()
+	for _, n := range c.Nodes {
+		for _, release := range n.reservations {
+			release()
+		}
+	}
 	c.HTTP.CloseIdleConnections()
 	return errors.Join(errs...)
 }

@@ -45,6 +45,7 @@ type Node struct {
 	cluster *Cluster
 	nodeProcess
 	predecessors []nodeProcess // replaced processes that may still be draining connections
+	reservations []func()      // Cluster.Down releases them
 }
 
 // nodeProcess is one orchd process of a node.
@@ -146,7 +147,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Join(n.Dir, "data"), 0o700); err != nil {
 		return err
 	}
-	if err := n.assignServiceAddresses(); err != nil {
+	if err := n.reserveServiceAddresses(); err != nil {
 		return err
 	}
 	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)

@@ -47,6 +47,19 @@ func ReserveSubnet() string {
 	return subnet(pick("subnet", 100*256, func(i int) bool { return tryReserveSubnet(subnet(i)) }))
 }
 
+// ReserveServiceBlock returns the number of one of a machine's 32 blocks of service addresses, for a
+// node that does not avoid those of others. Nodes take blocks from the first on, so it is among the last.
+func ReserveServiceBlock() (number int, release func()) {
+	const first, count = 20, 12
+	var lock net.Listener
+	number = first + pick("block of service addresses", count, func(i int) bool {
+		var err error
+		lock, err = net.Listen("unix", fmt.Sprint("@orch-test-block-", first+i))
+		return err == nil
+	})
+	return number, func() { lock.Close() }
+}
+
 // pick returns a number below count that take accepts. It starts at random, so that a process rarely
 // gets what an earlier one has just released, and what its children may still be using.
 func pick(kind string, count int, take func(int) bool) int {
