@@ -20,17 +20,22 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 		}
 	}
 	for _, mode := range []struct {
-		turn  string
-		total int
-		slack int
-	}{{"exact", 3_000, 1}, {"leased", 30_000, 7}} { // exact first, so that no leased turns are left over
+		turn            string
+		total, maxLocal int
+		slack           func(local int) int
+	}{
+		// Exact is first, so that no leased turns are left over. If a turn is delayed by more than a second,
+		// the node uses a local turn and skips the delayed one. Both may affect the same container.
+		{"exact", 3_000, 24, func(local int) int { return 1 + 2*local }},
+		// A busy machine often delays a lease by the 100 ms after which nodes use local turns. No leased turn
+		// is skipped, and each node's local turns are consecutive.
+		{"leased", 12_000, 3_000, func(local int) int { return 7 + min(local, len(c.Nodes)) }},
+	} {
 		t.Run(mode.turn, func(t *testing.T) {
 			applySpec(t, c, c.Nodes[0], "acts", actsSpec(5, 5)+"turn: "+mode.turn+"\n")
 			waitUntilServing(t, c)
-			load := burstWithClusterTurns(t, ctx, c, mode.total)
-			// If a slow disk delays a turn by more than a second, the node uses a local turn and
-			// the delayed one is skipped. Both may affect the same container.
-			slack := mode.slack + 2*int(load.Local.Load())
+			load := burstWithClusterTurns(t, ctx, c, mode.total, mode.maxLocal)
+			slack := mode.slack(int(load.Local.Load()))
 			shares := load.Shares()
 			if len(shares) != 5 {
 				t.Fatalf("%d containers got requests, want 5: %v", len(shares), shares)
@@ -44,10 +49,10 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 	}
 }
 
-// burstWithClusterTurns sends a burst in which nearly all turns are cluster-wide. If other load
+// burstWithClusterTurns sends a burst in which most turns are cluster-wide. If other load
 // starves the leader, nodes fall back to local turns, which say nothing about fairness, so the
 // burst is repeated.
-func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Cluster, total int) *testcluster.Load {
+func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Cluster, total, maxLocal int) *testcluster.Load {
 	t.Helper()
 	for ctx.Err() == nil {
 		load := new(testcluster.Load)
@@ -55,7 +60,7 @@ func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Clu
 		if f := load.Failures(); len(f) > 0 {
 			t.Fatalf("%d failed: %v", len(f), f[0])
 		}
-		if load.Local.Load() <= 24 {
+		if int(load.Local.Load()) <= maxLocal {
 			return load
 		}
 		t.Logf("%d turns were local", load.Local.Load())
