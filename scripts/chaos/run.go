@@ -112,7 +112,7 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 func (r *caseRun) chooseTargets(seed uint64) error {
 	ctx, cancel := context.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
-	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
+	err := testcluster.PollEvery(ctx, 50*time.Millisecond, func() error {
 		for m, watcher := range r.watchers {
 			if sample := watcher.last(); sample.At == 0 || sample.Fault != "" {
 				return fmt.Errorf("no sample from %s: %s", m.Instance, sample.Fault)
@@ -140,7 +140,7 @@ func (r *caseRun) chooseTargets(seed uint64) error {
 func (r *caseRun) waitForLeader() (leader *machines.Machine, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
-	err = testcluster.Poll(ctx, 50*time.Millisecond, func() error {
+	err = testcluster.PollEvery(ctx, 50*time.Millisecond, func() error {
 		newest := uint64(0)
 		for m, watcher := range r.watchers {
 			if sample := watcher.last(); sample.IsLeader && sample.Applied >= newest && sample.At > r.lastInjection(m) && nowMicros()-sample.At < time.Second.Microseconds() && !r.isLost(m.IP) {

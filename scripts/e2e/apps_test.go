@@ -15,14 +15,16 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"orch/scripts/testcluster"
 	"orch/scripts/testutil"
 )
 
-// applicationsImage builds an image with third-party Debian packages and returns its name. The
-// build takes minutes, so the image is kept for the next run. Its duration depends on the mirror
-// and the load, so only the test's own deadline limits it.
-func applicationsImage(t *testing.T, packages ...string) string {
+// applicationsImage starts to build an image with third-party Debian packages, and returns a function
+// that waits for its name. The build takes minutes, so the image is kept for the next run. Its duration
+// depends on the mirror and the load, so only the test's own deadline limits it.
+func applicationsImage(t *testing.T, packages ...string) (wait func() string) {
 	t.Helper()
 	if binaries.Engine != "docker" {
 		t.Skip("no Docker Engine")
@@ -30,26 +32,29 @@ func applicationsImage(t *testing.T, packages ...string) string {
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		t.Skip("no mmdebstrap: apt-get install mmdebstrap")
 	}
-	ctx := t.Context()
 	args := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"",
 		"--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
 	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(args, " "))))
-	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
+	file := filepath.Join(testutil.TempDir(t), "apps.tar")
+	var build errgroup.Group
+	build.Go(func() error {
+		if _, err := testcluster.Docker(t.Context(), "image", "inspect", image); err == nil {
+			return nil
+		}
+		if out, err := exec.CommandContext(t.Context(), "mmdebstrap", append(args, file)...).CombinedOutput(); err != nil {
+			return fmt.Errorf("mmdebstrap: %w\n%s", err, out)
+		}
+		_, err := testcluster.Docker(t.Context(), "import", file, image)
+		return errors.Join(err, os.Remove(file))
+	})
+	return func() string {
+		t.Helper()
+		if err := build.Wait(); err != nil {
+			t.Fatal(err)
+		}
 		return image
 	}
-	file := filepath.Join(testutil.TempDir(t), "apps.tar")
-	mustRun := func(name string, args ...string) {
-		if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", name, err, out)
-		}
-	}
-	mustRun("mmdebstrap", append(args, file)...)
-	mustRun("docker", "import", file, image)
-	if err := os.Remove(file); err != nil {
-		t.Fatal(err)
-	}
-	return image
 }
 
 // The files that a user would write for each application. IMAGE contains all of them.
@@ -125,10 +130,10 @@ private: true
 
 // Unmodified applications run from ordinary spec files and find each other by name on any node.
 func TestThirdPartyApplications(t *testing.T) {
-	runParallel(t)
-	image := applicationsImage(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server",
+	built := applicationsImage(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server",
 		"etcd-client", "git")
-	pictures := t.TempDir()
+	runParallel(t)
+	image, pictures := built(), t.TempDir()
 	c, ctx := startCluster(t, 3, "", "--allow-mount="+pictures)
 	for path, text := range map[string]string{filepath.Join(c.Dir, "hits.py"): hitsScript, filepath.Join(pictures, "one"): "a picture"} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {

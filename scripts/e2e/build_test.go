@@ -87,7 +87,8 @@ func copyProgram(t *testing.T, pkg, to string) {
 	}
 }
 
-// buildRelease builds the orchd of an earlier release.
+// buildRelease builds the orchd of an earlier release. Call it before runParallel, so that the compiler
+// starves no other test.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	return buildReleasedProgram(t, commit, "orchd")

@@ -126,7 +126,7 @@ func deployForRestore(c *volumeCluster, dir string) (imageID string) {
 	imageID, err := testcluster.Docker(c.ctx, "build", "-q", "-t", c.image+"-app", filepath.Join(dir, "image"))
 	c.must(err)
 	imageID = strings.TrimSpace(imageID)
-	c.t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", imageID) })
+	c.t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", imageID, c.image+"-app") })
 	c.ctl("project", "create", "shop", "--host", "shop.test")
 	for _, project := range []string{"blog", "shop"} {
 		write(project+"/compose.yaml", strings.ReplaceAll(restoredFile, "PROJECT", project))

@@ -83,7 +83,7 @@ func timeRepair(t *testing.T, ctx context.Context, n *testcluster.Node, service 
 		_, err = testcluster.Docker(ctx, "kill", id)
 	}
 	if err == nil {
-		err = testcluster.Poll(stepContext(t, ctx, time.Minute), 5*time.Millisecond, func() error {
+		err = testcluster.PollEvery(stepContext(t, ctx, time.Minute), 5*time.Millisecond, func() error {
 			rows, err := n.PS(ctx)
 			if !slices.ContainsFunc(rows, func(r testcluster.Row) bool { return r.Service == service && r.Generation > old.Generation && r.Status }) {
 				return fmt.Errorf("%s has not been repaired: %v", service, err)

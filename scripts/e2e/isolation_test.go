@@ -153,8 +153,8 @@ func TestStagingCannotCallProduction(t *testing.T) {
 // No call between the projects of the third release fails in the upgrade, and isolating one names
 // the calls that it would cut.
 func TestUpgradeKeepsCallsBetweenProjects(t *testing.T) {
-	runParallelIdle(t)
 	orchd := buildRelease(t, thirdRelease)
+	runParallelIdle(t)
 	c := startCallerCluster(t, 2, func(n *testcluster.Node) {
 		manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 		if err != nil {

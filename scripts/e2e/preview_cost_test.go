@@ -72,7 +72,7 @@ func TestWakeCost(t *testing.T) {
 	for range 5 {
 		began := time.Now()
 		compose("up", "--detach")
-		c.must(testcluster.Poll(c.ctx, 5*time.Millisecond, func() error {
+		c.must(testcluster.PollEvery(c.ctx, 5*time.Millisecond, func() error {
 			_, err := requestNotes(c.ctx, client, c.via.IP+":18000", "a-shop", "")
 			return err
 		}))

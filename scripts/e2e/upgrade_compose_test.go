@@ -41,8 +41,9 @@ type releasedProject struct {
 
 func deployWithRelease(t *testing.T, release string) *releasedProject {
 	t.Helper()
-	image := testdataImage(t, "owner")
 	orchd, orchctl := buildRelease(t, release), buildReleasedProgram(t, release, "orchctl")
+	runParallelIdle(t)
+	image := testdataImage(t, "owner")
 	c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = orchd, []string{"--registries=off"} })
 	p := &releasedProject{upgradeScenario: &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0]}, orchctl: orchctl}
 	var err error
@@ -88,7 +89,6 @@ func (p *releasedProject) checkSameContainers() {
 // A project that the third release deployed keeps its containers through the upgrade, whichever
 // orchctl applies the unchanged file through whichever node.
 func TestUpgradeKeepsComposeProject(t *testing.T) {
-	runParallelIdle(t)
 	p := deployWithRelease(t, thirdRelease)
 	p.upgradeFirstNode()
 	suspended, err := p.cluster.WriteSpec("report", "name: report\nimage: IMAGE\nprivate: true\njobs: {a: {schedule: '@daily', command: [a], suspend: true}}\n")
@@ -103,7 +103,6 @@ func TestUpgradeKeepsComposeProject(t *testing.T) {
 
 // The same holds for the fourth release, and its containers then survive a mistake in their checks.
 func TestUpgradeFromFourthRelease(t *testing.T) {
-	runParallelIdle(t)
 	p := deployWithRelease(t, fourthRelease)
 	p.upgradeFirstNode()
 	p.finishUpgrade()

@@ -25,8 +25,8 @@ const (
 // need `upgrade --finish`, which needs every node to be upgraded. After that, a node of the first
 // release exits with instructions.
 func TestUpgradeFromFirstRelease(t *testing.T) {
-	runParallelIdle(t)
 	releasedBinary := buildRelease(t, firstRelease)
+	runParallelIdle(t)
 	ctx := stepContext(t, t.Context(), 5*time.Minute)
 	dir, err := os.MkdirTemp("", "e2e")
 	if err != nil {

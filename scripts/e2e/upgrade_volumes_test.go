@@ -32,13 +32,13 @@ type upgradeScenario struct {
 // 1, "deleted" has left only its data, "plain" has no scale settings, and "acts" is
 // deploy/acts.yaml with data on both nodes.
 func TestUpgradeAdoptsVolumes(t *testing.T) {
+	built := map[string]string{firstRelease: buildRelease(t, firstRelease), secondRelease: buildRelease(t, secondRelease)}
 	t.Parallel()
 	// The first release never queries registries and has no flag for that.
 	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {
 		t.Run(release, func(t *testing.T) {
 			runParallelIdle(t)
-			binary := buildRelease(t, release)
-			c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = binary, flags })
+			c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = built[release], flags })
 			s := &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0], files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()
 			before := s.containers(4)

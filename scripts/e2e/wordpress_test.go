@@ -27,7 +27,7 @@ func TestWordPress(t *testing.T) {
 		t.Skip("takes several minutes: run make test-wordpress")
 	}
 	runParallel(t)
-	image := applicationsImage(t, "wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "mariadb-server")
+	image := applicationsImage(t, "wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "mariadb-server")()
 	c := newVolumeCluster(t, 3, image)
 	// The second site publishes a port that a container of the first one has by then.
 	sites := []*wordPressSite{startWordPress(c, "blog", "8080"), startWordPress(c, "shop", "8001", "--separate")}

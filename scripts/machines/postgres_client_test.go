@@ -153,7 +153,7 @@ func (c *databaseClient) run(ctx context.Context, all []*machines.Machine) {
 }
 
 func repeat(ctx context.Context, interval time.Duration, f func(context.Context)) {
-	_ = testcluster.Poll(ctx, interval, func() error { // ends only with ctx
+	_ = testcluster.PollEvery(ctx, interval, func() error { // ends only with ctx
 		ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 		defer cancel()
 		f(ctx)

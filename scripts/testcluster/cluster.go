@@ -148,27 +148,6 @@ func (n *Node) purge() error {
 	return err
 }
 
-// ErrExited is wrapped by errors that waiting cannot fix.
-var ErrExited = errors.New("exited")
-
-// Poll calls f at each interval until it returns nil or ErrExited. If ctx is done first, Poll
-// returns the last error.
-func Poll(ctx context.Context, interval time.Duration, f func() error) error {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil || errors.Is(err, ErrExited) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("gave up waiting: %w", err)
-		case <-tick.C:
-		}
-	}
-}
-
 // Docker runs the docker command, for example to inject a fault.
 func Docker(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "docker", args...).CombinedOutput()

@@ -144,7 +144,7 @@ func waitUntilStable(ctx context.Context, c *testcluster.Cluster, rows int) erro
 func waitForRow(ctx context.Context, n *testcluster.Node, number int, matches func(testcluster.Row) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return testcluster.Poll(ctx, 5*time.Millisecond, func() error {
+	return testcluster.PollEvery(ctx, 5*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
 		if err != nil {
 			return err
@@ -221,7 +221,7 @@ func killLeader(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Dura
 	leader.Kill()
 	wait, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	err = testcluster.Poll(wait, 5*time.Millisecond, func() error {
+	err = testcluster.PollEvery(wait, 5*time.Millisecond, func() error {
 		events, err := other.Events(wait)
 		if err != nil {
 			return err
