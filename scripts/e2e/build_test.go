@@ -49,6 +49,7 @@ func useRaceDetector(t *testing.T) {
 	t.Helper()
 	raceTests.add(t)
 	binariesFor(t) // builds them before the test sets its deadlines
+	limitHeavyTests(t)
 }
 
 // reportDataRace fails the test if a program's log has a report of the race detector.

@@ -11,8 +11,9 @@ import (
 // own slots, because with -parallel alone they would either occupy the busy tests' slots or run
 // last.
 var (
-	busySlots = make(chan struct{}, 4)
-	idleSlots = make(chan struct{}, 2)
+	busySlots  = make(chan struct{}, 3)
+	idleSlots  = make(chan struct{}, 2)
+	heavySlots = make(chan struct{}, 3) // in addition to one of the others
 )
 
 // runParallel runs a test in parallel with a limited number of others.
@@ -25,6 +26,13 @@ func runParallel(t *testing.T) {
 func runParallelIdle(t *testing.T) {
 	t.Helper()
 	acquireSlot(t, idleSlots)
+}
+
+// limitHeavyTests waits until few other tests use the race detector or flood their nodes. More of
+// them at once would cost the clusters their leaders.
+func limitHeavyTests(t *testing.T) {
+	heavySlots <- struct{}{}
+	t.Cleanup(func() { <-heavySlots })
 }
 
 // aloneReason is why a test cannot run beside others.

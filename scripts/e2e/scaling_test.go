@@ -13,6 +13,7 @@ import (
 // and ±1 with exact turns.
 func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 	runParallel(t)
+	limitHeavyTests(t)
 	c, ctx := startCluster(t, 3, actsSpec(5, 5)+"turn: exact\n")
 	for _, n := range c.Nodes {
 		if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 5); err != nil {

@@ -238,6 +238,7 @@ func metricValue(t *testing.T, n *testcluster.Node, name string) float64 {
 // may leak.
 func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	runParallel(t)
+	limitHeavyTests(t)
 	// The disk that the three nodes share may stall for longer than the lan profile's election
 	// timeout.
 	c, ctx := startCluster(t, 3, actsSpec(2, 2), "--profile=cloud")
