@@ -61,8 +61,8 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 	}
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
-		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until), Reason: c.Reason,
-			Tried: timeOf(c.TriedAt), By: c.By}
+		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until),
+			Reason: c.Reason, Tried: timeOf(c.TriedAt), By: c.By}
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
 			i.Next = timeOf(v.ACME.NextOrder(c))
 		}

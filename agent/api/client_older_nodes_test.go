@@ -110,7 +110,8 @@ func TestResponsesOfAnOlderNodeGetCodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := []fsm.Cause{o.Status.Pending[0].Cause, o.Status.Pending[1].Cause, {Code: o.Containers[0].Code}, {Code: o.Containers[1].Code}}
+	got := []fsm.Cause{o.Status.Pending[0].Cause, o.Status.Pending[1].Cause, {Code: o.Containers[0].Code},
+		{Code: o.Containers[1].Code}}
 	want := []fsm.Cause{{Code: fsm.CauseRollOut, Service: "web"}, {Code: fsm.CauseOther}, {Code: fsm.CauseCannotRun}, {Code: fsm.CauseOther}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("causes = %+v, want %+v", got, want)

@@ -17,7 +17,9 @@ const imageVolumesTimeout = 10 * time.Second
 
 // planImage resolves the spec's image, and returns Plan.ImageVolumes and a note for each VOLUME that is
 // not backed by a volume of the spec.
-func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image ResolvedImage, unused, notes []string, err error) {
+func (s *Server) planImage(
+	r *http.Request, submitted *fsm.Spec,
+) (image ResolvedImage, unused, notes []string, err error) {
 	image, err = s.resolveImage(r, submitted)
 	spec := *submitted
 	reader := s.backend.ImageVolumes
@@ -41,7 +43,9 @@ func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image Resolved
 }
 
 // readImageVolumes returns the VOLUMEs of an image. The result is nil only if they are unknown.
-func readImageVolumes(ctx context.Context, reader ImageVolumeReader, name string, image ResolvedImage) ([]string, error) {
+func readImageVolumes(
+	ctx context.Context, reader ImageVolumeReader, name string, image ResolvedImage,
+) ([]string, error) {
 	paths, err := reader.ImageVolumes(ctx, name, image)
 	readable := image.ID != "" || image.Digest != "" && image.Note == "" // from the engine or the registry
 	if err != nil || len(paths) == 0 && !readable {

@@ -179,7 +179,8 @@ func (s *Server) createProject(w http.ResponseWriter, r *http.Request, p NewProj
 func (s *Server) setProject(w http.ResponseWriter, r *http.Request, change ProjectChange) {
 	err := s.changeProject(r, func(c *fsm.PutProject) {
 		to := &c.Settings
-		to.Hosts, to.Ports, to.CallAll = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports), *cmp.Or(change.CallAll, &to.CallAll)
+		to.Hosts, to.Ports = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports)
+		to.CallAll = *cmp.Or(change.CallAll, &to.CallAll)
 		change.Previews.applyTo(&to.Previews)
 	})
 	reply(w, struct{}{}, err)

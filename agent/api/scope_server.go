@@ -92,8 +92,12 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 		ClusterID: all.ClusterID, Leader: all.Leader, Term: all.Term, CommitIndex: all.CommitIndex, Quorum: all.Quorum,
 		TurnMode: all.TurnMode, WireGuard: all.WireGuard, Upgrade: all.Upgrade, Votes: all.Votes, Nodes: slices.Clone(all.Nodes),
 		Services: slices.DeleteFunc(slices.Clone(all.Services), func(sv ServiceStatus) bool { return !a.HasService(sv.Name) }),
-		Pending:  slices.DeleteFunc(slices.Clone(all.Pending), func(p Pending) bool { return !a.ConcernsAction(p.Cause) }),
-		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool { return !a.Concerns(i.subject()) }),
+		Pending: slices.DeleteFunc(slices.Clone(all.Pending), func(p Pending) bool {
+			return !a.ConcernsAction(p.Cause)
+		}),
+		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool {
+			return !a.Concerns(i.subject())
+		}),
 	}
 	// A note on backups lists the volumes of all projects, so the scope gets its own in its place.
 	backups := plan.BackupNotes(s.state.StateReader.View().WithoutPreviews(), a.OwnsVolume)

@@ -136,7 +136,9 @@ func TestScopedUserSeesThatOtherProjectsTakeUpRoom(t *testing.T) {
 		"field":            {State: n, Status: n, Unplaced: crowdedNode{}},
 		"method of Status": {State: n, Status: crowdedNode{n}},
 	} {
-		s := New(backend, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
+		s := New(backend, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity {
+			return stagingAdmin
+		}))
 		body := requestAs(s.routes(), "", "GET /v1/ps?all=1").Body.String()
 		if !strings.Contains(body, "2 services") || strings.Contains(body, "prod") {
 			t.Errorf("%s: rows = %s, want only staging-db, judged against both services", name, body)

@@ -39,7 +39,8 @@ func newTestQuorum(t *testing.T) *testQuorum {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := newStoppedMember(t, Config{NodeID: id}, fsm.NewStore())
 		addr := testutil.ReserveAddr() // the others still dial it after the node has stopped
-		if n.Raft, err = consensus.Open(consensus.Config{ID: id, Addr: addr, Dir: filepath.Join(testutil.TempDir(t), id), Timings: timings}, fsm.NewStore()); err != nil {
+		if n.Raft, err = consensus.Open(consensus.Config{ID: id, Addr: addr,
+			Dir: filepath.Join(testutil.TempDir(t), id), Timings: timings}, fsm.NewStore()); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { closeLog(t, n.Raft) })

@@ -17,7 +17,8 @@ func marksOf(r fsm.Revision) fsm.SpecMarks {
 	}
 	s := r.Spec
 	compose := s.Project != "" && s.ReadOnly != nil && (s.Init != nil || s.DefaultsLevel == 0)
-	return fsm.SpecMarks{Compose: compose, GuessedCheck: compose && time.Duration(s.Health.Silence) == guessedCheckDelay}
+	guessed := compose && time.Duration(s.Health.Silence) == guessedCheckDelay
+	return fsm.SpecMarks{Compose: compose, GuessedCheck: guessed}
 }
 
 // guessedCheckDelay is how long a container may fail a guessed check before it is replaced. It is the

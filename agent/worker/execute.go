@@ -247,7 +247,8 @@ func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Obse
 	}
 	state.sent, state.sentAt = o, time.Now()
 	if o.Phase == fsm.Stopped && err == nil {
-		state.exitReason, state.exitReasonCode, state.exitReported = o.Reason, o.Code, rowVersion{o.Created, o.Generation}
+		state.exitReason, state.exitReasonCode = o.Reason, o.Code
+		state.exitReported = rowVersion{o.Created, o.Generation}
 	}
 	return nil
 }

@@ -26,7 +26,8 @@ func TestTruncatedReasonKeepsItsEnd(t *testing.T) {
 
 func TestLongReasonStaysWholeFromLevel18(t *testing.T) {
 	reason := "can not run on n1: pull shop:1: " + strings.Repeat("wrapped error: ", 20) + "connection refused"
-	if got := (planInput{row: &fsm.Container{}, level: 18}).observation(fsm.Stopped, fsm.CauseOther, reason).Reason; got != reason {
+	input := planInput{row: &fsm.Container{}, level: 18}
+	if got := input.observation(fsm.Stopped, fsm.CauseOther, reason).Reason; got != reason {
 		t.Errorf("reason = %q, want %q", got, reason)
 	}
 }

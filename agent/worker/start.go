@@ -58,7 +58,8 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 			return observed, nil
 		}
 	default:
-		state.exitReason, state.exitReasonCode = truncateReason(w.views.View().Level, failure.reason), fsm.CauseCannotRun
+		state.exitReason = truncateReason(w.views.View().Level, failure.reason)
+		state.exitReasonCode = fsm.CauseCannotRun
 		observed.Phase, observed.Reason, observed.Code = fsm.Stopped, state.exitReason, state.exitReasonCode
 	}
 	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,

@@ -78,7 +78,8 @@ func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
 		Context: a.connector.Context, ByAddr: a.connector.Addr != ""}
 	if b := a.connector.ActiveBundle; b != nil {
 		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.Client, true
-		if public, _ := connection.ResolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) { // the API ports may be closed to this user
+		// The API ports may be closed to this user.
+		if public, _ := connection.ResolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) {
 			cfg.Addrs, cfg.Remote = append(cfg.Addrs[:1], public...), false
 		}
 		cfg.User, cfg.Role, cfg.Expires = b.Name, b.Role, b.Until

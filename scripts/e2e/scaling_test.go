@@ -53,7 +53,9 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 // burstWithClusterTurns sends a burst in which most turns are cluster-wide. If other load
 // starves the leader, nodes fall back to local turns, which say nothing about fairness, so the
 // burst is repeated.
-func burstWithClusterTurns(t *testing.T, ctx context.Context, c *testcluster.Cluster, total, maxLocal int) *testcluster.Load {
+func burstWithClusterTurns(
+	t *testing.T, ctx context.Context, c *testcluster.Cluster, total, maxLocal int,
+) *testcluster.Load {
 	t.Helper()
 	for ctx.Err() == nil {
 		load := new(testcluster.Load)

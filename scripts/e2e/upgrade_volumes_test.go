@@ -32,7 +32,8 @@ type upgradeScenario struct {
 // 1, "deleted" has left only its data, "plain" has no scale settings, and "acts" is
 // deploy/acts.yaml with data on both nodes.
 func TestUpgradeAdoptsVolumes(t *testing.T) {
-	built := map[string]string{firstRelease: buildRelease(t, firstRelease), secondRelease: buildRelease(t, secondRelease)}
+	built := map[string]string{firstRelease: buildRelease(t, firstRelease),
+		secondRelease: buildRelease(t, secondRelease)}
 	t.Parallel()
 	// The first release never queries registries and has no flag for that.
 	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {

@@ -18,7 +18,8 @@ func checkNoReasonMatching(t *sourceTree) (found []finding) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
-			if call, ok := n.(*ast.CallExpr); ok && f.matchesText(call) && slices.ContainsFunc(call.Args, isReasonField) {
+			if call, ok := n.(*ast.CallExpr); ok && f.matchesText(call) &&
+				slices.ContainsFunc(call.Args, isReasonField) {
 				found = append(found, f.findingAt(call, "decide by the code beside this text; see fsm.Cause"))
 			}
 			return true

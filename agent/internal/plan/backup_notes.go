@@ -31,7 +31,8 @@ func BackupNotes(v *fsm.State, include func(key string) bool) (notes []fsm.Coded
 			unprotected = append(unprotected, r.Name())
 		case b.Standby.ID != 0 && !slices.ContainsFunc(v.Volumes, func(other fsm.VolumeRecord) bool {
 			// A dump is safe enough next to one replica if another is elsewhere.
-			return other.Name() == r.Name() && v.BackupKey(other.Key) == b.Key && !v.SameLocation(other.Node, b.Standby.Node)
+			return other.Name() == r.Name() && v.BackupKey(other.Key) == b.Key &&
+				!v.SameLocation(other.Node, b.Standby.Node)
 		}):
 			sameDisk = append(sameDisk, b.Key)
 		}

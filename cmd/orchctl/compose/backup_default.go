@@ -133,6 +133,7 @@ func (cr *converter) noteMisplacedBackup(n *yaml.Node, at []string, included boo
 		default:
 			continue
 		}
-		cr.notes = append(cr.notes, note{line: key.Line, key: dottedPath(append(slices.Clone(at), key.Value)), text: text})
+		cr.notes = append(cr.notes, note{line: key.Line, key: dottedPath(append(slices.Clone(at), key.Value)),
+			text: text})
 	}
 }

@@ -56,12 +56,13 @@ A node's records are removed while it is down or drained, and restored when it s
 				}
 				s, err := c.DNS(ctx)
 				if wait > 0 {
-					err = await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).DNS, func(now api.DNSStatus) (string, error) {
+					progress := func(now api.DNSStatus) (string, error) {
 						if s = now; !s.Checked {
 							return "the token is stored, but the leader has not read the zones yet", nil
 						}
 						return "", nil
-					})
+					}
+					err = await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).DNS, progress)
 				}
 				if err != nil {
 					return err

@@ -27,7 +27,9 @@ func Stopped(ctx context.Context, session *cli.Session, c *api.Client, name stri
 // Started waits until a container of a service has stayed healthy, or until all have completed.
 func Started(ctx context.Context, session *cli.Session, c *api.Client, name string, limit time.Duration) (completed bool, err error) {
 	watch := newStartWatch()
-	err = Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) { return watch.check(watchService(o, name)) })
+	err = Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
+		return watch.check(watchService(o, name))
+	})
 	return watch.completed, err
 }
 

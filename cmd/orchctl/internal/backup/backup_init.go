@@ -76,7 +76,9 @@ func (a Commands) backupInitCommand() *cobra.Command {
 				request.Export = &export
 			}
 			run := func() error {
-				return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error { return a.initBackups(ctx, c, request) })
+				return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
+					return a.initBackups(ctx, c, request)
+				})
 			}
 			request.NoCreate = access.passwordFile != "" && !yes && cli.StdinIsTerminal(cmd)
 			var question string
@@ -121,7 +123,9 @@ func (r *repositoryFlags) add(cmd *cobra.Command) {
 }
 
 // repositoryRequest reads the files that the flags name.
-func (a Commands) repositoryRequest(cmd *cobra.Command, repository string, r repositoryFlags) (api.BackupInitRequest, error) {
+func (a Commands) repositoryRequest(
+	cmd *cobra.Command, repository string, r repositoryFlags,
+) (api.BackupInitRequest, error) {
 	request := api.BackupInitRequest{Repository: repository, InstanceRole: r.instanceRole}
 	err := a.readBackupSecrets(&request, cmd.InOrStdin(), r.passwordFile, r.credentialsFile)
 	if err == nil {
@@ -130,7 +134,9 @@ func (a Commands) repositoryRequest(cmd *cobra.Command, repository string, r rep
 	return request, err
 }
 
-func (a Commands) readBackupSecrets(request *api.BackupInitRequest, stdin io.Reader, passwordFile, credentialsFile string) error {
+func (a Commands) readBackupSecrets(
+	request *api.BackupInitRequest, stdin io.Reader, passwordFile, credentialsFile string,
+) error {
 	location, err := restic.ParseLocation(request.Repository)
 	if err != nil {
 		return err

@@ -40,7 +40,9 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 			if err != nil {
 				return err
 			}
-			status.Volumes = slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool { return a.Project.HidesVolume(v.Name) })
+			status.Volumes = slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool {
+				return a.Project.HidesVolume(v.Name)
+			})
 			status.Losses = a.visibleLosses(status.Losses)
 			addStageErrors(status.Volumes, volumes)
 			if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {

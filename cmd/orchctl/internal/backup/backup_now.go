@@ -34,7 +34,9 @@ would still cost. With -p, it leaves out the volumes of other projects. Ctrl-C o
 	}
 	await.AddFlag(cmd, &wait, 6*time.Hour, "everything is stored")
 	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
-		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error { return a.backUpEverything(ctx, cmd, c, wait) })
+		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
+			return a.backUpEverything(ctx, cmd, c, wait)
+		})
 	})
 }
 
@@ -49,7 +51,9 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 	}
 	var failures []error
 	requests := map[string]api.BackupRequest{}
-	volumes := slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool { return a.Project.HidesVolume(v.Name) })
+	volumes := slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool {
+		return a.Project.HidesVolume(v.Name)
+	})
 	for _, v := range volumes {
 		// A second request would pause the containers again, but it also ends the delay after a failure.
 		if _, requested := requests[v.Name]; requested && v.Error == "" {
@@ -94,8 +98,10 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 	}))...)
 }
 
-func (a invocation) awaitExport(cmd *cobra.Command, c *api.Client, result *api.ExportStatus, deadline time.Time, wait time.Duration) error {
-	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, (*api.Client).Export, func(status *api.ExportStatus) (string, error) {
+func (a invocation) awaitExport(
+	cmd *cobra.Command, c *api.Client, result *api.ExportStatus, deadline time.Time, wait time.Duration,
+) error {
+	progress := func(status *api.ExportStatus) (string, error) {
 		if status == nil {
 			return "", errors.New("exports were turned off")
 		}
@@ -106,7 +112,8 @@ func (a invocation) awaitExport(cmd *cobra.Command, c *api.Client, result *api.E
 			return "", errors.New(status.Error)
 		}
 		return "", nil
-	})
+	}
+	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, (*api.Client).Export, progress)
 	if err != nil {
 		return fmt.Errorf("store the export: %w", err)
 	}

@@ -58,7 +58,9 @@ func (a Commands) backupRestoreCommand() *cobra.Command {
 				return err
 			}
 			request.Project, _ = a.ExplicitProject()
-			return a.WithSlowClient(cmd, restorePlanWait, func(ctx context.Context, c *api.Client) error { return a.restoreCluster(ctx, cmd, c, request, o) })
+			return a.WithSlowClient(cmd, restorePlanWait, func(ctx context.Context, c *api.Client) error {
+				return a.restoreCluster(ctx, cmd, c, request, o)
+			})
 		},
 	}
 	access.add(cmd)
@@ -75,7 +77,9 @@ func (a Commands) backupRestoreCommand() *cobra.Command {
 // restorePlanWait replaces the default of --timeout, which limits only the plan.
 const restorePlanWait = 15 * time.Minute
 
-func (a Commands) restoreCluster(ctx context.Context, cmd *cobra.Command, c *api.Client, request api.ClusterRestoreRequest, o restoreOptions) error {
+func (a Commands) restoreCluster(
+	ctx context.Context, cmd *cobra.Command, c *api.Client, request api.ClusterRestoreRequest, o restoreOptions,
+) error {
 	progress := func(text string) { fmt.Fprintln(a.Stderr, cli.OneLine(text)) }
 	if a.Output == "json" && !cli.IsTerminal(a.Stderr) { // a script may parse both streams together
 		progress = func(string) {}
@@ -128,11 +132,13 @@ func restoreFailure(report api.ClusterRestoreReport, rehearsal bool) error {
 }
 
 // waitForRestored does not wait while a service stays stopped, because the others may need that one.
-func (a Commands) waitForRestored(cmd *cobra.Command, c *api.Client, report api.ClusterRestoreReport, wait time.Duration) error {
+func (a Commands) waitForRestored(
+	cmd *cobra.Command, c *api.Client, report api.ClusterRestoreReport, wait time.Duration,
+) error {
 	if wait == 0 || len(report.Started) == 0 || len(report.Stopped) > 0 {
 		return nil
 	}
-	err := await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Status, func(s api.Status) (pending string, err error) {
+	progress := func(s api.Status) (pending string, err error) {
 		for _, sv := range s.Services {
 			switch text := fmt.Sprintf("service %s is %s: %s", sv.Name, sv.State, sv.Cause); {
 			case !slices.Contains(report.Started, sv.Name) || sv.State == api.StateHealthy || sv.State == api.StateCompleted:
@@ -143,7 +149,8 @@ func (a Commands) waitForRestored(cmd *cobra.Command, c *api.Client, report api.
 			}
 		}
 		return pending, nil
-	})
+	}
+	err := await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Status, progress)
 	if err != nil {
 		return fmt.Errorf("the restore has ended, but not every service is healthy; see 'orchctl status': %w", err)
 	}

@@ -113,7 +113,9 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 	return cmd
 }
 
-func (a Commands) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep, projects projectRestore, volumes volumeRestore) error {
+func (a Commands) printRestorePlan(
+	m backup.Meta, cluster string, plan []restoreStep, projects projectRestore, volumes volumeRestore,
+) error {
 	if a.Output == "json" {
 		projects.describe(a.Stderr)
 		volumes.describe(a.Stderr)
@@ -341,7 +343,9 @@ func decryptPreviewAuth(from *fsm.State, key []byte) (projects []fsm.Project, er
 	for i, p := range projects {
 		// The nodes seal them like those of a service with this name.
 		spec := fsm.Spec{Name: fsm.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}
-		opened, err := spec.MapSecrets(func(_, name, value string) (string, error) { return pki.OpenEnv(key, spec.Name, name, value) })
+		opened, err := spec.MapSecrets(func(_, name, value string) (string, error) {
+			return pki.OpenEnv(key, spec.Name, name, value)
+		})
 		if err != nil {
 			return nil, fmt.Errorf("--cluster-key: --preview-auth of project %s: %w: is it the key of cluster %s?", p.Name, err, from.ClusterID)
 		}

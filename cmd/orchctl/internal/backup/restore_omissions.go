@@ -15,7 +15,9 @@ import (
 func (a Commands) withoutPreviews(from *fsm.State) *fsm.State {
 	out := *from
 	out.Projects = slices.DeleteFunc(slices.Clone(from.Projects), fsm.Project.IsPreview)
-	out.Services = slices.DeleteFunc(slices.Clone(from.Services), func(sv fsm.Service) bool { return from.IsPreview(sv.Spec.Project) })
+	out.Services = slices.DeleteFunc(slices.Clone(from.Services), func(sv fsm.Service) bool {
+		return from.IsPreview(sv.Spec.Project)
+	})
 	out.Volumes = slices.DeleteFunc(slices.Clone(from.Volumes), func(r fsm.VolumeRecord) bool {
 		owner, _ := from.VolumeOwner(r.Name())
 		return from.IsPreview(owner)
@@ -34,7 +36,9 @@ func (a Commands) withoutPreviews(from *fsm.State) *fsm.State {
 
 // withoutMissingBundles removes the steps for services whose bundles the cluster lacks, and returns
 // the names of those services. A snapshot has only the digests.
-func withoutMissingBundles(ctx context.Context, c *api.Client, from *fsm.State, plan []restoreStep) (kept []restoreStep, skipped []string, err error) {
+func withoutMissingBundles(
+	ctx context.Context, c *api.Client, from *fsm.State, plan []restoreStep,
+) (kept []restoreStep, skipped []string, err error) {
 	for _, step := range plan {
 		s, _ := from.Service(step.Service)
 		for _, b := range s.Spec.Bundles {
@@ -48,7 +52,9 @@ func withoutMissingBundles(ctx context.Context, c *api.Client, from *fsm.State, 
 			}
 		}
 	}
-	return slices.DeleteFunc(plan, func(step restoreStep) bool { return slices.Contains(skipped, step.Service) }), skipped, nil
+	return slices.DeleteFunc(plan, func(step restoreStep) bool {
+		return slices.Contains(skipped, step.Service)
+	}), skipped, nil
 }
 
 // missingBundlesError explains how to get the services that a restore has skipped, if there are any.

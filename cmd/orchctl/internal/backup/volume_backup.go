@@ -48,7 +48,9 @@ scope replica means all its replicas. Ctrl-C only stops the waiting.`,
 	})
 }
 
-func (a invocation) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, wait time.Duration) error {
+func (a invocation) waitForBackup(
+	cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, wait time.Duration,
+) error {
 	results, err := a.awaitBackup(cmd, c, name, req, time.Now().Add(wait), wait)
 	if err != nil {
 		return err
@@ -60,11 +62,13 @@ func (a invocation) waitForBackup(cmd *cobra.Command, c *api.Client, name string
 	})
 }
 
-func (a invocation) awaitBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, deadline time.Time, wait time.Duration) (results []api.BackupProgress, err error) {
+func (a invocation) awaitBackup(
+	cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, deadline time.Time, wait time.Duration,
+) (results []api.BackupProgress, err error) {
 	fetch := func(c *api.Client, ctx context.Context) ([]api.BackupProgress, error) {
 		return c.BackupProgress(ctx, name, req.After)
 	}
-	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, func(list []api.BackupProgress) (pending string, err error) {
+	progress := func(list []api.BackupProgress) (pending string, err error) {
 		results = list
 		for _, p := range list {
 			prefix := ""
@@ -79,7 +83,8 @@ func (a invocation) awaitBackup(cmd *cobra.Command, c *api.Client, name string, 
 			}
 		}
 		return pending, nil
-	})
+	}
+	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, progress)
 	if err != nil {
 		return nil, fmt.Errorf("back up volume %s: %w", name, err)
 	}

@@ -52,5 +52,6 @@ func (s *Session) CompleteNode(cmd *cobra.Command, args []string, prefix string)
 }
 
 // CompleteRoles completes a flag whose value is a role.
-var CompleteRoles = cobra.FixedCompletions([]string{string(fsm.RoleRead), string(fsm.RoleDeploy), string(fsm.RoleAdmin)},
+var CompleteRoles = cobra.FixedCompletions(
+	[]string{string(fsm.RoleRead), string(fsm.RoleDeploy), string(fsm.RoleAdmin)},
 	cobra.ShellCompDirectiveNoFileComp)

@@ -114,7 +114,9 @@ func forwardWaitLimit(ctx context.Context, c *api.Client, service string) time.D
 }
 
 // serveForward returns nil when ctx is done, and an error when the user has lost access.
-func (a invocation) serveForward(interrupt context.Context, first *api.Client, listener *net.TCPListener, f portForward) error {
+func (a invocation) serveForward(
+	interrupt context.Context, first *api.Client, listener *net.TCPListener, f portForward,
+) error {
 	ctx, stop := context.WithCancelCause(interrupt)
 	context.AfterFunc(ctx, func() { listener.Close() })
 	var client atomic.Pointer[api.Client]

@@ -7,7 +7,8 @@ func TestForwardArguments(t *testing.T) {
 		{"db", "5432"}: {"db", 0, 5432, 5432}, {"db/2", "0:5432"}: {"db", 2, 0, 5432},
 		{"db", "0"}: {}, {"db", "65536"}: {}, {"db", "0.0.0.0:1:2"}: {}, {"db", ":1"}: {}, {"db/0", "1"}: {}, {"db/", "1"}: {}, {"/1", "1"}: {},
 	} {
-		if got, err := parseForward(args[0], args[1]); (err == nil) != (want != portForward{}) || err == nil && got != want {
+		got, err := parseForward(args[0], args[1])
+		if (err == nil) != (want != portForward{}) || err == nil && got != want {
 			t.Errorf("%q = %+v, %v; want %+v", args, got, err, want)
 		}
 	}

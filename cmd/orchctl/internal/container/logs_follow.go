@@ -14,7 +14,9 @@ import (
 
 // followSearch follows a search until ctx is done or what it follows has been removed. If its node fails, it
 // resumes through any node, and gives up after --timeout without one.
-func (a invocation) followSearch(ctx context.Context, c *api.Client, search api.LogSearch, show func(api.LogEntry) error) error {
+func (a invocation) followSearch(
+	ctx context.Context, c *api.Client, search api.LogSearch, show func(api.LogEntry) error,
+) error {
 	defer func() { c.Close() }()
 	var progress cli.LogProgress
 	var failedAt time.Time

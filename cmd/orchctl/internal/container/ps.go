@@ -58,7 +58,9 @@ func (a Commands) PS() *cobra.Command {
 			images, _ := c.Images(ctx, false) // older nodes do not have this route
 			if a.Project.Strict {
 				images = slices.DeleteFunc(images, func(i api.ImageInfo) bool {
-					return !slices.ContainsFunc(i.Services, func(revision string) bool { return a.Project.HasService(strings.Fields(revision)[0]) })
+					return !slices.ContainsFunc(i.Services, func(revision string) bool {
+						return a.Project.HasService(strings.Fields(revision)[0])
+					})
 				})
 			}
 			return a.Print(rows, func(w io.Writer) {

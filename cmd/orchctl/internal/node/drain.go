@@ -70,7 +70,9 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 	return cmd
 }
 
-func (a Commands) waitForDrain(ctx context.Context, c *api.Client, node string, before []api.Row, limit time.Duration) error {
+func (a Commands) waitForDrain(
+	ctx context.Context, c *api.Client, node string, before []api.Row, limit time.Duration,
+) error {
 	if err := await.Drain(ctx, a.Session, c, node, before, limit); err != nil {
 		return err
 	}

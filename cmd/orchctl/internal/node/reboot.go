@@ -100,7 +100,9 @@ func checkSameReboot(ctx context.Context, c *api.Client, active fsm.RollingReboo
 }
 
 // beginReboot shows the plan and, unless the request is dry, asks and begins.
-func (a Commands) beginReboot(ctx context.Context, cmd *cobra.Command, c *api.Client, request api.RebootRequest, yes bool) error {
+func (a Commands) beginReboot(
+	ctx context.Context, cmd *cobra.Command, c *api.Client, request api.RebootRequest, yes bool,
+) error {
 	preview := request
 	preview.Dry = true
 	steps, err := c.Reboot(ctx, preview)

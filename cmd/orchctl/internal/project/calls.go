@@ -37,7 +37,9 @@ started. Requests to public hosts and published ports are not calls.`,
 				return err
 			}
 			if project != "" {
-				all.Calls = slices.DeleteFunc(all.Calls, func(c api.Call) bool { return c.CallerProject != project && c.CalleeProject != project })
+				all.Calls = slices.DeleteFunc(all.Calls, func(c api.Call) bool {
+					return c.CallerProject != project && c.CalleeProject != project
+				})
 			}
 			return a.Print(all, func(w io.Writer) {
 				callsTable(w, all.Calls)

@@ -158,13 +158,17 @@ func (a invocation) waitUntilGone(cmd *cobra.Command, services []string, wait ti
 		return nil
 	}
 	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
-		return await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Overview, func(o api.Overview) (string, error) {
-			left := slices.DeleteFunc(slices.Clone(services), func(name string) bool { _, exists := o.Services[name]; return !exists })
+		progress := func(o api.Overview) (string, error) {
+			left := slices.DeleteFunc(slices.Clone(services), func(name string) bool {
+				_, exists := o.Services[name]
+				return !exists
+			})
 			if len(left) == 0 {
 				return "", nil
 			}
 			return "still draining " + strings.Join(left, ", "), nil
-		})
+		}
+		return await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Overview, progress)
 	})
 }
 

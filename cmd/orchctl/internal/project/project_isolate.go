@@ -126,7 +126,9 @@ func unmovedServices(p api.ProjectInfo) []api.ProjectService {
 }
 
 // waitForIsolation returns when every container has moved and is healthy again.
-func (a Commands) waitForIsolation(ctx context.Context, c *api.Client, name string, moved []api.ProjectService, limit time.Duration) error {
+func (a Commands) waitForIsolation(
+	ctx context.Context, c *api.Client, name string, moved []api.ProjectService, limit time.Duration,
+) error {
 	type progress struct {
 		projects []api.ProjectInfo
 		rows     []api.Row

@@ -86,7 +86,9 @@ func (r Rule) addCompletion(cmd *cobra.Command, session *cli.Session) {
 			return nodes(cmd, nil, prefix)
 		})
 	}
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	cmd.ValidArgsFunction = func(
+		cmd *cobra.Command, args []string, prefix string,
+	) ([]string, cobra.ShellCompDirective) {
 		switch {
 		case len(args) < r.Args:
 			return session.Offer(cmd, prefix, func(ctx context.Context, c *api.Client) ([]string, error) {

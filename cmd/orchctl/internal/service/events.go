@@ -87,7 +87,9 @@ func parseEventQuery(args []string, since string) (q eventQuery, err error) {
 }
 
 // readEvents calls each for the selected events of the chosen project, and advances q.after.
-func (a invocation) readEvents(ctx context.Context, c *api.Client, q *eventQuery, follow bool, each func(e api.Event, line []byte) error) error {
+func (a invocation) readEvents(
+	ctx context.Context, c *api.Client, q *eventQuery, follow bool, each func(e api.Event, line []byte) error,
+) error {
 	err := c.Events(ctx, follow, q.after, &cli.LineWriter{Each: func(line []byte) error {
 		var e api.Event
 		if err := json.Unmarshal(line, &e); err != nil {
@@ -96,7 +98,8 @@ func (a invocation) readEvents(ctx context.Context, c *api.Client, q *eventQuery
 		q.after = e.Index
 		isSelected := e.Service == cmp.Or(q.service, e.Service)
 		if a.AbsentService != nil { // the project no longer knows the service's name in the cluster
-			isSelected = e.Project == a.Project.Name && (isSelected || e.Service == fsm.SeparatedName(e.Project, q.service, 0))
+			isSelected = e.Project == a.Project.Name &&
+				(isSelected || e.Service == fsm.SeparatedName(e.Project, q.service, 0))
 		}
 		if !isSelected || a.Project.HidesEvent(e) || e.At.Before(q.since) || e.Number != cmp.Or(q.number, e.Number) {
 			return nil

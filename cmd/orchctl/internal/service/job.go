@@ -143,7 +143,9 @@ only if the run succeeds. A job that is already running is not started again.`,
 }
 
 // waitForRun waits until the run for a request has ended.
-func (a invocation) waitForRun(cmd *cobra.Command, c *api.Client, service, job, request string, limit time.Duration) (run api.JobRunInfo, err error) {
+func (a invocation) waitForRun(
+	cmd *cobra.Command, c *api.Client, service, job, request string, limit time.Duration,
+) (run api.JobRunInfo, err error) {
 	fetch := func(c *api.Client, ctx context.Context) ([]api.JobInfo, error) { return c.Jobs(ctx, service) }
 	err = await.Poll(cmd.Context(), a.Session, c, limit, fetch, func(jobs []api.JobInfo) (string, error) {
 		j, err := findJob(jobs, service, job)
@@ -223,7 +225,9 @@ type jobLogLine struct {
 	Line string    `json:"line"`
 }
 
-func (a invocation) printRunOutput(ctx context.Context, c *api.Client, q api.JobLogQuery, j api.JobInfo, run api.JobRunInfo) error {
+func (a invocation) printRunOutput(
+	ctx context.Context, c *api.Client, q api.JobLogQuery, j api.JobInfo, run api.JobRunInfo,
+) error {
 	q.Run, q.Follow, q.Times = run.ID, q.Follow && run.Status.Active(), a.Output == "json"
 	if !q.Follow {
 		var cancel context.CancelFunc

@@ -63,7 +63,9 @@ func (a Commands) List() *cobra.Command {
 			}
 			a.warnIfStale(s)
 			services := append([]api.ServiceStatus{}, s.Services...) // [] rather than null in JSON
-			services = slices.DeleteFunc(services, func(v api.ServiceStatus) bool { return a.Project.HidesService(v.Name) })
+			services = slices.DeleteFunc(services, func(v api.ServiceStatus) bool {
+				return a.Project.HidesService(v.Name)
+			})
 			return a.Print(services, func(w io.Writer) {
 				cli.ServiceTable(w, services, a.Wide)
 				if len(services) == 0 {

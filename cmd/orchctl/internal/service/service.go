@@ -38,7 +38,9 @@ such as in a script, it does not ask.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
-		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return WarnOfLostBackups(ctx, a.Stderr, c, args...) }); err != nil {
+		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return WarnOfLostBackups(ctx, a.Stderr, c, args...)
+		}); err != nil {
 			return err
 		}
 		if cli.StdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes

@@ -76,7 +76,9 @@ func (a invocation) fetchStats(cmd *cobra.Command, q api.StatsQuery) (s api.Stat
 		return err
 	})
 	s.Services = slices.DeleteFunc(s.Services, func(v api.ServiceStats) bool { return a.Project.HidesService(v.Name) })
-	s.Containers = slices.DeleteFunc(s.Containers, func(c api.ContainerStats) bool { return a.Project.HidesService(c.Service) })
+	s.Containers = slices.DeleteFunc(s.Containers, func(c api.ContainerStats) bool {
+		return a.Project.HidesService(c.Service)
+	})
 	return s, err
 }
 

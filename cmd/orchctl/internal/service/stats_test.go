@@ -12,8 +12,9 @@ import (
 
 func TestStatsTables(t *testing.T) {
 	f := api.Figures{
-		Traffic: &api.Traffic{Requests: 90, Errors: 3, RequestRate: 1.5, P50MS: 0.81, P95MS: 100.6, P99MS: 4294.9673},
-		Usage:   &api.Usage{CPU: 0.25, MemoryBytes: 3 << 20, DiskBytes: 1 << 30}, Replicas: &api.Replicas{Healthy: 1, Desired: 2},
+		Traffic:  &api.Traffic{Requests: 90, Errors: 3, RequestRate: 1.5, P50MS: 0.81, P95MS: 100.6, P99MS: 4294.9673},
+		Usage:    &api.Usage{CPU: 0.25, MemoryBytes: 3 << 20, DiskBytes: 1 << 30},
+		Replicas: &api.Replicas{Healthy: 1, Desired: 2},
 	}
 	s := api.Stats{
 		Services:   []api.ServiceStats{{Name: "web", Figures: f}},
@@ -26,7 +27,8 @@ func TestStatsTables(t *testing.T) {
 		"web": {"web 1/2 90 1.5 3 0.8ms 101ms >4.3s 0.25 3.0MiB", "web/1 n2 2.0 - -"},
 	} {
 		var out strings.Builder
-		err := invocation{selection.Invocation{Session: &cli.Session{Stdout: &out}}}.printStats(s, api.StatsQuery{Service: service, Window: time.Minute})
+		err := invocation{selection.Invocation{Session: &cli.Session{Stdout: &out}}}.printStats(s,
+			api.StatsQuery{Service: service, Window: time.Minute})
 		for _, want := range lines {
 			if err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 				t.Errorf("got %v and\n%s\nwant %q", err, &out, want)

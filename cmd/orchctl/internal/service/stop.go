@@ -39,7 +39,8 @@ Without SERVICE, the whole project is stopped, each service before those that it
 
 // changeServices requests a change of all services before it waits for any with finish, because they
 // may need each other without saying so.
-func (a invocation) changeServices(cmd *cobra.Command, services []string, change func(*api.Client, context.Context, string) error,
+func (a invocation) changeServices(
+	cmd *cobra.Command, services []string, change func(*api.Client, context.Context, string) error,
 	finish func(c *api.Client, name string, unchanged bool) error) error {
 	var requested []string
 	unchanged := map[string]bool{}
@@ -59,7 +60,7 @@ func (a invocation) changeServices(cmd *cobra.Command, services []string, change
 }
 
 func (a invocation) stopServices(cmd *cobra.Command, services []string, wait time.Duration) error {
-	return a.changeServices(cmd, services, (*api.Client).StopService, func(c *api.Client, name string, unchanged bool) error {
+	report := func(c *api.Client, name string, unchanged bool) error {
 		if wait == 0 {
 			return a.PrintState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'", name)
 		}
@@ -67,7 +68,8 @@ func (a invocation) stopServices(cmd *cobra.Command, services []string, wait tim
 			return fmt.Errorf("service %s has not stopped: %w", name, err)
 		}
 		return a.PrintState(unchanged, map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
-	})
+	}
+	return a.changeServices(cmd, services, (*api.Client).StopService, report)
 }
 
 // Start returns 'orchctl start'.
@@ -97,7 +99,7 @@ that it depends on. A service that has completed does not run again.`,
 }
 
 func (a invocation) startServices(cmd *cobra.Command, services []string, wait time.Duration) error {
-	return a.changeServices(cmd, services, (*api.Client).StartService, func(c *api.Client, name string, unchanged bool) error {
+	report := func(c *api.Client, name string, unchanged bool) error {
 		if wait == 0 {
 			return a.PrintState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'", name)
 		}
@@ -110,7 +112,8 @@ func (a invocation) startServices(cmd *cobra.Command, services []string, wait ti
 			result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
 		}
 		return a.PrintState(unchanged, map[string]string{"started": name}, result, name)
-	})
+	}
+	return a.changeServices(cmd, services, (*api.Client).StartService, report)
 }
 
 // warnOfRehearsal is silent if the node does not respond, because the request that follows then says so.

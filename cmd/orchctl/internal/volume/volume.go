@@ -57,7 +57,9 @@ newest backup, and VERIFIED shows when a verification last passed.`,
 			if err != nil {
 				return err
 			}
-			list = slices.DeleteFunc(list, func(v api.VolumeInfo) bool { return v.Project != a.Project.Name && a.Project.HidesVolume(v.Name) })
+			list = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
+				return v.Project != a.Project.Name && a.Project.HidesVolume(v.Name)
+			})
 			return a.Print(list, func(w io.Writer) { volumeTable(w, list) })
 		})
 	})

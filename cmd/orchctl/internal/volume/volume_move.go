@@ -75,7 +75,10 @@ func (a invocation) describeMove(plan api.MovePlan) {
 	}
 }
 
-func (a invocation) abandonVolume(ctx context.Context, cmd *cobra.Command, c *api.Client, name string, req api.MoveRequest, yes bool, wait time.Duration) error {
+func (a invocation) abandonVolume(
+	ctx context.Context, cmd *cobra.Command, c *api.Client, name string, req api.MoveRequest, yes bool,
+	wait time.Duration,
+) error {
 	plan, err := c.AbandonVolume(ctx, name, api.MoveRequest{To: req.To, Dry: true})
 	if err != nil {
 		return err

@@ -90,7 +90,9 @@ nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.
 	})
 }
 
-func (a invocation) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req api.RestoreRequest, yes bool, wait time.Duration) error {
+func (a invocation) restoreVolume(
+	cmd *cobra.Command, c *api.Client, name string, req api.RestoreRequest, yes bool, wait time.Duration,
+) error {
 	if cmd.Flags().Changed("as") && req.As == "" || cmd.Flags().Changed("from") && req.From == "" {
 		// A script's unset variable must not replace the volume, or choose other data.
 		return errors.New("--as and --from must not be empty: give a value, or omit the flag")
@@ -169,9 +171,11 @@ func (a invocation) describeRestore(plan api.RestorePlan) {
 
 // waitForVolumeRestore waits until a restore has ended, its node has put the data in place, and the
 // services are back.
-func (a invocation) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.RestorePlan, wait time.Duration) error {
+func (a invocation) waitForVolumeRestore(
+	cmd *cobra.Command, c *api.Client, plan api.RestorePlan, wait time.Duration,
+) error {
 	deadline := time.Now().Add(wait)
-	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, a.restoresWithStalls(plan), func(list []fsm.VolumeRestore) (string, error) {
+	progress := func(list []fsm.VolumeRestore) (string, error) {
 		i := slices.IndexFunc(list, func(r fsm.VolumeRestore) bool { return r.Request == plan.Request })
 		switch {
 		case i < 0:
@@ -182,15 +186,17 @@ func (a invocation) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan
 			return "", nil
 		}
 		return list[i].Progress(), nil
-	})
+	}
+	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, a.restoresWithStalls(plan), progress)
 	if err != nil {
 		return err
 	}
 	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
 	listed := map[string]bool{}
-	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, func(list []api.VolumeInfo) (string, error) {
+	volumeProgress := func(list []api.VolumeInfo) (string, error) {
 		return checkRestored(plan, list, listed)
-	})
+	}
+	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, volumeProgress)
 	if err != nil {
 		return err
 	}
@@ -199,9 +205,12 @@ func (a invocation) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan
 
 // waitForRestoredServices only warns of an unhealthy service. It may need the restore of another volume,
 // which a script must get to.
-func (a invocation) waitForRestoredServices(ctx context.Context, c *api.Client, plan api.RestorePlan, deadline time.Time) error {
+func (a invocation) waitForRestoredServices(
+	ctx context.Context, c *api.Client, plan api.RestorePlan, deadline time.Time,
+) error {
 	for _, name := range plan.Pauses {
-		if err := await.Resumed(ctx, a.Session, c, name, plan.Node, min(resumeWait, time.Until(deadline).Round(time.Second))); err != nil {
+		if err := await.Resumed(ctx, a.Session, c, name, plan.Node,
+			min(resumeWait, time.Until(deadline).Round(time.Second))); err != nil {
 			fmt.Fprintf(a.Stderr, "warning: the data were restored, but service %s is not healthy: %v\n", name, err)
 		}
 	}
@@ -280,7 +289,9 @@ func (a invocation) writeDump(ctx context.Context, c *api.Client, name, from str
 }
 
 // announceSource says what a download is about to read, and returns that source.
-func (a invocation) announceSource(ctx context.Context, c *api.Client, action, requested string, plan api.RestorePlan) fsm.RestoreSource {
+func (a invocation) announceSource(
+	ctx context.Context, c *api.Client, action, requested string, plan api.RestorePlan,
+) fsm.RestoreSource {
 	source := plan.Volumes[0].From
 	fmt.Fprintf(a.Stderr, "%s %s.\n", action, describeSource(source, plan.Now))
 	for _, warning := range plan.Warnings {

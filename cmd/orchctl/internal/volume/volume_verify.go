@@ -47,9 +47,10 @@ standby copy is tested. This also happens once a day by itself.`,
 			fetch := func(c *api.Client, ctx context.Context) ([]api.VerificationInfo, error) {
 				return c.Verifications(ctx, name)
 			}
-			err = await.Poll(cmd.Context(), a.Session, c, wait, fetch, func(list []api.VerificationInfo) (string, error) {
+			progress := func(list []api.VerificationInfo) (string, error) {
 				return checkVerifications(requested, list)
-			})
+			}
+			err = await.Poll(cmd.Context(), a.Session, c, wait, fetch, progress)
 			if err != nil {
 				return fmt.Errorf("verify volume %s: %w", name, err)
 			}
