@@ -16,6 +16,7 @@ services:
     shm_size: 96m
     ulimits:
       nofile: {soft: 2000, hard: 3000}
+      msgqueue: {soft: 200000, hard: 300000}
     extra_hosts: ["billing.example:192.0.2.7"]
     tmpfs: ["/run/cache:size=200m,mode=1777"]
     env_file: app.env

@@ -3,7 +3,8 @@ cat /tmp/arguments
 id
 pwd
 hostname
-echo "nofile $(ulimit -Sn) $(ulimit -Hn)"
+# With runc 1.1.5, the soft limit of nofile is either of the two values by chance, so msgqueue shows both.
+echo "nofile $(ulimit -Hn), msgqueue $(ulimit -Sq) $(ulimit -Hq)"
 [ "$(cat /proc/1/comm)" = sleep ] || echo "an init is PID 1"
 grep billing.example /etc/hosts
 df -k /dev/shm /run/cache | awk '{ print $2, $6 }'
