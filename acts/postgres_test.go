@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -50,7 +51,11 @@ func (s *postgresServer) startPgBouncer(t *testing.T) string {
 		wait()
 	})
 	testutil.WaitFor(t, "PgBouncer is listening", func() bool {
-		_, err := os.Stat(filepath.Join(s.Dir, ".s.PGSQL.6432"))
+		// The socket's file exists before it accepts connections.
+		conn, err := net.Dial("unix", filepath.Join(s.Dir, ".s.PGSQL.6432"))
+		if err == nil {
+			conn.Close()
+		}
 		return err == nil
 	})
 	return s.dsn() + "&port=6432&default_query_exec_mode=exec"
