@@ -110,6 +110,7 @@ func (d *draft) removeServiceIfEmpty(name string) {
 	}
 	d.TurnFloor = max(d.TurnFloor, d.Services[i].Turn)
 	d.reserveAddress(d.Services[i])
+	d.recordRemoval(d.Services[i])
 	d.addEvent("service-removed", name, 0, "", "its last container has stopped")
 	d.Services = slices.Delete(slices.Clone(d.Services), i, i+1)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Service == name })

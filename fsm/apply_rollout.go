@@ -71,7 +71,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 }
 
 // revisionNeeded reports whether revision i must be kept: it is the newest good one, the last that
-// describes a row's build, or has a running task.
+// describes a row's build, has a running task, or is what its project would be rolled back to.
 func (d *draft) revisionNeeded(s *Service, i int) bool {
 	r := s.Revisions[i]
 	later := s.Revisions[i+1:]
@@ -79,6 +79,9 @@ func (d *draft) revisionNeeded(s *Service, i int) bool {
 		return true
 	}
 	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.TaskRevision().Number == r.Number || s.runsJobOf(r) {
+		return true
+	}
+	if d.History(s.Spec.Project).keepsRevision(s.Name, r.Number) {
 		return true
 	}
 	if slices.ContainsFunc(later, func(o Revision) bool { return o.Build == r.Build }) {
@@ -104,13 +107,38 @@ func (b RollBack) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'",
 			ErrOutOfRange, b.To, b.Service, b.Left, b.Service)
 	}
-	to, was := s.Revisions[i], s.Spec
-	spec := d.WithCurrentBackups(d.withCurrentScopes(was, d.withoutTakenRoutes(*s, d.withCurrentProject(was, to.Spec))))
-	if b.Failed {
+	project, to := s.Spec.Project, s.Revisions[i]
+	if err := cmp.Or(d.CheckNoDataRollback(project), d.checkRollBack(*s, to)); err != nil && !b.Failed {
+		return nil, err
+	}
+	d.rollBack(s, b, to)
+	if sv, _ := d.Service(b.Service); b.Failed {
+		d.recordAutomaticRollback(sv, b.Left)
+	} else {
+		d.usePreview(project)
+		sv, _ = d.Service(b.Service)
+		d.recordChange(sv, d.requestOf(b.Deployment, project, CommandRollback, b.Reason))
+	}
+	return nil, nil
+}
+
+// rollbackSpec returns the spec that a service gets by a rollback. It keeps some of the current settings.
+func (s *State) rollbackSpec(sv Service, to Revision) Spec {
+	spec := s.withoutTakenRoutes(sv, s.withCurrentProject(sv.Spec, to.Spec))
+	return s.WithCurrentBackups(s.withCurrentScopes(sv.Spec, spec))
+}
+
+// checkRollBack returns why a user cannot roll a service back to a revision, or nil.
+func (s *State) checkRollBack(sv Service, to Revision) error {
+	return cmp.Or(s.checkRollbackUnambiguous(sv.Name, to), s.checkRollbackShares(s.rollbackSpec(sv, to), to.Number))
+}
+
+// rollBack adds a revision like to. With b.Failed, the newest one has failed unless it was rolled out.
+func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
+	newest, was, spec := s.Newest(), s.Spec, d.rollbackSpec(*s, to)
+	if b.Failed && (d.AtLevel() < DeploymentLevel || newest.Outcome == Rolling) {
 		s.Revisions = slices.Clone(s.Revisions)
 		d.setOutcome(&s.Revisions[len(s.Revisions)-1], Failed, CauseOther, b.Reason)
-	} else if err := cmp.Or(d.checkRollbackUnambiguous(b.Service, to), d.checkRollbackShares(spec, b.To)); err != nil {
-		return nil, err
 	}
 	s.Index = d.index
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: spec,
@@ -122,10 +150,6 @@ func (b RollBack) apply(d *draft) (any, error) {
 	d.trackVolumes()
 	d.addEvent("rolled-back", b.Service, 0, "",
 		fmt.Sprintf("from revision %d to %d: %s%s", b.Left, b.To, b.Reason, hostChangeSuffix(was, s.Spec)))
-	if !b.Failed {
-		d.usePreview(was.Project)
-	}
-	return nil, nil
 }
 
 func (e EndRollout) apply(d *draft) (any, error) {

@@ -267,6 +267,9 @@ func (o Observe) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	d.recordImage(&have, Image{ID: o.ImageID, Fingerprint: o.Fingerprint})
+	if have.Observed.rank() < Running.rank() && o.Phase.rank() >= Running.rank() && !next.FailedToStart() {
+		d.recordContainerStart(have)
+	}
 	if o.Phase == Running {
 		d.markUsed(d.RowVolumes(have), o.Node)
 	}

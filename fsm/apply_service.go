@@ -12,6 +12,27 @@ func (p PutService) apply(d *draft) (any, error) {
 	if p.Spec.Name == "" {
 		return nil, fmt.Errorf("%w: a service needs a name", ErrOutOfRange)
 	}
+	old, _ := d.Service(p.Spec.Name)
+	if err := cmp.Or(d.CheckNoDataRollback(p.Spec.Project), d.CheckNoDataRollback(old.Spec.Project)); err != nil {
+		return nil, err
+	}
+	if _, err := p.put(d); err != nil {
+		return nil, err
+	}
+	sv, _ := d.Service(p.Spec.Name)
+	if sv.Index != d.index {
+		d.recordNoChange(p.Spec, p.Deployment)
+		return nil, nil
+	}
+	command := CommandApply
+	if p.Restart != "" && sameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
+		command = CommandRestart
+	}
+	d.recordChange(sv, d.requestOf(p.Deployment, p.Spec.Project, command, p.Why))
+	return nil, nil
+}
+
+func (p PutService) put(d *draft) (any, error) {
 	i, ok := findService(d.Services, p.Spec.Name)
 	if !ok {
 		if err := d.CheckConflicts(p); err != nil {
@@ -88,8 +109,14 @@ func (r RemoveService) apply(d *draft) (any, error) {
 	if err != nil || s.Removing {
 		return nil, err
 	}
+	if err := d.CheckNoDataRollback(s.Spec.Project); err != nil {
+		return nil, err
+	}
 	s.Removing, s.Index = true, d.index
 	d.addEvent("service-removing", r.Name, 0, "", "")
+	if r.Deployment != nil {
+		d.recordChange(*s, *r.Deployment)
+	}
 	d.removeServiceIfEmpty(r.Name)
 	return nil, nil
 }

@@ -20,7 +20,16 @@ type Backup struct {
 	// RestoreHint is the command that loads a dump after a total loss, with {id} for the ID of the backup.
 	// It is only printed.
 	RestoreHint string `json:"restore_hint,omitempty" yaml:"restore_hint,omitempty" level:"18"`
+	// Checkpoint says whether an apply takes a checkpoint of the volume. Empty means CheckpointAuto.
+	Checkpoint string `json:"checkpoint,omitempty" yaml:"checkpoint,omitempty" level:"19"`
 }
+
+// The values of Backup.Checkpoint.
+const (
+	CheckpointAuto     = "auto"     // unless the copy stops a container or pauses it for long
+	CheckpointRequired = "required" // an apply fails without one
+	CheckpointOff      = "off"
+)
 
 // The values of Backup.Quiesce.
 const (

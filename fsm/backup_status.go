@@ -53,7 +53,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 	if s.StoresBackups() {
 		since = max(since, s.repositorySince())
 		stored := BackupStage{Name: StageBackup, Last: r.History.Newest.At, Failure: r.History.Failure}
-		behind := standby.Last != 0 && r.Standby.ID != r.History.Newest.Copy && (stored.Last == 0 || r.Standby.At > stored.Last)
+		behind := standby.Last != 0 && r.AwaitsUpload() && (stored.Last == 0 || r.Standby.At > stored.Last)
 		// The allowance of the copy comes first.
 		late := isLate(stored.Last, since, interval, now-backupAllowance(interval).Milliseconds())
 		stored.Overdue = behind && (stored.Failure.Count >= maxBackupFailures || late)

@@ -31,6 +31,9 @@ func (s Spec) checkBackups(check func(ok bool, key string, value any, want strin
 			check(!v.perNode(), key+".backup", "",
 				fmt.Sprintf("a volume with %s has a directory on each node and cannot be backed up: use scope: cluster or scope: replica", v.declaration()))
 			v.Backup.check(key+".backup", check)
+			copiesFiles := len(v.Backup.Dump) == 0 && v.Scope != ScopeReplica
+			check(copiesFiles || v.Backup.Checkpoint != CheckpointRequired, key+".backup.checkpoint", `"required"`,
+				`"auto" or "off", because a volume with dump or scope: replica can have no checkpoint`)
 		}
 		for _, other := range s.Volumes[:i] {
 			checkMountedTogether(key, v, other, check)
@@ -56,6 +59,8 @@ func (b Backup) check(key string, check func(ok bool, key string, value any, wan
 		check(false, key+".keep", "", err.Error())
 	}
 	check(slices.Contains([]string{"", QuiescePause, QuiesceStop}, b.Quiesce), key+".quiesce", fmt.Sprintf("%q", b.Quiesce), `"pause" or "stop"`)
+	check(slices.Contains([]string{"", CheckpointAuto, CheckpointRequired, CheckpointOff}, b.Checkpoint),
+		key+".checkpoint", fmt.Sprintf("%q", b.Checkpoint), `"auto", "required" or "off"`)
 	check(b.Quiesce == "" || len(b.Dump) == 0, key+".quiesce", "", "a dump runs while the service does: remove quiesce, or dump")
 	check(len(b.Dump) == 0 || b.Dump[0] != "", key+".dump", `""`, "a command such as [pg_dumpall]")
 	check(b.RestoreHint == "" || len(b.Dump) > 0, key+".restore_hint", "", "applies only to a dump: add dump, or remove restore_hint")

@@ -174,6 +174,14 @@ const (
 	KindSetClusterRestore  Kind = 242
 	KindRestoreProject     Kind = 243
 	KindRestoreCertificate Kind = 244
+
+	// Checkpoints and the rollbacks of projects use 145 to 154.
+	KindBeginCheckpoint     Kind = 145
+	KindCancelCheckpoint    Kind = 146
+	KindReportCheckpoint    Kind = 147
+	KindRollBackProject     Kind = 148
+	KindBeginDataRollback   Kind = 149
+	KindAdvanceDataRollback Kind = 150
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -336,6 +344,13 @@ var formats = [256]commandFormat{
 	KindPurgePreview:  formatOf[PurgePreview](1),
 
 	KindSetPublicAPI: formatOf[SetPublicAPI](1),
+
+	KindBeginCheckpoint:     formatOf[BeginCheckpoint](1),
+	KindCancelCheckpoint:    formatOf[CancelCheckpoint](1),
+	KindReportCheckpoint:    formatOf[ReportCheckpoint](1),
+	KindRollBackProject:     formatOf[RollBackProject](1),
+	KindBeginDataRollback:   formatOf[BeginDataRollback](1),
+	KindAdvanceDataRollback: formatOf[AdvanceDataRollback](1),
 }
 
 // Command is one change of the state.

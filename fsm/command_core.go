@@ -75,12 +75,16 @@ type PutService struct {
 	RolledBackImages []RolledBackImage `json:"rolled_back_images,omitempty" level:"19"`
 	// Marks are those of the new revision. Without any, an unchanged spec keeps its own.
 	Marks SpecMarks `json:"marks,omitzero" level:"19"`
+	// Deployment is nil if an older client has asked for the change.
+	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
 }
 
 // RemoveService starts deleting a service. The service is removed with its last container.
 type RemoveService struct {
 	Name string `json:"name"`
 	By   string `json:"by,omitempty"`
+	// Deployment is set if an apply removes the service. Other removals are no deployment.
+	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
 }
 
 // ManualScale sets the number of replicas. Count 0 returns the service to autoscaling.
@@ -238,6 +242,8 @@ type RollBack struct {
 	Failed  bool   `json:"failed,omitempty"`
 	By      string `json:"by,omitempty"`
 	Reason  string `json:"reason,omitempty"`
+	// Deployment is nil if the leader or an older client has asked for the rollback.
+	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
 }
 
 // EndRollout records the outcome of a service's newest revision.

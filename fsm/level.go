@@ -82,6 +82,9 @@ func (l SetLevel) apply(d *draft) (any, error) {
 	if d.AtLevel() < ProjectLevel && l.Level >= ProjectLevel {
 		d.addExistingProjects()
 	}
+	if d.AtLevel() < DeploymentLevel && l.Level >= DeploymentLevel {
+		d.recordExistingProjects()
+	}
 	d.Level = l.Level
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services { // while its first revision is still known

@@ -107,6 +107,7 @@ func (d *draft) editProject(name string) (*Project, error) {
 		d.Projects = filter(d.Projects, func(p Project) bool {
 			return p.Isolated || !p.Settings.IsZero() || d.checkProjectEmpty(p.Name) != nil || d.isReferenced(p.Name)
 		})
+		d.dropOrphanedHistories()
 		if len(d.Projects) >= MaxProjects {
 			return nil, fmt.Errorf("%w: the limit of %d projects is reached: remove one with 'orchctl project rm NAME'", ErrOutOfRange, MaxProjects)
 		}
@@ -181,6 +182,7 @@ func (s *State) isReferenced(project string) bool {
 
 func (d *draft) dropProjectRecord(name string) {
 	d.Projects = filter(d.Projects, func(p Project) bool { return p.Name != name })
+	d.dropOrphanedHistories()
 }
 
 // checkProjectEmpty returns an error that lists what a project still has, or nil.

@@ -56,6 +56,7 @@ func (d *draft) setReason(r *Container, code CauseCode, reason string) {
 func (d *draft) setOutcome(r *Revision, outcome Outcome, code CauseCode, reason string) {
 	r.Outcome, r.Ended = outcome, d.Stamp
 	r.Reason, r.Code = d.storedReason(code, reason)
+	d.recordOutcome(*r)
 }
 
 // maxQuotingReason is the limit from ProjectLevel on for the reasons of rows, revisions and events,

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -22,6 +23,8 @@ type BeginRestore struct {
 	Automatic bool   `json:"automatic,omitempty"`
 	LossIndex uint64 `json:"loss_index,omitempty"`
 	By        string `json:"by,omitempty"`
+	// Rollback is the DataRollback.Index if the restore is a step of that rollback.
+	Rollback uint64 `json:"rollback,omitempty" level:"19"`
 }
 
 // ReportRestore is the target's confirmation that the new directories are complete and on its disk.
@@ -105,10 +108,10 @@ func (c BeginRestore) check(s *State) error {
 		return fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.Node))
 	}
 	for i, v := range c.Volumes {
-		for _, err := range []error{checkVolumeKey(v.Key), checkVolumeKey(v.From.Key), s.checkNotRestoring(v.Key)} {
-			if err != nil {
-				return err
-			}
+		err := cmp.Or(checkVolumeKey(v.Key), checkVolumeKey(v.From.Key), s.checkRestoreDuringRollback(c, v.Key),
+			s.checkNotRestoring(v.Key))
+		if err != nil {
+			return err
 		}
 		record, _ := s.Volume(v.Key)
 		switch standby, readable := s.StandbyOf(v.From.Key); {
@@ -226,7 +229,9 @@ func (c FinishRestore) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, r.Volumes[0].Key)
 	}
 	for _, v := range r.Volumes {
-		d.switchToRestored(r, v)
+		if d.switchToRestored(r, v); !r.Automatic {
+			d.recordRollbackRestore(v.Key)
+		}
 	}
 	r.Failures = 0
 	d.setRestorePhase(r, RestoreDone)

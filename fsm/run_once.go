@@ -24,7 +24,7 @@ type FinishedContainer struct {
 	Number     int    `json:"number"`
 	Generation uint64 `json:"generation"`
 	Created    uint64 `json:"created"` // of its row
-	Node       string `json:"node"`    // has its output
+	Node       string `json:"node"`    // has its output; empty if a rollback has skipped the run
 	Failed     bool   `json:"failed,omitempty"`
 	Reason     string `json:"reason,omitempty"`
 	At         int64  `json:"at"` // timestamp, ms
@@ -101,7 +101,7 @@ func (sv Service) Completed() bool {
 func (s *State) RowsWithFinished(service string) []Container {
 	rows := s.Rows(service)
 	sv, _ := s.Service(service)
-	for _, f := range sv.FinishedContainers() {
+	for _, f := range filter(sv.FinishedContainers(), func(f FinishedContainer) bool { return f.Node != "" }) {
 		rows = append(rows, Container{Service: service, Number: f.Number, Generation: f.Generation, Created: f.Created,
 			Build: f.Build, Node: f.Node, Desired: Stopped, Observed: Stopped})
 	}

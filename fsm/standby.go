@@ -46,6 +46,8 @@ type StandbyRun struct {
 	Deadline int64 `json:"deadline,omitempty"`
 	// Bytes is the progress of the current round. In StandbySyncing, it is the size of a dump.
 	Bytes int64 `json:"bytes,omitempty"`
+	// ForCheckpoint is set if no ordinary copy was due. It then leaves their schedule and their failures alone.
+	ForCheckpoint bool `json:"for_checkpoint,omitempty" level:"19"`
 }
 
 // Method returns how a consistent copy is made: QuiescePause, QuiesceStop or StandbyDump.

@@ -17,6 +17,8 @@ type BeginStandby struct {
 	Key  string `json:"key" level:"14"`
 	Seen uint64 `json:"seen"`
 	To   string `json:"to"`
+	// ForCheckpoint is that of StandbyRun.
+	ForCheckpoint bool `json:"for_checkpoint,omitempty" level:"19"`
 }
 
 // ReportStandby is the target's progress report. Copied means that the containers can be frozen now.
@@ -119,18 +121,22 @@ func (c BeginStandby) apply(d *draft) (any, error) {
 	if target, ok := d.Node(c.To); !ok || target.Status.gone() {
 		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.To))
 	}
+	if _, _, awaited := d.AwaitingCheckpoint(c.Key); c.ForCheckpoint && !awaited {
+		return nil, fmt.Errorf("%w: no checkpoint waits for volume %s", ErrStale, c.Key)
+	}
 	keys, method := d.StandbyGroup(c.Key)
 	for _, key := range keys {
 		if _, err := d.StandbySource(key); err != nil {
 			return nil, err
 		}
 		b := d.editBackup(key)
-		if b.Run.ID != 0 || max(b.Standby.ID, b.FailedID) > c.Seen {
+		if b.Run.ID != 0 || max(b.Standby.ID, b.FailedID) > c.Seen || c.ForCheckpoint && b.Requested {
 			return nil, fmt.Errorf("%w: another copy of volume %s has started", ErrStale, key)
 		}
 		r, _ := d.Volume(key)
 		b.Requested = false
 		b.Run = StandbyRun{ID: d.index, From: from, To: c.To, Method: method, Epoch: r.Epoch, At: d.Stamp, Phase: StandbyCopying, Since: d.Stamp}
+		b.Run.ForCheckpoint = c.ForCheckpoint
 		if b.Standby.Node == c.To {
 			b.Run.Slot = 1 - b.Standby.Slot
 		}
@@ -265,6 +271,10 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 		run, b := old.Run, d.editBackup(old.Key)
 		b.Standby = StandbyCopy{ID: run.ID, Node: run.To, Epoch: run.Epoch, At: run.At, Bytes: c.Bytes[i], Dump: run.Method == StandbyDump,
 			Slot: run.Slot, FreezeMS: run.FreezeMS}
+		d.recordCheckpointCopy(old.Key, b.Standby)
+		if run.ForCheckpoint {
+			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.Standby.Scheduled()
+		}
 		b.Run, b.CopyFailure, b.FailedID, b.FailedOn = StandbyRun{}, BackupFailure{}, 0, ""
 		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
 			d.addEvent("standby-copied", "", 0, run.To, old.Key)
@@ -287,8 +297,13 @@ func (d *draft) abortStandby(records []BackupRecord, code CauseCode, reason stri
 		d.failPreviewData(d.projectOfKey(records[0].Key), reason)
 		return
 	}
+	d.recordCheckpointFailure(records, reason)
 	for _, old := range records {
 		b := d.editBackup(old.Key)
+		if old.Run.ForCheckpoint {
+			b.Run = StandbyRun{}
+			continue
+		}
 		b.Run, b.FailedID, b.FailedOn = StandbyRun{}, old.Run.ID, old.Run.To
 		b.CopyFailure = BackupFailure{At: d.Stamp, Count: old.CopyFailure.Count + 1}
 		b.CopyFailure.Reason, b.CopyFailure.Code = d.storedReason(code, truncate(reason))

@@ -127,6 +127,8 @@ type State struct {
 	ApplyLocks []ApplyLock `json:"apply_locks,omitempty" level:"18"` // by Project
 
 	DNS DNS `json:"dns,omitzero" level:"18"`
+
+	Histories []ProjectHistory `json:"histories,omitempty" level:"19"` // by Project
 }
 
 // Service is a spec together with the service's cluster-wide state.
@@ -146,7 +148,8 @@ type Service struct {
 	Stopped bool `json:"stopped,omitempty" level:"11"`
 	// Asleep is true if it is Stopped only because its preview sleeps.
 	Asleep bool `json:"asleep,omitempty" level:"18"`
-	// StartPending is true if it is Stopped only until an apply has finished its file.
+	// StartPending is true if it is Stopped only until an apply has finished its file. A rollback of its
+	// project sets it too.
 	StartPending bool `json:"start_pending,omitempty" level:"18"`
 	// LastNodes are the nodes that had its containers when it was stopped, until it gets one again.
 	// They have the data of its volumes without a scope.
@@ -229,6 +232,8 @@ type Revision struct {
 	// Trial is set until the revision is good, if it changes the checks.
 	Trial *CheckTrial `json:"trial,omitempty" level:"19"`
 	Marks SpecMarks   `json:"marks,omitzero" level:"19"`
+	// SkipsBefore is set by the rollback of a project, which never runs the before command.
+	SkipsBefore bool `json:"skips_before,omitempty" level:"19"`
 }
 
 // Bucket holds the request statistics of one second.

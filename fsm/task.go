@@ -62,6 +62,9 @@ func (t BeginTask) apply(d *draft) (any, error) {
 	if newest := s.Newest().TaskID(); newest != t.Build || s.Removing {
 		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, t.Service, newest, t.Build)
 	}
+	if d.AtLevel() >= DeploymentLevel && (s.Stopped || s.Newest().SkipsBefore) {
+		return nil, fmt.Errorf("%w: service %s was stopped or rolled back", ErrStale, t.Service)
+	}
 	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.Task.Build != t.Build {
 		return nil, fmt.Errorf("%w: an earlier before command of %s is still running", ErrStale, t.Service)
 	}
@@ -85,6 +88,7 @@ func (t BeginTask) apply(d *draft) (any, error) {
 		s.Task.Began = d.Stamp
 	}
 	d.addEvent("task-begun", t.Service, 0, t.Node, t.Reason)
+	d.recordMigration(*s)
 	return nil, nil
 }
 
@@ -123,7 +127,8 @@ func (sv Service) NeedsBeforeTask() bool {
 	ran := slices.ContainsFunc(sv.Revisions, func(r Revision) bool {
 		return r.TaskID() == newest.TaskID() && (r.Outcome == Good || r.Outcome == Replaced && r.Number == newest.From)
 	})
-	return len(sv.Spec.Before) > 0 && !ran && !(sv.Task.Build == newest.TaskID() && sv.Task.Good)
+	return len(sv.Spec.Before) > 0 && !ran && !newest.SkipsBefore &&
+		!(sv.Task.Build == newest.TaskID() && sv.Task.Good)
 }
 
 // checkCommand validates a command that runs in a container of its own.

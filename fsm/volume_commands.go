@@ -65,6 +65,8 @@ type StopService struct {
 	By      string `json:"by,omitempty"`
 	// IfPending leaves a service alone unless it has Service.StartPending.
 	IfPending bool `json:"if_pending,omitempty" level:"18"`
+	// Rollback is the DataRollback.Index if the command is a step of that rollback.
+	Rollback uint64 `json:"rollback,omitempty" level:"19"`
 }
 
 // Kind implements Command.
@@ -369,6 +371,13 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 }
 
 func (ss StopService) apply(d *draft) (any, error) {
+	if err := ss.checkDuringRollback(&d.State); err != nil {
+		return nil, err
+	}
+	return ss.stopOrStart(d)
+}
+
+func (ss StopService) stopOrStart(d *draft) (any, error) {
 	if pending := d.clearStartPending(ss.Service); ss.IfPending && !pending || d.stopInPreview(ss) {
 		return nil, nil
 	}
@@ -386,6 +395,8 @@ func (ss StopService) apply(d *draft) (any, error) {
 		if nodes := d.nodesOf(ss.Service); len(nodes) > 0 {
 			s.LastNodes = nodes
 		}
+	} else {
+		d.recordServiceStart(*s)
 	}
 	d.addEvent(kind, ss.Service, 0, "", "")
 	return nil, nil

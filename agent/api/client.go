@@ -78,6 +78,7 @@ func (c *Client) request(ctx context.Context, method, path string, header http.H
 		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
 	req.Header = header
+	setDeploymentHeader(ctx, header)
 	resp, err := c.http.Do(req)
 	if withURL := (*url.Error)(nil); errors.As(err, &withURL) {
 		err = withURL.Err // the URL means nothing to a user

@@ -36,8 +36,7 @@ func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{}, Responses: responsesOf(r),
 		}
 		info.RevisionProgress = progressOf(v, sv, r)
-		image, kept := v.Image(r.ImageKey())
-		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has })
+		info.Lost = v.ImageLost(r)
 		if i > 0 {
 			info.Changes = Diff(sv.Revisions[i-1].Spec, r.Spec)
 		}

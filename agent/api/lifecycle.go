@@ -21,7 +21,7 @@ const (
 // first container of each service that waits for a dependency or a node.
 func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 	v := s.view()
-	rows := RowsAt(v, max(v.Stamp, s.backend.Status.Report().Now))
+	rows := RowsAt(v, s.now())
 	s.markUnleased(v, rows)
 	if r.URL.Query().Get("all") == "1" {
 		rows = withUnscheduled(v, rows, s.unplacedRows(v))

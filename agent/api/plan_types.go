@@ -29,6 +29,15 @@ type (
 	BackupStageInfo  = plan.BackupStageInfo  // one stage of VolumeProtection
 )
 
+// Deployments, and the ways to undo them.
+type (
+	DeploymentInfo      = plan.DeploymentInfo      // a line of a project's `history`
+	CheckpointInfo      = plan.CheckpointInfo      // the status of a checkpoint
+	CheckpointPlan      = plan.CheckpointPlan      // the volumes that a checkpoint gets
+	SkippedVolume       = plan.SkippedVolume       // a volume that can have no checkpoint
+	ProjectRollbackPlan = plan.ProjectRollbackPlan // what the rollback of a project does
+)
+
 // The values of VolumeInfo.Status.
 const (
 	VolumeReady        = plan.VolumeReady

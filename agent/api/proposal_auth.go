@@ -16,6 +16,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindAddNotifyTarget: fsm.RoleAdmin, fsm.KindRemoveNotifyTarget: fsm.RoleAdmin, fsm.KindReportDelivery: fsm.RoleAdmin,
+	fsm.KindBeginCheckpoint: fsm.RoleDeploy, fsm.KindRollBackProject: fsm.RoleDeploy, fsm.KindBeginDataRollback: fsm.RoleAdmin,
 	fsm.KindLockProject: fsm.RoleDeploy, fsm.KindUnlockProject: fsm.RoleDeploy,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindBeginReboot: fsm.RoleAdmin, fsm.KindStopReboot: fsm.RoleAdmin,
@@ -86,6 +87,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ReportBackup:
 		return requireSelf(c.Node)
+	case fsm.ReportCheckpoint:
+		return requireSelf(c.Node)
 	case fsm.ReportExport:
 		return requireSelf(c.Node)
 	case fsm.ReportPrune:
@@ -105,8 +108,12 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 			return requireSelf(c.Node)
 		}
 	case fsm.BeginRestore:
-		if c.Automatic {
+		if c.Automatic || c.Rollback != 0 {
 			return fmt.Errorf("%w: only the leader may begin an automatic restore", ErrForbidden)
+		}
+	case fsm.StopService:
+		if c.Rollback != 0 {
+			return fmt.Errorf("%w: only the leader may carry out a rollback", ErrForbidden)
 		}
 	case fsm.PutNode:
 		if c.Node.Key != "" && c.Node.Key != caller.Key {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -32,6 +33,8 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = readJSON(w, r, &body)
 	}
+	deployment, headerErr := s.deploymentOf(r)
+	err = cmp.Or(err, headerErr, s.view().CheckNoDataRollback(sv.Spec.Project))
 	if err == nil && sv.Stopped && !sv.Asleep {
 		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBadRequest, sv.Name)
 	}
@@ -40,7 +43,8 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// A command without an image keeps that of the newest revision.
-	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r), Why: body.Why}
+	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r), Why: body.Why,
+		Deployment: deployment}
 	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
 	defer cancel()
 	result := Restarted{Revision: c.Base + 1}

@@ -111,8 +111,12 @@ func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.C
 }
 
 func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {
-	c := fsm.RemoveService{Name: r.PathValue("name"), By: s.callerName(r)}
-	reply(w, struct{}{}, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchService))
+	deployment, err := s.deploymentOf(r)
+	if err == nil {
+		c := fsm.RemoveService{Name: r.PathValue("name"), By: s.callerName(r), Deployment: deployment}
+		err = s.commitRemoval(r.Context(), c, fsm.ErrNoSuchService)
+	}
+	reply(w, struct{}{}, err)
 }
 
 // forwardedHeader marks a request that a node makes while handling another one.

@@ -43,7 +43,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = readJSON(w, r, &body)
 	}
-	if err != nil {
+	deployment, headerErr := s.deploymentOf(r)
+	if err = errors.Join(err, headerErr); err != nil {
 		writeError(w, err)
 		return
 	}
@@ -52,7 +53,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why}
+	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why,
+		Deployment: deployment}
 	err = s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {

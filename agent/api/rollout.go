@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -58,7 +59,8 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	spec, err := s.readSpec(w, r)
 	if err == nil {
-		err = s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec})
+		err = cmp.Or(s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec}),
+			s.view().CheckNoDataRollback(spec.Project))
 	}
 	routesFreed := r.URL.Query().Get("routes_freed") == "1"
 	if err == nil && r.URL.Query().Get("shadowed") != "1" && !routesFreed {
@@ -122,7 +124,8 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := s.putCommand(r, spec, image.Image, uint64(base))
-	if err := checkSize(c); err != nil {
+	c.Deployment, err = s.deploymentOf(r)
+	if err = cmp.Or(err, checkSize(c)); err != nil {
 		writeError(w, err)
 		return
 	}

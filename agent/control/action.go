@@ -84,7 +84,7 @@ func isRefusal(err error) bool {
 	for _, refusal := range []error{
 		fsm.ErrStale, fsm.ErrNoSuchService, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrExists, fsm.ErrPortInUse,
 		fsm.ErrAddrInUse, fsm.ErrNodeInUse, fsm.ErrNodeDown, fsm.ErrOutOfRange, fsm.ErrForeign,
-		fsm.ErrNoSuchVolume, fsm.ErrVolumeConflict,
+		fsm.ErrNoSuchVolume, fsm.ErrVolumeConflict, fsm.ErrProjectConflict,
 	} {
 		if errors.Is(err, refusal) {
 			return true

@@ -28,7 +28,7 @@ const (
 // planStandby advances the copies in progress, and starts the one that has been due longest. The
 // next pass, which follows at once, starts the next.
 func planStandby(v *fsm.State, now int64) (plan []Action) {
-	keys := v.BackupKeys()
+	keys, plan := v.BackupKeys(), planCheckpointTimeouts(v, now)
 	sending, advanced := map[string]int{}, map[uint64]bool{}
 	for _, b := range v.Backups {
 		switch {
@@ -50,12 +50,18 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		group, _ := v.StandbyGroup(key)
-		if slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member) }) || awaitsRollout(v, key, now) || dumpAwaitsPreview(v, key) {
+		urgent := checkpointWaits(v, key, now)
+		blocked := slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member, urgent) })
+		if blocked || !urgent && awaitsRollout(v, key, now) || dumpAwaitsPreview(v, key) {
 			continue
 		}
 		to := standbyTarget(v, group, from, now)
-		if due := standbyDueAt(v, key, to); to != "" && due < earliest {
-			next, earliest = fsm.BeginStandby{Key: key, Seen: v.Applied, To: to}, due
+		c, due := fsm.BeginStandby{Key: key, Seen: v.Applied, To: to}, standbyDueAt(v, key, to)
+		if urgent {
+			c.ForCheckpoint, due = !backupWaits(v, group, to, now), 0
+		}
+		if to != "" && due < earliest {
+			next, earliest = c, due
 		}
 	}
 	if next.Key != "" {
@@ -90,13 +96,14 @@ func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 }
 
 // canBeginStandby reports whether a volume can be copied now. A container that is starting for the
-// first time may be initializing the data, and a freeze would use up its start deadline.
-func canBeginStandby(v *fsm.State, key string) bool {
+// first time may be initializing the data, and a freeze would use up its start deadline. That
+// does not count if a user or a checkpoint waits.
+func canBeginStandby(v *fsm.State, key string, forCheckpoint bool) bool {
 	b, _ := v.BackupRecord(key)
 	if _, err := v.StandbySource(key); err != nil || b.Run.ID != 0 {
 		return false
 	}
-	return b.Requested || !slices.ContainsFunc(v.VolumeRows(key), func(row fsm.Container) bool {
+	return b.Requested || forCheckpoint || !slices.ContainsFunc(v.VolumeRows(key), func(row fsm.Container) bool {
 		return row.Desired == fsm.Running && row.Observed != fsm.Stopped && !row.Proven && !row.Status && row.Failures == 0 &&
 			!specOf(v, row).RunOnce
 	})
@@ -141,6 +148,8 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
 	case last.Node != to || last.Missing || last.Dump != (volume.Backup.Method() == fsm.StandbyDump) || !last.Dump && last.Epoch != r.Epoch:
 		return last.At
+	case last.ScheduledID != 0:
+		return last.ScheduledAt + every.Milliseconds()
 	}
 	// However long a freeze takes, the service gets half of the interval to run.
 	return last.At + max(every.Milliseconds(), last.FreezeMS+every.Milliseconds()/2)

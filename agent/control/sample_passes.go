@@ -42,6 +42,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"previews", func() []Action { return planPreviewRemovals(v, now) }},
 		{"volumes", func() []Action { return planMoves(v, now) }},
 		{"reboot", func() []Action { return planReboot(v, RebootObservation{}, now) }},
+		{"rollbacks", func() []Action { return planDataRollbacks(v, now) }},
 		{"verify", func() []Action { return planVerifications(v, now) }},
 		{"restores", func() []Action { return planRestores(v, now, func(lostOwner) time.Duration { return time.Hour }) }},
 		{"nodes", func() []Action {

@@ -64,12 +64,13 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 }
 
 // leadingRecord returns the record of a group with the newest copy, which is marked as requested if
-// any of them is.
+// any of them is, also by a checkpoint.
 func leadingRecord(v *fsm.State, group []string) (leading fsm.BackupRecord) {
 	requested := false
 	for i, key := range group {
 		b, _ := v.BackupRecord(key)
-		if requested = requested || b.Requested; i == 0 || b.Standby.ID > leading.Standby.ID {
+		_, _, forCheckpoint := v.AwaitingCheckpoint(key)
+		if requested = requested || b.Requested || forCheckpoint; i == 0 || b.Standby.ID > leading.Standby.ID {
 			leading = b
 		}
 	}

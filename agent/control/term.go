@@ -120,6 +120,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"evictions", t.planLoop(planPreviewEvictions)},
 		{"volumes", t.planLoop(planMoves)},
 		{"restores", t.restoresLoop},
+		{"rollbacks", t.planLoop(planDataRollbacks)},
 		{"verify", t.planLoop(planVerifications)},
 		{"standby", t.planLoop(planStandby)},
 		{"nodes", newNodeReconciler(t).run},

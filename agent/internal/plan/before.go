@@ -18,13 +18,18 @@ type PlanBefore struct {
 	Warning string `json:"warning,omitempty"`
 }
 
-func planBefore(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *PlanBefore {
+// stateAfterUpdate is StateWithSpec with the revision that an apply would create.
+func stateAfterUpdate(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *fsm.State {
 	c := fsm.PutService{Spec: spec, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, Shadowed: true,
 		DataFrom: spec.Source.DataFrom}
 	if restart {
 		c.Restart = "plan"
 	}
 	after, _ := Try(v, c)
+	return after
+}
+
+func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
 	old, _ := v.Service(spec.Name)
 	sv, _ := after.Service(spec.Name)
 	var p PlanBefore

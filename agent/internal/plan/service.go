@@ -48,10 +48,14 @@ type Plan struct {
 	AvoidPause string `json:"avoid_pause,omitempty"`
 	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
-	// StartPending is set if an interrupted apply has created the service and not started it.
+	// StartPending is set if an interrupted apply has created the service, or a rollback has stopped it.
 	StartPending bool `json:"start_pending,omitempty"`
 	// Before says what happens to the before command; nil if there is none and none is running.
 	Before *PlanBefore `json:"before,omitempty"`
+	// Migrates is set if a before command or a one-time service will run, and NewImageOnVolume if another
+	// image will start on existing data. Either calls for a checkpoint.
+	Migrates         bool `json:"migrates,omitempty"`
+	NewImageOnVolume bool `json:"new_image_on_volume,omitempty"`
 	// PortMoves are the containers of other services that have a port which the spec publishes.
 	PortMoves []PlanPortMove `json:"port_moves,omitempty"`
 	// StaleAliases are the new aliases that running containers still resolve to another service.
@@ -86,7 +90,11 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Asleep && !sv.Removing && !sv.StartPending
 	p.StartPending = sv.StartPending && !sv.Removing
 	p.BackupLosses = v.BackupLosses(after)
-	p.Before = planBefore(v, spec, image, restart)
+	updated := stateAfterUpdate(v, spec, image, restart)
+	next, _ := updated.Service(spec.Name)
+	p.Before = planBefore(v, updated, spec)
+	p.Migrates = p.Before != nil && p.Before.Runs || next.IsOneTime() && len(next.FinishedContainers()) == 0
+	p.NewImageOnVolume = updated.BringsNewImage(next)
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
 	p.AccessWarnings = bypassWarnings(spec)
@@ -189,7 +197,7 @@ func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fs
 		fsm.NewNotes("takeover", nil, takeoverNote(v, spec)),
 		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)), imageNotes)
 	if p.StartPending {
-		const message = "an interrupted apply has created the service, and this one starts it"
+		const message = "an interrupted apply or a rollback has left the service stopped, and this apply starts it"
 		notes = append(notes, fsm.CodedNote{Code: "start-pending", Message: message})
 	}
 	return notes

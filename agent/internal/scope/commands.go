@@ -25,6 +25,12 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.checkPut(c)
 	case fsm.RollBack:
 		return a.CheckRollback(c.Service, c.To)
+	case fsm.RollBackProject:
+		return a.checkProjectRollback(c.Project, c.To)
+	case fsm.BeginDataRollback: // its volumes are the project's alone, or the state machine refuses
+		return a.checkProjectRollback(c.Project, c.To)
+	case fsm.BeginCheckpoint:
+		return a.CheckProject(c.Project)
 	case fsm.RemoveService:
 		return a.CheckService(c.Name)
 	case fsm.ManualScale:
@@ -190,4 +196,15 @@ func (a Access) CheckRollback(service string, to uint64) error {
 		return fmt.Errorf("cannot roll back to revision %d: %w", to, err)
 	}
 	return nil
+}
+
+// checkProjectRollback applies CheckRollback to each service that returns to another revision.
+func (a Access) checkProjectRollback(project string, to uint64) error {
+	err := a.CheckProject(project)
+	target, _ := a.full.History(project).Deployment(to)
+	steps, _ := a.full.RollbackSteps(project, target) // the state machine refuses with these errors
+	for _, step := range steps.Return {
+		err = cmp.Or(err, a.CheckRollback(step.Service, step.To))
+	}
+	return err
 }

@@ -1,0 +1,149 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"orch/agent/internal/plan"
+	"orch/fsm"
+)
+
+var deploymentRoutes = []route{
+	{"GET /v1/projects/{name}/deployments", withHistory((*Server).listDeployments), anyRole, projectInPath, read("history")},
+	{"POST /v1/projects/{name}/checkpoints", withHistory(withBody((*Server).beginCheckpoint)),
+		deploy, projectInPath, action("checkpoint").unless(dryInBody)},
+	{"GET /v1/projects/{name}/checkpoints/{id}", withHistory((*Server).getCheckpoint), anyRole, projectInPath, read("history")},
+	{"POST /v1/projects/{name}/rollback", withHistory(withBody((*Server).rollBackProject)),
+		deploy, projectInPath, action("rollback", "to", "atomic").unless(dryInBody)},
+	{"POST /v1/projects/{name}/data-rollback", withHistory(withBody((*Server).rollBackData)),
+		admin, projectInPath, action("rollback --with-data", "to", "volumes").unless(dryInBody)},
+}
+
+// withHistory refuses a request unless the cluster records deployments, and has the project.
+func withHistory(next routeHandler) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
+		s.backend.Proposer.CatchUp(r.Context())
+		v, name := s.view(), r.PathValue("name")
+		if v.AtLevel() < fsm.DeploymentLevel {
+			writeError(w, levelError(v, "the deployments of projects", fsm.DeploymentLevel))
+		} else if _, exists := v.Project(name); !exists {
+			writeError(w, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchProject, name))
+		} else {
+			next(s, w, r)
+		}
+	}
+}
+
+// now returns the cluster time (ms).
+func (s *Server) now() int64 { return max(s.view().Stamp, s.backend.Status.Report().Now) }
+
+func (s *Server) listDeployments(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, plan.Deployments(s.wholeView(), r.PathValue("name"), s.now()))
+}
+
+// Deployments returns the deployments of a project, newest first.
+func (c *Client) Deployments(ctx context.Context, project string) (list []DeploymentInfo, err error) {
+	err = c.call(ctx, http.MethodGet, projectPath(project)+"/deployments", nil, &list)
+	return list, err
+}
+
+const (
+	// deploymentHeader has the fsm.DeploymentRequest of a change, as escaped JSON. Older nodes ignore it.
+	deploymentHeader = "Orch-Deployment"
+	// maxDeploymentHeader is enough for the names of some hundred services.
+	maxDeploymentHeader = 16 << 10
+)
+
+type deploymentKey struct{}
+
+// WithDeployment returns a context with which Apply, Delete, Restart and RollBack belong to a deployment.
+// Without one, each is a deployment of its own, except for Delete.
+func WithDeployment(ctx context.Context, r fsm.DeploymentRequest) context.Context {
+	return context.WithValue(ctx, deploymentKey{}, r)
+}
+
+func setDeploymentHeader(ctx context.Context, header http.Header) {
+	if r, ok := ctx.Value(deploymentKey{}).(fsm.DeploymentRequest); ok {
+		text, _ := json.Marshal(r) // it has only strings and numbers
+		header.Set(deploymentHeader, url.QueryEscape(string(text)))
+	}
+}
+
+// deploymentOf returns the deployment that a request names, or nil if it names none or the cluster records none.
+func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, err error) {
+	text := r.Header.Get(deploymentHeader)
+	if text == "" || s.view().AtLevel() < fsm.DeploymentLevel {
+		return nil, nil
+	}
+	commands := []string{fsm.CommandApply, fsm.CommandRollback, fsm.CommandRestart}
+	plain, _ := url.QueryUnescape(text) // it is then empty, which is no JSON
+	request = &fsm.DeploymentRequest{}
+	if len(text) > maxDeploymentHeader || json.Unmarshal([]byte(plain), request) != nil ||
+		!slices.Contains(commands, request.Command) {
+		return nil, fmt.Errorf("%w: header %s: expected at most %d bytes of escaped JSON whose command is one of %v, got %.80q",
+			ErrBadRequest, deploymentHeader, maxDeploymentHeader, commands, text)
+	}
+	return request, nil
+}
+
+// CheckpointRequest is the body of a request for a checkpoint.
+type CheckpointRequest struct {
+	// Modes has the backup.checkpoint of the volumes that have a backup in the file that is being applied.
+	Modes map[string]string `json:"modes,omitempty"`
+	// Commit and Services are those of the apply. They show whether it continues an interrupted one.
+	Commit   string       `json:"commit,omitempty"`
+	Services []string     `json:"services,omitempty"`
+	Timeout  fsm.Duration `json:"timeout,omitempty"` // for the copies
+	Dry      bool         `json:"dry,omitempty"`     // only plan
+}
+
+func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req CheckpointRequest) {
+	v, project := s.wholeView(), r.PathValue("name")
+	p := plan.Checkpoint(v, project, req.Modes)
+	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit}
+	if last := v.History(project).Latest(); last.IsContinuedBy(apply, req.Services) {
+		p = CheckpointPlan{Volumes: []string{}, Continues: last.Number}
+	}
+	if req.Dry || len(p.Volumes) == 0 {
+		writeJSON(w, http.StatusOK, p)
+		return
+	}
+	c := fsm.BeginCheckpoint{Project: project, Request: rand.Text(), Volumes: p.Volumes, Timeout: req.Timeout, By: s.callerName(r)}
+	err := s.commitCommand(r.Context(), true, c)
+	for _, begun := range s.view().History(project).Checkpoints {
+		if begun.Request == c.Request {
+			p.ID = begun.ID
+		}
+	}
+	if err == nil && p.ID == 0 {
+		err = fmt.Errorf("%w: this node has yet to learn of the checkpoint", ErrUnknown)
+	}
+	reply(w, p, err)
+}
+
+// BeginCheckpoint begins a checkpoint of a project, unless the plan has no volumes. Checkpoint shows its progress.
+func (c *Client) BeginCheckpoint(ctx context.Context, project string, req CheckpointRequest) (p CheckpointPlan, err error) {
+	err = c.call(ctx, http.MethodPost, projectPath(project)+"/checkpoints", req, &p)
+	return p, err
+}
+
+func (s *Server) getCheckpoint(w http.ResponseWriter, r *http.Request) {
+	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	if id == 0 {
+		writeError(w, fmt.Errorf("%w: id: expected the number of a checkpoint, got %.80q", ErrBadRequest, r.PathValue("id")))
+		return
+	}
+	writeJSON(w, http.StatusOK, plan.DescribeCheckpoint(s.view(), r.PathValue("name"), id, s.now()))
+}
+
+// Checkpoint describes a checkpoint. One that the cluster does not know counts as expired.
+func (c *Client) Checkpoint(ctx context.Context, project string, id uint64) (info CheckpointInfo, err error) {
+	err = c.call(ctx, http.MethodGet, fmt.Sprintf("%s/checkpoints/%d", projectPath(project), id), nil, &info)
+	return info, err
+}

@@ -1,0 +1,93 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"time"
+
+	"orch/agent/internal/plan"
+	"orch/agent/internal/scope"
+	"orch/agent/specfile"
+	"orch/fsm"
+)
+
+// ProjectRollbackRequest is the body of a project's rollback.
+type ProjectRollbackRequest struct {
+	// To is the deployment to return to. Without data, 0 lets the cluster choose.
+	To uint64 `json:"to,omitempty"`
+	// Base, if set, makes the request fail unless that is still the latest deployment.
+	Base uint64 `json:"base,omitempty"`
+	// Atomic undoes the latest deployment, which must be a failed 'apply --atomic'.
+	Atomic bool `json:"atomic,omitempty"`
+	// Volumes chooses among those of the checkpoint, in a rollback with data.
+	Volumes []string `json:"volumes,omitempty"`
+	Why     string   `json:"why,omitempty"`
+	Dry     bool     `json:"dry,omitempty"` // only check and plan
+}
+
+func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
+	p, err := plan.ProjectRollback(s.wholeView(), r.PathValue("name"), req.To, req.Atomic, s.now(), specfile.AllowedPrefixes)
+	s.replyToRollback(w, r, req, p, err, fsm.RollBackProject{Project: p.Project, To: p.To, Base: req.base(p),
+		Atomic: req.Atomic, Request: rand.Text(), By: s.callerName(r), Why: req.Why})
+}
+
+func (s *Server) rollBackData(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
+	p, err := plan.DataRollback(s.wholeView(), r.PathValue("name"), req.To, req.Volumes, s.now(), specfile.AllowedPrefixes)
+	if req.To == 0 {
+		err = fmt.Errorf("%w: a rollback with data needs the deployment to return to: 'orchctl history -p %s' lists them",
+			ErrBadRequest, r.PathValue("name"))
+	}
+	s.replyToRollback(w, r, req, p, err, fsm.BeginDataRollback{Project: p.Project, To: p.To, Base: req.base(p),
+		Volumes: req.Volumes, By: s.callerName(r), Why: req.Why})
+}
+
+func (req ProjectRollbackRequest) base(p ProjectRollbackPlan) uint64 {
+	if req.Base != 0 {
+		return req.Base
+	}
+	return p.Base
+}
+
+// replyToRollback commits the command of a plan, unless the request only asks for the plan.
+func (s *Server) replyToRollback(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest,
+	p ProjectRollbackPlan, err error, c fsm.Command) {
+	// This comes first, because the plan's error might name another project.
+	if denial := s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckCommand(c) }); denial != nil && p.To != 0 {
+		err = denial
+	}
+	if err == nil && !req.Dry {
+		err = s.commitCommand(r.Context(), true, c)
+	}
+	reply(w, p, err)
+}
+
+// RollBackProject returns the services of a project to an earlier deployment. They then roll out by themselves.
+func (c *Client) RollBackProject(ctx context.Context, project string, req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
+	err = c.call(ctx, http.MethodPost, projectPath(project)+"/rollback", req, &p)
+	return p, err
+}
+
+// RollBackData begins a rollback with data, which continues in the cluster. Deployments shows its progress.
+func (c *Client) RollBackData(ctx context.Context, project string, req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
+	err = c.call(ctx, http.MethodPost, projectPath(project)+"/data-rollback", req, &p)
+	return p, err
+}
+
+// RollbackImpairments reports the unfinished rollbacks with data.
+func RollbackImpairments(v *fsm.State) (out []Impairment) {
+	for _, h := range v.Histories {
+		if d := h.Latest(); h.Rollback.Phase != "" {
+			out = append(out, Impairment{What: rollbackImpairment, Subject: h.Project, Since: time.UnixMilli(d.At),
+				Reason: fmt.Sprintf("project %s is being rolled back to deployment %d with its data: %s",
+					h.Project, d.To, plan.RollbackProgress(v, h.Project)),
+				Meaning: fmt.Sprintf("it is down and accepts no change until then; '%s' waits for that, and '%s' undoes it",
+					v.DataRollbackCommand(h.Project, d.To, d.Volumes), v.DataRollbackCommand(h.Project, d.Undo, d.Volumes))})
+		}
+	}
+	return out
+}
+
+// rollbackImpairment is the Impairment.What whose subject is a project.
+const rollbackImpairment = "rollback"

@@ -1,0 +1,45 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+// planCheckpointTimeouts cancels the checkpoints that were not copied in time.
+func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
+	for _, h := range v.Histories {
+		c, copying := h.Copying()
+		if !copying || now < c.Deadline {
+			continue
+		}
+		reason := "it was not copied within " + fsm.FormatDuration(time.Duration(c.Deadline-c.At)*time.Millisecond)
+		cause := c.Failure.Reason
+		for _, volume := range c.Volumes {
+			if _, err := v.StandbySource(volume.Key); err != nil && volume.Copy.ID == 0 {
+				cause = refusalText(err)
+			}
+		}
+		if cause != "" {
+			reason = fmt.Sprintf("%s: %s", reason, cause)
+		}
+		plan = append(plan, Action{fsm.CancelCheckpoint{Project: h.Project, ID: c.ID, Reason: reason}, reason})
+	}
+	return plan
+}
+
+// checkpointWaits reports whether a checkpoint needs a copy of a volume now.
+func checkpointWaits(v *fsm.State, key string, now int64) bool {
+	_, c, awaits := v.AwaitingCheckpoint(key)
+	return awaits && now < c.Deadline && (c.Failure.Count == 0 || now-c.Failure.At >= minStandbyRetry.Milliseconds())
+}
+
+// backupWaits reports whether the copy of a group to a node also has to serve for an ordinary backup.
+func backupWaits(v *fsm.State, group []string, to string, now int64) bool {
+	return slices.ContainsFunc(group, func(key string) bool {
+		b, _ := v.BackupRecord(key)
+		return b.CopyFailure.Count > 0 || standbyDueAt(v, key, to) <= now
+	})
+}

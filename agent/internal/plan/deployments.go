@@ -1,0 +1,142 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// DeploymentInfo is a deployment as `history` shows it.
+type DeploymentInfo struct {
+	Number  uint64    `json:"number"`
+	At      time.Time `json:"at"`
+	By      string    `json:"by"`
+	Command string    `json:"command"`
+	Why     string    `json:"why"`
+	Commit  string    `json:"commit,omitempty"`
+	// Revisions are those that it made, by service. Dropped are the services that it removed or stopped.
+	Revisions map[string]uint64 `json:"revisions"`
+	Dropped   []string          `json:"dropped,omitempty"`
+	Outcome   fsm.Outcome       `json:"outcome"`
+	Reason    string            `json:"reason,omitempty"`
+	// To is the deployment that it returned to, as a rollback or after a failure with --atomic.
+	To       uint64 `json:"to,omitempty"`
+	Migrated bool   `json:"migrated"`
+	// Checkpoint has the data from before it. NoCheckpoint is set if it needed one and has none.
+	Checkpoint   *CheckpointInfo `json:"checkpoint,omitempty"`
+	NoCheckpoint bool            `json:"no_checkpoint,omitempty"`
+	// Volumes are those that it restores, and Undo is the command that reverses that.
+	Volumes []string `json:"volumes,omitempty"`
+	Undo    string   `json:"undo,omitempty"`
+	// Progress is set while it is an unfinished rollback with data.
+	Progress string `json:"progress,omitempty"`
+	// DataAdvice is set for the latest deployment; see FailureAdvice.
+	DataAdvice string `json:"data_advice,omitempty"`
+}
+
+// Deployments returns the deployments of a project, newest first.
+func Deployments(v *fsm.State, project string, now int64) []DeploymentInfo {
+	list := []DeploymentInfo{}
+	for _, d := range slices.Backward(v.History(project).Deployments) {
+		info := DeploymentInfo{
+			Number: d.Number, At: time.UnixMilli(d.At).UTC(), By: d.By, Command: d.Request.Command, Why: d.Request.Why,
+			Commit: d.Request.Commit, Revisions: map[string]uint64{}, Dropped: d.Dropped, Outcome: d.Result(),
+			Reason: d.Reason, To: d.To, Migrated: d.Migrated, Volumes: d.Volumes,
+			Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now),
+		}
+		info.NoCheckpoint = d.Request.NoCheckpoint || info.Checkpoint == nil && d.Migrated
+		for _, s := range d.Services {
+			if s.Changed {
+				info.Revisions[s.Name] = s.Rollout
+			}
+		}
+		if d.Undo != 0 && d.Reason == "" {
+			info.Undo = v.DataRollbackCommand(project, d.Undo, d.Volumes)
+		}
+		if len(list) == 0 {
+			info.Progress, info.DataAdvice = RollbackProgress(v, project), FailureAdvice(v, project, now)
+		}
+		list = append(list, info)
+	}
+	return list
+}
+
+// FailureAdvice says that the data were not rolled back, and how to do that. It is "" unless a deployment has
+// failed since the last successful one, and the data may have changed since.
+func FailureAdvice(v *fsm.State, project string, now int64) string {
+	h := v.History(project)
+	base := h.LastSuccessful()
+	failed := slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
+		return d.Number > base.Number && d.Result() == fsm.Failed
+	})
+	if !failed || base.Number == 0 || h.Rollback.Phase != "" || v.IsPreview(project) {
+		return ""
+	}
+	if change := dataChangeSince(h, base); change != "" {
+		return change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now)
+	}
+	return ""
+}
+
+// dataChangeSince says what may have changed the format of the data since a deployment, or returns "".
+func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) {
+	for _, d := range h.Deployments {
+		switch {
+		case d.Number <= base.Number:
+		case d.Migrated:
+			return fmt.Sprintf("deployment %d ran a migration", d.Number)
+		case d.NewImage && change == "":
+			change = fmt.Sprintf("deployment %d started a new image on a volume", d.Number)
+		}
+	}
+	return change
+}
+
+// dataRemedy says how to get the data of a deployment back.
+func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64) string {
+	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
+	missing := "there is no checkpoint from before"
+	if c != nil && (c.Status == fsm.CheckpointStored || c.Status == fsm.CheckpointUploading) {
+		return fmt.Sprintf("'%s' returns to the checkpoint from %s ago", v.DataRollbackCommand(h.Project, to.Number, nil),
+			FormatAge(time.Duration(c.Age)))
+	} else if c != nil {
+		missing = "the checkpoint from before is " + string(c.Status)
+	}
+	return missing + ": reverse the change with 'orchctl run --revision N SERVICE', or restore a backup"
+}
+
+// RollbackProgress says what a project's unfinished rollback with data waits for, or returns "".
+func RollbackProgress(v *fsm.State, project string) string {
+	h := v.History(project)
+	withFailure := func(text, failure string) string {
+		if failure == "" {
+			return text
+		}
+		return text + "; the last attempt failed: " + failure
+	}
+	switch r := h.Rollback; r.Phase {
+	case fsm.RollbackStopping:
+		var names []string
+		for _, sv := range slices.DeleteFunc(v.ProjectServices(project), v.ServiceAtRest) {
+			names = append(names, sv.Name)
+		}
+		return strings.TrimSpace("stopping " + strings.Join(names, ", "))
+	case fsm.RollbackSaving:
+		c, _ := h.Checkpoint(r.Index)
+		return withFailure("saving the present data as checkpoint "+fsm.CheckpointName(c.ID), c.Failure.Reason)
+	case fsm.RollbackRestoring:
+		var failure string
+		for _, key := range r.Pending {
+			if last, _ := v.LastRestore(key); last.ID > r.Index && last.Reason != "" {
+				failure = last.Reason
+			}
+		}
+		return withFailure("restoring checkpoint "+fsm.CheckpointName(r.Source), failure)
+	case fsm.RollbackStarting:
+		return "starting the services"
+	}
+	return ""
+}

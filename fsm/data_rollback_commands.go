@@ -1,0 +1,192 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// maxSaveTime limits the copies for the checkpoint of the present, during which the project is down.
+const maxSaveTime = 30 * time.Minute
+
+// BeginDataRollback begins to return a project to the code of deployment To, and to the data of the first
+// checkpoint after it; see NextDataRollback. Base is the latest deployment.
+type BeginDataRollback struct {
+	Project string   `json:"project" level:"19"`
+	To      uint64   `json:"to"`
+	Base    uint64   `json:"base"`
+	Volumes []string `json:"volumes,omitempty"` // empty means all
+	By      string   `json:"by,omitempty"`
+	Why     string   `json:"why,omitempty"`
+}
+
+// AdvanceDataRollback ends the phase of a rollback with data that began at Index. With a Failure, the
+// rollback is given up, and the services start again as they were.
+type AdvanceDataRollback struct {
+	Project string `json:"project" level:"19"`
+	Index   uint64 `json:"index"`
+	Failure string `json:"failure,omitempty"`
+}
+
+// Kind implements Command.
+func (BeginDataRollback) Kind() Kind   { return KindBeginDataRollback }
+func (AdvanceDataRollback) Kind() Kind { return KindAdvanceDataRollback }
+
+func (c BeginDataRollback) author() string { return c.By }
+
+func (c BeginDataRollback) apply(d *draft) (any, error) {
+	next, err := d.NextDataRollback(c.Project, c.To, c.Volumes)
+	if err != nil || next.Phase == "" {
+		return nil, err
+	}
+	h := d.History(c.Project)
+	if err := h.checkLatest(c.Base); err != nil {
+		return nil, err
+	}
+	if next.Phase == RollbackStarting {
+		d.giveUpDataRollback(c.Project, "it was canceled")
+		return nil, nil
+	}
+	if d.CheckpointStatus(h, next.Source, d.Stamp) != CheckpointStored {
+		return nil, fmt.Errorf("%w: checkpoint %s is not in the repository yet", ErrStale, CheckpointName(next.Source))
+	}
+	undo := c.Base
+	if next.Phase == RollbackRestoring { // nothing can return to half of a restore
+		undo = h.Latest().To
+		d.abortRollbackRestores(h, "the rollback was undone")
+		undone := d.editLatest(c.Project)
+		undone.Outcome, undone.Reason, undone.MigratedNext = Replaced, "it was undone before it had finished", true
+	} else if h.Rollback.Phase != "" {
+		d.editLatest(c.Project).Outcome = ""
+	}
+	deployment := d.beginDeployment(c.Project, DeploymentRequest{Command: CommandRollback, Why: c.Why}, c.To)
+	deployment.Outcome, deployment.Undo, deployment.Volumes = Rolling, undo, next.Pending
+	d.editHistory(c.Project).Rollback = next
+	d.setRollbackPhase(c.Project, next.Phase)
+	d.appendEvent(Event{Kind: "data-rollback-started", Project: c.Project,
+		Reason: fmt.Sprintf("project %s returns to deployment %d and checkpoint %s", c.Project, c.To, CheckpointName(next.Source))})
+	return nil, nil
+}
+
+func (d *draft) setRollbackPhase(project string, phase RollbackPhase) {
+	r := &d.editHistory(project).Rollback
+	r.Phase, r.Since, r.Index = phase, d.Stamp, d.index
+}
+
+// RollbackPhaseDone reports whether the state allows a rollback with data to enter its next phase.
+func (s *State) RollbackPhaseDone(h ProjectHistory) bool {
+	switch r := h.Rollback; r.Phase {
+	case RollbackStopping:
+		return !slices.ContainsFunc(s.ProjectServices(h.Project), func(sv Service) bool { return !s.ServiceAtRest(sv) })
+	case RollbackSaving:
+		return s.CheckpointStatus(h, r.Index, s.Stamp) == CheckpointStored
+	case RollbackRestoring:
+		return len(r.Pending) == 0
+	}
+	return !slices.ContainsFunc(h.Rollback.Running, func(name string) bool { sv, _ := s.Service(name); return sv.Stopped })
+}
+
+func (c AdvanceDataRollback) apply(d *draft) (any, error) {
+	h := d.History(c.Project)
+	r := h.Rollback
+	mayFail := !r.Replaced && r.Phase != RollbackStarting
+	if r.Phase == "" || r.Index != c.Index || c.Failure == "" && !d.RollbackPhaseDone(h) || c.Failure != "" && !mayFail {
+		return nil, fmt.Errorf("%w: the rollback of project %s", ErrStale, c.Project)
+	}
+	if err := d.checkCheckpoint(c.Project, r.Pending); err != nil && r.Phase == RollbackStopping {
+		c.Failure = cmp.Or(c.Failure, err.Error())
+	}
+	switch {
+	case c.Failure != "":
+		d.giveUpDataRollback(c.Project, c.Failure)
+	case r.Phase == RollbackStopping:
+		d.beginCheckpoint(c.Project, Checkpoint{BeforeRestore: true}, r.Pending, maxSaveTime)
+		d.setRollbackPhase(c.Project, RollbackSaving)
+	case r.Phase == RollbackSaving:
+		d.editLatest(c.Project).Request.Checkpoint = r.Index
+		saved, before := d.editHistory(c.Project), len(h.Deployments)-1
+		saved.Deployments[before-1].MigratedNext = false // the undo returns to whatever ran until the services stopped
+		saved.linkCheckpoint(r.Index, before)
+		d.setRollbackPhase(c.Project, RollbackRestoring)
+	case r.Phase == RollbackRestoring:
+		d.returnToRestoredData(h)
+		d.setRollbackPhase(c.Project, RollbackStarting)
+	default:
+		d.endDataRollback(c.Project)
+	}
+	return nil, nil
+}
+
+// returnToRestoredData gives the services the revisions that fit the restored data.
+func (d *draft) returnToRestoredData(h ProjectHistory) {
+	to, _ := h.Deployment(h.Latest().To)
+	steps, _ := d.RollbackSteps(h.Project, to) // they were checked at the start, and there is no other way now
+	d.returnServices(h.Project, steps.Return, false)
+	running := slices.Concat(h.Rollback.Running, without(steps.Start, h.Rollback.Running))
+	for _, sv := range d.ProjectServices(h.Project) {
+		if _, listed := to.Service(sv.Name); listed || sv.Removing {
+			continue
+		}
+		if sv.IsOneTime() || len(sv.Spec.Before) > 0 { // its migration is undone, so it must run again
+			s, _ := d.editService(sv.Name)
+			restart := PutService{Spec: sv.Spec, Restart: CheckpointName(d.index), By: h.Latest().By, Why: "its data were rolled back"}
+			s.Index = d.index
+			d.addRevision(s, restart.newRevision(sv.Newest()))
+		}
+		if d.editLatest(h.Project).drop(sv.Name); slices.Contains(running, sv.Name) {
+			d.stopAdded(h.Project, sv.Name)
+		}
+		running = without(running, []string{sv.Name})
+	}
+	d.editHistory(h.Project).Rollback.Running = running
+}
+
+// giveUpDataRollback lets the services start again on data that have not been replaced.
+func (d *draft) giveUpDataRollback(project, reason string) {
+	d.cancelCheckpoint(project, reason)
+	d.abortRollbackRestores(d.History(project), reason)
+	d.editLatest(project).Reason = d.truncateReason(reason)
+	d.setRollbackPhase(project, RollbackStarting)
+}
+
+func (d *draft) abortRollbackRestores(h ProjectHistory, reason string) {
+	for _, key := range h.Rollback.Pending {
+		if r, active := d.RestoreOf(key); active && !r.Automatic {
+			_, _ = AbortRestore{ID: r.ID, Reason: reason}.apply(d) // it is active
+		}
+	}
+}
+
+func (d *draft) endDataRollback(project string) {
+	d.editHistory(project).Rollback = DataRollback{}
+	deployment := d.editLatest(project)
+	e := Event{Kind: "data-rollback-finished", Project: project,
+		Reason: fmt.Sprintf("project %s is back at deployment %d", project, deployment.To)}
+	if deployment.Outcome = ""; deployment.Reason != "" {
+		deployment.Outcome = Failed
+		e.Kind, e.Reason = "data-rollback-failed", fmt.Sprintf("project %s keeps its data: %s", project, deployment.Reason)
+	}
+	d.appendEvent(e)
+}
+
+// recordRollbackRestore notes that a volume has been replaced, if a rollback was waiting for that.
+func (d *draft) recordRollbackRestore(key string) {
+	if h, rollsBack := d.dataRollbackOf(key); rollsBack {
+		r := &d.editHistory(h.Project).Rollback
+		r.Pending, r.Replaced = without(r.Pending, []string{key}), true
+	}
+}
+
+// checkDuringRollback refuses to stop or start a service during a rollback with data, except as a step of it.
+func (ss StopService) checkDuringRollback(s *State) error {
+	sv, _ := s.Service(ss.Service)
+	if ss.Rollback == 0 {
+		return s.CheckNoDataRollback(sv.Spec.Project)
+	}
+	r := s.History(sv.Spec.Project).Rollback
+	if r.Index != ss.Rollback || !ss.Stopped && r.Phase != RollbackStarting {
+		return fmt.Errorf("%w: the rollback of project %s", ErrStale, sv.Spec.Project)
+	}
+	return nil
+}

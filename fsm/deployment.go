@@ -1,0 +1,240 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+)
+
+// MaxDeployments is how many deployments a project keeps.
+const MaxDeployments = 10
+
+// The values of Deployment.Command.
+const (
+	CommandApply    = "apply"
+	CommandRollback = "rollback"
+	CommandRestart  = "restart"
+	// CommandUpgrade records what a project ran when the cluster reached DeploymentLevel.
+	CommandUpgrade = "upgrade"
+)
+
+// Incomplete is the outcome of a deployment whose command has yet to change some services.
+const Incomplete Outcome = "incomplete"
+
+// ProjectHistory has the deployments of a project, and what it takes to undo them.
+type ProjectHistory struct {
+	Project     string       `json:"project"`
+	Deployments []Deployment `json:"deployments,omitempty"` // oldest first
+	Checkpoints []Checkpoint `json:"checkpoints,omitempty"` // oldest first
+	Rollback    DataRollback `json:"rollback,omitzero"`
+}
+
+// DeploymentRequest says which deployment the change of a service belongs to.
+type DeploymentRequest struct {
+	// ID is chosen by the client. It is the same for all changes of one command.
+	ID      string `json:"id"`
+	Command string `json:"command"`
+	Commit  string `json:"commit,omitempty"`
+	Why     string `json:"why,omitempty"`
+	// Remaining are the services that the command changes after this one.
+	Remaining []string `json:"remaining,omitempty"`
+	// Checkpoint was taken for it. NoCheckpoint is set if it needed one and has none.
+	Checkpoint   uint64 `json:"checkpoint,omitempty"`
+	NoCheckpoint bool   `json:"no_checkpoint,omitempty"`
+	// Atomic is set if the client undoes it after a failure.
+	Atomic bool `json:"atomic,omitempty"`
+}
+
+// Deployment is what one command did to one project. It is only a record: services roll out by themselves.
+type Deployment struct {
+	Number uint64 `json:"number"` // from 1
+	At     int64  `json:"at"`     // timestamp, ms
+	By     string `json:"by,omitempty"`
+	// Request is that of its first change, with the ID and Remaining of the latest.
+	Request DeploymentRequest `json:"request"`
+	// Services are those that the project had afterwards, by name.
+	Services []DeployedService `json:"services,omitempty"`
+	// Dropped are the services that it removed, or stopped as a rollback.
+	Dropped []string `json:"dropped,omitempty"`
+	// Outcome and Reason are set if the result does not follow from Services; see Result.
+	Outcome Outcome `json:"outcome,omitempty"`
+	Reason  string  `json:"reason,omitempty"`
+	// AfterFailure marks a restart of what an unsuccessful deployment left.
+	AfterFailure bool `json:"after_failure,omitempty"`
+
+	// To is the deployment that it returned to, as a rollback or after it had failed.
+	To uint64 `json:"to,omitempty"`
+	// Volumes are those that a rollback with data restores, and Undo the To that undoes it.
+	Volumes []string `json:"volumes,omitempty"`
+	Undo    uint64   `json:"undo,omitempty"`
+
+	// Migrated is set once a before command or a one-time service has started for it, and NewImage once
+	// another image has started on a volume.
+	Migrated bool `json:"migrated,omitempty"`
+	NewImage bool `json:"new_image,omitempty"`
+	// NextCheckpoint is the first checkpoint after it, and MigratedNext is set if a migration came first.
+	// They are stored here because the deployments in between may be dropped.
+	NextCheckpoint uint64 `json:"next_checkpoint,omitempty"`
+	MigratedNext   bool   `json:"migrated_next,omitempty"`
+}
+
+// DeployedService is a service in a deployment.
+type DeployedService struct {
+	Name string `json:"name"`
+	// Revision is the one that it had afterwards, or 0 if it has been removed since.
+	Revision uint64 `json:"revision,omitempty"`
+	// Rollout is the revision that the deployment made if Changed is set, or else found unfinished.
+	// Outcome is that revision's.
+	Rollout uint64  `json:"rollout,omitempty"`
+	Changed bool    `json:"changed,omitempty"`
+	Outcome Outcome `json:"outcome,omitempty"`
+	// Stopped is set while the rollout waits for a user to start the service.
+	Stopped bool `json:"stopped,omitempty"`
+}
+
+// Result returns the outcome of the deployment as a whole. Stopped services count only if it has changed
+// no others.
+func (d Deployment) Result() Outcome {
+	counted := filter(d.Services, func(s DeployedService) bool { return s.Outcome != "" && !s.Stopped })
+	if len(counted) == 0 && d.Undo == 0 {
+		counted = d.Services
+	}
+	has := func(o Outcome) bool {
+		return slices.ContainsFunc(counted, func(s DeployedService) bool { return s.Outcome == o })
+	}
+	switch {
+	case d.Outcome != "":
+		return d.Outcome
+	case has(Failed):
+		return Failed
+	case len(d.Request.Remaining) > 0:
+		return Incomplete
+	case has(Rolling):
+		return Rolling
+	case has(Replaced):
+		return Replaced
+	}
+	return Good
+}
+
+// Service returns the entry of a service.
+func (d Deployment) Service(name string) (DeployedService, bool) {
+	if i := slices.IndexFunc(d.Services, func(s DeployedService) bool { return s.Name == name }); i >= 0 {
+		return d.Services[i], true
+	}
+	return DeployedService{}, false
+}
+
+// IsContinuedBy reports whether a command that changes these services repeats d, which was interrupted.
+func (d Deployment) IsContinuedBy(r DeploymentRequest, services []string) bool {
+	return len(services) > 0 && d.Request.Command == r.Command && d.Request.Commit == truncate(r.Commit) &&
+		d.Result() == Incomplete &&
+		!slices.ContainsFunc(services, func(name string) bool { return !slices.Contains(d.Request.Remaining, name) })
+}
+
+func findHistory(s []ProjectHistory, project string) (int, bool) {
+	return sort.Find(len(s), func(i int) int { return cmp.Compare(project, s[i].Project) })
+}
+
+// History returns the history of a project, which is empty below DeploymentLevel.
+func (s *State) History(project string) ProjectHistory {
+	if i, ok := findHistory(s.Histories, project); ok {
+		return s.Histories[i]
+	}
+	return ProjectHistory{Project: project}
+}
+
+// last returns the latest deployment that matches, or the zero value.
+func (h ProjectHistory) last(matches func(Deployment) bool) Deployment {
+	for _, d := range slices.Backward(h.Deployments) {
+		if matches(d) {
+			return d
+		}
+	}
+	return Deployment{}
+}
+
+// Latest returns the latest deployment, or the zero value.
+func (h ProjectHistory) Latest() Deployment { return h.last(func(Deployment) bool { return true }) }
+
+// Deployment returns the deployment with that number.
+func (h ProjectHistory) Deployment(number uint64) (Deployment, error) {
+	d := h.last(func(d Deployment) bool { return d.Number == number })
+	if d.Number == 0 {
+		return d, fmt.Errorf("%w: project %s has no deployment %d; run 'orchctl history -p %[2]s' to list them",
+			ErrOutOfRange, h.Project, number)
+	}
+	return d, nil
+}
+
+// LastSuccessful returns the deployment that the failed attempts since would be undone to, or the zero value.
+func (h ProjectHistory) LastSuccessful() Deployment {
+	return h.last(func(d Deployment) bool { return d.Result() == Good && !d.AfterFailure })
+}
+
+// isRollbackCandidate reports whether a rollback may choose d by itself.
+func (d Deployment) isRollbackCandidate() bool {
+	return d.Result() == Good && d.Request.Command != CommandRestart
+}
+
+// protected returns the deployments that are kept with their revisions and the checkpoints after them,
+// however many follow.
+func (h ProjectHistory) protected() []Deployment {
+	successful, candidate := h.LastSuccessful(), h.last(Deployment.isRollbackCandidate)
+	numbers := []uint64{successful.Number, candidate.Number}
+	if h.Rollback.Phase != "" {
+		numbers = append(numbers, h.Latest().To, h.Latest().Undo)
+	}
+	return filter(h.Deployments, func(d Deployment) bool { return slices.Contains(numbers, d.Number) })
+}
+
+// keepsRevision reports whether a protected deployment needs a revision.
+func (h ProjectHistory) keepsRevision(service string, revision uint64) bool {
+	return slices.ContainsFunc(h.protected(), func(d Deployment) bool {
+		s, _ := d.Service(service)
+		return s.Revision == revision
+	})
+}
+
+// IsOneTime reports whether the service runs to completion, as a migration does.
+func (sv Service) IsOneTime() bool {
+	return sv.Spec.RunOnce || sv.Spec.MayComplete() && len(sv.Finished) > 0
+}
+
+// sameImage reports whether two revisions run one image, as far as that is known.
+func sameImage(a, b Revision) bool {
+	return a.ImageKey() != "" && a.ImageKey() == b.ImageKey() ||
+		a.Spec.Image == b.Spec.Image && !a.Retagged(b.Spec, Image{b.ImageID, b.Fingerprint, b.Digest})
+}
+
+// BringsNewImage reports whether the newest revision of a service runs an image on data that another
+// image has written.
+func (s *State) BringsNewImage(sv Service) bool {
+	newest := sv.Newest()
+	good, hasRun := sv.LastGood()
+	if newest.From != 0 || newest.Outcome == Good || hasRun && sameImage(good, newest) {
+		return false
+	}
+	return slices.ContainsFunc(sv.Spec.Volumes, func(v Volume) bool {
+		_, had := good.Spec.Volume(v.Name)
+		return s.ScopeOf(v) != ScopeNode && (had || len(s.VolumeUsers(v.Name)) > 1)
+	})
+}
+
+// checkHistories checks that the histories are sorted and bounded, and that an unfinished rollback is the
+// latest deployment.
+func checkHistories(s *State) error {
+	for i, h := range s.Histories {
+		_, exists := s.Project(h.Project)
+		switch {
+		case !exists || i > 0 && s.Histories[i-1].Project >= h.Project:
+			return fmt.Errorf("the history of project %q is out of order, or has no project", h.Project)
+		case len(h.Deployments) > MaxDeployments || len(h.Checkpoints) > 2*MaxCheckpoints+1:
+			return fmt.Errorf("project %s has too many deployments or checkpoints", h.Project)
+		case h.Rollback.Phase != "" && h.Latest().Outcome != Rolling:
+			return fmt.Errorf("the rollback of project %s is not its latest deployment", h.Project)
+		}
+	}
+	return nil
+}

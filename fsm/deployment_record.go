@@ -1,0 +1,240 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// editHistory returns a writable copy of a project's history, which it adds if necessary. The pointer is
+// valid until the next call.
+func (d *draft) editHistory(project string) *ProjectHistory {
+	d.Histories, d.Changed = slices.Clone(d.Histories), d.index
+	i, ok := findHistory(d.Histories, project)
+	if !ok {
+		d.Histories = slices.Insert(d.Histories, i, ProjectHistory{Project: project})
+	}
+	h := &d.Histories[i]
+	h.Deployments, h.Checkpoints = slices.Clone(h.Deployments), slices.Clone(h.Checkpoints)
+	for i := range h.Deployments {
+		h.Deployments[i].Services = slices.Clone(h.Deployments[i].Services)
+	}
+	return h
+}
+
+// editLatest returns a writable copy of a project's latest deployment, which must exist.
+func (d *draft) editLatest(project string) *Deployment {
+	h := d.editHistory(project)
+	return &h.Deployments[len(h.Deployments)-1]
+}
+
+// editEntries calls edit with the entries of a service in all deployments of its project.
+func (d *draft) editEntries(spec Spec, edit func(*DeployedService)) {
+	if len(d.History(spec.Project).Deployments) == 0 {
+		return
+	}
+	for _, deployment := range d.editHistory(spec.Project).Deployments {
+		for i := range deployment.Services {
+			if entry := &deployment.Services[i]; entry.Name == spec.Name && entry.Revision != 0 {
+				edit(entry)
+			}
+		}
+	}
+}
+
+func (d *draft) dropOrphanedHistories() {
+	d.Histories = filter(d.Histories, func(h ProjectHistory) bool { _, ok := d.Project(h.Project); return ok })
+}
+
+// entryOf describes a service as it is now.
+func entryOf(sv Service, changed bool) DeployedService {
+	newest := sv.Newest()
+	entry := DeployedService{Name: sv.Name, Revision: newest.Number, Changed: changed}
+	if changed || newest.Outcome == Rolling && !sv.Stopped {
+		entry.Rollout, entry.Outcome, entry.Stopped = newest.Number, newest.Outcome, sv.Stopped && !sv.StartPending
+	}
+	return entry
+}
+
+func (d *Deployment) drop(service string) {
+	d.Services = filter(d.Services, func(s DeployedService) bool { return s.Name != service })
+}
+
+func (d *Deployment) put(entry DeployedService) {
+	d.drop(entry.Name)
+	d.Services = append(d.Services, entry)
+	slices.SortFunc(d.Services, func(a, b DeployedService) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// beginDeployment adds a deployment that has changed nothing yet. to is the one that it returns to, or 0.
+func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) *Deployment {
+	d.cancelCheckpoint(project, "a deployment began first")
+	h := d.editHistory(project)
+	r.ID, r.Commit, r.Why = truncate(r.ID), truncate(r.Commit), truncate(r.Why)
+	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && !c.IsCopied() {
+		r.Checkpoint, r.NoCheckpoint = 0, true
+	}
+	h.linkCheckpoint(r.Checkpoint, len(h.Deployments))
+	last := h.Latest()
+	next := Deployment{Number: last.Number + 1, At: d.Stamp, By: d.by, Request: r, To: to}
+	next.AfterFailure = r.Command == CommandRestart &&
+		(last.AfterFailure || last.Result() != Good && last.Result() != Rolling)
+	for _, sv := range d.ProjectServices(project) {
+		if !sv.Removing && !sv.StartPending {
+			next.Services = append(next.Services, entryOf(sv, false))
+		}
+	}
+	if protected := h.protected(); len(h.Deployments) >= MaxDeployments {
+		oldest := slices.IndexFunc(h.Deployments, func(old Deployment) bool {
+			return old.Number != to &&
+				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.Number == old.Number })
+		})
+		h.Deployments = slices.Delete(h.Deployments, oldest, oldest+1)
+	}
+	h.Deployments = append(h.Deployments, next)
+	return &h.Deployments[len(h.Deployments)-1]
+}
+
+// linkCheckpoint makes a checkpoint the next one of those among the first n deployments that have none.
+func (h *ProjectHistory) linkCheckpoint(id uint64, n int) {
+	for i := range h.Deployments[:n] {
+		if old := &h.Deployments[i]; old.NextCheckpoint == 0 && !old.MigratedNext {
+			old.NextCheckpoint = id
+		}
+	}
+}
+
+// requestOf returns the request of a command. One from an older client has none. Its changes belong
+// together if its user holds the project's lock.
+func (d *draft) requestOf(r *DeploymentRequest, project, command, why string) DeploymentRequest {
+	if r != nil {
+		request := *r
+		request.Why = cmp.Or(request.Why, why)
+		return request
+	}
+	request := DeploymentRequest{Command: command, Why: why}
+	for _, l := range d.ApplyLocks {
+		if l.Project == project && l.By == d.by && l.Expires > d.Stamp && command == CommandApply {
+			request.ID = l.ID
+		}
+	}
+	return request
+}
+
+// recordChange adds the newest revision of a service, or its removal, to the deployment of a request.
+func (d *draft) recordChange(sv Service, r DeploymentRequest) {
+	project := sv.Spec.Project
+	if _, exists := d.Project(project); !exists || d.AtLevel() < DeploymentLevel {
+		return
+	}
+	last := d.History(project).Latest()
+	sameCommand := r.ID != "" && last.Request.ID == truncate(r.ID) && last.Outcome == ""
+	if !sameCommand && !last.IsContinuedBy(r, append([]string{sv.Name}, r.Remaining...)) {
+		d.beginDeployment(project, r, 0)
+	}
+	deployment := d.editLatest(project)
+	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), r.Remaining
+	deployment.Request.Atomic = deployment.Request.Atomic || r.Atomic
+	if sv.Removing {
+		deployment.drop(sv.Name)
+		deployment.Dropped = append(slices.Clip(deployment.Dropped), sv.Name)
+	} else {
+		deployment.put(entryOf(sv, true))
+	}
+}
+
+// recordNoChange keeps a deployment from waiting for a service that turned out to need no change.
+func (d *draft) recordNoChange(spec Spec, r *DeploymentRequest) {
+	last := d.History(spec.Project).Latest().Request
+	if r != nil && last.ID == r.ID && slices.Contains(last.Remaining, spec.Name) {
+		d.editLatest(spec.Project).Request.Remaining = r.Remaining
+	}
+}
+
+// recordExistingProjects gives each project a deployment to return to from its first.
+func (d *draft) recordExistingProjects() {
+	for _, p := range d.Projects {
+		if len(d.ProjectServices(p.Name)) > 0 {
+			d.beginDeployment(p.Name, DeploymentRequest{Command: CommandUpgrade}, 0)
+		}
+	}
+}
+
+// recordOutcome copies the outcome of a revision to the deployments that wait for it.
+func (d *draft) recordOutcome(r Revision) {
+	d.editEntries(r.Spec, func(entry *DeployedService) {
+		if entry.Rollout == r.Number {
+			entry.Outcome = r.Outcome
+		}
+	})
+}
+
+// recordAutomaticRollback makes the rollback of a failed revision part of its deployment.
+func (d *draft) recordAutomaticRollback(sv Service, failed uint64) {
+	d.editEntries(sv.Spec, func(entry *DeployedService) {
+		if entry.Revision == failed {
+			entry.Revision = sv.Newest().Number
+		}
+	})
+}
+
+// recordRemoval keeps a later service of the same name from being taken for this one.
+func (d *draft) recordRemoval(sv Service) {
+	d.editEntries(sv.Spec, func(entry *DeployedService) {
+		if entry.Revision = 0; entry.Outcome == Rolling {
+			entry.Outcome = Replaced
+		}
+	})
+}
+
+// recordServiceStart lets the rollout of a service that was stopped count. One that was waiting for an
+// apply joins the latest deployment.
+func (d *draft) recordServiceStart(sv Service) {
+	d.editEntries(sv.Spec, func(entry *DeployedService) {
+		entry.Stopped = entry.Stopped && entry.Rollout != sv.Newest().Number
+	})
+	last := d.History(sv.Spec.Project).Latest()
+	if _, listed := last.Service(sv.Name); !listed && last.Number != 0 {
+		d.editLatest(sv.Spec.Project).put(entryOf(sv, false))
+	}
+}
+
+// recordContainerStart notes what a row's first report says about the project's data.
+func (d *draft) recordContainerStart(row Container) {
+	if len(d.Histories) == 0 {
+		return
+	}
+	switch sv, _ := d.Service(row.Service); {
+	case row.Build != sv.Newest().Build || sv.Newest().Outcome == Good:
+	case sv.IsOneTime():
+		d.recordMigration(sv)
+	case d.BringsNewImage(sv):
+		if i := d.deploymentOf(sv); i >= 0 && !d.History(sv.Spec.Project).Deployments[i].NewImage {
+			d.editHistory(sv.Spec.Project).Deployments[i].NewImage = true
+		}
+	}
+}
+
+// recordMigration notes that the before command or the run of a service's newest revision has started.
+func (d *draft) recordMigration(sv Service) {
+	i := d.deploymentOf(sv)
+	if i < 0 {
+		return
+	}
+	h := d.editHistory(sv.Spec.Project)
+	h.Deployments[i].Migrated = true
+	for j := range h.Deployments[:i] {
+		h.Deployments[j].MigratedNext = h.Deployments[j].NextCheckpoint == 0
+	}
+}
+
+// deploymentOf returns the index of the deployment that made a service's newest revision, or else of the
+// latest one. It is -1 if the project has none.
+func (s *State) deploymentOf(sv Service) int {
+	deployments := s.History(sv.Spec.Project).Deployments
+	for i, deployment := range deployments {
+		if entry, _ := deployment.Service(sv.Name); entry.Changed && entry.Revision == sv.Newest().Number {
+			return i
+		}
+	}
+	return len(deployments) - 1
+}

@@ -1,0 +1,225 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// RollBackProject returns every service of a project to the revision that it had after deployment To. It
+// runs no before command and no one-time service, and restores no data.
+type RollBackProject struct {
+	Project string `json:"project" level:"19"`
+	To      uint64 `json:"to"`
+	// Base is the latest deployment. With Atomic, that one has failed, and the rollback becomes part of it.
+	Base   uint64 `json:"base"`
+	Atomic bool   `json:"atomic,omitempty"`
+	// Request is unique for each request, so that a repeated command changes nothing.
+	Request string `json:"request"`
+	By      string `json:"by,omitempty"`
+	Why     string `json:"why,omitempty"`
+}
+
+// Kind implements Command.
+func (RollBackProject) Kind() Kind { return KindRollBackProject }
+
+func (c RollBackProject) author() string { return c.By }
+
+// RollbackSteps are what it takes to return the services of a project to a deployment.
+type RollbackSteps struct {
+	Return []RollBack
+	// Stop are the services that were added since, and Start those that a rollback has stopped since.
+	Stop, Start []string
+	// Upgraded are the services in Return whose image may have changed the format of their files.
+	Upgraded []string
+}
+
+// RollbackSteps returns the steps to a deployment, or why the project cannot return to it.
+func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackSteps, err error) {
+	refuse := func(format string, args ...any) {
+		err = cmp.Or(err, fmt.Errorf("%w: cannot return to deployment %d, because %s: apply the earlier file instead",
+			ErrOutOfRange, to.Number, fmt.Sprintf(format, args...)))
+	}
+	for _, entry := range to.Services {
+		sv, _ := s.Service(entry.Name)
+		i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == entry.Revision })
+		if entry.Revision == 0 || sv.Removing || sv.Spec.Project != project {
+			refuse("service %s was removed since", entry.Name)
+			continue
+		} else if i < 0 {
+			refuse("revision %d of service %s is no longer kept", entry.Revision, entry.Name)
+			continue
+		}
+		target := sv.Revisions[i]
+		if sv.StartPending {
+			steps.Start = append(steps.Start, sv.Name)
+		}
+		if s.runsRevision(sv, target) {
+			continue
+		}
+		if s.ImageLost(target) && !target.Spec.RunOnce {
+			refuse("no node has image %s of service %s any more", target.Spec.Image, sv.Name)
+		}
+		err = cmp.Or(err, s.checkRollBack(sv, target))
+		steps.Return = append(steps.Return, RollBack{Service: sv.Name, Left: sv.Newest().Number, To: target.Number})
+		if s.mayHaveUpgradedFiles(sv, target) {
+			steps.Upgraded = append(steps.Upgraded, sv.Name)
+		}
+	}
+	for _, sv := range s.ProjectServices(project) {
+		if _, listed := to.Service(sv.Name); !listed && !sv.Removing && (!sv.Stopped || sv.Asleep) {
+			steps.Stop = append(steps.Stop, sv.Name)
+		}
+	}
+	return steps, err
+}
+
+// Idle reports whether the project already runs the deployment.
+func (r RollbackSteps) Idle() bool { return len(r.Return)+len(r.Stop)+len(r.Start) == 0 }
+
+// ImageLost reports whether every node that had the image of a revision has lost it.
+func (s *State) ImageLost(r Revision) bool {
+	image, _ := s.Image(r.ImageKey())
+	return len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c ImageCopy) bool { return c.Has })
+}
+
+// runsRevision reports whether a rollback to a revision would change nothing. A restart since is no change.
+func (s *State) runsRevision(sv Service, target Revision) bool {
+	newest := sv.Newest()
+	return sameSpec(s.rollbackSpec(sv, target), sv.Spec) && sameImage(newest, target) &&
+		(newest.Build == target.Build || newest.Outcome == Good) &&
+		!sv.NeedsBeforeTask() && (!sv.Spec.RunOnce || sv.Completed())
+}
+
+func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
+	newest := sv.Newest()
+	_, oneWriter := s.RequiredVolume(sv.Spec)
+	succeeded := sv.BuildWasGood(newest.Build) ||
+		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == newest.Build && row.Status })
+	return oneWriter && succeeded && !sv.IsOneTime() && !sameImage(newest, target)
+}
+
+// DefaultRollback returns the deployment that a rollback chooses by itself: the latest successful one that
+// differs from what runs. While a rollback is rolling out, it is that one's, so that a repeat does not undo it.
+func (s *State) DefaultRollback(project string) (Deployment, error) {
+	h := s.History(project)
+	if last := h.Latest(); last.To != 0 && last.Result() == Rolling {
+		return h.Deployment(last.To)
+	}
+	d := h.last(func(d Deployment) bool {
+		steps, err := s.RollbackSteps(project, d)
+		return d.isRollbackCandidate() && (err != nil || !steps.Idle())
+	})
+	if d.Number == 0 {
+		return d, fmt.Errorf("%w: project %s has no successful deployment that differs from what runs; "+
+			"'orchctl history -p %[2]s' lists those for --to", ErrOutOfRange, project)
+	}
+	return d, nil
+}
+
+// AtomicRollback returns the deployment that a failed 'apply --atomic' returns to. It skips earlier attempts
+// that failed, because their client may have been killed before it undid them.
+func (h ProjectHistory) AtomicRollback() (Deployment, error) {
+	failed := h.Latest()
+	if !failed.Request.Atomic || failed.Result() == Good {
+		return Deployment{}, fmt.Errorf("%w: deployment %d of project %s is not a failed 'apply --atomic'; "+
+			"see 'orchctl history -p %[3]s'", ErrStale, failed.Number, h.Project)
+	}
+	d := h.last(func(d Deployment) bool { return !d.Request.Atomic || d.Result() == Good })
+	if d.Number == 0 {
+		return d, fmt.Errorf("%w: project %s has no earlier deployment to return to", ErrOutOfRange, h.Project)
+	}
+	return d, nil
+}
+
+func (c RollBackProject) apply(d *draft) (any, error) {
+	h := d.History(c.Project)
+	last := h.Latest()
+	if c.Request != "" && last.Request.ID == truncate(c.Request) || c.Atomic && last.Number == c.Base && last.To != 0 {
+		return nil, nil
+	}
+	to, err := h.Deployment(c.To)
+	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err); err != nil {
+		return nil, err
+	}
+	steps, err := d.RollbackSteps(c.Project, to)
+	if err != nil || steps.Idle() && !c.Atomic {
+		return nil, err
+	}
+	if c.Atomic {
+		failed := d.editLatest(c.Project)
+		failed.Outcome, failed.Reason, failed.To = Failed, truncate(c.Why), c.To
+		steps.Return = filter(steps.Return, func(b RollBack) bool { return !slices.Contains(steps.Upgraded, b.Service) })
+	} else {
+		d.beginDeployment(c.Project, DeploymentRequest{ID: c.Request, Command: CommandRollback, Why: c.Why}, c.To)
+	}
+	d.usePreview(c.Project)
+	d.returnServices(c.Project, steps.Return, c.Atomic)
+	for _, name := range steps.Stop {
+		d.stopAdded(c.Project, name)
+	}
+	for _, name := range steps.Start {
+		_, _ = StopService{Service: name}.stopOrStart(d) // it exists, and is not being deleted
+	}
+	return nil, nil
+}
+
+func (h ProjectHistory) checkLatest(base uint64) error {
+	if latest := h.Latest().Number; latest != base {
+		return fmt.Errorf("%w: project %s is at deployment %d, not %d", ErrStale, h.Project, latest, base)
+	}
+	return nil
+}
+
+// returnServices adds the revisions of a rollback, and records them in the latest deployment. With failed, that
+// is the deployment which they undo.
+func (d *draft) returnServices(project string, steps []RollBack, failed bool) {
+	deployment := d.History(project).Latest()
+	for _, b := range steps {
+		s, _ := d.editService(b.Service) // RollbackSteps has found it, and its revision
+		to := s.Revisions[slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == b.To })]
+		b.By, b.Failed = deployment.By, failed
+		b.Reason = fmt.Sprintf("rollback to deployment %d", deployment.To)
+		if failed {
+			b.Reason = fmt.Sprintf("deployment %d failed", deployment.Number)
+		}
+		d.rollBack(s, b, to)
+		s, _ = d.editService(b.Service)
+		d.skipMigration(s)
+		entry := entryOf(*s, true)
+		if failed {
+			entry, _ = d.History(project).Latest().Service(s.Name)
+			entry.Name, entry.Revision = s.Name, s.Newest().Number
+		}
+		d.editLatest(project).put(entry)
+	}
+}
+
+// skipMigration keeps the newest revision, which a rollback has added, from running a before command or
+// running once. A one-time service still returns to its revision, so that the next apply runs it again.
+func (d *draft) skipMigration(s *Service) {
+	s.Revisions = slices.Clone(s.Revisions)
+	r := &s.Revisions[len(s.Revisions)-1]
+	if r.SkipsBefore = len(r.Spec.Before) > 0; !s.IsOneTime() {
+		return
+	}
+	const reason = "not run again by the rollback"
+	if !s.Completed() {
+		s.Finished = nil
+		for i := range max(1, s.Spec.Scale.Min, s.Decision.Desired) {
+			s.Finished = append(s.Finished, FinishedContainer{Build: r.Build, Number: i + 1, Reason: reason, At: d.Stamp})
+		}
+	}
+	d.setOutcome(r, Good, CauseOther, reason)
+}
+
+// stopAdded stops a service that was added after the deployment that a rollback returns to. The next apply of
+// a file that has it starts it again.
+func (d *draft) stopAdded(project, service string) {
+	_, _ = StopService{Service: service, Stopped: true}.stopOrStart(d) // it exists, and is not being deleted
+	s, _ := d.editService(service)
+	s.StartPending, s.Index = true, d.index
+	deployment := d.editLatest(project)
+	deployment.drop(service)
+	deployment.Dropped = append(slices.Clip(deployment.Dropped), service)
+}
