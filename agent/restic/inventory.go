@@ -26,6 +26,8 @@ var (
 type Inventory struct {
 	// Backups are those that can be read and are not marked as incomplete, newest first.
 	Backups []Snapshot
+	// Checkpoints are like Backups, which has none of them.
+	Checkpoints []Snapshot
 	// Leftovers are the IDs of incomplete snapshots, and of the markers of those that are gone.
 	Leftovers []string
 	// Streams are listed only for the whole repository.
@@ -120,6 +122,10 @@ func parseInventory(text []byte, key string) (inventory Inventory, err error) {
 		}
 		inventory.Backups = slices.DeleteFunc(inventory.Backups, isMarked)
 	}
+	inventory.Checkpoints = slices.DeleteFunc(slices.Clone(inventory.Backups), func(s Snapshot) bool {
+		return s.Checkpoint == 0
+	})
+	inventory.Backups = slices.DeleteFunc(inventory.Backups, func(s Snapshot) bool { return s.Checkpoint != 0 })
 	return inventory, err
 }
 

@@ -36,6 +36,10 @@ type Snapshot struct {
 	// Project and NameInFile say whose volume it is, for a reader who has only the repository. They
 	// are empty for a volume without a project, and in the backups of earlier releases.
 	Project, NameInFile string
+	// Checkpoint is the ID of the checkpoint that it belongs to, or 0 for an ordinary backup. BeforeRestore
+	// marks the checkpoint that a rollback with data took.
+	Checkpoint    uint64
+	BeforeRestore bool
 }
 
 // SameVolume reports whether both are backups of one volume, and not merely of one name.
@@ -51,6 +55,12 @@ func (s Snapshot) tags() string {
 	}
 	if s.Project != "" {
 		tags += fmt.Sprintf(",project=%s,name=%s", s.Project, s.NameInFile)
+	}
+	if s.Checkpoint != 0 {
+		tags += fmt.Sprintf(",checkpoint=%d", s.Checkpoint)
+	}
+	if s.BeforeRestore {
+		tags += ",before-restore"
 	}
 	return tags
 }
@@ -87,6 +97,10 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 				s.NameInFile = value
 			case "dump":
 				s.Dump = true
+			case "checkpoint":
+				s.Checkpoint, _ = strconv.ParseUint(value, 10, 64)
+			case "before-restore":
+				s.BeforeRestore = true
 			}
 		}
 		if s.Key != "" && s.Key == cmp.Or(key, s.Key) && s.Cluster != "" && s.Series != 0 && s.Copy != 0 && len(s.ID) >= ShortID {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"orch/agent/api"
@@ -94,7 +95,7 @@ func (nv *Volumes) listIn(ctx context.Context, repository restic.Repository, key
 	return inventory, nv.explainRestic(err)
 }
 
-// fetchBackup restores the backup that restic.Select chooses for id. dir must be missing or empty,
+// fetchBackup restores the backup or checkpoint whose ID starts with id. dir must be missing or empty,
 // and becomes the volume's top directory.
 func (nv *Volumes) fetchBackup(ctx context.Context, key, id, dir string) (restic.Snapshot, error) {
 	repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
@@ -105,7 +106,7 @@ func (nv *Volumes) fetchBackup(ctx context.Context, key, id, dir string) (restic
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
-	snapshot, err := restic.Select(inventory.Backups, id)
+	snapshot, err := restic.Select(slices.Concat(inventory.Backups, inventory.Checkpoints), id)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}

@@ -151,22 +151,24 @@ func (u *backupUploader) freeSpace(ctx context.Context, repository restic.Reposi
 }
 
 // storeOrFreeSpace is storeCopy, and makes room if the repository is full.
-func (u *backupUploader) storeOrFreeSpace(ctx context.Context, repository restic.Repository, key string, up *upload) (restic.Snapshot, fsm.StoredBackup, error) {
-	snapshot, stored, err := u.storeCopy(ctx, repository, key, up)
+func (u *backupUploader) storeOrFreeSpace(ctx context.Context, repository restic.Repository, id uploadID,
+	up *upload) (restic.Snapshot, fsm.StoredBackup, error) {
+	snapshot, stored, err := u.storeCopy(ctx, repository, id, up)
 	if !errors.Is(err, restic.ErrFull) {
 		return snapshot, stored, err
 	}
 	deleted, obstacle := u.freeSpace(ctx, repository)
 	// The first time, there may have been data to prune. Later, another attempt would only fill the disk.
 	if deleted || up.failures == 0 {
-		snapshot, stored, err = u.storeCopy(ctx, repository, key, up)
+		snapshot, stored, err = u.storeCopy(ctx, repository, id, up)
 	}
 	switch {
 	case !errors.Is(err, restic.ErrFull):
 	case obstacle != nil && !errors.Is(obstacle, restic.ErrFull):
 		err = fmt.Errorf("%w: %w", restic.ErrFull, obstacle)
 	default:
-		err = fmt.Errorf("%w: give it more space, or apply a lower backup.keep; then run 'orchctl volume backup %s'", err, key)
+		err = fmt.Errorf("%w: give it more space, or apply a lower backup.keep; then run 'orchctl volume backup %s'",
+			err, id.key)
 	}
 	return snapshot, stored, err
 }

@@ -10,13 +10,17 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"orch/agent/internal/backoff"
 	"orch/agent/restic"
+	"orch/agent/volumes"
 	"orch/fsm"
 )
 
 const (
-	// maxUploads limits the restic processes of a node that store or delete backups.
+	// maxUploads limits the restic processes of a node that store or delete backups. So that they wait
+	// for no other upload, the checkpoints of deployments may run as many more, and so may those of rollbacks.
 	maxUploads = 2
 	// A failed upload is retried after firstUploadRetry, and then ever more rarely.
 	firstUploadRetry = 15 * time.Second
@@ -38,12 +42,20 @@ var (
 type backupUploader struct {
 	*Volumes
 	running sync.WaitGroup
+	// checkpointLimits has a limit for each value of fsm.Checkpoint.BeforeRestore.
+	checkpointLimits map[bool]*semaphore.Weighted
 
 	mu      sync.Mutex
-	uploads map[string]*upload // by key; those that run or wait for a retry
+	uploads map[uploadID]*upload // those that run or wait for a retry
 	// hasGarbage is true if this node has deleted backups since prunedAt.
 	hasGarbage bool
 	prunedAt   time.Time
+}
+
+// uploadID names a volume, and the checkpoint for which it is stored, or 0 for an ordinary backup.
+type uploadID struct {
+	key        string
+	checkpoint uint64
 }
 
 // upload is an attempt to store one volume's standby copy.
@@ -55,6 +67,8 @@ type upload struct {
 	// held is the ID of the copy that restic reads, and supersededAt when a newer one was first seen.
 	held         uint64
 	supersededAt time.Time
+	// stored is true once only the deletion of expired backups remains.
+	stored bool
 
 	failures, interruptions int // in a row
 	retryAt                 time.Time
@@ -62,53 +76,63 @@ type upload struct {
 
 // storeBackups returns when ctx is done and every restic has ended.
 func (nv *Volumes) storeBackups(ctx context.Context) error {
-	u := &backupUploader{Volumes: nv, uploads: map[string]*upload{}}
+	u := &backupUploader{Volumes: nv, uploads: map[uploadID]*upload{}, checkpointLimits: map[bool]*semaphore.Weighted{
+		false: semaphore.NewWeighted(maxUploads), true: semaphore.NewWeighted(maxUploads),
+	}}
 	defer u.running.Wait()
 	return nv.runPeriodically(ctx, "store backups", func(ctx context.Context, v *fsm.State) error {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		for _, key := range u.plan(v, time.Now()) {
-			u.start(ctx, v, key)
+		for _, id := range u.plan(v, time.Now()) {
+			u.start(ctx, v, id)
 		}
 		return nil
 	})
 }
 
-// plan interrupts the uploads that must end, and returns the keys whose upload is to start.
-func (u *backupUploader) plan(v *fsm.State, now time.Time) (keys []string) {
+// plan interrupts the uploads that must end, and returns those that are to start.
+func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	if v.BackupRepository == nil {
 		return nil
 	}
-	free := maxUploads
-	for key, up := range u.uploads {
-		record, _ := v.BackupRecord(key)
-		switch cause := up.interruption(*v.BackupRepository, record, now); {
+	free, busy := maxUploads, map[string]bool{}
+	for id, up := range u.uploads {
+		switch cause := up.interruption(v, id, now); {
 		case up.cancel != nil:
-			free--
-			if v.RepositoryReadOnly() {
+			free, busy[id.key] = free-1, true
+			if v.RepositoryReadOnly() || up.stored && rollbackNeedsRepository(v, now) {
 				cause = errUploadObsolete
 			}
 			if cause != nil {
 				up.cancel(cause)
 			}
-		case cause == errUploadObsolete || hasRequestedCopy(v, key, up.began): // neither new credentials nor a user waits for the retry
-			delete(u.uploads, key)
+		case cause == errUploadObsolete || id.checkpoint == 0 && hasRequestedCopy(v, id.key, up.began):
+			delete(u.uploads, id) // neither new credentials nor a user waits for the retry
 		}
 	}
 	if v.RepositoryReadOnly() {
 		return nil
 	}
+	mayStart := func(id uploadID) bool {
+		up := u.uploads[id]
+		return up == nil || up.cancel == nil && !now.Before(up.retryAt)
+	}
+	for _, id := range dueCheckpoints(v, u.Store.Node) {
+		// A volume's first upload chooses its series, so no other runs beside it.
+		if record, _ := v.BackupRecord(id.key); mayStart(id) && (record.History.Series != 0 || !busy[id.key]) {
+			ids, free, busy[id.key] = append(ids, id), free-1, true
+		}
+	}
 	due := slices.DeleteFunc(slices.Clone(v.Backups), func(b fsm.BackupRecord) bool {
-		up := u.uploads[b.Key]
-		return b.Standby.Node != u.Store.Node || b.Standby.Missing || b.Standby.ID <= b.History.Newest.Copy ||
-			up != nil && (up.cancel != nil || now.Before(up.retryAt))
+		return b.Standby.Node != u.Store.Node || b.Standby.Missing || !b.AwaitsUpload() ||
+			busy[b.Key] || !mayStart(uploadID{key: b.Key})
 	})
 	lastAttempt := func(b fsm.BackupRecord) int64 { return max(b.History.Newest.At, b.History.Failure.At) }
 	slices.SortStableFunc(due, func(a, b fsm.BackupRecord) int { return cmp.Compare(lastAttempt(a), lastAttempt(b)) })
-	for _, b := range due[:min(free, len(due))] {
-		keys = append(keys, b.Key)
+	for _, b := range due[:min(max(free, 0), len(due))] {
+		ids = append(ids, uploadID{key: b.Key})
 	}
-	return keys
+	return ids
 }
 
 // hasRequestedCopy reports whether a user has asked for a backup since the copy with that ID began,
@@ -122,14 +146,21 @@ func hasRequestedCopy(v *fsm.State, key string, since uint64) bool {
 }
 
 // interruption returns why the upload must end, or nil.
-func (up *upload) interruption(repository fsm.BackupRepository, record fsm.BackupRecord, now time.Time) error {
+func (up *upload) interruption(v *fsm.State, id uploadID, now time.Time) error {
+	repository := *v.BackupRepository
+	record, _ := v.BackupRecord(id.key)
+	_, c := findCheckpoint(v, id.checkpoint)
 	repository.PasswordPending = up.repository.PasswordPending
 	switch {
-	case repository != up.repository || record.Key == "":
+	case repository != up.repository || id.checkpoint == 0 && record.Key == "" || c.ID != id.checkpoint || c.Canceled:
 		return errUploadObsolete
 	case up.held == 0 || record.Standby.ID <= up.held:
 	case up.supersededAt.IsZero():
 		up.supersededAt = now
+	case id.checkpoint != 0: // no newer copy can replace it, so it yields only to one that has begun
+		if record.Run.ID != 0 && now.Sub(up.supersededAt) >= firstUploadGrace {
+			return errUploadTooSlow
+		}
 	case now.Sub(up.supersededAt) >= backoff.Doubled(firstUploadGrace, up.interruptions, maxUploadGrace):
 		return errUploadTooSlow
 	}
@@ -137,17 +168,22 @@ func (up *upload) interruption(repository fsm.BackupRepository, record fsm.Backu
 }
 
 // start must be called with mu held.
-func (u *backupUploader) start(ctx context.Context, v *fsm.State, key string) {
-	up, repository := cmp.Or(u.uploads[key], &upload{}), *v.BackupRepository
+func (u *backupUploader) start(ctx context.Context, v *fsm.State, id uploadID) {
+	key, up, repository := id.key, cmp.Or(u.uploads[id], &upload{}), *v.BackupRepository
 	record, _ := v.BackupRecord(key)
 	up.began = record.Standby.ID
 	uploading, cancel := context.WithCancelCause(ctx)
-	up.repository, up.cancel, u.uploads[key] = repository, cancel, up
+	up.repository, up.cancel, u.uploads[id] = repository, cancel, up
 	u.running.Go(func() {
 		defer cancel(nil)
-		err := u.backUp(uploading, key, repository, up)
+		err, firstRetry := u.backUp(uploading, id, repository, up), firstUploadRetry
+		switch {
+		case err == nil || ctx.Err() != nil || context.Cause(uploading) == errUploadObsolete:
+		case id.checkpoint != 0:
+			firstRetry = firstCheckpointRetry
+			u.reportCheckpointFailure(ctx, id, err)
 		// A user who waits for a newer copy would take this failure for that of the attempt that follows.
-		if err != nil && ctx.Err() == nil && context.Cause(uploading) != errUploadObsolete && !hasRequestedCopy(u.views.Committed(), key, up.began) {
+		case !hasRequestedCopy(u.views.Committed(), key, up.began):
 			u.log.Warn("failed to store a backup; retrying", "volume", key, "reason", err)
 			record, _ := u.views.Committed().BackupRecord(key)
 			// If the report is lost, the next attempt makes another.
@@ -158,36 +194,36 @@ func (u *backupUploader) start(ctx context.Context, v *fsm.State, key string) {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		if err == nil {
-			delete(u.uploads, key)
+			delete(u.uploads, id)
 			return
 		}
 		if errors.Is(err, errUploadTooSlow) {
 			up.interruptions++
 		}
-		wait := backoff.Doubled(firstUploadRetry, up.failures, maxUploadRetry)
+		wait := backoff.Doubled(firstRetry, up.failures, maxUploadRetry)
 		up.cancel, up.failures, up.retryAt = nil, up.failures+1, time.Now().Add(wait+rand.N(wait/4))
 	})
 }
 
-func (u *backupUploader) backUp(ctx context.Context, key string, sealed fsm.BackupRepository, up *upload) error {
+func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.BackupRepository, up *upload) error {
 	repository, err := u.unsealRepository(&sealed)
 	if err != nil {
 		return err
 	}
-	// This comes first, so that a repository that is unreachable never holds up a standby copy.
-	if err := u.checkRepositoryID(ctx, repository, sealed.ID); err != nil {
+	store := u.storeBackup
+	if id.checkpoint != 0 {
+		store = u.storeCheckpoint
+	}
+	if err := store(ctx, repository, id, up); err != nil {
 		return err
 	}
-	snapshot, stored, err := u.storeOrFreeSpace(ctx, repository, key, up)
-	if err != nil {
-		return err
-	}
-	u.log.Info("stored a backup", "volume", key, "id", snapshot.ID)
-	err = u.reportStored(ctx, fsm.ReportBackup{Key: key, Node: u.Store.Node, Repository: sealed.ID, Series: snapshot.Series, Stored: stored})
-	if err != nil {
-		return err
-	}
-	if !u.applyRetention(ctx, repository, sealed.ID, key, snapshot.ID) {
+	u.mu.Lock()
+	up.stored = true
+	u.mu.Unlock()
+	v, key := u.views.Committed(), id.key
+	record, _ := v.BackupRecord(key)
+	if rollbackNeedsRepository(v, time.Now()) ||
+		!u.applyRetention(ctx, repository, sealed.ID, key, record.History.Newest.ID) {
 		return nil
 	}
 	// Deleting needs an exclusive lock, which a volume never gets if each of its backups ends during
@@ -200,25 +236,41 @@ func (u *backupUploader) backUp(ctx context.Context, key string, sealed fsm.Back
 	return nil
 }
 
+// storeBackup stores the last good copy as an ordinary backup, and reports it.
+func (u *backupUploader) storeBackup(ctx context.Context, repository restic.Repository, id uploadID, up *upload) error {
+	// This comes first, so that a repository that is unreachable never holds up a standby copy.
+	if err := u.checkRepositoryID(ctx, repository, up.repository.ID); err != nil {
+		return err
+	}
+	s, stored, err := u.storeOrFreeSpace(ctx, repository, id, up)
+	if err != nil {
+		return err
+	}
+	u.log.Info("stored a backup", "volume", id.key, "id", s.ID)
+	report := fsm.ReportBackup{
+		Key: id.key, Node: u.Store.Node, Repository: up.repository.ID, Series: s.Series, Stored: stored,
+	}
+	return u.reportStored(ctx, report, func(v *fsm.State) bool {
+		record, _ := v.BackupRecord(id.key)
+		return record.History.Newest.Copy >= stored.Copy
+	})
+}
+
 // storeCopy returns the new snapshot, and what the state is to record of it.
-func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Repository, key string, up *upload) (restic.Snapshot, fsm.StoredBackup, error) {
-	dir, standby, release, err := u.holdStandby(key)
+func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Repository, id uploadID,
+	up *upload) (restic.Snapshot, fsm.StoredBackup, error) {
+	dir, standby, release, err := u.hold(id, up)
 	if err != nil {
 		return restic.Snapshot{}, fsm.StoredBackup{}, err
 	}
 	defer release()
-	setHeld := func(id uint64) {
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		up.held, up.supersededAt = id, time.Time{}
-	}
-	setHeld(standby.ID)
-	defer setHeld(0)
-	v := u.views.Committed()
+	v, key := u.views.Committed(), id.key
+	_, checkpoint := findCheckpoint(v, id.checkpoint)
 	record, _ := v.BackupRecord(key)
 	s := restic.Snapshot{
 		Key: key, Cluster: v.ClusterID, Series: cmp.Or(record.History.Series, standby.ID), Copy: standby.ID,
 		At: time.UnixMilli(standby.At), Bytes: standby.Bytes, Dump: standby.Dump,
+		Checkpoint: id.checkpoint, BeforeRestore: checkpoint.BeforeRestore,
 	}
 	s.Project, s.NameInFile = volumeOrigin(v, key)
 	if s.ID, err = repository.Backup(ctx, dir, s); err != nil {
@@ -232,6 +284,39 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 		}
 	}
 	return s, stored, nil
+}
+
+// hold is holdStandby for the copy that an upload stores.
+func (u *backupUploader) hold(id uploadID, up *upload) (dir string, c fsm.StandbyCopy, release func(), err error) {
+	setHeld := func(copyID uint64) {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		if up.held != copyID {
+			up.held, up.supersededAt = copyID, time.Time{}
+		}
+	}
+	if id.checkpoint == 0 {
+		dir, c, unlock, err := u.holdStandby(id.key)
+		if err == nil {
+			setHeld(c.ID)
+		}
+		return dir, c, func() { setHeld(0); unlock() }, err
+	}
+	v := u.views.Committed()
+	_, checkpoint := findCheckpoint(v, id.checkpoint)
+	volume, listed := checkpoint.Volume(id.key)
+	if !listed {
+		return "", c, nil, errUploadObsolete
+	}
+	slot, err := u.Store.ReadStandby(v.ClusterID, id.key, volume.Copy)
+	if errors.Is(err, volumes.ErrMissing) {
+		err = errCheckpointLost
+	}
+	if err != nil {
+		return "", c, nil, err
+	}
+	setHeld(volume.Copy.ID) // it stays set, so that all attempts share one grace period
+	return slot.Dir(), volume.Copy, slot.Release, nil
 }
 
 // volumeOrigin returns the project of a volume and the name that the project's file gives it, if it
@@ -252,15 +337,12 @@ func volumeOrigin(v *fsm.State, key string) (project, nameInFile string) {
 
 // reportStored returns when this node's state has the report. It waits for a leader, because
 // without the report the same copy would be stored again.
-func (u *backupUploader) reportStored(ctx context.Context, report fsm.ReportBackup) error {
+func (u *backupUploader) reportStored(ctx context.Context, report fsm.Command, applied func(*fsm.State) bool) error {
 	for {
 		// The state shows if it worked, and ctx ends if the report can no longer be applied.
 		_ = u.propose(ctx, report)
 		waiting, cancel := context.WithTimeout(ctx, volumeInterval)
-		err := u.views.WaitFor(waiting, func(v *fsm.State) bool {
-			record, _ := v.BackupRecord(report.Key)
-			return record.History.Newest.Copy >= report.Stored.Copy
-		})
+		err := u.views.WaitFor(waiting, applied)
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -9,6 +9,17 @@ import (
 	"orch/fsm"
 )
 
+// uploadNames returns "db" for an ordinary backup, and "db@cp-7" for a checkpoint.
+func uploadNames(ids []uploadID) (names []string) {
+	for _, id := range ids {
+		if id.checkpoint != 0 {
+			id.key += "@" + fsm.CheckpointName(id.checkpoint)
+		}
+		names = append(names, id.key)
+	}
+	return names
+}
+
 func TestUploadsYieldToStandbyCopies(t *testing.T) {
 	repository := fsm.BackupRepository{ID: "r1"}
 	record := func(key, node string, copyID, stored uint64) fsm.BackupRecord {
@@ -19,19 +30,19 @@ func TestUploadsYieldToStandbyCopies(t *testing.T) {
 	v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{
 		record("a", "n1", 9, 8), record("b", "n1", 9, 2), record("c", "n1", 9, 0), record("elsewhere", "n2", 9, 0), record("stored", "n1", 1, 1),
 	}}
-	u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}}, uploads: map[string]*upload{}}
+	u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
 	var cause error
 	start := time.Unix(1e9, 0)
 	expect := func(after time.Duration, wantCause error, want ...string) {
 		t.Helper()
-		if got := u.plan(v, start.Add(after)); !slices.Equal(got, want) || cause != wantCause {
+		if got := uploadNames(u.plan(v, start.Add(after))); !slices.Equal(got, want) || cause != wantCause {
 			t.Fatalf("after %s: starts %v and interrupts with %v, want %v and %v", after, got, cause, want, wantCause)
 		}
 	}
 	expect(0, nil, "c", "b")
 
-	u.uploads["c"] = &upload{repository: repository, held: 9, interruptions: 1, cancel: func(err error) { cause = err }}
-	u.uploads["b"] = &upload{repository: repository, retryAt: start.Add(100 * time.Hour)}
+	u.uploads[uploadID{key: "c"}] = &upload{repository: repository, held: 9, interruptions: 1, cancel: func(err error) { cause = err }}
+	u.uploads[uploadID{key: "b"}] = &upload{repository: repository, retryAt: start.Add(100 * time.Hour)}
 	expect(10*time.Hour, nil, "a") // no standby copy waits for it
 	v.Backups[2].Standby.ID = 10
 	expect(11*time.Hour, nil, "a")
@@ -57,7 +68,7 @@ func TestOnlyARequestedCopyEndsTheRetryDelay(t *testing.T) {
 		v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{{Key: "db", Standby: fsm.StandbyCopy{ID: c.copyID, Node: "n1"}}},
 			Events: []fsm.Event{{Index: c.requestedAt, Kind: "backup-requested", Reason: c.requested}}}
 		u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}},
-			uploads: map[string]*upload{"db": {repository: repository, began: 10, retryAt: now.Add(maxUploadRetry)}}}
+			uploads: map[uploadID]*upload{{key: "db"}: {repository: repository, began: 10, retryAt: now.Add(maxUploadRetry)}}}
 		if keys := u.plan(v, now); (len(keys) > 0) != c.starts {
 			t.Errorf("%s: starts %v, want a start: %t", name, keys, c.starts)
 		}
