@@ -16,6 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -41,10 +42,30 @@ type projectLocks struct {
 }
 
 // errLockLost is the cause with which the command's context ends if another apply has taken over.
-var errLockLost = errors.New("this apply has lost its lock")
+var errLockLost = errors.New("this command has lost its lock")
 
-func (f *applyFlags) addLockFlag(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&f.lockTimeout, "lock-timeout", defaultLockTimeout, "How long to wait for another apply of the same project (0 to fail immediately)")
+func (f *applyFlags) addLockFlag(cmd *cobra.Command) { AddLockFlag(cmd, &f.lockTimeout) }
+
+// AddLockFlag adds --lock-timeout to a command.
+func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
+	cmd.Flags().DurationVar(timeout, "lock-timeout", defaultLockTimeout,
+		"How long to wait for another apply or rollback of the same project (0 to fail immediately)")
+}
+
+// Confirm prompts like the session, and then checks that the lock is still held.
+type Confirm func(yes bool, question string) error
+
+// WithLock calls f while it holds the lock that an apply of the project takes.
+func WithLock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string, timeout time.Duration,
+	f func(Confirm) error) error {
+	a := &applier{Session: session, cmd: cmd, client: c, locks: &projectLocks{id: rand.Text()}}
+	a.lockTimeout = timeout
+	err := a.waitForLocks([]string{project})
+	unlock := a.holdLocks()
+	if err == nil {
+		err = f(func(yes bool, question string) error { return cmp.Or(a.Confirm(cmd, yes, question), a.confirmLocks()) })
+	}
+	return unlock(err)
 }
 
 // lock waits until no other apply works on the projects of the input, and keeps their locks until unlock.
@@ -54,6 +75,10 @@ func (a *applier) lock(in compose.Input) (unlock func(error) error, err error) {
 	if !a.dry {
 		err = a.takeLocks(in)
 	}
+	return a.holdLocks(), err
+}
+
+func (a *applier) holdLocks() (unlock func(error) error) {
 	parent := a.cmd.Context()
 	ctx, cancel := context.WithCancelCause(parent)
 	released := make(chan struct{})
@@ -71,7 +96,7 @@ func (a *applier) lock(in compose.Input) (unlock func(error) error, err error) {
 		<-released
 		a.cmd.SetContext(parent)
 		return err
-	}, err
+	}
 }
 
 // projectsToLock parses the files only to learn their projects. All that convert reads must be read under the lock.
@@ -94,6 +119,10 @@ func (a *applier) takeLocks(in compose.Input) error {
 	if err != nil || len(projects) == 0 {
 		return err
 	}
+	return a.waitForLocks(projects)
+}
+
+func (a *applier) waitForLocks(projects []string) error {
 	deadline := time.Now().Add(a.lockTimeout)
 	for reported := (time.Time{}); ; {
 		err := a.tryLocks(projects)
@@ -166,7 +195,8 @@ func (l *projectLocks) renew(ctx context.Context, timeout time.Duration) error {
 	defer cancel()
 	for _, project := range l.projects {
 		if err := l.client.LockProject(ctx, project, l.id, true); errors.Is(err, fsm.ErrStale) {
-			return fmt.Errorf("%w of project %s, which expired, and has stopped because another may have run: apply again", errLockLost, project)
+			return fmt.Errorf("%w of project %s, which expired, and has stopped because another may have run: repeat it",
+				errLockLost, project)
 		} else if err != nil {
 			return fmt.Errorf("renew the lock of project %s: %w", project, err)
 		}

@@ -128,12 +128,16 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	stages := a.Project.Stages()
 	slices.Reverse(stages)
 	err := selection.UntilFailure(stages, "removed", func(services []string) error {
-		return errors.Join(a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+		err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 			if err := c.Delete(ctx, name); !errors.Is(err, fsm.ErrNoSuchService) {
 				return err
 			}
 			return nil
-		}), a.waitUntilGone(cmd, services, wait))
+		})
+		if errors.Is(err, fsm.ErrProjectConflict) { // none is being removed
+			return err
+		}
+		return errors.Join(err, a.waitUntilGone(cmd, services, wait))
 	})
 	if err == nil { // an earlier command may have begun to remove some
 		err = a.waitUntilGone(cmd, plan.Services, wait)

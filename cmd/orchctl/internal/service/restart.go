@@ -1,9 +1,11 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
 )
 
 // projectRestartWait is the default of --wait for a whole project, whose order needs the wait.
@@ -32,7 +35,7 @@ Without SERVICE, the whole project is restarted, each service after those that i
 --wait defaults to 10m. Services that are stopped, run once or have completed are skipped.`,
 		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m\n  orchctl restart -p shop-staging",
 	}
-	cmd.Flags().StringVar(&why, "why", "restart by hand", "Reason to record in the history")
+	cmd.Flags().StringVar(&why, "why", "", "Reason to record in the history")
 	await.AddFlag(cmd, &wait, 0, "all containers have been replaced")
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
@@ -46,7 +49,10 @@ Without SERVICE, the whole project is restarted, each service after those that i
 		if err != nil {
 			return err
 		}
-		return selection.UntilFailure(stages, "restarted", func(services []string) error { return a.restartServices(cmd, services, why, wait) })
+		joinDeployment(cmd, fsm.CommandRestart, why)
+		return selection.UntilFailure(stages, "restarted", func(services []string) error {
+			return a.restartServices(cmd, services, cmp.Or(why, "restart by hand"), wait)
+		})
 	})
 }
 
@@ -102,5 +108,17 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
 	})
-	return errors.Join(err, a.waitForRollouts(cmd, rollouts, wait))
+	waitErr := a.waitForRollouts(cmd, rollouts, wait)
+	if waitErr != nil {
+		_ = a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { // the advice is optional
+			o, err := c.Overview(ctx)
+			projects := map[string]bool{}
+			for _, name := range services {
+				projects[o.Services[name].Project] = true
+			}
+			waitErr = await.WithDataAdvice(ctx, a.Session, c, waitErr, slices.Sorted(maps.Keys(projects))...)
+			return err
+		})
+	}
+	return errors.Join(err, waitErr)
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -17,39 +18,72 @@ import (
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
 )
 
 // Rollback returns 'orchctl rollback'.
 func (a Commands) Rollback() *cobra.Command {
-	var to uint64
-	var wait time.Duration
-	var why string
-	var yes bool
+	var r projectRollback
 	cmd := &cobra.Command{
-		Use: "rollback SERVICE…", Short: "Roll services back to an earlier revision", Args: cobra.MinimumNArgs(1),
-		Long: `Roll a service back with a rolling update, to the revision in --to or else to the latest good
+		Use: "rollback [SERVICE…]", Short: "Roll a project or services back to an earlier version",
+		Long: `Without SERVICE, return all services of the project to the deployment in --to, or else to the latest
+successful one that differs from what runs. No migration runs, and services that were added since
+are stopped. The command shows a plan, and needs confirmation or --yes.
+
+Only --with-data restores data. It stops the project, saves the present data as a checkpoint,
+restores the first checkpoint after the deployment in --to, and starts the project again. It always
+waits (30m by default), and ends with the command that undoes it. If it is interrupted, the rollback
+continues in the cluster, and repeating the command waits for it.
+
+With SERVICE, roll it back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
 during the rollback. A service that runs once runs that revision again, unless no later one
 has finished.
 
-The command first shows what changes. In a terminal, it asks for confirmation if volumes or
+The command then first shows what changes. In a terminal, it asks for confirmation if volumes or
 secrets change. Without a terminal it warns and continues.
 
 If one of several services cannot be rolled back, none is. The command names the project's other
 services that still run an image that it leaves.`,
-		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3\n  orchctl rollback web worker",
+		Example: "  orchctl rollback\n  orchctl rollback -p shop --with-data --to 7\n" +
+			"  orchctl rollback acts --to 3\n  orchctl rollback web worker",
 	}
-	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
-	cmd.Flags().StringVar(&why, "why", "by hand", "Reason to record in the history")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
-	await.AddFlag(cmd, &wait, 0, "the rollback has finished")
-	rule := selection.Rule{Args: selection.AllArgs, Changes: true}
+	f := cmd.Flags()
+	f.Uint64Var(&r.To, "to", 0, "Deployment, or revision of SERVICE, to return to (default: the latest good one that differs)")
+	f.StringVar(&r.Why, "why", "", "Reason to record in the history")
+	f.BoolVarP(&r.yes, "yes", "y", false, "Do not prompt for confirmation")
+	f.BoolVar(&r.withData, "with-data", false, "Also restore the project's volumes from a checkpoint (needs --to)")
+	f.StringArrayVar(&r.Volumes, "volume", nil, "With --with-data, restore only this volume (repeatable)")
+	cmd.RegisterFlagCompletionFunc("volume", selection.CompleteVolume(a.Session))
+	apply.AddLockFlag(cmd, &r.lockTimeout)
+	await.AddFlag(cmd, &r.wait, 0, "the rollback has finished")
+	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
-		if len(args) > 1 && to != 0 {
-			return fmt.Errorf("--to %d takes one service, because each has its own revisions", to)
+		switch {
+		case len(r.Volumes) > 0 && !r.withData:
+			return errors.New("--volume needs --with-data")
+		case r.withData && len(args) > 0:
+			return fmt.Errorf("--with-data is for a whole project, whose services share the data: leave out %s", args[0])
+		case r.withData && r.To == 0:
+			return fmt.Errorf("--with-data needs --to: 'orchctl history -p %s' lists the deployments", a.Project.Name)
+		case r.withData && r.wait == 0 && f.Changed("wait"):
+			return errors.New("--wait 0: a rollback with data always waits; expected a duration such as 30m")
+		case len(args) > 1 && r.To != 0:
+			return fmt.Errorf("--to %d takes one service, because each has its own revisions", r.To)
+		case len(args) > 0:
+			joinDeployment(cmd, fsm.CommandRollback, r.Why)
+			return a.rollBack(cmd, args, r.To, cmp.Or(r.Why, "by hand"), r.wait, r.yes)
+		case r.withData:
+			r.wait = cmp.Or(r.wait, dataRollbackWait)
 		}
-		return a.rollBack(cmd, args, to, why, wait, yes)
+		r.invocation, r.cmd = a, cmd
+		return a.WithClient(cmd, r.run)
 	})
+}
+
+// joinDeployment makes the changes of a command one deployment in each project.
+func joinDeployment(cmd *cobra.Command, command, why string) {
+	cmd.SetContext(api.WithDeployment(cmd.Context(), fsm.DeploymentRequest{ID: rand.Text(), Command: command, Why: why}))
 }
 
 // confirmRollbacks shows the plans, and in a terminal asks if volumes or secrets change. The plans go to
@@ -177,10 +211,16 @@ func historyAdvice(service string, wait time.Duration) string {
 // History returns 'orchctl history'.
 func (a Commands) History() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "history SERVICE", Short: "List a service's revisions and their outcomes", Args: cobra.ExactArgs(1),
-		Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
+		Use: "history [SERVICE]", Short: "List a project's deployments or a service's revisions",
+		Long: `Without SERVICE, list the project's deployments: what each apply, rollback or restart did. A service
+that one removed or stopped has a minus sign. With SERVICE, list its revisions and their outcomes.`,
+		Args:    cobra.MaximumNArgs(1),
+		Example: "  orchctl history\n  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 	}
-	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
+	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1, Whole: true}, func(a invocation, args []string) error {
+		if len(args) == 0 {
+			return a.WithClient(cmd, a.projectHistory)
+		}
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			list, err := c.History(ctx, args[0])
 			if err != nil {

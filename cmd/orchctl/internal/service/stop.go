@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
 )
 
 // Stop returns 'orchctl stop'.
@@ -92,7 +93,9 @@ that it depends on. A service that has completed does not run again.`,
 			if cmd.Context().Err() != nil {
 				return errors.Join(err, errors.New("interrupted before all services were started"))
 			}
-			err = errors.Join(err, a.startServices(cmd, services, wait))
+			if err = errors.Join(err, a.startServices(cmd, services, wait)); errors.Is(err, fsm.ErrProjectConflict) {
+				break
+			}
 		}
 		return err
 	})
