@@ -63,6 +63,7 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	if a.waits() || len(plans) > 1 {
 		done = "service %s applied\n"
 	}
+	ctx = a.withDeployment(ctx, p.Service)
 	if p.Dropped {
 		done = "service %s is draining\n"
 		if err = a.client.Delete(ctx, p.Service); errors.Is(err, fsm.ErrNoSuchService) {

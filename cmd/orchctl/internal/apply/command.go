@@ -1,12 +1,14 @@
 package apply
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
 )
 
 const applyHelp = `Create or update the services in spec files or Docker Compose files.
@@ -22,6 +24,10 @@ Changes are applied as a rolling update: a container of the new revision is heal
 old one is drained and replaced. A revision that does not become healthy is rolled back
 automatically. A service whose volume allows only one writer is stopped first, and the plan
 shows when requests have to wait for that.
+
+With --atomic, the whole project is rolled back if any service fails. That restores no data.
+Before a migration or a new image on a volume, apply takes a checkpoint of the volumes that have
+a backup, which 'orchctl rollback --with-data' can return to.
 
 A renamed service is a new one. It is refused while its old self has the same volume: remove
 that with --prune or 'orchctl service rm'.
@@ -47,6 +53,8 @@ type applyFlags struct {
 	share                  bool
 	useVolumes             map[string]string // see specFile.volumeChoices
 	waitLimit, lockTimeout time.Duration
+	atomic, noCheckpoint   bool
+	checkpointTimeout      time.Duration
 }
 
 // Command returns 'orchctl apply'.
@@ -61,6 +69,18 @@ func Command(session *cli.Session) *cobra.Command {
   orchctl apply -f deploy/acts.yaml --yes --why 'release 7'
   orchctl apply -f - < acts.yaml`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.atomic && !cmd.Flags().Changed("wait") {
+				o.waitLimit = defaultAtomicWait
+			}
+			switch {
+			case o.atomic && o.waitLimit <= 0:
+				return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
+			case o.atomic && o.prune:
+				return errors.New("--atomic cannot bring back what --prune removes: prune with a later apply")
+			case o.checkpointTimeout <= 0:
+				return fmt.Errorf("--checkpoint-timeout %s: expected a duration such as 2m; --no-checkpoint takes none",
+					fsm.FormatDuration(o.checkpointTimeout))
+			}
 			return (&applier{Session: session, applyFlags: o, cmd: cmd}).run()
 		},
 	}
@@ -70,6 +90,9 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
 	f.BoolVar(&o.prune, "prune", false, "Remove the project's services that are no longer in the file")
 	f.DurationVar(&o.waitLimit, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
+	f.BoolVar(&o.atomic, "atomic", false, "Roll back the project if any service fails (implies --wait 30m)")
+	f.BoolVar(&o.noCheckpoint, "no-checkpoint", false, "Take no checkpoint, even of a volume that requires one")
+	f.DurationVar(&o.checkpointTimeout, "checkpoint-timeout", 2*time.Minute, "How long to wait for a checkpoint's copy")
 	f.StringVar(&o.why, "why", "", "Reason to record in the history")
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")

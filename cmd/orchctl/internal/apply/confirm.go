@@ -18,6 +18,9 @@ func (a *applier) confirm(plans []Result) error {
 		if err := a.printPlans(plans); err != nil {
 			return err
 		}
+		for _, d := range a.deployments {
+			a.printCheckpoint(d)
+		}
 		for _, p := range plans { // below all plans, where they are seen at the prompt
 			if len(p.NotInFile) > 0 {
 				fmt.Fprintf(a.Stdout, "note: services of the project that are not in this file, and left as they are: "+

@@ -27,13 +27,15 @@ type applier struct {
 	projects   projectState
 	locks      *projectLocks   // set by lock
 	outside    outsideServices // set by check
+	// deployments has one entry for each project. It is set by planDeployments.
+	deployments []*deployment
 	// withData is set by 'preview up --with-data'.
 	withData bool
 	preview  *previewRun // nil except in 'preview up'
 }
 
-// run carries out the steps of an apply: load, lock, convert, check, build, plan, confirm, apply and
-// wait. Each is in the file of its name.
+// run carries out the steps of an apply: load, lock, convert, check, build, plan, confirm, checkpoint,
+// apply and wait. Each is in the file of its name.
 func (a *applier) run() (err error) {
 	input, err := a.load()
 	if err != nil {
@@ -54,6 +56,9 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 	defer a.printReport(false) // if a step fails before plan has printed it
+	if err := a.checkAtomic(specs); err != nil {
+		return err
+	}
 	volumes, err := a.check(file, specs)
 	if err != nil {
 		return err
@@ -63,18 +68,24 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 	plans, imports, err := a.plan(file, specs, volumes, draft)
+	if err == nil {
+		err = a.planDeployments(input, specs, plans)
+	}
 	if err != nil {
 		return err
 	}
 	a.warnOfUnlistedHosts(specs)
 	if err = a.confirm(plans); err == nil && !a.dry {
-		err = a.apply(file, specs, plans, imports)
+		err = a.takeCheckpoints(specs)
 	}
-	if err = a.printOutcome(plans, err); err != nil || !a.waits() {
-		return err
+	if err != nil || a.dry {
+		return a.printOutcome(plans, err)
+	}
+	if err = a.printOutcome(plans, a.apply(file, specs, plans, imports)); err != nil || !a.waits() {
+		return a.handleFailure(specs, plans, err)
 	}
 	if err = a.wait(specs, plans); err != nil || a.preview == nil {
-		return err
+		return a.handleFailure(specs, plans, err)
 	}
 	return a.waitForPreview(specs)
 }

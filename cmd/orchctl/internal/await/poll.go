@@ -53,7 +53,8 @@ func (p *Progress) Show(pending string) {
 	}
 }
 
-var errWaitTimedOut = errors.New("timed out")
+// ErrTimedOut is wrapped in the error of a poll that has reached its limit.
+var ErrTimedOut = errors.New("timed out")
 
 // AddFlag adds --wait to a command. Its help ends with until.
 func AddFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
@@ -107,7 +108,7 @@ func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Clien
 			if parent.Err() != nil {
 				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
 			}
-			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)", errWaitTimedOut, fsm.FormatDuration(limit), pending)
+			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)", ErrTimedOut, fsm.FormatDuration(limit), pending)
 		}
 	}
 }

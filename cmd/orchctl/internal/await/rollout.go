@@ -68,11 +68,11 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		}
 		return strings.Join(pending, ""), nil
 	})
-	if errors.Is(err, errWaitTimedOut) && len(watches[0].history) > 0 && watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
+	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 && watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
 		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
 			watches[0].Service, fsm.FormatDuration(limit), pending[0])
 	}
-	if errors.Is(err, errWaitTimedOut) {
+	if errors.Is(err, ErrTimedOut) {
 		return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s (%s); the rolling update continues, and 'orchctl status' shows its progress",
 			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0])
 	}

@@ -45,7 +45,7 @@ func Resumed(ctx context.Context, session *cli.Session, c *api.Client, name, nod
 		pending, err = watch.check(s)
 		return pending, err
 	})
-	if errors.Is(err, errWaitTimedOut) { // the limit may be shorter than --wait
+	if errors.Is(err, ErrTimedOut) { // the limit may be shorter than --wait
 		return fmt.Errorf("timed out after %s (%s); see 'orchctl logs %s'", fsm.FormatDuration(limit), pending, name)
 	}
 	return err

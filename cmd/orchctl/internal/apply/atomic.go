@@ -1,0 +1,101 @@
+package apply
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/fsm"
+)
+
+const defaultAtomicWait = 30 * time.Minute
+
+// checkAtomic refuses --atomic unless one rollback could undo the whole apply.
+func (a *applier) checkAtomic(specs []fsm.Spec) error {
+	if !a.atomic {
+		return nil
+	}
+	projects := projectsOf(specs)
+	if i := slices.IndexFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }); i >= 0 {
+		return fmt.Errorf("--atomic rolls back a project, and service %s has none: set project, or pass -p", specs[i].Name)
+	} else if len(projects) != 1 {
+		return fmt.Errorf("--atomic rolls back one project, and the input has %d: apply each on its own", len(projects))
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	_, err := a.client.Deployments(ctx, projects[0])
+	if predatesDeployments(err) {
+		return fmt.Errorf("--atomic needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
+	} else if errors.Is(err, fsm.ErrNoSuchProject) {
+		return nil
+	}
+	return err
+}
+
+// handleFailure rolls back with --atomic, and adds to the error what has stayed.
+func (a *applier) handleFailure(specs []fsm.Spec, plans []Result, err error) error {
+	if err == nil || !a.waits() || a.cmd.Context().Err() != nil {
+		return err
+	}
+	if a.atomic {
+		err = errors.Join(err, a.rollBack(specs[0].Project, plans))
+	}
+	return await.WithDataAdvice(a.cmd.Context(), a.Session, a.client, err, projectsOf(specs)...)
+}
+
+// rollBack undoes the command's deployment. It returns the outcome as an error, or nil if there is nothing to undo.
+func (a *applier) rollBack(project string, plans []Result) error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	notRolledBack := func(cause error) error {
+		return fmt.Errorf("--atomic could not roll back project %s: %w", project, cause)
+	}
+	list, err := a.client.Deployments(ctx, project)
+	if err != nil && !errors.Is(err, fsm.ErrNoSuchProject) {
+		return notRolledBack(err)
+	}
+	if len(list) == 0 || !isDeploymentOf(list[0], plans) {
+		if slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }) {
+			return notRolledBack(fmt.Errorf("another command has changed it; see 'orchctl history -p %s'", project))
+		}
+		return nil
+	}
+	if err := a.confirmLocks(); err != nil {
+		return notRolledBack(err)
+	}
+	request := api.ProjectRollbackRequest{Base: list[0].Number, Atomic: true, Why: "rolled back by --atomic"}
+	p, err := a.client.RollBackProject(ctx, project, request)
+	if err != nil {
+		return notRolledBack(err)
+	}
+	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
+	var watches []*await.Rollout
+	for _, s := range p.Services {
+		if !slices.ContainsFunc(plans, func(r Result) bool { return r.Service == s.Service && r.Stopped }) {
+			watches = append(watches, &await.Rollout{Service: s.Service, Revision: s.Left + 1})
+		}
+	}
+	outcome := fmt.Sprintf("project %s was rolled back to deployment %d", project, p.To)
+	if err := await.Revisions(a.cmd.Context(), a.Session, a.client, watches, a.waitLimit); err != nil {
+		outcome = fmt.Sprintf("the rollback of project %s to deployment %d has not succeeded: %v", project, p.To, err)
+	}
+	if len(p.Upgraded) > 0 {
+		outcome += "\nleft on the new image, which may have upgraded the files: " + strings.Join(p.Upgraded, ", ")
+	}
+	if len(p.Stop) > 0 {
+		outcome += "\nstopped, because that deployment did not have them: " + strings.Join(p.Stop, ", ")
+	}
+	return errors.New(outcome)
+}
+
+// isDeploymentOf reports whether a deployment has made a revision of the plans. Revisions that existed
+// count only if the command changes nothing, and so repeats an interrupted one.
+func isDeploymentOf(d api.DeploymentInfo, plans []Result) bool {
+	return d.Command == fsm.CommandApply && d.To == 0 && slices.ContainsFunc(plans, func(p Result) bool {
+		return d.Revisions[p.Service] == p.Revision && (!p.Idle() || allIdle(plans) && d.Outcome != fsm.Good)
+	})
+}

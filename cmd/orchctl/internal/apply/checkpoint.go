@@ -1,0 +1,138 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/fsm"
+)
+
+// planCheckpoint asks which volumes the checkpoint of a deployment would have.
+func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	request := a.checkpointRequest(d, specs)
+	request.Dry = true
+	d.checkpoint, err = a.client.BeginCheckpoint(ctx, d.project, request)
+	if errors.Is(err, fsm.ErrNoSuchProject) || predatesDeployments(err) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("plan the checkpoint of project %s: %w", d.project, err)
+	}
+	d.request.NoCheckpoint = len(d.checkpoint.Volumes)+len(d.checkpoint.Skipped) > 0 // until it has been taken
+	for _, v := range d.checkpoint.Skipped {
+		if v.Required && !a.noCheckpoint {
+			return requiredCheckpointError(fmt.Errorf("volume %s can have no checkpoint: %s", v.Name, v.Reason))
+		}
+	}
+	return nil
+}
+
+func predatesDeployments(err error) bool {
+	return errors.Is(err, api.ErrNoRoute) || errors.Is(err, fsm.ErrLevel)
+}
+
+func requiredCheckpointError(cause error) error {
+	return fmt.Errorf("%w; nothing was changed because of checkpoint: required, which --no-checkpoint overrides", cause)
+}
+
+func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.CheckpointRequest {
+	modes := map[string]string{}
+	for _, spec := range specs {
+		for _, v := range spec.Volumes {
+			if v.Backup != nil && spec.Project == d.project {
+				modes[v.Name] = v.Backup.Checkpoint
+			}
+		}
+	}
+	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.request.Remaining,
+		Timeout: fsm.Duration(a.checkpointTimeout)}
+}
+
+// printCheckpoint prints the plan's line about a checkpoint, if there is something to say.
+func (a *applier) printCheckpoint(d *deployment) {
+	var parts []string
+	if volumes := strings.Join(d.checkpoint.Volumes, ", "); volumes != "" && a.noCheckpoint {
+		parts = append(parts, "none of "+volumes+" (--no-checkpoint)")
+	} else if volumes != "" {
+		parts = append(parts, volumes+", before the first change")
+	}
+	for _, v := range d.checkpoint.Skipped {
+		if d.migrates {
+			parts = append(parts, fmt.Sprintf("none of %s before the migration (%s)", v.Name, v.Reason))
+		}
+	}
+	if len(parts) > 0 {
+		fmt.Fprintln(a.Stdout, "checkpoint:", strings.Join(parts, "; "))
+	}
+}
+
+// takeCheckpoints returns once the volumes have been copied. It fails only for a required checkpoint.
+func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
+	for _, d := range a.deployments {
+		if len(d.checkpoint.Volumes) == 0 || a.noCheckpoint {
+			continue
+		}
+		if err := a.confirmLocks(); err != nil { // it would replace the checkpoint of another apply
+			return err
+		}
+		err := a.takeCheckpoint(d, a.checkpointRequest(d, specs))
+		switch {
+		case a.cmd.Context().Err() != nil:
+			return errors.New("the checkpoint was interrupted, and nothing was changed")
+		case err != nil && d.checkpoint.Required:
+			return requiredCheckpointError(fmt.Errorf("project %s has no checkpoint: %w", d.project, err))
+		case err != nil:
+			fmt.Fprintf(a.Stderr, "warning: project %s is updated without a checkpoint: %v\n", d.project, err)
+		}
+	}
+	return nil
+}
+
+func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) error {
+	var id uint64
+	fetch := func(c *api.Client, ctx context.Context) (api.CheckpointInfo, error) {
+		if id == 0 {
+			begun, err := c.BeginCheckpoint(ctx, d.project, request)
+			lacks := func(volume string) bool { return !slices.Contains(begun.Volumes, volume) }
+			if errors.Is(err, api.ErrNoLeader) || errors.Is(err, api.ErrUnknown) { // the next request replaces it
+				return api.CheckpointInfo{Reason: err.Error()}, nil
+			} else if err != nil {
+				return api.CheckpointInfo{}, err
+			} else if slices.ContainsFunc(d.checkpoint.Volumes, lacks) {
+				return api.CheckpointInfo{Status: fsm.CheckpointCanceled, Reason: "its volumes have changed"}, nil
+			}
+			id = begun.ID
+		}
+		return c.Checkpoint(ctx, d.project, id)
+	}
+	// The leader cancels it after --checkpoint-timeout. This limit is for a cluster that has none.
+	limit := a.checkpointTimeout + a.Timeout
+	var last api.CheckpointInfo
+	err := await.Poll(a.cmd.Context(), a.Session, a.client, limit, fetch, func(c api.CheckpointInfo) (string, error) {
+		switch last = c; c.Status {
+		case fsm.CheckpointCanceled:
+			return "", errors.New(c.Reason)
+		case fsm.CheckpointLost:
+			fmt.Fprintf(a.Stderr, "warning: checkpoint %s was copied, but is lost: %s\n", c.Name,
+				cmp.Or(c.Reason, "its node or repository is gone"))
+			fallthrough
+		case fsm.CheckpointUploading, fsm.CheckpointStored:
+			d.request.Checkpoint, d.request.NoCheckpoint = id, false
+			return "", nil
+		}
+		// A node that has yet to learn of it calls it expired.
+		return strings.TrimSuffix("the checkpoint is not copied yet: "+c.Reason, ": "), nil
+	})
+	if errors.Is(err, await.ErrTimedOut) {
+		return fmt.Errorf("it was not copied within --checkpoint-timeout %s: %s",
+			fsm.FormatDuration(a.checkpointTimeout), cmp.Or(last.Reason, "see 'orchctl status'"))
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+package apply
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// deployment is what the command does to one project.
+type deployment struct {
+	project string
+	// request has in Remaining the services that are yet to be changed.
+	request    fsm.DeploymentRequest
+	checkpoint api.CheckpointPlan // the zero value if it needs none
+	migrates   bool
+}
+
+// planDeployments sets a.deployments, with the checkpoints that they need.
+func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
+	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply, Commit: a.gitCommit(in),
+		Why: fmt.Sprintf("%.*s", fsm.MaxReason, a.why), Atomic: a.atomic}
+	for _, project := range projectsOf(specs) {
+		d := &deployment{project: project, request: request}
+		a.deployments = append(a.deployments, d)
+		var changes, newImage bool
+		for _, i := range deletionsFirst(plans) {
+			p := plans[i]
+			if !p.Dropped && specs[i].Project != project || p.Dropped && specs[0].Project != project {
+				continue
+			}
+			if !p.Idle() {
+				d.request.Remaining = append(d.request.Remaining, p.Service)
+			}
+			changes = changes || !p.Idle() || p.StartPending
+			d.migrates, newImage = d.migrates || p.Migrates, newImage || p.NewImageOnVolume
+		}
+		if changes && (d.migrates || newImage) && a.preview == nil {
+			if err := a.planCheckpoint(d, specs); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// withDeployment returns the context for the change of a service, which then no longer counts as remaining.
+func (a *applier) withDeployment(ctx context.Context, service string) context.Context {
+	for _, d := range a.deployments {
+		if i := slices.Index(d.request.Remaining, service); i >= 0 {
+			d.request.Remaining = d.request.Remaining[i+1:]
+			return api.WithDeployment(ctx, d.request)
+		}
+	}
+	return ctx
+}
+
+// gitCommit returns the HEAD of the repository that has the first file, or "" if Git cannot say.
+func (a *applier) gitCommit(in compose.Input) string {
+	if slices.Index(a.source.files, "-") == 0 {
+		return ""
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	git := func(args ...string) string {
+		options := []string{"--no-optional-locks", "-C", filepath.Dir(in.Files[0].Name)}
+		out, _ := exec.CommandContext(ctx, "git", append(options, args...)...).Output() // a failure prints nothing
+		return strings.TrimSpace(string(out))
+	}
+	commit := git("rev-parse", "--verify", "--short", "HEAD")
+	if commit != "" && git("status", "--porcelain", "--untracked-files=no") != "" {
+		commit += "-dirty"
+	}
+	return commit
+}
