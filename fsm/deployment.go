@@ -49,6 +49,7 @@ type DeploymentRequest struct {
 // Deployment is what one command did to one project. It is only a record: services roll out by themselves.
 type Deployment struct {
 	Number uint64 `json:"number"` // from 1
+	Index  uint64 `json:"index"`  // of its first change
 	At     int64  `json:"at"`     // timestamp, ms
 	By     string `json:"by,omitempty"`
 	// Request is that of its first change, with the ID and Remaining of the latest.

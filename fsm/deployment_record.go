@@ -69,13 +69,14 @@ func (d *Deployment) put(entry DeployedService) {
 func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) *Deployment {
 	d.cancelCheckpoint(project, "a deployment began first")
 	h := d.editHistory(project)
-	r.ID, r.Commit, r.Why = truncate(r.ID), truncate(r.Commit), truncate(r.Why)
-	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && !c.IsCopied() {
+	last := h.Latest()
+	r.ID, r.Command, r.Commit, r.Why = truncate(r.ID), truncate(r.Command), truncate(r.Commit), truncate(r.Why)
+	// A checkpoint from before the last deployment does not have the data that fit that one's code.
+	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && (!c.IsCopied() || c.ID < last.Index) {
 		r.Checkpoint, r.NoCheckpoint = 0, true
 	}
 	h.linkCheckpoint(r.Checkpoint, len(h.Deployments))
-	last := h.Latest()
-	next := Deployment{Number: last.Number + 1, At: d.Stamp, By: d.by, Request: r, To: to}
+	next := Deployment{Number: last.Number + 1, Index: d.index, At: d.Stamp, By: d.by, Request: r, To: to}
 	next.AfterFailure = r.Command == CommandRestart &&
 		(last.AfterFailure || last.Result() != Good && last.Result() != Rolling)
 	for _, sv := range d.ProjectServices(project) {

@@ -157,6 +157,9 @@ func TestRequiredLevel(t *testing.T) {
 		if samples()[name].Kind() >= KindPutPreview { // all of level 18, whichever key says so
 			want.level, want.key = 18, key
 		}
+		if _, ofDeployments := deploymentSamples()[name]; ofDeployments {
+			want.level, want.key = 19, key
+		}
 		if _, hasCode := causeSamples()[name]; hasCode {
 			want.level, want.key = 19, "code"
 		}

@@ -247,6 +247,7 @@ func samples() map[string]Command {
 	maps.Copy(all, rolledBackImageSamples())
 	maps.Copy(all, specMarksSamples())
 	maps.Copy(all, causeSamples())
+	maps.Copy(all, deploymentSamples())
 	return all
 }
 
