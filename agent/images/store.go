@@ -8,6 +8,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -225,7 +226,7 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {
-			t.update(func() { t.failed, t.status = true, "no revision uses the image any more" }) // wakes any waiters
+			t.update(func() { t.failed, t.status = true, cmp.Or(t.status, "no revision uses the image any more") }) // wakes waiters
 			delete(s.tasks, key)
 		}
 	}
@@ -361,13 +362,16 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 // ID returns the ID of a revision's image in this node's engine, waiting while the image is being
 // fetched. If the image cannot be fetched, reason explains why.
 func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err error) {
+	var t *imageTask
 	for {
 		image, kept := s.views.View().Image(r.ImageKey())
 		if !kept {
 			return s.unresolvedID(ctx, r)
 		}
 		s.mu.Lock()
-		t := s.ensureTask(image)
+		if t == nil || t.id == "" && !t.failed { // the task of an image that is not wanted is dropped when it ends
+			t = s.ensureTask(image)
+		}
 		id, changed := t.id, t.changed
 		if t.failed {
 			reason = t.status
