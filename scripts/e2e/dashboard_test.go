@@ -78,6 +78,7 @@ func TestDashboard(t *testing.T) {
 	b.waitFor(`/crashing.*exit code 3.*exiting with 3.*Requests/s.test(document.querySelector('main').textContent)`)
 	b.waitFor("location.hash = '#/'")
 	b.waitForText(".problem", "exit code 3")
+	showDashboardDeployments(b, c, leader)
 	b.expectNoErrors(false)
 
 	testutil.WaitFor(t, "three voters", func() bool {
@@ -146,6 +147,27 @@ func visitDashboardPages(b *browser, absent string) {
 		b.waitFor("!document.querySelector(%q)", absent)
 	}
 	b.expectNoErrors(false)
+}
+
+// showDashboardDeployments deploys a project, and finds that deployment on both pages that list it.
+func showDashboardDeployments(b *browser, c *testcluster.Cluster, n *testcluster.Node) {
+	b.t.Helper()
+	path, err := c.WriteSpec("blog", fmt.Sprintf("{name: web, image: %s, private: true}", testdataImage(b.t, "migrate")))
+	if err == nil {
+		_, err = n.Ctl(b.t.Context(), "apply", "--yes", "-f", path, "-p", "blog", "--why", dashboardMarkup)
+	}
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.waitFor("location.hash = '#/services'")
+	b.waitForText("[data-project=blog]", "web")
+	b.waitFor("!performance.getEntriesByType('resource').some((r) => r.name.includes('/deployments?') || r.name.endsWith('/deployments'))")
+	b.click("[data-project=blog] button[aria-expanded=false]")
+	b.waitForText("td[data-label='Commit or reason']", dashboardMarkup)
+	b.waitFor("location.hash = '#/services/blog-web'")
+	b.waitForText("h1", "web")
+	b.waitForText("td[data-label=Services]", "blog-web")
+	b.waitFor("!document.querySelector('#injected')")
 }
 
 // searchDashboardLogs types into the fields of the log page.

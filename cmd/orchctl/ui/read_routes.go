@@ -14,19 +14,20 @@ type bodyFormat func(w http.ResponseWriter, body []byte)
 // readRoutes are the only API routes that the page can call directly. The read role may use all of
 // them, so none returns a secret, even to an admin.
 var readRoutes = map[string]bodyFormat{
-	"/v1/backup":                    asJSON,
-	"/v1/certificates":              asJSON,
-	"/v1/events":                    linesAsArray,
-	"/v1/jobs":                      asJSON,
-	"/v1/last-words":                asJSON,
-	"/v1/restores":                  asJSON,
-	"/v1/services/{name}/revisions": asRevisions,
-	"/v1/stats":                     asJSON,
-	"/v1/stats/history":             asJSON,
-	"/v1/volumes":                   asJSON,
-	"/v1/volumes/{key}/backup":      asJSON,
-	"/v1/volumes/{key}/backups":     asJSON,
-	"/v1/volumes/{key}/verify":      asJSON,
+	"/v1/backup":                      asJSON,
+	"/v1/certificates":                asJSON,
+	"/v1/events":                      linesAsArray,
+	"/v1/jobs":                        asJSON,
+	"/v1/last-words":                  asJSON,
+	"/v1/projects/{name}/deployments": asJSON,
+	"/v1/restores":                    asJSON,
+	"/v1/services/{name}/revisions":   asRevisions,
+	"/v1/stats":                       asJSON,
+	"/v1/stats/history":               asJSON,
+	"/v1/volumes":                     asJSON,
+	"/v1/volumes/{key}/backup":        asJSON,
+	"/v1/volumes/{key}/backups":       asJSON,
+	"/v1/volumes/{key}/verify":        asJSON,
 
 	"/v1/services/{name}/jobs/{job}/runs/{run}/logs": asText,
 }

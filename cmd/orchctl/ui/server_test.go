@@ -82,6 +82,8 @@ func TestOnlyListedRoutesAreForwarded(t *testing.T) {
 		c.expect("405 Method", "POST /api/v1/certificates", "")
 		c.expect("no_such_service", "GET /api/v1/services/web%3F/revisions", "")
 		c.expect("env.PASSWORD", "GET /api/v1/services/web/revisions", "")
+		c.expect("no_such_project", "GET /api/v1/projects/shop/deployments", "")
+		c.expect("404 Not Found", "GET /api/v1/projects/shop/checkpoints/1", "")
 		c.expect("200 OK []", "GET /api/v1/events?since=999", "")
 		if got := call[[]api.Event](c, "GET /api/v1/events?follow=1", ""); len(got) != len(c.View().Events) {
 			t.Errorf("got %d events, want %d", len(got), len(c.View().Events))

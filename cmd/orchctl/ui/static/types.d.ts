@@ -64,6 +64,11 @@ interface Revision {
   revision: number; image: string; at: string; by: string; why: string; from: number;
   outcome: string; reason: string; changes: Change[] | null; lost?: boolean;
 }
+interface Deployment {
+  number: number; at: string; by: string; command: string; why: string; commit?: string; to?: number;
+  revisions: Record<string, number>; dropped?: string[]; outcome: string; reason?: string; migrated: boolean;
+  checkpoint?: { name: string; status: string }; no_checkpoint?: boolean; progress?: string; data_advice?: string;
+}
 interface CrashLog { number: number; generation: number; node: string; ended: string; how: string; text: string }
 interface Setting { key: string; lines: string[] }
 interface LogLine { at?: string; service?: string; number?: number; before?: boolean; job?: string; notice?: boolean; kind?: string; line: string }

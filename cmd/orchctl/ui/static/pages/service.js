@@ -3,6 +3,7 @@ import { actionButton } from '../actions.js';
 import { ago, badge, card, changeList, detail, empty, loaded, notice, pageHeader, problemList, prose } from '../components.js';
 import { configurationCard } from '../configuration.js';
 import { containerTable } from '../container_table.js';
+import { OUTCOMES, deploymentsCard } from '../deployments.js';
 import { h } from '../dom.js';
 import { plainText } from '../format.js';
 import { serviceProblem, serviceState } from '../health.js';
@@ -16,8 +17,6 @@ import { addresses } from './services.js';
 const CRASH_LINES = 40;
 const MAX_CRASHES = 5;
 const SCALE_EVENTS = ['scaled', 'scale-by-hand'];
-/** @type {Record<string, Tone>} */
-const OUTCOMES = { good: 'good', rolling: 'info', failed: 'bad' };
 
 /** @param {string} service @param {Revision[]} revisions @returns {import('../chart.js').Marker[]} */
 function markers(service, revisions) {
@@ -91,6 +90,7 @@ export function servicePage(cluster, name) {
       cluster.stats?.services.find((s) => s.name === name), markers(name, revisions)),
     card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`), containers.length ? containerTable(cluster, containers) : none),
     !problem && crashCard(name),
+    deploymentsCard(cluster, settings?.project),
     h('div.columns', {},
       h('div.stack', {}, configurationCard(service, settings), card('Revisions', '', loaded(history, () => revisionList(name, revisions)))),
       h('div.stack', {}, recentEvents({ service: name }), scalingCard(service, settings))),

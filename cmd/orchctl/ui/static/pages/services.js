@@ -1,10 +1,11 @@
 // @ts-check
 import { badge, card, detail, filterBox, link, noMatch, noServices, pageHeader, table } from '../components.js';
+import { deploymentsCard, recordsDeployments } from '../deployments.js';
 import { h } from '../dom.js';
 import { NONE, bytes, percent, percentile, plural, rate } from '../format.js';
 import { errorShare, serviceState } from '../health.js';
 import { missingNote } from '../history.js';
-import { textFilter } from '../router.js';
+import { param, setParams, textFilter } from '../router.js';
 
 /**
  * Says where clients reach a service.
@@ -53,9 +54,15 @@ export function byProject(cluster, services) {
 /** @param {Cluster} cluster @param {Service[]} services */
 function projectCards(cluster, services) {
   const hasProjects = Object.values(cluster.services).some((settings) => settings?.project);
-  return byProject(cluster, services).map(([project, members]) =>
-    h('div.project', { key: `project ${project}`, 'data-project': project },
-      card(project || (hasProjects ? 'No project' : ''), h('span.muted', {}, plural(members.length, 'service')), serviceTable(cluster, members))));
+  return byProject(cluster, services).map(([project, members]) => {
+    const open = param('deployments') === project;
+    const onclick = () => setParams({ deployments: open ? '' : project });
+    const tools = [h('span.muted', {}, plural(members.length, 'service')),
+      project && recordsDeployments(cluster) && h('button', { 'aria-expanded': String(open), onclick }, 'Deployments')];
+    return h('div.project.stack', { key: `project ${project}`, 'data-project': project },
+      card(project || (hasProjects ? 'No project' : ''), tools, serviceTable(cluster, members)),
+      open && deploymentsCard(cluster, project));
+  });
 }
 
 /** @param {Cluster} cluster */
