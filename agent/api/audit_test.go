@@ -135,6 +135,11 @@ func TestExecIsRecordedWithoutArguments(t *testing.T) {
 			t.Errorf("%q: recorded %q, want only the program", command, got)
 		}
 	}
+	o := ExecRequest{Service: "prod-db", Command: []string{"psql"}, Own: true, Revision: 1}
+	_, err := c.Exec(t.Context(), o, ExecStreams{Out: io.Discard, Err: io.Discard})
+	if got, want := spy.take(), "dan [prod] run prod-db revision=1 psql: ok"; got != want {
+		t.Errorf("recorded %q (%v), want %q", got, err, want)
+	}
 }
 
 func TestScopedAuditBeginsWithTheCurrentProject(t *testing.T) {

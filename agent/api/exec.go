@@ -9,10 +9,15 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/coder/websocket"
+
+	"orch/agent/internal/plan"
+	"orch/agent/specfile"
+	"orch/fsm"
 )
 
 // ExecRequest describes a command to run in a container.
@@ -29,6 +34,8 @@ type ExecRequest struct {
 	// uses a separate route, so that an older node rejects the request instead of using an existing
 	// container.
 	Own bool `json:"-"`
+	// Revision is the revision that a one-off container runs; 0 selects that of an existing container.
+	Revision uint64 `json:"revision,omitempty"`
 }
 
 func (r ExecRequest) route() string {
@@ -69,6 +76,8 @@ type execMessage struct {
 	// OrderAs replaces Order if it names a user. An older node then rejects the request, instead of
 	// running the command as the container's user.
 	OrderAs *ExecRequest `json:"order_as,omitempty"`
+	// OrderAt replaces both if it names a revision, which an older node would ignore.
+	OrderAt *ExecRequest `json:"order_at,omitempty"`
 	Size    *ExecSize    `json:"size,omitempty"`
 	End     bool         `json:"end,omitempty"`   // end of input
 	Code    *int         `json:"code,omitempty"`  // last message: the exit code
@@ -109,7 +118,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 	defer cancel()
 	var first execMessage
 	if kind, b, err := c.Read(ctx); err == nil && kind == websocket.MessageText && json.Unmarshal(b, &first) == nil {
-		first.Order = cmp.Or(first.Order, first.OrderAs)
+		first.Order = cmp.Or(first.Order, first.OrderAs, first.OrderAt)
 	} else {
 		first.Order = nil
 	}
@@ -140,6 +149,9 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 	if first.Order.User != "" {
 		detail = "user=" + first.Order.User + " " + detail
 	}
+	if first.Order.Revision != 0 {
+		detail = fmt.Sprintf("revision=%d %s", first.Order.Revision, detail)
+	}
 	audit.describe(first.Order.Service, first.Order.Number, detail)
 	code, err := s.execInScope(ctx, *first.Order, streams)
 	last := execMessage{Code: &code}
@@ -155,6 +167,28 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 	}
 	c.CloseNow()
 	<-inputDone
+}
+
+// checkRun refuses a one-off container during a rollback with data, or of a revision that a rollback would refuse.
+func (s *Server) checkRun(o ExecRequest) error {
+	v := s.wholeView()
+	sv, exists := v.Service(o.Service)
+	if !o.Own || !exists { // the executor reports a missing service
+		return nil
+	}
+	err := v.CheckNoDataRollback(sv.Spec.Project)
+	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == o.Revision })
+	switch {
+	case err != nil || o.Revision == 0:
+	case v.AtLevel() < fsm.DeploymentLevel:
+		err = levelError(v, "commands with --revision", fsm.DeploymentLevel)
+	case i >= 0 && v.ImageLost(sv.Revisions[i]):
+		err = badRequestf("no node has image %s of revision %d any more: choose another from 'orchctl history %s'",
+			sv.Revisions[i].Spec.Image, o.Revision, sv.Name)
+	case o.Revision != sv.Newest().Number:
+		_, err = plan.Rollback(s.view(), sv, o.Revision, specfile.AllowedPrefixes)
+	}
+	return err
 }
 
 // receiveInput passes the client's input and terminal size changes to the command.
@@ -259,7 +293,9 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	out := &execWriter{ctx: ctx, c: conn}
 	o.Input = streams.In != nil
 	first := execMessage{Order: &o}
-	if o.User != "" {
+	if o.Revision != 0 {
+		first = execMessage{OrderAt: &o}
+	} else if o.User != "" {
 		first = execMessage{OrderAs: &o}
 	}
 	if err := out.sendMessage(first); err != nil {
@@ -289,6 +325,9 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		kind, b, err := conn.Read(ctx)
 		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
 			return 0, cause
+		}
+		if o.Revision != 0 && websocket.CloseStatus(err) == websocket.StatusPolicyViolation {
+			return 0, badRequestf("the orchd at %s is too old for --revision: see 'orchctl upgrade'", c.name)
 		}
 		if o.User != "" && websocket.CloseStatus(err) == websocket.StatusPolicyViolation {
 			return 0, badRequestf("cannot run as %s: the orchd at %s is too old for -u; upgrade it, or omit -u", o.User, c.name)
@@ -329,6 +368,8 @@ func (r ExecRequest) Check() error {
 	case len(r.Command) == 0 || r.Command[0] == "":
 		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'",
 			strings.TrimPrefix(r.route(), "/v1/"), r.Service)
+	case r.Revision != 0 && !r.Own:
+		return badRequestf("revision %d needs a new container: use 'orchctl run'", r.Revision)
 	case size > maxArgumentBytes:
 		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
 	}

@@ -3,12 +3,17 @@ package api
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coder/websocket"
 
 	"orch/fsm"
 )
@@ -30,6 +35,9 @@ func (n *fakeNode) Exec(ctx context.Context, o ExecRequest, streams ExecStreams)
 	}
 	if o.Own {
 		fmt.Fprint(streams.Err, "one-off: ")
+	}
+	if o.Revision != 0 {
+		fmt.Fprintf(streams.Err, "revision %d of ", o.Revision)
 	}
 	fmt.Fprintf(streams.Err, "%s/%d %q %v", o.Service, o.Number, o.Command, o.Size)
 	if streams.In != nil {
@@ -80,5 +88,81 @@ func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
 	case <-n.execCanceled:
 	case <-time.After(20 * time.Second):
 		t.Error("the command still runs after the client has disconnected")
+	}
+}
+
+func TestOlderNodeRefusesARevision(t *testing.T) {
+	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c, err := websocket.Accept(w, r, nil)
+		if err != nil {
+			return
+		}
+		var first map[string]any
+		_, b, _ := c.Read(r.Context())
+		if json.Unmarshal(b, &first); first["order"] != nil || first["order_as"] != nil {
+			t.Errorf("first message = %s, which an older node would run", b)
+		}
+		c.Close(websocket.StatusPolicyViolation, "")
+	}))
+	defer older.Close()
+	c := &Client{base: older.URL, http: older.Client()}
+	for _, user := range []string{"", "root"} {
+		o := ExecRequest{Service: "acts", Command: []string{"ls"}, Own: true, Revision: 1, User: user}
+		if _, err := c.Exec(t.Context(), o, ExecStreams{}); err == nil || !strings.Contains(err.Error(), "too old for --revision") {
+			t.Errorf("as %q: err = %v, want one about an old node", user, err)
+		}
+	}
+}
+
+// viewNode serves a state that a test has edited.
+type viewNode struct {
+	*fakeNode
+	view *fsm.State
+}
+
+func (n viewNode) View() *fsm.State { return n.view }
+
+func TestRunChecksItsRevision(t *testing.T) {
+	put := func(digest string) fsm.PutService {
+		spec := fsm.Spec{Name: "shop-web", Project: "shop", Image: "web:" + digest, Private: true}
+		return fsm.PutService{Spec: spec.WithDefaults(), Digest: digest}
+	}
+	rollingBack := func(v *fsm.State) {
+		v.Histories = []fsm.ProjectHistory{{Project: "shop", Deployments: []fsm.Deployment{{Number: 1}},
+			Rollback: fsm.DataRollback{Phase: fsm.RollbackSaving}}}
+	}
+	for name, tt := range map[string]struct {
+		edit     func(*fsm.State)
+		own      bool
+		revision uint64
+		want     string
+	}{
+		"earlier":           {nil, true, 1, "one-off: revision 1 of shop-web"},
+		"newest":            {nil, true, 2, "one-off: revision 2 of shop-web"},
+		"not kept":          {nil, true, 3, "no earlier revision 3"},
+		"exec":              {nil, false, 1, "needs a new container"},
+		"below its level":   {func(v *fsm.State) { v.Level = 18 }, true, 1, "need state level 19"},
+		"image lost":        {func(v *fsm.State) { v.Images[0].Copies = []fsm.ImageCopy{{Node: "n1"}} }, true, 1, "no node has image web:a"},
+		"being removed":     {func(v *fsm.State) { v.Services[0].Removing = true }, true, 1, "being deleted"},
+		"run in a rollback": {rollingBack, true, 0, "is being rolled back"},
+		"exec in one":       {rollingBack, false, 0, "shop-web/0"},
+	} {
+		v := fsm.NewStore().View()
+		for _, c := range []fsm.Command{fsm.InitCluster{ClusterID: "c", Level: fsm.NewestLevel}, put("a"), put("b")} {
+			var err error
+			if v, _, err = fsm.Apply(v, v.Applied+1, 1, 1, c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if tt.edit != nil {
+			tt.edit(v)
+		}
+		c := serve(t, viewNode{&fakeNode{Store: fsm.NewStore(), isLeader: true}, v})
+		var out bytes.Buffer
+		o := ExecRequest{Service: "shop-web", Command: []string{"ls"}, Own: tt.own, Revision: tt.revision}
+		_, err := c.Exec(t.Context(), o, ExecStreams{Out: &out, Err: &out})
+		if got := fmt.Sprint(&out, err); !strings.Contains(got, tt.want) {
+			t.Errorf("%s: got %s, want %s", name, got, tt.want)
+		}
 	}
 }

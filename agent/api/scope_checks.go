@@ -104,7 +104,13 @@ func (b *bundleUploads) has(upload bundleUpload) bool {
 
 // execInScope checks the service here, because a node that the request is forwarded to sees only this node.
 func (s *Server) execInScope(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error) {
-	if err := s.checkScope(ctx, func(a scope.Access) error { return a.CheckExec(o.Service) }); err != nil {
+	err := s.checkScope(ctx, func(a scope.Access) error {
+		if err := a.CheckExec(o.Service); err != nil || o.Revision == 0 {
+			return err
+		}
+		return a.CheckRollback(o.Service, o.Revision) // this also refuses the revision's host paths
+	})
+	if err = cmp.Or(err, s.checkRun(o)); err != nil {
 		return 0, err
 	}
 	return s.backend.Executor.Exec(ctx, o, streams)

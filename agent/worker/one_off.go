@@ -17,6 +17,12 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
 	revision, replica := sv.RevisionOf(row), row.Number
+	if revision.Build != row.Build {
+		return 0, fmt.Errorf("%w: that revision of %s is no longer kept", fsm.ErrStale, row.Service)
+	}
+	if w.cfg.Image != nil { // an earlier revision's image is fetched only now; prepareSpecAs reports a failure
+		w.cfg.Image(ctx, revision)
+	}
 	row.Number, row.Port, row.Image, row.ImageID = 0, 0, revision.Spec.Image, revision.ImageID
 	row.Generation = rand.Uint64() | 1<<63 // higher than any task's generation
 	id := strconv.FormatUint(row.Generation, 10)
@@ -34,6 +40,9 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		return 0, err
 	}
 	defer ended()
+	if err := w.views.View().CheckNoDataRollback(sv.Spec.Project); err != nil { // it may have begun while this waited
+		return 0, err
+	}
 	code, err := run(spec)
 	if lapsed := w.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {
 		err = fmt.Errorf("the command may have been stopped before it finished: %w", lapsed)

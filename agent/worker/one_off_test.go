@@ -48,6 +48,10 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 		if list, _ := h.engine.List(t.Context(), map[string]string{worker.LabelService: "shop"}); len(list) != 1 {
 			t.Errorf("%d containers are left, want the service's", len(list))
 		}
+		row.Build = 99
+		if _, err := h.w.RunOneOff(t.Context(), row, []string{"ls"}, nil); !errors.Is(err, fsm.ErrStale) {
+			t.Errorf("a build that is not kept: err = %v, want ErrStale", err)
+		}
 		row.Service = "nothing"
 		if _, err := h.w.RunOneOff(t.Context(), row, []string{"ls"}, nil); !errors.Is(err, fsm.ErrNoSuchService) {
 			t.Errorf("unknown service: err = %v, want ErrNoSuchService", err)

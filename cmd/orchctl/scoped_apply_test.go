@@ -158,6 +158,8 @@ func TestScopedUserRunsItsOwnProject(t *testing.T) {
 	c.commit(fsm.PutProject{Name: "staging", Isolated: true, Base: project.Index, Settings: fsm.ProjectSettings{Hosts: project.Settings.Hosts}})
 	_, err := client.RollBack(t.Context(), "staging-app", 1, "")
 	wantError(t, err, "publishes port 6000")
+	_, err = runCLI(t, "run", "--revision", "1", "--project=", "staging-app", "--", "true")
+	wantError(t, err, "publishes port 6000")
 
 	mustRun(t, "service", "rm", "staging-app", "--project=", "--yes")
 	c.removeContainers("staging-app")

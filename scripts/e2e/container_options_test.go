@@ -50,6 +50,12 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 			t.Errorf("%s: host name, process 1 and limit are %q, want %q", where, got, want)
 		}
 	}
+	const hasKey = `test -e /key && echo key || echo no key`
+	for revision, want := range map[string]string{"1": "no key", "2": "key"} {
+		if got := strings.TrimSpace(c.ctl("run", "--revision", revision, "db", "--", "/bin/sh", "-c", hasKey)); got != want {
+			t.Errorf("revision %s has %q, want %q", revision, got, want)
+		}
+	}
 	for _, file := range []string{options, c.ctl("get", "db")} {
 		if plan := c.apply(file); !strings.Contains(plan, "nothing changes") {
 			t.Errorf("applying the same spec again changed something:\n%s\n%s", file, plan)

@@ -52,8 +52,13 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	v := e.Views.Committed()
 	sv, _ := v.Service(req.Service)
 	row, err := execTarget(v, req)
-	if req.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
+	// A failed or one-time service may have no container, although it is not stopped.
+	idle := sv.Stopped || req.Revision != 0 && sv.Name != "" && len(v.Rows(sv.Name)) == 0
+	if req.Own && idle && errors.Is(err, fsm.ErrNoSuchRow) {
 		row, err = stoppedRow(v, sv, req.Number, e.Self)
+	}
+	if err == nil && req.Revision != 0 {
+		row.Build, err = buildToRun(v, sv, row, req.Revision)
 	}
 	if err != nil {
 		return 0, err
@@ -122,6 +127,24 @@ func execTarget(v *fsm.State, req api.ExecRequest) (fsm.Container, error) {
 		return fsm.Container{}, fmt.Errorf("%w: %s has no running container", fsm.ErrNoSuchRow, req.Service)
 	}
 	return fsm.Container{}, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, req.Service, req.Number)
+}
+
+// buildToRun returns the build of a revision that may run beside a row. The row's placement and
+// leases cover only the volumes that it mounts, so the revision may use no others.
+func buildToRun(v *fsm.State, sv fsm.Service, row fsm.Container, revision uint64) (uint64, error) {
+	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == revision })
+	if i < 0 || sv.Revisions[i].Spec.Project != sv.Spec.Project {
+		return 0, fmt.Errorf("%w: service %s has had no revision %d in its present project: see 'orchctl history %[2]s'",
+			fsm.ErrOutOfRange, sv.Name, revision)
+	}
+	for _, volume := range sv.Revisions[i].Spec.Volumes {
+		now, mounted := sv.SpecOf(row).Volume(volume.Name)
+		if !mounted || v.ScopeOf(now) != v.ScopeOf(volume) || now.ReadOnly && !volume.ReadOnly {
+			return 0, fmt.Errorf("%w: revision %d mounts volume %s, which %s/%d does not mount with that scope and access: "+
+				"choose another revision, or roll back to this one", fsm.ErrVolumeConflict, revision, volume.Name, sv.Name, row.Number)
+		}
+	}
+	return sv.Revisions[i].Build, nil
 }
 
 // stoppedRow returns the row that a stopped service would have, as the template for a one-off

@@ -38,3 +38,30 @@ func TestOneOffOfAStoppedServiceRunsAtItsVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestRevisionRunsOnlyOnTheVolumesOfItsRow(t *testing.T) {
+	data, docs := fsm.Volume{Name: "data"}, fsm.Volume{Name: "docs", ReadOnly: true}
+	v := &fsm.State{Volumes: []fsm.VolumeRecord{{Key: "data", Node: "n1"}}}
+	now := fsm.Spec{Volumes: []fsm.Volume{data, docs}}
+	for name, tt := range map[string]struct {
+		earlier  fsm.Spec
+		revision uint64
+		err      error
+	}{
+		"same volumes":   {now, 1, nil},
+		"fewer volumes":  {fsm.Spec{}, 1, nil},
+		"not kept":       {now, 9, fsm.ErrOutOfRange},
+		"other project":  {fsm.Spec{Project: "old"}, 1, fsm.ErrOutOfRange},
+		"other volume":   {fsm.Spec{Volumes: []fsm.Volume{{Name: "old"}}}, 1, fsm.ErrVolumeConflict},
+		"other scope":    {fsm.Spec{Volumes: []fsm.Volume{{Name: "data", Scope: fsm.ScopeReplica}}}, 1, fsm.ErrVolumeConflict},
+		"another writer": {fsm.Spec{Volumes: []fsm.Volume{{Name: "docs"}}}, 1, fsm.ErrVolumeConflict},
+	} {
+		sv := fsm.Service{Name: "db", Spec: now, Revisions: []fsm.Revision{
+			{Number: 1, Build: 5, Spec: tt.earlier, Outcome: fsm.Failed}, {Number: 2, Build: 7, Spec: now},
+		}}
+		build, err := buildToRun(v, sv, fsm.Container{Service: "db", Number: 1, Build: 7}, tt.revision)
+		if !errors.Is(err, tt.err) || err == nil && build != 5 {
+			t.Errorf("%s: build %d, %v; want build 5, or %v", name, build, err, tt.err)
+		}
+	}
+}

@@ -44,8 +44,12 @@ func (a Commands) Run() *cobra.Command {
 The container has the service's image, environment, volumes, files and limits. It runs on the
 node of container NUMBER, or else of the first healthy container. It receives no requests and
 is removed when the command exits. orchctl exits with the command's exit code, and Ctrl-C
-stops the command.`,
-		Example: "  orchctl run shop -- ./manage.py migrate\n  orchctl run -it shop -- sh",
+stops the command.
+
+With --revision, it has the image, environment and files of that revision, even of a failed
+one. Use it to reverse a migration. 'orchctl history SERVICE' lists the revisions.`,
+		Example: "  orchctl run shop -- ./manage.py migrate\n  orchctl run -it shop -- sh\n" +
+			"  orchctl run --revision 7 shop -- ./manage.py migrate orders 0011",
 	}, true)
 }
 
@@ -53,6 +57,7 @@ stops the command.`,
 func (a Commands) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	var input, tty, noTTY bool
 	var user string
+	var revision uint64
 	cmd.Args = cobra.MinimumNArgs(2)
 	f := cmd.Flags()
 	f.BoolVarP(&input, "stdin", "i", false, "Keep stdin open")
@@ -61,9 +66,10 @@ func (a Commands) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	f.StringVarP(&user, "user", "u", "", "Run as this `USER[:GROUP]`, by name or ID")
 	if oneOff {
 		f.Bool("rm", false, "Accepted for scripts; the container is always removed")
+		f.Uint64Var(&revision, "revision", 0, "Use the image and environment of revision `N`")
 	}
 	f.BoolP("yes", "y", false, "Accepted for scripts; this command never prompts")
-	for _, name := range []string{"no-tty", "user", "rm", "yes"} {
+	for _, name := range []string{"no-tty", "user", "rm", "revision", "yes"} {
 		if flag := f.Lookup(name); flag != nil {
 			flag.Value = flagBeforeCommand{flag.Value, f}
 		}
@@ -73,8 +79,11 @@ func (a Commands) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 		if tty && noTTY {
 			return errors.New("-t and -T contradict each other: use -it for a terminal, or -T for piped input")
 		}
+		if f.Changed("revision") && revision == 0 {
+			return errors.New("--revision: expected a number from 'orchctl history SERVICE', got 0")
+		}
 		input = input || noTTY
-		o := api.ExecRequest{Service: args[0], Command: args[1:], User: user, Terminal: tty, Own: oneOff}
+		o := api.ExecRequest{Service: args[0], Command: args[1:], User: user, Terminal: tty, Own: oneOff, Revision: revision}
 		if name, number, ok := strings.Cut(args[0], "/"); ok {
 			n, err := strconv.Atoi(number)
 			if err != nil || n < 1 {
