@@ -2,11 +2,13 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -71,4 +73,75 @@ func TestRestoreFromStandbyCopyAndRepository(t *testing.T) {
 	fresh := startCluster(t, "n1")[0]
 	fresh.initBackups(request, "")
 	fresh.wantRestored(fresh.restoreVolume(api.RestoreRequest{}))
+}
+
+func TestCheckpointIsStoredAndRestoredByName(t *testing.T) {
+	t.Parallel()
+	request, node := existingRepository(t), startCluster(t, "n1")[0]
+	node.initBackups(request, "")
+	node.importOneFile("db")
+	spec := fsm.Spec{Name: "db", Project: "shop", Image: "none", Private: true, Scale: fsm.Scale{Min: 1, Max: 1}}
+	spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{Keep: "1"}}}
+	if err := node.Apply(t.Context(), spec.WithDefaults(), api.ApplyOptions{Stopped: true}); err != nil {
+		t.Fatal(err)
+	}
+	first := node.waitForBackups(1, "")[0].ID
+	begin := func() uint64 {
+		req := api.CheckpointRequest{Modes: map[string]string{"db": "required"}, Timeout: fsm.Duration(time.Hour)}
+		plan, err := node.BeginCheckpoint(t.Context(), "shop", req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return plan.ID
+	}
+	await := func(id uint64, status fsm.CheckpointStatus) {
+		node.waitFor("the checkpoint is "+string(status), func(ctx context.Context) error {
+			info, err := node.Checkpoint(ctx, "shop", id)
+			if info.Status != status || (info.Reason == "") != (status == fsm.CheckpointStored) {
+				return fmt.Errorf("checkpoint = %+v, %v", info, err)
+			}
+			return nil
+		})
+	}
+
+	// Without the repository, the copy of the first checkpoint is overwritten by that of the third.
+	config := filepath.Join(request.Repository, "config")
+	if err := os.Rename(config, config+".away"); err != nil {
+		t.Fatal(err)
+	}
+	var ids []uint64
+	for i := range 3 {
+		ids = append(ids, begin())
+		await(ids[i], fsm.CheckpointUploading)
+	}
+	if status, err := node.RepositoryStatus(t.Context()); err != nil || status.Volumes[0].Error != "" {
+		t.Errorf("status = %+v, %v; want no failed backup", status, err)
+	}
+	if err := os.Rename(config+".away", config); err != nil {
+		t.Fatal(err)
+	}
+	await(ids[0], fsm.CheckpointLost)
+	await(ids[1], fsm.CheckpointStored)
+	await(ids[2], fsm.CheckpointStored)
+	name := fsm.CheckpointName(ids[2])
+	list, err := node.VolumeBackups(t.Context(), "db")
+	if err != nil || len(list.Backups) != 1 || list.Backups[0].ID != first || len(list.Checkpoints) != 2 ||
+		list.Checkpoints[0].Checkpoint != name || !list.Checkpoints[0].Current {
+		t.Fatalf("list = %+v, %v; want backup %s and checkpoint %s", list, err, first, name)
+	}
+
+	// The next backup has another file. It pushes out the first backup, but not the checkpoint.
+	if err := os.WriteFile(filepath.Join(node.cfg.VolumeDir, "db", "late"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := node.BackUpVolume(t.Context(), "db"); err != nil {
+		t.Fatal(err)
+	}
+	node.waitForBackups(1, first)
+	node.wantRestored(node.restoreVolume(api.RestoreRequest{From: list.Checkpoints[0].ID, As: "old"}))
+	node.wantRestored(node.restoreVolume(api.RestoreRequest{From: name}))
+	_, err = node.RestoreVolume(t.Context(), "db", api.RestoreRequest{From: "cp-1"})
+	if !errors.Is(err, api.ErrBadRequest) {
+		t.Errorf("restore from an unknown checkpoint: %v, want a refusal", err)
+	}
 }

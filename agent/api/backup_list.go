@@ -21,6 +21,8 @@ type BackupInfo struct {
 	Cluster string    `json:"cluster"`
 	// Current is false for a backup of another cluster's volume, or of a removed one.
 	Current bool `json:"current"`
+	// Checkpoint is the name of the checkpoint that it belongs to, such as cp-4711.
+	Checkpoint string `json:"checkpoint,omitempty"`
 }
 
 // StandbyListing is a volume's last good standby copy.
@@ -40,6 +42,8 @@ type VolumeBackups struct {
 	Repository string       `json:"repository,omitempty"`
 	Error      string       `json:"error,omitempty"`
 	Backups    []BackupInfo `json:"backups"` // newest first
+	// Checkpoints are like Backups, which has none of them.
+	Checkpoints []BackupInfo `json:"checkpoints,omitempty"`
 	// Warning is why a backup may be missing from the list.
 	Warning string `json:"warning,omitempty"`
 }
@@ -127,7 +131,9 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 		if backups, list.Warning, err = s.backend.Backups.inventory(r.Context(), key); err != nil {
 			list.Error = userMessage(err)
 		} else {
-			list.Backups = backups
+			isCheckpoint := func(b BackupInfo) bool { return b.Checkpoint != "" }
+			list.Backups = slices.DeleteFunc(slices.Clone(backups), isCheckpoint)
+			list.Checkpoints = slices.DeleteFunc(backups, func(b BackupInfo) bool { return b.Checkpoint == "" })
 		}
 	}
 	writeJSON(w, http.StatusOK, list)

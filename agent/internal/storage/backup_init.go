@@ -326,9 +326,13 @@ func (s *backupService) inventory(ctx context.Context, key string) (list []api.B
 	}
 	v := s.views.Committed()
 	list = []api.BackupInfo{}
-	for _, b := range inventory.Backups {
-		list = append(list, api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster,
-			Current: isCurrentBackup(v, b)})
+	for _, b := range slices.Concat(inventory.Backups, inventory.Checkpoints) {
+		info := api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster,
+			Current: isCurrentBackup(v, b)}
+		if b.Checkpoint != 0 {
+			info.Checkpoint = fsm.CheckpointName(b.Checkpoint)
+		}
+		list = append(list, info)
 	}
 	return list, warning, err
 }

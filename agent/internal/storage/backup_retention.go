@@ -26,6 +26,11 @@ const (
 // applyRetention runs deleteExpired, and records its result in the state.
 func (u *backupUploader) applyRetention(ctx context.Context, repository restic.Repository, repositoryID, key, newestID string) (ok bool) {
 	err := u.deleteExpired(ctx, repository, key, newestID)
+	if context.Cause(ctx) == errRetentionYields { // an interrupted restic may leave its lock
+		unlocking, cancel := withRepositoryTimeout(context.WithoutCancel(ctx))
+		defer cancel()
+		repository.RemoveOwnStaleLocks(unlocking)
+	}
 	if ctx.Err() != nil {
 		return false
 	}
@@ -41,7 +46,8 @@ func (u *backupUploader) applyRetention(ctx context.Context, repository restic.R
 	return err == nil
 }
 
-// deleteExpired applies `keep` to a volume's backups, up to the one with newestID.
+// deleteExpired applies `keep` to a volume's backups, up to the one with newestID, and deletes its expired
+// checkpoints.
 func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Repository, key, newestID string) error {
 	if _, _, declared := u.views.Committed().BackupOwner(key); !declared || newestID == "" {
 		return nil
@@ -99,12 +105,36 @@ func expiredBackups(v *fsm.State, key string, inventory restic.Inventory, newest
 	if !declared || newestID == "" {
 		return nil
 	}
-	ids := slices.Concat(inventory.Leftovers, restic.Expired(inventory.Backups, newestID, volume.Backup.Keep.Expired))
+	ids := slices.Concat(inventory.Leftovers, restic.Expired(inventory.Backups, newestID, volume.Backup.Keep.Expired),
+		expiredCheckpoints(v, inventory, newestID))
 	return slices.DeleteFunc(ids, func(id string) bool {
 		return slices.ContainsFunc(v.Restores, func(r fsm.VolumeRestore) bool {
-			return r.Active() && slices.ContainsFunc(r.Volumes, func(restored fsm.RestoredVolume) bool { return restored.From.Backup == id })
+			return r.Active() && slices.ContainsFunc(r.Volumes, func(restored fsm.RestoredVolume) bool {
+				return restored.From.Backup != "" && strings.HasPrefix(id, restored.From.Backup)
+			})
 		})
 	})
+}
+
+// expiredCheckpoints returns the IDs of a volume's checkpoints that are too old, canceled or dropped. Its newest
+// stored copy stays: the backup with newestID, or a later checkpoint.
+func expiredCheckpoints(v *fsm.State, inventory restic.Inventory, newestID string) (ids []string) {
+	for _, s := range inventory.Checkpoints {
+		hasSuccessor := slices.ContainsFunc(inventory.Backups, func(b restic.Snapshot) bool {
+			return strings.HasPrefix(b.ID, newestID) && b.SameVolume(s) && b.Copy >= s.Copy
+		}) || slices.ContainsFunc(inventory.Checkpoints, func(c restic.Snapshot) bool {
+			return c.SameVolume(s) && c.Copy > s.Copy
+		})
+		_, c := findCheckpoint(v, s.Checkpoint)
+		retention := fsm.Checkpoint{BeforeRestore: s.BeforeRestore}.Retention()
+		tooOld := v.Stamp-max(c.At, s.At.UnixMilli()) >= retention.Milliseconds()
+		dropped := !s.BeforeRestore && (c.ID == 0 || c.Canceled)
+		needed := slices.ContainsFunc(v.Histories, func(h fsm.ProjectHistory) bool { return h.Needs(s.Checkpoint) })
+		if isCurrentBackup(v, s) && hasSuccessor && (tooOld || dropped) && !needed {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
 }
 
 // newestGoodBackup returns the ID of the last backup that was reported as stored, or that of the one

@@ -100,8 +100,10 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 		switch cause := up.interruption(v, id, now); {
 		case up.cancel != nil:
 			free, busy[id.key] = free-1, true
-			if v.RepositoryReadOnly() || up.stored && rollbackNeedsRepository(v, now) {
+			if v.RepositoryReadOnly() {
 				cause = errUploadObsolete
+			} else if up.stored && retentionMustYield(v, now) {
+				cause = errRetentionYields
 			}
 			if cause != nil {
 				up.cancel(cause)
@@ -222,7 +224,7 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 	u.mu.Unlock()
 	v, key := u.views.Committed(), id.key
 	record, _ := v.BackupRecord(key)
-	if rollbackNeedsRepository(v, time.Now()) ||
+	if retentionMustYield(v, time.Now()) ||
 		!u.applyRetention(ctx, repository, sealed.ID, key, record.History.Newest.ID) {
 		return nil
 	}

@@ -12,10 +12,17 @@ import (
 	"orch/fsm"
 )
 
-// firstCheckpointRetry is short, because a project is down while the checkpoint of its rollback is stored.
-const firstCheckpointRetry = 3 * time.Second
+const (
+	// firstCheckpointRetry is short, because a project is down while the checkpoint of its rollback is stored.
+	firstCheckpointRetry = 3 * time.Second
+	// checkpointPatience is how long a deployment's checkpoint waits for a node that deletes backups.
+	checkpointPatience = 20 * time.Second
+)
 
-var errCheckpointLost = errors.New("its standby copy was replaced or deleted before it was stored")
+var (
+	errCheckpointLost  = errors.New("its standby copy was replaced or deleted before it was stored")
+	errRetentionYields = errors.New("a checkpoint needs the repository")
+)
 
 // findCheckpoint returns the checkpoint with that ID and its project's history, or zero values.
 func findCheckpoint(v *fsm.State, id uint64) (fsm.ProjectHistory, fsm.Checkpoint) {
@@ -42,11 +49,16 @@ func dueCheckpoints(v *fsm.State, node string) (ids []uploadID) {
 	return ids
 }
 
-// rollbackNeedsRepository reports whether a project is down for a rollback with data. No node deletes backups
-// meanwhile, because that locks the repository. A rollback that is stuck prevents it only for pruneTimeout.
-func rollbackNeedsRepository(v *fsm.State, now time.Time) bool {
+// retentionMustYield reports whether a rollback with data or a checkpoint needs the repository, which a node locks
+// while it deletes backups. One that is stuck prevents that only for a limited time.
+func retentionMustYield(v *fsm.State, now time.Time) bool {
 	return slices.ContainsFunc(v.Histories, func(h fsm.ProjectHistory) bool {
-		return h.Rollback.Phase != "" && now.Sub(time.UnixMilli(h.Rollback.Since)) < pruneTimeout
+		return h.Rollback.Phase != "" && now.Sub(time.UnixMilli(h.Rollback.Since)) < pruneTimeout ||
+			slices.ContainsFunc(h.Checkpoints, func(c fsm.Checkpoint) bool {
+				age := now.Sub(time.UnixMilli(c.At))
+				return age >= checkpointPatience && age < maxUploadRetry &&
+					v.CheckpointStatus(h, c.ID, now.UnixMilli()) == fsm.CheckpointUploading
+			})
 	})
 }
 

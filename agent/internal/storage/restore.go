@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -203,17 +204,21 @@ func (nv *Volumes) writeDump(ctx context.Context, from fsm.RestoreSource, w io.W
 	return err
 }
 
-// findBackup returns the backup of a key with that ID, or the newest one for an empty ID.
+// findBackup returns the backup or checkpoint of a key with that ID or name, or the newest backup for an empty ID.
 func (nv *Volumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreSource, error) {
 	inventory, err := nv.backupInventory(ctx, key)
 	if err != nil {
 		return fsm.RestoreSource{}, err
 	}
-	v, backups := nv.views.Committed(), inventory.Backups
+	v, backups := nv.views.Committed(), slices.Concat(inventory.Backups, inventory.Checkpoints)
 	if id == "" {
-		if backups, err = defaultBackups(v, backups); err != nil {
-			return fsm.RestoreSource{}, errors.Join(err, inventory.Damage)
-		}
+		backups, err = defaultBackups(v, inventory.Backups)
+	} else if strings.HasPrefix(id, fsm.CheckpointPrefix) {
+		backups, err = namedCheckpoints(v, inventory.Checkpoints, key, id)
+		id = ""
+	}
+	if err != nil {
+		return fsm.RestoreSource{}, errors.Join(err, inventory.Damage)
 	}
 	s, err := restic.Select(backups, id)
 	if errors.Is(err, restic.ErrNoBackup) {
@@ -224,6 +229,22 @@ func (nv *Volumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreS
 		from.Project, from.NameInFile = s.Project, s.NameInFile
 	}
 	return from, err
+}
+
+// namedCheckpoints returns this cluster's snapshots with a name such as cp-4711. The reported one is preferred,
+// because an upload that was not reported may have left an incomplete one.
+func namedCheckpoints(v *fsm.State, all []restic.Snapshot, key, name string) ([]restic.Snapshot, error) {
+	named := slices.DeleteFunc(slices.Clone(all), func(s restic.Snapshot) bool {
+		_, c := findCheckpoint(v, s.Checkpoint)
+		reported, _ := c.Volume(key)
+		return fsm.CheckpointName(s.Checkpoint) != name || s.Cluster != v.ClusterID ||
+			!strings.HasPrefix(s.ID, reported.Backup)
+	})
+	if len(named) == 0 {
+		return nil, fmt.Errorf("%w: this cluster has stored no checkpoint %.80q of volume %s; "+
+			"choose an ID from 'orchctl volume backups %[3]s'", api.ErrBadRequest, name, key)
+	}
+	return named, nil
 }
 
 // defaultBackups returns the backups of a key among which the newest may be chosen without asking: a

@@ -164,9 +164,9 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 func (a Commands) VolumeBackups() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backups NAME", Short: "List a volume's standby copy and backups", Args: cobra.ExactArgs(1),
-		Long: `List a volume's standby copy, and its backups in the repository, newest first. The list includes
-the backups that another cluster or a removed volume has stored under that name, so the volume
-need not exist.`,
+		Long: `List a volume's standby copy, and its backups and checkpoints in the repository, newest first. The
+list includes the backups that another cluster or a removed volume has stored under that name, so
+the volume need not exist.`,
 		Example: "  orchctl volume backups db-data\n  orchctl volume backups db-data -o json | jq -r '.backups[0].id'",
 	}
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1}
@@ -185,7 +185,7 @@ need not exist.`,
 				return fmt.Errorf("cannot list the backups in %s: %s", list.Repository, list.Error)
 			case list.Repository == "":
 				fmt.Fprintln(a.Stderr, noRepositoryHint)
-			case len(list.Backups) == 0:
+			case len(list.Backups)+len(list.Checkpoints) == 0:
 				fmt.Fprintf(a.Stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
 			}
 			return nil
@@ -205,13 +205,18 @@ func backupTable(w io.Writer, list api.VolumeBackups) {
 	if s := list.Standby; s != nil {
 		row("standby", s.Time, s.Size, s.Dump, "on node "+s.Node)
 	}
-	for _, b := range list.Backups {
-		note := "-"
-		if b.Cluster != list.Cluster {
-			note = "from cluster " + b.Cluster
-		} else if !b.Current {
-			note = "from a removed volume"
+	all := slices.Concat(list.Backups, list.Checkpoints)
+	slices.SortStableFunc(all, func(a, b api.BackupInfo) int { return b.Time.Compare(a.Time) })
+	for _, b := range all {
+		var note []string
+		if b.Checkpoint != "" {
+			note = append(note, "checkpoint "+b.Checkpoint)
 		}
-		row(b.ID, b.Time, b.Size, b.Dump, note)
+		if b.Cluster != list.Cluster {
+			note = append(note, "from cluster "+b.Cluster)
+		} else if !b.Current {
+			note = append(note, "from a removed volume")
+		}
+		row(b.ID, b.Time, b.Size, b.Dump, cmp.Or(strings.Join(note, " "), "-"))
 	}
 }

@@ -55,10 +55,12 @@ With --path and --to, the command only copies files or directories to this machi
 nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.`,
 		Example: `  orchctl volume restore uploads
   orchctl volume restore uploads --from 4f1c09ab --as uploads-tuesday
+  orchctl volume restore db --from cp-4711
   orchctl volume restore uploads --path 2026/logo.png --to recovered
   orchctl volume restore db --stdout | orchctl exec -i db -- psql`,
 	}
-	cmd.Flags().StringVar(&req.From, "from", "", "Restore the backup with this `ID` from 'orchctl volume backups', or \"standby\"")
+	cmd.Flags().StringVar(&req.From, "from", "",
+		"Restore the backup or checkpoint with this `ID` from 'orchctl volume backups', or \"standby\"")
 	cmd.Flags().StringVar(&req.As, "as", "", "Restore into a new volume with this `name`, and leave the volume as it is")
 	cmd.Flags().StringVar(&req.Node, "node", "", "Restore to this node (default: the volume's node if it is up)")
 	cmd.Flags().BoolVar(&stdout, "stdout", false, "Write the saved output of backup.dump to standard output")
