@@ -114,8 +114,8 @@ func (r RemoveService) apply(d *draft) (any, error) {
 	}
 	s.Removing, s.Index = true, d.index
 	d.addEvent("service-removing", r.Name, 0, "", "")
-	if r.Deployment != nil {
-		d.recordChange(*s, *r.Deployment)
+	if request := d.requestOf(r.Deployment, s.Spec.Project, CommandApply, ""); request.ID != "" {
+		d.recordChange(*s, request)
 	}
 	d.removeServiceIfEmpty(r.Name)
 	return nil, nil

@@ -140,13 +140,13 @@ func (s *State) AwaitingCheckpoint(key string) (project string, c Checkpoint, ok
 // CheckpointObstacle returns what a volume lacks to be in a checkpoint of a project, or "". It does not
 // look at backup.checkpoint.
 func (s *State) CheckpointObstacle(project, volume string) string {
-	_, recorded := s.Volume(volume)
+	record, recorded := s.Volume(volume)
 	_, v, declared := s.BackupOwner(volume)
 	isShared := func(r VolumeRecord) bool { return !slices.Equal(s.VolumeProjects(r.Name()), []string{project}) }
 	switch {
 	case s.IsPreview(project):
 		return "previews have no checkpoints"
-	case !recorded:
+	case !recorded || record.Name() != volume:
 		return "it needs scope: cluster"
 	case slices.ContainsFunc(s.VolumeGroup(volume), isShared):
 		return "another project mounts it, or a volume that is mounted with it"

@@ -51,7 +51,8 @@ func (c BeginCheckpoint) apply(d *draft) (any, error) {
 	if c.Request == "" || len(c.Request) > MaxReason || len(c.Volumes) == 0 || c.Timeout <= 0 {
 		return nil, fmt.Errorf("%w: a checkpoint needs a request ID, a volume and a timeout", ErrOutOfRange)
 	}
-	if slices.ContainsFunc(d.History(c.Project).Checkpoints, func(old Checkpoint) bool { return old.Request == c.Request }) {
+	repeats := func(old Checkpoint) bool { return old.Request == c.Request }
+	if slices.ContainsFunc(d.History(c.Project).Checkpoints, repeats) {
 		return nil, nil
 	}
 	if err := cmp.Or(d.CheckNoDataRollback(c.Project), d.checkCheckpoint(c.Project, c.Volumes)); err != nil {
@@ -88,7 +89,8 @@ func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, 
 	sameKind := func(old Checkpoint) bool { return old.BeforeRestore == c.BeforeRestore }
 	if protected := h.protected(); len(filter(kept, sameKind)) >= MaxCheckpoints {
 		oldest := slices.IndexFunc(kept, func(old Checkpoint) bool {
-			return sameKind(old) && !slices.ContainsFunc(protected, func(p Deployment) bool { return p.NextCheckpoint == old.ID })
+			return sameKind(old) &&
+				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.NextCheckpoint == old.ID })
 		})
 		kept = slices.Delete(kept, oldest, oldest+1)
 	}

@@ -83,7 +83,7 @@ type PutService struct {
 type RemoveService struct {
 	Name string `json:"name"`
 	By   string `json:"by,omitempty"`
-	// Deployment is set if an apply removes the service. Other removals are no deployment.
+	// Deployment is set if an apply removes the service. Without it or the project's lock, it is no deployment.
 	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
 }
 

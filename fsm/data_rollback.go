@@ -54,7 +54,7 @@ func (s *State) CheckNoDataRollback(project string) error {
 func (s *State) DataRollbackCommand(project string, to uint64, volumes []string) string {
 	command := fmt.Sprintf("orchctl rollback -p %s --with-data --to %d", project, to)
 	target, _ := s.History(project).Deployment(to)
-	if len(volumes) > 0 && len(without(s.deployedVolumes(target), volumes)) > 0 {
+	if len(volumes) > 0 && len(without(s.deployedVolumes(target), volumes...)) > 0 {
 		command += " --volume " + strings.Join(volumes, " --volume ")
 	}
 	return command
@@ -75,7 +75,7 @@ func (s *State) deployedVolumes(d Deployment) (names []string) {
 	return slices.Compact(names)
 }
 
-func without(all, some []string) []string {
+func without(all []string, some ...string) []string {
 	return filter(all, func(name string) bool { return !slices.Contains(some, name) })
 }
 
@@ -90,7 +90,8 @@ func (s *State) NextDataRollback(project string, to uint64, volumes []string) (n
 	target, err := h.Deployment(to)
 	canceled := last.Undo != 0 && last.Reason != ""
 	volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
-	repeats := last.Undo != 0 && last.To == to && (len(volumes) == 0 || slices.Equal(volumes, last.Volumes))
+	partial := current.Phase == "" && len(without(s.deployedVolumes(target), last.Volumes...)) > 0
+	repeats := last.Undo != 0 && last.To == to && (len(volumes) == 0 && !partial || slices.Equal(volumes, last.Volumes))
 	switch {
 	case err != nil, repeats && !canceled, canceled && last.Undo == to:
 		return next, err
@@ -124,9 +125,12 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 		return nil, fmt.Errorf("%w: cannot restore the data of deployment %d, because %s", ErrVolumeConflict,
 			to.Number, fmt.Sprintf(format, args...))
 	}
-	alternatives := "; 'orchctl history -p " + h.Project + "' lists the checkpoints, and 'orchctl volume backups' the backups"
+	alternatives := "; 'orchctl history -p " + h.Project + "' lists the checkpoints, " +
+		"and 'orchctl volume backups' the backups"
 	c, _ := h.Checkpoint(to.NextCheckpoint)
 	switch status := s.CheckpointStatus(h, c.ID, s.Stamp); {
+	case to.MigratedNext && to.NextCheckpoint != 0:
+		return refuse("a migration ran for its code only after the next checkpoint was taken%s", alternatives)
 	case to.MigratedNext:
 		return refuse("a migration ran before the next checkpoint was taken%s", alternatives)
 	case to.NextCheckpoint == 0:
@@ -139,13 +143,13 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 		covered = append(covered, v.Key)
 	}
 	name, list := CheckpointName(c.ID), strings.Join(covered, ", ")
-	if unknown := without(chosen, covered); len(unknown) > 0 {
+	if unknown := without(chosen, covered...); len(unknown) > 0 {
 		return refuse("checkpoint %s has no volume %.80q: choose among %s", name, unknown[0], list)
 	}
 	if len(chosen) > 0 {
 		return chosen, nil
 	}
-	if missing := without(s.deployedVolumes(to), covered); len(missing) > 0 {
+	if missing := without(s.deployedVolumes(to), covered...); len(missing) > 0 {
 		return refuse("checkpoint %s lacks volume %s; to restore only what it has, add --volume %s",
 			name, strings.Join(missing, ", "), strings.Join(covered, " --volume "))
 	}

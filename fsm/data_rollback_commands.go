@@ -57,16 +57,31 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 		d.abortRollbackRestores(h, "the rollback was undone")
 		undone := d.editLatest(c.Project)
 		undone.Outcome, undone.Reason, undone.MigratedNext = Replaced, "it was undone before it had finished", true
-	} else if h.Rollback.Phase != "" {
-		d.editLatest(c.Project).Outcome = ""
+	} else {
+		d.prepareUndo(h)
 	}
 	deployment := d.beginDeployment(c.Project, DeploymentRequest{Command: CommandRollback, Why: c.Why}, c.To)
 	deployment.Outcome, deployment.Undo, deployment.Volumes = Rolling, undo, next.Pending
 	d.editHistory(c.Project).Rollback = next
 	d.setRollbackPhase(c.Project, next.Phase)
-	d.appendEvent(Event{Kind: "data-rollback-started", Project: c.Project,
-		Reason: fmt.Sprintf("project %s returns to deployment %d and checkpoint %s", c.Project, c.To, CheckpointName(next.Source))})
+	d.appendEvent(Event{Kind: "data-rollback-started", Project: c.Project, Reason: fmt.Sprintf(
+		"project %s returns to deployment %d and checkpoint %s", c.Project, c.To, CheckpointName(next.Source))})
 	return nil, nil
+}
+
+// prepareUndo makes the latest deployment one that a rollback can return to, even if a user has removed some of
+// its services.
+func (d *draft) prepareUndo(h ProjectHistory) {
+	last := d.editLatest(h.Project)
+	if h.Rollback.Phase != "" {
+		last.Outcome = ""
+	} else if last.Result() == Failed {
+		last.Outcome = Failed
+	}
+	last.Services = filter(last.Services, func(entry DeployedService) bool {
+		sv, _ := d.Service(entry.Name)
+		return !sv.Removing && sv.Spec.Project == h.Project
+	})
 }
 
 func (d *draft) setRollbackPhase(project string, phase RollbackPhase) {
@@ -84,7 +99,8 @@ func (s *State) RollbackPhaseDone(h ProjectHistory) bool {
 	case RollbackRestoring:
 		return len(r.Pending) == 0
 	}
-	return !slices.ContainsFunc(h.Rollback.Running, func(name string) bool { sv, _ := s.Service(name); return sv.Stopped })
+	isStopped := func(name string) bool { sv, _ := s.Service(name); return sv.Stopped }
+	return !slices.ContainsFunc(h.Rollback.Running, isStopped)
 }
 
 func (c AdvanceDataRollback) apply(d *draft) (any, error) {
@@ -123,21 +139,22 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 	to, _ := h.Deployment(h.Latest().To)
 	steps, _ := d.RollbackSteps(h.Project, to) // they were checked at the start, and there is no other way now
 	d.returnServices(h.Project, steps.Return, false)
-	running := slices.Concat(h.Rollback.Running, without(steps.Start, h.Rollback.Running))
+	running := slices.Concat(h.Rollback.Running, without(steps.Start, h.Rollback.Running...))
 	for _, sv := range d.ProjectServices(h.Project) {
 		if _, listed := to.Service(sv.Name); listed || sv.Removing {
 			continue
 		}
 		if sv.IsOneTime() || len(sv.Spec.Before) > 0 { // its migration is undone, so it must run again
 			s, _ := d.editService(sv.Name)
-			restart := PutService{Spec: sv.Spec, Restart: CheckpointName(d.index), By: h.Latest().By, Why: "its data were rolled back"}
+			restart := PutService{Spec: sv.Spec, Restart: CheckpointName(d.index), By: h.Latest().By,
+				Why: "its data were rolled back"}
 			s.Index = d.index
 			d.addRevision(s, restart.newRevision(sv.Newest()))
 		}
 		if d.editLatest(h.Project).drop(sv.Name); slices.Contains(running, sv.Name) {
 			d.stopAdded(h.Project, sv.Name)
 		}
-		running = without(running, []string{sv.Name})
+		running = without(running, sv.Name)
 	}
 	d.editHistory(h.Project).Rollback.Running = running
 }
@@ -174,7 +191,7 @@ func (d *draft) endDataRollback(project string) {
 func (d *draft) recordRollbackRestore(key string) {
 	if h, rollsBack := d.dataRollbackOf(key); rollsBack {
 		r := &d.editHistory(h.Project).Rollback
-		r.Pending, r.Replaced = without(r.Pending, []string{key}), true
+		r.Pending, r.Replaced = without(r.Pending, key), true
 	}
 }
 

@@ -74,8 +74,8 @@ type Deployment struct {
 	// another image has started on a volume.
 	Migrated bool `json:"migrated,omitempty"`
 	NewImage bool `json:"new_image,omitempty"`
-	// NextCheckpoint is the first checkpoint after it, and MigratedNext is set if a migration came first.
-	// They are stored here because the deployments in between may be dropped.
+	// NextCheckpoint is the first checkpoint after it. MigratedNext is set if a later migration came first, or
+	// its own came later. They are stored here because the deployments in between may be dropped.
 	NextCheckpoint uint64 `json:"next_checkpoint,omitempty"`
 	MigratedNext   bool   `json:"migrated_next,omitempty"`
 }

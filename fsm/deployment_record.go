@@ -27,18 +27,26 @@ func (d *draft) editLatest(project string) *Deployment {
 	return &h.Deployments[len(h.Deployments)-1]
 }
 
-// editEntries calls edit with the entries of a service in all deployments of its project.
-func (d *draft) editEntries(spec Spec, edit func(*DeployedService)) {
-	if len(d.History(spec.Project).Deployments) == 0 {
+// editDeployments calls edit with each deployment of a project.
+func (d *draft) editDeployments(project string, edit func(*Deployment)) {
+	if len(d.History(project).Deployments) == 0 {
 		return
 	}
-	for _, deployment := range d.editHistory(spec.Project).Deployments {
+	deployments := d.editHistory(project).Deployments
+	for i := range deployments {
+		edit(&deployments[i])
+	}
+}
+
+// editEntries calls edit with the entries of a service in all deployments of its project.
+func (d *draft) editEntries(spec Spec, edit func(*DeployedService)) {
+	d.editDeployments(spec.Project, func(deployment *Deployment) {
 		for i := range deployment.Services {
 			if entry := &deployment.Services[i]; entry.Name == spec.Name && entry.Revision != 0 {
 				edit(entry)
 			}
 		}
-	}
+	})
 }
 
 func (d *draft) dropOrphanedHistories() {
@@ -133,7 +141,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 		d.beginDeployment(project, r, 0)
 	}
 	deployment := d.editLatest(project)
-	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), r.Remaining
+	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), without(r.Remaining, sv.Name)
 	deployment.Request.Atomic = deployment.Request.Atomic || r.Atomic
 	if sv.Removing {
 		deployment.drop(sv.Name)
@@ -147,7 +155,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 func (d *draft) recordNoChange(spec Spec, r *DeploymentRequest) {
 	last := d.History(spec.Project).Latest().Request
 	if r != nil && last.ID == r.ID && slices.Contains(last.Remaining, spec.Name) {
-		d.editLatest(spec.Project).Request.Remaining = r.Remaining
+		d.editLatest(spec.Project).Request.Remaining = without(r.Remaining, spec.Name)
 	}
 }
 
@@ -209,33 +217,25 @@ func (d *draft) recordContainerStart(row Container) {
 	case sv.IsOneTime():
 		d.recordMigration(sv)
 	case d.BringsNewImage(sv):
-		if i := d.deploymentOf(sv); i >= 0 && !d.History(sv.Spec.Project).Deployments[i].NewImage {
-			d.editHistory(sv.Spec.Project).Deployments[i].NewImage = true
-		}
+		d.editDeployments(sv.Spec.Project, func(deployment *Deployment) {
+			deployment.NewImage = deployment.NewImage || deployment.rollsOut(sv)
+		})
 	}
 }
 
-// recordMigration notes that the before command or the run of a service's newest revision has started.
+// recordMigration notes that the before command or the run of a service's newest revision has started. The
+// deployments with that revision need a checkpoint from after it, and all others one from before it.
 func (d *draft) recordMigration(sv Service) {
-	i := d.deploymentOf(sv)
-	if i < 0 {
-		return
-	}
-	h := d.editHistory(sv.Spec.Project)
-	h.Deployments[i].Migrated = true
-	for j := range h.Deployments[:i] {
-		h.Deployments[j].MigratedNext = h.Deployments[j].NextCheckpoint == 0
-	}
+	d.editDeployments(sv.Spec.Project, func(deployment *Deployment) {
+		entry, _ := deployment.Service(sv.Name)
+		hasRevision, hasCheckpoint := entry.Revision == sv.Newest().Number, deployment.NextCheckpoint != 0
+		deployment.Migrated = deployment.Migrated || deployment.rollsOut(sv)
+		deployment.MigratedNext = deployment.MigratedNext || hasRevision == hasCheckpoint
+	})
 }
 
-// deploymentOf returns the index of the deployment that made a service's newest revision, or else of the
-// latest one. It is -1 if the project has none.
-func (s *State) deploymentOf(sv Service) int {
-	deployments := s.History(sv.Spec.Project).Deployments
-	for i, deployment := range deployments {
-		if entry, _ := deployment.Service(sv.Name); entry.Changed && entry.Revision == sv.Newest().Number {
-			return i
-		}
-	}
-	return len(deployments) - 1
+// rollsOut reports whether the result of the deployment depends on a service's newest revision.
+func (d Deployment) rollsOut(sv Service) bool {
+	entry, _ := d.Service(sv.Name)
+	return entry.Revision != 0 && entry.Rollout == sv.Newest().Number
 }

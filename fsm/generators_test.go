@@ -165,6 +165,11 @@ func drawCommand(t *rapid.T, s *State) Command {
 		{oneOf(t, 0, 2), func() Command { return drawCertificates(t, s) }},
 		{4 * (s.AtLevel() / 18), func() Command { return drawDNSCommand(t, s, node) }},
 		{8 * (s.AtLevel() / 18), func() Command { return drawRebootCommand(t, s, node) }},
+		{12 * (s.AtLevel() / DeploymentLevel), func() Command {
+			spec := drawLifecycle(t, s, drawSpec(t, service))
+			spec.Project = "shop"
+			return drawDeploymentCommand(t, s, spec)
+		}},
 		{12 * (s.AtLevel() / ComposeLevel), func() Command { return drawJobCommand(t, s, service, node) }},
 		{1, func() Command { return ManualScale{Service: service, Count: drawUniform(t, 12)} }},
 		{1, func() Command {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -307,7 +308,8 @@ func (s *State) VolumeImportable(key string) error {
 	if err := checkVolumeKey(key); err != nil {
 		return err
 	}
-	if err := s.checkNotRestoring(key); err != nil {
+	h, _ := s.dataRollbackOf(key)
+	if err := cmp.Or(s.CheckNoDataRollback(h.Project), s.checkNotRestoring(key)); err != nil {
 		return err
 	}
 	record, _ := s.Volume(key)

@@ -1,0 +1,230 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+)
+
+// failedTwice returns a shop in which deployments 2 and 3 have migrated db and files, and have then failed.
+func failedTwice(t *testing.T) *shopCluster {
+	c := newShop(t, shopStore("files", 1), shopService("worker", 1))
+	for range 2 {
+		c.apply(c.checkpoint("db", "files"), shopWeb(2), shopService("worker", 2))
+		c.fail("web")
+	}
+	c.wantResults(Good, Failed, Failed)
+	return c
+}
+
+func (c *shopCluster) checkpointOf(deployment uint64) uint64 {
+	d, _ := c.history().Deployment(deployment)
+	return d.Request.Checkpoint
+}
+
+// wantSide finishes a rollback, and checks that the data and the worker are those of a deployment of failedTwice.
+func (c *shopCluster) wantSide(checkpointOf uint64, worker string) {
+	c.t.Helper()
+	c.settle()
+	if c.migrates("web") || c.history().Rollback.Phase != "" {
+		c.t.Fatalf("web migrates, or the rollback has not ended: %+v", c.history())
+	}
+	c.rollOut()
+	c.wantData(c.checkpointOf(checkpointOf), "db", "files")
+	c.wantRunning("db:1", "files:1", "web:1", worker)
+}
+
+func TestRollbackWithDataAndItsUndo(t *testing.T) {
+	c := failedTwice(t)
+	const command = "orchctl rollback -p shop --with-data --to 1"
+	if got := c.DataRollbackCommand("shop", c.history().LastSuccessful().Number, []string{"db", "files"}); got != command {
+		t.Errorf("command = %q, want %q", got, command)
+	}
+	c.do(c.withDataTo(1))
+	for next := nextShopCommand(c.State); next != nil; next = nextShopCommand(c.State) {
+		c.wantNoChange(c.withDataTo(1))
+		if isCommand[BeginRestore](next) {
+			c.wantStatus(c.checkpointOf(4), CheckpointStored)
+		}
+		c.do(next)
+	}
+	c.wantSide(2, "worker:1")
+	c.wantNoChange(c.withDataTo(1))
+	if undo := c.latest().Undo; undo != 3 {
+		t.Fatalf("undo = %d, want 3", undo)
+	}
+	c.do(c.withDataTo(3))
+	c.wantSide(4, "worker:2")
+	c.wantNoChange(c.withDataTo(3))
+	c.do(c.withDataTo(c.latest().Undo))
+	c.wantSide(5, "worker:1")
+	c.wantResults(Good, Failed, Failed, Good, Good, Good)
+}
+
+// eachRollbackStep calls check with a copy of the cluster before each step of a rollback to deployment 1.
+func eachRollbackStep(t *testing.T, check func(c *shopCluster, next Command)) {
+	c := failedTwice(t)
+	c.do(c.withDataTo(1))
+	for c.history().Rollback.Phase != "" {
+		next := nextShopCommand(c.State)
+		check(&shopCluster{c.State, t}, next)
+		c.do(next)
+	}
+}
+
+func TestRollbackWithDataIsUndoneAtAnyStep(t *testing.T) {
+	eachRollbackStep(t, func(c *shopCluster, next Command) {
+		r := c.history().Rollback
+		c.do(c.withDataTo(3))
+		c.wantNoChange(c.withDataTo(3))
+		switch next.(type) {
+		case StopService, AdvanceDataRollback, BeginStandby, FreezeStandby, BeginRestore, FreezeRestore, FinishRestore:
+			c.wantRefused(next, ErrStale, "")
+		}
+		if !r.Replaced {
+			c.wantSide(0, "worker:2")
+			c.wantResults(Good, Failed, Failed, Failed)
+			c.wantNoChange(c.withDataTo(3))
+			return
+		}
+		if !isCommand[AdvanceDataRollback](next) && !isCommand[FinishRestore](next) {
+			return
+		}
+		again := &shopCluster{c.State, t}
+		c.wantSide(4, "worker:2")
+		again.do(again.withDataTo(again.latest().Undo))
+		again.wantSide(2, "worker:1")
+	})
+}
+
+func TestNothingChangesDuringARollbackWithData(t *testing.T) {
+	eachRollbackStep(t, func(c *shopCluster, _ Command) {
+		record, _ := c.Volume("db")
+		volume := RestoredVolume{Key: "db", Epoch: record.Epoch, From: RestoreSource{Key: "db", Backup: "4f1c"}}
+		left, moved := c.service("web").Newest().Number, privateSpec("blog", "web")
+		for _, command := range []Command{
+			PutService{Spec: shopWeb(3)}, PutService{Spec: shopService("cache", 1)}, PutService{Spec: moved},
+			RemoveService{Name: "web"}, RollBack{Service: "web", Left: left, To: 2},
+			StopService{Service: "web"}, StopService{Service: "web", Stopped: true},
+			c.rollBackTo(1), c.withDataTo(2),
+			BeginCheckpoint{Project: "shop", Request: "r1", Volumes: []string{"db"}, Timeout: 1},
+			BeginRestore{Request: "r1", Node: "n1", Volumes: []RestoredVolume{volume}},
+			ImportVolume{Key: "db", Node: "n1", Epoch: record.Epoch, Incoming: "import-1"},
+		} {
+			c.wantRefused(command, ErrProjectConflict, "--to 1', or undo it with 'orchctl rollback -p shop --with-data --to 3'")
+		}
+		if r := c.history().Rollback; r.Phase != RollbackStarting {
+			c.wantRefused(StopService{Service: "web", Rollback: r.Index}, ErrStale, "")
+		}
+		if err := applyError(c.State, PutService{Spec: privateSpec("blog", "blog")}); err != nil {
+			t.Errorf("another project: %v", err)
+		}
+	})
+}
+
+func TestRollbackWithDataIsGivenUpOnlyUntilItReplacesData(t *testing.T) {
+	eachRollbackStep(t, func(c *shopCluster, next Command) {
+		r := c.history().Rollback
+		advance := AdvanceDataRollback{Project: "shop", Index: r.Index}
+		if next != Command(advance) && !isCommand[ReportVolumes](next) {
+			c.wantRefused(advance, ErrStale, "")
+		}
+		if advance.Failure = "no space"; r.Replaced {
+			c.wantRefused(advance, ErrStale, "")
+		} else if isCommand[ConfirmStandby](next) || isCommand[FinishRestore](next) {
+			c.do(advance)
+			c.wantSide(0, "worker:2")
+			c.wantResults(Good, Failed, Failed, Failed)
+			c.do(c.withDataTo(1))
+			c.wantSide(2, "worker:1")
+		}
+	})
+}
+
+func TestRollbackWithDataNeedsACheckpointThatFitsTheCode(t *testing.T) {
+	c := newShop(t)
+	c.deploy(DeploymentRequest{}, shopService("worker", 1))
+	c.wantRefused(c.withDataTo(1), ErrVolumeConflict, "no checkpoint has been taken")
+	c.deploy(c.checkpoint("db"), shopWeb(2))
+	c.deploy(DeploymentRequest{NoCheckpoint: true}, shopSeed(1))
+	c.deploy(c.checkpoint("db"), shopWeb(3))
+	c.apply(DeploymentRequest{}, shopWeb(4)) // it migrates only after the next checkpoint
+	c.deploy(c.checkpoint("db"), shopService("worker", 2))
+	for to, checkpointOf := range map[uint64]uint64{1: 3, 2: 3, 3: 0, 4: 5, 5: 7, 6: 0} {
+		if checkpointOf == 0 {
+			c.wantRefused(c.withDataTo(to), ErrVolumeConflict, "a migration ran")
+		} else if r, err := c.NextDataRollback("shop", to, nil); err != nil || r.Source != c.checkpointOf(checkpointOf) {
+			t.Errorf("to %d: %+v, %v; want the checkpoint of deployment %d", to, r, err, checkpointOf)
+		}
+	}
+}
+
+func TestRollbackWithDataOfSomeVolumes(t *testing.T) {
+	c := newShop(t, shopStore("files", 1))
+	c.deploy(c.checkpoint("db"), shopWeb(2))
+	c.wantRefused(c.withDataTo(1), ErrVolumeConflict, "lacks volume files; to restore only what it has, add --volume db")
+	c.wantRefused(c.withDataTo(1, "files"), ErrVolumeConflict, "choose among db")
+	c.do(c.withDataTo(1, "db"))
+	c.wantRefused(c.rollBackTo(1), ErrProjectConflict, "--to 2 --volume db'")
+
+	c = failedTwice(t)
+	c.do(c.withDataTo(1, "db"))
+	c.settle()
+	c.wantData(0, "files")
+	c.wantNoChange(c.withDataTo(1, "db"))
+	c.do(c.withDataTo(1))
+	c.wantSide(2, "worker:1")
+}
+
+func TestRollbackWithDataStopsNothingIfThePresentCannotBeSaved(t *testing.T) {
+	c := failedTwice(t)
+	c.do(SetNodeStatus{ID: "n1", Seen: c.Applied, Status: NodeDead})
+	c.wantRefused(c.withDataTo(1), ErrVolumeConflict, "cannot be saved first")
+}
+
+func TestMigrationsRunAgainAfterTheirDataWereRolledBack(t *testing.T) {
+	c := newShop(t, shopService("cache", 1))
+	admin := shopService("admin", 1)
+	admin.Before = []string{"migrate"}
+	newer := []Spec{admin, shopSeed(1), shopWeb(2)}
+	c.deploy(c.checkpoint("db"), newer...)
+	c.do(StopService{Service: "cache", Stopped: true}, c.withDataTo(1))
+	c.rollOut()
+	c.wantRunning("db:1", "web:1")
+
+	undone := &shopCluster{c.State, t}
+	undone.do(undone.withDataTo(2))
+	undone.settle()
+	c.apply(DeploymentRequest{}, newer...)
+	for _, spec := range newer {
+		if name := spec.Name; undone.migrates(name) || !c.migrates(name) {
+			t.Errorf("%s migrates in the undo: %t, in an apply: %t", name, undone.migrates(name), c.migrates(name))
+		}
+	}
+	for _, c := range []*shopCluster{c, undone} {
+		c.rollOut()
+		c.wantRunning("admin:1", "db:1", "seed:1", "web:2")
+		if d := c.latest(); d.Result() != Good || slices.ContainsFunc(d.Services, func(s DeployedService) bool { return s.Stopped }) {
+			t.Errorf("latest = %+v, want a successful one", d)
+		}
+	}
+}
+
+func TestUndoLeavesOutAServiceThatWasRemovedBefore(t *testing.T) {
+	c := newShop(t)
+	c.deploy(c.checkpoint("db"), shopWeb(2), shopService("worker", 1))
+	c.do(RemoveService{Name: "worker"}, c.withDataTo(1))
+	c.settle()
+	c.do(c.withDataTo(2))
+	c.settle()
+	c.wantRunning("db:1", "web:2")
+}
+
+func TestMigrationOfAStoppedServiceBelongsToTheApplyThatStartsIt(t *testing.T) {
+	c := newShop(t)
+	c.apply(DeploymentRequest{}, shopSeed(1))
+	c.do(c.rollBackTo(1))
+	c.deploy(c.checkpoint("db"), shopService("worker", 1), shopSeed(1))
+	if r, err := c.NextDataRollback("shop", 3, nil); err != nil || r.Source != c.checkpointOf(4) || !c.latest().Migrated {
+		t.Errorf("rollback = %+v, %v after %+v; want the checkpoint of a deployment that migrated", r, err, c.latest())
+	}
+}
