@@ -83,6 +83,7 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 	if err := fsm.Check(m.s); err != nil {
 		m.fail(promiseInvariants, "after %s: %v", commandName(c), err)
 	}
+	m.followDeployments(source, c, before)
 	m.followData(source, c, before)
 	for i := range m.s.Services {
 		sv := &m.s.Services[i]
@@ -236,6 +237,7 @@ func (m *clusterModel) checkReplicas(sv fsm.Service, c fsm.Command, before *fsm.
 
 // checkStart is called for each container that starts.
 func (m *clusterModel) checkStart(n *modelNode, c *modelContainer) {
+	m.checkSide(n, c)
 	if c.command == "" {
 		m.checkOneWriter(n, c)
 		if len(c.spec.Before) > 0 {

@@ -44,6 +44,9 @@ func newDataHistory() dataHistory {
 
 // write lets a container check its volumes and write to them.
 func (m *clusterModel) write(n *modelNode, c *modelContainer) {
+	if m.isForgotten(c) {
+		return
+	}
 	for _, mount := range c.mounts {
 		r, _ := m.s.Volume(mount.key)
 		want, known := m.data.expected[mount.key]
@@ -82,6 +85,7 @@ func (m *clusterModel) checkOneWriter(n *modelNode, c *modelContainer) {
 
 // noteCopy records what a copy must contain, at the start of its last round.
 func (m *clusterModel) noteCopy(key string, id uint64, source string) {
+	m.rollbacks.frozenAt[volumeAt{key, id}] = m.s.Applied
 	if version, known := m.data.expected[source]; known {
 		m.data.copies[volumeAt{key, id}] = version
 	}

@@ -35,6 +35,9 @@ var phasesAfter = map[string]string{
 	"visit":          "place sleeppreview",
 	"remove-preview": "drain purgepreview",
 	"power-off":      "setnodestatus relaunch beginrestore finishrestore",
+	"deploy":         "begincheckpoint beginstandby freezestandby finishstandby putservice begintask endtask",
+	"rollback-data": "begindatarollback stopservice advancedatarollback beginstandby freezestandby finishstandby " +
+		"reportcheckpoint beginrestore freezerestore finishrestore",
 }
 
 // historyGenerator uses a different part of the verbs, services and options for each seed. Those that
@@ -51,8 +54,15 @@ type historyGenerator struct {
 func generateHistory(seed uint64) history {
 	g := &historyGenerator{Rand: rand.New(rand.NewPCG(seed, 0)), chances: map[string]float64{}}
 	g.noise = pick(g, 0, 0.5, 1)
+	if seed%3 == 2 {
+		g.addDeployments()
+		return g.steps
+	}
 	faults, share := g.IntN(4) > 0, pick(g, 0.15, 0.25, 0.5)
 	for _, k := range stepKinds() {
+		if k.weight == 0 {
+			continue
+		}
 		if k.verb == "apply" || k.verb == "recover" && faults || (faults || !k.fault) && g.Float64() < share+float64(k.weight)/50 {
 			g.kinds = append(g.kinds, slices.Repeat([]stepKind{k}, k.weight)...)
 		}
@@ -82,6 +92,75 @@ func generateHistory(seed uint64) history {
 		}
 	}
 	return g.steps
+}
+
+// addDeployments makes a history of deployments and their rollbacks. They need too many steps in the right
+// order to come about by chance, so it follows that order, and puts other steps into their phases.
+func (g *historyGenerator) addDeployments() {
+	g.services = pick(g, []string{"db"}, []string{"db", "files"}, []string{"db", "files", "web"},
+		[]string{"db", "files", "worker"})
+	g.volumes = []string{"db", "files"}
+	g.chances = map[string]float64{"no-backup": 0, "frequent": pick(g, 0, 0, 0, 0.25), "migrate": 0.5, "crash": 0.2,
+		"bad-migration": 0.1, "quiesce-stop": pick(g, 0, 0, 0.5), "required": 0.8, "impatient": 0.15,
+		"interrupted": 0.25, "atomic": 0.25, "with-setup": 0.3, "with-web": 0.3, "one-volume": 0.1}
+	for _, service := range g.services {
+		g.steps = append(g.steps, "apply "+service+pick(g, "", " job", " if-lost", " keep-one"))
+	}
+	g.addWait("wait", "20s")
+	for range 2 + g.IntN(2) {
+		for range 1 + g.IntN(4)/3 {
+			g.addVerb("deploy")
+			if g.IntN(3) == 0 {
+				g.addWait(pick(g, "until", "hold"), strings.Fields(phasesAfter["deploy"])...)
+				g.addDisturbance()
+			}
+			g.addWait("wait", "8s", "20s")
+			g.addVerb(pick(g, "recover", "deploy-again", "deploy-again", "rollback-project"))
+			g.addWait("wait", "1s", "3s")
+		}
+		g.addVerb("rollback-data", pick(g, "newest", "newest", "newest", "oldest"))
+		g.addRollbackPhases()
+		if g.IntN(2) == 0 {
+			g.addVerb("rollback-data", "undo")
+			g.addRollbackPhases()
+		}
+	}
+}
+
+// addRollbackPhases disturbs some phases of a rollback with data.
+func (g *historyGenerator) addRollbackPhases() {
+	for _, commands := range [][]string{{"begindatarollback", "stopservice"},
+		{"beginstandby", "freezestandby", "finishstandby"}, {"beginrestore", "freezerestore", "finishrestore"},
+		{"stopservice"}} {
+		if g.addWait(pick(g, "until", "until", "hold"), commands...); g.IntN(2) == 0 {
+			g.addDisturbance()
+		}
+	}
+	g.addWait("wait", "3s", "8s", "8s", "20s", "70s")
+	if g.IntN(6) > 0 {
+		g.steps = append(g.steps, "recover")
+		g.addWait("wait", "8s", "20s")
+	}
+}
+
+func (g *historyGenerator) addDisturbance() {
+	switch g.IntN(8) {
+	case 0, 1:
+		g.addVerb("elect")
+	case 2, 3:
+		g.addVerb("rollback-data", pick(g, "undo", "undo", "repeat"))
+	case 4:
+		g.addVerb(pick(g, "block-repository", "lose-copies"), pick(g, "target", "target", "owner"))
+	case 5, 6:
+		g.addVerb(pick(g, "kill-daemon", "power-off", "cut-off", "slow-down"))
+	default:
+		g.addStep(pick(g, stepKinds()...))
+	}
+}
+
+func (g *historyGenerator) addVerb(verb string, words ...string) {
+	kinds := stepKinds()
+	g.addStep(kinds[slices.IndexFunc(kinds, func(k stepKind) bool { return k.verb == verb })], words...)
 }
 
 func pick[T any](g *historyGenerator, choices ...T) T { return choices[g.IntN(len(choices))] }

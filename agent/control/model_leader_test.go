@@ -41,6 +41,7 @@ var modelLoops = []modelLoop{
 	{name: "evictions", plan: planPreviewEvictions},
 	{name: "volumes", plan: planMoves},
 	{name: "restores", observe: (*modelLeader).restoresPass},
+	{name: "rollbacks", plan: planDataRollbacks},
 	{name: "verify", plan: planVerifications},
 	{name: "standby", plan: planStandby},
 	{name: "nodes", observe: (*modelLeader).nodesPass},
@@ -74,7 +75,11 @@ func (m *clusterModel) runLoop(i int) {
 	}
 	m.stats.steps++
 	var commands []fsm.Command
-	for _, a := range m.leader.plans[i](m.s, m.now) {
+	actions := m.leader.plans[i](m.s, m.now)
+	if name == "standby" {
+		m.checkSchedule(actions)
+	}
+	for _, a := range actions {
 		commands = append(commands, a.Command)
 	}
 	m.propose(name, commands...)

@@ -117,10 +117,20 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	}
 	for _, promise := range []string{promiseData, promiseOneWriter, promiseStandby, promiseFencing, promiseIsolation, promiseKeep, promiseInvariants,
 		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseStopped,
-		promiseQuiet,
+		promiseSide, promiseSetAside, promiseUndo, promiseCheckpoint, promiseSchedule, promiseRollback, promiseQuiet,
 		promiseHealthy, promiseFailover, promiseFinished} {
 		if stats.checks[promise] == 0 {
 			t.Errorf("no history has tested %q", promise)
+		}
+	}
+	paths := []string{"late checkpoint", "failed upload", "lost checkpoint", "project rollback", "migration undone",
+		"half restored", "rollback given up", "stale rollback plan", "upload decided after a checkpoint"}
+	for _, phase := range []string{"stopping", "saving", "restoring", "starting"} {
+		paths = append(paths, "election while "+phase, "fault while "+phase, "undo while "+phase)
+	}
+	for _, path := range paths {
+		if stats.paths[path] == 0 {
+			t.Errorf("no history has reached %q, only %v", path, stats.paths)
 		}
 	}
 }
@@ -182,6 +192,7 @@ func TestModelOnNewSeeds(t *testing.T) {
 			h.report(t, fmt.Sprintf("'make simulate-faults MINUTES=0 SEED=%d'", seed), broken.promise)
 		}
 	}
+	t.Logf("reached: %v", stats.paths)
 	t.Logf("%d histories, %d steps, %.0f steps a second", seed-first, stats.steps, float64(stats.steps)/time.Since(began).Seconds())
 }
 

@@ -42,7 +42,9 @@ func (m *clusterModel) settle() {
 		m.checkWithoutOneNode()
 		m.recoverNodes(nil)
 	}
+	m.awaitRollback()
 	m.waitUntilQuiet()
+	m.awaitRollback() // its command may have been on its way
 	if m.checkSettled() {
 		return
 	}
@@ -95,11 +97,7 @@ func (m *clusterModel) waitUntilQuiet() {
 		if m.now-began > settleLimit.Milliseconds() || proposals > maxSettleProposals {
 			m.fail(promiseQuiet, "%s still proposes %s after %d s", culprit.source, commandName(culprit.command), (m.now-began)/1000)
 		}
-		for _, n := range m.nodes { // one may have finished leaving
-			if !n.powered && n.bootsAt == 0 {
-				m.recoverNode(n)
-			}
-		}
+		m.recoverStoppedNodes()
 		m.wait(30*time.Second, 0)
 		for ; seen < len(m.log); seen++ {
 			if e := m.log[seen]; !m.isRoutine(e, m.log[seen-1]) {
@@ -108,6 +106,15 @@ func (m *clusterModel) waitUntilQuiet() {
 		}
 	}
 	m.stats.checks[promiseQuiet]++
+}
+
+// recoverStoppedNodes starts the nodes that have finished leaving.
+func (m *clusterModel) recoverStoppedNodes() {
+	for _, n := range m.nodes {
+		if !n.powered && n.bootsAt == 0 {
+			m.recoverNode(n)
+		}
+	}
 }
 
 // isRoutine reports whether a command belongs to what a quiet cluster does forever: jobs, backups, and

@@ -83,6 +83,17 @@ func stepKinds() []stepKind {
 		{"recover", 6, nil, nodeNames, false, (*model).recoverNodes},
 		{"crash", 2, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(n *modelNode, c *modelContainer) { n.kill(c, "exit code 137") })},
 		{"hang", 1, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(_ *modelNode, c *modelContainer) { c.hung = true })},
+
+		// Only the histories of addDeployments have the verbs without a weight.
+		{"deploy", 0, service, deployOptions, false, (*model).deploy},
+		{"deploy-again", 0, nil, nil, false, (*model).repeatDeployment},
+		{"rollback-project", 0, nil, nil, false, (*model).rollBackProject},
+		{"rollback-data", 0, [][]string{{"newest", "oldest", "repeat", "undo"}}, []string{"one-volume"}, false,
+			(*model).rollBackData},
+		{"block-repository", 0, node, nil, true,
+			onNode(func(_ *model, n *modelNode, _ []string) { n.noRepository = true })},
+		{"lose-copies", 0, node, nil, true,
+			onNode(func(_ *model, n *modelNode, _ []string) { clear(n.storage.standby) })},
 	}
 }
 
@@ -107,6 +118,9 @@ func (m *clusterModel) runStep(line string) {
 			args[i] = m.nodeInRole(args[i])
 		}
 		m.promises.faulty = m.promises.faulty || k.fault
+		if k.fault {
+			m.countInPhase("fault")
+		}
 		k.run(m, args)
 		return
 	}
@@ -253,7 +267,7 @@ func (m *clusterModel) recoverNode(n *modelNode) {
 	if n.cutOff {
 		n.changedAt = m.now
 	}
-	n.cutOff, n.slow = false, false
+	n.cutOff, n.slow, n.noRepository = false, false, false
 	if record, member := m.s.Node(n.id); !member || record.Status == fsm.NodeLeft {
 		n.killDaemon()
 		if m.leader != nil {

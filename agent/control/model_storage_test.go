@@ -152,6 +152,7 @@ func (n *modelNode) storagePass() {
 			receive(r.ID, r.Node, func(*modelTransfer) fsm.Command { return n.receiveRestore(r) })
 		}
 	}
+	n.storeCheckpoints()
 	for _, b := range v.Backups {
 		receive(b.Run.ID, b.Run.To, func(t *modelTransfer) fsm.Command { return n.receiveStandby(b.Run, t) })
 		if b.Standby.Node == n.id {
@@ -371,8 +372,8 @@ func (n *modelNode) receiveRestore(r fsm.VolumeRestore) fsm.Command {
 
 func (n *modelNode) fetch(from fsm.RestoreSource) (version int, ok bool) {
 	if from.Backup != "" {
-		backup := n.m.repository.find(from.Backup)
-		return backup.version, backup.id != ""
+		backup := cmp.Or(n.m.repository.find(from.Backup), n.m.checkpoints.find(from.Backup))
+		return backup.version, backup.id != "" && !n.noRepository
 	}
 	holder := n.m.node(from.Node)
 	for slot := range 2 {

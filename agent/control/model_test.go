@@ -3,11 +3,11 @@ package control
 // The model runs the real state machine and every plan of the leader against modelled nodes, in one
 // goroutine and in virtual time. docs/chaos.md says what it covers. Its parts are in model_*_test.go:
 //
-//	steps, users              the steps of a history
-//	leader                    the control loops
-//	worker, storage, backups  what a node does
-//	checks, data, settle      the promises
-//	generator, search         making, running and shrinking histories
+//	steps, users, deployments        the steps of a history
+//	leader                           the control loops
+//	worker, storage, backups         what a node does
+//	checks, data, rollbacks, settle  the promises
+//	generator, search                making, running and shrinking histories
 
 import (
 	"fmt"
@@ -57,11 +57,15 @@ type clusterModel struct {
 	arrived bool
 	busy    bool // something has happened in this round
 
-	repository modelRepository
-	promises   promises
-	data       dataHistory
-	stats      *modelStats
-	serial     int // for unique names
+	deployment *modelDeployment // the latest
+
+	repository  modelRepository
+	checkpoints modelRepository
+	rollbacks   rollbackHistory
+	promises    promises
+	data        dataHistory
+	stats       *modelStats
+	serial      int // for unique names
 }
 
 // logEntry is a committed command, and the state after it.
@@ -92,6 +96,7 @@ func (m *clusterModel) fail(promise, format string, args ...any) {
 
 func newClusterModel(stats *modelStats) *clusterModel {
 	m := &clusterModel{s: &fsm.State{}, now: modelStart, loops: modelLoops, stats: stats, promises: newPromises(), data: newDataHistory()}
+	m.rollbacks = newRollbackHistory()
 	setup := []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel,
 		Authority: &fsm.Authority{Digest: "ca", Cert: []byte{1}, Key: []byte{1}}, Gossip: &fsm.GossipKey{ID: "gossip", Key: []byte{1}}}}
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -163,6 +168,7 @@ func (m *clusterModel) runRound() {
 	for _, n := range m.nodes {
 		n.runMachine()
 	}
+	m.continueDeployment()
 	actors := make([]string, 0, len(m.loops)+len(m.nodes))
 	for _, l := range m.loops {
 		actors = append(actors, l.name)
@@ -221,6 +227,7 @@ func (m *clusterModel) canLead(n *modelNode) bool {
 // endTerm drops the proposals of the leader's loops. One that it had appended may still be committed,
 // but only before the barrier of the next leader.
 func (m *clusterModel) endTerm() {
+	m.countInPhase("election")
 	old := m.pending
 	m.pending = nil
 	for _, p := range old {
@@ -297,6 +304,8 @@ func (m *clusterModel) commit(source string, c fsm.Command) error {
 	if err == nil {
 		m.arrived = m.arrived || !m.holds && m.awaited != "" && m.awaited == commandName(c)
 		m.checkCommand(source, c, result, before)
+	} else if source == "rollbacks" {
+		m.stats.paths["stale rollback plan"]++
 	}
 	return err
 }
@@ -342,6 +351,9 @@ func (m *clusterModel) describe(commands int) string {
 	for _, r := range m.s.Volumes {
 		fmt.Fprintf(&text, "volume %s on %q epoch %d %s missing=%t move=%+v\n", r.Key, r.Node, r.Epoch, r.State, r.Missing, r.Move)
 	}
+	if h := m.s.History(modelProject); h.Rollback.Phase != "" {
+		fmt.Fprintf(&text, "rollback to %d: %+v\n", h.Latest().To, h.Rollback)
+	}
 	for _, p := range Upcoming(m.s, m.now, nil) {
 		fmt.Fprintf(&text, "next: %s: %s\n", p.What, p.Reason)
 	}
@@ -353,10 +365,11 @@ type modelStats struct {
 	steps   int            // passes of loops and nodes, and commands
 	changes map[string]int // commands that changed the state, by loop
 	checks  map[string]int // how often each promise was put to the test
+	paths   map[string]int // how often each case of a deployment or rollback was reached
 }
 
 func newModelStats() *modelStats {
-	return &modelStats{changes: map[string]int{}, checks: map[string]int{}}
+	return &modelStats{changes: map[string]int{}, checks: map[string]int{}, paths: map[string]int{}}
 }
 
 func (s *modelStats) countCommand(source string, changed bool) {

@@ -29,6 +29,7 @@ type modelNode struct {
 
 	powered, running bool // the machine and its daemon
 	cutOff, slow     bool
+	noRepository     bool  // its uploads and downloads fail
 	changedAt        int64 // when it became reachable or unreachable
 	bootID           string
 	bootsAt          int64 // the end of a reboot
@@ -55,6 +56,7 @@ type modelContainer struct {
 	job     string
 	run     uint64
 	mounts  []modelMount
+	seen    uint64 // the index of its node's view at its start
 
 	startedAt, exitsAt, orphanSince int64 // exitsAt is 0 while it keeps running
 	exited, stopped, hung           bool  // stopped means by a signal
@@ -338,7 +340,7 @@ func (n *modelNode) startContainer(c *modelContainer, number int) bool {
 	if err == errNotYet {
 		return false
 	}
-	c.mounts, c.startedAt, m.busy = mounts, m.now, true
+	c.mounts, c.startedAt, c.seen, m.busy = mounts, m.now, n.view.Applied, true
 	n.containers = append(n.containers, c)
 	switch {
 	case err != nil:

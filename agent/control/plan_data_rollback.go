@@ -11,7 +11,7 @@ import (
 
 const (
 	// rollbackPatience is how long a rollback with data waits for the order of depends_on, for its services
-	// to become healthy, or for a node that is down.
+	// to become healthy, or for a volume or node that it needs to save the present.
 	rollbackPatience = 2 * time.Minute
 	// maxRollbackFailures is the number of failed copies, uploads or restores after which a rollback that
 	// has replaced no data is given up.
@@ -61,7 +61,8 @@ func rollbackSteps(v *fsm.State, h fsm.ProjectHistory, now int64, late bool) (pl
 			return sv.Spec.DependsOn[name] != "" && !hasStarted(v, name)
 		})
 		stops := r.Phase == fsm.RollbackStopping && !sv.Stopped && !sv.Removing && (!stillUsed || late)
-		starts := r.Phase == fsm.RollbackStarting && sv.Stopped && slices.Contains(r.Running, sv.Name) && (!waits || late)
+		ran := slices.Contains(r.Running, sv.Name)
+		starts := r.Phase == fsm.RollbackStarting && sv.Stopped && ran && (!waits || late)
 		if stops || starts {
 			c := fsm.StopService{Service: sv.Name, Stopped: stops, Rollback: r.Index}
 			plan = append(plan, Action{c, "its project is being rolled back"})
@@ -122,12 +123,13 @@ func saveFailure(v *fsm.State, h fsm.ProjectHistory, now int64) string {
 		return reasonOrDefault(c.Failure.Reason)
 	}
 	for _, saved := range c.Volumes {
-		node := saved.Copy.Node
-		if record, _ := v.Volume(saved.Key); node == "" {
-			node = record.Node
-		}
-		if n, _ := v.Node(node); saved.Backup == "" && isDown(n.Status) && now-n.Since >= rollbackPatience.Milliseconds() {
-			return fmt.Sprintf("node %s is down", node)
+		_, obstacle := v.StandbySource(saved.Key)
+		holder, _ := v.Node(saved.Copy.Node)
+		switch patience := rollbackPatience.Milliseconds(); {
+		case saved.Copy.ID == 0 && obstacle != nil && now-c.At >= patience:
+			return refusalText(obstacle)
+		case saved.Copy.ID != 0 && saved.Backup == "" && isDown(holder.Status) && now-holder.Since >= patience:
+			return fmt.Sprintf("node %s is down", holder.ID)
 		}
 	}
 	return ""
