@@ -21,7 +21,7 @@ func (a *applier) checkAtomic(specs []fsm.Spec) error {
 	}
 	projects := projectsOf(specs)
 	if i := slices.IndexFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }); i >= 0 {
-		return fmt.Errorf("--atomic rolls back a project, and service %s has none: set project, or pass -p", specs[i].Name)
+		return fmt.Errorf("--atomic needs a project, and service %s has none: set project, or pass -p", specs[i].Name)
 	} else if len(projects) != 1 {
 		return fmt.Errorf("--atomic rolls back one project, and the input has %d: apply each on its own", len(projects))
 	}
@@ -73,9 +73,10 @@ func (a *applier) rollBack(project string, plans []Result) error {
 		return notRolledBack(err)
 	}
 	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
+	cluster, _ := a.client.Overview(ctx) // without it, the wait reports a stopped service
 	var watches []*await.Rollout
 	for _, s := range p.Services {
-		if !slices.ContainsFunc(plans, func(r Result) bool { return r.Service == s.Service && r.Stopped }) {
+		if !cluster.Services[s.Service].Stopped {
 			watches = append(watches, &await.Rollout{Service: s.Service, Revision: s.Left + 1})
 		}
 	}
