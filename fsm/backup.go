@@ -46,7 +46,7 @@ type StandbyCopy struct {
 	FreezeMS int64 `json:"freeze_ms,omitempty"`
 	// Missing is set while the node reports that it does not have the copy.
 	Missing bool `json:"missing,omitempty"`
-	// ScheduledID and ScheduledAt are set if the copy was made only for a checkpoint; see Scheduled.
+	// ScheduledID and ScheduledAt are set if the copy was made only for a checkpoint; see scheduled.
 	ScheduledID uint64 `json:"scheduled_id,omitempty" level:"19"`
 	ScheduledAt int64  `json:"scheduled_at,omitempty" level:"19"`
 }

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// MaxCheckpoints limits a project's checkpoints. Those with BeforeRestore are counted separately.
-	MaxCheckpoints = 10
+	// maxCheckpoints limits a project's checkpoints. Those with BeforeRestore are counted separately.
+	maxCheckpoints = 10
 	// CheckpointPrefix begins the names by which users know checkpoints. No ID of a backup begins with it.
 	CheckpointPrefix = "cp-"
 )
@@ -160,9 +160,9 @@ func (s *State) CheckpointObstacle(project, volume string) string {
 	return ""
 }
 
-// Scheduled returns the ID and the time (ms) of the latest copy that was made for an ordinary backup: c
+// scheduled returns the ID and the time (ms) of the latest copy that was made for an ordinary backup: c
 // itself, unless it was made only for a checkpoint.
-func (c StandbyCopy) Scheduled() (id uint64, at int64) {
+func (c StandbyCopy) scheduled() (id uint64, at int64) {
 	if c.ScheduledID != 0 {
 		return c.ScheduledID, c.ScheduledAt
 	}
@@ -172,6 +172,6 @@ func (c StandbyCopy) Scheduled() (id uint64, at int64) {
 // AwaitsUpload reports whether an ordinary backup is to be made of the standby copy. That of a checkpoint
 // serves for it if the copy that it replaced was not stored.
 func (b BackupRecord) AwaitsUpload() bool {
-	id, _ := b.Standby.Scheduled()
+	id, _ := b.Standby.scheduled()
 	return id > b.History.Newest.Copy
 }

@@ -87,7 +87,7 @@ func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, 
 		return !old.Canceled && d.CheckpointStatus(*h, old.ID, d.Stamp) != CheckpointExpired
 	})
 	sameKind := func(old Checkpoint) bool { return old.BeforeRestore == c.BeforeRestore }
-	if protected := h.protected(); len(filter(kept, sameKind)) >= MaxCheckpoints {
+	if protected := h.protected(); len(filter(kept, sameKind)) >= maxCheckpoints {
 		oldest := slices.IndexFunc(kept, func(old Checkpoint) bool {
 			return sameKind(old) &&
 				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.NextCheckpoint == old.ID })

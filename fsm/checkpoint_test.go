@@ -41,7 +41,7 @@ func TestCheckpointIsCopiedStoredAndExpires(t *testing.T) {
 
 func TestCanceledCheckpointEndsItsCopy(t *testing.T) {
 	for name, cancel := range map[string]func(id uint64) Command{
-		"timeout":      func(id uint64) Command { return CancelCheckpoint{Project: "shop", ID: id, Reason: "too slow"} },
+		"timeout":      func(id uint64) Command { return CancelCheckpoint{Project: "shop", ID: id, Reason: "slow"} },
 		"first change": func(id uint64) Command { return PutService{Spec: shopWeb(2)} },
 	} {
 		c := newShop(t)
@@ -50,7 +50,8 @@ func TestCanceledCheckpointEndsItsCopy(t *testing.T) {
 		c.do(cancel(id))
 		c.wantStatus(id, CheckpointCanceled)
 		c.wantRefused(freeze, ErrStale, "has ended")
-		c.wantRefused(BeginStandby{Key: "db", Seen: c.Applied, To: "n2", ForCheckpoint: true}, ErrStale, "no checkpoint")
+		c.wantRefused(BeginStandby{Key: "db", Seen: c.Applied, To: "n2", ForCheckpoint: true}, ErrStale,
+			"no checkpoint")
 		c.apply(DeploymentRequest{Checkpoint: id}, shopWeb(3))
 		b, _ := c.BackupRecord("db")
 		if r := c.latest().Request; r.Checkpoint != 0 || !r.NoCheckpoint || b.CopyFailure.Count > 0 {
@@ -105,7 +106,7 @@ func TestCheckpointLeavesTheScheduleOfBackups(t *testing.T) {
 	c.checkpoint("db")
 	c.checkpoint("db")
 	b, _ := c.BackupRecord("db")
-	if id, at := b.Standby.Scheduled(); id != ordinary.Standby.ID || at != ordinary.Standby.At || !b.AwaitsUpload() {
+	if id, at := b.Standby.scheduled(); id != ordinary.Standby.ID || at != ordinary.Standby.At || !b.AwaitsUpload() {
 		t.Errorf("backup = %+v, want the schedule and the pending upload of %+v", b, ordinary.Standby)
 	}
 	stored := StoredBackup{ID: "4f1c", Copy: b.Standby.ID}
@@ -123,7 +124,8 @@ func TestVolumesThatCanHaveNoCheckpoint(t *testing.T) {
 	c := newShop(t, dump, replicated, shared, mounting(shopService("plain", 1), "plain"))
 	c.do(PutService{Spec: mounting(privateSpec("", "reader"), "shared")})
 	for volume, want := range map[string]string{
-		"dump": "without dump", "replicated.1": "scope: cluster", "replicated": "scope: cluster", "none": "scope: cluster",
+		"dump": "without dump", "replicated.1": "scope: cluster", "replicated": "scope: cluster",
+		"none":  "scope: cluster",
 		"plain": "needs a backup", "shared": "another project",
 	} {
 		c.wantRefused(BeginCheckpoint{Project: "shop", Request: "r1", Volumes: []string{"db", volume}, Timeout: 1},
@@ -151,7 +153,7 @@ func TestCheckpointOfThePresentIsNotPushedOut(t *testing.T) {
 	c.settle()
 	present := c.latest().Request.Checkpoint
 	oldest := c.checkpoint("db").Checkpoint
-	for range MaxCheckpoints {
+	for range maxCheckpoints {
 		c.checkpoint("db")
 	}
 	c.wantStatus(oldest, CheckpointExpired)

@@ -44,8 +44,9 @@ func (s *State) CheckNoDataRollback(project string) error {
 	if h.Rollback.Phase == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: project %s is being rolled back with its data: wait for that with '%s', or undo it with '%s'",
-		ErrProjectConflict, project, s.DataRollbackCommand(project, h.Latest().To, h.Latest().Volumes),
+	return fmt.Errorf("%w: project %s is being rolled back with its data: "+
+		"wait for that with '%s', or undo it with '%s'", ErrProjectConflict, project,
+		s.DataRollbackCommand(project, h.Latest().To, h.Latest().Volumes),
 		s.DataRollbackCommand(project, h.Latest().Undo, h.Latest().Volumes))
 }
 

@@ -107,7 +107,8 @@ func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 	h := d.History(c.Project)
 	r := h.Rollback
 	mayFail := !r.Replaced && r.Phase != RollbackStarting
-	if r.Phase == "" || r.Index != c.Index || c.Failure == "" && !d.RollbackPhaseDone(h) || c.Failure != "" && !mayFail {
+	allowed := c.Failure == "" && d.RollbackPhaseDone(h) || c.Failure != "" && mayFail
+	if r.Phase == "" || r.Index != c.Index || !allowed {
 		return nil, fmt.Errorf("%w: the rollback of project %s", ErrStale, c.Project)
 	}
 	if err := d.checkCheckpoint(c.Project, r.Pending); err != nil && r.Phase == RollbackStopping {
@@ -181,8 +182,8 @@ func (d *draft) endDataRollback(project string) {
 	e := Event{Kind: "data-rollback-finished", Project: project,
 		Reason: fmt.Sprintf("project %s is back at deployment %d", project, deployment.To)}
 	if deployment.Outcome = ""; deployment.Reason != "" {
-		deployment.Outcome = Failed
-		e.Kind, e.Reason = "data-rollback-failed", fmt.Sprintf("project %s keeps its data: %s", project, deployment.Reason)
+		deployment.Outcome, e.Kind = Failed, "data-rollback-failed"
+		e.Reason = fmt.Sprintf("project %s keeps its data: %s", project, deployment.Reason)
 	}
 	d.appendEvent(e)
 }

@@ -36,7 +36,8 @@ func (c *shopCluster) wantSide(checkpointOf uint64, worker string) {
 func TestRollbackWithDataAndItsUndo(t *testing.T) {
 	c := failedTwice(t)
 	const command = "orchctl rollback -p shop --with-data --to 1"
-	if got := c.DataRollbackCommand("shop", c.history().LastSuccessful().Number, []string{"db", "files"}); got != command {
+	got := c.DataRollbackCommand("shop", c.history().LastSuccessful().Number, []string{"db", "files"})
+	if got != command {
 		t.Errorf("command = %q, want %q", got, command)
 	}
 	c.do(c.withDataTo(1))
@@ -110,7 +111,8 @@ func TestNothingChangesDuringARollbackWithData(t *testing.T) {
 			BeginRestore{Request: "r1", Node: "n1", Volumes: []RestoredVolume{volume}},
 			ImportVolume{Key: "db", Node: "n1", Epoch: record.Epoch, Incoming: "import-1"},
 		} {
-			c.wantRefused(command, ErrProjectConflict, "--to 1', or undo it with 'orchctl rollback -p shop --with-data --to 3'")
+			c.wantRefused(command, ErrProjectConflict,
+				"--to 1', or undo it with 'orchctl rollback -p shop --with-data --to 3'")
 		}
 		if r := c.history().Rollback; r.Phase != RollbackStarting {
 			c.wantRefused(StopService{Service: "web", Rollback: r.Index}, ErrStale, "")
@@ -152,7 +154,8 @@ func TestRollbackWithDataNeedsACheckpointThatFitsTheCode(t *testing.T) {
 	for to, checkpointOf := range map[uint64]uint64{1: 3, 2: 3, 3: 0, 4: 5, 5: 7, 6: 0} {
 		if checkpointOf == 0 {
 			c.wantRefused(c.withDataTo(to), ErrVolumeConflict, "a migration ran")
-		} else if r, err := c.NextDataRollback("shop", to, nil); err != nil || r.Source != c.checkpointOf(checkpointOf) {
+		} else if r, err := c.NextDataRollback("shop", to, nil); err != nil ||
+			r.Source != c.checkpointOf(checkpointOf) {
 			t.Errorf("to %d: %+v, %v; want the checkpoint of deployment %d", to, r, err, checkpointOf)
 		}
 	}
@@ -161,7 +164,8 @@ func TestRollbackWithDataNeedsACheckpointThatFitsTheCode(t *testing.T) {
 func TestRollbackWithDataOfSomeVolumes(t *testing.T) {
 	c := newShop(t, shopStore("files", 1))
 	c.deploy(c.checkpoint("db"), shopWeb(2))
-	c.wantRefused(c.withDataTo(1), ErrVolumeConflict, "lacks volume files; to restore only what it has, add --volume db")
+	c.wantRefused(c.withDataTo(1), ErrVolumeConflict,
+		"lacks volume files; to restore only what it has, add --volume db")
 	c.wantRefused(c.withDataTo(1, "files"), ErrVolumeConflict, "choose among db")
 	c.do(c.withDataTo(1, "db"))
 	c.wantRefused(c.rollBackTo(1), ErrProjectConflict, "--to 2 --volume db'")
@@ -203,7 +207,8 @@ func TestMigrationsRunAgainAfterTheirDataWereRolledBack(t *testing.T) {
 	for _, c := range []*shopCluster{c, undone} {
 		c.rollOut()
 		c.wantRunning("admin:1", "db:1", "seed:1", "web:2")
-		if d := c.latest(); d.Result() != Good || slices.ContainsFunc(d.Services, func(s DeployedService) bool { return s.Stopped }) {
+		if d := c.latest(); d.Result() != Good ||
+			slices.ContainsFunc(d.Services, func(s DeployedService) bool { return s.Stopped }) {
 			t.Errorf("latest = %+v, want a successful one", d)
 		}
 	}
@@ -224,7 +229,8 @@ func TestMigrationOfAStoppedServiceBelongsToTheApplyThatStartsIt(t *testing.T) {
 	c.apply(DeploymentRequest{}, shopSeed(1))
 	c.do(c.rollBackTo(1))
 	c.deploy(c.checkpoint("db"), shopService("worker", 1), shopSeed(1))
-	if r, err := c.NextDataRollback("shop", 3, nil); err != nil || r.Source != c.checkpointOf(4) || !c.latest().Migrated {
+	if r, err := c.NextDataRollback("shop", 3, nil); err != nil || r.Source != c.checkpointOf(4) ||
+		!c.latest().Migrated {
 		t.Errorf("rollback = %+v, %v after %+v; want the checkpoint of a deployment that migrated", r, err, c.latest())
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"sort"
 )
 
-// MaxDeployments is how many deployments a project keeps.
-const MaxDeployments = 10
+// maxDeployments is how many deployments a project keeps.
+const maxDeployments = 10
 
 // The values of Deployment.Command.
 const (
@@ -231,7 +231,7 @@ func checkHistories(s *State) error {
 		switch {
 		case !exists || i > 0 && s.Histories[i-1].Project >= h.Project:
 			return fmt.Errorf("the history of project %q is out of order, or has no project", h.Project)
-		case len(h.Deployments) > MaxDeployments || len(h.Checkpoints) > 2*MaxCheckpoints+1:
+		case len(h.Deployments) > maxDeployments || len(h.Checkpoints) > 2*maxCheckpoints+1:
 			return fmt.Errorf("project %s has too many deployments or checkpoints", h.Project)
 		case h.Rollback.Phase != "" && h.Latest().Outcome != Rolling:
 			return fmt.Errorf("the rollback of project %s is not its latest deployment", h.Project)

@@ -188,7 +188,8 @@ func reportPhase(row Container, phase Phase) Observe {
 // rollOut lets all rollouts succeed. Only services with a volume get a container.
 func (c *shopCluster) rollOut() {
 	c.t.Helper()
-	for _, sv := range filter(c.Services, func(sv Service) bool { return sv.Newest().Outcome == Rolling && !sv.Stopped }) {
+	isRolling := func(sv Service) bool { return sv.Newest().Outcome == Rolling && !sv.Stopped }
+	for _, sv := range filter(c.Services, isRolling) {
 		if c.migrate(sv.Name); len(sv.Spec.Volumes) > 0 {
 			c.startContainer(sv.Name)
 		}
@@ -225,7 +226,8 @@ func (c *shopCluster) status(id uint64) CheckpointStatus {
 }
 
 func (c *shopCluster) rollBackTo(to uint64) RollBackProject {
-	return RollBackProject{Project: "shop", To: to, Base: c.latest().Number, Request: fmt.Sprint("rollback-", c.Applied)}
+	return RollBackProject{Project: "shop", To: to, Base: c.latest().Number,
+		Request: fmt.Sprint("rollback-", c.Applied)}
 }
 
 func (c *shopCluster) withDataTo(to uint64, volumes ...string) BeginDataRollback {
@@ -313,8 +315,10 @@ func nextRollbackCommand(s *State, h ProjectHistory) Command {
 		source, _ := h.Checkpoint(r.Source)
 		saved, _ := source.Volume(r.Pending[0])
 		record, _ := s.Volume(saved.Key)
-		volume := RestoredVolume{Key: saved.Key, Epoch: record.Epoch, From: RestoreSource{Key: saved.Key, Backup: saved.Backup}}
-		return BeginRestore{Request: fmt.Sprint(s.Applied), Node: "n1", Volumes: []RestoredVolume{volume}, Rollback: r.Index}
+		volume := RestoredVolume{Key: saved.Key, Epoch: record.Epoch,
+			From: RestoreSource{Key: saved.Key, Backup: saved.Backup}}
+		return BeginRestore{Request: fmt.Sprint(s.Applied), Node: "n1", Volumes: []RestoredVolume{volume},
+			Rollback: r.Index}
 	}
 	for _, sv := range s.ProjectServices("shop") {
 		stops := r.Phase == RollbackStopping && !sv.Stopped

@@ -92,7 +92,7 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 			next.Services = append(next.Services, entryOf(sv, false))
 		}
 	}
-	if protected := h.protected(); len(h.Deployments) >= MaxDeployments {
+	if protected := h.protected(); len(h.Deployments) >= maxDeployments {
 		oldest := slices.IndexFunc(h.Deployments, func(old Deployment) bool {
 			return old.Number != to &&
 				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.Number == old.Number })

@@ -7,7 +7,8 @@ func sampleDeploymentRequest() *DeploymentRequest {
 
 // deploymentSamples all need DeploymentLevel.
 func deploymentSamples() map[string]Command {
-	spec, request := databaseSpec(Volume{Name: "a", Backup: &Backup{Checkpoint: CheckpointOff}}), sampleDeploymentRequest()
+	spec := databaseSpec(Volume{Name: "a", Backup: &Backup{Checkpoint: CheckpointOff}})
+	request := sampleDeploymentRequest()
 	restored := []RestoredVolume{{Key: "db", From: RestoreSource{Key: "db", Backup: "4f1c"}}}
 	return map[string]Command{
 		"05-put-service-level-19-checkpoint":    PutService{Spec: spec},
@@ -16,18 +17,20 @@ func deploymentSamples() map[string]Command {
 		"21-roll-back-level-19-deployment":      RollBack{Service: "web", Left: 2, To: 1, Deployment: request},
 		"27-stop-service-level-19-rollback":     StopService{Service: "web", Stopped: true, Rollback: 8},
 		"101-begin-standby-level-19-checkpoint": BeginStandby{Key: "db", Seen: 7, To: "n2", ForCheckpoint: true},
-		"120-begin-restore-level-19-rollback":   BeginRestore{Request: "r1", Node: "n1", Volumes: restored, Rollback: 8},
+		"120-begin-restore-level-19-rollback": BeginRestore{Request: "r1", Node: "n1", Volumes: restored,
+			Rollback: 8},
 
 		"145-begin-checkpoint": BeginCheckpoint{Project: "shop", Request: "r1", Volumes: []string{"db"}, Timeout: 120e9,
 			By: "alice"},
 		"146-cancel-checkpoint": CancelCheckpoint{Project: "shop", ID: 7, Reason: "not copied in time"},
-		"147-report-checkpoint": ReportCheckpoint{Project: "shop", ID: 7, Key: "db", Node: "n2", Backup: "4f1c", Series: 5},
+		"147-report-checkpoint": ReportCheckpoint{Project: "shop", ID: 7, Key: "db", Node: "n2", Backup: "4f1c",
+			Series: 5},
 		"147-report-checkpoint-lost": ReportCheckpoint{Project: "shop", ID: 7, Key: "db", Node: "n2", Error: "no copy",
 			Failures: 1, Lost: true},
-		"148-roll-back-project": RollBackProject{Project: "shop", To: 1, Base: 2, Atomic: true, Request: "r1", By: "alice",
-			Why: "web failed"},
-		"149-begin-data-rollback": BeginDataRollback{Project: "shop", To: 1, Base: 2, Volumes: []string{"db"}, By: "alice",
-			Why: "bad migration"},
+		"148-roll-back-project": RollBackProject{Project: "shop", To: 1, Base: 2, Atomic: true, Request: "r1",
+			By: "alice", Why: "web failed"},
+		"149-begin-data-rollback": BeginDataRollback{Project: "shop", To: 1, Base: 2, Volumes: []string{"db"},
+			By: "alice", Why: "bad migration"},
 		"150-advance-data-rollback": AdvanceDataRollback{Project: "shop", Index: 8, Failure: "node n1 is down"},
 	}
 }
@@ -39,9 +42,11 @@ func deploymentSnapshot() *State {
 		Project: "shop",
 		Deployments: []Deployment{{
 			Number: 2, Index: 8, At: 3000, By: "alice", Request: *sampleDeploymentRequest(),
-			Services: []DeployedService{{Name: "db", Revision: 3, Rollout: 2, Changed: true, Outcome: Failed, Stopped: true}},
-			Dropped:  []string{"cache"}, Outcome: Rolling, Reason: "it was canceled", AfterFailure: true,
-			To: 1, Volumes: []string{"a"}, Undo: 1, Migrated: true, NewImage: true, NextCheckpoint: 6, MigratedNext: true,
+			Services: []DeployedService{{Name: "db", Revision: 3, Rollout: 2, Changed: true, Outcome: Failed,
+				Stopped: true}},
+			Dropped: []string{"cache"}, Outcome: Rolling, Reason: "it was canceled", AfterFailure: true,
+			To: 1, Volumes: []string{"a"}, Undo: 1, Migrated: true, NewImage: true, NextCheckpoint: 6,
+			MigratedNext: true,
 		}},
 		Checkpoints: []Checkpoint{{
 			ID: 6, Request: "r1", At: 1500, Deadline: 121_500, Repository: "5fe1", BeforeRestore: true, Canceled: true,

@@ -8,7 +8,8 @@ import (
 
 func TestOneApplyIsOneDeployment(t *testing.T) {
 	c := newShop(t, shopService("worker", 1))
-	c.apply(DeploymentRequest{Commit: "4f1c", Why: "release 2"}, shopWeb(2), shopService("worker", 2), shopStore("db", 1))
+	c.apply(DeploymentRequest{Commit: "4f1c", Why: "release 2"}, shopWeb(2), shopService("worker", 2),
+		shopStore("db", 1))
 	c.wantResults(Good, Rolling)
 	c.rollOut()
 	c.wantResults(Good, Good)
@@ -16,7 +17,8 @@ func TestOneApplyIsOneDeployment(t *testing.T) {
 		{Name: "web", Revision: 2, Rollout: 2, Changed: true, Outcome: Good},
 		{Name: "worker", Revision: 2, Rollout: 2, Changed: true, Outcome: Good}}
 	d := c.latest()
-	if !slices.Equal(d.Services, want) || !d.Migrated || d.NewImage || d.Request.Commit != "4f1c" || d.Request.Why == "" {
+	if !slices.Equal(d.Services, want) || !d.Migrated || d.NewImage || d.Request.Commit != "4f1c" ||
+		d.Request.Why == "" {
 		t.Errorf("deployment = %+v, want a migration, the request and %+v", d, want)
 	}
 	c.wantNoChange(PutService{Spec: shopWeb(2), Deployment: &DeploymentRequest{ID: "again", Command: CommandApply}})
@@ -59,7 +61,8 @@ func TestChangesOfOlderClients(t *testing.T) {
 		c.do(PutService{Spec: shopWeb(2), By: tt.by}, PutService{Spec: shopService("worker", 1), By: tt.by},
 			RemoveService{Name: "cache", By: tt.by})
 		d := c.latest()
-		if d.Number != tt.want || d.By != tt.by || d.Request.Command != CommandApply || !slices.Equal(d.Dropped, tt.dropped) {
+		if d.Number != tt.want || d.By != tt.by || d.Request.Command != CommandApply ||
+			!slices.Equal(d.Dropped, tt.dropped) {
 			t.Errorf("%s: latest = %+v, want apply %d, which drops %v", name, d, tt.want, tt.dropped)
 		}
 		c.do(RollBack{Service: "web", Left: 2, To: 1, By: tt.by, Reason: "slow"})
@@ -71,7 +74,8 @@ func TestChangesOfOlderClients(t *testing.T) {
 
 func TestRaisingTheLevelRecordsWhatRuns(t *testing.T) {
 	c := &shopCluster{threeNodes(t, ProjectLevel), t}
-	c.do(PutService{Spec: shopWeb(1)}, PutService{Spec: privateSpec("", "alone")}, PutProject{Name: "empty", Isolated: true})
+	c.do(PutService{Spec: shopWeb(1)}, PutService{Spec: privateSpec("", "alone")},
+		PutProject{Name: "empty", Isolated: true})
 	c.rollOut()
 	if len(c.Histories) > 0 {
 		t.Fatalf("histories below level 19: %+v", c.Histories)
@@ -94,7 +98,7 @@ func TestFailedAttemptsPushOutNothingThatUndoesThem(t *testing.T) {
 		c.fail("web")
 	}
 	h := c.history()
-	if len(h.Deployments) != MaxDeployments || len(h.Checkpoints) != MaxCheckpoints || h.LastSuccessful().Number != 1 {
+	if len(h.Deployments) != maxDeployments || len(h.Checkpoints) != maxCheckpoints || h.LastSuccessful().Number != 1 {
 		t.Fatalf("history = %+v, want a full one that has deployment 1", h)
 	}
 	c.do(c.withDataTo(1))
@@ -209,7 +213,8 @@ func TestAtomicRollbackLeavesAnUpgradedWriter(t *testing.T) {
 		c.apply(DeploymentRequest{Atomic: true}, shopService("worker", 2), shopWeb(2)) // its client was killed
 		c.fail("web")
 		c.apply(DeploymentRequest{Atomic: true}, shopStore("db", 2), shopWeb(2), shopService("cache", 1))
-		c.do(EndRollout{Service: "cache", Revision: 1, Outcome: Good}, EndRollout{Service: "web", Revision: 4, Outcome: Failed})
+		c.do(EndRollout{Service: "cache", Revision: 1, Outcome: Good},
+			EndRollout{Service: "web", Revision: 4, Outcome: Failed})
 		if dbSucceeds {
 			c.do(EndRollout{Service: "db", Revision: 2, Outcome: Good})
 		}

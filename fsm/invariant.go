@@ -9,7 +9,10 @@ import (
 // Check returns the first invariant that s violates, or nil. Tests call it after every command, and
 // Restore calls it before accepting a snapshot.
 func Check(s *State) error {
-	for _, check := range []func(*State) error{checkOrder, checkReboot, checkRows, checkNextPorts, checkRevisions, checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkServiceAddresses, checkVolumeRecords, checkStandbyRuns, checkRestores, checkJobRuns, checkNotifications, checkProjects, checkHistories, checkSleep, checkLevel} {
+	for _, check := range []func(*State) error{checkOrder, checkReboot, checkRows, checkNextPorts, checkRevisions,
+		checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkServiceAddresses, checkVolumeRecords,
+		checkStandbyRuns, checkRestores, checkJobRuns, checkNotifications, checkProjects, checkHistories, checkSleep,
+		checkLevel} {
 		if err := check(s); err != nil {
 			return fmt.Errorf("invariant broken at index %d: %w", s.Applied, err)
 		}

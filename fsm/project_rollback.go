@@ -94,8 +94,8 @@ func (s *State) runsRevision(sv Service, target Revision) bool {
 func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
 	newest := sv.Newest()
 	_, oneWriter := s.RequiredVolume(sv.Spec)
-	succeeded := sv.BuildWasGood(newest.Build) ||
-		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == newest.Build && row.Status })
+	isHealthy := func(row Container) bool { return row.Build == newest.Build && row.Status }
+	succeeded := sv.BuildWasGood(newest.Build) || slices.ContainsFunc(s.rows(sv.Name), isHealthy)
 	return oneWriter && succeeded && !sv.IsOneTime() && !sameImage(newest, target)
 }
 
@@ -149,7 +149,8 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 	if c.Atomic {
 		failed := d.editLatest(c.Project)
 		failed.Outcome, failed.Reason, failed.To = Failed, truncate(c.Why), c.To
-		steps.Return = filter(steps.Return, func(b RollBack) bool { return !slices.Contains(steps.Upgraded, b.Service) })
+		isSafe := func(b RollBack) bool { return !slices.Contains(steps.Upgraded, b.Service) }
+		steps.Return = filter(steps.Return, isSafe)
 	} else {
 		d.beginDeployment(c.Project, DeploymentRequest{ID: c.Request, Command: CommandRollback, Why: c.Why}, c.To)
 	}
@@ -207,7 +208,8 @@ func (d *draft) skipMigration(s *Service) {
 	if !s.Completed() {
 		s.Finished = nil
 		for i := range max(1, s.Spec.Scale.Min, s.Decision.Desired) {
-			s.Finished = append(s.Finished, FinishedContainer{Build: r.Build, Number: i + 1, Reason: reason, At: d.Stamp})
+			skipped := FinishedContainer{Build: r.Build, Number: i + 1, Reason: reason, At: d.Stamp}
+			s.Finished = append(s.Finished, skipped)
 		}
 	}
 	d.setOutcome(r, Good, CauseOther, reason)

@@ -273,7 +273,7 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 			Slot: run.Slot, FreezeMS: run.FreezeMS}
 		d.recordCheckpointCopy(old.Key, b.Standby)
 		if run.ForCheckpoint {
-			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.Standby.Scheduled()
+			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.Standby.scheduled()
 		}
 		b.Run, b.CopyFailure, b.FailedID, b.FailedOn = StandbyRun{}, BackupFailure{}, 0, ""
 		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
