@@ -63,7 +63,9 @@ func WithLock(cmd *cobra.Command, session *cli.Session, c *api.Client, project s
 	err := a.waitForLocks([]string{project})
 	unlock := a.holdLocks()
 	if err == nil {
-		err = f(func(yes bool, question string) error { return cmp.Or(a.Confirm(cmd, yes, question), a.confirmLocks()) })
+		err = f(func(yes bool, question string) error {
+			return cmp.Or(a.Confirm(cmd, yes, question), a.confirmLocks())
+		})
 	}
 	return unlock(err)
 }
@@ -195,8 +197,8 @@ func (l *projectLocks) renew(ctx context.Context, timeout time.Duration) error {
 	defer cancel()
 	for _, project := range l.projects {
 		if err := l.client.LockProject(ctx, project, l.id, true); errors.Is(err, fsm.ErrStale) {
-			return fmt.Errorf("%w of project %s, which expired, and has stopped because another may have run: repeat it",
-				errLockLost, project)
+			return fmt.Errorf("%w of project %s, which expired, and has stopped because another may have run: "+
+				"repeat it", errLockLost, project)
 		} else if err != nil {
 			return fmt.Errorf("renew the lock of project %s: %w", project, err)
 		}

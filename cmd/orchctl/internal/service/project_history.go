@@ -26,7 +26,7 @@ func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
 		return err
 	}
 	return a.Print(list, func(w io.Writer) {
-		fmt.Fprintln(w, "NUMBER\tAT\tBY\tWHAT\tSERVICES\tOUTCOME\tMIGRATED\tCHECKPOINT")
+		fmt.Fprintln(w, "NUMBER\tWHEN\tBY\tWHAT\tSERVICES\tOUTCOME\tMIGRATED\tCHECKPOINT")
 		for _, d := range list {
 			cli.Fprintf(w, "%s\n", deploymentRow(d, a.Wide))
 		}
@@ -50,7 +50,9 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 		changed = append(changed, "-"+name)
 	}
 	services, why := strings.Join(changed, ","), strings.TrimSpace(d.Commit+" "+d.Why)
+	when := cli.FormatTime(d.At)
 	if !wide {
+		when = cli.Age(d.At) + " ago"
 		why = longCellRE.ReplaceAllString(commitHashRE.ReplaceAllString(why, "$1"), "$1…")
 		services = longCellRE.ReplaceAllString(services, "$1…")
 	}
@@ -71,6 +73,6 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	} else if d.NoCheckpoint {
 		checkpoint = "no checkpoint"
 	}
-	return cli.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", d.Number, d.At.Local().Format("2006-01-02 15:04"),
-		cli.OrDash(d.By), strings.TrimSuffix(what+": "+why, ": "), cli.OrDash(services), outcome, migrated, checkpoint)
+	return cli.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", d.Number, when, cli.OrDash(d.By),
+		strings.TrimSuffix(what+": "+why, ": "), cli.OrDash(services), outcome, migrated, checkpoint)
 }

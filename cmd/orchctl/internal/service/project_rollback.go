@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"orch/cmd/orchctl/internal/apply"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
 
@@ -140,7 +140,9 @@ func (r projectRollback) waitForRevisions(p api.ProjectRollbackPlan) error {
 		return "", nil
 	})
 	for _, name := range p.Stop {
-		err = cmp.Or(err, await.Stopped(ctx, r.Session, c, name, r.wait))
+		if err == nil {
+			err = selection.NameService(name, await.Stopped(ctx, r.Session, c, name, r.wait))
+		}
 	}
 	if err != nil {
 		return err
@@ -168,7 +170,7 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	d, unchanged, err := r.waitForDeployment(p)
 	result := fmt.Sprintf("project %s has the code and data of deployment %d", p.Project, p.To)
 	if unchanged {
-		result = fmt.Sprintf("deployment %d has already rolled project %s back to %d with its data", d.Number, p.Project, p.To)
+		result = fmt.Sprintf("project %s has already been rolled back to deployment %d with its data", p.Project, p.To)
 	}
 	if d.Reason != "" && d.To != p.To { // the command is the undo of a rollback that has replaced no data
 		result = fmt.Sprintf("the rollback of project %s has ended, and its data are unchanged", p.Project)
@@ -194,7 +196,8 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 }
 
 // waitForDeployment waits until a rollback with data has ended. unchanged is set if it had before the command.
-func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.DeploymentInfo, unchanged bool, err error) {
+func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.DeploymentInfo, unchanged bool,
+	err error) {
 	number, unchanged := p.Base, p.Idle
 	if !p.Idle && !p.Cancels {
 		number++

@@ -40,7 +40,7 @@ revision that differs from the current one. A service whose volume has one write
 during the rollback. A service that runs once runs that revision again, unless no later one
 has finished.
 
-The command then first shows what changes. In a terminal, it asks for confirmation if volumes or
+For a service, it first shows what changes. In a terminal, it asks for confirmation if volumes or
 secrets change. Without a terminal it warns and continues.
 
 If one of several services cannot be rolled back, none is. The command names the project's other
@@ -49,7 +49,8 @@ services that still run an image that it leaves.`,
 			"  orchctl rollback acts --to 3\n  orchctl rollback web worker",
 	}
 	f := cmd.Flags()
-	f.Uint64Var(&r.To, "to", 0, "Deployment, or revision of SERVICE, to return to (default: the latest good one that differs)")
+	f.Uint64Var(&r.To, "to", 0,
+		"Deployment, or revision of SERVICE, to return to (default: the latest good one that differs)")
 	f.StringVar(&r.Why, "why", "", "Reason to record in the history")
 	f.BoolVarP(&r.yes, "yes", "y", false, "Do not prompt for confirmation")
 	f.BoolVar(&r.withData, "with-data", false, "Also restore the project's volumes from a checkpoint (needs --to)")
@@ -62,8 +63,8 @@ services that still run an image that it leaves.`,
 		switch {
 		case len(r.Volumes) > 0 && !r.withData:
 			return errors.New("--volume needs --with-data")
-		case r.withData && len(args) > 0:
-			return fmt.Errorf("--with-data is for a whole project, whose services share the data: leave out %s", args[0])
+		case len(args) > 0 && (r.withData || f.Changed("lock-timeout")):
+			return fmt.Errorf("--with-data and --lock-timeout are for a whole project, not for service %s", args[0])
 		case r.withData && r.To == 0:
 			return fmt.Errorf("--with-data needs --to: 'orchctl history -p %s' lists the deployments", a.Project.Name)
 		case r.withData && r.wait == 0 && f.Changed("wait"):
@@ -83,7 +84,8 @@ services that still run an image that it leaves.`,
 
 // joinDeployment makes the changes of a command one deployment in each project.
 func joinDeployment(cmd *cobra.Command, command, why string) {
-	cmd.SetContext(api.WithDeployment(cmd.Context(), fsm.DeploymentRequest{ID: rand.Text(), Command: command, Why: why}))
+	request := fsm.DeploymentRequest{ID: rand.Text(), Command: command, Why: why}
+	cmd.SetContext(api.WithDeployment(cmd.Context(), request))
 }
 
 // confirmRollbacks shows the plans, and in a terminal asks if volumes or secrets change. The plans go to
