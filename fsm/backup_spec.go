@@ -20,7 +20,7 @@ type Backup struct {
 	// RestoreHint is the command that loads a dump after a total loss, with {id} for the ID of the backup.
 	// It is only printed.
 	RestoreHint string `json:"restore_hint,omitempty" yaml:"restore_hint,omitempty" level:"18"`
-	// Checkpoint says whether an apply takes a checkpoint of the volume. Empty means CheckpointAuto.
+	// Checkpoint decides whether an apply takes a checkpoint of the volume. Empty means CheckpointAuto.
 	Checkpoint string `json:"checkpoint,omitempty" yaml:"checkpoint,omitempty" level:"19"`
 }
 
