@@ -108,7 +108,8 @@ func TestOlderNodeRefusesARevision(t *testing.T) {
 	c := &Client{base: older.URL, http: older.Client()}
 	for _, user := range []string{"", "root"} {
 		o := ExecRequest{Service: "acts", Command: []string{"ls"}, Own: true, Revision: 1, User: user}
-		if _, err := c.Exec(t.Context(), o, ExecStreams{}); err == nil || !strings.Contains(err.Error(), "too old for --revision") {
+		_, err := c.Exec(t.Context(), o, ExecStreams{})
+		if err == nil || !strings.Contains(err.Error(), "too old for --revision") {
 			t.Errorf("as %q: err = %v, want one about an old node", user, err)
 		}
 	}
@@ -127,6 +128,7 @@ func TestRunChecksItsRevision(t *testing.T) {
 		spec := fsm.Spec{Name: "shop-web", Project: "shop", Image: "web:" + digest, Private: true}
 		return fsm.PutService{Spec: spec.WithDefaults(), Digest: digest}
 	}
+	loseImage := func(v *fsm.State) { v.Images[0].Copies = []fsm.ImageCopy{{Node: "n1"}} }
 	rollingBack := func(v *fsm.State) {
 		v.Histories = []fsm.ProjectHistory{{Project: "shop", Deployments: []fsm.Deployment{{Number: 1}},
 			Rollback: fsm.DataRollback{Phase: fsm.RollbackSaving}}}
@@ -142,7 +144,7 @@ func TestRunChecksItsRevision(t *testing.T) {
 		"not kept":          {nil, true, 3, "no earlier revision 3"},
 		"exec":              {nil, false, 1, "needs a new container"},
 		"below its level":   {func(v *fsm.State) { v.Level = 18 }, true, 1, "need state level 19"},
-		"image lost":        {func(v *fsm.State) { v.Images[0].Copies = []fsm.ImageCopy{{Node: "n1"}} }, true, 1, "no node has image web:a"},
+		"image lost":        {loseImage, true, 1, "no node has image web:a"},
 		"being removed":     {func(v *fsm.State) { v.Services[0].Removing = true }, true, 1, "being deleted"},
 		"run in a rollback": {rollingBack, true, 0, "is being rolled back"},
 		"exec in one":       {rollingBack, false, 0, "shop-web/0"},

@@ -15,7 +15,7 @@ import (
 func TestImageOfAnEarlierRevisionIsFetchedOnRequest(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // the store then drops the task before its waiter runs
 	for want, pullErr := range map[string]error{"pulled": nil, "registry is down": errors.New("registry is down")} {
-		m := &fakeBackend{pull: func(context.Context) error { time.Sleep(time.Minute); return pullErr }}
+		m := &fakeBackend{pull: func(context.Context) error { return pullErr }}
 		withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 			sv, _ := c.View().Service("shop")
 			mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:8"}.WithDefaults()})

@@ -226,7 +226,8 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {
-			t.update(func() { t.failed, t.status = true, cmp.Or(t.status, "no revision uses the image any more") }) // wakes waiters
+			status := cmp.Or(t.status, "no revision uses the image any more")
+			t.update(func() { t.failed, t.status = true, status }) // wakes any waiters
 			delete(s.tasks, key)
 		}
 	}

@@ -52,7 +52,8 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	}
 	const hasKey = `test -e /key && echo key || echo no key`
 	for revision, want := range map[string]string{"1": "no key", "2": "key"} {
-		if got := strings.TrimSpace(c.ctl("run", "--revision", revision, "db", "--", "/bin/sh", "-c", hasKey)); got != want {
+		got := strings.TrimSpace(c.ctl("run", "--revision", revision, "db", "--", "/bin/sh", "-c", hasKey))
+		if got != want {
 			t.Errorf("revision %s has %q, want %q", revision, got, want)
 		}
 	}

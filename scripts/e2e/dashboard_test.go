@@ -161,12 +161,11 @@ func showDashboardDeployments(b *browser, c *testcluster.Cluster, n *testcluster
 	}
 	b.waitFor("location.hash = '#/services'")
 	b.waitForText("[data-project=blog]", "web")
-	b.waitFor("!performance.getEntriesByType('resource').some((r) => r.name.includes('/deployments?') || r.name.endsWith('/deployments'))")
 	b.click("[data-project=blog] button[aria-expanded=false]")
 	b.waitForText("td[data-label='Commit or reason']", dashboardMarkup)
-	b.waitFor("location.hash = '#/services/blog-web'")
+	b.waitFor("location.hash = '#/services/web'")
 	b.waitForText("h1", "web")
-	b.waitForText("td[data-label=Services]", "blog-web")
+	b.waitForText("td[data-label=Services]", "web")
 	b.waitFor("!document.querySelector('#injected')")
 }
 

@@ -140,8 +140,9 @@ func buildToRun(v *fsm.State, sv fsm.Service, row fsm.Container, revision uint64
 	for _, volume := range sv.Revisions[i].Spec.Volumes {
 		now, mounted := sv.SpecOf(row).Volume(volume.Name)
 		if !mounted || v.ScopeOf(now) != v.ScopeOf(volume) || now.ReadOnly && !volume.ReadOnly {
-			return 0, fmt.Errorf("%w: revision %d mounts volume %s, which %s/%d does not mount with that scope and access: "+
-				"choose another revision, or roll back to this one", fsm.ErrVolumeConflict, revision, volume.Name, sv.Name, row.Number)
+			return 0, fmt.Errorf("%w: revision %d mounts volume %s, which %s/%d does not mount "+
+				"with that scope and access: choose another revision, or roll back to this one",
+				fsm.ErrVolumeConflict, revision, volume.Name, sv.Name, row.Number)
 		}
 	}
 	return sv.Revisions[i].Build, nil

@@ -41,6 +41,7 @@ func TestOneOffOfAStoppedServiceRunsAtItsVolumes(t *testing.T) {
 
 func TestRevisionRunsOnlyOnTheVolumesOfItsRow(t *testing.T) {
 	data, docs := fsm.Volume{Name: "data"}, fsm.Volume{Name: "docs", ReadOnly: true}
+	perReplica := fsm.Volume{Name: "data", Scope: fsm.ScopeReplica}
 	v := &fsm.State{Volumes: []fsm.VolumeRecord{{Key: "data", Node: "n1"}}}
 	now := fsm.Spec{Volumes: []fsm.Volume{data, docs}}
 	for name, tt := range map[string]struct {
@@ -53,7 +54,7 @@ func TestRevisionRunsOnlyOnTheVolumesOfItsRow(t *testing.T) {
 		"not kept":       {now, 9, fsm.ErrOutOfRange},
 		"other project":  {fsm.Spec{Project: "old"}, 1, fsm.ErrOutOfRange},
 		"other volume":   {fsm.Spec{Volumes: []fsm.Volume{{Name: "old"}}}, 1, fsm.ErrVolumeConflict},
-		"other scope":    {fsm.Spec{Volumes: []fsm.Volume{{Name: "data", Scope: fsm.ScopeReplica}}}, 1, fsm.ErrVolumeConflict},
+		"other scope":    {fsm.Spec{Volumes: []fsm.Volume{perReplica}}, 1, fsm.ErrVolumeConflict},
 		"another writer": {fsm.Spec{Volumes: []fsm.Volume{{Name: "docs"}}}, 1, fsm.ErrVolumeConflict},
 	} {
 		sv := fsm.Service{Name: "db", Spec: now, Revisions: []fsm.Revision{

@@ -83,7 +83,8 @@ func (a Commands) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 			return errors.New("--revision: expected a number from 'orchctl history SERVICE', got 0")
 		}
 		input = input || noTTY
-		o := api.ExecRequest{Service: args[0], Command: args[1:], User: user, Terminal: tty, Own: oneOff, Revision: revision}
+		o := api.ExecRequest{Service: args[0], Command: args[1:], User: user, Terminal: tty, Own: oneOff,
+			Revision: revision}
 		if name, number, ok := strings.Cut(args[0], "/"); ok {
 			n, err := strconv.Atoi(number)
 			if err != nil || n < 1 {
