@@ -30,7 +30,7 @@ const deploymentTable = (list) => [
   list[0].data_advice && notice('warn', capitalize(list[0].data_advice)),
   table(list, (d) => d.number, [
     ['Deployment', (d) => [h('strong', {}, d.number), ` ${d.command}`, detail(d.to && `returned to ${d.to}`)]],
-    ['Outcome', (d) => [badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'), detail(d.reason && prose(d.reason))]],
+    ['Outcome', (d) => [badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'), detail(d.reason && prose(d.reason))], 'text'],
     ['When', (d) => [ago(d.at), detail(d.by && `by ${d.by}`)]],
     ['Commit or reason', (d) => [d.commit?.slice(0, COMMIT_DIGITS), d.why].filter(Boolean).join(' · ') || NONE, 'text'],
     ['Services', changedServices, 'text'],
