@@ -166,6 +166,8 @@ func (d *draft) giveUpDataRollback(project, reason string) {
 	d.abortRollbackRestores(d.History(project), reason)
 	d.editLatest(project).Reason = d.truncateReason(reason)
 	d.setRollbackPhase(project, RollbackStarting)
+	d.appendEvent(Event{Kind: "data-rollback-failed", Project: project, // it has a user if it was canceled
+		Reason: fmt.Sprintf("project %s keeps its data: %s", project, d.History(project).Latest().Reason)})
 }
 
 func (d *draft) abortRollbackRestores(h ProjectHistory, reason string) {
@@ -179,13 +181,12 @@ func (d *draft) abortRollbackRestores(h ProjectHistory, reason string) {
 func (d *draft) endDataRollback(project string) {
 	d.editHistory(project).Rollback = DataRollback{}
 	deployment := d.editLatest(project)
-	e := Event{Kind: "data-rollback-finished", Project: project,
-		Reason: fmt.Sprintf("project %s is back at deployment %d", project, deployment.To)}
 	if deployment.Outcome = ""; deployment.Reason != "" {
-		deployment.Outcome, e.Kind = Failed, "data-rollback-failed"
-		e.Reason = fmt.Sprintf("project %s keeps its data: %s", project, deployment.Reason)
+		deployment.Outcome = Failed
+		return
 	}
-	d.appendEvent(e)
+	d.appendEvent(Event{Kind: "data-rollback-finished", Project: project,
+		Reason: fmt.Sprintf("project %s is back at deployment %d", project, deployment.To)})
 }
 
 // recordRollbackRestore notes that a volume has been replaced, if a rollback was waiting for that.
