@@ -54,7 +54,7 @@ func Checkpoint(v *fsm.State, project string, modes map[string]string) Checkpoin
 	}
 	for _, name := range volumesWithData(v, project) {
 		mode, inFile := modes[name]
-		if _, current, declared := v.BackupOwner(name); declared && !inFile {
+		if owner, current, _ := v.BackupOwner(name); owner.Spec.Project == project && !inFile {
 			mode = current.Backup.Checkpoint
 		}
 		required := mode == fsm.CheckpointRequired
@@ -105,7 +105,8 @@ func DescribeCheckpoint(v *fsm.State, project string, id uint64, now int64) *Che
 	}
 	h := v.History(project)
 	c, _ := h.Checkpoint(id)
-	info := &CheckpointInfo{ID: id, Name: fsm.CheckpointName(id), Status: v.CheckpointStatus(h, id, now), Volumes: []string{}}
+	info := &CheckpointInfo{ID: id, Name: fsm.CheckpointName(id), Status: v.CheckpointStatus(h, id, now),
+		Volumes: []string{}}
 	var at int64
 	for _, volume := range c.Volumes {
 		info.Volumes, at = append(info.Volumes, volume.Key), min(cmp.Or(at, volume.Copy.At), volume.Copy.At)

@@ -42,10 +42,10 @@ func Deployments(v *fsm.State, project string, now int64) []DeploymentInfo {
 	list := []DeploymentInfo{}
 	for _, d := range slices.Backward(v.History(project).Deployments) {
 		info := DeploymentInfo{
-			Number: d.Number, At: time.UnixMilli(d.At).UTC(), By: d.By, Command: d.Request.Command, Why: d.Request.Why,
-			Commit: d.Request.Commit, Revisions: map[string]uint64{}, Dropped: d.Dropped, Outcome: d.Result(),
-			Reason: d.Reason, To: d.To, Migrated: d.Migrated, Volumes: d.Volumes,
-			Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now),
+			Number: d.Number, At: time.UnixMilli(d.At).UTC(), By: d.By, Command: d.Request.Command,
+			Why: oneLine(d.Request.Why), Commit: oneLine(d.Request.Commit), Reason: oneLine(d.Reason), To: d.To,
+			Revisions: map[string]uint64{}, Dropped: d.Dropped, Outcome: d.Result(), Migrated: d.Migrated,
+			Volumes: d.Volumes, Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now),
 		}
 		info.NoCheckpoint = d.Request.NoCheckpoint || info.Checkpoint == nil && d.Migrated
 		for _, s := range d.Services {
@@ -63,6 +63,9 @@ func Deployments(v *fsm.State, project string, now int64) []DeploymentInfo {
 	}
 	return list
 }
+
+// oneLine makes a client's text safe to print in a table.
+func oneLine(text string) string { return strings.Join(strings.Fields(fsm.PlainText(text)), " ") }
 
 // FailureAdvice says that the data were not rolled back, and how to do that. It is "" unless a deployment has
 // failed since the last successful one, and the data may have changed since.
@@ -100,8 +103,8 @@ func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64
 	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
 	missing := "there is no checkpoint from before"
 	if c != nil && (c.Status == fsm.CheckpointStored || c.Status == fsm.CheckpointUploading) {
-		return fmt.Sprintf("'%s' returns to the checkpoint from %s ago", v.DataRollbackCommand(h.Project, to.Number, nil),
-			FormatAge(time.Duration(c.Age)))
+		return fmt.Sprintf("'%s' returns to the checkpoint from %s ago",
+			v.DataRollbackCommand(h.Project, to.Number, nil), FormatAge(time.Duration(c.Age)))
 	} else if c != nil {
 		missing = "the checkpoint from before is " + string(c.Status)
 	}

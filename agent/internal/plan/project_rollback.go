@@ -51,7 +51,8 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 		return p, err
 	}
 	if p, err = planServices(v, h, to, parse); atomic {
-		p.Services = slices.DeleteFunc(p.Services, func(s RollbackPlan) bool { return slices.Contains(p.Upgraded, s.Service) })
+		upgraded := func(s RollbackPlan) bool { return slices.Contains(p.Upgraded, s.Service) }
+		p.Services = slices.DeleteFunc(p.Services, upgraded)
 	}
 	if change := dataChangeSince(h, to); change != "" && !v.IsPreview(project) {
 		p.DataWarning = fmt.Sprintf("%s, and the data are not rolled back; %s", change, dataRemedy(v, h, to, now))
@@ -75,7 +76,8 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	return p, err
 }
 
-func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, parse AllowParser) (ProjectRollbackPlan, error) {
+func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment,
+	parse AllowParser) (ProjectRollbackPlan, error) {
 	steps, err := v.RollbackSteps(h.Project, to)
 	p := ProjectRollbackPlan{Project: h.Project, Base: h.Latest().Number, To: to.Number, Idle: steps.Idle(),
 		Services: []RollbackPlan{}, Stop: steps.Stop, Start: steps.Start, Upgraded: steps.Upgraded}
