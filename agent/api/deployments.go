@@ -15,10 +15,12 @@ import (
 )
 
 var deploymentRoutes = []route{
-	{"GET /v1/projects/{name}/deployments", withHistory((*Server).listDeployments), anyRole, projectInPath, read("history")},
+	{"GET /v1/projects/{name}/deployments", withHistory((*Server).listDeployments),
+		anyRole, projectInPath, read("history")},
 	{"POST /v1/projects/{name}/checkpoints", withHistory(withBody((*Server).beginCheckpoint)),
-		deploy, projectInPath, action("checkpoint").unless(dryInBody)},
-	{"GET /v1/projects/{name}/checkpoints/{id}", withHistory((*Server).getCheckpoint), anyRole, projectInPath, read("history")},
+		deploy, projectInPath, action("checkpoint", "timeout").unless(dryInBody)},
+	{"GET /v1/projects/{name}/checkpoints/{id}", withHistory((*Server).getCheckpoint),
+		anyRole, projectInPath, read("history")},
 	{"POST /v1/projects/{name}/rollback", withHistory(withBody((*Server).rollBackProject)),
 		deploy, projectInPath, action("rollback", "to", "atomic").unless(dryInBody)},
 	{"POST /v1/projects/{name}/data-rollback", withHistory(withBody((*Server).rollBackData)),
@@ -70,7 +72,8 @@ func WithDeployment(ctx context.Context, r fsm.DeploymentRequest) context.Contex
 
 func setDeploymentHeader(ctx context.Context, header http.Header) {
 	if r, ok := ctx.Value(deploymentKey{}).(fsm.DeploymentRequest); ok {
-		text, _ := json.Marshal(r) // it has only strings and numbers
+		r.Why = fmt.Sprintf("%.*s", fsm.MaxReason, r.Why) // the state keeps no more
+		text, _ := json.Marshal(r)                        // it has only strings and numbers
 		header.Set(deploymentHeader, url.QueryEscape(string(text)))
 	}
 }
@@ -85,8 +88,10 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 	plain, _ := url.QueryUnescape(text) // it is then empty, which is no JSON
 	request = &fsm.DeploymentRequest{}
 	if len(text) > maxDeploymentHeader || json.Unmarshal([]byte(plain), request) != nil ||
-		!slices.Contains(commands, request.Command) {
-		return nil, fmt.Errorf("%w: header %s: expected at most %d bytes of escaped JSON whose command is one of %v, got %.80q",
+		!slices.Contains(commands, request.Command) ||
+		slices.ContainsFunc(request.Remaining, func(name string) bool { return url.QueryEscape(name) != name }) {
+		return nil, fmt.Errorf("%w: header %s: expected at most %d bytes of escaped JSON, with a command among %v "+
+			"and service names as remaining, got %.80q",
 			ErrBadRequest, deploymentHeader, maxDeploymentHeader, commands, text)
 	}
 	return request, nil
@@ -104,6 +109,13 @@ type CheckpointRequest struct {
 }
 
 func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req CheckpointRequest) {
+	for volume, mode := range req.Modes {
+		if !slices.Contains([]string{"", fsm.CheckpointAuto, fsm.CheckpointRequired, fsm.CheckpointOff}, mode) {
+			writeError(w, fmt.Errorf(`%w: modes: expected "auto", "required" or "off" for volume %.80q, got %.80q`,
+				ErrBadRequest, volume, mode))
+			return
+		}
+	}
 	v, project := s.wholeView(), r.PathValue("name")
 	p := plan.Checkpoint(v, project, req.Modes)
 	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit}
@@ -114,7 +126,8 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 		writeJSON(w, http.StatusOK, p)
 		return
 	}
-	c := fsm.BeginCheckpoint{Project: project, Request: rand.Text(), Volumes: p.Volumes, Timeout: req.Timeout, By: s.callerName(r)}
+	c := fsm.BeginCheckpoint{Project: project, Request: rand.Text(), Volumes: p.Volumes, Timeout: req.Timeout,
+		By: s.callerName(r)}
 	err := s.commitCommand(r.Context(), true, c)
 	for _, begun := range s.view().History(project).Checkpoints {
 		if begun.Request == c.Request {
@@ -128,7 +141,8 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 }
 
 // BeginCheckpoint begins a checkpoint of a project, unless the plan has no volumes. Checkpoint shows its progress.
-func (c *Client) BeginCheckpoint(ctx context.Context, project string, req CheckpointRequest) (p CheckpointPlan, err error) {
+func (c *Client) BeginCheckpoint(ctx context.Context, project string,
+	req CheckpointRequest) (p CheckpointPlan, err error) {
 	err = c.call(ctx, http.MethodPost, projectPath(project)+"/checkpoints", req, &p)
 	return p, err
 }
@@ -136,7 +150,8 @@ func (c *Client) BeginCheckpoint(ctx context.Context, project string, req Checkp
 func (s *Server) getCheckpoint(w http.ResponseWriter, r *http.Request) {
 	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if id == 0 {
-		writeError(w, fmt.Errorf("%w: id: expected the number of a checkpoint, got %.80q", ErrBadRequest, r.PathValue("id")))
+		writeError(w, fmt.Errorf("%w: id: expected the number of a checkpoint, got %.80q",
+			ErrBadRequest, r.PathValue("id")))
 		return
 	}
 	writeJSON(w, http.StatusOK, plan.DescribeCheckpoint(s.view(), r.PathValue("name"), id, s.now()))

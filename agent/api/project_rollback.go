@@ -28,16 +28,21 @@ type ProjectRollbackRequest struct {
 }
 
 func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
-	p, err := plan.ProjectRollback(s.wholeView(), r.PathValue("name"), req.To, req.Atomic, s.now(), specfile.AllowedPrefixes)
+	v, project := s.wholeView(), r.PathValue("name")
+	p, err := plan.ProjectRollback(v, project, req.To, req.Atomic, s.now(), specfile.AllowedPrefixes)
+	if len(req.Volumes) > 0 {
+		err = fmt.Errorf("%w: volumes: only a rollback with data restores them", ErrBadRequest)
+	}
 	s.replyToRollback(w, r, req, p, err, fsm.RollBackProject{Project: p.Project, To: p.To, Base: req.base(p),
 		Atomic: req.Atomic, Request: rand.Text(), By: s.callerName(r), Why: req.Why})
 }
 
 func (s *Server) rollBackData(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
-	p, err := plan.DataRollback(s.wholeView(), r.PathValue("name"), req.To, req.Volumes, s.now(), specfile.AllowedPrefixes)
+	v, project := s.wholeView(), r.PathValue("name")
+	p, err := plan.DataRollback(v, project, req.To, req.Volumes, s.now(), specfile.AllowedPrefixes)
 	if req.To == 0 {
-		err = fmt.Errorf("%w: a rollback with data needs the deployment to return to: 'orchctl history -p %s' lists them",
-			ErrBadRequest, r.PathValue("name"))
+		err = fmt.Errorf("%w: a rollback with data needs the deployment to return to: "+
+			"'orchctl history -p %s' lists them", ErrBadRequest, project)
 	}
 	s.replyToRollback(w, r, req, p, err, fsm.BeginDataRollback{Project: p.Project, To: p.To, Base: req.base(p),
 		Volumes: req.Volumes, By: s.callerName(r), Why: req.Why})
@@ -54,7 +59,8 @@ func (req ProjectRollbackRequest) base(p ProjectRollbackPlan) uint64 {
 func (s *Server) replyToRollback(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest,
 	p ProjectRollbackPlan, err error, c fsm.Command) {
 	// This comes first, because the plan's error might name another project.
-	if denial := s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckCommand(c) }); denial != nil && p.To != 0 {
+	denial := s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckCommand(c) })
+	if denial != nil && p.To != 0 {
 		err = denial
 	}
 	if err == nil && !req.Dry {
@@ -64,13 +70,15 @@ func (s *Server) replyToRollback(w http.ResponseWriter, r *http.Request, req Pro
 }
 
 // RollBackProject returns the services of a project to an earlier deployment. They then roll out by themselves.
-func (c *Client) RollBackProject(ctx context.Context, project string, req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
+func (c *Client) RollBackProject(ctx context.Context, project string,
+	req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
 	err = c.call(ctx, http.MethodPost, projectPath(project)+"/rollback", req, &p)
 	return p, err
 }
 
 // RollBackData begins a rollback with data, which continues in the cluster. Deployments shows its progress.
-func (c *Client) RollBackData(ctx context.Context, project string, req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
+func (c *Client) RollBackData(ctx context.Context, project string,
+	req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
 	err = c.call(ctx, http.MethodPost, projectPath(project)+"/data-rollback", req, &p)
 	return p, err
 }
@@ -79,15 +87,16 @@ func (c *Client) RollBackData(ctx context.Context, project string, req ProjectRo
 func RollbackImpairments(v *fsm.State) (out []Impairment) {
 	for _, h := range v.Histories {
 		if d := h.Latest(); h.Rollback.Phase != "" {
-			out = append(out, Impairment{What: rollbackImpairment, Subject: h.Project, Since: time.UnixMilli(d.At),
+			out = append(out, Impairment{What: RollbackImpairment, Subject: h.Project, Since: time.UnixMilli(d.At),
 				Reason: fmt.Sprintf("project %s is being rolled back to deployment %d with its data: %s",
 					h.Project, d.To, plan.RollbackProgress(v, h.Project)),
-				Meaning: fmt.Sprintf("it is down and accepts no change until then; '%s' waits for that, and '%s' undoes it",
-					v.DataRollbackCommand(h.Project, d.To, d.Volumes), v.DataRollbackCommand(h.Project, d.Undo, d.Volumes))})
+				Meaning: fmt.Sprintf("it accepts no change until then; '%s' waits for that, and '%s' undoes it",
+					v.DataRollbackCommand(h.Project, d.To, d.Volumes),
+					v.DataRollbackCommand(h.Project, d.Undo, d.Volumes))})
 		}
 	}
 	return out
 }
 
-// rollbackImpairment is the Impairment.What whose subject is a project.
-const rollbackImpairment = "rollback"
+// RollbackImpairment is the Impairment.What whose subject is a project.
+const RollbackImpairment = "rollback"

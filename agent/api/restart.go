@@ -43,8 +43,8 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// A command without an image keeps that of the newest revision.
-	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r), Why: body.Why,
-		Deployment: deployment}
+	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r),
+		Why: body.Why, Deployment: deployment}
 	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
 	defer cancel()
 	result := Restarted{Revision: c.Base + 1}

@@ -96,7 +96,7 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 			return !a.ConcernsAction(p.Cause)
 		}),
 		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool {
-			return !a.Concerns(i.subject()) && (i.What != rollbackImpairment || a.CheckProject(i.Subject) != nil)
+			return !a.Concerns(i.subject()) && (i.What != RollbackImpairment || a.CheckProject(i.Subject) != nil)
 		}),
 	}
 	// A note on backups lists the volumes of all projects, so the scope gets its own in its place.

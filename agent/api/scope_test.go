@@ -60,6 +60,9 @@ var openToScopedUsers = []string{
 	"GET /v1/volumes/{key}/export", "GET /v1/volumes/{key}/files", "POST /v1/volumes/{key}/import",
 	"POST /v1/volumes/{key}/move", "DELETE /v1/volumes/{key}/restore", "POST /v1/volumes/{key}/restore",
 	"GET /v1/volumes/{key}/verify", "POST /v1/volumes/{key}/verify",
+	"GET /v1/projects/{name}/deployments", "POST /v1/projects/{name}/checkpoints",
+	"GET /v1/projects/{name}/checkpoints/{id}", "POST /v1/projects/{name}/rollback",
+	"POST /v1/projects/{name}/data-rollback",
 }
 
 func TestNoRouteLeaksAnotherProject(t *testing.T) {
@@ -110,6 +113,12 @@ func TestLeaderChecksTheScopeOfForwardedCommands(t *testing.T) {
 		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "staging-db", From: fsm.RestoreSource{Key: "prod-db"}}}, By: "ci"}, false},
 		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "prod-new", From: fsm.RestoreSource{Key: "staging-db"}}}, By: "ci"}, false},
 		{fsm.KeepImage{Name: "app", Project: "staging", By: "ci"}, true},
+		{fsm.BeginCheckpoint{Project: "staging", By: "ci"}, true},
+		{fsm.BeginCheckpoint{Project: "prod", By: "ci"}, false},
+		{fsm.RollBackProject{Project: "staging", To: 1, By: "ci"}, true},
+		{fsm.RollBackProject{Project: "prod", To: 1, By: "ci"}, false},
+		{fsm.BeginDataRollback{Project: "staging", To: 1, By: "ci"}, true},
+		{fsm.BeginDataRollback{Project: "prod", To: 1, By: "ci"}, false},
 		{fsm.KeepImage{Name: "app", By: "ci"}, false},
 		{fsm.PutProject{Name: "staging", By: "ci"}, false},
 		{fsm.Grant{Person: fsm.User{Name: "eve", By: "ci"}}, false},
