@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -30,6 +31,9 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string) (c fsm.
 			continue
 		}
 		p.Summary += reason(v, e)
+		if advice := plan.FailureAdvice(v, e.Project, e.At); advice != "" && p.Key == "update:"+e.Service {
+			p.Advice = advice + "; " + p.Advice // first, so that maxAdvice cannot cut off its command
+		}
 		c.EventIndex, changed = e.Index, true
 		a := fsm.Alert{Key: cleanKey(p.Key)}
 		if i := slices.IndexFunc(n.Alerts, func(o fsm.Alert) bool { return o.Key == a.Key }); i >= 0 {
@@ -58,6 +62,9 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 		return typeFailure, failedUpdate(e.Service, ": ")
 	case e.Kind == "rolled-back" && e.By == "orchd":
 		return typeFailure, failedUpdate(e.Service, " and is rolled back ")
+	case e.Kind == "data-rollback-failed" && e.By == "":
+		return typeFailure, Problem{Key: "rollback:" + e.Project, Summary: "a rollback with data failed, and ",
+			Advice: fmt.Sprintf("its services start again as they were; see 'orchctl history -p %s'", e.Project)}
 	case e.Kind == "reboot-stopped" && cause.Code != fsm.CauseRequested:
 		return typeFailure, Problem{Key: "reboot", Summary: "the reboot stopped at node " + e.Node + ": ", Advice: "see 'orchctl status'"}
 	case e.Kind == "job-failed":
