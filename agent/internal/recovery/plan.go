@@ -222,9 +222,14 @@ func (p *restorePlan) planServices() {
 // putService creates a service stopped, so that it cannot start before its data are there.
 func (p *restorePlan) putService(s exportedService) fsm.PutService {
 	h := p.holds[s.Spec.Name]
-	return fsm.PutService{Spec: s.Spec, Fingerprint: s.Fingerprint, Digest: s.Digest, Shadowed: true, IfAbsent: true, Manual: s.Manual,
-		Stopped: true, StartPending: !s.Stopped && !p.request.Rehearse && (h == nil || h.pending), By: p.by,
+	c := fsm.PutService{Spec: s.Spec, Fingerprint: s.Fingerprint, Digest: s.Digest, Shadowed: true, IfAbsent: true,
+		Manual: s.Manual, By: p.by,
+		Stopped: true, StartPending: !s.Stopped && !p.request.Rehearse && (h == nil || h.pending),
 		Why: "restored from cluster " + p.Cluster, RolledBackImages: s.RolledBackImages, Marks: s.Marks}
+	if p.before.AtLevel() >= fsm.DeploymentLevel { // one for each project, also if the restore is repeated
+		c.Deployment = &fsm.DeploymentRequest{ID: "restore-" + p.Cluster, Command: fsm.CommandApply}
+	}
+	return c
 }
 
 // lacksImage reports whether the source has an image that no live node has.
