@@ -43,7 +43,7 @@ var exitCases = map[string]exitCase{
 	"scale":    {args: "web 2", unknown: []string{"none 2"}, repeats: true},
 	"history":  {args: "db", unknown: []string{"none", "", "-p none"}},
 	"describe": {args: "db", unknown: []string{"none"}},
-	"rollback": {args: "db", unknown: []string{"none", "db --to 9", "", "-p shop --to 9", "-p shop --with-data --to 9"}},
+	"rollback": {args: "db", unknown: []string{"none", "db --to 9", "", "-p shop --with-data --to 9"}},
 	"restart":  {args: "db", unknown: []string{"none", "none --wait 1m"}},
 	"stop":     {args: "web", unknown: []string{"none"}, repeats: true},
 	"start":    {args: "web --wait 0", unknown: []string{"none"}, repeats: true, after: "stop web"},

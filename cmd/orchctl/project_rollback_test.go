@@ -82,7 +82,8 @@ func (c deployedShop) finishRollback() {
 	c.commit(fsm.BeginRestore{Request: "c", Node: "n2", Rollback: c.history().Rollback.Index,
 		Volumes: []fsm.RestoredVolume{{Key: "db-data", Epoch: record.Epoch, From: from}}})
 	r, _ := c.View().RestoreOf("db-data")
-	c.commit(fsm.ReportRestore{ID: r.ID, Node: "n2"}, fsm.FreezeRestore{ID: r.ID}, fsm.FinishRestore{ID: r.ID, Node: "n2"})
+	c.commit(fsm.ReportRestore{ID: r.ID, Node: "n2"}, fsm.FreezeRestore{ID: r.ID},
+		fsm.FinishRestore{ID: r.ID, Node: "n2"})
 	c.advance("")
 	c.advance("", "db")
 }
@@ -181,7 +182,7 @@ func TestRollbackWithData(t *testing.T) {
 			}
 			c.finishRollback()
 			out, err := result()
-			wantText(t, out, "volume db-data returns to checkpoint cp-", "The writes since then are set aside")
+			wantText(t, out, "volume db-data returns to checkpoint cp-", "the writes since then are set aside")
 			if phase == api.PhaseFailed {
 				wantError(t, err, "service db has no healthy container", "'"+undoWithData+"' undoes")
 			} else if err != nil || !strings.HasSuffix(out, "'"+undoWithData+"' undoes this rollback\n") {
@@ -207,7 +208,8 @@ func TestUnfinishedRollbackWithData(t *testing.T) {
 		wantOutput(t, "history -p shop", "deployment 3: stopping db, web")
 		for _, command := range []string{"start", "stop", "restart", "rollback", "down"} {
 			_, err := runCLI(t, command, "-p", "shop", "--yes")
-			if strings.Count(fmt.Sprint(err), "is being rolled back") != 1 || strings.Contains(fmt.Sprint(err), "timed out") {
+			text := fmt.Sprint(err)
+			if strings.Count(text, "is being rolled back") != 1 || strings.Contains(text, "timed out") {
 				t.Errorf("%s: error = %v, want one refusal", command, err)
 			}
 		}

@@ -68,8 +68,8 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	if d.Migrated {
 		migrated = "yes"
 	}
-	if d.Checkpoint != nil {
-		checkpoint = strings.TrimSuffix(d.Checkpoint.Name+" "+string(d.Checkpoint.Status), " "+string(fsm.CheckpointStored))
+	if c := d.Checkpoint; c != nil {
+		checkpoint = strings.TrimSuffix(c.Name+" "+string(c.Status), " "+string(fsm.CheckpointStored))
 	} else if d.NoCheckpoint {
 		checkpoint = "no checkpoint"
 	}

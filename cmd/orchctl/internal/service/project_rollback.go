@@ -38,6 +38,8 @@ func (r projectRollback) run(ctx context.Context, c *api.Client) error {
 		volume, err := r.Project.Volume(ctx, c, name)
 		if err != nil {
 			return err
+		} else if !r.withData {
+			return fmt.Errorf("--volume %s needs --with-data", name)
 		}
 		r.Volumes[i] = volume.Name
 	}
@@ -95,7 +97,7 @@ func (r projectRollback) confirmAndCommit(confirm apply.Confirm) (api.ProjectRol
 
 func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 	if p.Cancels {
-		cli.Fprintf(w, "project %s: the unfinished rollback ends, and the services start on unchanged data\n", p.Project)
+		cli.Fprintf(w, "project %s: the unfinished rollback ends, and services start on the same data\n", p.Project)
 		return
 	}
 	cli.Fprintf(w, "project %s returns to deployment %d\n", p.Project, p.To)
@@ -119,7 +121,7 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 			cli.Fprintf(w, "volume %s returns to checkpoint %s from %s ago\n",
 				name, c.Name, api.FormatAge(time.Duration(c.Age)))
 		}
-		fmt.Fprintln(w, "The project stops meanwhile. The writes since then are set aside, as a checkpoint for 30 days.")
+		fmt.Fprintln(w, "The project stops, and the writes since then are set aside in a checkpoint for 30 days.")
 	}
 }
 

@@ -61,10 +61,8 @@ services that still run an image that it leaves.`,
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		switch {
-		case len(r.Volumes) > 0 && !r.withData:
-			return errors.New("--volume needs --with-data")
-		case len(args) > 0 && (r.withData || f.Changed("lock-timeout")):
-			return fmt.Errorf("--with-data and --lock-timeout are for a whole project, not for service %s", args[0])
+		case len(args) > 0 && (r.withData || len(r.Volumes) > 0 || f.Changed("lock-timeout")):
+			return fmt.Errorf("--with-data, --volume and --lock-timeout are for a whole project, not for %s", args[0])
 		case r.withData && r.To == 0:
 			return fmt.Errorf("--with-data needs --to: 'orchctl history -p %s' lists the deployments", a.Project.Name)
 		case r.withData && r.wait == 0 && f.Changed("wait"):
@@ -219,7 +217,8 @@ that one removed or stopped has a minus sign. With SERVICE, list its revisions a
 		Args:    cobra.MaximumNArgs(1),
 		Example: "  orchctl history\n  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 	}
-	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1, Whole: true}, func(a invocation, args []string) error {
+	rule := selection.Rule{Args: 1, Whole: true}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if len(args) == 0 {
 			return a.WithClient(cmd, a.projectHistory)
 		}
