@@ -149,7 +149,7 @@ func TestRepeatedApplyStartsNoServiceThatAUserHasStopped(t *testing.T) {
 			if when == "before the apply" {
 				mustRun(t, "stop", "db")
 			}
-			wantOutput(t, "apply --start-empty --dry-run", "an interrupted apply has created the service")
+			wantOutput(t, "apply --start-empty --dry-run", "has left the service stopped, and this apply starts it")
 			repeating.Store(true)
 			mustRun(t, "apply", "--start-empty", "--addr", addr)
 			cache, _ := c.View().Service("cache")
