@@ -197,3 +197,13 @@ func TestPlanDataRollbacks(t *testing.T) {
 		})
 	}
 }
+
+// The revision that a rollback with data leaves may be the last good one, although it no longer fits the data.
+func TestFailedUpdateReturnsToTheCodeOfRestoredData(t *testing.T) {
+	m := modelAfter("apply db", "wait 20s", "deploy db migrate", "wait 40s", "stop db",
+		"wait 3s", "rollback-data newest", "wait 8s", "apply db crash", "start db", "until rollback")
+	sv, _ := m.s.Service(modelDB)
+	if got, want := sv.Spec.Image, sv.Revisions[0].Spec.Image; got != want || sv.Newest().Number != 5 {
+		t.Errorf("revision %d has image %s, want revision 5 with %s\n%s", sv.Newest().Number, got, want, m.describe(30))
+	}
+}
