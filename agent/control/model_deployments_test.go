@@ -10,8 +10,8 @@ import (
 
 const modelCheckpointTimeout = 12 * time.Second
 
-var deployOptions = append([]string{"with-web", "with-setup", "interrupted", "atomic", "impatient", "required"},
-	specOptions...)
+var deployOptions = append([]string{"with-web", "with-setup", "interrupted", "atomic", "impatient", "required",
+	"no-checkpoint"}, specOptions...)
 
 // modelDeployment is an 'orchctl apply' of several services.
 type modelDeployment struct {
@@ -39,7 +39,8 @@ func (m *clusterModel) deploy(args []string) {
 			modes[r.Name()] = fsm.CheckpointRequired
 		}
 	}
-	if volumes := plan.Checkpoint(m.s, modelProject, modes).Volumes; len(volumes) > 0 {
+	volumes := plan.Checkpoint(m.s, modelProject, modes).Volumes
+	if len(volumes) > 0 && !has("no-checkpoint") {
 		m.request(fsm.BeginCheckpoint{Project: modelProject, Request: d.request.ID, Volumes: volumes,
 			Timeout: fsm.Duration(modelCheckpointTimeout)})
 		d.waitsUntil += modelCheckpointTimeout.Milliseconds() + maxProposalDelay

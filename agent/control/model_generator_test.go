@@ -102,7 +102,8 @@ func (g *historyGenerator) addDeployments() {
 	g.volumes = []string{"db", "files"}
 	g.chances = map[string]float64{"no-backup": 0, "frequent": pick(g, 0, 0, 0, 0.25), "migrate": 0.5, "crash": 0.2,
 		"bad-migration": 0.1, "quiesce-stop": pick(g, 0, 0, 0.5), "required": 0.8, "impatient": 0.15,
-		"interrupted": 0.25, "atomic": 0.25, "with-setup": 0.3, "with-web": 0.3, "one-volume": 0.1}
+		"interrupted": 0.25, "atomic": 0.25, "with-setup": 0.3, "with-web": 0.3, "one-volume": 0.1,
+		"no-checkpoint": 0.05}
 	for _, service := range g.services {
 		g.steps = append(g.steps, "apply "+service+pick(g, "", " job", " if-lost", " keep-one"))
 	}

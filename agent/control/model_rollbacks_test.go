@@ -67,6 +67,8 @@ func (m *clusterModel) followDeployments(source string, c fsm.Command, before *f
 		if c.Deployment != nil && c.Deployment.Checkpoint != 0 && begins && last.Request.Checkpoint == 0 {
 			m.stats.paths["late checkpoint"]++
 		}
+	case fsm.RollBack:
+		m.followAutomaticRollback(c, before)
 	case fsm.RollBackProject:
 		m.stats.paths["project rollback"]++
 		m.skipMigrations()
@@ -111,6 +113,16 @@ func (m *clusterModel) checkCheckpointIsEarlier(h fsm.ProjectHistory) {
 			m.fail(promiseCheckpoint, "deployment %d began at index %d, and its checkpoint %d has %s as of index %d",
 				d.Number, began, c.ID, v.Key, frozen)
 		}
+	}
+}
+
+// followAutomaticRollback allows the target of a rollback with data to fail, if it had not finished rolling out.
+func (m *clusterModel) followAutomaticRollback(c fsm.RollBack, before *fsm.State) {
+	was, _ := before.Service(c.Service)
+	is, _ := m.s.Service(c.Service)
+	r := m.rollbacks.current
+	if r != nil && c.Failed && was.Newest().From == 0 && r.images[c.Service] == was.Spec.Image {
+		r.images[c.Service] = is.Spec.Image
 	}
 }
 
@@ -211,7 +223,7 @@ func (m *clusterModel) checkRestoredData(r *modelRollback) {
 				continue
 			}
 			if m.stats.paths["migration undone"]++; version > m.rollbacks.migratedAt[number] {
-				m.fail(promiseSide, "the code of deployment %d gets %s as deployment %d has migrated it", r.to, key, number)
+				m.fail(promiseSide, "deployment %d gets %s as deployment %d has migrated it", r.to, key, number)
 			}
 		}
 	}
@@ -247,7 +259,7 @@ func (m *clusterModel) checkSide(n *modelNode, c *modelContainer) {
 // It gets no requests, so its writes do not count.
 func (m *clusterModel) isForgotten(c *modelContainer) bool {
 	r := m.rollbacks.current
-	return r != nil && r.atRest != 0 && c.spec.Project == modelProject && c.seen < r.atRest
+	return r != nil && m.promises.faulty && c.spec.Project == modelProject && c.seen < r.atRest
 }
 
 // checkSchedule compares a plan with the one for a cluster whose standby copies no checkpoint has replaced.

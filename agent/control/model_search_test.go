@@ -100,11 +100,21 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		{"apply db if-lost verify keep-one", "wait 70s", "cut-off owner", "until finishrestore", "recover", "isolate", "wait 20s", "intrude"},
 		{"apply web migrate", "until begintask", "power-off n1"},
 		{"preview a", "wait 20s", "drain n1 5m", "drain n2 5m", "drain n3 5m"},
+		{"apply db", "wait 20s", "deploy db migrate no-checkpoint", "wait 8s", "deploy db", "wait 8s",
+			"rollback-data oldest"},
+		{"apply db", "wait 20s", "deploy db", "wait 8s", "rollback-data newest", "until beginstandby",
+			"block-repository target", "wait 70s"},
+		{"apply db", "wait 20s", "deploy db", "wait 8s", "rollback-data newest", "until finishrestore",
+			"until advancedatarollback", "rollback-data undo"},
 	}
 	for seed := range uint64(fixedSeeds) {
 		histories = append(histories, generateHistory(seed))
 	}
-	for _, h := range histories {
+	fixed := len(histories) - fixedSeeds
+	for i, h := range histories {
+		if i == fixed { // the seeds must reach the paths by themselves
+			clear(stats.paths)
+		}
 		if _, broken := h.run(stats); broken.promise != "" {
 			h.report(t, "a fixed history", broken.promise)
 			return
