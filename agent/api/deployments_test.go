@@ -12,13 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/fixture"
 	"orch/fsm"
 )
 
-// shopServer serves a fixture.Shop that also has the project prod.
+// shopServer serves a shop that also has the project prod.
 type shopServer struct {
-	fixture.Shop
+	shop
 	*httptest.Server
 	*Client
 	caller Identity
@@ -26,9 +25,9 @@ type shopServer struct {
 
 // startShop calls as a user with a role, who is scoped to shop.
 func startShop(t *testing.T, role fsm.Role) *shopServer {
-	s := &shopServer{Shop: fixture.NewShop(t), caller: Identity{Name: "ci", Role: role, Projects: "shop"}}
+	s := &shopServer{shop: newShop(t), caller: Identity{Name: "ci", Role: role, Projects: "shop"}}
 	prod := fsm.Spec{Name: "prod-web", Image: "prod", Project: "prod", Private: true}.WithDefaults()
-	s.Do(fsm.PutService{Spec: prod}, fsm.PutProject{Name: "shop", Isolated: true, Base: s.View().Projects[0].Index},
+	s.do(fsm.PutService{Spec: prod}, fsm.PutProject{Name: "shop", Isolated: true, Base: s.View().Projects[0].Index},
 		fsm.Grant{Person: fsm.User{Name: "ci", Role: role, Key: "k", Projects: "shop"}})
 	n := &fakeNode{Store: s.Store, isLeader: true}
 	identify := WithIdentify(func(*http.Request) Identity { n.index = n.View().Applied; return s.caller })
@@ -60,7 +59,7 @@ func (s *shopServer) applyWeb(t *testing.T, image string, r fsm.DeploymentReques
 	t.Helper()
 	r.Command = fsm.CommandApply
 	ctx := WithDeployment(t.Context(), r)
-	if err := s.Client.Apply(ctx, fixture.ShopSpec("web", image), ApplyOptions{}); err != nil {
+	if err := s.Client.Apply(ctx, shopSpec("web", image), ApplyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -81,7 +80,7 @@ func TestScopedDeployerDeploysAndRollsBack(t *testing.T) {
 		t.Errorf("checkpoint = %+v, %v; want it copying", c, err)
 	}
 
-	id := s.Shop.Checkpoint()
+	id := s.checkpoint()
 	s.applyWeb(t, "web:2", fsm.DeploymentRequest{ID: "a", Commit: "c0ffee", Checkpoint: id, Remaining: []string{"db"}})
 	request.Commit, request.Services = "c0ffee", []string{"db"}
 	if p, err := s.BeginCheckpoint(ctx, "shop", request); err != nil || p.Continues != 2 || p.ID != 0 {
@@ -120,7 +119,7 @@ func TestScopedDeployerDeploysAndRollsBack(t *testing.T) {
 
 func TestScopedAdminRollsBackWithData(t *testing.T) {
 	s, ctx := startShop(t, fsm.RoleAdmin), t.Context()
-	s.FailMigration(s.Shop.Checkpoint())
+	s.failMigration(s.checkpoint())
 	for range 2 {
 		if _, err := s.RollBackData(ctx, "shop", ProjectRollbackRequest{To: 1}); err != nil {
 			t.Fatal(err)
@@ -169,16 +168,16 @@ func TestScopedUserCannotReturnToWhatTheyCouldNotApply(t *testing.T) {
 			spec.Volumes = []fsm.Volume{{Name: "files", Target: "/files", Scope: fsm.ScopeCluster}}
 		},
 	} {
-		s, web := startShop(t, fsm.RoleAdmin), fixture.ShopSpec("web", "web:2")
-		owner := fixture.ShopSpec("prod-files", "prod", fsm.Volume{Name: "files"})
+		s, web := startShop(t, fsm.RoleAdmin), shopSpec("web", "web:2")
+		owner := shopSpec("prod-files", "prod", fsm.Volume{Name: "files"})
 		owner.Project = "prod"
 		edit(&web)
-		s.Do(fsm.PutService{Spec: owner}, fsm.PutService{Spec: web, Share: true})
-		s.Succeed("web")
+		s.do(fsm.PutService{Spec: owner}, fsm.PutService{Spec: web, Share: true})
+		s.succeed("web")
 		if got := s.send(`POST /v1/projects/shop/checkpoints {"dry":true}`, ""); strings.Contains(got, "prod") {
 			t.Errorf("%s: checkpoint = %s, want nothing of prod", name, got)
 		}
-		s.applyWeb(t, "web:3", fsm.DeploymentRequest{Checkpoint: s.Shop.Checkpoint()})
+		s.applyWeb(t, "web:3", fsm.DeploymentRequest{Checkpoint: s.checkpoint()})
 		for _, request := range []string{`rollback {"dry":true}`, `rollback {"to":2}`, `data-rollback {"to":2}`,
 			`data-rollback {"to":2,"volumes":["data"],"dry":true}`} {
 			got := s.send("POST /v1/projects/shop/"+request, "")
@@ -190,11 +189,10 @@ func TestScopedUserCannotReturnToWhatTheyCouldNotApply(t *testing.T) {
 }
 
 func TestDeploymentsNeedTheirLevel(t *testing.T) {
-	n := &fakeNode{Store: fsm.NewStore(), isLeader: true}
-	fixture.Apply(t, n.Store, 1, fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1})
-	n.index = 1
+	n := &fakeNode{Store: fsm.NewStore(), isLeader: true, index: 1}
+	shop{n.Store, t}.do(fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1})
 	c, ctx := serve(t, n), WithDeployment(t.Context(), fsm.DeploymentRequest{ID: "a", Command: fsm.CommandApply})
-	err := errors.Join(c.Apply(ctx, fixture.ShopSpec("web", "web:1"), ApplyOptions{}), c.Restart(ctx, "web", ""))
+	err := errors.Join(c.Apply(ctx, shopSpec("web", "web:1"), ApplyOptions{}), c.Restart(ctx, "web", ""))
 	_, rollbackErr := c.RollBack(ctx, "web", 1, "")
 	if err = errors.Join(err, rollbackErr, c.Delete(ctx, "web")); err != nil || len(n.View().Histories) > 0 {
 		t.Errorf("changes with the header: %v, and histories %+v; want neither", err, n.View().Histories)
@@ -256,11 +254,11 @@ func TestTextsOfADeploymentAreShortAndPlain(t *testing.T) {
 
 func TestDeploymentGetsOnlyItsOwnCheckpoint(t *testing.T) {
 	for name, since := range map[string]func(s *shopServer, id uint64){
-		"that of another deployment": func(s *shopServer, id uint64) { s.FailMigration(id) },
-		"from before another":        func(s *shopServer, _ uint64) { s.FailMigration(0) },
+		"that of another deployment": func(s *shopServer, id uint64) { s.failMigration(id) },
+		"from before another":        func(s *shopServer, _ uint64) { s.failMigration(0) },
 	} {
 		s := startShop(t, fsm.RoleDeploy)
-		id := s.Shop.Checkpoint()
+		id := s.checkpoint()
 		since(s, id)
 		s.applyWeb(t, "web:3", fsm.DeploymentRequest{ID: "a", Checkpoint: id})
 		if d := s.latest(t); d.Checkpoint != nil || !d.NoCheckpoint {

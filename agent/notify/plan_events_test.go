@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/internal/fixture"
 	"orch/fsm"
 )
 
@@ -16,45 +15,50 @@ func lastNotices(v fsm.State) []fsm.Notice {
 }
 
 func TestFailedUpdateSaysThatTheDataStayed(t *testing.T) {
-	s := fixture.NewShop(t)
-	s.FailMigration(s.Checkpoint())
-
-	// The longest names must not push the command out.
-	v, long := *s.View(), strings.Repeat("x", 63)
-	v.Histories = []fsm.ProjectHistory{v.History("shop")}
-	v.Histories[0].Project = long
-	v.Events = []fsm.Event{v.Events[len(v.Events)-1]}
-	v.Events[0].Project, v.Events[0].Service, v.Events[0].Reason = long, long, strings.Repeat("<_>", 200)
+	long := strings.Repeat("x", 63) // no name or reason may push the command out
+	stored := fsm.CheckpointVolume{Key: "data", Copy: fsm.StandbyCopy{ID: 8, At: 1000}, Backup: "abcd"}
+	v := fsm.State{Applied: 9, BackupRepository: &fsm.BackupRepository{}, Histories: []fsm.ProjectHistory{{
+		Project:     long,
+		Deployments: []fsm.Deployment{{Number: 1, NextCheckpoint: 7}, {Number: 2, Outcome: fsm.Failed, Migrated: true}},
+		Checkpoints: []fsm.Checkpoint{{ID: 7, Volumes: []fsm.CheckpointVolume{stored}}},
+	}}}
+	v.Events = []fsm.Event{{Index: 9, At: 301_000, Kind: "rolled-back", By: "orchd", Project: long, Service: long,
+		Reason: strings.Repeat("<_>", 200)}}
 	m := message{cluster: "c1", notices: lastNotices(v)}
 	if len(m.notices) != 1 {
 		t.Fatalf("notices = %+v, want one", m.notices)
 	}
 	want := "the data were not rolled back; 'orchctl rollback -p " + long +
-		" --with-data --to 1' returns to the checkpoint from "
+		" --with-data --to 1' returns to the checkpoint from 5m"
 	for _, format := range []fsm.NotifyFormat{fsm.NotifyJSON, fsm.NotifySlack, fsm.NotifyDiscord, fsm.NotifyNtfy} {
 		if body, err := m.body(format); err != nil || !strings.Contains(string(body), want) {
 			t.Errorf("%s: %s, %v; want %q", format, body, err, want)
 		}
 	}
 
-	s.Do(fsm.Note{What: fsm.EventOOMKilled, Service: "web"})
-	if got := lastNotices(*s.View()); len(got) != 1 || strings.Contains(got[0].Advice, "rollback") {
+	v.Events[0].Kind = fsm.EventOOMKilled
+	if got := lastNotices(v); len(got) != 1 || strings.Contains(got[0].Advice, "rollback") {
 		t.Errorf("notices of another event = %+v, want one without the command", got)
 	}
 }
 
 func TestDataRollbackThatIsGivenUpIsAFailureUnlessCanceled(t *testing.T) {
 	for _, canceled := range []bool{false, true} {
-		s := fixture.NewShop(t)
-		s.FailMigration(s.Checkpoint())
-		s.Do(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2, By: "ada"})
+		v := &fsm.State{Level: fsm.NewestLevel, Applied: 9, Histories: []fsm.ProjectHistory{{
+			Project:     "shop",
+			Deployments: []fsm.Deployment{{Number: 1}, {Number: 2}, {Number: 3, Outcome: fsm.Rolling, To: 1, Undo: 2}},
+			Rollback:    fsm.DataRollback{Phase: fsm.RollbackStopping, Index: 9},
+		}}}
+		var c fsm.Command = fsm.AdvanceDataRollback{Project: "shop", Index: 9, Failure: "no space"}
 		if canceled {
-			s.Do(fsm.BeginDataRollback{Project: "shop", To: 2, Base: 3, By: "ada"})
-		} else {
-			s.Do(fsm.AdvanceDataRollback{Project: "shop", Index: s.View().Applied, Failure: "no space"})
+			c = fsm.BeginDataRollback{Project: "shop", To: 2, Base: 3, By: "ada"}
+		}
+		v, _, err := fsm.Apply(v, 10, 1, 1000, c)
+		if err != nil || len(v.Events) != 1 {
+			t.Fatalf("events after %T = %+v, %v; want one", c, v.Events, err)
 		}
 		const want = "a rollback with data failed, and project shop keeps its data: no space"
-		got := lastNotices(*s.View())
+		got := lastNotices(*v)
 		reported := len(got) == 1 && got[0].Type == typeFailure && got[0].Summary == want
 		if canceled && len(got) != 0 || !canceled && !reported {
 			t.Errorf("canceled: %t: notices = %+v, want %q unless it was canceled", canceled, got, want)

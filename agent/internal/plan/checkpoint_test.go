@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/internal/fixture"
 	"orch/fsm"
 )
 
@@ -18,7 +17,7 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 	}
 	mountedByBlog := func(b *fsm.Backup) func(*fsm.State) {
 		return func(v *fsm.State) {
-			spec := fixture.ShopSpec("blog", "blog", fsm.Volume{Name: "data", Backup: b})
+			spec := shopSpec("blog", "blog", fsm.Volume{Name: "data", Backup: b})
 			spec.Project = "blog"
 			blog := fsm.Service{Name: "blog", Spec: spec, Revisions: []fsm.Revision{{Spec: spec}}}
 			v.Services = append([]fsm.Service{blog}, v.Services...)
@@ -56,7 +55,7 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 		}},
 	} {
 		tt.volume.Name = "data"
-		v, modes := *fixture.NewShop(t, fixture.ShopSpec("db", "db:1", tt.volume)).View(), map[string]string{}
+		v, modes := *newShop(t, shopSpec("db", "db:1", tt.volume)).View(), map[string]string{}
 		if tt.edit != nil {
 			tt.edit(&v)
 		}
@@ -77,13 +76,13 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 }
 
 func TestWhichUpdatesCallForACheckpoint(t *testing.T) {
-	migrating, once := fixture.ShopSpec("web", "web:1"), fixture.ShopSpec("migrate", "web:1")
+	migrating, once := shopSpec("web", "web:1"), shopSpec("migrate", "web:1")
 	migrating.Before, once.RunOnce = []string{"migrate"}, true
-	db := fixture.ShopSpec("db", "db:1", fsm.Volume{Name: "data"})
-	cache := fixture.ShopSpec("cache", "cache:1", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
-	s := fixture.NewShop(t, db, cache)
-	s.Do(fsm.PutService{Spec: migrating})
-	s.Succeed("web")
+	db := shopSpec("db", "db:1", fsm.Volume{Name: "data"})
+	cache := shopSpec("cache", "cache:1", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
+	s := newShop(t, db, cache)
+	s.do(fsm.PutService{Spec: migrating})
+	s.succeed("web")
 	v := s.View()
 	upgraded := func(spec fsm.Spec) fsm.Spec { spec.Image += ".1"; return spec }
 	configured := db
@@ -98,8 +97,8 @@ func TestWhichUpdatesCallForACheckpoint(t *testing.T) {
 		"a new image on a volume":       {upgraded(db), false, true},
 		"the same image on a volume":    {configured, false, false},
 		"a new image on a cache":        {upgraded(cache), false, false},
-		"a new volume":                  {fixture.ShopSpec("new", "new", fsm.Volume{Name: "new"}), false, false},
-		"a new service on a volume":     {fixture.ShopSpec("new", "new", fsm.Volume{Name: "data"}), false, true},
+		"a new volume":                  {shopSpec("new", "new", fsm.Volume{Name: "new"}), false, false},
+		"a new service on a volume":     {shopSpec("new", "new", fsm.Volume{Name: "data"}), false, true},
 	} {
 		p := Service(v, tt.spec, fsm.Image{}, false, parseAllow)
 		if p.Migrates != tt.migrates || p.NewImageOnVolume != tt.newImage {

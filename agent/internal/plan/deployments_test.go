@@ -7,38 +7,37 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/fixture"
 	"orch/fsm"
 )
 
 const undoCommand = "'orchctl rollback -p shop --with-data --to 1' returns to the checkpoint from "
 
 func TestFailureAdvice(t *testing.T) {
-	failWeb := func(s fixture.Shop) {
-		s.Do(fsm.PutService{Spec: fixture.ShopSpec("web", "web:2")},
+	failWeb := func(s shop) {
+		s.do(fsm.PutService{Spec: shopSpec("web", "web:2")},
 			fsm.RollBack{Service: "web", Left: 2, To: 1, Failed: true})
 	}
-	migrate := func(s fixture.Shop) { s.FailMigration(s.Checkpoint()) }
+	migrate := func(s shop) { s.failMigration(s.checkpoint()) }
 	for name, tt := range map[string]struct {
-		act   func(fixture.Shop)
+		act   func(shop)
 		later time.Duration
 		want  string
 	}{
-		"no failure":   {act: func(fixture.Shop) {}},
+		"no failure":   {act: func(shop) {}},
 		"no migration": {act: failWeb},
 		"a migration": {act: migrate, later: 5 * time.Minute,
 			want: "deployment 2 ran a migration, and the data were not rolled back; " + undoCommand + "5m"},
-		"a retried one":         {act: func(s fixture.Shop) { migrate(s); migrate(s) }, want: undoCommand},
-		"no checkpoint":         {act: func(s fixture.Shop) { s.FailMigration(0) }, want: "there is no checkpoint"},
-		"a later one":           {act: func(s fixture.Shop) { s.FailMigration(0); migrate(s) }, want: "no checkpoint"},
+		"a retried one":         {act: func(s shop) { migrate(s); migrate(s) }, want: undoCommand},
+		"no checkpoint":         {act: func(s shop) { s.failMigration(0) }, want: "there is no checkpoint"},
+		"a later one":           {act: func(s shop) { s.failMigration(0); migrate(s) }, want: "no checkpoint"},
 		"an expired checkpoint": {act: migrate, later: 8 * 24 * time.Hour, want: "is expired"},
-		"a fix since": {act: func(s fixture.Shop) {
+		"a fix since": {act: func(s shop) {
 			migrate(s)
-			s.Do(fsm.PutService{Spec: fixture.ShopSpec("web", "web:3")})
-			s.Succeed("web")
+			s.do(fsm.PutService{Spec: shopSpec("web", "web:3")})
+			s.succeed("web")
 		}},
 	} {
-		s := fixture.NewShop(t)
+		s := newShop(t)
 		tt.act(s)
 		got := FailureAdvice(s.View(), "shop", s.View().Stamp+tt.later.Milliseconds())
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
@@ -48,17 +47,17 @@ func TestFailureAdvice(t *testing.T) {
 }
 
 func TestProjectRollbackPlan(t *testing.T) {
-	s := fixture.NewShop(t)
+	s := newShop(t)
 	if _, err := ProjectRollback(s.View(), "shop", 0, false, 0, parseAllow); !errors.Is(err, fsm.ErrOutOfRange) {
 		t.Errorf("with one deployment: error = %v, want that there is none to return to", err)
 	}
 	request := &fsm.DeploymentRequest{ID: "second", Command: fsm.CommandApply, Atomic: true}
 	db, _ := s.View().Service("db")
 	db.Spec.Image = "db:2"
-	for _, spec := range []fsm.Spec{db.Spec, fixture.ShopSpec("web", "web:2"), fixture.ShopSpec("worker", "web:2")} {
-		s.Do(fsm.PutService{Spec: spec, Deployment: request})
+	for _, spec := range []fsm.Spec{db.Spec, shopSpec("web", "web:2"), shopSpec("worker", "web:2")} {
+		s.do(fsm.PutService{Spec: spec, Deployment: request})
 	}
-	s.Succeed("db")
+	s.succeed("db")
 	for atomic, want := range map[bool][]string{false: {"db", "web"}, true: {"web"}} {
 		p, err := ProjectRollback(s.View(), "shop", 0, atomic, 0, parseAllow)
 		var services []string
@@ -75,9 +74,9 @@ func TestProjectRollbackPlan(t *testing.T) {
 }
 
 func TestRollbackPlansAfterAMigration(t *testing.T) {
-	s := fixture.NewShop(t)
-	id := s.Checkpoint()
-	s.FailMigration(id)
+	s := newShop(t)
+	id := s.checkpoint()
+	s.failMigration(id)
 	now := s.View().Stamp
 	p, err := ProjectRollback(s.View(), "shop", 1, false, now, parseAllow)
 	if err != nil || !strings.Contains(p.DataWarning, undoCommand) {
@@ -89,7 +88,7 @@ func TestRollbackPlansAfterAMigration(t *testing.T) {
 		t.Fatalf("with data: plan = %+v, %v; want volume data of checkpoint %d, and both services", p, err, id)
 	}
 
-	s.Do(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2})
+	s.do(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2})
 	if p, err = DataRollback(s.View(), "shop", 1, nil, now, parseAllow); err != nil || !p.Idle {
 		t.Errorf("a repeat: plan = %+v, %v; want it idle", p, err)
 	}
