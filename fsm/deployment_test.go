@@ -161,6 +161,26 @@ func TestProjectRollbackRunsNoMigration(t *testing.T) {
 	c.wantResults(Good, Good, Good, Good)
 }
 
+func TestProjectRollbackStartsAServerThatOnceCompleted(t *testing.T) {
+	server := func(version int) Spec {
+		spec := shopService("api", version)
+		spec.Restart = RestartOnFailure
+		return spec
+	}
+	c := newShop(t)
+	c.apply(DeploymentRequest{}, server(1))
+	c.do(Place{Service: "api", Number: 1, Node: "n1", Port: 8900})
+	c.do(Observe{Service: "api", Number: 1, Node: "n1", Generation: 1, Phase: Stopped, Completed: true})
+	for version := 2; version <= 3; version++ {
+		c.apply(DeploymentRequest{}, server(version))
+		c.do(EndRollout{Service: "api", Revision: uint64(version), Outcome: Good})
+	}
+	c.do(c.rollBackTo(3))
+	if sv, _ := c.Service("api"); sv.Spec.Image != "api:2" || sv.Completed() {
+		t.Errorf("api has image %s and completed = %t, want api:2 to run", sv.Spec.Image, sv.Completed())
+	}
+}
+
 func TestProjectRollbackSkipsABeforeCommandThatNeverRan(t *testing.T) {
 	c := newShop(t)
 	c.apply(DeploymentRequest{}, shopWeb(2))

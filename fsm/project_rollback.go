@@ -184,9 +184,10 @@ func (d *draft) returnServices(project string, steps []RollBack, failed bool) {
 		if failed {
 			b.Reason = fmt.Sprintf("deployment %d failed", deployment.Number)
 		}
+		oneTime := to.Spec.RunOnce || to.Spec.MayComplete() && s.Completed()
 		d.rollBack(s, b, to)
 		s, _ = d.editService(b.Service)
-		d.skipMigration(s)
+		d.skipMigration(s, oneTime)
 		entry := entryOf(*s, true)
 		if failed {
 			entry, _ = d.History(project).Latest().Service(s.Name)
@@ -198,10 +199,11 @@ func (d *draft) returnServices(project string, steps []RollBack, failed bool) {
 
 // skipMigration keeps the newest revision, which a rollback has added, from running a before command or
 // running once. A one-time service still returns to its revision, so that the next apply runs it again.
-func (d *draft) skipMigration(s *Service) {
+func (d *draft) skipMigration(s *Service, oneTime bool) {
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
-	if r.SkipsBefore = len(r.Spec.Before) > 0; !s.IsOneTime() {
+	r.SkipsBefore = len(r.Spec.Before) > 0
+	if !oneTime {
 		return
 	}
 	const reason = "not run again by the rollback"
