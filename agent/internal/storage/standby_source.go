@@ -50,6 +50,7 @@ func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.C
 	}
 	v := nv.views.Committed()
 	b, _ := v.BackupRecord(c.Key)
+	_, checkpoint, awaited := v.AwaitingCheckpoint(c.Key)
 	switch run = b.Run; {
 	case run.ID != c.Move || run.From != nv.Store.Node || run.To != target:
 		return run, fmt.Errorf("%w: %q is not being copied from %s to %s", api.ErrForbidden, c.Key, nv.Store.Node, target)
@@ -61,6 +62,8 @@ func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.C
 	case run.Method == fsm.QuiesceStop && c.Final:
 		err = nv.Worker.VolumeInUse(ctx, b.SourceKey())
 	case run.Method == fsm.QuiesceStop: // it would fail the last round, after the service was stopped
+		err = nv.Worker.OneOffUses(b.SourceKey())
+	case awaited && checkpoint.BeforeRestore: // its later writes would be neither saved nor restored
 		err = nv.Worker.OneOffUses(b.SourceKey())
 	}
 	if err != nil {
