@@ -145,7 +145,7 @@ func TestApplyRefusesBeforeAnyChange(t *testing.T) {
 		"shop.yaml --checkpoint-timeout 0": "expected a duration",
 		"shop.yaml --atomic --wait 0":      "--atomic needs a duration",
 		"shop.yaml --atomic --prune":       "--prune removes",
-		"none.yaml --atomic":               "service a has none",
+		"none.yaml --atomic":               "set project, or pass -p",
 		"two.yaml --atomic":                "rolls back one project",
 	} {
 		wantRejectedWithoutChange(t, c.fakeLeader, "apply --yes -f "+args, want)

@@ -61,10 +61,7 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 	cr.assignLines(&defaults, "x-orch", "backup")
 	backup := specDraft{volume}.parent(defaults.Line, []string{"backup", ""})
 	for i := 0; i+1 < len(defaults.Content); i += 2 {
-		key, dumps := defaults.Content[i].Value, mappingValue(backup, "dump") != nil
-		requiresCheckpoint := key == "checkpoint" && cr.defaultBackup.Checkpoint == fsm.CheckpointRequired
-		impossible := key == "quiesce" && dumps || requiresCheckpoint && (dumps || v.Scope == fsm.ScopeReplica)
-		if mappingValue(backup, key) == nil && !impossible {
+		if key := defaults.Content[i].Value; mappingValue(backup, key) == nil && (key != "quiesce" || mappingValue(backup, "dump") == nil) {
 			addMappingKey(backup, key, defaults.Content[i+1])
 		}
 	}

@@ -115,27 +115,3 @@ func TestBackupKeyWithoutEffectIsReported(t *testing.T) {
 		}
 	}
 }
-
-func TestDefaultRequiresCheckpointsOnlyWhereTheyArePossible(t *testing.T) {
-	for mode, elsewhere := range map[string]string{"required": "", "off": "off"} {
-		p := readProject(t, writeProject(t, map[string]string{"compose.yaml": `
-x-orch: {backup: {checkpoint: ` + mode + `}}
-services:
-  app: {image: x, volumes: [plain:/plain, dumped:/dumped, without:/without]}
-  shard: {image: x, volumes: [each:/each]}
-volumes:
-  plain:
-  without: {x-orch: {backup: {checkpoint: off}}}
-  dumped: {x-orch: {backup: {dump: [dump]}}}
-  each: {x-orch: {scope: replica}}
-`}))
-		backups := backupsByTarget(findSpec(t, p, "app"))
-		backups["/each"] = backupsByTarget(findSpec(t, p, "shard"))["/each"]
-		wanted := map[string]string{"/plain": mode, "/without": "off", "/dumped": elsewhere, "/each": elsewhere}
-		for target, want := range wanted {
-			if got := backups[target]; got == nil || got.Checkpoint != want {
-				t.Errorf("default %s: backup of %s = %+v, want checkpoint %q", mode, target, got, want)
-			}
-		}
-	}
-}

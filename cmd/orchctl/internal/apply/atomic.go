@@ -20,10 +20,8 @@ func (a *applier) checkAtomic(specs []fsm.Spec) error {
 		return nil
 	}
 	projects := projectsOf(specs)
-	if i := slices.IndexFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }); i >= 0 {
-		return fmt.Errorf("--atomic needs a project, and service %s has none: set project, or pass -p", specs[i].Name)
-	} else if len(projects) != 1 {
-		return fmt.Errorf("--atomic rolls back one project, and the input has %d: apply each on its own", len(projects))
+	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+		return errors.New("--atomic rolls back one project, which all services must be in: set project, or pass -p")
 	}
 	ctx, cancel := a.requestContext()
 	defer cancel()

@@ -96,35 +96,27 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 }
 
 func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) error {
-	var id uint64
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	begun, err := a.client.BeginCheckpoint(ctx, d.project, request)
+	lacks := func(volume string) bool { return !slices.Contains(begun.Volumes, volume) }
+	if err != nil {
+		return err
+	} else if slices.ContainsFunc(d.checkpoint.Volumes, lacks) {
+		return errors.New("its volumes have changed")
+	}
 	fetch := func(c *api.Client, ctx context.Context) (api.CheckpointInfo, error) {
-		if id == 0 {
-			begun, err := c.BeginCheckpoint(ctx, d.project, request)
-			lacks := func(volume string) bool { return !slices.Contains(begun.Volumes, volume) }
-			if errors.Is(err, api.ErrNoLeader) || errors.Is(err, api.ErrUnknown) { // the next request replaces it
-				return api.CheckpointInfo{Reason: err.Error()}, nil
-			} else if err != nil {
-				return api.CheckpointInfo{}, err
-			} else if slices.ContainsFunc(d.checkpoint.Volumes, lacks) {
-				return api.CheckpointInfo{Status: fsm.CheckpointCanceled, Reason: "its volumes have changed"}, nil
-			}
-			id = begun.ID
-		}
-		return c.Checkpoint(ctx, d.project, id)
+		return c.Checkpoint(ctx, d.project, begun.ID)
 	}
 	// The leader cancels it after --checkpoint-timeout. This limit is for a cluster that has none.
 	limit := a.checkpointTimeout + a.Timeout
 	var last api.CheckpointInfo
-	err := await.Poll(a.cmd.Context(), a.Session, a.client, limit, fetch, func(c api.CheckpointInfo) (string, error) {
+	err = await.Poll(a.cmd.Context(), a.Session, a.client, limit, fetch, func(c api.CheckpointInfo) (string, error) {
 		switch last = c; c.Status {
-		case fsm.CheckpointCanceled:
-			return "", errors.New(c.Reason)
-		case fsm.CheckpointLost:
-			fmt.Fprintf(a.Stderr, "warning: checkpoint %s was copied, but is lost: %s\n", c.Name,
-				cmp.Or(c.Reason, "its node or repository is gone"))
-			fallthrough
+		case fsm.CheckpointCanceled, fsm.CheckpointLost:
+			return "", errors.New(cmp.Or(c.Reason, "its node or repository is gone"))
 		case fsm.CheckpointUploading, fsm.CheckpointStored:
-			d.request.Checkpoint, d.request.NoCheckpoint = id, false
+			d.request.Checkpoint, d.request.NoCheckpoint = begun.ID, false
 			return "", nil
 		}
 		// A node that has yet to learn of it calls it expired.

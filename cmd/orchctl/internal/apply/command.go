@@ -25,9 +25,8 @@ old one is drained and replaced. A revision that does not become healthy is roll
 automatically. A service whose volume allows only one writer is stopped first, and the plan
 shows when requests have to wait for that.
 
-With --atomic, the whole project is rolled back if any service fails. That restores no data.
 Before a migration or a new image on a volume, apply takes a checkpoint of the volumes that have
-a backup, which 'orchctl rollback --with-data' can return to.
+a backup. Only 'orchctl rollback --with-data' returns to it; --atomic restores no data.
 
 A renamed service is a new one. It is refused while its old self has the same volume: remove
 that with --prune or 'orchctl service rm'.
@@ -97,7 +96,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	o.source.register(cmd)
-	o.addLockFlag(cmd)
+	AddLockFlag(cmd, &o.lockTimeout)
 	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")
 	o.clash.register(cmd)
 	f.StringToStringVar(&o.useVolumes, "use-volume", nil, "After a restore of backups that name no project, choose the volume for a name in the file, as `NAME=VOLUME`")

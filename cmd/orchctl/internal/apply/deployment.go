@@ -3,7 +3,6 @@ package apply
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -26,7 +25,7 @@ type deployment struct {
 // planDeployments sets a.deployments, with the checkpoints that they need.
 func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
 	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply, Commit: a.gitCommit(in),
-		Why: fmt.Sprintf("%.*s", fsm.MaxReason, a.why), Atomic: a.atomic}
+		Why: a.why, Atomic: a.atomic}
 	for _, project := range projectsOf(specs) {
 		d := &deployment{project: project, request: request}
 		a.deployments = append(a.deployments, d)
@@ -69,14 +68,8 @@ func (a *applier) gitCommit(in compose.Input) string {
 	}
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	git := func(args ...string) string {
-		options := []string{"--no-optional-locks", "-C", filepath.Dir(in.Files[0].Name)}
-		out, _ := exec.CommandContext(ctx, "git", append(options, args...)...).Output() // a failure prints nothing
-		return strings.TrimSpace(string(out))
-	}
-	commit := git("rev-parse", "--verify", "--short", "HEAD")
-	if commit != "" && git("status", "--porcelain", "--untracked-files=no") != "" {
-		commit += "-dirty"
-	}
-	return commit
+	// Without tags, describe prints the short hash. If it fails, it prints nothing.
+	out, _ := exec.CommandContext(ctx, "git", "-C", filepath.Dir(in.Files[0].Name),
+		"describe", "--always", "--dirty", "--exclude=*").Output()
+	return strings.TrimSpace(string(out))
 }

@@ -44,30 +44,19 @@ type projectLocks struct {
 // errLockLost is the cause with which the command's context ends if another apply has taken over.
 var errLockLost = errors.New("this command has lost its lock")
 
-func (f *applyFlags) addLockFlag(cmd *cobra.Command) { AddLockFlag(cmd, &f.lockTimeout) }
-
 // AddLockFlag adds --lock-timeout to a command.
 func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
 	cmd.Flags().DurationVar(timeout, "lock-timeout", defaultLockTimeout,
 		"How long to wait for another apply or rollback of the same project (0 to fail immediately)")
 }
 
-// Confirm prompts like the session, and then checks that the lock is still held.
-type Confirm func(yes bool, question string) error
-
-// WithLock calls f while it holds the lock that an apply of the project takes.
-func WithLock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string, timeout time.Duration,
-	f func(Confirm) error) error {
+// Lock takes the lock that an apply of the project takes. As with lock, unlock must be called even after an error.
+func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string,
+	timeout time.Duration) (unlock func(error) error, err error) {
 	a := &applier{Session: session, cmd: cmd, client: c, locks: &projectLocks{id: rand.Text()}}
 	a.lockTimeout = timeout
-	err := a.waitForLocks([]string{project})
-	unlock := a.holdLocks()
-	if err == nil {
-		err = f(func(yes bool, question string) error {
-			return cmp.Or(a.Confirm(cmd, yes, question), a.confirmLocks())
-		})
-	}
-	return unlock(err)
+	err = a.waitForLocks([]string{project})
+	return a.holdLocks(), err
 }
 
 // lock waits until no other apply works on the projects of the input, and keeps their locks until unlock.

@@ -72,7 +72,7 @@ func withLockCluster(t *testing.T, level int, test func(*testing.T, *lockCluster
 func (c *lockCluster) lock(ctx context.Context, projects ...string) (*applier, func(error) error, error) {
 	a := newTestApplier(c.t, nil)
 	a.cmd.SetContext(ctx)
-	a.addLockFlag(a.cmd)
+	AddLockFlag(a.cmd, &a.lockTimeout)
 	a.Reconnect = func(_ context.Context, c *api.Client) *api.Client { return c }
 	a.client = api.NewClient("10.0.0.1:7480", &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {

@@ -81,7 +81,7 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 	}
 	f := cmd.Flags()
 	o.source.register(cmd)
-	o.addLockFlag(cmd)
+	AddLockFlag(cmd, &o.lockTimeout)
 	f.Lookup("env-file").Usage = "Read a Compose file's variables from this file; may be repeated"
 	f.DurationVar(&preview.ttl, "ttl", fsm.DefaultPreviewTTL, "Remove the preview this long after its last update")
 	f.StringVar(&preview.main, "web", "", "Service that gets the preview's URL, if several serve HTTP")

@@ -3,6 +3,7 @@ package await
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
@@ -11,7 +12,7 @@ import (
 // WithDataAdvice ends the error of a failed wait with what the failure has left in the data of the projects,
 // and how to undo that. It returns nil for nil, and adds nothing if the cluster cannot say.
 func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, err error, projects ...string) error {
-	for _, project := range projects {
+	for _, project := range slices.Compact(slices.Sorted(slices.Values(projects))) {
 		if err == nil || project == "" {
 			continue
 		}

@@ -11,7 +11,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/fsm"
 )
 
 // Invocation is what the handler of a command with a Rule works with.
@@ -74,16 +73,10 @@ func (a Invocation) ForEachService(cmd *cobra.Command, services []string,
 			if cancel(); len(services) > 1 {
 				err = NameService(name, err)
 			}
-			if errs = errors.Join(errs, err); errors.Is(err, fsm.ErrProjectConflict) && a.Project.hasAll(services) {
-				break // the project would refuse the others for the same reason
-			}
+			errs = errors.Join(errs, err)
 		}
 		return errs
 	})
-}
-
-func (p Project) hasAll(services []string) bool {
-	return !slices.ContainsFunc(services, func(name string) bool { return !p.HasService(name) })
 }
 
 // UntilFailure calls f for each stage. After an error, it names the services that it has left alone.

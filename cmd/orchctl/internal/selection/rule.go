@@ -109,13 +109,6 @@ func (r Rule) addCompletion(cmd *cobra.Command, session *cli.Session) {
 	}
 }
 
-// CompleteVolume completes a flag whose value is a volume.
-func CompleteVolume(session *cli.Session) cobra.CompletionFunc {
-	var model cobra.Command
-	Rule{Kind: Volumes, Args: AllArgs}.addCompletion(&model, session)
-	return model.ValidArgsFunction
-}
-
 func (k Kind) namesInCluster(ctx context.Context, c *api.Client) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.CompleteTimeout)
 	defer cancel()

@@ -14,11 +14,8 @@ import (
 	"orch/fsm"
 )
 
-// These match what the table of deployments shortens, unless it is wide.
-var (
-	commitHashRE = regexp.MustCompile(`^([0-9a-f]{7})[0-9a-f]+`)
-	longCellRE   = regexp.MustCompile(`(?s)^(.{31}).{2,}`)
-)
+// longCellRE matches a cell that the table of deployments shortens, unless it is wide.
+var longCellRE = regexp.MustCompile(`(?s)^(.{31}).{2,}`)
 
 func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
 	list, err := c.Deployments(ctx, a.Project.Name)
@@ -53,7 +50,7 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	when := cli.FormatTime(d.At)
 	if !wide {
 		when = cli.Age(d.At) + " ago"
-		why = longCellRE.ReplaceAllString(commitHashRE.ReplaceAllString(why, "$1"), "$1…")
+		why = longCellRE.ReplaceAllString(why, "$1…")
 		services = longCellRE.ReplaceAllString(services, "$1…")
 	}
 	what, outcome, migrated, checkpoint := d.Command, string(d.Outcome), "no", "-"

@@ -46,10 +46,7 @@ func (r projectRollback) run(ctx context.Context, c *api.Client) error {
 	// A refusal or a repeat does not wait for the lock, which a killed command may have left behind.
 	p, err := r.request(true)
 	if err == nil && !(p.Idle && r.withData) {
-		err = apply.WithLock(r.cmd, r.Session, c, r.Project.Name, r.lockTimeout, func(confirm apply.Confirm) error {
-			p, err = r.confirmAndCommit(confirm)
-			return err
-		})
+		p, err = r.confirmAndCommit()
 	}
 	if err != nil {
 		return err
@@ -75,14 +72,19 @@ func (r *projectRollback) request(dry bool) (api.ProjectRollbackPlan, error) {
 	return r.client.RollBackProject(ctx, r.Project.Name, r.ProjectRollbackRequest)
 }
 
-func (r projectRollback) confirmAndCommit(confirm apply.Confirm) (api.ProjectRollbackPlan, error) {
-	p, err := r.request(true)
+// confirmAndCommit plans again under the project's lock. The commit fails if another deployment came in between.
+func (r projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
+	unlock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
+	defer func() { err = unlock(err) }()
+	if err == nil {
+		p, err = r.request(true)
+	}
 	if err != nil || p.Idle {
 		return p, err
 	}
 	screen := cli.Session{Stdout: r.Stderr} // scripts read the result from stdout
 	_ = screen.Print(nil, func(w io.Writer) { printProjectRollback(w, p) })
-	if err := confirm(r.yes, "Roll back?"); err != nil {
+	if err := r.Confirm(r.cmd, r.yes, "Roll back?"); err != nil {
 		return p, err
 	}
 	if err := r.waitUntilStored(p.Checkpoint); err != nil {

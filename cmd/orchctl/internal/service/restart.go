@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -108,17 +107,5 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
 	})
-	waitErr := a.waitForRollouts(cmd, rollouts, wait)
-	if waitErr != nil {
-		_ = a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { // the advice is optional
-			o, err := c.Overview(ctx)
-			projects := map[string]bool{}
-			for _, name := range services {
-				projects[o.Services[name].Project] = true
-			}
-			waitErr = await.WithDataAdvice(ctx, a.Session, c, waitErr, slices.Sorted(maps.Keys(projects))...)
-			return err
-		})
-	}
-	return errors.Join(err, waitErr)
+	return errors.Join(err, a.waitForRollouts(cmd, rollouts, wait))
 }

@@ -30,10 +30,8 @@ func (a Commands) Rollback() *cobra.Command {
 successful one that differs from what runs. No migration runs, and services that were added since
 are stopped. The command shows a plan, and needs confirmation or --yes.
 
-Only --with-data restores data. It stops the project, saves the present data as a checkpoint,
-restores the first checkpoint after the deployment in --to, and starts the project again. It always
-waits (30m by default), and ends with the command that undoes it. If it is interrupted, the rollback
-continues in the cluster, and repeating the command waits for it.
+Only --with-data restores data, from the first checkpoint after that deployment. It saves the present
+data first, waits (30m by default), and prints how to undo it. If it is interrupted, repeat it.
 
 With SERVICE, roll it back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
@@ -55,7 +53,6 @@ services that still run an image that it leaves.`,
 	f.BoolVarP(&r.yes, "yes", "y", false, "Do not prompt for confirmation")
 	f.BoolVar(&r.withData, "with-data", false, "Also restore the project's volumes from a checkpoint (needs --to)")
 	f.StringArrayVar(&r.Volumes, "volume", nil, "With --with-data, restore only this volume (repeatable)")
-	cmd.RegisterFlagCompletionFunc("volume", selection.CompleteVolume(a.Session))
 	apply.AddLockFlag(cmd, &r.lockTimeout)
 	await.AddFlag(cmd, &r.wait, 0, "the rollback has finished")
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
@@ -195,8 +192,14 @@ func (a invocation) waitForRollouts(cmd *cobra.Command, rollouts []*await.Rollou
 	if wait == 0 || len(rollouts) == 0 {
 		return nil
 	}
-	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
-		return await.Revisions(cmd.Context(), a.Session, c, rollouts, wait)
+	return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+		cluster, _ := c.Overview(ctx) // only the advice needs it
+		var projects []string
+		for _, r := range rollouts {
+			projects = append(projects, cluster.Services[r.Service].Project)
+		}
+		err := await.Revisions(cmd.Context(), a.Session, c, rollouts, wait)
+		return await.WithDataAdvice(cmd.Context(), a.Session, c, err, projects...)
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/selection"
-	"orch/fsm"
 )
 
 // Stop returns 'orchctl stop'.
@@ -93,9 +92,7 @@ that it depends on. A service that has completed does not run again.`,
 			if cmd.Context().Err() != nil {
 				return errors.Join(err, errors.New("interrupted before all services were started"))
 			}
-			if err = errors.Join(err, a.startServices(cmd, services, wait)); errors.Is(err, fsm.ErrProjectConflict) {
-				break
-			}
+			err = errors.Join(err, a.startServices(cmd, services, wait))
 		}
 		return err
 	})

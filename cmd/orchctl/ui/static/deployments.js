@@ -7,7 +7,6 @@ import { load } from './resources.js';
 
 /** The state level from which a cluster records deployments. */
 const DEPLOYMENT_LEVEL = 19;
-const COMMIT_DIGITS = 7;
 /** @type {Record<string, Tone>} */
 export const OUTCOMES = { good: 'good', rolling: 'info', failed: 'bad', incomplete: 'warn' };
 
@@ -32,7 +31,7 @@ const deploymentTable = (list) => [
     ['Deployment', (d) => [h('strong', {}, d.number), ` ${d.command}`, detail(d.to && `returned to ${d.to}`)]],
     ['Outcome', (d) => [badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'), detail(d.reason && prose(d.reason))], 'text'],
     ['When', (d) => [ago(d.at), detail(d.by && `by ${d.by}`)]],
-    ['Commit or reason', (d) => [d.commit?.slice(0, COMMIT_DIGITS), d.why].filter(Boolean).join(' · ') || NONE, 'text'],
+    ['Commit or reason', (d) => [d.commit, d.why].filter(Boolean).join(' · ') || NONE, 'text'],
     ['Services', changedServices, 'text'],
     ['Migration', (d) => (d.migrated ? 'ran' : NONE)],
     ['Checkpoint', checkpointCell],
