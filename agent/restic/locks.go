@@ -54,9 +54,9 @@ func (r Repository) recordStart(pid int, args []string) (forget func()) {
 	return func() { _ = os.Remove(r.startedFile(pid)) }
 }
 
-// RemoveOwnStaleLocks removes the locks of restics that were killed on this node. No other node can
+// removeOwnStaleLocks removes the locks of restics that were killed on this node. No other node can
 // tell that they are stale, so none could delete backups until they expire.
-func (r Repository) RemoveOwnStaleLocks(ctx context.Context) {
+func (r Repository) removeOwnStaleLocks(ctx context.Context) {
 	entries, _ := os.ReadDir(filepath.Join(r.StateDir, startedDir))
 	hasEnded := func(entry os.DirEntry) bool {
 		pid, _ := strconv.Atoi(entry.Name())

@@ -54,7 +54,7 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 		in.args = slices.Insert(in.args, 1, "--force")
 		err = r.runLocking(ctx, in)
 	}
-	r.RemoveOwnStaleLocks(ctx)
+	r.removeOwnStaleLocks(ctx)
 	switch id = storedID(out.text); {
 	case errors.Is(err, errIncomplete) && id != "": // restic has stored the other files
 		if forgetErr := r.Forget(ctx, []string{id}); forgetErr != nil {

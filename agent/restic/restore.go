@@ -94,7 +94,7 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 	if _, statErr := os.Stat(filepath.Join(scratch, targetDir)); err != nil && statErr != nil && ctx.Err() == nil {
 		err = r.run(ctx, invocation{args: append(args, "--no-lock")})
 	}
-	r.RemoveOwnStaleLocks(ctx)
+	r.removeOwnStaleLocks(ctx)
 	return err
 }
 

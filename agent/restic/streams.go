@@ -44,7 +44,7 @@ func (r Repository) StoreStream(ctx context.Context, file, cluster string, s Str
 		"backup", "--json", "--quiet", "--force", "--stdin", "--stdin-filename", file, "--host", snapshotHost,
 		"--tag", strings.Join(tags, ","), "--time", s.At.UTC().Format(time.DateTime),
 	}})
-	r.RemoveOwnStaleLocks(ctx)
+	r.removeOwnStaleLocks(ctx)
 	if id = storedID(out.text); err == nil && id == "" {
 		err = errors.New("restic backup reported no snapshot")
 	}

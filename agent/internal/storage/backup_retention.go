@@ -26,11 +26,6 @@ const (
 // applyRetention runs deleteExpired, and records its result in the state.
 func (u *backupUploader) applyRetention(ctx context.Context, repository restic.Repository, repositoryID, key, newestID string) (ok bool) {
 	err := u.deleteExpired(ctx, repository, key, newestID)
-	if context.Cause(ctx) == errRetentionYields { // an interrupted restic may leave its lock
-		unlocking, cancel := withRepositoryTimeout(context.WithoutCancel(ctx))
-		defer cancel()
-		repository.RemoveOwnStaleLocks(unlocking)
-	}
 	if ctx.Err() != nil {
 		return false
 	}

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"orch/agent/internal/backoff"
 	"orch/agent/restic"
 	"orch/agent/volumes"
@@ -19,8 +17,8 @@ import (
 )
 
 const (
-	// maxUploads limits the restic processes of a node that store or delete backups. So that they wait
-	// for no other upload, the checkpoints of deployments may run as many more, and so may those of rollbacks.
+	// maxUploads limits the restic processes of a node that store or delete backups. Checkpoints may run as
+	// many more, so that they wait for no backup.
 	maxUploads = 2
 	// A failed upload is retried after firstUploadRetry, and then ever more rarely.
 	firstUploadRetry = 15 * time.Second
@@ -42,8 +40,6 @@ var (
 type backupUploader struct {
 	*Volumes
 	running sync.WaitGroup
-	// checkpointLimits has a limit for each value of fsm.Checkpoint.BeforeRestore.
-	checkpointLimits map[bool]*semaphore.Weighted
 
 	mu      sync.Mutex
 	uploads map[uploadID]*upload // those that run or wait for a retry
@@ -67,8 +63,6 @@ type upload struct {
 	// held is the ID of the copy that restic reads, and supersededAt when a newer one was first seen.
 	held         uint64
 	supersededAt time.Time
-	// stored is true once only the deletion of expired backups remains.
-	stored bool
 
 	failures, interruptions int // in a row
 	retryAt                 time.Time
@@ -76,9 +70,7 @@ type upload struct {
 
 // storeBackups returns when ctx is done and every restic has ended.
 func (nv *Volumes) storeBackups(ctx context.Context) error {
-	u := &backupUploader{Volumes: nv, uploads: map[uploadID]*upload{}, checkpointLimits: map[bool]*semaphore.Weighted{
-		false: semaphore.NewWeighted(maxUploads), true: semaphore.NewWeighted(maxUploads),
-	}}
+	u := &backupUploader{Volumes: nv, uploads: map[uploadID]*upload{}}
 	defer u.running.Wait()
 	return nv.runPeriodically(ctx, "store backups", func(ctx context.Context, v *fsm.State) error {
 		u.mu.Lock()
@@ -95,15 +87,16 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	if v.BackupRepository == nil {
 		return nil
 	}
-	free, busy := maxUploads, map[string]bool{}
+	free, freeForCheckpoints, busy := maxUploads, maxUploads, map[string]bool{}
 	for id, up := range u.uploads {
 		switch cause := up.interruption(v, id, now); {
 		case up.cancel != nil:
 			free, busy[id.key] = free-1, true
+			if id.checkpoint != 0 {
+				freeForCheckpoints--
+			}
 			if v.RepositoryReadOnly() {
 				cause = errUploadObsolete
-			} else if up.stored && retentionMustYield(v, now) {
-				cause = errRetentionYields
 			}
 			if cause != nil {
 				up.cancel(cause)
@@ -121,7 +114,8 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	}
 	for _, id := range dueCheckpoints(v, u.Store.Node) {
 		// A volume's first upload chooses its series, so no other runs beside it.
-		if record, _ := v.BackupRecord(id.key); mayStart(id) && (record.History.Series != 0 || !busy[id.key]) {
+		record, _ := v.BackupRecord(id.key)
+		if freeForCheckpoints > len(ids) && mayStart(id) && (record.History.Series != 0 || !busy[id.key]) {
 			ids, free, busy[id.key] = append(ids, id), free-1, true
 		}
 	}
@@ -212,21 +206,28 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 	if err != nil {
 		return err
 	}
-	store := u.storeBackup
-	if id.checkpoint != 0 {
-		store = u.storeCheckpoint
-	}
-	if err := store(ctx, repository, id, up); err != nil {
+	// This comes first, so that a repository that is unreachable never holds up a standby copy.
+	if err := u.checkRepositoryID(ctx, repository, sealed.ID); err != nil {
 		return err
 	}
-	u.mu.Lock()
-	up.stored = true
-	u.mu.Unlock()
-	v, key := u.views.Committed(), id.key
-	record, _ := v.BackupRecord(key)
-	if retentionMustYield(v, time.Now()) ||
-		!u.applyRetention(ctx, repository, sealed.ID, key, record.History.Newest.ID) {
-		return nil
+	snapshot, stored, err := u.storeOrFreeSpace(ctx, repository, id, up)
+	if err != nil {
+		return err
+	}
+	if id.checkpoint != 0 {
+		return u.reportCheckpoint(ctx, id, snapshot)
+	}
+	key := id.key
+	u.log.Info("stored a backup", "volume", key, "id", snapshot.ID)
+	report := fsm.ReportBackup{Key: key, Node: u.Store.Node, Repository: sealed.ID, Series: snapshot.Series,
+		Stored: stored}
+	err = u.reportStored(ctx, report, func(v *fsm.State) bool {
+		record, _ := v.BackupRecord(key)
+		return record.History.Newest.Copy >= stored.Copy
+	})
+	if err != nil || rollbackNeedsRepository(u.views.Committed()) ||
+		!u.applyRetention(ctx, repository, sealed.ID, key, snapshot.ID) {
+		return err
 	}
 	// Deleting needs an exclusive lock, which a volume never gets if each of its backups ends during
 	// that of a larger one. So the backup that ends last deletes for the others.
@@ -236,26 +237,6 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 		}
 	}
 	return nil
-}
-
-// storeBackup stores the last good copy as an ordinary backup, and reports it.
-func (u *backupUploader) storeBackup(ctx context.Context, repository restic.Repository, id uploadID, up *upload) error {
-	// This comes first, so that a repository that is unreachable never holds up a standby copy.
-	if err := u.checkRepositoryID(ctx, repository, up.repository.ID); err != nil {
-		return err
-	}
-	s, stored, err := u.storeOrFreeSpace(ctx, repository, id, up)
-	if err != nil {
-		return err
-	}
-	u.log.Info("stored a backup", "volume", id.key, "id", s.ID)
-	report := fsm.ReportBackup{
-		Key: id.key, Node: u.Store.Node, Repository: up.repository.ID, Series: s.Series, Stored: stored,
-	}
-	return u.reportStored(ctx, report, func(v *fsm.State) bool {
-		record, _ := v.BackupRecord(id.key)
-		return record.History.Newest.Copy >= stored.Copy
-	})
 }
 
 // storeCopy returns the new snapshot, and what the state is to record of it.

@@ -5,24 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"orch/agent/restic"
 	"orch/fsm"
 )
 
-const (
-	// firstCheckpointRetry is short, because a project is down while the checkpoint of its rollback is stored.
-	firstCheckpointRetry = 3 * time.Second
-	// checkpointPatience is how long a deployment's checkpoint waits for a node that deletes backups.
-	checkpointPatience = 20 * time.Second
-)
+// firstCheckpointRetry is short, because a project is down while the checkpoint of its rollback is stored.
+const firstCheckpointRetry = 3 * time.Second
 
-var (
-	errCheckpointLost  = errors.New("its standby copy was replaced or deleted before it was stored")
-	errRetentionYields = errors.New("a checkpoint needs the repository")
-)
+var errCheckpointLost = errors.New("its standby copy was replaced or deleted before it was stored")
 
 // findCheckpoint returns the checkpoint with that ID and its project's history, or zero values.
 func findCheckpoint(v *fsm.State, id uint64) (fsm.ProjectHistory, fsm.Checkpoint) {
@@ -49,44 +41,17 @@ func dueCheckpoints(v *fsm.State, node string) (ids []uploadID) {
 	return ids
 }
 
-// retentionMustYield reports whether a rollback with data or a checkpoint needs the repository, which a node locks
-// while it deletes backups. One that is stuck prevents that only for a limited time.
-func retentionMustYield(v *fsm.State, now time.Time) bool {
+// rollbackNeedsRepository reports whether a project is down until it has used the repository, which a node
+// locks while it deletes backups.
+func rollbackNeedsRepository(v *fsm.State) bool {
 	return slices.ContainsFunc(v.Histories, func(h fsm.ProjectHistory) bool {
-		return h.Rollback.Phase != "" && now.Sub(time.UnixMilli(h.Rollback.Since)) < pruneTimeout ||
-			slices.ContainsFunc(h.Checkpoints, func(c fsm.Checkpoint) bool {
-				age := now.Sub(time.UnixMilli(c.At))
-				return age >= checkpointPatience && age < maxUploadRetry &&
-					v.CheckpointStatus(h, c.ID, now.UnixMilli()) == fsm.CheckpointUploading
-			})
+		return h.Rollback.Phase != "" && h.Rollback.Phase != fsm.RollbackStarting
 	})
 }
 
-// storeCheckpoint stores one volume of a checkpoint, and reports it.
-func (u *backupUploader) storeCheckpoint(ctx context.Context, repository restic.Repository, id uploadID,
-	up *upload) error {
-	_, _, release, err := u.hold(id, up)
-	if err != nil {
-		return err
-	}
-	release = sync.OnceFunc(release)
-	defer release()
-	if up.failures > 0 { // the repository may be unreachable, which must not hold up standby copies
-		release()
-	}
+// reportCheckpoint reports that one volume of a checkpoint is stored.
+func (u *backupUploader) reportCheckpoint(ctx context.Context, id uploadID, s restic.Snapshot) error {
 	h, c := findCheckpoint(u.views.Committed(), id.checkpoint)
-	if u.checkpointLimits[c.BeforeRestore].Acquire(ctx, 1) != nil {
-		return context.Cause(ctx)
-	}
-	defer u.checkpointLimits[c.BeforeRestore].Release(1)
-	if err := u.checkRepositoryID(ctx, repository, up.repository.ID); err != nil {
-		return err
-	}
-	s, _, err := u.storeOrFreeSpace(ctx, repository, id, up)
-	if err != nil {
-		return err
-	}
-	release()
 	u.log.Info("stored a checkpoint", "volume", id.key, "checkpoint", c.ID, "id", s.ID)
 	report := fsm.ReportCheckpoint{
 		Project: h.Project, ID: c.ID, Key: id.key, Node: u.Store.Node, Backup: s.ID, Series: s.Series,

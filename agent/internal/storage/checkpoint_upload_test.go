@@ -20,7 +20,6 @@ func TestUploadPlanWithCheckpoints(t *testing.T) {
 		uploads map[uploadID]*upload
 		run     func(uploadID) *upload
 	}
-	retain := func(w world) { w.run(uploadID{key: "a"}).stored = true }
 	supersede := func(w world) {
 		up := w.run(checkpoint)
 		up.held, up.supersededAt, w.db.Standby.ID = 8, now.Add(-firstUploadGrace), 9
@@ -54,20 +53,7 @@ func TestUploadPlanWithCheckpoints(t *testing.T) {
 		"no copy waits for its slot": {want: []string{"a"}, change: supersede},
 		"a copy waits for its slot": {want: []string{"a"}, cause: errUploadTooSlow,
 			change: func(w world) { supersede(w); w.db.Run.ID = 10 }},
-		"retention continues at first": {want: []string{"db@cp-7"}, change: retain},
-		"retention yields to a checkpoint that has waited": {want: []string{"db@cp-7"}, cause: errRetentionYields,
-			change: func(w world) { retain(w); w.c.At -= checkpointPatience.Milliseconds() }},
-		"retention yields to a rollback": {want: []string{"db@cp-7"}, cause: errRetentionYields,
-			change: func(w world) {
-				retain(w)
-				w.Histories[0].Rollback = fsm.DataRollback{Phase: fsm.RollbackStopping, Since: now.UnixMilli()}
-			}},
-		"retention does not yield to what is stuck": {want: []string{"db@cp-7"},
-			change: func(w world) {
-				retain(w)
-				w.c.At -= pruneTimeout.Milliseconds()
-				w.Histories[0].Rollback = fsm.DataRollback{Phase: fsm.RollbackStopping, Since: w.c.At}
-			}},
+		"other checkpoints do": {change: func(w world) { w.run(uploadID{"a", 7}); w.run(uploadID{"b", 7}) }},
 	} {
 		standby := fsm.StandbyCopy{ID: 8, Node: "n1", ScheduledID: 5}
 		v := &fsm.State{BackupRepository: &repository, Nodes: []fsm.Node{{ID: "n1"}},
