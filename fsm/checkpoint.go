@@ -52,6 +52,9 @@ const (
 	CheckpointExpired   CheckpointStatus = "expired"
 )
 
+// Usable reports whether the checkpoint is in the repository, or on its way there.
+func (c CheckpointStatus) Usable() bool { return c == CheckpointStored || c == CheckpointUploading }
+
 // CheckpointName returns the name of the checkpoint with that ID, such as cp-4711.
 func CheckpointName(id uint64) string { return CheckpointPrefix + strconv.FormatUint(id, 10) }
 

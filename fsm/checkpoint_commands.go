@@ -82,6 +82,12 @@ func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, 
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(volumes))) {
 		c.Volumes = append(c.Volumes, CheckpointVolume{Key: key})
 	}
+	migrates := slices.ContainsFunc(d.ProjectServices(project), func(sv Service) bool {
+		return sv.Task.Phase == Running || sv.Spec.RunOnce && len(d.rows(sv.Name)) > 0
+	})
+	d.editDeployments(project, func(old *Deployment) { // half of a migration fits no code
+		old.MigratedNext = old.MigratedNext || migrates && old.NextCheckpoint == 0
+	})
 	h := d.editHistory(project)
 	kept := filter(h.Checkpoints, func(old Checkpoint) bool {
 		return !old.Canceled && d.CheckpointStatus(*h, old.ID, d.Stamp) != CheckpointExpired

@@ -136,7 +136,7 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 		return refuse("a migration ran before the next checkpoint was taken%s", alternatives)
 	case to.NextCheckpoint == 0:
 		return refuse("no checkpoint has been taken since%s", alternatives)
-	case status != CheckpointStored && status != CheckpointUploading:
+	case !status.Usable():
 		return refuse("checkpoint %s is %s%s", CheckpointName(to.NextCheckpoint), status, alternatives)
 	}
 	var covered []string

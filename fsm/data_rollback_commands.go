@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -62,6 +63,7 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	}
 	deployment := d.beginDeployment(c.Project, DeploymentRequest{Command: CommandRollback, Why: c.Why}, c.To)
 	deployment.Outcome, deployment.Undo, deployment.Volumes = Rolling, undo, next.Pending
+	deployment.AfterFailure = false
 	d.editHistory(c.Project).Rollback = next
 	d.setRollbackPhase(c.Project, next.Phase)
 	d.appendEvent(Event{Kind: "data-rollback-started", Project: c.Project, Reason: fmt.Sprintf(
@@ -103,10 +105,16 @@ func (s *State) RollbackPhaseDone(h ProjectHistory) bool {
 	return !slices.ContainsFunc(h.Rollback.Running, isStopped)
 }
 
+// RollbackSourceLost reports whether a rollback can never restore the rest of its volumes, because the cluster
+// has another repository.
+func (s *State) RollbackSourceLost(h ProjectHistory) bool {
+	return h.Rollback.Phase == RollbackRestoring && s.CheckpointStatus(h, h.Rollback.Source, s.Stamp) == CheckpointLost
+}
+
 func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 	h := d.History(c.Project)
 	r := h.Rollback
-	mayFail := !r.Replaced && r.Phase != RollbackStarting
+	mayFail := r.Phase != RollbackStarting && (!r.Replaced || d.RollbackSourceLost(h))
 	allowed := c.Failure == "" && d.RollbackPhaseDone(h) || c.Failure != "" && mayFail
 	if r.Phase == "" || r.Index != c.Index || !allowed {
 		return nil, fmt.Errorf("%w: the rollback of project %s", ErrStale, c.Project)
@@ -160,14 +168,24 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 	d.editHistory(h.Project).Rollback.Running = running
 }
 
-// giveUpDataRollback lets the services start again on data that have not been replaced.
+// giveUpDataRollback lets the services start again, unless some of their data have been replaced.
 func (d *draft) giveUpDataRollback(project, reason string) {
+	h := d.History(project)
 	d.cancelCheckpoint(project, reason)
-	d.abortRollbackRestores(d.History(project), reason)
-	d.editLatest(project).Reason = d.truncateReason(reason)
+	d.abortRollbackRestores(h, reason)
 	d.setRollbackPhase(project, RollbackStarting)
+	if h.Rollback.Replaced {
+		reason += "; the services stay stopped, because these volumes were not restored with the others: " +
+			strings.Join(h.Rollback.Pending, ", ")
+		d.editHistory(project).Rollback.Running = nil
+		deployment := d.editLatest(project)
+		deployment.Undo, deployment.MigratedNext = 0, true // nothing can return from half of a restore, or to it
+	} else {
+		reason += "; the data are unchanged"
+	}
+	d.editLatest(project).Reason = d.truncateReason(reason)
 	d.appendEvent(Event{Kind: "data-rollback-failed", Project: project, // it has a user if it was canceled
-		Reason: fmt.Sprintf("project %s keeps its data: %s", project, d.History(project).Latest().Reason)})
+		Reason: fmt.Sprintf("project %s: %s", project, d.History(project).Latest().Reason)})
 }
 
 func (d *draft) abortRollbackRestores(h ProjectHistory, reason string) {

@@ -61,7 +61,7 @@ type Deployment struct {
 	// Outcome and Reason are set if the result does not follow from Services; see Result.
 	Outcome Outcome `json:"outcome,omitempty"`
 	Reason  string  `json:"reason,omitempty"`
-	// AfterFailure marks a restart of what an unsuccessful deployment left.
+	// AfterFailure marks a restart or rollback that keeps the data of an unsuccessful deployment.
 	AfterFailure bool `json:"after_failure,omitempty"`
 
 	// To is the deployment that it returned to, as a rollback or after it had failed.
@@ -113,7 +113,7 @@ func (d Deployment) Result() Outcome {
 		return Incomplete
 	case has(Rolling):
 		return Rolling
-	case has(Replaced):
+	case has(Replaced) && d.Undo == 0: // restored data stay, whatever follows
 		return Replaced
 	}
 	return Good
@@ -128,9 +128,10 @@ func (d Deployment) Service(name string) (DeployedService, bool) {
 }
 
 // IsContinuedBy reports whether a command that changes these services repeats d, which was interrupted.
+// One that has needed a checkpoint of its own does not.
 func (d Deployment) IsContinuedBy(r DeploymentRequest, services []string) bool {
 	return len(services) > 0 && d.Request.Command == r.Command && d.Request.Commit == truncate(r.Commit) &&
-		d.Result() == Incomplete &&
+		d.Result() == Incomplete && r.Checkpoint == 0 &&
 		!slices.ContainsFunc(services, func(name string) bool { return !slices.Contains(d.Request.Remaining, name) })
 }
 

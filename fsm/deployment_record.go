@@ -85,7 +85,7 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 	}
 	h.linkCheckpoint(r.Checkpoint, len(h.Deployments))
 	next := Deployment{Number: last.Number + 1, Index: d.index, At: d.Stamp, By: d.by, Request: r, To: to}
-	next.AfterFailure = r.Command == CommandRestart &&
+	next.AfterFailure = r.Command != CommandApply &&
 		(last.AfterFailure || last.Result() != Good && last.Result() != Rolling)
 	for _, sv := range d.ProjectServices(project) {
 		if !sv.Removing && !sv.StartPending {

@@ -56,7 +56,7 @@ func deploymentSnapshot() *State {
 		Rollback: DataRollback{Phase: RollbackRestoring, Since: 3000, Index: 8, Source: 6, Pending: []string{"a"},
 			Replaced: true, Running: []string{"db"}},
 	}
-	revision := Revision{Number: 1, Build: 1, Spec: spec, SkipsBefore: true}
+	revision := Revision{Number: 1, Build: 1, Spec: spec, SkipsBefore: true, DataRestored: true}
 	run := StandbyRun{ID: 9, From: "n1", To: "n3", Method: QuiescePause, Phase: StandbyCopying, ForCheckpoint: true}
 	return &State{Level: DeploymentLevel, Applied: 9, Projects: []Project{{Name: "shop"}},
 		Services:  []Service{{Name: "db", Spec: spec, Revisions: []Revision{revision}}},

@@ -103,18 +103,33 @@ func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
 // differs from what runs. While a rollback is rolling out, it is that one's, so that a repeat does not undo it.
 func (s *State) DefaultRollback(project string) (Deployment, error) {
 	h := s.History(project)
-	if last := h.Latest(); last.To != 0 && last.Result() == Rolling {
+	if last := h.Latest(); last.Undo == 0 && last.To != 0 && last.Result() == Rolling {
 		return h.Deployment(last.To)
 	}
 	d := h.last(func(d Deployment) bool {
 		steps, err := s.RollbackSteps(project, d)
-		return d.isRollbackCandidate() && (err != nil || !steps.Idle())
+		return d.isRollbackCandidate() && h.CheckDataKept(d.Number) == nil && (err != nil || !steps.Idle())
 	})
 	if d.Number == 0 {
 		return d, fmt.Errorf("%w: project %s has no successful deployment that differs from what runs; "+
 			"'orchctl history -p %[2]s' lists those for --to", ErrOutOfRange, project)
 	}
 	return d, nil
+}
+
+// CheckDataKept refuses a rollback without data to a deployment whose data a rollback has set aside.
+func (h ProjectHistory) CheckDataKept(number uint64) error {
+	origin := h.Latest().Number // the data descend from those of this deployment
+	for _, d := range slices.Backward(h.Deployments) {
+		if d.Undo == 0 || d.Reason != "" || d.Number > origin || d.Number <= number {
+			continue
+		}
+		if origin = d.To; origin < number {
+			return fmt.Errorf("%w: deployment %d has set aside the data of deployment %d: add --with-data, "+
+				"or apply that one's file so that its migrations run", ErrOutOfRange, d.Number, number)
+		}
+	}
+	return nil
 }
 
 // AtomicRollback returns the deployment that a failed 'apply --atomic' returns to. It skips earlier attempts
@@ -139,7 +154,7 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	to, err := h.Deployment(c.To)
-	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err); err != nil {
+	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err, h.CheckDataKept(c.To)); err != nil {
 		return nil, err
 	}
 	steps, err := d.RollbackSteps(c.Project, to)
@@ -188,6 +203,7 @@ func (d *draft) returnServices(project string, steps []RollBack, failed bool) {
 		d.rollBack(s, b, to)
 		s, _ = d.editService(b.Service)
 		d.skipMigration(s, oneTime)
+		s.Revisions[len(s.Revisions)-1].DataRestored = deployment.Undo != 0
 		entry := entryOf(*s, true)
 		if failed {
 			entry, _ = d.History(project).Latest().Service(s.Name)

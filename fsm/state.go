@@ -234,6 +234,8 @@ type Revision struct {
 	Marks SpecMarks   `json:"marks,omitzero" level:"19"`
 	// SkipsBefore is set by the rollback of a project, which never runs the before command.
 	SkipsBefore bool `json:"skips_before,omitempty" level:"19"`
+	// DataRestored is set by a rollback with data. The earlier revisions may not fit those data.
+	DataRestored bool `json:"data_restored,omitempty" level:"19"`
 }
 
 // Bucket holds the request statistics of one second.

@@ -124,11 +124,12 @@ func (sv Service) Newest() Revision {
 	return sv.Revisions[len(sv.Revisions)-1]
 }
 
-// LastGood returns the latest successfully rolled out revision before the newest one.
+// LastGood returns the latest successfully rolled out revision before the newest one. The revision of a
+// rollback with data counts as one, and hides those before it.
 func (sv Service) LastGood() (Revision, bool) {
-	for i := len(sv.Revisions) - 2; i >= 0; i-- {
-		if sv.Revisions[i].Outcome == Good {
-			return sv.Revisions[i], true
+	for i := len(sv.Revisions) - 2; i >= 0 && !sv.Newest().DataRestored; i-- {
+		if r := sv.Revisions[i]; r.Outcome == Good || r.DataRestored {
+			return r, true
 		}
 	}
 	return Revision{}, false
@@ -141,9 +142,9 @@ func (sv Service) BuildWasGood(build uint64) bool {
 }
 
 // RollbackTarget returns the default target of a manual rollback: the latest good revision that
-// differs from the current one.
+// differs from the current one, since the last rollback with data.
 func (sv Service) RollbackTarget() (Revision, bool) {
-	for i := len(sv.Revisions) - 2; i >= 0; i-- {
+	for i := len(sv.Revisions) - 2; i >= 0 && !sv.Revisions[i+1].DataRestored; i-- {
 		if r := sv.Revisions[i]; r.Outcome == Good && (r.Build != sv.Newest().Build || !sameSpec(r.Spec, sv.Spec)) {
 			return r, true
 		}

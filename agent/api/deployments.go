@@ -119,7 +119,9 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 	v, project := s.wholeView(), r.PathValue("name")
 	p := plan.Checkpoint(v, project, req.Modes)
 	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit}
-	if last := v.History(project).Latest(); last.IsContinuedBy(apply, req.Services) {
+	last := v.History(project).Latest()
+	status := v.CheckpointStatus(v.History(project), last.Request.Checkpoint, s.now())
+	if last.IsContinuedBy(apply, req.Services) && status.Usable() {
 		p = CheckpointPlan{Volumes: []string{}, Continues: last.Number}
 	}
 	if req.Dry || len(p.Volumes) == 0 {

@@ -32,7 +32,10 @@ func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
 
 // checkpointWaits reports whether a checkpoint needs a copy of a volume now.
 func checkpointWaits(v *fsm.State, key string, now int64) bool {
-	_, c, awaits := v.AwaitingCheckpoint(key)
+	project, c, awaits := v.AwaitingCheckpoint(key)
+	if awaits && !c.BeforeRestore && overwritesCheckpoint(v, project, key) {
+		return false
+	}
 	return awaits && now < c.Deadline && (c.Failure.Count == 0 || now-c.Failure.At >= minStandbyRetry.Milliseconds())
 }
 
@@ -41,5 +44,16 @@ func backupWaits(v *fsm.State, group []string, to string, now int64) bool {
 	return slices.ContainsFunc(group, func(key string) bool {
 		b, _ := v.BackupRecord(key)
 		return b.CopyFailure.Count > 0 || standbyDueAt(v, key, to) <= now
+	})
+}
+
+// overwritesCheckpoint reports whether the next copy of a volume gets the directory of a checkpoint that is not
+// stored yet. After failed attempts, that one may be the last from before their migration.
+func overwritesCheckpoint(v *fsm.State, project, key string) bool {
+	b, _ := v.BackupRecord(key)
+	return slices.ContainsFunc(v.History(project).Checkpoints, func(c fsm.Checkpoint) bool {
+		saved, _ := c.Volume(key)
+		return v.CheckpointStatus(v.History(project), c.ID, v.Stamp) == fsm.CheckpointUploading && saved.Backup == "" &&
+			saved.Copy.Node == b.Standby.Node && saved.Copy.Slot != b.Standby.Slot
 	})
 }

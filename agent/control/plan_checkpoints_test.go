@@ -40,6 +40,14 @@ func TestPlanStandbyForCheckpoints(t *testing.T) {
 		{"timeout without the owner", func(f *planFixture) { begin(f); f.setDead(f.volume().Node); f.wait(timeout) },
 			[]string{"cancel: it was not copied within 20s: volume db is on OWNER, which is down"}},
 		{"no timeout once it is copied", func(f *planFixture) { begin(f); f.finishCopy(); f.wait(timeout) }, nil},
+		{"a third does not overwrite the first before that is stored", func(f *planFixture) {
+			for _, request := range []string{"first", "second"} {
+				f.must(fsm.BeginCheckpoint{Project: modelProject, Request: request, Volumes: []string{modelDB},
+					Timeout: fsm.Duration(timeout)})
+				f.finishCopy()
+			}
+			begin(f)
+		}, nil},
 		{"the next backup is not earlier", func(f *planFixture) { begin(f); f.finishCopy(); f.now = due - 1 }, nil},
 		{"nor later", func(f *planFixture) { begin(f); f.finishCopy(); f.now = due }, []string{"ordinary copy"}},
 		{"nor later after a failure", func(f *planFixture) { f.now = due - 1; begin(f); f.failCopy(); f.now = due },

@@ -98,13 +98,16 @@ func rollbackRestores(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Act
 	return plan
 }
 
-// rollbackFailure returns why a rollback is given up, or "". That is possible until it has replaced data.
+// rollbackFailure returns why a rollback is given up, or "". Once it has replaced data, it keeps trying while it can.
 func rollbackFailure(v *fsm.State, h fsm.ProjectHistory, now int64) string {
 	r := h.Rollback
 	if r.Phase == fsm.RollbackSaving {
 		if reason := saveFailure(v, h, now); reason != "" {
 			return "the present data could not be saved: " + reason
 		}
+	}
+	if v.RollbackSourceLost(h) {
+		return "the backup repository was replaced"
 	}
 	for _, key := range r.Pending {
 		last, _ := v.LastRestore(key)

@@ -108,13 +108,6 @@ func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 		return fsm.Revision{}, false
 	}
 	if r, ok := sv.LastGood(); ok {
-		// A user may have returned from it to an earlier good build since, and may have restored that one's data.
-		for _, later := range slices.Backward(sv.Revisions) {
-			if later.Number > r.Number && later.Outcome == fsm.Replaced && later.From != 0 &&
-				later.Build != r.Build && sv.BuildWasGood(later.Build) {
-				return later, !runsToCompletion(sv, later)
-			}
-		}
 		return r, !runsToCompletion(sv, r)
 	}
 	for _, r := range slices.Backward(sv.Revisions) {

@@ -63,8 +63,8 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 	case e.Kind == "rolled-back" && e.By == "orchd":
 		return typeFailure, failedUpdate(e.Service, " and is rolled back ")
 	case e.Kind == "data-rollback-failed" && e.By == "":
-		return typeFailure, Problem{Key: "rollback:" + e.Project, Summary: "a rollback with data failed, and ",
-			Advice: fmt.Sprintf("its services start again as they were; see 'orchctl history -p %s'", e.Project)}
+		return typeFailure, Problem{Key: "rollback:" + e.Project, Summary: "a rollback with data failed in ",
+			Advice: fmt.Sprintf("see 'orchctl history -p %s'", e.Project)}
 	case e.Kind == "reboot-stopped" && cause.Code != fsm.CauseRequested:
 		return typeFailure, Problem{Key: "reboot", Summary: "the reboot stopped at node " + e.Node + ": ", Advice: "see 'orchctl status'"}
 	case e.Kind == "job-failed":

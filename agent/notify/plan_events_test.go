@@ -57,7 +57,7 @@ func TestDataRollbackThatIsGivenUpIsAFailureUnlessCanceled(t *testing.T) {
 		if err != nil || len(v.Events) != 1 {
 			t.Fatalf("events after %T = %+v, %v; want one", c, v.Events, err)
 		}
-		const want = "a rollback with data failed, and project shop keeps its data: no space"
+		const want = "a rollback with data failed in project shop: no space; the data are unchanged"
 		got := lastNotices(*v)
 		reported := len(got) == 1 && got[0].Type == typeFailure && got[0].Summary == want
 		if canceled && len(got) != 0 || !canceled && !reported {

@@ -222,7 +222,7 @@ func TestUnfinishedRollbackWithData(t *testing.T) {
 		c.advance("node n2 is down")
 		c.advance("")
 		_, err := result()
-		wantError(t, err, "given up, and the data are unchanged: node n2 is down")
+		wantError(t, err, "given up: node n2 is down; the data are unchanged")
 	})
 	t.Run("is canceled", func(t *testing.T) {
 		c, waitForPoll := begin(t)

@@ -21,7 +21,7 @@ type CheckpointPlan struct {
 	Skipped []SkippedVolume `json:"skipped,omitempty"`
 	// Required is set if one of Volumes has checkpoint: required.
 	Required bool `json:"required,omitempty"`
-	// Continues is the interrupted deployment that the apply continues. It then takes no checkpoint.
+	// Continues is the interrupted deployment that the apply continues. That one has the checkpoint.
 	Continues uint64 `json:"continues,omitempty"`
 }
 

@@ -101,14 +101,15 @@ func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) 
 // dataRemedy says how to get the data of a deployment back.
 func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64) string {
 	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
-	missing := "there is no checkpoint from before"
-	if c != nil && (c.Status == fsm.CheckpointStored || c.Status == fsm.CheckpointUploading) {
-		return fmt.Sprintf("'%s' returns to the checkpoint from %s ago",
-			v.DataRollbackCommand(h.Project, to.Number, nil), FormatAge(time.Duration(c.Age)))
-	} else if c != nil {
-		missing = "the checkpoint from before is " + string(c.Status)
+	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE', or restore a backup"
+	switch {
+	case c == nil || to.MigratedNext:
+		return "there is no checkpoint from before" + otherwise
+	case !c.Status.Usable():
+		return "the checkpoint from before is " + string(c.Status) + otherwise
 	}
-	return missing + ": reverse the change with 'orchctl run --revision N SERVICE', or restore a backup"
+	return fmt.Sprintf("'%s' returns to the checkpoint from %s ago",
+		v.DataRollbackCommand(h.Project, to.Number, nil), FormatAge(time.Duration(c.Age)))
 }
 
 // RollbackProgress says what a project's unfinished rollback with data waits for, or returns "".

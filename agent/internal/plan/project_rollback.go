@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -47,7 +48,7 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	} else if number == 0 {
 		to, err = v.DefaultRollback(project)
 	}
-	if err != nil {
+	if err = cmp.Or(err, h.CheckDataKept(to.Number)); err != nil {
 		return p, err
 	}
 	if p, err = planServices(v, h, to, parse); atomic {

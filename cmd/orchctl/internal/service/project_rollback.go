@@ -179,7 +179,7 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	if d.Reason != "" && d.To != p.To { // the command is the undo of a rollback that has replaced no data
 		result = fmt.Sprintf("the rollback of project %s has ended, and its data are unchanged", p.Project)
 	} else if d.Reason != "" && err == nil {
-		return fmt.Errorf("the rollback was given up, and the data are unchanged: %s", d.Reason)
+		return fmt.Errorf("the rollback was given up: %s", d.Reason)
 	}
 	for _, name := range slices.Concat(p.Running, p.Start) {
 		if err != nil || unchanged || slices.Contains(d.Dropped, name) {
