@@ -105,7 +105,12 @@ func TestUpgradeKeepsComposeProject(t *testing.T) {
 func TestUpgradeFromFourthRelease(t *testing.T) {
 	p := deployWithRelease(t, fourthRelease)
 	p.upgradeFirstNode()
+	for i, remedy := range []string{"upgrade", "version of orchd"} { // the new node, and the old one
+		expectRejected(t, p.ctx, p.cluster.Nodes[i], remedy, "history", "-p", "shop")
+		expectRejected(t, p.ctx, p.cluster.Nodes[i], remedy, "rollback", "-p", "shop", "--yes")
+	}
 	p.finishUpgrade()
+	p.eventually(`"command": "upgrade"`, "history", "-p", "shop", "-o", "json")
 	p.expect(p.first, "nothing changes", p.apply...)
 	p.applyAsReleased()
 
