@@ -187,6 +187,7 @@ test-watchdog: ## Kill, stop and cut off the owner of a volume on three machines
 test-setup: ## Install, extend and upgrade a cluster on bare machines over ssh
 test-isolation: ## Run one Compose file as production and staging on three machines, and try to cross over
 test-previews: ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader
+test-rollback: ## Undo a failed migration of a Django shop on three machines, and kill orchctl and the leader meanwhile
 test-reboot: ## Reboot three machines one at a time under load
 test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and check their output
 test-postgres: ## Update deploy/postgres on three nodes, add databases, and recover them in new clusters; needs root
@@ -198,7 +199,8 @@ test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qem
 chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
 
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
-	test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres chaos-backups test-recovery test-vm chaos
+	test-rollback test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres chaos-backups test-recovery \
+	test-vm chaos
 .PHONY: $(PROOF_TARGETS)
 $(PROOF_TARGETS): release-runner
 	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))
@@ -246,7 +248,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 	@$(GO) run ./scripts/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-isolation bench-logs bench-previews bench-proxy bench-wireguard simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-wireguard simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -277,6 +279,9 @@ bench-volumes: ## Compare copying a volume with rsync -a (ARGS='-memory-files 10
 
 bench-freeze: ## Measure how long a standby copy of 1 GiB pauses its container; needs root
 	BENCH_FREEZE=1 $(GO_TEST) -count=1 -v -timeout 20m -run '^TestMeasureFreeze$$' ./scripts/e2e
+
+bench-checkpoints: ## Measure what a checkpoint of 1 GiB adds to an apply, and a rollback with data; needs root and restic
+	@BENCH_CHECKPOINTS=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestCheckpointCost$$' ./scripts/e2e
 
 bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (ARGS='-loads small -rounds 5')
 	@$(GO) run ./scripts/bench/proxy $(ARGS)
