@@ -59,6 +59,7 @@ func (p PutService) put(d *draft) (any, error) {
 	}
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
+	same = same && !d.StoppedByRollback(old)
 	if !old.Removing && same || p.IfAbsent {
 		return nil, nil
 	}

@@ -94,7 +94,7 @@ func (s *State) NextDataRollback(project string, to uint64, volumes []string) (n
 	partial := current.Phase == "" && len(without(s.deployedVolumes(target), last.Volumes...)) > 0
 	repeats := last.Undo != 0 && last.To == to && (len(volumes) == 0 && !partial || slices.Equal(volumes, last.Volumes))
 	switch {
-	case err != nil, repeats && !canceled, canceled && last.Undo == to:
+	case err != nil, repeats && (!canceled || current.Phase != ""), canceled && last.Undo == to:
 		return next, err
 	case current.Phase != "" && last.Undo != to:
 		return next, s.CheckNoDataRollback(project)
@@ -133,7 +133,7 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 	case to.MigratedNext && to.NextCheckpoint != 0:
 		return refuse("a migration ran for its code only after the next checkpoint was taken%s", alternatives)
 	case to.MigratedNext:
-		return refuse("a migration ran before the next checkpoint was taken%s", alternatives)
+		return refuse("a migration ran with no checkpoint before it%s", alternatives)
 	case to.NextCheckpoint == 0:
 		return refuse("no checkpoint has been taken since%s", alternatives)
 	case !status.Usable():

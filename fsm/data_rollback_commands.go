@@ -63,7 +63,6 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	}
 	deployment := d.beginDeployment(c.Project, DeploymentRequest{Command: CommandRollback, Why: c.Why}, c.To)
 	deployment.Outcome, deployment.Undo, deployment.Volumes = Rolling, undo, next.Pending
-	deployment.AfterFailure = false
 	d.editHistory(c.Project).Rollback = next
 	d.setRollbackPhase(c.Project, next.Phase)
 	d.appendEvent(Event{Kind: "data-rollback-started", Project: c.Project, Reason: fmt.Sprintf(
@@ -147,7 +146,15 @@ func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 func (d *draft) returnToRestoredData(h ProjectHistory) {
 	to, _ := h.Deployment(h.Latest().To)
 	steps, _ := d.RollbackSteps(h.Project, to) // they were checked at the start, and there is no other way now
-	d.returnServices(h.Project, steps.Return, false)
+	// Each service gets a revision, so that its outcome shows whether it works with these data.
+	var all []RollBack
+	for _, entry := range to.Services {
+		sv, _ := d.Service(entry.Name)
+		if slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Number == entry.Revision }) {
+			all = append(all, RollBack{Service: sv.Name, Left: sv.Newest().Number, To: entry.Revision})
+		}
+	}
+	d.returnServices(h.Project, all, false)
 	running := slices.Concat(h.Rollback.Running, without(steps.Start, h.Rollback.Running...))
 	for _, sv := range d.ProjectServices(h.Project) {
 		if _, listed := to.Service(sv.Name); listed || sv.Removing {

@@ -31,6 +31,28 @@ func TestRollbackWithoutDataDoesNotReturnToCodeWhoseDataWereSetAside(t *testing.
 	c.wantRunning("db:1", "web:2")
 }
 
+func TestRollbackWithDataAlsoHidesTheRevisionsOfAServiceThatItLeaves(t *testing.T) {
+	c := newShop(t)
+	c.deploy(c.checkpoint("db"), shopWeb(2))
+	c.do(c.rollBackTo(1))
+	c.rollOut()
+	c.do(c.withDataTo(1))
+	c.settle()
+	if r, ok := c.service("web").RollbackTarget(); ok {
+		t.Errorf("web would return to revision %d, want none", r.Number)
+	}
+}
+
+func TestServiceThatARollbackHasStoppedStartsWithADeployment(t *testing.T) {
+	c := newShop(t)
+	c.deploy(DeploymentRequest{}, shopSeed(1))
+	c.do(c.rollBackTo(1))
+	c.apply(DeploymentRequest{}, shopSeed(1))
+	if entry, _ := c.latest().Service("seed"); c.latest().Number != 4 || !entry.Changed {
+		t.Errorf("latest = %+v, want deployment 4, which changes seed", c.latest())
+	}
+}
+
 func TestUpdateRightAfterARollbackWithDataFallsBackToThatRollback(t *testing.T) {
 	c := rolledBackWithData(t)
 	if r, ok := c.service("web").LastGood(); ok {

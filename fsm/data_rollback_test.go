@@ -208,7 +208,7 @@ func TestMigrationsRunAgainAfterTheirDataWereRolledBack(t *testing.T) {
 		c.rollOut()
 		c.wantRunning("admin:1", "db:1", "seed:1", "web:2")
 		if d := c.latest(); d.Result() != Good ||
-			slices.ContainsFunc(d.Services, func(s DeployedService) bool { return s.Stopped }) {
+			slices.ContainsFunc(d.Services, func(s DeployedService) bool { return s.Stopped && s.Name != "cache" }) {
 			t.Errorf("latest = %+v, want a successful one", d)
 		}
 	}

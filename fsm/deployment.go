@@ -113,7 +113,7 @@ func (d Deployment) Result() Outcome {
 		return Incomplete
 	case has(Rolling):
 		return Rolling
-	case has(Replaced) && d.Undo == 0: // restored data stay, whatever follows
+	case has(Replaced):
 		return Replaced
 	}
 	return Good
@@ -172,7 +172,10 @@ func (h ProjectHistory) Deployment(number uint64) (Deployment, error) {
 
 // LastSuccessful returns the deployment that the failed attempts since would be undone to, or the zero value.
 func (h ProjectHistory) LastSuccessful() Deployment {
-	return h.last(func(d Deployment) bool { return d.Result() == Good && !d.AfterFailure })
+	return h.last(func(d Deployment) bool {
+		restoredData := d.Undo != 0 && d.Outcome == ""
+		return restoredData || d.Result() == Good && !d.AfterFailure
+	})
 }
 
 // isRollbackCandidate reports whether a rollback may choose d by itself.

@@ -233,6 +233,14 @@ func (d *draft) skipMigration(s *Service, oneTime bool) {
 	d.setOutcome(r, Good, CauseOther, reason)
 }
 
+// StoppedByRollback reports whether a rollback has stopped a service that was added since. Applying it is then a
+// change even if its spec is the same, so that it starts as part of a deployment.
+func (s *State) StoppedByRollback(sv Service) bool {
+	last := s.History(sv.Spec.Project).Latest()
+	_, listed := last.Service(sv.Name)
+	return sv.StartPending && last.Number != 0 && !listed
+}
+
 // stopAdded stops a service that was added after the deployment that a rollback returns to. The next apply of
 // a file that has it starts it again.
 func (d *draft) stopAdded(project, service string) {

@@ -124,6 +124,9 @@ func (g *historyGenerator) addDeployments() {
 		if g.IntN(2) == 0 {
 			g.addVerb("rollback-data", "undo")
 			g.addRollbackPhases()
+		} else if g.IntN(2) == 0 { // the last phase is short
+			g.steps = append(g.steps, "rollback-data undo", "until finishrestore", "until advancedatarollback",
+				"rollback-data undo", "wait 20s")
 		}
 	}
 }

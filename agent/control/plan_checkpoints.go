@@ -20,6 +20,8 @@ func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
 		for _, volume := range c.Volumes {
 			if _, err := v.StandbySource(volume.Key); err != nil && volume.Copy.ID == 0 {
 				cause = refusalText(err)
+			} else if volume.Copy.ID == 0 && overwritesCheckpoint(v, h.Project, volume.Key) {
+				cause = "an earlier checkpoint has yet to be stored in the repository"
 			}
 		}
 		if cause != "" {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// rollbackPatience is how long a rollback with data waits for the order of depends_on, for its services
-	// to become healthy, or for a volume or node that it needs to save the present.
+	// rollbackPatience is how long a rollback with data waits for the order of depends_on, or for a volume
+	// or node that it needs to save the present.
 	rollbackPatience = 2 * time.Minute
 	// maxRollbackFailures is the number of failed copies, uploads or restores after which a rollback that
 	// has replaced no data is given up.
@@ -28,9 +28,8 @@ func planDataRollbacks(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		late := now-r.Since >= rollbackPatience.Milliseconds()
-		serving := !slices.ContainsFunc(r.Running, func(name string) bool { return !hasStarted(v, name) })
 		advance := fsm.AdvanceDataRollback{Project: h.Project, Index: r.Index}
-		if v.RollbackPhaseDone(h) && (r.Phase != fsm.RollbackStarting || serving || late) {
+		if v.RollbackPhaseDone(h) {
 			plan = append(plan, Action{advance, "the rollback has finished " + string(r.Phase)})
 		} else if advance.Failure = rollbackFailure(v, h, now); advance.Failure != "" {
 			plan = append(plan, Action{advance, advance.Failure})

@@ -84,7 +84,7 @@ func TestApplyIsOneDeploymentWithItsCommit(t *testing.T) {
 	git("add shop.yaml")
 	git("commit -m release")
 	head := git("rev-parse --short HEAD")
-	wantOutput(t, "apply -f shop.yaml -y --why fix", "checkpoint: none of data before the migration (it needs a backup")
+	wantOutput(t, "apply -f shop.yaml -y --why fix", "checkpoint: none for data before the migration (it needs a backup")
 	if d := c.latestDeployment(); d.Number != 2 || d.Request.Commit != head || d.Request.Why != "fix" ||
 		d.Result() != fsm.Rolling {
 		t.Errorf("deployment = %+v, want number 2 of commit %s, with all its changes", d, head)
@@ -126,7 +126,7 @@ func TestCheckpointThatIsNotMade(t *testing.T) {
 			} else if wantError(t, err, "the disk is full", "--no-checkpoint"); c.latestDeployment().Number != 1 {
 				t.Fatal("a service has changed without its required checkpoint")
 			} else {
-				wantOutput(t, "apply -f shop.yaml --yes --no-checkpoint", "checkpoint: none of data (--no-checkpoint)")
+				wantOutput(t, "apply -f shop.yaml --yes --no-checkpoint", "checkpoint: none for data (--no-checkpoint)")
 			}
 			if d := c.latestDeployment(); d.Number != 2 || !d.Request.NoCheckpoint {
 				t.Errorf("deployment = %+v, want number 2 without a checkpoint", d)
@@ -175,6 +175,7 @@ func TestAtomicRollsBackAndSaysWhatStayed(t *testing.T) {
 	c.endRollouts(fsm.Good, "worker")
 	c.endRollouts(fsm.Failed, "web")
 	c.waitForRevision("worker", 3)
+	c.commit(fsm.Observe{Node: "n1", Service: "seed", Number: 1, Generation: 1, Phase: fsm.Stopped, Completed: true})
 	c.endRollouts(fsm.Good, "worker", "web")
 	_, err := result()
 	wantError(t, err, "service web: revision 2 failed", "project shop was rolled back to deployment 1", "them: seed")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/scripts/testcluster"
 	"orch/scripts/testutil"
 )
 
@@ -66,7 +67,14 @@ func TestFailedMigrationIsUndone(t *testing.T) {
 	}
 	c.wantOutput("get -p shop worker", "VERSION: one")
 	c.wantNotes("web", "before", "migrated")
-	c.addNote("web", "after")
+	command := make(chan string, 1)
+	go func(node *testcluster.Node) {
+		out, err := node.Ctl(c.ctx, "run", "-p", "shop", "web", "--", "/notes", "hold", "after")
+		command <- fmt.Sprint(out, err)
+	}(c.via)
+	testutil.WaitFor(t, "the command has added its note", func() bool {
+		return strings.Contains(c.ctl("exec", "-p", "shop", "web", "--", "/notes", "list"), "after")
+	})
 	failed := c.deployments()[0]
 	if failed.Number != 2 || failed.Outcome != "failed" || !failed.Migrated || failed.Checkpoint.Name == "" {
 		t.Fatalf("the latest deployment = %+v, want number 2, failed, with a migration and a checkpoint", failed)
@@ -75,6 +83,9 @@ func TestFailedMigrationIsUndone(t *testing.T) {
 
 	c.via = c.Nodes[1]
 	undo := c.runPrintedRollback(out)
+	if out := <-command; !strings.Contains(out, "the command was stopped, because") {
+		t.Errorf("orchctl run printed %q, want that the rollback has stopped it", out)
+	}
 	c.wantNotes("web", "before")
 	c.addNote("web", "again")
 	c.runPrintedRollback(out)
@@ -110,6 +121,7 @@ func (c *volumeCluster) runPrintedRollback(text string) string {
 	command := found[len(found)-1][1]
 	out := c.ctl(strings.Fields(command + " --yes")...)
 	c.t.Logf("orchctl %s\n%s", command, out)
+	testutil.WaitFor(c.t, "the rollback is good", func() bool { return c.deployments()[0].Outcome == "good" })
 	return out
 }
 

@@ -139,9 +139,10 @@ func (s *rollbackScenario) finishRollback(command string, want schema) (undo str
 	out := s.output(s.via, command)
 	s.t.Logf("%s:\n%s\n%s", s.via.Name, command, out)
 	latest := s.deployments()[0]
-	if latest.Outcome != "good" || latest.Progress != "" {
+	if latest.Progress != "" {
 		s.t.Fatalf("the latest deployment = %+v, want a finished rollback", latest)
 	}
+	testutil.WaitFor(s.t, "the rollback is good", func() bool { return s.deployments()[0].Outcome == "good" })
 	s.checkOrders(want)
 	if want == oldSchema {
 		s.waitForOrders()

@@ -103,11 +103,24 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	}
 	e.OneOffs.count(sv.SpecOf(row))
 	defer e.OneOffs.count(sv.SpecOf(row))
-	return e.Worker.RunOneOff(ctx, row, req.Command, func(spec worker.Spec) (int, error) {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	go func() { // its later writes would be neither saved nor restored
+		_ = e.Views.WaitFor(ctx, func(v *fsm.State) bool { return v.CheckNoDataRollback(sv.Spec.Project) != nil })
+		stop(errRolledBack)
+	}()
+	code, err := e.Worker.RunOneOff(ctx, row, req.Command, func(spec worker.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(ctx, spec)
 	})
+	if context.Cause(ctx) == errRolledBack {
+		err = errRolledBack
+	}
+	return code, err
 }
+
+var errRolledBack = fmt.Errorf("%w: the command was stopped, because its project is being rolled back with its data",
+	fsm.ErrProjectConflict)
 
 // execTarget returns the requested row, or the first healthy one. A one-off container may also be
 // modelled on a row that is not running.

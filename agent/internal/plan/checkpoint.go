@@ -21,6 +21,8 @@ type CheckpointPlan struct {
 	Skipped []SkippedVolume `json:"skipped,omitempty"`
 	// Required is set if one of Volumes has checkpoint: required.
 	Required bool `json:"required,omitempty"`
+	// Failure is why the project's backups or checkpoints are not being stored, if that is known.
+	Failure string `json:"failure,omitempty"`
 	// Continues is the interrupted deployment that the apply continues. That one has the checkpoint.
 	Continues uint64 `json:"continues,omitempty"`
 }
@@ -52,7 +54,7 @@ func Checkpoint(v *fsm.State, project string, modes map[string]string) Checkpoin
 	if v.IsPreview(project) {
 		return p
 	}
-	for _, name := range volumesWithData(v, project) {
+	for _, name := range volumesWithData(v, project, modes) {
 		mode, inFile := modes[name]
 		if owner, current, _ := v.BackupOwner(name); owner.Spec.Project == project && !inFile {
 			mode = current.Backup.Checkpoint
@@ -68,14 +70,26 @@ func Checkpoint(v *fsm.State, project string, modes map[string]string) Checkpoin
 			p.Skipped = append(p.Skipped, SkippedVolume{name, obstacle, required})
 		default:
 			p.Volumes, p.Required = append(p.Volumes, name), p.Required || required
+			b, _ := v.BackupRecord(name)
+			p.Failure = cmp.Or(p.Failure, b.History.Failure.Reason)
+		}
+	}
+	for _, c := range v.History(project).Checkpoints {
+		if v.CheckpointStatus(v.History(project), c.ID, v.Stamp) == fsm.CheckpointUploading {
+			p.Failure = cmp.Or(p.Failure, c.Failure.Reason)
 		}
 	}
 	return p
 }
 
 // volumesWithData returns the sorted names of the volumes that a project's services have used, except for
-// those with scope: node.
-func volumesWithData(v *fsm.State, project string) (names []string) {
+// those with scope: node. After 'orchctl down', only the file mounts them.
+func volumesWithData(v *fsm.State, project string, inFile map[string]string) (names []string) {
+	for _, r := range v.Volumes {
+		if _, mounted := inFile[r.Name()]; mounted && r.Project == project && r.State != fsm.VolumeNew {
+			names = append(names, r.Name())
+		}
+	}
 	for _, sv := range v.ProjectServices(project) {
 		for _, x := range sv.Spec.Volumes {
 			if record, _ := v.Volume(x.Key(1)); v.ScopeOf(x) != fsm.ScopeNode && record.State != fsm.VolumeNew {

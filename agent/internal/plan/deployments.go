@@ -78,10 +78,18 @@ func FailureAdvice(v *fsm.State, project string, now int64) string {
 	if !failed || base.Number == 0 || h.Rollback.Phase != "" || v.IsPreview(project) {
 		return ""
 	}
-	if change := dataChangeSince(h, base); change != "" {
-		return change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now)
+	change := dataChangeSince(h, base)
+	if change == "" {
+		return ""
 	}
-	return ""
+	advice := change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now)
+	// The project may have run well between the attempts.
+	later := DescribeCheckpoint(v, project, h.Latest().Request.Checkpoint, now)
+	if later != nil && later.ID != base.NextCheckpoint && later.Status.Usable() && h.Latest().Undo == 0 {
+		advice += fmt.Sprintf("; --to %d instead undoes only the last attempt, from %s ago",
+			h.Latest().Number-1, FormatAge(time.Duration(later.Age)))
+	}
+	return advice
 }
 
 // dataChangeSince says what may have changed the format of the data since a deployment, or returns "".
@@ -101,7 +109,7 @@ func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) 
 // dataRemedy says how to get the data of a deployment back.
 func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64) string {
 	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
-	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE', or restore a backup"
+	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE -- COMMAND', or restore a backup"
 	switch {
 	case c == nil || to.MigratedNext:
 		return "there is no checkpoint from before" + otherwise
@@ -109,7 +117,7 @@ func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64
 		return "the checkpoint from before is " + string(c.Status) + otherwise
 	}
 	return fmt.Sprintf("'%s' returns to the checkpoint from %s ago",
-		v.DataRollbackCommand(h.Project, to.Number, nil), FormatAge(time.Duration(c.Age)))
+		v.DataRollbackCommand(h.Project, to.Number, c.Volumes), FormatAge(time.Duration(c.Age)))
 }
 
 // RollbackProgress says what a project's unfinished rollback with data waits for, or returns "".

@@ -14,6 +14,8 @@ type ProjectRollbackPlan struct {
 	// Base is the latest deployment, and To the one that the project returns to.
 	Base uint64 `json:"base"`
 	To   uint64 `json:"to"`
+	// Outcome is that of deployment To.
+	Outcome fsm.Outcome `json:"outcome,omitempty"`
 	// Idle is set if nothing changes. A rollback with data may then be repeating one that is unfinished.
 	Idle bool `json:"idle,omitempty"`
 	// Services get a new revision, whose number is Left+1.
@@ -80,8 +82,8 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment,
 	parse AllowParser) (ProjectRollbackPlan, error) {
 	steps, err := v.RollbackSteps(h.Project, to)
-	p := ProjectRollbackPlan{Project: h.Project, Base: h.Latest().Number, To: to.Number, Idle: steps.Idle(),
-		Services: []RollbackPlan{}, Stop: steps.Stop, Start: steps.Start, Upgraded: steps.Upgraded}
+	p := ProjectRollbackPlan{Project: h.Project, Base: h.Latest().Number, To: to.Number, Outcome: to.Result(),
+		Idle: steps.Idle(), Services: []RollbackPlan{}, Stop: steps.Stop, Start: steps.Start, Upgraded: steps.Upgraded}
 	for _, step := range steps.Return {
 		sv, _ := v.Service(step.Service)
 		// It refuses some steps that only a project can take, which then lack their changes.

@@ -47,6 +47,9 @@ func DescribeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser
 		warnings = append(warnings, backupRollbackWarnings(v, after, sv.Revisions[i].Spec)...)
 		next, _ := after.Service(sv.Name)
 		warnings = append(warnings, rollbackRisks(sv.Spec, next.Spec)...)
+		if slices.ContainsFunc(sv.Revisions[i+1:], func(r fsm.Revision) bool { return r.DataRestored }) {
+			warnings = append(warnings, "the data have been rolled back since, and may lack that revision's migrations")
+		}
 	}
 	return RolledBack{Service: sv.Name, Left: sv.Newest().Number, To: to, Warning: strings.Join(warnings, "; ")}, nil
 }

@@ -113,7 +113,7 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	if retagged {
 		p.Changes = append(p.Changes, retagChange(sv.Newest(), image))
 	}
-	if len(p.Changes) > 0 || restart || sv.Removing {
+	if len(p.Changes) > 0 || restart || sv.Removing || v.StoppedByRollback(sv) {
 		p.Revision, p.ImageWarning = base+1, rolledBackImageWarning(v, spec, image)
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)

@@ -115,7 +115,9 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	for _, id := range dueCheckpoints(v, u.Store.Node) {
 		// A volume's first upload chooses its series, so no other runs beside it.
 		record, _ := v.BackupRecord(id.key)
-		if freeForCheckpoints > len(ids) && mayStart(id) && (record.History.Series != 0 || !busy[id.key]) {
+		_, c := findCheckpoint(v, id.checkpoint)
+		hasRoom := freeForCheckpoints > len(ids) || c.BeforeRestore // its project is down meanwhile
+		if hasRoom && mayStart(id) && (record.History.Series != 0 || !busy[id.key]) {
 			ids, free, busy[id.key] = append(ids, id), free-1, true
 		}
 	}

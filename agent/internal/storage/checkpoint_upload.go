@@ -42,10 +42,11 @@ func dueCheckpoints(v *fsm.State, node string) (ids []uploadID) {
 }
 
 // rollbackNeedsRepository reports whether a project is down until it has used the repository, which a node
-// locks while it deletes backups.
+// locks while it deletes backups. One that is stuck counts only for a limited time.
 func rollbackNeedsRepository(v *fsm.State) bool {
 	return slices.ContainsFunc(v.Histories, func(h fsm.ProjectHistory) bool {
-		return h.Rollback.Phase != "" && h.Rollback.Phase != fsm.RollbackStarting
+		r := h.Rollback
+		return r.Phase != "" && r.Phase != fsm.RollbackStarting && v.Stamp-r.Since < pruneTimeout.Milliseconds()
 	})
 }
 

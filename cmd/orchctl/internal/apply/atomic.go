@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -46,40 +47,30 @@ func (a *applier) handleFailure(specs []fsm.Spec, plans []Result, err error) err
 }
 
 // rollBack undoes the command's deployment. It returns the outcome as an error, or nil if there is nothing to undo.
+// Each step polls, because the node that the apply began with may have died since.
 func (a *applier) rollBack(project string, plans []Result) error {
-	ctx, cancel := a.requestContext()
-	defer cancel()
-	notRolledBack := func(cause error) error {
-		return fmt.Errorf("--atomic could not roll back project %s: %w", project, cause)
-	}
-	list, err := a.client.Deployments(ctx, project)
-	if err != nil && !errors.Is(err, fsm.ErrNoSuchProject) {
-		return notRolledBack(err)
-	}
-	if len(list) == 0 || !isDeploymentOf(list[0], plans) {
-		if slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }) {
-			return notRolledBack(fmt.Errorf("another command has changed it; see 'orchctl history -p %s'", project))
-		}
+	list, err := withAnyNode(a, func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
+		return c.Deployments(ctx, project)
+	})
+	var p api.ProjectRollbackPlan
+	switch {
+	case err != nil && !errors.Is(err, fsm.ErrNoSuchProject):
+	case len(list) > 0 && isDeploymentOf(list[0], plans):
+		request := api.ProjectRollbackRequest{Base: list[0].Number, Atomic: true, Why: "rolled back by --atomic"}
+		p, err = withAnyNode(a, func(c *api.Client, ctx context.Context) (api.ProjectRollbackPlan, error) {
+			return c.RollBackProject(ctx, project, request)
+		})
+	case slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }):
+		err = fmt.Errorf("another command has changed it; see 'orchctl history -p %s'", project)
+	default:
 		return nil
 	}
-	if err := a.confirmLocks(); err != nil {
-		return notRolledBack(err)
-	}
-	request := api.ProjectRollbackRequest{Base: list[0].Number, Atomic: true, Why: "rolled back by --atomic"}
-	p, err := a.client.RollBackProject(ctx, project, request)
 	if err != nil {
-		return notRolledBack(err)
+		return fmt.Errorf("--atomic could not roll back project %s: %w", project, err)
 	}
 	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
-	cluster, _ := a.client.Overview(ctx) // without it, the wait reports a stopped service
-	var watches []*await.Rollout
-	for _, s := range p.Services {
-		if !cluster.Services[s.Service].Stopped {
-			watches = append(watches, &await.Rollout{Service: s.Service, Revision: s.Left + 1})
-		}
-	}
 	outcome := fmt.Sprintf("project %s was rolled back to deployment %d", project, p.To)
-	if err := await.Revisions(a.cmd.Context(), a.Session, a.client, watches, a.waitLimit); err != nil {
+	if err := await.ProjectRollback(a.cmd.Context(), a.Session, a.client, p, a.waitLimit); err != nil {
 		outcome = fmt.Sprintf("the rollback of project %s to deployment %d has not succeeded: %v", project, p.To, err)
 	}
 	if len(p.Upgraded) > 0 {
@@ -89,6 +80,16 @@ func (a *applier) rollBack(project string, plans []Result) error {
 		outcome += "\nstopped, because that deployment did not have them: " + strings.Join(p.Stop, ", ")
 	}
 	return errors.New(outcome)
+}
+
+// withAnyNode sends a request that is safe to repeat, through another node if that one does not respond.
+func withAnyNode[T any](a *applier, request func(*api.Client, context.Context) (T, error)) (result T, err error) {
+	limit := max(a.waitLimit, a.Timeout)
+	err = await.Poll(a.cmd.Context(), a.Session, a.client, limit, request, func(response T) (string, error) {
+		result = response
+		return "", nil
+	})
+	return result, err
 }
 
 // isDeploymentOf reports whether a deployment has made a revision of the plans. Revisions that existed

@@ -59,13 +59,16 @@ func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.Checkpo
 func (a *applier) printCheckpoint(d *deployment) {
 	var parts []string
 	if volumes := strings.Join(d.checkpoint.Volumes, ", "); volumes != "" && a.noCheckpoint {
-		parts = append(parts, "none of "+volumes+" (--no-checkpoint)")
+		parts = append(parts, "none for "+volumes+" (--no-checkpoint)")
 	} else if volumes != "" {
 		parts = append(parts, volumes+", before the first change")
+		if d.checkpoint.Failure != "" {
+			parts = append(parts, "it may not reach the repository: "+fsm.PlainText(d.checkpoint.Failure))
+		}
 	}
 	for _, v := range d.checkpoint.Skipped {
 		if d.migrates {
-			parts = append(parts, fmt.Sprintf("none of %s before the migration (%s)", v.Name, v.Reason))
+			parts = append(parts, fmt.Sprintf("none for %s before the migration (%s)", v.Name, v.Reason))
 		}
 	}
 	if len(parts) > 0 {

@@ -3,6 +3,7 @@ package apply
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -26,6 +27,15 @@ type deployment struct {
 func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
 	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply, Commit: a.gitCommit(in),
 		Why: a.why, Atomic: a.atomic}
+	for i, spec := range specs {
+		required := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool {
+			return v.Backup != nil && v.Backup.Checkpoint == fsm.CheckpointRequired
+		})
+		if required >= 0 && spec.Project == "" && !plans[i].Idle() && !a.noCheckpoint {
+			return requiredCheckpointError(fmt.Errorf("volume %s can have no checkpoint: service %s needs a project",
+				spec.Volumes[required].Name, spec.Name))
+		}
+	}
 	for _, project := range projectsOf(specs) {
 		d := &deployment{project: project, request: request}
 		a.deployments = append(a.deployments, d)

@@ -51,12 +51,13 @@ func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
 }
 
 // Lock takes the lock that an apply of the project takes. As with lock, unlock must be called even after an error.
-func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string,
-	timeout time.Duration) (unlock func(error) error, err error) {
+// confirm is the session's, and lets the lock expire while the user is at the prompt.
+func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string, timeout time.Duration) (
+	confirm func(cmd *cobra.Command, yes bool, question string) error, unlock func(error) error, err error) {
 	a := &applier{Session: session, cmd: cmd, client: c, locks: &projectLocks{id: rand.Text()}}
 	a.lockTimeout = timeout
 	err = a.waitForLocks([]string{project})
-	return a.holdLocks(), err
+	return a.Confirm, a.holdLocks(), err
 }
 
 // lock waits until no other apply works on the projects of the input, and keeps their locks until unlock.

@@ -71,6 +71,9 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err == nil {
 		err = a.planDeployments(input, specs, plans)
 	}
+	if err == nil && a.atomic { // later, it would undo a deployment that has not failed
+		err = uncheckedImagesError(plans)
+	}
 	if err != nil {
 		return err
 	}

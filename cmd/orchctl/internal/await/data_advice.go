@@ -2,6 +2,7 @@ package await
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -18,7 +19,11 @@ func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, er
 		}
 		_ = Poll(ctx, session, c, session.Timeout,
 			func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
-				return c.Deployments(ctx, project)
+				list, err := c.Deployments(ctx, project)
+				if errors.Is(err, api.ErrNoRoute) { // Poll would take an older node for a dead one
+					return nil, nil
+				}
+				return list, err
 			},
 			func(list []api.DeploymentInfo) (string, error) {
 				if len(list) > 0 && list[0].DataAdvice != "" {

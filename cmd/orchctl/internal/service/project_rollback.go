@@ -15,7 +15,6 @@ import (
 	"orch/cmd/orchctl/internal/apply"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
 
@@ -60,7 +59,7 @@ func (r projectRollback) run(ctx context.Context, c *api.Client) error {
 	if err := r.PrintState(p.Idle, p, result, p.Project, p.To); err != nil || r.wait == 0 {
 		return err
 	}
-	return r.waitForRevisions(p)
+	return await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait)
 }
 
 func (r *projectRollback) request(dry bool) (api.ProjectRollbackPlan, error) {
@@ -74,7 +73,7 @@ func (r *projectRollback) request(dry bool) (api.ProjectRollbackPlan, error) {
 
 // confirmAndCommit plans again under the project's lock. The commit fails if another deployment came in between.
 func (r projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
-	unlock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
+	confirm, unlock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
 	defer func() { err = unlock(err) }()
 	if err == nil {
 		p, err = r.request(true)
@@ -84,10 +83,13 @@ func (r projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err erro
 	}
 	screen := cli.Session{Stdout: r.Stderr} // scripts read the result from stdout
 	_ = screen.Print(nil, func(w io.Writer) { printProjectRollback(w, p) })
-	if err := r.Confirm(r.cmd, r.yes, "Roll back?"); err != nil {
+	if err := confirm(r.cmd, r.yes, "Roll back?"); err != nil {
 		return p, err
 	}
-	if err := r.waitUntilStored(p.Checkpoint); err != nil {
+	if err := r.waitUntilStored(p.Checkpoint); errors.Is(err, await.ErrTimedOut) {
+		return p, fmt.Errorf("nothing was done, because checkpoint %s was not stored within --wait %s: "+
+			"see 'orchctl backup status'", p.Checkpoint.Name, fsm.FormatDuration(r.wait))
+	} else if err != nil {
 		return p, fmt.Errorf("nothing was done: %w", err)
 	}
 	r.To, r.Base = p.To, p.Base
@@ -103,6 +105,9 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 		return
 	}
 	cli.Fprintf(w, "project %s returns to deployment %d\n", p.Project, p.To)
+	if p.Outcome == fsm.Failed {
+		fmt.Fprintf(w, "warning: deployment %d had failed, so its services may not work\n", p.To)
+	}
 	for _, service := range p.Services {
 		apply.RollbackTable(w, service)
 	}
@@ -113,7 +118,7 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 	}
 	forEach("service %s stops, because it was added since\n", p.Stop...)
 	forEach("service %s starts again\n", p.Start...)
-	forEach("warning: service %s: its image may have upgraded its files, which the earlier one may not read\n",
+	forEach("warning: service %s: its image may have changed the format of the files in its volume\n",
 		p.Upgraded...)
 	if p.DataWarning != "" {
 		cli.Fprintf(w, "warning: %s\n", p.DataWarning)
@@ -125,33 +130,6 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 		}
 		fmt.Fprintln(w, "The project stops, and the writes since then are set aside in a checkpoint for 30 days.")
 	}
-}
-
-// waitForRevisions also waits for the services that it has not changed, because an earlier command may have.
-func (r projectRollback) waitForRevisions(p api.ProjectRollbackPlan) error {
-	var rollouts []*await.Rollout
-	ctx, c := r.cmd.Context(), r.client
-	err := await.Poll(ctx, r.Session, c, r.wait, (*api.Client).Overview, func(o api.Overview) (string, error) {
-		for _, name := range slices.Concat(r.Project.Stages()...) {
-			rollout := &await.Rollout{Service: name, Revision: o.Services[name].Revision, Earlier: true}
-			if i := slices.IndexFunc(p.Services, func(s api.RollbackPlan) bool { return s.Service == name }); i >= 0 {
-				rollout.Revision, rollout.Earlier = p.Services[i].Left+1, false
-			}
-			if rollout.Revision != 0 && !o.Services[name].Stopped {
-				rollouts = append(rollouts, rollout)
-			}
-		}
-		return "", nil
-	})
-	for _, name := range p.Stop {
-		if err == nil {
-			err = selection.NameService(name, await.Stopped(ctx, r.Session, c, name, r.wait))
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return await.Revisions(ctx, r.Session, c, rollouts, r.wait)
 }
 
 func (r projectRollback) waitUntilStored(checkpoint *api.CheckpointInfo) error {

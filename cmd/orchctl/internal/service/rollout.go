@@ -64,6 +64,8 @@ services that still run an image that it leaves.`,
 			return fmt.Errorf("--with-data needs --to: 'orchctl history -p %s' lists the deployments", a.Project.Name)
 		case r.withData && r.wait == 0 && f.Changed("wait"):
 			return errors.New("--wait 0: a rollback with data always waits; expected a duration such as 30m")
+		case len(args) == 0 && r.To == 0 && f.Changed("to"):
+			return fmt.Errorf("--to 0: expected a deployment from 'orchctl history -p %s'", a.Project.Name)
 		case len(args) > 1 && r.To != 0:
 			return fmt.Errorf("--to %d takes one service, because each has its own revisions", r.To)
 		case len(args) > 0:

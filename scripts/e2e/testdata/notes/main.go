@@ -32,6 +32,10 @@ func main() {
 	switch {
 	case len(os.Args) == 3 && os.Args[1] == "add":
 		err = add(os.Args[2])
+	case len(os.Args) == 3 && os.Args[1] == "hold": // like a long job that has written something
+		if err = add(os.Args[2]); err == nil {
+			time.Sleep(10 * time.Minute)
+		}
 	case len(os.Args) == 2 && os.Args[1] == "list":
 		var notes []byte
 		notes, err = list()

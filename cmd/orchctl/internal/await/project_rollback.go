@@ -1,0 +1,41 @@
+package await
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+)
+
+// ProjectRollback waits until a project runs what a rollback has returned it to. That includes the services which
+// it has not changed, because an earlier command or an automatic rollback may have.
+func ProjectRollback(ctx context.Context, session *cli.Session, c *api.Client, p api.ProjectRollbackPlan,
+	limit time.Duration) error {
+	for _, name := range p.Stop {
+		if err := Stopped(ctx, session, c, name, limit); err != nil {
+			return fmt.Errorf("service %s: %w", name, err)
+		}
+	}
+	var rollouts []*Rollout
+	err := Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
+		for _, name := range slices.Sorted(maps.Keys(o.Services)) {
+			s := o.Services[name]
+			rollout := &Rollout{Service: name, Revision: s.Revision, Earlier: true}
+			if i := slices.IndexFunc(p.Services, func(s api.RollbackPlan) bool { return s.Service == name }); i >= 0 {
+				rollout.Revision, rollout.Earlier = p.Services[i].Left+1, false
+			}
+			if s.Project == p.Project && !s.Stopped && !s.Removing && !s.RunOnce {
+				rollouts = append(rollouts, rollout)
+			}
+		}
+		return "", nil
+	})
+	if err != nil {
+		return err
+	}
+	return Revisions(ctx, session, c, rollouts, limit)
+}
