@@ -97,7 +97,8 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 	for _, key := range v.BackupKeys() {
 		b, _ := v.BackupRecord(key)
 		h := b.History
-		volume := RepositoryVolume{Name: key, Newest: h.Newest.ID, Pending: b.AwaitsUpload(), Error: h.Failure.Reason, PruneError: h.PruneFailure.Reason,
+		volume := RepositoryVolume{Name: key, Newest: h.Newest.ID, Pending: b.AwaitsUpload(),
+			Error: h.Failure.Reason, PruneError: h.PruneFailure.Reason,
 			Warning: h.Newest.Warning}
 		if h.Newest.ID != "" {
 			volume.Time = time.UnixMilli(h.Newest.At).UTC()

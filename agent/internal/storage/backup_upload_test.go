@@ -41,7 +41,8 @@ func TestUploadsYieldToStandbyCopies(t *testing.T) {
 	}
 	expect(0, nil, "c", "b")
 
-	u.uploads[uploadID{key: "c"}] = &upload{repository: repository, held: 9, interruptions: 1, cancel: func(err error) { cause = err }}
+	u.uploads[uploadID{key: "c"}] = &upload{repository: repository, held: 9, interruptions: 1,
+		cancel: func(err error) { cause = err }}
 	u.uploads[uploadID{key: "b"}] = &upload{repository: repository, retryAt: start.Add(100 * time.Hour)}
 	expect(10*time.Hour, nil, "a") // no standby copy waits for it
 	v.Backups[2].Standby.ID = 10
@@ -68,7 +69,9 @@ func TestOnlyARequestedCopyEndsTheRetryDelay(t *testing.T) {
 		v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{{Key: "db", Standby: fsm.StandbyCopy{ID: c.copyID, Node: "n1"}}},
 			Events: []fsm.Event{{Index: c.requestedAt, Kind: "backup-requested", Reason: c.requested}}}
 		u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}},
-			uploads: map[uploadID]*upload{{key: "db"}: {repository: repository, began: 10, retryAt: now.Add(maxUploadRetry)}}}
+			uploads: map[uploadID]*upload{
+				{key: "db"}: {repository: repository, began: 10, retryAt: now.Add(maxUploadRetry)},
+			}}
 		if keys := u.plan(v, now); (len(keys) > 0) != c.starts {
 			t.Errorf("%s: starts %v, want a start: %t", name, keys, c.starts)
 		}

@@ -110,7 +110,8 @@ func TestPollShowsProgress(t *testing.T) {
 			}
 			return "starting", nil
 		})
-		if want := "waiting: pulling\nwaiting: starting\nwaiting: starting\n"; !errors.Is(err, ErrTimedOut) || out.String() != want {
+		want := "waiting: pulling\nwaiting: starting\nwaiting: starting\n"
+		if !errors.Is(err, ErrTimedOut) || out.String() != want {
 			t.Errorf("error = %v, output = %q; want a timeout and %q", err, &out, want)
 		}
 		out.Reset()

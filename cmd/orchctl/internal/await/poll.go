@@ -108,7 +108,8 @@ func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Clien
 			if parent.Err() != nil {
 				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
 			}
-			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)", ErrTimedOut, fsm.FormatDuration(limit), pending)
+			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)",
+				ErrTimedOut, fsm.FormatDuration(limit), pending)
 		}
 	}
 }

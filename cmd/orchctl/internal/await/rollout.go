@@ -68,7 +68,8 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		}
 		return strings.Join(pending, ""), nil
 	})
-	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 && watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
+	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 &&
+		watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
 		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
 			watches[0].Service, fsm.FormatDuration(limit), pending[0])
 	}

@@ -44,5 +44,6 @@ export function deploymentsCard(cluster, project) {
   /** @type {import('./resources.js').Resource<Deployment[]>} */
   const deployments = load(`projects/${encodeURIComponent(project)}/deployments`);
   return card(`Deployments of ${project}`, h('code', {}, `orchctl history -p ${project}`), loaded(deployments, (list) =>
-    (list?.length ? deploymentTable(list) : empty('No deployments yet', 'The next change of the project is listed here.'))));
+    (list?.length ? deploymentTable(list) :
+      empty('No deployments yet', 'The next change of the project is listed here.'))));
 }
