@@ -267,7 +267,10 @@ func nextShopCommand(s *State) Command {
 			return Stop{Row: row.Row()}
 		}
 	}
-	for _, r := range filter(s.Volumes, func(r VolumeRecord) bool { return r.Node != "" && r.State != VolumeReady }) {
+	for _, r := range s.Volumes {
+		if r.Node == "" || r.State == VolumeReady {
+			continue
+		}
 		report := ReportVolumes{Node: r.Node, Seen: s.Applied}
 		for _, r := range filter(s.Volumes, func(other VolumeRecord) bool { return other.Node == r.Node }) {
 			report.Directories = append(report.Directories, FoundDirectory{Key: r.Key, Epoch: r.Epoch})

@@ -189,7 +189,11 @@ func TestRollbackWithData(t *testing.T) {
 				t.Errorf("error = %v, want success and the undo at the end of:\n%s", err, out)
 			}
 			c.commit(fsm.LockProject{Project: "shop", ID: "other"})
-			wantOutput(t, rollbackWithData+" --lock-timeout 0", "nothing changed", undoWithData)
+			if repeat := rollbackWithData + " --lock-timeout 0"; phase == api.PhaseFailed {
+				wantRejected(t, repeat, "service db has no healthy container", undoWithData)
+			} else {
+				wantOutput(t, repeat, "nothing changed", undoWithData)
+			}
 			wantOutput(t, "history -p shop", "rollback to 1 with data db,-web")
 		})
 	}

@@ -103,17 +103,17 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	}
 	e.OneOffs.count(sv.SpecOf(row))
 	defer e.OneOffs.count(sv.SpecOf(row))
-	ctx, stop := context.WithCancelCause(ctx)
+	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go func() { // its later writes would be neither saved nor restored
-		_ = e.Views.WaitFor(ctx, func(v *fsm.State) bool { return v.CheckNoDataRollback(sv.Spec.Project) != nil })
+		_ = e.Views.WaitFor(running, func(v *fsm.State) bool { return v.CheckNoDataRollback(sv.Spec.Project) != nil })
 		stop(errRolledBack)
 	}()
-	code, err := e.Worker.RunOneOff(ctx, row, req.Command, func(spec worker.Spec) (int, error) {
+	code, err := e.Worker.RunOneOff(running, row, req.Command, func(spec worker.Spec) (int, error) {
 		spec.Attach = &session
-		return e.Engine.RunOnce(ctx, spec)
+		return e.Engine.RunOnce(running, spec)
 	})
-	if context.Cause(ctx) == errRolledBack {
+	if context.Cause(running) == errRolledBack {
 		err = errRolledBack
 	}
 	return code, err

@@ -69,8 +69,14 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	h := v.History(project)
 	next, err := v.NextDataRollback(project, number, volumes)
 	if err != nil || next.Source == 0 {
+		running := h.Rollback.Running
+		for _, sv := range v.ProjectServices(project) {
+			if h.Rollback.Phase == "" && !sv.Stopped && !sv.Removing {
+				running = append(running, sv.Name)
+			}
+		}
 		return ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
-			Idle: next.Phase == "", Cancels: next.Phase != "", Running: h.Rollback.Running}, err
+			Idle: next.Phase == "", Cancels: next.Phase != "", Running: running}, err
 	}
 	to, _ := h.Deployment(number)
 	p, err := planServices(v, h, to, parse)

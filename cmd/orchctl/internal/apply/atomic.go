@@ -58,6 +58,9 @@ func (a *applier) rollBack(project string, plans []Result) error {
 	case len(list) > 0 && isDeploymentOf(list[0], plans):
 		request := api.ProjectRollbackRequest{Base: list[0].Number, Atomic: true, Why: "rolled back by --atomic"}
 		p, err = withAnyNode(a, func(c *api.Client, ctx context.Context) (api.ProjectRollbackPlan, error) {
+			if err := c.LockProject(ctx, project, a.locks.id, true); err != nil { // another apply may have planned
+				return api.ProjectRollbackPlan{}, err
+			}
 			return c.RollBackProject(ctx, project, request)
 		})
 	case slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }):

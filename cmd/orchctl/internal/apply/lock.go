@@ -57,7 +57,12 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 	a := &applier{Session: session, cmd: cmd, client: c, locks: &projectLocks{id: rand.Text()}}
 	a.lockTimeout = timeout
 	err = a.waitForLocks([]string{project})
-	return a.Confirm, a.holdLocks(), err
+	return func(cmd *cobra.Command, yes bool, question string) error {
+		if err := a.Confirm(cmd, yes, question); err != nil {
+			return err
+		}
+		return a.confirmLocks()
+	}, a.holdLocks(), err
 }
 
 // lock waits until no other apply works on the projects of the input, and keeps their locks until unlock.

@@ -160,7 +160,7 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 		return fmt.Errorf("the rollback was given up: %s", d.Reason)
 	}
 	for _, name := range slices.Concat(p.Running, p.Start) {
-		if err != nil || unchanged || slices.Contains(d.Dropped, name) {
+		if err != nil || unchanged && d.Outcome == fsm.Good || slices.Contains(d.Dropped, name) {
 			continue
 		}
 		if _, err = await.Started(r.cmd.Context(), r.Session, r.client, name, r.wait); err != nil {
