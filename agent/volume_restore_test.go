@@ -104,15 +104,20 @@ func TestCheckpointIsStoredAndRestoredByName(t *testing.T) {
 		})
 	}
 
-	// Without the repository, the copy of the first checkpoint is overwritten by that of the third.
+	// The copy of the first checkpoint disappears while the repository is away.
 	config := filepath.Join(request.Repository, "config")
 	if err := os.Rename(config, config+".away"); err != nil {
 		t.Fatal(err)
 	}
 	var ids []uint64
-	for i := range 3 {
+	for i := range 2 {
 		ids = append(ids, begin())
 		await(ids[i], fsm.CheckpointUploading)
+	}
+	// The first backup had slot 0, and the slots alternate.
+	slots, _ := filepath.Glob(filepath.Join(node.cfg.VolumeDir, ".standby", "*", "n1", "db", "1"))
+	if len(slots) != 1 || os.RemoveAll(slots[0]) != nil {
+		t.Fatalf("slots = %q, want one to remove", slots)
 	}
 	if status, err := node.RepositoryStatus(t.Context()); err != nil || status.Volumes[0].Error != "" {
 		t.Errorf("status = %+v, %v; want no failed backup", status, err)
@@ -122,10 +127,9 @@ func TestCheckpointIsStoredAndRestoredByName(t *testing.T) {
 	}
 	await(ids[0], fsm.CheckpointLost)
 	await(ids[1], fsm.CheckpointStored)
-	await(ids[2], fsm.CheckpointStored)
-	name := fsm.CheckpointName(ids[2])
+	name := fsm.CheckpointName(ids[1])
 	list, err := node.VolumeBackups(t.Context(), "db")
-	if err != nil || len(list.Backups) != 1 || list.Backups[0].ID != first || len(list.Checkpoints) != 2 ||
+	if err != nil || len(list.Backups) != 1 || list.Backups[0].ID != first || len(list.Checkpoints) != 1 ||
 		list.Checkpoints[0].Checkpoint != name || !list.Checkpoints[0].Current {
 		t.Fatalf("list = %+v, %v; want backup %s and checkpoint %s", list, err, first, name)
 	}
