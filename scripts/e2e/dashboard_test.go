@@ -167,6 +167,8 @@ func showDashboardDeployments(b *browser, c *testcluster.Cluster, n *testcluster
 	b.waitForText("h1", "web")
 	b.waitForText("td[data-label=Services]", "web")
 	b.waitFor("!document.querySelector('#injected')")
+	b.waitFor("location.hash = '#/'")
+	b.waitForText("[data-leader]", n.ID)
 }
 
 // searchDashboardLogs types into the fields of the log page.
