@@ -80,6 +80,7 @@ type Config struct {
 
 	LogsKeep     fsm.Duration // logs-keep: 0 keeps none
 	LogsMaxSize  fsm.Size     // logs-max-size
+	StatsMaxSize fsm.Size     // stats-max-size
 	AuditKeep    fsm.Duration // audit-keep: 0 means 90 days
 	AuditMaxSize fsm.Size     // audit-max-size: empty means 128m
 
@@ -106,6 +107,9 @@ type Config struct {
 	Registry *prometheus.Registry
 }
 
+// defaultStatsMaxSize also applies to a Config from before StatsMaxSize existed.
+const defaultStatsMaxSize fsm.Size = "200m"
+
 // Default returns the configuration of a node that has the machine to itself.
 func Default() Config {
 	host, err := os.Hostname()
@@ -117,7 +121,7 @@ func Default() Config {
 		Socket: "/run/orchd/orchd.sock", SocketGroup: "orch", Engine: "docker",
 		Firewall: firewallAuto, Registries: registriesAuto, Profile: "lan",
 		MetricsAddr: fmt.Sprintf("127.0.0.1:%d", PortMetrics), SnapshotEvery: time.Hour, SnapshotKeep: 48,
-		LogsKeep: fsm.Duration(7 * 24 * time.Hour), LogsMaxSize: "1g",
+		LogsKeep: fsm.Duration(7 * 24 * time.Hour), LogsMaxSize: "1g", StatsMaxSize: defaultStatsMaxSize,
 		AuditKeep: fsm.Duration(audit.DefaultKeep), AuditMaxSize: fsm.Size(fmt.Sprint(audit.DefaultMaxSize)).Normalized(),
 		Requests: defaultProxyConfig(),
 	}
@@ -258,6 +262,9 @@ func (c Config) Validate() error {
 func (c Config) validateRetention(report func(flag, value, want string)) {
 	if c.LogsKeep < 0 {
 		report("logs-keep", time.Duration(c.LogsKeep).String(), "expected a duration such as 7d, or 0 to keep none")
+	}
+	if c.StatsMaxSize != "" && c.StatsMaxSize.Bytes() < 1<<20 {
+		report("stats-max-size", string(c.StatsMaxSize), "expected a size of at least 1m, for example 200m")
 	}
 	if c.LogsKeep > 0 && c.LogsMaxSize.Bytes() < 1<<20 {
 		report("logs-max-size", string(c.LogsMaxSize), "expected a size of at least 1m, for example 1g")

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -185,7 +186,8 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.failover = network.NewDNSFailover(cfg.DNSName, cfg.DNSServer, cfg.DNSKey, m.Views, m.Peers, n.log)
 	n.responses = sampling.NewResponseReporter(m, n.proxy, n.log)
 	n.stats = sampling.NewStats(sampling.StatsConfig{
-		DataDir: cfg.DataDir, Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, Logger: n.log,
+		DataDir: cfg.DataDir, MaxSize: cmp.Or(cfg.StatsMaxSize, defaultStatsMaxSize).Bytes(),
+		Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, Logger: n.log,
 	})
 	n.sampler = &sampling.LoadSampler{
 		Self: cfg.NodeID, ClusterID: m.Identity.ClusterID, Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Engine: eng,
@@ -221,6 +223,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, HTTPS: n.https, Worker: n.worker,
 		Proxy: n.proxy, Predecessor: n.predecessor, Images: n.images.Store, Backups: n.backups, Failover: n.failover,
 		DNSProvider: n.cloudflare.Impairments,
+		Measure:     func() api.Measurements { return api.Measurements{Requests: n.stats.RecentRequests()} },
 	}
 	n.notifications = status.NewNotifications(m, n.status, cfg.DataDir, n.log)
 	n.reboots.Impairments = n.notifications.Problems

@@ -20,6 +20,7 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 	tasks := []task{
 		{"api", func(ctx context.Context) error { return n.newAPIServer().Run(ctx, l.api, l.publicAPI, l.socket) }},
 		{"kept logs", n.history.Archive.Run},
+		{"stats files", n.stats.Files.Run},
 		{"audit expiry", n.audit.Run},
 		{"metrics", func(ctx context.Context) error { return n.serveMetrics(ctx, l.metrics) }},
 		{"systemd", n.systemd.run},

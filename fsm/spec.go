@@ -126,6 +126,9 @@ type Spec struct {
 	BasicAuth map[string]string `json:"basic_auth,omitempty" yaml:"basic_auth,omitempty" level:"15"`
 	RateLimit *RateLimit        `json:"rate_limit,omitempty" yaml:"rate_limit,omitempty" level:"15"`
 
+	// Alert says when the service is reported as failing, slow or short of memory.
+	Alert AlertRules `json:"alert,omitzero" yaml:"alert,omitempty" level:"19"`
+
 	Health    Health    `json:"health" yaml:"health,omitempty"`
 	Scale     Scale     `json:"scale" yaml:"scale,omitempty"`
 	Resources Resources `json:"resources" yaml:"resources,omitempty"`

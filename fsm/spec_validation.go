@@ -88,6 +88,7 @@ func (s Spec) Validate() error {
 		checkDuration("rollout.steady", s.Rollout.Steady, time.Millisecond, time.Hour)
 	}
 	s.checkMaxErrors(check)
+	s.checkAlertRules(check)
 	check(s.Turn == "leased" || s.Turn == "exact", "turn", fmt.Sprintf("%q", s.Turn), `"leased" or "exact"`)
 	checkDuration("timeout", s.Timeout, 100*time.Millisecond, time.Hour)
 	checkDuration("drain", s.Drain, 0, time.Hour)

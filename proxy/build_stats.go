@@ -65,8 +65,9 @@ func (p *Proxy) pruneBuildStats(r *routingTable) {
 	})
 }
 
-// countResponse counts the current attempt, unless it has been counted.
+// countResponse notes the end of the current attempt's wait, and counts it unless it has been counted.
 func (rs *requestState) countResponse(u *upstream, code int) {
+	rs.headerTime = time.Since(rs.start)
 	s := u.build.Load()
 	if s == nil || rs.attemptStart.IsZero() {
 		return

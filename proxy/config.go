@@ -25,6 +25,9 @@ type Config struct {
 	// UsePreview is called for each admitted request to a preview that is not a call by name, and end
 	// when the request is over. Neither may block. It may be nil.
 	UsePreview func(project string) (end func())
+	// RecordRequest is called for each request to a service that failed or was slow. It must not block,
+	// and may be nil.
+	RecordRequest func(RecordedRequest)
 	// DrainTimeout is how long in-flight requests may continue after Run's context is done. The
 	// default is 8 s, so that a node stops within 10 s.
 	DrainTimeout time.Duration

@@ -81,6 +81,7 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 	}
 	r := responseFor(err).forService(c.bufs.state.service)
 	c.proxy.metrics.countLimit(r.limit)
+	c.bufs.state.clientAtFault = r.blamesClient()
 	closeAfter = closeAfter || c.draining() || c.timedOut()
 	if closeAfter {
 		c.closing = true

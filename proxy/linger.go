@@ -16,6 +16,7 @@ func (c *clientConn) rejectMalformed(err error) {
 	r := responseFor(err)
 	c.proxy.metrics.countLimit(r.limit)
 	c.proxy.unrouted.record(r.status, 0)
+	c.proxy.unrouted.outcomes.add(0, r.status >= 500 && !r.blamesClient(), false)
 	c.finalResponse = r.append(nil, nil, true)
 }
 

@@ -34,7 +34,7 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 	if err != nil {
 		c.resetConn()
 		p.metrics.countLimit(responseFor(err).limit)
-		p.recordRequest(state, responseFor(err).status, "TCP", "", c.peer.ip, "")
+		p.recordRequest(state, responseFor(err).status, methodTCP, "", c.peer.ip, "")
 		return true
 	}
 	if tc == nil {
@@ -59,7 +59,7 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 		p.relay(c.ctx, client, tc.stream)
 	}
 	state.servedBy = tc.slots
-	p.recordRequest(state, http.StatusOK, "TCP", "", c.peer.ip, "")
+	p.recordRequest(state, http.StatusOK, methodTCP, "", c.peer.ip, "")
 	return true
 }
 

@@ -43,6 +43,9 @@ type requestState struct {
 	mayReload        bool        // a browser loads a page of a preview
 	cookie           string      // value of the sticky cookie
 	loginFields      string      // header lines that checkLogin adds to the response
+
+	headerTime    time.Duration // from start to the response header of servedBy
+	clientAtFault bool          // the proxy's own response is no failure of the service
 }
 
 // begin resets the state and finds the service, or returns the response that rejects the request.

@@ -5,9 +5,13 @@ package proxy
 type RowResponses struct {
 	Service string
 	Number  int
-	Errors  uint32 // responses with a 5xx status
-	// Latency is a histogram. Bucket i ends at 2^(17+i) ns, and the last one has no end.
+	Errors  uint32 // responses with a 5xx status, except those that the client has caused
+	// Latency is a histogram of the time to the response header or, for a TCP service, to the end of
+	// the connection. Bucket i ends at 2^(17+i) ns, and the last one has no end.
 	Latency [timeBuckets]uint32
+	// Long divides that last bucket. Its bucket i ends at 2^(32+(i+1)/4) ns, and the last one has no end.
+	Long [longBuckets]uint32
+	Slow uint32 // requests that took longer than Service.SlowAfter
 }
 
 // ResponseReader returns a function that lists the responses since its previous call, omitting the
@@ -16,31 +20,34 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 	totals := map[statsKey]RowResponses{}
 	return func() (out []RowResponses) {
 		// The totals may wrap around, which leaves their differences intact.
-		read := func(k statsKey, s *rowStats) {
+		read := func(k statsKey, c *outcomeCounts) {
 			before := totals[k]
 			var now RowResponses
-			for i := range s.times {
-				now.Latency[i] = uint32(s.times[i].Load())
+			for i := range c.latency {
+				now.Latency[i] = c.latency[i].Load()
 			}
 			if now.Latency == before.Latency {
 				return
 			}
-			for code := 500; code <= 599; code++ {
-				now.Errors += uint32(s.codes[code-100].Load())
+			now.Errors, now.Slow = c.failed.Load(), c.slow.Load()
+			added := RowResponses{
+				Service: k.service, Number: k.number, Errors: now.Errors - before.Errors, Slow: now.Slow - before.Slow,
 			}
-			totals[k] = now
-			added := RowResponses{Service: k.service, Number: k.number, Errors: now.Errors - before.Errors}
 			for i, n := range now.Latency {
 				added.Latency[i] = n - before.Latency[i]
 			}
-			out = append(out, added)
+			for i := range c.long {
+				now.Long[i] = c.long[i].Load()
+				added.Long[i] = now.Long[i] - before.Long[i]
+			}
+			totals[k], out = now, append(out, added)
 		}
-		read(statsKey{}, &p.unrouted)
+		read(statsKey{}, &p.unrouted.outcomes)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for k, s := range p.stats {
 			if t := p.turns[k.service]; t == nil || !t.asleep.Load() {
-				read(k, s)
+				read(k, &s.outcomes)
 			}
 		}
 		return out

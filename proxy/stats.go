@@ -13,6 +13,8 @@ type rowStats struct {
 	// times is a histogram. Bucket i counts durations below 128 µs << i.
 	times [timeBuckets]atomic.Uint64
 	nanos atomic.Uint64
+	// outcomes is for ResponseReader, and the fields above for the metrics.
+	outcomes outcomeCounts
 }
 
 const (
@@ -25,9 +27,12 @@ func (s *rowStats) record(code int, d time.Duration) {
 		code = 599
 	}
 	s.codes[code-100].Add(1)
-	ns := uint64(max(d, 0))
-	s.nanos.Add(ns)
-	s.times[min(max(bits.Len64(ns)-firstBucket, 0), timeBuckets-1)].Add(1)
+	s.nanos.Add(uint64(max(d, 0)))
+	s.times[timeBucket(d)].Add(1)
+}
+
+func timeBucket(d time.Duration) int {
+	return min(max(bits.Len64(uint64(max(d, 0)))-firstBucket, 0), timeBuckets-1)
 }
 
 func (s *rowStats) count() (n uint64) {

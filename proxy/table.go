@@ -83,6 +83,9 @@ type Service struct {
 	// CountBuilds turns on the counts that Proxy.BuildResponses returns.
 	CountBuilds bool `json:",omitzero"`
 
+	// SlowAfter, if set, is the time to the response header beyond which RowResponses.Slow counts a request.
+	SlowAfter time.Duration `json:",omitzero"`
+
 	// Compress compresses text responses for clients that accept zstd or gzip.
 	Compress bool `json:",omitzero"`
 	// StickyKeys turns on sticky sessions. The first key signs cookies, and all are accepted. The

@@ -51,7 +51,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	code := http.StatusOK
 	defer func() {
 		state.releaseUpstream()
-		p.recordRequest(state, code, "TCP", "", c.peer.ip, "")
+		p.recordRequest(state, code, methodTCP, "", c.peer.ip, "")
 	}()
 	rc, err := c.dialAnyUpstream(state)
 	if err != nil {

@@ -28,6 +28,8 @@ type LogSearch struct {
 	Grep    string    // a regular expression
 	Tail    int       // only the last lines of each replica; 0 means all
 	Follow  bool
+	// Requests selects the recorded requests instead of the output; see RequestQuery.
+	Requests bool
 }
 
 // Limits of a LogSearch.
@@ -89,7 +91,7 @@ func (q LogSearch) Validate() error {
 	switch {
 	case invalid >= 0:
 		return badRequestf("invalid name %.80q: expected a service such as web, or a container such as web/1", q.Sources[invalid])
-	case len(q.Sources) == 0 && q.Project == "":
+	case len(q.Sources) == 0 && q.Project == "" && !q.Requests:
 		return badRequestf("no logs were selected: name a service or a project")
 	case q.Tail < 0 || q.Tail > MaxLogTail:
 		return badRequestf("invalid tail %d: expected 1 to %d, or 0 for all lines", q.Tail, MaxLogTail)
@@ -106,10 +108,10 @@ func (q LogSearch) Validate() error {
 
 func (q LogSearch) values() url.Values {
 	v := url.Values{"source": q.Sources, "project": {q.Project}, "grep": {q.Grep}, "tail": {strconv.Itoa(q.Tail)}}
-	for key, at := range map[string]time.Time{"since": q.Since, "until": q.Until} {
-		if !at.IsZero() {
-			v.Set(key, at.UTC().Format(time.RFC3339Nano))
-		}
+	setTime(v, "since", q.Since)
+	setTime(v, "until", q.Until)
+	if q.Requests {
+		v.Set("requests", "1")
 	}
 	if q.Follow {
 		v.Set("follow", "1")
@@ -117,9 +119,17 @@ func (q LogSearch) values() url.Values {
 	return v
 }
 
-func readLogSearch(r *http.Request) (q LogSearch, err error) {
+// setTime leaves out a zero time.
+func setTime(v url.Values, key string, at time.Time) {
+	if !at.IsZero() {
+		v.Set(key, at.UTC().Format(time.RFC3339Nano))
+	}
+}
+
+func readLogSearch(r *http.Request, requests bool) (q LogSearch, err error) {
 	v := r.URL.Query()
 	q = LogSearch{Sources: v["source"], Project: v.Get("project"), Grep: v.Get("grep"), Follow: v.Get("follow") == "1"}
+	q.Requests = requests
 	var errs [3]error
 	q.Tail, errs[0] = queryInt(r, "tail")
 	q.Since, errs[1] = queryTime(r, "since")
@@ -138,7 +148,7 @@ func queryTime(r *http.Request, key string) (at time.Time, err error) {
 }
 
 func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
-	q, err := readLogSearch(r)
+	q, err := readLogSearch(r, false)
 	if v := s.view(); err == nil && (v.AtLevel() < fsm.ProjectLevel || s.backend.LogSearch == nil) {
 		err = levelError(v, "kept logs", fsm.ProjectLevel)
 	}
@@ -150,7 +160,7 @@ func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) searchNodeLogs(w http.ResponseWriter, r *http.Request) {
-	q, err := readLogSearch(r)
+	q, err := readLogSearch(r, r.URL.Query().Get("requests") == "1")
 	if err != nil {
 		writeError(w, err)
 		return

@@ -49,6 +49,8 @@ type NodeProblems struct {
 	Impaired  []Impairment `json:"impaired"`
 	HasLeader bool         `json:"has_leader"`
 	Outage    Outage       `json:"outage,omitzero"`
+
+	Measurements Measurements `json:"measurements,omitzero"`
 }
 
 // Outage is a time without a leader, and the targets that were notified of it.

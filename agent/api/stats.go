@@ -15,18 +15,20 @@ type Figures struct {
 	Usage *Usage `json:"usage,omitempty"`
 	// Replicas is absent for a node.
 	Replicas *Replicas `json:"replicas,omitempty"`
+	// Restarts counts the containers that crashed or failed their health check.
+	Restarts uint64 `json:"restarts,omitempty"`
 }
 
 // Traffic describes completed requests and TCP connections. Each belongs to the node whose proxy
 // received it.
 type Traffic struct {
 	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"` // responses with a 5xx status
+	Errors   uint64 `json:"errors"` // responses with a 5xx status that the client has not caused
 	// RequestRate and ErrorRate are per second.
 	RequestRate float64 `json:"request_rate"`
 	ErrorRate   float64 `json:"error_rate"`
-	// The latency percentiles are estimated from a histogram that ends at 4,295 ms, so that value means
-	// "or more". They are absent without requests.
+	// The latency percentiles are of the time to the response header. They are estimated from a histogram
+	// that ends at 137 s, so that value means "or more". They are absent without requests.
 	P50MS float64 `json:"p50_ms,omitempty"`
 	P95MS float64 `json:"p95_ms,omitempty"`
 	P99MS float64 `json:"p99_ms,omitempty"`
@@ -38,6 +40,9 @@ type Usage struct {
 	MemoryBytes uint64  `json:"memory_bytes"`
 	// DiskBytes is the used space of the data directory's file system. Only machines have it.
 	DiskBytes uint64 `json:"disk_bytes,omitempty"`
+	// PeakMemoryBytes is the most that one container used, and MemoryLimitBytes the highest limit of one.
+	PeakMemoryBytes  uint64 `json:"peak_memory_bytes,omitempty"`
+	MemoryLimitBytes uint64 `json:"memory_limit_bytes,omitempty"`
 }
 
 // Replicas counts containers. In a history, it is the moment of the step when the most were missing.
@@ -104,13 +109,15 @@ type StatsQuery struct {
 type StatsHistoryQuery struct {
 	Service string
 	Node    string
-	// Range is how far to go back, from 1 s to 24 h; 0 means an hour.
+	// Range is how far to go back, from 1 s to 30 days; 0 means an hour.
 	Range time.Duration
+	// Until is the end of the range; zero means now.
+	Until time.Time
 }
 
 // StatsHistory has a point for every step of a range, oldest first. The step is a second for a range
-// of up to 5 min, and otherwise the fewest whole minutes that give at most 360 points. The last step
-// may be incomplete, so plot rates rather than counts.
+// of the last 5 min, and otherwise the fewest whole minutes, or beyond two days hours, that give about
+// 360 points or fewer. The last step may be incomplete, so plot rates rather than counts.
 type StatsHistory struct {
 	StepMS  int64         `json:"step_ms"`
 	Points  []StatsPoint  `json:"points"`
@@ -120,7 +127,7 @@ type StatsHistory struct {
 // StatsPoint has the figures of the step that starts at At. In a gap, it has only At.
 type StatsPoint struct {
 	At time.Time `json:"at"`
-	// Nodes is how many nodes contributed. A node has no figures from before its last start.
+	// Nodes is how many nodes contributed. A node has no figures from when its orchd did not run.
 	Nodes int `json:"nodes,omitempty"`
 	Figures
 }
@@ -140,5 +147,6 @@ func (c *Client) StatsHistory(ctx context.Context, q StatsHistoryQuery) (h Stats
 	if q.Range != 0 {
 		v.Set("range", q.Range.String())
 	}
+	setTime(v, "until", q.Until)
 	return h, c.call(ctx, http.MethodGet, "/v1/stats/history?"+v.Encode(), nil, &h)
 }

@@ -10,33 +10,56 @@ import (
 
 // sampleSum adds up what several nodes measured in the same period.
 type sampleSum struct {
-	nodes   int
-	traffic Traffic
-	latency stats.Histogram
-	usage   stats.Usage
+	nodes                   int
+	traffic                 Traffic
+	latency                 stats.Latencies
+	usage                   stats.Usage
+	peakMemory, memoryLimit float32
+	restarts                uint64
 	// Every node counts all replicas, so these come from the one that saw the most of the period.
 	replicas       *Replicas
 	replicaSeconds uint16
 }
 
-func (t *sampleSum) add(s stats.Sample) {
-	t.usage = t.usage.Plus(s.Usage)
-	if s.Seconds == 0 {
+// add takes the consecutive samples that one node has for the period.
+func (t *sampleSum) add(samples ...stats.Sample) {
+	var requests, failures uint64
+	seconds := countedSeconds(samples)
+	for _, s := range samples {
+		share := float32(1)
+		if seconds > 0 {
+			share = float32(s.Seconds) / float32(seconds)
+		}
+		t.usage = t.usage.Plus(stats.Usage{CPU: s.Usage.CPU * share, Memory: s.Usage.Memory * share, Disk: s.Usage.Disk * share})
+		t.peakMemory, t.memoryLimit = max(t.peakMemory, s.PeakMemory), max(t.memoryLimit, s.MemoryLimit)
+		t.latency.Add(s)
+		requests, failures, t.restarts = requests+s.Requests(), failures+uint64(s.Errors), t.restarts+uint64(s.Restarts)
+		if s.HasReplicas && s.Seconds > t.replicaSeconds {
+			t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds
+		}
+	}
+	if seconds == 0 {
 		return
 	}
 	t.nodes++
-	t.latency.Add(s.Latency)
-	t.traffic.Requests += s.Requests()
-	t.traffic.Errors += uint64(s.Errors)
-	t.traffic.RequestRate += float64(s.Requests()) / float64(s.Seconds)
-	t.traffic.ErrorRate += float64(s.Errors) / float64(s.Seconds)
-	if s.HasReplicas && s.Seconds > t.replicaSeconds {
-		t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds
+	t.traffic.Requests += requests
+	t.traffic.Errors += failures
+	t.traffic.RequestRate += float64(requests) / float64(seconds)
+	t.traffic.ErrorRate += float64(failures) / float64(seconds)
+}
+
+func countedSeconds(samples []stats.Sample) (seconds int64) {
+	for _, s := range samples {
+		seconds += int64(s.Seconds)
 	}
+	return seconds
 }
 
 func (t *sampleSum) figures(replicas *Replicas) Figures {
-	f := Figures{Usage: usageOf(t.usage), Replicas: replicas}
+	f := Figures{Usage: usageOf(t.usage), Replicas: replicas, Restarts: t.restarts}
+	if f.Usage != nil {
+		f.Usage.PeakMemoryBytes, f.Usage.MemoryLimitBytes = uint64(t.peakMemory), uint64(t.memoryLimit)
+	}
 	if t.nodes > 0 {
 		ms := func(q float64) float64 { return roundFigure(t.latency.Quantile(q).Seconds() * 1000) }
 		f.Traffic = &Traffic{
@@ -55,7 +78,7 @@ func usageOf(u stats.Usage) *Usage {
 	if u == (stats.Usage{}) {
 		return nil
 	}
-	return &Usage{roundFigure(float64(u.CPU)), uint64(u.Memory), uint64(u.Disk)}
+	return &Usage{CPU: roundFigure(float64(u.CPU)), MemoryBytes: uint64(u.Memory), DiskBytes: uint64(u.Disk)}
 }
 
 func sumPoint(i int, reports ...stats.Report) *sampleSum {

@@ -24,6 +24,8 @@ const (
 	statsTimeout      = 500 * time.Millisecond
 	statsRetryTimeout = 50 * time.Millisecond
 	statsRetryPeriod  = 10 * time.Second
+	// statsFileFactor lengthens both timeouts for a query that may read files.
+	statsFileFactor = 10
 )
 
 // StatsSource provides the figures of single nodes.
@@ -37,6 +39,7 @@ type StatsSource struct {
 var statsRoutes = []route{
 	{"GET /v1/stats", withStats((*Server).currentStats), anyRole, filtered, read("stats")},
 	{"GET /v1/stats/history", withStats((*Server).statsHistory), anyRole, serviceInQuery, read("stats")},
+	{"GET /v1/stats/period", withStats((*Server).statsPeriod), anyRole, filtered, read("stats")},
 	nodeRoute("POST /v1/node/stats", withStats((*Server).nodeStats)),
 }
 
@@ -86,7 +89,11 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 }
 
 func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, error) {
-	span, err := querySeconds(r, "range", defaultStatsRange, stats.MaxRange)
+	span, err := querySeconds(r, "range", defaultStatsRange, stats.Retention)
+	if err != nil {
+		return nil, err
+	}
+	until, err := queryTime(r, "until")
 	if err != nil {
 		return nil, err
 	}
@@ -105,6 +112,12 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 		nodes = []fsm.Node{node}
 	}
 	q := stats.HistoryQuery(service, s.stats.lastSecond(), span)
+	if !until.IsZero() {
+		if q, err = s.stats.periodQuery(until.Add(-span), until, stats.MaxPoints); err != nil {
+			return nil, err
+		}
+		q.Service = service
+	}
 	reports, missing := s.stats.collect(r.Context(), nodes, q)
 	return StatsHistory{StepMS: q.Step * 1000, Points: mergeHistory(q, reports, id == ""), Missing: missing}, nil
 }
@@ -146,6 +159,9 @@ func (c *statsCollector) collect(ctx context.Context, nodes []fsm.Node, q stats.
 		} else {
 			reports = append(reports, results[i])
 		}
+		if results[i].Damaged {
+			missing = append(missing, MissingNode{n.ID, "some of its files are damaged; the rest is included"})
+		}
 	}
 	return reports, missing
 }
@@ -162,12 +178,16 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	if err != nil {
 		return r, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeoutFor(n.ID))
+	timeout := c.timeoutFor(n.ID)
+	if !q.Current && q.Step >= 60 {
+		timeout *= statsFileFactor
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err = peer.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
 	c.recordResult(n.ID, err)
 	switch {
-	case errors.Is(err, ErrNoRoute):
+	case errors.Is(err, ErrNoRoute), err == nil && q.Totals && r.Totals == nil:
 		return r, errors.New("it runs an older release")
 	case errors.Is(err, ErrUnreachable), errors.Is(err, context.DeadlineExceeded):
 		return r, errors.New("it does not respond")

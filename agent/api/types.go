@@ -142,6 +142,9 @@ type ServiceStatus struct {
 	Preview bool `json:"preview,omitempty"`
 	// Blocked says which dependency it waits for, if the user has to act.
 	Blocked string `json:"blocked,omitempty"`
+	// Failing and Slow are set while its requests are. Neither affects State or Status.Impaired.
+	Failing *RequestAlert `json:"failing,omitempty"`
+	Slow    *RequestAlert `json:"slow,omitempty"`
 }
 
 // Rollout is the status of the most recently requested revision.
@@ -221,6 +224,8 @@ type Report struct {
 	WireGuard []Impairment `json:"wireguard,omitempty"`
 	// Notes are its own lines for Status.Notes.
 	Notes []string `json:"notes,omitempty"`
+	// Measurements are absent from an older node.
+	Measurements Measurements `json:"measurements,omitzero"`
 }
 
 // Load is the number of requests a node has in flight on a row.

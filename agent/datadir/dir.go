@@ -68,6 +68,12 @@ const BundlesDir = "bundles"
 // LogsDir holds the output of removed containers.
 const LogsDir = "logs"
 
+// StatsDir holds this node's statistics, and RequestsDir the requests that failed or were slow.
+const (
+	StatsDir    = "stats"
+	RequestsDir = "requests"
+)
+
 // AuditDir holds the record of what users did through this node.
 const AuditDir = "audit"
 
@@ -156,14 +162,18 @@ func (d *Dir) SetAside(clusterID string) (string, error) {
 // key, by which the other nodes know it, and the containers' files.
 func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 	kept := func(name string) bool {
-		return name == keyFile || name == CrashLogDir || name == BundlesDir || name == AuditDir || name == LogsDir
+		return name == keyFile || name == CrashLogDir || name == BundlesDir || name == AuditDir || name == LogsDir ||
+			name == StatsDir || name == RequestsDir
 	}
 	return d.moveAside(clusterID, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
 }
 
 // clusterFiles are the files that belong to a cluster. The identity comes first, so that an
 // interrupted move leaves a node that is not in a cluster.
-var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, BundlesDir, LogsDir, AuditDir, OutageFile, "raft.db", "snapshots"}, secretFiles...)
+var clusterFiles = append([]string{
+	IdentityFile, ViewFile, CrashLogDir, BundlesDir, LogsDir, AuditDir, StatsDir, RequestsDir, OutageFile,
+	"raft.db", "snapshots",
+}, secretFiles...)
 
 func (d *Dir) moveAside(clusterID string, names []string) (string, error) {
 	to, err := os.MkdirTemp(d.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")

@@ -25,7 +25,7 @@ func Normalize(spec fsm.Spec) fsm.Spec {
 
 // normalizeOptions converts sizes, percentages and modes to their canonical form.
 func normalizeOptions(spec fsm.Spec) fsm.Spec {
-	spec.Rollout.MaxErrors = spec.Rollout.MaxErrors.Normalized()
+	spec.Rollout.MaxErrors, spec.Alert = spec.Rollout.MaxErrors.Normalized(), spec.Alert.Normalized()
 	spec.ShmSize, spec.Files = spec.ShmSize.Normalized(), slices.Clone(spec.Files)
 	for i, f := range spec.Files {
 		spec.Files[i].Mode = f.Mode.Normalized()

@@ -30,6 +30,8 @@ type Responses struct {
 	Container
 	Errors  uint32
 	Latency Histogram
+	Long    LongHistogram
+	Slow    uint32
 }
 
 // Reading is the input for one sample. The recorder does not modify its maps.
@@ -43,6 +45,10 @@ type Reading struct {
 	// Stale is set if the numbers of replicas may be out of date.
 	Stale bool
 	Resources
+	// Restarts has those of this node's containers since the previous reading, by service.
+	Restarts map[string]uint32
+	// MemoryLimits has the limits of this node's containers, in bytes.
+	MemoryLimits map[Container]float32
 }
 
 // Report is one node's response to a Query.
@@ -54,6 +60,11 @@ type Report struct {
 	Services   map[string]Sample `json:"services,omitempty"`
 	Containers []ContainerReport `json:"containers,omitempty"`
 	Capacity   Usage             `json:"capacity,omitzero"`
+	// Totals has the whole period of each service, and under "" that of the node. A period is split into
+	// several samples, so that none overflows.
+	Totals map[string][]Sample `json:"totals,omitempty"`
+	// Damaged is set if a file with figures of the period could not be read completely.
+	Damaged bool `json:"damaged,omitempty"`
 }
 
 // ContainerReport has the requests per second that a node sends to a container, and its usage if it
@@ -76,6 +87,7 @@ type Recorder struct {
 	services  map[string]*series
 	resources Resources
 	recent    []recentResponses
+	tcp       map[string]bool
 }
 
 type recentResponses struct {
@@ -86,7 +98,8 @@ type recentResponses struct {
 // NewRecorder returns a recorder for a node. now returns the cluster time in ms. read must not
 // block, and is never called concurrently.
 func NewRecorder(self string, now func() int64, read func() Reading) *Recorder {
-	return &Recorder{self: self, now: now, read: read, end: now() / 1000, node: newSeries(), services: map[string]*series{}}
+	end := now() / 1000
+	return &Recorder{self: self, now: now, read: read, end: end, node: newSeries(end), services: map[string]*series{}}
 }
 
 // Run takes samples until ctx is done.
@@ -105,7 +118,7 @@ func (r *Recorder) sampleIfDue() {
 	now := r.now() / 1000
 	switch elapsed := now - r.end; {
 	case elapsed < -maxSampleSeconds: // this node's clock was ahead until it heard from the leader
-		r.end, r.node, r.services = now, newSeries(), map[string]*series{}
+		r.end, r.node, r.services = now, newSeries(now), map[string]*series{}
 	case elapsed > maxSampleSeconds:
 		r.end, r.recent, r.resources = now, nil, r.read().Resources
 	case elapsed > 0:
@@ -115,7 +128,7 @@ func (r *Recorder) sampleIfDue() {
 }
 
 func (r *Recorder) record(in Reading, seconds uint16) {
-	r.resources = in.Resources
+	r.resources, r.tcp = in.Resources, in.TCP
 	r.recent = append(r.recent[max(0, len(r.recent)+1-recentSamples):], recentResponses{seconds, in.Responses})
 	maps.DeleteFunc(r.services, func(name string, _ *series) bool { _, exists := in.Services[name]; return !exists })
 
@@ -125,12 +138,20 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	}
 	for i := range in.Responses {
 		c := &in.Responses[i]
-		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors}
+		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors, Slow: c.Slow}
+		if c.Long != (LongHistogram{}) {
+			added.Long = &c.Long
+		}
 		s.extend(added)
 		if in.TCP[c.Service] {
-			added.Latency, added.Connections = nil, uint32(c.Latency.Count())
+			added = added.withoutLatency()
 		}
 		node.extend(added)
+		traffic[c.Service] = s
+	}
+	for c, u := range in.Containers {
+		s := traffic[c.Service]
+		s.addCounts(Sample{PeakMemory: u.Memory, MemoryLimit: in.MemoryLimits[c]})
 		traffic[c.Service] = s
 	}
 	usage := in.byService()
@@ -141,10 +162,12 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 			if len(r.services) == maxServices {
 				continue
 			}
-			r.services[name] = newSeries()
+			r.services[name] = newSeries(r.end - 1)
 		}
 		s := traffic[name]
 		s.Seconds, s.Replicas, s.HasReplicas = seconds, replicas, !in.Stale
+		s.Restarts = in.Restarts[name]
+		node.Restarts += s.Restarts
 		// Time without a container here counts as zero, or one that moves would count on both nodes.
 		if u, runsHere := usage[name]; !runsHere || u != (Usage{}) {
 			s.Usage, s.usageSeconds = u, seconds
@@ -154,8 +177,14 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	r.node.add(r.end-1, node)
 }
 
-// Report returns this node's figures.
-func (r *Recorder) Report(q Query) Report {
+// Report returns the figures that this node has in memory.
+func (r *Recorder) Report(q Query) Report { return r.report(q, nil) }
+
+// report also reads the files, unless they are nil.
+func (r *Recorder) report(q Query, files *Files) Report {
+	if q.Points = max(0, min(q.Points, MaxPeriodPoints)); !q.Current && q.Step >= 60 {
+		return r.historyReport(q, files)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sampleIfDue() // the timer is late on a busy machine
@@ -174,9 +203,9 @@ func (r *Recorder) Report(q Query) Report {
 			out.Services[name] = current(s, usage[name])
 		}
 	case q.Service == "":
-		out.Points = r.node.points(q)
+		out.Points = r.node.fineSamples(q)
 	case r.services[q.Service] != nil:
-		out.Points = r.services[q.Service].points(q)
+		out.Points = r.services[q.Service].fineSamples(q)
 	}
 	return out
 }

@@ -50,6 +50,8 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 		f.Lookup(name).DefValue = fsm.FormatDuration(time.Duration(*d))
 	}
 	daysVar(&cfg.LogsKeep, "logs-keep", "Keep the output of removed containers for this `duration` (0 for none)")
+	f.StringVar((*string)(&cfg.StatsMaxSize), "stats-max-size", string(cfg.StatsMaxSize),
+		"Maximum `size` of the statistics of 30 days on this node, at least 1m")
 	f.StringVar((*string)(&cfg.LogsMaxSize), "logs-max-size", string(cfg.LogsMaxSize), "Maximum `size` of that output on this node, compressed, at least 1m")
 	daysVar(&cfg.AuditKeep, "audit-keep", "Keep this node's audit log for this `duration`, at least 1d")
 	f.StringVar((*string)(&cfg.AuditMaxSize), "audit-max-size", string(cfg.AuditMaxSize), "Maximum `size` of this node's audit log, at least 1m")

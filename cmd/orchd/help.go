@@ -28,7 +28,7 @@ var flagGroups = []struct {
 	{"Proxy timeout", []string{"hold", "planned-hold", "dial-timeout", "head-timeout", "body-timeout", "idle-timeout", "quiet-timeout", "gone-after"}},
 	{"DNS failover", []string{"dns-name", "dns-server", "dns-key", "public-addr"}},
 	{"Snapshot", []string{"snapshot-to", "snapshot-every", "snapshot-keep"}},
-	{"Logging", []string{"log-level", "log-format", "access-log", "logs-keep", "logs-max-size", "audit-keep", "audit-max-size"}},
+	{"Logging", []string{"log-level", "log-format", "access-log", "logs-keep", "logs-max-size", "stats-max-size", "audit-keep", "audit-max-size"}},
 	{"Other", []string{"relieve", "no-descriptions", "help"}},
 }
 

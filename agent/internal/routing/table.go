@@ -34,6 +34,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
+			SlowAfter: s.Spec.Alert.MaxP95(),
 		}
 		if r := s.Spec.RateLimit; r != nil {
 			p.RateLimit = proxy.RateLimit{Requests: r.Requests, Per: r.Period()}

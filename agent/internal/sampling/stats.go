@@ -3,9 +3,11 @@ package sampling
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
+	"orch/agent/datadir"
 	"orch/agent/engine"
 	"orch/agent/stats"
 	"orch/agent/worker"
@@ -17,12 +19,15 @@ import (
 type Stats struct {
 	Recorder  *stats.Recorder
 	Resources *stats.ResourceSampler
+	Files     *stats.Files
 	Source    api.StatsSource
+	view      func() *fsm.State
 }
 
 // StatsConfig is where the figures come from.
 type StatsConfig struct {
 	DataDir   string
+	MaxSize   int64 // of the files, in bytes
 	Member    *cluster.Member
 	Proxy     *proxy.Proxy
 	Worker    *worker.Worker
@@ -45,16 +50,74 @@ func NewStats(c StatsConfig) *Stats {
 	resources := &stats.ResourceSampler{Dir: c.DataDir, Running: running, Open: c.OpenUsage, Logger: c.Logger}
 	responses, replicas := c.Proxy.ResponseReader(), perView(m.Views.View, countReplicas)
 	tcp := perView(m.Views.View, tcpServices)
+	limits := perView(m.Views.View, func(v *fsm.State) map[stats.Container]float32 { return memoryLimits(v, self) })
+	isCurrent := func() bool { return m.Views.Leader() != "" && c.Worker.Ready() }
+	restarts := restartCounter{self: self}
 	recorder := stats.NewRecorder(self, m.Clock.Now, func() stats.Reading {
-		in := stats.Reading{Services: replicas(), TCP: tcp(), Stale: m.Views.Leader() == "" || !c.Worker.Ready(), Resources: resources.Latest()}
+		in := stats.Reading{
+			Services: replicas(), TCP: tcp(), Stale: !isCurrent(), Resources: resources.Latest(), MemoryLimits: limits(),
+		}
+		if !in.Stale { // a node that starts replays restarts that it has already counted
+			in.Restarts = restarts.count(m.Views.View())
+		}
 		for _, r := range responses() {
 			in.Responses = append(in.Responses, stats.Responses{
-				Container: stats.Container{Service: r.Service, Number: r.Number}, Errors: r.Errors, Latency: r.Latency,
+				Container: stats.Container{Service: r.Service, Number: r.Number},
+				Errors:    r.Errors, Latency: r.Latency, Long: r.Long, Slow: r.Slow,
 			})
 		}
 		return in
 	})
-	return &Stats{recorder, resources, api.StatsSource{Self: self, Now: m.Clock.Now, Local: recorder.Report, Peer: m.Peers.Client}}
+	files := &stats.Files{
+		Recorder: recorder, Dir: filepath.Join(c.DataDir, datadir.StatsDir), MaxSize: c.MaxSize, Logger: c.Logger,
+		Services: func() (map[string]int64, bool) {
+			current, added := isCurrent(), map[string]int64{}
+			for _, sv := range m.Views.View().Services {
+				added[sv.Name] = sv.Added
+			}
+			return added, current
+		},
+	}
+	source := api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client}
+	return &Stats{Recorder: recorder, Resources: resources, Files: files, Source: source, view: m.Views.View}
+}
+
+// RecentRequests returns this node's share of what decides whether a service is failing or slow.
+func (s *Stats) RecentRequests() map[string]stats.RecentRequests {
+	return s.Recorder.RecentRequests(func(name string) float64 {
+		sv, _ := s.view().Service(name)
+		return sv.Spec.Alert.ErrorShare()
+	})
+}
+
+func memoryLimits(v *fsm.State, node string) map[stats.Container]float32 {
+	limits := map[stats.Container]float32{}
+	for _, row := range v.RowsOn(node) {
+		sv, _ := v.Service(row.Service)
+		limits[stats.Container{Service: row.Service, Number: row.Number}] = float32(sv.SpecOf(row).Resources.MemoryMiB << 20)
+	}
+	return limits
+}
+
+// restartCounter counts the restarts of a node's containers from one state to the next.
+type restartCounter struct {
+	self string
+	seen *fsm.State
+}
+
+func (c *restartCounter) count(v *fsm.State) map[string]uint32 {
+	before := c.seen
+	if c.seen = v; before == nil || before == v {
+		return nil
+	}
+	restarts := map[string]uint32{}
+	for _, row := range v.RowsOn(c.self) {
+		was, _ := before.Container(row.Service, row.Number)
+		if row.Restarts.At > was.Restarts.At {
+			restarts[row.Service] += uint32(max(1, row.Restarts.Count-was.Restarts.Count))
+		}
+	}
+	return restarts
 }
 
 func countReplicas(v *fsm.State) map[string]stats.Replicas {

@@ -41,15 +41,28 @@ func NewNotifications(m *cluster.Member, status *Reporter, dataDir string, log *
 }
 
 func (s *Notifications) observe(ctx context.Context, v *fsm.State) notify.Observation {
-	nodes := s.queryOtherNodes(ctx, v)
-	nodes[s.self] = s.NodeProblems()
-	return observeProblems(s.member.Views.View(), nodes, s.member.Clock.Now())
+	nodes, measured := s.queryAllNodes(ctx, v), map[string]api.Measurements{}
+	for id, p := range nodes {
+		measured[id] = p.Measurements
+	}
+	v, now := s.member.Views.View(), s.member.Clock.Now()
+	seen := observeProblems(v, nodes, now)
+	seen.Problems = append(seen.Problems, measuredProblems(v, measured, now)...)
+	return seen
 }
 
-// Problems describes, by key, everything that a notification could report now.
+func (s *Notifications) queryAllNodes(ctx context.Context, v *fsm.State) map[string]api.NodeProblems {
+	nodes := s.queryOtherNodes(ctx, v)
+	nodes[s.self] = s.NodeProblems()
+	return nodes
+}
+
+// Problems describes, by key, what a notification could report now, except for what follows from
+// measurements: that does not hold up a reboot.
 func (s *Notifications) Problems(ctx context.Context, v *fsm.State) map[string]string {
 	problems := map[string]string{}
-	for _, p := range s.observe(ctx, v).Problems {
+	nodes := s.queryAllNodes(ctx, v)
+	for _, p := range observeProblems(s.member.Views.View(), nodes, s.member.Clock.Now()).Problems {
 		problems[p.Key] = p.Summary
 	}
 	return problems
@@ -107,7 +120,7 @@ func (s *Notifications) NodeProblems() api.NodeProblems {
 		Impaired: slices.Concat(s.status.raftImpairments(leader, nil, nil), s.status.nodeImpairments(s.member.Views.View()),
 			s.status.tunnelImpairments(),
 			s.status.reportedImpairments()),
-		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()),
+		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()), Measurements: s.status.Measure(),
 	}
 }
 

@@ -54,6 +54,7 @@ type Reporter struct {
 	Failover    *failover.Updater // nil without --dns-name
 
 	DNSProvider func() []api.Impairment // may be nil
+	Measure     func() api.Measurements
 
 	Serving  atomic.Bool // the public port is open
 	Stopping atomic.Bool
@@ -106,7 +107,7 @@ func (sr *Reporter) Report() api.Report {
 	r.TrustIndex, _, _ = sr.Auth.SyncStatus()
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
-	r.Notes = sr.addressNotes()
+	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {
@@ -121,6 +122,13 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	now, leader, reports := sr.Clock.Now(), sr.Views.Leader(), sr.Peers.Reports(ctx, v)
 	voters, unhealthy, _ := sr.Quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	services, down := describeServices(v, now)
+	measured := map[string]api.Measurements{}
+	for id, r := range reports {
+		measured[id] = r.Measurements
+	}
+	for i, sv := range v.Services {
+		services[i].Failing, services[i].Slow = requestAlerts(v, sv, measured, now)
+	}
 	s := api.Status{
 		ClusterID: sr.Identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
 		TurnMode: sr.turnMode(), Services: services, Nodes: sr.nodeInfos(v, leader, reports),
@@ -133,7 +141,7 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
-	s.CodedNotes = sr.notes(v, reports)
+	s.CodedNotes = append(warningNotes(measured), sr.notes(v, reports)...)
 	s.Notes = fsm.NoteMessages(s.CodedNotes)
 	if v.ClusterRestore.Rehearsal {
 		s.RehearsalOf = v.ClusterRestore.Cluster

@@ -1,0 +1,37 @@
+package api
+
+import (
+	"time"
+
+	"orch/agent/stats"
+	"orch/fsm"
+)
+
+// RequestAlert says that a service is failing or slow.
+type RequestAlert struct {
+	// Count of the Requests of the last two minutes failed, or took longer than alert.p95.
+	Count    uint64 `json:"count"`
+	Requests uint64 `json:"requests"`
+	// Since is when it began, to the minute.
+	Since time.Time `json:"since"`
+	// Reason has the share, and Advice a deployment of the last hour and the next command. Neither has a path.
+	Reason string `json:"reason"`
+	Advice string `json:"advice"`
+}
+
+// Measurements are what only one node knows about the services.
+type Measurements struct {
+	// Requests has the services that had any lately.
+	Requests map[string]stats.RecentRequests `json:"requests,omitempty"`
+	Warnings []ResourceWarning               `json:"warnings,omitempty"`
+}
+
+// ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.
+type ResourceWarning struct {
+	// Code is "memory" or "disk-filling". Together with Subject it identifies the warning on its node.
+	Code    fsm.CauseCode `json:"code"`
+	Subject string        `json:"subject"` // a service, or a directory
+	Service string        `json:"service,omitempty"`
+	Reason  string        `json:"reason"`
+	Advice  string        `json:"advice"`
+}

@@ -1,0 +1,142 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strconv"
+	"time"
+
+	"orch/fsm"
+)
+
+// RequestQuery selects requests that failed or were slow. With neither Failed nor Slow it selects both.
+type RequestQuery struct {
+	Services     []string // empty for all
+	Project      string
+	Since, Until time.Time // Until is exclusive
+	Failed, Slow bool
+	// Each, if not 0, asks for that many of the latest requests instead of groups, up to MaxLogTail.
+	Each int
+}
+
+// RecordedRequest is a request that failed, or whose response header took over a second or longer than
+// alert.p95. Its JSON is also what a node stores.
+type RecordedRequest struct {
+	At      time.Time `json:"at,omitzero"` // when it ended
+	Service string    `json:"service,omitempty"`
+	Node    string    `json:"node,omitempty"` // whose proxy received it
+	// Number and Revision are those of the last container that was tried, if any.
+	Number   int    `json:"number,omitempty"`
+	Revision uint64 `json:"revision,omitempty"`
+	Method   string `json:"method"`
+	Host     string `json:"host"`
+	// Path has no query, and :id for each segment that may be a number, an ID or a token.
+	Path       string  `json:"path"`
+	Status     int     `json:"status"`
+	DurationMS float64 `json:"duration_ms"` // to the response header
+	Failed     bool    `json:"failed,omitempty"`
+	Slow       bool    `json:"slow,omitempty"`
+	// Count is above 1 in a flood, when it stands for similar requests. WorstMS is then the longest of them.
+	Count   uint64  `json:"count"`
+	WorstMS float64 `json:"worst_ms,omitempty"`
+}
+
+// OtherPaths is the path of the requests that were too diverse to be told apart.
+const OtherPaths = "(other paths)"
+
+// RequestGroup sums up the recorded requests of a service that have one method, path and status.
+type RequestGroup struct {
+	Service  string    `json:"service"`
+	Method   string    `json:"method"`
+	Path     string    `json:"path"`
+	Status   int       `json:"status"`
+	Count    uint64    `json:"count"`
+	MedianMS float64   `json:"median_ms"`
+	WorstMS  float64   `json:"worst_ms"`
+	Last     time.Time `json:"last"`
+}
+
+// RequestReport is the response to a RequestQuery.
+type RequestReport struct {
+	// Count is the number of all selected requests.
+	Count uint64 `json:"count"`
+	// Groups has the most frequent first, and Requests the oldest. Each decides which one is filled.
+	Groups   []RequestGroup    `json:"groups"`
+	Requests []RecordedRequest `json:"requests"`
+	// Notices say what has expired, or could not be read.
+	Notices []LogEntry `json:"notices"`
+}
+
+// Requests returns the failed and slow requests of all nodes.
+func (c *Client) Requests(ctx context.Context, q RequestQuery) (r RequestReport, err error) {
+	v := LogSearch{Project: q.Project, Since: q.Since, Until: q.Until}.values()
+	v.Del("grep")
+	v.Del("tail")
+	v["service"] = q.Services
+	v.Set("each", strconv.Itoa(q.Each))
+	for key, set := range map[string]bool{"failed": q.Failed, "slow": q.Slow} {
+		if set {
+			v.Set(key, "1")
+		}
+	}
+	return r, c.call(ctx, http.MethodGet, "/v1/requests?"+v.Encode(), nil, &r)
+}
+
+// readRequestQuery returns the search of the stored lines, and how many requests to list.
+func readRequestQuery(r *http.Request) (LogSearch, int, error) {
+	parsed, err := readLogSearch(r, true)
+	if err != nil {
+		return parsed, 0, err
+	}
+	v := r.URL.Query()
+	q := LogSearch{Requests: true, Sources: v["service"], Project: parsed.Project, Since: parsed.Since, Until: parsed.Until}
+	// A quotation mark within a value is escaped, so a path cannot match these.
+	if failed, slow := v.Get("failed") == "1", v.Get("slow") == "1"; failed && !slow {
+		q.Grep = `"failed":true`
+	} else if slow && !failed {
+		q.Grep = `"slow":true`
+	}
+	for _, name := range q.Sources {
+		if !logSourceRE.MatchString(name + "/1") {
+			return q, 0, badRequestf("invalid name %.80q: expected a service, such as web", name)
+		}
+	}
+	each, err := queryInt(r, "each")
+	if err == nil && (each < 0 || each > MaxLogTail) {
+		err = badRequestf("invalid each=%d: expected 1 to %d, or 0 for groups", each, MaxLogTail)
+	}
+	return q, each, err
+}
+
+func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
+	q, each, err := readRequestQuery(r)
+	// An older node would respond with the output of its containers.
+	if v := s.view(); err == nil && (v.AtLevel() < fsm.DeploymentLevel || s.backend.LogSearch == nil) {
+		err = levelError(v, "recorded requests", fsm.DeploymentLevel)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	out, groups := RequestReport{Requests: []RecordedRequest{}, Notices: []LogEntry{}}, requestGroups{}
+	err = s.searchLogsInScope(r.Context(), q, func(e LogEntry) error {
+		var request RecordedRequest
+		if e.Notice != "" {
+			out.Notices = append(out.Notices, e)
+			return nil
+		}
+		if json.Unmarshal([]byte(e.Line), &request) != nil { // the notice about its damaged file follows
+			return nil
+		}
+		request.At, request.Service, request.Node = e.At, e.Service, e.Node
+		if out.Count += request.Count; each == 0 {
+			groups.add(request)
+		} else {
+			out.Requests = append(out.Requests[max(0, len(out.Requests)+1-each):], request)
+		}
+		return nil
+	})
+	out.Groups = groups.sorted()
+	reply(w, out, err)
+}
