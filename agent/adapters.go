@@ -35,6 +35,7 @@ type containerEngine interface {
 	Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error)
 	Attach(ctx context.Context, id string, s engine.Session) (int, error)
 	OpenUsage(ctx context.Context, id string) (engine.UsageReader, error)
+	AnonymousMemory(ctx context.Context, id string) (uint64, error)
 	CPUTime(ctx context.Context, id string) (time.Duration, error)
 	RunOnce(ctx context.Context, s engine.Spec) (int, error)
 	Pause(ctx context.Context, id string) error

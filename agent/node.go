@@ -77,6 +77,7 @@ type Node struct {
 	suspects     *probes.SuspectReporter
 	sampler      *sampling.LoadSampler
 	stats        *sampling.Stats
+	requestLog   *logs.RequestLog
 	responses    *sampling.ResponseReporter
 	failover     *failover.Updater // nil without --dns-name
 	cloudflare   *cloudflare.Service
@@ -171,6 +172,11 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
 	n.publicAPI = m.Auth.PublicAPI()
+	n.requestLog = logs.NewRequestLog(logs.RequestConfig{
+		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.RequestsDir), Keep: time.Duration(cfg.LogsKeep),
+		View: m.Views.View, Logger: n.log,
+	})
+	proxyConfig.RecordRequest = n.requestLog.Record
 	proxyConfig.Diverter = n.publicAPI
 	proxyConfig.Dial, proxyConfig.UsePreview = n.network.Tunnel.Dial, n.previews.Use
 	if n.network.Discovery != nil {
@@ -186,8 +192,9 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.failover = network.NewDNSFailover(cfg.DNSName, cfg.DNSServer, cfg.DNSKey, m.Views, m.Peers, n.log)
 	n.responses = sampling.NewResponseReporter(m, n.proxy, n.log)
 	n.stats = sampling.NewStats(sampling.StatsConfig{
-		DataDir: cfg.DataDir, MaxSize: cmp.Or(cfg.StatsMaxSize, defaultStatsMaxSize).Bytes(),
-		Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, Logger: n.log,
+		DataDir: cfg.DataDir, VolumeDir: cfg.VolumeDir, MaxSize: cmp.Or(cfg.StatsMaxSize, defaultStatsMaxSize).Bytes(),
+		Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, AnonymousMemory: eng.AnonymousMemory,
+		Logger: n.log,
 	})
 	n.sampler = &sampling.LoadSampler{
 		Self: cfg.NodeID, ClusterID: m.Identity.ClusterID, Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Engine: eng,
@@ -206,7 +213,8 @@ func (n *Node) wireAPI(eng containerEngine) {
 	n.history = logs.NewHistory(logs.Config{
 		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.LogsDir), Keep: time.Duration(cfg.LogsKeep), MaxSize: cfg.LogsMaxSize.Bytes(),
 		Engine: eng, Timed: cfg.Engine == "docker", Containers: n.worker.Containers, Saved: n.logs.SavedOutput,
-		DeleteSaved: n.worker.DeleteSavedOutput, View: m.Views.View, Peer: m.Peers.Client, Logger: n.log,
+		DeleteSaved: n.worker.DeleteSavedOutput, View: m.Views.View, Peer: m.Peers.Client, Requests: n.requestLog,
+		Logger: n.log,
 	})
 	eng.BeforeRemoval(n.history.Keep)
 	n.audit = audit.Open(audit.Config{
@@ -223,7 +231,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, HTTPS: n.https, Worker: n.worker,
 		Proxy: n.proxy, Predecessor: n.predecessor, Images: n.images.Store, Backups: n.backups, Failover: n.failover,
 		DNSProvider: n.cloudflare.Impairments,
-		Measure:     func() api.Measurements { return api.Measurements{Requests: n.stats.RecentRequests()} },
+		Measure:     n.stats.Measure,
 	}
 	n.notifications = status.NewNotifications(m, n.status, cfg.DataDir, n.log)
 	n.reboots.Impairments = n.notifications.Problems

@@ -44,15 +44,37 @@ func (d *Docker) OpenUsage(ctx context.Context, id string) (UsageReader, error) 
 	return func(ctx context.Context) (time.Duration, uint64, error) { return d.queryUsage(ctx, c.ID) }, nil
 }
 
-func (d *Docker) queryUsage(ctx context.Context, id string) (time.Duration, uint64, error) {
+func (d *Docker) queryStats(ctx context.Context, id string) (stats container.StatsResponse, err error) {
 	r, err := d.api().ContainerStatsOneShot(ctx, id)
 	if err != nil {
-		return 0, 0, fmt.Errorf("get resource usage of %.64s: %w", id, classify(err))
+		return stats, fmt.Errorf("get resource usage of %.64s: %w", id, classify(err))
 	}
 	defer r.Body.Close()
-	var stats container.StatsResponse
 	if err := json.NewDecoder(r.Body).Decode(&stats); err != nil {
-		return 0, 0, fmt.Errorf("read resource usage of %.64s: %w", id, err)
+		return stats, fmt.Errorf("read resource usage of %.64s: %w", id, err)
+	}
+	return stats, nil
+}
+
+// AnonymousMemory returns the bytes of a container's anonymous and shared memory. Unlike the file cache,
+// the kernel cannot drop it to stay within the limit.
+func (d *Docker) AnonymousMemory(ctx context.Context, id string) (uint64, error) {
+	if err := d.connect(ctx); err != nil {
+		return 0, err
+	}
+	stats, err := d.queryStats(ctx, id)
+	m := stats.MemoryStats.Stats
+	// For cgroup v1 the engine does not report shared memory, but the lists of anonymous pages include it.
+	return max(m["anon"]+m["shmem"], m["total_rss"], m["total_active_anon"]+m["total_inactive_anon"]), err
+}
+
+// AnonymousMemory returns 0, because a process has no memory limit to reach.
+func (p *Process) AnonymousMemory(context.Context, string) (uint64, error) { return 0, nil }
+
+func (d *Docker) queryUsage(ctx context.Context, id string) (time.Duration, uint64, error) {
+	stats, err := d.queryStats(ctx, id)
+	if err != nil {
+		return 0, 0, err
 	}
 	m := stats.MemoryStats
 	cache := max(m.Stats["total_inactive_file"], m.Stats["inactive_file"])

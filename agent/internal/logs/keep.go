@@ -37,8 +37,10 @@ type Config struct {
 	// DeleteSaved deletes that and the crash logs of a removed service.
 	DeleteSaved func(service string)
 	// Peer returns the client of another node.
-	Peer   func(id string) (*api.Client, error)
-	Logger *slog.Logger
+	Peer func(id string) (*api.Client, error)
+	// Requests has the recorded requests, which a search may select instead.
+	Requests *RequestLog
+	Logger   *slog.Logger
 }
 
 // History keeps the output of this node's removed containers, and searches that of all containers on

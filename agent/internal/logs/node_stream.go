@@ -174,6 +174,9 @@ func (n *nodeStream) watch(ctx context.Context, responded *atomic.Bool) error {
 func (n *nodeStream) failureNotice(err error) api.LogEntry {
 	s := n.search
 	e := api.LogEntry{Node: n.node, Notice: api.LogIncomplete, Line: fmt.Sprintf("node %s did not send its logs: %v", n.node, err)}
+	if s.Requests {
+		e.Line = fmt.Sprintf("the requests that node %s received are missing: %v", n.node, err)
+	}
 	if s.isRecentOnly() && !slices.ContainsFunc(s.currentReplicas(s.cfg.View()), func(r currentReplica) bool { return r.node == n.node }) {
 		e.Notice, e.Line = api.LogWarning, fmt.Sprintf("node %s, which may have lines of removed containers, did not send them: %v", n.node, err)
 	}

@@ -93,6 +93,9 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 	for _, service := range slices.Sorted(maps.Keys(s.expired)) {
 		if until := s.expired[service]; s.Tail == 0 || s.printed[service].lines < s.Tail {
 			text := fmt.Sprintf("older lines of %s have expired or reached a size limit, so some from before %s may be missing", service, formatUTC(until))
+			if s.Requests {
+				text = fmt.Sprintf("requests of %s from before %s have expired, or could not be stored", service, formatUTC(until))
+			}
 			if err := s.emit(api.LogEntry{At: until, Service: service, Notice: api.LogExpired, Line: text}); err != nil {
 				return err
 			}

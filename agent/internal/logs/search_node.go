@@ -27,6 +27,10 @@ func (h *History) SearchNodeLogs(ctx context.Context, q api.LogSearch, projects 
 			err = fmt.Errorf("%w: orchd on %s is stopping", api.ErrUnreachable, h.cfg.Self)
 		}
 	}()
+	if q.Requests {
+		h.cfg.Requests.flush()
+		h = h.cfg.Requests.files
+	}
 	s, began := nodeSearch{h, selection{q, projects}, newPattern(q.Grep)}, time.Now()
 	for _, notice := range s.openingNotices() {
 		if err := emit(notice); err != nil {

@@ -75,6 +75,9 @@ func (s nodeSearch) liveSources(ctx context.Context) (list []source, err error) 
 // allSources returns each selected container once, oldest first. It looks at the engine before the
 // archive, so that it finds a container which is removed in between.
 func (s nodeSearch) allSources(ctx context.Context) ([]source, error) {
+	if s.Requests {
+		return s.keptSources()
+	}
 	live, liveErr := s.liveSources(ctx)
 	waitErr := s.Archive.Wait(ctx, s.selects)
 	list, keptErr := s.keptSources()

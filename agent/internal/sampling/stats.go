@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"slices"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
@@ -20,6 +21,8 @@ type Stats struct {
 	Recorder  *stats.Recorder
 	Resources *stats.ResourceSampler
 	Files     *stats.Files
+	Memory    *MemoryChecker
+	Disk      *DiskChecker
 	Source    api.StatsSource
 	view      func() *fsm.State
 }
@@ -27,12 +30,15 @@ type Stats struct {
 // StatsConfig is where the figures come from.
 type StatsConfig struct {
 	DataDir   string
+	VolumeDir string
 	MaxSize   int64 // of the files, in bytes
 	Member    *cluster.Member
 	Proxy     *proxy.Proxy
 	Worker    *worker.Worker
 	OpenUsage func(ctx context.Context, id string) (engine.UsageReader, error)
 	Logger    *slog.Logger
+
+	AnonymousMemory func(ctx context.Context, id string) (uint64, error)
 }
 
 // NewStats starts nothing.
@@ -78,16 +84,28 @@ func NewStats(c StatsConfig) *Stats {
 			return added, current
 		},
 	}
-	source := api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client}
-	return &Stats{Recorder: recorder, Resources: resources, Files: files, Source: source, view: m.Views.View}
+	return &Stats{
+		Recorder: recorder, Resources: resources, Files: files, view: m.Views.View,
+		Source: api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client},
+		Memory: &MemoryChecker{
+			Self: self, ClusterID: m.Identity.ClusterID, View: m.Views.View, Resources: resources.Latest,
+			AnonymousMemory: c.AnonymousMemory,
+		},
+		Disk: &DiskChecker{
+			Self: self, DataDir: c.DataDir, VolumeDir: c.VolumeDir, File: filepath.Join(files.Dir, "disks.json"),
+		},
+	}
 }
 
-// RecentRequests returns this node's share of what decides whether a service is failing or slow.
-func (s *Stats) RecentRequests() map[string]stats.RecentRequests {
-	return s.Recorder.RecentRequests(func(name string) float64 {
+// Measure returns this node's warnings, and its share of what decides whether a service is failing or slow.
+func (s *Stats) Measure() api.Measurements {
+	errorShare := func(name string) float64 {
 		sv, _ := s.view().Service(name)
 		return sv.Spec.Alert.ErrorShare()
-	})
+	}
+	return api.Measurements{
+		Requests: s.Recorder.RecentRequests(errorShare), Warnings: slices.Concat(s.Memory.Warnings(), s.Disk.Warnings()),
+	}
 }
 
 func memoryLimits(v *fsm.State, node string) map[stats.Container]float32 {

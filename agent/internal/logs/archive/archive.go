@@ -140,10 +140,7 @@ func (a *Archive) Run(ctx context.Context) error {
 func (a *Archive) Keep(ctx context.Context, c Container, read func(context.Context, io.Writer) error) {
 	done := make(chan struct{})
 	a.mu.Lock()
-	if _, known := a.services[c.Service.dir()]; !known {
-		a.services[c.Service.dir()] = c.Service
-		a.edits.Add(1)
-	}
+	a.registerLocked(c.Service)
 	admitted := a.cfg.Keep > 0 && len(a.pending) < maxPending && a.copyCtx.Err() == nil
 	if admitted {
 		a.pending[&c] = done
@@ -167,6 +164,13 @@ func (a *Archive) Keep(ctx context.Context, c Container, read func(context.Conte
 	case <-done:
 	case <-ctx.Done():
 	case <-time.After(openTimeout):
+	}
+}
+
+func (a *Archive) registerLocked(sv Service) {
+	if _, known := a.services[sv.dir()]; !known {
+		a.services[sv.dir()] = sv
+		a.edits.Add(1)
 	}
 }
 

@@ -114,7 +114,7 @@ func (l *logCopy) waitForTurn() error {
 
 // store writes the lines so far as one file.
 func (l *logCopy) store() {
-	if err := l.archive.writeFile(l.file, l.text.Bytes()); err != nil {
+	if err := l.archive.writeFile(l.file, l.text.Bytes(), atomicfile.WriteFile); err != nil {
 		l.archive.recordMissing(l.file.Service, l.file.Last)
 	}
 	l.text.Reset()
@@ -123,8 +123,8 @@ func (l *logCopy) store() {
 
 var errDiskShort = errors.New("the disk is almost full")
 
-// writeFile logs the first of a series of failures.
-func (a *Archive) writeFile(f File, text []byte) (err error) {
+// writeFile compresses text and passes it to write. It logs the first of a series of failures.
+func (a *Archive) writeFile(f File, text []byte, write func(path string, content []byte) error) (err error) {
 	a.diskMu.Lock()
 	defer a.diskMu.Unlock()
 	defer func() {
@@ -152,5 +152,5 @@ func (a *Archive) writeFile(f File, text []byte) (err error) {
 		return errDiskShort
 	}
 	a.used += size
-	return atomicfile.WriteFile(filepath.Join(dir, f.name()), content.Bytes())
+	return write(filepath.Join(dir, f.name()), content.Bytes())
 }

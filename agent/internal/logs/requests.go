@@ -1,0 +1,150 @@
+package logs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/internal/logs/archive"
+	"orch/agent/internal/sleep"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+const (
+	// requestFlushInterval is how often the recorded requests are written.
+	requestFlushInterval = 10 * time.Second
+	// In one interval, a service's first maxSingleRequests get a record each. A later one is counted in the
+	// last record like it, and from maxRequestRecords on, in one for api.OtherPaths.
+	maxSingleRequests = 50
+	maxRequestRecords = 100
+	// maxRequestFiles is the size of all files, in bytes. The service that has the most gives way.
+	maxRequestFiles = 128 << 20
+)
+
+// RequestConfig is what a RequestLog needs.
+type RequestConfig struct {
+	Self, Dir string
+	Keep      time.Duration
+	View      func() *fsm.State
+	Logger    *slog.Logger
+}
+
+// RequestLog records the requests that failed or were slow at this node's proxy. It stores them like the
+// output of a container, with one line of JSON for each, so that History can search them.
+type RequestLog struct {
+	files *History
+	// id tells this process's files from those of an earlier one.
+	id string
+
+	flushMu sync.Mutex // keeps the lines of a file in order
+	mu      sync.Mutex
+	batches map[string]*requestBatch // by service
+}
+
+// requestBatch has the records of one service since the last flush, oldest first.
+type requestBatch struct {
+	records []api.RecordedRequest
+	// last is the index of the latest record of each kind. A kind has no time, duration or count.
+	last map[api.RecordedRequest]int
+}
+
+// NewRequestLog starts nothing.
+func NewRequestLog(c RequestConfig) *RequestLog {
+	files := NewHistory(Config{
+		Self: c.Self, Dir: c.Dir, Keep: c.Keep, MaxSize: maxRequestFiles, Timed: true, View: c.View,
+		DeleteSaved: func(string) {}, Logger: c.Logger,
+	})
+	return &RequestLog{files: files, id: strconv.FormatInt(time.Now().UnixNano(), 36), batches: map[string]*requestBatch{}}
+}
+
+// Record implements proxy.Config.RecordRequest. It never waits for the disk.
+func (l *RequestLog) Record(r proxy.RecordedRequest) {
+	kind := api.RecordedRequest{
+		Number: r.Number, Method: printable(r.Method, maxMethod), Host: printable(fsm.NormalHost(r.Host), maxHost),
+		Path: foldPath(r.Target), Status: r.Status, Failed: r.Failed, Slow: r.Slow,
+	}
+	sv, exists := l.files.cfg.View().Service(r.Service)
+	if !exists {
+		return
+	}
+	for _, revision := range sv.Revisions {
+		if r.Number > 0 && revision.Build == r.Build {
+			kind.Revision = revision.Number
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.batches[sv.Name] == nil {
+		l.batches[sv.Name] = &requestBatch{last: map[api.RecordedRequest]int{}}
+	}
+	l.batches[sv.Name].add(kind, float64(r.Latency.Microseconds())/1000)
+}
+
+func (b *requestBatch) add(kind api.RecordedRequest, ms float64) {
+	if _, known := b.last[kind]; !known && len(b.records) >= maxRequestRecords {
+		kind = api.RecordedRequest{Path: api.OtherPaths, Status: kind.Status, Failed: kind.Failed, Slow: kind.Slow}
+	}
+	if i, known := b.last[kind]; known && len(b.records) >= maxSingleRequests {
+		r := &b.records[i]
+		r.Count, r.WorstMS = r.Count+1, max(r.WorstMS, r.DurationMS, ms)
+		return
+	}
+	b.last[kind] = len(b.records)
+	kind.At, kind.DurationMS, kind.Count = time.Now(), ms, 1
+	b.records = append(b.records, kind)
+}
+
+// Run writes the records and enforces the limits until ctx is done.
+func (l *RequestLog) Run(ctx context.Context) error {
+	var flushing sync.WaitGroup
+	defer flushing.Wait()
+	flushing.Go(func() {
+		for sleep.For(ctx, requestFlushInterval) {
+			l.flush()
+		}
+		l.flush()
+	})
+	return l.files.Archive.Run(ctx)
+}
+
+// flush appends the records to the files, of which each service has one for every hour.
+func (l *RequestLog) flush() {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	l.mu.Lock()
+	batches := l.batches
+	l.batches = map[string]*requestBatch{}
+	l.mu.Unlock()
+	v := l.files.cfg.View()
+	for name, batch := range batches {
+		sv, _ := v.Service(name)
+		owner, exists, _ := currentOwner(v, archive.Service{Name: name, Added: sv.Added})
+		for records := batch.records; exists && len(records) > 0; {
+			hour := records[0].At.Truncate(time.Hour)
+			n := slices.IndexFunc(records, func(r api.RecordedRequest) bool { return !r.At.Truncate(time.Hour).Equal(hour) })
+			if n < 0 {
+				n = len(records)
+			}
+			source := archive.Container{Service: owner, ID: l.id, Replica: "requests"}
+			l.files.Archive.Append(archive.File{Container: source, First: hour, Last: hour.Add(time.Hour)}, requestLines(records[:n]))
+			records = records[n:]
+		}
+	}
+}
+
+func requestLines(records []api.RecordedRequest) (lines []byte) {
+	for _, r := range records {
+		stamp := archive.Stamp(r.At)
+		r.At = time.Time{}
+		text, _ := json.Marshal(r) // it has only strings and finite numbers
+		lines = fmt.Appendf(lines, "%s %s\n", stamp, text)
+	}
+	return lines
+}

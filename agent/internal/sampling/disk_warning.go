@@ -1,0 +1,168 @@
+package sampling
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"orch/agent/api"
+	"orch/agent/atomicfile"
+	"orch/agent/internal/sleep"
+	"orch/agent/volumecopy"
+	"orch/fsm"
+)
+
+const (
+	diskCheckInterval = 5 * time.Minute
+	// A disk is reported if it is over diskWarningShare full, and would fill within diskFullWithin at the
+	// rate of the last diskRateWindow.
+	diskWarningShare = 0.7
+	diskFullWithin   = 24 * time.Hour
+	diskRateWindow   = 6 * time.Hour
+	// volumeSizeInterval is how often the volumes are measured, which reads all their directories.
+	volumeSizeInterval = time.Hour
+	// maxNamedVolumes keeps a warning within the length of a notification.
+	maxNamedVolumes = 3
+)
+
+// DiskChecker warns of a disk that is filling up: that of the data directory, or of the volumes.
+type DiskChecker struct {
+	Self, DataDir, VolumeDir string
+	// File keeps the measurements over a restart.
+	File string
+
+	warningList
+	history  []diskMeasurement                   // oldest first
+	readDisk func(dir string) (diskUsage, error) // replaced in tests
+}
+
+type diskMeasurement struct {
+	At      time.Time        `json:"at"`
+	Used    map[string]int64 `json:"used"`             // by directory
+	Volumes map[string]int64 `json:"volumes,omitzero"` // nil if they were not measured
+}
+
+type diskUsage struct {
+	device     uint64
+	used, free int64
+}
+
+// readDiskUsage leaves out the blocks that are reserved for root, as df's percentage does.
+func readDiskUsage(dir string) (diskUsage, error) {
+	var file syscall.Stat_t
+	var disk syscall.Statfs_t
+	err := cmp.Or(syscall.Stat(dir, &file), syscall.Statfs(dir, &disk))
+	size := int64(disk.Bsize)
+	return diskUsage{uint64(file.Dev), int64(disk.Blocks-disk.Bfree) * size, int64(disk.Bavail) * size}, err
+}
+
+// Run checks until ctx is done.
+func (c *DiskChecker) Run(ctx context.Context) error {
+	if c.readDisk == nil {
+		c.readDisk = readDiskUsage
+	}
+	if content, err := os.ReadFile(c.File); err == nil && json.Unmarshal(content, &c.history) != nil {
+		c.history = nil
+	}
+	for wait := time.Duration(0); sleep.For(ctx, wait); wait = diskCheckInterval {
+		if c.set(c.check(ctx)); ctx.Err() != nil { // the measurement may have been cut short
+			break
+		}
+		content, _ := json.Marshal(c.history) // it has only strings, numbers and times
+		_ = os.MkdirAll(filepath.Dir(c.File), 0o700)
+		_ = atomicfile.WriteFile(c.File, content) // on a full disk, the history lasts until the next restart
+	}
+	return nil
+}
+
+func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
+	now := diskMeasurement{At: time.Now(), Used: map[string]int64{}}
+	c.history = slices.DeleteFunc(c.history, func(m diskMeasurement) bool {
+		return now.At.Sub(m.At) > diskRateWindow || m.At.After(now.At)
+	})
+	dataDisk, _ := c.readDisk(c.DataDir) // a disk that cannot be read is reported by those who use it
+	volumeDisk, err := c.readDisk(c.VolumeDir)
+	disks := map[string]diskUsage{c.DataDir: dataDisk}
+	if err == nil && volumeDisk.device != dataDisk.device {
+		disks[c.VolumeDir] = volumeDisk
+	}
+	var filling []string
+	for _, dir := range slices.Sorted(maps.Keys(disks)) {
+		d := disks[dir]
+		now.Used[dir] = d.used
+		if float64(d.used) > diskWarningShare*float64(d.used+d.free) && c.timeLeft(dir, d) <= diskFullWithin {
+			filling = append(filling, dir)
+		}
+	}
+	isRecent := func(m diskMeasurement) bool { return m.Volumes != nil && now.At.Sub(m.At) < volumeSizeInterval }
+	if len(filling) > len(c.Warnings()) || !slices.ContainsFunc(c.history, isRecent) {
+		now.Volumes = measureVolumes(ctx, c.VolumeDir)
+	}
+	c.history = append(c.history, now)
+	for _, dir := range filling {
+		d, volumes := disks[dir], ""
+		if d.device == volumeDisk.device {
+			volumes = c.grownVolumes()
+		}
+		warnings = append(warnings, api.ResourceWarning{
+			Code: "disk-filling", Subject: dir,
+			Reason: fmt.Sprintf("the disk of %s on %s is %.0f%% full, and fills in about %s at the rate of the last 6 hours%s",
+				dir, c.Self, 100*float64(d.used)/float64(d.used+d.free),
+				fsm.FormatDuration(max(c.timeLeft(dir, d).Round(10*time.Minute), time.Minute)), volumes),
+			Advice: "free some space or enlarge the disk; see 'orchctl volume ls', and 'docker system df' on that node",
+		})
+	}
+	return warnings
+}
+
+// timeLeft spreads the growth over the whole window even if the history is shorter, so that the first
+// images of a new node are not taken for a rate. It returns at most twice diskFullWithin.
+func (c *DiskChecker) timeLeft(dir string, d diskUsage) time.Duration {
+	left := float64(2 * diskFullWithin)
+	i := slices.IndexFunc(c.history, func(m diskMeasurement) bool { return m.Used[dir] > 0 })
+	if i >= 0 && d.used > c.history[i].Used[dir] {
+		left = min(left, float64(diskRateWindow)*float64(d.free)/float64(d.used-c.history[i].Used[dir]))
+	}
+	return time.Duration(left)
+}
+
+// grownVolumes returns the end of a sentence with the volumes that have grown the most.
+func (c *DiskChecker) grownVolumes() string {
+	measured := slices.DeleteFunc(slices.Clone(c.history), func(m diskMeasurement) bool { return m.Volumes == nil })
+	if len(measured) < 2 {
+		return ""
+	}
+	first, last := measured[0].Volumes, measured[len(measured)-1].Volumes
+	growth := func(name string) int64 { return last[name] - first[name] }
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(last)), func(name string) bool { return growth(name) <= 0 })
+	if len(names) == 0 {
+		return "; no volume has grown"
+	}
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(growth(b), growth(a)) })
+	names = names[:min(len(names), maxNamedVolumes)]
+	for i, name := range names {
+		names[i] = fmt.Sprintf("%s by %s", name, units.BytesSize(float64(growth(name))))
+	}
+	return "; volumes grew: " + strings.Join(names, ", ")
+}
+
+func measureVolumes(ctx context.Context, dir string) map[string]int64 {
+	sizes := map[string]int64{}
+	entries, _ := os.ReadDir(dir) // it does not exist before the first volume
+	for _, e := range entries {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") {
+			sizes[e.Name()], _, _ = volumecopy.Usage(ctx, filepath.Join(dir, e.Name())) // it may have just been removed
+		}
+	}
+	return sizes
+}

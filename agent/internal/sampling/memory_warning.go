@@ -1,0 +1,107 @@
+package sampling
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"orch/agent/api"
+	"orch/agent/internal/sleep"
+	"orch/agent/stats"
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+const (
+	memoryCheckInterval = 30 * time.Second
+	// memoryWarningAfter is how long a container must stay above alert.memory.
+	memoryWarningAfter = 10 * time.Minute
+)
+
+// warningList holds the result of the last check.
+type warningList struct {
+	mu       sync.Mutex
+	warnings []api.ResourceWarning
+}
+
+// Warnings returns those of the last check.
+func (l *warningList) Warnings() []api.ResourceWarning {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.warnings
+}
+
+func (l *warningList) set(warnings []api.ResourceWarning) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.warnings = warnings
+}
+
+// MemoryChecker warns of this node's containers that stay close to their memory limit.
+type MemoryChecker struct {
+	Self      string
+	ClusterID func() string
+	View      func() *fsm.State
+	Resources func() stats.Resources
+	// AnonymousMemory is called only for containers whose memory with the file cache is too high.
+	AnonymousMemory func(ctx context.Context, name string) (uint64, error)
+
+	warningList
+	high map[string]highMemory // by the container's name in the engine
+}
+
+type highMemory struct {
+	since time.Time
+	bytes uint64
+}
+
+// Run checks until ctx is done.
+func (c *MemoryChecker) Run(ctx context.Context) error {
+	for sleep.For(ctx, memoryCheckInterval) {
+		c.set(c.check(ctx))
+	}
+	return nil
+}
+
+func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
+	ctx, cancel := context.WithTimeout(ctx, memoryCheckInterval)
+	defer cancel()
+	v, usage, before := c.View().WithoutPreviews(), c.Resources().Containers, c.high
+	c.high = map[string]highMemory{}
+	for _, row := range v.RowsOn(c.Self) {
+		sv, _ := v.Service(row.Service)
+		limit, name := float64(sv.SpecOf(row).Resources.MemoryMiB<<20), worker.Name(c.ClusterID(), row)
+		threshold := limit * sv.Spec.Alert.MemoryShare()
+		total := usage[stats.Container{Service: row.Service, Number: row.Number}].Memory
+		if threshold == 0 || row.Observed != fsm.Running || total > 0 && float64(total) <= threshold {
+			continue
+		}
+		high, wasHigh := before[name]
+		if bytes, err := c.AnonymousMemory(ctx, name); err == nil { // otherwise the last result holds
+			high.bytes = bytes
+		}
+		if float64(high.bytes) <= threshold {
+			continue
+		}
+		if !wasHigh {
+			high.since = time.Now()
+		}
+		c.high[name] = high
+		isListed := slices.ContainsFunc(warnings, func(w api.ResourceWarning) bool { return w.Service == sv.Name })
+		if time.Since(high.since) < memoryWarningAfter || isListed {
+			continue
+		}
+		warnings = append(warnings, api.ResourceWarning{
+			Code: "memory", Subject: sv.Name, Service: sv.Name,
+			Reason: fmt.Sprintf("container %s/%d on %s has been close to its memory limit for %s: it uses %s of %s",
+				sv.Name, row.Number, c.Self, fsm.FormatDuration(time.Since(high.since).Round(time.Minute)),
+				units.BytesSize(float64(high.bytes)), units.BytesSize(limit)),
+			Advice: fmt.Sprintf("it is killed at the limit; raise that, or look for a leak with 'orchctl stats %s --since 24h'", sv.Name),
+		})
+	}
+	return warnings
+}
