@@ -76,6 +76,8 @@ func TestRequestsInTheAuditLog(t *testing.T) {
 		{"", `POST /v1/services/none/restart`, "dan [] restart none : failed no_such_service"},
 		{"", `GET /v1/services/none`, ""},
 		{"", `GET /v1/ps`, ""},
+		{"ann", `GET /v1/requests`, ""},
+		{"ann", `GET /v1/stats/period`, ""},
 		{"", `POST /v1/plan {"name":"web","image":"web:2"}`, ""},
 		{"", `POST /v1/volumes/prod-db/move {"to":"n9","dry":true}`, ""},
 		{"eve", `DELETE /v1/volumes/prod-db?dry=1`, ""},

@@ -123,7 +123,9 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 	err = s.searchLogsInScope(r.Context(), q, func(e LogEntry) error {
 		var request RecordedRequest
 		if e.Notice != "" {
-			out.Notices = append(out.Notices, e)
+			if e.Notice != LogRevision { // each request has its own
+				out.Notices = append(out.Notices, e)
+			}
 			return nil
 		}
 		if json.Unmarshal([]byte(e.Line), &request) != nil { // the notice about its damaged file follows

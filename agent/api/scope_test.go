@@ -62,7 +62,7 @@ var openToScopedUsers = []string{
 	"GET /v1/volumes/{key}/verify", "POST /v1/volumes/{key}/verify",
 	"GET /v1/projects/{name}/deployments", "POST /v1/projects/{name}/checkpoints",
 	"GET /v1/projects/{name}/checkpoints/{id}", "POST /v1/projects/{name}/rollback",
-	"POST /v1/projects/{name}/data-rollback",
+	"POST /v1/projects/{name}/data-rollback", "GET /v1/requests", "GET /v1/stats/period",
 }
 
 func TestNoRouteLeaksAnotherProject(t *testing.T) {

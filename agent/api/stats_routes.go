@@ -187,7 +187,7 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	err = peer.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
 	c.recordResult(n.ID, err)
 	switch {
-	case errors.Is(err, ErrNoRoute), err == nil && q.Totals && r.Totals == nil:
+	case errors.Is(err, ErrNoRoute), q.Totals && errors.Is(err, ErrBadRequest): // it refuses unknown keys
 		return r, errors.New("it runs an older release")
 	case errors.Is(err, ErrUnreachable), errors.Is(err, context.DeadlineExceeded):
 		return r, errors.New("it does not respond")

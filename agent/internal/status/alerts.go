@@ -60,7 +60,8 @@ func addProblems(sum, p stats.RecentProblems) stats.RecentProblems {
 // lastDeployment returns the beginning of a sentence, or "" if nothing was deployed lately.
 func lastDeployment(v *fsm.State, sv fsm.Service, now int64) string {
 	what, at := fmt.Sprintf("revision %d", sv.Newest().Number), sv.Newest().At
-	if d := v.History(sv.Spec.Project).Latest(); d.Number > 0 && sv.Spec.Project != "" {
+	d := v.History(sv.Spec.Project).Latest()
+	if d.Number > 0 && sv.Spec.Project != "" && now-d.At <= recentDeployment.Milliseconds() {
 		what, at = fmt.Sprintf("deployment %d of %s", d.Number, sv.Spec.Project), d.At
 	}
 	age := time.Duration(now-at) * time.Millisecond

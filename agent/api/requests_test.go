@@ -1,0 +1,120 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+// storedRequests is a LogSearcher whose lines are requests of web, one each second, followed by notices.
+type storedRequests struct {
+	LogSearcher
+	requests []RecordedRequest
+	query    LogSearch
+	projects []string
+}
+
+func (s *storedRequests) SearchLogs(_ context.Context, q LogSearch, projects []string, emit func(LogEntry) error) (errs error) {
+	s.query, s.projects = q, projects
+	for i, r := range s.requests {
+		if line, _ := json.Marshal(r); regexp.MustCompile(q.Grep).Match(line) {
+			errs = errors.Join(errs, emit(LogEntry{At: time.Unix(int64(i), 0), Service: "web", Node: "n1", Line: string(line)}))
+		}
+	}
+	return errors.Join(errs, emit(LogEntry{Notice: LogRevision}), emit(LogEntry{Line: `{"method":`}),
+		emit(LogEntry{Notice: LogIncomplete, Line: "damaged"}))
+}
+
+func (s *storedRequests) client(n *fakeNode, caller Identity) *Client {
+	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller }))
+	server.backend.LogSearch = s
+	return &Client{http: &http.Client{Transport: statsTransport{server.routes()}}, base: "http://n1"}
+}
+
+var requestReader = Identity{Name: "ann", Role: fsm.RoleRead}
+
+func TestRequestsAreGroupedOrListed(t *testing.T) {
+	const misleading = `/"failed":true`
+	stored := &storedRequests{requests: []RecordedRequest{
+		{Method: "GET", Path: misleading, Status: 200, DurationMS: 1234, Slow: true, Count: 1},
+		{Method: "GET", Path: "/orders/:id", Status: 500, DurationMS: 5, Failed: true, Count: 1},
+		{Method: "GET", Path: "/orders/:id", Status: 500, DurationMS: 7, Failed: true, Count: 1},
+		{Method: "GET", Path: "/orders/:id", Status: 500, DurationMS: 40, WorstMS: 90, Failed: true, Count: 10},
+		{Method: "GET", Path: "/orders/:id", Status: 504, DurationMS: 29999, Failed: true, Slow: true, Count: 2},
+	}}
+	c := stored.client(startTwoProjects(t), requestReader)
+	r, err := c.Requests(t.Context(), RequestQuery{})
+	for i := range r.Groups {
+		r.Groups[i].Last = r.Groups[i].Last.UTC()
+	}
+	want := []RequestGroup{
+		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC()},
+		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC()},
+		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC()},
+	}
+	if err != nil || !slices.Equal(r.Groups, want) || len(r.Requests) != 0 || len(r.Notices) != 1 {
+		t.Errorf("report = %+v, %v; want a notice and %+v", r, err, want)
+	}
+	for _, x := range []struct {
+		failed, slow bool
+		count        uint64
+	}{{false, false, 15}, {true, false, 14}, {false, true, 3}, {true, true, 15}} {
+		if r, err := c.Requests(t.Context(), RequestQuery{Failed: x.failed, Slow: x.slow}); err != nil || r.Count != x.count {
+			t.Errorf("%+v: count = %d, %v", x, r.Count, err)
+		}
+	}
+	r, err = c.Requests(t.Context(), RequestQuery{Each: 2})
+	if err != nil || r.Count != 15 || len(r.Groups) != 0 || len(r.Requests) != 2 ||
+		r.Requests[0].Count != 10 || r.Requests[1].At.Unix() != 4 || r.Requests[1].Node != "n1" {
+		t.Errorf("report = %+v, %v; want the last two, and the count of all", r, err)
+	}
+}
+
+func TestRequestGroupsAreLimited(t *testing.T) {
+	groups := requestGroups{}
+	for i := range maxRequestGroups + 3 {
+		groups.add(RecordedRequest{Method: "GET", Path: "/" + strconv.Itoa(i), Count: 1})
+	}
+	if all := groups.sorted(); len(all) != maxRequestGroups+1 || all[0].Path != OtherPaths || all[0].Count != 3 {
+		t.Errorf("%d groups, first %+v; want the last three requests in one", len(all), all[0])
+	}
+}
+
+func TestRequestsCarryTheCallersScope(t *testing.T) {
+	stored, since := &storedRequests{}, time.Unix(1e9, 0)
+	c := stored.client(startTwoProjects(t), stagingAdmin)
+	_, err := c.Requests(t.Context(), RequestQuery{Services: []string{"prod-db"}, Since: since})
+	if q := stored.query; err != nil || !slices.Equal(stored.projects, []string{"staging"}) ||
+		!q.Requests || !q.Since.Equal(since) || !slices.Equal(q.Sources, []string{"prod-db"}) {
+		t.Errorf("searched %+v in %v, %v; want only the requests of staging", q, stored.projects, err)
+	}
+	if _, err := c.Requests(t.Context(), RequestQuery{Project: "prod"}); !errors.Is(err, ErrForbidden) {
+		t.Errorf("another project: %v, want it forbidden", err)
+	}
+}
+
+func TestInvalidRequestQueries(t *testing.T) {
+	c := new(storedRequests).client(startTwoProjects(t), requestReader)
+	for _, query := range []string{"service=web/1", "service=..", "service=", "each=-1", "each=10001", "each=x", "since=noon"} {
+		if err := c.call(t.Context(), http.MethodGet, "/v1/requests?"+query, nil, nil); !errors.Is(err, ErrBadRequest) {
+			t.Errorf("%s: error = %v, want a bad request", query, err)
+		}
+	}
+	older := &fakeNode{Store: fsm.NewStore(), isLeader: true}
+	if _, err := older.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := new(storedRequests).client(older, requestReader).Requests(t.Context(), RequestQuery{})
+	if !errors.Is(err, fsm.ErrLevel) {
+		t.Errorf("before the upgrade is finished: %v, want %v", err, fsm.ErrLevel)
+	}
+}

@@ -1,0 +1,115 @@
+package status
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/stats"
+	"orch/fsm"
+)
+
+var alertTime = time.Date(2026, 3, 1, 14, 30, 0, 0, time.UTC)
+
+func alertTimeMinus(d time.Duration) int64 { return alertTime.Add(-d).UnixMilli() }
+
+// measuredWeb returns a node's counts for the service web, whose problems began that long before alertTime.
+func measuredWeb(requests, failed, slow uint64, age time.Duration) api.Measurements {
+	since := alertTime.Add(-age).Unix()
+	return api.Measurements{Requests: map[string]stats.RecentRequests{"web": {
+		Requests: requests,
+		Failed:   stats.RecentProblems{Count: failed, Since: since}, Slow: stats.RecentProblems{Count: slow, Since: since},
+	}}}
+}
+
+func TestRuleForFailingAndSlow(t *testing.T) {
+	v := &fsm.State{Projects: []fsm.Project{{Name: "pr-1"}}}
+	v.Projects[0].Preview.Parent = "shop"
+	with := func(r fsm.AlertRules) fsm.Service { return fsm.Service{Spec: fsm.Spec{Alert: r}} }
+	p95, allBad := fsm.AlertRules{P95: "2s"}, [][3]uint64{{100, 100, 100}}
+	for name, x := range map[string]struct {
+		service       fsm.Service
+		nodes         [][3]uint64 // requests, failed and slow
+		failing, slow bool
+	}{
+		"no requests":         {with(p95), nil, false, false},
+		"at both thresholds":  {fsm.Service{}, [][3]uint64{{100, 10, 0}}, true, false},
+		"below the share":     {fsm.Service{}, [][3]uint64{{101, 10, 0}}, false, false},
+		"too few failures":    {fsm.Service{}, [][3]uint64{{9, 9, 0}}, false, false},
+		"own share":           {with(fsm.AlertRules{Errors: "1%"}), [][3]uint64{{1000, 10, 0}}, true, false},
+		"p95 has no default":  {fsm.Service{}, allBad, true, false},
+		"off":                 {with(fsm.AlertRules{Errors: "off", P95: "off"}), allBad, false, false},
+		"p95 at its limit":    {with(p95), [][3]uint64{{100, 0, 5}}, false, false},
+		"p95 above its limit": {with(p95), [][3]uint64{{100, 0, 6}}, false, true},
+		"nodes add up":        {with(p95), [][3]uint64{{5, 5, 1}, {5, 5, 0}}, true, true},
+		"nodes dilute":        {with(p95), [][3]uint64{{20, 20, 20}, {1000, 0, 0}}, false, false},
+		"stopped":             {fsm.Service{Stopped: true, Spec: fsm.Spec{Alert: p95}}, allBad, false, false},
+		"being removed":       {fsm.Service{Removing: true, Spec: fsm.Spec{Alert: p95}}, allBad, false, false},
+		"preview":             {fsm.Service{Spec: fsm.Spec{Project: "pr-1", Alert: p95}}, allBad, false, false},
+		"TCP":                 {fsm.Service{Spec: fsm.Spec{Protocol: fsm.TCP}}, allBad, false, false},
+	} {
+		nodes := map[string]api.Measurements{"older": {}}
+		for i, n := range x.nodes {
+			nodes[string(rune('a'+i))] = measuredWeb(n[0], n[1], n[2], time.Minute)
+		}
+		x.service.Name = "web"
+		failing, slow := requestAlerts(v, x.service, nodes, alertTime.UnixMilli())
+		if (failing != nil) != x.failing || (slow != nil) != x.slow {
+			t.Errorf("%s: failing = %+v, slow = %+v; want %t and %t", name, failing, slow, x.failing, x.slow)
+		}
+	}
+}
+
+func TestAlertNamesADeploymentOfTheLastHour(t *testing.T) {
+	for _, x := range []struct {
+		project              string
+		revision, deployment time.Duration // their ages
+		want                 string
+	}{
+		{"shop", 5 * time.Hour, 5 * time.Minute, "deployment 7 of shop began 5m ago; "},
+		{"shop", 5 * time.Minute, 5 * time.Hour, "revision 3 began 5m ago; "},
+		{"shop", 61 * time.Minute, 61 * time.Minute, ""},
+		{"", time.Second, time.Second, "revision 3 began 1m ago; "},
+	} {
+		v := &fsm.State{Histories: []fsm.ProjectHistory{
+			{Project: x.project, Deployments: []fsm.Deployment{{Number: 7, At: alertTimeMinus(x.deployment)}}},
+		}}
+		sv := fsm.Service{Spec: fsm.Spec{Project: x.project}, Revisions: []fsm.Revision{{Number: 3, At: alertTimeMinus(x.revision)}}}
+		if got := lastDeployment(v, sv, alertTime.UnixMilli()); got != x.want {
+			t.Errorf("%+v: got %q", x, got)
+		}
+	}
+}
+
+func TestMeasuredProblemsAndNotes(t *testing.T) {
+	v := &fsm.State{Services: []fsm.Service{{Name: "idle"}, {Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}}}}
+	n2 := measuredWeb(20, 20, 0, 25*time.Minute)
+	n2.Warnings = []api.ResourceWarning{
+		{Code: "memory", Subject: "web", Service: "web", Reason: "web/1 is short of memory", Advice: "raise its limit"},
+		{Code: "disk-filling", Subject: "/data", Reason: "/data is filling", Advice: "free space"},
+	}
+	nodes := map[string]api.Measurements{"n1": measuredWeb(20, 20, 10, time.Minute), "n2": n2}
+	var got []string
+	for _, p := range measuredProblems(v, nodes, alertTime.UnixMilli()) {
+		got = append(got, strings.Join([]string{p.Key, p.Node, p.Summary, p.Advice}, "|"))
+	}
+	want := []string{
+		"failing:web||service web is failing since 14:05 UTC: 100% of its requests failed in the last 2 minutes (40 of 40)|" +
+			"see 'orchctl requests web --failed --since 40m'",
+		"slow:web||service web is slow since 14:29 UTC: 25% of its requests took over 2s in the last 2 minutes (10 of 40)|" +
+			"see 'orchctl requests web --slow --since 20m'",
+		"memory:web@n2|n2|web/1 is short of memory|raise its limit",
+		"disk-filling:/data@n2|n2|/data is filling|free space",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got  %q\nwant %q", got, want)
+	}
+	// The subject decides whether a scoped user sees a note.
+	notes := warningNotes(nodes)
+	if len(notes) != 2 || notes[0].Code != "memory" || notes[0].Subjects[0] != (fsm.Cause{Node: "n2", Service: "web"}) ||
+		notes[1].Subjects[0] != (fsm.Cause{Node: "n2"}) {
+		t.Errorf("notes = %+v, want one about web and one about only n2", notes)
+	}
+}
