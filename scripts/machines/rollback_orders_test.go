@@ -20,9 +20,9 @@ const (
 	migratedSchema schema = "comment"
 )
 
-// startOrders sends numbered orders through every machine until the test ends. It never repeats one,
-// because a retry would hide that the first attempt was lost.
-func (s *rollbackScenario) startOrders() {
+// startOrders sends numbered orders through every machine until stop is called or the test ends. It never
+// repeats one, because a retry would hide that the first attempt was lost.
+func (s *rollbackScenario) startOrders() (stop func()) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	var last atomic.Int64
@@ -45,7 +45,9 @@ func (s *rollbackScenario) startOrders() {
 			})
 		})
 	}
-	s.t.Cleanup(func() { cancel(); senders.Wait() })
+	stop = func() { cancel(); senders.Wait() }
+	s.t.Cleanup(stop)
+	return stop
 }
 
 // waitForOrders waits until the shop takes orders.

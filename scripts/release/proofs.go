@@ -46,6 +46,8 @@ func proofs() []proof {
 			needs: []requirement{qemu, busybox, program("cpio")}},
 		{name: "wordpress", dir: e2e, tests: []string{"TestWordPress"}, timeout: "40m",
 			env: []string{"WORDPRESS=1"}, needs: nodes},
+		{name: "requests", dir: machines, tests: []string{"TestFailingRequests"}, timeout: "25m",
+			usesPackage: true, needs: lab},
 		{name: "watchdog", dir: machines, tests: []string{"TestWatchdog"}, timeout: "25m",
 			usesPackage: true, needs: lab},
 		{name: "setup", dir: machines, tests: []string{"TestSetup"}, timeout: "40m", usesPackage: true, needs: lab},

@@ -1,3 +1,5 @@
+import time
+
 from django.http import HttpResponse
 from django.urls import path
 
@@ -9,4 +11,13 @@ def buy(request, number):
     return HttpResponse()
 
 
-urlpatterns = [path("orders/<int:number>", buy), path("health", lambda request: HttpResponse())]
+def report(request):
+    time.sleep(12)
+    return HttpResponse()
+
+
+urlpatterns = [
+    path("orders/<int:number>", buy),
+    path("reports/yearly", report),
+    path("health", lambda request: HttpResponse()),
+]
