@@ -41,7 +41,8 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Projects", projects.Project(), projects.Preview(), projects.Calls(), projects.Down())
 	addGroup("Containers", containers.PS(), containers.Logs(), containers.Exec(), containers.Run(), containers.Forward())
 	addGroup("Cluster", a.setupCommand(), nodes.Init(), a.statusCommand(), a.uiCommand(), services.Stats(),
-		services.Events(), a.notifyCommand(), a.wireGuardCommand(), a.upgradeCommand(), nodes.Transfer())
+		services.Requests(), services.Events(), a.notifyCommand(), a.wireGuardCommand(), a.upgradeCommand(),
+		nodes.Transfer())
 	addGroup("Nodes", sameAs("node ls", nodes.List()), nodes.Node(), nodes.Join(), nodes.Leave(), nodes.Label(),
 		sameAs("node drain", nodes.Drain()), sameAs("node undrain", nodes.Undrain()), sameAs("node rm", nodes.Remove()))
 	addGroup("Jobs", services.Job())

@@ -71,6 +71,7 @@ var exitCases = map[string]exitCase{
 	"status":           {},
 	"ui":               {args: "--port -1", local: true},
 	"stats":            {},
+	"requests":         {args: "db", unknown: []string{"-p none"}},
 	"events":           {},
 	"notify add":       {args: "http://127.0.0.1:1/hook"},
 	"notify ls":        {},

@@ -23,12 +23,15 @@ const (
 	statsRefreshInterval = time.Second
 	followStatsWindow    = 5 * time.Second
 	clearScreen          = "\x1b[H\x1b[J"
+	trafficHeader        = "REQUESTS\tREQ/S\t5XX\tP50\tP95\tP99"
+	noServices           = "(no services: create one with 'orchctl apply -f FILE')"
 )
 
 // Stats returns 'orchctl stats'.
 func (a Commands) Stats() *cobra.Command {
 	var q api.StatsQuery
 	var follow bool
+	var period cli.TimeRange
 	cmd := &cobra.Command{
 		Use: "stats [SERVICE]", Short: "Show requests, errors, latency, CPU and memory", Args: cobra.MaximumNArgs(1), SuggestFor: []string{"top"},
 		Long: `Show requests, errors, latency, CPU and memory for each service and node, or for one service
@@ -43,17 +46,31 @@ and its containers.
   CPU        in cores; for a node, that of the whole machine, like MEMORY
   DISK       the file system of the node's data directory
 
-A dash means that nothing was measured. With --follow, JSON output has one object per line.`,
-		Example: "  orchctl stats\n  orchctl stats acts --follow\n  orchctl stats --window 5m -o json | jq .cluster.traffic",
+A dash means that nothing was measured. With --follow, JSON output has one object per line.
+
+With --since it shows a period of the last 30 days: its totals, a chart, and its worst minute, or its
+worst hour if it began more than two days ago.`,
+		Example: "  orchctl stats\n  orchctl stats acts --follow\n  orchctl stats acts --since 12h\n" +
+			"  orchctl stats --window 5m -o json | jq .cluster.traffic",
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Refresh every second, with a default window of 5s")
 	cmd.Flags().DurationVar(&q.Window, "window", time.Minute, "Count the requests of this period, up to 5m")
+	cmd.Flags().StringVar(&period.Since, "since", "", "Show the period since this `time`: 12h, 30d, yesterday, 14:30")
+	cmd.Flags().StringVar(&period.Until, "until", "", "End the period at this `time`; a date includes that day")
 	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
 		if q.Window < time.Second || q.Window > stats.FineRange || q.Window%time.Second != 0 {
 			return fmt.Errorf("invalid --window %s: expected whole seconds from 1s to %s", fsm.FormatDuration(q.Window), fsm.FormatDuration(stats.FineRange))
 		}
 		if len(args) > 0 {
 			q.Service = args[0]
+		}
+		switch {
+		case period.Since != "" && (follow || cmd.Flags().Changed("window")):
+			return errors.New("--since shows a past period, so it cannot be combined with --follow or --window")
+		case period.Since != "":
+			return a.showPeriod(cmd, q.Service, period)
+		case period.Until != "":
+			return errors.New("--until needs --since, which is the start of the period")
 		}
 		if follow && !cmd.Flags().Changed("window") {
 			q.Window = followStatsWindow
@@ -119,20 +136,16 @@ func (a invocation) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 }
 
 func (a invocation) printStats(s api.Stats, q api.StatsQuery) error {
-	const traffic = "REQUESTS\tREQ/S\t5XX\tP50\tP95\tP99"
 	return a.Print(s, func(w io.Writer) {
-		fmt.Fprintln(w, "SERVICE\tHEALTHY\t"+traffic+"\tCPU\tMEMORY")
+		fmt.Fprintln(w, "SERVICE\tHEALTHY\t"+trafficHeader+"\tCPU\tMEMORY")
 		for _, sv := range s.Services {
 			cli.Fprintf(w, "%s\t%d/%d\t%s\t%s\n", sv.Name, sv.Replicas.Healthy, sv.Replicas.Desired, trafficCells(sv.Traffic), usageCells(sv.Usage))
 		}
 		if len(s.Services) == 0 {
-			fmt.Fprintln(w, "(no services: create one with 'orchctl apply -f FILE')")
+			fmt.Fprintln(w, noServices)
 		}
 		if q.Service == "" {
-			fmt.Fprintln(w, "\nNODE\t"+traffic+"\tCPU\tMEMORY\tDISK")
-			for _, n := range s.Nodes {
-				cli.Fprintf(w, "%s\t%s\t%s\n", n.ID, trafficCells(n.Traffic), machineCells(n.Usage, n.Capacity))
-			}
+			writeNodes(w, s.Nodes)
 		} else {
 			fmt.Fprintln(w, "\nCONTAINER\tNODE\tREQ/S\tCPU\tMEMORY")
 			for _, c := range s.Containers {
@@ -144,6 +157,13 @@ func (a invocation) printStats(s api.Stats, q api.StatsQuery) error {
 			cli.Fprintf(w, "%s is not included: %s\n", m.Node, m.Reason)
 		}
 	})
+}
+
+func writeNodes(w io.Writer, nodes []api.NodeStats) {
+	fmt.Fprintln(w, "\nNODE\t"+trafficHeader+"\tCPU\tMEMORY\tDISK")
+	for _, n := range nodes {
+		cli.Fprintf(w, "%s\t%s\t%s\n", n.ID, trafficCells(n.Traffic), machineCells(n.Usage, n.Capacity))
+	}
 }
 
 func trafficCells(t *api.Traffic) cli.Cells {
@@ -158,14 +178,20 @@ func formatPercentile(ms float64) string {
 	switch {
 	case ms == 0:
 		return "-"
+	case ms >= float64(stats.LongestLatency.Milliseconds()):
+		return ">" + formatMS(ms)
+	}
+	return formatMS(ms)
+}
+
+func formatMS(ms float64) string {
+	switch {
 	case ms < 10:
 		return fmt.Sprintf("%.1fms", ms)
 	case ms < 1000:
 		return fmt.Sprintf("%.0fms", ms)
-	case ms < float64(stats.MaxLatency.Milliseconds()):
-		return fmt.Sprintf("%.1fs", ms/1000)
 	}
-	return fmt.Sprintf(">%.1fs", ms/1000)
+	return fmt.Sprintf("%.1fs", ms/1000)
 }
 
 func usageCells(u *api.Usage) cli.Cells {
