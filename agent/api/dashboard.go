@@ -19,7 +19,9 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 <h1>Cluster seen from {{.Node}}</h1>
 <p>{{with .Status.Leader}}Leader {{.}}{{else}}<span class="bad">No leader: requests are still served, but nothing is rescheduled or scaled</span>{{end}}, term {{.Status.Term}}, commit index {{.Status.CommitIndex}}, turns {{.Status.TurnMode}}</p>
 {{range .Status.Impaired}}<p class="bad">{{.What}}: {{.Reason}}. {{.Meaning}}</p>{{end}}
-<h2>Containers</h2><table><tr><th>Container<th>Node<th>Port<th>Status<th>Turn<th>Generation<th>Phase<th>Image<th>Reason</tr>
+{{range $sv := .Status.Services}}{{with .Failing}}<p class="bad">{{$sv.Name}} is failing {{template "alert" .}}</p>
+{{end}}{{with .Slow}}<p class="bad">{{$sv.Name}} is slow {{template "alert" .}}</p>
+{{end}}{{end}}<h2>Containers</h2><table><tr><th>Container<th>Node<th>Port<th>Status<th>Turn<th>Generation<th>Phase<th>Image<th>Reason</tr>
 {{range .Rows}}<tr><td>{{.Service}}/{{.Number}}<td>{{.Node}}<td>{{.Port}}<td>{{if .Status}}True{{else}}<span class="bad">False</span>{{end}}<td>{{.Turn}}<td>{{.Generation}}<td>{{.Phase}}<td>{{.Image}}<td>{{.Reason}}</tr>{{else}}<tr><td colspan="9">No containers. Deploy a service with "orchctl apply -f FILE"</tr>{{end}}</table>
 {{with .Status.Pending}}<h2>Pending actions</h2><table><tr><th>Action<th>Due in<th>Reason</tr>
 {{range .}}<tr><td>{{.What}}<td>{{.DueInMS}} ms<td>{{.Reason}}</tr>{{end}}</table>
@@ -28,6 +30,7 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 <h2>Nodes</h2><table><tr><th>Node<th>Address<th>Role<th>Status<th>Applied<th>Version</tr>
 {{range .Status.Nodes}}<tr><td>{{.ID}}<td>{{.Addr}}<td>{{.Role}}<td>{{.Status}}<td>{{.AppliedIndex}}<td>{{.Version}}</tr>{{end}}</table>
 </body></html>
+{{- define "alert"}}since {{.Since.Format "2006-01-02 15:04 MST"}}: {{.Reason}}; {{.Advice}}{{end}}
 `))
 
 // DashboardHandler returns the read-only status page that the metrics listener serves on loopback.

@@ -19,15 +19,19 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	var check bool
+	var check, requests bool
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show whether the cluster is healthy, and what to do", Args: cobra.NoArgs,
 		Long: `Show whether the cluster is healthy, then its problems, services, nodes, pending actions and leader.
 
 With --check, print only the problems, one per line. The exit code is 0 if there are none,
-1 if the cluster is impaired, and 2 if no node is reachable.`,
+1 if the cluster is impaired, and 2 if no node is reachable. A service whose requests are failing or slow
+is printed too, but gives 1 only with --requests. Notes, such as on memory or a disk, never do.`,
 		Example: "  orchctl status\n  orchctl status --check || echo 'the cluster needs attention'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if requests && !check {
+				return errors.New("--requests needs --check: run 'orchctl status --check --requests'")
+			}
 			var s api.Status
 			err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
 				s, err = c.Status(ctx)
@@ -42,22 +46,35 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 			if !check {
 				return a.Print(s, func(w io.Writer) { statusTable(w, s, a.Wide) })
 			}
-			problems := cli.StatusProblems(s)
+			problems, alerts := cli.StatusProblems(s), cli.RequestAlerts(s.Services...)
+			var failure error
+			if len(problems) > 0 {
+				failure = errors.New("the cluster is impaired; run 'orchctl status' for advice")
+			} else if requests && len(alerts) > 0 {
+				failure = errors.New("requests are failing or slow; run 'orchctl status' for advice")
+			}
 			err = a.Print(s, func(w io.Writer) {
 				for _, f := range problems {
 					cli.Fprintf(w, "%s\n", f)
 				}
-				if len(problems) == 0 {
-					cli.Fprintf(w, "healthy: %s, %s\n", cli.Plural(len(s.Nodes), "node"), cli.Plural(len(s.Services), "service"))
+				except := ""
+				for _, alert := range alerts {
+					cli.Fprintf(w, "service %s\n", alert.Summary())
+					except = cmp.Or(except, ", but") + fmt.Sprintf(" %s is %s,", alert.Service, alert.State)
+				}
+				if failure == nil {
+					cli.Fprintf(w, "healthy: %s, %s%s\n", cli.Plural(len(s.Nodes), "node"),
+						cli.Plural(len(s.Services), "service"), strings.TrimSuffix(except, ","))
 				}
 			})
-			if err == nil && len(problems) > 0 {
-				err = cli.ExitError{Code: exitImpaired, Err: errors.New("the cluster is impaired; run 'orchctl status' for advice")}
+			if err == nil && failure != nil {
+				err = cli.ExitError{Code: exitImpaired, Err: failure}
 			}
 			return err
 		},
 	}
 	cmd.Flags().BoolVar(&check, "check", false, "Print only the problems, and exit with 0 (healthy), 1 (impaired) or 2 (unreachable)")
+	cmd.Flags().BoolVar(&requests, "requests", false, "With --check, also exit with 1 if a service is failing or slow")
 	return cmd
 }
 
@@ -84,11 +101,15 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 		}
 		cli.Fprintf(w, "%s\t%s%s: %s\n\t%s\n", label, cli.DisplayName(i.What), since, cli.OneLine(i.Reason), i.Meaning)
 	}
+	alerts := cli.RequestAlerts(s.Services...)
+	for _, a := range alerts {
+		cli.Fprintf(w, "%s\t%s\n\t%s\n", strings.ToUpper(a.State), a.Summary(), cli.OneLine(a.Advice))
+	}
 	for _, note := range s.Notes {
 		cli.Fprintf(w, "NOTE\t%s\n", note)
 	}
 	printUpgradeSteps(w, s.Upgrade)
-	if len(s.Impaired) > 0 || len(s.Notes) > 0 {
+	if len(s.Impaired) > 0 || len(alerts) > 0 || len(s.Notes) > 0 {
 		fmt.Fprintln(w)
 	}
 	cli.ServiceTable(w, s.Services, wide)
@@ -156,6 +177,8 @@ func healthSentence(s api.Status) string {
 			problem = v.Name + " is blocked by a dependency"
 		case isImpaired(api.ServiceDownImpairment, v.Name): // an older node gives no cause
 			problem = v.Name + " is down"
+		case v.Failing != nil || v.Slow != nil:
+			problem = v.Name + " is " + cli.ServiceState(v, " and ")
 		case cli.FailedRollout(v) != "" && v.State != api.StateStopped && v.State != api.StateRemoving:
 			problem = "the last update of " + v.Name + " failed"
 		case v.State == api.StateUpdating:

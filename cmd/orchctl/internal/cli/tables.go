@@ -85,8 +85,8 @@ func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 		if !wide {
 			v.Image = withShortDigest(v.Image)
 		}
-		cells := []any{v.Name, cmp.Or(v.Project, "-"), v.State, fmt.Sprintf("%d/%d", v.Ready, v.Desired), cmp.Or(v.Image, "-"),
-			firstOf(Addresses(v), 2), Age(v.Created)}
+		cells := []any{v.Name, cmp.Or(v.Project, "-"), ServiceState(v, ","), fmt.Sprintf("%d/%d", v.Ready, v.Desired),
+			cmp.Or(v.Image, "-"), firstOf(Addresses(v), 2), Age(v.Created)}
 		if wide {
 			healthy := strconv.Itoa(v.Healthy)
 			if v.Degraded > 0 {
@@ -95,7 +95,11 @@ func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 			cells = append(cells, v.Desired, healthy, fmt.Sprintf("%d-%d", v.Min, v.Max), v.Turn, v.RequestsInWindow,
 				firstOf(hostsOf(v), len(v.Hosts)+1), firstOf(publishedPorts(v), len(v.Ports)), v.ScaleReason)
 		}
-		writeRow(w, append(cells, cmp.Or(v.Cause, FailedRollout(v)))...)
+		causes := cmp.Or(v.Cause, FailedRollout(v))
+		for _, a := range RequestAlerts(v) {
+			causes += "; " + a.Reason
+		}
+		writeRow(w, append(cells, strings.TrimPrefix(causes, "; "))...)
 	}
 }
 

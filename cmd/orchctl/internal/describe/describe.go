@@ -95,7 +95,8 @@ func (d *Service) SetCrashLogs(logs []api.CrashLog, err error) {
 
 // Write prints the description to a tabwriter. A failing service begins with the cause and its last output.
 func (d Service) Write(w io.Writer, wide bool) {
-	headline := fmt.Sprintf("%s is %s (%d of %d ready)", d.Name, d.State, d.Ready, d.Desired)
+	state := cli.ServiceState(d.ServiceStatus, " and ")
+	headline := fmt.Sprintf("%s is %s (%d of %d ready)", d.Name, state, d.Ready, d.Desired)
 	if d.State == api.StateFailed || d.State == api.StateCompleted {
 		headline = fmt.Sprintf("%s has %s", d.Name, d.State)
 	}
@@ -103,6 +104,9 @@ func (d Service) Write(w io.Writer, wide bool) {
 		headline += ": " + cli.OneLine(cause)
 	}
 	fmt.Fprintln(w, headline)
+	for _, a := range cli.RequestAlerts(d.ServiceStatus) {
+		fmt.Fprintf(w, "%s\n  %s\n", a.Summary(), cli.OneLine(a.Advice))
+	}
 	for _, e := range slices.Backward(d.Events) {
 		if e.Kind == fsm.EventOOMKilled { // the state does not show it, and later events may push it off the screen
 			fmt.Fprintf(w, "warning: %s ago on %s: %s\n", cli.Age(e.At), cli.OneLine(e.Node), cli.OneLine(e.Reason))

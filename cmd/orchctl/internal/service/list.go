@@ -34,7 +34,8 @@ func (a Commands) List() *cobra.Command {
 		Long: `List services.
 
   STATE      healthy, updating, crashing, unhealthy, unplaced, stopped or removing;
-             completed or failed if it runs once
+             completed or failed if it runs once;
+             failing or slow if its requests are, instead of healthy or after another state
   READY      the containers that get traffic, and how many should run
   ADDRESS    its hosts (* is any host) and published ports, or else its name and port
   AGE        the time since it was created
