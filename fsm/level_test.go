@@ -153,6 +153,7 @@ func TestRequiredLevel(t *testing.T) {
 			"05-put-service-level-19-rolled-back-images": {19, "rolled_back_images"},
 			"40-keep-image-level-19-rolled-back-images":  {19, "restored"},
 			"05-put-service-level-19-marks":              {19, "marks"},
+			"05-put-service-level-19-alert":              {19, "spec.alert"},
 		}[name]
 		if samples()[name].Kind() >= KindPutPreview { // all of level 18, whichever key says so
 			want.level, want.key = 18, key

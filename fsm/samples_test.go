@@ -246,6 +246,7 @@ func samples() map[string]Command {
 	maps.Copy(all, restoreOriginSamples())
 	maps.Copy(all, rolledBackImageSamples())
 	maps.Copy(all, specMarksSamples())
+	maps.Copy(all, alertSamples())
 	maps.Copy(all, causeSamples())
 	maps.Copy(all, deploymentSamples())
 	return all

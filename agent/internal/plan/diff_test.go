@@ -43,3 +43,10 @@ func TestDiffHidesValues(t *testing.T) {
 		t.Errorf("changes = %+v, want the values hidden", got)
 	}
 }
+
+func TestDiffShowsEachAlertRule(t *testing.T) {
+	got := Diff(fsm.Spec{Alert: fsm.AlertRules{Errors: "5%"}}, fsm.Spec{Alert: fsm.AlertRules{Errors: "off", P95: "2s"}})
+	if want := []Change{{"alert.errors", "5%", "off"}, {"alert.p95", "", "2s"}}; !slices.Equal(got, want) {
+		t.Errorf("changes = %v, want %v", got, want)
+	}
+}

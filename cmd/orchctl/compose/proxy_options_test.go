@@ -49,3 +49,23 @@ func TestInvalidAccessRulesAreRefusedWithoutTheHash(t *testing.T) {
 		}
 	}
 }
+
+func TestAlertIsReadFromTheExtension(t *testing.T) {
+	p, err := convertWithExtension(t, "alert: {errors: off, p95: '${P95}', memory: 80.0%}", "P95=1500ms")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := findSpec(t, p, "web")
+	if want := (fsm.AlertRules{Errors: "off", P95: "1.5s", Memory: "80%"}); s.Alert != want {
+		t.Errorf("alert = %+v, want %+v", s.Alert, want)
+	}
+	if without, err := convertWithExtension(t, "", ""); err != nil || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+		t.Errorf("alert changes the containers (error: %v)", err)
+	}
+	for _, value := range []string{"false", "10"} {
+		p, err := convertWithExtension(t, "alert: {errors: "+value+"}", "")
+		if got := fmt.Sprint(err, p.Notes); err == nil || !strings.Contains(got, "such as 10%, or off") {
+			t.Errorf("%s: error and notes = %s, want a refusal", value, got)
+		}
+	}
+}
