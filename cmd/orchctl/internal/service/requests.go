@@ -128,8 +128,8 @@ func noRequests(q api.RequestQuery) string {
 func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
 	fmt.Fprintln(w, "SERVICE\tCOUNT\tMEDIAN\tWORST\tLAST\tSTATUS\tMETHOD\tPATH")
 	for _, g := range groups[:min(len(groups), maxGroupRows)] {
-		cli.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%d\t%s\t%s\n", g.Service, g.Count, formatMS(g.MedianMS), formatMS(g.WorstMS),
-			cli.FormatTime(g.Last), g.Status, cli.OrDash(g.Method), g.Path)
+		cli.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%d\t%s\t%s\n", g.Service, g.Count, formatMS(g.MedianMS),
+			formatMS(g.WorstMS), cli.FormatTime(g.Last), g.Status, cli.OrDash(g.Method), g.Path)
 	}
 	if more := len(groups) - maxGroupRows; more > 0 {
 		fmt.Fprintf(w, "(%s: -o json has all)\n", cli.Plural(more, "more group"))

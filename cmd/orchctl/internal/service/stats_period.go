@@ -32,7 +32,7 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 			return explainOlderNode("--since", err)
 		}
 		if now.Sub(q.Since) > stats.Retention {
-			fmt.Fprintln(a.Stderr, "warning: statistics are kept for 30 days, so this starts at", cli.FormatTime(p.Since))
+			fmt.Fprintln(a.Stderr, "warning: statistics are kept for 30 days; starting at", cli.FormatTime(p.Since))
 		}
 		return a.Print(p, func(w io.Writer) {
 			writeTotals(w, p, service == "")
