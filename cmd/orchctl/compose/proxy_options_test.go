@@ -59,7 +59,8 @@ func TestAlertIsReadFromTheExtension(t *testing.T) {
 	if want := (fsm.AlertRules{Errors: "off", P95: "1.5s", Memory: "80%"}); s.Alert != want {
 		t.Errorf("alert = %+v, want %+v", s.Alert, want)
 	}
-	if without, err := convertWithExtension(t, "", ""); err != nil || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+	without, err := convertWithExtension(t, "", "")
+	if err != nil || !fsm.SameContainers(s, findSpec(t, without, "web")) {
 		t.Errorf("alert changes the containers (error: %v)", err)
 	}
 	for _, value := range []string{"false", "10"} {
