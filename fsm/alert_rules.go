@@ -62,7 +62,8 @@ func (s Spec) checkAlertRules(check func(ok bool, key string, value any, want st
 	checkShare("alert.memory", r.Memory, r.MemoryShare(), defaultAlertMemory)
 	check(r.P95 == "" || r.P95 == alertOff || r.MaxP95() > 0, "alert.p95", fmt.Sprintf("%q", r.P95),
 		"a duration such as 2s or 500ms, or off")
-	const notForTCP = "cannot be set for a TCP service, whose responses the proxy does not read"
+	const notForTCP = "cannot be set for a TCP service, whose responses the proxy does not read: " +
+		"if it serves HTTP, set protocol: http"
 	check(s.Protocol != TCP || r.Errors == "" || r.Errors == alertOff, "alert.errors", "", notForTCP)
 	check(s.Protocol != TCP || r.MaxP95() == 0, "alert.p95", "", notForTCP)
 }
