@@ -133,6 +133,7 @@ func visitDashboardPages(b *browser, absent string) {
 		{"#/", "", "n3"},
 		{"#/services", "Services", "shop"},
 		{"#/services/shop", "shop", "migrate"},
+		{"#/services/shop?range=30d", "shop", "None were recorded in this period"},
 		{"#/nodes", "Nodes", "n3"},
 		{"#/nodes/n2", "n2", "CPU"},
 		{"#/volumes", "Volumes", "orders"},

@@ -20,6 +20,7 @@ var readRoutes = map[string]bodyFormat{
 	"/v1/jobs":                        asJSON,
 	"/v1/last-words":                  asJSON,
 	"/v1/projects/{name}/deployments": asJSON,
+	"/v1/requests":                    asJSON,
 	"/v1/restores":                    asJSON,
 	"/v1/services/{name}/revisions":   asRevisions,
 	"/v1/stats":                       asJSON,

@@ -1,11 +1,14 @@
 // @ts-check
 // Run by TestDashboardModules, which fails on any error in the console.
-import { plot } from '../../../cmd/orchctl/ui/static/chart.js';
+import { chartView, plot } from '../../../cmd/orchctl/ui/static/chart.js';
 import { h, render } from '../../../cmd/orchctl/ui/static/dom.js';
+import { percentile } from '../../../cmd/orchctl/ui/static/format.js';
 import { problems, serviceState, summary } from '../../../cmd/orchctl/ui/static/health.js';
 import { CHARTS } from '../../../cmd/orchctl/ui/static/history.js';
 import { LogStream } from '../../../cmd/orchctl/ui/static/log_stream.js';
 import { foldEvents } from '../../../cmd/orchctl/ui/static/pages/events.js';
+import { period, periodControls } from '../../../cmd/orchctl/ui/static/period.js';
+import { requestTable } from '../../../cmd/orchctl/ui/static/requests.js';
 
 /** @param {string} what @param {unknown} got @param {unknown} want */
 function expect(what, got, want) {
@@ -35,9 +38,10 @@ function testChartLeavesGaps() {
 function testHealthSummary() {
   const web = { name: 'web', healthy: 2, desired: 2 };
   const healthy = { leader: 'n1', nodes: [], services: [web], impaired: [], upgrade: {} };
-  for (const { status, errors = 0, want } of [
+  for (const { status, want } of [
     { want: 'good' },
-    { errors: 50, want: 'warn' },
+    { status: { services: [{ ...web, failing: { advice: '' } }] }, want: 'warn' },
+    { status: { services: [{ ...web, slow: { advice: '' } }] }, want: 'warn' },
     { status: { impaired: [{ what: 'slow disk' }] }, want: 'good' },
     { status: { impaired: [{ what: 'job' }] }, want: 'warn' },
     { status: { nodes: [{ id: 'n2', status: 'dead' }] }, want: 'warn' },
@@ -45,9 +49,8 @@ function testHealthSummary() {
     { status: { services: [{ ...web, healthy: 0 }] }, want: 'bad' },
     { status: { leader: '' }, want: 'bad' },
   ]) {
-    const stats = { services: [{ name: 'web', traffic: { request_rate: 100, error_rate: errors } }] };
-    const [, tone] = summary(/** @type {any} */ ({ status: { ...healthy, ...status }, containers: [], stats }));
-    expect(`health with ${JSON.stringify({ status, errors })}`, tone, want);
+    const [, tone] = summary(/** @type {any} */ ({ status: { ...healthy, ...status }, containers: [] }));
+    expect(`health with ${JSON.stringify(status)}`, tone, want);
   }
 }
 
@@ -68,6 +71,53 @@ function testServiceIsOneProblem() {
   const found = problems(/** @type {any} */ ({ status: { services, impaired, upgrade: {} }, containers: [] }));
   expect('problems', found.map((p) => [p.title, p.reason, p.more].join('|')).join('\n'),
     'web|not ready|revision 2 failed and was rolled back: timed out\ndb|1 of 1 container healthy · exit code 1|');
+}
+
+function testFailingAndSlow() {
+  const slow = { reason: 'took long', advice: 'see b' };
+  const failing = { reason: 'failed', advice: 'see a', since: 'noon' };
+  const web = { name: 'web', healthy: 1, desired: 1, slow, failing };
+  /** @type {any} */
+  const cluster = { status: { services: [web], impaired: [], upgrade: {} }, containers: [], services: {} };
+  expect('states', [web, { ...web, failing: null }].map((s) => serviceState(cluster, s)[0]).join(), 'failing,slow');
+  expect('problem', problems(cluster).map((p) => [p.reason, p.cure, p.since, p.more]).join(),
+    'failed,See a,noon,took long; see b');
+}
+
+function testPeriod() {
+  const day = (/** @type {number} */ ago) => new Date(Date.now() - ago * 86400e3).toJSON().slice(0, 10);
+  for (const [query, want] of [
+    ['', 300e3], ['range=30d', 30 * 86400e3], [`range=custom&from=${day(3)}&to=${day(2)}`, 86400e3],
+    [`range=custom&from=${day(2)}&to=${day(3)}`, 'From must be before To.'],
+    [`range=custom&from=${day(40)}&to=${day(39)}`, 'Choose a period within the last 30 days.'],
+    ['range=custom&from=soon', 'Choose a range, or a date and time for both From and To.'],
+  ]) {
+    history.replaceState(null, '', `#/nodes?${query}`);
+    const chosen = period();
+    expect(`period of ${query}`, chosen.error ?? chosen.ms, want);
+  }
+  render(document.body, [periodControls()]);
+  const form = document.forms[0];
+  [form.from.value, form.to.value] = [`${day(3)}T10:00`, `${day(3)}T12:00`];
+  render(document.body, [periodControls()]);
+  form.requestSubmit();
+  render(document.body, [periodControls()]);
+  expect('typed period', `${form.from.value} ${period().until}`, `${day(3)}T10:00 ${Date.parse(`${day(3)}T12:00`)}`);
+}
+
+function testLongChartHasDates() {
+  render(document.body, [chartView(CHARTS.latency, [{ at: '2026-03-01T12:00' }, { at: '2026-03-05T12:00' }], [])]);
+  expect('ticks', [...document.querySelectorAll('.tick')].map((e) => e.textContent).join(), 'Mar 2,Mar 3,Mar 4,Mar 5');
+  expect('latencies', [4295, 137438.9535].map(percentile).join(), '4.3 s,≥ 137 s');
+}
+
+function testRequestTable() {
+  const group = { method: 'GET', path: '/<b>', status: 502, count: 1, median_ms: 1, worst_ms: 2, last: '2026-01-01' };
+  const notices = [{ notice: 'incomplete', line: 'n2 did not respond' }];
+  render(document.body, requestTable({ count: 21, groups: Array(21).fill(group), notices }));
+  expect('rows', document.querySelectorAll('tbody tr').length, 20);
+  expect('path', document.querySelector('td')?.textContent, 'GET /<b>');
+  expect('notice', document.querySelector('.notice')?.textContent, notices[0].line);
 }
 
 function testCrashLoopIsFolded() {
@@ -94,6 +144,10 @@ testChartLeavesGaps();
 testHealthSummary();
 testPreviewsAreNoProblem();
 testServiceIsOneProblem();
+testFailingAndSlow();
+testPeriod();
+testLongChartHasDates();
+testRequestTable();
 testCrashLoopIsFolded();
 await testLogsAreSortedAndBounded();
 document.title = 'finished';

@@ -1,7 +1,7 @@
 // @ts-check
 // Time series as SVG. Positions are percentages, so a chart needs no measuring to fit its box.
 import { h, redraw } from './dom.js';
-import { clock } from './format.js';
+import { clock, dateTime } from './format.js';
 
 /** @typedef {{label: string, style: string, value: (point: Point) => number | undefined}} Series */
 /** @typedef {{at: number, kind: 'deploy' | 'scale', text: string}} Marker */
@@ -14,7 +14,8 @@ import { clock } from './format.js';
  * @property {'count' | 'bytes'} [unit]
  */
 
-const TICK_MINUTES = [1, 5, 15, 30, 60, 120, 360];
+const TICK_MINUTES = [1, 5, 15, 30, 60, 120, 360, 720, 1440, 2880];
+const DAY_MS = 86_400_000;
 const MAX_TICKS = 5;
 const MAX_MARKER_NOTES = 3;
 
@@ -85,11 +86,18 @@ export function plot({ series, floor, unit }, points) {
  * @param {number} end
  */
 function ticks(start, end) {
-  const step = 60_000 * (TICK_MINUTES.find((minutes) => (end - start) / 60_000 / minutes <= MAX_TICKS) ?? 720);
+  const step = 60_000 * (TICK_MINUTES.find((minutes) => (end - start) / 60_000 / minutes <= MAX_TICKS) ?? 7 * 1440);
   const offset = new Date(end).getTimezoneOffset() * 60_000;
   const times = [];
   for (let at = Math.ceil((start - offset) / step) * step + offset; at <= end; at += step) times.push(at);
-  return times;
+  // Daylight saving time moves midnight by an hour.
+  return step < DAY_MS ? times : times.map((at) => new Date(at + DAY_MS / 2).setHours(0, 0, 0, 0));
+}
+
+/** Returns the time of day, or at midnight the date. @param {number} time */
+function tickLabel(time) {
+  const label = clock(time).slice(0, 5);
+  return label === '00:00' ? new Date(time).toLocaleDateString('en', { month: 'short', day: 'numeric' }) : label;
 }
 
 /**
@@ -127,17 +135,17 @@ export function chartView(chart, points, markers, now) {
   const position = (/** @type {number} */ at) => ({ left: `${Math.min(100, (100 * (at - start)) / (end - start))}%` });
   const point = cursor ? points[Math.round(cursor.x * (points.length - 1))] : { at: '', ...now };
   const at = Date.parse(point.at);
-  const visible = markers.filter((m) => m.at >= start);
+  const visible = markers.filter((m) => m.at >= start && m.at < end + (end - start) / (points.length - 1));
   const near = visible.filter((m) => Math.abs(m.at - at) <= (end - start) / 50).slice(0, MAX_MARKER_NOTES);
   const values = series.map((s) => h('span.key', { class: s.style }, s.label, h('b', {}, format(s.value(point)))));
   return h('section.card.chart', {},
     h('header', {}, h('h3', {}, title), h('div.legend', {}, values)),
     h('div.plot', { tabindex: 0, role: 'group', 'aria-label': `${title} over time; use the arrow keys`, ...cursorHandlers(title, points.length) },
       [0, 0.5, 1].map((share) => h('div.gridline', { style: { bottom: `${share * 100}%` } }, h('span', {}, format(top * share)))),
-      ticks(start, end).map((time) => h('span.tick', { style: position(time) }, clock(time).slice(0, 5))),
+      ticks(start, end).map((time) => h('span.tick', { style: position(time) }, tickLabel(time))),
       visible.map((m) => h('div.marker', { class: m.kind, style: position(m.at) })),
       svg,
       points.every((p) => series[0].value(p) == null) && h('p.no-data', {}, 'No data in this period'),
       cursor && h('div.cursor', { style: position(at) }, cursor.title === title &&
-        h('div.tooltip', { class: cursor.x > 0.5 && 'left', role: 'status' }, h('b', {}, clock(at)), values, near.map((m) => h('p', {}, m.text))))));
+        h('div.tooltip', { class: cursor.x > 0.5 && 'left', role: 'status' }, h('b', {}, dateTime(at)), values, near.map((m) => h('p', {}, m.text))))));
 }

@@ -25,7 +25,7 @@ export function latency(ms) {
 }
 
 /** The last bound of the nodes' latency histogram. */
-const MAX_PERCENTILE_MS = 4295;
+const MAX_PERCENTILE_MS = 137_439;
 
 /** @param {number} [ms] */
 export const percentile = (ms) => (ms && Math.round(ms) === MAX_PERCENTILE_MS ? `≥ ${latency(ms)}` : latency(ms));

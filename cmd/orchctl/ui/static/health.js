@@ -1,7 +1,7 @@
 // @ts-check
 // Decides which state each part of the cluster is shown in, and what counts as a problem.
 import { displayName } from './display_names.js';
-import { capitalize, percent, plural } from './format.js';
+import { capitalize, plural } from './format.js';
 
 /** @typedef {[label: string, tone: Tone]} State */
 /** @typedef {{title: string, reason: string, cure: string, tone: Tone, since?: string, service?: string, more?: string[]}} Problem */
@@ -14,8 +14,6 @@ const SERVICE_DOWN = 'service down';
 const OF_SERVICE = ['service', 'dependency'];
 /** The states in which the nodes report a cause. The checks of counts and phases below are for older nodes. */
 const FAULTY_STATES = ['crashing', 'unplaced', 'unhealthy', 'failed'];
-/** A service whose health checks pass is still failing if its 5xx responses reach this share and this rate. */
-const FAILING = { share: 0.1, perSecond: 1 };
 /** Each scale-up lacks a container for a moment. Listing that as a problem at once would make the page jump. */
 const SHORTAGE_GRACE_MS = 3000;
 
@@ -30,12 +28,6 @@ export function trackShortages({ status }) {
   completeAt = new Map(status.services.map((s) => [s.name, s.healthy >= s.desired ? Date.now() : completeAt.get(s.name) ?? 0]));
 }
 
-/** @param {Cluster} cluster @param {string} name */
-function failsRequests({ stats }, name) {
-  const traffic = stats?.services.find((s) => s.name === name)?.traffic;
-  return traffic && traffic.error_rate >= Math.max(FAILING.perSecond, FAILING.share * traffic.request_rate);
-}
-
 /** @param {Cluster} cluster @param {Service} service @returns {State} */
 export function serviceState(cluster, service) {
   const settings = cluster.services[service.name];
@@ -46,9 +38,9 @@ export function serviceState(cluster, service) {
   if (service.state && FAULTY_STATES.includes(service.state)) return [service.state, service.healthy ? 'warn' : 'bad'];
   if (service.desired === 0 && cluster.containers.some((c) => c.service === service.name && c.phase === 'failed')) return ['failed', 'bad'];
   if (service.healthy === 0 && service.desired > 0) return ['down', 'bad'];
+  if (service.failing || service.slow) return [service.failing ? 'failing' : 'slow', 'warn'];
   if (service.rollout?.outcome === 'rolling') return ['updating', 'info'];
   if (service.healthy < service.desired) return ['degraded', 'warn'];
-  if (failsRequests(cluster, service.name)) return ['failing requests', 'warn'];
   if (service.rollout) return ['update failed', 'warn'];
   return service.healthy > 0 ? ['healthy', 'good'] : ['not running', 'idle'];
 }
@@ -113,7 +105,7 @@ export function serviceProblem(cluster, service) {
 }
 
 /** @param {Cluster} cluster @param {Service} service */
-function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause = '' }) {
+function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause = '', failing, slow }) {
   /** @type {Omit<Problem, 'title'>[]} */
   const found = cluster.status.impaired.filter((i) => concerns(i, name))
     .map(({ reason, meaning, since }) => ({ reason, cure: meaning, since, tone: healthy ? 'warn' : 'bad' }));
@@ -129,9 +121,10 @@ function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause 
         : `If this lasts, 'orchctl describe ${name}' shows its last changes and output.`,
     });
   }
-  if (healthy > 0 && failsRequests(cluster, name)) {
-    const reason = `at least ${percent(FAILING.share)} of its requests fail with a 5xx status`;
-    found.push({ tone: 'warn', reason, cure: `Look for the cause with 'orchctl logs ${name}'.` });
+  for (const { reason, advice, since } of [failing ?? [], slow ?? []].flat()) {
+    // Only the first fault is shown with its cure.
+    const text = found.length ? `${reason}; ${advice}` : reason;
+    found.push({ tone: 'warn', reason: text, cure: capitalize(advice), since });
   }
   if (rollout?.outcome === 'failed') {
     const rolledBack = rollout.runs !== rollout.revision;
@@ -157,7 +150,12 @@ export function summary(cluster) {
   const down = counted.filter((s) => s.healthy === 0 && s.desired > 0).map((s) => s.name);
   const degraded = counted.filter((s) => s.healthy > 0 && s.healthy < s.desired).map((s) => s.name);
   const dead = nodes.filter((n) => n.status === 'dead').map((n) => n.id);
-  const clauses = [clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers')].filter(Boolean);
+  const inState = (/** @type {'failing' | 'slow'} */ state) =>
+    clause(counted.filter((s) => s[state] && !down.includes(s.name)).map((s) => s.name), 'service', state);
+  const clauses = [
+    clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers'),
+    inState('failing'), inState('slow'),
+  ].filter(Boolean);
   if (clauses.length) return [`${capitalize(new Intl.ListFormat('en').format(clauses))}.`, down.length ? 'bad' : 'warn'];
   const count = problems(cluster).filter((p) => p.tone !== 'info').length;
   if (count) return [`${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention.`, 'warn'];

@@ -1,14 +1,14 @@
 // @ts-check
 // The charts of a service or a node over a chosen period.
 import { chartView } from './chart.js';
-import { detail, loaded, segments } from './components.js';
+import { detail, loaded, notice } from './components.js';
 import { h } from './dom.js';
-import { bytes, clock, number, percent, percentile, rate } from './format.js';
+import { bytes, dateTime, number, percent, percentile, rate } from './format.js';
+import { period, periodControls } from './period.js';
 import { load } from './resources.js';
-import { param } from './router.js';
 import { session } from './session.js';
 
-const RANGES = { '': '5 min', '1h': '1 h', '6h': '6 h', '24h': '24 h' };
+const LIVE_RANGE_MS = 300_000;
 const RATE_WINDOW_MS = 5000;
 
 /** @type {Record<string, import('./chart.js').Chart>} */
@@ -27,11 +27,19 @@ export const CHARTS = {
     series: [
       { label: 'healthy', style: 'good', value: (p) => p.replicas?.healthy },
       { label: 'desired', style: 'idle dashed', value: (p) => p.replicas?.desired },
+      { label: 'restarts', style: 'bad', value: (p) => p.restarts },
     ],
   },
   cpu: { title: 'CPU', format: percent, floor: 0.1, series: [{ label: 'used', style: 'info', value: (p) => p.usage?.cpu }] },
   cores: { title: 'CPU', format: number, floor: 1, series: [{ label: 'cores used', style: 'info', value: (p) => p.usage?.cpu }] },
   memory: { title: 'Memory', format: bytes, floor: 2 ** 21, unit: 'bytes', series: [{ label: 'used', style: 'teal', value: (p) => p.usage?.memory_bytes }] },
+  peakMemory: {
+    title: 'Memory', format: bytes, floor: 2 ** 21, unit: 'bytes',
+    series: [
+      { label: 'largest container', style: 'teal', value: (p) => p.usage?.peak_memory_bytes },
+      { label: 'limit', style: 'idle dashed', value: (p) => p.usage?.memory_limit_bytes },
+    ],
+  },
   disk: { title: 'Disk', format: bytes, floor: 2 ** 21, unit: 'bytes', series: [{ label: 'used', style: 'violet', value: (p) => p.usage?.disk_bytes }] },
 };
 
@@ -46,9 +54,12 @@ export const hasHistory = (subject) => Boolean(subject.service) || !session.clus
  * @returns {import('./resources.js').Resource<StatsHistory>}
  */
 export function loadHistory(subject) {
-  if (!hasHistory(subject)) return { readAt: 0 };
-  const range = param('range') || '5m';
-  return load(`stats/history?${new URLSearchParams({ ...subject, range })}`, { every: range === '5m' ? 700 : 10_000, version: 0 });
+  const chosen = period();
+  if (!hasHistory(subject) || chosen.error !== undefined) return { readAt: 0 };
+  const { ms, until, every } = chosen;
+  const query = new URLSearchParams({ ...subject, range: `${Math.ceil(ms / 1000)}s` });
+  if (until) query.set('until', new Date(until).toJSON());
+  return load(`stats/history?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? 700 : every, version: 0 });
 }
 
 /**
@@ -70,9 +81,9 @@ export function chartPoints({ points, step_ms: step }) {
 /** @param {Point[]} points */
 function partialNote(points) {
   const most = Math.max(...points.map((p) => p.nodes ?? 0));
-  const first = points.findIndex((p) => p.nodes === most);
-  const partial = points.slice(0, first).some((p) => p.nodes);
-  return detail(partial && `Before ${clock(points[first].at)}, the figures are from fewer nodes: a node has none from before its last start.`);
+  const partial = points.slice(0, -1).filter((p) => p.nodes && p.nodes < most).map((p) => dateTime(p.at));
+  return detail(partial.length > 0 && `From ${partial[0]} to ${partial.at(-1)}, some figures are from fewer nodes: ` +
+    'a node has none from when its orchd did not run.');
 }
 
 /** @param {MissingNode[] | null} [missing] */
@@ -89,11 +100,16 @@ export function historySection(subject, names, now, markers) {
   if (!hasHistory(subject)) return null;
   const history = loadHistory(subject);
   const points = history.value ? chartPoints(history.value) : [];
+  const { error } = period();
+  // Only the history of a service has the largest container, and not that of an older node.
+  const hasPeak = Boolean(subject.service) && points.some((p) => p.usage?.peak_memory_bytes);
+  const charts = names.map((name) => CHARTS[name === 'memory' && hasPeak ? 'peakMemory' : name]);
   return h('section.history', { 'aria-label': 'History' },
-    h('div.spread', {}, segments('range', RANGES),
+    h('div.spread', {}, periodControls(),
       markers && h('div.legend', {}, h('span.marker-key.deploy', {}, 'deploy'), h('span.marker-key.scale', {}, 'scaling'))),
-    loaded(history, () => points.length > 1 &&
-      h('div.charts', {}, names.map((name) => chartView(CHARTS[name], points, markers ?? [], now)))),
+    error ? notice('info', error) : loaded(history, () => points.length > 1
+      ? h('div.charts', {}, charts.map((chart) => chartView(chart, points, markers ?? [], now)))
+      : notice('info', 'This period is too short for a chart. Figures older than two days are kept by the hour.')),
     partialNote(points),
     missingNote(history.value?.missing));
 }

@@ -16,14 +16,14 @@ const cache = new Map();
 
 /**
  * Returns what is known of an API path. It is read again after `every` ms, and when `version`
- * changes, which by default is at each cluster event.
+ * changes, which by default is at each cluster event. A path that changes with time needs a constant `key`.
  * @param {string} path
- * @param {{every?: number, version?: unknown}} options
+ * @param {{every?: number, version?: unknown, key?: string}} options
  * @returns {Resource<any>}
  */
-export function load(path, { every = REFRESH_MS, version = session.cluster?.last_event } = {}) {
-  const entry = cache.get(path) ?? { readAt: 0, triedAt: -Infinity, used: true };
-  cache.set(path, entry);
+export function load(path, { every = REFRESH_MS, version = session.cluster?.last_event, key = path } = {}) {
+  const entry = cache.get(key) ?? { readAt: 0, triedAt: -Infinity, used: true };
+  cache.set(key, entry);
   entry.used = true;
   if (!entry.active && performance.now() - entry.triedAt >= (entry.version === version ? every : MIN_PAUSE_MS)) {
     entry.version = version;
@@ -51,10 +51,10 @@ async function refresh(path, entry) {
 
 /** Drops everything that was not asked for since the last call. */
 export function dropUnused() {
-  for (const [path, entry] of cache) {
+  for (const [key, entry] of cache) {
     if (!entry.used) {
       entry.active?.abort();
-      cache.delete(path);
+      cache.delete(key);
     }
     entry.used = false;
   }

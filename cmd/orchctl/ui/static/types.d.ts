@@ -29,7 +29,9 @@ interface Service {
   ports?: { public: number; container: number }[];
   /** An older node sends neither. */
   state?: string; cause?: string;
+  failing?: RequestAlert; slow?: RequestAlert;
 }
+interface RequestAlert { since: string; reason: string; advice: string }
 interface ServiceSettings {
   stopped?: boolean; removing?: boolean; manual?: number; revision: number; image: string; project?: string; preview?: boolean;
   scale: { window?: string; requests_per_container?: number; in_flight?: number; cpu?: number };
@@ -45,8 +47,12 @@ interface NodeInfo {
 }
 
 interface Traffic { request_rate: number; error_rate: number; p50_ms?: number; p95_ms?: number; p99_ms?: number }
-interface Usage { cpu: number; memory_bytes: number; disk_bytes?: number }
-interface Figures { traffic?: Traffic; usage?: Usage; replicas?: { healthy: number; desired: number } }
+interface Usage {
+  cpu: number; memory_bytes: number; disk_bytes?: number; peak_memory_bytes?: number; memory_limit_bytes?: number;
+}
+interface Figures {
+  traffic?: Traffic; usage?: Usage; replicas?: { healthy: number; desired: number }; restarts?: number;
+}
 interface NodeStats extends Figures { id: string; capacity?: Usage; targets?: Record<string, number> }
 interface MissingNode { node: string; reason: string }
 interface Stats {
@@ -55,6 +61,10 @@ interface Stats {
 }
 interface Point extends Figures { at: string; nodes?: number }
 interface StatsHistory { step_ms: number; points: Point[]; missing: MissingNode[] | null }
+interface RequestGroup {
+  method: string; path: string; status: number; count: number; median_ms: number; worst_ms: number; last: string;
+}
+interface RequestReport { count: number; groups: RequestGroup[]; notices: { notice: string; line: string }[] }
 
 interface ClusterEvent {
   index: number; at: string; kind: string; service: string; number: number; node: string; reason: string; by?: string;

@@ -8,6 +8,7 @@ import { h } from '../dom.js';
 import { plainText } from '../format.js';
 import { serviceProblem, serviceState } from '../health.js';
 import { historySection } from '../history.js';
+import { requestsCard } from '../requests.js';
 import { load } from '../resources.js';
 import { href } from '../router.js';
 import { scalingCard } from '../scaling.js';
@@ -89,6 +90,7 @@ export function servicePage(cluster, name) {
     historySection({ service: name }, ['requests', 'errors', 'latency', 'containers', 'cpu', 'memory'],
       cluster.stats?.services.find((s) => s.name === name), markers(name, revisions)),
     card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`), containers.length ? containerTable(cluster, containers) : none),
+    requestsCard(cluster, name),
     !problem && crashCard(name),
     deploymentsCard(cluster, settings?.project),
     h('div.columns', {},
