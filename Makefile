@@ -248,7 +248,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 	@$(GO) run ./scripts/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-wireguard simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -285,6 +285,9 @@ bench-checkpoints: ## Measure what a checkpoint of 1 GiB adds to an apply, and a
 
 bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (ARGS='-loads small -rounds 5')
 	@$(GO) run ./scripts/bench/proxy $(ARGS)
+
+bench-stats: ## Measure the disk, memory and query time of 30 days of statistics for 80 busy services
+	$(GO_TEST) -run '^$$' -bench MonthOfStatistics -benchtime 5x ./agent/stats
 
 bench-wireguard: ## Compare a connection through the WireGuard tunnel with a plain one (needs root)
 	$(GO_TEST) -run '^$$' -bench Tunnel -benchtime 3s -count 3 ./agent/wireguard

@@ -10,14 +10,21 @@ import (
 func TestResponseReaderReturnsEachResponseOnce(t *testing.T) {
 	p := &Proxy{stats: map[statsKey]*rowStats{}}
 	read, row := p.ResponseReader(), p.statsOf("web", 2)
-	row.record(500, 0)
-	row.times[3].Store(math.MaxUint32)
+	row.outcomes.add(time.Minute, true, true)
+	row.outcomes.latency[3].Store(math.MaxUint32)
 	read()
 	for _, code := range []int{200, 499, 500, 599} {
-		row.record(code, time.Millisecond)
+		row.outcomes.add(time.Millisecond, code >= 500, false)
 	}
-	p.unrouted.record(404, time.Hour)
-	want := []RowResponses{{Latency: [timeBuckets]uint32{16: 1}}, {"web", 2, 2, [timeBuckets]uint32{3: 4}}}
+	row.outcomes.add(12*time.Second, false, true)
+	p.unrouted.outcomes.add(time.Hour, false, false)
+	want := []RowResponses{
+		{Latency: [timeBuckets]uint32{16: 1}, Long: [longBuckets]uint32{20: 1}},
+		{
+			Service: "web", Number: 2, Errors: 2, Slow: 1,
+			Latency: [timeBuckets]uint32{3: 4, 16: 1}, Long: [longBuckets]uint32{5: 1},
+		},
+	}
 	if got := read(); !slices.Equal(got, want) {
 		t.Errorf("responses = %v, want %v", got, want)
 	}
@@ -31,7 +38,7 @@ func BenchmarkResponseReaderWith1000BusyRows(b *testing.B) {
 	read := p.ResponseReader()
 	for b.Loop() {
 		for i := range 1000 {
-			p.statsOf("web", i).record(200, 0)
+			p.statsOf("web", i).outcomes.add(0, false, false)
 		}
 		read()
 	}

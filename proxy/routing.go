@@ -178,7 +178,7 @@ func sameService(a, b Service) bool {
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
 		a.CountBuilds == b.CountBuilds && a.Compress == b.Compress && slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal) &&
 		slices.Equal(a.Allow, b.Allow) && maps.Equal(a.BasicAuth, b.BasicAuth) && a.RateLimit == b.RateLimit &&
-		bytes.Equal(a.LoginKey, b.LoginKey) &&
+		bytes.Equal(a.LoginKey, b.LoginKey) && a.SlowAfter == b.SlowAfter &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }
 

@@ -55,7 +55,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	}()
 	rc, err := c.dialAnyUpstream(state)
 	if err != nil {
-		code = responseFor(err).status
+		code, state.clientAtFault = responseFor(err).status, responseFor(err).blamesClient()
 		p.metrics.countLimit(responseFor(err).limit)
 		c.resetConn()
 		return

@@ -33,7 +33,7 @@ func (r *Recorder) RecentRequests(errorShare func(service string) float64) map[s
 		var sum RecentRequests
 		for second := max(start, s.began, 0); second <= s.seconds.newest; second++ {
 			sample := &s.seconds.samples[second%int64(len(s.seconds.samples))]
-			if sample.Replicas.Desired == 0 { // a stopped service is meant to refuse requests
+			if sample.stopped() {
 				continue
 			}
 			sum.Requests += sample.Requests()
@@ -53,6 +53,9 @@ func (r *Recorder) RecentRequests(errorShare func(service string) float64) map[s
 	return out
 }
 
+// stopped reports whether the service is known to have been stopped, and so was meant to refuse requests.
+func (s *Sample) stopped() bool { return s.HasReplicas && s.Replicas.Desired == 0 }
+
 func (p *RecentProblems) add(second int64, count uint32) {
 	if p.Count == 0 && count > 0 {
 		p.Since = second
@@ -64,7 +67,7 @@ func (p *RecentProblems) add(second int64, count uint32) {
 func (s *series) onset(second int64, share float64, count func(Sample) uint32) int64 {
 	for minute := second/60 - 1; ; minute-- {
 		m := s.minutes.sum(minute, minute+1)
-		if count(m) == 0 || m.Replicas.Desired == 0 || float64(count(m)) < share*float64(m.Requests()) {
+		if count(m) == 0 || m.stopped() || float64(count(m)) < share*float64(m.Requests()) {
 			return (minute + 1) * 60
 		}
 	}

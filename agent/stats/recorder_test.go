@@ -21,7 +21,8 @@ type testRecorder struct {
 
 func newTestRecorder() *testRecorder {
 	r := &testRecorder{second: 20000 * 86400, in: Reading{
-		Services: map[string]Replicas{"web": {2, 2}}, Responses: []Responses{{web1, 1, Histogram{4: 3}}},
+		Services:  map[string]Replicas{"web": {2, 2}},
+		Responses: []Responses{{Container: web1, Errors: 1, Latency: Histogram{4: 3}}},
 	}}
 	r.Recorder = NewRecorder("n1", func() int64 { return r.second * 1000 }, func() Reading { return r.in })
 	return r
@@ -101,7 +102,7 @@ func TestCurrentFiguresIncludeAnOverdueSample(t *testing.T) {
 	r := newTestRecorder()
 	r.advance(100)
 	usage := Usage{CPU: 1, Memory: 8}
-	r.in.Containers, r.in.Responses = map[Container]Usage{web1: usage}, []Responses{{web1, 0, Histogram{13}}}
+	r.in.Containers, r.in.Responses = map[Container]Usage{web1: usage}, []Responses{{Container: web1, Latency: Histogram{13}}}
 	r.second++
 	got := r.Report(Query{Current: true, From: r.second - 60, Step: 60})
 	wantRequests(t, []Sample{got.Points[0], got.Services["web"]}, 190, 190)
@@ -147,7 +148,7 @@ func BenchmarkSample(b *testing.B) {
 	for i := range 1000 {
 		c := Container{strconv.Itoa(i % 100), i}
 		r.in.Services[c.Service], r.in.Containers[c] = Replicas{10, 10}, Usage{CPU: 1}
-		r.in.Responses = append(r.in.Responses, Responses{c, 1, Histogram{5}})
+		r.in.Responses = append(r.in.Responses, Responses{Container: c, Errors: 1, Latency: Histogram{5}})
 	}
 	for range MaxRange / time.Second / maxSampleSeconds {
 		r.second += maxSampleSeconds
@@ -165,7 +166,7 @@ func BenchmarkSample(b *testing.B) {
 func TestNodeLatencyExcludesTCPConnections(t *testing.T) {
 	r := newTestRecorder()
 	r.in.TCP = map[string]bool{"db": true}
-	r.in.Responses = append(r.in.Responses, Responses{Container{"db", 1}, 0, Histogram{16: 5}})
+	r.in.Responses = append(r.in.Responses, Responses{Container: Container{"db", 1}, Latency: Histogram{16: 5}})
 	r.advance(2)
 	node := r.Report(Query{From: r.second - 2, Step: 2, Current: true}).Points[0]
 	if want := (Histogram{4: 6}); node.Requests() != 16 || *node.Latency != want {
