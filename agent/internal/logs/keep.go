@@ -25,6 +25,7 @@ type Config struct {
 	Self    string
 	Dir     string
 	Keep    time.Duration
+	MinSize int64
 	MaxSize int64
 	Engine  Engine
 	Timed   bool // the engine records the time of each line
@@ -53,7 +54,8 @@ type History struct {
 // NewHistory returns a History whose Archive has yet to be run.
 func NewHistory(cfg Config) *History {
 	return &History{cfg, archive.Open(archive.Config{
-		Dir: cfg.Dir, Keep: cfg.Keep, MaxSize: cfg.MaxSize, Timed: cfg.Timed, Dropped: cfg.DeleteSaved, Logger: cfg.Logger,
+		Dir: cfg.Dir, Keep: cfg.Keep, MinSize: cfg.MinSize, MaxSize: cfg.MaxSize, Timed: cfg.Timed,
+		Dropped: cfg.DeleteSaved, Logger: cfg.Logger,
 		OwnersChanged: func() uint64 { return cfg.View().Changed },
 		Owner:         func(sv archive.Service) (archive.Service, bool, bool) { return currentOwner(cfg.View(), sv) },
 	})}

@@ -63,8 +63,7 @@ func foldSegment(segment string) string {
 // isName reports whether a segment consists of words, such as order-history, v2 or helloworld.Greeter.
 func isName(segment string) bool {
 	words := strings.FieldsFunc(segment, func(r rune) bool { return r == '-' || r == '_' || r == '.' })
-	digits := countRunes(segment, unicode.IsDigit)
-	if utf8.RuneCountInString(segment) > maxName || digits > 2 || digits > 0 && countRunes(segment, unicode.IsLetter) == 0 {
+	if utf8.RuneCountInString(segment) > maxName || countRunes(segment, unicode.IsDigit) > 1 {
 		return false
 	}
 	if len(segment) >= 16 && strings.ToLower(segment) != segment && !camelCaseRE.MatchString(segment) {
@@ -78,12 +77,12 @@ func isName(segment string) bool {
 	return true
 }
 
-// isWord accepts letters that can be read, in camel case too. Digits may stand at one end of a short word.
+// isWord accepts letters that can be read, in camel case too. A digit may stand at one end of a short word.
 func isWord(word string) bool {
 	letters := strings.TrimFunc(word, unicode.IsDigit)
 	length := utf8.RuneCountInString(letters)
 	hasDigits, isHex := len(letters) < len(word), strings.Trim(word, "0123456789abcdefABCDEF") == ""
-	if countRunes(letters, unicode.IsLetter) < length || hasDigits && length > 7 || isHex && len(word) >= 7 {
+	if countRunes(letters, unicode.IsLetter) < length || hasDigits && (length == 0 || length > 5) || isHex && len(word) >= 7 {
 		return false
 	}
 	// Random letters change their case more often than words do, and have fewer vowels.

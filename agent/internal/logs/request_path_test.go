@@ -20,6 +20,7 @@ func TestFoldPath(t *testing.T) {
 		"/u/ann%40example.com/x;session=abc":      "/u/:id.com/:id",
 		"/static/main.3f9a1c07.js":                "/static/:id.js",
 		"/f/0b9e6c1a-aaaa-4bbb-8ccc-ddddeeeeffff": "/f/:id",
+		"/order-7/user42":                         "/:id/:id",
 		"/pay/cus_NffrFeUfNV2Hib":                 "/pay/:id",
 		"/b%C3%BCcher/b\u00fccher":                "/b%C3%BCcher/b%C3%BCcher",
 		"/<b>/\x1b[31m/%zz":                       "/:id/:id/:id",

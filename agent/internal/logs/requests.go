@@ -26,6 +26,8 @@ const (
 	maxRequestRecords = 100
 	// maxRequestFiles is the size of all files, in bytes. The service that has the most gives way.
 	maxRequestFiles = 128 << 20
+	// minRequestFiles is kept even when the disk runs short, because that is when requests fail.
+	minRequestFiles = 8 << 20
 )
 
 // RequestConfig is what a RequestLog needs.
@@ -45,7 +47,7 @@ type RequestLog struct {
 
 	flushMu sync.Mutex // keeps the lines of a file in order
 	mu      sync.Mutex
-	batches map[string]*requestBatch // by service
+	batches map[archive.Service]*requestBatch
 }
 
 // requestBatch has the records of one service since the last flush, oldest first.
@@ -58,10 +60,10 @@ type requestBatch struct {
 // NewRequestLog starts nothing.
 func NewRequestLog(c RequestConfig) *RequestLog {
 	files := NewHistory(Config{
-		Self: c.Self, Dir: c.Dir, Keep: c.Keep, MaxSize: maxRequestFiles, Timed: true, View: c.View,
-		DeleteSaved: func(string) {}, Logger: c.Logger,
+		Self: c.Self, Dir: c.Dir, Keep: c.Keep, MinSize: minRequestFiles, MaxSize: maxRequestFiles, Timed: true,
+		View: c.View, DeleteSaved: func(string) {}, Logger: c.Logger,
 	})
-	return &RequestLog{files: files, id: strconv.FormatInt(time.Now().UnixNano(), 36), batches: map[string]*requestBatch{}}
+	return &RequestLog{files: files, id: strconv.FormatInt(time.Now().UnixNano(), 36), batches: map[archive.Service]*requestBatch{}}
 }
 
 // Record implements proxy.Config.RecordRequest. It never waits for the disk.
@@ -70,7 +72,9 @@ func (l *RequestLog) Record(r proxy.RecordedRequest) {
 		Number: r.Number, Method: printable(r.Method, maxMethod), Host: printable(fsm.NormalHost(r.Host), maxHost),
 		Path: foldPath(r.Target), Status: r.Status, Failed: r.Failed, Slow: r.Slow,
 	}
-	sv, exists := l.files.cfg.View().Service(r.Service)
+	v := l.files.cfg.View()
+	sv, _ := v.Service(r.Service)
+	owner, exists, _ := currentOwner(v, archive.Service{Name: r.Service, Added: sv.Added})
 	if !exists {
 		return
 	}
@@ -81,10 +85,10 @@ func (l *RequestLog) Record(r proxy.RecordedRequest) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.batches[sv.Name] == nil {
-		l.batches[sv.Name] = &requestBatch{last: map[api.RecordedRequest]int{}}
+	if l.batches[owner] == nil {
+		l.batches[owner] = &requestBatch{last: map[api.RecordedRequest]int{}}
 	}
-	l.batches[sv.Name].add(kind, float64(r.Latency.Microseconds())/1000)
+	l.batches[owner].add(kind, float64(r.Latency.Microseconds())/1000)
 }
 
 func (b *requestBatch) add(kind api.RecordedRequest, ms float64) {
@@ -120,13 +124,12 @@ func (l *RequestLog) flush() {
 	defer l.flushMu.Unlock()
 	l.mu.Lock()
 	batches := l.batches
-	l.batches = map[string]*requestBatch{}
+	l.batches = map[archive.Service]*requestBatch{}
 	l.mu.Unlock()
 	v := l.files.cfg.View()
-	for name, batch := range batches {
-		sv, _ := v.Service(name)
-		owner, exists, _ := currentOwner(v, archive.Service{Name: name, Added: sv.Added})
-		for records := batch.records; exists && len(records) > 0; {
+	for owner, batch := range batches {
+		_, _, dropped := currentOwner(v, owner)
+		for records := batch.records; !dropped && len(records) > 0; {
 			hour := records[0].At.Truncate(time.Hour)
 			n := slices.IndexFunc(records, func(r api.RecordedRequest) bool { return !r.At.Truncate(time.Hour).Equal(hour) })
 			if n < 0 {

@@ -3,7 +3,6 @@ package sampling
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"github.com/docker/go-units"
 
 	"orch/agent/api"
-	"orch/agent/atomicfile"
 	"orch/agent/internal/sleep"
 	"orch/agent/volumecopy"
 	"orch/fsm"
@@ -33,6 +31,8 @@ const (
 	volumeSizeInterval = time.Hour
 	// maxNamedVolumes keeps a warning within the length of a notification.
 	maxNamedVolumes = 3
+	// unknownSize is that of a volume which could not be measured.
+	unknownSize = -1
 )
 
 // DiskChecker warns of a disk that is filling up: that of the data directory, or of the volumes.
@@ -66,23 +66,23 @@ func readDiskUsage(dir string) (diskUsage, error) {
 	return diskUsage{uint64(file.Dev), int64(disk.Blocks-disk.Bfree) * size, int64(disk.Bavail) * size}, err
 }
 
-// Run checks until ctx is done.
+// Run checks until ctx is done. It does not wait for a check, which a shared directory may block for good.
 func (c *DiskChecker) Run(ctx context.Context) error {
+	go c.checkRepeatedly(ctx)
+	<-ctx.Done()
+	return nil
+}
+
+func (c *DiskChecker) checkRepeatedly(ctx context.Context) {
 	if c.readDisk == nil {
 		c.readDisk = readDiskUsage
 	}
-	if content, err := os.ReadFile(c.File); err == nil && json.Unmarshal(content, &c.history) != nil {
-		c.history = nil
-	}
+	c.history = loadJSON[[]diskMeasurement](c.File)
 	for wait := time.Duration(0); sleep.For(ctx, wait); wait = diskCheckInterval {
-		if c.set(c.check(ctx)); ctx.Err() != nil { // the measurement may have been cut short
-			break
+		if c.set(c.check(ctx)); ctx.Err() == nil { // otherwise the directory may belong to the next process
+			saveJSON(c.File, c.history)
 		}
-		content, _ := json.Marshal(c.history) // it has only strings, numbers and times
-		_ = os.MkdirAll(filepath.Dir(c.File), 0o700)
-		_ = atomicfile.WriteFile(c.File, content) // on a full disk, the history lasts until the next restart
 	}
-	return nil
 }
 
 func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
@@ -144,7 +144,9 @@ func (c *DiskChecker) grownVolumes() string {
 	}
 	first, last := measured[0].Volumes, measured[len(measured)-1].Volumes
 	growth := func(name string) int64 { return last[name] - first[name] }
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(last)), func(name string) bool { return growth(name) <= 0 })
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(last)), func(name string) bool {
+		return growth(name) <= 0 || first[name] == unknownSize
+	})
 	if len(names) == 0 {
 		return "; no volume has grown"
 	}
@@ -161,7 +163,10 @@ func measureVolumes(ctx context.Context, dir string) map[string]int64 {
 	entries, _ := os.ReadDir(dir) // it does not exist before the first volume
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") {
-			sizes[e.Name()], _, _ = volumecopy.Usage(ctx, filepath.Join(dir, e.Name())) // it may have just been removed
+			size, _, err := volumecopy.Usage(ctx, filepath.Join(dir, e.Name()))
+			if sizes[e.Name()] = size; err != nil {
+				sizes[e.Name()] = unknownSize
+			}
 		}
 	}
 	return sizes

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/docker/go-units"
@@ -22,28 +21,10 @@ const (
 	memoryWarningAfter = 10 * time.Minute
 )
 
-// warningList holds the result of the last check.
-type warningList struct {
-	mu       sync.Mutex
-	warnings []api.ResourceWarning
-}
-
-// Warnings returns those of the last check.
-func (l *warningList) Warnings() []api.ResourceWarning {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.warnings
-}
-
-func (l *warningList) set(warnings []api.ResourceWarning) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.warnings = warnings
-}
-
 // MemoryChecker warns of this node's containers that stay close to their memory limit.
 type MemoryChecker struct {
 	Self      string
+	File      string // keeps the findings over a restart, which would otherwise end a warning
 	ClusterID func() string
 	View      func() *fsm.State
 	Resources func() stats.Resources
@@ -55,14 +36,25 @@ type MemoryChecker struct {
 }
 
 type highMemory struct {
-	since time.Time
-	bytes uint64
+	Since time.Time `json:"since"`
+	Bytes uint64    `json:"bytes"`
+}
+
+type memoryFindings struct {
+	High     map[string]highMemory `json:"high"`
+	Warnings []api.ResourceWarning `json:"warnings"`
 }
 
 // Run checks until ctx is done.
 func (c *MemoryChecker) Run(ctx context.Context) error {
+	saved := loadJSON[memoryFindings](c.File)
+	c.high = saved.High
+	c.set(saved.Warnings)
 	for sleep.For(ctx, memoryCheckInterval) {
-		c.set(c.check(ctx))
+		wasHigh := len(c.high) > 0
+		if c.set(c.check(ctx)); wasHigh || len(c.high) > 0 {
+			saveJSON(c.File, memoryFindings{c.high, c.Warnings()})
+		}
 	}
 	return nil
 }
@@ -82,24 +74,24 @@ func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarni
 		}
 		high, wasHigh := before[name]
 		if bytes, err := c.AnonymousMemory(ctx, name); err == nil { // otherwise the last result holds
-			high.bytes = bytes
+			high.Bytes = bytes
 		}
-		if float64(high.bytes) <= threshold {
+		if float64(high.Bytes) <= threshold {
 			continue
 		}
 		if !wasHigh {
-			high.since = time.Now()
+			high.Since = time.Now()
 		}
 		c.high[name] = high
 		isListed := slices.ContainsFunc(warnings, func(w api.ResourceWarning) bool { return w.Service == sv.Name })
-		if time.Since(high.since) < memoryWarningAfter || isListed {
+		if time.Since(high.Since) < memoryWarningAfter || isListed {
 			continue
 		}
 		warnings = append(warnings, api.ResourceWarning{
 			Code: "memory", Subject: sv.Name, Service: sv.Name,
 			Reason: fmt.Sprintf("container %s/%d on %s has been close to its memory limit for %s: it uses %s of %s",
-				sv.Name, row.Number, c.Self, fsm.FormatDuration(time.Since(high.since).Round(time.Minute)),
-				units.BytesSize(float64(high.bytes)), units.BytesSize(limit)),
+				sv.Name, row.Number, c.Self, fsm.FormatDuration(time.Since(high.Since).Round(time.Minute)),
+				units.BytesSize(float64(high.Bytes)), units.BytesSize(limit)),
 			Advice: fmt.Sprintf("it is killed at the limit; raise that, or look for a leak with 'orchctl stats %s --since 24h'", sv.Name),
 		})
 	}

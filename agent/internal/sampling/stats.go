@@ -89,7 +89,7 @@ func NewStats(c StatsConfig) *Stats {
 		Source: api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client},
 		Memory: &MemoryChecker{
 			Self: self, ClusterID: m.Identity.ClusterID, View: m.Views.View, Resources: resources.Latest,
-			AnonymousMemory: c.AnonymousMemory,
+			AnonymousMemory: c.AnonymousMemory, File: filepath.Join(files.Dir, "memory.json"),
 		},
 		Disk: &DiskChecker{
 			Self: self, DataDir: c.DataDir, VolumeDir: c.VolumeDir, File: filepath.Join(files.Dir, "disks.json"),

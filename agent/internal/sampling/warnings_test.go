@@ -27,6 +27,7 @@ func TestMemoryWarningNeedsTenMinutesOfAnonymousMemory(t *testing.T) {
 			}
 			usage := map[stats.Container]stats.Usage{{Service: "web", Number: 1}: {Memory: 99 << 20}}
 			checker := &MemoryChecker{
+				File: filepath.Join(t.TempDir(), "memory.json"),
 				Self: "n1", ClusterID: func() string { return "0123456789abcdef" }, View: func() *fsm.State { return v },
 				Resources:       func() stats.Resources { return stats.Resources{Containers: usage} },
 				AnonymousMemory: func(context.Context, string) (uint64, error) { return c.anonymousMiB << 20, nil },
@@ -37,6 +38,12 @@ func TestMemoryWarningNeedsTenMinutesOfAnonymousMemory(t *testing.T) {
 			time.Sleep(time.Minute)
 			if got := checker.Warnings(); len(early) != 0 || len(got) != c.want {
 				t.Errorf("%s: warnings = %+v and then %+v, want none and then %d", name, early, got, c.want)
+			}
+			restarted := &MemoryChecker{File: checker.File}
+			go restarted.Run(t.Context())
+			synctest.Wait()
+			if got := restarted.Warnings(); len(got) != c.want {
+				t.Errorf("%s: warnings after a restart = %+v, want %d", name, got, c.want)
 			}
 		})
 	}
@@ -65,6 +72,7 @@ func TestDiskWarningNeedsLevelAndRate(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), d)
 				defer cancel()
 				checker.Run(ctx)
+				synctest.Wait()
 				return checker
 			}
 			grow("steady", 1<<20)

@@ -35,6 +35,7 @@ type Config struct {
 	Dir     string
 	Keep    time.Duration // after a container's removal; 0 keeps nothing
 	MaxSize int64         // of all files, in bytes
+	MinSize int64         // what the files may take even if the disk runs short
 	Timed   bool          // the engine's lines have stamps
 	// Owner returns a service with its current project, and whether it still exists. With drop, its
 	// project is gone, and so must its logs be.

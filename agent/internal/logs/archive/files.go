@@ -116,7 +116,13 @@ func (a *Archive) Read(f File, w io.Writer) error {
 		return err
 	}
 	defer file.Close()
-	text, err := gzip.NewReader(file)
+	a.diskMu.Lock() // so that the size is not from the middle of an Append
+	info, err := file.Stat()
+	a.diskMu.Unlock()
+	if err != nil {
+		return err
+	}
+	text, err := gzip.NewReader(io.LimitReader(file, info.Size()))
 	if err == nil {
 		_, err = io.Copy(w, text)
 	}

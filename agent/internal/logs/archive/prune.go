@@ -27,7 +27,7 @@ func sizeOnDisk(size int64) int64 { return (size + 4095) &^ 4095 }
 // sizeLimit returns how much the files may take, given how much they take now.
 func (a *Archive) sizeLimit(used int64) int64 {
 	free, total := a.cfg.diskSpace(a.cfg.Dir)
-	return min(a.cfg.MaxSize, used+free-min(total/10, maxDiskReserve))
+	return min(a.cfg.MaxSize, max(a.cfg.MinSize, used+free-min(total/10, maxDiskReserve)))
 }
 
 // share is what the services of one name take. One that is removed and added again gets no second share.
