@@ -117,9 +117,14 @@ func incompleteShares(v *fsm.State, reports []stats.Report, from, end int64) (ou
 			out = append(out, MissingNode{n.ID, "it has left the cluster"})
 		}
 		if i := slices.IndexFunc(reports, func(r stats.Report) bool { return r.Node == n.ID }); i >= 0 {
-			if gap := time.Duration(end-from-countedSeconds(reports[i].Totals[""])) * time.Second; gap >= minStatsGap {
-				reason := "it has no figures for " + fsm.FormatDuration(gap.Round(time.Minute)) + " of this period"
-				out = append(out, MissingNode{n.ID, reason})
+			counted := time.Duration(countedSeconds(reports[i].Totals[""])) * time.Second
+			gap := time.Duration(end-from)*time.Second - counted
+			amount := "no figures for " + fsm.FormatDuration(gap.Round(time.Minute))
+			if counted > 0 && gap > 10*counted { // as on a new node
+				amount = "figures for only " + fsm.FormatDuration(counted)
+			}
+			if gap >= minStatsGap {
+				out = append(out, MissingNode{n.ID, "it has " + amount + " of this period"})
 			}
 		}
 	}

@@ -37,7 +37,7 @@ func TestFailingAndSlowServicesAreShown(t *testing.T) {
 			serveStatusOf(t, db)
 			headline := "db is " + strings.ReplaceAll(column, ",", " and ")
 			last := "db is " + column[strings.LastIndex(column, ",")+1:]
-			summary := last + " since 2026-03-01 12:00:00: half of its requests"
+			summary := last + " since 2026-03-01 12:00: half of its requests"
 			wantOutput(t, "ls", "db - "+column+" 1/1", alert.Reason)
 			wantOutput(t, "ls -o json", `"state": "`+string(db.State)+`"`)
 			wantOutput(t, "status", "The cluster needs attention ("+headline+")", summary, alert.Advice)

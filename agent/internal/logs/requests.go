@@ -63,7 +63,8 @@ func NewRequestLog(c RequestConfig) *RequestLog {
 		Self: c.Self, Dir: c.Dir, Keep: c.Keep, MinSize: minRequestFiles, MaxSize: maxRequestFiles, Timed: true,
 		View: c.View, DeleteSaved: func(string) {}, Logger: c.Logger,
 	})
-	return &RequestLog{files: files, id: strconv.FormatInt(time.Now().UnixNano(), 36), batches: map[archive.Service]*requestBatch{}}
+	id := strconv.FormatInt(time.Now().UnixNano(), 36)
+	return &RequestLog{files: files, id: id, batches: map[archive.Service]*requestBatch{}}
 }
 
 // Record implements proxy.Config.RecordRequest. It never waits for the disk.
@@ -136,7 +137,8 @@ func (l *RequestLog) flush() {
 				n = len(records)
 			}
 			source := archive.Container{Service: owner, ID: l.id, Replica: "requests"}
-			l.files.Archive.Append(archive.File{Container: source, First: hour, Last: hour.Add(time.Hour)}, requestLines(records[:n]))
+			file := archive.File{Container: source, First: hour, Last: hour.Add(time.Hour)}
+			l.files.Archive.Append(file, requestLines(records[:n]))
 			records = records[n:]
 		}
 	}

@@ -21,7 +21,9 @@ const (
 
 // requestAlerts is the one rule for whether a service is failing or slow. nodes has the measurements of
 // the nodes that responded.
-func requestAlerts(v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64) (failing, slow *api.RequestAlert) {
+func requestAlerts(
+	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
+) (failing, slow *api.RequestAlert) {
 	if sv.Stopped || sv.Removing || sv.Spec.Protocol == fsm.TCP || v.IsPreview(sv.Spec.Project) {
 		return nil, nil
 	}
@@ -36,7 +38,8 @@ func requestAlerts(v *fsm.State, sv fsm.Service, nodes map[string]api.Measuremen
 		minutes := (max(0, now/1000-p.Since)/600 + 2) * 10
 		return &api.RequestAlert{
 			Count: p.Count, Requests: sum.Requests, Since: time.Unix(p.Since, 0).UTC(),
-			Reason: fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)", 100*share(p), what, p.Count, sum.Requests),
+			Reason: fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
+				100*share(p), what, p.Count, sum.Requests),
 			Advice: fmt.Sprintf("%ssee 'orchctl requests %s %s --since %dm'", lastDeployment(v, sv, now), sv.Name, flag, minutes),
 		}
 	}
@@ -75,7 +78,8 @@ func lastDeployment(v *fsm.State, sv fsm.Service, now int64) string {
 func warningNotes(nodes map[string]api.Measurements) (notes []fsm.CodedNote) {
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
 		for _, w := range nodes[node].Warnings {
-			notes = append(notes, fsm.NewNotes(w.Code, []fsm.Cause{{Node: node, Service: w.Service}}, w.Reason+"; "+w.Advice)...)
+			subjects := []fsm.Cause{{Node: node, Service: w.Service}}
+			notes = append(notes, fsm.NewNotes(w.Code, subjects, w.Reason+"; "+w.Advice)...)
 		}
 	}
 	return notes
@@ -86,7 +90,8 @@ func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64
 	for _, sv := range v.Services {
 		add := func(state string, a *api.RequestAlert) {
 			if a != nil {
-				summary := fmt.Sprintf("service %s is %s since %s: %s", sv.Name, state, a.Since.Format("15:04 MST"), a.Reason)
+				summary := fmt.Sprintf("service %s is %s since %s: %s",
+					sv.Name, state, a.Since.Format("15:04 MST"), a.Reason)
 				out = append(out, notify.Problem{Key: state + ":" + sv.Name, Summary: summary, Advice: a.Advice})
 			}
 		}

@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"orch/agent/api"
 )
@@ -30,7 +29,7 @@ func RequestAlerts(services ...api.ServiceStatus) (list []RequestAlert) {
 
 // Summary says what is wrong, and since when.
 func (a RequestAlert) Summary() string {
-	since := a.Since.Local().Format(time.DateTime)
+	since := a.Since.Local().Format("2006-01-02 15:04") // it is known only to the minute
 	return OneLine(fmt.Sprintf("%s is %s since %s: %s", a.Service, a.State, since, a.Reason))
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 const (
@@ -52,8 +53,9 @@ func writeChart(w io.Writer, p api.StatsPeriod, withUsage bool) {
 	}
 	label := func(t time.Time) string { return t.Local().Format(layout) }
 	left := (chartColumns - len(layout)) / 2
-	fmt.Fprintf(w, "\t%-*s%s%*s\n", left, label(p.Since), label(p.Since.Add(span/2)),
+	axis := fmt.Sprintf("%-*s%s%*s", left, label(p.Since), label(p.Since.Add(span/2)),
 		chartColumns-left-len(layout), label(p.Until))
+	cli.Fprintf(w, "\t%s\n", axis)
 	fmt.Fprintln(w, "\t(_ is zero, and a blank was not measured)")
 }
 
@@ -85,5 +87,5 @@ func (l chartLine) write(w io.Writer, name string, limit float64, peak string) {
 	if peak = "max " + peak; slices.Max(l) == noFigure {
 		peak = "-"
 	}
-	fmt.Fprintf(w, "%s\t%s\t%s\n", name, string(columns), peak)
+	cli.Fprintf(w, "%s\t%s\t%s\n", name, string(columns), peak)
 }

@@ -40,8 +40,11 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 				writeChart(w, p, service != "")
 				writeWorstSteps(w, p, a.requestsCommand(service))
 			}
-			fmt.Fprintf(w, "\nfrom %s to %s; CPU and MEMORY in the tables are means\n",
+			fmt.Fprintf(w, "\nfrom %s to %s; percentiles are estimates, and CPU and MEMORY in the tables are means\n",
 				cli.FormatTime(p.Since), cli.FormatTime(p.Until))
+			if len(p.Services) > 1 {
+				fmt.Fprintln(w, "the chart adds up all services, so a busy one can hide a slow one: name a service to see its own")
+			}
 			for _, m := range p.Missing {
 				cli.Fprintf(w, "the share of %s is missing or incomplete: %s\n", m.Node, m.Reason)
 			}
@@ -95,11 +98,13 @@ func writeWorstSteps(w io.Writer, p api.StatsPeriod, command string) {
 		return
 	}
 	write := func(at time.Time, what, figure, flag string) {
+		cli.Fprintf(w, "\nthe %s with the %s: %s (%s)\n", stepName(p), what, at.Local().Format("2006-01-02 15:04"), figure)
+		if flag == "" {
+			return
+		}
 		const layout = "2006-01-02T15:04Z07:00" // the zone tells apart the hours that a change of the clocks repeats
 		end := at.Add(time.Duration(p.StepMS) * time.Millisecond)
-		cli.Fprintf(w, "\nthe %s with the %s: %s (%s)\n  %s %s --since %s --until %s\n", stepName(p), what,
-			at.Local().Format("2006-01-02 15:04"), figure,
-			command, flag, at.Local().Format(layout), end.Local().Format(layout))
+		cli.Fprintf(w, "  %s %s --since %s --until %s\n", command, flag, at.Local().Format(layout), end.Local().Format(layout))
 	}
 	worst := slices.MaxFunc(points, func(a, b api.StatsPoint) int {
 		return cmp.Compare(a.Traffic.Errors, b.Traffic.Errors)
@@ -110,7 +115,9 @@ func writeWorstSteps(w io.Writer, p api.StatsPeriod, command string) {
 	worst = slices.MaxFunc(points, func(a, b api.StatsPoint) int {
 		return cmp.Compare(a.Traffic.P95MS, b.Traffic.P95MS)
 	})
-	if ms := worst.Traffic.P95MS; ms > 0 {
+	if ms := worst.Traffic.P95MS; ms > 1000 {
 		write(worst.At, "highest p95", formatPercentile(ms), "--slow")
+	} else if ms > 0 { // such requests are not recorded
+		write(worst.At, "highest p95", formatPercentile(ms), "")
 	}
 }
