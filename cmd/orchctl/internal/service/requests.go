@@ -80,7 +80,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 		q.Project = a.Project.Name
 	}
 	r, err := c.Requests(ctx, q)
-	if errors.Is(err, fsm.ErrNoSuchService) {
+	if errors.Is(err, fsm.ErrNoSuchService) || a.AbsentService != nil && errors.Is(err, fsm.ErrLevel) {
 		return cmp.Or(a.AbsentService, err)
 	} else if err != nil {
 		return explainOlderNode("'orchctl requests'", err)

@@ -55,7 +55,7 @@ func writeChart(w io.Writer, p api.StatsPeriod, withUsage bool) {
 	left := (chartColumns - len(layout)) / 2
 	axis := fmt.Sprintf("%-*s%s%*s", left, label(p.Since), label(p.Since.Add(span/2)),
 		chartColumns-left-len(layout), label(p.Until))
-	cli.Fprintf(w, "\t%s\n", axis)
+	cli.Fprintf(w, "\t%s\n", cli.Cells(axis))
 	fmt.Fprintln(w, "\t(_ is zero, and a blank was not measured)")
 }
 
@@ -87,5 +87,5 @@ func (l chartLine) write(w io.Writer, name string, limit float64, peak string) {
 	if peak = "max " + peak; slices.Max(l) == noFigure {
 		peak = "-"
 	}
-	cli.Fprintf(w, "%s\t%s\t%s\n", name, string(columns), peak)
+	cli.Fprintf(w, "%s\t%s\t%s\n", name, cli.Cells(columns), peak)
 }
