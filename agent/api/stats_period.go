@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/agent/stats"
@@ -61,12 +62,14 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 		return nil, err
 	}
 	v, service, project := s.view(), r.URL.Query().Get("service"), r.URL.Query().Get("project")
+	var names []string
 	for _, sv := range v.Services {
 		if (service == "" || sv.Name == service) && (project == "" || sv.Spec.Project == project) {
-			q.Services = append(q.Services, sv.Name)
+			names = append(names, sv.Name)
 		}
 	}
-	if q.Totals = true; service != "" && len(q.Services) == 0 {
+	q.Totals, q.Services = true, strings.Join(names, " ")
+	if service != "" && len(names) == 0 {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
 	}
 	reports, missing := s.stats.collect(r.Context(), v.Nodes, q)
@@ -76,7 +79,7 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 		Services: []ServiceStats{}, Nodes: []NodeStats{}, Points: mergeHistory(q, reports, false),
 		Missing: append(missing, incompleteShares(v, reports, q.From, end)...),
 	}
-	for _, name := range q.Services {
+	for _, name := range names {
 		out.Services = append(out.Services, ServiceStats{name, totalFigures(name, reports...)})
 	}
 	for _, report := range reports {

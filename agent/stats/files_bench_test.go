@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -36,7 +37,7 @@ func BenchmarkMonthOfStatistics(b *testing.B) {
 	f.files.prune(f.second)
 
 	q := PeriodQuery(f.second-30*day, f.second, f.second, MaxPoints)
-	q.Totals, q.Services = true, names
+	q.Totals, q.Services = true, strings.Join(names, " ")
 	for b.Loop() {
 		if got := f.files.Report(q); got.Damaged || got.Points[0].Requests() != uint64(80*120*q.Step) {
 			b.Fatalf("first point = %+v, damaged = %v; want all requests", got.Points[0], got.Damaged)

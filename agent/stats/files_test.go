@@ -109,7 +109,7 @@ func TestMinutesBecomeHoursWithEqualTotals(t *testing.T) {
 	f.in.Restarts = map[string]uint32{"web": 1}
 	f.advance(hour + 600)
 	f.restart(0)
-	q := Query{Totals: true, Services: []string{"web"}, From: f.midnight, Step: hour, Points: 24}
+	q := Query{Totals: true, Services: "web", From: f.midnight, Step: hour, Points: 24}
 	before := f.files.Report(q)
 	wantRequests(t, before.Totals["web"], 3*(hour+600), -1)
 
@@ -229,7 +229,7 @@ func TestTotalsCoverTheChosenServices(t *testing.T) {
 	f.advance(60)
 	f.restart(totalStep - 60)
 	f.advance(30)
-	q := Query{Totals: true, Services: []string{"web", "db"}, From: f.midnight, Step: 6 * hour, Points: 3}
+	q := Query{Totals: true, Services: "web db", From: f.midnight, Step: 6 * hour, Points: 3}
 	got := f.files.Report(q)
 	wantRequests(t, got.Points, 180, -1, 90)
 	wantRequests(t, got.Totals["web"], 180, 90)
@@ -238,6 +238,6 @@ func TestTotalsCoverTheChosenServices(t *testing.T) {
 	if len(got.Totals) != 3 || got.Points[0].Connections != 60 || got.Points[0].Errors != 60 {
 		t.Errorf("report = %+v, want 3 totals, and 60 connections and errors in the first point", got)
 	}
-	q.Services = []string{"db"}
+	q.Services = "db"
 	wantRequests(t, f.files.Report(q).Points, 60, -1, 30)
 }

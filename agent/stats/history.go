@@ -1,5 +1,7 @@
 package stats
 
+import "strings"
+
 // totalStep is the most seconds of one sample in Report.Totals. Sample.Seconds has 16 bits.
 const totalStep = 12 * hour
 
@@ -29,11 +31,12 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 	}
 	out.Points, out.Totals = make([]Sample, q.Points), map[string][]Sample{}
 	_, out.Totals[""] = read("")
-	for _, name := range q.Services {
+	services := strings.Fields(q.Services)
+	for _, name := range services {
 		var points []Sample
 		points, out.Totals[name] = read(name)
 		for i, p := range points {
-			if tcp[name] && len(q.Services) > 1 {
+			if tcp[name] && len(services) > 1 {
 				p = p.withoutLatency()
 			}
 			sum := &out.Points[i]

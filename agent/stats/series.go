@@ -70,8 +70,9 @@ type Query struct {
 	Step    int64  `json:"step"`
 	Points  int64  `json:"points"`
 	// Totals makes the points the sum of Services, and asks for Report.Totals.
-	Totals   bool     `json:"totals,omitempty"`
-	Services []string `json:"services,omitempty"`
+	Totals bool `json:"totals,omitempty"`
+	// Services has names with spaces between them. A slice would keep programs from comparing queries.
+	Services string `json:"services,omitempty"`
 }
 
 // End returns the second after the last step.
