@@ -30,7 +30,8 @@ func (t *sampleSum) add(samples ...stats.Sample) {
 		if seconds > 0 {
 			share = float32(s.Seconds) / float32(seconds)
 		}
-		t.usage = t.usage.Plus(stats.Usage{CPU: s.Usage.CPU * share, Memory: s.Usage.Memory * share, Disk: s.Usage.Disk * share})
+		u := s.Usage
+		t.usage = t.usage.Plus(stats.Usage{CPU: u.CPU * share, Memory: u.Memory * share, Disk: u.Disk * share})
 		t.peakMemory, t.memoryLimit = max(t.peakMemory, s.PeakMemory), max(t.memoryLimit, s.MemoryLimit)
 		t.latency.Add(s)
 		requests, failures, t.restarts = requests+s.Requests(), failures+uint64(s.Errors), t.restarts+uint64(s.Restarts)

@@ -36,7 +36,8 @@ func appendLine(b []byte, s timedSample) []byte {
 	n := [columns]uint64{
 		columnAt: uint64(s.at), columnSeconds: uint64(s.Seconds), columnUsageSeconds: uint64(s.usageSeconds),
 		columnCPU: uint64(math.Round(float64(s.Usage.CPU) * 1e6)), columnMemory: uint64(s.Usage.Memory),
-		columnDisk: uint64(s.Usage.Disk), columnPeakMemory: uint64(s.PeakMemory), columnMemoryLimit: uint64(s.MemoryLimit),
+		columnDisk:       uint64(s.Usage.Disk),
+		columnPeakMemory: uint64(s.PeakMemory), columnMemoryLimit: uint64(s.MemoryLimit),
 		columnHealthy: uint64(s.Replicas.Healthy), columnDesired: uint64(s.Replicas.Desired),
 		columnRestarts: uint64(s.Restarts), columnErrors: uint64(s.Errors), columnConnections: uint64(s.Connections),
 	}

@@ -82,7 +82,8 @@ func isWord(word string) bool {
 	letters := strings.TrimFunc(word, unicode.IsDigit)
 	length := utf8.RuneCountInString(letters)
 	hasDigits, isHex := len(letters) < len(word), strings.Trim(word, "0123456789abcdefABCDEF") == ""
-	if countRunes(letters, unicode.IsLetter) < length || hasDigits && (length == 0 || length > 5) || isHex && len(word) >= 7 {
+	looksLikeID := hasDigits && (length == 0 || length > 5) || isHex && len(word) >= 7
+	if looksLikeID || countRunes(letters, unicode.IsLetter) < length {
 		return false
 	}
 	// Random letters change their case more often than words do, and have fewer vowels.

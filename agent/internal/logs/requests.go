@@ -132,7 +132,8 @@ func (l *RequestLog) flush() {
 		_, _, dropped := currentOwner(v, owner)
 		for records := batch.records; !dropped && len(records) > 0; {
 			hour := records[0].At.Truncate(time.Hour)
-			n := slices.IndexFunc(records, func(r api.RecordedRequest) bool { return !r.At.Truncate(time.Hour).Equal(hour) })
+			inOtherHour := func(r api.RecordedRequest) bool { return !r.At.Truncate(time.Hour).Equal(hour) }
+			n := slices.IndexFunc(records, inOtherHour)
 			if n < 0 {
 				n = len(records)
 			}

@@ -112,7 +112,8 @@ func memoryLimits(v *fsm.State, node string) map[stats.Container]float32 {
 	limits := map[stats.Container]float32{}
 	for _, row := range v.RowsOn(node) {
 		sv, _ := v.Service(row.Service)
-		limits[stats.Container{Service: row.Service, Number: row.Number}] = float32(sv.SpecOf(row).Resources.MemoryMiB << 20)
+		container := stats.Container{Service: row.Service, Number: row.Number}
+		limits[container] = float32(sv.SpecOf(row).Resources.MemoryMiB << 20)
 	}
 	return limits
 }
