@@ -114,6 +114,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 	d.rollBack(s, b, to)
 	if sv, _ := d.Service(b.Service); b.Failed {
 		d.recordAutomaticRollback(sv, b.Left)
+		d.undoSetEnv(sv, b)
 	} else {
 		d.usePreview(project)
 		sv, _ = d.Service(b.Service)
@@ -125,6 +126,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 // rollbackSpec returns the spec that a service gets by a rollback. It keeps some of the current settings.
 func (s *State) rollbackSpec(sv Service, to Revision) Spec {
 	spec := s.withoutTakenRoutes(sv, s.withCurrentProject(sv.Spec, to.Spec))
+	spec.EnvSet = sv.Spec.EnvSet
 	return s.WithCurrentBackups(s.withCurrentScopes(sv.Spec, spec))
 }
 
@@ -140,8 +142,12 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 		s.Revisions = slices.Clone(s.Revisions)
 		d.setOutcome(&s.Revisions[len(s.Revisions)-1], Failed, CauseOther, b.Reason)
 	}
+	if b.Failed { // variables that differ from the target's have never worked
+		spec.EnvSet = to.Spec.EnvSet
+	}
 	s.Index = d.index
-	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: spec,
+	build, beforeFrom := s.rollbackBuild(to, spec)
+	d.addRevision(s, Revision{Number: newest.Number + 1, Build: build, BeforeFrom: beforeFrom, Spec: spec,
 		Marks: to.Marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
 		By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})
 	d.recordRolledBackImage(s, b, newest, to)

@@ -175,13 +175,14 @@ const (
 	KindRestoreProject     Kind = 243
 	KindRestoreCertificate Kind = 244
 
-	// Checkpoints and the rollbacks of projects use 145 to 154.
+	// Checkpoints and other deployments of projects use 145 to 154.
 	KindBeginCheckpoint     Kind = 145
 	KindCancelCheckpoint    Kind = 146
 	KindReportCheckpoint    Kind = 147
 	KindRollBackProject     Kind = 148
 	KindBeginDataRollback   Kind = 149
 	KindAdvanceDataRollback Kind = 150
+	KindSetEnv              Kind = 151
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -351,6 +352,7 @@ var formats = [256]commandFormat{
 	KindRollBackProject:     formatOf[RollBackProject](1),
 	KindBeginDataRollback:   formatOf[BeginDataRollback](1),
 	KindAdvanceDataRollback: formatOf[AdvanceDataRollback](1),
+	KindSetEnv:              formatOf[SetEnv](1),
 }
 
 // Command is one change of the state.

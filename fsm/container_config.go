@@ -14,7 +14,7 @@ func (s Spec) containerConfig() Spec {
 	s.Ports, s.Aliases, s.SharedWith = nil, nil, nil
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
 	s.Jobs, s.SecretArgs = nil, s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
-	s.BeforeTimeout, s.Separated.Volumes = 0, nil
+	s.BeforeTimeout, s.Separated.Volumes, s.EnvSet = 0, nil, s.envSetValues()
 	s.Restart, s.DependsOn, s.Ready, s.Alert = "", nil, nil, AlertRules{}
 	s.Compress, s.Sticky, s.Allow, s.BasicAuth, s.RateLimit = false, false, nil, nil, nil
 	s.Volumes = slices.Clone(s.Volumes)

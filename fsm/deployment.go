@@ -15,6 +15,7 @@ const (
 	CommandApply    = "apply"
 	CommandRollback = "rollback"
 	CommandRestart  = "restart"
+	CommandEnv      = "env"
 	// CommandUpgrade records what a project ran when the cluster reached DeploymentLevel.
 	CommandUpgrade = "upgrade"
 )
@@ -44,7 +45,15 @@ type DeploymentRequest struct {
 	NoCheckpoint bool   `json:"no_checkpoint,omitempty"`
 	// Atomic is set if the client undoes it after a failure.
 	Atomic bool `json:"atomic,omitempty"`
+	// ImagesFrom is the project whose images it deploys, and ImagesCommit the commit that those were built from.
+	ImagesFrom   string `json:"images_from,omitempty"`
+	ImagesCommit string `json:"images_commit,omitempty"`
+	// Notes are the checksums of the notes that applied to it, so that later commands need not repeat them.
+	Notes []uint32 `json:"notes,omitempty"`
 }
+
+// MaxDeploymentNotes limits DeploymentRequest.Notes.
+const MaxDeploymentNotes = 128
 
 // Deployment is what one command did to one project. It is only a record: services roll out by themselves.
 type Deployment struct {
@@ -180,7 +189,7 @@ func (h ProjectHistory) LastSuccessful() Deployment {
 
 // isRollbackCandidate reports whether a rollback may choose d by itself.
 func (d Deployment) isRollbackCandidate() bool {
-	return d.Result() == Good && d.Request.Command != CommandRestart
+	return d.Result() == Good && d.Request.Command != CommandRestart && d.Request.Command != CommandEnv
 }
 
 // protected returns the deployments that are kept with their revisions and the checkpoints after them,

@@ -79,6 +79,8 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 	h := d.editHistory(project)
 	last := h.Latest()
 	r.ID, r.Command, r.Commit, r.Why = truncate(r.ID), truncate(r.Command), truncate(r.Commit), truncate(r.Why)
+	r.ImagesFrom, r.ImagesCommit = truncate(r.ImagesFrom), truncate(r.ImagesCommit)
+	r.Notes = r.Notes[:min(len(r.Notes), MaxDeploymentNotes)]
 	// A checkpoint from before the last deployment does not have the data that fit that one's code.
 	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && (!c.IsCopied() || c.ID < last.Index) {
 		r.Checkpoint, r.NoCheckpoint = 0, true

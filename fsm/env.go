@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -30,6 +31,10 @@ func (s Spec) checkEnv(check func(ok bool, key string, value any, want string)) 
 	const want = "a name without = or control characters, and a value without NUL"
 	for _, name := range sortedKeys(s.Env) {
 		check(validEnvName(name) && !strings.Contains(s.Env[name], "\x00"), "env."+name, strconv.Quote(name), want)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.EnvSet)) {
+		check(validEnvName(name) && !strings.Contains(s.EnvSet[name].Value, "\x00"), "variable "+strconv.Quote(name), "",
+			"invalid variable: use "+want)
 	}
 	for _, name := range sortedKeys(s.SecretEnv) {
 		_, duplicate := s.Env[name]

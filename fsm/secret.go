@@ -26,6 +26,14 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 			return s, err
 		}
 	}
+	s.EnvSet = maps.Clone(s.EnvSet)
+	for _, name := range slices.Sorted(maps.Keys(s.EnvSet)) {
+		v := s.EnvSet[name]
+		if v.Value, err = convert("env_set."+name, "env_set="+name, v.Value); err != nil {
+			return s, err
+		}
+		s.EnvSet[name] = v
+	}
 	s.SecretArgs = maps.Clone(s.SecretArgs)
 	for _, name := range sortedKeys(s.SecretArgs) { // no variable has = in its name
 		if s.SecretArgs[name], err = convert("secrets."+name, "secret="+sealedSecretName(name), s.SecretArgs[name]); err != nil {
@@ -52,7 +60,8 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 
 // HasSecrets reports whether the spec has any secret values.
 func (s Spec) HasSecrets() bool {
-	return len(s.SecretEnv)+len(s.SecretArgs)+len(s.BasicAuth) > 0 || slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
+	return len(s.SecretEnv)+len(s.EnvSet)+len(s.SecretArgs)+len(s.BasicAuth) > 0 ||
+		slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
 }
 
 // ExpandSecrets returns a command with each ${secret:NAME} replaced by that entry of SecretArgs, which

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -45,7 +46,8 @@ var (
 func (sv Service) RedactSecrets(text string, unseal func(Spec) (Spec, error)) string {
 	forms, last := secretForms{}, Spec{}
 	for _, r := range sv.Revisions {
-		secrets := Spec{SecretArgs: r.Spec.SecretArgs, SecretEnv: r.Spec.SecretEnv, Files: r.Spec.Files}
+		secrets := Spec{SecretArgs: r.Spec.SecretArgs, SecretEnv: r.Spec.SecretEnv, EnvSet: r.Spec.EnvSet,
+			Files: r.Spec.Files}
 		if text == "" || !r.Spec.HasSecrets() || reflect.DeepEqual(secrets, last) { // most revisions keep them
 			continue
 		}
@@ -71,7 +73,11 @@ func (forms secretForms) addSpec(s Spec) {
 	for _, value := range s.SecretArgs {
 		forms.addValue(value)
 	}
-	for _, value := range s.SecretEnv {
+	values := slices.Collect(maps.Values(s.SecretEnv))
+	for _, v := range s.EnvSet {
+		values = append(values, v.Value)
+	}
+	for _, value := range values {
 		forms.addValue(value)
 		if strings.Contains(value, "${ORCH_PROXY}") { // the container has an address there
 			forms.addValue(strings.ReplaceAll(value, "${ORCH_PROXY}", "\n"))

@@ -18,6 +18,9 @@ type Spec struct {
 	SecretEnv map[string]string `json:"secret_env,omitempty" yaml:"secret_env,omitempty"`
 	User      string            `json:"user,omitempty" yaml:"user,omitempty"` // USER or USER:GROUP, by name or number
 
+	// EnvSet holds the variables of 'orchctl env set'. It is no key of spec files: an apply keeps it as it is.
+	EnvSet map[string]SetVariable `json:"env_set,omitempty" yaml:"-" level:"19"`
+
 	// SecretArgs holds sealed values that commands refer to as ${secret:NAME}; see ExpandSecrets.
 	SecretArgs map[string]string `json:"secrets,omitempty" yaml:"secrets,omitempty" level:"13"`
 

@@ -221,7 +221,7 @@ type Revision struct {
 	Why    string `json:"why,omitempty"`
 	// From is the revision that this one rolls back to, or 0.
 	From uint64 `json:"from,omitempty"`
-	// Restart identifies a restart request, so that a retry is not mistaken for another one.
+	// Restart identifies a restart or a SetEnv, so that a retry is not mistaken for another one.
 	Restart string    `json:"restart,omitempty"`
 	Outcome Outcome   `json:"outcome"`
 	Reason  string    `json:"reason,omitempty"`

@@ -145,7 +145,9 @@ func (sv Service) BuildWasGood(build uint64) bool {
 // differs from the current one, since the last rollback with data.
 func (sv Service) RollbackTarget() (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0 && !sv.Revisions[i+1].DataRestored; i-- {
-		if r := sv.Revisions[i]; r.Outcome == Good && (r.Build != sv.Newest().Build || !sameSpec(r.Spec, sv.Spec)) {
+		r := sv.Revisions[i]
+		differs := r.Build != sv.Newest().Build || !sameSpec(r.Spec, sv.Spec)
+		if r.Outcome == Good && differs && !differsOnlyInEnvSet(r, sv.Newest()) {
 			return r, true
 		}
 	}

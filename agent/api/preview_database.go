@@ -76,7 +76,7 @@ func splitURLHost(address string) (host, port string) {
 // databaseURLs returns the URLs in an unsealed spec that may be those of databases.
 func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
 	values := map[string]string{"command": strings.Join(slices.Concat(spec.Entrypoint, spec.Command), " "), "before": strings.Join(spec.Before, " ")}
-	for _, variables := range []map[string]string{spec.Env, spec.SecretEnv, spec.SecretArgs} {
+	for _, variables := range []map[string]string{spec.Environment(), spec.SecretArgs} {
 		maps.Copy(values, variables)
 	}
 	for _, f := range spec.Files {

@@ -183,13 +183,13 @@ func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if revision == 0 {
-		sv.Spec.DefaultsLevel = 0 // not a key of spec files
+		sv.Spec.DefaultsLevel, sv.Spec.EnvSet = 0, nil // not keys of spec files
 		writeJSON(w, http.StatusOK, sv.Spec)
 		return
 	}
 	for _, v := range sv.Revisions {
 		if v.Number == uint64(revision) {
-			v.Spec.DefaultsLevel = 0
+			v.Spec.DefaultsLevel, v.Spec.EnvSet = 0, nil
 			writeJSON(w, http.StatusOK, v.Spec)
 			return
 		}

@@ -24,9 +24,7 @@ const previewOOMScoreAdj = 1000
 // containerSpec returns the engine spec for a row. s is the spec of its build, with secrets
 // decrypted. replica is the container number whose volumes it mounts.
 func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
-	env := map[string]string{}
-	maps.Copy(env, s.Env)
-	maps.Copy(env, s.SecretEnv)
+	env := s.Environment()
 	out := Spec{
 		Name: Name(w.cfg.ClusterID(), row), Image: row.Image, ImageID: row.ImageID, Labels: maps.Clone(s.Labels),
 		Env: containerEnv(row, env, w.cfg.Proxy), Entrypoint: s.ExpandSecrets(s.Entrypoint), Command: s.ExpandSecrets(s.Command), User: s.User,

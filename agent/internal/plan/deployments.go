@@ -17,6 +17,11 @@ type DeploymentInfo struct {
 	Command string    `json:"command"`
 	Why     string    `json:"why"`
 	Commit  string    `json:"commit,omitempty"`
+	// ImagesFrom is the project whose images it deployed, and ImagesCommit the commit that those were built from.
+	ImagesFrom   string `json:"images_from,omitempty"`
+	ImagesCommit string `json:"images_commit,omitempty"`
+	// Notes are the checksums of the notes that orchctl has shown for it.
+	Notes []uint32 `json:"notes,omitempty"`
 	// Revisions are those that it made, by service. Dropped are the services that it removed or stopped.
 	Revisions map[string]uint64 `json:"revisions"`
 	Dropped   []string          `json:"dropped,omitempty"`
@@ -46,6 +51,8 @@ func Deployments(v *fsm.State, project string, now int64) []DeploymentInfo {
 			Why: oneLine(d.Request.Why), Commit: oneLine(d.Request.Commit), Reason: oneLine(d.Reason), To: d.To,
 			Revisions: map[string]uint64{}, Dropped: d.Dropped, Outcome: d.Result(), Migrated: d.Migrated,
 			Volumes: d.Volumes, Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now),
+			ImagesFrom: oneLine(d.Request.ImagesFrom), ImagesCommit: oneLine(d.Request.ImagesCommit),
+			Notes: d.Request.Notes,
 		}
 		info.NoCheckpoint = d.Request.NoCheckpoint || info.Checkpoint == nil && d.Migrated
 		for _, s := range d.Services {

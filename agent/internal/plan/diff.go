@@ -57,7 +57,7 @@ func Diff(a, b fsm.Spec) []Change {
 
 var (
 	// secretKeys are the keys of a spec whose values no change shows.
-	secretKeys = []string{"env", "secret_env", "files", "secrets", "basic_auth"}
+	secretKeys = []string{"env", "secret_env", "env_set", "files", "secrets", "basic_auth"}
 	// statusKeys are those whose values every role sees in the status. A new key is hidden until it is listed.
 	statusKeys = []string{"image", "project", "hosts", "routes", "scale"}
 )
@@ -96,7 +96,10 @@ func flattenSpec(s fsm.Spec) map[string]string {
 	for _, b := range s.Bundles {
 		out["files."+b.Target] = fmt.Sprintf("%+v", b)
 	}
-	s.Files, s.Bundles = nil, nil
+	for name, v := range s.EnvSet {
+		out["env_set."+name] = v.Value
+	}
+	s.Files, s.Bundles, s.EnvSet = nil, nil, nil
 	b, err := json.Marshal(s)
 	var top map[string]json.RawMessage
 	if err == nil {

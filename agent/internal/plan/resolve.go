@@ -22,7 +22,8 @@ func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
 	if o.Restored {
 		return spec, nil
 	}
-	spec.Separated.Services = resolveSeparated(v, spec)
+	old, _ := v.Service(spec.Name)
+	spec.Separated.Services, spec.EnvSet = resolveSeparated(v, spec), old.Spec.EnvSet
 	return spec, checkProject(v, spec, o.KeepProject)
 }
 

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -195,12 +196,26 @@ func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fs
 		fsm.NewNotes("max-errors-unchecked", nil, maxErrorsNote(spec, p)),
 		fsm.NewNotes("revision-failed", nil, failedRevisionNote(v, p)),
 		fsm.NewNotes("takeover", nil, takeoverNote(v, spec)),
-		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)), imageNotes)
+		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)),
+		fsm.NewNotes("env-set", nil, envSetNote(spec)), imageNotes)
 	if p.StartPending {
 		const message = "an interrupted apply or a rollback has left the service stopped, and this apply starts it"
 		notes = append(notes, fsm.CodedNote{Code: "start-pending", Message: message})
 	}
 	return notes
+}
+
+// envSetNote names the variables of the file that have no effect.
+func envSetNote(spec fsm.Spec) string {
+	inFile := fsm.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(inFile)), func(name string) bool {
+		_, isSet := spec.EnvSet[name]
+		return !isSet
+	})
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("'orchctl env set' overrides the file's %s, until 'orchctl env unset'", strings.Join(names, ", "))
 }
 
 // maxErrorsNote warns if a plan leaves no old container to compare the new version with.

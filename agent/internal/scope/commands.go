@@ -23,6 +23,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 	switch c := c.(type) {
 	case fsm.PutService:
 		return a.checkPut(c)
+	case fsm.SetEnv:
+		return a.checkSetEnv(c)
 	case fsm.RollBack:
 		return a.CheckRollback(c.Service, c.To)
 	case fsm.RollBackProject:
@@ -178,6 +180,17 @@ func (a Access) checkPut(c fsm.PutService) error {
 		return err
 	}
 	return cmp.Or(a.View.CheckConflicts(c), a.errTaken(c.Spec)) // the state machine's error might name another project
+}
+
+// checkSetEnv refuses a service that the scope could not apply, because a variable can change what it runs.
+func (a Access) checkSetEnv(c fsm.SetEnv) error {
+	for _, change := range c.Services {
+		sv, _ := a.View.Service(change.Service)
+		if err := cmp.Or(a.CheckService(change.Service), a.CheckSpec(sv.Spec)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // CheckRollback refuses a revision that the scope could not apply now.

@@ -53,6 +53,7 @@ type applyFlags struct {
 	useVolumes             map[string]string // see specFile.volumeChoices
 	waitLimit, lockTimeout time.Duration
 	atomic, noCheckpoint   bool
+	verbose                bool
 	checkpointTimeout      time.Duration
 }
 
@@ -86,6 +87,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVarP(&o.yes, "yes", "y", false, "Do not prompt for confirmation")
 	f.BoolVar(&o.dry, "dry-run", false, "Show the plan without applying it")
+	f.BoolVar(&o.verbose, "verbose", false, "Show the plan for each container, and the notes that were shown before")
 	f.BoolVar(&o.force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
 	f.BoolVar(&o.prune, "prune", false, "Remove the project's services that are no longer in the file")
 	f.DurationVar(&o.waitLimit, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")

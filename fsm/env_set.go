@@ -1,0 +1,149 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// SetVariable is an environment variable that 'orchctl env set' has given a service.
+type SetVariable struct {
+	Value string `json:"value"` // always stored sealed
+	By    string `json:"by,omitempty"`
+	At    int64  `json:"at,omitempty"` // timestamp, ms
+}
+
+// Environment returns all variables of a spec's containers. Those that a command has set win over the file's.
+func (s Spec) Environment() map[string]string {
+	env := map[string]string{}
+	maps.Copy(env, s.Env)
+	maps.Copy(env, s.SecretEnv)
+	for name, v := range s.EnvSet {
+		env[name] = v.Value
+	}
+	return env
+}
+
+// envSetValues returns EnvSet without who has set each variable, and when.
+func (s Spec) envSetValues() map[string]SetVariable {
+	values := maps.Clone(s.EnvSet)
+	for name, v := range values {
+		values[name] = SetVariable{Value: v.Value}
+	}
+	return values
+}
+
+func sameEnvSet(a, b Spec) bool { return maps.Equal(a.envSetValues(), b.envSetValues()) }
+
+// SetEnv replaces Spec.EnvSet in some services, as one deployment of each project. The new revisions have the
+// images of the current ones, and start no before command and no one-time service.
+type SetEnv struct {
+	Services []ServiceEnv `json:"services" level:"19"`
+	// Request is unique for each request, so that a repeated command changes nothing.
+	Request string `json:"request"`
+	By      string `json:"by,omitempty"`
+	Why     string `json:"why,omitempty"`
+}
+
+// ServiceEnv is the part of a SetEnv for one service.
+type ServiceEnv struct {
+	Service string `json:"service"`
+	// Base is the revision that the change is based on.
+	Base uint64 `json:"base"`
+	// Values are sealed. They include the variables that stay.
+	Values map[string]string `json:"values,omitempty"`
+}
+
+// Kind implements Command.
+func (SetEnv) Kind() Kind { return KindSetEnv }
+
+func (c SetEnv) author() string { return c.By }
+
+func (c SetEnv) apply(d *draft) (any, error) {
+	for _, change := range c.Services {
+		s, err := d.editService(change.Service)
+		if err != nil {
+			return nil, err
+		}
+		last := s.Newest()
+		spec := s.Spec
+		spec.EnvSet = nil
+		for name, value := range change.Values {
+			v := s.Spec.EnvSet[name]
+			if v.Value != value {
+				v = SetVariable{Value: value, By: truncate(c.By), At: d.Stamp}
+			}
+			if spec.EnvSet == nil {
+				spec.EnvSet = map[string]SetVariable{}
+			}
+			spec.EnvSet[name] = v
+		}
+		switch {
+		case sameEnvSet(s.Spec, spec), c.Request != "" && s.hasRestart(c.Request):
+			continue
+		case s.Removing:
+			return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, s.Name)
+		case last.Number != change.Base:
+			return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, s.Name, last.Number, change.Base)
+		}
+		if err := d.CheckNoDataRollback(spec.Project); err != nil {
+			return nil, err
+		}
+		r := Revision{Number: last.Number + 1, Build: last.Number + 1, Spec: spec, Marks: last.Marks,
+			ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
+			BeforeFrom: last.TaskID(), SkipsBefore: last.SkipsBefore, By: truncate(c.By), Why: truncate(c.Why)}
+		if spec.RunOnce || s.Completed() { // a new build would run again
+			r.Build = last.Build
+		}
+		s.Index = d.index
+		d.addRevision(s, r)
+		d.addEvent("service-changed", change.Service, 0, "", fmt.Sprintf("revision %d: variables changed", r.Number))
+		d.usePreview(spec.Project)
+		d.syncImages()
+		sv, _ := d.Service(change.Service)
+		d.recordChange(sv, DeploymentRequest{ID: c.Request, Command: CommandEnv, Why: c.Why})
+	}
+	return nil, nil
+}
+
+// rollbackBuild returns the build and the BeforeFrom of a rollback to a revision. The rollback keeps the variables
+// that were set since, so that revision's containers may not do.
+func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint64) {
+	newest := sv.Newest()
+	switch {
+	case sameEnvSet(to.Spec, spec), to.Spec.RunOnce, to.Spec.MayComplete() && sv.Completed():
+		return to.Build, to.BeforeFrom
+	case SameContainers(sv.Spec, spec) && sameImage(newest, to):
+		return newest.Build, to.TaskID()
+	}
+	return newest.Number + 1, to.TaskID()
+}
+
+// differsOnlyInEnvSet reports whether nothing but 'orchctl env' separates two revisions.
+func differsOnlyInEnvSet(a, b Revision) bool {
+	spec := a.Spec
+	spec.EnvSet = b.Spec.EnvSet
+	return !sameEnvSet(a.Spec, b.Spec) && sameSpec(spec, b.Spec) && sameImage(a, b)
+}
+
+// undoSetEnv returns the other services of a SetEnv to their earlier values once it has failed in one, so
+// that a project does not go on with two values of a password.
+func (d *draft) undoSetEnv(failed Service, b RollBack) {
+	last := d.History(failed.Spec.Project).Latest()
+	if entry, _ := last.Service(failed.Name); last.Request.Command != CommandEnv || entry.Rollout != b.Left ||
+		!entry.Changed {
+		return
+	}
+	for _, entry := range last.Services {
+		sv, _ := d.Service(entry.Name)
+		i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == entry.Rollout-1 })
+		if !entry.Changed || sv.Removing || sv.Newest().Number != entry.Rollout || i < 0 {
+			continue
+		}
+		s, _ := d.editService(entry.Name)
+		d.rollBack(s, RollBack{Service: entry.Name, Left: entry.Rollout, To: entry.Rollout - 1, Failed: true,
+			By: b.By, Reason: "the new variables failed in service " + failed.Name}, sv.Revisions[i])
+		sv, _ = d.Service(entry.Name)
+		d.recordAutomaticRollback(sv, entry.Rollout)
+	}
+}
