@@ -3,7 +3,6 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"orch/cmd/manual"
 	"orch/cmd/orchctl/internal/access"
 	"orch/cmd/orchctl/internal/apply"
 	"orch/cmd/orchctl/internal/backup"
@@ -35,34 +34,36 @@ func (a *app) addCommands(root *cobra.Command) {
 	projects, nodes, backups := project.Commands{Session: s}, node.Commands{Session: s}, backup.Commands{Session: s}
 	users := access.Commands{Session: s, Connector: &a.connector}
 
-	addGroup("Services", apply.Command(s), services.List(), services.Service(), services.Describe(&a.connector),
-		services.Get(), services.Scale(), services.History(), services.Rollback(), services.Restart(), services.Stop(),
-		services.Start(), sameAs("service rm", services.Delete()))
-	addGroup("Projects", projects.Project(), projects.Preview(), projects.Calls(), projects.Down())
-	addGroup("Containers", containers.PS(), containers.Logs(), containers.Exec(), containers.Run(), containers.Forward())
-	addGroup("Cluster", a.setupCommand(), nodes.Init(), a.statusCommand(), a.uiCommand(), services.Stats(),
-		services.Requests(), services.Events(), a.notifyCommand(), a.wireGuardCommand(), a.upgradeCommand(),
-		nodes.Transfer())
-	addGroup("Nodes", sameAs("node ls", nodes.List()), nodes.Node(), nodes.Join(), nodes.Leave(), nodes.Label(),
-		sameAs("node drain", nodes.Drain()), sameAs("node undrain", nodes.Undrain()), sameAs("node rm", nodes.Remove()))
-	addGroup("Jobs", services.Job())
-	addGroup("Volumes", volume.Commands{Session: s}.Volume())
-	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
+	var duplicates []*cobra.Command
+	sameAs := func(subcommand string, cmd *cobra.Command) *cobra.Command {
+		cmd.Short += " (same as '" + subcommand + "')"
+		duplicates = append(duplicates, cmd)
+		return cmd
+	}
+
+	addGroup("Everyday commands", apply.Command(s), services.List(), services.Describe(&a.connector),
+		containers.Logs(), containers.Exec(), services.History(), services.Rollback(), projects.Preview(),
+		a.statusCommand())
+	addGroup("Services and projects", services.Service(), services.Get(), services.Scale(), services.Restart(),
+		services.Stop(), services.Start(), services.Job(), containers.Run(), projects.Project(), projects.Down(),
+		sameAs("service rm", services.Delete()))
+	addGroup("Troubleshooting", a.uiCommand(), containers.PS(), containers.Forward(), services.Stats(),
+		services.Requests(), services.Events(), projects.Calls(), a.notifyCommand())
+	addGroup("Data and images", volume.Commands{Session: s}.Volume(), backups.Backup(), backups.Snapshot(),
+		a.imagesCommand(), a.pushCommand(), a.registryCommand())
+	addGroup("Cluster and nodes", a.setupCommand(), nodes.Init(), a.wireGuardCommand(), a.upgradeCommand(),
+		a.recoverCommand(), nodes.Transfer(), nodes.Node(), nodes.Join(), nodes.Leave(), nodes.Label(),
+		sameAs("node ls", nodes.List()), sameAs("node drain", nodes.Drain()), sameAs("node undrain", nodes.Undrain()),
+		sameAs("node rm", nodes.Remove()))
 	addGroup("Access and certificates", users.Login(), users.Context(), users.Grant(), users.Revoke(), users.API(),
 		users.Audit(), users.Token(), users.Trust(), users.CA(), users.Gossip(), users.Cert(), users.DNS())
-	addGroup("Backup and recovery", backups.Backup(), backups.Snapshot(), a.recoverCommand())
-	addGroup("Development", dev.Command(s), chaos.Commands{Session: s}.Chaos())
 
 	const other = "Other commands"
-	addGroup(other, a.versionCommand(), manual.Command("1"))
+	addGroup(other, dev.Command(s), chaos.Commands{Session: s}.Chaos(), a.versionCommand(), manCommand())
+	root.AddCommand(connectionTopic())
+	omitFromHelp(root, duplicates)
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
-}
-
-// sameAs marks a top-level command in `orchctl help` as another name for a subcommand.
-func sameAs(subcommand string, cmd *cobra.Command) *cobra.Command {
-	cmd.Short += " (same as '" + subcommand + "')"
-	return cmd
 }
 
 // addUsageToArgErrors makes cmd and its subcommands show their usage line if the arguments are wrong.

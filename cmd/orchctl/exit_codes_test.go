@@ -210,7 +210,7 @@ func respondWithTimeout(w http.ResponseWriter, _ *http.Request) bool {
 // leafCommands returns the commands that do more than print the help of their subcommands.
 func leafCommands(parent *cobra.Command) (out []*cobra.Command) {
 	for _, cmd := range parent.Commands() {
-		if _, listed := exitCases[commandName(cmd)]; listed || !cmd.HasSubCommands() {
+		if _, listed := exitCases[commandName(cmd)]; listed || cmd.Runnable() && !cmd.HasSubCommands() {
 			out = append(out, cmd)
 		}
 		out = append(out, leafCommands(cmd)...)

@@ -66,18 +66,8 @@ func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "orchctl",
 		Short: "Manage an orch cluster",
-		Long: `Manage an orch cluster.
+		Long:  "Manage an orch cluster. 'orchctl help connection' explains how the node and the project are chosen.",
 
-orchctl connects to the first of: --addr, $ORCH_ADDR, the context in --context or $ORCH_CONTEXT,
-/run/orchd/orchd.sock, run/node*/orchd.sock in the current directory (from 'make up'), a node
-started by 'orchctl dev up', and the current context (from 'orchctl login'). Connecting to a
-HOST:PORT address requires the certificate of a context.
-
-$ORCH_BUNDLE holds a bundle from 'orchctl grant --line', and needs no login. Only --context, or a
-socket in --addr, overrides it.
-
-Services and volumes have the names of a project's file. The project is the first of: -p,
-$ORCH_PROJECT, a scoped user's only project, and the Compose file that apply would read here.`,
 		Version: buildVersion(), SilenceUsage: true, SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if a.Output == "yaml" && cmd.Name() == "get" {

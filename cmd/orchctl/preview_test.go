@@ -219,7 +219,7 @@ func TestRefusedPreviewChangesNothing(t *testing.T) {
 	wantRejectedWithoutChange(t, l, "preview rm staging-pr-1 -p staging --yes", "'orchctl preview rm pr-1 -p staging'")
 	wantRejectedWithoutChange(t, l, "preview rm pr-1 -p staging-pr-1 --yes", "'orchctl preview rm pr-1 -p staging'")
 	for _, verb := range []string{"up", "rm"} {
-		for _, name := range []string{"", "..", "PR-1"} {
+		for _, name := range []string{"", " "} {
 			_, err := runCLI(t, "preview", verb, "-p", "staging", "--", name)
 			wantError(t, err, "invalid preview name")
 		}

@@ -27,6 +27,8 @@ const previewUpHelp = `Create or update a preview: a copy of a project's file th
 PARENT-NAME, on a host of its own. The command builds, applies and waits, and never prompts.
 Repeating it updates the preview, wakes it, extends its life, and retries a failed migration.
 
+NAME may be a branch such as feature/Login, from which the same valid name is derived each time.
+
 Only the URL goes to stdout. The parent is the project of -p, or a scoped user's only one, or that
 of the file. Variables come from --env-file and the environment; .env is not read unless it is
 named. ORCH_PUBLIC_URL and ORCH_PUBLIC_HOST are set for interpolation and in the containers,
@@ -56,7 +58,8 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 	var withData bool
 	cmd := &cobra.Command{
 		Use: "up NAME", Short: "Create or update a preview, and print its URL", Long: previewUpHelp, Args: cobra.ExactArgs(1),
-		Example: "  orchctl preview up pr-12 -p staging --env-file preview.env\n  orchctl preview up pr-12 --with-data --ttl 2d -o json",
+		Example: "  orchctl preview up pr-12 -p staging --env-file preview.env\n" +
+			"  orchctl preview up feature/Login --with-data --ttl 2d -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := selection.CheckPreviewName(args[0]); err != nil {
 				return err
@@ -108,6 +111,7 @@ func (a *applier) runPreview() (err error) {
 	if p.Parent, err = a.chooseParent(in); err != nil {
 		return err
 	}
+	p.Name = selection.PreviewName(a.Stderr, p.Parent, p.Name)
 	if err := a.putPreview(true); err != nil { // the file needs the URL
 		return err
 	}

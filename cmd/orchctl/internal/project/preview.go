@@ -60,11 +60,10 @@ func (a Commands) removePreviewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a preview with its data", Args: cobra.ExactArgs(1),
 		Long: `Remove a preview with its services, volumes, networks, images and logs, and wait until it is gone.
-The command also succeeds if it is gone already.`,
+The command also succeeds if it is gone already. NAME may be the branch that 'preview up' was given.`,
 		Example: "  orchctl preview rm pr-12 -p staging --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name := args[0]
-			if err := selection.CheckPreviewName(name); err != nil {
+			if err := selection.CheckPreviewName(args[0]); err != nil {
 				return err
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -72,8 +71,9 @@ The command also succeeds if it is gone already.`,
 				if err != nil {
 					return err
 				}
+				name := selection.PreviewName(a.Stderr, parent, args[0])
 				result := map[string]string{"removed": name, "parent": parent}
-				if exists, err := findPreview(ctx, c, parent, name); err != nil {
+				if exists, err := findPreview(ctx, c, parent, name, args[0]); err != nil {
 					return err
 				} else if !exists {
 					return a.PrintState(true, result, "project %s has no preview %s", parent, name)
@@ -97,8 +97,9 @@ The command also succeeds if it is gone already.`,
 }
 
 // findPreview reports whether a preview exists. A parent that the user does not have is an error,
-// because success would hide a misspelled name or the wrong directory.
-func findPreview(ctx context.Context, c *api.Client, parent, name string) (bool, error) {
+// because success would hide a misspelled name or the wrong directory. So is an argument that names a
+// preview's project.
+func findPreview(ctx context.Context, c *api.Client, parent, name, arg string) (bool, error) {
 	if _, err := c.Owners(ctx); err != nil { // the node catches up for this request
 		return false, err
 	}
@@ -106,8 +107,10 @@ func findPreview(ctx context.Context, c *api.Client, parent, name string) (bool,
 	if err != nil || slices.ContainsFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }) {
 		return err == nil, err
 	}
-	if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Project == name }); i >= 0 {
-		return false, fmt.Errorf("%s is the project of a preview, not its name: remove it with 'orchctl preview rm %s -p %s'", name, list[i].Name, list[i].Parent)
+	if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Project == arg }); i >= 0 {
+		return false, fmt.Errorf(
+			"%s is the project of a preview, not its name: remove it with 'orchctl preview rm %s -p %s'",
+			arg, list[i].Name, list[i].Parent)
 	}
 	return false, selection.RequireParent(ctx, c, parent)
 }

@@ -2,8 +2,10 @@ package selection
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"regexp"
 	"slices"
@@ -89,15 +91,44 @@ func RequireParent(ctx context.Context, c *api.Client, parent string) error {
 	return nil
 }
 
-var previewNameRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
-
-// CheckPreviewName refuses a name that no preview can have. An empty one, as from an unset variable,
-// would not reach the check of the node.
+// CheckPreviewName refuses an empty name, as from an unset variable.
 func CheckPreviewName(name string) error {
-	if !previewNameRE.MatchString(name) {
-		return fmt.Errorf("invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12", name)
+	if strings.TrimSpace(name) == "" {
+		return fmt.Errorf("invalid preview name %.80q: expected a name such as pr-12, or that of a branch", name)
 	}
 	return nil
+}
+
+// PreviewName returns the name of the preview that an argument means, and prints it if that differs.
+func PreviewName(stderr io.Writer, parent, arg string) string {
+	name := derivePreviewName(parent, arg)
+	if name != arg {
+		fmt.Fprintf(stderr, "branch %.80q is preview %s (-p %s)\n", arg, name, fsm.PreviewProject(parent, name))
+	}
+	return name
+}
+
+const (
+	maxProjectLength  = 63
+	maxReadableLength = 20
+)
+
+var (
+	previewNameRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+	asciiWordRE   = regexp.MustCompile(`[A-Za-z0-9]+`)
+)
+
+// derivePreviewName returns a valid name as it is. Any other gets a hash, because its readable part may
+// also be that of another branch. The results must never change, or pipelines would lose their previews.
+func derivePreviewName(parent, branch string) string {
+	room := maxProjectLength - len(fsm.PreviewProject(parent, ""))
+	if previewNameRE.MatchString(branch) && len(branch) <= room {
+		return branch
+	}
+	suffix := fmt.Sprintf("-%.5x", sha256.Sum256([]byte(branch)))
+	readable := strings.ToLower(strings.Join(asciiWordRE.FindAllString(branch, -1), "-"))
+	readable = readable[:min(len(readable), maxReadableLength, max(0, room-len(suffix)))]
+	return strings.TrimPrefix(strings.TrimSuffix(readable, "-")+suffix, "-")
 }
 
 // PreviewChange returns the change to the settings whose flags were given.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/apply"
@@ -55,11 +56,13 @@ services that still run an image that it leaves.`,
 	f.StringArrayVar(&r.Volumes, "volume", nil, "With --with-data, restore only this volume (repeatable)")
 	apply.AddLockFlag(cmd, &r.lockTimeout)
 	await.AddFlag(cmd, &r.wait, 0, "the rollback has finished")
+	cmd.SetFlagErrorFunc(explainRollbackTarget)
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
-	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+	return a.bindWithProjectAdvice(cmd, rule, func(a invocation, args []string) error {
 		switch {
 		case len(args) > 0 && (r.withData || len(r.Volumes) > 0 || f.Changed("lock-timeout")):
-			return fmt.Errorf("--with-data, --volume and --lock-timeout are for a whole project, not for %s", args[0])
+			return fmt.Errorf("--with-data, --volume and --lock-timeout are for a whole project, not for %s: "+
+				"name a project with -p", args[0])
 		case r.withData && r.To == 0:
 			return fmt.Errorf("--with-data needs --to: 'orchctl history -p %s' lists the deployments", a.Project.Name)
 		case r.withData && r.wait == 0 && f.Changed("wait"):
@@ -77,6 +80,40 @@ services that still run an image that it leaves.`,
 		r.invocation, r.cmd = a, cmd
 		return a.WithClient(cmd, r.run)
 	})
+}
+
+// explainRollbackTarget replaces the parser's error for a --to that is not a number.
+func explainRollbackTarget(cmd *cobra.Command, err error) error {
+	var invalid *pflag.InvalidValueError
+	if errors.As(err, &invalid) && invalid.GetFlag().Name == "to" {
+		err = fmt.Errorf("--to %.80q: expected the number of a deployment or revision from 'orchctl history'",
+			invalid.GetValue())
+	}
+	return cli.WithUsage(cmd, err)
+}
+
+// bindWithProjectAdvice is selection.Bind for a command that takes a service, or a project in -p. It
+// points to that flag if the argument is no service, but a project.
+func (a Commands) bindWithProjectAdvice(cmd *cobra.Command, rule selection.Rule,
+	handler func(invocation, []string) error) *cobra.Command {
+	run := selection.Bind(cmd, a.Session, rule, handler).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		err := run(cmd, args)
+		if len(args) != 1 || !errors.Is(err, fsm.ErrNoSuchService) {
+			return err
+		}
+		var projects []api.ProjectInfo
+		a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			projects, _ = c.Projects(ctx) // only the advice needs them
+			return nil
+		})
+		if slices.ContainsFunc(projects, func(p api.ProjectInfo) bool { return p.Name == args[0] }) {
+			return fmt.Errorf("%w: %q; for the project of that name, pass '-p %[2]s' instead",
+				fsm.ErrNoSuchService, args[0])
+		}
+		return err
+	}
+	return cmd
 }
 
 // joinDeployment makes the changes of a command one deployment in each project.
@@ -223,7 +260,7 @@ that one removed or stopped has a minus sign. With SERVICE, list its revisions a
 		Example: "  orchctl history\n  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 	}
 	rule := selection.Rule{Args: 1, Whole: true}
-	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+	return a.bindWithProjectAdvice(cmd, rule, func(a invocation, args []string) error {
 		if len(args) == 0 {
 			return a.WithClient(cmd, a.projectHistory)
 		}
