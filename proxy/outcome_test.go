@@ -29,10 +29,11 @@ func forEachOutcomePath(t *testing.T, f http.HandlerFunc, edit func(*Service), t
 			row.Build = 7
 			table, recorded := untimedTable(row), make(chan RecordedRequest, 10)
 			edit(&table.Services[0])
-			cfg := Config{NetHTTP: name == "nethttp", GoneAfter: time.Millisecond, RecordRequest: func(r RecordedRequest) {
+			record := func(r RecordedRequest) {
 				r.Method, r.Host, r.Target = strings.Clone(r.Method), strings.Clone(r.Host), strings.Clone(r.Target)
 				recorded <- r
-			}}
+			}
+			cfg := Config{NetHTTP: name == "nethttp", GoneAfter: time.Millisecond, RecordRequest: record}
 			test(t, outcomeTest{pp.start(t, cfg, table), recorded})
 		})
 	}
@@ -53,8 +54,8 @@ func (o outcomeTest) wantRecord(t *testing.T, method, target string, status int,
 	t.Helper()
 	got := await(t, o.recorded, "the record")
 	want := RecordedRequest{
-		Service: "acts", Number: 1, Build: 7, Method: method, Host: strings.TrimPrefix(o.url, "http://"), Target: target,
-		Status: status, Failed: failed, Latency: got.Latency, Slow: got.Slow,
+		Service: "acts", Number: 1, Build: 7, Method: method, Host: strings.TrimPrefix(o.url, "http://"),
+		Target: target, Status: status, Failed: failed, Latency: got.Latency, Slow: got.Slow,
 	}
 	if got != want || got.Latency <= 0 {
 		t.Errorf("record = %+v, want %+v with a latency", got, want)
@@ -94,7 +95,8 @@ func TestTimeoutIsAFailure(t *testing.T) {
 			<-r.Context().Done()
 		}
 	}
-	forEachOutcomePath(t, hang, func(s *Service) { s.Timeout = 50 * time.Millisecond }, func(t *testing.T, o outcomeTest) {
+	shortTimeout := func(s *Service) { s.Timeout = 50 * time.Millisecond }
+	forEachOutcomePath(t, hang, shortTimeout, func(t *testing.T, o outcomeTest) {
 		o.get(t, "/hang")
 		o.wantCounts(t, 1, 0)
 		o.wantRecord(t, "GET", "/hang", http.StatusGatewayTimeout, true)
@@ -152,7 +154,8 @@ func TestSlowStreamIsTimedToItsHeader(t *testing.T) {
 			}
 		}
 	}
-	forEachOutcomePath(t, stream, func(s *Service) { s.SlowAfter = time.Nanosecond }, func(t *testing.T, o outcomeTest) {
+	alwaysSlow := func(s *Service) { s.SlowAfter = time.Nanosecond }
+	forEachOutcomePath(t, stream, alwaysSlow, func(t *testing.T, o outcomeTest) {
 		start := time.Now()
 		resp := o.send(t, "GET", "/events", nil)
 		untilHeader := time.Since(start)
@@ -161,7 +164,8 @@ func TestSlowStreamIsTimedToItsHeader(t *testing.T) {
 		readText(t, resp.Body)
 		o.wantCounts(t, 0, 1)
 		if r := o.wantRecord(t, "GET", "/events", http.StatusOK, false); !r.Slow || r.Latency > untilHeader {
-			t.Errorf("record = %+v, want a slow one within the %v that the client waited for the header", r, untilHeader)
+			t.Errorf("record = %+v, want a slow one within the %v that the client waited for the header",
+				r, untilHeader)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
@@ -70,11 +71,9 @@ type RequestReport struct {
 
 // Requests returns the failed and slow requests of all nodes.
 func (c *Client) Requests(ctx context.Context, q RequestQuery) (r RequestReport, err error) {
-	v := LogSearch{Project: q.Project, Since: q.Since, Until: q.Until}.values()
-	v.Del("grep")
-	v.Del("tail")
-	v["service"] = q.Services
-	v.Set("each", strconv.Itoa(q.Each))
+	v := url.Values{"service": q.Services, "project": {q.Project}, "each": {strconv.Itoa(q.Each)}}
+	setTime(v, "since", q.Since)
+	setTime(v, "until", q.Until)
 	for key, set := range map[string]bool{"failed": q.Failed, "slow": q.Slow} {
 		if set {
 			v.Set(key, "1")
@@ -85,12 +84,12 @@ func (c *Client) Requests(ctx context.Context, q RequestQuery) (r RequestReport,
 
 // readRequestQuery returns the search of the stored lines, and how many requests to list.
 func readRequestQuery(r *http.Request) (LogSearch, int, error) {
-	parsed, err := readLogSearch(r, true)
+	q, err := readLogSearch(r, true)
 	if err != nil {
-		return parsed, 0, err
+		return q, 0, err
 	}
 	v := r.URL.Query()
-	q := LogSearch{Requests: true, Sources: v["service"], Project: parsed.Project, Since: parsed.Since, Until: parsed.Until}
+	q = LogSearch{Requests: true, Sources: v["service"], Project: q.Project, Since: q.Since, Until: q.Until}
 	// A quotation mark within a value is escaped, so a path cannot match these.
 	if failed, slow := v.Get("failed") == "1", v.Get("slow") == "1"; failed && !slow {
 		q.Grep = `"failed":true`

@@ -23,11 +23,14 @@ type storedRequests struct {
 	projects []string
 }
 
-func (s *storedRequests) SearchLogs(_ context.Context, q LogSearch, projects []string, emit func(LogEntry) error) (errs error) {
+func (s *storedRequests) SearchLogs(
+	_ context.Context, q LogSearch, projects []string, emit func(LogEntry) error,
+) (errs error) {
 	s.query, s.projects = q, projects
 	for i, r := range s.requests {
 		if line, _ := json.Marshal(r); regexp.MustCompile(q.Grep).Match(line) {
-			errs = errors.Join(errs, emit(LogEntry{At: time.Unix(int64(i), 0), Service: "web", Node: "n1", Line: string(line)}))
+			entry := LogEntry{At: time.Unix(int64(i), 0), Service: "web", Node: "n1", Line: string(line)}
+			errs = errors.Join(errs, emit(entry))
 		}
 	}
 	return errors.Join(errs, emit(LogEntry{Notice: LogRevision}), emit(LogEntry{Line: `{"method":`}),
@@ -68,7 +71,8 @@ func TestRequestsAreGroupedOrListed(t *testing.T) {
 		failed, slow bool
 		count        uint64
 	}{{false, false, 15}, {true, false, 14}, {false, true, 3}, {true, true, 15}} {
-		if r, err := c.Requests(t.Context(), RequestQuery{Failed: x.failed, Slow: x.slow}); err != nil || r.Count != x.count {
+		r, err := c.Requests(t.Context(), RequestQuery{Failed: x.failed, Slow: x.slow})
+		if err != nil || r.Count != x.count {
 			t.Errorf("%+v: count = %d, %v", x, r.Count, err)
 		}
 	}
@@ -104,13 +108,16 @@ func TestRequestsCarryTheCallersScope(t *testing.T) {
 
 func TestInvalidRequestQueries(t *testing.T) {
 	c := new(storedRequests).client(startTwoProjects(t), requestReader)
-	for _, query := range []string{"service=web/1", "service=..", "service=", "each=-1", "each=10001", "each=x", "since=noon"} {
+	for _, query := range []string{
+		"service=web/1", "service=..", "service=", "each=-1", "each=10001", "each=x", "since=noon",
+	} {
 		if err := c.call(t.Context(), http.MethodGet, "/v1/requests?"+query, nil, nil); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%s: error = %v, want a bad request", query, err)
 		}
 	}
 	older := &fakeNode{Store: fsm.NewStore(), isLeader: true}
-	if _, err := older.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1}); err != nil {
+	initOlder := fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1}
+	if _, err := older.ProposeHere(t.Context(), initOlder); err != nil {
 		t.Fatal(err)
 	}
 	_, err := new(storedRequests).client(older, requestReader).Requests(t.Context(), RequestQuery{})

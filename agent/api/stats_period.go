@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -49,12 +50,9 @@ func (c *Client) StatsPeriod(ctx context.Context, q StatsPeriodQuery) (p StatsPe
 }
 
 func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error) {
-	since, err := queryTime(r, "since")
-	if err != nil {
-		return nil, err
-	}
-	until, err := queryTime(r, "until")
-	if err != nil {
+	since, sinceErr := queryTime(r, "since")
+	until, untilErr := queryTime(r, "until")
+	if err := cmp.Or(sinceErr, untilErr); err != nil {
 		return nil, err
 	}
 	q, err := s.stats.periodQuery(since, until, stats.MaxPeriodPoints)
@@ -69,7 +67,9 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 		}
 	}
 	q.Totals, q.Services = true, strings.Join(names, " ")
-	if service != "" && len(names) == 0 {
+	if _, exists := v.Project(project); project != "" && !exists && len(names) == 0 {
+		return nil, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchProject, project)
+	} else if service != "" && len(names) == 0 {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
 	}
 	reports, missing := s.stats.collect(r.Context(), v.Nodes, q)
@@ -99,7 +99,8 @@ func (c *statsCollector) periodQuery(since, until time.Time, points int64) (stat
 		end = min(end, until.Unix())
 	}
 	if from >= end {
-		return stats.Query{}, badRequestf("the period from %s to %s has no statistics: choose one within the last 30 days",
+		return stats.Query{}, badRequestf(
+			"the period from %s to %s has no statistics: choose one within the last 30 days",
 			since.UTC().Format(time.RFC3339), time.Unix(end, 0).UTC().Format(time.RFC3339))
 	}
 	return stats.PeriodQuery(from, end, now, points), nil

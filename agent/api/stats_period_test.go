@@ -20,7 +20,8 @@ func TestTotalsWeighUsageByTimeAndAddNodes(t *testing.T) {
 		return stats.Report{Totals: map[string][]stats.Sample{"web": samples}}
 	}
 	got := totalFigures("web", report(
-		stats.Sample{Seconds: 300, Usage: stats.Usage{CPU: 1, Memory: 100}, Latency: &stats.Histogram{3: 400}, Restarts: 1},
+		stats.Sample{Seconds: 300, Usage: stats.Usage{CPU: 1, Memory: 100}, Latency: &stats.Histogram{3: 400},
+			Restarts: 1},
 		stats.Sample{},
 		stats.Sample{Seconds: 100, Usage: stats.Usage{CPU: 3, Memory: 500}, PeakMemory: 600, MemoryLimit: 1000},
 	), report(
@@ -92,7 +93,8 @@ func TestScopedPeriodHasOnlyOwnServices(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		cluster := &statsCluster{state: &v}
 		cluster.nodes = map[string]http.Handler{"n1": New(
-			Backend{State: cluster, Stats: &StatsSource{Self: "n1", Now: now, Local: r.Report}}, slog.New(slog.DiscardHandler),
+			Backend{State: cluster, Stats: &StatsSource{Self: "n1", Now: now, Local: r.Report}},
+			slog.New(slog.DiscardHandler),
 			WithIdentify(func(*http.Request) Identity { return stagingAdmin })).routes()}
 		c := cluster.client("n1")
 
@@ -102,13 +104,15 @@ func TestScopedPeriodHasOnlyOwnServices(t *testing.T) {
 			p.Points[0].Traffic.Requests != 60 {
 			t.Errorf("period = %s, %v; want only staging's 60 requests a minute", text, err)
 		}
-		p, err = c.StatsPeriod(t.Context(), StatsPeriodQuery{Project: "prod", Since: start})
-		if err != nil || len(p.Services) != 0 || p.Points[0].Figures != (Figures{}) {
-			t.Errorf("another project: %+v, %v; want no figures", p, err)
+		if p, err = c.StatsPeriod(t.Context(), StatsPeriodQuery{Project: "staging"}); len(p.Services) != 1 {
+			t.Errorf("its own project: %+v, %v; want one service", p.Services, err)
 		}
-		for _, service := range []string{"prod-db", "unknown"} {
-			if _, err := c.StatsPeriod(t.Context(), StatsPeriodQuery{Service: service}); !errors.Is(err, fsm.ErrNoSuchService) {
-				t.Errorf("%s: error = %v, want no such service", service, err)
+		for q, want := range map[StatsPeriodQuery]error{
+			{Project: "prod"}: fsm.ErrNoSuchProject, {Project: "unknown"}: fsm.ErrNoSuchProject,
+			{Service: "prod-db"}: fsm.ErrNoSuchService, {Service: "unknown"}: fsm.ErrNoSuchService,
+		} {
+			if _, err := c.StatsPeriod(t.Context(), q); !errors.Is(err, want) {
+				t.Errorf("%+v: error = %v, want %v", q, err, want)
 			}
 		}
 	})

@@ -78,7 +78,8 @@ func TestStatsAreMergedAcrossNodes(t *testing.T) {
 		}
 		const usage = `"usage":{"cpu":0.5,"memory_bytes":64}`
 		const serviceUsage = `"usage":{"cpu":0.5,"memory_bytes":64,"peak_memory_bytes":64}`
-		const rest = `"request_rate":10,"error_rate":1,"p50_ms":0.8156,"p95_ms":100.6633,"p99_ms":127.5068},` + serviceUsage + `,"replicas":{"healthy":1,"desired":2}}]`
+		const rest = `"request_rate":10,"error_rate":1,"p50_ms":0.8156,"p95_ms":100.6633,"p99_ms":127.5068},` +
+			serviceUsage + `,"replicas":{"healthy":1,"desired":2}}]`
 		s, err := c.Stats(t.Context(), StatsQuery{Service: "web"})
 		if err != nil || len(s.Nodes) != 2 {
 			t.Fatalf("stats = %+v, %v; want two nodes", s, err)
@@ -136,10 +137,13 @@ func TestInvalidStatsQueries(t *testing.T) {
 		c := startStatsCluster(t).client("n1")
 		for query, want := range map[string]string{
 			"?window=6m": `window="6m"`, "?window=0": "from 1s", "?window=1.5s": "whole seconds", "?service=x": "orchctl ls",
-			"/history?range=721h": "from 1s to", "/history?range=day": `range="day"`, "/history?service=x": "orchctl ls",
-			"/history?node=x": "orchctl node ls", "/history?node=n1&service=web": "at most one",
-			"/history?until=noon": `until="noon"`, "/period?since=noon": `since="noon"`, "/period?service=x": "orchctl ls",
-			"/period?since=2001-01-01T00:00:00Z": "no statistics", "/period?until=1999-01-01T00:00:00Z": "no statistics",
+			"/history?range=721h": "from 1s to", "/history?range=day": `range="day"`,
+			"/history?service=x": "orchctl ls",
+			"/history?node=x":    "orchctl node ls", "/history?node=n1&service=web": "at most one",
+			"/history?until=noon": `until="noon"`, "/period?since=noon": `since="noon"`,
+			"/period?service=x":                  "orchctl ls",
+			"/period?since=2001-01-01T00:00:00Z": "no statistics",
+			"/period?until=1999-01-01T00:00:00Z": "no statistics",
 		} {
 			if err := c.call(t.Context(), http.MethodGet, "/v1/stats"+query, nil, nil); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: error = %v, want %q", query, err, want)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"fmt"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -32,6 +33,36 @@ func testUsage(t *testing.T, b engineFixture) {
 	after, memory, err := read(t.Context())
 	if err != nil || before > between || between > after || memory < 64<<10 || memory > 1<<30 {
 		t.Errorf("CPU times %v, %v, %v and %d bytes, %v; want ascending times and a small program's memory", before, between, after, memory, err)
+	}
+}
+
+func TestAnonymousMemoryLeavesOutTheFileCache(t *testing.T) {
+	const size = 32 << 20
+	b, d := dockerFixture(t), newTestDocker(t)
+	s := b.spec(t)
+	withShell(t, &s)
+	s.MemoryBytes, s.Writable = 8*size, true
+	id := b.run(t, s).ID
+	// write returns the anonymous memory, once the container's whole memory has reached total.
+	write := func(path string, total uint64) uint64 {
+		t.Helper()
+		script := fmt.Sprintf("head -c %d /dev/zero > %s && cat %[2]s > /dev/null && echo done", size+size/8, path)
+		if got, err := d.Exec(t.Context(), id, []string{"sh", "-c", script}); err != nil || got.Output != "done" {
+			t.Fatalf("write %s: %+v, %v", path, got, err)
+		}
+		testutil.WaitFor(t, path+" in the container's memory", func() bool {
+			stats, _ := d.queryStats(t.Context(), id)
+			return stats.MemoryStats.Usage >= total
+		})
+		bytes, err := d.AnonymousMemory(t.Context(), id)
+		mustAll(t, err)
+		return bytes
+	}
+	if got := write("/cached", size); got == 0 || got >= size/2 {
+		t.Errorf("with a cached file of %d bytes: %d bytes, want only a small program's", size, got)
+	}
+	if got := write("/dev/shm/shared", 2*size); got < size || got >= 2*size {
+		t.Errorf("with %d bytes in a tmpfs too: %d bytes, want those without the cached file", size, got)
 	}
 }
 

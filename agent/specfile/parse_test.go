@@ -59,7 +59,8 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		"quoted non-integers":           {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: expected an integer, got "2 3"`, `scale.max: expected an integer, got 3.5`}},
 		"a zero": {"name: acts\nimage: a\nscale: {min: 0}\ndrain: 0s\ncommand: []\n", []string{
 			"f.yaml:3: scale.min: 0 is not allowed: use another value, or omit the key to get the default (1)", `f.yaml:4: drain: "0s" is not allowed: use another value, or omit the key to get the default (30s)`}},
-		"no mapping":           {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are alert, aliases, allow, allow_setuid, basic_auth, before,"}},
+		"no mapping": {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; " +
+			"valid keys are alert, aliases, allow, allow_setuid, basic_auth, before,"}},
 		"a value for a group":  {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: expected a mapping, got 3; valid keys are cooldown, count, cpu, in_flight, max, min"}},
 		"a value for a list":   {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: expected a list such as [first, second], got "run"`, "f.yaml:4: env: expected a mapping such as {KEY: value}, got a list"}},
 		"in a list":            {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: expected an absolute path such as /data, got "y"`}},

@@ -104,7 +104,9 @@ func TestFilesContinueWhereMemoryEnds(t *testing.T) {
 
 func TestMinutesBecomeHoursWithEqualTotals(t *testing.T) {
 	f := newTestFiles(t)
-	f.in.Responses = []Responses{{Container: web1, Errors: 1, Latency: Histogram{4: 2, 16: 1}, Long: LongHistogram{5: 1}}}
+	f.in.Responses = []Responses{
+		{Container: web1, Errors: 1, Latency: Histogram{4: 2, 16: 1}, Long: LongHistogram{5: 1}},
+	}
 	f.in.Containers, f.in.MemoryLimits = map[Container]Usage{web1: {Memory: 1}}, map[Container]float32{web1: 8}
 	f.in.Restarts = map[string]uint32{"web": 1}
 	f.advance(hour + 600)

@@ -102,7 +102,8 @@ func TestCurrentFiguresIncludeAnOverdueSample(t *testing.T) {
 	r := newTestRecorder()
 	r.advance(100)
 	usage := Usage{CPU: 1, Memory: 8}
-	r.in.Containers, r.in.Responses = map[Container]Usage{web1: usage}, []Responses{{Container: web1, Latency: Histogram{13}}}
+	r.in.Containers = map[Container]Usage{web1: usage}
+	r.in.Responses = []Responses{{Container: web1, Latency: Histogram{13}}}
 	r.second++
 	got := r.Report(Query{Current: true, From: r.second - 60, Step: 60})
 	wantRequests(t, []Sample{got.Points[0], got.Services["web"]}, 190, 190)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"orch/agent/api"
 )
@@ -78,6 +79,10 @@ func TestRequestsSelection(t *testing.T) {
 	wantQuery("-p live -n 5 --until yesterday", "live/ 5")
 	wantQuery("-p live removed", "live/removed 0")
 	wantQuery("-p ''", "/ 0")
+	wantQuery("--until 2999-01-01", "staging/ 0")
+	if since, err := time.Parse(time.RFC3339, lastQuery().Get("since")); err != nil || since.After(time.Now()) {
+		t.Errorf("with an end in the future, since = %v, %v; want an hour ago", since, err)
+	}
 	os.Remove("compose.yaml")
 	wantQuery("", "/ 0")
 	wantRejected(t, "requests --failed --slow", "cannot be combined")

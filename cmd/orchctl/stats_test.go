@@ -83,6 +83,7 @@ func TestStatsOfAPeriodLeadToItsWorstRequests(t *testing.T) {
 	wantOutput(t, "stats --since 1h -o json", `"step_ms": 60000`)
 	wantRejected(t, "stats --since 1h -f", "cannot be combined")
 	wantRejected(t, "stats --since 1h --window 5s", "cannot be combined")
+	wantRejected(t, "stats --since 0", `invalid --since "0"`)
 	wantRejected(t, "stats --until 1h", "needs --since")
 	wantRejected(t, "stats --since soon", "expected a positive duration")
 }

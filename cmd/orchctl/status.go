@@ -57,14 +57,12 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 				for _, f := range problems {
 					cli.Fprintf(w, "%s\n", f)
 				}
-				except := ""
 				for _, alert := range alerts {
 					cli.Fprintf(w, "service %s\n", alert.Summary())
-					except = cmp.Or(except, ", but") + fmt.Sprintf(" %s is %s,", alert.Service, alert.State)
 				}
-				if failure == nil {
-					cli.Fprintf(w, "healthy: %s, %s%s\n", cli.Plural(len(s.Nodes), "node"),
-						cli.Plural(len(s.Services), "service"), strings.TrimSuffix(except, ","))
+				if len(problems) == 0 && len(alerts) == 0 {
+					cli.Fprintf(w, "healthy: %s, %s\n",
+						cli.Plural(len(s.Nodes), "node"), cli.Plural(len(s.Services), "service"))
 				}
 			})
 			if err == nil && failure != nil {

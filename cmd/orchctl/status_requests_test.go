@@ -42,7 +42,9 @@ func TestFailingAndSlowServicesAreShown(t *testing.T) {
 			wantOutput(t, "ls -o json", `"state": "`+string(db.State)+`"`)
 			wantOutput(t, "status", "The cluster needs attention ("+headline+")", summary, alert.Advice)
 			wantOutput(t, "describe db", headline+" (1 of 1 ready)", summary, alert.Advice)
-			wantOutput(t, "status --check", "service "+summary, "healthy: 0 nodes, 1 service, but db is ")
+			if out := mustRun(t, "status", "--check"); !strings.HasSuffix(out, "service "+summary+"\n") {
+				t.Errorf("--check printed %q, want it to end with the alert", out)
+			}
 
 			out, err := runCLI(t, "status", "--check", "--requests")
 			var exit cli.ExitError

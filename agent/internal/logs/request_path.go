@@ -16,6 +16,7 @@ const (
 	maxPath   = 200
 	// foldedSegment stands for a segment that may be a number, an ID or a token.
 	foldedSegment = ":id"
+	lowerCase     = "abcdefghijklmnopqrstuvwxyz"
 	// A name is at most maxName characters long, and a word in it maxWord.
 	maxName = 48
 	maxWord = 20
@@ -54,7 +55,7 @@ func foldSegment(segment string) string {
 	}
 	dot := strings.LastIndexByte(segment, '.')
 	extension := segment[dot+1:]
-	if dot > 0 && len(extension) > 0 && len(extension) <= 4 && strings.Trim(extension, "abcdefghijklmnopqrstuvwxyz") == "" {
+	if dot > 0 && len(extension) > 0 && len(extension) <= 4 && strings.Trim(extension, lowerCase) == "" {
 		return foldedSegment + "." + extension
 	}
 	return foldedSegment

@@ -48,7 +48,8 @@ func FuzzFoldPath(f *testing.F) {
 	f.Add("/orders/17/b%C3%BCcher.html?a=b")
 	f.Fuzz(func(t *testing.T, target string) {
 		got := foldPath(target)
-		if len(got) > maxPath+4 || strings.ContainsFunc(got, func(r rune) bool { return r <= ' ' || r > '~' || r == '?' }) {
+		isForbidden := func(r rune) bool { return r <= ' ' || r > '~' || r == '?' }
+		if len(got) > maxPath+4 || strings.ContainsFunc(got, isForbidden) {
 			t.Errorf("foldPath(%q) = %q, want short and printable text without a query", target, got)
 		}
 	})

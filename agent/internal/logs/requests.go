@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -129,28 +128,19 @@ func (l *RequestLog) flush() {
 	l.mu.Unlock()
 	v := l.files.cfg.View()
 	for owner, batch := range batches {
-		_, _, dropped := currentOwner(v, owner)
-		for records := batch.records; !dropped && len(records) > 0; {
-			hour := records[0].At.Truncate(time.Hour)
-			inOtherHour := func(r api.RecordedRequest) bool { return !r.At.Truncate(time.Hour).Equal(hour) }
-			n := slices.IndexFunc(records, inOtherHour)
-			if n < 0 {
-				n = len(records)
-			}
-			source := archive.Container{Service: owner, ID: l.id, Replica: "requests"}
-			file := archive.File{Container: source, First: hour, Last: hour.Add(time.Hour)}
-			l.files.Archive.Append(file, requestLines(records[:n]))
-			records = records[n:]
+		if _, _, dropped := currentOwner(v, owner); dropped {
+			continue
+		}
+		lines := map[time.Time][]byte{} // by hour
+		for _, r := range batch.records {
+			hour, stamp := r.At.Truncate(time.Hour), archive.Stamp(r.At)
+			r.At = time.Time{}
+			text, _ := json.Marshal(r) // it has only strings and finite numbers
+			lines[hour] = fmt.Appendf(lines[hour], "%s %s\n", stamp, text)
+		}
+		source := archive.Container{Service: owner, ID: l.id, Replica: "requests"}
+		for hour, text := range lines {
+			l.files.Archive.Append(archive.File{Container: source, First: hour, Last: hour.Add(time.Hour)}, text)
 		}
 	}
-}
-
-func requestLines(records []api.RecordedRequest) (lines []byte) {
-	for _, r := range records {
-		stamp := archive.Stamp(r.At)
-		r.At = time.Time{}
-		text, _ := json.Marshal(r) // it has only strings and finite numbers
-		lines = fmt.Appendf(lines, "%s %s\n", stamp, text)
-	}
-	return lines
 }

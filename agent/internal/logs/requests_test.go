@@ -15,7 +15,8 @@ import (
 
 func openRequestLog(dir string) (*RequestLog, *History) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "n1"}}, Services: []fsm.Service{
-		{Name: "shop", Spec: fsm.Spec{Project: "a"}, Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 1}}},
+		{Name: "shop", Spec: fsm.Spec{Project: "a"},
+			Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 1}}},
 		{Name: "web", Spec: fsm.Spec{Project: "b"}},
 	}}
 	view, logger := func() *fsm.State { return v }, slog.New(slog.DiscardHandler)
@@ -76,7 +77,8 @@ func TestFloodIsSampledWithTheRightCount(t *testing.T) {
 	const flood = 20_000
 	for i := range flood {
 		r := failedOrder
-		r.Target, r.Latency = "/"+string(rune('g'+i%20))+"/"+string(rune('g'+i/20%20)), time.Duration(i)*time.Millisecond
+		r.Target = "/" + string(rune('g'+i%20)) + "/" + string(rune('g'+i/20%20))
+		r.Latency = time.Duration(i) * time.Millisecond
 		l.Record(r)
 	}
 	l.Record(proxy.RecordedRequest{Service: "web", Target: "/report", Status: 200, Slow: true})

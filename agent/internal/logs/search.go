@@ -74,7 +74,8 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 		sources = append(sources, merge.Source[api.LogEntry]{Items: stream.historyEntries})
 	}
 	if err := s.checkSources(known); err != nil && len(silent) > 0 {
-		return fmt.Errorf("%w (node %s did not respond, and may have older logs)", err, strings.Join(silent, ", "))
+		return fmt.Errorf("%w (node %s did not respond, and may have older %s)",
+			err, strings.Join(silent, ", "), s.subject())
 	} else if err != nil {
 		return err
 	}
@@ -94,7 +95,8 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 		if until := s.expired[service]; s.Tail == 0 || s.printed[service].lines < s.Tail {
 			text := fmt.Sprintf("older lines of %s have expired or reached a size limit, so some from before %s may be missing", service, formatUTC(until))
 			if s.Requests {
-				text = fmt.Sprintf("requests of %s from before %s have expired, or could not be stored", service, formatUTC(until))
+				text = fmt.Sprintf("requests of %s from before %s have expired, or could not be stored",
+					service, formatUTC(until))
 			}
 			if err := s.emit(api.LogEntry{At: until, Service: service, Notice: api.LogExpired, Line: text}); err != nil {
 				return err
@@ -102,6 +104,14 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 		}
 	}
 	return ctx.Err()
+}
+
+// subject names what is searched, for errors.
+func (s *clusterSearch) subject() string {
+	if s.Requests {
+		return "requests"
+	}
+	return "logs"
 }
 
 // checkSources refuses a source that neither the state nor a node knows. A search that follows may wait
@@ -115,7 +125,7 @@ func (s *clusterSearch) checkSources(known []string) error {
 		switch {
 		case slices.Contains(known, source):
 		case i < 0:
-			return fmt.Errorf("%w: %q, and no node has kept logs of %s", fsm.ErrNoSuchService, name, source)
+			return fmt.Errorf("%w: %q, and no node has kept %s of %s", fsm.ErrNoSuchService, name, s.subject(), source)
 		case isJob(replica) && !slices.Contains(slices.Collect(maps.Keys(v.Services[i].Spec.Jobs)), replica):
 			return fmt.Errorf("%w: service %s has no job %s: name a container by its number, such as %[2]s/1", fsm.ErrOutOfRange, name, replica)
 		case replica != "" && replica != "before" && !isJob(replica) && !s.Follow && len(only.currentReplicas(v)) == 0:

@@ -46,6 +46,7 @@ func newSearchFixture(t *testing.T) searchFixture {
 		Self: "n1", Dir: t.TempDir(), Keep: time.Hour, MaxSize: 1 << 30, Timed: true, Logger: slog.New(slog.DiscardHandler),
 		View: func() *fsm.State { return v }, Containers: func(context.Context) ([]engine.Container, error) { return nil, nil },
 	})}
+	f.cfg.Requests = NewRequestLog(RequestConfig{Self: "n1", Dir: t.TempDir(), View: f.cfg.View, Logger: f.cfg.Logger})
 	web := archive.Service{Name: "web", Added: 10, Project: "shop", ProjectCreated: 5}
 	f.keep(web, "1", 1, 1, 2, 5)
 	f.keep(web, "2", 2, 4, 7) // a stand-in
@@ -106,6 +107,8 @@ func TestSearchSelectsLines(t *testing.T) {
 		{sources: "web", projects: []string{"staging"}, want: "10"},
 		{sources: "queue", projects: []string{"staging"}, want: "no such service"},
 		{sources: "staging-old", want: "no such service"},
+		{sources: "nope", want: "no node has kept logs of nope"},
+		{sources: "nope", q: api.LogSearch{Requests: true}, want: "no node has kept requests of nope"},
 		{sources: "web/3", want: "has no container 3"},
 		{sources: "web/nightly", want: "has no job nightly"},
 	} {

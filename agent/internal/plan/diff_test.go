@@ -45,7 +45,8 @@ func TestDiffHidesValues(t *testing.T) {
 }
 
 func TestDiffShowsEachAlertRule(t *testing.T) {
-	got := Diff(fsm.Spec{Alert: fsm.AlertRules{Errors: "5%"}}, fsm.Spec{Alert: fsm.AlertRules{Errors: "off", P95: "2s"}})
+	got := Diff(fsm.Spec{Alert: fsm.AlertRules{Errors: "5%"}},
+		fsm.Spec{Alert: fsm.AlertRules{Errors: "off", P95: "2s"}})
 	if want := []Change{{"alert.errors", "5%", "off"}, {"alert.p95", "", "2s"}}; !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
 	}

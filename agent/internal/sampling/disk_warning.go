@@ -116,7 +116,8 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 		}
 		warnings = append(warnings, api.ResourceWarning{
 			Code: "disk-filling", Subject: dir,
-			Reason: fmt.Sprintf("the disk of %s on %s is %.0f%% full, and fills in about %s at the rate of the last 6 hours%s",
+			Reason: fmt.Sprintf(
+				"the disk of %s on %s is %.0f%% full, and fills in about %s at the rate of the last 6 hours%s",
 				dir, c.Self, 100*float64(d.used)/float64(d.used+d.free),
 				fsm.FormatDuration(max(c.timeLeft(dir, d).Round(10*time.Minute), time.Minute)), volumes),
 			Advice: "free some space or enlarge the disk; see 'orchctl volume ls', and 'docker system df' on that node",

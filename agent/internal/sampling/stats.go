@@ -61,7 +61,8 @@ func NewStats(c StatsConfig) *Stats {
 	restarts := restartCounter{self: self}
 	recorder := stats.NewRecorder(self, m.Clock.Now, func() stats.Reading {
 		in := stats.Reading{
-			Services: replicas(), TCP: tcp(), Stale: !isCurrent(), Resources: resources.Latest(), MemoryLimits: limits(),
+			Services: replicas(), TCP: tcp(), Stale: !isCurrent(),
+			Resources: resources.Latest(), MemoryLimits: limits(),
 		}
 		if !in.Stale { // a node that starts replays restarts that it has already counted
 			in.Restarts = restarts.count(m.Views.View())
@@ -104,7 +105,8 @@ func (s *Stats) Measure() api.Measurements {
 		return sv.Spec.Alert.ErrorShare()
 	}
 	return api.Measurements{
-		Requests: s.Recorder.RecentRequests(errorShare), Warnings: slices.Concat(s.Memory.Warnings(), s.Disk.Warnings()),
+		Requests: s.Recorder.RecentRequests(errorShare),
+		Warnings: slices.Concat(s.Memory.Warnings(), s.Disk.Warnings()),
 	}
 }
 

@@ -4,30 +4,22 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 
 	"orch/agent/api"
 	"orch/agent/atomicfile"
 )
 
 // warningList holds the result of the last check.
-type warningList struct {
-	mu       sync.Mutex
-	warnings []api.ResourceWarning
-}
+type warningList struct{ last atomic.Value }
 
 // Warnings returns those of the last check.
 func (l *warningList) Warnings() []api.ResourceWarning {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.warnings
+	warnings, _ := l.last.Load().([]api.ResourceWarning) // nil before the first
+	return warnings
 }
 
-func (l *warningList) set(warnings []api.ResourceWarning) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.warnings = warnings
-}
+func (l *warningList) set(warnings []api.ResourceWarning) { l.last.Store(warnings) }
 
 // loadJSON returns what saveJSON has written, or the zero value if that is missing or damaged.
 func loadJSON[T any](path string) (value T) {

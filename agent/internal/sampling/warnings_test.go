@@ -22,13 +22,16 @@ func TestMemoryWarningNeedsTenMinutesOfAnonymousMemory(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			spec := fsm.Spec{Resources: fsm.Resources{MemoryMiB: 100}, Alert: fsm.AlertRules{Memory: c.rule}}
 			v := &fsm.State{
-				Services:   []fsm.Service{{Name: "web", Spec: spec, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec}}}},
+				Services: []fsm.Service{
+					{Name: "web", Spec: spec, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec}}},
+				},
 				Containers: []fsm.Container{{Service: "web", Number: 1, Node: "n1", Build: 1, Observed: fsm.Running}},
 			}
 			usage := map[stats.Container]stats.Usage{{Service: "web", Number: 1}: {Memory: 99 << 20}}
 			checker := &MemoryChecker{
 				File: filepath.Join(t.TempDir(), "memory.json"),
-				Self: "n1", ClusterID: func() string { return "0123456789abcdef" }, View: func() *fsm.State { return v },
+				Self: "n1", ClusterID: func() string { return "0123456789abcdef" },
+				View:            func() *fsm.State { return v },
 				Resources:       func() stats.Resources { return stats.Resources{Containers: usage} },
 				AnonymousMemory: func(context.Context, string) (uint64, error) { return c.anonymousMiB << 20, nil },
 			}
@@ -64,7 +67,9 @@ func TestDiskWarningNeedsLevelAndRate(t *testing.T) {
 				}
 			}
 			run := func(d time.Duration) *DiskChecker {
-				checker := &DiskChecker{Self: "n1", DataDir: dir, VolumeDir: volumes, File: filepath.Join(dir, "disks.json")}
+				checker := &DiskChecker{
+					Self: "n1", DataDir: dir, VolumeDir: volumes, File: filepath.Join(dir, "disks.json"),
+				}
 				checker.readDisk = func(string) (diskUsage, error) {
 					used := c.start + int64(time.Since(began).Hours()*float64(c.perHour))
 					return diskUsage{used: used, free: 1000 - used}, nil
@@ -82,7 +87,8 @@ func TestDiskWarningNeedsLevelAndRate(t *testing.T) {
 			if (len(got) == 1) != c.want {
 				t.Fatalf("%s: warnings = %+v, want one: %v", name, got, c.want)
 			}
-			if c.want && (!strings.Contains(got[0].Reason, "uploads by 1") || strings.Contains(got[0].Reason, "steady")) {
+			if c.want && (!strings.Contains(got[0].Reason, "uploads by 1") ||
+				strings.Contains(got[0].Reason, "steady")) {
 				t.Errorf("%s: reason = %q, want only the volume that grew", name, got[0].Reason)
 			}
 		})
@@ -93,7 +99,8 @@ func TestRestartsAreCountedOnceByTheirNode(t *testing.T) {
 	state := func(count int) *fsm.State {
 		restarts := fsm.Restarts{Count: count, At: int64(count)}
 		return &fsm.State{Containers: []fsm.Container{
-			{Service: "web", Number: 1, Node: "n1", Restarts: restarts}, {Service: "web", Number: 2, Node: "n2", Restarts: restarts},
+			{Service: "web", Number: 1, Node: "n1", Restarts: restarts},
+			{Service: "web", Number: 2, Node: "n2", Restarts: restarts},
 		}}
 	}
 	counter := restartCounter{self: "n1"}

@@ -40,7 +40,8 @@ func requestAlerts(
 			Count: p.Count, Requests: sum.Requests, Since: time.Unix(p.Since, 0).UTC(),
 			Reason: fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
 				100*share(p), what, p.Count, sum.Requests),
-			Advice: fmt.Sprintf("%ssee 'orchctl requests %s %s --since %dm'", lastDeployment(v, sv, now), sv.Name, flag, minutes),
+			Advice: fmt.Sprintf("%ssee 'orchctl requests %s %s --since %dm'",
+				lastDeployment(v, sv, now), sv.Name, flag, minutes),
 		}
 	}
 	if limit := sv.Spec.Alert.ErrorShare(); limit > 0 && sum.Failed.Count >= minFailures && share(sum.Failed) >= limit {

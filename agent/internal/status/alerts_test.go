@@ -20,7 +20,8 @@ func measuredWeb(requests, failed, slow uint64, age time.Duration) api.Measureme
 	since := alertTime.Add(-age).Unix()
 	return api.Measurements{Requests: map[string]stats.RecentRequests{"web": {
 		Requests: requests,
-		Failed:   stats.RecentProblems{Count: failed, Since: since}, Slow: stats.RecentProblems{Count: slow, Since: since},
+		Failed:   stats.RecentProblems{Count: failed, Since: since},
+		Slow:     stats.RecentProblems{Count: slow, Since: since},
 	}}}
 }
 
@@ -76,7 +77,8 @@ func TestAlertNamesADeploymentOfTheLastHour(t *testing.T) {
 		v := &fsm.State{Histories: []fsm.ProjectHistory{
 			{Project: x.project, Deployments: []fsm.Deployment{{Number: 7, At: alertTimeMinus(x.deployment)}}},
 		}}
-		sv := fsm.Service{Spec: fsm.Spec{Project: x.project}, Revisions: []fsm.Revision{{Number: 3, At: alertTimeMinus(x.revision)}}}
+		sv := fsm.Service{Spec: fsm.Spec{Project: x.project},
+			Revisions: []fsm.Revision{{Number: 3, At: alertTimeMinus(x.revision)}}}
 		if got := lastDeployment(v, sv, alertTime.UnixMilli()); got != x.want {
 			t.Errorf("%+v: got %q", x, got)
 		}
@@ -84,7 +86,9 @@ func TestAlertNamesADeploymentOfTheLastHour(t *testing.T) {
 }
 
 func TestMeasuredProblemsAndNotes(t *testing.T) {
-	v := &fsm.State{Services: []fsm.Service{{Name: "idle"}, {Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}}}}
+	v := &fsm.State{Services: []fsm.Service{
+		{Name: "idle"}, {Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}},
+	}}
 	n2 := measuredWeb(20, 20, 0, 25*time.Minute)
 	n2.Warnings = []api.ResourceWarning{
 		{Code: "memory", Subject: "web", Service: "web", Reason: "web/1 is short of memory", Advice: "raise its limit"},
@@ -96,9 +100,11 @@ func TestMeasuredProblemsAndNotes(t *testing.T) {
 		got = append(got, strings.Join([]string{p.Key, p.Node, p.Summary, p.Advice}, "|"))
 	}
 	want := []string{
-		"failing:web||service web is failing since 14:05 UTC: 100% of its requests failed in the last 2 minutes (40 of 40)|" +
+		"failing:web||service web is failing since 14:05 UTC: " +
+			"100% of its requests failed in the last 2 minutes (40 of 40)|" +
 			"see 'orchctl requests web --failed --since 40m'",
-		"slow:web||service web is slow since 14:29 UTC: 25% of its requests took over 2s in the last 2 minutes (10 of 40)|" +
+		"slow:web||service web is slow since 14:29 UTC: " +
+			"25% of its requests took over 2s in the last 2 minutes (10 of 40)|" +
 			"see 'orchctl requests web --slow --since 20m'",
 		"memory:web@n2|n2|web/1 is short of memory|raise its limit",
 		"disk-filling:/data@n2|n2|/data is filling|free space",
@@ -108,7 +114,8 @@ func TestMeasuredProblemsAndNotes(t *testing.T) {
 	}
 	// The subject decides whether a scoped user sees a note.
 	notes := warningNotes(nodes)
-	if len(notes) != 2 || notes[0].Code != "memory" || notes[0].Subjects[0] != (fsm.Cause{Node: "n2", Service: "web"}) ||
+	if len(notes) != 2 || notes[0].Code != "memory" ||
+		notes[0].Subjects[0] != (fsm.Cause{Node: "n2", Service: "web"}) ||
 		notes[1].Subjects[0] != (fsm.Cause{Node: "n2"}) {
 		t.Errorf("notes = %+v, want one about web and one about only n2", notes)
 	}

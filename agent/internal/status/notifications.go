@@ -120,7 +120,8 @@ func (s *Notifications) NodeProblems() api.NodeProblems {
 		Impaired: slices.Concat(s.status.raftImpairments(leader, nil, nil), s.status.nodeImpairments(s.member.Views.View()),
 			s.status.tunnelImpairments(),
 			s.status.reportedImpairments()),
-		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()), Measurements: s.status.Measure(),
+		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()),
+		Measurements: s.status.Measure(),
 	}
 }
 

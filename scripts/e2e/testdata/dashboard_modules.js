@@ -108,7 +108,7 @@ function testPeriod() {
 function testLongChartHasDates() {
   render(document.body, [chartView(CHARTS.latency, [{ at: '2026-03-01T12:00' }, { at: '2026-03-05T12:00' }], [])]);
   expect('ticks', [...document.querySelectorAll('.tick')].map((e) => e.textContent).join(), 'Mar 2,Mar 3,Mar 4,Mar 5');
-  expect('latencies', [4295, 137438.9535].map(percentile).join(), '4.3 s,≥ 137 s');
+  expect('latencies', [4295, 4294.9673, 137438.9535].map(percentile).join(), '4.3 s,≥ 4.29 s,≥ 137 s');
 }
 
 function testRequestTable() {

@@ -75,6 +75,12 @@ func ConfigOf(s fsm.Spec) map[string][]string {
 	if s.Resources.CPUs > 0 {
 		add("resources", fmt.Sprintf("cpus=%g", s.Resources.CPUs))
 	}
+	alerts := map[string]string{"errors": string(s.Alert.Errors), "memory": string(s.Alert.Memory), "p95": s.Alert.P95}
+	for _, name := range slices.Sorted(maps.Keys(alerts)) {
+		if alerts[name] != "" {
+			add("alert", name+"="+alerts[name])
+		}
+	}
 	maps.DeleteFunc(config, func(_ string, values []string) bool { return len(values) == 0 })
 	return config
 }

@@ -19,3 +19,13 @@ func TestOOMKillIsShownAfterManyLaterEvents(t *testing.T) {
 		t.Errorf("second line = %q, want the kill", second)
 	}
 }
+
+func TestConfigHasTheAlertsThatAreSet(t *testing.T) {
+	for rules, want := range map[fsm.AlertRules]string{
+		{}: "", {P95: "2s"}: "p95=2s", {Errors: "5%", Memory: "off"}: "errors=5% memory=off",
+	} {
+		if got := strings.Join(ConfigOf(fsm.Spec{Alert: rules})["alert"], " "); got != want {
+			t.Errorf("alert of %+v = %q, want %q", rules, got, want)
+		}
+	}
+}

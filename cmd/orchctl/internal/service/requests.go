@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,7 +57,7 @@ stands for COUNT similar requests.`,
 		case tail < 1 || tail > api.MaxLogTail:
 			return fmt.Errorf("invalid --tail %d: expected 1 to %d", tail, api.MaxLogTail)
 		case period.Since == "":
-			q.Since = cmp.Or(q.Until, now).Add(-time.Hour)
+			q.Since = slices.MinFunc([]time.Time{cmp.Or(q.Until, now), now}, time.Time.Compare).Add(-time.Hour)
 		}
 		if q.Services = args; each || f.Changed("tail") {
 			q.Each = tail
@@ -98,7 +99,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 	for _, e := range r.Notices {
 		if e.Notice == api.LogIncomplete {
 			err = errors.Join(err, fmt.Errorf("the requests are incomplete: %s", cli.OneLine(e.Line)))
-		} else if e.Notice != api.LogRevision && e.Line != "" {
+		} else if e.Line != "" {
 			fmt.Fprintln(a.Stderr, "warning:", cli.OneLine(e.Line))
 		}
 	}

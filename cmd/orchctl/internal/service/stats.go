@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -175,10 +176,11 @@ func trafficCells(t *api.Traffic) cli.Cells {
 }
 
 func formatPercentile(ms float64) string {
+	isOlderBound := math.Abs(ms-stats.MaxLatency.Seconds()*1000) < 0.001 // where an older node's histogram ends
 	switch {
 	case ms == 0:
 		return "-"
-	case ms >= float64(stats.LongestLatency.Milliseconds()):
+	case isOlderBound || ms >= float64(stats.LongestLatency.Milliseconds()):
 		return ">" + formatMS(ms)
 	}
 	return formatMS(ms)

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -21,13 +22,7 @@ func writeChart(w io.Writer, p api.StatsPeriod, withUsage bool) {
 	var rates, failures, p95, cpu, memory chartLine
 	var limit uint64
 	for _, point := range p.Points {
-		t, u := point.Traffic, point.Usage
-		if t == nil {
-			t = &api.Traffic{}
-		}
-		if u == nil {
-			u = &api.Usage{}
-		}
+		t, u := cmp.Or(point.Traffic, &api.Traffic{}), cmp.Or(point.Usage, &api.Usage{})
 		rates.add(t.RequestRate, point.Traffic != nil)
 		failures.add(float64(t.Errors), point.Traffic != nil)
 		p95.add(t.P95MS, t.P95MS > 0)

@@ -22,6 +22,8 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 	q, now := api.StatsPeriodQuery{Service: service}, time.Now()
 	if q.Since, q.Until, err = period.Parse(now); err != nil {
 		return err
+	} else if q.Since.IsZero() {
+		return fmt.Errorf("invalid --since %.80q: expected the start of the period, such as 12h or 30d", period.Since)
 	}
 	if a.Project.Strict {
 		q.Project = a.Project.Name
@@ -43,7 +45,8 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 			fmt.Fprintf(w, "\nfrom %s to %s; percentiles are estimates, and CPU and MEMORY in the tables are means\n",
 				cli.FormatTime(p.Since), cli.FormatTime(p.Until))
 			if len(p.Services) > 1 {
-				fmt.Fprintln(w, "the chart adds up all services, so a busy one can hide a slow one: name a service to see its own")
+				fmt.Fprintln(w, "the chart adds up all services, so a busy one can hide a slow one: "+
+					"name a service to see its own")
 			}
 			for _, m := range p.Missing {
 				cli.Fprintf(w, "the share of %s is missing or incomplete: %s\n", m.Node, m.Reason)
@@ -98,13 +101,12 @@ func writeWorstSteps(w io.Writer, p api.StatsPeriod, command string) {
 		return
 	}
 	write := func(at time.Time, what, figure, flag string) {
-		cli.Fprintf(w, "\nthe %s with the %s: %s (%s)\n", stepName(p), what, at.Local().Format("2006-01-02 15:04"), figure)
-		if flag == "" {
-			return
-		}
 		const layout = "2006-01-02T15:04Z07:00" // the zone tells apart the hours that a change of the clocks repeats
-		end := at.Add(time.Duration(p.StepMS) * time.Millisecond)
-		cli.Fprintf(w, "  %s %s --since %s --until %s\n", command, flag, at.Local().Format(layout), end.Local().Format(layout))
+		at, end := at.Local(), at.Local().Add(time.Duration(p.StepMS)*time.Millisecond)
+		cli.Fprintf(w, "\nthe %s with the %s: %s (%s)\n", stepName(p), what, at.Format("2006-01-02 15:04"), figure)
+		if flag != "" {
+			cli.Fprintf(w, "  %s %s --since %s --until %s\n", command, flag, at.Format(layout), end.Format(layout))
+		}
 	}
 	worst := slices.MaxFunc(points, func(a, b api.StatsPoint) int {
 		return cmp.Compare(a.Traffic.Errors, b.Traffic.Errors)

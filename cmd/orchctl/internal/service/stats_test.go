@@ -57,3 +57,11 @@ func TestChartKeepsPeaksAndTellsGapsFromZeros(t *testing.T) {
 		}
 	}
 }
+
+func TestPercentileAtTheEndOfAHistogramIsALowerBound(t *testing.T) {
+	for ms, want := range map[float64]string{4294.9673: ">4.3s", 4300: "4.3s", 137438.9535: ">137.4s"} {
+		if got := formatPercentile(ms); got != want {
+			t.Errorf("formatPercentile(%v) = %q, want %q", ms, got, want)
+		}
+	}
+}

@@ -147,5 +147,6 @@ export function chartView(chart, points, markers, now) {
       svg,
       points.every((p) => series[0].value(p) == null) && h('p.no-data', {}, 'No data in this period'),
       cursor && h('div.cursor', { style: position(at) }, cursor.title === title &&
-        h('div.tooltip', { class: cursor.x > 0.5 && 'left', role: 'status' }, h('b', {}, dateTime(at)), values, near.map((m) => h('p', {}, m.text))))));
+        h('div.tooltip', { class: cursor.x > 0.5 && 'left', role: 'status' },
+          h('b', {}, dateTime(at)), values, near.map((m) => h('p', {}, m.text))))));
 }

@@ -24,11 +24,11 @@ export function latency(ms) {
   return ms < 999.5 ? `${number(ms)} ms` : `${number(ms / 1000)} s`;
 }
 
-/** The last bound of the nodes' latency histogram. */
-const MAX_PERCENTILE_MS = 137_439;
+/** Where the latency histograms of older and of current nodes end. */
+const MAX_PERCENTILES_MS = [4294.9673, 137_438.9535];
 
 /** @param {number} [ms] */
-export const percentile = (ms) => (ms && Math.round(ms) === MAX_PERCENTILE_MS ? `≥ ${latency(ms)}` : latency(ms));
+export const percentile = (ms) => (ms && MAX_PERCENTILES_MS.includes(ms) ? `≥ ${latency(ms)}` : latency(ms));
 
 /** @param {number | null} [n] */
 export function bytes(n) {

@@ -59,7 +59,11 @@ export function loadHistory(subject) {
   const { ms, until, every } = chosen;
   const query = new URLSearchParams({ ...subject, range: `${Math.ceil(ms / 1000)}s` });
   if (until) query.set('until', new Date(until).toJSON());
-  return load(`stats/history?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? 700 : every, version: 0 });
+  /** @type {import('./resources.js').Resource<StatsHistory>} */
+  const history = load(`stats/history?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? 700 : every, version: 0 });
+  // An older node ignores `until`, and responds with the latest figures.
+  const isOtherPeriod = until && history.value?.points.some((p) => Date.parse(p.at) > until);
+  return isOtherPeriod ? { readAt: 0, error: "A past period needs newer nodes: see 'orchctl upgrade'." } : history;
 }
 
 /**
