@@ -60,6 +60,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/notify": admin, "POST /v1/notify": admin, "DELETE /v1/notify/NAME": admin, "POST /v1/notify/NAME/test": admin, "GET /v1/node/problems": nodes,
 		"POST /v1/wireguard": admin, "GET /v1/public-api": anyRole, "POST /v1/public-api": admin,
 		"GET /v1/projects": anyRole, "POST /v1/projects": deploy, "POST /v1/projects/NAME": deploy, "DELETE /v1/projects/NAME": deploy,
+		"GET /v1/projects/NAME/images": deploy, "POST /v1/images/KEY/plan": deploy, "POST /v1/images/KEY/names": deploy,
 		"POST /v1/projects/NAME/lock": deploy, "DELETE /v1/projects/NAME/lock": deploy,
 		"GET /v1/projects/NAME/deployments": anyRole, "GET /v1/projects/NAME/checkpoints/ID": anyRole,
 		"POST /v1/projects/NAME/checkpoints": deploy, "POST /v1/projects/NAME/rollback": deploy,

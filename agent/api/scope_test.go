@@ -60,6 +60,7 @@ var openToScopedUsers = []string{
 	"GET /v1/volumes/{key}/export", "GET /v1/volumes/{key}/files", "POST /v1/volumes/{key}/import",
 	"POST /v1/volumes/{key}/move", "DELETE /v1/volumes/{key}/restore", "POST /v1/volumes/{key}/restore",
 	"GET /v1/volumes/{key}/verify", "POST /v1/volumes/{key}/verify",
+	"GET /v1/projects/{name}/images", "POST /v1/images/{key}/plan", "POST /v1/images/{key}/names",
 	"GET /v1/projects/{name}/deployments", "POST /v1/projects/{name}/checkpoints",
 	"GET /v1/projects/{name}/checkpoints/{id}", "POST /v1/projects/{name}/rollback",
 	"POST /v1/projects/{name}/data-rollback", "GET /v1/requests", "GET /v1/stats/period",

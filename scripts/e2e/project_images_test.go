@@ -55,7 +55,7 @@ func TestIsolatedProjectsRunTheirOwnBuilds(t *testing.T) {
 	}
 	for _, project := range []string{"live", "staging"} {
 		run("RELEASE=", "project create "+project, "")
-		run("RELEASE="+project, "apply -f build.yaml --wait 5m -p "+project, "pushed image app:latest")
+		run("RELEASE="+project, "apply -f build.yaml --wait 5m -p "+project, "building image app:latest")
 	}
 	run("RELEASE=", "apply -f build.yaml --no-build -p live", "nothing changes")
 	wantRelease("live-app", "live")

@@ -3,6 +3,7 @@ package apply
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -146,18 +147,21 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 			return fmt.Errorf("%s: %w; nothing was changed in the cluster", b.At, err)
 		}
 	}
-	pushed := map[string]bool{}
+	pushed, sent := map[string]string{}, int64(0) // the names in the cluster, by the local ones
 	for _, spec := range specs {
 		local := a.localImage(spec)
-		if pushed[local] || !builds.makes(spec.Image) {
+		if pushed[local] != "" || !builds.makes(spec.Image) {
 			continue
 		}
-		pushed[local] = true
 		result, err := a.push(local, spec)
 		if err != nil {
 			return fmt.Errorf("push %s: %w", spec.Image, err)
 		}
-		fmt.Fprintf(progress, "pushed image %s; uploaded %s\n", spec.Image, units.HumanSize(float64(result.Sent)))
+		pushed[local], sent = spec.Image, sent+result.Sent
+	}
+	if sent > 0 { // otherwise the plan says all: whether the image has changed
+		names := slices.Compact(slices.Sorted(maps.Values(pushed)))
+		fmt.Fprintf(progress, "pushed image %s (%s)\n", strings.Join(names, ", "), units.HumanSize(float64(sent)))
 	}
 	return nil
 }

@@ -36,7 +36,8 @@ line numbers. Use x-orch: in a Compose service to set orch spec keys.
 
 A service with build: is built by the docker command and pushed to the nodes. It is updated only
 if the image has changed. If it also has image:, that image is pulled if possible, unless it was
-built here before. A dry run builds nothing.
+built here before. A dry run builds nothing. With --images-from PROJECT, nothing is built either:
+each such service gets the image that it runs in that project, such as staging.
 
 In an isolated project, new services and volumes are called PROJECT-NAME. In an open one, if
 another project has a service or volume of the same name, apply asks whether to separate the
@@ -47,6 +48,7 @@ type applyFlags struct {
 	source                 fileFlags
 	clash                  clashFlags
 	why, dataFrom          string
+	imagesFrom             string
 	yes, force, dry, prune bool
 	importData, startEmpty bool
 	share                  bool
@@ -75,6 +77,10 @@ func Command(session *cli.Session) *cobra.Command {
 			switch {
 			case o.atomic && o.waitLimit <= 0:
 				return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
+			case o.imagesFrom == "" && cmd.Flags().Changed("images-from"): // such as an unset variable
+				return errors.New(`--images-from "": expected the name of a project`)
+			case o.imagesFrom != "" && (o.source.input.Build || o.source.input.NoBuild):
+				return errors.New("--images-from chooses the images and builds none: remove --build or --no-build")
 			case o.atomic && o.prune:
 				return errors.New("--atomic cannot bring back what --prune removes: prune with a later apply")
 			case o.checkpointTimeout <= 0:
@@ -97,6 +103,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.StringVar(&o.why, "why", "", "Reason to record in the history")
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
+	f.StringVar(&o.imagesFrom, "images-from", "", "Deploy the images that this `PROJECT` runs, instead of building")
 	o.source.register(cmd)
 	AddLockFlag(cmd, &o.lockTimeout)
 	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")

@@ -21,7 +21,7 @@ type fileFlags struct {
 }
 
 // composeOnlyFlags have no meaning for native spec files.
-var composeOnlyFlags = []string{"env-file", "profile", "build", "no-build"}
+var composeOnlyFlags = []string{"env-file", "profile", "build", "no-build", "images-from"}
 
 func (f *fileFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
@@ -38,6 +38,9 @@ func (a *applier) load() (compose.Input, error) {
 	in := a.source.input
 	in.ProjectName, _ = a.ExplicitProject()
 	in.Env = selection.Environment()
+	if a.imagesFrom != "" { // each service with build gets 'pull: never', and needs no sources
+		in.Build, in.NoBuild = true, true
+	}
 	for _, file := range a.source.files {
 		name, content, err := readSpecSource(file, a.cmd.InOrStdin())
 		if err != nil {

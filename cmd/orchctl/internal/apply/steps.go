@@ -22,6 +22,7 @@ type applier struct {
 	client *api.Client // set by lock or convert
 	// report is held back until the plans show whether anything changes.
 	report composeReport
+	notes  shownNotes
 	// ownVolumes are the volumes, by their names in the cluster, that no other project may have.
 	ownVolumes []string
 	projects   projectState
@@ -30,8 +31,9 @@ type applier struct {
 	// deployments has one entry for each project. It is set by planDeployments.
 	deployments []*deployment
 	// withData is set by 'preview up --with-data'.
-	withData bool
-	preview  *previewRun // nil except in 'preview up'
+	withData  bool
+	preview   *previewRun // nil except in 'preview up'
+	promotion promotion   // set by promote
 }
 
 // run carries out the steps of an apply: load, lock, convert, check, build, plan, confirm, checkpoint,
@@ -63,7 +65,12 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
-	draft, err := a.build(file, specs)
+	var draft draftPlans
+	if a.imagesFrom != "" {
+		draft, err = a.promote(file, specs, volumes)
+	} else {
+		draft, err = a.build(file, specs)
+	}
 	if err != nil {
 		return err
 	}
@@ -80,6 +87,9 @@ func (a *applier) applyInput(input compose.Input) error {
 	a.warnOfUnlistedHosts(specs)
 	if err = a.confirm(plans); err == nil && !a.dry {
 		err = a.takeCheckpoints(specs)
+	}
+	if err == nil && !a.dry {
+		err = a.namePromotedImages(specs)
 	}
 	if err != nil || a.dry {
 		return a.printOutcome(plans, err)

@@ -14,7 +14,7 @@ import (
 	"orch/fsm"
 )
 
-// longCellRE matches a cell that the table of deployments shortens, unless it is wide.
+// longCellRE matches a reason that the table of deployments shortens, unless it is wide.
 var longCellRE = regexp.MustCompile(`(?s)^(.{31}).{2,}`)
 
 func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
@@ -51,7 +51,6 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	if !wide {
 		when = cli.Age(d.At) + " ago"
 		why = longCellRE.ReplaceAllString(why, "$1…")
-		services = longCellRE.ReplaceAllString(services, "$1…")
 	}
 	what, outcome, migrated, checkpoint := d.Command, string(d.Outcome), "no", "-"
 	switch {
@@ -61,6 +60,9 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 		what += fmt.Sprintf(" to %d", d.To)
 	case d.To != 0:
 		outcome += fmt.Sprintf(", back to %d", d.To)
+	}
+	if d.ImagesFrom != "" {
+		what += strings.TrimSuffix(", images from "+d.ImagesFrom+"@"+d.ImagesCommit, "@")
 	}
 	if d.Migrated {
 		migrated = "yes"

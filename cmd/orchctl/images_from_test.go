@@ -1,0 +1,217 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// projectImages resolves a name as a node does for the images that a project has pushed.
+type projectImages struct{ *fakeLeader }
+
+func (p projectImages) Image(_ context.Context, spec fsm.Spec, _ string) (api.ResolvedImage, error) {
+	if _, digest, pinned := strings.Cut(spec.Image, "@"); pinned {
+		return api.ResolvedImage{Image: fsm.Image{Digest: digest}}, nil
+	}
+	image, ok := p.View().ProjectImage(spec.Project, spec.Image)
+	return api.ResolvedImage{Image: fsm.Image{Fingerprint: image.Key}, Missing: !ok}, nil
+}
+
+// stages has the isolated projects staging, live and third, and a Compose file whose build context is absent.
+type stages struct {
+	*fakeLeader
+	t *testing.T
+}
+
+const promote = "apply --yes -p live --images-from staging"
+
+func serveStages(t *testing.T) stages {
+	s := stages{serveFakeLeader(t), t}
+	propose(t, s.fakeLeader, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
+	for _, project := range []string{"staging", "live", "third"} {
+		propose(t, s.fakeLeader, fsm.PutProject{Name: project, Isolated: true})
+	}
+	writeTestFile(t, "compose.yaml", `services:
+  web: {build: ./absent, image: app}
+  worker: {image: app}
+`)
+	s.logIn("both", "live", "staging", "third")
+	return s
+}
+
+// logIn makes orchctl a user with that scope.
+func (s stages) logIn(name string, projects ...string) {
+	user := fsm.User{Name: name, Role: fsm.RoleDeploy, Key: name, Projects: fsm.NewUserScope(projects...)}
+	propose(s.t, s.fakeLeader, fsm.Grant{Person: user})
+	socket, err := net.Listen("unix", name+".sock")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	backend := s.backend()
+	backend.ImageResolver = projectImages{s.fakeLeader}
+	server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(func(*http.Request) api.Identity {
+		return api.Identity{Name: name, Role: user.Role, Projects: user.Projects}
+	}))
+	var running sync.WaitGroup
+	running.Go(func() { server.Run(s.t.Context(), socket) })
+	s.t.Cleanup(running.Wait)
+	s.t.Setenv("ORCH_ADDR", "./"+name+".sock")
+}
+
+// update gives staging's web an image in a deployment of its own, and leaves the rollout unfinished.
+func (s stages) update(command, commit string, image fsm.Image) {
+	spec := fsm.Spec{Name: "staging-web", Project: "staging", Image: "app", Private: true,
+		Separated: fsm.Separated{Services: map[string]string{"web": "staging-web"}}}
+	propose(s.t, s.fakeLeader, fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: image.Fingerprint,
+		Digest: image.Digest, Restart: commit,
+		Deployment: &fsm.DeploymentRequest{ID: commit, Command: command, Commit: commit}})
+}
+
+func (s stages) finish(services ...string) {
+	for _, name := range services {
+		newest := newestOf(s.fakeLeader, name)
+		propose(s.t, s.fakeLeader, fsm.EndRollout{Service: name, Revision: newest.Number, Outcome: fsm.Good})
+		propose(s.t, s.fakeLeader, fsm.HaveImage{Node: "n1", Key: newest.ImageKey(), Has: true})
+	}
+}
+
+func (s stages) release(commit, key string) {
+	s.update(fsm.CommandApply, commit, fsm.Image{Fingerprint: key})
+	s.finish("staging-web")
+}
+
+func (s stages) wantLive(name, key string) {
+	s.t.Helper()
+	for _, service := range []string{"live-web", "live-worker"} {
+		if r := newestOf(s.fakeLeader, service); r.Spec.Image != name || r.ImageKey() != key {
+			s.t.Fatalf("%s runs %s (%s), want %s (%s)", service, r.Spec.Image, r.ImageKey(), name, key)
+		}
+	}
+}
+
+func TestImagesFromDeploysWhatTheSourceRuns(t *testing.T) {
+	s := serveStages(t)
+	s.release("c0ffee1", "1:aaa")
+	propose(t, s.fakeLeader, fsm.KeepImage{Key: "1:newer", Name: "app", Project: "staging"})
+	wantOutput(t, promote, "images from project staging, commit c0ffee1")
+	s.wantLive("app", "1:aaa")
+	s.finish("live-web", "live-worker")
+	wantOutput(t, promote, "nothing changes")
+	wantOutput(t, "history -p live", "apply, images from staging@c0ffee1 live-web,live-worker")
+
+	s.release("c0ffee2", "1:bbb")
+	before := s.View().Applied
+	if wantOutput(t, promote+" --dry-run", "aaa -> bbb"); s.View().Applied != before {
+		t.Error("the dry run has changed the state")
+	}
+	wantRejected(t, "apply -p live --images-from staging", "--yes")
+	if image, _ := s.View().ProjectImage("live", "app"); image.Key != "1:aaa" {
+		t.Errorf("after an unconfirmed apply, app is %s, want 1:aaa", image.Key)
+	}
+	wantOutput(t, promote)
+	s.finish("live-web", "live-worker")
+	wantOutput(t, "apply --yes -p third --images-from live", "images from project live, commit c0ffee2")
+
+	wantOutput(t, "rollback -p live --yes")
+	s.wantLive("app", "1:aaa")
+	wantOutput(t, promote+" --dry-run", "aaa -> bbb", "which was rolled back")
+	wantOutput(t, promote, "which was rolled back")
+	s.wantLive("app", "1:bbb")
+
+	propose(t, s.fakeLeader, fsm.RemoveService{Name: "staging-web"})
+	s.logIn("only", "live")
+	writeTestFile(t, "compose.yaml", "services:\n  web: {build: ./absent, image: app, pull_policy: build}\n"+
+		"  worker: {image: app}\n")
+	wantOutput(t, "apply --no-build", "nothing changes")
+}
+
+func TestImagesFromGivesEachServiceItsOwnImage(t *testing.T) {
+	s := serveStages(t)
+	writeTestFile(t, "compose.yaml", `services:
+  web: {build: ./absent, expose: [8000]}
+  api: {build: ./absent/api, expose: [8000]}
+  worker: {image: "${COMPOSE_PROJECT_NAME}-web", expose: [8000]}
+`)
+	for _, name := range []string{"web", "api"} {
+		propose(t, s.fakeLeader, fsm.KeepImage{Key: "1:" + name, Name: "staging-" + name, Project: "staging"})
+	}
+	wantOutput(t, "apply -p staging --no-build")
+	s.finish("staging-web", "staging-api", "staging-worker")
+	wantOutput(t, promote)
+	s.wantLive("live-web", "1:web")
+	if r := newestOf(s.fakeLeader, "live-api"); r.Spec.Image != "live-api" || r.ImageKey() != "1:api" {
+		t.Errorf("live-api runs %s (%s), want live-api (1:api)", r.Spec.Image, r.ImageKey())
+	}
+	wantOutput(t, "apply -p live --no-build", "nothing changes")
+
+	writeTestFile(t, "compose.yaml", "services: {web: {build: ., image: app}, api: {build: ., image: app}}")
+	wantRejected(t, promote, "the services that build app run different images")
+}
+
+func TestImagesFromPinsAnImageOfARegistry(t *testing.T) {
+	s, digest := serveStages(t), "sha256:"+strings.Repeat("ab", 32)
+	s.update(fsm.CommandApply, "c0ffee1", fsm.Image{Digest: digest})
+	s.finish("staging-web")
+	wantOutput(t, promote)
+	s.wantLive("app@"+digest, digest)
+}
+
+func TestImagesFromNamesOnlyTheCommitThatBroughtTheImages(t *testing.T) {
+	s := serveStages(t)
+	s.release("first", "1:aaa")
+	s.release("same-image", "1:aaa")
+	s.update(fsm.CommandRestart, "restart", fsm.Image{})
+	s.finish("staging-web")
+	wantOutput(t, promote+" --dry-run", "commit first")
+
+	s.update(fsm.CommandApply, "broken", fsm.Image{Fingerprint: "1:bad"})
+	propose(t, s.fakeLeader, fsm.RollBack{Service: "staging-web", Left: 4, To: 3, Failed: true})
+	s.finish("staging-web")
+	wantOutput(t, promote+" --dry-run", "commit first")
+
+	for i := range 12 { // the first deployment leaves the history
+		s.release("later"+strings.Repeat("x", i), "1:aaa")
+	}
+	if out := mustRun(t, strings.Fields(promote)...); strings.Contains(out, "commit") {
+		t.Errorf("want no commit in:\n%s", out)
+	}
+	wantOutput(t, "history -p live", "apply, images from staging live-web")
+}
+
+func TestImagesFromIsRefused(t *testing.T) {
+	s := serveStages(t)
+	wantRejected(t, promote, `no such service: "web" in project staging`)
+	s.update(fsm.CommandApply, "c0ffee1", fsm.Image{Fingerprint: "1:aaa"})
+	wantRejected(t, promote, "service staging-web: its update is unfinished")
+	propose(t, s.fakeLeader, fsm.EndRollout{Service: "staging-web", Revision: 1, Outcome: fsm.Failed})
+	wantRejected(t, promote, "its update has failed")
+	propose(t, s.fakeLeader, fsm.EndRollout{Service: "staging-web", Revision: 1, Outcome: fsm.Good})
+	wantRejected(t, promote, "no node has its image")
+	s.finish("staging-web")
+	wantRejected(t, promote+" --build", "remove --build or --no-build")
+	wantRejected(t, promote+" --no-build", "remove --build or --no-build")
+	wantRejected(t, "apply -p live --images-from=", "expected the name of a project")
+	wantRejected(t, "apply -p staging --images-from staging", "the project being applied")
+	writeTestFile(t, "plain.yaml", "services: {web: {image: app}}\n")
+	wantRejected(t, promote+" -f plain.yaml", "no service in the file has build")
+	writeTestFile(t, "native.yaml", "name: web\nimage: app\n")
+	wantRejected(t, promote+" -f native.yaml", "only applies to Compose files")
+
+	s.logIn("only", "live")
+	wantRejected(t, promote, "you need both projects in your scope", "--project staging --project live")
+	client := api.NewClient(os.Getenv("ORCH_ADDR"), nil)
+	defer client.Close()
+	err := client.NameImage(t.Context(), "1:aaa", fsm.ProjectImageName{Project: "live", Name: "app"})
+	wantError(t, err, "is not the key of a built image")
+	if _, named := s.View().ProjectImage("live", "app"); named || len(s.View().ProjectServices("live")) > 0 {
+		t.Error("a refused command has changed project live")
+	}
+}

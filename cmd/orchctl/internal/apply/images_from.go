@@ -1,0 +1,120 @@
+package apply
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// promotion is what --images-from takes from the other project.
+type promotion struct {
+	keys   map[string]string // of the built images, by their names in the specs
+	commit string
+}
+
+// promote takes the place of build. It changes nothing: the images get their names after the confirmation.
+func (a *applier) promote(file specFile, specs []fsm.Spec, volumes imageVolumes) (draft draftPlans, err error) {
+	if err = a.choosePromotedImages(file.builds, specs); err != nil {
+		return draft, fmt.Errorf("--images-from %s: %w", a.imagesFrom, err)
+	}
+	if draft.plans, err = a.planSpecs(specs); err == nil {
+		err = a.planPromotedImages(specs, draft.plans)
+	}
+	if err == nil { // plan would do this too, but then return plans for the images that have the names now
+		draft.plans, err = a.addImageVolumes(volumes, file, specs, draft.plans)
+	}
+	if err == nil {
+		err = a.planPromotedImages(specs, draft.plans)
+	}
+	if err == nil && a.Output != "json" && !allIdle(draft.plans) {
+		source := strings.TrimSuffix(a.imagesFrom+", commit "+a.promotion.commit, ", commit ")
+		fmt.Fprintln(a.Stdout, "images from project", source)
+	}
+	return draft, err
+}
+
+// choosePromotedImages sets a.promotion, and pins the specs whose image comes from a registry.
+func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) error {
+	var services []string
+	for _, spec := range specs {
+		if spec.Pull == fsm.PullNever && builds.makes(spec.Image) { // it has build; see load
+			services = append(services, spec.NameInFile())
+		}
+	}
+	if slices.Contains(projectsOf(specs), a.imagesFrom) {
+		return errors.New("that is the project being applied: name the one to deploy to with -p")
+	} else if len(services) == 0 {
+		return errors.New("no service in the file has build:, so there is no image to take: apply without the flag")
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	source, err := a.client.RunningImages(ctx, a.imagesFrom, services)
+	if errors.Is(err, api.ErrForbidden) { // the node's message would advise -p
+		return fmt.Errorf("%w: you need both projects in your scope: ask an admin for a grant with "+
+			"'--project %s --project %s'", api.ErrForbidden, a.imagesFrom, specs[0].Project)
+	} else if err != nil {
+		return err
+	}
+	a.promotion = promotion{keys: map[string]string{}, commit: source.Commit}
+	inFile := slices.Clone(specs)
+	for i, spec := range inFile {
+		var images []string
+		for _, other := range inFile {
+			sameBuild := func(b compose.Build) bool { return buildMakes(b, spec.Image) && buildMakes(b, other.Image) }
+			if image := source.Images[other.NameInFile()]; image != "" && slices.ContainsFunc(builds, sameBuild) {
+				images = append(images, image)
+			}
+		}
+		switch images = slices.Compact(images); {
+		case len(images) == 0:
+		case len(images) > 1:
+			return fmt.Errorf("the services that build %s run different images there: apply there again", spec.Image)
+		case strings.HasPrefix(spec.Image, fsm.ImageKeyPrefix):
+			return fmt.Errorf("service %s has 'image: %s', which cannot change: remove that", spec.Name, spec.Image)
+		case strings.Contains(images[0], "@"):
+			specs[i].Image = images[0]
+		default:
+			specs[i].Pull, a.promotion.keys[spec.Image] = fsm.PullNever, images[0]
+		}
+	}
+	return nil
+}
+
+// planPromotedImages replaces the plans of the specs whose images have yet to get their names.
+func (a *applier) planPromotedImages(specs []fsm.Spec, plans []Result) (err error) {
+	for i, spec := range specs {
+		if key, o := a.promotion.keys[spec.Image], a.options(specs, i); key != "" {
+			ctx, cancel := a.requestContext()
+			if plans[i].Plan, err = a.client.PlanWithImage(ctx, key, spec, o); errors.Is(err, fsm.ErrRouteTaken) {
+				o.RoutesFreed = true // or planSpecs would have failed
+				plans[i].Plan, err = a.client.PlanWithImage(ctx, key, spec, o)
+			}
+			if cancel(); err != nil {
+				return fmt.Errorf("service %s: %w", spec.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// namePromotedImages makes the images the project's own, as if they had been built and pushed for it.
+func (a *applier) namePromotedImages(specs []fsm.Spec) error {
+	for _, spec := range specs {
+		if key := a.promotion.keys[spec.Image]; key != "" {
+			name, err := a.prepareImageName(spec)
+			ctx, cancel := a.requestContext()
+			if err == nil {
+				err = a.client.NameImage(ctx, key, name)
+			}
+			if cancel(); err != nil {
+				return fmt.Errorf("image %s: %w", spec.Image, err)
+			}
+		}
+	}
+	return nil
+}
