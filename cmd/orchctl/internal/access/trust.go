@@ -38,21 +38,6 @@ func (a Commands) Gossip() *cobra.Command {
 	return cmd
 }
 
-// Revoke returns 'orchctl revoke'.
-func (a Commands) Revoke() *cobra.Command {
-	return &cobra.Command{
-		Use: "revoke NAME", Short: "Revoke a user's access", Args: cobra.ExactArgs(1), Example: "  orchctl revoke bob",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, args []string) error {
-			o, err := c.Revoke(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return a.PrintResult(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "revoked access for %s%s",
-				args[0], DescribeUnconfirmed(o))
-		}),
-	}
-}
-
 // DescribeUnconfirmed lists the nodes that may still accept a revoked user or node.
 func DescribeUnconfirmed(o api.RevocationResult) (text string) {
 	for _, id := range o.Unconfirmed {

@@ -1,0 +1,94 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/docker"
+	"orch/fsm"
+)
+
+// checkData warns of data that the services could not read or would start without. It returns the local
+// directories to import.
+func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
+	a.warnOfPostgresVersions(specs, plans)
+	if a.preview == nil && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
+		asks := !a.dry && !a.yes && cli.StdinIsTerminal(a.cmd)
+		if err := a.Confirm(a.cmd, !asks, "Start without Docker's data?"); err != nil {
+			return nil, err
+		}
+	}
+	return a.offerImports(file.binds.Imports, specs, plans)
+}
+
+// warnOfDockerVolumes shows how to import each new volume that the local Docker has, and reports whether
+// there is one.
+func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []Result) bool {
+	inDocker := sync.OnceValue(func() []string { return docker.VolumeNames(a.cmd.Context()) })
+	goesOn := !a.dry && (a.yes || !cli.StdinIsTerminal(a.cmd) && !changesRunningService(plans))
+	// A scoped user can import only into a volume that the project already has.
+	afterApply := goesOn || len(a.projects.list) > 0 && a.projects.list[0].Scoped
+	var warned []string
+	for i, spec := range specs {
+		for _, v := range plans[i].Volumes {
+			isNew := v.Scope == fsm.ScopeCluster && v.Node == "" && !plans[i].Idle()
+			if !isNew || !spec.Source.Compose || slices.Contains(warned, v.Name) {
+				continue
+			}
+			source := findDockerVolume(inDocker(), file, spec, v.Name)
+			if source == "" {
+				continue
+			}
+			existing, _ := a.listVolumes() // a volume whose data is lost has no node either
+			if !slices.ContainsFunc(existing, func(e api.VolumeInfo) bool { return e.Matches(v.Name) }) {
+				fmt.Fprintf(a.Stderr, "warning: volume %s starts empty, although the local Docker has volume %s\n%s",
+					v.Name, source, importAdvice(specs, source, v.Name, afterApply))
+				warned = append(warned, v.Name)
+			}
+		}
+	}
+	return len(warned) > 0
+}
+
+// findDockerVolume returns the name under which Compose has created a volume of the cluster, or "".
+func findDockerVolume(inDocker []string, file specFile, spec fsm.Spec, volume string) string {
+	inFile := volume
+	for key, name := range spec.Separated.Volumes {
+		if name == volume {
+			inFile = key
+		}
+	}
+	dashes := strings.NewReplacer("_", "-", ".", "-") // as in the conversion of the file
+	for _, name := range inDocker {
+		key, inProject := strings.CutPrefix(name, spec.Project+"_")
+		isNamed := !file.ownsVolume(inFile) && dashes.Replace(strings.ToLower(name)) == inFile
+		if isNamed || inProject && dashes.Replace(strings.ToLower(key)) == inFile {
+			return name
+		}
+	}
+	return ""
+}
+
+// importAdvice returns the commands that copy a Docker volume, before the apply or after it. They use the
+// names in the cluster and no project, which may not exist yet.
+func importAdvice(specs []fsm.Spec, source, volume string, afterApply bool) string {
+	const advice = "  To copy its data, stop the Docker containers that use it, and run this %s:\n"
+	command := fmt.Sprintf("    docker run --rm -v %s:/v:ro busybox tar -C /v -c . |\n"+
+		"      orchctl volume import %s -p ''", source, volume)
+	if !afterApply {
+		return fmt.Sprintf(advice+"%s\n", "before you apply", command)
+	}
+	var users string
+	for _, spec := range specs {
+		if _, mounts := spec.Volume(volume); mounts {
+			users += spec.Name + " "
+		}
+	}
+	return fmt.Sprintf(advice+"    orchctl stop %s-p ''\n%s --yes\n    orchctl start %[2]s-p ''\n",
+		"after the apply (it replaces the content)", users, command)
+}
