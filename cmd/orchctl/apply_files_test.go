@@ -13,7 +13,8 @@ func TestApplyFindsComposeFileAndOverride(t *testing.T) {
 	for _, c := range []struct{ flags, image, want string }{
 		{"", "web:2", "Compose project shop, read from compose.yaml and compose.override.yaml"},
 		{"-f compose.yaml", "web:1", "compose.override.yaml was not read"},
-		{"-f compose.yaml -f compose.override.yaml", "web:2", "read from compose.yaml and compose.override.yaml"},
+		{"-f compose.yaml -f compose.override.yaml --verbose", "web:2",
+			"read from compose.yaml and compose.override.yaml"},
 	} {
 		out := mustRun(t, strings.Fields("apply --yes -p shop "+c.flags)...)
 		if sv, _ := l.View().Service("web"); sv.Spec.Image != c.image || !strings.Contains(out, c.want) {

@@ -268,7 +268,8 @@ func TestPlanSaysThatAServiceLeavesItsData(t *testing.T) {
 	wantLeaves := func(service, text string, want bool) {
 		t.Helper()
 		writeServices(t, service)
-		if out := mustRun(t, "apply", "--dry-run", "--prune"); strings.Contains(out, text) != want {
+		out := strings.ReplaceAll(mustRun(t, "apply", "--dry-run", "--prune"), "\n      ", " ") // unwrapped
+		if strings.Contains(out, text) != want {
 			t.Errorf("%s: want %q = %t\n%s", service, text, want, out)
 		}
 	}

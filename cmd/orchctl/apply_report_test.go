@@ -25,7 +25,7 @@ func TestUnchangedApplyPrintsOnlyWarnings(t *testing.T) {
 	wantOutput(t, "apply", "services.a.cpu_shares: ignored", "note: the service is stopped", "nothing changes in 3 services: a, c, d")
 
 	writeTestFile(t, "compose.yaml", strings.Replace(file, "app:1", "app:2", 1))
-	wantOutput(t, "apply --yes", "Compose project shop", "service a: revision 1 becomes 2", "service c: nothing changes")
+	wantOutput(t, "apply --yes", "service a: revision 1 becomes 2", "nothing changes in 2 services: c, d")
 }
 
 func TestUnchangedFileNeedsNoConfirmationAfterTheUpgrade(t *testing.T) {
@@ -41,5 +41,40 @@ func TestUnchangedFileNeedsNoConfirmationAfterTheUpgrade(t *testing.T) {
 	writeTestFile(t, "compose.yaml", strings.Replace(file, "service_healthy", "service_started", 1))
 	if _, err := runCLI(t, "apply"); err == nil {
 		t.Error("another condition was applied without confirmation")
+	}
+}
+
+func TestApplyShowsEachNoteOnce(t *testing.T) {
+	newVolumeCluster(t)
+	const file = `name: shop
+services:
+  cache: {image: app:1, networks: [a]}
+  worker: {image: app:1, networks: [b], cpu_shares: 2}
+  web: {image: app:1, environment: {V: VERSION}, volumes: ["media:/media"]}
+volumes: {media: {x-orch: {backup: {}}}}
+networks: {a: {}, b: {}}
+`
+	notes := []string{"Compose project shop", "Limits that the file does not set", "cache: private, reachable by name",
+		"networks do not isolate", "volume: media at /media", "backup: media: copied"}
+	apply := func(version, command string) string {
+		moved := strings.Repeat("\n", len(version)) + file
+		writeTestFile(t, "compose.yaml", strings.Replace(moved, "VERSION", version, 1))
+		return mustRun(t, strings.Fields(command)...)
+	}
+	wantText(t, apply("a", "apply"), notes...)
+	out := apply("bb", "apply --yes")
+	wantText(t, out, "cpu_shares: ignored", "env.V:", "nothing changes in 2 services: cache, worker")
+	for _, note := range notes {
+		if strings.Contains(out, note) {
+			t.Errorf("the update repeats %q:\n%s", note, out)
+		}
+	}
+	wantText(t, apply("c", "apply --dry-run"), notes...)
+	wantText(t, apply("c", "apply --yes --verbose"), notes...)
+
+	writeTestFile(t, "compose.yaml", strings.Replace(file, "cpu_shares: 2", `ports: ["7000:7000"]`, 1))
+	out = mustRun(t, "apply", "--yes")
+	if !strings.Contains(out, "worker: on port") || strings.Contains(out, "cache: private") {
+		t.Errorf("want only the note that has changed:\n%s", out)
 	}
 }

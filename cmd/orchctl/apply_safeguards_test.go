@@ -49,6 +49,7 @@ func TestFailedWaitAsksAnOlderNodeForAdviceOnlyOnce(t *testing.T) {
 	})
 	result := c.runInBackground("apply -f shop.yaml --yes --wait 1m")
 	c.waitForRevision("web", 2)
+	requests.Store(0) // the plan has asked which notes were shown
 	c.endRollouts(fsm.Failed, "web")
 	_, err := result()
 	wantError(t, err, "revision 2 failed")

@@ -29,7 +29,7 @@ func TestHostsAreShown(t *testing.T) {
 	writeTestFile(t, "sites.yaml", "name: acts\nimage: acts:1\nhosts: [Bücher.example., '*.bücher.example']\n")
 	writeTestFile(t, "blog.yaml", "name: blog\nimage: blog:1\n")
 	out := mustRun(t, "apply", "-f", "sites.yaml", "--yes")
-	wantShown(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep unchanged")
+	wantShown(out, `hosts: (any host) -> xn--bcher-kva.example, *.xn--bcher-kva.example`, "keeping 1 container")
 	mustRun(t, "apply", "-f", "blog.yaml")
 	wantShown(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
 	wantShown(mustRun(t, "status"), "acts:1 xn--bcher-kva.example,*.xn--bcher-kva.example ", "blog:1 * ")

@@ -73,6 +73,7 @@ func TestRollbackAsksOnlyIfVolumesOrSecretsChange(t *testing.T) {
 			}
 			os.Stdin = script
 			out, shown, err := runWithStreams(t, "rollback db -o json")
+			shown = strings.Join(strings.Fields(shown), " ")
 			var result api.RolledBack
 			if err != nil || json.Unmarshal([]byte(out), &result) != nil || strings.Count(shown, tt.want) != 1 {
 				t.Fatalf("in a script: error %v, want JSON and one warning\n%s%s", err, out, shown)

@@ -44,7 +44,7 @@ func actsImage(l *fakeLeader) string {
 // Changing a running service needs confirmation. Without a terminal, the error points to --yes.
 func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 	l := serveActs(t)
-	out, err := runCLI(t, "apply", "-f", "two.yaml")
+	out, err := runCLI(t, "apply", "-f", "two.yaml", "--verbose")
 	if err == nil || !strings.Contains(err.Error(), "--yes") || actsImage(l) != "acts:1" {
 		t.Errorf("without --yes: %v, image %s", err, actsImage(l))
 	}
@@ -93,7 +93,8 @@ func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	done := make(chan struct{})
 	go func() { defer close(done); end(2, fsm.Good); end(3, fsm.Failed) }()
 	out := mustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
-	if want := "service acts applied\nservice acts: the rollout of revision 2 finished\n"; !strings.HasSuffix(out, want) {
+	if want := "acts:2\nservice acts: the rollout of revision 2 finished\n" +
+		"service acts is live at http://10.0.0.1\n"; !strings.HasSuffix(out, want) {
 		t.Errorf("good rollout: output = %q, want it to end with %q", out, want)
 	}
 	if _, err := runCLI(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 failed: exit code 1") {

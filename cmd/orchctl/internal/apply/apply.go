@@ -59,13 +59,13 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	}
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	p, done := &plans[i], "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
-	if a.waits() || len(plans) > 1 {
-		done = "service %s applied\n"
+	p, done := &plans[i], "service %s applied"
+	if len(plans) == 1 {
+		done += "; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'"
 	}
 	ctx = a.withDeployment(ctx, p.Service)
 	if p.Dropped {
-		done = "service %s is draining\n"
+		done = "service %s is draining"
 		if err = a.client.Delete(ctx, p.Service); errors.Is(err, fsm.ErrNoSuchService) {
 			err = nil // an earlier apply had begun to delete it
 		}
@@ -80,8 +80,8 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 		return fmt.Errorf("service %s: %w", p.Service, err)
 	}
 	p.Applied = true
-	if a.Output != "json" {
-		fmt.Fprintf(a.Stdout, done, p.Service)
+	if a.Output != "json" && (p.Dropped || !a.waits()) { // the wait reports the others
+		printLine(a.Stdout, done, p.Service)
 	}
 	return nil
 }

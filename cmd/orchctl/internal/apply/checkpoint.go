@@ -72,7 +72,7 @@ func (a *applier) printCheckpoint(d *deployment) {
 		}
 	}
 	if len(parts) > 0 {
-		fmt.Fprintln(a.Stdout, "checkpoint:", strings.Join(parts, "; "))
+		printLine(a.Stdout, "checkpoint: %s", strings.Join(parts, "; "))
 	}
 }
 

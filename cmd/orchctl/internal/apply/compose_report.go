@@ -2,6 +2,8 @@ package apply
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 
 	"orch/cmd/orchctl/compose"
@@ -9,41 +11,58 @@ import (
 
 // composeReport says how a Compose file was converted.
 type composeReport struct {
-	full, warnings string
+	project, files string
+	// lines are the notes, of which the warnings are printed every time.
+	lines, warnings []string
 }
+
+// positionRE matches the places in a note, and directoryRE those of the files. What has only moved is not new.
+var (
+	positionRE  = regexp.MustCompile(`^.*?:\d+: | on line \d+| in \S+:\d+`)
+	directoryRE = regexp.MustCompile(`\S*/`)
+)
 
 func newComposeReport(p *compose.Project, files []compose.File) composeReport {
 	names := make([]string, len(files))
 	for i, f := range files {
 		names[i] = f.Name
 	}
-	var full, warnings strings.Builder
-	fmt.Fprintf(&full, "Compose project %s, read from %s:\n", p.Name, strings.Join(names, " and "))
-	heading := full.Len()
+	r := composeReport{project: p.Name, files: strings.Join(names, " and "), warnings: p.Warnings}
 	for _, line := range p.Chosen {
-		fmt.Fprintln(&full, "  "+line)
+		r.lines = append(r.lines, "  "+line)
 	}
 	if limits := p.Limits(); limits != "" {
-		fmt.Fprintln(&full, limits)
+		r.lines = append(r.lines, limits)
 	}
-	for _, line := range p.Notes {
-		fmt.Fprintln(&full, line)
-	}
-	for _, line := range p.Warnings {
-		fmt.Fprintln(&warnings, line)
-	}
-	if full.Len() == heading {
-		return composeReport{}
-	}
-	return composeReport{full.String() + "\n", warnings.String()}
+	r.lines = append(r.lines, p.Notes...)
+	return r
 }
 
-// printReport prints the report unless that has been done. With brief, it prints only the warnings.
+// printReport prints the warnings and the new notes, unless that has been done. With brief, it prints no
+// notes, because no deployment would record them.
 func (a *applier) printReport(brief bool) {
-	if brief {
-		fmt.Fprint(a.Stderr, a.report.warnings)
-	} else {
-		fmt.Fprint(a.Stderr, a.report.full)
-	}
+	r := a.report
 	a.report = composeReport{}
+	hasLines := len(r.lines) > 0 && !brief
+	if hasLines {
+		a.readShownNotes(r.project)
+	}
+	lines := slices.DeleteFunc(r.lines, func(line string) bool {
+		return !slices.Contains(r.warnings, line) && (brief || !a.notes.add(positionRE.ReplaceAllString(line, "")))
+	})
+	newFiles := hasLines && a.notes.add(directoryRE.ReplaceAllString(r.files, ""))
+	hasNotes := newFiles || len(lines) > len(r.warnings)
+	if hasNotes {
+		printLine(a.Stderr, "Compose project %s, read from %s:", r.project, r.files)
+	}
+	for _, line := range lines {
+		if text, indented := strings.CutPrefix(line, "  "); indented {
+			printLine(a.Stderr, "  %s", text)
+		} else {
+			printLine(a.Stderr, "%s", text)
+		}
+	}
+	if hasNotes {
+		fmt.Fprintln(a.Stderr)
+	}
 }

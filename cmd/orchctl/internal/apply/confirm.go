@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -15,6 +14,9 @@ import (
 // JSON, the plans are printed only with their outcome.
 func (a *applier) confirm(plans []Result) error {
 	if a.Output != "json" {
+		for _, d := range a.deployments {
+			a.readShownNotes(d.project)
+		}
 		if err := a.printPlans(plans); err != nil {
 			return err
 		}
@@ -23,14 +25,14 @@ func (a *applier) confirm(plans []Result) error {
 		}
 		for _, p := range plans { // below all plans, where they are seen at the prompt
 			if len(p.NotInFile) > 0 {
-				fmt.Fprintf(a.Stdout, "note: services of the project that are not in this file, and left as they are: "+
-					"%s\n", strings.Join(p.NotInFile, ", "))
+				printLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
+					strings.Join(p.NotInFile, ", "))
 			}
 			for _, warning := range slices.Concat(p.BackupLosses, p.OtherWriters) {
-				fmt.Fprintln(a.Stdout, "warning:", warning)
+				printLine(a.Stdout, "warning: %s", warning)
 			}
 			for _, use := range p.SharedUses {
-				fmt.Fprintf(a.Stdout, "warning: service %s shares with another project: %s\n", p.Service, use)
+				printLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
 			}
 		}
 	}

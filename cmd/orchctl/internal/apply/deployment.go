@@ -26,7 +26,7 @@ type deployment struct {
 // planDeployments sets a.deployments, with the checkpoints that they need.
 func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
 	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply, Commit: a.gitCommit(in),
-		Why: a.why, Atomic: a.atomic}
+		Why: a.why, ImagesFrom: a.imagesFrom, ImagesCommit: a.promotion.commit, Atomic: a.atomic}
 	for i, spec := range specs {
 		required := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool {
 			return v.Backup != nil && v.Backup.Checkpoint == fsm.CheckpointRequired
@@ -64,7 +64,7 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 func (a *applier) withDeployment(ctx context.Context, service string) context.Context {
 	for _, d := range a.deployments {
 		if i := slices.Index(d.request.Remaining, service); i >= 0 {
-			d.request.Remaining = d.request.Remaining[i+1:]
+			d.request.Remaining, d.request.Notes = d.request.Remaining[i+1:], a.notes.current
 			return api.WithDeployment(ctx, d.request)
 		}
 	}

@@ -26,7 +26,8 @@ type Result struct {
 	// OtherWriters warns of each service outside the file whose volume this one begins to write to.
 	OtherWriters []string `json:"other_writers,omitempty"`
 
-	createdStopped bool // the service is, or may be, waiting for startLateServices
+	reminders      []string // the parts of Note that are printed once
+	createdStopped bool     // the service is, or may be, waiting for startLateServices
 }
 
 // plan completes the draft with what only the client knows, and with the deletions of --prune. It also
@@ -56,11 +57,11 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 		}
 		plans = append(plans, deletions...)
 	}
-	a.printReport(!a.dry && allIdle(plans))
+	a.printReport(!a.showsAll() && allIdle(plans))
 	if err := a.planBackupsTogether(specs, plans); err != nil {
 		return nil, nil, err
 	}
-	imports, err := a.offerImports(file.binds.Imports, specs, plans)
+	imports, err := a.checkData(file, specs, plans)
 	return plans, imports, err
 }
 

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -10,10 +11,21 @@ import (
 	"orch/fsm"
 )
 
+// scopeAdviceRE matches a node's advice to set a scope. It cannot tell a scope in the file from a default.
+var scopeAdviceRE = regexp.MustCompile(`(x-orch: \{)?scope: cluster\}? on each volume and `)
+
 // addNotes adds to the plans what follows from the file rather than from the cluster.
 func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuilds) {
 	describeBuilds(plans, specs, unbuilt, file.builds)
 	for i, spec := range specs {
+		for _, note := range plans[i].CodedNotes {
+			if note.Code == "env-set" || note.Code == "shared-with" {
+				plans[i].reminders = append(plans[i].reminders, note.Message)
+			}
+		}
+		if !slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Scope == "" }) {
+			plans[i].AvoidPause = scopeAdviceRE.ReplaceAllString(plans[i].AvoidPause, "")
+		}
 		plans[i].CodedNotes = nil // they would lack what is added to Note
 		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
 		if len(spec.Volumes) > 0 && compose.IsStatefulImage(spec.Image) { // a second container would damage its data

@@ -2,229 +2,270 @@ package apply
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
+	"text/tabwriter"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/fsm"
 )
 
 // maxIdleLines is the largest number of services that each get a line when none of them changes.
 const maxIdleLines = 3
 
-// printPlans prints the plan of each service. If nothing changes in a large project, the services
-// without a remark share one line.
+// planPrinter prints the plan of one service.
+type planPrinter struct {
+	Result
+	w     io.Writer
+	notes *shownNotes
+	// all is set by --dry-run and --verbose. several is set if the file has other services.
+	all, several bool
+}
+
+// printPlans prints the plan of each service. Unchanged services without a remark share one line,
+// unless that is all there is to say about a small project.
 func (a *applier) printPlans(plans []Result) error {
-	merge := len(plans) > maxIdleLines && allIdle(plans)
-	var merged []string
-	for _, p := range plans {
-		var text strings.Builder
-		if p.Dropped {
-			fmt.Fprintf(&text, "service %s is no longer in the file: it will be drained and removed; its volumes are kept\n", p.Service)
-		} else {
-			planTable(&text, p, len(plans) > 1)
-		}
-		if merge && strings.Count(text.String(), "\n") == 1 && p.Build == "" && !p.ImageUnchecked {
-			merged = append(merged, p.Service)
-		} else if err := a.PrintResult(nil, "%s", strings.TrimSuffix(text.String(), "\n")); err != nil {
-			return err
+	texts, unchanged := make([]strings.Builder, len(plans)), []string{}
+	for i, p := range plans {
+		planPrinter{Result: p, w: &texts[i], notes: &a.notes, all: a.showsAll(), several: len(plans) > 1}.print()
+		if p.Idle() && !p.Dropped && strings.Count(texts[i].String(), "\n") == 1 && p.Build == "" && !p.ImageUnchecked {
+			unchanged = append(unchanged, p.Service)
 		}
 	}
-	if len(merged) == 0 {
-		return nil
-	}
-	return a.PrintResult(nil, "nothing changes in %s: %s", cli.Plural(len(merged), "service"), strings.Join(merged, ", "))
+	merge := len(unchanged) > 1 && (len(plans) > maxIdleLines || !allIdle(plans))
+	return a.Print(nil, func(w io.Writer) {
+		for i, p := range plans {
+			if !merge || !slices.Contains(unchanged, p.Service) {
+				io.WriteString(w, texts[i].String())
+			}
+		}
+		if merge {
+			printLine(w, "nothing changes in %d services: %s", len(unchanged), strings.Join(unchanged, ", "))
+		}
+	})
 }
 
 // RollbackTable prints the plan of a rollback in the form of an apply's.
 func RollbackTable(w io.Writer, p api.RollbackPlan) {
 	fromOlderNode := &api.Plan{Service: p.Service, Base: p.Left, Revision: p.Left + 1, Changes: p.Changes}
-	planTable(w, Result{Plan: *cmp.Or(p.Update, fromOlderNode)}, false)
+	planPrinter{Result: Result{Plan: *cmp.Or(p.Update, fromOlderNode)}, w: w, notes: &shownNotes{}}.print()
 	if p.Warning != "" {
-		cli.Fprintf(w, "warning: service %s: %s\n", p.Service, p.Warning)
+		printLine(w, "warning: service %s: %s", p.Service, p.Warning)
 	}
 }
 
-// planTable prints the plan of one service. With brief, the containers of a new service are only
-// counted, because the table would say the same for each.
-func planTable(w io.Writer, result Result, brief bool) {
-	p := result.Plan
+func (p planPrinter) print() {
 	switch {
-	case p.Base == 0 && brief:
-		cli.Fprintf(w, "service %s is new: %s\n", p.Service, cli.Plural(len(p.Rows), "container"))
+	case p.Dropped:
+		printLine(p.w, "service %s is no longer in the file: it will be drained and removed; its volumes are kept",
+			p.Service)
+		return
 	case p.Base == 0:
-		cli.Fprintf(w, "service %s is new\n", p.Service)
+		printLine(p.w, "service %s is new: %s", p.Service, cli.Plural(len(p.Rows), "container"))
 	case p.Idle():
-		if result.Build != "" {
-			cli.Fprintf(w, "service %s: image %s would be built, and rolled out if it has changed (revision %d)\n", p.Service, result.Build, p.Base)
-		} else if p.ImageUnchecked {
-			cli.Fprintf(w, "service %s: the spec is unchanged, but the node could not check for a new image (revision %d)\n", p.Service, p.Base)
-		} else {
-			cli.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
-		}
-		if p.Stopped {
-			cli.Fprintf(w, "  note: the service is stopped; 'orchctl start %s' starts it\n", p.Service)
-		}
-		if p.Note != "" {
-			cli.Fprintf(w, "  note: %s\n", p.Note)
-		}
-		for _, warning := range p.PlacementWarnings {
-			cli.Fprintf(w, "  warning: %s\n", warning)
-		}
-		for _, v := range p.Volumes {
-			if v.Warning {
-				cli.Fprintf(w, "  warning: volume %s: %s\n", v.Name, v.Note)
-			}
-		}
+		p.printIdle()
 		return
 	default:
-		cli.Fprintf(w, "service %s: revision %d becomes %d\n", p.Service, p.Base, p.Revision)
+		printLine(p.w, "service %s: revision %d becomes %d%s", p.Service, p.Base, p.Revision, p.effect())
 	}
-	for _, c := range splitVolumeChanges(p.Changes) {
+	p.printChanges()
+	if p.UnaskedPort80 {
+		p.detail("port 80", "opened on every node, although the file does not ask for it; "+
+			"to keep it closed, set x-orch: {routes: []}")
+	}
+	p.printNotes()
+	if p.ImageUnchecked {
+		p.detail("warning", "the node could not check for a new image, so the service keeps the one that it has")
+	}
+	p.detail("warning", p.ImageWarning)
+	p.printVolumes()
+	p.printConsequences()
+	p.detail("warning", slices.Concat(p.PlacementWarnings, p.AccessWarnings)...)
+	// The table of a new service says the same for each container.
+	if len(p.Rows) > 0 && (p.all && (p.Base != 0 || !p.several) || p.movesContainers()) {
+		p.printContainers()
+	}
+}
+
+// detail prints a line below the heading for each text that is not empty.
+func (p planPrinter) detail(label string, texts ...string) {
+	for _, text := range texts {
+		if text != "" {
+			printLine(p.w, "  %s: %s", label, text)
+		}
+	}
+}
+
+// once is like detail for a note that is not repeated, unless the plan changes one of the keys that it is about.
+func (p planPrinter) once(label, text string, about ...string) {
+	if text != "" && (p.notes.add(p.Service+": "+text) || p.Base == 0 || p.changes(about...)) {
+		p.detail(label, text)
+	}
+}
+
+// changes reports whether the plan changes one of the top-level keys.
+func (p planPrinter) changes(keys ...string) bool {
+	return slices.ContainsFunc(p.Changes, func(c api.Change) bool {
+		top, _, _ := strings.Cut(c.Key, ".")
+		return slices.Contains(keys, top)
+	})
+}
+
+func (p planPrinter) printIdle() {
+	state := "nothing changes"
+	if p.Build != "" {
+		state = "image " + p.Build + " would be built, and rolled out if it has changed"
+	} else if p.ImageUnchecked {
+		state = "the spec is unchanged, but the node could not check for a new image"
+	}
+	printLine(p.w, "service %s: %s (revision %d)", p.Service, state, p.Base)
+	if p.Stopped {
+		p.detail("note", "the service is stopped; 'orchctl start "+p.Service+"' starts it")
+	}
+	p.printNotes()
+	p.detail("warning", p.PlacementWarnings...)
+	for _, v := range p.Volumes {
+		if v.Warning {
+			p.detail("warning", "volume "+v.Name+": "+v.Note)
+		}
+		volume, backup := volumeNotes(v)
+		p.notes.keep(p.Service + ": " + volume)
+		p.notes.keep(p.Service + ": " + backup)
+	}
+}
+
+// effect says in a few words what the table of containers would.
+func (p planPrinter) effect() string {
+	count := map[string]int{}
+	for _, r := range p.Rows {
+		count[r.Action]++
+	}
+	switch {
+	case count["renew"] > 0:
+		return ", replacing " + cli.Plural(count["renew"], "container")
+	case count["place"] > 0:
+		return ", which runs again"
+	case count["keep"] > 0:
+		return ", keeping " + cli.Plural(count["keep"], "container")
+	}
+	return ""
+}
+
+// movesContainers reports whether a container may get another node or port.
+func (p planPrinter) movesContainers() bool {
+	return slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool {
+		elsewhere := func(v api.PlanVolume) bool { return v.Node != "" && v.Node != r.Node }
+		return r.Action == "renew" && (p.changes("ports", "public_port") || slices.ContainsFunc(p.Volumes, elsewhere))
+	})
+}
+
+func (p planPrinter) printChanges() {
+	for _, c := range displayChanges(p.Changes) {
 		none := "(none)"
 		if c.Key == "hosts" {
 			none = "(any host)"
 		}
-		cli.Fprintf(w, "  %s:\t%s\t->\t%s\n", cli.DisplayName(c.Key), cmp.Or(cli.DisplayValue(c.From), none), cmp.Or(cli.DisplayValue(c.To), none))
-	}
-	if result.Build != "" {
-		cli.Fprintf(w, "  image:\t%s would be built and pushed\n", result.Build)
-	}
-	if result.UnaskedPort80 {
-		fmt.Fprintln(w, "  port 80:\topened on every node, although the file does not ask for it; to keep it closed, set x-orch: {routes: []}")
-	}
-	if p.Digest != "" {
-		cli.Fprintf(w, "  image:\t%s\n", p.Digest)
-	}
-	if p.Note != "" {
-		cli.Fprintf(w, "  note:\t%s\n", p.Note)
-	}
-	if p.ImageUnchecked {
-		cli.Fprintf(w, "  warning:\tthe node could not check for a new image, so the service keeps the one that it has\n")
-	}
-	if p.ImageWarning != "" {
-		cli.Fprintf(w, "  warning:\t%s\n", p.ImageWarning)
-	}
-	printVolumePlan(w, p)
-	printBeforePlan(w, p.Before)
-	printEffectsOnOthers(w, p)
-	for _, warning := range slices.Concat(p.PlacementWarnings, p.AccessWarnings) {
-		cli.Fprintf(w, "  warning:\t%s\n", warning)
-	}
-	if p.Base == 0 && brief || len(p.Rows) == 0 {
-		return
-	}
-	fmt.Fprintln(w) // the blank line ends the column layout of the changes
-	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
-	for _, r := range p.Rows {
-		node, port := cmp.Or(r.Node, "-"), fmt.Sprint(r.Port)
-		if r.Port == 0 {
-			port = "-"
+		if !p.all {
+			c.From, c.To = shortenValues(c.From, c.To)
 		}
-		cli.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, cli.DisplayAction(r.Action), r.Reason)
+		if c.Key == "image" && p.Digest != "" && !strings.Contains(c.To, p.Digest) {
+			c.To += fmt.Sprintf(" (%.12s)", strings.TrimPrefix(p.Digest, "sha256:"))
+		}
+		p.detail(cli.DisplayName(c.Key), cmp.Or(c.From, none)+" -> "+cmp.Or(c.To, none))
+	}
+	if p.Build != "" {
+		p.detail("image", p.Build+" would be built and pushed")
+	} else if p.Base == 0 || p.all && !p.changes("image", "image (moved)") {
+		p.detail("image", p.Digest)
 	}
 }
 
-// splitVolumeChanges replaces the change of the whole list of volumes with one for each key, such as
-// volumes.data.backup.keep, if the list still has the same volumes.
-func splitVolumeChanges(changes []api.Change) []api.Change {
-	at := slices.IndexFunc(changes, func(c api.Change) bool { return c.Key == "volumes" })
-	var from, to []fsm.Volume
-	if at < 0 || json.Unmarshal([]byte(changes[at].From), &from) != nil || json.Unmarshal([]byte(changes[at].To), &to) != nil ||
-		!slices.EqualFunc(from, to, func(a, b fsm.Volume) bool { return a.Name == b.Name }) {
-		return changes
+// printNotes prints the plan's Note. Except for its reminders, it is about this change or asks for action.
+func (p planPrinter) printNotes() {
+	rest := p.Note + "; "
+	for _, reminder := range p.reminders {
+		rest = strings.Replace(rest, reminder+"; ", "", 1)
+		p.once("note", reminder, "env", "secret_env", "shared_with")
 	}
-	var split []api.Change
-	for i := range from {
-		before, after := volumeKeys(from[i]), volumeKeys(to[i])
-		all := maps.Clone(before)
-		maps.Copy(all, after)
-		for _, key := range slices.Sorted(maps.Keys(all)) {
-			if before[key] != after[key] {
-				split = append(split, api.Change{Key: "volumes." + from[i].Name + "." + key, From: before[key], To: after[key]})
-			}
-		}
-	}
-	return slices.Concat(changes[:at], split, changes[at+1:])
+	p.detail("note", strings.TrimSuffix(rest, "; "))
 }
 
-// volumeKeys maps the keys of a volume, such as backup.keep, to their values.
-func volumeKeys(v fsm.Volume) map[string]string {
-	keys := map[string]string{}
-	add := func(prefix string, object any) {
-		var values map[string]any
-		text, _ := json.Marshal(object) // it was read from JSON
-		_ = json.Unmarshal(text, &values)
-		for key, value := range values {
-			keys[prefix+key] = fmt.Sprint(value)
-		}
-	}
-	if add("", v); v.Backup != nil {
-		keys["backup"] = "on"
-		add("backup.", v.Backup)
-	}
-	return keys
-}
-
-// printVolumePlan prints what a plan means for a service's data, whether the service fits into
-// memory, and whether it pauses.
-func printVolumePlan(w io.Writer, p api.Plan) {
+func (p planPrinter) printVolumes() {
 	for _, v := range p.Volumes {
-		label, scope := "volume", ""
+		volume, backup := volumeNotes(v)
 		if v.Warning {
-			label = "warning"
+			p.detail("warning", volume)
+		} else {
+			p.once("volume", volume, "volumes")
 		}
-		if v.Scope != "" {
-			scope = ", scope " + v.Scope
-		}
-		cli.Fprintf(w, "  %s:\t%s at %s%s: %s\n", label, v.Name, v.Target, scope, v.Note)
-		if v.Backup != "" {
-			cli.Fprintf(w, "  backup:\t%s: %s\n", v.Name, v.Backup)
-		}
+		p.once("backup", backup, "volumes")
 	}
-	if p.Memory != "" {
-		cli.Fprintf(w, "  warning:\t%s\n", p.Memory)
+}
+
+func volumeNotes(v api.PlanVolume) (volume, backup string) {
+	volume = v.Name + " at " + v.Target
+	if v.Scope != "" {
+		volume += ", scope " + v.Scope
 	}
+	if v.Backup != "" {
+		backup = v.Name + ": " + v.Backup
+	}
+	return volume + ": " + v.Note, backup
+}
+
+// printConsequences prints what happens during the update, also to other services.
+func (p planPrinter) printConsequences() {
+	p.detail("warning", p.Memory)
 	if p.Pause {
-		cli.Fprintf(w, "  pause:\tthe old container stops first; requests and new connections wait until the new one is healthy, up to orchd's --planned-hold\n")
+		p.detail("pause", "the old container stops first; "+
+			"requests wait until the new one is healthy, up to orchd's --planned-hold")
 	}
 	if p.AvoidPause != "" {
-		cli.Fprintf(w, "  note:\tto avoid the pause: %s\n", p.AvoidPause)
+		p.once("note", "to avoid the pause: "+p.AvoidPause)
 	}
 	if p.Stopped {
-		cli.Fprintf(w, "  note:\tthe service is stopped; it runs this revision after 'orchctl start %s'\n", p.Service)
+		p.detail("note", "the service is stopped; it runs this revision after 'orchctl start "+p.Service+"'")
 	}
-}
-
-// printBeforePlan prints the plan's note and warning about the before command.
-func printBeforePlan(w io.Writer, p *api.PlanBefore) {
-	if p == nil {
-		return
+	if p.Before != nil {
+		if p.Before.Note != "" {
+			p.detail("note", "the before command "+p.Before.Note)
+		}
+		p.detail("warning", p.Before.Warning)
 	}
-	if p.Note != "" {
-		cli.Fprintf(w, "  note:\tthe before command %s\n", p.Note)
-	}
-	if p.Warning != "" {
-		cli.Fprintf(w, "  warning:\t%s\n", p.Warning)
-	}
-}
-
-// printEffectsOnOthers prints what a plan's ports and aliases mean for other services.
-func printEffectsOnOthers(w io.Writer, p api.Plan) {
 	for _, m := range p.PortMoves {
 		label, effect := "note", "it moves to another port while the service keeps serving"
 		if m.Pause {
-			label, effect = "pause", fmt.Sprintf("it restarts on another port, and requests for %s wait until it is healthy again", m.Service)
+			label = "pause"
+			effect = "it restarts on another port, and requests for " + m.Service + " wait until it is healthy again"
 		}
-		cli.Fprintf(w, "  %s:\tcontainer %s/%d has port %d; %s\n", label, m.Service, m.Number, m.Port, effect)
+		p.detail(label, fmt.Sprintf("container %s/%d has port %d; %s", m.Service, m.Number, m.Port, effect))
 	}
 	for _, s := range p.StaleAliases {
-		cli.Fprintf(w, "  warning:\tin running containers, %s may still lead to service %s; afterwards, run 'orchctl restart' for those that use it: %s\n",
-			s.Alias, s.Previous, strings.Join(s.Services, ", "))
+		p.detail("warning", fmt.Sprintf("in running containers, %s may still lead to service %s; afterwards, "+
+			"run 'orchctl restart' for those that use it: %s", s.Alias, s.Previous, strings.Join(s.Services, ", ")))
+	}
+}
+
+// printContainers prints the table of containers. A long reason continues in its column.
+func (p planPrinter) printContainers() {
+	var table strings.Builder
+	columns := tabwriter.NewWriter(&table, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(columns, "CONTAINER\tNODE\tPORT\tACTION\t")
+	reasons := []string{"REASON"}
+	for _, r := range p.Rows {
+		port := fmt.Sprint(r.Port)
+		if r.Port == 0 {
+			port = "-"
+		}
+		cli.Fprintf(columns, "%s/%d\t%s\t%s\t%s\t\n",
+			p.Service, r.Number, cli.OrDash(r.Node), port, cli.DisplayAction(r.Action))
+		reasons = append(reasons, string(cli.Sprintf("%s", r.Reason)))
+	}
+	columns.Flush()
+	fmt.Fprintln(p.w)
+	for i, cells := range strings.Split(table.String(), "\n")[:len(reasons)] {
+		fmt.Fprintln(p.w, wrap(cells, reasons[i], strings.Repeat(" ", min(len(cells), lineWidth/2))))
 	}
 }

@@ -36,7 +36,7 @@ func TestPausingAnotherServiceNeedsConfirmation(t *testing.T) {
 	for _, pause := range []bool{false, true} {
 		plan := api.Plan{Service: "web", Revision: 1, PortMoves: []api.PlanPortMove{{Service: "db", Number: 1, Port: 8000, Pause: pause}}}
 		var out strings.Builder
-		planTable(&out, Result{Plan: plan}, false)
+		planPrinter{Result: Result{Plan: plan}, w: &out}.print()
 		if changesRunningService([]Result{{Plan: plan}}) != pause || strings.Contains(out.String(), "requests for db wait") != pause {
 			t.Errorf("pause = %t, want the confirmation and the plan to agree:\n%s", pause, &out)
 		}
@@ -74,7 +74,7 @@ func TestWaitReportsOutcomeOfRolloutInProgress(t *testing.T) {
 			defer server.Close()
 			unchanged := []Result{{Plan: api.Plan{Service: "acts", Revision: 2}}}
 
-			err := newTestApplier(t, server).waitForRollouts(unchanged)
+			_, err := newTestApplier(t, server).waitForRollouts(unchanged)
 			if polls.Load() != 2 || (err != nil) != (wantError != "") || err != nil && !strings.Contains(err.Error(), wantError) {
 				t.Errorf("after %d polls: error = %v, want 2 polls and %q", polls.Load(), err, wantError)
 			}
