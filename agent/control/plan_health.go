@@ -143,6 +143,9 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 		return
 	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
+	case rejectsHost(row, sv, o, rp.now) && rp.v.AtLevel() >= fsm.DeploymentLevel: // no code is stored below it
+		rp.setStatus(row, false, causeHostRejected, startFailureReason(row, sv.SpecOf(row), o))
+		return
 	case isSlowToStart(row, sv, o, rp.now):
 		rp.setStatus(row, false, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
 		return
@@ -183,8 +186,19 @@ const slowStartAfter = 30 * time.Second
 // isSlowToStart reports whether the failing check of a starting row has yet to be shown.
 func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	age, limit := time.Duration(now-row.Since)*time.Millisecond, startTimeout(sv, row)
-	return o.Probed && !o.WasHealthy && !row.Status && limit > crashLoopLimit && age >= slowStartAfter && age < limit &&
-		row.RetryAt <= row.Since && row.Cause().Code != fsm.CauseSlowStart
+	return failsFirstChecks(row, sv, o, now) && limit > crashLoopLimit && age >= slowStartAfter &&
+		row.Cause().Code != fsm.CauseSlowStart && row.Code != causeHostRejected
+}
+
+// rejectsHost is like isSlowToStart for a failure that waiting is unlikely to fix, and so is shown at once.
+func rejectsHost(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
+	return o.Code == causeHostRejected && row.Code != causeHostRejected && failsFirstChecks(row, sv, o, now)
+}
+
+// failsFirstChecks reports whether a row has been checked, has never passed, and still has time to.
+func failsFirstChecks(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
+	return o.Probed && !o.WasHealthy && !row.Status && row.RetryAt <= row.Since &&
+		now-row.Since < startTimeout(sv, row).Milliseconds()
 }
 
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
@@ -197,6 +211,9 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 		check = "gRPC health check"
 	case fsm.HealthHTTP:
 		check = "GET " + withoutQuery(s.Health.Path)
+		if o.Code == causeHostRejected {
+			return o.Reason + "; set health.host to a name that the application accepts"
+		}
 		if o.Responded {
 			return o.Reason + "; is health.path correct?"
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/fsm"
@@ -168,7 +169,22 @@ func keepsExitingAtStart(spec fsm.Spec, row fsm.Container, now int64) bool {
 
 // withRowReason appends a row's reason to what, shortened so that both fit in a reason.
 func withRowReason(v *fsm.State, what string, row fsm.Container) string {
-	return what + v.ShortenReason(fsm.WithoutBackOff(reasonOrDefault(row.Reason)), len(what))
+	return what + v.ShortenReason(fsm.WithoutBackOff(unhealthyReason(row)), len(what))
+}
+
+// unhealthyReason says why a new row is not healthy. Until something fails, the row's own reason only says why
+// it was placed, or which ports its image has.
+func unhealthyReason(row fsm.Container) string {
+	code := row.Cause().Code
+	hasCause := code != "" && code != fsm.CauseOther && code != fsm.CauseRequested
+	switch {
+	case hasCause, row.Failures > 0, row.PortTaken:
+	case row.Observed == fsm.Running:
+		return strings.TrimSuffix(fsm.WithExposedPort("it runs, but has not passed its health check;", row), ";")
+	case row.Observed == fsm.Pending, row.Observed == fsm.Starting:
+		return "its node has not started it yet"
+	}
+	return reasonOrDefault(row.Reason)
 }
 
 func reasonOrDefault(reason string) string {
@@ -244,7 +260,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
 		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == noDueTime || left < p.DueMS) {
 			p = rollBack(fmt.Sprintf("unless %s/%d is healthy by then (%s)",
-				sv.Name, row.Number, reasonOrDefault(row.Reason)), left)
+				sv.Name, row.Number, unhealthyReason(row)), left)
 		}
 		if deadline, waits := checkDeadline(sv, row); waits && deadline > now && (p.DueMS == noDueTime || deadline-now < p.DueMS) {
 			p = rollBack(fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number), deadline-now)

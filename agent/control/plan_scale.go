@@ -72,6 +72,9 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		d.Reason = fmt.Sprintf("%s in %s%s, %s per container",
 			metric.formatWithUnit(now), fsm.FormatDuration(time.Duration(sc.Window)), peakNote, metric.format(metric.perContainer))
 	}
+	if sc.Min == sc.Max {
+		d.Reason = "fixed at " + containerCount(d.Desired)
+	}
 	return d
 }
 

@@ -17,6 +17,9 @@ import (
 // maxHealthBody is how many bytes of a response are read so that its connection can be reused.
 const maxHealthBody = 4 << 10
 
+// causeHostRejected marks a response that applications give to an unknown Host. orchctl decides by this value.
+const causeHostRejected fsm.CauseCode = "host-rejected"
+
 // Unhealthy is a failed health check. Reason is short enough for a table column.
 type Unhealthy struct {
 	Reason string
@@ -123,6 +126,15 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		return err
 	}
 	defer resp.Body.Close()
+	switch resp.StatusCode {
+	case http.StatusBadRequest, http.StatusForbidden, http.StatusMisdirectedRequest:
+		host := "Host " + addr
+		if s.Health.Host != "" { // every role may read a reason, but not a spec
+			host = "the Host in health.host"
+		}
+		return &Unhealthy{Code: causeHostRejected, responded: true,
+			Reason: fmt.Sprintf("GET %s returned %d for %s", withoutQuery(s.Health.Path), resp.StatusCode, host)}
+	}
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		return &Unhealthy{
 			Reason: fmt.Sprintf("GET %s returned %d", withoutQuery(s.Health.Path), resp.StatusCode), responded: true,

@@ -36,8 +36,13 @@ func DescribeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser
 	if to == 0 {
 		target, ok := sv.RollbackTarget()
 		if !ok {
-			return RolledBack{}, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to",
-				fsm.ErrOutOfRange, sv.Name, sv.Name)
+			since := ""
+			if slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.DataRestored }) {
+				since = " since its data was rolled back"
+			}
+			return RolledBack{}, fmt.Errorf("%w: service %s has no good revision%s that differs from the current "+
+				"one (%d): choose one from 'orchctl history %[2]s' and pass it with --to",
+				fsm.ErrOutOfRange, sv.Name, since, sv.Newest().Number)
 		}
 		to = target.Number
 	}

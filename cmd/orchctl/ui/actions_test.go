@@ -64,7 +64,7 @@ func TestPreviewsExplainOrRefuse(t *testing.T) {
 			`{"action":"restart","service":"db"}`:                "Requests wait",
 			`{"action":"rollback","service":"web","revision":1}`: `"from":"web:2","to":"web:1"`,
 			`{"action":"rollback","service":"web","revision":9}`: "no earlier revision 9",
-			`{"action":"rollback","service":"db"}`:               "no earlier good revision",
+			`{"action":"rollback","service":"db"}`:               "no good revision that differs",
 			`{"action":"scale","service":"web","count":11}`:      "allows 1 to 10",
 			`{"action":"scale","service":"web"}`:                 "count is missing",
 			`{"action":"stop","service":".."}`:                   "no_such_service",

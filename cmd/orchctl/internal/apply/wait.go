@@ -17,16 +17,19 @@ func (a *applier) waits() bool { return a.waitLimit != 0 && !a.dry }
 func (a *applier) wait(specs []fsm.Spec, plans []Result) error {
 	a.locks.waiting.Store(true)
 	deadline := time.Now().Add(a.waitLimit)
-	if err := a.waitForRollouts(plans); err != nil {
-		return err
+	watches, err := a.waitForRollouts(plans)
+	if err == nil {
+		err = a.waitForPublishedPorts(specs, deadline)
 	}
-	return a.waitForPublishedPorts(specs, deadline)
+	if err == nil {
+		a.printLive(watches)
+	}
+	return err
 }
 
 // waitForRollouts waits for the revisions of plans, including those that an earlier command created
 // for the same spec. A repeated apply therefore has the result of the first.
-func (a *applier) waitForRollouts(plans []Result) error {
-	var watches []*await.Rollout
+func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err error) {
 	for _, p := range plans {
 		if p.Dropped || p.Stopped || p.Revision == 0 {
 			continue
@@ -34,7 +37,7 @@ func (a *applier) waitForRollouts(plans []Result) error {
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,
 			Revived: p.Applied && p.Base != 0 && len(p.Changes) == 0 && !a.restarts(p.Service)})
 	}
-	return await.Revisions(a.cmd.Context(), a.Session, a.client, watches, a.waitLimit)
+	return watches, await.Revisions(a.cmd.Context(), a.Session, a.client, watches, a.waitLimit)
 }
 
 // waitForPublishedPorts waits until no container has a port that one of the specs publishes, because

@@ -49,13 +49,26 @@ func TestRepeatedApplyWait(t *testing.T) {
 	}
 }
 
-func TestProgressNamesAnObstacleButNotTheAutoscaler(t *testing.T) {
-	for _, c := range []struct{ node, reason, want string }{
-		{"", "no node has disk=sdd", "web/1 is pending: no node has disk=sdd"},
-		{"n1", "0 requests in 2m0s", "web/1 on n1 is pending: not healthy yet"},
+func TestProgressNamesOnlyObstacles(t *testing.T) {
+	const checked = "web/1 on n1 is waiting for its first health check to pass"
+	crashed := api.Restart{Reason: "exit code 1"}
+	for _, c := range []struct {
+		row  api.Row
+		want string
+	}{
+		{api.Row{State: api.StateUnplaced, Phase: fsm.Pending, Reason: "no room"}, "web/1 is pending: no room"},
+		{api.Row{Node: "n1", State: api.StatePending, Reason: "0 requests in 2m"}, "web/1 on n1 is starting"},
+		{api.Row{Node: "n1", State: api.StateStarting, Phase: fsm.Running, Reason: "stand-in for others"}, checked},
+		{api.Row{Node: "n1", State: api.StateStarting, Phase: fsm.Running, Reason: "the image exposes port 1"}, checked},
+		{api.Row{Node: "n1", State: api.StateStarting, Phase: fsm.Running, Code: fsm.CauseSlowStart, Reason: "refused"},
+			"web/1 on n1 is running: refused"},
+		{api.Row{Node: "n1", State: api.StateCrashing, Phase: fsm.Stopped, Reason: "exit code 2; next restart in 3s"},
+			"web/1 on n1 is crashing: exit code 2"},
+		{api.Row{Node: "n1", State: api.StateCrashing, Phase: fsm.Running, Reason: "exposes", LastRestart: crashed},
+			"web/1 on n1 is crashing: exit code 1"},
 	} {
-		row := api.Row{Service: "web", Number: 1, Node: c.node, Phase: fsm.Pending, Reason: c.reason}
-		if got := (watchedService{status: api.ServiceStatus{ScaleReason: c.reason}, rows: []api.Row{row}}).progress(); got != c.want {
+		c.row.Service, c.row.Number = "web", 1
+		if got := (watchedService{rows: []api.Row{c.row}}).progress(); got != c.want {
 			t.Errorf("progress = %q, want %q", got, c.want)
 		}
 	}
@@ -104,13 +117,13 @@ func TestPollShowsProgress(t *testing.T) {
 		start := time.Now()
 		fetch := func(*api.Client, context.Context) (time.Duration, error) { return time.Since(start), nil }
 		a := &cli.Session{Stderr: &out, Timeout: time.Minute}
-		err := Poll(t.Context(), a, api.NewClient("./none.sock", nil), 50*time.Second, fetch, func(elapsed time.Duration) (string, error) {
+		err := Poll(t.Context(), a, api.NewClient("./none.sock", nil), 2*time.Minute, fetch, func(elapsed time.Duration) (string, error) {
 			if elapsed < 10*time.Second {
 				return "pulling", nil
 			}
-			return "starting", nil
+			return "starting in " + (time.Minute - elapsed).Abs().Round(time.Minute).String(), nil
 		})
-		want := "waiting: pulling\nwaiting: starting\nwaiting: starting\n"
+		want := "waiting: pulling\nwaiting: starting in 1m0s\nwaiting (1m40s): starting in 1m0s\n"
 		if !errors.Is(err, ErrTimedOut) || out.String() != want {
 			t.Errorf("error = %v, output = %q; want a timeout and %q", err, &out, want)
 		}
@@ -142,22 +155,6 @@ func wantError(t *testing.T, err error, want ...string) {
 	for _, text := range want {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("error = %v, want one with %q", err, text)
-		}
-	}
-}
-
-func TestRolloutPointsToTheCrashLogOnce(t *testing.T) {
-	var out bytes.Buffer
-	start := time.Unix(1000, 0)
-	watch := &Rollout{Service: "web", Revision: 2, history: []api.RevisionInfo{{Revision: 2, Outcome: fsm.Rolling, At: start}}}
-	for restarts, want := range []int{0, 1, 1} { // the first is from before the rollout
-		at := start.Add(time.Duration(2*restarts-1) * time.Second)
-		s := watchedService{name: "web", rows: []api.Row{{LastRestart: api.Restart{At: at}}}}
-		if _, err := checkRollout(t.Context(), &cli.Session{Stderr: &out}, nil, watch, s); err != nil {
-			t.Fatal(err)
-		}
-		if got := bytes.Count(out.Bytes(), []byte("'orchctl logs web --previous'")); got != want {
-			t.Errorf("after %d restarts, the output is %q, want %d hints", restarts, &out, want)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,36 +21,6 @@ const (
 	PollInterval    = 100 * time.Millisecond
 	maxPollInterval = 500 * time.Millisecond
 )
-
-// A wait reports what is pending after progressInterval, and then whenever that changes, but not more
-// often. It repeats the same text after progressRepeat, because CI systems end a silent job.
-const (
-	progressInterval = 2 * time.Second
-	progressRepeat   = 30 * time.Second
-)
-
-// Progress prints what a command is waiting for.
-type Progress struct {
-	out     io.Writer
-	shown   string
-	shownAt time.Time
-}
-
-// NewProgress returns a progress report that writes to stderr.
-func NewProgress(session *cli.Session) *Progress {
-	if session.Output == "json" && !cli.IsTerminal(session.Stderr) { // a script may parse both streams together
-		return &Progress{out: io.Discard}
-	}
-	return &Progress{out: session.Stderr, shownAt: time.Now()}
-}
-
-// Show prints what is pending, unless it is too early for another line.
-func (p *Progress) Show(pending string) {
-	if since := time.Since(p.shownAt); pending != p.shown && since >= progressInterval || since >= progressRepeat {
-		fmt.Fprintln(p.out, "waiting:", pending)
-		p.shown, p.shownAt = pending, time.Now()
-	}
-}
 
 // ErrTimedOut is wrapped in the error of a poll that has reached its limit.
 var ErrTimedOut = errors.New("timed out")
@@ -78,11 +47,24 @@ func Poll[T any](parent context.Context, session *cli.Session, c *api.Client, li
 // PollUntil is Poll for a command that has already used a part of its limit.
 func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Client, deadline time.Time, limit time.Duration,
 	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
+	progress := NewProgress(session)
+	return pollQuietly(parent, session, c, deadline, limit, fetch, func(value T) (string, error) {
+		pending, err := check(value)
+		if err == nil && pending != "" {
+			progress.Show(pending)
+		}
+		return pending, err
+	})
+}
+
+// pollQuietly is PollUntil for a check that shows the progress itself.
+func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Client, deadline time.Time,
+	limit time.Duration, fetch func(*api.Client, context.Context) (T, error), check func(T) (string, error)) error {
 	ctx, cancel := context.WithDeadline(parent, deadline)
 	defer cancel()
 	defer func() { c.Close() }()
 	pending, responding := "the node has not responded", true
-	progress, start := NewProgress(session), time.Now()
+	start := time.Now()
 	for {
 		attempt, cancelAttempt := context.WithTimeout(ctx, session.Timeout)
 		value, err := fetch(c, attempt)
@@ -92,7 +74,6 @@ func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Clien
 			if pending, err = check(value); err != nil || pending == "" {
 				return err
 			}
-			progress.Show(pending)
 		case errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrNotMember):
 			return err
 		case ctx.Err() == nil:

@@ -7,16 +7,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
-
-// failedRunLines is how much of the output of a failed run is shown.
-const failedRunLines = 20
 
 // Rollout follows one revision of a service.
 type Rollout struct {
@@ -25,12 +21,16 @@ type Rollout struct {
 	// Earlier is set if an earlier command has created the revision.
 	Earlier bool
 	// Revived is set for a service that was being deleted. It may be kept without a new revision.
-	Revived bool
-	history []api.RevisionInfo // newest first; nil if the service is gone
-	rolling bool               // it was seen in progress
-	waiting string             // the dependencies that were last reported
-	crashed bool               // a crash has been reported
+	Revived  bool
+	history  []api.RevisionInfo // newest first; nil if the service is gone
+	rolling  bool               // it was seen in progress
+	finished bool
+	state    progressState
+	cause    failureCause
 }
+
+// Finished reports whether Revisions has said that the rollout finished.
+func (w *Rollout) Finished() bool { return w.finished }
 
 // Revisions waits until every revision is rolled out. It fails as soon as one cannot be.
 func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
@@ -50,8 +50,10 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		}
 		return o, err
 	}
-	pending := []string{"the node has not responded"}
-	err := Poll(ctx, session, c, limit, fetch, func(o api.Overview) (string, error) {
+	progress, session := newProgressInPlace(session)
+	defer progress.erase()
+	pending := []progressLine{{text: "the node has not responded"}}
+	err := pollQuietly(ctx, session, c, time.Now().Add(limit), limit, fetch, func(o api.Overview) (string, error) {
 		var unfinished []*Rollout
 		pending = nil
 		for _, w := range watches {
@@ -60,22 +62,24 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 				return "", fmt.Errorf("service %s: %w", w.Service, err)
 			}
 			if text != "" {
-				unfinished, pending = append(unfinished, w), append(pending, text)
+				unfinished = append(unfinished, w)
+				pending = append(pending, progressLine{"service " + w.Service, text, w.state})
 			}
 		}
-		if watches = unfinished; len(pending) > 1 {
-			return fmt.Sprintf("%s (and %s)", pending[0], cli.Plural(len(pending)-1, "other service")), nil
+		progress.update(pending)
+		if watches = unfinished; len(pending) == 0 {
+			return "", nil
 		}
-		return strings.Join(pending, ""), nil
+		return pending[0].text, nil
 	})
 	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 &&
 		watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
 		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
-			watches[0].Service, fsm.FormatDuration(limit), pending[0])
+			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
 	}
 	if errors.Is(err, ErrTimedOut) {
 		return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s (%s); the rolling update continues, and 'orchctl status' shows its progress",
-			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0])
+			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0].text)
 	}
 	return err
 }
@@ -96,31 +100,23 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 		return fmt.Sprintf("this node does not have revision %d of %s yet", w.Revision, w.Service), nil
 	}
 	r := w.history[i]
-	if r.Waiting != "" && r.Waiting != w.waiting && !r.Blocked {
-		fmt.Fprintf(session.Stderr, "service %s: %s\n", w.Service, r.Waiting)
-	}
-	w.waiting = r.Waiting
 	down := s.status.Desired > 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Status })
+	if r.Outcome != fsm.Good || down {
+		r.Reason = w.showCause(ctx, session, c, r, s)
+	}
 	switch {
 	case r.Blocked:
 		return "", fmt.Errorf("revision %d is %s", r.Revision, r.Waiting)
 	case r.RunFailed:
-		ctx, cancel := context.WithTimeout(ctx, session.Timeout)
-		defer cancel()
-		var output strings.Builder
-		_ = c.Logs(ctx, api.LogQuery{Service: w.Service, Tail: failedRunLines, Redact: true}, &output) // the error names the command
-		fmt.Fprint(session.Stderr, fsm.PlainText(output.String()))                                     // an older node ignores Redact
 		return "", fmt.Errorf("%s; see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[2]s'", r.Reason, w.Service)
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true
-		if !w.crashed && slices.ContainsFunc(s.rows, func(row api.Row) bool { return !row.Status && row.LastRestart.At.After(r.At) }) {
-			w.crashed = true
-			fmt.Fprintf(session.Stderr, "service %s: a container has failed; 'orchctl logs %[1]s --previous' shows its last output\n", w.Service)
-		}
-		return s.progress(), nil
+		pending, w.state = s.rolloutProgress(r)
+		return pending, nil
 	case r.Outcome == fsm.Good && w.Earlier && !w.rolling:
 		return "", nil // the plan has said that nothing changes
 	}
+	w.finished = r.Outcome == fsm.Good && !r.Completed
 	return "", reportOutcome(session, w.Service, r)
 }
 
@@ -158,8 +154,8 @@ func reportOutcome(session *cli.Session, service string, r api.RevisionInfo) err
 // printResponses prints the responses of a rollout that has ended, for apply --wait.
 func printResponses(w io.Writer, service string, r api.RolloutResponses) {
 	if r.New.Requests > 0 {
-		fmt.Fprintf(w, "service %s: new version: %s\n", service, cli.DescribeResponses(r.New))
-		fmt.Fprintf(w, "service %s: old version: %s\n", service, cli.DescribeResponses(r.Old))
+		fmt.Fprintf(w, "service %s: new: %s; old: %s\n", service, cli.DescribeResponses(r.New),
+			cli.DescribeResponses(r.Old))
 	}
 	if r.TooFew {
 		fmt.Fprintf(w, "service %s: too few requests reached both versions to check rollout.max_errors\n", service)

@@ -1,8 +1,10 @@
 package await
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -43,36 +45,88 @@ func (s watchedService) checkIntent(wantStopped bool) error {
 	return nil
 }
 
+// rolloutProgress describes what keeps a revision from being rolled out.
+func (s watchedService) rolloutProgress(r api.RevisionInfo) (string, progressState) {
+	if r.Waiting != "" {
+		return r.Waiting, progressState{code: fsm.CauseDependency, obstacle: r.Waiting}
+	}
+	text, state := s.progressWithState()
+	for _, row := range s.rows {
+		// The last container is followed by the end of the rollout, which has a line of its own.
+		if row.Status && runsRevision(row, r) && state == (progressState{updated: state.updated}) {
+			state.updated = min(state.updated+1, s.status.Desired-1)
+		}
+	}
+	return text, state
+}
+
 // progress describes what keeps a service from being healthy and up to date.
 func (s watchedService) progress() string {
-	if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted }); i >= 0 {
+	text, _ := s.progressWithState()
+	return text
+}
+
+func (s watchedService) progressWithState() (string, progressState) {
+	i := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.State == api.StateCrashing })
+	if i >= 0 { // whichever container it is, and whatever it is doing between two crashes
+		return describeRow(s.rows[i]), progressState{trouble: api.StateCrashing}
+	}
+	i = slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted })
+	if i >= 0 {
 		row := s.rows[i]
-		if row.Reason == "" || row.Node != "" && row.Reason == s.status.ScaleReason { // a new container has the reason for its placement
-			row.Reason = "not healthy yet"
+		if isStarting(row) || row.State == api.StateStopping || row.State == api.StateStopped {
+			return describeRow(row), progressState{}
 		}
-		return describeRow(row)
+		return describeRow(row), progressState{trouble: row.State, code: row.Code}
 	}
 	for _, p := range s.cluster.Status.Pending {
-		startsIt := p.Code == fsm.CauseStartService || p.Code == fsm.CauseRollOut || p.Code == fsm.CauseRollBack
-		if startsIt && p.Service == s.name {
-			return p.What + ": " + p.Reason
+		_, obstacle, _ := strings.Cut(p.Reason, "; ") // a rollout's reason begins with its counts
+		switch {
+		case p.Service != s.name:
+		case p.Code == fsm.CauseRollOut:
+			return quotedOutputRE.ReplaceAllString(p.Reason, "$1"), progressState{obstacle: withoutMeasures(obstacle)}
+		case p.Code == fsm.CauseStartService, p.Code == fsm.CauseRollBack:
+			return p.What + ": " + p.Reason, progressState{code: p.Code, obstacle: withoutMeasures(obstacle)}
 		}
 	}
 	for _, i := range s.cluster.Status.Impaired {
 		if i.Subject == s.name {
-			return i.Reason
+			return i.Reason, progressState{obstacle: i.What}
 		}
 	}
 	if len(s.rows) == 0 {
-		return s.name + " has no container yet; 'orchctl status' shows why"
+		return s.name + " has no container yet; 'orchctl status' shows why", progressState{trouble: api.StatePending}
 	}
-	return fmt.Sprintf("%s has %d of %d containers healthy", s.name, s.status.Healthy, max(s.status.Desired, s.status.Healthy))
+	return fmt.Sprintf("%s has %d of %d containers healthy", s.name, s.status.Healthy,
+		max(s.status.Desired, s.status.Healthy)), progressState{}
 }
 
+// isStarting reports whether a container starts as planned. Its reason then only says why it was placed, or which
+// ports its image has.
+func isStarting(row api.Row) bool {
+	return row.Node != "" && (row.State == api.StateStarting || row.State == api.StatePending) && !hasCause(row)
+}
+
+func hasCause(row api.Row) bool {
+	return row.Code != "" && row.Code != fsm.CauseOther && row.Code != fsm.CauseRequested
+}
+
+var countdownRE = regexp.MustCompile(`; next restart in \w+`)
+
 func describeRow(row api.Row) string {
-	where := ""
+	where, phase, reason := "", string(row.Phase), countdownRE.ReplaceAllString(row.Reason, "")
 	if row.Node != "" {
 		where = " on " + row.Node
 	}
-	return strings.TrimSuffix(fmt.Sprintf("%s/%d%s is %s: %s", row.Service, row.Number, where, row.Phase, row.Reason), ": ")
+	switch {
+	case isStarting(row) && row.Phase == fsm.Running:
+		phase, reason = "waiting for its first health check to pass", ""
+	case isStarting(row):
+		phase, reason = "starting", ""
+	case row.State == api.StateCrashing:
+		if phase = "crashing"; row.Phase == fsm.Running && !hasCause(row) { // the reason is that of its new start
+			reason = cmp.Or(row.LastRestart.Reason, reason)
+		}
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%s/%d%s is %s: %s", row.Service, row.Number, where, phase, reason), ": ")
 }

@@ -19,7 +19,9 @@ var displayNames = map[string]string{
 	"roll-out-failed":    "rollout-failed",
 	"scale-by-hand":      "scale-manual",
 	"silent":             "unresponsive",
-	"task-begun":         "task-started",
+	"task-begun":         "before-started",
+	"task-ended":         "before-ended",
+	"task-timed-out":     "before-timed-out",
 	"token-made":         "token-created",
 	"transfer-asked":     "transfer-requested",
 	// Keys of a plan's changes.

@@ -1,0 +1,86 @@
+package control
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+func TestProbeNamesARejectedHost(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, _ := strconv.Atoi(r.URL.Path[1:])
+		w.WriteHeader(status)
+	}))
+	defer server.Close()
+	p, addr := newProber(nil), server.Listener.Addr().String()
+	defer p.close()
+	for _, tt := range []struct {
+		path, host, want string
+		code             fsm.CauseCode
+	}{
+		{"/400", "", "returned 400 for Host " + addr, causeHostRejected},
+		{"/403", "", "returned 403 for Host " + addr, causeHostRejected},
+		{"/421", "private.test", "returned 421 for the Host in health.host", causeHostRejected},
+		{"/404", "", "returned 404", ""},
+	} {
+		s := fsm.Spec{Health: fsm.Health{Path: tt.path, Host: tt.host}}.WithDefaults()
+		u, ok := errors.AsType[*Unhealthy](p.probe(t.Context(), addr, s, time.Minute))
+		if !ok || u.Code != tt.code || !strings.HasSuffix(u.Reason, tt.want) {
+			t.Errorf("%s: result = %#v, want %q with code %q", tt.path, u, tt.want, tt.code)
+		}
+	}
+}
+
+func TestRejectedHostIsRecordedAtOnceAndOnlyOnce(t *testing.T) {
+	spec := fsm.Spec{Name: "web", Health: fsm.Health{StartTimeout: fsm.Duration(5 * time.Minute)}}.WithDefaults()
+	sv := fsm.Service{Name: "web", Spec: spec}
+	o := probeState{Probed: true, Responded: true, Code: causeHostRejected, Reason: "GET / returned 400 for Host a"}
+	plan := func(level int, row fsm.Container, age time.Duration) []Action {
+		rp := repairPlanner{v: &fsm.State{Level: level}, now: age.Milliseconds()}
+		rp.planRunning(row, sv, o, false)
+		return rp.plan
+	}
+	actions := plan(fsm.DeploymentLevel, fsm.Container{}, 0)
+	if len(actions) != 1 {
+		t.Fatalf("plan = %+v, want one action", actions)
+	}
+	set := actions[0].Command.(fsm.SetStatus)
+	if set.Code != "host-rejected" || !strings.Contains(set.Reason, "for Host a; set health.host") {
+		t.Errorf("command = %+v, want the code and the key", set)
+	}
+	recorded := fsm.Container{Code: set.Code, Reason: set.Reason}
+	if again := plan(fsm.DeploymentLevel, recorded, time.Minute); again != nil {
+		t.Errorf("plan after it was recorded = %+v, want none", again)
+	}
+	if older := plan(fsm.ProjectLevel, fsm.Container{}, 0); older != nil {
+		t.Errorf("plan at a level without codes = %+v, want none, or it would repeat forever", older)
+	}
+}
+
+func TestUnhealthyReasonIsNotThatOfThePlacement(t *testing.T) {
+	const unchecked = "it runs, but has not passed its health check"
+	for want, row := range map[string]fsm.Container{
+		"its node has not started it yet":         {Observed: fsm.Starting, Reason: "fixed at 2 containers"},
+		unchecked:                                 {Observed: fsm.Running, Reason: "stand-in for other containers"},
+		unchecked + "; the image exposes port 80": {Observed: fsm.Running, Reason: fsm.ReasonExposedPort + "80"},
+		"exit code 1":                             {Observed: fsm.Pending, Reason: "exit code 1", Failures: 1},
+		"refused":                                 {Observed: fsm.Running, Reason: "refused", Code: fsm.CauseSlowStart},
+	} {
+		if got := unhealthyReason(row); got != want {
+			t.Errorf("reason = %q, want %q", got, want)
+		}
+	}
+}
+
+func TestFixedCountDoesNotMentionRequests(t *testing.T) {
+	sv := fsm.Service{Spec: fsm.Spec{Scale: fsm.Scale{Min: 2, Max: 2}}.WithDefaults()}
+	if d := decideReplicas(sv, 1e6); d.Desired != 2 || d.Reason != "fixed at 2 containers" {
+		t.Errorf("decision = %+v, want a fixed count of 2", d)
+	}
+}

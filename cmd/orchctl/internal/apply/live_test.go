@@ -1,0 +1,28 @@
+package apply
+
+import (
+	"strings"
+	"testing"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+func TestLiveAddresses(t *testing.T) {
+	nodes := []api.NodeInfo{{Addr: "10.0.0.1", Status: fsm.NodeDead},
+		{Addr: "10.0.0.2", ProxyAddr: ":8080", Status: fsm.NodeAlive}}
+	certificates := []api.CertificateInfo{{Names: []string{"*.shop.test"}, State: "valid"},
+		{Names: []string{"new.test"}, State: "ordered"}}
+	root := []string{"/"}
+	for want, s := range map[string]api.ServiceStatus{
+		"https://a.shop.test http://new.test": {Hosts: []string{"a.shop.test", "new.test"}, Routes: root},
+		"http://10.0.0.2:8080/api":            {Routes: []string{"/api"}},
+		"port 5432 of every node":             {Inside: true, Ports: []fsm.PublishedPort{{Public: 5432}}},
+		"db:5432, inside the cluster":         {Name: "db", Inside: true, Routes: root, ContainerPort: 5432},
+		"":                                    {Inside: true},
+	} {
+		if got := strings.Join(liveAddresses(s, nodes, certificates), " "); got != want {
+			t.Errorf("addresses = %q, want %q", got, want)
+		}
+	}
+}
