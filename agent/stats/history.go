@@ -72,13 +72,15 @@ func (r *Recorder) eachSample(name string, q Query, files *Files, visit func(tim
 }
 
 // takeUnsaved returns the minutes that it has not returned before, by service. It includes the
-// unfinished minute only if final is set.
+// unfinished minute and second only if final is set.
 func (r *Recorder) takeUnsaved(final bool) map[string][]timedSample {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sampleIfDue()
 	end := r.end / 60 * 60
 	if final {
+		r.end++ // the requests of the unfinished second would be lost
+		r.record(r.read(), 1)
 		end += 60
 	}
 	out := map[string][]timedSample{}

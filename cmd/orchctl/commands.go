@@ -41,7 +41,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		return cmd
 	}
 
-	addGroup("Everyday commands", apply.Command(s), services.List(), services.Describe(&a.connector),
+	addGroup("Everyday commands", apply.Command(s), services.List(), services.Env(), services.Describe(&a.connector),
 		containers.Logs(), containers.Exec(), services.History(), services.Rollback(), projects.Preview(),
 		a.statusCommand())
 	addGroup("Services and projects", services.Service(), services.Get(), services.Scale(), services.Restart(),

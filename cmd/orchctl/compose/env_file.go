@@ -113,6 +113,30 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 	return specfile.Error{{File: f.Name, Line: line, Text: text}}
 }
 
+// ParseEnvFile returns the variables of a file in the format of .env. A value can refer to those above it, but
+// not to the caller's environment. A reference to any other is an error, because it is often a $ in a password.
+func ParseEnvFile(f File) (map[string]string, error) {
+	values, faults := types.Mapping{}, specfile.Error(nil)
+	lines := strings.Split(string(normalizeText(f.Content)), "\n")
+	lookup := func(name string) (string, bool) {
+		value, isSet := values[name]
+		if !isSet {
+			line := 1 + slices.IndexFunc(lines, func(l string) bool {
+				return strings.TrimSpace(l) == name || strings.Contains(l, "$"+name) || strings.Contains(l, "${"+name)
+			})
+			faults = append(faults, specfile.Fault{File: f.Name, Line: line,
+				Text: "expected NAME=VALUE; put a value with $ in single quotes, unless it means a variable above"})
+		}
+		return value, true
+	}
+	if invalid := parseEnvFile(f, "", values, lookup); invalid != nil {
+		return nil, invalid
+	} else if faults != nil {
+		return nil, faults
+	}
+	return values, nil
+}
+
 // parseRawEnvFile reads NAME=VALUE lines as 'docker run --env-file' does, without quotes or variables.
 func parseRawEnvFile(lines []string, values types.Mapping, lookup dotenv.LookupFn) {
 	for _, line := range lines {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
@@ -32,7 +33,7 @@ const AllArgs = 1 << 30
 // Rule says how a command uses the chosen project. The zero value is that of a list that takes no names.
 type Rule struct {
 	Kind Kind
-	// Args is how many leading arguments are names, and Flag is a flag whose value is one.
+	// Args is how many leading arguments are names, and Flag is a flag whose value is one, or a list.
 	Args int
 	Flag string
 	// NextArg has the values that completion offers after the name of a service.
@@ -126,7 +127,11 @@ func (k Kind) namesInCluster(ctx context.Context, c *api.Client) (names []string
 // needsProject reports whether a command that was given no project's name has to look for one. A
 // list does not: the node filters it for a scoped user.
 func (r Rule) needsProject(cmd *cobra.Command, args []string, clusterNames bool) bool {
-	return r.Whole && len(args) == 0 || !clusterNames && (r.Args > 0 && len(args) > 0 || cmd.Flags().Changed(r.Flag))
+	return r.Whole && !r.getsNames(cmd, args) || !clusterNames && r.getsNames(cmd, args)
+}
+
+func (r Rule) getsNames(cmd *cobra.Command, args []string) bool {
+	return r.Args > 0 && len(args) > 0 || cmd.Flags().Changed(r.Flag)
 }
 
 // translateNames returns the arguments with the cluster's names, and translates the rule's flag.
@@ -158,9 +163,17 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 		}
 	}
 	if flag := cmd.Flags().Lookup(rule.Flag); flag != nil && flag.Value.String() != "" {
-		flag.Value.Set(translate(flag.Value.String())) // a string flag accepts every value
+		if list, isList := flag.Value.(pflag.SliceValue); isList {
+			var names []string
+			for _, name := range list.GetSlice() {
+				names = append(names, translate(name))
+			}
+			list.Replace(names) // a list of strings accepts every value
+		} else {
+			flag.Value.Set(translate(flag.Value.String())) // a string flag accepts every value
+		}
 	}
-	if rule.Whole && len(args) == 0 {
+	if rule.Whole && !rule.getsNames(cmd, args) {
 		inside, err = true, cli.WithUsage(cmd, a.Project.Require())
 	}
 	if err == nil && inside && rule.Changes && !quiet {

@@ -1,0 +1,240 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/apply"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
+)
+
+// Env returns 'orchctl env'.
+func (a Commands) Env() *cobra.Command {
+	return cli.ParentCommand("env", "Set, remove and list variables, without a file or a build",
+		a.envSet(), a.envUnset(), a.envList())
+}
+
+func (a Commands) envSet() *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use: "set [KEY=VALUE | KEY]… [--from FILE]", Short: "Set variables with a rolling update",
+		Long: `Set variables in a service's containers, with a rolling update on the images that run.
+
+The values are stored encrypted, and no command shows them. They win over the file, and stay
+through every apply and rollback until 'orchctl env unset'. No before command and no one-time
+service runs. If the update fails, the earlier values return.
+
+KEY without a value reads it from a prompt or from stdin, which keeps it out of the shell's history.`,
+		Example: `  orchctl env set LOG_LEVEL=debug --service web
+  orchctl env set STRIPE_KEY --service web,worker
+  orchctl env set --from prod.env --all`,
+	}
+	cmd.Flags().StringVar(&file, "from", "", "Read variables from a `FILE` in the format of .env (- for stdin)")
+	return a.bindEnvChange(cmd, func(args []string, req *api.EnvRequest) (err error) {
+		req.Set, err = readVariables(cmd, a.Stderr, args, file)
+		return err
+	})
+}
+
+func (a Commands) envUnset() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "unset KEY…", Short: "Remove variables that 'env set' has set", Args: cobra.MinimumNArgs(1),
+		Long: `Remove variables that 'orchctl env set' has set, with a rolling update. If the file sets such a
+variable too, its value applies again.`,
+		Example: "  orchctl env unset LOG_LEVEL --service web",
+	}
+	return a.bindEnvChange(cmd, func(args []string, req *api.EnvRequest) error {
+		req.Unset = args
+		return nil
+	})
+}
+
+// envChange is one run of 'env set' or 'env unset'.
+type envChange struct {
+	invocation
+	cmd               *cobra.Command
+	request           api.EnvRequest
+	all               bool
+	wait, lockTimeout time.Duration
+}
+
+// bindEnvChange completes a command whose variables fill adds to the request.
+func (a Commands) bindEnvChange(cmd *cobra.Command, fill func([]string, *api.EnvRequest) error) *cobra.Command {
+	e := &envChange{cmd: cmd}
+	f := cmd.Flags()
+	f.StringSliceVar(&e.request.Services, "service", nil, "Services to change, unless the project has only one")
+	f.BoolVar(&e.all, "all", false, "Change all services of the project")
+	f.StringVar(&e.request.Why, "why", "", "Reason to record in the history")
+	cmd.MarkFlagsMutuallyExclusive("service", "all")
+	await.AddFlag(cmd, &e.wait, projectRestartWait, "all containers have been replaced")
+	apply.AddLockFlag(cmd, &e.lockTimeout)
+	rule := selection.Rule{Flag: "service", Changes: true, Whole: true}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+		e.invocation = a
+		stages, err := a.StagesOf(cmd, e.request.Services, "")
+		services := slices.Concat(stages...)
+		if err == nil && len(e.request.Services) == 0 && !e.all && len(services) > 1 {
+			err = fmt.Errorf("project %s has the services %s: choose with --service NAME, or pass --all",
+				a.Project.Name, strings.Join(services, ", "))
+		}
+		if e.request.Services = services; err == nil {
+			err = fill(args, &e.request)
+		}
+		if err != nil {
+			return err
+		}
+		return a.WithClient(cmd, e.run)
+	})
+}
+
+// run holds the locks until the rollouts end, so that an apply does not replace the revisions meanwhile.
+func (e *envChange) run(ctx context.Context, c *api.Client) (err error) {
+	cluster, err := c.Overview(ctx)
+	if err != nil {
+		return err
+	}
+	projects := map[string]bool{}
+	for _, name := range e.request.Services {
+		if s, exists := cluster.Services[name]; exists {
+			projects[s.Project] = true
+		}
+	}
+	names := slices.Sorted(maps.Keys(projects))
+	if len(names) > 1 {
+		return errors.New("--service: these services are in several projects: run one command for each")
+	} else if len(names) == 1 && names[0] != "" {
+		_, unlock, lockErr := apply.Lock(e.cmd, e.Session, c, names[0], e.lockTimeout)
+		defer func() { err = unlock(err) }()
+		if lockErr != nil {
+			return lockErr
+		}
+	}
+	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
+	defer cancel()
+	changes, err := c.ChangeEnv(ctx, e.request)
+	if err != nil {
+		return err
+	}
+	rollouts, err := e.report(changes)
+	if err != nil || e.wait == 0 {
+		return err
+	}
+	if err = await.Revisions(e.cmd.Context(), e.Session, c, rollouts, e.wait); err != nil {
+		return errors.Join(err, e.valuesAfterFailure(c, changes))
+	}
+	return nil
+}
+
+// report prints the result of the request, and returns the rollouts to wait for.
+func (e *envChange) report(changes []api.EnvChange) (rollouts []*await.Rollout, err error) {
+	var services []string
+	unchanged := true
+	for _, change := range changes {
+		services, unchanged = append(services, change.Service), unchanged && !change.Changed
+		if names := strings.Join(change.InFile, ", "); names != "" && e.request.Set != nil {
+			fmt.Fprintf(e.Stderr, "note: service %s: this overrides the file's %s\n", change.Service, names)
+		} else if names != "" {
+			fmt.Fprintf(e.Stderr, "note: service %s: the file still sets %s\n", change.Service, names)
+		}
+		if !change.NextStart {
+			rollouts = append(rollouts,
+				&await.Rollout{Service: change.Service, Revision: change.Revision, Earlier: !change.Changed})
+		} else if change.Changed {
+			fmt.Fprintf(e.Stderr, "note: service %s gets the change when it next starts\n", change.Service)
+		}
+	}
+	names, state := slices.Sorted(maps.Keys(e.request.Set)), "set"
+	if e.request.Set == nil {
+		names, state = e.request.Unset, "unset"
+	}
+	advice := ""
+	if !unchanged && len(rollouts) > 0 {
+		advice = historyAdvice(rollouts[0].Service, e.wait)
+	}
+	return rollouts, e.PrintState(unchanged, map[string]any{"services": changes}, "%s %s in %s%s",
+		strings.Join(names, ", "), state, strings.Join(services, ", "), advice)
+}
+
+// valuesAfterFailure says which values the services have after a failed wait, as far as the node can tell.
+func (e *envChange) valuesAfterFailure(c *api.Client, changes []api.EnvChange) error {
+	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
+	defer cancel()
+	var returned, kept, lines []string
+	for _, change := range changes {
+		switch history, err := c.History(ctx, change.Service); {
+		case err != nil || len(history) == 0 || !change.Changed:
+		case history[0].Revision == change.Revision:
+			kept = append(kept, change.Service)
+		case history[0].Revision == change.Revision+1 && history[0].From != 0 && len(history[0].Changes) > 0:
+			returned = append(returned, change.Service)
+		}
+	}
+	if len(returned) > 0 {
+		lines = append(lines, "the earlier values return in "+strings.Join(returned, ", "))
+	}
+	if len(kept) > 0 {
+		lines = append(lines, "the new values stay in "+strings.Join(kept, ", "))
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(lines, "; "))
+}
+
+func (a Commands) envList() *cobra.Command {
+	var services []string
+	cmd := &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the variables that 'env set' has set, without their values",
+		Args: cobra.NoArgs,
+	}
+	cmd.Flags().StringSliceVar(&services, "service", nil, "List only those of these services")
+	return selection.Bind(cmd, a.Session, selection.Rule{Flag: "service"}, func(a invocation, _ []string) error {
+		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			list, err := c.Env(ctx)
+			for _, name := range services {
+				if err == nil {
+					_, err = c.History(ctx, name) // so that a misspelled name is no empty list
+				}
+			}
+			if err != nil {
+				return err
+			}
+			list = slices.DeleteFunc(list, func(v api.EnvVariable) bool {
+				return a.Project.HidesService(v.Service) || len(services) > 0 && !slices.Contains(services, v.Service)
+			})
+			return a.Print(list, func(w io.Writer) { printVariables(w, list) })
+		})
+	})
+}
+
+// printVariables prints one line for the services that got a variable from the same command.
+func printVariables(w io.Writer, list []api.EnvVariable) {
+	if len(list) == 0 {
+		fmt.Fprintln(w, "no variable was set with 'orchctl env set'; 'orchctl describe SERVICE' lists those of the file")
+		return
+	}
+	var lines []api.EnvVariable
+	for _, v := range list {
+		i := slices.IndexFunc(lines, func(l api.EnvVariable) bool { return l.Name == v.Name && l.At.Equal(v.At) })
+		if i >= 0 {
+			lines[i].Service += ", " + v.Service
+		} else {
+			lines = append(lines, v)
+		}
+	}
+	fmt.Fprintln(w, "NAME\tSERVICES\tSET BY\tSET AT")
+	for _, v := range lines {
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, v.Service, cli.OrDash(v.By), cli.FormatTime(v.At))
+	}
+}
