@@ -27,6 +27,8 @@ const (
 	CauseDependency  CauseCode = "dependency"  // the container waits for depends_on
 	CauseBackOff     CauseCode = "back-off"    // only from TextOfState; a row has RetryAt
 	CauseFallback    CauseCode = "fallback"    // the check that failed is health.fallback
+	// CauseHostRejected marks a health check that gets what applications respond to an unknown Host.
+	CauseHostRejected CauseCode = "host-rejected"
 
 	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
 	CauseTooFewRequests  CauseCode = "too-few-requests" // a rollout succeeded without a verdict on its responses

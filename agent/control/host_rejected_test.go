@@ -24,9 +24,9 @@ func TestProbeNamesARejectedHost(t *testing.T) {
 		path, host, want string
 		code             fsm.CauseCode
 	}{
-		{"/400", "", "returned 400 for Host " + addr, causeHostRejected},
-		{"/403", "", "returned 403 for Host " + addr, causeHostRejected},
-		{"/421", "private.test", "returned 421 for the Host in health.host", causeHostRejected},
+		{"/400", "", "returned 400 for Host " + addr, fsm.CauseHostRejected},
+		{"/403", "", "returned 403 for Host " + addr, fsm.CauseHostRejected},
+		{"/421", "private.test", "returned 421 for the Host in health.host", fsm.CauseHostRejected},
 		{"/404", "", "returned 404", ""},
 	} {
 		s := fsm.Spec{Health: fsm.Health{Path: tt.path, Host: tt.host}}.WithDefaults()
@@ -40,7 +40,7 @@ func TestProbeNamesARejectedHost(t *testing.T) {
 func TestRejectedHostIsRecordedAtOnceAndOnlyOnce(t *testing.T) {
 	spec := fsm.Spec{Name: "web", Health: fsm.Health{StartTimeout: fsm.Duration(5 * time.Minute)}}.WithDefaults()
 	sv := fsm.Service{Name: "web", Spec: spec}
-	o := probeState{Probed: true, Responded: true, Code: causeHostRejected, Reason: "GET / returned 400 for Host a"}
+	o := probeState{Probed: true, Responded: true, Code: fsm.CauseHostRejected, Reason: "GET / returned 400 for Host a"}
 	plan := func(level int, row fsm.Container, age time.Duration) []Action {
 		rp := repairPlanner{v: &fsm.State{Level: level}, now: age.Milliseconds()}
 		rp.planRunning(row, sv, o, false)

@@ -144,7 +144,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
 	case rejectsHost(row, sv, o, rp.now) && rp.v.AtLevel() >= fsm.DeploymentLevel: // no code is stored below it
-		rp.setStatus(row, false, causeHostRejected, startFailureReason(row, sv.SpecOf(row), o))
+		rp.setStatus(row, false, fsm.CauseHostRejected, startFailureReason(row, sv.SpecOf(row), o))
 		return
 	case isSlowToStart(row, sv, o, rp.now):
 		rp.setStatus(row, false, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
@@ -187,12 +187,12 @@ const slowStartAfter = 30 * time.Second
 func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	age, limit := time.Duration(now-row.Since)*time.Millisecond, startTimeout(sv, row)
 	return failsFirstChecks(row, sv, o, now) && limit > crashLoopLimit && age >= slowStartAfter &&
-		row.Cause().Code != fsm.CauseSlowStart && row.Code != causeHostRejected
+		row.Cause().Code != fsm.CauseSlowStart && row.Code != fsm.CauseHostRejected
 }
 
 // rejectsHost is like isSlowToStart for a failure that waiting is unlikely to fix, and so is shown at once.
 func rejectsHost(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	return o.Code == causeHostRejected && row.Code != causeHostRejected && failsFirstChecks(row, sv, o, now)
+	return o.Code == fsm.CauseHostRejected && row.Code != fsm.CauseHostRejected && failsFirstChecks(row, sv, o, now)
 }
 
 // failsFirstChecks reports whether a row has been checked, has never passed, and still has time to.
@@ -211,7 +211,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 		check = "gRPC health check"
 	case fsm.HealthHTTP:
 		check = "GET " + withoutQuery(s.Health.Path)
-		if o.Code == causeHostRejected {
+		if o.Code == fsm.CauseHostRejected {
 			return o.Reason + "; set health.host to a name that the application accepts"
 		}
 		if o.Responded {

@@ -17,9 +17,6 @@ import (
 // maxHealthBody is how many bytes of a response are read so that its connection can be reused.
 const maxHealthBody = 4 << 10
 
-// causeHostRejected marks a response that applications give to an unknown Host. orchctl decides by this value.
-const causeHostRejected fsm.CauseCode = "host-rejected"
-
 // Unhealthy is a failed health check. Reason is short enough for a table column.
 type Unhealthy struct {
 	Reason string
@@ -132,7 +129,7 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		if s.Health.Host != "" { // every role may read a reason, but not a spec
 			host = "the Host in health.host"
 		}
-		return &Unhealthy{Code: causeHostRejected, responded: true,
+		return &Unhealthy{Code: fsm.CauseHostRejected, responded: true,
 			Reason: fmt.Sprintf("GET %s returned %d for %s", withoutQuery(s.Health.Path), resp.StatusCode, host)}
 	}
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {

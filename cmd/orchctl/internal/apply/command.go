@@ -112,7 +112,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.share, "share", false,
 		"Allow a second writer on a volume, and another project's host or volume even if either project is isolated")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
-	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their mounted directories have data")
+	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their directories or Docker volumes have data")
 	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")
 	return cmd
 }

@@ -21,9 +21,6 @@ const (
 	crashLogInterval = 2 * time.Second
 )
 
-// causeHostRejected is the code that package control gives to a health check that gets 400, 403 or 421.
-const causeHostRejected fsm.CauseCode = "host-rejected"
-
 // failureCause is what a Rollout knows and has shown of why it fails.
 type failureCause struct {
 	started    bool    // a container of the revision was seen, so its before command has succeeded
@@ -51,7 +48,7 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 		if w.cause.started = true; row.State == api.StateCrashing {
 			w.cause.crashed = row
 		}
-		if row.Code == causeHostRejected && !w.cause.hostShown {
+		if row.Code == fsm.CauseHostRejected && !w.cause.hostShown {
 			w.cause.hostShown = true
 			spec, _ := c.Spec(ctx, w.Service, r.Revision)
 			showHostAdvice(session, row, spec.Health.Host, s.status.Hosts)

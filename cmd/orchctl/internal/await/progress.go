@@ -108,7 +108,7 @@ func (p *Progress) update(lines []progressLine) {
 		// A crash loop returns to the states that it has had, so each is printed only the first time.
 		key := progressLine{subject: l.subject, state: l.state}
 		tooSoon := min(elapsed, time.Since(p.loggedAt[l.subject])) < progressInterval
-		if !p.logged[key] && !tooSoon && l.state.code != causeHostRejected { // showHostAdvice prints that one
+		if !p.logged[key] && !tooSoon && l.state.code != fsm.CauseHostRejected { // showHostAdvice prints that one
 			fmt.Fprintf(p.out, "%s: %s\n", l.subject, cli.OneLine(l.text))
 			p.logged[key], p.loggedAt[l.subject], p.quietAt = true, time.Now(), time.Now()
 		}
