@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
@@ -27,7 +28,7 @@ func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, er
 			},
 			func(list []api.DeploymentInfo) (string, error) {
 				if len(list) > 0 && list[0].DataAdvice != "" {
-					err = fmt.Errorf("%w\n%s", err, list[0].DataAdvice)
+					err = fmt.Errorf("%w\n%s", err, strings.ReplaceAll(list[0].DataAdvice, "; ", ";\n"))
 				}
 				return "", nil
 			})

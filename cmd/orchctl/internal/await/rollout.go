@@ -21,7 +21,10 @@ type Rollout struct {
 	// Earlier is set if an earlier command has created the revision.
 	Earlier bool
 	// Revived is set for a service that was being deleted. It may be kept without a new revision.
-	Revived  bool
+	Revived bool
+	// Temporary is set for a service that is removed afterwards, so that no command can be suggested for it.
+	Temporary bool
+
 	history  []api.RevisionInfo // newest first; nil if the service is gone
 	rolling  bool               // it was seen in progress
 	finished bool
@@ -108,7 +111,7 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	case r.Blocked:
 		return "", fmt.Errorf("revision %d is %s", r.Revision, r.Waiting)
 	case r.RunFailed:
-		return "", fmt.Errorf("%s; see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[2]s'", r.Reason, w.Service)
+		return "", w.failure(r.Reason, "see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'")
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true
 		pending, w.state = s.rolloutProgress(r)
@@ -117,7 +120,15 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 		return "", nil // the plan has said that nothing changes
 	}
 	w.finished = r.Outcome == fsm.Good && !r.Completed
-	return "", reportOutcome(session, w.Service, r)
+	return "", w.reportOutcome(session, r)
+}
+
+// failure returns an error with a line of advice, in which %s is the service.
+func (w *Rollout) failure(reason, advice string) error {
+	if w.Temporary {
+		return errors.New(reason)
+	}
+	return fmt.Errorf("%s\n%s", reason, fmt.Sprintf(advice, w.Service))
 }
 
 // recovers reports whether a failed revision has become healthy since, so that the leader is about to
@@ -130,8 +141,8 @@ func (w *Rollout) recovers(s watchedService) bool {
 }
 
 // reportOutcome prints how a rollout has ended, or returns why it has not succeeded.
-func reportOutcome(session *cli.Session, service string, r api.RevisionInfo) error {
-	out := session.Stdout
+func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error {
+	out, service := session.Stdout, w.Service
 	if session.Output == "json" {
 		out = io.Discard
 	}
@@ -142,7 +153,11 @@ func reportOutcome(session *cli.Session, service string, r api.RevisionInfo) err
 		if r.Outcome == fsm.Replaced {
 			outcome = "was replaced"
 		}
-		return fmt.Errorf("revision %d %s: %s; run 'orchctl history %s' to see the current revision", r.Revision, outcome, r.Reason, service)
+		advice := "run 'orchctl history %s' to see the current revision"
+		if next := w.history[0]; next.Revision == r.Revision+1 && next.From != 0 {
+			advice = fmt.Sprintf("it is rolled back to revision %d; see 'orchctl history %%s'", next.From)
+		}
+		return w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, outcome, r.Reason), advice)
 	case r.Completed:
 		fmt.Fprintf(out, "service %s: revision %d has completed\n", service, r.Revision)
 	default:

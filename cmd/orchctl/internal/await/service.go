@@ -51,6 +51,10 @@ func (s watchedService) rolloutProgress(r api.RevisionInfo) (string, progressSta
 		return r.Waiting, progressState{code: fsm.CauseDependency, obstacle: r.Waiting}
 	}
 	text, state := s.progressWithState()
+	isPending := func(row api.Row) bool { return !row.Status || !runsRevision(row, r) }
+	if state == (progressState{}) && len(s.rows) >= max(1, s.status.Desired) && !slices.ContainsFunc(s.rows, isPending) {
+		text = "its new containers are healthy, and must stay so for rollout.steady"
+	}
 	for _, row := range s.rows {
 		// The last container is followed by the end of the rollout, which has a line of its own.
 		if row.Status && runsRevision(row, r) && state == (progressState{updated: state.updated}) {
@@ -80,7 +84,7 @@ func (s watchedService) progressWithState() (string, progressState) {
 		return describeRow(row), progressState{trouble: row.State, code: row.Code}
 	}
 	for _, p := range s.cluster.Status.Pending {
-		_, obstacle, _ := strings.Cut(p.Reason, "; ") // a rollout's reason begins with its counts
+		obstacle := countsRE.ReplaceAllString(p.Reason, "")
 		switch {
 		case p.Service != s.name:
 		case p.Code == fsm.CauseRollOut:
@@ -111,7 +115,12 @@ func hasCause(row api.Row) bool {
 	return row.Code != "" && row.Code != fsm.CauseOther && row.Code != fsm.CauseRequested
 }
 
-var countdownRE = regexp.MustCompile(`; next restart in \w+`)
+// These remove the parts of a reason whose change is worth no line: the counts with which that of a rollout begins,
+// and a countdown.
+var (
+	countsRE    = regexp.MustCompile(`^[^;]*(; )?`)
+	countdownRE = regexp.MustCompile(`; next restart in \w+`)
+)
 
 func describeRow(row api.Row) string {
 	where, phase, reason := "", string(row.Phase), countdownRE.ReplaceAllString(row.Reason, "")
