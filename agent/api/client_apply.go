@@ -29,6 +29,9 @@ type ApplyOptions struct {
 	KeepImage bool
 	// NoBuild keeps the running image even if it has another name than the one that a user has rolled back.
 	NoBuild bool
+	// ImageKey is a built image of the cluster, to run in place of what the spec's image name means now. An apply
+	// gives it that name. An older node ignores it.
+	ImageKey string
 	// Share allows the use of another project's host or volume if either project is isolated.
 	Share bool
 	// OwnVolumes lists, separated by commas, the volumes that must not belong to another project.
@@ -50,11 +53,10 @@ func (o ApplyOptions) query() url.Values {
 	if o.OwnVolumes != "" {
 		v["own_volume"] = strings.Split(o.OwnVolumes, ",")
 	}
-	if o.Digest != "" {
-		v.Set("digest", o.Digest)
-	}
-	if o.Why != "" {
-		v.Set("why", o.Why)
+	for name, value := range map[string]string{"digest": o.Digest, "why": o.Why, "image_key": o.ImageKey} {
+		if value != "" {
+			v.Set(name, value)
+		}
 	}
 	return v
 }

@@ -144,12 +144,15 @@ type RevisionProgress struct {
 	Completed bool `json:"completed,omitempty"`
 	// RunFailed is set if the service runs once and has failed.
 	RunFailed bool `json:"run_failed,omitempty"`
+	// BeforeFailed is set if the service's latest before command has failed it, even if it is rolled back since.
+	BeforeFailed bool `json:"before_failed,omitempty"`
 	// Waiting says which dependencies it waits for. Blocked is set if the user has to act.
 	Waiting string `json:"waiting,omitempty"`
 	Blocked bool   `json:"blocked,omitempty"`
 }
 
 func progressOf(v *fsm.State, sv fsm.Service, r fsm.Revision) (p RevisionProgress) {
+	p.BeforeFailed = r.Outcome == fsm.Failed && sv.Task.Build == r.TaskID() && sv.Task.Failed()
 	if r.Number == sv.Newest().Number {
 		p.Completed = sv.Completed()
 		p.RunFailed = sv.Spec.RunOnce && r.Outcome == fsm.Failed && !p.Completed

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,9 +14,6 @@ import (
 // promotionRoutes let one project deploy the images that another runs.
 var promotionRoutes = []route{
 	{"GET /v1/projects/{name}/images", withHistory((*Server).runningImages), deploy, projectInPath, read("apply")},
-	{"POST /v1/images/{key}/plan", withImage((*Server).planWithImage), deploy, checkedByHandler, read("apply", "name")},
-	{"POST /v1/images/{key}/names", withImage(withBody((*Server).nameImage)),
-		deploy, checkedByHandler, action("apply --images-from", "name", "project")},
 }
 
 // RunningImages are the images of some services of a project.
@@ -86,54 +82,28 @@ func imagesCommit(history fsm.ProjectHistory, services []fsm.Service) string {
 	return ""
 }
 
-// withImage refuses a key unless it is that of a built image in the caller's view, which for a scoped user
-// has only the images of their projects.
-func withImage(next routeHandler) routeHandler {
-	return func(s *Server, w http.ResponseWriter, r *http.Request) {
-		key := r.PathValue("key")
-		if _, ok := s.view().Image(key); !ok || strings.HasPrefix(key, "sha256:") {
-			writeError(w, fmt.Errorf("%w: %.80q is not the key of a built image", ErrBadRequest, key))
-			return
-		}
-		next(s, w, r)
+// imageOfKey resolves ApplyOptions.ImageKey. A scoped user's view has only the images of their projects.
+func (s *Server) imageOfKey(key string) (ResolvedImage, error) {
+	if _, ok := s.view().Image(key); !ok || strings.HasPrefix(key, "sha256:") {
+		return ResolvedImage{}, fmt.Errorf("%w: image_key=%.80q: expected the key of a built image", ErrBadRequest, key)
 	}
+	return ResolvedImage{Image: fsm.Image{Fingerprint: key}}, nil
 }
 
-// promotedImage resolves any name to one image.
-type promotedImage struct {
-	ImageResolver
-	key string
-}
-
-// Image counts the image as newly built, because naming it ends the hold of a rollback.
-func (p promotedImage) Image(context.Context, fsm.Spec, string) (ResolvedImage, error) {
-	return ResolvedImage{Image: fsm.Image{Fingerprint: p.key}, BuiltAt: math.MaxInt64}, nil
-}
-
-func (s *Server) planWithImage(w http.ResponseWriter, r *http.Request) {
-	server := *s
-	server.backend.ImageResolver = promotedImage{key: r.PathValue("key")}
-	server.plan(w, r)
-}
-
-func (s *Server) nameImage(w http.ResponseWriter, r *http.Request, n fsm.ProjectImageName) {
-	key := r.PathValue("key")
-	s.proposeAndReply(w, r, fsm.KeepImage{Key: key, Name: n.Name, Project: n.Project, By: s.callerName(r)})
+// nameImage gives the image of ApplyOptions.ImageKey the name that spec has for it, as a push would.
+func (s *Server) nameImage(r *http.Request, spec fsm.Spec) error {
+	c := fsm.KeepImage{Key: r.URL.Query().Get("image_key"), Name: spec.Image, By: s.callerName(r)}
+	if c.Key == "" {
+		return nil
+	}
+	if s.view().IsIsolated(spec.Project) {
+		c.Project = spec.Project
+	}
+	return s.commitCommand(r.Context(), true, c)
 }
 
 // RunningImages returns the images of a project's services. It fails unless their updates have succeeded.
 func (c *Client) RunningImages(ctx context.Context, project string, services []string) (r RunningImages, err error) {
 	err = c.call(ctx, http.MethodGet, projectPath(project)+"/images?"+url.Values{"service": services}.Encode(), nil, &r)
 	return r, err
-}
-
-// PlanWithImage returns what Plan would return once NameImage has given the spec's image name to the key.
-func (c *Client) PlanWithImage(ctx context.Context, key string, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
-	_, err = c.sendSpec(ctx, "/v1/images/"+url.PathEscape(key)+"/plan", s, o, &p)
-	return p, err
-}
-
-// NameImage gives a name to an image that the cluster has, as a push of it would.
-func (c *Client) NameImage(ctx context.Context, key string, name fsm.ProjectImageName) error {
-	return c.call(ctx, http.MethodPost, "/v1/images/"+url.PathEscape(key)+"/names", name, nil)
 }

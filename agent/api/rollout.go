@@ -125,7 +125,10 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	}
 	c := s.putCommand(r, spec, image.Image, uint64(base))
 	c.Deployment, err = s.deploymentOf(r)
-	if err = cmp.Or(err, checkSize(c)); err != nil {
+	if err = cmp.Or(err, checkSize(c)); err == nil {
+		err = s.nameImage(r, spec)
+	}
+	if err != nil {
 		writeError(w, err)
 		return
 	}
@@ -136,6 +139,9 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 // In place of an image that a user has rolled back, it returns the running one, and names that in spec.
 func (s *Server) resolveImage(r *http.Request, spec *fsm.Spec) (ResolvedImage, error) {
 	query := r.URL.Query()
+	if key := query.Get("image_key"); key != "" {
+		return s.imageOfKey(key)
+	}
 	sv, _ := s.view().Service(spec.Name)
 	if query.Get("keep_image") == "1" && !sv.Removing && hasImage(sv, spec.Image) {
 		return ResolvedImage{}, nil

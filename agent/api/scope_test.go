@@ -60,10 +60,11 @@ var openToScopedUsers = []string{
 	"GET /v1/volumes/{key}/export", "GET /v1/volumes/{key}/files", "POST /v1/volumes/{key}/import",
 	"POST /v1/volumes/{key}/move", "DELETE /v1/volumes/{key}/restore", "POST /v1/volumes/{key}/restore",
 	"GET /v1/volumes/{key}/verify", "POST /v1/volumes/{key}/verify",
-	"GET /v1/projects/{name}/images", "POST /v1/images/{key}/plan", "POST /v1/images/{key}/names",
+	"GET /v1/projects/{name}/images",
 	"GET /v1/projects/{name}/deployments", "POST /v1/projects/{name}/checkpoints",
 	"GET /v1/projects/{name}/checkpoints/{id}", "POST /v1/projects/{name}/rollback",
 	"POST /v1/projects/{name}/data-rollback", "GET /v1/requests", "GET /v1/stats/period",
+	"GET /v1/env", "POST /v1/env",
 }
 
 func TestNoRouteLeaksAnotherProject(t *testing.T) {
@@ -114,6 +115,8 @@ func TestLeaderChecksTheScopeOfForwardedCommands(t *testing.T) {
 		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "staging-db", From: fsm.RestoreSource{Key: "prod-db"}}}, By: "ci"}, false},
 		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "prod-new", From: fsm.RestoreSource{Key: "staging-db"}}}, By: "ci"}, false},
 		{fsm.KeepImage{Name: "app", Project: "staging", By: "ci"}, true},
+		{fsm.SetEnv{Services: []fsm.ServiceEnv{{Service: "staging-db"}}, By: "ci"}, true},
+		{fsm.SetEnv{Services: []fsm.ServiceEnv{{Service: "staging-db"}, {Service: "prod-db"}}, By: "ci"}, false},
 		{fsm.BeginCheckpoint{Project: "staging", By: "ci"}, true},
 		{fsm.BeginCheckpoint{Project: "prod", By: "ci"}, false},
 		{fsm.RollBackProject{Project: "staging", To: 1, By: "ci"}, true},

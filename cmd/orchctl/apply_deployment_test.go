@@ -236,5 +236,5 @@ func TestFailedWaitSaysThatThereIsNoCheckpoint(t *testing.T) {
 	c.endRollouts(fsm.Failed, "web")
 	out, err := result()
 	wantText(t, out, "without a checkpoint: it was not copied within --checkpoint-timeout 1ms")
-	wantError(t, err, "revision 2 failed", "the data were not rolled back;\nthere is no checkpoint from before")
+	wantError(t, err, "revision 2 failed", "the data were not rolled back; there is no checkpoint from before")
 }

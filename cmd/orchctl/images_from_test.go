@@ -109,7 +109,7 @@ func TestImagesFromDeploysWhatTheSourceRuns(t *testing.T) {
 
 	s.release("c0ffee2", "1:bbb")
 	before := s.View().Applied
-	if wantOutput(t, promote+" --dry-run", "aaa -> bbb"); s.View().Applied != before {
+	if wantOutput(t, promote+" --dry-run", "image (promoted): aaa -> bbb"); s.View().Applied != before {
 		t.Error("the dry run has changed the state")
 	}
 	wantRejected(t, "apply -p live --images-from staging", "--yes")
@@ -209,8 +209,12 @@ func TestImagesFromIsRefused(t *testing.T) {
 	wantRejected(t, promote, "you need both projects in your scope", "--project staging --project live")
 	client := api.NewClient(os.Getenv("ORCH_ADDR"), nil)
 	defer client.Close()
-	err := client.NameImage(t.Context(), "1:aaa", fsm.ProjectImageName{Project: "live", Name: "app"})
-	wantError(t, err, "is not the key of a built image")
+	spec := fsm.Spec{Name: "live-web", Project: "live", Image: "app", Private: true,
+		Separated: fsm.Separated{Services: map[string]string{"web": "live-web"}}}.WithDefaults()
+	_, err := client.Plan(t.Context(), spec, api.ApplyOptions{ImageKey: "1:aaa"})
+	wantError(t, err, "expected the key of a built image")
+	err = client.Apply(t.Context(), spec, api.ApplyOptions{ImageKey: "1:aaa"})
+	wantError(t, err, "expected the key of a built image")
 	if _, named := s.View().ProjectImage("live", "app"); named || len(s.View().ProjectServices("live")) > 0 {
 		t.Error("a refused command has changed project live")
 	}

@@ -79,10 +79,23 @@ func TestWaitShowsNoOutputThatANodeCannotMask(t *testing.T) {
 }
 
 func TestWaitShowsTheOutputOfAFailedBeforeOnce(t *testing.T) {
-	stderr, err := failUpdate(t, fsm.NewestLevel, failWeb("the before command failed: exit code 3: no such column"))
-	wantError(t, err, "revision 2 failed: the before command failed: exit code 3; run")
+	failBefore := func(c *volumeCluster) {
+		c.commit(fsm.BeginTask{Service: "web", Build: 2, Node: "n1"},
+			fsm.EndTask{Service: "web", Build: 2, Attempt: 1, Node: "n1"})
+	}
+	stderr, err := failUpdate(t, fsm.NewestLevel, failBefore,
+		failWeb("the before command failed: exit code 3: no such column"))
+	wantError(t, err, "revision 2 failed: the before command failed: exit code 3 it is rolled back")
 	if strings.Count(stderr, "  web/before | no such column\n") != 1 {
 		t.Errorf("stderr = %q, want the command's output once", stderr)
+	}
+}
+
+func TestWaitDoesNotBlameABeforeCommandThatHasNotFailed(t *testing.T) {
+	stderr, err := failUpdate(t, fsm.NewestLevel, failWeb("no node has room"))
+	wantError(t, err, "revision 2 failed: no node has room")
+	if strings.Contains(stderr, " | ") {
+		t.Errorf("stderr = %q, want no output of a command", stderr)
 	}
 }
 

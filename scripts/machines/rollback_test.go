@@ -203,7 +203,8 @@ func (s *rollbackScenario) interruptRelease() {
 		s.t.Fatalf("the apply that was killed during its checkpoint made %+v", latest)
 	}
 	s.nextMachine()
-	s.killOrchctl(s.failingRelease(), "grep -q '^service .* applied' /tmp/output")
+	begun := fmt.Sprintf(`orchctl history -p shop -o json | grep -q '"number": %d,'`, before+1)
+	s.killOrchctl(s.failingRelease(), begun)
 	// The changes are milliseconds apart, so the kill may also come after the last.
 	latest := s.deployments()[0]
 	s.logProgress(fmt.Sprintf("deployment %d is %s", latest.Number, latest.Outcome))

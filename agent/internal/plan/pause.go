@@ -33,8 +33,9 @@ func avoidPause(after *fsm.State, spec fsm.Spec, rows int) string {
 			volumes = append(volumes, x.Name)
 		}
 	}
-	advice := fmt.Sprintf("if two containers may write to %s at once (never a database's files), set %s on each volume and %s on the service",
-		strings.Join(volumes, " and "), key("scope: cluster"), key("scale: {max: 2}"))
+	advice := fmt.Sprintf("if two containers may write to %s at once (never a database's files), "+
+		"set %s on the service, and %s on any volume that has no scope",
+		strings.Join(volumes, " and "), key("scale: {max: 2}"), key("scope: cluster"))
 	if spec.Rollout.Order == fsm.StopFirst {
 		advice += ", and remove rollout.order"
 	}

@@ -17,20 +17,12 @@ type promotion struct {
 	commit string
 }
 
-// promote takes the place of build. It changes nothing: the images get their names after the confirmation.
-func (a *applier) promote(file specFile, specs []fsm.Spec, volumes imageVolumes) (draft draftPlans, err error) {
+// promote takes the place of build. It changes nothing: an image gets its name when its service is applied.
+func (a *applier) promote(file specFile, specs []fsm.Spec) (draft draftPlans, err error) {
 	if err = a.choosePromotedImages(file.builds, specs); err != nil {
 		return draft, fmt.Errorf("--images-from %s: %w", a.imagesFrom, err)
 	}
-	if draft.plans, err = a.planSpecs(specs); err == nil {
-		err = a.planPromotedImages(specs, draft.plans)
-	}
-	if err == nil { // plan would do this too, but then return plans for the images that have the names now
-		draft.plans, err = a.addImageVolumes(volumes, file, specs, draft.plans)
-	}
-	if err == nil {
-		err = a.planPromotedImages(specs, draft.plans)
-	}
+	draft.plans, err = a.planSpecs(specs)
 	if err == nil && a.Output != "json" && !allIdle(draft.plans) {
 		source := strings.TrimSuffix(a.imagesFrom+", commit "+a.promotion.commit, ", commit ")
 		fmt.Fprintln(a.Stdout, "images from project", source)
@@ -80,40 +72,6 @@ func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) err
 			specs[i].Image = images[0]
 		default:
 			specs[i].Pull, a.promotion.keys[spec.Image] = fsm.PullNever, images[0]
-		}
-	}
-	return nil
-}
-
-// planPromotedImages replaces the plans of the specs whose images have yet to get their names.
-func (a *applier) planPromotedImages(specs []fsm.Spec, plans []Result) (err error) {
-	for i, spec := range specs {
-		if key, o := a.promotion.keys[spec.Image], a.options(specs, i); key != "" {
-			ctx, cancel := a.requestContext()
-			if plans[i].Plan, err = a.client.PlanWithImage(ctx, key, spec, o); errors.Is(err, fsm.ErrRouteTaken) {
-				o.RoutesFreed = true // or planSpecs would have failed
-				plans[i].Plan, err = a.client.PlanWithImage(ctx, key, spec, o)
-			}
-			if cancel(); err != nil {
-				return fmt.Errorf("service %s: %w", spec.Name, err)
-			}
-		}
-	}
-	return nil
-}
-
-// namePromotedImages makes the images the project's own, as if they had been built and pushed for it.
-func (a *applier) namePromotedImages(specs []fsm.Spec) error {
-	for _, spec := range specs {
-		if key := a.promotion.keys[spec.Image]; key != "" {
-			name, err := a.prepareImageName(spec)
-			ctx, cancel := a.requestContext()
-			if err == nil {
-				err = a.client.NameImage(ctx, key, name)
-			}
-			if cancel(); err != nil {
-				return fmt.Errorf("image %s: %w", spec.Image, err)
-			}
 		}
 	}
 	return nil

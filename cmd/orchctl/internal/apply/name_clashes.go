@@ -110,7 +110,8 @@ func (a *applier) options(specs []fsm.Spec, i int) api.ApplyOptions {
 	// For a scoped user, --share only concerns checkRenames. The cluster would refuse its other meaning.
 	scoped := len(a.projects.list) > 0 && a.projects.list[0].Scoped
 	return api.ApplyOptions{Restart: a.restarts(specs[i].Name), Why: a.why, KeepProject: !a.clash.adopt,
-		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.source.input.NoBuild}
+		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.source.input.NoBuild,
+		ImageKey: a.promotion.keys[specs[i].Image]}
 }
 
 func (a *applier) promptForClashChoice(question string) (clashFlags, error) {

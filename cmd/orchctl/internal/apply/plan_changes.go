@@ -14,9 +14,6 @@ import (
 	"orch/fsm"
 )
 
-// maxValueWidth is how much of a long value is shown, and valueContext how much of that precedes the change.
-const maxValueWidth, valueContext = 100, 30
-
 // displayChanges returns the changes in the terms of a file. What the cluster adds to a spec follows
 // from the other changes, so it is shown only if there are none.
 func displayChanges(changes []api.Change) []api.Change {
@@ -80,24 +77,6 @@ func displayValue(key, value string) string {
 		}
 	}
 	return cmp.Or(strings.Join(words, separator), "(empty)")
-}
-
-// shortenValues cuts long values down to the part around their first difference.
-func shortenValues(from, to string) (string, string) {
-	a, b, same := []rune(from), []rune(to), 0
-	for same < min(len(a), len(b)) && a[same] == b[same] {
-		same++
-	}
-	if skip := same - valueContext; skip > 1 && max(len(a), len(b)) > maxValueWidth {
-		a, b = []rune("…"+string(a[skip:])), []rune("…"+string(b[skip:]))
-	}
-	cut := func(value []rune) string {
-		if len(value) > maxValueWidth {
-			return string(value[:maxValueWidth-1]) + "…"
-		}
-		return string(value)
-	}
-	return cut(a), cut(b)
 }
 
 // splitVolumeChanges replaces the change of the whole list of volumes with one for each volume that is

@@ -2,7 +2,6 @@ package apply
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -10,9 +9,6 @@ import (
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
-
-// scopeAdviceRE matches a node's advice to set a scope. It cannot tell a scope in the file from a default.
-var scopeAdviceRE = regexp.MustCompile(`(x-orch: \{)?scope: cluster\}? on each volume and `)
 
 // addNotes adds to the plans what follows from the file rather than from the cluster.
 func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuilds) {
@@ -22,9 +18,6 @@ func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuil
 			if note.Code == "env-set" || note.Code == "shared-with" {
 				plans[i].reminders = append(plans[i].reminders, note.Message)
 			}
-		}
-		if !slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Scope == "" }) {
-			plans[i].AvoidPause = scopeAdviceRE.ReplaceAllString(plans[i].AvoidPause, "")
 		}
 		plans[i].CodedNotes = nil // they would lack what is added to Note
 		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
@@ -94,7 +87,9 @@ func (a *applier) warnOfUnlistedHosts(specs []fsm.Spec) {
 			}
 		}
 		if command := p.AllowHostsCommand(p.Name, hosts); command != "" && len(p.Hosts) > 0 && p.Isolated && p.PreviewOf == "" {
-			fmt.Fprintf(a.Stderr, "warning: scoped users of project %s cannot apply this file until you allow its hosts: %s\n", p.Name, command)
+			printLine(a.Stderr, "warning: scoped users of project %s cannot apply this file until you allow its hosts:",
+				p.Name)
+			fmt.Fprintln(a.Stderr, "   ", command) // it is copied, so it stays whole
 		}
 	}
 }

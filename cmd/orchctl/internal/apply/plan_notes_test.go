@@ -49,17 +49,3 @@ func TestBuildEndsOnlyTheNotesOnItsImage(t *testing.T) {
 		})
 	}
 }
-
-func TestPauseAdviceOmitsAScopeThatTheFileHas(t *testing.T) {
-	const advice = "set x-orch: {scope: cluster} on each volume and x-orch: {scale: {max: 2}} on the service"
-	for scope, want := range map[string]string{
-		"":               advice,
-		fsm.ScopeCluster: "set x-orch: {scale: {max: 2}} on the service",
-	} {
-		plans := []Result{{Plan: api.Plan{AvoidPause: advice}}}
-		addNotes(plans, []fsm.Spec{{Image: "app", Volumes: []fsm.Volume{{Scope: scope}}}}, specFile{}, nil)
-		if got := plans[0].AvoidPause; got != want {
-			t.Errorf("scope %q: advice = %q, want %q", scope, got, want)
-		}
-	}
-}

@@ -22,6 +22,7 @@ type planPrinter struct {
 	notes *shownNotes
 	// all is set by --dry-run and --verbose. several is set if the file has other services.
 	all, several bool
+	promotes     bool // set by --images-from
 }
 
 // printPlans prints the plan of each service. Unchanged services without a remark share one line,
@@ -29,7 +30,8 @@ type planPrinter struct {
 func (a *applier) printPlans(plans []Result) error {
 	texts, unchanged := make([]strings.Builder, len(plans)), []string{}
 	for i, p := range plans {
-		planPrinter{Result: p, w: &texts[i], notes: &a.notes, all: a.showsAll(), several: len(plans) > 1}.print()
+		planPrinter{Result: p, w: &texts[i], notes: &a.notes, all: a.showsAll(), several: len(plans) > 1,
+			promotes: a.imagesFrom != ""}.print()
 		if p.Idle() && !p.Dropped && strings.Count(texts[i].String(), "\n") == 1 && p.Build == "" && !p.ImageUnchecked {
 			unchanged = append(unchanged, p.Service)
 		}
@@ -167,8 +169,8 @@ func (p planPrinter) printChanges() {
 		if c.Key == "hosts" {
 			none = "(any host)"
 		}
-		if !p.all {
-			c.From, c.To = shortenValues(c.From, c.To)
+		if c.Key == "image (built again)" && p.promotes {
+			c.Key = "image (promoted)"
 		}
 		if c.Key == "image" && p.Digest != "" && !strings.Contains(c.To, p.Digest) {
 			c.To += fmt.Sprintf(" (%.12s)", strings.TrimPrefix(p.Digest, "sha256:"))

@@ -16,7 +16,6 @@ func printedPlan(p api.Plan, notes *shownNotes, all bool) string {
 }
 
 func TestChangesAreShownInWords(t *testing.T) {
-	page := strings.Repeat("x", 200)
 	change := func(key, from, to string) api.Change { return api.Change{Key: key, From: from, To: to} }
 	separated := change("separated.volumes.pgdata", "", "shop-pgdata")
 	for want, changes := range map[string][]api.Change{
@@ -34,8 +33,6 @@ func TestChangesAreShownInWords(t *testing.T) {
 			change("env.A", "(old value)", ""), change("secret_env.A", "", "(new value)")},
 		"env.A: (secret value) -> (plain value)": {
 			change("env.A", "", "(new value)"), change("secret_env.A", "(old value)", "")},
-		"page: …" + page[:valueContext] + "1 -> …" + page[:valueContext] + "2": {
-			change("page", page+"1", page+"2")},
 	} {
 		got := printedPlan(api.Plan{Revision: 2, Changes: changes}, &shownNotes{}, false)
 		if want := "service web: revision 1 becomes 2\n  " + want + "\n"; got != want {

@@ -22,23 +22,17 @@ func (a *applier) localImage(spec fsm.Spec) string {
 
 // push uploads a local image as the image of a spec.
 func (a *applier) push(local string, spec fsm.Spec) (docker.PushResult, error) {
-	as, err := a.prepareImageName(spec)
-	if err != nil {
-		return docker.PushResult{}, err
-	}
-	return docker.Push(a.cmd.Context(), a.Session, a.client, local, as)
-}
-
-// prepareImageName returns the name that a spec's image gets in the cluster, once its project can have it.
-func (a *applier) prepareImageName(spec fsm.Spec) (fsm.ProjectImageName, error) {
 	as := fsm.ProjectImageName{Name: spec.Image}
 	if a.isIsolated(spec.Project) {
 		as.Project = spec.Project
 	}
 	if err := a.confirmLocks(); err != nil {
-		return as, err
+		return docker.PushResult{}, err
 	}
-	return as, a.createProjects()
+	if err := a.createProjects(); err != nil {
+		return docker.PushResult{}, err
+	}
+	return docker.Push(a.cmd.Context(), a.Session, a.client, local, as)
 }
 
 // withLocalNames returns the i-th build with the names that its image gets on this machine. It keeps

@@ -100,7 +100,9 @@ func (a *applier) offerIsolation(file specFile) error {
 		switch {
 		case a.preview != nil, a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
 		case isRunning || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd):
-			fmt.Fprintf(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it: to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later\n", project)
+			printLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
+				"to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later",
+				project)
 		default:
 			if err := a.promptForIsolation(project); err != nil {
 				return err

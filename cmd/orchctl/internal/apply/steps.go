@@ -67,7 +67,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	}
 	var draft draftPlans
 	if a.imagesFrom != "" {
-		draft, err = a.promote(file, specs, volumes)
+		draft, err = a.promote(file, specs)
 	} else {
 		draft, err = a.build(file, specs)
 	}
@@ -87,9 +87,6 @@ func (a *applier) applyInput(input compose.Input) error {
 	a.warnOfUnlistedHosts(specs)
 	if err = a.confirm(plans); err == nil && !a.dry {
 		err = a.takeCheckpoints(specs)
-	}
-	if err == nil && !a.dry {
-		err = a.namePromotedImages(specs)
 	}
 	if err != nil || a.dry {
 		return a.printOutcome(plans, err)

@@ -23,7 +23,6 @@ const (
 
 // failureCause is what a Rollout knows and has shown of why it fails.
 type failureCause struct {
-	started    bool    // a container of the revision was seen, so its before command has succeeded
 	crashed    api.Row // the last one that was seen crashing
 	searchedAt time.Time
 	shown      bool // the output of a failure
@@ -45,7 +44,7 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 		if !runsRevision(row, r) || w.history[0].Revision != r.Revision {
 			continue
 		}
-		if w.cause.started = true; row.State == api.StateCrashing {
+		if row.State == api.StateCrashing {
 			w.cause.crashed = row
 		}
 		if row.Code == fsm.CauseHostRejected && !w.cause.hostShown {
@@ -54,13 +53,12 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 			showHostAdvice(session, row, spec.Health.Host, s.status.Hosts)
 		}
 	}
-	failed := r.Outcome == fsm.Failed && !w.recovers(s)
 	q := api.LogQuery{Service: w.Service, Tail: causeLines, Redact: true}
 	switch {
 	case w.cause.shown, s.cluster.Status.Upgrade.Level < fsm.ProjectLevel: // an older node ignores Redact
-	case r.RunFailed, failed && !w.cause.started:
-		if !r.RunFailed {
-			q.Before, q.Since = true, r.At // the last command may be that of an earlier revision
+	case r.RunFailed, r.BeforeFailed:
+		if r.BeforeFailed {
+			q.Before, q.Since = true, r.At // if it could not start, the last output is that of an earlier revision
 		}
 		var output strings.Builder
 		_ = c.Logs(ctx, q, &output)
@@ -68,7 +66,7 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 			w.showOutput(session, "", output.String())
 			return quotedOutputRE.ReplaceAllString(r.Reason, "$1")
 		}
-	case w.cause.crashed.Number != 0 && (failed || time.Since(w.cause.searchedAt) >= crashLogInterval):
+	case w.cause.crashed.Number != 0 && (r.Outcome == fsm.Failed || time.Since(w.cause.searchedAt) >= crashLogInterval):
 		q.Number, w.cause.searchedAt = w.cause.crashed.Number, time.Now()
 		logs, _ := c.CrashLogs(ctx, q)
 		if l, ok := crashLogOf(w.cause.crashed, r, logs); ok {
