@@ -36,11 +36,15 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		sv, newest, problem := v.Services[i], v.Services[i].Newest(), ""
+		latest := history.Latest()
+		entry, _ := latest.Service(sv.Name)
 		switch image, _ := v.Image(newest.ImageKey()); {
 		case newest.Outcome == fsm.Failed:
 			problem = "its update has failed: apply a working version there, or roll it back"
-		case newest.Outcome != fsm.Good || slices.Contains(history.Latest().Request.Remaining, sv.Name):
-			problem = "its update is unfinished: see 'orchctl history -p " + project + "', and try again after it"
+		case newest.Outcome != fsm.Good || slices.Contains(latest.Request.Remaining, sv.Name):
+			problem = "its update is unfinished; see 'orchctl history -p " + project + "'"
+		case latest.Result() == fsm.Failed && entry.Rollout == newest.Number: // the others have the earlier version
+			problem = "it has kept the version of a deployment that failed: apply a working one there, or roll that back"
 		case !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has }):
 			problem = "no node has its image: apply the file there again"
 		}

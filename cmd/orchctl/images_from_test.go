@@ -219,3 +219,15 @@ func TestImagesFromIsRefused(t *testing.T) {
 		t.Error("a refused command has changed project live")
 	}
 }
+
+func TestImagesFromRefusesHalfOfAFailedDeployment(t *testing.T) {
+	s := serveStages(t)
+	s.release("c0ffee1", "1:aaa")
+	s.release("c0ffee2", "1:bbb")
+	other := fsm.Spec{Name: "staging-api", Project: "staging", Image: "api", Private: true,
+		Separated: fsm.Separated{Services: map[string]string{"api": "staging-api"}}}
+	sameDeployment := &fsm.DeploymentRequest{ID: "c0ffee2", Command: fsm.CommandApply}
+	propose(t, s.fakeLeader, fsm.PutService{Spec: other.WithDefaults(), Deployment: sameDeployment})
+	propose(t, s.fakeLeader, fsm.EndRollout{Service: "staging-api", Revision: 1, Outcome: fsm.Failed})
+	wantRejected(t, promote, "a deployment that failed")
+}
