@@ -111,6 +111,9 @@ func (b RollBack) apply(d *draft) (any, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(project), d.checkRollBack(*s, to)); err != nil && !b.Failed {
 		return nil, err
 	}
+	if b.Failed && !s.Stopped { // variables that differ from the target's have never worked
+		s.Spec.EnvSet = to.Spec.EnvSet
+	}
 	d.rollBack(s, b, to)
 	if sv, _ := d.Service(b.Service); b.Failed {
 		d.recordAutomaticRollback(sv, b.Left)
@@ -141,9 +144,6 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 	if b.Failed && (d.AtLevel() < DeploymentLevel || newest.Outcome == Rolling) {
 		s.Revisions = slices.Clone(s.Revisions)
 		d.setOutcome(&s.Revisions[len(s.Revisions)-1], Failed, CauseOther, b.Reason)
-	}
-	if b.Failed { // variables that differ from the target's have never worked
-		spec.EnvSet = to.Spec.EnvSet
 	}
 	s.Index = d.index
 	build, beforeFrom := s.rollbackBuild(to, spec)

@@ -16,6 +16,9 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(p.Spec.Project), d.CheckNoDataRollback(old.Spec.Project)); err != nil {
 		return nil, err
 	}
+	if !p.Shadowed && !old.Removing { // only a restore brings its own; a SetEnv may have come after the request
+		p.Spec.EnvSet = old.Spec.EnvSet
+	}
 	if _, err := p.put(d); err != nil {
 		return nil, err
 	}

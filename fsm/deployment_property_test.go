@@ -27,7 +27,13 @@ func drawDeploymentCommand(t *rapid.T, s *State, spec Spec) Command {
 	volumes := oneOf(t, nil, []string{"db"}, []string{"db"}, []string{"db", "files", "db"}, []string{""})
 	put := PutService{Spec: spec, Restart: oneOf(t, "", "", "", fmt.Sprint(s.Applied)), Deployment: request}
 	withData := BeginDataRollback{Project: project, To: to, Base: base, Volumes: oneOf(t, nil, volumes)}
-	return oneOf[Command](t, put, put, put, withData, withData, withData,
+	env := SetEnv{Request: oneOf(t, "", "r5", fmt.Sprint(s.Applied))}
+	for _, name := range oneOf(t, []string{spec.Name}, []string{"db", "seed", "web"}, []string{"web", spec.Name}) {
+		changed, _ := s.Service(name)
+		env.Services = append(env.Services, ServiceEnv{Service: name, Base: maybeStale(t, changed.Newest().Number),
+			Values: oneOf(t, nil, map[string]string{}, map[string]string{"A": "1"}, map[string]string{"A": "2"})})
+	}
+	return oneOf[Command](t, put, put, put, withData, withData, withData, env, env,
 		RemoveService{Name: oneOf(t, spec.Name, "seed"), Deployment: request},
 		RollBack{Service: spec.Name, Left: left, To: left - 1, Failed: coin.Draw(t, "failed"), Deployment: request},
 		EndRollout{Service: spec.Name, Revision: left, Outcome: oneOf(t, Good, Good, Failed)},
@@ -68,4 +74,31 @@ func TestNothingRunsWhileDataAreReplaced(t *testing.T) {
 	if restored == 0 {
 		t.Error("no log restored a volume")
 	}
+}
+
+// Only SetEnv and the failure of a rollout change variables, and the revisions of one build never disagree on them,
+// unless it has no container any more.
+func TestOnlySetEnvAndFailuresChangeVariables(t *testing.T) {
+	start := newShop(t, shopSeed(1))
+	rapid.Check(t, func(t *rapid.T) {
+		c := &shopCluster{start.State, t}
+		for range 15 {
+			version := 1 + drawUniform(t, 2)
+			spec := oneOf(t, shopWeb(version), shopSeed(version), shopStore("db", version))
+			before, next := c.State, drawDeploymentCommand(t, c.State, spec)
+			_ = c.try(next)
+			rollBack, _ := next.(RollBack)
+			for _, sv := range c.Services {
+				old, _ := before.Service(sv.Name)
+				if !sameEnvSet(old.Spec, sv.Spec) && !isCommand[SetEnv](next) && !rollBack.Failed && !old.Removing {
+					t.Fatalf("%#v changed the variables of %s to %v", next, sv.Name, sv.Spec.EnvSet)
+				}
+				for _, r := range sv.Revisions {
+					if r.Build == sv.Newest().Build && !sameEnvSet(r.Spec, sv.Spec) && !sv.Spec.RunOnce {
+						t.Fatalf("after %#v, %s keeps the containers of revision %d", next, sv.Name, r.Number)
+					}
+				}
+			}
+		}
+	})
 }

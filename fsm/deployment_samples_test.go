@@ -2,7 +2,12 @@ package fsm
 
 func sampleDeploymentRequest() *DeploymentRequest {
 	return &DeploymentRequest{ID: "r1", Command: CommandApply, Commit: "4f1c", Why: "release 2",
-		Remaining: []string{"worker"}, Checkpoint: 7, NoCheckpoint: true, Atomic: true}
+		Remaining: []string{"worker"}, Checkpoint: 7, NoCheckpoint: true, Atomic: true,
+		ImagesFrom: "staging", ImagesCommit: "9e2d", Notes: []uint32{7}}
+}
+
+func sampleEnvSet() map[string]SetVariable {
+	return map[string]SetVariable{"TOKEN": {Value: "sealed:01", By: "alice", At: 3000}}
 }
 
 // deploymentSamples all need DeploymentLevel.
@@ -10,7 +15,10 @@ func deploymentSamples() map[string]Command {
 	spec := databaseSpec(Volume{Name: "a", Backup: &Backup{Checkpoint: CheckpointOff}})
 	request := sampleDeploymentRequest()
 	restored := []RestoredVolume{{Key: "db", From: RestoreSource{Key: "db", Backup: "4f1c"}}}
+	withEnv := databaseSpec()
+	withEnv.EnvSet = sampleEnvSet()
 	return map[string]Command{
+		"05-put-service-level-19-env-set":       PutService{Spec: withEnv},
 		"05-put-service-level-19-checkpoint":    PutService{Spec: spec},
 		"05-put-service-level-19-deployment":    PutService{Spec: databaseSpec(), Deployment: request},
 		"06-remove-service-level-19-deployment": RemoveService{Name: "web", Deployment: request},
@@ -32,11 +40,14 @@ func deploymentSamples() map[string]Command {
 		"149-begin-data-rollback": BeginDataRollback{Project: "shop", To: 1, Base: 2, Volumes: []string{"db"},
 			By: "alice", Why: "bad migration"},
 		"150-advance-data-rollback": AdvanceDataRollback{Project: "shop", Index: 8, Failure: "node n1 is down"},
+		"151-set-env": SetEnv{Request: "r1", By: "alice", Why: "rotation",
+			Services: []ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"TOKEN": "sealed:01"}}}},
 	}
 }
 
 func deploymentSnapshot() *State {
 	spec := databaseSpec(Volume{Name: "a", Backup: &Backup{Checkpoint: CheckpointRequired}})
+	spec.EnvSet = sampleEnvSet()
 	standby := StandbyCopy{ID: 7, Node: "n2", At: 2000, ScheduledID: 3, ScheduledAt: 1000}
 	history := ProjectHistory{
 		Project: "shop",

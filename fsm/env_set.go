@@ -91,7 +91,7 @@ func (c SetEnv) apply(d *draft) (any, error) {
 		}
 		r := Revision{Number: last.Number + 1, Build: last.Number + 1, Spec: spec, Marks: last.Marks,
 			ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
-			BeforeFrom: last.TaskID(), SkipsBefore: last.SkipsBefore, By: truncate(c.By), Why: truncate(c.Why)}
+			BeforeFrom: last.TaskID(), SkipsBefore: s.isPastBefore(), By: truncate(c.By), Why: truncate(c.Why)}
 		if spec.RunOnce || s.Completed() { // a new build would run again
 			r.Build = last.Build
 		}
@@ -105,6 +105,9 @@ func (c SetEnv) apply(d *draft) (any, error) {
 	}
 	return nil, nil
 }
+
+// isPastBefore reports whether the newest revision has a before command that it no longer waits for.
+func (sv Service) isPastBefore() bool { return len(sv.Spec.Before) > 0 && !sv.NeedsBeforeTask() }
 
 // rollbackBuild returns the build and the BeforeFrom of a rollback to a revision. The rollback keeps the variables
 // that were set since, so that revision's containers may not do.
@@ -123,15 +126,16 @@ func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint6
 func differsOnlyInEnvSet(a, b Revision) bool {
 	spec := a.Spec
 	spec.EnvSet = b.Spec.EnvSet
-	return !sameEnvSet(a.Spec, b.Spec) && sameSpec(spec, b.Spec) && sameImage(a, b)
+	isRestart := sameEnvSet(a.Spec, b.Spec) && a.TaskID() != b.TaskID() // a set and its unset keep the TaskID
+	return !isRestart && sameSpec(spec, b.Spec) && sameImage(a, b)
 }
 
 // undoSetEnv returns the other services of a SetEnv to their earlier values once it has failed in one, so
 // that a project does not go on with two values of a password.
 func (d *draft) undoSetEnv(failed Service, b RollBack) {
 	last := d.History(failed.Spec.Project).Latest()
-	if entry, _ := last.Service(failed.Name); last.Request.Command != CommandEnv || entry.Rollout != b.Left ||
-		!entry.Changed {
+	own, _ := last.Service(failed.Name)
+	if last.Request.Command != CommandEnv || own.Rollout != b.Left || !own.Changed || failed.Stopped {
 		return
 	}
 	for _, entry := range last.Services {
@@ -140,10 +144,17 @@ func (d *draft) undoSetEnv(failed Service, b RollBack) {
 		if !entry.Changed || sv.Removing || sv.Newest().Number != entry.Rollout || i < 0 {
 			continue
 		}
+		earlier, skipsBefore := sv.Revisions[i], sv.isPastBefore()
 		s, _ := d.editService(entry.Name)
-		d.rollBack(s, RollBack{Service: entry.Name, Left: entry.Rollout, To: entry.Rollout - 1, Failed: true,
-			By: b.By, Reason: "the new variables failed in service " + failed.Name}, sv.Revisions[i])
-		sv, _ = d.Service(entry.Name)
-		d.recordAutomaticRollback(sv, entry.Rollout)
+		s.Spec.EnvSet = earlier.Spec.EnvSet
+		d.rollBack(s, RollBack{Service: entry.Name, Left: entry.Rollout, To: earlier.Number, Failed: true,
+			By: b.By, Reason: "the new variables failed in service " + failed.Name + ": " + b.Reason}, earlier)
+		s, _ = d.editService(entry.Name)
+		s.Revisions = slices.Clone(s.Revisions)
+		r := &s.Revisions[len(s.Revisions)-1]
+		if r.SkipsBefore = skipsBefore; earlier.Outcome != Good && earlier.From == 0 {
+			r.From = 0 // an unfinished update goes on: its before command runs, and its failure rolls it back
+		}
+		d.recordAutomaticRollback(*s, entry.Rollout)
 	}
 }

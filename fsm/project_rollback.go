@@ -83,11 +83,12 @@ func (s *State) ImageLost(r Revision) bool {
 	return len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c ImageCopy) bool { return c.Has })
 }
 
-// runsRevision reports whether a rollback to a revision would change nothing. A restart since is no change.
+// runsRevision reports whether a rollback to a revision would change nothing. A restart or a SetEnv since is no
+// change.
 func (s *State) runsRevision(sv Service, target Revision) bool {
 	newest := sv.Newest()
 	return sameSpec(s.rollbackSpec(sv, target), sv.Spec) && sameImage(newest, target) &&
-		(newest.Build == target.Build || newest.Outcome == Good) &&
+		(newest.Build == target.Build || newest.Outcome == Good || !sameEnvSet(sv.Spec, target.Spec)) &&
 		!sv.NeedsBeforeTask() && (!sv.Spec.RunOnce || sv.Completed())
 }
 

@@ -236,7 +236,7 @@ func TestSameContainers(t *testing.T) {
 	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
 	base.RunOnce, base.Restart, base.DependsOn = true, RestartOnFailure, map[string]string{"db": ConditionHealthy}
 	base.Bundles = composeLevelSpec().Bundles
-	base.Ready, base.Alert = &Probe{Path: "/primary"}, alertSpec().Alert
+	base.Ready, base.Alert, base.EnvSet = &Probe{Path: "/primary"}, alertSpec().Alert, sampleEnvSet()
 	traffic := trafficLevelSpec()
 	base.Compress, base.Sticky, base.Allow, base.BasicAuth, base.RateLimit = true, true, traffic.Allow, traffic.BasicAuth, traffic.RateLimit
 	base.ExtraHosts, base.DNSSearch, base.GroupAdd = []string{"ldap:10.0.0.7"}, []string{"corp.example"}, []string{"video"}
@@ -314,8 +314,8 @@ func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	}
 }
 
-// A row that is being renewed always restarts with its number, unless its service is being deleted or
-// its container has finished.
+// A row that is being renewed always restarts with its number, unless its service is stopped or being
+// deleted, or its container has finished.
 func TestRowsAreNeverLost(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log, states := drawLog(t)
@@ -325,7 +325,7 @@ func TestRowsAreNeverLost(t *testing.T) {
 				now, exists := states[i].Container(was.Service, was.Number)
 				sv, _ := states[i-1].Service(was.Service)
 				finished := observed && (sv.SpecOf(was).RunOnce || report.Completed && sv.SpecOf(was).MayComplete())
-				if was.NextNode != "" && !sv.Removing && !finished && !exists {
+				if was.NextNode != "" && !sv.Removing && !sv.Stopped && !finished && !exists {
 					t.Fatalf("%+v is gone", was)
 				}
 				if exists && now.Created == was.Created && now.Build != was.Build && (now.Generation != was.Generation+1 || now.Proven) {

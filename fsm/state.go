@@ -232,7 +232,7 @@ type Revision struct {
 	// Trial is set until the revision is good, if it changes the checks.
 	Trial *CheckTrial `json:"trial,omitempty" level:"19"`
 	Marks SpecMarks   `json:"marks,omitzero" level:"19"`
-	// SkipsBefore is set by the rollback of a project, which never runs the before command.
+	// SkipsBefore is set by the rollback of a project and by SetEnv, which never run the before command.
 	SkipsBefore bool `json:"skips_before,omitempty" level:"19"`
 	// DataRestored is set by a rollback with data. The earlier revisions may not fit those data.
 	DataRestored bool `json:"data_restored,omitempty" level:"19"`

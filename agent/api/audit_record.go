@@ -144,7 +144,7 @@ func (a *auditRecord) findProject() {
 		case "volumes":
 			name, _, _ = strings.Cut(name, ".")
 			project, exists = v.VolumeOwner(name)
-		case "services", "plan", "exec", "run", "logs", "last-words", "stats", "jobs", "events", "chaos":
+		case "services", "plan", "exec", "run", "logs", "last-words", "stats", "jobs", "events", "chaos", "env":
 			sv, ok := v.Service(name)
 			project, exists = sv.Spec.Project, ok
 		}

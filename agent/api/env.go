@@ -80,9 +80,9 @@ func (req EnvRequest) validate() error {
 		value, isSet := req.Set[name]
 		switch {
 		case name == "" || strings.ContainsFunc(name, isInvalid):
-			name, _, _ = strings.Cut(name, "=") // the rest may be a value
+			start := name[:max(0, strings.IndexFunc(name, isInvalid))] // the rest may be a value
 			return fmt.Errorf("%w: variable %.80q: expected a name without = or spaces, such as DATABASE_URL",
-				ErrBadRequest, name)
+				ErrBadRequest, start+"…")
 		case strings.Contains(value, "\x00"):
 			return fmt.Errorf("%w: variable %.80q: expected a value without NUL", ErrBadRequest, name)
 		case isSet && slices.Contains(req.Unset, name):

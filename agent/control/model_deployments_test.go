@@ -99,6 +99,23 @@ func (m *clusterModel) continueDeployment() {
 	m.request(commands...)
 }
 
+// setEnv sets or removes a variable in one service, or in all of the project.
+func (m *clusterModel) setEnv(args []string) {
+	c := fsm.SetEnv{Request: m.unique("env")}
+	for _, sv := range m.s.ProjectServices(modelProject) {
+		change := fsm.ServiceEnv{Service: sv.Name, Base: sv.Newest().Number}
+		if args[1] != "unset" {
+			change.Values = map[string]string{"MODE": args[1]}
+		}
+		if !sv.Removing && (sv.Spec.NameInFile() == args[0] || slices.Contains(args, "all")) {
+			c.Services = append(c.Services, change)
+		}
+	}
+	if len(c.Services) > 0 {
+		m.request(c)
+	}
+}
+
 func (m *clusterModel) rollBackProject([]string) {
 	if to, err := m.s.DefaultRollback(modelProject); err == nil {
 		m.request(fsm.RollBackProject{Project: modelProject, To: to.Number, Request: m.unique("rollback"),

@@ -103,7 +103,7 @@ func (g *historyGenerator) addDeployments() {
 	g.chances = map[string]float64{"no-backup": 0, "frequent": pick(g, 0, 0, 0, 0.25), "migrate": 0.5, "crash": 0.2,
 		"bad-migration": 0.1, "quiesce-stop": pick(g, 0, 0, 0.5), "required": 0.8, "impatient": 0.15,
 		"interrupted": 0.25, "atomic": 0.25, "with-setup": 0.3, "with-web": 0.3, "one-volume": 0.1,
-		"no-checkpoint": 0.05}
+		"no-checkpoint": 0.05, "all": 0.6}
 	for _, service := range g.services {
 		g.steps = append(g.steps, "apply "+service+pick(g, "", " job", " if-lost", " keep-one"))
 	}
@@ -118,6 +118,10 @@ func (g *historyGenerator) addDeployments() {
 			g.addWait("wait", "8s", "20s")
 			g.addVerb(pick(g, "recover", "deploy-again", "deploy-again", "rollback-project"))
 			g.addWait("wait", "1s", "3s")
+		}
+		if g.IntN(2) == 0 {
+			g.addVerb("set-env")
+			g.addWait("wait", "200ms", "3s", "20s")
 		}
 		g.addVerb("rollback-data", pick(g, "newest", "newest", "newest", "oldest"))
 		g.addRollbackPhases()

@@ -87,6 +87,7 @@ func stepKinds() []stepKind {
 		// Only the histories of addDeployments have the verbs without a weight.
 		{"deploy", 0, service, deployOptions, false, (*model).deploy},
 		{"deploy-again", 0, nil, nil, false, (*model).repeatDeployment},
+		{"set-env", 0, [][]string{serviceArgument, {"one", "two", "unset"}}, []string{"all"}, false, (*model).setEnv},
 		{"rollback-project", 0, nil, nil, false, (*model).rollBackProject},
 		{"rollback-data", 0, [][]string{{"newest", "oldest", "repeat", "undo"}}, []string{"one-volume"}, false,
 			(*model).rollBackData},

@@ -34,9 +34,17 @@ func newTestFiles(t testing.TB) *testFiles {
 	return f
 }
 
+// withoutRequests calls stop while no request has come since the last sample.
+func (f *testFiles) withoutRequests(stop func()) {
+	responses := f.in.Responses
+	f.in.Responses = nil
+	stop()
+	f.in.Responses = responses
+}
+
 // restart stops the node, and starts it again after some seconds.
 func (f *testFiles) restart(downtime int64) {
-	f.files.save(true)
+	f.withoutRequests(func() { f.files.save(true) })
 	f.second += downtime
 	f.Recorder = NewRecorder("n1", f.now, f.read)
 	f.files.Recorder = f.Recorder
@@ -51,9 +59,11 @@ func (f *testFiles) runPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*saveInterval+time.Second)
 		defer cancel()
-		if err := f.files.Run(ctx); err != nil {
-			t.Error(err)
-		}
+		f.withoutRequests(func() {
+			if err := f.files.Run(ctx); err != nil {
+				t.Error(err)
+			}
+		})
 	})
 }
 
@@ -91,6 +101,24 @@ func TestRestartsWithinAMinuteCountEachRequestOnce(t *testing.T) {
 	wantRequests(t, f.minutes(3).Points, 180, 165, 30)
 	f.restart(0)
 	wantRequests(t, f.minutes(4).Points, 180, 165, 30, -1)
+}
+
+func TestRequestsOfTheUnfinishedSecondSurviveAStop(t *testing.T) {
+	for seconds, want := range map[int][]int{10: {33, -1}, 59: {180, -1}, 60: {180, 3}} {
+		f := newTestFiles(t)
+		f.advance(seconds)
+		f.files.save(true)
+		f.restart(120)
+		wantRequests(t, f.minutes(2).Points, want...)
+	}
+
+	f := newTestFiles(t) // the next process records the same second again
+	f.advance(10)
+	f.files.save(true)
+	f.restart(0)
+	f.advance(50)
+	f.restart(0)
+	wantRequests(t, f.minutes(1).Points, 183)
 }
 
 func TestFilesContinueWhereMemoryEnds(t *testing.T) {

@@ -79,8 +79,10 @@ func (r *Recorder) takeUnsaved(final bool) map[string][]timedSample {
 	r.sampleIfDue()
 	end := r.end / 60 * 60
 	if final {
-		r.end++ // the requests of the unfinished second would be lost
-		r.record(r.read(), 1)
+		if in := r.read(); len(in.Responses) > 0 { // those of the unfinished second would be lost
+			r.end++
+			r.record(in, 1)
+		}
 		end += 60
 	}
 	out := map[string][]timedSample{}

@@ -55,6 +55,11 @@ var exitCases = map[string]exitCase{
 	"run":      {args: "db -- true"},
 	"forward":  {args: "db 0:5432", unknown: []string{"none 0:5432"}},
 
+	"env ls":  {unknown: []string{"--service none", "-p none"}},
+	"env set": {args: "A=1 --service web --wait 0", unknown: []string{"A=1 --service none", "A=1 -p none"}, repeats: true},
+	"env unset": {args: "A --service web --wait 0", unknown: []string{"A --service web,none"}, repeats: true,
+		after: "env set A=1 --service web --wait 0"},
+
 	"project ls":      {},
 	"project create":  {args: "staging", repeats: true},
 	"project set":     {args: "staging --call-all", unknown: []string{"none --call-all"}, repeats: true, after: "project create staging"},
@@ -156,6 +161,7 @@ var exitCases = map[string]exitCase{
 func serveShop(t *testing.T) *volumeCluster {
 	t.Helper()
 	c := newVolumeCluster(t)
+	c.key = make([]byte, 32)
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none.sock"))
 	c.deploy("db", fsm.ScopeCluster, "data")

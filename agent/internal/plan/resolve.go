@@ -22,8 +22,10 @@ func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
 	if o.Restored {
 		return spec, nil
 	}
-	old, _ := v.Service(spec.Name)
-	spec.Separated.Services, spec.EnvSet = resolveSeparated(v, spec), old.Spec.EnvSet
+	spec.Separated.Services, spec.EnvSet = resolveSeparated(v, spec), nil
+	if old, _ := v.Service(spec.Name); !old.Removing {
+		spec.EnvSet = old.Spec.EnvSet
+	}
 	return spec, checkProject(v, spec, o.KeepProject)
 }
 

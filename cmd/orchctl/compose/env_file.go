@@ -114,25 +114,34 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 }
 
 // ParseEnvFile returns the variables of a file in the format of .env. A value can refer to those above it, but
-// not to the caller's environment. A reference to any other is an error, because it is often a $ in a password.
+// not to the caller's environment. A reference to any other needs a default, because it is often a $ in a password.
 func ParseEnvFile(f File) (map[string]string, error) {
-	values, faults := types.Mapping{}, specfile.Error(nil)
-	lines := strings.Split(string(normalizeText(f.Content)), "\n")
+	f.Content = append(slices.Clip(normalizeText(f.Content)), '\n') // else a last line without = is read as a value
+	content, values, faults := string(f.Content), types.Mapping{}, specfile.Error(nil)
+	refuse := func(offset int, advice string) {
+		line := 1 + strings.Count(content[:offset], "\n")
+		faults = specfile.Error{{File: f.Name, Line: line, Text: "expected NAME=VALUE" + advice}}
+	}
 	lookup := func(name string) (string, bool) {
 		value, isSet := values[name]
-		if !isSet {
-			line := 1 + slices.IndexFunc(lines, func(l string) bool {
-				return strings.TrimSpace(l) == name || strings.Contains(l, "$"+name) || strings.Contains(l, "${"+name)
-			})
-			faults = append(faults, specfile.Fault{File: f.Name, Line: line,
-				Text: "expected NAME=VALUE; put a value with $ in single quotes, unless it means a variable above"})
+		if isSet || faults != nil {
+			return value, true
 		}
-		return value, true
+		useRE := regexp.MustCompile(fmt.Sprintf(`(?m)\$%s\b|\$\{%[1]s(\}|:?\?)|^[ \t]*(export[ \t]+)?%[1]s[ \t\r]*$`,
+			regexp.QuoteMeta(strings.ToValidUTF8(name, ""))))
+		if at := useRE.FindStringIndex(content); at != nil {
+			refuse(at[0], "; put a value with $ in single quotes, unless it means a variable above")
+		}
+		return "", faults != nil // the parser would print the name of a missing one
 	}
-	if invalid := parseEnvFile(f, "", values, lookup); invalid != nil {
-		return nil, invalid
-	} else if faults != nil {
+	invalid := parseEnvFile(f, "", values, lookup)
+	if _, unnamed := values[""]; unnamed {
+		refuse(max(0, strings.Index("\n"+content, "\n=")), ", got no name")
+	}
+	if faults != nil {
 		return nil, faults
+	} else if invalid != nil {
+		return nil, invalid
 	}
 	return values, nil
 }

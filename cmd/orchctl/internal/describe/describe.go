@@ -42,7 +42,13 @@ type Service struct {
 
 // ConfigOf returns the settings that people look for first, by their keys in a spec.
 func ConfigOf(s fsm.Spec) map[string][]string {
-	config := map[string][]string{"secret_env": slices.Sorted(maps.Keys(s.SecretEnv)), "jobs": slices.Sorted(maps.Keys(s.Jobs))}
+	s.Env, s.SecretEnv = maps.Clone(s.Env), maps.Clone(s.SecretEnv)
+	for name := range s.EnvSet { // the file's value is not in force
+		delete(s.Env, name)
+		delete(s.SecretEnv, name)
+	}
+	config := map[string][]string{"secret_env": slices.Sorted(maps.Keys(s.SecretEnv)),
+		"env_set": slices.Sorted(maps.Keys(s.EnvSet)), "jobs": slices.Sorted(maps.Keys(s.Jobs))}
 	add := func(key, value string) {
 		if value != "" {
 			config[key] = append(config[key], value)

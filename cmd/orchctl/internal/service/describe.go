@@ -65,6 +65,9 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	}
 	if user == nil || user.Role != fsm.RoleRead { // the refusal would be in the audit log
 		if spec, err := c.Spec(ctx, name, 0); err == nil {
+			if spec.EnvSet, err = envSetNames(ctx, c, name); err != nil {
+				return d, err
+			}
 			d.Config = describe.ConfigOf(spec)
 		} else if !errors.Is(err, api.ErrForbidden) {
 			return d, err
@@ -81,4 +84,19 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	// This asks every node, and one that is down must not hide the rest.
 	d.SetCrashLogs(c.CrashLogs(ctx, api.LogQuery{Service: name, Tail: describe.CrashLines, Redact: true}))
 	return d, nil
+}
+
+// envSetNames returns the variables that 'env set' has given a service, without values. An older node has none.
+func envSetNames(ctx context.Context, c *api.Client, service string) (map[string]fsm.SetVariable, error) {
+	list, err := c.Env(ctx)
+	if err != nil && !errors.Is(err, api.ErrNoRoute) {
+		return nil, err
+	}
+	names := map[string]fsm.SetVariable{}
+	for _, v := range list {
+		if v.Service == service {
+			names[v.Name] = fsm.SetVariable{}
+		}
+	}
+	return names, nil
 }

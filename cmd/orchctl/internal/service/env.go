@@ -49,14 +49,14 @@ KEY without a value reads it from a prompt or from stdin, which keeps it out of 
 
 func (a Commands) envUnset() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "unset KEY…", Short: "Remove variables that 'env set' has set", Args: cobra.MinimumNArgs(1),
+		Use: "unset KEY…", Short: "Remove variables that 'env set' has set",
 		Long: `Remove variables that 'orchctl env set' has set, with a rolling update. If the file sets such a
 variable too, its value applies again.`,
 		Example: "  orchctl env unset LOG_LEVEL --service web",
 	}
 	return a.bindEnvChange(cmd, func(args []string, req *api.EnvRequest) error {
 		req.Unset = args
-		return nil
+		return cli.WithUsage(cmd, cobra.MinimumNArgs(1)(cmd, args))
 	})
 }
 
@@ -82,6 +82,9 @@ func (a Commands) bindEnvChange(cmd *cobra.Command, fill func([]string, *api.Env
 	rule := selection.Rule{Flag: "service", Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		e.invocation = a
+		if named := e.request.Services; f.Changed("service") && (len(named) == 0 || slices.Contains(named, "")) {
+			return errors.New("--service: expected the name of a service, got an empty one") // an unset shell variable
+		}
 		stages, err := a.StagesOf(cmd, e.request.Services, "")
 		services := slices.Concat(stages...)
 		if err == nil && len(e.request.Services) == 0 && !e.all && len(services) > 1 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -18,7 +19,7 @@ const maxEnvInput = 128 << 10
 
 // readVariables returns the variables of 'env set'. Its errors never quote a value.
 func readVariables(cmd *cobra.Command, stderr io.Writer, args []string, file string) (map[string]string, error) {
-	values, stdinUsed := map[string]string{}, file == "-"
+	values := map[string]string{}
 	if file != "" {
 		content, err := readEnvInput(cmd, file)
 		if err == nil {
@@ -33,17 +34,18 @@ func readVariables(cmd *cobra.Command, stderr io.Writer, args []string, file str
 	} else if len(args) == 0 {
 		return nil, cli.WithUsage(cmd, errors.New("expected KEY=VALUE, KEY or --from FILE"))
 	}
-	for _, arg := range args {
+	for i, arg := range args {
 		name, value, hasValue := strings.Cut(arg, "=")
 		if !hasValue {
-			if stdinUsed && !cli.StdinIsTerminal(cmd) {
-				return nil, errors.New("stdin can hold only one value: write KEY=VALUE, or use --from FILE")
+			// In 'KEY VALUE', the value must not be shown and stored as a name.
+			if len(args) > 1 || file == "-" || strings.ContainsFunc(arg, unicode.IsSpace) {
+				return nil, fmt.Errorf("argument %d: expected KEY=VALUE, in quotes if it has spaces; "+
+					"to read a value from a prompt or stdin, pass only its KEY", i+1)
 			}
 			var err error
 			if value, err = readValue(cmd, stderr, name); err != nil {
-				return nil, fmt.Errorf("variable %.80q: %w", name, err)
+				return nil, err
 			}
-			stdinUsed = true
 		}
 		if !utf8.ValidString(name + value) { // JSON would replace those bytes
 			return nil, fmt.Errorf("variable %.80q: expected text in UTF-8; encode other data, such as in base64", name)
@@ -63,7 +65,7 @@ func readValue(cmd *cobra.Command, stderr io.Writer, name string) (value string,
 		value = strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(string(content), "\uFEFF"), "\n"), "\r")
 	}
 	if err == nil && value == "" { // a pipe from a command that has failed must not erase a password
-		err = errors.New("got no value; to set an empty one, write KEY=")
+		err = errors.New("got no value from the prompt or stdin; to set an empty one, write KEY=")
 	}
 	return value, err
 }

@@ -3,8 +3,9 @@
 //	notes           serves GET /notes and POST /notes?TEXT on port 8000
 //	notes add TEXT  appends a line
 //	notes list      prints all lines
+//	notes env NAME  prints a variable
 //
-// The server listens after START_DELAY, if that is set.
+// The server listens after START_DELAY, if that is set. It exits if NOTES_URL starts with "invalid".
 // After SIGTERM the server creates /data/stopping and does not exit while /data/hold exists.
 package main
 
@@ -17,6 +18,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -40,6 +42,10 @@ func main() {
 		var notes []byte
 		notes, err = list()
 		fmt.Print(string(notes))
+	case len(os.Args) == 3 && os.Args[1] == "env":
+		fmt.Printf("%s=%s.\n", os.Args[2], os.Getenv(os.Args[2]))
+	case strings.HasPrefix(os.Getenv("NOTES_URL"), "invalid"):
+		err = fmt.Errorf("cannot connect to %s", os.Getenv("NOTES_URL"))
 	default:
 		err = serve()
 	}
