@@ -181,6 +181,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig.Dial, proxyConfig.UsePreview = n.network.Tunnel.Dial, n.previews.Use
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
+		proxyConfig.IsClosedPeer = n.network.IsClosed
 	}
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
 	n.network.SetProxy(n.proxy)
@@ -260,6 +261,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
 		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,
+		Closer:  n.network,
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))

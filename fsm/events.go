@@ -72,7 +72,9 @@ func (d *draft) appendEvent(e Event) {
 func (s *State) previewEventToDrop(events []Event) int {
 	count, oldest := 0, -1
 	for i := len(events) - 1; i >= 0; i-- {
-		if e := &events[i]; e.Project != "" && (strings.HasPrefix(e.Kind, "preview-") || s.IsPreview(e.Project)) {
+		e := &events[i]
+		aboutOne := strings.HasPrefix(e.Kind, "preview-") || strings.HasPrefix(e.Kind, "rehearsal-")
+		if e.Project != "" && (aboutOne || s.IsPreview(e.Project)) {
 			count, oldest = count+1, i
 		}
 	}

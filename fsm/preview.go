@@ -63,6 +63,8 @@ type Preview struct {
 	// NameWasListed is set if a shared_with listed its project before it existed. That entry is meant for
 	// another project, so it gives the preview no access, and outlives it.
 	NameWasListed bool `json:"name_was_listed,omitempty" level:"19"`
+	// Rehearsal is set if it is one; see rehearsal.go.
+	Rehearsal bool `json:"rehearsal,omitempty" level:"19"`
 
 	Sleep PreviewSleep `json:"sleep,omitzero"`
 	Data  PreviewData  `json:"data,omitzero"`
@@ -83,13 +85,18 @@ func (s *State) IsPreview(project string) bool {
 	return ok && s.Projects[i].Preview.Parent != ""
 }
 
-// Previews returns the previews of a project.
+// Previews returns the previews of a project, without its rehearsals.
 func (s *State) Previews(parent string) []Project {
-	return filter(s.Projects, func(p Project) bool { return p.IsPreview() && p.Preview.Parent == parent })
+	return filter(s.Projects, func(p Project) bool {
+		return p.IsPreview() && p.Preview.Parent == parent && !p.Preview.Rehearsal
+	})
 }
 
 // PreviewSettingsOf returns the settings that apply to a preview, which are its parent's.
 func (s *State) PreviewSettingsOf(preview Project) PreviewSettings {
+	if preview.Preview.Rehearsal {
+		return rehearsalSettings
+	}
 	parent, _ := s.Project(preview.Preview.Parent)
 	return parent.Settings.Previews
 }

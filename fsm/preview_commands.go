@@ -12,6 +12,8 @@ type PutPreview struct {
 	// Expires is a time in ms.
 	Expires int64  `json:"expires"`
 	By      string `json:"by,omitempty"`
+	// Rehearsal must be the same each time.
+	Rehearsal bool `json:"rehearsal,omitempty" level:"19"`
 }
 
 // Kind implements Command.
@@ -35,6 +37,7 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	}
 	p.Isolated, p.Preview.Parent, p.Preview.Name, p.Preview.Expires = true, c.Parent, c.Name, c.Expires
 	if !exists {
+		p.Preview.Rehearsal = c.Rehearsal
 		p.Preview.NameWasListed = d.isReferenced(name) // refused below DeploymentLevel
 		d.addPreviewEvent("preview-created", *p)
 	}
@@ -54,15 +57,18 @@ func (s *State) checkPutPreview(c PutPreview) error {
 	case !previewNameRE.MatchString(c.Name) || !projectRE.MatchString(name):
 		return fmt.Errorf("%w: invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12, and at most %d characters with the project's name",
 			ErrOutOfRange, c.Name, maxLabelLength)
-	case settings.Domain == "":
+	case settings.Domain == "" && !c.Rehearsal:
 		return fmt.Errorf("%w: project %s allows no previews: an admin can run 'orchctl project set %[2]s --preview-domain DOMAIN'", ErrProjectConflict, c.Parent)
-	case old.Preview.Parent != c.Parent && (exists || s.checkProjectEmpty(name) != nil || !s.SeparatedNames(name).IsZero()):
+	case exists && old.Preview.Rehearsal != c.Rehearsal,
+		old.Preview.Parent != c.Parent && (exists || s.checkProjectEmpty(name) != nil || !s.SeparatedNames(name).IsZero()):
 		return fmt.Errorf("%w: project %s exists and is not a preview of %s: choose another name", ErrProjectConflict, name, c.Parent)
 	case !exists && s.AtLevel() < DeploymentLevel && s.isReferenced(name): // see Preview.NameWasListed
 		return fmt.Errorf("%w: a service is shared with a project called %s: choose another name, or have it list %s instead",
 			ErrProjectConflict, name, PreviewsPrefix+c.Parent)
 	case old.Preview.Removing:
 		return errPreviewRemoving(old.Preview)
+	case !exists && c.Rehearsal:
+		return s.checkRehearsalLimit(c.Parent)
 	case !exists && len(s.Previews(c.Parent)) >= cmp.Or(settings.Max, DefaultMaxPreviews):
 		return fmt.Errorf("%w: project %s has reached its limit of %d previews: remove one with 'orchctl preview rm NAME', or ask an admin to run 'orchctl project set %[2]s --max-previews N'",
 			ErrOutOfRange, c.Parent, cmp.Or(settings.Max, DefaultMaxPreviews))

@@ -72,7 +72,7 @@ func (s *State) CheckPreviewData(project string) error {
 		return fmt.Errorf("%w: %q is not a preview", ErrNoSuchProject, truncate(project))
 	case p.Preview.Removing:
 		return fmt.Errorf("%w: preview %s is being removed", ErrProjectConflict, p.Preview.Name)
-	case !settings.Data || len(settings.Allow)+len(settings.BasicAuth) == 0:
+	case !settings.Data || !settings.IsProtected() && !p.Preview.Rehearsal:
 		return fmt.Errorf("%w: project %s allows no copies of its data: an admin can run 'orchctl project set %[2]s' with --preview-data and --preview-auth",
 			ErrProjectConflict, p.Preview.Parent)
 	}
@@ -98,9 +98,12 @@ func (s *State) PreviewSource(project, key string) (VolumeRecord, error) {
 			break
 		}
 	}
-	// A name may contain ${COMPOSE_PROJECT_NAME}, whose underscores become dashes.
-	name = strings.Replace(name, strings.ReplaceAll(project, "_", "-"), strings.ReplaceAll(p.Preview.Parent, "_", "-"), 1)
-	name = cmp.Or(s.SeparatedNames(p.Preview.Parent).Volumes[name], name)
+	if !p.Preview.Rehearsal { // whose "file" has the parent's names in the cluster
+		// A name may contain ${COMPOSE_PROJECT_NAME}, whose underscores become dashes.
+		dashed := func(project string) string { return strings.ReplaceAll(project, "_", "-") }
+		name = strings.Replace(name, dashed(project), dashed(p.Preview.Parent), 1)
+		name = cmp.Or(s.SeparatedNames(p.Preview.Parent).Volumes[name], name)
+	}
 	if owner, _ := s.VolumeOwner(name); !p.IsPreview() || owner != p.Preview.Parent {
 		return VolumeRecord{}, nil
 	}
@@ -191,12 +194,7 @@ func (c BeginPreviewCopy) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: volume %q waits for no copy, or its preview has one in progress", ErrStale, truncate(c.Key))
 	}
 	from, _ := d.Volume(first.Copy.Of)
-	group, method := d.MoveGroup(from), QuiescePause
-	for _, member := range group {
-		if _, v, ok := d.BackupOwner(member.Key); ok && v.Backup.Method() == QuiesceStop {
-			method = QuiesceStop
-		}
-	}
+	group, method := d.MoveGroup(from), d.previewCopyMethod(from)
 	for _, r := range d.Volumes {
 		together := r.Project == first.Project && r.Copy.To == first.Copy.To && slices.ContainsFunc(group, func(g VolumeRecord) bool { return g.Key == r.Copy.Of })
 		if r.Key != c.Key && !together {
@@ -206,6 +204,9 @@ func (c BeginPreviewCopy) apply(d *draft) (any, error) {
 		if err == nil && source.Key != r.Copy.Of {
 			err = fmt.Errorf("volume %s was removed", r.Copy.Of)
 		}
+		if err == nil && d.IsRehearsal(r.Project) { // the parent may have changed since the request
+			err = d.CheckRehearsalCopy(source)
+		}
 		if err != nil {
 			d.failPreviewData(r.Project, err.Error())
 			break
@@ -214,6 +215,16 @@ func (c BeginPreviewCopy) apply(d *draft) (any, error) {
 			At: d.Stamp, Phase: StandbyCopying, Since: d.Stamp}
 	}
 	return nil, nil
+}
+
+// previewCopyMethod returns how the parent's containers are frozen for the copy of a volume.
+func (s *State) previewCopyMethod(from VolumeRecord) string {
+	for _, member := range s.MoveGroup(from) {
+		if _, v, ok := s.BackupOwner(member.Key); ok && v.Backup.Method() == QuiesceStop {
+			return QuiesceStop
+		}
+	}
+	return QuiescePause
 }
 
 // previewRun returns the records of a preview's copy in progress. It has one at most.

@@ -59,6 +59,9 @@ func (c RemovePreview) apply(d *draft) (any, error) {
 
 // addPreviewEvent adds an event to the parent's, where it outlives the preview.
 func (d *draft) addPreviewEvent(kind string, p Project) {
+	if p.Preview.Rehearsal {
+		kind = strings.Replace(kind, "preview", "rehearsal", 1)
+	}
 	d.appendEvent(Event{Kind: kind, Project: p.Preview.Parent, Reason: p.Name})
 }
 

@@ -51,7 +51,8 @@ func (s *State) checkPreviewSettings(old Project, next PreviewSettings) error {
 
 // checkRemovableProject refuses what only the removal of a preview may do.
 func (s *State) checkRemovableProject(p Project) error {
-	if previews := s.Previews(p.Name); len(previews) > 0 {
+	previews := filter(s.Projects, func(other Project) bool { return other.IsPreview() && other.Preview.Parent == p.Name })
+	if len(previews) > 0 {
 		return fmt.Errorf("%w: project %s still has previews: remove each, as with 'orchctl preview rm %s -p %[2]s'", ErrProjectConflict, p.Name, previews[0].Preview.Name)
 	}
 	if p.IsPreview() {
@@ -105,7 +106,7 @@ func (s *State) previewSpecProblem(p Project, spec Spec) string {
 	hosts := s.previewHosts(p, append(sortedKeys(spec.Separated.Services), spec.Aliases...)...)
 	redirected := filter(sortedKeys(spec.Redirect), func(from string) bool { return !strings.HasPrefix(from, "/") })
 	for _, host := range slices.Concat(spec.Hosts, redirected) {
-		if !slices.Contains(hosts, NormalHost(host)) {
+		if !slices.Contains(hosts, NormalHost(host)) || p.Preview.Rehearsal {
 			return fmt.Sprintf("has the host %s: expected %s or %s", host, hosts[0], p.Preview.Host(spec.NameInFile(), s.PreviewSettingsOf(p).Domain))
 		}
 	}
@@ -130,7 +131,7 @@ func (s *State) previewSpecProblem(p Project, spec Spec) string {
 		return fmt.Sprintf("mounts the host path %s: expected a volume", spec.Mounts[0].Source)
 	case spec.Scale.Max > 1:
 		return fmt.Sprintf("has scale.max %d: expected 1", spec.Scale.Max)
-	case memory > MaxPreviewMemoryMiB:
+	case memory > MaxPreviewMemoryMiB && !p.Preview.Rehearsal:
 		return fmt.Sprintf("has resources.memory_mib %d: expected a limit of at most %d", memory, MaxPreviewMemoryMiB)
 	}
 	return ""

@@ -160,11 +160,14 @@ func (s *State) HasIsolatedProject() bool {
 // MayCall reports whether a container of the project caller may call a service. The empty project
 // stands for containers that have none.
 func (s *State) MayCall(caller string, callee *Spec) bool {
-	if caller == "" || caller == callee.Project {
+	if caller == callee.Project {
 		return true
 	}
 	from, _ := s.Project(caller)
-	return from.Settings.CallAll || !from.Isolated && !s.IsIsolated(callee.Project) ||
+	if from.Preview.Rehearsal || s.IsRehearsal(callee.Project) {
+		return false
+	}
+	return caller == "" || from.Settings.CallAll || !from.Isolated && !s.IsIsolated(callee.Project) ||
 		!from.Preview.NameWasListed && slices.Contains(callee.SharedWith, caller) ||
 		from.IsPreview() && slices.Contains(callee.SharedWith, PreviewsPrefix+from.Preview.Parent)
 }

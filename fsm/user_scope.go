@@ -30,7 +30,9 @@ func (u UserScope) HasPreviewsOf(parent string) bool {
 
 // Covers reports whether a project is listed, or its record makes it a preview that the scope covers.
 func (u UserScope) Covers(v *State, project string) bool {
-	if p, _ := v.Project(project); p.IsPreview() {
+	if p, _ := v.Project(project); p.Preview.Rehearsal { // it has the parent's data and secrets
+		return u.Has(p.Preview.Parent)
+	} else if p.IsPreview() {
 		return u.HasPreviewsOf(p.Preview.Parent)
 	}
 	return u.Has(project) && !strings.HasPrefix(project, PreviewsPrefix)

@@ -92,6 +92,8 @@ type Config struct {
 	Nodes Nodes
 	// IsLocalPeer reports whether a peer may use service discovery addresses. If it is nil, all may.
 	IsLocalPeer func(netip.Addr) bool
+	// IsClosedPeer reports whether a peer may connect only to service discovery addresses. It may be nil.
+	IsClosedPeer func(netip.Addr) bool
 	// AdmitCall reports whether a local peer may connect to a service's address. If so, closed is called
 	// when the connection has ended; until then, conn may be shut down. If it is nil, all may.
 	AdmitCall func(conn *net.TCPConn, peer netip.Addr, service string) (closed func(), ok bool)

@@ -67,7 +67,7 @@ func (r *routingTable) destinationOf(conn net.Conn, listener destination) destin
 func (p *Proxy) admit(conn net.Conn, peer netip.Addr, to destination) (closed func(), ok bool) {
 	switch {
 	case !to.inside.IsValid():
-		return nil, true
+		return nil, p.cfg.IsClosedPeer == nil || !p.cfg.IsClosedPeer(peer)
 	case p.cfg.IsLocalPeer != nil && !p.cfg.IsLocalPeer(peer):
 		return nil, false
 	case p.cfg.AdmitCall == nil:

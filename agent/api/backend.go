@@ -53,6 +53,7 @@ type Backend struct {
 	Stats      *StatsSource
 	Notifier   Notifier
 	Calls      CallReporter
+	Closer     NetworkCloser
 	DNS        DNSProvider
 	LogSearch  LogSearcher
 	Audit      Auditor

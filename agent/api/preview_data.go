@@ -61,6 +61,12 @@ func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, spe
 	if v.AtLevel() < fsm.ProjectLevel {
 		return PreviewDataResponse{}, levelError(v, "previews", fsm.ProjectLevel)
 	}
+	if v.IsRehearsal(c.Project) { // it gets its services first
+		specs = nil
+		for _, sv := range v.ProjectServices(c.Project) {
+			specs = append(specs, sv.Spec)
+		}
+	}
 	p, err := plan.NewPreviewData(v, c.Project, specs)
 	if err == nil && len(p.Sources) > 0 {
 		err = s.placePreviewData(ctx, v, p, &c)

@@ -27,7 +27,7 @@ func (s *Server) listPreviews(w http.ResponseWriter, _ *http.Request) {
 	v, list, now := s.view(), []PreviewInfo{}, s.backend.Status.Report().Now
 	services := Services(v, now)
 	for _, p := range v.Projects {
-		if p.IsPreview() {
+		if p.IsPreview() && !p.Preview.Rehearsal {
 			list = append(list, previewInfo(s.wholeView(), p, services, now))
 		}
 	}
@@ -80,12 +80,22 @@ func publicURL(v *fsm.State, host string, now int64) string {
 
 func (s *Server) putPreview(w http.ResponseWriter, r *http.Request) {
 	var body PreviewRequest
-	err := readJSON(w, r, &body)
+	if err := readJSON(w, r, &body); err != nil {
+		writeError(w, err)
+		return
+	}
+	s.replyToPutPreview(w, r, body, fsm.PutPreview{})
+}
+
+// replyToPutPreview completes the command from the request.
+func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body PreviewRequest, c fsm.PutPreview) {
+	var err error
 	ttl, now := cmp.Or(time.Duration(body.TTL), fsm.DefaultPreviewTTL), s.backend.Status.Report().Now
-	if err == nil && (ttl < time.Second || ttl > maxPreviewTTL) {
+	if ttl < time.Second || ttl > maxPreviewTTL {
 		err = badRequestf("--ttl: expected 1s to %s, got %s", fsm.FormatDuration(maxPreviewTTL), fsm.FormatDuration(ttl))
 	}
-	c := fsm.PutPreview{Parent: r.PathValue("name"), Name: r.PathValue("preview"), Expires: now + ttl.Milliseconds(), By: s.callerName(r)}
+	c.Parent, c.Name = r.PathValue("name"), r.PathValue("preview")
+	c.Expires, c.By = now+ttl.Milliseconds(), s.callerName(r)
 	v, name := s.wholeView(), fsm.PreviewProject(c.Parent, c.Name)
 	existed := v.IsPreview(name)
 	if err == nil {

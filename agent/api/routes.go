@@ -32,7 +32,7 @@ func (s *Server) routeTable() []route {
 	table := slices.Concat(
 		statusRoutes, logRoutes, statsRoutes, callRoutes, notifyRoutes, auditRoutes,
 		serviceRoutes, jobRoutes, execRoutes, forwardRoutes, imageRoutes, bundleRoutes, mountRoutes,
-		projectRoutes, deploymentRoutes, promotionRoutes, envRoutes, previewDataRoutes,
+		projectRoutes, deploymentRoutes, promotionRoutes, envRoutes, previewDataRoutes, rehearsalRoutes,
 		volumeRoutes, diskRoutes, volumeBackupRoutes, backupRepositoryRoutes, restoreRoutes,
 		clusterRoutes, drainRoutes, labelRoutes, rebootRoutes, recoveryRoutes, chaosRoutes,
 		trustRoutes, certificateRoutes, dnsRoutes, publicAPIRoutes, wireGuardRoutes,

@@ -19,8 +19,10 @@ type Server struct {
 	// addresses of names outside the zone, which are forwarded unless it finds them.
 	FindFor func(client netip.Addr, name string) (a netip.Addr, found bool)
 	// May reports whether a client is allowed to send queries.
-	May  func(netip.Addr) bool
-	Conf ResolvConf
+	May func(netip.Addr) bool
+	// LocalOnly reports whether a client's queries are never forwarded. It may be nil.
+	LocalOnly func(netip.Addr) bool
+	Conf      ResolvConf
 }
 
 // responseTTL is the TTL in seconds. A service keeps its address for as long as it exists.
@@ -51,7 +53,7 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 		return
 	}
 	a, found, inZone := s.lookup(from.Addr().Unmap(), q.Question[0])
-	if !found && !inZone {
+	if !found && !inZone && (s.LocalOnly == nil || !s.LocalOnly(from.Addr())) {
 		w.WriteMsg(s.Conf.forward(q, w.RemoteAddr().Network()))
 		return
 	}

@@ -37,6 +37,8 @@ type Isolation struct {
 	// containers.
 	Services []netip.Addr
 	Ports    []uint16
+	// ClosedPorts are those of Ports that not even a Caller with All reaches.
+	ClosedPorts []uint16
 }
 
 // Caller is the network of an isolated project, or one container on the default bridge.
@@ -125,6 +127,9 @@ func (r *Redirect) directRules(iso *Isolation) []string {
 		if c.Bridge != "" {
 			out = append(out, fmt.Sprintf("! -i %s -d %s %s", c.Bridge, c.Subnet, refuseForwarded))
 		}
+	}
+	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
+		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.ClosedPorts, refuse)...)
 	}
 	out = append(out, keepMark)
 	out = append(out, portRules("", iso.Open, "-j RETURN")...)

@@ -8,9 +8,10 @@ import (
 
 const chainPrerouting = "PREROUTING"
 
-// ownedChain is an IPv4 chain that a built-in chain of its table, the parent, jumps to.
+// ownedChain is a chain that a built-in chain of its table, the parent, jumps to.
 type ownedChain struct {
 	table, parent, name string
+	ipv6                bool
 
 	applied     appliedChain
 	lastListing listingCache
@@ -66,7 +67,7 @@ func (c *ownedChain) deleteJumps(t filterTable) (script string) {
 }
 
 func (c *ownedChain) list(ctx context.Context) (filterTable, error) {
-	out, err := runIptables(ctx, "", "iptables-save", "-t", c.table)
+	out, err := runIptables(ctx, "", c.program()+"-save", "-t", c.table)
 	c.lastListing = listingCache{nftables: usesNftables(out)}
 	if err != nil {
 		return nil, err
@@ -75,6 +76,14 @@ func (c *ownedChain) list(ctx context.Context) (filterTable, error) {
 }
 
 func (c *ownedChain) restore(ctx context.Context, script string) error {
-	_, err := runIptables(ctx, "*"+c.table+"\n"+script+"COMMIT\n", "iptables-restore", "-w", lockWaitSeconds, "--noflush")
+	script = "*" + c.table + "\n" + script + "COMMIT\n"
+	_, err := runIptables(ctx, script, c.program()+"-restore", "-w", lockWaitSeconds, "--noflush")
 	return err
+}
+
+func (c *ownedChain) program() string {
+	if c.ipv6 {
+		return "ip6tables"
+	}
+	return "iptables"
 }

@@ -30,6 +30,8 @@ type RedirectConfig struct {
 	// Isolation returns the limits on calls between projects, or nil if there are none. It may be nil.
 	// Prepare also gets the attempts that they may forbid.
 	Isolation func() *Isolation
+	// HasClosedNetwork reports whether a network with a ClosedBridge exists. It may be nil.
+	HasClosedNetwork func() bool
 	// Bridge is the network interface of this host's containers. The default is docker0.
 	Bridge string
 	// Interval is the time between full checks of the rules. The default is 5 s.
@@ -46,6 +48,7 @@ type Redirect struct {
 	cfg         RedirectConfig
 	nat, mangle ownedChain
 	direct      directChains
+	closed      *closedChains
 	isolating   atomic.Bool // the last check had an Isolation
 
 	mu    sync.Mutex
@@ -68,7 +71,7 @@ const (
 func NewRedirect(cfg RedirectConfig) *Redirect {
 	cfg.Bridge = cmp.Or(cfg.Bridge, defaultBridge)
 	cfg.Interval = cmp.Or(cfg.Interval, redirectInterval)
-	r := &Redirect{cfg: cfg}
+	r := &Redirect{cfg: cfg, closed: newClosedChains(cfg.Block)}
 	if cfg.Isolation == nil {
 		r.cfg.Isolation = func() *Isolation { return nil }
 	}
@@ -97,7 +100,7 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 	warned, hasDirect := false, true // an earlier process may have left those chains
 	for {
 		unready, iso := r.cfg.Unready(), r.cfg.Isolation()
-		natErr := r.nat.ensure(ctx, r.natRules())
+		natErr := errors.Join(r.nat.ensure(ctx, r.natRules()), r.CloseNetworks(ctx))
 		if iso != nil {
 			natErr, hasDirect = errors.Join(r.ensureDirect(ctx, iso), natErr), true
 		} else if hasDirect {
@@ -194,7 +197,8 @@ func (r *Redirect) mangleRules(unready []netip.AddrPort, iso *Isolation, queueWo
 // root, it assumes that there are none.
 func RemoveRedirect(ctx context.Context, block netip.Prefix) error {
 	nat, mangle, direct := redirectChains(block)
-	if err := errors.Join(nat.remove(ctx), mangle.remove(ctx), direct.remove(ctx)); err != nil {
+	err := errors.Join(nat.remove(ctx), mangle.remove(ctx), direct.remove(ctx), newClosedChains(block).remove(ctx))
+	if err != nil {
 		return fmt.Errorf("remove the firewall rules of the service addresses: %w", err)
 	}
 	return nil

@@ -37,7 +37,9 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
 		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
 	}
-	if w.views.View().IsPreview(s.Project) {
+	if v := w.views.View(); v.IsRehearsal(s.Project) { // it has the limits of its parent
+		out.OOMScoreAdj = previewOOMScoreAdj
+	} else if v.IsPreview(s.Project) {
 		out.OOMScoreAdj, out.MemoryBytes = previewOOMScoreAdj, cmp.Or(out.MemoryBytes, fsm.MaxPreviewMemoryMiB<<20)
 	}
 	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service

@@ -70,6 +70,9 @@ func (g *callGuard) decide(addr netip.Addr, callee string) (from caller, allowed
 		if from.project != project {
 			from, identified = caller{project: project}, false
 		}
+		if g.IsClosed(addr) {
+			return from, to.Spec.Project == project, identified
+		}
 	case addr.IsLoopback() || g.Discovery.Block().Contains(addr):
 		return caller{}, true, true
 	case !exists:

@@ -38,6 +38,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 				return n.resolve(server, client, name)
 			}
 			s := dns.Server{Zone: discovery.Zone, FindFor: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
+			s.LocalOnly = n.IsClosed
 			return s.Serve(ctx, packets, stream)
 		},
 

@@ -47,7 +47,7 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
 	for _, project := range slices.Sorted(maps.Keys(networks)) {
 		network := networks[project]
-		if p, _ := v.Project(project); p.IsPreview() {
+		if p, _ := v.Project(project); p.IsPreview() && !p.Preview.Rehearsal {
 			allowed[project] = append(allowed[project], allowed[fsm.PreviewsPrefix+p.Preview.Parent]...)
 		}
 		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
@@ -60,6 +60,9 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 			delete(published, port) // until that container has moved, the port leads to it
 			if isolated && port != 0 {
 				iso.Ports = append(iso.Ports, uint16(port))
+			}
+			if port != 0 && v.IsRehearsal(sv.Spec.Project) {
+				iso.ClosedPorts = append(iso.ClosedPorts, uint16(port))
 			}
 		}
 		if a, err := netip.ParseAddrPort(row.LocalAddr); err == nil && row.Node == self && a.Addr().Is4() && !isolated && callsAll(sv.Spec.Project) {
@@ -89,20 +92,24 @@ func bridgeSubnets(name string) (subnets []netip.Prefix) {
 // IsolationNotes says what stays open between projects if this node cannot set firewall rules by
 // design.
 func (n *Network) IsolationNotes() []string {
-	var reason string
-	switch {
-	case !n.views.View().HasIsolatedProject():
-		return nil
-	case n.cfg.Engine == nil:
-		reason = "runs plain processes"
-	case n.Redirect == nil:
-		reason = "has no service addresses, which need root"
-	case n.cfg.FirewallOff:
-		reason = "runs with --firewall off"
-	default:
+	reason := n.withoutRules()
+	if reason == "" || !n.views.View().HasIsolatedProject() {
 		return nil
 	}
 	return []string{n.cfg.NodeID + " " + reason + ", so " + openHostPorts}
+}
+
+// withoutRules says why this node sets no firewall rules for projects, or returns "".
+func (n *Network) withoutRules() string {
+	switch {
+	case n.cfg.Engine == nil:
+		return "runs plain processes"
+	case n.Redirect == nil:
+		return "has no service addresses, which need root"
+	case n.cfg.FirewallOff:
+		return "runs with --firewall off"
+	}
+	return ""
 }
 
 const openHostPorts = "its containers can reach those of isolated projects through the host ports 8000-8999"

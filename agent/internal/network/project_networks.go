@@ -48,6 +48,7 @@ type projectNetworks struct {
 type networkSet struct {
 	byProject map[string]engine.Network
 	bySubnet  map[netip.Prefix]string
+	hasClosed bool // one is a rehearsal's
 }
 
 func openProjectNetworks(n *Network) *projectNetworks {
@@ -65,9 +66,10 @@ func openProjectNetworks(n *Network) *projectNetworks {
 }
 
 func (pn *projectNetworks) publish(byProject map[string]engine.Network) {
-	set := &networkSet{byProject, map[netip.Prefix]string{}}
+	set := &networkSet{byProject: byProject, bySubnet: map[netip.Prefix]string{}}
 	for project, network := range byProject {
 		set.bySubnet[network.Subnet] = project
+		set.hasClosed = set.hasClosed || firewall.IsClosedBridge(network.Bridge)
 	}
 	pn.known.Store(set)
 }
@@ -91,17 +93,26 @@ func ownerLabels(cluster, node string) map[string]string {
 // container, it first waits for the firewall rules that isolate projects.
 func (n *Network) JoinNetwork(ctx context.Context, service string, container *engine.Spec) error {
 	v := n.views.View()
+	sv, exists := v.Service(service)
+	closed := v.IsRehearsal(sv.Spec.Project)
+	if !exists { // it may have been a rehearsal's
+		return fmt.Errorf("%w: %s", fsm.ErrNoSuchService, service)
+	} else if err := n.CheckClosable(); closed && err != nil {
+		return err
+	}
 	if n.cfg.Engine == nil || !v.HasIsolatedProject() {
 		return nil
 	}
 	if err := n.Redirect.waitForIsolation(ctx); err != nil {
 		return err
 	}
-	sv, _ := v.Service(service)
 	if !v.IsIsolated(sv.Spec.Project) {
 		return nil
 	}
 	network, err := n.projects.ensure(ctx, sv.Spec.Project)
+	if err == nil && closed {
+		err = n.closeNetwork(ctx, network, container)
+	}
 	if err != nil {
 		return err
 	}
@@ -129,7 +140,9 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 		if network.Subnet, err = pn.freeSubnet(ctx); err != nil {
 			return network, err
 		}
-		network.Bridge = firewall.ProjectBridge(network.Subnet)
+		if network.Bridge = firewall.ProjectBridge(network.Subnet); pn.views.View().IsRehearsal(project) {
+			network.Bridge = firewall.ClosedBridge(pn.Discovery.Block(), network.Subnet)
+		}
 		if network, err = pn.cfg.Engine.CreateNetwork(ctx, network); err == nil {
 			pn.cfg.Logger.Info("project network created", "project", project, "subnet", network.Subnet)
 			return network, pn.remember(project, network)

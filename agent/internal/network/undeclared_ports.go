@@ -36,8 +36,8 @@ func newPortRedirect(n *Network) *portRedirect {
 	if !n.cfg.FirewallOff {
 		r.rules = firewall.NewRedirect(firewall.RedirectConfig{
 			Block: d.Block(), Listener: d.RedirectAddress(), Covered: n.cfg.wildcardProxyPort(), Prepare: n.prepareCall, Logger: n.cfg.Logger,
-			Isolation: n.isolation,
-			Unready:   func() []netip.AddrPort { return unreadyAddrs(views.View(), d.Address) },
+			Isolation: n.isolation, HasClosedNetwork: func() bool { return n.projects.known.Load().hasClosed },
+			Unready: func() []netip.AddrPort { return unreadyAddrs(views.View(), d.Address) },
 		})
 	}
 	return r

@@ -57,7 +57,7 @@ func (p *PreviewData) checkUnmatched(v *fsm.State, project string) error {
 		}
 	}
 	switch {
-	case len(left) == 0 || len(p.unmatched) == 0:
+	case len(left) == 0 || len(p.unmatched) == 0 || record.Preview.Rehearsal:
 	case len(p.Copying) == 0 && !p.keepsData:
 		return fmt.Errorf("%w: nothing would be copied: the parent has data in %s, and none for %s: give the volumes the names that they have in the parent's file, or leave out --with-data",
 			fsm.ErrVolumeConflict, strings.Join(left, ", "), strings.Join(p.unmatched, ", "))
@@ -75,6 +75,9 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 	note := func(text string) { p.Notes = append(p.Notes, "volume "+key+" "+text) }
 	record, _ := v.Volume(key)
 	source, err := v.PreviewSource(project, key)
+	if err == nil && v.IsRehearsal(project) {
+		err = checkRehearsalVolume(v, project, volume, source)
+	}
 	p.matched = append(p.matched, source.Name())
 	switch {
 	case record.AwaitsCopy():

@@ -44,8 +44,14 @@ func (a Access) CheckCommand(c fsm.Command) error {
 	case fsm.DefineNames:
 		return cmp.Or(a.CheckProject(c.Project), a.checkReservedVolumes(c))
 	case fsm.PutPreview:
+		if c.Rehearsal {
+			return a.CheckProject(c.Parent)
+		}
 		return a.CheckPreviewsOf(c.Parent)
 	case fsm.RemovePreview:
+		if a.full.IsRehearsal(fsm.PreviewProject(c.Parent, c.Name)) {
+			return a.CheckProject(c.Parent)
+		}
 		return a.CheckPreviewsOf(c.Parent)
 	case fsm.LockProject:
 		return a.CheckLock(c.Project)

@@ -1,0 +1,94 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"orch/agent/internal/plan"
+	"orch/fsm"
+)
+
+var rehearsalRoutes = []route{
+	// It is repeated like the renewal of a lock, so it counts as a read.
+	{"POST /v1/projects/{name}/rehearsals/{preview}", withHistory(withBody((*Server).putRehearsal)),
+		deploy, projectInPath, read("apply --rehearse")},
+	{"POST /v1/projects/{name}/rehearsed-services", withHistory((*Server).rehearseService),
+		deploy, projectInPath, action("apply --rehearse", "name", "image")},
+}
+
+// NetworkCloser knows whether this node can keep the containers of a rehearsal from reaching anything else.
+type NetworkCloser interface {
+	// CheckClosable returns why it cannot, or nil.
+	CheckClosable() error
+}
+
+type rehearsalRequest struct {
+	TTL fsm.Duration `json:"ttl"`
+}
+
+func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehearsalRequest) {
+	if closer := s.backend.Closer; closer != nil {
+		if err := closer.CheckClosable(); err != nil {
+			writeError(w, fmt.Errorf("%w: %w", ErrBadRequest, err))
+			return
+		}
+	}
+	s.replyToPutPreview(w, r, PreviewRequest{TTL: body.TTL}, fsm.PutPreview{Rehearsal: true})
+}
+
+// PutRehearsal creates a rehearsal of a project without services, or sets how long it stays. RemovePreview removes it.
+func (c *Client) PutRehearsal(ctx context.Context, parent, name string, ttl fsm.Duration) (p PreviewInfo, err error) {
+	path := projectPath(parent) + "/rehearsals/" + url.PathEscape(name)
+	err = c.call(ctx, http.MethodPost, path, rehearsalRequest{ttl}, &p)
+	return p, err
+}
+
+// RehearsedService is the response to RehearseService.
+type RehearsedService struct {
+	// Service is its name in the rehearsal. It is empty if the deployment would not run the service.
+	Service   string   `json:"service,omitempty"`
+	DependsOn []string `json:"depends_on,omitempty"`
+}
+
+// rehearseService takes the request of an apply, and carries it out on a copy of the service.
+func (s *Server) rehearseService(w http.ResponseWriter, r *http.Request) {
+	spec, err := s.readSpec(w, r)
+	var image ResolvedImage
+	if err == nil {
+		image, err = s.resolveImage(r, &spec)
+	}
+	if err == nil {
+		err = cmp.Or(s.checkBundles(r, spec), s.checkImageKnown(spec, image))
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	c, runs, err := plan.Rehearsal(s.view(), r.PathValue("name"), s.putCommand(r, spec, image.Image, 0))
+	if err != nil || !runs {
+		reply(w, RehearsedService{}, err)
+		return
+	}
+	name := c.Spec.Name
+	c.Spec.Name = spec.Name // secrets are sealed for a name
+	if c.Spec, err = s.backend.Unsealer.Unseal(c.Spec); err == nil {
+		c.Spec.Name = name
+		c.Spec, err = s.backend.Keys.Seal(c.Spec)
+	}
+	if err == nil {
+		err = s.commitCommand(r.Context(), true, c)
+	}
+	reply(w, RehearsedService{name, slices.Sorted(maps.Keys(c.Spec.DependsOn))}, err)
+}
+
+// RehearseService adds a service to a rehearsal, given by its project, as Apply would deploy it. It is stopped.
+func (c *Client) RehearseService(ctx context.Context, project string, s fsm.Spec,
+	o ApplyOptions) (r RehearsedService, err error) {
+	_, err = c.sendSpec(ctx, projectPath(project)+"/rehearsed-services", s, o, &r)
+	return r, err
+}

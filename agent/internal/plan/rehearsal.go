@@ -1,0 +1,95 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+// Rehearsal turns the command that would deploy a service into one that adds it, stopped, to a rehearsal. The
+// services that it depends on must have been added. runs is false if the deployment would not run the service.
+// The secrets remain sealed for the original.
+func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService, runs bool, err error) {
+	record, _ := v.Project(project)
+	if !record.Preview.Rehearsal || record.Preview.Parent != c.Spec.Project {
+		return c, false, fmt.Errorf("%w: %.80q is no rehearsal of project %s", fsm.ErrNoSuchProject, project,
+			c.Spec.Project)
+	}
+	c.Shadowed = true // another service of the file may give up its routes
+	after, err := Try(v, c)
+	if err != nil {
+		return c, false, err
+	}
+	sv, _ := after.Service(c.Spec.Name)
+	spec, newest := c.Spec, sv.Newest()
+	if sv.Stopped && !sv.StartPending || len(sv.FinishedContainers()) > 0 {
+		return c, false, nil
+	}
+	if len(spec.Mounts) > 0 {
+		return c, false, fmt.Errorf("%w: it mounts the host path %s, which a rehearsal would share with the project: "+
+			"use a volume, or apply without a rehearsal", ErrBadRequest, spec.Mounts[0].Source)
+	}
+	if !sv.NeedsBeforeTask() {
+		spec.Before, spec.BeforeTimeout = nil, 0
+	}
+	spec = withRehearsalNames(after, project, withoutOutsideEffects(spec))
+	return fsm.PutService{Spec: spec, ImageID: newest.ImageID, Fingerprint: newest.Fingerprint, Digest: newest.Digest,
+		Marks: c.Marks, Stopped: true, By: c.By, Why: c.Why}, true, nil
+}
+
+// withoutOutsideEffects leaves one private container, which stops at once because its data are thrown away.
+func withoutOutsideEffects(spec fsm.Spec) fsm.Spec {
+	spec.Private, spec.Hosts, spec.Routes, spec.Redirect, spec.PublicPort, spec.Ports = true, nil, nil, nil, 0, nil
+	spec.Jobs, spec.SharedWith, spec.Scale.Min, spec.Scale.Max = nil, nil, 1, 1
+	spec.Drain, spec.Grace = fsm.Duration(time.Second), fsm.Duration(time.Second)
+	return spec
+}
+
+// withRehearsalNames renames a service, its volumes and its dependencies. In the rehearsal's containers, the
+// service has both its name in the file and that of the original.
+func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spec {
+	spec, inFile := original, original.NameInFile()
+	spec.Name, spec.Project = fsm.SeparatedName(project, inFile, 0), project
+	spec.DependsOn, spec.Volumes = map[string]string{}, nil
+	spec.Separated = fsm.Separated{Services: map[string]string{inFile: spec.Name}}
+	if original.Name != inFile && !slices.Contains(spec.Aliases, original.Name) {
+		spec.Aliases = append(slices.Clip(spec.Aliases), original.Name)
+	}
+	for name, condition := range original.DependsOn { // those that do not run are met already
+		for _, sv := range v.ProjectServices(project) {
+			if sv.Spec.NameInFile() == name || slices.Contains(sv.Spec.Aliases, name) {
+				spec.DependsOn[sv.Name] = condition
+			}
+		}
+	}
+	for _, x := range original.Volumes {
+		name := fsm.SeparatedName(project, x.Name, 0)
+		spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{x.Name: name}})
+		x.Name, x.Scope, x.Backup, x.RestoreAfter = name, cmp.Or(x.Scope, v.ScopeOf(x)), nil, 0
+		if x.IfLost == fsm.IfLostRestore {
+			x.IfLost = ""
+		}
+		spec.Volumes = append(spec.Volumes, x)
+	}
+	return spec
+}
+
+// checkRehearsalVolume refuses a volume whose copy would not show what the deployment does to the original.
+func checkRehearsalVolume(v *fsm.State, project string, volume fsm.Volume, source fsm.VolumeRecord) error {
+	if source.Key != "" {
+		return v.CheckRehearsalCopy(source)
+	}
+	for original, name := range v.SeparatedNames(project).Volumes {
+		hasData := slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
+			return r.Name() == original && r.State != fsm.VolumeNew
+		})
+		if name == volume.Name && (hasData || len(v.DataLocations(original)) > 0) {
+			return fmt.Errorf("%w: volume %s would start empty, because only data that belong to the project "+
+				"are copied: apply without a rehearsal", fsm.ErrVolumeConflict, original)
+		}
+	}
+	return nil
+}

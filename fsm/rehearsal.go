@@ -1,0 +1,41 @@
+package fsm
+
+import (
+	"fmt"
+	"time"
+)
+
+// A rehearsal is a preview that runs a deployment on a copy of its parent's data, and has no connection to
+// anything outside itself.
+
+// maxRehearsals limits those of one project, because each has a copy of the volumes.
+const maxRehearsals = 3
+
+// rehearsalSettings take the place of the parent's. A rehearsal expires before it would fall asleep.
+var rehearsalSettings = PreviewSettings{Data: true, SharedDatabase: true, SleepAfter: Duration(24 * time.Hour)}
+
+// IsRehearsal reports whether a project exists and is a rehearsal.
+func (s *State) IsRehearsal(project string) bool {
+	i, ok := findProject(s.Projects, project)
+	return ok && s.Projects[i].Preview.Rehearsal
+}
+
+func (s *State) checkRehearsalLimit(parent string) error {
+	running := filter(s.Projects, func(p Project) bool {
+		return p.Preview.Rehearsal && p.Preview.Parent == parent && !p.Preview.Removing
+	})
+	if len(running) < maxRehearsals {
+		return nil
+	}
+	return fmt.Errorf("%w: project %s already has %d rehearsals: wait for one to end, or remove it with "+
+		"'orchctl preview rm %s -p %[2]s'", ErrOutOfRange, parent, maxRehearsals, running[0].Preview.Name)
+}
+
+// CheckRehearsalCopy returns why a rehearsal may not copy a volume, or nil.
+func (s *State) CheckRehearsalCopy(source VolumeRecord) error {
+	if s.previewCopyMethod(source) == QuiesceStop {
+		return fmt.Errorf("%w: a copy of volume %s would stop its containers, because of backup.quiesce: "+
+			"a rehearsal needs 'pause'", ErrVolumeConflict, source.Key)
+	}
+	return nil
+}
