@@ -23,11 +23,11 @@ func (s *Server) wholeView() *fsm.State {
 	return s.view()
 }
 
-func (s *Server) listPreviews(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) listPreviews(w http.ResponseWriter, r *http.Request) {
 	v, list, now := s.view(), []PreviewInfo{}, s.backend.Status.Report().Now
 	services := Services(v, now)
 	for _, p := range v.Projects {
-		if p.IsPreview() && !p.Preview.Rehearsal {
+		if p.IsPreview() && (!p.Preview.Rehearsal || r.URL.Query().Get("rehearsals") == "1") {
 			list = append(list, previewInfo(s.wholeView(), p, services, now))
 		}
 	}

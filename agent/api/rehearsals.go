@@ -48,6 +48,12 @@ func (c *Client) PutRehearsal(ctx context.Context, parent, name string, ttl fsm.
 	return p, err
 }
 
+// PreviewsAndRehearsals is Previews with the rehearsals.
+func (c *Client) PreviewsAndRehearsals(ctx context.Context) (list []PreviewInfo, err error) {
+	err = c.call(ctx, http.MethodGet, "/v1/previews?rehearsals=1", nil, &list)
+	return list, err
+}
+
 // RehearsedService is the response to RehearseService.
 type RehearsedService struct {
 	// Service is its name in the rehearsal. It is empty if the deployment would not run the service.

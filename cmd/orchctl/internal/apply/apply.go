@@ -9,12 +9,12 @@ import (
 	"slices"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
 
 // apply uploads the local files and data, and then carries out the plans until one fails.
-func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports []compose.LocalDirectory) error {
+func (a *applier) apply(c change) error {
+	file, specs, plans := c.file, c.specs, c.plans
 	err := a.confirmLocks()
 	if err != nil {
 		return err
@@ -33,10 +33,7 @@ func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports
 		err = uploadBundles(a.cmd.Context(), a.client, file.binds.Bundles, specs)
 	}
 	if err == nil {
-		err = a.importDirectories(imports, specs)
-	}
-	if err == nil && a.withData {
-		err = a.copyPreviewData(specs)
+		err = a.target().fillVolumes(c)
 	}
 	for _, i := range deletionsFirst(plans) {
 		if err == nil && !plans[i].Idle() {

@@ -32,14 +32,14 @@ func (a *applier) build(file specFile, specs []fsm.Spec) (draftPlans, error) {
 	}
 	plans, err := a.planSpecs(specs)
 	if err == nil {
-		plans, err = a.retryFailedRuns(specs, plans)
+		plans, err = a.target().beforeBuild(specs, plans)
 	}
 	if err != nil || a.dry {
 		return draftPlans{plans, builds}, err
 	}
 	if len(builds) > 0 {
 		if err = a.buildAndPush(builds, specs); err == nil {
-			err = a.wakePreview()
+			err = a.target().afterBuild()
 		}
 		if err == nil {
 			plans, err = a.planSpecs(specs)
@@ -149,11 +149,11 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 	}
 	pushed, sent := map[string]string{}, int64(0) // the names in the cluster, by the local ones
 	for _, spec := range specs {
-		local := a.localImage(spec)
+		local := a.target().builtName(spec)
 		if pushed[local] != "" || !builds.makes(spec.Image) {
 			continue
 		}
-		result, err := a.push(local, spec)
+		result, err := a.target().push(local, spec)
 		if err != nil {
 			return fmt.Errorf("push %s: %w", spec.Image, err)
 		}
@@ -201,7 +201,7 @@ func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error
 		if err := a.Confirm(a.cmd, a.yes, fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
 			return nil, err
 		}
-		if _, err := a.push(specs[i].Image, specs[i]); err != nil {
+		if _, err := a.target().push(specs[i].Image, specs[i]); err != nil {
 			return nil, fmt.Errorf("push %s: %w", specs[i].Image, err)
 		}
 		uploaded = true

@@ -28,6 +28,9 @@ shows when requests have to wait for that.
 Before a migration or a new image on a volume, apply takes a checkpoint of the volumes that have
 a backup. Only 'orchctl rollback --with-data' returns to it; --atomic restores no data.
 
+--rehearse runs the migrations and the new version on a copy of the project's volumes, where
+they can reach nothing else, and changes nothing. --rehearse-first then deploys them.
+
 A renamed service is a new one. It is refused while its old self has the same volume: remove
 that with --prune or 'orchctl service rm'.
 
@@ -45,18 +48,19 @@ two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enou
 
 // applyFlags are the flags of apply.
 type applyFlags struct {
-	source                 fileFlags
-	clash                  clashFlags
-	why, dataFrom          string
-	imagesFrom             string
-	yes, force, dry, prune bool
-	importData, startEmpty bool
-	share                  bool
-	useVolumes             map[string]string // see specFile.volumeChoices
-	waitLimit, lockTimeout time.Duration
-	atomic, noCheckpoint   bool
-	verbose                bool
-	checkpointTimeout      time.Duration
+	source                            fileFlags
+	clash                             clashFlags
+	why, dataFrom                     string
+	imagesFrom                        string
+	yes, force, dry, prune            bool
+	importData, startEmpty            bool
+	share                             bool
+	useVolumes                        map[string]string // see specFile.volumeChoices
+	waitLimit, lockTimeout            time.Duration
+	atomic, noCheckpoint              bool
+	verbose                           bool
+	rehearseOnly, rehearseFirst, keep bool
+	checkpointTimeout                 time.Duration
 }
 
 // Command returns 'orchctl apply'.
@@ -81,13 +85,19 @@ func Command(session *cli.Session) *cobra.Command {
 				return errors.New(`--images-from "": expected the name of a project`)
 			case o.imagesFrom != "" && (o.source.input.Build || o.source.input.NoBuild):
 				return errors.New("--images-from chooses the images and builds none: remove --build or --no-build")
+			case o.keep && !o.rehearseOnly && !o.rehearseFirst:
+				return errors.New("--keep leaves a rehearsal running: add --rehearse or --rehearse-first")
 			case o.atomic && o.prune:
 				return errors.New("--atomic cannot bring back what --prune removes: prune with a later apply")
 			case o.checkpointTimeout <= 0:
 				return fmt.Errorf("--checkpoint-timeout %s: expected a duration such as 2m; --no-checkpoint takes none",
 					fsm.FormatDuration(o.checkpointTimeout))
 			}
-			return (&applier{Session: session, applyFlags: o, cmd: cmd}).run()
+			a := &applier{Session: session, applyFlags: o, cmd: cmd}
+			if o.rehearseOnly || o.rehearseFirst {
+				return a.runRehearsal()
+			}
+			return a.run()
 		},
 	}
 	f := cmd.Flags()
@@ -113,7 +123,11 @@ func Command(session *cli.Session) *cobra.Command {
 		"Allow a second writer on a volume, and another project's host or volume even if either project is isolated")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their directories or Docker volumes have data")
+	f.BoolVar(&o.rehearseOnly, "rehearse", false, "Only try the deployment on a copy of the data, without a network")
+	f.BoolVar(&o.rehearseFirst, "rehearse-first", false, "Rehearse, and deploy the same images if that succeeds")
+	f.BoolVar(&o.keep, "keep", false, "Leave the rehearsal running for an hour")
 	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")
+	cmd.MarkFlagsMutuallyExclusive("rehearse", "rehearse-first", "dry-run")
 	return cmd
 }
 

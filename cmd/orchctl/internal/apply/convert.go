@@ -99,7 +99,7 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 		return cluster
 	})
 	if err = cmp.Or(err, clusterErr); err == nil {
-		err = a.adaptToPreview(&parsed)
+		err = a.target().adapt(&parsed)
 	}
 	return parsed, err
 }
@@ -154,8 +154,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		in.ProjectName = project
 		return a.parseSpecFiles(in, readCluster)
 	}
-	reported := a.preview != nil && a.preview.checked
-	if override := in.UnreadOverrideFile(); override != "" && !reported {
+	if override := in.UnreadOverrideFile(); override != "" && !a.reported {
 		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
 	}
 	if err != nil {
@@ -164,7 +163,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 	if in.Preview { // it is exposed in another way
 		p.Chosen = nil
 	}
-	if !reported {
+	if !a.reported {
 		a.report = newComposeReport(&p, in.Files)
 	}
 	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt

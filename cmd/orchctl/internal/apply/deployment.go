@@ -51,7 +51,7 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 			changes = changes || !p.Idle() || p.StartPending
 			d.migrates, newImage = d.migrates || p.Migrates, newImage || p.NewImageOnVolume
 		}
-		if changes && (d.migrates || newImage) && a.preview == nil {
+		if changes && (d.migrates || newImage) && !a.target().isDisposable() {
 			if err := a.planCheckpoint(d, specs); err != nil {
 				return err
 			}

@@ -19,7 +19,7 @@ const maxLiveAddresses = 3
 // printLive says where the services that were rolled out are reached. The apply has succeeded even if it cannot.
 func (a *applier) printLive(watches []*await.Rollout) {
 	watches = slices.DeleteFunc(watches, func(w *await.Rollout) bool { return !w.Finished() })
-	if len(watches) == 0 || a.Output == "json" || a.preview != nil { // a preview prints its own URL
+	if len(watches) == 0 || a.Output == "json" || a.target().isDisposable() { // a preview prints its own URL
 		return
 	}
 	ctx, cancel := a.requestContext()

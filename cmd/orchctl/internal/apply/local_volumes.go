@@ -17,7 +17,7 @@ import (
 // directories to import.
 func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	a.warnOfPostgresVersions(specs, plans)
-	if a.preview == nil && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
+	if !a.target().isDisposable() && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
 		asks := !a.dry && !a.yes && cli.StdinIsTerminal(a.cmd)
 		if err := a.Confirm(a.cmd, !asks, "Start without Docker's data?"); err != nil {
 			return nil, err

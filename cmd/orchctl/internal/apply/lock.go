@@ -98,9 +98,6 @@ func (a *applier) holdLocks() (unlock func(error) error) {
 
 // projectsToLock parses the files only to learn their projects. All that convert reads must be read under the lock.
 func (a *applier) projectsToLock(in compose.Input) ([]string, error) {
-	if a.preview != nil {
-		return []string{a.preview.Parent + "/" + a.preview.Name}, nil
-	}
 	var output strings.Builder
 	session, silent := a.Session, *a.Session
 	a.Session, silent.Stderr = &silent, &output
@@ -112,7 +109,7 @@ func (a *applier) projectsToLock(in compose.Input) ([]string, error) {
 }
 
 func (a *applier) takeLocks(in compose.Input) error {
-	projects, err := a.projectsToLock(in)
+	projects, err := a.target().lockNames(in)
 	if err != nil || len(projects) == 0 {
 		return err
 	}

@@ -69,7 +69,7 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 		}
 	}
 	lines := named.notes
-	if a.preview == nil { // all names of a preview differ, and it adopts nothing
+	if !a.target().isDisposable() { // all names of a preview differ, and it adopts nothing
 		lines = slices.Concat(lines, describeNames(file, named, owners, a.clash.adopt))
 	}
 	for _, line := range lines {

@@ -45,11 +45,6 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 	}
 	addNotes(plans, specs, file, draft.unbuilt)
 	a.addOutsideServices(file, specs, plans)
-	if a.preview != nil {
-		for _, warning := range lostSeedWarnings(specs, plans) {
-			fmt.Fprintln(a.Stderr, "warning:", warning)
-		}
-	}
 	if a.prune {
 		deletions, err := a.planDeletions(specs, file.skipped)
 		if err != nil {

@@ -34,18 +34,16 @@ of the file. Variables come from --env-file and the environment; .env is not rea
 named. ORCH_PUBLIC_URL and ORCH_PUBLIC_HOST are set for interpolation and in the containers,
 and for each of several web services also ORCH_PUBLIC_URL_SERVICE and ORCH_PUBLIC_HOST_SERVICE.`
 
-// previewRun is what 'preview up' adds to a run of apply.
-type previewRun struct {
-	previewRewriter
-	ttl time.Duration
+// previewTarget is the target of 'preview up'.
+type previewTarget struct {
+	projectTarget
+	preview  previewRewriter
+	ttl      time.Duration
+	withData bool
 	// created is set if this run has created the preview.
 	created bool
-	// checked is set once the file's notes have been printed.
-	checked bool
 	// finished is set once only the life of the preview is left to set.
 	finished bool
-	// retried has the failed services that this run restarts.
-	retried []string
 }
 
 // minTTLDuringRun keeps a preview with a short --ttl from expiring while it is built and started.
@@ -54,8 +52,8 @@ const minTTLDuringRun = time.Hour
 // PreviewCommand returns 'orchctl preview up'.
 func PreviewCommand(session *cli.Session) *cobra.Command {
 	o := applyFlags{yes: true, prune: true}
-	var preview previewRun
-	var withData bool
+	t := &previewTarget{}
+	preview := &t.preview
 	cmd := &cobra.Command{
 		Use: "up NAME", Short: "Create or update a preview, and print its URL", Long: previewUpHelp, Args: cobra.ExactArgs(1),
 		Example: "  orchctl preview up pr-12 -p staging --env-file preview.env\n" +
@@ -64,14 +62,14 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 			if err := selection.CheckPreviewName(args[0]); err != nil {
 				return err
 			}
-			if preview.ttl <= 0 {
-				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", fsm.FormatDuration(preview.ttl))
+			if t.ttl <= 0 {
+				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", fsm.FormatDuration(t.ttl))
 			}
 			progress := *session
 			progress.Stdout, progress.Output = session.Stderr, "table"
 			preview.Name, o.startEmpty = args[0], !o.importData
-			a := &applier{Session: &progress, applyFlags: o, cmd: cmd, withData: withData, preview: &preview}
-			if err := a.runPreview(); err != nil {
+			t.applier = &applier{Session: &progress, applyFlags: o, cmd: cmd, otherTarget: t}
+			if err := t.runPreview(); err != nil {
 				return err
 			}
 			if preview.main == "" {
@@ -86,9 +84,9 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 	o.source.register(cmd)
 	AddLockFlag(cmd, &o.lockTimeout)
 	f.Lookup("env-file").Usage = "Read a Compose file's variables from this file; may be repeated"
-	f.DurationVar(&preview.ttl, "ttl", fsm.DefaultPreviewTTL, "Remove the preview this long after its last update")
+	f.DurationVar(&t.ttl, "ttl", fsm.DefaultPreviewTTL, "Remove the preview this long after its last update")
 	f.StringVar(&preview.main, "web", "", "Service that gets the preview's URL, if several serve HTTP")
-	f.BoolVar(&withData, "with-data", false, "Start new volumes with a copy of the parent's")
+	f.BoolVar(&t.withData, "with-data", false, "Start new volumes with a copy of the parent's")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.dry, "dry-run", false, "Show what would be done, and change nothing")
 	await.AddFlag(cmd, &o.waitLimit, 10*time.Minute, "the preview runs")
@@ -97,8 +95,8 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 }
 
 // runPreview is run for a preview.
-func (a *applier) runPreview() (err error) {
-	p := a.preview
+func (a *previewTarget) runPreview() (err error) {
+	p := &a.preview
 	a.source.input.Preview, a.source.input.DeclinePort80 = true, true
 	in, err := a.load()
 	if err != nil {
@@ -138,7 +136,7 @@ func (a *applier) runPreview() (err error) {
 	if err := a.putPreview(a.dry); err != nil {
 		return err
 	}
-	p.created = p.New
+	a.created = p.New
 	if err = a.applyInput(in); err == nil && !a.dry {
 		err = a.renewPreview()
 	}
@@ -152,17 +150,17 @@ var serviceVariableRE = regexp.MustCompile(`ORCH_PUBLIC_(URL|HOST)_\w+`)
 
 // addServiceURLs adds the variables of the web services to in.Env. Only the converted file shows which
 // those are, so it is converted silently first, with placeholders for the variables that it may require.
-func (a *applier) addServiceURLs(in compose.Input) error {
-	p, draft := a.preview, in
+func (a *previewTarget) addServiceURLs(in compose.Input) error {
+	p, draft := &a.preview, in
 	draft.Env = maps.Clone(in.Env)
 	for _, f := range in.Files {
 		for _, match := range serviceVariableRE.FindAllStringSubmatch(string(f.Content), -1) {
 			draft.Env[match[0]] = in.Env["ORCH_PUBLIC_"+match[1]]
 		}
 	}
-	p.checked = true
+	a.reported = true
 	_, err := a.parseForCluster(draft)
-	p.checked = false
+	a.reported = false
 	if err != nil {
 		return cmp.Or(a.checkPreviewFile(draft), err) // its notes may explain the error
 	}
@@ -171,7 +169,7 @@ func (a *applier) addServiceURLs(in compose.Input) error {
 }
 
 // checkPreviewFile prints how the file is converted. It comes first, so that a bad file changes nothing.
-func (a *applier) checkPreviewFile(in compose.Input) error {
+func (a *previewTarget) checkPreviewFile(in compose.Input) error {
 	if isCompose, _ := in.IsCompose(); isCompose && len(in.EnvFiles) == 0 && in.Env["COMPOSE_ENV_FILES"] == "" {
 		path := filepath.Join(filepath.Dir(in.Files[0].Name), ".env")
 		if info, err := os.Stat(path); err == nil && !info.IsDir() {
@@ -182,43 +180,40 @@ func (a *applier) checkPreviewFile(in compose.Input) error {
 	if a.printReport(false); err != nil {
 		return err
 	}
-	p := a.preview
+	p := &a.preview
 	for _, dir := range file.binds.Imports {
 		if a.startEmpty && !a.withData {
 			p.notes = append(p.notes, fmt.Sprintf("%s: the files in %s are not copied; pass --import-data for that", dir.At, dir.Name))
 		}
 	}
 	fmt.Fprintf(a.Stderr, "Preview %s of project %s:\n  %s\n\n", p.Name, p.Parent, strings.Join(p.notes, "\n  "))
-	p.checked = true
+	a.reported = true
 	return nil
 }
 
 // renewPreview reads the state of the preview, and lets its life begin after the build and the wait.
-func (a *applier) renewPreview() error {
-	p := a.preview
-	p.finished = true
+func (a *previewTarget) renewPreview() error {
+	p := &a.preview
+	a.finished = true
 	if err := a.wakePreview(); err != nil {
 		return err
 	}
-	p.New = p.created
+	p.New = a.created
 	fmt.Fprintf(a.Stderr, "preview %s is project %s, and expires at %s\n", p.Name, p.Project, p.Expires.Local().Format(time.DateTime))
 	return nil
 }
 
-// wakePreview wakes a preview that has fallen asleep during this run. It does nothing for a plain apply.
-func (a *applier) wakePreview() error {
-	if a.preview == nil {
-		return nil
-	}
+// wakePreview wakes a preview that has fallen asleep during this run.
+func (a *previewTarget) wakePreview() error {
 	if err := a.putPreview(false); err != nil || !a.preview.New {
 		return err
 	}
-	a.preview.created = true
+	a.created = true
 	return fmt.Errorf("preview %s has expired or was removed meanwhile", a.preview.Name)
 }
 
 // chooseParent is selection.PreviewParent for the files of this run.
-func (a *applier) chooseParent(in compose.Input) (string, error) {
+func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	return selection.PreviewParent(ctx, a.Session, a.client, func() string {
@@ -239,11 +234,11 @@ func (a *applier) chooseParent(in compose.Input) (string, error) {
 }
 
 // putPreview creates the preview, or wakes it and extends its life.
-func (a *applier) putPreview(dry bool) error {
+func (a *previewTarget) putPreview(dry bool) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	p, ttl := a.preview, a.preview.ttl
-	if !dry && !p.finished {
+	p, ttl := &a.preview, a.ttl
+	if !dry && !a.finished {
 		ttl = max(ttl, minTTLDuringRun)
 	}
 	info, err := a.client.PutPreview(ctx, p.Parent, p.Name, api.PreviewRequest{TTL: fsm.Duration(ttl), WithData: a.withData, DryRun: dry})
@@ -254,22 +249,29 @@ func (a *applier) putPreview(dry bool) error {
 	return nil
 }
 
-// adaptToPreview rewrites the file for 'preview up'. Plain apply refuses a preview.
-func (a *applier) adaptToPreview(file *specFile) error {
-	if a.preview != nil {
-		return a.preview.rewrite(file)
+func (a *previewTarget) lockNames(compose.Input) ([]string, error) {
+	return []string{a.preview.Parent + "/" + a.preview.Name}, nil
+}
+
+func (a *previewTarget) adapt(file *specFile) error { return a.preview.rewrite(file) }
+
+func (*previewTarget) isDisposable() bool { return true }
+
+func (a *previewTarget) afterBuild() error { return a.wakePreview() }
+
+func (a *previewTarget) deploy(c change) error {
+	for _, warning := range lostSeedWarnings(c.specs, c.plans) {
+		fmt.Fprintln(a.Stderr, "warning:", warning)
 	}
-	for _, project := range a.projects.list {
-		if project.PreviewOf != "" && slices.Contains(projectsOf(file.specs), project.Name) {
-			return fmt.Errorf("project %s is a preview: update it with '%s'", project.Name, selection.PreviewCommandLine("up", project))
-		}
+	if err := a.projectTarget.deploy(c); err != nil || !a.waits() {
+		return err
 	}
-	return nil
+	return a.waitForPreview(c.specs)
 }
 
 // waitForPreview waits for the services that only wake up, and so have no rollout. As for start, they
 // must stay healthy for a moment.
-func (a *applier) waitForPreview(specs []fsm.Spec) error {
+func (a *previewTarget) waitForPreview(specs []fsm.Spec) error {
 	lastPending := time.Now()
 	return await.Poll(a.cmd.Context(), a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
 		pending, err := a.checkPreviewServices(specs, status)
@@ -283,7 +285,7 @@ func (a *applier) waitForPreview(specs []fsm.Spec) error {
 }
 
 // checkPreviewServices returns what is pending until all services run, or why that is not to be expected.
-func (a *applier) checkPreviewServices(specs []fsm.Spec, status api.Status) (pending string, err error) {
+func (a *previewTarget) checkPreviewServices(specs []fsm.Spec, status api.Status) (pending string, err error) {
 	for _, spec := range specs {
 		name, i := spec.NameInFile(), slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == spec.Name })
 		if i < 0 {
@@ -307,9 +309,9 @@ func (a *applier) checkPreviewServices(specs []fsm.Spec, status api.Status) (pen
 
 // cleanUpPreview removes the preview if this run has created it, and has failed before it got a
 // service. One with services stays for its logs.
-func (a *applier) cleanUpPreview() error {
-	p := a.preview
-	if !p.created {
+func (a *previewTarget) cleanUpPreview() error {
+	p := &a.preview
+	if !a.created {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.cmd.Context()), a.Timeout)
@@ -334,7 +336,8 @@ func RemovePreview(ctx context.Context, session *cli.Session, c *api.Client, par
 	if err := c.RemovePreview(request, parent, name); err != nil || limit == 0 {
 		return err
 	}
-	return await.Poll(ctx, session, c, limit, (*api.Client).Previews, func(list []api.PreviewInfo) (string, error) {
+	fetch := (*api.Client).PreviewsAndRehearsals
+	return await.Poll(ctx, session, c, limit, fetch, func(list []api.PreviewInfo) (string, error) {
 		if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }); i >= 0 {
 			return strings.TrimSuffix("preview "+name+" is being removed: "+list[i].Cause, ": "), nil
 		}

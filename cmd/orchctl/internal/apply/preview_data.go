@@ -18,39 +18,51 @@ const (
 	minCopyWait = time.Hour
 )
 
-// copyPreviewData gives a preview's new volumes a copy of the parent's, and waits for that. No
-// service of specs has been applied in this run.
-func (a *applier) copyPreviewData(specs []fsm.Spec) error {
+// fillVolumes gives a preview's new volumes a copy of the parent's, with --with-data. No service has been applied
+// in this run.
+func (a *previewTarget) fillVolumes(c change) error {
+	if err := a.projectTarget.fillVolumes(c); err != nil || !a.withData {
+		return err
+	}
 	var request api.PreviewDataRequest
-	for _, spec := range specs {
+	for _, spec := range c.specs {
 		request.Services = append(request.Services, fsm.Spec{Name: spec.Name, Volumes: spec.Volumes, Nodes: spec.Nodes})
 		for _, v := range spec.Volumes {
-			if err := a.reserveVolume(specs, v.Name); err != nil {
+			if err := a.reserveVolume(c.specs, v.Name); err != nil {
 				return fmt.Errorf("reserve volume %s: %w", v.Name, err)
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(a.cmd.Context(), max(a.Timeout, measureLimit))
-	defer cancel()
-	response, err := a.client.CopyPreviewData(ctx, a.preview.Project, request)
-	if err == nil {
-		for _, note := range response.Notes {
-			fmt.Fprintln(a.Stderr, note)
-		}
-		err = a.awaitPreviewData(response)
-	}
-	if err != nil && a.cmd.Context().Err() != nil && a.preview.created {
-		err = errors.New("interrupted") // the copy does not continue, because the new preview is removed
-	}
-	if err != nil {
-		return fmt.Errorf("copy the parent's data: %w", err)
+	if err := a.copyParentData(a.preview.Project, request, a.created); err != nil {
+		return err
 	}
 	return a.putPreview(false) // it may have fallen asleep during a long copy
 }
 
-func (a *applier) awaitPreviewData(response api.PreviewDataResponse) error {
+// copyParentData copies volumes into a preview or a rehearsal, and waits for that. isNew is set if an interruption
+// removes the project.
+func (a *applier) copyParentData(project string, request api.PreviewDataRequest, isNew bool) error {
+	ctx, cancel := context.WithTimeout(a.cmd.Context(), max(a.Timeout, measureLimit))
+	defer cancel()
+	response, err := a.client.CopyPreviewData(ctx, project, request)
+	if err == nil {
+		for _, note := range response.Notes {
+			fmt.Fprintln(a.Stderr, note)
+		}
+		err = a.awaitPreviewData(project, response)
+	}
+	if err != nil && a.cmd.Context().Err() != nil && isNew {
+		err = errors.New("interrupted") // the copy does not continue
+	}
+	if err != nil {
+		return fmt.Errorf("copy the parent's data: %w", err)
+	}
+	return nil
+}
+
+func (a *applier) awaitPreviewData(project string, response api.PreviewDataResponse) error {
 	fetch := func(c *api.Client, ctx context.Context) (api.PreviewDataProgress, error) {
-		return c.PreviewDataProgress(ctx, a.preview.Project, response.After)
+		return c.PreviewDataProgress(ctx, project, response.After)
 	}
 	return await.Poll(a.cmd.Context(), a.Session, a.client, max(a.waitLimit, minCopyWait), fetch, func(p api.PreviewDataProgress) (string, error) {
 		if p.Error != "" {

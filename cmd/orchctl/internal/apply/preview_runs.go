@@ -12,15 +12,12 @@ import (
 
 // restarts reports whether a service gets a new revision even if nothing has changed.
 func (a *applier) restarts(service string) bool {
-	return a.force || a.preview != nil && slices.Contains(a.preview.retried, service)
+	return a.force || slices.Contains(a.retried, service)
 }
 
-// retryFailedRuns returns plans that restart the preview's services whose run or before command has failed.
-// A CI job is repeated for that purpose. It does nothing for a plain apply.
-func (a *applier) retryFailedRuns(specs []fsm.Spec, plans []Result) ([]Result, error) {
-	if a.preview == nil {
-		return plans, nil
-	}
+// beforeBuild returns plans that restart the preview's services whose run or before command has failed.
+// A CI job is repeated for that purpose.
+func (a *previewTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	status, err := a.client.Status(ctx)
@@ -32,11 +29,11 @@ func (a *applier) retryFailedRuns(specs []fsm.Spec, plans []Result) ([]Result, e
 			return s.Name == p.Service && s.State == api.StateFailed
 		})
 		if (failed || p.Before != nil && p.Before.Failed) && !p.Stopped {
-			a.preview.retried = append(a.preview.retried, p.Service)
+			a.retried = append(a.retried, p.Service)
 			fmt.Fprintf(a.Stderr, "service %s has failed, so the plan tries it again\n", p.Service)
 		}
 	}
-	if len(a.preview.retried) == 0 {
+	if len(a.retried) == 0 {
 		return plans, nil
 	}
 	return a.planSpecs(specs)

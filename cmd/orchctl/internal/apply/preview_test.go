@@ -8,7 +8,7 @@ import (
 )
 
 func TestPreviewDoesNotRunWhileAServiceCrashes(t *testing.T) {
-	a := &applier{preview: &previewRun{}}
+	a := &previewTarget{}
 	for state, want := range map[api.State]string{api.StateHealthy: "", api.StateCrashing: "web is crashing: exit code 1"} {
 		status := api.Status{Services: []api.ServiceStatus{{Name: "web", State: state, Cause: "exit code 1", Healthy: 1}}}
 		if pending, err := a.checkPreviewServices([]fsm.Spec{{Name: "web"}}, status); pending != want || err != nil {

@@ -20,8 +20,7 @@ func (a *applier) localImage(spec fsm.Spec) string {
 	return spec.Image
 }
 
-// push uploads a local image as the image of a spec.
-func (a *applier) push(local string, spec fsm.Spec) (docker.PushResult, error) {
+func (a projectTarget) push(local string, spec fsm.Spec) (docker.PushResult, error) {
 	as := fsm.ProjectImageName{Name: spec.Image}
 	if a.isIsolated(spec.Project) {
 		as.Project = spec.Project
@@ -42,7 +41,7 @@ func (a *applier) withLocalNames(builds imageBuilds, i int, specs []fsm.Spec) co
 	var names []string
 	needsPlain := slices.ContainsFunc(builds[i+1:], func(later compose.Build) bool { return buildsOn(later, b) })
 	for _, spec := range specs {
-		switch local := a.localImage(spec); {
+		switch local := a.target().builtName(spec); {
 		case !buildMakes(b, spec.Image):
 		case local == spec.Image:
 			needsPlain = true

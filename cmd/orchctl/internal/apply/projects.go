@@ -98,7 +98,7 @@ func (a *applier) offerIsolation(file specFile) error {
 			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
 		})
 		switch {
-		case a.preview != nil, a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
+		case a.target().isDisposable(), a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
 		case isRunning || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd):
 			printLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
 				"to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later",

@@ -89,7 +89,7 @@ func (a *applier) chooseRestored(choices []restoredChoice, mayPrompt bool) error
 	}
 	var unanswered strings.Builder
 	for _, c := range choices {
-		if a.preview != nil || c.hasSeparated && a.clash.separate {
+		if a.target().isDisposable() || c.hasSeparated && a.clash.separate {
 			a.useVolumes[c.nameInFile] = c.separatedName
 			continue
 		}

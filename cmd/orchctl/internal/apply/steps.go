@@ -30,14 +30,17 @@ type applier struct {
 	outside    outsideServices // set by check
 	// deployments has one entry for each project. It is set by planDeployments.
 	deployments []*deployment
-	// withData is set by 'preview up --with-data'.
-	withData  bool
-	preview   *previewRun // nil except in 'preview up'
-	promotion promotion   // set by promote
+	// otherTarget is nil for a plain apply; see target.
+	otherTarget target
+	promotion   promotion // set by promote, or by the push of a rehearsal
+	// reported is set once the file's notes have been printed.
+	reported bool
+	// retried has the failed services that this run restarts.
+	retried []string
 }
 
 // run carries out the steps of an apply: load, lock, convert, check, build, plan, confirm, checkpoint,
-// apply and wait. Each is in the file of its name.
+// apply and wait. Each is in the file of its name, and target has those that differ in a preview or a rehearsal.
 func (a *applier) run() (err error) {
 	input, err := a.load()
 	if err != nil {
@@ -85,19 +88,7 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 	a.warnOfUnlistedHosts(specs)
-	if err = a.confirm(plans); err == nil && !a.dry {
-		err = a.takeCheckpoints(specs)
-	}
-	if err != nil || a.dry {
-		return a.printOutcome(plans, err)
-	}
-	if err = a.printOutcome(plans, a.apply(file, specs, plans, imports)); err != nil || !a.waits() {
-		return a.handleFailure(specs, plans, err)
-	}
-	if err = a.wait(specs, plans); err != nil || a.preview == nil {
-		return a.handleFailure(specs, plans, err)
-	}
-	return a.waitForPreview(specs)
+	return a.target().deploy(change{file, specs, plans, imports})
 }
 
 // Quietly applies a complete spec without a prompt and without output on stdout. It replaces a service
@@ -110,7 +101,7 @@ func Quietly(cmd *cobra.Command, session cli.Session, c *api.Client, spec fsm.Sp
 	if err != nil {
 		return err
 	}
-	return a.printOutcome(draft.plans, a.apply(specFile{}, specs, draft.plans, nil))
+	return a.printOutcome(draft.plans, a.apply(change{specs: specs, plans: draft.plans}))
 }
 
 // requestContext returns a context that expires after --timeout. Each request gets its own, so that

@@ -103,7 +103,7 @@ func findPreview(ctx context.Context, c *api.Client, parent, name, arg string) (
 	if _, err := c.Owners(ctx); err != nil { // the node catches up for this request
 		return false, err
 	}
-	list, err := c.Previews(ctx)
+	list, err := c.PreviewsAndRehearsals(ctx)
 	if err != nil || slices.ContainsFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }) {
 		return err == nil, err
 	}

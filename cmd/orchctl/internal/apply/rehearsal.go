@@ -1,0 +1,169 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/docker"
+	"orch/fsm"
+)
+
+const (
+	// rehearsalTTL is how long a rehearsal outlives a command that was killed.
+	rehearsalTTL = 2 * time.Minute
+	// rehearsalRenewInterval is short, because a renewal also tells whether the nodes have room.
+	rehearsalRenewInterval = 5 * time.Second
+	keptRehearsalTTL       = time.Hour
+	// defaultRehearsalWait applies without --wait.
+	defaultRehearsalWait = 30 * time.Minute
+)
+
+// rehearsalTarget is the target of --rehearse and --rehearse-first. It plans for the project like a plain apply.
+// The nodes turn each service of that deployment into one of the rehearsal.
+type rehearsalTarget struct {
+	projectTarget
+	info api.PreviewInfo // set by beforeBuild
+	// ctx ends with the renewals. Its cause may say why the rehearsal cannot go on.
+	ctx         context.Context
+	stop        context.CancelCauseFunc
+	renewals    sync.WaitGroup
+	hasServices bool
+}
+
+// runRehearsal is run for a rehearsal.
+func (a *applier) runRehearsal() error {
+	t := &rehearsalTarget{projectTarget: projectTarget{a}}
+	a.otherTarget = t
+	defer a.disconnect()
+	err := a.run()
+	if t.info.Project != "" {
+		t.release(rehearsalTTL)
+	}
+	return err
+}
+
+// lockNames takes no lock for a rehearsal alone, so that a slow one does not hold up a fix or a rollback.
+func (t *rehearsalTarget) lockNames(in compose.Input) ([]string, error) {
+	if !t.rehearseFirst {
+		return nil, nil
+	}
+	return t.projectTarget.lockNames(in)
+}
+
+// beforeBuild creates the rehearsal, which holds the images until they are deployed.
+func (t *rehearsalTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error) {
+	projects := projectsOf(specs)
+	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+		return nil, errors.New("a rehearsal copies one project, which all services must be in: set project, or pass -p")
+	}
+	ctx, cancel := t.requestContext()
+	defer cancel()
+	name := "rehearsal-" + strings.ToLower(rand.Text()[:4])
+	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
+	switch {
+	case predatesDeployments(err):
+		return nil, fmt.Errorf("a rehearsal needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
+	case errors.Is(err, fsm.ErrNoSuchProject):
+		return nil, fmt.Errorf("project %s is new, so it has no data to rehearse on: apply it once without a rehearsal",
+			projects[0])
+	case err != nil:
+		return nil, err
+	}
+	t.info = info
+	t.ctx, t.stop = context.WithCancelCause(t.cmd.Context())
+	t.renewals.Go(t.keepRenewed)
+	return plans, nil
+}
+
+// keepRenewed ignores errors: several renewals may fail before the rehearsal expires, and the wait then says so.
+func (t *rehearsalTarget) keepRenewed() {
+	for await.Sleep(t.ctx, rehearsalRenewInterval) == nil {
+		// A renewal that is canceled could still arrive after the removal, and create the rehearsal again.
+		info, _ := t.setTTL(rehearsalTTL)
+		if info.State == api.StateUnplaced {
+			t.stop(errors.New(info.Cause))
+		}
+	}
+}
+
+func (t *rehearsalTarget) setTTL(ttl time.Duration) (api.PreviewInfo, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), t.Timeout)
+	defer cancel()
+	return t.client.PutRehearsal(ctx, t.info.Parent, t.info.Name, fsm.Duration(ttl))
+}
+
+// builtName differs from the project's, because this machine's engine may also be a node's.
+func (t *rehearsalTarget) builtName(spec fsm.Spec) string {
+	return compose.ProjectImageName(spec.Project+"-rehearsal", spec.Image)
+}
+
+// push leaves the project's names as they are. From now on, its plans and applies name the image by its key.
+func (t *rehearsalTarget) push(local string, spec fsm.Spec) (docker.PushResult, error) {
+	as := fsm.ProjectImageName{Project: t.info.Project, Name: spec.Image}
+	result, err := docker.Push(t.cmd.Context(), t.Session, t.client, local, as)
+	if t.promotion.keys == nil {
+		t.promotion.keys = map[string]string{}
+	}
+	t.promotion.keys[spec.Image] = result.Key
+	return result, err
+}
+
+// deploy asks for confirmation first, so that nobody has to wait for the prompt.
+func (t *rehearsalTarget) deploy(c change) error {
+	if len(c.imports) > 0 {
+		return errors.New("a rehearsal cannot import local directories: apply once without a rehearsal")
+	}
+	t.yes = t.yes || !t.rehearseFirst
+	err := cmp.Or(t.confirm(c.plans), uncheckedImagesError(c.plans))
+	if err == nil && !allIdle(c.plans) {
+		err = t.rehearse(c)
+	} else if err == nil {
+		fmt.Fprintln(t.Stderr, "there is nothing to rehearse")
+	}
+	if err != nil || !t.rehearseFirst {
+		return t.printOutcome(c.plans, err)
+	}
+	return t.deployConfirmed(c, func() {
+		if !t.keep { // the project has the images now, and may need the memory
+			t.release(0)
+		}
+	})
+}
+
+// release removes the rehearsal, or with --keep sets its time. If that fails, the rehearsal expires.
+func (t *rehearsalTarget) release(wait time.Duration) {
+	t.stop(nil)
+	t.renewals.Wait()
+	if !t.keep || !t.hasServices {
+		t.remove(wait)
+	} else if info, err := t.setTTL(keptRehearsalTTL); err != nil {
+		fmt.Fprintln(t.Stderr, "warning: the rehearsal could not be kept:", err)
+	} else {
+		fmt.Fprintf(t.Stderr, "the rehearsal stays until %s, as project %s\n", info.Expires.Local().Format(time.TimeOnly),
+			info.Project)
+		fmt.Fprintf(t.Stderr, "  see 'orchctl logs -p %s', and remove it with 'orchctl preview rm %s -p %s'\n",
+			info.Project, info.Name, info.Parent)
+	}
+}
+
+// remove waits for at most limit, and not after Ctrl-C. The removal continues in the cluster.
+func (t *rehearsalTarget) remove(limit time.Duration) {
+	ctx := t.cmd.Context()
+	if ctx.Err() != nil {
+		ctx, limit = context.WithoutCancel(ctx), 0
+	}
+	err := RemovePreview(ctx, t.Session, t.client, t.info.Parent, t.info.Name, limit)
+	if err != nil && !errors.Is(err, fsm.ErrNoSuchProject) {
+		fmt.Fprintf(t.Stderr, "warning: the cluster will remove project %s by itself: %v\n", t.info.Project, err)
+	}
+}
