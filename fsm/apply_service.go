@@ -16,7 +16,8 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(p.Spec.Project), d.CheckNoDataRollback(old.Spec.Project)); err != nil {
 		return nil, err
 	}
-	if !p.Shadowed && !old.Removing { // only a restore brings its own; a SetEnv may have come after the request
+	// Only a restore and a rehearsal bring their own. A SetEnv may have come after the request.
+	if !p.Shadowed && !old.Removing && (old.Name != "" || !d.IsRehearsal(p.Spec.Project)) {
 		p.Spec.EnvSet = old.Spec.EnvSet
 	}
 	if _, err := p.put(d); err != nil {
