@@ -13,6 +13,7 @@ import (
 // of them slowly. Memory holds the last day, and the files have just under three days of minutes.
 func BenchmarkMonthOfStatistics(b *testing.B) {
 	f := newTestFiles(b)
+	f.restart(30 * day)
 	f.in = Reading{Services: map[string]Replicas{}, Resources: Resources{Containers: map[Container]Usage{}}}
 	f.in.MemoryLimits, f.added = map[Container]float32{}, map[string]int64{}
 	var names []string
@@ -25,7 +26,6 @@ func BenchmarkMonthOfStatistics(b *testing.B) {
 			Latency: Histogram{10, 50, 200, 600, 900, 800, 500, 250, 120, 80, 40, 20, 12, 8, 5, 3, 2},
 		})
 	}
-	f.restart(30 * day)
 	for range day/maxSampleSeconds - 1 {
 		f.second += maxSampleSeconds
 		f.sampleIfDue()
