@@ -58,6 +58,8 @@ func proofs() []proof {
 			usesPackage: true, needs: lab},
 		{name: "previews", dir: machines, tests: []string{"TestPreviews"}, timeout: "40m",
 			usesPackage: true, needs: lab},
+		{name: "rehearsal", dir: machines, tests: []string{"TestRehearsal"}, timeout: "40m",
+			usesPackage: true, needs: lab},
 		{name: "rollback", dir: machines, tests: []string{"TestRollbackWithData"}, timeout: "40m",
 			usesPackage: true, needs: lab},
 		{name: "reboot", dir: machines, tests: []string{"TestRollingReboot"}, timeout: "40m",
