@@ -35,6 +35,9 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, kept := d.Project(c.Parent); !kept { // it was empty, and has made room
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, c.Parent)
+	}
 	p.Isolated, p.Preview.Parent, p.Preview.Name, p.Preview.Expires = true, c.Parent, c.Name, c.Expires
 	if !exists {
 		p.Preview.Rehearsal = c.Rehearsal

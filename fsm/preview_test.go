@@ -176,7 +176,8 @@ func drawPreviewCommand(t *rapid.T, s *State) Command {
 	case 0:
 		return setPreviews(s, parent, PreviewSettings{Domain: oneOf(t, "example.com", "example.com", "")})
 	case 1, 2:
-		return PutPreview{Parent: parent, Name: name, Expires: oneOf[int64](t, 1, 2)}
+		return PutPreview{Parent: parent, Name: name, Expires: oneOf[int64](t, 1, 2),
+			Rehearsal: s.Level >= DeploymentLevel && oneOf(t, true, false)}
 	case 3:
 		return RemovePreview{Parent: parent, Name: name, Expired: oneOf[int64](t, 0, 1)}
 	case 4:
@@ -197,6 +198,9 @@ func drawPreviewCommand(t *rapid.T, s *State) Command {
 func TestRemovingPreviewsHarmsNothingElse(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &State{Level: ProjectLevel}
+		if oneOf(t, true, false) {
+			s.Level = DeploymentLevel
+		}
 		s, _, _ = Apply(s, 1, 1, 1, setPreviews(s, "a", PreviewSettings{Domain: "example.com"}))
 		for range 30 {
 			c, before := drawPreviewCommand(t, s), snapshotBytes(t, s)

@@ -172,10 +172,11 @@ func (d *draft) dropProject(name string) {
 	}
 }
 
-// isReferenced reports whether a grant or a shared_with names a project or its previews. Only 'project rm'
-// may then remove its record, so that no later project inherits the access.
+// isReferenced reports whether a grant or a shared_with names a project or its previews, or it has a rehearsal.
+// Only 'project rm' may then remove its record, so that no later project inherits the access.
 func (s *State) isReferenced(project string) bool {
-	return len(s.Trust.UsersOf(project)) > 0 || slices.ContainsFunc(s.Services, func(sv Service) bool {
+	hasUsers := len(s.Trust.UsersOf(project)) > 0
+	return hasUsers || len(s.rehearsals(project)) > 0 || slices.ContainsFunc(s.Services, func(sv Service) bool {
 		return slices.Contains(sv.Spec.SharedWith, project) || slices.Contains(sv.Spec.SharedWith, PreviewsPrefix+project)
 	})
 }

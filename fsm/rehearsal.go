@@ -20,10 +20,12 @@ func (s *State) IsRehearsal(project string) bool {
 	return ok && s.Projects[i].Preview.Rehearsal
 }
 
+func (s *State) rehearsals(parent string) []Project {
+	return filter(s.Projects, func(p Project) bool { return p.Preview.Rehearsal && p.Preview.Parent == parent })
+}
+
 func (s *State) checkRehearsalLimit(parent string) error {
-	running := filter(s.Projects, func(p Project) bool {
-		return p.Preview.Rehearsal && p.Preview.Parent == parent && !p.Preview.Removing
-	})
+	running := filter(s.rehearsals(parent), func(p Project) bool { return !p.Preview.Removing })
 	if len(running) < maxRehearsals {
 		return nil
 	}

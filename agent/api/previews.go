@@ -45,6 +45,9 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 	info := PreviewInfo{Name: p.Preview.Name, Parent: p.Preview.Parent, Project: p.Name, State: StateStopped, Cause: "it has no services",
 		Domain: domain, URL: publicURL(v, p.Preview.Host("", domain), now), URLs: map[string]string{},
 		WithData: p.Preview.Data.Requested, LastUsed: timeOf(p.Preview.Sleep.LastUsed), Expires: timeOf(p.Preview.Expires)}
+	if p.Preview.Rehearsal {
+		info.URL = ""
+	}
 	worst, sleeps := 0, false // it does not if a user has stopped all its services
 	for _, status := range services {
 		if status.Project != p.Name {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"orch/agent/internal/plan"
 	"orch/fsm"
@@ -27,6 +28,9 @@ type NetworkCloser interface {
 	CheckClosable() error
 }
 
+// maxRehearsalTTL makes a rehearsal expire before it would fall asleep.
+const maxRehearsalTTL = fsm.Duration(time.Hour)
+
 type rehearsalRequest struct {
 	TTL fsm.Duration `json:"ttl"`
 }
@@ -38,7 +42,8 @@ func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehea
 			return
 		}
 	}
-	s.replyToPutPreview(w, r, PreviewRequest{TTL: body.TTL}, fsm.PutPreview{Rehearsal: true})
+	ttl := min(cmp.Or(body.TTL, maxRehearsalTTL), maxRehearsalTTL)
+	s.replyToPutPreview(w, r, PreviewRequest{TTL: ttl}, fsm.PutPreview{Rehearsal: true})
 }
 
 // PutRehearsal creates a rehearsal of a project without services, or sets how long it stays. RemovePreview removes it.
