@@ -207,7 +207,7 @@ func (s *rehearsalScenario) deployGoodRelease() {
 	total := duration(`^(\S+) the rehearsal succeeded`) - began
 	copying := duration(`^(\S+) copied .* into volume`) - began
 	migration := duration(`the before command of web took (\S+)`)
-	s.logProgress(fmt.Sprintf("the rehearsal took %.1f s: copy %.1f s, migration %.1f s, rollout.steady %s, rest %.1f s",
+	s.logProgress(fmt.Sprintf("the rehearsal took %.1fs: copy %.1fs, migration %.1fs, rollout.steady %s, rest %.1fs",
 		total.Seconds(), copying.Seconds(), migration.Seconds(), rehearsalSteady,
 		(total - copying - migration - rehearsalSteady).Seconds()))
 	if state := s.productionState(); !strings.Contains(state, "column coupon") {

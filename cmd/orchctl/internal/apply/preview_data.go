@@ -33,7 +33,7 @@ func (a *previewTarget) fillVolumes(c change) error {
 			}
 		}
 	}
-	if err := a.copyParentData(a.preview.Project, request, a.created); err != nil {
+	if err := a.copyParentData(a.preview.PreviewInfo, request, a.created); err != nil {
 		return err
 	}
 	return a.putPreview(false) // it may have fallen asleep during a long copy
@@ -41,28 +41,28 @@ func (a *previewTarget) fillVolumes(c change) error {
 
 // copyParentData copies volumes into a preview or a rehearsal, and waits for that. isNew is set if an interruption
 // removes the project.
-func (a *applier) copyParentData(project string, request api.PreviewDataRequest, isNew bool) error {
+func (a *applier) copyParentData(to api.PreviewInfo, request api.PreviewDataRequest, isNew bool) error {
 	ctx, cancel := context.WithTimeout(a.cmd.Context(), max(a.Timeout, measureLimit))
 	defer cancel()
-	response, err := a.client.CopyPreviewData(ctx, project, request)
+	response, err := a.client.CopyPreviewData(ctx, to.Project, request)
 	if err == nil {
 		for _, note := range response.Notes {
 			fmt.Fprintln(a.Stderr, note)
 		}
-		err = a.awaitPreviewData(project, response)
+		err = a.awaitPreviewData(to, response)
 	}
 	if err != nil && a.cmd.Context().Err() != nil && isNew {
 		err = errors.New("interrupted") // the copy does not continue
 	}
 	if err != nil {
-		return fmt.Errorf("copy the parent's data: %w", err)
+		return fmt.Errorf("copy the data of project %s: %w", to.Parent, err)
 	}
 	return nil
 }
 
-func (a *applier) awaitPreviewData(project string, response api.PreviewDataResponse) error {
+func (a *applier) awaitPreviewData(to api.PreviewInfo, response api.PreviewDataResponse) error {
 	fetch := func(c *api.Client, ctx context.Context) (api.PreviewDataProgress, error) {
-		return c.PreviewDataProgress(ctx, project, response.After)
+		return c.PreviewDataProgress(ctx, to.Project, response.After)
 	}
 	return await.Poll(a.cmd.Context(), a.Session, a.client, max(a.waitLimit, minCopyWait), fetch, func(p api.PreviewDataProgress) (string, error) {
 		if p.Error != "" {
@@ -75,7 +75,8 @@ func (a *applier) awaitPreviewData(project string, response api.PreviewDataRespo
 			if p.Volumes[key] == "" {
 				return "", fmt.Errorf("volume %s was removed meanwhile", key)
 			}
-			fmt.Fprintf(a.Stderr, "copied the parent's data into volume %s on %s\n", key, p.Volumes[key])
+			fmt.Fprintf(a.Stderr, "copied the data of project %s into volume %s on %s\n", to.Parent, key,
+				p.Volumes[key])
 		}
 		return "", nil
 	})

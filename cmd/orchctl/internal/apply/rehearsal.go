@@ -3,11 +3,9 @@ package apply
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/docker"
+	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
 
@@ -60,29 +59,32 @@ func (t *rehearsalTarget) lockNames(in compose.Input) ([]string, error) {
 	return t.projectTarget.lockNames(in)
 }
 
-// beforeBuild creates the rehearsal, which holds the images until they are deployed.
 func (t *rehearsalTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error) {
+	return plans, t.create(specs)
+}
+
+// create creates the rehearsal, which holds the images until they are deployed.
+func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	projects := projectsOf(specs)
 	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
-		return nil, errors.New("a rehearsal copies one project, which all services must be in: set project, or pass -p")
+		return errors.New("a rehearsal copies one project, which all services must be in: set project, or pass -p")
 	}
 	ctx, cancel := t.requestContext()
 	defer cancel()
-	name := "rehearsal-" + strings.ToLower(rand.Text()[:4])
-	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
+	info, err := t.client.PutRehearsal(ctx, projects[0], selection.NewRehearsalName(), fsm.Duration(rehearsalTTL))
 	switch {
 	case predatesDeployments(err):
-		return nil, fmt.Errorf("a rehearsal needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
+		return fmt.Errorf("a rehearsal needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
 	case errors.Is(err, fsm.ErrNoSuchProject):
-		return nil, fmt.Errorf("project %s is new, so it has no data to rehearse on: apply it once without a rehearsal",
+		return fmt.Errorf("project %s is new, so it has no data to rehearse on: apply it once without a rehearsal",
 			projects[0])
 	case err != nil:
-		return nil, err
+		return err
 	}
 	t.info = info
 	t.ctx, t.stop = context.WithCancelCause(t.cmd.Context())
 	t.renewals.Go(t.keepRenewed)
-	return plans, nil
+	return nil
 }
 
 // keepRenewed ignores errors: several renewals may fail before the rehearsal expires, and the wait then says so.
@@ -123,7 +125,14 @@ func (t *rehearsalTarget) deploy(c change) error {
 	if len(c.imports) > 0 {
 		return errors.New("a rehearsal cannot import local directories: apply once without a rehearsal")
 	}
-	t.yes = t.yes || !t.rehearseFirst
+	if t.imagesFrom != "" { // there was no build
+		if err := t.create(c.specs); err != nil {
+			return err
+		}
+	}
+	if !t.rehearseFirst {
+		t.yes, t.deployments[0].checkpoint = true, api.CheckpointPlan{}
+	}
 	err := cmp.Or(t.confirm(c.plans), uncheckedImagesError(c.plans))
 	if err == nil && !allIdle(c.plans) {
 		err = t.rehearse(c)
@@ -140,6 +149,24 @@ func (t *rehearsalTarget) deploy(c change) error {
 	})
 }
 
+// pushedImages returns the keys that the specs' image names have now, where neither a digest nor a key is pinned.
+func (t *rehearsalTarget) pushedImages(c change) (keys []string, err error) {
+	ctx, cancel := t.requestContext()
+	defer cancel()
+	images, err := t.client.Images(ctx, false)
+	for i, spec := range c.specs {
+		name := fsm.ProjectImageName{Project: spec.Project, Name: spec.Image}
+		for _, image := range images {
+			isNamed := slices.Contains(image.ProjectNames, name) ||
+				!t.isIsolated(spec.Project) && image.Pushed && compose.SameImage(image.Name, spec.Image)
+			if isNamed && !c.plans[i].Idle() && c.plans[i].Digest == "" && t.promotion.keys[spec.Image] == "" {
+				keys = append(keys, spec.Name+" "+image.Key)
+			}
+		}
+	}
+	return keys, err
+}
+
 // release removes the rehearsal, or with --keep sets its time. If that fails, the rehearsal expires.
 func (t *rehearsalTarget) release(wait time.Duration) {
 	t.stop(nil)
@@ -149,8 +176,8 @@ func (t *rehearsalTarget) release(wait time.Duration) {
 	} else if info, err := t.setTTL(keptRehearsalTTL); err != nil {
 		fmt.Fprintln(t.Stderr, "warning: the rehearsal could not be kept:", err)
 	} else {
-		fmt.Fprintf(t.Stderr, "the rehearsal stays until %s, as project %s\n", info.Expires.Local().Format(time.TimeOnly),
-			info.Project)
+		fmt.Fprintf(t.Stderr, "the rehearsal stays until %s, as project %s\n",
+			info.Expires.Local().Format(time.TimeOnly), info.Project)
 		fmt.Fprintf(t.Stderr, "  see 'orchctl logs -p %s', and remove it with 'orchctl preview rm %s -p %s'\n",
 			info.Project, info.Name, info.Parent)
 	}

@@ -33,9 +33,13 @@ func (t *rehearsalTarget) rehearse(c change) error {
 		out = t.Stderr
 	}
 	fmt.Fprintf(t.Stderr, "rehearsing on a copy of the data, in project %s\n", t.info.Project)
+	var images []string
 	services, err := t.addServices(c)
 	if err == nil {
-		err = t.copyParentData(t.info.Project, api.PreviewDataRequest{}, true)
+		images, err = t.pushedImages(c)
+	}
+	if err == nil {
+		err = t.copyParentData(t.info, api.PreviewDataRequest{}, true)
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nnothing was rehearsed, and project %s was not changed", err, t.info.Parent)
@@ -46,7 +50,7 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	switch {
 	case err == nil:
 		fmt.Fprintf(out, "the rehearsal succeeded in %s\n", fsm.FormatDuration(time.Since(began).Round(time.Second)))
-		return nil
+		return t.checkSameImages(c, images)
 	case t.cmd.Context().Err() != nil:
 		return fmt.Errorf("the rehearsal was interrupted, and project %s was not changed", t.info.Parent)
 	case t.ctx.Err() != nil:
@@ -58,6 +62,21 @@ func (t *rehearsalTarget) rehearse(c change) error {
 		advice += "\nto look at its logs and data, run it with --keep"
 	}
 	return fmt.Errorf("%w\nthe rehearsal has failed, and project %s was not changed\n%s", err, t.info.Parent, advice)
+}
+
+// checkSameImages keeps --rehearse-first from deploying what 'orchctl push', which takes no lock, has named since.
+func (t *rehearsalTarget) checkSameImages(c change, rehearsed []string) error {
+	if !t.rehearseFirst {
+		return nil
+	}
+	images, err := t.pushedImages(c)
+	if err == nil && !slices.Equal(images, rehearsed) {
+		err = errors.New("an image of the file was pushed again during the rehearsal: repeat the command")
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nproject %s was not changed", err, t.info.Parent)
+	}
+	return nil
 }
 
 // addServices adds what the project would run after the deployment, also services that are not in the file.
@@ -141,7 +160,10 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 		}
 		return s.nameInFile + " is starting", nil
 	})
-	if err = cmp.Or(err, t.start(services, false)); err != nil {
+	if err == nil {
+		err = t.start(services, false)
+	}
+	if err != nil {
 		return err
 	}
 	var rollouts []*await.Rollout
@@ -153,7 +175,8 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	}
 	return awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
 		if v.Healthy == 0 && !v.Completed { // a migration may have broken one whose rollout had finished
-			return "", fmt.Errorf("service %s is %s: %s", s.nameInFile, v.State, cmp.Or(v.Cause, "no healthy container"))
+			return "", fmt.Errorf("service %s is %s: %s", s.nameInFile, v.State,
+				cmp.Or(v.Cause, "no healthy container"))
 		}
 		return "", nil
 	})

@@ -55,6 +55,10 @@ func (t projectTarget) lockNames(in compose.Input) ([]string, error) { return t.
 func (t projectTarget) adapt(file *specFile) error {
 	for _, project := range t.projects.list {
 		if project.PreviewOf != "" && slices.Contains(projectsOf(file.specs), project.Name) {
+			if selection.PreviewKind(project) == "rehearsal" {
+				return fmt.Errorf("project %s is a rehearsal, which cannot be updated: start another with "+
+					"'orchctl apply --rehearse -p %s'", project.Name, project.PreviewOf)
+			}
 			return fmt.Errorf("project %s is a preview: update it with '%s'", project.Name,
 				selection.PreviewCommandLine("up", project))
 		}

@@ -116,5 +116,6 @@ func findPreview(ctx context.Context, c *api.Client, parent, name, arg string) (
 }
 
 func errIsPreview(p api.ProjectInfo) error {
-	return fmt.Errorf("project %s is a preview: remove it with '%s'", p.Name, selection.PreviewCommandLine("rm", p))
+	return fmt.Errorf("project %s is a %s: remove it with '%s'", p.Name, selection.PreviewKind(p),
+		selection.PreviewCommandLine("rm", p))
 }

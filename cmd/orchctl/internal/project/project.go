@@ -49,7 +49,7 @@ func projectsTable(w io.Writer, list []api.ProjectInfo) {
 			mode = "isolating"
 		}
 		if p.PreviewOf != "" {
-			mode = "preview of " + p.PreviewOf
+			mode = selection.PreviewKind(p) + " of " + p.PreviewOf
 		}
 		if p.CallAll {
 			mode += ", calls all"
