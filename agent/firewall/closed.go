@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"strings"
@@ -33,6 +34,7 @@ func IsClosedBridge(name string) bool { return strings.HasPrefix(name, closedPre
 // closedChains refuse in the nat table, which makes an attempt fail at once, whatever the order of the filter
 // table. The mangle chains drop the rest: other protocols, what Docker has translated first, and IPv6.
 type closedChains struct {
+	bridges             string // see closedBridges
 	mu                  sync.Mutex
 	removed             bool // they are known to be absent
 	nat, forward, inet6 ownedChain
@@ -41,6 +43,7 @@ type closedChains struct {
 func newClosedChains(block netip.Prefix) *closedChains {
 	name := "ORCHD-" + block.Addr().String() + "-OUT"
 	return &closedChains{
+		bridges: closedBridges(block),
 		nat:     ownedChain{table: "nat", parent: chainPrerouting, name: name},
 		forward: ownedChain{table: "mangle", parent: chainForward, name: name},
 		inet6:   ownedChain{table: "mangle", parent: chainPrerouting, name: name, ipv6: true},
@@ -58,7 +61,7 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 		return nil
 	}
 	c.removed = false
-	others := "! -i " + closedBridges(r.cfg.Block) + "+ -j RETURN"
+	others := "! -i " + c.bridges + "+ -j RETURN"
 	first := r.cfg.Listener.Addr() // it has the routes of all services, and every listener on all addresses
 	refuse := fmt.Sprintf("-j DNAT --to-destination %s:%d", first, refusedPort)
 	err := errors.Join(
@@ -74,6 +77,14 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 	return err
 }
 
+// remove keeps the rules while a closed bridge has a container, as it may after the node has left, or has been
+// restarted with --firewall off.
 func (c *closedChains) remove(ctx context.Context) error {
+	links, _ := net.Interfaces() // where that is not allowed, neither is iptables
+	for _, link := range links {
+		if strings.HasPrefix(link.Name, c.bridges) && link.Flags&net.FlagRunning != 0 {
+			return fmt.Errorf("a container of a rehearsal still runs on %s, so its rules stay", link.Name)
+		}
+	}
 	return errors.Join(c.nat.remove(ctx), c.forward.remove(ctx), c.inet6.remove(ctx))
 }

@@ -100,7 +100,10 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 	warned, hasDirect := false, true // an earlier process may have left those chains
 	for {
 		unready, iso := r.cfg.Unready(), r.cfg.Isolation()
-		natErr := errors.Join(r.nat.ensure(ctx, r.natRules()), r.CloseNetworks(ctx))
+		if err := r.CloseNetworks(ctx); err != nil && ctx.Err() == nil { // not in State: other projects are unaffected
+			r.cfg.Logger.Warn("failed to set the firewall rules of the rehearsals", "reason", err)
+		}
+		natErr := r.nat.ensure(ctx, r.natRules())
 		if iso != nil {
 			natErr, hasDirect = errors.Join(r.ensureDirect(ctx, iso), natErr), true
 		} else if hasDirect {

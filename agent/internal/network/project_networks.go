@@ -92,6 +92,9 @@ func ownerLabels(cluster, node string) map[string]string {
 // JoinNetwork makes a container of an isolated project use that project's network. For any
 // container, it first waits for the firewall rules that isolate projects.
 func (n *Network) JoinNetwork(ctx context.Context, service string, container *engine.Spec) error {
+	if err := n.Redirect.waitForIsolation(ctx); err != nil { // only then does CheckClosable know the result
+		return err
+	}
 	v := n.views.View()
 	sv, exists := v.Service(service)
 	closed := v.IsRehearsal(sv.Spec.Project)
@@ -100,13 +103,7 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 	} else if err := n.CheckClosable(); closed && err != nil {
 		return err
 	}
-	if n.cfg.Engine == nil || !v.HasIsolatedProject() {
-		return nil
-	}
-	if err := n.Redirect.waitForIsolation(ctx); err != nil {
-		return err
-	}
-	if !v.IsIsolated(sv.Spec.Project) {
+	if n.cfg.Engine == nil || !v.IsIsolated(sv.Spec.Project) {
 		return nil
 	}
 	network, err := n.projects.ensure(ctx, sv.Spec.Project)

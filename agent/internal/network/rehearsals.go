@@ -37,7 +37,8 @@ func (n *Network) CheckClosable() error {
 
 // closeNetwork must succeed before a container starts on the network of a rehearsal.
 func (n *Network) closeNetwork(ctx context.Context, network engine.Network, container *engine.Spec) error {
-	if !firewall.IsClosedBridge(network.Bridge) || len(container.DNS) == 0 {
+	// The rules cover only the bridges of the node's current block, which may differ after a reboot.
+	if network.Bridge != firewall.ClosedBridge(n.Discovery.Block(), network.Subnet) || len(container.DNS) == 0 {
 		return errors.New("the network of the rehearsal is not a closed one: run the rehearsal again")
 	}
 	container.DNS = container.DNS[:1] // the others are the host's
