@@ -54,6 +54,7 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 	spec, inFile := original, original.NameInFile()
 	spec.Name, spec.Project = fsm.SeparatedName(project, inFile, 0), project
 	spec.DependsOn, spec.Volumes = map[string]string{}, nil
+	spec.Hostname = original.HostnameOf(1) // some programs, such as RabbitMQ, find their data by it
 	spec.Separated = fsm.Separated{Services: map[string]string{inFile: spec.Name}}
 	if original.Name != inFile && !slices.Contains(spec.Aliases, original.Name) {
 		spec.Aliases = append(slices.Clip(spec.Aliases), original.Name)

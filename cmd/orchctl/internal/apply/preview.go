@@ -336,10 +336,7 @@ func RemovePreview(ctx context.Context, session *cli.Session, c *api.Client, par
 	if err := c.RemovePreview(request, parent, name); err != nil || limit == 0 {
 		return err
 	}
-	fetch, pending := (*api.Client).PreviewsAndRehearsals, "preview "+name+" is being removed: "
-	if selection.IsRehearsalName(name) {
-		pending = "the rehearsal is being removed: "
-	}
+	fetch, pending := (*api.Client).PreviewsAndRehearsals, name+" is being removed: "
 	return await.Poll(ctx, session, c, limit, fetch, func(list []api.PreviewInfo) (string, error) {
 		if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }); i >= 0 {
 			return strings.TrimSuffix(pending+list[i].Cause, ": "), nil

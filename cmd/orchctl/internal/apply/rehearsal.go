@@ -3,9 +3,11 @@ package apply
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -13,7 +15,6 @@ import (
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/docker"
-	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
 
@@ -71,7 +72,8 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	}
 	ctx, cancel := t.requestContext()
 	defer cancel()
-	info, err := t.client.PutRehearsal(ctx, projects[0], selection.NewRehearsalName(), fsm.Duration(rehearsalTTL))
+	name := "rehearsal-" + strings.ToLower(rand.Text()[:4])
+	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
 	switch {
 	case predatesDeployments(err):
 		return fmt.Errorf("a rehearsal needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)

@@ -104,7 +104,7 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 		}
 		changed = changed || slices.ContainsFunc(added.DependsOn, func(name string) bool { return changes[name] })
 		changes[added.Service] = changed
-		services = append(services, rehearsedService{added, spec.NameInFile(), spec.MayComplete(), !changed})
+		services = append(services, rehearsedService{added, spec.NameInFile(), spec.RunOnce, !changed})
 	}
 	return services, nil
 }
@@ -222,6 +222,8 @@ func (t *rehearsalTarget) printMigrationTimes(w io.Writer, services []rehearsedS
 		}
 		if show("the before command of", "task-begun", "task-ended"); s.runOnce {
 			show("the one-time service", "placed", "completed", "died")
+		} else {
+			show("the one-time service", "placed", "completed") // one that dies may be a server
 		}
 	}
 }

@@ -150,3 +150,11 @@ func valueIf[T any](given bool, value T) *T {
 	}
 	return &value
 }
+
+// PreviewKind returns what messages call a project that has a parent.
+func PreviewKind(p api.ProjectInfo) string {
+	if p.Rehearsal {
+		return "rehearsal"
+	}
+	return "preview"
+}
