@@ -21,6 +21,9 @@ var envRoutes = []route{
 	{"POST /v1/env", withBody((*Server).changeEnv), deploy, checkedByHandler, action("env", "services")},
 }
 
+// containerVariables are those that a node sets itself, whatever the spec says.
+var containerVariables = []string{"ORCH_GENERATION", "ORCH_NODE", "ORCH_NUMBER", "ORCH_PROXY", "ORCH_SERVICE"}
+
 // EnvVariable is a variable that a command has set in a service. No route returns its value.
 type EnvVariable struct {
 	Name    string    `json:"name"`
@@ -83,6 +86,9 @@ func (req EnvRequest) validate() error {
 			start := name[:max(0, strings.IndexFunc(name, isInvalid))] // the rest may be a value
 			return fmt.Errorf("%w: variable %.80q: expected a name without = or spaces, such as DATABASE_URL",
 				ErrBadRequest, start+"…")
+		case isSet && slices.Contains(containerVariables, name):
+			return fmt.Errorf("%w: variable %s is set by orch in each container: choose another name",
+				ErrBadRequest, name)
 		case strings.Contains(value, "\x00"):
 			return fmt.Errorf("%w: variable %.80q: expected a value without NUL", ErrBadRequest, name)
 		case isSet && slices.Contains(req.Unset, name):

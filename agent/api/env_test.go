@@ -159,6 +159,7 @@ func TestInvalidVariablesAreRefusedWithoutTheirValues(t *testing.T) {
 		`"set": {"TOKEN VALUE": ""}`:            `TOKEN…`,
 		`"unset": ["TOKEN=VALUE"]`:              `TOKEN…`,
 		`"set": {"A": "VALUE\u0000"}`:           "without NUL",
+		`"set": {"ORCH_NODE": "VALUE"}`:         "set by orch",
 		`"set": {"A": "VALUE"}, "unset": ["A"]`: "both set and unset",
 	} {
 		body := `{"services": ["prod-db"], ` + strings.ReplaceAll(variables, "VALUE", envValue) + "}"

@@ -82,7 +82,7 @@ func TestRehearsalHasTheSecretsOfItsParent(t *testing.T) {
 	}
 }
 
-func TestRehearsedServiceMayDependOnANewOne(t *testing.T) {
+func TestRehearsedServiceMayDependOnOneThatIsNew(t *testing.T) {
 	server := rehearsalServer(startTwoProjects(t), Identity{Name: "dan", Role: fsm.RoleDeploy})
 	spec := func(name, more string) string {
 		return `{"name": "staging-` + name + `", "project": "staging", "image": "app", "private": true, ` + more +

@@ -168,7 +168,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	}
 	var rollouts []*await.Rollout
 	for _, s := range services {
-		rollouts = append(rollouts, &await.Rollout{Service: s.Service, Revision: 1})
+		rollouts = append(rollouts, &await.Rollout{Service: s.Service, Revision: 1, Temporary: !t.keep})
 	}
 	if err := await.Revisions(t.ctx, &session, t.client, rollouts, limit); err != nil {
 		return err

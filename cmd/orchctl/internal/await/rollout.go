@@ -81,8 +81,12 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
 	}
 	if errors.Is(err, ErrTimedOut) {
-		return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s (%s); the rolling update continues, and 'orchctl status' shows its progress",
+		reason := fmt.Sprintf("service %s: revision %d was not rolled out within --wait %s (%s)",
 			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0].text)
+		if watches[0].Temporary {
+			return errors.New(reason)
+		}
+		return errors.New(reason + "; the rolling update continues, and 'orchctl status' shows its progress")
 	}
 	return err
 }
