@@ -180,7 +180,8 @@ func TestAtomicRollsBackAndSaysWhatStayed(t *testing.T) {
 	_, err := result()
 	wantError(t, err, "service web: revision 2 failed", "project shop was rolled back to deployment 1", "them: seed")
 	lines := strings.Split(err.Error(), "\n")
-	wantText(t, lines[len(lines)-1], "deployment 2 ran a migration", "--with-data", "returns to the checkpoint from")
+	wantText(t, lines[len(lines)-2], "deployment 2 ran a migration")
+	wantText(t, lines[len(lines)-1], "--with-data", "returns to the checkpoint from")
 	d, image := c.latestDeployment(), newestOf(c.fakeLeader, "worker").Spec.Image
 	if d.Number != 2 || image != "app:1" {
 		t.Errorf("worker has %s after deployment %+v, want app:1 after number 2", image, d)

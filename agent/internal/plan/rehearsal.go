@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -35,6 +36,12 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 	if !sv.NeedsBeforeTask() {
 		spec.Before, spec.BeforeTimeout = nil, 0
 	}
+	// The rehearsal leaves out a dependency that does not run there, but the deployment would wait for it.
+	sv.Spec.DependsOn = maps.Clone(spec.DependsOn)
+	maps.DeleteFunc(sv.Spec.DependsOn, func(name, _ string) bool { return rehearsedName(v, project, name) != "" })
+	if reason, blocked := after.DependencyWait(sv); blocked {
+		return c, false, fmt.Errorf("%w: the deployment would be %s", ErrBadRequest, reason)
+	}
 	spec = withRehearsalNames(after, project, withoutOutsideEffects(spec))
 	return fsm.PutService{Spec: spec, ImageID: newest.ImageID, Fingerprint: newest.Fingerprint, Digest: newest.Digest,
 		Marks: c.Marks, Stopped: true, By: c.By, Why: c.Why}, true, nil
@@ -59,11 +66,9 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 	if original.Name != inFile && !slices.Contains(spec.Aliases, original.Name) {
 		spec.Aliases = append(slices.Clip(spec.Aliases), original.Name)
 	}
-	for name, condition := range original.DependsOn { // those that do not run are met already
-		for _, sv := range v.ProjectServices(project) {
-			if sv.Spec.NameInFile() == name || slices.Contains(sv.Spec.Aliases, name) {
-				spec.DependsOn[sv.Name] = condition
-			}
+	for name, condition := range original.DependsOn {
+		if rehearsed := rehearsedName(v, project, name); rehearsed != "" {
+			spec.DependsOn[rehearsed] = condition
 		}
 	}
 	for _, x := range original.Volumes {
@@ -76,6 +81,16 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 		spec.Volumes = append(spec.Volumes, x)
 	}
 	return spec
+}
+
+// rehearsedName returns the name that a service of the parent has in a rehearsal, or "" if it is not there.
+func rehearsedName(v *fsm.State, project, original string) string {
+	for _, sv := range v.ProjectServices(project) {
+		if sv.Spec.NameInFile() == original || slices.Contains(sv.Spec.Aliases, original) {
+			return sv.Name
+		}
+	}
+	return ""
 }
 
 // checkRehearsalVolume refuses a volume whose copy would not show what the deployment does to the original.

@@ -121,7 +121,7 @@ func TestRehearsalKeepsNamesAndDependencies(t *testing.T) {
 			db.Name, db.Separated.Services = "shop-db", map[string]string{"db": "shop-db"}
 			web.Name, web.Separated.Services = "shop-web", map[string]string{"web": "shop-web"}
 		}
-		web.DependsOn = map[string]string{db.Name: fsm.ConditionHealthy, "elsewhere": fsm.ConditionStarted}
+		web.DependsOn = map[string]string{db.Name: fsm.ConditionHealthy, "other": fsm.ConditionStarted}
 		names := s.rehearse(fsm.PutService{Spec: db}).Spec.OwnNames()
 		if !slices.Contains(names, "db") || !slices.Contains(names, db.Name) {
 			t.Errorf("%s: the database is called %q, want db and %s", kind, names, db.Name)
@@ -129,6 +129,26 @@ func TestRehearsalKeepsNamesAndDependencies(t *testing.T) {
 		got, want := s.rehearse(fsm.PutService{Spec: web}), map[string]string{"shop-r-db": fsm.ConditionHealthy}
 		if got.Name != "shop-r-web" || !maps.Equal(got.Spec.DependsOn, want) {
 			t.Errorf("%s: %s depends on %v, want shop-r-web and %v", kind, got.Name, got.Spec.DependsOn, want)
+		}
+	}
+}
+
+func TestRehearsalRefusesADependencyThatWouldBlockTheDeployment(t *testing.T) {
+	seed := shopSpec("seed", "seed:1")
+	seed.RunOnce = true
+	for name, condition := range map[string]string{"seed": fsm.ConditionCompleted, "paused": fsm.ConditionStarted} {
+		s, web := newShop(t, shopSpec("paused", "paused:1")), shopSpec("web", "web:2")
+		s.do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: seed},
+			fsm.Place{Service: "seed", Number: 1, Node: "n1", Port: 8100},
+			fsm.Observe{Node: "n1", Service: "seed", Number: 1, Generation: 1, Phase: fsm.Stopped, Reason: "exit code 1"},
+			fsm.EndRollout{Service: "seed", Revision: 1, Outcome: fsm.Failed})
+		if sv := s.rehearse(fsm.PutService{Spec: seed}); sv.Name != "" {
+			t.Errorf("%s runs, although the deployment would not run it again", sv.Name)
+		}
+		web.DependsOn = map[string]string{name: condition}
+		_, _, err := Rehearsal(s.View(), "shop-r", fsm.PutService{Spec: web})
+		if !errors.Is(err, ErrBadRequest) || !strings.Contains(err.Error(), "waiting for "+name) {
+			t.Errorf("error = %v, want that the deployment would wait for %s", err, name)
 		}
 	}
 }

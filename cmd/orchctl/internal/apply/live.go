@@ -36,6 +36,8 @@ func (a *applier) printLive(watches []*await.Rollout) {
 		}
 		if len(list) > 0 {
 			cli.Fprintf(a.Stdout, "service %s is live at %s\n", s.Name, strings.Join(list, ", "))
+		} else { // a worker may not listen on its port
+			cli.Fprintf(a.Stdout, "service %s is live, inside the cluster\n", s.Name)
 		}
 	}
 }
@@ -63,9 +65,6 @@ func liveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api
 	}
 	for _, p := range s.Ports {
 		list = append(list, fmt.Sprintf("port %d of %s", p.Public, cmp.Or(p.Address, "every node")))
-	}
-	if len(list) == 0 && s.ContainerPort != 0 {
-		return []string{fmt.Sprintf("%s:%d, inside the cluster", s.Name, s.ContainerPort)}
 	}
 	return list
 }

@@ -18,8 +18,7 @@ func TestLiveAddresses(t *testing.T) {
 		"https://a.shop.test http://new.test": {Hosts: []string{"a.shop.test", "new.test"}, Routes: root},
 		"http://10.0.0.2:8080/api":            {Routes: []string{"/api"}},
 		"port 5432 of every node":             {Inside: true, Ports: []fsm.PublishedPort{{Public: 5432}}},
-		"db:5432, inside the cluster":         {Name: "db", Inside: true, Routes: root, ContainerPort: 5432},
-		"":                                    {Inside: true},
+		"":                                    {Name: "db", Inside: true, Routes: root, ContainerPort: 5432},
 	} {
 		if got := strings.Join(liveAddresses(s, nodes, certificates), " "); got != want {
 			t.Errorf("addresses = %q, want %q", got, want)

@@ -38,6 +38,7 @@ type rehearsalTarget struct {
 	stop        context.CancelCauseFunc
 	renewals    sync.WaitGroup
 	hasServices bool
+	images      []string // the result of pushedImages at its start
 }
 
 // runRehearsal is run for a rehearsal.

@@ -33,10 +33,10 @@ func (t *rehearsalTarget) rehearse(c change) error {
 		out = t.Stderr
 	}
 	fmt.Fprintf(t.Stderr, "rehearsing on a copy of the data, in project %s\n", t.info.Project)
-	var images []string
-	services, err := t.addServices(c)
-	if err == nil {
-		images, err = t.pushedImages(c)
+	var services []rehearsedService
+	var err error
+	if t.images, err = t.pushedImages(c); err == nil {
+		services, err = t.addServices(c)
 	}
 	if err == nil {
 		err = t.copyParentData(t.info, api.PreviewDataRequest{}, true)
@@ -50,7 +50,7 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	switch {
 	case err == nil:
 		fmt.Fprintf(out, "the rehearsal succeeded in %s\n", fsm.FormatDuration(time.Since(began).Round(time.Second)))
-		return t.checkSameImages(c, images)
+		return nil
 	case t.cmd.Context().Err() != nil:
 		return fmt.Errorf("the rehearsal was interrupted, and project %s was not changed", t.info.Parent)
 	case t.ctx.Err() != nil:
@@ -64,13 +64,11 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	return fmt.Errorf("%w\nthe rehearsal has failed, and project %s was not changed\n%s", err, t.info.Parent, advice)
 }
 
-// checkSameImages keeps --rehearse-first from deploying what 'orchctl push', which takes no lock, has named since.
-func (t *rehearsalTarget) checkSameImages(c change, rehearsed []string) error {
-	if !t.rehearseFirst {
-		return nil
-	}
+// fillVolumes has nothing to fill. As the last step before the project changes, it refuses an image that
+// 'orchctl push', which takes no lock, has named since the rehearsal began.
+func (t *rehearsalTarget) fillVolumes(c change) error {
 	images, err := t.pushedImages(c)
-	if err == nil && !slices.Equal(images, rehearsed) {
+	if err == nil && !slices.Equal(images, t.images) {
 		err = errors.New("an image of the file was pushed again during the rehearsal: repeat the command")
 	}
 	if err != nil {
@@ -174,7 +172,8 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 		return err
 	}
 	return awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
-		if v.Healthy == 0 && !v.Completed { // a migration may have broken one whose rollout had finished
+		// A migration may have broken one whose rollout had finished.
+		if v.Healthy == 0 && !v.Completed || v.State == api.StateCrashing {
 			return "", fmt.Errorf("service %s is %s: %s", s.nameInFile, v.State,
 				cmp.Or(v.Cause, "no healthy container"))
 		}
