@@ -154,9 +154,18 @@ func TestRehearseChangesNothingAndPrintsOnlyJSON(t *testing.T) {
 	if err := c.finish(); err != nil {
 		t.Fatal(err)
 	}
-	var plans []struct{ Applied bool }
+	var plans []struct {
+		Applied   bool
+		Rehearsal struct {
+			Project   string
+			Succeeded bool
+		}
+	}
 	if err := json.Unmarshal(c.stdout.Bytes(), &plans); err != nil || len(plans) != 2 || plans[1].Applied {
-		t.Errorf("stdout = %s (%v), want two plans that are not applied", &c.stdout, err)
+		t.Fatalf("stdout = %s (%v), want two plans that are not applied", &c.stdout, err)
+	}
+	if got := plans[0].Rehearsal; got.Project != c.project || !got.Succeeded {
+		t.Errorf("rehearsal = %+v, want the success of %s", got, c.project)
 	}
 	c.wantWeb("app:1")
 	wantText(t, c.stderr.String(), "the before command of web took 1s")

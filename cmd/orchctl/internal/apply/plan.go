@@ -25,6 +25,8 @@ type Result struct {
 	NotInFile []string `json:"not_in_file,omitempty"`
 	// OtherWriters warns of each service outside the file whose volume this one begins to write to.
 	OtherWriters []string `json:"other_writers,omitempty"`
+	// Rehearsal is set, in the first plan, if the deployment was rehearsed.
+	Rehearsal *rehearsalResult `json:"rehearsal,omitempty"`
 
 	reminders      []string // the parts of Note that are printed once
 	createdStopped bool     // the service is, or may be, waiting for startLateServices

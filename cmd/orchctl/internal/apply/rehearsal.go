@@ -41,6 +41,11 @@ type rehearsalTarget struct {
 	images      []string // the result of pushedImages at its start
 }
 
+type rehearsalResult struct {
+	Project   string `json:"project"`
+	Succeeded bool   `json:"succeeded"`
+}
+
 // runRehearsal is run for a rehearsal.
 func (a *applier) runRehearsal() error {
 	t := &rehearsalTarget{projectTarget: projectTarget{a}}
@@ -139,6 +144,7 @@ func (t *rehearsalTarget) deploy(c change) error {
 	err := cmp.Or(t.confirm(c.plans), uncheckedImagesError(c.plans))
 	if err == nil && !allIdle(c.plans) {
 		err = t.rehearse(c)
+		c.plans[0].Rehearsal = &rehearsalResult{Project: t.info.Project, Succeeded: err == nil}
 	} else if err == nil {
 		fmt.Fprintln(t.Stderr, "there is nothing to rehearse")
 	}
