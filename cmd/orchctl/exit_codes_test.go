@@ -55,8 +55,9 @@ var exitCases = map[string]exitCase{
 	"run":      {args: "db -- true"},
 	"forward":  {args: "db 0:5432", unknown: []string{"none 0:5432"}},
 
-	"env ls":  {unknown: []string{"--service none", "-p none"}},
-	"env set": {args: "A=1 --service web --wait 0", unknown: []string{"A=1 --service none", "A=1 -p none"}, repeats: true},
+	"env ls": {unknown: []string{"--service none", "-p none"}},
+	"env set": {args: "A=1 --service web --wait 0", unknown: []string{"A=1 --service none", "A=1 -p none"},
+		repeats: true},
 	"env unset": {args: "A --service web --wait 0", unknown: []string{"A --service web,none"}, repeats: true,
 		after: "env set A=1 --service web --wait 0"},
 
