@@ -84,7 +84,8 @@ func (c SetEnv) apply(d *draft) (any, error) {
 		case s.Removing:
 			return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, s.Name)
 		case last.Number != change.Base:
-			return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, s.Name, last.Number, change.Base)
+			return nil, fmt.Errorf("%w: service %s is at revision %d, not %d",
+				ErrStale, s.Name, last.Number, change.Base)
 		}
 		if err := d.CheckNoDataRollback(spec.Project); err != nil {
 			return nil, err

@@ -51,7 +51,7 @@ func (s *State) checkPreviewSettings(old Project, next PreviewSettings) error {
 
 // checkRemovableProject refuses what only the removal of a preview may do.
 func (s *State) checkRemovableProject(p Project) error {
-	previews := filter(s.Projects, func(other Project) bool { return other.IsPreview() && other.Preview.Parent == p.Name })
+	previews := filter(s.Projects, func(o Project) bool { return o.IsPreview() && o.Preview.Parent == p.Name })
 	if len(previews) > 0 {
 		return fmt.Errorf("%w: project %s still has previews: remove each, as with 'orchctl preview rm %s -p %[2]s'", ErrProjectConflict, p.Name, previews[0].Preview.Name)
 	}

@@ -65,7 +65,7 @@ func TestEnvSetListAndUnset(t *testing.T) {
 	wantVariables(t, c.fakeLeader, "web", map[string]string{"TOKEN": envSecret, "A": "x=y", "B": ""})
 	wantVariables(t, c.fakeLeader, "db", map[string]string{"TOKEN": envSecret})
 	wantOutput(t, "env ls -p shop", "SET BY", "db, web, worker")
-	wantOutput(t, "history -p shop", "env", "rotation")
+	wantOutput(t, "history -p shop", "env", "rotation", "set A, B")
 	for _, line := range []string{"env ls", "env ls -o json", "get web", "get web -o json", "history web -o json",
 		"describe web -o json", "events", "apply -f shop.yaml --dry-run"} {
 		out := mustRun(t, strings.Fields(line)...)

@@ -140,7 +140,7 @@ func TestRehearsalRefusesADependencyThatWouldBlockTheDeployment(t *testing.T) {
 		s, web := newShop(t, shopSpec("paused", "paused:1")), shopSpec("web", "web:2")
 		s.do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: seed},
 			fsm.Place{Service: "seed", Number: 1, Node: "n1", Port: 8100},
-			fsm.Observe{Node: "n1", Service: "seed", Number: 1, Generation: 1, Phase: fsm.Stopped, Reason: "exit code 1"},
+			fsm.Observe{Node: "n1", Service: "seed", Number: 1, Generation: 1, Phase: fsm.Stopped},
 			fsm.EndRollout{Service: "seed", Revision: 1, Outcome: fsm.Failed})
 		if sv := s.rehearse(fsm.PutService{Spec: seed}); sv.Name != "" {
 			t.Errorf("%s runs, although the deployment would not run it again", sv.Name)

@@ -122,7 +122,8 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.share, "share", false,
 		"Allow a second writer on a volume, and another project's host or volume even if either project is isolated")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
-	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their directories or Docker volumes have data")
+	f.BoolVar(&o.startEmpty, "start-empty", false,
+		"Start new volumes empty even if their directories or Docker volumes have data")
 	f.BoolVar(&o.rehearseOnly, "rehearse", false, "Only try the deployment on a copy of the data, without a network")
 	f.BoolVar(&o.rehearseFirst, "rehearse-first", false, "Rehearse, and deploy the same images if that succeeds")
 	f.BoolVar(&o.keep, "keep", false, "Leave the rehearsal running for an hour")

@@ -125,6 +125,9 @@ func (e *envChange) run(ctx context.Context, c *api.Client) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
+	if verb, names := e.verbAndNames(); e.request.Why == "" { // so that the history says which variables
+		e.request.Why = verb + " " + names
+	}
 	changes, err := c.ChangeEnv(ctx, e.request)
 	if err != nil {
 		return err
@@ -157,16 +160,23 @@ func (e *envChange) report(changes []api.EnvChange) (rollouts []*await.Rollout, 
 			fmt.Fprintf(e.Stderr, "note: service %s gets the change when it next starts\n", change.Service)
 		}
 	}
-	names, state := slices.Sorted(maps.Keys(e.request.Set)), "set"
-	if e.request.Set == nil {
-		names, state = e.request.Unset, "unset"
+	state, names := e.verbAndNames()
+	if unchanged {
+		state = "already " + state
 	}
 	advice := ""
 	if !unchanged && len(rollouts) > 0 {
 		advice = historyAdvice(rollouts[0].Service, e.wait)
 	}
 	return rollouts, e.PrintState(unchanged, map[string]any{"services": changes}, "%s %s in %s%s",
-		strings.Join(names, ", "), state, strings.Join(services, ", "), advice)
+		names, state, strings.Join(services, ", "), advice)
+}
+
+func (e *envChange) verbAndNames() (verb, names string) {
+	if e.request.Set == nil {
+		return "unset", strings.Join(e.request.Unset, ", ")
+	}
+	return "set", strings.Join(slices.Sorted(maps.Keys(e.request.Set)), ", ")
 }
 
 // valuesAfterFailure says which values the services have after a failed wait, as far as the node can tell.
