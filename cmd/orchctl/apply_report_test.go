@@ -63,7 +63,7 @@ networks: {a: {}, b: {}}
 	}
 	wantText(t, apply("a", "apply"), notes...)
 	out := apply("bb", "apply --yes")
-	wantText(t, out, "cpu_shares: ignored", "env.V:", "nothing changes in 2 services: cache, worker")
+	wantText(t, out, "cpu_shares: ignored", "env.V:", "service cache: nothing changes")
 	for _, note := range notes {
 		if strings.Contains(out, note) {
 			t.Errorf("the update repeats %q:\n%s", note, out)

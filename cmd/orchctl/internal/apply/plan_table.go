@@ -12,7 +12,7 @@ import (
 	"orch/cmd/orchctl/internal/cli"
 )
 
-// maxIdleLines is the largest number of services that each get a line when none of them changes.
+// maxIdleLines is the largest number of services in a file for which each unchanged one gets a line.
 const maxIdleLines = 3
 
 // planPrinter prints the plan of one service.
@@ -25,8 +25,7 @@ type planPrinter struct {
 	promotes     bool // set by --images-from
 }
 
-// printPlans prints the plan of each service. Unchanged services without a remark share one line,
-// unless that is all there is to say about a small project.
+// printPlans prints the plan of each service. In a large project, unchanged ones without a remark share a line.
 func (a *applier) printPlans(plans []Result) error {
 	texts, unchanged := make([]strings.Builder, len(plans)), []string{}
 	for i, p := range plans {
@@ -36,7 +35,7 @@ func (a *applier) printPlans(plans []Result) error {
 			unchanged = append(unchanged, p.Service)
 		}
 	}
-	merge := len(unchanged) > 1 && (len(plans) > maxIdleLines || !allIdle(plans))
+	merge := len(unchanged) > 1 && len(plans) > maxIdleLines
 	return a.Print(nil, func(w io.Writer) {
 		for i, p := range plans {
 			if !merge || !slices.Contains(unchanged, p.Service) {
