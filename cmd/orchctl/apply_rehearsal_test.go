@@ -178,6 +178,14 @@ func TestNothingIsDeployedAfterAnUnsuccessfulRehearsal(t *testing.T) {
 	}{
 		"failed": {func(c *rehearsalCluster) { c.endRollouts(fsm.Failed, c.project+"-web") }, "has no network"},
 		"Ctrl-C": {func(c *rehearsalCluster) { c.interrupt() }, "the rehearsal was interrupted"},
+		"up between two crashes": {func(c *rehearsalCluster) {
+			db := c.project + "-db"
+			row := c.row(db, 1)
+			c.commit(fsm.Relaunch{Row: row.Row(), Node: "n1", Port: row.Port, Failures: 3})
+			c.commit(fsm.Observe{Node: "n1", Service: db, Number: 1, Generation: 2, Phase: fsm.Running})
+			c.commit(fsm.SetStatus{Row: c.row(db, 1).Row(), Status: true})
+			c.makeHealthy("web")
+		}, "service db is crashing"},
 		"pushed": {func(c *rehearsalCluster) {
 			c.commit(fsm.KeepImage{Key: "1:newer", Name: "app:2"})
 			c.makeHealthy("web")
