@@ -35,14 +35,15 @@ type imageContainer struct {
 	id string
 }
 
-func startImageContainer(t *testing.T) imageContainer {
+func startImageContainer(t *testing.T, dockerFlags ...string) imageContainer {
 	testutil.SlowTier(t)
 	testutil.WithoutRace(t)
 	if _, err := exec.LookPath("mmdebstrap"); err != nil || exec.CommandContext(t.Context(), "docker", "info").Run() != nil {
 		t.Skip("requires a Docker Engine and mmdebstrap")
 	}
 	start := exec.CommandContext(t.Context(), "sh", "-ec", `image=$(../scripts/machines/postgres-image)
-docker run -d --rm --init --network none --read-only --tmpfs /tmp --tmpfs /databases:mode=1777 -e PGDATA=/tmp/pg "$image" sleep 1200`)
+docker run -d --rm --init --network none --read-only --tmpfs /tmp --tmpfs /databases:mode=1777 -e PGDATA=/tmp/pg "$@" "$image" sleep 1200`, "sh")
+	start.Args = append(start.Args, dockerFlags...)
 	var log strings.Builder
 	start.Stderr = &log
 	id, err := start.Output()
