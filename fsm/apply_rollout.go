@@ -112,7 +112,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if b.Failed && !s.Stopped { // variables that differ from the target's have never worked
-		s.Spec.EnvSet = to.Spec.EnvSet
+		s.Spec.EnvSet = s.Spec.envSetAfterFailure(to.Spec)
 	}
 	d.rollBack(s, b, to)
 	if sv, _ := d.Service(b.Service); b.Failed {

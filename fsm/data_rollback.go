@@ -51,14 +51,19 @@ func (s *State) CheckNoDataRollback(project string) error {
 }
 
 // DataRollbackCommand returns the command that restores volumes to a deployment. It names them only if the
-// deployment has others.
+// project has other data.
 func (s *State) DataRollbackCommand(project string, to uint64, volumes []string) string {
 	command := fmt.Sprintf("orchctl rollback -p %s --with-data --to %d", project, to)
 	target, _ := s.History(project).Deployment(to)
-	if len(volumes) > 0 && len(without(s.deployedVolumes(target), volumes...)) > 0 {
+	if len(volumes) > 0 && s.hasOtherData(project, target, volumes) {
 		command += " --volume " + strings.Join(volumes, " --volume ")
 	}
 	return command
+}
+
+// hasOtherData reports whether restoring these volumes leaves out a volume of a deployment, or a database.
+func (s *State) hasOtherData(project string, d Deployment, volumes []string) bool {
+	return len(without(s.deployedVolumes(d), volumes...))+len(AttachedDatabases(s.ProjectServices(project)...)) > 0
 }
 
 // deployedVolumes returns the sorted names of the volumes that a deployment's revisions mount, except for
@@ -91,7 +96,7 @@ func (s *State) NextDataRollback(project string, to uint64, volumes []string) (n
 	target, err := h.Deployment(to)
 	canceled := last.Undo != 0 && last.Reason != ""
 	volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
-	partial := current.Phase == "" && len(without(s.deployedVolumes(target), last.Volumes...)) > 0
+	partial := current.Phase == "" && s.hasOtherData(project, target, last.Volumes)
 	repeats := last.Undo != 0 && last.To == to && (len(volumes) == 0 && !partial || slices.Equal(volumes, last.Volumes))
 	switch {
 	case err != nil, repeats && (!canceled || current.Phase != ""), canceled && last.Undo == to:
@@ -129,7 +134,10 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 	alternatives := "; 'orchctl history -p " + h.Project + "' lists the checkpoints, " +
 		"and 'orchctl volume backups' the backups"
 	c, _ := h.Checkpoint(to.NextCheckpoint)
+	databases := AttachedDatabases(s.ProjectServices(h.Project)...)
 	switch status := s.CheckpointStatus(h, c.ID, s.Stamp); {
+	case len(databases) > 0 && len(s.deployedVolumes(to)) == 0 && to.NextCheckpoint == 0:
+		return refuse("it has no volume, and so no checkpoint")
 	case to.MigratedNext && to.NextCheckpoint != 0:
 		return refuse("a migration ran for its code only after the next checkpoint was taken%s", alternatives)
 	case to.MigratedNext:
@@ -150,9 +158,16 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 	if len(chosen) > 0 {
 		return chosen, nil
 	}
+	var lacks []string
 	if missing := without(s.deployedVolumes(to), covered...); len(missing) > 0 {
-		return refuse("checkpoint %s lacks volume %s; to restore only what it has, add --volume %s",
-			name, strings.Join(missing, ", "), strings.Join(covered, " --volume "))
+		lacks = append(lacks, "volume "+strings.Join(missing, ", "))
+	}
+	for _, a := range databases {
+		lacks = append(lacks, "database "+a.Database)
+	}
+	if len(lacks) > 0 {
+		return refuse("checkpoint %s lacks %s; to restore only what it has, add --volume %s",
+			name, strings.Join(lacks, " and "), strings.Join(covered, " --volume "))
 	}
 	return covered, nil
 }

@@ -87,6 +87,8 @@ type Deployment struct {
 	// its own came later. They are stored here because the deployments in between may be dropped.
 	NextCheckpoint uint64 `json:"next_checkpoint,omitempty"`
 	MigratedNext   bool   `json:"migrated_next,omitempty"`
+	// NextMigration is a timestamp (ms) just before the first migration after it started, or 0.
+	NextMigration int64 `json:"next_migration,omitempty" level:"19"`
 }
 
 // DeployedService is a service in a deployment.

@@ -217,7 +217,7 @@ func (d *draft) recordContainerStart(row Container) {
 	switch sv, _ := d.Service(row.Service); {
 	case row.Build != sv.Newest().Build || sv.Newest().Outcome == Good:
 	case sv.IsOneTime():
-		d.recordMigration(sv)
+		d.recordMigration(sv, row.Began) // the container has started before this report
 	case d.BringsNewImage(sv):
 		d.editDeployments(sv.Spec.Project, func(deployment *Deployment) {
 			deployment.NewImage = deployment.NewImage || deployment.rollsOut(sv)
@@ -227,12 +227,15 @@ func (d *draft) recordContainerStart(row Container) {
 
 // recordMigration notes that the before command or the run of a service's newest revision has started. The
 // deployments with that revision need a checkpoint from after it, and all others one from before it.
-func (d *draft) recordMigration(sv Service) {
+func (d *draft) recordMigration(sv Service, began int64) {
 	d.editDeployments(sv.Spec.Project, func(deployment *Deployment) {
 		entry, _ := deployment.Service(sv.Name)
 		hasRevision, hasCheckpoint := entry.Revision == sv.Newest().Number, deployment.NextCheckpoint != 0
 		deployment.Migrated = deployment.Migrated || deployment.rollsOut(sv)
 		deployment.MigratedNext = deployment.MigratedNext || hasRevision == hasCheckpoint
+		if !hasRevision && (deployment.NextMigration == 0 || began < deployment.NextMigration) {
+			deployment.NextMigration = began
+		}
 	})
 }
 

@@ -7,8 +7,11 @@ func sampleDeploymentRequest() *DeploymentRequest {
 }
 
 func sampleEnvSet() map[string]SetVariable {
-	return map[string]SetVariable{"TOKEN": {Value: "sealed:01", By: "alice", At: 3000}}
+	return map[string]SetVariable{"TOKEN": {Value: "sealed:01", By: "alice", At: 3000, Attachment: sampleAttachment}}
 }
+
+var sampleAttachment = Attachment{Database: "shop", Driver: "node",
+	RestoreHint: "orchctl postgres restore --database shop --at {time}"}
 
 // deploymentSamples all need DeploymentLevel.
 func deploymentSamples() map[string]Command {
@@ -41,7 +44,8 @@ func deploymentSamples() map[string]Command {
 			By: "alice", Why: "bad migration"},
 		"150-advance-data-rollback": AdvanceDataRollback{Project: "shop", Index: 8, Failure: "node n1 is down"},
 		"151-set-env": SetEnv{Request: "r1", By: "alice", Why: "rotation",
-			Services: []ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"TOKEN": "sealed:01"}}}},
+			Services: []ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"TOKEN": "sealed:01"},
+				Attachments: map[string]Attachment{"TOKEN": sampleAttachment}}}},
 	}
 }
 
@@ -57,7 +61,7 @@ func deploymentSnapshot() *State {
 				Stopped: true}},
 			Dropped: []string{"cache"}, Outcome: Rolling, Reason: "it was canceled", AfterFailure: true,
 			To: 1, Volumes: []string{"a"}, Undo: 1, Migrated: true, NewImage: true, NextCheckpoint: 6,
-			MigratedNext: true,
+			MigratedNext: true, NextMigration: 3500,
 		}},
 		Checkpoints: []Checkpoint{{
 			ID: 6, Request: "r1", At: 1500, Deadline: 121_500, Repository: "5fe1", BeforeRestore: true, Canceled: true,

@@ -35,6 +35,8 @@ func (s Spec) checkEnv(check func(ok bool, key string, value any, want string)) 
 	for _, name := range slices.Sorted(maps.Keys(s.EnvSet)) {
 		check(validEnvName(name) && !strings.Contains(s.EnvSet[name].Value, "\x00"), "variable "+strconv.Quote(name), "",
 			"invalid variable: use "+want)
+		check(s.EnvSet[name].Attachment.Validate() == nil, "variable "+strconv.Quote(name), "",
+			"invalid attachment: attach its database again")
 	}
 	for _, name := range sortedKeys(s.SecretEnv) {
 		_, duplicate := s.Env[name]

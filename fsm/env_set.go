@@ -11,6 +11,8 @@ type SetVariable struct {
 	Value string `json:"value"` // always stored sealed
 	By    string `json:"by,omitempty"`
 	At    int64  `json:"at,omitempty"` // timestamp, ms
+	// Attachment is set if the value is the URL of an attached database. It is no part of the containers.
+	Attachment Attachment `json:"attachment,omitzero" level:"19"`
 }
 
 // Environment returns all variables of a spec's containers. Those that a command has set win over the file's.
@@ -24,7 +26,7 @@ func (s Spec) Environment() map[string]string {
 	return env
 }
 
-// envSetValues returns EnvSet without who has set each variable, and when.
+// envSetValues returns EnvSet with nothing but the values.
 func (s Spec) envSetValues() map[string]SetVariable {
 	values := maps.Clone(s.EnvSet)
 	for name, v := range values {
@@ -52,6 +54,8 @@ type ServiceEnv struct {
 	Base uint64 `json:"base"`
 	// Values are sealed. They include the variables that stay.
 	Values map[string]string `json:"values,omitempty"`
+	// Attachments are those that change. Any other variable keeps its own for as long as it keeps its value.
+	Attachments map[string]Attachment `json:"attachments,omitempty" level:"19"`
 }
 
 // Kind implements Command.
@@ -70,8 +74,11 @@ func (c SetEnv) apply(d *draft) (any, error) {
 		spec.EnvSet = nil
 		for name, value := range change.Values {
 			v := s.Spec.EnvSet[name]
-			if v.Value != value {
-				v = SetVariable{Value: value, By: truncate(c.By), At: d.Stamp}
+			attachment, attaches := change.Attachments[name]
+			if err := attachment.Validate(); err != nil {
+				return nil, err
+			} else if v.Value != value || attaches && v.Attachment != attachment {
+				v = SetVariable{Value: value, By: truncate(c.By), At: d.Stamp, Attachment: attachment}
 			}
 			if spec.EnvSet == nil {
 				spec.EnvSet = map[string]SetVariable{}
@@ -79,7 +86,7 @@ func (c SetEnv) apply(d *draft) (any, error) {
 			spec.EnvSet[name] = v
 		}
 		switch {
-		case sameEnvSet(s.Spec, spec), c.Request != "" && s.hasRestart(c.Request):
+		case maps.Equal(s.Spec.EnvSet, spec.EnvSet), c.Request != "" && s.hasRestart(c.Request):
 			continue
 		case s.Removing:
 			return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, s.Name)
@@ -93,7 +100,8 @@ func (c SetEnv) apply(d *draft) (any, error) {
 		r := Revision{Number: last.Number + 1, Build: last.Number + 1, Spec: spec, Marks: last.Marks,
 			ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
 			BeforeFrom: last.TaskID(), SkipsBefore: s.isPastBefore(), By: truncate(c.By), Why: truncate(c.Why)}
-		if spec.RunOnce || s.Completed() { // a new build would run again
+		// A new build would run again, or replace the containers for nothing but an attachment.
+		if spec.RunOnce || s.Completed() || sameEnvSet(s.Spec, spec) {
 			r.Build = last.Build
 		}
 		s.Index = d.index
@@ -117,7 +125,7 @@ func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint6
 	switch {
 	case sameEnvSet(to.Spec, spec), to.Spec.RunOnce, to.Spec.MayComplete() && sv.Completed():
 		return to.Build, to.BeforeFrom
-	case SameContainers(sv.Spec, spec) && sameImage(newest, to):
+	case SameContainers(sv.Spec, spec) && sameEnvSet(newest.Spec, spec) && sameImage(newest, to):
 		return newest.Build, to.TaskID()
 	}
 	return newest.Number + 1, to.TaskID()
@@ -146,8 +154,12 @@ func (d *draft) undoSetEnv(failed Service, b RollBack) {
 			continue
 		}
 		earlier, skipsBefore := sv.Revisions[i], sv.isPastBefore()
+		variables := sv.Spec.envSetAfterFailure(earlier.Spec)
+		if maps.Equal(variables, sv.Spec.EnvSet) {
+			continue
+		}
 		s, _ := d.editService(entry.Name)
-		s.Spec.EnvSet = earlier.Spec.EnvSet
+		s.Spec.EnvSet = variables
 		d.rollBack(s, RollBack{Service: entry.Name, Left: entry.Rollout, To: earlier.Number, Failed: true,
 			By: b.By, Reason: "the new variables failed in service " + failed.Name + ": " + b.Reason}, earlier)
 		s, _ = d.editService(entry.Name)

@@ -88,7 +88,7 @@ func (t BeginTask) apply(d *draft) (any, error) {
 		s.Task.Began = d.Stamp
 	}
 	d.addEvent("task-begun", t.Service, 0, t.Node, t.Reason)
-	d.recordMigration(*s)
+	d.recordMigration(*s, d.Stamp)
 	return nil, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"orch/agent/internal/plan"
 	"orch/fsm"
@@ -45,8 +46,11 @@ func withHistory(next routeHandler) routeHandler {
 // now returns the cluster time (ms).
 func (s *Server) now() int64 { return max(s.view().Stamp, s.backend.Status.Report().Now) }
 
+// clocks reads the wall clock first, so that a delay makes a converted time earlier, not later.
+func (s *Server) clocks() plan.Now { return plan.Now{Wall: time.Now(), Cluster: s.now()} }
+
 func (s *Server) listDeployments(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, plan.Deployments(s.wholeView(), r.PathValue("name"), s.now()))
+	writeJSON(w, http.StatusOK, plan.Deployments(s.wholeView(), r.PathValue("name"), s.clocks()))
 }
 
 // Deployments returns the deployments of a project, newest first.

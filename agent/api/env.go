@@ -18,7 +18,8 @@ import (
 
 var envRoutes = []route{
 	{"GET /v1/env", (*Server).listEnv, anyRole, filtered, read("env ls")},
-	{"POST /v1/env", withBody((*Server).changeEnv), deploy, checkedByHandler, action("env", "services")},
+	{"POST /v1/env", withBody((*Server).changeEnv), deploy, checkedByHandler,
+		action("env", "services").unless(dryInBody)},
 }
 
 // containerVariables are those that a node sets itself, whatever the spec says.
@@ -30,6 +31,8 @@ type EnvVariable struct {
 	Service string    `json:"service"`
 	By      string    `json:"by"`
 	At      time.Time `json:"at"`
+	// Attachment is set if the value is the URL of an attached database.
+	Attachment fsm.Attachment `json:"attachment,omitzero"`
 }
 
 func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
@@ -37,7 +40,8 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 	list := []EnvVariable{}
 	for _, sv := range s.view().Services {
 		for name, v := range sv.Spec.EnvSet {
-			list = append(list, EnvVariable{Name: name, Service: sv.Name, By: v.By, At: time.UnixMilli(v.At).UTC()})
+			list = append(list, EnvVariable{Name: name, Service: sv.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
+				Attachment: v.Attachment})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b EnvVariable) int { return cmp.Compare(a.Name, b.Name) })
@@ -56,6 +60,11 @@ type EnvRequest struct {
 	Set      map[string]string `json:"set,omitempty"`
 	Unset    []string          `json:"unset,omitempty"`
 	Why      string            `json:"why,omitempty"`
+	// Attachment is recorded with the only variable in Set. The request is then refused if a service has another
+	// value, unless that is in Replaces or attached to the same database.
+	Attachment fsm.Attachment `json:"attachment,omitzero"`
+	Replaces   []string       `json:"replaces,omitempty"`
+	Dry        bool           `json:"dry,omitempty"` // only check
 }
 
 // EnvChange is what an EnvRequest has done to one service.
@@ -78,6 +87,9 @@ func (req EnvRequest) validate() error {
 	if len(req.Services) == 0 || len(req.names()) == 0 {
 		return fmt.Errorf("%w: expected services, and variables in set or unset", ErrBadRequest)
 	}
+	if req.attaches() && (len(req.Set) != 1 || len(req.Unset) > 0) {
+		return fmt.Errorf("%w: an attachment needs exactly one variable in set, and none in unset", ErrBadRequest)
+	}
 	isInvalid := func(r rune) bool { return r == '=' || unicode.IsSpace(r) || !unicode.IsPrint(r) }
 	for _, name := range req.names() {
 		value, isSet := req.Set[name]
@@ -95,7 +107,34 @@ func (req EnvRequest) validate() error {
 			return fmt.Errorf("%w: variable %.80q is in both set and unset", ErrBadRequest, name)
 		}
 	}
-	return nil
+	return req.Attachment.Validate()
+}
+
+func (req EnvRequest) attaches() bool { return req.Attachment != fsm.Attachment{} }
+
+// newAttachments returns what a request changes in the attachments of a spec. It refuses to replace a value that
+// may be the URL of another database.
+func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.Attachment, error) {
+	if !req.attaches() {
+		return nil, nil
+	}
+	name := req.names()[0]
+	plain, err := s.backend.Unsealer.Unseal(spec)
+	value, attached := plain.Environment()[name], spec.EnvSet[name].Attachment
+	isSameDatabase := attached.Database == req.Attachment.Database || value == req.Set[name] ||
+		slices.Contains(req.Replaces, value)
+	switch {
+	case err != nil, attached == req.Attachment && value == req.Set[name]:
+		return nil, err
+	case value == "" || isSameDatabase:
+		return map[string]fsm.Attachment{name: req.Attachment}, nil
+	}
+	remedy := "remove it from the service's file and apply that"
+	if _, isSet := spec.EnvSet[name]; isSet {
+		remedy = fmt.Sprintf("run 'orchctl env unset %s --service %s -p %s'", name, spec.Name, cmp.Or(spec.Project, "\"\""))
+	}
+	return nil, fmt.Errorf("%w: service %s has another %s than that of database %s: to replace it, first %s",
+		fsm.ErrProjectConflict, spec.Name, name, req.Attachment.Database, remedy)
 }
 
 func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvRequest) {
@@ -113,17 +152,23 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(req.Services))) {
 		sv, _ := v.Service(name)
 		spec, err := s.specWithEnv(r.Context(), v, name, req)
+		var attachments map[string]fsm.Attachment
+		if err == nil {
+			attachments, err = s.newAttachments(sv.Spec, req)
+		}
 		if err != nil {
 			writeError(w, err)
 			return
 		}
-		change := EnvChange{Service: name, Revision: sv.Newest().Number, Changed: !fsm.SameContainers(sv.Spec, spec),
+		change := EnvChange{Service: name, Revision: sv.Newest().Number,
+			Changed:   !fsm.SameContainers(sv.Spec, spec) || attachments != nil,
 			NextStart: sv.Stopped && !sv.Asleep || sv.Spec.RunOnce || sv.Completed()}
 		inFile := fsm.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
 		change.InFile = slices.DeleteFunc(req.names(), func(name string) bool { _, ok := inFile[name]; return !ok })
 		if change.Changed {
 			values := fsm.Spec{EnvSet: spec.EnvSet}.Environment()
-			c.Services = append(c.Services, fsm.ServiceEnv{Service: name, Base: change.Revision, Values: values})
+			c.Services = append(c.Services,
+				fsm.ServiceEnv{Service: name, Base: change.Revision, Values: values, Attachments: attachments})
 			change.Revision++
 		}
 		changes = append(changes, change)
@@ -133,7 +178,7 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 			"change one service at a time", ErrTooLarge, fsm.MaxCommand))
 		return
 	}
-	if len(c.Services) > 0 {
+	if len(c.Services) > 0 && !req.Dry {
 		err = s.commitCommand(r.Context(), true, c)
 	}
 	reply(w, changes, err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/agent/internal/sleep"
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -132,7 +133,7 @@ func (n *Notifier) updateAlerts(ctx context.Context) error {
 	seen.Problems = append(recentOOMKills(v, now), seen.Problems...)
 	for range maxCommandsPerPass {
 		v = n.state.View()
-		c, changed := planEvents(v, n.cfg.EventReason)
+		c, changed := planEvents(v, n.cfg.EventReason, plan.Now{Wall: time.Now(), Cluster: n.cfg.Now()})
 		if !changed {
 			c, changed = planProblems(v.Notifications, seen, now)
 		}

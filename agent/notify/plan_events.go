@@ -15,7 +15,8 @@ const oomQuietPeriod = 30 * time.Minute
 
 // planEvents returns the changes for the oldest log entry with events that are reported at once,
 // and whether there is one. reason returns an event's reason as users see it.
-func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string) (c fsm.UpdateAlerts, changed bool) {
+func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
+	now plan.Now) (c fsm.UpdateAlerts, changed bool) {
 	n := v.Notifications
 	c.Seen = n.Index
 	for _, e := range v.Events {
@@ -31,7 +32,7 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string) (c fsm.
 			continue
 		}
 		p.Summary += reason(v, e)
-		if advice := plan.FailureAdvice(v, e.Project, e.At); advice != "" && p.Key == "update:"+e.Service {
+		if advice := plan.FailureAdvice(v, e.Project, now); advice != "" && p.Key == "update:"+e.Service {
 			p.Advice = advice + "; " + p.Advice // first, so that maxAdvice cannot cut off its command
 		}
 		c.EventIndex, changed = e.Index, true

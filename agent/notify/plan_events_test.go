@@ -3,14 +3,17 @@ package notify
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
 // lastNotices returns the notices for the events of the latest command.
 func lastNotices(v fsm.State) []fsm.Notice {
 	v.Notifications.EventIndex = v.Applied - 1
-	c, _ := planEvents(&v, func(_ *fsm.State, e fsm.Event) string { return e.Reason })
+	c, _ := planEvents(&v, func(_ *fsm.State, e fsm.Event) string { return e.Reason },
+		plan.Now{Cluster: 301_000, Wall: time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)})
 	return c.Notices
 }
 

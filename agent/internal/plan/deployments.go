@@ -43,14 +43,14 @@ type DeploymentInfo struct {
 }
 
 // Deployments returns the deployments of a project, newest first.
-func Deployments(v *fsm.State, project string, now int64) []DeploymentInfo {
+func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 	list := []DeploymentInfo{}
 	for _, d := range slices.Backward(v.History(project).Deployments) {
 		info := DeploymentInfo{
 			Number: d.Number, At: time.UnixMilli(d.At).UTC(), By: d.By, Command: d.Request.Command,
 			Why: oneLine(d.Request.Why), Commit: oneLine(d.Request.Commit), Reason: oneLine(d.Reason), To: d.To,
 			Revisions: map[string]uint64{}, Dropped: d.Dropped, Outcome: d.Result(), Migrated: d.Migrated,
-			Volumes: d.Volumes, Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now),
+			Volumes: d.Volumes, Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now.Cluster),
 			ImagesFrom: oneLine(d.Request.ImagesFrom), ImagesCommit: oneLine(d.Request.ImagesCommit),
 			Notes: d.Request.Notes,
 		}
@@ -76,7 +76,7 @@ func oneLine(text string) string { return strings.Join(strings.Fields(fsm.PlainT
 
 // FailureAdvice says that the data were not rolled back, and how to do that. It is "" unless a deployment has
 // failed since the last successful one, and the data may have changed since.
-func FailureAdvice(v *fsm.State, project string, now int64) string {
+func FailureAdvice(v *fsm.State, project string, now Now) string {
 	h := v.History(project)
 	base := h.LastSuccessful()
 	failed := slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
@@ -91,7 +91,7 @@ func FailureAdvice(v *fsm.State, project string, now int64) string {
 	}
 	advice := change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now)
 	// The project may have run well between the attempts.
-	later := DescribeCheckpoint(v, project, h.Latest().Request.Checkpoint, now)
+	later := DescribeCheckpoint(v, project, h.Latest().Request.Checkpoint, now.Cluster)
 	if later != nil && later.ID != base.NextCheckpoint && later.Status.Usable() && h.Latest().Undo == 0 {
 		advice += fmt.Sprintf("; --to %d instead undoes only the last attempt, from %s ago",
 			h.Latest().Number-1, FormatAge(time.Duration(later.Age)))
@@ -114,7 +114,19 @@ func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) 
 }
 
 // dataRemedy says how to get the data of a deployment back.
-func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64) string {
+func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
+	databases, volumes := databaseAdvice(v, h, to, now), volumeRemedy(v, h, to, now.Cluster)
+	hasVolumes := func(sv fsm.Service) bool { return len(sv.Spec.Volumes) > 0 }
+	switch {
+	case databases == "":
+		return volumes
+	case to.NextCheckpoint == 0 && !slices.ContainsFunc(v.ProjectServices(h.Project), hasVolumes):
+		return databases
+	}
+	return databases + "; for the volumes, " + volumes
+}
+
+func volumeRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64) string {
 	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
 	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE -- COMMAND', or restore a backup"
 	switch {

@@ -39,7 +39,7 @@ func TestFailureAdvice(t *testing.T) {
 	} {
 		s := newShop(t)
 		tt.act(s)
-		got := FailureAdvice(s.View(), "shop", s.View().Stamp+tt.later.Milliseconds())
+		got := FailureAdvice(s.View(), "shop", Now{Cluster: s.View().Stamp + tt.later.Milliseconds()})
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: advice = %q, want %q", name, got, tt.want)
 		}
@@ -48,7 +48,7 @@ func TestFailureAdvice(t *testing.T) {
 
 func TestProjectRollbackPlan(t *testing.T) {
 	s := newShop(t)
-	if _, err := ProjectRollback(s.View(), "shop", 0, false, 0, parseAllow); !errors.Is(err, fsm.ErrOutOfRange) {
+	if _, err := ProjectRollback(s.View(), "shop", 0, false, Now{}, parseAllow); !errors.Is(err, fsm.ErrOutOfRange) {
 		t.Errorf("with one deployment: error = %v, want that there is none to return to", err)
 	}
 	request := &fsm.DeploymentRequest{ID: "second", Command: fsm.CommandApply, Atomic: true}
@@ -59,7 +59,7 @@ func TestProjectRollbackPlan(t *testing.T) {
 	}
 	s.succeed("db")
 	for atomic, want := range map[bool][]string{false: {"db", "web"}, true: {"web"}} {
-		p, err := ProjectRollback(s.View(), "shop", 0, atomic, 0, parseAllow)
+		p, err := ProjectRollback(s.View(), "shop", 0, atomic, Now{}, parseAllow)
 		var services []string
 		for _, step := range p.Services {
 			if services = append(services, step.Service); len(step.Changes) != 1 || step.Changes[0].Key != "image" {
@@ -77,7 +77,7 @@ func TestRollbackPlansAfterAMigration(t *testing.T) {
 	s := newShop(t)
 	id := s.checkpoint()
 	s.failMigration(id)
-	now := s.View().Stamp
+	now := Now{Cluster: s.View().Stamp}
 	p, err := ProjectRollback(s.View(), "shop", 1, false, now, parseAllow)
 	if err != nil || !strings.Contains(p.DataWarning, undoCommand) {
 		t.Errorf("without data: plan = %+v, %v; want a warning with the command", p, err)

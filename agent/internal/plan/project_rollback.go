@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -25,7 +26,7 @@ type ProjectRollbackPlan struct {
 	Start []string `json:"start,omitempty"`
 	// Upgraded are the services whose new image may have upgraded their files. With --atomic, they keep it.
 	Upgraded []string `json:"upgraded,omitempty"`
-	// DataWarning says that a rollback without data leaves a migration in place.
+	// DataWarning says that a rollback leaves a migration in place, or an attached database as it is.
 	DataWarning string `json:"data_warning,omitempty"`
 
 	// Volumes get the data of Checkpoint. Running are the services that stop meanwhile.
@@ -38,7 +39,7 @@ type ProjectRollbackPlan struct {
 
 // ProjectRollback returns what a rollback without data would do. The number 0 lets the cluster choose.
 // With atomic, it undoes the latest deployment.
-func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, now int64,
+func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, now Now,
 	parse AllowParser) (p ProjectRollbackPlan, err error) {
 	if err := v.CheckNoDataRollback(project); err != nil {
 		return p, err
@@ -64,10 +65,14 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 }
 
 // DataRollback returns what a rollback with data would do.
-func DataRollback(v *fsm.State, project string, number uint64, volumes []string, now int64,
+func DataRollback(v *fsm.State, project string, number uint64, volumes []string, now Now,
 	parse AllowParser) (ProjectRollbackPlan, error) {
 	h := v.History(project)
 	next, err := v.NextDataRollback(project, number, volumes)
+	to, _ := h.Deployment(number)
+	if errors.Is(err, fsm.ErrVolumeConflict) {
+		err = withDatabaseAdvice(err, v, h, to, now)
+	}
 	if err != nil || next.Source == 0 {
 		running := h.Rollback.Running
 		for _, sv := range v.ProjectServices(project) {
@@ -78,10 +83,10 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 		return ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
 			Idle: next.Phase == "", Cancels: next.Phase != "", Running: running}, err
 	}
-	to, _ := h.Deployment(number)
 	p, err := planServices(v, h, to, parse)
 	p.Idle, p.Upgraded, p.Volumes, p.Running = false, nil, next.Pending, next.Running
-	p.Checkpoint = DescribeCheckpoint(v, project, next.Source, now)
+	p.Checkpoint = DescribeCheckpoint(v, project, next.Source, now.Cluster)
+	p.DataWarning = databaseAdvice(v, h, to, now)
 	return p, err
 }
 

@@ -33,6 +33,11 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 		return c, false, fmt.Errorf("%w: it mounts the host path %s, which a rehearsal would share with the project: "+
 			"use a volume, or apply without a rehearsal", ErrBadRequest, spec.Mounts[0].Source)
 	}
+	if databases := fsm.AttachedDatabases(sv); len(databases) > 0 {
+		return c, false, fmt.Errorf("%w: it uses the attached database %s, which a rehearsal can neither copy nor "+
+			"reach: try the change in a project with a database of its own, or apply without a rehearsal",
+			ErrBadRequest, databases[0].Database)
+	}
 	if !sv.NeedsBeforeTask() {
 		spec.Before, spec.BeforeTimeout = nil, 0
 	}

@@ -60,38 +60,60 @@ variable too, its value applies again.`,
 	})
 }
 
-// envChange is one run of 'env set' or 'env unset'.
-type envChange struct {
-	invocation
-	cmd               *cobra.Command
-	request           api.EnvRequest
+// EnvFlags choose the services whose variables a command changes, and how long it waits.
+type EnvFlags struct {
+	named             []string
 	all               bool
 	wait, lockTimeout time.Duration
+}
+
+// Add defines the flags.
+func (e *EnvFlags) Add(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&e.named, "service", nil, "Services to change, unless the project has only one")
+	cmd.Flags().BoolVar(&e.all, "all", false, "Change all services of the project")
+	cmd.MarkFlagsMutuallyExclusive("service", "all")
+	await.AddFlag(cmd, &e.wait, projectRestartWait, "all containers have been replaced")
+	apply.AddLockFlag(cmd, &e.lockTimeout)
+}
+
+// Services returns the names in --service, or else those of the project's services.
+func (e *EnvFlags) Services(cmd *cobra.Command, a selection.Invocation) ([]string, error) {
+	if cmd.Flags().Changed("service") && (len(e.named) == 0 || slices.Contains(e.named, "")) {
+		return nil, errors.New("--service: expected the name of a service, got an empty one") // an unset shell variable
+	}
+	stages, err := a.StagesOf(cmd, e.named, "")
+	services := slices.Concat(stages...)
+	if err == nil && len(e.named) == 0 && !e.all && len(services) > 1 {
+		err = fmt.Errorf("project %s has the services %s: choose with --service NAME, or pass --all",
+			a.Project.Name, strings.Join(services, ", "))
+	}
+	return services, err
+}
+
+// Run sends a request under the project's lock, prints the result, and waits for the rollouts.
+func (e *EnvFlags) Run(cmd *cobra.Command, session *cli.Session, c *api.Client, request api.EnvRequest) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
+	defer cancel()
+	return (&envChange{session, *e, cmd, request}).run(ctx, c)
+}
+
+// envChange is one run of a command that changes variables.
+type envChange struct {
+	*cli.Session
+	EnvFlags
+	cmd     *cobra.Command
+	request api.EnvRequest
 }
 
 // bindEnvChange completes a command whose variables fill adds to the request.
 func (a Commands) bindEnvChange(cmd *cobra.Command, fill func([]string, *api.EnvRequest) error) *cobra.Command {
 	e := &envChange{cmd: cmd}
-	f := cmd.Flags()
-	f.StringSliceVar(&e.request.Services, "service", nil, "Services to change, unless the project has only one")
-	f.BoolVar(&e.all, "all", false, "Change all services of the project")
-	f.StringVar(&e.request.Why, "why", "", "Reason to record in the history")
-	cmd.MarkFlagsMutuallyExclusive("service", "all")
-	await.AddFlag(cmd, &e.wait, projectRestartWait, "all containers have been replaced")
-	apply.AddLockFlag(cmd, &e.lockTimeout)
+	e.Add(cmd)
+	cmd.Flags().StringVar(&e.request.Why, "why", "", "Reason to record in the history")
 	rule := selection.Rule{Flag: "service", Changes: true, Whole: true}
-	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
-		e.invocation = a
-		if named := e.request.Services; f.Changed("service") && (len(named) == 0 || slices.Contains(named, "")) {
-			return errors.New("--service: expected the name of a service, got an empty one") // an unset shell variable
-		}
-		stages, err := a.StagesOf(cmd, e.request.Services, "")
-		services := slices.Concat(stages...)
-		if err == nil && len(e.request.Services) == 0 && !e.all && len(services) > 1 {
-			err = fmt.Errorf("project %s has the services %s: choose with --service NAME, or pass --all",
-				a.Project.Name, strings.Join(services, ", "))
-		}
-		if e.request.Services = services; err == nil {
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) (err error) {
+		e.Session = a.Session
+		if e.request.Services, err = e.Services(cmd, a.Invocation); err == nil {
 			err = fill(args, &e.request)
 		}
 		if err != nil {
@@ -246,8 +268,12 @@ func printVariables(w io.Writer, list []api.EnvVariable) {
 			lines = append(lines, v)
 		}
 	}
-	fmt.Fprintln(w, "NAME\tSERVICES\tSET BY\tSET AT")
+	fmt.Fprintln(w, "NAME\tSERVICES\tSET BY\tSET AT\tDATABASE")
 	for _, v := range lines {
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, v.Service, cli.OrDash(v.By), cli.FormatTime(v.At))
+		database := cli.OrDash(v.Attachment.Database)
+		if v.Attachment.Driver != "" {
+			database += " (" + v.Attachment.Driver + ")"
+		}
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", v.Name, v.Service, cli.OrDash(v.By), cli.FormatTime(v.At), database)
 	}
 }

@@ -1,0 +1,64 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// clockMargin is taken off the time in a restore command. It covers the delay with which a follower learns
+// cluster time, and a small difference between the clocks of this node and the database.
+const clockMargin = time.Second
+
+// Now is one moment on both clocks, which can be any distance apart.
+type Now struct {
+	Cluster int64 // ms
+	Wall    time.Time
+}
+
+// timeBefore returns the wall-clock time just before a timestamp, in whole seconds.
+func (n Now) timeBefore(stamp int64) string {
+	return n.Wall.Add(-n.since(stamp) - clockMargin).UTC().Format(time.RFC3339)
+}
+
+func (n Now) since(stamp int64) time.Duration {
+	return time.Duration(n.Cluster-stamp) * time.Millisecond
+}
+
+// databaseAdvice says how to return a project's attached databases to a deployment. It is "" if there are none.
+func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
+	var parts []string
+	for _, a := range fsm.AttachedDatabases(v.ProjectServices(h.Project)...) {
+		remedy := fmt.Sprintf(", and keeps its data: no migration has run since deployment %d", to.Number)
+		if to.NextMigration != 0 {
+			command := strings.ReplaceAll(a.RestoreHint, fsm.RestoreTimePlaceholder, now.timeBefore(to.NextMigration))
+			remedy = fmt.Sprintf(": '%s' returns it to before the migration, %s ago",
+				command, FormatAge(now.since(to.NextMigration)))
+		}
+		parts = append(parts, "database "+a.Database+" is not part of any checkpoint"+remedy)
+	}
+	// The database may have been restored since, and the project may have run well.
+	last := slices.MaxFunc(h.Deployments, func(a, b fsm.Deployment) int {
+		return cmp.Compare(a.NextMigration, b.NextMigration)
+	})
+	if len(parts) > 0 && to.NextMigration != 0 && last.NextMigration > to.NextMigration {
+		parts = append(parts, "the time "+now.timeBefore(last.NextMigration)+" instead undoes only the last migration")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// withDatabaseAdvice adds to the refusal of a rollback with data what to do about the attached databases.
+func withDatabaseAdvice(err error, v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) error {
+	advice := databaseAdvice(v, h, to, now)
+	if advice == "" {
+		return err
+	}
+	if to.MigratedNext || !v.CheckpointStatus(h, to.NextCheckpoint, now.Cluster).Usable() {
+		advice += fmt.Sprintf("; then 'orchctl rollback -p %s --to %d' returns the code", h.Project, to.Number)
+	}
+	return fmt.Errorf("%w; %s", err, advice)
+}

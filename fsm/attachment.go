@@ -1,0 +1,73 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// RestoreTimePlaceholder stands for an RFC 3339 time in Attachment.RestoreHint.
+const RestoreTimePlaceholder = "{time}"
+
+var (
+	attachmentNameRE = regexp.MustCompile(`^[\w.-]{1,63}$`)
+	// A hint is pasted into a shell by other users, so it has nothing that a shell or a terminal would act on.
+	restoreHintRE = regexp.MustCompile(`^orchctl [\w .:=-]{0,128}\{time\}[\w .:=-]{0,32}$`)
+)
+
+// Attachment says that a variable is the URL of a database whose data are in none of the project's volumes.
+// The cluster only stores and shows it.
+type Attachment struct {
+	Database string `json:"database"`
+	Driver   string `json:"driver,omitempty"`
+	// RestoreHint is the command that returns the database to the time in place of RestoreTimePlaceholder.
+	RestoreHint string `json:"restore_hint"`
+}
+
+// Validate accepts the zero value, which is no attachment.
+func (a Attachment) Validate() error {
+	const wantName = "expected 1 to 63 letters, digits, _, . or -"
+	switch {
+	case a == Attachment{}:
+	case !attachmentNameRE.MatchString(a.Database):
+		return fmt.Errorf("%w: attachment.database %.80q: %s", ErrOutOfRange, a.Database, wantName)
+	case a.Driver != "" && !attachmentNameRE.MatchString(a.Driver):
+		return fmt.Errorf("%w: attachment.driver %.80q: %s", ErrOutOfRange, a.Driver, wantName)
+	case !restoreHintRE.MatchString(a.RestoreHint):
+		return fmt.Errorf("%w: attachment.restore_hint %.80q: expected a short orchctl command with %s, "+
+			"and no other special characters", ErrOutOfRange, a.RestoreHint, RestoreTimePlaceholder)
+	}
+	return nil
+}
+
+// AttachedDatabases returns one attachment for each database of some services, by name.
+func AttachedDatabases(services ...Service) []Attachment {
+	var all []Attachment
+	for _, sv := range services {
+		for _, v := range sv.Spec.EnvSet {
+			if v.Attachment.Database != "" && !sv.Removing {
+				all = append(all, v.Attachment)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Attachment) int {
+		return cmp.Or(strings.Compare(a.Database, b.Database), strings.Compare(a.RestoreHint, b.RestoreHint),
+			strings.Compare(a.Driver, b.Driver))
+	})
+	return slices.CompactFunc(all, func(a, b Attachment) bool { return a.Database == b.Database })
+}
+
+// envSetAfterFailure returns the variables of an earlier spec, for a rollback after a failure. One that has
+// the same attachment in both keeps its value, because the database no longer accepts the earlier password.
+func (s Spec) envSetAfterFailure(earlier Spec) map[string]SetVariable {
+	variables := maps.Clone(earlier.EnvSet)
+	for name, v := range s.EnvSet {
+		if v.Attachment.Database != "" && v.Attachment == variables[name].Attachment {
+			variables[name] = v
+		}
+	}
+	return variables
+}
