@@ -11,6 +11,7 @@ import (
 	"orch/cmd/orchctl/internal/container"
 	"orch/cmd/orchctl/internal/dev"
 	"orch/cmd/orchctl/internal/node"
+	"orch/cmd/orchctl/internal/postgres"
 	"orch/cmd/orchctl/internal/project"
 	"orch/cmd/orchctl/internal/service"
 	"orch/cmd/orchctl/internal/volume"
@@ -50,7 +51,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Troubleshooting", a.uiCommand(), containers.PS(), containers.Forward(), services.Stats(),
 		services.Requests(), services.Events(), projects.Calls(), a.notifyCommand())
 	addGroup("Data and images", volume.Commands{Session: s}.Volume(), backups.Backup(), backups.Snapshot(),
-		a.imagesCommand(), a.pushCommand(), a.registryCommand())
+		postgres.Command(s), a.imagesCommand(), a.pushCommand(), a.registryCommand())
 	addGroup("Cluster and nodes", a.setupCommand(), nodes.Init(), a.wireGuardCommand(), a.upgradeCommand(),
 		a.recoverCommand(), nodes.Transfer(), nodes.Node(), nodes.Join(), nodes.Leave(), nodes.Label(),
 		sameAs("node ls", nodes.List()), sameAs("node drain", nodes.Drain()), sameAs("node undrain", nodes.Undrain()),

@@ -150,6 +150,23 @@ var exitCases = map[string]exitCase{
 	"snapshot restore": {args: "shop.snap", unknown: []string{"none.snap"}},
 	"recover":          {},
 
+	"postgres start":       {unknown: []string{""}}, // another service is called db
+	"postgres update":      {},
+	"postgres status":      {},
+	"postgres create":      {args: "shop"},
+	"postgres ls":          {},
+	"postgres url":         {},
+	"postgres password":    {args: "shop"},
+	"postgres drop":        {args: "shop"},
+	"postgres acts-spec":   {},
+	"postgres psql":        {},
+	"postgres patronictl":  {args: "list"},
+	"postgres backup":      {args: "--every 1h"},
+	"postgres archive on":  {},
+	"postgres archive off": {},
+	"postgres restore":     {args: "--database shop"},
+	"postgres recover":     {},
+
 	"dev up":   {args: "--dir web.yaml/dev --nodes 0", local: true},
 	"dev down": {args: "--dir web.yaml/dev extra", local: true},
 	"chaos":    {args: "crash"},

@@ -5,10 +5,13 @@ package apply
 import (
 	"context"
 	"io"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
@@ -102,6 +105,32 @@ func Quietly(cmd *cobra.Command, session cli.Session, c *api.Client, spec fsm.Sp
 		return err
 	}
 	return a.printOutcome(draft.plans, a.apply(change{specs: specs, plans: draft.plans}))
+}
+
+// Specs is 'orchctl apply --yes --wait WAIT' for specs that a command has made. Their names are the cluster's.
+func Specs(ctx context.Context, session cli.Session, c *api.Client, wait time.Duration, specs ...fsm.Spec) (err error) {
+	var input compose.Input
+	for _, spec := range specs {
+		content, err := specfile.Marshal(specfile.Normalize(spec))
+		if err != nil {
+			return err
+		}
+		input.Files = append(input.Files, compose.File{Name: spec.Name, Content: content})
+	}
+	session.ProjectFlag().Set("")
+	a := &applier{Session: &session, cmd: &cobra.Command{}, client: c, applyFlags: applyFlags{
+		source: fileFlags{files: []string{"-"}}, yes: true, waitLimit: wait, lockTimeout: defaultLockTimeout,
+		checkpointTimeout: 2 * time.Minute}}
+	a.cmd.SetContext(ctx)
+	a.cmd.SetIn(strings.NewReader("")) // nothing is asked
+	if err := a.readProjects(); err != nil {
+		return err
+	}
+	unlock, err := a.lock(input)
+	if err == nil {
+		err = a.applyInput(input)
+	}
+	return unlock(err)
 }
 
 // requestContext returns a context that expires after --timeout. Each request gets its own, so that

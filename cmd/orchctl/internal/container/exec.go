@@ -125,6 +125,20 @@ func (a Commands) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	})
 }
 
+// Interact runs a command with the user's input, and with a terminal if the user has one. It returns the exit code.
+func Interact(cmd *cobra.Command, session *cli.Session, c *api.Client, o api.ExecRequest) (int, error) {
+	in := interruptibleInput{cmd.Context(), cmd.InOrStdin()}
+	streams := api.ExecStreams{In: in, Out: session.Stdout, Err: session.Stderr}
+	if o.Terminal = cli.StdinIsTerminal(cmd) && cli.IsTerminal(session.Stdout); o.Terminal {
+		restore, err := attachTerminal(cmd.Context(), &o, &streams)
+		if err != nil {
+			return 0, err
+		}
+		defer restore()
+	}
+	return c.Exec(cmd.Context(), o, streams)
+}
+
 // flagBeforeCommand refuses a flag that follows the program, as in "exec db mysql -u root", where it
 // is meant for that program.
 type flagBeforeCommand struct {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -269,6 +270,12 @@ func (a invocation) cancelVolumeRestore(ctx context.Context, c *api.Client, name
 		fmt.Fprintln(a.Stderr, "warning: the leader will try again, unless you remove if_lost: restore from the spec")
 	}
 	return a.PrintResult(cancelled, "the restore of %s was cancelled; no data were replaced", strings.Join(cancelled.Keys(), ", "))
+}
+
+// WriteDump is 'orchctl volume restore NAME --from ID --stdout', for another command that reads the dump.
+func WriteDump(ctx context.Context, session cli.Session, c *api.Client, name, from string, w io.Writer) error {
+	session.Stdout = w
+	return invocation{selection.Invocation{Session: &session}}.writeDump(ctx, c, name, from)
 }
 
 func (a invocation) writeDump(ctx context.Context, c *api.Client, name, from string) error {

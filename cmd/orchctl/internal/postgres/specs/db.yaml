@@ -1,11 +1,11 @@
-# PostgreSQL, managed by Patroni. `postgres start` adds the image and the secrets.
+# PostgreSQL, managed by Patroni. `orchctl postgres start` adds the image and the secrets.
 name: db
 project: postgres
 command: [member, patroni]
 protocol: tcp
 container_port: 5432
 port_base: 8400
-# The name in the URLs of `postgres create`, because a project often has a db of its own.
+# The name in the URLs of `orchctl postgres create`, because a project often has a db of its own.
 aliases: [orch-postgres]
 env: {PATRONI_RESTAPI_USERNAME: patroni}
 volumes:
@@ -24,7 +24,7 @@ volumes:
       keep: 7d
       dump: [databases, dump]
       verify: [member, verify-all]
-      restore_hint: sudo /usr/lib/orch/postgres/postgres recover --from {id}
+      restore_hint: orchctl postgres recover --from {id}
 scale: {min: 3, max: 3}
 resources: {memory_mib: 512, cpus: unlimited}
 shm_size: 256m # for parallel queries

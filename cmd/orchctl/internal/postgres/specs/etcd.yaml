@@ -1,4 +1,4 @@
-# etcd, in which Patroni elects the primary. `postgres start` adds the image and the secrets.
+# etcd, in which Patroni elects the primary. `orchctl postgres start` adds the image and the secrets.
 name: etcd
 project: postgres
 command: [member, etcd]

@@ -1,0 +1,126 @@
+package postgres
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+)
+
+// status is the JSON output of status.
+type status struct {
+	Primary  string         `json:"primary"` // empty if there is none
+	Members  []memberStatus `json:"members"`
+	LastDump time.Time      `json:"last_dump,omitzero"`
+	Archive  struct {
+		On bool `json:"on"`
+		archiveStatus
+	} `json:"archive"`
+}
+
+type memberStatus struct {
+	Name     string    `json:"name"`
+	Node     string    `json:"node"`
+	State    api.State `json:"state"`
+	Role     string    `json:"role"`
+	LagBytes *int64    `json:"lag_bytes,omitempty"` // of a standby that is streaming
+}
+
+// standbysQuery returns the role and the lag of each standby that is streaming, by its name.
+const standbysQuery = `SELECT coalesce(json_object_agg(application_name, json_build_object(
+	'role', CASE sync_state WHEN 'sync' THEN 'synchronous standby' ELSE 'standby' END,
+	'lag_bytes', pg_wal_lsn_diff(pg_current_wal_flush_lsn(), replay_lsn)::bigint)), '{}')
+	FROM pg_stat_replication WHERE state = 'streaming'`
+
+func (c *commands) statusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the members, the last dump, and the times that can be restored", Args: cobra.NoArgs,
+		Long: `Show the members, the last dump, and the times that can be restored. The command fails if there
+is no primary, or if the archive is on and has a problem.`,
+		Example: "  orchctl postgres status\n  orchctl postgres status -o json | jq .archive.ranges",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.openInstalled(cmd, (*installation).printStatus) },
+	}
+}
+
+func (p *installation) printStatus() error {
+	var s status
+	volumes, err := p.volumes()
+	if err != nil {
+		return err
+	}
+	for _, v := range volumes {
+		if stage := v.Protection.Copy; v.Matches(allDumps) && stage != nil && stage.AgeSeconds != nil {
+			s.LastDump = time.Now().Add(-time.Duration(*stage.AgeSeconds) * time.Second).UTC().Truncate(time.Second)
+		}
+	}
+	if s.Archive.On = p.isArchiving(); p.exists(archiveService) {
+		if err := p.outputJSON(p.inArchive("status"), &s.Archive.archiveStatus); err != nil {
+			s.Archive.Problem = "it cannot be read: " + err.Error()
+		} else if p.overview.Services[archiveService].Stopped {
+			s.Archive.Problem = "its service is stopped; run 'orchctl postgres archive on'"
+		}
+	}
+	err = p.readMembers(&s)
+	if s.Archive.On && s.Archive.Problem != "" {
+		err = errors.Join(err, errors.New("the archive has a problem: "+s.Archive.Problem))
+	}
+	return errors.Join(p.Print(s, s.table), err)
+}
+
+// readMembers lists the members even if it returns an error.
+func (p *installation) readMembers(s *status) error {
+	rows := p.overview.Containers
+	var standbys map[string]memberStatus
+	err := errors.New("db has no primary; see 'orchctl ps db'")
+	if i := slices.IndexFunc(rows, isPrimary); i >= 0 {
+		p.primary = rows[i].Number
+		err = p.outputJSON(p.onPrimary("psql", "-d", "postgres", "-XAtc", standbysQuery), &standbys)
+	}
+	for _, row := range rows {
+		if row.Service != dbService {
+			continue
+		}
+		m := standbys[fmt.Sprintf("db-%d", row.Number)]
+		m.Name, m.Node, m.State = fmt.Sprintf("db/%d", row.Number), row.Node, row.State
+		if m.Role = cmp.Or(m.Role, "not streaming"); row.Number == p.primary {
+			m.Role, s.Primary = "primary", m.Name
+		}
+		s.Members = append(s.Members, m)
+	}
+	return err
+}
+
+func (s status) table(w io.Writer) {
+	fmt.Fprintln(w, "MEMBER\tNODE\tSTATE\tROLE\tLAG")
+	for _, m := range s.Members {
+		lag := "-"
+		if m.LagBytes != nil {
+			lag = units.BytesSize(float64(*m.LagBytes))
+		}
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", m.Name, cli.OrDash(m.Node), m.State, m.Role, lag)
+	}
+	if s.LastDump.IsZero() {
+		fmt.Fprintln(w, "\nLast dump\tnone yet")
+	} else {
+		cli.Fprintf(w, "\nLast dump\t%s (%s ago)\n", formatTime(s.LastDump), cli.Age(s.LastDump))
+	}
+	if s.Archive.On {
+		cli.Fprintf(w, "Archive\ton, %s\n", units.BytesSize(float64(s.Archive.Bytes)))
+	} else {
+		fmt.Fprintln(w, "Archive\toff; to restore to any time, run 'orchctl postgres archive on'")
+	}
+	if s.Archive.On && s.Archive.Problem != "" {
+		cli.Fprintf(w, "Problem\t%s\n", s.Archive.Problem)
+	}
+	for _, r := range s.Archive.Ranges {
+		cli.Fprintf(w, "Can restore\t%s to %s\n", formatTime(r.From), formatTime(r.Until))
+	}
+}
