@@ -193,6 +193,7 @@ test-rehearsal: ## Rehearse bad and good releases of a Django shop on three mach
 test-reboot: ## Reboot three machines one at a time under load
 test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and check their output
 test-postgres: ## Update deploy/postgres on three nodes, add databases, and recover them in new clusters; needs root
+test-postgres-archive: ## Lose two machines in turn, and restore a database to times around that (CASE=measure)
 chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
 chaos-postgres: ## Inject faults into deploy/postgres on three machines (CASE=lost,wiped)
 chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
@@ -202,7 +203,7 @@ chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=
 
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
 	test-rollback test-requests test-rehearsal test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres \
-	chaos-backups test-recovery test-vm chaos
+	test-postgres-archive chaos-backups test-recovery test-vm chaos
 .PHONY: $(PROOF_TARGETS)
 $(PROOF_TARGETS): release-runner
 	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))

@@ -63,7 +63,7 @@ func TestTotalLoss(t *testing.T) {
 	s.logProgress("the restore begins")
 	out := s.run("client", restoreCommand, "The restore has ended", "blog.example.com, shop.example.com", "grant ci --role deploy --project shop\n")
 	s.logProgress("the restore has ended")
-	s.run("client", "ssh admin@"+newHosts[1]+" "+s.printedCommand(out, `sudo \S+/postgres recover`), "All databases of the backup are recovered")
+	s.run("client", s.printedCommand(out, "orchctl postgres recover"), "All databases of the backup are recovered")
 	s.logProgress("the databases are recovered")
 
 	s.checkJournals(newHosts)

@@ -68,6 +68,8 @@ func proofs() []proof {
 			usesPackage: true, needs: lab, inputs: []string{"docs/tutorial.md"}},
 		{name: "postgres", dir: e2e, tests: []string{"TestPostgresRecipe"}, timeout: "40m",
 			env: []string{"POSTGRES=1"}, needs: nodes},
+		{name: "postgres-archive", dir: machines, tests: []string{"TestPostgresArchive"}, timeout: "60m",
+			usesPackage: true, needs: lab},
 		{name: "vm", dir: "scripts/vm", tests: []string{"TestVirtualMachine"}, timeout: "90m",
 			usesPackage: true, needs: []requirement{docker, qemu, busybox, program("ssh")}},
 		{name: "chaos-volumes", dir: e2e, tests: []string{"TestVolumeChaos"}, timeout: "60m",
