@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/internal/sleep"
 	"orch/agent/internal/plan"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 

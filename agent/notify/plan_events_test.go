@@ -39,6 +39,15 @@ func TestFailedUpdateSaysThatTheDataStayed(t *testing.T) {
 		}
 	}
 
+	database := strings.Repeat("d", 40)
+	hint := "orchctl postgres restore --database " + database + " --at "
+	v.Histories[0].Deployments[0].NextMigration = 1000
+	v.Services = []fsm.Service{{Name: long, Spec: fsm.Spec{Project: long, EnvSet: map[string]fsm.SetVariable{
+		"DATABASE_URL": {Attachment: fsm.Attachment{Database: database, RestoreHint: hint + "{time}"}}}}}}
+	if got := lastNotices(v); len(got) != 1 || !strings.Contains(got[0].Advice, hint+"2026-05-01T11:54:59Z'") {
+		t.Errorf("notices with an attached database = %+v, want the command that restores it", got)
+	}
+
 	v.Events[0].Kind = fsm.EventOOMKilled
 	if got := lastNotices(v); len(got) != 1 || strings.Contains(got[0].Advice, "rollback") {
 		t.Errorf("notices of another event = %+v, want one without the command", got)

@@ -10,6 +10,7 @@ import (
 // The rollout of a stopped service never ends, which must cost neither it nor the others their variables.
 func TestSetVariablesReturnWithARestore(t *testing.T) {
 	old, command := newState(t, oldCluster, "n1"), fsm.SetEnv{Request: "r1", By: "alice"}
+	attachment := fsm.Attachment{Database: "shop", RestoreHint: "orchctl restore {time}"}
 	for _, name := range []string{"web", "worker"} {
 		old.do(fsm.PutService{Spec: service("shop", name)},
 			fsm.EndRollout{Service: name, Revision: 1, Outcome: fsm.Good})
@@ -18,7 +19,8 @@ func TestSetVariablesReturnWithARestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		command.Services = append(command.Services,
-			fsm.ServiceEnv{Service: name, Base: 1, Values: map[string]string{"TOKEN": sealed}})
+			fsm.ServiceEnv{Service: name, Base: 1, Values: map[string]string{"TOKEN": sealed},
+				Attachments: map[string]fsm.Attachment{"TOKEN": attachment}})
 	}
 	old.do(fsm.StopService{Service: "worker", Stopped: true}, command,
 		fsm.EndRollout{Service: "web", Revision: 2, Outcome: fsm.Good})
@@ -32,6 +34,9 @@ func TestSetVariablesReturnWithARestore(t *testing.T) {
 		v := sv.Spec.EnvSet["TOKEN"]
 		if text, err := pki.OpenEnv(newKey, name, "env_set=TOKEN", v.Value); text != "plain token" || v.By != "alice" {
 			t.Errorf("TOKEN of %s = %q by %q, %v; want alice's value", name, text, v.By, err)
+		}
+		if v.Attachment != attachment {
+			t.Errorf("attachment of %s = %+v, want %+v", name, v.Attachment, attachment)
 		}
 	}
 }
