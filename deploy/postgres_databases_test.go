@@ -16,10 +16,12 @@ sed -n '/pg_hba:/,$ s/^ *- //p' /etc/patroni/patroni.yml >$PGDATA/pg_hba.conf
 pg_ctl start --silent --log=/tmp/log --options='-k /tmp -c fsync=off -c log_statement=all'
 q postgres "CREATE ROLE app LOGIN PASSWORD 'secret'" 'CREATE DATABASE app OWNER app'`
 
-// shellFunctions: q runs statements in a database, url prints the URL of a role on loopback, and
-// describe prints what a recovery must bring back.
+// shellFunctions: q runs statements in a database, url prints the URL of a role on loopback, schema
+// prints the objects of a database with their owners and privileges, and describe prints what a
+// recovery must bring back.
 const shellFunctions = `q() { to=$1; shift; printf '%s;\n' "$@" | psql -XAtq -v ON_ERROR_STOP=1 -d "$to"; }
 url() { databases url "$1" | sed "s/orch-postgres.orch/127.0.0.1/; s|/$1?.*|/${2-$1}|"; }
+schema() { pg_dump --schema-only "$1" | grep -Ev '^\\(un)?restrict'; }
 describe() {
 	databases url shop
 	pg_dumpall --roles-only | grep -E '^(CREATE|ALTER|GRANT)' | sed "s/ PASSWORD '.*'//"
@@ -98,6 +100,17 @@ func TestPostgresDatabases(t *testing.T) {
 	c.checkRepeatedRecover()
 	c.run("pg_ctl stop --silent; member verify-all")
 	c.expectFailure("truncate -s -30K /databases/dump; member verify-all", "incomplete")
+}
+
+// TestPostgresExtensionsAndCopies is like TestPostgresDatabases.
+func TestPostgresExtensionsAndCopies(t *testing.T) {
+	t.Parallel()
+	c := startImageContainer(t, "--tmpfs=/data:uid=5432", "--add-host=db.orch:127.0.0.1", "--env=APP_PASSWORD=secret")
+	c.run(serverScript)
+	c.checkCreateWithExtensions()
+	c.checkOwnerLoadsExtensions()
+	c.checkCopy()
+	c.checkAppWithExtension()
 }
 
 func (c imageContainer) checkCreate() {
@@ -183,4 +196,76 @@ func (c imageContainer) checkRepeatedRecover() {
 	c.run(`q postgres 'DROP DATABASE "by hand/100%"'`)
 	c.expectFailure(`sed '0,/LATIN1/ s//LATINX/' /databases/dump | databases recover 2b`, "the dump of by hand/100% did not load")
 	c.expect(`q "$(url shop)" 'TABLE t'`, "shop")
+}
+
+// ownerOnlyTable has a constraint that fails in a session of anybody but the database's owner, and
+// an index whose function, which ANALYZE calls, fails with anybody else's rights.
+const ownerOnlyTable = `"CREATE TABLE items (v vector CONSTRAINT owner_only CHECK (session_user IN ('shop', 'app')))" \
+	"CREATE FUNCTION check_user(vector) RETURNS int IMMUTABLE LANGUAGE plpgsql \
+		AS 'BEGIN ASSERT current_user IN (''shop'', ''app''); RETURN 1; END'" \
+	'CREATE INDEX analyzed ON items (check_user(v))' 'CREATE INDEX ON items USING hnsw ((v::vector(2)) vector_l2_ops)' \
+	"INSERT INTO items VALUES ('[1,2]')"`
+
+const extensionOwners = `q shop "SELECT extname || ' ' || extowner::regrole FROM pg_extension WHERE oid > 16383 ORDER BY 1"`
+
+func (c imageContainer) checkCreateWithExtensions() {
+	c.expectFailure("databases create shop vector postgis", "no extension 'postgis'; build an image")
+	c.expect("databases list --json | grep -c shop || true", "0")
+	first := c.run("databases create shop")
+	// Only the superuser may install earthdistance, whereas the owner may install cube, which it requires.
+	c.expect("databases create shop vector earthdistance", first)
+	c.expect("databases create shop vector", first)
+	c.expect(extensionOwners, "cube shop\nearthdistance postgres\nvector postgres")
+	c.expect("databases create app vector", "")
+	c.expect(`databases list --json | sed -E 's/[0-9]+/N/g'`, `[{"name": "app", "owner": "app", "bytes": N, "connections": N}, `+
+		`{"name": "shop", "owner": "shop", "bytes": N, "connections": N}]`)
+}
+
+func (c imageContainer) checkOwnerLoadsExtensions() {
+	c.run(`q "$(url shop)" 'CREATE SCHEMA "Odd ""one"""' ` + ownerOnlyTable + `
+q shop 'CREATE EXTENSION pg_buffercache SCHEMA "Odd ""one"""' 'GRANT SELECT ON "Odd ""one""".pg_buffercache TO shop' \
+	'GRANT EXECUTE ON FUNCTION "Odd ""one""".pg_buffercache_pages TO shop' 'CREATE ROLE reader'
+q "$(url shop)" 'GRANT SELECT ON items TO reader' 'CREATE MATERIALIZED VIEW buffers AS SELECT count(*) FROM "Odd ""one""".pg_buffercache'
+schema shop >/tmp/shop; databases dump shop >/tmp/shop.tar`)
+	c.expect("tar -tf /tmp/shop.tar; tar -xOf /tmp/shop.tar index.json | grep -E '^   .(name|load_as)' | cut -d'\"' -f4 | xargs",
+		"index.json\nshop/000000\nshop reader shop postgres")
+	c.expectFailure("databases dump missing", "no database missing")
+	c.expectFailure(`q postgres 'CREATE DATABASE plain'; tar -xOf /tmp/shop.tar shop/ | pg_restore -1 -d plain`, "owner_only")
+	c.run("databases restore shop 1a </tmp/shop.tar; schema shop | diff /tmp/shop -")
+	c.expect(extensionOwners, "cube shop\nearthdistance postgres\npg_buffercache postgres\nvector postgres")
+	c.expect(`q "$(url shop)" 'TABLE items' "SELECT count(*) FROM pg_stats WHERE tablename = 'analyzed'"`, "[1,2]\n1")
+	// A file's privileges are skipped, so the view that needs one must go.
+	c.run(`q shop 'DROP MATERIALIZED VIEW buffers'; pg_dump -Fc shop >/tmp/shop.dump; databases restore shop '' file </tmp/shop.dump`)
+	c.expect(`q "$(url file)" 'TABLE items'`, "[1,2]")
+}
+
+func (c imageContainer) checkCopy() {
+	c.run(`q shop 'DELETE FROM items'; databases restore shop 1a before </tmp/shop.tar; schema before | diff /tmp/shop -`)
+	c.expect(`q "$(url before)" 'SELECT user, * FROM items'; q shop 'TABLE items'`, "shop|[1,2]")
+	c.expectFailure(`q "$(url before)" 'SET ROLE before'`, "permission denied")
+	for name, want := range map[string]string{"before": "exists", "reader": "exists", "app": "reserved", "A": "expected"} {
+		c.expectFailure("databases restore shop 1a "+name+" </tmp/shop.tar", want)
+	}
+	c.run(`databases dump app | databases restore app 1a old-app; databases dump >/tmp/all.tar`)
+	c.run(serverScript)
+	c.run(`q app 'CREATE TABLE t ()'`)
+	c.expectFailure("databases recover 2026-01-02T03:04:05Z </tmp/all.tar", "--database app --at 2026-01-02T03:04:05Z")
+	c.expect(`q "$(url before)" 'TABLE items'; q "$(url old-app)" 'SELECT user'`, "[1,2]\napp")
+	c.expect(`databases drop before 2>/dev/null; q postgres "SELECT to_regrole('before')"; q "$(url shop)" 'SELECT user'`, "shop")
+	c.expect(`databases restore before 1a </tmp/all.tar 2>/dev/null; q "$(url before)" 'TABLE items'`, "[1,2]")
+}
+
+// checkAppWithExtension uses the commands of the volume postgres-data, which reach the primary with TLS.
+func (c imageContainer) checkAppWithExtension() {
+	c.run(`databases create app vector; q postgres://app:secret@127.0.0.1/app ` + ownerOnlyTable + `
+member new-certificate >/dev/null
+q postgres "ALTER ROLE postgres PASSWORD 'root'" "ALTER SYSTEM SET ssl_cert_file = '/tmp/tls.crt'" \
+	"ALTER SYSTEM SET ssl_key_file = '/tmp/tls.key'" 'ALTER SYSTEM SET ssl = on'
+pg_ctl restart --silent --log=/tmp/log
+PATRONI_SUPERUSER_PASSWORD=root member dump | cat >/data/dump; q app 'DELETE FROM items'`)
+	c.expectFailure("head -c -20 /data/dump | PATRONI_SUPERUSER_PASSWORD=root member restore", "nothing was changed")
+	c.run("PATRONI_SUPERUSER_PASSWORD=root member restore </data/dump")
+	c.expect("q postgres://app:secret@127.0.0.1/app 'TABLE items'", "[1,2]")
+	c.expectFailure(`q "$(url shop app)" SELECT`, "pg_hba.conf rejects")
+	c.expect("pg_ctl stop --silent; member verify", "loaded 2 tables")
 }
