@@ -65,6 +65,9 @@ func TestEveryCommandWithNamesKnowsItsProject(t *testing.T) {
 	mustRun(t, "apply", "-f", "other.yaml", "--yes")
 	for _, cmd := range leafCommands((&app{}).rootCommand()) {
 		name := commandName(cmd)
+		if name == "postgres create" { // it needs a database; postgres_attach_test.go has this case
+			continue
+		}
 		var lines []string
 		switch usage := strings.Fields(cmd.Use + " -")[1]; {
 		case strings.Contains(usage, "SERVICE"), strings.Contains(usage, "VOLUME"), cmd.Parent().Name() == "volume" && usage == "NAME":

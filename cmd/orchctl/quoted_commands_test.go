@@ -295,7 +295,9 @@ func (c quotedCommand) check(root *cobra.Command) error {
 		switch {
 		case len(word) > 1 && word[0] == '-':
 			takesValue, err := checkFlag(cmd, word)
-			if err != nil {
+			if err != nil && cmd.DisableFlagParsing {
+				return nil // the rest is for another program
+			} else if err != nil {
 				return err
 			}
 			if takesValue {

@@ -40,6 +40,7 @@ type fakeLeader struct {
 	token    string // the token passed to Join
 	key      []byte // the key that encrypts secrets
 	status   api.Status
+	exec     func(api.ExecRequest, api.ExecStreams) int // if set, the programs of the containers
 }
 
 func (l *fakeLeader) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
@@ -162,6 +163,11 @@ func (l *fakeLeader) LeaderView(context.Context) (*fsm.State, error)            
 
 // Exec prints its arguments and input, and exits with code 7.
 func (l *fakeLeader) Exec(_ context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
+	l.mu.Lock()
+	exec := l.exec
+	if l.mu.Unlock(); exec != nil {
+		return exec(o, streams), nil
+	}
 	line := ""
 	if streams.In != nil {
 		line, _ = bufio.NewReader(streams.In).ReadString('\n')

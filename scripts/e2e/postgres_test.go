@@ -72,6 +72,8 @@ func TestPostgresRecipe(t *testing.T) {
 		run  func(postgresCluster)
 	}{
 		{"start", postgresCluster.startNew},
+		{"archive", func(c postgresCluster) { c.updateFromScript(); c.attach(); c.restoreToATime() }},
+		{"recover from the archive", postgresCluster.recoverFromArchive},
 		{"update", func(c postgresCluster) { c.updateFromRelease(); c.createDatabases(); c.loseMember() }},
 		{"rehearse", postgresCluster.rehearse},
 		{"recover", postgresCluster.recoverStopped},
@@ -84,6 +86,7 @@ func TestPostgresRecipe(t *testing.T) {
 }
 
 func (c postgresCluster) startNew() {
+	c.expectFailure(`"$ROOT/scripts/machines/postgres-image"; postgres start --image orch-test-debian:13`, "cannot use the image")
 	c.sh(`postgres start --image "$("$ROOT/scripts/machines/postgres-image")"; postgres create shop; postgres psql -c SELECT`)
 	c.expect("postgres drop shop --yes; postgres ls | cut -d' ' -f1", "NAME\napp")
 }
