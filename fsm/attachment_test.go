@@ -71,7 +71,7 @@ func TestFailedRolloutReturnsTheVariablesBesideAnAttachedOne(t *testing.T) {
 	}
 }
 
-func TestFailedRolloutUndoesANewAttachment(t *testing.T) {
+func TestFailedRolloutUndoesTheFirstAttachment(t *testing.T) {
 	c := newShop(t)
 	c.do(c.attach("url", "db", "web"), RollBack{Service: "web", Left: 2, To: 1, Failed: true})
 	c.wantToken("", "db", "web")
@@ -132,7 +132,8 @@ func TestRollbackWithDataNeedsVolumesNamedBesideAnAttachedDatabase(t *testing.T)
 	c.do(c.attach("url", "web"))
 	c.rollOut()
 	c.deploy(c.checkpoint("db"), shopWeb(2))
-	c.wantRefused(c.withDataTo(2), ErrVolumeConflict, "lacks database shop; to restore only what it has, add --volume db")
+	c.wantRefused(c.withDataTo(2), ErrVolumeConflict,
+		"lacks database shop; to restore only what it has, add --volume db")
 	c.do(c.withDataTo(2, "db"))
 	c.settle()
 	c.wantRunning("db:1", "web:1")

@@ -52,7 +52,8 @@ func TestAttachmentReplacesOnlyTheValuesThatItNames(t *testing.T) {
 		if s.View() != before {
 			t.Errorf("%s: a refused request has changed the state", where)
 		}
-		s.want("", attachToken("shop", "url", func(r *EnvRequest) { r.Replaces = []string{"x", envValue} }), "status 200")
+		s.want("", attachToken("shop", "url", func(r *EnvRequest) { r.Replaces = []string{"x", envValue} }),
+			"status 200")
 		s.want("", attachToken("shop", "new url"), "status 200") // the file's value no longer counts
 		s.wantToken("prod-db", "new url")
 	}

@@ -112,20 +112,24 @@ func onStderr(session cli.Session) *cli.Session {
 // longer works, so it waits for no project's lock, and for no rollout until all have begun.
 func updateAttached(cmd *cobra.Command, session *cli.Session, c *api.Client, database,
 	imageURL string) (services []string, errs error) {
-	groups, err := attachedGroups(cmd.Context(), session.Timeout, c, database)
+	ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
+	defer cancel()
+	variables, err := attachedVariables(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("the attached services keep the old URL: %w; repeat the command", err)
 	}
 	var rollouts []*await.Rollout
-	for _, g := range groups {
-		request := attachRequest(database, g.driver, imageURL, g.services...)
+	for _, v := range variables {
+		if v.Attachment.Database != database {
+			continue
+		}
+		request := attachRequest(database, driver(v.Attachment.Driver), imageURL, v.Service)
 		request.Why = "new password of database " + database
 		ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
 		changes, err := c.ChangeEnv(ctx, request)
-		if cancel(); err != nil {
-			names := strings.Join(g.services, ",")
-			errs = errors.Join(errs, fmt.Errorf("%s may still have the old URL: %w; run 'orchctl postgres create %s "+
-				"--project %s --attach --service %[1]s --driver %[5]s'", names, err, database, g.project, g.driver))
+		if cancel(); err != nil && !errors.Is(err, fsm.ErrNoSuchService) { // one that is being removed needs no URL
+			errs = errors.Join(errs,
+				fmt.Errorf("%s may still have the old URL: %w; repeat the command", v.Service, err))
 		}
 		for _, change := range changes {
 			if services = append(services, change.Service); !change.NextStart {
@@ -141,36 +145,6 @@ func updateAttached(cmd *cobra.Command, session *cli.Session, c *api.Client, dat
 		}
 	}
 	return services, errs
-}
-
-// attachedGroup has the services that get a new URL in one deployment.
-type attachedGroup struct {
-	project  string
-	driver   driver
-	services []string
-}
-
-func attachedGroups(ctx context.Context, timeout time.Duration, c *api.Client,
-	database string) (groups []attachedGroup, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	variables, err := attachedVariables(ctx, c)
-	if err != nil || len(variables) == 0 {
-		return nil, err
-	}
-	cluster, err := c.Overview(ctx)
-	for _, v := range variables {
-		s, d := cluster.Services[v.Service], driver(v.Attachment.Driver)
-		if v.Attachment.Database != database || s.Removing {
-			continue
-		}
-		i := slices.IndexFunc(groups, func(g attachedGroup) bool { return g.project == s.Project && g.driver == d })
-		if i < 0 {
-			i, groups = len(groups), append(groups, attachedGroup{project: s.Project, driver: d})
-		}
-		groups[i].services = append(groups[i].services, v.Service)
-	}
-	return groups, err
 }
 
 // attachedServices returns the services of each database that has some.

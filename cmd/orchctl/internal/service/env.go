@@ -268,12 +268,11 @@ func printVariables(w io.Writer, list []api.EnvVariable) {
 			lines = append(lines, v)
 		}
 	}
-	fmt.Fprintln(w, "NAME\tSERVICES\tSET BY\tSET AT\tDATABASE")
+	fmt.Fprintln(w, "NAME\tSERVICES\tSET BY\tSET AT")
 	for _, v := range lines {
-		database := cli.OrDash(v.Attachment.Database)
-		if v.Attachment.Driver != "" {
-			database += " (" + v.Attachment.Driver + ")"
+		if a := v.Attachment; a.Database != "" {
+			v.Name += strings.TrimSuffix(" (database "+a.Database+", "+a.Driver, ", ") + ")"
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", v.Name, v.Service, cli.OrDash(v.By), cli.FormatTime(v.At), database)
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, v.Service, cli.OrDash(v.By), cli.FormatTime(v.At))
 	}
 }
