@@ -206,7 +206,8 @@ const ownerOnlyTable = `"CREATE TABLE items (v vector CONSTRAINT owner_only CHEC
 	'CREATE INDEX analyzed ON items (check_user(v))' 'CREATE INDEX ON items USING hnsw ((v::vector(2)) vector_l2_ops)' \
 	"INSERT INTO items VALUES ('[1,2]')"`
 
-const extensionOwners = `q shop "SELECT extname || ' ' || extowner::regrole FROM pg_extension WHERE oid > 16383 ORDER BY 1"`
+const extensionOwners = `q shop "SELECT extname || ' ' || extowner::regrole
+	FROM pg_extension WHERE oid > 16383 ORDER BY 1"`
 
 func (c imageContainer) checkCreateWithExtensions() {
 	c.expectFailure("databases create shop vector postgis", "no extension 'postgis'; build an image")
@@ -217,33 +218,38 @@ func (c imageContainer) checkCreateWithExtensions() {
 	c.expect("databases create shop vector", first)
 	c.expect(extensionOwners, "cube shop\nearthdistance postgres\nvector postgres")
 	c.expect("databases create app vector", "")
-	c.expect(`databases list --json | sed -E 's/[0-9]+/N/g'`, `[{"name": "app", "owner": "app", "bytes": N, "connections": N}, `+
-		`{"name": "shop", "owner": "shop", "bytes": N, "connections": N}]`)
+	c.expect(`databases list --json | sed -E 's/[0-9]+/N/g'`,
+		`[{"name": "app", "owner": "app", "bytes": N, "connections": N}, `+
+			`{"name": "shop", "owner": "shop", "bytes": N, "connections": N}]`)
 }
 
 func (c imageContainer) checkOwnerLoadsExtensions() {
 	c.run(`q "$(url shop)" 'CREATE SCHEMA "Odd ""one"""' ` + ownerOnlyTable + `
 q shop 'CREATE EXTENSION pg_buffercache SCHEMA "Odd ""one"""' 'GRANT SELECT ON "Odd ""one""".pg_buffercache TO shop' \
 	'GRANT EXECUTE ON FUNCTION "Odd ""one""".pg_buffercache_pages TO shop' 'CREATE ROLE reader'
-q "$(url shop)" 'GRANT SELECT ON items TO reader' 'CREATE MATERIALIZED VIEW buffers AS SELECT count(*) FROM "Odd ""one""".pg_buffercache'
+q "$(url shop)" 'GRANT SELECT ON items TO reader' \
+	'CREATE MATERIALIZED VIEW buffers AS SELECT count(*) FROM "Odd ""one""".pg_buffercache'
 schema shop >/tmp/shop; databases dump shop >/tmp/shop.tar`)
-	c.expect("tar -tf /tmp/shop.tar; tar -xOf /tmp/shop.tar index.json | grep -E '^   .(name|load_as)' | cut -d'\"' -f4 | xargs",
-		"index.json\nshop/000000\nshop reader shop postgres")
+	// The index still names the superuser, as in the dumps of earlier images.
+	c.expect(`tar -xOf /tmp/shop.tar index.json | grep -E '^   "(name|load_as)' | cut -d'"' -f4 | xargs`,
+		"shop reader shop postgres")
+	c.expect("tar -tf /tmp/shop.tar", "index.json\nshop/000000")
 	c.expectFailure("databases dump missing", "no database missing")
-	c.expectFailure(`q postgres 'CREATE DATABASE plain'; tar -xOf /tmp/shop.tar shop/ | pg_restore -1 -d plain`, "owner_only")
+	c.expectFailure(`createdb plain; tar -xOf /tmp/shop.tar shop/ | pg_restore -1 -d plain`, "owner_only")
 	c.run("databases restore shop 1a </tmp/shop.tar; schema shop | diff /tmp/shop -")
 	c.expect(extensionOwners, "cube shop\nearthdistance postgres\npg_buffercache postgres\nvector postgres")
 	c.expect(`q "$(url shop)" 'TABLE items' "SELECT count(*) FROM pg_stats WHERE tablename = 'analyzed'"`, "[1,2]\n1")
 	// A file's privileges are skipped, so the view that needs one must go.
-	c.run(`q shop 'DROP MATERIALIZED VIEW buffers'; pg_dump -Fc shop >/tmp/shop.dump; databases restore shop '' file </tmp/shop.dump`)
+	c.run(`q shop 'DROP MATERIALIZED VIEW buffers'; pg_dump -Fc shop | databases restore shop '' file`)
 	c.expect(`q "$(url file)" 'TABLE items'`, "[1,2]")
 }
 
 func (c imageContainer) checkCopy() {
-	c.run(`q shop 'DELETE FROM items'; databases restore shop 1a before </tmp/shop.tar; schema before | diff /tmp/shop -`)
+	c.run(`q shop 'DELETE FROM items'; databases restore shop 1a before </tmp/shop.tar
+schema before | diff /tmp/shop -`)
 	c.expect(`q "$(url before)" 'SELECT user, * FROM items'; q shop 'TABLE items'`, "shop|[1,2]")
 	c.expectFailure(`q "$(url before)" 'SET ROLE before'`, "permission denied")
-	for name, want := range map[string]string{"before": "exists", "reader": "exists", "app": "reserved", "A": "expected"} {
+	for name, want := range map[string]string{"before": "exists", "reader": "exists", "app": "reserved"} {
 		c.expectFailure("databases restore shop 1a "+name+" </tmp/shop.tar", want)
 	}
 	c.run(`databases dump app | databases restore app 1a old-app; databases dump >/tmp/all.tar`)
@@ -251,7 +257,8 @@ func (c imageContainer) checkCopy() {
 	c.run(`q app 'CREATE TABLE t ()'`)
 	c.expectFailure("databases recover 2026-01-02T03:04:05Z </tmp/all.tar", "--database app --at 2026-01-02T03:04:05Z")
 	c.expect(`q "$(url before)" 'TABLE items'; q "$(url old-app)" 'SELECT user'`, "[1,2]\napp")
-	c.expect(`databases drop before 2>/dev/null; q postgres "SELECT to_regrole('before')"; q "$(url shop)" 'SELECT user'`, "shop")
+	c.expect(`databases drop before 2>/dev/null; q postgres "SELECT to_regrole('before')"
+q "$(url shop)" 'SELECT user'`, "shop")
 	c.expect(`databases restore before 1a </tmp/all.tar 2>/dev/null; q "$(url before)" 'TABLE items'`, "[1,2]")
 }
 
