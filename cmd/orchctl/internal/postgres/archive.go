@@ -172,12 +172,13 @@ func (p *installation) turnArchiveOff() error {
 		}
 	}
 	// PostgreSQL cannot drop a slot that is in use.
-	if err := await.Poll(p.ctx, p.Session, p.client, readyWait, (*api.Client).Overview, func(o api.Overview) (string, error) {
+	pending := func(o api.Overview) (string, error) {
 		if o.Services[archiveService].Removing {
 			return "the service postgres-archive is stopping", nil
 		}
 		return "", nil
-	}); err != nil {
+	}
+	if err := await.Poll(p.ctx, p.Session, p.client, readyWait, (*api.Client).Overview, pending); err != nil {
 		return err
 	}
 	if err := p.setSlot("off"); err != nil {
@@ -227,5 +228,7 @@ func (p *installation) openArchive(image imageFlag) error {
 }
 
 func (p *installation) volumes() ([]api.VolumeInfo, error) {
-	return request(p, func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) })
+	return request(p, func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) {
+		return c.Volumes(ctx, false)
+	})
 }

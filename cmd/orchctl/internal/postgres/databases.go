@@ -143,7 +143,7 @@ func (p *installation) checkAlias() error {
 	_, isTaken := p.overview.Services[dbAlias]
 	for _, project := range projects {
 		if project.Name == ownProject && project.Isolated {
-			return errors.New("the project postgres is isolated, so other projects cannot resolve the name orch-postgres")
+			return errors.New("the project postgres is isolated, so other projects cannot resolve orch-postgres")
 		}
 		isTaken = isTaken || slices.ContainsFunc(project.Services, func(s api.ProjectService) bool {
 			return s.Name != dbService && slices.Contains(s.Aliases, dbAlias)
@@ -251,7 +251,8 @@ func (c *commands) passwordCommand() *cobra.Command {
 			p.dumpSoon(allDumps)
 			services, err := updateAttached(cmd, c.Session, p.client, name, url)
 			if err == nil && len(services) == 0 {
-				fmt.Fprintln(c.Stderr, "Open connections continue. New ones need this URL, so give it to the application now.")
+				fmt.Fprintln(c.Stderr,
+					"Open connections continue. New ones need this URL, so give it to the application now.")
 			}
 			return errors.Join(printErr, err)
 		})
@@ -285,7 +286,7 @@ func (c *commands) dropCommand() *cobra.Command {
 					return err
 				}
 				if len(p.specs[dbService].SharedWith) > 0 {
-					fmt.Fprintln(c.Stderr, "The shared_with of db is unchanged, because a project may use another database.")
+					fmt.Fprintln(c.Stderr, "The shared_with of db is unchanged; a project may use another database.")
 				}
 				return c.Print(map[string]string{"dropped": name}, func(io.Writer) {}) // the program has said so
 			})
@@ -299,7 +300,9 @@ func (c *commands) actsSpecCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "acts-spec", Short: "Print a spec that runs acts on the database app", Args: cobra.NoArgs,
 		Example: "  orchctl postgres acts-spec | orchctl apply -f - --yes",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return c.openInstalled(cmd, (*installation).printActsSpec) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.openInstalled(cmd, (*installation).printActsSpec)
+		},
 	}
 }
 

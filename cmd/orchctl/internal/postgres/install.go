@@ -13,7 +13,8 @@ import (
 	"orch/fsm"
 )
 
-const startedText = `The database is ready at db:5432. It is dumped daily; 'orchctl backup init' stores the dumps off the nodes.
+const startedText = `The database is ready at db:5432.
+It is dumped daily; 'orchctl backup init' stores the dumps off the nodes.
 To print its URL:  orchctl postgres url
 To add a database: orchctl postgres create NAME --project PROJECT
 To run acts on it: orchctl postgres acts-spec | orchctl apply -f - --yes`
@@ -62,7 +63,7 @@ a time. Your changes to the specs are kept.`,
 				if err := p.waitForDatabase(); err != nil {
 					return err
 				}
-				return c.PrintResult(map[string]string{"image": p.image}, "The database is ready, and runs %s.", p.image)
+				return c.PrintResult(map[string]string{"image": p.image}, "The database now runs %s.", p.image)
 			})
 		},
 	}
@@ -100,6 +101,9 @@ func (p *installation) createServices(image imageFlag, names ...string) error {
 func (p *installation) chooseImageAndCertificate(image imageFlag) (map[string]string, error) {
 	other := cmp.Or(p.specs[dbService].Name, p.specs[etcdService].Name)
 	if other == "" {
+		if image == "" { // an archive that has outlived both saves the build
+			p.image = cmp.Or(p.image, p.specs[archiveService].Image)
+		}
 		if err := p.chooseImage(image); err != nil {
 			return nil, err
 		}

@@ -141,7 +141,9 @@ func (p *installation) findServices() (err error) {
 		if !exists || name == archiveService && (settings.Removing || settings.Project != ownProject) {
 			continue
 		}
-		spec, err := request(p, func(c *api.Client, ctx context.Context) (fsm.Spec, error) { return c.Spec(ctx, name, 0) })
+		spec, err := request(p, func(c *api.Client, ctx context.Context) (fsm.Spec, error) {
+			return c.Spec(ctx, name, 0)
+		})
 		if err != nil {
 			return fmt.Errorf("read the spec of %s: %w", name, err)
 		}

@@ -79,7 +79,7 @@ func (c *commands) psqlCommand() *cobra.Command {
 	var database string
 	cmd := c.passThrough(&cobra.Command{
 		Use: "psql [--superuser] [--database NAME] [ARGUMENT…]", Short: "Run psql on the primary",
-		Example: "  orchctl postgres psql --database shop\n  orchctl postgres psql --superuser -c 'TABLE pg_stat_activity'",
+		Example: "  orchctl postgres psql --database shop\n  orchctl postgres psql --superuser -c 'TABLE pg_locks'",
 	}, func(p *installation, args []string) (r api.ExecRequest, err error) {
 		role := "app"
 		if superuser {
@@ -100,7 +100,8 @@ func (c *commands) psqlCommand() *cobra.Command {
 
 // ownerOf returns the name itself if there is no such database, which psql then reports.
 func (p *installation) ownerOf(database string) (string, error) {
-	const query = "SELECT rolname FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = :'name' AND rolcanlogin"
+	const query = `SELECT rolname FROM pg_database JOIN pg_roles r ON r.oid = datdba
+		WHERE datname = :'name' AND rolcanlogin`
 	var owner strings.Builder
 	psql := p.onPrimary("psql", "-XAt", "-d", "postgres", "-v", "ON_ERROR_STOP=1", "-v", "name="+database)
 	err := p.stream(p.ctx, "find the owner of "+database, psql, strings.NewReader(query), &owner)

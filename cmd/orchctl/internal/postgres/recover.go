@@ -98,7 +98,9 @@ type dump struct {
 // chooseDump returns the dump whose ID begins with from. Without from, it takes only the first dump of lost members,
 // never one of the new ones.
 func chooseDump(dumps []dump, from string) (dump, error) {
-	dumps = slices.DeleteFunc(dumps, func(d dump) bool { return !strings.HasPrefix(d.ID, from) || from == "" && d.Current })
+	dumps = slices.DeleteFunc(dumps, func(d dump) bool {
+		return !strings.HasPrefix(d.ID, from) || from == "" && d.Current
+	})
 	switch {
 	case len(dumps) == 0:
 		return dump{}, fmt.Errorf("found no dump %s; see 'orchctl backup status' and "+
@@ -152,7 +154,8 @@ func (r *recovery) startMembers() error {
 	}
 	if err := r.retry("etcd is not ready", readyWait, func() error {
 		_, err := r.output(inService(etcdService, "etcdctl",
-			"--endpoints=https://etcd-1.etcd.orch:2379,https://etcd-2.etcd.orch:2379", "put", "/orch/recovery", "unfinished"))
+			"--endpoints=https://etcd-1.etcd.orch:2379,https://etcd-2.etcd.orch:2379",
+			"put", "/orch/recovery", "unfinished"))
 		return err
 	}); err != nil {
 		return err
@@ -182,7 +185,7 @@ func (r *recovery) loadAll() error {
 		return fmt.Errorf("all databases are loaded, but repeat the command, because a later step failed: %w", err)
 	}
 	if r.at != "" {
-		return r.PrintResult(map[string]string{"at": r.dumpID}, "All databases are recovered, as they were at %s.", r.dumpID)
+		return r.PrintResult(map[string]string{"at": r.dumpID}, "All databases are recovered, as of %s.", r.dumpID)
 	}
 	return r.PrintResult(map[string]string{"from": r.from}, "All databases of the backup are recovered.")
 }

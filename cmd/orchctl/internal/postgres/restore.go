@@ -147,7 +147,8 @@ func (o *restoreOptions) restoreApp(p *installation) error {
 	if err := o.confirm(p); err != nil {
 		return err
 	}
-	if err := p.stream(p.ctx, "restore app", inService(dbService, "member", "restore"), o.file, p.progress); err != nil {
+	restore := inService(dbService, "member", "restore")
+	if err := p.stream(p.ctx, "restore app", restore, o.file, p.progress); err != nil {
 		return err
 	}
 	return o.report(p)
@@ -161,7 +162,8 @@ func (o *restoreOptions) restore(p *installation) (err error) {
 	}
 	source := p.dumpOf(allDumps, o.from)
 	if o.file != nil {
-		source = func(_ context.Context, w io.Writer) error {
+		source = func(ctx context.Context, w io.Writer) error {
+			defer context.AfterFunc(ctx, func() { o.file.Close() })() // it may be a pipe that stays silent
 			_, err := io.Copy(w, o.file)
 			return err
 		}

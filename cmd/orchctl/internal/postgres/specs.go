@@ -74,8 +74,8 @@ func newCertificate() (map[string]string, error) {
 	encode := func(kind string, der []byte) string {
 		return base64.StdEncoding.EncodeToString(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
-	return map[string]string{"TLS_KEY": encode("PRIVATE KEY", keyBytes), "TLS_CERT": encode("CERTIFICATE", certificate)},
-		cmp.Or(err, keyErr)
+	env := map[string]string{"TLS_KEY": encode("PRIVATE KEY", keyBytes), "TLS_CERT": encode("CERTIFICATE", certificate)}
+	return env, cmp.Or(err, keyErr)
 }
 
 // updateDBSpec adds what an earlier db.yaml lacked. It keeps the rest, including the secrets, which are encrypted.

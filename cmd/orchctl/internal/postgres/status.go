@@ -46,7 +46,9 @@ func (c *commands) statusCommand() *cobra.Command {
 		Long: `Show the members, the last dump, and the times that can be restored. The command fails if there
 is no primary, or if the archive is on and has a problem.`,
 		Example: "  orchctl postgres status\n  orchctl postgres status -o json | jq .archive.ranges",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return c.openInstalled(cmd, (*installation).printStatus) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.openInstalled(cmd, (*installation).printStatus)
+		},
 	}
 }
 
