@@ -48,7 +48,10 @@ func TestPostgresArchive(t *testing.T) {
 	a.clientsCtx, stopClients = context.WithCancel(a.ctx)
 	defer a.clients.Wait()
 	defer stopClients()
-	if !a.step("start", a.startArchive) {
+	a.waitForCluster()
+	a.by = a.Machines[0]
+	image := a.loadPostgresImage(a.by)
+	if !a.step("start", func() { a.startArchive(image) }) {
 		return
 	}
 	if selected == "measure" {
@@ -77,7 +80,7 @@ func (a *archiveScenario) step(name string, run func()) bool {
 		defer cancel()
 		a.t, a.ctx = t, ctx
 		defer func() {
-			if t.Failed() && a.by != nil {
+			if t.Failed() {
 				out, err := a.by.Exec(whole.ctx, `orchctl status; orchctl volume ls; orchctl events; orchctl postgres status
 orchctl logs -t postgres-archive; orchctl logs -t db --grep 'ERROR|FATAL|WARNING|slot' | tail -n 60`)
 				t.Log(out, err)
@@ -88,11 +91,9 @@ orchctl logs -t postgres-archive; orchctl logs -t db --grep 'ERROR|FATAL|WARNING
 	})
 }
 
-func (a *archiveScenario) startArchive() {
-	a.waitForCluster()
-	a.by = a.Machines[0]
+func (a *archiveScenario) startArchive(image string) {
 	a.offerBackupRepository()
-	a.runOn(a.by, "orchctl postgres start --image "+a.loadPostgresImage(a.by))
+	a.runOn(a.by, "orchctl postgres start --image "+image)
 	a.runOn(a.by, "{ orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes")
 	for name, w := range map[string]*rowWriter{"shop": &a.shop, "blog": &a.blog} {
 		a.output(a.by, "orchctl postgres create "+name)
