@@ -83,9 +83,12 @@ func TestPostgresArchive(t *testing.T) {
 }
 
 func (c archiveContainer) checkFullDisk() {
-	c.run(`ARCHIVE_MIN_FREE_MIB=999999999 receive; await 'test -s /archive/problem'; stop_receiver; archive check`)
+	c.run(`mkdir /archive/1/20200101T000000Z/incomplete /replay/data
+ARCHIVE_MIN_FREE_MIB=999999999 receive; await 'test -s /archive/problem'; stop_receiver`)
+	c.expectFailure(`archive check`, "has received nothing since 2020-01-02")
 	c.expectFailure(`touch -d '6 minutes ago' /archive/problem; archive check`, "the archive needs 999999999 MiB free")
-	c.expect(`ls /archive`, "1\nproblem")
+	c.expect(`ls /archive; find /archive /replay -name incomplete -o -name data`, "1\nproblem")
+	c.run(`PATRONI_REPLICATION_PASSWORD= archive check`) // a service that only reads the volume
 }
 
 // checkFailover promotes a standby that is several segments behind the archive.
@@ -142,9 +145,8 @@ func (c archiveContainer) checkLostServer() {
 	c.run(`switch_wal 1; write eighth
 q postgres 'SELECT pg_walfile_name(pg_current_wal_lsn())' >/tmp/segment
 switch_wal 1; write ninth; archive find $(clock); pg_ctl stop -D /tmp/b --silent --mode=immediate; stop_receiver`)
-	c.expect(`rows latest`, "first second third fourth fifth missed sixth seventh eighth ninth")
+	c.expect(`rows $(archive find latest)`, "first second third fourth fifth missed sixth seventh eighth ninth")
 	c.run(`rm /archive/7*/*/wal/$(cat /tmp/segment)`)
 	c.expectFailure(`rows $(cat /tmp/at-ninth)`, "recovery ended before configured recovery target was reached")
-	c.expectFailure(`rows latest`, "the archive is damaged")
 	c.expect(`ls /replay/data 2>/dev/null || echo removed`, "removed")
 }

@@ -68,7 +68,7 @@ func (r *recovery) chooseSource() (err error) {
 			return err
 		}
 		fmt.Fprintf(r.progress, "Recovering from the archive, to %s.\n", r.dumpID)
-		r.source = r.replay(r.at)
+		r.source = r.replay(r.dumpID)
 		return nil
 	}
 	var dumps []dump
