@@ -242,6 +242,7 @@ schema shop >/tmp/shop; databases dump shop >/tmp/shop.tar`)
 	// A file's privileges are skipped, so the view that needs one must go.
 	c.run(`q shop 'DROP MATERIALIZED VIEW buffers'; pg_dump -Fc shop | databases restore shop '' file`)
 	c.expect(`q "$(url file)" 'TABLE items'`, "[1,2]")
+	c.expectFailure(`pg_dump -Fc shop | databases restore app ''`, "'orchctl postgres create app --extension")
 }
 
 func (c imageContainer) checkCopy() {

@@ -285,13 +285,15 @@ func TestPostgresRestoreReportsTheSideThatFails(t *testing.T) {
 	}
 }
 
-func TestPostgresStatusFailsWithoutAPrimary(t *testing.T) {
+func TestPostgresStatusShowsProblems(t *testing.T) {
 	c := servePostgres(t, "etcd", "db")
 	c.install("archive", func(spec string) string { return strings.Replace(spec, "TLS_KEY", "PATRONI_REPLICATION_PASSWORD", 1) })
 	c.script("archive status", prints(`{"ranges":[{"from":"2026-03-01T09:00:00Z","until":"2026-03-02T09:00:00Z"}],"bytes":2048,"problem":"a gap"}`))
 	out, err := runCLI(t, "postgres", "status")
-	wantError(t, err, "db has no primary", "the archive has a problem: a gap")
-	wantText(t, out, "on, 2KiB", "2026-03-01T09:00:00Z to 2026-03-02T09:00:00Z")
+	if err != nil {
+		t.Error(err)
+	}
+	wantText(t, out, "There is no primary", "a gap", "on, 2KiB", "2026-03-01T09:00:00Z to 2026-03-02T09:00:00Z")
 }
 
 func TestPostgresArchiveOffReturnsTheHint(t *testing.T) {

@@ -134,10 +134,10 @@ func (p *installation) connectArchive() error {
 		spec.SecretEnv = map[string]string{}
 	}
 	spec.SecretEnv[replicationPassword] = password
-	if err := p.setSlot("on"); err != nil {
+	if err := p.applyQuietly(readyWait, spec); err != nil {
 		return err
 	}
-	if err := p.applyQuietly(readyWait, spec); err != nil {
+	if err := p.setSlot("on"); err != nil { // only now, because a slot that nobody advances wastes the members' disks
 		return err
 	}
 	if db := p.specs[dbService]; replaceHint(db, archiveHint, "", scriptHint, dumpHint) {

@@ -87,6 +87,9 @@ $ORCH_PROJECT does not count.`,
 			if o.project != "" && fsm.ValidateProject(plain, fsm.ProjectSettings{}) != nil {
 				return fmt.Errorf("--project %s: expected the name of a project", o.project)
 			}
+			if o.name == "app" && cmd.Flags().Changed("attach") {
+				return errors.New("--attach: the database app cannot be attached; create one for the project")
+			}
 			return c.openPrimary(cmd, o.create)
 		},
 	}

@@ -57,10 +57,12 @@ a time. Your changes to the specs are kept.`,
 		Example: "  orchctl postgres update",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.openInstalled(cmd, func(p *installation) error {
-				if err := p.updateServices(image, etcdService, dbService, archiveService); err != nil {
-					return err
+				if added := p.addedPackages(); image == "" && added != "" {
+					return fmt.Errorf("the standard image lacks %s, which the databases may need; "+
+						"derive a new image, and pass it with --image", added)
 				}
-				if err := p.waitForDatabase(); err != nil {
+				update := func() error { return p.updateServices(image, etcdService, dbService, archiveService) }
+				if err := inOrder(update, p.waitForDatabase); err != nil {
 					return err
 				}
 				return c.PrintResult(map[string]string{"image": p.image}, "The database now runs %s.", p.image)
@@ -69,6 +71,13 @@ a time. Your changes to the specs are kept.`,
 	}
 	image.addTo(cmd)
 	return cmd
+}
+
+// addedPackages returns the extensions' packages that a derived image has added, as far as db can tell.
+func (p *installation) addedPackages() string {
+	out, _ := p.output(inService(dbService, "sh", "-c",
+		`ls /var/lib/dpkg/info | sed -n 's/^\(postgresql-17-[^:]*\).*\.list$/\1/p' | grep -vx postgresql-17-pgvector`))
+	return strings.Join(strings.Fields(out), ", ")
 }
 
 // createServices creates those of the named services that are missing.

@@ -139,3 +139,18 @@ func TestChooseDump(t *testing.T) {
 		}
 	}
 }
+
+func TestLatestRefusesAnArchiveThatIsOlderThanTheDumps(t *testing.T) {
+	dumped := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
+	dumps := []dump{
+		{allDumps, api.BackupInfo{ID: "new", Time: dumped.Add(time.Hour), Current: true}}, // of the new members
+		{allDumps, api.BackupInfo{ID: "4f1c09ab77", Time: dumped}},
+	}
+	if err := checkArchiveIsNewest("2026-03-14T11:59:00.5Z", dumps); err != nil {
+		t.Errorf("an archive that is a minute behind: %v, want no error", err)
+	}
+	err := checkArchiveIsNewest("2026-03-01T00:00:00Z", dumps)
+	if want := "'--from 4f1c09ab' or '--at 2026-03-01T00:00:00Z'"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("an archive that is two weeks behind: %v, want an error with %s", err, want)
+	}
+}

@@ -62,24 +62,13 @@ Without flags, it loads the newest dump of the lost members. --at uses the archi
 	return cmd
 }
 
-func (r *recovery) chooseSource() (err error) {
+func (r *recovery) chooseSource() error {
 	if r.at != "" {
-		if r.dumpID, err = r.findTime(r.at, r.imageFlag); err != nil {
-			return err
-		}
-		fmt.Fprintf(r.progress, "Recovering from the archive, to %s.\n", r.dumpID)
-		r.source = r.replay(r.dumpID)
-		return nil
+		return r.chooseTime()
 	}
-	var dumps []dump
-	for _, name := range []string{allDumps, appDumps} { // before the first update, only app was dumped
-		list, err := r.backupsOf(name)
-		if err != nil {
-			return err
-		}
-		for _, b := range list.Backups {
-			dumps = append(dumps, dump{name, b})
-		}
+	dumps, err := r.listDumps()
+	if err != nil {
+		return err
 	}
 	chosen, err := chooseDump(dumps, r.from)
 	if r.mentionArchive(chosen.Time); err != nil {
@@ -88,6 +77,45 @@ func (r *recovery) chooseSource() (err error) {
 	fmt.Fprintf(r.progress, "Recovering from the backup %s of %s.\n", chosen.ID, chosen.volume)
 	r.from, r.dumpID, r.source = chosen.ID, chosen.ID, r.dumpOf(chosen.volume, chosen.ID)
 	return nil
+}
+
+func (r *recovery) chooseTime() (err error) {
+	if r.dumpID, err = r.findTime(r.at, r.imageFlag); err != nil {
+		return err
+	}
+	if r.at == "latest" {
+		dumps, _ := r.listDumps() // the archive needs no repository
+		if err := checkArchiveIsNewest(r.dumpID, dumps); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(r.progress, "Recovering from the archive, to %s.\n", r.dumpID)
+	r.source = r.replay(r.dumpID)
+	return nil
+}
+
+// checkArchiveIsNewest refuses an archive that had stopped before the loss, while the dumps went on. One that works
+// reaches the repository within minutes.
+func checkArchiveIsNewest(until string, dumps []dump) error {
+	end, err := time.Parse(time.RFC3339, until)
+	if newest, _ := chooseDump(dumps, ""); newest.Time.Sub(end) > 5*time.Minute {
+		return fmt.Errorf("the archive ends at %s, but there is a dump of %s; choose with '--from %.8s' or '--at %[1]s'",
+			until, formatTime(newest.Time.Truncate(time.Second)), newest.ID)
+	}
+	return err
+}
+
+func (r *recovery) listDumps() (dumps []dump, err error) {
+	for _, name := range []string{allDumps, appDumps} { // before the first update, only app was dumped
+		list, err := r.backupsOf(name)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range list.Backups {
+			dumps = append(dumps, dump{name, b})
+		}
+	}
+	return dumps, nil
 }
 
 type dump struct {
@@ -174,7 +202,7 @@ func (r *recovery) loadAll() error {
 	if loadErr != nil {
 		again := "--from " + r.from
 		if r.at != "" {
-			again = "--at " + r.at
+			again = "--at " + r.dumpID
 		}
 		return errors.Join(loadErr, err, errors.New("not all databases are recovered; "+
 			"when the cause is fixed, run: orchctl postgres recover "+again))

@@ -43,8 +43,6 @@ const standbysQuery = `SELECT coalesce(json_object_agg(application_name, json_bu
 func (c *commands) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the members, the last dump, and the times that can be restored", Args: cobra.NoArgs,
-		Long: `Show the members, the last dump, and the times that can be restored. The command fails if there
-is no primary, or if the archive is on and has a problem.`,
 		Example: "  orchctl postgres status\n  orchctl postgres status -o json | jq .archive.ranges",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.openInstalled(cmd, (*installation).printStatus)
@@ -68,20 +66,18 @@ func (p *installation) printStatus() error {
 			s.Archive.Problem = "it cannot be read: " + err.Error()
 		} else if p.overview.Services[archiveService].Stopped {
 			s.Archive.Problem = "its service is stopped; run 'orchctl postgres archive on'"
+		} else if !s.Archive.Current {
+			s.Archive.Problem = cmp.Or(s.Archive.Problem, "it is not up to date yet")
 		}
 	}
 	err = p.readMembers(&s)
-	if s.Archive.On && s.Archive.Problem != "" {
-		err = errors.Join(err, errors.New("the archive has a problem: "+s.Archive.Problem))
-	}
 	return errors.Join(p.Print(s, s.table), err)
 }
 
 // readMembers lists the members even if it returns an error.
-func (p *installation) readMembers(s *status) error {
+func (p *installation) readMembers(s *status) (err error) {
 	rows := p.overview.Containers
 	var standbys map[string]memberStatus
-	err := errors.New("db has no primary; see 'orchctl ps db'")
 	if i := slices.IndexFunc(rows, isPrimary); i >= 0 {
 		p.primary = rows[i].Number
 		err = p.outputJSON(p.onPrimary("psql", "-d", "postgres", "-XAtc", standbysQuery), &standbys)
@@ -108,6 +104,9 @@ func (s status) table(w io.Writer) {
 			lag = units.BytesSize(float64(*m.LagBytes))
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", m.Name, cli.OrDash(m.Node), m.State, m.Role, lag)
+	}
+	if s.Primary == "" {
+		fmt.Fprintln(w, "\nThere is no primary; see 'orchctl logs db'.")
 	}
 	if s.LastDump.IsZero() {
 		fmt.Fprintln(w, "\nLast dump\tnone yet")
