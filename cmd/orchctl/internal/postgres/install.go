@@ -100,10 +100,11 @@ func (p *installation) createServices(image imageFlag, names ...string) error {
 	var specs []fsm.Spec
 	for _, name := range names {
 		if !p.exists(name) {
+			fmt.Fprintf(p.progress, "Creating the service %s.\n", name)
 			specs = append(specs, newSpec(name, p.image, certificate, passwords[name]...))
 		}
 	}
-	return p.apply(0, specs...)
+	return p.applyQuietly(0, specs...) // the plan would take db for a renamed etcd, whose image it has
 }
 
 // chooseImageAndCertificate takes both from the service that exists, if one does, because the two share them.
