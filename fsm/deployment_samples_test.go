@@ -31,6 +31,9 @@ func deploymentSamples() map[string]Command {
 		"120-begin-restore-level-19-rollback": BeginRestore{Request: "r1", Node: "n1", Volumes: restored,
 			Rollback: 8},
 
+		"180-put-project-level-19-share": PutProject{Name: "shop",
+			Settings: ProjectSettings{MaxShare: 50, LowPriority: true}},
+
 		"145-begin-checkpoint": BeginCheckpoint{Project: "shop", Request: "r1", Volumes: []string{"db"}, Timeout: 120e9,
 			By: "alice"},
 		"146-cancel-checkpoint": CancelCheckpoint{Project: "shop", ID: 7, Reason: "not copied in time"},
@@ -73,7 +76,8 @@ func deploymentSnapshot() *State {
 	}
 	revision := Revision{Number: 1, Build: 1, Spec: spec, SkipsBefore: true, DataRestored: true}
 	run := StandbyRun{ID: 9, From: "n1", To: "n3", Method: QuiescePause, Phase: StandbyCopying, ForCheckpoint: true}
-	return &State{Level: DeploymentLevel, Applied: 9, Projects: []Project{{Name: "shop"}},
+	return &State{Level: DeploymentLevel, Applied: 9,
+		Projects:  []Project{{Name: "shop", Settings: ProjectSettings{MaxShare: 50, LowPriority: true}}},
 		Services:  []Service{{Name: "db", Spec: spec, Revisions: []Revision{revision}}},
 		Backups:   []BackupRecord{{Key: "a", Standby: standby, Run: run}},
 		Histories: []ProjectHistory{history}}

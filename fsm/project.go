@@ -62,6 +62,10 @@ type ProjectSettings struct {
 	Ports []int    `json:"ports,omitempty"`
 	// CallAll lets its containers call the services of every project.
 	CallAll bool `json:"call_all,omitempty"`
+	// MaxShare is the percentage of each shared resource that it gets through scoped users, or 0 for the default.
+	MaxShare int `json:"max_share,omitempty" level:"19"`
+	// LowPriority makes its containers yield CPU, and be killed first when memory runs out.
+	LowPriority bool `json:"low_priority,omitempty" level:"19"`
 
 	Previews PreviewSettings `json:"previews,omitzero"`
 }
@@ -71,7 +75,8 @@ func (s ProjectSettings) IsZero() bool { return s.Equal(ProjectSettings{}) }
 
 // Equal reports whether both have the same settings.
 func (s ProjectSettings) Equal(other ProjectSettings) bool {
-	return slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll && s.Previews.Equal(other.Previews)
+	return slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll &&
+		s.MaxShare == other.MaxShare && s.LowPriority == other.LowPriority && s.Previews.Equal(other.Previews)
 }
 
 // AllowsHost reports whether a host, which may be a wildcard, is one of Hosts or below one.
@@ -122,6 +127,7 @@ func ValidateProject(name string, s ProjectSettings) error {
 	for _, port := range s.Ports[:min(len(s.Ports), maxProjectEntries)] {
 		check(port >= 1 && port <= 65535, "port", port, "1 to 65535")
 	}
+	check(s.MaxShare >= 0 && s.MaxShare <= 100, "max_share", s.MaxShare, "a percentage from 1 to 100")
 	s.Previews.check(check)
 	return errors.Join(errs...)
 }

@@ -103,6 +103,9 @@ type ProjectChange struct {
 	Ports   *[]int    `json:"ports,omitempty"`
 	CallAll *bool     `json:"call_all,omitempty"`
 
+	MaxShare    *int  `json:"max_share,omitempty"`
+	LowPriority *bool `json:"low_priority,omitempty"`
+
 	Previews PreviewChange `json:"previews,omitzero"`
 }
 
@@ -141,7 +144,7 @@ var projectRoutes = []route{
 
 // projectKeys are the settings that the audit log records. They leave out the password hashes.
 var projectKeys = []string{"hosts", "ports", "call_all", "previews.domain", "previews.data", "previews.shared_database",
-	"previews.allow", "previews.max", "previews.sleep_after"}
+	"previews.allow", "previews.max", "previews.sleep_after", "max_share", "low_priority"}
 
 func atProjectLevel(next routeHandler) routeHandler {
 	return func(s *Server, w http.ResponseWriter, r *http.Request) {
@@ -183,6 +186,8 @@ func (s *Server) setProject(w http.ResponseWriter, r *http.Request, change Proje
 		to := &c.Settings
 		to.Hosts, to.Ports = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports)
 		to.CallAll = *cmp.Or(change.CallAll, &to.CallAll)
+		to.MaxShare = *cmp.Or(change.MaxShare, &to.MaxShare)
+		to.LowPriority = *cmp.Or(change.LowPriority, &to.LowPriority)
 		change.Previews.applyTo(&to.Previews)
 	})
 	reply(w, struct{}{}, err)

@@ -117,8 +117,12 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 		}
 		if s := p.Settings; err == nil && !s.Equal(now.Settings) {
 			hosts, ports := append([]string{}, s.Hosts...), append([]int{}, s.Ports...) // null would keep the current ones
-			err = c.SetProject(ctx, p.Name, api.ProjectChange{Hosts: &hosts, Ports: &ports, CallAll: &s.CallAll,
-				Previews: selection.PreviewChange(s.Previews, func(string) bool { return true })})
+			change := api.ProjectChange{Hosts: &hosts, Ports: &ports, CallAll: &s.CallAll,
+				Previews: selection.PreviewChange(s.Previews, func(string) bool { return true })}
+			if r.cluster.AtLevel() >= fsm.DeploymentLevel || s.MaxShare != 0 || s.LowPriority { // older nodes lack them
+				change.MaxShare, change.LowPriority = &s.MaxShare, &s.LowPriority
+			}
+			err = c.SetProject(ctx, p.Name, change)
 		}
 		if err != nil {
 			return fmt.Errorf("project %s: %w", p.Name, err)

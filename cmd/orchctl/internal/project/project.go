@@ -71,6 +71,8 @@ func projectsTable(w io.Writer, list []api.ProjectInfo) {
 type projectFlags struct {
 	hosts, ports []string
 	callAll      bool
+	maxShare     string
+	lowPriority  bool
 	previews     previewFlags
 }
 
@@ -78,11 +80,22 @@ func (f *projectFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.hosts, "host", nil, "Host that scoped users may serve, such as staging.example.com or *.example.com; may be repeated")
 	cmd.Flags().StringSliceVar(&f.ports, "port", nil, "Port that scoped users may publish; may be repeated")
 	cmd.Flags().BoolVar(&f.callAll, "call-all", false, "Let the project call the services of every project, for monitoring")
+	cmd.Flags().StringVar(&f.maxShare, "max-share", "",
+		"Part of the cluster's addresses, ports and state that scoped users may take for the project (default 25%)")
+	cmd.Flags().BoolVar(&f.lowPriority, "low-priority", false,
+		"Make its containers yield CPU and be killed first when memory runs out, from their next start")
 	f.previews.register(cmd)
 }
 
 func (a Commands) readSettings(cmd *cobra.Command, f projectFlags) (s fsm.ProjectSettings, err error) {
-	s = fsm.ProjectSettings{Hosts: []string{}, Ports: []int{}, CallAll: f.callAll}
+	s = fsm.ProjectSettings{Hosts: []string{}, Ports: []int{}, CallAll: f.callAll, LowPriority: f.lowPriority}
+	if f.maxShare != "" {
+		number, hasSign := strings.CutSuffix(f.maxShare, "%")
+		s.MaxShare, err = strconv.Atoi(number)
+		if err != nil || !hasSign || s.MaxShare < 1 || s.MaxShare > 100 {
+			return s, fmt.Errorf("--max-share %q: expected a whole percentage from 1%% to 100%%", f.maxShare)
+		}
+	}
 	for _, host := range f.hosts {
 		s.Hosts = append(s.Hosts, fsm.NormalHost(strings.TrimSpace(host)))
 	}
@@ -151,6 +164,12 @@ that are running keep their hosts and ports.`,
 			}
 			if cmd.Flags().Changed("call-all") {
 				change.CallAll = &settings.CallAll
+			}
+			if cmd.Flags().Changed("max-share") {
+				change.MaxShare = &settings.MaxShare
+			}
+			if cmd.Flags().Changed("low-priority") {
+				change.LowPriority = &settings.LowPriority
 			}
 			if change == (api.ProjectChange{}) {
 				return fmt.Errorf("nothing to set for project %s: pass a flag such as --host, --port, --call-all or --preview-domain", args[0])
