@@ -46,6 +46,9 @@ func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, e
 	d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
 	d.by = truncate(Author(c))
 	result, err := c.apply(d)
+	if err == nil && s.AtLevel() >= DeploymentLevel && IsLimited(c) {
+		err = checkGrowth(s, &d.State, c)
+	}
 	if err != nil {
 		d.State = *s
 		d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
@@ -114,6 +117,9 @@ func (d *draft) removeServiceIfEmpty(name string) {
 	d.addEvent("service-removed", name, 0, "", "its last container has stopped")
 	d.Services = slices.Delete(slices.Clone(d.Services), i, i+1)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Service == name })
+	if d.AtLevel() >= DeploymentLevel {
+		d.assignAddresses()
+	}
 	d.syncImages()
 }
 

@@ -68,6 +68,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 		}
 		s.Revisions = slices.Delete(s.Revisions, i, i+1)
 	}
+	d.updateSize(s)
 }
 
 // revisionNeeded reports whether revision i must be kept: it is the newest good one, the last that

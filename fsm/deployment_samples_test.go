@@ -78,7 +78,8 @@ func deploymentSnapshot() *State {
 	run := StandbyRun{ID: 9, From: "n1", To: "n3", Method: QuiescePause, Phase: StandbyCopying, ForCheckpoint: true}
 	return &State{Level: DeploymentLevel, Applied: 9,
 		Projects:  []Project{{Name: "shop", Settings: ProjectSettings{MaxShare: 50, LowPriority: true}}},
-		Services:  []Service{{Name: "db", Spec: spec, Revisions: []Revision{revision}}},
+		Services:  []Service{{Name: "db", Spec: spec, Revisions: []Revision{revision}, Size: ServiceSize{900, 80_000}}},
 		Backups:   []BackupRecord{{Key: "a", Standby: standby, Run: run}},
+		Events:    []Event{{Index: 9, Kind: "volume-removed", Reason: "b", Share: "shop"}},
 		Histories: []ProjectHistory{history}}
 }

@@ -91,6 +91,7 @@ func (l SetLevel) apply(d *draft) (any, error) {
 		if s := &d.Services[i]; s.Added == 0 {
 			s.Added = s.createdAt()
 		}
+		d.updateSize(&d.Services[i])
 	}
 	d.assignAddresses()
 	d.syncImages()

@@ -212,6 +212,7 @@ func (d *draft) dropFromSharedWith(project string) {
 			s.Spec.SharedWith = filter(s.Spec.SharedWith, func(other string) bool { return other != project })
 			s.Revisions, s.Index = slices.Clone(s.Revisions), d.index
 			s.Revisions[len(s.Revisions)-1].Spec = s.Spec
+			d.updateSize(s)
 		}
 	}
 }

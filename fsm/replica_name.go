@@ -123,7 +123,7 @@ func (d *draft) assignReplicaAddresses() {
 	}
 	for i := range d.Services {
 		s := &d.Services[i]
-		for s.Spec.HasScope(ScopeReplica) && len(s.ReplicaAddresses) < max(s.Spec.Scale.Min, s.Decision.Desired) {
+		for s.lacksReplicaAddress() {
 			address := d.allocateAddress(replicaReservation(s.Name, len(s.ReplicaAddresses)+1))
 			if address == 0 {
 				return
@@ -131,6 +131,10 @@ func (d *draft) assignReplicaAddresses() {
 			s.ReplicaAddresses, d.Changed = append(slices.Clip(s.ReplicaAddresses), address), d.index
 		}
 	}
+}
+
+func (sv *Service) lacksReplicaAddress() bool {
+	return sv.Spec.HasScope(ScopeReplica) && len(sv.ReplicaAddresses) < max(sv.Spec.Scale.Min, sv.Decision.Desired)
 }
 
 // replicaReservation returns the ReservedAddress.Service of a replica.

@@ -85,7 +85,7 @@ type State struct {
 	Containers []Container `json:"containers,omitempty"` // by Service, Number
 	Nodes      []Node      `json:"nodes,omitempty"`      // by ID
 	Leases     []Lease     `json:"leases,omitempty"`     // by Service, Node
-	Events     []Event     `json:"events,omitempty"`     // oldest first, at most MaxEvents
+	Events     []Event     `json:"events,omitempty"`     // oldest first, at most maxSharedEvents
 
 	Trust Trust `json:"trust,omitzero"`
 
@@ -180,6 +180,8 @@ type Service struct {
 	ReplicaAddresses []int `json:"replica_addresses,omitempty" level:"14"`
 	// ResponseReports are kept only during a rollout, by Node. Revision.Responses has their sum.
 	ResponseReports []ResponseReport `json:"response_reports,omitempty" level:"15"`
+	// Size is what it counts for in Usage.
+	Size ServiceSize `json:"size,omitzero" level:"19"`
 }
 
 // Unfit is a node that could not run a build of a service.
@@ -408,12 +410,14 @@ type Event struct {
 	Code   CauseCode `json:"code,omitempty" level:"19"`
 	Job    string    `json:"job,omitempty" level:"19"`
 	Volume string    `json:"volume,omitempty" level:"19"`
+	// Share is the share of the event log that it counts for, unless that is Project.
+	Share string `json:"share,omitempty" level:"19"`
 }
 
 // Limits of the state.
 const (
-	// MaxEvents limits the event log. A thousand events cover more than a night of failures, in
-	// under 200 KiB.
+	// MaxEvents is where new events begin to replace old ones; see eventsPerShare. A thousand events cover
+	// more than a night of failures, in under 200 KiB.
 	MaxEvents = 1000
 	// MaxRevisions is how many revisions a service keeps: two working weeks of daily releases, and
 	// under a megabyte with the largest specs.

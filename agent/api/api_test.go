@@ -160,7 +160,9 @@ func (n *fakeNode) Suspect(r RowRef) {
 }
 
 // serve runs a server of n and returns a client of its socket.
-func serve(t *testing.T, n Node) *Client {
+func serve(t *testing.T, n Node) *Client { return serveAs(t, n, asAdmin) }
+
+func serveAs(t *testing.T, n Node, caller Option) *Client {
 	t.Helper()
 
 	path := filepath.Join(t.TempDir(), "s")
@@ -170,7 +172,7 @@ func serve(t *testing.T, n Node) *Client {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- NewServer(n, slog.New(slog.DiscardHandler), asAdmin).Run(ctx, l) }()
+	go func() { ended <- NewServer(n, slog.New(slog.DiscardHandler), caller).Run(ctx, l) }()
 	c := NewClient(path, nil)
 	t.Cleanup(func() {
 		c.Close()

@@ -2,12 +2,14 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"orch/agent/internal/plan"
 	"orch/fsm"
@@ -127,10 +129,12 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
 	list := make([]checkedSpec, len(specs))
 	for i, spec := range specs {
+		whole, _ := json.Marshal(spec)                                      // the call reports what cannot be encoded
 		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
 		spec.SecretArgs, spec.BasicAuth = nil, nil
 		spec.Rollout.MaxErrors = "" // an older node does not know the key
-		query := url.Values{}
+		sent, _ := json.Marshal(spec)
+		query := url.Values{"omitted": {strconv.Itoa(len(whole) - len(sent))}}
 		encodeSource(query, spec)
 		list[i] = checkedSpec{spec, query.Encode()}
 	}

@@ -1,12 +1,15 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
+	"strings"
 
 	"orch/agent/internal/plan"
 	"orch/agent/specfile"
@@ -55,7 +58,16 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 		return err
 	}
 	_, err := plan.Try(v, c)
-	return err
+	return cmp.Or(s.checkLimits(c), err)
+}
+
+// checkLimits finds the refusals that trying commands on the caller's view does not: that of a scoped user lacks the
+// other projects, and below fsm.DeploymentLevel only proposers refuse.
+func (s *Server) checkLimits(commands ...fsm.Command) error {
+	if v := s.wholeView(); s.scope != nil || v.AtLevel() < fsm.DeploymentLevel {
+		return v.CheckLimits(commands...)
+	}
+	return nil
 }
 
 // checkedSpec is one service in the body of POST /v1/check. Query has the parameters of a plan.
@@ -69,33 +81,45 @@ type checkedSpec struct {
 func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []checkedSpec) {
 	before := s.view()
 	v := before
+	var commands []fsm.Command
 	for _, item := range list {
-		var err error
-		if v, err = item.applyTo(v); err != nil {
-			writeError(w, fmt.Errorf("service %.40s: %w", item.Spec.Name, err))
+		spec, err := item.normalize(v)
+		if err == nil {
+			c := plan.SpecCommand(v, spec)
+			c.By = s.callerName(r)
+			commands = append(commands, c)
+			v, err = plan.TrySpec(v, spec)
+		}
+		if err != nil {
+			writeError(w, cmp.Or(s.checkLimits(commands...), fmt.Errorf("service %.40s: %w", item.Spec.Name, err)))
 			return
 		}
 		if r.Context().Err() != nil {
 			return
 		}
 	}
-	writeJSON(w, http.StatusOK, checkResult{before.BackupLosses(plan.StateWithout(v, r.URL.Query()["remove"]))})
+	result := checkResult{before.BackupLosses(plan.StateWithout(v, r.URL.Query()["remove"]))}
+	reply(w, result, s.checkLimits(commands...))
 }
 
-func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
+func (c checkedSpec) normalize(v *fsm.State) (fsm.Spec, error) {
 	query, err := url.ParseQuery(c.Query)
 	if err != nil {
-		return nil, fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)
+		return c.Spec, fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)
 	}
 	c.Spec.Source = decodeSource(query)
 	spec := specfile.Normalize(c.Spec)
 	if err := specfile.Validate(spec); err != nil {
-		return nil, err
+		return spec, err
 	}
 	if v.AtLevel() < fsm.VolumeLevel {
 		spec = withoutScopes(spec, v.AtLevel()) // as the client will send it
 	}
-	return plan.TrySpec(v, spec)
+	// What the client has left out counts against the limits.
+	if omitted, _ := strconv.Atoi(query.Get("omitted")); omitted > len(`"env":{"_":""},`) {
+		spec.Env = map[string]string{"_": strings.Repeat("x", min(omitted, fsm.MaxCommand)-len(`"env":{"_":""},`))}
+	}
+	return spec, nil
 }
 
 // checkResult is the response to POST /v1/check.

@@ -88,6 +88,7 @@ var errorCodes = []struct {
 	{"volume_ambiguous", fsm.ErrVolumeAmbiguous, http.StatusConflict, ""},
 	{"project_conflict", fsm.ErrProjectConflict, http.StatusConflict, ""},
 	{"no_such_project", fsm.ErrNoSuchProject, http.StatusNotFound, "run 'orchctl project ls' to list projects"},
+	{"limit_reached", fsm.ErrLimit, http.StatusConflict, ""},
 	{"locked", fsm.ErrLocked, http.StatusConflict, ""},
 	{"level", fsm.ErrLevel, http.StatusConflict, ""},
 	{"no_such_person", fsm.ErrNoSuchUser, http.StatusNotFound, "run 'orchctl trust' to list users"},
@@ -121,7 +122,7 @@ func writeError(w http.ResponseWriter, err error) {
 // sentence, so users are not shown the sentinel's own text.
 var categoryErrors = []error{
 	ErrBadRequest, ErrTooLarge, fsm.ErrOutOfRange, fsm.ErrExists, fsm.ErrRouteTaken,
-	fsm.ErrVolumeConflict, fsm.ErrVolumeAmbiguous, fsm.ErrProjectConflict,
+	fsm.ErrVolumeConflict, fsm.ErrVolumeAmbiguous, fsm.ErrProjectConflict, fsm.ErrLimit,
 }
 
 // userMessage returns the text of err without the prefixes of categoryErrors.

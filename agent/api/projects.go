@@ -29,6 +29,11 @@ type ProjectInfo struct {
 	OutsideNames []string `json:"outside_names,omitempty"`
 	// Scoped is set if the caller is a scoped user, who is shown only their own projects.
 	Scoped bool `json:"scoped,omitempty"`
+	// Usage includes PreviewsUsage. Share is the most that scoped users may take; a preview has that of all its
+	// parent's previews together. Only the list of projects has these.
+	Usage         fsm.Usage `json:"usage,omitzero"`
+	PreviewsUsage fsm.Usage `json:"previews_usage,omitzero"`
+	Share         fsm.Usage `json:"share,omitzero"`
 }
 
 // ProjectService is a service of a project.
@@ -163,8 +168,12 @@ func (s *Server) listProjects(w http.ResponseWriter, r *http.Request) {
 		a := s.scope.access()
 		list = slices.DeleteFunc(list, func(p ProjectInfo) bool { return a.CheckProject(p.Name) != nil })
 	}
+	whole := s.wholeView()
+	used := whole.Usages().Projects
 	for i := range list {
-		list[i].Scoped = s.scope != nil
+		p := &list[i]
+		p.Scoped = s.scope != nil
+		p.Usage, p.PreviewsUsage, p.Share = used[p.Name], used[fsm.PreviewsPrefix+p.Name], whole.Share(p.Name)
 	}
 	writeJSON(w, http.StatusOK, list)
 }

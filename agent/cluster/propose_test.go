@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"testing"
 
 	"orch/fsm"
@@ -40,5 +41,21 @@ func TestCodeIsProposedOnlyFromItsLevel(t *testing.T) {
 		if want := (fsm.Note{What: "died", Reason: "killed", Code: code}); err != nil || got != want {
 			t.Errorf("level %d: command = %+v, %v; want %+v", level, got, err, want)
 		}
+	}
+}
+
+// The member has no log, so a command that got as far as Raft would panic.
+func TestProposerRefusesWhatExceedsALimitBelowLevel19(t *testing.T) {
+	put := func(name string) fsm.Command {
+		return fsm.PutService{Spec: fsm.Spec{Name: name, Private: true, Scale: fsm.Scale{Min: 500,
+			Max: 500}}.WithDefaults()}
+	}
+	store := fsm.NewStore()
+	for i, c := range []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.ProjectLevel}, put("a"), put("b")} {
+		applyCommand(t, store, uint64(i+1), c)
+	}
+	_, err := newStoppedMember(t, Config{}, store).ProposeHere(t.Context(), put("c"))
+	if !errors.Is(err, fsm.ErrLimit) {
+		t.Errorf("error = %v, want ErrLimit", err)
 	}
 }

@@ -37,7 +37,11 @@ func TestUnplacedRowsSayWhy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newLifecycleCluster(t)
-			c.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: c.s.Applied})
+			level := fsm.NewestLevel
+			if tc.number > 1000 {
+				level = fsm.ProjectLevel // later ones refuse the spec
+			}
+			c.apply(fsm.SetLevel{Level: level, Seen: c.s.Applied})
 			spec := fsm.Spec{Name: "web", Image: "web:1"}
 			if tc.first != nil {
 				tc.first(&spec)

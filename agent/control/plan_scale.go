@@ -25,10 +25,14 @@ func (t *leaderTerm) scaleLoop(ctx context.Context) error {
 // only completed seconds, so any leader makes the same decision within the same second.
 func planScale(v *fsm.State, now int64) []Action {
 	var plan []Action
+	limit := v.ScaleLimiter()
 	for sv := range v.AwakeServices { // the others wake with the count that they had
 		d := decideReplicas(sv, now)
 		if volume, single := v.SingleWriter(sv.Spec); single && d.Desired > 1 {
 			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s allows only one writer", volume)
+		}
+		if allowed := limit(sv, d.Desired); allowed < d.Desired {
+			d.Desired, d.Reason = allowed, "limited by the project's share or the cluster's addresses; "+d.Reason
 		}
 		if d.Desired != sv.Decision.Desired {
 			plan = append(plan, Action{fsm.Decide{Service: sv.Name, Seen: sv.Index, Decision: d}, d.Reason})

@@ -31,9 +31,14 @@ func TrySpec(v *fsm.State, spec fsm.Spec) (*fsm.State, error) {
 	if err := v.CheckDependencies(spec); err != nil {
 		return nil, err
 	}
+	return Try(v, SpecCommand(v, spec))
+}
+
+// SpecCommand returns the command that TrySpec tries.
+func SpecCommand(v *fsm.State, spec fsm.Spec) fsm.PutService {
 	spec.Separated.Services = resolveSeparated(v, spec)
 	// The plan of each spec has checked what it may share.
-	return Try(v, fsm.PutService{Spec: resolveScopes(v, spec), DataFrom: spec.Source.DataFrom, Share: true})
+	return fsm.PutService{Spec: resolveScopes(v, spec), DataFrom: spec.Source.DataFrom, Share: true}
 }
 
 // StateWithout returns the state after removing services.

@@ -153,7 +153,7 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 func (sr *Reporter) notes(v *fsm.State, reports map[string]api.Report) []fsm.CodedNote {
 	withoutPreviews, self := v.WithoutPreviews(), []fsm.Cause{{Node: sr.Self}}
 	notes := slices.Concat(reboot.Notes(v, reports), storage.VolumeNotes(withoutPreviews), network.ReplicaNameNotes(v),
-		control.StatusNotes(v), plan.BackupNotes(withoutPreviews, func(string) bool { return true }))
+		control.StatusNotes(v), v.UsageNotes(), plan.BackupNotes(withoutPreviews, func(string) bool { return true }))
 	if r := v.ClusterRestore; r.Rehearsal {
 		notes = append(notes, fsm.CodedNote{Code: "rehearsal",
 			Message: "this cluster is a rehearsal of cluster " + r.Cluster + ": its services hold real credentials"})

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
@@ -34,12 +35,18 @@ func (a Commands) Project() *cobra.Command {
 func (a Commands) listProjectsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List projects", Args: cobra.NoArgs, Example: "  orchctl project ls",
-		RunE: cli.Show(a.Session, (*api.Client).Projects, projectsTable),
+		RunE: cli.Show(a.Session, (*api.Client).Projects, func(w io.Writer, list []api.ProjectInfo) {
+			projectsTable(w, list, a.Wide)
+		}),
 	}
 }
 
-func projectsTable(w io.Writer, list []api.ProjectInfo) {
-	fmt.Fprintln(w, "PROJECT\tMODE\tSERVICES\tVOLUMES\tALLOWED HOSTS\tALLOWED PORTS")
+func projectsTable(w io.Writer, list []api.ProjectInfo, wide bool) {
+	header := "PROJECT\tMODE\tSERVICES\tVOLUMES\tALLOWED HOSTS\tALLOWED PORTS"
+	if wide {
+		header += "\tADDRESSES\tCONTAINER PORTS\tSPECS\tSTATE"
+	}
+	fmt.Fprintln(w, header)
 	for _, p := range list {
 		mode := "open"
 		if p.Isolated {
@@ -54,17 +61,34 @@ func projectsTable(w io.Writer, list []api.ProjectInfo) {
 		if p.CallAll {
 			mode += ", calls all"
 		}
+		if p.LowPriority {
+			mode += ", low priority"
+		}
 		ports := make([]string, len(p.Ports))
 		for i, port := range p.Ports {
 			ports[i] = strconv.Itoa(port)
 		}
-		cli.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n", p.Name, mode, len(p.Services), len(p.Volumes),
+		cli.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s", p.Name, mode, len(p.Services), len(p.Volumes),
 			cli.OrDash(strings.Join(p.Hosts, ",")), cli.OrDash(strings.Join(ports, ",")))
+		if wide {
+			fmt.Fprint(w, usageCells(p.Usage, p.Share))
+		}
+		fmt.Fprintln(w)
 	}
 	if len(list) == 0 {
 		fmt.Fprintln(w, "(no projects: create one with 'orchctl project create NAME')")
 	}
 	printPreviewSettings(w, list)
+}
+
+// usageCells shows what a project uses of its share.
+func usageCells(used, share fsm.Usage) string {
+	if share == (fsm.Usage{}) { // an older node
+		return "\t-\t-\t-\t-"
+	}
+	size := func(bytes int) string { return units.BytesSize(float64(bytes)) }
+	return fmt.Sprintf("\t%d/%d\t%d/%d\t%s/%s\t%s/%s", used.Addresses, share.Addresses, used.Ports, share.Ports,
+		size(used.SpecBytes), size(share.SpecBytes), size(used.StateBytes), size(share.StateBytes))
 }
 
 // projectFlags are the settings that create and set take.

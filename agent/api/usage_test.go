@@ -1,0 +1,67 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+// stagingClient returns a client of the user who is scoped to staging.
+func stagingClient(t *testing.T, n *fakeNode) *Client {
+	return serveAs(t, n, WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
+}
+
+func scaledSpec(name string, count int) fsm.Spec {
+	spec := fsm.Spec{Name: "staging-" + name, Image: "staging-db", Project: "staging", Private: true,
+		Scale: fsm.Scale{Min: count, Max: count}}
+	spec.Separated.Services = map[string]string{name: spec.Name}
+	return spec.WithDefaults()
+}
+
+func TestPlanRefusesWhatExceedsAShare(t *testing.T) {
+	c := stagingClient(t, startTwoProjects(t))
+	if _, err := c.Plan(t.Context(), scaledSpec("a", 249), ApplyOptions{}); err != nil {
+		t.Errorf("plan within the share: %v", err)
+	}
+	if _, err := c.Plan(t.Context(), scaledSpec("a", 250), ApplyOptions{}); !errors.Is(err, fsm.ErrLimit) {
+		t.Errorf("plan of 251 ports: error = %v, want ErrLimit", err)
+	}
+	err := c.CheckTogether(t.Context(), []fsm.Spec{scaledSpec("a", 200), scaledSpec("b", 50)})
+	if !errors.Is(err, fsm.ErrLimit) {
+		t.Errorf("check of 251 ports: error = %v, want ErrLimit", err)
+	}
+	var large []fsm.Spec
+	for i := range 35 {
+		large = append(large, scaledSpec(fmt.Sprint("s", i), 1))
+		large[i].Env = map[string]string{"A": strings.Repeat("x", 60_000)}
+	}
+	if err := c.CheckTogether(t.Context(), large[:34]); err != nil {
+		t.Errorf("check of specs that fit: %v", err)
+	}
+	if err := c.CheckTogether(t.Context(), large); !errors.Is(err, fsm.ErrLimit) {
+		t.Errorf("check of over 2 MiB of specs: error = %v, want ErrLimit", err)
+	}
+}
+
+func TestScopedUserLearnsOfAFullClusterButNotWhoFillsIt(t *testing.T) {
+	n := startTwoProjects(t)
+	for _, name := range []string{"prod-a", "prod-b"} {
+		spec := fsm.Spec{Name: name, Image: name, Private: true, Scale: fsm.Scale{Min: 499, Max: 499}}
+		if _, err := n.ProposeHere(t.Context(), fsm.PutService{Spec: spec.WithDefaults()}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := stagingClient(t, n)
+	err := c.CheckTogether(t.Context(), []fsm.Spec{scaledSpec("a", 1)})
+	if !errors.Is(err, fsm.ErrLimit) || !strings.Contains(err.Error(), "the limit is 1000 (staging: 1):") {
+		t.Errorf("error = %v, want ErrLimit that names only staging", err)
+	}
+	list, err := c.Projects(t.Context())
+	if err != nil || len(list) != 1 || list[0].Usage.Ports != 1 || list[0].Share.Ports != 250 {
+		t.Errorf("projects = %+v, %v; want staging with 1 of 250 ports", list, err)
+	}
+}

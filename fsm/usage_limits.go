@@ -1,0 +1,212 @@
+package fsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/go-units"
+)
+
+// ErrLimit means that a change needs more of a shared resource than the cluster has, or than a project's share.
+var ErrLimit = errors.New("limit reached")
+
+const containerPorts = MaxPort - minPort + 1
+
+// clusterLimits leaves 96 MiB of MaxSnapshot to the lists that have a limit of their own, such as certificates.
+// Containers can exceed the ports because load must not get a deployment refused. Their limit only keeps a project
+// from growing without end by lowering the scale.min of what autoscaling then keeps.
+var clusterLimits = Usage{Addresses: MaxServiceAddress, Ports: containerPorts, Containers: 2 * containerPorts,
+	SpecBytes: 8 << 20, StateBytes: 160 << 20}
+
+// resource is one field of Usage.
+type resource struct {
+	name   string
+	of     func(Usage) int
+	format func(int) string
+	// allowsUpdates is set if what is above the limit already may grow by anything but a new service.
+	allowsUpdates bool
+}
+
+func formatBytes(n int) string { return units.BytesSize(float64(n)) }
+
+var resources = []resource{
+	{"service addresses", func(u Usage) int { return u.Addresses }, strconv.Itoa, false},
+	{"container ports", func(u Usage) int { return u.Ports }, strconv.Itoa, false},
+	{"containers with autoscaling", func(u Usage) int { return u.Containers }, strconv.Itoa, false},
+	{"of specs", func(u Usage) int { return u.SpecBytes }, formatBytes, true},
+	{"of room in the state", func(u Usage) int { return u.StateBytes }, formatBytes, false},
+}
+
+// IsLimited reports whether a command is refused if it exceeds a limit. The others repair, return or remove something,
+// or add to a list that has a limit of its own.
+func IsLimited(c Command) bool {
+	switch c.(type) {
+	case PutService, SetEnv, ManualScale, PutProject, RestoreProject, DefineNames, PutPreview, KeepImage,
+		ExpectVolume, ImportVolume:
+		return true
+	}
+	return false
+}
+
+// CheckLimits returns the ErrLimit with which one of the commands would be refused at DeploymentLevel, or nil. Below
+// that level Apply refuses none, so proposers have to. It ignores all other refusals.
+func (s *State) CheckLimits(commands ...Command) error {
+	for _, c := range commands {
+		next, _, err := Apply(s, s.Applied+1, s.Term, s.Stamp, c)
+		if err == nil && s.AtLevel() < DeploymentLevel && IsLimited(c) {
+			err = checkGrowth(s, next, c)
+		}
+		if errors.Is(err, ErrLimit) {
+			return err
+		}
+		s = next
+	}
+	return nil
+}
+
+// checkGrowth refuses a command that ends above a limit and has added to that resource. Shares apply if its author is
+// a scoped user.
+func checkGrowth(before, after *State, c Command) error {
+	base := *before
+	base.Histories = after.Histories // every update adds to them, and must remain possible
+	was, now := base.Usages(), after.Usages()
+	exceeded := func(was, now, limit Usage) (resource, bool) {
+		isUpdate := now.Addresses <= was.Addresses && now.Ports <= was.Ports
+		for _, r := range resources {
+			wasAbove, isAbove := r.of(was) > r.of(limit), r.of(now) > r.of(limit)
+			if isAbove && r.of(now) > r.of(was) && !(wasAbove && isUpdate && r.allowsUpdates) {
+				return r, true
+			}
+		}
+		return resource{}, false
+	}
+	author, _ := before.Trust.User(Author(c))
+	for _, account := range sortedKeys(now.Projects) {
+		if author.Projects == "" || now.Projects[account] == was.Projects[account] || after.IsPreview(account) {
+			continue
+		}
+		share := after.Share(account)
+		if r, ok := exceeded(was.Projects[account], now.Projects[account], share); ok {
+			return fmt.Errorf("%w: %s would use %s %s, and the limit for scoped users is %s: %s", ErrLimit,
+				UserScope(account), r.format(r.of(now.Projects[account])), r.name, r.format(r.of(share)),
+				shareAdvice(account))
+		}
+	}
+	if r, ok := exceeded(was.Cluster, now.Cluster, clusterLimits); ok {
+		return fmt.Errorf("%w: the cluster would use %s %s, and the limit is %s%s: %s", ErrLimit,
+			r.format(r.of(now.Cluster)), r.name, r.format(r.of(clusterLimits)),
+			before.largestUsers(was, r, author.Projects), clusterAdvice)
+	}
+	return nil
+}
+
+const clusterAdvice = "remove what is not needed; 'orchctl project ls -o wide' shows what each project uses"
+
+func shareAdvice(account string) string {
+	return fmt.Sprintf("remove what is not needed, or ask an admin to run 'orchctl project set %s --max-share PERCENT'",
+		strings.TrimPrefix(account, PreviewsPrefix))
+}
+
+// largestUsers names the three projects that use most of a resource, among those that a scope may see.
+func (s *State) largestUsers(u Usages, r resource, scope UserScope) string {
+	projects := filter(sortedKeys(u.Projects), func(name string) bool {
+		isListedTwice := s.IsPreview(name) || strings.HasPrefix(name, PreviewsPrefix)
+		return !isListedTwice && r.of(u.Projects[name]) > 0 && (scope == "" || scope.Has(name))
+	})
+	slices.SortStableFunc(projects, func(a, b string) int { return r.of(u.Projects[b]) - r.of(u.Projects[a]) })
+	var parts []string
+	for _, name := range projects[:min(len(projects), 3)] {
+		parts = append(parts, cmp.Or(name, "services without a project")+": "+r.format(r.of(u.Projects[name])))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(parts, ", ") + ")"
+}
+
+// hasScopedUser reports whether any scoped user's grant covers a key of Usages.Projects.
+func (s *State) hasScopedUser(account string) bool {
+	parent, isPreviews := strings.CutPrefix(account, PreviewsPrefix)
+	return slices.ContainsFunc(s.Trust.People, func(user User) bool {
+		return user.Projects.Covers(s, account) || isPreviews && user.Projects.HasPreviewsOf(parent)
+	})
+}
+
+// ScaleLimiter returns a function that lowers the count which autoscaling wants for a service to what there is room
+// for: in the cluster's addresses, and in the share of a project that has a scoped user. It never returns fewer than
+// the service has or is set to, and remembers what it has granted.
+func (s *State) ScaleLimiter() func(sv Service, desired int) int {
+	var u Usages
+	return func(sv Service, desired int) int {
+		has := sv.networkUsage(sv.Decision.Desired)
+		if desired <= has.Containers {
+			return desired
+		}
+		if u.Projects == nil {
+			u = s.networkUsages()
+		}
+		limitAddresses := func(used, limit Usage) {
+			if sv.Spec.HasScope(ScopeReplica) {
+				desired = min(desired, has.Addresses-1+max(0, limit.Addresses-used.Addresses))
+			}
+		}
+		limitAddresses(u.Cluster, clusterLimits)
+		if s.hasScopedUser(sv.Spec.Project) {
+			for _, account := range s.accounts(sv.Spec.Project) {
+				used, share := u.Projects[account], s.Share(account)
+				desired = min(desired, has.Containers+max(0, share.Ports-used.Containers))
+				limitAddresses(used, share)
+			}
+		}
+		gets := sv.networkUsage(desired)
+		added := Usage{Addresses: gets.Addresses - has.Addresses, Containers: gets.Containers - has.Containers}
+		u.add(s, sv.Spec.Project, added)
+		return desired
+	}
+}
+
+// nearlyUsed calls report for each resource of which 80% is used. Ports count with what autoscaling has added.
+func nearlyUsed(used, limit Usage, report func(r resource, amount string)) {
+	used.Ports, used.Containers = used.Containers, 0
+	for _, r := range resources {
+		if r.of(used) >= r.of(limit)*4/5 {
+			report(r, fmt.Sprintf("%s of %s %s", r.format(r.of(used)), r.format(r.of(limit)), r.name))
+		}
+	}
+}
+
+// UsageNotes reports the resources and shares that are nearly used up, and the services that lack an address.
+func (s *State) UsageNotes() (notes []CodedNote) {
+	u := s.Usages()
+	nearlyUsed(u.Cluster, clusterLimits, func(r resource, amount string) {
+		notes = append(notes, CodedNote{Code: "cluster-limit",
+			Message: fmt.Sprintf("the cluster uses %s%s: %s", amount, s.largestUsers(u, r, ""), clusterAdvice)})
+	})
+	subjects := map[string][]Cause{} // a scoped user sees a note because of a service
+	for i := range s.Services {
+		sv := &s.Services[i]
+		subject, account := []Cause{{Service: sv.Name}}, sv.Spec.Project
+		if accounts := s.accounts(account); len(accounts) > 1 {
+			account = accounts[1]
+		}
+		subjects[account] = subject
+		if (sv.Inside == 0 || sv.lacksReplicaAddress()) && !sv.Removing && s.AtLevel() >= BackupLevel {
+			const text = "the name of service %s or of a replica has no address, because all %d were taken: " +
+				"remove another service"
+			notes = append(notes, CodedNote{"no-address", fmt.Sprintf(text, sv.Name, MaxServiceAddress), subject})
+		}
+	}
+	for _, account := range sortedKeys(subjects) {
+		nearlyUsed(u.Projects[account], s.Share(account), func(_ resource, amount string) {
+			if s.hasScopedUser(account) {
+				text := fmt.Sprintf("the share of %s is at %s: %s", UserScope(account), amount, shareAdvice(account))
+				notes = append(notes, CodedNote{"project-share", text, subjects[account]})
+			}
+		})
+	}
+	return notes
+}
