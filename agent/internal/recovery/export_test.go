@@ -177,3 +177,21 @@ func TestLosses(t *testing.T) {
 	s.deploy(service("a", "web"))
 	wantText(t, "losses after a change", losses(), "the changes of the last 5m")
 }
+
+func TestRestoreKeepsTheShareAndPriorityOfAProject(t *testing.T) {
+	old, settings := newState(t, oldCluster, "n1"), fsm.ProjectSettings{MaxShare: 50, LowPriority: true}
+	old.do(fsm.PutProject{Name: "shop", Isolated: true, Settings: settings})
+	var e export
+	if err := json.Unmarshal([]byte(encode(t, exportOf(old.State))), &e); err != nil {
+		t.Fatal(err)
+	}
+	s := newState(t, "ffff0000", "x")
+	p := &restorePlan{source: source{export: e, exported: noon}, before: s.State}
+	if err := p.make(); err != nil {
+		t.Fatal(err)
+	}
+	s.do(p.commands()...)
+	if got, _ := s.Project("shop"); !got.Settings.Equal(settings) {
+		t.Errorf("settings = %+v, want %+v", got.Settings, settings)
+	}
+}
