@@ -2,6 +2,7 @@ package specfile
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -94,13 +95,14 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 		return nil, "the file is not valid UTF-8: save it as UTF-8"
 	}
 	referenced := map[string]bool{}
+	var expansion Expansion
 	parse := func(found bool) error {
-		var err error
-		values, err = dotenv.ParseWithLookup(bytes.NewReader(content), func(name string) (string, bool) {
+		values = map[string]string{}
+		lookup := expansion.LimitEnvFile(func(name string) (string, bool) {
 			referenced[name] = true
 			return "", found
-		})
-		return err
+		}, values)
+		return errors.Unwrap(dotenv.ParseWithFormat(bytes.NewReader(content), "", values, lookup, ""))
 	}
 	err := parse(true) // otherwise the parser prints a warning for each undefined variable
 	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
@@ -112,6 +114,9 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 	}
 	if err == nil {
 		err = parse(false)
+	}
+	if expansion.Fault != "" {
+		return nil, expansion.Fault
 	}
 	if err != nil {
 		return nil, unterminatedRE.ReplaceAllString(badNameRE.ReplaceAllString(err.Error(), "$1"),

@@ -228,6 +228,7 @@ func FuzzDockerfileCopies(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add("ARG A=/x\nFROM x AS b\nARG A\nWORKDIR $A\nCOPY ../* [.\nFROM b\nCOPY --from=b [\"/x\", \"${B:-y}/\"]")
+	f.Add("FROM x\nENV A=" + strings.Repeat("x", 4096) + "\nWORKDIR " + strings.Repeat("$A", 50_000) + "\nCOPY a .")
 	f.Fuzz(func(t *testing.T, dockerfile string) {
 		for _, c := range contextCopies(&types.BuildConfig{Context: dir, DockerfileInline: dockerfile}) {
 			if _, inContext := relativeTo(dir, c.source); !inContext || !filepath.IsAbs(c.target) {

@@ -103,9 +103,13 @@ func newBuildStage(args []string, stages map[string]*buildStage) *buildStage {
 }
 
 func (b *buildStage) expand(word string) string {
+	room := maxExpandedLength
 	expanded := os.Expand(strings.Trim(word, `"'`), func(name string) string {
 		name, fallback, _ := strings.Cut(name, ":-")
-		return cmp.Or(b.variables[name], fallback)
+		value := cmp.Or(b.variables[name], fallback)
+		value = value[:min(len(value), room)]
+		room -= len(value)
+		return value
 	})
 	return expanded[:min(len(expanded), maxExpandedLength)]
 }

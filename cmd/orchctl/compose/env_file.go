@@ -82,7 +82,7 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 		return "", false
 	}
 	before := values.Clone()
-	cr.errs = append(cr.errs, parseEnvFile(File{envFile.Path, content}, envFile.Format, values, lookup)...)
+	cr.errs = append(cr.errs, parseEnvFile(File{envFile.Path, content}, envFile.Format, values, lookup, v.expansion)...)
 	isProjectFile := slices.ContainsFunc(v.files, func(file string) bool { return samePath(file, envFile.Path) })
 	for name, value := range values {
 		if value != before[name] && (isProjectFile || containsAny(value, used)) {
@@ -93,7 +93,11 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 
 // parseEnvFile adds the variables of a file to values. Its faults never quote a value, which may be
 // a password.
-func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.LookupFn) specfile.Error {
+func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.LookupFn,
+	expansion *specfile.Expansion) specfile.Error {
+	if expansion.Fault != "" { // that was reported
+		return nil
+	}
 	content := normalizeText(f.Content)
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
@@ -105,7 +109,10 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 		parseRawEnvFile(lines, values, lookup)
 		return nil
 	}
-	err := dotenv.ParseWithFormat(bytes.NewReader(content), f.Name, values, lookup, "")
+	err := dotenv.ParseWithFormat(bytes.NewReader(content), f.Name, values, expansion.LimitEnvFile(lookup, values), "")
+	if expansion.Fault != "" {
+		return specfile.Error{{File: f.Name, Text: expansion.Fault}}
+	}
 	if err == nil {
 		return nil
 	}
@@ -134,7 +141,7 @@ func ParseEnvFile(f File) (map[string]string, error) {
 		}
 		return "", faults != nil // the parser would print the name of a missing one
 	}
-	invalid := parseEnvFile(f, "", values, lookup)
+	invalid := parseEnvFile(f, "", values, lookup, &specfile.Expansion{})
 	if _, unnamed := values[""]; unnamed {
 		refuse(max(0, strings.Index("\n"+content, "\n=")), ", got no name")
 	}

@@ -49,7 +49,7 @@ func TestParseEnvFileNamesTheLineButNoValue(t *testing.T) {
 }
 
 func FuzzParseEnvFile(f *testing.F) {
-	for _, seed := range append(invalidEnvLines, savedEnvFile, "\xff\xfeA\x00=\x00") {
+	for _, seed := range append(invalidEnvLines, savedEnvFile, exponentialEnvFile(), "\xff\xfeA\x00=\x00") {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, content []byte) {

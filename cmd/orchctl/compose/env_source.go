@@ -1,11 +1,13 @@
 package compose
 
 import (
+	"bytes"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
@@ -24,6 +26,8 @@ type variables struct {
 	// lookedUp has the values from those files that were interpolated, by variable. passed has those that
 	// a service gets without interpolation, by service.
 	lookedUp, passed map[string][]string
+	// quietExpansion limits expand, whose strings the parser interpolates again, and reports.
+	expansion, quietExpansion *specfile.Expansion
 }
 
 // fromEnvFile reports whether a string of the project was interpolated with a variable from .env
@@ -75,7 +79,8 @@ func (v variables) pass(service, value string) {
 // readVariables reads the variables for a project in dir.
 func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 	v = variables{all: types.Mapping{}, process: in.Env, files: in.EnvFiles, fromFiles: map[string]bool{}, missing: map[string]bool{},
-		lookedUp: map[string][]string{}, passed: map[string][]string{}}
+		lookedUp: map[string][]string{}, passed: map[string][]string{},
+		expansion: &specfile.Expansion{}, quietExpansion: &specfile.Expansion{}}
 	if len(v.files) == 0 {
 		v.files = splitList(in.Env["COMPOSE_ENV_FILES"], ",")
 	}
@@ -93,7 +98,7 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 			faults = append(faults, specfile.Fault{File: "--env-file", Text: err.Error()})
 			continue
 		}
-		faults = append(faults, parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve)...)
+		faults = append(faults, parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve, v.expansion)...)
 	}
 	maps.Copy(v.all, in.Env)
 	return v, faults
@@ -127,6 +132,7 @@ func (v variables) recordInterpolated(result string, used []string) {
 		return
 	}
 	v.fromFiles[result] = true
+	used = slices.Compact(slices.Sorted(slices.Values(used)))
 	var words types.ShellCommand
 	if words.DecodeMapstructure(result) != nil {
 		words = nil
@@ -145,14 +151,39 @@ func containsAny(s string, parts []string) bool {
 
 // expand interpolates a string without recording anything. An invalid one is returned as it is.
 func (v variables) expand(text string) string {
-	expanded, err := template.SubstituteWithOptions(text, func(name string) (string, bool) {
+	expanded, err := template.SubstituteWithOptions(text, v.quietExpansion.LimitValue(func(name string) (string, bool) {
 		if v.missing[name] {
 			return placeholderValue, true
 		}
 		return v.all.Resolve(name)
-	}, template.WithoutLogging)
-	if err != nil {
+	}), template.WithoutLogging)
+	if err != nil || v.quietExpansion.Fault != "" {
 		return text
 	}
 	return expanded
+}
+
+// withIncludedVariables returns the variables of an included project. The parser reads its env files without a
+// limit, so they must have passed here first.
+func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir string) types.Mapping {
+	v, values, files := cr.variables, types.Mapping{}, []string(nil)
+	for _, file := range listItems(cr.lines.child(entry, "env_file")) {
+		files = append(files, joinPath(dir, v.expand(file.Value)))
+	}
+	if len(files) == 0 {
+		files = []string{filepath.Join(includedDir, ".env")}
+	}
+	for _, file := range slices.DeleteFunc(files, func(file string) bool { return !isFile(file) }) {
+		content, err := readTextFile(file)
+		if err != nil {
+			cr.addLoadError(entry.Line, err.Error())
+		}
+		lookup := v.expansion.LimitEnvFile(v.all.Resolve, values)
+		// The parser stops at the same fault, and reports it.
+		_ = dotenv.ParseWithFormat(bytes.NewReader(content), file, values, lookup, "")
+		if v.expansion.Fault != "" && len(cr.errs) == 0 {
+			cr.errs = specfile.Error{{File: file, Text: v.expansion.Fault}}
+		}
+	}
+	return v.all.Clone().Merge(values)
 }

@@ -24,14 +24,15 @@ var (
 const placeholderValue = "1"
 
 // substitute interpolates one string for the parser. It records a fault instead of returning it,
-// so that the parser goes on to the others.
+// so that the parser goes on to the others, unless the variables have exceeded their limit.
 func (cr *converter) substitute(text string, lookup template.Mapping) (string, error) {
 	if !strings.Contains(text, "$") {
 		return text, nil
 	}
 	var used, missing []string
-	tracked := cr.variables.trackLookups(lookup, &used)
+	expansion := cr.variables.expansion
 	for {
+		tracked := cr.variables.trackLookups(expansion.LimitValue(lookup), &used)
 		result, err := template.Substitute(text, func(name string) (string, bool) {
 			if slices.Contains(missing, name) {
 				return placeholderValue, true
@@ -40,6 +41,10 @@ func (cr *converter) substitute(text string, lookup template.Mapping) (string, e
 		})
 		var required *template.MissingRequiredError
 		switch {
+		case expansion.Fault != "":
+			line, at := cr.markUses(text)
+			cr.addLoadError(line, at+": "+expansion.Fault)
+			return "", errors.New(expansion.Fault)
 		case err == nil:
 			cr.variables.recordInterpolated(result, used)
 			return result, nil

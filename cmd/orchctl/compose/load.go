@@ -37,7 +37,9 @@ func (cr *converter) load(ctx context.Context) bool {
 		cr.checkUnknownKeys()
 		// The parser stops at the first fault, so each faulty key is disabled for the next round.
 		for range maxParseRounds {
-			if cr.project, err = cr.parse(ctx, dir); err == nil || !cr.recordParseError(err) {
+			*cr.variables.expansion = specfile.Expansion{}
+			cr.project, err = cr.parse(ctx, dir)
+			if err == nil || cr.variables.expansion.Fault != "" || !cr.recordParseError(err) {
 				break
 			}
 		}
@@ -45,7 +47,7 @@ func (cr *converter) load(ctx context.Context) bool {
 			cr.resolveEnvironment()
 		}
 	})
-	if cr.project == nil {
+	if cr.project == nil || cr.variables.expansion.Fault != "" {
 		return false
 	}
 	for _, name := range cr.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check

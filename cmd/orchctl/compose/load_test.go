@@ -269,6 +269,8 @@ func FuzzReadFiles(f *testing.F) {
 	f.Add("services: {a: {imgae: x, ports: ['${P:?}:x'], env_file: [fuzz.env]}}", "services: {a: {ports: !override [1], build: .}}", "P=1\nQ='\n")
 	f.Add("include: [{path: [compose.yaml]}]\nservices: {a: &a {extends: {service: b}, x: 1}, b: {<<: *a}}", "---\n---\nname: $A", "\xff\xfeA\x00")
 	f.Add("services: {a: {build: {context: ., additional_contexts: {b: 'service:a'}, ulimits: {nofile: 1}}}}", "services: [1]", "A=${B:?}")
+	f.Add("services: {a: {image: x, environment: {A: $A20}, env_file: fuzz.env}}", "{}", exponentialEnvFile())
+	f.Add("name: "+strings.Repeat("$A", 20_000), "services: {a: {image: x}}", "A="+strings.Repeat("x", 100_000))
 	f.Fuzz(func(t *testing.T, first, second, env string) {
 		if err := os.WriteFile(envFile, []byte(env), 0o600); err != nil {
 			t.Fatal(err)

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -145,11 +146,15 @@ func (cr *converter) addToProject(s *source, dir string) {
 			}
 			for _, path := range paths {
 				included, isNew := cr.readReferencedFile(path, dir)
-				if included != nil && includedDir == "" {
-					includedDir = filepath.Dir(included.name)
+				if included == nil {
+					continue
 				}
+				includedDir = cmp.Or(includedDir, filepath.Dir(included.name))
+				outer, inner := cr.variables.all, cr.withIncludedVariables(entry, dir, includedDir)
 				if isNew {
+					cr.variables.all = inner
 					cr.addToProject(included, includedDir)
+					cr.variables.all = outer
 				}
 			}
 		}
