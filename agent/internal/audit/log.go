@@ -1,9 +1,9 @@
 // Package audit keeps a node's record of what users did, and searches the records of all nodes.
 //
 // Entries are lines of JSON in files called CLASS-TIME.jsonl. No entry began before its file's time,
-// or a day after it. Each class has its own share of the size limit. An action that is still running
-// has a file of its own, which the next start turns into an interrupted entry. A failed write never
-// fails the action.
+// or a day after it. Each class has its own share of the size limit, and each scoped user has their
+// own classes. An action that is still running has a file of its own, which the next start turns into an
+// interrupted entry. A failed write never fails the action.
 package audit
 
 import (
@@ -39,21 +39,6 @@ const (
 	maxFieldSize = 200     // bytes
 	timeLayout   = "20060102T150405.000000000Z"
 )
-
-// classShares has each class's part of the size limit, in eighths.
-var classShares = map[string]int64{"actions": 5, "failures": 1, "refusals": 1, "unauthenticated": 1}
-
-func classOf(e api.AuditEntry) string {
-	switch {
-	case e.Result != api.AuditFailed && e.Result != api.AuditRefused:
-		return "actions"
-	case e.User == "" || strings.HasPrefix(e.User, "node "):
-		return "unauthenticated"
-	case e.Result == api.AuditFailed:
-		return "failures"
-	}
-	return "refusals"
-}
 
 // Config is what a Log needs.
 type Config struct {
@@ -91,10 +76,12 @@ func Open(cfg Config) *Log {
 		cfg.Logger.Error("failed to read the audit log", "reason", err)
 	}
 	for _, name := range names { // sorted, and so by time
-		class, stamp, _ := strings.Cut(strings.TrimSuffix(name.Name(), ".jsonl"), "-")
-		start, timeErr := time.Parse(timeLayout, stamp)
-		if info, err := name.Info(); err == nil && timeErr == nil && classShares[class] > 0 {
+		class := name.Name()[:max(0, strings.LastIndex(name.Name(), "-"))]
+		start, timeErr := time.Parse(timeLayout+".jsonl", strings.TrimPrefix(name.Name(), class+"-"))
+		if info, err := name.Info(); err == nil && timeErr == nil && isClass(class) {
 			l.files[class] = append(l.files[class], file{filepath.Join(cfg.Dir, name.Name()), start, info.Size()})
+		} else if isClass(class) && l.files[class] == nil { // it may only have its marker
+			l.files[class] = []file{}
 		}
 	}
 	for _, name := range names {
@@ -116,9 +103,7 @@ func Open(cfg Config) *Log {
 func (l *Log) Run(ctx context.Context) error {
 	for tick := time.Tick(time.Hour); ; {
 		l.mu.Lock()
-		for class := range classShares {
-			l.prune(class)
-		}
+		l.pruneAll()
 		l.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -138,7 +123,7 @@ func (l *Log) Close() {
 // Record implements api.Auditor.
 func (l *Log) Record(e api.AuditEntry) {
 	e.Node, e.At = l.cfg.Node, e.At.UTC()
-	if path := l.write(sanitize(e)); path != "" && classOf(e) == "actions" {
+	if path := l.write(sanitize(e)); path != "" && isAction(e) {
 		// Outside the lock, so that a refusal never waits for the disk.
 		if f, err := os.Open(path); err == nil {
 			f.Sync()
@@ -150,7 +135,7 @@ func (l *Log) Record(e api.AuditEntry) {
 // write returns the file that a finished entry was appended to.
 func (l *Log) write(e api.AuditEntry) string {
 	line, _ := json.Marshal(e) // strings, numbers and a current time always encode
-	class, runningPath := classOf(e), filepath.Join(l.cfg.Dir, "running-"+filepath.Base(e.ID))
+	runningPath := filepath.Join(l.cfg.Dir, "running-"+filepath.Base(e.ID))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -162,18 +147,18 @@ func (l *Log) write(e api.AuditEntry) string {
 		return ""
 	}
 	delete(l.running, e.ID)
-	f := l.fileFor(class, e.At)
+	f := l.fileFor(l.classOf(e), e.At)
 	size, err := appendLine(f.path, line)
 	path := f.path
 	f.size = max(f.size, size)
-	l.prune(class)
+	l.pruneAll()
 	if err != nil {
-		if l.unwritten++; class == "actions" || l.unwritten == 1 { // a flood of refusals must not reach the journal
+		if l.unwritten++; isAction(e) || l.unwritten == 1 { // a flood of refusals must not reach the journal
 			l.cfg.Logger.Error("failed to write to the audit log", "reason", err, "entry", string(line))
 		}
 		path = ""
 	}
-	if err == nil || class != "actions" { // otherwise the next start can still record that it began
+	if err == nil || !isAction(e) { // otherwise the next start can still record that it began
 		os.Remove(runningPath)
 	}
 	return path
@@ -187,20 +172,31 @@ func (l *Log) fileFor(class string, at time.Time) *file {
 		i--
 	}
 	// With at least eight files in a share, pruning removes only a small part of it.
-	if i > 0 && (at.Equal(files[i-1].start) || at.Sub(files[i-1].start) < fileSpan && files[i-1].size < min(maxFileSize, l.cfg.MaxSize/64)) {
+	full := min(maxFileSize, l.cfg.MaxSize/64, l.shares()[class]/8)
+	if i > 0 && (at.Equal(files[i-1].start) || at.Sub(files[i-1].start) < fileSpan && files[i-1].size < full) {
 		return &files[i-1]
 	}
 	l.files[class] = slices.Insert(files, i, file{path: filepath.Join(l.cfg.Dir, class+"-"+at.Format(timeLayout)+".jsonl"), start: at})
 	return &l.files[class][i]
 }
 
+// pruneAll prunes every class, because a grant makes the shares of the others smaller. It forgets a scoped
+// user's class once even its marker is too old.
+func (l *Log) pruneAll() {
+	shares := l.shares()
+	for class := range l.files {
+		l.prune(class, shares[class])
+		if classShares[class] == 0 && len(l.files[class]) == 0 && time.Since(l.expiredUntil(class)) > l.cfg.Keep {
+			delete(l.files, class)
+			os.Remove(filepath.Join(l.cfg.Dir, class+"-expired"))
+		}
+	}
+}
+
 // prune removes the files of a class that are too old or beyond its share. The modification time of
 // the file CLASS-expired says up to when entries are missing.
-func (l *Log) prune(class string) {
-	excess := -l.cfg.MaxSize / 8 * classShares[class]
-	for _, f := range l.files[class] {
-		excess += f.size
-	}
+func (l *Log) prune(class string, share int64) {
+	excess := totalSize(l.files[class]) - share
 	for len(l.files[class]) > 0 && (excess > 0 || time.Since(l.files[class][0].start)-fileSpan > l.cfg.Keep) {
 		oldest := l.files[class][0]
 		l.files[class], excess = l.files[class][1:], excess-oldest.size

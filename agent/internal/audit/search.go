@@ -126,8 +126,9 @@ func (l *Log) localSources(q api.AuditQuery) (sources []source, err error) {
 	if l.unwritten > 0 {
 		notices = append(notices, notice(l.cfg.Node, api.LogWarning, "entries that could not be written since orchd started: %d; see its log", l.unwritten))
 	}
-	for _, class := range slices.Sorted(maps.Keys(classShares)) {
-		if until := l.expiredUntil(class); until.After(q.Since) {
+	for _, class := range slices.Sorted(maps.Keys(l.files)) {
+		showsNotices := l.showsNotices(q, class)
+		if until := l.expiredUntil(class); until.After(q.Since) && showsNotices {
 			notices = append(notices, notice(l.cfg.Node, api.LogExpired, "entries up to %s have expired (%s)", until.UTC().Format(time.RFC3339), class))
 		}
 		for _, f := range l.files[class] {
@@ -136,7 +137,9 @@ func (l *Log) localSources(q api.AuditQuery) (sources []source, err error) {
 			}
 			sources = append(sources, source{Start: f.start, Items: func(yield func(api.AuditEntry) bool) {
 				data, err := os.ReadFile(f.path)
-				if errors.Is(err, os.ErrNotExist) {
+				if err != nil && !showsNotices {
+					return
+				} else if errors.Is(err, os.ErrNotExist) {
 					yield(notice(l.cfg.Node, api.LogExpired, "the entries from %s on were removed (%s)", f.start.Format(time.RFC3339), class))
 				} else if err != nil {
 					yield(notice(l.cfg.Node, api.LogIncomplete, "%v", err))
