@@ -9,7 +9,6 @@ import (
 const (
 	// healthEventsPerService is about five restarts.
 	healthEventsPerService = 20
-	maxHealthEvents        = MaxEvents / 4
 	maxPreviewEvents       = MaxEvents / 4
 	// recentEventAge (ms) gives followers time to read a burst, such as the repairs after a node's failure.
 	recentEventAge = 60_000
@@ -55,6 +54,11 @@ func (d *draft) appendEvent(e Event) {
 			return
 		}
 	}
+	if d.AtLevel() >= DeploymentLevel {
+		d.appendToShare(e)
+		return
+	}
+	e.Share = ""
 	if len(d.Events) < MaxEvents {
 		d.Events = append(slices.Clip(d.Events), e)
 		return
@@ -114,7 +118,7 @@ func eventToDrop(events []Event, next Event) int {
 			return s.oldest
 		}
 	}
-	if total >= maxHealthEvents {
+	if total >= len(events)/4 {
 		return slices.IndexFunc(events, func(e Event) bool { return IsHealthEvent(e.Kind) })
 	}
 	return 0

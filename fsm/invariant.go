@@ -152,7 +152,7 @@ func checkTurns(s *State) error {
 
 // checkEvents checks that the event log is bounded and in order.
 func checkEvents(s *State) error {
-	if len(s.Events) > MaxEvents {
+	if len(s.Events) > maxSharedEvents || len(s.Events) > MaxEvents && s.AtLevel() < DeploymentLevel {
 		return fmt.Errorf("too many events: %d", len(s.Events))
 	}
 	for i := 1; i < len(s.Events); i++ {

@@ -81,7 +81,7 @@ func (c BeginRestore) apply(d *draft) (any, error) {
 	for _, v := range r.Volumes {
 		record, _ := d.Volume(v.Key)
 		r.OwnerLost = r.OwnerLost || record.Node != "" && !d.nodeUp(record.Node)
-		d.addEvent("volume-restoring", "", 0, r.Node, fmt.Sprintf("%s from %s", v.Key, v.From.Describe()))
+		d.addVolumeEvent("volume-restoring", v.Key, r.Node, fmt.Sprintf("%s from %s", v.Key, v.From.Describe()))
 	}
 	d.Restores, d.Changed = append(withoutOldRestores(d.Restores), r), d.index
 	return nil, nil
@@ -256,7 +256,7 @@ func (d *draft) switchToRestored(r VolumeRestore, v RestoredVolume) {
 	if v.From.Backup != "" && d.AtLevel() >= ProjectLevel {
 		d.recordOrigin(v)
 	}
-	d.addEvent("volume-restored", "", 0, r.Node, reason)
+	d.addVolumeEvent("volume-restored", v.Key, r.Node, reason)
 }
 
 func (c AbortRestore) apply(d *draft) (any, error) {
@@ -267,7 +267,7 @@ func (c AbortRestore) apply(d *draft) (any, error) {
 	r.Reason, r.Failures = truncate(c.Reason), r.Failures+1
 	d.setRestorePhase(r, RestoreFailed)
 	for _, key := range r.Keys() {
-		d.addEvent("volume-restore-failed", "", 0, r.Node, key+": "+c.Reason)
+		d.addVolumeEvent("volume-restore-failed", key, r.Node, key+": "+c.Reason)
 	}
 	d.resumeAll()
 	return nil, nil

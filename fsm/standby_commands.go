@@ -277,7 +277,7 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 		}
 		b.Run, b.CopyFailure, b.FailedID, b.FailedOn = StandbyRun{}, BackupFailure{}, 0, ""
 		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
-			d.addEvent("standby-copied", "", 0, run.To, old.Key)
+			d.addVolumeEvent("standby-copied", old.Key, run.To, old.Key)
 		}
 	}
 	return nil, nil
@@ -356,7 +356,7 @@ func (c ObserveStandby) apply(d *draft) (any, error) {
 	if b.Standby.Missing != c.Missing {
 		d.editBackup(c.Key).Standby.Missing = c.Missing
 		if c.Missing {
-			d.addEvent("standby-missing", "", 0, c.Node, c.Key+": the node does not have its standby copy")
+			d.addVolumeEvent("standby-missing", c.Key, c.Node, c.Key+": the node does not have its standby copy")
 		}
 	}
 	return nil, nil
@@ -368,6 +368,6 @@ func (c DropStandby) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: the standby copy of %q", ErrStale, truncate(c.Key))
 	}
 	d.editBackup(c.Key).Standby = StandbyCopy{}
-	d.addEvent("standby-removed", "", 0, b.Standby.Node, c.Key+" no longer has a backup")
+	d.addVolumeEvent("standby-removed", c.Key, b.Standby.Node, c.Key+" no longer has a backup")
 	return nil, nil
 }

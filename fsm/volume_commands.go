@@ -153,10 +153,10 @@ func (d *draft) confirmVolume(r VolumeRecord, present bool) {
 		ready.State, ready.Missing, ready.Index = VolumeReady, false, d.index
 	case present && r.Missing:
 		d.editVolume(r.Key).Missing = false
-		d.addEvent("volume-found", "", 0, r.Node, r.Key)
+		d.addVolumeEvent("volume-found", r.Key, r.Node, r.Key)
 	case !present && !r.Missing && r.State != VolumeNew:
 		d.editVolume(r.Key).Missing = true
-		d.addEvent("volume-missing", "", 0, r.Node, r.Key+": the node does not have its data")
+		d.addVolumeEvent("volume-missing", r.Key, r.Node, r.Key+": the node does not have its data")
 	}
 }
 
@@ -232,7 +232,7 @@ func (v RemoveVolume) apply(d *draft) (any, error) {
 	}
 	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return v.Node != "" || !keyCovers(v.Key, r.Key) })
 	d.forgetRemovedReplicas()
-	d.addEvent("volume-removed", "", 0, v.Node, v.Key)
+	d.addVolumeEvent("volume-removed", v.Key, v.Node, v.Key)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -298,7 +298,7 @@ func (v ExpectVolume) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	d.addVolume(v.Key, truncate(v.Project), VolumeExpected)
-	d.addEvent("volume-expected", "", 0, "", v.Key)
+	d.addVolumeEvent("volume-expected", v.Key, "", v.Key)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -368,7 +368,7 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 	r := d.editVolume(v.Key)
 	d.setOwner(r, v.Node, VolumeExpected)
 	r.Incoming, r.Replaces = v.Incoming, old.Epoch
-	d.addEvent("volume-imported", "", 0, v.Node, v.Key)
+	d.addVolumeEvent("volume-imported", v.Key, v.Node, v.Key)
 	return nil, nil
 }
 

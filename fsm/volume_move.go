@@ -191,11 +191,11 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 		return nil, v.abandon(d, r)
 	case d.Claimable(r):
 		d.setOwner(d.editVolume(r.Key), v.To, VolumeNew)
-		d.addEvent("volume-created", "", 0, v.To, r.Key)
+		d.addVolumeEvent("volume-created", r.Key, v.To, r.Key)
 		return nil, nil
 	case !r.Moving() && !r.Missing && d.SameLocation(r.Node, v.To):
 		d.reassign(r.Key, v.To)
-		d.addEvent("volume-moved", "", 0, v.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
+		d.addVolumeEvent("volume-moved", r.Key, v.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
 		return nil, nil
 	}
 	if err := d.Copyable(r); err != nil {
@@ -212,7 +212,7 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 			return nil, err
 		}
 		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: v.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: v.ForDrain}
-		d.addEvent("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
+		d.addVolumeEvent("volume-moving", member.Key, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
 	}
 	return nil, nil
 }
@@ -232,7 +232,7 @@ func (v MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	if r.Node != "" {
 		reason += "; its data on " + r.Node + " were abandoned"
 	}
-	d.addEvent("volume-abandoned", "", 0, v.To, reason)
+	d.addVolumeEvent("volume-abandoned", r.Key, v.To, reason)
 	// A container on the target may also have a deleted directory mounted.
 	for _, row := range d.VolumeRows(r.Key) {
 		if n, _ := d.Node(row.Node); !n.Status.gone() && row.Desired == Running {
@@ -390,14 +390,14 @@ func (m FinishMove) apply(d *draft) (any, error) {
 				r.FirstEpoch = cmp.Or(old.FirstEpoch, old.Epoch)
 			}
 			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == m.Node && !dir.Empty }) {
-				d.addEvent("volume-set-aside", "", 0, m.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
+				d.addVolumeEvent("volume-set-aside", old.Key, m.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
 			}
 		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
 			d.setOwner(r, m.Node, VolumeNew)
 		default:
 			return nil, fmt.Errorf("%w: volume %s has data that was not copied", ErrVolumeConflict, old.Key)
 		}
-		d.addEvent("volume-moved", "", 0, m.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
+		d.addVolumeEvent("volume-moved", old.Key, m.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
 	}
 	d.resumeAll()
 	return nil, nil
@@ -412,7 +412,7 @@ func (m AbortMove) apply(d *draft) (any, error) {
 		r := d.editVolume(old.Key)
 		r.Move = VolumeMove{}
 		r.Failure = MoveFailure{ID: m.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: truncate(m.Reason)}
-		d.addEvent("volume-move-failed", "", 0, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, m.Reason))
+		d.addVolumeEvent("volume-move-failed", old.Key, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, m.Reason))
 	}
 	d.resumeAll()
 	return nil, nil

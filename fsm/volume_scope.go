@@ -278,7 +278,7 @@ func (d *draft) locateVolume(r VolumeRecord) {
 		return
 	}
 	d.setOwner(d.editVolume(r.Key), nodes[0], state)
-	d.addEvent("volume-adopted", "", 0, nodes[0], r.Key+": its data are on this node")
+	d.addVolumeEvent("volume-adopted", r.Key, nodes[0], r.Key+": its data are on this node")
 }
 
 // editVolume returns a writable copy of an existing record.
