@@ -64,6 +64,9 @@ func (s Spec) HasSecrets() bool {
 		slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
 }
 
+// maxInsertedSecrets limits the memory that a node needs for one command.
+const maxInsertedSecrets = 1 << 20
+
 // ExpandSecrets returns a command with each ${secret:NAME} replaced by that entry of SecretArgs, which
 // must be unsealed. Values are not expanded again.
 func (s Spec) ExpandSecrets(command []string) []string {
@@ -100,9 +103,14 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 			"invalid secret: use a name of letters, digits, _ . and - that starts with a letter or _, and a value without NUL")
 	}
 	checkReferences := func(key string, command []string) {
+		inserted := 0
 		for i, arg := range command {
 			for _, m := range secretReferenceRE.FindAllStringSubmatch(arg, -1) {
-				_, defined := s.SecretArgs[m[1]]
+				value, defined := s.SecretArgs[m[1]]
+				if inserted += len(value); inserted > maxInsertedSecrets {
+					check(false, fmt.Sprintf("%s[%d]", key, i), m[0], "references that insert at most 1 MiB into a command")
+					return
+				}
 				check(defined, fmt.Sprintf("%s[%d]", key, i), m[0], "a reference to one of the secrets "+strings.Join(sortedKeys(s.SecretArgs), ", "))
 			}
 		}

@@ -23,6 +23,10 @@ func TestSecretArguments(t *testing.T) {
 	if err := s.Validate(); err == nil || !strings.Contains(err.Error(), "before[0]: expected a reference to one of the secrets one, two") {
 		t.Errorf("with an undefined secret: Validate = %v", err)
 	}
+	s.SecretArgs["three"], s.Before = strings.Repeat("x", 1024), []string{strings.Repeat("${secret:three}", 1025)}
+	if err := s.Validate(); err == nil || !strings.Contains(err.Error(), "1 MiB into a command, got ${secret:three}") {
+		t.Errorf("with a secret that is repeated too often: Validate = %v", err)
+	}
 	if s.SecretArgs = nil; s.Validate() != nil || !slices.Equal(s.ExpandSecrets(s.Before), s.Before) {
 		t.Errorf("without secrets: Validate = %v, before = %q, want ordinary text", s.Validate(), s.ExpandSecrets(s.Before))
 	}
