@@ -138,8 +138,11 @@ var certificateRoutes = []route{
 	{"DELETE /v1/acme", (*Server).removeACME, admin, denied, action("cert auto off")},
 }
 
-func (s *Server) listCertificates(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, http.StatusOK, Certificates(s.view(), time.Now()))
+func (s *Server) listCertificates(w http.ResponseWriter, r *http.Request) {
+	v := s.view()
+	list, filter := Certificates(v, time.Now()), filterOf(r, v)
+	list.Certificates = slices.DeleteFunc(list.Certificates, filter.hidesCertificate)
+	writeJSON(w, http.StatusOK, list)
 }
 
 func (s *Server) removeACME(w http.ResponseWriter, r *http.Request) {

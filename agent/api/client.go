@@ -45,8 +45,24 @@ func (c *Client) Addr() string { return c.name }
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// maxResponseSize limits responses that are not streamed, in bytes. 500 rows take 200 KiB.
-const maxResponseSize = 16 << 20
+// Limits of responses that are not streamed, in bytes. No list is larger than the state that it is made of.
+const (
+	maxResponseSize = fsm.MaxSnapshot
+	maxErrorSize    = 16 << 20
+)
+
+// readResponse returns a whole body, or an error.
+func (c *Client) readResponse(r io.Reader) ([]byte, error) {
+	body, err := io.ReadAll(io.LimitReader(r, maxResponseSize+1))
+	if err != nil {
+		return nil, fmt.Errorf("read response from %s: %w", c.name, err)
+	}
+	if len(body) > maxResponseSize {
+		return nil, &Error{"too_large",
+			fmt.Sprintf("the response from %s exceeds the limit of %d MiB", c.name, maxResponseSize>>20)}
+	}
+	return body, nil
+}
 
 func (c *Client) open(ctx context.Context, method, path string, body []byte) (io.ReadCloser, error) {
 	return c.send(ctx, method, path, bytes.NewReader(body))
@@ -79,6 +95,7 @@ func (c *Client) request(ctx context.Context, method, path string, header http.H
 	}
 	req.Header = header
 	setDeploymentHeader(ctx, header)
+	setProjectsHeader(ctx, header)
 	resp, err := c.http.Do(req)
 	if withURL := (*url.Error)(nil); errors.As(err, &withURL) {
 		err = withURL.Err // the URL means nothing to a user
@@ -95,7 +112,7 @@ func (c *Client) request(ctx context.Context, method, path string, header http.H
 // readErrorBody returns as much of a body as can be read, and closes it.
 func readErrorBody(resp *http.Response) []byte {
 	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorSize))
 	return body
 }
 
@@ -116,12 +133,9 @@ func (c *Client) callRaw(ctx context.Context, method, path string, body []byte, 
 		return err
 	}
 	defer r.Close()
-	b, err := io.ReadAll(io.LimitReader(r, maxResponseSize))
-	if err != nil {
-		return fmt.Errorf("read response from %s: %w", c.name, err)
-	}
-	if out == nil {
-		return nil
+	b, err := c.readResponse(r)
+	if err != nil || out == nil {
+		return err
 	}
 	if err := json.Unmarshal(b, out); err != nil {
 		return fmt.Errorf("decode response from %s: %w", c.name, err)

@@ -62,8 +62,8 @@ func (c *Client) Deployments(ctx context.Context, project string) (list []Deploy
 const (
 	// deploymentHeader has the fsm.DeploymentRequest of a change, as escaped JSON. Older nodes ignore it.
 	deploymentHeader = "Orch-Deployment"
-	// maxDeploymentHeader is enough for the names of some hundred services.
-	maxDeploymentHeader = 16 << 10
+	// maxDeploymentHeader is enough for the names of all services that a project can have, if they fit in a command.
+	maxDeploymentHeader = fsm.MaxCommand
 )
 
 type deploymentKey struct{}

@@ -283,7 +283,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	conn, resp, err := websocket.Dial(ctx, "ws"+strings.TrimPrefix(c.base, "http")+path, &websocket.DialOptions{HTTPClient: c.http})
 	if err != nil {
 		if resp != nil && resp.Body != nil {
-			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorSize))
 			return 0, decodeError(resp.StatusCode, b)
 		}
 		return 0, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)

@@ -38,6 +38,7 @@ var statusRoutes = []route{
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	status := displayStatus(s.backend.Status.Status(r.Context()))
+	status = filterOf(r, s.view()).status(status)
 	expiring := s.bundleNotes(r)
 	status.CodedNotes = append(fsm.NewNotes("bundle-expires", nil, expiring...), status.CodedNotes...)
 	status.Notes = append(expiring, status.Notes...)
@@ -79,8 +80,9 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	for {
 		next := last
 		v := s.view()
+		filter := filterOf(r, v)
 		for _, e := range v.Events {
-			if e.Index <= last {
+			if e.Index <= last || filter.hidesEvent(e) {
 				continue
 			}
 			next = e.Index

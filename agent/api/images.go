@@ -168,7 +168,13 @@ const imageSizesTimeout = 2 * time.Second
 
 // listImages lists the images in the state. With sizes=1 it also queries the container engine.
 func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
-	list := Images(s.view())
+	list, filter := Images(s.view()), filterOf(r, s.view())
+	for i := range list {
+		list[i].Services = slices.DeleteFunc(list[i].Services, func(revision string) bool {
+			service, _, _ := strings.Cut(revision, " ")
+			return filter.hidden[service]
+		})
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), imageSizesTimeout)
 	defer cancel()
 	for i := range list {

@@ -76,9 +76,9 @@ func (s *Server) listJobs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, only))
 		return
 	}
-	list := []JobInfo{}
+	list, filter := []JobInfo{}, filterOf(r, v)
 	for _, sv := range v.Services {
-		if only == "" || only == sv.Name {
+		if only == "" && !filter.hidden[sv.Name] || only == sv.Name {
 			for _, name := range slices.Sorted(maps.Keys(sv.Spec.Jobs)) {
 				list = append(list, jobInfo(sv, name))
 			}

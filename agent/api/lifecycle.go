@@ -26,7 +26,7 @@ func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("all") == "1" {
 		rows = withUnscheduled(v, rows, s.unplacedRows(v))
 	}
-	writeJSON(w, http.StatusOK, rows)
+	writeJSON(w, http.StatusOK, filterOf(r, v).rows(rows))
 }
 
 // PSAll is like PS, but includes the containers that have finished, or wait for a dependency or a node.

@@ -5,8 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 
 	"orch/fsm"
@@ -47,16 +45,20 @@ type ServiceSettings struct {
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	status := displayStatus(s.backend.Status.Status(r.Context()))
 	v, caller, report := s.view(), s.identify(r), s.backend.Status.Report()
-	rows := RowsAt(v, max(v.Stamp, report.Now))
+	rows, filter := RowsAt(v, max(v.Stamp, report.Now)), filterOf(r, v)
 	s.markUnleased(v, rows)
 	o := Overview{Node: report.Node, User: caller.Name, Role: caller.Role, Projects: caller.Projects, Addrs: []string{},
-		Status: status, Containers: withUnscheduled(v, rows, s.unplacedRows(v)), Services: map[string]ServiceSettings{}}
+		Status: filter.status(status), Containers: filter.rows(withUnscheduled(v, rows, s.unplacedRows(v))),
+		Services: map[string]ServiceSettings{}}
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft {
 			o.Addrs = append(o.Addrs, n.APIAddr)
 		}
 	}
 	for _, sv := range v.Services {
+		if filter.hidden[sv.Name] {
+			continue
+		}
 		o.Services[sv.Name] = ServiceSettings{Revision: sv.Newest().Number, Image: sv.Spec.Image, Project: sv.Spec.Project,
 			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped && !sv.Asleep, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
 			StopsFirst: v.StopsFirst(sv.Spec), Preview: v.IsPreview(sv.Spec.Project)}
@@ -96,12 +98,5 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 		return nil, err
 	}
 	defer r.Close()
-	body, err := io.ReadAll(io.LimitReader(r, maxResponseSize+1))
-	if err != nil {
-		return nil, fmt.Errorf("read response from %s: %w", c.name, err)
-	}
-	if len(body) > maxResponseSize {
-		return nil, &Error{"too_large", fmt.Sprintf("the response from %s exceeds the limit of %d bytes", c.name, maxResponseSize)}
-	}
-	return body, nil
+	return c.readResponse(r)
 }

@@ -81,10 +81,10 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 		out = withOwnTotals(out, reports)
 	}
 	out.At, out.WindowMS, out.Missing = time.Unix(end, 0).UTC(), window.Milliseconds(), missing
-	if service != "" {
-		out.Services = slices.DeleteFunc(out.Services, func(s ServiceStats) bool { return s.Name != service })
-		out.Containers = slices.DeleteFunc(out.Containers, func(c ContainerStats) bool { return c.Service != service })
-	}
+	filter := filterOf(r, v)
+	hides := func(name string) bool { return service != "" && name != service || filter.hidden[name] }
+	out.Services = slices.DeleteFunc(out.Services, func(s ServiceStats) bool { return hides(s.Name) })
+	out.Containers = slices.DeleteFunc(out.Containers, func(c ContainerStats) bool { return hides(c.Service) })
 	return out, nil
 }
 

@@ -108,14 +108,14 @@ func (c *Client) exchange(ctx context.Context, method, path string, body io.Read
 		return err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
-	if err == nil && out != nil {
-		err = json.Unmarshal(text, out)
-		cleanReasons(out)
+	text, err := c.readResponse(resp.Body)
+	if err != nil || out == nil {
+		return err
 	}
-	if err != nil {
+	if err := json.Unmarshal(text, out); err != nil {
 		return fmt.Errorf("read response from %s: %w", c.name, err)
 	}
+	cleanReasons(out)
 	return nil
 }
 

@@ -82,6 +82,15 @@ func projectsOf(specs []fsm.Spec) (projects []string) {
 	return projects
 }
 
+// readOnlyProjectsOf makes the node leave the services of the other projects out of its lists.
+func (a *applier) readOnlyProjectsOf(specs []fsm.Spec, more ...string) {
+	projects := append(projectsOf(specs), more...)
+	if slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+		projects = append(projects, "")
+	}
+	a.cmd.SetContext(api.WithProjects(a.cmd.Context(), projects))
+}
+
 // offerIsolation asks whether to isolate each new project, if the cluster already has another.
 func (a *applier) offerIsolation(file specFile) error {
 	ctx, cancel := a.requestContext()

@@ -90,6 +90,7 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 		return err
 	}
 	t.info = info
+	t.readOnlyProjectsOf(specs, info.Project)
 	t.ctx, t.stop = context.WithCancelCause(t.cmd.Context())
 	t.renewals.Go(t.keepRenewed)
 	return nil

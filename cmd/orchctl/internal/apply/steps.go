@@ -71,6 +71,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
+	a.readOnlyProjectsOf(specs)
 	var draft draftPlans
 	if a.imagesFrom != "" {
 		draft, err = a.promote(file, specs)

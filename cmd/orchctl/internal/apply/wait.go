@@ -46,7 +46,8 @@ func (a *applier) waitForPublishedPorts(specs []fsm.Spec, deadline time.Time) er
 	if !slices.ContainsFunc(specs, fsm.Spec.PublishesContainerPort) {
 		return nil
 	}
-	return await.PollUntil(a.cmd.Context(), a.Session, a.client, deadline, a.waitLimit, (*api.Client).PS, func(rows []api.Row) (string, error) {
+	ctx := api.WithProjects(a.cmd.Context(), nil) // the container may be another project's
+	return await.PollUntil(ctx, a.Session, a.client, deadline, a.waitLimit, (*api.Client).PS, func(rows []api.Row) (string, error) {
 		for _, spec := range specs {
 			for _, row := range rows {
 				if row.Port == spec.PublicPort || slices.ContainsFunc(spec.Ports, func(p fsm.PublishedPort) bool { return p.Public == row.Port }) {

@@ -42,7 +42,7 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofF
 	if name, _ := session.ExplicitProject(); name != "" {
 		return name, nil
 	}
-	o, err := c.Overview(ctx)
+	o, err := c.Overview(api.WithProjects(ctx, []string{}))
 	if err != nil {
 		return "", err
 	}
@@ -75,7 +75,7 @@ func PreviewCommandLine(verb string, p api.ProjectInfo) string {
 
 // RequireParent returns an error unless the user can see a project or may have previews of it.
 func RequireParent(ctx context.Context, c *api.Client, parent string) error {
-	o, err := c.Overview(ctx)
+	o, err := c.Overview(api.WithProjects(ctx, []string{}))
 	if err != nil || o.Projects.Has(fsm.PreviewsPrefix+parent) {
 		return err
 	}

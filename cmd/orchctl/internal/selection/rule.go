@@ -69,12 +69,37 @@ func Bind[I ~struct{ Invocation }](cmd *cobra.Command, session *cli.Session, rul
 		if err != nil {
 			return err
 		}
+		cmd.SetContext(api.WithProjects(cmd.Context(), a.projectsToRead(cmd, rule, args)))
 		return handler(I{a}, args)
 	}
 	if rule.Args > 0 && rule.Kind != Jobs {
 		rule.addCompletion(cmd, session)
 	}
 	return cmd
+}
+
+// projectsToRead returns the only projects whose services the command needs, or nil if it needs all. A volume may
+// be mounted by those of any project.
+func (a Invocation) projectsToRead(cmd *cobra.Command, rule Rule, args []string) (projects []string) {
+	switch {
+	case rule.Kind == Volumes || a.AbsentService != nil:
+		return nil
+	case a.Project.Strict || rule.Whole && !rule.getsNames(cmd, args):
+		return []string{a.Project.Name}
+	}
+	names := args[:min(len(args), rule.Args)]
+	if flag := cmd.Flags().Lookup(rule.Flag); flag != nil && flag.Changed {
+		names = slices.Concat(names, strings.Split(strings.Trim(flag.Value.String(), "[]"), ","))
+	}
+	for _, arg := range names {
+		name, _, _ := strings.Cut(arg, "/")
+		owner, found := a.Project.find(func(p api.ProjectInfo) bool { return hasService(p, name) })
+		if !found {
+			return nil
+		}
+		projects = append(projects, owner.Name)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(projects)))
 }
 
 // addCompletion offers the names of the project's file. For a volume, it offers nodes for the flag

@@ -1,0 +1,83 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// projectsHeader has the projects whose services a list should have, each followed by a comma. Older nodes ignore it.
+const projectsHeader = "Orch-Projects"
+
+type projectsKey struct{}
+
+// WithProjects returns a context with which lists may leave out the services of other projects, with their
+// containers, events and certificates. The empty name stands for no project. With nil, they leave out nothing.
+func WithProjects(ctx context.Context, projects []string) context.Context {
+	return context.WithValue(ctx, projectsKey{}, projects)
+}
+
+func setProjectsHeader(ctx context.Context, header http.Header) {
+	if projects, _ := ctx.Value(projectsKey{}).([]string); projects != nil {
+		header.Set(projectsHeader, strings.Join(append(slices.Clip(projects), ""), ","))
+	}
+}
+
+// projectFilter shortens responses that are complete. A scoped view would also change what they say about the
+// cluster, and about the room for containers.
+type projectFilter struct {
+	projects []string // nil means all
+	hidden   map[string]bool
+	hosts    []string // of the services that are not hidden
+}
+
+// filterOf keeps a service with any revision in the projects, because a rollback can move it while a command waits.
+func filterOf(r *http.Request, v *fsm.State) (f projectFilter) {
+	if r.Header.Values(projectsHeader) == nil {
+		return f
+	}
+	names := strings.Split(r.Header.Get(projectsHeader), ",")
+	f = projectFilter{projects: names[:len(names)-1], hidden: map[string]bool{}}
+	for _, sv := range v.Services {
+		f.hidden[sv.Name] = !slices.ContainsFunc(sv.Revisions, func(revision fsm.Revision) bool {
+			return slices.Contains(f.projects, revision.Spec.Project)
+		})
+		if !f.hidden[sv.Name] {
+			f.hosts = append(f.hosts, sv.Spec.Hosts...)
+		}
+	}
+	return f
+}
+
+func (f projectFilter) status(s Status) Status {
+	if f.projects == nil {
+		return s
+	}
+	s.Services = slices.DeleteFunc(slices.Clone(s.Services), func(sv ServiceStatus) bool { return f.hidden[sv.Name] })
+	s.Pending = slices.DeleteFunc(slices.Clone(s.Pending), func(p Pending) bool { return f.hidden[p.Service] })
+	s.Impaired = slices.DeleteFunc(slices.Clone(s.Impaired), func(i Impairment) bool {
+		return f.hidden[i.subject().Service]
+	})
+	s.CodedNotes = slices.DeleteFunc(slices.Clone(s.CodedNotes), func(n fsm.CodedNote) bool {
+		return len(n.Subjects) == 1 && f.hidden[n.Subjects[0].Service]
+	})
+	s.Notes = fsm.NoteMessages(s.CodedNotes)
+	return s
+}
+
+func (f projectFilter) rows(rows []Row) []Row {
+	return slices.DeleteFunc(rows, func(row Row) bool { return f.hidden[row.Service] })
+}
+
+// hidesEvent keeps the events that a service had in an earlier project.
+func (f projectFilter) hidesEvent(e fsm.Event) bool {
+	hidden, exists := f.hidden[e.Service]
+	return f.projects != nil && e.Project != "" && !slices.Contains(f.projects, e.Project) && (hidden || !exists)
+}
+
+func (f projectFilter) hidesCertificate(c CertificateInfo) bool {
+	return f.projects != nil && !slices.ContainsFunc(f.hosts, fsm.Certificate{Names: c.Names}.Covers)
+}

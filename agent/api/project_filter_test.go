@@ -1,0 +1,35 @@
+package api
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestProjectFilter(t *testing.T) {
+	v, all := &fsm.State{}, Status{}
+	for _, x := range [][]string{{"blog", "blog"}, {"loose", ""}, {"moved", "shop", "blog"}, {"web", "shop"}} {
+		sv := fsm.Service{Name: x[0]}
+		for _, project := range x[1:] {
+			sv.Revisions = append(sv.Revisions, fsm.Revision{Spec: fsm.Spec{Project: project}})
+		}
+		v.Services, all.Services = append(v.Services, sv), append(all.Services, ServiceStatus{Name: sv.Name})
+		all.Impaired = append(all.Impaired, Impairment{What: "service", Subject: sv.Name})
+	}
+	all.Impaired = append(all.Impaired, Impairment{What: "engine", Subject: "blog"})
+	for want, projects := range map[string][]string{
+		"blog loose moved web": nil, "": {}, "moved web": {"shop"}, "loose": {""}, "blog loose moved": {"", "blog"},
+	} {
+		r := &http.Request{Header: http.Header{}}
+		setProjectsHeader(WithProjects(t.Context(), projects), r.Header)
+		s, names := filterOf(r, v).status(all), []string(nil)
+		for _, sv := range s.Services {
+			names = append(names, sv.Name)
+		}
+		if strings.Join(names, " ") != want || len(s.Impaired) != len(names)+1 {
+			t.Errorf("projects %q: services = %q, impaired = %v; want %q, and the engine too", projects, names, s.Impaired, want)
+		}
+	}
+}
