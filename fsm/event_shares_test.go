@@ -56,7 +56,8 @@ func TestNobodyPushesOutTheEventsOfOthers(t *testing.T) {
 			}
 		}
 		if last := d.Events[len(d.Events)-1]; len(d.Events) > MaxEvents+eventsPerShare || last.Index != d.index {
-			t.Errorf("%s: %d events end with %+v, want at most one share more, and the newest", name, len(d.Events), last)
+			t.Errorf("%s: %d events end with %+v, want at most one share more, and the newest",
+				name, len(d.Events), last)
 		}
 	}
 }
@@ -69,8 +70,10 @@ func TestSharesOfEventsHaveATotalLimit(t *testing.T) {
 	for i := range maxSharedEvents + 200 {
 		d.addProjectEvent("project-changed", fmt.Sprint("p", i%20))
 	}
-	if err := checkEvents(&d.State); err != nil || len(d.Events) != maxSharedEvents || !slices.Equal(d.Events[:2], first) {
-		t.Errorf("%d events begin with %+v, %v; want %d and %+v", len(d.Events), d.Events[:2], err, maxSharedEvents, first)
+	err := checkEvents(&d.State)
+	if err != nil || len(d.Events) != maxSharedEvents || !slices.Equal(d.Events[:2], first) {
+		t.Errorf("%d events begin with %+v, %v; want %d and %+v",
+			len(d.Events), d.Events[:2], err, maxSharedEvents, first)
 	}
 }
 

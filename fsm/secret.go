@@ -108,7 +108,8 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 			for _, m := range secretReferenceRE.FindAllStringSubmatch(arg, -1) {
 				value, defined := s.SecretArgs[m[1]]
 				if inserted += len(value); inserted > maxInsertedSecrets {
-					check(false, fmt.Sprintf("%s[%d]", key, i), m[0], "references that insert at most 1 MiB into a command")
+					check(false, fmt.Sprintf("%s[%d]", key, i), m[0],
+						"references that insert at most 1 MiB into a command")
 					return
 				}
 				check(defined, fmt.Sprintf("%s[%d]", key, i), m[0], "a reference to one of the secrets "+strings.Join(sortedKeys(s.SecretArgs), ", "))

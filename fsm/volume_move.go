@@ -195,7 +195,8 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 		return nil, nil
 	case !r.Moving() && !r.Missing && d.SameLocation(r.Node, v.To):
 		d.reassign(r.Key, v.To)
-		d.addVolumeEvent("volume-moved", r.Key, v.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
+		d.addVolumeEvent("volume-moved", r.Key, v.To,
+			fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
 		return nil, nil
 	}
 	if err := d.Copyable(r); err != nil {
@@ -212,7 +213,8 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 			return nil, err
 		}
 		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: v.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: v.ForDrain}
-		d.addVolumeEvent("volume-moving", member.Key, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
+		d.addVolumeEvent("volume-moving", member.Key, member.Node,
+			fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
 	}
 	return nil, nil
 }
@@ -390,7 +392,8 @@ func (m FinishMove) apply(d *draft) (any, error) {
 				r.FirstEpoch = cmp.Or(old.FirstEpoch, old.Epoch)
 			}
 			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == m.Node && !dir.Empty }) {
-				d.addVolumeEvent("volume-set-aside", old.Key, m.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
+				d.addVolumeEvent("volume-set-aside", old.Key, m.Node,
+					old.Key+": the unused directory of that name goes to .previous in the volume directory")
 			}
 		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
 			d.setOwner(r, m.Node, VolumeNew)
@@ -412,7 +415,8 @@ func (m AbortMove) apply(d *draft) (any, error) {
 		r := d.editVolume(old.Key)
 		r.Move = VolumeMove{}
 		r.Failure = MoveFailure{ID: m.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: truncate(m.Reason)}
-		d.addVolumeEvent("volume-move-failed", old.Key, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, m.Reason))
+		d.addVolumeEvent("volume-move-failed", old.Key, old.Node,
+			fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, m.Reason))
 	}
 	d.resumeAll()
 	return nil, nil

@@ -29,7 +29,8 @@ func TestProjectFilter(t *testing.T) {
 			names = append(names, sv.Name)
 		}
 		if strings.Join(names, " ") != want || len(s.Impaired) != len(names)+1 {
-			t.Errorf("projects %q: services = %q, impaired = %v; want %q, and the engine too", projects, names, s.Impaired, want)
+			t.Errorf("projects %q: services = %q, impaired = %v; want %q, and the engine too",
+				projects, names, s.Impaired, want)
 		}
 	}
 }

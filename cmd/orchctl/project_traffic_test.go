@@ -54,8 +54,9 @@ func TestCommandsOfAProjectDoNotReadOtherProjects(t *testing.T) {
 	c.key = make([]byte, 32)
 	mustRun(t, "project", "create", "shop", "--preview-domain", "pre.example")
 	for i := range others {
-		spec := fsm.Spec{Name: fmt.Sprint("huge", i), Project: "huge", Image: "huge:1", Hosts: []string{fmt.Sprint("h", i, ".test")},
-			Jobs: map[string]fsm.Job{"report": {Schedule: "0 0 * * *", Command: []string{"report"}}}}
+		spec := fsm.Spec{Name: fmt.Sprint("huge", i), Project: "huge", Image: "huge:1",
+			Hosts: []string{fmt.Sprint("h", i, ".test")},
+			Jobs:  map[string]fsm.Job{"report": {Schedule: "0 0 * * *", Command: []string{"report"}}}}
 		for route := range 150 {
 			spec.Routes = append(spec.Routes, fmt.Sprint("/", route, strings.Repeat("x", 190)))
 		}

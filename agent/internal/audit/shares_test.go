@@ -32,7 +32,8 @@ func flood(l *Log, user string, result api.AuditResult, code string, bytes int) 
 	for i := range bytes / 1000 {
 		time.Sleep(time.Millisecond)
 		e := entry(fmt.Sprint(i), result)
-		e.User, e.Code, e.Project, e.Detail, e.Route, e.From, e.Action = user, code, fmt.Sprint("p", i), long, long, long, long
+		e.User, e.Code, e.Project = user, code, fmt.Sprint("p", i)
+		e.Detail, e.Route, e.From, e.Action = long, long, long, long
 		l.write(e)
 	}
 }
@@ -103,7 +104,8 @@ func TestSharesOfUsersStayWithinTheSizeLimit(t *testing.T) {
 		}
 		names, _ := os.ReadDir(l.cfg.Dir)
 		if len(names) != len(classShares) || len(l.files) != len(classShares) {
-			t.Errorf("in the end: files %v and %d classes, want only the markers of the fixed classes", names, len(l.files))
+			t.Errorf("in the end: files %v and %d classes, want only the markers of the fixed classes",
+				names, len(l.files))
 		}
 	})
 }

@@ -98,7 +98,8 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 			faults = append(faults, specfile.Fault{File: "--env-file", Text: err.Error()})
 			continue
 		}
-		faults = append(faults, parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve, v.expansion)...)
+		faults = append(faults,
+			parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve, v.expansion)...)
 	}
 	maps.Copy(v.all, in.Env)
 	return v, faults

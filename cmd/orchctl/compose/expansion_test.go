@@ -41,12 +41,15 @@ func TestExpansionHasALimit(t *testing.T) {
 		"many values": {map[string]string{"compose.yaml": plain + "x-all: [" + strings.Repeat("$BIG,", 400) + "]",
 			".env": large}, "cannot expand variable BIG: variables may insert at most 32 MiB into one project"},
 		"many env files": {map[string]string{"compose.yaml": manyServices, ".env": large,
-			"a.env": "A=" + repeated[:10*len("$BIG")]}, "a.env: cannot expand variable BIG: variables may insert at most 32 MiB"},
+			"a.env": "A=" + repeated[:10*len("$BIG")]},
+			"a.env: cannot expand variable BIG: variables may insert at most 32 MiB"},
 		".env of an included project": {map[string]string{"compose.yaml": "include: [sub/compose.yaml]",
-			"sub/compose.yaml": plain, "sub/.env": exponentialEnvFile()}, "sub/.env: cannot expand variable A4" + perFile},
+			"sub/compose.yaml": plain, "sub/.env": exponentialEnvFile()},
+			"sub/.env: cannot expand variable A4" + perFile},
 		"env_file of a nested include": {map[string]string{"compose.yaml": "include: [sub/compose.yaml]",
 			"sub/.env": "NEXT=b", "sub/compose.yaml": "include: [{path: $NEXT.yaml, env_file: $NEXT.env}]",
-			"sub/b.yaml": plain, "sub/b.env": exponentialEnvFile()}, "sub/b.env: cannot expand variable A4" + perFile},
+			"sub/b.yaml": plain, "sub/b.env": exponentialEnvFile()},
+			"sub/b.env: cannot expand variable A4" + perFile},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := readFound(t, Input{}, c.files)
