@@ -176,7 +176,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 		}},
 		Resources: container.Resources{
 			Memory: s.MemoryBytes, MemorySwap: s.memoryAndSwap(),
-			NanoCPUs: s.NanoCPUs, PidsLimit: &s.PidsLimit,
+			NanoCPUs: s.NanoCPUs, CPUShares: s.CPUShares, PidsLimit: &s.PidsLimit,
 		},
 	}
 	if s.Unpublished {
@@ -249,6 +249,7 @@ func (d *Docker) remove(ctx context.Context, id string, withVolumes bool) error 
 	err := d.api().ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: withVolumes})
 	switch {
 	case err == nil || errdefs.IsNotFound(err):
+		d.addresses.entries.Clear() // it may have the container's labels
 		return nil
 	case errdefs.IsConflict(err): // another removal is in progress
 		return d.waitForRemoval(ctx, id)

@@ -85,6 +85,7 @@ type Spec struct {
 	NoNetwork      bool   // only a loopback interface; needs Unpublished
 	Network        string // ID of the network to join instead of the default bridge
 	OOMScoreAdj    int    // up to 1000, which makes the kernel kill it first
+	CPUShares      int64  // its weight when the CPUs are busy; 0: the engine's default, which is 1024
 	// InfoLabels are further labels. Run does not compare them, so it adopts a container of an earlier release.
 	InfoLabels map[string]string
 

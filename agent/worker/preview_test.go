@@ -2,6 +2,7 @@ package worker_test
 
 import (
 	"testing"
+	"time"
 
 	"orch/fsm"
 )
@@ -36,8 +37,32 @@ func TestRehearsalKeepsUnlimitedMemoryAndIsKilledFirst(t *testing.T) {
 		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
 		h.advance(soon)
-		if s := spy.last(); s.MemoryBytes != 0 || s.OOMScoreAdj != 1000 {
-			t.Errorf("memory = %d, OOM score = %d; want no limit and 1000", s.MemoryBytes, s.OOMScoreAdj)
+		if s := spy.last(); s.MemoryBytes != 0 || s.OOMScoreAdj != 1000 || s.CPUShares != 64 {
+			t.Errorf("memory = %d, OOM score = %d, CPU shares = %d; want no limit, 1000 and 64",
+				s.MemoryBytes, s.OOMScoreAdj, s.CPUShares)
+		}
+	})
+}
+
+func TestLowPriorityAppliesFromTheNextStart(t *testing.T) {
+	withTestNode(t, func(h *testNode) {
+		h.apply(fsm.SetLevel{Level: fsm.DeploymentLevel, Seen: h.index})
+		h.apply(fsm.PutProject{Name: "shop"})
+		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "web", Project: "shop", Image: "acts:1", Private: true}.WithDefaults()})
+		h.apply(fsm.Place{Service: "web", Number: 1, Node: "n1", Port: 8000})
+		spy := &spyEngine{fakeEngine: h.engine}
+		h.startWith(spy)
+		h.advance(soon)
+		project, _ := h.View().Project("shop")
+		h.apply(fsm.PutProject{Name: "shop", Base: project.Index, Settings: fsm.ProjectSettings{LowPriority: true}})
+		h.advance(time.Minute)
+		if s := spy.last(); spy.runs() != 1 || s.CPUShares != 0 || s.OOMScoreAdj != 0 {
+			t.Errorf("%d starts, the last with %+v; want one with the defaults", spy.runs(), s)
+		}
+		h.apply(fsm.Place{Service: "web", Number: 2, Node: "n1", Port: 8001})
+		h.advance(soon)
+		if s := spy.last(); s.CPUShares != 64 || s.OOMScoreAdj != 1000 {
+			t.Errorf("CPU shares = %d, OOM score = %d; want 64 and 1000", s.CPUShares, s.OOMScoreAdj)
 		}
 	})
 }

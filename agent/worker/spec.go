@@ -18,8 +18,12 @@ const (
 	logMaxFiles = 3
 )
 
-// previewOOMScoreAdj makes the kernel kill previews first, even before restic.
-const previewOOMScoreAdj = 1000
+const (
+	// lowOOMScoreAdj makes the kernel kill a container first, even before restic.
+	lowOOMScoreAdj = 1000
+	// lowCPUShares is a sixteenth of the default. With the minimum, a busy node would fail its health checks.
+	lowCPUShares = 64
+)
 
 // containerSpec returns the engine spec for a row. s is the spec of its build, with secrets
 // decrypted. replica is the container number whose volumes it mounts.
@@ -37,11 +41,10 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
 		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
 	}
-	if v := w.views.View(); v.IsRehearsal(s.Project) { // it has the limits of its parent
-		out.OOMScoreAdj = previewOOMScoreAdj
-	} else if v.IsPreview(s.Project) {
-		out.OOMScoreAdj, out.MemoryBytes = previewOOMScoreAdj, cmp.Or(out.MemoryBytes, fsm.MaxPreviewMemoryMiB<<20)
-	}
+	v := w.views.View()
+	sv, _ := v.Service(row.Service) // s may be from before a project adopted the service
+	project, _ := v.Project(cmp.Or(sv.Spec.Project, s.Project))
+	setPriority(&out, project)
 	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
 		s.Hostname = ""
 		out.Hostname = s.HostnameOf(0)
@@ -76,6 +79,17 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, There: true, ReadOnly: !m.Writable})
 	}
 	return out, nil
+}
+
+// setPriority makes the containers of previews, rehearsals and low-priority projects yield CPU and memory.
+// The engine adopts a running container whatever its priority, so a change restarts nothing.
+func setPriority(out *Spec, project fsm.Project) {
+	if project.IsPreview() || project.Settings.LowPriority {
+		out.OOMScoreAdj, out.CPUShares = lowOOMScoreAdj, lowCPUShares
+	}
+	if project.IsPreview() && !project.Preview.Rehearsal { // a rehearsal has the limits of its parent
+		out.MemoryBytes, out.SwapBytes = cmp.Or(out.MemoryBytes, fsm.MaxPreviewMemoryMiB<<20), 0
+	}
 }
 
 // setVolumeHistory tells a container what has become of its replica's data.
