@@ -63,6 +63,7 @@ type Proxy struct {
 	copyBufs        sync.Pool     // *[copySize]byte
 	unrouted        rowStats      // responses to requests that matched no service
 	requestCount    atomic.Uint64 // for access log sampling
+	turnSeq         atomic.Uint64 // numbers the turn commands of all services
 	retryBudget     retryBudget
 	hashing         *hashQueue
 	encoders        encoderPool
@@ -83,7 +84,6 @@ type Proxy struct {
 	pendingCloses map[containerKey]*pendingClose
 	turns         map[string]*turnAllocator
 	queues        map[string]*waitQueue
-	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands by service, kept for the proxy's lifetime
 	stats         map[statsKey]*rowStats
 	builds        map[buildKey]*buildStats
 	startRefiller func(*turnAllocator) // starts a service's lease refiller; nil before Run
@@ -94,7 +94,7 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	cfg = cfg.withDefaults()
 	p := &Proxy{
 		cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{},
-		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{},
+		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{},
 		stats: map[statsKey]*rowStats{}, builds: map[buildKey]*buildStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
 		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{}, pendingCloses: map[containerKey]*pendingClose{},
 	}
@@ -188,7 +188,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	http2Conns := newConnListener()
 	g.Go(func() error { return wrapServeError(server.Serve(http2Conns)) })
 	g.Go(func() error { p.clients.sweep(abortCtx, p); return nil })
-	var nativeListeners []net.Listener
+	var nativeListeners sync.Map // of *net.Listener; those of a service are closed when it is removed
 	var accepting sync.WaitGroup
 	startListener := func(l net.Listener) {
 		l, to := listenerDestination(l)
@@ -199,9 +199,10 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 			g.Go(func() error { return wrapServeError(server.Serve(l)) })
 			return
 		}
-		nativeListeners = append(nativeListeners, l)
+		nativeListeners.Store(&l, nil)
 		accepting.Add(1)
 		g.Go(func() error {
+			defer nativeListeners.Delete(&l)
 			return p.acceptLoop(ctx, abortCtx, l, to, http2Conns, accepting.Done)
 		})
 	}
@@ -218,8 +219,8 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	takeover, takenOver := context.Cause(ctx).(TakenOver)
 	p.clients.takenOver.Store(takenOver)
 	p.shuttingDown.Store(!takenOver) // send new clients to other nodes, unless the next process serves them here
-	for _, l := range nativeListeners {
-		interruptAccept(l)
+	for l := range nativeListeners.Range {
+		interruptAccept(*l.(*net.Listener))
 	}
 	accepting.Wait() // accepted connections are always served
 	drain, cancel := takeover.Until, context.CancelFunc(func() {})

@@ -1,5 +1,7 @@
 package proxy
 
+import "maps"
+
 // RowResponses counts the responses of one row. Number is 0 for the proxy's own responses, and
 // Service is empty if no service matched.
 type RowResponses struct {
@@ -17,11 +19,11 @@ type RowResponses struct {
 // ResponseReader returns a function that lists the responses since its previous call, omitting the
 // rows without any. The function must not be called concurrently.
 func (p *Proxy) ResponseReader() func() []RowResponses {
-	totals := map[statsKey]RowResponses{}
+	totals := map[*outcomeCounts]RowResponses{} // not by name, because a service that is added again counts from zero
 	return func() (out []RowResponses) {
 		// The totals may wrap around, which leaves their differences intact.
 		read := func(k statsKey, c *outcomeCounts) {
-			before := totals[k]
+			before := totals[c]
 			var now RowResponses
 			for i := range c.latency {
 				now.Latency[i] = c.latency[i].Load()
@@ -40,11 +42,16 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 				now.Long[i] = c.long[i].Load()
 				added.Long[i] = now.Long[i] - before.Long[i]
 			}
-			totals[k], out = now, append(out, added)
+			now.Service, now.Number = k.service, k.number
+			totals[c], out = now, append(out, added)
 		}
 		read(statsKey{}, &p.unrouted.outcomes)
 		p.mu.Lock()
 		defer p.mu.Unlock()
+		maps.DeleteFunc(totals, func(c *outcomeCounts, row RowResponses) bool {
+			s := p.stats[statsKey{row.Service, row.Number}]
+			return c != &p.unrouted.outcomes && (s == nil || c != &s.outcomes)
+		})
 		for k, s := range p.stats {
 			if t := p.turns[k.service]; t == nil || !t.asleep.Load() {
 				read(k, &s.outcomes)

@@ -160,6 +160,35 @@ func (p *Proxy) pruneUpstreams() {
 	}
 }
 
+// forgetRemoved drops what is left of removed services, once their last requests have ended. It returns
+// how much that takes from upstreamResponseCount.
+func (p *Proxy) forgetRemoved() (responses uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	services, busy := p.routing.Load().services, map[string]bool{}
+	for _, set := range [...]map[rowKey]*upstream{p.upstreams, p.targetSlots} {
+		for k, u := range set {
+			switch {
+			case services[k.service] != nil:
+			case u.inFlight() == 0:
+				delete(set, k)
+			default: // it would still count there if the service came back
+				busy[k.service] = true
+			}
+		}
+	}
+	for k, s := range p.stats {
+		if services[k.service] != nil || busy[k.service] {
+			continue
+		}
+		if k.number != 0 {
+			responses += s.count()
+		}
+		delete(p.stats, k)
+	}
+	return responses
+}
+
 func (p *Proxy) tableRowCount() int {
 	n := 0
 	for _, s := range p.routing.Load().table.Services {
@@ -186,10 +215,7 @@ func sameService(a, b Service) bool {
 func (p *Proxy) turnsOf(service string) *turnAllocator {
 	t := p.turns[service]
 	if t == nil {
-		if p.seqs[service] == nil {
-			p.seqs[service] = new(atomic.Uint64)
-		}
-		t = newTurnAllocator(service, p.cfg.Node, p.source, p.seqs[service])
+		t = newTurnAllocator(service, p.cfg.Node, p.source, &p.turnSeq)
 		p.turns[service] = t
 		p.queues[service] = newWaitQueue(p.cfg.MaxQueue)
 		if p.startRefiller != nil {

@@ -338,7 +338,7 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 			nextMaintenance = now + 1000
 			total := p.upstreamResponseCount()
 			p.retryBudget.refill(total - responses)
-			responses = total
+			responses = total - min(total, p.forgetRemoved())
 			p.pipes.trim(now)
 			p.expireIdle(now - upstreamIdleTimeout.Milliseconds())
 		}
