@@ -20,6 +20,8 @@ type testNode struct {
 	*api.Client // for its admin socket
 	t           *testing.T
 	cfg         Config
+	timeout     time.Duration        // of waitFor, if testTimeout is too short
+	node        *Node                // of the current run; read it only after stop
 	metrics     *prometheus.Registry // of the current run
 	stop        func()               // stops the node and waits; may be called twice
 	wait        func()               // waits until the node exits
@@ -58,7 +60,9 @@ func (tn *testNode) start() {
 	tn.metrics = cfg.Registry
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- Run(ctx, cfg) }()
+	node := new(Node)
+	tn.node = node
+	go func() { ended <- node.run(ctx, cfg) }()
 	tn.Client = api.NewClient(cfg.Socket, nil)
 	client, stopped := tn.Client, false
 	wait := func() {
@@ -88,7 +92,8 @@ const testTimeout = 30 * time.Second
 // waitFor polls until the check returns nil.
 func (tn *testNode) waitFor(what string, check func(ctx context.Context) error) {
 	tn.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	timeout := max(testTimeout, tn.timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -99,7 +104,7 @@ func (tn *testNode) waitFor(what string, check func(ctx context.Context) error) 
 		}
 		select {
 		case <-ctx.Done():
-			tn.t.Fatalf("%s: not within %s: %s: %v", tn.cfg.NodeID, testTimeout, what, err)
+			tn.t.Fatalf("%s: not within %s: %s: %v", tn.cfg.NodeID, timeout, what, err)
 		case <-tick.C:
 		}
 	}

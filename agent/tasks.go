@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"runtime/pprof"
+	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"orch/agent/internal/sleep"
 )
 
 // task is a long-running goroutine of a node. An error from any task stops the node.
@@ -76,6 +79,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"port redirect", n.network.Redirect.Run},
 		{"project networks", n.network.RunProjectNetworks},
 		{"forbidden calls", n.network.RunCalls},
+		{"forget removed", n.forgetRemoved},
 		{"notifications", n.notifications.Notifier.Run},
 		{"reboot", n.machine.Run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
@@ -129,5 +133,22 @@ func (n *Node) stepDownOnStop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
 	n.member.TransferLeadership(ctx)
+	return nil
+}
+
+// forgetInterval is how long a node may remember something that has been removed.
+const forgetInterval = 5 * time.Second
+
+// forgetRemoved cleans up for the components that have no loop of their own to do so.
+func (n *Node) forgetRemoved(ctx context.Context) error {
+	for sleep.For(ctx, forgetInterval) {
+		if !n.worker.Ready() { // until then, the view may lack services that exist
+			continue
+		}
+		v := n.member.Views.View()
+		n.restarts.ForgetRemoved(v)
+		n.exec.OneOffs.ForgetRemoved(v)
+		n.network.ForgetRemoved()
+	}
 	return nil
 }

@@ -97,6 +97,39 @@ func TestIsolatedProjectsAreRefusedAtOnce(t *testing.T) {
 	}
 }
 
+func TestRulesOfRemovedProjectsAreRemoved(t *testing.T) {
+	network := newTestNetwork(t)
+	staying := &Isolation{Callers: []Caller{network.addStaging()}, Ports: []uint16{8001}}
+	subnet, service := netip.MustParsePrefix("172.16.6.0/24"), []netip.Addr{netip.MustParseAddr("169.254.32.9")}
+	withPreview := &Isolation{Services: service, Ports: []uint16{8001, 8002},
+		Callers: []Caller{staying.Callers[0], {Bridge: ProjectBridge(subnet), Subnet: subnet, Services: service}}}
+	var current atomic.Pointer[Isolation]
+	current.Store(staying)
+	r := NewRedirect(RedirectConfig{
+		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Logger: slog.New(slog.DiscardHandler),
+		Unready: func() []netip.AddrPort { return nil }, Interval: time.Hour, Isolation: current.Load,
+		Prepare: func(context.Context, netip.AddrPort, netip.AddrPort) bool { return true },
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	changed := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() { network.runIn("node", func() error { r.Run(ctx, changed); return nil }) })
+	defer func() { cancel(); running.Wait() }()
+	rulesWith := func(iso *Isolation) string {
+		current.Store(iso)
+		changed <- struct{}{}
+		changed <- struct{}{} // received once the rules are set
+		return network.run("node", "", "sh", "-c", "iptables-save | grep '^-A'")
+	}
+	before := rulesWith(staying)
+	if during := rulesWith(withPreview); !strings.Contains(during, "169.254.32.9") {
+		t.Fatalf("the rules lack the preview:\n%s", during)
+	}
+	if after := rulesWith(staying); after != before {
+		t.Errorf("rules after the preview:\n%s\nwant:\n%s", after, before)
+	}
+}
+
 // A neighbor stands in for the metadata service, and 10.77.0.9 for an instance's secondary address.
 func TestFirewallCoversProjectBridges(t *testing.T) {
 	network := newTestNetwork(t)

@@ -36,13 +36,21 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 		return // retried in a later pass
 	}
 	maps.DeleteFunc(s.unused, func(name string, _ time.Time) bool { return !slices.Contains(names, name) })
+	needed := map[string]bool{}
+	for _, i := range v.Images {
+		needed[s.localName(i.Key)] = true
+	}
+	for name := range s.previewTags.Range {
+		if !needed[name.(string)] && !slices.Contains(names, name.(string)) { // this node may never have had it
+			s.previewTags.Delete(name)
+		}
+	}
 	for _, name := range names {
-		needed := slices.ContainsFunc(v.Images, func(i fsm.KeptImage) bool { return s.localName(i.Key) == name })
 		since, known := s.unused[name]
 		_, ofPreview := s.previewTags.Load(name)
 		ofPreview = ofPreview && !s.cache.expectsLayers()
 		switch {
-		case needed:
+		case needed[name]:
 			delete(s.unused, name)
 		case !known && !ofPreview:
 			s.unused[name] = now

@@ -45,3 +45,16 @@ func TestImagesOfAPreviewGoWithIt(t *testing.T) {
 		wantAfter(false)
 	})
 }
+
+func TestPreviewImageThatNeverArrivedIsForgotten(t *testing.T) {
+	m := &fakeBackend{pull: func(context.Context) error { return nil }}
+	withRunningStore(t, m, fsm.PutService{}, func(t *testing.T, _ *fakeCluster, s *Store) {
+		name := s.localName("sha256:" + strings.Repeat("a", 64))
+		s.previewTags.Store(name, true)
+		time.Sleep(2 * checkInterval)
+		synctest.Wait()
+		if _, kept := s.previewTags.Load(name); kept {
+			t.Errorf("%s is still marked, although neither the state nor the engine has it", name)
+		}
+	})
+}

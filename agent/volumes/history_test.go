@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 func TestFilesOfTheImageAreNoData(t *testing.T) {
@@ -37,4 +38,26 @@ func TestFilesOfTheImageAreNoData(t *testing.T) {
 	put("rows", "")
 	put("conf/default", "changed")
 	want("with a changed file", true)
+}
+
+func TestSeedsAndLinksGoWithTheirVolume(t *testing.T) {
+	c := newCluster(t)
+	s := c.n2 // it does not have the volume data, which exists
+	c.write(s.Path("stray.1"), "not in the state")
+	wantKept := map[string]bool{"data": true, "stray.1": true, "removed.1": false}
+	for _, dir := range []string{seedsDir, bindLinksDir} {
+		c.must(os.MkdirAll(filepath.Join(s.Dir, dir), 0o700))
+	}
+	for key := range wantKept {
+		c.must(os.WriteFile(filepath.Join(s.Dir, seedsDir, key), nil, 0o600))
+		c.must(os.Symlink(s.Path(key), filepath.Join(s.Dir, bindLinksDir, key)))
+	}
+	c.must(s.Sweep(c.v, time.Now()))
+	for key, want := range wantKept {
+		for _, dir := range []string{seedsDir, bindLinksDir} {
+			if _, err := os.Lstat(filepath.Join(s.Dir, dir, key)); (err == nil) != want {
+				t.Errorf("%s/%s: %v, want kept: %t", dir, key, err, want)
+			}
+		}
+	}
 }

@@ -29,6 +29,8 @@ const (
 	incomingDir = ".incoming"
 	previousDir = ".previous"
 	probeDir    = ".probe"
+	// bindLinksDir has the symbolic links through which the engine mounts volumes under SELinux.
+	bindLinksDir = ".binds"
 )
 
 var (

@@ -46,14 +46,35 @@ func (s Store) setPathAside(path, key string, until expiry) error {
 	return errors.Join(syncDir(dir), syncDir(s.Dir))
 }
 
-// Sweep deletes what has been set aside for long enough, and staged and standby copies that nothing needs.
-// It can take as long as deleting a volume does.
+// Sweep deletes what has been set aside for long enough, staged and standby copies that nothing needs, and
+// the seeds and links of removed volumes. It can take as long as deleting a volume does.
 func (s Store) Sweep(v *fsm.State, now time.Time) error {
 	return errors.Join(
 		s.sweepStandby(v),
 		s.sweep(previousDir, func(e fs.DirEntry) bool { return isExpired(e.Name(), now) }),
 		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !isStagingInUse(v, e.Name()) && isAbandoned(v, e, now) }),
+		s.sweep(seedsDir, func(e fs.DirEntry) bool {
+			_, _, isKey := fsm.ParseVolumeKey(e.Name())
+			return isKey && s.isRemoved(v, s.Path(e.Name()))
+		}),
+		s.sweep(bindLinksDir, func(e fs.DirEntry) bool {
+			target, err := os.Readlink(filepath.Join(s.Dir, bindLinksDir, e.Name()))
+			return err == nil && s.isRemoved(v, target)
+		}),
 	)
+}
+
+// isRemoved reports whether a path below Dir is gone for good. One that has the name of an existing volume
+// or service may only be about to be replaced.
+func (s Store) isRemoved(v *fsm.State, path string) bool {
+	for name := range strings.SplitSeq(strings.TrimPrefix(path, s.Dir), "/") {
+		_, isVolume := v.Volume(name)
+		if _, isService := v.Service(name); isVolume || isService {
+			return false
+		}
+	}
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 func (s Store) sweep(dir string, unneeded func(fs.DirEntry) bool) error {

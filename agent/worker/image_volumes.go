@@ -88,6 +88,12 @@ func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 		stopped := exists && len(snap.view.Rows(k.service)) == 0
 		return stopped || snap.row(k) != nil || len(snap.present[k]) > 0 || busy[k]
 	})
+	services, _ := os.ReadDir(dir) // it exists only once there has been such a volume
+	for _, e := range services {
+		if _, exists := snap.view.Service(e.Name()); !exists && e.Name() != trashDir {
+			_ = os.Remove(filepath.Join(dir, e.Name())) // it fails while there are data
+		}
+	}
 	for _, k := range expired {
 		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service,
 			"number", k.number, "unused_for", imageVolumeRetention)

@@ -104,11 +104,15 @@ func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
 		}
 		used, unused, empty := create("n1", "1", ""), create("n1", "2", "data"), create("n1", "3", "")
 		returns, neighbour := create("n1", "4", "data"), create("n2", "5", "")
+		removed := filepath.Join(volumes, ".image-volumes", "n1", "removed")
+		if err := os.MkdirAll(filepath.Join(removed, "1", "store"), 0o700); err != nil {
+			t.Fatal(err)
+		}
 		h.edit = func(c *worker.Config) { c.VolumeDir, c.Interval = volumes, 10*time.Minute }
 		h.place(1, "n1", 8000)
 		h.start()
 		h.advance(time.Second)
-		want(false, empty)
+		want(false, empty, removed)
 		h.advance(23 * time.Hour)
 		want(true, unused)
 		h.place(4, "n1", 8004)

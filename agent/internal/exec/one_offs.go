@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"maps"
 	"sync"
 
 	"orch/fsm"
@@ -30,4 +31,24 @@ func (o *OneOffCounter) Changes(key string) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.counts[name]
+}
+
+// ForgetRemoved drops the counts of the volumes that have no data and no service, and so cannot be exported.
+func (o *OneOffCounter) ForgetRemoved(v *fsm.State) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.counts) == 0 {
+		return
+	}
+	known := map[string]bool{}
+	for _, dir := range v.Directories {
+		name, _, _ := fsm.ParseVolumeKey(dir.Key)
+		known[name] = true
+	}
+	for i := range v.Services {
+		for _, volume := range v.Services[i].Spec.Volumes {
+			known[volume.Name] = true
+		}
+	}
+	maps.DeleteFunc(o.counts, func(name string, _ uint64) bool { return !known[name] })
 }

@@ -114,6 +114,20 @@ func (l *callLog) endForbidden(allowed func(from caller, callee string) bool) {
 	}
 }
 
+// forgetRemoved drops the calls from and to services and projects that have been removed.
+func (l *callLog) forgetRemoved(v *fsm.State) {
+	exists := func(service string) bool { _, ok := v.Service(service); return ok }
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.entries, func(k callKey, _ *callTimes) bool {
+		if k.from.service != "" {
+			return !exists(k.callee) || !exists(k.from.service)
+		}
+		_, hasProject := v.Project(k.from.project)
+		return !exists(k.callee) || k.from.project != "" && !hasProject
+	})
+}
+
 func (l *callLog) list() (calls []api.Call, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

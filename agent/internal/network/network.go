@@ -62,6 +62,13 @@ func (n *Network) SetProxy(p *proxy.Proxy) {
 	n.Redirect = newPortRedirect(n)
 }
 
+// ForgetRemoved drops the calls and the resolv.conf of the services that have been removed.
+func (n *Network) ForgetRemoved() {
+	n.calls.index.Store(nil) // the next call builds it again
+	n.calls.log.forgetRemoved(n.views.View())
+	n.projects.removeUnusedResolvConfs()
+}
+
 func newTunnel(n *Network) *wireguard.Tunnel {
 	bind, _ := netip.ParseAddr(n.cfg.Addr) // checked by Validate
 	return wireguard.New(wireguard.Config{

@@ -31,6 +31,8 @@ const (
 	// then serve its containers after a restart without asking the engine.
 	networksDir = "networks"
 	networkFile = "network.json"
+	// Each service of the project has a resolv.conf there, with its name between these.
+	resolvPrefix, resolvSuffix = "resolv-", ".conf"
 	// sweepInterval is the time between attempts to remove the networks that are no longer needed.
 	sweepInterval = 10 * time.Second
 	// createAttempts allows for other nodes on the same engine, which may take a subnet first.
@@ -172,7 +174,7 @@ func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spe
 		return nil
 	}
 	content := "search " + strings.Join(container.Search, " ") + "\nnameserver " + strings.Join(container.DNS, "\nnameserver ") + "\n"
-	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), "resolv-"+container.Labels[worker.LabelService]+".conf"))
+	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), resolvPrefix+container.Labels[worker.LabelService]+resolvSuffix))
 	if old, _ := os.ReadFile(path); err == nil && string(old) != content {
 		err = atomicfile.WriteFile(path, []byte(content))
 	}
@@ -181,6 +183,18 @@ func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spe
 	}
 	container.Mounts = append(container.Mounts, engine.Mount{Source: path, Target: target, ReadOnly: true})
 	return nil
+}
+
+// removeUnusedResolvConfs removes the files of the services that have been removed from a project that stays.
+func (pn *projectNetworks) removeUnusedResolvConfs() {
+	files, _ := filepath.Glob(filepath.Join(pn.dirOf("*"), resolvPrefix+"*"+resolvSuffix))
+	v := pn.views.View() // after the listing, so that it has the service of every file
+	for _, file := range files {
+		service := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(file), resolvPrefix), resolvSuffix)
+		if _, exists := v.Service(service); !exists {
+			_ = os.Remove(file) // the next call tries again
+		}
+	}
 }
 
 // RunProjectNetworks removes the networks of the projects that have no services, or sleep.

@@ -128,8 +128,10 @@ func (r *Reporter) takeDue(v *fsm.State) (_ fsm.Project, _ *usage, wait time.Dur
 	defer r.mu.Unlock()
 	wait = time.Hour
 	for project, u := range r.usages {
-		p, _ := v.Project(project)
+		p, exists := v.Project(project)
 		switch left := time.Until(u.next); {
+		case !exists:
+			delete(r.usages, project)
 		case u.pending && (left <= 0 || p.Preview.Sleep.Asleep && p.Preview.Sleep.LastUsed != u.wokenFrom):
 			u.pending, u.next = u.open > 0, time.Now().Add(max(v.PreviewSettingsOf(p).UseInterval(), maxRetry))
 			return p, u, 0

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"maps"
 	"sync"
 
 	"orch/fsm"
@@ -43,6 +44,16 @@ func (r *LocalRestarts) Record(row fsm.Container, addr string) {
 	r.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}
 	r.mu.Unlock()
 	r.notify()
+}
+
+// ForgetRemoved drops the addresses of the rows that have been removed.
+func (r *LocalRestarts) ForgetRemoved(v *fsm.State) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.addrs, func(k rowKey, a restartedAddr) bool {
+		_, exists := v.Container(k.service, k.number)
+		return !exists && a.created <= v.Applied
+	})
 }
 
 // localAddr returns the bridge address of a container on this node. A newer address in the state

@@ -62,3 +62,17 @@ func TestProxyDoesNotDialAddressOfStoppedContainer(t *testing.T) {
 		t.Errorf("other ports are dialed at %s, want no address", ip)
 	}
 }
+
+func TestOnlyTheAddressesOfRemovedRowsAreForgotten(t *testing.T) {
+	v := fixture.NewStore(t).View()
+	m := NewLocalRestarts(func() {})
+	existing := v.Containers[0]
+	removed, newer := fsm.Container{Service: "old", Created: 1}, fsm.Container{Service: "new", Created: v.Applied + 1}
+	for _, row := range []fsm.Container{existing, removed, newer} {
+		m.Record(row, "172.17.0.99:8000")
+	}
+	m.ForgetRemoved(v)
+	if _, kept := m.addrs[rowKey{"old", 0}]; kept || len(m.addrs) != 2 {
+		t.Errorf("addresses = %v, want those of the existing row, and of the one that is newer than the view", m.addrs)
+	}
+}
