@@ -60,7 +60,9 @@ func checkForgetting(t *testing.T, previews int, image string, configure func(*C
 	before := s.measure()
 
 	s.churn(1, previews)
-	s.waitFor("it is back where it was", func(context.Context) error { return s.measure().growthSince(before, previews) })
+	s.waitFor("it is back where it was", func(context.Context) error {
+		return s.measure().growthSince(before, previews)
+	})
 	s.stopWhenSettled()
 	after := walkObjects(s.node, keptFields)
 	for field, texts := range after.texts {
@@ -110,7 +112,8 @@ func (s *shop) measure() footprint {
 		own := "label=orch.node=" + s.cfg.NodeID
 		listed := docker(s.t, "ps", "-a", "-f", own, "--format", "{{.Names}}") + "\n" +
 			docker(s.t, "network", "ls", "-f", own, "--format", "{{.Name}}")
-		f.names = append(f.names, slices.DeleteFunc(strings.Fields(listed), func(n string) bool { return !hasRemovedMark(n) })...)
+		left := slices.DeleteFunc(strings.Fields(listed), func(n string) bool { return !hasRemovedMark(n) })
+		f.names = append(f.names, left...)
 	}
 	return f
 }

@@ -35,7 +35,8 @@ func TestLowPriorityOnDocker(t *testing.T) {
 		return s.exec(api.ExecRequest{Service: service, Command: printPriority})
 	}
 	containers := func(status string) string {
-		return docker(t, "ps", "-aq", "-f", "label=orch.node="+s.cfg.NodeID, "-f", "name=shop-app", "-f", "status="+status)
+		own := "label=orch.node=" + s.cfg.NodeID
+		return docker(t, "ps", "-aq", "-f", own, "-f", "name=shop-app", "-f", "status="+status)
 	}
 	app := s.spec("shop", "app", "")
 	app.Resources.SwapMiB = 16

@@ -48,7 +48,8 @@ func TestLowPriorityAppliesFromTheNextStart(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.apply(fsm.SetLevel{Level: fsm.DeploymentLevel, Seen: h.index})
 		h.apply(fsm.PutProject{Name: "shop"})
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "web", Project: "shop", Image: "acts:1", Private: true}.WithDefaults()})
+		spec := fsm.Spec{Name: "web", Project: "shop", Image: "acts:1", Private: true}
+		h.apply(fsm.PutService{Spec: spec.WithDefaults()})
 		h.apply(fsm.Place{Service: "web", Number: 1, Node: "n1", Port: 8000})
 		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)

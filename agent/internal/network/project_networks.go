@@ -174,7 +174,8 @@ func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spe
 		return nil
 	}
 	content := "search " + strings.Join(container.Search, " ") + "\nnameserver " + strings.Join(container.DNS, "\nnameserver ") + "\n"
-	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), resolvPrefix+container.Labels[worker.LabelService]+resolvSuffix))
+	name := resolvPrefix + container.Labels[worker.LabelService] + resolvSuffix
+	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), name))
 	if old, _ := os.ReadFile(path); err == nil && string(old) != content {
 		err = atomicfile.WriteFile(path, []byte(content))
 	}
