@@ -131,7 +131,7 @@ func (c RequestCertificate) apply(d *draft) (any, error) {
 	}
 	x.By, x.RetryAt = truncate(c.By), RetryNow
 	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // otherwise it is removed once no service has the name
-	d.addEvent("certificate-asked", "", 0, "", c.Name)
+	d.addEventAbout("certificate-asked", c.Name, "", c.Name)
 	return nil, nil
 }
 
@@ -178,7 +178,7 @@ func (o EndOrder) apply(d *draft) (any, error) {
 		d.ACME.PausedUntil = max(d.ACME.PausedUntil, o.PauseUntil)
 	}
 	if !issued {
-		d.addEvent("certificate-failed", "", 0, "", o.Name+": "+o.Reason)
+		d.addEventAbout("certificate-failed", o.Name, "", o.Name+": "+o.Reason)
 		return nil, nil
 	}
 	if x.Own {
@@ -186,7 +186,7 @@ func (o EndOrder) apply(d *draft) (any, error) {
 	} else {
 		x.Pair, x.Since, x.Tries = o.Pair, d.Stamp, 0
 	}
-	d.addEvent("certificate", "", 0, "", describeCertificate(x.Names, o.Pair))
+	d.addEventAbout("certificate", o.Name, "", describeCertificate(x.Names, o.Pair))
 	return nil, nil
 }
 

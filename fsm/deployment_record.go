@@ -143,7 +143,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 		d.beginDeployment(project, r, 0)
 	}
 	deployment := d.editLatest(project)
-	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), without(r.Remaining, sv.Name)
+	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), d.remainingAfter(sv.Spec, r)
 	deployment.Request.Atomic = deployment.Request.Atomic || r.Atomic
 	if sv.Removing {
 		deployment.drop(sv.Name)
@@ -153,11 +153,17 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 	}
 }
 
+// remainingAfter keeps only as many names as the project may have services, because records are never refused.
+func (s *State) remainingAfter(spec Spec, r DeploymentRequest) []string {
+	names := filter(r.Remaining, func(name string) bool { return name != spec.Name && nameRE.MatchString(name) })
+	return names[:min(len(names), max(s.Share(spec.Project).Addresses, len(s.ProjectServices(spec.Project))))]
+}
+
 // recordNoChange keeps a deployment from waiting for a service that turned out to need no change.
 func (d *draft) recordNoChange(spec Spec, r *DeploymentRequest) {
 	last := d.History(spec.Project).Latest().Request
 	if r != nil && last.ID == r.ID && slices.Contains(last.Remaining, spec.Name) {
-		d.editLatest(spec.Project).Request.Remaining = without(r.Remaining, spec.Name)
+		d.editLatest(spec.Project).Request.Remaining = d.remainingAfter(spec, *r)
 	}
 }
 

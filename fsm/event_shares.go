@@ -7,31 +7,39 @@ import (
 )
 
 // From DeploymentLevel on, each project has a share of the events, and so have its previews together, its
-// rehearsals, the certificates, and the rest of the cluster.
+// rehearsals, the certificates and images of no known project, and the rest of the cluster.
 const (
 	// eventsPerShare is how far a share can grow once the log has MaxEvents.
 	eventsPerShare = MaxEvents / 4
-	// maxSharedEvents limits all shares together. From there on, the largest makes room.
-	maxSharedEvents = 4 * MaxEvents
+	// maxSharedEvents limits all shares together. Every event copies the log.
+	maxSharedEvents = 2 * MaxEvents
 )
 
 func (e *Event) share() string { return cmp.Or(e.Share, e.Project) }
 
 // addVolumeEvent appends an event that counts for the project of a volume.
 func (d *draft) addVolumeEvent(kind, key, node, reason string) {
-	d.appendEvent(Event{Kind: kind, Node: node, Reason: d.truncateReason(reason), Share: d.volumeShare(key)})
+	project, _ := d.VolumeOwner(VolumeRecord{Key: key}.Name())
+	d.appendEvent(Event{Kind: kind, Node: node, Reason: d.truncateReason(reason), Share: project})
 }
 
-func (d *draft) volumeShare(key string) string {
-	name, _, _ := strings.Cut(key, ".")
-	project, _ := d.VolumeOwner(name)
-	return project
+// addEventAbout appends an event that counts for a project that uses a host, or the key of an image.
+func (d *draft) addEventAbout(kind, subject, node, reason string) {
+	e := Event{Kind: kind, Node: node, Reason: d.truncateReason(reason)}
+	uses := func(r Revision) bool { return r.ImageKey() == subject || slices.Contains(r.Spec.Hosts, subject) }
+	i := slices.IndexFunc(d.Services, func(s Service) bool { return slices.ContainsFunc(s.Revisions, uses) })
+	if i >= 0 {
+		e.Share = d.Services[i].Spec.Project
+	} else if image, _ := d.Image(subject); len(image.ProjectNames) > 0 {
+		e.Share = image.ProjectNames[0].Project
+	}
+	d.appendEvent(e)
 }
 
 // shareOf returns the share of a new event. Its Share, if set, is the project that it counts for.
 func (d *draft) shareOf(e Event) string {
 	if e.share() == "" && e.Volume != "" {
-		e.Share = d.volumeShare(e.Volume)
+		e.Share, _ = d.VolumeOwner(VolumeRecord{Key: e.Volume}.Name())
 	}
 	p, _ := d.Project(e.share())
 	switch subject, _, _ := strings.Cut(e.Kind, "-"); {
@@ -45,47 +53,43 @@ func (d *draft) shareOf(e Event) string {
 	return e.share()
 }
 
-// appendToShare appends an event. If that needs room, it replaces one of its own share.
-func (d *draft) appendToShare(e Event) {
-	share := d.shareOf(e)
-	if e.Share = share; share == e.Project {
-		e.Share = ""
-	}
-	var own []int
-	for i := range d.Events {
-		if d.Events[i].share() == share {
-			own = append(own, i)
+// sharedEventToDrop returns which event makes room for next, or -1 if none has to.
+func (s *State) sharedEventToDrop(next Event) int {
+	share := next.share()
+	largest, sizes := s.largestEventGroup((*Event).share, anyEvent)
+	if len(s.Events) < MaxEvents || sizes[share] < eventsPerShare {
+		if len(s.Events) < maxSharedEvents {
+			return -1
+		}
+		used := s.serviceUsages().Projects
+		for name := range sizes {
+			if project := name[strings.Index(name, ":")+1:]; project == "" || used[project].Addresses > 0 {
+				delete(sizes, name)
+			}
+		}
+		if share = largest; len(sizes) > 0 { // what is left belongs to projects without services
+			return slices.IndexFunc(s.Events, func(e Event) bool { return sizes[e.share()] > 0 })
 		}
 	}
-	isFull := len(d.Events) >= MaxEvents && len(own) >= eventsPerShare
-	if !isFull && len(d.Events) < maxSharedEvents {
-		d.Events = append(slices.Clip(d.Events), e)
-		return
+	counts := func(e *Event) bool { return e.share() == share }
+	if !strings.HasPrefix(share, PreviewsPrefix) {
+		return eventToDrop(s.Events, next, counts)
 	}
-	if !isFull {
-		own = d.largestEventGroup(func(other *Event) (string, bool) { return other.share(), true })
-		share = d.Events[own[0]].share()
-	}
-	if strings.HasPrefix(share, PreviewsPrefix) { // the preview with the most events makes room
-		own = d.largestEventGroup(func(other *Event) (string, bool) { return other.Project, other.share() == share })
-	}
-	candidates := make([]Event, len(own))
-	for i, at := range own {
-		candidates[i] = d.Events[at]
-	}
-	drop := own[eventToDrop(candidates, e)]
-	d.Events = slices.Concat(d.Events[:drop], d.Events[drop+1:], []Event{e})
+	preview, _ := s.largestEventGroup(func(e *Event) string { return e.Project }, counts)
+	return eventToDrop(s.Events, next, func(e *Event) bool { return e.Project == preview && counts(e) })
 }
 
-// largestEventGroup returns the positions of the events of the largest group, oldest first.
-func (s *State) largestEventGroup(groupOf func(*Event) (name string, counts bool)) (largest []int) {
-	groups := map[string][]int{}
+func anyEvent(*Event) bool { return true }
+
+// largestEventGroup groups the events that count.
+func (s *State) largestEventGroup(groupOf func(*Event) string, counts func(*Event) bool) (string, map[string]int) {
+	largest, most, sizes := "", 0, map[string]int{}
 	for i := range s.Events {
-		if name, counts := groupOf(&s.Events[i]); counts {
-			if groups[name] = append(groups[name], i); len(groups[name]) > len(largest) {
-				largest = groups[name]
+		if e := &s.Events[i]; counts(e) {
+			if sizes[groupOf(e)]++; sizes[groupOf(e)] > most {
+				largest, most = groupOf(e), most+1
 			}
 		}
 	}
-	return largest
+	return largest, sizes
 }

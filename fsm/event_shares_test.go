@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"pgregory.net/rapid"
 )
 
 // sharedEventLog has the projects shop and stage, two previews and a rehearsal of stage, and in each of them a
@@ -100,5 +102,106 @@ func TestEventsHaveNoShareBelowDeploymentLevel(t *testing.T) {
 	d.addEvent("scaled", "stage-a", 0, "", "")
 	if slices.ContainsFunc(d.Events, func(e Event) bool { return e.Share != "" }) {
 		t.Errorf("events = %+v, want none with a share", d.Events)
+	}
+}
+
+// withProjects adds projects that have a service of their name. If parent is set, they are its previews.
+func withProjects(d *draft, parent string, count int) (names []string) {
+	for i := range count {
+		p := Project{Name: fmt.Sprintf("x%s-%03d", parent, i)}
+		p.Preview.Parent = parent
+		d.Projects, names = append(d.Projects, p), append(names, p.Name)
+		d.Services = append(d.Services, Service{Name: p.Name, Spec: Spec{Project: p.Name}})
+	}
+	return names
+}
+
+func TestEventEvictionKeepsItsBounds(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		d := sharedEventLog()
+		projects := withProjects(d, "", rapid.IntRange(0, 12).Draw(t, "projects"))
+		previews := withProjects(d, "stage", rapid.SampledFrom([]int{1, 130, 300}).Draw(t, "previews"))
+		groups := rapid.SampledFrom([][]string{previews, append(projects, "gone", "", "stage-r"), {"shop"}})
+		kinds := rapid.SampledFrom([]string{"scaled", "died", "image-came"})
+		newEvent := func(kind, project string) Event {
+			d.index, d.Stamp = d.index+1, d.Stamp+1000
+			return Event{Index: d.index, At: d.Stamp, Kind: kind, Service: project, Project: project}
+		}
+		for range 8 { // fills the log without the cost of copying it
+			names, kind := groups.Draw(t, "group"), kinds.Draw(t, "kind")
+			for i := range rapid.SampledFrom([]int{3, 249, 250}).Draw(t, "count") {
+				e := newEvent(kind, names[i%len(names)])
+				e.Share = d.shareOf(e)
+				d.Events = append(d.Events, e)
+			}
+		}
+		for range 20 {
+			before := len(d.Events)
+			d.appendEvent(newEvent(kinds.Draw(t, "kind"), rapid.SampledFrom(groups.Draw(t, "group")).Draw(t, "project")))
+			after := len(d.Events)
+			if err := checkEvents(&d.State); err != nil || after < before || d.Events[after-1].Index != d.index {
+				t.Fatalf("%d events became %d, ending with %+v: %v", before, after, d.Events[after-1], err)
+			}
+		}
+	})
+}
+
+func TestManyPreviewsWithFewEventsEachMakeRoom(t *testing.T) {
+	d := sharedEventLog()
+	d.Events = make([]Event, MaxEvents)
+	previews := withProjects(d, "stage", 125)
+	for i := range eventsPerShare + 10 {
+		d.addEventAfter(1, "scaled", previews[i%len(previews)])
+	}
+	if len(d.Events) != MaxEvents+eventsPerShare {
+		t.Errorf("%d events, want %d", len(d.Events), MaxEvents+eventsPerShare)
+	}
+}
+
+func TestProjectsWithoutServicesMakeRoomFirst(t *testing.T) {
+	d := sharedEventLog()
+	d.Events = slices.Repeat([]Event{{Service: "shop", Project: "shop"}}, MaxEvents)
+	for i := range maxSharedEvents - MaxEvents {
+		d.Events = append(d.Events, Event{Project: fmt.Sprint("gone-", i%10), Number: i})
+	}
+	d.addEventAfter(1, "scaled", "stage")
+	if got := d.countEvents("shop"); got != MaxEvents || d.Events[MaxEvents].Number != 1 {
+		t.Errorf("shop has %d events before %+v, want all, and number 0 dropped", got, d.Events[MaxEvents])
+	}
+}
+
+func TestImageAndCertificateEventsCountForTheirProject(t *testing.T) {
+	d := sharedEventLog()
+	d.Nodes = []Node{{ID: "n1"}}
+	d.Services[2].Revisions = []Revision{{Digest: "pulled", Spec: Spec{Hosts: []string{"a.example"}}}}
+	d.Images = []KeptImage{{Key: "pulled"}, {Key: "pushed", ProjectNames: []ProjectImageName{{"stage-a", "app"}}}}
+	d.Certificates = []Certificate{{Names: []string{"a.example"}}}
+	for _, c := range []Command{HaveImage{Node: "n1", Key: "pulled", Failed: true, Reason: "x"},
+		HaveImage{Node: "n1", Key: "pushed", Has: true, Reason: "x"}, DropImage{Key: "pushed"},
+		EndOrder{Name: "a.example", Reason: "x"}} {
+		d.Events = nil
+		if _, err := c.apply(d); err != nil || len(d.Events) != 1 || d.Events[0].Share != PreviewsPrefix+"stage" {
+			t.Errorf("%+v: events = %+v, %v; want one in the share of the previews of stage", c, d.Events, err)
+		}
+	}
+}
+
+// BenchmarkEventInFullLog adds to a log that the given number of projects have filled.
+func BenchmarkEventInFullLog(b *testing.B) {
+	for _, c := range []struct{ level, projects int }{{ProjectLevel, 4}, {NewestLevel, 4}, {NewestLevel, 20}} {
+		b.Run(fmt.Sprintf("level=%d/projects=%d", c.level, c.projects), func(b *testing.B) {
+			d := &draft{State: State{Level: c.level}}
+			names := withProjects(d, "", c.projects)
+			add := func() {
+				d.addEventAfter(1, []string{"scaled", "placed", "healthy"}[d.index%3], names[int(d.index)%len(names)])
+			}
+			for range 4 * MaxEvents {
+				add()
+			}
+			for b.Loop() {
+				add()
+			}
+			b.ReportMetric(float64(len(d.Events)), "events")
+		})
 	}
 }

@@ -54,22 +54,20 @@ func (d *draft) appendEvent(e Event) {
 			return
 		}
 	}
-	if d.AtLevel() >= DeploymentLevel {
-		d.appendToShare(e)
-		return
-	}
-	e.Share = ""
-	if len(d.Events) < MaxEvents {
-		d.Events = append(slices.Clip(d.Events), e)
-		return
-	}
-	kept, drop := d.Events[len(d.Events)-MaxEvents:], 0
-	if d.AtLevel() >= ProjectLevel {
-		if drop = d.previewEventToDrop(kept); drop < 0 {
-			drop = eventToDrop(kept, e)
+	kept, drop, share := d.Events, -1, d.shareOf(e)
+	if e.Share = ""; d.AtLevel() >= DeploymentLevel {
+		if share != e.Project {
+			e.Share = share
+		}
+		drop = d.sharedEventToDrop(e)
+	} else if len(kept) >= MaxEvents {
+		if kept, drop = kept[len(kept)-MaxEvents:], 0; d.AtLevel() >= ProjectLevel {
+			if drop = d.previewEventToDrop(kept); drop < 0 {
+				drop = eventToDrop(kept, e, anyEvent)
+			}
 		}
 	}
-	d.Events = slices.Concat(kept[:drop], kept[drop+1:], []Event{e})
+	d.Events = slices.Concat(kept[:max(drop, 0)], kept[drop+1:], []Event{e})
 }
 
 // previewEventToDrop returns the oldest event of a preview if previews have more than their share, or -1.
@@ -88,16 +86,19 @@ func (s *State) previewEventToDrop(events []Event) int {
 	return oldest
 }
 
-// eventToDrop returns which event makes room for next: the oldest health event of a service that has
-// more than its share, preferably next's own; or else the oldest health event, if there are many; or else
+// eventToDrop returns which of the events that count makes room for next: the oldest health event of a service that
+// has more than its share, preferably next's own; or else the oldest health event, if there are many; or else
 // the oldest of all.
-func eventToDrop(events []Event, next Event) int {
+func eventToDrop(events []Event, next Event, counts func(*Event) bool) int {
 	type share struct{ count, oldest int }
 	var own, largest share
-	shares, total := map[string]*share{}, 0
+	shares, total, all := map[string]*share{}, 0, 0
 	for i := range events {
 		e := &events[i]
-		if !IsHealthEvent(e.Kind) {
+		if !counts(e) {
+			continue
+		}
+		if all++; !IsHealthEvent(e.Kind) {
 			continue
 		}
 		s := shares[e.Service]
@@ -118,8 +119,11 @@ func eventToDrop(events []Event, next Event) int {
 			return s.oldest
 		}
 	}
-	if total >= len(events)/4 {
-		return slices.IndexFunc(events, func(e Event) bool { return IsHealthEvent(e.Kind) })
+	hasMany := total >= max(1, all/4)
+	for i := range events {
+		if counts(&events[i]) && (!hasMany || IsHealthEvent(events[i].Kind)) {
+			return i
+		}
 	}
 	return 0
 }

@@ -231,11 +231,10 @@ func (di DropImage) apply(d *draft) (any, error) {
 	if !ok || !d.Images[i].IsPushed() {
 		return nil, nil
 	}
-	name := d.Images[i].Name
+	d.addEventAbout("image-dropped", di.Key, "", d.Images[i].Name)
 	d.Images = slices.Clone(d.Images)
 	d.Images[i].Pushed, d.Images[i].ProjectNames = nil, nil
 	d.syncImages()
-	d.addEvent("image-dropped", "", 0, "", name)
 	return nil, nil
 }
 
@@ -282,9 +281,9 @@ func (h HaveImage) apply(d *draft) (any, error) {
 	switch {
 	case now.Reason == "":
 	case now.Has && !old.Has:
-		d.addEvent("image-came", "", 0, h.Node, image.Name+": "+now.Reason)
+		d.addEventAbout("image-came", h.Key, h.Node, image.Name+": "+now.Reason)
 	case now.Failed && !old.Failed:
-		d.addEvent("image-missing", "", 0, h.Node, image.Name+": "+now.Reason)
+		d.addEventAbout("image-missing", h.Key, h.Node, image.Name+": "+now.Reason)
 	}
 	return nil, nil
 }

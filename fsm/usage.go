@@ -12,6 +12,7 @@ type Usage struct {
 	// Addresses are those of services and of their replicas.
 	Addresses int `json:"addresses"`
 	// Ports count by scale.min or a manual scale, also for stopped services, so that a start is never refused.
+	// Those of a project count by the largest scale.min that a rollback can return to.
 	Ports int `json:"ports"`
 	// Containers are Ports and what autoscaling has added.
 	Containers int `json:"containers"`
@@ -27,7 +28,7 @@ func (u Usage) plus(o Usage) Usage {
 }
 
 // Usages has the usage of the cluster and of each project. That of a project includes its previews and rehearsals,
-// which are also listed on their own, and together under PreviewsPrefix and the project's name.
+// which are also listed on their own, and the previews together under PreviewsPrefix and the project's name.
 type Usages struct {
 	Cluster  Usage
 	Projects map[string]Usage
@@ -95,9 +96,10 @@ func (sv *Service) networkUsage(desired int) Usage {
 
 // accounts returns the keys of Usages.Projects that a project's usage is added to.
 func (s *State) accounts(project string) []string {
-	if i, ok := findProject(s.Projects, project); ok && s.Projects[i].IsPreview() {
-		parent := s.Projects[i].Preview.Parent
-		return []string{project, PreviewsPrefix + parent, parent}
+	if p, _ := s.Project(project); p.Preview.Rehearsal { // previews must not be able to block it
+		return []string{project, p.Preview.Parent}
+	} else if p.IsPreview() {
+		return []string{project, PreviewsPrefix + p.Preview.Parent, p.Preview.Parent}
 	}
 	return []string{project}
 }
@@ -109,27 +111,30 @@ func (u *Usages) add(s *State, project string, amount Usage) {
 	}
 }
 
-func (s *State) networkUsages() Usages {
+// serviceUsages returns the part of Usages that services take.
+func (s *State) serviceUsages() Usages {
 	u := Usages{Projects: map[string]Usage{}}
 	for i := range s.Services {
 		sv := &s.Services[i]
-		u.add(s, sv.Spec.Project, sv.networkUsage(sv.Decision.Desired))
+		used := sv.networkUsage(sv.Decision.Desired)
+		ports := u.Cluster.Ports + used.Ports
+		for k := range sv.Revisions {
+			used.Ports = max(used.Ports, sv.Revisions[k].Spec.Scale.Min)
+		}
+		used.SpecBytes, used.StateBytes = sv.Size.Spec, sv.Size.Room
+		u.add(s, sv.Spec.Project, used)
+		u.Cluster.Ports = ports
 	}
 	return u
 }
 
-// Usages returns what is used of the shared resources.
+// Usages returns what is used of the shared resources. Sizes are 0 below DeploymentLevel.
 func (s *State) Usages() Usages {
-	u := s.networkUsages()
-	addRoom := func(project string, bytes int) { u.add(s, project, Usage{StateBytes: bytes}) }
-	for i := range s.Services {
-		sv := &s.Services[i]
-		size := sv.Size
-		if size == (ServiceSize{}) { // below DeploymentLevel; encoding every revision would take too long
-			size = measureService(sv.Spec, []Revision{{Spec: sv.Spec}})
-		}
-		u.add(s, sv.Spec.Project, Usage{SpecBytes: size.Spec, StateBytes: size.Room})
+	u := s.serviceUsages()
+	if s.AtLevel() < DeploymentLevel {
+		return u
 	}
+	addRoom := func(project string, bytes int) { u.add(s, project, Usage{StateBytes: bytes}) }
 	for _, p := range s.Projects {
 		names := len(p.Names) + len(p.OutsideNames) + len(p.KeptServices) + len(p.KeptVolumes) + len(p.DeletableVolumes)
 		addRoom(p.Name, recordRoom+names*entryRoom+len(p.Settings.Hosts)*nameRoom)
@@ -138,14 +143,9 @@ func (s *State) Usages() Usages {
 		addRoom(p.Project, (len(p.Names.Services)+len(p.Names.Volumes))*nameRoom)
 	}
 	for _, h := range s.Histories {
-		room := 0
 		for _, d := range h.Deployments {
-			room += recordRoom + (len(d.Services)+len(d.Dropped))*entryRoom
-			for _, name := range d.Request.Remaining {
-				room += len(name) + len(`"",`)
-			}
+			addRoom(h.Project, recordRoom+(len(d.Services)+len(d.Dropped)+len(d.Request.Remaining))*entryRoom)
 		}
-		addRoom(h.Project, room)
 	}
 	for i := range s.Volumes {
 		addRoom(s.Volumes[i].Project, volumeRoom)
@@ -163,12 +163,13 @@ func (s *State) Usages() Usages {
 // defaultMaxShare is ProjectSettings.MaxShare if that is not set.
 const defaultMaxShare = 25
 
-// Share returns the most that scoped users may take for a key of Usages.Projects. A preview has that of all previews.
+// Share returns the most that scoped users may take for a key of Usages.Projects. A preview has that of all previews,
+// and a rehearsal that of its parent.
 func (s *State) Share(account string) Usage {
 	parent, isPreviews := strings.CutPrefix(account, PreviewsPrefix)
 	p, _ := s.Project(parent)
 	if p.IsPreview() {
-		return s.Share(PreviewsPrefix + p.Preview.Parent)
+		return s.Share(s.accounts(parent)[1])
 	}
 	part := func(limit int) int {
 		share := int64(limit) * int64(cmp.Or(p.Settings.MaxShare, defaultMaxShare)) / 100

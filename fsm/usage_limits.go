@@ -27,18 +27,18 @@ type resource struct {
 	name   string
 	of     func(Usage) int
 	format func(int) string
-	// allowsUpdates is set if what is above the limit already may grow by anything but a new service.
-	allowsUpdates bool
+	remove string // what frees it
 }
 
 func formatBytes(n int) string { return units.BytesSize(float64(n)) }
 
 var resources = []resource{
-	{"service addresses", func(u Usage) int { return u.Addresses }, strconv.Itoa, false},
-	{"container ports", func(u Usage) int { return u.Ports }, strconv.Itoa, false},
-	{"containers with autoscaling", func(u Usage) int { return u.Containers }, strconv.Itoa, false},
-	{"of specs", func(u Usage) int { return u.SpecBytes }, formatBytes, true},
-	{"of room in the state", func(u Usage) int { return u.StateBytes }, formatBytes, false},
+	{"service addresses", func(u Usage) int { return u.Addresses }, strconv.Itoa, "services"},
+	{"container ports", func(u Usage) int { return u.Ports }, strconv.Itoa, "services"},
+	{"containers with autoscaling", func(u Usage) int { return u.Containers }, strconv.Itoa, "services"},
+	{"of specs", func(u Usage) int { return u.SpecBytes }, formatBytes, "services, or their large variables and files"},
+	{"of room in the state", func(u Usage) int { return u.StateBytes }, formatBytes,
+		"services with large specs, previews, volumes or pushed images"},
 }
 
 // IsLimited reports whether a command is refused if it exceeds a limit. The others repair, return or remove something,
@@ -69,22 +69,27 @@ func (s *State) CheckLimits(commands ...Command) error {
 }
 
 // checkGrowth refuses a command that ends above a limit and has added to that resource. Shares apply if its author is
-// a scoped user.
+// a scoped user. A restore is limited only by the room in the state.
 func checkGrowth(before, after *State, c Command) error {
 	base := *before
 	base.Histories = after.Histories // every update adds to them, and must remain possible
 	was, now := base.Usages(), after.Usages()
+	author, isUser := before.Trust.User(Author(c))
+	put, _ := c.(PutService)
+	isRestore := put.Shadowed && author.Projects == "" && (!isUser || author.Role == RoleAdmin)
 	exceeded := func(was, now, limit Usage) (resource, bool) {
-		isUpdate := now.Addresses <= was.Addresses && now.Ports <= was.Ports
+		if isRestore {
+			now = Usage{StateBytes: now.StateBytes}
+		} else if was.SpecBytes > limit.SpecBytes && now.Addresses <= was.Addresses && now.Ports <= was.Ports {
+			now.SpecBytes = 0 // what is above the limit already can be updated
+		}
 		for _, r := range resources {
-			wasAbove, isAbove := r.of(was) > r.of(limit), r.of(now) > r.of(limit)
-			if isAbove && r.of(now) > r.of(was) && !(wasAbove && isUpdate && r.allowsUpdates) {
+			if r.of(now) > max(r.of(was), r.of(limit)) {
 				return r, true
 			}
 		}
 		return resource{}, false
 	}
-	author, _ := before.Trust.User(Author(c))
 	for _, account := range sortedKeys(now.Projects) {
 		if author.Projects == "" || now.Projects[account] == was.Projects[account] || after.IsPreview(account) {
 			continue
@@ -93,26 +98,24 @@ func checkGrowth(before, after *State, c Command) error {
 		if r, ok := exceeded(was.Projects[account], now.Projects[account], share); ok {
 			return fmt.Errorf("%w: %s would use %s %s, and the limit for scoped users is %s: %s", ErrLimit,
 				UserScope(account), r.format(r.of(now.Projects[account])), r.name, r.format(r.of(share)),
-				shareAdvice(account))
+				r.shareAdvice(account))
 		}
 	}
 	if r, ok := exceeded(was.Cluster, now.Cluster, clusterLimits); ok {
-		return fmt.Errorf("%w: the cluster would use %s %s, and the limit is %s%s: %s", ErrLimit,
+		return fmt.Errorf("%w: the cluster would use %s %s, and the limit is %s%s", ErrLimit,
 			r.format(r.of(now.Cluster)), r.name, r.format(r.of(clusterLimits)),
-			before.largestUsers(was, r, author.Projects), clusterAdvice)
+			before.clusterAdvice(was, r, author.Projects))
 	}
 	return nil
 }
 
-const clusterAdvice = "remove what is not needed; 'orchctl project ls -o wide' shows what each project uses"
-
-func shareAdvice(account string) string {
-	return fmt.Sprintf("remove what is not needed, or ask an admin to run 'orchctl project set %s --max-share PERCENT'",
+func (r resource) shareAdvice(account string) string {
+	return fmt.Sprintf("remove %s, or ask an admin to run 'orchctl project set %s --max-share PERCENT'", r.remove,
 		strings.TrimPrefix(account, PreviewsPrefix))
 }
 
-// largestUsers names the three projects that use most of a resource, among those that a scope may see.
-func (s *State) largestUsers(u Usages, r resource, scope UserScope) string {
+// clusterAdvice names the three projects that use most of a resource, among those that a scope may see.
+func (s *State) clusterAdvice(u Usages, r resource, scope UserScope) string {
 	projects := filter(sortedKeys(u.Projects), func(name string) bool {
 		isListedTwice := s.IsPreview(name) || strings.HasPrefix(name, PreviewsPrefix)
 		return !isListedTwice && r.of(u.Projects[name]) > 0 && (scope == "" || scope.Has(name))
@@ -122,17 +125,16 @@ func (s *State) largestUsers(u Usages, r resource, scope UserScope) string {
 	for _, name := range projects[:min(len(projects), 3)] {
 		parts = append(parts, cmp.Or(name, "services without a project")+": "+r.format(r.of(u.Projects[name])))
 	}
-	if len(parts) == 0 {
-		return ""
-	}
-	return " (" + strings.Join(parts, ", ") + ")"
+	return strings.TrimPrefix(" ("+strings.Join(parts, ", ")+")", " ()") +
+		": remove " + r.remove + "; 'orchctl project ls -o wide' shows what each project uses"
 }
 
-// hasScopedUser reports whether any scoped user's grant covers a key of Usages.Projects.
+// hasScopedUser reports whether any scoped user can deploy to a key of Usages.Projects.
 func (s *State) hasScopedUser(account string) bool {
 	parent, isPreviews := strings.CutPrefix(account, PreviewsPrefix)
 	return slices.ContainsFunc(s.Trust.People, func(user User) bool {
-		return user.Projects.Covers(s, account) || isPreviews && user.Projects.HasPreviewsOf(parent)
+		return user.Role.Includes(RoleDeploy) &&
+			(user.Projects.Covers(s, account) || isPreviews && user.Projects.HasPreviewsOf(parent))
 	})
 }
 
@@ -140,14 +142,11 @@ func (s *State) hasScopedUser(account string) bool {
 // for: in the cluster's addresses, and in the share of a project that has a scoped user. It never returns fewer than
 // the service has or is set to, and remembers what it has granted.
 func (s *State) ScaleLimiter() func(sv Service, desired int) int {
-	var u Usages
+	u := s.serviceUsages()
 	return func(sv Service, desired int) int {
 		has := sv.networkUsage(sv.Decision.Desired)
 		if desired <= has.Containers {
 			return desired
-		}
-		if u.Projects == nil {
-			u = s.networkUsages()
 		}
 		limitAddresses := func(used, limit Usage) {
 			if sv.Spec.HasScope(ScopeReplica) {
@@ -171,7 +170,7 @@ func (s *State) ScaleLimiter() func(sv Service, desired int) int {
 
 // nearlyUsed calls report for each resource of which 80% is used. Ports count with what autoscaling has added.
 func nearlyUsed(used, limit Usage, report func(r resource, amount string)) {
-	used.Ports, used.Containers = used.Containers, 0
+	used.Ports, used.Containers = max(used.Ports, used.Containers), 0
 	for _, r := range resources {
 		if r.of(used) >= r.of(limit)*4/5 {
 			report(r, fmt.Sprintf("%s of %s %s", r.format(r.of(used)), r.format(r.of(limit)), r.name))
@@ -184,7 +183,7 @@ func (s *State) UsageNotes() (notes []CodedNote) {
 	u := s.Usages()
 	nearlyUsed(u.Cluster, clusterLimits, func(r resource, amount string) {
 		notes = append(notes, CodedNote{Code: "cluster-limit",
-			Message: fmt.Sprintf("the cluster uses %s%s: %s", amount, s.largestUsers(u, r, ""), clusterAdvice)})
+			Message: "the cluster uses " + amount + s.clusterAdvice(u, r, "")})
 	})
 	subjects := map[string][]Cause{} // a scoped user sees a note because of a service
 	for i := range s.Services {
@@ -201,9 +200,9 @@ func (s *State) UsageNotes() (notes []CodedNote) {
 		}
 	}
 	for _, account := range sortedKeys(subjects) {
-		nearlyUsed(u.Projects[account], s.Share(account), func(_ resource, amount string) {
+		nearlyUsed(u.Projects[account], s.Share(account), func(r resource, amount string) {
 			if s.hasScopedUser(account) {
-				text := fmt.Sprintf("the share of %s is at %s: %s", UserScope(account), amount, shareAdvice(account))
+				text := fmt.Sprintf("the share of %s is at %s: %s", UserScope(account), amount, r.shareAdvice(account))
 				notes = append(notes, CodedNote{"project-share", text, subjects[account]})
 			}
 		})

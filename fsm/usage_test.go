@@ -100,7 +100,7 @@ func TestProjectAboveItsShareCanBeUpdatedButNotGrow(t *testing.T) {
 		s = mustApply(t, s, update)
 	}
 	s = mustApply(t, s, putSized("ci", "stage", "s0", 63_000))
-	wantLimit(t, s, putScaled("ci", "stage", "web", 290), "container ports")
+	wantLimit(t, s, putScaled("ci", "stage", "web", 291), "container ports")
 	wantLimit(t, s, putScaled("ci", "stage", "more", 1), "container ports")
 	sv, _ := s.Service("stage-web")
 	wantLimit(t, s, RollBack{Service: sv.Name, Left: sv.Newest().Number, To: sv.Revisions[1].Number, By: "ci"}, "")
@@ -256,5 +256,65 @@ func TestPushedImagesAndNamesNeedRoom(t *testing.T) {
 	for n := range 100 {
 		names.Volumes = append(names.Volumes, fmt.Sprint("v", n))
 	}
-	wantLimit(t, s, names, "room in the state")
+	wantLimit(t, s, names, "remove services with large specs, previews, volumes or pushed images")
+}
+
+func TestShareCountsWhatARollbackCanReturnTo(t *testing.T) {
+	s := applyAll(t, sharedCluster(t, NewestLevel), putScaled("ci", "stage", "a", 240), putScaled("ci", "stage", "a", 1))
+	wantLimit(t, s, putScaled("ci", "stage", "b", 240), "would use 480 container ports")
+	if got := s.Usages().Cluster.Ports; got != 1 {
+		t.Errorf("the cluster counts %d ports, want 1", got)
+	}
+}
+
+func TestPreviewsCannotBlockARehearsal(t *testing.T) {
+	s := mustApply(t, sharedCluster(t, NewestLevel), PutPreview{Parent: "prod", Name: "r", Expires: 5, Rehearsal: true})
+	s.Services = []Service{{Name: "prod-r-web", Spec: Spec{Project: "prod-r"}}}
+	used := s.Usages().Projects
+	if used["prod"].Addresses != 1 || used[PreviewsPrefix+"prod"].Addresses != 0 ||
+		s.Share("prod-r") != s.Share("prod") {
+		t.Errorf("usages = %+v with the share %+v, want only those of the parent", used, s.Share("prod-r"))
+	}
+}
+
+func TestAdminsRestoreIsLimitedOnlyByTheRoomInTheState(t *testing.T) {
+	s := applyAll(t, sharedCluster(t, NewestLevel), putScaled("", "prod", "a", 500), putScaled("", "prod", "b", 500),
+		Grant{Person: User{Name: "ann", Role: RoleAdmin, Key: "c"}},
+		Grant{Person: User{Name: "dan", Role: RoleDeploy, Key: "d"}})
+	restore := putScaled("", "stage", "web", 1)
+	restore.Shadowed = true
+	for by, want := range map[string]string{"root": "", "ann": "", "dan": "1001 container", "ci": "1001 container"} {
+		restore.By = by
+		wantLimit(t, s, restore, want)
+	}
+	s.Services = slices.Clone(s.Services)
+	s.Services[0].Size.Room, restore.By = clusterLimits.StateBytes, "ann"
+	wantLimit(t, s, restore, "): remove services with large specs")
+}
+
+func TestSizesAreNotMeasuredBelowDeploymentLevel(t *testing.T) {
+	s := mustApply(t, sharedCluster(t, ProjectLevel), putSized("ci", "stage", "web", 60_000))
+	if got, want := s.Usages().Cluster, (Usage{Addresses: 1, Ports: 1, Containers: 1}); got != want {
+		t.Errorf("usage = %+v, want %+v", got, want)
+	}
+}
+
+func TestReaderDoesNotLimitAutoscaling(t *testing.T) {
+	s := applyAll(t, sharedCluster(t, NewestLevel), putScaled("", "prod", "web", 1),
+		Grant{Person: User{Name: "reader", Role: RoleRead, Key: "c", Projects: "prod"}})
+	if sv, _ := s.Service("prod-web"); s.ScaleLimiter()(sv, 500) != 500 {
+		t.Error("a user who cannot deploy limits the project to its share")
+	}
+}
+
+func TestDeploymentKeepsOnlyTheNamesThatItsProjectMayHave(t *testing.T) {
+	c := putScaled("ci", "stage", "web", 1)
+	c.Deployment = &DeploymentRequest{ID: "a", Command: CommandApply, Remaining: []string{strings.Repeat("x", 32)}}
+	for n := range 1000 {
+		c.Deployment.Remaining = append(c.Deployment.Remaining, fmt.Sprint("s", n))
+	}
+	got := mustApply(t, sharedCluster(t, NewestLevel), c).History("stage").Latest().Request.Remaining
+	if !slices.Equal(got, c.Deployment.Remaining[1:251]) {
+		t.Errorf("%d names remain, want the first 250 that are valid", len(got))
+	}
 }

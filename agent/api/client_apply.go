@@ -21,6 +21,7 @@ type ApplyOptions struct {
 	// Shadowed is set for a restore. It accepts routes that belong to another service, which keeps
 	// them.
 	Shadowed bool
+	Manual   int // with Shadowed, the manual scale of a new service
 	// RoutesFreed lets a plan assume that other services have given up the spec's routes.
 	RoutesFreed bool
 	// KeepProject refuses to replace a service of another project.
@@ -49,6 +50,9 @@ func (o ApplyOptions) query() url.Values {
 		if on {
 			v.Set(name, "1")
 		}
+	}
+	if o.Manual != 0 {
+		v.Set("manual", strconv.Itoa(o.Manual))
 	}
 	if o.OwnVolumes != "" {
 		v["own_volume"] = strings.Split(o.OwnVolumes, ",")

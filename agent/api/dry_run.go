@@ -32,6 +32,9 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 	if level >= fsm.ProjectLevel {
 		c.KeepProject, c.OwnVolumes, c.Share = query.Get("keep_project") == "1", query["own_volume"], query.Get("share") == "1"
 		c.StartPending = c.Stopped && query.Get("start_pending") == "1"
+		if c.Shadowed { // a ManualScale would not count as part of the restore
+			c.Manual, _ = strconv.Atoi(query.Get("manual"))
+		}
 	}
 	if level >= fsm.DeploymentLevel {
 		c.Marks = spec.Source.Marks
@@ -58,16 +61,7 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 		return err
 	}
 	_, err := plan.Try(v, c)
-	return cmp.Or(s.checkLimits(c), err)
-}
-
-// checkLimits finds the refusals that trying commands on the caller's view does not: that of a scoped user lacks the
-// other projects, and below fsm.DeploymentLevel only proposers refuse.
-func (s *Server) checkLimits(commands ...fsm.Command) error {
-	if v := s.wholeView(); s.scope != nil || v.AtLevel() < fsm.DeploymentLevel {
-		return v.CheckLimits(commands...)
-	}
-	return nil
+	return cmp.Or(s.wholeView().CheckLimits(c), err) // a scoped user's view lacks the other projects
 }
 
 // checkedSpec is one service in the body of POST /v1/check. Query has the parameters of a plan.
@@ -79,6 +73,11 @@ type checkedSpec struct {
 // checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
 // which their individual plans cannot detect.
 func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []checkedSpec) {
+	if len(list) > fsm.MaxServiceAddress {
+		writeError(w, fmt.Errorf("%w: cannot check %d services: a cluster can have at most %d",
+			fsm.ErrLimit, len(list), fsm.MaxServiceAddress))
+		return
+	}
 	before := s.view()
 	v := before
 	var commands []fsm.Command
@@ -91,7 +90,8 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []ch
 			v, err = plan.TrySpec(v, spec)
 		}
 		if err != nil {
-			writeError(w, cmp.Or(s.checkLimits(commands...), fmt.Errorf("service %.40s: %w", item.Spec.Name, err)))
+			err = fmt.Errorf("service %.40s: %w", item.Spec.Name, err)
+			writeError(w, cmp.Or(s.wholeView().CheckLimits(commands...), err))
 			return
 		}
 		if r.Context().Err() != nil {
@@ -99,8 +99,11 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []ch
 		}
 	}
 	result := checkResult{before.BackupLosses(plan.StateWithout(v, r.URL.Query()["remove"]))}
-	reply(w, result, s.checkLimits(commands...))
+	reply(w, result, s.wholeView().CheckLimits(commands...))
 }
+
+// padding stands for what a client has left out of a spec, which counts against the limits.
+var padding = strings.Repeat("x", fsm.MaxCommand)
 
 func (c checkedSpec) normalize(v *fsm.State) (fsm.Spec, error) {
 	query, err := url.ParseQuery(c.Query)
@@ -115,9 +118,8 @@ func (c checkedSpec) normalize(v *fsm.State) (fsm.Spec, error) {
 	if v.AtLevel() < fsm.VolumeLevel {
 		spec = withoutScopes(spec, v.AtLevel()) // as the client will send it
 	}
-	// What the client has left out counts against the limits.
 	if omitted, _ := strconv.Atoi(query.Get("omitted")); omitted > len(`"env":{"_":""},`) {
-		spec.Env = map[string]string{"_": strings.Repeat("x", min(omitted, fsm.MaxCommand)-len(`"env":{"_":""},`))}
+		spec.Env = map[string]string{"_": padding[:min(omitted, len(padding))-len(`"env":{"_":""},`)]}
 	}
 	return spec, nil
 }

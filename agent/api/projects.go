@@ -29,11 +29,9 @@ type ProjectInfo struct {
 	OutsideNames []string `json:"outside_names,omitempty"`
 	// Scoped is set if the caller is a scoped user, who is shown only their own projects.
 	Scoped bool `json:"scoped,omitempty"`
-	// Usage includes PreviewsUsage. Share is the most that scoped users may take; a preview has that of all its
-	// parent's previews together. Only the list of projects has these.
-	Usage         fsm.Usage `json:"usage,omitzero"`
-	PreviewsUsage fsm.Usage `json:"previews_usage,omitzero"`
-	Share         fsm.Usage `json:"share,omitzero"`
+	// Share is the most that scoped users may take; see fsm.State.Share. Only the list of projects has these two.
+	Usage fsm.Usage `json:"usage,omitzero"`
+	Share fsm.Usage `json:"share,omitzero"`
 }
 
 // ProjectService is a service of a project.
@@ -171,9 +169,7 @@ func (s *Server) listProjects(w http.ResponseWriter, r *http.Request) {
 	whole := s.wholeView()
 	used := whole.Usages().Projects
 	for i := range list {
-		p := &list[i]
-		p.Scoped = s.scope != nil
-		p.Usage, p.PreviewsUsage, p.Share = used[p.Name], used[fsm.PreviewsPrefix+p.Name], whole.Share(p.Name)
+		list[i].Scoped, list[i].Usage, list[i].Share = s.scope != nil, used[list[i].Name], whole.Share(list[i].Name)
 	}
 	writeJSON(w, http.StatusOK, list)
 }

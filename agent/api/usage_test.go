@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
+	"unsafe"
 
 	"orch/fsm"
 )
@@ -63,5 +65,29 @@ func TestScopedUserLearnsOfAFullClusterButNotWhoFillsIt(t *testing.T) {
 	list, err := c.Projects(t.Context())
 	if err != nil || len(list) != 1 || list[0].Usage.Ports != 1 || list[0].Share.Ports != 250 {
 		t.Errorf("projects = %+v, %v; want staging with 1 of 250 ports", list, err)
+	}
+}
+
+func TestCheckNeedsLittleMemoryForWhatWasOmitted(t *testing.T) {
+	n := startTwoProjects(t)
+	item := checkedSpec{Spec: scaledSpec("a", 1), Query: "omitted=65536"}
+	a, errA := item.normalize(n.View())
+	b, errB := item.normalize(n.View())
+	if err := errors.Join(errA, errB); err != nil || unsafe.StringData(a.Env["_"]) != unsafe.StringData(b.Env["_"]) {
+		t.Errorf("two specs do not share their padding: %v", err)
+	}
+	list := slices.Repeat([]fsm.Spec{scaledSpec("a", 1)}, fsm.MaxServiceAddress+1)
+	if err := stagingClient(t, n).CheckTogether(t.Context(), list); !errors.Is(err, fsm.ErrLimit) {
+		t.Errorf("check of %d specs: error = %v, want ErrLimit", len(list), err)
+	}
+}
+
+func TestRestoreBringsItsManualScale(t *testing.T) {
+	n := startTwoProjects(t)
+	spec := fsm.Spec{Name: "web", Image: "web", Private: true, Scale: fsm.Scale{Min: 1, Max: 5}}.WithDefaults()
+	admin := WithIdentify(func(*http.Request) Identity { return Identity{Name: "ann", Role: fsm.RoleAdmin} })
+	err := serveAs(t, n, admin).Apply(t.Context(), spec, ApplyOptions{Shadowed: true, Manual: 3})
+	if sv, _ := n.View().Service("web"); err != nil || sv.Manual != 3 {
+		t.Errorf("manual scale = %d, %v; want 3", sv.Manual, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"reflect"
 	"strings"
-	"sync"
 	"time"
 
 	"orch/agent/api"
@@ -22,8 +21,6 @@ type Proposer struct {
 	peers *Peers
 	clock *Clock
 	log   *slog.Logger
-
-	limitCheck sync.Mutex // held from the check of a command until it is applied; see checksLimits
 }
 
 // Understood rejects a command that needs a higher level than the cluster has, because a node of an
@@ -54,19 +51,7 @@ func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if p.views.IsLeader() {
 		return p.commit(ctx, c)
 	}
-	if p.checksLimits(c) { // the leader may run an older release
-		p.CatchUp(ctx)
-		if err := p.views.Committed().CheckLimits(c); err != nil {
-			return nil, err
-		}
-	}
 	return p.peers.forwardProposal(ctx, c)
-}
-
-// checksLimits reports whether the proposer has to refuse a command that exceeds a limit, because the state machine
-// does not at this level.
-func (p *Proposer) checksLimits(c fsm.Command) bool {
-	return fsm.IsLimited(c) && p.views.Committed().AtLevel() < fsm.DeploymentLevel
 }
 
 // ProposeHere commits a command only if this node is the leader.
@@ -85,9 +70,7 @@ func (p *Proposer) prepare(ctx context.Context, c fsm.Command) (fsm.Command, err
 }
 
 func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {
-	if p.checksLimits(c) {
-		p.limitCheck.Lock()
-		defer p.limitCheck.Unlock()
+	if fsm.IsLimited(c) && p.views.Committed().AtLevel() < fsm.DeploymentLevel { // the state machine refuses none
 		if err := p.views.Committed().CheckLimits(c); err != nil {
 			return nil, err
 		}

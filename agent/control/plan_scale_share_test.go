@@ -12,7 +12,7 @@ func TestAutoscalingStopsAtTheShareOfAProjectWithAScopedUser(t *testing.T) {
 	busy := fsm.Service{Name: "web", Spec: spec, Buckets: []fsm.Bucket{{Second: now/1000 - 1, Count: 1e6}}}
 	for scope, want := range map[fsm.UserScope]int{"stage": 250, "previews:stage": 500, "": 500} {
 		v := &fsm.State{Services: []fsm.Service{busy}, Trust: fsm.Trust{People: []fsm.User{{Name: "ci",
-			Projects: scope}}}}
+			Role: fsm.RoleDeploy, Projects: scope}}}}
 		plan := planScale(v, now)
 		if len(plan) != 1 || plan[0].Command.(fsm.Decide).Decision.Desired != want {
 			t.Fatalf("scope %q: plan = %+v, want %d containers", scope, plan, want)

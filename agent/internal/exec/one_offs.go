@@ -37,9 +37,6 @@ func (o *OneOffCounter) Changes(key string) uint64 {
 func (o *OneOffCounter) ForgetRemoved(v *fsm.State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.counts) == 0 {
-		return
-	}
 	known := map[string]bool{}
 	for _, dir := range v.Directories {
 		name, _, _ := fsm.ParseVolumeKey(dir.Key)

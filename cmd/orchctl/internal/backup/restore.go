@@ -320,7 +320,7 @@ func restoreService(ctx context.Context, c *api.Client, s, old fsm.Service, p re
 		}
 	}
 	options := api.ApplyOptions{Shadowed: true, KeepImage: p.image.digest == "", Digest: p.image.digest,
-		Stopped: p.Stopped}
+		Stopped: p.Stopped, Manual: s.Manual}
 	if err := c.Apply(ctx, s.Spec, options); err != nil {
 		return err
 	}
