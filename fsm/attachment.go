@@ -15,7 +15,7 @@ const RestoreTimePlaceholder = "{time}"
 var (
 	attachmentNameRE = regexp.MustCompile(`^[\w.-]{1,63}$`)
 	// A hint is pasted into a shell by other users, so it has nothing that a shell or a terminal would act on.
-	restoreHintRE = regexp.MustCompile(`^orchctl [\w .:=-]{0,128}\{time\}[\w .:=-]{0,32}$`)
+	restoreHintRE = regexp.MustCompile(`^orchctl[ ][\w .:=-]{0,128}\{time\}[\w .:=-]{0,32}$`)
 )
 
 // Attachment says that a variable is the URL of a database whose data are in none of the project's volumes.

@@ -67,7 +67,7 @@ func (a *archiveScenario) scanRow(address *url.URL, query string, into ...any) {
 type rowWriter struct {
 	url  *url.URL
 	acks ackLog
-	// writing is held during each write, so whoever else holds it sees a database without changes.
+	// writing is held during each write, so any other holder sees a database without changes.
 	writing sync.Mutex
 	last    int64
 }

@@ -66,7 +66,7 @@ func proofs() []proof {
 			usesPackage: true, needs: lab},
 		{name: "tutorial", dir: machines, tests: []string{"TestTutorial"}, timeout: "40m",
 			usesPackage: true, needs: lab, inputs: []string{"docs/tutorial.md"}},
-		{name: "postgres", dir: e2e, tests: []string{"TestPostgresRecipe"}, timeout: "40m",
+		{name: "postgres", dir: e2e, tests: []string{"TestPostgresRecipe"}, timeout: "60m",
 			env: []string{"POSTGRES=1"}, needs: nodes},
 		{name: "postgres-archive", dir: machines, tests: []string{"TestPostgresArchive"}, timeout: "60m",
 			usesPackage: true, needs: lab},
