@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -38,17 +37,13 @@ func (c *commands) archiveCommand() *cobra.Command {
 		Long: `Add the service postgres-archive, which stores base backups and every change in its volume, and
 wait for its first base backup. 'orchctl postgres status' shows the times that can be restored.`,
 		Example: "  orchctl postgres archive on",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.openPrimary(cmd, func(p *installation) error { return p.turnArchiveOn(wait) })
-		},
+		RunE:    c.run(needPrimary, func(p *installation) error { return p.turnArchiveOn(wait) }),
 	}
 	await.AddFlag(on, &wait, firstBaseWait, "the present can be restored")
 	off := &cobra.Command{
 		Use: "off", Short: "Stop archiving, and keep what was archived", Args: cobra.NoArgs,
 		Example: "  orchctl postgres archive off",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.openPrimary(cmd, (*installation).turnArchiveOff)
-		},
+		RunE:    c.run(needPrimary, (*installation).turnArchiveOff),
 	}
 	cmd := cli.ParentCommand("archive", "Turn point-in-time recovery on or off", on, off)
 	cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
@@ -137,13 +132,8 @@ func (p *installation) connectArchive() error {
 	if err := p.applyQuietly(readyWait, spec); err != nil {
 		return err
 	}
-	if err := p.setSlot("on"); err != nil { // only now, because a slot that nobody advances wastes the members' disks
-		return err
-	}
-	if db := p.specs[dbService]; replaceHint(db, archiveHint, "", scriptHint, dumpHint) {
-		return p.applyQuietly(0, db)
-	}
-	return nil
+	// Only now, because a slot that nobody advances wastes the members' disks.
+	return p.setSlotAndHint("on", archiveHint, "", scriptHint, dumpHint)
 }
 
 // reconnectArchive is for a new db, which has another password, and for a new etcd, which lacks the slot.
@@ -154,9 +144,13 @@ func (p *installation) reconnectArchive() error {
 	return p.connectArchive()
 }
 
-func (p *installation) setSlot(state string) error {
+// setSlotAndHint turns the archive's slot on or off, and then gives db the restore_hint that goes with that.
+func (p *installation) setSlotAndHint(state, hint string, oldHints ...string) error {
 	if _, err := p.output(inService(dbService, "member", "slot", state)); err != nil {
 		return fmt.Errorf("turn the archive's replication slot %s: %w", state, err)
+	}
+	if db := p.specs[dbService]; replaceHint(db, hint, oldHints...) {
+		return p.applyQuietly(0, db)
 	}
 	return nil
 }
@@ -181,13 +175,8 @@ func (p *installation) turnArchiveOff() error {
 	if err := await.Poll(p.ctx, p.Session, p.client, readyWait, (*api.Client).Overview, pending); err != nil {
 		return err
 	}
-	if err := p.setSlot("off"); err != nil {
+	if err := p.setSlotAndHint("off", dumpHint, archiveHint); err != nil {
 		return err
-	}
-	if db := p.specs[dbService]; replaceHint(db, dumpHint, archiveHint) {
-		if err := p.applyQuietly(0, db); err != nil {
-			return err
-		}
 	}
 	text := "The archive is off."
 	if existed {
@@ -204,7 +193,7 @@ func (p *installation) openArchive(image imageFlag) error {
 	} else if p.exists(archiveService) {
 		return nil
 	}
-	volumes, err := p.volumes()
+	volumes, err := requestWith(p, (*api.Client).Volumes, false)
 	if err != nil {
 		return err
 	}
@@ -225,10 +214,4 @@ func (p *installation) openArchive(image imageFlag) error {
 	fmt.Fprintln(p.Stderr, "Creating the service postgres-archive to read its volume. It archives nothing until "+
 		"'orchctl postgres archive on', and 'orchctl postgres archive off' removes it.")
 	return p.applyQuietly(readyWait, spec)
-}
-
-func (p *installation) volumes() ([]api.VolumeInfo, error) {
-	return request(p, func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) {
-		return c.Volumes(ctx, false)
-	})
 }

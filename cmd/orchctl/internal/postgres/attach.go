@@ -5,16 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
-	"orch/cmd/orchctl/internal/service"
 	"orch/fsm"
 )
 
@@ -24,57 +19,42 @@ const (
 	attachedUpdateWait = 10 * time.Minute
 )
 
-// attachOptions are the flags of 'create --attach'. Without --attach, its methods change nothing.
-type attachOptions struct {
-	enabled bool
-	env     service.EnvFlags
-	request api.EnvRequest // what check has found acceptable
-}
-
-func (o *attachOptions) addFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&o.enabled, "attach", false, "Set "+attachedVariable+" in services of the project")
-	o.env.Add(cmd)
-}
-
-// check refuses what attach would refuse, and must be called first. currentURL is "" for a new database.
-func (o *attachOptions) check(cmd *cobra.Command, session *cli.Session, c *api.Client, project, database string,
-	d driver, currentURL string) error {
+// checkAttach refuses what --attach would refuse, and returns the request that it has checked. currentURL is "" for a
+// new database.
+func (o *createOptions) checkAttach(p *installation, currentURL string) (r api.EnvRequest, err error) {
 	switch {
-	case !o.enabled && (cmd.Flags().Changed("service") || cmd.Flags().Changed("all")):
-		return errors.New("--service and --all need --attach")
-	case !o.enabled:
-		return nil
-	case project == "":
-		return errors.New("--attach needs the project of the services: add --project NAME")
+	case !o.attach && (p.cmd.Flags().Changed("service") || p.cmd.Flags().Changed("all")):
+		return r, errors.New("--service and --all need --attach")
+	case !o.attach:
+		return r, nil
+	case o.project == "":
+		return r, errors.New("--attach needs the project of the services: add --project NAME")
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
-	defer cancel()
-	services, err := o.chooseServices(ctx, cmd, *session, c, project)
+	services, err := o.chooseServices(p)
 	if err != nil {
-		return err
+		return r, err
 	}
-	o.request = attachRequest(database, d, currentURL, services...)
+	r = attachRequest(o.name, *o.driver, currentURL, services...)
 	if currentURL != "" {
-		o.request.Replaces = []string{strings.TrimSpace(currentURL)}
+		r.Replaces = []string{currentURL}
 		for _, other := range drivers {
-			o.request.Replaces = append(o.request.Replaces, other.url(currentURL))
+			r.Replaces = append(r.Replaces, driver(other).url(currentURL))
 		}
 	}
-	dry := o.request
-	dry.Dry = true
-	_, err = c.ChangeEnv(ctx, dry)
-	return err
+	r.Dry = true
+	_, err = requestWith(p, (*api.Client).ChangeEnv, r)
+	return r, err
 }
 
-// chooseServices returns the cluster's names of the services that the flags mean in a project.
-func (o *attachOptions) chooseServices(ctx context.Context, cmd *cobra.Command, session cli.Session, c *api.Client,
-	project string) (services []string, err error) {
-	_ = session.ProjectFlag().Set(project) // it accepts every name
-	a := selection.Invocation{Session: &session}
-	if a.Project, err = selection.Choose(ctx, &session, c); err != nil {
+// chooseServices returns the cluster's names of the services that the flags mean in the project.
+func (o *createOptions) chooseServices(p *installation) (services []string, err error) {
+	ctx, cancel := context.WithTimeout(p.ctx, p.Timeout)
+	defer cancel()
+	a := selection.Invocation{Session: p.Session}
+	if a.Project, err = selection.Choose(ctx, p.Session, p.client); err != nil {
 		return nil, err
 	}
-	if services, err = o.env.Services(cmd, a); err != nil || !cmd.Flags().Changed("service") {
+	if services, err = o.env.Services(p.cmd, a); err != nil || !p.cmd.Flags().Changed("service") {
 		return services, err
 	}
 	var names []string
@@ -85,36 +65,16 @@ func (o *attachOptions) chooseServices(ctx context.Context, cmd *cobra.Command, 
 	return names, err
 }
 
-// attach sets the URL in the services that check has chosen, as 'env set' does.
-func (o *attachOptions) attach(cmd *cobra.Command, session *cli.Session, c *api.Client, _, database string,
-	d driver, imageURL string) error {
-	if !o.enabled {
-		return nil
-	}
-	request := attachRequest(database, d, imageURL, o.request.Services...)
-	request.Replaces, request.Why = o.request.Replaces, "attach database "+database
-	return o.env.Run(cmd, onStderr(*session), c, request)
-}
-
 func attachRequest(database string, d driver, imageURL string, services ...string) api.EnvRequest {
 	hint := "orchctl postgres restore --database " + database + " --at " + fsm.RestoreTimePlaceholder
 	return api.EnvRequest{Services: services, Set: map[string]string{attachedVariable: d.url(imageURL)},
 		Attachment: fsm.Attachment{Database: database, Driver: string(d), RestoreHint: hint}}
 }
 
-// onStderr keeps stdout for the URL, which scripts read.
-func onStderr(session cli.Session) *cli.Session {
-	session.Stdout, session.Output = session.Stderr, "table"
-	return &session
-}
-
 // updateAttached gives the services of a database its new URL, and returns those that have it. The old URL no
 // longer works, so it waits for no project's lock, and for no rollout until all have begun.
-func updateAttached(cmd *cobra.Command, session *cli.Session, c *api.Client, database,
-	imageURL string) (services []string, errs error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
-	defer cancel()
-	variables, err := attachedVariables(ctx, c)
+func (p *installation) updateAttached(database, imageURL string) (services []string, errs error) {
+	variables, err := p.attachedVariables()
 	if err != nil {
 		return nil, fmt.Errorf("the attached services keep the old URL: %w; repeat the command", err)
 	}
@@ -125,9 +85,8 @@ func updateAttached(cmd *cobra.Command, session *cli.Session, c *api.Client, dat
 		}
 		request := attachRequest(database, driver(v.Attachment.Driver), imageURL, v.Service)
 		request.Why = "new password of database " + database
-		ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
-		changes, err := c.ChangeEnv(ctx, request)
-		if cancel(); err != nil && !errors.Is(err, fsm.ErrNoSuchService) { // one that is being removed needs no URL
+		changes, err := requestWith(p, (*api.Client).ChangeEnv, request)
+		if err != nil && !errors.Is(err, fsm.ErrNoSuchService) { // one that is being removed needs no URL
 			errs = errors.Join(errs,
 				fmt.Errorf("%s may still have the old URL: %w; repeat the command", v.Service, err))
 		}
@@ -138,7 +97,7 @@ func updateAttached(cmd *cobra.Command, session *cli.Session, c *api.Client, dat
 		}
 	}
 	for _, r := range rollouts {
-		err := await.Revisions(cmd.Context(), onStderr(*session), c, []*await.Rollout{r}, attachedUpdateWait)
+		err := await.Revisions(p.ctx, p.progressSession(), p.client, []*await.Rollout{r}, attachedUpdateWait)
 		if err != nil {
 			errs = errors.Join(errs,
 				fmt.Errorf("%w\n%s keeps the new URL, because the old one no longer works", err, r.Service))
@@ -147,9 +106,9 @@ func updateAttached(cmd *cobra.Command, session *cli.Session, c *api.Client, dat
 	return services, errs
 }
 
-// attachedServices returns the services of each database that has some.
-func attachedServices(ctx context.Context, c *api.Client) (map[string][]string, error) {
-	variables, err := attachedVariables(ctx, c)
+// attached returns the services that have the URL of each database from --attach.
+func (p *installation) attached() (map[string][]string, error) {
+	variables, err := p.attachedVariables()
 	services := map[string][]string{}
 	for _, v := range variables {
 		services[v.Attachment.Database] = append(services[v.Attachment.Database], v.Service)
@@ -157,8 +116,8 @@ func attachedServices(ctx context.Context, c *api.Client) (map[string][]string, 
 	return services, err
 }
 
-func attachedVariables(ctx context.Context, c *api.Client) ([]api.EnvVariable, error) {
-	variables, err := c.Env(ctx)
+func (p *installation) attachedVariables() ([]api.EnvVariable, error) {
+	variables, err := request(p, (*api.Client).Env)
 	if errors.Is(err, api.ErrNoRoute) { // an older node has none
 		return nil, nil
 	}

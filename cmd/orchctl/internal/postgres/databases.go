@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,25 +15,9 @@ import (
 	"orch/agent/api"
 	"orch/agent/specfile"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/service"
 	"orch/fsm"
 )
-
-// driverFlag is the value of --driver.
-type driverFlag struct{ driver }
-
-func (f *driverFlag) String() string { return string(f.driver) }
-func (f *driverFlag) Type() string   { return "DRIVER" }
-
-func (f *driverFlag) Set(name string) (err error) {
-	f.driver, err = parseDriver(name)
-	return err
-}
-
-func addDriverFlag(cmd *cobra.Command) *driverFlag {
-	f := &driverFlag{drivers[0]}
-	cmd.Flags().Var(f, "driver", "Write the URL for this client library: "+driverNames())
-	return f
-}
 
 // printURL prints the URL that the image has printed, in the form that the driver needs.
 func (p *installation) printURL(database string, d driver, url string) error {
@@ -54,9 +37,7 @@ func (p *installation) imageURL(database string) (string, error) {
 
 // dumpSoon is for a change, such as a new password, that a recovery from the previous dump would lack.
 func (p *installation) dumpSoon(volume string) {
-	if _, err := request(p, func(c *api.Client, ctx context.Context) (api.BackupRequest, error) {
-		return c.BackUpVolume(ctx, volume)
-	}); err != nil {
+	if _, err := requestWith(p, (*api.Client).BackUpVolume, volume); err != nil {
 		fmt.Fprintf(p.Stderr, "warning: no dump of %s has this change yet: %v\n", volume, err)
 	}
 }
@@ -65,8 +46,9 @@ func (p *installation) dumpSoon(volume string) {
 type createOptions struct {
 	name, project string
 	extensions    []string
-	driver        *driverFlag
-	attach        attachOptions
+	driver        *driver
+	attach        bool
+	env           service.EnvFlags
 }
 
 func (c *commands) createCommand() *cobra.Command {
@@ -90,13 +72,14 @@ $ORCH_PROJECT does not count.`,
 			if o.name == "app" && cmd.Flags().Changed("attach") {
 				return errors.New("--attach: the database app cannot be attached; create one for the project")
 			}
-			return c.openPrimary(cmd, o.create)
+			return c.open(cmd, needPrimary, o.create)
 		},
 	}
 	o.driver = addDriverFlag(cmd)
 	cmd.Flags().StringSliceVar(&o.extensions, "extension", nil,
 		"Install the extension `NAME`, such as vector; may be repeated")
-	o.attach.addFlags(cmd)
+	cmd.Flags().BoolVar(&o.attach, "attach", false, "Set "+attachedVariable+" in services of the project")
+	o.env.Add(cmd)
 	return cmd
 }
 
@@ -114,7 +97,8 @@ func (o *createOptions) create(p *installation) error {
 	if err != nil && !errors.As(err, new(programError)) { // the program fails if the database is new
 		return err
 	}
-	if err := o.attach.check(p.cmd, p.Session, p.client, o.project, o.name, o.driver.driver, url); err != nil {
+	checked, err := o.checkAttach(p, url)
+	if err != nil {
 		return err
 	}
 	created, err := p.databases("create the database "+o.name, append([]string{"create", o.name}, o.extensions...)...)
@@ -131,10 +115,12 @@ func (o *createOptions) create(p *installation) error {
 		}
 	}
 	p.dumpSoon(allDumps)
-	if err := p.printURL(o.name, o.driver.driver, url); err != nil {
+	if err := p.printURL(o.name, *o.driver, url); err != nil || !o.attach {
 		return err
 	}
-	return o.attach.attach(p.cmd, p.Session, p.client, o.project, o.name, o.driver.driver, url)
+	change := attachRequest(o.name, *o.driver, url, checked.Services...)
+	change.Replaces, change.Why = checked.Replaces, "attach database "+o.name
+	return o.env.Run(p.cmd, p.progressSession(), p.client, change)
 }
 
 // checkAlias makes sure that the host in the URLs leads to db, from every project.
@@ -172,7 +158,7 @@ func (c *commands) listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the databases", Args: cobra.NoArgs,
 		Example: "  orchctl postgres ls",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return c.openPrimary(cmd, (*installation).list) },
+		RunE:    c.run(needPrimary, (*installation).list),
 	}
 }
 
@@ -203,13 +189,6 @@ func (p *installation) list() error {
 	})
 }
 
-// attached returns the services that have the URL of each database from --attach.
-func (p *installation) attached() (map[string][]string, error) {
-	return request(p, func(c *api.Client, ctx context.Context) (map[string][]string, error) {
-		return attachedServices(ctx, c)
-	})
-}
-
 func (c *commands) urlCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "url [NAME]", Short: "Print the URL of a database, with its password; the default is app",
@@ -217,16 +196,16 @@ func (c *commands) urlCommand() *cobra.Command {
 	}
 	d := addDriverFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		name, open := "app", c.openInstalled
+		name, n := "app", needServices
 		if len(args) > 0 && args[0] != name {
-			name, open = args[0], c.openPrimary
+			name, n = args[0], needPrimary
 		}
-		return open(cmd, func(p *installation) error {
+		return c.open(cmd, n, func(p *installation) error {
 			url, err := p.imageURL(name)
 			if err != nil {
 				return err
 			}
-			return p.printURL(name, d.driver, url)
+			return p.printURL(name, *d, url)
 		})
 	}
 	return cmd
@@ -245,14 +224,15 @@ func (c *commands) passwordCommand() *cobra.Command {
 			return errors.New("the password of app is the secret APP_PASSWORD of db; " +
 				"change it in the output of 'orchctl get db', and apply that")
 		}
-		return c.openPrimary(cmd, func(p *installation) error {
+		return c.open(cmd, needPrimary, func(p *installation) error {
+			p.progress = p.Stderr // scripts read the URL
 			url, err := p.databases("change the password of "+name, "password", name)
 			if err != nil {
 				return err
 			}
-			printErr := p.printURL(name, d.driver, url)
+			printErr := p.printURL(name, *d, url)
 			p.dumpSoon(allDumps)
-			services, err := updateAttached(cmd, c.Session, p.client, name, url)
+			services, err := p.updateAttached(name, url)
 			if err == nil && len(services) == 0 {
 				fmt.Fprintln(c.Stderr,
 					"Open connections continue. New ones need this URL, so give it to the application now.")
@@ -273,7 +253,7 @@ func (c *commands) dropCommand() *cobra.Command {
 			if !yes && !cli.StdinIsTerminal(cmd) {
 				return fmt.Errorf("drop deletes the database %s with all its data; confirm that with --yes", name)
 			}
-			return c.openPrimary(cmd, func(p *installation) error {
+			return c.open(cmd, needPrimary, func(p *installation) error {
 				attached, err := p.attached()
 				if err != nil {
 					return err
@@ -303,9 +283,7 @@ func (c *commands) actsSpecCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "acts-spec", Short: "Print a spec that runs acts on the database app", Args: cobra.NoArgs,
 		Example: "  orchctl postgres acts-spec | orchctl apply -f - --yes",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.openInstalled(cmd, (*installation).printActsSpec)
-		},
+		RunE:    c.run(needServices, (*installation).printActsSpec),
 	}
 }
 

@@ -1,40 +1,41 @@
 package postgres
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
 )
 
 // driver is a client library. They disagree on how a URL asks for TLS without verifying the certificate.
 type driver string
 
 const (
-	driverLibpq   driver = "libpq"
-	driverAsyncpg driver = "asyncpg" // under SQLAlchemy; asyncpg alone takes the default URL
-	driverNode    driver = "node"    // the package pg
+	driverLibpq   = "libpq"
+	driverAsyncpg = "asyncpg" // under SQLAlchemy; asyncpg alone takes the default URL
+	driverNode    = "node"    // the package pg
 )
 
 // drivers are the values of --driver. The first is the default.
-var drivers = []driver{driverLibpq, "pgx", "sqlalchemy", driverAsyncpg, driverNode}
+var drivers = []string{driverLibpq, "pgx", "sqlalchemy", driverAsyncpg, driverNode}
 
-// parseDriver returns the default for an empty name.
-func parseDriver(name string) (driver, error) {
-	if name == "" {
-		return driverLibpq, nil
+func (d *driver) String() string { return string(*d) }
+func (d *driver) Type() string   { return "DRIVER" }
+
+// Set takes an empty name for the default.
+func (d *driver) Set(name string) error {
+	if *d = driver(cmp.Or(name, driverLibpq)); !slices.Contains(drivers, string(*d)) {
+		return fmt.Errorf("--driver %s: expected one of %s", name, strings.Join(drivers, ", "))
 	}
-	if slices.Contains(drivers, driver(name)) {
-		return driver(name), nil
-	}
-	return "", fmt.Errorf("--driver %s: expected one of %s", name, driverNames())
+	return nil
 }
 
-func driverNames() string {
-	var names []string
-	for _, d := range drivers {
-		names = append(names, string(d))
-	}
-	return strings.Join(names, ", ")
+func addDriverFlag(cmd *cobra.Command) *driver {
+	d := driver(driverLibpq)
+	cmd.Flags().Var(&d, "driver", "Write the URL for this client library: "+strings.Join(drivers, ", "))
+	return &d
 }
 
 // url adapts a URL that the image prints, postgres://…?sslmode=require.

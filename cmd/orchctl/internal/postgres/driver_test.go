@@ -11,13 +11,14 @@ import (
 )
 
 func TestParseDriver(t *testing.T) {
-	d, err := parseDriver("")
+	var d driver
+	err := d.Set("")
 	got, want := d.url("postgres://a:b@db:5432/a?sslmode=require\n"), "postgresql://a:b@db:5432/a?sslmode=require"
 	if err != nil || got != want {
 		t.Errorf("default URL = %q, %v, want %q", got, err, want)
 	}
 	want = "--driver jdbc: expected one of libpq, pgx, sqlalchemy, asyncpg, node"
-	if _, err := parseDriver("jdbc"); err == nil || err.Error() != want {
+	if err := d.Set("jdbc"); err == nil || err.Error() != want {
 		t.Errorf("error = %v, want %q", err, want)
 	}
 }
@@ -96,14 +97,15 @@ func TestDriversConnectWithTLS(t *testing.T) {
 		err = conn.QueryRow(t.Context(), query).Scan(&state)
 		return state, err
 	}
-	for _, d := range drivers {
+	for _, name := range drivers {
+		d := driver(name)
 		if state, err := connect(d, d.url(imageURL)); err != nil || state != "shop ssl=t" {
 			t.Errorf("%s: state = %q, %v, want an encrypted connection of shop", d, state, err)
 		}
 	}
 
 	// These failures are the reasons for the variants.
-	defaultURL := driverLibpq.url(imageURL)
+	defaultURL := driver(driverLibpq).url(imageURL)
 	for _, c := range []struct {
 		driver    driver
 		url, want string

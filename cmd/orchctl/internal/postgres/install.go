@@ -26,23 +26,21 @@ func (c *commands) startCommand() *cobra.Command {
 		Long: `Create the services db and etcd if they are missing, and wait for a primary and two standbys.
 It needs three nodes. Without --image, Docker builds the image on this machine, from Debian 13.`,
 		Example: "  orchctl postgres start",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.open(cmd, func(p *installation) (err error) {
-				if !p.exists(dbService) || !p.exists(etcdService) {
-					err = p.createServices(image, etcdService, dbService)
-				} else if image != "" && string(image) != p.specs[dbService].Image {
-					err = fmt.Errorf("the database already runs another image; to change it, run "+
-						"'orchctl postgres update --image %s'", image)
-				}
-				if err != nil {
-					return err
-				}
-				if err := inOrder(p.waitForDatabase, p.reconnectArchive); err != nil {
-					return err
-				}
-				return c.PrintResult(map[string]string{"image": p.specs[dbService].Image}, startedText)
-			})
-		},
+		RunE: c.run(needCluster, func(p *installation) (err error) {
+			if !p.exists(dbService) || !p.exists(etcdService) {
+				err = p.createServices(image, etcdService, dbService)
+			} else if image != "" && string(image) != p.specs[dbService].Image {
+				err = fmt.Errorf("the database already runs another image; to change it, run "+
+					"'orchctl postgres update --image %s'", image)
+			}
+			if err != nil {
+				return err
+			}
+			if err := inOrder(p.waitForDatabase, p.reconnectArchive); err != nil {
+				return err
+			}
+			return c.PrintResult(map[string]string{"image": p.specs[dbService].Image}, startedText)
+		}),
 	}
 	image.addTo(cmd)
 	return cmd
@@ -55,19 +53,17 @@ func (c *commands) updateCommand() *cobra.Command {
 		Long: `Build the image again, with the updates of Debian and of orch, and replace the containers one at
 a time. Your changes to the specs are kept.`,
 		Example: "  orchctl postgres update",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.openInstalled(cmd, func(p *installation) error {
-				if added := p.addedPackages(); image == "" && added != "" {
-					return fmt.Errorf("the standard image lacks %s, which the databases may need; "+
-						"derive a new image, and pass it with --image", added)
-				}
-				update := func() error { return p.updateServices(image, etcdService, dbService, archiveService) }
-				if err := inOrder(update, p.waitForDatabase); err != nil {
-					return err
-				}
-				return c.PrintResult(map[string]string{"image": p.image}, "The database now runs %s.", p.image)
-			})
-		},
+		RunE: c.run(needServices, func(p *installation) error {
+			if added := p.addedPackages(); image == "" && added != "" {
+				return fmt.Errorf("the standard image lacks %s, which the databases may need; "+
+					"derive a new image, and pass it with --image", added)
+			}
+			update := func() error { return p.updateServices(image, etcdService, dbService, archiveService) }
+			if err := inOrder(update, p.waitForDatabase); err != nil {
+				return err
+			}
+			return c.PrintResult(map[string]string{"image": p.image}, "The database now runs %s.", p.image)
+		}),
 	}
 	image.addTo(cmd)
 	return cmd

@@ -73,8 +73,22 @@ type installation struct {
 	image    string              // the image for new and updated services, once it is chosen
 }
 
+// need is what a command cannot work without. Each includes those before it.
+type need int
+
+const (
+	needCluster  need = iota
+	needServices      // db and etcd
+	needPrimary       // with the program databases
+)
+
+// run returns the RunE of a command that checks nothing before it connects.
+func (c *commands) run(n need, f func(*installation) error) cli.RunFunc {
+	return func(cmd *cobra.Command, _ []string) error { return c.open(cmd, n, f) }
+}
+
 // open connects, and calls f with the services that exist.
-func (c *commands) open(cmd *cobra.Command, f func(*installation) error) (err error) {
+func (c *commands) open(cmd *cobra.Command, n need, f func(*installation) error) (err error) {
 	p := &installation{commands: c, cmd: cmd, ctx: cmd.Context(), progress: c.Stdout}
 	if c.Output == "json" {
 		p.progress = c.Stderr
@@ -83,7 +97,14 @@ func (c *commands) open(cmd *cobra.Command, f func(*installation) error) (err er
 		return err
 	}
 	defer func() { p.client.Close() }()
-	if err = p.findServices(); err == nil {
+	err = p.findServices()
+	if err == nil && n >= needServices && (!p.exists(dbService) || !p.exists(etcdService)) {
+		err = errors.New("the database is not set up; run 'orchctl postgres start'")
+	}
+	if err == nil && n >= needPrimary {
+		err = p.findPrimary()
+	}
+	if err == nil {
 		err = f(p)
 	}
 	if err != nil && p.ctx.Err() != nil {
@@ -92,31 +113,16 @@ func (c *commands) open(cmd *cobra.Command, f func(*installation) error) (err er
 	return err
 }
 
-// openInstalled is open for the commands that need db and etcd.
-func (c *commands) openInstalled(cmd *cobra.Command, f func(*installation) error) error {
-	return c.open(cmd, func(p *installation) error {
-		if !p.exists(dbService) || !p.exists(etcdService) {
-			return errors.New("the database is not set up; run 'orchctl postgres start'")
-		}
-		return f(p)
-	})
-}
-
-// openPrimary is open for the commands that run the program databases.
-func (c *commands) openPrimary(cmd *cobra.Command, f func(*installation) error) error {
-	return c.openInstalled(cmd, func(p *installation) error {
-		if err := p.findPrimary(); err != nil {
-			return err
-		}
-		return f(p)
-	})
-}
-
 // request makes one request, within --timeout.
 func request[T any](p *installation, f func(*api.Client, context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, p.Timeout)
 	defer cancel()
 	return f(p.client, ctx)
+}
+
+// requestWith is request for a method with an argument.
+func requestWith[A, T any](p *installation, f func(*api.Client, context.Context, A) (T, error), arg A) (T, error) {
+	return request(p, func(c *api.Client, ctx context.Context) (T, error) { return f(c, ctx, arg) })
 }
 
 // change is request for a change to a service.
@@ -230,12 +236,17 @@ func (p *installation) apply(wait time.Duration, specs ...fsm.Spec) error {
 	if p.overview.Services[specs[0].Name].Stopped {
 		wait = 0
 	}
-	session := *p.Session
-	session.Stdout, session.Output = p.progress, "table"
-	if err := apply.Specs(p.ctx, session, p.client, wait, specs...); err != nil {
+	if err := apply.Specs(p.ctx, *p.progressSession(), p.client, wait, specs...); err != nil {
 		return err
 	}
 	return p.findServices()
+}
+
+// progressSession is for the steps of other commands, whose result is only progress here.
+func (p *installation) progressSession() *cli.Session {
+	session := *p.Session
+	session.Stdout, session.Output = p.progress, "table"
+	return &session
 }
 
 // applyQuietly is apply for a change whose plan would mean little to the user.

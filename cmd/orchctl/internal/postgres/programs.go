@@ -135,7 +135,7 @@ func (c *commands) passThrough(cmd *cobra.Command,
 		if len(args) > 0 && args[0] == "--" {
 			args = args[1:]
 		}
-		return c.openInstalled(cmd, func(p *installation) error {
+		return c.open(cmd, needServices, func(p *installation) error {
 			r, err := program(p, args)
 			if err != nil {
 				return err

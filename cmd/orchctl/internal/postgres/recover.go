@@ -48,7 +48,7 @@ Without flags, it loads the newest dump of the lost members. --at uses the archi
 			if err != nil {
 				return err
 			}
-			return c.open(cmd, func(p *installation) error {
+			return c.open(cmd, needCluster, func(p *installation) error {
 				r.installation = p
 				return inOrder(r.chooseSource, r.startMembers, r.waitForMembers, r.findPrimary, r.loadAll)
 			})
@@ -99,7 +99,8 @@ func (r *recovery) chooseTime() (err error) {
 func checkArchiveIsNewest(until string, dumps []dump) error {
 	end, err := time.Parse(time.RFC3339, until)
 	if newest, _ := chooseDump(dumps, ""); newest.Time.Sub(end) > 5*time.Minute {
-		return fmt.Errorf("the archive ends at %s, but there is a dump of %s; choose with '--from %.8s' or '--at %[1]s'",
+		return fmt.Errorf("the archive ends at %s, but there is a dump of %s; "+
+			"choose with '--from %.8s' or '--at %[1]s'",
 			until, formatTime(newest.Time.Truncate(time.Second)), newest.ID)
 	}
 	return err
@@ -261,28 +262,18 @@ func (r *recovery) restartCallers() error {
 	}
 }
 
+// callers returns the services that may call db.
 func (p *installation) callers() ([]api.ServiceStatus, error) {
 	if err := p.findServices(); err != nil {
 		return nil, err
 	}
 	projects, err := request(p, (*api.Client).Projects)
-	return callersOf(p.specs[dbService], p.overview.Status.Services, projects), err
-}
-
-// callersOf returns the services that may call db, by the rules of docs/projects.md.
-func callersOf(db fsm.Spec, services []api.ServiceStatus, projects []api.ProjectInfo) (callers []api.ServiceStatus) {
-	byName := map[string]api.ProjectInfo{}
-	for _, project := range projects {
-		byName[project.Name] = project
+	var rules fsm.State
+	for _, i := range projects {
+		rules.Projects = append(rules.Projects, fsm.Project{Name: i.Name, Isolated: i.Isolated,
+			Settings: i.ProjectSettings, Preview: fsm.Preview{Parent: i.PreviewOf, Rehearsal: i.Rehearsal}})
 	}
-	for _, s := range services {
-		from := byName[s.Project]
-		isShared := slices.Contains(db.SharedWith, s.Project) ||
-			from.PreviewOf != "" && slices.Contains(db.SharedWith, fsm.PreviewsPrefix+from.PreviewOf)
-		areOpen := !from.Isolated && !byName[ownProject].Isolated
-		if !from.Rehearsal && (s.Project == "" || s.Project == ownProject || from.CallAll || isShared || areOpen) {
-			callers = append(callers, s)
-		}
-	}
-	return callers
+	slices.SortFunc(rules.Projects, func(a, b fsm.Project) int { return strings.Compare(a.Name, b.Name) })
+	db, services := p.specs[dbService], slices.Clone(p.overview.Status.Services)
+	return slices.DeleteFunc(services, func(s api.ServiceStatus) bool { return !rules.MayCall(s.Project, &db) }), err
 }

@@ -29,7 +29,7 @@ func (c *commands) backupCommand() *cobra.Command {
 			if every <= 0 {
 				return errors.New("backup: expected --every DURATION, such as 1h")
 			}
-			return c.openInstalled(cmd, func(p *installation) error {
+			return c.open(cmd, needServices, func(p *installation) error {
 				all, found := p.specs[dbService].Volume(allDumps)
 				if !found {
 					return errOnlyApp
@@ -120,9 +120,9 @@ With --as, it stays in use, and the restored one gets that name.
 			if err != nil {
 				return err
 			} else if o.database == "" {
-				return c.openInstalled(cmd, o.restoreApp)
+				return c.open(cmd, needServices, o.restoreApp)
 			}
-			return c.openPrimary(cmd, o.restore)
+			return c.open(cmd, needPrimary, o.restore)
 		},
 	}
 	f := cmd.Flags()

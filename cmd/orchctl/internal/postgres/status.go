@@ -44,15 +44,13 @@ func (c *commands) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the members, the last dump, and the times that can be restored", Args: cobra.NoArgs,
 		Example: "  orchctl postgres status\n  orchctl postgres status -o json | jq .archive.ranges",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.openInstalled(cmd, (*installation).printStatus)
-		},
+		RunE:    c.run(needServices, (*installation).printStatus),
 	}
 }
 
 func (p *installation) printStatus() error {
 	var s status
-	volumes, err := p.volumes()
+	volumes, err := requestWith(p, (*api.Client).Volumes, false)
 	if err != nil {
 		return err
 	}
