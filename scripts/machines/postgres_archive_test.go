@@ -81,8 +81,9 @@ func (a *archiveScenario) step(name string, run func()) bool {
 		a.t, a.ctx = t, ctx
 		defer func() {
 			if t.Failed() {
-				out, err := a.by.Exec(whole.ctx, `orchctl status; orchctl volume ls; orchctl events; orchctl postgres status
-orchctl logs -t postgres-archive; orchctl logs -t db --grep 'ERROR|FATAL|WARNING|slot' | tail -n 60`)
+				out, err := a.by.Exec(whole.ctx, `orchctl status; orchctl volume ls; orchctl events
+orchctl postgres status; orchctl logs -t postgres-archive
+orchctl logs -t db --grep 'ERROR|FATAL|WARNING|slot' | tail -n 60`)
 				t.Log(out, err)
 			}
 		}()
