@@ -53,7 +53,7 @@ func (p *installation) output(r api.ExecRequest) (string, error) {
 	code, err := p.client.Exec(ctx, r, api.ExecStreams{Out: &out, Err: &messages})
 	if err == nil && code != 0 {
 		silent := fmt.Sprintf("%s exited with code %d", r.Command[0], code)
-		err = programError{cmp.Or(strings.TrimSpace(messages.String()), silent)}
+		err = programError{cmp.Or(strings.TrimPrefix(strings.TrimSpace(messages.String()), "postgres: "), silent)}
 	}
 	return strings.TrimSpace(out.String()), err
 }
