@@ -17,8 +17,7 @@ var ErrSnapshot = errors.New("unreadable snapshot")
 // snapshotMagic starts a snapshot, and includes the format version.
 const snapshotMagic = "orchsnp1"
 
-// MaxSnapshot bounds what Restore reads, in bytes: 500 rows, 1,000 events and
-// 100 services are under 2 MiB.
+// MaxSnapshot bounds what Restore reads, in bytes. clusterLimits keeps the state below it.
 const MaxSnapshot = 256 << 20
 
 // WriteSnapshot writes s as magic, CRC-32C of the body (4 bytes, big-endian),

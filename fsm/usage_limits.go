@@ -34,7 +34,8 @@ func formatBytes(n int) string { return units.BytesSize(float64(n)) }
 
 var resources = []resource{
 	{"service addresses", func(u Usage) int { return u.Addresses }, strconv.Itoa, "services"},
-	{"container ports", func(u Usage) int { return u.Ports }, strconv.Itoa, "services"},
+	{"container ports", func(u Usage) int { return u.Ports }, strconv.Itoa,
+		"services (a share also counts stopped ones, and the scale.min of earlier revisions)"},
 	{"containers with autoscaling", func(u Usage) int { return u.Containers }, strconv.Itoa, "services"},
 	{"of specs", func(u Usage) int { return u.SpecBytes }, formatBytes, "services, or their large variables and files"},
 	{"of room in the state", func(u Usage) int { return u.StateBytes }, formatBytes,
@@ -110,7 +111,7 @@ func checkGrowth(before, after *State, c Command) error {
 }
 
 func (r resource) shareAdvice(account string) string {
-	return fmt.Sprintf("remove %s, or ask an admin to run 'orchctl project set %s --max-share PERCENT'", r.remove,
+	return fmt.Sprintf("remove %s; an admin can raise the limit with 'orchctl project set %s --max-share PERCENT'", r.remove,
 		strings.TrimPrefix(account, PreviewsPrefix))
 }
 
@@ -125,8 +126,11 @@ func (s *State) clusterAdvice(u Usages, r resource, scope UserScope) string {
 	for _, name := range projects[:min(len(projects), 3)] {
 		parts = append(parts, cmp.Or(name, "services without a project")+": "+r.format(r.of(u.Projects[name])))
 	}
-	return strings.TrimPrefix(" ("+strings.Join(parts, ", ")+")", " ()") +
-		": remove " + r.remove + "; 'orchctl project ls -o wide' shows what each project uses"
+	advice := "; 'orchctl project ls -o wide' shows what each project uses"
+	if scope != "" {
+		advice = ", or ask an admin, who also sees the other projects"
+	}
+	return strings.TrimPrefix(" ("+strings.Join(parts, ", ")+")", " ()") + ": remove " + r.remove + advice
 }
 
 // hasScopedUser reports whether any scoped user can deploy to a key of Usages.Projects.

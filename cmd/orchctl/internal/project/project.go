@@ -35,6 +35,8 @@ func (a Commands) Project() *cobra.Command {
 func (a Commands) listProjectsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List projects", Args: cobra.NoArgs, Example: "  orchctl project ls",
+		Long: `List projects. -o wide adds what each uses of the cluster's addresses, ports and state, and its
+share of them. The previews of a project have one share together, which each of their rows shows.`,
 		RunE: cli.Show(a.Session, (*api.Client).Projects, func(w io.Writer, list []api.ProjectInfo) {
 			projectsTable(w, list, a.Wide)
 		}),

@@ -27,8 +27,8 @@ func (a Commands) Events() *cobra.Command {
 		Use: "events [SERVICE]", Short: "Show what has happened in the cluster, a project or a service", Args: cobra.MaximumNArgs(1),
 		Long: `Show what has happened in the cluster, a project, a service or a container, oldest first.
 
-The cluster keeps 1,000 events. The table folds repeats, such as a crash loop, into one line
-with the time of the latest. -o wide and -o json show every event.`,
+The cluster keeps 1,000 to 2,000 events. The table folds repeats, such as a crash loop, into one
+line with the time of the latest. -o wide and -o json show every event.`,
 		Example: "  orchctl events -f\n  orchctl events web --since 2h\n  orchctl events -p shop --since 2026-03-01",
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")
