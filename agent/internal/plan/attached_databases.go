@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -36,17 +35,21 @@ func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now N
 		remedy := fmt.Sprintf(", and keeps its data: no migration has run since deployment %d", to.Number)
 		if to.NextMigration != 0 {
 			command := strings.ReplaceAll(a.RestoreHint, fsm.RestoreTimePlaceholder, now.timeBefore(to.NextMigration))
-			remedy = fmt.Sprintf(": '%s' returns it to before the migration, %s ago",
+			remedy = fmt.Sprintf(": '%s' returns it to before the migration, %s ago, and sets later writes aside",
 				command, FormatAge(now.since(to.NextMigration)))
 		}
 		parts = append(parts, "database "+a.Database+" is not part of any checkpoint"+remedy)
 	}
-	// The database may have been restored since, and the project may have run well.
-	last := slices.MaxFunc(h.Deployments, func(a, b fsm.Deployment) int {
-		return cmp.Compare(a.NextMigration, b.NextMigration)
-	})
-	if len(parts) > 0 && to.NextMigration != 0 && last.NextMigration > to.NextMigration {
-		parts = append(parts, "the time "+now.timeBefore(last.NextMigration)+" instead undoes only the last migration")
+	// The cluster does not learn of a restore, and the project may have run well after one.
+	var later []string
+	for _, d := range h.Deployments {
+		if to.NextMigration != 0 && d.NextMigration > to.NextMigration {
+			later = append(later, now.timeBefore(d.NextMigration))
+		}
+	}
+	if len(parts) > 0 && len(later) > 0 {
+		parts = append(parts, "if you have restored it since, use the time of a later migration instead: "+
+			strings.Join(slices.Compact(later), ", "))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -49,7 +49,7 @@ func TestAdviceForAnAttachedDatabaseWithoutVolumes(t *testing.T) {
 	s := newShop(t, shopSpec("web", "web:1"))
 	s.attach()
 	now := s.failAttachedMigration(0)
-	const hint = restoreShop + "2026-05-01T09:59:59Z' returns it to before the migration, 5m ago"
+	const hint = restoreShop + "2026-05-01T09:59:59Z' returns it to before the migration, 5m ago, and sets later writes aside"
 	want := "deployment 3 ran a migration, and the data were not rolled back; " + hint
 	if got := FailureAdvice(s.View(), "shop", now); got != want {
 		t.Errorf("advice = %q, want %q", got, want)
@@ -62,7 +62,7 @@ func TestAdviceForAnAttachedDatabaseWithoutVolumes(t *testing.T) {
 
 	now = s.failAttachedMigration(0) // four commands later
 	wantParts(t, "advice after two attempts", FailureAdvice(s.View(), "shop", now),
-		restoreShop+"2026-05-01T09:59:55Z'", "the time 2026-05-01T09:59:59Z instead undoes only the last migration")
+		restoreShop+"2026-05-01T09:59:55Z'", "a later migration instead: 2026-05-01T09:59:59Z")
 }
 
 func TestAdviceForAnAttachedDatabaseBesideACheckpoint(t *testing.T) {

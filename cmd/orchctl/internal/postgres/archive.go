@@ -198,8 +198,8 @@ func (p *installation) openArchive(image imageFlag) error {
 		return err
 	}
 	if _, found := await.FindVolume(volumes, archiveVolume); !found {
-		return errors.New("the cluster has no archive; if its backup repository has one, run " +
-			"'orchctl volume restore postgres-archive' first")
+		return errors.New("--at needs an archive, which 'orchctl postgres archive on' starts. Omit it to load a dump, " +
+			"or if the repository has an archive, run 'orchctl volume restore postgres-archive' first")
 	}
 	if image == "" {
 		p.image = cmp.Or(p.specs[dbService].Image, p.specs[etcdService].Image)

@@ -110,7 +110,7 @@ func (o *createOptions) create(p *installation) error {
 	}
 	if db := p.specs[dbService]; o.project != "" && !slices.Contains(db.SharedWith, o.project) {
 		db.SharedWith = append(db.SharedWith, o.project)
-		if err := p.apply(0, db); err != nil {
+		if err := p.applyQuietly(0, db); err != nil {
 			return err
 		}
 	}
@@ -260,7 +260,7 @@ func (c *commands) dropCommand() *cobra.Command {
 				}
 				if services := attached[name]; len(services) > 0 {
 					fmt.Fprintf(c.Stderr, "warning: the database %s is attached to %s; "+
-						"'orchctl env unset DATABASE_URL' removes its URL there\n", name, strings.Join(services, ", "))
+						"'orchctl env unset DATABASE_URL -p PROJECT' removes its URL\n", name, strings.Join(services, ", "))
 				}
 				if err := c.Confirm(cmd, yes, "Delete the database "+name+" with all its data?"); err != nil {
 					return err

@@ -14,7 +14,7 @@ import (
 )
 
 const startedText = `The database is ready at db:5432.
-It is dumped daily; 'orchctl backup init' stores the dumps off the nodes.
+It is dumped daily, and off the nodes once the cluster has a repository ('orchctl backup init').
 To print its URL:  orchctl postgres url
 To add a database: orchctl postgres create NAME --project PROJECT
 To run acts on it: orchctl postgres acts-spec | orchctl apply -f - --yes`
@@ -142,7 +142,8 @@ func (p *installation) updateServices(image imageFlag, names ...string) error {
 		if spec.Image = p.image; name == dbService {
 			spec = updateDBSpec(spec)
 		}
-		if err := p.apply(updateWait, spec); err != nil {
+		fmt.Fprintf(p.progress, "Updating the service %s.\n", name)
+		if err := p.applyQuietly(updateWait, spec); err != nil {
 			return err
 		}
 	}

@@ -130,7 +130,7 @@ With --as, it stays in use, and the restored one gets that name.
 	f.StringVar(&o.from, "from", "", "Load the dump with this `ID` from 'orchctl volume backups postgres-databases'")
 	f.StringVar(&o.at, "at", "", "Load what was committed by this `TIME`, such as 2026-03-01T14:30:00Z or 10m")
 	f.StringVar(&o.as, "as", "", "Load it under this new `NAME`, and leave the database as it is")
-	f.BoolVarP(&o.yes, "yes", "y", false, "Do not prompt for confirmation")
+	f.BoolVarP(&o.yes, "yes", "y", false, "Do not prompt for confirmation in a terminal")
 	cmd.MarkFlagsMutuallyExclusive("from", "at")
 	return cmd
 }
@@ -181,7 +181,9 @@ func (o *restoreOptions) restore(p *installation) (err error) {
 	if err := o.confirm(p); err != nil {
 		return err
 	}
-	if err := p.load(source, args...); err != nil {
+	if err := p.load(source, args...); err != nil && p.ctx.Err() != nil {
+		return errors.New("interrupted; a database is replaced whole or not at all, and 'orchctl postgres ls' shows which")
+	} else if err != nil {
 		return err
 	}
 	return o.report(p)

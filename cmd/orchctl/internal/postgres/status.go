@@ -114,7 +114,7 @@ func (s status) table(w io.Writer) {
 	if s.Archive.On {
 		cli.Fprintf(w, "Archive\ton, %s\n", units.BytesSize(float64(s.Archive.Bytes)))
 	} else {
-		fmt.Fprintln(w, "Archive\toff; to restore to any time, run 'orchctl postgres archive on'")
+		fmt.Fprintln(w, "Archive\toff; to restore later times, run 'orchctl postgres archive on'")
 	}
 	if s.Archive.On && s.Archive.Problem != "" {
 		cli.Fprintf(w, "Problem\t%s\n", s.Archive.Problem)
