@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -90,6 +91,10 @@ func (s watchedService) progressWithState() (string, progressState) {
 		case p.Code == fsm.CauseRollOut:
 			return quotedOutputRE.ReplaceAllString(p.Reason, "$1"), progressState{obstacle: withoutMeasures(obstacle)}
 		case p.Code == fsm.CauseStartService, p.Code == fsm.CauseRollBack:
+			if p.Code == fsm.CauseRollBack && p.DueInMS > 0 { // or it reads as if the rollback had begun
+				due := (time.Duration(p.DueInMS) * time.Millisecond).Round(time.Second)
+				p.What = "in " + fsm.FormatDuration(due) + ", orch will " + p.What
+			}
 			return p.What + ": " + p.Reason, progressState{code: p.Code, obstacle: withoutMeasures(obstacle)}
 		}
 	}
