@@ -192,10 +192,10 @@ test-requests: ## Break a Django shop on three machines, and find its failed and
 test-rehearsal: ## Rehearse bad and good releases of a Django shop on three machines under load
 test-reboot: ## Reboot three machines one at a time under load
 test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and check their output
-test-postgres: ## Update deploy/postgres on three nodes, add databases, and recover them in new clusters; needs root
+test-postgres: ## Update PostgreSQL on three nodes, add databases, and recover them in new clusters; needs root
 test-postgres-archive: ## Lose two machines in turn, and restore a database to times around that (CASE=measure)
 chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
-chaos-postgres: ## Inject faults into deploy/postgres on three machines (CASE=lost,wiped)
+chaos-postgres: ## Inject faults into PostgreSQL on three machines (CASE=lost,wiped)
 chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
 test-recovery: ## Destroy three machines, and restore on new ones with a kill in each phase (CASE=uninterrupted)
 test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qemu

@@ -31,7 +31,7 @@ describe() {
 }
 `
 
-// imageContainer is a container of the image of deploy/postgres, without a network.
+// imageContainer is a container of the image of 'orchctl postgres', without a network.
 type imageContainer struct {
 	t  *testing.T
 	id string

@@ -89,7 +89,7 @@ func TestPostgresUpgradeGuide(t *testing.T) {
 	sh(query, "17|5051")
 }
 
-// importPostgresImages makes the tag 17 from the image of deploy/postgres, and the tag 15 from this machine's
+// importPostgresImages makes the tag 17 from the image of 'orchctl postgres', and the tag 15 from this machine's
 // PostgreSQL, whose real major version it returns.
 func importPostgresImages(t *testing.T) (repository, oldMajor string) {
 	t.Helper()

@@ -17,7 +17,7 @@ import (
 
 const postgresCommand = "/usr/lib/orch/postgres/postgres"
 
-// databaseScenario is a lab that runs deploy/postgres, with acts on it, and a client of both.
+// databaseScenario is a lab that runs the replicated PostgreSQL, with acts on it, and a client of both.
 type databaseScenario struct {
 	*scenario
 	client *databaseClient

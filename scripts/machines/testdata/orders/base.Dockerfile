@@ -1,4 +1,4 @@
-# PostgreSQL comes with the base image, which is that of deploy/postgres.
+# PostgreSQL comes with the base image, which is that of 'orchctl postgres'.
 ARG BASE
 FROM $BASE
 USER root
