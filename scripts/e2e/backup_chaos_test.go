@@ -130,6 +130,7 @@ func (s *backupScenario) interrupt(phase backupPhase, victim string, leader *tes
 	if now, err := leader.Status(s.ctx); victim == "leader" && now.Leader != leader.ID {
 		s.t.Fatalf("%s is no longer the leader: %v", leader.ID, err)
 	}
+	orphaned := killed != nil && isChildOf(pid, killed.Pid())
 	switch victim {
 	case "restic":
 		s.must(syscall.Kill(pid, syscall.SIGKILL))
@@ -142,6 +143,13 @@ func (s *backupScenario) interrupt(phase backupPhase, victim string, leader *tes
 	s.await("the server is not paused", func() error {
 		if s.serverState() == "paused" {
 			return errors.New("it is")
+		}
+		return nil
+	})
+	// Until init has reaped a killed node's restic, its lock counts as live. systemd does that at once.
+	s.await("the killed node's restic is reaped", func() error {
+		if orphaned && syscall.Kill(pid, 0) == nil {
+			return fmt.Errorf("process %d exists", pid)
 		}
 		return nil
 	})

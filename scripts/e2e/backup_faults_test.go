@@ -45,6 +45,11 @@ func runsRestic(pid int, command string) bool {
 	return strings.HasPrefix(string(args), "restic\x00"+command+"\x00")
 }
 
+func isChildOf(pid, parent int) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if it has ended
+	return strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", parent))
+}
+
 func (s *backupScenario) ownerFile(name string) string {
 	return filepath.Join(s.owner.VolumeDir(), "pg", name)
 }
