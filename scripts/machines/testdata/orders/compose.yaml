@@ -31,4 +31,5 @@ services:
       before: [django-admin, migrate, --noinput]
 volumes:
   data:
-x-orch: {backup: {every: 1h, keep: 30d}}
+# With auto, one long pause on a busy host would leave the next release without a checkpoint.
+x-orch: {backup: {every: 1h, keep: 30d, checkpoint: required}}
