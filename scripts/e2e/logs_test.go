@@ -90,9 +90,10 @@ func TestLogsOutliveContainers(t *testing.T) {
 
 	crashed, err := testcluster.ContainerID(c.ctx, c.awaitHealthy("web", 2)[0])
 	c.must(err)
-	_, err = testcluster.Docker(c.ctx, "kill", crashed)
+	// Not SIGKILL: if the engine reports that exit late, it looks like orchd's own kill of an unhealthy container.
+	_, err = testcluster.Docker(c.ctx, "kill", "--signal", "QUIT", crashed)
 	c.must(err)
-	c.awaitOutput("exit code 137", "logs", "web", "--previous", "-n", "1")
+	c.awaitOutput("exit code 2", "logs", "web", "--previous", "-n", "1")
 	c.awaitHealthy("web", 2)
 
 	var previous time.Time
