@@ -183,7 +183,7 @@ func TestRolloutWithDefaultHealthPath(t *testing.T) {
 		c.waitUntil(30*time.Second, "an application without the path", revisionIs(1, fsm.Good))
 		deploy("photos")
 		c.waitUntil(2*time.Minute, "one that has it", withRowBounds(t, 2, 3, revisionIs(2, fsm.Good)))
-		c.waitUntil(time.Minute, "its stand-in has stopped", allRunning(2, "photos"))
+		c.waitUntil(time.Minute, "its stand-in has stopped", allRunning(2, "photos")) // or it counts as a fourth row
 		deploy("wrong")
 		c.waitUntil(2*time.Minute, "one without it again", withRowBounds(t, 2, 3, revisionIs(3, fsm.Failed)))
 		c.waitUntil(2*time.Minute, "back", withRowBounds(t, 2, 3, allRunning(2, "photos")))

@@ -53,6 +53,7 @@ func (m *clusterModel) write(n *modelNode, c *modelContainer) {
 		want, known := m.data.expected[mount.key]
 		at, directory := volumeAt{mount.key, mount.epoch}, mount.directory
 		switch m.stats.checks[promiseData]++; {
+		// A container without a row may run until its node stops it, on the directory that a restore has set aside.
 		case m.data.abandoned[at], m.data.replaced[at] && c.command == "" && n.isOrphan(c):
 			continue
 		case m.data.fenced[at]:

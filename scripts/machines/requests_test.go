@@ -27,7 +27,7 @@ func TestFailingRequests(t *testing.T) {
 	stopOrders := s.startOrders()
 	s.waitForOrders()
 
-	s.expectFailure(s.failingRelease(), "the data were not rolled back") // with or without a checkpoint
+	s.expectFailure(s.failingRelease(), "the data were not rolled back")
 	s.checkFailingNotice(notices)
 	s.runOn(s.via, "code=0; orchctl status --check --requests || code=$?; test $code = 1")
 	s.awaitRequests("--failed", "/orders/:id", http.StatusInternalServerError)
