@@ -279,7 +279,8 @@ func (m *clusterModel) checkSchedule(actions []Action) {
 			state := *m.s
 			state.Backups, without = slices.Clone(state.Backups), &state
 		}
-		ordinary.Missing, ordinary.FreezeMS = b.Standby.Missing, 0
+		// The slot says whether the next copy would overwrite a checkpoint, which is not part of the schedule.
+		ordinary.Missing, ordinary.FreezeMS, ordinary.Slot = b.Standby.Missing, 0, b.Standby.Slot
 		without.Backups[i].Standby = ordinary
 	}
 	if without == nil {
