@@ -279,7 +279,7 @@ func (m *clusterModel) checkSchedule(actions []Action) {
 			state := *m.s
 			state.Backups, without = slices.Clone(state.Backups), &state
 		}
-		// The slot says whether the next copy would overwrite a checkpoint, which is not part of the schedule.
+		// With the other slot, the next copy would wait for the upload of a checkpoint, which is not part of the schedule.
 		ordinary.Missing, ordinary.FreezeMS, ordinary.Slot = b.Standby.Missing, 0, b.Standby.Slot
 		without.Backups[i].Standby = ordinary
 	}
