@@ -71,7 +71,7 @@ func planJob(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64, wall time.
 	if !due && !stuck && (active || j.Request == "") {
 		return Action{}, false
 	}
-	revision, node, obstacle := placeJob(v, sv, j.Name, run.Node)
+	revision, node, obstacle := placeJob(v, sv, j.Name)
 	begin := fsm.BeginJob{Service: sv.Name, Job: j.Name, Seen: j.Index, Node: node, Revision: revision.Number, Now: wall.UnixMilli()}
 	if due { // one run stands for every due time up to now
 		begin.Next = nextDue(job, j, wall)
@@ -148,9 +148,9 @@ func servingRevision(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 	return sv.Newest(), sv.Newest().Outcome == fsm.Good && !starting
 }
 
-// placeJob returns the revision and the node for a run, or else what the run has to wait for. It
-// picks the node avoid only if there is no other.
-func placeJob(v *fsm.State, sv fsm.Service, name, avoid string) (revision fsm.Revision, node, obstacle string) {
+// placeJob returns the revision and the node for a run, or else what the run has to wait for. A
+// pending run keeps its node only if there is no other.
+func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision, node, obstacle string) {
 	revision, ok := servingRevision(v, sv)
 	if !ok && sv.Spec.RunOnce {
 		return revision, "", "the service has not completed"
@@ -164,20 +164,24 @@ func placeJob(v *fsm.State, sv fsm.Service, name, avoid string) (revision fsm.Re
 	if mayCallRebootingNode(v, sv) {
 		return revision, "", fmt.Sprintf("node %s is being rebooted", v.Reboot.Node())
 	}
+	// A new run waits for a copy or a move that is ready to freeze, or frequent runs would delay it
+	// forever. A pending run must not, because they wait for it.
+	run, pending := sv.Job(name).ActiveRun()
 	for _, r := range v.VolumesOf(revision.Spec, 0) {
 		if restore, active := v.RestoreOf(r.Key); active && restore.Phase != fsm.RestoreStaging {
 			return revision, "", fmt.Sprintf("volume %s is being restored", r.Key)
 		}
-		if b, _ := v.BackupRecord(r.Key); r.StoppedForCopy || b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied {
+		b, _ := v.BackupRecord(r.Key)
+		if r.StoppedForCopy || !pending && b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied {
 			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		}
-		if r.Frozen() || r.Move.Phase == fsm.MoveCopied { // or frequent runs would delay the move forever
+		if r.Frozen() || !pending && r.Move.Phase == fsm.MoveCopied {
 			return revision, "", fmt.Sprintf("volume %s is moving", r.Key)
 		}
 	}
 	if len(revision.Spec.Volumes) == 0 {
 		for _, row := range v.Rotation(sv.Name) { // these nodes have the image
-			if n, _ := v.Node(row.Node); row.Build == revision.Build && schedulable(n) && n.ID != avoid {
+			if n, _ := v.Node(row.Node); row.Build == revision.Build && schedulable(n) && n.ID != run.Node {
 				return revision, n.ID, ""
 			}
 		}
@@ -195,6 +199,6 @@ func JobObstacle(v *fsm.State, sv fsm.Service, name string) string {
 	if active {
 		return fmt.Sprintf("a run is %s on %s", run.Status, run.Node)
 	}
-	_, _, obstacle := placeJob(v, sv, name, "")
+	_, _, obstacle := placeJob(v, sv, name)
 	return obstacle
 }
