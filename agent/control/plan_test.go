@@ -175,7 +175,8 @@ func (rs *randomState) randomNodeObservations() map[string]nodeObservation {
 // A plan is bounded, gives a reason for each action, is never refused by the view that it was made
 // from, and leaves nothing to do once applied. Two cases take two passes. A healthy row that fails
 // and has to back off first leaves the rotation. A rollout that is rolled back before any row has
-// been replaced is then marked good.
+// been replaced is then marked good. A row that restarts on another port adds a pass, because the
+// ports decide which rows are kept.
 func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { checkFixedPoint(t, newRandomState(t)) })
 }
@@ -196,6 +197,7 @@ func checkFixedPoint(t *rapid.T, w *randomState) {
 		{"jobs", 3, func() []Action { return planJobs(w.s, w.now, time.UnixMilli(w.now)) }},
 		{"nodes", 1, func() []Action { return planNodes(w.s, "a", nodes) }},
 	} {
+		newPorts := map[string]bool{} // by row
 		for pass := 0; ; pass++ {
 			plan := p.make()
 			if len(plan) > maxActions {
@@ -204,12 +206,17 @@ func checkFixedPoint(t *rapid.T, w *randomState) {
 			if len(plan) == 0 {
 				break
 			}
-			if pass == p.passes {
+			if pass == p.passes+len(newPorts) {
 				t.Fatalf("%s: after %d passes there is still %T %+v", p.name, pass, plan[0].Command, plan[0])
 			}
 			for _, a := range plan {
 				if a.Reason == "" && p.name != "health" {
 					t.Fatalf("%s: no reason for %+v", p.name, a.Command)
+				}
+				if c, ok := a.Command.(fsm.Relaunch); ok {
+					if row, _ := w.s.Container(c.Row.Service, c.Row.Number); row.Port != c.Port {
+						newPorts[fmt.Sprint(row.Service, "/", row.Number)] = true
+					}
 				}
 				if err := w.apply(a.Command); err != nil {
 					t.Fatalf("%s: %T %+v refused: %v", p.name, a.Command, a.Command, err)
