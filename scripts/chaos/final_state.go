@@ -24,6 +24,10 @@ import (
 // the state to settle.
 const cleanupTimeout = 45 * time.Second
 
+// leakTimeout is how long resource use may stay high. Each new leader looks for snapshots in S3, and
+// the AWS SDK keeps that connection for 90 s.
+const leakTimeout = 100 * time.Second
+
 // latestSamples returns the latest sample of each machine.
 func (r *caseRun) latestSamples() map[*machines.Machine]observed.Sample {
 	all := map[*machines.Machine]observed.Sample{}
@@ -62,10 +66,11 @@ func countDeadContainers(listing string) int {
 	return count(" created") + count(" exited") + count(" dead") - min(count("-spare created"), count(" running"))
 }
 
-// collectFinalState reads the final state of the nodes until it passes the checks or cleanupTimeout
-// expires.
+// collectFinalState reads the final state of the nodes until it passes the checks or their time
+// is up.
 func (r *caseRun) collectFinalState(baseline map[*machines.Machine]observed.Sample) {
-	ctx, cancel := context.WithTimeout(r.ctx, cleanupTimeout)
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(r.ctx, leakTimeout)
 	defer cancel()
 	testcluster.Poll(ctx, time.Second, func() error {
 		r.record.FinalStates, r.record.Nodes, r.record.Elections = nil, nil, nil
@@ -88,7 +93,11 @@ func (r *caseRun) collectFinalState(baseline map[*machines.Machine]observed.Samp
 				r.record.Counted = sv.Buckets
 			}
 		}
-		if violations := slices.Concat(checkEqualState(r.record), checkContainers(r.record), checkNoLeaks(r.record)); len(violations) > 0 {
+		violations := slices.Concat(checkEqualState(r.record), checkContainers(r.record))
+		if len(violations) > 0 && time.Since(began) >= cleanupTimeout {
+			cancel()
+		}
+		if violations = append(violations, checkNoLeaks(r.record)...); len(violations) > 0 {
 			return errors.New(violations[0])
 		}
 		return nil
