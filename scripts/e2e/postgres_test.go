@@ -165,10 +165,13 @@ func (c postgresCluster) expectApplications() {
 	c.expect(`for project in shop blog; do orchctl exec $project-db -- sh -c 'psql "$URL" -XAtc "TABLE t"'; done`, "shop\nblog")
 }
 
-// loseMember checks that both volumes of a member are replaced without the user.
+// loseMember checks that both volumes of a member are replaced without the user. It avoids docker pause,
+// which can deadlock the engine while a health command is starting.
 func (c postgresCluster) loseMember() {
 	c.sh(fmt.Sprintf(`container=$(orchctl exec db/3 -- cat /proc/self/mountinfo | grep -oP 'containers/\K[0-9a-f]{64}' | head -1)
-docker pause $container
+pids=$(docker top $container -o pid,comm | grep -E 'patroni|postgres' | awk '{print $1}')
+test -n "$pids"
+kill -STOP $pids || true # a session may have ended
 for dir in %s %s %s; do rm -rf $dir/postgres-data.3 $dir/postgres-databases.3; done
 docker rm -f $container`, c.Nodes[0].VolumeDir(), c.Nodes[1].VolumeDir(), c.Nodes[2].VolumeDir()))
 	c.await("db/3 has its data again", func() error {
