@@ -25,7 +25,7 @@ import (
 const cleanupTimeout = 45 * time.Second
 
 // leakTimeout is how long resource use may stay high. Each new leader looks for snapshots in S3, and
-// the AWS SDK keeps that connection for 90 s.
+// the AWS SDK keeps the connection that fetched its credentials for 90 s.
 const leakTimeout = 100 * time.Second
 
 // latestSamples returns the latest sample of each machine.
