@@ -79,6 +79,8 @@ func TestFullRepositoryLosesOnlyExpiredBackups(t *testing.T) {
 	if list[0].ID != p.Backup || list[1].ID != newest {
 		t.Errorf("backups = %+v, want %s and %s", list, p.Backup, newest)
 	}
+	// This overlaps the prune. restic 0.14 waits 100 s for a lock file that is deleted just as it reads it.
+	node.timeout = 10 * testTimeout
 	node.wantRestored(node.restoreVolume(api.RestoreRequest{From: newest, As: "old"}))
 }
 

@@ -135,6 +135,9 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stderr := &tailBuffer{changed: func(text []byte) {
+		if in.repeatable() && retryOfMissingFile.Match(text) {
+			cancel(errMissingFile)
+		}
 		if in.maxRetries > 0 && countRetries(string(text)) >= in.maxRetries {
 			cancel(errRetries)
 		}
@@ -182,6 +185,8 @@ func (r Repository) exitError(ctx context.Context, in invocation, state *os.Proc
 		return fmt.Errorf("restic %s: %w: %s", in.args[0], context.Cause(ctx), stderr.reason())
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic %s: %w", in.args[0], context.Cause(ctx))
+	case err != nil && in.repeatable() && missingFile.Match(stderr.text):
+		return fmt.Errorf("restic %s: %w: %s", in.args[0], errMissingFile, stderr.reason())
 	case err != nil:
 		return failure(in.args[0], state, stderr)
 	}

@@ -34,7 +34,11 @@ type subtree struct {
 func (r Repository) ExportPaths(ctx context.Context, w io.Writer, s Snapshot, paths []string) (err error) {
 	trees := make([]subtree, len(paths))
 	for i, p := range paths { // a missing path must fail before any data are sent
-		if trees[i], err = r.listSubtree(ctx, s.ID, path.Join("/", s.Key, p)); err != nil {
+		err = repeatIfFileMissing(func() (err error) {
+			trees[i], err = r.listSubtree(ctx, s.ID, path.Join("/", s.Key, p))
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		if trees[i].top.Path == "" {

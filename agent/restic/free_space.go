@@ -45,7 +45,10 @@ func (r Repository) removeSnapshotFiles(ctx context.Context, ids []string) error
 // CheckSnapshot reads a snapshot and its directories from the repository itself, not from the cache.
 func (r Repository) CheckSnapshot(ctx context.Context, id string) error {
 	var out tailBuffer
-	err := r.run(ctx, invocation{args: []string{"ls", "--quiet", "--no-lock", "--no-cache", id}, stdout: &out})
+	err := repeatIfFileMissing(func() error {
+		out = tailBuffer{}
+		return r.run(ctx, invocation{args: []string{"ls", "--quiet", "--no-lock", "--no-cache", id}, stdout: &out})
+	})
 	if err == nil && len(out.text) == 0 { // restic 0.14 skips a snapshot that it cannot load
 		return errUnreadable
 	}

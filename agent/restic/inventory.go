@@ -46,7 +46,12 @@ func (r Repository) Inventory(ctx context.Context, key string) (inventory Invent
 	if r.Location.IsDirectory() { // the cache would hide a damaged file, and saves little here
 		args = append(args, "--no-cache")
 	}
-	if err := r.run(ctx, invocation{args: args, stdout: &out, stderr: &warnings, maxRetries: maxQueryRetries}); err != nil {
+	err = repeatIfFileMissing(func() error {
+		out.Reset()
+		warnings.Reset()
+		return r.run(ctx, invocation{args: args, stdout: &out, stderr: &warnings, maxRetries: maxQueryRetries})
+	})
+	if err != nil {
 		return inventory, err
 	}
 	if _, reason, failed := strings.Cut(warnings.String(), "could not load snapshots: "); failed {

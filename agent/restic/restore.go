@@ -27,7 +27,7 @@ func (r Repository) Restore(ctx context.Context, s Snapshot, dir string, minFree
 	if entries, err := os.ReadDir(dir); len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot restore into %s: it is not an empty directory", dir)
 	}
-	if err := r.checkEntries(ctx, s); err != nil {
+	if err := repeatIfFileMissing(func() error { return r.checkEntries(ctx, s) }); err != nil {
 		return err
 	}
 	// restic would keep what an interrupted restore has left.
@@ -83,17 +83,24 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 	if err != nil {
 		return err
 	}
-	args := []string{"restore", id, "--quiet", "--target", filepath.Join(scratch, targetDir)}
+	target := filepath.Join(scratch, targetDir)
+	args := []string{"restore", id, "--quiet", "--target", target}
 	if version.atLeast(15) {
 		args = append(args, "--sparse")
 	}
-	// The lock keeps a prune from failing this restore. But a lock that a lost node has left, or a
-	// full repository, must not prevent it, and restic verifies all that it reads. So if restic did
-	// not get as far as creating the target, it runs again without a lock.
-	err = r.run(ctx, invocation{args: args})
-	if _, statErr := os.Stat(filepath.Join(scratch, targetDir)); err != nil && statErr != nil && ctx.Err() == nil {
-		err = r.run(ctx, invocation{args: append(args, "--no-lock")})
-	}
+	err = repeatIfFileMissing(func() error {
+		if err := os.RemoveAll(target); err != nil {
+			return err
+		}
+		// The lock keeps a prune from failing this restore. But a lock that a lost node has left, or a
+		// full repository, must not prevent it, and restic verifies all that it reads. So if restic did
+		// not get as far as creating the target, it runs again without a lock.
+		err := r.run(ctx, invocation{args: args})
+		if _, statErr := os.Stat(target); err != nil && statErr != nil && ctx.Err() == nil {
+			err = r.run(ctx, invocation{args: append(args, "--no-lock")})
+		}
+		return err
+	})
 	r.removeOwnStaleLocks(ctx)
 	return err
 }
