@@ -85,7 +85,8 @@ func (m *clusterModel) followDeployments(source string, c fsm.Command, before *f
 		}
 	case fsm.FinishStandby:
 		for _, old := range before.StandbyRunOf(c.ID) {
-			if b, _ := m.s.BackupRecord(old.Key); !old.Run.ForCheckpoint {
+			// A volume that was added after the copy was planned has none yet, so its first one is due anyway.
+			if b, _ := m.s.BackupRecord(old.Key); !old.Run.ForCheckpoint || old.Standby.ID == 0 {
 				seen.ordinary[b.Key] = b.Standby
 			}
 		}
