@@ -53,6 +53,10 @@ func TestRollingReboot(t *testing.T) {
 	s.expectOutput(owner, "grep -v wrote "+storeDir+"/log | cut -d' ' -f1 | xargs", "started stopping started")
 	s.logProgress(fmt.Sprintf("rebooted in %s: %d rows written, %d writes lost, longest gap %s", time.Since(start).Round(time.Second),
 		len(d.client.rows.since(start)), d.countLostWrites(first), d.client.rows.longestGap(start).Round(100*time.Millisecond)))
+	if d.client.rows.longestGap(start) > plannedStopBound {
+		// A long pause is rare, and its cause would be removed with the machines.
+		s.runOn(first, "orchctl logs db --timestamps --since "+start.Format(time.RFC3339)+" | grep -v 'no action'")
+	}
 
 	s.must(s.Machines[2].Freeze(s.ctx))
 	s.waitForSuccess(first, "orchctl nodes | grep dead")
