@@ -35,14 +35,15 @@ type rollbackHistory struct {
 
 // modelRollback is what a user expects of a rollback with data.
 type modelRollback struct {
-	to, undo uint64
-	images   map[string]string // by service
-	ran      []string
-	volumes  []string
-	pending  []string
-	saves    bool   // it takes a checkpoint of the present
-	replaced bool   // it has replaced a volume, or undoes one that has
-	atRest   uint64 // the index at which the services had stopped
+	to, undo  uint64
+	images    map[string]string // by service
+	revisions map[string]uint64 // by service; after `env set`, several have the same image
+	ran       []string
+	volumes   []string
+	pending   []string
+	saves     bool   // it takes a checkpoint of the present
+	replaced  bool   // it has replaced a volume, or undoes one that has
+	atRest    uint64 // the index at which the services had stopped
 }
 
 func newRollbackHistory() rollbackHistory {
@@ -122,7 +123,7 @@ func (m *clusterModel) followAutomaticRollback(c fsm.RollBack, before *fsm.State
 	was, _ := before.Service(c.Service)
 	is, _ := m.s.Service(c.Service)
 	r := m.rollbacks.current
-	if r != nil && c.Failed && was.Newest().From == 0 && r.images[c.Service] == was.Spec.Image {
+	if r != nil && c.Failed && was.Newest().From == 0 && r.revisions[c.Service] == was.Newest().Number {
 		r.images[c.Service] = is.Spec.Image
 	}
 }
@@ -137,8 +138,8 @@ func (m *clusterModel) skipMigrations() {
 }
 
 func (m *clusterModel) beginRollback(was fsm.ProjectHistory, d fsm.Deployment, before *fsm.State) {
-	r := &modelRollback{to: d.To, undo: d.Undo, images: map[string]string{}, volumes: d.Volumes,
-		pending: slices.Clone(d.Volumes), saves: true}
+	r := &modelRollback{to: d.To, undo: d.Undo, images: map[string]string{}, revisions: map[string]uint64{},
+		volumes: d.Volumes, pending: slices.Clone(d.Volumes), saves: true}
 	if undone := m.rollbacks.current; was.Rollback.Phase != "" {
 		r.ran = slices.Clone(undone.ran)
 		if was.Rollback.Phase == fsm.RollbackRestoring {
@@ -153,7 +154,7 @@ func (m *clusterModel) beginRollback(was fsm.ProjectHistory, d fsm.Deployment, b
 		entry, _ := to.Service(sv.Name)
 		for _, revision := range sv.Revisions {
 			if revision.Number == entry.Revision {
-				r.images[sv.Name] = revision.Spec.Image
+				r.images[sv.Name], r.revisions[sv.Name] = revision.Spec.Image, revision.Number
 			}
 		}
 	}
