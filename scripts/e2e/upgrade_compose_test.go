@@ -124,3 +124,26 @@ func TestUpgradeFromFourthRelease(t *testing.T) {
 	}
 	p.checkSameContainers()
 }
+
+// Nodes of the fifth release and this one keep one history, and each can roll back what the other has deployed.
+func TestUpgradeFromFifthRelease(t *testing.T) {
+	p := deployWithRelease(t, fifthRelease)
+	p.upgradeFirstNode()
+	p.checkSameContainers()
+
+	file, err := os.ReadFile(p.file)
+	p.must(err)
+	changed := strings.Replace(string(file), "command: [idle]", "command: [idle]\n    environment: {VERSION: two}", 1)
+	p.must(os.WriteFile(p.file, []byte(changed), 0o600))
+	newNode, oldNode := p.cluster.Nodes[0], p.cluster.Nodes[1]
+	p.expect(oldNode, "service client", p.apply...)
+	p.expect(newNode, "deployment 1", "rollback", "-p", "shop", "--yes", "--wait", "2m")
+	p.expect(oldNode, "rollback to 1", "history", "-p", "shop")
+	p.applyAsReleased()
+	p.expect(oldNode, "deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
+
+	p.upgradeNode(oldNode)
+	for _, n := range p.cluster.Nodes {
+		p.expect(n, "rollback to 3", "history", "-p", "shop")
+	}
+}

@@ -19,6 +19,7 @@ const (
 	secondRelease = "d53ce8a"
 	thirdRelease  = "dff53afc"
 	fourthRelease = "de7fde66"
+	fifthRelease  = "06819e3a"
 )
 
 // Nodes of the first release and this one share a log and send each other snapshots. New features
