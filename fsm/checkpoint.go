@@ -104,7 +104,7 @@ func (h ProjectHistory) Copying() (Checkpoint, bool) {
 // Needs reports whether an unfinished rollback may restore a checkpoint. It then does not expire.
 func (h ProjectHistory) Needs(id uint64) bool {
 	undo, _ := h.Deployment(h.Latest().Undo)
-	return h.Rollback.Phase != "" && (h.Rollback.Source == id || undo.NextCheckpoint == id)
+	return h.Rollback.InProgress() && (h.Rollback.Source == id || undo.NextCheckpoint == id)
 }
 
 // CheckpointStatus returns the status of a project's checkpoint at a time (ms).
@@ -112,10 +112,11 @@ func (s *State) CheckpointStatus(h ProjectHistory, id uint64, now int64) Checkpo
 	c, kept := h.Checkpoint(id)
 	lost := c.has(func(v CheckpointVolume) bool {
 		_, member := s.Node(v.Copy.Node)
-		return v.Lost || v.Backup == "" && !member
+		return v.Lost || (v.Backup == "" && !member)
 	})
+	pastRetention := now-c.At >= c.Retention().Milliseconds()
 	switch {
-	case !kept || now-c.At >= c.Retention().Milliseconds() && !h.Needs(id):
+	case !kept || (pastRetention && !h.Needs(id)):
 		return CheckpointExpired
 	case c.Canceled:
 		return CheckpointCanceled

@@ -78,22 +78,28 @@ func (s *State) checkCheckpoint(project string, volumes []string) error {
 // of a dropped one, unless it has BeforeRestore.
 func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, timeout time.Duration) {
 	d.cancelCheckpoint(project, "another checkpoint began")
-	c.ID, c.At, c.Deadline, c.Repository = d.index, d.Stamp, d.Stamp+timeout.Milliseconds(), d.BackupRepository.ID
+	c.ID = d.index
+	c.At = d.Stamp
+	c.Deadline = d.Stamp + timeout.Milliseconds()
+	c.Repository = d.BackupRepository.ID
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(volumes))) {
 		c.Volumes = append(c.Volumes, CheckpointVolume{Key: key})
 	}
 	migrates := slices.ContainsFunc(d.ProjectServices(project), func(sv Service) bool {
-		return sv.Task.Phase == Running || sv.Spec.RunOnce && len(d.rows(sv.Name)) > 0
+		return sv.Task.Phase == Running || (sv.Spec.RunOnce && len(d.rows(sv.Name)) > 0)
 	})
-	d.editDeployments(project, func(old *Deployment) { // half of a migration fits no code
-		old.MigratedNext = old.MigratedNext || migrates && old.NextCheckpoint == 0
+	d.editDeployments(project, func(old *Deployment) {
+		if migrates && old.checkpointFit() == awaitsCheckpoint {
+			old.markCheckpointUnfit() // half of a migration fits no code
+		}
 	})
 	h := d.editHistory(project)
 	kept := filter(h.Checkpoints, func(old Checkpoint) bool {
 		return !old.Canceled && d.CheckpointStatus(*h, old.ID, d.Stamp) != CheckpointExpired
 	})
 	sameKind := func(old Checkpoint) bool { return old.BeforeRestore == c.BeforeRestore }
-	if protected := h.protected(); len(filter(kept, sameKind)) >= maxCheckpoints {
+	if len(filter(kept, sameKind)) >= maxCheckpoints {
+		protected := h.protected()
 		oldest := slices.IndexFunc(kept, func(old Checkpoint) bool {
 			return sameKind(old) &&
 				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.NextCheckpoint == old.ID })
@@ -159,10 +165,13 @@ func (d *draft) recordCheckpointFailure(records []BackupRecord, reason string) {
 func (r ReportCheckpoint) apply(d *draft) (any, error) {
 	old, _ := d.History(r.Project).Checkpoint(r.ID)
 	v, listed := old.Volume(r.Key)
+	settled := v.Backup != "" || v.Lost
+	repeatsFailure := r.Error != "" && !r.Lost && r.Failures <= old.Failure.Count
 	switch {
 	case !listed || v.Copy.ID == 0 || v.Copy.Node != r.Node:
 		return nil, fmt.Errorf("%w: node %s has no copy for checkpoint %d", ErrStale, r.Node, r.ID)
-	case v.Backup != "" || v.Lost || r.Error != "" && !r.Lost && r.Failures <= old.Failure.Count:
+	case settled || repeatsFailure:
+		return nil, nil
 	case r.Error != "":
 		c := d.editCheckpoint(r.Project, r.ID)
 		c.Failure = BackupFailure{At: d.Stamp, Count: max(r.Failures, old.Failure.Count), Reason: truncate(r.Error)}

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,8 +37,11 @@ func (c BeginDataRollback) author() string { return c.By }
 
 func (c BeginDataRollback) apply(d *draft) (any, error) {
 	next, err := d.NextDataRollback(c.Project, c.To, c.Volumes)
-	if err != nil || next.Phase == "" {
+	if err != nil {
 		return nil, err
+	}
+	if !next.InProgress() {
+		return nil, nil // it is a repeat
 	}
 	h := d.History(c.Project)
 	if err := h.checkLatest(c.Base); err != nil {
@@ -53,16 +55,15 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: checkpoint %s is not in the repository yet", ErrStale, CheckpointName(next.Source))
 	}
 	undo := c.Base
-	if next.Phase == RollbackRestoring { // nothing can return to half of a restore
-		undo = h.Latest().To
+	if next.Phase == RollbackRestoring {
+		undo = h.Latest().To // the latest deployment is only half of a restore
 		d.abortRollbackRestores(h, "the rollback was undone")
-		undone := d.editLatest(c.Project)
-		undone.Outcome, undone.Reason, undone.MigratedNext = Replaced, "it was undone before it had finished", true
+		d.editLatest(c.Project).markReversed()
 	} else {
 		d.prepareUndo(h)
 	}
 	deployment := d.beginDeployment(c.Project, DeploymentRequest{Command: CommandRollback, Why: c.Why}, c.To)
-	deployment.Outcome, deployment.Undo, deployment.Volumes = Rolling, undo, next.Pending
+	deployment.markRunning(next.Pending, undo)
 	d.editHistory(c.Project).Rollback = next
 	d.setRollbackPhase(c.Project, next.Phase)
 	d.appendEvent(Event{Kind: "data-rollback-started", Project: c.Project, Reason: fmt.Sprintf(
@@ -74,10 +75,10 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 // its services.
 func (d *draft) prepareUndo(h ProjectHistory) {
 	last := d.editLatest(h.Project)
-	if h.Rollback.Phase != "" {
-		last.Outcome = ""
+	if h.Rollback.InProgress() {
+		last.markFinished()
 	} else if last.Result() == Failed {
-		last.Outcome = Failed
+		last.Outcome = Failed // it stays so without the services that are left out below
 	}
 	last.Services = filter(last.Services, func(entry DeployedService) bool {
 		sv, _ := d.Service(entry.Name)
@@ -87,7 +88,9 @@ func (d *draft) prepareUndo(h ProjectHistory) {
 
 func (d *draft) setRollbackPhase(project string, phase RollbackPhase) {
 	r := &d.editHistory(project).Rollback
-	r.Phase, r.Since, r.Index = phase, d.Stamp, d.index
+	r.Phase = phase
+	r.Since = d.Stamp
+	r.Index = d.index
 }
 
 // RollbackPhaseDone reports whether the state allows a rollback with data to enter its next phase.
@@ -110,36 +113,68 @@ func (s *State) RollbackSourceLost(h ProjectHistory) bool {
 	return h.Rollback.Phase == RollbackRestoring && s.CheckpointStatus(h, h.Rollback.Source, s.Stamp) == CheckpointLost
 }
 
+// mayGiveUpRollback reports whether a rollback with data can end before it has restored its volumes. Once it has
+// replaced one, it keeps trying for as long as it can.
+func (s *State) mayGiveUpRollback(h ProjectHistory) bool {
+	if h.Rollback.Phase == RollbackStarting {
+		return false
+	}
+	return !h.Rollback.Replaced || s.RollbackSourceLost(h)
+}
+
+// isDue reports whether the command still applies to the project's rollback.
+func (c AdvanceDataRollback) isDue(s *State, h ProjectHistory) bool {
+	if !h.Rollback.InProgress() || h.Rollback.Index != c.Index {
+		return false
+	}
+	if c.Failure != "" {
+		return s.mayGiveUpRollback(h)
+	}
+	return s.RollbackPhaseDone(h)
+}
+
 func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 	h := d.History(c.Project)
-	r := h.Rollback
-	mayFail := r.Phase != RollbackStarting && (!r.Replaced || d.RollbackSourceLost(h))
-	allowed := c.Failure == "" && d.RollbackPhaseDone(h) || c.Failure != "" && mayFail
-	if r.Phase == "" || r.Index != c.Index || !allowed {
+	if !c.isDue(&d.State, h) {
 		return nil, fmt.Errorf("%w: the rollback of project %s", ErrStale, c.Project)
 	}
-	if err := d.checkCheckpoint(c.Project, r.Pending); err != nil && r.Phase == RollbackStopping {
-		c.Failure = cmp.Or(c.Failure, err.Error())
-	}
-	switch {
-	case c.Failure != "":
+	if c.Failure != "" {
 		d.giveUpDataRollback(c.Project, c.Failure)
-	case r.Phase == RollbackStopping:
-		d.beginCheckpoint(c.Project, Checkpoint{BeforeRestore: true}, r.Pending, maxSaveTime)
-		d.setRollbackPhase(c.Project, RollbackSaving)
-	case r.Phase == RollbackSaving:
-		d.editLatest(c.Project).Request.Checkpoint = r.Index
-		saved, before := d.editHistory(c.Project), len(h.Deployments)-1
-		saved.Deployments[before-1].MigratedNext = false // the undo returns to whatever ran until the services stopped
-		saved.linkCheckpoint(r.Index, before)
-		d.setRollbackPhase(c.Project, RollbackRestoring)
-	case r.Phase == RollbackRestoring:
+		return nil, nil
+	}
+	switch h.Rollback.Phase {
+	case RollbackStopping:
+		d.beginSaving(h)
+	case RollbackSaving:
+		d.beginRestoring(h)
+	case RollbackRestoring:
 		d.returnToRestoredData(h)
 		d.setRollbackPhase(c.Project, RollbackStarting)
 	default:
 		d.endDataRollback(c.Project)
 	}
 	return nil, nil
+}
+
+// beginSaving begins the checkpoint of the present data, or gives the rollback up if there can be none.
+func (d *draft) beginSaving(h ProjectHistory) {
+	if err := d.checkCheckpoint(h.Project, h.Rollback.Pending); err != nil {
+		d.giveUpDataRollback(h.Project, err.Error())
+		return
+	}
+	d.beginCheckpoint(h.Project, Checkpoint{BeforeRestore: true}, h.Rollback.Pending, maxSaveTime)
+	d.setRollbackPhase(h.Project, RollbackSaving)
+}
+
+// beginRestoring gives the checkpoint of the present data to the deployments before the rollback, for its undo.
+func (d *draft) beginRestoring(h ProjectHistory) {
+	saved := h.Rollback.Index // the command that began the phase also began the checkpoint
+	d.editLatest(h.Project).Request.Checkpoint = saved
+	history := d.editHistory(h.Project)
+	earlier := len(history.Deployments) - 1
+	history.Deployments[earlier-1].markCheckpointFit()
+	history.linkCheckpoint(saved, earlier)
+	d.setRollbackPhase(h.Project, RollbackRestoring)
 }
 
 // returnToRestoredData gives the services the revisions that fit the restored data.
@@ -154,7 +189,7 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 			all = append(all, RollBack{Service: sv.Name, Left: sv.Newest().Number, To: entry.Revision})
 		}
 	}
-	d.returnServices(h.Project, all, false)
+	d.returnServices(h.Project, all, RollbackOfData)
 	running := slices.Concat(h.Rollback.Running, without(steps.Start, h.Rollback.Running...))
 	for _, sv := range d.ProjectServices(h.Project) {
 		if _, listed := to.Service(sv.Name); listed || sv.Removing {
@@ -167,7 +202,8 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 			s.Index = d.index
 			d.addRevision(s, restart.newRevision(sv.Newest()))
 		}
-		if d.editLatest(h.Project).drop(sv.Name); slices.Contains(running, sv.Name) {
+		d.editLatest(h.Project).drop(sv.Name)
+		if slices.Contains(running, sv.Name) {
 			d.stopAdded(h.Project, sv.Name)
 		}
 		running = without(running, sv.Name)
@@ -185,12 +221,10 @@ func (d *draft) giveUpDataRollback(project, reason string) {
 		reason += "; the services stay stopped, because these volumes were not restored with the others: " +
 			strings.Join(h.Rollback.Pending, ", ")
 		d.editHistory(project).Rollback.Running = nil
-		deployment := d.editLatest(project)
-		deployment.Undo, deployment.MigratedNext = 0, true // nothing can return from half of a restore, or to it
+		d.editLatest(project).markHalfRestored(d.truncateReason(reason))
 	} else {
-		reason += "; the data are unchanged"
+		d.editLatest(project).markAborted(d.truncateReason(reason + "; the data are unchanged"))
 	}
-	d.editLatest(project).Reason = d.truncateReason(reason)
 	d.appendEvent(Event{Kind: "data-rollback-failed", Project: project, // it has a user if it was canceled
 		Reason: fmt.Sprintf("project %s: %s", project, d.History(project).Latest().Reason)})
 }
@@ -206,10 +240,11 @@ func (d *draft) abortRollbackRestores(h ProjectHistory, reason string) {
 func (d *draft) endDataRollback(project string) {
 	d.editHistory(project).Rollback = DataRollback{}
 	deployment := d.editLatest(project)
-	if deployment.Outcome = ""; deployment.Reason != "" {
+	if deployment.EndedEarly() {
 		deployment.Outcome = Failed
 		return
 	}
+	deployment.markFinished()
 	d.appendEvent(Event{Kind: "data-rollback-finished", Project: project,
 		Reason: fmt.Sprintf("project %s is back at deployment %d", project, deployment.To)})
 }
@@ -229,7 +264,8 @@ func (ss StopService) checkDuringRollback(s *State) error {
 		return s.CheckNoDataRollback(sv.Spec.Project)
 	}
 	r := s.History(sv.Spec.Project).Rollback
-	if r.Index != ss.Rollback || !ss.Stopped && r.Phase != RollbackStarting {
+	startsTooEarly := !ss.Stopped && r.Phase != RollbackStarting
+	if r.Index != ss.Rollback || startsTooEarly {
 		return fmt.Errorf("%w: the rollback of project %s", ErrStale, sv.Spec.Project)
 	}
 	return nil

@@ -56,6 +56,7 @@ type DeploymentRequest struct {
 const MaxDeploymentNotes = 128
 
 // Deployment is what one command did to one project. It is only a record: services roll out by themselves.
+// Its states follow from several fields, so ask its methods for them.
 type Deployment struct {
 	Number uint64 `json:"number"` // from 1
 	Index  uint64 `json:"index"`  // of its first change
@@ -83,8 +84,8 @@ type Deployment struct {
 	// another image has started on a volume.
 	Migrated bool `json:"migrated,omitempty"`
 	NewImage bool `json:"new_image,omitempty"`
-	// NextCheckpoint is the first checkpoint after it. MigratedNext is set if a later migration came first, or
-	// its own came later. They are stored here because the deployments in between may be dropped.
+	// NextCheckpoint is the first checkpoint after it. MigratedNext is set if that cannot fit its code; see
+	// HasFittingCheckpoint. They are stored here because the deployments in between may be dropped.
 	NextCheckpoint uint64 `json:"next_checkpoint,omitempty"`
 	MigratedNext   bool   `json:"migrated_next,omitempty"`
 	// NextMigration is a timestamp (ms) just before the first migration after it started, or 0.
@@ -109,7 +110,7 @@ type DeployedService struct {
 // no others.
 func (d Deployment) Result() Outcome {
 	counted := filter(d.Services, func(s DeployedService) bool { return s.Outcome != "" && !s.Stopped })
-	if len(counted) == 0 && d.Undo == 0 {
+	if len(counted) == 0 && !d.HasUndo() {
 		counted = d.Services
 	}
 	has := func(o Outcome) bool {
@@ -141,9 +142,12 @@ func (d Deployment) Service(name string) (DeployedService, bool) {
 // IsContinuedBy reports whether a command that changes these services repeats d, which was interrupted.
 // One that has needed a checkpoint of its own does not.
 func (d Deployment) IsContinuedBy(r DeploymentRequest, services []string) bool {
-	return len(services) > 0 && d.Request.Command == r.Command && d.Request.Commit == truncate(r.Commit) &&
-		d.Result() == Incomplete && r.Checkpoint == 0 &&
-		!slices.ContainsFunc(services, func(name string) bool { return !slices.Contains(d.Request.Remaining, name) })
+	if d.Result() != Incomplete || r.Checkpoint != 0 {
+		return false
+	}
+	sameCommand := d.Request.Command == r.Command && d.Request.Commit == truncate(r.Commit)
+	changesOnlyRemaining := len(services) > 0 && len(without(services, d.Request.Remaining...)) == 0
+	return sameCommand && changesOnlyRemaining
 }
 
 func findHistory(s []ProjectHistory, project string) (int, bool) {
@@ -183,10 +187,15 @@ func (h ProjectHistory) Deployment(number uint64) (Deployment, error) {
 
 // LastSuccessful returns the deployment that the failed attempts since would be undone to, or the zero value.
 func (h ProjectHistory) LastSuccessful() Deployment {
-	return h.last(func(d Deployment) bool {
-		restoredData := d.Undo != 0 && d.Outcome == ""
-		return restoredData || d.Result() == Good && !d.AfterFailure
-	})
+	return h.last(Deployment.isSuccessful)
+}
+
+// isSuccessful reports whether the deployment has left code and data that fit each other.
+func (d Deployment) isSuccessful() bool {
+	if d.dataRollbackState() == dataRollbackFinished {
+		return d.Outcome != Failed // its services need not be healthy yet; see prepareUndo
+	}
+	return d.Result() == Good && !d.AfterFailure
 }
 
 // isRollbackCandidate reports whether a rollback may choose d by itself.
@@ -199,7 +208,7 @@ func (d Deployment) isRollbackCandidate() bool {
 func (h ProjectHistory) protected() []Deployment {
 	successful, candidate := h.LastSuccessful(), h.last(Deployment.isRollbackCandidate)
 	numbers := []uint64{successful.Number, candidate.Number}
-	if h.Rollback.Phase != "" {
+	if h.Rollback.InProgress() {
 		numbers = append(numbers, h.Latest().To, h.Latest().Undo)
 	}
 	return filter(h.Deployments, func(d Deployment) bool { return slices.Contains(numbers, d.Number) })
@@ -215,21 +224,27 @@ func (h ProjectHistory) keepsRevision(service string, revision uint64) bool {
 
 // IsOneTime reports whether the service runs to completion, as a migration does.
 func (sv Service) IsOneTime() bool {
-	return sv.Spec.RunOnce || sv.Spec.MayComplete() && len(sv.Finished) > 0
+	return sv.Spec.RunOnce || (sv.Spec.MayComplete() && len(sv.Finished) > 0)
 }
 
 // sameImage reports whether two revisions run one image, as far as that is known.
 func sameImage(a, b Revision) bool {
-	return a.ImageKey() != "" && a.ImageKey() == b.ImageKey() ||
-		a.Spec.Image == b.Spec.Image && !a.Retagged(b.Spec, Image{b.ImageID, b.Fingerprint, b.Digest})
+	if a.ImageKey() != "" && a.ImageKey() == b.ImageKey() {
+		return true
+	}
+	return a.Spec.Image == b.Spec.Image && !a.Retagged(b.Spec, Image{b.ImageID, b.Fingerprint, b.Digest})
 }
 
 // BringsNewImage reports whether the newest revision of a service runs an image on data that another
 // image has written.
 func (s *State) BringsNewImage(sv Service) bool {
 	newest := sv.Newest()
+	isRollback := newest.From != 0
+	if isRollback || newest.Outcome == Good {
+		return false
+	}
 	good, hasRun := sv.LastGood()
-	if newest.From != 0 || newest.Outcome == Good || hasRun && sameImage(good, newest) {
+	if hasRun && sameImage(good, newest) {
 		return false
 	}
 	return slices.ContainsFunc(sv.Spec.Volumes, func(v Volume) bool {
@@ -243,12 +258,13 @@ func (s *State) BringsNewImage(sv Service) bool {
 func checkHistories(s *State) error {
 	for i, h := range s.Histories {
 		_, exists := s.Project(h.Project)
+		outOfOrder := i > 0 && s.Histories[i-1].Project >= h.Project
 		switch {
-		case !exists || i > 0 && s.Histories[i-1].Project >= h.Project:
+		case !exists || outOfOrder:
 			return fmt.Errorf("the history of project %q is out of order, or has no project", h.Project)
 		case len(h.Deployments) > maxDeployments || len(h.Checkpoints) > 2*maxCheckpoints+1:
 			return fmt.Errorf("project %s has too many deployments or checkpoints", h.Project)
-		case h.Rollback.Phase != "" && h.Latest().Outcome != Rolling:
+		case h.Rollback.InProgress() && h.Latest().Outcome != Rolling:
 			return fmt.Errorf("the rollback of project %s is not its latest deployment", h.Project)
 		}
 	}

@@ -53,14 +53,27 @@ func (d *draft) dropOrphanedHistories() {
 	d.Histories = filter(d.Histories, func(h ProjectHistory) bool { _, ok := d.Project(h.Project); return ok })
 }
 
-// entryOf describes a service as it is now.
-func entryOf(sv Service, changed bool) DeployedService {
-	newest := sv.Newest()
-	entry := DeployedService{Name: sv.Name, Revision: newest.Number, Changed: changed}
-	if changed || newest.Outcome == Rolling && !sv.Stopped {
-		entry.Rollout, entry.Outcome, entry.Stopped = newest.Number, newest.Outcome, sv.Stopped && !sv.StartPending
+// changedEntry describes a service whose newest revision the deployment has made.
+func changedEntry(sv Service) DeployedService {
+	entry := DeployedService{Name: sv.Name, Revision: sv.Newest().Number, Changed: true}
+	entry.followRollout(sv)
+	return entry
+}
+
+// unchangedEntry describes a service as the deployment has found it.
+func unchangedEntry(sv Service) DeployedService {
+	entry := DeployedService{Name: sv.Name, Revision: sv.Newest().Number}
+	if sv.Newest().Outcome == Rolling && !sv.Stopped {
+		entry.followRollout(sv)
 	}
 	return entry
+}
+
+// followRollout makes the result of the deployment depend on the service's newest revision.
+func (e *DeployedService) followRollout(sv Service) {
+	e.Rollout = sv.Newest().Number
+	e.Outcome = sv.Newest().Outcome
+	e.Stopped = sv.Stopped && !sv.StartPending
 }
 
 func (d *Deployment) drop(service string) {
@@ -78,37 +91,58 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 	d.cancelCheckpoint(project, "a deployment began first")
 	h := d.editHistory(project)
 	last := h.Latest()
-	r.ID, r.Command, r.Commit, r.Why = truncate(r.ID), truncate(r.Command), truncate(r.Commit), truncate(r.Why)
-	r.ImagesFrom, r.ImagesCommit = truncate(r.ImagesFrom), truncate(r.ImagesCommit)
-	r.Notes = r.Notes[:min(len(r.Notes), MaxDeploymentNotes)]
+	r = r.truncated()
 	// A checkpoint from before the last deployment does not have the data that fit that one's code.
 	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && (!c.IsCopied() || c.ID < last.Index) {
 		r.Checkpoint, r.NoCheckpoint = 0, true
 	}
 	h.linkCheckpoint(r.Checkpoint, len(h.Deployments))
 	next := Deployment{Number: last.Number + 1, Index: d.index, At: d.Stamp, By: d.by, Request: r, To: to}
-	next.AfterFailure = r.Command != CommandApply &&
-		(last.AfterFailure || last.Result() != Good && last.Result() != Rolling)
+	next.AfterFailure = r.Command != CommandApply && last.leavesFailedData()
 	for _, sv := range d.ProjectServices(project) {
 		if !sv.Removing && !sv.StartPending {
-			next.Services = append(next.Services, entryOf(sv, false))
+			next.Services = append(next.Services, unchangedEntry(sv))
 		}
 	}
-	if protected := h.protected(); len(h.Deployments) >= maxDeployments {
-		oldest := slices.IndexFunc(h.Deployments, func(old Deployment) bool {
-			return old.Number != to &&
-				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.Number == old.Number })
-		})
-		h.Deployments = slices.Delete(h.Deployments, oldest, oldest+1)
+	if len(h.Deployments) >= maxDeployments {
+		h.dropOldestDeployment(to)
 	}
 	h.Deployments = append(h.Deployments, next)
 	return &h.Deployments[len(h.Deployments)-1]
 }
 
+// dropOldestDeployment makes room for another. It spares the protected ones, and the one with that number.
+func (h *ProjectHistory) dropOldestDeployment(spared uint64) {
+	protected := h.protected()
+	oldest := slices.IndexFunc(h.Deployments, func(old Deployment) bool {
+		isProtected := slices.ContainsFunc(protected, func(p Deployment) bool { return p.Number == old.Number })
+		return !isProtected && old.Number != spared
+	})
+	h.Deployments = slices.Delete(h.Deployments, oldest, oldest+1)
+}
+
+// truncated returns the request within the limits of the state.
+func (r DeploymentRequest) truncated() DeploymentRequest {
+	r.ID = truncate(r.ID)
+	r.Command = truncate(r.Command)
+	r.Commit = truncate(r.Commit)
+	r.Why = truncate(r.Why)
+	r.ImagesFrom = truncate(r.ImagesFrom)
+	r.ImagesCommit = truncate(r.ImagesCommit)
+	r.Notes = r.Notes[:min(len(r.Notes), MaxDeploymentNotes)]
+	return r
+}
+
+// leavesFailedData reports whether the data after d are those of an unsuccessful deployment.
+func (d Deployment) leavesFailedData() bool {
+	unsuccessful := d.Result() != Good && d.Result() != Rolling
+	return unsuccessful || d.AfterFailure
+}
+
 // linkCheckpoint makes a checkpoint the next one of those among the first n deployments that have none.
 func (h *ProjectHistory) linkCheckpoint(id uint64, n int) {
 	for i := range h.Deployments[:n] {
-		if old := &h.Deployments[i]; old.NextCheckpoint == 0 && !old.MigratedNext {
+		if old := &h.Deployments[i]; old.checkpointFit() == awaitsCheckpoint {
 			old.NextCheckpoint = id
 		}
 	}
@@ -149,7 +183,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 		deployment.drop(sv.Name)
 		deployment.Dropped = append(slices.Clip(deployment.Dropped), sv.Name)
 	} else {
-		deployment.put(entryOf(sv, true))
+		deployment.put(changedEntry(sv))
 	}
 }
 
@@ -197,7 +231,8 @@ func (d *draft) recordAutomaticRollback(sv Service, failed uint64) {
 // recordRemoval keeps a later service of the same name from being taken for this one.
 func (d *draft) recordRemoval(sv Service) {
 	d.editEntries(sv.Spec, func(entry *DeployedService) {
-		if entry.Revision = 0; entry.Outcome == Rolling {
+		entry.Revision = 0
+		if entry.Outcome == Rolling {
 			entry.Outcome = Replaced
 		}
 	})
@@ -211,7 +246,7 @@ func (d *draft) recordServiceStart(sv Service) {
 	})
 	last := d.History(sv.Spec.Project).Latest()
 	if _, listed := last.Service(sv.Name); !listed && last.Number != 0 {
-		d.editLatest(sv.Spec.Project).put(entryOf(sv, false))
+		d.editLatest(sv.Spec.Project).put(unchangedEntry(sv))
 	}
 }
 
@@ -220,8 +255,11 @@ func (d *draft) recordContainerStart(row Container) {
 	if len(d.Histories) == 0 {
 		return
 	}
-	switch sv, _ := d.Service(row.Service); {
-	case row.Build != sv.Newest().Build || sv.Newest().Outcome == Good:
+	sv, _ := d.Service(row.Service)
+	if row.Build != sv.Newest().Build || sv.Newest().Outcome == Good {
+		return
+	}
+	switch {
 	case sv.IsOneTime():
 		d.recordMigration(sv, row.Began) // the container has started before this report
 	case d.BringsNewImage(sv):
@@ -236,9 +274,14 @@ func (d *draft) recordContainerStart(row Container) {
 func (d *draft) recordMigration(sv Service, began int64) {
 	d.editDeployments(sv.Spec.Project, func(deployment *Deployment) {
 		entry, _ := deployment.Service(sv.Name)
-		hasRevision, hasCheckpoint := entry.Revision == sv.Newest().Number, deployment.NextCheckpoint != 0
+		hasRevision := entry.Revision == sv.Newest().Number
+		hasCheckpoint := deployment.NextCheckpoint != 0
 		deployment.Migrated = deployment.Migrated || deployment.rollsOut(sv)
-		deployment.MigratedNext = deployment.MigratedNext || hasRevision == hasCheckpoint
+		checkpointTooEarly := hasRevision && hasCheckpoint
+		checkpointTooLate := !hasRevision && !hasCheckpoint
+		if checkpointTooEarly || checkpointTooLate {
+			deployment.markCheckpointUnfit()
+		}
 		if !hasRevision && (deployment.NextMigration == 0 || began < deployment.NextMigration) {
 			deployment.NextMigration = began
 		}

@@ -67,7 +67,9 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 		}
 	}
 	for _, sv := range s.ProjectServices(project) {
-		if _, listed := to.Service(sv.Name); !listed && !sv.Removing && (!sv.Stopped || sv.Asleep) {
+		_, listed := to.Service(sv.Name)
+		mayRun := !sv.Stopped || sv.Asleep
+		if !listed && !sv.Removing && mayRun {
 			steps.Stop = append(steps.Stop, sv.Name)
 		}
 	}
@@ -87,9 +89,12 @@ func (s *State) ImageLost(r Revision) bool {
 // change.
 func (s *State) runsRevision(sv Service, target Revision) bool {
 	newest := sv.Newest()
-	return sameSpec(s.rollbackSpec(sv, target), sv.Spec) && sameImage(newest, target) &&
-		(newest.Build == target.Build || newest.Outcome == Good || !sameEnvSet(sv.Spec, target.Spec)) &&
-		!sv.NeedsBeforeTask() && (!sv.Spec.RunOnce || sv.Completed())
+	if !sameSpec(s.rollbackSpec(sv, target), sv.Spec) || !sameImage(newest, target) {
+		return false
+	}
+	unprovenRestart := newest.Build != target.Build && newest.Outcome != Good && sameEnvSet(sv.Spec, target.Spec)
+	awaitsRun := sv.Spec.RunOnce && !sv.Completed()
+	return !unprovenRestart && !awaitsRun && !sv.NeedsBeforeTask()
 }
 
 func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
@@ -104,12 +109,14 @@ func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
 // differs from what runs. While a rollback is rolling out, it is that one's, so that a repeat does not undo it.
 func (s *State) DefaultRollback(project string) (Deployment, error) {
 	h := s.History(project)
-	if last := h.Latest(); last.Undo == 0 && last.To != 0 && last.Result() == Rolling {
+	last := h.Latest()
+	if last.RollbackType() != NoRollback && !last.HasUndo() && last.Result() == Rolling {
 		return h.Deployment(last.To)
 	}
 	d := h.last(func(d Deployment) bool {
 		steps, err := s.RollbackSteps(project, d)
-		return d.isRollbackCandidate() && h.CheckDataKept(d.Number) == nil && (err != nil || !steps.Idle())
+		differs := err != nil || !steps.Idle()
+		return d.isRollbackCandidate() && h.CheckDataKept(d.Number) == nil && differs
 	})
 	if d.Number == 0 {
 		return d, fmt.Errorf("%w: project %s has no successful deployment that differs from what runs; "+
@@ -122,10 +129,11 @@ func (s *State) DefaultRollback(project string) (Deployment, error) {
 func (h ProjectHistory) CheckDataKept(number uint64) error {
 	origin := h.Latest().Number // the data descend from those of this deployment
 	for _, d := range slices.Backward(h.Deployments) {
-		if d.Undo == 0 || d.Reason != "" || d.Number > origin || d.Number <= number {
+		if !d.RestoresData() || d.Number > origin || d.Number <= number {
 			continue
 		}
-		if origin = d.To; origin < number {
+		origin = d.To
+		if origin < number {
 			return fmt.Errorf("%w: deployment %d has set aside the data of deployment %d: add --with-data, "+
 				"or apply that one's file so that its migrations run", ErrOutOfRange, d.Number, number)
 		}
@@ -148,10 +156,17 @@ func (h ProjectHistory) AtomicRollback() (Deployment, error) {
 	return d, nil
 }
 
+// isApplied reports whether the latest deployment already has the result of the command.
+func (c RollBackProject) isApplied(last Deployment) bool {
+	if c.Request != "" && last.Request.ID == truncate(c.Request) {
+		return true
+	}
+	return c.Atomic && last.Number == c.Base && last.RollbackType() != NoRollback
+}
+
 func (c RollBackProject) apply(d *draft) (any, error) {
 	h := d.History(c.Project)
-	last := h.Latest()
-	if c.Request != "" && last.Request.ID == truncate(c.Request) || c.Atomic && last.Number == c.Base && last.To != 0 {
+	if c.isApplied(h.Latest()) {
 		return nil, nil
 	}
 	to, err := h.Deployment(c.To)
@@ -159,19 +174,23 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	steps, err := d.RollbackSteps(c.Project, to)
-	if err != nil || steps.Idle() && !c.Atomic {
+	if err != nil {
 		return nil, err
 	}
+	if steps.Idle() && !c.Atomic {
+		return nil, nil
+	}
+	rollbackType := RollbackOfCode
 	if c.Atomic {
-		failed := d.editLatest(c.Project)
-		failed.Outcome, failed.Reason, failed.To = Failed, truncate(c.Why), c.To
+		rollbackType = RollbackAfterFailure
+		d.editLatest(c.Project).markRolledBack(c.To, truncate(c.Why))
 		isSafe := func(b RollBack) bool { return !slices.Contains(steps.Upgraded, b.Service) }
 		steps.Return = filter(steps.Return, isSafe)
 	} else {
 		d.beginDeployment(c.Project, DeploymentRequest{ID: c.Request, Command: CommandRollback, Why: c.Why}, c.To)
 	}
 	d.usePreview(c.Project)
-	d.returnServices(c.Project, steps.Return, c.Atomic)
+	d.returnServices(c.Project, steps.Return, rollbackType)
 	for _, name := range steps.Stop {
 		d.stopAdded(c.Project, name)
 	}
@@ -188,10 +207,11 @@ func (h ProjectHistory) checkLatest(base uint64) error {
 	return nil
 }
 
-// returnServices adds the revisions of a rollback, and records them in the latest deployment. With failed, that
-// is the deployment which they undo.
-func (d *draft) returnServices(project string, steps []RollBack, failed bool) {
+// returnServices adds the revisions of a rollback, and records them in the latest deployment. After a failure,
+// that is the deployment which they undo.
+func (d *draft) returnServices(project string, steps []RollBack, rollbackType RollbackType) {
 	deployment := d.History(project).Latest()
+	failed := rollbackType == RollbackAfterFailure
 	for _, b := range steps {
 		s, _ := d.editService(b.Service) // RollbackSteps has found it, and its revision
 		to := s.Revisions[slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == b.To })]
@@ -200,12 +220,12 @@ func (d *draft) returnServices(project string, steps []RollBack, failed bool) {
 		if failed {
 			b.Reason = fmt.Sprintf("deployment %d failed", deployment.Number)
 		}
-		oneTime := to.Spec.RunOnce || to.Spec.MayComplete() && s.Completed()
+		oneTime := to.Spec.RunOnce || (to.Spec.MayComplete() && s.Completed())
 		d.rollBack(s, b, to)
 		s, _ = d.editService(b.Service)
 		d.skipMigration(s, oneTime)
-		s.Revisions[len(s.Revisions)-1].DataRestored = deployment.Undo != 0
-		entry := entryOf(*s, true)
+		s.Revisions[len(s.Revisions)-1].DataRestored = rollbackType == RollbackOfData
+		entry := changedEntry(*s)
 		if failed {
 			entry, _ = d.History(project).Latest().Service(s.Name)
 			entry.Name, entry.Revision = s.Name, s.Newest().Number

@@ -86,7 +86,8 @@ func (c *Client) RollBackData(ctx context.Context, project string,
 // RollbackImpairments reports the unfinished rollbacks with data.
 func RollbackImpairments(v *fsm.State) (out []Impairment) {
 	for _, h := range v.Histories {
-		if d := h.Latest(); h.Rollback.Phase != "" {
+		if h.Rollback.InProgress() {
+			d := h.Latest()
 			out = append(out, Impairment{What: RollbackImpairment, Subject: h.Project, Since: time.UnixMilli(d.At),
 				Reason: fmt.Sprintf("project %s is being rolled back to deployment %d with its data: %s",
 					h.Project, d.To, plan.RollbackProgress(v, h.Project)),

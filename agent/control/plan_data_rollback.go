@@ -18,24 +18,28 @@ const (
 	maxRollbackFailures = 3
 	// maxRollbackRetry bounds the wait after a failed restore, because the project is down meanwhile.
 	maxRollbackRetry = time.Minute
+
+	rollbackReason = "its project is being rolled back"
 )
 
 // planDataRollbacks drives each rollback with data to its end.
 func planDataRollbacks(v *fsm.State, now int64) (plan []Action) {
 	for _, h := range v.Histories {
 		r := h.Rollback
-		if r.Phase == "" {
+		if !r.InProgress() {
 			continue
 		}
-		late := now-r.Since >= rollbackPatience.Milliseconds()
 		advance := fsm.AdvanceDataRollback{Project: h.Project, Index: r.Index}
 		if v.RollbackPhaseDone(h) {
 			plan = append(plan, Action{advance, "the rollback has finished " + string(r.Phase)})
-		} else if advance.Failure = rollbackFailure(v, h, now); advance.Failure != "" {
-			plan = append(plan, Action{advance, advance.Failure})
-		} else {
-			plan = append(plan, rollbackSteps(v, h, now, late)...)
+			continue
 		}
+		advance.Failure = rollbackFailure(v, h, now)
+		if advance.Failure != "" {
+			plan = append(plan, Action{advance, advance.Failure})
+			continue
+		}
+		plan = append(plan, rollbackSteps(v, h, now)...)
 	}
 	return limitActions(plan)
 }
@@ -46,26 +50,58 @@ func hasStarted(v *fsm.State, service string) bool {
 	return !sv.Stopped && (len(sv.FinishedContainers()) > 0 || len(v.Rotation(service)) > 0)
 }
 
-// rollbackSteps returns the actions of a rollback's phase. Once it is late, depends_on no longer counts.
-func rollbackSteps(v *fsm.State, h fsm.ProjectHistory, now int64, late bool) (plan []Action) {
-	r, services := h.Rollback, v.ProjectServices(h.Project)
-	if r.Phase == fsm.RollbackRestoring {
+// rollbackSteps returns the actions of a rollback's phase. The loop of standby copies does the saving.
+func rollbackSteps(v *fsm.State, h fsm.ProjectHistory, now int64) []Action {
+	switch h.Rollback.Phase {
+	case fsm.RollbackStopping:
+		return rollbackStops(v, h, now)
+	case fsm.RollbackRestoring:
 		return rollbackRestores(v, h, now)
+	case fsm.RollbackStarting:
+		return rollbackStarts(v, h, now)
 	}
+	return nil
+}
+
+// keepsOrder reports whether a phase still follows depends_on, which it does only until it is late.
+func keepsOrder(r fsm.DataRollback, now int64) bool {
+	return now-r.Since < rollbackPatience.Milliseconds()
+}
+
+// rollbackStops stops each service after those that depend on it.
+func rollbackStops(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Action) {
+	services := v.ProjectServices(h.Project)
 	for _, sv := range services {
+		if sv.Stopped || sv.Removing {
+			continue
+		}
 		stillUsed := slices.ContainsFunc(services, func(other fsm.Service) bool {
 			return other.Spec.DependsOn[sv.Name] != "" && !v.ServiceAtRest(other)
 		})
-		waits := slices.ContainsFunc(r.Running, func(name string) bool {
+		if stillUsed && keepsOrder(h.Rollback, now) {
+			continue
+		}
+		stop := fsm.StopService{Service: sv.Name, Stopped: true, Rollback: h.Rollback.Index}
+		plan = append(plan, Action{stop, rollbackReason})
+	}
+	return plan
+}
+
+// rollbackStarts starts each service that ran before, after those that it depends on.
+func rollbackStarts(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Action) {
+	r := h.Rollback
+	for _, sv := range v.ProjectServices(h.Project) {
+		if !sv.Stopped || !slices.Contains(r.Running, sv.Name) {
+			continue
+		}
+		awaitsDependency := slices.ContainsFunc(r.Running, func(name string) bool {
 			return sv.Spec.DependsOn[name] != "" && !hasStarted(v, name)
 		})
-		stops := r.Phase == fsm.RollbackStopping && !sv.Stopped && !sv.Removing && (!stillUsed || late)
-		ran := slices.Contains(r.Running, sv.Name)
-		starts := r.Phase == fsm.RollbackStarting && sv.Stopped && ran && (!waits || late)
-		if stops || starts {
-			c := fsm.StopService{Service: sv.Name, Stopped: stops, Rollback: r.Index}
-			plan = append(plan, Action{c, "its project is being rolled back"})
+		if awaitsDependency && keepsOrder(r, now) {
+			continue
 		}
+		start := fsm.StopService{Service: sv.Name, Stopped: false, Rollback: r.Index}
+		plan = append(plan, Action{start, rollbackReason})
 	}
 	return plan
 }
@@ -78,23 +114,34 @@ func rollbackRestores(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Act
 		c := fsm.BeginRestore{Request: fmt.Sprintf("%s-%d", key, v.Applied), Rollback: r.Index}
 		due := true
 		for _, member := range v.VolumeGroup(key) {
-			if saved, _ := source.Volume(member.Key); slices.Contains(r.Pending, member.Key) {
-				from := fsm.RestoreSource{Key: member.Key, Backup: saved.Backup, At: saved.Copy.At}
-				c.Volumes = append(c.Volumes, fsm.RestoredVolume{Key: member.Key, Epoch: member.Epoch, From: from})
-				last, _ := v.LastRestore(member.Key)
-				wait := backoff.Doubled(minRestoreRetry, last.Failures-1, maxRollbackRetry).Milliseconds()
-				due = due && !last.Active() && !member.Moving() && (last.ID < r.Index || now >= last.Since+wait)
+			if !slices.Contains(r.Pending, member.Key) {
+				continue
 			}
+			saved, _ := source.Volume(member.Key)
+			from := fsm.RestoreSource{Key: member.Key, Backup: saved.Backup, At: saved.Copy.At}
+			c.Volumes = append(c.Volumes, fsm.RestoredVolume{Key: member.Key, Epoch: member.Epoch, From: from})
+			due = due && isRollbackRestoreDue(v, r, member, now)
 		}
 		if !due || len(c.Volumes) == 0 || c.Volumes[0].Key != key {
 			continue
 		}
 		if node, err := v.ChooseRestoreNode(c.Volumes); err == nil {
 			c.Node = node
-			plan = append(plan, Action{c, "its project is being rolled back"})
+			plan = append(plan, Action{c, rollbackReason})
 		}
 	}
 	return plan
+}
+
+// isRollbackRestoreDue reports whether a volume is free, and the wait after a failed attempt is over.
+func isRollbackRestoreDue(v *fsm.State, r fsm.DataRollback, volume fsm.VolumeRecord, now int64) bool {
+	last, _ := v.LastRestore(volume.Key)
+	if last.Active() || volume.Moving() {
+		return false
+	}
+	isFirstAttempt := last.ID < r.Index
+	wait := backoff.Doubled(minRestoreRetry, last.Failures-1, maxRollbackRetry).Milliseconds()
+	return isFirstAttempt || now >= last.Since+wait
 }
 
 // rollbackFailure returns why a rollback is given up, or "". Once it has replaced data, it keeps trying while it can.
@@ -121,13 +168,15 @@ func rollbackFailure(v *fsm.State, h fsm.ProjectHistory, now int64) string {
 func saveFailure(v *fsm.State, h fsm.ProjectHistory, now int64) string {
 	c, _ := h.Checkpoint(h.Rollback.Index)
 	status := v.CheckpointStatus(h, c.ID, now)
-	if status != fsm.CheckpointCopying && status != fsm.CheckpointUploading || c.Failure.Count >= maxRollbackFailures {
+	underWay := status == fsm.CheckpointCopying || status == fsm.CheckpointUploading
+	if !underWay || c.Failure.Count >= maxRollbackFailures {
 		return reasonOrDefault(c.Failure.Reason)
 	}
+	patience := rollbackPatience.Milliseconds()
 	for _, saved := range c.Volumes {
 		_, obstacle := v.StandbySource(saved.Key)
 		holder, _ := v.Node(saved.Copy.Node)
-		switch patience := rollbackPatience.Milliseconds(); {
+		switch {
 		case saved.Copy.ID == 0 && obstacle != nil && now-c.At >= patience:
 			return refusalText(obstacle)
 		case saved.Copy.ID != 0 && saved.Backup == "" && isDown(holder.Status) && now-holder.Since >= patience:

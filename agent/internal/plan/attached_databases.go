@@ -60,7 +60,7 @@ func withDatabaseAdvice(err error, v *fsm.State, h fsm.ProjectHistory, to fsm.De
 	if advice == "" {
 		return err
 	}
-	if to.MigratedNext || !v.CheckpointStatus(h, to.NextCheckpoint, now.Cluster).Usable() {
+	if !to.HasFittingCheckpoint() || !v.CheckpointStatus(h, to.NextCheckpoint, now.Cluster).Usable() {
 		advice += fmt.Sprintf("; then 'orchctl rollback -p %s --to %d' returns the code", h.Project, to.Number)
 	}
 	return fmt.Errorf("%w; %s", err, advice)

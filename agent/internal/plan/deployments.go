@@ -42,6 +42,21 @@ type DeploymentInfo struct {
 	DataAdvice string `json:"data_advice,omitempty"`
 }
 
+// RollbackType returns how the deployment has returned to deployment To.
+func (d DeploymentInfo) RollbackType() fsm.RollbackType { return d.record().RollbackType() }
+
+// EndedEarly reports whether it is a rollback with data that will not restore all its volumes. Reason says why.
+func (d DeploymentInfo) EndedEarly() bool { return d.record().EndedEarly() }
+
+// InProgress reports whether it is an unfinished rollback with data.
+func (d DeploymentInfo) InProgress() bool { return d.Progress != "" }
+
+// record returns the fields that the methods above need, so that clients decide as the state machine does.
+func (d DeploymentInfo) record() fsm.Deployment {
+	request := fsm.DeploymentRequest{Command: d.Command}
+	return fsm.Deployment{Request: request, To: d.To, Volumes: d.Volumes, Reason: d.Reason}
+}
+
 // Deployments returns the deployments of a project, newest first.
 func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 	list := []DeploymentInfo{}
@@ -54,13 +69,13 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 			ImagesFrom: oneLine(d.Request.ImagesFrom), ImagesCommit: oneLine(d.Request.ImagesCommit),
 			Notes: d.Request.Notes,
 		}
-		info.NoCheckpoint = d.Request.NoCheckpoint || info.Checkpoint == nil && d.Migrated
+		info.NoCheckpoint = d.Request.NoCheckpoint || (d.Migrated && info.Checkpoint == nil)
 		for _, s := range d.Services {
 			if s.Changed {
 				info.Revisions[s.Name] = s.Rollout
 			}
 		}
-		if d.Undo != 0 && d.Reason == "" {
+		if d.RestoresData() {
 			info.Undo = v.DataRollbackCommand(project, d.Undo, d.Volumes)
 		}
 		if len(list) == 0 {
@@ -82,7 +97,7 @@ func FailureAdvice(v *fsm.State, project string, now Now) string {
 	failed := slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
 		return d.Number > base.Number && d.Result() == fsm.Failed
 	})
-	if !failed || base.Number == 0 || h.Rollback.Phase != "" || v.IsPreview(project) {
+	if !failed || base.Number == 0 || h.Rollback.InProgress() || v.IsPreview(project) {
 		return ""
 	}
 	change := dataChangeSince(h, base)
@@ -92,7 +107,7 @@ func FailureAdvice(v *fsm.State, project string, now Now) string {
 	advice := change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now)
 	// The project may have run well between the attempts.
 	later := DescribeCheckpoint(v, project, h.Latest().Request.Checkpoint, now.Cluster)
-	if later != nil && later.ID != base.NextCheckpoint && later.Status.Usable() && h.Latest().Undo == 0 {
+	if later != nil && later.ID != base.NextCheckpoint && later.Status.Usable() && !h.Latest().HasUndo() {
 		advice += fmt.Sprintf("; --to %d instead undoes only the last attempt, from %s ago",
 			h.Latest().Number-1, FormatAge(time.Duration(later.Age)))
 	}
@@ -130,7 +145,7 @@ func volumeRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int
 	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
 	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE -- COMMAND', or restore a backup"
 	switch {
-	case c == nil || to.MigratedNext:
+	case !to.HasFittingCheckpoint():
 		return "there is no checkpoint from before" + otherwise
 	case !c.Status.Usable():
 		return "the checkpoint from before is " + string(c.Status) + otherwise

@@ -54,7 +54,8 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	if err = cmp.Or(err, h.CheckDataKept(to.Number)); err != nil {
 		return p, err
 	}
-	if p, err = planServices(v, h, to, parse); atomic {
+	p, err = planServices(v, h, to, parse)
+	if atomic {
 		upgraded := func(s RollbackPlan) bool { return slices.Contains(p.Upgraded, s.Service) }
 		p.Services = slices.DeleteFunc(p.Services, upgraded)
 	}
@@ -73,18 +74,22 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	if errors.Is(err, fsm.ErrVolumeConflict) {
 		err = withDatabaseAdvice(err, v, h, to, now)
 	}
-	if err != nil || next.Source == 0 {
+	restoresNothing := next.Source == 0 // it repeats or cancels the latest rollback
+	if err != nil || restoresNothing {
 		running := h.Rollback.Running
 		for _, sv := range v.ProjectServices(project) {
-			if h.Rollback.Phase == "" && !sv.Stopped && !sv.Removing {
+			if !h.Rollback.InProgress() && !sv.Stopped && !sv.Removing {
 				running = append(running, sv.Name)
 			}
 		}
 		return ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
-			Idle: next.Phase == "", Cancels: next.Phase != "", Running: running}, err
+			Idle: !next.InProgress(), Cancels: next.InProgress(), Running: running}, err
 	}
 	p, err := planServices(v, h, to, parse)
-	p.Idle, p.Upgraded, p.Volumes, p.Running = false, nil, next.Pending, next.Running
+	p.Idle = false
+	p.Upgraded = nil // their files are restored too
+	p.Volumes = next.Pending
+	p.Running = next.Running
 	p.Checkpoint = DescribeCheckpoint(v, project, next.Source, now.Cluster)
 	p.DataWarning = databaseAdvice(v, h, to, now)
 	return p, err

@@ -1,0 +1,151 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// NextDataRollback returns how BeginDataRollback would begin, or why it is refused. The phase is
+//   - empty if it repeats the latest rollback, which may be unfinished, or undoes one that was aborted;
+//   - RollbackStarting if it cancels one that has replaced no data yet;
+//   - RollbackRestoring if it reverses one that has, and whose services have not run since;
+//   - RollbackStopping otherwise.
+func (s *State) NextDataRollback(project string, to uint64, volumes []string) (next DataRollback, err error) {
+	h := s.History(project)
+	target, err := h.Deployment(to)
+	if err != nil {
+		return DataRollback{}, err
+	}
+	volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
+	last, current := h.Latest(), h.Rollback
+	aborted := last.dataRollbackState() == dataRollbackAborted
+	undoesLast := last.Undo == to
+
+	if aborted && undoesLast {
+		return DataRollback{}, nil // it has replaced nothing, so there is nothing to undo
+	}
+	mayTryAgain := aborted && !current.InProgress()
+	if s.repeatsLatestRollback(h, target, volumes) && !mayTryAgain {
+		return DataRollback{}, nil // it is under way, or already done
+	}
+	if !current.InProgress() {
+		return s.planDataRollback(h, target, volumes, RollbackStopping)
+	}
+
+	switch {
+	case !undoesLast:
+		return DataRollback{}, s.CheckNoDataRollback(project)
+	case !current.Replaced:
+		return DataRollback{Phase: RollbackStarting, Running: current.Running}, nil
+	case current.Phase == RollbackRestoring:
+		return s.planDataRollback(h, target, last.Volumes, RollbackRestoring)
+	}
+	return s.planDataRollback(h, target, volumes, RollbackStopping)
+}
+
+// repeatsLatestRollback reports whether the latest deployment is a rollback of these volumes to target. No volumes
+// means all, or those of a rollback that is in progress.
+func (s *State) repeatsLatestRollback(h ProjectHistory, target Deployment, volumes []string) bool {
+	last := h.Latest()
+	if !last.HasUndo() || last.To != target.Number {
+		return false
+	}
+	if len(volumes) > 0 {
+		return slices.Equal(volumes, last.Volumes)
+	}
+	return h.Rollback.InProgress() || !s.hasOtherData(h.Project, target, last.Volumes)
+}
+
+// planDataRollback returns a rollback to target that begins with phase first.
+func (s *State) planDataRollback(h ProjectHistory, target Deployment, volumes []string,
+	first RollbackPhase) (next DataRollback, err error) {
+	next = DataRollback{Phase: first, Source: target.NextCheckpoint, Replaced: first == RollbackRestoring}
+	if next.Pending, err = s.volumesToRestore(h, target, volumes); err != nil {
+		return next, err
+	}
+	for _, sv := range s.ProjectServices(h.Project) {
+		meantToRun := !sv.Stopped || slices.Contains(h.Rollback.Running, sv.Name)
+		if meantToRun && !sv.Removing {
+			next.Running = append(next.Running, sv.Name)
+		}
+	}
+	if _, err := s.RollbackSteps(h.Project, target); err != nil {
+		return next, err
+	}
+	if first == RollbackStopping {
+		return next, s.checkPresentCanBeSaved(h.Project, next.Pending)
+	}
+	return next, nil
+}
+
+// volumesToRestore checks the checkpoint after a deployment, and the volumes that a user has chosen of it.
+func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []string) (volumes []string, err error) {
+	refuse := func(format string, args ...any) ([]string, error) {
+		return nil, fmt.Errorf("%w: cannot restore the data of deployment %d, because %s", ErrVolumeConflict,
+			to.Number, fmt.Sprintf(format, args...))
+	}
+	databases := AttachedDatabases(s.ProjectServices(h.Project)...)
+	hasOnlyDatabases := len(databases) > 0 && len(s.deployedVolumes(to)) == 0
+	if hasOnlyDatabases && to.NextCheckpoint == 0 {
+		return refuse("it has no volume, and so no checkpoint")
+	}
+	if obstacle := s.restoreObstacle(h, to); obstacle != "" {
+		return refuse("%s; 'orchctl history -p %s' lists the checkpoints, and 'orchctl volume backups' the backups",
+			obstacle, h.Project)
+	}
+	c, _ := h.Checkpoint(to.NextCheckpoint)
+	var covered []string
+	for _, v := range c.Volumes {
+		covered = append(covered, v.Key)
+	}
+	name, list := CheckpointName(c.ID), strings.Join(covered, ", ")
+	if unknown := without(chosen, covered...); len(unknown) > 0 {
+		return refuse("checkpoint %s has no volume %.80q: choose among %s", name, unknown[0], list)
+	}
+	if len(chosen) > 0 {
+		return chosen, nil
+	}
+	var lacks []string
+	if missing := without(s.deployedVolumes(to), covered...); len(missing) > 0 {
+		lacks = append(lacks, "volume "+strings.Join(missing, ", "))
+	}
+	for _, a := range databases {
+		lacks = append(lacks, "database "+a.Database)
+	}
+	if len(lacks) > 0 {
+		return refuse("checkpoint %s lacks %s; to restore only what it has, add --volume %s",
+			name, strings.Join(lacks, " and "), strings.Join(covered, " --volume "))
+	}
+	return covered, nil
+}
+
+// restoreObstacle returns why the checkpoint after a deployment cannot be restored for it, or "".
+func (s *State) restoreObstacle(h ProjectHistory, to Deployment) string {
+	switch to.checkpointFit() {
+	case migratedAfterCheckpoint:
+		return "a migration ran for its code only after the next checkpoint was taken"
+	case changedBeforeCheckpoint:
+		return "a migration ran with no checkpoint before it"
+	case awaitsCheckpoint:
+		return "no checkpoint has been taken since"
+	}
+	if status := s.CheckpointStatus(h, to.NextCheckpoint, s.Stamp); !status.Usable() {
+		return fmt.Sprintf("checkpoint %s is %s", CheckpointName(to.NextCheckpoint), status)
+	}
+	return ""
+}
+
+// checkPresentCanBeSaved refuses before anything stops if the checkpoint of the present is bound to fail.
+func (s *State) checkPresentCanBeSaved(project string, volumes []string) error {
+	err := s.checkCheckpoint(project, volumes)
+	for _, key := range volumes {
+		_, obstacle := s.StandbySource(key)
+		err = cmp.Or(err, obstacle)
+	}
+	if err != nil {
+		return fmt.Errorf("the present data cannot be saved first: %w", err)
+	}
+	return nil
+}
