@@ -185,174 +185,176 @@ const (
 	KindSetEnv              Kind = 151
 )
 
-// commandFormat describes how one kind of command is stored in the log.
+// commandFormat describes how one kind of command is stored in the log, and when it is refused.
 type commandFormat struct {
 	// version is the version byte that this release writes, and the highest that it reads. Each
 	// kind has its own, so an older node keeps running until it meets a changed command.
 	version byte
 	decode  func(body []byte) (Command, error)
 	leveled []leveledField // the fields added after level 1
+	// inRollback is what becomes of the command during a rollback with data.
+	inRollback rollbackRule
 }
 
-func formatOf[C Command](version byte) commandFormat {
-	return commandFormat{version, decodeAs[C], leveledFields(reflect.TypeFor[C]())}
+func formatOf[C Command](version byte, inRollback rollbackRule) commandFormat {
+	return commandFormat{version, decodeAs[C], leveledFields(reflect.TypeFor[C]()), inRollback}
 }
 
 // formats is the table of commands. Entries are never removed. A command that is missing here or
 // has a higher version was written by a newer release; a node stops when it reads one, because
-// guessing would make it diverge.
+// guessing would make it diverge. The comment beside a conditional command says when a rollback allows it.
 var formats = [256]commandFormat{
-	KindInitCluster:   formatOf[InitCluster](1),
-	KindPutNode:       formatOf[PutNode](1),
-	KindSetNodeStatus: formatOf[SetNodeStatus](1),
-	KindRemoveNode:    formatOf[RemoveNode](1),
-	KindPutService:    formatOf[PutService](1),
-	KindRemoveService: formatOf[RemoveService](1),
-	KindManualScale:   formatOf[ManualScale](1),
-	KindDecide:        formatOf[Decide](1),
-	KindPlace:         formatOf[Place](1),
-	KindSetStatus:     formatOf[SetStatus](1),
-	KindRelaunch:      formatOf[Relaunch](1),
-	KindBackOff:       formatOf[BackOff](1),
-	KindDrain:         formatOf[Drain](1),
-	KindStop:          formatOf[Stop](1),
-	KindForget:        formatOf[Forget](1),
-	KindObserve:       formatOf[Observe](1),
-	KindTakeTurns:     formatOf[TakeTurns](1),
-	KindNote:          formatOf[Note](1),
-	KindSetLevel:      formatOf[SetLevel](1),
+	KindInitCluster:   formatOf[InitCluster](1, allowedInRollback),
+	KindPutNode:       formatOf[PutNode](1, allowedInRollback),
+	KindSetNodeStatus: formatOf[SetNodeStatus](1, allowedInRollback),
+	KindRemoveNode:    formatOf[RemoveNode](1, allowedInRollback),
+	KindPutService:    formatOf[PutService](1, refusedInRollback),
+	KindRemoveService: formatOf[RemoveService](1, refusedInRollback),
+	KindManualScale:   formatOf[ManualScale](1, allowedInRollback),
+	KindDecide:        formatOf[Decide](1, allowedInRollback),
+	KindPlace:         formatOf[Place](1, allowedInRollback),
+	KindSetStatus:     formatOf[SetStatus](1, allowedInRollback),
+	KindRelaunch:      formatOf[Relaunch](1, allowedInRollback),
+	KindBackOff:       formatOf[BackOff](1, allowedInRollback),
+	KindDrain:         formatOf[Drain](1, allowedInRollback),
+	KindStop:          formatOf[Stop](1, allowedInRollback),
+	KindForget:        formatOf[Forget](1, allowedInRollback),
+	KindObserve:       formatOf[Observe](1, allowedInRollback),
+	KindTakeTurns:     formatOf[TakeTurns](1, allowedInRollback),
+	KindNote:          formatOf[Note](1, allowedInRollback),
+	KindSetLevel:      formatOf[SetLevel](1, allowedInRollback),
 
-	KindRenew:       formatOf[Renew](1),
-	KindRollBack:    formatOf[RollBack](1),
-	KindEndRollout:  formatOf[EndRollout](1),
-	KindDrainNode:   formatOf[DrainNode](1),
-	KindLabelNode:   formatOf[LabelNode](1),
-	KindBeginTask:   formatOf[BeginTask](1),
-	KindEndTask:     formatOf[EndTask](1),
-	KindStopService: formatOf[StopService](1),
-	KindTimeOutTask: formatOf[TimeOutTask](1),
+	KindRenew:       formatOf[Renew](1, allowedInRollback),
+	KindRollBack:    formatOf[RollBack](1, conditionalInRollback), // if automatic
+	KindEndRollout:  formatOf[EndRollout](1, allowedInRollback),
+	KindDrainNode:   formatOf[DrainNode](1, allowedInRollback),
+	KindLabelNode:   formatOf[LabelNode](1, allowedInRollback),
+	KindBeginTask:   formatOf[BeginTask](1, allowedInRollback),
+	KindEndTask:     formatOf[EndTask](1, allowedInRollback),
+	KindStopService: formatOf[StopService](1, conditionalInRollback), // as one of its steps
+	KindTimeOutTask: formatOf[TimeOutTask](1, allowedInRollback),
 
-	KindReportResponses: formatOf[ReportResponses](1),
+	KindReportResponses: formatOf[ReportResponses](1, allowedInRollback),
 
-	KindAdmit:         formatOf[Admit](1),
-	KindPutToken:      formatOf[PutToken](1),
-	KindGrant:         formatOf[Grant](1),
-	KindRevoke:        formatOf[Revoke](1),
-	KindAddAuthority:  formatOf[AddAuthority](1),
-	KindSetSigner:     formatOf[SetSigner](1),
-	KindDropAuthority: formatOf[DropAuthority](1),
-	KindSetGossipKeys: formatOf[SetGossipKeys](1),
+	KindAdmit:         formatOf[Admit](1, allowedInRollback),
+	KindPutToken:      formatOf[PutToken](1, allowedInRollback),
+	KindGrant:         formatOf[Grant](1, allowedInRollback),
+	KindRevoke:        formatOf[Revoke](1, allowedInRollback),
+	KindAddAuthority:  formatOf[AddAuthority](1, allowedInRollback),
+	KindSetSigner:     formatOf[SetSigner](1, allowedInRollback),
+	KindDropAuthority: formatOf[DropAuthority](1, allowedInRollback),
+	KindSetGossipKeys: formatOf[SetGossipKeys](1, allowedInRollback),
 
-	KindKeepImage:      formatOf[KeepImage](1),
-	KindHaveImage:      formatOf[HaveImage](1),
-	KindPutRegistry:    formatOf[PutRegistry](1),
-	KindRemoveRegistry: formatOf[RemoveRegistry](1),
-	KindDropImage:      formatOf[DropImage](1),
+	KindKeepImage:      formatOf[KeepImage](1, allowedInRollback),
+	KindHaveImage:      formatOf[HaveImage](1, allowedInRollback),
+	KindPutRegistry:    formatOf[PutRegistry](1, allowedInRollback),
+	KindRemoveRegistry: formatOf[RemoveRegistry](1, allowedInRollback),
+	KindDropImage:      formatOf[DropImage](1, allowedInRollback),
 
-	KindSetACME:            formatOf[SetACME](1),
-	KindPutCertificate:     formatOf[PutCertificate](1),
-	KindRequestCertificate: formatOf[RequestCertificate](1),
-	KindRemoveCertificate:  formatOf[RemoveCertificate](1),
-	KindBeginOrder:         formatOf[BeginOrder](1),
-	KindEndOrder:           formatOf[EndOrder](1),
+	KindSetACME:            formatOf[SetACME](1, allowedInRollback),
+	KindPutCertificate:     formatOf[PutCertificate](1, allowedInRollback),
+	KindRequestCertificate: formatOf[RequestCertificate](1, allowedInRollback),
+	KindRemoveCertificate:  formatOf[RemoveCertificate](1, allowedInRollback),
+	KindBeginOrder:         formatOf[BeginOrder](1, allowedInRollback),
+	KindEndOrder:           formatOf[EndOrder](1, allowedInRollback),
 
-	KindReportVolumes: formatOf[ReportVolumes](1),
-	KindShareVolumes:  formatOf[ShareVolumes](1),
-	KindRemoveVolume:  formatOf[RemoveVolume](1),
-	KindExpectVolume:  formatOf[ExpectVolume](1),
-	KindImportVolume:  formatOf[ImportVolume](1),
-	KindMoveVolume:    formatOf[MoveVolume](1),
-	KindReportMove:    formatOf[ReportMove](1),
-	KindFreezeMove:    formatOf[FreezeMove](1),
-	KindFinishMove:    formatOf[FinishMove](1),
-	KindAbortMove:     formatOf[AbortMove](1),
+	KindReportVolumes: formatOf[ReportVolumes](1, allowedInRollback),
+	KindShareVolumes:  formatOf[ShareVolumes](1, allowedInRollback),
+	KindRemoveVolume:  formatOf[RemoveVolume](1, allowedInRollback),
+	KindExpectVolume:  formatOf[ExpectVolume](1, allowedInRollback),
+	KindImportVolume:  formatOf[ImportVolume](1, conditionalInRollback), // other volumes
+	KindMoveVolume:    formatOf[MoveVolume](1, allowedInRollback),
+	KindReportMove:    formatOf[ReportMove](1, allowedInRollback),
+	KindFreezeMove:    formatOf[FreezeMove](1, allowedInRollback),
+	KindFinishMove:    formatOf[FinishMove](1, allowedInRollback),
+	KindAbortMove:     formatOf[AbortMove](1, allowedInRollback),
 
-	KindReportMemory: formatOf[ReportMemory](1),
+	KindReportMemory: formatOf[ReportMemory](1, allowedInRollback),
 
-	KindScheduleJob: formatOf[ScheduleJob](1),
-	KindRequestJob:  formatOf[RequestJob](1),
-	KindBeginJob:    formatOf[BeginJob](1),
-	KindClaimJob:    formatOf[ClaimJob](1),
-	KindEndJob:      formatOf[EndJob](1),
+	KindScheduleJob: formatOf[ScheduleJob](1, allowedInRollback),
+	KindRequestJob:  formatOf[RequestJob](1, allowedInRollback),
+	KindBeginJob:    formatOf[BeginJob](1, allowedInRollback),
+	KindClaimJob:    formatOf[ClaimJob](1, allowedInRollback),
+	KindEndJob:      formatOf[EndJob](1, allowedInRollback),
 
-	KindSetReadiness: formatOf[SetReadiness](1),
-	KindReportTrial:  formatOf[ReportTrial](1),
+	KindSetReadiness: formatOf[SetReadiness](1, allowedInRollback),
+	KindReportTrial:  formatOf[ReportTrial](1, allowedInRollback),
 
-	KindRequestStandby: formatOf[RequestStandby](1),
-	KindBeginStandby:   formatOf[BeginStandby](1),
-	KindReportStandby:  formatOf[ReportStandby](1),
-	KindFreezeStandby:  formatOf[FreezeStandby](1),
-	KindConfirmStandby: formatOf[ConfirmStandby](1),
-	KindFinishStandby:  formatOf[FinishStandby](1),
-	KindAbortStandby:   formatOf[AbortStandby](1),
-	KindObserveStandby: formatOf[ObserveStandby](1),
-	KindDropStandby:    formatOf[DropStandby](1),
+	KindRequestStandby: formatOf[RequestStandby](1, allowedInRollback),
+	KindBeginStandby:   formatOf[BeginStandby](1, allowedInRollback),
+	KindReportStandby:  formatOf[ReportStandby](1, allowedInRollback),
+	KindFreezeStandby:  formatOf[FreezeStandby](1, allowedInRollback),
+	KindConfirmStandby: formatOf[ConfirmStandby](1, allowedInRollback),
+	KindFinishStandby:  formatOf[FinishStandby](1, allowedInRollback),
+	KindAbortStandby:   formatOf[AbortStandby](1, allowedInRollback),
+	KindObserveStandby: formatOf[ObserveStandby](1, allowedInRollback),
+	KindDropStandby:    formatOf[DropStandby](1, allowedInRollback),
 
-	KindCopyPreviewData:  formatOf[CopyPreviewData](1),
-	KindBeginPreviewCopy: formatOf[BeginPreviewCopy](1),
+	KindCopyPreviewData:  formatOf[CopyPreviewData](1, allowedInRollback),
+	KindBeginPreviewCopy: formatOf[BeginPreviewCopy](1, allowedInRollback),
 
-	KindSetBackupRepository: formatOf[SetBackupRepository](1),
-	KindReportBackup:        formatOf[ReportBackup](1),
-	KindReportPrune:         formatOf[ReportPrune](1),
+	KindSetBackupRepository: formatOf[SetBackupRepository](1, allowedInRollback),
+	KindReportBackup:        formatOf[ReportBackup](1, allowedInRollback),
+	KindReportPrune:         formatOf[ReportPrune](1, allowedInRollback),
 
-	KindRequestExport:      formatOf[RequestExport](1),
-	KindReportExport:       formatOf[ReportExport](1),
-	KindSetClusterRestore:  formatOf[SetClusterRestore](1),
-	KindRestoreProject:     formatOf[RestoreProject](1),
-	KindRestoreCertificate: formatOf[RestoreCertificate](1),
+	KindRequestExport:      formatOf[RequestExport](1, allowedInRollback),
+	KindReportExport:       formatOf[ReportExport](1, allowedInRollback),
+	KindSetClusterRestore:  formatOf[SetClusterRestore](1, allowedInRollback),
+	KindRestoreProject:     formatOf[RestoreProject](1, allowedInRollback),
+	KindRestoreCertificate: formatOf[RestoreCertificate](1, allowedInRollback),
 
-	KindRequestVerification: formatOf[RequestVerification](1),
-	KindBeginVerification:   formatOf[BeginVerification](1),
-	KindEndVerification:     formatOf[EndVerification](1),
+	KindRequestVerification: formatOf[RequestVerification](1, allowedInRollback),
+	KindBeginVerification:   formatOf[BeginVerification](1, allowedInRollback),
+	KindEndVerification:     formatOf[EndVerification](1, allowedInRollback),
 
-	KindConfirmLease: formatOf[ConfirmLease](1),
+	KindConfirmLease: formatOf[ConfirmLease](1, allowedInRollback),
 
-	KindBeginRestore:  formatOf[BeginRestore](1),
-	KindReportRestore: formatOf[ReportRestore](1),
-	KindFreezeRestore: formatOf[FreezeRestore](1),
-	KindFinishRestore: formatOf[FinishRestore](1),
-	KindAbortRestore:  formatOf[AbortRestore](1),
+	KindBeginRestore:  formatOf[BeginRestore](1, conditionalInRollback), // its steps, automatic, other volumes
+	KindReportRestore: formatOf[ReportRestore](1, allowedInRollback),
+	KindFreezeRestore: formatOf[FreezeRestore](1, allowedInRollback),
+	KindFinishRestore: formatOf[FinishRestore](1, allowedInRollback),
+	KindAbortRestore:  formatOf[AbortRestore](1, allowedInRollback),
 
-	KindAddNotifyTarget:    formatOf[AddNotifyTarget](1),
-	KindRemoveNotifyTarget: formatOf[RemoveNotifyTarget](1),
-	KindUpdateAlerts:       formatOf[UpdateAlerts](1),
-	KindReportDelivery:     formatOf[ReportDelivery](1),
+	KindAddNotifyTarget:    formatOf[AddNotifyTarget](1, allowedInRollback),
+	KindRemoveNotifyTarget: formatOf[RemoveNotifyTarget](1, allowedInRollback),
+	KindUpdateAlerts:       formatOf[UpdateAlerts](1, allowedInRollback),
+	KindReportDelivery:     formatOf[ReportDelivery](1, allowedInRollback),
 
-	KindBeginReboot:   formatOf[BeginReboot](1),
-	KindAdvanceReboot: formatOf[AdvanceReboot](1),
-	KindStopReboot:    formatOf[StopReboot](1),
+	KindBeginReboot:   formatOf[BeginReboot](1, allowedInRollback),
+	KindAdvanceReboot: formatOf[AdvanceReboot](1, allowedInRollback),
+	KindStopReboot:    formatOf[StopReboot](1, allowedInRollback),
 
-	KindSetWireGuard:    formatOf[SetWireGuard](1),
-	KindReportWireGuard: formatOf[ReportWireGuard](1),
+	KindSetWireGuard:    formatOf[SetWireGuard](1, allowedInRollback),
+	KindReportWireGuard: formatOf[ReportWireGuard](1, allowedInRollback),
 
-	KindPutProject:    formatOf[PutProject](1),
-	KindRemoveProject: formatOf[RemoveProject](1),
-	KindDefineNames:   formatOf[DefineNames](1),
+	KindPutProject:    formatOf[PutProject](1, allowedInRollback),
+	KindRemoveProject: formatOf[RemoveProject](1, allowedInRollback),
+	KindDefineNames:   formatOf[DefineNames](1, allowedInRollback),
 
-	KindUsePreview:     formatOf[UsePreview](1),
-	KindSleepPreview:   formatOf[SleepPreview](1),
-	KindSetPreviewRoom: formatOf[SetPreviewRoom](1),
+	KindUsePreview:     formatOf[UsePreview](1, allowedInRollback),
+	KindSleepPreview:   formatOf[SleepPreview](1, allowedInRollback),
+	KindSetPreviewRoom: formatOf[SetPreviewRoom](1, allowedInRollback),
 
-	KindLockProject:   formatOf[LockProject](1),
-	KindUnlockProject: formatOf[UnlockProject](1),
+	KindLockProject:   formatOf[LockProject](1, allowedInRollback),
+	KindUnlockProject: formatOf[UnlockProject](1, allowedInRollback),
 
-	KindSetDNSLogin:     formatOf[SetDNSLogin](1),
-	KindSetDNSAddresses: formatOf[SetDNSAddresses](1),
-	KindReportDNS:       formatOf[ReportDNS](1),
+	KindSetDNSLogin:     formatOf[SetDNSLogin](1, allowedInRollback),
+	KindSetDNSAddresses: formatOf[SetDNSAddresses](1, allowedInRollback),
+	KindReportDNS:       formatOf[ReportDNS](1, allowedInRollback),
 
-	KindPutPreview:    formatOf[PutPreview](1),
-	KindRemovePreview: formatOf[RemovePreview](1),
-	KindPurgePreview:  formatOf[PurgePreview](1),
+	KindPutPreview:    formatOf[PutPreview](1, allowedInRollback),
+	KindRemovePreview: formatOf[RemovePreview](1, allowedInRollback),
+	KindPurgePreview:  formatOf[PurgePreview](1, allowedInRollback),
 
-	KindSetPublicAPI: formatOf[SetPublicAPI](1),
+	KindSetPublicAPI: formatOf[SetPublicAPI](1, allowedInRollback),
 
-	KindBeginCheckpoint:     formatOf[BeginCheckpoint](1),
-	KindCancelCheckpoint:    formatOf[CancelCheckpoint](1),
-	KindReportCheckpoint:    formatOf[ReportCheckpoint](1),
-	KindRollBackProject:     formatOf[RollBackProject](1),
-	KindBeginDataRollback:   formatOf[BeginDataRollback](1),
-	KindAdvanceDataRollback: formatOf[AdvanceDataRollback](1),
-	KindSetEnv:              formatOf[SetEnv](1),
+	KindBeginCheckpoint:     formatOf[BeginCheckpoint](1, refusedInRollback),
+	KindCancelCheckpoint:    formatOf[CancelCheckpoint](1, allowedInRollback),
+	KindReportCheckpoint:    formatOf[ReportCheckpoint](1, allowedInRollback),
+	KindRollBackProject:     formatOf[RollBackProject](1, refusedInRollback),
+	KindBeginDataRollback:   formatOf[BeginDataRollback](1, conditionalInRollback), // a repeat or an undo
+	KindAdvanceDataRollback: formatOf[AdvanceDataRollback](1, allowedInRollback),
+	KindSetEnv:              formatOf[SetEnv](1, refusedInRollback),
 }
 
 // Command is one change of the state.
