@@ -14,6 +14,11 @@ const (
 	virtualTimeTest = "package fsm\nimport (\"time\"; \"testing/synctest\")\nfunc a() {\n"
 )
 
+// inFunction returns a file whose statements begin on line 3.
+func inFunction(statements ...string) string {
+	return "package fsm\nfunc a() {\n" + strings.Join(statements, "\n") + "\n}\n"
+}
+
 func TestEachRuleFindsItsViolations(t *testing.T) {
 	all, covered := rules(), map[string]bool{}
 	for _, c := range []struct {
@@ -133,6 +138,39 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"agent/a_test.go": "package agent\n\nvar b = re.MatchString(p.Note)\n",
 			"fsm/cause.go":    "package fsm\n\nvar b = re.MatchString(p.Note)\n",
 		}, []string{"agent/a.go:5", "agent/a.go:6"}},
+		{"short conditions", map[string]string{
+			"fsm/a.go": inFunction(
+				"_ = a && b && c && d && e",
+				"_ = a && (b || c) && (d || e)",
+				"_ = a || b && c",
+				"_ = f(a && b || c) && d",
+				"_ = !(a && b || c)",
+				"_ = a == 1 && b == 2 || c == 3",
+				"_ = a || (b && c)",
+				"_ = a && b && c && d",
+				"_ = a == 1 && b == 2 && c == 3 && d != 4 && e == 5"),
+			"fsm/a_test.go":     inFunction("_ = a || b && c"),
+			"scripts/load/a.go": inFunction("_ = a || b && c"),
+		}, []string{"fsm/a.go:3", "fsm/a.go:4", "fsm/a.go:5", "fsm/a.go:6", "fsm/a.go:7", "fsm/a.go:8"}},
+		{"related if headers", map[string]string{
+			"fsm/a.go": inFunction(
+				"if f(); a {}",
+				"if a = 1; b {}",
+				"if c.Attempt = t.Attempt; !t.Canceled {}",
+				"if a {} else if b++; c {}",
+				"if _, ok := f(); ok {}",
+				"if p.Err = f(); p.Err != nil {}",
+				"if m[k] = f(); m[k] > 0 {}"),
+		}, []string{"fsm/a.go:3", "fsm/a.go:4", "fsm/a.go:5", "fsm/a.go:6"}},
+		{"short assignments", map[string]string{
+			"fsm/a.go": inFunction(
+				"a, b, c := f(), 0, 0",
+				"a, b, c = b, c, a",
+				"var a, b, c = f(), 0, 0",
+				"a, b = b, a",
+				"a, b, c := f()",
+				`a, b, c = nil, false, ""`),
+		}, []string{"fsm/a.go:3", "fsm/a.go:4", "fsm/a.go:5"}},
 		{"no init", map[string]string{"fsm/a.go": "package fsm\n\nfunc init() {}\n\ntype t int\n\nfunc (t) init() {}\n"}, []string{"fsm/a.go:3"}},
 		{"no iota in the command table", map[string]string{"fsm/command.go": "package fsm\n\nconst a = iota\n", "fsm/a.go": "package fsm\n\nconst b = iota\n"}, []string{"fsm/command.go:3"}},
 		{"no replace", map[string]string{"go.mod": "module orch\n\nreplace a => ../a\n\nreplace (\n\tb => c v1\n)\n"}, []string{"go.mod:3", "go.mod:5", "go.mod:6"}},
