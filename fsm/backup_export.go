@@ -66,7 +66,9 @@ func (c ReportExport) apply(d *draft) (any, error) {
 	}
 	e.Index, d.Changed = c.Index, d.index
 	if c.ID != "" {
-		e.ID, e.At, e.Digest = truncate(c.ID), c.At, truncate(c.Digest)
+		e.ID = truncate(c.ID)
+		e.At = c.At
+		e.Digest = truncate(c.Digest)
 	}
 	if c.Error == "" {
 		e.Failure = BackupFailure{}

@@ -59,7 +59,9 @@ func (r ReportBackup) apply(d *draft) (any, error) {
 	case r.Stored.Copy > old.Newest.Copy:
 		h := &d.editBackup(r.Key).History
 		r.Stored.Warning = truncate(r.Stored.Warning)
-		h.Newest, h.Series, h.Failure = r.Stored, r.Series, BackupFailure{}
+		h.Newest = r.Stored
+		h.Series = r.Series
+		h.Failure = BackupFailure{}
 		if _, v, declared := d.BackupOwner(r.Key); declared && d.AtLevel() >= ProjectLevel {
 			h.Keep = d.currentRetention(v.Name)
 		}

@@ -43,7 +43,8 @@ func (c SetBackupRepository) apply(d *draft) (any, error) {
 	if d.BackupRepository != nil {
 		old = *d.BackupRepository
 	}
-	switch r := c.Repository; {
+	r := c.Repository
+	switch {
 	case r.ID == "" || len(r.ID) > maxResticID || r.Location == "" || r.Password == "":
 		return nil, fmt.Errorf("%w: a backup repository needs an ID, a location and a password", ErrOutOfRange)
 	case r == old:
@@ -61,7 +62,8 @@ func (c SetBackupRepository) apply(d *draft) (any, error) {
 	if c.Repository.ID != old.ID || !c.Repository.Export {
 		d.Export = ExportRecord{}
 	}
-	if old.PasswordPending = c.Repository.PasswordPending; old != c.Repository {
+	old.PasswordPending = c.Repository.PasswordPending // a change of this alone gets no event
+	if old != c.Repository {
 		d.addEvent("backup-repository-set", "", 0, "", c.Repository.Location)
 	}
 	return nil, nil

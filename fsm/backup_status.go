@@ -46,7 +46,9 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 		standby.Last = r.Standby.At
 	}
 	record, recorded := s.Volume(key)
-	idle := recorded && record.State == VolumeNew || sv.Stopped && v.Backup.Method() == StandbyDump
+	hasNoData := recorded && record.State == VolumeNew
+	cannotDump := sv.Stopped && v.Backup.Method() == StandbyDump
+	idle := hasNoData || cannotDump
 	standby.Overdue = !idle && (standby.Failure.Count >= maxBackupFailures || isLate(standby.Last, since, interval, now))
 	stages := []BackupStage{standby}
 
@@ -63,8 +65,9 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 	if sv.Spec.Verifies(key) {
 		since = max(since, sv.declaredSince(v.Name, func(b Backup) bool { return len(b.Verify) > 0 }))
 		verified := BackupStage{Name: StageVerification, Last: r.Verification.Passed, Failure: r.Verification.Failure}
+		late := stages[len(stages)-1].Last != 0 && isLate(verified.Last, since, VerifyInterval, now)
 		// One failure is enough: it is evidence that the backup cannot be used.
-		verified.Overdue = verified.Failure.Count > 0 || stages[len(stages)-1].Last != 0 && isLate(verified.Last, since, VerifyInterval, now)
+		verified.Overdue = verified.Failure.Count > 0 || late
 		stages = append(stages, verified)
 	}
 	return stages

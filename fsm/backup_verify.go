@@ -125,7 +125,9 @@ func (c EndVerification) apply(d *draft) (any, error) {
 		state.Requested = sv.Spec.Verifies(c.Key)
 		d.addEvent("verify-canceled", sv.Name, 0, c.Node, c.Key+": "+c.Reason)
 	case c.Passed:
-		state.Ended, state.Passed, state.Failure = run.ID, d.Stamp, BackupFailure{}
+		state.Ended = run.ID
+		state.Passed = d.Stamp
+		state.Failure = BackupFailure{}
 		d.addEvent("verify-passed", sv.Name, 0, c.Node, c.Key+": "+c.Reason)
 	default:
 		state.Ended, state.Failure = run.ID, BackupFailure{At: d.Stamp, Count: state.Failure.Count + 1, Reason: truncate(c.Reason)}

@@ -86,7 +86,9 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 		return (!exists || old.Spec.Project == p.Name) && d.checkServiceOwner(PutService{Spec: Spec{Name: name, Project: p.Name}}) == nil
 	}
 	freeVolume := func(name string) bool { owner, owned := d.VolumeOwner(name); return !owned || owner == p.Name }
-	p.KeptServices, p.KeptVolumes, p.DeletableVolumes = filter(p.KeptServices, freeService), filter(p.KeptVolumes, freeVolume), filter(p.DeletableVolumes, freeVolume)
+	p.KeptServices = filter(p.KeptServices, freeService)
+	p.KeptVolumes = filter(p.KeptVolumes, freeVolume)
+	p.DeletableVolumes = filter(p.DeletableVolumes, freeVolume)
 	names := Separated{filterNames(c.Separated.Services, freeService), filterNames(c.Separated.Volumes, freeVolume)}
 	p.Index, p.Created = d.index, d.index
 	*record = p

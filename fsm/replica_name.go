@@ -31,7 +31,7 @@ func parseReplicaName(name string) (service string, number int, ok bool) {
 func (s *State) ReplicaAddress(from Spec, name string) int {
 	short, suffix, long := strings.Cut(name, ".")
 	service, number, ok := parseReplicaName(short)
-	if !ok || long && suffix != service {
+	if !ok || (long && suffix != service) {
 		return 0
 	}
 	if separated, ok := from.Separated.Services[service]; ok {

@@ -105,10 +105,16 @@ func (s *State) checkReplicaArrival(sv Service, number int, node string) error {
 	if !s.Replicated(sv.Spec) {
 		return nil
 	}
-	nodes, others, incoming := s.ReplicaNodes(sv), 0, false
+	nodes := s.ReplicaNodes(sv)
+	others := 0
+	incoming := false
 	for other, on := range nodes {
-		if r, _ := s.ReplicaVolume(sv.Spec, other); on == node && other != number {
-			others, incoming = others+1, incoming || r.Moving()
+		if on != node || other == number {
+			continue
+		}
+		others++
+		if r, _ := s.ReplicaVolume(sv.Spec, other); r.Moving() {
+			incoming = true
 		}
 	}
 	if row, _ := s.Container(sv.Name, number); incoming && row.Node != node && nodes[number] != node && others >= s.NodeLimit(sv.Spec) {
@@ -128,11 +134,13 @@ func (s *State) ReplicaDown(sv Service, number int) string {
 		return ""
 	}
 	for _, r := range s.RowVolumes(row) {
-		if r.Missing || r.Node != "" && !s.SameLocation(r.Node, row.Node) {
+		isElsewhere := r.Node != "" && !s.SameLocation(r.Node, row.Node)
+		if r.Missing || isElsewhere {
 			return "has lost its data"
 		}
 	}
-	switch n, _ := s.Node(row.Node); {
+	n, _ := s.Node(row.Node)
+	switch {
 	case n.Status != NodeAlive && n.Status != NodeDraining:
 		return fmt.Sprintf("is on node %s (%s)", n.ID, n.Status)
 	case row.Desired != Running:

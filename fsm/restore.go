@@ -184,7 +184,8 @@ func (s *State) nodeUp(id string) bool {
 // checkRestores checks that a volume has one active restore at most, and is frozen only by that.
 func checkRestores(s *State) error {
 	for i, r := range s.Restores {
-		if i > 0 && s.Restores[i-1].ID >= r.ID || len(r.Volumes) == 0 {
+		outOfOrder := i > 0 && s.Restores[i-1].ID >= r.ID
+		if outOfOrder || len(r.Volumes) == 0 {
 			return fmt.Errorf("restore %d is out of order or has no volume", r.ID)
 		}
 		for _, key := range r.Keys() {
@@ -194,7 +195,10 @@ func checkRestores(s *State) error {
 		}
 	}
 	for _, v := range s.Volumes {
-		if r, active := s.RestoreOf(v.Key); v.Restoring && r.Phase != RestoreFrozen || active && v.Moving() {
+		r, active := s.RestoreOf(v.Key)
+		frozenWithoutRestore := v.Restoring && r.Phase != RestoreFrozen
+		movesDuringRestore := active && v.Moving()
+		if frozenWithoutRestore || movesDuringRestore {
 			return fmt.Errorf("volume %s is frozen without a restore, or moves during one", v.Key)
 		}
 	}

@@ -80,7 +80,9 @@ func (c BeginRestore) apply(d *draft) (any, error) {
 	}
 	for _, v := range r.Volumes {
 		record, _ := d.Volume(v.Key)
-		r.OwnerLost = r.OwnerLost || record.Node != "" && !d.nodeUp(record.Node)
+		if record.Node != "" && !d.nodeUp(record.Node) {
+			r.OwnerLost = true
+		}
 		d.addVolumeEvent("volume-restoring", v.Key, r.Node, fmt.Sprintf("%s from %s", v.Key, v.From.Describe()))
 	}
 	d.Restores, d.Changed = append(withoutOldRestores(d.Restores), r), d.index
@@ -114,8 +116,11 @@ func (c BeginRestore) check(s *State) error {
 			return err
 		}
 		record, _ := s.Volume(v.Key)
-		switch standby, readable := s.StandbyOf(v.From.Key); {
-		case i > 0 && c.Volumes[i-1].Key >= v.Key || len(v.From.Backup)+len(v.From.Node)+len(v.From.Project)+len(v.From.NameInFile) > MaxReason:
+		standby, readable := s.StandbyOf(v.From.Key)
+		outOfOrder := i > 0 && c.Volumes[i-1].Key >= v.Key
+		sourceLength := len(v.From.Backup) + len(v.From.Node) + len(v.From.Project) + len(v.From.NameInFile)
+		switch {
+		case outOfOrder || sourceLength > MaxReason:
 			return fmt.Errorf("%w: volume %s is out of order, or its source is invalid", ErrOutOfRange, v.Key)
 		case v.From.Backup == "" && (!readable || standby != v.From):
 			return fmt.Errorf("%w: the standby copy of %s has been replaced or lost", ErrStale, v.From.Key)
@@ -166,7 +171,8 @@ func (s *State) RestoreConflict(r VolumeRestore) error {
 // activeRestore returns a restore that has not ended. If node is given, it must be the target.
 func (d *draft) activeRestore(id uint64, node string) (VolumeRestore, error) {
 	r, active := d.ActiveRestore(id)
-	if !active || node != "" && r.Node != node {
+	wrongTarget := node != "" && r.Node != node
+	if !active || wrongTarget {
 		return r, fmt.Errorf("%w: restore %d has ended", ErrStale, id)
 	}
 	return r, nil
@@ -229,7 +235,8 @@ func (c FinishRestore) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, r.Volumes[0].Key)
 	}
 	for _, v := range r.Volumes {
-		if d.switchToRestored(r, v); !r.Automatic {
+		d.switchToRestored(r, v)
+		if !r.Automatic {
 			d.recordRollbackRestore(v.Key)
 		}
 	}

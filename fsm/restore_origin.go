@@ -7,23 +7,27 @@ import (
 
 // IsImported reports whether the data were imported or restored under a new name. Without a Project,
 // they belong to the first project that mounts them.
-func (r VolumeRecord) IsImported() bool { return r.Unclaimed || r.Incoming != "" && r.Replaces == 0 }
+func (r VolumeRecord) IsImported() bool { return r.Unclaimed || (r.Incoming != "" && r.Replaces == 0) }
 
 // recordOrigin notes that a volume has been restored from a backup. If the restore has created it
 // under its former name, it returns to the backup's project, and gets its name in that project's file.
 func (d *draft) recordOrigin(v RestoredVolume) {
 	record := d.editVolume(v.Key)
 	record.FromBackup = cmp.Or(record.FromBackup, d.index)
-	name, project, nameInFile := record.Name(), v.From.Project, v.From.NameInFile
-	if v.Key != v.From.Key || v.Epoch != 0 && !record.Unclaimed || len(d.VolumeUsers(name)) > 0 {
+	name := record.Name()
+	replacesClaimedData := v.Epoch != 0 && !record.Unclaimed
+	if v.Key != v.From.Key || replacesClaimedData || len(d.VolumeUsers(name)) > 0 {
 		return
 	}
 	record.Unclaimed = true
+	project := v.From.Project
 	owner, owned := d.VolumeOwner(name)
-	if owned && owner != project || !projectRE.MatchString(project) || d.IsPreview(project) {
+	ownedByOther := owned && owner != project
+	if ownedByOther || !projectRE.MatchString(project) || d.IsPreview(project) {
 		return
 	}
 	record.Project = project
+	nameInFile := v.From.NameInFile
 	// A project that already has a volume for that name keeps it.
 	plainOwner, _ := d.VolumeOwner(nameInFile)
 	known := d.SeparatedNames(project).Volumes

@@ -93,7 +93,9 @@ func (s *State) CheckRestoreNode(volumes []RestoredVolume, node string) error {
 		}
 		for _, other := range s.VolumeGroup(v.Key) {
 			restored := slices.ContainsFunc(volumes, func(v RestoredVolume) bool { return v.Key == other.Key })
-			if _, lost := s.OwnerLoss(other); !restored && !lost && !other.Missing && other.Node != "" && !s.SameLocation(other.Node, node) {
+			_, lost := s.OwnerLoss(other)
+			hasData := other.Node != "" && !lost && !other.Missing
+			if !restored && hasData && !s.SameLocation(other.Node, node) {
 				return fmt.Errorf("%w: volume %s is mounted together with %s, which is on %s: restore it there, or run 'orchctl volume move %[3]s %[5]s' first",
 					ErrVolumeConflict, v.Key, other.Key, other.Node, node)
 			}
@@ -133,7 +135,9 @@ func (s *State) LostVolumeRemedy(key string) string {
 
 // MayRestore reports whether a volume has a standby copy that could replace it, or may have backups.
 func (s *State) MayRestore(key string) bool {
-	from, readable := s.StandbyOf(key)
+	if from, readable := s.StandbyOf(key); readable && !from.Dump {
+		return true
+	}
 	_, v, declared := s.BackupOwner(key)
-	return readable && !from.Dump || s.BackupRepository != nil && declared && len(v.Backup.Dump) == 0
+	return s.BackupRepository != nil && declared && len(v.Backup.Dump) == 0
 }

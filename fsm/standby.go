@@ -152,7 +152,8 @@ func (s *State) StandbyGroup(key string) (keys []string, method string) {
 		if !ok || v.Backup.Method() == StandbyDump || member.State == VolumeNew {
 			continue
 		}
-		if keys = append(keys, member.Key); v.Backup.Method() == QuiesceStop {
+		keys = append(keys, member.Key)
+		if v.Backup.Method() == QuiesceStop {
 			method = QuiesceStop
 		}
 	}

@@ -130,7 +130,8 @@ func (c BeginStandby) apply(d *draft) (any, error) {
 			return nil, err
 		}
 		b := d.editBackup(key)
-		if b.Run.ID != 0 || max(b.Standby.ID, b.FailedID) > c.Seen || c.ForCheckpoint && b.Requested {
+		anotherStarted := b.Run.ID != 0 || max(b.Standby.ID, b.FailedID) > c.Seen
+		if anotherStarted || (c.ForCheckpoint && b.Requested) {
 			return nil, fmt.Errorf("%w: another copy of volume %s has started", ErrStale, key)
 		}
 		r, _ := d.Volume(key)
@@ -197,12 +198,17 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: volume %s of the same service is frozen", ErrVolumeConflict, key)
 	}
 	for _, old := range records {
-		b, key, purpose := d.editBackup(old.Key), old.SourceKey(), "its backup"
-		b.Run.Phase, b.Run.Since, b.Run.At, b.Run.Deadline = StandbyFrozen, d.Stamp, d.Stamp, c.Deadline
+		b := d.editBackup(old.Key)
+		b.Run.Phase = StandbyFrozen
+		b.Run.Since = d.Stamp
+		b.Run.At = d.Stamp
+		b.Run.Deadline = c.Deadline
+		key := old.SourceKey()
 		if b.Run.Method == QuiescePause {
 			d.editBackup(key).PausedUntil = c.Deadline
 			continue
 		}
+		purpose := "its backup"
 		if b.Run.Of != "" {
 			purpose = "a preview"
 		}
@@ -221,7 +227,8 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 
 func (c ConfirmStandby) apply(d *draft) (any, error) {
 	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool {
-		return run.From == c.Node && (run.Phase == StandbyFrozen || run.Method == StandbyDump && run.Phase == StandbyCopying)
+		dumping := run.Method == StandbyDump && run.Phase == StandbyCopying
+		return run.From == c.Node && (run.Phase == StandbyFrozen || dumping)
 	})
 	if err != nil {
 		return nil, err
@@ -237,7 +244,9 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 			}
 			run.FreezeMS = d.Stamp - run.At
 		}
-		run.Phase, run.Since, run.Bytes = StandbySyncing, d.Stamp, c.Bytes
+		run.Phase = StandbySyncing
+		run.Since = d.Stamp
+		run.Bytes = c.Bytes
 		d.editBackup(old.Key).Run = run
 	}
 	d.restartAfterCopy(records)
@@ -275,7 +284,10 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 		if run.ForCheckpoint {
 			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.Standby.scheduled()
 		}
-		b.Run, b.CopyFailure, b.FailedID, b.FailedOn = StandbyRun{}, BackupFailure{}, 0, ""
+		b.Run = StandbyRun{}
+		b.CopyFailure = BackupFailure{}
+		b.FailedID = 0
+		b.FailedOn = ""
 		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
 			d.addVolumeEvent("standby-copied", old.Key, run.To, old.Key)
 		}
@@ -304,7 +316,9 @@ func (d *draft) abortStandby(records []BackupRecord, code CauseCode, reason stri
 			b.Run = StandbyRun{}
 			continue
 		}
-		b.Run, b.FailedID, b.FailedOn = StandbyRun{}, old.Run.ID, old.Run.To
+		b.Run = StandbyRun{}
+		b.FailedID = old.Run.ID
+		b.FailedOn = old.Run.To
 		b.CopyFailure = BackupFailure{At: d.Stamp, Count: old.CopyFailure.Count + 1}
 		b.CopyFailure.Reason, b.CopyFailure.Code = d.storedReason(code, truncate(reason))
 		d.addCausedEvent(Event{Kind: "standby-failed", Node: old.Run.To, Volume: old.Key}, code, old.Key+": "+reason)
@@ -321,11 +335,12 @@ func (d *draft) interruptStandby(run StandbyRun, reason string) {
 func (d *draft) abortSupersededStandbys() {
 	d.abortUnwantedPreviewCopies()
 	for _, b := range d.Backups {
-		if b.Run.ID == 0 || b.Run.Method == StandbyDump && b.Run.Epoch == 0 {
+		if b.Run.ID == 0 || (b.Run.Method == StandbyDump && b.Run.Epoch == 0) {
 			continue
 		}
 		key := b.SourceKey()
-		switch r, _ := d.Volume(key); {
+		r, _ := d.Volume(key)
+		switch {
 		case r.Epoch != b.Run.Epoch:
 			d.interruptStandby(b.Run, "the data of volume "+key+" were replaced during the copy")
 		case d.checkNotRestoring(key) != nil: // a new copy would replace the one that is being restored

@@ -216,7 +216,11 @@ func checkVolumeRecords(s *State) error {
 		}
 	}
 	for _, c := range s.Containers {
-		if c.Paused && (c.Desired == Running || c.NextNode != "" || c.Observed == Stopped && !s.RowFrozen(c)) {
+		if !c.Paused {
+			continue
+		}
+		shouldHaveResumed := c.Observed == Stopped && !s.RowFrozen(c)
+		if c.Desired == Running || c.NextNode != "" || shouldHaveResumed {
 			return fmt.Errorf("%s/%d is paused, desired %s and observed %s", c.Service, c.Number, c.Desired, c.Observed)
 		}
 	}

@@ -128,9 +128,13 @@ func (v ReportVolumes) merge(s *State, found map[string]FoundDirectory) []Volume
 	var next []VolumeDirectory
 	removalPending := map[string]bool{}
 	for _, dir := range s.Directories {
+		if dir.Remove == 0 && dir.Node == v.Node { // the report replaces it
+			continue
+		}
 		f, present := found[dir.Key]
 		removed := !present || f.Epoch >= dir.Remove // the current directory is newer than the request
-		if dir.Remove == 0 && dir.Node == v.Node || dir.Remove != 0 && removed && dir.Remove <= v.Seen && s.SameLocation(dir.Node, v.Node) {
+		requestSeen := dir.Remove != 0 && dir.Remove <= v.Seen
+		if requestSeen && removed && s.SameLocation(dir.Node, v.Node) {
 			continue
 		}
 		removalPending[dir.Key] = removalPending[dir.Key] || dir.Node == v.Node
@@ -150,7 +154,9 @@ func (d *draft) confirmVolume(r VolumeRecord, present bool) {
 	switch {
 	case present && r.State != VolumeReady:
 		ready := d.editVolume(r.Key)
-		ready.State, ready.Missing, ready.Index = VolumeReady, false, d.index
+		ready.State = VolumeReady
+		ready.Missing = false
+		ready.Index = d.index
 	case present && r.Missing:
 		d.editVolume(r.Key).Missing = false
 		d.addVolumeEvent("volume-found", r.Key, r.Node, r.Key)
@@ -380,7 +386,11 @@ func (ss StopService) apply(d *draft) (any, error) {
 }
 
 func (ss StopService) stopOrStart(d *draft) (any, error) {
-	if pending := d.clearStartPending(ss.Service); ss.IfPending && !pending || d.stopInPreview(ss) {
+	wasPending := d.clearStartPending(ss.Service)
+	if ss.IfPending && !wasPending {
+		return nil, nil
+	}
+	if d.stopInPreview(ss) {
 		return nil, nil
 	}
 	s, err := d.editService(ss.Service)

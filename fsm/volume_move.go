@@ -172,10 +172,12 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 	if err := d.checkNotRestoring(v.Key); err != nil {
 		return nil, err
 	}
-	switch target, ok := d.Node(v.To); {
+	target, ok := d.Node(v.To)
+	alreadyThere := r.Node == v.To && !r.Moving() && !r.Missing
+	switch {
 	case !ok:
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(v.To))
-	case !v.Abandon && (r.Move.To == v.To || r.Node == v.To && !r.Moving() && !r.Missing):
+	case !v.Abandon && (r.Move.To == v.To || alreadyThere):
 		return nil, nil
 	case !v.Abandon && r.Node == v.To && r.Moving():
 		return AbortMove{ID: r.Move.ID, Reason: "cancelled by a move to " + v.To}.apply(d)
@@ -248,7 +250,7 @@ func (v MoveVolume) abandon(d *draft, r VolumeRecord) error {
 // activeMove returns the records of a move in progress. If node is given, it must be the target.
 func (d *draft) activeMove(id uint64, node string) ([]VolumeRecord, error) {
 	records := d.MoveOf(id)
-	if len(records) == 0 || node != "" && records[0].Move.To != node {
+	if len(records) == 0 || (node != "" && records[0].Move.To != node) {
 		return nil, fmt.Errorf("%w: move %d has ended", ErrStale, id)
 	}
 	return records, nil
@@ -268,7 +270,9 @@ func (m ReportMove) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	next := records[0].Move
-	next.Bytes, next.Total, next.Since = m.Bytes, m.Total, d.Stamp
+	next.Bytes = m.Bytes
+	next.Total = m.Total
+	next.Since = d.Stamp
 	if m.Copied && next.Phase == MoveCopying {
 		next.Phase = MoveCopied
 	}
@@ -295,7 +299,9 @@ func (m FreezeMove) apply(d *draft) (any, error) {
 			}
 		}
 	}
-	next.Phase, next.Since, next.Bytes = MoveFrozen, d.Stamp, 0
+	next.Phase = MoveFrozen
+	next.Since = d.Stamp
+	next.Bytes = 0
 	d.updateMove(records, next)
 	for _, r := range records {
 		for _, row := range d.VolumeRows(r.Key) {

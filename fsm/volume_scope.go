@@ -14,7 +14,7 @@ func (s Spec) impliesCluster(v Volume) bool {
 
 // perNode reports whether a volume explicitly asks for a directory on each node.
 func (v Volume) perNode() bool {
-	return v.Scope == ScopeNode || v.IfLost == IfLostBegin && !v.BeginsEmpty()
+	return v.Scope == ScopeNode || (v.IfLost == IfLostBegin && !v.BeginsEmpty())
 }
 
 func (v Volume) declaration() string {
@@ -47,7 +47,9 @@ func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
 // does not count, because a stored spec has it whether its file said so or not.
 func (s *State) Scales(sv Service) bool {
 	scale := sv.Spec.Scale
-	return len(s.nodesOf(sv.Name)) > 1 || sv.Decision.Desired > 1 || scale.Min > 1 || scale.Max != 1 && scale.Max != defaultMaxContainers
+	hasSeveral := len(s.nodesOf(sv.Name)) > 1 || sv.Decision.Desired > 1
+	allowsSeveral := scale.Max != 1 && scale.Max != defaultMaxContainers
+	return hasSeveral || scale.Min > 1 || allowsSeveral
 }
 
 // conflictWithUsers compares a declaration with those of the other services.
@@ -82,8 +84,12 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 	replicas := slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == v.Name && r.Scope() == ScopeReplica })
 	old, _ := s.Service(spec.Name)
 	was, _ := old.Spec.Volume(v.Name)
+	entersReplicaScope := v.Scope == ScopeReplica && !replicas && (recorded || len(s.DataLocations(v.Name)) > 0)
+	leavesReplicaScope := v.Scope != ScopeReplica && replicas
+	hasOneWriter := recorded && v.Scope == "" && !v.perNode()
+	changed := !reflect.DeepEqual(was, v) || old.Spec.Scale.Max != spec.Scale.Max
 	switch {
-	case v.Scope == ScopeReplica && !replicas && (recorded || len(s.DataLocations(v.Name)) > 0), v.Scope != ScopeReplica && replicas:
+	case entersReplicaScope || leavesReplicaScope:
 		return fmt.Errorf("%w: volume %s exists, and cannot change to or from scope: replica: use another name, or delete its data with 'orchctl volume rm %[2]s'",
 			ErrVolumeConflict, v.Name)
 	case v.perNode() && s.checkNotRestoring(v.Name) != nil:
@@ -92,7 +98,7 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 		return fmt.Errorf("%w: volume %s is being copied from the parent: change its scope when the copy has ended", ErrVolumeConflict, v.Name)
 	case v.perNode() && record.Moving():
 		return fmt.Errorf("%w: volume %s is moving to %s: change its scope when the move has ended", ErrVolumeConflict, v.Name, record.Move.To)
-	case recorded && v.Scope == "" && !v.perNode() && spec.Scale.Max > 1 && (!reflect.DeepEqual(was, v) || old.Spec.Scale.Max != spec.Scale.Max):
+	case hasOneWriter && spec.Scale.Max > 1 && changed:
 		return fmt.Errorf("%w: volume %s is one directory with one writer, and scale.max is %d: add scope: cluster to let all containers share it, "+
 			"or scope: node to give each node a directory of its own", ErrVolumeConflict, v.Name, spec.Scale.Max)
 	}
@@ -148,14 +154,17 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 		_, recorded := s.Volume(v.Name)
 		now, declared := current.Volume(v.Name)
 		wasCluster := v.Scope == ScopeCluster || earlier.impliesCluster(v)
+		isPerNode := declared && now.perNode()
 		switch {
 		case recorded && !wasCluster && v.Scope != ScopeReplica:
 			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = ScopeCluster, ""
 			earlier.Scale.Min, earlier.Scale.Max = 1, 1
 			if now.Scope == ScopeCluster {
-				earlier.Scale.Min, earlier.Scale.Max, earlier.Rollout.Order = current.Scale.Min, current.Scale.Max, current.Rollout.Order
+				earlier.Scale.Min = current.Scale.Min
+				earlier.Scale.Max = current.Scale.Max
+				earlier.Rollout.Order = current.Rollout.Order
 			}
-		case !recorded && wasCluster && declared && now.perNode() && len(s.DataLocations(v.Name)) > 1:
+		case !recorded && wasCluster && isPerNode && len(s.DataLocations(v.Name)) > 1:
 			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = now.Scope, now.IfLost
 			earlier.Volumes[i].Backup, earlier.Volumes[i].RestoreAfter = nil, 0
 		}
@@ -236,7 +245,8 @@ func (d *draft) trackVolumes() {
 		for _, v := range sv.Spec.Volumes {
 			if _, recorded := d.Volume(v.Name); !recorded && d.isClusterVolume(v.Name) && len(d.rowLocations(v.Name)) <= 1 {
 				nodes, idle := d.rowLocations(v.Name), len(d.VolumeRows(v.Name)) == 0
-				if r := d.addMountedVolume(v.Name, sv.Spec.Project); idle && len(nodes) == 1 {
+				r := d.addMountedVolume(v.Name, sv.Spec.Project)
+				if idle && len(nodes) == 1 {
 					d.setOwner(r, nodes[0], VolumeExpected) // its users are stopped
 				}
 			}
