@@ -64,13 +64,15 @@ func (s Spec) ResolvesOtherProjectsByDNS() bool {
 //     hide a public name.
 func (s *State) AliasOwner(from Spec, name string) string {
 	named, isService := s.Service(name)
-	if _, separated := from.Separated.Services[name]; separated || isService && !named.Removing && named.Spec.Project == from.Project {
+	isOwnService := isService && !named.Removing && named.Spec.Project == from.Project
+	if _, separated := from.Separated.Services[name]; separated || isOwnService {
 		return ""
 	}
 	var own *Service
 	var foreign []string
 	for i := range s.Services {
-		switch sv := &s.Services[i]; {
+		sv := &s.Services[i]
+		switch {
 		case sv.Removing || !slices.Contains(sv.Spec.Aliases, name):
 		case sv.Spec.Project != from.Project:
 			if !s.IsIsolated(sv.Spec.Project) {

@@ -60,14 +60,18 @@ func (c LockProject) apply(d *draft) (any, error) {
 	if c.ID == "" || len(c.Project)+len(c.ID) > MaxReason {
 		return nil, fmt.Errorf("%w: id: expected a short random text, got %q", ErrOutOfRange, truncate(c.ID))
 	}
+	atLimit := len(d.ApplyLocks) >= maxApplyLocks
 	locks := slices.DeleteFunc(slices.Clone(d.ApplyLocks), func(l ApplyLock) bool {
-		return l.Expires+keepExpiredLock.Milliseconds() <= d.Stamp || l.Expires <= d.Stamp && len(d.ApplyLocks) >= maxApplyLocks
+		expired := l.Expires <= d.Stamp
+		longExpired := l.Expires+keepExpiredLock.Milliseconds() <= d.Stamp
+		return longExpired || (expired && atLimit)
 	})
 	i, found := slices.BinarySearchFunc(locks, c.Project, func(l ApplyLock, project string) int { return strings.Compare(l.Project, project) })
 	if !found {
 		locks = slices.Insert(locks, i, ApplyLock{})
 	}
-	switch l := locks[i]; {
+	l := locks[i]
+	switch {
 	case l.ID == c.ID:
 	case c.Renew:
 		return nil, fmt.Errorf("%w: the lock of project %s has expired, and another apply may have run: run 'orchctl apply' again", ErrStale, c.Project)
@@ -106,6 +110,8 @@ func (d *draft) clearStartPending(service string) bool {
 		return false
 	}
 	s, _ := d.editService(service)
-	s.StartPending, s.Index, d.Changed = false, d.index, d.index
+	s.StartPending = false
+	s.Index = d.index
+	d.Changed = d.index
 	return true
 }

@@ -43,8 +43,10 @@ func (s PreviewSettings) IsZero() bool { return s.Equal(PreviewSettings{}) }
 
 // Equal reports whether both have the same settings.
 func (s PreviewSettings) Equal(o PreviewSettings) bool {
-	return s.Domain == o.Domain && s.Data == o.Data && s.SharedDatabase == o.SharedDatabase && s.Max == o.Max && s.SleepAfter == o.SleepAfter &&
-		slices.Equal(s.Allow, o.Allow) && maps.Equal(s.BasicAuth, o.BasicAuth)
+	sameData := s.Data == o.Data && s.SharedDatabase == o.SharedDatabase
+	sameLimits := s.Max == o.Max && s.SleepAfter == o.SleepAfter
+	sameAccess := slices.Equal(s.Allow, o.Allow) && maps.Equal(s.BasicAuth, o.BasicAuth)
+	return s.Domain == o.Domain && sameData && sameLimits && sameAccess
 }
 
 // IdleLimit returns how long a preview stays awake without being used.

@@ -38,7 +38,10 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	if _, kept := d.Project(c.Parent); !kept { // it was empty, and has made room
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, c.Parent)
 	}
-	p.Isolated, p.Preview.Parent, p.Preview.Name, p.Preview.Expires = true, c.Parent, c.Name, c.Expires
+	p.Isolated = true
+	p.Preview.Parent = c.Parent
+	p.Preview.Name = c.Name
+	p.Preview.Expires = c.Expires
 	if !exists {
 		p.Preview.Rehearsal = c.Rehearsal
 		p.Preview.NameWasListed = d.isReferenced(name) // refused below DeploymentLevel

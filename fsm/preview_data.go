@@ -67,12 +67,14 @@ func (c CopyPreviewData) author() string { return c.By }
 // CheckPreviewData returns why a project may not get a copy of its parent's volumes, or nil.
 func (s *State) CheckPreviewData(project string) error {
 	p, _ := s.Project(project)
-	switch settings := s.PreviewSettingsOf(p); {
+	settings := s.PreviewSettingsOf(p)
+	isPrivate := settings.IsProtected() || p.Preview.Rehearsal
+	switch {
 	case !p.IsPreview():
 		return fmt.Errorf("%w: %q is not a preview", ErrNoSuchProject, truncate(project))
 	case p.Preview.Removing:
 		return fmt.Errorf("%w: preview %s is being removed", ErrProjectConflict, p.Preview.Name)
-	case !settings.Data || !settings.IsProtected() && !p.Preview.Rehearsal:
+	case !settings.Data || !isPrivate:
 		return fmt.Errorf("%w: project %s allows no copies of its data: an admin can run 'orchctl project set %[2]s' with --preview-data and --preview-auth",
 			ErrProjectConflict, p.Preview.Parent)
 	}
@@ -156,7 +158,8 @@ func (c CopyPreviewData) apply(d *draft) (any, error) {
 		}
 		needed += c.Volumes[key]
 	}
-	if size := func(bytes int64) string { return units.BytesSize(float64(max(0, bytes))) }; needed > 0 && needed+incoming > c.Room {
+	if needed > 0 && needed+incoming > c.Room {
+		size := func(bytes int64) string { return units.BytesSize(float64(max(0, bytes))) }
 		return nil, fmt.Errorf("%w: the copy needs %s on node %s, which has %s to spare, and copies in progress need %s of that: free some space there, or remove a preview",
 			ErrVolumeConflict, size(needed), c.Node, size(c.Room), size(incoming))
 	}
@@ -170,7 +173,8 @@ func (c CopyPreviewData) expectCopy(d *draft, key string) error {
 		return fmt.Errorf("%w: %q in %s", ErrNoSuchVolume, truncate(key), c.Project)
 	}
 	source, err := d.PreviewSource(c.Project, key)
-	switch err = cmp.Or(err, d.VolumeImportable(key)); {
+	err = cmp.Or(err, d.VolumeImportable(key))
+	switch {
 	case err != nil:
 		return err
 	case source.Key == "":
@@ -184,7 +188,10 @@ func (c CopyPreviewData) expectCopy(d *draft, key string) error {
 		d.addVolume(key, c.Project, VolumeExpected)
 	}
 	r := d.editVolume(key)
-	r.Project, r.State, r.Index, r.Copy = c.Project, VolumeExpected, d.index, PreviewCopy{Of: source.Key, To: c.Node, Bytes: max(0, c.Volumes[key])}
+	r.Project = c.Project
+	r.State = VolumeExpected
+	r.Index = d.index
+	r.Copy = PreviewCopy{Of: source.Key, To: c.Node, Bytes: max(0, c.Volumes[key])}
 	return nil
 }
 

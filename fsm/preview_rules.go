@@ -24,7 +24,8 @@ func (s PreviewSettings) IsProtected() bool { return len(s.Allow)+len(s.BasicAut
 // check leaves Allow and BasicAuth to the API, which validates them like the keys of a spec.
 func (s PreviewSettings) check(check func(ok bool, key string, value any, want string)) {
 	isDomain := ValidHost(s.Domain) && s.Domain == NormalHost(s.Domain) && !strings.HasPrefix(s.Domain, "*") && !numericRE.MatchString(s.Domain)
-	check(s.Domain == "" || isDomain && len(s.Domain) <= maxPreviewDomain, "--preview-domain", fmt.Sprintf("%.80q", s.Domain),
+	isUsableDomain := isDomain && len(s.Domain) <= maxPreviewDomain
+	check(s.Domain == "" || isUsableDomain, "--preview-domain", fmt.Sprintf("%.80q", s.Domain),
 		"a domain in lower case and without *, such as preview.example.com")
 	check(s.Max >= 0 && s.Max <= maxPreviews, "--max-previews", s.Max, fmt.Sprintf("1 to %d, or 0 for the default", maxPreviews))
 	check(s.SleepAfter == 0 || s.IdleLimit() >= time.Second, "--sleep-after", FormatDuration(s.IdleLimit()), "at least 1s, or 0 for the default")
@@ -147,7 +148,7 @@ func (s *State) hasVolumeData(name string) bool {
 func checkPreviews(s *State) error {
 	for _, p := range filter(s.Projects, Project.IsPreview) {
 		parent, ok := s.Project(p.Preview.Parent)
-		if !ok || parent.IsPreview() || !p.Isolated || !p.Settings.IsZero() || p.Name != PreviewProject(parent.Name, p.Preview.Name) {
+		if !ok || parent.IsPreview() || !p.isValidPreviewOf(parent) {
 			return fmt.Errorf("project %q is not a valid preview of %q", p.Name, p.Preview.Parent)
 		}
 		for _, name := range s.SeparatedNames(p.Name).Volumes {
@@ -157,4 +158,8 @@ func checkPreviews(s *State) error {
 		}
 	}
 	return nil
+}
+
+func (p Project) isValidPreviewOf(parent Project) bool {
+	return p.Isolated && p.Settings.IsZero() && p.Name == PreviewProject(parent.Name, p.Preview.Name)
 }

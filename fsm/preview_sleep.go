@@ -73,17 +73,22 @@ func (d *draft) usePreview(project string) {
 	if sleep == nil {
 		return
 	}
-	if sleep.LastUsed = d.Stamp; !sleep.Asleep {
+	sleep.LastUsed = d.Stamp
+	if !sleep.Asleep {
 		return
 	}
-	sleep.Asleep, sleep.Woke, d.Changed = false, d.Stamp, d.index
+	sleep.Asleep = false
+	sleep.Woke = d.Stamp
+	d.Changed = d.index
 	if d.isStoppedByUser(project) {
 		return
 	}
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
 		if sv := &d.Services[i]; sv.Asleep && sv.Spec.Project == project {
-			sv.Stopped, sv.Asleep, sv.Index = false, false, d.index
+			sv.Stopped = false
+			sv.Asleep = false
+			sv.Index = d.index
 			if d.keepsRow(sv.Name) {
 				sv.LastNodes = nil
 			}
@@ -107,14 +112,18 @@ func (c SleepPreview) apply(d *draft) (any, error) {
 	case sleep.Asleep:
 		return nil, nil
 	}
-	sleep.Asleep, sleep.NoRoom, d.Changed = true, "", d.index
+	sleep.Asleep = true
+	sleep.NoRoom = ""
+	d.Changed = d.index
 	if d.isStoppedByUser(c.Project) {
 		return nil, nil
 	}
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
 		if sv := &d.Services[i]; sv.Spec.Project == c.Project && !sv.Stopped && !sv.Removing {
-			sv.Stopped, sv.Asleep, sv.Index = true, true, d.index
+			sv.Stopped = true
+			sv.Asleep = true
+			sv.Index = d.index
 			if nodes := d.nodesOf(sv.Name); len(nodes) > 0 {
 				sv.LastNodes = nodes
 			}
@@ -167,7 +176,9 @@ func (s *State) AwakeServices(yield func(Service) bool) {
 // VolumeSleeps reports whether a volume belongs to a sleeping preview, and nothing is happening to it.
 func (s *State) VolumeSleeps(r VolumeRecord) bool {
 	p, _ := s.Project(r.Project)
-	return p.Preview.Sleep.Asleep && r.State == VolumeReady && !r.Missing && !r.Moving() && !r.Frozen() && r.Failure.Count == 0
+	intact := r.State == VolumeReady && !r.Missing
+	busy := r.Moving() || r.Frozen() || r.Failure.Count != 0
+	return p.Preview.Sleep.Asleep && intact && !busy
 }
 
 // keepsRow reports whether a service has a row that is not on its way out.
@@ -184,8 +195,13 @@ func (s *State) wakeDependencies(sv Service) []string {
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
 		condition, _ := sv.Spec.dependencyOn(name)
 		other, exists := s.Service(name)
-		if !exists || other.Stopped || other.Removing || other.Newest().Outcome != Good || other.Completed() ||
-			condition == ConditionCompleted || s.dependencyPath(name, sv.Name, map[string]bool{}) != nil {
+		if !exists || other.Stopped || other.Removing || other.Newest().Outcome != Good {
+			return false
+		}
+		if other.Completed() || condition == ConditionCompleted {
+			return false
+		}
+		if s.dependencyPath(name, sv.Name, map[string]bool{}) != nil { // they would wait for each other
 			return false
 		}
 		crashes := slices.ContainsFunc(s.rows(name), func(row Container) bool { return row.Failures >= dependencyFailures })
@@ -227,7 +243,11 @@ func (s *State) repeatsSleepEvent(sv Service, e Event) bool {
 func checkSleep(s *State) error {
 	for _, sv := range s.Services {
 		p, _ := s.Project(sv.Spec.Project)
-		if asleep := p.Preview.Sleep.Asleep; sv.Asleep && !(sv.Stopped && asleep) || asleep && !sv.Stopped && !sv.Removing {
+		asleep := p.Preview.Sleep.Asleep
+		maySleep := asleep && sv.Stopped
+		wronglyAsleep := sv.Asleep && !maySleep
+		wronglyAwake := asleep && !sv.Stopped && !sv.Removing
+		if wronglyAsleep || wronglyAwake {
 			return fmt.Errorf("service %s has stopped=%t and asleep=%t, and its project asleep=%t", sv.Name, sv.Stopped, sv.Asleep, asleep)
 		}
 	}

@@ -75,8 +75,9 @@ func (s ProjectSettings) IsZero() bool { return s.Equal(ProjectSettings{}) }
 
 // Equal reports whether both have the same settings.
 func (s ProjectSettings) Equal(other ProjectSettings) bool {
-	return slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll &&
-		s.MaxShare == other.MaxShare && s.LowPriority == other.LowPriority && s.Previews.Equal(other.Previews)
+	sameAccess := slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll
+	sameResources := s.MaxShare == other.MaxShare && s.LowPriority == other.LowPriority
+	return sameAccess && sameResources && s.Previews.Equal(other.Previews)
 }
 
 // AllowsHost reports whether a host, which may be a wildcard, is one of Hosts or below one.
@@ -105,7 +106,7 @@ func (s ProjectSettings) AllowHostsCommand(project string, hosts []string) strin
 // hostCovers reports whether every request for host also matches pattern. Both are normalized.
 func hostCovers(pattern, host string) bool {
 	suffix, wildcard := strings.CutPrefix(pattern, "*")
-	return pattern == host || wildcard && strings.HasSuffix(host, suffix)
+	return pattern == host || (wildcard && strings.HasSuffix(host, suffix))
 }
 
 const expectedProjectName = "a name of lower-case letters, digits, dashes and underscores, such as shop"
@@ -173,9 +174,16 @@ func (s *State) MayCall(caller string, callee *Spec) bool {
 	if from.Preview.Rehearsal || s.IsRehearsal(callee.Project) {
 		return false
 	}
-	return caller == "" || from.Settings.CallAll || !from.Isolated && !s.IsIsolated(callee.Project) ||
-		!from.Preview.NameWasListed && slices.Contains(callee.SharedWith, caller) ||
-		from.IsPreview() && slices.Contains(callee.SharedWith, PreviewsPrefix+from.Preview.Parent)
+	if caller == "" || from.Settings.CallAll {
+		return true
+	}
+	if !from.Isolated && !s.IsIsolated(callee.Project) {
+		return true
+	}
+	if !from.Preview.NameWasListed && slices.Contains(callee.SharedWith, caller) {
+		return true
+	}
+	return from.IsPreview() && slices.Contains(callee.SharedWith, PreviewsPrefix+from.Preview.Parent)
 }
 
 // ProjectServices returns the services of a project, including those that are being deleted.

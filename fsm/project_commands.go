@@ -34,6 +34,7 @@ func (r RemoveProject) author() string { return r.By }
 
 func (p PutProject) apply(d *draft) (any, error) {
 	old, exists := d.Project(p.Name)
+	endsIsolation := old.Isolated && !p.Isolated
 	switch {
 	case p.Name == "":
 		return nil, fmt.Errorf("%w: a project needs a name", ErrOutOfRange)
@@ -44,7 +45,7 @@ func (p PutProject) apply(d *draft) (any, error) {
 			ErrExists, p.Name)
 	case !exists && p.Base != 0:
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, p.Name)
-	case old.Index != p.Base || old.Isolated && !p.Isolated:
+	case old.Index != p.Base || endsIsolation:
 		return nil, fmt.Errorf("%w: project %s", ErrStale, p.Name)
 	}
 	if err := d.checkPreviewSettings(old, p.Settings.Previews); err != nil {

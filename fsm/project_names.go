@@ -57,8 +57,10 @@ func (n DefineNames) apply(d *draft) (any, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Deletable)) {
-		switch owner, owned := d.VolumeOwner(name); {
-		case !n.Deletable[name] || owned && owner != p.Name:
+		owner, owned := d.VolumeOwner(name)
+		ownedByOther := owned && owner != p.Name
+		switch {
+		case !n.Deletable[name] || ownedByOther:
 			p.DeletableVolumes = filter(p.DeletableVolumes, func(other string) bool { return other != name })
 		case !slices.Contains(p.DeletableVolumes, name):
 			p.DeletableVolumes = appendName(p.DeletableVolumes, name)
@@ -112,7 +114,10 @@ func (s *State) hasOwnName(project, name string) bool {
 // before the upgrade, which must not cut that connection.
 func (s *State) ledOutsideAtUpgrade(p Project, name string) bool {
 	sv, ok := s.serviceNamed(Spec{Project: p.Name, Separated: s.SeparatedNames(p.Name)}, name)
-	return ok && !p.Isolated && p.Upgraded != 0 && sv.Spec.Project != p.Name && sv.createdAt() <= p.Upgraded
+	if !ok || p.Isolated || sv.Spec.Project == p.Name {
+		return false
+	}
+	return p.Upgraded != 0 && sv.createdAt() <= p.Upgraded
 }
 
 // recordProject updates the records for a spec that has passed checkOwnership. old is the spec that

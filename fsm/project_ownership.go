@@ -79,9 +79,14 @@ func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
 		}
 		// An admin has chosen the domain of a preview, so a wildcard above it is no accident.
 		wildcards := !s.IsPreview(spec.Project) && !s.IsPreview(other.Spec.Project)
-		if slices.ContainsFunc(other.Spec.Names(), func(theirs string) bool {
-			return NormalHost(theirs) == host || wildcards && (hostCovers(NormalHost(theirs), host) || hostCovers(host, NormalHost(theirs)))
-		}) {
+		overlaps := func(theirs string) bool {
+			theirs = NormalHost(theirs)
+			if theirs == host {
+				return true
+			}
+			return wildcards && (hostCovers(theirs, host) || hostCovers(host, theirs))
+		}
+		if slices.ContainsFunc(other.Spec.Names(), overlaps) {
 			projects = append(projects, other.Spec.Project)
 		}
 	}
@@ -179,15 +184,19 @@ func (s *State) checkOwnership(p PutService) error {
 	if s.AtLevel() < ProjectLevel {
 		return nil
 	}
-	if err := cmp.Or(s.checkServiceOwner(p), s.checkPreviewRules(p.Spec)); err != nil || p.Shadowed && !s.IsPreview(p.Spec.Project) {
+	if err := cmp.Or(s.checkServiceOwner(p), s.checkPreviewRules(p.Spec)); err != nil {
 		return err
+	}
+	if p.Shadowed && !s.IsPreview(p.Spec.Project) {
+		return nil
 	}
 	if err := s.checkIsolatedNames(p); err != nil {
 		return err
 	}
 	for _, use := range s.SharedUses(p.Spec) {
 		taken := use.describe(s.describeOwner(use.Project))
-		switch own := use.Kind == "volume" && slices.Contains(p.OwnVolumes, use.Name); {
+		own := use.Kind == "volume" && slices.Contains(p.OwnVolumes, use.Name)
+		switch {
 		case own && use.NeedsShare:
 			return fmt.Errorf("%w: %s: give the volume another name in the file", ErrProjectConflict, taken)
 		case own && p.KeepProject:
@@ -253,7 +262,10 @@ func (s *State) checkIsolatedNames(p PutService) error {
 	}
 	for _, v := range spec.Volumes {
 		_, mounted := old.Spec.Volume(v.Name)
-		if !mounted && !p.Share && !hasValue(spec.Separated.Volumes, v.Name) && len(s.VolumeProjects(v.Name)) == 0 && !s.claimsRestored(p, v.Name) {
+		if mounted || p.Share || hasValue(spec.Separated.Volumes, v.Name) {
+			continue
+		}
+		if len(s.VolumeProjects(v.Name)) == 0 && !s.claimsRestored(p, v.Name) {
 			return refuse("volume", v.Name, v.Name, "if it is not an external volume, "+applyAgain+"; otherwise allow it with 'orchctl apply --share' as an unscoped user")
 		}
 	}
@@ -270,8 +282,10 @@ func (s *State) checkNewNamesFree(spec Spec) error {
 	for _, plain := range sortedKeys(spec.Separated.Volumes) {
 		name := spec.Separated.Volumes[plain]
 		owner, taken := s.VolumeOwner(name)
+		ownedByOther := taken && owner != spec.Project
 		// A preview takes no data without an owner either, because its removal would delete them.
-		if (taken && owner != spec.Project || s.IsPreview(spec.Project) && s.hasVolumeData(name)) && s.SeparatedNames(spec.Project).Volumes[plain] != name {
+		unavailable := ownedByOther || (s.IsPreview(spec.Project) && s.hasVolumeData(name))
+		if unavailable && s.SeparatedNames(spec.Project).Volumes[plain] != name {
 			return fmt.Errorf("%w: volume %s would be called %s, which belongs to %s: give the volume another name in the file",
 				ErrProjectConflict, plain, name, s.describeOwner(owner))
 		}

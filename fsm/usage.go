@@ -68,7 +68,8 @@ func measureService(newest Spec, revisions []Revision) ServiceSize {
 		seconds := int(time.Duration(spec.Scale.Window+spec.Scale.Cooldown) / time.Second)
 		room := seconds*bucketRoom + len(spec.Jobs)*recordRoom
 		for _, v := range spec.Volumes {
-			if room += volumeRoom; v.Scope == ScopeReplica {
+			room += volumeRoom
+			if v.Scope == ScopeReplica {
 				room += (spec.Scale.Max - 1) * volumeRoom
 			}
 		}

@@ -137,8 +137,10 @@ func (s *State) clusterAdvice(u Usages, r resource, scope UserScope) string {
 func (s *State) hasScopedUser(account string) bool {
 	parent, isPreviews := strings.CutPrefix(account, PreviewsPrefix)
 	return slices.ContainsFunc(s.Trust.People, func(user User) bool {
-		return user.Role.Includes(RoleDeploy) &&
-			(user.Projects.Covers(s, account) || isPreviews && user.Projects.HasPreviewsOf(parent))
+		if !user.Role.Includes(RoleDeploy) {
+			return false
+		}
+		return user.Projects.Covers(s, account) || (isPreviews && user.Projects.HasPreviewsOf(parent))
 	})
 }
 
