@@ -55,7 +55,8 @@ func (r AlertRules) Normalized() AlertRules {
 func (s Spec) checkAlertRules(check func(ok bool, key string, value any, want string)) {
 	r := s.Alert
 	checkShare := func(key string, value Percent, share float64, example string) {
-		check(value == alertOff || share > 0 && share <= 1, key, fmt.Sprintf("%q", value),
+		inRange := share > 0 && share <= 1
+		check(value == alertOff || inRange, key, fmt.Sprintf("%q", value),
 			"a percentage above 0% and up to 100% with its sign, such as "+example+", or off")
 	}
 	checkShare("alert.errors", r.Errors, r.ErrorShare(), defaultAlertErrors)

@@ -42,20 +42,27 @@ type draft struct {
 // in term. It does not modify s. A refused command returns an error and changes only Applied, Term
 // and Stamp.
 func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, error) {
-	d := &draft{State: *s, index: index}
-	d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
+	d := &draft{index: index}
+	d.startFrom(s, term, stamp)
 	d.by = truncate(Author(c))
 	result, err := c.apply(d)
 	if err == nil && s.AtLevel() >= DeploymentLevel && IsLimited(c) {
 		err = checkGrowth(s, &d.State, c)
 	}
 	if err != nil {
-		d.State = *s
-		d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
+		d.startFrom(s, term, stamp)
 		return &d.State, nil, err
 	}
 	d.abortSupersededStandbys()
 	return &d.State, result, nil
+}
+
+// startFrom makes the draft a copy of s in which only Applied, Term and Stamp have advanced.
+func (d *draft) startFrom(s *State, term uint64, stamp int64) {
+	d.State = *s
+	d.Applied = d.index
+	d.Term = term
+	d.Stamp = max(s.Stamp, stamp)
 }
 
 func truncate(reason string) string {

@@ -71,8 +71,9 @@ func (c RemoveCertificate) author() string  { return c.By }
 
 func (a SetACME) apply(d *draft) (any, error) {
 	next, old := a.ACME, d.ACME
+	sameAccount := next.Key == old.Key && next.Mail == old.Mail && slices.Equal(next.Roots, old.Roots)
 	switch {
-	case next.Directory == old.Directory && (next.Directory == "" || next.Key == old.Key && next.Mail == old.Mail && slices.Equal(next.Roots, old.Roots)):
+	case next.Directory == old.Directory && (next.Directory == "" || sameAccount):
 		return nil, nil
 	case next.Directory == "":
 		d.ACME = ACME{}
@@ -146,17 +147,24 @@ func (c RemoveCertificate) apply(d *draft) (any, error) {
 }
 
 func (o BeginOrder) apply(d *draft) (any, error) {
-	switch old, exists := d.Certificate(o.Name); {
-	case d.blocksOrders(old):
+	old, exists := d.Certificate(o.Name)
+	if d.blocksOrders(old) {
 		return nil, fmt.Errorf("%w: %s now has an uploaded certificate", ErrStale, o.Name)
-	case exists && old.Tries == o.Tries && old.RetryAt == o.RetryAt && old.Token == o.Token && old.Answer == o.Answer:
+	}
+	sameAttempt := old.Tries == o.Tries && old.RetryAt == o.RetryAt
+	sameChallenge := old.Token == o.Token && old.Answer == o.Answer
+	if exists && sameAttempt && sameChallenge {
 		return nil, nil
 	}
 	x, err := d.editCertificate([]string{o.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.Tries, x.RetryAt, x.TriedAt, x.Token, x.Answer = o.Tries, o.RetryAt, d.Stamp, o.Token, o.Answer
+	x.Tries = o.Tries
+	x.RetryAt = o.RetryAt
+	x.TriedAt = d.Stamp
+	x.Token = o.Token
+	x.Answer = o.Answer
 	return nil, nil
 }
 
@@ -166,14 +174,21 @@ func (o EndOrder) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: a certificate for %s is no longer needed", ErrStale, o.Name)
 	}
 	issued := o.Pair.check() == nil
-	if issued && old.ACMEPair().equal(o.Pair) || !issued && old.Token == "" && old.RetryAt == o.RetryAt && old.Reason == truncate(o.Reason) {
+	if issued && old.ACMEPair().equal(o.Pair) {
+		return nil, nil
+	}
+	failureRecorded := old.Token == "" && old.RetryAt == o.RetryAt && old.Reason == truncate(o.Reason)
+	if !issued && failureRecorded {
 		return nil, nil
 	}
 	x, err := d.editCertificate([]string{o.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.Token, x.Answer, x.RetryAt, x.Reason = "", "", o.RetryAt, truncate(o.Reason)
+	x.Token = ""
+	x.Answer = ""
+	x.RetryAt = o.RetryAt
+	x.Reason = truncate(o.Reason)
 	if d.ACME.Directory != "" {
 		d.ACME.PausedUntil = max(d.ACME.PausedUntil, o.PauseUntil)
 	}
@@ -184,7 +199,9 @@ func (o EndOrder) apply(d *draft) (any, error) {
 	if x.Own {
 		x.Fallback, x.Tries = o.Pair, 0
 	} else {
-		x.Pair, x.Since, x.Tries = o.Pair, d.Stamp, 0
+		x.Pair = o.Pair
+		x.Since = d.Stamp
+		x.Tries = 0
 	}
 	d.addEventAbout("certificate", o.Name, "", describeCertificate(x.Names, o.Pair))
 	return nil, nil

@@ -31,7 +31,7 @@ func (p PutNode) apply(d *draft) (any, error) {
 		if old.Status != NodeLeft {
 			return nil, fmt.Errorf("%w: node %s already exists with a different key", ErrExists, n.ID)
 		}
-		if err := d.revokeKey(old, true); err != nil {
+		if err := d.revokeKey(old, revokedOnLeave); err != nil {
 			return nil, err
 		}
 	}
@@ -41,7 +41,10 @@ func (p PutNode) apply(d *draft) (any, error) {
 	}
 	n = n.WithClusterFields(old)
 	if n.Status == NodeLeft {
-		n.Status, n.Reason, n.DrainDeadline, n.AbandonData = NodeAlive, "", 0, false
+		n.Status = NodeAlive
+		n.Reason = ""
+		n.DrainDeadline = 0
+		n.AbandonData = false
 	}
 	if n == old {
 		return nil, nil
@@ -84,14 +87,21 @@ func (s SetNodeStatus) apply(d *draft) (any, error) {
 		}
 	}
 	if s.Revoke || s.Status == NodeLeft {
-		if err := d.revokeKey(d.Nodes[i], !s.Revoke); err != nil {
+		cause := revokedOnLeave
+		if s.Revoke {
+			cause = revokedByUser
+		}
+		if err := d.revokeKey(d.Nodes[i], cause); err != nil {
 			return nil, err
 		}
 	}
 	d.Nodes = slices.Clone(d.Nodes)
 	n := &d.Nodes[i]
 	n.Leaves = n.LeaveRequested() && s.Status == NodeDead
-	n.Status, n.Reason, n.Since, n.Index = s.Status, truncate(s.Reason), d.Stamp, d.index
+	n.Status = s.Status
+	n.Reason = truncate(s.Reason)
+	n.Since = d.Stamp
+	n.Index = d.index
 	d.syncImages()
 	d.addEvent("node-"+string(s.Status), "", 0, s.ID, s.Reason)
 	return nil, nil
@@ -105,7 +115,7 @@ func (n RemoveNode) apply(d *draft) (any, error) {
 	if rows := d.RowsOn(n.ID); len(rows) > 0 {
 		return nil, fmt.Errorf("%w: %s has %d", ErrNodeInUse, n.ID, len(rows))
 	}
-	if err := d.revokeKey(d.Nodes[i], false); err != nil {
+	if err := d.revokeKey(d.Nodes[i], revokedByUser); err != nil {
 		return nil, err
 	}
 	removed := d.Nodes[i]

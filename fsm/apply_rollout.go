@@ -12,9 +12,12 @@ func (p PutService) newRevision(last Revision) Revision {
 	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: p.Spec, By: truncate(p.By), Why: truncate(p.Why),
 		Restart: truncate(p.Restart), ImageID: truncate(p.ImageID), Fingerprint: truncate(p.Fingerprint), Digest: truncate(p.Digest)}
 	if p.image() == (Image{}) && last.Spec.Image == p.Spec.Image {
-		r.ImageID, r.Fingerprint, r.Digest = last.ImageID, last.Fingerprint, last.Digest
+		r.ImageID = last.ImageID
+		r.Fingerprint = last.Fingerprint
+		r.Digest = last.Digest
 	}
-	if r.Marks = p.Marks; sameSpec(last.Spec, p.Spec) {
+	r.Marks = p.Marks
+	if sameSpec(last.Spec, p.Spec) {
 		r.Marks = cmp.Or(p.Marks, last.Marks)
 	}
 	if last.Number == 0 || p.Restart != "" || !SameContainers(last.Spec, p.Spec) || last.Retagged(p.Spec, p.image()) {
@@ -45,7 +48,9 @@ func (sv Service) hasRestart(id string) bool {
 
 // addRevision makes r the newest revision of s, and drops old revisions beyond the limit.
 func (d *draft) addRevision(s *Service, r Revision) {
-	r.At, r.Outcome, r.Trial = d.Stamp, Rolling, d.beginTrial(*s, r)
+	r.Trial = d.beginTrial(*s, r)
+	r.At = d.Stamp
+	r.Outcome = Rolling
 	d.carryOverReadiness(*s, r)
 	s.Revisions = slices.Clone(s.Revisions)
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
@@ -79,7 +84,8 @@ func (d *draft) revisionNeeded(s *Service, i int) bool {
 	if r.Outcome == Good && !slices.ContainsFunc(later, func(o Revision) bool { return o.Outcome == Good }) {
 		return true
 	}
-	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.TaskRevision().Number == r.Number || s.runsJobOf(r) {
+	runsTask := d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.TaskRevision().Number == r.Number
+	if runsTask || s.runsJobOf(r) {
 		return true
 	}
 	if d.History(s.Spec.Project).keepsRevision(s.Name, r.Number) {
@@ -116,12 +122,13 @@ func (b RollBack) apply(d *draft) (any, error) {
 		s.Spec.EnvSet = s.Spec.envSetAfterFailure(to.Spec)
 	}
 	d.rollBack(s, b, to)
-	if sv, _ := d.Service(b.Service); b.Failed {
+	if b.Failed {
+		sv, _ := d.Service(b.Service)
 		d.recordAutomaticRollback(sv, b.Left)
 		d.undoSetEnv(sv, b)
 	} else {
 		d.usePreview(project)
-		sv, _ = d.Service(b.Service)
+		sv, _ := d.Service(b.Service)
 		d.recordChange(sv, d.requestOf(b.Deployment, project, CommandRollback, b.Reason))
 	}
 	return nil, nil
@@ -141,7 +148,9 @@ func (s *State) checkRollBack(sv Service, to Revision) error {
 
 // rollBack adds a revision like to. With b.Failed, the newest one has failed unless it was rolled out.
 func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
-	newest, was, spec := s.Newest(), s.Spec, d.rollbackSpec(*s, to)
+	newest := s.Newest()
+	was := s.Spec
+	spec := d.rollbackSpec(*s, to)
 	if b.Failed && (d.AtLevel() < DeploymentLevel || newest.Outcome == Rolling) {
 		s.Revisions = slices.Clone(s.Revisions)
 		d.setOutcome(&s.Revisions[len(s.Revisions)-1], Failed, CauseOther, b.Reason)
@@ -222,7 +231,9 @@ func (rw Renew) apply(d *draft) (any, error) {
 	if err := d.reserveNextPort(r, rw.Node, rw.Port); err != nil {
 		return nil, err
 	}
-	r.Desired, r.DrainDeadline, r.NextNode = Draining, rw.Deadline, rw.Node
+	r.Desired = Draining
+	r.DrainDeadline = rw.Deadline
+	r.NextNode = rw.Node
 	d.setReason(r, "", rw.Reason)
 	d.addEvent("renewing", r.Service, r.Number, r.Node, rw.Reason)
 	return nil, nil
@@ -251,8 +262,13 @@ func (d *draft) handleRowStopped(r *Container) {
 	}
 	d.noteSkippedDependencies(sv, next.Build)
 	d.setHealthy(r, false)
-	r.Build, r.Image, r.ImageID = next.Build, next.Spec.Image, next.ImageID
-	r.Began, r.Proven, r.Failures, r.Restarts = d.Stamp, false, 0, Restarts{}
+	r.Build = next.Build
+	r.Image = next.Spec.Image
+	r.ImageID = next.ImageID
+	r.Began = d.Stamp
+	r.Proven = false
+	r.Failures = 0
+	r.Restarts = Restarts{}
 	reason := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {
 		reason = "moved from node " + r.Node
@@ -273,7 +289,9 @@ func (n DrainNode) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	d.Nodes = slices.Clone(d.Nodes)
-	d.Nodes[i].DrainDeadline, d.Nodes[i].AbandonData, d.Nodes[i].Index = n.Deadline, n.AbandonData, d.index
+	d.Nodes[i].DrainDeadline = n.Deadline
+	d.Nodes[i].AbandonData = n.AbandonData
+	d.Nodes[i].Index = d.index
 	if n.Deadline == 0 {
 		d.addEvent("node-undrained", "", 0, n.ID, "")
 		return nil, nil

@@ -98,7 +98,9 @@ func (s SetStatus) apply(d *draft) (any, error) {
 	if r.Status == s.Status && (was == 0) == (r.Silent == 0) {
 		return nil, nil
 	}
-	r.WasHealthy = r.WasHealthy || (s.Status || r.Status) && d.AtLevel() >= ProjectLevel
+	if d.AtLevel() >= ProjectLevel && (s.Status || r.Status) {
+		r.WasHealthy = true
+	}
 	if r.Status != s.Status {
 		d.setHealthy(r, s.Status)
 	}
@@ -155,12 +157,19 @@ func (rh Relaunch) apply(d *draft) (any, error) {
 // countRestart records a relaunch, unless its cause is the node, the node's engine or a port in use.
 func (d *draft) countRestart(r *Container, reason string) {
 	n, _ := d.Node(r.Node)
-	if d.AtLevel() >= ProjectLevel && !n.Status.gone() && !r.PortTaken && (r.Observed == Running || r.Observed == Stopped) {
-		if d.Stamp-r.Restarts.At >= CrashLoopGap {
-			r.Restarts.Series = 0
-		}
+	launched := r.Observed == Running || r.Observed == Stopped
+	if d.AtLevel() < ProjectLevel || n.Status.gone() || r.PortTaken || !launched {
+		return
+	}
+	if d.Stamp-r.Restarts.At >= CrashLoopGap {
+		r.Restarts.Series = 0
+	}
+	r.Restarts = Restarts{
 		// Failures includes the restarts from before the cluster reached this level.
-		r.Restarts = Restarts{max(r.Restarts.Count, r.Failures) + 1, d.Stamp, d.truncateReason(reason), r.Restarts.Series + 1}
+		Count:  max(r.Restarts.Count, r.Failures) + 1,
+		At:     d.Stamp,
+		Reason: d.truncateReason(reason),
+		Series: r.Restarts.Series + 1,
 	}
 }
 
@@ -168,12 +177,27 @@ func (d *draft) countRestart(r *Container, reason string) {
 func (d *draft) startGeneration(r *Container, node string, code CauseCode, reason string) {
 	d.noteCheckEnded(r)
 	r.Generation++
-	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
-	r.PortTaken, r.RetryAt, r.Since = false, 0, d.Stamp
+	r.Since = d.Stamp
+	r.Desired = Running
+	r.Observed = Pending
 	d.setReason(r, code, reason)
-	r.DrainDeadline, r.NextNode, r.Silent, r.WasHealthy = 0, "", 0, false
-	r.Ready, r.Checked, r.UnreadyReason, r.OnDefaultNetwork = false, false, "", false
-	r.Port, r.NextPort, r.TrialFailure = cmp.Or(r.NextPort, r.Port), 0, ""
+	r.RetryAt = 0
+	r.DrainDeadline = 0
+
+	r.Node = node
+	r.NextNode = ""
+	r.Port = cmp.Or(r.NextPort, r.Port)
+	r.NextPort = 0
+	r.PortTaken = false
+	r.LocalAddr = ""
+	r.OnDefaultNetwork = false
+
+	r.Silent = 0
+	r.WasHealthy = false
+	r.Ready = false
+	r.UnreadyReason = ""
+	r.Checked = false
+	r.TrialFailure = ""
 }
 
 func (o BackOff) apply(d *draft) (any, error) {
@@ -259,7 +283,9 @@ func (o Observe) apply(d *draft) (any, error) {
 			have.Node)
 	}
 	next := have
-	next.Observed, next.LocalAddr, next.PortTaken = o.Phase, o.LocalAddr, o.PortTaken
+	next.Observed = o.Phase
+	next.LocalAddr = o.LocalAddr
+	next.PortTaken = o.PortTaken
 	if o.Reason != "" {
 		d.setReason(&next, o.Code, o.Reason)
 	}

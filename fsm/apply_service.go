@@ -64,7 +64,7 @@ func (p PutService) put(d *draft) (any, error) {
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	same = same && !d.StoppedByRollback(old)
-	if !old.Removing && same || p.IfAbsent {
+	if p.IfAbsent || (same && !old.Removing) {
 		return nil, nil
 	}
 	if p.Seen != 0 && old.Index > p.Seen {
@@ -84,8 +84,12 @@ func (p PutService) put(d *draft) (any, error) {
 	added := d.volumesAddedWhileStopped(old, p.Spec)
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
-	s.StartPending = s.StartPending && !s.Removing || p.StartPending && s.Removing
-	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || p.Stopped && s.Removing
+	s.Index = d.index
+	if s.Removing { // it comes back, stopped or not as a new service would be
+		s.Removing = false
+		s.Stopped = p.Stopped
+		s.StartPending = p.StartPending
+	}
 	if !same {
 		d.addRevision(s, d.withBeforeFrom(old, p.newRevision(old.Newest())))
 	}

@@ -14,7 +14,9 @@ func (c InitCluster) initTrust(d *draft) {
 	t := &d.Trust
 	a := *c.Authority
 	a.Since = d.Stamp
-	t.Authorities, t.Signer, t.Index = []Authority{a}, a.Digest, d.index
+	t.Authorities = []Authority{a}
+	t.Signer = a.Digest
+	t.Index = d.index
 	if c.Gossip != nil {
 		k := *c.Gossip
 		k.Since = d.Stamp
@@ -91,7 +93,8 @@ func (g Grant) apply(d *draft) (any, error) {
 	}
 	i, ok := findUser(d.Trust.People, p.Name)
 	if ok {
-		if p.Since = d.Trust.People[i].Since; p == d.Trust.People[i] {
+		p.Since = d.Trust.People[i].Since
+		if p == d.Trust.People[i] {
 			return nil, nil
 		}
 	}
@@ -123,12 +126,20 @@ func (r Revoke) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// revokeKey revokes a node's key for as long as a certificate could be issued for it. left is true
-// if the node has left or counts as having left, and false if a user removed it.
-func (d *draft) revokeKey(n Node, left bool) error {
+// revocationCause is why the key of a node is revoked.
+type revocationCause int
+
+const (
+	revokedOnLeave revocationCause = iota // the node has left, or counts as having left
+	revokedByUser                         // a user has removed the node
+)
+
+// revokeKey revokes a node's key for as long as a certificate could be issued for it.
+func (d *draft) revokeKey(n Node, cause revocationCause) error {
 	if n.Key == "" {
 		return nil
 	}
+	left := cause == revokedOnLeave
 	r := Revocation{Key: n.Key, Node: n.ID, Since: d.Stamp, Left: left, Lost: left && !n.LeaveRequested()}
 	i, ok := findRevocation(d.Trust.Revoked, n.Key)
 	switch {

@@ -62,7 +62,9 @@ func (e Event) Cause() Cause {
 	if c.Code == "" {
 		c = ParseCause(e.Kind, e.Reason)
 	}
-	c.Project, c.Service, c.Node = e.Project, e.Service, e.Node
+	c.Project = e.Project
+	c.Service = e.Service
+	c.Node = e.Node
 	return c
 }
 

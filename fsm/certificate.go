@@ -128,7 +128,8 @@ type ACME struct {
 // editCertificate returns a writable entry for these names, creating it if necessary.
 func (d *draft) editCertificate(names []string) (*Certificate, error) {
 	for i, name := range names {
-		if NormalHost(name) != name || !ValidHost(name) || i > 0 && names[i-1] >= name {
+		outOfOrder := i > 0 && names[i-1] >= name
+		if NormalHost(name) != name || !ValidHost(name) || outOfOrder {
 			return nil, fmt.Errorf("%w: invalid certificate names %q", ErrOutOfRange, names)
 		}
 	}

@@ -35,7 +35,7 @@ func (s *State) ACMENames(now int64) []string {
 		if c.Asked {
 			names = append(names, c.Names...)
 		}
-		if c.Own && (now < c.Pair.ExpiringAt() || len(c.Names) == 1 && c.Names[0][0] != '*' && s.blocksOrders(c)) {
+		if s.replacesOrders(c, now) {
 			for _, name := range c.Names {
 				covered[name] = true
 			}
@@ -43,10 +43,25 @@ func (s *State) ACMENames(now int64) []string {
 	}
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		if covered[name] || covered[wildcardFor(name)] {
+			return true
+		}
 		_, known := s.Certificate(name)
 		wildcard, issued := s.Certificate(wildcardFor(name))
-		return covered[name] || covered[wildcardFor(name)] || !known && issued && now < wildcard.Pair.ExpiringAt()
+		return !known && issued && now < wildcard.Pair.ExpiringAt()
 	})
+}
+
+// replacesOrders reports whether c is an uploaded certificate whose names are not ordered at now (ms).
+func (s *State) replacesOrders(c Certificate, now int64) bool {
+	if !c.Own {
+		return false
+	}
+	if now < c.Pair.ExpiringAt() {
+		return true
+	}
+	isForOneHost := len(c.Names) == 1 && c.Names[0][0] != '*'
+	return isForOneHost && s.blocksOrders(c)
 }
 
 // blocksOrders reports whether an entry cannot hold the state of an order. An uploaded certificate

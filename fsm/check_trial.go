@@ -25,7 +25,10 @@ type CheckTrial struct {
 // withProbeOf returns h with the settings of other that decide whether one probe passes. The rest
 // say what follows from the results, and cannot be tried.
 func (h Health) withProbeOf(other Health) Health {
-	h.Host, h.Timeout, h.Fallback, h.IgnoreAfter = other.Host, other.Timeout, other.Fallback, other.IgnoreAfter
+	h.Host = other.Host
+	h.Timeout = other.Timeout
+	h.Fallback = other.Fallback
+	h.IgnoreAfter = other.IgnoreAfter
 	return h
 }
 
@@ -51,16 +54,27 @@ func (r Revision) specInForce(row Container) Spec {
 
 // IsNewComparedTo reports whether p is a check, and another one than earlier.
 func (p *Probe) IsNewComparedTo(earlier *Probe) bool {
-	return p != nil && (earlier == nil || p.Path != earlier.Path || p.Port != earlier.Port ||
-		!slices.Equal(p.Command, earlier.Command))
+	if p == nil {
+		return false
+	}
+	if earlier == nil {
+		return true
+	}
+	return p.Path != earlier.Path || p.Port != earlier.Port || !slices.Equal(p.Command, earlier.Command)
 }
 
 // HasNewReadiness reports whether s has a readiness check that may fail where that of earlier passes. The
 // check also depends on the host and the timeout of the health check, and on the secrets in its command.
 func (s Spec) HasNewReadiness(earlier Spec) bool {
-	return s.Ready != nil && (s.Ready.IsNewComparedTo(earlier.Ready) || s.Health.Timeout < earlier.Health.Timeout ||
-		s.Ready.Path != "" && s.Health.Host != earlier.Health.Host ||
-		!maps.Equal(s.secretsOf(s.Ready.Command), earlier.secretsOf(s.Ready.Command)))
+	if s.Ready == nil {
+		return false
+	}
+	shorterTimeout := s.Health.Timeout < earlier.Health.Timeout
+	otherHost := s.Ready.Path != "" && s.Health.Host != earlier.Health.Host
+	if s.Ready.IsNewComparedTo(earlier.Ready) || shorterTimeout || otherHost {
+		return true
+	}
+	return !maps.Equal(s.secretsOf(s.Ready.Command), earlier.secretsOf(s.Ready.Command))
 }
 
 func changesHealthChecks(from, to Spec) bool {
@@ -135,11 +149,15 @@ func (t ReportTrial) apply(d *draft) (any, error) {
 	}
 	sv, _ := d.Service(r.Service)
 	newest := sv.Newest()
-	awaited := t.Readiness && newest.AwaitsReadyTrial() || !t.Readiness && newest.AwaitsHealthTrial(*r)
+	awaited := newest.AwaitsHealthTrial(*r)
+	if t.Readiness {
+		awaited = newest.AwaitsReadyTrial()
+	}
 	if !awaited || newest.Number != t.Revision || newest.Build != r.Build || r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d awaits no such check of revision %d", ErrStale, r.Service, r.Number, t.Revision)
 	}
-	switch r.TrialFailure = d.truncateReason(t.Failure); {
+	r.TrialFailure = d.truncateReason(t.Failure)
+	switch {
 	case t.Failure != "":
 		d.addEvent("new-check-failed", r.Service, r.Number, r.Node, t.Failure)
 	case t.Readiness:

@@ -6,20 +6,63 @@ import "slices"
 // fields take effect without replacing containers. A new field replaces containers unless it is
 // cleared here.
 func (s Spec) containerConfig() Spec {
-	s.Pull, s.PortBase, s.Hosts, s.Routes, s.Scale, s.Rollout = "", 0, nil, nil, Scale{}, Rollout{}
+	// Placement, scaling and updates.
+	s.Project = ""
+	s.Nodes = nil
+	s.Pull = ""
+	s.Scale = Scale{}
+	s.Rollout = Rollout{}
+	s.Restart = ""
+	s.DependsOn = nil
+	s.Drain = 0
+	s.Grace = 0
+
+	// Ports and names.
+	s.PortBase = 0
+	s.PublicPort = 0
+	s.Ports = nil
+	s.Private = false
+	s.Aliases = nil
+	s.SharedWith = nil
+
+	// The proxy.
+	s.Hosts = nil
+	s.Routes = nil
+	s.Turn = ""
+	s.Uncounted = nil
+	s.ExposeInternal = false
+	s.DebugHeaders = false
+	s.StripPrefix = false
+	s.MaxBody = 0
+	s.Timeout = 0
+	s.Headers = nil
+	s.Redirect = nil
+	s.Page = ""
+	s.Compress = false
+	s.Sticky = false
+	s.Allow = nil
+	s.BasicAuth = nil
+	s.RateLimit = nil
+
+	// Checks and alerts.
 	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command, Port: s.Health.Port}
-	s.Turn, s.Uncounted, s.ExposeInternal, s.DebugHeaders, s.StripPrefix = "", nil, false, false, false
-	s.MaxBody, s.Timeout, s.Drain, s.Grace = 0, 0, 0, 0
-	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
-	s.Ports, s.Aliases, s.SharedWith = nil, nil, nil
-	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
-	s.Jobs, s.SecretArgs = nil, s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
-	s.BeforeTimeout, s.Separated.Volumes, s.EnvSet = 0, nil, s.envSetValues()
-	s.Restart, s.DependsOn, s.Ready, s.Alert = "", nil, nil, AlertRules{}
-	s.Compress, s.Sticky, s.Allow, s.BasicAuth, s.RateLimit = false, false, nil, nil, nil
+	s.Ready = nil
+	s.Alert = AlertRules{}
+
+	// Commands that run in containers of their own.
+	s.Before = nil
+	s.BeforeTimeout = 0
+	s.Jobs = nil
+
+	s.SecretArgs = s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
+	s.EnvSet = s.envSetValues()
+
+	s.Separated.Volumes = nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
-		s.Volumes[i].IfLost, s.Volumes[i].Backup, s.Volumes[i].RestoreAfter = "", nil, 0
+		s.Volumes[i].IfLost = ""
+		s.Volumes[i].Backup = nil
+		s.Volumes[i].RestoreAfter = 0
 		if s.Volumes[i].Scope != ScopeReplica { // the other scopes mount the same path
 			s.Volumes[i].Scope = ""
 		}

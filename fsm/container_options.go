@@ -28,7 +28,8 @@ func (s Spec) HasInit() bool {
 // HostnameOf returns the host name of the container with that number, or "" to let the engine
 // choose.
 func (s Spec) HostnameOf(number int) string {
-	if s.Hostname != "" || s.DefaultsLevel < ContainerOptionsLevel && !s.HasScope(ScopeReplica) {
+	hasNumberedHostname := s.DefaultsLevel >= ContainerOptionsLevel || s.HasScope(ScopeReplica)
+	if s.Hostname != "" || !hasNumberedHostname {
 		return s.Hostname
 	}
 	return s.Name + "-" + strconv.Itoa(number)

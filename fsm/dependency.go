@@ -113,21 +113,32 @@ func (s *State) meetsCondition(service, condition string) bool {
 		return false
 	}
 	newest, finished := sv.Newest(), len(sv.FinishedContainers())
-	started, healthy, outdated := finished > 0, 0, false
+	started := finished > 0
+	healthy := 0
+	outdated := false
 	for _, row := range s.rows(service) {
 		if row.Build != newest.Build {
 			outdated = outdated || row.Desired == Running
 			continue
 		}
-		started = started || row.Observed == Running || row.Proven || row.Observed == Stopped && !row.FailedToStart()
+		started = started || row.hasStarted()
 		if s.InRotation(row) {
 			healthy++
 		}
 	}
 	if condition == ConditionHealthy && !sv.Spec.RunOnce {
-		return healthy > 0 && (newest.Outcome == Good || !outdated && healthy+finished >= sv.Decision.Desired)
+		rolledOut := !outdated && healthy+finished >= sv.Decision.Desired
+		return healthy > 0 && (newest.Outcome == Good || rolledOut)
 	}
 	return condition == ConditionStarted && started
+}
+
+// hasStarted reports whether the row's container runs or has run.
+func (c Container) hasStarted() bool {
+	if c.Observed == Running || c.Proven {
+		return true
+	}
+	return c.Observed == Stopped && !c.FailedToStart()
 }
 
 // DependencyWait says what the newest build of a service waits for, or returns "". blocked is true

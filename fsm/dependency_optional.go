@@ -37,10 +37,13 @@ func (s *State) dependencyFailed(name string, visited map[string]bool) bool {
 	sv, exists := s.Service(name)
 	_, wasGood := sv.LastGood()
 	stopped := sv.Stopped && (wasGood || len(sv.LastNodes) > 0) // apply creates some services stopped, and starts them last
+	if !exists || sv.Removing || stopped {
+		return true
+	}
 	crashes := func(row Container) bool {
 		return row.Build == sv.Newest().Build && !row.Status && row.Failures >= dependencyFailures
 	}
-	if !exists || sv.Removing || stopped || sv.Newest().Outcome == Failed || slices.ContainsFunc(s.rows(name), crashes) {
+	if sv.Newest().Outcome == Failed || slices.ContainsFunc(s.rows(name), crashes) {
 		return true
 	}
 	return slices.ContainsFunc(s.unmetConditions(sv), func(next string) bool {

@@ -143,7 +143,9 @@ func (c SetDNSAddresses) apply(d *draft) (any, error) {
 		owners[addr] = c.Node
 	}
 	if !maps.Equal(owners, d.DNS.Owners) {
-		d.DNS.Owners, d.DNS.Checked, d.DNS.Index = owners, false, d.index
+		d.DNS.Owners = owners
+		d.DNS.Checked = false
+		d.DNS.Index = d.index
 		d.addEvent("dns-address", "", 0, c.Node, strings.Join(c.Addrs, ", "))
 	}
 	return nil, nil
@@ -163,6 +165,10 @@ func (c ReportDNS) apply(d *draft) (any, error) {
 			d.addEvent("dns-"+r.Status, "", 0, r.Node, r.Addr)
 		}
 	}
-	d.DNS.Records, d.DNS.Problem, d.DNS.Checked, d.DNS.Index, d.Changed = c.Records, c.Problem, true, d.index, d.index
+	d.DNS.Records = c.Records
+	d.DNS.Problem = c.Problem
+	d.DNS.Checked = true
+	d.DNS.Index = d.index
+	d.Changed = d.index
 	return nil, nil
 }

@@ -77,7 +77,9 @@ func (c SetEnv) apply(d *draft) (any, error) {
 			attachment, attaches := change.Attachments[name]
 			if err := attachment.Validate(); err != nil {
 				return nil, err
-			} else if v.Value != value || attaches && v.Attachment != attachment {
+			}
+			attachmentChanged := attaches && v.Attachment != attachment
+			if v.Value != value || attachmentChanged {
 				v = SetVariable{Value: value, By: truncate(c.By), At: d.Stamp, Attachment: attachment}
 			}
 			if spec.EnvSet == nil {
@@ -85,8 +87,9 @@ func (c SetEnv) apply(d *draft) (any, error) {
 			}
 			spec.EnvSet[name] = v
 		}
+		isRetry := c.Request != "" && s.hasRestart(c.Request)
 		switch {
-		case maps.Equal(s.Spec.EnvSet, spec.EnvSet), c.Request != "" && s.hasRestart(c.Request):
+		case isRetry || maps.Equal(s.Spec.EnvSet, spec.EnvSet):
 			continue
 		case s.Removing:
 			return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, s.Name)
@@ -165,7 +168,8 @@ func (d *draft) undoSetEnv(failed Service, b RollBack) {
 		s, _ = d.editService(entry.Name)
 		s.Revisions = slices.Clone(s.Revisions)
 		r := &s.Revisions[len(s.Revisions)-1]
-		if r.SkipsBefore = skipsBefore; earlier.Outcome != Good && earlier.From == 0 {
+		r.SkipsBefore = skipsBefore
+		if earlier.Outcome != Good && earlier.From == 0 {
 			r.From = 0 // an unfinished update goes on: its before command runs, and its failure rolls it back
 		}
 		d.recordAutomaticRollback(*s, entry.Rollout)

@@ -67,9 +67,10 @@ func (s *State) sharedEventToDrop(next Event) int {
 				delete(sizes, name)
 			}
 		}
-		if share = largest; len(sizes) > 0 { // what is left belongs to projects without services
+		if len(sizes) > 0 { // what is left belongs to projects without services
 			return slices.IndexFunc(s.Events, func(e Event) bool { return sizes[e.share()] > 0 })
 		}
+		share = largest
 	}
 	counts := func(e *Event) bool { return e.share() == share }
 	if !strings.HasPrefix(share, PreviewsPrefix) {
@@ -83,12 +84,17 @@ func anyEvent(*Event) bool { return true }
 
 // largestEventGroup groups the events that count.
 func (s *State) largestEventGroup(groupOf func(*Event) string, counts func(*Event) bool) (string, map[string]int) {
-	largest, most, sizes := "", 0, map[string]int{}
+	sizes := map[string]int{}
+	largest, most := "", 0
 	for i := range s.Events {
-		if e := &s.Events[i]; counts(e) {
-			if sizes[groupOf(e)]++; sizes[groupOf(e)] > most {
-				largest, most = groupOf(e), most+1
-			}
+		e := &s.Events[i]
+		if !counts(e) {
+			continue
+		}
+		group := groupOf(e)
+		sizes[group]++
+		if sizes[group] > most {
+			largest, most = group, sizes[group]
 		}
 	}
 	return largest, sizes

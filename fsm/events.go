@@ -48,23 +48,31 @@ func (d *draft) addRowEvent(kind string, r *Container, code CauseCode, reason st
 
 func (d *draft) appendEvent(e Event) {
 	d.Changed = d.index
-	e.Index, e.At, e.By = d.index, d.Stamp, d.by
+	e.Index = d.index
+	e.At = d.Stamp
+	e.By = d.by
 	if sv, ok := d.Service(e.Service); ok && d.AtLevel() >= ProjectLevel {
-		if e.Project = sv.Spec.Project; d.repeatsSleepEvent(sv, e) {
+		e.Project = sv.Spec.Project
+		if d.repeatsSleepEvent(sv, e) {
 			return
 		}
 	}
-	kept, drop, share := d.Events, -1, d.shareOf(e)
-	if e.Share = ""; d.AtLevel() >= DeploymentLevel {
+	share := d.shareOf(e)
+	e.Share = ""
+	kept, drop := d.Events, -1
+	if d.AtLevel() >= DeploymentLevel {
 		if share != e.Project {
 			e.Share = share
 		}
 		drop = d.sharedEventToDrop(e)
 	} else if len(kept) >= MaxEvents {
-		if kept, drop = kept[len(kept)-MaxEvents:], 0; d.AtLevel() >= ProjectLevel {
-			if drop = d.previewEventToDrop(kept); drop < 0 {
-				drop = eventToDrop(kept, e, anyEvent)
-			}
+		kept = kept[len(kept)-MaxEvents:]
+		drop = 0
+		if d.AtLevel() >= ProjectLevel {
+			drop = d.previewEventToDrop(kept)
+		}
+		if drop < 0 {
+			drop = eventToDrop(kept, e, anyEvent)
 		}
 	}
 	d.Events = slices.Concat(kept[:max(drop, 0)], kept[drop+1:], []Event{e})
@@ -92,13 +100,16 @@ func (s *State) previewEventToDrop(events []Event) int {
 func eventToDrop(events []Event, next Event, counts func(*Event) bool) int {
 	type share struct{ count, oldest int }
 	var own, largest share
-	shares, total, all := map[string]*share{}, 0, 0
+	shares := map[string]*share{}
+	total := 0 // of the health events
+	all := 0
 	for i := range events {
 		e := &events[i]
 		if !counts(e) {
 			continue
 		}
-		if all++; !IsHealthEvent(e.Kind) {
+		all++
+		if !IsHealthEvent(e.Kind) {
 			continue
 		}
 		s := shares[e.Service]

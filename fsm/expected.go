@@ -34,18 +34,26 @@ func (s *State) ExpectsContainer(sv Service) bool {
 	if placed || sv.Completed() || !sv.wasGoodAt(s.Stamp) {
 		return expected
 	}
-	return slices.ContainsFunc(sv.LastNodes, s.nodeUp) || len(sv.LastNodes) == 0 && s.IsPreview(sv.Spec.Project)
+	if len(sv.LastNodes) == 0 {
+		return s.IsPreview(sv.Spec.Project)
+	}
+	return slices.ContainsFunc(sv.LastNodes, s.nodeUp)
 }
 
 // ExpectsRow is ExpectsContainer for one row, whether or not the others serve.
 func (s *State) ExpectsRow(sv Service, row Container) bool {
-	if n, _ := s.Node(row.Node); !s.nodeUp(row.Node) || row.Paused && n.Rebooting || sv.Removing || sv.Stopped {
+	if sv.Removing || sv.Stopped || !s.nodeUp(row.Node) {
+		return false
+	}
+	if n, _ := s.Node(row.Node); row.Paused && n.Rebooting {
 		return false
 	}
 	if row.Desired != Running {
 		return (row.Paused || row.NextNode != "") && (row.Proven || sv.wasGoodAt(s.Stamp))
 	}
-	if replaced := sv.wasGoodAt(row.Began) || row.Proven && row.Generation > 1; !replaced || sv.IsReady(row) {
+	restarted := row.Proven && row.Generation > 1
+	replaced := restarted || sv.wasGoodAt(row.Began)
+	if !replaced || sv.IsReady(row) {
 		return false
 	}
 	// A new build that fails is rolled back, so a container is on its way in either case.

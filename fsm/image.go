@@ -295,7 +295,8 @@ func checkImages(s *State) error {
 			return fmt.Errorf("image %s is not after %s", image.Key, s.Images[i-1].Key)
 		}
 		for n, c := range image.Copies {
-			if _, ok := s.Node(c.Node); !ok || n > 0 && image.Copies[n-1].Node >= c.Node {
+			outOfOrder := n > 0 && image.Copies[n-1].Node >= c.Node
+			if _, ok := s.Node(c.Node); !ok || outOfOrder {
 				return fmt.Errorf("image %s: the copy on %q is out of order, or its node is unknown", image.Key, c.Node)
 			}
 		}

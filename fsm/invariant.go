@@ -30,15 +30,18 @@ func checkOrder(s *State) error {
 		}
 		return nil
 	}
-	c, l, v, n := s.Containers, s.Leases, s.Services, s.Nodes
 	return cmp.Or(
-		checkSorted("services", len(v), func(i int) int { return cmp.Compare(v[i-1].Name, v[i].Name) }),
-		checkSorted("nodes", len(n), func(i int) int { return cmp.Compare(n[i-1].ID, n[i].ID) }),
-		checkSorted("containers", len(c), func(i int) int {
-			return cmp.Or(cmp.Compare(c[i-1].Service, c[i].Service), cmp.Compare(c[i-1].Number, c[i].Number))
+		checkSorted("services", len(s.Services), func(i int) int {
+			return cmp.Compare(s.Services[i-1].Name, s.Services[i].Name)
 		}),
-		checkSorted("leases", len(l), func(i int) int {
-			return cmp.Or(cmp.Compare(l[i-1].Service, l[i].Service), cmp.Compare(l[i-1].Node, l[i].Node))
+		checkSorted("nodes", len(s.Nodes), func(i int) int { return cmp.Compare(s.Nodes[i-1].ID, s.Nodes[i].ID) }),
+		checkSorted("containers", len(s.Containers), func(i int) int {
+			a, b := &s.Containers[i-1], &s.Containers[i]
+			return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Number, b.Number))
+		}),
+		checkSorted("leases", len(s.Leases), func(i int) int {
+			a, b := &s.Leases[i-1], &s.Leases[i]
+			return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node))
 		}),
 	)
 }
@@ -152,7 +155,11 @@ func checkTurns(s *State) error {
 
 // checkEvents checks that the event log is bounded and in order.
 func checkEvents(s *State) error {
-	if len(s.Events) > maxSharedEvents || len(s.Events) > MaxEvents && s.AtLevel() < DeploymentLevel {
+	limit := maxSharedEvents
+	if s.AtLevel() < DeploymentLevel {
+		limit = MaxEvents
+	}
+	if len(s.Events) > limit {
 		return fmt.Errorf("too many events: %d", len(s.Events))
 	}
 	for i := 1; i < len(s.Events); i++ {

@@ -74,7 +74,8 @@ func (d *draft) editJob(service, name string) (*Service, *JobState, error) {
 		return nil, nil, err
 	}
 	i, ok := findJob(s.Jobs, name)
-	if s.Jobs = slices.Clone(s.Jobs); !ok {
+	s.Jobs = slices.Clone(s.Jobs)
+	if !ok {
 		s.Jobs = slices.Insert(s.Jobs, i, JobState{Name: name})
 	}
 	s.Jobs[i].Runs = slices.Clone(s.Jobs[i].Runs)
@@ -105,10 +106,17 @@ func (c ScheduleJob) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	job, declared := s.Spec.Jobs[c.Job]
-	if j.Index != c.Seen || declared && c.Schedule != job.ScheduleKey() || !declared && (c.Schedule != "" || j.Index == 0) {
+	matchesSpec := c.Schedule == "" && j.Index != 0 // it removes an existing record
+	if declared {
+		matchesSpec = c.Schedule == job.ScheduleKey()
+	}
+	if j.Index != c.Seen || !matchesSpec {
 		return nil, fmt.Errorf("%w: job %s/%s", ErrStale, c.Service, c.Job)
 	}
-	j.Schedule, j.Since, j.Next, j.Index = c.Schedule, c.Now, c.Next, d.index
+	j.Schedule = c.Schedule
+	j.Since = c.Now
+	j.Next = c.Next
+	j.Index = d.index
 	d.Changed = d.index
 	if declared {
 		return nil, nil
@@ -152,13 +160,12 @@ func (c BeginJob) apply(d *draft) (any, error) {
 	spec := s.RunRevision(run).Spec
 	last, active := j.ActiveRun()
 	rescheduled := c.Next != 0 && j.Schedule != s.Spec.Jobs[c.Job].ScheduleKey()
-	if j.Index != c.Seen || !s.JobWanted(c.Job) || last.Status == JobRunning || rescheduled || len(spec.Jobs[c.Job].Command) == 0 {
+	runnable := s.JobWanted(c.Job) && len(spec.Jobs[c.Job].Command) > 0
+	if j.Index != c.Seen || !runnable || last.Status == JobRunning || rescheduled {
 		return nil, fmt.Errorf("%w: job %s/%s", ErrStale, c.Service, c.Job)
 	}
-	if n, ok := d.Node(c.Node); !ok || n.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
-	} else if n.Rebooting { // see BeginTask
-		return nil, fmt.Errorf("%w: node %s is being rebooted", ErrStale, c.Node)
+	if err := d.checkNodeAcceptsRun(c.Node); err != nil {
+		return nil, err
 	}
 	if err := d.claimVolumes(spec, 0, c.Node); err != nil {
 		return nil, err
@@ -169,9 +176,13 @@ func (c BeginJob) apply(d *draft) (any, error) {
 		run.Request, j.Request = j.Request, ""
 	}
 	if c.Next != 0 {
-		j.Done, j.Since, j.Next = appendRecent(j.Done, j.Next), c.Now, c.Next
+		j.Done = appendRecent(j.Done, j.Next)
+		j.Since = c.Now
+		j.Next = c.Next
 	}
-	j.Runs, j.Index, d.Changed = appendRecent(j.Runs, run), d.index, d.index
+	j.Runs = appendRecent(j.Runs, run)
+	j.Index = d.index
+	d.Changed = d.index
 	return nil, nil
 }
 
@@ -185,7 +196,9 @@ func (c ClaimJob) apply(d *draft) (any, error) {
 	case run.Status != JobPending || !s.JobWanted(c.Job):
 		return nil, fmt.Errorf("%w: run %d of job %s/%s may not start", ErrStale, c.Run, c.Service, c.Job)
 	}
-	run.Status, run.Claim, run.Began = JobRunning, truncate(c.Claim), d.Stamp
+	run.Status = JobRunning
+	run.Claim = truncate(c.Claim)
+	run.Began = d.Stamp
 	j.Index, d.Changed = d.index, d.index
 	return nil, nil
 }
@@ -200,11 +213,16 @@ func (c EndJob) apply(d *draft) (any, error) {
 	if err != nil || !run.Status.Active() {
 		return nil, err
 	}
-	run.Status, run.Reason, run.Claim, run.Ended = c.Status, truncate(c.Reason), "", d.Stamp
+	run.Status = c.Status
+	run.Reason = truncate(c.Reason)
+	run.Claim = ""
+	run.Ended = d.Stamp
 	j.Index, d.Changed = d.index, d.index
-	switch failing := j.Failure.ID != 0; {
+	failing := j.Failure.ID != 0
+	switch {
 	case c.Status.failed():
-		if j.Failure = *run; !failing {
+		j.Failure = *run
+		if !failing {
 			d.addCausedEvent(Event{Kind: "job-failed", Service: c.Service, Node: c.Node, Job: c.Job}, c.Code,
 				c.Job+": "+c.Reason)
 		}

@@ -70,7 +70,8 @@ func parseSchedule(text string) (cronSchedule, error) {
 	}
 	isMacro := len(fields) == 1 && slices.Contains(cronMacros, fields[0])
 	segments, err := gronx.Segments(strings.Join(fields, " "))
-	if err != nil || len(text) > maxScheduleLength || len(fields) != len(cronFields) && !isMacro {
+	hasAllFields := isMacro || len(fields) == len(cronFields)
+	if err != nil || len(text) > maxScheduleLength || !hasAllFields {
 		return cronSchedule{}, errors.New(`five fields (minute, hour, day of the month, month, day of the week) such as "30 2 * * *", ` +
 			"or @hourly, @daily, @weekly, @monthly or @yearly")
 	}

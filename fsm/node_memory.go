@@ -40,7 +40,9 @@ func (m ReportMemory) apply(d *draft) (any, error) {
 // Stored specs have their defaults filled in, so defaults are recognized by value: 256 MiB, or for a
 // Compose file before ComposeLevel 1 GiB together with 1,024 processes.
 func (r Resources) ExplicitMemoryMiB() int64 {
-	if r.MemoryMiB == Unlimited || r.MemoryMiB == 256 || r.MemoryMiB == 1024 && r.Pids == 1024 {
+	isDefault := r.MemoryMiB == 256
+	isComposeDefault := r.MemoryMiB == 1024 && r.Pids == 1024
+	if r.MemoryMiB == Unlimited || isDefault || isComposeDefault {
 		return 0
 	}
 	return r.MemoryMiB

@@ -123,7 +123,9 @@ func (c UpdateAlerts) apply(d *draft) (any, error) {
 		n.Queue = append(n.Queue, notice)
 	}
 	n.trimQueue()
-	n.EventIndex, n.Index, d.Changed = max(n.EventIndex, c.EventIndex), d.index, d.index
+	n.EventIndex = max(n.EventIndex, c.EventIndex)
+	n.Index = d.index
+	d.Changed = d.index
 	return nil, nil
 }
 

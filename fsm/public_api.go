@@ -45,8 +45,11 @@ func (c SetPublicAPI) validate() error {
 }
 
 func (c SetPublicAPI) apply(d *draft) (any, error) {
-	if err := c.validate(); err != nil || c.Enabled == d.PublicAPI.Enabled && slices.Equal(c.Hosts, d.PublicAPI.Hosts) {
+	if err := c.validate(); err != nil {
 		return nil, err
+	}
+	if c.Enabled == d.PublicAPI.Enabled && slices.Equal(c.Hosts, d.PublicAPI.Hosts) {
+		return nil, nil
 	}
 	kind := "public-api-off"
 	if c.Enabled {

@@ -52,10 +52,16 @@ func (s Spec) PublishesContainerPort() bool {
 // PortOwner returns the service that has a public port, or "". If a restore has left several that
 // declare it, that is the oldest.
 func (s *State) PortOwner(port int) string {
+	if port == 0 {
+		return ""
+	}
 	var owner *Service
 	for i := range s.Services {
 		sv := &s.Services[i]
-		if port != 0 && !sv.Removing && sv.Spec.publishes(port) && (owner == nil || sv.createdAt() < owner.createdAt()) {
+		if sv.Removing || !sv.Spec.publishes(port) {
+			continue
+		}
+		if owner == nil || sv.createdAt() < owner.createdAt() {
 			owner = sv
 		}
 	}
@@ -224,7 +230,8 @@ func (s *State) withoutTakenPorts(current, target Spec) Spec {
 // checkUnreserved returns an error if a row cannot get a port because another row is about to move
 // to it, or a service publishes it. A row may restart on the port that it has.
 func (d *draft) checkUnreserved(port int, row *Container) error {
-	if d.AtLevel() < ComposeLevel || row != nil && row.Port == port {
+	keepsPort := row != nil && row.Port == port
+	if d.AtLevel() < ComposeLevel || keepsPort {
 		return nil
 	}
 	if owner := d.PortOwner(port); owner != "" {

@@ -68,7 +68,9 @@ func (s SetReadiness) apply(d *draft) (any, error) {
 	if !s.Checked {
 		d.noteCheckEnded(r)
 	}
-	r.Ready, r.Checked, r.UnreadyReason = s.Ready, s.Checked, d.truncateReason(s.Reason)
+	r.Ready = s.Ready
+	r.Checked = s.Checked
+	r.UnreadyReason = d.truncateReason(s.Reason)
 	return nil, nil
 }
 
@@ -112,7 +114,8 @@ func (p *Probe) command() []string {
 func (s Spec) checkProbes(check func(ok bool, key string, value any, want string), checkPath func(key, path string)) {
 	checkPort := func(key string, port int) { check(port >= 0 && port <= 65535, key, port, "a port from 1 to 65535") }
 	checkPort("health.port", s.Health.Port)
-	check(s.Health.Port == 0 || !s.ChecksByCommand() && s.HealthType() != HealthNone, "health.port", "",
+	usesPort := !s.ChecksByCommand() && s.HealthType() != HealthNone
+	check(s.Health.Port == 0 || usesPort, "health.port", "",
 		"cannot be set for a health check of type "+s.HealthType()+", which uses no port: remove it")
 	checkProbe := func(key string, p *Probe) {
 		if p == nil {

@@ -79,7 +79,7 @@ func (r RollingReboot) pauses(node string) bool {
 
 // takesOut returns the value of Node.Rebooting.
 func (r RollingReboot) takesOut(node string) bool {
-	return r.pauses(node) || r.Phase == RebootDraining && r.Node() == node
+	return r.pauses(node) || (r.Phase == RebootDraining && r.Node() == node)
 }
 
 // BeginReboot starts a rolling reboot.
@@ -139,11 +139,14 @@ func (c BeginReboot) apply(d *draft) (any, error) {
 }
 
 func (c AdvanceReboot) apply(d *draft) (any, error) {
-	switch r := &d.Reboot; {
+	r := &d.Reboot
+	switch {
 	case !r.Active() || d.Changed > c.Seen:
 		return nil, fmt.Errorf("%w: the state has changed since index %d", ErrStale, c.Seen)
 	case c.Waiting != "":
-		r.Reason, r.Index, d.Changed = truncate(c.Waiting), d.index, d.index
+		r.Reason = truncate(c.Waiting)
+		r.Index = d.index
+		d.Changed = d.index
 	case r.Phase == RebootDraining:
 		r.BootID = truncate(c.BootID)
 		d.enterRebootPhase(RebootStopping, "", "")
@@ -185,8 +188,11 @@ func (d *draft) pauseForReboot() bool {
 }
 
 func (c StopReboot) apply(d *draft) (any, error) {
-	switch r := &d.Reboot; {
-	case c.ID != "" && c.ID != r.ID || c.Node != "" && c.Node != r.Node():
+	r := &d.Reboot
+	otherReboot := c.ID != "" && c.ID != r.ID
+	otherNode := c.Node != "" && c.Node != r.Node()
+	switch {
+	case otherReboot || otherNode:
 		return nil, fmt.Errorf("%w: that reboot has ended", ErrStale)
 	case !r.Active():
 	case !c.AwaitBoot || r.Phase != RebootBooting:
@@ -200,7 +206,10 @@ func (c StopReboot) apply(d *draft) (any, error) {
 
 func (d *draft) enterRebootPhase(phase RebootPhase, code CauseCode, reason string) {
 	r := &d.Reboot
-	r.Phase, r.Since, r.Reason, r.Index = phase, d.Stamp, truncate(reason), d.index
+	r.Phase = phase
+	r.Since = d.Stamp
+	r.Reason = truncate(reason)
+	r.Index = d.index
 	d.Nodes = slices.Clone(d.Nodes)
 	for i, n := range d.Nodes {
 		d.Nodes[i].Rebooting = r.takesOut(n.ID)
@@ -211,7 +220,7 @@ func (d *draft) enterRebootPhase(phase RebootPhase, code CauseCode, reason strin
 
 // checkReboot checks that no node stays out of use without a reboot that will end.
 func checkReboot(s *State) error {
-	if r := s.Reboot; r.Done < 0 || r.Active() && r.Node() == "" {
+	if r := s.Reboot; r.Done < 0 || (r.Active() && r.Node() == "") {
 		return fmt.Errorf("the reboot is at node %d of %d", r.Done, len(r.Nodes))
 	}
 	for _, n := range s.Nodes {

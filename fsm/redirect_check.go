@@ -39,7 +39,9 @@ func (s Spec) unreachableRedirect(from string) (want string) {
 		return "use a path below one of the service's routes, or add " + source + " to routes"
 	}
 	for _, other := range sortedKeys(s.Redirect) {
-		if other < from && redirectSource(other) == source || !isPath && redirectSource(other) == "/" {
+		isDuplicate := other < from && redirectSource(other) == source
+		hiddenByRoot := !isPath && redirectSource(other) == "/"
+		if isDuplicate || hiddenByRoot {
 			return "redirect." + other + " takes the same requests: remove one of them"
 		}
 	}

@@ -29,12 +29,14 @@ func (r Resources) ScalingCPUs() float64 {
 
 func (s Spec) checkLimits(check func(ok bool, key string, value any, want string)) {
 	checkLimit := func(key string, v, low, high int64, unit string) {
-		check(v == Unlimited || v >= low && v <= high, key, v, fmt.Sprintf("%d to %d %s, or unlimited", low, high, unit))
+		inRange := v >= low && v <= high
+		check(v == Unlimited || inRange, key, v, fmt.Sprintf("%d to %d %s, or unlimited", low, high, unit))
 	}
 	r := s.Resources
 	checkLimit("resources.memory_mib", r.MemoryMiB, 6, 1<<20, "MiB")
 	checkLimit("resources.swap_mib", r.SwapMiB, 0, 1<<20, "MiB")
-	check(r.CPUs == Unlimited || r.CPUs >= 0.01 && r.CPUs <= 512, "resources.cpus", r.CPUs, "0.01 to 512, or unlimited")
+	cpusInRange := r.CPUs >= 0.01 && r.CPUs <= 512
+	check(r.CPUs == Unlimited || cpusInRange, "resources.cpus", r.CPUs, "0.01 to 512, or unlimited")
 	checkLimit("max_body", s.MaxBody, 1, 1<<40, "bytes")
 }
 

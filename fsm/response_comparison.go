@@ -71,7 +71,10 @@ func (c Comparison) Exceeds(limit Percent) bool { return c.seemsAbove(limit) && 
 
 // TooFew reports whether there were too few requests for a verdict.
 func (c Comparison) TooFew(limit Percent) bool {
-	return min(c.New.Requests, c.Old.Requests) < minComparedRequests || c.seemsAbove(limit) && !c.isSignificant()
+	if min(c.New.Requests, c.Old.Requests) < minComparedRequests {
+		return true
+	}
+	return c.seemsAbove(limit) && !c.isSignificant()
 }
 
 func (c Comparison) seemsAbove(limit Percent) bool {

@@ -46,12 +46,14 @@ func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want
 		if !strings.HasPrefix(from, "/") {
 			listed := slices.ContainsFunc(s.Hosts, func(h string) bool { return NormalHost(h) == NormalHost(from) })
 			check(listed, key, fmt.Sprintf("%q", from), "a path such as /old, or one of the service's hosts")
-			check(!valid || host != "" && NormalHost(host) != NormalHost(from), key, fmt.Sprintf("%q", to),
+			leavesHost := host != "" && NormalHost(host) != NormalHost(from)
+			check(!valid || leavesHost, key, fmt.Sprintf("%q", to),
 				"a URL with a different host; this one would cause a redirect loop")
 			continue
 		}
 		old := strings.TrimSuffix(path.Clean(from), "/")
-		check(!valid || host != "" || to != old && !strings.HasPrefix(to, old+"/"), key, fmt.Sprintf("%q", to),
+		leavesPath := to != old && !strings.HasPrefix(to, old+"/")
+		check(!valid || host != "" || leavesPath, key, fmt.Sprintf("%q", to),
 			"a different path; this one would cause a redirect loop")
 	}
 	check(s.Page == "" || strings.Contains(s.Page, "<"), "page", "plain text", "HTML")

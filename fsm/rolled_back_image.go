@@ -33,7 +33,8 @@ func (d *draft) releaseHeldImages(k KeepImage) {
 	for n, sv := range d.Services {
 		for i, image := range sv.RolledBackImages {
 			_, hasOwn := d.ProjectImage(sv.Spec.Project, k.Name)
-			reachesService := k.Project == "" && !hasOwn || k.Project == sv.Spec.Project
+			usesSharedName := k.Project == "" && !hasOwn
+			reachesService := usesSharedName || k.Project == sv.Spec.Project
 			if image.Held && image.Name == k.Name && reachesService && !k.Restored {
 				d.Services = slices.Clone(d.Services)
 				d.Services[n].RolledBackImages = slices.Clone(d.Services[n].RolledBackImages)

@@ -224,7 +224,9 @@ func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
 	switch {
 	case len(routes) == len(target.Routes):
 	case len(routes) == 0:
-		target.Hosts, target.Routes, target.Private = sv.Spec.Hosts, sv.Spec.Routes, !sv.Spec.Public()
+		target.Hosts = sv.Spec.Hosts
+		target.Routes = sv.Spec.Routes
+		target.Private = !sv.Spec.Public()
 	default:
 		target.Routes = routes
 	}

@@ -64,7 +64,8 @@ func (s Spec) checkRunOnce(check func(ok bool, key string, value any, want strin
 		return
 	}
 	n, limited := s.Retries()
-	check(!limited || s.Restart == "" || s.Restart == RestartNo || n > 0 && s.Restart == fmt.Sprintf("%s:%d", RestartOnFailure, n),
+	hasRetryCount := n > 0 && s.Restart == fmt.Sprintf("%s:%d", RestartOnFailure, n)
+	check(!limited || s.Restart == "" || s.Restart == RestartNo || hasRetryCount,
 		"restart", strconv.Quote(s.Restart), `"no", "on-failure" or a number of retries such as "on-failure:3", because of run_once`)
 	check(s.HealthType() == HealthNone && len(s.Health.Command) == 0, "health", "", runOnceConflict)
 	check(len(s.Ports) == 0, "ports", "", runOnceConflict)
@@ -122,7 +123,7 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 	switch {
 	case o.Completed && spec.MayComplete() && (spec.RunOnce || !d.isServer(sv, r)):
 		d.markUsed(d.RowVolumes(r), r.Node) // it may have exited before it was reported as running
-		d.recordFinished(r, false)
+		d.recordFinished(r, finishCompleted)
 		d.addRowEvent("completed", &r, o.Code, o.Reason)
 	case !spec.RunOnce:
 		return false
@@ -130,7 +131,7 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 		d.addRowEvent("stopped", &r, o.Code, o.Reason)
 	case r.Desired == Running && !r.FailedToStart() && limited && r.Failures >= retries:
 		d.markUsed(d.RowVolumes(r), r.Node)
-		d.recordFinished(r, true)
+		d.recordFinished(r, finishFailed)
 		d.addRowEvent("died", &r, o.Code, o.Reason)
 	default:
 		return false
@@ -151,7 +152,9 @@ func (s *State) isServer(sv Service, row Container) bool {
 	}) {
 		return true
 	}
-	if s.AtLevel() >= ProjectLevel && row.Proven && !row.Status && s.Stamp-row.Began >= serverAfter && sv.SpecOf(row).expectsConnections() {
+	turnedUnhealthy := row.Proven && !row.Status
+	ranLong := s.Stamp-row.Began >= serverAfter
+	if s.AtLevel() >= ProjectLevel && turnedUnhealthy && ranLong && sv.SpecOf(row).expectsConnections() {
 		return true // it has closed its port some time before it exited
 	}
 	if row.Build != sv.Newest().Build || len(sv.Finished) > 0 || sv.BuildWasGood(row.Build) {
@@ -169,9 +172,17 @@ func (s Spec) expectsConnections() bool {
 	return s.HealthType() != HealthNone
 }
 
+// finishResult is how a container has finished.
+type finishResult int
+
+const (
+	finishCompleted finishResult = iota
+	finishFailed
+)
+
 // recordFinished adds a row to its service's finished containers. It keeps only those of the row's
 // build and of the newest one.
-func (d *draft) recordFinished(r Container, failed bool) {
+func (d *draft) recordFinished(r Container, result finishResult) {
 	s, _ := d.editService(r.Service) // every row has a service
 	s.Finished = append(filter(s.Finished, func(f FinishedContainer) bool {
 		if f.Build == r.Build {
@@ -179,5 +190,5 @@ func (d *draft) recordFinished(r Container, failed bool) {
 		}
 		return f.Build == s.Newest().Build
 	}), FinishedContainer{Build: r.Build, Number: r.Number, Generation: r.Generation, Created: r.Created, Node: r.Node,
-		Failed: failed, Reason: r.Reason, At: d.Stamp})
+		Failed: result == finishFailed, Reason: r.Reason, At: d.Stamp})
 }

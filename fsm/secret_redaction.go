@@ -127,7 +127,8 @@ func percentDecode(text string) string {
 func percentEncode(text, keep string) string {
 	var out []byte
 	for _, b := range []byte(text) {
-		if 'a' <= b|0x20 && b|0x20 <= 'z' || strings.IndexByte("0123456789-._~", b) >= 0 || strings.IndexByte(keep, b) >= 0 {
+		isLetter := 'a' <= b|0x20 && b|0x20 <= 'z'
+		if isLetter || strings.IndexByte("0123456789-._~", b) >= 0 || strings.IndexByte(keep, b) >= 0 {
 			out = append(out, b)
 		} else {
 			out = fmt.Appendf(out, "%%%02X", b)
@@ -204,5 +205,9 @@ func (forms secretForms) mark(text string, hidden []bool) {
 // as -p, or of an escape such as \n, does not count.
 func insideWord(text string, start, end int) bool {
 	isLetter := func(i int) bool { return i >= 0 && i < len(text) && text[i] <= 'z' && unicode.IsLetter(rune(text[i])) }
-	return isLetter(end) || isLetter(start-1) && (start < 2 || text[start-2] != '-' && text[start-2] != '\\')
+	if isLetter(end) {
+		return true
+	}
+	followsOptionOrEscape := start >= 2 && (text[start-2] == '-' || text[start-2] == '\\')
+	return isLetter(start-1) && !followsOptionOrEscape
 }

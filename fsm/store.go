@@ -42,7 +42,11 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	old := s.View()
 	next, result, err := Apply(old, index, term, stamp, c)
 	s.current.Store(next)
-	s.notify(next.Changed != old.Changed)
+	if next.Changed != old.Changed {
+		s.notify(waitersAndSubscribers)
+	} else {
+		s.notify(waitersOnly)
+	}
 	if err != nil {
 		return err
 	}
@@ -54,7 +58,7 @@ func (s *Store) stop(err error) error {
 	s.mu.Lock()
 	s.fatal = err
 	s.mu.Unlock()
-	s.notify(true)
+	s.notify(waitersAndSubscribers)
 	return err
 }
 
@@ -68,14 +72,22 @@ func (s *Store) Fatal() error {
 
 // Poke notifies subscribers without a change to the store, for those that also depend on other
 // data.
-func (s *Store) Poke() { s.notify(true) }
+func (s *Store) Poke() { s.notify(waitersAndSubscribers) }
 
-func (s *Store) notify(changed bool) {
+// audience is which readers of a store are notified. Waiters have called Next, and subscribers Subscribe.
+type audience int
+
+const (
+	waitersOnly audience = iota
+	waitersAndSubscribers
+)
+
+func (s *Store) notify(to audience) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.advance)
 	s.advance = make(chan struct{})
-	if !changed {
+	if to == waitersOnly {
 		return
 	}
 	for ch := range s.subscribers {
@@ -126,6 +138,6 @@ func (s *Store) Restore(r io.Reader) error {
 		return err
 	}
 	s.current.Store(next)
-	s.notify(true)
+	s.notify(waitersAndSubscribers)
 	return nil
 }

@@ -72,12 +72,12 @@ func (t BeginTask) apply(d *draft) (any, error) {
 	if s.Task.Build == t.Build {
 		last = s.Task.Attempt
 	}
-	if n, ok := d.Node(t.Node); last != t.Attempt || s.Task.Build == t.Build && (s.Task.Good || s.Task.Failed()) {
+	hasResult := s.Task.Build == t.Build && (s.Task.Good || s.Task.Failed())
+	if last != t.Attempt || hasResult {
 		return nil, fmt.Errorf("%w: attempt %d of %s has already started or finished", ErrStale, last, t.Service)
-	} else if !ok || n.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, t.Node)
-	} else if n.Rebooting { // it was planned before the reboot began, which no longer waits for it
-		return nil, fmt.Errorf("%w: node %s is being rebooted", ErrStale, t.Node)
+	}
+	if err := d.checkNodeAcceptsRun(t.Node); err != nil {
+		return nil, err
 	}
 	if err := d.claimVolumes(s.Spec, 0, t.Node); err != nil {
 		return nil, err
@@ -90,6 +90,18 @@ func (t BeginTask) apply(d *draft) (any, error) {
 	d.addEvent("task-begun", t.Service, 0, t.Node, t.Reason)
 	d.recordMigration(*s, d.Stamp)
 	return nil, nil
+}
+
+// checkNodeAcceptsRun returns why a before command or a job may not begin on a node, or nil.
+func (s *State) checkNodeAcceptsRun(node string) error {
+	n, ok := s.Node(node)
+	if !ok || n.Status.gone() {
+		return fmt.Errorf("%w: %q", ErrNodeDown, node)
+	}
+	if n.Rebooting { // the run was planned before the reboot began, which no longer waits for it
+		return fmt.Errorf("%w: node %s is being rebooted", ErrStale, node)
+	}
+	return nil
 }
 
 func (t EndTask) apply(d *draft) (any, error) {
@@ -106,7 +118,9 @@ func (t EndTask) apply(d *draft) (any, error) {
 	s.Index = d.index
 	s.Task.Phase = Stopped
 	if !s.Task.TimedOut {
-		s.Task.Good, s.Task.Canceled, s.Task.Reason = t.Good, t.Canceled, truncate(t.Reason)
+		s.Task.Good = t.Good
+		s.Task.Canceled = t.Canceled
+		s.Task.Reason = truncate(t.Reason)
 	} else {
 		t.Code = "" // it belongs to the reason that is dropped
 	}
@@ -125,7 +139,8 @@ func (t EndTask) apply(d *draft) (any, error) {
 func (sv Service) NeedsBeforeTask() bool {
 	newest := sv.Newest()
 	ran := slices.ContainsFunc(sv.Revisions, func(r Revision) bool {
-		return r.TaskID() == newest.TaskID() && (r.Outcome == Good || r.Outcome == Replaced && r.Number == newest.From)
+		isReplacedTarget := r.Outcome == Replaced && r.Number == newest.From
+		return r.TaskID() == newest.TaskID() && (r.Outcome == Good || isReplacedTarget)
 	})
 	return len(sv.Spec.Before) > 0 && !ran && !newest.SkipsBefore &&
 		!(sv.Task.Build == newest.TaskID() && sv.Task.Good)

@@ -18,7 +18,12 @@ func (r Revision) TaskID() uint64 { return cmp.Or(r.BeforeFrom, r.Build) }
 
 // Failed reports whether the task has timed out or finished unsuccessfully. A canceled task has not
 // failed.
-func (t Task) Failed() bool { return t.TimedOut || t.Phase == Stopped && !t.Good && !t.Canceled }
+func (t Task) Failed() bool {
+	if t.TimedOut {
+		return true
+	}
+	return t.Phase == Stopped && !t.Good && !t.Canceled
+}
 
 // TaskRevision returns the newest revision that the service's task belongs to.
 func (sv Service) TaskRevision() Revision {
@@ -33,14 +38,19 @@ func (sv Service) TaskRevision() Revision {
 // TaskWanted reports whether the service's task is running and should continue. A node stops tasks
 // that are not wanted.
 func (s *State) TaskWanted(sv Service) bool {
+	if sv.Task.Phase != Running || sv.Task.TimedOut {
+		return false
+	}
+	superseded := sv.Task.Build != sv.Newest().TaskID()
 	stopped := sv.Stopped && s.AtLevel() >= TaskLevel // below this level, nothing could restart it
-	return sv.Task.Phase == Running && sv.Task.Build == sv.Newest().TaskID() && !sv.Task.TimedOut && !sv.Removing && !stopped
+	return !superseded && !sv.Removing && !stopped
 }
 
 // AwaitsTask reports whether the newest revision has to wait, for its own before command, for the
 // end of a superseded one, or for a dependency.
 func (s *State) AwaitsTask(sv Service) bool {
-	return sv.NeedsBeforeTask() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running || s.AwaitsDependency(sv)
+	runsTask := s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
+	return sv.NeedsBeforeTask() || runsTask || s.AwaitsDependency(sv)
 }
 
 // RevisionToPlace returns the revision for a new container of a service. While the newest one
@@ -75,7 +85,11 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 func (s *State) revisionToRevive(sv Service) (Revision, bool) {
 	good, ok := sv.LastGood()
 	completed := slices.ContainsFunc(sv.Finished, func(f FinishedContainer) bool { return f.Build == good.Build })
-	if !ok || good.Spec.RunOnce || completed || len(sv.LastNodes) > 0 && !s.awaitsInVain(sv, map[string]bool{}) {
+	if !ok || good.Spec.RunOnce || completed {
+		return Revision{}, false
+	}
+	wasStopped := len(sv.LastNodes) > 0
+	if wasStopped && !s.awaitsInVain(sv, map[string]bool{}) {
 		return Revision{}, false
 	}
 	return sv.RevisionOf(Container{Build: good.Build}), true
@@ -87,7 +101,10 @@ func (s *State) awaitsInVain(sv Service, visited map[string]bool) bool {
 	visited[sv.Name] = true
 	return sv.Newest().Outcome == Failed || slices.ContainsFunc(s.unmetDependencies(sv), func(name string) bool {
 		other, exists := s.Service(name)
-		return !exists || other.Removing || !visited[name] && s.awaitsInVain(other, visited)
+		if !exists || other.Removing {
+			return true
+		}
+		return !visited[name] && s.awaitsInVain(other, visited)
 	})
 }
 

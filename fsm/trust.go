@@ -158,7 +158,10 @@ func findRevocation(s []Revocation, key string) (int, bool) {
 // checkTrust checks that the lists are sorted and bounded, and that the signing CA is trusted.
 func checkTrust(s *State) error {
 	t := s.Trust
-	if _, ok := t.Authority(t.Signer); t.Signer != "" && !ok || t.Signer == "" && len(t.Authorities) > 0 {
+	_, trusted := t.Authority(t.Signer)
+	untrustedSigner := t.Signer != "" && !trusted
+	missingSigner := t.Signer == "" && len(t.Authorities) > 0
+	if untrustedSigner || missingSigner {
 		return fmt.Errorf("signing CA %q is not trusted", t.Signer)
 	}
 	if len(t.People) > MaxUsers || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {

@@ -174,7 +174,8 @@ func (s *State) RequiredVolume(spec Spec) (volume string, waits bool) {
 		case ScopeReplica:
 			return x.Name, true
 		case "":
-			if x.IfLost == IfLostWait || x.restores() || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
+			waitsByDefault := x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4
+			if x.IfLost == IfLostWait || x.restores() || waitsByDefault {
 				return x.Name, true
 			}
 		}
@@ -197,9 +198,17 @@ func (n Node) LeaveRequested() bool { return n.Status == NodeDraining || n.Leave
 // WithClusterFields returns n, a node's report about itself, with the fields that the cluster
 // manages copied from old.
 func (n Node) WithClusterFields(old Node) Node {
-	n.Status, n.Reason, n.Since, n.Index = old.Status, old.Reason, old.Since, old.Index
-	n.DrainDeadline, n.Leaves, n.Labels, n.Rebooting = old.DrainDeadline, old.Leaves, old.Labels, old.Rebooting
-	n.SharesVolumes, n.VolumesUnknown, n.AbandonData = old.SharesVolumes, old.VolumesUnknown, old.AbandonData
+	n.Status = old.Status
+	n.Reason = old.Reason
+	n.Since = old.Since
+	n.Index = old.Index
+	n.DrainDeadline = old.DrainDeadline
+	n.Leaves = old.Leaves
+	n.Labels = old.Labels
+	n.Rebooting = old.Rebooting
+	n.SharesVolumes = old.SharesVolumes
+	n.VolumesUnknown = old.VolumesUnknown
+	n.AbandonData = old.AbandonData
 	n.MemoryMiB = old.MemoryMiB // see ReportMemory
 	return n
 }
