@@ -103,7 +103,8 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 			err = context.Cause(orderCtx)
 		}
 		end = failedOrderCommand(begin, o.cfg.Now(), wait, err)
-		if pause := o.cfg.Now() + wait.Milliseconds(); serverUnavailable(err) {
+		if serverUnavailable(err) {
+			pause := o.cfg.Now() + wait.Milliseconds()
 			if level, _ := fsm.RequiredLevel(fsm.EndOrder{PauseUntil: pause}); level <= v.AtLevel() {
 				end.PauseUntil = pause
 			}

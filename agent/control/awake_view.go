@@ -24,7 +24,8 @@ func (t *leaderTerm) skipSleepers(plan planFunc) planFunc {
 			}
 		}
 		actions := plan(v, now)
-		if idleAt, next = v.Changed, now+sleeperPassInterval.Milliseconds(); len(actions) > 0 {
+		idleAt, next = v.Changed, now+sleeperPassInterval.Milliseconds()
+		if len(actions) > 0 {
 			next = 0
 		}
 		return actions

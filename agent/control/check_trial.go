@@ -35,8 +35,10 @@ func trialChecks(v *fsm.State) iter.Seq[rowCheck] {
 				continue
 			}
 			for _, row := range runningRowsOfNewestBuild(v, sv) {
-				if newest.AwaitsHealthTrial(row) && !yield(rowCheck{sv, row, newHealthCheck}) ||
-					newest.AwaitsReadyTrial() && row.Status && !yield(rowCheck{sv, row, newReadinessCheck}) {
+				if newest.AwaitsHealthTrial(row) && !yield(rowCheck{sv, row, newHealthCheck}) {
+					return
+				}
+				if newest.AwaitsReadyTrial() && row.Status && !yield(rowCheck{sv, row, newReadinessCheck}) {
 					return
 				}
 			}
@@ -69,7 +71,7 @@ func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Cont
 	err := c.checkHealth(ctx, v, passed, sv)
 	// Some failures are tolerated, but only as long as the check has never passed.
 	unhealthy, failed := errors.AsType[*Unhealthy](err)
-	if failed && (unhealthy.defaultPathMissing || s.ChecksByCommand() && s.Health.IgnoreAfter != 0) {
+	if failed && (unhealthy.defaultPathMissing || hasOptionalHealthCommand(s)) {
 		if failedBefore, _ := isCheckFailure(c.checkHealth(ctx, v, row, sv)); failedBefore {
 			err = nil
 		}
@@ -140,9 +142,10 @@ func (s replicaSet) readinessFailure(v *fsm.State, healthy []fsm.Container) (las
 	sv, newest := s.service, s.service.Newest()
 	good, ok := sv.LastGood()
 	isUpdate := ok && !sv.BuildWasGood(newest.Build)
-	isNew := newest.AwaitsReadyTrial() || isUpdate && sv.Spec.HasNewReadiness(good.Spec)
-	canProceed := s.starting > 0 || len(s.outdated)+s.renewing > 0 && s.readinessObstacle() == ""
-	if !isNew || isUpdate && canProceed {
+	isNew := newest.AwaitsReadyTrial() || (isUpdate && sv.Spec.HasNewReadiness(good.Spec))
+	hasRowsToReplace := len(s.outdated)+s.renewing > 0
+	canProceed := s.starting > 0 || (hasRowsToReplace && s.readinessObstacle() == "")
+	if !isNew || (isUpdate && canProceed) {
 		return last, false
 	}
 	for _, row := range healthy {

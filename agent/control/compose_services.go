@@ -30,8 +30,10 @@ const guessedCheckDelay = 5 * time.Minute
 // while when they reload.
 func failsGuessedCheck(row fsm.Container, sv fsm.Service, o probeState) bool {
 	s := sv.SpecOf(row)
-	return o.WasHealthy && !o.TimedOut && marksOf(sv.RevisionOf(row)).GuessedCheck &&
-		(s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1 || o.Code == fsm.CauseFallback)
+	if !o.WasHealthy || o.TimedOut || !marksOf(sv.RevisionOf(row)).GuessedCheck {
+		return false
+	}
+	return (s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1) || o.Code == fsm.CauseFallback
 }
 
 // hasClosedPort reports whether a row is out of rotation because of planClosedPort.
@@ -44,6 +46,6 @@ func (rp *repairPlanner) planClosedPort(row fsm.Container, reason string) {
 	case !row.Status && rp.now-row.Since >= guessedCheckDelay.Milliseconds():
 		rp.restart(row, fsm.CauseOther, "no connection accepted for "+fsm.FormatDuration(guessedCheckDelay)+": "+reason)
 	case row.Status || !hasClosedPort(row):
-		rp.setStatus(row, false, fsm.CauseClosedPort, "stopped accepting connections: "+reason)
+		rp.markUnhealthy(row, fsm.CauseClosedPort, "stopped accepting connections: "+reason)
 	}
 }

@@ -12,8 +12,11 @@ import (
 // mustMove reports whether a row has to move to another node.
 func mustMove(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) bool {
 	n, _ := v.Node(row.Node)
+	if isEvicted(v, sv, row) || violatesLabels(v, sv, row) || deadTooLong(n, now) {
+		return true
+	}
 	staysDead := n.Status == fsm.NodeDead && now >= replacementDue(n)
-	return isEvicted(v, sv, row) || violatesLabels(v, sv, row) || deadTooLong(n, now) || staysDead && canReplaceUnstopped(v, sv, row)
+	return staysDead && canReplaceUnstopped(v, sv, row)
 }
 
 // replacementDue returns the time (ms) from which containers that still respond on a dead node are

@@ -51,7 +51,8 @@ func (h *healthChecker) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if h.waitForNextPass(ctx, changed, time.After(wait)); ctx.Err() != nil {
+		h.waitForNextPass(ctx, changed, time.After(wait))
+		if ctx.Err() != nil {
 			return nil
 		}
 		h.drainResults()
@@ -159,7 +160,9 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 				return probeResult{key: rowKeyOf(row), owner: h.secondOpinion(ctx, v, row, sv), isOpinion: true}
 			})
 		case !now.Before(w.next):
-			w.reprobe, w.round, w.last = false, h.round, now
+			w.reprobe = false
+			w.round = h.round
+			w.last = now
 			h.spawn(v, w, func(row fsm.Container, sv fsm.Service) probeResult {
 				return probeResult{key: rowKeyOf(row), err: h.checkHealth(ctx, v, row, sv)}
 			})

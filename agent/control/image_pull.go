@@ -30,7 +30,6 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	if !tracked {
 		return pullProgress{available: true}
 	}
-	s, failure, otherWait := pullProgress{failed: true}, "", ""
 	runsService := map[string]bool{} // by node
 	for _, row := range v.Rows(sv.Name) {
 		runsService[row.Node] = true
@@ -39,6 +38,9 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	if !slices.ContainsFunc(v.Nodes, schedulable) { // containers still start on a drained node that has their data
 		counts = nodeRunning
 	}
+	s := pullProgress{failed: true}
+	failure := ""
+	otherWait := ""
 	for _, n := range v.Nodes {
 		if !counts(n) {
 			continue

@@ -65,7 +65,7 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 	var wg sync.WaitGroup
 	for _, m := range list {
 		n, ok := v.Node(m.ID)
-		if m.ID == r.cfg.Node || !ok || n.Status != fsm.NodeAlive && n.Status != fsm.NodeDraining {
+		if m.ID == r.cfg.Node || !ok || !nodeRunning(n) {
 			continue
 		}
 		progress := old[m.ID]

@@ -19,6 +19,14 @@ const (
 	tooSmall
 )
 
+// rowRole says whether a row stays or is a temporary stand-in.
+type rowRole int
+
+const (
+	keptRow rowRole = iota
+	standInRow
+)
+
 // memoryUse adds up the memory limits of the containers on each node, in MiB.
 type memoryUse struct {
 	total map[string]int64 // 0 if the node has not reported it
@@ -39,15 +47,15 @@ func newMemoryUse(v *fsm.State) memoryUse {
 // addService adds limit for each row of a service.
 func (m memoryUse) addService(s replicaSet, limit int64) {
 	for _, row := range s.kept {
-		m.add(targetNode(row), limit, false)
+		m.add(targetNode(row), limit, keptRow)
 	}
 	for _, row := range s.extra {
-		m.add(targetNode(row), limit, true)
+		m.add(targetNode(row), limit, standInRow)
 	}
 }
 
-func (m memoryUse) add(node string, limit int64, standIn bool) {
-	if standIn {
+func (m memoryUse) add(node string, limit int64, role rowRole) {
+	if role == standInRow {
 		m.extra[node] += limit
 	} else {
 		m.kept[node] += limit
@@ -55,9 +63,9 @@ func (m memoryUse) add(node string, limit int64, standIn bool) {
 }
 
 // fit rates a node for one more container. A node of unknown size always has capacity.
-func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
+func (m memoryUse) fit(node string, limit int64, role rowRole) memoryFit {
 	used, total := m.kept[node], m.total[node]
-	if standIn {
+	if role == standInRow {
 		used += m.extra[node]
 	}
 	switch {
@@ -73,7 +81,7 @@ func (m memoryUse) fit(node string, limit int64, standIn bool) memoryFit {
 // target needs free capacity, unless the source is at least as overcommitted as the target will be.
 // That exception keeps small machines balanced, where the default limits overcommit every node.
 func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
-	switch fit := m.fit(to, limit, false); {
+	switch fit := m.fit(to, limit, keptRow); {
 	case fit == hasCapacity:
 		return true
 	case fit == tooSmall && limit <= m.total[from], m.total[from] == 0:
@@ -87,12 +95,12 @@ func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 // container.
 func (sr *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
 	limit := sv.Spec.Resources.PlacementMemoryMiB()
-	if limit <= sv.SpecOf(row).Resources.PlacementMemoryMiB() || sr.memory.fit(row.Node, 0, false) == hasCapacity ||
-		hasData(sr.view, sv.Spec) {
+	raisesLimit := limit > sv.SpecOf(row).Resources.PlacementMemoryMiB()
+	if !raisesLimit || sr.memory.fit(row.Node, 0, keptRow) == hasCapacity || hasData(sr.view, sv.Spec) {
 		return "", false
 	}
 	node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
-		return sr.memory.fit(at.node, limit, false) != hasCapacity || sr.atNodeLimit(at) || sr.unfit[at] != 0
+		return sr.memory.fit(at.node, limit, keptRow) != hasCapacity || sr.atNodeLimit(at) || sr.unfit[at] != 0
 	}, sv.Name)
 	if ok {
 		sr.memory.kept[row.Node] -= limit
@@ -116,7 +124,7 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 	var over, uncovered []string
 	var overNodes, uncoveredServices []fsm.Cause
 	for _, n := range v.Nodes {
-		if !isDown(n.Status) && m.fit(n.ID, 0, false) != hasCapacity {
+		if !isDown(n.Status) && m.fit(n.ID, 0, keptRow) != hasCapacity {
 			over = append(over, fmt.Sprintf("%s (%d of %d MiB)", n.ID, m.kept[n.ID], n.MemoryMiB))
 			overNodes = append(overNodes, fsm.Cause{Node: n.ID})
 		}
@@ -148,18 +156,23 @@ func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers
 	m.kept = maps.Clone(m.kept)
 	slices.SortStableFunc(containers, func(a, b fsm.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })
 	for _, spec := range containers {
-		limit, candidates, best := spec.Resources.MemoryMiB, 0, ""
+		limit := spec.Resources.MemoryMiB
+		candidates := 0
+		best := ""
 		for _, n := range v.Nodes {
 			if n.ID == lost || !isEligible(spec, n) {
 				continue
 			}
 			candidates++
-			if m.fit(n.ID, limit, false) == hasCapacity && (best == "" || m.total[n.ID]-m.kept[n.ID] < m.total[best]-m.kept[best]) {
+			if m.fit(n.ID, limit, keptRow) != hasCapacity {
+				continue
+			}
+			if best == "" || m.total[n.ID]-m.kept[n.ID] < m.total[best]-m.kept[best] {
 				best = n.ID
 			}
 		}
 		if best != "" {
-			m.add(best, limit, false)
+			m.add(best, limit, keptRow)
 		} else if candidates > 0 && !slices.Contains(services, spec.Name) {
 			services = append(services, spec.Name)
 		}

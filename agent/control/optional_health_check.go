@@ -15,6 +15,11 @@ import (
 // seen pass. That build and later ones must pass it, so that a broken update is rolled back.
 type passingBuilds map[serviceKey]uint64
 
+// hasOptionalHealthCommand reports whether health.ignore_after applies to the health check of a spec.
+func hasOptionalHealthCommand(s fsm.Spec) bool {
+	return s.Health.IgnoreAfter != 0 && s.ChecksByCommand()
+}
+
 // ignoreBrokenCheck returns the result of a health check, or nil if its failure is ignored.
 func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error) error {
 	after := time.Duration(sv.SpecOf(w.row).Health.IgnoreAfter)
@@ -24,16 +29,23 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 	k := serviceKey{sv.Name, sv.Added}
 	oldest, known := h.passing[k]
 	mustPass := known && w.row.Build >= oldest
-	switch {
-	case err == nil:
-		if w.ignored = ""; !mustPass {
+	if err == nil {
+		w.ignored = ""
+		if !mustPass {
 			h.passing[k] = w.row.Build
 		}
-	case w.ignored != "", !mustPass && (w.row.Status || h.cfg.Now()-w.row.Since >= after.Milliseconds()): // Since restarts with Status
-		w.ignored = err.Error()
 		return nil
 	}
-	return err
+	if w.ignored == "" {
+		if mustPass {
+			return err
+		}
+		if !w.row.Status && h.cfg.Now()-w.row.Since < after.Milliseconds() { // Since restarts with Status
+			return err
+		}
+	}
+	w.ignored = err.Error()
+	return nil
 }
 
 // recordIgnoredChecks commits an event, once per term, for each container whose check is ignored.

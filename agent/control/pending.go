@@ -129,7 +129,9 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 
 // DrainRemainder describes what switching off a drained node would still interrupt or lose, or returns "".
 func DrainRemainder(v *fsm.State, n fsm.Node) string {
-	rows, work, old := len(v.RowsOn(n.ID)), unfinishedWork(v, n.ID), oldCopiesOn(v, n.ID)
+	work := unfinishedWork(v, n.ID)
+	rows := len(v.RowsOn(n.ID))
+	old := oldCopiesOn(v, n.ID)
 	switch {
 	case work != "":
 		return work

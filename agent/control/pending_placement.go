@@ -12,7 +12,9 @@ import (
 // take. Only Number and Reason are set. It looks past the wait for an image, a dependency or a before
 // command, so it also works on the state that a plan would create.
 func UnplacedRows(v *fsm.State, now int64) map[string]fsm.Container {
-	out, sr, limit := map[string]fsm.Container{}, newScheduler(v), v.ScaleLimiter()
+	out := map[string]fsm.Container{}
+	sr := newScheduler(v)
+	limit := v.ScaleLimiter()
 	for _, sv := range v.Services {
 		sv.Decision.Desired = limit(sv, decideReplicas(sv, now).Desired)
 		s := splitRows(v, sv)

@@ -67,7 +67,8 @@ func (s replicaSet) replicaRolloutObstacle(v *fsm.State, now int64) string {
 		return ""
 	}
 	next := slices.DeleteFunc(slices.Clone(s.kept), func(row fsm.Container) bool { return row.Build == s.service.Newest().Build })
-	if sortReplicas(v, s.service, next); len(next) == 0 || s.renewing > 0 {
+	sortReplicas(v, s.service, next)
+	if len(next) == 0 || s.renewing > 0 {
 		return ""
 	}
 	if other := cmp.Or(s.stopObstacle(v, next[0], now), v.ReplicaOut(s.service, 0)); other != "" {
@@ -88,7 +89,7 @@ func replicaDrainObstacle(v *fsm.State, sv fsm.Service, node string, now int64) 
 			continue
 		}
 		r, _ := v.ReplicaVolume(sv.Spec, row.Number)
-		stuck := s.isBlocked(row) || sharedStoragePeer(v, node) == "" && !r.Moving() && newScheduler(v).moveTarget(r) == ""
+		stuck := s.isBlocked(row) || (sharedStoragePeer(v, node) == "" && lacksMoveTarget(v, r))
 		other := s.stopObstacle(v, row, now)
 		if stuck && other == "" {
 			other = s.movingReplica(v)

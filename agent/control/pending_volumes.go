@@ -14,6 +14,7 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 	split := splitVolumes(v)
 	for _, r := range v.Volumes {
 		owner, _ := v.Node(r.Node)
+		awaitsMove := owner.Drained() || (split[r.Key] && r.Failure.Count > 0)
 		switch {
 		case r.Moving():
 			reason := v.MoveProgress(r)
@@ -22,7 +23,7 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 			}
 			out = append(out, pendingVolume("move", r.Key, " from "+r.Node+" to "+r.Move.To, reason, noDueTime))
 		case staysDuringDrain(v, r):
-		case nodeRunning(owner) && !r.Missing && (owner.Drained() || split[r.Key] && r.Failure.Count > 0):
+		case nodeRunning(owner) && !r.Missing && awaitsMove:
 			out = append(out, upcomingMove(v, r, now))
 		}
 	}

@@ -49,7 +49,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		}
 		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.PlacementMemoryMiB()
 		memory.addService(s, limit[sv.Name])
-		stays := s.stopFirst || hasUnscoped(v, sv.Spec) || s.wanted == 1 && marksOf(sv.Newest()).Compose
+		stays := s.staysDuringRebalance(v)
 		for _, row := range s.kept {
 			steady := row.Status && !row.Paused && now-row.Since >= fsm.StableAfter
 			if !steady && !isRestartedByCopy(v, row, now) {
@@ -62,16 +62,20 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 			}
 		}
 	}
-	unfitAt, mismatch, zone, perZone := unfitNodes(v), labelMismatches(v), map[string]string{}, map[nodeService]int{}
+	zone := map[string]string{}
 	for _, n := range v.Nodes {
 		zone[n.ID] = n.Zone()
 	}
+	perZone := map[nodeService]int{}
 	for at, n := range perService {
 		perZone[nodeService{zone[at.node], at.service}] += n
 	}
+	unfitAt := unfitNodes(v)
+	mismatch := labelMismatches(v)
 	allowed := func(from, to, service string) bool {
 		at := nodeService{to, service}
-		if pinned[service] && !v.SameLocation(from, to) || !memory.allowsRebalance(from, to, limit[service]) {
+		leavesData := pinned[service] && !v.SameLocation(from, to)
+		if leavesData || !memory.allowsRebalance(from, to, limit[service]) {
 			return false
 		}
 		return unfitAt[at] == 0 && !mismatch[at] &&
@@ -90,6 +94,14 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		}
 	}
 	return rebalanceMove{}
+}
+
+// staysDuringRebalance reports whether the rows of a service never move only to even out the nodes.
+func (s replicaSet) staysDuringRebalance(v *fsm.State) bool {
+	if s.stopFirst || hasUnscoped(v, s.service.Spec) {
+		return true
+	}
+	return s.wanted == 1 && marksOf(s.service.Newest()).Compose
 }
 
 // isRestartedByCopy reports whether a row is paused for a standby copy with quiesce: stop, or may have just

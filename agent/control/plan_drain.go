@@ -105,11 +105,15 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 // container could otherwise start on its volume while it is still writing. That cannot happen on
 // the lost node itself, which stops its old containers first when it comes back.
 func stopUnconfirmed(v *fsm.State, row fsm.Container) bool {
+	if row.Paused && v.RowFrozen(row) {
+		return true
+	}
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
 	_, exclusive := v.RequiredVolume(sv.SpecOf(row))
-	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0 && !hasStaleVolume(v, row)
-	return row.Paused && v.RowFrozen(row) || exclusive && shared || runMayContinue(v, sv, row) && !hasStaleVolume(v, row)
+	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0
+	mayConflict := (exclusive && shared) || runMayContinue(v, sv, row)
+	return mayConflict && !hasStaleVolume(v, row)
 }
 
 // nodeRow is a node that has requests in flight to a row.

@@ -98,7 +98,7 @@ func (rp *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeState, status fsm.NodeStatus) {
 	if row.Observed == fsm.Running && status != fsm.NodeLeft && !hasStaleVolume(rp.v, row) {
 		if o.Probed && o.Healthy && !row.Status {
-			rp.setStatus(row, true, "", "healthy")
+			rp.markHealthy(row)
 		}
 		if !o.Probed || o.Healthy || o.Held || o.Failures < sv.SpecOf(row).Health.Failures {
 			return
@@ -140,16 +140,16 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	switch {
 	case o.Probed && o.Healthy:
 		if !row.Status || row.Silent != 0 {
-			rp.setStatus(row, true, "", "healthy")
+			rp.markHealthy(row)
 		}
 		return
 	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
 	case rejectsHost(row, sv, o, rp.now) && rp.v.AtLevel() >= fsm.DeploymentLevel: // no code is stored below it
-		rp.setStatus(row, false, fsm.CauseHostRejected, startFailureReason(row, sv.SpecOf(row), o))
+		rp.markUnhealthy(row, fsm.CauseHostRejected, startFailureReason(row, sv.SpecOf(row), o))
 		return
 	case isSlowToStart(row, sv, o, rp.now):
-		rp.setStatus(row, false, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
+		rp.markUnhealthy(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
 		return
 	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return
@@ -170,7 +170,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	case o.NeedsOpinion && o.Owner == ownerUnreachable, leaving:
 		// Take it out of rotation, but restart it only once its node agrees or is dead.
 		if row.Status {
-			rp.setStatus(row, false, fsm.CauseOther, reason)
+			rp.markUnhealthy(row, fsm.CauseOther, reason)
 		}
 	case failsGuessedCheck(row, sv, o):
 		rp.planClosedPort(row, reason)
@@ -188,8 +188,11 @@ const slowStartAfter = 30 * time.Second
 // isSlowToStart reports whether the failing check of a starting row has yet to be shown.
 func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	age, limit := time.Duration(now-row.Since)*time.Millisecond, startTimeout(sv, row)
-	return failsFirstChecks(row, sv, o, now) && limit > crashLoopLimit && age >= slowStartAfter &&
-		row.Cause().Code != fsm.CauseSlowStart && row.Code != fsm.CauseHostRejected
+	if !failsFirstChecks(row, sv, o, now) || limit <= crashLoopLimit || age < slowStartAfter {
+		return false
+	}
+	alreadyShown := row.Cause().Code == fsm.CauseSlowStart || row.Code == fsm.CauseHostRejected
+	return !alreadyShown
 }
 
 // rejectsHost is like isSlowToStart for a failure that waiting is unlikely to fix, and so is shown at once.
@@ -199,8 +202,9 @@ func rejectsHost(row fsm.Container, sv fsm.Service, o probeState, now int64) boo
 
 // failsFirstChecks reports whether a row has been checked, has never passed, and still has time to.
 func failsFirstChecks(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	return o.Probed && !o.WasHealthy && !row.Status && row.RetryAt <= row.Since &&
-		now-row.Since < startTimeout(sv, row).Milliseconds()
+	neverPassed := o.Probed && !o.WasHealthy && !row.Status
+	inBackoff := row.RetryAt > row.Since
+	return neverPassed && !inBackoff && now-row.Since < startTimeout(sv, row).Milliseconds()
 }
 
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
@@ -255,7 +259,7 @@ func (rp *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 // reportStuck records in a row's reason why it is not being repaired.
 func (rp *repairPlanner) reportStuck(row fsm.Container, code fsm.CauseCode, reason string) {
 	if reason = rp.v.ShortenReason(reason, 0); row.Status || row.Reason != reason {
-		rp.setStatus(row, false, code, reason)
+		rp.markUnhealthy(row, code, reason)
 	}
 }
 
@@ -286,7 +290,8 @@ func startTimeout(sv fsm.Service, row fsm.Container) time.Duration {
 	own := sv.SpecOf(row).Health.StartTimeout
 	longest, wasGood := own, false
 	for _, r := range sv.Revisions {
-		if timeout := r.Spec.Health.StartTimeout; r.Outcome == fsm.Good && r.Build == row.Build {
+		if r.Outcome == fsm.Good && r.Build == row.Build {
+			timeout := r.Spec.Health.StartTimeout
 			longest, wasGood = max(longest, timeout), wasGood || timeout <= own
 		}
 	}
@@ -326,7 +331,7 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, cod
 		rp.relaunch(row, node, port, failures+1, code, reason)
 	case row.Status:
 		// Take it out of rotation first. The next pass starts the backoff.
-		rp.setStatus(row, false, code, reason)
+		rp.markUnhealthy(row, code, reason)
 	case !inBackoff:
 		next := fmt.Sprintf("%s%d, next in %s", fsm.ReasonBackOff, failures, wait.Round(100*time.Millisecond))
 		if sv, ok := rp.v.Service(row.Service); ok && (code == fsm.CauseCannotRun || rp.nodeAtFault(row)) {
@@ -351,13 +356,12 @@ func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures
 		Reason: reason, Code: code}, reason)
 }
 
-func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, code fsm.CauseCode, reason string) {
-	recorded := reason
-	if healthy {
-		recorded = ""
-	}
-	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Silent: !healthy && row.Silent != 0,
-		Reason: recorded, Code: code}, reason)
+func (rp *repairPlanner) markHealthy(row fsm.Container) {
+	rp.add(fsm.SetStatus{Row: row.Row(), Status: true}, "healthy")
+}
+
+func (rp *repairPlanner) markUnhealthy(row fsm.Container, code fsm.CauseCode, reason string) {
+	rp.add(fsm.SetStatus{Row: row.Row(), Status: false, Silent: row.Silent != 0, Reason: reason, Code: code}, reason)
 }
 
 func (rp *repairPlanner) add(c fsm.Command, reason string) {

@@ -60,7 +60,9 @@ func planJob(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64, wall time.
 	case !declared:
 		return Action{schedule, "the job was removed"}, j.Schedule != "" || !active
 	case j.Schedule != job.ScheduleKey() || j.Since-wall.UnixMilli() > clockSetBack.Milliseconds():
-		schedule.Schedule, schedule.Now, schedule.Next = job.ScheduleKey(), wall.UnixMilli(), nextDue(job, j, wall)
+		schedule.Schedule = job.ScheduleKey()
+		schedule.Now = wall.UnixMilli()
+		schedule.Next = nextDue(job, j, wall)
 		return Action{schedule, "the schedule is new, or the clock went back"}, schedule.Next != 0
 	case !sv.JobWanted(j.Name) || run.Status == fsm.JobRunning:
 		return Action{}, false
@@ -99,10 +101,11 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 	run, active := j.ActiveRun()
 	n, member := v.Node(run.Node)
 	removed := !member || n.Status == fsm.NodeLeft
+	lost := removed || n.Status == fsm.NodeDead
 	switch {
 	case run.Status == fsm.JobPending && now-run.Began >= reassignJobAfter.Milliseconds() && hasSplitVolumes(v, sv.RunRevision(run).Spec):
 		return fsm.JobCanceled, "its volumes are on different nodes" // and their move waits for this run
-	case !active || !removed && n.Status != fsm.NodeDead:
+	case !active || !lost:
 		return "", ""
 	case run.Status == fsm.JobPending && sv.JobWanted(j.Name): // it is assigned again
 		return "", ""
@@ -172,10 +175,11 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 			return revision, "", fmt.Sprintf("volume %s is being restored", r.Key)
 		}
 		b, _ := v.BackupRecord(r.Key)
-		if r.StoppedForCopy || !pending && b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied {
+		copyAwaitsStop := b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied
+		if r.StoppedForCopy || (!pending && copyAwaitsStop) {
 			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		}
-		if r.Frozen() || !pending && r.Move.Phase == fsm.MoveCopied {
+		if r.Frozen() || (!pending && r.Move.Phase == fsm.MoveCopied) {
 			return revision, "", fmt.Sprintf("volume %s is moving", r.Key)
 		}
 	}

@@ -39,10 +39,15 @@ func planMoves(v *fsm.State, now int64) []Action {
 	split := splitVolumes(v)
 	for _, r := range v.Volumes {
 		owner, member := v.Node(r.Node)
-		if !member || r.Moving() || r.Missing || owner.Rebooting || !owner.Drained() && !isDown(owner.Status) && !split[r.Key] {
+		if !member || owner.Rebooting {
 			continue
 		}
-		if to := sharedStoragePeer(v, r.Node); to != "" && (owner.Drained() || isDown(owner.Status)) {
+		mustLeaveOwner := owner.Drained() || isDown(owner.Status)
+		needsMove := mustLeaveOwner || split[r.Key]
+		if !needsMove || r.Moving() || r.Missing {
+			continue
+		}
+		if to := sharedStoragePeer(v, r.Node); to != "" && mustLeaveOwner {
 			reason := fmt.Sprintf("%s shares the volume directory", to)
 			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: reason}, reason})
 			continue
@@ -140,7 +145,8 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 		node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
 			return slices.Contains(avoid, at.node) || sr.view.SameLocation(r.Node, at.node) ||
 				slices.ContainsFunc(users, func(service string) bool {
-					return sr.labelMismatch[nodeService{at.node, service}] || sr.atNodeLimit(nodeService{at.node, service}) && needsRoom(sr.view, r, service)
+					user := nodeService{at.node, service}
+					return sr.labelMismatch[user] || (sr.atNodeLimit(user) && needsRoom(sr.view, r, service))
 				})
 		}, first)
 		if ok {
@@ -148,6 +154,11 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 		}
 	}
 	return ""
+}
+
+// lacksMoveTarget reports whether a volume is not moving and no other node can take it.
+func lacksMoveTarget(v *fsm.State, r fsm.VolumeRecord) bool {
+	return !r.Moving() && newScheduler(v).moveTarget(r) == ""
 }
 
 // advanceMove aborts a move that cannot succeed, and stops the volume's containers once the target

@@ -20,7 +20,8 @@ func planNodes(v *fsm.State, self string, observations map[string]nodeObservatio
 		set := func(status fsm.NodeStatus, reason string) {
 			plan = append(plan, Action{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: status, Reason: reason}, reason})
 		}
-		lost := s.Gossip == "dead" || s.Gossip == "left" || s.Gossip == "absent" && s.For >= absentAfter
+		absentTooLong := s.Gossip == "absent" && s.For >= absentAfter
+		lost := s.Gossip == "dead" || s.Gossip == "left" || absentTooLong
 		switch {
 		case s.Gossip == "alive" && n.Status == fsm.NodeSuspect:
 			set(fsm.NodeAlive, "gossip reports it alive again")
@@ -174,7 +175,9 @@ func (p *membershipPlanner) planTransfer(reason string) {
 	var targets []string
 	for _, m := range p.members {
 		n, ok := p.v.Node(m.ID)
-		if ok && m.Voter && m.ID != p.self && n.Status == fsm.NodeAlive && p.health[m.ID].Healthy {
+		isOtherVoter := m.Voter && m.ID != p.self
+		alive := ok && n.Status == fsm.NodeAlive
+		if isOtherVoter && alive && p.health[m.ID].Healthy {
 			targets = append(targets, m.ID)
 		}
 	}

@@ -39,13 +39,25 @@ func (s *checkState) record(err error) {
 	*s = next
 }
 
+// unavailablePolicy says what becomes of a check that repeatedly cannot be run.
+type unavailablePolicy int
+
+const (
+	keepIfUnavailable unavailablePolicy = iota // it keeps its recorded result
+	failIfUnavailable
+)
+
 // verdict returns whether the check passes, given the recorded result. On a lost node, a check must
-// pass to count. A check that cannot be run keeps its result unless mayGiveUp is set.
-func (s checkState) verdict(recorded, nodeDown, mayGiveUp bool) bool {
+// pass to count.
+func (s checkState) verdict(recorded, nodeDown bool, policy unavailablePolicy) bool {
 	switch {
-	case s.passed, s == checkState{}:
-		return s.passed || recorded
-	case s.failed, nodeDown, s.timeouts >= maxInconclusiveChecks, mayGiveUp && s.unavailable >= maxInconclusiveChecks:
+	case s.passed:
+		return true
+	case s == checkState{}:
+		return recorded
+	case s.failed || nodeDown || s.timeouts >= maxInconclusiveChecks:
+		return false
+	case policy == failIfUnavailable && s.unavailable >= maxInconclusiveChecks:
 		return false
 	}
 	return recorded
@@ -67,7 +79,11 @@ func checkedRows(v *fsm.State) iter.Seq2[fsm.Service, fsm.Container] {
 			}
 			for _, row := range v.Rows(sv.Name) {
 				running := row.Observed == fsm.Running && row.Desired == fsm.Running
-				if running && (row.Status || row.Ready || row.Checked) && revisionHasChecks(sv.RevisionOf(row)) && !yield(sv, row) {
+				hasPassedCheck := row.Status || row.Ready || row.Checked
+				if !running || !hasPassedCheck {
+					continue
+				}
+				if revisionHasChecks(sv.RevisionOf(row)) && !yield(sv, row) {
 					return
 				}
 			}
@@ -80,15 +96,21 @@ func checkedRows(v *fsm.State) iter.Seq2[fsm.Service, fsm.Container] {
 func planReadiness(v *fsm.State, seen map[checkKey]checkState) []Action {
 	passing := map[string]bool{} // services with a container that is known to be ready
 	for k, s := range seen {
-		passing[k.service] = passing[k.service] || k.check == readinessCheck && s.passed
+		if k.check == readinessCheck && s.passed {
+			passing[k.service] = true
+		}
 	}
 	var leaving, others []Action
 	for sv, row := range checkedRows(v) {
 		n, _ := v.Node(row.Node)
 		readiness := seen[checkKeyOf(row, readinessCheck)]
+		policy := keepIfUnavailable
+		if passing[sv.Name] {
+			policy = failIfUnavailable
+		}
 		c := fsm.SetReadiness{
-			Row: row.Row(), Ready: readiness.verdict(row.Ready, isDown(n.Status), passing[sv.Name]),
-			Checked: seen[checkKeyOf(row, rolloutCheck)].verdict(row.Checked, isDown(n.Status), true),
+			Row: row.Row(), Ready: readiness.verdict(row.Ready, isDown(n.Status), policy),
+			Checked: seen[checkKeyOf(row, rolloutCheck)].verdict(row.Checked, isDown(n.Status), failIfUnavailable),
 		}
 		if !c.Ready {
 			c.Reason = unreadyReason(row, readiness, isDown(n.Status))

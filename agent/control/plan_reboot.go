@@ -134,7 +134,8 @@ func isRebooting(v *fsm.State, node string) bool {
 func mayCallRebootingNode(v *fsm.State, sv fsm.Service) bool {
 	return v.Reboot.Active() && slices.ContainsFunc(v.RowsOn(v.Reboot.Node()), func(row fsm.Container) bool {
 		callee, _ := v.Service(row.Service)
-		return (isRebooting(v, row.Node) || !row.Status && row.Failures == 0) && v.MayCall(sv.Spec.Project, &callee.Spec)
+		starting := !row.Status && row.Failures == 0
+		return (isRebooting(v, row.Node) || starting) && v.MayCall(sv.Spec.Project, &callee.Spec)
 	})
 }
 
@@ -178,10 +179,21 @@ func movesForReboot(v *fsm.State, row fsm.Container, now int64) bool {
 	return isEvicted(v, sv, row) && !replicaSetDuringTask(v, sv, optionalMoves{}, now).isBlocked(row)
 }
 
+// hasPendingMove reports whether a row has yet to finish moving to or from a rebooting node.
+func hasPendingMove(v *fsm.State, row fsm.Container, node string, now int64) bool {
+	if row.NextNode == node {
+		return true
+	}
+	if row.Node != node {
+		return false
+	}
+	return row.Desired != fsm.Running || (row.Status && movesForReboot(v, row, now))
+}
+
 // unmovedRow describes a serving row that has yet to leave a node, or returns "".
 func unmovedRow(v *fsm.State, node string, now int64) string {
 	for _, row := range v.Containers {
-		if row.NextNode == node || row.Node == node && (row.Desired != fsm.Running || row.Status && movesForReboot(v, row, now)) {
+		if hasPendingMove(v, row, node, now) {
 			sv, _ := v.Service(row.Service)
 			if obstacle := replicaSetDuringTask(v, sv, optionalMoves{}, now).moveObstacle(v, node, now); obstacle != "" {
 				if v.IsPreview(sv.Spec.Project) {

@@ -70,7 +70,11 @@ func planRestores(v *fsm.State, now int64, watched func(lostOwner) time.Duration
 	}
 	for _, r := range v.Volumes {
 		a, awaited := nextAutomaticRestore(v, r)
-		if awaited && a.obstacle == nil && a.command.Volumes[0].Key == r.Key && now >= a.due && watched(a.owner) >= a.delay {
+		if !awaited || a.obstacle != nil {
+			continue
+		}
+		isFirstOfGroup := a.command.Volumes[0].Key == r.Key
+		if isFirstOfGroup && now >= a.due && watched(a.owner) >= a.delay {
 			plan = append(plan, Action{a.command, fmt.Sprintf("node %s has been lost for %s", r.Node, fsm.FormatDuration(a.delay))})
 		}
 	}

@@ -31,7 +31,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		}
 		s := replicaSetOf(v, sv, moves, now)
 		failedRequests := responseFailure(sv)
-		if failedRequests == "" && !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(v, now)) {
+		if failedRequests == "" && s.rolloutSucceeded(v, now) {
 			code := fsm.CauseOther
 			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
 			if sv.Completed() {
@@ -90,13 +90,29 @@ func standInObstacle(p *scheduler, s replicaSet) string {
 	return ""
 }
 
+// rolloutSucceeded reports whether the newest revision has run to completion or is rolled out.
+func (s replicaSet) rolloutSucceeded(v *fsm.State, now int64) bool {
+	if s.awaitsTask {
+		return false
+	}
+	if s.service.Completed() {
+		return true
+	}
+	return !s.service.Spec.RunOnce && s.rolledOut(v, now)
+}
+
 // rolledOut reports whether the service has the wanted number of rows, all on the newest build and
 // all healthy by its checks. They must also be steady, unless a stand-in has shown that for them.
 func (s replicaSet) rolledOut(v *fsm.State, now int64) bool {
 	sv, trusted := s.service, trustsStandIn(v, s.service, now)
 	for _, row := range s.kept {
-		passed := isSteady(sv, row, now) || trusted && sv.PassesRolloutCheck(row) && sv.IsReady(row)
-		if row.Build != sv.Newest().Build || row.Desired != fsm.Running || !passed {
+		if row.Build != sv.Newest().Build || row.Desired != fsm.Running {
+			return false
+		}
+		if isSteady(sv, row, now) {
+			continue
+		}
+		if !trusted || !sv.PassesRolloutCheck(row) || !sv.IsReady(row) {
 			return false
 		}
 	}
@@ -117,7 +133,8 @@ func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 		if row.Failures > 0 || row.Restarts.Count > 0 {
 			return false
 		}
-		steady = steady || row.StandIn && row.Desired == fsm.Running && isSteady(sv, row, now)
+		isRunningStandIn := row.StandIn && row.Desired == fsm.Running
+		steady = steady || (isRunningStandIn && isSteady(sv, row, now))
 	}
 	return steady
 }
@@ -127,7 +144,7 @@ func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 func needsSecondWait(s fsm.Spec) bool {
 	check := s.HealthType()
 	// Only the nodes know whether the image has a HEALTHCHECK, or the program of an optional command.
-	if check == fsm.HealthImage || s.ChecksByCommand() && s.Health.IgnoreAfter != 0 {
+	if check == fsm.HealthImage || hasOptionalHealthCommand(s) {
 		check = cmp.Or(s.Health.Fallback, fsm.HealthNone)
 	}
 	return check == fsm.HealthNone || s.Rollout.Steady != 0 || s.Rollout.MaxErrors != "" || s.HasScope(fsm.ScopeReplica)
@@ -195,8 +212,11 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 // keepsExitingAtStart reports whether a row that has never been healthy is in a crash loop. A long
 // health.start_timeout is meant for a slow start, so a container that is running now is left alone.
 func keepsExitingAtStart(spec fsm.Spec, row fsm.Container, now int64) bool {
-	return spec.DefaultsLevel >= fsm.ComposeLevel && time.Duration(spec.Health.StartTimeout) > crashLoopLimit &&
-		!row.Proven && row.Observed == fsm.Stopped && row.Failures >= crashLoopRestarts && now-row.Began >= crashLoopLimit.Milliseconds()
+	if spec.DefaultsLevel < fsm.ComposeLevel || time.Duration(spec.Health.StartTimeout) <= crashLoopLimit {
+		return false
+	}
+	keepsExiting := row.Observed == fsm.Stopped && row.Failures >= crashLoopRestarts
+	return !row.Proven && keepsExiting && now-row.Began >= crashLoopLimit.Milliseconds()
 }
 
 // withRowReason appends a row's reason to what, shortened so that both fit in a reason.
@@ -228,7 +248,8 @@ func reasonOrDefault(reason string) string {
 func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) (Pending, bool) {
 	newest := sv.Newest()
 	s := replicaSetOf(v, sv, optionalMoves{}, now)
-	if !sv.Removing && newest.Number == 1 && s.awaitsImage && (!sv.Stopped || sv.StartPending) {
+	shouldRun := !sv.Removing && (!sv.Stopped || sv.StartPending)
+	if shouldRun && newest.Number == 1 && s.awaitsImage {
 		return pendingService("start", sv.Name, "", s.pull.waitReason, noDueTime), true
 	}
 	if wait, _ := v.DependencyWait(sv); wait != "" && len(v.Rows(sv.Name)) == 0 {
@@ -237,18 +258,17 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
 		return pendingService("delete", sv.Name, "", taskWaitReason(v, sv), noDueTime), true
 	}
-	if sv.Spec.RunOnce && !sv.Removing && !sv.Stopped {
-		return upcomingRun(sv, s)
-	}
-	if sv.Removing || sv.Stopped || newest.Outcome != fsm.Rolling && newest.Outcome != fsm.Failed || newest.Number <= 1 {
+	if sv.Removing || sv.Stopped {
 		return Pending{}, false
 	}
-	updated := 0
-	for _, row := range s.kept {
-		if row.Build == newest.Build && sv.PassesRolloutCheck(row) && !newest.AwaitsHealthTrial(row) {
-			updated++
-		}
+	if sv.Spec.RunOnce {
+		return upcomingRun(sv, s)
 	}
+	unfinished := newest.Outcome == fsm.Rolling || newest.Outcome == fsm.Failed
+	if !unfinished || newest.Number <= 1 {
+		return Pending{}, false
+	}
+	updated := s.countUpdated()
 	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: noDueTime,
 		Cause: fsm.Cause{Code: fsm.CauseRollOut, Service: sv.Name}}
 	p.Reason = fmt.Sprintf("%d of %d containers updated and healthy", updated, s.wanted)
@@ -257,11 +277,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + newest.Why
 	}
 	if newest.Outcome == fsm.Failed {
-		p.Reason = newest.Reason + "; there is no good revision to roll back to: apply a fixed spec"
-		if newest.From != 0 {
-			p.Reason = newest.Reason + "; a revision that was chosen manually is not rolled back automatically: " +
-				"apply a fixed spec, or choose another revision from 'orchctl history " + sv.Name + "'"
-		}
+		p.Reason = failedRolloutReason(sv)
 		return p, true
 	}
 	if s.pull.waitReason != "" && (updated < s.wanted || s.awaitsTask) {
@@ -275,12 +291,8 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + reason
 	}
 	target, ok := rollbackTarget(v, sv)
-	rollBack := func(reason string, due int64) Pending {
-		what := fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
-		return Pending{what, reason, due, fsm.Cause{Code: fsm.CauseRollBack, Service: sv.Name}}
-	}
 	if f, failing := s.firstCheckFailure(v); failing && ok && newest.From == 0 {
-		return rollBack(f.reason, max(0, f.deadline-now)), true
+		return pendingRollback(sv, target, f.reason, max(0, f.deadline-now)), true
 	}
 	if updated == s.wanted && !checksPassed(sv, s.kept) {
 		p.Reason += "; waiting for one of them to pass the readiness check"
@@ -288,15 +300,44 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if !ok || newest.From != 0 || sv.BuildWasGood(newest.Build) {
 		return p, true
 	}
+	isNextDeadline := func(left int64) bool { return left > 0 && (p.DueMS == noDueTime || left < p.DueMS) }
 	for _, row := range v.Rows(sv.Name) {
 		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
-		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == noDueTime || left < p.DueMS) {
-			p = rollBack(fmt.Sprintf("unless %s/%d is healthy by then (%s)",
-				sv.Name, row.Number, unhealthyReason(row)), left)
+		unproven := row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven
+		if unproven && isNextDeadline(left) {
+			reason := fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, unhealthyReason(row))
+			p = pendingRollback(sv, target, reason, left)
 		}
-		if deadline, waits := checkDeadline(sv, row); waits && deadline > now && (p.DueMS == noDueTime || deadline-now < p.DueMS) {
-			p = rollBack(fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number), deadline-now)
+		if deadline, waits := checkDeadline(sv, row); waits && isNextDeadline(deadline-now) {
+			reason := fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number)
+			p = pendingRollback(sv, target, reason, deadline-now)
 		}
 	}
 	return p, true
+}
+
+func pendingRollback(sv fsm.Service, target fsm.Revision, reason string, due int64) Pending {
+	what := fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, sv.Newest().Number, target.Number)
+	return Pending{what, reason, due, fsm.Cause{Code: fsm.CauseRollBack, Service: sv.Name}}
+}
+
+// countUpdated counts the kept rows that have the newest build and have passed its checks.
+func (s replicaSet) countUpdated() int {
+	newest, updated := s.service.Newest(), 0
+	for _, row := range s.kept {
+		if row.Build == newest.Build && s.service.PassesRolloutCheck(row) && !newest.AwaitsHealthTrial(row) {
+			updated++
+		}
+	}
+	return updated
+}
+
+// failedRolloutReason explains why a failed revision stays, and what to do about it.
+func failedRolloutReason(sv fsm.Service) string {
+	newest := sv.Newest()
+	if newest.From != 0 {
+		return newest.Reason + "; a revision that was chosen manually is not rolled back automatically: " +
+			"apply a fixed spec, or choose another revision from 'orchctl history " + sv.Name + "'"
+	}
+	return newest.Reason + "; there is no good revision to roll back to: apply a fixed spec"
 }

@@ -64,7 +64,8 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 			next.near = former[i]
 		}
 		withRoom, ok := p.previewNode(s.service)
-		if project, _ := p.view.Project(s.service.Spec.Project); !ok {
+		if !ok {
+			project, _ := p.view.Project(s.service.Spec.Project)
 			return nil, fsm.Container{Number: number, Reason: project.Preview.Sleep.NoRoom}
 		}
 		next.near = cmp.Or(withRoom, next.near)
@@ -105,22 +106,20 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	var plan []Action
 	var remaining []fsm.Container
 	defer func() { s.outdated = remaining }()
-	busy, covered, standIns := s.renewing+s.starting, s.notServing, countHealthy(s.standIns)
+	parallel := max(1, s.service.Spec.Rollout.Parallel)
+	busy := s.renewing + s.starting
 	unchecked := s.countUnchecked(now)
+	standIns := countHealthy(s.standIns)
+	covered := s.notServing
 	for _, row := range s.outdated {
-		n, _ := v.Node(row.Node)
 		olderBuild := row.Build != s.service.Newest().Build
-		// Writes to a stale volume directory are lost, so such a row does not wait either.
-		forced := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status) && s.leavesNode(v, row) || hasStaleVolume(v, row)
-		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
-		uncovered := row.Status && standIns <= covered && !s.stopFirst || !s.readyCover.allows(row)
-		waits := s.awaitsTask || !forced && finishesInPlace(s.service, row, n, now)
-		if s.replicated {
-			full, waits = false, waits || !s.mayStopNow(v, row, now) || !forced && s.awaitsSteadyReplica(v, row)
-		} else if olderBuild && busy+unchecked >= max(1, s.service.Spec.Rollout.Parallel) {
-			full = true
-		}
-		if waits || olderBuild && !s.proven && !s.stopFirst || !forced && (olderBuild && full || row.Status && full || uncovered) {
+		full := busy >= parallel || (olderBuild && busy+unchecked >= parallel)
+		needsSlot := !s.replicated && (olderBuild || row.Status)
+		lacksStandIn := row.Status && standIns <= covered && !s.stopFirst
+		uncovered := lacksStandIn || !s.readyCover.allows(row)
+		disruptive := (needsSlot && full) || uncovered
+		forced := s.isRenewalForced(v, row, now)
+		if s.renewalWaits(v, row, forced, now) || (disruptive && !forced) {
 			remaining = append(remaining, row)
 			continue
 		}
@@ -147,6 +146,34 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 			Deadline: deadline, Reason: reason, Port: port}, reason})
 	}
 	return plan
+}
+
+// isRenewalForced reports whether a row is replaced even if that disrupts its service.
+func (s *replicaSet) isRenewalForced(v *fsm.State, row fsm.Container, now int64) bool {
+	n, _ := v.Node(row.Node)
+	pastDrainDeadline := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status)
+	if pastDrainDeadline && s.leavesNode(v, row) {
+		return true
+	}
+	// Writes to a stale volume directory are lost, so such a row does not wait either.
+	return hasStaleVolume(v, row)
+}
+
+// renewalWaits reports whether an outdated row has to wait even if other rows cover for it.
+func (s *replicaSet) renewalWaits(v *fsm.State, row fsm.Container, forced bool, now int64) bool {
+	n, _ := v.Node(row.Node)
+	switch {
+	case s.awaitsTask:
+		return true
+	case !forced && finishesInPlace(s.service, row, n, now):
+		return true
+	case s.replicated && !s.mayStopNow(v, row, now):
+		return true
+	case s.replicated && !forced && s.awaitsSteadyReplica(v, row):
+		return true
+	}
+	olderBuild := row.Build != s.service.Newest().Build
+	return olderBuild && !s.proven && !s.stopFirst
 }
 
 // leavesNode reports whether a row is replaced on another node because its own is drained. A row
@@ -179,8 +206,7 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 			reason += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
 		}
 		return node, reason, ok
-	case ownedElsewhere(v, v.VolumesOf(next.spec, next.number), row.Node) ||
-		owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
+	case s.followsVolumes(v, row, owner):
 		node, ok = p.nodeFor(next)
 		return node, fmt.Sprintf("moving from node %s to %s, which has its volumes", row.Node, node), ok
 	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):
@@ -193,6 +219,15 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 		return node, fmt.Sprintf("%s; moving to %s, which has memory for the new limit", reason, node), true
 	}
 	return row.Node, reason, true
+}
+
+// followsVolumes reports whether a replaced row has to restart on another node, which has the volumes
+// of the newest spec. owner is the result of volumeOwner for that spec.
+func (s replicaSet) followsVolumes(v *fsm.State, row fsm.Container, owner string) bool {
+	if ownedElsewhere(v, v.VolumesOf(s.service.Spec, row.Number), row.Node) {
+		return true
+	}
+	return owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row))
 }
 
 // planDrains drains surplus rows, highest port first. A healthy row stays as long as a kept row is
@@ -211,8 +246,9 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 	}
 	for _, row := range s.extra {
 		standIn := standIns[row.Number]
-		if row.NextNode != "" || standIn && surplusStandIns <= 0 || row.Status && surplusHealthy <= 0 && !s.singleWriter ||
-			!s.readyCover.allows(row) {
+		neededAsStandIn := standIn && surplusStandIns <= 0
+		neededAsCover := row.Status && surplusHealthy <= 0 && !s.singleWriter
+		if row.NextNode != "" || neededAsStandIn || neededAsCover || !s.readyCover.allows(row) {
 			continue
 		}
 		if s.wanted > 0 && !s.mayStopNow(v, row, now) {

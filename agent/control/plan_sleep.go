@@ -78,7 +78,7 @@ func planSleep(v *fsm.State, now int64) (plan []Action) {
 	sr := newScheduler(v)
 	for _, p := range previews {
 		for _, row := range p.rows(v) {
-			if node := targetNode(row); sr.memory.fit(node, 0, false) != hasCapacity && !p.isBusy(v, now) {
+			if node := targetNode(row); sr.memory.fit(node, 0, keptRow) != hasCapacity && !p.isBusy(v, now) {
 				return []Action{p.sleep("other containers need the memory of node " + node)}
 			}
 		}

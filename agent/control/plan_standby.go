@@ -52,7 +52,10 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 		group, _ := v.StandbyGroup(key)
 		urgent := checkpointWaits(v, key, now)
 		blocked := slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member, urgent) })
-		if blocked || !urgent && awaitsRollout(v, key, now) || dumpAwaitsPreview(v, key) {
+		if blocked || (!urgent && awaitsRollout(v, key, now)) {
+			continue
+		}
+		if dumpAwaitsPreview(v, key) {
 			continue
 		}
 		to := standbyTarget(v, group, from, now)
@@ -88,11 +91,16 @@ func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 		}
 	}
 	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
-		owner, _ := v.Node(r.Node)
-		_, restoring := v.RestoreOf(r.Key)
-		return (r.Key == b.Key || r.Name() == b.Key) && r.State == fsm.VolumeReady && !r.Missing && !restoring && nodeRunning(owner) &&
-			slices.ContainsFunc(v.VolumeRows(r.Key), func(row fsm.Container) bool { return row.Status && row.Desired == fsm.Running })
+		return (r.Key == b.Key || r.Name() == b.Key) && isServingData(v, r)
 	})
+}
+
+// isServingData reports whether the data of a volume can be reached and a healthy container uses it.
+func isServingData(v *fsm.State, r fsm.VolumeRecord) bool {
+	owner, _ := v.Node(r.Node)
+	_, restoring := v.RestoreOf(r.Key)
+	intact := r.State == fsm.VolumeReady && !r.Missing && !restoring
+	return intact && nodeRunning(owner) && countHealthy(v.VolumeRows(r.Key)) > 0
 }
 
 // canBeginStandby reports whether a volume can be copied now. A container that is starting for the
@@ -104,8 +112,9 @@ func canBeginStandby(v *fsm.State, key string, forCheckpoint bool) bool {
 		return false
 	}
 	return b.Requested || forCheckpoint || !slices.ContainsFunc(v.VolumeRows(key), func(row fsm.Container) bool {
-		return row.Desired == fsm.Running && row.Observed != fsm.Stopped && !row.Proven && !row.Status && row.Failures == 0 &&
-			!specOf(v, row).RunOnce
+		active := row.Desired == fsm.Running && row.Observed != fsm.Stopped
+		firstStart := !row.Proven && !row.Status && row.Failures == 0
+		return active && firstStart && !specOf(v, row).RunOnce
 	})
 }
 
@@ -141,12 +150,16 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	r, _ := v.Volume(key)
 	_, volume, _ := v.BackupOwner(key)
 	every, last := volume.Backup.Interval(), b.Standby
+	methodChanged := last.Dump != (volume.Backup.Method() == fsm.StandbyDump)
+	epochChanged := !last.Dump && last.Epoch != r.Epoch
 	switch {
 	case b.Requested:
 		return 0
 	case b.CopyFailure.Count > 0:
 		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
-	case last.Node != to || last.Missing || last.Dump != (volume.Backup.Method() == fsm.StandbyDump) || !last.Dump && last.Epoch != r.Epoch:
+	case last.Node != to || last.Missing:
+		return last.At
+	case methodChanged || epochChanged:
 		return last.At
 	case last.ScheduledID != 0:
 		return last.ScheduledAt + every.Milliseconds()

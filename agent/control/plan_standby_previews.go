@@ -11,7 +11,8 @@ import (
 func planPreviewCopies(v *fsm.State, now int64) []Action {
 	sending, receiving := map[string]bool{}, map[string]bool{}
 	for _, b := range v.Backups {
-		if r, _ := v.Volume(b.Key); b.Run.Of != "" {
+		if b.Run.Of != "" {
+			r, _ := v.Volume(b.Key)
 			sending[b.Run.From], receiving[r.Project] = true, true
 		}
 	}

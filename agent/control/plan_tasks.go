@@ -23,15 +23,19 @@ func planTasks(v *fsm.State, now int64) []Action {
 			plan = append(plan, superviseTask(v, sv, lost, now)...)
 			continue
 		}
-		if sv.Removing || sv.Stopped || !sv.NeedsBeforeTask() || v.AwaitsDependency(sv) || !pullProgressOf(v, sv, now).available {
+		if sv.Removing || sv.Stopped || !sv.NeedsBeforeTask() {
+			continue
+		}
+		if v.AwaitsDependency(sv) || !pullProgressOf(v, sv, now).available {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}
 		if task.Build == c.Build {
-			if task.Failed() || task.Phase == fsm.Running && !lost {
+			if task.Failed() || (task.Phase == fsm.Running && !lost) {
 				continue
 			}
-			if c.Attempt = task.Attempt; !task.Canceled {
+			c.Attempt = task.Attempt
+			if !task.Canceled {
 				c.Reason = fmt.Sprintf("node %s was lost while running it", task.Node)
 			}
 		}
@@ -71,12 +75,18 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 // scales and moves off drained nodes.
 func replicaSetDuringTask(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) replicaSet {
 	serving, ok := v.RevisionToPlace(sv)
-	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || serving.Spec.RunOnce || wouldAddWriter(v, sv) {
+	waiting := v.AtLevel() >= fsm.TaskLevel && v.AwaitsTask(sv)
+	hasServingRevision := ok && !serving.Spec.RunOnce
+	if !waiting || !hasServingRevision || wouldAddWriter(v, sv) {
 		return replicaSetOf(v, sv, moves, now)
 	}
 	// Placement follows the newest spec, as it does for every row.
-	serving.Spec.Nodes, serving.Spec.Scale.PerNode, serving.Spec.Before = sv.Spec.Nodes, sv.Spec.Scale.PerNode, nil
-	sv.Spec, sv.Revisions, sv.Task = serving.Spec, append(slices.Clip(sv.Revisions), serving), fsm.Task{}
+	serving.Spec.Nodes = sv.Spec.Nodes
+	serving.Spec.Scale.PerNode = sv.Spec.Scale.PerNode
+	serving.Spec.Before = nil
+	sv.Spec = serving.Spec
+	sv.Revisions = append(slices.Clip(sv.Revisions), serving)
+	sv.Task = fsm.Task{}
 	sv.Decision.Desired = min(sv.Decision.Desired, serving.Spec.Scale.Max)
 	s := replicaSetOf(v, sv, moves, now)
 	s.outdated = slices.DeleteFunc(s.outdated, func(row fsm.Container) bool { return row.Build != serving.Build })
@@ -91,8 +101,9 @@ func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
 		return false
 	}
 	first, ok := v.Container(sv.Name, 1) // the command mounts the first replica's volumes
+	lacksFirstReplica := !ok || first.Desired != fsm.Running
 	for _, spec := range []fsm.Spec{sv.Spec, sv.TaskRevision().Spec} {
-		if _, single := v.SingleWriter(spec); single || spec.HasScope(fsm.ScopeReplica) && (!ok || first.Desired != fsm.Running) {
+		if _, single := v.SingleWriter(spec); single || (spec.HasScope(fsm.ScopeReplica) && lacksFirstReplica) {
 			return true
 		}
 	}

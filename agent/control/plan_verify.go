@@ -89,7 +89,8 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 	begin = fsm.BeginVerification{Key: r.Key, Seen: r.Verification.Ended, Revision: revision.Number}
 	image, tracked := v.Image(revision.ImageKey())
 	candidates := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool {
-		return n.Status != fsm.NodeAlive || n.Rebooting || tracked && !image.On(n.ID).Has
+		unavailable := n.Status != fsm.NodeAlive || n.Rebooting
+		return unavailable || (tracked && !image.On(n.ID).Has)
 	})
 	switch {
 	case v.StoresBackups() && r.History.Newest.ID == "":

@@ -90,12 +90,12 @@ func (r *previewRoom) pack(p awakePreview, m memoryUse) (_ memoryUse, nodes map[
 				candidates = []string{node}
 			}
 		}
-		i := slices.IndexFunc(candidates, func(node string) bool { return m.fit(node, limit, false) == hasCapacity })
+		i := slices.IndexFunc(candidates, func(node string) bool { return m.fit(node, limit, keptRow) == hasCapacity })
 		if i < 0 && len(candidates) > 0 {
 			return m, nil, sv
 		} else if i >= 0 {
 			nodes[sv.Name] = candidates[i]
-			m.add(candidates[i], limit, false)
+			m.add(candidates[i], limit, keptRow)
 			for _, volume := range volumes {
 				volumeNodes[volume.Key] = candidates[i]
 			}
@@ -146,10 +146,12 @@ func (sr *scheduler) previewNode(sv fsm.Service) (node string, ok bool) {
 	r := sr.previewRoom()
 	node, stopping := r.nodes[sv.Name], int64(0)
 	for _, row := range v.RowsOn(node) {
-		if other, _ := v.Service(row.Service); other.Asleep || row.Desired != fsm.Running && row.NextNode == "" {
+		other, _ := v.Service(row.Service)
+		beingRemoved := row.Desired != fsm.Running && row.NextNode == ""
+		if other.Asleep || beingRemoved {
 			stopping += other.Spec.Resources.PlacementMemoryMiB()
 		}
 	}
-	return node, !r.lacks[sv.Spec.Project] && r.memory.fit(node, stopping, false) == hasCapacity &&
+	return node, !r.lacks[sv.Spec.Project] && r.memory.fit(node, stopping, keptRow) == hasCapacity &&
 		(len(sv.LastNodes) == 0 || len(v.Rows(sv.Name)) == 0)
 }

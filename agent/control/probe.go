@@ -152,7 +152,7 @@ func withoutQuery(path string) string {
 // isTimeout reports whether err is a timeout.
 func isTimeout(err error) bool {
 	var ne net.Error
-	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &ne) && ne.Timeout()
+	return errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &ne) && ne.Timeout())
 }
 
 func shortReason(err error, timeout time.Duration) string {

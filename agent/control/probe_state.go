@@ -85,7 +85,9 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 	}
 	if unhealthy != nil {
 		w.state.NeedsOpinion = unhealthy.dialFailed && !local
-		w.state.Code, w.state.TimedOut, w.state.Responded = unhealthy.Code, unhealthy.Silent, unhealthy.responded
+		w.state.Code = unhealthy.Code
+		w.state.TimedOut = unhealthy.Silent
+		w.state.Responded = unhealthy.responded
 	}
 	w.next = nextRound
 	if starting {

@@ -129,7 +129,9 @@ func (r *readinessChecker) handleResult(result checkResult) {
 	r.inFlight--
 	result.watch.busy = false
 	v := r.views.View()
-	if result.err == nil || !v.PausedSince(result.row, result.startedAt) && !waitsForNeighbor(v, result.row, result.err, r.cfg.Now()) {
+	excused := result.err != nil &&
+		(v.PausedSince(result.row, result.startedAt) || waitsForNeighbor(v, result.row, result.err, r.cfg.Now()))
+	if !excused {
 		result.watch.record(result.err)
 	}
 }

@@ -25,7 +25,9 @@ func (s replicaSet) newReadyCover(now int64) readyCover {
 	if !hasChecks(sv) || s.wanted == 0 || s.singleWriter || sv.Spec.HasScope(fsm.ScopeReplica) {
 		return readyCover{}
 	}
-	ready, standbys, warmingUp := 0, 0, false
+	ready := 0
+	standbys := 0
+	warmingUp := false
 	for i, row := range slices.Concat(s.kept, s.extra) {
 		switch {
 		case !row.Status || row.Desired != fsm.Running:
@@ -37,7 +39,9 @@ func (s replicaSet) newReadyCover(now int64) readyCover {
 			standbys++
 		}
 	}
-	return readyCover{service: sv, limited: warmingUp || !s.stopFirst && 2*standbys < s.wanted, spare: ready - (s.wanted - standbys)}
+	fewStandbys := 2*standbys < s.wanted
+	limited := warmingUp || (!s.stopFirst && fewStandbys)
+	return readyCover{service: sv, limited: limited, spare: ready - (s.wanted - standbys)}
 }
 
 // allows reports whether a row may be stopped.

@@ -80,7 +80,8 @@ func rebootRisks(v *fsm.State, seen RebootObservation, node string) map[string]s
 			continue
 		}
 		key := "replicas:" + sv.Name + "@" + node
-		if replicas[sv.Name]++; replicas[sv.Name] > 1 {
+		replicas[sv.Name]++
+		if replicas[sv.Name] > 1 {
 			risks[key] = fmt.Sprintf("%s would lose %d replicas at once", sv.Name, replicas[sv.Name])
 		} else if other := v.ReplicaOut(sv, row.Number); other != "" {
 			risks[key] = fmt.Sprintf("%s would lose a second replica, because %s", sv.Name, other)
@@ -114,7 +115,10 @@ func missingContainers(v *fsm.State) map[string]string {
 	missing := map[string]string{}
 	for _, sv := range v.Services {
 		rows := v.Rows(sv.Name)
-		if sv.Spec.RunOnce || v.IsPreview(sv.Spec.Project) || len(rows) == 0 && v.AwaitsTask(sv) { // its before command may be waiting for the reboot
+		if sv.Spec.RunOnce || v.IsPreview(sv.Spec.Project) {
+			continue
+		}
+		if len(rows) == 0 && v.AwaitsTask(sv) { // its before command may be waiting for the reboot
 			continue
 		}
 		wanted, replicated := splitRows(v, sv).wanted, v.Replicated(sv.Spec)

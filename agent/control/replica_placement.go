@@ -53,7 +53,10 @@ func (sr *scheduler) mayRunWithData(s placementRequest, owner fsm.Node, full boo
 	if _, placed := sr.view.Container(sv.Name, s.number); !placed && stopsForDrain(sr.view, sv, owner) {
 		return false
 	}
-	return !full || s.spec.Scale.PerNode == 0 && !slices.ContainsFunc(owner.SharedWith(), func(id string) bool {
+	if !full {
+		return true
+	}
+	return s.spec.Scale.PerNode == 0 && !slices.ContainsFunc(owner.SharedWith(), func(id string) bool {
 		n, _ := sr.view.Node(id)
 		return !schedulable(n)
 	})
@@ -90,7 +93,7 @@ func scaledDownNodes(v *fsm.State, services []string) (nodes []string) {
 func dataGone(v *fsm.State, r fsm.VolumeRecord) bool {
 	n, member := v.Node(r.Node)
 	removed := r.Node != "" && (!member || n.Status == fsm.NodeLeft) && sharedStoragePeer(v, r.Node) == ""
-	return removed || r.Missing && nodeRunning(n)
+	return removed || (r.Missing && nodeRunning(n))
 }
 
 // NodeForEmptyReplica returns a node on which a replica whose volume is gone can start again, or
@@ -150,7 +153,8 @@ func beginsEmpty(v *fsm.State, r fsm.VolumeRecord) (owner fsm.Service, ok bool) 
 		if volume, _ := sv.Spec.Volume(r.Name()); !volume.BeginsEmpty() {
 			return owner, false
 		}
-		if !ok && v.Replicated(sv.Spec) && !sv.Removing && !sv.Stopped && replica <= sv.Decision.Desired {
+		wantsReplica := !sv.Removing && !sv.Stopped && replica <= sv.Decision.Desired
+		if !ok && v.Replicated(sv.Spec) && wantsReplica {
 			owner, ok = sv, true
 		}
 	}

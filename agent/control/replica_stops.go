@@ -16,8 +16,12 @@ func (s replicaSet) stopObstacle(v *fsm.State, row fsm.Container, now int64) str
 		return ""
 	}
 	// Replicas that cannot start may need each other to become healthy, so they change together.
-	if !row.Status && (!row.Proven || row.Failures >= crashLoopRestarts || row.Number > s.wanted+s.finished || mustMove(v, s.service, row, now)) {
-		return ""
+	if !row.Status {
+		cannotStart := !row.Proven || row.Failures >= crashLoopRestarts
+		surplus := row.Number > s.wanted+s.finished
+		if cannotStart || surplus || mustMove(v, s.service, row, now) {
+			return ""
+		}
 	}
 	// A build that has never worked would otherwise block its own rollback or fix.
 	if v.ReplicaFault(s.service, row.Number) != "" && !s.service.BuildWasGood(row.Build) && s.renewing+s.starting == 0 &&
@@ -29,7 +33,14 @@ func (s replicaSet) stopObstacle(v *fsm.State, row fsm.Container, now int64) str
 
 // mayStopNow reports whether a row may be stopped in this pass, which stops at most one healthy replica.
 func (s replicaSet) mayStopNow(v *fsm.State, row fsm.Container, now int64) bool {
-	return !s.replicated || s.stopObstacle(v, row, now) == "" && !(s.stopsReplica && row.Status && !hasStaleVolume(v, row))
+	if !s.replicated {
+		return true
+	}
+	if s.stopObstacle(v, row, now) != "" {
+		return false
+	}
+	isSecondHealthyStop := s.stopsReplica && row.Status && !hasStaleVolume(v, row)
+	return !isSecondHealthyStop
 }
 
 // awaitsSteadyReplica reports whether the first updated replica has yet to show that it stays healthy.
@@ -79,12 +90,14 @@ func (s replicaSet) hasNowhereToGo(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	r, recorded := v.ReplicaVolume(s.service.Spec, row.Number)
 	switch {
-	case !recorded || row.Desired != fsm.Running || !nodeRunning(n) || !stopsForDrain(v, s.service, n) || hasStaleVolume(v, row):
+	case !recorded || row.Desired != fsm.Running || !nodeRunning(n):
+		return false
+	case !stopsForDrain(v, s.service, n) || hasStaleVolume(v, row):
 		return false
 	case sharedStoragePeer(v, n.ID) != "":
 		return s.isBlocked(row)
 	}
-	return !r.Moving() && newScheduler(v).moveTarget(r) == ""
+	return lacksMoveTarget(v, r)
 }
 
 // movingReplica describes a replica whose volume is moving, or returns "". Stopping another one
@@ -127,7 +140,7 @@ func staysDuringDrain(v *fsm.State, r fsm.VolumeRecord) bool {
 			return false
 		}
 	}
-	return len(users) > 0 && !r.Moving() && newScheduler(v).moveTarget(r) == ""
+	return len(users) > 0 && lacksMoveTarget(v, r)
 }
 
 // drainUnfinished is nodeInUse without the volumes that stay during a drain.

@@ -70,7 +70,9 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.StopsFirst(sv.Spec), usedNumbers: map[int]bool{}}
 	s.replicated = v.Replicated(sv.Spec)
 	_, awaitsData := v.RequiredVolume(sv.Spec)
-	if _, s.singleWriter = v.SingleWriter(sv.Spec); s.singleWriter || awaitsData && sv.Spec.Scale.Max == 1 && !s.replicated {
+	_, hasSingleWriterVolume := v.SingleWriter(sv.Spec)
+	soleUserOfData := awaitsData && sv.Spec.Scale.Max == 1 && !s.replicated
+	if hasSingleWriterVolume || soleUserOfData {
 		s.singleWriter, s.wanted = true, min(s.wanted, 1)
 	}
 	if sv.Removing || sv.Stopped {
@@ -82,12 +84,15 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 			s.wanted, s.finished = s.wanted-1, s.finished+1
 		}
 	}
+	soleRowStopsFirst := sv.Spec.Rollout.Order == fsm.StopFirst && s.wanted == 1 && !s.replicated
 	var rows []fsm.Container
 	for _, row := range v.Rows(sv.Name) {
-		s.highestNumber, s.usedNumbers[row.Number], s.paused = max(s.highestNumber, row.Number), true, s.paused || row.Paused
+		s.highestNumber = max(s.highestNumber, row.Number)
+		s.usedNumbers[row.Number] = true
+		s.paused = s.paused || row.Paused
 		if row.Desired == fsm.Running || row.NextNode != "" {
 			rows = append(rows, row)
-		} else if sv.Spec.RunOnce || sv.Spec.Rollout.Order == fsm.StopFirst && s.wanted == 1 && !s.replicated {
+		} else if sv.Spec.RunOnce || soleRowStopsFirst {
 			s.runStopping = true
 		}
 	}
@@ -97,7 +102,9 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 		s.wanted = 1
 	}
 	n := s.sortRows(v, rows)
-	s.kept, s.extra, s.notServing = rows[:n], rows[n:], s.wanted-n
+	s.kept = rows[:n]
+	s.extra = rows[n:]
+	s.notServing = s.wanted - n
 	slices.Reverse(s.extra)
 	return s
 }
@@ -113,7 +120,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 	s := splitRows(v, sv)
 	rows := slices.Concat(s.kept, s.extra)
 	s.pull = pullProgressOf(v, sv, now)
-	if s.awaitsTask = v.AwaitsTask(sv); s.awaitsTask && !s.pull.failed {
+	s.awaitsTask = v.AwaitsTask(sv)
+	if s.awaitsTask && !s.pull.failed {
 		s.pull.waitReason = cmp.Or(s.pull.waitReason, taskWaitReason(v, sv))
 	}
 	s.awaitsImage = len(rows) == 0 && s.pull.waitReason != "" && !s.pull.failed
@@ -125,12 +133,18 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		if isDown(n.Status) && (awaitsData || awaitsNodeReason(v, sv, row) != "") { // it cannot start without its data
 			return false
 		}
-		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || moves.rebalance.matches(row) ||
-			mustChangePort(v, sv, row, moves.portOwners) || mustChangeNetwork(v, sv, row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
+		canUpdate := row.Build != newest && s.pull.waitReason == ""
+		if canUpdate || hasStaleVolume(v, row) || moves.rebalance.matches(row) {
+			return true
+		}
+		if mustChangePort(v, sv, row, moves.portOwners) || mustChangeNetwork(v, sv, row) {
+			return true
+		}
+		return mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
-	for _, row := range rows {
-		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)
-	}
+	s.proven = slices.ContainsFunc(rows, func(row fsm.Container) bool {
+		return row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)
+	})
 	for _, row := range s.kept {
 		if !row.Status || row.Silent != 0 || row.Desired != fsm.Running {
 			s.notServing++
@@ -207,7 +221,7 @@ func (s replicaSet) freeNumbers() (numbers []int) {
 // drainTime returns how long (ms) to wait for a row's in-flight requests. If no other container
 // serves in the meantime, the wait is downtime and is shortened.
 func (s replicaSet) drainTime() int64 {
-	if s.service.Stopped || s.stopFirst && s.wanted <= 1 {
+	if s.service.Stopped || (s.stopFirst && s.wanted <= 1) {
 		return s.service.Spec.PauseDrain().Milliseconds()
 	}
 	return time.Duration(s.service.Spec.Drain).Milliseconds()
@@ -263,7 +277,13 @@ func (s replicaSet) wantedStandIns() int {
 // isSteady reports whether a row is healthy and either its build is known to be good or the row
 // passes rollout.check and has been up for long enough to show that.
 func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
-	return row.Status && (sv.BuildWasGood(row.Build) || sv.PassesRolloutCheck(row) && now-row.Since >= sv.Spec.SteadyFor().Milliseconds())
+	if !row.Status {
+		return false
+	}
+	if sv.BuildWasGood(row.Build) {
+		return true
+	}
+	return sv.PassesRolloutCheck(row) && now-row.Since >= sv.Spec.SteadyFor().Milliseconds()
 }
 
 // countHealthy counts the serving rows. Draining rows get no requests and do not count.

@@ -27,7 +27,9 @@ func isSupersededRun(sv fsm.Service, row fsm.Container) bool {
 // finishesInPlace reports whether a run may continue on a drained node, as it can until the drain's
 // deadline. Moving it would start it from the beginning.
 func finishesInPlace(sv fsm.Service, row fsm.Container, n fsm.Node, now int64) bool {
-	return sv.Spec.RunOnce && row.Build == sv.Newest().Build && row.Observed == fsm.Running && (now < n.DrainDeadline || n.Rebooting) && !isDown(n.Status)
+	isCurrentRun := sv.Spec.RunOnce && row.Build == sv.Newest().Build && row.Observed == fsm.Running
+	hasTimeLeft := now < n.DrainDeadline || n.Rebooting
+	return isCurrentRun && hasTimeLeft && !isDown(n.Status)
 }
 
 // runFailure is rolloutFailure for a service that runs once. A run may take any time. Unlimited

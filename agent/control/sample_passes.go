@@ -23,7 +23,9 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 	if len(v.Nodes) > 0 {
 		cfg.Node = v.Nodes[0].ID
 	}
-	reports, observations, members := sampleReports(v), map[string]nodeObservation{}, make([]Voter, 0, len(v.Nodes))
+	reports := sampleReports(v)
+	observations := map[string]nodeObservation{}
+	members := make([]Voter, 0, len(v.Nodes))
 	for _, n := range v.Nodes {
 		alive := !isDown(n.Status)
 		observations[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive],
@@ -81,7 +83,10 @@ func (h *healthChecker) samplePass(v *fsm.State, now int64, unresponsive bool) [
 		w.next = at.Add(h.cfg.Interval)
 		w.state = probeState{Probed: true, Healthy: !unresponsive, WasHealthy: true}
 		if unresponsive {
-			w.state.Failures, w.state.TimedOut, w.state.Held, w.state.Owner = maxProbeTimeouts, true, true, ownerAgrees
+			w.state.Failures = maxProbeTimeouts
+			w.state.TimedOut = true
+			w.state.Held = true
+			w.state.Owner = ownerAgrees
 		}
 	}
 	releaseHeldFailures(h.watches, at)

@@ -98,25 +98,25 @@ func (sr *scheduler) pickNode(except, service string) (string, bool) {
 
 // pickStandInNode is pickNode for a temporary row, which may exceed scale.per_node.
 func (sr *scheduler) pickStandInNode(service string) (string, bool) {
-	return sr.chooseNode(func(nodeService) bool { return false }, service, true)
+	return sr.chooseNode(func(nodeService) bool { return false }, service, standInRow)
 }
 
 func (sr *scheduler) pickNodeExcluding(exclude func(nodeService) bool, service string) (string, bool) {
-	return sr.chooseNode(exclude, service, false)
+	return sr.chooseNode(exclude, service, keptRow)
 }
 
 // chooseNode picks the best node that is not excluded, and counts the new row on it.
-func (sr *scheduler) chooseNode(exclude func(nodeService) bool, service string, standIn bool) (string, bool) {
+func (sr *scheduler) chooseNode(exclude func(nodeService) bool, service string, role rowRole) (string, bool) {
 	sv, _ := sr.view.Service(service)
 	best, limit := "", sv.Spec.Resources.PlacementMemoryMiB()
-	fit := func(node string) memoryFit { return sr.memory.fit(node, limit, standIn) }
+	fit := func(node string) memoryFit { return sr.memory.fit(node, limit, role) }
 	for id := range sr.rowsOnNode {
 		if at := (nodeService{id, service}); !sr.labelMismatch[at] && !exclude(at) && (best == "" || sr.prefers(id, best, service, fit)) {
 			best = id
 		}
 	}
 	if best != "" {
-		sr.memory.add(best, limit, standIn)
+		sr.memory.add(best, limit, role)
 		sr.rowsOnNode[best]++
 		sr.serviceRows[nodeService{best, service}]++
 		sr.zoneRows[nodeService{sr.zone[best], service}]++

@@ -70,7 +70,8 @@ func leadingRecord(v *fsm.State, group []string) (leading fsm.BackupRecord) {
 	for i, key := range group {
 		b, _ := v.BackupRecord(key)
 		_, _, forCheckpoint := v.AwaitingCheckpoint(key)
-		if requested = requested || b.Requested || forCheckpoint; i == 0 || b.Standby.ID > leading.Standby.ID {
+		requested = requested || b.Requested || forCheckpoint
+		if i == 0 || b.Standby.ID > leading.Standby.ID {
 			leading = b
 		}
 	}

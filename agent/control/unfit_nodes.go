@@ -38,8 +38,11 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 // node is not known to be unfit as well.
 func (rp *repairPlanner) alternativeNode(row fsm.Container, code fsm.CauseCode) (node string, fit, ok bool) {
 	sv, _ := rp.v.Service(row.Service)
+	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) {
+		return "", false, false
+	}
 	cannotRun := code == fsm.CauseCannotRun
-	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) || !cannotRun && !rp.nodeAtFault(row) {
+	if !cannotRun && !rp.nodeAtFault(row) {
 		return "", false, false
 	}
 	p := rp.scheduler()

@@ -17,6 +17,13 @@ type placementRequest struct {
 	near    string // a node whose volume directory it needs, although no volume record says so
 }
 
+func (s placementRequest) role() rowRole {
+	if s.standIn {
+		return standInRow
+	}
+	return keptRow
+}
+
 // nodeFor chooses the node of a container, at the location of its volumes if they have one.
 func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 	owner, ok := sr.volumeOwner(s.spec, s.number)
@@ -27,8 +34,11 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 	service := s.spec.Name
 	full := func(at nodeService) bool { return !s.standIn && sr.isFullFor(at, s.number) }
 	node, ok := sr.chooseNode(func(at nodeService) bool {
-		return at.node == s.except || full(at) || owner != "" && !sr.view.SameLocation(owner, at.node)
-	}, service, s.standIn)
+		if at.node == s.except || full(at) {
+			return true
+		}
+		return owner != "" && !sr.view.SameLocation(owner, at.node)
+	}, service, s.role())
 	// Data takes precedence over labels and drains: the container runs there until the data has
 	// moved.
 	if n, _ := sr.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && sr.mayRunWithData(s, n, full(nodeService{owner, service})) {
@@ -107,7 +117,10 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	}
 	// A renamed service must not start while its predecessor is still running.
 	for _, sv := range v.Services {
-		if !sv.Removing || sv.Name == spec.Name || !v.StopsFirst(spec) && !v.StopsFirst(sv.Spec) {
+		if !sv.Removing || sv.Name == spec.Name {
+			continue
+		}
+		if !v.StopsFirst(spec) && !v.StopsFirst(sv.Spec) {
 			continue
 		}
 		for _, x := range spec.Volumes {
@@ -123,8 +136,11 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 // After its last row, the service exists only until a job or its before command has ended.
 func stillMounts(v *fsm.State, sv fsm.Service, volume, key string) bool {
 	rows := v.Rows(sv.Name)
-	_, declared := sv.Spec.Volume(volume)
-	return declared && len(rows) == 0 || slices.ContainsFunc(rows, func(row fsm.Container) bool {
+	if len(rows) == 0 {
+		_, declared := sv.Spec.Volume(volume)
+		return declared
+	}
+	return slices.ContainsFunc(rows, func(row fsm.Container) bool {
 		x, mounted := sv.SpecOf(row).Volume(volume)
 		return mounted && x.Key(row.Number) == key
 	})
@@ -197,8 +213,9 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return ""
 	}
 	for _, x := range sv.Spec.Volumes {
-		if _, mounted := sv.SpecOf(row).Volume(x.Name); mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin &&
-			(n.Rebooting || !runsElsewhere(v, row)) {
+		_, mounted := sv.SpecOf(row).Volume(x.Name)
+		hasUnscopedData := mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin
+		if hasUnscopedData && (n.Rebooting || !runsElsewhere(v, row)) {
 			return x.Name
 		}
 	}
@@ -247,7 +264,8 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 	lost := ""
 	nodes = slices.DeleteFunc(nodes, func(id string) bool {
 		n, member := v.Node(id)
-		givenUp := n.AbandonData || (!member || n.Status == fsm.NodeLeft) && !required
+		removed := !member || n.Status == fsm.NodeLeft
+		givenUp := n.AbandonData || (removed && !required)
 		unreachable := !nodeRunning(n) && sharedStoragePeer(v, id) == ""
 		if unreachable && !givenUp {
 			lost = id
