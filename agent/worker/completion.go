@@ -33,7 +33,10 @@ const (
 // completes reports whether such an exit counts as the completion of a spec's container. In doubt,
 // a service that runs once is not run twice, and any other is restarted because it may be a server.
 func (c exitCause) completes(spec fsm.Spec) bool {
-	return spec.MayComplete() && (c == causeItself || c == causeUnwitnessed && spec.RunOnce)
+	if !spec.MayComplete() {
+		return false
+	}
+	return c == causeItself || (c == causeUnwitnessed && spec.RunOnce)
 }
 
 // exitWitness remembers the events that tell why containers exit.
@@ -107,7 +110,7 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 	causes := map[string]exitCause{}
 	for _, c := range list {
 		h := ew.history(c.ID, now)
-		if c.State != stateExited && c.State != stateDying || c.ExitCode != 0 {
+		if !hasExitCode(c) || c.ExitCode != 0 {
 			continue
 		}
 		if h.listedExited.IsZero() {

@@ -195,7 +195,8 @@ func lastLines(text string, n int) string {
 // of the daemon may have recorded the event already.
 func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
 	for _, e := range w.views.View().Events {
-		if e.Kind == "died" && e.Service == k.service && e.Number == k.number && e.Node == w.cfg.Node && e.At >= c.Created.UnixMilli() {
+		sameRow := e.Service == k.service && e.Number == k.number && e.Node == w.cfg.Node
+		if e.Kind == "died" && sameRow && e.At >= c.Created.UnixMilli() {
 			return
 		}
 	}

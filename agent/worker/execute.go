@@ -128,7 +128,9 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 		}
 		if revision.Spec.MayComplete() && observed.Phase == fsm.Stopped && state.exitReason == "" {
 			// It has exited already, and the next pass finds out why.
-			observed.Phase, observed.Reason, observed.Code = fsm.Running, "", ""
+			observed.Phase = fsm.Running
+			observed.Reason = ""
+			observed.Code = ""
 		}
 		if a.localRestart {
 			w.recordLocalRestart(state, *row, observed)

@@ -60,7 +60,11 @@ func (w *Worker) recordEvent(e Event) {
 // exitedBefore reports whether the container had exited before the worker killed it. SIGKILL gives
 // exit code 137 regardless of the sender, so in that case the time decides.
 func (e exitEvent) exitedBefore(killed time.Time) bool {
-	return !e.at.IsZero() && (e.outOfMemory() || e.code >= 0 && e.code != killedCode || e.at.Before(killed))
+	if e.at.IsZero() {
+		return false
+	}
+	hasOwnExitCode := e.code >= 0 && e.code != killedCode
+	return e.outOfMemory() || hasOwnExitCode || e.at.Before(killed)
 }
 
 // causeOfExit returns the code of a container's exit. Engines report a kill as exactly this Reason.

@@ -75,7 +75,8 @@ func (w *Worker) addHints(ctx context.Context, list []Container) {
 	for i := range list {
 		c := &list[i]
 		c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
-		if c.State != stateExited && c.State != stateDying || c.ExitCode <= 0 || c.ExitCode == killedCode || c.Reason != "" {
+		failedByItself := hasExitCode(*c) && c.ExitCode > 0 && c.ExitCode != killedCode
+		if !failedByItself || c.Reason != "" {
 			continue
 		}
 		hint, cached := w.hints[c.ID]

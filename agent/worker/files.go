@@ -51,10 +51,13 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 	}
 	owned := OwnedFile{Path: path, Mode: cmp.Or(f.Mode.Perm(), public&0o700), UnlessRoot: f.Mode == ""}
 	user, _, _ := strings.Cut(spec.User, ":")
-	switch uid, err := strconv.Atoi(user); {
+	uid, err := strconv.Atoi(user)
+	// Without a user in the spec, the image chooses one.
+	needsOwner := user != "0" && (user != "" || f.Secret)
+	switch {
 	case f.Mode == "" && err == nil && uid > 0 && os.Geteuid() == 0: // the group has no access, and need not be looked up
 		return errors.Join(os.Chown(path, uid, -1), os.Chmod(path, owned.Mode))
-	case f.Mode != "" || user != "0" && (user != "" || f.Secret):
+	case f.Mode != "" || needsOwner:
 		spec.OwnedFiles = append(spec.OwnedFiles, owned)
 	}
 	return os.Chmod(path, public)
@@ -73,7 +76,9 @@ func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
 		for _, rows := range []map[rowKey]bool{busy, busyNow} {
 			for k, isBusy := range rows {
-				needed = needed || isBusy && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
+				if !needed && isBusy {
+					needed = strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
+				}
 			}
 		}
 		if !needed {

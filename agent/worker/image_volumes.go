@@ -31,7 +31,8 @@ const (
 func ImageVolumeDir(labels map[string]string) string {
 	node, service := labels[LabelNode], labels[LabelService]
 	number, err := strconv.Atoi(labels[LabelNumber])
-	if err != nil || number < 1 || labels[LabelTask] != "" || !isFileName(node) || !isFileName(service) {
+	hasRow := err == nil && number >= 1 && labels[LabelTask] == ""
+	if !hasRow || !isFileName(node) || !isFileName(service) {
 		return ""
 	}
 	return filepath.Join(imageVolumesDir, node, service, strconv.Itoa(number))
@@ -132,7 +133,8 @@ func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (exp
 			continue
 		}
 		trashed, rerr := expireRow(rowDir, filepath.Join(dir, trashDir), now)
-		if err = errors.Join(err, rerr); trashed {
+		err = errors.Join(err, rerr)
+		if trashed {
 			expired = append(expired, k)
 		}
 	}
@@ -149,7 +151,7 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	marker := filepath.Join(dir, unusedMarker)
 	// Remove fails for a directory that has content.
 	withData := slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
-		return e.Name() == unusedMarker || e.IsDir() && os.Remove(filepath.Join(dir, e.Name())) == nil
+		return e.Name() == unusedMarker || (e.IsDir() && os.Remove(filepath.Join(dir, e.Name())) == nil)
 	})
 	if len(withData) == 0 {
 		return false, os.RemoveAll(dir)

@@ -58,7 +58,7 @@ func (w *Worker) JobLogs(ctx context.Context, service, job string, id uint64, o 
 	return w.copyTaskOutput(ctx, k, o, out, func(sv fsm.Service) (here, active bool) {
 		run, known := sv.Job(job).Run(id)
 		// A daemon that has just started may not have applied the run yet.
-		return true, run.Status.Active() || !known && w.views.View().Changed < id
+		return true, run.Status.Active() || (!known && w.views.View().Changed < id)
 	})
 }
 

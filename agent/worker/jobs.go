@@ -79,6 +79,7 @@ func (s *jobSupervisor) awaitResult(ctx context.Context) (fsm.JobStatus, string,
 		run, _ := sv.Job(s.key.job).Run(s.key.build)
 		revision := sv.RunRevision(run)
 		timeout := time.Duration(revision.Spec.Jobs[s.key.job].Timeout)
+		claimedByOther := run.Status == fsm.JobRunning && run.Claim != s.claim
 		interval := taskInterval
 		switch {
 		case err != nil:
@@ -99,7 +100,7 @@ func (s *jobSupervisor) awaitResult(ctx context.Context) (fsm.JobStatus, string,
 				return fsm.JobTimedOut, timeoutReason(timeout), nil
 			}
 			interval = min(max(interval, time.Since(s.began)/10), maxJobInterval)
-		case s.attempted || run.Status == fsm.JobRunning && run.Claim != s.claim:
+		case s.attempted || claimedByOther:
 			return fsm.JobLost, "its start was interrupted, or its container was removed externally", nil
 		case !s.hasOtherTask(s.key):
 			if failure, err := s.start(ctx, revision); failure != "" || err != nil {

@@ -23,7 +23,10 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 	if w.cfg.Image != nil { // an earlier revision's image is fetched only now; prepareSpecAs reports a failure
 		w.cfg.Image(ctx, revision)
 	}
-	row.Number, row.Port, row.Image, row.ImageID = 0, 0, revision.Spec.Image, revision.ImageID
+	row.Number = 0
+	row.Port = 0
+	row.Image = revision.Spec.Image
+	row.ImageID = revision.ImageID
 	row.Generation = rand.Uint64() | 1<<63 // higher than any task's generation
 	id := strconv.FormatUint(row.Generation, 10)
 	defer w.trackOneOff(id, row.Service)()

@@ -42,7 +42,8 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 	for wait := oomReportDelay; sleep.For(ctx, wait); {
 		w.mu.Lock()
 		count := w.oomKills[source]
-		if w.oomKills[source] = 0; count == 0 {
+		w.oomKills[source] = 0
+		if count == 0 {
 			delete(w.oomKills, source)
 			w.mu.Unlock()
 			return
@@ -50,24 +51,31 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 		w.mu.Unlock()
 		v := w.views.View()
 		exitReported := slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
-			return e.Index > seen && e.Service == source.service && e.Number == number &&
-				e.Kind != fsm.EventOOMKilled && e.Cause().Code == fsm.CauseOutOfMemory
+			sameRow := e.Service == source.service && e.Number == number
+			return e.Index > seen && sameRow && isOOMExit(e)
 		})
 		sv, exists := v.Service(source.service)
-		removed := !exists || source.added != "" && source.added != fmt.Sprint(sv.Added)
-		if wait, seen = oomReportDelay, v.Applied; exitReported || removed || v.AtLevel() < fsm.DeploymentLevel {
+		removed := !exists || (source.added != "" && source.added != fmt.Sprint(sv.Added))
+		wait, seen = oomReportDelay, v.Applied
+		if exitReported || removed || v.AtLevel() < fsm.DeploymentLevel {
 			continue
 		}
 		note := fsm.Note{What: fsm.EventOOMKilled, Service: source.service, Number: number, Node: w.cfg.Node,
 			ID: fmt.Sprintf("oom-%x", rand.Uint64()), Code: fsm.CauseOutOfMemory}
 		note.Reason = fmt.Sprintf("%s: the kernel killed a process of %s/%s",
 			fsm.ReasonOutOfMemory, source.service, cmp.Or(source.replica, "(one-off)"))
-		if wait = oomFoldInterval; count > 1 {
+		wait = oomFoldInterval
+		if count > 1 {
 			note.Reason += fmt.Sprintf(", about %d times", count)
 		}
 		for w.proposeNote(ctx, note) != nil && sleep.For(ctx, maxRetryDelay) { // until there is a leader
 		}
 	}
+}
+
+// isOOMExit reports whether an event is about a container's exit for lack of memory.
+func isOOMExit(e fsm.Event) bool {
+	return e.Kind != fsm.EventOOMKilled && e.Cause().Code == fsm.CauseOutOfMemory
 }
 
 func (w *Worker) proposeNote(ctx context.Context, note fsm.Note) error {

@@ -147,7 +147,7 @@ func planRow(in planInput) rowAction {
 	case r.Observed == fsm.Stopped || state.exitReason != "":
 		a.kill = append(a.kill, *current)
 		a.reason = "this generation was reported as stopped; waiting for the leader to start the next one"
-	case r.Observed != fsm.Running || r.LocalAddr != current.Addr && current.State == stateRunning:
+	case r.Observed != fsm.Running || (r.LocalAddr != current.Addr && current.State == stateRunning):
 		a.verb, a.report = verbReport, in.observation(fsm.Running, "", "")
 		a.report.LocalAddr = current.Addr
 	}
@@ -197,13 +197,18 @@ func (a rowAction) asLocalRestart(in planInput) rowAction {
 	if in.now.Before(in.state.localRestartAt) || in.blocked {
 		return rowAction{recheckAt: in.state.localRestartAt}
 	}
-	a.verb, a.reason, a.run, a.localRestart = verbStart, "it has exited and there is no leader to restart it", true, true
+	a.verb = verbStart
+	a.reason = "it has exited and there is no leader to restart it"
+	a.run = true
+	a.localRestart = true
 	return a
 }
 
 // asStart turns a into a start.
 func (a rowAction) asStart(in planInput) rowAction {
-	a.verb, a.reason, a.run = verbStart, fmt.Sprintf("replaced by generation %d", in.row.Generation), true
+	a.verb = verbStart
+	a.reason = fmt.Sprintf("replaced by generation %d", in.row.Generation)
+	a.run = true
 	return a
 }
 
@@ -239,6 +244,9 @@ func beforeRunning(p fsm.Phase) bool { return p == fsm.Pending || p == fsm.Start
 // hasExited reports whether the container's process has exited, even if its resources are not free
 // yet.
 func hasExited(c Container) bool { return !isAlive(c) || c.State == stateDying }
+
+// hasExitCode is like hasExited, but false for a container that is only created, being removed or dead.
+func hasExitCode(c Container) bool { return c.State == stateExited || c.State == stateDying }
 
 // exitReason describes in one line how a container exited.
 func exitReason(c Container) string {

@@ -50,7 +50,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	w.markFrozen(list, listed)
 	w.markLeaseStops(list)
 	w.addHints(ctx, list)
-	if !w.Ready() || w.cfg.Alone != nil && w.cfg.Alone() {
+	if !w.Ready() || w.isLeaderless() {
 		w.reportAddresses(list, busy)
 	}
 	snap := w.takeSnapshot(list)
@@ -79,6 +79,9 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	}
 	return wait, nil
 }
+
+// isLeaderless reports whether there has been no leader for a while.
+func (w *Worker) isLeaderless() bool { return w.cfg.Alone != nil && w.cfg.Alone() }
 
 func (w *Worker) busyRows() map[rowKey]bool {
 	w.mu.Lock()
@@ -147,9 +150,13 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 		return true
 	}
 	for other, list := range s.present {
+		if other == k {
+			continue
+		}
 		_, hasRow := s.rows[other]
+		mayWriteVolume := exclusive && !hasRow
 		for _, c := range list {
-			if other != k && isAlive(c) && (c.HostPort == row.Port || exclusive && !hasRow) {
+			if isAlive(c) && (c.HostPort == row.Port || mayWriteVolume) {
 				return true
 			}
 		}
@@ -178,7 +185,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
 		blocked: unleased || snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
-		leaderless: w.cfg.Alone != nil && w.cfg.Alone(),
+		leaderless: w.isLeaderless(),
 	})
 	if a.verb == verbNone {
 		w.logAdopted(k, state, row, snap)
@@ -187,7 +194,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 	if snap.now.Before(state.notBefore) {
 		return state.notBefore, a.verb != verbReap
 	}
-	if w.running >= maxOperations || a.run && w.starts >= maxStarts {
+	if w.running >= maxOperations || (a.run && w.starts >= maxStarts) {
 		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
 	}
 	w.startOperation(ctx, k, state, row, snap, a)

@@ -57,7 +57,9 @@ func (s *rowState) syncWithRow(row *fsm.Container) {
 		*s = rowState{version: v, orphanSince: s.orphanSince, exitReported: s.exitReported}
 	}
 	if row != nil && s.desired != row.Desired {
-		s.desired, s.failures, s.notBefore = row.Desired, 0, time.Time{}
+		s.desired = row.Desired
+		s.failures = 0
+		s.notBefore = time.Time{}
 	}
 }
 
@@ -66,7 +68,7 @@ func (o *rowOperation) superseded(row *fsm.Container) bool {
 	if row == nil {
 		return o.starts
 	}
-	return o.version != versionOfRow(row) || o.starts && row.Desired != fsm.Running
+	return o.version != versionOfRow(row) || (o.starts && row.Desired != fsm.Running)
 }
 
 // pruneRowStates drops the state of rows that are neither live nor busy.

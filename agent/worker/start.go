@@ -47,20 +47,25 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		}
 		return observed, nil
 	}
-	switch failure := w.classifyStartError(ctx, row, err); {
+	failure := w.classifyStartError(ctx, row, err)
+	switch {
 	case failure.retry:
 		return nil, err
 	case failure.portTaken:
 		alreadyLogged := state.portTakenReason == failure.reason
 		state.portTakenReason, state.portRetryAt = failure.reason, time.Now().Add(portRetry)
-		observed.PortTaken, observed.Reason, observed.Code = true, failure.reason, fsm.CauseOther
+		observed.PortTaken = true
+		observed.Reason = failure.reason
+		observed.Code = fsm.CauseOther
 		if alreadyLogged {
 			return observed, nil
 		}
 	default:
 		state.exitReason = truncateReason(w.views.View().Level, failure.reason)
 		state.exitReasonCode = fsm.CauseCannotRun
-		observed.Phase, observed.Reason, observed.Code = fsm.Stopped, state.exitReason, state.exitReasonCode
+		observed.Phase = fsm.Stopped
+		observed.Reason = state.exitReason
+		observed.Code = state.exitReasonCode
 	}
 	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
 		"reason", observed.Reason)

@@ -57,7 +57,8 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 	return func() string {
 		defer cancel()
 		defer time.AfterFunc(crashLogTimeout, cancel).Stop()
-		if <-done; len(out.data) == 0 {
+		<-done
+		if len(out.data) == 0 {
 			return soFar
 		}
 		return out.String()

@@ -75,7 +75,8 @@ func (w *Worker) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
 	}
 	ours := currentTask(sv) == k && sv.Task.Node == w.cfg.Node && sv.Task.Phase == fsm.Running
 	wanted = ours && v.TaskWanted(sv)
-	return sv, wanted || ours && v.AtLevel() >= fsm.TaskLevel, wanted
+	awaited = wanted || (ours && v.AtLevel() >= fsm.TaskLevel)
+	return sv, awaited, wanted
 }
 
 // reconcileTasks starts a goroutine for each before command and job that this node should run or
@@ -339,7 +340,10 @@ func (w *Worker) taskLabels(s fsm.Spec, id string) map[string]string {
 
 // setOneOffCommand makes the container run another command, without a published port.
 func setOneOffCommand(s *Spec, labels map[string]string, command []string) {
-	s.Labels, s.Entrypoint, s.Command, s.Unpublished = labels, command[:1], command[1:], true
+	s.Labels = labels
+	s.Entrypoint = command[:1]
+	s.Command = command[1:]
+	s.Unpublished = true
 }
 
 // taskExitReason describes how a command exited, including its last output if it failed.

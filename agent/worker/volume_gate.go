@@ -93,7 +93,8 @@ func (g *volumeGate) beginStop(ctx context.Context, id string) (done func(), err
 	return func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.stopping[id]--; g.stopping[id] <= 0 {
+		g.stopping[id]--
+		if g.stopping[id] <= 0 {
 			delete(g.stopping, id)
 		}
 	}, err

@@ -52,7 +52,7 @@ func (w *Worker) lacksLease(row *fsm.Container, spec fsm.Spec) bool {
 // finished its work, even if it has exited with code 0.
 func (w *Worker) markLeaseStops(list []Container) {
 	for i, c := range list {
-		if w.cfg.Watchdog == nil || c.State != stateExited && c.State != stateDying {
+		if w.cfg.Watchdog == nil || !hasExitCode(c) {
 			continue
 		}
 		if reason := w.cfg.Watchdog.StopReason(c.ID); reason != "" {
