@@ -20,7 +20,10 @@ const (
 
 // retryAfter returns the delay that a 429 or 503 response asks for, or 0.
 func retryAfter(r *http.Response, now time.Time) time.Duration {
-	if r == nil || r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusServiceUnavailable {
+	if r == nil {
+		return 0
+	}
+	if r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusServiceUnavailable {
 		return 0
 	}
 	delay, _ := backoff.ParseRetryAfter(r.Header.Get("Retry-After"), now, maxRetryAfter)
