@@ -30,7 +30,9 @@ func NewCluster(clusterKey []byte, now int64, by string) (fsm.InitCluster, error
 		return c, err
 	}
 	t, err := NewJoinToken(a.Digest, clusterKey, now+firstTokenTTL.Milliseconds(), firstTokenUses)
-	c.Authority, c.Gossip, c.Token = &a, &g, &t
+	c.Authority = &a
+	c.Gossip = &g
+	c.Token = &t
 	return c, err
 }
 

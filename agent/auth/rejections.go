@@ -124,7 +124,8 @@ func (r *Rejections) countJoin(from string) (finish func(error), wait time.Durat
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if j.inProgress--; callersFault {
+		j.inProgress--
+		if callersFault {
 			j.failed++
 		}
 	}, 0, false
