@@ -40,7 +40,10 @@ func (c *Controller) currentRecord(ctx context.Context, obs observation) (Record
 	if !obs.ownsRecord() {
 		record.Maker, record.Restores = obs.Node, 0
 	}
-	record.Cluster, record.Nodes, record.Votes, record.Invitation = obs.Cluster, nil, obs.Votes, invitation
+	record.Cluster = obs.Cluster
+	record.Nodes = nil
+	record.Votes = obs.Votes
+	record.Invitation = invitation
 	record.Settled = obs.isEstablished(c.cfg.Patience)
 	for _, p := range obs.Nodes {
 		if !p.Dead {

@@ -62,7 +62,8 @@ func (r Record) rank() int { return clusterRank(r.Cluster, r.Votes, r.Settled) }
 // once it has a service, or has had enough voters to survive a failure for the whole timeout. By
 // then, every node that decided to abandon it based on an earlier observation has done so.
 func (o observation) isEstablished(timeout time.Duration) bool {
-	return o.rank() == rankEstablished || o.Votes >= 3 && o.unchangedFor >= timeout
+	survivesFailure := o.Votes >= 3
+	return o.rank() == rankEstablished || (survivesFailure && o.unchangedFor >= timeout)
 }
 
 // ownsRecord reports whether the record describes this node's cluster, or is this node's claim.
@@ -74,7 +75,8 @@ func (o observation) ownsRecord() bool {
 }
 
 func (o observation) rank() int {
-	return clusterRank(o.Cluster, o.Votes, o.Services > 0 || o.ownsRecord() && o.record.Settled)
+	established := o.Services > 0 || (o.ownsRecord() && o.record.Settled)
+	return clusterRank(o.Cluster, o.Votes, established)
 }
 
 // plan chooses the next action and returns a description for the operator.

@@ -109,9 +109,9 @@ func writeRecord(ctx context.Context, write func(context.Context, int, []byte) e
 
 // equivalent reports whether two records describe the same cluster state.
 func (r Record) equivalent(other Record) bool {
-	return r.Cluster == other.Cluster && r.Votes == other.Votes && r.Settled == other.Settled &&
-		r.Token == other.Token && r.Key == other.Key &&
-		slices.Equal(sortedAddresses(r.Nodes), sortedAddresses(other.Nodes))
+	sameCluster := r.Cluster == other.Cluster && r.Votes == other.Votes && r.Settled == other.Settled
+	sameSecrets := r.Token == other.Token && r.Key == other.Key
+	return sameCluster && sameSecrets && slices.Equal(sortedAddresses(r.Nodes), sortedAddresses(other.Nodes))
 }
 
 func sortedAddresses(peers []Peer) (all []string) {
