@@ -131,7 +131,8 @@ func readTar(r io.Reader) (map[string][]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrArchive, err)
 		}
-		if h.Name != metaFile && h.Name != stateFile && h.Name != sumsFile || files[h.Name] != nil {
+		isKnown := h.Name == metaFile || h.Name == stateFile || h.Name == sumsFile
+		if !isKnown || files[h.Name] != nil {
 			return nil, fmt.Errorf("%w: unexpected entry %q", ErrArchive, h.Name)
 		}
 		if files[h.Name], err = io.ReadAll(t); err != nil {

@@ -41,19 +41,24 @@ func LastGood(v *fsm.State) (*fsm.State, map[string]LeftOut) {
 	for i, sv := range v.Services {
 		newest := sv.Newest()
 		good, ok := sv.LastGood()
-		if !ok || newest.Outcome == fsm.Good || newest.From == good.Number || sv.Removing || v.IsPreview(sv.Spec.Project) {
+		if !ok || sv.Removing || v.IsPreview(sv.Spec.Project) {
+			continue
+		}
+		if newest.Outcome == fsm.Good || newest.From == good.Number { // it is good, or a rollback to the good one
 			continue
 		}
 		// The command keeps the current backups and project, and takes no route from another service.
 		rollBack := fsm.RollBack{Service: sv.Name, Left: newest.Number, To: good.Number, Failed: true}
 		next, _, err := fsm.Apply(served, v.Applied, v.Term, v.Stamp, rollBack)
 		if err != nil {
-			continue // it refuses only what the condition above excludes
+			continue // it refuses only what the conditions above exclude
 		}
 		served = next
 		spec := &served.Services[i].Spec
 		if spec.Public() && sv.Spec.Public() { // the proxy has enforced these since the apply
-			spec.Allow, spec.BasicAuth, spec.RateLimit = sv.Spec.Allow, sv.Spec.BasicAuth, sv.Spec.RateLimit
+			spec.Allow = sv.Spec.Allow
+			spec.BasicAuth = sv.Spec.BasicAuth
+			spec.RateLimit = sv.Spec.RateLimit
 		}
 		if !reflect.DeepEqual(*spec, sv.Spec) || good.ImageKey() != newest.ImageKey() { // a restart is no update
 			leftOut[sv.Name] = LeftOut{Revision: newest.Number, Image: sv.Spec.Image, Good: good.Number,
