@@ -121,7 +121,9 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 			return err
 		}
 		defer f.Close()
-		header.Typeflag, header.Size, content = tar.TypeReg, info.Size(), f
+		header.Typeflag = tar.TypeReg
+		header.Size = info.Size()
+		content = f
 	default:
 		return nil
 	}
@@ -129,7 +131,8 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && isPrivate(header) {
 		header.Uid, header.Gid = int(stat.Uid), int(stat.Gid)
 	}
-	if p.entries++; p.entries > MaxEntries || int64(p.archive.Len())+header.Size > MaxSize {
+	p.entries++
+	if p.entries > MaxEntries || int64(p.archive.Len())+header.Size > MaxSize {
 		return ErrTooLarge
 	}
 	if err := p.tar.WriteHeader(header); err != nil {
@@ -143,13 +146,18 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 
 // isPrivate reports whether users other than the owner and the group cannot use an entry.
 func isPrivate(h *tar.Header) bool {
-	return h.Mode&0o004 == 0 || h.Mode&0o100 != 0 && h.Mode&0o001 == 0
+	othersRead := h.Mode&0o004 != 0
+	ownerExecutes := h.Mode&0o100 != 0
+	othersExecute := h.Mode&0o001 != 0
+	return !othersRead || (ownerExecutes && !othersExecute)
 }
 
 // readEntries validates an archive and calls visit for each entry. Each lies in a directory that an
 // earlier entry has created, so no name leads through a symbolic link.
 func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error) error {
-	archive, isDir, size := tar.NewReader(r), map[string]bool{}, int64(0)
+	archive := tar.NewReader(r)
+	isDir := map[string]bool{}
+	var size int64
 	for {
 		h, err := archive.Next()
 		if err == io.EOF && len(isDir) > 0 {
@@ -160,10 +168,11 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 		}
 		_, duplicate := isDir[h.Name]
 		isRoot := h.Name == rootName && h.Typeflag != tar.TypeSymlink
+		isInTree := isRoot || isDir[path.Dir(h.Name)]
 		switch {
 		case h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeReg && h.Typeflag != tar.TypeSymlink:
 			return fmt.Errorf("%w: %.200q is not a directory, a regular file or a symbolic link", ErrInvalid, h.Name)
-		case duplicate || path.Clean(h.Name) != h.Name || !isRoot && !isDir[path.Dir(h.Name)]:
+		case duplicate || path.Clean(h.Name) != h.Name || !isInTree:
 			return fmt.Errorf("%w: %.200q is listed twice, or is not in a directory of the archive", ErrInvalid, h.Name)
 		case h.Mode&^0o777 != 0:
 			return fmt.Errorf("%w: %.200q has mode %o; at most 777 is allowed", ErrInvalid, h.Name, h.Mode)
