@@ -23,12 +23,20 @@ type Clock struct {
 
 func newClock(now time.Time) *Clock { return &Clock{timestamp: now.UnixMilli(), since: now} }
 
+// stampKind tells a current timestamp from that of an entry from before the start.
+type stampKind bool
+
+const (
+	replayedStamp stampKind = false
+	liveStamp     stampKind = true
+)
+
 // observe advances the clock to the timestamp of an applied entry, or to the time that the leader
-// reports. live is false while entries from before the start are replayed.
-func (c *Clock) observe(stamp int64, live bool, now time.Time) {
+// reports.
+func (c *Clock) observe(stamp int64, kind stampKind, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !live && !c.live {
+	if kind == replayedStamp && !c.live {
 		if at := c.timestampAt(now); stamp > at {
 			c.timestamp, c.since = stamp, now
 		}
@@ -38,7 +46,9 @@ func (c *Clock) observe(stamp int64, live bool, now time.Time) {
 	// as its commit took, and going back by that much for each entry would slow the cluster's time
 	// down.
 	if !c.live || stamp > c.timestampAt(now) {
-		c.timestamp, c.since, c.live = stamp, now, true
+		c.timestamp = stamp
+		c.since = now
+		c.live = true
 	}
 }
 
@@ -65,7 +75,11 @@ type stateMachine struct {
 func (m *stateMachine) Apply(index, term uint64, data []byte) any {
 	before := m.View()
 	result := m.Store.Apply(index, term, data)
-	m.clock.observe(m.View().Stamp, term > m.lastTerm.Load() || index > m.lastIndex.Load(), time.Now())
+	kind := replayedStamp
+	if term > m.lastTerm.Load() || index > m.lastIndex.Load() {
+		kind = liveStamp
+	}
+	m.clock.observe(m.View().Stamp, kind, time.Now())
 	if result == nil { // neither a refusal nor turns
 		return transition{before, m.View()}
 	}

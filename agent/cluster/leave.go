@@ -103,7 +103,8 @@ func (l *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
 	defer cancel()
 	verdict := verdictNone
 	for _, o := range l.views.KnownNodes() {
-		if o.ID == l.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead && expected {
+		isGone := o.Status == fsm.NodeLeft || (o.Status == fsm.NodeDead && expected)
+		if o.ID == l.cfg.NodeID || isGone {
 			continue
 		}
 		nodes, err := l.peers.ClientAt(o.APIAddr).Nodes(ctx)

@@ -153,7 +153,7 @@ func (p *Peers) leaderApplied(ctx context.Context) (uint64, error) {
 func (p *Peers) queryAppliedIndex(ctx context.Context, leader *api.Client) (uint64, error) {
 	r, err := leader.Committed(ctx)
 	if err == nil && r.Now != 0 {
-		p.clock.observe(r.Now, true, time.Now())
+		p.clock.observe(r.Now, liveStamp, time.Now())
 	}
 	return r.AppliedIndex, err
 }

@@ -94,7 +94,9 @@ type transition struct{ before, after *fsm.State }
 // They share whatever the command did not edit, which makes that cheap.
 func (t transition) changed() bool {
 	after := *t.after
-	after.Applied, after.Term, after.Stamp = t.before.Applied, t.before.Term, t.before.Stamp
+	after.Applied = t.before.Applied
+	after.Term = t.before.Term
+	after.Stamp = t.before.Stamp
 	return !reflect.DeepEqual(t.before, &after)
 }
 

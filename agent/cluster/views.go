@@ -141,5 +141,6 @@ func (vs *Views) LeaderLost() bool {
 // Unavailable reports whether new clients should use other nodes.
 func (vs *Views) Unavailable() bool {
 	self, _ := vs.View().Node(vs.Self)
-	return vs.identity.ClusterID() == "" || vs.identity.Excluded.Load() || self.LeaveRequested() || self.Rebooting || self.Status == fsm.NodeLeft
+	isMember := vs.identity.ClusterID() != "" && !vs.identity.Excluded.Load() && self.Status != fsm.NodeLeft
+	return !isMember || self.LeaveRequested() || self.Rebooting
 }
