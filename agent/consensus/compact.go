@@ -39,12 +39,12 @@ func compactDB(dir string) (err error) {
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
-	from, err := bbolt.Open(path, 0o600, boltOptions(true))
+	from, err := bbolt.Open(path, 0o600, readOnlyBoltOptions())
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	to, err := bbolt.Open(tmp, 0o600, boltOptions(false))
+	to, err := bbolt.Open(tmp, 0o600, boltOptions())
 	if err != nil {
 		return err
 	}

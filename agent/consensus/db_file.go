@@ -29,13 +29,18 @@ func corruptError(path, format string, args ...any) error {
 		ErrCorrupt, path, fmt.Sprintf(format, args...))
 }
 
-func boltOptions(readOnly bool) *bbolt.Options {
+func boltOptions() *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:        lockTimeout,
 		NoFreelistSync: true, // saves one page write per append; the list is rebuilt on open
 		FreelistType:   bbolt.FreelistMapType,
-		ReadOnly:       readOnly,
 	}
+}
+
+func readOnlyBoltOptions() *bbolt.Options {
+	options := boltOptions()
+	options.ReadOnly = true
+	return options
 }
 
 // openError distinguishes a locked file and an invalid file from other bbolt errors.
@@ -58,7 +63,7 @@ func createDB(dir string) error {
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("create %s: %w", path, err)
 	}
-	db, err := raftboltdb.New(raftboltdb.Options{Path: tmp, BoltOptions: boltOptions(false)})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: tmp, BoltOptions: boltOptions()})
 	if err != nil {
 		return fmt.Errorf("create %s: %w", path, err)
 	}
@@ -86,7 +91,7 @@ func syncDir(dir string) error {
 // openDB opens a raft.db that has passed verifyDB.
 func openDB(dir string) (*raftboltdb.BoltStore, error) {
 	path := filepath.Join(dir, dbFile)
-	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 	if err != nil {
 		return nil, openError(path, err)
 	}
@@ -112,7 +117,7 @@ func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 			err = corruptError(path, "%v", r)
 		}
 	}()
-	db, err := bbolt.Open(path, 0o600, boltOptions(true))
+	db, err := bbolt.Open(path, 0o600, readOnlyBoltOptions())
 	if err != nil {
 		return 0, openError(path, err)
 	}

@@ -53,11 +53,14 @@ func (c *commitNotifier) recordAck(id raft.ServerID, req *raft.AppendEntriesRequ
 	if c.followers == nil {
 		c.followers = map[raft.ServerID]followerProgress{}
 	}
-	switch known := c.followers[id]; { // responses may arrive out of order
+	known := c.followers[id]
+	switch { // responses may arrive out of order
 	case known.leaderTerm > m.leaderTerm:
 		return
 	case known.leaderTerm == m.leaderTerm && known.index >= m.index:
-		m.index, m.entryTerm, m.knownCommit = known.index, known.entryTerm, max(known.knownCommit, m.knownCommit)
+		m.index = known.index
+		m.entryTerm = known.entryTerm
+		m.knownCommit = max(known.knownCommit, m.knownCommit)
 	}
 	c.followers[id] = m
 }
@@ -80,6 +83,8 @@ func (c *commitNotifier) withCommitIndex(id raft.ServerID, req *raft.AppendEntri
 		return nil
 	}
 	heartbeat := *req
-	heartbeat.PrevLogEntry, heartbeat.PrevLogTerm, heartbeat.LeaderCommitIndex = m.index, m.entryTerm, committed
+	heartbeat.PrevLogEntry = m.index
+	heartbeat.PrevLogTerm = m.entryTerm
+	heartbeat.LeaderCommitIndex = committed
 	return &heartbeat
 }

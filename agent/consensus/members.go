@@ -57,15 +57,15 @@ func (n *Node) findMember(id string) (m Member, ok bool, err error) {
 // AddNonvoter adds a node that receives the log but does not vote, or changes its address. An
 // existing voter stays a voter. It is idempotent.
 func (n *Node) AddNonvoter(ctx context.Context, id, addr string) error {
-	return n.addServer(ctx, id, addr, false)
+	return n.addServer(ctx, id, addr, raft.Nonvoter)
 }
 
 // AddVoter makes a node a voter, adding it or changing its address if necessary. It is idempotent.
 func (n *Node) AddVoter(ctx context.Context, id, addr string) error {
-	return n.addServer(ctx, id, addr, true)
+	return n.addServer(ctx, id, addr, raft.Voter)
 }
 
-func (n *Node) addServer(ctx context.Context, id, addr string, voter bool) error {
+func (n *Node) addServer(ctx context.Context, id, addr string, suffrage raft.ServerSuffrage) error {
 	all, err := n.Members()
 	if err != nil {
 		return err
@@ -75,12 +75,13 @@ func (n *Node) addServer(ctx context.Context, id, addr string, voter bool) error
 			return fmt.Errorf("%w: %s is the address of node %s; remove that node first, or give %s a different --raft-addr",
 				ErrMember, addr, m.ID, id)
 		}
-		if m.ID == id && m.Addr == addr && m.Voter == (m.Voter || voter) && n.leading.Load() {
+		needsPromotion := suffrage == raft.Voter && !m.Voter
+		if m.ID == id && m.Addr == addr && !needsPromotion && n.leading.Load() {
 			return nil
 		}
 	}
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
-		if voter {
+		if suffrage == raft.Voter {
 			return r.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)
 		}
 		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)

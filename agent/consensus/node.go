@@ -198,10 +198,11 @@ func (n *Node) commitIndexInTerm(term uint64) uint64 {
 	if r == nil {
 		return 0
 	}
-	if index := r.CommitIndex(); r.CurrentTerm() == term {
-		return index
+	index := r.CommitIndex()
+	if r.CurrentTerm() != term {
+		return 0
 	}
-	return 0
+	return index
 }
 
 // wrapStores adds the fence, latency tracking and the log cache to the raw store.
@@ -246,9 +247,13 @@ func (n *Node) raftConfig() *raft.Config {
 	t := n.cfg.Timings
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.cfg.ID)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.LeaderLease
+	c.HeartbeatTimeout = t.Heartbeat
+	c.ElectionTimeout = t.Election
+	c.LeaderLeaseTimeout = t.LeaderLease
 	c.CommitTimeout = t.Commit
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
+	c.SnapshotInterval = t.SnapshotInterval
+	c.SnapshotThreshold = t.SnapshotThreshold
+	c.TrailingLogs = t.TrailingLogs
 	c.MaxAppendEntries, c.BatchApplyCh = maxAppendEntries, true
 	// A removed node must keep serving and report its removal. It becomes a follower that is in no
 	// configuration and starts no election.

@@ -97,8 +97,11 @@ func (n *Node) Recover(ctx context.Context, scratch StateMachine, onRecovered fu
 // RecoverCluster can still fail afterwards, while it deletes older data.
 func (n *Node) recoveredFrom(last uint64) bool {
 	snap, err := n.snaps.newest()
-	return err == nil && snap != nil && snap.Index >= last && len(snap.Configuration.Servers) == 1 &&
-		snap.Configuration.Servers[0].ID == raft.ServerID(n.cfg.ID)
+	if err != nil || snap == nil || snap.Index < last {
+		return false
+	}
+	servers := snap.Configuration.Servers
+	return len(servers) == 1 && servers[0].ID == raft.ServerID(n.cfg.ID)
 }
 
 // ResetLog moves the log, the votes and the snapshots into a backup directory and returns its path.

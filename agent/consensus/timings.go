@@ -54,21 +54,27 @@ func Profile(name string) (Timings, error) {
 		// Heartbeats announce commits, so this matters only for a follower that missed entries.
 		t.Commit = 250 * time.Millisecond
 		// RPC exceeds the longest write that does not count as a stall.
-		t.RPC, t.Stall, t.Stable = 2*time.Second, time.Second, 2*time.Second
+		t.RPC = 2 * time.Second
+		t.Stall = time.Second
+		t.Stable = 2 * time.Second
 	case "cloud":
 		// Round trips between zones take 1-3 ms. Network disks occasionally stall for 100-200 ms,
 		// which must not look like a node failure.
 		t.Heartbeat, t.Election = time.Second, time.Second
 		t.LeaderLease = 750 * time.Millisecond
 		t.Commit = 250 * time.Millisecond
-		t.RPC, t.Stall, t.Stable = 5*time.Second, 3*time.Second, 5*time.Second
+		t.RPC = 5 * time.Second
+		t.Stall = 3 * time.Second
+		t.Stable = 5 * time.Second
 	case "wan":
 		// Round trips take 50-200 ms and packets get lost. One retransmission (up to 1 s with
 		// backoff) must fit into a heartbeat timeout.
 		t.Heartbeat, t.Election = 3*time.Second, 3*time.Second
 		t.LeaderLease = 2500 * time.Millisecond
 		t.Commit = 500 * time.Millisecond
-		t.RPC, t.Stall, t.Stable = 10*time.Second, 5*time.Second, 10*time.Second
+		t.RPC = 10 * time.Second
+		t.Stall = 5 * time.Second
+		t.Stable = 10 * time.Second
 	default:
 		return Timings{}, fmt.Errorf("unknown profile %q: expected \"lan\", \"cloud\" or \"wan\"", name)
 	}

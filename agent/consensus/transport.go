@@ -143,7 +143,7 @@ func (g *connGate) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if gc, ok := g.track(c, true); ok {
+		if gc, ok := g.track(c, inboundConn); ok {
 			return gc, nil
 		}
 		c.Close()
@@ -167,7 +167,7 @@ func (g *connGate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	if err != nil {
 		return nil, err
 	}
-	gc, ok := g.track(c, false)
+	gc, ok := g.track(c, outboundConn)
 	if !ok {
 		c.Close()
 		return nil, errGateClosed
@@ -175,7 +175,16 @@ func (g *connGate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	return gc, nil
 }
 
-func (g *connGate) track(c net.Conn, inbound bool) (*gatedConn, bool) {
+// connDirection tells accepted connections from dialed ones.
+type connDirection int
+
+const (
+	inboundConn connDirection = iota
+	outboundConn
+)
+
+func (g *connGate) track(c net.Conn, direction connDirection) (*gatedConn, bool) {
+	inbound := direction == inboundConn
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.blockers > 0 || (inbound && g.inbound >= maxInbound) {
@@ -229,7 +238,8 @@ func closeImmediately(c net.Conn) {
 func (g *connGate) unblock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.blockers--; g.blockers == 0 {
+	g.blockers--
+	if g.blockers == 0 {
 		g.dialCtx, g.cancelDials = context.WithCancel(context.Background())
 	}
 }
