@@ -27,7 +27,10 @@ const peerRefreshInterval = 2 * time.Second
 
 func (l *localPeers) contains(a netip.Addr) bool {
 	a = a.Unmap()
-	if a.IsLoopback() || l.block.Contains(a) || l.onProjectNetwork != nil && l.onProjectNetwork(a) {
+	if a.IsLoopback() || l.block.Contains(a) {
+		return true
+	}
+	if l.onProjectNetwork != nil && l.onProjectNetwork(a) {
 		return true
 	}
 	l.mu.Lock()

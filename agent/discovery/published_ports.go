@@ -53,7 +53,8 @@ func (d *Discovery) setPortFaults(faults map[int]PortFault) {
 	changed := len(faults) != len(d.portFaults)
 	for port, f := range faults {
 		previous, known := d.portFaults[port]
-		if f.Since = previous.Since; !known || previous.Service != f.Service {
+		f.Since = previous.Since
+		if !known || previous.Service != f.Service {
 			changed, f.Since = true, time.Now()
 			d.cfg.Logger.Warn("failed to open a published port; will retry", "port", port, "service", f.Service, "reason", f.Err)
 		}
