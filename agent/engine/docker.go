@@ -108,8 +108,11 @@ func (d *Docker) Ping(ctx context.Context) error {
 		return fmt.Errorf("ping: %w: %w", ErrUnavailable, err)
 	}
 	cli, known, err := d.negotiateVersion(p)
-	if known && !stale || err != nil {
+	if err != nil {
 		return err
+	}
+	if known && !stale {
+		return nil
 	}
 	info, err := cli.Info(ctx)
 	if err != nil {

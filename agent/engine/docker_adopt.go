@@ -183,11 +183,15 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	}
 	target := path.Join("/", m.Destination)
 	kept := keptMount(d.volumes.keepDir(c.Config.Labels), target).Source
-	parent, subpath, sibling := filepath.Dir(kept), filepath.Base(kept), kept
+	parent := filepath.Dir(kept)
+	subpath := filepath.Base(kept)
+	sibling := kept
 	var err error
 	// Docker does not distinguish a volume from a writable host mount, but only volumes are in Dir.
 	if n, nested := layoutOf(c).enclosingVolume(target); nested && isBelow(n.volume.Source, d.volumes.Dir) {
-		parent, subpath, sibling = n.volume.Source, n.subpath(), n.volume.Source
+		parent = n.volume.Source
+		subpath = n.subpath()
+		sibling = n.volume.Source
 		err = d.checkNestedFree(ctx, n)
 	}
 	if err == nil && stateBelow(parent, subpath) == dirOccupied {

@@ -21,8 +21,11 @@ func archiveCopy(w *tar.Writer, source string, uid, gid int) error {
 		if errors.Is(err, fs.ErrPermission) && e != nil && e.IsDir() { // an earlier attempt has assigned it
 			return nil
 		}
-		if err != nil || !e.IsDir() && !e.Type().IsRegular() {
+		if err != nil {
 			return err
+		}
+		if !e.IsDir() && !e.Type().IsRegular() {
+			return nil
 		}
 		info, err := e.Info()
 		if err != nil {
@@ -33,7 +36,10 @@ func archiveCopy(w *tar.Writer, source string, uid, gid int) error {
 			return err
 		}
 		header.Name, header.Mode = name, int64(info.Mode().Perm())
-		header.Uid, header.Gid, header.Uname, header.Gname = uid, gid, "", ""
+		header.Uid = uid
+		header.Gid = gid
+		header.Uname = ""
+		header.Gname = ""
 		if err := w.WriteHeader(header); err != nil || e.IsDir() {
 			return err
 		}

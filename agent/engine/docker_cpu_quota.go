@@ -19,7 +19,9 @@ func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, hos
 	if host.NanoCPUs == 0 || !errdefs.IsInvalidArgument(err) {
 		return created.ID, err
 	}
-	if info, infoErr := d.api().Info(ctx); infoErr != nil || info.CPUCfsQuota && info.CPUCfsPeriod {
+	info, infoErr := d.api().Info(ctx)
+	hasQuota := info.CPUCfsQuota && info.CPUCfsPeriod
+	if infoErr != nil || hasQuota {
 		return "", err
 	}
 	if host.NanoCPUs != defaultNanoCPUs {

@@ -55,7 +55,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
 	code, exited, err := waitForExec(ctx, cli, created.ID)
-	if exited || err != nil && ctx.Err() == nil {
+	if exited || (err != nil && ctx.Err() == nil) {
 		return code, false, err
 	}
 	if err := d.killExec(cli, id, created.ID, s.User); err != nil {

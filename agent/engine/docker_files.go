@@ -23,7 +23,8 @@ import (
 func (d *Docker) chownFiles(ctx context.Context, p containerPlan) error {
 	name := cmp.Or(p.User, p.image.user, "0")
 	hasMode := slices.ContainsFunc(p.OwnedFiles, func(f OwnedFile) bool { return !f.UnlessRoot })
-	if len(p.OwnedFiles) == 0 || !hasMode && (name == "0" || name == "root") {
+	isRoot := name == "0" || name == "root"
+	if len(p.OwnedFiles) == 0 || (isRoot && !hasMode) {
 		return nil
 	}
 	dir := filepath.Dir(p.OwnedFiles[0].Path)

@@ -32,7 +32,9 @@ func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 	c := Container{ID: r.ID, Name: strings.TrimPrefix(r.Name, "/"), Image: r.Config.Image, ImageID: r.Image, Labels: r.Config.Labels}
 	c.Created, _ = time.Parse(time.RFC3339Nano, r.Created)
 	if r.State != nil {
-		c.State, c.ExitCode, c.Reason = r.State.Status, r.State.ExitCode, r.State.Error
+		c.State = r.State.Status
+		c.ExitCode = r.State.ExitCode
+		c.Reason = r.State.Error
 		if r.State.OOMKilled {
 			c.Reason = fsm.ReasonOutOfMemory
 		}
@@ -100,7 +102,8 @@ func (d *Docker) List(ctx context.Context, labels map[string]string) ([]Containe
 // exit code. A created container has neither and is not inspected, because that would block until
 // it has started, which takes many seconds on a slow disk.
 func (d *Docker) fromSummary(s container.Summary) (Container, bool) {
-	if s.State != stateRunning && s.State != stateCreated || len(s.Names) == 0 || s.NetworkSettings == nil {
+	isRunningOrCreated := s.State == stateRunning || s.State == stateCreated
+	if !isRunningOrCreated || len(s.Names) == 0 || s.NetworkSettings == nil {
 		return Container{}, false
 	}
 	c := Container{
@@ -114,7 +117,10 @@ func (d *Docker) fromSummary(s container.Summary) (Container, bool) {
 			c.Addr = d.bridgeAddr(s.NetworkSettings.Networks, strconv.Itoa(int(p.PrivatePort)))
 		}
 	}
-	return c, s.State == stateCreated || c.HostPort != 0 && (c.Addr != "" || d.isRootless())
+	if s.State == stateCreated {
+		return c, true
+	}
+	return c, c.HostPort != 0 && (c.Addr != "" || d.isRootless())
 }
 
 func (d *Docker) isRootless() bool {

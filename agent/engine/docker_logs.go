@@ -62,7 +62,8 @@ func (d *Docker) Logs(ctx context.Context, id string, o Output, w io.Writer) err
 			o.Since = next
 		}
 	}
-	if err == nil && (o.Lines <= 0 || o.Follow && running) {
+	follows := o.Follow && running
+	if err == nil && (o.Lines <= 0 || follows) {
 		opts := container.LogsOptions{Follow: o.Follow, Tail: "all"}
 		if from := o.Since.Add(-logLookback); from.Unix() > 0 {
 			j.notBefore, opts.Since = from, from.UTC().Format(time.RFC3339Nano)
@@ -87,7 +88,9 @@ func (d *Docker) readLastLines(ctx context.Context, id string, n int, out lineJo
 		}
 		err = d.readLog(ctx, id, container.LogsOptions{Tail: strconv.Itoa(pieces)}, &j)
 		mayBeCut := func(l logLine) bool { return j.wholeFrom == 0 || l.began < j.wholeFrom }
-		if err != nil || j.pieces < pieces || len(lines) == n && !slices.ContainsFunc(lines, mayBeCut) {
+		reachedStart := j.pieces < pieces
+		hasWholeLines := len(lines) == n && !slices.ContainsFunc(lines, mayBeCut)
+		if err != nil || reachedStart || hasWholeLines {
 			for ; err == nil && len(lines) > 0; lines = lines[1:] {
 				err = out.emit(lines[0])
 			}
@@ -157,21 +160,24 @@ type logStream struct {
 func (s *logStream) Write(piece []byte) (int, error) {
 	stamp, text, _ := bytes.Cut(piece, []byte(" "))
 	at, err := time.Parse(time.RFC3339Nano, string(stamp))
-	if s.pieces++; err != nil || at.Before(s.notBefore) {
+	s.pieces++
+	if err != nil || at.Before(s.notBefore) {
 		return len(piece), err
 	}
 	began, ends := at.UnixNano(), bytes.HasSuffix(text, []byte("\n"))
 	if s.hadNewline && s.wholeFrom == 0 {
 		s.wholeFrom = began
 	}
-	if s.hadNewline = s.hadNewline || ends; ends && len(s.line.text) == 0 {
+	s.hadNewline = s.hadNewline || ends
+	if ends && len(s.line.text) == 0 {
 		s.newest = max(s.newest, began)
 		return len(piece), s.emit(logLine{began, began, bytes.Clone(text)})
 	}
 	if len(s.line.text)+len(bytes.TrimRight(text, "\r\n")) > MaxLogLine {
 		err = s.endLine()
 	}
-	if s.line.began, s.line.text = began, append(s.line.text, text...); ends && err == nil {
+	s.line.began, s.line.text = began, append(s.line.text, text...)
+	if ends && err == nil {
 		err = s.endLine()
 	}
 	return len(piece), err

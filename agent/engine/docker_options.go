@@ -58,7 +58,9 @@ func (s Spec) memoryAndSwap() int64 {
 // setOptions adds the init process, the size of /dev/shm, the ulimits, groups, sysctls and security
 // options.
 func (p containerPlan) setOptions(host *container.HostConfig) {
-	host.ShmSize, host.GroupAdd, host.Sysctls = p.ShmBytes, p.Groups, p.Sysctls
+	host.ShmSize = p.ShmBytes
+	host.GroupAdd = p.Groups
+	host.Sysctls = p.Sysctls
 	if !p.AllowSetuid {
 		host.SecurityOpt = []string{"no-new-privileges"}
 	}

@@ -207,7 +207,9 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	}
 	if s.Attach != nil {
 		cfg.User = cmp.Or(s.Attach.User, s.User) // only here, so that volumes and files still belong to the service's user
-		cfg.Tty, cfg.OpenStdin, cfg.StdinOnce = s.Attach.Terminal, s.Attach.In != nil, s.Attach.In != nil
+		cfg.Tty = s.Attach.Terminal
+		cfg.OpenStdin = s.Attach.In != nil
+		cfg.StdinOnce = s.Attach.In != nil
 		if cfg.Tty && s.Attach.Size != (Size{}) {
 			host.ConsoleSize = [2]uint{s.Attach.Size.Height, s.Attach.Size.Width}
 		}
@@ -232,21 +234,34 @@ func (d *Docker) Kill(ctx context.Context, id string) error {
 		return err
 	}
 	d.announceRemoval(ctx, id)
-	if err := d.remove(ctx, id, len(adopted) == 0); err != nil {
+	volumes := removeVolumes
+	if len(adopted) > 0 {
+		volumes = keepVolumes
+	}
+	if err := d.remove(ctx, id, volumes); err != nil {
 		return err
 	}
 	d.releaseAdopted(ctx, adopted)
 	return nil
 }
 
-func (d *Docker) remove(ctx context.Context, id string, withVolumes bool) error {
+// volumeRemoval is what happens to the anonymous volumes of a container that is removed.
+type volumeRemoval int
+
+const (
+	keepVolumes volumeRemoval = iota
+	removeVolumes
+)
+
+func (d *Docker) remove(ctx context.Context, id string, volumes volumeRemoval) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
 	d.spares.forget(id)
-	err := d.api().ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: withVolumes})
+	options := container.RemoveOptions{Force: true, RemoveVolumes: volumes == removeVolumes}
+	err := d.api().ContainerRemove(ctx, id, options)
 	switch {
 	case err == nil || errdefs.IsNotFound(err):
 		d.addresses.entries.Clear() // it may have the container's labels

@@ -74,7 +74,7 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 func (d *Docker) removeLeftovers(ctx context.Context, parent string) error {
 	helpers, err := d.List(ctx, map[string]string{helperLabel: parent})
 	for _, c := range helpers {
-		err = errors.Join(err, d.remove(ctx, c.ID, true))
+		err = errors.Join(err, d.remove(ctx, c.ID, removeVolumes))
 	}
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 	if err != nil {
 		return fmt.Errorf("create helper container: %w", classifyCreate(err))
 	}
-	return errors.Join(use(created.ID), d.remove(context.WithoutCancel(ctx), created.ID, true))
+	return errors.Join(use(created.ID), d.remove(context.WithoutCancel(ctx), created.ID, removeVolumes))
 }
 
 // seedVolume fills a staging directory in parent with what the image has at target, and calls publish

@@ -54,7 +54,10 @@ func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, er
 // instead if the name now refers to another image and the requested one still exists.
 func (d *Docker) resolveImage(ctx context.Context, s Spec) (imageConfig, error) {
 	named, err := d.inspectImage(ctx, s.Image)
-	if s.ImageID == "" || named.id == s.ImageID || err != nil && !errdefs.IsNotFound(err) {
+	if err != nil && !errdefs.IsNotFound(err) {
+		return named, err
+	}
+	if s.ImageID == "" || named.id == s.ImageID {
 		return named, err
 	}
 	if exact, err := d.inspectImage(ctx, s.ImageID); !errdefs.IsNotFound(err) {

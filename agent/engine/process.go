@@ -203,7 +203,10 @@ func (p *Process) recordExit(c *childProcess, code int, reason string) {
 	if c.State != stateRunning {
 		return
 	}
-	c.State, c.ExitCode, c.Reason, c.paused = stateExited, code, reason, false
+	c.State = stateExited
+	c.ExitCode = code
+	c.Reason = reason
+	c.paused = false
 	close(c.done)
 	if _, known := p.children[c.ID]; !known || p.closed {
 		return // it was removed, or another daemon now owns the directory

@@ -178,7 +178,9 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	proc, err := identifyProcess(cmd.Process.Pid) // it exists, at least as a zombie, until it is waited for
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.Process, c.State, c.startedByUs = proc, stateRunning, true
+	c.Process = proc
+	c.State = stateRunning
+	c.startedByUs = true
 	go p.wait(c, cmd)
 	if err == nil {
 		err = c.save(p.cfg.Dir)

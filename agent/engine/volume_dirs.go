@@ -69,9 +69,16 @@ func renameNew(from, to string) error {
 	return err
 }
 
-// openBelow opens a directory in a volume without following any symlink in subpath. If create is
-// set, it creates missing directories.
-func openBelow(volume, subpath string, create bool) (*os.File, error) {
+// missingDirPolicy is what openBelow does about a directory that does not exist.
+type missingDirPolicy int
+
+const (
+	failIfMissing missingDirPolicy = iota
+	createIfMissing
+)
+
+// openBelow opens a directory in a volume without following any symlink in subpath.
+func openBelow(volume, subpath string, policy missingDirPolicy) (*os.File, error) {
 	const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC
 	fd, err := unix.Open(volume, flags, 0)
 	if err != nil {
@@ -79,7 +86,7 @@ func openBelow(volume, subpath string, create bool) (*os.File, error) {
 	}
 	for name := range strings.SplitSeq(subpath, "/") {
 		parent := fd
-		if create {
+		if policy == createIfMissing {
 			_ = unix.Mkdirat(parent, name, 0o755) // if it is still missing, Openat fails
 		}
 		fd, err = unix.Openat(parent, name, flags|unix.O_NOFOLLOW, 0)
@@ -97,7 +104,7 @@ func openBelow(volume, subpath string, create bool) (*os.File, error) {
 // renameBelow moves the directory from to subpath in a volume, replacing at most an empty
 // directory. It returns errOccupied if anything else is there, or if the path contains a symlink.
 func renameBelow(from, volume, subpath string) error {
-	parent, err := openBelow(volume, path.Dir(subpath), true)
+	parent, err := openBelow(volume, path.Dir(subpath), createIfMissing)
 	if err != nil {
 		return err
 	}
@@ -123,7 +130,7 @@ const (
 )
 
 func stateBelow(volume, subpath string) dirState {
-	dir, err := openBelow(volume, subpath, false)
+	dir, err := openBelow(volume, subpath, failIfMissing)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return dirMissing

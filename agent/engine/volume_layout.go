@@ -77,7 +77,12 @@ func (n nestedVolume) subpath() string {
 	return strings.TrimPrefix(n.target, path.Clean(n.volume.Target)+"/")
 }
 
-func (m Mount) isVolume() bool { return m.Volume || !m.There && !m.ReadOnly && !m.Copy }
+func (m Mount) isVolume() bool {
+	if m.Volume {
+		return true
+	}
+	return !m.There && !m.ReadOnly && !m.Copy
+}
 
 func isBelow(target, dir string) bool { return strings.HasPrefix(target, path.Clean(dir)+"/") }
 
