@@ -52,7 +52,7 @@ const (
 func (o observation) shouldPublish(cutsConns bool) bool {
 	switch o.state {
 	case stateServing:
-		return o.published || !o.Dead && o.duration >= o.holdDown
+		return o.published || (!o.Dead && o.duration >= o.holdDown)
 	case stateLeaving:
 		return o.published && cutsConns
 	case stateUnresponsive:

@@ -28,7 +28,9 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 		wg.Go(func() { states[i] = u.probe(ctx, n.Public) })
 	}
 	wg.Wait()
-	now, next, out := time.Now(), map[string]nodeHistory{}, make([]observation, len(nodes))
+	now := time.Now()
+	next := map[string]nodeHistory{}
+	out := make([]observation, len(nodes))
 	for i, n := range nodes {
 		state := states[i]
 		if state == stateServing && n.Goes {
@@ -55,7 +57,10 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 // interfaces, it uses the node's own address.
 func ProbeAddress(addr, proxyAddr string) string {
 	host, port, err := net.SplitHostPort(proxyAddr)
-	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+	if err != nil {
+		return proxyAddr
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
 		return net.JoinHostPort(addr, port)
 	}
 	return proxyAddr

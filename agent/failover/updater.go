@@ -112,7 +112,10 @@ func (u *Updater) reconcile(ctx context.Context) error {
 		return err
 	}
 	if isLeader != u.isLeader {
-		u.isLeader, u.history, u.lastRead, u.retryAt = isLeader, map[string]nodeHistory{}, time.Time{}, time.Time{}
+		u.isLeader = isLeader
+		u.history = map[string]nodeHistory{}
+		u.lastRead = time.Time{}
+		u.retryAt = time.Time{}
 	}
 	if u.refresh.Swap(false) {
 		u.lastRead, u.retryAt = time.Time{}, time.Time{}
