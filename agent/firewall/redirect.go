@@ -133,7 +133,9 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 				due, checkAll = true, true
 			case <-changed: // fires far more often than the rules change
 				checkAll = !reflect.DeepEqual(iso, r.cfg.Isolation())
-				due = natErr == nil && (checkAll || queueErr == nil && !slices.Equal(unready, r.cfg.Unready()))
+				if natErr == nil { // a failure is retried only at the next tick
+					due = checkAll || (queueErr == nil && !slices.Equal(unready, r.cfg.Unready()))
+				}
 			}
 		}
 	}
