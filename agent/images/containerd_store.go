@@ -26,7 +26,8 @@ const incompleteAdvice = "Docker's containerd image store cannot export a pulled
 // hold s.mu.
 func (s *Store) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 	id := t.id
-	if !isRegistryDigest(image.Key) || id == t.completeID || t.completing || time.Now().Before(t.nextCompletion) || !s.usesContainerdStore() {
+	isDue := id != t.completeID && !t.completing && !time.Now().Before(t.nextCompletion)
+	if !isRegistryDigest(image.Key) || !isDue || !s.usesContainerdStore() {
 		return
 	}
 	t.completing = s.startWorker(func() {

@@ -160,14 +160,21 @@ func (entry *cacheEntry) addLayer(layer, file string, size int64) error {
 
 // finish marks the entry as complete, or as failed if err is not nil.
 func (entry *cacheEntry) finish(config []byte, err error) {
-	entry.update(func() { entry.config, entry.err, entry.finished = config, err, true })
+	entry.update(func() {
+		entry.config = config
+		entry.err = err
+		entry.finished = true
+	})
 }
 
 // wait blocks until ready returns true, or until the entry has finished without that.
 func (entry *cacheEntry) wait(ctx context.Context, ready func() bool) error {
 	for {
 		entry.mu.Lock()
-		done, err, finished, changed := ready(), entry.err, entry.finished, entry.changed
+		done := ready()
+		err := entry.err
+		finished := entry.finished
+		changed := entry.changed
 		entry.mu.Unlock()
 		switch {
 		case done:

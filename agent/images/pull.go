@@ -78,7 +78,8 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 		if err != nil {
 			return LocalImage{}, err
 		}
-		if found.ID == "" || !isRegistryDigest(image.Key) && found.Fingerprint != image.Key {
+		isOtherImage := !isRegistryDigest(image.Key) && found.Fingerprint != image.Key
+		if found.ID == "" || isOtherImage {
 			continue
 		}
 		// The containerd store deletes an image when the next build takes its only tag. A project's

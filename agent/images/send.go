@@ -68,7 +68,11 @@ func (entry *cacheEntry) willHaveLayers(layers []string) bool {
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
 	for _, l := range layers {
-		if _, ok := entry.sizes[l]; !ok && (entry.finished || entry.expected != nil && !slices.Contains(entry.expected, l)) {
+		if _, cached := entry.sizes[l]; cached {
+			continue
+		}
+		isExpected := entry.expected == nil || slices.Contains(entry.expected, l)
+		if entry.finished || !isExpected {
 			return false
 		}
 	}

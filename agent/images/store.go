@@ -221,7 +221,8 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 	if _, member := v.Node(s.cfg.Node); !member || v.AtLevel() < 5 {
 		return checkInterval
 	}
-	wanted, now, next := v.WantedImages(), time.Now(), checkInterval
+	wanted := v.WantedImages()
+	now := time.Now()
 	s.notePreviewTags(v)
 	s.mu.Lock()
 	for key, t := range s.tasks {
@@ -231,6 +232,7 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 			delete(s.tasks, key)
 		}
 	}
+	next := checkInterval
 	var reports []fsm.HaveImage
 	for _, key := range wanted {
 		image, _ := v.Image(key)
@@ -266,7 +268,9 @@ func (s *Store) ensureTask(image fsm.KeptImage) *imageTask {
 		s.tasks[image.Key] = t
 	}
 	holders := len(s.nodesWithImage(s.views.View(), image))
-	if !t.busy && (!time.Now().Before(t.nextAttempt) || t.id == "" && holders > t.holders) {
+	isDue := !time.Now().Before(t.nextAttempt)
+	hasNewSource := t.id == "" && holders > t.holders
+	if !t.busy && (isDue || hasNewSource) {
 		t.busy, t.holders = s.startWorker(func() { s.runTask(s.cfg.Life, image, t) }), holders
 	}
 	return t
@@ -334,14 +338,18 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 		return
 	}
 	t.update(func() {
-		if t.checked = true; !errors.Is(err, errEngineUnavailable) {
+		t.checked = true
+		if !errors.Is(err, errEngineUnavailable) {
 			t.id = found.ID
 		}
 		if status != "" { // it was fetched again
 			t.completeID = ""
 		}
 		if err == nil {
-			t.failed, t.failures, t.status, t.nextAttempt = false, 0, status, time.Now().Add(checkInterval)
+			t.failed = false
+			t.failures = 0
+			t.status = status
+			t.nextAttempt = time.Now().Add(checkInterval)
 			s.scheduleCompletion(image, t)
 			return
 		}
@@ -370,7 +378,8 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err 
 			return s.unresolvedID(ctx, r)
 		}
 		s.mu.Lock()
-		if t == nil || t.id == "" && !t.failed { // the task of an image that is not wanted is dropped when it ends
+		// The task of an image that is not wanted is dropped when it ends.
+		if t == nil || (t.id == "" && !t.failed) {
 			t = s.ensureTask(image)
 		}
 		id, changed := t.id, t.changed
@@ -413,7 +422,9 @@ func (s *Store) markRemoved(t *imageTask, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.id == id {
-		t.id, t.status, t.nextAttempt = "", "the image was removed outside orch", time.Time{}
+		t.id = ""
+		t.status = "the image was removed outside orch"
+		t.nextAttempt = time.Time{}
 		s.wake()
 	}
 }

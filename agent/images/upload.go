@@ -274,7 +274,8 @@ func (s *Store) Import(ctx context.Context, o Offer, archive io.Reader) error {
 	defer entry.release()
 	defer entry.finish(nil, os.ErrClosed) // nobody else reads it, so its files go at once
 	config, err := Unpack(archive, entry.dir, o.Layers, entry.addLayer)
-	if entry.finish(config, err); err != nil {
+	entry.finish(config, err)
+	if err != nil {
 		return err
 	}
 	return s.loadUpload(ctx, entry, o)
