@@ -34,12 +34,12 @@ func (d delegate) MergeRemoteState([]byte, bool)   {}
 
 // NotifyJoin is also called when a dead node comes back.
 func (d delegate) NotifyJoin(n *memberlist.Node) {
-	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), true, time.Now())
+	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), nodeJoined, time.Now())
 }
 
 // NotifyUpdate records a node's new metadata.
 func (d delegate) NotifyUpdate(n *memberlist.Node) {
-	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), false, time.Now())
+	d.table.recordAlive(n.Name, n.Address(), decodeMeta(n.Meta), metadataUpdated, time.Now())
 }
 
 // NotifyLeave is called both when a node dies and when it leaves gracefully.

@@ -250,7 +250,11 @@ func (l *List) memberlistConfig() *memberlist.Config {
 	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
 	c.EnableCompression = false // messages are small, and decompression is an attack surface
 	d := delegate{l}
-	c.Delegate, c.Events, c.Alive, c.Conflict, c.Ping = d, d, d, d, d
+	c.Delegate = d
+	c.Events = d
+	c.Alive = d
+	c.Conflict = d
+	c.Ping = d
 	c.Logger = log.New(newLogWriter(l.log), "", 0)
 	return c
 }

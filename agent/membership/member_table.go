@@ -53,8 +53,16 @@ func (t *memberTable) notifyChanged() {
 	}
 }
 
+// aliveEvent is the way in which gossip has reported a live node.
+type aliveEvent bool
+
+const (
+	nodeJoined      aliveEvent = true
+	metadataUpdated aliveEvent = false
+)
+
 // recordAlive records that a node has joined or has updated its metadata.
-func (t *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, now time.Time) {
+func (t *memberTable) recordAlive(id, addr string, meta wireMeta, event aliveEvent, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	entry := t.nodes[id]
@@ -62,9 +70,13 @@ func (t *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, n
 		entry = &memberEntry{Member: Member{ID: id}}
 		t.nodes[id] = entry
 	}
-	entry.Addr, entry.Meta, entry.leaving = addr, meta.Meta, meta.Leaving
-	if joined || entry.Status == "" {
-		entry.Status, entry.Since, entry.lastAck = Alive, now, now
+	entry.Addr = addr
+	entry.Meta = meta.Meta
+	entry.leaving = meta.Leaving
+	if event == nodeJoined || entry.Status == "" {
+		entry.Status = Alive
+		entry.Since = now
+		entry.lastAck = now
 	}
 	t.notifyChanged()
 }

@@ -137,7 +137,8 @@ func (l *List) hasLeft(addr string) bool { return l.cfg.Gone != nil && l.cfg.Gon
 func (l *List) setImpairment(err error) {
 	l.mu.Lock()
 	previous := l.impairment
-	if l.impairment = err; previous == nil {
+	l.impairment = err
+	if previous == nil {
 		l.impairedSince = time.Now()
 	}
 	l.mu.Unlock()
