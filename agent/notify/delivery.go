@@ -43,7 +43,9 @@ func (n *Notifier) deliver(ctx context.Context, target fsm.NotifyTarget) error {
 		if t.Created != target.Created || !isDue(v.Notifications, t, n.cfg.Now()) {
 			return nil
 		}
-		m, pause, waiting := message{}, heartbeatInterval, v.Notifications.Undelivered(t)
+		waiting := v.Notifications.Undelivered(t)
+		var m message
+		pause := heartbeatInterval
 		if len(waiting) > 0 {
 			m, pause = nextMessage(v.ClusterID, t, waiting), messageGap
 		}
@@ -73,9 +75,12 @@ func planReport(t fsm.NotifyTarget, waiting []fsm.Notice, count int, err error, 
 		report.Failure = nextFailure(t.Failure, t.Format, err, now, jitter)
 	}
 	status, _ := errors.AsType[statusError](err)
-	finished := err == nil || status.rejectsContent() && report.Failure.Count >= maxRejections
+	rejected := status.rejectsContent() && report.Failure.Count >= maxRejections
+	finished := err == nil || rejected
 	for i, notice := range waiting {
-		if finished && i < count || err != nil && elapsed(notice.At, now) >= giveUpAfter {
+		handled := finished && i < count
+		expired := err != nil && elapsed(notice.At, now) >= giveUpAfter
+		if handled || expired {
 			report.Cursor = notice.Seq
 		}
 	}

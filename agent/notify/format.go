@@ -72,7 +72,8 @@ func nextMessage(cluster string, t fsm.NotifyTarget, waiting []fsm.Notice) messa
 	format, isText := textFormats[t.Format]
 	for isText && len(m.notices) < len(waiting) {
 		longer := m
-		if longer.notices = waiting[:len(m.notices)+1]; len(longer.text(t.Format)) > format.limit {
+		longer.notices = waiting[:len(m.notices)+1]
+		if len(longer.text(t.Format)) > format.limit {
 			break
 		}
 		m = longer

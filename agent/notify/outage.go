@@ -67,7 +67,9 @@ func (n *Notifier) trackOutage(ctx context.Context, leader string) {
 		}
 		return
 	}
-	tracker.lostAt, tracker.restoredAt, tracker.failures = time.Time{}, cmp.Or(tracker.restoredAt, time.Now()), nil
+	tracker.lostAt = time.Time{}
+	tracker.restoredAt = cmp.Or(tracker.restoredAt, time.Now())
+	tracker.failures = nil
 	o := n.Outage()
 	if o.ID == "" || time.Since(tracker.restoredAt) < resolveAfter(recentOutages(v, n.cfg.Now())+1) {
 		return
@@ -126,7 +128,8 @@ func (o Outage) withNotified(targets ...string) Outage {
 func (n *Notifier) reportOutage(ctx context.Context, v *fsm.State, lasted time.Duration) {
 	peers, now := n.cfg.Peers(ctx, v), n.cfg.Now()
 	o, send := planOutage(v, n.cfg.Node, n.Outage(), peers, lasted, now)
-	if n.saveOutage(o); !send {
+	n.saveOutage(o)
+	if !send {
 		return
 	}
 	p := Problem{

@@ -94,7 +94,8 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 	case a.Firing && (p != nil || unknown):
 		a.ClearSince = 0
 	case p != nil && !p.Expected:
-		if a.ClearSince = 0; a.Since == 0 {
+		a.ClearSince = 0
+		if a.Since == 0 {
 			a.Since = now
 		}
 		if elapsed(a.Since, now) >= reportAfter {
@@ -107,19 +108,24 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 	case a.Firing && elapsed(a.ClearSince, now) >= resolveAfter(a.Count):
 		lasted := "it lasted " + fsm.FormatDuration(elapsed(a.Since, a.ClearSince).Round(time.Second))
 		notice := newNotice(typeResolved, Problem{Key: a.Key, Summary: a.Summary, Advice: lasted}, now)
-		a.Firing, a.Since, a.Summary = false, 0, ""
+		a.Firing = false
+		a.Since = 0
+		a.Summary = ""
 		return a, []fsm.Notice{notice}
 	}
 	return a, nil
 }
 
 func fire(a fsm.Alert, p Problem, now int64) (fsm.Alert, []fsm.Notice) {
-	if a.Count++; a.Count > 1 {
+	a.Count++
+	if a.Count > 1 {
 		p.Advice = fmt.Sprintf("this has returned, so it counts as resolved only after %.0f minutes without it; %s",
 			resolveAfter(a.Count).Minutes(), p.Advice)
 	}
 	notice := newNotice(typeProblem, p, now)
-	a.Firing, a.ClearSince, a.Summary = true, 0, notice.Summary
+	a.Firing = true
+	a.ClearSince = 0
+	a.Summary = notice.Summary
 	return a, []fsm.Notice{notice}
 }
 

@@ -24,7 +24,8 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 			continue
 		}
 		// Only failed standby copies share an entry. Those beyond the limit are reported as problems.
-		if changed && e.Index != c.EventIndex || len(c.Notices) == maxChanges {
+		isLaterEntry := changed && e.Index != c.EventIndex
+		if isLaterEntry || len(c.Notices) == maxChanges {
 			break
 		}
 		noticeType, p := describeEvent(e)

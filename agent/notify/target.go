@@ -31,7 +31,7 @@ func NewTarget(existing fsm.Notifications, name, address string, format fsm.Noti
 	switch {
 	case len(address) > maxURL:
 		return t, fmt.Errorf("the URL is %d bytes long, and the limit is %d", len(address), maxURL)
-	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.Contains(address, " "):
+	case err != nil || !isHTTPURL(u) || strings.Contains(address, " "):
 		return t, errors.New("invalid URL: expected https://HOST/PATH or http://HOST/PATH, without spaces")
 	case !validPort(u.Port()):
 		return t, errors.New("invalid port in the URL: expected 1 to 65535")
@@ -56,9 +56,13 @@ func NewTarget(existing fsm.Notifications, name, address string, format fsm.Noti
 	return t, nil
 }
 
+func isHTTPURL(u *url.URL) bool {
+	return (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != ""
+}
+
 func validPort(port string) bool {
 	n, err := strconv.ParseUint(port, 10, 16)
-	return port == "" || err == nil && n > 0
+	return port == "" || (err == nil && n > 0)
 }
 
 func unusedName(n fsm.Notifications, base string) string {
