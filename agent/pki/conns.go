@@ -84,7 +84,7 @@ func (c *Conns) Recheck(check Check) []Identity {
 	c.mu.Unlock()
 	var closed []Identity
 	for _, conn := range conns {
-		if conn.peer.Anonymous() || conn.reverify() == nil && check(conn.peer) == nil {
+		if conn.peer.Anonymous() || (conn.reverify() == nil && check(conn.peer) == nil) {
 			continue
 		}
 		conn.Close() // close the raw connection, because a TLS close would block on a peer that does not read

@@ -85,7 +85,7 @@ func (l *Live) Server(allowAnonymous bool, check Check) *tls.Config {
 	c.ClientAuth = tls.RequireAnyClientCert // verified below, against the current CAs
 	c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.keyPair() }
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		_, err := l.verify(cs, allowAnonymous, x509.ExtKeyUsageClientAuth, check)
+		_, err := l.verify(cs, anonymousPolicy(allowAnonymous), x509.ExtKeyUsageClientAuth, check)
 		return err
 	}
 	return c
@@ -97,7 +97,7 @@ func (l *Live) Client(node string, check Check) *tls.Config {
 	c := baseTLSConfig()
 	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.keyPair() }
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		id, err := l.verify(cs, false, x509.ExtKeyUsageServerAuth, check)
+		id, err := l.verify(cs, rejectAnonymous, x509.ExtKeyUsageServerAuth, check)
 		switch {
 		case err != nil:
 			return err
@@ -128,7 +128,16 @@ func (l *Live) keyPair() (*tls.Certificate, error) {
 	return &c.pair, nil
 }
 
-func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtKeyUsage, check Check) (Identity, error) {
+// anonymousPolicy decides about a peer whose certificate is self-signed and has no identity.
+type anonymousPolicy bool
+
+const (
+	acceptAnonymous anonymousPolicy = true
+	rejectAnonymous anonymousPolicy = false
+)
+
+func (l *Live) verify(cs tls.ConnectionState, policy anonymousPolicy, use x509.ExtKeyUsage,
+	check Check) (Identity, error) {
 	creds := l.Get()
 	if creds == nil {
 		return Identity{}, ErrNoCertificate
@@ -142,7 +151,7 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 		return id, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
 	if id.Anonymous() {
-		if !allowAnonymous || !isSelfSigned(leaf) {
+		if policy == rejectAnonymous || !isSelfSigned(leaf) {
 			return id, fmt.Errorf("%w: it contains no identity", ErrUntrusted)
 		}
 		return id, nil
@@ -164,7 +173,7 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 // Reverify checks a previously admitted peer against the current CAs and the current time. It is
 // meant to be called for every request.
 func (l *Live) Reverify(cs *tls.ConnectionState) error {
-	_, err := l.verify(*cs, true, x509.ExtKeyUsageClientAuth, nil)
+	_, err := l.verify(*cs, acceptAnonymous, x509.ExtKeyUsageClientAuth, nil)
 	return err
 }
 

@@ -64,7 +64,8 @@ func (i Identity) uri() (*url.URL, error) {
 	if name == "" {
 		kind, name = "person", i.Person
 	}
-	if !clusterRE.MatchString(i.Cluster) || !ValidName(name) || i.Node != "" && i.Person != "" {
+	isAmbiguous := i.Node != "" && i.Person != ""
+	if !clusterRE.MatchString(i.Cluster) || !ValidName(name) || isAmbiguous {
 		return nil, fmt.Errorf("%w: cluster %q, %s %q", ErrIdentity, i.Cluster, kind, name)
 	}
 	return &url.URL{Scheme: identityScheme, Host: i.Cluster, Path: "/" + kind + "/" + name}, nil
