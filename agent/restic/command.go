@@ -144,7 +144,10 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	}}
 	cmd := exec.CommandContext(ctx, program, in.args...)
 	cmd.Env = r.environment(cmd.Environ(), filepath.Join(stateDir, "cache"))
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = in.dir, strings.NewReader(in.stdin), in.stdout, stderr
+	cmd.Dir = in.dir
+	cmd.Stdin = strings.NewReader(in.stdin)
+	cmd.Stdout = in.stdout
+	cmd.Stderr = stderr
 	if in.stderr != nil {
 		cmd.Stderr = io.MultiWriter(stderr, in.stderr)
 	}
@@ -161,7 +164,8 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	cmd.SysProcAttr = killWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	switch err := cmd.Start(); {
+	err = cmd.Start()
+	switch {
 	case errors.Is(err, exec.ErrNotFound):
 		return ErrNotInstalled
 	case err != nil:
@@ -207,7 +211,10 @@ func countRetries(stderr string) (n int) {
 func (r Repository) environment(inherited []string, cacheDir string) []string {
 	hasKeys := r.Credentials != Credentials{}
 	env := slices.DeleteFunc(inherited, func(entry string) bool {
-		return strings.HasPrefix(entry, "RESTIC_") || hasKeys && strings.HasPrefix(entry, "AWS_") || strings.HasPrefix(entry, "NOTIFY_SOCKET=")
+		if strings.HasPrefix(entry, "AWS_") {
+			return hasKeys
+		}
+		return strings.HasPrefix(entry, "RESTIC_") || strings.HasPrefix(entry, "NOTIFY_SOCKET=")
 	})
 	env = append(env, "TZ=UTC", "RESTIC_REPOSITORY="+r.Location.Address, "RESTIC_PASSWORD="+r.Password, "RESTIC_CACHE_DIR="+cacheDir)
 	if hasKeys {
@@ -226,11 +233,11 @@ func failure(command string, state *os.ProcessState, stderr *tailBuffer) error {
 	const codeIncomplete, codeNoRepository, codeLocked, codePassword = 3, 10, 11, 12
 	code, text := state.ExitCode(), string(stderr.text)
 	switch {
-	case code == codeNoRepository || code == 1 && missingConfig.MatchString(text):
+	case code == codeNoRepository || (code == 1 && missingConfig.MatchString(text)):
 		return ErrNoRepository
-	case code == codePassword || code == 1 && strings.Contains(text, "wrong password or no key found"):
+	case code == codePassword || (code == 1 && strings.Contains(text, "wrong password or no key found")):
 		return ErrPassword
-	case code == codeLocked || code == 1 && strings.Contains(text, "repository is already locked"):
+	case code == codeLocked || (code == 1 && strings.Contains(text, "repository is already locked")):
 		_, holder, _ := strings.Cut(text, "repository is already locked ")
 		holder, _, _ = strings.Cut(holder, " (UID")
 		return fmt.Errorf("%w %.100s; the lock of a restic that died expires after %.0f minutes", ErrLocked, holder, lockLifetime.Minutes())
@@ -276,7 +283,8 @@ func (b *tailBuffer) reason() (reason string) {
 		}
 		fatal, isFatal := strings.CutPrefix(line, "Fatal: ")
 		// The count of errors says less than the first of them.
-		if isFatal && !strings.HasPrefix(fatal, "There were ") || reason == "" {
+		isErrorCount := strings.HasPrefix(fatal, "There were ")
+		if reason == "" || (isFatal && !isErrorCount) {
 			reason = fatal
 		}
 	}

@@ -102,7 +102,9 @@ func privateMount(mountinfo, dir string) string {
 			continue
 		}
 		isHome := f[mountPoint] == "/home" || f[mountPoint] == "/root"
-		if strings.Contains(f[root], "/systemd-private-") || isHome && strings.Contains(line, " - tmpfs ") {
+		isPrivateTmp := strings.Contains(f[root], "/systemd-private-")
+		isHiddenHome := isHome && strings.Contains(line, " - tmpfs ")
+		if isPrivateTmp || isHiddenHome {
 			return f[mountPoint]
 		}
 	}

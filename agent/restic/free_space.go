@@ -23,7 +23,8 @@ func (r Repository) fullReason(stderr string) string {
 		if sftpNoSpace.MatchString(line) {
 			return "the SFTP server cannot write"
 		}
-		ours := strings.Contains(line, r.Location.Address+"/") || !r.Location.IsDirectory() && strings.Contains(line, "PutObject")
+		isUpload := !r.Location.IsDirectory() && strings.Contains(line, "PutObject")
+		ours := isUpload || strings.Contains(line, r.Location.Address+"/")
 		if reason := noSpace.FindString(line); ours && reason != "" {
 			return reason
 		}

@@ -44,7 +44,7 @@ func (r Repository) restoreInHelper(ctx context.Context, id string, scratch *os.
 	}
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: r.HelperSocket})
 	// The socket is for root. A node that another user runs on the same machine works without it.
-	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES) && os.Geteuid() != 0 {
+	if errors.Is(err, unix.ENOENT) || (errors.Is(err, unix.EACCES) && os.Geteuid() != 0) {
 		return false, nil
 	}
 	if err != nil {

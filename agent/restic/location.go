@@ -75,14 +75,15 @@ func ParseLocation(text string) (Location, error) {
 func bucketLocation(endpoint, bucket, prefix string, query url.Values) (Location, error) {
 	for key := range query {
 		// restic uses path-style requests for every server that is not Amazon's or Google's.
-		if key != "region" && key != "endpoint" && key != "prefix" && (key != "use_path_style" || query.Get(key) != "true") {
+		isPathStyle := key == "use_path_style" && query.Get(key) == "true"
+		if key != "region" && key != "endpoint" && key != "prefix" && !isPathStyle {
 			return Location{}, fmt.Errorf("invalid repository: unsupported parameter %.40q; expected region, endpoint or prefix", key)
 		}
 	}
 	scheme, host, _ := strings.Cut(strings.TrimSuffix(endpoint, "/"), "://")
 	prefix, region := path.Join("/", prefix, query.Get("prefix")), query.Get("region")
 	switch {
-	case scheme != "http" && scheme != "https" || !hostName.MatchString(host):
+	case (scheme != "http" && scheme != "https") || !hostName.MatchString(host):
 		return Location{}, errors.New("invalid repository: expected an endpoint such as https://s3.example.com:9000, without credentials or a path")
 	case !bucketName.MatchString(bucket):
 		return Location{}, fmt.Errorf("invalid repository: %.80q is not a bucket name; expected 3 to 63 letters, digits, dots and hyphens", bucket)

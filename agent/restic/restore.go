@@ -24,7 +24,7 @@ const (
 // Restore creates dir as the top directory of a backup, and syncs it. dir must be missing or empty,
 // and is unchanged if restic fails. Restore stops if fewer than minFree bytes are left on the disk.
 func (r Repository) Restore(ctx context.Context, s Snapshot, dir string, minFree int64) (err error) {
-	if entries, err := os.ReadDir(dir); len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if !isMissingOrEmpty(dir) {
 		return fmt.Errorf("cannot restore into %s: it is not an empty directory", dir)
 	}
 	if err := repeatIfFileMissing(func() error { return r.checkEntries(ctx, s) }); err != nil {
@@ -105,6 +105,11 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 	return err
 }
 
+func isMissingOrEmpty(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
+}
+
 // checkEntries refuses a snapshot that Backup cannot have made of a volume, because anyone with the
 // password can add one, and restic would create its device nodes.
 func (r Repository) checkEntries(ctx context.Context, s Snapshot) error {
@@ -113,7 +118,9 @@ func (r Repository) checkEntries(ctx context.Context, s Snapshot) error {
 		if node.Type == "dev" || node.Type == "chardev" {
 			return fmt.Errorf("backup %.8s contains the device node %.200q, so orch did not make it; restore it with restic", s.ID, node.Path)
 		}
-		hasTop = hasTop || node.Type == "dir" && node.Path == "/"+s.Key
+		if node.Type == "dir" && node.Path == "/"+s.Key {
+			hasTop = true
+		}
 		return nil
 	}, s.ID)
 	if err == nil && !hasTop {

@@ -59,7 +59,9 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 		}
 		paths = append(paths, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()))
 	}
-	key, knownHosts, logFile := paths[0], paths[1], paths[2]
+	key := paths[0]
+	knownHosts := paths[1]
+	logFile := paths[2]
 	option := fmt.Sprintf("--option=sftp.command=%s -i %s -o UserKnownHostsFile=%s -E %s -l %s -p %s -s %s sftp",
 		sshCommand, key, knownHosts, logFile, m[1], cmp.Or(m[3], "22"), strings.Trim(m[2], "[]"))
 	in.args = slices.Insert(slices.Clone(in.args), 1, option)

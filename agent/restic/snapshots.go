@@ -103,7 +103,8 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 				s.BeforeRestore = true
 			}
 		}
-		if s.Key != "" && s.Key == cmp.Or(key, s.Key) && s.Cluster != "" && s.Series != 0 && s.Copy != 0 && len(s.ID) >= ShortID {
+		isWanted := key == "" || s.Key == key
+		if isWanted && s.hasRequiredTags() && len(s.ID) >= ShortID {
 			list = append(list, s)
 		}
 	}
@@ -136,4 +137,9 @@ func Select(list []Snapshot, id string) (Snapshot, error) {
 			ErrNoBackup, found[0].Key)
 	}
 	return found[0], nil
+}
+
+// hasRequiredTags reports whether the snapshot has the tags that every backup of orch has.
+func (s Snapshot) hasRequiredTags() bool {
+	return s.Key != "" && s.Cluster != "" && s.Series != 0 && s.Copy != 0
 }
