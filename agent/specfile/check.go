@@ -159,7 +159,9 @@ func (c *documentChecker) filterPairs(n *yaml.Node, path string, keep func(k, v 
 			continue
 		}
 		fullKey := joinKey(path, k.Value) // the key as Validate reports it
-		seen[k.Value], c.lines[at], c.lines[fullKey] = k.Line, k.Line, k.Line
+		seen[k.Value] = k.Line
+		c.lines[at] = k.Line
+		c.lines[fullKey] = k.Line
 		if keep(k, v, at) {
 			kept = append(kept, k, v)
 		}
@@ -218,7 +220,9 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 	value := strings.TrimSpace(n.Value)
 	switch {
 	case slices.Contains(limitKeys, path) && strings.EqualFold(value, unlimited):
-		n.Value, n.Tag, n.Style = strconv.Itoa(fsm.Unlimited), "!!int", 0
+		n.Value = strconv.Itoa(fsm.Unlimited)
+		n.Tag = "!!int"
+		n.Style = 0
 	case enumKeyRE.MatchString(path):
 		n.Value = strings.ToLower(value)
 	case def.Type() == reflect.TypeFor[fsm.Duration]():
@@ -234,7 +238,9 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 		fallthrough
 	default:
 		if plain := (&yaml.Node{Kind: yaml.ScalarNode, Value: value}); plain.ShortTag() != "!!str" {
-			n.Value, n.Tag, n.Style = value, plain.ShortTag(), 0
+			n.Value = value
+			n.Tag = plain.ShortTag()
+			n.Style = 0
 		}
 	}
 }

@@ -12,5 +12,7 @@ func expandDependencyList(n *yaml.Node) {
 	for _, name := range n.Content {
 		pairs = append(pairs, name, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: fsm.ConditionStarted, Line: name.Line})
 	}
-	n.Kind, n.Tag, n.Content = yaml.MappingNode, "!!map", pairs
+	n.Kind = yaml.MappingNode
+	n.Tag = "!!map"
+	n.Content = pairs
 }

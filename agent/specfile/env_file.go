@@ -88,6 +88,14 @@ func namesMatching(re *regexp.Regexp, content []byte) map[string]bool {
 	return names
 }
 
+// lookupMode is what the parser gets for a variable that a value refers to.
+type lookupMode int
+
+const (
+	valuesFromFile lookupMode = iota
+	emptyValues
+)
+
 // parseEnvFile reads KEY=value lines as Docker Compose does. A value may refer only to variables in
 // the same file, so that the file means the same wherever it is applied.
 func parseEnvFile(content []byte) (values map[string]string, fault string) {
@@ -96,24 +104,25 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 	}
 	referenced := map[string]bool{}
 	var expansion Expansion
-	parse := func(found bool) error {
+	parse := func(mode lookupMode) error {
 		values = map[string]string{}
 		lookup := expansion.LimitEnvFile(func(name string) (string, bool) {
 			referenced[name] = true
-			return "", found
+			return "", mode == emptyValues
 		}, values)
 		return errors.Unwrap(dotenv.ParseWithFormat(bytes.NewReader(content), "", values, lookup, ""))
 	}
-	err := parse(true) // otherwise the parser prints a warning for each undefined variable
+	err := parse(emptyValues) // otherwise the parser prints a warning for each undefined variable
 	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
 	for _, name := range slices.Sorted(maps.Keys(referenced)) {
 		_, defined := values[name]
-		if err == nil && (bare[name] || !defined && !withFallback[name]) {
+		lacksValue := bare[name] || (!defined && !withFallback[name])
+		if err == nil && lacksValue {
 			return nil, fmt.Sprintf("variable %s has no value: write %s=value, and use $$ or single quotes for a literal $", name, name)
 		}
 	}
 	if err == nil {
-		err = parse(false)
+		err = parse(valuesFromFile)
 	}
 	if expansion.Fault != "" {
 		return nil, expansion.Fault

@@ -31,7 +31,8 @@ func normalizeHost(input string) string {
 		if err != nil {
 			return input
 		}
-		if host = ascii; wildcard {
+		host = ascii
+		if wildcard {
 			host = "*." + ascii
 		}
 	}

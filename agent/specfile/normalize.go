@@ -36,6 +36,8 @@ func normalizeOptions(spec fsm.Spec) fsm.Spec {
 // sourceOf records the facts about a spec that are lost when its defaults are filled in.
 func sourceOf(spec fsm.Spec) fsm.SpecSource {
 	source := spec.Source
-	source.DefaultScale = source.DefaultScale || len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1
+	if len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1 {
+		source.DefaultScale = true
+	}
 	return source
 }
