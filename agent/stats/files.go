@@ -50,9 +50,9 @@ func (f *Files) Report(q Query) Report { return f.Recorder.report(q, f) }
 
 // Run saves each minute when it has ended, and the unfinished one when ctx is done.
 func (f *Files) Run(ctx context.Context) error {
-	defer f.save(true)
+	defer f.save(allMinutes)
 	for pruned := int64(0); sleep.For(ctx, saveInterval); {
-		f.save(false)
+		f.save(finishedMinutes)
 		added, current := f.Services()
 		if !current {
 			continue
@@ -80,9 +80,9 @@ func (f *Files) dayPath(dir string, second int64) string {
 }
 
 // save does not try a minute again. Memory still has it for a day.
-func (f *Files) save(final bool) {
+func (f *Files) save(scope saveScope) {
 	added, _ := f.Services()
-	unsaved := f.Recorder.takeUnsaved(final)
+	unsaved := f.Recorder.takeUnsaved(scope)
 	var failure error
 	for service, samples := range unsaved {
 		if dir, exists := dirOf(service, added); exists {
@@ -94,7 +94,7 @@ func (f *Files) save(final bool) {
 	if failure != nil && !f.failing {
 		f.Logger.Warn("cannot save statistics", "directory", f.Dir, "reason", failure)
 	}
-	f.failing = failure != nil || f.failing && len(unsaved) == 0
+	f.failing = failure != nil || (f.failing && len(unsaved) == 0)
 }
 
 // appendToFile first ends a line that an earlier write has left unfinished.

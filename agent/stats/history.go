@@ -17,7 +17,8 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 			points[(s.at-q.From)/q.Step].extend(s.Sample)
 			totals[(s.at-q.From)/totalStep].extend(s.Sample)
 		})
-		if out.Damaged = out.Damaged || damaged; !known {
+		out.Damaged = out.Damaged || damaged
+		if !known {
 			return nil, nil
 		}
 		return points, totals
@@ -71,14 +72,21 @@ func (r *Recorder) eachSample(name string, q Query, files *Files, visit func(tim
 	return s != nil || files != nil, damaged
 }
 
-// takeUnsaved returns the minutes that it has not returned before, by service. It includes the
-// unfinished minute and second only if final is set.
-func (r *Recorder) takeUnsaved(final bool) map[string][]timedSample {
+// saveScope selects the minutes to save.
+type saveScope bool
+
+const (
+	finishedMinutes saveScope = false
+	allMinutes      saveScope = true // includes the unfinished minute and second
+)
+
+// takeUnsaved returns the minutes that it has not returned before, by service.
+func (r *Recorder) takeUnsaved(scope saveScope) map[string][]timedSample {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sampleIfDue()
 	end := r.end / 60 * 60
-	if final {
+	if scope == allMinutes {
 		if in := r.read(); len(in.Responses) > 0 { // those of the unfinished second would be lost
 			r.end++
 			r.record(in, 1)

@@ -116,11 +116,16 @@ func (r *Recorder) Run(ctx context.Context) error {
 
 func (r *Recorder) sampleIfDue() {
 	now := r.now() / 1000
-	switch elapsed := now - r.end; {
+	elapsed := now - r.end
+	switch {
 	case elapsed < -maxSampleSeconds: // this node's clock was ahead until it heard from the leader
-		r.end, r.node, r.services = now, newSeries(now), map[string]*series{}
+		r.end = now
+		r.node = newSeries(now)
+		r.services = map[string]*series{}
 	case elapsed > maxSampleSeconds:
-		r.end, r.recent, r.resources = now, nil, r.read().Resources
+		r.resources = r.read().Resources
+		r.end = now
+		r.recent = nil
 	case elapsed > 0:
 		r.end = now
 		r.record(r.read(), uint16(elapsed))
@@ -165,7 +170,9 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 			r.services[name] = newSeries(r.end - 1)
 		}
 		s := traffic[name]
-		s.Seconds, s.Replicas, s.HasReplicas = seconds, replicas, !in.Stale
+		s.Seconds = seconds
+		s.Replicas = replicas
+		s.HasReplicas = !in.Stale
 		s.Restarts = in.Restarts[name]
 		node.Restarts += s.Restarts
 		// Time without a container here counts as zero, or one that moves would count on both nodes.
@@ -182,7 +189,8 @@ func (r *Recorder) Report(q Query) Report { return r.report(q, nil) }
 
 // report also reads the files, unless they are nil.
 func (r *Recorder) report(q Query, files *Files) Report {
-	if q.Points = max(0, min(q.Points, MaxPeriodPoints)); !q.Current && q.Step >= 60 {
+	q.Points = max(0, min(q.Points, MaxPeriodPoints))
+	if !q.Current && q.Step >= 60 {
 		return r.historyReport(q, files)
 	}
 	r.mu.Lock()

@@ -173,7 +173,9 @@ func (s *Sample) addCounts(other Sample) {
 
 // withoutLatency turns the requests of a TCP service into connections, whose durations would distort a sum.
 func (s Sample) withoutLatency() Sample {
-	s.Connections, s.Latency, s.Long = uint32(s.Requests()), nil, nil
+	s.Connections = uint32(s.Requests())
+	s.Latency = nil
+	s.Long = nil
 	return s
 }
 
