@@ -144,7 +144,7 @@ func forEachName(ctx context.Context, dir int, visit func(name string) error) er
 		switch {
 		case err == unix.EINTR:
 			continue
-		case err == unix.ENOENT || err == nil && n == 0:
+		case err == unix.ENOENT || (err == nil && n == 0):
 			return nil
 		case err != nil:
 			return os.NewSyscallError("read directory", err)

@@ -29,7 +29,7 @@ func (c Copier) startHelper(ctx context.Context, request helperRequest, dirs ...
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", c.HelperSocket)
 	// The socket is for root. A node that another user runs on the same machine works without it.
-	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES) && os.Geteuid() != 0 {
+	if errors.Is(err, unix.ENOENT) || (errors.Is(err, unix.EACCES) && os.Geteuid() != 0) {
 		return nil, nil
 	}
 	if err != nil {

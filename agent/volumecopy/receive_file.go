@@ -107,7 +107,8 @@ func (r *receiver) openFile(dir *openDir, file *targetFile, reuse bool) (err err
 	if err != nil {
 		return err
 	}
-	if file.inode = inodeOf(&st); st.Size == file.size {
+	file.inode = inodeOf(&st)
+	if st.Size == file.size {
 		return nil
 	}
 	return os.NewSyscallError("truncate", unix.Ftruncate(file.fd, file.size))
@@ -152,7 +153,8 @@ func (r *receiver) sendHashes(file *targetFile) error {
 			return err
 		}
 		hash := r.hasher.sum(data)
-		if hashes = hashes.size(index).bytes(hash[:]); count%hashesPerFrame == 0 {
+		hashes = hashes.size(index).bytes(hash[:])
+		if count%hashesPerFrame == 0 {
 			if err := r.send(frameHashes, hashes); err != nil {
 				return err
 			}
@@ -218,7 +220,7 @@ func (r *receiver) finishFile(f *frame, file *targetFile) error {
 	}
 	r.countBytes(file, file.size)
 	file.finish()
-	r.changes.release(file.fd, true)
+	r.changes.add(file.fd)
 	r.pending = r.pending[1:]
 	return nil
 }
@@ -233,12 +235,12 @@ type changedInodes struct {
 	syncAll bool
 }
 
-// release takes over a descriptor.
-func (c *changedInodes) release(fd int, changed bool) {
-	if changed && len(c.fds) == maxSingleSyncs {
+// add takes over the descriptor of an inode that has changed.
+func (c *changedInodes) add(fd int) {
+	if len(c.fds) == maxSingleSyncs {
 		c.syncAll = true
 	}
-	if changed && !c.syncAll {
+	if !c.syncAll {
 		c.fds = append(c.fds, fd)
 	} else {
 		unix.Close(fd)

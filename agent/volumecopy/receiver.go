@@ -264,7 +264,11 @@ func (r *receiver) leaveDirectory(f *frame, dir *openDir) error {
 	if err != nil {
 		return err
 	}
-	r.changes.release(dir.fd, changed || dir.changed)
+	if changed || dir.changed {
+		r.changes.add(dir.fd)
+	} else {
+		unix.Close(dir.fd)
+	}
 	r.open = r.open[:len(r.open)-1]
 	return nil
 }

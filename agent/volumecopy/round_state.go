@@ -137,7 +137,8 @@ func (s *roundState) hasRecord(record versionStamp) bool {
 }
 
 func (s *roundState) addRecord(record versionStamp) error {
-	if s.count++; s.count > maxRecords {
+	s.count++
+	if s.count > maxRecords {
 		return nil
 	}
 	if s.writer.Buffered() == 0 || s.writer.Available() == 0 {

@@ -207,7 +207,9 @@ func (s *stream) watchPeer() {
 		case <-ticker.C:
 		}
 		idle, stalled = idle+pingInterval, stalled+pingInterval
-		if read := s.bytesRead.Load(); read != lastRead || !s.reading.Load() && !s.writing.Load() {
+		read := s.bytesRead.Load()
+		waitsForPeer := s.reading.Load() || s.writing.Load()
+		if read != lastRead || !waitsForPeer {
 			idle, lastRead = 0, read
 		}
 		if frames := s.frames.Load(); frames != lastFrames {

@@ -77,7 +77,9 @@ func (e *exporter) writeEntry(dir int, name string, path *entryPath) error {
 		e.stats.Files++
 	}
 	if first := e.earlierName(&st, path); first != nil {
-		header.kind, header.target, header.xattrs = tar.TypeLink, first.String(), nil
+		header.kind = tar.TypeLink
+		header.target = first.String()
+		header.xattrs = nil
 	}
 	switch header.kind {
 	case tar.TypeReg:

@@ -73,7 +73,7 @@ func (im *importer) run(r io.Reader, root int) error {
 	if err != nil {
 		return err
 	}
-	if err := im.enter(root, ".", true); err != nil {
+	if err := im.enter(root, ".", newDirectory); err != nil {
 		return err
 	}
 	if err := im.extractAll(input); err != nil {
@@ -256,14 +256,26 @@ func (im *importer) changeDirectory(names []string) (*importDir, error) {
 		if err != nil && err != unix.EEXIST {
 			return nil, os.NewSyscallError("mkdir", err)
 		}
-		if err := im.enter(parent, name, err == nil); err != nil {
+		origin := newDirectory
+		if err == unix.EEXIST {
+			origin = existingDirectory
+		}
+		if err := im.enter(parent, name, origin); err != nil {
 			return nil, err
 		}
 	}
 	return &im.open[len(im.open)-1], nil
 }
 
-func (im *importer) enter(parent int, name string, isNew bool) error {
+// dirOrigin tells a new directory from one whose mode is to be kept.
+type dirOrigin int
+
+const (
+	newDirectory dirOrigin = iota
+	existingDirectory
+)
+
+func (im *importer) enter(parent int, name string, origin dirOrigin) error {
 	st, err := statAt(parent, name)
 	if err != nil {
 		return err
@@ -276,7 +288,7 @@ func (im *importer) enter(parent int, name string, isNew bool) error {
 		return err
 	}
 	meta, err := readMetadata(fd, &st)
-	if isNew {
+	if origin == newDirectory {
 		meta.mode = 0o755 // unless the archive has an entry for the directory
 	}
 	im.open = append(im.open, importDir{fd, name, meta})

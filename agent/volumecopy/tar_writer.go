@@ -73,28 +73,30 @@ func (t *tarWriter) writeHeader(h tarHeader) error {
 
 // paxRecords returns what does not fit into the ustar header.
 func (h *tarHeader) paxRecords() (records []byte) {
-	add := func(needed bool, key string, value any) {
-		if !needed {
-			return
-		}
+	add := func(key string, value any) {
 		// A record starts with its length, which includes the digits of that length.
 		rest := fmt.Sprintf(" %s=%v\n", key, value)
 		length := len(rest) + len(strconv.Itoa(len(rest)+len(strconv.Itoa(len(rest)))))
 		records = append(strconv.AppendInt(records, int64(length), 10), rest...)
 	}
+	addIf := func(needed bool, key string, value any) {
+		if needed {
+			add(key, value)
+		}
+	}
 	sparse := h.sparseSize > 0
-	add(true, "mtime", formatPaxTime(h.mtime))
-	add(len(h.name) > maxTarName && !sparse, "path", h.name)
-	add(len(h.target) > maxTarName, "linkpath", h.target)
-	add(h.size > maxTarNumber, "size", h.size)
-	add(h.uid > maxTarID, "uid", h.uid)
-	add(h.gid > maxTarID, "gid", h.gid)
-	add(sparse, "GNU.sparse.major", 1)
-	add(sparse, "GNU.sparse.minor", 0)
-	add(sparse, "GNU.sparse.name", h.name)
-	add(sparse, "GNU.sparse.realsize", h.sparseSize)
+	add("mtime", formatPaxTime(h.mtime))
+	addIf(len(h.name) > maxTarName && !sparse, "path", h.name)
+	addIf(len(h.target) > maxTarName, "linkpath", h.target)
+	addIf(h.size > maxTarNumber, "size", h.size)
+	addIf(h.uid > maxTarID, "uid", h.uid)
+	addIf(h.gid > maxTarID, "gid", h.gid)
+	addIf(sparse, "GNU.sparse.major", 1)
+	addIf(sparse, "GNU.sparse.minor", 0)
+	addIf(sparse, "GNU.sparse.name", h.name)
+	addIf(sparse, "GNU.sparse.realsize", h.sparseSize)
 	for _, name := range slices.Sorted(maps.Keys(h.xattrs)) {
-		add(true, tarXattrPrefix+xattrEscaper.Replace(name), h.xattrs[name])
+		add(tarXattrPrefix+xattrEscaper.Replace(name), h.xattrs[name])
 	}
 	return records
 }
