@@ -36,7 +36,8 @@ func listFiles(dir string, limit int) (listing, error) {
 			return err
 		}
 		fmt.Fprintf(digest, "%q %d %d\n", name, info.Size(), info.ModTime().UnixNano())
-		if l.Files++; l.Files > limit {
+		l.Files++
+		if l.Files > limit {
 			return fs.SkipAll
 		}
 		return nil
@@ -80,5 +81,5 @@ func (s Store) HasData(key string) bool {
 		_ = json.Unmarshal(content, &seed) // without a seed, every file is data
 	}
 	found, err := listFiles(s.Path(key), seed.Files)
-	return err != nil || found.Files > 0 && found != seed
+	return err != nil || (found.Files > 0 && found != seed)
 }

@@ -27,7 +27,7 @@ func (s Store) Reconcile(v *fsm.State) error {
 			if err := s.Open(v, r); !errors.Is(err, ErrMissing) && !errors.Is(err, ErrNotYet) {
 				errs = append(errs, err)
 			}
-		case r.State == fsm.VolumeReady && (r.Replaces != 0 || r.LostEpoch != 0) && !v.SameLocation(r.Node, s.Node) && dirExists(s.Path(r.Key)):
+		case r.State == fsm.VolumeReady && s.mayHaveOldCopy(v, r):
 			errs = append(errs, s.withLock(func() error { return s.release(v.ClusterID, r) }))
 		}
 	}
@@ -50,11 +50,22 @@ func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
 	return s.writeMarker(cluster, dir.Key, dir.Remove)
 }
 
+// mayHaveOldCopy reports whether this node has a directory for a volume whose data were replaced
+// and are now elsewhere.
+func (s Store) mayHaveOldCopy(v *fsm.State, r fsm.VolumeRecord) bool {
+	wasReplaced := r.Replaces != 0 || r.LostEpoch != 0
+	return wasReplaced && !v.SameLocation(r.Node, s.Node) && dirExists(s.Path(r.Key))
+}
+
 // release sets aside the directory that a move, an import or a restore has replaced.
 func (s Store) release(cluster string, r fsm.VolumeRecord) error {
 	epoch, err := s.readEpoch(cluster, r.Key)
-	if err != nil || epoch == 0 || epoch != r.Replaces && epoch > r.LostEpoch {
+	if err != nil || epoch == 0 {
 		return err
+	}
+	isSuperseded := epoch == r.Replaces || epoch <= r.LostEpoch
+	if !isSuperseded {
+		return nil
 	}
 	if err := s.setAside(r.Key, expiryOf(r, epoch)); err != nil {
 		return fmt.Errorf("set the old copy of volume %s aside: %w", r.Key, err)
@@ -105,7 +116,10 @@ func (s Store) list(cluster string, known map[string]fsm.FoundDirectory) ([]fsm.
 func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err error) {
 	known := map[string]fsm.FoundDirectory{} // nothing writes to the volumes of a sleeping preview
 	for _, dir := range v.Directories {
-		if r, _ := v.Volume(dir.Key); dir.Node == s.Node && r.Node == s.Node && dir.Epoch == r.Epoch && dir.Remove == 0 && !dir.Empty && v.VolumeSleeps(r) {
+		r, _ := v.Volume(dir.Key)
+		isCurrentCopy := dir.Node == s.Node && r.Node == s.Node && dir.Epoch == r.Epoch
+		keepsData := dir.Remove == 0 && !dir.Empty
+		if isCurrentCopy && keepsData && v.VolumeSleeps(r) {
 			known[dir.Key] = fsm.FoundDirectory{Key: dir.Key, Epoch: dir.Epoch}
 		}
 	}
@@ -128,6 +142,8 @@ func isStagingInUse(v *fsm.State, incoming string) bool {
 	restoring := slices.ContainsFunc(v.Restores, func(r fsm.VolumeRestore) bool { return r.Active() && r.Incoming() == incoming })
 	copying := slices.ContainsFunc(v.Backups, func(b fsm.BackupRecord) bool { return b.Run.Of != "" && b.Run.Incoming() == incoming })
 	return restoring || copying || slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
-		return r.Moving() && r.Move.Incoming() == incoming || r.Incoming == incoming && r.State != fsm.VolumeReady
+		moving := r.Moving() && r.Move.Incoming() == incoming
+		arriving := r.Incoming == incoming && r.State != fsm.VolumeReady
+		return moving || arriving
 	})
 }

@@ -96,7 +96,16 @@ func isExpired(name string, now time.Time) bool {
 		return false
 	}
 	at, err := time.Parse(setAsideTimeFormat, parts[1])
-	return err == nil && (expiry(parts[2]) == deleteNow || expiry(parts[2]) == keepOneDay && now.Sub(at) >= KeepReplaced)
+	if err != nil {
+		return false
+	}
+	switch expiry(parts[2]) {
+	case deleteNow:
+		return true
+	case keepOneDay:
+		return now.Sub(at) >= KeepReplaced
+	}
+	return false
 }
 
 // isAbandoned reports whether the state will never refer to a staged copy that it does not refer to
