@@ -134,7 +134,8 @@ func (c *Client) WatchFreeze(ctx context.Context, u Users, ids []string, deadlin
 	done = func(resumed bool) {
 		// If this fails, the order stays until its deadline, and Run then removes it.
 		_ = c.change(func(o *orders) {
-			if o.Freezes[id] = (freeze{Users: u, IDs: ids}); resumed {
+			o.Freezes[id] = freeze{Users: u, IDs: ids}
+			if resumed {
 				delete(o.Freezes, id)
 			}
 		})

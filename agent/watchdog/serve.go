@@ -62,7 +62,8 @@ func Serve(ctx context.Context, conn io.ReadWriteCloser, open func(settings []by
 		w.run(ctx)
 		held.Close()
 		// orchd writes an order and then tests the lock, so look once more after releasing it.
-		if w.refresh(); ctx.Err() != nil || w.isDone() {
+		w.refresh()
+		if ctx.Err() != nil || w.isDone() {
 			return nil
 		}
 		held, err = lock(w.dir, watchdogLock, unix.F_WRLCK)
@@ -92,7 +93,8 @@ type watcher struct {
 func (w *watcher) run(ctx context.Context) {
 	w.lastNeeded = w.now()
 	for {
-		if w.refresh(); w.isDone() {
+		w.refresh()
+		if w.isDone() {
 			return
 		}
 		err := w.pass(ctx)
@@ -140,7 +142,8 @@ func (w *watcher) pass(ctx context.Context) error {
 			users, err := step()
 			mu.Lock()
 			defer mu.Unlock()
-			if errs = append(errs, err); err == nil {
+			errs = append(errs, err)
+			if err == nil {
 				recheck[name] = w.now().Add(recheckInterval)
 			}
 			if users > 0 || err != nil {
