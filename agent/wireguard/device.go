@@ -41,9 +41,12 @@ func loadKey(dir string) (wgtypes.Key, error) {
 func wantedPeers(v *fsm.State, self string) (peers []wgtypes.PeerConfig) {
 	for _, n := range v.Nodes {
 		p, ok := v.WireGuardPeer(n.ID)
+		if !ok || n.ID == self {
+			continue
+		}
 		key, keyErr := wgtypes.ParseKey(p.PublicKey)
 		endpoint, addrErr := netip.ParseAddr(n.Addr)
-		if !ok || n.ID == self || keyErr != nil || addrErr != nil || !bindAddr(p).IsValid() {
+		if keyErr != nil || addrErr != nil || !bindAddr(p).IsValid() {
 			continue
 		}
 		bits := Addr(p).BitLen()

@@ -42,7 +42,9 @@ func ensureLink(ctx context.Context, name string) (netlink.Link, error) {
 		ctx, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "wireguard-go", name) // forks, and runs until the interface is deleted
-		cmd.Env, cmd.Dir, cmd.SysProcAttr = []string{}, "/", &syscall.SysProcAttr{Setsid: true}
+		cmd.Env = []string{}
+		cmd.Dir = "/"
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		if err := cmd.Run(); err != nil {
 			return nil, fmt.Errorf("the kernel has no WireGuard, so the package wireguard-go and /dev/net/tun are needed: %w", err)
 		}

@@ -41,9 +41,13 @@ func probe(ctx context.Context, name string, p fsm.WireGuardPeer) error {
 
 // ping sends echo requests, in IP packets of size bytes, until one is answered.
 func ping(ctx context.Context, name string, to netip.Addr, size int) error {
-	network, kind, header := "ip4:1", icmp.Type(ipv4.ICMPTypeEcho), ipv4.HeaderLen
+	network := "ip4:1"
+	kind := icmp.Type(ipv4.ICMPTypeEcho)
+	header := ipv4.HeaderLen
 	if to.Is6() {
-		network, kind, header = "ip6:58", ipv6.ICMPTypeEchoRequest, ipv6.HeaderLen
+		network = "ip6:58"
+		kind = ipv6.ICMPTypeEchoRequest
+		header = ipv6.HeaderLen
 	}
 	conn, err := (&net.Dialer{Control: bindTo(name, nil)}).DialContext(ctx, network, to.String())
 	if err != nil {

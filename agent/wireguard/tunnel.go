@@ -69,7 +69,10 @@ func (t *Tunnel) Run(ctx context.Context, changed <-chan struct{}) error {
 	for {
 		v := t.cfg.View()
 		if v.WireGuard.Mode != t.mode {
-			t.mode, t.modeSince, t.reachedAll, t.plainClosed = v.WireGuard.Mode, time.Now(), false, false
+			t.mode = v.WireGuard.Mode
+			t.modeSince = time.Now()
+			t.reachedAll = false
+			t.plainClosed = false
 		}
 		var err error
 		switch {
@@ -150,7 +153,9 @@ func (t *Tunnel) check(ctx context.Context, v *fsm.State) error {
 func (t *Tunnel) report(ctx context.Context, v *fsm.State, publicKey string, ready bool) error {
 	old, _ := v.WireGuardPeer(t.cfg.Node)
 	c := fsm.ReportWireGuard{Node: t.cfg.Node, PublicKey: publicKey, BindAddr: t.cfg.BindAddr.String(), Ready: ready}
-	if old.PublicKey == c.PublicKey && old.BindAddr == c.BindAddr && (old.Ready == ready || t.mode == fsm.WireGuardOn) && !v.WireGuardCanTurnOn() {
+	samePeer := old.PublicKey == c.PublicKey && old.BindAddr == c.BindAddr
+	readyIsStale := old.Ready != ready && t.mode != fsm.WireGuardOn
+	if samePeer && !readyIsStale && !v.WireGuardCanTurnOn() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
