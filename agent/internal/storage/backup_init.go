@@ -106,8 +106,9 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 		return p, err
 	}
 	// The generated password opens a first repository only if an earlier attempt has created it.
-	isNew := p.Created || v.BackupRepository == nil && request.Password == ""
-	p.Repository.Export = isNew && v.AtLevel() >= fsm.ProjectLevel || id == p.Replaces.ID && p.Replaces.Export
+	isNew := p.Created || (v.BackupRepository == nil && request.Password == "")
+	alreadyExports := id == p.Replaces.ID && p.Replaces.Export
+	p.Repository.Export = alreadyExports || (isNew && v.AtLevel() >= fsm.ProjectLevel)
 	if request.Export != nil {
 		p.Repository.Export = *request.Export
 	}
@@ -137,22 +138,24 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 	}
 	r = s.repositoryAt(location)
 	r.Credentials = restic.Credentials{AccessKeyID: request.AccessKeyID, SecretAccessKey: request.SecretAccessKey}
-	same, hasKeys := location.Address == current.Location.Address, request.AccessKeyID != ""
+	same := location.Address == current.Location.Address
 	if same && location.Region == "" {
 		r.Location.Region = current.Location.Region
 	}
+	hasS3Credentials := request.AccessKeyID != "" || request.InstanceRole
+	lacksSSHKey := !same && request.SSHKey == ""
 	switch {
 	case sealed != nil && !same && !request.Replace:
 		return r, nil, fmt.Errorf("the cluster stores its backups in %s: pass --replace to change that; the backups there are not copied", sealed.Location)
-	case location.IsDirectory() && (hasKeys || request.InstanceRole):
+	case location.IsDirectory() && hasS3Credentials:
 		return r, nil, fmt.Errorf("%s is a directory, and takes no S3 credentials", location.Address)
-	case location.IsSFTP() && (hasKeys || request.InstanceRole || !same && request.SSHKey == ""):
+	case location.IsSFTP() && (hasS3Credentials || lacksSSHKey):
 		return r, nil, errors.New("an SFTP server needs --ssh-key and --known-hosts, and takes no S3 credentials")
 	case request.SSHKey != "" && !location.IsSFTP():
 		return r, nil, fmt.Errorf("%s is not on an SFTP server, and takes no SSH key", location.Address)
 	case request.SSHKey != "":
 		r.SSH = restic.SSHAccess{Key: request.SSHKey, KnownHosts: request.KnownHosts}
-	case location.IsDirectory() || hasKeys || request.InstanceRole:
+	case location.IsDirectory() || hasS3Credentials:
 	case same:
 		r.Credentials, r.SSH = current.Credentials, current.SSH
 	default:
@@ -210,7 +213,8 @@ func createRepository(ctx context.Context, r restic.Repository) (id string, err 
 func (s *backupService) sealRepository(r restic.Repository, id string) (sealed fsm.BackupRepository, err error) {
 	sealed = fsm.BackupRepository{ID: id, Location: r.Location.Address, Region: r.Location.Region}
 	sealed.Password, err = pki.SealText(s.clusterKey(), backupPasswordPurpose, r.Password)
-	if err != nil || r.Credentials == (restic.Credentials{}) && !r.Location.IsSFTP() {
+	hasCredentials := r.Credentials != (restic.Credentials{}) || r.Location.IsSFTP()
+	if err != nil || !hasCredentials {
 		return sealed, err
 	}
 	credentials, err := json.Marshal(credentialsOf(&r))
@@ -299,7 +303,8 @@ func (s *backupService) checkAccess(ctx context.Context, check api.RepositoryChe
 		return context.Cause(ctx)
 	}
 	defer s.queries.Release(1)
-	readOnly := check.ReadOnly || check.Repository.ID != "" && check.Repository.ID == s.views.Committed().ClusterRestore.Repository
+	isRestoreSource := check.Repository.ID != "" && check.Repository.ID == s.views.Committed().ClusterRestore.Repository
+	readOnly := check.ReadOnly || isRestoreSource
 	if l := (restic.Location{Address: check.Repository.Location}); l.IsDirectory() && !readOnly {
 		if err := restic.CheckDirectory(l.Address, check.Probe); err != nil {
 			return err
@@ -341,5 +346,6 @@ func (s *backupService) inventory(ctx context.Context, key string) (list []api.B
 func isCurrentBackup(v *fsm.State, b restic.Snapshot) bool {
 	record, _ := v.BackupRecord(b.Key)
 	// The first backup of a series is in the repository before the state has the series.
-	return b.Cluster == v.ClusterID && (b.Series == record.History.Series || record.History.Series == 0 && b.Series == record.Standby.ID)
+	beginsSeries := record.History.Series == 0 && b.Series == record.Standby.ID
+	return b.Cluster == v.ClusterID && (b.Series == record.History.Series || beginsSeries)
 }

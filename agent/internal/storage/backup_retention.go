@@ -125,7 +125,8 @@ func expiredCheckpoints(v *fsm.State, inventory restic.Inventory, newestID strin
 		tooOld := v.Stamp-max(c.At, s.At.UnixMilli()) >= retention.Milliseconds()
 		dropped := !s.BeforeRestore && (c.ID == 0 || c.Canceled)
 		needed := slices.ContainsFunc(v.Histories, func(h fsm.ProjectHistory) bool { return h.Needs(s.Checkpoint) })
-		if isCurrentBackup(v, s) && hasSuccessor && (tooOld || dropped) && !needed {
+		expired := (tooOld || dropped) && !needed
+		if isCurrentBackup(v, s) && hasSuccessor && expired {
 			ids = append(ids, s.ID)
 		}
 	}
@@ -138,7 +139,8 @@ func newestGoodBackup(v *fsm.State, key string, list []restic.Snapshot) string {
 	record, _ := v.BackupRecord(key)
 	newest := record.History.Newest
 	for _, s := range list {
-		if isCurrentBackup(v, s) && (s.Copy < newest.Copy || s.Copy == newest.Copy && strings.HasPrefix(s.ID, newest.ID)) {
+		isReported := s.Copy == newest.Copy && strings.HasPrefix(s.ID, newest.ID)
+		if isCurrentBackup(v, s) && (isReported || s.Copy < newest.Copy) {
 			return s.ID
 		}
 	}

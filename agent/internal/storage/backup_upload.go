@@ -87,11 +87,15 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	if v.BackupRepository == nil {
 		return nil
 	}
-	free, freeForCheckpoints, busy := maxUploads, maxUploads, map[string]bool{}
+	free := maxUploads
+	freeForCheckpoints := maxUploads
+	busy := map[string]bool{}
 	for id, up := range u.uploads {
-		switch cause := up.interruption(v, id, now); {
+		cause := up.interruption(v, id, now)
+		switch {
 		case up.cancel != nil:
-			free, busy[id.key] = free-1, true
+			free--
+			busy[id.key] = true
 			if id.checkpoint != 0 {
 				freeForCheckpoints--
 			}
@@ -101,7 +105,7 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 			if cause != nil {
 				up.cancel(cause)
 			}
-		case cause == errUploadObsolete || id.checkpoint == 0 && hasRequestedCopy(v, id.key, up.began):
+		case cause == errUploadObsolete || (id.checkpoint == 0 && hasRequestedCopy(v, id.key, up.began)):
 			delete(u.uploads, id) // neither new credentials nor a user waits for the retry
 		}
 	}
@@ -110,7 +114,7 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	}
 	mayStart := func(id uploadID) bool {
 		up := u.uploads[id]
-		return up == nil || up.cancel == nil && !now.Before(up.retryAt)
+		return up == nil || (up.cancel == nil && !now.Before(up.retryAt))
 	}
 	for _, id := range dueCheckpoints(v, u.Store.Node) {
 		// A volume's first upload chooses its series, so no other runs beside it.
@@ -118,12 +122,14 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 		_, c := findCheckpoint(v, id.checkpoint)
 		hasRoom := freeForCheckpoints > len(ids) || c.BeforeRestore // its project is down meanwhile
 		if hasRoom && mayStart(id) && (record.History.Series != 0 || !busy[id.key]) {
-			ids, free, busy[id.key] = append(ids, id), free-1, true
+			ids = append(ids, id)
+			free--
+			busy[id.key] = true
 		}
 	}
 	due := slices.DeleteFunc(slices.Clone(v.Backups), func(b fsm.BackupRecord) bool {
-		return b.Standby.Node != u.Store.Node || b.Standby.Missing || !b.AwaitsUpload() ||
-			busy[b.Key] || !mayStart(uploadID{key: b.Key})
+		hasNewCopy := b.Standby.Node == u.Store.Node && !b.Standby.Missing && b.AwaitsUpload()
+		return !hasNewCopy || busy[b.Key] || !mayStart(uploadID{key: b.Key})
 	})
 	lastAttempt := func(b fsm.BackupRecord) int64 { return max(b.History.Newest.At, b.History.Failure.At) }
 	slices.SortStableFunc(due, func(a, b fsm.BackupRecord) int { return cmp.Compare(lastAttempt(a), lastAttempt(b)) })
@@ -149,8 +155,10 @@ func (up *upload) interruption(v *fsm.State, id uploadID, now time.Time) error {
 	record, _ := v.BackupRecord(id.key)
 	_, c := findCheckpoint(v, id.checkpoint)
 	repository.PasswordPending = up.repository.PasswordPending
+	recordGone := id.checkpoint == 0 && record.Key == ""
+	checkpointGone := c.ID != id.checkpoint || c.Canceled
 	switch {
-	case repository != up.repository || id.checkpoint == 0 && record.Key == "" || c.ID != id.checkpoint || c.Canceled:
+	case repository != up.repository || recordGone || checkpointGone:
 		return errUploadObsolete
 	case up.held == 0 || record.Standby.ID <= up.held:
 	case up.supersededAt.IsZero():
@@ -167,11 +175,15 @@ func (up *upload) interruption(v *fsm.State, id uploadID, now time.Time) error {
 
 // start must be called with mu held.
 func (u *backupUploader) start(ctx context.Context, v *fsm.State, id uploadID) {
-	key, up, repository := id.key, cmp.Or(u.uploads[id], &upload{}), *v.BackupRepository
+	key := id.key
+	repository := *v.BackupRepository
 	record, _ := v.BackupRecord(key)
+	up := cmp.Or(u.uploads[id], &upload{})
 	up.began = record.Standby.ID
 	uploading, cancel := context.WithCancelCause(ctx)
-	up.repository, up.cancel, u.uploads[id] = repository, cancel, up
+	up.repository = repository
+	up.cancel = cancel
+	u.uploads[id] = up
 	u.running.Go(func() {
 		defer cancel(nil)
 		err, firstRetry := u.backUp(uploading, id, repository, up), firstUploadRetry
@@ -199,7 +211,9 @@ func (u *backupUploader) start(ctx context.Context, v *fsm.State, id uploadID) {
 			up.interruptions++
 		}
 		wait := backoff.Doubled(firstRetry, up.failures, maxUploadRetry)
-		up.cancel, up.failures, up.retryAt = nil, up.failures+1, time.Now().Add(wait+rand.N(wait/4))
+		up.cancel = nil
+		up.failures++
+		up.retryAt = time.Now().Add(wait + rand.N(wait/4))
 	})
 }
 

@@ -95,7 +95,8 @@ func (lr *LeaseRenewer) Run(ctx context.Context) error {
 	var renewed map[string]leaseTerms
 	var due <-chan time.Time
 	for isDue := len(lr.watchdog.Leases()) > 0; ; {
-		if needed := neededLeases(lr.views.View(), lr.self); isDue || lr.failure.Load() == nil && !maps.Equal(needed, renewed) {
+		needed := neededLeases(lr.views.View(), lr.self)
+		if isDue || (lr.failure.Load() == nil && !maps.Equal(needed, renewed)) {
 			wait := maxRenewalInterval
 			for _, terms := range needed {
 				wait = min(wait, terms.delay/renewalsPerDelay)
@@ -105,7 +106,8 @@ func (lr *LeaseRenewer) Run(ctx context.Context) error {
 				return nil
 			}
 			lr.recordResult(err)
-			switch renewed, due = needed, nil; {
+			renewed, due = needed, nil
+			switch {
 			case err != nil:
 				due = time.After(leaseRetryInterval)
 			case len(needed)+len(lr.watchdog.Leases()) > 0:

@@ -92,7 +92,7 @@ func (nv *Volumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
 	}
 	for round := 1; m.Phase == fsm.MoveCopying; round++ {
 		began := time.Now()
-		if _, err := nv.copyRound(ctx, m, false); err != nil {
+		if _, err := nv.copyRound(ctx, m, liveRound); err != nil {
 			return err
 		}
 		if time.Since(began) < shortRound || round == maxLiveRounds {
@@ -105,7 +105,7 @@ func (nv *Volumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
 	if err := nv.views.WaitFor(ctx, func(v *fsm.State) bool { return v.MoveIdle(m.ID) }); err != nil {
 		return err
 	}
-	copied, err := nv.copyRound(ctx, m, true)
+	copied, err := nv.copyRound(ctx, m, finalRound)
 	if err != nil {
 		return err
 	}
@@ -115,8 +115,17 @@ func (nv *Volumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
 	return nv.proposeUntilDecided(ctx, fsm.FinishMove{ID: m.ID, Node: nv.Store.Node, Copied: copied})
 }
 
+// roundKind tells whether containers may still write to a volume during a round of copying.
+type roundKind int
+
+const (
+	liveRound roundKind = iota
+	finalRound
+)
+
 // copyRound copies each volume of a move once, and returns the keys of those that have a directory.
-func (nv *Volumes) copyRound(ctx context.Context, m fsm.VolumeMove, final bool) (copied []string, err error) {
+func (nv *Volumes) copyRound(ctx context.Context, m fsm.VolumeMove, kind roundKind) (copied []string, err error) {
+	final := kind == finalRound
 	var progress atomic.Pointer[volumecopy.Stats]
 	defer nv.reportProgress(ctx, m, &progress)()
 	for _, r := range nv.views.Committed().MoveOf(m.ID) {

@@ -81,7 +81,8 @@ func (nv *Volumes) stageWithRetries(ctx context.Context, r fsm.VolumeRestore) er
 	for attempt := 1; ; attempt++ {
 		err := nv.stageRestore(ctx, r)
 		cutOff := errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
-		if !cutOff && !errors.Is(err, api.ErrUnreachable) || attempt == maxStageAttempts {
+		retryable := cutOff || errors.Is(err, api.ErrUnreachable)
+		if !retryable || attempt == maxStageAttempts {
 			return err
 		}
 		select {

@@ -132,7 +132,9 @@ func (l *lastRounds) join(ctx context.Context, id uint64, key string, stream io.
 func (nv *Volumes) sendLastRound(ctx context.Context, run fsm.StandbyRun, streams map[string]io.ReadWriteCloser) {
 	sendCtx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	ready, read, frozen := make(chan struct{}, len(streams)), make(chan struct{}, len(streams)), make(chan struct{})
+	ready := make(chan struct{}, len(streams))
+	read := make(chan struct{}, len(streams))
+	frozen := make(chan struct{})
 	hooks := volumecopy.SendHooks{
 		BeforeRead: func() error {
 			ready <- struct{}{}
@@ -185,7 +187,8 @@ func (nv *Volumes) whileFrozen(ctx context.Context, run fsm.StandbyRun, keys []s
 		return 0, FreezeFailure(err)
 	}
 	err = f()
-	if thawErr := thaw(); err == nil {
+	thawErr := thaw()
+	if err == nil {
 		err = thawErr
 	}
 	return time.Since(began).Milliseconds(), err

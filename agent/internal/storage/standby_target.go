@@ -207,12 +207,13 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 	for round := 1; round <= maxLiveRounds; round++ {
 		began := time.Now()
 		for i := range t.records {
-			if err := t.copyVolume(ctx, i, false); err != nil {
+			if err := t.copyVolume(ctx, i, liveRound); err != nil {
 				return err
 			}
 		}
 		took := time.Since(began)
-		if took < shortRound || round > 1 && took > previous*3/4 { // another round would not shorten the freeze
+		barelyFaster := round > 1 && took > previous*3/4
+		if took < shortRound || barelyFaster { // another round would not shorten the freeze
 			break
 		}
 		previous = took
@@ -226,7 +227,7 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 	// The source reads all volumes in one freeze, which must not include the sync of any of them.
 	g, roundCtx := errgroup.WithContext(ctx)
 	for i := range t.records {
-		g.Go(func() error { return t.copyVolume(roundCtx, i, true) })
+		g.Go(func() error { return t.copyVolume(roundCtx, i, finalRound) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
@@ -240,7 +241,7 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 func isReadyForLastRound(v *fsm.State, id uint64) bool {
 	records := v.StandbyRunOf(id)
 	return len(records) > 0 && !slices.ContainsFunc(records, func(b fsm.BackupRecord) bool {
-		return b.Run.Phase != fsm.StandbyFrozen || b.Run.Method == fsm.QuiesceStop && !v.VolumeIdle(b.SourceKey())
+		return b.Run.Phase != fsm.StandbyFrozen || (b.Run.Method == fsm.QuiesceStop && !v.VolumeIdle(b.SourceKey()))
 	})
 }
 
@@ -253,12 +254,14 @@ func (t *standbyTarget) awaitConfirmation(ctx context.Context) (run fsm.StandbyR
 	return run, err
 }
 
-func (t *standbyTarget) open(ctx context.Context, key string, final bool) (stream io.ReadWriteCloser, err error) {
+func (t *standbyTarget) open(ctx context.Context, key string, kind roundKind) (stream io.ReadWriteCloser, err error) {
 	source, err := t.peers.Client(t.run.From)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, openCopyTimeout)
 		defer cancel()
-		stream, err = source.OpenCopy(ctx, api.CopyRequest{Key: key, Move: t.run.ID, Final: final, Arch: runtime.GOARCH})
+		stream, err = source.OpenCopy(ctx, api.CopyRequest{
+			Key: key, Move: t.run.ID, Final: kind == finalRound, Arch: runtime.GOARCH,
+		})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", t.run.From, err)
@@ -266,12 +269,13 @@ func (t *standbyTarget) open(ctx context.Context, key string, final bool) (strea
 	return stream, nil
 }
 
-func (t *standbyTarget) copyVolume(ctx context.Context, i int, final bool) error {
+func (t *standbyTarget) copyVolume(ctx context.Context, i int, kind roundKind) error {
 	key := t.records[i].Key
-	stream, err := t.open(ctx, key, final)
+	stream, err := t.open(ctx, key, kind)
 	if err != nil {
 		return err
 	}
+	final := kind == finalRound
 	dir, state := t.directories(i)
 	stats, err := t.copier.Receive(ctx, stream, dir, volumecopy.ReceiveOptions{
 		StateDir: state, Final: final, MinFree: t.Store.Reserve(),
@@ -292,7 +296,7 @@ func (t *standbyTarget) copyDump(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(slot.StateDir()), os.RemoveAll(slot.Dir())); err != nil {
 		return err
 	}
-	stream, err := t.open(ctx, t.records[0].Key, false)
+	stream, err := t.open(ctx, t.records[0].Key, liveRound)
 	if err != nil {
 		return err
 	}

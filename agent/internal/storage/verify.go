@@ -50,7 +50,8 @@ func (nv *Volumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 	end := fsm.EndVerification{Key: key, Run: run.ID, Node: run.Node}
 	nv.log.Info("verifying backup", "volume", key)
 	end.Reason, err = nv.verify(runCtx, v, key, run, scratch)
-	if end.Passed = err == nil; err != nil {
+	end.Passed = err == nil
+	if err != nil {
 		end.Canceled, end.Reason = errors.Is(err, errBackupExpired), fsm.ShortenReason(err.Error(), 0)
 		end.Code = fsm.CauseCodeOf(err)
 	}
@@ -103,11 +104,17 @@ func (nv *Volumes) restoreScratch(ctx context.Context, key, backup, dir string) 
 	var at time.Time
 	var dump bool
 	if backup == "" {
+		what = "the standby copy"
 		standby, cloneErr := nv.cloneStandby(ctx, key, dir)
-		what, at, dump, err = "the standby copy", time.UnixMilli(standby.At), standby.Dump, cloneErr
+		at = time.UnixMilli(standby.At)
+		dump = standby.Dump
+		err = cloneErr
 	} else {
+		what = fmt.Sprintf("backup %.8s", backup)
 		snapshot, fetchErr := nv.fetchBackup(ctx, key, backup, dir)
-		what, at, dump, err = fmt.Sprintf("backup %.8s", backup), snapshot.At, snapshot.Dump, fetchErr
+		at = snapshot.At
+		dump = snapshot.Dump
+		err = fetchErr
 		if err != nil && nv.hasExpired(ctx, key, backup) {
 			err = errBackupExpired
 		}
