@@ -129,7 +129,8 @@ func exportOf(v *fsm.State) export {
 		e.Volumes = append(e.Volumes, exportedVolume{r.Key, owner, r.State == fsm.VolumeNew, b.History.Series, cmp.Or(r.FirstEpoch, r.Epoch, r.Index)})
 	}
 	for _, i := range v.Images {
-		if i.Copies = nil; i.IsPushed() || used[i.Key] {
+		i.Copies = nil
+		if i.IsPushed() || used[i.Key] {
 			e.Images = append(e.Images, i)
 		}
 	}
@@ -153,7 +154,9 @@ func exportService(v *fsm.State, sv fsm.Service, leftOut statebackup.LeftOut) ex
 	if _, single := v.SingleWriter(s.Spec); single { // a new service with the stored scale would be refused
 		s.Spec.Scale.Min, s.Spec.Scale.Max = 1, 1
 	}
-	s.Fingerprint, s.Digest, s.Marks = r.Fingerprint, r.Digest, r.Marks
+	s.Fingerprint = r.Fingerprint
+	s.Digest = r.Digest
+	s.Marks = r.Marks
 	actual, _ := v.Service(sv.Name) // in sv, an update that is left out counts as rolled back
 	s.RolledBackImages = mapSlice(actual.RolledBackImages, func(i *fsm.RolledBackImage) { i.Revision = 0 })
 	return s

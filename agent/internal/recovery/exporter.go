@@ -43,7 +43,10 @@ func (s *Service) Run(ctx context.Context) error {
 	for tried := uint64(0); ctx.Err() == nil; {
 		waiting, cancel := context.WithTimeout(ctx, exportInterval)
 		_ = views.WaitFor(waiting, func(v *fsm.State) bool { // or until the interval has passed
-			return v.StoresExports() && (v.Export.Pending() && v.Export.Requested > tried || v.Export.Index+tried == 0) && views.IsLeader()
+			hasNewRequest := v.Export.Pending() && v.Export.Requested > tried
+			neverTried := v.Export.Index+tried == 0
+			wanted := hasNewRequest || neverTried
+			return v.StoresExports() && wanted && views.IsLeader()
 		})
 		cancel()
 		v := views.Committed()
@@ -163,7 +166,7 @@ func (s *Service) attach(ctx context.Context, repository restic.Repository, e *e
 	for _, sv := range e.Services {
 		for _, b := range sv.Spec.Bundles {
 			add(b.Digest, fmt.Sprintf("%s of service %s", b.Target, sv.Spec.Name), func() (attachment, func(io.Writer) error, error) {
-				_, err := s.Bundles.FetchBundle(ctx, b.Digest, false)
+				_, err := s.Bundles.FetchBundle(ctx, b.Digest, toThisNode)
 				return attachment{}, func(w io.Writer) error { return s.writeBundle(b.Digest, w) }, err
 			})
 		}

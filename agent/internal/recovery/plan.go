@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"orch/agent/api"
 	"orch/agent/internal/plan"
@@ -61,7 +59,9 @@ type hold struct {
 }
 
 func (p *restorePlan) make() error {
-	p.after, p.holds, p.projects = p.before, map[string]*hold{}, map[string]*api.RestoredProject{}
+	p.after = p.before
+	p.holds = map[string]*hold{}
+	p.projects = map[string]*api.RestoredProject{}
 	p.report = api.ClusterRestoreReport{Cluster: p.Cluster, Exported: p.exported, At: p.exported, Settings: []string{}, Warnings: []string{}}
 	p.allServices = p.Services
 	p.addNewerVolumes()
@@ -122,12 +122,21 @@ func (p *restorePlan) lose(project, what string, reason any) {
 	p.report.Lost = append(p.report.Lost, what)
 }
 
-func (p *restorePlan) hold(service string, pending bool, format string, args ...any) *hold {
+// holdPending keeps a service stopped until a repeated restore or an apply starts it, unless it is also
+// held for the user.
+func (p *restorePlan) holdPending(service, format string, args ...any) *hold {
 	h := cmp.Or(p.holds[service], &hold{pending: true})
 	if reason := fmt.Sprintf(format, args...); !slices.Contains(h.reasons, reason) {
 		h.reasons = append(h.reasons, reason)
 	}
-	h.pending, p.holds[service] = h.pending && pending, h
+	p.holds[service] = h
+	return h
+}
+
+// holdForUser keeps a service stopped until the user starts it.
+func (p *restorePlan) holdForUser(service, format string, args ...any) *hold {
+	h := p.holdPending(service, format, args...)
+	h.pending = false
 	return h
 }
 
@@ -165,7 +174,9 @@ func (p *restorePlan) planProjects() {
 		p.project(project.Name)
 		c := fsm.RestoreProject{Project: project.Project, Separated: project.Separated, By: p.by}
 		if current, exists := p.before.Project(project.Name); exists {
-			if refused[project.Name] = project.Isolated && !current.Isolated || current.IsPreview(); refused[project.Name] {
+			losesIsolation := project.Isolated && !current.Isolated
+			refused[project.Name] = losesIsolation || current.IsPreview()
+			if refused[project.Name] {
 				p.lose(project.Name, "project "+project.Name, "this cluster has an open project or a preview of that name")
 			} else if !slices.Equal(current.Settings.Hosts, project.Settings.Hosts) || current.Settings.IsZero() != project.Settings.IsZero() {
 				p.project(project.Name).Kept = []string{"the project's settings"}
@@ -208,10 +219,10 @@ func (p *restorePlan) planServices() {
 			p.lose(project.Name, "service "+name, err)
 			return true
 		}
-		if !exists || current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage()) {
+		if !exists || (current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage())) {
 			p.services = append(p.services, s)
 		}
-		if !exists || current.Stopped && current.Newest().Number == 1 { // a later revision is the user's
+		if !exists || (current.Stopped && current.Newest().Number == 1) { // a later revision is the user's
 			p.checkContent(s)
 			p.checkUpdate(s)
 		}
@@ -248,19 +259,20 @@ func (p *restorePlan) checkContent(s exportedService) {
 	name := s.Spec.Name
 	if key := s.storedImage(); key != "" && !hasImage(p.before, key) {
 		if image, stored := p.Attachments[key]; !stored {
-			p.hold(name, true, "image %s is not in the repository: apply the service's file again", s.Spec.Image)
+			p.holdPending(name, "image %s is not in the repository: apply the service's file again", s.Spec.Image)
 		} else if !p.runsHere(image) {
-			p.hold(name, true, "image %s is built for %s: apply the service's file again", s.Spec.Image, image.Platform)
+			p.holdPending(name, "image %s is built for %s: apply the service's file again",
+				s.Spec.Image, image.Platform)
 		}
 	}
 	for _, b := range s.Spec.Bundles {
 		if _, stored := p.Attachments[b.Digest]; !stored {
-			p.hold(name, true, "%s is not in the repository: apply the service's file again", b.Target)
+			p.holdPending(name, "%s is not in the repository: apply the service's file again", b.Target)
 		}
 	}
 	for _, m := range s.Spec.Mounts {
 		if m.Writable {
-			p.hold(name, false, "the host path %s has no backup: provide it on the nodes", m.Source)
+			p.holdForUser(name, "the host path %s has no backup: provide it on the nodes", m.Source)
 		} else {
 			p.problem(s.Spec.Project, "the host path %s has no backup: service %s needs it on the nodes", m.Source, name)
 		}
@@ -271,7 +283,7 @@ func (p *restorePlan) checkContent(s exportedService) {
 		case v.Scope == fsm.ScopeNode || v.IfLost == fsm.IfLostBegin:
 			p.problem(s.Spec.Project, "volume %s has a directory on each node, and starts empty", v.Name)
 		default:
-			p.hold(name, false, "volume %s had a directory on each node, and would start empty", v.Name)
+			p.holdForUser(name, "volume %s had a directory on each node, and would start empty", v.Name)
 		}
 	}
 	if !slices.ContainsFunc(p.before.Nodes, s.Spec.MatchesNode) {
@@ -280,7 +292,7 @@ func (p *restorePlan) checkContent(s exportedService) {
 			labels = append(labels, key+"="+value)
 		}
 		slices.Sort(labels)
-		h := p.hold(name, true, "no node has its labels")
+		h := p.holdPending(name, "no node has its labels")
 		h.first = append(h.first, "orchctl label NODE "+strings.Join(labels, " "))
 	}
 }
@@ -292,7 +304,7 @@ func (p *restorePlan) checkUpdate(s exportedService) {
 	})
 	switch {
 	case s.LeftOut.Awaits != "":
-		h := p.hold(s.Spec.Name, true, "it %s", s.LeftOut)
+		h := p.holdPending(s.Spec.Name, "it %s", s.LeftOut)
 		h.first = append(h.first, "orchctl apply -f FILE --wait 10m")
 	case s.LeftOut.Good != 0:
 		p.problem(s.Spec.Project, "service %s %s", s.Spec.Name, s.LeftOut)
@@ -321,13 +333,9 @@ func (p *restorePlan) planStarts() {
 		grown = false
 		for _, s := range p.Services {
 			sv, _ := p.after.Service(s.Spec.Name)
-			for _, name := range slices.Sorted(maps.Keys(s.Spec.DependsOn)) {
-				dependency, _ := p.after.Service(name)
-				h, stopped := p.holds[name], dependency.Stopped && !dependency.StartPending && !p.request.Rehearse
-				if sv.Stopped && !s.Stopped && p.holds[sv.Name] == nil && (h != nil || stopped) {
-					p.hold(sv.Name, h != nil && h.pending, "it depends on %s", name)
-					grown = true
-				}
+			wouldStart := sv.Stopped && !s.Stopped && p.holds[sv.Name] == nil
+			if wouldStart && p.holdForDependency(s.Spec) {
+				grown = true
 			}
 		}
 	}
@@ -346,9 +354,31 @@ func (p *restorePlan) planStarts() {
 	}
 }
 
+// holdForDependency holds a service if one of its dependencies stays stopped, and reports whether it did.
+func (p *restorePlan) holdForDependency(spec fsm.Spec) bool {
+	for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
+		h := p.holds[name]
+		if h != nil && h.pending {
+			p.holdPending(spec.Name, "it depends on %s", name)
+			return true
+		}
+		dependency, _ := p.after.Service(name)
+		staysStopped := dependency.Stopped && !dependency.StartPending && !p.request.Rehearse
+		if h != nil || staysStopped {
+			p.holdForUser(spec.Name, "it depends on %s", name)
+			return true
+		}
+	}
+	return false
+}
+
 // planImageNames gives pushed images their names again, unless those are in use.
 func (p *restorePlan) planImageNames() {
-	keep := fsm.KeepImage{By: p.by, Restored: p.before.AtLevel() >= fsm.DeploymentLevel}
+	keepName := func(key, name, project string) {
+		p.names = append(p.names, fsm.KeepImage{
+			Key: key, Name: name, Project: project, By: p.by, Restored: p.before.AtLevel() >= fsm.DeploymentLevel,
+		})
+	}
 	for _, image := range p.Images {
 		stored, ok := p.Attachments[image.Key]
 		if !ok || !p.runsHere(stored) {
@@ -357,62 +387,14 @@ func (p *restorePlan) planImageNames() {
 		used := slices.ContainsFunc(p.Services, func(s exportedService) bool { return s.storedImage() == image.Key })
 		for _, name := range image.Pushed {
 			if _, taken := p.before.PushedImage(name); !taken && (used || p.request.Project == "") {
-				keep.Key, keep.Name, keep.Project = image.Key, name, ""
-				p.names = append(p.names, keep)
+				keepName(image.Key, name, "")
 			}
 		}
 		for _, n := range image.ProjectNames {
 			restored := slices.ContainsFunc(p.Projects, func(project exportedProject) bool { return project.Name == n.Project })
 			if _, taken := p.before.ProjectImage(n.Project, n.Name); restored && !taken {
-				keep.Key, keep.Name, keep.Project = image.Key, n.Name, n.Project
-				p.names = append(p.names, keep)
+				keepName(image.Key, n.Name, n.Project)
 			}
 		}
 	}
-}
-
-// planSettings adds what the cluster has not set itself. A rehearsal gets nothing that reaches out.
-func (p *restorePlan) planSettings() {
-	v, real := p.before, !p.request.Rehearse
-	add := func(step *[]fsm.Command, wanted bool, what string, c fsm.Command) {
-		if !wanted {
-			return
-		}
-		if err := p.try(c); err != nil {
-			p.warn("%s cannot return: %v", what, err)
-			return
-		}
-		*step, p.report.Settings = append(*step, c), append(p.report.Settings, what)
-	}
-	if p.exports = real && !p.exported.IsZero() && !p.stale && (v.BackupRepository == nil || !v.BackupRepository.Export && len(p.services)+len(p.restores) > 0); p.exports {
-		p.report.Settings = append(p.report.Settings, "exports to this repository")
-	}
-	for _, r := range p.Registries {
-		_, exists := v.Registry(r.Host)
-		add(&p.prepare, !exists, "the login at "+r.Host, fsm.PutRegistry{Host: r.Host, User: r.User, Secret: r.Secret, By: p.by})
-	}
-	for _, c := range p.Certificates {
-		current, _ := v.Certificate(c.Names...)
-		wanted := current.Pair.Key == "" && (c.Own || c.Asked || p.servesHost(c)) && max(c.Pair.Until, c.Fallback.Until) > time.Now().UnixMilli()
-		add(&p.settings, wanted, "the certificate for "+strings.Join(c.Names, " "), fsm.RestoreCertificate{Certificate: c, By: p.by})
-	}
-	add(&p.settings, real && p.DNS.Token != "" && v.DNS.Login.Token == "", "the DNS login", fsm.SetDNSLogin{Login: p.DNS, By: p.by})
-	add(&p.settings, real && p.ACME.Directory != "" && v.ACME.Directory == "", "the ACME account", fsm.SetACME{ACME: p.ACME, By: p.by})
-	hosts := slices.DeleteFunc(slices.Clone(p.PublicAPI.Hosts), func(host string) bool { // those of the old machines
-		_, err := netip.ParseAddrPort(host)
-		return err == nil || !real
-	})
-	add(&p.settings, p.PublicAPI.Enabled && !v.PublicAPI.Enabled, "the API on port 443", fsm.SetPublicAPI{Enabled: true, Hosts: hosts, By: p.by})
-	add(&p.settings, p.WireGuard && v.WireGuard.Mode == "", "WireGuard", fsm.SetWireGuard{Mode: fsm.WireGuardOn, By: p.by})
-	for _, t := range p.Targets {
-		exists := slices.ContainsFunc(v.Notifications.Targets, func(other fsm.NotifyTarget) bool { return other.Name == t.Name })
-		add(&p.targets, real && !exists, "the notification target "+t.Name,
-			fsm.AddNotifyTarget{Name: t.Name, Format: t.Format, URL: t.URL, SigningSecret: t.SigningSecret, By: p.by})
-	}
-}
-
-func (p *restorePlan) servesHost(c fsm.Certificate) bool {
-	return slices.ContainsFunc(p.Services, func(s exportedService) bool {
-		return slices.ContainsFunc(s.Spec.Hosts, func(host string) bool { return c.Covers(fsm.NormalHost(host)) })
-	})
 }

@@ -36,10 +36,19 @@ func (p *restorePlan) beginsEmpty(name string) bool {
 // isForeign reports whether this cluster's volume of that name belongs to a project that did not have it.
 func (p *restorePlan) isForeign(name string) bool {
 	owner, owned := p.before.VolumeOwner(name)
-	return owned && !slices.ContainsFunc(p.Volumes, func(v exportedVolume) bool {
+	if !owned {
+		return false
+	}
+	for _, v := range p.Volumes {
+		if v.name() != name {
+			continue
+		}
 		// If a backup names no project, data of that name are simply kept.
-		return v.name() == name && (v.Project == owner || p.hasUnknownOwner(v) && len(p.before.DataLocations(v.Key)) > 0)
-	}) && !slices.ContainsFunc(p.allServices, func(s exportedService) bool {
+		if v.Project == owner || (p.hasUnknownOwner(v) && len(p.before.DataLocations(v.Key)) > 0) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(p.allServices, func(s exportedService) bool {
 		_, mounts := s.Spec.Volume(name)
 		return mounts && s.Spec.Project == owner
 	})
@@ -59,11 +68,12 @@ func (p *restorePlan) addNewerVolumes() {
 			p.stale = true
 			p.warn("the export is older than the backups, so later changes of the specs are missing")
 		}
-		i := slices.IndexFunc(p.Volumes, func(v exportedVolume) bool { return v.Key == b.Key || b.Dump && v.name() == b.Key })
+		i := slices.IndexFunc(p.Volumes, func(v exportedVolume) bool { return v.matchesKey(b) })
 		switch {
-		case !b.At.After(p.exported) || i >= 0 && slices.Contains(p.backupsOf(p.Volumes[i]), b):
+		case !b.At.After(p.exported):
 		case i < 0:
 			p.Volumes = append(p.Volumes, newer)
+		case slices.Contains(p.backupsOf(p.Volumes[i]), b): // the export already leads to it
 		case p.Volumes[i].Project == b.Project:
 			p.Volumes[i].Series = b.Series
 		default:
@@ -95,10 +105,16 @@ func (p *restorePlan) expectVolumes() map[string]exportedVolume {
 			continue
 		}
 		volumes[v.Key] = v
-		hasFiles := len(backups) > 0 && !backups[0].Dump
-		c := fsm.ExpectVolume{Key: v.Key, Project: v.Project, By: p.by}
 		// A record without a project would keep apply from asking whose data these are.
-		if _, recorded := p.before.Volume(v.Key); !recorded && !p.hasUnknownOwner(v) && (hasFiles || !p.beginsEmpty(v.name())) && p.try(c) == nil {
+		if _, recorded := p.before.Volume(v.Key); recorded || p.hasUnknownOwner(v) {
+			continue
+		}
+		hasFiles := len(backups) > 0 && !backups[0].Dump
+		if !hasFiles && p.beginsEmpty(v.name()) {
+			continue
+		}
+		c := fsm.ExpectVolume{Key: v.Key, Project: v.Project, By: p.by}
+		if p.try(c) == nil {
 			p.prepare = append(p.prepare, c)
 		}
 	}
@@ -110,7 +126,8 @@ func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
 	load := map[string]int64{}
 	for _, r := range p.before.Restores { // those of an interrupted command have their nodes
 		for _, v := range r.Volumes {
-			if _ = p.try(fsm.AbortRestore{ID: r.ID}); r.Active() && p.try(fsm.ImportVolume{Key: v.Key, Node: r.Node, Incoming: "plan"}) == nil {
+			_ = p.try(fsm.AbortRestore{ID: r.ID})
+			if r.Active() && p.try(fsm.ImportVolume{Key: v.Key, Node: r.Node, Incoming: "plan"}) == nil {
 				load[r.Node] += assumedMemoryMiB
 			}
 		}
@@ -122,7 +139,8 @@ func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
 			v, wanted := volumes[r.Key]
 			delete(volumes, r.Key)
 			current, _ := p.before.Volume(r.Key)
-			switch backups := p.backupsOf(v); {
+			backups := p.backupsOf(v)
+			switch {
 			case !wanted:
 			case current.Node != "" || len(p.before.DataLocations(v.Key)) > 0:
 				load[r.Node] += p.memoryOf(v.name())
@@ -149,14 +167,15 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 		return
 	}
 	b := backups[0]
-	p.useBackup(v, b, false)
+	p.noteBackup(v, b)
 	record, _ := p.before.Volume(v.Key)
 	last, known := p.before.LastRestore(v.Key)
 	step := api.NextStep{What: fmt.Sprintf("Volume %s was left as it is. If it lacks the data of %s:", b.Key, b.At.UTC().Format(time.RFC3339)),
 		Commands: []string{fmt.Sprintf("%s volume restore %s --from %.8s", command, b.Key, b.ID)}}
 	if b.Dump {
 		hint, commands := p.loadDump(v, b)
-		if step.Commands = commands; hint != "" {
+		step.Commands = commands
+		if hint != "" {
 			step.What, step.Commands = strings.TrimSuffix(step.What, ":")+", its spec says to run:", []string{hint}
 		}
 		hasHint := func(v fsm.Volume) bool { return v.Backup != nil && v.Backup.RestoreHint != "" }
@@ -164,8 +183,8 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 			return // that hint stands for all dumps of the service
 		}
 	}
-	other := record.FromBackup == 0 || known && last.Volumes[0].From.At < b.At.UnixMilli()
-	if other && !slices.ContainsFunc(p.reminders, func(s api.NextStep) bool { return s.What == step.What }) {
+	mayLackData := record.FromBackup == 0 || (known && last.Volumes[0].From.At < b.At.UnixMilli())
+	if mayLackData && !slices.ContainsFunc(p.reminders, func(s api.NextStep) bool { return s.What == step.What }) {
 		p.reminders = append(p.reminders, step)
 	}
 }
@@ -183,11 +202,16 @@ func (p *restorePlan) loadDump(v exportedVolume, b restic.Snapshot) (hint string
 	}
 }
 
-// useBackup notes a backup's time, and verifies it in a rehearsal.
-func (p *restorePlan) useBackup(v exportedVolume, b restic.Snapshot, returns bool) {
-	if project := p.project(v.Project); returns && (project.Data.IsZero() || b.At.Before(project.Data)) {
+// useBackup notes a backup from which the data of a volume return.
+func (p *restorePlan) useBackup(v exportedVolume, b restic.Snapshot) {
+	if project := p.project(v.Project); project.Data.IsZero() || b.At.Before(project.Data) {
 		project.Data = b.At
 	}
+	p.noteBackup(v, b)
+}
+
+// noteBackup notes a backup's time, and verifies it in a rehearsal.
+func (p *restorePlan) noteBackup(v exportedVolume, b restic.Snapshot) {
 	if b.At.After(p.report.At) {
 		p.report.At = b.At
 	}
@@ -214,7 +238,7 @@ func (p *restorePlan) restoreGroup(group []exportedVolume, load map[string]int64
 		if err != nil {
 			p.problem(v.Project, "volume %s has no node yet: %v", v.Key, err)
 			for _, s := range p.usersOf(v.name()) {
-				p.hold(s.Spec.Name, true, "volume %s has no node: add or label one, and repeat this command", v.Key)
+				p.holdPending(s.Spec.Name, "volume %s has no node: add or label one, and repeat this command", v.Key)
 			}
 			continue
 		}
@@ -223,7 +247,7 @@ func (p *restorePlan) restoreGroup(group []exportedVolume, load map[string]int64
 		}
 		project := p.project(v.Project)
 		project.Volumes = append(project.Volumes, v.Key)
-		p.useBackup(v, backups[i], true)
+		p.useBackup(v, backups[i])
 	}
 	if err == nil {
 		p.restores = append(p.restores, c)
@@ -293,7 +317,7 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	var hint string
 	var loadDump []string
 	if len(backups) > 0 {
-		p.useBackup(v, backups[0], true)
+		p.useBackup(v, backups[0])
 		reason = fmt.Sprintf("volume %s exists only as a dump", v.name())
 		hint, loadDump = p.loadDump(v, backups[0])
 	} else if slices.ContainsFunc(p.backups, func(b restic.Snapshot) bool { return b.Key == v.Key || b.Key == v.name() }) {
@@ -318,7 +342,7 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 		abandon = []string{fmt.Sprintf("%s volume move %s %s --abandon-data", command, v.Key, cmp.Or(node, "NODE"))}
 	}
 	for _, s := range users {
-		h := p.hold(s.Spec.Name, false, "%s", reason)
+		h := p.holdForUser(s.Spec.Name, "%s", reason)
 		h.first, abandon = append(h.first, abandon...), nil
 		if owner, _, _ := p.after.BackupOwner(v.Key); loadDump != nil && cmp.Or(owner.Name, s.Spec.Name) == s.Spec.Name && !slices.Contains(h.then, loadDump[0]) {
 			h.hint, h.then = cmp.Or(h.hint, hint), append(h.then, loadDump...)

@@ -173,14 +173,14 @@ func (r *restorer) importBundle(ctx context.Context, digest string) error {
 	if !ok { // the plan says so
 		return nil
 	}
-	found, err := r.Bundles.FetchBundle(ctx, digest, true)
+	found, err := r.Bundles.FetchBundle(ctx, digest, toAllNodes)
 	if found || err != nil {
 		return err
 	}
 	if err := r.repository.ReadStream(ctx, stored.Snapshot, attachmentFile, func(archive io.Reader) error { return r.Bundles.PutBundle(digest, archive) }); err != nil {
 		return err
 	}
-	_, err = r.Bundles.FetchBundle(ctx, digest, true)
+	_, err = r.Bundles.FetchBundle(ctx, digest, toAllNodes)
 	return err
 }
 

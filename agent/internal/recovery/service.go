@@ -17,6 +17,12 @@ import (
 	"orch/agent/internal/storage"
 )
 
+// The values of replicate in [api.BundleStore.FetchBundle].
+const (
+	toThisNode = false
+	toAllNodes = true
+)
+
 // Config is what the service needs from the node.
 type Config struct {
 	Member       *cluster.Member

@@ -52,7 +52,8 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 	src = source{backups: slices.DeleteFunc(inventory.Backups, func(b restic.Snapshot) bool { return tooNew(b.At) }), damage: inventory.Damage}
 	exports := exportsOf(inventory.Streams, cluster)
 	var newest export
-	switch i := slices.IndexFunc(exports, func(e restic.Stream) bool { return !tooNew(e.At) }); {
+	i := slices.IndexFunc(exports, func(e restic.Stream) bool { return !tooNew(e.At) })
+	switch {
 	case i >= 0:
 		if src.export, err = readExport(ctx, repository, exports[i].ID); err != nil {
 			return src, fmt.Errorf("read export %.8s: %w; choose an earlier one with --at %s", exports[i].ID, err, exports[i].At.Add(-time.Second).UTC().Format(time.RFC3339))
@@ -71,7 +72,8 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 	case len(exports) > 0:
 		return src, fmt.Errorf("--at %s: the oldest export of cluster %s is of %s", request.At.UTC().Format(time.RFC3339), cluster, exports[len(exports)-1].At.UTC().Format(time.RFC3339))
 	default:
-		if src.export = exportFromBackups(src.backups, cluster); len(src.Volumes) == 0 {
+		src.export = exportFromBackups(src.backups, cluster)
+		if len(src.Volumes) == 0 {
 			return src, fmt.Errorf("cluster %s has stored nothing up to that time", cluster)
 		}
 	}
@@ -101,7 +103,8 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 	}
 	projects := map[string][]string{}
 	for _, b := range inventory.Backups {
-		if note(b.Cluster, b.At); b.Project != "" && !slices.Contains(projects[b.Cluster], b.Project) {
+		note(b.Cluster, b.At)
+		if b.Project != "" && !slices.Contains(projects[b.Cluster], b.Project) {
 			projects[b.Cluster] = append(projects[b.Cluster], b.Project)
 		}
 	}
@@ -142,11 +145,24 @@ func exportFromBackups(backups []restic.Snapshot, cluster string) export {
 	return e
 }
 
-// backupsOf returns the backups of a volume, newest first. The replicas of a volume share its dumps.
+// matchesKey reports whether a backup is stored under the volume's key. The replicas of a volume share
+// its dumps.
+func (v exportedVolume) matchesKey(b restic.Snapshot) bool {
+	return b.Key == v.Key || (b.Dump && b.Key == v.name())
+}
+
+// matchesSeries tells the backups of a volume from those of another that had the same key.
+func (v exportedVolume) matchesSeries(b restic.Snapshot) bool {
+	if b.Series == v.Series {
+		return true
+	}
+	return v.Series == 0 && b.Copy > v.Since && cmp.Or(b.Project, v.Project) == v.Project
+}
+
+// backupsOf returns the backups of a volume, newest first.
 func (s source) backupsOf(v exportedVolume) (list []restic.Snapshot) {
 	for _, b := range s.backups {
-		ofVolume := b.Series == v.Series || v.Series == 0 && b.Copy > v.Since && cmp.Or(b.Project, v.Project) == v.Project
-		if b.Cluster == s.Cluster && (b.Key == v.Key || b.Dump && b.Key == v.name()) && ofVolume {
+		if b.Cluster == s.Cluster && v.matchesKey(b) && v.matchesSeries(b) {
 			list = append(list, b)
 		}
 	}
