@@ -112,5 +112,7 @@ func currentOwner(v *fsm.State, sv archive.Service) (_ archive.Service, exists, 
 		return sv, false, false
 	}
 	project, ok := v.Project(sv.Project)
-	return sv, false, !ok || project.Created != sv.ProjectCreated && (sv.ProjectCreated != 0 || project.Upgraded == 0)
+	upgradedSince := sv.ProjectCreated == 0 && project.Upgraded != 0
+	isSameProject := ok && (project.Created == sv.ProjectCreated || upgradedSince)
+	return sv, false, !isSameProject
 }

@@ -45,11 +45,13 @@ func (s *Service) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 	defer r.running.Wait()
 	for first := true; ; first = false {
 		v := s.Views.Committed()
-		if q.Before || q.Number == 0 && !q.Local {
+		if q.Before || (q.Number == 0 && !q.Local) {
 			r.startTask(ctx, v, first)
 		}
 		for _, row := range v.RowsWithFinished(q.Service) {
-			if !q.Before && (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == s.Self) {
+			matchesNumber := q.Number == 0 || q.Number == row.Number
+			matchesNode := !q.Local || row.Node == s.Self
+			if !q.Before && matchesNumber && matchesNode {
 				r.startRow(ctx, row, first)
 			}
 		}
@@ -94,7 +96,8 @@ func (s *logStreams) startRow(ctx context.Context, row fsm.Container, first bool
 	g := rowLogSource(row)
 	follows := s.query.Follow && !s.query.Local
 	starting := follows && (row.Observed == fsm.Pending || row.Observed == fsm.Starting)
-	if s.seen[g] || starting || !first && row.Observed != fsm.Running {
+	wanted := first || row.Observed == fsm.Running
+	if s.seen[g] || starting || !wanted {
 		return
 	}
 	s.seen[g] = true
@@ -113,9 +116,11 @@ func (s *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	sv, _ := v.Service(q.Service)
 	node, _ := v.Node(sv.Task.Node)
 	g := logSource{0, sv.Task.Build, uint64(sv.Task.Attempt)}
+	isUp := node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft
 	// A node of an older release would respond with the output of its other containers.
-	reachable := !q.Local && node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft && v.AtLevel() >= fsm.TaskLevel
-	if s.seen[g] || sv.Task.Node != s.service.Self && !reachable {
+	mayForward := !q.Local && isUp && v.AtLevel() >= fsm.TaskLevel
+	reachable := sv.Task.Node == s.service.Self || mayForward
+	if s.seen[g] || !reachable {
 		return
 	}
 	s.seen[g] = true

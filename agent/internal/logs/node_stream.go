@@ -105,7 +105,8 @@ func (n *nodeStream) run(ctx context.Context) {
 		if err != nil && !reported && !hasLeft {
 			_, reported = sendTo(ctx, out, n.failureNotice(err)), true
 		}
-		if endHistory(); !q.Follow || hasLeft {
+		endHistory()
+		if !q.Follow || hasLeft {
 			return
 		}
 		if !sleep.For(ctx, logResumeInterval) {
@@ -156,14 +157,19 @@ func (n *nodeStream) watch(ctx context.Context, responded *atomic.Bool) error {
 		member, _ := n.search.cfg.View().Node(n.node)
 		return member.Status == fsm.NodeDead
 	}
-	for began, wasDead, tick := time.Now(), isDead(), time.Tick(deadOpenTimeout); ; {
+	began := time.Now()
+	wasDead := isDead()
+	tick := time.Tick(deadOpenTimeout)
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick:
 		}
 		dead := isDead()
-		if dead && !wasDead || !responded.Load() && (dead || time.Since(began) >= openTimeout) {
+		justDied := dead && !wasDead
+		failedToOpen := !responded.Load() && (dead || time.Since(began) >= openTimeout)
+		if justDied || failedToOpen {
 			return errNoResponse
 		}
 		wasDead = dead

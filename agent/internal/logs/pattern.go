@@ -24,7 +24,8 @@ func newPattern(expr string) *pattern {
 	}
 	p := &pattern{re: regexp.MustCompile(expr)}
 	tree, _ := syntax.Parse(expr, syntax.Perl)
-	if p.required = p.requiredTexts(tree); p.fold {
+	p.required = p.requiredTexts(tree)
+	if p.fold {
 		for i, text := range p.required {
 			p.required[i] = bytes.ToLower(text)
 		}
@@ -43,7 +44,8 @@ func (p *pattern) requiredTexts(re *syntax.Regexp) (texts [][]byte) {
 	}
 	switch re.Op {
 	case syntax.OpLiteral:
-		if p.fold = p.fold || re.Flags&syntax.FoldCase != 0; !slices.Contains(re.Rune, utf8.RuneError) { // it stands for any invalid byte
+		p.fold = p.fold || re.Flags&syntax.FoldCase != 0
+		if !slices.Contains(re.Rune, utf8.RuneError) { // it stands for any invalid byte
 			return [][]byte{[]byte(string(re.Rune))}
 		}
 	case syntax.OpCapture, syntax.OpPlus, syntax.OpConcat:
@@ -65,7 +67,7 @@ func (p *pattern) requiredTexts(re *syntax.Regexp) (texts [][]byte) {
 }
 
 func (p *pattern) matches(line []byte) bool {
-	return p.re == nil || p.mayMatch(line) && p.re.Match(line)
+	return p.re == nil || (p.mayMatch(line) && p.re.Match(line))
 }
 
 func (p *pattern) mayMatch(line []byte) bool {
@@ -75,9 +77,10 @@ func (p *pattern) mayMatch(line []byte) bool {
 		for i, c := range p.lower {
 			p.lower[i], seen = lowerASCII[c], seen|c
 		}
-		if line = p.lower; seen >= utf8.RuneSelf { // only regexp knows all of Unicode's cases
+		if seen >= utf8.RuneSelf { // only regexp knows all of Unicode's cases
 			return true
 		}
+		line = p.lower
 	}
 	for _, text := range p.required {
 		if bytes.Contains(line, text) {

@@ -25,7 +25,9 @@ func (r Redacting) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error 
 		return r.Service.Logs(ctx, q, w)
 	}
 	sv, _ := r.Views.Committed().Service(q.Service)
-	q.Redact, q.Follow, q.Tail = false, false, min(cmp.Or(q.Tail, maxRedactedLines), maxRedactedLines)
+	q.Redact = false
+	q.Follow = false
+	q.Tail = min(cmp.Or(q.Tail, maxRedactedLines), maxRedactedLines)
 	var text strings.Builder
 	err := r.Service.Logs(ctx, q, &text)
 	_, writeErr := io.WriteString(w, sv.RedactSecrets(text.String(), r.Unseal))
@@ -35,7 +37,8 @@ func (r Redacting) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error 
 // CrashLogs hides the service's secrets if q.Redact is set.
 func (r Redacting) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
 	logs, err := r.Service.CrashLogs(ctx, q)
-	if sv, _ := r.Views.Committed().Service(q.Service); q.Redact {
+	if q.Redact {
+		sv, _ := r.Views.Committed().Service(q.Service)
 		for i, l := range logs {
 			logs[i].Text = sv.RedactSecrets(l.Text, r.Unseal)
 		}

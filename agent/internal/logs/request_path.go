@@ -82,8 +82,10 @@ func isName(segment string) bool {
 func isWord(word string) bool {
 	letters := strings.TrimFunc(word, unicode.IsDigit)
 	length := utf8.RuneCountInString(letters)
-	hasDigits, isHex := len(letters) < len(word), strings.Trim(word, "0123456789abcdefABCDEF") == ""
-	looksLikeID := hasDigits && (length == 0 || length > 5) || isHex && len(word) >= 7
+	hasDigits := len(letters) < len(word)
+	isShortWord := length > 0 && length <= 5
+	isLongHex := len(word) >= 7 && strings.Trim(word, "0123456789abcdefABCDEF") == ""
+	looksLikeID := isLongHex || (hasDigits && !isShortWord)
 	if looksLikeID || countRunes(letters, unicode.IsLetter) < length {
 		return false
 	}
@@ -96,10 +98,12 @@ func isWord(word string) bool {
 			}
 			part, consonants = 0, 0
 		}
-		if consonants++; isVowel(r) {
+		part++
+		consonants++
+		if isVowel(r) {
 			consonants = 0
 		}
-		if part++; part > maxWord || consonants > 6 {
+		if part > maxWord || consonants > 6 {
 			return false
 		}
 	}

@@ -101,7 +101,9 @@ func (b *requestBatch) add(kind api.RecordedRequest, ms float64) {
 		return
 	}
 	b.last[kind] = len(b.records)
-	kind.At, kind.DurationMS, kind.Count = time.Now(), ms, 1
+	kind.At = time.Now()
+	kind.DurationMS = ms
+	kind.Count = 1
 	b.records = append(b.records, kind)
 }
 

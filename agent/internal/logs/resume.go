@@ -81,7 +81,8 @@ func (l *resumingLog) Write(b []byte) (int, error) {
 	}
 	at := l.timeOf(line)
 	if l.resuming {
-		if line == l.lastLine || !l.lastTime.IsZero() && !at.After(l.lastTime) {
+		isOld := !l.lastTime.IsZero() && !at.After(l.lastTime)
+		if line == l.lastLine || isOld {
 			return len(b), nil
 		}
 		l.resuming = false

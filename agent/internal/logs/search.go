@@ -68,7 +68,8 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 	var known, silent []string
 	for _, stream := range streams {
 		<-stream.opened
-		if known = append(known, stream.sources...); stream.failed {
+		known = append(known, stream.sources...)
+		if stream.failed {
 			silent = append(silent, stream.node)
 		}
 		sources = append(sources, merge.Source[api.LogEntry]{Items: stream.historyEntries})
@@ -92,7 +93,8 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 		}
 	}
 	for _, service := range slices.Sorted(maps.Keys(s.expired)) {
-		if until := s.expired[service]; s.Tail == 0 || s.printed[service].lines < s.Tail {
+		if s.Tail == 0 || s.printed[service].lines < s.Tail {
+			until := s.expired[service]
 			text := fmt.Sprintf("older lines of %s have expired or reached a size limit, so some from before %s may be missing", service, formatUTC(until))
 			if s.Requests {
 				text = fmt.Sprintf("requests of %s from before %s have expired, or could not be stored",
@@ -128,7 +130,7 @@ func (s *clusterSearch) checkSources(known []string) error {
 			return fmt.Errorf("%w: %q, and no node has kept %s of %s", fsm.ErrNoSuchService, name, s.subject(), source)
 		case isJob(replica) && !slices.Contains(slices.Collect(maps.Keys(v.Services[i].Spec.Jobs)), replica):
 			return fmt.Errorf("%w: service %s has no job %s: name a container by its number, such as %[2]s/1", fsm.ErrOutOfRange, name, replica)
-		case replica != "" && replica != "before" && !isJob(replica) && !s.Follow && len(only.currentReplicas(v)) == 0:
+		case isReplicaNumber(replica) && !s.Follow && len(only.currentReplicas(v)) == 0:
 			return fmt.Errorf("%w: service %s has no container %s, and no node has kept logs of one: see 'orchctl ps %[2]s'", fsm.ErrOutOfRange, name, replica)
 		}
 	}
@@ -182,7 +184,8 @@ func (s *clusterSearch) follow(ctx context.Context, live chan api.LogEntry) erro
 			for _, stream := range s.connectNewNodes(ctx, live) {
 				s.running.Go(func() { stream.forwardHistory(ctx) })
 			}
-			if absent++; s.mayPrintMore(s.cfg.View()) {
+			absent++
+			if s.mayPrintMore(s.cfg.View()) {
 				absent = 0
 			}
 		case <-ctx.Done():
@@ -194,5 +197,5 @@ func (s *clusterSearch) follow(ctx context.Context, live chan api.LogEntry) erro
 
 func (s *clusterSearch) mayPrintMore(v *fsm.State) bool {
 	_, hasProject := v.Project(s.Project)
-	return len(s.Sources) == 0 && hasProject || slices.ContainsFunc(v.Services, s.selectsService(v))
+	return (len(s.Sources) == 0 && hasProject) || slices.ContainsFunc(v.Services, s.selectsService(v))
 }

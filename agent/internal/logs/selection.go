@@ -17,7 +17,9 @@ type selection struct {
 
 // matchingSources returns those of Sources that name a service, and whether the service is selected.
 func (s selection) matchingSources(v *fsm.State, service, project string) (sources []string, selected bool) {
-	if s.projects != nil && !slices.Contains(s.projects, project) || s.Project != "" && s.Project != project {
+	allowed := s.projects == nil || slices.Contains(s.projects, project)
+	requested := s.Project == "" || s.Project == project
+	if !allowed || !requested {
 		return nil, false
 	}
 	// A name that has passed to another project means the current service.
@@ -25,12 +27,20 @@ func (s selection) matchingSources(v *fsm.State, service, project string) (sourc
 		return nil, false
 	}
 	for _, source := range s.Sources {
-		// A client cannot translate the name that a removed service had in its project's file.
-		if name, _, _ := strings.Cut(source, "/"); name == service || s.Project != "" && fsm.SeparatedName(project, name, 0) == service && !hasService(v, name, project) {
+		if name, _, _ := strings.Cut(source, "/"); s.namesService(v, name, service, project) {
 			sources = append(sources, source)
 		}
 	}
 	return sources, len(sources) > 0 || len(s.Sources) == 0
+}
+
+// namesService reports whether the name in a source means a service of a project.
+func (s selection) namesService(v *fsm.State, name, service, project string) bool {
+	if name == service {
+		return true
+	}
+	// A client cannot translate the name that a removed service had in its project's file.
+	return s.Project != "" && fsm.SeparatedName(project, name, 0) == service && !hasService(v, name, project)
 }
 
 func hasService(v *fsm.State, name, project string) bool {
@@ -48,6 +58,10 @@ func includes(sources []string, replica string) bool {
 
 func isJob(replica string) bool {
 	return replica != "before" && strings.Trim(replica, "0123456789") != ""
+}
+
+func isReplicaNumber(replica string) bool {
+	return replica != "" && replica != "before" && !isJob(replica)
 }
 
 func (s selection) selectsService(v *fsm.State) func(fsm.Service) bool {

@@ -115,7 +115,12 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 		if e.Number, _ = strconv.Atoi(src.Replica); e.Number == 0 && !e.Before {
 			e.Job = src.Replica
 		}
-		since, until, hasUntil, grep := archive.Stamp(o.Since), archive.Stamp(s.Until), !s.Until.IsZero(), s.grep.clone()
+		since, until := archive.Stamp(o.Since), archive.Stamp(s.Until)
+		hasUntil := !s.Until.IsZero()
+		isOutsidePeriod := func(stamp []byte) bool {
+			return bytes.Compare(stamp, since) < 0 || (hasUntil && bytes.Compare(stamp, until) >= 0)
+		}
+		grep := s.grep.clone()
 		var first time.Time
 		var size int
 		var done bool
@@ -125,10 +130,12 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 			}
 			size += archive.StoredSize(text)
 			timed := len(stamp) > 0
-			if timed && (bytes.Compare(stamp, since) < 0 || hasUntil && bytes.Compare(stamp, until) >= 0) || !grep.matches(text) {
+			if (timed && isOutsidePeriod(stamp)) || !grep.matches(text) {
 				return nil
 			}
-			e.At, e.Untimed, e.Line = cmp.Or(archive.StampTime(stamp), src.First), !timed, string(text)
+			e.At = cmp.Or(archive.StampTime(stamp), src.First)
+			e.Untimed = !timed
+			e.Line = string(text)
 			if done = !yield(e); done {
 				return errReaderDone
 			}

@@ -36,11 +36,13 @@ func (b *tailBuffer) add(entries iter.Seq[api.LogEntry], n int) error {
 		}
 		key := e.Source()
 		lines := append(b.lines[key], e)
-		if b.size += entrySize + len(e.Line); len(lines) > n {
+		b.size += entrySize + len(e.Line)
+		if len(lines) > n {
 			b.size -= entrySize + len(lines[0].Line)
 			lines[0], lines = api.LogEntry{}, lines[1:]
 		}
-		if b.lines[key] = lines; b.size > maxTailBytes {
+		b.lines[key] = lines
+		if b.size > maxTailBytes {
 			return fmt.Errorf("%w: the last lines of these containers exceed %d MiB: ask for fewer, or for all lines with 'orchctl logs -n 0'", api.ErrTooLarge, maxTailBytes>>20)
 		}
 	}
@@ -75,7 +77,9 @@ func (f *follower) lastEntries(ctx context.Context, sources []source, began time
 		if err := older.add(f.read(ctx, src, o), missing); err != nil {
 			return nil, err
 		}
-		all.notices, all.lines[key], all.size = append(all.notices, older.notices...), append(older.lines[key], all.lines[key]...), older.size
+		all.notices = append(all.notices, older.notices...)
+		all.lines[key] = append(older.lines[key], all.lines[key]...)
+		all.size = older.size
 	}
 	return all.sorted(), nil
 }

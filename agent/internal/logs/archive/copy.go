@@ -56,7 +56,8 @@ func (a *Archive) copyLog(c Container, read func(context.Context, io.Writer) err
 		opened()
 		return lines.Write(p)
 	}))
-	if err = errors.Join(cmp.Or(err, ctx.Err()), lines.Flush()); l.text.Len() > 0 {
+	err = errors.Join(cmp.Or(err, ctx.Err()), lines.Flush())
+	if l.text.Len() > 0 {
 		l.store()
 	}
 	if l.isLarge {

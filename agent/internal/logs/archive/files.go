@@ -85,9 +85,11 @@ func parseFileName(name string) (f File, ok bool) {
 	// A field that is invalid makes the name differ.
 	f.First, _ = time.Parse(nameTimeLayout, fields[0])
 	f.Last, _ = time.Parse(nameTimeLayout, fields[1])
+	f.ID = fields[2]
 	f.Part, _ = strconv.Atoi(fields[3])
 	f.Revision, _ = strconv.ParseUint(fields[4], 10, 64)
-	f.ID, f.Replica, f.Created = fields[2], fields[5], f.First
+	f.Replica = fields[5]
+	f.Created = f.First
 	return f, f.name() == name
 }
 

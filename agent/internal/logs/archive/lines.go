@@ -62,7 +62,8 @@ func (s *Splitter) Write(p []byte) (int, error) {
 // Flush passes on a last line that has no end.
 func (s *Splitter) Flush() error {
 	line := s.rest
-	if s.rest = nil; len(line) == 0 {
+	s.rest = nil
+	if len(line) == 0 {
 		return nil
 	}
 	return s.emit(line)
@@ -70,9 +71,11 @@ func (s *Splitter) Flush() error {
 
 func (s *Splitter) emit(line []byte) error {
 	const n = len(stampLayout)
-	if s.Timed && len(line) > n && line[10] == 'T' && line[n-1] == 'Z' && line[n] == ' ' {
+	if s.Timed && startsWithStamp(line) {
 		prefix := line[:n+1]
-		if s.stamp, line = append(s.stamp[:0], line[:n]...), line[n+1:]; len(line) > dockerChunk {
+		s.stamp = append(s.stamp[:0], line[:n]...)
+		line = line[n+1:]
+		if len(line) > dockerChunk {
 			line = bytes.ReplaceAll(line, prefix, nil)
 		}
 	}
@@ -80,4 +83,9 @@ func (s *Splitter) emit(line []byte) error {
 		line = line[:last]
 	}
 	return s.Each(s.stamp, line)
+}
+
+func startsWithStamp(line []byte) bool {
+	const n = len(stampLayout)
+	return len(line) > n && line[10] == 'T' && line[n-1] == 'Z' && line[n] == ' '
 }

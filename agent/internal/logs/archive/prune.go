@@ -60,7 +60,9 @@ func (a *Archive) pruneLocked(incoming int64) {
 		}
 		s := shares[len(shares)-1]
 		for _, f := range a.deleteExpired(sv) {
-			s.files, s.size, a.used = append(s.files, f), s.size+f.size, a.used+f.size
+			s.files = append(s.files, f)
+			s.size += f.size
+			a.used += f.size
 		}
 	}
 	if limit := a.sizeLimit(a.used); a.used+incoming > limit {
@@ -68,7 +70,9 @@ func (a *Archive) pruneLocked(incoming int64) {
 			s := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.size, b.size) })
 			oldest := s.files[0]
 			a.deleteFile(oldest.File)
-			s.files, s.size, a.used = s.files[1:], s.size-oldest.size, a.used-oldest.size
+			s.files = s.files[1:]
+			s.size -= oldest.size
+			a.used -= oldest.size
 		}
 	}
 }
