@@ -21,6 +21,12 @@ type BundleStore interface {
 	FetchBundle(ctx context.Context, digest string, replicate bool) (found bool, err error)
 }
 
+// The values of replicate in [BundleStore.FetchBundle].
+const (
+	bundleToThisNode = false
+	bundleToAllNodes = true
+)
+
 type bundleReply struct {
 	Found bool `json:"found"`
 }
@@ -33,9 +39,13 @@ var bundleRoutes = []route{
 	nodeRoute("GET /v1/node/bundles/{digest}", (*Server).sendBundle),
 }
 
-func (s *Server) replicateBundle(w http.ResponseWriter, r *http.Request) { s.fetchBundle(w, r, true) }
+func (s *Server) replicateBundle(w http.ResponseWriter, r *http.Request) {
+	s.fetchBundle(w, r, bundleToAllNodes)
+}
 
-func (s *Server) fetchNodeBundle(w http.ResponseWriter, r *http.Request) { s.fetchBundle(w, r, false) }
+func (s *Server) fetchNodeBundle(w http.ResponseWriter, r *http.Request) {
+	s.fetchBundle(w, r, bundleToThisNode)
+}
 
 func bundleDigest(r *http.Request) (string, error) {
 	digest := r.PathValue("digest")
@@ -59,7 +69,7 @@ func (s *Server) putBundle(w http.ResponseWriter, r *http.Request) {
 	if s.scope != nil {
 		s.uploads.add(bundleUpload{s.callerName(r), digest})
 	}
-	s.fetchBundle(w, r, true)
+	s.fetchBundle(w, r, bundleToAllNodes)
 }
 
 func (s *Server) fetchBundle(w http.ResponseWriter, r *http.Request, replicate bool) {
@@ -92,7 +102,7 @@ func (s *Server) checkBundles(r *http.Request, spec fsm.Spec) error {
 		return nil // the proposal is refused for its level
 	}
 	for _, b := range spec.Bundles {
-		found, err := s.backend.Bundles.FetchBundle(r.Context(), b.Digest, false)
+		found, err := s.backend.Bundles.FetchBundle(r.Context(), b.Digest, bundleToThisNode)
 		if err != nil {
 			return err
 		}

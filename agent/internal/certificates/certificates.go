@@ -72,7 +72,9 @@ func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 		add(x)
 		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
 	}
-	c.rows, c.decrypted, c.served = v.Certificates, decrypted, material
+	c.rows = v.Certificates
+	c.decrypted = decrypted
+	c.served = material
 	if len(v.Certificates) == 0 {
 		c.served = nil
 	}
@@ -210,8 +212,12 @@ func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetAC
 // usesDNS reports whether the current order for a name uses DNS-01. Failed orders alternate with
 // HTTP-01 where that is possible, so that a revoked token does not stop those renewals.
 func usesDNS(v *fsm.State, name string) bool {
+	if strings.HasPrefix(name, "*") {
+		return true
+	}
 	x, _ := v.Certificate(name)
-	return strings.HasPrefix(name, "*") || v.DNS.Login.Covers(name) && (x.Reason == "" || x.Tries%2 == 1)
+	fallsBackToHTTP := x.Reason != "" && x.Tries%2 != 1
+	return v.DNS.Login.Covers(name) && !fallsBackToHTTP
 }
 
 func (c *Service) obtain(ctx context.Context, s acme.Server, name string, present control.Present) (acme.IssuedCertificate, error) {

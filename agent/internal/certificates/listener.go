@@ -47,14 +47,21 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 	for wasPublic := h.Views.Saved != nil && h.Views.Saved.PublicAPI.Enabled; ; {
 		v := h.Views.View()
 		var retry <-chan time.Time
-		switch needed := inherited != nil || len(v.Certificates) > 0 || v.PublicAPI.Enabled; {
+		needed := inherited != nil || len(v.Certificates) > 0 || v.PublicAPI.Enabled
+		switch {
 		case l == nil && needed:
 			l, err = open(h.Addr)
-			if h.recordResult(err); err != nil {
+			h.recordResult(err)
+			if err != nil {
 				l, retry = nil, time.After(listenRetryInterval)
-			} else if inherited, err = nil, h.addToProxy(ctx, l); err != nil {
+				break
+			}
+			inherited = nil
+			if err := h.addToProxy(ctx, l); err != nil {
 				return err
-			} else if wasPublic = wasPublic || v.PublicAPI.Enabled; ctx.Err() == nil {
+			}
+			wasPublic = wasPublic || v.PublicAPI.Enabled
+			if ctx.Err() == nil {
 				continue
 			}
 		case l == nil:

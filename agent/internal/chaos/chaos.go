@@ -67,7 +67,9 @@ func (i *Injector) Chaos(ctx context.Context, req api.ChaosRequest, by string) (
 			return t, err
 		}
 	}
-	req.Local, req.Service, req.Number = true, t.Service, t.Number
+	req.Local = true
+	req.Service = t.Service
+	req.Number = t.Number
 	if t.Node == i.Self {
 		return t, i.injectLocally(ctx, req)
 	}
@@ -111,7 +113,9 @@ func (i *Injector) chooseTarget(ctx context.Context, req api.ChaosRequest) (t ap
 	if err != nil {
 		return t, err
 	}
-	t.Node, t.Service, t.Number = row.Node, row.Service, row.Number
+	t.Node = row.Node
+	t.Service = row.Service
+	t.Number = row.Number
 	t.Host, t.Path = publicRoute(v, row.Service)
 	return t, nil
 }

@@ -137,7 +137,8 @@ func listAll[T any](ctx context.Context, c *client, path string, perPage int) (a
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, items...); page >= pages {
+		all = append(all, items...)
+		if page >= pages {
 			return all, nil
 		}
 	}

@@ -55,8 +55,11 @@ type failoverTarget struct {
 
 func (t *failoverTarget) Nodes(context.Context) (out []failover.Node, isLeader bool, err error) {
 	v := t.cfg.State()
-	if d := v.DNS; d.Login.Token != t.token || !d.Checked && d.Index != t.refreshed {
-		t.token, t.refreshed, t.accessAt = d.Login.Token, d.Index, time.Time{}
+	awaitsCheck := !v.DNS.Checked && v.DNS.Index != t.refreshed
+	if v.DNS.Login.Token != t.token || awaitsCheck {
+		t.token = v.DNS.Login.Token
+		t.refreshed = v.DNS.Index
+		t.accessAt = time.Time{}
 		t.updater.Refresh()
 	}
 	if t.token == "" || !t.cfg.IsLeader() {

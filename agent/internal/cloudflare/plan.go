@@ -24,6 +24,13 @@ type nodeRecord struct {
 	deleting bool
 }
 
+// canReplace reports whether clients can use r once other is deleted. Without its last proxied record, a
+// name would reveal the addresses of the others.
+func (r nodeRecord) canReplace(other nodeRecord) bool {
+	staysPublished := r.id != "" && r.wanted && !r.deleting
+	return staysPublished && (r.Proxied || !other.Proxied)
+}
+
 func recordType(addr string) string {
 	if strings.Contains(addr, ":") {
 		return "AAAA"
@@ -61,7 +68,8 @@ func planZone(v *fsm.State, zone string, live []record, owners map[string]string
 		}
 	}
 	for _, r := range v.DNS.Records {
-		if r.Zone == zone && r.Withdrawn() && !exists[[2]string{r.Name, r.Addr}] && (isMember(v, r.Node) || isMember(v, owners[r.Addr])) {
+		deleted := r.Zone == zone && r.Withdrawn() && !exists[[2]string{r.Name, r.Addr}]
+		if deleted && (isMember(v, r.Node) || isMember(v, owners[r.Addr])) {
 			add(r, "")
 		}
 	}
@@ -83,8 +91,7 @@ func (p *zonePlan) addSet(set []nodeRecord) {
 		return // the name of one node
 	}
 	for _, r := range set {
-		// Without its last proxied record, a name would reveal the addresses of the others.
-		replaceable := slices.ContainsFunc(set, func(o nodeRecord) bool { return o.id != "" && o.wanted && !o.deleting && (o.Proxied || !r.Proxied) })
+		replaceable := slices.ContainsFunc(set, func(o nodeRecord) bool { return o.canReplace(r) })
 		switch {
 		case r.id == "":
 			r.Status = fsm.DNSWithdrawn

@@ -94,10 +94,10 @@ var tokenRE = regexp.MustCompile(`^[\w.-]{16,512}$`)
 // Login verifies that a token can edit its zones, and seals it.
 func (s *Service) Login(ctx context.Context, r api.DNSLoginRequest) (l fsm.DNSLogin, err error) {
 	l = fsm.DNSLogin{Provider: r.Provider, URL: strings.TrimSuffix(cmp.Or(r.URL, defaultURL), "/")}
-	switch u, err := url.Parse(l.URL); {
+	switch {
 	case r.Provider != provider:
 		return l, errors.New("unknown DNS provider: expected " + provider)
-	case err != nil || u.Scheme != "https" && (u.Scheme != "http" || !net.ParseIP(u.Hostname()).IsLoopback()):
+	case !isSecureURL(l.URL):
 		return l, fmt.Errorf("--api-url %q: expected an https URL, or http with a loopback address", r.URL)
 	case !tokenRE.MatchString(r.Token):
 		return l, errors.New("the token is empty or malformed: expected the whole API token, without a name, quotes or spaces")
@@ -117,6 +117,18 @@ func (s *Service) Login(ctx context.Context, r api.DNSLoginRequest) (l fsm.DNSLo
 		}
 		return deleteTXT(ctx, c, z, id)
 	})
+}
+
+// isSecureURL reports whether a token that is sent to a URL stays off the network, or is encrypted.
+func isSecureURL(address string) bool {
+	u, err := url.Parse(address)
+	if err != nil {
+		return false
+	}
+	if u.Scheme == "http" {
+		return net.ParseIP(u.Hostname()).IsLoopback()
+	}
+	return u.Scheme == "https"
 }
 
 // selectZones returns the named zones, or without names all active zones of the token.

@@ -53,7 +53,8 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	sv, _ := v.Service(req.Service)
 	row, err := execTarget(v, req)
 	// A failed or one-time service may have no container, although it is not stopped.
-	idle := sv.Stopped || req.Revision != 0 && sv.Name != "" && len(v.Rows(sv.Name)) == 0
+	hasNoRows := sv.Name != "" && len(v.Rows(sv.Name)) == 0
+	idle := sv.Stopped || (req.Revision != 0 && hasNoRows)
 	if req.Own && idle && errors.Is(err, fsm.ErrNoSuchRow) {
 		row, err = stoppedRow(v, sv, req.Number, e.Self)
 	}
@@ -130,8 +131,9 @@ func execTarget(v *fsm.State, req api.ExecRequest) (fsm.Container, error) {
 	}
 	for _, serving := range []bool{true, false} {
 		for _, row := range v.Rows(req.Service) {
-			if (row.Observed == fsm.Running || req.Own && !serving) &&
-				(row.Number == req.Number || req.Number == 0 && (row.Status || !serving)) {
+			usable := row.Observed == fsm.Running || (req.Own && !serving)
+			isDefault := req.Number == 0 && (row.Status || !serving)
+			if usable && (row.Number == req.Number || isDefault) {
 				return row, nil
 			}
 		}
@@ -152,7 +154,8 @@ func buildToRun(v *fsm.State, sv fsm.Service, row fsm.Container, revision uint64
 	}
 	for _, volume := range sv.Revisions[i].Spec.Volumes {
 		now, mounted := sv.SpecOf(row).Volume(volume.Name)
-		if !mounted || v.ScopeOf(now) != v.ScopeOf(volume) || now.ReadOnly && !volume.ReadOnly {
+		needsMoreAccess := now.ReadOnly && !volume.ReadOnly
+		if !mounted || v.ScopeOf(now) != v.ScopeOf(volume) || needsMoreAccess {
 			return 0, fmt.Errorf("%w: revision %d mounts volume %s, which %s/%d does not mount "+
 				"with that scope and access: choose another revision, or roll back to this one",
 				fsm.ErrVolumeConflict, revision, volume.Name, sv.Name, row.Number)
@@ -186,7 +189,11 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 	for _, id := range candidates {
 		n, member := v.Node(id)
 		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
-		if member && hasVolumes && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && (len(owners) > 0 || sv.Spec.MatchesNode(n)) {
+		isUp := member && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft
+		if !isUp || !hasVolumes {
+			continue
+		}
+		if len(owners) > 0 || sv.Spec.MatchesNode(n) {
 			row.Node = id
 			return row, nil
 		}

@@ -49,7 +49,8 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	if _, own := v.ProjectImage(spec.Project, spec.Image); own {
 		pushed = true
 	}
-	needsEngine := v.AtLevel() < 5 || cmp.Or(name.Digest, digest) == "" && (!pushed || spec.Pull == fsm.PullAlways)
+	knownWithoutEngine := cmp.Or(name.Digest, digest) != "" || (pushed && spec.Pull != fsm.PullAlways)
+	needsEngine := v.AtLevel() < 5 || !knownWithoutEngine
 	if err != nil && needsEngine {
 		return s.lookupFailed(v, spec, engineUp, err)
 	}
@@ -71,7 +72,7 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 		if containerd && local.ID != "" {
 			pulled, err := s.knownAsPulled(ctx, v, spec, local)
 			if err != nil {
-				return s.lookupFailed(v, spec, true, err)
+				return s.lookupFailed(v, spec, engineUp, err)
 			}
 			if pulled {
 				local.Digest = local.ID
@@ -83,10 +84,12 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 			tagged, _ := s.docker.LastTagged(ctx, spec.Image) // only another node may have the name
 			builtAt = max(0, tagged.UnixMilli())
 		}
+		mayHaveBeenPulled := containerd && !pushed && own.ID != ""
+		mayQueryRegistry := s.useRegistries && spec.Pull != fsm.PullNever
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
 			digest, err = s.resolveDigest(ctx, v, spec, name, local.Digest, &resolved)
-		case !containerd || pushed || own.ID == "" || !s.useRegistries || spec.Pull == fsm.PullNever:
+		case !mayHaveBeenPulled || !mayQueryRegistry:
 			return api.ResolvedImage{Image: own, Note: note, BuiltAt: builtAt}, nil
 		default:
 			if digest, note = s.digestIfPulled(ctx, spec.Image, name, own.ID); digest == "" {
@@ -97,7 +100,8 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	if digest != "" && digest != local.Digest && digest != local.ID {
 		resolved.ID, resolved.Fingerprint = sameImageByID(v, spec, digest)
 	}
-	if resolved.Digest = digest; digest != "" && engineUp && v.IsIsolated(spec.Project) {
+	resolved.Digest = digest
+	if digest != "" && engineUp && v.IsIsolated(spec.Project) {
 		err = s.identifyBuild(ctx, v, &resolved.Image)
 	}
 	if resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil; resolved.Missing {

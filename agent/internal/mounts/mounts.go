@@ -105,7 +105,8 @@ func (m *Service) AllowedMounts(ctx context.Context, local bool) api.AllowedMoun
 		return all
 	}
 	lists, _ := callPeers(ctx, m, allowedMountsTimeout, func(ctx context.Context, c *api.Client) (api.AllowedMounts, error) {
-		return c.AllowedMounts(ctx, true)
+		const localOnly = true
+		return c.AllowedMounts(ctx, localOnly)
 	})
 	for _, list := range lists {
 		maps.Copy(all, list)

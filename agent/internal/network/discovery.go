@@ -59,8 +59,13 @@ func openDiscovery(n *Network) *discovery.Discovery {
 // wildcardProxyPort returns the proxy's port if it listens on all addresses, and 0 otherwise.
 func (c Config) wildcardProxyPort() int {
 	host, port, err := net.SplitHostPort(c.ProxyAddr)
-	if a, aerr := netip.ParseAddr(host); err != nil || host != "" && (aerr != nil || !a.IsUnspecified()) {
+	if err != nil {
 		return 0
+	}
+	if host != "" {
+		if a, err := netip.ParseAddr(host); err != nil || !a.IsUnspecified() {
+			return 0
+		}
 	}
 	number, _ := strconv.Atoi(port) // checked by Validate
 	return number

@@ -65,7 +65,10 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 				iso.ClosedPorts = append(iso.ClosedPorts, uint16(port))
 			}
 		}
-		if a, err := netip.ParseAddrPort(row.LocalAddr); err == nil && row.Node == self && a.Addr().Is4() && !isolated && callsAll(sv.Spec.Project) {
+		if row.Node != self || isolated {
+			continue
+		}
+		if a, err := netip.ParseAddrPort(row.LocalAddr); err == nil && a.Addr().Is4() && callsAll(sv.Spec.Project) {
 			iso.Callers = append(iso.Callers, firewall.Caller{Subnet: netip.PrefixFrom(a.Addr(), 32), All: true})
 		}
 	}

@@ -72,7 +72,8 @@ func (nn nodeNames) allHosts(spec fsm.Spec) []string {
 			return false
 		}
 		isolated := nn.view.IsIsolated(spec.Project) || nn.view.IsIsolated(to.Spec.Project)
-		return isolated && nn.discovery.ServesDNS() || !nn.view.MayCall(spec.Project, &to.Spec) ||
+		leftToDNS := isolated && nn.discovery.ServesDNS()
+		return leftToDNS || !nn.view.MayCall(spec.Project, &to.Spec) ||
 			nn.view.NameStaysInside(spec.Project, strings.TrimSuffix(name, "."+discovery.Zone))
 	})
 }

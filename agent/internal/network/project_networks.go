@@ -139,7 +139,8 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 		if network.Subnet, err = pn.freeSubnet(ctx); err != nil {
 			return network, err
 		}
-		if network.Bridge = firewall.ProjectBridge(network.Subnet); pn.views.View().IsRehearsal(project) {
+		network.Bridge = firewall.ProjectBridge(network.Subnet)
+		if pn.views.View().IsRehearsal(project) {
 			network.Bridge = firewall.ClosedBridge(pn.Discovery.Block(), network.Subnet)
 		}
 		if network, err = pn.cfg.Engine.CreateNetwork(ctx, network); err == nil {
@@ -208,7 +209,8 @@ func (n *Network) RunProjectNetworks(ctx context.Context) error {
 	for synced := false; ctx.Err() == nil; {
 		v := n.views.View()
 		unneeded := func(project string) bool { return !needsNetwork(v, project) }
-		if !synced && v.HasIsolatedProject() || slices.ContainsFunc(slices.Collect(maps.Keys(n.projects.known.Load().byProject)), unneeded) {
+		needsSync := !synced && v.HasIsolatedProject()
+		if needsSync || slices.ContainsFunc(slices.Collect(maps.Keys(n.projects.known.Load().byProject)), unneeded) {
 			err := n.projects.sweep(ctx)
 			if synced = err == nil; !synced {
 				n.cfg.Logger.Debug("failed to update the project networks", "reason", err)

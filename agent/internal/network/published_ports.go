@@ -57,7 +57,7 @@ func heldByContainer(v *fsm.State, self string, p fsm.PublishedPort) bool {
 	for i := range v.Containers {
 		if c := &v.Containers[i]; c.Port == p.Public {
 			n, _ := v.Node(c.Node)
-			return c.Node == self || p.Address != "" && p.Address == n.Addr
+			return c.Node == self || (p.Address != "" && p.Address == n.Addr)
 		}
 	}
 	return false
@@ -84,8 +84,11 @@ func (c Config) checkNotOwnPort(host string, port int, needsTLS bool) error {
 
 func hostsOverlap(a, b string) bool {
 	x, y := net.ParseIP(a), net.ParseIP(b)
-	return x == nil || y == nil || x.IsUnspecified() || y.IsUnspecified() || x.Equal(y)
+	return isWildcard(x) || isWildcard(y) || x.Equal(y)
 }
+
+// isWildcard reports whether a listener's IP address, which may be absent, stands for all addresses.
+func isWildcard(ip net.IP) bool { return ip == nil || ip.IsUnspecified() }
 
 // openPublishedPorts returns the published ports that the firewall must not block.
 func (n *Network) openPublishedPorts() []uint16 {

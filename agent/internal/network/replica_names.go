@@ -12,7 +12,7 @@ import (
 // are left to DNS if that works, because the container's own project may still take them.
 func (nn nodeNames) replicaHosts(spec fsm.Spec) (hosts []string) {
 	for _, sv := range nn.view.Services {
-		if len(sv.ReplicaAddresses) == 0 || sv.Spec.Project != spec.Project && nn.discovery.ServesDNS() {
+		if len(sv.ReplicaAddresses) == 0 || (sv.Spec.Project != spec.Project && nn.discovery.ServesDNS()) {
 			continue
 		}
 		bases := []string{sv.Name}

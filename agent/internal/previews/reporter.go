@@ -129,10 +129,12 @@ func (r *Reporter) takeDue(v *fsm.State) (_ fsm.Project, _ *usage, wait time.Dur
 	wait = time.Hour
 	for project, u := range r.usages {
 		p, exists := v.Project(project)
-		switch left := time.Until(u.next); {
+		left := time.Until(u.next)
+		needsWaking := p.Preview.Sleep.Asleep && p.Preview.Sleep.LastUsed != u.wokenFrom
+		switch {
 		case !exists:
 			delete(r.usages, project)
-		case u.pending && (left <= 0 || p.Preview.Sleep.Asleep && p.Preview.Sleep.LastUsed != u.wokenFrom):
+		case u.pending && (left <= 0 || needsWaking):
 			u.pending, u.next = u.open > 0, time.Now().Add(max(v.PreviewSettingsOf(p).UseInterval(), maxRetry))
 			return p, u, 0
 		case left <= 0:
@@ -159,11 +161,14 @@ func (r *Reporter) Wake(ctx context.Context, service string) (end func(), err er
 	for end = r.Use(project); ; {
 		v := r.cfg.View()
 		p, _ := v.Project(project)
-		switch sleep := p.Preview.Sleep; {
+		sleep := p.Preview.Sleep
+		switch {
 		case sleep.NoRoom != "" && len(v.Rows(service)) == 0:
 			end()
 			return nil, fmt.Errorf("%w: preview %s cannot start: %s", api.ErrBadRequest, project, sleep.NoRoom)
-		case p.Preview.Removing || sleep.NoRoom != "" || !sleep.Asleep && !slices.ContainsFunc(v.ProjectServices(project), v.ExpectsContainer):
+		case p.Preview.Removing || sleep.NoRoom != "": // waiting would not help
+			return end, nil
+		case !sleep.Asleep && !slices.ContainsFunc(v.ProjectServices(project), v.ExpectsContainer):
 			return end, nil
 		}
 		select {

@@ -59,7 +59,8 @@ func (m *Machine) Run(ctx context.Context) error {
 	obeyed := "" // the ID of a reboot
 	ordered := func() bool {
 		r := m.View().Reboot
-		return r.Phase == fsm.RebootBooting && r.Node() == m.Self && r.BootID == id && r.ID != obeyed && m.Now() < r.Deadline()
+		isForThisBoot := r.Phase == fsm.RebootBooting && r.Node() == m.Self && r.BootID == id
+		return isForThisBoot && r.ID != obeyed && m.Now() < r.Deadline()
 	}
 	for {
 		m.boot.Store(api.Boot{ID: id, RebootReason: m.rebootReason()})

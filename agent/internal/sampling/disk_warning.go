@@ -79,7 +79,8 @@ func (c *DiskChecker) checkRepeatedly(ctx context.Context) {
 	}
 	c.history = loadJSON[[]diskMeasurement](c.File)
 	for wait := time.Duration(0); sleep.For(ctx, wait); wait = diskCheckInterval {
-		if c.set(c.check(ctx)); ctx.Err() == nil { // otherwise the directory may belong to the next process
+		c.set(c.check(ctx))
+		if ctx.Err() == nil { // otherwise the directory may belong to the next process
 			saveJSON(c.File, c.history)
 		}
 	}

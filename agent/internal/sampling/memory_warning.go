@@ -52,7 +52,8 @@ func (c *MemoryChecker) Run(ctx context.Context) error {
 	c.set(saved.Warnings)
 	for sleep.For(ctx, memoryCheckInterval) {
 		wasHigh := len(c.high) > 0
-		if c.set(c.check(ctx)); wasHigh || len(c.high) > 0 {
+		c.set(c.check(ctx))
+		if wasHigh || len(c.high) > 0 {
 			saveJSON(c.File, memoryFindings{c.high, c.Warnings()})
 		}
 	}
@@ -62,14 +63,17 @@ func (c *MemoryChecker) Run(ctx context.Context) error {
 func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
 	ctx, cancel := context.WithTimeout(ctx, memoryCheckInterval)
 	defer cancel()
-	v, usage, before := c.View().WithoutPreviews(), c.Resources().Containers, c.high
+	v := c.View().WithoutPreviews()
+	usage := c.Resources().Containers
+	before := c.high
 	c.high = map[string]highMemory{}
 	for _, row := range v.RowsOn(c.Self) {
 		sv, _ := v.Service(row.Service)
 		limit, name := float64(sv.SpecOf(row).Resources.MemoryMiB<<20), worker.Name(c.ClusterID(), row)
 		threshold := limit * sv.Spec.Alert.MemoryShare()
 		total := usage[stats.Container{Service: row.Service, Number: row.Number}].Memory
-		if threshold == 0 || row.Observed != fsm.Running || total > 0 && float64(total) <= threshold {
+		knownToBeLow := total > 0 && float64(total) <= threshold
+		if threshold == 0 || row.Observed != fsm.Running || knownToBeLow {
 			continue
 		}
 		high, wasHigh := before[name]

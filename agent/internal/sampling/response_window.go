@@ -55,7 +55,9 @@ func (s windowStart) increaseOf(c proxy.BuildResponses) proxy.BuildResponses {
 		if c.Failures < was.Failures || c.Requests-c.Failures < was.Requests-was.Failures || c.Latency < was.Latency {
 			return proxy.BuildResponses{}
 		}
-		c.Requests, c.Failures, c.Latency = c.Requests-was.Requests, c.Failures-was.Failures, c.Latency-was.Latency
+		c.Requests -= was.Requests
+		c.Failures -= was.Failures
+		c.Latency -= was.Latency
 	}
 	return c
 }

@@ -35,8 +35,12 @@ const (
 // is while a build that has never been good replaces another.
 func CountsBuilds(v *fsm.State, s fsm.Service) bool {
 	newest := s.Newest()
-	return v.AtLevel() >= fsm.TrafficLevel && newest.Outcome == fsm.Rolling && !s.BuildWasGood(newest.Build) &&
-		s.Spec.Protocol != fsm.TCP && !s.Spec.RunOnce &&
+	servesRequests := s.Spec.Protocol != fsm.TCP && !s.Spec.RunOnce
+	if v.AtLevel() < fsm.TrafficLevel || !servesRequests {
+		return false
+	}
+	rollsOutNewBuild := newest.Outcome == fsm.Rolling && !s.BuildWasGood(newest.Build)
+	return rollsOutNewBuild &&
 		slices.ContainsFunc(v.Rows(s.Name), func(c fsm.Container) bool { return c.Build != newest.Build })
 }
 
@@ -91,7 +95,9 @@ func (r *ResponseReporter) Sample(ctx context.Context) error {
 // advanceWindows queues the windows that have ended, and returns the open ones. A window ends early
 // when the service's rows change, because each version's share of the traffic may change with them.
 func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due bool) map[rolloutKey]windowStart {
-	v, counts, next := r.views.View(), sync.OnceValue(r.counts), map[rolloutKey]windowStart{}
+	v := r.views.View()
+	counts := sync.OnceValue(r.counts)
+	next := map[rolloutKey]windowStart{}
 	for sv := range v.AwakeServices {
 		if !CountsBuilds(v, sv) {
 			continue
@@ -99,7 +105,8 @@ func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due b
 		key, rows := rolloutKey{sv.Name, sv.Newest().Number}, v.Rows(sv.Name)
 		if start, ok := open[key]; ok {
 			w := start.windowUntil(sv, counts())
-			if slices.Equal(start.rows, rows) && (!due || w.isSparse() && time.Since(start.at) < maxSparseWindow) {
+			staysOpen := !due || (w.isSparse() && time.Since(start.at) < maxSparseWindow)
+			if staysOpen && slices.Equal(start.rows, rows) {
 				next[key] = start
 				continue
 			}
@@ -138,7 +145,8 @@ func (r *ResponseReporter) Report(ctx context.Context) error {
 			}
 			totals[w.rolloutKey] = total.Add(fsm.CompareWindow(sumResponses(w.updated, lost), sumResponses(w.old, lost)))
 		}
-		if r.proposeTotals(ctx, totals); len(totals) > 0 {
+		r.proposeTotals(ctx, totals)
+		if len(totals) > 0 {
 			retry = time.After(responseInterval)
 		}
 	}

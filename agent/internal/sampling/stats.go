@@ -128,7 +128,8 @@ type restartCounter struct {
 
 func (c *restartCounter) count(v *fsm.State) map[string]uint32 {
 	before := c.seen
-	if c.seen = v; before == nil || before == v {
+	c.seen = v
+	if before == nil || before == v {
 		return nil
 	}
 	restarts := map[string]uint32{}
