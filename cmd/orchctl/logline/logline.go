@@ -22,7 +22,8 @@ func Parse(s string) Line {
 	from, text, ok := strings.Cut(s, " | ")
 	service, number, hasNumber := strings.Cut(from, "/")
 	n, err := strconv.Atoi(number)
-	if !ok || !hasNumber || err != nil && number != "before" {
+	namesContainer := hasNumber && (err == nil || number == "before")
+	if !ok || !namesContainer {
 		return Line{Line: s} // a message from the node itself
 	}
 	l := Line{Service: service, Number: n, Before: number == "before", Line: text}

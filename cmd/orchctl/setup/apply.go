@@ -108,7 +108,8 @@ func (r *runner) prepare(ctx context.Context, m *machine) error {
 	if m.isMember() {
 		return nil
 	}
-	if binary := r.restic[m.platform().arch]; m.uploadRestic {
+	if m.uploadRestic {
+		binary := r.restic[m.platform().arch]
 		if err := r.step(ctx, m, "installing "+resticPath, bytes.NewReader(binary), installResticScript, checksum(binary)); err != nil {
 			return err
 		}

@@ -25,7 +25,8 @@ func (r *runner) findDependencies(ctx context.Context, m *machine, wireGuard boo
 	if wireGuard && m.wireGuardSupport == "installable" {
 		m.packages = []string{"wireguard-go"}
 	}
-	if len(m.packages) == 0 && (m.isMember() || m.docker && isUsableRestic(m.restic) && len(m.wanted) == 0) {
+	hasDependencies := m.docker && isUsableRestic(m.restic) && len(m.wanted) == 0
+	if len(m.packages) == 0 && (m.isMember() || hasDependencies) {
 		return
 	}
 	r.progress(m, "reading the package lists; this waits for running updates")

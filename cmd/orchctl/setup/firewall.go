@@ -43,8 +43,12 @@ func (m *machine) ufwCommand(port int) string {
 		if rule == nil || strings.Contains(rule[1], "(v6)") {
 			continue
 		}
-		to, allows, everyone := rule[1], rule[2] == "ALLOW" || rule[2] == "LIMIT", rule[3] == "Anywhere"
-		switch matches := hasTCPPort(to, port) || everyone && (to == "Anywhere" || to == "Anywhere on "+m.defaultInterface); {
+		to := rule[1]
+		allows := rule[2] == "ALLOW" || rule[2] == "LIMIT"
+		everyone := rule[3] == "Anywhere"
+		allPorts := to == "Anywhere" || to == "Anywhere on "+m.defaultInterface
+		matches := hasTCPPort(to, port) || (everyone && allPorts)
+		switch {
 		case matches && allows:
 			return ""
 		case matches && everyone && to != fmt.Sprint(port, "/tcp"): // ufw allow replaces only the same rule

@@ -49,7 +49,8 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 			p.upgrade = append(p.upgrade, m)
 		}
 	}
-	p.wireGuard = first.wireGuardOn || cfg.WireGuard == "on" || cfg.WireGuard == "auto" && p.public && len(p.add) > 0
+	enabledAutomatically := cfg.WireGuard == "auto" && p.public && len(p.add) > 0
+	p.wireGuard = first.wireGuardOn || cfg.WireGuard == "on" || enabledAutomatically
 	if first.wireGuardOn && cfg.WireGuard == "off" {
 		first.report("its cluster uses WireGuard: leave out --wireguard off, or run 'orchctl wireguard off' first")
 	}
@@ -148,7 +149,7 @@ func (m *machine) checkNetwork(wireGuard bool) {
 			m.report("/etc/default/orchd sets %s, which setup does not support: manage this node by hand (docs/install.md)", flag)
 		}
 	}
-	if m.isMember() || m.unprivileged && m.installed != "" {
+	if m.isMember() || (m.unprivileged && m.installed != "") {
 		return
 	}
 	ports := append(clusterPorts(wireGuard), "7483/tcp")
@@ -169,7 +170,7 @@ func (m *machine) checkNetwork(wireGuard bool) {
 
 // isOrchd reports whether a listening process is orchd, or systemd with its copy of orchd's sockets.
 func (m *machine) isOrchd(process string) bool {
-	return process == "orchd" || process == "systemd" && m.status != nil
+	return process == "orchd" || (process == "systemd" && m.status != nil)
 }
 
 var nodeIDRE = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,62}$`)

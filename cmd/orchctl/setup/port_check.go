@@ -38,7 +38,9 @@ func clusterPorts(wireGuard bool) []string {
 func (m *machine) portsToTest(wireGuard bool) (test, listen []string) {
 	for _, port := range clusterPorts(wireGuard) {
 		_, used := m.portUser(port)
-		if used && strings.HasSuffix(port, "/udp") || port == containerPort && m.installed != "" {
+		isBusyUDP := used && strings.HasSuffix(port, "/udp")
+		closedByOrchd := port == containerPort && m.installed != ""
+		if isBusyUDP || closedByOrchd {
 			continue
 		}
 		test = append(test, port)

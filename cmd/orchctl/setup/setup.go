@@ -137,7 +137,8 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 	for _, m := range connected {
 		foreign := m.isMember() && m.clusterID != r.machines[0].clusterID
 		duplicate := slices.ContainsFunc(peers, func(other *machine) bool { return other.bindIP() == m.bindIP() })
-		if m.inspected && len(m.missing) == 0 && m.bindIP() != "" && !foreign && !duplicate {
+		canTestPorts := m.inspected && len(m.missing) == 0 && m.bindIP() != ""
+		if canTestPorts && !foreign && !duplicate {
 			peers = append(peers, m)
 		}
 	}

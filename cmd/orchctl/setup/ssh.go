@@ -94,15 +94,18 @@ func (m *machine) run(ctx context.Context, input io.Reader, script string, args 
 		stdin = io.MultiReader(stdin, input)
 	}
 	var stdout, stderr output
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &stdout, &stderr
+	cmd.Stdin = stdin
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	err := cmd.Run()
 	_, result, started := bytes.Cut(stdout.data, []byte(outputMarker+"\n"))
+	failedWithoutOutput := err != nil && len(stdout.data) == 0
 	switch {
 	case started && (err == nil || errors.Is(err, exec.ErrWaitDelay)):
 		return result, nil
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
-	case started || exitCode(err) == exitSSHFailed || err != nil && len(stdout.data) == 0:
+	case started || exitCode(err) == exitSSHFailed || failedWithoutOutput:
 		return nil, sshError(err, &stderr)
 	}
 	if user := otherUserRE.FindSubmatch(stdout.data); user != nil {

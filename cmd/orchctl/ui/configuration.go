@@ -58,12 +58,12 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	}
 	defaultLines := map[string][]string{}
 	for pair := range slices.Chunk(defaults.Content, 2) {
-		defaultLines[pair[0].Value] = formatLines(pair[1], false)
+		defaultLines[pair[0].Value] = formatLines(pair[1])
 	}
 	delete(defaultLines, "resources")
 	for pair := range slices.Chunk(root.Content, 2) {
 		key := pair[0].Value
-		lines := slices.DeleteFunc(formatLines(pair[1], slices.Contains(nameOnlyKeys, key)), func(line string) bool {
+		lines := slices.DeleteFunc(formatSetting(key, pair[1]), func(line string) bool {
 			return slices.Contains(defaultLines[key], line)
 		})
 		if len(lines) > 0 {
@@ -73,23 +73,32 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	return settings, nil
 }
 
+// formatSetting returns the lines of a top-level key, without the values that may be secret.
+func formatSetting(key string, n *yaml.Node) []string {
+	if n.Kind != yaml.MappingNode || !slices.Contains(nameOnlyKeys, key) {
+		return formatLines(n)
+	}
+	var names []string
+	for pair := range slices.Chunk(n.Content, 2) {
+		names = append(names, pair[0].Value)
+	}
+	return names
+}
+
 // formatLines returns a line for each entry of a map or a list of maps, and one line for anything else.
-func formatLines(n *yaml.Node, namesOnly bool) (lines []string) {
+func formatLines(n *yaml.Node) (lines []string) {
 	switch {
 	case n.Kind == yaml.MappingNode:
 		for pair := range slices.Chunk(n.Content, 2) {
-			line, value := pair[0].Value, strings.Join(formatLines(pair[1], false), ", ")
+			value := strings.Join(formatLines(pair[1]), ", ")
 			if pair[1].Kind == yaml.MappingNode {
 				value = "{" + value + "}"
 			}
-			if !namesOnly {
-				line += ": " + value
-			}
-			lines = append(lines, line)
+			lines = append(lines, pair[0].Value+": "+value)
 		}
 	case n.Kind == yaml.SequenceNode && len(n.Content) > 0 && n.Content[0].Kind == yaml.MappingNode:
 		for _, item := range n.Content {
-			lines = append(lines, strings.Join(formatLines(item, false), ", "))
+			lines = append(lines, strings.Join(formatLines(item), ", "))
 		}
 	case n.Kind == yaml.SequenceNode:
 		var words []string

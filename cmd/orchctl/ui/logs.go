@@ -40,7 +40,8 @@ type logEntry struct {
 // parseLogRequest returns a search, and the queries that replace it while the cluster cannot search.
 func parseLogRequest(v url.Values, o api.Overview) (search api.LogSearch, queries []api.LogQuery, err error) {
 	services, project := slices.Compact(slices.Sorted(slices.Values(v["service"]))), v.Get("project")
-	if len(services) == 0 && project == "" || len(services) > maxLogServices {
+	selectsNothing := len(services) == 0 && project == ""
+	if selectsNothing || len(services) > maxLogServices {
 		return search, nil, errorf("bad_request", "cannot follow the logs of %d services: choose 1 to %d", len(services), maxLogServices)
 	}
 	number, err := strconv.Atoi(cmp.Or(v.Get("number"), "0"))

@@ -136,9 +136,14 @@ type pollResult struct {
 
 func (s *state) record(r pollResult) {
 	s.version++
-	s.node, s.err, s.waitingSince = r.node, r.err, time.Time{}
+	s.node = r.node
+	s.err = r.err
+	s.waitingSince = time.Time{}
 	if r.err == nil {
-		s.overview, s.requested, s.received, s.denial = r.overview, r.requested, time.Now(), nil
+		s.overview = r.overview
+		s.requested = r.requested
+		s.received = time.Now()
+		s.denial = nil
 	} else if isDenial(r.err) {
 		s.denial = r.err
 	}
@@ -162,9 +167,12 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 	}
 	r.overview, r.err = n.client.Overview(ctx)
 	if o := &r.overview; o.Services == nil { // an older node does not name the caller either
-		o.User, o.Role, o.Services = m.cfg.User, m.cfg.Role, map[string]api.ServiceSettings{}
+		o.User = m.cfg.User
+		o.Role = m.cfg.Role
+		o.Services = map[string]api.ServiceSettings{}
 	}
-	switch got, want := r.overview.Status.ClusterID, m.current().overview.Status.ClusterID; {
+	got, want := r.overview.Status.ClusterID, m.current().overview.Status.ClusterID
+	switch {
 	case r.err != nil:
 	case got == "":
 		r.err = errorf("not_member", "node %s is not in a cluster: run 'orchctl init' or 'orchctl join ADDR'", r.overview.Node)
@@ -187,6 +195,8 @@ func (m *monitor) pollStats() {
 	}
 	m.update(before.node, func(s *state) {
 		s.version++
-		s.stats, s.statsErr, s.statsReceived = stats, err, time.Now()
+		s.stats = stats
+		s.statsErr = err
+		s.statsReceived = time.Now()
 	})
 }

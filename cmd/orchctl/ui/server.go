@@ -73,7 +73,8 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	}
 	context.AfterFunc(ctx, func() { server.Close() })
 	ready()
-	if err := server.Serve(s.listener); ctx.Err() == nil {
+	err := server.Serve(s.listener)
+	if ctx.Err() == nil {
 		return fmt.Errorf("serve the dashboard: %w", err)
 	}
 	return nil

@@ -114,7 +114,9 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	if plan.To != 0 {
 		target, p.args = fmt.Sprint("revision ", plan.To), append(p.args, "--to", strconv.FormatUint(plan.To, 10))
 	}
-	p.Title, p.revision, p.Changes = fmt.Sprintf("Roll %s back to %s", sv.Name, target), plan.Left, append(p.Changes, plan.Changes...)
+	p.Title = fmt.Sprintf("Roll %s back to %s", sv.Name, target)
+	p.revision = plan.Left
+	p.Changes = append(p.Changes, plan.Changes...)
 	p.effect("A rolling update returns to the spec and image of %s.", target)
 	p.effect("The data in volumes and your spec file stay as they are.")
 	if plan.StopsFirst && !sv.RunOnce {

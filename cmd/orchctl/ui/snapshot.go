@@ -60,7 +60,9 @@ func (s state) snapshot() snapshot {
 	o := s.overview
 	out := snapshot{Version: s.version, Node: o.Node, AgeMS: s.age().Milliseconds(), User: o.User, Role: o.Role, Actions: []string{}}
 	if s.denial != nil {
-		out.Stale, out.Denied, out.Error = true, true, toAPIError(s.denial)
+		out.Stale = true
+		out.Denied = true
+		out.Error = toAPIError(s.denial)
 		return out
 	}
 	if s.age() > staleAfter {
