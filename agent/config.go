@@ -168,7 +168,10 @@ func (c Config) localProxyAddr() string { return c.specificAddr(c.ProxyAddr) }
 // specificAddr replaces a wildcard host with the node's address.
 func (c Config) specificAddr(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+	if err != nil {
+		return addr
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
 		return net.JoinHostPort(c.Addr, port)
 	}
 	return addr

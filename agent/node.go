@@ -121,7 +121,8 @@ func (n *Node) wireMachine() {
 }
 
 func (n *Node) wireContainers(eng containerEngine) {
-	cfg, m, workerEngine := n.cfg, n.member, workerEngineAdapter{eng}
+	cfg := n.cfg
+	m := n.member
 	n.images = imageservice.New(n.ctx, imageservice.Config{
 		DataDir: cfg.DataDir, UseRegistries: cfg.Registries != registriesOff, Member: m, Engine: eng,
 		Settled: func() bool { return n.worker.Ready() }, Logger: n.log,
@@ -134,6 +135,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Version: cfg.Version, State: m.Views.Committed, ClusterKey: m.Auth.ClusterKey, PresentDNS: n.cloudflare.Present, Logger: n.log,
 	}
 	n.restarts = routing.NewLocalRestarts(m.Views.Store.Poke)
+	workerEngine := workerEngineAdapter{eng}
 	n.volumes = storage.New(storage.Config{
 		Dir: cfg.VolumeDir, Member: m, Engine: eng, Watchdog: n.watchdog, RemoveAll: workerEngine.RemoveAll, Logger: n.log,
 	})
@@ -169,7 +171,9 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.suspects = probes.NewSuspectReporter(n.probes, m.Peers, n.log)
 	n.turns = routing.NewTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
 	proxyConfig := cfg.Requests.proxyConfig()
-	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
+	proxyConfig.Node = cfg.NodeID
+	proxyConfig.Logger = n.log
+	proxyConfig.Registry = cfg.Registry
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
 	n.publicAPI = m.Auth.PublicAPI()
 	n.requestLog = logs.NewRequestLog(logs.RequestConfig{

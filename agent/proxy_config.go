@@ -158,7 +158,9 @@ func (c *ProxyConfig) validateTLS(report func(flag, value, want string)) {
 	if c.TLSAddr == tlsOff && c.TLSCert == "" && c.TLSKey == "" {
 		return
 	}
-	if host, port, err := net.SplitHostPort(c.TLSAddr); err != nil || host != "" && net.ParseIP(host) == nil || !isPort(port) {
+	host, port, err := net.SplitHostPort(c.TLSAddr)
+	isValidHost := host == "" || net.ParseIP(host) != nil
+	if err != nil || !isValidHost || !isPort(port) {
 		report("tls-addr", c.TLSAddr, "expected IP:PORT, or off to disable TLS")
 	}
 	if c.TLSCert == "" && c.TLSKey == "" { // the cluster's certificates are served

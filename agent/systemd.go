@@ -45,7 +45,10 @@ func (n *systemdNotifier) run(ctx context.Context) error {
 	watchdog := systemd.WatchdogTimeout()
 	tick := time.NewTicker(notifyInterval)
 	defer tick.Stop()
-	ready, lastStatus, began, lastPing := false, "", time.Now(), time.Now()
+	ready := false
+	lastStatus := ""
+	began := time.Now()
+	lastPing := time.Now()
 	for {
 		now, status := time.Now(), "serving requests"
 		err := n.ready()

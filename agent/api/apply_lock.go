@@ -11,7 +11,9 @@ import (
 
 // lockProject takes, renews or releases the lock that apply holds on a project.
 func (s *Server) lockProject(w http.ResponseWriter, r *http.Request) {
-	name, query, by := r.PathValue("name"), r.URL.Query(), s.callerName(r)
+	name := r.PathValue("name")
+	query := r.URL.Query()
+	by := s.callerName(r)
 	var c fsm.Command = fsm.LockProject{Project: name, ID: query.Get("id"), Renew: query.Get("renew") == "1", By: by}
 	if r.Method == http.MethodDelete {
 		c = fsm.UnlockProject{Project: name, ID: query.Get("id"), By: by}

@@ -80,7 +80,8 @@ func (s *Server) audited(route route, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		entry := AuditEntry{At: time.Now(), Action: cmp.Or(rule.name, route.pattern), Route: route.pattern}
 		a := &auditRecord{ResponseWriter: w, server: s, request: r, rule: rule, entry: entry}
-		a.isRead = rule.isRead || rule.dry == dryInQuery && r.URL.Query().Get("dry") == "1"
+		isDry := rule.dry == dryInQuery && r.URL.Query().Get("dry") == "1"
+		a.isRead = rule.isRead || isDry
 		if !a.isRead && !route.access.anonymous && route.access.allows(a.identify()) && rule.dry != dryInBody {
 			a.begin()
 		}
@@ -117,7 +118,10 @@ func (a *auditRecord) identify() Identity {
 	if a.caller == nil {
 		r, e := a.request, &a.entry
 		caller, query := a.server.identify(r), r.URL.Query()
-		a.caller, e.ID, e.User, e.From = &caller, rand.Text(), caller.Name, "socket"
+		a.caller = &caller
+		e.ID = rand.Text()
+		e.User = caller.Name
+		e.From = "socket"
 		if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
 			e.From = host
 		}
@@ -168,17 +172,22 @@ func (a *auditRecord) describeBody(body any) {
 	}
 	caller, e := a.identify(), &a.entry
 	isDry := fields["dry"] == true || fields["try"] == true || fields["dry_run"] == true
-	a.isRead = a.isRead || a.rule.dry == dryInBody && isDry
+	if a.rule.dry == dryInBody && isDry {
+		a.isRead = true
+	}
 	e.Project, _ = fields["project"].(string)
 	a.foreign = false
 	for i, key := range a.rule.keys {
 		outer, inner, nested := strings.Cut(key, ".")
 		value := fields[outer]
-		if object, _ := value.(map[string]any); nested {
+		if nested {
+			object, _ := value.(map[string]any)
 			value = object[inner]
 		}
-		switch text := strings.Trim(fmt.Sprint(value), "[]"); {
-		case value == nil, key == "to" && text == "0": // a rollback to the previous revision
+		text := strings.Trim(fmt.Sprint(value), "[]")
+		switch {
+		case value == nil:
+		case key == "to" && text == "0": // a rollback to the previous revision
 		case i == 0 && !strings.Contains(e.Route, "{"):
 			e.Subject = text
 		default:
@@ -192,9 +201,13 @@ func (a *auditRecord) describeBody(body any) {
 
 // describe records what only the handler knows, before it acts.
 func (a *auditRecord) describe(service string, number int, detail string) {
-	if a.entry.Subject, a.entry.Detail, a.entry.Project, a.foreign = service, detail, "", false; number > 0 {
+	a.entry.Subject = service
+	if number > 0 {
 		a.entry.Subject = fmt.Sprintf("%s/%d", service, number)
 	}
+	a.entry.Detail = detail
+	a.entry.Project = ""
+	a.foreign = false
 	a.begin()
 }
 
@@ -209,15 +222,21 @@ func (a *auditRecord) begin() {
 
 // end records the result. Only the first call counts.
 func (a *auditRecord) end(err error) {
-	ended, e := a.ended, &a.entry
-	if a.ended = true; ended || a.isRead && err == nil {
+	if a.ended {
 		return
 	}
+	a.ended = true
+	if a.isRead && err == nil {
+		return
+	}
+	caller := a.identify()
 	// A node that has just joined is refused until this one has heard of it.
-	if caller := a.identify(); caller.Node != "" || errors.Is(caller.Refused, ErrForbidden) && strings.HasPrefix(caller.Name, "node ") {
+	isUnknownNode := errors.Is(caller.Refused, ErrForbidden) && strings.HasPrefix(caller.Name, "node ")
+	if caller.Node != "" || isUnknownNode {
 		return
 	}
 	a.findProject()
+	e := &a.entry
 	e.Result, e.DurationMS = AuditOK, time.Since(e.At).Milliseconds()
 	if err != nil {
 		e.Result, e.Code = a.classify(err)

@@ -88,10 +88,14 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 	}
 	status := RepositoryStatus{Nodes: []RepositoryNode{}, Volumes: []RepositoryVolume{}}
 	if repository := v.BackupRepository; repository != nil {
-		status.Repository, status.Region, status.PasswordPending = repository.Location, repository.Region, repository.PasswordPending
+		status.Repository = repository.Location
+		status.Region = repository.Region
+		status.PasswordPending = repository.PasswordPending
 		status.Nodes = s.backend.Backups.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
 	}
-	if status.ReadOnly, status.Export = v.RepositoryReadOnly(), exportStatus(v); s.backend.Exports != nil {
+	status.ReadOnly = v.RepositoryReadOnly()
+	status.Export = exportStatus(v)
+	if s.backend.Exports != nil {
 		status.Losses = s.backend.Exports.Losses(v)
 	}
 	for _, key := range v.BackupKeys() {

@@ -36,8 +36,9 @@ func (s *Server) bundleNotes(r *http.Request) (notes []string) {
 	if s.scope != nil {
 		state = s.scope.StateReader // the scoped view has no users
 	}
+	isUnscopedAdmin := caller.Role == fsm.RoleAdmin && caller.Projects == ""
 	for _, b := range ExpiringBundles(state.View(), time.Now()) {
-		if b.Subject == caller.Name || caller.Role == fsm.RoleAdmin && caller.Projects == "" {
+		if b.Subject == caller.Name || isUnscopedAdmin {
 			notes = append(notes, b.Reason+": "+b.Meaning)
 		}
 	}

@@ -56,7 +56,9 @@ func judgeCalls(v *fsm.State, all Calls) Calls {
 		callee, exists := v.Service(c.Callee)
 		if n := len(all.Calls); n > 0 && byPair(all.Calls[n-1], c) == 0 {
 			merged := &all.Calls[n-1]
-			merged.Last, merged.LastRefused, merged.Open = later(merged.Last, c.Last), later(merged.LastRefused, c.LastRefused), merged.Open+c.Open
+			merged.Last = later(merged.Last, c.Last)
+			merged.LastRefused = later(merged.LastRefused, c.LastRefused)
+			merged.Open += c.Open
 		} else if exists {
 			c.CalleeProject, c.Allow = callee.Spec.Project, ""
 			if !v.MayCall(c.CallerProject, &callee.Spec) {

@@ -94,8 +94,10 @@ func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) 
 			continue
 		}
 		out = append(out, fsm.Certificate{Names: c.Names, Own: true, Pair: c.Pair, By: c.By})
-		if c.Fallback.Until > 0 || c.TriedAt > 0 && slices.Contains(ordered, c.Names[0]) {
-			c.Own, c.Pair, c.By = false, c.Fallback, ""
+		if c.Fallback.Until > 0 || (c.TriedAt > 0 && slices.Contains(ordered, c.Names[0])) {
+			c.Own = false
+			c.Pair = c.Fallback
+			c.By = ""
 			out = append(out, c)
 		}
 	}

@@ -95,13 +95,18 @@ func mayBeTooNew(err error) bool {
 }
 
 func hasOptions(spec fsm.Spec) bool {
-	return spec.Hostname != "" || spec.Init != nil || spec.ShmSize != "" || len(spec.Ulimits) > 0 ||
-		slices.ContainsFunc(spec.Files, func(f fsm.File) bool { return f.Mode != "" })
+	hasContainerOption := spec.Hostname != "" || spec.Init != nil || spec.ShmSize != "" || len(spec.Ulimits) > 0
+	hasFileMode := slices.ContainsFunc(spec.Files, func(f fsm.File) bool { return f.Mode != "" })
+	return hasContainerOption || hasFileMode
 }
 
 // withoutOptions removes the keys of a Compose file that earlier releases ignored.
 func withoutOptions(spec fsm.Spec) fsm.Spec {
-	spec.Hostname, spec.Init, spec.ShmSize, spec.Ulimits, spec.Files = "", nil, "", nil, slices.Clone(spec.Files)
+	spec.Hostname = ""
+	spec.Init = nil
+	spec.ShmSize = ""
+	spec.Ulimits = nil
+	spec.Files = slices.Clone(spec.Files)
 	for i := range spec.Files {
 		spec.Files[i].Mode = ""
 	}

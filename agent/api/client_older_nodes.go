@@ -45,7 +45,9 @@ func complete(response any) {
 		}
 	case *RollbackPlan:
 		risky := func(c Change) bool { return c.Key == "volumes" || strings.HasPrefix(c.Key, "secret") }
-		r.NeedsConfirmation = r.NeedsConfirmation || r.Update == nil && slices.ContainsFunc(r.Changes, risky)
+		if r.Update == nil && slices.ContainsFunc(r.Changes, risky) {
+			r.NeedsConfirmation = true
+		}
 	}
 }
 
@@ -101,7 +103,10 @@ func (c *Client) appliedWithoutEvent(ctx context.Context, since uint64) bool {
 	}
 	for line := range bytes.Lines(events.Bytes()) {
 		var e Event
-		if json.Unmarshal(line, &e) != nil || e.By != "" && e.By != clusterAuthor {
+		if json.Unmarshal(line, &e) != nil {
+			return false
+		}
+		if e.By != "" && e.By != clusterAuthor {
 			return false
 		}
 	}

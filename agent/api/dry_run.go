@@ -30,7 +30,9 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 		c.DataFrom = spec.Source.DataFrom
 	}
 	if level >= fsm.ProjectLevel {
-		c.KeepProject, c.OwnVolumes, c.Share = query.Get("keep_project") == "1", query["own_volume"], query.Get("share") == "1"
+		c.KeepProject = query.Get("keep_project") == "1"
+		c.OwnVolumes = query["own_volume"]
+		c.Share = query.Get("share") == "1"
 		c.StartPending = c.Stopped && query.Get("start_pending") == "1"
 		if c.Shadowed { // a ManualScale would not count as part of the restore
 			c.Manual, _ = strconv.Atoi(query.Get("manual"))

@@ -161,9 +161,10 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 			writeError(w, err)
 			return
 		}
+		stoppedByUser := sv.Stopped && !sv.Asleep
 		change := EnvChange{Service: name, Revision: sv.Newest().Number,
 			Changed:   !fsm.SameContainers(sv.Spec, spec) || attachments != nil,
-			NextStart: sv.Stopped && !sv.Asleep || sv.Spec.RunOnce || sv.Completed()}
+			NextStart: stoppedByUser || sv.Spec.RunOnce || sv.Completed()}
 		inFile := fsm.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
 		change.InFile = slices.DeleteFunc(req.names(), func(name string) bool { _, ok := inFile[name]; return !ok })
 		if change.Changed {

@@ -153,13 +153,17 @@ func levelError(v *fsm.State, feature string, level int) error {
 
 // toAPIError converts err to an error response and its HTTP status.
 func toAPIError(err error) (e *Error, status int) {
-	e, status, hint := &Error{"internal", userMessage(err)}, http.StatusInternalServerError, "see the orchd log on this node for details"
+	e = &Error{"internal", userMessage(err)}
+	status = http.StatusInternalServerError
+	hint := "see the orchd log on this node for details"
 	if errors.As(err, new(fsm.SpecError)) {
 		err = fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
 	for _, r := range errorCodes {
 		if errors.Is(err, r.err) {
-			e.Code, status, hint = r.code, r.status, r.hint
+			e.Code = r.code
+			status = r.status
+			hint = r.hint
 			break
 		}
 	}

@@ -83,7 +83,10 @@ func (s *Server) dialAfterPause(ctx context.Context, to ContainerPort) (PortStre
 		needsReady := to.Number == 0 && to.Port == sv.Spec.ContainerPort
 		if !needsReady || !v.ExpectsContainer(sv) {
 			stream, err := s.dialService(ctx, to)
-			if err == nil || errors.Is(err, ErrBadRequest) || !s.isStarting(v, to) && !s.isStarting(s.view(), to) {
+			if err == nil || errors.Is(err, ErrBadRequest) {
+				return stream, err
+			}
+			if !s.isStarting(v, to) && !s.isStarting(s.view(), to) {
 				return stream, err
 			}
 		}
@@ -104,9 +107,12 @@ func (s *Server) isStarting(v *fsm.State, to ContainerPort) bool {
 	now := max(v.Stamp, s.backend.Status.Report().Now)
 	expected := to.Number == 0 && v.ExpectsContainer(sv)
 	return expected || slices.ContainsFunc(v.Rows(to.Service), func(row fsm.Container) bool {
+		if row.Number == to.Number && v.ExpectsRow(sv, row) {
+			return true
+		}
+		isTarget := to.Number == 0 || row.Number == to.Number
 		justReplaced := row.Generation > 1 && row.Failures == 0 && now-row.Began < forwardHold.Milliseconds()
-		return row.Number == to.Number && v.ExpectsRow(sv, row) ||
-			unchecked && justReplaced && (to.Number == 0 || row.Number == to.Number)
+		return isTarget && unchecked && justReplaced
 	})
 }
 
@@ -147,7 +153,9 @@ func forwardTargets(v *fsm.State, to ContainerPort) ([]fsm.Container, error) {
 	rows := v.ReadyRows(sv)
 	if len(rows) == 0 || to.Number != 0 {
 		rows = slices.DeleteFunc(slices.Clone(v.Rows(to.Service)), func(row fsm.Container) bool {
-			return row.Desired != fsm.Running || row.Observed != fsm.Running || to.Number != 0 && row.Number != to.Number
+			isRunning := row.Desired == fsm.Running && row.Observed == fsm.Running
+			isTarget := to.Number == 0 || row.Number == to.Number
+			return !isRunning || !isTarget
 		})
 	}
 	switch {

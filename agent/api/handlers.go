@@ -76,7 +76,9 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	changed, unsubscribe := s.backend.State.Subscribe()
 	defer unsubscribe()
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	last, enc, flush := uint64(since), json.NewEncoder(w), http.NewResponseController(w)
+	last := uint64(since)
+	enc := json.NewEncoder(w)
+	flush := http.NewResponseController(w)
 	for {
 		next := last
 		v := s.view()
@@ -131,8 +133,9 @@ func checkLogSource(v *fsm.State, q LogQuery) error {
 	if _, ok := v.Service(q.Service); !ok {
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchService, q.Service)
 	}
-	if q.Number == 0 || q.Follow || q.Local || q.Before ||
-		slices.ContainsFunc(v.RowsWithFinished(q.Service), func(row fsm.Container) bool { return row.Number == q.Number }) {
+	needsContainer := q.Number != 0 && !q.Follow && !q.Local && !q.Before
+	hasNumber := func(row fsm.Container) bool { return row.Number == q.Number }
+	if !needsContainer || slices.ContainsFunc(v.RowsWithFinished(q.Service), hasNumber) {
 		return nil
 	}
 	return fmt.Errorf("%w: service %s has no container %d: see 'orchctl ps %[2]s', or add --previous for one that has crashed",

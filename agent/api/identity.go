@@ -50,7 +50,10 @@ var (
 )
 
 func (a accessRule) allows(caller Identity) bool {
-	return a.nodes && caller.Node != "" || a.minRole != "" && caller.Role.Includes(a.minRole)
+	if a.nodes && caller.Node != "" {
+		return true
+	}
+	return a.minRole != "" && caller.Role.Includes(a.minRole)
 }
 
 // authorize returns a handler that serves a route only to the callers that it allows.

@@ -47,9 +47,13 @@ func readImageVolumes(
 	ctx context.Context, reader ImageVolumeReader, name string, image ResolvedImage,
 ) ([]string, error) {
 	paths, err := reader.ImageVolumes(ctx, name, image)
-	readable := image.ID != "" || image.Digest != "" && image.Note == "" // from the engine or the registry
-	if err != nil || len(paths) == 0 && !readable {
+	if err != nil {
 		return nil, err
+	}
+	inEngine := image.ID != ""
+	inRegistry := image.Digest != "" && image.Note == ""
+	if len(paths) == 0 && !inEngine && !inRegistry {
+		return nil, nil
 	}
 	return append([]string{}, paths...), nil
 }

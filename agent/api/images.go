@@ -290,7 +290,8 @@ func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
 	v, project := s.view(), r.URL.Query().Get("project")
 	unused := slices.DeleteFunc(Images(v), func(i ImageInfo) bool {
 		kept, _ := v.Image(i.Key)
-		return len(i.Services) > 0 || project != "" && (len(kept.Pushed) > 0 || !slices.Equal(i.Projects, []string{project}))
+		pushedByOthers := len(kept.Pushed) > 0 || !slices.Equal(i.Projects, []string{project})
+		return len(i.Services) > 0 || (project != "" && pushedByOthers)
 	})
 	if r.URL.Query().Get("dry") == "1" {
 		writeJSON(w, http.StatusOK, unused)

@@ -78,7 +78,7 @@ func (s *Server) listJobs(w http.ResponseWriter, r *http.Request) {
 	}
 	list, filter := []JobInfo{}, filterOf(r, v)
 	for _, sv := range v.Services {
-		if only == "" && !filter.hidden[sv.Name] || only == sv.Name {
+		if only == sv.Name || (only == "" && !filter.hidden[sv.Name]) {
 			for _, name := range slices.Sorted(maps.Keys(sv.Spec.Jobs)) {
 				list = append(list, jobInfo(sv, name))
 			}

@@ -32,7 +32,8 @@ func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) e
 	err := produce(func(item T) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if started = true; flush == nil {
+		started = true
+		if flush == nil {
 			flush = time.AfterFunc(streamFlushDelay, func() {
 				mu.Lock()
 				defer mu.Unlock()
@@ -46,7 +47,8 @@ func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) e
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	if flush = nil; err != nil && !started {
+	flush = nil
+	if err != nil && !started {
 		writeError(w, err)
 	} else if err != nil {
 		e, _ := toAPIError(err)

@@ -40,7 +40,9 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 			row := Row{Service: sv.Name, Number: f.Number, Node: f.Node, Generation: f.Generation, Phase: PhaseCompleted,
 				Image: sv.Spec.Image, Reason: displayRowReason(f.Reason), Code: fsm.CauseOther, State: StateCompleted}
 			if f.Failed {
-				row.Phase, row.State, row.Reason = PhaseFailed, StateFailed, row.Reason+"; "+rerunAdvice(sv.Name)
+				row.Phase = PhaseFailed
+				row.State = StateFailed
+				row.Reason += "; " + rerunAdvice(sv.Name)
 			}
 			rows = append(rows, row)
 		}
@@ -48,16 +50,23 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		next, placeable := v.RevisionToPlace(sv)
 		row := Row{Service: sv.Name, Number: 1, Phase: fsm.Pending, State: StatePending, Image: sv.Spec.Image,
 			Code: fsm.CauseOther}
-		switch missing, ok := unplaced[sv.Name]; {
-		case ok:
-			row.Number, row.State, row.Reason = missing.Number, StateUnplaced, missing.Reason
+		missing, isUnplaced := unplaced[sv.Name]
+		switch {
+		case isUnplaced:
+			row.Number = missing.Number
+			row.State = StateUnplaced
+			row.Reason = missing.Reason
 		case sv.Asleep && len(v.Rows(sv.Name))+len(sv.FinishedContainers()) == 0:
-			row.Phase, row.State, row.Reason = fsm.Stopped, StateSleeping, sleepingReason
+			row.Phase = fsm.Stopped
+			row.State = StateSleeping
+			row.Reason = sleepingReason
 		case len(v.Rows(sv.Name)) > 0 || sv.Stopped || sv.Removing:
 		case placeable && next.Number != sv.Newest().Number:
 			row.Image, row.Reason = next.Spec.Image, fmt.Sprintf("starting revision %d, the last good one", next.Number)
 		case !placeable && sv.Newest().Outcome == fsm.Failed && sv.Task.Failed():
-			row.Phase, row.State, row.Reason = PhaseFailed, StateFailed, displayRowReason(sv.Newest().Reason)+"; "+rerunAdvice(sv.Name)
+			row.Phase = PhaseFailed
+			row.State = StateFailed
+			row.Reason = displayRowReason(sv.Newest().Reason) + "; " + rerunAdvice(sv.Name)
 		default:
 			row.Reason, row.Code = wait, fsm.CauseDependency
 		}

@@ -197,7 +197,8 @@ func (s *Server) searchLogsInScope(ctx context.Context, q LogSearch, emit func(L
 		return emit(e)
 	})
 	for _, source := range q.Sources { // the same refusal, whether or not another project has the service
-		if service, _, _ := strings.Cut(source, "/"); errors.Is(err, fsm.ErrNoSuchService) {
+		if errors.Is(err, fsm.ErrNoSuchService) {
+			service, _, _ := strings.Cut(source, "/")
 			err = cmp.Or(a.CheckService(service), err)
 		}
 	}

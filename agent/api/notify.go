@@ -107,7 +107,8 @@ func (s *Server) listNotifyTargets(w http.ResponseWriter, _ *http.Request) {
 func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request, request NotifyRequest) {
 	s.backend.Proposer.CatchUp(r.Context())
 	c, secret, err := s.backend.Notifier.PrepareTarget(s.view(), request)
-	if c.By = s.callerName(r); err == nil {
+	c.By = s.callerName(r)
+	if err == nil {
 		err = s.commitCommand(r.Context(), true, c)
 	}
 	reply(w, AddedNotifyTarget{Name: c.Name, Format: c.Format, SigningSecret: secret}, err)

@@ -44,7 +44,9 @@ type ServiceSettings struct {
 
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	status := displayStatus(s.backend.Status.Status(r.Context()))
-	v, caller, report := s.view(), s.identify(r), s.backend.Status.Report()
+	v := s.view()
+	caller := s.identify(r)
+	report := s.backend.Status.Report()
 	rows, filter := RowsAt(v, max(v.Stamp, report.Now)), filterOf(r, v)
 	s.markUnleased(v, rows)
 	o := Overview{Node: report.Node, User: caller.Name, Role: caller.Role, Projects: caller.Projects, Addrs: []string{},

@@ -63,7 +63,7 @@ func OwnersOf(v *fsm.State) Owners {
 		}
 	}
 	for _, r := range v.Volumes {
-		if r.Project != "" || !r.IsImported() && len(o.Volumes[r.Name()]) == 0 {
+		if r.Project != "" || (!r.IsImported() && len(o.Volumes[r.Name()]) == 0) {
 			addVolume(r.Name(), r.Project)
 		}
 		if r.Unclaimed {

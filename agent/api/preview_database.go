@@ -84,7 +84,8 @@ func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		for _, m := range urlRE.FindAllStringSubmatch(values[key], -1) {
-			if !otherSchemeRE.MatchString(m[1]) || m[0] == values[key] && databaseKeyRE.MatchString(key) {
+			isWholeValue := m[0] == values[key]
+			if !otherSchemeRE.MatchString(m[1]) || (isWholeValue && databaseKeyRE.MatchString(key)) {
 				urls = append(urls, newDatabaseURL(key, m))
 			}
 		}
@@ -98,20 +99,37 @@ func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string
 		host, _ := splitURLHost(address)
 		addr, _ := netip.ParseAddr(strings.Trim(host, "[]"))
 		name := strings.TrimSuffix(host, ".orch")
-		switch {
-		case slices.ContainsFunc(spec.ExtraHosts, func(entry string) bool { return strings.HasPrefix(strings.ToLower(entry), host+":") }):
+		definesHost := func(entry string) bool { return strings.HasPrefix(strings.ToLower(entry), host+":") }
+		if slices.ContainsFunc(spec.ExtraHosts, definesHost) {
 			return true
-		case host == "localhost", addr.IsLoopback(), v.NameStaysInside(preview.Name, name), slices.Contains(spec.OwnNames(), name), spec.Separated.Services[name] != "":
+		}
+		if host == "localhost" || addr.IsLoopback() {
+			return false
+		}
+		if v.NameStaysInside(preview.Name, name) {
+			return false
+		}
+		if slices.Contains(spec.OwnNames(), name) || spec.Separated.Services[name] != "" {
 			return false
 		}
 		// The names of the preview's file are recorded only after its first plan. One of the parent's file
 		// is either among them, or leads nowhere unless that service is shared.
-		short, _, _ := strings.Cut(name, ".")
-		return !v.NameStaysInside(preview.Preview.Parent, name) || slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
-			return sv.Spec.Project != preview.Name && v.MayCall(preview.Name, &sv.Spec) &&
-				(short == sv.Name || strings.HasPrefix(short, sv.Name+"-") || !v.IsIsolated(sv.Spec.Project) && slices.Contains(sv.Spec.Aliases, name))
+		if !v.NameStaysInside(preview.Preview.Parent, name) {
+			return true
+		}
+		return slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
+			return sv.Spec.Project != preview.Name && v.MayCall(preview.Name, &sv.Spec) && mayResolveTo(v, name, sv)
 		})
 	})
+}
+
+// mayResolveTo reports whether a host name, used in another project, may mean a service or one of its replicas.
+func mayResolveTo(v *fsm.State, name string, sv fsm.Service) bool {
+	short, _, _ := strings.Cut(name, ".")
+	if short == sv.Name || strings.HasPrefix(short, sv.Name+"-") {
+		return true
+	}
+	return !v.IsIsolated(sv.Spec.Project) && slices.Contains(sv.Spec.Aliases, name)
 }
 
 // checkPreviewDatabase refuses a preview's spec that would use a database of its parent. The error never

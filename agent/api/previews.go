@@ -24,8 +24,10 @@ func (s *Server) wholeView() *fsm.State {
 }
 
 func (s *Server) listPreviews(w http.ResponseWriter, r *http.Request) {
-	v, list, now := s.view(), []PreviewInfo{}, s.backend.Status.Report().Now
+	v := s.view()
+	now := s.backend.Status.Report().Now
 	services := Services(v, now)
+	list := []PreviewInfo{}
 	for _, p := range v.Projects {
 		if p.IsPreview() && (!p.Preview.Rehearsal || r.URL.Query().Get("rehearsals") == "1") {
 			list = append(list, previewInfo(s.wholeView(), p, services, now))
@@ -58,7 +60,9 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 		}
 		sleeps = sleeps || status.State == StateSleeping
 		if urgency := slices.Index(statesByUrgency, status.State); urgency > worst {
-			worst, info.State, info.Cause = urgency, status.State, status.Cause
+			worst = urgency
+			info.State = status.State
+			info.Cause = status.Cause
 		}
 	}
 	if c, _ := v.Certificate(p.Preview.Host("", domain)); info.Cause == "" && c.Reason != "" {
@@ -125,9 +129,13 @@ func (s *Server) removePreview(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c PreviewChange) applyTo(s *fsm.PreviewSettings) {
-	s.Domain, s.Data, s.SharedDatabase = *cmp.Or(c.Domain, &s.Domain), *cmp.Or(c.Data, &s.Data), *cmp.Or(c.SharedDatabase, &s.SharedDatabase)
-	s.Allow, s.BasicAuth = *cmp.Or(c.Allow, &s.Allow), *cmp.Or(c.BasicAuth, &s.BasicAuth)
-	s.Max, s.SleepAfter = *cmp.Or(c.Max, &s.Max), *cmp.Or(c.SleepAfter, &s.SleepAfter)
+	s.Domain = *cmp.Or(c.Domain, &s.Domain)
+	s.Data = *cmp.Or(c.Data, &s.Data)
+	s.SharedDatabase = *cmp.Or(c.SharedDatabase, &s.SharedDatabase)
+	s.Allow = *cmp.Or(c.Allow, &s.Allow)
+	s.BasicAuth = *cmp.Or(c.BasicAuth, &s.BasicAuth)
+	s.Max = *cmp.Or(c.Max, &s.Max)
+	s.SleepAfter = *cmp.Or(c.SleepAfter, &s.SleepAfter)
 }
 
 // commitProject validates the settings, seals the hashes, and commits the command.

@@ -74,8 +74,11 @@ func (f projectFilter) rows(rows []Row) []Row {
 
 // hidesEvent keeps the events that a service had in an earlier project.
 func (f projectFilter) hidesEvent(e fsm.Event) bool {
+	if f.projects == nil || e.Project == "" || slices.Contains(f.projects, e.Project) {
+		return false
+	}
 	hidden, exists := f.hidden[e.Service]
-	return f.projects != nil && e.Project != "" && !slices.Contains(f.projects, e.Project) && (hidden || !exists)
+	return hidden || !exists
 }
 
 func (f projectFilter) hidesCertificate(c CertificateInfo) bool {

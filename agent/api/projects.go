@@ -169,7 +169,9 @@ func (s *Server) listProjects(w http.ResponseWriter, r *http.Request) {
 	whole := s.wholeView()
 	used := whole.Usages().Projects
 	for i := range list {
-		list[i].Scoped, list[i].Usage, list[i].Share = s.scope != nil, used[list[i].Name], whole.Share(list[i].Name)
+		list[i].Scoped = s.scope != nil
+		list[i].Usage = used[list[i].Name]
+		list[i].Share = whole.Share(list[i].Name)
 	}
 	writeJSON(w, http.StatusOK, list)
 }
@@ -234,10 +236,14 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 func hasNames(v *fsm.State, c fsm.DefineNames) bool {
 	next, err := plan.Try(v, c)
 	before, exists := v.Project(c.Project)
+	if err != nil || !exists {
+		return false
+	}
 	after, _ := next.Project(c.Project)
-	return err == nil && exists && slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames) &&
-		slices.Equal(before.DeletableVolumes, after.DeletableVolumes) &&
+	sameNames := slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames)
+	sameVolumes := slices.Equal(before.DeletableVolumes, after.DeletableVolumes) &&
 		maps.Equal(v.SeparatedNames(c.Project).Volumes, next.SeparatedNames(c.Project).Volumes)
+	return sameNames && sameVolumes
 }
 
 func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {

@@ -25,7 +25,9 @@ type RunningImages struct {
 
 func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 	v, project := s.view(), r.PathValue("name")
-	out, history, services := RunningImages{Images: map[string]string{}}, v.History(project), []fsm.Service{}
+	history := v.History(project)
+	out := RunningImages{Images: map[string]string{}}
+	var services []fsm.Service
 	for _, name := range r.URL.Query()["service"] {
 		i := slices.IndexFunc(v.Services, func(sv fsm.Service) bool {
 			return sv.Spec.Project == project && sv.Spec.NameInFile() == name && !sv.Removing
@@ -35,10 +37,13 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 				fsm.ErrNoSuchService, name, project))
 			return
 		}
-		sv, newest, problem := v.Services[i], v.Services[i].Newest(), ""
+		sv := v.Services[i]
+		newest := sv.Newest()
 		latest := history.Latest()
 		entry, _ := latest.Service(sv.Name)
-		switch image, _ := v.Image(newest.ImageKey()); {
+		image, _ := v.Image(newest.ImageKey())
+		problem := ""
+		switch {
 		case newest.Outcome == fsm.Failed:
 			problem = "its update has failed: apply a working version there, or roll it back"
 		case newest.Outcome != fsm.Good || slices.Contains(latest.Request.Remaining, sv.Name):
@@ -52,8 +57,10 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 			writeError(w, fmt.Errorf("%w: service %s: %s", fsm.ErrProjectConflict, sv.Name, problem))
 			return
 		}
-		out.Images[name], services = newest.Fingerprint, append(services, sv)
-		if repository, _, _ := strings.Cut(newest.Spec.Image, "@"); newest.Digest != "" {
+		services = append(services, sv)
+		out.Images[name] = newest.Fingerprint
+		if newest.Digest != "" {
+			repository, _, _ := strings.Cut(newest.Spec.Image, "@")
 			out.Images[name] = repository + "@" + newest.Digest
 		}
 	}
@@ -75,7 +82,10 @@ func imagesCommit(history fsm.ProjectHistory, services []fsm.Service) string {
 			before, known := keys[entry.Rollout-1]
 			// Revision differs from Rollout after an automatic rollback.
 			matches = matches && keys[entry.Revision] == present && (!entry.Changed || keys[entry.Rollout] == present)
-			changed = changed || entry.Changed && (entry.Rollout == 1 || known && before != present)
+			isNewImage := entry.Rollout == 1 || (known && before != present)
+			if entry.Changed && isNewImage {
+				changed = true
+			}
 		}
 		if matches && changed && d.Request.ImagesFrom != "" {
 			return fsm.PlainText(d.Request.ImagesCommit)

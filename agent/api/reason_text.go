@@ -125,7 +125,9 @@ func displayWhy(r fsm.Revision) string {
 
 // displayStatus rewords the rows' reasons that the backend quotes in a status.
 func displayStatus(s Status) Status {
-	s.Pending, s.Nodes, s.Impaired = slices.Clone(s.Pending), slices.Clone(s.Nodes), slices.Clone(s.Impaired)
+	s.Pending = slices.Clone(s.Pending)
+	s.Nodes = slices.Clone(s.Nodes)
+	s.Impaired = slices.Clone(s.Impaired)
 	cleanReasons(s.Impaired)
 	for i, p := range s.Pending {
 		s.Pending[i].Reason = withCountdown(displayRowReason(p.Reason), 0) // DueInMS is the countdown

@@ -55,7 +55,8 @@ func (s *Server) beginReboot(w http.ResponseWriter, r *http.Request, request Reb
 		return
 	}
 	steps, begin, err := s.backend.Reboots.PlanReboot(r.Context(), request)
-	if begin.By = s.callerName(r); err == nil && !request.Dry {
+	begin.By = s.callerName(r)
+	if err == nil && !request.Dry {
 		err = s.commitCommand(r.Context(), true, begin)
 	}
 	reply(w, steps, err)

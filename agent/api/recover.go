@@ -29,7 +29,10 @@ type LogPosition struct {
 
 // Less reports whether p is behind o. Terms are compared first.
 func (p LogPosition) Less(o LogPosition) bool {
-	return p.Term < o.Term || p.Term == o.Term && p.Index < o.Index
+	if p.Term != o.Term {
+		return p.Term < o.Term
+	}
+	return p.Index < o.Index
 }
 
 // Survivor describes another member. It has survived if it responds.

@@ -28,7 +28,9 @@ func (groups requestGroups) add(r RecordedRequest) {
 		groups[key] = &requestGroup{key, map[float64]uint64{}}
 	}
 	g := groups[key]
-	g.Count, g.WorstMS, g.Last = g.Count+r.Count, max(g.WorstMS, r.DurationMS, r.WorstMS), r.At
+	g.Count += r.Count
+	g.WorstMS = max(g.WorstMS, r.DurationMS, r.WorstMS)
+	g.Last = r.At
 	unit := math.Pow(10, math.Floor(math.Log10(max(1, r.DurationMS)))-2)
 	g.durations[roundFigure(math.Round(r.DurationMS/unit)*unit)] += r.Count
 }

@@ -130,8 +130,11 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 		if json.Unmarshal([]byte(e.Line), &request) != nil { // the notice about its damaged file follows
 			return nil
 		}
-		request.At, request.Service, request.Node = e.At, e.Service, e.Node
-		if out.Count += request.Count; each == 0 {
+		request.At = e.At
+		request.Service = e.Service
+		request.Node = e.Node
+		out.Count += request.Count
+		if each == 0 {
 			groups.add(request)
 		} else {
 			out.Requests = append(out.Requests[max(0, len(out.Requests)+1-each):], request)

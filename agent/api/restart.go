@@ -48,11 +48,14 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
 	defer cancel()
 	result := Restarted{Revision: c.Base + 1}
-	switch now, err := s.lookUpImage(lookupCtx, sv.Spec, ""); {
+	now, err := s.lookUpImage(lookupCtx, sv.Spec, "")
+	switch {
 	case err != nil || now.Unchecked:
 		result.Note = fmt.Sprintf("could not check whether the tag %s has moved; the service keeps its image", sv.Spec.Image)
 	case !hasImage(sv, sv.Spec.Image): // it was missing at the apply, and may have been pushed since
-		c.ImageID, c.Fingerprint, c.Digest = now.ID, now.Fingerprint, now.Digest
+		c.ImageID = now.ID
+		c.Fingerprint = now.Fingerprint
+		c.Digest = now.Digest
 	case plan.HeldImageNote(sv, sv.Spec.Image, now.Image, now.BuiltAt) != "": // an apply would not deploy it either
 	case sv.Newest().Retagged(sv.Spec, now.Image):
 		result.Note = fmt.Sprintf("the tag %s has moved to another image; the service keeps its image, and 'orchctl apply' deploys the new one", sv.Spec.Image)

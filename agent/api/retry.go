@@ -89,7 +89,8 @@ func (s *Server) retryIfStale(ctx context.Context, decide func() error) error {
 		if !errors.Is(err, fsm.ErrStale) || attempt == maxStaleAttempts {
 			return err
 		}
-		if s.backend.Proposer.CatchUp(ctx); ctx.Err() != nil {
+		s.backend.Proposer.CatchUp(ctx)
+		if ctx.Err() != nil {
 			return err
 		}
 	}

@@ -88,7 +88,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
+	p.Digest = image.Digest
+	p.Missing = image.Missing
+	p.ImageVolumes = imageVolumes
 	if image.kept {
 		p.Digest = "" // the apply would take it for the digest of the spec's image name
 	}
@@ -116,8 +118,8 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.checkImageKnown(spec, image)
 	}
-	if sv, _ := s.view().Service(spec.Name); err == nil && image.Unchecked && !image.RegistryDown && hasImage(sv, spec.Image) && len(Diff(sv.Spec, spec)) == 0 {
-		err = fmt.Errorf("%w: the spec is unchanged, and the node could not check for a new image: %s", ErrBadRequest, image.Note)
+	if err == nil {
+		err = checkUnchangedSpec(s.view(), spec, image)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -133,6 +135,20 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.proposeAndReply(w, r, c)
+}
+
+// checkUnchangedSpec refuses an apply that could only bring a new image, if the node failed to look for one.
+// An error from the registry is no reason to refuse.
+func checkUnchangedSpec(v *fsm.State, spec fsm.Spec, image ResolvedImage) error {
+	if !image.Unchecked || image.RegistryDown {
+		return nil
+	}
+	sv, _ := v.Service(spec.Name)
+	if !hasImage(sv, spec.Image) || len(Diff(sv.Spec, spec)) > 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the spec is unchanged, and the node could not check for a new image: %s",
+		ErrBadRequest, image.Note)
 }
 
 // resolveImage resolves the image of a plan or an apply. An empty result keeps the service's image.

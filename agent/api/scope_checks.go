@@ -48,7 +48,11 @@ func (s *Server) lookUpImage(ctx context.Context, spec fsm.Spec, digest string) 
 // checkImageKnown refuses an image that has not been resolved, for which each node would run whatever
 // its engine has under that name.
 func (s *Server) checkImageKnown(spec fsm.Spec, image ResolvedImage) error {
-	if s.scope == nil || !image.Missing && (image.Image != fsm.Image{} || image.Note == "" || image.Unchecked) {
+	if s.scope == nil {
+		return nil
+	}
+	unresolved := image.Image == fsm.Image{} && image.Note != "" && !image.Unchecked
+	if !image.Missing && !unresolved {
 		return nil
 	}
 	return fmt.Errorf("%w: a scoped user needs an image from a registry, or one that was pushed for the project: %s",

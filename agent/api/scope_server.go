@@ -17,8 +17,11 @@ import (
 func (s *Server) scopedTo(caller Identity) *Server {
 	scoped := *s
 	state := &scopedState{StateReader: s.backend.State, caller: caller}
+	scoped.scope = state
 	b := &scoped.backend
-	scoped.scope, b.State, b.Proposer, b.Status = state, state, scopedProposer{b.Proposer, state}, scopedStatus{b.Status, state}
+	b.State = state
+	b.Proposer = scopedProposer{b.Proposer, state}
+	b.Status = scopedStatus{b.Status, state}
 	b.Backups, b.Restores = currentBackupsOnly(*b.Backups, *b.Restores)
 	return &scoped
 }

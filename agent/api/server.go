@@ -84,7 +84,9 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 	}
 	b := &s.backend
 	b.findOptionalMethods()
-	b.Volumes, b.Backups, b.Restores = cmp.Or(b.Volumes, &VolumeAccess{}), cmp.Or(b.Backups, &BackupAccess{}), cmp.Or(b.Restores, &RestoreAccess{})
+	b.Volumes = cmp.Or(b.Volumes, &VolumeAccess{})
+	b.Backups = cmp.Or(b.Backups, &BackupAccess{})
+	b.Restores = cmp.Or(b.Restores, &RestoreAccess{})
 	if b.Stats != nil {
 		s.stats = &statsCollector{StatsSource: *b.Stats, timedOut: map[string]time.Time{}}
 	}
@@ -138,7 +140,10 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 // must not control the cluster, either by a cross-site request (Origin) or by DNS rebinding (Host).
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if host := hostOf(r); r.Header.Get("Origin") != "" || host != socketHost && net.ParseIP(host) == nil && !isPublic(r) {
+		host := hostOf(r)
+		isCrossSite := r.Header.Get("Origin") != ""
+		mayBeDNSRebinding := host != socketHost && net.ParseIP(host) == nil && !isPublic(r)
+		if isCrossSite || mayBeDNSRebinding {
 			writeJSON(w, http.StatusForbidden,
 				map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
 			return

@@ -102,15 +102,18 @@ func isCrashing(sv fsm.Service, c fsm.Container, now int64) bool {
 // withState adds the state and the restarts, and makes the reason agree with them.
 func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	sv, _ := v.Service(c.Service)
+	r.State = containerState(v, sv, c, now)
+	r.Started = timeOf(c.Began)
 	// Failures is all that is known about the restarts below level 18.
-	r.State, r.Restarts, r.Started = containerState(v, sv, c, now), max(c.Restarts.Count, c.Failures), timeOf(c.Began)
+	r.Restarts = max(c.Restarts.Count, c.Failures)
 	r.LastRestart = Restart{timeOf(c.Restarts.At), displayRowReason(c.Restarts.Reason)}
 	r.Reason = withCountdown(r.Reason, c.RetryAt-now)
-	switch n, _ := v.Node(c.Node); {
+	switch {
 	case r.State == StateCrashing && c.Status:
 		r.Reason = cmp.Or(r.LastRestart.Reason, fmt.Sprintf("restarted %d times in a row", c.Failures))
 		r.Code = fsm.CauseOther
 	case r.State == StateUnknown:
+		n, _ := v.Node(c.Node)
 		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
 	}
 	return r

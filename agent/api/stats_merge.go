@@ -34,7 +34,9 @@ func (t *sampleSum) add(samples ...stats.Sample) {
 		t.usage = t.usage.Plus(stats.Usage{CPU: u.CPU * share, Memory: u.Memory * share, Disk: u.Disk * share})
 		t.peakMemory, t.memoryLimit = max(t.peakMemory, s.PeakMemory), max(t.memoryLimit, s.MemoryLimit)
 		t.latency.Add(s)
-		requests, failures, t.restarts = requests+s.Requests(), failures+uint64(s.Errors), t.restarts+uint64(s.Restarts)
+		requests += s.Requests()
+		failures += uint64(s.Errors)
+		t.restarts += uint64(s.Restarts)
 		if s.HasReplicas && s.Seconds > t.replicaSeconds {
 			t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds
 		}
@@ -128,7 +130,8 @@ func mergeCurrent(v *fsm.State, reports []stats.Report) Stats {
 		byNode[r.Node] = r
 	}
 	for _, n := range v.Nodes {
-		if r := byNode[n.ID]; n.Status != fsm.NodeLeft {
+		if n.Status != fsm.NodeLeft {
+			r := byNode[n.ID]
 			out.Nodes = append(out.Nodes, NodeStats{n.ID, sumPoint(0, r).figures(nil), usageOf(r.Capacity), addContainers(containers, r)})
 		}
 	}

@@ -59,7 +59,9 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 	if err != nil {
 		return nil, err
 	}
-	v, service, project := s.view(), r.URL.Query().Get("service"), r.URL.Query().Get("project")
+	v := s.view()
+	service := r.URL.Query().Get("service")
+	project := r.URL.Query().Get("project")
 	var names []string
 	for _, sv := range v.Services {
 		if (service == "" || sv.Name == service) && (project == "" || sv.Spec.Project == project) {

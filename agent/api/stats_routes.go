@@ -80,9 +80,11 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 	if s.scope != nil {
 		out = withOwnTotals(out, reports)
 	}
-	out.At, out.WindowMS, out.Missing = time.Unix(end, 0).UTC(), window.Milliseconds(), missing
+	out.At = time.Unix(end, 0).UTC()
+	out.WindowMS = window.Milliseconds()
+	out.Missing = missing
 	filter := filterOf(r, v)
-	hides := func(name string) bool { return service != "" && name != service || filter.hidden[name] }
+	hides := func(name string) bool { return filter.hidden[name] || (service != "" && name != service) }
 	out.Services = slices.DeleteFunc(out.Services, func(s ServiceStats) bool { return hides(s.Name) })
 	out.Containers = slices.DeleteFunc(out.Containers, func(c ContainerStats) bool { return hides(c.Service) })
 	return out, nil
@@ -97,9 +99,12 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	v, service, id := s.view(), r.URL.Query().Get("service"), r.URL.Query().Get("node")
+	v := s.view()
+	service := r.URL.Query().Get("service")
+	id := r.URL.Query().Get("node")
 	nodes := v.Nodes
-	switch _, exists := v.Service(service); {
+	_, exists := v.Service(service)
+	switch {
 	case service != "" && id != "":
 		return nil, fmt.Errorf("%w: got both service=%q and node=%q: expected at most one", ErrBadRequest, service, id)
 	case service != "" && !exists:
@@ -210,9 +215,11 @@ func (c *statsCollector) timeoutFor(id string) time.Duration {
 func (c *statsCollector) recordResult(id string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, recently := c.timedOut[id]; err == nil {
+	if err == nil {
 		delete(c.timedOut, id)
-	} else if !recently && errors.Is(err, context.DeadlineExceeded) {
+		return
+	}
+	if _, recently := c.timedOut[id]; !recently && errors.Is(err, context.DeadlineExceeded) {
 		c.timedOut[id] = time.Now()
 	}
 }

@@ -29,7 +29,8 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 	for _, n := range v.Nodes {
 		r, responded := reports[n.ID]
 		switch {
-		case n.Status == fsm.NodeLeft || responded && r.SupportedLevel() >= u.To:
+		case n.Status == fsm.NodeLeft:
+		case responded && r.SupportedLevel() >= u.To:
 		case responded && r.SupportedLevel() < u.Level:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes",
 				n.ID, r.Version, r.SupportedLevel(), u.Level))

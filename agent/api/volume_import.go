@@ -59,7 +59,9 @@ func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options I
 	uncertain := false
 	err := retryFor(ctx, importCommitTimeout, true, func(ctx context.Context, _ bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
-		uncertain = uncertain || err != nil && !isRefusal(err)
+		if err != nil && !isRefusal(err) {
+			uncertain = true
+		}
 		return err
 	})
 	switch {

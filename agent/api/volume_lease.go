@@ -17,7 +17,10 @@ func (s *Server) markUnleased(v *fsm.State, rows []Row) {
 	for i, r := range rows {
 		row, _ := v.Container(r.Service, r.Number)
 		if reason := s.backend.Leases.MissingLease(v, row); reason != "" {
-			rows[i].Status, rows[i].Degraded, rows[i].Turn, rows[i].Reason = false, false, 0, reason
+			rows[i].Status = false
+			rows[i].Degraded = false
+			rows[i].Turn = 0
+			rows[i].Reason = reason
 			if r.Phase == fsm.Running {
 				rows[i].Phase, rows[i].State = fsm.Stopped, StateStopped
 			}

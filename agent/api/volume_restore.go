@@ -226,7 +226,9 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 		unreadable = standby.Describe() + " is missing, or that node is down"
 	}
 	switch {
-	case readable && (id == FromStandby || id == "" && v.FollowsRestore(standby.Key, standby.Copy)):
+	case readable && id == FromStandby:
+		return standby, nil, nil
+	case readable && id == "" && v.FollowsRestore(standby.Key, standby.Copy):
 		return standby, nil, nil
 	case readable && id == "":
 		return standby, nil, s.checkNoForeignBackups(ctx, v, standby.Key)

@@ -39,7 +39,8 @@ func verifications(v *fsm.State, name string) ([]VerificationInfo, error) {
 	}
 	var list []VerificationInfo
 	for _, key := range v.BackupKeys() {
-		if r, _ := v.BackupRecord(key); matches(key) || key == v.BackupKey(name) {
+		if matches(key) || key == v.BackupKey(name) {
+			r, _ := v.BackupRecord(key)
 			state := r.Verification
 			list = append(list, VerificationInfo{Volume: key, Node: state.Run.Node, Requested: state.Requested, Ended: state.Ended,
 				Failure: state.Failure.Reason, Index: v.Applied})
@@ -53,6 +54,15 @@ func (s *Server) listVerifications(w http.ResponseWriter, r *http.Request) {
 	reply(w, list, err)
 }
 
+// hasCopyToVerify reports whether a volume has a backup, or a standby copy if the cluster stores no backups.
+func hasCopyToVerify(v *fsm.State, key string) bool {
+	record, _ := v.BackupRecord(key)
+	if v.StoresBackups() {
+		return record.History.Newest.ID != ""
+	}
+	return record.Standby.ID != 0 && !record.Standby.Missing
+}
+
 // verifyVolume responds with the entries as they were before the request.
 func (s *Server) verifyVolume(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("key")
@@ -62,8 +72,7 @@ func (s *Server) verifyVolume(w http.ResponseWriter, r *http.Request) {
 		list, err = verifications(v, name)
 	}
 	for _, info := range list {
-		record, _ := v.BackupRecord(info.Volume)
-		if v.StoresBackups() && record.History.Newest.ID == "" || !v.StoresBackups() && (record.Standby.ID == 0 || record.Standby.Missing) {
+		if !hasCopyToVerify(v, info.Volume) {
 			err = fmt.Errorf("%w: volume %s has nothing to verify yet: run 'orchctl volume backup %[2]s' first", fsm.ErrVolumeConflict, info.Volume)
 		}
 	}

@@ -85,7 +85,8 @@ func Open(cfg Config) *Log {
 		}
 	}
 	for _, name := range names {
-		if path := filepath.Join(cfg.Dir, name.Name()); strings.HasPrefix(name.Name(), "running-") {
+		if strings.HasPrefix(name.Name(), "running-") {
+			path := filepath.Join(cfg.Dir, name.Name())
 			data, _ := os.ReadFile(path) // without its content there is nothing to record
 			if versions := parseEntries(data); len(versions) > 0 {
 				e := versions[len(versions)-1]
@@ -153,7 +154,8 @@ func (l *Log) write(e api.AuditEntry) string {
 	f.size = max(f.size, size)
 	l.pruneAll()
 	if err != nil {
-		if l.unwritten++; isAction(e) || l.unwritten == 1 { // a flood of refusals must not reach the journal
+		l.unwritten++
+		if isAction(e) || l.unwritten == 1 { // a flood of refusals must not reach the journal
 			l.cfg.Logger.Error("failed to write to the audit log", "reason", err, "entry", string(line))
 		}
 		path = ""
@@ -173,8 +175,12 @@ func (l *Log) fileFor(class string, at time.Time) *file {
 	}
 	// With at least eight files in a share, pruning removes only a small part of it.
 	full := min(maxFileSize, l.cfg.MaxSize/64, l.shares()[class]/8)
-	if i > 0 && (at.Equal(files[i-1].start) || at.Sub(files[i-1].start) < fileSpan && files[i-1].size < full) {
-		return &files[i-1]
+	if i > 0 {
+		newest := &files[i-1]
+		hasRoom := at.Sub(newest.start) < fileSpan && newest.size < full
+		if hasRoom || at.Equal(newest.start) {
+			return newest
+		}
 	}
 	l.files[class] = slices.Insert(files, i, file{path: filepath.Join(l.cfg.Dir, class+"-"+at.Format(timeLayout)+".jsonl"), start: at})
 	return &l.files[class][i]

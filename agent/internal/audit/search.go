@@ -90,7 +90,7 @@ func (l *Log) searchPeer(ctx context.Context, node fsm.Node, q api.AuditQuery, e
 	switch {
 	case errors.Is(err, api.ErrNoRoute):
 		send(notice(node.ID, api.LogIncomplete, "its orchd is too old to keep an audit log: upgrade it"))
-	case errors.Is(err, api.ErrUnreachable) || err != nil && request.Err() != nil:
+	case errors.Is(err, api.ErrUnreachable) || (err != nil && request.Err() != nil):
 		send(notice(node.ID, api.LogIncomplete, "it did not respond: see 'orchctl node ls'"))
 	case err != nil:
 		send(notice(node.ID, api.LogIncomplete, "%v", err))
@@ -132,7 +132,9 @@ func (l *Log) localSources(q api.AuditQuery) (sources []source, err error) {
 			notices = append(notices, notice(l.cfg.Node, api.LogExpired, "entries up to %s have expired (%s)", until.UTC().Format(time.RFC3339), class))
 		}
 		for _, f := range l.files[class] {
-			if f.size == 0 || f.start.Add(fileSpan).Before(q.Since) || !q.Until.IsZero() && !f.start.Before(q.Until) {
+			tooOld := f.start.Add(fileSpan).Before(q.Since)
+			tooNew := !q.Until.IsZero() && !f.start.Before(q.Until)
+			if f.size == 0 || tooOld || tooNew {
 				continue
 			}
 			sources = append(sources, source{Start: f.start, Items: func(yield func(api.AuditEntry) bool) {
@@ -153,12 +155,23 @@ func (l *Log) localSources(q api.AuditQuery) (sources []source, err error) {
 }
 
 func matches(e api.AuditEntry, q api.AuditQuery, pattern *regexp.Regexp) bool {
-	firstIndex, inScope := q.Scope[e.Project]
-	return (q.Scope == nil || inScope && e.Index >= firstIndex) &&
-		!e.At.Before(q.Since) && (q.Until.IsZero() || e.At.Before(q.Until)) &&
-		(q.Project == "" || e.Project == q.Project) &&
-		(q.User == "" || e.User == q.User || strings.HasPrefix(e.User, q.User+" on ")) &&
-		(q.Grep == "" || pattern.MatchString(strings.Join([]string{e.User, e.From, e.Node, e.Project, e.Action, e.Subject, e.Detail, e.Outcome()}, " ")))
+	if q.Scope != nil {
+		firstIndex, inScope := q.Scope[e.Project]
+		if !inScope || e.Index < firstIndex {
+			return false
+		}
+	}
+	inPeriod := !e.At.Before(q.Since) && (q.Until.IsZero() || e.At.Before(q.Until))
+	inProject := q.Project == "" || e.Project == q.Project
+	byUser := q.User == "" || e.User == q.User || strings.HasPrefix(e.User, q.User+" on ")
+	if !inPeriod || !inProject || !byUser {
+		return false
+	}
+	if q.Grep == "" {
+		return true
+	}
+	fields := []string{e.User, e.From, e.Node, e.Project, e.Action, e.Subject, e.Detail, e.Outcome()}
+	return pattern.MatchString(strings.Join(fields, " "))
 }
 
 // emitMerged emits all notices and, if tail is not 0, only that many of the newest entries.

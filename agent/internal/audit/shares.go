@@ -21,15 +21,16 @@ func isAction(e api.AuditEntry) bool {
 
 func isClass(class string) bool {
 	kind, user, _ := strings.Cut(class, "@")
-	return classShares[class] > 0 || scopedShares[kind] > 0 && user != ""
+	return classShares[class] > 0 || (scopedShares[kind] > 0 && user != "")
 }
 
 // classOf depends on nothing that a user can choose, apart from the result.
 func (l *Log) classOf(e api.AuditEntry) string {
 	user, isGranted := l.cfg.View().Trust.User(e.User)
 	_, wasScoped := l.files["actions@"+e.User]
+	countsAsScoped := user.Projects != "" || (!isGranted && wasScoped)
 	switch {
-	case isAction(e) && (user.Projects != "" || !isGranted && wasScoped):
+	case isAction(e) && countsAsScoped:
 		return "actions@" + e.User
 	case isAction(e):
 		return "actions"
@@ -94,7 +95,12 @@ func totalSize(files []file) (size int64) {
 // users of other projects.
 func (l *Log) showsNotices(q api.AuditQuery, class string) bool {
 	_, name, isScoped := strings.Cut(class, "@")
+	if !isScoped {
+		return true
+	}
+	if q.User != "" && q.User != name {
+		return false
+	}
 	user, _ := l.cfg.View().Trust.User(name)
-	return !isScoped || (q.User == "" || q.User == name) &&
-		(q.Scope == nil || slices.ContainsFunc(slices.Collect(maps.Keys(q.Scope)), user.Projects.HasPreviewsOf))
+	return q.Scope == nil || slices.ContainsFunc(slices.Collect(maps.Keys(q.Scope)), user.Projects.HasPreviewsOf)
 }

@@ -30,7 +30,7 @@ func planStaleAliases(v *fsm.State, spec fsm.Spec) (out []PlanStaleAlias) {
 			stale.Previous = alias
 		}
 		for _, sv := range v.Services {
-			knowsName := moved || stale.Previous != "" && !sv.Spec.ResolvesOtherProjectsByDNS()
+			knowsName := moved || (stale.Previous != "" && !sv.Spec.ResolvesOtherProjectsByDNS())
 			if knowsName && sv.Spec.Project == spec.Project && !sv.Removing && len(v.Rows(sv.Name)) > 0 {
 				stale.Services = append(stale.Services, sv.Name)
 			}

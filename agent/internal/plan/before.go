@@ -34,7 +34,8 @@ func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
 	sv, _ := after.Service(spec.Name)
 	var p PlanBefore
 	continues := after.TaskWanted(sv)
-	if !continues && (v.TaskWanted(old) || old.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel) {
+	isRunning := v.TaskWanted(old) || (old.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel)
+	if isRunning && !continues {
 		r := old.TaskRevision()
 		p.Warning = fmt.Sprintf("the before command of revision %d is still running on %s; it gets its stop signal, and is killed after %s",
 			r.Number, old.Task.Node, fsm.FormatDuration(time.Duration(r.Spec.Grace)))

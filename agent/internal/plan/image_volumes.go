@@ -28,6 +28,15 @@ func ImageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
 	return warnings
 }
 
+// takesOverImageVolume reports whether a volume gets the data of the image's VOLUME at its target.
+func takesOverImageVolume(v *fsm.State, spec fsm.Spec, volume fsm.Volume) bool {
+	if len(spec.Before) > 0 || len(v.Rows(spec.Name)) != 1 {
+		return false
+	}
+	isNew := len(v.DirectoriesOf(volume.Name)) == 0
+	return isNew && StateWithSpec(v, spec).StopsFirst(spec)
+}
+
 // ImageVolumeTakeovers describes what happens to the data of each VOLUME that an update puts into a
 // volume.
 func ImageVolumeTakeovers(v *fsm.State, spec fsm.Spec, inUse []string) (notes []string) {
@@ -36,7 +45,7 @@ func ImageVolumeTakeovers(v *fsm.State, spec fsm.Spec, inUse []string) (notes []
 			continue
 		}
 		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })
-		if i >= 0 && len(spec.Before) == 0 && len(v.Rows(spec.Name)) == 1 && len(v.DirectoriesOf(spec.Volumes[i].Name)) == 0 && StateWithSpec(v, spec).StopsFirst(spec) {
+		if i >= 0 && takesOverImageVolume(v, spec, spec.Volumes[i]) {
 			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s",
 				spec.Volumes[i].Name, target))
 			continue

@@ -80,7 +80,8 @@ func mayRun(v *fsm.State, spec fsm.Spec, n fsm.Node) bool {
 func memoryOfOtherServices(v *fsm.State, except string) map[string]int64 {
 	used := map[string]int64{}
 	for _, row := range v.Containers {
-		if sv, _ := v.Service(row.Service); row.Service != except && row.Desired == fsm.Running && !row.StandIn {
+		if row.Service != except && row.Desired == fsm.Running && !row.StandIn {
+			sv, _ := v.Service(row.Service)
 			used[row.Node] += sv.Spec.Resources.ExplicitMemoryMiB()
 		}
 	}

@@ -23,8 +23,12 @@ func planPortMoves(v, after *fsm.State, spec fsm.Spec) (moves []PlanPortMove) {
 		return nil
 	}
 	displaced := func(c fsm.Container) bool {
-		return c.Service != spec.Name && (c.Desired == fsm.Running || c.NextNode != "" && c.NextPort == 0) &&
-			after.PortOwner(c.Port) == spec.Name && v.PortOwner(c.Port) != spec.Name
+		restartsOnSamePort := c.NextNode != "" && c.NextPort == 0
+		needsPort := c.Desired == fsm.Running || restartsOnSamePort
+		if c.Service == spec.Name || !needsPort {
+			return false
+		}
+		return after.PortOwner(c.Port) == spec.Name && v.PortOwner(c.Port) != spec.Name
 	}
 	for _, c := range v.Containers {
 		if !displaced(c) {

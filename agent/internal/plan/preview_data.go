@@ -85,7 +85,7 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 	case v.VolumeExists(key):
 		p.keepsData = true
 		note("exists and keeps its data; for a new copy, remove the preview first")
-	case volume.Scope == fsm.ScopeNode || volume.IfLost == fsm.IfLostBegin && !volume.BeginsEmpty():
+	case declaresPerNode(volume):
 		note("starts empty, because each node has its own directory")
 	case err != nil:
 		return err

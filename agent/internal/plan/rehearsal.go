@@ -26,7 +26,8 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 	}
 	sv, _ := after.Service(c.Spec.Name)
 	spec, newest := c.Spec, sv.Newest()
-	if sv.Stopped && !sv.StartPending || len(sv.FinishedContainers()) > 0 {
+	staysStopped := sv.Stopped && !sv.StartPending
+	if staysStopped || len(sv.FinishedContainers()) > 0 {
 		return c, false, nil
 	}
 	if len(spec.Mounts) > 0 {
@@ -79,7 +80,10 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 	for _, x := range original.Volumes {
 		name := fsm.SeparatedName(project, x.Name, 0)
 		spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{x.Name: name}})
-		x.Name, x.Scope, x.Backup, x.RestoreAfter = name, cmp.Or(x.Scope, v.ScopeOf(x)), nil, 0
+		x.Scope = cmp.Or(x.Scope, v.ScopeOf(x)) // looked up by the original name
+		x.Name = name
+		x.Backup = nil
+		x.RestoreAfter = 0
 		if x.IfLost == fsm.IfLostRestore {
 			x.IfLost = ""
 		}

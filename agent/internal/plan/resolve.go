@@ -120,9 +120,16 @@ func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
 	users := v.VolumeUsers(volume)
 	for _, name := range users {
 		sv, _ := v.Service(name)
-		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.IfLostBegin && !x.BeginsEmpty() || v.Scales(sv)) {
+		x, _ := sv.Spec.Volume(volume)
+		if name != spec.Name && (declaresPerNode(x) || v.Scales(sv)) {
 			return true
 		}
 	}
-	return len(v.DataLocations(volume)) > 1 && (len(users) > 0 || spec.Scale.Max > 1 && spec.Source.Compose)
+	isScalableCompose := spec.Source.Compose && spec.Scale.Max > 1
+	return len(v.DataLocations(volume)) > 1 && (len(users) > 0 || isScalableCompose)
+}
+
+// declaresPerNode reports whether a volume explicitly asks for a directory on each node.
+func declaresPerNode(x fsm.Volume) bool {
+	return x.Scope == fsm.ScopeNode || (x.IfLost == fsm.IfLostBegin && !x.BeginsEmpty())
 }

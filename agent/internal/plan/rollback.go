@@ -84,8 +84,12 @@ func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan
 	r := next.Newest()
 	image := fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint, Digest: r.Digest}
 	p := Service(v, next.Spec, image, r.Build != sv.Newest().Build, parse)
-	p.Revision, p.StartPending, p.AvoidPause, p.AccessWarnings = r.Number, false, "", bypassWarnings(next.Spec)
-	p.Migrates, p.NewImageOnVolume = false, false
+	p.Revision = r.Number
+	p.StartPending = false
+	p.AvoidPause = ""
+	p.AccessWarnings = bypassWarnings(next.Spec)
+	p.Migrates = false
+	p.NewImageOnVolume = false
 	p.SetNotes(Notes(v, next.Spec, p, nil))
 	if sv.Newest().Retagged(next.Spec, image) { // "rebuilt" or "new digest" would be wrong
 		p.Changes[len(p.Changes)-1].Key = "image ID"

@@ -96,7 +96,8 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	updated := stateAfterUpdate(v, spec, image, restart)
 	next, _ := updated.Service(spec.Name)
 	p.Before = planBefore(v, updated, spec)
-	p.Migrates = p.Before != nil && p.Before.Runs || next.IsOneTime() && len(next.FinishedContainers()) == 0
+	runsOneTimeService := next.IsOneTime() && len(next.FinishedContainers()) == 0
+	p.Migrates = p.runsBefore() || runsOneTimeService
 	p.NewImageOnVolume = updated.BringsNewImage(next)
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
@@ -121,9 +122,12 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
-	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.Before != nil && p.Before.Runs, parse)...)
+	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.runsBefore(), parse)...)
 	return p
 }
+
+// runsBefore reports whether the plan runs the service's before command.
+func (p *Plan) runsBefore() bool { return p.Before != nil && p.Before.Runs }
 
 // planRows describes what happens to the containers of an existing service. With renew, all are
 // replaced. Otherwise only those that have a published port are.

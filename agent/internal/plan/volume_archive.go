@@ -30,9 +30,10 @@ func Import(v *fsm.State, key, self string, options ImportOptions) (ImportPlan, 
 		return ImportPlan{}, err
 	}
 	record, _ := v.Volume(key)
+	hasRecordedData := record.Node != "" && record.State != fsm.VolumeNew && !record.Missing
 	plan := ImportPlan{
 		Volume: key, Node: options.Node, Epoch: record.Epoch,
-		Replaces: len(v.DataLocations(key)) > 0 || record.Node != "" && record.State != fsm.VolumeNew && !record.Missing,
+		Replaces: len(v.DataLocations(key)) > 0 || hasRecordedData,
 	}
 	var err error
 	if plan.Node == "" {
@@ -92,7 +93,10 @@ func ExportSource(v *fsm.State, key, node string) (string, error) {
 	}
 	var locations []string
 	for _, info := range VolumeList(v) {
-		if info.Name != key || info.Node == "" || info.Status == VolumeRemoving || node != "" && !v.SameLocation(info.Node, node) {
+		if info.Name != key || info.Node == "" || info.Status == VolumeRemoving {
+			continue
+		}
+		if node != "" && !v.SameLocation(info.Node, node) {
 			continue
 		}
 		locations = append(locations, info.Node)

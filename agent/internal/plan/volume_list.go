@@ -210,7 +210,9 @@ func directoryInfo(v *fsm.State, dir fsm.VolumeDirectory) VolumeInfo {
 
 func (i *VolumeInfo) locate(v *fsm.State, node string) {
 	n, _ := v.Node(node)
-	i.Node, i.SharedWith, i.NodeDown = node, n.SharedWith(), node != "" && LiveNodeAt(v, node) == ""
+	i.Node = node
+	i.SharedWith = n.SharedWith()
+	i.NodeDown = node != "" && LiveNodeAt(v, node) == ""
 }
 
 // LiveNodeAt returns node if it is up, or else a live node that shares its directory, or else "".

@@ -72,7 +72,8 @@ func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes [
 			return nil, err
 		}
 		record, _ := v.Volume(as)
-		if record.Node != "" && record.State != fsm.VolumeNew || len(v.DataLocations(as)) > 0 {
+		wasCreated := record.Node != "" && record.State != fsm.VolumeNew
+		if wasCreated || len(v.DataLocations(as)) > 0 {
 			return nil, fmt.Errorf("%w: --as %s: that volume exists: choose another name, or delete it with 'orchctl volume rm %[2]s'", fsm.ErrVolumeConflict, as)
 		}
 		return []fsm.RestoredVolume{{Key: as, Epoch: record.Epoch, From: from}}, nil
@@ -82,7 +83,8 @@ func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes [
 		return []fsm.RestoredVolume{{Key: from.Key, Epoch: record.Epoch, From: from}}, nil
 	}
 	for _, member := range v.VolumeGroup(from.Key) {
-		switch theirs, readable := v.StandbyOf(member.Key); {
+		theirs, readable := v.StandbyOf(member.Key)
+		switch {
 		case theirs.Copy == 0 || theirs.Dump:
 		case theirs.Copy != from.Copy || !readable:
 			return nil, fmt.Errorf("%w: volumes %s and %s are mounted together, and have no standby copies from the same moment: restore each from a backup with --from ID, or this one with --as NEW",

@@ -40,9 +40,11 @@ func (a Access) CheckSpec(spec fsm.Spec) error {
 
 // blockedFromOutside reports whether a spec conflicts only with what the scope hides.
 func (a Access) blockedFromOutside(spec fsm.Spec) bool {
+	if _, exists := a.full.Service(spec.Name); exists && !a.HasService(spec.Name) {
+		return true
+	}
 	put := fsm.PutService{Spec: spec, DataFrom: spec.Source.DataFrom}
-	_, exists := a.full.Service(spec.Name)
-	return exists && !a.HasService(spec.Name) || a.full.CheckConflicts(put) != nil && a.View.CheckConflicts(put) == nil
+	return a.full.CheckConflicts(put) != nil && a.View.CheckConflicts(put) == nil
 }
 
 // errTaken says which part of a spec is taken, by trying each on its own. It does not say by whom, because
@@ -64,7 +66,9 @@ func (a Access) errTaken(spec fsm.Spec) error {
 	}
 	for _, host := range spec.Hosts {
 		part := bare
-		part.Private, part.Hosts, part.Routes = false, []string{host}, spec.Routes
+		part.Private = false
+		part.Hosts = []string{host}
+		part.Routes = spec.Routes
 		try(part, "host %s", host)
 	}
 	return fmt.Errorf("%w: %s is in use outside project %s: use another, or ask an unscoped user for the plan, which names the owner",

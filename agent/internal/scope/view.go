@@ -129,7 +129,10 @@ func (a Access) Concerns(subjects ...fsm.Cause) bool {
 	for _, s := range subjects {
 		_, isService := a.full.Service(s.Service)
 		_, isVolume := a.full.VolumeOwner(volumeName(s.Volume))
-		if isService && !a.HasService(s.Service) || isVolume && !a.seesVolume(s.Volume) {
+		if isService && !a.HasService(s.Service) {
+			return false
+		}
+		if isVolume && !a.seesVolume(s.Volume) {
 			return false
 		}
 		own = own || isService || a.OwnsVolume(s.Volume)

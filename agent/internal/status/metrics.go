@@ -41,7 +41,9 @@ func (m Metrics) Collect(c chan<- prometheus.Metric) {
 		}
 		c <- metric
 	}
-	status, v, now := m.Status(), m.View(), m.Now()
+	status := m.Status()
+	v := m.View()
+	now := m.Now()
 	for _, s := range status.Services {
 		if sv, _ := v.Service(s.Name); sv.Spec.RunOnce { // it has no health check
 			continue

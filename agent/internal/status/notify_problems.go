@@ -76,7 +76,9 @@ func problemsOfNode(v *fsm.State, node string, impaired []api.Impairment) (out [
 		case "gossip":
 			p.Expected = slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool { return o.Status == fsm.NodeDead })
 		}
-		p.Key, p.Node, p.Summary = p.Key+"@"+node, node, fmt.Sprintf("%s on %s: %s", i.What, node, i.Reason)
+		p.Key += "@" + node
+		p.Node = node
+		p.Summary = fmt.Sprintf("%s on %s: %s", i.What, node, i.Reason)
 		out = append(out, p)
 	}
 	return out

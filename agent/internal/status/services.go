@@ -28,8 +28,11 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		if obstacle != "" && s.State != api.StateCrashing {
 			s.State, s.Cause = api.StateUnplaced, obstacle
 		}
-		if sv.Stopped || sv.Removing || s.Desired == 0 || s.Healthy+s.Degraded > 0 ||
-			obstacle == "" && (sv.Spec.RunOnce || isStarting(v, sv, now)) {
+		shouldRun := !sv.Stopped && !sv.Removing && s.Desired != 0
+		if !shouldRun || s.Healthy+s.Degraded > 0 {
+			continue
+		}
+		if obstacle == "" && (sv.Spec.RunOnce || isStarting(v, sv, now)) {
 			continue
 		}
 		if rows == nil {
@@ -41,7 +44,8 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		} else if s.Rollout != nil {
 			cause = cmp.Or(cause, s.Rollout.Reason)
 		}
-		if cause = cmp.Or(obstacle, cause, "none has started yet"); s.State == api.StateUpdating {
+		cause = cmp.Or(obstacle, cause, "none has started yet")
+		if s.State == api.StateUpdating {
 			s.State, s.Cause = api.StateUnhealthy, cause
 		}
 		if s.Preview {

@@ -119,7 +119,9 @@ func (sr *Reporter) Report() api.Report {
 // Status returns the cluster status as this node sees it.
 func (sr *Reporter) Status(ctx context.Context) api.Status {
 	v, raft := sr.Views.View(), sr.Views.Raft.Status()
-	now, leader, reports := sr.Clock.Now(), sr.Views.Leader(), sr.Peers.Reports(ctx, v)
+	now := sr.Clock.Now()
+	leader := sr.Views.Leader()
+	reports := sr.Peers.Reports(ctx, v)
 	voters, unhealthy, _ := sr.Quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	services, down := describeServices(v, now)
 	measured := map[string]api.Measurements{}
