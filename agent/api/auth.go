@@ -172,7 +172,7 @@ func (s *Server) getToken(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) revoke(w http.ResponseWriter, r *http.Request) {
-	s.replyRevocation(w, r, retry(r.Context(), false, func(ctx context.Context, _ bool) error {
+	s.replyRevocation(w, r, retry(r.Context(), notIdempotent, func(ctx context.Context, _ bool) error {
 		return s.backend.Users.Revoke(ctx, r.PathValue("name"), s.callerName(r))
 	}))
 }
@@ -226,7 +226,7 @@ func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 	}
 	q.Level = max(1, q.Level)
 	var a Admitted
-	err = retry(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
+	err = retry(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
 		a, err = s.backend.Admitter.Admit(ctx, q, s.identify(r).Key)
 		return err
 	})
@@ -256,7 +256,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var t JoinToken
-	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
+	err = s.commit(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
 		t, err = s.backend.Admitter.NewJoinToken(ctx, o, s.callerName(r))
 		return err
 	})
@@ -279,7 +279,7 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var g Granted
-	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
+	err = s.commit(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
 		g, err = s.backend.Users.Grant(ctx, o, s.callerName(r))
 		return err
 	})

@@ -162,7 +162,8 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request, request Bac
 		p, err = s.backend.Backups.Prepare(r.Context(), request)
 	}
 	if err == nil && !p.Missing {
-		err = s.commitCommand(r.Context(), true, fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)})
+		c := fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)}
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Missing: p.Missing, Export: p.Repository.Export,
 		Password: p.Password, Notes: p.Notes}, err)

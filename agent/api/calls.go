@@ -86,21 +86,30 @@ var callRoutes = []route{
 	nodeRoute("GET /v1/node/calls", (*Server).nodeCalls),
 }
 
-func (s *Server) listCalls(r *http.Request, local bool) Calls {
+// callOrigin says whose containers' calls are listed.
+type callOrigin int
+
+const (
+	fromAllNodes callOrigin = iota
+	fromThisNode
+)
+
+func (s *Server) listCalls(r *http.Request, origin callOrigin) Calls {
 	if s.backend.Calls == nil {
 		return Calls{}
 	}
-	return s.backend.Calls.Calls(r.Context(), local)
+	return s.backend.Calls.Calls(r.Context(), origin == fromThisNode)
 }
 
 func (s *Server) calls(w http.ResponseWriter, r *http.Request) {
-	calls := judgeCalls(s.view(), s.listCalls(r, false)) // a scoped user's view has no other project's callees
+	// A scoped user's view has no other project's callees.
+	calls := judgeCalls(s.view(), s.listCalls(r, fromAllNodes))
 	calls.Calls = slices.DeleteFunc(calls.Calls, func(c Call) bool { return s.scope != nil && s.scope.access().CheckProject(c.CallerProject) != nil })
 	writeJSON(w, http.StatusOK, calls)
 }
 
 func (s *Server) nodeCalls(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, s.listCalls(r, true))
+	writeJSON(w, http.StatusOK, s.listCalls(r, fromThisNode))
 }
 
 // Calls lists which service has called which.

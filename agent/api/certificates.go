@@ -162,7 +162,7 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	}
 	c.By = s.callerName(r)
 	if err == nil {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	var v *fsm.State
 	if err == nil {
@@ -202,7 +202,7 @@ func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	err = s.commitCommand(r.Context(), true, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
+	err = s.commitCommand(r.Context(), idempotent, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
 	reply(w, CertificateInfo{Names: names, State: "none"}, err)
 }
 
@@ -255,7 +255,7 @@ func (s *Server) setACME(w http.ResponseWriter, r *http.Request, body ACMEAccoun
 	}
 	if err == nil && body.Agree {
 		c.By, terms = s.callerName(r), ""
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, ACMEInfo{Directory: c.ACME.Directory, Mail: c.ACME.Mail, Terms: terms, By: c.By}, err)
 }

@@ -120,7 +120,7 @@ func (s *Server) requestExport(w http.ResponseWriter, r *http.Request) {
 	case v.RepositoryReadOnly():
 		err = fmt.Errorf("%w: %w", ErrBadRequest, errReadOnlyRepository)
 	case v.StoresExports():
-		err = s.commitCommand(r.Context(), true, fsm.RequestExport{By: s.callerName(r)})
+		err = s.commitCommand(r.Context(), idempotent, fsm.RequestExport{By: s.callerName(r)})
 	}
 	reply(w, exportStatus(s.view()), err)
 }

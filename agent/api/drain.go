@@ -38,7 +38,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	}
 	// A leaving node is already being drained; it only needs permission to abandon data.
 	if n, _ := s.view().Node(id); err == nil && !(body.AbandonData && n.LeaveRequested()) {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
+		err = s.commit(r.Context(), idempotent, func(ctx context.Context, _ bool) error {
 			return s.backend.Nodes.DrainNode(ctx, id, within, s.callerName(r))
 		})
 	}

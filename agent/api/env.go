@@ -181,7 +181,7 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 		return
 	}
 	if len(c.Services) > 0 && !req.Dry {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, changes, err)
 }

@@ -101,13 +101,21 @@ var execRoutes = []route{
 	{"GET /v1/run", (*Server).run, deployOrNode, checkedByHandler, action("run")},
 }
 
+// execTarget is the container that a command runs in.
+type execTarget int
+
+const (
+	existingContainer execTarget = iota
+	oneOffContainer
+)
+
 // exec runs a command in an existing container and connects it to a WebSocket.
-func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, false) }
+func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, existingContainer) }
 
 // run is like exec, but uses a new one-off container.
-func (s *Server) run(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, true) }
+func (s *Server) run(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, oneOffContainer) }
 
-func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) {
+func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTarget) {
 	c, err := websocket.Accept(w, r, nil)
 	if err != nil {
 		return // Accept has sent an error response
@@ -127,7 +135,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 		c.Close(websocket.StatusPolicyViolation, "the first message must be the request, as JSON")
 		return
 	}
-	first.Order.Own = oneOff
+	first.Order.Own = target == oneOffContainer
 	out := &execWriter{ctx: ctx, c: c}
 	resized := make(chan ExecSize, 1)
 	streams := ExecStreams{Out: out.stream(1), Err: out.stream(2), Resized: resized}

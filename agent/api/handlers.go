@@ -245,7 +245,7 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 		reply(w, struct{}{}, s.backend.Quorum.Transfer(ctx, body.To, ""))
 		return
 	}
-	reply(w, struct{}{}, retry(ctx, false, func(ctx context.Context, _ bool) error {
+	reply(w, struct{}{}, retry(ctx, notIdempotent, func(ctx context.Context, _ bool) error {
 		return s.backend.Quorum.Transfer(ctx, body.To, s.callerName(r))
 	}))
 }

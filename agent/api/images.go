@@ -298,7 +298,7 @@ func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	for _, i := range unused {
-		if err := s.commitCommand(r.Context(), true, fsm.DropImage{Key: i.Key, By: s.callerName(r)}); err != nil {
+		if err := s.commitCommand(r.Context(), idempotent, fsm.DropImage{Key: i.Key, By: s.callerName(r)}); err != nil {
 			writeError(w, err)
 			return
 		}

@@ -125,7 +125,7 @@ func (s *Server) runJob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := fsm.RequestJob{Service: sv.Name, Job: r.PathValue("job"), ID: strings.ToLower(rand.Text()), By: s.callerName(r)}
-	reply(w, JobRequest{c.ID}, s.commitCommand(r.Context(), true, c))
+	reply(w, JobRequest{c.ID}, s.commitCommand(r.Context(), idempotent, c))
 }
 
 func (s *Server) jobLogs(w http.ResponseWriter, r *http.Request) {

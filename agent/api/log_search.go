@@ -126,10 +126,18 @@ func setTime(v url.Values, key string, at time.Time) {
 	}
 }
 
-func readLogSearch(r *http.Request, requests bool) (q LogSearch, err error) {
+// logKind is what a search reads.
+type logKind int
+
+const (
+	containerLogs logKind = iota
+	requestLogs
+)
+
+func readLogSearch(r *http.Request, kind logKind) (q LogSearch, err error) {
 	v := r.URL.Query()
 	q = LogSearch{Sources: v["source"], Project: v.Get("project"), Grep: v.Get("grep"), Follow: v.Get("follow") == "1"}
-	q.Requests = requests
+	q.Requests = kind == requestLogs
 	var errs [3]error
 	q.Tail, errs[0] = queryInt(r, "tail")
 	q.Since, errs[1] = queryTime(r, "since")
@@ -148,7 +156,7 @@ func queryTime(r *http.Request, key string) (at time.Time, err error) {
 }
 
 func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
-	q, err := readLogSearch(r, false)
+	q, err := readLogSearch(r, containerLogs)
 	if v := s.view(); err == nil && (v.AtLevel() < fsm.ProjectLevel || s.backend.LogSearch == nil) {
 		err = levelError(v, "kept logs", fsm.ProjectLevel)
 	}
@@ -160,7 +168,11 @@ func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) searchNodeLogs(w http.ResponseWriter, r *http.Request) {
-	q, err := readLogSearch(r, r.URL.Query().Get("requests") == "1")
+	kind := containerLogs
+	if r.URL.Query().Get("requests") == "1" {
+		kind = requestLogs
+	}
+	q, err := readLogSearch(r, kind)
 	if err != nil {
 		writeError(w, err)
 		return

@@ -22,7 +22,7 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 	if force {
 		limit = forceRemoveTimeout
 	}
-	s.replyRevocation(w, r, retryFor(r.Context(), limit, true, func(ctx context.Context, maybeApplied bool) error {
+	s.replyRevocation(w, r, retryFor(r.Context(), limit, idempotent, func(ctx context.Context, maybeApplied bool) error {
 		err := s.retryIfStale(ctx, func() error { return s.backend.Nodes.RemoveNode(ctx, r.PathValue("id"), force, s.callerName(r)) })
 		switch {
 		case maybeApplied && errors.Is(err, fsm.ErrNoSuchNode):

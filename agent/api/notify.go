@@ -109,7 +109,7 @@ func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request, request
 	c, secret, err := s.backend.Notifier.PrepareTarget(s.view(), request)
 	c.By = s.callerName(r)
 	if err == nil {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, AddedNotifyTarget{Name: c.Name, Format: c.Format, SigningSecret: secret}, err)
 }
@@ -139,7 +139,8 @@ func (s *Server) testNotifyTarget(w http.ResponseWriter, r *http.Request) {
 	}
 	result := s.backend.Notifier.TestTarget(r.Context(), t)
 	if result.Error == "" && t.Failure.Count > 0 {
-		if err := s.commitCommand(r.Context(), true, fsm.ReportDelivery{Name: t.Name, Created: t.Created, By: s.callerName(r)}); err != nil {
+		c := fsm.ReportDelivery{Name: t.Name, Created: t.Created, By: s.callerName(r)}
+		if err := s.commitCommand(r.Context(), idempotent, c); err != nil {
 			s.log.Warn("failed to record that a notification target works again", "target", t.Name, "reason", err)
 		}
 	}

@@ -72,7 +72,7 @@ func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, spe
 		err = s.placePreviewData(ctx, v, p, &c)
 	}
 	if err == nil {
-		err = s.commitCommand(ctx, true, c)
+		err = s.commitCommand(ctx, idempotent, c)
 	}
 	s.backend.Proposer.CatchUp(ctx)
 	return PreviewDataResponse{p.Copying, p.Notes, s.view().Applied}, err

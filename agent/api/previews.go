@@ -116,7 +116,7 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 	if body.WithData && !v.PreviewSettingsOf(p).Data {
 		err = fmt.Errorf("%w: project %s allows no copies of its data: an admin can run 'orchctl project set %[2]s --preview-data' with --preview-auth", ErrForbidden, c.Parent)
 	} else if !body.DryRun {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	info := previewInfo(v, p, Services(v, now), now)
 	info.New, info.LastUsed = !existed, timeOf(now)
@@ -165,7 +165,7 @@ func (s *Server) commitProject(r *http.Request, c fsm.PutProject) error {
 		}
 		previews.BasicAuth = sealed.BasicAuth
 	}
-	return s.commitCommand(r.Context(), true, c)
+	return s.commitCommand(r.Context(), idempotent, c)
 }
 
 // withoutHashes keeps only the names of the users who may open previews.

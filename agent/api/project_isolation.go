@@ -36,7 +36,7 @@ func (s *Server) planIsolation(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	after, err := plan.Try(v, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.Settings, Base: p.Index})
-	reply(w, isolationPlan(v, after, p, s.listCalls(r, false)), err)
+	reply(w, isolationPlan(v, after, p, s.listCalls(r, fromAllNodes)), err)
 }
 
 func isolationPlan(before, after *fsm.State, p fsm.Project, calls Calls) IsolationPlan {

@@ -226,7 +226,7 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 	}
 	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, Volumes: body.Volumes, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, projectInfo(s.view(), name), err)
 }

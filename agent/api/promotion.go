@@ -113,7 +113,7 @@ func (s *Server) nameImage(r *http.Request, spec fsm.Spec) error {
 	if s.view().IsIsolated(spec.Project) {
 		c.Project = spec.Project
 	}
-	return s.commitCommand(r.Context(), true, c)
+	return s.commitCommand(r.Context(), idempotent, c)
 }
 
 // RunningImages returns the images of a project's services. It fails unless their updates have succeeded.

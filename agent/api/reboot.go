@@ -57,7 +57,7 @@ func (s *Server) beginReboot(w http.ResponseWriter, r *http.Request, request Reb
 	steps, begin, err := s.backend.Reboots.PlanReboot(r.Context(), request)
 	begin.By = s.callerName(r)
 	if err == nil && !request.Dry {
-		err = s.commitCommand(r.Context(), true, begin)
+		err = s.commitCommand(r.Context(), idempotent, begin)
 	}
 	reply(w, steps, err)
 }

@@ -92,7 +92,7 @@ func (s *Server) rehearseService(w http.ResponseWriter, r *http.Request) {
 		c.Spec, err = s.backend.Keys.Seal(c.Spec)
 	}
 	if err == nil {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, RehearsedService{name, slices.Sorted(maps.Keys(c.Spec.DependsOn))}, err)
 }

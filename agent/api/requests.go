@@ -84,7 +84,7 @@ func (c *Client) Requests(ctx context.Context, q RequestQuery) (r RequestReport,
 
 // readRequestQuery returns the search of the stored lines, and how many requests to list.
 func readRequestQuery(r *http.Request) (LogSearch, int, error) {
-	q, err := readLogSearch(r, true)
+	q, err := readLogSearch(r, requestLogs)
 	if err != nil {
 		return q, 0, err
 	}

@@ -60,7 +60,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	case sv.Newest().Retagged(sv.Spec, now.Image):
 		result.Note = fmt.Sprintf("the tag %s has moved to another image; the service keeps its image, and 'orchctl apply' deploys the new one", sv.Spec.Image)
 	}
-	reply(w, result, s.commitCommand(r.Context(), true, c))
+	reply(w, result, s.commitCommand(r.Context(), idempotent, c))
 }
 
 // hasImage reports whether a service's newest revision has resolved that image name.

@@ -10,15 +10,25 @@ import (
 	"orch/fsm"
 )
 
+// idempotency says whether a write may be sent again after an unknown outcome.
+type idempotency bool
+
+const (
+	idempotent    idempotency = true // proposing it twice is safe
+	notIdempotent idempotency = false
+)
+
 // retry calls f until there is a leader, for at most leaderWait, so that an election does not fail
-// a command. If repeat is true, it also retries after an unknown outcome, and then calls f with
+// a command. An idempotent write is also retried after an unknown outcome, and f is then called with
 // maybeApplied set.
-func retry(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
-	return retryFor(ctx, writeTimeout, repeat, f)
+func retry(ctx context.Context, kind idempotency, f func(ctx context.Context, maybeApplied bool) error) error {
+	return retryFor(ctx, writeTimeout, kind, f)
 }
 
 // retryFor is like retry, with a custom time limit for operations that take longer than one write.
-func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx context.Context, lastUnknownErr bool) error) error {
+func retryFor(
+	ctx context.Context, limit time.Duration, kind idempotency, f func(ctx context.Context, maybeApplied bool) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	giveUp := time.After(limit - (writeTimeout - leaderWait))
@@ -30,7 +40,8 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 			lastUnknownErr = err
 			recordEffect(ctx, effectUnknown) // the next attempt may find that this one made the change
 		}
-		if !errors.Is(err, ErrNoLeader) && !(unknown && repeat) {
+		mayRetry := errors.Is(err, ErrNoLeader) || (unknown && kind == idempotent)
+		if !mayRetry {
 			return err
 		}
 		select {
@@ -52,8 +63,10 @@ const retryInterval = 50 * time.Millisecond
 
 // commit retries a user's write, and then waits until this node has applied it, so that the user
 // can read it back. The response reports whether it changed anything.
-func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
-	err := retry(ctx, repeat, f)
+func (s *Server) commit(
+	ctx context.Context, kind idempotency, f func(ctx context.Context, maybeApplied bool) error,
+) error {
+	err := retry(ctx, kind, f)
 	setChangedHeader(ctx)
 	if err == nil {
 		s.backend.Proposer.CatchUp(ctx)
@@ -61,9 +74,9 @@ func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Con
 	return err
 }
 
-// commitCommand commits one command. Set repeat if proposing it twice is safe.
-func (s *Server) commitCommand(ctx context.Context, repeat bool, c fsm.Command) error {
-	return s.commit(ctx, repeat, func(ctx context.Context, _ bool) error {
+// commitCommand commits one command.
+func (s *Server) commitCommand(ctx context.Context, kind idempotency, c fsm.Command) error {
+	return s.commit(ctx, kind, func(ctx context.Context, _ bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		return err
 	})
@@ -71,7 +84,7 @@ func (s *Server) commitCommand(ctx context.Context, repeat bool, c fsm.Command) 
 
 // commitRemoval commits a command that fails with errGone once it has been applied.
 func (s *Server) commitRemoval(ctx context.Context, c fsm.Command, errGone error) error {
-	return s.commit(ctx, true, func(ctx context.Context, maybeApplied bool) error {
+	return s.commit(ctx, idempotent, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, errGone) {
 			return nil // the previous attempt succeeded
@@ -101,14 +114,14 @@ const maxStaleAttempts = 3
 
 // commitWithFreshState combines commit and retryIfStale for operations that are not safe to repeat.
 func (s *Server) commitWithFreshState(ctx context.Context, f func(context.Context) error) error {
-	return s.commit(ctx, false, func(ctx context.Context, _ bool) error {
+	return s.commit(ctx, notIdempotent, func(ctx context.Context, _ bool) error {
 		return s.retryIfStale(ctx, func() error { return f(ctx) })
 	})
 }
 
 // proposeAndReply commits an idempotent command through the leader and writes the response.
 func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.Command) {
-	reply(w, struct{}{}, s.commitCommand(r.Context(), true, c))
+	reply(w, struct{}{}, s.commitCommand(r.Context(), idempotent, c))
 }
 
 func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {

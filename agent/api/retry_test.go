@@ -60,7 +60,7 @@ func TestLostResponseIsUnknownOutcome(t *testing.T) {
 func TestRetry(t *testing.T) {
 	other := errors.New("other")
 	for name, c := range map[string]struct {
-		repeat bool
+		repeat idempotency
 		errs   []error // one per attempt; the last one repeats
 		want   error
 		not    error

@@ -55,7 +55,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	}
 	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why,
 		Deployment: deployment}
-	err = s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
+	err = s.commit(r.Context(), idempotent, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {
 			s.backend.Proposer.CatchUp(ctx)

@@ -94,12 +94,20 @@ func sumPoint(i int, reports ...stats.Report) *sampleSum {
 	return sum
 }
 
-func mergeHistory(q stats.Query, reports []stats.Report, withReplicas bool) []StatsPoint {
+// historyDetail says whether the points of a history include the counts of replicas.
+type historyDetail int
+
+const (
+	withoutReplicas historyDetail = iota
+	withReplicas
+)
+
+func mergeHistory(q stats.Query, reports []stats.Report, detail historyDetail) []StatsPoint {
 	points := make([]StatsPoint, q.Points)
 	for i := range points {
 		sum := sumPoint(i, reports...)
 		points[i] = StatsPoint{At: time.Unix(q.From+int64(i)*q.Step, 0).UTC(), Nodes: sum.nodes, Figures: sum.figures(nil)}
-		if withReplicas {
+		if detail == withReplicas {
 			points[i].Replicas = sum.replicas
 		}
 	}

@@ -78,7 +78,7 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 	end := min(q.End(), s.stats.lastSecond())
 	out := StatsPeriod{
 		Since: time.Unix(q.From, 0).UTC(), Until: time.Unix(end, 0).UTC(), StepMS: q.Step * 1000,
-		Services: []ServiceStats{}, Nodes: []NodeStats{}, Points: mergeHistory(q, reports, false),
+		Services: []ServiceStats{}, Nodes: []NodeStats{}, Points: mergeHistory(q, reports, withoutReplicas),
 		Missing: append(missing, incompleteShares(v, reports, q.From, end)...),
 	}
 	for _, name := range names {

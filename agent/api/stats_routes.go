@@ -103,6 +103,7 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 	service := r.URL.Query().Get("service")
 	id := r.URL.Query().Get("node")
 	nodes := v.Nodes
+	detail := withReplicas
 	_, exists := v.Service(service)
 	switch {
 	case service != "" && id != "":
@@ -115,6 +116,7 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 			return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 		}
 		nodes = []fsm.Node{node}
+		detail = withoutReplicas
 	}
 	q := stats.HistoryQuery(service, s.stats.lastSecond(), span)
 	if !until.IsZero() {
@@ -124,7 +126,7 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 		q.Service = service
 	}
 	reports, missing := s.stats.collect(r.Context(), nodes, q)
-	return StatsHistory{StepMS: q.Step * 1000, Points: mergeHistory(q, reports, id == ""), Missing: missing}, nil
+	return StatsHistory{StepMS: q.Step * 1000, Points: mergeHistory(q, reports, detail), Missing: missing}, nil
 }
 
 func querySeconds(r *http.Request, key string, fallback, limit time.Duration) (time.Duration, error) {

@@ -55,7 +55,7 @@ func (r Report) SupportedLevel() int {
 
 func (s *Server) finishUpgrade(w http.ResponseWriter, r *http.Request) {
 	var u Upgrade
-	err := retry(r.Context(), true, func(ctx context.Context, _ bool) (err error) {
+	err := retry(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
 		u, err = s.backend.Upgrader.FinishUpgrade(ctx, s.callerName(r))
 		return err
 	})

@@ -79,7 +79,7 @@ func (s *Server) requestBackup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	for i := 0; err == nil && i < len(keys); i++ {
-		err = s.commitCommand(r.Context(), true, fsm.RequestStandby{Key: keys[i], By: s.callerName(r)})
+		err = s.commitCommand(r.Context(), idempotent, fsm.RequestStandby{Key: keys[i], By: s.callerName(r)})
 	}
 	group, _ := v.StandbyGroup(keys[0])
 	reply(w, BackupRequest{keys, v.Applied, slices.DeleteFunc(group, func(key string) bool { return slices.Contains(keys, key) })}, err)

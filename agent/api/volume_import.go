@@ -57,7 +57,7 @@ func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options I
 		return err
 	}
 	uncertain := false
-	err := retryFor(ctx, importCommitTimeout, true, func(ctx context.Context, _ bool) error {
+	err := retryFor(ctx, importCommitTimeout, idempotent, func(ctx context.Context, _ bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if err != nil && !isRefusal(err) {
 			uncertain = true

@@ -17,7 +17,15 @@ type MoveRequest struct {
 	Epoch *uint64 `json:"epoch,omitempty"`
 }
 
-func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool) {
+// moveMode says whether a volume takes its data to the new node.
+type moveMode int
+
+const (
+	copyData moveMode = iota
+	abandonData
+)
+
+func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, mode moveMode) {
 	var req MoveRequest
 	if err := readJSON(w, r, &req); err != nil {
 		writeError(w, err)
@@ -31,15 +39,19 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool
 	var p MovePlan
 	reply(w, &p, s.retryIfStale(r.Context(), func() (err error) {
 		v := s.view()
-		c := fsm.MoveVolume{Key: key, Seen: v.Applied, To: req.To, Abandon: abandon, Reason: "requested", By: s.callerName(r)}
+		c := fsm.MoveVolume{Key: key, Seen: v.Applied, To: req.To, Abandon: mode == abandonData,
+			Reason: "requested", By: s.callerName(r)}
 		if p, err = plan.Move(v, c); err != nil || req.Dry {
 			return err
 		}
 		if req.Epoch != nil && *req.Epoch != p.Volume.Epoch {
 			return fmt.Errorf("%w: volume %s is now on %q", fsm.ErrStale, key, p.Volume.Node)
 		}
+		if mode == abandonData {
+			return s.commitCommand(r.Context(), notIdempotent, c)
+		}
 		// A repeated move is recognized, but would start again if the first had failed in the
 		// meantime.
-		return s.commitCommand(r.Context(), !abandon, c)
+		return s.commitCommand(r.Context(), idempotent, c)
 	}))
 }

@@ -101,7 +101,8 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 		return p, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
 	}
 	p.Request = rand.Text()
-	err = s.commitCommand(ctx, true, fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by})
+	begin := fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by}
+	err = s.commitCommand(ctx, idempotent, begin)
 	if errors.Is(err, ErrUnknown) || errors.Is(err, context.DeadlineExceeded) { // a second restore would drop the writes since the first
 		err = fmt.Errorf("%w: the restore of %s may have begun, and then continues; check 'orchctl events' before you repeat it", ErrUnknown, key)
 	}
@@ -121,7 +122,8 @@ func (s *Server) cancelRestore(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: volume %s is not being restored; for a restore with --as, give the new name", fsm.ErrVolumeConflict, key))
 		return
 	}
-	reply(w, restore, s.commitCommand(r.Context(), false, fsm.AbortRestore{ID: restore.ID, Reason: "it was cancelled", By: s.callerName(r)}))
+	abort := fsm.AbortRestore{ID: restore.ID, Reason: "it was cancelled", By: s.callerName(r)}
+	reply(w, restore, s.commitCommand(r.Context(), notIdempotent, abort))
 }
 
 // sendDump streams the output of backup.dump.

@@ -31,9 +31,11 @@ func (s *Server) stopService(w http.ResponseWriter, r *http.Request) { s.setStop
 
 func (s *Server) startService(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, false) }
 
-func (s *Server) requestMove(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, false) }
+func (s *Server) requestMove(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, copyData) }
 
-func (s *Server) abandonVolume(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, true) }
+func (s *Server) abandonVolume(w http.ResponseWriter, r *http.Request) {
+	s.moveVolume(w, r, abandonData)
+}
 
 func requireVolumeLevel(v *fsm.State) error {
 	switch {

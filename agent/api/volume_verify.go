@@ -77,7 +77,7 @@ func (s *Server) verifyVolume(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	for i := 0; i < len(list) && err == nil; i++ {
-		err = s.commitCommand(r.Context(), true, fsm.RequestVerification{Key: list[i].Volume, By: s.callerName(r)})
+		err = s.commitCommand(r.Context(), idempotent, fsm.RequestVerification{Key: list[i].Volume, By: s.callerName(r)})
 	}
 	reply(w, list, err)
 }
