@@ -134,7 +134,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 	}
 	c := fsm.BeginCheckpoint{Project: project, Request: rand.Text(), Volumes: p.Volumes, Timeout: req.Timeout,
 		By: s.callerName(r)}
-	err := s.commitCommand(r.Context(), true, c)
+	err := s.commitCommand(r.Context(), idempotent, c)
 	for _, begun := range s.view().History(project).Checkpoints {
 		if begun.Request == c.Request {
 			p.ID = begun.ID

@@ -64,7 +64,7 @@ func (s *Server) replyToRollback(w http.ResponseWriter, r *http.Request, req Pro
 		err = denial
 	}
 	if err == nil && !req.Dry {
-		err = s.commitCommand(r.Context(), true, c)
+		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, p, err)
 }
