@@ -1,10 +1,7 @@
-// Package access has the commands that decide who may use the cluster, and that manage its
-// keys, certificates and DNS login.
 package access
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -13,30 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/internal/connection"
 )
-
-// Commands creates the commands of this package.
-type Commands struct {
-	*cli.Session
-	Connector *connection.Connector
-}
-
-// Gossip returns 'orchctl gossip'.
-func (a Commands) Gossip() *cobra.Command {
-	cmd := &cobra.Command{Use: "gossip", Short: "Manage the gossip encryption key", Example: "  orchctl gossip rotate"}
-	cmd.AddCommand(&cobra.Command{
-		Use: "rotate", Short: "Rotate the gossip key now (it also rotates monthly)", Args: cobra.NoArgs, Example: "  orchctl gossip rotate",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
-			if err := c.RotateGossip(ctx); err != nil {
-				return err
-			}
-			return a.PrintResult(map[string]bool{"rotating": true},
-				"Gossip key rotation started. Run 'orchctl trust' to see its progress.")
-		}),
-	})
-	return cmd
-}
 
 // DescribeUnconfirmed lists the nodes that may still accept a revoked user or node.
 func DescribeUnconfirmed(o api.RevocationResult) (text string) {

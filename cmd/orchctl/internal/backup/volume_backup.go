@@ -1,10 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/go-units"
@@ -12,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 )
 
@@ -106,5 +110,66 @@ func describeNewBackup(w io.Writer, p api.BackupProgress) {
 		fmt.Fprintln(w, "); no backup was stored, because there is no repository: see 'orchctl backup init'")
 	} else {
 		fmt.Fprintf(w, "), stored as backup %.8s\n", p.Backup)
+	}
+}
+
+// VolumeBackups returns 'orchctl volume backups'.
+func (a Commands) VolumeBackups() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "backups NAME", Short: "List a volume's standby copy and backups", Args: cobra.ExactArgs(1),
+		Long: `List a volume's standby copy, and its backups and checkpoints in the repository, newest first. The
+list includes the backups that another cluster or a removed volume has stored under that name, so
+the volume need not exist.`,
+		Example: "  orchctl volume backups db-data\n  orchctl volume backups db-data -o json | jq -r '.backups[0].id'",
+	}
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
+			list, err := c.VolumeBackups(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if err := a.Print(list, func(w io.Writer) { backupTable(w, list) }); err != nil {
+				return err
+			}
+			Warn(a.Stderr, list.Volume, list.Warning)
+			switch {
+			case list.Error != "":
+				return fmt.Errorf("cannot list the backups in %s: %s", list.Repository, list.Error)
+			case list.Repository == "":
+				fmt.Fprintln(a.Stderr, noRepositoryHint)
+			case len(list.Backups)+len(list.Checkpoints) == 0:
+				fmt.Fprintf(a.Stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
+			}
+			return nil
+		})
+	})
+}
+
+func backupTable(w io.Writer, list api.VolumeBackups) {
+	fmt.Fprintln(w, "ID\tTIME\tAGE\tSIZE\tCONTENTS\tNOTE")
+	row := func(id string, at time.Time, size int64, dump bool, note string) {
+		contents := "files"
+		if dump {
+			contents = "dump"
+		}
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", id, cli.FormatTime(at), units.HumanDuration(time.Since(at)), units.BytesSize(float64(size)), contents, note)
+	}
+	if s := list.Standby; s != nil {
+		row("standby", s.Time, s.Size, s.Dump, "on node "+s.Node)
+	}
+	all := slices.Concat(list.Backups, list.Checkpoints)
+	slices.SortStableFunc(all, func(a, b api.BackupInfo) int { return b.Time.Compare(a.Time) })
+	for _, b := range all {
+		var note []string
+		if b.Checkpoint != "" {
+			note = append(note, "checkpoint "+b.Checkpoint)
+		}
+		if b.Cluster != list.Cluster {
+			note = append(note, "from cluster "+b.Cluster)
+		} else if !b.Current {
+			note = append(note, "from a removed volume")
+		}
+		row(b.ID, b.Time, b.Size, b.Dump, cmp.Or(strings.Join(note, " "), "-"))
 	}
 }

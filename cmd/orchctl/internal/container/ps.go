@@ -1,5 +1,3 @@
-// Package container has the commands that list containers, read their logs, run programs in them
-// and forward ports to them.
 package container
 
 import (
@@ -15,11 +13,6 @@ import (
 	"orch/cmd/orchctl/internal/selection"
 	"orch/cmd/orchctl/internal/service"
 )
-
-// Commands creates the commands of this package.
-type Commands struct{ *cli.Session }
-
-type invocation struct{ selection.Invocation }
 
 // PS returns 'orchctl ps'.
 func (a Commands) PS() *cobra.Command {

@@ -16,6 +16,7 @@ import (
 	"orch/cmd/orchctl/internal/apply"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/deployment"
 	"orch/cmd/orchctl/internal/selection"
 )
 
@@ -188,7 +189,7 @@ func (e *envChange) report(changes []api.EnvChange) (rollouts []*await.Rollout, 
 	}
 	advice := ""
 	if !unchanged && len(rollouts) > 0 {
-		advice = historyAdvice(rollouts[0].Service, e.wait)
+		advice = deployment.HistoryAdvice(rollouts[0].Service, e.wait)
 	}
 	return rollouts, e.PrintState(unchanged, map[string]any{"services": changes}, "%s %s in %s%s",
 		names, state, strings.Join(services, ", "), advice)

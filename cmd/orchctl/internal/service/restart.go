@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/deployment"
 	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
@@ -48,7 +49,7 @@ Without SERVICE, the whole project is restarted, each service after those that i
 		if err != nil {
 			return err
 		}
-		joinDeployment(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
+		deployment.Join(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
 		return selection.UntilFailure(stages, "restarted", func(services []string) error {
 			return a.restartServices(cmd, services, cmp.Or(why, "restart by hand"), wait)
 		})
@@ -97,7 +98,8 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		if r.Note != "" {
 			fmt.Fprintln(a.Stderr, "note:", r.Note)
 		}
-		err = a.PrintResult(map[string]string{"restarted": name}, "restarting the containers of %s one at a time%s", name, historyAdvice(name, wait))
+		err = a.PrintResult(map[string]string{"restarted": name}, "restarting the containers of %s one at a time%s",
+			name, deployment.HistoryAdvice(name, wait))
 		if err != nil || wait == 0 {
 			return err
 		}
@@ -107,5 +109,5 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
 	})
-	return errors.Join(err, a.waitForRollouts(cmd, rollouts, wait))
+	return errors.Join(err, deployment.WaitForRollouts(a.Invocation, cmd, rollouts, wait))
 }

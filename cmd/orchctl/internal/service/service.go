@@ -1,5 +1,5 @@
-// Package service has the commands that show, scale, stop, restart, roll back and remove services,
-// and that run their jobs. Package apply creates and updates them.
+// Package service has the commands that show, scale, stop, restart and remove services, change their
+// variables, and list events. Package apply creates and updates them, and package deployment rolls them back.
 package service
 
 import (
