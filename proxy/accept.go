@@ -112,7 +112,7 @@ func acceptQueued(l net.Listener, dispatch func(net.Conn), timeout time.Duration
 	queued, start := int(info.Unacked), time.Now() // for a listener, Unacked is the length of the accept queue
 	inTime := func() bool {
 		took := time.Since(start)
-		return took < acceptQueuedTimeout || queued > 0 && took < timeout
+		return took < acceptQueuedTimeout || (queued > 0 && took < timeout)
 	}
 	for inTime() && setAcceptDeadline(l, time.Now().Add(acceptQueuedTimeout)) && hasQueuedConn(raw) {
 		conn, err := l.Accept()

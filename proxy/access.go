@@ -37,9 +37,10 @@ func (s *service) setAccessRules(old *service) {
 func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEditor, target string) (err error) {
 	s := rs.service
 	if s.sticky != nil || len(s.LoginKey) > 0 {
-		rs.secure = peer.scheme == "https" || peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https")
+		rs.secure = peer.scheme == "https" || (peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https"))
 	}
-	if rs.inside = peer.inside; rs.inside || !s.restricted {
+	rs.inside = peer.inside
+	if rs.inside || !s.restricted {
 		err = rs.matchRedirect(target)
 	} else if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {
 		return err // not counted, so that rejected clients cannot cause scaling

@@ -42,7 +42,9 @@ func (p *bodyPump) started() bool { return p != nil && p.done != nil }
 func (p *bodyPump) fullyRead() bool { return p == nil || p.consumed.Load() }
 
 func (p *bodyPump) start(rc *upstreamConn) {
-	p.rc, p.startedAt, p.done = rc, time.Now(), make(chan struct{})
+	p.rc = rc
+	p.startedAt = time.Now()
+	p.done = make(chan struct{})
 	p.setTimeout(p.c.proxy.cfg.BodyTimeout)
 	go p.run()
 }

@@ -64,7 +64,9 @@ func (c *clientConn) restorePartialHeader() {
 	if len(c.partialHeader) < maxCopiedHeader {
 		bufs.w = copy(bufs.in, c.partialHeader)
 	} else {
-		c.savedBuffer, bufs.in, bufs.w = bufs.in, c.partialHeader[:cap(c.partialHeader)], len(c.partialHeader)
+		c.savedBuffer = bufs.in
+		bufs.in = c.partialHeader[:cap(c.partialHeader)]
+		bufs.w = len(c.partialHeader)
 	}
 	c.partialHeader = nil
 }

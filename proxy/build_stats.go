@@ -37,7 +37,9 @@ func (p *Proxy) BuildResponses() []BuildResponses {
 	for k, s := range p.builds {
 		s.mu.Lock()
 		for node, c := range s.byNode {
-			c.Service, c.Build, c.Node = k.service, k.build, node
+			c.Service = k.service
+			c.Build = k.build
+			c.Node = node
 			out = append(out, c)
 		}
 		s.mu.Unlock()

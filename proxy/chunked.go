@@ -90,13 +90,15 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 
 // step consumes one framing byte between the data of two chunks.
 func (c *chunkReader) step(x byte) error {
-	if c.lineLen++; c.lineLen > maxChunkLine {
+	c.lineLen++
+	if c.lineLen > maxChunkLine {
 		return errChunk
 	}
 	switch c.state {
 	case inSize:
 		if v := unhex(x); v >= 0 {
-			if c.digits++; c.remaining > maxChunk>>4 || c.digits > 16 {
+			c.digits++
+			if c.remaining > maxChunk>>4 || c.digits > 16 {
 				return errChunk
 			}
 			c.remaining = c.remaining<<4 | int64(v)
@@ -124,7 +126,8 @@ func (c *chunkReader) step(x byte) error {
 			return errChunk
 		}
 		c.lineLen, c.digits = 0, 0
-		if c.state = inData; c.remaining == 0 {
+		c.state = inData
+		if c.remaining == 0 {
 			c.state = inTrailer
 		}
 	case dataCR:
@@ -144,14 +147,13 @@ func (c *chunkReader) step(x byte) error {
 // skipExtension consumes one byte of a chunk extension. Extensions are ignored, but quoted strings
 // must be tracked because they may contain delimiters.
 func (c *chunkReader) skipExtension(x byte) error {
-	if x < ' ' && x != '\t' && (x != '\r' || c.state != inExtension) || x == 0x7f {
-		return errChunk
-	}
 	switch {
+	case x == '\r' && c.state == inExtension:
+		c.state = sizeLF
+	case isForbiddenControl(x):
+		return errChunk
 	case c.state == inEscape:
 		c.state = inQuoted
-	case x == '\r':
-		c.state = sizeLF
 	case c.state == inQuoted && x == '\\':
 		c.state = inEscape
 	case x == '"' && c.state == inQuoted:

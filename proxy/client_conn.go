@@ -266,7 +266,8 @@ func (c *clientConn) serveBuffered() bool {
 			err = checkPartialHeader(b, bufs.scan, &c.proxy.limits)
 		}
 		if err == nil && end == 0 {
-			if bufs.scan = next; c.phase != phaseHeader {
+			bufs.scan = next
+			if c.phase != phaseHeader {
 				c.phase = phaseHeader
 				c.setTimeout(c.proxy.cfg.HeadTimeout)
 			}

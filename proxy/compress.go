@@ -39,7 +39,10 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 	}
 	addVary(resp) // also to a part, because caches combine it with the whole (RFC 9110, 15.3.7)
 	coding := preferredCoding(req.get("Accept-Encoding"))
-	if coding == "" || code == http.StatusPartialContent || !canStream || rs.method == http.MethodHead || req.get("Range") != "" {
+	if coding == "" || !canStream {
+		return nil
+	}
+	if code == http.StatusPartialContent || rs.method == http.MethodHead || req.get("Range") != "" {
 		return nil
 	}
 	e := rs.proxy.encoders.get(coding)
@@ -57,17 +60,25 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 
 // isCompressible reports whether a body may be compressed or, for a 206, the whole that it is part of.
 func (s *service) isCompressible(resp headerLookup, code int, length int64) bool {
+	if code < http.StatusOK || code == http.StatusNoContent || code == http.StatusResetContent {
+		return false
+	}
 	partial := code == http.StatusPartialContent
-	switch {
-	case code < http.StatusOK, code == http.StatusNoContent, code == http.StatusResetContent,
-		!partial && (length >= 0 && length < minCompressedLength || resp.get("Content-Range") != ""),
-		resp.get("Content-Encoding") != "", s.overridesHeader([]byte("Content-Encoding")),
-		s.overridesHeader([]byte("Vary")), // a cache would serve the compressed body to every client
-		hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform"):
+	tooShort := length >= 0 && length < minCompressedLength
+	if !partial && (tooShort || resp.get("Content-Range") != "") {
+		return false
+	}
+	if resp.get("Content-Encoding") != "" || s.overridesHeader([]byte("Content-Encoding")) {
+		return false
+	}
+	if s.overridesHeader([]byte("Vary")) {
+		return false // a cache would serve the compressed body to every client
+	}
+	if hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform") {
 		return false
 	}
 	contentType := s.effectiveHeader(resp, "Content-Type")
-	return isTextType(contentType) || partial && strings.HasPrefix(contentType, "multipart/byteranges")
+	return isTextType(contentType) || (partial && strings.HasPrefix(contentType, "multipart/byteranges"))
 }
 
 // effectiveHeader returns a response field as the client will get it.
@@ -99,10 +110,12 @@ func isTextType(contentType string) bool {
 // preferredCoding returns the coding with the highest weight in Accept-Encoding, or "" for none (RFC
 // 9110, 12.5.3). zstd wins a tie, but only if it is named, because old clients also send "*".
 func preferredCoding(accept string) string {
-	zstd, gzip, identity, other := 0.0, -1.0, 0.0, 0.0
+	var zstd, identity, other float64
+	gzip := -1.0 // until it is named
 	for item := range strings.SplitSeq(accept, ",") {
 		name, parameter, _ := strings.Cut(item, ";")
-		switch name = strings.TrimSpace(name); {
+		name = strings.TrimSpace(name)
+		switch {
 		case equalFold(name, codingZstd):
 			zstd = parseWeight(parameter)
 		case equalFold(name, codingGzip):
@@ -116,7 +129,8 @@ func preferredCoding(accept string) string {
 	if gzip < 0 {
 		gzip = other
 	}
-	switch best := max(zstd, gzip); {
+	best := max(zstd, gzip)
+	switch {
 	case best == 0 || best < identity:
 		return ""
 	case best == zstd:

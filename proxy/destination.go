@@ -92,7 +92,7 @@ func (r *routingTable) insideDestination(addr netip.AddrPort) (destination, bool
 		return destination{}, false
 	}
 	d := destination{service: s.Name, port: int(addr.Port()), replica: owner.replica, inside: addr}
-	if d.replica == 0 && (s.Port == 0 || d.port == s.Port || d.port == httpPort && !s.TCP) {
+	if d.replica == 0 && s.leadsToDeclaredPort(d.port) {
 		d.port = 0
 	}
 	return d, true
@@ -101,11 +101,23 @@ func (r *routingTable) insideDestination(addr netip.AddrPort) (destination, bool
 // httpPort on the address of an HTTP service leads to its declared port.
 const httpPort = 80
 
+// leadsToDeclaredPort reports whether a port of the service's address leads to its declared port.
+func (s *service) leadsToDeclaredPort(port int) bool {
+	if s.Port == 0 || port == s.Port {
+		return true
+	}
+	return port == httpPort && !s.TCP
+}
+
 // bypassesRotation reports whether a connection goes to one of the service's Targets. The declared
 // port of a TCP service does so only while no row is in rotation, and only for other containers:
 // the members of a cluster must reach each other to become healthy.
 func (d destination) bypassesRotation(s *service) bool {
-	return d.port != 0 || s.TCP && len(s.rows) == 0 && s.Port != 0 && d.inside.IsValid()
+	if d.port != 0 {
+		return true
+	}
+	hasDeclaredTCPPort := s.TCP && s.Port != 0
+	return hasDeclaredTCPPort && len(s.rows) == 0 && d.inside.IsValid()
 }
 
 func unmapped(a netip.AddrPort) netip.AddrPort {

@@ -1,10 +1,8 @@
 package proxy
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"time"
 )
 
@@ -42,10 +40,11 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 			return true
 		}
 		n, err := c.conn.Read(buf)
-		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) || c.ctx.Err() != nil {
+		if c.hasEnded(err) {
 			return true
 		}
-		if total += n; n > 0 {
+		total += n
+		if n > 0 {
 			last = time.Now()
 		} else if time.Since(last) >= discardIdle {
 			break

@@ -58,13 +58,15 @@ func checkDiverted(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 
 // handshakeOrDivert returns errDiverted if the connection now belongs to the diverter.
 func (c *clientConn) handshakeOrDivert(secure *tlsConn) error {
-	tracked, diverter, protocol := secure.tracked, c.proxy.cfg.Diverter, ""
+	diverter := c.proxy.cfg.Diverter
+	protocol := ""
 	if diverter != nil {
 		protocol = diverter.Protocol()
 	}
 	if protocol == "" {
 		return secure.HandshakeContext(c.ctx)
 	}
+	tracked := secure.tracked
 	recorder := &helloRecorder{Conn: tracked.Conn, protocol: protocol}
 	c.replaceSocket(tracked, recorder)
 	err := secure.HandshakeContext(c.ctx)

@@ -160,7 +160,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 		}
 		// The row may have just closed the idle connection. That says nothing about its health, so
 		// try a new connection.
-		if reused && noResponse && !pump.started() && (errors.Is(result.err, errStaleConn) || isIdempotent(c.bufs.req.method) && !errors.Is(result.err, errResponseTimeout) && !errors.Is(result.err, errClientGone)) {
+		if reused && noResponse && !pump.started() && mayResendOnNewConn(c.bufs.req.method, result.err) {
 			c.releaseConn(rc, false)
 			if !errors.Is(result.err, errStaleConn) { // the row may have received the request
 				c.proxy.metrics.retries.Add(1)
@@ -206,7 +206,7 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 			err = errAckTimeout
 		}
 		result := attemptResult{err: c.upstreamError(err), sent: sentMaybe}
-		if errors.Is(err, errStaleConn) || rc.wrote == 0 && u.Direct {
+		if errors.Is(err, errStaleConn) || (rc.wrote == 0 && u.Direct) {
 			result.sent = sentNothing
 		}
 		if e := pump.stop(rc); e != nil {

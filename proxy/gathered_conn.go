@@ -98,7 +98,8 @@ func (g *gatheredConn) flush() {
 				g.err, g.pending = err, nil
 			}
 			more = g.pending != nil
-			if g.flushing = more; !more && g.err != nil {
+			g.flushing = more
+			if !more && g.err != nil {
 				g.Conn.Close()
 			}
 		})
@@ -134,7 +135,8 @@ func (g *gatheredConn) SetDeadline(t time.Time) error {
 // Close ends reads and writes. The socket is closed once the pending data has been sent.
 func (g *gatheredConn) Close() (err error) {
 	g.update(func() {
-		if g.err = net.ErrClosed; g.flushing {
+		g.err = net.ErrClosed
+		if g.flushing {
 			err = g.SetReadDeadline(longAgo)
 		} else {
 			err = g.Conn.Close()

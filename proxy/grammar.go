@@ -51,12 +51,15 @@ func validFieldValue(b []byte) bool {
 		b = b[8:]
 	}
 	for _, c := range b {
-		if c < ' ' && c != '\t' || c == 0x7f {
+		if isForbiddenControl(c) {
 			return false
 		}
 	}
 	return true
 }
+
+// isForbiddenControl reports whether c is a control byte other than tab.
+func isForbiddenControl(c byte) bool { return (c < ' ' && c != '\t') || c == 0x7f }
 
 // trimOWS removes leading and trailing spaces and tabs.
 func trimOWS(b []byte) []byte {

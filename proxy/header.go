@@ -188,7 +188,7 @@ func scanHeader(b []byte, from int) (end, next int, err error) {
 		if i == 0 || b[i-1] != '\r' {
 			return 0, 0, errLineEnding
 		}
-		if i >= 3 && b[i-2] == '\n' || i == 1 {
+		if (i >= 3 && b[i-2] == '\n') || i == 1 { // an empty line
 			return i + 1, 0, nil
 		}
 		from = i + 1
@@ -233,7 +233,7 @@ func (h *header) applyField(f headerField) error {
 	switch f.id {
 	case fieldContentLength:
 		n, ok := parseDecimal(f.value)
-		if !ok || h.length >= 0 && h.length != n {
+		if !ok || (h.length >= 0 && h.length != n) {
 			return errContentLength
 		}
 		h.length = n
@@ -314,7 +314,8 @@ func (h *header) finishParse() error {
 		for value := h.fields[i].value; len(value) > 0; {
 			var t []byte
 			t, value = cutToken(value)
-			if options++; options > maxConnectionOptions {
+			options++
+			if options > maxConnectionOptions {
 				return errTooManyOptions
 			}
 			if len(t) == 0 || equalFold(t, "close") || equalFold(t, "keep-alive") || equalFold(t, "upgrade") {

@@ -17,7 +17,9 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 		header: r.header, method: in.Method, target: unsafeBytes(originForm(in)), host: unsafeBytes(in.Host),
 		maxForwards: -1, http2: true,
 	}
-	r.minor, r.chunked, r.stripLen = 1, in.ContentLength < 0, encodedPrefixLen(r.target, b.state.stripLen)
+	r.minor = 1
+	r.chunked = in.ContentLength < 0
+	r.stripLen = encodedPrefixLen(r.target, b.state.stripLen)
 	if in.ContentLength > 0 || in.Method == http.MethodPost || in.Method == http.MethodPut || in.Method == http.MethodPatch {
 		r.length = in.ContentLength
 	}
@@ -29,7 +31,7 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 		for _, v := range values {
 			f := headerField{name: unsafeBytes(name), value: trimOWS(unsafeBytes(v)), id: id}
 			r.fields = append(r.fields, f)
-			r.trailers = r.trailers || id == fieldTE && hasToken(f.value, "trailers")
+			r.trailers = r.trailers || (id == fieldTE && hasToken(f.value, "trailers"))
 			if id == fieldRequestID && validRequestID(f.value) {
 				r.id = f.value
 			}

@@ -11,10 +11,13 @@ import (
 // writeResponse is clientConn.writeResponse for a stream. net/http sends the end of the response
 // after the handler returns, which saves a frame.
 func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder, noBody bool) attemptResult {
-	c, bufs, resp := &s.client, s.client.bufs, &s.client.bufs.resp
+	c := &s.client
+	bufs := c.bufs
+	resp := &bufs.resp
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
 	c.awaitClient()
-	if result.err = s.writeHeader(); result.err == nil && !noBody {
+	result.err = s.writeHeader()
+	if result.err == nil && !noBody {
 		result.err = c.copyDecoded(rc, s, e)
 		if result.err == nil && len(bufs.responseChunks.trailers) > 0 {
 			addFieldLines(s.out.Header(), http.TrailerPrefix, bufs.responseChunks.trailers)
@@ -22,8 +25,13 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder
 	}
 	c.countResponseTimeout(result.err)
 	bufs.state.servedBy = bufs.state.upstream
-	keep := result.err == nil && resp.reusable() && (noBody || !resp.endsAtEOF()) && bufs.respR == bufs.respW && pump.fullyRead()
-	c.releaseConn(rc, pump.stop(rc) == nil && !pump.aborted() && keep)
+	delimited := noBody || !resp.endsAtEOF()
+	reusable := result.err == nil && resp.reusable() && delimited
+	keep := reusable && bufs.respR == bufs.respW && pump.fullyRead()
+	if pump.stop(rc) != nil || pump.aborted() {
+		keep = false
+	}
+	c.releaseConn(rc, keep)
 	return result
 }
 

@@ -41,14 +41,18 @@ func (e *httpExchange) forwardStream(out streamWriter) (err error) {
 	bufs := p.requestBufs.Get().(*requestBuffers)
 	bufs.stream, bufs.state = s, e.state
 	c := &s.client
-	c.proxy, c.ctx, c.conn, c.bufs = p, e.in.Context(), s, bufs
+	c.proxy = p
+	c.ctx = e.in.Context()
+	c.conn = s
+	c.bufs = bufs
 	c.detached.Store(true) // net/http drains the connection
 	p.clients.add(c)
 	defer p.clients.remove(c)
 	defer context.AfterFunc(c.ctx, c.cancelUpstream)()
 
+	bufs.translateRequest(e.in, &e.peer)
 	var pump *bodyPump
-	if bufs.translateRequest(e.in, &e.peer); !bufs.req.hasNoBody() {
+	if !bufs.req.hasNoBody() {
 		pump = newBodyPump(c)
 	}
 	if p.cfg.AccessLog > 0 {

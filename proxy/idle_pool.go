@@ -21,7 +21,9 @@ const safeIdleMillis = 500
 // markIdle records that the connection became idle at now (in registry milliseconds), and that the
 // row will keep it open for the given number of seconds, or 0 if unknown.
 func (c *upstreamConn) markIdle(now, seconds int64) {
-	c.fresh, c.idleSince, c.expiresAt = false, now, 0
+	c.fresh = false
+	c.idleSince = now
+	c.expiresAt = 0
 	if seconds > 0 {
 		c.expiresAt = now + seconds*1000 - safeIdleMillis
 	}
@@ -43,7 +45,7 @@ func (p *idlePool) pop(now int64, recentOnly bool) *upstreamConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.conns) - 1
-	if n < 0 || recentOnly && now-p.conns[n].idleSince > safeIdleMillis {
+	if n < 0 || (recentOnly && now-p.conns[n].idleSince > safeIdleMillis) {
 		return nil
 	}
 	c := p.conns[n]

@@ -39,7 +39,8 @@ func traversesInternal(p string) bool {
 		if next == p {
 			break
 		}
-		if p = next; layer == maxDecodes {
+		p = next
+		if layer == maxDecodes {
 			return true // no legitimate client encodes this many times
 		}
 	}

@@ -41,7 +41,8 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 			waiting = t.takeWaiters()
 			req.Count = len(waiting) + refiller.nextLeaseSize(time.Now())
 		}
-		if req.Count > 0 || due && t.hasUnreported() || len(refiller.backlog) > 0 {
+		mustReport := due && t.hasUnreported()
+		if req.Count > 0 || mustReport || len(refiller.backlog) > 0 {
 			req.Seq = t.seq.Add(1)
 			refiller.propose(ctx, req, refiller.nextSample(due, stopping), waiting)
 		}
@@ -103,7 +104,8 @@ func (l *leaseRefiller) nextLeaseSize(now time.Time) int {
 		return 0
 	}
 	r, next := l.current.Load(), l.spare.Load()
-	if next != nil && next != r || r.end > 0 && r.next.Load() <= r.half {
+	hasSpare := next != nil && next != r
+	if hasSpare || (r.end > 0 && r.next.Load() <= r.half) {
 		return 0 // the demand came from the previous lease
 	}
 	spent := l.spent(Leased) + l.spent(Local)
@@ -117,7 +119,9 @@ func (l *leaseRefiller) nextLeaseSize(now time.Time) int {
 // propose retries one request until it succeeds. Repeats count only once, so usage is neither lost
 // nor counted twice. During shutdown it makes one last attempt.
 func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usageSample, waiting []chan uint64) {
-	req.Served, req.Busy, req.Worked = sample.served, sample.busy, sample.worked
+	req.Served = sample.served
+	req.Busy = sample.busy
+	req.Worked = sample.worked
 	for {
 		req.Ago = time.Since(sample.at)
 		c, last := ctx, ctx.Err() != nil || l.stopped()

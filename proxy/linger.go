@@ -50,7 +50,7 @@ func (c *clientConn) lingerClose(resp []byte) {
 	unacked := c.unackedBytes()
 	for n := 0; ; {
 		m, err := c.conn.Read(b)
-		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) || c.ctx.Err() != nil {
+		if c.hasEnded(err) {
 			return
 		}
 		n += m
@@ -65,7 +65,9 @@ func (c *clientConn) lingerClose(resp []byte) {
 		// sending lose it, so that client gets up to BodyTimeout. A client that sends nothing is
 		// waited for only while it keeps reading.
 		prevUnacked := unacked
-		if unacked = c.unackedBytes(); unacked == 0 || n == 0 && unacked >= prevUnacked || now.After(giveUpAt) {
+		unacked = c.unackedBytes()
+		stalled := n == 0 && unacked >= prevUnacked
+		if unacked == 0 || stalled || now.After(giveUpAt) {
 			return
 		}
 		deadline = now.Add(lingerTime)
@@ -73,6 +75,13 @@ func (c *clientConn) lingerClose(resp []byte) {
 			return
 		}
 	}
+}
+
+// hasEnded reports whether the connection has ended, given the result of the last read. An expired
+// deadline does not end it.
+func (c *clientConn) hasEnded(readErr error) bool {
+	failed := readErr != nil && !errors.Is(readErr, os.ErrDeadlineExceeded)
+	return failed || c.ctx.Err() != nil
 }
 
 // unackedBytes returns how many bytes the client has not acknowledged. Closing with unread input

@@ -30,7 +30,8 @@ func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h head
 		valid = valid || hmac.Equal([]byte(pair), []byte(cookie))
 		return pair == "" || strings.HasPrefix(pair, loginCookiePrefix)
 	})
-	if h.Del("Cookie"); len(others) > 0 {
+	h.Del("Cookie")
+	if len(others) > 0 {
 		h.Add("Cookie", strings.TrimSpace(strings.Join(others, ";")))
 	}
 	if valid {

@@ -22,7 +22,8 @@ type responseRecorder struct {
 
 // compressWith makes e, which may be nil, compress the body.
 func (rr *responseRecorder) compressWith(e *encoder) {
-	if rr.encoder = e; e != nil {
+	rr.encoder = e
+	if e != nil {
 		e.Reset(rr.ResponseWriter)
 	}
 }
@@ -151,7 +152,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		}
 	}
 	n, err := b.readWithTimeout(p)
-	if b.remaining -= int64(n); b.remaining == 0 && n > 0 || err == io.EOF {
+	b.remaining -= int64(n)
+	if (b.remaining == 0 && n > 0) || err == io.EOF {
 		b.complete.Store(true)
 		b.timer.reset(b.responseTimeout)
 	}

@@ -66,7 +66,7 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme, r.Out.Host = "http", r.In.Host
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // keep what net/url cannot parse; the container may understand it
-	if r.In.ContentLength == 0 || r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0 {
+	if r.In.ContentLength == 0 || (r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0) {
 		r.Out.Header.Del("Expect") // there is no body, or the client does not support 100 Continue
 	}
 	if stripLen := e.state.stripLen; stripLen > 0 {
@@ -176,8 +176,11 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	out.URL = &url
 	if e.body != nil {
 		out.Body = e.body.forAttempt(u.HTTP2) // the reverse proxy's wrapper would not survive a failed attempt
-		e.body.sentAt, e.body.timer, e.body.responseTimeout = time.Now(), timer, e.state.service.Timeout
-		e.body.clientTrailers, e.body.trailers = e.in.Trailer, out.Trailer
+		e.body.sentAt = time.Now()
+		e.body.timer = timer
+		e.body.responseTimeout = e.state.service.Timeout
+		e.body.clientTrailers = e.in.Trailer
+		e.body.trailers = out.Trailer
 		clear(out.Trailer) // keep only the declared trailers that may be forwarded
 		for name := range e.in.Trailer {
 			if forwardsTrailer(name) {
@@ -213,7 +216,8 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 			e.proxy.metrics.countLimit(limitQuietTime)
 			cancel(errResponseTimeout)
 		})
-	} else if conn := resp.Body; e.state.service.Readiness {
+	} else if e.state.service.Readiness {
+		conn := resp.Body
 		context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
 	}
 	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })

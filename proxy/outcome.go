@@ -75,7 +75,10 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 	overLimit := s.SlowAfter > 0 && latency > s.SlowAfter
 	c.add(latency, failed, overLimit)
 	slow := overLimit || latency > recordAfter
-	if !failed && !slow || p.cfg.RecordRequest == nil || s.Preview.Asleep {
+	if !failed && !slow {
+		return
+	}
+	if p.cfg.RecordRequest == nil || s.Preview.Asleep {
 		return
 	}
 	r := RecordedRequest{

@@ -105,7 +105,10 @@ func (rs *requestState) checkWaitingClient() error {
 // mayRedial reports whether to try the same row again after err, without blaming it. All waiting
 // requests connect at once, which can overflow the listen backlog of a container that works well.
 func (rs *requestState) mayRedial(err error) bool {
-	return errors.Is(err, errDialTimeout) && rs.plannedRemaining() > 0 || errors.Is(err, syscall.ECONNREFUSED) && rs.service.mayBeStarting()
+	if errors.Is(err, errDialTimeout) && rs.plannedRemaining() > 0 {
+		return true
+	}
+	return errors.Is(err, syscall.ECONNREFUSED) && rs.service.mayBeStarting()
 }
 
 // releaseForRedial gives up the claimed row, which may be tried again after a delay.
@@ -176,7 +179,7 @@ func (s *service) mayBeStarting() bool { return time.Now().Before(s.startingUnti
 // failed with err. It returns the error for the client once the wait is over. retryClosed says that
 // a closed port is retried even without a planned pause.
 func (rs *requestState) waitToRedial(ctx context.Context, err error, expected, retryClosed bool) error {
-	if expected || errors.Is(err, ErrPortClosed) && rs.service.mayBeStarting() {
+	if expected || (errors.Is(err, ErrPortClosed) && rs.service.mayBeStarting()) {
 		return rs.waitAsPlanned(ctx, rs.redialInterval())
 	}
 	if errors.Is(err, ErrPortClosed) && !retryClosed && rs.plannedSince.IsZero() {

@@ -58,7 +58,10 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 		p.prepared.put(flow{from, d.inside}, tc)
 		return true
 	}
-	return err == nil && p.waitForRotation(ctx, d.service) || ctx.Err() != nil // when interrupted, the listener decides
+	if err == nil && p.waitForRotation(ctx, d.service) {
+		return true
+	}
+	return ctx.Err() != nil // when interrupted, the listener decides
 }
 
 func (r *routingTable) mayWaitAsPlanned(d destination) bool {
@@ -109,7 +112,7 @@ func (pc *preparedConns) add(f flow, tc *targetConn) bool {
 
 // takeFor returns the connection that was prepared for a client, or nil.
 func (pc *preparedConns) takeFor(client *net.TCPAddr, d destination, s *service) *targetConn {
-	if !d.inside.IsValid() || d.port == 0 && !s.TCP {
+	if !d.inside.IsValid() || (d.port == 0 && !s.TCP) {
 		return nil
 	}
 	return pc.take(flow{unmapped(client.AddrPort()), d.inside})

@@ -100,7 +100,8 @@ func (p *Proxy) updateTargets(next *routingTable) {
 		if keep[k] {
 			continue
 		}
-		if slots.drain(); slots.inFlight() == 0 {
+		slots.drain()
+		if slots.inFlight() == 0 {
 			delete(p.targetSlots, k)
 		}
 	}
@@ -143,7 +144,8 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 		if s == nil {
 			return nil, errNoUpstream
 		}
-		if rs.service = s; !d.bypassesRotation(s) {
+		rs.service = s
+		if !d.bypassesRotation(s) {
 			return nil, nil
 		}
 		tc, err := rs.proxy.tryTargets(ctx, s, cmp.Or(d.port, s.Port))

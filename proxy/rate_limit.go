@@ -56,7 +56,8 @@ func (l *rateLimiter) evict() {
 		if fullAt < earliest {
 			candidate, earliest = client, fullAt
 		}
-		if seen++; seen == evictionSample {
+		seen++
+		if seen == evictionSample {
 			break
 		}
 	}

@@ -44,7 +44,9 @@ func (p *Proxy) updateReplicas(old, next *routingTable) {
 				was = nil
 			}
 			if was != nil {
-				current.slots, current.lost, current.markLost = was.slots, was.lost, was.markLost
+				current.slots = was.slots
+				current.lost = was.lost
+				current.markLost = was.markLost
 			} else {
 				current.slots = &upstream{Row: Row{Number: r.Number}, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
 				current.lost, current.markLost = context.WithCancel(context.Background())
@@ -79,7 +81,7 @@ func (rs *requestState) connectReplica(ctx context.Context, d destination) (*tar
 	for {
 		rs.routing = rs.proxy.routing.Load()
 		r := rs.routing.replica(d.service, d.replica)
-		if r == nil || r.Node == "" && !r.Expected {
+		if r == nil || (r.Node == "" && !r.Expected) {
 			return nil, errNoUpstream
 		}
 		rs.service = rs.routing.services[d.service]

@@ -99,7 +99,8 @@ func (r *request) validate(secure bool) error {
 			}
 		}
 	}
-	if hosts > 1 || len(r.host) == 0 && r.minor == 1 || !validHost(r.host) {
+	missingHost := len(r.host) == 0 && r.minor == 1 // HTTP/1.0 needs none
+	if hosts > 1 || missingHost || !validHost(r.host) {
 		return errHost
 	}
 	if r.target[0] != '/' {

@@ -75,13 +75,14 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 	if listenerService == "" {
 		rs.stripLen = rs.service.stripLength(path)
 	}
-	if stripped := stripPath(path, rs.stripLen); isInternalPath(path) || rs.stripLen > 0 && isInternalPath(stripped) {
+	stripped := stripPath(path, rs.stripLen)
+	if isInternalPath(path) || (rs.stripLen > 0 && isInternalPath(stripped)) {
 		if !rs.service.ExposeInternal {
 			return errInternalPath
 		}
 		return nil
 	}
-	rs.counts = countsForScaling(rs.service, stripPath(path, rs.stripLen))
+	rs.counts = countsForScaling(rs.service, stripped)
 	return nil
 }
 
@@ -161,7 +162,10 @@ func (rs *requestState) claimRow(ctx context.Context) error {
 // waitForCapacity waits until it has claimed a row, or the service is Expected. A request that has
 // waited as planned keeps its place and the rest of that time, because all of those arrive at once.
 func (rs *requestState) waitForCapacity(ctx context.Context) error {
-	done := func() bool { rs.refresh(); return rs.tryClaim(ctx) || rs.service.Expected && !rs.hasUntried() }
+	done := func() bool {
+		rs.refresh()
+		return rs.tryClaim(ctx) || (rs.service.Expected && !rs.hasUntried())
+	}
 	q, left := rs.service.queue, rs.plannedRemaining()
 	if left <= 0 {
 		return q.wait(ctx, rs.holdRemaining(), rs.tableChanged, done)
@@ -269,7 +273,7 @@ func (rs *requestState) holdRemaining() time.Duration {
 // responseTimeout returns how long the current row has to start its response, or 0 for no limit.
 // All attempts and waits of a request share one deadline.
 func (rs *requestState) responseTimeout() time.Duration {
-	if rs.responseDeadline.IsZero() || len(rs.tried) < 2 && rs.holdDeadline.IsZero() {
+	if rs.responseDeadline.IsZero() || (len(rs.tried) < 2 && rs.holdDeadline.IsZero()) {
 		return rs.service.Timeout
 	}
 	return max(time.Until(rs.responseDeadline), time.Millisecond)
@@ -319,11 +323,14 @@ var errCrashed = &localResponse{status: http.StatusServiceUnavailable, message: 
 // changes nothing, another row is tried. If there is none, a browser gets errCrashed. With
 // neither a retry nor an error, the client gets the response.
 func (rs *requestState) afterServerError(ctx context.Context, code int, u *upstream, replayable, browser bool) (retry bool, err error) {
-	switch {
-	case !rs.detectCrash(ctx, code, u):
-	case isSafeMethod(rs.method) && replayable && !rs.delivered && rs.waitForUntried(ctx) && rs.allowResend():
+	if !rs.detectCrash(ctx, code, u) {
+		return false, nil
+	}
+	repeatable := isSafeMethod(rs.method) && replayable && !rs.delivered
+	if repeatable && rs.waitForUntried(ctx) && rs.allowResend() {
 		return true, nil
-	case browser:
+	}
+	if browser {
 		return false, errCrashed
 	}
 	return false, nil
@@ -379,7 +386,10 @@ func (p *Proxy) probeHealth(ctx context.Context, u *upstream, path, host string,
 	}
 	defer resp.Body.Close()
 	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection can be reused
-	return resp.StatusCode >= 200 && resp.StatusCode <= 299 || resp.StatusCode == http.StatusNotFound && path == defaultHealthPath
+	if resp.StatusCode == http.StatusNotFound {
+		return path == defaultHealthPath
+	}
+	return resp.StatusCode >= 200 && resp.StatusCode <= 299
 }
 
 // defaultHealthPath is probed if the spec names no path. Most containers do not serve it, so a 404

@@ -16,8 +16,13 @@ func (re *response) parse(b []byte) error {
 	*re = response{header: re.header}
 	end := bytes.IndexByte(b, '\n')
 	line, rest := b[:end-1], b[end+1:]
-	if len(line) < 12 || unsafeString(line[:7]) != "HTTP/1." || line[7] != '0' && line[7] != '1' || line[8] != ' ' ||
-		len(line) > 12 && line[12] != ' ' {
+	if len(line) < 12 || unsafeString(line[:7]) != "HTTP/1." {
+		return errBadResponse
+	}
+	if line[7] != '0' && line[7] != '1' {
+		return errBadResponse
+	}
+	if line[8] != ' ' || (len(line) > 12 && line[12] != ' ') { // the spaces around the status code
 		return errBadResponse
 	}
 	re.minor = line[7] - '0'
@@ -40,8 +45,10 @@ func (re *response) parse(b []byte) error {
 
 // hasNoBody reports whether the response to the given method has no body (RFC 9112, 6.3).
 func (re *response) hasNoBody(method string) bool {
-	return method == "HEAD" || re.code < 200 || re.code == 204 || re.code == 304 || re.length == 0
+	return method == "HEAD" || statusForbidsBody(re.code) || re.length == 0
 }
+
+func statusForbidsBody(code int) bool { return code < 200 || code == 204 || code == 304 }
 
 // endsAtEOF reports whether a body lasts until the upstream closes the connection.
 func (re *response) endsAtEOF() bool { return !re.chunked && re.length < 0 }

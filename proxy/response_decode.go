@@ -78,7 +78,8 @@ func (b *requestBuffers) decodeBuffered(w io.Writer, left *int64) (done bool, er
 			}
 			done = *left == 0
 		}
-		if b.respR += n; n == 0 { // a trailer line is incomplete
+		b.respR += n
+		if n == 0 { // a trailer line is incomplete
 			break
 		}
 		if _, err := w.Write(data); err != nil {

@@ -29,15 +29,20 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		return c.tunnel(rc)
 	}
 	noBody := resp.hasNoBody(bufs.req.method)
-	if have := int64(bufs.respW - bufs.respR); noBody && have > 0 || !noBody && resp.length >= 0 && have > resp.length {
+	declared := resp.length
+	if noBody {
+		declared = 0
+	}
+	if declared >= 0 && int64(bufs.respW-bufs.respR) > declared {
 		return c.abortAttempt(rc, pump, errBadResponse) // more data than the header declared
 	}
 	bufs.state.countResponse(u, resp.code)
 	if resp.code >= 500 {
-		switch retry, err := bufs.state.afterServerError(c.ctx, resp.code, u, pump == nil, bufs.req.acceptsHTML()); {
-		case err != nil:
+		retry, err := bufs.state.afterServerError(c.ctx, resp.code, u, pump == nil, bufs.req.acceptsHTML())
+		if err != nil {
 			return c.abortAttempt(rc, pump, err)
-		case retry:
+		}
+		if retry {
 			c.releaseConn(rc, false)
 			return attemptResult{retry: true}
 		}
@@ -113,9 +118,12 @@ func (c *clientConn) makeReadSpace() {
 
 // writeResponse writes a final response to the client, compressed by e unless that is nil.
 func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder, noBody bool) attemptResult {
-	bufs, resp, r := c.bufs, &c.bufs.resp, &c.bufs.req
+	bufs := c.bufs
+	resp := &bufs.resp
+	r := &bufs.req
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
-	closeAfter := !r.keepAlive() || c.draining() || !pump.fullyRead() || !noBody && resp.length < 0 && r.minor == 0
+	closeEndsBody := !noBody && resp.length < 0 && r.minor == 0 // HTTP/1.0 has no chunks
+	closeAfter := !r.keepAlive() || c.draining() || !pump.fullyRead() || closeEndsBody
 	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, closeAfter)
 	keep := resp.reusable()
 	c.awaitClient()
@@ -130,7 +138,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		keep = keep && !resp.endsAtEOF()
 	case resp.chunked:
 		bufs.responseChunks.reset()
-		if c.decodeChunks() != nil || bufs.responseChunks.done() && bufs.respR < bufs.respW {
+		if c.decodeChunks() != nil || (bufs.responseChunks.done() && bufs.respR < bufs.respW) {
 			return c.abortAttempt(rc, pump, errBadResponse) // nothing has been written to the client yet
 		}
 		result.err = c.copyChunked(rc)
@@ -143,7 +151,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	}
 	c.countResponseTimeout(result.err)
 	bufs.state.servedBy = bufs.state.upstream
-	c.truncated = result.err != nil && !noBody && resp.length < 0 && r.minor == 0
+	c.truncated = result.err != nil && closeEndsBody
 	if pump != nil && !pump.fullyRead() {
 		keep = false
 		c.finalResponse, c.bodyLeft = []byte{}, true // the request body is unread, so linger to make sure that the client gets the response
@@ -152,12 +160,15 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		keep = false
 	}
 	c.closing = c.closing || closeAfter
-	if closeAfter && result.err == nil && c.finalResponse == nil && (r.keepAlive() || bufs.r < bufs.w) {
-		c.finalResponse = []byte{} // the client may send more, and closing with unread input would drop the response in transit
+	if closeAfter && result.err == nil && c.finalResponse == nil && bufs.clientMaySendMore() {
+		c.finalResponse = []byte{} // closing with unread input would drop the response in transit
 	}
 	c.releaseConn(rc, keep && result.err == nil && bufs.respR == bufs.respW)
 	return result
 }
+
+// clientMaySendMore reports whether the client expects to send another request, or has begun to.
+func (b *requestBuffers) clientMaySendMore() bool { return b.req.keepAlive() || b.r < b.w }
 
 // countResponseTimeout counts the limit, if any, that aborted a response.
 func (c *clientConn) countResponseTimeout(err error) {
@@ -316,7 +327,8 @@ func (c *clientConn) decodeChunks() error {
 		if len(data) > 0 {
 			c.appendBodyData(data)
 		}
-		if bufs.respR += n; n == 0 || bufs.responseChunks.done() {
+		bufs.respR += n
+		if n == 0 || bufs.responseChunks.done() {
 			break
 		}
 	}

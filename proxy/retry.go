@@ -35,7 +35,11 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 	if s == sentMaybe {
 		clientErr = errUpstreamClosed
 	}
-	if !mayRetry(rs.method, s, replayable) || s == sentMaybe && !isNetworkUnreachable(err) && !rs.allowResend() {
+	if !mayRetry(rs.method, s, replayable) {
+		return clientErr
+	}
+	mayHaveArrived := s == sentMaybe && !isNetworkUnreachable(err)
+	if mayHaveArrived && !rs.allowResend() {
 		return clientErr
 	}
 	rs.prepareRetry(u, clientErr)
@@ -47,6 +51,15 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 // consumed is never retried.
 func mayRetry(method string, s sendState, replayable bool) bool {
 	return replayable && (s == sentNothing || isIdempotent(method))
+}
+
+// mayResendOnNewConn reports whether the same row may get a request again after a reused connection
+// failed with err.
+func mayResendOnNewConn(method string, err error) bool {
+	if errors.Is(err, errStaleConn) {
+		return true // nothing was sent
+	}
+	return isIdempotent(method) && !errors.Is(err, errResponseTimeout) && !errors.Is(err, errClientGone)
 }
 
 // isUpstreamFault reports whether err is certainly the row's fault.

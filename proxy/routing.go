@@ -198,17 +198,41 @@ func (p *Proxy) tableRowCount() int {
 }
 
 func sameService(a, b Service) bool {
-	return a.Name == b.Name && a.Mode == b.Mode && a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost &&
-		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
-		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
-		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
+	return sameOptions(&a, &b) && sameRules(&a, &b) && sameAccess(&a, &b) && sameContainers(&a, &b)
+}
+
+// sameOptions compares all fields that are neither slices nor maps.
+func sameOptions(a, b *Service) bool {
+	return a.Name == b.Name && a.Mode == b.Mode &&
+		a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost && a.HealthTimeout == b.HealthTimeout &&
+		a.TCP == b.TCP && a.Inside == b.Inside && a.Port == b.Port &&
+		a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
+		a.Page == b.Page && a.DebugHeaders == b.DebugHeaders && a.Compress == b.Compress &&
+		a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && a.RateLimit == b.RateLimit &&
+		a.CountAll == b.CountAll && a.CountBuilds == b.CountBuilds && a.SlowAfter == b.SlowAfter &&
 		a.Expected == b.Expected && a.Unchecked == b.Unchecked && a.Preview == b.Preview &&
-		a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
-		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
-		a.CountBuilds == b.CountBuilds && a.Compress == b.Compress && slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal) &&
-		slices.Equal(a.Allow, b.Allow) && maps.Equal(a.BasicAuth, b.BasicAuth) && a.RateLimit == b.RateLimit &&
-		bytes.Equal(a.LoginKey, b.LoginKey) && a.SlowAfter == b.SlowAfter &&
-		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
+		a.Readiness == b.Readiness && a.Drain == b.Drain
+}
+
+func sameRules(a, b *Service) bool {
+	return slices.Equal(a.Routes, b.Routes) &&
+		slices.Equal(a.Redirects, b.Redirects) &&
+		slices.Equal(a.Headers, b.Headers) &&
+		slices.Equal(a.Uncounted, b.Uncounted)
+}
+
+func sameAccess(a, b *Service) bool {
+	return slices.Equal(a.Allow, b.Allow) &&
+		maps.Equal(a.BasicAuth, b.BasicAuth) &&
+		bytes.Equal(a.LoginKey, b.LoginKey) &&
+		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal)
+}
+
+func sameContainers(a, b *Service) bool {
+	return slices.Equal(a.Rows, b.Rows) &&
+		slices.Equal(a.Targets, b.Targets) &&
+		slices.Equal(a.Replicas, b.Replicas) &&
+		slices.Equal(a.LostNodes, b.LostNodes)
 }
 
 // turnsOf returns a service's turn allocator, creating it if needed. p.mu must be held.

@@ -104,7 +104,7 @@ func sortRedirects(redirects []Redirect) []Redirect {
 // forService returns the response with the service's headers, and with its own error page if the
 // status is 502 to 504. s may be nil.
 func (r *localResponse) forService(s *service) *localResponse {
-	if s == nil || s.Page == "" && s.localHeaderLines == "" {
+	if s == nil || (s.Page == "" && s.localHeaderLines == "") {
 		return r
 	}
 	own := *r

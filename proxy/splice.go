@@ -51,7 +51,8 @@ func newSplicePipe() *splicePipe {
 			if s.err != nil || s.n == 0 {
 				return true
 			}
-			if s.buffered -= s.n; s.onProgress != nil {
+			s.buffered -= s.n
+			if s.onProgress != nil {
 				s.onProgress()
 			}
 		}
@@ -79,7 +80,9 @@ func (s *splicePipe) move(from, to, n int) bool {
 // fillFrom waits for data on a socket and moves at most left bytes into the pipe. It returns 0 at
 // EOF.
 func (s *splicePipe) fillFrom(from syscall.RawConn, left int64) (int, error) {
-	s.want, s.n, s.err = int(min(left, pipeSize)), 0, nil
+	s.want = int(min(left, pipeSize))
+	s.n = 0
+	s.err = nil
 	if err := from.Read(s.fill); err != nil {
 		return 0, err
 	}

@@ -61,7 +61,8 @@ func (rs *requestState) stickyRow() *upstream {
 	if u == nil || contains(rs.tried, u) {
 		return nil
 	}
-	if u.readmit(time.Now()); u.state.Load()&(stateDrained|stateEjected) != 0 {
+	u.readmit(time.Now())
+	if u.state.Load()&(stateDrained|stateEjected) != 0 {
 		return nil
 	}
 	return u

@@ -60,15 +60,17 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 		return min(limit, max(minCapacity, min(capacity, inFlight)/2))
 	}
 	t.sustained, t.margin = inFlight, max(t.margin, 1-ratio)
-	if capacity == limit || inFlight < capacity/2 && now.Sub(t.neededAt) >= throttleCooldown {
+	underused := inFlight < capacity/2
+	if capacity == limit || (underused && now.Sub(t.neededAt) >= throttleCooldown) {
 		return limit
 	}
-	if inFlight < capacity/2 {
+	if underused {
 		return capacity
 	}
 	t.neededAt = now
 	base := max(capacity, inFlight) // cheap long-lived requests, such as WebSockets, should not use up capacity
-	switch left := (1 - ratio) / t.margin; {
+	left := (1 - ratio) / t.margin
+	switch {
 	case ratio < fastProbeRatio:
 		capacity = base + base/2 + 1
 	case left > 0.75:
@@ -109,7 +111,9 @@ func (s *service) needsProbe(u *upstream) bool {
 // adjustThrottle probes a row and sets its capacity from the probe's latency. It ignores the
 // probe's result, because only the leader judges health.
 func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
-	t, inFlight, unthrottled := &u.throttle, uint64(u.inFlight()), !u.throttled()
+	t := &u.throttle
+	inFlight := uint64(u.inFlight())
+	unthrottled := !u.throttled()
 	if unthrottled { // cap it during the probe, or it could have many seconds of work queued by the time it proves slow
 		u.setCapacity(min(u.limit, inFlight+max(backlogThreshold, inFlight/4)))
 	}

@@ -209,13 +209,13 @@ func (c *clientConn) probeSockets(silentSince, now int64) {
 	waited := now - silentSince
 	c.nextProbe = now + min(max(waited/8, minProbeInterval.Milliseconds()), maxProbeInterval.Milliseconds())
 	closed, reset := c.peerState()
-	gone := reset || closed && waited >= c.proxy.cfg.GoneAfter.Milliseconds()
+	gone := reset || (closed && waited >= c.proxy.cfg.GoneAfter.Milliseconds())
 	if !gone && waited < ackTimeout.Milliseconds() {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.upstreamConn == nil || !gone && !c.upstreamConn.ackTimedOut() {
+	if c.upstreamConn == nil || (!gone && !c.upstreamConn.ackTimedOut()) {
 		return
 	}
 	if c.silentSince.CompareAndSwap(silentSince, 0) {
@@ -324,7 +324,9 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	defer tick.Stop()
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	interval, nextMaintenance, nextThrottleCheck, responses := sweepInterval, int64(0), int64(0), p.upstreamResponseCount()
+	interval := sweepInterval
+	responses := p.upstreamResponseCount()
+	var nextMaintenance, nextThrottleCheck int64
 	for {
 		select {
 		case <-ctx.Done():

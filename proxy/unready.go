@@ -52,7 +52,7 @@ func (s *Service) servingContainers() map[containerKey]string {
 func (p *Proxy) scheduleCloses(old, next *routingTable) {
 	for name, s := range next.services {
 		was := old.services[name]
-		if was == nil || !s.Readiness && !was.Readiness {
+		if was == nil || (!s.Readiness && !was.Readiness) {
 			continue
 		}
 		serving := s.servingContainers()
@@ -81,7 +81,8 @@ func (p *Proxy) closeUnready(k containerKey, pending *pendingClose) {
 	if p.pendingCloses[k] != pending {
 		return
 	}
-	if pending.scans++; pending.scans < closeScans {
+	pending.scans++
+	if pending.scans < closeScans {
 		pending.timer.Reset(closeScanInterval)
 	} else {
 		delete(p.pendingCloses, k)

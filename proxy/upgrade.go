@@ -11,7 +11,7 @@ func upgradeAllowed(method, protocol string) bool {
 		return method == "GET" // RFC 6455, 4.1
 	}
 	name, version, versioned := strings.Cut(protocol, "/")
-	if !isProtocolToken(name) || versioned && !isProtocolToken(version) {
+	if !isProtocolToken(name) || (versioned && !isProtocolToken(version)) {
 		return false
 	}
 	return (method == "GET" || method == "POST") && !carriesHTTP(name)

@@ -78,13 +78,20 @@ func (p *Proxy) dial(ctx context.Context, addr string) (*upstreamConn, error) {
 // check, the write and the read share one netpoller wait, which saves a read that would return
 // EAGAIN.
 func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
-	c.out, c.in, c.wrote, c.n, c.err, c.requestSent = out, in, 0, 0, nil, false
+	c.out = out
+	c.in = in
+	c.wrote = 0
+	c.n = 0
+	c.err = nil
+	c.requestSent = false
 	err = c.raw.Read(c.onReadable)
 	if err == nil {
 		err = c.err
 	}
 	n = c.n
-	c.out, c.in, c.err = nil, nil, nil
+	c.out = nil
+	c.in = nil
+	c.err = nil
 	if err == syscall.EAGAIN { // the send buffer is full, so fall back to blocking calls
 		m, werr := c.Write(out[c.wrote:])
 		c.wrote += m
@@ -112,7 +119,8 @@ func (c *upstreamConn) pollRoundTrip(fd uintptr) bool {
 		if err == 0 && n == len(c.out) {
 			return false
 		}
-		if c.err = syscall.EAGAIN; err != 0 && err != syscall.EAGAIN {
+		c.err = syscall.EAGAIN
+		if err != 0 && err != syscall.EAGAIN {
 			c.err = err
 		}
 		return true
@@ -121,7 +129,8 @@ func (c *upstreamConn) pollRoundTrip(fd uintptr) bool {
 	if err == syscall.EAGAIN {
 		return false
 	}
-	if c.n = n; err != 0 {
+	c.n = n
+	if err != 0 {
 		c.err = err
 	}
 	return true
@@ -143,8 +152,11 @@ func (c *upstreamConn) ackTimedOut() bool {
 // sendStalled reports whether no ACK has arrived for ackTimeout while data is unacknowledged, or is
 // unsent although it fits the peer's window. A row that merely reads slowly closes its window.
 func sendStalled(i *unix.TCPInfo) bool {
-	return time.Duration(i.Last_ack_recv)*time.Millisecond >= ackTimeout &&
-		(i.Unacked > 0 || i.Notsent_bytes > 0 && i.Notsent_bytes <= i.Snd_wnd)
+	if time.Duration(i.Last_ack_recv)*time.Millisecond < ackTimeout {
+		return false
+	}
+	unsentFitsWindow := i.Notsent_bytes > 0 && i.Notsent_bytes <= i.Snd_wnd
+	return i.Unacked > 0 || unsentFitsWindow
 }
 
 // isClean reports whether nothing is waiting to be read, so that the connection can be reused.
