@@ -94,7 +94,7 @@ const (
 // handshake and does not block.
 func rejectConn(conn net.Conn) {
 	if raw := rawSocket(conn); raw != nil {
-		response := errTooManyConns.append(nil, nil, true)
+		response := errTooManyConns.append(nil, nil, thenClose)
 		if err := raw.Control(func(fd uintptr) { send(fd, response, 0) }); err == nil {
 			conn.(*net.TCPConn).CloseWrite() // Close follows immediately
 		}

@@ -241,14 +241,14 @@ func (p *bodyPump) sendChunked() error {
 				p.unread(buf[at:have], buffered)
 				out = append(out, "0\r\n"...)
 				out = append(out, bufs.requestChunks.trailers...)
-				return p.send(append(out, "\r\n"...), true)
+				return p.send(append(out, "\r\n"...), endOfBody)
 			}
 			if n == 0 {
 				break
 			}
 		}
 		if len(out) > 0 {
-			if err := p.send(out, false); err != nil {
+			if err := p.send(out, moreFollows); err != nil {
 				return err
 			}
 			out = out[:0]
@@ -274,8 +274,16 @@ func (p *bodyPump) unread(b []byte, buffered bool) {
 	bufs.w += copy(bufs.in[bufs.w:], b)
 }
 
-// send writes body data upstream. last means that the whole body has been read.
-func (p *bodyPump) send(b []byte, last bool) error {
+// bodyEnd marks the last data of a request body.
+type bodyEnd bool
+
+const (
+	moreFollows bodyEnd = false
+	endOfBody   bodyEnd = true
+)
+
+// send writes body data upstream.
+func (p *bodyPump) send(b []byte, last bodyEnd) error {
 	if last {
 		p.consumed.Store(true)
 	}

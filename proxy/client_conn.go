@@ -288,7 +288,7 @@ func (c *clientConn) serveBuffered() bool {
 		if bufs.req.chunked || bufs.req.length > int64(bufs.w-bufs.r) || bufs.req.wantsUpgrade() {
 			return true
 		}
-		c.serveRequest(false)
+		c.serveRequest(bufferedRequest)
 		if c.closing {
 			return true
 		}
@@ -330,7 +330,7 @@ func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 // callback.
 func (c *clientConn) serveStreaming() {
 	for !c.closing && c.bufs != nil {
-		c.serveRequest(true)
+		c.serveRequest(streamingRequest)
 		if c.closing || !c.serveBuffered() {
 			break
 		}

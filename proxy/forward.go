@@ -8,9 +8,17 @@ import (
 	"time"
 )
 
-// serveRequest serves the parsed request. streaming means that its body is not completely buffered,
-// or that it asks for an upgrade.
-func (c *clientConn) serveRequest(streaming bool) {
+// requestKind distinguishes the requests that need more from the connection than what is buffered.
+type requestKind uint8
+
+const (
+	bufferedRequest  requestKind = iota
+	streamingRequest             // its body is not completely buffered, or it asks for an upgrade
+)
+
+// serveRequest serves the parsed request.
+func (c *clientConn) serveRequest(kind requestKind) {
+	streaming := kind == streamingRequest
 	bufs := c.bufs
 	state := &bufs.state
 	c.recheckAt.Store(0)
@@ -85,13 +93,13 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 	closeAfter = closeAfter || c.draining() || c.timedOut()
 	if closeAfter {
 		c.closing = true
-		c.finalResponse = r.append(nil, &c.bufs.req, true)
+		c.finalResponse = r.append(nil, &c.bufs.req, thenClose)
 		// Do not wait for the rest of a body that is malformed or too slow.
 		c.bodyLeft = !c.bufs.req.hasNoBody() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
 		return
 	}
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
-	if c.write(r.append(c.bufs.respOut[:0], &c.bufs.req, false)) != nil {
+	if c.write(r.append(c.bufs.respOut[:0], &c.bufs.req, thenKeepOpen)) != nil {
 		c.closing = true
 	}
 }
@@ -161,7 +169,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 		// The row may have just closed the idle connection. That says nothing about its health, so
 		// try a new connection.
 		if reused && noResponse && !pump.started() && mayResendOnNewConn(c.bufs.req.method, result.err) {
-			c.releaseConn(rc, false)
+			c.discardConn(rc)
 			if !errors.Is(result.err, errStaleConn) { // the row may have received the request
 				c.proxy.metrics.retries.Add(1)
 			}
@@ -181,6 +189,12 @@ func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
 	if !c.bufs.state.upstream.idle.put(rc) {
 		rc.Close()
 	}
+}
+
+// discardConn detaches and closes an upstream connection that cannot be reused.
+func (c *clientConn) discardConn(rc *upstreamConn) {
+	c.attachUpstream(nil)
+	rc.Close()
 }
 
 // forward sends the request and handles the response on rc. noResponse means that the row sent
@@ -213,7 +227,7 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 			result.err = e
 		}
 		if !errors.Is(err, errStaleConn) || rc.fresh {
-			c.releaseConn(rc, false)
+			c.discardConn(rc)
 		}
 		return result, true
 	}

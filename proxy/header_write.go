@@ -178,9 +178,16 @@ func appendLength(b []byte, n int64) []byte {
 	return append(b, "\r\n"...)
 }
 
-// append appends the response header for the client that sent r. closeAfter means that the
-// connection closes after this response.
-func (re *response) append(b []byte, r *request, state *requestState, closeAfter bool) []byte {
+// afterResponse says what happens to the client's connection after a response.
+type afterResponse uint8
+
+const (
+	thenKeepOpen afterResponse = iota
+	thenClose
+)
+
+// append appends the response header for the client that sent r.
+func (re *response) append(b []byte, r *request, state *requestState, after afterResponse) []byte {
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(re.code), 10)
 	b = append(b, ' ')
@@ -222,7 +229,7 @@ func (re *response) append(b []byte, r *request, state *requestState, closeAfter
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
 	switch {
-	case closeAfter:
+	case after == thenClose:
 		b = append(b, "Connection: close\r\n"...)
 	case r.minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
@@ -246,8 +253,8 @@ func (rs *requestState) appendDebugHeaders(b []byte) []byte {
 }
 
 // append appends the complete response to req. req is nil if the request could not be parsed, in
-// which case closeAfter must be true.
-func (r *localResponse) append(b []byte, req *request, closeAfter bool) []byte {
+// which case after must be thenClose.
+func (r *localResponse) append(b []byte, req *request, after afterResponse) []byte {
 	fields, body := r.content(req != nil && req.acceptsHTML())
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(r.status), 10)
@@ -266,7 +273,7 @@ func (r *localResponse) append(b []byte, req *request, closeAfter bool) []byte {
 		b = append(b, "Retry-After: 1\r\n"...)
 	}
 	switch {
-	case closeAfter:
+	case after == thenClose:
 		b = append(b, "Connection: close\r\n"...)
 	case req.minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)

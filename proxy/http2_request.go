@@ -89,12 +89,12 @@ func (p *bodyPump) sendStream(s *http2Stream) error {
 		}
 		if n > 0 {
 			out = appendChunk(out[:0], buf[:n])
-			if err := p.send(out, false); err != nil {
+			if err := p.send(out, moreFollows); err != nil {
 				return err
 			}
 		}
 		if err == io.EOF {
-			return p.send(appendLastChunk(out[:0], s.in.Trailer), true)
+			return p.send(appendLastChunk(out[:0], s.in.Trailer), endOfBody)
 		}
 		if err != nil {
 			if err := p.readError(err); err != nil {

@@ -39,7 +39,7 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder
 // so that one function decides which fields clients get.
 func (s *http2Stream) writeHeader() error {
 	bufs, h := s.client.bufs, s.out.Header()
-	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false)
+	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, thenKeepOpen)
 	_, fields, _ := bytes.Cut(bufs.respOut, []byte("\n"))
 	h["Content-Type"], h["Content-Length"] = nil, nil // net/http must not guess them
 	addFieldLines(h, "", fields)

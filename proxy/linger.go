@@ -16,8 +16,8 @@ func (c *clientConn) rejectMalformed(err error) {
 	r := responseFor(err)
 	c.proxy.metrics.countLimit(r.limit)
 	c.proxy.unrouted.record(r.status, 0)
-	c.proxy.unrouted.outcomes.add(0, r.status >= 500 && !r.blamesClient(), false)
-	c.finalResponse = r.append(nil, nil, true)
+	c.proxy.unrouted.outcomes.add(requestOutcome{failed: r.status >= 500 && !r.blamesClient()})
+	c.finalResponse = r.append(nil, nil, thenClose)
 }
 
 // lingerClose writes a connection's last response and waits briefly for the client to read it.

@@ -38,17 +38,23 @@ type outcomeCounts struct {
 	failed, slow atomic.Uint32
 }
 
-func (c *outcomeCounts) add(latency time.Duration, failed, slow bool) {
-	if failed {
+// requestOutcome is what outcomeCounts records about one request.
+type requestOutcome struct {
+	latency      time.Duration
+	failed, slow bool
+}
+
+func (c *outcomeCounts) add(o requestOutcome) {
+	if o.failed {
 		c.failed.Add(1)
 	}
-	if slow {
+	if o.slow {
 		c.slow.Add(1)
 	}
-	if latency >= longStart {
-		c.long[min(int(4*math.Log2(float64(latency)/float64(longStart))), longBuckets-1)].Add(1)
+	if o.latency >= longStart {
+		c.long[min(int(4*math.Log2(float64(o.latency)/float64(longStart))), longBuckets-1)].Add(1)
 	}
-	c.latency[timeBucket(latency)].Add(1) // last, because a reader looks for a change here
+	c.latency[timeBucket(o.latency)].Add(1) // last, because a reader looks for a change here
 }
 
 // blamesClient reports whether the response follows from what the client did, even if its status is 5xx.
@@ -61,11 +67,11 @@ func (r *localResponse) blamesClient() bool {
 func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, method, target string, took time.Duration) {
 	s, failed := rs.service, code >= http.StatusInternalServerError && !rs.clientAtFault
 	if s == nil || s.TCP {
-		c.add(took, failed, false)
+		c.add(requestOutcome{latency: took, failed: failed})
 		return
 	}
 	if method == methodTCP && rs.method == "" { // a connection to another port says nothing about the requests
-		c.add(0, false, false)
+		c.add(requestOutcome{})
 		return
 	}
 	latency := took
@@ -73,7 +79,7 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 		latency = rs.headerTime
 	}
 	overLimit := s.SlowAfter > 0 && latency > s.SlowAfter
-	c.add(latency, failed, overLimit)
+	c.add(requestOutcome{latency: latency, failed: failed, slow: overLimit})
 	slow := overLimit || latency > recordAfter
 	if !failed && !slow {
 		return

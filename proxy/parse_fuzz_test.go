@@ -177,7 +177,7 @@ func FuzzResponseHeader(f *testing.F) {
 			return
 		}
 		r := request{header: header{minor: 1}, method: http.MethodGet}
-		out := a.append(nil, &r, &requestState{service: &service{}}, false)
+		out := a.append(nil, &r, &requestState{service: &service{}}, thenKeepOpen)
 		got, err := http.ReadResponse(bufio.NewReader(io.MultiReader(bytes.NewReader(out), strings.NewReader("0\r\n\r\n"))), nil)
 		if err != nil {
 			t.Fatalf("%q is forwarded as %q, which net/http rejects: %v", b[:end], out, err)

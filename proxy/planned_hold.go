@@ -175,14 +175,21 @@ func (s *service) notePauseEnd(previous *service, plannedHold time.Duration) {
 // mayBeStarting reports whether a closed port may only mean that the container is not listening yet.
 func (s *service) mayBeStarting() bool { return time.Now().Before(s.startingUntil) }
 
+// closedPortPolicy says what happens if a port is closed outside a planned pause.
+type closedPortPolicy uint8
+
+const (
+	failIfClosed closedPortPolicy = iota
+	retryIfClosed
+)
+
 // waitToRedial waits between two attempts to connect to a target or a replica, the last of which
-// failed with err. It returns the error for the client once the wait is over. retryClosed says that
-// a closed port is retried even without a planned pause.
-func (rs *requestState) waitToRedial(ctx context.Context, err error, expected, retryClosed bool) error {
+// failed with err. It returns the error for the client once the wait is over.
+func (rs *requestState) waitToRedial(ctx context.Context, err error, expected bool, policy closedPortPolicy) error {
 	if expected || (errors.Is(err, ErrPortClosed) && rs.service.mayBeStarting()) {
 		return rs.waitAsPlanned(ctx, rs.redialInterval())
 	}
-	if errors.Is(err, ErrPortClosed) && !retryClosed && rs.plannedSince.IsZero() {
+	if errors.Is(err, ErrPortClosed) && policy == failIfClosed && rs.plannedSince.IsZero() {
 		return err
 	}
 	left := rs.holdRemaining()

@@ -152,7 +152,11 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 		if err == nil {
 			return tc, nil
 		}
-		if err := rs.waitToRedial(ctx, err, s.Expected, d.port == 0); err != nil {
+		policy := failIfClosed
+		if d.port == 0 {
+			policy = retryIfClosed
+		}
+		if err := rs.waitToRedial(ctx, err, s.Expected, policy); err != nil {
 			return nil, err
 		}
 	}

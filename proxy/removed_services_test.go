@@ -52,7 +52,7 @@ func TestResponsesOfARecreatedServiceCountFromZero(t *testing.T) {
 	p := New(Config{}, blockedTurns{}, nil)
 	read := p.ResponseReader()
 	for range 3 {
-		p.statsOf("web", 1).outcomes.add(0, true, false)
+		p.statsOf("web", 1).outcomes.add(requestOutcome{failed: true})
 		p.statsOf("web", 1).record(500, 0)
 	}
 	read()
@@ -60,7 +60,7 @@ func TestResponsesOfARecreatedServiceCountFromZero(t *testing.T) {
 	if got := p.forgetRemoved(); got != 3 {
 		t.Errorf("forgot %d responses, want 3, which the retry budget must not see as a decrease", got)
 	}
-	p.statsOf("web", 1).outcomes.add(0, false, false)
+	p.statsOf("web", 1).outcomes.add(requestOutcome{})
 	if got := read(); len(got) != 1 || got[0].Latency[0] != 1 || got[0].Errors != 0 {
 		t.Errorf("responses = %v, want one without an error", got)
 	}

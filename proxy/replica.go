@@ -89,7 +89,7 @@ func (rs *requestState) connectReplica(ctx context.Context, d destination) (*tar
 		if err == nil || r.Lost {
 			return tc, err
 		}
-		if err := rs.waitToRedial(ctx, err, r.Expected, false); err != nil {
+		if err := rs.waitToRedial(ctx, err, r.Expected, failIfClosed); err != nil {
 			return nil, err
 		}
 	}

@@ -205,7 +205,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 		return true
 	}
 	if rs.source == "" {
-		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.exact)
+		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.turnMode)
 	}
 	if rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode); rs.upstream == nil {
 		return false

@@ -10,14 +10,14 @@ import (
 func TestResponseReaderReturnsEachResponseOnce(t *testing.T) {
 	p := &Proxy{stats: map[statsKey]*rowStats{}}
 	read, row := p.ResponseReader(), p.statsOf("web", 2)
-	row.outcomes.add(time.Minute, true, true)
+	row.outcomes.add(requestOutcome{latency: time.Minute, failed: true, slow: true})
 	row.outcomes.latency[3].Store(math.MaxUint32)
 	read()
 	for _, code := range []int{200, 499, 500, 599} {
-		row.outcomes.add(time.Millisecond, code >= 500, false)
+		row.outcomes.add(requestOutcome{latency: time.Millisecond, failed: code >= 500})
 	}
-	row.outcomes.add(12*time.Second, false, true)
-	p.unrouted.outcomes.add(time.Hour, false, false)
+	row.outcomes.add(requestOutcome{latency: 12 * time.Second, slow: true})
+	p.unrouted.outcomes.add(requestOutcome{latency: time.Hour})
 	want := []RowResponses{
 		{Latency: [timeBuckets]uint32{16: 1}, Long: [longBuckets]uint32{20: 1}},
 		{
@@ -38,7 +38,7 @@ func BenchmarkResponseReaderWith1000BusyRows(b *testing.B) {
 	read := p.ResponseReader()
 	for b.Loop() {
 		for i := range 1000 {
-			p.statsOf("web", i).outcomes.add(0, false, false)
+			p.statsOf("web", i).outcomes.add(requestOutcome{})
 		}
 		read()
 	}

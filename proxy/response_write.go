@@ -43,7 +43,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 			return c.abortAttempt(rc, pump, err)
 		}
 		if retry {
-			c.releaseConn(rc, false)
+			c.discardConn(rc)
 			return attemptResult{retry: true}
 		}
 	}
@@ -65,7 +65,7 @@ func (c *clientConn) writeInterim() error {
 	if bufs.stream != nil {
 		return bufs.stream.writeHeader()
 	}
-	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false)
+	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, thenKeepOpen)
 	return c.write(bufs.respOut)
 }
 
@@ -74,7 +74,7 @@ func (c *clientConn) abortAttempt(rc *upstreamConn, pump *bodyPump, err error) a
 	if e := pump.stop(rc); e != nil {
 		err = e
 	}
-	c.releaseConn(rc, false)
+	c.discardConn(rc)
 	return attemptResult{err: err, sent: sentMaybe}
 }
 
@@ -124,7 +124,11 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
 	closeEndsBody := !noBody && resp.length < 0 && r.minor == 0 // HTTP/1.0 has no chunks
 	closeAfter := !r.keepAlive() || c.draining() || !pump.fullyRead() || closeEndsBody
-	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, closeAfter)
+	after := thenKeepOpen
+	if closeAfter {
+		after = thenClose
+	}
+	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, after)
 	keep := resp.reusable()
 	c.awaitClient()
 	switch {
@@ -370,8 +374,9 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 	result := attemptResult{code: 101, responded: true, sent: sentMaybe}
 	bufs.state.servedBy = bufs.state.upstream
 	c.closing = true
-	defer c.releaseConn(rc, false)
-	bufs.respOut = append(bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false), bufs.respIn[bufs.respR:bufs.respW]...)
+	defer c.discardConn(rc)
+	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, thenKeepOpen)
+	bufs.respOut = append(bufs.respOut, bufs.respIn[bufs.respR:bufs.respW]...)
 	if result.err = c.flush(); result.err != nil {
 		return result
 	}

@@ -33,7 +33,7 @@ type service struct {
 	// startingUntil is when closed ports begin to count as closed; see Unchecked.
 	startingUntil time.Time
 
-	exact       bool
+	turnMode    turnMode
 	turns       *turnAllocator
 	queue       *waitQueue
 	headerLines []byte    // Headers in wire format
@@ -103,7 +103,7 @@ func (p *Proxy) SetTable(t Table) {
 // buildService builds the routing state for s and marks its rows in keep. p.mu must be held.
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	svc := &service{
-		Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
+		Service: s, turnMode: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
 		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers), localHeaderLines: encodeLocalHeaders(s.Headers),
 	}
 	svc.turns.setAsleep(s.Preview.Asleep)

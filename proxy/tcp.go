@@ -81,7 +81,8 @@ func (c *clientConn) dialAnyUpstream(state *requestState) (*upstreamConn, error)
 		if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 			return nil, errClientGone
 		}
-		if err := state.handleFailure(state.upstream, err, sentNothing, true); err != nil {
+		const replayable = true // nothing has been relayed yet
+		if err := state.handleFailure(state.upstream, err, sentNothing, replayable); err != nil {
 			return nil, err
 		}
 	}

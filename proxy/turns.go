@@ -103,9 +103,17 @@ func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turn
 
 func (t *turnAllocator) stop() { close(t.quit) }
 
+// turnMode is the source of turns that a service is configured to use.
+type turnMode bool
+
+const (
+	leasedTurns turnMode = false
+	exactTurns  turnMode = true
+)
+
 // take returns a request's turn, from the service's configured source if that is available.
-func (t *turnAllocator) take(ctx context.Context, exact bool) (uint64, Source) {
-	if exact {
+func (t *turnAllocator) take(ctx context.Context, mode turnMode) (uint64, Source) {
+	if mode == exactTurns {
 		return t.takeExact(ctx)
 	}
 	if turn, ok := t.spend(); ok {

@@ -17,7 +17,7 @@ func (t *turnAllocator) takeExact(ctx context.Context) (uint64, Source) {
 	t.mu.Lock()
 	if len(t.waiting) >= maxWaiting {
 		t.mu.Unlock()
-		return t.take(ctx, false)
+		return t.take(ctx, leasedTurns)
 	}
 	t.waiting = append(t.waiting, result)
 	t.mu.Unlock()
