@@ -326,17 +326,21 @@ func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spoo
 		if a.LongText == 0 {
 			continue
 		}
-		if n += a.longFieldsSize(); n > longTextBatchSize && len(photos) > 0 {
+		n += a.longFieldsSize()
+		if n > longTextBatchSize && len(photos) > 0 {
 			break
 		}
-		photos, indexByPhoto[a.Photo.Key] = append(photos, a.Photo.Key), next
+		photos = append(photos, a.Photo.Key)
+		indexByPhoto[a.Photo.Key] = next
 	}
 	begins, ends := map[int]int64{}, map[int]int64{}
 	x, err = s.buildSpool(ctx, func(x *spool) error {
 		return s.store.visitTexts(ctx, photos, func(photo, username, caption string) error {
 			i := indexByPhoto[photo]
 			a := list[i]
-			a.Username, a.Caption, begins[i] = username, caption, x.n
+			a.Username = username
+			a.Caption = caption
+			begins[i] = x.n
 			err := writeActFields(x, a)
 			ends[i] = x.n
 			return err

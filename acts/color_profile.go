@@ -21,7 +21,11 @@ const (
 // it is sRGB, which browsers assume by default.
 func readColorProfile(data []byte) (profile []byte) {
 	visitJPEGSegments(data, func(marker byte, body []byte) {
-		if b, ok := bytes.CutPrefix(body, []byte(profileName)); ok && marker == 0xe2 && len(b) > 2 && b[0] == 1 && b[1] == 1 {
+		b, ok := bytes.CutPrefix(body, []byte(profileName))
+		if !ok || marker != 0xe2 {
+			return
+		}
+		if len(b) > 2 && b[0] == 1 && b[1] == 1 { // part 1 of 1
 			profile = b[2:]
 		}
 	})

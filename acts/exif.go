@@ -23,7 +23,7 @@ func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
 		for marker == 0xff && len(b) > 0 { // padding
 			marker, b = b[0], b[1:]
 		}
-		if marker == 0 || 0xd0 <= marker && marker <= 0xd7 { // a stuffed byte, or a restart marker, which has no body
+		if marker == 0 || (0xd0 <= marker && marker <= 0xd7) { // a stuffed byte, or a restart marker, which has no body
 			continue
 		}
 		if marker == 0xd9 || marker == 0xda || len(b) < 2 { // end of image, or start of scan

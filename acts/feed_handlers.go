@@ -78,10 +78,11 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(x, `{"acts":[`)
 		var last feedCursor
 		err := s.store.feed(r.Context(), query, func(a feedAct) error {
-			if x.items == limit || x.items > 0 && x.n > longTextBatchSize {
+			if x.items == limit || (x.items > 0 && x.n > longTextBatchSize) {
 				return errPageFull
 			}
-			if x.items++; x.items > 1 {
+			x.items++
+			if x.items > 1 {
 				io.WriteString(x, ",")
 			}
 			last = a.feedCursor

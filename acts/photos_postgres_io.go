@@ -53,7 +53,8 @@ func (w *pieceWriter) Write(p []byte) (n int, err error) {
 		}
 		more := min(len(p)-n, pieceSize-len(w.pending))
 		w.pending = append(w.pending, p[n:n+more]...)
-		if n += more; len(w.pending) == pieceSize {
+		n += more
+		if len(w.pending) == pieceSize {
 			if err := w.storePiece(w.pending); err != nil {
 				return n, err
 			}

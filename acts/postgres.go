@@ -93,7 +93,7 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 		// Nothing was sent, or the server reported a rollback.
 		var pgErr *pgconn.PgError
 		var connectErr *pgconn.ConnectError
-		return errors.As(err, &connectErr) || errors.As(err, &pgErr) && pgErr.SeverityUnlocalized == "ERROR"
+		return errors.As(err, &connectErr) || (errors.As(err, &pgErr) && pgErr.SeverityUnlocalized == "ERROR")
 	}
 	if err := s.migrateLocked(ctx); err != nil {
 		s.Close()
@@ -134,8 +134,9 @@ func (s *postgresStore) migrateLocked(ctx context.Context) error {
 		if err == nil && locked {
 			err = s.migrate(ctx, goose.DialectPostgres, "postgres")
 		}
-		if rerr := tx.Rollback(context.WithoutCancel(ctx)); err == nil {
-			err = rerr
+		rollbackErr := tx.Rollback(context.WithoutCancel(ctx))
+		if err == nil {
+			err = rollbackErr
 		}
 		if err != nil || locked {
 			return err

@@ -83,7 +83,8 @@ func (s *spool) writeString(x string) error {
 
 // writeItem appends a list element: the string x, followed by after.
 func (s *spool) writeItem(x, after string) error {
-	if s.items++; s.items > 1 {
+	s.items++
+	if s.items > 1 {
 		s.Write([]byte{','})
 	}
 	if err := s.writeString(x); err != nil {

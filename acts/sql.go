@@ -238,7 +238,9 @@ func (s *sqlStore) newestActs(ctx context.Context, category string, offset, limi
 			return err
 		}
 		if caption.Valid {
-			a.Username, a.Caption, a.LongText = username.String, caption.String, 0
+			a.Username = username.String
+			a.Caption = caption.String
+			a.LongText = 0
 		}
 		out = append(out, a)
 		return nil

@@ -84,7 +84,7 @@ func (s *metadataStripper) stripJPEG() (complete bool) {
 			s.keep(2)
 			return true
 		}
-		if marker < 0xc0 || 0xd0 <= marker && marker <= 0xd8 { // markers without a body
+		if marker < 0xc0 || (0xd0 <= marker && marker <= 0xd8) { // markers without a body
 			s.skip(2)
 			continue
 		}
@@ -108,7 +108,8 @@ func (s *metadataStripper) stripJPEGSegment(marker byte, n int) {
 	switch {
 	case has(0xe0, jfif) && n > jfifSize && len(body) >= jfifSize-4:
 		header := slices.Clone(s.rest()[:jfifSize])
-		header[2], header[3], header[16], header[17] = 0, jfifSize-2, 0, 0
+		binary.BigEndian.PutUint16(header[2:], jfifSize-2) // the segment's length
+		clear(header[16:])                                 // the thumbnail's width and height
 		s.skip(n)
 		s.insert(header)
 	case has(0xe1, "Exif\x00\x00"):
@@ -116,7 +117,9 @@ func (s *metadataStripper) stripJPEGSegment(marker byte, n int) {
 		if x := s.takeOrientationEXIF(); x != nil {
 			s.insert(append([]byte("\xff\xe1\x00\x22Exif\x00\x00"), x...))
 		}
-	case has(0xe0, jfif), has(0xe2, icc), has(0xee, adobe), marker < 0xe0, 0xf0 <= marker && marker < 0xfe:
+	case has(0xe0, jfif) || has(0xe2, icc) || has(0xee, adobe):
+		s.keep(n)
+	case marker < 0xe0 || (0xf0 <= marker && marker < 0xfe): // neither an application segment nor a comment
 		s.keep(n)
 	default:
 		s.skip(n)
@@ -227,7 +230,7 @@ func (s *metadataStripper) stripGIF() (complete bool) {
 			s.keep(gifSubBlocksSize(s.rest()))
 		case '!':
 			n := 2 + gifSubBlocksSize(b[2:])
-			if animated := bytes.HasPrefix(b[2:], []byte("\x0bNETSCAPE2.0")) || bytes.HasPrefix(b[2:], []byte("\x0bANIMEXTS1.0")); b[1] == 0xf9 || b[1] == 0xff && (animated || bytes.HasPrefix(b[2:], []byte("\x0bICCRGBG1012"))) {
+			if gifExtensionAffectsDisplay(b[1], b[2:]) {
 				s.keep(n)
 			} else {
 				s.skip(n)
@@ -242,6 +245,17 @@ func (s *metadataStripper) stripGIF() (complete bool) {
 	complete = len(s.rest()) == 1 && s.rest()[0] == ';'
 	s.keep(1)
 	return complete
+}
+
+// gifExtensionAffectsDisplay reports whether an extension controls a frame, the animation or the colours.
+func gifExtensionAffectsDisplay(label byte, body []byte) bool {
+	const graphicControl, application = 0xf9, 0xff
+	if label != application {
+		return label == graphicControl
+	}
+	return bytes.HasPrefix(body, []byte("\x0bNETSCAPE2.0")) ||
+		bytes.HasPrefix(body, []byte("\x0bANIMEXTS1.0")) ||
+		bytes.HasPrefix(body, []byte("\x0bICCRGBG1012"))
 }
 
 // gifColorTableSize returns the size in bytes of the colour table that flags announces.

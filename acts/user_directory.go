@@ -155,8 +155,11 @@ func listContains(r *bufio.Reader, name string) (bool, error) {
 		err = errInvalidUserList
 	}
 	for first := true; err == nil; first = false {
-		if c, err = nextNonSpace(r); err != nil || c == ']' && first {
+		if c, err = nextNonSpace(r); err != nil {
 			return false, err
+		}
+		if first && c == ']' {
+			return false, nil
 		}
 		if c != '"' {
 			return false, errInvalidUserList
@@ -178,11 +181,13 @@ func listContains(r *bufio.Reader, name string) (bool, error) {
 func nextNonSpace(r *bufio.Reader) (byte, error) {
 	for {
 		c, err := r.ReadByte()
-		if err != nil || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+		if err != nil || !isJSONSpace(c) {
 			return c, wrapEOF(err)
 		}
 	}
 }
+
+func isJSONSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\r' || c == '\n' }
 
 // wrapEOF reports a truncated response as errInvalidUserList.
 func wrapEOF(err error) error {

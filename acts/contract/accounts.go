@@ -94,7 +94,10 @@ func (c *client) getFeedPage(session http.Header, query string) feedPage {
 // testFeed checks that the feed covers all categories, newest first, and that new acts do not
 // disturb pagination.
 func testFeed(c *client) {
-	ann, bob, g, other := c.createUser("ann"), c.createUser("bob"), c.createCategory("green"), c.createCategory("other")
+	ann := c.createUser("ann")
+	bob := c.createUser("bob")
+	g := c.createCategory("green")
+	other := c.createCategory("other")
 	var created []int64
 	share := func(user, category, at string) {
 		id := c.newID()
@@ -112,7 +115,8 @@ func testFeed(c *client) {
 		for next := ""; ; {
 			p := c.getFeedPage(nil, "?limit=1&"+query+"&before="+next)
 			for _, a := range p.Acts {
-				if got = append(got, a.ID); a.Image != "" || a.Voted || a.Mine || a.Upvotes == nil {
+				got = append(got, a.ID)
+				if a.Image != "" || a.Voted || a.Mine || a.Upvotes == nil {
 					c.t.Errorf("act = %+v, want upvotes, no photo, and neither voted nor mine", a)
 				}
 			}
@@ -148,7 +152,9 @@ func testFeed(c *client) {
 
 // testOwners checks that only the owner can edit a caption, and that each user has one vote.
 func testOwners(c *client) {
-	ann, bob, g := c.createUser("ann"), c.createUser("bob"), c.createCategory("green")
+	ann := c.createUser("ann")
+	bob := c.createUser("bob")
+	g := c.createCategory("green")
 	id := c.newID()
 	actPath := fmt.Sprintf("/api/v1/feed/%d", id)
 	missingPath := fmt.Sprintf("/api/v1/feed/%d", c.newID())

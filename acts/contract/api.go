@@ -47,8 +47,9 @@ func testUsers(c *client) {
 	})
 	resp := c.request("GET", "/api/v1/users", "")
 	var names []string
-	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &names) != nil || !slices.Contains(names, ann) ||
-		!slices.Contains(names, slash) || slices.Contains(names, c.uniqueName("x")) {
+	listed := resp.status == 200 && json.Unmarshal([]byte(resp.body), &names) == nil
+	hasCreated := slices.Contains(names, ann) && slices.Contains(names, slash)
+	if !listed || !hasCreated || slices.Contains(names, c.uniqueName("x")) {
 		c.t.Errorf("users: %d %.300s", resp.status, resp.body)
 	}
 	upper := c.createUser("ANN") // names are case-sensitive
@@ -144,10 +145,20 @@ func testUploads(c *client) {
 	})
 	first := c.listActs(g, "")
 	i := slices.IndexFunc(first, func(a listedAct) bool { return a.ID == big })
-	if i < 0 || first[i].Username != u || first[i].Category != g || first[i].Timestamp != "28-02-2019:05-04-03" ||
-		first[i].Image != pixelPNG || first[i].Upvotes == nil || *first[i].Upvotes != 0 {
+	if i < 0 || !first[i].isAsUploaded(u, g) {
 		c.t.Errorf("list = %+v, want the act with the 64-bit ID as uploaded", first)
 	}
+}
+
+// isAsUploaded reports whether a has the timestamp and photo that actBody sends, and no votes.
+func (a listedAct) isAsUploaded(user, category string) bool {
+	if a.Username != user || a.Category != category {
+		return false
+	}
+	if a.Timestamp != "28-02-2019:05-04-03" || a.Image != pixelPNG {
+		return false
+	}
+	return a.Upvotes != nil && *a.Upvotes == 0
 }
 
 func testLists(c *client) {
@@ -223,7 +234,9 @@ func testVotes(c *client) {
 // testCascades checks that deleting a category deletes its acts, that the ID of a deleted act can
 // be reused, and that deleting a user keeps the user's acts.
 func testCascades(c *client) {
-	u, g, other := c.createUser("ann"), c.createCategory("green"), c.createCategory("other")
+	u := c.createUser("ann")
+	g := c.createCategory("green")
+	other := c.createCategory("other")
 	a, b := c.newID(), c.newID()
 	path := func(id int64) string { return fmt.Sprintf("/api/v1/acts/%d", id) }
 	c.runSteps([]step{
@@ -319,9 +332,13 @@ func testInternals(c *client) {
 		c.t.Skip("the internal routes are not reachable")
 	}
 	u, g := c.createUser("ann"), c.createCategory("green")
-	bases, acts, users := []string{c.base}, "[4]", ""
+	bases := []string{c.base}
+	acts := "[4]"
+	users := ""
 	if c.opts.Users != "" {
-		bases, acts, users = append(bases, c.opts.Users), "[3]", "[2]"
+		bases = append(bases, c.opts.Users)
+		acts = "[3]"
+		users = "[2]"
 	}
 	each := func(steps ...step) {
 		c.t.Helper()

@@ -131,8 +131,7 @@ func (c *client) checkResponseShape(method, path string, resp response) {
 	if got := resp.header.Get("Access-Control-Allow-Origin"); got != "*" {
 		c.t.Errorf("%s %s: %d with Access-Control-Allow-Origin %q, want *", method, path, resp.status, got)
 	}
-	if bodyless := resp.status == http.StatusNoContent || resp.status == http.StatusNotModified || method == http.MethodHead ||
-		path == "/api/v1/_health" && resp.status == http.StatusOK; bodyless {
+	if isBodyless(method, path, resp.status) {
 		if resp.body != "" {
 			c.t.Errorf("%s %s: %d with a body, want none: %.100s", method, path, resp.status, resp.body)
 		}
@@ -147,6 +146,14 @@ func (c *client) checkResponseShape(method, path string, resp response) {
 	if got := resp.header.Get("Content-Type"); got != "application/json" || !json.Valid([]byte(resp.body)) {
 		c.t.Errorf("%s %s: %d as %q, want JSON: %.100s", method, path, resp.status, got, resp.body)
 	}
+}
+
+// isBodyless reports whether an API response must have no body.
+func isBodyless(method, path string, status int) bool {
+	if status == http.StatusNoContent || status == http.StatusNotModified || method == http.MethodHead {
+		return true
+	}
+	return path == "/api/v1/_health" && status == http.StatusOK
 }
 
 // step is a request and its expected response. For a success, want is the whole body. For an error,

@@ -102,9 +102,16 @@ func testImages(c *client) {
 	evil := `<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>`
 	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(unusedID, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
 	resp := c.request("GET", fmt.Sprintf("/api/v1/acts/%d/image", unusedID), "")
-	if resp.status != 200 || resp.body != evil || strings.Contains(resp.header.Get("Content-Type"), "svg") ||
-		strings.Contains(resp.header.Get("Content-Type"), "html") ||
-		!strings.HasPrefix(resp.header.Get("Content-Disposition"), "attachment") {
+	if resp.status != 200 || resp.body != evil || !isInertAttachment(resp.header) {
 		c.t.Errorf("SVG: %d %v; want 200 and an attachment", resp.status, resp.header)
 	}
+}
+
+// isInertAttachment reports whether a browser would save a response instead of running its scripts.
+func isInertAttachment(h http.Header) bool {
+	contentType := h.Get("Content-Type")
+	if strings.Contains(contentType, "svg") || strings.Contains(contentType, "html") {
+		return false
+	}
+	return strings.HasPrefix(h.Get("Content-Disposition"), "attachment")
 }

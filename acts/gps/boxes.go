@@ -19,8 +19,11 @@ var mediaHandlers = []string{"vide", "pict", "auxv", "soun", "tmcd"}
 
 // isBoxFile recognises the ISO base media file format (ISO/IEC 14496-12) and its relatives.
 func isBoxFile(b []byte) bool {
-	return hasPrefix(section(b, 4, 4), "ftyp", "JXL ", "jP  ") ||
-		hasPrefix(b, "\x00") && hasPrefix(section(b, 4, 4), "moov", "mdat", "wide") // older QuickTime
+	firstBox := section(b, 4, 4)
+	if hasPrefix(firstBox, "ftyp", "JXL ", "jP  ") {
+		return true
+	}
+	return hasPrefix(b, "\x00") && hasPrefix(firstBox, "moov", "mdat", "wide") // older QuickTime
 }
 
 // box is a part of a file. Writing to its fields changes the file.

@@ -67,7 +67,10 @@ func (e *eraser) metadataItems(iinf []byte) map[uint64]string {
 func (e *eraser) eraseItems(items map[uint64]string, iloc, file, idat []byte) {
 	r := fieldReader{rest: iloc}
 	version, sizes := r.version(), r.next(2)
-	offsetSize, lengthSize, baseSize, indexSize := sizes>>12, sizes>>8&15, sizes>>4&15, sizes&15
+	offsetSize := sizes >> 12
+	lengthSize := sizes >> 8 & 15
+	baseSize := sizes >> 4 & 15
+	indexSize := sizes & 15
 	if version == 0 {
 		indexSize = 0
 	}
@@ -75,7 +78,8 @@ func (e *eraser) eraseItems(items map[uint64]string, iloc, file, idat []byte) {
 		kind, private := items[r.nextID(version > 1)]
 		source := file
 		if version > 0 {
-			switch method := r.next(2) & 15; {
+			method := r.next(2) & 15
+			switch {
 			case method == 1:
 				source = idat
 			case method > 1 && private: // inside another item

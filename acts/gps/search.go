@@ -115,7 +115,9 @@ func containsGPSDirectory(b []byte, order byteOrder) bool {
 		}
 		for _, kind := range []uint16{rational, signedRational} {
 			for _, tag := range []uint16{latitudeTag, destinationLatitudeTag} {
-				hemisphere, latitude, longitude := entry(tag-1, ascii, 2), entry(tag, kind, 3), entry(tag+2, kind, 3)
+				hemisphere := entry(tag-1, ascii, 2)
+				latitude := entry(tag, kind, 3)
+				longitude := entry(tag+2, kind, 3)
 				if anyOccurrence(b, latitude, func(i int) bool {
 					offset := valueAt(i, latitude)
 					return hasPrefix(valueAt(i-size, hemisphere), "N", "S", "n", "s") ||

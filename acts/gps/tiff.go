@@ -150,7 +150,8 @@ func (t tiff) eraseDirectory(offset uint64, depth int) uint64 {
 	}
 	rest := entries[kept : len(entries)+len(next)]
 	clear(rest[copy(rest, next):])
-	if n := kept / t.entrySize(); t.countSize == 2 {
+	n := kept / t.entrySize()
+	if t.countSize == 2 {
 		t.order.PutUint16(count, uint16(n))
 	} else {
 		t.order.PutUint64(count, uint64(n))

@@ -68,7 +68,7 @@ func (r *bitReader) fill() {
 	for r.n <= 56 {
 		var x byte
 		switch {
-		case r.at >= len(r.b) || r.b[r.at] == 0xff && (r.at+1 >= len(r.b) || r.b[r.at+1] != 0):
+		case r.at >= len(r.b) || r.atMarker():
 			r.padding += 8
 		case r.b[r.at] == 0xff:
 			x = 0xff
@@ -80,6 +80,12 @@ func (r *bitReader) fill() {
 		r.acc |= uint64(x) << (56 - r.n)
 		r.n += 8
 	}
+}
+
+// atMarker reports whether the next byte, which must exist, starts a marker. In data, 0xff is
+// followed by 0.
+func (r *bitReader) atMarker() bool {
+	return r.b[r.at] == 0xff && (r.at+1 >= len(r.b) || r.b[r.at+1] != 0)
 }
 
 // overrun reports whether bits past the end of the scan were read.

@@ -90,7 +90,7 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 	switch len(d.components) {
 	case 3: // same rules as image/jpeg
 		named := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'
-		p.ycbcr = d.jfif || d.adobe != 0 && !named
+		p.ycbcr = d.jfif || (d.adobe != 0 && !named)
 	case maxComponents:
 		if d.adobe < 0 {
 			return nil, ErrUnsupported

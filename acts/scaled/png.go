@@ -24,7 +24,9 @@ func (c *chunkReader) next() (kind string, data []byte, err error) {
 	if n > int64(len(c.b)-chunkOverhead) {
 		return "", nil, ErrFormat
 	}
-	kind, data, c.b = string(c.b[4:8]), c.b[8:8+n], c.b[n+chunkOverhead:]
+	kind = string(c.b[4:8])
+	data = c.b[8 : 8+n]
+	c.b = c.b[n+chunkOverhead:]
 	return kind, data, nil
 }
 
@@ -94,10 +96,22 @@ func PNG(data []byte, side int) (*image.RGBA, error) {
 			for i := 0; i < min(256, len(b)); i++ {
 				d.palette[i][3] = b[i]
 			}
-		case kind == "tRNS" && (d.kind == pngGrey && len(b) == 2 || d.kind == pngColour && len(b) == 6):
+		case kind == "tRNS" && d.isTransparentColour(b):
 			d.transparent = b
 		}
 	}
+}
+
+// isTransparentColour reports whether the body of a tRNS chunk is one colour, with two bytes for each
+// of the image's channels.
+func (d *pngDecoder) isTransparentColour(b []byte) bool {
+	switch d.kind {
+	case pngGrey:
+		return len(b) == 2
+	case pngColour:
+		return len(b) == 6
+	}
+	return false
 }
 
 func (d *pngDecoder) valid() bool {
@@ -132,7 +146,10 @@ func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 		for x := range d.width {
 			p := d.pixel(row[1:], x)
 			alpha, s := uint64(p[3]), sums[x/side*4:]
-			s[0], s[1], s[2], s[3] = s[0]+uint64(p[0])*alpha, s[1]+uint64(p[1])*alpha, s[2]+uint64(p[2])*alpha, s[3]+255*alpha
+			s[0] += uint64(p[0]) * alpha
+			s[1] += uint64(p[1]) * alpha
+			s[2] += uint64(p[2]) * alpha
+			s[3] += 255 * alpha
 		}
 		if high := y%side + 1; high == side || y == d.height-1 {
 			for i, sum := range sums {

@@ -65,7 +65,8 @@ func (d *jpegDecoder) nextSegment() (marker byte, body []byte, err error) {
 			return 0, nil, ErrFormat
 		}
 		marker, d.b = d.b[i], d.b[i+1:]
-		if marker == 0 || marker == 1 || 0xd0 <= marker && marker <= 0xd8 {
+		standalone := marker == 1 || (0xd0 <= marker && marker <= 0xd8) // a marker without a body
+		if marker == 0 || standalone {
 			continue
 		}
 		if marker == 0xd9 {
@@ -88,7 +89,10 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 	if len(b) < 6 || len(b) != 6+3*int(b[5]) || d.components != nil {
 		return ErrFormat
 	}
-	if n := b[5]; b[0] != 8 || n != 1 && n != 3 && n != maxComponents {
+	if precision := b[0]; precision != 8 {
+		return ErrUnsupported
+	}
+	if n := b[5]; n != 1 && n != 3 && n != maxComponents {
 		return ErrUnsupported
 	}
 	d.height, d.width = int(binary.BigEndian.Uint16(b[1:])), int(binary.BigEndian.Uint16(b[3:]))
@@ -97,14 +101,17 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 	}
 	for b = b[6:]; len(b) > 0; b = b[3:] {
 		c := component{id: b[0], h: b[1] >> 4, v: b[1] & 15, table: b[2]}
-		if c.h < 1 || c.h > 4 || c.v < 1 || c.v > 4 || c.table > 3 {
+		if !validSamplingFactor(c.h) || !validSamplingFactor(c.v) || c.table > 3 {
 			return ErrFormat
 		}
 		d.h, d.v = max(d.h, int(c.h)), max(d.v, int(c.v))
 		d.components = append(d.components, c)
 	}
 	if len(d.components) == 1 { // a single component is never interleaved, whatever its sampling factors
-		d.components[0].h, d.components[0].v, d.h, d.v = 1, 1, 1, 1
+		d.components[0].h = 1
+		d.components[0].v = 1
+		d.h = 1
+		d.v = 1
 	}
 	across, down := ceilDiv(d.width, blockSide*d.h), ceilDiv(d.height, blockSide*d.v)
 	for i := range d.components {
@@ -115,6 +122,8 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 	}
 	return nil
 }
+
+func validSamplingFactor(f byte) bool { return 1 <= f && f <= 4 }
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
@@ -207,13 +216,15 @@ func (d *jpegDecoder) processSegment(marker byte, body []byte) error {
 		d.scanned = true
 		return d.readScan(body)
 	case 0xe0:
-		d.jfif = d.jfif || len(body) >= 5 && string(body[:5]) == "JFIF\x00"
+		if len(body) >= 5 && string(body[:5]) == "JFIF\x00" {
+			d.jfif = true
+		}
 	case 0xee:
 		if len(body) >= 12 && string(body[:5]) == "Adobe" {
 			d.adobe = int(body[11])
 		}
 	default:
-		if marker < 0xc0 || marker > 0xc2 && marker < 0xd0 { // lossless, arithmetic, hierarchical
+		if marker < 0xc0 || (marker > 0xc2 && marker < 0xd0) { // lossless, arithmetic, hierarchical
 			return ErrUnsupported
 		}
 	}

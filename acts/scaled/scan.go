@@ -30,12 +30,16 @@ type scanComponent struct {
 
 // readScan reads a scan header (B.2.3) and the data that follows it.
 func (d *jpegDecoder) readScan(b []byte) error {
-	if len(d.components) == 0 || len(b) < 1 || b[0] < 1 || b[0] > maxComponents || len(b) != 4+2*int(b[0]) {
+	if len(d.components) == 0 || len(b) < 1 {
+		return ErrFormat
+	}
+	count := int(b[0])
+	if count < 1 || count > maxComponents || len(b) != 4+2*count {
 		return ErrFormat
 	}
 	s := &scanDecoder{jpegDecoder: d, r: bitReader{b: d.b}}
 	units := 0
-	for i := range int(b[0]) {
+	for i := range count {
 		c := d.componentByID(b[1+2*i])
 		tables := b[2+2*i]
 		if c == nil || tables>>4 > 3 || tables&15 > 3 {
@@ -49,12 +53,14 @@ func (d *jpegDecoder) readScan(b []byte) error {
 		units += int(c.h) * int(c.v)
 		s.scanComponents = append(s.scanComponents, &scanComponent{component: c, dc: &d.codes[0][tables>>4], ac: &d.codes[1][tables&15]})
 	}
-	b = b[1+2*int(b[0]):]
+	b = b[1+2*count:]
 	s.to = 63
 	if d.progressive {
-		s.from, s.to, s.prevShift, s.shift = int(b[0]), int(b[1]), int(b[2]>>4), int(b[2]&15)
-		if s.from > s.to || s.to > 63 || s.from == 0 && s.to != 0 || s.from > 0 && len(s.scanComponents) > 1 ||
-			s.prevShift != 0 && s.prevShift != s.shift+1 || s.shift > 13 {
+		s.from = int(b[0])
+		s.to = int(b[1])
+		s.prevShift = int(b[2] >> 4)
+		s.shift = int(b[2] & 15)
+		if !s.validProgression() {
 			return ErrFormat
 		}
 	}
@@ -67,6 +73,23 @@ func (d *jpegDecoder) readScan(b []byte) error {
 	}
 	d.b = d.b[min(s.r.at, len(d.b)):]
 	return nil
+}
+
+// validProgression reports whether a progressive scan may select these coefficients and bits (G.1.1.1).
+func (s *scanDecoder) validProgression() bool {
+	if s.from > s.to || s.to > 63 {
+		return false
+	}
+	if s.from == 0 && s.to != 0 {
+		return false // DC and AC coefficients never share a scan
+	}
+	if s.from > 0 && len(s.scanComponents) > 1 {
+		return false // AC coefficients are never interleaved
+	}
+	if s.prevShift != 0 && s.prevShift != s.shift+1 {
+		return false // a refinement adds exactly one bit
+	}
+	return s.shift <= 13
 }
 
 func (d *jpegDecoder) componentByID(id byte) *component {
@@ -281,7 +304,8 @@ func (s *scanDecoder) refineNonZero(p *scanComponent, at, k, zeros int) int {
 			if zeros == 0 {
 				break
 			}
-			if zeros--; known>>k == 0 { // no non-zero coefficient is left
+			zeros--
+			if known>>k == 0 { // no non-zero coefficient is left
 				n := min(zeros, s.to-k)
 				k, zeros = k+n, zeros-n
 			}
