@@ -172,14 +172,18 @@ func (s *Service) setCaption(w http.ResponseWriter, r *http.Request) {
 
 func parseCaption(body []byte) (string, error) {
 	const want = `{"caption":"TEXT"}`
-	fields, err := parseObject(body, want, true, "caption")
+	fields, err := parseObject(body, want, rejectUnknown, "caption")
 	if err != nil {
 		return "", err
 	}
 	return parseString(fields["caption"], "caption", "a string")
 }
 
-func (s *Service) vote(w http.ResponseWriter, r *http.Request, up bool) {
+func (s *Service) putVote(w http.ResponseWriter, r *http.Request) { s.vote(w, r, addVote) }
+
+func (s *Service) deleteVote(w http.ResponseWriter, r *http.Request) { s.vote(w, r, withdrawVote) }
+
+func (s *Service) vote(w http.ResponseWriter, r *http.Request, change voteChange) {
 	id, ok := pathID(w, r)
 	if !ok {
 		return
@@ -187,7 +191,7 @@ func (s *Service) vote(w http.ResponseWriter, r *http.Request, up bool) {
 	voter, err := s.requireUser(r)
 	var upvotes int64
 	if err == nil {
-		upvotes, err = s.store.vote(r.Context(), id, voter, up)
+		upvotes, err = s.store.vote(r.Context(), id, voter, change)
 	}
 	if err != nil {
 		s.writeResult(w, r, 0, "username", voter, mapActNotFound(err, id))

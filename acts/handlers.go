@@ -268,7 +268,7 @@ func (s *Service) upvote(w http.ResponseWriter, r *http.Request) {
 	case voter == "":
 		err = s.store.upvote(r.Context(), id)
 	default: // one vote per user
-		_, err = s.store.vote(r.Context(), id, voter, true)
+		_, err = s.store.vote(r.Context(), id, voter, addVote)
 	}
 	s.writeResult(w, r, http.StatusOK, "actId", strconv.FormatInt(id, 10), err)
 }

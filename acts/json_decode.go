@@ -37,9 +37,16 @@ func parseSingleElement(body []byte, want string) (jsontext.Value, error) {
 	return value, closeJSON(d, want)
 }
 
-// parseObject parses a body that is an object, and returns the values of the known fields. Other
-// fields are an error if rejectUnknown is set, and are ignored otherwise.
-func parseObject(body []byte, want string, rejectUnknown bool, known ...string) (map[string]jsontext.Value, error) {
+// unknownFields says what parseObject does with fields that it was not asked for.
+type unknownFields int
+
+const (
+	ignoreUnknown unknownFields = iota
+	rejectUnknown
+)
+
+// parseObject parses a body that is an object, and returns the values of the known fields.
+func parseObject(body []byte, want string, unknown unknownFields, known ...string) (map[string]jsontext.Value, error) {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	d, err := openJSON(body, '{', want)
 	if err != nil {
@@ -54,7 +61,7 @@ func parseObject(body []byte, want string, rejectUnknown bool, known ...string) 
 		name := t.String()
 		isKnown := slices.Contains(known, name)
 		switch {
-		case !isKnown && rejectUnknown:
+		case !isKnown && unknown == rejectUnknown:
 			return nil, badRequest("%.40s: unknown field; expected %s", name, want)
 		case found[name] != nil:
 			return nil, badRequest("%s: duplicate field; send it only once", name)

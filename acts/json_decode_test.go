@@ -30,7 +30,7 @@ func TestIgnoredJSONIsNotAllocated(t *testing.T) {
 	}{
 		{"many elements", full("[{}", ",{}", "]"), func(b []byte) { parseSingleElement(b, `["NAME"]`) }},
 		{"one element of many", full("[[1", ",1", "]]"), func(b []byte) { parseSingleElement(b, `["NAME"]`) }},
-		{"many fields", full(`{"a":1`, `,"a":1`, "}"), func(b []byte) { parseObject(b, wantUser, false, "b") }},
+		{"many fields", full(`{"a":1`, `,"a":1`, "}"), func(b []byte) { parseObject(b, wantUser, ignoreUnknown, "b") }},
 		{"an act with a huge actId array", full(`{"actId":[1`, ",1", "]}"), func(b []byte) { parseAct(b, maxPhoto) }},
 	} {
 		var before, after runtime.MemStats

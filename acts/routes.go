@@ -120,8 +120,8 @@ func (s *Service) newMux(mode string) *mux {
 	m.handle("GET", "/api/v1/feed", s.serveFeed)
 	m.handle("GET", "/api/v1/feed/{actId}", s.serveFeedAct)
 	m.handle("PUT", "/api/v1/feed/{actId}/caption", s.setCaption)
-	m.handle("PUT", "/api/v1/feed/{actId}/vote", func(w http.ResponseWriter, r *http.Request) { s.vote(w, r, true) })
-	m.handle("DELETE", "/api/v1/feed/{actId}/vote", func(w http.ResponseWriter, r *http.Request) { s.vote(w, r, false) })
+	m.handle("PUT", "/api/v1/feed/{actId}/vote", s.putVote)
+	m.handle("DELETE", "/api/v1/feed/{actId}/vote", s.deleteVote)
 	return m
 }
 

@@ -109,21 +109,21 @@ func testStoreVotes(t *testing.T, s store) {
 	expectError(t, "category", s.addCategory(ctx, "green"), nil)
 	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
 	expectError(t, "anonymous vote", s.upvote(ctx, 1), nil)
-	vote := func(up bool, want int64) {
+	vote := func(change voteChange, want int64) {
 		t.Helper()
 		var wg sync.WaitGroup
 		for range 5 {
 			wg.Go(func() {
-				if n, err := s.vote(ctx, 1, "ann", up); n != want || err != nil {
+				if n, err := s.vote(ctx, 1, "ann", change); n != want || err != nil {
 					t.Errorf("%d votes, %v; want %d", n, err, want)
 				}
 			})
 		}
 		wg.Wait()
 	}
-	vote(true, 2)
-	vote(false, 1)
-	vote(true, 2)
+	vote(addVote, 2)
+	vote(withdrawVote, 1)
+	vote(addVote, 2)
 	_, err := s.removeAct(ctx, 1, "bob")
 	expectError(t, "remove another user's act", err, errNotOwner)
 	_, err = s.removeCategory(ctx, "green", "bob", 1)
@@ -132,7 +132,7 @@ func testStoreVotes(t *testing.T, s store) {
 	_, err = s.removeAct(ctx, 1, "ann")
 	expectError(t, "remove", err, nil)
 	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
-	vote(true, 1)
+	vote(addVote, 1)
 }
 
 // testStoreFeedOrder checks that acts are ordered by timestamp, or by upload time if the timestamp

@@ -93,9 +93,9 @@ func (s *sqlStore) setCaption(ctx context.Context, id int64, owner, caption stri
 	})
 }
 
-func (s *sqlStore) vote(ctx context.Context, id int64, username string, up bool) (upvotes int64, err error) {
+func (s *sqlStore) vote(ctx context.Context, id int64, username string, change voteChange) (upvotes int64, err error) {
 	statement, delta := "INSERT INTO votes VALUES (?1, ?2) ON CONFLICT DO NOTHING", int64(1)
-	if !up {
+	if change == withdrawVote {
 		statement, delta = "DELETE FROM votes WHERE act = ?1 AND username = ?2", -1
 	}
 	err = s.writeTx(ctx, func(tx *sql.Tx) error {

@@ -45,6 +45,14 @@ type photo struct {
 	Sanitized bool   // known to have no private metadata
 }
 
+// voteChange is what a user does with their vote for an act.
+type voteChange int
+
+const (
+	addVote voteChange = iota
+	withdrawVote
+)
+
 // store is the service's database. It is safe for concurrent use. Several processes can use one
 // database at once, and each sees the others' writes immediately.
 type store interface {
@@ -105,7 +113,7 @@ type store interface {
 	actSummary(ctx context.Context, id int64, maxChars int) (act, error)
 	setCaption(ctx context.Context, id int64, owner, caption string) error
 	// vote adds or withdraws a user's single vote for an act.
-	vote(ctx context.Context, id int64, username string, up bool) (upvotes int64, err error)
+	vote(ctx context.Context, id int64, username string, change voteChange) (upvotes int64, err error)
 
 	photo(ctx context.Context, id int64) (photo, error)
 	// setPhoto replaces the photo of an act. It returns errNotFound unless the act's current photo

@@ -40,7 +40,7 @@ type user struct{ Username, Password string }
 const wantUser = `{"username":"NAME","password":"40 HEX DIGITS"}`
 
 func parseUser(body []byte) (u user, err error) {
-	fields, err := parseObject(body, wantUser, false, "username", "password")
+	fields, err := parseObject(body, wantUser, ignoreUnknown, "username", "password")
 	if err != nil {
 		return u, err
 	}
@@ -130,7 +130,8 @@ const wantAct = "an object with actId, username, timestamp, caption, categoryNam
 // parseAct validates an upload and returns the act and its decoded photo. The photo's type is
 // detected from its content.
 func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
-	fields, err := parseObject(body, wantAct, true, "actId", "username", "timestamp", "caption", "categoryName", "imgB64", "upvotes")
+	fields, err := parseObject(body, wantAct, rejectUnknown,
+		"actId", "username", "timestamp", "caption", "categoryName", "imgB64", "upvotes")
 	if err != nil {
 		return a, nil, err
 	}
