@@ -39,8 +39,11 @@ func (n *localNode) GiveUp(ctx context.Context) error {
 // keptOnReset reports whether an entry of the data directory is independent of the cluster. The
 // node key is kept so that a cluster that the node belonged to recognizes it.
 func keptOnReset(name string) bool {
-	return name == "lock" || name == "volumes" || name == "node.key" || strings.HasPrefix(name, "left-") ||
-		strings.HasPrefix(name, "set-aside-")
+	switch name {
+	case "lock", "volumes", "node.key":
+		return true
+	}
+	return strings.HasPrefix(name, "left-") || strings.HasPrefix(name, "set-aside-")
 }
 
 // moveClusterDataAside moves the cluster's data into a new subdirectory. The node's identity is

@@ -66,7 +66,9 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			if cfg.Relieve && !spawned { // the new process must be a child of the service manager
 				return handover.Spawn(cmd.Context())
 			}
-			cfg.Logger, cfg.Started, cfg.Watchdog = log, ready, watchdogConfig(format)
+			cfg.Logger = log
+			cfg.Started = ready
+			cfg.Watchdog = watchdogConfig(format)
 			cfg.AllowReboot = os.Getenv("ORCHD_ALLOW_REBOOT") == "yes"
 			cfg.Registry = prometheus.NewRegistry()
 			cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
