@@ -30,7 +30,7 @@ func (a *applier) apply(c change) error {
 		err = a.defineNames(file, specs)
 	}
 	if err == nil {
-		err = uploadBundles(a.cmd.Context(), a.client, file.binds.Bundles, specs)
+		err = uploadBundles(a.ctx, a.client, file.binds.Bundles, specs)
 	}
 	if err == nil {
 		err = a.target().fillVolumes(c)
@@ -148,7 +148,7 @@ func (a *applier) startLateServices(plans []Result) error {
 		} else if !p.createdStopped {
 			continue
 		}
-		startCtx, cancel := context.WithTimeout(context.WithoutCancel(a.cmd.Context()), a.Timeout)
+		startCtx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), a.Timeout)
 		if err := start(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
 			errs = append(errs, fmt.Errorf("service %s was not started: %w; run 'orchctl start %[1]s'", p.Service, err))
 		}

@@ -37,13 +37,13 @@ func (a *applier) checkAtomic(specs []fsm.Spec) error {
 
 // handleFailure rolls back with --atomic, and adds to the error what has stayed.
 func (a *applier) handleFailure(specs []fsm.Spec, plans []Result, err error) error {
-	if err == nil || !a.waits() || a.cmd.Context().Err() != nil {
+	if err == nil || !a.waits() || a.ctx.Err() != nil {
 		return err
 	}
 	if a.atomic {
 		err = errors.Join(err, a.rollBack(specs[0].Project, plans))
 	}
-	return await.WithDataAdvice(a.cmd.Context(), a.Session, a.client, err, projectsOf(specs)...)
+	return await.WithDataAdvice(a.ctx, a.Session, a.client, err, projectsOf(specs)...)
 }
 
 // rollBack undoes the command's deployment. It returns the outcome as an error, or nil if there is nothing to undo.
@@ -73,7 +73,7 @@ func (a *applier) rollBack(project string, plans []Result) error {
 	}
 	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
 	outcome := fmt.Sprintf("project %s was rolled back to deployment %d", project, p.To)
-	if err := await.ProjectRollback(a.cmd.Context(), a.Session, a.client, p, a.waitLimit); err != nil {
+	if err := await.ProjectRollback(a.ctx, a.Session, a.client, p, a.waitLimit); err != nil {
 		outcome = fmt.Sprintf("the rollback of project %s to deployment %d has not succeeded: %v", project, p.To, err)
 	}
 	if len(p.Upgraded) > 0 {
@@ -88,7 +88,7 @@ func (a *applier) rollBack(project string, plans []Result) error {
 // withAnyNode sends a request that is safe to repeat, through another node if that one does not respond.
 func withAnyNode[T any](a *applier, request func(*api.Client, context.Context) (T, error)) (result T, err error) {
 	limit := max(a.waitLimit, a.Timeout)
-	err = await.Poll(a.cmd.Context(), a.Session, a.client, limit, request, func(response T) (string, error) {
+	err = await.Poll(a.ctx, a.Session, a.client, limit, request, func(response T) (string, error) {
 		result = response
 		return "", nil
 	})

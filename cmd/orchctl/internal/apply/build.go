@@ -12,7 +12,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/docker"
 	"orch/fsm"
 )
@@ -78,7 +77,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 		case strings.HasPrefix(b.Image, fsm.ImageKeyPrefix):
 			fmt.Fprintf(a.Stderr, "%s: not built, because %s is the key of an image that the cluster has\n", b.At, b.Image)
 			continue
-		case b.Optional && (a.source.input.NoBuild || b.NoSource != "" || a.canPull(specs[user], a.options(specs, user))):
+		case b.Optional && (a.noBuild || b.NoSource != "" || a.canPull(specs[user], a.options(specs, user))):
 			continue
 		}
 		for i := range specs {
@@ -86,7 +85,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 				specs[i].Pull = fsm.PullNever
 			}
 		}
-		if !a.source.input.NoBuild {
+		if !a.noBuild {
 			chosen = slices.Insert(chosen, 0, b)
 			for _, image := range b.Needs {
 				needed[image] = true
@@ -120,7 +119,7 @@ func (a *applier) canPull(spec fsm.Spec, o api.ApplyOptions) bool {
 // buildAndPush builds all images and then pushes those that the specs use, so that a failed build
 // changes nothing in the cluster. With --build, it honours no_cache and pull for existing images too.
 func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
-	ctx := a.cmd.Context()
+	ctx := a.ctx
 	platform, err := a.nodePlatform()
 	if err != nil {
 		return err
@@ -143,7 +142,7 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 	for i := range merged {
 		fmt.Fprintf(progress, "building image %s\n", merged[i].Image)
 		b := a.withLocalNames(merged, i, specs)
-		if err := builder.Build(ctx, b, a.source.input.Build || !docker.HasImage(ctx, b.Image), progress, a.Stderr); err != nil {
+		if err := builder.Build(ctx, b, a.alwaysBuild || !docker.HasImage(ctx, b.Image), progress, a.Stderr); err != nil {
 			return fmt.Errorf("%s: %w; nothing was changed in the cluster", b.At, err)
 		}
 	}
@@ -195,10 +194,10 @@ func mergeEqualBuilds(builds imageBuilds) (merged imageBuilds) {
 func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error) {
 	uploaded := false
 	for i, p := range plans {
-		if !p.Missing || !docker.HasImage(a.cmd.Context(), specs[i].Image) || !a.yes && !cli.StdinIsTerminal(a.cmd) {
+		if !p.Missing || !docker.HasImage(a.ctx, specs[i].Image) || !a.yes && !a.hasTerminal() {
 			continue // the plan of a missing image explains what to do
 		}
-		if err := a.Confirm(a.cmd, a.yes, fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
+		if err := a.askToConfirm(fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
 			return nil, err
 		}
 		if _, err := a.target().push(specs[i].Image, specs[i]); err != nil {

@@ -3,16 +3,13 @@ package apply
 import (
 	"bufio"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -121,25 +118,35 @@ func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []f
 func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
 	for i := range specs {
 		specs[i].Source.DataFrom = a.dataFrom
-		if a.dataFrom != "" || len(specs[i].Volumes) == 0 || !cli.StdinIsTerminal(a.cmd) {
+		if a.dataFrom != "" || len(specs[i].Volumes) == 0 || !a.hasTerminal() {
 			continue
 		}
-		err := a.WithClient(a.cmd, func(ctx context.Context, c *api.Client) error {
-			_, err := c.Plan(ctx, specs[i], a.options(specs, i))
-			return err
-		})
+		err := a.tryPlan(specs, i)
 		if !errors.Is(err, fsm.ErrVolumeAmbiguous) {
 			continue
 		}
 		fmt.Fprintf(a.Stderr, "service %s: %v\nKeep the data of which node? ", specs[i].Name, err)
 		resume := a.pauseRenewals()
-		line, _ := bufio.NewReader(a.cmd.InOrStdin()).ReadString('\n')
+		line, _ := bufio.NewReader(a.prompts.stdin).ReadString('\n')
 		resume()
 		if specs[i].Source.DataFrom = strings.TrimSpace(line); specs[i].Source.DataFrom == "" {
 			return errors.New("nothing was done")
 		}
 	}
 	return checkScopes(specs)
+}
+
+// tryPlan returns the error of the i-th spec's plan, for which it makes a connection of its own.
+func (a *applier) tryPlan(specs []fsm.Spec, i int) error {
+	c, err := a.Connect(a.ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	_, err = c.Plan(ctx, specs[i], a.options(specs, i))
+	return err
 }
 
 // checkScopes finds two services of one file that declare a volume differently, before the first

@@ -87,7 +87,7 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 		}
 		err := a.takeCheckpoint(d, a.checkpointRequest(d, specs))
 		switch {
-		case a.cmd.Context().Err() != nil:
+		case a.ctx.Err() != nil:
 			return errors.New("the checkpoint was interrupted, and nothing was changed")
 		case err != nil && d.checkpoint.Required:
 			return requiredCheckpointError(fmt.Errorf("project %s has no checkpoint: %w", d.project, err))
@@ -114,7 +114,7 @@ func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) e
 	// The leader cancels it after --checkpoint-timeout. This limit is for a cluster that has none.
 	limit := a.checkpointTimeout + a.Timeout
 	var last api.CheckpointInfo
-	err = await.Poll(a.cmd.Context(), a.Session, a.client, limit, fetch, func(c api.CheckpointInfo) (string, error) {
+	err = await.Poll(a.ctx, a.Session, a.client, limit, fetch, func(c api.CheckpointInfo) (string, error) {
 		switch last = c; c.Status {
 		case fsm.CheckpointCanceled, fsm.CheckpointLost:
 			return "", errors.New(cmp.Or(c.Reason, "its node or repository is gone"))

@@ -3,10 +3,10 @@ package apply
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
@@ -46,21 +46,31 @@ In an isolated project, new services and volumes are called PROJECT-NAME. In an 
 another project has a service or volume of the same name, apply asks whether to separate the
 two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
 
-// applyFlags are the flags of apply.
+// applyFlags are the flags of 'apply' and 'preview up'.
 type applyFlags struct {
-	source                            fileFlags
-	clash                             clashFlags
-	why, dataFrom                     string
-	imagesFrom                        string
-	yes, force, dry, prune            bool
-	importData, startEmpty            bool
-	share                             bool
-	useVolumes                        map[string]string // see specFile.volumeChoices
-	waitLimit, lockTimeout            time.Duration
-	atomic, noCheckpoint              bool
-	verbose                           bool
-	rehearseOnly, rehearseFirst, keep bool
-	checkpointTimeout                 time.Duration
+	settings
+	source fileFlags
+}
+
+// newApplier translates a command line into an applier and its input.
+func (o applyFlags) newApplier(cmd *cobra.Command, session *cli.Session) (*applier, compose.Input, error) {
+	a := &applier{Session: session, settings: o.settings, ctx: cmd.Context(), prompts: promptsOf(cmd, session)}
+	a.alwaysBuild, a.noBuild = o.source.input.Build, o.source.input.NoBuild
+	a.recordsCommit = len(o.source.files) == 0 || o.source.files[0] != "-"
+	source := o.source
+	source.input.ProjectName, a.projectChosen = session.ExplicitProject()
+	if o.imagesFrom != "" { // each service with build gets 'pull: never', and needs no sources
+		source.input.Build, source.input.NoBuild = true, true
+	}
+	input, err := source.load(cmd)
+	return a, input, err
+}
+
+func promptsOf(cmd *cobra.Command, session *cli.Session) prompts {
+	return prompts{
+		stdin:   cmd.InOrStdin(),
+		confirm: func(question string) error { return session.Confirm(cmd, false, question) },
+	}
 }
 
 // Command returns 'orchctl apply'.
@@ -78,26 +88,18 @@ func Command(session *cli.Session) *cobra.Command {
 			if o.atomic && !cmd.Flags().Changed("wait") {
 				o.waitLimit = defaultAtomicWait
 			}
-			switch {
-			case o.atomic && o.waitLimit <= 0:
-				return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
-			case o.imagesFrom == "" && cmd.Flags().Changed("images-from"): // such as an unset variable
-				return errors.New(`--images-from "": expected the name of a project`)
-			case o.imagesFrom != "" && (o.source.input.Build || o.source.input.NoBuild):
-				return errors.New("--images-from chooses the images and builds none: remove --build or --no-build")
-			case o.keep && !o.rehearseOnly && !o.rehearseFirst:
-				return errors.New("--keep leaves a rehearsal running: add --rehearse or --rehearse-first")
-			case o.atomic && o.prune:
-				return errors.New("--atomic cannot bring back what --prune removes: prune with a later apply")
-			case o.checkpointTimeout <= 0:
-				return fmt.Errorf("--checkpoint-timeout %s: expected a duration such as 2m; --no-checkpoint takes none",
-					fsm.FormatDuration(o.checkpointTimeout))
+			if err := o.check(cmd); err != nil {
+				return err
 			}
-			a := &applier{Session: session, applyFlags: o, cmd: cmd}
+			a, input, err := o.newApplier(cmd, session)
+			if err != nil {
+				return err
+			}
+			defer a.disconnect()
 			if o.rehearseOnly || o.rehearseFirst {
-				return a.runRehearsal()
+				return a.runRehearsal(input)
 			}
-			return a.run()
+			return a.run(input)
 		},
 	}
 	f := cmd.Flags()
@@ -109,7 +111,8 @@ func Command(session *cli.Session) *cobra.Command {
 	f.DurationVar(&o.waitLimit, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
 	f.BoolVar(&o.atomic, "atomic", false, "Roll back the project if any service fails (implies --wait 30m)")
 	f.BoolVar(&o.noCheckpoint, "no-checkpoint", false, "Take no checkpoint, even of a volume that requires one")
-	f.DurationVar(&o.checkpointTimeout, "checkpoint-timeout", 2*time.Minute, "How long to wait for a checkpoint's copy")
+	f.DurationVar(&o.checkpointTimeout, "checkpoint-timeout", defaultCheckpointTimeout,
+		"How long to wait for a checkpoint's copy")
 	f.StringVar(&o.why, "why", "", "Reason to record in the history")
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
@@ -117,7 +120,11 @@ func Command(session *cli.Session) *cobra.Command {
 	o.source.register(cmd)
 	AddLockFlag(cmd, &o.lockTimeout)
 	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")
-	o.clash.register(cmd)
+	f.BoolVar(&o.clash.separate, "separate", false,
+		"Rename a service or volume to PROJECT-NAME if another project uses its name")
+	f.BoolVar(&o.clash.adopt, "adopt", false,
+		"Take over another project's services and volumes that have the names in this file")
+	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
 	f.StringToStringVar(&o.useVolumes, "use-volume", nil, "After a restore of backups that name no project, choose the volume for a name in the file, as `NAME=VOLUME`")
 	f.BoolVar(&o.share, "share", false,
 		"Allow a second writer on a volume, and another project's host or volume even if either project is isolated")
@@ -130,6 +137,26 @@ func Command(session *cli.Session) *cobra.Command {
 	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")
 	cmd.MarkFlagsMutuallyExclusive("rehearse", "rehearse-first", "dry-run")
 	return cmd
+}
+
+// check refuses flags that contradict each other or lack a usable value.
+func (o applyFlags) check(cmd *cobra.Command) error {
+	switch {
+	case o.atomic && o.waitLimit <= 0:
+		return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
+	case o.imagesFrom == "" && cmd.Flags().Changed("images-from"): // such as an unset variable
+		return errors.New(`--images-from "": expected the name of a project`)
+	case o.imagesFrom != "" && (o.source.input.Build || o.source.input.NoBuild):
+		return errors.New("--images-from chooses the images and builds none: remove --build or --no-build")
+	case o.keep && !o.rehearseOnly && !o.rehearseFirst:
+		return errors.New("--keep leaves a rehearsal running: add --rehearse or --rehearse-first")
+	case o.atomic && o.prune:
+		return errors.New("--atomic cannot bring back what --prune removes: prune with a later apply")
+	case o.checkpointTimeout <= 0:
+		return fmt.Errorf("--checkpoint-timeout %s: expected a duration such as 2m; --no-checkpoint takes none",
+			fsm.FormatDuration(o.checkpointTimeout))
+	}
+	return nil
 }
 
 // suggestFileFlag rejects arguments, which are probably a file name without -f.

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -36,9 +35,13 @@ func (a *applier) confirm(plans []Result) error {
 			}
 		}
 	}
-	shares := !a.share && cli.StdinIsTerminal(a.cmd) &&
+	shares := !a.share && a.hasTerminal() &&
 		slices.ContainsFunc(plans, func(p Result) bool { return len(p.SharedUses)+len(p.OtherWriters) > 0 })
-	return a.Confirm(a.cmd, a.dry || a.yes || !changesRunningService(plans) && !shares, "Apply these changes?")
+	needsConsent := changesRunningService(plans) || shares
+	if a.dry || !needsConsent {
+		return nil
+	}
+	return a.askToConfirm("Apply these changes?")
 }
 
 // changesRunningService reports whether any plan changes an existing service.

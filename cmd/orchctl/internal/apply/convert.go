@@ -10,7 +10,6 @@ import (
 	"orch/agent/api"
 	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -79,11 +78,11 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 // declinesPort80 asks in a terminal whether a new service may have port 80, which its file does not
 // ask for. Scripts go on, as they always have.
 func (a *applier) declinesPort80(file specFile) bool {
-	if file.unaskedPort80 == "" || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd) {
+	if file.unaskedPort80 == "" || a.yes || a.dry || !a.hasTerminal() {
 		return false
 	}
-	return a.Confirm(a.cmd, false, fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? Otherwise only the file's ports are published.",
-		file.unaskedPort80)) != nil && a.cmd.Context().Err() == nil
+	return a.askToConfirm(fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? Otherwise only the file's ports are published.",
+		file.unaskedPort80)) != nil && a.ctx.Err() == nil
 }
 
 // parseForCluster connects, and parses files for that cluster. Faults of the files are
@@ -145,7 +144,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
 	running := 0
-	p, err := compose.ReadFiles(a.cmd.Context(), in, func(specs []fsm.Spec) compose.Cluster {
+	p, err := compose.ReadFiles(a.ctx, in, func(specs []fsm.Spec) compose.Cluster {
 		cluster := readCluster(specs)
 		running = len(cluster.Running)
 		return cluster

@@ -73,7 +73,7 @@ func (a *applier) withDeployment(ctx context.Context, service string) context.Co
 
 // gitCommit returns the HEAD of the repository that has the first file, or "" if Git cannot say.
 func (a *applier) gitCommit(in compose.Input) string {
-	if slices.Index(a.source.files, "-") == 0 {
+	if !a.recordsCommit {
 		return ""
 	}
 	ctx, cancel := a.requestContext()

@@ -9,7 +9,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -156,9 +155,9 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 		return name, r.err
 	}
 	r.adoptErr = r.checkAdoptable()
-	if a.clash == (clashFlags{}) {
+	if a.clash == (clashChoice{}) {
 		question := describeClashes(r.namedSpecs, owners)
-		if a.yes || a.dry || !cli.StdinIsTerminal(a.cmd) {
+		if a.yes || a.dry || !a.hasTerminal() {
 			return "", fmt.Errorf("%sno service was changed: choose with --separate or --adopt", question)
 		}
 		var err error

@@ -16,7 +16,6 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -137,13 +136,13 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 		return false, nil
 	case a.importData:
 		return true, nil
-	case a.yes || !cli.StdinIsTerminal(a.cmd):
+	case a.yes || !a.hasTerminal():
 		return false, fmt.Errorf("%sno service was changed: %s", &list, choices)
 	}
 	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
 	defer a.pauseRenewals()()
 	var answer string
-	fmt.Fscanln(a.cmd.InOrStdin(), &answer) // no answer cancels
+	fmt.Fscanln(a.prompts.stdin, &answer) // no answer cancels
 	if answer = strings.ToLower(answer); answer != "import" && answer != "empty" {
 		return false, errors.New("no service was changed")
 	}
@@ -185,7 +184,7 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 		w.CloseWithError(err)
 		written <- err
 	}()
-	plan, err := a.client.ImportVolume(a.cmd.Context(), dir.Volume, options, r)
+	plan, err := a.client.ImportVolume(a.ctx, dir.Volume, options, r)
 	r.Close()
 	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
 		return "", writeErr
@@ -193,7 +192,7 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 	if err != nil {
 		return "", err
 	}
-	return plan.Node, await.Imported(a.cmd.Context(), a.Session, a.client, plan, importReadyTimeout)
+	return plan.Node, await.Imported(a.ctx, a.Session, a.client, plan, importReadyTimeout)
 }
 
 // writeDirectory writes a directory as a tar archive with owners, modes and times. The

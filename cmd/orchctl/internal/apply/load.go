@@ -34,30 +34,26 @@ func (f *fileFlags) register(cmd *cobra.Command) {
 }
 
 // load reads the files of --file, or else those that Compose would find.
-func (a *applier) load() (compose.Input, error) {
-	in := a.source.input
-	in.ProjectName, _ = a.ExplicitProject()
+func (f fileFlags) load(cmd *cobra.Command) (compose.Input, error) {
+	in := f.input
 	in.Env = selection.Environment()
-	if a.imagesFrom != "" { // each service with build gets 'pull: never', and needs no sources
-		in.Build, in.NoBuild = true, true
-	}
-	for _, file := range a.source.files {
-		name, content, err := readSpecSource(file, a.cmd.InOrStdin())
+	for _, file := range f.files {
+		name, content, err := readSpecSource(file, cmd.InOrStdin())
 		if err != nil {
 			return in, err
 		}
 		in.Files = append(in.Files, compose.File{Name: name, Content: content})
 	}
-	if len(a.source.files) == 0 {
+	if len(f.files) == 0 {
 		if err := in.FindFiles(); errors.Is(err, compose.ErrNoFile) {
-			return in, cli.WithUsage(a.cmd, fmt.Errorf("%w: name a file with -f", err))
+			return in, cli.WithUsage(cmd, fmt.Errorf("%w: name a file with -f", err))
 		} else if err != nil {
 			return in, err
 		}
 	}
 	isCompose, err := in.IsCompose()
 	for _, flag := range composeOnlyFlags {
-		if err == nil && !isCompose && a.cmd.Flags().Changed(flag) {
+		if err == nil && !isCompose && cmd.Flags().Changed(flag) {
 			err = fmt.Errorf("--%s only applies to Compose files, and %s is an orch spec file", flag, in.Files[0].Name)
 		}
 	}

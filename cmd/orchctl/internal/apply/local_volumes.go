@@ -8,7 +8,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/docker"
 	"orch/fsm"
 )
@@ -18,9 +17,10 @@ import (
 func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	a.warnOfPostgresVersions(specs, plans)
 	if !a.target().isDisposable() && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
-		asks := !a.dry && !a.yes && cli.StdinIsTerminal(a.cmd)
-		if err := a.Confirm(a.cmd, !asks, "Start without Docker's data?"); err != nil {
-			return nil, err
+		if !a.dry && a.hasTerminal() {
+			if err := a.askToConfirm("Start without Docker's data?"); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return a.offerImports(file.binds.Imports, specs, plans)
@@ -29,8 +29,8 @@ func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]
 // warnOfDockerVolumes shows how to import each new volume that the local Docker has, and reports whether
 // there is one.
 func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []Result) bool {
-	inDocker := sync.OnceValue(func() []string { return docker.VolumeNames(a.cmd.Context()) })
-	goesOn := !a.dry && (a.yes || !cli.StdinIsTerminal(a.cmd) && !changesRunningService(plans))
+	inDocker := sync.OnceValue(func() []string { return docker.VolumeNames(a.ctx) })
+	goesOn := !a.dry && (a.yes || !a.hasTerminal() && !changesRunningService(plans))
 	// A scoped user can import only into a volume that the project already has.
 	afterApply := goesOn || len(a.projects.list) > 0 && a.projects.list[0].Scoped
 	var warned []string

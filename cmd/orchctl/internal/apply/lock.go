@@ -11,12 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -44,27 +41,6 @@ type projectLocks struct {
 // errLockLost is the cause with which the command's context ends if another apply has taken over.
 var errLockLost = errors.New("this command has lost its lock")
 
-// AddLockFlag adds --lock-timeout to a command.
-func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
-	cmd.Flags().DurationVar(timeout, "lock-timeout", defaultLockTimeout,
-		"How long to wait for another apply or rollback of the same project (0 to fail immediately)")
-}
-
-// Lock takes the lock that an apply of the project takes. As with lock, unlock must be called even after an error.
-// confirm is the session's, and lets the lock expire while the user is at the prompt.
-func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string, timeout time.Duration) (
-	confirm func(cmd *cobra.Command, yes bool, question string) error, unlock func(error) error, err error) {
-	a := &applier{Session: session, cmd: cmd, client: c, locks: &projectLocks{id: rand.Text()}}
-	a.lockTimeout = timeout
-	err = a.waitForLocks([]string{project})
-	return func(cmd *cobra.Command, yes bool, question string) error {
-		if err := a.Confirm(cmd, yes, question); err != nil {
-			return err
-		}
-		return a.confirmLocks()
-	}, a.holdLocks(), err
-}
-
 // lock waits until no other apply works on the projects of the input, and keeps their locks until unlock.
 // That returns the error of the command, given the error of its last step.
 func (a *applier) lock(in compose.Input) (unlock func(error) error, err error) {
@@ -76,7 +52,7 @@ func (a *applier) lock(in compose.Input) (unlock func(error) error, err error) {
 }
 
 func (a *applier) holdLocks() (unlock func(error) error) {
-	parent := a.cmd.Context()
+	parent := a.ctx
 	ctx, cancel := context.WithCancelCause(parent)
 	released := make(chan struct{})
 	go func() {
@@ -84,14 +60,14 @@ func (a *applier) holdLocks() (unlock func(error) error) {
 		a.locks.keepRenewed(ctx, cancel)
 		a.locks.release(ctx) // also at Ctrl-C, which does not end a prompt
 	}()
-	a.cmd.SetContext(ctx)
+	a.ctx = ctx
 	return func(err error) error {
 		if lost := context.Cause(ctx); err != nil && errors.Is(lost, errLockLost) {
 			err = lost
 		}
 		cancel(nil)
 		<-released
-		a.cmd.SetContext(parent)
+		a.ctx = parent
 		return err
 	}
 }
@@ -131,7 +107,7 @@ func (a *applier) waitForLocks(projects []string) error {
 		case reported.IsZero(), errors.As(err, &refusal) && !errors.Is(err, api.ErrNoLeader) && !errors.Is(err, api.ErrUnknown):
 			return err
 		default:
-			a.client = a.Reconnect(a.cmd.Context(), a.client)
+			a.client = a.Reconnect(a.ctx, a.client)
 		}
 		if !time.Now().Before(deadline) {
 			return fmt.Errorf("nothing was done within --lock-timeout %s: %w", fsm.FormatDuration(a.lockTimeout), err)
@@ -140,8 +116,8 @@ func (a *applier) waitForLocks(projects []string) error {
 			fmt.Fprintln(a.Stderr, "waiting:", err)
 			reported = time.Now()
 		}
-		a.locks.release(a.cmd.Context()) // holding some while waiting for others could deadlock
-		if await.Sleep(a.cmd.Context(), lockRetryInterval) != nil {
+		a.locks.release(a.ctx) // holding some while waiting for others could deadlock
+		if await.Sleep(a.ctx, lockRetryInterval) != nil {
 			return fmt.Errorf("the wait was interrupted, and nothing was done: %w", err)
 		}
 	}
@@ -209,12 +185,12 @@ func (l *projectLocks) release(ctx context.Context) {
 
 // confirmLocks is called before each change. The process may have been at a prompt, suspended or cut off.
 func (a *applier) confirmLocks() error {
-	return cmp.Or(a.locks, &projectLocks{}).renew(a.cmd.Context(), a.Timeout)
+	return cmp.Or(a.locks, &projectLocks{}).renew(a.ctx, a.Timeout)
 }
 
 // lostLock reports whether the command has to stop for another, given the error of its last step.
 func (a *applier) lostLock(err error) bool {
-	return errors.Is(errors.Join(err, context.Cause(a.cmd.Context())), errLockLost)
+	return errors.Is(errors.Join(err, context.Cause(a.ctx)), errLockLost)
 }
 
 // pauseRenewals lets the locks expire while the user is at a prompt. They continue if nobody takes them.
@@ -222,10 +198,4 @@ func (a *applier) pauseRenewals() (resume func()) {
 	l := cmp.Or(a.locks, &projectLocks{})
 	l.prompting.Store(true)
 	return func() { l.prompting.Store(false) }
-}
-
-// Confirm is that of the session, for a holder of locks.
-func (a *applier) Confirm(cmd *cobra.Command, yes bool, question string) error {
-	defer a.pauseRenewals()()
-	return a.Session.Confirm(cmd, yes, question)
 }

@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
@@ -71,8 +73,8 @@ func withLockCluster(t *testing.T, level int, test func(*testing.T, *lockCluster
 // lock takes the locks of an apply with a service in each project.
 func (c *lockCluster) lock(ctx context.Context, projects ...string) (*applier, func(error) error, error) {
 	a := newTestApplier(c.t, nil)
-	a.cmd.SetContext(ctx)
-	AddLockFlag(a.cmd, &a.lockTimeout)
+	a.ctx = ctx
+	a.lockTimeout = defaultLockTimeout
 	a.Reconnect = func(_ context.Context, c *api.Client) *api.Client { return c }
 	a.client = api.NewClient("10.0.0.1:7480", &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -130,7 +132,9 @@ func TestPromptHoldsUpNobody(t *testing.T) {
 		withLockCluster(t, fsm.NewestLevel, func(t *testing.T, c *lockCluster) {
 			a, _ := c.mustLock(t.Context(), "shop")
 			stdin, keyboard := io.Pipe()
-			a.cmd.SetIn(stdin)
+			cmd := &cobra.Command{}
+			cmd.SetIn(stdin)
+			a.prompts = promptsOf(cmd, a.Session)
 			go func() {
 				if time.Sleep(10 * time.Minute); another {
 					_, unlock := c.mustLock(t.Context(), "shop")
@@ -138,7 +142,7 @@ func TestPromptHoldsUpNobody(t *testing.T) {
 				}
 				io.WriteString(keyboard, "y\n")
 			}()
-			if err := errors.Join(a.Confirm(a.cmd, false, "Apply?"), a.confirmLocks()); (err != nil) != another || errors.Is(err, errLockLost) != another {
+			if err := errors.Join(a.askToConfirm("Apply?"), a.confirmLocks()); (err != nil) != another || errors.Is(err, errLockLost) != another {
 				t.Errorf("another apply has run: %t, but error = %v", another, err)
 			}
 		})
@@ -152,7 +156,7 @@ func TestLostLockInterruptsAllButTheWait(t *testing.T) {
 			a.locks.waiting.Store(waiting)
 			c.Propose(t.Context(), fsm.UnlockProject{Project: "shop", ID: a.locks.id})
 			time.Sleep(2 * lockRenewInterval)
-			if err := unlock(a.cmd.Context().Err()); (err == nil) != waiting || errors.Is(err, errLockLost) == waiting {
+			if err := unlock(a.ctx.Err()); (err == nil) != waiting || errors.Is(err, errLockLost) == waiting {
 				t.Errorf("waiting = %t: error = %v", waiting, err)
 			}
 		})

@@ -7,21 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
-// clashFlags select how apply resolves names that belong to another project.
-type clashFlags struct{ separate, adopt bool }
-
-func (f *clashFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.separate, "separate", false, "Rename a service or volume to PROJECT-NAME if another project uses its name")
-	cmd.Flags().BoolVar(&f.adopt, "adopt", false, "Take over another project's services and volumes that have the names in this file")
-	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
-}
+// clashChoice selects how apply resolves names that belong to another project.
+type clashChoice struct{ separate, adopt bool }
 
 // nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
 // flag resolves it, it prompts if mayPrompt is set, and stores the user's decision as that flag.
@@ -46,7 +37,7 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	}
 	if len(named.clashes) > 0 && !a.clash.separate && !a.clash.adopt {
 		question := describeClashes(named, owners)
-		if !mayPrompt || !cli.StdinIsTerminal(a.cmd) {
+		if !mayPrompt || !a.hasTerminal() {
 			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
 		}
 		if a.clash, err = a.promptForClashChoice(question); err != nil {
@@ -110,18 +101,18 @@ func (a *applier) options(specs []fsm.Spec, i int) api.ApplyOptions {
 	// For a scoped user, --share only concerns checkRenames. The cluster would refuse its other meaning.
 	scoped := len(a.projects.list) > 0 && a.projects.list[0].Scoped
 	return api.ApplyOptions{Restart: a.restarts(specs[i].Name), Why: a.why, KeepProject: !a.clash.adopt,
-		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.source.input.NoBuild,
+		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.noBuild,
 		ImageKey: a.promotion.keys[specs[i].Image]}
 }
 
-func (a *applier) promptForClashChoice(question string) (clashFlags, error) {
+func (a *applier) promptForClashChoice(question string) (clashChoice, error) {
 	defer a.pauseRenewals()()
 	fmt.Fprintf(a.Stderr, "%sType separate or adopt; anything else cancels: ", question)
 	var answer string
-	_, err := fmt.Fscanln(a.cmd.InOrStdin(), &answer)
+	_, err := fmt.Fscanln(a.prompts.stdin, &answer)
 	answer = strings.TrimPrefix(answer, "--") // the question names the choices by their flags
-	choice := clashFlags{separate: strings.EqualFold(answer, "separate"), adopt: strings.EqualFold(answer, "adopt")}
-	if err != nil || choice == (clashFlags{}) {
+	choice := clashChoice{separate: strings.EqualFold(answer, "separate"), adopt: strings.EqualFold(answer, "adopt")}
+	if err != nil || choice == (clashChoice{}) {
 		return choice, errors.New("nothing was done")
 	}
 	return choice, nil

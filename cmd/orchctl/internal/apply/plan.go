@@ -39,7 +39,7 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 	if err == nil {
 		err = a.checkSharedUses(specs, plans)
 	}
-	if err == nil && !a.dry && a.source.input.NoBuild {
+	if err == nil && !a.dry && a.noBuild {
 		err = checkUnbuiltImages(plans, specs, file.builds)
 	}
 	if err != nil {

@@ -40,6 +40,7 @@ type previewTarget struct {
 	preview  previewRewriter
 	ttl      time.Duration
 	withData bool
+	files    []string // as the user has named them, with - for stdin
 	// created is set if this run has created the preview.
 	created bool
 	// finished is set once only the life of the preview is left to set.
@@ -51,7 +52,7 @@ const minTTLDuringRun = time.Hour
 
 // PreviewCommand returns 'orchctl preview up'.
 func PreviewCommand(session *cli.Session) *cobra.Command {
-	o := applyFlags{yes: true, prune: true}
+	o := applyFlags{settings: settings{yes: true, prune: true}}
 	t := &previewTarget{}
 	preview := &t.preview
 	cmd := &cobra.Command{
@@ -68,8 +69,14 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 			progress := *session
 			progress.Stdout, progress.Output = session.Stderr, "table"
 			preview.Name, o.startEmpty = args[0], !o.importData
-			t.applier = &applier{Session: &progress, applyFlags: o, cmd: cmd, otherTarget: t}
-			if err := t.runPreview(); err != nil {
+			o.source.input.Preview, o.source.input.DeclinePort80 = true, true
+			a, input, err := o.newApplier(cmd, &progress)
+			if err != nil {
+				return err
+			}
+			t.applier, a.otherTarget = a, t
+			t.files = o.source.files
+			if err := t.runPreview(input); err != nil {
 				return err
 			}
 			if preview.main == "" {
@@ -95,13 +102,8 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 }
 
 // runPreview is run for a preview.
-func (a *previewTarget) runPreview() (err error) {
+func (a *previewTarget) runPreview(in compose.Input) (err error) {
 	p := &a.preview
-	a.source.input.Preview, a.source.input.DeclinePort80 = true, true
-	in, err := a.load()
-	if err != nil {
-		return err
-	}
 	defer a.disconnect()
 	if err := a.connect(); err != nil {
 		return err
@@ -117,7 +119,7 @@ func (a *previewTarget) runPreview() (err error) {
 	if isCompose, _ := in.IsCompose(); isCompose { // load has returned the error
 		in.ProjectName = p.Project
 	}
-	a.ProjectFlag().Set(p.Project) // it accepts every value
+	a.projectChosen = true
 	unlock, err := a.lock(in)
 	defer func() { err = unlock(err) }()
 	if err != nil {
@@ -223,10 +225,10 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 		}
 		env := maps.Clone(in.Env) // as apply does, this reads COMPOSE_PROJECT_NAME from .env
 		env["COMPOSE_ENV_FILES"] = cmp.Or(strings.Join(in.EnvFiles, ","), env["COMPOSE_ENV_FILES"])
-		if len(a.source.files) > 0 {
-			env["COMPOSE_FILE"], env["COMPOSE_PATH_SEPARATOR"] = strings.Join(a.source.files, "\n"), "\n"
+		if len(a.files) > 0 {
+			env["COMPOSE_FILE"], env["COMPOSE_PATH_SEPARATOR"] = strings.Join(a.files, "\n"), "\n"
 		}
-		if outline := compose.ReadOutline(env); !slices.Contains(a.source.files, "-") {
+		if outline := compose.ReadOutline(env); !slices.Contains(a.files, "-") {
 			return outline.Project
 		}
 		return ""
@@ -273,7 +275,7 @@ func (a *previewTarget) deploy(c change) error {
 // must stay healthy for a moment.
 func (a *previewTarget) waitForPreview(specs []fsm.Spec) error {
 	lastPending := time.Now()
-	return await.Poll(a.cmd.Context(), a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
+	return await.Poll(a.ctx, a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
 		pending, err := a.checkPreviewServices(specs, status)
 		if pending != "" {
 			lastPending = time.Now()
@@ -314,7 +316,7 @@ func (a *previewTarget) cleanUpPreview() error {
 	if !a.created {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.cmd.Context()), a.Timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), a.Timeout)
 	defer cancel()
 	projects, err := a.client.Projects(ctx)
 	if err == nil && slices.ContainsFunc(projects, func(info api.ProjectInfo) bool { return info.Name == p.Project && len(info.Services) > 0 }) {

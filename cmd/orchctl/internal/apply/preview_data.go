@@ -42,7 +42,7 @@ func (a *previewTarget) fillVolumes(c change) error {
 // copyParentData copies volumes into a preview or a rehearsal, and waits for that. isNew is set if an interruption
 // removes the project.
 func (a *applier) copyParentData(to api.PreviewInfo, request api.PreviewDataRequest, isNew bool) error {
-	ctx, cancel := context.WithTimeout(a.cmd.Context(), max(a.Timeout, measureLimit))
+	ctx, cancel := context.WithTimeout(a.ctx, max(a.Timeout, measureLimit))
 	defer cancel()
 	response, err := a.client.CopyPreviewData(ctx, to.Project, request)
 	if err == nil {
@@ -51,7 +51,7 @@ func (a *applier) copyParentData(to api.PreviewInfo, request api.PreviewDataRequ
 		}
 		err = a.awaitPreviewData(to, response)
 	}
-	if err != nil && a.cmd.Context().Err() != nil && isNew {
+	if err != nil && a.ctx.Err() != nil && isNew {
 		err = errors.New("interrupted") // the copy does not continue
 	}
 	if err != nil {
@@ -64,7 +64,7 @@ func (a *applier) awaitPreviewData(to api.PreviewInfo, response api.PreviewDataR
 	fetch := func(c *api.Client, ctx context.Context) (api.PreviewDataProgress, error) {
 		return c.PreviewDataProgress(ctx, to.Project, response.After)
 	}
-	return await.Poll(a.cmd.Context(), a.Session, a.client, max(a.waitLimit, minCopyWait), fetch, func(p api.PreviewDataProgress) (string, error) {
+	return await.Poll(a.ctx, a.Session, a.client, max(a.waitLimit, minCopyWait), fetch, func(p api.PreviewDataProgress) (string, error) {
 		if p.Error != "" {
 			return "", errors.New(p.Error + "; run the command again to copy what is missing")
 		}

@@ -31,7 +31,7 @@ func (a projectTarget) push(local string, spec fsm.Spec) (docker.PushResult, err
 	if err := a.createProjects(); err != nil {
 		return docker.PushResult{}, err
 	}
-	return docker.Push(a.cmd.Context(), a.Session, a.client, local, as)
+	return docker.Push(a.ctx, a.Session, a.client, local, as)
 }
 
 // withLocalNames returns the i-th build with the names that its image gets on this machine. It keeps

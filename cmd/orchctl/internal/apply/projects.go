@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
@@ -34,7 +33,7 @@ func (a *applier) connect() (err error) {
 	if a.client != nil {
 		return nil
 	}
-	if a.client, err = a.Connect(a.cmd.Context()); err != nil {
+	if a.client, err = a.Connect(a.ctx); err != nil {
 		return err
 	}
 	return a.readProjects()
@@ -51,7 +50,7 @@ func (a *applier) readProjects() (err error) {
 
 // scopedProject returns a scoped user's only project, which stands in for -p, or "".
 func (a *applier) scopedProject() string {
-	if _, given := a.ExplicitProject(); given {
+	if a.projectChosen {
 		return ""
 	}
 	return selection.OnlyProject(a.projects.list)
@@ -88,7 +87,7 @@ func (a *applier) readOnlyProjectsOf(specs []fsm.Spec, more ...string) {
 	if slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
 		projects = append(projects, "")
 	}
-	a.cmd.SetContext(api.WithProjects(a.cmd.Context(), projects))
+	a.ctx = api.WithProjects(a.ctx, projects)
 }
 
 // offerIsolation asks whether to isolate each new project, if the cluster already has another.
@@ -108,7 +107,7 @@ func (a *applier) offerIsolation(file specFile) error {
 		})
 		switch {
 		case a.target().isDisposable(), a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
-		case isRunning || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd):
+		case isRunning || a.yes || a.dry || !a.hasTerminal():
 			printLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
 				"to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later",
 				project)
@@ -126,7 +125,7 @@ func (a *applier) promptForIsolation(project string) error {
 	fmt.Fprintf(a.Stderr, `Project %s is new, and the cluster has other projects. An isolated project gets its own services and volumes,
 called %s, and neither calls other projects nor is called by them. If this is a renamed project, answer no.
 Isolate project %[1]s? [Y/n] `, project, fsm.SeparatedName(project, "NAME", 0))
-	line, err := bufio.NewReader(a.cmd.InOrStdin()).ReadString('\n')
+	line, err := bufio.NewReader(a.prompts.stdin).ReadString('\n')
 	switch answer := strings.ToLower(strings.TrimSpace(line)); {
 	case err != nil || !slices.Contains([]string{"", "y", "yes", "n", "no"}, answer):
 		return errors.New("nothing was done")

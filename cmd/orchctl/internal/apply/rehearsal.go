@@ -33,8 +33,8 @@ const (
 type rehearsalTarget struct {
 	projectTarget
 	info api.PreviewInfo // set by beforeBuild
-	// ctx ends with the renewals. Its cause may say why the rehearsal cannot go on.
-	ctx         context.Context
+	// renewalCtx ends with the renewals. Its cause may say why the rehearsal cannot go on.
+	renewalCtx  context.Context
 	stop        context.CancelCauseFunc
 	renewals    sync.WaitGroup
 	hasServices bool
@@ -47,11 +47,10 @@ type rehearsalResult struct {
 }
 
 // runRehearsal is run for a rehearsal.
-func (a *applier) runRehearsal() error {
+func (a *applier) runRehearsal(input compose.Input) error {
 	t := &rehearsalTarget{projectTarget: projectTarget{a}}
 	a.otherTarget = t
-	defer a.disconnect()
-	err := a.run()
+	err := a.run(input)
 	if t.info.Project != "" {
 		t.release(rehearsalTTL)
 	}
@@ -91,14 +90,14 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	}
 	t.info = info
 	t.readOnlyProjectsOf(specs, info.Project)
-	t.ctx, t.stop = context.WithCancelCause(t.cmd.Context())
+	t.renewalCtx, t.stop = context.WithCancelCause(t.ctx)
 	t.renewals.Go(t.keepRenewed)
 	return nil
 }
 
 // keepRenewed ignores errors: several renewals may fail before the rehearsal expires, and the wait then says so.
 func (t *rehearsalTarget) keepRenewed() {
-	for await.Sleep(t.ctx, rehearsalRenewInterval) == nil {
+	for await.Sleep(t.renewalCtx, rehearsalRenewInterval) == nil {
 		// A renewal that is canceled could still arrive after the removal, and create the rehearsal again.
 		info, _ := t.setTTL(rehearsalTTL)
 		if info.State == api.StateUnplaced {
@@ -108,7 +107,7 @@ func (t *rehearsalTarget) keepRenewed() {
 }
 
 func (t *rehearsalTarget) setTTL(ttl time.Duration) (api.PreviewInfo, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), t.Timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.renewalCtx), t.Timeout)
 	defer cancel()
 	return t.client.PutRehearsal(ctx, t.info.Parent, t.info.Name, fsm.Duration(ttl))
 }
@@ -121,7 +120,7 @@ func (t *rehearsalTarget) builtName(spec fsm.Spec) string {
 // push leaves the project's names as they are. From now on, its plans and applies name the image by its key.
 func (t *rehearsalTarget) push(local string, spec fsm.Spec) (docker.PushResult, error) {
 	as := fsm.ProjectImageName{Project: t.info.Project, Name: spec.Image}
-	result, err := docker.Push(t.cmd.Context(), t.Session, t.client, local, as)
+	result, err := docker.Push(t.ctx, t.Session, t.client, local, as)
 	if t.promotion.keys == nil {
 		t.promotion.keys = map[string]string{}
 	}
@@ -195,7 +194,7 @@ func (t *rehearsalTarget) release(wait time.Duration) {
 
 // remove waits for at most limit, and not after Ctrl-C. The removal continues in the cluster.
 func (t *rehearsalTarget) remove(limit time.Duration) {
-	ctx := t.cmd.Context()
+	ctx := t.ctx
 	if ctx.Err() != nil {
 		ctx, limit = context.WithoutCancel(ctx), 0
 	}

@@ -51,10 +51,10 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	case err == nil:
 		fmt.Fprintf(out, "the rehearsal succeeded in %s\n", fsm.FormatDuration(time.Since(began).Round(time.Second)))
 		return nil
-	case t.cmd.Context().Err() != nil:
-		return fmt.Errorf("the rehearsal was interrupted, and project %s was not changed", t.info.Parent)
 	case t.ctx.Err() != nil:
-		return fmt.Errorf("%w\nthe rehearsal could not run, and project %s was not changed", context.Cause(t.ctx),
+		return fmt.Errorf("the rehearsal was interrupted, and project %s was not changed", t.info.Parent)
+	case t.renewalCtx.Err() != nil:
+		return fmt.Errorf("%w\nthe rehearsal could not run, and project %s was not changed", context.Cause(t.renewalCtx),
 			t.info.Parent)
 	}
 	advice := "a rehearsal has no network, so a service that needs an outside database or API fails there"
@@ -79,7 +79,7 @@ func (t *rehearsalTarget) fillVolumes(c change) error {
 
 // addServices adds what the project would run after the deployment, also services that are not in the file.
 func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, err error) {
-	if err := uploadBundles(t.ctx, t.client, c.file.binds.Bundles, c.specs); err != nil {
+	if err := uploadBundles(t.renewalCtx, t.client, c.file.binds.Bundles, c.specs); err != nil {
 		return nil, err
 	}
 	specs, err := t.specsAfter(c)
@@ -135,7 +135,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	session, limit := *t.Session, cmp.Or(t.waitLimit, defaultRehearsalWait)
 	session.Stdout = io.Discard // scripts look there for the end of the real rollouts
 	awaitStatus := func(check func(rehearsedService, api.ServiceStatus) (string, error)) error {
-		return await.Poll(t.ctx, &session, t.client, limit, (*api.Client).Status, func(all api.Status) (string, error) {
+		return await.Poll(t.renewalCtx, &session, t.client, limit, (*api.Client).Status, func(all api.Status) (string, error) {
 			for _, s := range services {
 				i := slices.IndexFunc(all.Services, func(v api.ServiceStatus) bool { return v.Name == s.Service })
 				if i < 0 {
@@ -168,7 +168,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	for _, s := range services {
 		rollouts = append(rollouts, &await.Rollout{Service: s.Service, Revision: 1, Temporary: !t.keep})
 	}
-	if err := await.Revisions(t.ctx, &session, t.client, rollouts, limit); err != nil {
+	if err := await.Revisions(t.renewalCtx, &session, t.client, rollouts, limit); err != nil {
 		return err
 	}
 	return awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
@@ -184,7 +184,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 func (t *rehearsalTarget) start(services []rehearsedService, isRunning bool) error {
 	for _, s := range services {
 		if s.isRunning == isRunning {
-			ctx, cancel := context.WithTimeout(t.ctx, t.Timeout)
+			ctx, cancel := context.WithTimeout(t.renewalCtx, t.Timeout)
 			err := t.client.StartService(ctx, s.Service)
 			if cancel(); err != nil {
 				return fmt.Errorf("start service %s: %w", s.nameInFile, err)

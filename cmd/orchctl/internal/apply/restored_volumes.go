@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -98,13 +97,13 @@ func (a *applier) chooseRestored(choices []restoredChoice, mayPrompt bool) error
 			return err
 		case question == "":
 			a.useVolumes[c.nameInFile] = c.nameInFile
-		case !mayPrompt || !cli.StdinIsTerminal(a.cmd):
+		case !mayPrompt || !a.hasTerminal():
 			unanswered.WriteString(question)
 		default:
 			fmt.Fprintf(a.Stderr, "%sType %s or %s; anything else cancels: ", question, c.nameInFile, c.separatedName)
 			var answer string
 			resume := a.pauseRenewals()
-			fmt.Fscanln(a.cmd.InOrStdin(), &answer) // no answer cancels
+			fmt.Fscanln(a.prompts.stdin, &answer) // no answer cancels
 			if resume(); answer != c.nameInFile && answer != c.separatedName {
 				return errors.New("nothing was done")
 			}
@@ -143,7 +142,7 @@ func (a *applier) describeRestored(c restoredChoice) (string, error) {
 // hasBackups reports whether the repository has backups of a volume, or of its first replica.
 func (a *applier) hasBackups(volume string) (bool, error) {
 	for _, key := range []string{volume, fsm.VolumeKey(volume, 1)} {
-		list, err := a.client.VolumeBackups(a.cmd.Context(), key) // the node limits the time
+		list, err := a.client.VolumeBackups(a.ctx, key) // the node limits the time
 		if list.Error != "" {
 			err = errors.New(list.Error)
 		}

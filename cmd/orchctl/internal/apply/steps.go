@@ -1,28 +1,48 @@
 // Package apply implements 'orchctl apply', which turns spec files and Compose files into running
 // services. Start reading at applier.run. No service or volume changes before the confirmation.
+// Other commands apply their specs with Specs.
 package apply
 
 import (
 	"context"
-	"io"
-	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"orch/agent/api"
-	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/fsm"
 )
 
-// applier is one run of the command.
+const defaultCheckpointTimeout = 2 * time.Minute
+
+// settings say how to apply. Most of them are a flag of 'orchctl apply', whose help explains them.
+type settings struct {
+	clash                             clashChoice
+	why, dataFrom                     string
+	imagesFrom                        string
+	alwaysBuild, noBuild              bool
+	yes, force, dry, prune            bool
+	importData, startEmpty            bool
+	share                             bool
+	useVolumes                        map[string]string // see specFile.volumeChoices
+	waitLimit, lockTimeout            time.Duration
+	atomic, noCheckpoint              bool
+	verbose                           bool
+	rehearseOnly, rehearseFirst, keep bool
+	checkpointTimeout                 time.Duration
+	// projectChosen is set if the input's project holds even for a scoped user, and even if it is none.
+	projectChosen bool
+	// recordsCommit is set if the first file of the input is on disk, and so may be in a Git repository.
+	recordsCommit bool
+}
+
+// applier is one apply.
 type applier struct {
 	*cli.Session
-	applyFlags
-	cmd    *cobra.Command
-	client *api.Client // set by lock or convert
+	settings
+	// ctx is replaced during the run: holdLocks makes it end with the locks, and readOnlyProjectsOf narrows it.
+	ctx     context.Context
+	prompts prompts
+	client  *api.Client // set by lock or convert
 	// report is held back until the plans show whether anything changes.
 	report composeReport
 	notes  shownNotes
@@ -42,14 +62,9 @@ type applier struct {
 	retried []string
 }
 
-// run carries out the steps of an apply: load, lock, convert, check, build, plan, confirm, checkpoint,
-// apply and wait. Each is in the file of its name, and target has those that differ in a preview or a rehearsal.
-func (a *applier) run() (err error) {
-	input, err := a.load()
-	if err != nil {
-		return err
-	}
-	defer a.disconnect()
+// run carries out the steps of an apply: lock, convert, check, build, plan, confirm, checkpoint, apply
+// and wait. Each is in the file of its name, and target has those that differ in a preview or a rehearsal.
+func (a *applier) run(input compose.Input) (err error) {
 	unlock, err := a.lock(input)
 	defer func() { err = unlock(err) }()
 	if err != nil {
@@ -95,49 +110,10 @@ func (a *applier) applyInput(input compose.Input) error {
 	return a.target().deploy(change{file, specs, plans, imports})
 }
 
-// Quietly applies a complete spec without a prompt and without output on stdout. It replaces a service
-// of that name in any project.
-func Quietly(cmd *cobra.Command, session cli.Session, c *api.Client, spec fsm.Spec) error {
-	session.Stdout = io.Discard
-	a := &applier{Session: &session, applyFlags: applyFlags{yes: true, clash: clashFlags{adopt: true}}, cmd: cmd, client: c}
-	specs := []fsm.Spec{spec}
-	draft, err := a.build(specFile{}, specs)
-	if err != nil {
-		return err
-	}
-	return a.printOutcome(draft.plans, a.apply(change{specs: specs, plans: draft.plans}))
-}
-
-// Specs is 'orchctl apply --yes --wait WAIT' for specs that a command has made. Their names are the cluster's.
-func Specs(ctx context.Context, session cli.Session, c *api.Client, wait time.Duration, specs ...fsm.Spec) (err error) {
-	var input compose.Input
-	for _, spec := range specs {
-		content, err := specfile.Marshal(specfile.Normalize(spec))
-		if err != nil {
-			return err
-		}
-		input.Files = append(input.Files, compose.File{Name: spec.Name, Content: content})
-	}
-	session.ProjectFlag().Set("")
-	a := &applier{Session: &session, cmd: &cobra.Command{}, client: c, applyFlags: applyFlags{
-		source: fileFlags{files: []string{"-"}}, yes: true, waitLimit: wait, lockTimeout: defaultLockTimeout,
-		checkpointTimeout: 2 * time.Minute}}
-	a.cmd.SetContext(ctx)
-	a.cmd.SetIn(strings.NewReader("")) // nothing is asked
-	if err := a.readProjects(); err != nil {
-		return err
-	}
-	unlock, err := a.lock(input)
-	if err == nil {
-		err = a.applyInput(input)
-	}
-	return unlock(err)
-}
-
 // requestContext returns a context that expires after --timeout. Each request gets its own, so that
 // builds and prompts do not count.
 func (a *applier) requestContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(a.cmd.Context(), a.Timeout)
+	return context.WithTimeout(a.ctx, a.Timeout)
 }
 
 func (a *applier) disconnect() {

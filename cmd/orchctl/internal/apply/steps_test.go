@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
 	"go.uber.org/goleak"
 
 	"orch/agent/api"
@@ -22,8 +21,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // newTestApplier returns an applier that prints nothing. It is connected to server, if there is one.
 func newTestApplier(t *testing.T, server *httptest.Server) *applier {
-	a := &applier{Session: &cli.Session{Stdout: io.Discard, Stderr: io.Discard, Timeout: time.Minute}, cmd: &cobra.Command{}}
-	a.cmd.SetContext(t.Context())
+	a := &applier{Session: &cli.Session{Stdout: io.Discard, Stderr: io.Discard, Timeout: time.Minute}}
+	a.ctx = t.Context()
 	a.waitLimit = time.Minute
 	if server != nil {
 		a.client = api.NewClient(server.Listener.Addr().String(), nil)

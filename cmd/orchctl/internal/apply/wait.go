@@ -38,7 +38,7 @@ func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,
 			Revived: p.Applied && removing})
 	}
-	return watches, await.Revisions(a.cmd.Context(), a.Session, a.client, watches, a.waitLimit)
+	return watches, await.Revisions(a.ctx, a.Session, a.client, watches, a.waitLimit)
 }
 
 // waitForPublishedPorts waits until no container has a port that one of the specs publishes, because
@@ -47,7 +47,7 @@ func (a *applier) waitForPublishedPorts(specs []fsm.Spec, deadline time.Time) er
 	if !slices.ContainsFunc(specs, fsm.Spec.PublishesContainerPort) {
 		return nil
 	}
-	ctx := api.WithProjects(a.cmd.Context(), nil) // the container may be another project's
+	ctx := api.WithProjects(a.ctx, nil) // the container may be another project's
 	return await.PollUntil(ctx, a.Session, a.client, deadline, a.waitLimit, (*api.Client).PS, func(rows []api.Row) (string, error) {
 		for _, spec := range specs {
 			for _, row := range rows {

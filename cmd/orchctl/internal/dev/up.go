@@ -48,7 +48,9 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := d.waitForSharedVolumes(ctx, first); err != nil {
 		return err
 	}
-	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error { return apply.Quietly(cmd, *d.Session, c, acts) })
+	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error {
+		return apply.Quietly(ctx, *d.Session, c, acts)
+	})
 	if errors.Is(err, fsm.ErrRouteTaken) { // the user has deployed their own service
 		d.printNote("acts was not deployed: " + err.Error())
 		d.routesTaken, err = true, nil

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -106,9 +105,7 @@ func (p *installation) checkImage() error {
 			fmt.Fprintf(p.Stderr, "warning: the service %s was not removed: %v\n", spec.Name, err)
 		}
 	}()
-	session := *p.Session
-	session.Stdout = io.Discard
-	return apply.Specs(p.ctx, session, p.client, readyWait, spec)
+	return apply.Specs(p.ctx, *p.Session, p.client, []fsm.Spec{spec}, apply.Options{Wait: readyWait, Quiet: true})
 }
 
 // runsLocally reports whether the local Docker Engine has an image, and needs no emulator for it.

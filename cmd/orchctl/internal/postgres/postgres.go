@@ -236,7 +236,7 @@ func (p *installation) apply(wait time.Duration, specs ...fsm.Spec) error {
 	if p.overview.Services[specs[0].Name].Stopped {
 		wait = 0
 	}
-	if err := apply.Specs(p.ctx, *p.progressSession(), p.client, wait, specs...); err != nil {
+	if err := apply.Specs(p.ctx, *p.progressSession(), p.client, specs, apply.Options{Wait: wait}); err != nil {
 		return err
 	}
 	return p.findServices()

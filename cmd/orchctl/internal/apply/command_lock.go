@@ -1,0 +1,47 @@
+package apply
+
+import (
+	"crypto/rand"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+)
+
+// AddLockFlag adds --lock-timeout to a command.
+func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
+	cmd.Flags().DurationVar(timeout, "lock-timeout", defaultLockTimeout,
+		"How long to wait for another apply or rollback of the same project (0 to fail immediately)")
+}
+
+// Lock takes the lock that an apply of the project takes. As with lock, unlock must be called even after an error.
+// Until then, the context of cmd ends if the lock is lost.
+// confirm is the session's, and lets the lock expire while the user is at the prompt.
+func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string, timeout time.Duration) (
+	confirm func(cmd *cobra.Command, yes bool, question string) error, unlock func(error) error, err error) {
+	parent := cmd.Context()
+	a := &applier{Session: session, ctx: parent, client: c, locks: &projectLocks{id: rand.Text()}}
+	a.lockTimeout = timeout
+	err = a.waitForLocks([]string{project})
+	release := a.holdLocks()
+	cmd.SetContext(a.ctx)
+	confirm = func(cmd *cobra.Command, yes bool, question string) error {
+		if err := a.Confirm(cmd, yes, question); err != nil {
+			return err
+		}
+		return a.confirmLocks()
+	}
+	unlock = func(err error) error {
+		defer cmd.SetContext(parent)
+		return release(err)
+	}
+	return confirm, unlock, err
+}
+
+// Confirm is that of the session, for a command that has called Lock.
+func (a *applier) Confirm(cmd *cobra.Command, yes bool, question string) error {
+	defer a.pauseRenewals()()
+	return a.Session.Confirm(cmd, yes, question)
+}
