@@ -14,39 +14,38 @@ import (
 
 // apply uploads the local files and data, and then carries out the plans until one fails.
 func (a *applier) apply(c change) error {
-	file, specs, plans := c.file, c.specs, c.plans
 	err := a.confirmLocks()
 	if err != nil {
 		return err
 	}
 	if len(a.projects.toIsolate) > 0 {
 		if err = a.createProjects(); err == nil {
-			_, err = a.planSpecs(specs) // so far, the cluster has checked them as those of an open project
+			_, err = a.planSpecs(c.specs) // so far, the cluster has checked them as those of an open project
 		}
 	}
 	// While services move into a project, their names must still lead to the former one.
 	adopts := len(a.projects.adoptedFrom) > 0
 	if err == nil && !adopts {
-		err = a.defineNames(file, specs)
+		err = a.defineNames(c.file, c.specs)
 	}
 	if err == nil {
-		err = uploadBundles(a.ctx, a.client, file.binds.Bundles, specs)
+		err = uploadBundles(a.ctx, a.client, c.file.binds.Bundles, c.specs)
 	}
 	if err == nil {
 		err = a.target().fillVolumes(c)
 	}
-	for _, i := range deletionsFirst(plans) {
-		if err == nil && !plans[i].Idle() {
-			err = a.applyPlan(specs, plans, i)
+	for _, i := range deletionsFirst(c.plans) {
+		if err == nil && !c.plans[i].Idle() {
+			err = a.applyPlan(c.specs, c.plans, i)
 		}
 	}
 	if err == nil && adopts {
-		err = a.defineNames(file, specs)
+		err = a.defineNames(c.file, c.specs)
 	}
 	if a.lostLock(err) {
 		return cmp.Or(err, errLockLost) // the new holder starts the late services
 	}
-	return errors.Join(err, a.startLateServices(plans))
+	return errors.Join(err, a.startLateServices(c.plans))
 }
 
 // applyPlan carries out the i-th plan, and records the result in it.
@@ -68,7 +67,9 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 		}
 	} else {
 		o := a.options(specs, i)
-		o.Base, o.Digest, o.Stopped = p.Base, p.Digest, startsLate(specs, plans, i)
+		o.Base = p.Base
+		o.Digest = p.Digest
+		o.Stopped = startsLate(specs, plans, i)
 		o.StartPending = o.Stopped
 		err = a.client.Apply(ctx, specs[i], o)
 		p.createdStopped = o.Stopped && mayHaveSucceeded(err)

@@ -98,7 +98,8 @@ func withAnyNode[T any](a *applier, request func(*api.Client, context.Context) (
 // isDeploymentOf reports whether a deployment has made a revision of the plans. Revisions that existed
 // count only if the command changes nothing, and so repeats an interrupted one.
 func isDeploymentOf(d api.DeploymentInfo, plans []Result) bool {
+	isRepeated := allIdle(plans) && d.Outcome != fsm.Good
 	return d.Command == fsm.CommandApply && d.To == 0 && slices.ContainsFunc(plans, func(p Result) bool {
-		return d.Revisions[p.Service] == p.Revision && (!p.Idle() || allIdle(plans) && d.Outcome != fsm.Good)
+		return d.Revisions[p.Service] == p.Revision && (!p.Idle() || isRepeated)
 	})
 }

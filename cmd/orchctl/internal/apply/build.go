@@ -142,7 +142,8 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 	for i := range merged {
 		fmt.Fprintf(progress, "building image %s\n", merged[i].Image)
 		b := a.withLocalNames(merged, i, specs)
-		if err := builder.Build(ctx, b, a.alwaysBuild || !docker.HasImage(ctx, b.Image), progress, a.Stderr); err != nil {
+		fresh := a.alwaysBuild || !docker.HasImage(ctx, b.Image)
+		if err := builder.Build(ctx, b, fresh, progress, a.Stderr); err != nil {
 			return fmt.Errorf("%s: %w; nothing was changed in the cluster", b.At, err)
 		}
 	}
@@ -194,10 +195,13 @@ func mergeEqualBuilds(builds imageBuilds) (merged imageBuilds) {
 func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error) {
 	uploaded := false
 	for i, p := range plans {
-		if !p.Missing || !docker.HasImage(a.ctx, specs[i].Image) || !a.yes && !a.hasTerminal() {
+		canPush := p.Missing && docker.HasImage(a.ctx, specs[i].Image)
+		if !canPush || (!a.yes && !a.hasTerminal()) {
 			continue // the plan of a missing image explains what to do
 		}
-		if err := a.askToConfirm(fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
+		question := fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?",
+			specs[i].Image)
+		if err := a.askToConfirm(question); err != nil {
 			return nil, err
 		}
 		if _, err := a.target().push(specs[i].Image, specs[i]); err != nil {

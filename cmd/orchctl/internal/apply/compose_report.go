@@ -38,9 +38,18 @@ func newComposeReport(p *compose.Project, files []compose.File) composeReport {
 	return r
 }
 
-// printReport prints the warnings and the new notes, unless that has been done. With brief, it prints no
-// notes, because no deployment would record them.
-func (a *applier) printReport(brief bool) {
+// reportDetail is how much of a report is printed.
+type reportDetail int
+
+const (
+	withNotes reportDetail = iota
+	// warningsOnly is for a run in which no deployment would record the notes.
+	warningsOnly
+)
+
+// printReport prints the warnings and the new notes, unless that has been done.
+func (a *applier) printReport(detail reportDetail) {
+	brief := detail == warningsOnly
 	r := a.report
 	a.report = composeReport{}
 	hasLines := len(r.lines) > 0 && !brief

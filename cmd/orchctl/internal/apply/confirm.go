@@ -47,7 +47,8 @@ func (a *applier) confirm(plans []Result) error {
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []Result) bool {
 	return slices.ContainsFunc(plans, func(p Result) bool {
-		return p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan) || p.pausesAnotherService() || len(p.BackupLosses) > 0
+		updates := p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan)
+		return updates || p.pausesAnotherService() || len(p.BackupLosses) > 0
 	})
 }
 

@@ -57,11 +57,11 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 	}
 	convertAgain := func() {
 		if file, err = a.parseForCluster(in); err == nil {
-			specs, err = a.nameSpecs(file, false)
+			specs, err = a.nameSpecs(file, neverPrompt)
 		}
 	}
 	adoptedByFlag := a.clash.adopt
-	specs, err = a.nameSpecs(file, !a.yes && !a.dry)
+	specs, err = a.nameSpecs(file, promptIfPossible)
 	if err == nil && a.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
 		convertAgain() // the services that were adopted at the prompt are running, which changes their conversion
 	}
@@ -78,11 +78,12 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 // declinesPort80 asks in a terminal whether a new service may have port 80, which its file does not
 // ask for. Scripts go on, as they always have.
 func (a *applier) declinesPort80(file specFile) bool {
-	if file.unaskedPort80 == "" || a.yes || a.dry || !a.hasTerminal() {
+	if file.unaskedPort80 == "" || !a.canPrompt() {
 		return false
 	}
-	return a.askToConfirm(fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? Otherwise only the file's ports are published.",
-		file.unaskedPort80)) != nil && a.ctx.Err() == nil
+	question := fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? "+
+		"Otherwise only the file's ports are published.", file.unaskedPort80)
+	return a.askToConfirm(question) != nil && a.ctx.Err() == nil
 }
 
 // parseForCluster connects, and parses files for that cluster. Faults of the files are
@@ -166,7 +167,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		a.report = newComposeReport(&p, in.Files)
 	}
 	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
-		a.printReport(false)
+		a.printReport(withNotes)
 	}
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)

@@ -42,7 +42,11 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 		var changes, newImage bool
 		for _, i := range deletionsFirst(plans) {
 			p := plans[i]
-			if !p.Dropped && specs[i].Project != project || p.Dropped && specs[0].Project != project {
+			owner := specs[0].Project // a dropped service has no spec
+			if !p.Dropped {
+				owner = specs[i].Project
+			}
+			if owner != project {
 				continue
 			}
 			if !p.Idle() {

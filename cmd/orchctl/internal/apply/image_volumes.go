@@ -47,7 +47,8 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 	}
 	for i, spec := range specs {
 		_, deployed := iv.owners.Services[spec.Name]
-		if spec.Scale.Max > 1 || deployed && iv.owners.DefaultsLevels[spec.Name] < fsm.ComposeLevel {
+		hasEarlierDefaults := deployed && iv.owners.DefaultsLevels[spec.Name] < fsm.ComposeLevel
+		if spec.Scale.Max > 1 || hasEarlierDefaults {
 			continue
 		}
 		s := imageVolumeService{index: i, spec: &specs[i], nameInFile: spec.NameInFile(), fileCount: len(spec.Volumes)}
@@ -146,7 +147,7 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 	r := nameResolver{file: specFile{volumeChoices: a.useVolumes}, owners: owners, inFile: map[string]bool{}}
 	name := r.volumeName(generated, project)
 	if len(r.undecided) > 0 {
-		if err := a.chooseRestored(r.undecided, !a.yes && !a.dry); err != nil {
+		if err := a.chooseRestored(r.undecided, promptIfPossible); err != nil {
 			return "", err
 		}
 		return a.nameImageVolume(owners, generated, project)
@@ -157,7 +158,7 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 	r.adoptErr = r.checkAdoptable()
 	if a.clash == (clashChoice{}) {
 		question := describeClashes(r.namedSpecs, owners)
-		if a.yes || a.dry || !a.hasTerminal() {
+		if !a.canPrompt() {
 			return "", fmt.Errorf("%sno service was changed: choose with --separate or --adopt", question)
 		}
 		var err error

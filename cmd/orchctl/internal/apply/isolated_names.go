@@ -62,8 +62,11 @@ func (r *nameResolver) keepsVolumeName(spec fsm.Spec, volume string) bool {
 	if spec.Source.Compose {
 		return slices.Contains(r.file.externalVolumes, volume)
 	}
-	return hasValue(spec.Separated.Volumes, volume) ||
-		slices.Contains(r.owners.Mounts[spec.Name], volume) && r.owners.Separated[spec.Project].Volumes[volume] == ""
+	if hasValue(spec.Separated.Volumes, volume) {
+		return true
+	}
+	isMounted := slices.Contains(r.owners.Mounts[spec.Name], volume)
+	return isMounted && r.owners.Separated[spec.Project].Volumes[volume] == ""
 }
 
 func (r *nameResolver) refuseTaken(c nameClash) {

@@ -17,7 +17,7 @@ import (
 func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	a.warnOfPostgresVersions(specs, plans)
 	if !a.target().isDisposable() && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
-		if !a.dry && a.hasTerminal() {
+		if a.canPrompt() {
 			if err := a.askToConfirm("Start without Docker's data?"); err != nil {
 				return nil, err
 			}
@@ -30,9 +30,10 @@ func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]
 // there is one.
 func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []Result) bool {
 	inDocker := sync.OnceValue(func() []string { return docker.VolumeNames(a.ctx) })
-	goesOn := !a.dry && (a.yes || !a.hasTerminal() && !changesRunningService(plans))
+	needsNoConsent := a.yes || (!a.hasTerminal() && !changesRunningService(plans))
+	goesOn := !a.dry && needsNoConsent
 	// A scoped user can import only into a volume that the project already has.
-	afterApply := goesOn || len(a.projects.list) > 0 && a.projects.list[0].Scoped
+	afterApply := goesOn || a.projects.userIsScoped()
 	var warned []string
 	for i, spec := range specs {
 		for _, v := range plans[i].Volumes {
@@ -67,7 +68,8 @@ func findDockerVolume(inDocker []string, file specFile, spec fsm.Spec, volume st
 	for _, name := range inDocker {
 		key, inProject := strings.CutPrefix(name, spec.Project+"_")
 		isNamed := !file.ownsVolume(inFile) && dashes.Replace(strings.ToLower(name)) == inFile
-		if isNamed || inProject && dashes.Replace(strings.ToLower(key)) == inFile {
+		isPrefixed := inProject && dashes.Replace(strings.ToLower(key)) == inFile
+		if isNamed || isPrefixed {
 			return name
 		}
 	}

@@ -78,7 +78,8 @@ func (a *applier) projectsToLock(in compose.Input) ([]string, error) {
 	session, silent := a.Session, *a.Session
 	a.Session, silent.Stderr = &silent, &output
 	file, err := a.parseForCluster(in)
-	if a.Session, a.report = session, (composeReport{}); err != nil {
+	a.Session, a.report = session, composeReport{}
+	if err != nil {
 		fmt.Fprint(a.Stderr, &output)
 	}
 	return slices.Sorted(slices.Values(projectsOf(file.specs))), err

@@ -15,8 +15,8 @@ import (
 type clashChoice struct{ separate, adopt bool }
 
 // nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
-// flag resolves it, it prompts if mayPrompt is set, and stores the user's decision as that flag.
-func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
+// flag resolves it, it prompts if mode allows that, and stores the user's decision as that flag.
+func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	owners, err := a.readOwners(ctx)
@@ -26,7 +26,7 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	file.volumeChoices = a.useVolumes
 	named := resolveNames(file, owners, a.clash.adopt)
 	if named.err == nil && len(named.undecided) > 0 {
-		if err := a.chooseRestored(named.undecided, mayPrompt); err != nil {
+		if err := a.chooseRestored(named.undecided, mode); err != nil {
 			return nil, err
 		}
 		file.volumeChoices = a.useVolumes
@@ -37,7 +37,7 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	}
 	if len(named.clashes) > 0 && !a.clash.separate && !a.clash.adopt {
 		question := describeClashes(named, owners)
-		if !mayPrompt || !a.hasTerminal() {
+		if mode == neverPrompt || !a.canPrompt() {
 			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
 		}
 		if a.clash, err = a.promptForClashChoice(question); err != nil {
@@ -99,7 +99,7 @@ func (a *applier) options(specs []fsm.Spec, i int) api.ApplyOptions {
 		}
 	}
 	// For a scoped user, --share only concerns checkRenames. The cluster would refuse its other meaning.
-	scoped := len(a.projects.list) > 0 && a.projects.list[0].Scoped
+	scoped := a.projects.userIsScoped()
 	return api.ApplyOptions{Restart: a.restarts(specs[i].Name), Why: a.why, KeepProject: !a.clash.adopt,
 		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.noBuild,
 		ImageKey: a.promotion.keys[specs[i].Image]}

@@ -54,7 +54,11 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 		}
 		plans = append(plans, deletions...)
 	}
-	a.printReport(!a.showsAll() && allIdle(plans))
+	if !a.showsAll() && allIdle(plans) {
+		a.printReport(warningsOnly)
+	} else {
+		a.printReport(withNotes)
+	}
 	if err := a.planBackupsTogether(specs, plans); err != nil {
 		return nil, nil, err
 	}
@@ -74,7 +78,7 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 		}
 		plans[i].Plan = p
 	}
-	if len(specs) > 1 || len(specs) == 1 && len(specs[0].DependsOn) > 0 {
+	if len(specs) > 1 || (len(specs) == 1 && len(specs[0].DependsOn) > 0) {
 		ctx, cancel := a.requestContext()
 		defer cancel()
 		return plans, a.client.CheckTogether(ctx, specs)
@@ -121,7 +125,8 @@ func (a *applier) planBackupsTogether(specs []fsm.Spec, plans []Result) error {
 	}
 	var removed []string
 	for i, p := range plans {
-		if plans[i].BackupLosses = nil; p.Dropped {
+		plans[i].BackupLosses = nil
+		if p.Dropped {
 			removed = append(removed, p.Service)
 		}
 		for j, v := range p.Volumes {

@@ -22,7 +22,9 @@ func displayChanges(changes []api.Change) []api.Change {
 		top, name, _ := strings.Cut(c.Key, ".")
 		other := map[string]string{"env": "secret_env.", "secret_env": "env."}[top]
 		moves := other != "" && slices.ContainsFunc(changes, func(x api.Change) bool {
-			return x.Key == other+name && (x.From == "" && c.To == "" || x.To == "" && c.From == "")
+			movesThere := c.To == "" && x.From == ""
+			movesHere := c.From == "" && x.To == ""
+			return x.Key == other+name && (movesThere || movesHere)
 		})
 		switch {
 		case top == "separated":
@@ -118,7 +120,10 @@ func volumeKeys(spec, other fsm.Spec) map[string]string {
 		key := "volumes." + v.Name
 		if _, inBoth := other.Volume(v.Name); !inBoth {
 			keys[key] = v.Target
-		} else if add(key+".", v); v.Backup != nil {
+			continue
+		}
+		add(key+".", v)
+		if v.Backup != nil {
 			keys[key+".backup"] = "on"
 			add(key+".backup.", v.Backup)
 		}

@@ -31,7 +31,8 @@ func (a *applier) printPlans(plans []Result) error {
 	for i, p := range plans {
 		planPrinter{Result: p, w: &texts[i], notes: &a.notes, all: a.showsAll(), several: len(plans) > 1,
 			promotes: a.imagesFrom != ""}.print()
-		if p.Idle() && !p.Dropped && strings.Count(texts[i].String(), "\n") == 1 && p.Build == "" && !p.ImageUnchecked {
+		hasRemark := strings.Count(texts[i].String(), "\n") != 1 || p.Build != "" || p.ImageUnchecked
+		if p.Idle() && !p.Dropped && !hasRemark {
 			unchanged = append(unchanged, p.Service)
 		}
 	}
@@ -85,7 +86,8 @@ func (p planPrinter) print() {
 	p.printConsequences()
 	p.detail("warning", slices.Concat(p.PlacementWarnings, p.AccessWarnings)...)
 	// The table of a new service says the same for each container.
-	if len(p.Rows) > 0 && (p.all && (p.Base != 0 || !p.several) || p.movesContainers()) {
+	wantsTable := p.all && (p.Base != 0 || !p.several)
+	if len(p.Rows) > 0 && (wantsTable || p.movesContainers()) {
 		p.printContainers()
 	}
 }
@@ -178,7 +180,7 @@ func (p planPrinter) printChanges() {
 	}
 	if p.Build != "" {
 		p.detail("image", p.Build+" would be built and pushed")
-	} else if p.Base == 0 || p.all && !p.changes("image", "image (moved)") {
+	} else if p.Base == 0 || (p.all && !p.changes("image", "image (moved)")) {
 		p.detail("image", p.Digest)
 	}
 }

@@ -80,7 +80,8 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 				return err
 			}
 			if preview.main == "" {
-				if preview.URL = ""; session.Output != "json" {
+				preview.URL = ""
+				if session.Output != "json" {
 					return nil
 				}
 			}
@@ -112,10 +113,12 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 		return err
 	}
 	p.Name = selection.PreviewName(a.Stderr, p.Parent, p.Name)
-	if err := a.putPreview(true); err != nil { // the file needs the URL
+	if err := a.planPreview(); err != nil { // the file needs the URL
 		return err
 	}
-	in.Env[publicURLVariable], in.Env[publicHostVariable], in.ProjectName = p.URL, p.host(""), ""
+	in.Env[publicURLVariable] = p.URL
+	in.Env[publicHostVariable] = p.host("")
+	in.ProjectName = ""
 	if isCompose, _ := in.IsCompose(); isCompose { // load has returned the error
 		in.ProjectName = p.Project
 	}
@@ -135,7 +138,12 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 		fmt.Fprintf(a.Stderr, "preview %s would be created as project %s\n", p.Name, p.Project)
 		return nil
 	}
-	if err := a.putPreview(a.dry); err != nil {
+	if a.dry {
+		err = a.planPreview()
+	} else {
+		err = a.putPreview()
+	}
+	if err != nil {
 		return err
 	}
 	a.created = p.New
@@ -179,7 +187,8 @@ func (a *previewTarget) checkPreviewFile(in compose.Input) error {
 		}
 	}
 	file, err := a.parseForCluster(in)
-	if a.printReport(false); err != nil {
+	a.printReport(withNotes)
+	if err != nil {
 		return err
 	}
 	p := &a.preview
@@ -207,7 +216,7 @@ func (a *previewTarget) renewPreview() error {
 
 // wakePreview wakes a preview that has fallen asleep during this run.
 func (a *previewTarget) wakePreview() error {
-	if err := a.putPreview(false); err != nil || !a.preview.New {
+	if err := a.putPreview(); err != nil || !a.preview.New {
 		return err
 	}
 	a.created = true
@@ -228,22 +237,33 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 		if len(a.files) > 0 {
 			env["COMPOSE_FILE"], env["COMPOSE_PATH_SEPARATOR"] = strings.Join(a.files, "\n"), "\n"
 		}
-		if outline := compose.ReadOutline(env); !slices.Contains(a.files, "-") {
-			return outline.Project
+		outline := compose.ReadOutline(env)
+		if slices.Contains(a.files, "-") {
+			return ""
 		}
-		return ""
+		return outline.Project
 	})
 }
 
+// planPreview reads what putPreview would return, and changes nothing.
+func (a *previewTarget) planPreview() error {
+	return a.requestPreview(api.PreviewRequest{TTL: fsm.Duration(a.ttl), WithData: a.withData, DryRun: true})
+}
+
 // putPreview creates the preview, or wakes it and extends its life.
-func (a *previewTarget) putPreview(dry bool) error {
-	ctx, cancel := a.requestContext()
-	defer cancel()
-	p, ttl := &a.preview, a.ttl
-	if !dry && !a.finished {
+func (a *previewTarget) putPreview() error {
+	ttl := a.ttl
+	if !a.finished {
 		ttl = max(ttl, minTTLDuringRun)
 	}
-	info, err := a.client.PutPreview(ctx, p.Parent, p.Name, api.PreviewRequest{TTL: fsm.Duration(ttl), WithData: a.withData, DryRun: dry})
+	return a.requestPreview(api.PreviewRequest{TTL: fsm.Duration(ttl), WithData: a.withData})
+}
+
+func (a *previewTarget) requestPreview(request api.PreviewRequest) error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	p := &a.preview
+	info, err := a.client.PutPreview(ctx, p.Parent, p.Name, request)
 	if err != nil {
 		return fmt.Errorf("preview %s: %w", p.Name, err)
 	}

@@ -33,15 +33,26 @@ func (a *previewTarget) fillVolumes(c change) error {
 			}
 		}
 	}
-	if err := a.copyParentData(a.preview.PreviewInfo, request, a.created); err != nil {
+	onInterrupt := interruptKeepsProject
+	if a.created {
+		onInterrupt = interruptRemovesProject
+	}
+	if err := a.copyParentData(a.preview.PreviewInfo, request, onInterrupt); err != nil {
 		return err
 	}
-	return a.putPreview(false) // it may have fallen asleep during a long copy
+	return a.putPreview() // it may have fallen asleep during a long copy
 }
 
-// copyParentData copies volumes into a preview or a rehearsal, and waits for that. isNew is set if an interruption
-// removes the project.
-func (a *applier) copyParentData(to api.PreviewInfo, request api.PreviewDataRequest, isNew bool) error {
+// interruptEffect is what Ctrl-C does to the project that receives a copy.
+type interruptEffect int
+
+const (
+	interruptKeepsProject interruptEffect = iota
+	interruptRemovesProject
+)
+
+// copyParentData copies volumes into a preview or a rehearsal, and waits for that.
+func (a *applier) copyParentData(to api.PreviewInfo, request api.PreviewDataRequest, effect interruptEffect) error {
 	ctx, cancel := context.WithTimeout(a.ctx, max(a.Timeout, measureLimit))
 	defer cancel()
 	response, err := a.client.CopyPreviewData(ctx, to.Project, request)
@@ -51,7 +62,7 @@ func (a *applier) copyParentData(to api.PreviewInfo, request api.PreviewDataRequ
 		}
 		err = a.awaitPreviewData(to, response)
 	}
-	if err != nil && a.ctx.Err() != nil && isNew {
+	if err != nil && a.ctx.Err() != nil && effect == interruptRemovesProject {
 		err = errors.New("interrupted") // the copy does not continue
 	}
 	if err != nil {

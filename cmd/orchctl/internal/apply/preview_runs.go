@@ -28,7 +28,8 @@ func (a *previewTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result,
 		failed := slices.ContainsFunc(status.Services, func(s api.ServiceStatus) bool {
 			return s.Name == p.Service && s.State == api.StateFailed
 		})
-		if (failed || p.Before != nil && p.Before.Failed) && !p.Stopped {
+		beforeFailed := p.Before != nil && p.Before.Failed
+		if (failed || beforeFailed) && !p.Stopped {
 			a.retried = append(a.retried, p.Service)
 			fmt.Fprintf(a.Stderr, "service %s has failed, so the plan tries it again\n", p.Service)
 		}
@@ -55,9 +56,11 @@ func lostSeedWarnings(specs []fsm.Spec, plans []Result) (warnings []string) {
 		needsServer := slices.ContainsFunc(specs, func(o fsm.Spec) bool {
 			return !o.RunOnce && s.DependsOn[o.Name] != ""
 		})
-		isStore := compose.IsStatefulImage(s.Image) && anyRun || seeded[s.Name] && !needsServer
+		isSeededDatabase := compose.IsStatefulImage(s.Image) && anyRun
+		isStore := isSeededDatabase || (seeded[s.Name] && !needsServer)
 		inMemory := slices.DeleteFunc(slices.Clone(s.Tmpfs), scratchDirectoryRE.MatchString)
-		if s.RunOnce || !isStore || len(s.Volumes) > 0 && len(inMemory) == 0 {
+		keepsData := len(s.Volumes) > 0 && len(inMemory) == 0
+		if s.RunOnce || !isStore || keepsData {
 			continue
 		}
 		dir := slices.Concat(inMemory, plans[i].ImageVolumes, []string{"/ITS/DATA/DIRECTORY"})[0]

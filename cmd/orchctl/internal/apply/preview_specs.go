@@ -103,7 +103,9 @@ func restoreNamesInFile(specs []fsm.Spec) {
 				}
 			}
 		}
-		specs[i].Name, specs[i].DependsOn, specs[i].Separated = services[s.Name], renameDependencies(s.DependsOn, services), fsm.Separated{}
+		specs[i].Name = services[s.Name]
+		specs[i].DependsOn = renameDependencies(s.DependsOn, services)
+		specs[i].Separated = fsm.Separated{}
 	}
 }
 
@@ -118,7 +120,10 @@ func (r *previewRewriter) notef(s *fsm.Spec, format string, args ...any) {
 
 // isWeb reports whether a service has routes, or publishes its main port and serves HTTP there.
 func isWeb(s fsm.Spec) bool {
-	return s.Public() || s.Protocol != fsm.TCP && slices.ContainsFunc(s.Ports, func(p fsm.PublishedPort) bool {
+	if s.Public() {
+		return true
+	}
+	return s.Protocol != fsm.TCP && slices.ContainsFunc(s.Ports, func(p fsm.PublishedPort) bool {
 		return p.Address == "" && p.Container == s.WithDefaults().ContainerPort
 	})
 }
@@ -182,7 +187,7 @@ func (r *previewRewriter) isParentHost(host string) bool {
 	return slices.ContainsFunc(r.original, func(s fsm.Spec) bool {
 		return slices.ContainsFunc(s.Hosts, func(h string) bool {
 			suffix, wildcard := strings.CutPrefix(fsm.NormalHost(h), "*")
-			return host == suffix || wildcard && strings.HasSuffix(host, suffix)
+			return host == suffix || (wildcard && strings.HasSuffix(host, suffix))
 		})
 	}) && !strings.HasSuffix(host, "-"+r.Parent+"."+r.Domain)
 }
@@ -204,7 +209,9 @@ func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
 		s.Health.Host = s.Hosts[0]
 	}
 	for _, from := range slices.Sorted(maps.Keys(s.Redirect)) {
-		if to, err := url.Parse(s.Redirect[from]); !strings.HasPrefix(from, "/") || err == nil && r.isParentHost(to.Host) {
+		to, err := url.Parse(s.Redirect[from])
+		leadsToParent := err == nil && r.isParentHost(to.Host)
+		if !strings.HasPrefix(from, "/") || leadsToParent {
 			r.notef(s, "the redirect of %s is left out, because it names a host of the parent", from)
 			delete(s.Redirect, from)
 		}
@@ -248,7 +255,8 @@ func (r *previewRewriter) leaveOutKeys(s *fsm.Spec) {
 }
 
 func leaveOutBackup(v *fsm.Volume) {
-	if v.Backup, v.RestoreAfter = nil, 0; v.IfLost == fsm.IfLostRestore {
+	v.Backup, v.RestoreAfter = nil, 0
+	if v.IfLost == fsm.IfLostRestore {
 		v.IfLost = ""
 	}
 }

@@ -28,6 +28,8 @@ type projectState struct {
 	adoptedFrom []string
 }
 
+func (p projectState) userIsScoped() bool { return len(p.list) > 0 && p.list[0].Scoped }
+
 // connect connects to the cluster and reads its projects, unless that has been done.
 func (a *applier) connect() (err error) {
 	if a.client != nil {
@@ -96,8 +98,12 @@ func (a *applier) offerIsolation(file specFile) error {
 	defer cancel()
 	owners, err := a.client.Owners(ctx)
 	a.projects.recorded, a.projects.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
-	if others := a.projects.list; err != nil || !a.projects.recorded || a.clash.adopt || len(others) == 0 || others[0].Scoped {
+	if err != nil {
 		return err
+	}
+	seesOtherProjects := len(a.projects.list) > 0 && !a.projects.userIsScoped()
+	if !a.projects.recorded || a.clash.adopt || !seesOtherProjects {
+		return nil
 	}
 	for _, project := range projectsOf(file.specs) {
 		// Isolating it would copy the services that only get a project, without their data.
@@ -105,9 +111,10 @@ func (a *applier) offerIsolation(file specFile) error {
 			owner, exists := owners.Services[s.Name]
 			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
 		})
+		exists := slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project })
 		switch {
-		case a.target().isDisposable(), a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
-		case isRunning || a.yes || a.dry || !a.hasTerminal():
+		case a.target().isDisposable() || a.isIsolated(project) || exists:
+		case isRunning || !a.canPrompt():
 			printLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
 				"to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later",
 				project)
@@ -189,7 +196,8 @@ func (a *applier) deletableVolumes(file specFile, specs []fsm.Spec, project stri
 			continue
 		}
 		for _, v := range spec.Volumes {
-			if spec.Source.Compose || slices.Contains(a.ownVolumes, v.Name) && hasValue(spec.Separated.Volumes, v.Name) {
+			hasProjectPrefix := slices.Contains(a.ownVolumes, v.Name) && hasValue(spec.Separated.Volumes, v.Name)
+			if spec.Source.Compose || hasProjectPrefix {
 				deletable[v.Name] = !slices.ContainsFunc(file.binds.Volumes, func(name string) bool { return cmp.Or(spec.Separated.Volumes[name], name) == v.Name })
 			}
 		}

@@ -15,6 +15,17 @@ type prompts struct {
 
 func (a *applier) hasTerminal() bool { return cli.IsTerminal(a.prompts.stdin) }
 
+// canPrompt reports whether a user is there to choose, in a run that is neither scripted nor dry.
+func (a *applier) canPrompt() bool { return !a.yes && !a.dry && a.hasTerminal() }
+
+// promptMode is what a step does about a choice that no flag has made.
+type promptMode int
+
+const (
+	promptIfPossible promptMode = iota
+	neverPrompt
+)
+
 // askToConfirm returns an error unless the user agrees, or has done so in advance.
 func (a *applier) askToConfirm(question string) error {
 	if a.yes {

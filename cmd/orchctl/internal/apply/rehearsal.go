@@ -166,8 +166,8 @@ func (t *rehearsalTarget) pushedImages(c change) (keys []string, err error) {
 	for i, spec := range c.specs {
 		name := fsm.ProjectImageName{Project: spec.Project, Name: spec.Image}
 		for _, image := range images {
-			isNamed := slices.Contains(image.ProjectNames, name) ||
-				!t.isIsolated(spec.Project) && image.Pushed && compose.SameImage(image.Name, spec.Image)
+			hasSharedName := !t.isIsolated(spec.Project) && image.Pushed && compose.SameImage(image.Name, spec.Image)
+			isNamed := slices.Contains(image.ProjectNames, name) || hasSharedName
 			if isNamed && !c.plans[i].Idle() && c.plans[i].Digest == "" && t.promotion.keys[spec.Image] == "" {
 				keys = append(keys, spec.Name+" "+image.Key)
 			}

@@ -39,7 +39,7 @@ func (t *rehearsalTarget) rehearse(c change) error {
 		services, err = t.addServices(c)
 	}
 	if err == nil {
-		err = t.copyParentData(t.info, api.PreviewDataRequest{}, true)
+		err = t.copyParentData(t.info, api.PreviewDataRequest{}, interruptRemovesProject)
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nnothing was rehearsed, and project %s was not changed", err, t.info.Parent)
@@ -54,8 +54,8 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	case t.ctx.Err() != nil:
 		return fmt.Errorf("the rehearsal was interrupted, and project %s was not changed", t.info.Parent)
 	case t.renewalCtx.Err() != nil:
-		return fmt.Errorf("%w\nthe rehearsal could not run, and project %s was not changed", context.Cause(t.renewalCtx),
-			t.info.Parent)
+		return fmt.Errorf("%w\nthe rehearsal could not run, and project %s was not changed",
+			context.Cause(t.renewalCtx), t.info.Parent)
 	}
 	advice := "a rehearsal has no network, so a service that needs an outside database or API fails there"
 	if !t.keep {
@@ -95,9 +95,11 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 		}
 		ctx, cancel := t.requestContext()
 		added, err := t.client.RehearseService(ctx, t.info.Project, spec, o)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return nil, fmt.Errorf("service %s: %w", spec.NameInFile(), err)
-		} else if added.Service == "" {
+		}
+		if added.Service == "" {
 			continue
 		}
 		changed = changed || slices.ContainsFunc(added.DependsOn, func(name string) bool { return changes[name] })
@@ -135,7 +137,8 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	session, limit := *t.Session, cmp.Or(t.waitLimit, defaultRehearsalWait)
 	session.Stdout = io.Discard // scripts look there for the end of the real rollouts
 	awaitStatus := func(check func(rehearsedService, api.ServiceStatus) (string, error)) error {
-		return await.Poll(t.renewalCtx, &session, t.client, limit, (*api.Client).Status, func(all api.Status) (string, error) {
+		fetch := (*api.Client).Status
+		return await.Poll(t.renewalCtx, &session, t.client, limit, fetch, func(all api.Status) (string, error) {
 			for _, s := range services {
 				i := slices.IndexFunc(all.Services, func(v api.ServiceStatus) bool { return v.Name == s.Service })
 				if i < 0 {
@@ -148,7 +151,15 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 			return "", nil
 		})
 	}
-	if err := t.start(services, true); err != nil {
+	var running, changed []rehearsedService
+	for _, s := range services {
+		if s.isRunning {
+			running = append(running, s)
+		} else {
+			changed = append(changed, s)
+		}
+	}
+	if err := t.start(running); err != nil {
 		return err
 	}
 	err := awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
@@ -159,7 +170,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 		return s.nameInFile + " is starting", nil
 	})
 	if err == nil {
-		err = t.start(services, false)
+		err = t.start(changed)
 	}
 	if err != nil {
 		return err
@@ -173,7 +184,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	}
 	return awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
 		// A migration may have broken one whose rollout had finished.
-		if v.Healthy == 0 && !v.Completed || v.State == api.StateCrashing {
+		if (v.Healthy == 0 && !v.Completed) || v.State == api.StateCrashing {
 			return "", fmt.Errorf("service %s is %s: %s", s.nameInFile, v.State,
 				cmp.Or(v.Cause, "no healthy container"))
 		}
@@ -181,14 +192,13 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	})
 }
 
-func (t *rehearsalTarget) start(services []rehearsedService, isRunning bool) error {
+func (t *rehearsalTarget) start(services []rehearsedService) error {
 	for _, s := range services {
-		if s.isRunning == isRunning {
-			ctx, cancel := context.WithTimeout(t.renewalCtx, t.Timeout)
-			err := t.client.StartService(ctx, s.Service)
-			if cancel(); err != nil {
-				return fmt.Errorf("start service %s: %w", s.nameInFile, err)
-			}
+		ctx, cancel := context.WithTimeout(t.renewalCtx, t.Timeout)
+		err := t.client.StartService(ctx, s.Service)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("start service %s: %w", s.nameInFile, err)
 		}
 	}
 	return nil
@@ -219,7 +229,8 @@ func (t *rehearsalTarget) printMigrationTimes(w io.Writer, services []rehearsedS
 				}
 			}
 		}
-		if show("the before command of", "task-begun", "task-ended"); s.runOnce {
+		show("the before command of", "task-begun", "task-ended")
+		if s.runOnce {
 			show("the one-time service", "placed", "completed", "died")
 		} else {
 			show("the one-time service", "placed", "completed") // one that dies may be a server

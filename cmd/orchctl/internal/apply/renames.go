@@ -70,8 +70,10 @@ func (a *applier) checkRenames(file specFile, specs []fsm.Spec) (err error) {
 	}
 	for _, spec := range specs {
 		for _, other := range o.specs {
-			switch warning := secondWriterWarning(o.current[spec.Name], spec, other, directories); {
-			case warning == "" || a.prune && slices.Contains(o.notInFile, other.Name):
+			warning := secondWriterWarning(o.current[spec.Name], spec, other, directories)
+			isPruned := a.prune && slices.Contains(o.notInFile, other.Name)
+			switch {
+			case warning == "" || isPruned:
 			case a.share:
 				o.warnings[spec.Name] = append(o.warnings[spec.Name], warning)
 			case !sameProgram(spec, other, imageBuilds(file.builds).makes(spec.Image)):
@@ -139,7 +141,7 @@ func secondWriterWarning(current fsm.Service, spec, other fsm.Spec, directories 
 		was, had := current.Spec.Volume(v.Name)
 		isNew := !had || current.Removing || was.ReadOnly || path.Clean(was.Target) != path.Clean(v.Target)
 		bothWrite := shared && !v.ReadOnly && !theirs.ReadOnly && path.Clean(v.Target) == path.Clean(theirs.Target)
-		isCache := theirs.Scope == fsm.ScopeNode || theirs.Scope == "" && theirs.IfLost == fsm.IfLostBegin
+		isCache := theirs.Scope == fsm.ScopeNode || (theirs.Scope == "" && theirs.IfLost == fsm.IfLostBegin)
 		single := hasOneWriter(spec, v) || hasOneWriter(other, theirs) || slices.Contains(directories, v.Name)
 		if isNew && bothWrite && single && !isCache {
 			return fmt.Sprintf("service %s would write to volume %s at %s beside service %s, and two writers corrupt "+
@@ -151,23 +153,28 @@ func secondWriterWarning(current fsm.Service, spec, other fsm.Spec, directories 
 
 // hasOneWriter reports whether a service has at most one container for each directory of a volume.
 func hasOneWriter(spec fsm.Spec, v fsm.Volume) bool {
-	return spec.Scale.Max == 1 || spec.Source.DefaultScale || v.Scope == fsm.ScopeReplica ||
-		v.Scope == "" && v.IfLost == fsm.IfLostWait
+	hasOneContainer := spec.Scale.Max == 1 || spec.Source.DefaultScale
+	isPerReplica := v.Scope == fsm.ScopeReplica || (v.Scope == "" && v.IfLost == fsm.IfLostWait)
+	return hasOneContainer || isPerReplica
 }
 
 // sameProgram reports whether two services have the same image, whatever its tag, or are both built,
 // in which case the images are named after the services. A build leaves 'pull: never' in its spec.
 func sameProgram(spec, other fsm.Spec, built bool) bool {
+	bothBuilt := built && other.Pull == fsm.PullNever
+	if spec.Image == other.Image || bothBuilt {
+		return true
+	}
 	ours, ourErr := reference.ParseNormalizedNamed(spec.Image)
 	theirs, theirErr := reference.ParseNormalizedNamed(other.Image)
-	return spec.Image == other.Image || built && other.Pull == fsm.PullNever ||
-		ourErr == nil && theirErr == nil && ours.Name() == theirs.Name()
+	return ourErr == nil && theirErr == nil && ours.Name() == theirs.Name()
 }
 
 // addOutsideServices adds to the plans of specs what the other services mean for them.
 func (a *applier) addOutsideServices(file specFile, specs []fsm.Spec, plans []Result) {
 	for i, spec := range specs {
-		if plans[i].OtherWriters = a.outside.warnings[spec.Name]; i == 0 && !a.prune {
+		plans[i].OtherWriters = a.outside.warnings[spec.Name]
+		if i == 0 && !a.prune {
 			plans[i].NotInFile = a.outside.notInFile
 		}
 		for _, other := range a.outside.specs {

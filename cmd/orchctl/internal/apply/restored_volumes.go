@@ -25,7 +25,8 @@ type restoredChoice struct {
 func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 	known, plainOwners := r.owners.Separated[project].Volumes, r.ownersOf(kindVolume, nameInFile)
 	chosen := r.file.volumeChoices[nameInFile]
-	if known[nameInFile] != "" || slices.Contains(plainOwners, project) && !hasValue(known, nameInFile) {
+	ownsPlain := slices.Contains(plainOwners, project) && !hasValue(known, nameInFile)
+	if known[nameInFile] != "" || ownsPlain {
 		if current := cmp.Or(known[nameInFile], nameInFile); chosen != "" && chosen != current {
 			r.err = errors.Join(r.err, fmt.Errorf("--use-volume %s=%s: project %s already has volume %s for that name: omit the flag", nameInFile, chosen, project, current))
 		}
@@ -37,23 +38,33 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 		return restored && len(r.ownersOf(kindVolume, name)) == 0
 	}
 	c := restoredChoice{project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.isIsolated(project)}
+	mustSeparate := c.isolated || len(plainOwners) > 0
 	for attempt := 0; c.separatedName == ""; attempt++ { // as in resolveClash
 		name := fsm.SeparatedName(project, nameInFile, attempt)
+		restoredForProject := project != "" && r.owners.Restored[name] == project
+		isUnused := !hasValue(known, name) && !inFile(name)
 		switch {
 		case !c.isolated && inFile(name):
-		case project != "" && r.owners.Restored[name] == project && !hasValue(known, name) && !inFile(name) && (c.isolated || len(plainOwners) > 0):
+		case restoredForProject && isUnused && mustSeparate:
 			return name // a snapshot has given it the project, but no name in the file
 		case c.isolated || len(r.ownersOf(kindVolume, name)) == 0:
 			c.separatedName, c.hasSeparated = name, unowned(name)
 		}
 	}
+	plainIsAvailable := len(plainOwners) == 0 && (c.hasPlain || !c.isolated)
+	isValidChoice := chosen == c.separatedName || (chosen == nameInFile && !c.isolated)
+	isRestored := c.hasPlain || c.hasSeparated
 	switch {
-	case chosen == nameInFile && len(plainOwners) == 0 && (c.hasPlain || !c.isolated), chosen == c.separatedName && !c.isolated:
+	case chosen == nameInFile && plainIsAvailable:
 		return chosen
-	case chosen != "" && chosen != c.separatedName && (chosen != nameInFile || c.isolated):
+	case chosen == c.separatedName && !c.isolated:
+		return chosen
+	case chosen != "" && !isValidChoice:
 		r.err = errors.Join(r.err, fmt.Errorf("--use-volume %s=%s: expected %s, or %[1]s if no other project has that", nameInFile, chosen, c.separatedName))
 		return ""
-	case chosen != "", len(plainOwners) > 0, !c.hasPlain && !c.hasSeparated, c.isolated && c.hasSeparated:
+	case chosen != "" || len(plainOwners) > 0 || !isRestored:
+		return ""
+	case c.isolated && c.hasSeparated:
 		return ""
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.owners.Restored)) {
@@ -82,29 +93,31 @@ func (r *nameResolver) checkKeptName(spec fsm.Spec, volume string) {
 
 // chooseRestored adds a decision on each volume to a.useVolumes. It prompts if the owner of restored data
 // is in doubt. --yes is no answer, because either choice can start a service on the wrong data.
-func (a *applier) chooseRestored(choices []restoredChoice, mayPrompt bool) error {
+func (a *applier) chooseRestored(choices []restoredChoice, mode promptMode) error {
 	if a.useVolumes == nil {
 		a.useVolumes = map[string]string{}
 	}
 	var unanswered strings.Builder
 	for _, c := range choices {
-		if a.target().isDisposable() || c.hasSeparated && a.clash.separate {
+		if a.target().isDisposable() || (c.hasSeparated && a.clash.separate) {
 			a.useVolumes[c.nameInFile] = c.separatedName
 			continue
 		}
-		switch question, err := a.describeRestored(c); {
+		question, err := a.describeRestored(c)
+		switch {
 		case err != nil:
 			return err
 		case question == "":
 			a.useVolumes[c.nameInFile] = c.nameInFile
-		case !mayPrompt || !a.hasTerminal():
+		case mode == neverPrompt || !a.canPrompt():
 			unanswered.WriteString(question)
 		default:
 			fmt.Fprintf(a.Stderr, "%sType %s or %s; anything else cancels: ", question, c.nameInFile, c.separatedName)
 			var answer string
 			resume := a.pauseRenewals()
 			fmt.Fscanln(a.prompts.stdin, &answer) // no answer cancels
-			if resume(); answer != c.nameInFile && answer != c.separatedName {
+			resume()
+			if answer != c.nameInFile && answer != c.separatedName {
 				return errors.New("nothing was done")
 			}
 			a.useVolumes[c.nameInFile] = answer

@@ -78,7 +78,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
-	defer a.printReport(false) // if a step fails before plan has printed it
+	defer a.printReport(withNotes) // if a step fails before plan has printed it
 	if err := a.checkAtomic(specs); err != nil {
 		return err
 	}

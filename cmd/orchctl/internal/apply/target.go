@@ -89,7 +89,8 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 		return a.printOutcome(c.plans, err)
 	}
 	err := a.printOutcome(c.plans, a.apply(c))
-	if applied(); err == nil && a.waits() {
+	applied()
+	if err == nil && a.waits() {
 		err = a.wait(c.specs, c.plans)
 	}
 	return a.handleFailure(c.specs, c.plans, err)

@@ -34,7 +34,8 @@ func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err
 		if p.Dropped || p.Stopped || p.Revision == 0 {
 			continue
 		}
-		removing := p.Removing || p.Base != 0 && len(p.Changes) == 0 && !a.restarts(p.Service) // an older node omits it
+		isUnchanged := p.Base != 0 && len(p.Changes) == 0 && !a.restarts(p.Service)
+		removing := p.Removing || isUnchanged // an older node omits Removing
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,
 			Revived: p.Applied && removing})
 	}

@@ -27,7 +27,9 @@ func printLine(w io.Writer, format string, args ...any) {
 // that does not fit starts a new line, so that it can be searched for. Only a command can be too long.
 func wrap(prefix, text, indent string) string {
 	width := utf8.RuneCountInString
-	out, line, gap := "", prefix, ""
+	out := ""
+	line := prefix
+	gap := ""
 	for clause := range strings.SplitAfterSeq(strings.Join(wordRE.FindAllString(text, -1), "\n"), ";\n") {
 		words := strings.Split(strings.TrimSuffix(clause, "\n"), "\n")
 		for i, word := range words {
@@ -36,7 +38,9 @@ func wrap(prefix, text, indent string) string {
 				next = strings.Join(words, " ")
 			}
 			if gap != "" && width(line+gap+next) > lineWidth {
-				out, line, gap = out+line+"\n", indent, ""
+				out += line + "\n"
+				line = indent
+				gap = ""
 			}
 			line, gap = line+gap+word, " "
 			for width(line) > lineWidth && !strings.Contains(word, "'orchctl ") {
