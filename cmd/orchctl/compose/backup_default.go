@@ -49,7 +49,7 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 		return
 	}
 	switch {
-	case v.Scope == fsm.ScopeNode || v.IfLost == fsm.IfLostBegin && !v.BeginsEmpty():
+	case v.Scope == fsm.ScopeNode || (v.IfLost == fsm.IfLostBegin && !v.BeginsEmpty()):
 		return
 	case b.external && v.Backup == nil:
 		cr.addNote("the project's default backup does not apply to an external volume: give it its own 'x-orch: {backup: {}}'", b.at[:2]...)

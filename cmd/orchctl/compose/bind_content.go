@@ -115,14 +115,17 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 			return err
 		case e.IsDir() && (e.Name() == ".git" || slices.Contains(except, file)):
 			return fs.SkipDir
-		case !e.IsDir() && placeholderRE.MatchString(e.Name()), slices.ContainsFunc(except, func(sub string) bool { return isInside(file, sub) }):
+		case !e.IsDir() && placeholderRE.MatchString(e.Name()):
+			return nil
+		case slices.ContainsFunc(except, func(sub string) bool { return isInside(file, sub) }):
 			return nil
 		}
 		info, err := e.Info()
 		if err != nil {
 			return err
 		}
-		if entries++; e.Type().IsRegular() {
+		entries++
+		if e.Type().IsRegular() {
 			size += info.Size()
 			if err := checkReadable(file); err != nil {
 				return err
@@ -131,7 +134,8 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 		if c.stateFile == "" && !slices.ContainsFunc(strings.Split(name, "/"), dependencyDirRE.MatchString) && isStateFile(file) {
 			c.stateFile = e.Name()
 		}
-		if c.tooLarge = entries >= bundles.MaxEntries || size+int64(entries)*headerSize > bundles.MaxSize; c.tooLarge {
+		c.tooLarge = entries >= bundles.MaxEntries || size+int64(entries)*headerSize > bundles.MaxSize
+		if c.tooLarge {
 			return fs.SkipAll
 		}
 		return nil

@@ -94,7 +94,7 @@ func (cr *converter) kindOf(dir *plannedDir, running bool) (as, reason string) {
 		return asCopy, ""
 	case dir.hasPurpose(purposeData):
 		return asVolume, "it is mounted as a data directory"
-	case dir.hasPurpose(purposeUnknown) || dir.isPassedOn() && !dir.hasPurpose(purposeConfig):
+	case dir.hasPurpose(purposeUnknown) || (dir.isPassedOn() && !dir.hasPurpose(purposeConfig)):
 		return asVolume, ""
 	}
 	return asCopy, ""
@@ -115,7 +115,10 @@ func (u *bindUse) writes() bool { return !u.readOnly && !u.inImage }
 // source code.
 func (cr *converter) isWritten(dir *plannedDir) bool {
 	for _, other := range cr.binds.dirs {
-		if slices.ContainsFunc(other.uses, (*bindUse).writes) && (other == dir || isInside(other.path, dir.path) && !cr.isProjectRoot(other)) {
+		if !slices.ContainsFunc(other.uses, (*bindUse).writes) {
+			continue
+		}
+		if other == dir || (isInside(other.path, dir.path) && !cr.isProjectRoot(other)) {
 			return true
 		}
 	}
@@ -161,12 +164,14 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 	}
 	for _, u := range dir.uses {
 		purpose := purposeOf(dir.path, u.target)
-		u.inImage = u.files == nil && (isRoot || purpose != purposeData && purpose != purposeConfig) && cr.isInImage(u.service, dir.path, u.target)
+		mayBeCode := isRoot || (purpose != purposeData && purpose != purposeConfig)
+		u.inImage = u.files == nil && mayBeCode && cr.isInImage(u.service, dir.path, u.target)
 	}
 	// Other services may serve what a program writes to a subdirectory, such as its assets.
 	shared := !isRoot && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
 	for _, u := range dir.uses {
-		if u.inImage = u.inImage && (u.readOnly || !shared); u.inImage {
+		u.inImage = u.inImage && (u.readOnly || !shared)
+		if u.inImage {
 			text := "left out: the image is built with this source code"
 			if !u.readOnly {
 				text += ". What the program writes there is lost at each update; to keep a directory such as uploads or media, mount it on its own"
@@ -180,19 +185,30 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 // needsUpgrade is the error for a mount that needs fsm.ComposeLevel.
 const needsUpgrade = "this mount needs a cluster that has finished its upgrade: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'"
 
+// mustExist reports whether the copy of a directory is expected to have files.
+func (cr *converter) mustExist(dir *plannedDir) bool {
+	return dir.chosen != "" || (cr.runsWithCopy(dir) && !cr.runsWithEmptyCopy(dir))
+}
+
+// hasBecomeReadOnly reports whether the file only reads a directory whose volume a running service writes to.
+func (cr *converter) hasBecomeReadOnly(dir *plannedDir) bool {
+	return !cr.isWritten(dir) && cr.writesToVolume(dir.volume)
+}
+
 // directoryProblem returns why a directory cannot become a volume or a copy, or "".
 func (cr *converter) directoryProblem(dir *plannedDir, as string, running bool) string {
 	const toVolume = "set 'x-orch: {as: volume}' in the long form of the mount"
-	switch c := dir.content; {
+	c := dir.content
+	switch {
 	case as == asCopy && !slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return u.files == nil && !u.inImage }):
 		return ""
 	case !cr.upgraded():
 		return needsUpgrade
-	case as == asCopy && c.missing && (dir.chosen != "" || cr.runsWithCopy(dir) && !cr.runsWithEmptyCopy(dir)):
+	case as == asCopy && c.missing && cr.mustExist(dir):
 		return fmt.Sprintf("directory %s does not exist: restore it, or for an empty volume %s", dir.path, toVolume)
 	case as == asCopy && c.tooLarge:
 		return fmt.Sprintf("%s %v: put code into the image (COPY in the Dockerfile) and remove the mount; for data, %s", dir.name, bundles.ErrTooLarge, toVolume)
-	case running && dir.chosen == "" && c.occupied && !cr.isWritten(dir) && cr.writesToVolume(dir.volume):
+	case running && dir.chosen == "" && c.occupied && cr.hasBecomeReadOnly(dir):
 		return fmt.Sprintf("%s is already a volume, and ':ro' does not send its local files: choose with 'x-orch: {as: copy}' or 'x-orch: {as: volume}' in the long form of the mount",
 			dir.name)
 	case as == asCopy || running || dir.chosen != "":

@@ -172,7 +172,8 @@ func (cr *converter) addBundle(archive []byte) (digest string) {
 func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfig, m *serviceMounts, at []string) {
 	target := containerPath(v.Target)
 	running, _ := cr.runningSpec(s.Name)
-	keepsForm := !cr.upgraded() || slices.ContainsFunc(running.Files, func(f fsm.File) bool { return f.Target == target }) && cr.keepsEarlierDefaults(s.Name)
+	runsWithFile := slices.ContainsFunc(running.Files, func(f fsm.File) bool { return f.Target == target })
+	keepsForm := !cr.upgraded() || (runsWithFile && cr.keepsEarlierDefaults(s.Name))
 	chosen := v.Extensions["x-orch"]
 	file, problem := cr.readSmallFile(v.Source, target)
 	hasVariables := cr.isEnvFile(v.Source) || cr.isEnvFile(target)
@@ -289,7 +290,8 @@ func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
 func (cr *converter) masksSourceCode(service, target string) bool {
 	for _, dir := range cr.binds.dirs {
 		for _, u := range dir.uses {
-			masks := dependencyDirRE.MatchString(path.Base(target)) || isInside(u.target, target) && purposeOf("", target) != purposeData
+			isPartOfCode := isInside(u.target, target) && purposeOf("", target) != purposeData
+			masks := dependencyDirRE.MatchString(path.Base(target)) || isPartOfCode
 			if u.inImage && u.service.Name == service && masks {
 				return true
 			}
@@ -302,5 +304,5 @@ var driveLetterRE = regexp.MustCompile(`^[a-zA-Z]:/`)
 
 // isDriveLetter reports whether the parser took a volume name of one letter for a Windows drive.
 func isDriveLetter(v types.ServiceVolumeConfig) bool {
-	return driveLetterRE.MatchString(v.Source) || v.Source == "" && driveLetterRE.MatchString(v.Target)
+	return driveLetterRE.MatchString(v.Source) || (v.Source == "" && driveLetterRE.MatchString(v.Target))
 }

@@ -106,7 +106,8 @@ func (cr *converter) planBinds() (volumes []string) {
 	}
 	for _, p := range slices.Backward(slices.Sorted(maps.Keys(cr.binds.dirs))) { // subdirectories first
 		dir := cr.binds.dirs[p]
-		if cr.decideDirectory(dir); dir.as == asVolume {
+		cr.decideDirectory(dir)
+		if dir.as == asVolume {
 			volumes = append(volumes, dir.volume)
 		}
 	}
@@ -154,10 +155,18 @@ func (cr *converter) addBindUse(s types.ServiceConfig, v types.ServiceVolumeConf
 	source, target := filepath.Clean(v.Source), containerPath(v.Target)
 	name, local := cr.localName(source)
 	chosen, running := cr.chosenKind(v, at), cr.runsWithVolume(directoryVolume(name))
-	info, err := os.Stat(source)
-	isDirectory := err == nil && info.IsDir() || err != nil && (chosen == asVolume || !looksLikeFile(source, target))
+	var isDirectory bool
+	if info, err := os.Stat(source); err == nil {
+		isDirectory = info.IsDir()
+	} else {
+		isDirectory = chosen == asVolume || !looksLikeFile(source, target)
+	}
 	earlier := cr.earlierFiles(s, v)
-	if isEngineSocket(source) || !running && (!isDirectory || !local && chosen == "" && earlier == nil) {
+	if isEngineSocket(source) {
+		return
+	}
+	belongsToHost := !local && chosen == "" && earlier == nil
+	if !running && (!isDirectory || belongsToHost) {
 		return
 	}
 	dir := cr.plannedDirAt(source, name)
@@ -228,7 +237,7 @@ func (cr *converter) runsWithCopy(dir *plannedDir) bool {
 	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
 		spec, _ := cr.runningSpec(u.service.Name)
 		return hasBundleAt(spec, u.target) || slices.ContainsFunc(spec.Files, func(f fsm.File) bool {
-			return f.Target == u.target || u.files != nil && isInside(u.target, f.Target)
+			return f.Target == u.target || (u.files != nil && isInside(u.target, f.Target))
 		})
 	})
 }

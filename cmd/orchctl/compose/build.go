@@ -88,9 +88,12 @@ func (cr *converter) addBuild(s types.ServiceConfig, waiting []string) {
 
 // SameImage reports whether two names mean the same image, such as app and docker.io/library/app:latest.
 func SameImage(a, b string) bool {
+	if a == b {
+		return true
+	}
 	first, errA := reference.ParseDockerRef(a)
 	second, errB := reference.ParseDockerRef(b)
-	return a == b || errA == nil && errB == nil && first.String() == second.String()
+	return errA == nil && errB == nil && first.String() == second.String()
 }
 
 // isRemoteContext reports whether a build context is a Git repository or another URL.

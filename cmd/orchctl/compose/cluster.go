@@ -36,7 +36,8 @@ func (cr *converter) setCluster(readCluster func(services []fsm.Spec) Cluster) {
 		ownProject, _ := extensionOf(cr.project.Services[name])["project"].(string)
 		services = append(services, fsm.Spec{Name: cr.serviceName(name), Project: cmp.Or(ownProject, cr.project.Name), Source: fsm.SpecSource{Compose: true}})
 	}
-	if cr.cluster = readCluster(services); cr.input.Preview { // it gets no port, so it competes for none
+	cr.cluster = readCluster(services)
+	if cr.input.Preview { // it gets no port, so it competes for none
 		cr.cluster.RootOwner, cr.cluster.PortOwners = "", nil
 	}
 }
@@ -61,5 +62,5 @@ func (cr *converter) runningSpec(nameInFile string) (fsm.Spec, bool) {
 // fsm.ComposeLevel, so that applying an unchanged file replaces none of its containers.
 func (cr *converter) keepsEarlierDefaults(nameInFile string) bool {
 	spec, running := cr.runningSpec(nameInFile)
-	return !cr.upgraded() || running && spec.DefaultsLevel < fsm.ComposeLevel
+	return !cr.upgraded() || (running && spec.DefaultsLevel < fsm.ComposeLevel)
 }

@@ -32,7 +32,8 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 	if s.Hostname != "" {
 		setIfValid(fsm.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
 	}
-	if size := fsm.Size(strconv.FormatInt(int64(s.ShmSize), 10)); s.ShmSize != 0 {
+	if s.ShmSize != 0 {
+		size := fsm.Size(strconv.FormatInt(int64(s.ShmSize), 10))
 		setIfValid(fsm.Spec{ShmSize: size}, size, "shm_size")
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {

@@ -57,14 +57,16 @@ func (cr *converter) convertSecurityOptions(s types.ServiceConfig, d specDraft, 
 			name, value = option[:end], option[end+1:]
 		}
 		key := []string{"services", s.Name, "security_opt", strconv.Itoa(i)}
+		disablesProfile := value == "unconfined" && (name == "seccomp" || name == "apparmor")
 		switch {
 		case name == "no-new-privileges":
 			set, err := strconv.ParseBool(value)
-			if allowSetuid = !set; err != nil && !earlier {
+			allowSetuid = !set
+			if err != nil && !earlier {
 				cr.addError("expected no-new-privileges:true or no-new-privileges:false, got "+strconv.Quote(option), key...)
 			}
 		case value == "builtin" || value == "docker-default":
-		case earlier || name == "label" || value == "unconfined" && (name == "seccomp" || name == "apparmor"):
+		case earlier || name == "label" || disablesProfile:
 			// These are usually workarounds for old engines or for directories of the host.
 			cr.addNote("ignored: containers run with the engine's default security profiles", key...)
 		default:

@@ -38,7 +38,8 @@ type buildStage struct {
 // ARG and ENV through the stages. Files that RUN moves are not found, so their mounts are sent.
 func contextCopies(build *types.BuildConfig) []imageCopy {
 	text := build.DockerfileInline
-	if file := cmp.Or(build.Dockerfile, "Dockerfile"); text == "" {
+	if text == "" {
+		file := cmp.Or(build.Dockerfile, "Dockerfile")
 		if !filepath.IsAbs(file) {
 			file = filepath.Join(build.Context, file)
 		}
@@ -64,7 +65,8 @@ func contextCopies(build *types.BuildConfig) []imageCopy {
 		case "ARG", "ENV":
 			for _, arg := range args {
 				name, value, hasValue := strings.Cut(arg, "=")
-				switch given := build.Args[name]; {
+				given := build.Args[name]
+				switch {
 				case instruction == "ARG" && given != nil:
 					stage.variables[name] = *given
 				case hasValue:
@@ -133,7 +135,8 @@ func (b *buildStage) copy(args []string, context string, stages map[string]*buil
 	if json.Unmarshal([]byte(strings.Join(args, " ")), &list) == nil {
 		args = list
 	}
-	if len(args) < 2 || from != "" && stages[from] == nil {
+	fromOtherImage := from != "" && stages[from] == nil
+	if len(args) < 2 || fromOtherImage {
 		return
 	}
 	last := b.expand(args[len(args)-1])
@@ -207,8 +210,9 @@ func isCopied(copies []imageCopy, source, target string) bool {
 		if rest, ok := relativeTo(c.source, source); ok && path.Join(c.target, rest) == target {
 			return true
 		}
-		rest, ok := relativeTo(source, c.source)
-		partly = partly || ok && path.Join(target, rest) == c.target
+		if rest, ok := relativeTo(source, c.source); ok && path.Join(target, rest) == c.target {
+			partly = true
+		}
 	}
 	if !partly {
 		return false
@@ -229,7 +233,8 @@ func isDockerIgnored(context, dir string) (ignored bool) {
 		pattern = strings.TrimSuffix(strings.TrimSuffix(pattern, "/**"), "/*")
 		for p := rel; p != "." && p != ""; p = path.Dir(p) {
 			whole, _ := path.Match(pattern, p)
-			if base, _ := path.Match(pattern, path.Base(p)); whole || anyDepth && base {
+			base, _ := path.Match(pattern, path.Base(p))
+			if whole || (anyDepth && base) {
 				ignored = !negated
 			}
 		}

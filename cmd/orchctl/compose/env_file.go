@@ -124,11 +124,13 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 // not to the caller's environment. A reference to any other needs a default, because it is often a $ in a password.
 func ParseEnvFile(f File) (map[string]string, error) {
 	f.Content = append(slices.Clip(normalizeText(f.Content)), '\n') // else a last line without = is read as a value
-	content, values, faults := string(f.Content), types.Mapping{}, specfile.Error(nil)
+	content := string(f.Content)
+	var faults specfile.Error
 	refuse := func(offset int, advice string) {
 		line := 1 + strings.Count(content[:offset], "\n")
 		faults = specfile.Error{{File: f.Name, Line: line, Text: "expected NAME=VALUE" + advice}}
 	}
+	values := types.Mapping{}
 	lookup := func(name string) (string, bool) {
 		value, isSet := values[name]
 		if isSet || faults != nil {

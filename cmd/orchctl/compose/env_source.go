@@ -167,13 +167,15 @@ func (v variables) expand(text string) string {
 // withIncludedVariables returns the variables of an included project. The parser reads its env files without a
 // limit, so they must have passed here first.
 func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir string) types.Mapping {
-	v, values, files := cr.variables, types.Mapping{}, []string(nil)
+	v := cr.variables
+	var files []string
 	for _, file := range listItems(cr.lines.child(entry, "env_file")) {
 		files = append(files, joinPath(dir, v.expand(file.Value)))
 	}
 	if len(files) == 0 {
 		files = []string{filepath.Join(includedDir, ".env")}
 	}
+	values := types.Mapping{}
 	for _, file := range slices.DeleteFunc(files, func(file string) bool { return !isFile(file) }) {
 		content, err := readTextFile(file)
 		if err != nil {

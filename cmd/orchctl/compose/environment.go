@@ -45,8 +45,11 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 		value, key := *s.Environment[name], "env"
 		_, wasSealed := running.SecretEnv[name]
 		previous, wasClear := running.Env[name]
-		switch secret := isSecretName(name) || cr.madeFrom(value, own) || cr.containsPassword(value); {
-		case secret && wasClear && previous == value && (cr.keepsEarlierDefaults(s.Name) || !isSecretName(name)):
+		secret := isSecretName(name) || cr.madeFrom(value, own) || cr.containsPassword(value)
+		runsUnsealed := wasClear && previous == value
+		mayStayUnsealed := cr.keepsEarlierDefaults(s.Name) || !isSecretName(name)
+		switch {
+		case secret && runsUnsealed && mayStayUnsealed:
 			cr.addNoteOnce(staysUnsealed, at...)
 		case secret || wasSealed:
 			key = "secret_env"

@@ -105,5 +105,5 @@ func (in *Input) IsCompose() (bool, error) {
 	if composeFile != "" && specFile != "" {
 		return false, fmt.Errorf("%s is a Compose file and %s is an orch spec file: apply them with separate commands", composeFile, specFile)
 	}
-	return composeFile != "" || in.workingDir != "" && specFile == "", nil
+	return composeFile != "" || (in.workingDir != "" && specFile == ""), nil
 }

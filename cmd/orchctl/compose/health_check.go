@@ -49,7 +49,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	case h == nil:
 		h = &types.HealthCheckConfig{}
 		d.set(line, fsm.HealthImage, "health", "type")
-	case h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE":
+	case h.Disable || (len(h.Test) > 0 && h.Test[0] == "NONE"):
 		d.set(line, fsm.HealthNone, "health", "type")
 		return
 	case len(h.Test) < 2 && earlier:
@@ -92,7 +92,9 @@ func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig
 		leastStart = earlierMinStartTimeout
 	}
 	limits := fsm.Spec{Health: fsm.Health{Type: fsm.HealthCommand}}.WithDefaults().HealthLimitsAt(level)
-	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout, defaultHealthTimeout), uint64(defaultHealthRetries)
+	interval := durationOr(h.Interval, defaultHealthInterval)
+	timeout := durationOr(h.Timeout, defaultHealthTimeout)
+	retries := uint64(defaultHealthRetries)
 	if h.Retries != nil {
 		retries = cmp.Or(*h.Retries, retries)
 	}

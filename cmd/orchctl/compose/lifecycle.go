@@ -34,7 +34,10 @@ func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 	if s.Deploy != nil && s.Deploy.RestartPolicy != nil {
 		policy := s.Deploy.RestartPolicy
 		p = restartPolicy{at: []string{"services", s.Name, "deploy", "restart_policy"}, given: true}
-		name, value, expected, err = cmp.Or(policy.Condition, "any"), policy.Condition, "the condition none, on-failure or any", nil
+		name = cmp.Or(policy.Condition, "any")
+		value = policy.Condition
+		expected = "the condition none, on-failure or any"
+		err = nil
 		if policy.MaxAttempts != nil {
 			p.retries = min(*policy.MaxAttempts, math.MaxInt32)
 		}
@@ -58,7 +61,8 @@ func (cr *converter) runsOnce(s types.ServiceConfig) bool {
 	if declared := extensionOf(s)["run_once"]; declared != nil {
 		return fmt.Sprint(declared) == "true"
 	}
-	return s.Deploy != nil && s.Deploy.Mode == "replicated-job" || cr.isAwaited(s.Name, types.ServiceConditionCompletedSuccessfully)
+	isJob := s.Deploy != nil && s.Deploy.Mode == "replicated-job"
+	return isJob || cr.isAwaited(s.Name, types.ServiceConditionCompletedSuccessfully)
 }
 
 // isAwaited reports whether another service depends on this one with the given condition.
@@ -104,7 +108,7 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 	cr.convertDependencies(s, d)
 	policy := cr.readRestartPolicy(s)
 	line := cr.lines.lineOf(policy.at...)
-	limitsRestarts := policy.given && policy.name == fsm.RestartNo || policy.retries > 0
+	limitsRestarts := (policy.given && policy.name == fsm.RestartNo) || policy.retries > 0
 	switch {
 	case s.Deploy != nil && s.Deploy.Mode == "global-job":
 		cr.addError("global-job is not supported: use replicated-job, with replicas for the number of runs", "services", s.Name, "deploy", "mode")

@@ -31,7 +31,8 @@ func (cr *converter) load(ctx context.Context) bool {
 		var faults specfile.Error
 		cr.variables, faults = readVariables(cr.input, filepath.Dir(cr.file))
 		cr.errs = append(cr.errs, faults...)
-		if cr.readSources(); len(cr.errs) > 0 {
+		cr.readSources()
+		if len(cr.errs) > 0 {
 			return
 		}
 		cr.checkUnknownKeys()

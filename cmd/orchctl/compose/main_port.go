@@ -48,7 +48,7 @@ func (n *serviceNetwork) mainMapping() *portMapping {
 	}
 	if n.earlier {
 		preferences = []func(*portMapping) bool{
-			func(m *portMapping) bool { return notTLS(m) && m.asksFor(httpPort) || m.isChanceHTTPPort() },
+			func(m *portMapping) bool { return (notTLS(m) && m.asksFor(httpPort)) || m.isChanceHTTPPort() },
 			notTLS,
 		}
 	}
@@ -68,12 +68,13 @@ func (n *serviceNetwork) chooseProtocol() {
 		n.port = n.inferPort()
 	}
 	health, _ := n.extension["health"].(map[string]any)
+	isPublicWithoutPort := n.extension["private"] == false && n.port == 0
 	switch {
-	case n.routed() || n.main != nil && n.main.asksFor(httpPort):
+	case n.routed() || (n.main != nil && n.main.asksFor(httpPort)):
 		n.protocol = fsm.HTTP
 	case n.port == grpcPort && health != nil:
 		n.protocol = fsm.HTTP2
-	case health["path"] != nil || n.declares("headers", "redirect", "page") || n.extension["private"] == false && n.port == 0:
+	case health["path"] != nil || n.declares("headers", "redirect", "page") || isPublicWithoutPort:
 		n.protocol = fsm.HTTP
 	default: // also without a known port, so that no port passes through the HTTP proxy
 		n.protocol = n.inferProtocol()
@@ -112,7 +113,8 @@ func (n *serviceNetwork) surelyListens() bool {
 	case n.main != nil && n.main.fixed() && (n.protocol == fsm.HTTP || n.publishesOnlyMainPort()):
 		return true // a worker may inherit entries without a host port from an anchor
 	}
-	return n.root && len(n.Command)+len(n.Entrypoint) == 0 || n.runsWellKnownServer(n.port) ||
+	isSiteWithImageCommand := n.root && len(n.Command)+len(n.Entrypoint) == 0
+	return isSiteWithImageCommand || n.runsWellKnownServer(n.port) ||
 		slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port })
 }
 
@@ -130,15 +132,20 @@ func (n *serviceNetwork) isIdle() bool {
 	return idleCommandRE.MatchString(strings.Join(slices.Concat(n.Entrypoint, n.Command), " "))
 }
 
+// meantHTTPEarlier reports whether the rules from before fsm.ComposeLevel take an entry for a web site.
+func (m *portMapping) meantHTTPEarlier() bool {
+	asksForWebPort := m.asksFor(httpPort) || m.asksFor(httpsPort)
+	return m.isChanceHTTPPort() || (asksForWebPort && m.target != httpsPort)
+}
+
 // chooseEarlierProtocol follows the rules from before fsm.ComposeLevel. Another result would
 // replace the containers of a running service.
 func (cr *converter) chooseEarlierProtocol(n *serviceNetwork) {
 	if n.port == 0 {
 		n.port, n.protocol = cr.inferEarlierPort(n)
 	}
-	m := n.main
 	switch {
-	case n.routed() || m != nil && (m.isChanceHTTPPort() || m.target != httpsPort && (m.asksFor(httpPort) || m.asksFor(httpsPort))):
+	case n.routed() || (n.main != nil && n.main.meantHTTPEarlier()):
 		n.protocol = fsm.HTTP
 	case n.protocol == "" && n.port != 0:
 		n.protocol = guessProtocol(n.port)

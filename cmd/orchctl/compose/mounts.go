@@ -41,7 +41,8 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		from := types.FileObjectConfig(cr.project.Configs[c.Source])
 		at := []string{"services", s.Name, "configs", strconv.Itoa(i)}
 		if f, ok := cr.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), at...); ok {
-			if m.files = append(m.files, f); cr.isSecretConfig(from) {
+			m.files = append(m.files, f)
+			if cr.isSecretConfig(from) {
 				m.toSeal[f.Target] = at
 			}
 		}
@@ -53,7 +54,8 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		if path.IsAbs(c.Target) {
 			f.Target = containerPath(c.Target)
 		}
-		if f.Secret = true; ok {
+		f.Secret = true
+		if ok {
 			m.files = append(m.files, f)
 		}
 	}

@@ -145,10 +145,11 @@ func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports 
 		if m.loopback {
 			p.Address = fsm.LoopbackAddress
 		}
+		isMainTCPPort := m == n.main && !m.loopback && n.protocol == fsm.TCP
+		inContainerRange := firstContainerPort <= m.public && m.public <= fsm.MaxPort
 		switch {
 		case m.public == 0:
-		case m == n.main && !m.loopback && n.protocol == fsm.TCP && (m.public < firstContainerPort || m.public > fsm.MaxPort) &&
-			m.target != httpsPort:
+		case isMainTCPPort && !inContainerRange && m.target != httpsPort:
 			publicPort = m.public
 		case cr.upgraded():
 			ports = append(ports, p)

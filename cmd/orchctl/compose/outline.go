@@ -42,7 +42,9 @@ func ReadOutline(env map[string]string) Outline {
 	if len(in.Files) == 0 && !errors.Is(fault, ErrNoFile) && env["COMPOSE_FILE"] != "" {
 		in.Files = []File{{Name: env["COMPOSE_FILE"]}}
 	}
-	if isCompose, err := in.IsCompose(); len(in.Files) == 0 || !isCompose && err == nil && fault == nil {
+	isCompose, err := in.IsCompose()
+	onlySpecFiles := !isCompose && err == nil && fault == nil
+	if len(in.Files) == 0 || onlySpecFiles {
 		return Outline{}
 	}
 	cr := &converter{file: in.Files[0].Name, input: in, faultyLines: map[int]bool{}}

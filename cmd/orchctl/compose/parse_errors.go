@@ -192,7 +192,11 @@ func (cr *converter) followsFromFault(at []string, below bool) bool {
 	follows := cr.faultyLines[cr.lines.lineOf(at...)]
 	found, _ := cr.lines.find(at)
 	for _, f := range found {
-		walk(f.value, nil, func(n *yaml.Node, _ []string) { follows = follows || below && cr.faultyLines[n.Line] })
+		walk(f.value, nil, func(n *yaml.Node, _ []string) {
+			if below && cr.faultyLines[n.Line] {
+				follows = true
+			}
+		})
 	}
 	return follows
 }
@@ -219,7 +223,9 @@ func (cr *converter) disableKey(at []string) (disabled bool) {
 	found, depth := cr.lines.find(at)
 	for _, f := range found {
 		if depth == len(at) && f.key != f.value && !strings.HasPrefix(f.key.Value, disabledPrefix) && cr.markEdited(f.key.Line) {
-			f.key.Value, f.key.Tag, disabled = disabledPrefix+f.key.Value, "!!str", true
+			f.key.Value = disabledPrefix + f.key.Value
+			f.key.Tag = "!!str"
+			disabled = true
 			cr.faultyLines[f.key.Line] = true
 		}
 	}
@@ -279,7 +285,9 @@ func (cr *converter) checkUnknownKeys() {
 // yamlKeys returns the YAML keys of a Compose service or spec type.
 func yamlKeys(t reflect.Type) (keys []string) {
 	for _, f := range reflect.VisibleFields(t) {
-		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); !f.Anonymous && name != "" && name[0] != '#' && name != "-" && name != "name" {
+		name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
+		hasKey := name != "" && name[0] != '#' && name != "-"
+		if hasKey && !f.Anonymous && name != "name" {
 			keys = append(keys, name)
 		}
 	}

@@ -77,7 +77,8 @@ func (n *serviceNetwork) isWebService() bool {
 	if n.extension["private"] == true {
 		return false
 	}
-	return n.routed() || n.main != nil && n.protocol != fsm.TCP || slices.ContainsFunc(n.mappings, n.looksLikeWeb)
+	publishesHTTP := n.main != nil && n.protocol != fsm.TCP
+	return n.routed() || publishesHTTP || slices.ContainsFunc(n.mappings, n.looksLikeWeb)
 }
 
 // looksLikeWeb reports whether a port probably serves a site, even if it is proxied as plain TCP.
@@ -105,10 +106,16 @@ func (n *serviceNetwork) isAdminTool() bool {
 		slices.ContainsFunc(n.Volumes, func(v types.ServiceVolumeConfig) bool { return strings.HasSuffix(v.Source, "/docker.sock") })
 }
 
+// isTCPByGuess reports whether the main port is TCP although the file neither declares that nor has TLS settings.
+func (n *serviceNetwork) isTCPByGuess() bool {
+	return n.protocol == fsm.TCP && !n.declares("protocol") && !n.hasTLSSettings()
+}
+
 // notePlainTCP tells the user of a published main port that may be HTTP, but is not proxied as such.
 func (cr *converter) notePlainTCP(n *serviceNetwork) {
 	m := n.main
-	if m == nil || m.public == 0 || m.loopback || n.protocol != fsm.TCP || n.declares("protocol") || n.hasTLSSettings() {
+	isPublic := m != nil && m.public != 0 && !m.loopback
+	if !isPublic || !n.isTCPByGuess() {
 		return
 	}
 	knownProtocol := tcpPorts[n.port] || slices.Contains(slices.Concat(grpcPorts, debugPorts), n.port) ||

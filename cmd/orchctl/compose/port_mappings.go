@@ -40,7 +40,8 @@ func (m *portMapping) asksFor(port int) bool { return m.fixed() && m.first == po
 
 // suggestsTLS reports whether either side of the entry is a conventional port of HTTPS.
 func (m *portMapping) suggestsTLS() bool {
-	return slices.Contains(tlsPorts, m.target) || m.target != httpPort && m.fixed() && slices.Contains(tlsPorts, m.first)
+	publishesTLSPort := m.fixed() && slices.Contains(tlsPorts, m.first)
+	return slices.Contains(tlsPorts, m.target) || (publishesTLSPort && m.target != httpPort)
 }
 
 // isChanceHTTPPort reports whether the entry is "80", which leaves the host port to the engine.
@@ -88,10 +89,13 @@ func parseMapping(p types.ServicePortConfig) (m *portMapping, problem string) {
 	var firstErr, lastErr error
 	m.first, firstErr = strconv.Atoi(first)
 	m.last, lastErr = strconv.Atoi(cmp.Or(last, first))
-	if firstErr != nil || lastErr != nil || m.first > m.last || m.last > maxPortNumber || m.target < 1 || m.target > maxPortNumber {
+	validRange := firstErr == nil && lastErr == nil && m.first <= m.last && m.last <= maxPortNumber
+	validTarget := 1 <= m.target && m.target <= maxPortNumber
+	if !validRange || !validTarget {
 		return nil, fmt.Sprintf("expected ports from 1 to %d, got %s:%d", maxPortNumber, cmp.Or(p.Published, "0"), p.Target)
 	}
-	switch ip, err := netip.ParseAddr(strings.Trim(cmp.Or(p.HostIP, "0.0.0.0"), "[]")); {
+	ip, err := netip.ParseAddr(strings.Trim(cmp.Or(p.HostIP, "0.0.0.0"), "[]"))
+	switch {
 	case err == nil && ip.IsLoopback():
 		m.loopback = true
 	case err != nil || !ip.IsUnspecified():
@@ -113,9 +117,11 @@ func (cr *converter) portEntries(s types.ServiceConfig) []int {
 	for i := 1; i < len(s.Ports); i++ {
 		p, previous := s.Ports[i], s.Ports[i-1]
 		number, _ := strconv.Atoi(previous.Published)
-		continuesRange := p.Target == previous.Target+1 && p.Protocol == previous.Protocol && p.HostIP == previous.HostIP &&
-			(p.Published == previous.Published || p.Published == strconv.Itoa(number+1))
-		if entries[i] = entries[i-1]; !expanded || !continuesRange {
+		sameBinding := p.Protocol == previous.Protocol && p.HostIP == previous.HostIP
+		hostPortFollows := p.Published == previous.Published || p.Published == strconv.Itoa(number+1)
+		continuesRange := p.Target == previous.Target+1 && sameBinding && hostPortFollows
+		entries[i] = entries[i-1]
+		if !expanded || !continuesRange {
 			entries[i]++
 		}
 	}

@@ -64,8 +64,13 @@ func (n *serviceNetwork) hasTLSSettings() bool {
 			settings = append(settings, name+"="+*value)
 		}
 	}
-	return n.main != nil && n.main.suggestsTLS() || slices.Contains(n.references.tlsListeners, n.port) ||
-		n.port != httpPort && slices.ContainsFunc(settings, tlsSettingRE.MatchString)
+	if n.main != nil && n.main.suggestsTLS() {
+		return true
+	}
+	if slices.Contains(n.references.tlsListeners, n.port) {
+		return true
+	}
+	return n.port != httpPort && slices.ContainsFunc(settings, tlsSettingRE.MatchString)
 }
 
 // inferProtocol returns the protocol of a new service's main port: HTTP if the file or the port's
@@ -85,7 +90,9 @@ func (n *serviceNetwork) inferProtocol() string {
 		}
 	}
 	for name, value := range n.Environment {
-		other = other || value != nil && otherProtocolRE.MatchString(name) && strings.HasSuffix(":"+*value, ":"+strconv.Itoa(port))
+		if value != nil && otherProtocolRE.MatchString(name) && strings.HasSuffix(":"+*value, ":"+strconv.Itoa(port)) {
+			other = true
+		}
 	}
 	switch {
 	case other || tcpPorts[port] || slices.Contains(tlsPorts, port) || slices.Contains(grpcPorts, port):
@@ -106,7 +113,10 @@ func (n *serviceNetwork) inferProtocol() string {
 // port, a URL without one is usually the name of an upstream in nginx.
 func (n *serviceNetwork) usesPort80() bool {
 	usesMainPort := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port })
-	return slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == httpPort || a.port == 0 && a.scheme == "http" && !usesMainPort })
+	return slices.ContainsFunc(n.incoming, func(a address) bool {
+		impliesPort80 := a.port == 0 && a.scheme == "http"
+		return a.port == httpPort || (impliesPort80 && !usesMainPort)
+	})
 }
 
 // guessProtocol returns the protocol that the number of a container port suggests.

@@ -48,7 +48,7 @@ func (cr *converter) adaptToPreview(n *serviceNetwork) {
 	case n.isAdminTool() && !n.main.asksFor(httpPort): // a firewall may guard its port, but not its host
 		cr.addNote("left out of a preview, because this looks like a tool for developers; to give it a host, set x-orch: {hosts: [NAME]}", n.at("ports")...)
 		n.mappings, n.main = nil, nil
-	case n.protocol == fsm.TCP && !n.declares("protocol") && n.looksLikeWeb(n.main) && !n.hasTLSSettings() && !usesOtherProtocol:
+	case n.isTCPByGuess() && n.looksLikeWeb(n.main) && !usesOtherProtocol:
 		n.protocol = fsm.HTTP
 	}
 }

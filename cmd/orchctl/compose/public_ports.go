@@ -60,12 +60,15 @@ func (cr *converter) assignPublicPorts() {
 // publishes reports whether an entry of ports still applies, given x-orch.
 func (n *serviceNetwork) publishes(m *portMapping) bool {
 	switch {
-	case n.extension["private"] == true || n.declares("ports"), m == n.main && n.declares("public_port"):
+	case n.extension["private"] == true || n.declares("ports"):
+		return false
+	case m == n.main && n.declares("public_port"):
 		return false
 	case m.oneAddress:
 		return m == n.main && n.protocol == fsm.TCP // as in earlier releases; a new service is refused
 	case !m.fixed() && m.target == n.port:
-		return m.loopback || !n.routed() && (!n.root || m.first != 0)
+		servedByProxy := n.routed() || (n.root && m.first == 0)
+		return m.loopback || !servedByProxy
 	}
 	return true
 }
@@ -73,8 +76,11 @@ func (n *serviceNetwork) publishes(m *portMapping) bool {
 // canDoWithout reports whether a port is left out if it is not available, because earlier releases
 // accepted the file without publishing it.
 func (n *serviceNetwork) canDoWithout(m *portMapping) bool {
+	if n.routed() {
+		return m.target == n.port || n.earlier
+	}
 	onlyWayIn := m == n.main && !m.loopback && !n.root
-	return n.routed() && m.target == n.port || n.earlier && (!onlyWayIn || n.routed() || n.declares("public_port"))
+	return n.earlier && (!onlyWayIn || n.declares("public_port"))
 }
 
 // claim gives a port to n, or reports the service of this file that has it.
@@ -108,17 +114,27 @@ func (n *serviceNetwork) runsOn(port int) bool {
 	return n.running.PublicPort == port || slices.ContainsFunc(n.running.Ports, func(p fsm.PublishedPort) bool { return p.Public == port })
 }
 
+// servesOtherProtocol reports whether a port of the container is known not to serve plain HTTP.
+func (n *serviceNetwork) servesOtherProtocol(port int) bool {
+	return port == httpsPort || (tcpPorts[port] && port == wellKnownPort(n.Image))
+}
+
 // assignFixed publishes a port where the file says.
 func (a portAssigner) assignFixed(n *serviceNetwork, m *portMapping) {
 	port := m.first
+	isPublicHTTP := !m.loopback && n.protocol != fsm.TCP
+	reachesService := m == n.main || m.target == n.port || n.routed()
 	switch {
-	case port == httpPort && !m.loopback && n.protocol != fsm.TCP && (m == n.main || m.target == n.port || n.routed()):
-		if !n.earlier && !n.declares("protocol", "container_port") && (m.target == httpsPort || tcpPorts[m.target] && m.target == wellKnownPort(n.Image)) {
+	case port == httpPort && isPublicHTTP && reachesService:
+		isGuessed := !n.earlier && !n.declares("protocol", "container_port")
+		if isGuessed && n.servesOtherProtocol(m.target) {
 			a.addError(fmt.Sprintf("port 80 of the nodes carries only plain HTTP, which port %d does not serve: choose another host port", m.target), m.at...)
 		}
 	case port == httpPort && (m.loopback || n.protocol != fsm.TCP || m != n.main):
 		a.refuseIfNew(n, fmt.Sprintf("port 80 belongs to the nodes' HTTP proxy, which serves one port of a service on all addresses: choose another host port, such as 8080:%d", m.target), m.at...)
-	case port == httpsPort && (n.routed() || a.cluster.HasCertificates), n.routed() && n.port == httpsPort && !n.declares("container_port"):
+	case port == httpsPort && (n.routed() || a.cluster.HasCertificates):
+		a.leaveTLSToNodes(n, m)
+	case n.routed() && n.port == httpsPort && !n.declares("container_port"):
 		a.leaveTLSToNodes(n, m)
 	case n.canDoWithout(m) && a.owner(port) != "":
 		a.addNote(fmt.Sprintf("port %d is not published, because the service %s has it", port, a.owner(port)), m.at...)
@@ -145,7 +161,7 @@ func (a portAssigner) leaveTLSToNodes(n *serviceNetwork, m *portMapping) {
 // assignAny publishes a port that the file leaves to chance. It keeps the port that it has.
 func (a portAssigner) assignAny(n *serviceNetwork, m *portMapping) {
 	var candidates []int
-	allowed := func(port int) bool { return m.first == 0 || m.first <= port && port <= m.last }
+	allowed := func(port int) bool { return m.first == 0 || (m.first <= port && port <= m.last) }
 	if m == n.main && n.running.PublicPort != 0 && (n.earlier || allowed(n.running.PublicPort)) {
 		candidates = append(candidates, n.running.PublicPort)
 	}

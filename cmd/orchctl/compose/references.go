@@ -116,12 +116,17 @@ const maxScannedEntries = 32
 // readSmallDirectory returns the files of a configuration directory of the project.
 func (cr *converter) readSmallDirectory(dir string) (texts []string) {
 	relative, err := filepath.Rel(cr.project.WorkingDir, dir)
-	if info, statErr := os.Stat(dir); err != nil || statErr != nil || !info.IsDir() || relative == "." || !filepath.IsLocal(relative) {
+	isBelowProject := err == nil && relative != "." && filepath.IsLocal(relative)
+	if !isBelowProject {
+		return nil
+	}
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil
 	}
 	entries := 0
 	_ = filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error { // the conversion of mounts reports errors
-		if entries++; entries > maxScannedEntries {
+		entries++
+		if entries > maxScannedEntries {
 			texts = nil
 			return filepath.SkipAll
 		}

@@ -66,7 +66,8 @@ func (cr *converter) reportNotes() (all, warnings []string) {
 	byText, seen := map[string]*group{}, map[specfile.Fault]bool{}
 	for _, n := range cr.notes {
 		f := cr.inFile(specfile.Fault{File: cr.file, Line: n.line, Text: strings.TrimPrefix(n.key+": ", ": ") + n.text})
-		switch g := byText[n.text]; {
+		g := byText[n.text]
+		switch {
 		case seen[f]:
 		case g == nil:
 			byText[n.text] = &group{first: f, explanatory: n.explanatory}
@@ -82,7 +83,8 @@ func (cr *converter) reportNotes() (all, warnings []string) {
 		if len(g.others) > 0 {
 			g.first.Text += " (also " + joinLimited(g.others, maxListedPlaces) + ")"
 		}
-		if all = append(all, g.first.String()); !g.explanatory {
+		all = append(all, g.first.String())
+		if !g.explanatory {
 			warnings = append(warnings, g.first.String())
 		}
 	}

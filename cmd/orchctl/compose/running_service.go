@@ -78,13 +78,15 @@ func (n *serviceNetwork) keepRunningPort() {
 	}
 	candidates := [][]address{n.incoming, nil}
 	hasPort := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port != 0 })
-	if port := n.running.ContainerPort; !hasPort && n.main == nil && n.listensAsBefore() {
+	if !hasPort && n.main == nil && n.listensAsBefore() {
+		port := n.running.ContainerPort
 		candidates = append(candidates, []address{{port: port}}, []address{{scheme: "http", port: port}})
 	}
 	for _, incoming := range candidates {
 		guess := *n
 		guess.incoming = incoming
-		if guess.chooseProtocol(); guess.isGuessOfRunning() {
+		guess.chooseProtocol()
+		if guess.isGuessOfRunning() {
 			n.incoming = incoming
 			return
 		}
@@ -96,11 +98,14 @@ func (n *serviceNetwork) keepRunningPort() {
 
 // isGuessOfRunning reports whether the running service has the port, protocol and check of n.
 func (n *serviceNetwork) isGuessOfRunning() bool {
+	samePort := fsm.Spec{ContainerPort: n.port}.WithDefaults().ContainerPort == n.running.ContainerPort
+	sameProtocol := n.declares("protocol") || n.protocol == cmp.Or(n.running.Protocol, fsm.HTTP)
+	if !samePort || !sameProtocol {
+		return false
+	}
 	check := n.running.Health.Type
 	guessesCheck := n.HealthCheck == nil && !n.declares("health") && (check == fsm.HealthTCP || check == fsm.HealthNone)
-	return (fsm.Spec{ContainerPort: n.port}).WithDefaults().ContainerPort == n.running.ContainerPort &&
-		(n.declares("protocol") || n.protocol == cmp.Or(n.running.Protocol, fsm.HTTP)) &&
-		(!guessesCheck || n.surelyListens() == (check == fsm.HealthTCP))
+	return !guessesCheck || n.surelyListens() == (check == fsm.HealthTCP)
 }
 
 // listensAsBefore reports whether nothing suggests that a service has another port than when it was

@@ -105,7 +105,8 @@ func findValues(text string, values []string) (spans []span) {
 			}
 			start, end := from+i, from+i+len(value)
 			afterShortOption := start >= 2 && text[start-2] == '-'
-			if len(value) >= minEmbeddedLength || (!inWord(start-1) || afterShortOption) && !inWord(end) {
+			isWholeWord := (!inWord(start-1) || afterShortOption) && !inWord(end)
+			if len(value) >= minEmbeddedLength || isWholeWord {
 				spans = append(spans, span{start, end})
 			}
 			from = end
@@ -208,7 +209,8 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 		commands, secrets = append(commands, nodes), append(secrets, spans)
 	}
 	declared := mappingValue(d.root, "secrets")
-	if !sealing || declared != nil && declared.Kind != yaml.MappingNode { // the latter is reported as a type error
+	isMalformed := declared != nil && declared.Kind != yaml.MappingNode // it is reported as a type error
+	if !sealing || isMalformed {
 		return
 	}
 	for i, nodes := range commands {

@@ -53,7 +53,8 @@ func (cr *converter) sealFiles(s types.ServiceConfig, m *serviceMounts) {
 		case slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Content == f.Content && !r.Secret }):
 			cr.addNoteOnce(staysUnsealed, at...)
 		default:
-			if m.files[i].Secret = true; !cr.upgraded() && !fsm.FilesFit(m.files) {
+			m.files[i].Secret = true
+			if !cr.upgraded() && !fsm.FilesFit(m.files) {
 				m.files[i].Secret = false
 				cr.addNote(tooLargeToSeal(f), at...)
 			}

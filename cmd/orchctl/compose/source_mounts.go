@@ -36,7 +36,10 @@ const maxListedFiles = 5
 // isEmbeddedDatabase reports whether a file is the database of a program without a database server.
 // Many other formats use the extension .db, so those files need SQLite's header.
 func isEmbeddedDatabase(file string) bool {
-	return embeddedDBRE.MatchString(file) || sqliteNameRE.MatchString(file) && bytes.Equal(readStart(file, 16), []byte("SQLite format 3\x00"))
+	if embeddedDBRE.MatchString(file) {
+		return true
+	}
+	return sqliteNameRE.MatchString(file) && bytes.Equal(readStart(file, 16), []byte("SQLite format 3\x00"))
 }
 
 // walkMount calls visit for what a container sees through a mount, with names relative to the
@@ -109,14 +112,17 @@ func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceM
 	cr.walkMount(dir, u, func(name string, e fs.DirEntry) error {
 		file, target := filepath.Join(dir.path, name), path.Join(u.target, name)
 		ignored := false
-		if inContext, _ := relativeTo(build.Context, file); matcher != nil {
+		if matcher != nil {
+			inContext, _ := relativeTo(build.Context, file)
 			ignored, _ = matcher.MatchesOrParentMatches(inContext)
 		}
 		secret := cr.isEnvFile(file) || keyFileRE.MatchString(e.Name())
 		switch {
 		case e.IsDir() && (disposableRE.MatchString(e.Name()) || e.Name()[0] == '.'):
 			return fs.SkipDir
-		case e.IsDir(), disposableRE.MatchString(e.Name()), !secret && notCodeRE.MatchString(e.Name()):
+		case e.IsDir() || disposableRE.MatchString(e.Name()):
+			return nil
+		case !secret && notCodeRE.MatchString(e.Name()):
 			return nil
 		case !ignored && (!secret || isCopied(copies, file, target)):
 			return nil

@@ -10,7 +10,8 @@ import (
 func normalizeText(content []byte) []byte {
 	order, wide := unicode.LittleEndian, bytes.HasPrefix(content, []byte("\xff\xfe")) || bytes.HasPrefix(content, []byte("\xfe\xff"))
 	if len(content) >= 2 && (content[0] == 0) != (content[1] == 0) { // UTF-16 without a byte order mark
-		if wide = true; content[0] == 0 {
+		wide = true
+		if content[0] == 0 {
 			order = unicode.BigEndian
 		}
 	}

@@ -38,7 +38,8 @@ func (cr *converter) declareVolumeBackup(key, name string) {
 	for _, service := range slices.Sorted(maps.Keys(cr.project.Services)) {
 		mounts := cr.project.Services[service].Volumes
 		if i := slices.IndexFunc(mounts, func(v types.ServiceVolumeConfig) bool { return v.Type == types.VolumeTypeVolume && v.Source == key }); i >= 0 {
-			if users = append(users, service); !mounts[i].ReadOnly {
+			users = append(users, service)
+			if !mounts[i].ReadOnly {
 				writers = append(writers, service)
 			}
 		}
@@ -116,7 +117,8 @@ func (cr *converter) convertBackups(s types.ServiceConfig, d specDraft) {
 			continue
 		}
 		b := cmp.Or(cr.backups[name.Value], &declaredBackup{})
-		if b.mounted = true; b.service != "" && b.service != s.Name {
+		b.mounted = true
+		if b.service != "" && b.service != s.Name {
 			if b.keys["if_lost"] == fsm.IfLostRestore { // it belongs with the backup
 				removeMappingKey(volume, "if_lost")
 			}

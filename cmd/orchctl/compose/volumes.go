@@ -122,10 +122,11 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 // namedVolume converts a service's mount of a top-level volume.
 func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) fsm.Volume {
 	declared := cr.project.Volumes[v.Source]
+	hasOtherDriver := declared.Driver != "" && declared.Driver != "local"
 	if device := declared.DriverOpts["device"]; device != "" && strings.Contains(declared.DriverOpts["o"], "bind") {
 		cr.addError(fmt.Sprintf("driver_opts are not supported: remove them for a volume that the cluster stores, or mount the directory itself, as in '%s:%s'",
 			device, v.Target), "volumes", v.Source)
-	} else if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
+	} else if hasOtherDriver || len(declared.DriverOpts) > 0 {
 		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
 	if declared.External {
@@ -138,7 +139,9 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 	volume.Target = containerPath(v.Target)
 	running, _ := cr.runningSpec(s.Name)
 	i := slices.IndexFunc(running.Volumes, func(r fsm.Volume) bool { return r.Target == volume.Target })
-	switch ignoredSoFar := cr.keepsEarlierDefaults(s.Name) && i >= 0 && !running.Volumes[i].ReadOnly && !running.Volumes[i].NoCopy; {
+	runsWithoutOptions := i >= 0 && !running.Volumes[i].ReadOnly && !running.Volumes[i].NoCopy
+	ignoredSoFar := cr.keepsEarlierDefaults(s.Name) && runsWithoutOptions
+	switch {
 	case cr.upgraded() && !ignoredSoFar:
 		volume.ReadOnly, volume.NoCopy = v.ReadOnly, v.Volume != nil && v.Volume.NoCopy
 	case v.ReadOnly && !cr.upgraded():
@@ -175,7 +178,9 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 // AnonymousVolumeName returns the generated name of a service's volume at target.
 func AnonymousVolumeName(service, target string) string {
 	readable := strings.Map(func(c rune) rune {
-		if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
+		isLetter := 'a' <= c && c <= 'z'
+		isDigit := '0' <= c && c <= '9'
+		if isLetter || isDigit {
 			return c
 		}
 		return '-'
