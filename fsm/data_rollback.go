@@ -45,7 +45,8 @@ func (r DataRollback) InProgress() bool { return r.Phase != "" }
 type rollbackRule int
 
 const (
-	// allowedInRollback is for a command that makes no deployment or revision, and starts no service.
+	// allowedInRollback is for the rollback's own steps, for the commands of previews, which have no such
+	// rollback, and for a command that makes no deployment or revision and starts no service.
 	allowedInRollback rollbackRule = iota + 1
 	// refusedInRollback is for a command that is refused whenever it would change that project.
 	refusedInRollback

@@ -41,7 +41,7 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if !next.InProgress() {
-		return nil, nil // it is a repeat
+		return nil, nil // it is a repeat, or the undo of an aborted rollback
 	}
 	h := d.History(c.Project)
 	if err := h.checkLatest(c.Base); err != nil {

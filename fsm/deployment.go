@@ -193,7 +193,8 @@ func (h ProjectHistory) LastSuccessful() Deployment {
 // isSuccessful reports whether the deployment has left code and data that fit each other.
 func (d Deployment) isSuccessful() bool {
 	if d.dataRollbackState() == dataRollbackFinished {
-		return d.Outcome != Failed // its services need not be healthy yet; see prepareUndo
+		// Its services need not be healthy. Outcome is Failed only if they had failed when it was rolled back in turn.
+		return d.Outcome != Failed
 	}
 	return d.Result() == Good && !d.AfterFailure
 }

@@ -152,6 +152,6 @@ func (d Deployment) HasFittingCheckpoint() bool { return d.checkpointFit() == ch
 // markCheckpointUnfit rules out a rollback with data to the deployment.
 func (d *Deployment) markCheckpointUnfit() { d.MigratedNext = true }
 
-// markCheckpointFit is for the deployment that a rollback with data has stopped. Its undo returns to whatever ran
-// until then.
+// markCheckpointFit is for the deployment that a rollback with data has stopped. Its undo returns to whatever was there
+// until then, even to half of a restore.
 func (d *Deployment) markCheckpointFit() { d.MigratedNext = false }

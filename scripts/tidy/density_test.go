@@ -111,10 +111,13 @@ func checkIfHeaders(t *sourceTree) (found []finding) {
 // assignedNames returns the variables and fields that a statement assigns, whole or in part.
 func assignedNames(s ast.Stmt) map[string]bool {
 	names := map[string]bool{}
-	if assignment, ok := s.(*ast.AssignStmt); ok {
-		for _, target := range assignment.Lhs {
+	switch s := s.(type) {
+	case *ast.AssignStmt:
+		for _, target := range s.Lhs {
 			names[targetName(target)] = true
 		}
+	case *ast.IncDecStmt:
+		names[targetName(s.X)] = true
 	}
 	return names
 }
