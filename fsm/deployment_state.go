@@ -44,7 +44,7 @@ func (d Deployment) EndedEarly() bool {
 	return d.RollbackType() == RollbackOfData && d.Reason != ""
 }
 
-// dataRollbackState says whether a rollback with data goes on, or how it has ended.
+// dataRollbackState is how far a rollback with data has come, or how it has ended.
 type dataRollbackState int
 
 const (
@@ -119,7 +119,7 @@ func (d *Deployment) markHalfRestored(reason string) {
 	d.markCheckpointUnfit() // nothing can return to half of a restore
 }
 
-// checkpointFit says whether the first checkpoint after a deployment has data that fit that deployment's code.
+// checkpointFit is how the data of the first checkpoint after a deployment fit that deployment's code.
 type checkpointFit int
 
 const (
