@@ -1,4 +1,4 @@
-# Run `make help` to list the targets. The usual ones are `make up`, `make test` and `make test-all`.
+# `make help` lists the usual targets, and `make help-all` every one.
 
 # Variables that you can set on the command line.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
@@ -11,9 +11,17 @@ STORE   ?= containerd
 # Only the race detector needs cgo. Tests skip go vet, because `make lint` runs it.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 GO           := CGO_ENABLED=0 go
-GO_TEST      := $(GO) test -vet=off
-GO_TEST_RACE := go test -vet=off -race
+GO_TEST       = CGO_ENABLED=0 $(TEST_COMMAND) -vet=off
+GO_TEST_RACE  = $(TEST_COMMAND) -vet=off -race
 LDFLAGS      := -s -w -X main.version=$(VERSION)
+
+# CI keeps a report of each run in this directory, for its list of the slowest tests.
+ifdef ORCH_TEST_REPORTS
+TEST_COMMAND = bin/gotestsum --format standard-quiet --hide-summary skipped \
+	--jsonfile "$$(mktemp '$(ORCH_TEST_REPORTS)/$@.XXXX.jsonl')" --
+else
+TEST_COMMAND = go test
+endif
 
 # By default, every binary that is built with the race detector sleeps for a second when it exits.
 export GORACE ?= atexit_sleep_ms=0
@@ -32,8 +40,15 @@ HOST_DEB  = $$(ls "$$PWD"/dist/orch_*_$(HOST_ARCH).deb)
 # Test targets that run in parallel compete for the CPU and miss their deadlines.
 .NOTPARALLEL:
 
-.PHONY: help
+USUAL_TARGETS := build up down load test test-all lint fuzz bench package install clean help-all
+
+.PHONY: help help-all
 help:
+	@for target in $(USUAL_TARGETS); do \
+		awk -F ':.*## ' "/^$$target:.*## /"' { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); \
+	done
+
+help-all: ## List all targets: the parts of the tests, the release check, chaos and benchmarks
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build
@@ -92,31 +107,70 @@ lab-down: ## Remove those machines, but keep their image (docker images orch-mac
 	@$(GO) run ./scripts/machines/lab down
 
 ##@ Tests
-.PHONY: test test-all test-slow
+.PHONY: test test-all test-slow ci-prepare gotestsum
 
-test: build lint check-api test-packages test-smoke ## Run the fast tier; uses Docker if it is available
+# It runs targets one after the other, and ends with the time and CPU time of each.
+STAGES = $(GO) run ./scripts/stages
 
-test-all: test test-slow ## Run the fast tier, then the slow tier
+test: ## Run the fast tier: every package's fast tests, and a cluster of three nodes
+	@$(STAGES) build test-packages test-smoke
 
-test-slow: build test-programs check-macos test-e2e ## Run the slow tier
-	@if [ "$$CI" = true ] || { docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
-		$(MAKE) --no-print-directory test-machines test-installed; \
-	else echo 'Skipped test-machines and test-installed: they need a Docker Engine and mmdebstrap.'; fi
+test-all: test test-slow ## Run all tests and checks, as CI does
+
+# The stages that only compile use the time in which the tests wait.
+test-slow: ## Run the slow tier: lint, the race detector, and the tests that need time or other programs
+	@machines='test-machines test-installed'; \
+	if [ "$$CI" != true ] && ! { docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
+		echo "Skipping $$machines: they need a Docker Engine and mmdebstrap."; machines=; \
+	fi; \
+	$(STAGES) -beside 'lint check-api check-macos' build test-race test-programs test-e2e $$machines
+
+# Installing is bound by the network and the disk, so the compiler runs meanwhile.
+ci-prepare:
+	@$(STAGES) -beside 'build gotestsum' .ci/install
+
+gotestsum:
+	GOBIN='$(CURDIR)/bin' $(GO) install gotest.tools/gotestsum@v1.13.0
 
 ##@ Parts of the fast tier
-.PHONY: lint check-api test-packages test-smoke
-
-lint: ## Run gofmt, go vet and staticcheck
-	@test -z "$$(gofmt -l $(GO_DIRS))" || { echo 'These files need gofmt:'; gofmt -l $(GO_DIRS); exit 1; }
-	$(GO) vet ./...
-	$(GO) tool staticcheck ./...
-
-check-api: ## Compare the exported Go API with that of the releases
-	$(GO) run ./scripts/apicheck
+.PHONY: test-packages test-smoke
 
 # The slowest packages come first, so that they start first.
 PACKAGES = ./proxy ./acts $$(go list $(GO_DIRS:%=./%/...) | grep -vE '/scripts/(e2e|machines|tidy|vm)$$')
 PARALLEL := -p 4 -parallel 4 -timeout 20m
+
+# Property tests use a fixed seed, so that they cannot fail at random on an unrelated change.
+# `make fuzz` tries new cases.
+test-packages test-race test-programs: export RAPID_SEED ?= 1
+test-packages: ## Run the fast tests of every package
+	$(GO_TEST) $(PARALLEL) -short $(PACKAGES) ./scripts/tidy
+
+# End-to-end tests make the binaries themselves, which the test cache cannot see. They also limit their
+# own parallelism, and choose whether their nodes have the race detector.
+GO_TEST_E2E  = $(GO_TEST) -count=1 -parallel 100
+SMOKE_TESTS := TestThreeNodesUnderLoad|TestAutoscalingFollowsRequestCount
+
+# The race detector would compile everything once more. test-e2e repeats these tests with it.
+test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
+	@for name in $(subst |, ,$(SMOKE_TESTS)); do \
+		grep -q "^func $$name(" scripts/e2e/*_test.go || { echo "scripts/e2e has no $$name: update SMOKE_TESTS in the Makefile" >&2; exit 1; }; \
+	done
+	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m -run '^($(SMOKE_TESTS))$$' ./scripts/e2e
+
+##@ Parts of the slow tier
+.PHONY: lint check-api check-macos test-race test-programs test-e2e test-machines test-installed
+
+lint: ## Run gofmt, go vet and staticcheck
+	@test -z "$$(gofmt -l $(GO_DIRS))" || { echo 'These files need gofmt:'; gofmt -l $(GO_DIRS); exit 1; }
+	$(GO) vet $(GO_DIRS:%=./%/...)
+	$(GO) tool staticcheck $(GO_DIRS:%=./%/...)
+
+check-api: ## Compare the exported Go API with that of the releases
+	$(GO) run ./scripts/apicheck
+
+check-macos: ## Compile orchctl for macOS
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/orchctl
+	GOOS=darwin GOARCH=amd64 $(GO) build -o /dev/null ./cmd/orchctl
 
 # A test that calls testutil.SlowTier or testutil.WithoutRace may skip itself, and then records here
 # which run it belongs to. $(call deferred,RUN) gives the arguments of go test for that run.
@@ -125,39 +179,16 @@ deferred = -run "^($$(find '$(DEFERRED)/$(1)' -type f -printf '%f\n' | sort -u |
 	$$(go list -f '{{.Dir}}' $(GO_DIRS:%=./%/...) | while read -r dir; do \
 		find "$(DEFERRED)/$(1)$$dir" -maxdepth 1 -type f 2>/dev/null | grep -q . && echo "$$dir"; done)
 
-# Property tests use a fixed seed, so that they cannot fail at random on an unrelated change.
-# `make fuzz` tries new cases.
-test-packages test-programs: export RAPID_SEED ?= 1
 test-packages test-programs: export ORCH_DEFERRED_TESTS = $(DEFERRED)
-test-packages: ## Run the tests of every package that need no outside program
-	$(GO_TEST) ./scripts/tidy
+test-race: ## Run the fast tests of every package with the race detector
 	$(GO_TEST_RACE) $(PARALLEL) -short $(PACKAGES)
-	$(GO_TEST) $(PARALLEL) -short $(call deferred,fast)
 
-# End-to-end tests make the binaries themselves, which the test cache cannot see. They also limit their
-# own parallelism, and choose whether their nodes have the race detector.
-GO_TEST_E2E := $(GO_TEST) -count=1 -parallel 100
-SMOKE_TESTS := TestThreeNodesUnderLoad|TestAutoscalingFollowsRequestCount
-
-test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
-	@for name in $(subst |, ,$(SMOKE_TESTS)); do \
-		grep -q "^func $$name(" scripts/e2e/*_test.go || { echo "scripts/e2e has no $$name: update SMOKE_TESTS in the Makefile" >&2; exit 1; }; \
-	done
-	$(GO_TEST_E2E) -timeout 20m -run '^($(SMOKE_TESTS))$$' ./scripts/e2e
-
-##@ Parts of the slow tier
-.PHONY: test-programs check-macos test-e2e test-machines test-installed
-
-test-programs: test-packages ## Run the tests that test-packages skips: Docker, Chromium, PostgreSQL, restic, namespaces
+test-programs: test-packages ## Run the long tests, and those that need Docker, Chromium, PostgreSQL, restic or namespaces
 	$(GO_TEST_RACE) $(PARALLEL) $(call deferred,slow-race)
 	$(GO_TEST) $(PARALLEL) $(call deferred,slow)
 
-check-macos: ## Compile orchctl for macOS
-	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/orchctl
-	GOOS=darwin GOARCH=amd64 $(GO) build -o /dev/null ./cmd/orchctl
-
-test-e2e: ## Run all other end-to-end tests
-	$(GO_TEST_E2E) -timeout 40m -skip '^($(SMOKE_TESTS))$$' ./scripts/e2e
+test-e2e: ## Run all end-to-end tests
+	$(GO_TEST_E2E) -timeout 40m ./scripts/e2e
 
 test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases

@@ -44,9 +44,12 @@ func runBuild(dir string, args ...string) error {
 var raceTests testSet
 
 // useRaceDetector builds the nodes of a test with the race detector. That makes them several times
-// slower, so it is for the tests of failures and of concurrency.
+// slower, so it is for the tests of failures and of concurrency. `make test-smoke` turns it off.
 func useRaceDetector(t *testing.T) {
 	t.Helper()
+	if os.Getenv("ORCH_TEST_RACE") == "off" {
+		return
+	}
 	raceTests.add(t)
 	binariesFor(t) // builds them before the test sets its deadlines
 	limitHeavyTests(t)

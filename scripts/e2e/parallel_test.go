@@ -57,7 +57,7 @@ func acquireSlot(t *testing.T, slots chan struct{}) {
 	slots <- struct{}{}
 	began := time.Now()
 	t.Cleanup(func() {
-		t.Logf("took %.1f s after getting a slot", time.Since(began).Seconds())
+		t.Attr("own-time", time.Since(began).Round(time.Second/10).String()) // without the wait; see scripts/stages
 		<-slots
 	})
 }

@@ -17,13 +17,19 @@ const deferredVariable = "ORCH_DEFERRED_TESTS"
 // packageDir is read before any test changes the working directory.
 var packageDir, packageDirErr = os.Getwd()
 
-// SlowTier says that a test starts an outside program, such as Docker, restic or iptables, or is the
-// long version of another test. A test or a helper calls it before it looks for the program. With
-// -short, the test is skipped and left to `make test-programs`.
+// The runs of `make test-programs`, in order.
+const (
+	slowWithRace    = "slow-race"
+	slowWithoutRace = "slow"
+)
+
+// SlowTier says that a test starts an outside program, such as Docker, restic or iptables, or takes
+// many seconds. A test or a helper calls it before it looks for the program. With -short, the test is
+// skipped and left to `make test-programs`.
 func SlowTier(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		deferTest(t, true, raceDetector(), "belongs to the slow tier")
+		deferTest(t, slowWithRace, "belongs to the slow tier")
 	}
 }
 
@@ -31,9 +37,14 @@ func SlowTier(t testing.TB) {
 // work happens in another process. With -race, the test is skipped and left to a run without it.
 func WithoutRace(t testing.TB) {
 	t.Helper()
-	if raceDetector() {
-		deferTest(t, !testing.Short(), false, "runs without the race detector")
+	if !raceDetector() {
+		return
 	}
+	const reason = "runs without the race detector"
+	if testing.Short() {
+		t.Skip(reason) // `make test-packages` runs it, or leaves it to the slow tier
+	}
+	deferTest(t, slowWithoutRace, reason)
 }
 
 func raceDetector() bool {
@@ -42,16 +53,9 @@ func raceDetector() bool {
 }
 
 // deferTest skips a test and records it for another run. For a subtest, it records the whole test.
-func deferTest(t testing.TB, slow, race bool, reason string) {
+func deferTest(t testing.TB, run, reason string) {
 	t.Helper()
 	if dir := os.Getenv(deferredVariable); dir != "" {
-		run := "fast"
-		if slow {
-			run = "slow"
-		}
-		if race {
-			run += "-race"
-		}
 		name, _, _ := strings.Cut(t.Name(), "/")
 		if err := errors.Join(packageDirErr, createRecord(filepath.Join(dir, run, packageDir, name))); err != nil {
 			t.Fatal(err)

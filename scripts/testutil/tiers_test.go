@@ -14,15 +14,16 @@ func TestMakefileRunsEveryDeferredTest(t *testing.T) {
 	}
 	dir := t.TempDir()
 	t.Setenv(deferredVariable, dir)
-	for _, c := range []struct {
-		slow, race    bool
-		run, makefile string
-	}{
-		{false, false, "fast", "$(GO_TEST) $(PARALLEL) -short $(call deferred,fast)"},
-		{true, true, "slow-race", "$(GO_TEST_RACE) $(PARALLEL) $(call deferred,slow-race)"},
-		{true, false, "slow", "$(GO_TEST) $(PARALLEL) $(call deferred,slow)"},
+	for _, run := range []string{"$(GO_TEST) $(PARALLEL) -short $(PACKAGES)", "$(GO_TEST_RACE) $(PARALLEL) -short $(PACKAGES)"} {
+		if !strings.Contains(string(makefile), run) {
+			t.Errorf("the Makefile does not contain %q", run)
+		}
+	}
+	for _, c := range []struct{ run, makefile string }{
+		{slowWithRace, "$(GO_TEST_RACE) $(PARALLEL) $(call deferred,slow-race)"},
+		{slowWithoutRace, "$(GO_TEST) $(PARALLEL) $(call deferred,slow)"},
 	} {
-		t.Run(c.run, func(t *testing.T) { deferTest(t, c.slow, c.race, "recorded") })
+		t.Run(c.run, func(t *testing.T) { deferTest(t, c.run, "recorded") })
 		if _, err := os.Stat(filepath.Join(dir, c.run, packageDir, t.Name())); err != nil {
 			t.Errorf("the test was not recorded: %v", err)
 		}
