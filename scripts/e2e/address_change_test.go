@@ -52,7 +52,7 @@ func TestNodeRestartsWithNewAddress(t *testing.T) {
 			t.Errorf("a row is still at the old address: %+v", r)
 		}
 	}
-	fresh := testcluster.AddNode(c, "n9", old)
+	fresh := testcluster.AddNode(c.Cluster, "n9", old)
 	if err := fresh.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

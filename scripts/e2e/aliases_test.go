@@ -26,20 +26,15 @@ func TestPortMoveAndAliases(t *testing.T) {
 		}
 		return path
 	}
-	ctl := func(want string, args ...string) {
-		t.Helper()
-		if out, err := c.Nodes[0].Ctl(stepContext(t, ctx, 5*time.Minute), args...); err != nil || !strings.Contains(out, want) {
-			t.Fatalf("%v: %v, want output with %q\n%s", args, err, want, out)
-		}
-	}
-	ctl("", "apply", "--wait", "5m", "-f", file(service("shop", "web", "command: [serve, web]"),
+	c.commandTime = 5 * time.Minute
+	c.ctl("apply", "--wait", "5m", "-f", file(service("shop", "web", "command: [serve, web]"),
 		service("blog", "cache", "private: true, command: [serve, blog], aliases: [blog_cache]")))
 	waitUntilServing(t, c)
 	web := waitForRow(t, c.Nodes[0], ctx, "web", func(testcluster.Row) error { return nil })
 
 	stop, load := startGETs(t, ctx, c.Nodes)
 	publish := fmt.Sprintf("private: true, ports: [{public: %d, container: 8000}]", web.Port)
-	ctl(fmt.Sprintf("container web/1 has port %d", web.Port), "apply", "--wait", "5m", "-f",
+	c.expectOutput(fmt.Sprintf("container web/1 has port %d", web.Port), "apply", "--wait", "5m", "-f",
 		file(service("shop", "redis", publish+", hostname: redis, aliases: [cache, kv.example.test], command: [serve, shop, redis, cache]")))
 	if err := testcluster.Poll(stepContext(t, ctx, 2*time.Minute), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[0].PS(ctx)
@@ -54,11 +49,11 @@ func TestPortMoveAndAliases(t *testing.T) {
 	if failed := load.Failures(); len(failed) > 0 || load.OK.Load() == 0 {
 		t.Errorf("%d requests succeeded and these failed: %+v", load.OK.Load(), failed)
 	}
-	ctl(fmt.Sprintf("%d->8000", web.Port), "ls")
-	expectRejected(t, ctx, c.Nodes[1], "belongs to service redis of project shop", "apply", "--dry-run", "-f", file(service("blog", "second", publish)))
+	c.expectOutput(fmt.Sprintf("%d->8000", web.Port), "ls")
+	c.on(c.Nodes[1]).expectRejected("belongs to service redis of project shop", "apply", "--dry-run", "-f", file(service("blog", "second", publish)))
 
-	ctl("", "apply", "--yes", "-f", file(service("blog", "cache", "private: true, command: [serve, blog], aliases: [blog_cache, late.example.test, redis]")))
-	ctl("", "exec", "cache", "--", "/aliases", "expect", "cache=blog", "redis=blog", "LATE.example.test=blog", "kv.example.test.orch.=")
-	ctl("", "exec", "web", "--", "/aliases", "expect", "cache=shop", "redis=shop", "kv.example.test=shop", "Blog_Cache=blog")
-	ctl("", "run", "redis", "--", "/aliases", "expect", "redis=shop", "cache=shop")
+	c.ctl("apply", "--yes", "-f", file(service("blog", "cache", "private: true, command: [serve, blog], aliases: [blog_cache, late.example.test, redis]")))
+	c.ctl("exec", "cache", "--", "/aliases", "expect", "cache=blog", "redis=blog", "LATE.example.test=blog", "kv.example.test.orch.=")
+	c.ctl("exec", "web", "--", "/aliases", "expect", "cache=shop", "redis=shop", "kv.example.test=shop", "Blog_Cache=blog")
+	c.ctl("run", "redis", "--", "/aliases", "expect", "redis=shop", "cache=shop")
 }

@@ -141,7 +141,7 @@ func TestThirdPartyApplications(t *testing.T) {
 		}
 	}
 	for _, yaml := range []string{shopCompose, nginxSpec, caddySpec, etcdSpec, busySpec, gitSpec} {
-		applySpec(t, c, c.Nodes[0], "compose", strings.NewReplacer("IMAGE", image, "PICTURES", pictures).Replace(yaml))
+		c.applyFile("compose", strings.NewReplacer("IMAGE", image, "PICTURES", pictures).Replace(yaml))
 	}
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 2*time.Minute), 7); err != nil {
 		t.Fatal(err)
@@ -198,12 +198,12 @@ func TestThirdPartyApplications(t *testing.T) {
 	loadUntilScaledUp(t, ctx, c, 1, "/mill/work", "CPUs in use")
 	etcdctl := []string{"exec", "web", "--", "etcdctl", "--endpoints", "http://ledger:2379"}
 	next := strings.ReplaceAll(caddySpec, "IMAGE", image) + fastRollout + "\n"
-	applySpec(t, c, c.Nodes[0], "next", strings.Replace(next, "good deeds", "better deeds", 1)+`before: [etcdctl, --endpoints, "http://ledger:2379", put, prepared, "yes"]`)
+	c.applyFile("next", strings.Replace(next, "good deeds", "better deeds", 1)+`before: [etcdctl, --endpoints, "http://ledger:2379", put, prepared, "yes"]`)
 	waitForRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], "greeter", 2, "good")
 	if out, err := c.Nodes[1].Ctl(ctx, append(etcdctl, "get", "prepared")...); err != nil || out != "prepared\nyes\n" {
 		t.Errorf("value written by the before command = %q, %v; want yes", out, err)
 	}
-	applySpec(t, c, c.Nodes[0], "bad", strings.Replace(next, "good deeds", "bad deeds", 1)+`before: [cat, /no/such/file]`)
+	c.applyFile("bad", strings.Replace(next, "good deeds", "bad deeds", 1)+`before: [cat, /no/such/file]`)
 	if back := waitForRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], "greeter", 4, "good"); back[1].Outcome != "failed" || !strings.Contains(back[1].Reason, "No such file") {
 		t.Errorf("revision with a failing before command = %+v, want it failed", back[1])
 	}
@@ -222,7 +222,7 @@ func TestThirdPartyApplications(t *testing.T) {
 
 // checkReachesRecreatedService deletes ledger and applies it again. The container of greeter must
 // reach the new service, although its /etc/hosts was written for the old one.
-func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.Cluster, spec string) {
+func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *cluster, spec string) {
 	n := c.Nodes[0]
 	if _, err := n.Ctl(ctx, "exec", "greeter", "--", "grep", "ledger", "/etc/hosts"); err != nil {
 		t.Fatalf("greeter has no entry for ledger: %v", err)
@@ -242,7 +242,7 @@ func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testclus
 	if err != nil {
 		t.Fatal(err)
 	}
-	applySpec(t, c, n, "again", spec)
+	c.on(n).applyFile("again", spec)
 	err = testcluster.Poll(stepContext(t, ctx, time.Minute), 50*time.Millisecond, func() error {
 		_, err := n.Ctl(ctx, "exec", "greeter", "--", "etcdctl", "--endpoints", "http://ledger:2379", "put", "deed", "again")
 		return err
@@ -254,7 +254,7 @@ func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testclus
 
 // loadUntilScaledUp requests a path with n clients until the service scales up for the given
 // reason.
-func loadUntilScaledUp(t *testing.T, ctx context.Context, c *testcluster.Cluster, n int, path, reason string) {
+func loadUntilScaledUp(t *testing.T, ctx context.Context, c *cluster, n int, path, reason string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	var clients sync.WaitGroup
@@ -279,7 +279,7 @@ func loadUntilScaledUp(t *testing.T, ctx context.Context, c *testcluster.Cluster
 }
 
 // checkGitPushAndClone pushes through one node and clones through another.
-func checkGitPushAndClone(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
+func checkGitPushAndClone(t *testing.T, ctx context.Context, c *cluster) {
 	t.Helper()
 	if out, err := c.Nodes[0].Ctl(ctx, "run", "code", "--", "git", "init", "-q", "--bare", "-b", "main", "/srv/deeds.git"); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -143,7 +143,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	}
 	superseded := rotate()
 	expired := rotate("--ttl", "1s")
-	joiner := testcluster.AddNode(c, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
+	joiner := testcluster.AddNode(c.Cluster, "n2", strings.TrimSuffix(n1.IP, ".1")+".2")
 	if err := joiner.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	if out, err := joiner.JoinWithToken(ctx, n1, good); err != nil {
 		t.Errorf("retrying the join failed: %s", out)
 	}
-	late := testcluster.AddNode(c, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
+	late := testcluster.AddNode(c.Cluster, "n3", strings.TrimSuffix(n1.IP, ".1")+".3")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -340,7 +340,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	if out, err := user.ctl(ctx, "ps"); err != nil {
 		t.Error(out)
 	}
-	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")
+	late := testcluster.AddNode(c.Cluster, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -23,9 +23,7 @@ import (
 // fakeAWS provides a real S3 server and a fake EC2 that reports terminated instances. The machines'
 // environment points at nothing outside the test.
 type fakeAWS struct {
-	t            *testing.T
-	ctx          context.Context
-	cluster      *testcluster.Cluster
+	*cluster
 	bucket       string
 	bucketDir    string // local directory of the bucket
 	env          []string
@@ -46,13 +44,13 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	a := &fakeAWS{t: t, ctx: ctx}
+	a := &fakeAWS{}
 	a.bucket, a.bucketDir = testutil.S3(t)
 	ec2 := httptest.NewServer(&a.ec2)
 	t.Cleanup(ec2.Close)
 	a.ec2Addr = ec2.Listener.Addr().String()
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://"+testutil.ReserveAddr()) // a closed port
-	a.cluster = testcluster.New(binariesFor(t), testutil.TempDir(t), 0)
+	a.cluster = newCluster(t, ctx, testcluster.New(binariesFor(t), testutil.TempDir(t), 0))
 	cleanUpCluster(t, a.cluster)
 	a.orchaws = buildOnce(t, "orchaws", func() (string, error) {
 		binary := filepath.Join(binaries.Dir, "orchaws")
@@ -65,7 +63,7 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 // reuses the addresses of replaced machines.
 func (a *fakeAWS) launch(ip string) *awsInstance {
 	a.lastInstance++
-	n := testcluster.AddNode(a.cluster, fmt.Sprintf("i-%017x", a.lastInstance), ip)
+	n := testcluster.AddNode(a.Cluster, fmt.Sprintf("i-%017x", a.lastInstance), ip)
 	n.Dir = filepath.Join(a.cluster.Dir, fmt.Sprint(a.lastInstance)) // keeps the socket path short
 	n.Socket = filepath.Join(n.Dir, "s")
 	n.ExtraArgs = []string{"--profile=cloud", "--snapshot-every=10s", "--snapshot-to=" + a.bucket + "&prefix=snapshots/"}

@@ -19,14 +19,14 @@ import (
 // backupScenario is one case of TestBackupChaos. All cases share a cluster, in which PostgreSQL runs
 // under pgbench on volume pg.
 type backupScenario struct {
-	volumeCluster
+	cluster
 	repository string
 	quiesce    string
 	// good is the last backup before the case. It has at least minTransfers transfers.
 	good         standbyCopy
 	minTransfers int
 	// third has neither the volume nor its copy, and is the target of a restore.
-	owner, standby, third *testcluster.Node
+	ownerNode, standby, third *testcluster.Node
 }
 
 // backupPhase is a phase of a backup or a restore. hold returns only when it has observed that phase,
@@ -72,12 +72,12 @@ func TestBackupChaos(t *testing.T) {
 	disk := t.TempDir() // on tmpfs, each round would read all files instead of the changed ones
 	c := newVolumeCluster(t, 3, postgresImage(t), func(n *testcluster.Node) { n.VolumeDisk = filepath.Join(disk, n.ID) })
 	c.ctx = testutil.InterruptibleContext(t) // all cases together may take longer than one test
-	s := &backupScenario{volumeCluster: *c, repository: filepath.Join(c.Dir, "repository")}
+	s := &backupScenario{cluster: *c, repository: filepath.Join(c.Dir, "repository")}
 	checkOneServer := c.watchOneContainer("db")
 	s.ctl("backup", "init", s.repository)
 	s.setQuiesce("pause")
 	s.awaitHealthy("db", 1)
-	s.owner = c.owner("pg")
+	s.ownerNode = c.owner("pg")
 	s.must(os.WriteFile(s.ownerFile(markerFile), []byte("marker"), 0o600))
 	c.startPgbench()
 	s.query(databasePort, "create table cases (name text primary key)")
@@ -111,8 +111,8 @@ func (s *backupScenario) backUpAndAssignRoles() {
 	s.t.Helper()
 	s.minTransfers = s.awaitTransfers()
 	s.good = s.backUp("pg")
-	s.owner, s.standby = s.volumeCluster.owner("pg"), s.node(s.good.Node)
-	s.third = s.others(s.owner, s.standby)[0]
+	s.ownerNode, s.standby = s.owner("pg"), s.node(s.good.Node)
+	s.third = s.others(s.ownerNode, s.standby)[0]
 }
 
 // interrupt kills a party in a phase. A node is started again once the server is not paused and the
@@ -120,7 +120,7 @@ func (s *backupScenario) backUpAndAssignRoles() {
 // killed in another role.
 func (s *backupScenario) interrupt(phase backupPhase, victim string, leader *testcluster.Node) {
 	s.t.Helper()
-	killed := map[string]*testcluster.Node{"owner": s.owner, "standby": s.standby, "target": s.third, "leader": leader}[victim]
+	killed := map[string]*testcluster.Node{"owner": s.ownerNode, "standby": s.standby, "target": s.third, "leader": leader}[victim]
 	s.via = s.others(killed, s.third)[0]
 	if killed == leader && victim != "leader" {
 		leader = s.via
@@ -189,11 +189,11 @@ func (s *backupScenario) interruptBackup(phase backupPhase, victim string) {
 func (s *backupScenario) interruptRestore(phase backupPhase, victim string) {
 	name, leader := phase.name+"-"+victim, s.standby
 	if phase.name == "restore-staging" {
-		leader = s.owner
+		leader = s.ownerNode
 	}
 	s.query(databasePort, "insert into cases values ('"+name+"') on conflict do nothing")
 	wantData := func(restored bool) {
-		owner := map[bool]*testcluster.Node{false: s.owner, true: s.third}[restored]
+		owner := map[bool]*testcluster.Node{false: s.ownerNode, true: s.third}[restored]
 		s.awaitHealthy("db", 1, owner)
 		s.wantRightSums(databasePort, s.minTransfers)
 		var hasLateRow bool
@@ -223,7 +223,7 @@ func (s *backupScenario) interruptRestore(phase backupPhase, victim string) {
 
 func (s *backupScenario) awaitNoLeftovers() {
 	s.t.Helper()
-	s.awaitDirectories("pg", s.owner)
+	s.awaitDirectories("pg", s.ownerNode)
 	s.awaitDirectories("copy")
 	s.await("nothing is left behind", func() error {
 		found := s.glob(s.repository, "locks/*")

@@ -51,7 +51,7 @@ func isChildOf(pid, parent int) bool {
 }
 
 func (s *backupScenario) ownerFile(name string) string {
-	return filepath.Join(s.owner.VolumeDir(), "pg", name)
+	return filepath.Join(s.ownerNode.VolumeDir(), "pg", name)
 }
 
 // touchMarker makes the next round of a copy, and restic, read the marker.
@@ -78,18 +78,18 @@ func (s *backupScenario) beginBackup() {
 
 func (s *backupScenario) holdLiveRound() (pid int, release func()) {
 	return s.holdOpen(s.beginBackup, func(pid int) bool {
-		return pid == s.owner.Pid() && s.backupIs(s.owner, "copying to") && s.serverState() == "running"
+		return pid == s.ownerNode.Pid() && s.backupIs(s.ownerNode, "copying to") && s.serverState() == "running"
 	}, s.ownerFile(markerFile))
 }
 
 // holdFreeze blocks the owner in the last round, while the server is paused or stopped.
 func (s *backupScenario) holdFreeze() (pid int, release func()) {
 	return s.holdOpen(s.beginBackup, func(pid int) bool {
-		if !s.backupIs(s.owner, "copying the last changes") {
+		if !s.backupIs(s.ownerNode, "copying the last changes") {
 			s.touchMarker()
 			return false
 		}
-		return pid == s.owner.Pid() && s.serverState() != "running"
+		return pid == s.ownerNode.Pid() && s.serverState() != "running"
 	}, s.ownerFile(markerFile))
 }
 
@@ -138,7 +138,7 @@ func (s *backupScenario) holdDownload() (pid int, release func()) {
 func (s *backupScenario) holdStop() (pid int, release func()) {
 	return s.holdOpen(s.beginRestore("standby"), func(int) bool {
 		status, _ := os.ReadFile(s.ownerFile("postmaster.pid"))
-		return strings.Contains(string(status), "stopping") && s.lastRestore(s.owner).Phase == fsm.RestoreFrozen
+		return strings.Contains(string(status), "stopping") && s.lastRestore(s.ownerNode).Phase == fsm.RestoreFrozen
 	}, s.ownerFile("global/pg_control"))
 }
 
@@ -153,7 +153,7 @@ func (s *backupScenario) holdStopped() (pid int, release func()) {
 		}
 		return nil
 	})
-	if now := s.lastRestore(s.owner); now.Phase != fsm.RestoreFrozen {
+	if now := s.lastRestore(s.ownerNode); now.Phase != fsm.RestoreFrozen {
 		s.t.Fatalf("restore = %+v, want it still frozen", now)
 	}
 	return s.third.Pid(), func() {

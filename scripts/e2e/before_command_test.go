@@ -29,10 +29,10 @@ func TestBeforeIsStoppedGracefully(t *testing.T) {
 			}
 		}
 	}
-	applySpec(t, c, c.Nodes[0], "shop", spec)
+	c.applyFile("shop", spec)
 	waitForRevision(t, stepContext(t, ctx, 3*time.Minute), c.Nodes[0], "shop", 1, "good")
 
-	applySpec(t, c, c.Nodes[0], "shop", spec+"before: [/migrate, first]\n")
+	c.applyFile("shop", spec+"before: [/migrate, first]\n")
 	logsShow("first began")
 	if _, err := c.Nodes[0].Ctl(ctx, "scale", "shop", "2"); err != nil {
 		t.Fatal(err)
@@ -42,9 +42,9 @@ func TestBeforeIsStoppedGracefully(t *testing.T) {
 	}
 
 	spec += "before: [/migrate, second]\n"
-	applySpec(t, c, c.Nodes[0], "shop", spec)
+	c.applyFile("shop", spec)
 	logsShow("second began")
-	applySpec(t, c, c.Nodes[0], "shop", spec+"before_timeout: 1s\n")
+	c.applyFile("shop", spec+"before_timeout: 1s\n")
 	revisions := waitForRevision(t, stepContext(t, ctx, 3*time.Minute), c.Nodes[0], "shop", 5, "good")
 	if r := revisions[1]; r.Outcome != "failed" || !strings.Contains(r.Reason, "before_timeout (1s)") {
 		t.Errorf("revision 4 = %+v, want it to have failed with a timeout", r)

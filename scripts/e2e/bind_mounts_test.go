@@ -88,7 +88,7 @@ func TestComposeBindMounts(t *testing.T) {
 	c.expectRejected("no reachable node has the content for /x", "apply", "-f", writeUnknownBundleSpec(c))
 }
 
-func writeUnknownBundleSpec(c *volumeCluster) string {
+func writeUnknownBundleSpec(c *cluster) string {
 	file, err := c.WriteSpec("unknown", "name: unknown\nimage: "+c.image+"\nprivate: true\nbundles: [{target: /x, digest: 'sha256:"+strings.Repeat("0", 64)+"'}]\n")
 	c.must(err)
 	return file

@@ -135,7 +135,7 @@ func TestAutomaticHTTPS(t *testing.T) {
 		t.Fatal(err)
 	}
 	hold.Lock()
-	applySpec(t, c, c.Nodes[0], "blog", siteSpec("blog", "hosts: [blog.example]"))
+	c.applyFile("blog", siteSpec("blog", "hosts: [blog.example]"))
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond,
 		func() error { return checkOrderStarted(ctx, leader, "blog.example") })
 	survivors := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
@@ -222,7 +222,7 @@ func checkOrderStarted(ctx context.Context, n *testcluster.Node, name string) er
 
 // checkUploadedCertificateWins checks that an uploaded certificate is served instead of the ACME
 // one, also by a restarted node, until it is removed.
-func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testcluster.Cluster, server testutil.ACMEServer) {
+func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *cluster, server testutil.ACMEServer) {
 	t.Helper()
 	cert, key := testutil.Certificate(t, t.TempDir(), "shop.example")
 	uploaded, err := os.ReadFile(cert)

@@ -91,7 +91,7 @@ func TestCheckpointCost(t *testing.T) {
 }
 
 // timeRelease returns how long an apply of migratingFile takes, and then waits for its rollout.
-func (c *volumeCluster) timeRelease(version int, flags ...string) time.Duration {
+func (c *cluster) timeRelease(version int, flags ...string) time.Duration {
 	c.t.Helper()
 	file, err := c.WriteSpec("shop", strings.ReplaceAll(fmt.Sprintf(migratingFile, version), "IMAGE", c.image))
 	c.must(err)
@@ -103,7 +103,7 @@ func (c *volumeCluster) timeRelease(version int, flags ...string) time.Duration 
 }
 
 // timeRollback returns the durations of the phases of a rollback with data.
-func (c *volumeCluster) timeRollback(to int) map[string]time.Duration {
+func (c *cluster) timeRollback(to int) map[string]time.Duration {
 	c.t.Helper()
 	result := make(chan error, 1)
 	go func() {
@@ -128,7 +128,7 @@ type timedWrites struct {
 }
 
 // startTimedWrites writes to db until stop, which waits for one more success.
-func (c *volumeCluster) startTimedWrites() (stop func() timedWrites) {
+func (c *cluster) startTimedWrites() (stop func() timedWrites) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	var w timedWrites
 	var writing sync.WaitGroup

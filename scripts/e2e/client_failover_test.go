@@ -134,7 +134,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 			cn.useDNS(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			t.Cleanup(cancel)
-			c := testcluster.New(binariesFor(t), testutil.TempDir(t), 0)
+			c := newCluster(t, ctx, testcluster.New(binariesFor(t), testutil.TempDir(t), 0))
 			cleanUpCluster(t, c)
 			for i, s := range cn.machines {
 				s.forward(d.Addr, d.Addr)

@@ -158,8 +158,8 @@ func (cn *cloudNetwork) useDNS(d *testutil.DNS) {
 }
 
 // addNode configures the orchd of a machine.
-func (cn *cloudNetwork) addNode(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
-	n := testcluster.AddNode(c, id, privateIP(machine))
+func (cn *cloudNetwork) addNode(c *cluster, machine int, id string, flags ...string) *testcluster.Node {
+	n := testcluster.AddNode(c.Cluster, id, privateIP(machine))
 	n.Wrapper = []string{"ip", "netns", "exec", cn.machines[machine].ns}
 	n.ExtraArgs = append([]string{"--metrics-addr=127.0.0.1:7483", "--engine=process"}, flags...)
 	return n

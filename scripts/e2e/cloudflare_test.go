@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -19,11 +18,9 @@ import (
 	"orch/scripts/testutil"
 )
 
-// cloudflareCluster is a cluster whose zone, shop.example, is on a stand-in for Cloudflare on loopback.
-type cloudflareCluster struct {
-	*testcluster.Cluster
-	t   *testing.T
-	ctx context.Context
+// cloudflareScenario is a cluster whose zone, shop.example, is on a stand-in for Cloudflare on loopback.
+type cloudflareScenario struct {
+	*cluster
 	api *testutil.Cloudflare
 }
 
@@ -35,11 +32,12 @@ func nodeRecords(n *testcluster.Node) []testutil.CloudflareRecord {
 	}
 }
 
-func startCloudflareCluster(t *testing.T) cloudflareCluster {
-	c := cloudflareCluster{t: t}
-	c.Cluster, c.ctx = startClusterWith(t, 3, siteSpec("shop", `hosts: [shop.example, "*.shop.example"]`), func(n *testcluster.Node) {
+func startCloudflareCluster(t *testing.T) cloudflareScenario {
+	var c cloudflareScenario
+	c.cluster, _ = startClusterWith(t, 3, siteSpec("shop", `hosts: [shop.example, "*.shop.example"]`), func(n *testcluster.Node) {
 		n.ExtraArgs = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
 	})
+	c.waitTime = 2 * time.Minute
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +46,7 @@ func startCloudflareCluster(t *testing.T) cloudflareCluster {
 	c.api = &testutil.Cloudflare{Zones: map[string][]testutil.CloudflareRecord{}, NameServer: l.Addr().String(), Propagation: time.Hour}
 	for _, n := range c.Nodes {
 		c.api.Zones["shop.example"] = append(c.api.Zones["shop.example"], nodeRecords(n)...)
-		c.ctl(n, "dns", "address", n.ID, nodeRecords(n)[1].Content)
+		c.on(n).ctl("dns", "address", n.ID, nodeRecords(n)[1].Content)
 	}
 	go dns.ActivateAndServe(l, nil, c.api)
 	server := httptest.NewServer(c.api)
@@ -57,32 +55,16 @@ func startCloudflareCluster(t *testing.T) cloudflareCluster {
 	if err := os.WriteFile(file, []byte("\ufeff"+testutil.CloudflareToken+"\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out := c.ctl(c.Nodes[1], "dns", "login", "cloudflare", "--token-file", file, "--api-url", server.URL); strings.Count(out, "published") != 6 {
+	if out := c.on(c.Nodes[1]).ctl("dns", "login", "cloudflare", "--token-file", file, "--api-url", server.URL); strings.Count(out, "published") != 6 {
 		t.Errorf("login printed\n%s\nwant six published records", out)
 	}
 	return c
 }
 
-func (c cloudflareCluster) ctl(n *testcluster.Node, args ...string) string {
-	c.t.Helper()
-	out, err := n.Ctl(c.ctx, args...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return out
-}
-
-func (c cloudflareCluster) waitFor(check func() error) {
-	c.t.Helper()
-	if err := testcluster.Poll(stepContext(c.t, c.ctx, 2*time.Minute), 100*time.Millisecond, check); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // waitForZone waits until the zone has exactly that many TXT records, and the records of the nodes.
-func (c cloudflareCluster) waitForZone(txt int, nodes ...*testcluster.Node) {
+func (c cloudflareScenario) waitForZone(txt int, nodes ...*testcluster.Node) {
 	c.t.Helper()
-	c.waitFor(func() error {
+	c.await("the zone has the expected records", func() error {
 		c.api.Lock()
 		defer c.api.Unlock()
 		rest := slices.Clone(c.api.Zones["shop.example"])
@@ -109,7 +91,7 @@ func TestCloudflareFailoverAndWildcards(t *testing.T) {
 	useRaceDetector(t)
 	c := startCloudflareCluster(t)
 	server := testutil.ACMEWithNameServer(t, 45*time.Second, c.api.NameServer)
-	c.ctl(c.Nodes[0], "cert", "auto", server.Directory, "--ca", server.CA, "--agree")
+	c.ctl("cert", "auto", server.Directory, "--ca", server.CA, "--agree")
 	c.waitForZone(2, c.Nodes...)
 	lost, err := c.Leader(c.ctx)
 	if err != nil {
@@ -125,7 +107,7 @@ func TestCloudflareFailoverAndWildcards(t *testing.T) {
 	client.waitForCertificate(t, stepContext(t, c.ctx, 3*time.Minute), "https://any.shop.example/", func(x *x509.Certificate) bool { first = x; return true })
 	client.waitForCertificate(t, stepContext(t, c.ctx, time.Minute), "https://shop.example/", anyCertificate)
 	c.waitForZone(0, up...)
-	t.Log(c.ctl(up[0], "dns", "status"))
+	t.Log(c.on(up[0]).ctl("dns", "status"))
 	if _, err := up[0].Ctl(c.ctx, "dns", "logout"); err == nil || !strings.Contains(err.Error(), "--force") {
 		t.Fatalf("logout with withdrawn records: %v, want a refusal", err)
 	}
@@ -134,31 +116,31 @@ func TestCloudflareFailoverAndWildcards(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.waitForZone(0, c.Nodes...)
-	c.ctl(up[0], "node", "drain", up[1].ID)
+	c.on(up[0]).ctl("node", "drain", up[1].ID)
 	c.waitForZone(0, lost, up[0])
-	c.ctl(up[0], "node", "undrain", up[1].ID)
+	c.on(up[0]).ctl("node", "undrain", up[1].ID)
 	client.waitForCertificate(t, stepContext(t, c.ctx, 2*time.Minute), "https://other.shop.example/", func(x *x509.Certificate) bool { return x.NotAfter.After(first.NotAfter) })
 	c.waitForZone(0, c.Nodes...)
 
 	c.api.Lock()
 	c.api.BlockedUntil = time.Now().Add(time.Hour)
 	c.api.Unlock()
-	c.ctl(up[0], "dns", "address", lost.ID) // causes a pass
-	c.waitFor(func() error {
+	c.on(up[0]).ctl("dns", "address", lost.ID) // causes a pass
+	c.await("the rate limit is reported", func() error {
 		_, err := lost.Ctl(c.ctx, "dns", "status")
 		if out, _ := lost.Ctl(c.ctx, "status"); err == nil || !strings.Contains(out, "DNS failover") {
 			return fmt.Errorf("dns status: %v; status: %s; want both to report the rate limit", err, out)
 		}
 		return nil
 	})
-	c.ctl(lost, "dns", "logout", "--force")
-	if out := c.ctl(lost, "dns", "logout"); !strings.HasPrefix(out, "nothing changed") {
+	c.on(lost).ctl("dns", "logout", "--force")
+	if out := c.on(lost).ctl("dns", "logout"); !strings.HasPrefix(out, "nothing changed") {
 		t.Errorf("a second logout printed %q, want that nothing changed", out)
 	}
 	c.checkTokenIsNotOnDisk()
 }
 
-func (c cloudflareCluster) checkTokenIsNotOnDisk() {
+func (c cloudflareScenario) checkTokenIsNotOnDisk() {
 	for _, n := range c.Nodes {
 		filepath.WalkDir(n.Dir, func(path string, d os.DirEntry, err error) error {
 			if err == nil && d.Type().IsRegular() {

@@ -77,7 +77,7 @@ func TestClusterIsRestoredFromItsRepository(t *testing.T) {
 	old.must(os.WriteFile(lost.passwordFile, []byte(testutil.ResticPassword+"\n"), 0o600))
 	imageID := deployForRestore(old, dir)
 	old.ctl("backup", "init", lost.repository, "--password-file", lost.passwordFile, "--export")
-	old.wantOutput("backup now", "the export is stored", "volume shop-store", "volume cache", "all data: it has no key 'backup'")
+	old.expectTexts("backup now", "the export is stored", "volume shop-store", "volume cache", "all data: it has no key 'backup'")
 	status, err := old.via.Status(old.ctx)
 	old.must(err)
 	lost.id = status.ClusterID
@@ -96,11 +96,11 @@ func TestClusterIsRestoredFromItsRepository(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "missing")); err == nil {
 		t.Error("a restore has created the directory of a repository")
 	}
-	rehearsal.wantOutput(strings.Join(lost.restore("--rehearse"), " "), "restored 2 volumes and verified 2 backups")
+	rehearsal.expectTexts(strings.Join(lost.restore("--rehearse"), " "), "restored 2 volumes and verified 2 backups")
 	if rows, err := rehearsal.via.PS(rehearsal.ctx); err != nil || len(rows) > 0 {
 		t.Errorf("containers of the rehearsal = %+v, %v; want none", rows, err)
 	}
-	rehearsal.wantOutput("start -p shop --wait 0", "hold real credentials")
+	rehearsal.expectTexts("start -p shop --wait 0", "hold real credentials")
 	rehearsal.wantNotes("shop", "of-shop")
 	rehearsal.ctl("backup", "status")
 	rehearsal.expectRejected("in a rehearsal", "backup", "now")
@@ -117,7 +117,7 @@ func TestClusterIsRestoredFromItsRepository(t *testing.T) {
 }
 
 // deployForRestore returns the ID of the image that the projects use.
-func deployForRestore(c *volumeCluster, dir string) (imageID string) {
+func deployForRestore(c *cluster, dir string) (imageID string) {
 	write := func(name, content string) {
 		c.must(os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755))
 		c.must(os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(content, "IMAGE", c.image)), 0o644))
@@ -141,9 +141,9 @@ func deployForRestore(c *volumeCluster, dir string) (imageID string) {
 	return imageID
 }
 
-func checkRestore(c *volumeCluster, lost lostCluster) {
+func checkRestore(c *cluster, lost lostCluster) {
 	c.via = c.Nodes[1] // its commands go through the leader
-	c.wantOutput(strings.Join(lost.restore("-p", "shop"), " "), "restored 1 volume and started 1 service", "orchctl grant ci --role deploy --project shop")
+	c.expectTexts(strings.Join(lost.restore("-p", "shop"), " "), "restored 1 volume and started 1 service", "orchctl grant ci --role deploy --project shop")
 	c.wantNotes("shop", "of-shop")
 	var report api.ClusterRestoreReport
 	c.must(json.Unmarshal([]byte(c.ctl(lost.restore("-o", "json")...)), &report))
@@ -161,7 +161,7 @@ func checkRestore(c *volumeCluster, lost lostCluster) {
 			}
 		}
 	}
-	c.wantOutput(strings.Join(lost.restore(), " "), "Nothing was changed")
+	c.expectTexts(strings.Join(lost.restore(), " "), "Nothing was changed")
 	c.ctl("backup", "now")
 
 	// The commands that it prints work as they are.

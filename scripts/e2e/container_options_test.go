@@ -21,14 +21,14 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 	client := connectPostgres(c)
 
 	// The image has only a shell, so subshells that read the input simulate a pipeline.
-	c.interrupt("exec", `(echo started >&2; read line) | (read line); : > /data/went-on`)
+	c.interruptScript("exec", `(echo started >&2; read line) | (read line); : > /data/went-on`)
 	c.await("the command has ended", func() error {
 		if names := c.runScript("exec", `for f in /proc/[0-9]*/comm; do read name < $f; echo $name; done 2>/dev/null`); strings.Count(names, "sh") > 1 {
 			return errors.New(names)
 		}
 		return nil
 	})
-	c.interrupt("run", `echo started; while read line; do :; done; : > /data/went-on`)
+	c.interruptScript("run", `echo started; while read line; do :; done; : > /data/went-on`)
 	if got := c.runScript("run", `echo /data/went*`); got != "/data/went*" {
 		t.Errorf("an interrupted command kept running and wrote %s", got)
 	}
@@ -65,13 +65,13 @@ func TestContainerOptionsAndInterruptedCommands(t *testing.T) {
 }
 
 // runScript runs a script in db with exec or run and returns its output.
-func (c *volumeCluster) runScript(verb, script string) string {
+func (c *cluster) runScript(verb, script string) string {
 	c.t.Helper()
 	return strings.TrimSpace(c.ctl(verb, "db", "--", "/bin/sh", "-c", script))
 }
 
-// interrupt starts a script in db with standard input open, and sends SIGINT once it has printed.
-func (c *volumeCluster) interrupt(verb, script string) {
+// interruptScript starts a script in db with standard input open, and sends SIGINT once it has printed.
+func (c *cluster) interruptScript(verb, script string) {
 	c.t.Helper()
 	cmd := exec.CommandContext(stepContext(c.t, c.ctx, 2*volumeWait), filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket, verb,
 		"-i", "db", "--", "/bin/sh", "-c", script)

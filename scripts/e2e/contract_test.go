@@ -32,7 +32,7 @@ func TestAPIContractThroughProxy(t *testing.T) {
 func TestAPIContractWithSeparateUsersService(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 0, "")
-	n := testcluster.AddNode(c, "n1", testutil.ReserveNetwork()+".1")
+	n := testcluster.AddNode(c.Cluster, "n1", testutil.ReserveNetwork()+".1")
 	if err := c.Up(ctx, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestAPIContractWithSeparateUsersService(t *testing.T) {
 	if binaries.Engine != "docker" { // the process engine has no service discovery
 		text = strings.ReplaceAll(text, "http://users", "http://${ORCH_PROXY}")
 	}
-	applySpec(t, c, n, "users", text)
+	c.on(n).applyFile("users", text)
 	for _, service := range []string{"acts", "users"} {
 		if _, err := n.Ctl(ctx, "scale", service, "2"); err != nil {
 			t.Fatal(err)

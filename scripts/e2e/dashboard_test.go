@@ -32,7 +32,7 @@ func TestDashboard(t *testing.T) {
 	b := startBrowser(t)
 	c, ctx := startCluster(t, 3, "")
 	first := c.Nodes[0]
-	applySpec(t, c, first, "shop", fmt.Sprintf(dashboardSpec, testdataImage(t, "migrate")))
+	c.on(first).applyFile("shop", fmt.Sprintf(dashboardSpec, testdataImage(t, "migrate")))
 	if _, err := first.WaitHealthy(stepContext(t, ctx, time.Minute), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestDashboard(t *testing.T) {
 	b.waitForText("[data-leader]", leader.ID)
 	b.waitForText("#last-change", "by bob: job requested shop")
 
-	applySpec(t, c, leader, "worker", fmt.Sprintf("{name: worker, image: %s, command: ['3'], private: true}", testdataImage(t, "task")))
+	c.on(leader).applyFile("worker", fmt.Sprintf("{name: worker, image: %s, command: ['3'], private: true}", testdataImage(t, "task")))
 	b.waitFor("location.hash = '#/services/worker'")
 	b.waitFor(`/crashing.*exit code 3.*exiting with 3.*Requests/s.test(document.querySelector('main').textContent)`)
 	b.waitFor("location.hash = '#/'")
@@ -151,7 +151,7 @@ func visitDashboardPages(b *browser, absent string) {
 }
 
 // showDashboardDeployments deploys a project, and finds that deployment on both pages that list it.
-func showDashboardDeployments(b *browser, c *testcluster.Cluster, n *testcluster.Node) {
+func showDashboardDeployments(b *browser, c *cluster, n *testcluster.Node) {
 	b.t.Helper()
 	path, err := c.WriteSpec("blog", fmt.Sprintf("{name: web, image: %s, private: true}", testdataImage(b.t, "migrate")))
 	if err == nil {

@@ -106,7 +106,7 @@ func TestDrainNodeWithFullDisk(t *testing.T) {
 
 // clusterWithSmallDisk starts three nodes with the given number of containers. It returns the
 // leader and a follower whose data is on a small disk.
-func clusterWithSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster, ctx context.Context, leader, small *testcluster.Node) {
+func clusterWithSmallDisk(t *testing.T, containers int) (c *cluster, ctx context.Context, leader, small *testcluster.Node) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
@@ -131,7 +131,7 @@ func clusterWithSmallDisk(t *testing.T, containers int) (c *testcluster.Cluster,
 }
 
 // restartOnSmallDisk moves a node's data to a small disk.
-func restartOnSmallDisk(t *testing.T, ctx context.Context, c *testcluster.Cluster, small *testcluster.Node) {
+func restartOnSmallDisk(t *testing.T, ctx context.Context, c *cluster, small *testcluster.Node) {
 	t.Helper()
 	if err := small.Stop(10 * time.Second); err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func fillDisk(t *testing.T, small *testcluster.Node) (free func()) {
 var fencedRE = regexp.MustCompile(`IMPAIRED\s+fenced`)
 
 // waitForFenced waits until a node's reported fenced state equals want.
-func waitForFenced(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, want bool) {
+func waitForFenced(t *testing.T, ctx context.Context, c *cluster, n *testcluster.Node, want bool) {
 	t.Helper()
 	err := testcluster.Poll(stepContext(t, ctx, 40*time.Second), 50*time.Millisecond, func() error {
 		// Cause a write, because the log of an idle cluster needs no space.

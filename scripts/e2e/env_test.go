@@ -26,16 +26,16 @@ volumes: {data: }
 	}
 	wantVariable := func(name, value string) {
 		t.Helper()
-		c.wantOutput("exec -p shop web -- /notes env "+name, name+"="+value+".")
+		c.expectTexts("exec -p shop web -- /notes env "+name, name+"="+value+".")
 	}
 
 	release("one")
-	c.wantOutput("env set -p shop NOTES_URL=first-s3cret", "overrides the file's NOTES_URL")
+	c.expectTexts("env set -p shop NOTES_URL=first-s3cret", "overrides the file's NOTES_URL")
 	wantVariable("NOTES_URL", "first-s3cret")
 	release("two")
 	wantVariable("NOTES_URL", "first-s3cret")
-	c.wantOutput("env set -p shop NOTES_URL=second-s3cret")
-	c.wantOutput("rollback -p shop --yes --wait 5m")
+	c.expectTexts("env set -p shop NOTES_URL=second-s3cret")
+	c.expectTexts("rollback -p shop --yes --wait 5m")
 	wantVariable("VERSION", "one")
 	wantVariable("NOTES_URL", "second-s3cret")
 
@@ -51,7 +51,7 @@ volumes: {data: }
 		t.Errorf("orchctl shows a value:\n%s", shown)
 	}
 
-	c.wantOutput("env unset -p shop NOTES_URL", "the file still sets NOTES_URL")
+	c.expectTexts("env unset -p shop NOTES_URL", "the file still sets NOTES_URL")
 	wantVariable("NOTES_URL", "file")
 	c.wantNotes("web", "one", "two")
 }

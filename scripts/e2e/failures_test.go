@@ -91,7 +91,7 @@ type backgroundLoad struct {
 	wg     sync.WaitGroup
 }
 
-func startLoad(ctx context.Context, c *testcluster.Cluster) *backgroundLoad {
+func startLoad(ctx context.Context, c *cluster) *backgroundLoad {
 	l := &backgroundLoad{cancel: map[*testcluster.Node]context.CancelFunc{}}
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithCancel(ctx)
@@ -125,12 +125,12 @@ func checkOnlyInFlightFailed(t *testing.T, l *backgroundLoad) {
 
 // crashContainer crashes a container through its _crash route and waits until it is replaced on the
 // same port.
-func crashContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
+func crashContainer(t *testing.T, ctx context.Context, c *cluster) {
 	t.Helper()
 	crashMatchingContainer(t, ctx, c, c.Nodes[0], func(testcluster.Row) bool { return true })
 }
 
-func crashMatchingContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster, via *testcluster.Node, matches func(testcluster.Row) bool) {
+func crashMatchingContainer(t *testing.T, ctx context.Context, c *cluster, via *testcluster.Node, matches func(testcluster.Row) bool) {
 	t.Helper()
 	before, err := via.PS(ctx)
 	if err != nil {
@@ -152,7 +152,7 @@ func crashMatchingContainer(t *testing.T, ctx context.Context, c *testcluster.Cl
 }
 
 // killContainer kills one container from outside, as the kernel would.
-func killContainer(t *testing.T, ctx context.Context, c *testcluster.Cluster) {
+func killContainer(t *testing.T, ctx context.Context, c *cluster) {
 	t.Helper()
 	rows, err := c.Nodes[1].PS(ctx)
 	if err != nil {

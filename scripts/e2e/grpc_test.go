@@ -22,7 +22,7 @@ func TestGRPCService(t *testing.T) {
 	runParallel(t)
 	image := testdataImage(t, "echo")
 	c, ctx := startCluster(t, 3, "")
-	applySpec(t, c, c.Nodes[0], "echo", fmt.Sprintf("name: echo\nimage: %s\nprotocol: http2\ncontainer_port: 50051\nscale: {min: 2}\n%s\n", image, fastRollout))
+	c.applyFile("echo", fmt.Sprintf("name: echo\nimage: %s\nprotocol: http2\ncontainer_port: 50051\nscale: {min: 2}\n%s\n", image, fastRollout))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
 		t.Fatal(err)
 	}

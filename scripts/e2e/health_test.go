@@ -19,7 +19,7 @@ func TestHealthCheckTypes(t *testing.T) {
 	}
 	c, ctx := startCluster(t, 2, "")
 	apply := func(name, health string) {
-		applySpec(t, c, c.Nodes[0], name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
+		c.applyFile(name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
 	}
 	// A busy engine can take many seconds to run a command, which must replace no container.
 	apply("by-tcp", "{type: tcp, start_timeout: 5m}")

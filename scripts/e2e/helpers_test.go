@@ -9,17 +9,6 @@ import (
 	"orch/scripts/testcluster"
 )
 
-func applySpec(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, yaml string) {
-	t.Helper()
-	path, err := c.WriteSpec(name, yaml)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := n.Ctl(t.Context(), "apply", "--yes", "-f", path); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // waitForRow waits until the first row of a service matches.
 func waitForRow(t *testing.T, n *testcluster.Node, ctx context.Context, service string, matches func(testcluster.Row) error) testcluster.Row {
 	t.Helper()

@@ -19,7 +19,7 @@ func siteSpec(name string, lines ...string) string {
 
 // getWithHost sends a GET with a Host header through a node. It returns the container that
 // responded, or else the status and body.
-func getWithHost(c *testcluster.Cluster, ctx context.Context, n *testcluster.Node, host, path string) (string, error) {
+func getWithHost(c *cluster, ctx context.Context, n *testcluster.Node, host, path string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {
 		return "", err
@@ -42,8 +42,8 @@ func getWithHost(c *testcluster.Cluster, ctx context.Context, n *testcluster.Nod
 func TestHostBasedRouting(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, siteSpec("shop", `hosts: [Shop.Example., "*.shop.example"]`))
-	applySpec(t, c, c.Nodes[1], "blog", siteSpec("blog", "hosts: [bücher.example]"))
-	applySpec(t, c, c.Nodes[2], "cart", siteSpec("cart", "hosts: [shop.example]", "routes: [/api/v1/categories]"))
+	c.on(c.Nodes[1]).applyFile("blog", siteSpec("blog", "hosts: [bücher.example]"))
+	c.on(c.Nodes[2]).applyFile("cart", siteSpec("cart", "hosts: [shop.example]", "routes: [/api/v1/categories]"))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
@@ -76,9 +76,9 @@ func TestHostBasedRouting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectRejected(t, ctx, c.Nodes[1], "shop.example/ belongs to service shop; give second its own routes or hosts", "apply", "--yes", "-f", second)
-	applySpec(t, c, c.Nodes[1], "shop", siteSpec("shop", "hosts: [www.shop.example]"))
-	applySpec(t, c, c.Nodes[2], "second", siteSpec("second", "hosts: [new.example, shop.example]"))
+	c.on(c.Nodes[1]).expectRejected("shop.example/ belongs to service shop; give second its own routes or hosts", "apply", "--yes", "-f", second)
+	c.on(c.Nodes[1]).applyFile("shop", siteSpec("shop", "hosts: [www.shop.example]"))
+	c.on(c.Nodes[2]).applyFile("second", siteSpec("second", "hosts: [new.example, shop.example]"))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // clusterWithOwnEngines starts n nodes, each with its own empty Docker Engine.
-func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.Cluster, context.Context) {
+func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*cluster, context.Context) {
 	t.Helper()
 	if binaries.Engine != "docker" || os.Getuid() != 0 {
 		t.Skip("a Docker Engine per node needs Docker and root")
@@ -33,7 +33,7 @@ func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.C
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(binariesFor(t), dir, n)
+	c := newCluster(t, ctx, testcluster.New(binariesFor(t), dir, n))
 	cleanUpCluster(t, c)
 	for _, n := range c.Nodes {
 		n.ExtraArgs = flags
@@ -215,7 +215,7 @@ func TestPullFromPrivateRegistry(t *testing.T) {
 
 	stop()
 	apply("keeps its previous digest")
-	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
+	late := testcluster.AddNode(c.Cluster, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
 	late.ExtraArgs = n1.ExtraArgs
 	startOwnEngine(t, ctx, late)
 	if err := late.Start(ctx); err != nil {

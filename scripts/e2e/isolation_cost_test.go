@@ -21,27 +21,27 @@ func TestIsolationCost(t *testing.T) {
 	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
 	c.ctl("project", "create", "p0")
 	for _, project := range []string{"open", "p0"} {
-		c.apply(project, "name: db, command: [serve, db]", "name: web, command: [serve, web]")
+		c.applyCallers(project, "name: db, command: [serve, db]", "name: web, command: [serve, web]")
 	}
 	c.compareProjects("1 isolated project")
 
 	const projects = 100
 	for i := 1; i < projects; i++ {
-		file, err := c.cluster.WriteSpec("web", fmt.Sprintf("{name: web, image: %s, private: true, command: [serve, p%d], "+
+		file, err := c.WriteSpec("web", fmt.Sprintf("{name: web, image: %s, private: true, command: [serve, p%d], "+
 			"health: {path: /, interval: 10s}, scale: {max: 1}}", c.image, i))
 		c.must(err)
 		c.ctl("project", "create", fmt.Sprint("p", i))
 		c.ctl("apply", "-p", fmt.Sprint("p", i), "-f", file)
 	}
-	_, err := c.first.WaitHealthy(stepContext(t, c.ctx, 5*time.Minute), projects+3)
+	_, err := c.via.WaitHealthy(stepContext(t, c.ctx, 5*time.Minute), projects+3)
 	c.must(err)
 	for i := 1; i < projects; i++ {
-		c.calls("exec", fmt.Sprintf("p%d-web", i), fmt.Sprintf("web:8000=p%d", i), fmt.Sprintf("p%d-web:8000", i-1))
+		c.expectCalls("exec", fmt.Sprintf("p%d-web", i), fmt.Sprintf("web:8000=p%d", i), fmt.Sprintf("p%d-web:8000", i-1))
 	}
 	c.compareProjects("100 isolated projects")
 }
 
-func (c callerCluster) compareProjects(title string) {
+func (c *cluster) compareProjects(title string) {
 	const rounds = 9
 	samples := map[string]*[2][]time.Duration{"new connection": {}, "open connection": {}, "repair": {}, "Docker alone": {}}
 	for range rounds {
@@ -50,7 +50,7 @@ func (c callerCluster) compareProjects(title string) {
 			_, err := fmt.Sscan(c.ctl("exec", prefix+"web", "--", "/caller", "time", "db:8000"), &fresh, &open)
 			c.must(err)
 			for what, took := range map[string]time.Duration{"new connection": fresh, "open connection": open,
-				"Docker alone": c.timePlainRestart(prefix + "db"), "repair": timeRepair(c.t, c.ctx, c.first, prefix+"db")} {
+				"Docker alone": c.timePlainRestart(prefix + "db"), "repair": timeRepair(c.t, c.ctx, c.via, prefix+"db")} {
 				samples[what][i] = append(samples[what][i], took)
 			}
 		}
@@ -76,16 +76,16 @@ func awaitSpare(t *testing.T, ctx context.Context, service string) {
 
 // timePlainRestart returns how long Docker takes to kill a container and start it again, with a published
 // port on the network of a service's container.
-func (c callerCluster) timePlainRestart(service string) time.Duration {
+func (c *cluster) timePlainRestart(service string) time.Duration {
 	docker := func(args ...string) string {
 		out, err := testcluster.Docker(c.ctx, args...)
 		c.must(err)
 		return out
 	}
-	neighbor, err := testcluster.ContainerID(c.ctx, waitForRow(c.t, c.first, c.ctx, service, func(testcluster.Row) error { return nil }))
+	neighbor, err := testcluster.ContainerID(c.ctx, waitForRow(c.t, c.via, c.ctx, service, func(testcluster.Row) error { return nil }))
 	c.must(err)
 	network := docker("inspect", "--format", "{{.HostConfig.NetworkMode}}", neighbor)
-	id := docker("run", "--detach", "--network", network, "--publish", c.first.IP+":9000:8000", c.image, "serve", "plain")
+	id := docker("run", "--detach", "--network", network, "--publish", c.via.IP+":9000:8000", c.image, "serve", "plain")
 	defer docker("rm", "--force", id)
 	start := time.Now()
 	docker("kill", id)

@@ -36,7 +36,7 @@ func TestJobsRunOnce(t *testing.T) {
 			t.Fatalf("orchctl %v = %q, %v, want it to fail with %q", args, out, err, want)
 		}
 	}
-	applySpec(t, c, owner, "shop", spec)
+	c.on(owner).applyFile("shop", spec)
 	shows("-02-29 02:30:00", "job", "ls")
 	fails("no job", "job", "logs", "shop/none")
 	shows("requested", "job", "run", "shop/backup", "--wait", "0")
@@ -56,7 +56,7 @@ func TestJobsRunOnce(t *testing.T) {
 		t.Errorf("logs = %q, want one start", out)
 	}
 
-	applySpec(t, c, other, "shop", strings.Replace(spec, "backup]", "backup], timeout: 1s", 1))
+	c.on(other).applyFile("shop", strings.Replace(spec, "backup]", "backup], timeout: 1s", 1))
 	shows("is running", "start", "shop")
 	fails("timed-out", "job", "run", "shop/backup")
 	fails("shop/backup failed on", "status", "--check")

@@ -137,7 +137,7 @@ func TestJoinDuringElection(t *testing.T) {
 	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	late := testcluster.AddNode(c, "n4", via.IP[:strings.LastIndex(via.IP, ".")]+".4")
+	late := testcluster.AddNode(c.Cluster, "n4", via.IP[:strings.LastIndex(via.IP, ".")]+".4")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

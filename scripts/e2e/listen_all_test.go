@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -41,11 +40,8 @@ ports: [{public: %d, container: 3000}]
 
 // dualStackNode is a node with its own Docker Engine, in a namespace that only its client's reaches.
 type dualStackNode struct {
-	*testcluster.Node
-	t               *testing.T
-	cluster         *testcluster.Cluster
+	*cluster
 	machine, client *netNamespace
-	image           string
 }
 
 func TestListenAll(t *testing.T) {
@@ -62,8 +58,8 @@ func TestListenAll(t *testing.T) {
 	d.ctl("cert", "put", cert, key)
 	d.checkAllAddresses()
 	d.checkServiceAddresses()
-	d.must(d.Reload())
-	d.must(d.WaitForPredecessors(stepContext(t, t.Context(), time.Minute)))
+	d.must(d.via.Reload())
+	d.must(d.via.WaitForPredecessors(stepContext(t, t.Context(), time.Minute)))
 	d.checkAllAddresses()
 	d.checkServiceAddresses()
 	if status := d.ctl("status"); strings.Contains(status, "--listen-all") {
@@ -81,9 +77,9 @@ func TestListenAll(t *testing.T) {
 	d.expectResponse("http://[2001:db8::1]:3001", "status 200")
 	d.expectResponse("http://[2001:db8::1]:3001 --interface 2001:db8::101", "status 000")
 	d.ctl("cert", "rm", "shop.example")
-	d.apply("shop", fmt.Sprintf(listenAllDB, d.image, 443))
+	d.applyInProject("shop", fmt.Sprintf(listenAllDB, d.image, 443))
 	d.expectStatus("port 443 of shop-db cannot be opened: orchd listens there itself")
-	d.must(d.Reload())
+	d.must(d.via.Reload())
 	d.expectStatus("port 443 of shop-db cannot be opened: orchd listens there itself")
 }
 
@@ -93,7 +89,7 @@ func TestListenAllWithoutIPv6(t *testing.T) {
 	d.must(d.machine.runInside(func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0) }))
 	d.ip(d.machine, "addr add 192.0.2.2/24 dev eth0")
 	d.setFlags("--listen-all", "--engine=process")
-	d.must(d.cluster.Up(stepContext(t, t.Context(), time.Minute), ""))
+	d.must(d.Up(stepContext(t, t.Context(), time.Minute), ""))
 	d.expectResponse("http://192.0.2.2/-/alive", "status 200")
 }
 
@@ -109,7 +105,7 @@ func (d dualStackNode) checkAllAddresses() {
 		d.expectResponse(version+" http://[fe80::1%25eth0]/client", `fe80::100 for="[fe80::100]";`)
 	}
 	for _, client := range []string{"192.0.2.100", "2001:db8::100", "fe80::100"} {
-		d.expect("="+client+" ", func() (string, error) { return d.Log(100), nil })
+		d.awaitText("="+client+" ", func() (string, error) { return d.via.Log(100), nil })
 	}
 	for _, published := range []string{":3000", ":3001"} {
 		d.expectResponse("http://192.0.2.1"+published, "status 200")
@@ -122,14 +118,14 @@ func (d dualStackNode) checkAllAddresses() {
 func (d dualStackNode) checkServiceAddresses() {
 	d.t.Helper()
 	dial := func(from, addr string) func() (string, error) {
-		return func() (string, error) { return d.Ctl(d.t.Context(), "exec", from, "--", "/ports", "dial", addr) }
+		return func() (string, error) { return d.via.Ctl(d.t.Context(), "exec", from, "--", "/ports", "dial", addr) }
 	}
 	refusal, _ := dial("shop-db", "db:1")()
 	_, addr, _ := strings.Cut(refusal, "dial tcp ")
 	addr, _, _ = strings.Cut(addr, ":")
 	for _, port := range []string{":80", ":443"} {
-		d.expect("db"+port+" hello bye", dial("shop-db", "db"+port))
-		d.expect(addr+port+": connect: connection refused", dial("blog-web", addr+port))
+		d.awaitText("db"+port+" hello bye", dial("shop-db", "db"+port))
+		d.awaitText(addr+port+": connect: connection refused", dial("blog-web", addr+port))
 	}
 }
 
@@ -137,7 +133,9 @@ func newDualStackNode(t *testing.T) dualStackNode {
 	if os.Geteuid() != 0 {
 		t.Skip("network namespaces need root")
 	}
-	d := dualStackNode{t: t, cluster: testcluster.New(binariesFor(t), testutil.TempDir(t), 0)}
+	d := dualStackNode{cluster: newCluster(t, t.Context(), testcluster.New(binariesFor(t), testutil.TempDir(t), 0))}
+	d.waitTime = 20 * time.Second
+	d.pollInterval = 200 * time.Millisecond
 	d.machine, d.client = d.addNamespace(), d.addNamespace()
 	d.ip(d.machine, "link add eth0 type veth peer name eth0 netns "+d.client.ns)
 	for nn, host := range map[*netNamespace]string{d.machine: "1", d.client: "100"} {
@@ -148,8 +146,8 @@ func newDualStackNode(t *testing.T) dualStackNode {
 	manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 	d.must(err)
 	t.Cleanup(manager.Close)
-	d.Node = testcluster.AddNode(d.cluster, "n1", "192.0.2.1")
-	d.Manager, d.Wrapper = manager, []string{"nsenter", "--net=/run/netns/" + d.machine.ns}
+	d.via = testcluster.AddNode(d.Cluster, "n1", "192.0.2.1")
+	d.via.Manager, d.via.Wrapper = manager, []string{"nsenter", "--net=/run/netns/" + d.machine.ns}
 	d.setFlags()
 	cleanUpCluster(t, d.cluster)
 	return d
@@ -160,20 +158,20 @@ func startDualStackNode(t *testing.T) dualStackNode {
 	d, ctx := newDualStackNode(t), stepContext(t, t.Context(), 3*time.Minute)
 	d.image = testdataImage(t, "ports")
 	d.must(d.machine.runInside(func() (err error) {
-		d.Engine, err = testcluster.StartEngine(ctx, filepath.Join(d.cluster.Dir, "e"))
+		d.via.Engine, err = testcluster.StartEngine(ctx, filepath.Join(d.Dir, "e"))
 		return err
 	}))
 	archive := filepath.Join(t.TempDir(), "image.tar")
 	_, err := testcluster.Docker(ctx, "save", "-o", archive, d.image)
 	d.must(err)
-	_, err = d.Engine.Docker(ctx, "load", "-i", archive)
+	_, err = d.via.Engine.Docker(ctx, "load", "-i", archive)
 	d.must(err)
-	d.must(d.cluster.Up(ctx, ""))
+	d.must(d.Up(ctx, ""))
 	d.ctl("project", "create", "blog")
 	d.ctl("project", "create", "shop")
-	d.apply("blog", fmt.Sprintf(listenAllWeb, d.image))
-	d.apply("shop", fmt.Sprintf(listenAllDB, d.image, 3001))
-	_, err = d.WaitHealthy(ctx, 2)
+	d.applyInProject("blog", fmt.Sprintf(listenAllWeb, d.image))
+	d.applyInProject("shop", fmt.Sprintf(listenAllDB, d.image, 3001))
+	_, err = d.via.WaitHealthy(ctx, 2)
 	d.must(err)
 	return d
 }
@@ -195,59 +193,43 @@ func (d dualStackNode) ip(nn *netNamespace, commands ...string) {
 }
 
 func (d dualStackNode) setFlags(flags ...string) {
-	d.ExtraArgs = append(flags, "--metrics-addr=127.0.0.1:7483", "--access-log=1")
+	d.via.ExtraArgs = append(flags, "--metrics-addr=127.0.0.1:7483", "--access-log=1")
 }
 
 // restartWith changes the addresses, which a reload must refuse.
 func (d dualStackNode) restartWith(flags ...string) {
 	d.t.Helper()
 	d.setFlags(flags...)
-	if err := d.Reload(); err == nil || !strings.Contains(err.Error(), "'systemctl restart orchd' to change addresses") {
+	if err := d.via.Reload(); err == nil || !strings.Contains(err.Error(), "'systemctl restart orchd' to change addresses") {
 		d.t.Fatalf("reload with %v = %v, want the advice to restart", flags, err)
 	}
-	d.must(d.Stop(time.Minute))
-	d.must(d.Start(stepContext(d.t, d.t.Context(), time.Minute)))
+	d.must(d.via.Stop(time.Minute))
+	d.must(d.via.Start(stepContext(d.t, d.t.Context(), time.Minute)))
 }
 
-func (d dualStackNode) apply(project, spec string) {
+func (d dualStackNode) applyInProject(project, spec string) {
 	d.t.Helper()
-	applySpec(d.t, d.cluster, d.Node, project, "project: "+project+"\n"+spec)
-}
-
-func (d dualStackNode) ctl(args ...string) string {
-	d.t.Helper()
-	out, err := d.Ctl(d.t.Context(), args...)
-	d.must(err)
-	return out
+	d.applyFile(project, "project: "+project+"\n"+spec)
 }
 
 func (d dualStackNode) expectStatus(want string) {
 	d.t.Helper()
-	d.expect(want, func() (string, error) { return d.Ctl(d.t.Context(), "status") })
+	d.awaitText(want, func() (string, error) { return d.via.Ctl(d.t.Context(), "status") })
 }
 
 func (d dualStackNode) expectResponse(curlArgs, want string) {
 	d.t.Helper()
 	args := strings.Fields("netns exec " + d.client.ns + " curl -gsSk -m 30 --noproxy * " + curlArgs)
-	d.expect(want, func() (string, error) { return runCommand("ip", append(args, "-w", " status %{http_code}")...) })
+	d.awaitText(want, func() (string, error) { return runCommand("ip", append(args, "-w", " status %{http_code}")...) })
 }
 
-// expect waits until the output or the error of run contains want.
-func (d dualStackNode) expect(want string, run func() (string, error)) {
+// awaitText waits until the output or the error of run contains want.
+func (d dualStackNode) awaitText(want string, run func() (string, error)) {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
-	defer cancel()
-	d.must(testcluster.Poll(ctx, 200*time.Millisecond, func() error {
+	d.await("the text appears", func() error {
 		if got := strings.Join(strings.Fields(fmt.Sprintln(run())), " "); !strings.Contains(got, want) {
 			return fmt.Errorf("got %q, want %q", got, want)
 		}
 		return nil
-	}))
-}
-
-func (d dualStackNode) must(err error) {
-	d.t.Helper()
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	})
 }

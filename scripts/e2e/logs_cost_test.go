@@ -97,7 +97,7 @@ func TestRepairCostOfLogs(t *testing.T) {
 	skipUnlessLogsBenchmark(t)
 	const rounds = 9
 	image, samples := testdataImage(t, "talker"), map[string][]time.Duration{}
-	clusters := map[string]*volumeCluster{}
+	clusters := map[string]*cluster{}
 	for _, keep := range []string{"0", "7d"} {
 		c := newVolumeCluster(t, 1, image, func(n *testcluster.Node) { n.ExtraArgs = []string{"--logs-keep", keep} })
 		c.apply(talkerSpec("quiet-"+keep, "v1", 1))

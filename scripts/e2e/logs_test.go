@@ -42,7 +42,7 @@ func checkTalkers(out string, ended int) error {
 }
 
 // followLogs runs orchctl logs -f, and returns a function that gives its output so far.
-func (c *volumeCluster) followLogs(via *testcluster.Node, args ...string) func() string {
+func (c *cluster) followLogs(via *testcluster.Node, args ...string) func() string {
 	out, err := os.Create(filepath.Join(c.t.TempDir(), "followed"))
 	c.must(err)
 	cmd := exec.CommandContext(c.ctx, filepath.Join(binaries.Dir, "orchctl"), append([]string{"--addr", via.Socket, "--timeout", "10m", "logs", "-f"}, args...)...)

@@ -133,8 +133,8 @@ func TestNotificationsSurviveTheLeader(t *testing.T) {
 	}
 	spec := "name: shop\nimage: " + testdataImage(t, "migrate") + "\nrollout: {steady: 1s, healthy_within: 5m}\njobs:\n" +
 		"  mail: {schedule: '30 2 29 2 *', command: [/missing]}\n"
-	applySpec(t, large, survivor, "shop", spec)
-	applySpec(t, large, survivor, "bad", "name: bad\nimage: IMAGE\nprivate: true\ncommand: [--no-such-flag]\nrollout: {steady: 1s, healthy_within: 15s}\n")
+	large.on(survivor).applyFile("shop", spec)
+	large.on(survivor).applyFile("bad", "name: bad\nimage: IMAGE\nprivate: true\ncommand: [--no-such-flag]\nrollout: {steady: 1s, healthy_within: 15s}\n")
 	ctl(survivor, true, "requested", "job", "run", "shop/mail", "--wait", "0")
 	hook.waitForOne(ctx, "test test", "failure update:bad", "problem job:shop/mail", "problem node:"+leader.ID)
 	smallHook.waitForOne(ctx, "problem no-leader")

@@ -23,16 +23,9 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 	}
 	waitUntilServing(t, c)
 	n := c.Nodes[1]
-	ctl := func(args ...string) string {
-		t.Helper()
-		out, err := n.Ctl(ctx, args...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out
-	}
+	c.via = n
 	var nodes []struct{ ID, Role, Status string }
-	if err := json.Unmarshal([]byte(ctl("nodes", "-o", "json")), &nodes); err != nil || len(nodes) != 3 {
+	if err := json.Unmarshal([]byte(c.ctl("nodes", "-o", "json")), &nodes); err != nil || len(nodes) != 3 {
 		t.Fatalf("nodes %+v, %v", nodes, err)
 	}
 	for _, x := range nodes {
@@ -40,14 +33,14 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 			t.Errorf("after join returned: %+v", x)
 		}
 	}
-	if out := ctl("ps"); !strings.Contains(out, "acts/3") || !strings.Contains(out, " healthy ") {
+	if out := c.ctl("ps"); !strings.Contains(out, "acts/3") || !strings.Contains(out, " healthy ") {
 		t.Errorf("ps:\n%s", out)
 	}
-	if out := ctl("logs", "acts", "--tail", "5"); strings.Count(out, "acts/") < 3 || !strings.Contains(out, "acts/2 | ") {
+	if out := c.ctl("logs", "acts", "--tail", "5"); strings.Count(out, "acts/") < 3 || !strings.Contains(out, "acts/2 | ") {
 		t.Errorf("logs of all nodes:\n%s", out)
 	}
 	for _, args := range [][]string{{"version"}, {"completion", "bash"}, {"status"}, {"events"}} {
-		if out := ctl(args...); len(out) == 0 {
+		if out := c.ctl(args...); len(out) == 0 {
 			t.Errorf("%v printed nothing", args)
 		}
 	}
@@ -107,7 +100,7 @@ func TestRoutineOperationsFailNoRequest(t *testing.T) {
 	if left := rowsOn(rows, leaver.ID); len(left) > 0 {
 		t.Errorf("rows remain on %s: %+v", leaver.ID, left)
 	}
-	if err := json.Unmarshal([]byte(ctl("nodes", "-o", "json")), &nodes); err != nil {
+	if err := json.Unmarshal([]byte(c.ctl("nodes", "-o", "json")), &nodes); err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range nodes {

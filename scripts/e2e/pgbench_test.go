@@ -19,7 +19,7 @@ import (
 const databasePort, copyPort = "15432", "15433"
 
 // query repeats a statement until it succeeds, and stores its only row in values, if there are any.
-func (c *volumeCluster) query(port, sql string, values ...any) {
+func (c *cluster) query(port, sql string, values ...any) {
 	c.t.Helper()
 	c.await(sql, func() error {
 		ctx, cancel := context.WithTimeout(c.ctx, volumeWait)
@@ -43,7 +43,7 @@ func pgbench(ctx context.Context, n *testcluster.Node, args ...string) *exec.Cmd
 
 // startPgbench runs transfers and two checkpoints a second until the test ends. A copy that spans a
 // checkpoint lacks changes that recovery does not repeat, so an inconsistent one can have wrong sums.
-func (c *volumeCluster) startPgbench() {
+func (c *cluster) startPgbench() {
 	c.t.Helper()
 	for _, sql := range []string{ // keep the volume small
 		"update pg_database set datistemplate = false", "drop database template0", "drop database template1",
@@ -72,7 +72,7 @@ func (c *volumeCluster) startPgbench() {
 }
 
 // awaitTransfers waits until pgbench commits a transfer, and returns how many there are.
-func (c *volumeCluster) awaitTransfers() (count int) {
+func (c *cluster) awaitTransfers() (count int) {
 	c.t.Helper()
 	const sql = "select count(*) from pgbench_history"
 	var before int
@@ -87,7 +87,7 @@ func (c *volumeCluster) awaitTransfers() (count int) {
 }
 
 // wantRightSums checks that each of at least minTransfers transfers is in all four tables.
-func (c *volumeCluster) wantRightSums(port string, minTransfers int) {
+func (c *cluster) wantRightSums(port string, minTransfers int) {
 	c.t.Helper()
 	var accounts, tellers, branches, history, transfers int
 	c.query(port, `select (select sum(abalance) from pgbench_accounts), (select sum(tbalance) from pgbench_tellers),
@@ -101,7 +101,7 @@ func (c *volumeCluster) wantRightSums(port string, minTransfers int) {
 }
 
 // wantGoodCopy restores volume pg under a new name, and checks the sums with a server of its own.
-func (c *volumeCluster) wantGoodCopy(from string, minTransfers int) {
+func (c *cluster) wantGoodCopy(from string, minTransfers int) {
 	c.t.Helper()
 	source, _, _ := strings.Cut(c.ctl("volume", "restore", "pg", "--from", from, "--as", "copy"), "\n")
 	c.t.Log(source)

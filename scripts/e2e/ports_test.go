@@ -195,8 +195,8 @@ func (nn *netNamespace) checkReachable(from string, row testcluster.Row, timeout
 }
 
 // addNodes configures one node on this machine and its peer in the namespace.
-func (nn *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
-	n, peer := testcluster.AddNode(c, "n1", nn.hostIP), testcluster.AddNode(c, "n2", nn.nodeIP)
+func (nn *netNamespace) addNodes(c *cluster) *testcluster.Node {
+	n, peer := testcluster.AddNode(c.Cluster, "n1", nn.hostIP), testcluster.AddNode(c.Cluster, "n2", nn.nodeIP)
 	metrics := testutil.ReserveNetwork() + ".1:7483"
 	n.ExtraArgs = []string{"--metrics-addr=" + metrics}
 	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes ports only outside the namespace
@@ -215,7 +215,7 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(binariesFor(t), dir, 0)
+	c := newCluster(t, ctx, testcluster.New(binariesFor(t), dir, 0))
 	cleanUpCluster(t, c)
 	foreign := nn.scanPorts(nn.outsiderIP) // ports that other services have open
 	n := nn.addNodes(c)

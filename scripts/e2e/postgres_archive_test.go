@@ -3,7 +3,7 @@ package e2e
 // These steps of TestPostgresRecipe use what only orchctl postgres has. Their repository is their own.
 
 // updateFromScript begins with the last installation that the script made by itself.
-func (c postgresCluster) updateFromScript() {
+func (c postgresScenario) updateFromScript() {
 	c.sh(`"$ROOT/scripts/machines/postgres-image" >image
 git -C "$ROOT" archive de7fde66:deploy/postgres --prefix=script/ | tar -x
 docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test-postgres:de7fde66 script
@@ -21,7 +21,7 @@ postgres psql --database shop -c 'CREATE TABLE t AS SELECT 1 AS n'`)
 
 const queryAttached = `orchctl exec web -p shop -- sh -c 'psql "$DATABASE_URL" -XAtc "SELECT sum(n) FROM t"'`
 
-func (c postgresCluster) attach() {
+func (c postgresScenario) attach() {
 	c.sh(`orchctl apply -p shop -f - --wait 2m <<END
 name: web
 image: $(cat image)
@@ -36,7 +36,7 @@ orchctl postgres create shop --project shop --attach --extension vector`)
 	c.expect("orchctl postgres ls | awk '$1 == \"shop\" { print $NF }'", "web")
 }
 
-func (c postgresCluster) restoreToATime() {
+func (c postgresScenario) restoreToATime() {
 	c.sh("orchctl postgres archive on")
 	c.expect("orchctl postgres archive on | cut -d: -f1; orchctl postgres status | grep -cE 'standby|^Can restore'", "nothing changed\n3")
 	c.sh(`shop() { orchctl postgres psql --database shop -XAtqc "$1"; }
@@ -55,7 +55,7 @@ orchctl exec postgres-archive -- archive find "$(date -u +%FT%T.%6NZ)"
 orchctl backup now`)
 }
 
-func (c postgresCluster) recoverFromArchive() {
+func (c postgresScenario) recoverFromArchive() {
 	c.sh(`orchctl backup restore "$PWD/archives" --password-file archives.password --rehearse --yes >log 2>&1 || { cat log; exit 1; }
 grep 'orchctl postgres recover --at latest' log || { cat log; exit 1; }`)
 	c.t.Log(c.sh("orchctl postgres recover --at latest 2>&1"))

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// postgresCluster is three nodes on which the script deploy/postgres/postgres runs.
-type postgresCluster struct {
-	*volumeCluster
+// postgresScenario is three nodes on which the script deploy/postgres/postgres runs.
+type postgresScenario struct {
+	*cluster
 	dir string // outlives the cluster
 }
 
-func newPostgresCluster(t *testing.T, dir string) postgresCluster {
-	return postgresCluster{newVolumeCluster(t, 3, ""), dir}
+func newPostgresCluster(t *testing.T, dir string) postgresScenario {
+	return postgresScenario{newVolumeCluster(t, 3, ""), dir}
 }
 
 // try runs a shell script, in which postgres is the script of this checkout.
-func (c postgresCluster) try(script string) (string, error) {
+func (c postgresScenario) try(script string) (string, error) {
 	root, _ := filepath.Abs("../..")
 	cmd := exec.CommandContext(c.ctx, "bash", "-euo", "pipefail", "-c", script)
 	cmd.Env = append(os.Environ(), "ORCH_ADDR="+c.via.Socket, "ROOT="+root, "PATH="+binaries.Dir+":"+root+"/deploy/postgres:"+os.Getenv("PATH"))
@@ -35,7 +35,7 @@ func (c postgresCluster) try(script string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-func (c postgresCluster) sh(script string) string {
+func (c postgresScenario) sh(script string) string {
 	c.t.Helper()
 	began := time.Now()
 	out, err := c.try(script)
@@ -44,14 +44,14 @@ func (c postgresCluster) sh(script string) string {
 	return out
 }
 
-func (c postgresCluster) expect(script, want string) {
+func (c postgresScenario) expect(script, want string) {
 	c.t.Helper()
 	if got := c.sh(script); got != want {
 		c.t.Errorf("%s = %q, want %q", script, got, want)
 	}
 }
 
-func (c postgresCluster) expectFailure(script, want string) {
+func (c postgresScenario) expectFailure(script, want string) {
 	c.t.Helper()
 	if _, err := c.try(script); err == nil || !strings.Contains(strings.TrimPrefix(err.Error(), script), want) {
 		c.t.Errorf("%s: %v, want a failure with %q", script, err, want)
@@ -69,15 +69,15 @@ func TestPostgresRecipe(t *testing.T) {
 	// The recoveries need the repository that the update fills.
 	for _, step := range []struct {
 		name string
-		run  func(postgresCluster)
+		run  func(postgresScenario)
 	}{
-		{"start", postgresCluster.startNew},
-		{"archive", func(c postgresCluster) { c.updateFromScript(); c.attach(); c.restoreToATime() }},
-		{"recover from the archive", postgresCluster.recoverFromArchive},
-		{"update", func(c postgresCluster) { c.updateFromRelease(); c.createDatabases(); c.loseMember() }},
-		{"rehearse", postgresCluster.rehearse},
-		{"recover", postgresCluster.recoverStopped},
-		{"recover only app", postgresCluster.recoverOnlyApp},
+		{"start", postgresScenario.startNew},
+		{"archive", func(c postgresScenario) { c.updateFromScript(); c.attach(); c.restoreToATime() }},
+		{"recover from the archive", postgresScenario.recoverFromArchive},
+		{"update", func(c postgresScenario) { c.updateFromRelease(); c.createDatabases(); c.loseMember() }},
+		{"rehearse", postgresScenario.rehearse},
+		{"recover", postgresScenario.recoverStopped},
+		{"recover only app", postgresScenario.recoverOnlyApp},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { step.run(newPostgresCluster(t, dir)) }) {
 			return
@@ -85,13 +85,13 @@ func TestPostgresRecipe(t *testing.T) {
 	}
 }
 
-func (c postgresCluster) startNew() {
+func (c postgresScenario) startNew() {
 	c.expectFailure(`"$ROOT/scripts/machines/postgres-image"; postgres start --image orch-test-debian:13`, "cannot use the image")
 	c.sh(`postgres start --image "$("$ROOT/scripts/machines/postgres-image")"; postgres create shop; postgres psql -c SELECT`)
 	c.expect("postgres drop shop --yes; postgres ls | cut -d' ' -f1", "NAME\napp")
 }
 
-func (c postgresCluster) updateFromRelease() {
+func (c postgresScenario) updateFromRelease() {
 	c.sh(`"$ROOT/scripts/machines/postgres-image" >image
 git -C "$ROOT" archive dff53afc:deploy/postgres --prefix=released/ | tar -x
 docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test-postgres:dff53afc released
@@ -133,7 +133,7 @@ before: [sh, -c, 'psql "\$URL" -c "CREATE TABLE IF NOT EXISTS t AS SELECT user A
 END
 done`
 
-func (c postgresCluster) createDatabases() {
+func (c postgresScenario) createDatabases() {
 	const generations = `orchctl ps db -o json | grep -oE '"generation": *[0-9]+'`
 	before := c.sh(generations)
 	c.sh(`orchctl project create shop
@@ -160,14 +160,14 @@ orchctl backup now`)
 	c.expect("orchctl logs db | grep -cF $(cut -d: -f3 shop.url | cut -d@ -f1) || true", "0")
 }
 
-func (c postgresCluster) expectApplications() {
+func (c postgresScenario) expectApplications() {
 	c.t.Helper()
 	c.expect(`for project in shop blog; do orchctl exec $project-db -- sh -c 'psql "$URL" -XAtc "TABLE t"'; done`, "shop\nblog")
 }
 
 // loseMember checks that both volumes of a member are replaced without the user. It avoids docker pause,
 // which can deadlock the engine while a health command is starting.
-func (c postgresCluster) loseMember() {
+func (c postgresScenario) loseMember() {
 	c.sh(fmt.Sprintf(`container=$(orchctl exec db/3 -- cat /proc/self/mountinfo | grep -oP 'containers/\K[0-9a-f]{64}' | head -1)
 pids=$(docker top $container -o pid,comm | grep -E 'patroni|postgres' | awk '{print $1}')
 test -n "$pids"
@@ -181,7 +181,7 @@ docker rm -f $container`, c.Nodes[0].VolumeDir(), c.Nodes[1].VolumeDir(), c.Node
 }
 
 // rehearse begins with every service stopped. The recovery must leave the applications so.
-func (c postgresCluster) rehearse() {
+func (c postgresScenario) rehearse() {
 	c.t.Log(c.sh(`orchctl backup restore "$PWD/repository" --password-file password --rehearse --yes; postgres recover 2>&1`))
 	c.expect("orchctl ls | grep -c stopped", "2")
 	c.sh("orchctl start shop-db blog-db")
@@ -189,7 +189,7 @@ func (c postgresCluster) rehearse() {
 }
 
 // recoverStopped begins with stopped services of the earlier release, and applications that have failed.
-func (c postgresCluster) recoverStopped() {
+func (c postgresScenario) recoverStopped() {
 	c.sh(`orchctl backup init "$PWD/repository" --password-file password
 released/postgres start --image orch-test-postgres:dff53afc
 orchctl stop db etcd
@@ -217,7 +217,7 @@ until postgres ls; do sleep 1; done`)
 }
 
 // recoverOnlyApp has neither the services nor a dump of all databases.
-func (c postgresCluster) recoverOnlyApp() {
+func (c postgresScenario) recoverOnlyApp() {
 	c.sh(`orchctl backup init "$PWD/repository" --password-file password`)
 	c.expectFailure("postgres recover", "several dumps could be meant")
 	c.sh(`export RESTIC_REPOSITORY=repository RESTIC_PASSWORD_FILE=password

@@ -113,7 +113,7 @@ func TestPreviewsLeaveNothingBehind(t *testing.T) {
 }
 
 // resources lists what the projects of a cluster with one node have, by kind.
-func (c *volumeCluster) resources() map[string][]string {
+func (c *cluster) resources() map[string][]string {
 	c.t.Helper()
 	status, err := c.via.Status(c.ctx)
 	c.must(err)

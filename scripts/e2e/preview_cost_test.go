@@ -35,7 +35,7 @@ volumes: {data: {}}
 `
 
 // newPreviewBenchmark starts one node that runs the project shop, and returns the project's file.
-func newPreviewBenchmark(t *testing.T, image string) (c *volumeCluster, file string) {
+func newPreviewBenchmark(t *testing.T, image string) (c *cluster, file string) {
 	c = newVolumeCluster(t, 1, image)
 	file = c.previewFile(strings.Replace(benchmarkFile, `ports: ["127.0.0.1:PORT:8000"]`, "expose: [8000]", 1))
 	c.ctl("project", "create", "shop", "--preview-domain", "test", "--max-previews", "100", "--sleep-after", "5s")

@@ -107,7 +107,7 @@ func TestPreviewStartsOnACopyOfPostgres(t *testing.T) {
 }
 
 // forwardPostgres connects to a database that has no published port.
-func forwardPostgres(c *volumeCluster, service string) (conn *pgx.Conn) {
+func forwardPostgres(c *cluster, service string) (conn *pgx.Conn) {
 	admin := grantAndLogIn(c.t, c.ctx, c.via, "dba", "admin")
 	forward := exec.CommandContext(c.ctx, filepath.Join(binaries.Dir, "orchctl"), "forward", service, "0:5432")
 	forward.Env = []string{"HOME=" + admin.home, "XDG_CONFIG_HOME=" + admin.home}

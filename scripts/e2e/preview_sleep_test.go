@@ -34,7 +34,7 @@ volumes: {data: {}}
 `
 
 // previewFile writes a Compose file for the cluster's image.
-func (c *volumeCluster) previewFile(yaml string) string {
+func (c *cluster) previewFile(yaml string) string {
 	c.t.Helper()
 	path, err := c.WriteSpec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
 	c.must(err)
@@ -42,7 +42,7 @@ func (c *volumeCluster) previewFile(yaml string) string {
 }
 
 // awaitNoContainers waits until Docker has no container of the services, not even a spare.
-func (c *volumeCluster) awaitNoContainers(services ...string) {
+func (c *cluster) awaitNoContainers(services ...string) {
 	c.t.Helper()
 	for _, service := range services {
 		c.await(service+" has no container", func() error {

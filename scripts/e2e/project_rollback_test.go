@@ -65,7 +65,7 @@ func TestFailedMigrationIsUndone(t *testing.T) {
 	if err == nil || !strings.Contains(out, "the data were not rolled back") {
 		t.Fatalf("apply --atomic returned %v, want an error that says that the data stay", err)
 	}
-	c.wantOutput("get -p shop worker", "VERSION: one")
+	c.expectTexts("get -p shop worker", "VERSION: one")
 	c.wantNotes("web", "before", "migrated")
 	command := make(chan string, 1)
 	go func(node *testcluster.Node) {
@@ -79,7 +79,7 @@ func TestFailedMigrationIsUndone(t *testing.T) {
 	if failed.Number != 2 || failed.Outcome != "failed" || !failed.Migrated || failed.Checkpoint.Name == "" {
 		t.Fatalf("the latest deployment = %+v, want number 2, failed, with a migration and a checkpoint", failed)
 	}
-	c.wantOutput("history -p shop", "a migration", "failed", failed.Checkpoint.Name)
+	c.expectTexts("history -p shop", "a migration", "failed", failed.Checkpoint.Name)
 
 	c.via = c.Nodes[1]
 	undo := c.runPrintedRollback(out)
@@ -97,12 +97,12 @@ func TestFailedMigrationIsUndone(t *testing.T) {
 		t.Errorf("deployments = %+v, want two releases and two good rollbacks", all)
 	}
 
-	c.wantOutput("volume restore data --as old --from "+failed.Checkpoint.Name, "ready on")
+	c.expectTexts("volume restore data --as old --from "+failed.Checkpoint.Name, "ready on")
 	c.wantNotesOnDisk(c.owner("old"), "old", "before\n")
 }
 
 // release applies releaseFile.
-func (c *volumeCluster) release(version, web string, flags ...string) (string, error) {
+func (c *cluster) release(version, web string, flags ...string) (string, error) {
 	c.t.Helper()
 	file, err := c.WriteSpec("shop", strings.ReplaceAll(fmt.Sprintf(releaseFile, version, web), "IMAGE", c.image))
 	c.must(err)
@@ -112,7 +112,7 @@ func (c *volumeCluster) release(version, web string, flags ...string) (string, e
 }
 
 // runPrintedRollback runs the last rollback with data that a text quotes, and returns its output.
-func (c *volumeCluster) runPrintedRollback(text string) string {
+func (c *cluster) runPrintedRollback(text string) string {
 	c.t.Helper()
 	found := dataRollbackCommand.FindAllStringSubmatch(text, -1)
 	if found == nil {
@@ -134,7 +134,7 @@ type deploymentEntry struct {
 }
 
 // deployments returns those of the project shop, newest first.
-func (c *volumeCluster) deployments() (all []deploymentEntry) {
+func (c *cluster) deployments() (all []deploymentEntry) {
 	c.t.Helper()
 	c.must(json.Unmarshal([]byte(c.ctl("history", "-p", "shop", "-o", "json")), &all))
 	return all

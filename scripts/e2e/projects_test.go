@@ -41,26 +41,21 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 		}
 		files[project] = path
 	}
-	ctl := func(node int, args ...string) {
-		t.Helper()
-		if _, err := c.Nodes[node].Ctl(stepContext(t, ctx, 2*time.Minute), args...); err != nil {
-			t.Fatal(err)
-		}
-	}
+	c.commandTime = 2 * time.Minute
 
-	ctl(0, "apply", "-f", files["blog"], "--wait", "5m")
+	c.ctl("apply", "-f", files["blog"], "--wait", "5m")
 	if out, err := c.Nodes[1].Ctl(ctx, "apply", "-f", files["shop"], "--yes"); err == nil || !strings.Contains(out, "service db belongs to project blog") {
 		t.Fatalf("apply --yes of the second project: %v, want a refusal\n%s", err, out)
 	}
-	ctl(1, "apply", "-f", files["shop"], "--separate", "--wait", "5m")
+	c.on(c.Nodes[1]).ctl("apply", "-f", files["shop"], "--separate", "--wait", "5m")
 	for _, project := range []string{"blog", "shop"} {
-		ctl(0, "exec", project+"-client", "--", "/owner", "expect", project)
-		ctl(1, "run", project+"-client", "--", "/owner", "expect", project)
+		c.ctl("exec", project+"-client", "--", "/owner", "expect", project)
+		c.on(c.Nodes[1]).ctl("run", project+"-client", "--", "/owner", "expect", project)
 	}
-	ctl(0, "exec", "shop-db", "--", "/owner", "expect", "shop")
+	c.ctl("exec", "shop-db", "--", "/owner", "expect", "shop")
 
-	ctl(0, "delete", "db", "--yes")
-	ctl(0, "delete", "shop-db", "--yes")
+	c.ctl("delete", "db", "--yes")
+	c.ctl("delete", "shop-db", "--yes")
 	if err := testcluster.Poll(stepContext(t, ctx, time.Minute), 100*time.Millisecond, func() error {
 		rows, err := c.Nodes[1].PS(ctx)
 		if err == nil && len(rows) != 2 {
@@ -70,6 +65,6 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	ctl(1, "apply", "-f", files["shop"], "--wait", "5m")
-	ctl(0, "run", "shop-client", "--", "/owner", "expect", "shop shop")
+	c.on(c.Nodes[1]).ctl("apply", "-f", files["shop"], "--wait", "5m")
+	c.ctl("run", "shop-client", "--", "/owner", "expect", "shop shop")
 }

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -32,35 +31,15 @@ type curlResponse struct {
 
 func (r curlResponse) container() string { return r.header.Get("X-Orch-Container") }
 
-// proxyOptionsCluster sends requests with curl, from 127.0.0.1 unless the arguments say otherwise.
-type proxyOptionsCluster struct {
-	*testcluster.Cluster
-	t   *testing.T
-	ctx context.Context
-}
-
-func (c proxyOptionsCluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c proxyOptionsCluster) ctl(args ...string) string {
-	c.t.Helper()
-	out, err := c.Nodes[0].Ctl(c.ctx, args...)
-	c.must(err)
-	return out
-}
-
-func (c proxyOptionsCluster) apply(spec string) string {
+func (c *cluster) applyActs(spec string) string {
 	c.t.Helper()
 	path, err := c.WriteSpec("acts", spec)
 	c.must(err)
 	return c.ctl("apply", "--yes", "-f", path)
 }
 
-func (c proxyOptionsCluster) curl(n *testcluster.Node, status string, args ...string) (curlResponse, error) {
+// curl sends a request, from 127.0.0.1 unless the arguments say otherwise.
+func (c *cluster) curl(n *testcluster.Node, status string, args ...string) (curlResponse, error) {
 	common := []string{"-qsSi", "--noproxy", "*", "--interface", "127.0.0.1", n.URL("/")}
 	out, err := exec.CommandContext(c.ctx, "curl", append(common, args...)...).CombinedOutput()
 	header, body, _ := strings.Cut(string(out), "\r\n\r\n")
@@ -76,21 +55,16 @@ func (c proxyOptionsCluster) curl(n *testcluster.Node, status string, args ...st
 	return r, nil
 }
 
-func (c proxyOptionsCluster) expect(n *testcluster.Node, status string, args ...string) curlResponse {
+func (c *cluster) expectCurl(n *testcluster.Node, status string, args ...string) curlResponse {
 	c.t.Helper()
 	r, err := c.curl(n, status, args...)
 	c.must(err)
 	return r
 }
 
-func (c proxyOptionsCluster) await(condition func() error) {
+func (c *cluster) awaitCurl(n *testcluster.Node, status string, args ...string) {
 	c.t.Helper()
-	c.must(testcluster.Poll(stepContext(c.t, c.ctx, 2*time.Minute), 50*time.Millisecond, condition))
-}
-
-func (c proxyOptionsCluster) awaitStatus(n *testcluster.Node, status string, args ...string) {
-	c.t.Helper()
-	c.await(func() error { _, err := c.curl(n, status, args...); return err })
+	c.await("curl gets status "+status, func() error { _, err := c.curl(n, status, args...); return err })
 }
 
 func TestProxyOptionsThroughEveryNode(t *testing.T) {
@@ -99,24 +73,26 @@ func TestProxyOptionsThroughEveryNode(t *testing.T) {
 	}
 	runParallel(t)
 	open := statelessSpec(2, 2) + "ports: [{public: 7311, container: 8000}]\n"
-	cluster, ctx := startCluster(t, 3, open)
-	c, first, jar := proxyOptionsCluster{cluster, t, ctx}, cluster.Nodes[0], filepath.Join(t.TempDir(), "cookies")
+	c, ctx := startCluster(t, 3, open)
+	c.waitTime = 2 * time.Minute
+	c.pollInterval = 50 * time.Millisecond
+	first, jar := c.Nodes[0], filepath.Join(t.TempDir(), "cookies")
 	before, err := first.WaitHealthy(ctx, 2)
 	c.must(err)
-	page := c.expect(first, "200").body
+	page := c.expectCurl(first, "200").body
 
-	shown := c.apply(open + proxyOptions)
+	shown := c.applyActs(open + proxyOptions)
 	for _, n := range c.Nodes {
-		c.awaitStatus(n, "401")
+		c.awaitCurl(n, "401")
 	}
 	browser := []string{asBob, "-HHost: acts.example.com", "-b", jar, "-c", jar}
-	pinned := c.expect(first, "200", browser...).container()
+	pinned := c.expectCurl(first, "200", browser...).container()
 	for _, n := range c.Nodes {
 		for _, version := range curlVersions {
-			c.expect(n, "401", version, "-ubob:wrong")
-			c.expect(n, "403", version, asBob, "--interface", "127.0.0.4")
+			c.expectCurl(n, "401", version, "-ubob:wrong")
+			c.expectCurl(n, "403", version, asBob, "--interface", "127.0.0.4")
 			for _, encoding := range []string{"gzip", "zstd"} {
-				r := c.expect(n, "200", append(browser, version, "--compressed", "-HAccept-Encoding: "+encoding)...)
+				r := c.expectCurl(n, "200", append(browser, version, "--compressed", "-HAccept-Encoding: "+encoding)...)
 				if r.body != page || r.header.Get("Content-Encoding") != encoding || r.container() != pinned {
 					t.Errorf("%s %s: %d bytes with %v, want %d as %s from %s", n.ID, version, len(r.body), r.header, len(page), encoding, pinned)
 				}
@@ -124,7 +100,7 @@ func TestProxyOptionsThroughEveryNode(t *testing.T) {
 		}
 	}
 	for _, spec := range []string{open + proxyOptions, c.ctl("get", "acts")} {
-		if plan := c.apply(spec); !strings.Contains(plan, "nothing changes") {
+		if plan := c.applyActs(spec); !strings.Contains(plan, "nothing changes") {
 			t.Errorf("applying the same spec again changed something:\n%s\n%s", spec, plan)
 		}
 	}
@@ -150,34 +126,34 @@ func TestProxyOptionsThroughEveryNode(t *testing.T) {
 		n.Kill()
 	}
 	c.must(first.Start(ctx)) // without a quorum
-	c.awaitStatus(first, "200", browser...)
-	c.expect(first, "401")
+	c.awaitCurl(first, "200", browser...)
+	c.expectCurl(first, "401")
 	c.checkPublishedPort(first)
 }
 
 // checkPublishedPort relies on a port that leads to the container port being proxied as HTTP.
-func (c proxyOptionsCluster) checkPublishedPort(n *testcluster.Node) {
-	c.awaitStatus(n, "200", "--connect-to", ":::7311", asBob)
+func (c *cluster) checkPublishedPort(n *testcluster.Node) {
+	c.awaitCurl(n, "200", "--connect-to", ":::7311", asBob)
 	for _, version := range curlVersions {
 		port := []string{"--connect-to", ":::7311", version}
-		c.expect(n, "401", port...)
-		c.expect(n, "403", append(port, asBob, "--interface", "127.0.0.4")...)
-		if r := c.expect(n, "200", append(port, asBob, "--compressed")...); r.header.Get("Content-Encoding") == "" {
+		c.expectCurl(n, "401", port...)
+		c.expectCurl(n, "403", append(port, asBob, "--interface", "127.0.0.4")...)
+		if r := c.expectCurl(n, "200", append(port, asBob, "--compressed")...); r.header.Get("Content-Encoding") == "" {
 			c.t.Errorf("%s on the published port: header = %v, want Content-Encoding", version, r.header)
 		}
 	}
 }
 
 // checkRateLimit uses another client address for each HTTP version.
-func (c proxyOptionsCluster) checkRateLimit(spec string) {
-	c.apply(spec + "allow: [127.0.0.0/30]\nrate_limit: {requests: 2, per: 24h}\n")
+func (c *cluster) checkRateLimit(spec string) {
+	c.applyActs(spec + "allow: [127.0.0.0/30]\nrate_limit: {requests: 2, per: 24h}\n")
 	for _, n := range c.Nodes {
-		c.awaitStatus(n, "429")
+		c.awaitCurl(n, "429")
 		for i, version := range curlVersions {
 			client := []string{version, "--interface", fmt.Sprint("127.0.0.", 2+i)}
-			c.expect(n, "200", client...)
-			c.expect(n, "200", client...)
-			if r := c.expect(n, "429", client...); r.header.Get("Retry-After") == "" {
+			c.expectCurl(n, "200", client...)
+			c.expectCurl(n, "200", client...)
+			if r := c.expectCurl(n, "429", client...); r.header.Get("Retry-After") == "" {
 				c.t.Errorf("%s %s: header = %v, want Retry-After", n.ID, version, r.header)
 			}
 		}
@@ -185,22 +161,22 @@ func (c proxyOptionsCluster) checkRateLimit(spec string) {
 }
 
 // checkDrainWins drains the node of the browser's container. No request may fail meanwhile.
-func (c proxyOptionsCluster) checkDrainWins(rows []testcluster.Row, browser []string) {
-	pinned := c.expect(c.Nodes[0], "200", browser...).container()
+func (c *cluster) checkDrainWins(rows []testcluster.Row, browser []string) {
+	pinned := c.expectCurl(c.Nodes[0], "200", browser...).container()
 	i := slices.IndexFunc(rows, func(r testcluster.Row) bool { return pinned == fmt.Sprint("acts/", r.Number) })
 	if i < 0 {
 		c.t.Fatalf("container %q is not in %+v", pinned, rows)
 	}
 	c.ctl("node", "drain", rows[i].Node)
-	c.await(func() error {
-		if c.expect(c.Nodes[0], "200", browser...).container() == pinned {
+	c.await("another container gets the requests", func() error {
+		if c.expectCurl(c.Nodes[0], "200", browser...).container() == pinned {
 			return fmt.Errorf("%s still gets the requests", pinned)
 		}
 		return nil
 	})
 }
 
-func (c proxyOptionsCluster) checkHashIsSealed(shown string) {
+func (c *cluster) checkHashIsSealed(shown string) {
 	if strings.Contains(shown, bobsHash) {
 		c.t.Errorf("orchctl shows the hash:\n%s", shown)
 	}

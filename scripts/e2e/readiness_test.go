@@ -29,15 +29,10 @@ func TestActsWaitsForItsDatabase(t *testing.T) {
 	if err := errors.Join(os.Chmod(db.Dir, 0o711), os.MkdirAll(socket, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	waitFor := func(what string, check func() error) {
-		t.Helper()
-		if err := testcluster.Poll(stepContext(t, ctx, time.Minute), 100*time.Millisecond, check); err != nil {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
+	c.waitTime = time.Minute
 	expectOutput := func(command, want string, count int) {
 		t.Helper()
-		waitFor(command, func() error {
+		c.await(command, func() error {
 			out, err := c.Nodes[0].Ctl(ctx, command)
 			if strings.Count(out, want) != count {
 				return fmt.Errorf("got %s (%v), want %q %d times", out, err, want, count)
@@ -53,7 +48,7 @@ func TestActsWaitsForItsDatabase(t *testing.T) {
 			t.Fatalf("psql: %v\n%s", err, out)
 		}
 	}
-	applySpec(t, c, c.Nodes[0], "acts", `name: acts
+	c.applyFile("acts", `name: acts
 image: IMAGE
 user: "10001:10001"
 container_port: 8000
@@ -69,7 +64,7 @@ rollout: {steady: 1ms, healthy_within: 5m, check: {port: 9090, path: /metrics}}
 	const unready = "not ready: GET /api/v1/_ready returned 503"
 	expectOutput("ps", unready, 2)
 	const name = ".s.PGSQL.5432"
-	waitFor("link the socket", func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) })
+	c.await("link the socket", func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) })
 	waitUntilServing(t, c)
 	waitForActsRevision(t, stepContext(t, ctx, time.Minute), c.Nodes[0], 1, "good")
 

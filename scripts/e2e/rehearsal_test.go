@@ -138,15 +138,15 @@ func startWitness(t *testing.T) *witness {
 	return w
 }
 
-// rehearsalCluster has two nodes, whose only resolver is the witness.
-type rehearsalCluster struct {
-	*volumeCluster
+// rehearsalScenario has two nodes, whose only resolver is the witness.
+type rehearsalScenario struct {
+	*cluster
 	witness    *witness
 	dir, built string // the directory of the Compose file, and the name of the image that it builds
 }
 
-func startRehearsalCluster(t *testing.T) rehearsalCluster {
-	c := rehearsalCluster{witness: startWitness(t), dir: t.TempDir()}
+func startRehearsalCluster(t *testing.T) rehearsalScenario {
+	c := rehearsalScenario{witness: startWitness(t), dir: t.TempDir()}
 	c.built = "rehearsed-" + strings.ReplaceAll(c.witness.resolver, ".", "-")
 	t.Cleanup(func() {
 		ids, _ := runCommand("docker", "images", "-q", "--filter", "label=test="+c.built)
@@ -156,7 +156,7 @@ func startRehearsalCluster(t *testing.T) rehearsalCluster {
 	if err := os.WriteFile(conf, []byte("nameserver "+c.witness.resolver+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	c.volumeCluster = newVolumeCluster(t, 2, testdataImage(t, "rehearsed"), func(n *testcluster.Node) {
+	c.cluster = newVolumeCluster(t, 2, testdataImage(t, "rehearsed"), func(n *testcluster.Node) {
 		n.WorkDir = c.dir
 		n.Wrapper = []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf}
 	})
@@ -168,7 +168,7 @@ func startRehearsalCluster(t *testing.T) rehearsalCluster {
 	return c
 }
 
-func (c rehearsalCluster) deploy(release string, flags ...string) (string, error) {
+func (c rehearsalScenario) deploy(release string, flags ...string) (string, error) {
 	file := fmt.Sprintf(rehearsalFile, release, c.witness.outside, c.witness.node, c.image)
 	file = strings.NewReplacer("IMAGE", c.built, "FAST", fastRollout+", drain: 1s").Replace(file)
 	c.must(os.WriteFile(filepath.Join(c.dir, "compose.yaml"), []byte(file), 0o600))
@@ -176,7 +176,7 @@ func (c rehearsalCluster) deploy(release string, flags ...string) (string, error
 }
 
 // keepRehearsal returns the project of a rehearsal that has succeeded.
-func (c rehearsalCluster) keepRehearsal(release, flag string) string {
+func (c rehearsalScenario) keepRehearsal(release, flag string) string {
 	c.t.Helper()
 	out, err := c.deploy(release, flag, "--keep")
 	project := regexp.MustCompile(`project shop-rehearsal-\w+`).FindString(out)
@@ -187,11 +187,11 @@ func (c rehearsalCluster) keepRehearsal(release, flag string) string {
 }
 
 // run goes to Docker, and so works while orchd is down.
-func (c rehearsalCluster) run(container string, args ...string) (string, error) {
+func (c rehearsalScenario) run(container string, args ...string) (string, error) {
 	return testcluster.Docker(c.ctx, append([]string{"exec", container, "/rehearsed"}, args...)...)
 }
 
-func (c rehearsalCluster) container(service string) string {
+func (c rehearsalScenario) container(service string) string {
 	c.t.Helper()
 	c.awaitHealthy(service, 1)
 	var ids []string
@@ -204,7 +204,7 @@ func (c rehearsalCluster) container(service string) string {
 	return ids[0]
 }
 
-func (c rehearsalCluster) inspect(container, format string) string {
+func (c rehearsalScenario) inspect(container, format string) string {
 	c.t.Helper()
 	out, err := testcluster.Docker(c.ctx, "inspect", "-f", format, container)
 	c.must(err)
@@ -212,7 +212,7 @@ func (c rehearsalCluster) inspect(container, format string) string {
 }
 
 // serviceAddr returns the address of a service for the containers of its node.
-func (c rehearsalCluster) serviceAddr(service string) netip.Addr {
+func (c rehearsalScenario) serviceAddr(service string) netip.Addr {
 	hosts := c.inspect(c.container(service), `{{join .HostConfig.ExtraHosts " "}} `)
 	_, rest, _ := strings.Cut(" "+hosts, " "+service+".orch:")
 	addr, err := netip.ParseAddr(strings.Split(rest, " ")[0])
@@ -220,7 +220,7 @@ func (c rehearsalCluster) serviceAddr(service string) netip.Addr {
 	return addr
 }
 
-func (c rehearsalCluster) dbRows(project, path string) string {
+func (c rehearsalScenario) dbRows(project, path string) string {
 	c.t.Helper()
 	rows, err := c.run(c.container(project+"-db"), "get", "http://127.0.0.1:8000"+path)
 	c.must(err)
@@ -229,7 +229,7 @@ func (c rehearsalCluster) dbRows(project, path string) string {
 
 // awaitCalls waits until a worker has tried each of its seven ways a few more times, and has got through on all of
 // them or, if open is false, never on any.
-func (c rehearsalCluster) awaitCalls(worker string, open bool) {
+func (c rehearsalScenario) awaitCalls(worker string, open bool) {
 	c.t.Helper()
 	var first map[string]struct{ Tried, Reached int }
 	c.await("the calls of the worker", func() error {
@@ -253,7 +253,7 @@ func (c rehearsalCluster) awaitCalls(worker string, open bool) {
 }
 
 // checkDockerResolver asks Docker's own DNS server, once it is known to forward only to the node or the witness.
-func (c rehearsalCluster) checkDockerResolver(worker string, open bool) {
+func (c rehearsalScenario) checkDockerResolver(worker string, open bool) {
 	c.t.Helper()
 	servers := strings.Fields(c.inspect(worker, `{{join .HostConfig.DNS " "}}`))
 	foreign := func(s string) bool { return s != c.witness.resolver && !net.ParseIP(s).IsLinkLocalUnicast() }
@@ -269,7 +269,7 @@ func (c rehearsalCluster) checkDockerResolver(worker string, open bool) {
 }
 
 // checkMonitor calls production and the rehearsal from a project that may call all.
-func (c rehearsalCluster) checkMonitor(rehearsal string) {
+func (c rehearsalScenario) checkMonitor(rehearsal string) {
 	c.ctl("project", "create", "monitor", "--call-all")
 	c.apply("{project: monitor, name: probe, image: IMAGE, command: [db], container_port: 8000, private: true, " +
 		"nodes: {role: n1}, " + fastRollout + "}")
@@ -286,11 +286,11 @@ func (c rehearsalCluster) checkMonitor(rehearsal string) {
 	}
 }
 
-func (c rehearsalCluster) removeRehearsal(project string) {
+func (c rehearsalScenario) removeRehearsal(project string) {
 	c.ctl("preview", "rm", strings.TrimPrefix(project, "shop-"), "-p", "shop", "--yes")
 }
 
-func (c rehearsalCluster) awaitNoRehearsal() {
+func (c rehearsalScenario) awaitNoRehearsal() {
 	status, err := c.via.Status(c.ctx)
 	c.must(err)
 	label := "label=orch.cluster=" + status.ClusterID

@@ -83,7 +83,7 @@ func TestCrashLoopBacksOff(t *testing.T) {
 	if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	applySpec(t, c, n, "dying", `name: dying
+	c.on(n).applyFile("dying", `name: dying
 image: IMAGE
 command: ["--no-such-flag"]
 routes: ["/dying"]
@@ -138,7 +138,7 @@ func TestOccupiedPortIsSkipped(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	applySpec(t, c, n, "acts", actsSpec(1, 10))
+	c.on(n).applyFile("acts", actsSpec(1, 10))
 	rows, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 1)
 	if err != nil {
 		t.Fatal(err)

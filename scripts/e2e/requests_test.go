@@ -89,7 +89,7 @@ func TestFailedRequestsAreKept(t *testing.T) {
 	})
 }
 
-func (c *volumeCluster) getFromShop(n *testcluster.Node, path string, want int) error {
+func (c *cluster) getFromShop(n *testcluster.Node, path string, want int) error {
 	req, err := http.NewRequestWithContext(c.ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (c *volumeCluster) getFromShop(n *testcluster.Node, path string, want int) 
 }
 
 // awaitJSON repeats a command until its output matches.
-func awaitJSON[T any](c *volumeCluster, command, what string, matches func(T) bool) {
+func awaitJSON[T any](c *cluster, command, what string, matches func(T) bool) {
 	c.t.Helper()
 	c.await(what, func() error {
 		out, err := c.via.Ctl(c.ctx, strings.Fields(command+" -o json")...)

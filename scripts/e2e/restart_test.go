@@ -13,7 +13,7 @@ import (
 
 // startClusterUnderLoad starts nodes under a fake systemd and sends requests to all of them, on
 // both reused and new connections. end stops the load and reports failed requests.
-func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster, ctx context.Context, end func() (longest time.Duration)) {
+func startClusterUnderLoad(t *testing.T, flags []string) (c *cluster, ctx context.Context, end func() (longest time.Duration)) {
 	t.Helper()
 	c, ctx = startClusterWith(t, 3, actsSpec(3, 3), func(n *testcluster.Node) {
 		m, err := testutil.NewFakeSystemd(testutil.TempDir(t))
@@ -83,7 +83,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	const drain = 10 * time.Second
 	flags, streamSpec := streamService(t, 3, drain)
 	c, ctx, end := startClusterUnderLoad(t, flags)
-	applySpec(t, c, c.Nodes[0], "stream", streamSpec)
+	c.applyFile("stream", streamSpec)
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 6); err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	}
 	reload(n)
 	scaledDown := time.Now()
-	applySpec(t, c, n, "fewer", strings.Replace(streamSpec, "min: 3, max: 3", "min: 1, max: 1", 1))
+	c.on(n).applyFile("fewer", strings.Replace(streamSpec, "min: 3, max: 3", "min: 1, max: 1", 1))
 	if lasted := (<-first).Sub(scaledDown); lasted < drain-time.Second {
 		t.Errorf("a WebSocket was closed %s after the scale-down, want the drain timeout of %s", lasted, drain)
 	}

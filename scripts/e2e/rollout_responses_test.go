@@ -27,7 +27,7 @@ func TestFailedRequestsRollBackUpdate(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	apply := func(status int, steady string) {
-		applySpec(t, c, n, "web", fmt.Sprintf(`{name: web, image: %s, env: {STATUS: %d}, health: {path: /health, failures: 10},
+		c.on(n).applyFile("web", fmt.Sprintf(`{name: web, image: %s, env: {STATUS: %d}, health: {path: /health, failures: 10},
   scale: {max: 1}, rollout: {steady: %s, healthy_within: 5m, max_errors: 5%%}}`, image, status, steady))
 	}
 	waitForHistory := func(pattern string) (out string) {

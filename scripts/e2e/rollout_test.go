@@ -17,7 +17,7 @@ import (
 
 // startPOSTs creates categories through each node, one at a time, until stop is called. Any status
 // but 201 fails the test. The proxy does not retry a POST whose outcome is unknown.
-func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes []*testcluster.Node) (stop func() int64) {
+func startPOSTs(t *testing.T, ctx context.Context, c *cluster, nodes []*testcluster.Node) (stop func() int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	var done atomic.Int64
@@ -150,7 +150,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	stopPosts := startPOSTs(t, ctx, c, others)
 
 	began := time.Now()
-	applySpec(t, c, leader, "second", specWithImage(base, second))
+	c.on(leader).applyFile("second", specWithImage(base, second))
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), others[0], 2, "good")
 	rows, err := others[0].WaitHealthy(stepContext(t, ctx, 10*time.Second), 3)
 	if err == nil {
@@ -167,7 +167,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 
 	stopSome, some := startGETs(t, ctx, others)
 	began = time.Now()
-	applySpec(t, c, others[0], "third", specWithImage(base, second, `uncounted: ["/x"]`))
+	c.on(others[0]).applyFile("third", specWithImage(base, second, `uncounted: ["/x"]`))
 	if list := waitForActsRevision(t, stepContext(t, ctx, 20*time.Second), others[0], 3, "good"); len(list) != 3 {
 		t.Errorf("history %+v", list)
 	}
@@ -175,7 +175,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	if err != nil || rows[0].Generation != 2 {
 		t.Errorf("a change that does not affect containers replaced one: %+v, %v", rows, err)
 	}
-	applySpec(t, c, others[0], "fourth", strings.Replace(specWithImage(base, second), "env: {", "env: {NEW: yes, ", 1))
+	c.on(others[0]).applyFile("fourth", strings.Replace(specWithImage(base, second), "env: {", "env: {NEW: yes, ", 1))
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 10*time.Millisecond, func() error {
 		rows, err := others[0].PS(ctx)
 		if err != nil {
@@ -226,7 +226,7 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 	waitForActsRevision(t, stepContext(t, ctx, 10*time.Second), c.Nodes[0], 1, "good")
 	stop, load := startGETs(t, ctx, c.Nodes)
 
-	applySpec(t, c, c.Nodes[1], "bad", specWithImage(strings.Replace(base, fastRollout, "rollout: {steady: 1s, healthy_within: 5s}", 1), bad, "health: {start_timeout: 3s}"))
+	c.on(c.Nodes[1]).applyFile("bad", specWithImage(strings.Replace(base, fastRollout, "rollout: {steady: 1s, healthy_within: 5s}", 1), bad, "health: {start_timeout: 3s}"))
 	list := waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), c.Nodes[2], 3, "good")
 	if list[1].Outcome != "failed" || !strings.Contains(list[1].Reason, "acts/4") || list[0].From != 1 || list[0].Image != binaries.Image {
 		t.Errorf("history %+v", list)
@@ -250,7 +250,7 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 		t.Errorf("no event reports the rollback: %v", err)
 	}
 
-	applySpec(t, c, c.Nodes[0], "second", specWithImage(base, second))
+	c.applyFile("second", specWithImage(base, second))
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), c.Nodes[0], 4, "good")
 	if out, err := c.Nodes[1].Ctl(ctx, "rollback", "acts", "--why", "too slow"); err != nil || !strings.Contains(out, "from revision 4") {
 		t.Fatalf("%v %s", err, out)

@@ -33,7 +33,8 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 		{"leased", 12_000, 3_000, func(local int) int { return 7 + min(local, len(c.Nodes)) }},
 	} {
 		t.Run(mode.turn, func(t *testing.T) {
-			applySpec(t, c, c.Nodes[0], "acts", actsSpec(5, 5)+"turn: "+mode.turn+"\n")
+			c := newCluster(t, ctx, c.Cluster) // an error must fail the subtest
+			c.applyFile("acts", actsSpec(5, 5)+"turn: "+mode.turn+"\n")
 			waitUntilServing(t, c)
 			load := burstWithClusterTurns(t, ctx, c, mode.total, mode.maxLocal)
 			slack := mode.slack(int(load.Local.Load()))
@@ -54,7 +55,7 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 // starves the leader, nodes fall back to local turns, which say nothing about fairness, so the
 // burst is repeated.
 func burstWithClusterTurns(
-	t *testing.T, ctx context.Context, c *testcluster.Cluster, total, maxLocal int,
+	t *testing.T, ctx context.Context, c *cluster, total, maxLocal int,
 ) *testcluster.Load {
 	t.Helper()
 	for ctx.Err() == nil {
@@ -156,7 +157,7 @@ func TestManualScalingFailsNoRequest(t *testing.T) {
 }
 
 // waitUntilServing waits until every node responds on its public port.
-func waitUntilServing(t *testing.T, c *testcluster.Cluster) {
+func waitUntilServing(t *testing.T, c *cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		err := testcluster.Poll(stepContext(t, t.Context(), 30*time.Second), 20*time.Millisecond, func() error {

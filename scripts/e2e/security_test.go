@@ -296,7 +296,7 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	}
 	waitForGossip := sendOversizedGossip(t, leader, from, s.ClusterID)
 	waitForFlood := floodJoins(t, ctx, leader, from, 10_000)
-	late := testcluster.AddNode(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
+	late := testcluster.AddNode(c.Cluster, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

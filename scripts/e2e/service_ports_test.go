@@ -58,8 +58,8 @@ func TestEveryPortIsReachable(t *testing.T) {
 	}
 	defer taken.Close()
 	loopback := testutil.ReservePort()
-	applySpec(t, c, c.Nodes[0], "db", fmt.Sprintf(multiPortDB, image, loopback))
-	applySpec(t, c, c.Nodes[0], "web", fmt.Sprintf(multiPortWeb, image, ", {public: 8901, container: 443}"))
+	c.applyFile("db", fmt.Sprintf(multiPortDB, image, loopback))
+	c.applyFile("web", fmt.Sprintf(multiPortWeb, image, ", {public: 8901, container: 443}"))
 	var rows []testcluster.Row
 	for _, n := range c.Nodes {
 		if rows, err = n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 4); err != nil {
@@ -87,7 +87,7 @@ func TestEveryPortIsReachable(t *testing.T) {
 		t.Errorf("status does not report only %q:\n%s", want, status)
 	}
 
-	applySpec(t, c, c.Nodes[0], "web", fmt.Sprintf(multiPortWeb, image, ""))
+	c.applyFile("web", fmt.Sprintf(multiPortWeb, image, ""))
 	if err := dbNode.Reload(); err != nil {
 		t.Fatal(err)
 	}

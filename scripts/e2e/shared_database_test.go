@@ -40,7 +40,7 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	}
 	yaml := strings.Replace(statelessSpec(3, 3), "env: {ACTS_DATA: /tmp}",
 		"env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
-	applySpec(t, c, c.Nodes[0], "acts", yaml)
+	c.applyFile("acts", yaml)
 
 	photo := bytes.Repeat([]byte("a good deed "), 100_000)
 	waitUntilServing(t, c)
@@ -75,7 +75,7 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	readPhotoFromAll(t, ctx, c, survivors, photo)
 }
 
-func mustPost(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body string) {
+func mustPost(t *testing.T, ctx context.Context, c *cluster, path, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Nodes[0].URL(path), strings.NewReader(body))
 	if err != nil {
@@ -93,7 +93,7 @@ func mustPost(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, b
 
 // readPhotoFromAll reads the photo through the nodes until all three containers have served it, and
 // returns their rows.
-func readPhotoFromAll(t *testing.T, ctx context.Context, c *testcluster.Cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
+func readPhotoFromAll(t *testing.T, ctx context.Context, c *cluster, through []*testcluster.Node, photo []byte) []testcluster.Row {
 	t.Helper()
 	rows, err := through[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3)
 	if err != nil {

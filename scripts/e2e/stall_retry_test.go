@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"orch/scripts/testcluster"
 )
 
 // stallRetryTransport retries a request that failed while this machine stalled the test process. A
@@ -30,7 +28,7 @@ const (
 )
 
 // retryAfterStalls installs a stallRetryTransport in a cluster's HTTP client until the test ends.
-func retryAfterStalls(t *testing.T, ctx context.Context, c *testcluster.Cluster) *stallRetryTransport {
+func retryAfterStalls(t *testing.T, ctx context.Context, c *cluster) *stallRetryTransport {
 	s := &stallRetryTransport{Transport: c.HTTP.Transport.(*http.Transport), fresh: &http.Transport{DisableKeepAlives: true}}
 	s.posts = &http.Transport{IdleConnTimeout: stallThreshold / 2}
 	s.lastHeartbeat.Store(time.Now().UnixNano())

@@ -21,10 +21,10 @@ import (
 type standbyCopy struct {
 	fsm.StandbyCopy
 	backup string // its ID in the repository, if there is one
-	c      *volumeCluster
+	c      *cluster
 }
 
-func (c *volumeCluster) backUp(volume string) standbyCopy {
+func (c *cluster) backUp(volume string) standbyCopy {
 	c.t.Helper()
 	out := c.ctl("volume", "backup", volume, "-o", "json")
 	var result struct {
@@ -86,7 +86,7 @@ func TestStandbyCopies(t *testing.T) {
 	}
 }
 
-func copyWhilePaused(c *volumeCluster) {
+func copyWhilePaused(c *cluster) {
 	t := c.t
 	c.addNote("paused", "0")
 	owner, containers := c.owner("paused"), c.containers("paused")

@@ -57,7 +57,7 @@ func TestStatsAndAlerts(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	applySpec(t, c, via, "broken", "name: broken\nimage: IMAGE\nprivate: true\nenv: {ACTS_DATA: /proc/missing}\n"+fastRollout)
+	c.on(via).applyFile("broken", "name: broken\nimage: IMAGE\nprivate: true\nenv: {ACTS_DATA: /proc/missing}\n"+fastRollout)
 	c.Nodes[2].Kill()
 	waitForAlert("ServiceDown broken")
 	waitForAlert("NodeDead " + c.Nodes[2].ID)
@@ -88,7 +88,7 @@ func waitForStats(t *testing.T, ctx context.Context, n *testcluster.Node, want s
 
 // startPrometheus scrapes every node. The rules are changed only to fire sooner. The returned
 // function takes the name of an alert, followed by its service or subject.
-func startPrometheus(t *testing.T, ctx context.Context, c *testcluster.Cluster) (waitForAlert func(string)) {
+func startPrometheus(t *testing.T, ctx context.Context, c *cluster) (waitForAlert func(string)) {
 	rules, err := os.ReadFile("../../deploy/alerts.yml")
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ type echoSession struct {
 	ended chan time.Time // receives the time at which the connection failed
 }
 
-func startEchoSession(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) *echoSession {
+func startEchoSession(t *testing.T, ctx context.Context, c *cluster, n *testcluster.Node) *echoSession {
 	t.Helper()
 	conn, _, err := websocket.Dial(ctx, n.URL("/stream/socket"),
 		&websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
@@ -93,7 +93,7 @@ func (s *echoSession) checkOpen() error {
 }
 
 // startDownload starts a slow download and returns a channel for its result.
-func startDownload(c *testcluster.Cluster, n *testcluster.Node) <-chan error {
+func startDownload(c *cluster, n *testcluster.Node) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
 		resp, err := c.HTTP.Get(n.URL("/stream/download"))

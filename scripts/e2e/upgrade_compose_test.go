@@ -33,9 +33,9 @@ volumes: {data: }
 
 // releasedProject is upgradedProject, deployed to two nodes by the programs of a release.
 type releasedProject struct {
-	*upgradeScenario
+	*cluster
 	orchctl, file string
-	apply         []string
+	applyArgs     []string
 	before        map[string]string // its containers
 }
 
@@ -44,21 +44,21 @@ func deployWithRelease(t *testing.T, release string) *releasedProject {
 	orchd, orchctl := buildRelease(t, release), buildReleasedProgram(t, release, "orchctl")
 	runParallelIdle(t)
 	image := testdataImage(t, "owner")
-	c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = orchd, []string{"--registries=off"} })
-	p := &releasedProject{upgradeScenario: &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0]}, orchctl: orchctl}
+	c, _ := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = orchd, []string{"--registries=off"} })
+	p := &releasedProject{cluster: c, orchctl: orchctl}
 	var err error
 	p.file, err = c.WriteSpec("shop", strings.ReplaceAll(upgradedProject, "IMAGE", image))
 	p.must(err)
 	p.must(os.WriteFile(filepath.Join(filepath.Dir(p.file), ".env"), []byte("TENANT=idle\n"), 0o600))
-	p.apply = []string{"apply", "--yes", "--wait", "2m", "-f", p.file}
+	p.applyArgs = []string{"apply", "--yes", "--wait", "2m", "-f", p.file}
 	p.applyAsReleased()
-	p.before = p.containers(2)
+	p.before = p.describeContainers(2)
 	return p
 }
 
 func (p *releasedProject) applyAsReleased() {
 	p.t.Helper()
-	cmd := exec.CommandContext(p.ctx, p.orchctl, append([]string{"--addr", p.first.Socket}, p.apply...)...)
+	cmd := exec.CommandContext(p.ctx, p.orchctl, append([]string{"--addr", p.via.Socket}, p.applyArgs...)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		p.t.Fatalf("the released orchctl: %v\n%s", err, out)
 	}
@@ -67,21 +67,21 @@ func (p *releasedProject) applyAsReleased() {
 // upgradeFirstNode leaves a new node and an old one, through which the file changes nothing.
 func (p *releasedProject) upgradeFirstNode() {
 	p.t.Helper()
-	p.upgradeNode(p.cluster.Nodes[0])
-	for _, n := range p.cluster.Nodes {
-		p.expect(n, "nothing changes", p.apply...)
+	p.upgradeNode(p.Nodes[0])
+	for _, n := range p.Nodes {
+		p.on(n).expectOutput("nothing changes", p.applyArgs...)
 	}
 }
 
 func (p *releasedProject) finishUpgrade() {
 	p.t.Helper()
-	p.upgradeNode(p.cluster.Nodes[1])
-	p.eventually("upgrade finished", "upgrade", "--finish")
+	p.upgradeNode(p.Nodes[1])
+	p.awaitSuccess("upgrade finished", "upgrade", "--finish")
 }
 
 func (p *releasedProject) checkSameContainers() {
 	p.t.Helper()
-	if after := p.containers(2); !maps.Equal(after, p.before) {
+	if after := p.describeContainers(2); !maps.Equal(after, p.before) {
 		p.t.Errorf("containers = %v, want %v as before the upgrade", after, p.before)
 	}
 }
@@ -91,12 +91,12 @@ func (p *releasedProject) checkSameContainers() {
 func TestUpgradeKeepsComposeProject(t *testing.T) {
 	p := deployWithRelease(t, thirdRelease)
 	p.upgradeFirstNode()
-	suspended, err := p.cluster.WriteSpec("report", "name: report\nimage: IMAGE\nprivate: true\njobs: {a: {schedule: '@daily', command: [a], suspend: true}}\n")
+	suspended, err := p.WriteSpec("report", "name: report\nimage: IMAGE\nprivate: true\njobs: {a: {schedule: '@daily', command: [a], suspend: true}}\n")
 	p.must(err)
-	expectRejected(t, p.ctx, p.first, "suspend needs state level 18", "apply", "--yes", "-f", suspended)
+	p.expectRejected("suspend needs state level 18", "apply", "--yes", "-f", suspended)
 
 	p.finishUpgrade()
-	p.expect(p.first, "service client", p.apply...)
+	p.expectOutput("service client", p.applyArgs...)
 	p.applyAsReleased()
 	p.checkSameContainers()
 }
@@ -106,20 +106,20 @@ func TestUpgradeFromFourthRelease(t *testing.T) {
 	p := deployWithRelease(t, fourthRelease)
 	p.upgradeFirstNode()
 	for i, remedy := range []string{"upgrade", "version of orchd"} { // the new node, and the old one
-		expectRejected(t, p.ctx, p.cluster.Nodes[i], remedy, "history", "-p", "shop")
-		expectRejected(t, p.ctx, p.cluster.Nodes[i], remedy, "rollback", "-p", "shop", "--yes")
+		p.on(p.Nodes[i]).expectRejected(remedy, "history", "-p", "shop")
+		p.on(p.Nodes[i]).expectRejected(remedy, "rollback", "-p", "shop", "--yes")
 	}
 	p.finishUpgrade()
-	p.eventually(`"command": "upgrade"`, "history", "-p", "shop", "-o", "json")
-	p.expect(p.first, "nothing changes", p.apply...)
+	p.awaitSuccess(`"command": "upgrade"`, "history", "-p", "shop", "-o", "json")
+	p.expectOutput("nothing changes", p.applyArgs...)
 	p.applyAsReleased()
 
 	file, err := os.ReadFile(p.file)
 	p.must(err)
 	mistake := strings.Replace(string(file), "health: {failures: 10}", "health: {failures: 10}, ready: {port: 8001}", 1)
 	p.must(os.WriteFile(p.file, []byte(mistake), 0o600))
-	expectRejected(t, p.ctx, p.first, "did not pass the new readiness check", p.apply...)
-	if events := p.expect(p.first, "rolled-back", "events"); strings.Contains(events, "unready") {
+	p.expectRejected("did not pass the new readiness check", p.applyArgs...)
+	if events := p.expectOutput("rolled-back", "events"); strings.Contains(events, "unready") {
 		t.Errorf("a container lost its traffic:\n%s", events)
 	}
 	p.checkSameContainers()
@@ -135,15 +135,15 @@ func TestUpgradeFromFifthRelease(t *testing.T) {
 	p.must(err)
 	changed := strings.Replace(string(file), "command: [idle]", "command: [idle]\n    environment: {VERSION: two}", 1)
 	p.must(os.WriteFile(p.file, []byte(changed), 0o600))
-	newNode, oldNode := p.cluster.Nodes[0], p.cluster.Nodes[1]
-	p.expect(oldNode, "service client", p.apply...)
-	p.expect(newNode, "deployment 1", "rollback", "-p", "shop", "--yes", "--wait", "2m")
-	p.expect(oldNode, "rollback to 1", "history", "-p", "shop")
+	newNode, oldNode := p.Nodes[0], p.Nodes[1]
+	p.on(oldNode).expectOutput("service client", p.applyArgs...)
+	p.on(newNode).expectOutput("deployment 1", "rollback", "-p", "shop", "--yes", "--wait", "2m")
+	p.on(oldNode).expectOutput("rollback to 1", "history", "-p", "shop")
 	p.applyAsReleased()
-	p.expect(oldNode, "deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
+	p.on(oldNode).expectOutput("deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
 
 	p.upgradeNode(oldNode)
-	for _, n := range p.cluster.Nodes {
-		p.expect(n, "rollback to 3", "history", "-p", "shop")
+	for _, n := range p.Nodes {
+		p.on(n).expectOutput("rollback to 3", "history", "-p", "shop")
 	}
 }

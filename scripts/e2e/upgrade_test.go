@@ -33,7 +33,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.New(binariesFor(t), dir, 3)
+	c := newCluster(t, ctx, testcluster.New(binariesFor(t), dir, 3))
 	cleanUpCluster(t, c)
 	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	old.Binary, late.Binary = releasedBinary, releasedBinary
@@ -49,7 +49,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	oldSpec := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // only keys that the first release knows
-	applySpec(t, c, first, "acts", oldSpec)
+	c.on(first).applyFile("acts", oldSpec)
 	for _, n := range c.Nodes[:2] {
 		if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
 			t.Fatal(err)
@@ -72,9 +72,9 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectRejected(t, ctx, first, "health.host needs state level 2", "apply", "--yes", "-f", path)
-	expectRejected(t, ctx, first, "node "+old.ID+" still runs orchd", "upgrade", "--finish")
-	expectRejected(t, ctx, old, "this node runs an older release", "upgrade", "--finish")
+	c.on(first).expectRejected("health.host needs state level 2", "apply", "--yes", "-f", path)
+	c.on(first).expectRejected("node "+old.ID+" still runs orchd", "upgrade", "--finish")
+	c.on(old).expectRejected("this node runs an older release", "upgrade", "--finish")
 	if out, err := first.Ctl(ctx, "status"); err != nil || !strings.Contains(out, "The upgrade is waiting: node "+old.ID+" still runs orchd") {
 		t.Errorf("status does not report what the upgrade waits for: %v\n%s", err, out)
 	}
@@ -93,7 +93,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	applySpec(t, c, old, "newer", newSpec)
+	c.on(old).applyFile("newer", newSpec)
 
 	// Downgrade to the first release after the upgrade is finished.
 	if err := old.Stop(20 * time.Second); err != nil {
@@ -120,13 +120,6 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForRoles(t, ctx, old, map[string]string{old.ID: "leader", first.ID: "leader"})
-}
-
-func expectRejected(t *testing.T, ctx context.Context, n *testcluster.Node, want string, command ...string) {
-	t.Helper()
-	if out, err := n.Ctl(ctx, command...); err == nil || !strings.Contains(out, want) {
-		t.Errorf("%v: %v, want %q", command, err, want)
-	}
 }
 
 // rejoinFromSnapshot wipes a node and joins it to the other one. That one can only send a snapshot,

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -18,10 +17,7 @@ import (
 // upgradeScenario is a cluster of two nodes with separate volume directories that is upgraded from
 // a release. Each service has one volume with the service's name.
 type upgradeScenario struct {
-	t       *testing.T
-	ctx     context.Context
-	cluster *testcluster.Cluster
-	first   *testcluster.Node
+	*cluster
 	// files are the paths of the specs, by service.
 	files map[string]string
 	// dataOn names the nodes that had the data of each service before the upgrade.
@@ -39,49 +35,42 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {
 		t.Run(release, func(t *testing.T) {
 			runParallelIdle(t)
-			c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = built[release], flags })
-			s := &upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0], files: map[string]string{}, dataOn: map[string][]string{}}
+			c, _ := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = built[release], flags })
+			s := &upgradeScenario{cluster: c, files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()
-			before := s.containers(4)
+			before := s.describeContainers(4)
 
 			s.upgradeNode(c.Nodes[0])
 			cache, err := c.WriteSpec("cache", "name: cache\nimage: IMAGE\nroutes: [/cache]\nport_base: 8500\nvolumes: [{name: cache, target: /data, scope: node}]\n")
 			s.must(err)
 			for _, n := range c.Nodes { // a new one and an old one
-				s.expect(n, "scope is ignored", "apply", "--dry-run", "-f", cache)
-				s.expect(n, "scope is ignored", "apply", "--yes", "-f", s.files["acts"])
-				s.expect(n, "rollout.max_errors is ignored", "apply", "--dry-run", "-f", s.files["acts"])
+				s.on(n).expectOutput("scope is ignored", "apply", "--dry-run", "-f", cache)
+				s.on(n).expectOutput("scope is ignored", "apply", "--yes", "-f", s.files["acts"])
+				s.on(n).expectOutput("rollout.max_errors is ignored", "apply", "--dry-run", "-f", s.files["acts"])
 			}
 			s.upgradeNode(c.Nodes[1])
-			s.eventually("upgrade finished", "upgrade", "--finish")
+			s.awaitSuccess("upgrade finished", "upgrade", "--finish")
 
 			s.checkAdopted("single")
-			s.eventually("service plain: volume plain: it has no scope", "status")
-			s.expect(s.first, "becomes the cluster-wide directory", "apply", "--yes", "--wait", "2m", "-f", s.files["plain"])
+			s.awaitSuccess("service plain: volume plain: it has no scope", "status")
+			s.expectOutput("becomes the cluster-wide directory", "apply", "--yes", "--wait", "2m", "-f", s.files["plain"])
 			s.checkAdopted("plain")
-			if out := s.expect(s.first, "service acts: volume acts: it has no scope", "status"); strings.Contains(out, "service plain: volume") || strings.Contains(out, "service single: volume") {
+			if out := s.expectOutput("service acts: volume acts: it has no scope", "status"); strings.Contains(out, "service plain: volume") || strings.Contains(out, "service single: volume") {
 				t.Errorf("status has a note on a cluster volume:\n%s", out)
 			}
-			expectRejected(t, ctx, s.first, "--data-from", "apply", "--yes", "-f", s.files["acts"])
-			if after := s.containers(4); !maps.Equal(after, before) {
+			s.expectRejected("--data-from", "apply", "--yes", "-f", s.files["acts"])
+			if after := s.describeContainers(4); !maps.Equal(after, before) {
 				t.Errorf("containers after the upgrade = %v, want %v as before", after, before)
 			}
 
 			// The plan knows the directory once every node has reported.
-			s.eventually("the existing directory on "+s.dataOn["deleted"][0], "apply", "--dry-run", "-f", s.files["deleted"])
-			s.expect(s.first, "service deleted applied", "apply", "--yes", "-f", s.files["deleted"])
+			s.awaitSuccess("the existing directory on "+s.dataOn["deleted"][0], "apply", "--dry-run", "-f", s.files["deleted"])
+			s.expectOutput("service deleted applied", "apply", "--yes", "-f", s.files["deleted"])
 			s.awaitService("deleted", s.dataOn["deleted"][0])
-			s.expect(s.first, "the data on n1 is kept", "apply", "--yes", "--data-from", "n2", "-f", s.files["acts"])
+			s.expectOutput("the data on n1 is kept", "apply", "--yes", "--data-from", "n2", "-f", s.files["acts"])
 			s.awaitService("acts", "n2", "n2")
 			s.checkDataUntouched()
 		})
-	}
-}
-
-func (s *upgradeScenario) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
 	}
 }
 
@@ -107,11 +96,11 @@ rollout: {healthy_within: 5m}
 `, service.name, 8100+100*i, service.scale)
 	}
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
-		s.files[name], err = s.cluster.WriteSpec(name, specs[name])
+		s.files[name], err = s.WriteSpec(name, specs[name])
 		s.must(err)
-		s.expect(s.first, "service "+name+" applied", "apply", "--yes", "-f", s.files[name])
+		s.expectOutput("service "+name+" applied", "apply", "--yes", "-f", s.files[name])
 	}
-	rows, err := s.first.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), 5)
+	rows, err := s.via.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), 5)
 	s.must(err)
 	for _, row := range rows {
 		s.dataOn[row.Service] = append(s.dataOn[row.Service], row.Node)
@@ -120,13 +109,13 @@ rollout: {healthy_within: 5m}
 	if nodes := s.dataOn["acts"]; nodes[0] == nodes[1] {
 		s.t.Fatalf("acts runs on %v, want both nodes", nodes)
 	}
-	s.expect(s.first, "deleted", "delete", "--yes", "deleted")
+	s.expectOutput("deleted", "delete", "--yes", "deleted")
 }
 
 // markerFile returns the path of a file in a node's volume directory that holds the node's name.
 func (s *upgradeScenario) markerFile(node, volume string) string {
-	i := slices.IndexFunc(s.cluster.Nodes, func(n *testcluster.Node) bool { return n.ID == node })
-	return filepath.Join(s.cluster.Nodes[i].VolumeDir(), volume, "witness")
+	i := slices.IndexFunc(s.Nodes, func(n *testcluster.Node) bool { return n.ID == node })
+	return filepath.Join(s.Nodes[i].VolumeDir(), volume, "witness")
 }
 
 func (s *upgradeScenario) checkDataUntouched() {
@@ -140,14 +129,14 @@ func (s *upgradeScenario) checkDataUntouched() {
 	}
 }
 
-func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
-	s.t.Helper()
-	s.must(n.Stop(time.Minute))
+func (c *cluster) upgradeNode(n *testcluster.Node) {
+	c.t.Helper()
+	c.must(n.Stop(time.Minute))
 	n.Binary, n.ExtraArgs = "", nil
-	s.must(n.Start(s.ctx))
-	for _, n := range s.cluster.Nodes {
-		ctx := stepContext(s.t, s.ctx, 30*time.Second)
-		s.must(testcluster.Poll(ctx, 50*time.Millisecond, func() error {
+	c.must(n.Start(c.ctx))
+	for _, n := range c.Nodes {
+		ctx := stepContext(c.t, c.ctx, 30*time.Second)
+		c.must(testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			status, err := n.Status(ctx)
 			if err == nil && !status.Quorum {
 				err = fmt.Errorf("%s has no quorum", n.ID)
@@ -157,19 +146,19 @@ func (s *upgradeScenario) upgradeNode(n *testcluster.Node) {
 	}
 }
 
-// containers waits for count healthy containers and describes each in a way that reveals a restart.
-func (s *upgradeScenario) containers(count int) map[string]string {
-	s.t.Helper()
-	rows, err := s.first.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), count)
-	s.must(err)
+// describeContainers waits for count healthy containers and describes each in a way that reveals a restart.
+func (c *cluster) describeContainers(count int) map[string]string {
+	c.t.Helper()
+	rows, err := c.via.WaitHealthy(stepContext(c.t, c.ctx, time.Minute), count)
+	c.must(err)
 	described := map[string]string{}
 	for _, row := range rows {
 		text := fmt.Sprintf("%s generation %d", row.Node, row.Generation)
 		if binaries.Engine == "docker" {
-			id, err := testcluster.ContainerID(s.ctx, row)
-			s.must(err)
-			started, err := testcluster.Docker(s.ctx, "inspect", "-f", "{{.State.StartedAt}}", id)
-			s.must(err)
+			id, err := testcluster.ContainerID(c.ctx, row)
+			c.must(err)
+			started, err := testcluster.Docker(c.ctx, "inspect", "-f", "{{.State.StartedAt}}", id)
+			c.must(err)
 			text += " started " + started
 		}
 		described[fmt.Sprintf("%s/%d", row.Service, row.Number)] = text
@@ -181,7 +170,7 @@ func (s *upgradeScenario) containers(count int) map[string]string {
 func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 	s.t.Helper()
 	s.must(testcluster.Poll(stepContext(s.t, s.ctx, time.Minute), 100*time.Millisecond, func() error {
-		rows, err := s.first.PS(s.ctx)
+		rows, err := s.via.PS(s.ctx)
 		var got []string
 		for _, row := range rows {
 			if row.Service == service && row.Status {
@@ -201,7 +190,7 @@ func (s *upgradeScenario) awaitService(service string, nodes ...string) {
 func (s *upgradeScenario) checkAdopted(volume string) {
 	s.t.Helper()
 	s.must(testcluster.Poll(stepContext(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
-		out, err := s.first.Ctl(s.ctx, "volume", "ls", "-o", "json")
+		out, err := s.via.Ctl(s.ctx, "volume", "ls", "-o", "json")
 		if err != nil {
 			return err
 		}
@@ -214,27 +203,5 @@ func (s *upgradeScenario) checkAdopted(volume string) {
 			return fmt.Errorf("volumes = %v, want %v among them", all, want)
 		}
 		return nil
-	}))
-}
-
-// expect runs orchctl, which has to succeed and print want.
-func (s *upgradeScenario) expect(n *testcluster.Node, want string, command ...string) string {
-	s.t.Helper()
-	out, err := n.Ctl(s.ctx, command...)
-	if err != nil || !strings.Contains(out, want) {
-		s.t.Fatalf("%v on %s: %v, want %q in:\n%s", command, n.ID, err, want, out)
-	}
-	return out
-}
-
-// eventually repeats a command until it succeeds and prints want.
-func (s *upgradeScenario) eventually(want string, command ...string) {
-	s.t.Helper()
-	s.must(testcluster.Poll(stepContext(s.t, s.ctx, 30*time.Second), 100*time.Millisecond, func() error {
-		out, err := s.first.Ctl(s.ctx, command...)
-		if err == nil && !strings.Contains(out, want) {
-			err = fmt.Errorf("%v: want %q in:\n%s", command, want, out)
-		}
-		return err
 	}))
 }

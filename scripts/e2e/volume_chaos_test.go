@@ -19,7 +19,7 @@ import (
 // moveScenario moves the volume of a service that is receiving writes. Source, target and leader
 // are three different nodes.
 type moveScenario struct {
-	*volumeCluster
+	*cluster
 	source, target, leader *testcluster.Node
 	writer                 *numberedWriter
 	checkOneContainer      func() int
@@ -87,7 +87,7 @@ func newMoveScenario(t *testing.T, image string) *moveScenario {
 		t.Skip("only root can hold a move in a phase")
 	}
 	m := &moveScenario{files: map[string][]byte{}, groups: map[*testcluster.Node]int{}}
-	m.volumeCluster = newVolumeCluster(t, 3, image, func(n *testcluster.Node) {
+	m.cluster = newVolumeCluster(t, 3, image, func(n *testcluster.Node) {
 		m.groups[n] = 1<<20 + rand.IntN(1<<30)
 		n.Wrapper = []string{"setpriv", "--regid", strconv.Itoa(m.groups[n]), "--clear-groups", "--pdeathsig", "keep"}
 	})
@@ -106,7 +106,7 @@ func newMoveScenario(t *testing.T, image string) *moveScenario {
 	return m
 }
 
-func (c *volumeCluster) transferLeadership(to *testcluster.Node) {
+func (c *cluster) transferLeadership(to *testcluster.Node) {
 	c.t.Helper()
 	c.await(to.ID+" is the leader", func() error {
 		if now, err := c.Leader(c.ctx); err != nil || now == to {

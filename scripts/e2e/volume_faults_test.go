@@ -81,7 +81,7 @@ func (m *moveScenario) holdInstall() (release func()) {
 }
 
 // lockVolumes takes the lock that a node needs to put a directory in place.
-func (c *volumeCluster) lockVolumes(n *testcluster.Node) (release func()) {
+func (c *cluster) lockVolumes(n *testcluster.Node) (release func()) {
 	markers := filepath.Join(n.VolumeDir(), ".markers")
 	c.must(os.MkdirAll(markers, 0o700))
 	lock, err := os.Open(markers)
@@ -94,7 +94,7 @@ func (c *volumeCluster) lockVolumes(n *testcluster.Node) (release func()) {
 
 // requirePermission makes the kernel ask this process before each access of that kind to the paths
 // (fanotify(7)). release allows those that wait, and all later ones.
-func (c *volumeCluster) requirePermission(mask uint64, paths ...string) (group *os.File, release func()) {
+func (c *cluster) requirePermission(mask uint64, paths ...string) (group *os.File, release func()) {
 	c.t.Helper()
 	fd, err := unix.FanotifyInit(unix.FAN_CLASS_CONTENT|unix.FAN_CLOEXEC|unix.FAN_NONBLOCK, unix.O_RDONLY|unix.O_CLOEXEC)
 	c.must(os.NewSyscallError("fanotify_init", err))

@@ -25,36 +25,29 @@ import (
 // volumeWait is how long one step of these tests takes on a busy machine.
 const volumeWait = 30 * time.Second
 
-// volumeCluster is a cluster whose nodes have separate volume directories. Its methods fail the
-// test on error.
-type volumeCluster struct {
-	*testcluster.Cluster
-	t     *testing.T
-	ctx   context.Context
-	image string
-	via   *testcluster.Node // receives commands and requests
-}
-
-// newVolumeCluster starts nodes for containers of an image. The cloud profile keeps a busy machine
-// from looking like a dead node, which would abort a move.
-func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*testcluster.Node)) *volumeCluster {
+// newVolumeCluster starts nodes with separate volume directories, for containers of an image. The cloud profile keeps
+// a busy machine from looking like a dead node, which would abort a move.
+func newVolumeCluster(t *testing.T, nodes int, image string, prepare ...func(*testcluster.Node)) *cluster {
 	t.Helper()
-	c, ctx := startClusterWith(t, nodes, "", func(n *testcluster.Node) {
+	c, _ := startClusterWith(t, nodes, "", func(n *testcluster.Node) {
 		n.ExtraArgs = []string{"--profile=cloud"}
 		for _, f := range prepare {
 			f(n)
 		}
 	})
-	vc := &volumeCluster{Cluster: c, t: t, ctx: ctx, image: image, via: c.Nodes[0]}
+	c.image = image
+	c.commandTime = time.Minute
+	c.waitTime = volumeWait
+	c.pollInterval = 50 * time.Millisecond
 	t.Cleanup(func() {
 		if t.Failed() {
-			vc.logState()
+			c.logState()
 		}
 	})
-	return vc
+	return c
 }
 
-func (c *volumeCluster) logState() {
+func (c *cluster) logState() {
 	for _, command := range []string{"status", "ps", "volume ls", "events"} {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		out, _ := c.via.Ctl(ctx, strings.Fields(command)...) // out includes the error
@@ -69,53 +62,7 @@ func notesSpec(name string, lines ...string) string {
 		strings.Join(lines, "\n"))
 }
 
-func (c *volumeCluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c *volumeCluster) await(what string, condition func() error) {
-	c.t.Helper()
-	if err := testcluster.Poll(stepContext(c.t, c.ctx, volumeWait), 50*time.Millisecond, condition); err != nil {
-		c.t.Fatalf("%s: %v", what, err)
-	}
-}
-
-func (c *volumeCluster) ctl(args ...string) string {
-	c.t.Helper()
-	out, err := c.via.Ctl(stepContext(c.t, c.ctx, time.Minute), args...)
-	c.must(err)
-	return out
-}
-
-// expectRejected runs a command that must fail with the given message.
-func (c *volumeCluster) expectRejected(want string, args ...string) {
-	c.t.Helper()
-	expectRejected(c.t, c.ctx, c.via, want, args...)
-}
-
-// awaitOutput repeats a command until it prints a text.
-func (c *volumeCluster) awaitOutput(want string, args ...string) {
-	c.t.Helper()
-	c.await(fmt.Sprintf("orchctl %s prints %q", strings.Join(args, " "), want), func() error {
-		if out, _ := c.via.Ctl(c.ctx, args...); !strings.Contains(out, want) {
-			return errors.New(out)
-		}
-		return nil
-	})
-}
-
-// apply applies a spec and returns the printed plan.
-func (c *volumeCluster) apply(yaml string) string {
-	c.t.Helper()
-	path, err := c.WriteSpec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
-	c.must(err)
-	return c.ctl("apply", "--yes", "-f", path)
-}
-
-func (c *volumeCluster) delete(service string) {
+func (c *cluster) delete(service string) {
 	c.t.Helper()
 	c.ctl("delete", service, "--yes")
 	c.await("service "+service+" is deleted", func() error {
@@ -129,28 +76,14 @@ func (c *volumeCluster) delete(service string) {
 	})
 }
 
-func (c *volumeCluster) node(id string) *testcluster.Node {
-	c.t.Helper()
-	i := slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.ID == id })
-	if i < 0 {
-		c.t.Fatalf("there is no node %q", id)
-	}
-	return c.Nodes[i]
-}
-
-// others returns the running nodes except the given ones.
-func (c *volumeCluster) others(except ...*testcluster.Node) []*testcluster.Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return !n.Running() || slices.Contains(except, n) })
-}
-
-func (c *volumeCluster) rows(service string) ([]testcluster.Row, error) {
+func (c *cluster) rows(service string) ([]testcluster.Row, error) {
 	rows, err := c.via.PS(c.ctx)
 	return slices.DeleteFunc(rows, func(r testcluster.Row) bool { return r.Service != service }), err
 }
 
 // awaitHealthy waits until a service has exactly count containers, all healthy, on the given nodes
 // if there are any.
-func (c *volumeCluster) awaitHealthy(service string, count int, on ...*testcluster.Node) (rows []testcluster.Row) {
+func (c *cluster) awaitHealthy(service string, count int, on ...*testcluster.Node) (rows []testcluster.Row) {
 	c.t.Helper()
 	unexpected := func(r testcluster.Row) bool {
 		return !r.Status || r.Phase != "running" || len(on) > 0 && !slices.Contains(on, c.node(r.Node))
@@ -165,7 +98,7 @@ func (c *volumeCluster) awaitHealthy(service string, count int, on ...*testclust
 }
 
 // awaitVolume waits until the record of a volume, as seen by c.via, matches.
-func (c *volumeCluster) awaitVolume(name, what string, matches func(testcluster.Volume) bool) (found testcluster.Volume) {
+func (c *cluster) awaitVolume(name, what string, matches func(testcluster.Volume) bool) (found testcluster.Volume) {
 	c.t.Helper()
 	c.await(fmt.Sprintf("volume %s %s, as %s sees it", name, what, c.via.ID), func() error {
 		all, err := c.via.Volumes(c.ctx)
@@ -180,13 +113,13 @@ func (c *volumeCluster) awaitVolume(name, what string, matches func(testcluster.
 }
 
 // owner waits until a volume is ready, and returns its node.
-func (c *volumeCluster) owner(name string) *testcluster.Node {
+func (c *cluster) owner(name string) *testcluster.Node {
 	c.t.Helper()
 	return c.node(c.awaitVolume(name, "is ready", func(v testcluster.Volume) bool { return v.Status == "ready" }).Node)
 }
 
 // awaitDirectories waits until exactly the given nodes have a directory of that name on their disks.
-func (c *volumeCluster) awaitDirectories(name string, on ...*testcluster.Node) {
+func (c *cluster) awaitDirectories(name string, on ...*testcluster.Node) {
 	c.t.Helper()
 	c.await("directories of volume "+name, func() error {
 		for _, n := range c.Nodes {
@@ -200,14 +133,14 @@ func (c *volumeCluster) awaitDirectories(name string, on ...*testcluster.Node) {
 }
 
 // containers lists the IDs of the running containers of a service, as Docker knows them.
-func (c *volumeCluster) containers(service string) []string {
+func (c *cluster) containers(service string) []string {
 	c.t.Helper()
 	out, err := testcluster.Docker(c.ctx, append([]string{"ps", "-q", "--no-trunc"}, c.dockerFilter(service)...)...)
 	c.must(err)
 	return strings.Fields(out)
 }
 
-func (c *volumeCluster) dockerFilter(service string) []string {
+func (c *cluster) dockerFilter(service string) []string {
 	c.t.Helper()
 	status, err := c.via.Status(c.ctx)
 	c.must(err)
@@ -216,7 +149,7 @@ func (c *volumeCluster) dockerFilter(service string) []string {
 
 // watchOneContainer follows Docker's events for a service that has no container yet. The function
 // that it returns fails the test if two have ever run at once, and returns how many were started.
-func (c *volumeCluster) watchOneContainer(service string) (check func() int) {
+func (c *cluster) watchOneContainer(service string) (check func() int) {
 	c.t.Helper()
 	since := strconv.FormatInt(time.Now().Unix(), 10)
 	args := []string{"events", "--since", since, "--filter", "event=start", "--filter", "event=die", "--format",
@@ -287,7 +220,7 @@ func requestNotes(ctx context.Context, client *http.Client, addr, service, note 
 func publicAddr(n *testcluster.Node) string { return n.IP + ":" + testcluster.ProxyPort() }
 
 // notes waits until a service responds, and returns its notes.
-func (c *volumeCluster) notes(service string) (notes []string) {
+func (c *cluster) notes(service string) (notes []string) {
 	c.t.Helper()
 	c.await(service+" responds", func() (err error) {
 		notes, err = requestNotes(c.ctx, c.HTTP, publicAddr(c.via), service, "")
@@ -296,7 +229,7 @@ func (c *volumeCluster) notes(service string) (notes []string) {
 	return notes
 }
 
-func (c *volumeCluster) addNote(service, note string) {
+func (c *cluster) addNote(service, note string) {
 	c.t.Helper()
 	c.notes(service)
 	_, err := requestNotes(c.ctx, c.HTTP, publicAddr(c.via), service, note)
@@ -304,7 +237,7 @@ func (c *volumeCluster) addNote(service, note string) {
 }
 
 // wantNotes checks the first response, because a service must never respond with other data.
-func (c *volumeCluster) wantNotes(service string, want ...string) {
+func (c *cluster) wantNotes(service string, want ...string) {
 	c.t.Helper()
 	if got := c.notes(service); !slices.Equal(got, want) {
 		c.t.Fatalf("notes of %s = %q, want %q", service, got, want)
@@ -313,13 +246,13 @@ func (c *volumeCluster) wantNotes(service string, want ...string) {
 
 // numberedWriter writes 1, 2, 3… until the test ends, and remembers what was acknowledged.
 type numberedWriter struct {
-	c            *volumeCluster
+	c            *cluster
 	mu           sync.Mutex
 	acknowledged []string
 	lastErr      error
 }
 
-func (c *volumeCluster) startWriter(write func(ctx context.Context, number int) error) *numberedWriter {
+func (c *cluster) startWriter(write func(ctx context.Context, number int) error) *numberedWriter {
 	w := &numberedWriter{c: c}
 	ctx, cancel := context.WithCancel(c.ctx)
 	var writing sync.WaitGroup

@@ -70,7 +70,7 @@ func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 	c.wantNotes("store", "first")
 }
 
-func wipeVolumeDirectory(c *volumeCluster) {
+func wipeVolumeDirectory(c *cluster) {
 	owner := c.owner("store")
 	c.via = c.others(owner)[0]
 	containers := c.containers("store")
@@ -88,7 +88,7 @@ func wipeVolumeDirectory(c *volumeCluster) {
 }
 
 // powerOffOwner writes a note on the owner, then kills its orchd and its container.
-func powerOffOwner(c *volumeCluster, note string) *testcluster.Node {
+func powerOffOwner(c *cluster, note string) *testcluster.Node {
 	c.addNote("store", note)
 	owner := c.owner("store")
 	c.via = c.others(owner)[0]
@@ -101,7 +101,7 @@ func powerOffOwner(c *volumeCluster, note string) *testcluster.Node {
 }
 
 // abandonDeadOwner gives up the data of a node that stays a member, and then starts that node.
-func abandonDeadOwner(c *volumeCluster) {
+func abandonDeadOwner(c *cluster) {
 	old := powerOffOwner(c, "abandoned")
 	c.awaitOutput("is down and has the data of volume store", "status")
 	c.ctl("volume", "move", "store", c.via.ID, "--abandon-data", "--yes")
@@ -115,7 +115,7 @@ func abandonDeadOwner(c *volumeCluster) {
 	c.awaitDirectories("store", c.owner("store"))
 }
 
-func removeDeadOwner(c *volumeCluster) {
+func removeDeadOwner(c *cluster) {
 	old := powerOffOwner(c, "second")
 	c.await("remove the dead owner", func() error { // it may have been the leader
 		_, err := c.via.Ctl(c.ctx, "remove", old.ID)
@@ -146,7 +146,7 @@ func removeDeadOwner(c *volumeCluster) {
 }
 
 // wantNotesOnDisk checks that abandoned data is still on its node.
-func (c *volumeCluster) wantNotesOnDisk(n *testcluster.Node, volume, want string) {
+func (c *cluster) wantNotesOnDisk(n *testcluster.Node, volume, want string) {
 	c.t.Helper()
 	if got, err := os.ReadFile(filepath.Join(n.VolumeDir(), volume, "notes")); err != nil || string(got) != want {
 		c.t.Errorf("notes of volume %s on %s = %q, %v; want %q", volume, n.ID, got, err, want)
@@ -154,7 +154,7 @@ func (c *volumeCluster) wantNotesOnDisk(n *testcluster.Node, volume, want string
 }
 
 // checkExcluded returns nil once a removed node has exited or reports that it is excluded.
-func checkExcluded(c *volumeCluster, n *testcluster.Node) error {
+func checkExcluded(c *cluster, n *testcluster.Node) error {
 	if out, _ := n.Ctl(c.ctx, "status"); n.Running() && !strings.Contains(out, "excluded") {
 		return fmt.Errorf("status on %s:\n%s", n.ID, out)
 	}
@@ -163,7 +163,7 @@ func checkExcluded(c *volumeCluster, n *testcluster.Node) error {
 
 // wantWaiting checks that status gives the reason and the remedy, and that the service has no
 // container.
-func (c *volumeCluster) wantWaiting(service, reason string) {
+func (c *cluster) wantWaiting(service, reason string) {
 	c.t.Helper()
 	c.awaitOutput(reason, "status")
 	c.awaitOutput("--abandon-data", "status")

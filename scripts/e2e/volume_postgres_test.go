@@ -92,7 +92,7 @@ func dialPostgres(ctx context.Context, n *testcluster.Node) (*pgx.Conn, error) {
 	return pgx.Connect(ctx, "postgres://postgres@"+n.IP+":15432/postgres?sslmode=disable")
 }
 
-func connectPostgres(c *volumeCluster) (conn *pgx.Conn) {
+func connectPostgres(c *cluster) (conn *pgx.Conn) {
 	c.t.Helper()
 	c.await("PostgreSQL accepts a connection", func() (err error) {
 		conn, err = dialPostgres(c.ctx, c.via)
@@ -103,7 +103,7 @@ func connectPostgres(c *volumeCluster) (conn *pgx.Conn) {
 }
 
 // postgresInserter keeps its connection until it fails, and then tries another node.
-func postgresInserter(c *volumeCluster) func(context.Context, int) error {
+func postgresInserter(c *cluster) func(context.Context, int) error {
 	var conn *pgx.Conn
 	c.t.Cleanup(func() {
 		if conn != nil {
@@ -121,7 +121,7 @@ func postgresInserter(c *volumeCluster) func(context.Context, int) error {
 	}
 }
 
-func postgresNumbers(c *volumeCluster) []string {
+func postgresNumbers(c *cluster) []string {
 	c.t.Helper()
 	rows, err := connectPostgres(c).Query(c.ctx, "select n::text from numbers")
 	c.must(err)

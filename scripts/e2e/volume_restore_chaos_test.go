@@ -5,26 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 )
 
-func newRestoreCluster(t *testing.T) *volumeCluster {
+func newRestoreCluster(t *testing.T) *cluster {
 	skipUnlessBackupChaos(t)
 	runParallel(t)
 	return newVolumeCluster(t, 3, testdataImage(t, "notes"))
-}
-
-// wantOutput runs a command that must print all of the texts.
-func (c *volumeCluster) wantOutput(command string, texts ...string) {
-	c.t.Helper()
-	out := c.ctl(strings.Fields(command)...)
-	c.t.Logf("orchctl %s\n%s", command, out)
-	for _, text := range texts {
-		if !strings.Contains(out, text) {
-			c.t.Fatalf("orchctl %s does not print %q", command, text)
-		}
-	}
 }
 
 func TestRestoreFromEachSource(t *testing.T) {
@@ -46,10 +33,10 @@ func TestRestoreFromEachSource(t *testing.T) {
 	c.expectRejected("--yes", "volume", "restore", "store")
 	c.expectRejected("volume backups store", "volume", "restore", "store", "--from", "ffffffff", "--yes")
 	c.expectRejected("that volume exists", "volume", "restore", "store", "--as", "extra")
-	c.wantOutput("volume restore store --from "+first+" --as old", "s old", "ready on")
+	c.expectTexts("volume restore store --from "+first+" --as old", "s old", "ready on")
 	c.wantNotesOnDisk(c.owner("old"), "old", "first\n")
 	c.wantNotes("store", "first", "second", "third")
-	c.wantOutput("volume restore store --yes", "restores volume extra on "+owner.ID, "kept for a day")
+	c.expectTexts("volume restore store --yes", "restores volume extra on "+owner.ID, "kept for a day")
 	c.wantNotes("store", "first", "second")
 	c.wantSetAside(owner, "store_*_replaced", "first\nsecond\nthird\n")
 
@@ -57,18 +44,18 @@ func TestRestoreFromEachSource(t *testing.T) {
 	dump := c.backUp("dumped").backup
 	c.expectRejected("--stdout", "volume", "restore", "dumped", "--yes")
 	c.expectRejected("not a dump", "volume", "restore", "store", "--stdout")
-	c.wantOutput("volume restore dumped --stdout", "standby copy", "\nrow\n")
-	c.wantOutput("volume restore dumped --stdout --from "+dump, "\nrow\n")
-	c.wantOutput("volume restore dumped --as sql", "one file")
+	c.expectTexts("volume restore dumped --stdout", "standby copy", "\nrow\n")
+	c.expectTexts("volume restore dumped --stdout --from "+dump, "\nrow\n")
+	c.expectTexts("volume restore dumped --as sql", "one file")
 
 	fresh := newVolumeCluster(t, 1, c.image)
 	fresh.ctl(initBackups...)
-	fresh.wantOutput("volume restore store --from "+first, "ready on")
+	fresh.expectTexts("volume restore store --from "+first, "ready on")
 	fresh.apply(store)
 	fresh.wantNotes("store", "first")
 	fresh.backUp("extra")
 	fresh.expectRejected("from another cluster", "volume", "restore", "extra", "--yes")
-	fresh.wantOutput("volume restore store --yes --from "+c.backUp("store").backup, "extra is mounted together with store")
+	fresh.expectTexts("volume restore store --yes --from "+c.backUp("store").backup, "extra is mounted together with store")
 	fresh.wantNotes("store", "first", "second")
 }
 
@@ -80,7 +67,7 @@ func TestOldOwnerBootsWithoutQuorum(t *testing.T) {
 	c.backUp("store")
 	old := powerOffOwner(c, "late")
 	c.awaitOutput("orchctl volume restore store", "status")
-	c.wantOutput("volume restore store --yes", "only cut off", "until you delete them")
+	c.expectTexts("volume restore store --yes", "only cut off", "until you delete them")
 	c.wantNotes("store", "copied")
 	current, others := c.containers("store"), c.others()
 	for _, n := range others {

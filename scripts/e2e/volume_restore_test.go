@@ -49,7 +49,7 @@ func TestLostVolumeIsRestoredAutomatically(t *testing.T) {
 }
 
 // wantSetAside checks that one of the matching directories in a node's .previous has these notes.
-func (c *volumeCluster) wantSetAside(n *testcluster.Node, pattern, want string) {
+func (c *cluster) wantSetAside(n *testcluster.Node, pattern, want string) {
 	c.t.Helper()
 	paths, err := filepath.Glob(filepath.Join(n.VolumeDir(), ".previous", pattern, "notes"))
 	c.must(err)

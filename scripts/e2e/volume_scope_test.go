@@ -32,7 +32,7 @@ func TestVolumeScopes(t *testing.T) {
 	shared := newVolumeCluster(t, 3, testdataImage(t, "notes"))
 	for _, test := range []struct {
 		name string
-		run  func(*volumeCluster)
+		run  func(*cluster)
 	}{
 		{"before and run use the volume of their service", checkBeforeAndRunUseVolume},
 		{"two services share a volume and move together", checkServicesShareVolume},
@@ -52,7 +52,7 @@ func TestVolumeScopes(t *testing.T) {
 	}
 }
 
-func checkBeforeAndRunUseVolume(c *volumeCluster) {
+func checkBeforeAndRunUseVolume(c *cluster) {
 	// The second service changes which node has the fewest containers while before runs.
 	c.apply(notesSpec("shop", "volumes: [{name: shop, target: /data}]", "before: [/notes, add, schema]") + "---\n" + notesSpec("other"))
 	c.wantNotes("shop", "schema")
@@ -68,7 +68,7 @@ func checkBeforeAndRunUseVolume(c *volumeCluster) {
 	c.delete("other")
 }
 
-func checkServicesShareVolume(c *volumeCluster) {
+func checkServicesShareVolume(c *cluster) {
 	c.apply(sharedUploads)
 	c.addNote("web", "photo")
 	c.wantNotes("worker", "photo")
@@ -88,7 +88,7 @@ func checkServicesShareVolume(c *volumeCluster) {
 	c.delete("worker")
 }
 
-func checkReplicasKeepData(c *volumeCluster) {
+func checkReplicasKeepData(c *cluster) {
 	c.apply(notesSpec("member", "volumes: [{name: member, target: /data, scope: replica}]", "scale: {min: 1, max: 3, per_node: 2}"))
 	c.ctl("scale", "member", "3")
 	for _, row := range c.awaitHealthy("member", 3) {
@@ -116,7 +116,7 @@ func checkReplicasKeepData(c *volumeCluster) {
 	c.delete("member")
 }
 
-func checkNodeScopeRebalances(c *volumeCluster) {
+func checkNodeScopeRebalances(c *cluster) {
 	c.apply(notesSpec("cache", "volumes: [{name: cache, target: /data, scope: node}]", "scale: {min: 3, max: 3}"))
 	drained := c.node(c.awaitHealthy("cache", 3)[0].Node)
 	c.ctl("drain", drained.ID)
@@ -134,7 +134,7 @@ func checkNodeScopeRebalances(c *volumeCluster) {
 	c.delete("cache")
 }
 
-func checkUnscopedDataStays(c *volumeCluster) {
+func checkUnscopedDataStays(c *cluster) {
 	if plan := c.apply(notesSpec("blog", "volumes: [{name: blog, target: /data}]", "scale: {max: 2}")); !strings.Contains(plan, "each node has its own data") {
 		c.t.Errorf("the plan does not warn of the missing scope:\n%s", plan)
 	}
@@ -161,7 +161,7 @@ func checkUnscopedDataStays(c *volumeCluster) {
 	c.delete("other")
 }
 
-func checkExportImportRemove(c *volumeCluster) {
+func checkExportImportRemove(c *cluster) {
 	store := notesSpec("store", "volumes: [{name: store, target: /data}]")
 	c.apply(store)
 	c.addNote("store", "exported")
@@ -213,7 +213,7 @@ func TestSharedDirectoryIsNotCopied(t *testing.T) {
 }
 
 // drainAndWait checks, without waiting itself, that the node is empty when drain --wait returns.
-func (c *volumeCluster) drainAndWait(n *testcluster.Node) {
+func (c *cluster) drainAndWait(n *testcluster.Node) {
 	c.t.Helper()
 	if out := c.ctl("node", "drain", n.ID, "--wait", "55s"); !strings.Contains(out, "is drained;") {
 		c.t.Errorf("drain --wait printed %q", out)
@@ -224,7 +224,7 @@ func (c *volumeCluster) drainAndWait(n *testcluster.Node) {
 }
 
 // pipe runs orchctl with a standard input, and returns its standard output.
-func (c *volumeCluster) pipe(input []byte, args ...string) []byte {
+func (c *cluster) pipe(input []byte, args ...string) []byte {
 	c.t.Helper()
 	cmd := exec.CommandContext(c.ctx, filepath.Join(binaries.Dir, "orchctl"), append([]string{"--addr", c.via.Socket}, args...)...)
 	var stderr bytes.Buffer

@@ -24,19 +24,21 @@ import (
 
 const tunnelTestPath = "/api/v1/_health?confidential"
 
-// natCluster has three nodes that reach each other only through 1:1 NAT.
-type natCluster struct {
-	*testcluster.Cluster
-	*cloudNetwork
-	ctx context.Context
+// natScenario has three nodes that reach each other only through 1:1 NAT.
+type natScenario struct {
+	*cluster
+	network *cloudNetwork
 }
 
-func startNATCluster(t *testing.T) natCluster {
+func startNATCluster(t *testing.T) natScenario {
 	cn := newCloudNetwork(t)
 	processes := *binaries
 	processes.Engine = "process" // Docker publishes ports only outside the namespaces
-	c := natCluster{testcluster.New(&processes, testutil.TempDir(t), 0), cn, stepContext(t, t.Context(), 6*time.Minute)}
-	cleanUpCluster(t, c.Cluster)
+	ctx := stepContext(t, t.Context(), 6*time.Minute)
+	c := natScenario{newCluster(t, ctx, testcluster.New(&processes, testutil.TempDir(t), 0)), cn}
+	c.waitTime = time.Minute
+	c.pollInterval = 300 * time.Millisecond
+	cleanUpCluster(t, c.cluster)
 	for i, m := range cn.machines {
 		public := fmt.Sprint("198.51.100.", i+1)
 		cn.mapPublicIP(public, privateIP(i))
@@ -54,6 +56,7 @@ func startNATCluster(t *testing.T) natCluster {
 			}
 		})
 	}
+	c.via = c.Nodes[0]
 	manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 	c.must(err)
 	t.Cleanup(manager.Close)
@@ -71,31 +74,19 @@ func startNATCluster(t *testing.T) natCluster {
 	return c
 }
 
-func (c natCluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+func (c natScenario) runOn(machine int, command string) {
+	c.network.mustRun("ip", "netns exec "+c.network.machines[machine].ns+" "+command)
 }
 
-func (c natCluster) eventually(check func() error) {
-	c.t.Helper()
-	c.must(testcluster.Poll(stepContext(c.t, c.ctx, time.Minute), 300*time.Millisecond, check))
-}
-
-func (c natCluster) runOn(machine int, command string) {
-	c.mustRun("ip", "netns exec "+c.machines[machine].ns+" "+command)
-}
-
-func (c natCluster) tunnelName(machine int) string {
-	links, err := runCommand("ip", "-n", c.machines[machine].ns, "link")
+func (c natScenario) tunnelName(machine int) string {
+	links, err := runCommand("ip", "-n", c.network.machines[machine].ns, "link")
 	c.must(err)
 	return regexp.MustCompile(`orchwg\w+`).FindString(links)
 }
 
-func (c natCluster) waitForOutput(pattern string, args ...string) {
+func (c natScenario) waitForOutput(pattern string, args ...string) {
 	c.t.Helper()
-	c.eventually(func() error {
+	c.await("the output matches", func() error {
 		if out, _ := c.Nodes[0].Ctl(c.ctx, args...); !regexp.MustCompile(pattern).MatchString(out) {
 			return fmt.Errorf("orchctl %v does not match %q:\n%s", args, pattern, out)
 		}
@@ -105,10 +96,10 @@ func (c natCluster) waitForOutput(pattern string, args ...string) {
 
 // capture sends requests to the first node. It returns how many containers responded, and whether
 // the router saw the text of a request to another node.
-func (c natCluster) capture() (containers int, readable bool) {
+func (c natScenario) capture() (containers int, readable bool) {
 	const allProtocols = unix.ETH_P_ALL << 8 // in network byte order
 	var fd int
-	c.must(c.router.runInside(func() (err error) {
+	c.must(c.network.router.runInside(func() (err error) {
 		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, allProtocols)
 		return err
 	}))
@@ -125,9 +116,9 @@ func (c natCluster) capture() (containers int, readable bool) {
 	}
 }
 
-func (c natCluster) waitForEncryptedRequests() {
+func (c natScenario) waitForEncryptedRequests() {
 	c.t.Helper()
-	c.eventually(func() error {
+	c.await("requests are encrypted", func() error {
 		containers, readable := c.capture()
 		if readable {
 			c.t.Fatal("a request between nodes was readable")
@@ -139,7 +130,7 @@ func (c natCluster) waitForEncryptedRequests() {
 	})
 }
 
-func (c natCluster) turnOnUnderLoad() {
+func (c natScenario) turnOnUnderLoad() {
 	var load testcluster.Load
 	var senders sync.WaitGroup
 	ctx, stop := context.WithCancel(c.ctx)
@@ -154,8 +145,7 @@ func (c natCluster) turnOnUnderLoad() {
 	}
 	c.waitForOutput(`node n2: no response from n3 .*7484/udp.*\n.*not encrypted`, "status")
 	c.runOn(2, "iptables -w -D INPUT -p udp --dport 7484 -j DROP")
-	_, err := c.Nodes[0].Ctl(c.ctx, "wireguard", "on")
-	c.must(err)
+	c.ctl("wireguard", "on")
 	c.waitForEncryptedRequests()
 	if failures := load.Failures(); len(failures) > 0 || load.OK.Load() == 0 {
 		c.t.Errorf("%d requests succeeded, and these failed: %v", load.OK.Load(), failures)
@@ -200,14 +190,16 @@ func TestWireGuardBehindNAT(t *testing.T) {
 
 	t.Log("a removed node")
 	c.Nodes[2].Kill()
-	c.eventually(func() error {
+	c.await("n3 is removed", func() error {
 		_, err := c.Nodes[0].Ctl(c.ctx, "remove", "n3", "--force")
 		return err
 	})
 	name := c.tunnelName(0)
-	c.eventually(func() error { return c.machines[0].runInside(func() error { return checkOnlyPeer(name, public2) }) })
+	c.await("n2 is the only peer", func() error {
+		return c.network.machines[0].runInside(func() error { return checkOnlyPeer(name, public2) })
+	})
 	c.waitForOutput("WireGuard is off", "wireguard", "off")
-	c.eventually(func() error {
+	c.await("the tunnel is off", func() error {
 		if _, readable := c.capture(); !readable {
 			return errors.New("requests still use the tunnel")
 		}

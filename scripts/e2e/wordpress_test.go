@@ -57,14 +57,14 @@ func TestWordPress(t *testing.T) {
 }
 
 type wordPressSite struct {
-	c          *volumeCluster
+	*cluster
 	name, port string
 	browser    *http.Client
 	upload     []byte
 	uploadPath string
 }
 
-func startWordPress(c *volumeCluster, name, port string, flags ...string) *wordPressSite {
+func startWordPress(c *cluster, name, port string, flags ...string) *wordPressSite {
 	c.t.Helper()
 	dir := filepath.Join(c.t.TempDir(), name)
 	c.must(os.CopyFS(dir, os.DirFS("testdata/wordpress")))
@@ -75,7 +75,7 @@ func startWordPress(c *volumeCluster, name, port string, flags ...string) *wordP
 	c.t.Log(out)
 	cookies, err := cookiejar.New(nil)
 	c.must(err)
-	return &wordPressSite{c: c, name: name, port: port, browser: &http.Client{Jar: cookies, Timeout: 2 * time.Minute}}
+	return &wordPressSite{cluster: c, name: name, port: port, browser: &http.Client{Jar: cookies, Timeout: 2 * time.Minute}}
 }
 
 // request sends a GET, or a POST if there is a body. headers are pairs of name and value.
@@ -84,7 +84,7 @@ func (s *wordPressSite) request(n *testcluster.Node, path string, body []byte, h
 	if body != nil {
 		method = http.MethodPost
 	}
-	req, err := http.NewRequestWithContext(s.c.ctx, method, "http://"+n.IP+":"+s.port+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(s.ctx, method, "http://"+n.IP+":"+s.port+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -105,30 +105,30 @@ func (s *wordPressSite) request(n *testcluster.Node, path string, body []byte, h
 }
 
 func (s *wordPressSite) mustRequest(path string, body []byte, headers ...string) []byte {
-	s.c.t.Helper()
-	response, err := s.request(s.c.via, path, body, headers...)
-	s.c.must(err)
+	s.t.Helper()
+	response, err := s.request(s.via, path, body, headers...)
+	s.must(err)
 	return response
 }
 
 func (s *wordPressSite) install() {
-	s.c.t.Helper()
-	s.c.await(s.name+" offers its installation", func() error {
-		_, err := s.request(s.c.via, "/wp-admin/install.php", nil)
+	s.t.Helper()
+	s.await(s.name+" offers its installation", func() error {
+		_, err := s.request(s.via, "/wp-admin/install.php", nil)
 		return err
 	})
 	password := rand.Text()
 	form := url.Values{"weblog_title": {s.name}, "user_name": {"admin"}, "admin_password": {password}, "admin_password2": {password},
 		"admin_email": {"admin@example.com"}}
 	if page := s.mustRequest("/wp-admin/install.php?step=2", []byte(form.Encode())); !bytes.Contains(page, []byte("Success!")) {
-		s.c.t.Fatalf("installation of %s:\n%s", s.name, page)
+		s.t.Fatalf("installation of %s:\n%s", s.name, page)
 	}
 	s.mustRequest("/wp-login.php", []byte(url.Values{"log": {"admin"}, "pwd": {password}, "redirect_to": {"/"}}.Encode()))
 }
 
 // publish writes a post and uploads 30 MB.
 func (s *wordPressSite) publish() {
-	s.c.t.Helper()
+	s.t.Helper()
 	nonce := string(s.mustRequest("/wp-admin/admin-ajax.php?action=rest-nonce", nil))
 	post := url.Values{"title": {"Written on " + s.name}, "status": {"publish"}}
 	s.mustRequest("/?rest_route=/wp/v2/posts", []byte(post.Encode()), "X-WP-Nonce", nonce)
@@ -137,27 +137,27 @@ func (s *wordPressSite) publish() {
 	var media struct {
 		URL string `json:"source_url"`
 	}
-	s.c.must(json.Unmarshal(s.mustRequest("/?rest_route=/wp/v2/media", s.upload, "X-WP-Nonce", nonce,
+	s.must(json.Unmarshal(s.mustRequest("/?rest_route=/wp/v2/media", s.upload, "X-WP-Nonce", nonce,
 		"Content-Type", "text/plain", "Content-Disposition", "attachment; filename=notes.txt"), &media))
 	location, err := url.Parse(media.URL)
-	s.c.must(err)
+	s.must(err)
 	s.uploadPath = location.Path
 }
 
 // verify checks that each node serves the site's own post, no other site's, and its upload.
 func (s *wordPressSite) verify(nodes ...*testcluster.Node) {
-	s.c.t.Helper()
+	s.t.Helper()
 	for _, n := range nodes {
 		var posts []byte
-		s.c.await(s.name+" responds through "+n.ID, func() (err error) {
+		s.await(s.name+" responds through "+n.ID, func() (err error) {
 			posts, err = s.request(n, "/?rest_route=/wp/v2/posts&_fields=title", nil)
 			return err
 		})
 		if !bytes.Contains(posts, []byte("Written on "+s.name)) || bytes.Count(posts, []byte("Written on")) != 1 {
-			s.c.t.Errorf("posts of %s through %s = %s, want only its own", s.name, n.ID, posts)
+			s.t.Errorf("posts of %s through %s = %s, want only its own", s.name, n.ID, posts)
 		}
 		if got, err := s.request(n, s.uploadPath, nil); err != nil || !bytes.Equal(got, s.upload) {
-			s.c.t.Errorf("upload of %s through %s = %d bytes, %v; want the %d that were sent", s.name, n.ID, len(got), err, len(s.upload))
+			s.t.Errorf("upload of %s through %s = %d bytes, %v; want the %d that were sent", s.name, n.ID, len(got), err, len(s.upload))
 		}
 	}
 }
