@@ -162,7 +162,7 @@ func TestMakefileAndProofsAgree(t *testing.T) {
 			t.Errorf("make %s: %v", target, err)
 		}
 		if !strings.Contains(string(makefile), "\n"+target+": ## ") {
-			t.Errorf("make help does not list %s", target)
+			t.Errorf("make help-all does not list %s", target)
 		}
 	}
 	for _, p := range proofs() {
