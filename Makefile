@@ -12,7 +12,7 @@ STORE   ?= containerd
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 GO           := CGO_ENABLED=0 go
 GO_TEST       = CGO_ENABLED=0 $(TEST_COMMAND) -vet=off
-GO_TEST_RACE  = $(TEST_COMMAND) -vet=off -race
+GO_TEST_RACE  = CGO_ENABLED=1 $(TEST_COMMAND) -vet=off -race
 LDFLAGS      := -s -w -X main.version=$(VERSION)
 
 # CI keeps a report of each run in this directory, for its list of the slowest tests.
@@ -110,7 +110,7 @@ lab-down: ## Remove those machines, but keep their image (docker images orch-mac
 .PHONY: test test-all test-slow ci-prepare gotestsum
 
 # It runs targets one after the other, and ends with the time and CPU time of each.
-STAGES = $(GO) run ./scripts/stages
+STAGES = go run ./scripts/stages
 
 test: ## Run the fast tier: every package's fast tests, and a cluster of three nodes
 	@$(STAGES) build test-packages test-smoke
@@ -249,7 +249,7 @@ CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.g
 test-containerd: ## Test images and volumes on Debian 13's Docker (STORE=containerd or classic)
 	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
 	@grep -q '^func TestVolumeScopes(' scripts/e2e/*_test.go || { echo 'scripts/e2e has no TestVolumeScopes: update CONTAINERD_TESTS in the Makefile' >&2; exit 1; }
-	$(WITH_ENGINE) env CGO_ENABLED=1 $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m ./agent/engine ./agent/images
+	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m ./agent/engine ./agent/images
 	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m -run '^($(CONTAINERD_TESTS))$$' ./scripts/e2e
 
 ##@ Further checks

@@ -126,7 +126,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 	useRaceDetector(t)
 	clients := clientCommands(t)
 	for _, failover := range []bool{true, false} {
-		if !failover && !testing.Verbose() {
+		if !failover && !testutil.Verbose() {
 			continue
 		}
 		t.Run(fmt.Sprintf("failover=%t", failover), func(t *testing.T) {
@@ -150,7 +150,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 				}
 			}
 			cn.loseMachine(0, c.Nodes[0])
-			if testing.Verbose() {
+			if testutil.Verbose() {
 				cn.logClientWaits(clients, map[bool]string{true: "--dns-name", false: "three addresses"}[failover])
 			}
 			if failover {
@@ -218,7 +218,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	lost := machines[at]
 	cn.loseMachine(at, lost.Node)
 	go lost.stop()
-	if testing.Verbose() {
+	if testutil.Verbose() {
 		cn.logClientWaits(clients, "Elastic IP failover")
 	}
 	waitForAddresses("a machine is lost", lost)

@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"orch/scripts/machines"
+	"orch/scripts/testutil"
 )
 
 // pageTimeout is how long a user waits for a page before reloading it.
@@ -23,7 +24,7 @@ const pageTimeout = 5 * time.Second
 func (s *scenario) openBrowser(via *machines.Machine) (measure func()) {
 	s.t.Helper()
 	binary, err := exec.LookPath("chromium-headless-shell")
-	if err != nil || !testing.Verbose() {
+	if err != nil || !testutil.Verbose() {
 		return func() {}
 	}
 	hosts := "127.0.0.1 localhost\n" + via.IP + " stateless.example.com\n" // tried in this order
