@@ -77,7 +77,8 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 		case errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrNotMember):
 			return err
 		case ctx.Err() == nil:
-			if pending = err.Error(); responding {
+			pending = err.Error()
+			if responding {
 				fmt.Fprintln(session.Stderr, "still waiting:", pending)
 			}
 			c = session.Reconnect(ctx, c)

@@ -110,7 +110,9 @@ func (p *Progress) update(lines []progressLine) {
 		tooSoon := min(elapsed, time.Since(p.loggedAt[l.subject])) < progressInterval
 		if !p.logged[key] && !tooSoon && l.state.code != fsm.CauseHostRejected { // showHostAdvice prints that one
 			fmt.Fprintf(p.out, "%s: %s\n", l.subject, cli.OneLine(l.text))
-			p.logged[key], p.loggedAt[l.subject], p.quietAt = true, time.Now(), time.Now()
+			p.logged[key] = true
+			p.loggedAt[l.subject] = time.Now()
+			p.quietAt = time.Now()
 		}
 	}
 	if time.Since(p.quietAt) >= progressRepeat && len(lines) > 0 {

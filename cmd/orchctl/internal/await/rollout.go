@@ -70,7 +70,8 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 			}
 		}
 		progress.update(pending)
-		if watches = unfinished; len(pending) == 0 {
+		watches = unfinished
+		if len(pending) == 0 {
 			return "", nil
 		}
 		return pending[0].text, nil
@@ -139,9 +140,13 @@ func (w *Rollout) failure(reason, advice string) error {
 // mark it as good. That is only known if no containers of an earlier revision can be the healthy ones.
 func (w *Rollout) recovers(s watchedService) bool {
 	newest := w.history[0]
-	return w.Earlier && newest.Revision == w.Revision && newest.Outcome == fsm.Failed && newest.From == 0 &&
-		s.status.Healthy >= max(1, s.status.Desired) &&
-		!slices.ContainsFunc(w.history, func(r api.RevisionInfo) bool { return r.Outcome == fsm.Good })
+	if !w.Earlier || newest.Revision != w.Revision {
+		return false
+	}
+	isFailedUpdate := newest.Outcome == fsm.Failed && newest.From == 0
+	isHealthy := s.status.Healthy >= max(1, s.status.Desired)
+	hasGoodRevision := slices.ContainsFunc(w.history, func(r api.RevisionInfo) bool { return r.Outcome == fsm.Good })
+	return isFailedUpdate && isHealthy && !hasGoodRevision
 }
 
 // reportOutcome prints how a rollout has ended, or returns why it has not succeeded.

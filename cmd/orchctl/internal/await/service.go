@@ -128,17 +128,20 @@ var (
 )
 
 func describeRow(row api.Row) string {
-	where, phase, reason := "", string(row.Phase), countdownRE.ReplaceAllString(row.Reason, "")
+	where := ""
 	if row.Node != "" {
 		where = " on " + row.Node
 	}
+	phase := string(row.Phase)
+	reason := countdownRE.ReplaceAllString(row.Reason, "")
 	switch {
 	case isStarting(row) && row.Phase == fsm.Running:
 		phase, reason = "waiting for its first health check to pass", ""
 	case isStarting(row):
 		phase, reason = "starting", ""
 	case row.State == api.StateCrashing:
-		if phase = "crashing"; row.Phase == fsm.Running && !hasCause(row) { // the reason is that of its new start
+		phase = "crashing"
+		if row.Phase == fsm.Running && !hasCause(row) { // the reason is that of its new start
 			reason = cmp.Or(row.LastRestart.Reason, reason)
 		}
 	}

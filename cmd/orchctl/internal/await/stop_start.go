@@ -83,7 +83,8 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	}
 	scheduled, crashing := 0, 0
 	for _, row := range s.rows {
-		if key := (rowGeneration{row.Number, row.Generation}); row.Status && row.Phase == fsm.Running {
+		if row.Status && row.Phase == fsm.Running {
+			key := rowGeneration{row.Number, row.Generation}
 			w.healthySince[key] = cmp.Or(w.healthySince[key], time.Now())
 			if time.Since(w.healthySince[key]) >= StartSteady {
 				return "", nil
@@ -94,7 +95,8 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 			continue
 		}
 		w.generations[row.Number] = min(row.Generation, cmp.Or(w.generations[row.Number], row.Generation))
-		if scheduled++; row.Generation-w.generations[row.Number] >= maxStartRestarts {
+		scheduled++
+		if row.Generation-w.generations[row.Number] >= maxStartRestarts {
 			crashing++
 		}
 	}

@@ -50,8 +50,10 @@ func (t *EventTable) PrintFolded(events []api.Event) error {
 // Print prints an event, after the header if it is the first.
 func (t *EventTable) Print(e api.Event) error {
 	lines := [][]string{t.cells(e)}
-	if t.widen(lines[0]); !t.begun {
-		lines, t.begun = slices.Insert(lines, 0, []string{"TIME", "EVENT", "SERVICE", "NODE", "REASON"}), true
+	t.widen(lines[0])
+	if !t.begun {
+		t.begun = true
+		lines = slices.Insert(lines, 0, []string{"TIME", "EVENT", "SERVICE", "NODE", "REASON"})
 		t.widen(lines[0])
 	}
 	var text strings.Builder

@@ -36,8 +36,10 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 	if p.positions == nil {
 		p.positions, p.notices = map[[2]string]logPosition{}, map[api.LogEntry]bool{}
 	}
-	if since := p.newest.Add(-resumeOverlap); p.Following {
-		if q.Tail = 0; !p.newest.IsZero() && since.After(q.Since) {
+	if p.Following {
+		q.Tail = 0
+		since := p.newest.Add(-resumeOverlap)
+		if !p.newest.IsZero() && since.After(q.Since) {
 			q.Since = since
 		}
 	}
@@ -45,8 +47,11 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 	return q, func(e api.LogEntry) error {
 		e.At = e.At.UTC() // notices are compared with ==
 		key := [2]string{e.Node, e.Source()}
-		switch last := shown[key]; {
-		case e.Notice != "" && p.notices[e], e.Notice == api.LogRevision && e.At.Before(shownUntil):
+		last := shown[key]
+		switch {
+		case e.Notice != "" && p.notices[e]:
+			return nil
+		case e.Notice == api.LogRevision && e.At.Before(shownUntil):
 			return nil
 		case e.Notice != "" || e.Untimed:
 		case e.At.Before(last.at):

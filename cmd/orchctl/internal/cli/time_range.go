@@ -55,7 +55,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	}
 	days, rest := 0, text
 	if m := daysRE.FindStringSubmatch(text); m != nil {
-		if days, _ = strconv.Atoi(m[1]); m[2] == "w" {
+		days, _ = strconv.Atoi(m[1])
+		if m[2] == "w" {
 			days *= 7
 		}
 		rest = "0s" + m[3]

@@ -70,7 +70,8 @@ func (a Invocation) ForEachService(cmd *cobra.Command, services []string,
 		for _, name := range services {
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 			err := f(ctx, c, name)
-			if cancel(); len(services) > 1 {
+			cancel()
+			if len(services) > 1 {
 				err = NameService(name, err)
 			}
 			errs = errors.Join(errs, err)

@@ -28,8 +28,9 @@ func (p Project) Service(name string) (Target, error) {
 	owner, _ := p.find(func(other api.ProjectInfo) bool { return hasService(other, name) })
 	defined := p.File.Services[strings.ToLower(name)] != "" || p.File.Fault != nil
 	isAlias := slices.Contains(own.Aliases, strings.ToLower(name)) && p.File.Services[own.NameInFile] != ""
+	meansOwn := p.Strict || defined || isAlias || own.Name == name
 	switch {
-	case own.Name != "" && (p.Strict || defined || isAlias || own.Name == name):
+	case own.Name != "" && meansOwn:
 		return p.inside(own.Name), nil
 	case p.Strict && owner.Name != "":
 		return Target{}, fmt.Errorf("service %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)
@@ -66,7 +67,8 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 	getsPrefix := p.Isolated && p.File.Volumes[name] != "" && !p.File.External[inFile]
 	var own string
 	for _, v := range p.Volumes {
-		if v.NameInFile == inFile || own == "" && v.Name == name && !getsPrefix {
+		matchesClusterName := v.Name == name && !getsPrefix
+		if v.NameInFile == inFile || (own == "" && matchesClusterName) {
 			own = v.Name
 		}
 	}
@@ -77,7 +79,11 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 		return p.inside(own), nil
 	case p.Strict:
 		return p.absentVolume(ctx, c, inFile)
-	case !p.File.External[inFile] && (own != "" || defined && (owner.Name != "" || p.Isolated)):
+	case p.File.External[inFile]:
+		return Target{Name: name}, nil
+	}
+	mayBeMistaken := defined && (owner.Name != "" || p.Isolated)
+	if own != "" || mayBeMistaken {
 		return p.outside("volume", name, own, owner)
 	}
 	return Target{Name: name}, nil

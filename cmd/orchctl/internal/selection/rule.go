@@ -84,7 +84,7 @@ func (a Invocation) projectsToRead(cmd *cobra.Command, rule Rule, args []string)
 	switch {
 	case rule.Kind == Volumes || a.AbsentService != nil:
 		return nil
-	case a.Project.Strict || rule.Whole && !rule.getsNames(cmd, args):
+	case a.Project.Strict || rule.meansWholeProject(cmd, args):
 		return []string{a.Project.Name}
 	}
 	names := args[:min(len(args), rule.Args)]
@@ -152,11 +152,19 @@ func (k Kind) namesInCluster(ctx context.Context, c *api.Client) (names []string
 // needsProject reports whether a command that was given no project's name has to look for one. A
 // list does not: the node filters it for a scoped user.
 func (r Rule) needsProject(cmd *cobra.Command, args []string, clusterNames bool) bool {
-	return r.Whole && !r.getsNames(cmd, args) || !clusterNames && r.getsNames(cmd, args)
+	if r.getsNames(cmd, args) {
+		return !clusterNames
+	}
+	return r.Whole
+}
+
+func (r Rule) meansWholeProject(cmd *cobra.Command, args []string) bool {
+	return r.Whole && !r.getsNames(cmd, args)
 }
 
 func (r Rule) getsNames(cmd *cobra.Command, args []string) bool {
-	return r.Args > 0 && len(args) > 0 || cmd.Flags().Changed(r.Flag)
+	hasNameArgument := r.Args > 0 && len(args) > 0
+	return hasNameArgument || cmd.Flags().Changed(r.Flag)
 }
 
 // translateNames returns the arguments with the cluster's names, and translates the rule's flag.
@@ -198,7 +206,7 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 			flag.Value.Set(translate(flag.Value.String())) // a string flag accepts every value
 		}
 	}
-	if rule.Whole && !rule.getsNames(cmd, args) {
+	if rule.meansWholeProject(cmd, args) {
 		inside, err = true, cli.WithUsage(cmd, a.Project.Require())
 	}
 	if err == nil && inside && rule.Changes && !quiet {

@@ -52,7 +52,9 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	case given:
 		p.Origin = "from --project"
 	case OnlyProject(p.all) != "":
-		name, p.Strict, p.Origin = OnlyProject(p.all), true, "your only project"
+		name = OnlyProject(p.all)
+		p.Strict = true
+		p.Origin = "your only project"
 	default:
 		name, p.Origin = p.File.Project, "from "+p.File.File
 	}
@@ -142,7 +144,8 @@ func (p Project) Stages() (stages [][]string) {
 		var stage, all []string
 		for _, s := range left {
 			waits := slices.ContainsFunc(left, func(other api.ProjectService) bool { return slices.Contains(s.DependsOn, other.Name) })
-			if all = append(all, s.Name); !waits {
+			all = append(all, s.Name)
+			if !waits {
 				stage = append(stage, s.Name)
 			}
 		}
