@@ -52,7 +52,8 @@ func (a Commands) backupInitCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if request.Replace = replace; cmd.Flags().Changed("export") {
+			request.Replace = replace
+			if cmd.Flags().Changed("export") {
 				request.Export = &export
 			}
 			run := func() error {

@@ -75,7 +75,9 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 	for _, v := range volumes {
 		if request, ok := requests[v.Name]; ok && cmd.Context().Err() == nil {
 			progress, err := a.awaitBackup(cmd, c, v.Name, request, deadline, wait)
-			if failures = append(failures, err); err == nil {
+			if err != nil {
+				failures = append(failures, err)
+			} else {
 				result.Volumes = append(result.Volumes, progress...)
 			}
 		}

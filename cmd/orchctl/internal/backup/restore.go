@@ -101,8 +101,11 @@ func (a Commands) restoreCluster(
 		if err := a.Confirm(cmd, o.yes, "\nRestore this?"); err != nil {
 			return err
 		}
-		request.Dry, request.Cluster, request.At = false, report.Cluster, report.At
-		if report, err = c.RestoreCluster(cmd.Context(), request, progress); cmd.Context().Err() != nil {
+		request.Dry = false
+		request.Cluster = report.Cluster
+		request.At = report.At
+		report, err = c.RestoreCluster(cmd.Context(), request, progress)
+		if cmd.Context().Err() != nil {
 			err = errors.New("interrupted")
 		}
 	}

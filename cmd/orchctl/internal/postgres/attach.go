@@ -91,7 +91,8 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 				fmt.Errorf("%s may still have the old URL: %w; repeat the command", v.Service, err))
 		}
 		for _, change := range changes {
-			if services = append(services, change.Service); !change.NextStart {
+			services = append(services, change.Service)
+			if !change.NextStart {
 				rollouts = append(rollouts, &await.Rollout{Service: change.Service, Revision: change.Revision})
 			}
 		}

@@ -164,9 +164,10 @@ func (c *commands) listCommand() *cobra.Command {
 
 func (p *installation) list() error {
 	tooOld := p.requireCurrentImage("-o json")
-	if p.scriptDir != "" || tooOld != nil && p.Output != "json" {
+	if p.scriptDir != "" || (tooOld != nil && p.Output != "json") {
 		return p.stream(p.ctx, "list the databases", p.onPrimary("databases", "list"), nil, p.Stdout)
-	} else if tooOld != nil {
+	}
+	if tooOld != nil {
 		return tooOld
 	}
 	var list []databaseInfo

@@ -44,9 +44,10 @@ func (p *installation) chooseImage(given imageFlag) error {
 	if p.image != "" {
 		return nil
 	}
-	if p.image = string(given); given == "" {
+	if given == "" {
 		return p.buildImage()
 	}
+	p.image = string(given)
 	if err := p.checkImage(); err != nil {
 		return fmt.Errorf("cannot use the image %s: %w; omit --image to build one", given, err)
 	}

@@ -139,7 +139,8 @@ func (p *installation) updateServices(image imageFlag, names ...string) error {
 		if !exists {
 			continue
 		}
-		if spec.Image = p.image; name == dbService {
+		spec.Image = p.image
+		if name == dbService {
 			spec = updateDBSpec(spec)
 		}
 		fmt.Fprintf(p.progress, "Updating the service %s.\n", name)

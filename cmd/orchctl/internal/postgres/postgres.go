@@ -144,7 +144,10 @@ func (p *installation) findServices() (err error) {
 	p.specs = map[string]fsm.Spec{}
 	for _, name := range []string{dbService, etcdService, archiveService} {
 		settings, exists := p.overview.Services[name]
-		if !exists || name == archiveService && (settings.Removing || settings.Project != ownProject) {
+		if !exists {
+			continue
+		}
+		if name == archiveService && (settings.Removing || settings.Project != ownProject) {
 			continue
 		}
 		spec, err := request(p, func(c *api.Client, ctx context.Context) (fsm.Spec, error) {

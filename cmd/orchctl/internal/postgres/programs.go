@@ -160,7 +160,8 @@ func splitArguments(cmd *cobra.Command, args []string) (own, rest []string) {
 		if !isLong || flag == nil || long == "help" || long == "output" {
 			break
 		}
-		if n++; !hasValue && flag.NoOptDefVal == "" {
+		n++
+		if !hasValue && flag.NoOptDefVal == "" {
 			n = min(n+1, len(args))
 		}
 	}

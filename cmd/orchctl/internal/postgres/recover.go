@@ -71,11 +71,14 @@ func (r *recovery) chooseSource() error {
 		return err
 	}
 	chosen, err := chooseDump(dumps, r.from)
-	if r.mentionArchive(chosen.Time); err != nil {
+	r.mentionArchive(chosen.Time) // also if no dump was found
+	if err != nil {
 		return err
 	}
 	fmt.Fprintf(r.progress, "Recovering from the backup %s of %s.\n", chosen.ID, chosen.volume)
-	r.from, r.dumpID, r.source = chosen.ID, chosen.ID, r.dumpOf(chosen.volume, chosen.ID)
+	r.source = r.dumpOf(chosen.volume, chosen.ID)
+	r.from = chosen.ID
+	r.dumpID = chosen.ID
 	return nil
 }
 
@@ -128,14 +131,17 @@ type dump struct {
 // never one of the new ones.
 func chooseDump(dumps []dump, from string) (dump, error) {
 	dumps = slices.DeleteFunc(dumps, func(d dump) bool {
-		return !strings.HasPrefix(d.ID, from) || from == "" && d.Current
+		if from == "" {
+			return d.Current
+		}
+		return !strings.HasPrefix(d.ID, from)
 	})
 	switch {
 	case len(dumps) == 0:
 		return dump{}, fmt.Errorf("found no dump %s; see 'orchctl backup status' and "+
 			"'orchctl volume backups postgres-databases'", cmp.Or(from, "of an earlier cluster"))
 	case slices.ContainsFunc(dumps, func(d dump) bool {
-		return d.Cluster != dumps[0].Cluster || from != "" && d.ID != dumps[0].ID
+		return d.Cluster != dumps[0].Cluster || (from != "" && d.ID != dumps[0].ID)
 	}):
 		return dump{}, errors.New("several dumps could be meant; choose one from " +
 			"'orchctl volume backups postgres-databases', and pass --from ID")
@@ -173,7 +179,8 @@ func (r *recovery) startMembers() error {
 		}
 		return r.createServices(r.imageFlag, service)
 	}
-	if r.imageFlag != "" || r.exists(dbService) && !r.hasAllDumps() {
+	isOutdated := r.exists(dbService) && !r.hasAllDumps()
+	if r.imageFlag != "" || isOutdated {
 		if err := r.updateServices(r.imageFlag, etcdService, dbService, archiveService); err != nil {
 			return err
 		}
@@ -242,7 +249,10 @@ func (r *recovery) restartCallers() error {
 		pending := false
 		for _, s := range callers {
 			failed := s.State == api.StateFailed || s.State == api.StateCrashing || s.State == api.StateUnhealthy
-			if pending = pending || s.State == api.StateUpdating; failed && !restarted[s.Name] {
+			if s.State == api.StateUpdating {
+				pending = true
+			}
+			if failed && !restarted[s.Name] {
 				restarted[s.Name], pending = true, true
 				fmt.Fprintf(r.progress, "Restarting the service %s.\n", s.Name)
 				if err := r.change(restart, s.Name); err != nil {

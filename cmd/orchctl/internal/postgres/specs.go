@@ -102,8 +102,10 @@ func updateDBSpec(spec fsm.Spec) fsm.Spec {
 func replaceHint(db fsm.Spec, hint string, old ...string) bool {
 	isUsers := func(v fsm.Volume) bool { return v.Name != allDumps && v.Backup != nil && v.Backup.RestoreHint != "" }
 	all, _ := db.Volume(allDumps)
-	if all.Backup == nil || !slices.Contains(old, all.Backup.RestoreHint) ||
-		all.Backup.RestoreHint == "" && slices.ContainsFunc(db.Volumes, isUsers) {
+	if all.Backup == nil || !slices.Contains(old, all.Backup.RestoreHint) {
+		return false
+	}
+	if all.Backup.RestoreHint == "" && slices.ContainsFunc(db.Volumes, isUsers) {
 		return false
 	}
 	all.Backup.RestoreHint = hint

@@ -59,7 +59,8 @@ func (p *installation) printStatus() error {
 			s.LastDump = time.Now().Add(-time.Duration(*stage.AgeSeconds) * time.Second).UTC().Truncate(time.Second)
 		}
 	}
-	if s.Archive.On = p.isArchiving(); p.exists(archiveService) {
+	s.Archive.On = p.isArchiving()
+	if p.exists(archiveService) {
 		if err := p.outputJSON(p.inArchive("status"), &s.Archive.archiveStatus); err != nil {
 			s.Archive.Problem = "it cannot be read: " + err.Error()
 		} else if p.overview.Services[archiveService].Stopped {
@@ -85,8 +86,11 @@ func (p *installation) readMembers(s *status) (err error) {
 			continue
 		}
 		m := standbys[fmt.Sprintf("db-%d", row.Number)]
-		m.Name, m.Node, m.State = fmt.Sprintf("db/%d", row.Number), row.Node, row.State
-		if m.Role = cmp.Or(m.Role, "not streaming"); row.Number == p.primary {
+		m.Name = fmt.Sprintf("db/%d", row.Number)
+		m.Node = row.Node
+		m.State = row.State
+		m.Role = cmp.Or(m.Role, "not streaming")
+		if row.Number == p.primary {
 			m.Role, s.Primary = "primary", m.Name
 		}
 		s.Members = append(s.Members, m)

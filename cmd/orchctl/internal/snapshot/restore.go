@@ -238,7 +238,9 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State,
 		old, exists := to.Service(s.Name)
 		p := restoreStep{Service: s.Name, Do: "add", Image: s.Spec.Image, Stopped: s.Stopped}
 		if update, ok := leftOut[s.Name]; ok {
-			p.LeftOut, p.image, p.Stopped = &update, chooseImage(s, old, update), s.Stopped || update.Awaits != ""
+			p.LeftOut = &update
+			p.image = chooseImage(s, old, update)
+			p.Stopped = s.Stopped || update.Awaits != ""
 		}
 		if exists {
 			p.Do = "change"
@@ -300,7 +302,9 @@ func withEffectiveScale(from *fsm.State) *fsm.State {
 	for i := range out.Services {
 		s := &out.Services[i]
 		if _, single := from.SingleWriter(s.Spec); single {
-			s.Spec.Scale.Min, s.Spec.Scale.Max, s.Manual = 1, 1, min(s.Manual, 1)
+			s.Spec.Scale.Min = 1
+			s.Spec.Scale.Max = 1
+			s.Manual = min(s.Manual, 1)
 		}
 	}
 	return &out

@@ -16,7 +16,10 @@ func withCurrentSettings(from, to *fsm.State) *fsm.State {
 	for i := range out.Services {
 		s := &out.Services[i]
 		old, _ := to.Service(s.Name)
-		s.Spec, s.Stopped = to.WithCurrentBackups(s.Spec), s.Stopped || old.Stopped && !old.Removing
+		s.Spec = to.WithCurrentBackups(s.Spec)
+		if old.Stopped && !old.Removing {
+			s.Stopped = true
+		}
 		s.Manual = min(s.Manual, s.Spec.Scale.Max)
 	}
 	return &out

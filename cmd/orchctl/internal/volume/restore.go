@@ -96,7 +96,9 @@ nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.
 func (a invocation) restoreVolume(
 	cmd *cobra.Command, c *api.Client, name string, req api.RestoreRequest, yes bool, wait time.Duration,
 ) error {
-	if cmd.Flags().Changed("as") && req.As == "" || cmd.Flags().Changed("from") && req.From == "" {
+	hasEmptyAs := cmd.Flags().Changed("as") && req.As == ""
+	hasEmptyFrom := cmd.Flags().Changed("from") && req.From == ""
+	if hasEmptyAs || hasEmptyFrom {
 		// A script's unset variable must not replace the volume, or choose other data.
 		return errors.New("--as and --from must not be empty: give a value, or omit the flag")
 	}

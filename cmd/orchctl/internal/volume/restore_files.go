@@ -25,7 +25,8 @@ type restoredFiles struct {
 // restoreFiles copies files or directories of a standby copy or a backup into the local directory dir.
 func (a invocation) restoreFiles(cmd *cobra.Command, c *api.Client, volume, from string, paths []string,
 	dir string) error {
-	if dir == "" || cmd.Flags().Changed("from") && from == "" {
+	hasEmptyFrom := cmd.Flags().Changed("from") && from == ""
+	if dir == "" || hasEmptyFrom {
 		return errors.New("--to and --from must not be empty: give a value, such as '--to .'")
 	}
 	paths, err := api.CleanVolumePaths(volume, paths)

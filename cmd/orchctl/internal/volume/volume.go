@@ -155,6 +155,20 @@ func nodesOf(list []api.VolumeInfo) []string {
 	return nodes
 }
 
+// isRemainderOf reports whether v is a directory of a removed volume, and not a new volume of the same name.
+func isRemainderOf(v, removed api.VolumeInfo) bool {
+	isOnSameNode := v.Node == removed.Node || slices.Contains(removed.SharedWith, v.Node)
+	if v.Name != removed.Name || !isOnSameNode {
+		return false
+	}
+	if v.Status == api.VolumeRemoving {
+		return true
+	}
+	// An unchanged entry comes from a node that has not applied the removal yet.
+	isUnchanged := v.Recorded == removed.Recorded && v.Epoch == removed.Epoch && v.Status == removed.Status
+	return isUnchanged && (v.Recorded || len(v.Users) == 0)
+}
+
 // WaitForRemoval waits until the directories of removed are gone from the nodes that are up.
 func WaitForRemoval(cmd *cobra.Command, session *cli.Session, c *api.Client, name string,
 	removed []api.VolumeInfo, wait time.Duration) error {
@@ -164,12 +178,7 @@ func WaitForRemoval(cmd *cobra.Command, session *cli.Session, c *api.Client, nam
 	var left []api.VolumeInfo
 	err := await.Volumes(cmd.Context(), session, c, wait, func(list []api.VolumeInfo) (string, error) {
 		left = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
-			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool {
-				// An unchanged entry comes from a node that has not applied the removal yet.
-				unchanged := v.Recorded == old.Recorded && v.Epoch == old.Epoch && v.Status == old.Status && (v.Recorded || len(v.Users) == 0)
-				return v.Name == old.Name && (v.Node == old.Node || slices.Contains(old.SharedWith,
-					v.Node)) && (v.Status == api.VolumeRemoving || unchanged)
-			})
+			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool { return isRemainderOf(v, old) })
 		})
 		if i := slices.IndexFunc(left, func(v api.VolumeInfo) bool { return !v.NodeDown }); i >= 0 {
 			return fmt.Sprintf("%s still has %s", left[i].Node, left[i].Name), nil
