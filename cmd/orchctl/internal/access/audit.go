@@ -67,9 +67,11 @@ func (p *auditPrinter) print(e api.AuditEntry) error {
 		p.notes = append(p.notes, message)
 		return nil
 	}
-	if p.entries++; p.Output == "json" {
+	p.entries++
+	if p.Output == "json" {
 		return p.PrintJSONLine(e)
-	} else if p.entries == 1 {
+	}
+	if p.entries == 1 {
 		fmt.Fprintln(p.table, "TIME\tUSER\tFROM\tNODE\tPROJECT\tRESULT\tACTION")
 	}
 	_, err := cli.Fprintf(p.table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cli.FormatTime(e.At), cli.OrDash(e.User), e.From, e.Node, cli.OrDash(e.Project), e.Outcome(),

@@ -145,7 +145,9 @@ func (a invocation) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOption
 			return fmt.Errorf("nothing was done: %w", err)
 		}
 		plan = append(plan, "  "+describeFault(t, opts.pause))
-		o.Try, o.Service, o.Number = false, t.Service, t.Number
+		o.Try = false
+		o.Service = t.Service
+		o.Number = t.Number
 		requests = append(requests, o)
 	}
 	if err := a.Confirm(cmd, opts.yes, "These faults will be injected:\n"+strings.Join(plan, "\n")+"\nContinue?"); err != nil {
@@ -235,7 +237,9 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	if err := await.Sleep(ctx, probeMargin); err != nil {
 		return result, err
 	}
-	result.Noticed, result.NewLeader, result.Healthy = w.secondsUntil(w.noticed), w.secondsUntil(w.elected), w.secondsUntil(w.healthy)
+	result.Noticed = w.secondsUntil(w.noticed)
+	result.NewLeader = w.secondsUntil(w.elected)
+	result.Healthy = w.secondsUntil(w.healthy)
 	probes.stop()
 	unexpected := probes.summarize(&result, w)
 	switch {

@@ -135,6 +135,15 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 	cli.Fprintf(w, "Leader\t%s (term %d, commit index %d)\n", cmp.Or(s.Leader, "none"), s.Term, s.CommitIndex)
 }
 
+// isExplainedByService reports whether an impairment is about a service whose own status gives a cause.
+func isExplainedByService(i api.Impairment, services []api.ServiceStatus) bool {
+	if i.What != "service" && i.What != "dependency" {
+		return false
+	}
+	name, _, _ := strings.Cut(i.Subject, "/")
+	return slices.ContainsFunc(services, func(v api.ServiceStatus) bool { return v.Name == name && v.Cause != "" })
+}
+
 // healthSentence says how the cluster is, and what to do first.
 func healthSentence(s api.Status) string {
 	isImpaired := func(what, subject string) bool {
@@ -155,12 +164,11 @@ func healthSentence(s api.Status) string {
 		}
 	}
 	for _, i := range s.Impaired {
-		subject, _, _ := strings.Cut(i.Subject, "/")
-		isCause := func(v api.ServiceStatus) bool { return v.Name == subject && v.Cause != "" }
-		if !cli.NeedsAttention(i) || (i.What == "service" || i.What == "dependency") && slices.ContainsFunc(s.Services, isCause) {
+		if !cli.NeedsAttention(i) || isExplainedByService(i, s.Services) {
 			continue
 		}
-		if advice = "follow the advice below"; i.What == "node" && i.Subject != "" {
+		advice = "follow the advice below"
+		if i.What == "node" && i.Subject != "" {
 			problems = append(problems, "node "+i.Subject+" is down")
 		} else {
 			problems = append(problems, strings.TrimSpace(cli.DisplayName(i.What)+" "+i.Subject)+" has a problem")

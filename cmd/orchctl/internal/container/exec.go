@@ -161,7 +161,8 @@ func hasUnreadInput(stdin io.Reader) bool {
 		return false
 	}
 	n, err := unix.IoctlGetInt(int(f.Fd()), cli.GetUnreadBytes)
-	return err == nil && n != 0 || isOpenPipeline(f)
+	hasData := err == nil && n != 0
+	return hasData || isOpenPipeline(f)
 }
 
 // isOpenPipeline reports whether f is a pipe that still has a writer, and that the shell has made for

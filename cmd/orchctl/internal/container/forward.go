@@ -71,7 +71,9 @@ else to the first one that is ready. Every user of this machine can connect to t
 
 func parseForward(target, ports string) (f portForward, err error) {
 	service, number, hasNumber := strings.Cut(target, "/")
-	if f.number, err = strconv.Atoi(number); service == "" || hasNumber && (err != nil || f.number < 1) {
+	f.number, err = strconv.Atoi(number)
+	hasInvalidNumber := hasNumber && (err != nil || f.number < 1)
+	if service == "" || hasInvalidNumber {
 		return f, fmt.Errorf("invalid container %q: expected SERVICE or SERVICE/NUMBER, such as db or db/2", target)
 	}
 	localText, portText, hasLocal := strings.Cut(ports, ":")
@@ -91,7 +93,8 @@ func (a invocation) dialForward(ctx context.Context, c *api.Client, f portForwar
 		attempt, cancel := context.WithTimeout(ctx, min(a.Timeout, forwardTimeout))
 		stream, err := c.Forward(attempt, f.service, f.number, f.port)
 		timedOut := err != nil && errors.Is(attempt.Err(), context.DeadlineExceeded)
-		if cancel(); !timedOut || time.Since(began) >= forwardWaitLimit(ctx, c, f.service) {
+		cancel()
+		if !timedOut || time.Since(began) >= forwardWaitLimit(ctx, c, f.service) {
 			return stream, err
 		}
 	}
@@ -147,7 +150,8 @@ func (a invocation) serveForward(
 		})
 	}
 	tasks.Wait()
-	if client.Load().Close(); interrupt.Err() != nil {
+	client.Load().Close()
+	if interrupt.Err() != nil {
 		return nil
 	}
 	return context.Cause(ctx)

@@ -92,10 +92,14 @@ func (o logOptions) complete(search *api.LogSearch, hasTail bool) (err error) {
 	case isFiltered && !hasTail:
 		search.Tail = 0
 	}
+	if o.number == 0 {
+		return nil
+	}
+	suffix := "/" + strconv.Itoa(o.number)
 	for i, source := range search.Sources {
-		if suffix := "/" + strconv.Itoa(o.number); o.number > 0 && !strings.Contains(source, "/") {
+		if !strings.Contains(source, "/") {
 			search.Sources[i] += suffix
-		} else if o.number > 0 && !strings.HasSuffix(source, suffix) {
+		} else if !strings.HasSuffix(source, suffix) {
 			return fmt.Errorf("--number %d contradicts %s: leave one of them out", o.number, source)
 		}
 	}

@@ -33,7 +33,8 @@ func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search ap
 		service, replica, _ := strings.Cut(source, "/")
 		q := api.LogQuery{Service: service, Before: replica == "before" && !o.previous, Follow: search.Follow, Tail: search.Tail, Since: search.Since,
 			Times: !o.previous && (o.timestamps || a.Output == "json")}
-		if q.Number, _ = strconv.Atoi(replica); len(search.Sources) == 0 {
+		q.Number, _ = strconv.Atoi(replica)
+		if len(search.Sources) == 0 {
 			q.Number = o.number
 		} else if replica != "" && q.Number == 0 && !q.Before {
 			return fmt.Errorf("%s: expected a container such as %s/1; for a job, run 'orchctl job logs %[1]s'", source, service)

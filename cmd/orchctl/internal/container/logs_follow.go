@@ -25,7 +25,9 @@ func (a invocation) followSearch(
 		var showErr error
 		q, each := progress.Resume(search, show)
 		err := searchWhileNodeResponds(ctx, c, q, func(e api.LogEntry) error {
-			started, failedAt, showErr = true, time.Time{}, each(e)
+			started = true
+			failedAt = time.Time{}
+			showErr = each(e)
 			return showErr
 		})
 		switch {

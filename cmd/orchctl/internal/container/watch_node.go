@@ -24,7 +24,8 @@ func watchNode(ctx context.Context, c *api.Client) error {
 		}
 		request, cancel := context.WithTimeout(ctx, nodeCheckTimeout)
 		_, err := c.Report(request)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return err
 		}
 	}

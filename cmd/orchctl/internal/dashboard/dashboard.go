@@ -87,12 +87,16 @@ func (a Commands) Config(ctx context.Context) (ui.Config, error) {
 	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()},
 		Context: a.Connector.Context, ByAddr: a.Connector.Addr != ""}
 	if b := a.Connector.ActiveBundle; b != nil {
-		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.Client, true
+		cfg.Addrs = append(cfg.Addrs, b.Addrs...)
+		cfg.Connect = b.Client
+		cfg.Remote = true
 		// The API ports may be closed to this user.
 		if public, _ := connection.ResolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) {
 			cfg.Addrs, cfg.Remote = append(cfg.Addrs[:1], public...), false
 		}
-		cfg.User, cfg.Role, cfg.Expires = b.Name, b.Role, b.Until
+		cfg.User = b.Name
+		cfg.Role = b.Role
+		cfg.Expires = b.Until
 		return cfg, nil
 	}
 	cfg.Addrs, cfg.Role = append(cfg.Addrs, devSockets(c.Addr())...), fsm.RoleAdmin

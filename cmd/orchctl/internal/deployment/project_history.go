@@ -52,7 +52,8 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 		when = cli.Age(d.At) + " ago"
 		why = longCellRE.ReplaceAllString(why, "$1…")
 	}
-	what, outcome, migrated, checkpoint := d.Command, string(d.Outcome), "no", "-"
+	what := d.Command
+	outcome := string(d.Outcome)
 	switch {
 	case len(d.Volumes) > 0:
 		what += fmt.Sprintf(" to %d with data", d.To)
@@ -64,9 +65,11 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	if d.ImagesFrom != "" {
 		what += strings.TrimSuffix(", images from "+d.ImagesFrom+"@"+d.ImagesCommit, "@")
 	}
+	migrated := "no"
 	if d.Migrated {
 		migrated = "yes"
 	}
+	checkpoint := "-"
 	if c := d.Checkpoint; c != nil {
 		checkpoint = strings.TrimSuffix(c.Name+" "+string(c.Status), " "+string(fsm.CheckpointStored))
 	} else if d.NoCheckpoint {

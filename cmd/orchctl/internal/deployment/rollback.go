@@ -95,7 +95,9 @@ func explainRollbackTarget(cmd *cobra.Command, err error) error {
 // stderr, because scripts read the result from stdout. A node that is too old makes none.
 func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to uint64,
 	yes bool) (map[string]api.RollbackPlan, error) {
-	plans, ask, screen := map[string]api.RollbackPlan{}, false, cli.Session{Stdout: a.Stderr}
+	plans := map[string]api.RollbackPlan{}
+	ask := false
+	screen := cli.Session{Stdout: a.Stderr}
 	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		p, err := c.PlanRollback(ctx, name, to)
 		if errors.Is(err, api.ErrNoRoute) {

@@ -199,9 +199,11 @@ func (d Service) writeRevisions(w io.Writer) {
 	for _, r := range d.Revisions[:min(len(d.Revisions), maxRevisions)] {
 		var changes []string
 		for _, c := range r.Changes[:min(len(r.Changes), maxItems)] {
-			if changes = append(changes, cli.DisplayName(c.Key)); c.Key == "image" {
-				changes[len(changes)-1] += " " + c.To
+			text := cli.DisplayName(c.Key)
+			if c.Key == "image" {
+				text += " " + c.To
 			}
+			changes = append(changes, text)
 		}
 		if more := len(r.Changes) - maxItems; more > 0 {
 			changes = append(changes, fmt.Sprintf("and %d more", more))

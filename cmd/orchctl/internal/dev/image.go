@@ -53,7 +53,8 @@ func (d *devCluster) imageName() (string, error) {
 			return "", err
 		}
 		_, err = io.Copy(sum, f)
-		if f.Close(); err != nil {
+		f.Close()
+		if err != nil {
 			return "", err
 		}
 	}

@@ -39,7 +39,9 @@ func (d *devCluster) startNode(n int, image string) error {
 		"--metrics-addr="+d.ip(n)+":7483",
 		"--socket=./orchd.sock", "--socket-group=", // for this user only; relative because socket paths are limited in length
 		"--engine="+d.engine, "--process-image="+image+"="+d.acts)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = d.nodeDir(n), log, log
+	cmd.Dir = d.nodeDir(n)
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.Env = append(os.Environ(), handover.AllowReexec(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
@@ -67,17 +69,27 @@ func (d *devCluster) findProcesses() {
 
 // isRunning reports whether a node's daemon is running.
 func (d *devCluster) isRunning(n int) bool {
+	if d.pids[n] == 0 {
+		return false
+	}
 	proc := "/proc/" + strconv.Itoa(d.pids[n])
-	return d.pids[n] != 0 && (cli.SameFile(processDataDir(proc), d.dataDir(n)) || d.started[n] && isStarting(proc))
+	if cli.SameFile(processDataDir(proc), d.dataDir(n)) {
+		return true
+	}
+	return d.started[n] && isStarting(proc)
 }
 
 // isStarting reports whether a process is alive but has no command line in /proc yet, as happens
 // briefly after it starts.
 func isStarting(proc string) bool {
 	stat, err := os.ReadFile(filepath.Join(proc, "stat"))
+	if err != nil {
+		return false
+	}
 	_, state, _ := strings.Cut(string(stat[strings.LastIndexByte(string(stat), ')')+1:]), " ")
-	line, lerr := os.ReadFile(filepath.Join(proc, "cmdline"))
-	return err == nil && lerr == nil && len(line) == 0 && !strings.HasPrefix(state, "Z") && !strings.HasPrefix(state, "X")
+	hasExited := strings.HasPrefix(state, "Z") || strings.HasPrefix(state, "X")
+	line, err := os.ReadFile(filepath.Join(proc, "cmdline"))
+	return err == nil && len(line) == 0 && !hasExited
 }
 
 // processDataDir returns the data directory of an orchd process, or "" for any other process.

@@ -110,6 +110,16 @@ func (d Builder) Check(b compose.Build) (err error) {
 	return err
 }
 
+// supportsCache reports whether the builder accepts a cache option. One that cannot export a cache takes only the
+// name of an image, and no value such as type=gha.
+func (d Builder) supportsCache(o compose.BuildOption) bool {
+	if !d.hasFlag(o.Flag) {
+		return false
+	}
+	namesImage := !strings.Contains(o.Value, "=")
+	return namesImage || d.hasFlag("--cache-to")
+}
+
 // arguments returns the command line of a build.
 func (d Builder) arguments(b compose.Build, fresh bool) []string {
 	args := []string{"build"}
@@ -121,7 +131,7 @@ func (d Builder) arguments(b compose.Build, fresh bool) []string {
 		options = slices.Concat(options, b.Recipe.Fresh)
 	}
 	for _, o := range options {
-		if slices.Contains(cacheFlags, o.Flag) && (!d.hasFlag(o.Flag) || !d.hasFlag("--cache-to") && strings.Contains(o.Value, "=")) {
+		if slices.Contains(cacheFlags, o.Flag) && !d.supportsCache(o) {
 			continue
 		}
 		args = append(args, o.Flag+"="+o.Value)
@@ -146,9 +156,13 @@ func (d Builder) arguments(b compose.Build, fresh bool) []string {
 func (d Builder) Build(ctx context.Context, b compose.Build, fresh bool, stdout, stderr io.Writer) error {
 	cmd := exec.CommandContext(ctx, "docker", d.arguments(b, fresh)...)
 	cmd.Env = slices.Concat(d.env, b.Recipe.Env)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(b.Recipe.InlineDockerfile), stdout, stderr
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, buildStopDelay
-	switch err := cmd.Run(); {
+	cmd.Stdin = strings.NewReader(b.Recipe.InlineDockerfile)
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = buildStopDelay
+	err := cmd.Run()
+	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:

@@ -40,7 +40,9 @@ it does so in the whole cluster.`,
 				if err != nil {
 					return err
 				}
-				start, as, pushed := time.Now(), fsm.ProjectImageName{Name: args[0]}, args[0]
+				start := time.Now()
+				as := fsm.ProjectImageName{Name: args[0]}
+				pushed := args[0]
 				if project.Isolated {
 					fmt.Fprintf(a.Stderr, "project %s (%s)\n", project.Name, project.Origin)
 					as.Project, pushed = project.Name, fmt.Sprintf("%s of project %s", args[0], project.Name)

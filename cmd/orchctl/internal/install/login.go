@@ -38,7 +38,9 @@ func (a Commands) loginThroughSSH(ctx context.Context, c setup.Cluster, grant fu
 	if err != nil {
 		return err
 	}
-	granted.Context, granted.Addrs, granted.SSH = b.Context, b.Addrs, b.SSH
+	granted.Context = b.Context
+	granted.Addrs = b.Addrs
+	granted.SSH = b.SSH
 	if err := a.useContext(ctx, granted); err != nil {
 		return fmt.Errorf("%w (sshd must have AllowTcpForwarding on)", err)
 	}

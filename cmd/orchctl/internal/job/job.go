@@ -234,7 +234,9 @@ type jobLogLine struct {
 func (a invocation) printRunOutput(
 	ctx context.Context, c *api.Client, q api.JobLogQuery, j api.JobInfo, run api.JobRunInfo,
 ) error {
-	q.Run, q.Follow, q.Times = run.ID, q.Follow && run.Status.Active(), a.Output == "json"
+	q.Run = run.ID
+	q.Follow = q.Follow && run.Status.Active()
+	q.Times = a.Output == "json"
 	if !q.Follow {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, a.Timeout)

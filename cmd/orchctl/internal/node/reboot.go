@@ -36,7 +36,12 @@ to watch it again, or stop it with --cancel.`,
 		Example:           "  orchctl node reboot --all --dry-run\n  orchctl node reboot --all\n  orchctl node reboot n2 n3",
 		ValidArgsFunction: a.CompleteNode,
 		Args: func(_ *cobra.Command, args []string) error {
-			if cancel && (len(args) > 0 || request.Dry) || !cancel && request.All == (len(args) > 0) {
+			namesNodes := len(args) > 0
+			isValid := namesNodes != request.All
+			if cancel {
+				isValid = !namesNodes && !request.Dry
+			}
+			if !isValid {
 				return errors.New("expected the names of nodes, or --all, or --cancel alone")
 			}
 			return nil
@@ -92,7 +97,8 @@ func checkSameReboot(ctx context.Context, c *api.Client, active fsm.RollingReboo
 			wanted = append(wanted, n.ID)
 		}
 	}
-	if slices.Sort(wanted); request.Dry || !slices.Equal(wanted, slices.Sorted(slices.Values(active.Nodes))) {
+	slices.Sort(wanted)
+	if request.Dry || !slices.Equal(wanted, slices.Sorted(slices.Values(active.Nodes))) {
 		return fmt.Errorf("a reboot is in progress: watch it with 'orchctl node reboot %s', or stop it with 'orchctl node reboot --cancel'",
 			strings.Join(active.Nodes, " "))
 	}

@@ -47,9 +47,15 @@ func (a Commands) Transfer() *cobra.Command {
 func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, newLeaderTimeout)
 	defer cancel()
+	isExpected := func(leader string) bool {
+		if to != "" {
+			return leader == to
+		}
+		return leader != "" && leader != before
+	}
 	for {
 		s, err := c.Status(ctx)
-		if err == nil && s.Leader != "" && (s.Leader == to || to == "" && s.Leader != before) {
+		if err == nil && isExpected(s.Leader) {
 			return s, nil
 		}
 		if await.Sleep(ctx, newLeaderPollInterval) != nil {

@@ -45,7 +45,8 @@ func (a Commands) isolateProjectCommand() *cobra.Command {
 				}
 				if !plan.Unchanged {
 					// There is no point in asking if the node is going to refuse.
-					if err := a.confirmIsolation(cmd, plan, yes || len(plan.Shared) > 0 && !share); err != nil {
+					willBeRefused := len(plan.Shared) > 0 && !share
+					if err := a.confirmIsolation(cmd, plan, yes || willBeRefused); err != nil {
 						return err
 					}
 					ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // the prompt does not count

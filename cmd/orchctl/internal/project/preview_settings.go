@@ -41,11 +41,14 @@ func (f *previewFlags) register(cmd *cobra.Command) {
 // readPreviewSettings returns the settings of the flags. It reads the password, if they name a user.
 func (a Commands) readPreviewSettings(cmd *cobra.Command, f previewFlags) (fsm.PreviewSettings, error) {
 	s := f.PreviewSettings
-	s.Domain, s.Allow, s.BasicAuth = fsm.NormalHost(strings.TrimSpace(s.Domain)), []string{}, map[string]string{}
+	s.Domain = fsm.NormalHost(strings.TrimSpace(s.Domain))
+	s.Allow = []string{}
+	s.BasicAuth = map[string]string{}
 	var users []string
 	for _, entry := range f.auth {
 		address, _, _ := strings.Cut(entry, "/")
-		switch _, err := netip.ParseAddr(address); {
+		_, err := netip.ParseAddr(address)
+		switch {
 		case err == nil:
 			s.Allow = append(s.Allow, entry)
 		case strings.ContainsAny(entry, ":/= ") || strings.Trim(entry, "0123456789.") == "": // not quoted, because it may have a password

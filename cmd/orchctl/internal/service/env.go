@@ -148,8 +148,9 @@ func (e *envChange) run(ctx context.Context, c *api.Client) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
-	if verb, names := e.verbAndNames(); e.request.Why == "" { // so that the history says which variables
-		e.request.Why = verb + " " + names
+	if e.request.Why == "" { // so that the history says which variables
+		verb, variables := e.verbAndNames()
+		e.request.Why = verb + " " + variables
 	}
 	changes, err := c.ChangeEnv(ctx, e.request)
 	if err != nil {
@@ -247,7 +248,8 @@ func (a Commands) envList() *cobra.Command {
 				return err
 			}
 			list = slices.DeleteFunc(list, func(v api.EnvVariable) bool {
-				return a.Project.HidesService(v.Service) || len(services) > 0 && !slices.Contains(services, v.Service)
+				isSelected := len(services) == 0 || slices.Contains(services, v.Service)
+				return a.Project.HidesService(v.Service) || !isSelected
 			})
 			return a.Print(list, func(w io.Writer) { printVariables(w, list) })
 		})

@@ -67,10 +67,14 @@ func (l *chartLine) add(figure float64, measured bool) {
 // write draws the highest step of each column, so that one bad minute shows. A full block is the
 // highest figure of the line, or limit if that is more.
 func (l chartLine) write(w io.Writer, name string, limit float64, peak string) {
-	blocks, columns, top := []rune("_▁▂▃▄▅▆▇█"), make([]rune, chartColumns), max(limit, slices.Max(l))
+	blocks := []rune("_▁▂▃▄▅▆▇█")
+	top := max(limit, slices.Max(l))
+	columns := make([]rune, chartColumns)
 	for i := range columns {
 		from := i * len(l) / chartColumns
-		switch figure := slices.Max(l[from:max(from+1, (i+1)*len(l)/chartColumns)]); {
+		to := max(from+1, (i+1)*len(l)/chartColumns)
+		figure := slices.Max(l[from:to])
+		switch {
 		case figure < 0:
 			columns[i] = ' '
 		case figure == 0:
@@ -79,7 +83,8 @@ func (l chartLine) write(w io.Writer, name string, limit float64, peak string) {
 			columns[i] = blocks[int(math.Ceil(figure/top*float64(len(blocks)-1)))]
 		}
 	}
-	if peak = "max " + peak; slices.Max(l) == noFigure {
+	peak = "max " + peak
+	if slices.Max(l) == noFigure {
 		peak = "-"
 	}
 	cli.Fprintf(w, "%s\t%s\t%s\n", name, cli.Cells(columns), peak)

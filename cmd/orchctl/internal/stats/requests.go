@@ -49,7 +49,8 @@ stands for COUNT similar requests.`,
 	rule := selection.Rule{Args: selection.AllArgs, Removed: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) (err error) {
 		now := time.Now()
-		switch q.Since, q.Until, err = period.Parse(now); {
+		q.Since, q.Until, err = period.Parse(now)
+		switch {
 		case err != nil:
 			return err
 		case q.Failed && q.Slow:
@@ -59,7 +60,8 @@ stands for COUNT similar requests.`,
 		case period.Since == "":
 			q.Since = slices.MinFunc([]time.Time{cmp.Or(q.Until, now), now}, time.Time.Compare).Add(-time.Hour)
 		}
-		if q.Services = args; each || f.Changed("tail") {
+		q.Services = args
+		if each || f.Changed("tail") {
 			q.Each = tail
 		}
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return a.showRequests(ctx, c, q) })
@@ -81,9 +83,10 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 		q.Project = a.Project.Name
 	}
 	r, err := c.Requests(ctx, q)
-	if errors.Is(err, fsm.ErrNoSuchService) || a.AbsentService != nil && errors.Is(err, fsm.ErrLevel) {
+	if errors.Is(err, fsm.ErrNoSuchService) || (a.AbsentService != nil && errors.Is(err, fsm.ErrLevel)) {
 		return cmp.Or(a.AbsentService, err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return explainOlderNode("'orchctl requests'", err)
 	}
 	err = a.Print(r, func(w io.Writer) {
@@ -141,13 +144,15 @@ func writeRequests(w io.Writer, report api.RequestReport) {
 	fmt.Fprintln(w, "TIME\tCONTAINER\tREVISION\tMETHOD\tHOST\tPATH\tSTATUS\tDURATION\tCOUNT")
 	var shown uint64
 	for _, r := range report.Requests {
-		container, revision, duration := r.Service+"/-", "-", formatMS(r.DurationMS)
+		container := r.Service + "/-"
 		if r.Number > 0 {
 			container = fmt.Sprintf("%s/%d", r.Service, r.Number)
 		}
+		revision := "-"
 		if r.Revision > 0 {
 			revision = fmt.Sprint(r.Revision)
 		}
+		duration := formatMS(r.DurationMS)
 		if r.WorstMS > r.DurationMS {
 			duration += ".." + formatMS(r.WorstMS)
 		}
