@@ -54,12 +54,12 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	}
 	what := d.Command
 	outcome := string(d.Outcome)
-	switch {
-	case len(d.Volumes) > 0:
+	switch d.RollbackType() {
+	case fsm.RollbackOfData:
 		what += fmt.Sprintf(" to %d with data", d.To)
-	case d.To != 0 && d.Command == fsm.CommandRollback:
+	case fsm.RollbackOfCode:
 		what += fmt.Sprintf(" to %d", d.To)
-	case d.To != 0:
+	case fsm.RollbackAfterFailure:
 		outcome += fmt.Sprintf(", back to %d", d.To)
 	}
 	if d.ImagesFrom != "" {

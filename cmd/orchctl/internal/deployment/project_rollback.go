@@ -33,51 +33,79 @@ type projectRollback struct {
 
 func (r projectRollback) run(ctx context.Context, c *api.Client) error {
 	r.client = c
+	if err := r.resolveVolumes(ctx); err != nil {
+		return err
+	}
+	// A refusal or a repeat does not wait for the lock, which a killed command may have left behind.
+	p, err := r.plan()
+	if err != nil {
+		return err
+	}
+	repeatsDataRollback := r.withData && p.Idle
+	if repeatsDataRollback {
+		return r.followDataRollback(p)
+	}
+	if p, err = r.confirmAndCommit(); err != nil {
+		return err
+	}
+	if r.withData {
+		return r.followDataRollback(p)
+	}
+	return r.followCodeRollback(p)
+}
+
+// resolveVolumes replaces the names in --volume with those in the cluster.
+func (r *projectRollback) resolveVolumes(ctx context.Context) error {
 	for i, name := range r.Volumes {
-		volume, err := r.Project.Volume(ctx, c, name)
+		volume, err := r.Project.Volume(ctx, r.client, name)
 		if err != nil {
 			return err
-		} else if !r.withData {
+		}
+		if !r.withData {
 			return fmt.Errorf("--volume %s needs --with-data", name)
 		}
 		r.Volumes[i] = volume.Name
 	}
-	// A refusal or a repeat does not wait for the lock, which a killed command may have left behind.
-	p, err := r.request(true)
-	if err == nil && !(p.Idle && r.withData) {
-		p, err = r.confirmAndCommit()
-	}
-	if err != nil {
-		return err
-	} else if r.withData {
-		return r.followDataRollback(p)
-	}
-	result := "rolling back project %s to deployment %d" + HistoryAdvice("-p %[1]s", r.wait)
-	if p.Idle {
-		result = "project %s already has the revisions of deployment %d"
-	}
-	if err := r.PrintState(p.Idle, p, result, p.Project, p.To); err != nil || r.wait == 0 {
-		return err
-	}
-	return await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait)
+	return nil
 }
 
-func (r *projectRollback) request(dry bool) (api.ProjectRollbackPlan, error) {
+// plan returns what the rollback would do, and changes nothing.
+func (r projectRollback) plan() (api.ProjectRollbackPlan, error) {
+	request := r.ProjectRollbackRequest
+	request.Dry = true
+	return r.send(request)
+}
+
+// commit begins the rollback of a plan.
+func (r projectRollback) commit(confirmed api.ProjectRollbackPlan) (api.ProjectRollbackPlan, error) {
+	request := r.ProjectRollbackRequest
+	request.To = confirmed.To
+	request.Base = confirmed.Base
+	p, err := r.send(request)
+	isRefused := errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrUnknown)
+	if err == nil || isRefused {
+		return p, err
+	}
+	return p, fmt.Errorf("%w; the rollback may have begun: repeat the command with --to %d", err, request.To)
+}
+
+func (r projectRollback) send(request api.ProjectRollbackRequest) (api.ProjectRollbackPlan, error) {
 	ctx, cancel := context.WithTimeout(r.cmd.Context(), r.Timeout)
 	defer cancel()
-	if r.Dry = dry; r.withData {
-		return r.client.RollBackData(ctx, r.Project.Name, r.ProjectRollbackRequest)
+	if r.withData {
+		return r.client.RollBackData(ctx, r.Project.Name, request)
 	}
-	return r.client.RollBackProject(ctx, r.Project.Name, r.ProjectRollbackRequest)
+	return r.client.RollBackProject(ctx, r.Project.Name, request)
 }
 
 // confirmAndCommit plans again under the project's lock. The commit fails if another deployment came in between.
 func (r projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
 	confirm, unlock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
 	defer func() { err = unlock(err) }()
-	if err == nil {
-		p, err = r.request(true)
+	if err != nil {
+		return p, err
 	}
+	p, err = r.plan()
 	if err != nil || p.Idle {
 		return p, err
 	}
@@ -92,11 +120,7 @@ func (r projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err erro
 	} else if err != nil {
 		return p, fmt.Errorf("nothing was done: %w", err)
 	}
-	r.To, r.Base = p.To, p.Base
-	if p, err = r.request(false); err != nil && (!errors.As(err, new(*api.Error)) || errors.Is(err, api.ErrUnknown)) {
-		err = fmt.Errorf("%w; the rollback may have begun: repeat the command with --to %d", err, r.To)
-	}
-	return p, err
+	return r.commit(p)
 }
 
 func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
@@ -147,43 +171,77 @@ func (r projectRollback) waitUntilStored(checkpoint *api.CheckpointInfo) error {
 	})
 }
 
+// followCodeRollback reports a rollback without data, and waits for its rollouts if --wait is set.
+func (r projectRollback) followCodeRollback(p api.ProjectRollbackPlan) error {
+	result := "rolling back project %s to deployment %d" + HistoryAdvice("-p %[1]s", r.wait)
+	if p.Idle {
+		result = "project %s already has the revisions of deployment %d"
+	}
+	if err := r.PrintState(p.Idle, p, result, p.Project, p.To); err != nil || r.wait == 0 {
+		return err
+	}
+	return await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait)
+}
+
 // followDataRollback waits for a rollback with data, and ends with the command that undoes it.
 func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	d, unchanged, err := r.waitForDeployment(p)
-	result := fmt.Sprintf("project %s has the code and data of deployment %d", p.Project, p.To)
-	if unchanged {
-		result = fmt.Sprintf("project %s has already been rolled back to deployment %d with its data", p.Project, p.To)
+	if err != nil {
+		return fmt.Errorf("%w%s", err, undoAdvice(d))
 	}
-	if d.Reason != "" && d.To != p.To { // the command is the undo of a rollback that has replaced no data
-		result = fmt.Sprintf("the rollback of project %s has ended, and its data are unchanged", p.Project)
-	} else if d.Reason != "" && err == nil {
+	var result string
+	switch {
+	case d.EndedEarly() && d.To == p.To:
 		return fmt.Errorf("the rollback was given up: %s", d.Reason)
+	case d.EndedEarly(): // the command is the undo of a rollback that has replaced no data
+		result = fmt.Sprintf("the rollback of project %s has ended, and its data are unchanged", p.Project)
+	case unchanged:
+		result = fmt.Sprintf("project %s has already been rolled back to deployment %d with its data", p.Project, p.To)
+	default:
+		result = fmt.Sprintf("project %s has the code and data of deployment %d", p.Project, p.To)
 	}
+	succeededEarlier := unchanged && d.Outcome == fsm.Good
+	if !succeededEarlier {
+		if err := r.waitForServices(p, d); err != nil {
+			return fmt.Errorf("%s, but %w%s", result, err, undoAdvice(d))
+		}
+	}
+	return r.PrintState(unchanged, d, "%s%s", result, undoAdvice(d))
+}
+
+// undoAdvice returns a further line with the command that undoes a rollback, or "" if there is none.
+func undoAdvice(d api.DeploymentInfo) string {
+	if d.Undo == "" {
+		return ""
+	}
+	return fmt.Sprintf("\n'%s' undoes this rollback", d.Undo)
+}
+
+// waitForServices waits until the services that a rollback with data starts are healthy.
+func (r projectRollback) waitForServices(p api.ProjectRollbackPlan, d api.DeploymentInfo) error {
 	for _, name := range slices.Concat(p.Running, p.Start) {
-		if err != nil || unchanged && d.Outcome == fsm.Good || slices.Contains(d.Dropped, name) {
+		if slices.Contains(d.Dropped, name) {
 			continue
 		}
-		if _, err = await.Started(r.cmd.Context(), r.Session, r.client, name, r.wait); err != nil {
-			err = fmt.Errorf("%s, but service %s has no healthy container: %w", result, name, err)
+		if _, err := await.Started(r.cmd.Context(), r.Session, r.client, name, r.wait); err != nil {
+			return fmt.Errorf("service %s has no healthy container: %w", name, err)
 		}
 	}
-	var undo string
-	if d.Undo != "" {
-		undo = fmt.Sprintf("\n'%s' undoes this rollback", d.Undo)
+	return nil
+}
+
+// deploymentToFollow returns the number of the deployment that shows the progress of a rollback with data.
+func deploymentToFollow(p api.ProjectRollbackPlan) uint64 {
+	if p.Idle || p.Cancels { // neither makes a deployment
+		return p.Base
 	}
-	if err != nil {
-		return fmt.Errorf("%w%s", err, undo)
-	}
-	return r.PrintState(unchanged, d, "%s%s", result, undo)
+	return p.Base + 1
 }
 
 // waitForDeployment waits until a rollback with data has ended. unchanged is set if it had before the command.
 func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.DeploymentInfo, unchanged bool,
 	err error) {
-	number, unchanged := p.Base, p.Idle
-	if !p.Idle && !p.Cancels {
-		number++
-	}
+	number := deploymentToFollow(p)
 	fetch := func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
 		list, err := c.Deployments(ctx, p.Project)
 		if errors.Is(err, fsm.ErrLevel) || errors.Is(err, fsm.ErrNoSuchProject) || errors.Is(err, api.ErrNoLeader) {
@@ -191,16 +249,23 @@ func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.Dep
 		}
 		return list, err
 	}
-	check := func(list []api.DeploymentInfo) (string, error) {
+	unchanged = p.Idle
+	check := func(list []api.DeploymentInfo) (pending string, err error) {
 		if len(list) == 0 || list[0].Number < number {
 			return fmt.Sprintf("this node does not have deployment %d yet", number), nil
-		} else if list[0].Number > number {
+		}
+		latest := list[0]
+		if latest.Number > number {
 			d.Undo = "" // it would also undo that one
 			return "", fmt.Errorf("deployment %d has replaced the rollback: see 'orchctl history -p %s'",
-				list[0].Number, p.Project)
+				latest.Number, p.Project)
 		}
-		d, unchanged = list[0], unchanged && list[0].Progress == ""
-		return d.Progress, nil
+		d = latest
+		if d.InProgress() {
+			unchanged = false
+			return d.Progress, nil
+		}
+		return "", nil
 	}
 	err = await.Poll(r.cmd.Context(), r.Session, r.client, r.wait, fetch, check)
 	return d, unchanged, err
