@@ -40,7 +40,7 @@ func (a Commands) Context() *cobra.Command {
 				return err
 			}
 			if current, err := connection.CurrentContext(); !remove && err == nil && current == args[0] {
-				return a.PrintState(true, map[string]string{"context": current}, "%s is the current context", current)
+				return a.PrintUnchanged(map[string]string{"context": current}, "%s is the current context", current)
 			}
 			if !remove {
 				if err := connection.SetCurrentContext(args[0]); err != nil {

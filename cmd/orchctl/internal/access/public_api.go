@@ -42,7 +42,8 @@ Bundles that are granted afterwards have the nodes' public addresses, or those o
 				case err != nil:
 					return err
 				case len(args) == 0:
-					return a.printPublicAPI(false, s)
+					result, text := describePublicAPI(s)
+					return a.PrintResult(result, "%s", text)
 				}
 				want := fsm.PublicAPI{Enabled: args[0] == "on", Hosts: s.Hosts}
 				if hosts != nil {
@@ -93,15 +94,21 @@ func (a Commands) setPublicAPI(ctx context.Context, c *api.Client, want fsm.Publ
 }
 
 func (a Commands) printPublicAPI(unchanged bool, s api.PublicAPIStatus) error {
-	text := "the API is not served on the HTTPS port"
+	result, text := describePublicAPI(s)
+	return a.PrintState(unchanged, result, "%s", text)
+}
+
+// describePublicAPI returns the output as a value for JSON, and as text.
+func describePublicAPI(s api.PublicAPIStatus) (result any, text string) {
+	text = "the API is not served on the HTTPS port"
 	if s.Enabled {
 		text = "the API is served on the HTTPS port; new bundles get the addresses [" + strings.Join(s.Addrs, " ") + "]"
 	}
-	result := struct {
+	result = struct {
 		Enabled bool `json:"enabled"` // also if it is false
 		api.PublicAPIStatus
 	}{s.Enabled, s}
-	return a.PrintState(unchanged, result, "%s", strings.Join(append([]string{text}, publicAPIWarnings(s)...), "\nWarning: "))
+	return result, strings.Join(append([]string{text}, publicAPIWarnings(s)...), "\nWarning: ")
 }
 
 func publicAPIWarnings(s api.PublicAPIStatus) (warnings []string) {

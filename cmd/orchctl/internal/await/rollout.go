@@ -95,7 +95,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 // checkRollout returns what a revision is waiting for, or "" after printing its success. It returns an
 // error if the revision cannot succeed unless the user acts, even if that was so before this command.
 func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *Rollout, s watchedService) (pending string, err error) {
-	if err := s.checkIntent(false); err != nil || len(w.history) == 0 {
+	if err := s.checkIntent(wantRunning); err != nil || len(w.history) == 0 {
 		return "", fmt.Errorf("revision %d was not rolled out: %w", w.Revision, cmp.Or(err, errRemovedMeanwhile))
 	}
 	if w.Revived {

@@ -32,15 +32,24 @@ func watchService(o api.Overview, name string) watchedService {
 
 var errRemovedMeanwhile = errors.New("another command has removed it")
 
+// intent is the state in which a command wants a service.
+type intent int
+
+const (
+	wantRunning intent = iota
+	wantStopped
+)
+
 // checkIntent returns an error if another command has undone the one that waits.
-func (s watchedService) checkIntent(wantStopped bool) error {
-	switch settings, exists := s.cluster.Services[s.name]; {
+func (s watchedService) checkIntent(want intent) error {
+	settings, exists := s.cluster.Services[s.name]
+	switch {
 	case s.cluster.Services == nil:
 	case !exists || settings.Removing:
 		return errRemovedMeanwhile
-	case settings.Stopped && !wantStopped:
+	case want == wantRunning && settings.Stopped:
 		return fmt.Errorf("it has been stopped; 'orchctl start %s' starts it", s.name)
-	case !settings.Stopped && wantStopped:
+	case want == wantStopped && !settings.Stopped:
 		return errors.New("another command has started it again")
 	}
 	return nil

@@ -18,9 +18,9 @@ func Stopped(ctx context.Context, session *cli.Session, c *api.Client, name stri
 	return Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
 		s := watchService(o, name)
 		if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Port != 0 }); i >= 0 { // finished ones have no port
-			return describeRow(s.rows[i]), s.checkIntent(true)
+			return describeRow(s.rows[i]), s.checkIntent(wantStopped)
 		}
-		return "", s.checkIntent(true)
+		return "", s.checkIntent(wantStopped)
 	})
 }
 
@@ -78,7 +78,7 @@ func newStartWatch() *startWatch {
 // check returns what is pending until one container is healthy or all have completed, or why that
 // is not to be expected.
 func (w *startWatch) check(s watchedService) (pending string, err error) {
-	if err := s.checkIntent(false); err != nil {
+	if err := s.checkIntent(wantRunning); err != nil {
 		return "", err
 	}
 	scheduled, crashing := 0, 0

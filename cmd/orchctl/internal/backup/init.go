@@ -71,7 +71,7 @@ func (a Commands) backupInitCommand() *cobra.Command {
 			default:
 				return err
 			}
-			if err := a.Confirm(cmd, false, question); err != nil {
+			if err := a.AskConfirmation(cmd, question); err != nil {
 				return err
 			}
 			request.NoCreate = false

@@ -26,12 +26,17 @@ func IsTerminal(stream any) bool {
 	return err == nil
 }
 
-// Confirm prompts before an irreversible action. Without a terminal it returns an error that points
-// to --yes.
+// Confirm is AskConfirmation, unless yes is set.
 func (s *Session) Confirm(cmd *cobra.Command, yes bool, question string) error {
 	if yes {
 		return nil
 	}
+	return s.AskConfirmation(cmd, question)
+}
+
+// AskConfirmation prompts before an irreversible action. Without a terminal it returns an error that points
+// to --yes.
+func (s *Session) AskConfirmation(cmd *cobra.Command, question string) error {
 	if _, isFile := cmd.InOrStdin().(*os.File); isFile && !StdinIsTerminal(cmd) {
 		return errors.New("nothing was done: there is no terminal to prompt on; pass --yes to confirm")
 	}

@@ -23,13 +23,13 @@ const (
 // EventTable prints events. It aligns the columns itself, because it also prints events as they happen.
 type EventTable struct {
 	w      io.Writer
-	wide   bool
+	wide   TableWidth
 	widths [4]int
 	begun  bool
 }
 
 // NewEventTable returns a table. A wide one folds nothing, and has indexes and milliseconds.
-func NewEventTable(w io.Writer, wide bool) *EventTable { return &EventTable{w: w, wide: wide} }
+func NewEventTable(w io.Writer, wide TableWidth) *EventTable { return &EventTable{w: w, wide: wide} }
 
 // PrintFolded prints past events, with repeats as one line.
 func (t *EventTable) PrintFolded(events []api.Event) error {

@@ -120,6 +120,11 @@ func (s *Session) PrintState(unchanged bool, v any, format string, args ...any) 
 	if !unchanged {
 		return s.PrintResult(v, format, args...)
 	}
+	return s.PrintUnchanged(v, format, args...)
+}
+
+// PrintUnchanged is PrintResult for a command that has changed nothing, and says so.
+func (s *Session) PrintUnchanged(v any, format string, args ...any) error {
 	object := map[string]json.RawMessage{"unchanged": json.RawMessage("true")}
 	data, err := json.Marshal(v)
 	if err == nil {

@@ -33,8 +33,17 @@ func writeRow(w io.Writer, cells ...any) {
 	fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
 
+// TableWidth says whether a table has all its columns, as with -o wide.
+type TableWidth bool
+
+// The widths of a table.
+const (
+	Narrow TableWidth = false
+	Wide   TableWidth = true
+)
+
 // ContainerTable writes the table of 'orchctl ps'.
-func ContainerTable(w io.Writer, rows []api.Row, wide bool) {
+func ContainerTable(w io.Writer, rows []api.Row, wide TableWidth) {
 	header := "CONTAINER\tSTATE\tRESTARTS\tAGE\tNODE\tPORT\t"
 	if wide {
 		header += "STATUS\tTURN\tGENERATION\tPHASE\tIMAGE\t"

@@ -39,7 +39,8 @@ After that, nodes with the previous release can no longer take part.`,
 					return err
 				}
 				if u.Level == s.Upgrade.Level {
-					return a.PrintState(true, u, "the upgrade finished earlier, and the cluster is at state level %d", u.Level)
+					return a.PrintUnchanged(u,
+						"the upgrade finished earlier, and the cluster is at state level %d", u.Level)
 				}
 				return a.PrintResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
 			}

@@ -32,7 +32,7 @@ func (a Commands) Exec() *cobra.Command {
 container is used. The command gets standard input only with -i or -T. orchctl exits with
 the command's exit code.`,
 		Example: "  orchctl exec web -- ls /data\n  orchctl exec -it web/2 -- sh\n  orchctl exec -i db -- psql < dump.sql",
-	}, false)
+	}, inRunningContainer)
 }
 
 // Run returns 'orchctl run'.
@@ -50,11 +50,20 @@ With --revision, it has the image, environment and files of that revision, even 
 one. Use it to reverse a migration. 'orchctl history SERVICE' lists the revisions.`,
 		Example: "  orchctl run shop -- ./manage.py migrate\n  orchctl run -it shop -- sh\n" +
 			"  orchctl run --revision 7 shop -- ./manage.py migrate orders 0011",
-	}, true)
+	}, inNewContainer)
 }
 
+// execTarget says where a user's command runs.
+type execTarget int
+
+const (
+	inRunningContainer execTarget = iota
+	inNewContainer
+)
+
 // withExec adds the flags and implementation shared by exec and run.
-func (a Commands) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
+func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command {
+	oneOff := target == inNewContainer
 	var input, tty, noTTY bool
 	var user string
 	var revision uint64

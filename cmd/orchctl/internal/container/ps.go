@@ -57,7 +57,7 @@ func (a Commands) PS() *cobra.Command {
 				})
 			}
 			return a.Print(rows, func(w io.Writer) {
-				cli.ContainerTable(w, rows, a.Wide)
+				cli.ContainerTable(w, rows, cli.TableWidth(a.Wide))
 				printMissingImages(w, images)
 			})
 		})

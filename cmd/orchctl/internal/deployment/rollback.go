@@ -115,7 +115,7 @@ func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to u
 	} else if err != nil || !ask || yes || !cli.StdinIsTerminal(cmd) {
 		return plans, err
 	}
-	if err := a.Confirm(cmd, false, "Volumes or secrets change. Roll back?"); err != nil {
+	if err := a.AskConfirmation(cmd, "Volumes or secrets change. Roll back?"); err != nil {
 		return nil, err
 	}
 	return plans, a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {

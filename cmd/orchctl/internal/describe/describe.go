@@ -131,12 +131,13 @@ func (d Service) Write(w io.Writer, wide bool) {
 	}
 	d.writeConfig(w)
 	if len(d.Containers) > 0 {
-		d.writeContainers(w, wide)
+		d.writeContainers(w, cli.TableWidth(wide))
 	}
 	d.writeRevisions(w)
 	if events := cli.FoldEvents(d.Events); len(events) > 0 {
 		fmt.Fprintln(w)
-		cli.NewEventTable(w, false).PrintFolded(events[max(0, len(events)-maxEvents):]) // the tabwriter's Flush reports errors
+		latest := events[max(0, len(events)-maxEvents):]
+		cli.NewEventTable(w, cli.Narrow).PrintFolded(latest) // the tabwriter's Flush reports errors
 	}
 	if !crashFirst {
 		d.writeLastCrash(w)
@@ -178,7 +179,7 @@ func (d Service) writeConfig(w io.Writer) {
 	}
 }
 
-func (d Service) writeContainers(w io.Writer, wide bool) {
+func (d Service) writeContainers(w io.Writer, wide cli.TableWidth) {
 	var failing, healthy []api.Row
 	for _, r := range d.Containers {
 		if r.State == api.StateHealthy {

@@ -54,7 +54,7 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 		return d.Print(nodes, nil)
 	}
 	fmt.Fprintf(d.Stdout, "Cluster is up: first responses after %.1f s.\n\n", elapsed.Seconds())
-	if err := d.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows, false) }); err != nil {
+	if err := d.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows, cli.Narrow) }); err != nil {
 		return err
 	}
 	fmt.Fprintf(d.Stdout,

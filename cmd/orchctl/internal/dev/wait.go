@@ -135,7 +135,7 @@ func (d *devCluster) printDiagnostics(ctx context.Context, n int) {
 		}
 		rows, err := c.PS(ctx)
 		diagnostics := &cli.Session{Stdout: d.Stderr}
-		diagnostics.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows, false) })
+		diagnostics.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows, cli.Narrow) })
 		for _, problem := range cli.StatusProblems(s) {
 			fmt.Fprintln(d.Stderr, problem)
 		}

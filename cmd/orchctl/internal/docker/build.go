@@ -152,6 +152,9 @@ func (d Builder) arguments(b compose.Build, fresh bool) []string {
 	return append(args, "--", b.Recipe.Context)
 }
 
+// BypassCache asks Build for a fresh build.
+const BypassCache = true
+
 // Build builds an image. With fresh, it also passes the options that bypass the cache.
 func (d Builder) Build(ctx context.Context, b compose.Build, fresh bool, stdout, stderr io.Writer) error {
 	cmd := exec.CommandContext(ctx, "docker", d.arguments(b, fresh)...)

@@ -192,7 +192,7 @@ func (a Commands) cancelReboot(ctx context.Context, c *api.Client, r fsm.Rolling
 		return err
 	}
 	if !r.Active() {
-		return a.PrintState(true, map[string]string{}, "no reboot is in progress")
+		return a.PrintUnchanged(map[string]string{}, "no reboot is in progress")
 	}
 	message := "canceled the reboot; %s takes containers again"
 	if r.Phase == fsm.RebootStopping || r.Phase == fsm.RebootBooting {

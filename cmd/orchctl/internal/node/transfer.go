@@ -34,7 +34,7 @@ func (a Commands) Transfer() *cobra.Command {
 					return err
 				}
 				if s.Leader == before.Leader && s.Term == before.Term {
-					return a.PrintState(true, map[string]string{"leader": s.Leader}, "%s is the leader", s.Leader)
+					return a.PrintUnchanged(map[string]string{"leader": s.Leader}, "%s is the leader", s.Leader)
 				}
 				return a.PrintResult(map[string]string{"leader": s.Leader}, "leadership transferred; the leader is now %s", s.Leader)
 			})

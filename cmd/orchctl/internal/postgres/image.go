@@ -76,7 +76,7 @@ func (p *installation) buildImage() error {
 	fmt.Fprintf(p.progress, "Building %s from Debian 13. This takes a few minutes.\n", p.image)
 	build := compose.Build{Image: p.image, Recipe: compose.Recipe{Context: filepath.Join(dir, "image"),
 		Options: []compose.BuildOption{{Flag: "--no-cache", Value: "true"}, {Flag: "--network", Value: "host"}}}}
-	if err := builder.Build(p.ctx, build, true, p.progress, p.Stderr); err != nil {
+	if err := builder.Build(p.ctx, build, docker.BypassCache, p.progress, p.Stderr); err != nil {
 		return err
 	}
 	if _, err := docker.Push(p.ctx, p.Session, p.client, p.image, fsm.ProjectImageName{Name: p.image}); err != nil {

@@ -62,7 +62,7 @@ It also keeps each volume that no apply has recorded as the project's own.`,
 		}
 		plan.list(a.Stderr)
 		if len(plan.Services)+len(plan.Volumes) == 0 {
-			return a.PrintState(true, plan, "project %s has nothing to remove", plan.Project)
+			return a.PrintUnchanged(plan, "project %s has nothing to remove", plan.Project)
 		}
 		question := fmt.Sprintf("Remove these services of project %s?", plan.Project)
 		if len(plan.Volumes) > 0 {

@@ -76,7 +76,7 @@ The command also succeeds if it is gone already. NAME may be the branch that 'pr
 				if exists, err := findPreview(ctx, c, parent, name, args[0]); err != nil {
 					return err
 				} else if !exists {
-					return a.PrintState(true, result, "project %s has no preview %s", parent, name)
+					return a.PrintUnchanged(result, "project %s has no preview %s", parent, name)
 				}
 				if err := a.Confirm(cmd, yes, fmt.Sprintf("Remove preview %s of project %s, and delete its data?", name, parent)); err != nil {
 					return err

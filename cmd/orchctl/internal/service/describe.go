@@ -74,7 +74,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 		}
 	}
 	// An earlier service of that name may have been another project's.
-	err = a.readEvents(ctx, c, &eventQuery{service: name, since: d.Created}, false, func(e api.Event, _ []byte) error {
+	err = a.readEvents(ctx, c, &eventQuery{service: name, since: d.Created}, func(e api.Event, _ []byte) error {
 		d.Events = append(d.Events, e)
 		return nil
 	})

@@ -40,7 +40,7 @@ line with the time of the latest. -o wide and -o json show every event.`,
 			return cli.WithUsage(cmd, err)
 		}
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-			table := cli.NewEventTable(a.Stdout, a.Wide)
+			table := cli.NewEventTable(a.Stdout, cli.TableWidth(a.Wide))
 			print := func(e api.Event, line []byte) (err error) {
 				if a.Output != "json" {
 					return table.Print(e)
@@ -50,7 +50,8 @@ line with the time of the latest. -o wide and -o json show every event.`,
 			}
 			err := a.printPastEvents(ctx, c, &q, table, follow, print)
 			if err == nil && follow {
-				err = a.readEvents(cmd.Context(), c, &q, true, print)
+				q.follow = true
+				err = a.readEvents(cmd.Context(), c, &q, print)
 			}
 			switch {
 			case follow && cmd.Context().Err() != nil:
@@ -69,6 +70,7 @@ type eventQuery struct {
 	number  int
 	since   time.Time
 	after   uint64 // an index
+	follow  bool   // also those that have yet to happen
 }
 
 func parseEventQuery(args []string, since string) (q eventQuery, err error) {
@@ -89,9 +91,9 @@ func parseEventQuery(args []string, since string) (q eventQuery, err error) {
 
 // readEvents calls each for the selected events of the chosen project, and advances q.after.
 func (a invocation) readEvents(
-	ctx context.Context, c *api.Client, q *eventQuery, follow bool, each func(e api.Event, line []byte) error,
+	ctx context.Context, c *api.Client, q *eventQuery, each func(e api.Event, line []byte) error,
 ) error {
-	err := c.Events(ctx, follow, q.after, &cli.LineWriter{Each: func(line []byte) error {
+	err := c.Events(ctx, q.follow, q.after, &cli.LineWriter{Each: func(line []byte) error {
 		var e api.Event
 		if err := json.Unmarshal(line, &e); err != nil {
 			return fmt.Errorf("event %q: %w", line, err)
@@ -107,7 +109,7 @@ func (a invocation) readEvents(
 		}
 		return each(e, line)
 	}})
-	if follow {
+	if q.follow {
 		return err
 	}
 	return cmp.Or(err, context.Cause(ctx)) // a stream that was cut short ends without an error
@@ -118,7 +120,7 @@ func (a invocation) printPastEvents(ctx context.Context, c *api.Client, q *event
 	follow bool, print func(api.Event, []byte) error) error {
 	var events []api.Event
 	var lines [][]byte // printed afterwards, because --timeout must not count the wait for a pager
-	err := a.readEvents(ctx, c, q, false, func(e api.Event, line []byte) error {
+	err := a.readEvents(ctx, c, q, func(e api.Event, line []byte) error {
 		events, lines = append(events, e), append(lines, slices.Clone(line))
 		return nil
 	})

@@ -142,7 +142,7 @@ func (a invocation) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *a
 			fmt.Fprintf(a.Stderr, "This deletes volume %s on %s, size %s.\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
 		}
 	}
-	return a.Confirm(cmd, false, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))
+	return a.AskConfirmation(cmd, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))
 }
 
 func nodesOf(list []api.VolumeInfo) []string {
