@@ -11,7 +11,7 @@ func TestExactQueueIsBounded(t *testing.T) {
 	turns.spare.Store(&turnLease{end: 10, half: 5})
 	turns.waiting = make([]chan uint64, maxWaiting)
 	for want := range uint64(3) {
-		if turn, source := turns.take(t.Context(), true); turn != want || source != Leased {
+		if turn, source := turns.take(t.Context(), exactTurns); turn != want || source != Leased {
 			t.Errorf("request %d: take = %d, %s, want the next leased turn", want, turn, source)
 		}
 	}

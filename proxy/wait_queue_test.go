@@ -211,7 +211,7 @@ func TestRecreatedServiceGetsClusterTurns(t *testing.T) {
 		p.SetTable(actsTable(1, row))
 		turns := p.routing.Load().services["acts"].turns
 		for range 50 {
-			if _, source := turns.take(ctx, true); source != Exact {
+			if _, source := turns.take(ctx, exactTurns); source != Exact {
 				t.Fatalf("source = %s, want exact", source)
 			}
 		}

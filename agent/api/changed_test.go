@@ -53,7 +53,7 @@ func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
 		recordEffects(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var err error
 			for err == nil && len(script.results) > 0 {
-				err = s.commitCommand(r.Context(), true, fsm.LabelNode{})
+				err = s.commitCommand(r.Context(), idempotent, fsm.LabelNode{})
 			}
 			reply(w, struct{}{}, err)
 		})).ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/", nil))

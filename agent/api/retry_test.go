@@ -66,15 +66,15 @@ func TestRetry(t *testing.T) {
 		not    error
 		after  time.Duration
 	}{
-		"at once":                 {false, []error{nil}, nil, nil, 0},
-		"an election":             {false, []error{ErrNoLeader, ErrNoLeader, nil}, nil, nil, 2 * retryInterval},
-		"a refusal":               {true, []error{fsm.ErrStale}, fsm.ErrStale, ErrNoLeader, 0},
-		"another error":           {true, []error{ErrNoLeader, other}, other, nil, retryInterval},
-		"no leader at all":        {true, []error{ErrNoLeader}, ErrNoLeader, ErrUnknown, leaderWait},
-		"unknown, not repeatable": {false, []error{ErrUnknown, nil}, ErrUnknown, ErrNoLeader, 0},
-		"unknown, repeatable":     {true, []error{ErrUnknown, nil}, nil, nil, retryInterval},
+		"at once":                 {notIdempotent, []error{nil}, nil, nil, 0},
+		"an election":             {notIdempotent, []error{ErrNoLeader, ErrNoLeader, nil}, nil, nil, 2 * retryInterval},
+		"a refusal":               {idempotent, []error{fsm.ErrStale}, fsm.ErrStale, ErrNoLeader, 0},
+		"another error":           {idempotent, []error{ErrNoLeader, other}, other, nil, retryInterval},
+		"no leader at all":        {idempotent, []error{ErrNoLeader}, ErrNoLeader, ErrUnknown, leaderWait},
+		"unknown, not repeatable": {notIdempotent, []error{ErrUnknown, nil}, ErrUnknown, ErrNoLeader, 0},
+		"unknown, repeatable":     {idempotent, []error{ErrUnknown, nil}, nil, nil, retryInterval},
 		// The error must not claim that nothing was changed.
-		"unknown, then no leader": {true, []error{ErrUnknown, ErrNoLeader}, ErrUnknown, ErrNoLeader, leaderWait},
+		"unknown, then no leader": {idempotent, []error{ErrUnknown, ErrNoLeader}, ErrUnknown, ErrNoLeader, leaderWait},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			tries, began := 0, time.Now()
@@ -97,7 +97,7 @@ func TestRetry(t *testing.T) {
 func TestUnresponsiveLeaderTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		err := retry(t.Context(), true, func(ctx context.Context, _ bool) error {
+		err := retry(t.Context(), idempotent, func(ctx context.Context, _ bool) error {
 			<-ctx.Done()
 			return errors.Join(ErrUnknown, ctx.Err())
 		})

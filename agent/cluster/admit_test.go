@@ -17,7 +17,7 @@ import (
 // Each error says what to do, and only a valid token reaches the leader.
 func TestJoinRequestsAreChecked(t *testing.T) {
 	n := newFounder(t, Config{Version: "v1.0", APIAddr: "10.0.0.1:7480"}).Admitter
-	n.clock.observe(time.Now().UnixMilli(), true, time.Now())
+	n.clock.observe(time.Now().UnixMilli(), liveStamp, time.Now())
 	current, err := n.JoinToken(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func TestJoinRequestsAreChecked(t *testing.T) {
 		}
 	}
 	n.clock = newClock(time.Now().Add(-3 * time.Hour)) // cluster time stands still while all machines sleep
-	n.clock.observe(time.Now().Add(-3*time.Hour).UnixMilli(), true, time.Now())
+	n.clock.observe(time.Now().Add(-3*time.Hour).UnixMilli(), liveStamp, time.Now())
 	if _, err := n.checkJoinRequest(good(), digest); err != nil {
 		t.Errorf("after a sleep of all machines: %v", err)
 	}

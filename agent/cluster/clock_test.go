@@ -17,12 +17,12 @@ func TestClockFollowsTheLogNotTheMachine(t *testing.T) {
 	wall := start.UnixMilli()
 	c := newClock(start)
 
-	c.observe(wall-3_600_000, false, start) // replay of an hour ago
+	c.observe(wall-3_600_000, replayedStamp, start) // replay of an hour ago
 	if got := c.timestampAt(start); got != wall {
 		t.Errorf("after a replay: stamp %d, want the machine's %d", got, wall)
 	}
 	// A leader whose system clock is an hour behind still sets the cluster's time.
-	c.observe(wall-3_600_000, true, start)
+	c.observe(wall-3_600_000, liveStamp, start)
 	if got, want := c.timestampAt(start.Add(1500*time.Millisecond)), wall-3_600_000+1500; got != want {
 		t.Errorf("after a live entry: stamp %d, want %d", got, want)
 	}
@@ -31,13 +31,13 @@ func TestClockFollowsTheLogNotTheMachine(t *testing.T) {
 	now := start
 	for range 1000 {
 		now = now.Add(20 * time.Millisecond)
-		c.observe(c.timestampAt(now.Add(-5*time.Millisecond)), true, now)
+		c.observe(c.timestampAt(now.Add(-5*time.Millisecond)), liveStamp, now)
 	}
 	if got, want := c.timestampAt(now), stamp+20_000; got != want {
 		t.Errorf("after 1,000 late entries the clock is at %d, want %d", got, want)
 	}
 	// A leader that is ahead moves the clock forward.
-	c.observe(stamp+60_000, true, now)
+	c.observe(stamp+60_000, liveStamp, now)
 	if got := c.timestampAt(now); got != stamp+60_000 {
 		t.Errorf("stamp %d, want the leader's %d", got, stamp+60_000)
 	}
@@ -47,7 +47,7 @@ func TestClockNeverGoesBackAfterReplay(t *testing.T) {
 	start := time.Now()
 	c := newClock(start)
 	ahead := start.UnixMilli() + 60_000
-	c.observe(ahead, false, start)
+	c.observe(ahead, replayedStamp, start)
 	if got := c.timestampAt(start); got != ahead {
 		t.Errorf("stamp %d, want %d: time must not go back", got, ahead)
 	}
@@ -83,7 +83,7 @@ func TestClockIsSetFromTheLeadersReport(t *testing.T) {
 	leader := api.NewClient(server.Listener.Addr().String(), nil)
 	defer leader.Close()
 	behind := newClock(now)
-	behind.observe(now.Add(-time.Hour).UnixMilli(), true, now)
+	behind.observe(now.Add(-time.Hour).UnixMilli(), liveStamp, now)
 	for name, c := range map[string]*Clock{
 		"its newest entry is old": behind,
 		"its machine is ahead":    {timestamp: now.Add(time.Hour).UnixMilli(), since: now},

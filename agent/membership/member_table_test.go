@@ -27,8 +27,8 @@ func TestMemberTableTransitions(t *testing.T) {
 	table := newMemberTable()
 	now := time.Unix(1000, 0)
 	later := func(d time.Duration) time.Time { return now.Add(d) }
-	table.recordAlive("b", "127.0.0.2:1", wireMeta{}, true, now)
-	table.recordAlive("a", "127.0.0.1:1", wireMeta{}, true, now)
+	table.recordAlive("b", "127.0.0.2:1", wireMeta{}, nodeJoined, now)
+	table.recordAlive("a", "127.0.0.1:1", wireMeta{}, nodeJoined, now)
 	expect := func(want string) {
 		t.Helper()
 		if got := formatStatuses(table); got != want {
@@ -46,9 +46,10 @@ func TestMemberTableTransitions(t *testing.T) {
 	expect("a=alive b=dead")
 	table.recordAck("b", later(5*time.Second)) // a late response does not revive a node
 	expect("a=alive b=dead")
-	table.recordAlive("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // neither does late metadata
+	// Neither does late metadata.
+	table.recordAlive("b", "127.0.0.2:1", wireMeta{}, metadataUpdated, later(5*time.Second))
 	expect("a=alive b=dead")
-	table.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
+	table.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, nodeJoined, later(6*time.Second))
 	table.recordGone("b", later(7*time.Second))
 	expect("a=alive b=left")
 	table.recordGone("unknown", now)
@@ -104,7 +105,7 @@ func TestBlockedUDPIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	long := time.Now().Add(-time.Minute)
-	l.table.recordAlive("b", "127.0.0.2:7482", wireMeta{}, true, long)
+	l.table.recordAlive("b", "127.0.0.2:7482", wireMeta{}, nodeJoined, long)
 	l.table.markSuspects("a", time.Second, long.Add(2*time.Second))
 	errs := l.blockedUDPErrors()
 	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "127.0.0.2:7482") || !strings.Contains(errs[0].Error(), "UDP") {

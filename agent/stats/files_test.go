@@ -44,7 +44,7 @@ func (f *testFiles) withoutRequests(stop func()) {
 
 // restart stops the node, and starts it again after some seconds.
 func (f *testFiles) restart(downtime int64) {
-	f.withoutRequests(func() { f.files.save(true) })
+	f.withoutRequests(func() { f.files.save(allMinutes) })
 	f.second += downtime
 	f.Recorder = NewRecorder("n1", f.now, f.read)
 	f.files.Recorder = f.Recorder
@@ -89,15 +89,15 @@ func (f *testFiles) recordDays(n int) {
 func TestRestartsWithinAMinuteCountEachRequestOnce(t *testing.T) {
 	f := newTestFiles(t)
 	f.advance(70)
-	f.files.save(false)
-	f.files.save(false)
+	f.files.save(finishedMinutes)
+	f.files.save(finishedMinutes)
 	wantRequests(t, f.minutes(2).Points, 180, 30)
 	f.restart(5)
 	f.advance(10)
 	wantRequests(t, f.minutes(2).Points, 180, 60)
 	f.restart(0)
 	f.advance(45)
-	f.files.save(false)
+	f.files.save(finishedMinutes)
 	wantRequests(t, f.minutes(3).Points, 180, 165, 30)
 	f.restart(0)
 	wantRequests(t, f.minutes(4).Points, 180, 165, 30, -1)
@@ -107,14 +107,14 @@ func TestRequestsOfTheUnfinishedSecondSurviveAStop(t *testing.T) {
 	for seconds, want := range map[int][]int{10: {33, -1}, 59: {180, -1}, 60: {180, 3}} {
 		f := newTestFiles(t)
 		f.advance(seconds)
-		f.files.save(true)
+		f.files.save(allMinutes)
 		f.restart(120)
 		wantRequests(t, f.minutes(2).Points, want...)
 	}
 
 	f := newTestFiles(t) // the next process records the same second again
 	f.advance(10)
-	f.files.save(true)
+	f.files.save(allMinutes)
 	f.restart(0)
 	f.advance(50)
 	f.restart(0)
@@ -125,7 +125,7 @@ func TestFilesContinueWhereMemoryEnds(t *testing.T) {
 	f := newTestFiles(t)
 	for range 26 {
 		f.advance(hour)
-		f.files.save(false)
+		f.files.save(finishedMinutes)
 	}
 	wantRequests(t, f.minutes(26*60).Points, slices.Repeat([]int{180}, 26*60)...)
 }
@@ -208,7 +208,7 @@ func TestUnwritableDirectoryWarnsOnceAndLeavesAGap(t *testing.T) {
 	}
 	for range 4 {
 		f.advance(30)
-		f.files.save(false)
+		f.files.save(finishedMinutes)
 	}
 	wantRequests(t, f.minutes(2).Points, 180, 180)
 	if n := strings.Count(f.log.String(), "cannot save statistics"); n != 1 {
