@@ -155,7 +155,7 @@ func (p *bodyPump) sendFixedLength(left int64) error {
 		data := bufs.in[bufs.r : bufs.r+n]
 		bufs.r += n
 		left -= int64(n)
-		if err := p.send(data, left == 0); err != nil {
+		if err := p.send(data, bodyEndOf(left)); err != nil {
 			return err
 		}
 	}
@@ -173,7 +173,7 @@ func (p *bodyPump) sendFixedLength(left int64) error {
 			return err
 		}
 		left -= int64(n)
-		if err := p.send(buf[:n], left == 0); err != nil {
+		if err := p.send(buf[:n], bodyEndOf(left)); err != nil {
 			return err
 		}
 	}
@@ -282,9 +282,17 @@ const (
 	endOfBody   bodyEnd = true
 )
 
+// bodyEndOf returns the mark for data after which left bytes of the body remain.
+func bodyEndOf(left int64) bodyEnd {
+	if left == 0 {
+		return endOfBody
+	}
+	return moreFollows
+}
+
 // send writes body data upstream.
-func (p *bodyPump) send(b []byte, last bodyEnd) error {
-	if last {
+func (p *bodyPump) send(b []byte, end bodyEnd) error {
+	if end == endOfBody {
 		p.consumed.Store(true)
 	}
 	if err := p.recordProgress(len(b)); err != nil {

@@ -40,7 +40,7 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 			return true
 		}
 		n, err := c.conn.Read(buf)
-		if c.hasEnded(err) {
+		if c.shouldStopReading(err) {
 			return true
 		}
 		total += n

@@ -18,7 +18,6 @@ const (
 
 // serveRequest serves the parsed request.
 func (c *clientConn) serveRequest(kind requestKind) {
-	streaming := kind == streamingRequest
 	bufs := c.bufs
 	state := &bufs.state
 	c.recheckAt.Store(0)
@@ -33,17 +32,17 @@ func (c *clientConn) serveRequest(kind requestKind) {
 		err = c.admit()
 	}
 	if err != nil {
-		if !streaming && bufs.req.length > 0 {
+		if kind == bufferedRequest && bufs.req.length > 0 {
 			bufs.r += int(bufs.req.length)
 		}
-		c.writeError(err, streaming || !bufs.req.keepAlive())
+		c.writeError(err, kind == streamingRequest || !bufs.req.keepAlive())
 		c.finishRequest(responseFor(err).status)
 		return
 	}
 	bufs.req.stripLen = encodedPrefixLen(bufs.req.target, state.stripLen)
 	bufs.out = bufs.req.append(bufs.out[:0], &c.peer)
 	var pump *bodyPump
-	if !streaming {
+	if kind == bufferedRequest {
 		if n := int(bufs.req.length); n > 0 {
 			bufs.out = append(bufs.out, bufs.in[bufs.r:bufs.r+n]...)
 			bufs.r += n

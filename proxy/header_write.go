@@ -186,7 +186,7 @@ const (
 	thenClose
 )
 
-// append appends the response header for the client that sent r.
+// append appends the response header for the client that sent r. after is ignored for a 1xx response.
 func (re *response) append(b []byte, r *request, state *requestState, after afterResponse) []byte {
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(re.code), 10)

@@ -50,7 +50,7 @@ func (c *clientConn) lingerClose(resp []byte) {
 	unacked := c.unackedBytes()
 	for n := 0; ; {
 		m, err := c.conn.Read(b)
-		if c.hasEnded(err) {
+		if c.shouldStopReading(err) {
 			return
 		}
 		n += m
@@ -77,9 +77,9 @@ func (c *clientConn) lingerClose(resp []byte) {
 	}
 }
 
-// hasEnded reports whether the connection has ended, given the result of the last read. An expired
-// deadline does not end it.
-func (c *clientConn) hasEnded(readErr error) bool {
+// shouldStopReading reports whether the last read failed or the connection's context has ended. An
+// expired deadline is not a failure.
+func (c *clientConn) shouldStopReading(readErr error) bool {
 	failed := readErr != nil && !errors.Is(readErr, os.ErrDeadlineExceeded)
 	return failed || c.ctx.Err() != nil
 }

@@ -123,9 +123,8 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	r := &bufs.req
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
 	closeEndsBody := !noBody && resp.length < 0 && r.minor == 0 // HTTP/1.0 has no chunks
-	closeAfter := !r.keepAlive() || c.draining() || !pump.fullyRead() || closeEndsBody
 	after := thenKeepOpen
-	if closeAfter {
+	if !r.keepAlive() || c.draining() || !pump.fullyRead() || closeEndsBody {
 		after = thenClose
 	}
 	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, after)
@@ -133,7 +132,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	c.awaitClient()
 	switch {
 	case noBody:
-		c.lastWrite = closeAfter
+		c.lastWrite = after == thenClose
 		result.err = c.flush()
 	case e != nil:
 		if result.err = c.copyDecoded(rc, chunkWriter{c}, e); result.err == nil {
@@ -147,7 +146,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		}
 		result.err = c.copyChunked(rc)
 	case resp.length >= 0:
-		c.lastWrite = closeAfter && resp.length == int64(bufs.respW-bufs.respR)
+		c.lastWrite = after == thenClose && resp.length == int64(bufs.respW-bufs.respR)
 		result.err = c.copyFixedLength(rc, resp.length)
 	default:
 		result.err = c.copyUntilEOF(rc)
@@ -163,8 +162,8 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	if pump.stop(rc) != nil || pump.aborted() {
 		keep = false
 	}
-	c.closing = c.closing || closeAfter
-	if closeAfter && result.err == nil && c.finalResponse == nil && bufs.clientMaySendMore() {
+	c.closing = c.closing || after == thenClose
+	if after == thenClose && result.err == nil && c.finalResponse == nil && bufs.clientMaySendMore() {
 		c.finalResponse = []byte{} // closing with unread input would drop the response in transit
 	}
 	c.releaseConn(rc, keep && result.err == nil && bufs.respR == bufs.respW)

@@ -103,7 +103,7 @@ func (p *Proxy) SetTable(t Table) {
 // buildService builds the routing state for s and marks its rows in keep. p.mu must be held.
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	svc := &service{
-		Service: s, turnMode: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
+		Service: s, turnMode: turnModeOf(s.Mode), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
 		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers), localHeaderLines: encodeLocalHeaders(s.Headers),
 	}
 	svc.turns.setAsleep(s.Preview.Asleep)
@@ -201,31 +201,32 @@ func sameService(a, b Service) bool {
 	return sameOptions(&a, &b) && sameRules(&a, &b) && sameAccess(&a, &b) && sameContainers(&a, &b)
 }
 
-// sameOptions compares all fields that are neither slices nor maps.
+// sameOptions compares the fields that are neither slices nor maps, except RateLimit.
 func sameOptions(a, b *Service) bool {
 	return a.Name == b.Name && a.Mode == b.Mode &&
 		a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost && a.HealthTimeout == b.HealthTimeout &&
 		a.TCP == b.TCP && a.Inside == b.Inside && a.Port == b.Port &&
 		a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.Page == b.Page && a.DebugHeaders == b.DebugHeaders && a.Compress == b.Compress &&
-		a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && a.RateLimit == b.RateLimit &&
+		a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
 		a.CountAll == b.CountAll && a.CountBuilds == b.CountBuilds && a.SlowAfter == b.SlowAfter &&
 		a.Expected == b.Expected && a.Unchecked == b.Unchecked && a.Preview == b.Preview &&
 		a.Readiness == b.Readiness && a.Drain == b.Drain
 }
 
 func sameRules(a, b *Service) bool {
-	return slices.Equal(a.Routes, b.Routes) &&
-		slices.Equal(a.Redirects, b.Redirects) &&
+	sameRouting := slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Redirects, b.Redirects)
+	return sameRouting &&
 		slices.Equal(a.Headers, b.Headers) &&
-		slices.Equal(a.Uncounted, b.Uncounted)
+		slices.Equal(a.Uncounted, b.Uncounted) &&
+		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal)
 }
 
 func sameAccess(a, b *Service) bool {
 	return slices.Equal(a.Allow, b.Allow) &&
 		maps.Equal(a.BasicAuth, b.BasicAuth) &&
 		bytes.Equal(a.LoginKey, b.LoginKey) &&
-		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal)
+		a.RateLimit == b.RateLimit
 }
 
 func sameContainers(a, b *Service) bool {

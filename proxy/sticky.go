@@ -28,7 +28,8 @@ func newStickyCookies(s *service) *stickyCookies {
 			mac := hmac.New(sha256.New, key)
 			fmt.Fprintf(mac, "%s/%d", s.Name, u.Number)
 			value := base64.RawURLEncoding.EncodeToString(mac.Sum(nil)[:16])
-			if c.rows[value] = u; i == 0 {
+			c.rows[value] = u
+			if i == 0 {
 				c.values[u.Number] = value
 			}
 		}

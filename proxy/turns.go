@@ -103,13 +103,21 @@ func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turn
 
 func (t *turnAllocator) stop() { close(t.quit) }
 
-// turnMode is the source of turns that a service is configured to use.
+// turnMode selects where take gets a turn.
 type turnMode bool
 
 const (
 	leasedTurns turnMode = false
 	exactTurns  turnMode = true
 )
+
+// turnModeOf converts Service.Mode.
+func turnModeOf(mode string) turnMode {
+	if mode == string(Exact) {
+		return exactTurns
+	}
+	return leasedTurns
+}
 
 // take returns a request's turn, from the service's configured source if that is available.
 func (t *turnAllocator) take(ctx context.Context, mode turnMode) (uint64, Source) {
