@@ -19,7 +19,7 @@ const (
 	tooSmall
 )
 
-// rowRole says whether a row stays or is a temporary stand-in.
+// rowRole distinguishes a row that stays from a temporary stand-in.
 type rowRole int
 
 const (

@@ -36,13 +36,15 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 		}
 		return nil
 	}
-	if w.ignored == "" {
-		if mustPass {
-			return err
-		}
-		if !w.row.Status && h.cfg.Now()-w.row.Since < after.Milliseconds() { // Since restarts with Status
-			return err
-		}
+	if w.ignored != "" { // once ignored, a check stays ignored until it passes
+		w.ignored = err.Error()
+		return nil
+	}
+	if mustPass {
+		return err
+	}
+	if !w.row.Status && h.cfg.Now()-w.row.Since < after.Milliseconds() { // Since restarts with Status
+		return err
 	}
 	w.ignored = err.Error()
 	return nil

@@ -31,8 +31,9 @@ func planCertificates(v *fsm.State, now int64) (orders []string, removals []Acti
 		// Keep a certificate that is still valid: the service may come back, and servers issue only
 		// a few per week.
 		automatic := !c.Own && !c.Asked
-		lapsed := c.Pair.Until <= now && c.RetryAt <= now
-		if automatic && lapsed && !containsSorted(wanted, c.Names[0]) {
+		hasNoValidPair := c.Pair.Until <= now
+		retryDue := c.RetryAt <= now
+		if automatic && hasNoValidPair && retryDue && !containsSorted(wanted, c.Names[0]) {
 			removals = append(removals, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service uses this name"},
 				"certificate is unused"})
 		}

@@ -191,8 +191,7 @@ func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) b
 	if !failsFirstChecks(row, sv, o, now) || limit <= crashLoopLimit || age < slowStartAfter {
 		return false
 	}
-	alreadyShown := row.Cause().Code == fsm.CauseSlowStart || row.Code == fsm.CauseHostRejected
-	return !alreadyShown
+	return row.Cause().Code != fsm.CauseSlowStart && row.Code != fsm.CauseHostRejected
 }
 
 // rejectsHost is like isSlowToStart for a failure that waiting is unlikely to fix, and so is shown at once.

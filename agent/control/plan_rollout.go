@@ -321,7 +321,8 @@ func pendingRollback(sv fsm.Service, target fsm.Revision, reason string, due int
 	return Pending{what, reason, due, fsm.Cause{Code: fsm.CauseRollBack, Service: sv.Name}}
 }
 
-// countUpdated counts the kept rows that have the newest build and have passed its checks.
+// countUpdated counts the kept rows that have the newest build, are healthy, pass rollout.check if
+// there is one, and have no health trial pending.
 func (s replicaSet) countUpdated() int {
 	newest, updated := s.service.Newest(), 0
 	for _, row := range s.kept {

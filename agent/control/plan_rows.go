@@ -113,13 +113,18 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	covered := s.notServing
 	for _, row := range s.outdated {
 		olderBuild := row.Build != s.service.Newest().Build
+		awaitsProvenBuild := olderBuild && !s.proven && !s.stopFirst
+		if s.awaitsTask || awaitsProvenBuild || !s.mayStopNow(v, row, now) {
+			remaining = append(remaining, row)
+			continue
+		}
 		full := busy >= parallel || (olderBuild && busy+unchecked >= parallel)
 		needsSlot := !s.replicated && (olderBuild || row.Status)
 		lacksStandIn := row.Status && standIns <= covered && !s.stopFirst
 		uncovered := lacksStandIn || !s.readyCover.allows(row)
 		disruptive := (needsSlot && full) || uncovered
 		forced := s.isRenewalForced(v, row, now)
-		if s.renewalWaits(v, row, forced, now) || (disruptive && !forced) {
+		if !forced && (disruptive || s.shouldDelayRenewal(v, row, now)) {
 			remaining = append(remaining, row)
 			continue
 		}
@@ -155,25 +160,18 @@ func (s *replicaSet) isRenewalForced(v *fsm.State, row fsm.Container, now int64)
 	if pastDrainDeadline && s.leavesNode(v, row) {
 		return true
 	}
-	// Writes to a stale volume directory are lost, so such a row does not wait either.
+	// Writes to a stale volume directory are lost, so its row is replaced as soon as possible.
 	return hasStaleVolume(v, row)
 }
 
-// renewalWaits reports whether an outdated row has to wait even if other rows cover for it.
-func (s *replicaSet) renewalWaits(v *fsm.State, row fsm.Container, forced bool, now int64) bool {
+// shouldDelayRenewal reports whether an outdated row is better left running for now, even if other
+// rows cover for it.
+func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int64) bool {
 	n, _ := v.Node(row.Node)
-	switch {
-	case s.awaitsTask:
-		return true
-	case !forced && finishesInPlace(s.service, row, n, now):
-		return true
-	case s.replicated && !s.mayStopNow(v, row, now):
-		return true
-	case s.replicated && !forced && s.awaitsSteadyReplica(v, row):
+	if finishesInPlace(s.service, row, n, now) {
 		return true
 	}
-	olderBuild := row.Build != s.service.Newest().Build
-	return olderBuild && !s.proven && !s.stopFirst
+	return s.replicated && s.awaitsSteadyReplica(v, row)
 }
 
 // leavesNode reports whether a row is replaced on another node because its own is drained. A row

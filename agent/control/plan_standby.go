@@ -150,6 +150,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	r, _ := v.Volume(key)
 	_, volume, _ := v.BackupOwner(key)
 	every, last := volume.Backup.Interval(), b.Standby
+	targetLacksCopy := last.Node != to || last.Missing
 	methodChanged := last.Dump != (volume.Backup.Method() == fsm.StandbyDump)
 	epochChanged := !last.Dump && last.Epoch != r.Epoch
 	switch {
@@ -157,9 +158,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 		return 0
 	case b.CopyFailure.Count > 0:
 		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
-	case last.Node != to || last.Missing:
-		return last.At
-	case methodChanged || epochChanged:
+	case targetLacksCopy || methodChanged || epochChanged:
 		return last.At
 	case last.ScheduledID != 0:
 		return last.ScheduledAt + every.Milliseconds()

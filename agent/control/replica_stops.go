@@ -15,11 +15,12 @@ func (s replicaSet) stopObstacle(v *fsm.State, row fsm.Container, now int64) str
 	if !s.replicated || hasStaleVolume(v, row) {
 		return ""
 	}
-	// Replicas that cannot start may need each other to become healthy, so they change together.
+	// Replicas that are still starting, or cannot start, may need each other to become healthy, so
+	// they change together.
 	if !row.Status {
-		cannotStart := !row.Proven || row.Failures >= crashLoopRestarts
+		unprovenOrCrashLooping := !row.Proven || row.Failures >= crashLoopRestarts
 		surplus := row.Number > s.wanted+s.finished
-		if cannotStart || surplus || mustMove(v, s.service, row, now) {
+		if unprovenOrCrashLooping || surplus || mustMove(v, s.service, row, now) {
 			return ""
 		}
 	}
@@ -39,8 +40,7 @@ func (s replicaSet) mayStopNow(v *fsm.State, row fsm.Container, now int64) bool 
 	if s.stopObstacle(v, row, now) != "" {
 		return false
 	}
-	isSecondHealthyStop := s.stopsReplica && row.Status && !hasStaleVolume(v, row)
-	return !isSecondHealthyStop
+	return !s.stopsReplica || !row.Status || hasStaleVolume(v, row)
 }
 
 // awaitsSteadyReplica reports whether the first updated replica has yet to show that it stays healthy.

@@ -10,8 +10,9 @@ import (
 // does not apply to a first version or to a rollback.
 func judgedByResponses(sv fsm.Service) bool {
 	r := sv.Newest()
-	isUpdate := r.Build > 1 && r.From == 0
-	return sv.Spec.Rollout.MaxErrors != "" && r.Outcome == fsm.Rolling && isUpdate && !sv.BuildWasGood(r.Build)
+	isForwardUpdate := r.Build > 1 && r.From == 0
+	return sv.Spec.Rollout.MaxErrors != "" && r.Outcome == fsm.Rolling &&
+		isForwardUpdate && !sv.BuildWasGood(r.Build)
 }
 
 // responseFailure returns why the responses of the newest revision fail its rollout, or "".

@@ -26,8 +26,8 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 	mean := func(sum uint64) string {
 		return strconv.FormatFloat(math.Round(float64(sum)/window*100)/100, 'f', -1, 64)
 	}
-	hasOtherMetric := sc.InFlight != 0 || sc.CPU != 0
-	if sc.RequestsPerContainer > 0 || !hasOtherMetric {
+	defaultsToRequests := sc.InFlight == 0 && sc.CPU == 0
+	if sc.RequestsPerContainer > 0 || defaultsToRequests {
 		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Count }, uint64(max(1, sc.RequestsPerContainer)), "requests",
 			func(sum uint64) string { return strconv.FormatUint(sum, 10) }})
 	}

@@ -168,7 +168,8 @@ func (sr *scheduler) lowestFreePort(from int) int {
 	for port <= fsm.MaxPort && sr.ports[port] {
 		port++
 	}
-	if sr.nextFreePort[from] = port; port > fsm.MaxPort {
+	sr.nextFreePort[from] = port
+	if port > fsm.MaxPort {
 		return 0
 	}
 	return port
