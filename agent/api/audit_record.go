@@ -231,8 +231,8 @@ func (a *auditRecord) end(err error) {
 	}
 	caller := a.identify()
 	// A node that has just joined is refused until this one has heard of it.
-	isUnknownNode := errors.Is(caller.Refused, ErrForbidden) && strings.HasPrefix(caller.Name, "node ")
-	if caller.Node != "" || isUnknownNode {
+	isForbiddenNode := errors.Is(caller.Refused, ErrForbidden) && strings.HasPrefix(caller.Name, "node ")
+	if caller.Node != "" || isForbiddenNode {
 		return
 	}
 	a.findProject()

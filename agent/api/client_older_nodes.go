@@ -97,8 +97,9 @@ func (c *Client) appliedWithoutEvent(ctx context.Context, since uint64) bool {
 	if err != nil || after.AppliedIndex <= since { // a node that lags has not applied the command yet
 		return false
 	}
+	const follow = false
 	var events bytes.Buffer
-	if c.Events(ctx, false, since, &events) != nil || ctx.Err() != nil {
+	if c.Events(ctx, follow, since, &events) != nil || ctx.Err() != nil {
 		return false
 	}
 	for line := range bytes.Lines(events.Bytes()) {
@@ -233,7 +234,8 @@ func (c *Client) ownersForReader(ctx context.Context) (Owners, error) {
 		o.Services[name] = s.Project
 		o.Separated[s.Project] = o.Separated[s.Project].With(fsm.Separated{Services: separated(s.Project, name)})
 	}
-	volumes, err := c.Volumes(ctx, false)
+	const measureSizes = false
+	volumes, err := c.Volumes(ctx, measureSizes)
 	for _, v := range volumes {
 		name, _, _ := strings.Cut(v.Name, ".")
 		o.Volumes[name] = []string{v.Project}

@@ -109,7 +109,8 @@ func (s *Server) assignAddresses(w http.ResponseWriter, r *http.Request) {
 	err := readJSON(w, r, &body)
 	for i, text := range body.Addrs {
 		ip := net.ParseIP(text)
-		if body.Addrs[i] = ip.String(); ip == nil || ip.IsUnspecified() || i >= maxAssignedAddresses {
+		body.Addrs[i] = ip.String()
+		if ip == nil || ip.IsUnspecified() || i >= maxAssignedAddresses {
 			err = fmt.Errorf("%w: address %q: expected up to %d IP addresses, such as 203.0.113.7", ErrBadRequest, text, maxAssignedAddresses)
 		}
 	}

@@ -29,5 +29,6 @@ func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec fsm.S
 	if len(spec.Mounts) == 0 || s.backend.Mounts == nil {
 		return out
 	}
-	return append(out, plan.MountWarnings(spec, s.backend.Mounts.AllowedMounts(ctx, false))...)
+	const onlyThisNode = false
+	return append(out, plan.MountWarnings(spec, s.backend.Mounts.AllowedMounts(ctx, onlyThisNode))...)
 }

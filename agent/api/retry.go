@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// idempotency says whether a write may be sent again after an unknown outcome.
+// idempotency marks the writes that may be sent again after an unknown outcome.
 type idempotency bool
 
 const (

@@ -51,7 +51,7 @@ func (s *Server) checkImageKnown(spec fsm.Spec, image ResolvedImage) error {
 	if s.scope == nil {
 		return nil
 	}
-	unresolved := image.Image == fsm.Image{} && image.Note != "" && !image.Unchecked
+	unresolved := image.Image == (fsm.Image{}) && image.Note != "" && !image.Unchecked
 	if !image.Missing && !unresolved {
 		return nil
 	}

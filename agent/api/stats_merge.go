@@ -94,7 +94,7 @@ func sumPoint(i int, reports ...stats.Report) *sampleSum {
 	return sum
 }
 
-// historyDetail says whether the points of a history include the counts of replicas.
+// historyDetail selects history points with or without the counts of replicas.
 type historyDetail int
 
 const (

@@ -17,7 +17,7 @@ type MoveRequest struct {
 	Epoch *uint64 `json:"epoch,omitempty"`
 }
 
-// moveMode says whether a volume takes its data to the new node.
+// moveMode selects what happens to the data of a volume that moves to a new node.
 type moveMode int
 
 const (
@@ -47,11 +47,11 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, mode moveMod
 		if req.Epoch != nil && *req.Epoch != p.Volume.Epoch {
 			return fmt.Errorf("%w: volume %s is now on %q", fsm.ErrStale, key, p.Volume.Node)
 		}
+		// Only a move with its data is retried after an unknown outcome. The repeat is recognized,
+		// though it starts again if the first has failed meanwhile.
 		if mode == abandonData {
 			return s.commitCommand(r.Context(), notIdempotent, c)
 		}
-		// A repeated move is recognized, but would start again if the first had failed in the
-		// meantime.
 		return s.commitCommand(r.Context(), idempotent, c)
 	}))
 }

@@ -52,12 +52,12 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 	owned := OwnedFile{Path: path, Mode: cmp.Or(f.Mode.Perm(), public&0o700), UnlessRoot: f.Mode == ""}
 	user, _, _ := strings.Cut(spec.User, ":")
 	uid, err := strconv.Atoi(user)
-	// Without a user in the spec, the image chooses one.
-	needsOwner := user != "0" && (user != "" || f.Secret)
+	// Without a user in the spec, the image chooses one, and only secrets are given to that user.
+	mayNeedNonRootOwner := user != "0" && (user != "" || f.Secret)
 	switch {
 	case f.Mode == "" && err == nil && uid > 0 && os.Geteuid() == 0: // the group has no access, and need not be looked up
 		return errors.Join(os.Chown(path, uid, -1), os.Chmod(path, owned.Mode))
-	case f.Mode != "" || needsOwner:
+	case f.Mode != "" || mayNeedNonRootOwner:
 		spec.OwnedFiles = append(spec.OwnedFiles, owned)
 	}
 	return os.Chmod(path, public)

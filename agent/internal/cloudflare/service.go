@@ -140,7 +140,8 @@ func selectZones(ctx context.Context, c *client, names []string) ([]fsm.DNSZone,
 	named := map[string]bool{}
 	for _, name := range names {
 		name = fsm.NormalHost(name)
-		if named[name] = true; !slices.ContainsFunc(zones, func(z fsm.DNSZone) bool { return z.Name == name }) {
+		named[name] = true
+		if !slices.ContainsFunc(zones, func(z fsm.DNSZone) bool { return z.Name == name }) {
 			return nil, fmt.Errorf("--zone %q: expected an active zone that the token can access", name)
 		}
 	}

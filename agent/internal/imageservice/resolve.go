@@ -84,12 +84,12 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 			tagged, _ := s.docker.LastTagged(ctx, spec.Image) // only another node may have the name
 			builtAt = max(0, tagged.UnixMilli())
 		}
-		mayHaveBeenPulled := containerd && !pushed && own.ID != ""
-		mayQueryRegistry := s.useRegistries && spec.Pull != fsm.PullNever
+		needsNoPullCheck := !containerd || pushed || own.ID == ""
+		registryDisabled := !s.useRegistries || spec.Pull == fsm.PullNever
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
 			digest, err = s.resolveDigest(ctx, v, spec, name, local.Digest, &resolved)
-		case !mayHaveBeenPulled || !mayQueryRegistry:
+		case needsNoPullCheck || registryDisabled:
 			return api.ResolvedImage{Image: own, Note: note, BuiltAt: builtAt}, nil
 		default:
 			if digest, note = s.digestIfPulled(ctx, spec.Image, name, own.ID); digest == "" {
@@ -104,7 +104,8 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	if digest != "" && engineUp && v.IsIsolated(spec.Project) {
 		err = s.identifyBuild(ctx, v, &resolved.Image)
 	}
-	if resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil; resolved.Missing {
+	resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil
+	if resolved.Missing {
 		resolved.PushAdvice = fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
 			s.node, spec.Image, spec.Image)
 	}

@@ -92,7 +92,8 @@ func (p *pattern) mayMatch(line []byte) bool {
 
 var lowerASCII = func() (table [256]byte) {
 	for c := range table {
-		if table[c] = byte(c); 'A' <= c && c <= 'Z' {
+		table[c] = byte(c)
+		if 'A' <= c && c <= 'Z' {
 			table[c] += 'a' - 'A'
 		}
 	}

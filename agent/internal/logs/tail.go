@@ -95,7 +95,8 @@ func (s selection) lastOfCluster(v *fsm.State, entries iter.Seq[api.LogEntry]) (
 	current, covered := map[string]bool{}, map[string]time.Time{} // by source, and by service
 	for _, r := range s.currentReplicas(v) {
 		key, from := r.service.Name+"/"+r.replica, time.Time{}
-		if current[key] = true; len(b.lines[key]) == s.Tail {
+		current[key] = true
+		if len(b.lines[key]) == s.Tail {
 			from = b.lines[key][0].At
 		}
 		if earliest, ok := covered[r.service.Name]; r.replica != "before" && (!ok || from.Before(earliest)) {

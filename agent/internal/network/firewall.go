@@ -141,8 +141,8 @@ func (f *firewallSync) peerAddrs() (addrs []netip.Addr) {
 		}
 		// A node that was down when WireGuard was turned on serves from its old state until it has caught
 		// up. Without a TCP handshake it sends no request in plain text.
-		missedWireGuard := !hasTunnel || (!p.Ready && o.Status == fsm.NodeDead)
-		if v.WireGuard.Mode == fsm.WireGuardOn && o.ID != f.cfg.NodeID && missedWireGuard {
+		lacksWorkingTunnel := !hasTunnel || (!p.Ready && o.Status == fsm.NodeDead)
+		if v.WireGuard.Mode == fsm.WireGuardOn && o.ID != f.cfg.NodeID && lacksWorkingTunnel {
 			continue
 		}
 		if a, err := netip.ParseAddr(o.Addr); err == nil && o.Status != fsm.NodeLeft {

@@ -125,18 +125,28 @@ func (p *restorePlan) lose(project, what string, reason any) {
 // holdPending keeps a service stopped until a repeated restore or an apply starts it, unless it is also
 // held for the user.
 func (p *restorePlan) holdPending(service, format string, args ...any) *hold {
-	h := cmp.Or(p.holds[service], &hold{pending: true})
-	if reason := fmt.Sprintf(format, args...); !slices.Contains(h.reasons, reason) {
-		h.reasons = append(h.reasons, reason)
+	isFirstHold := p.holds[service] == nil
+	h := p.addHold(service, fmt.Sprintf(format, args...))
+	if isFirstHold {
+		h.pending = true
 	}
-	p.holds[service] = h
 	return h
 }
 
 // holdForUser keeps a service stopped until the user starts it.
 func (p *restorePlan) holdForUser(service, format string, args ...any) *hold {
-	h := p.holdPending(service, format, args...)
+	h := p.addHold(service, fmt.Sprintf(format, args...))
 	h.pending = false
+	return h
+}
+
+// addHold adds a reason to the hold of a service, which it creates if needed.
+func (p *restorePlan) addHold(service, reason string) *hold {
+	h := cmp.Or(p.holds[service], &hold{})
+	if !slices.Contains(h.reasons, reason) {
+		h.reasons = append(h.reasons, reason)
+	}
+	p.holds[service] = h
 	return h
 }
 

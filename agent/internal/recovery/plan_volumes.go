@@ -202,8 +202,9 @@ func (p *restorePlan) loadDump(v exportedVolume, b restic.Snapshot) (hint string
 	}
 }
 
-// useBackup notes a backup from which the data of a volume return.
-func (p *restorePlan) useBackup(v exportedVolume, b restic.Snapshot) {
+// noteRestoredBackup notes a backup from which the data of a volume return. It lowers the project's
+// Data time to that of the oldest such backup.
+func (p *restorePlan) noteRestoredBackup(v exportedVolume, b restic.Snapshot) {
 	if project := p.project(v.Project); project.Data.IsZero() || b.At.Before(project.Data) {
 		project.Data = b.At
 	}
@@ -247,7 +248,7 @@ func (p *restorePlan) restoreGroup(group []exportedVolume, load map[string]int64
 		}
 		project := p.project(v.Project)
 		project.Volumes = append(project.Volumes, v.Key)
-		p.useBackup(v, backups[i])
+		p.noteRestoredBackup(v, backups[i])
 	}
 	if err == nil {
 		p.restores = append(p.restores, c)
@@ -317,7 +318,7 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	var hint string
 	var loadDump []string
 	if len(backups) > 0 {
-		p.useBackup(v, backups[0])
+		p.noteRestoredBackup(v, backups[0])
 		reason = fmt.Sprintf("volume %s exists only as a dump", v.name())
 		hint, loadDump = p.loadDump(v, backups[0])
 	} else if slices.ContainsFunc(p.backups, func(b restic.Snapshot) bool { return b.Key == v.Key || b.Key == v.name() }) {

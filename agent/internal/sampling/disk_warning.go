@@ -166,9 +166,10 @@ func measureVolumes(ctx context.Context, dir string) map[string]int64 {
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") {
 			size, _, err := volumecopy.Usage(ctx, filepath.Join(dir, e.Name()))
-			if sizes[e.Name()] = size; err != nil {
-				sizes[e.Name()] = unknownSize
+			if err != nil {
+				size = unknownSize
 			}
+			sizes[e.Name()] = size
 		}
 	}
 	return sizes

@@ -143,13 +143,13 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 		r.Location.Region = current.Location.Region
 	}
 	hasS3Credentials := request.AccessKeyID != "" || request.InstanceRole
-	lacksSSHKey := !same && request.SSHKey == ""
+	newLocationWithoutKey := !same && request.SSHKey == ""
 	switch {
 	case sealed != nil && !same && !request.Replace:
 		return r, nil, fmt.Errorf("the cluster stores its backups in %s: pass --replace to change that; the backups there are not copied", sealed.Location)
 	case location.IsDirectory() && hasS3Credentials:
 		return r, nil, fmt.Errorf("%s is a directory, and takes no S3 credentials", location.Address)
-	case location.IsSFTP() && (hasS3Credentials || lacksSSHKey):
+	case location.IsSFTP() && (hasS3Credentials || newLocationWithoutKey):
 		return r, nil, errors.New("an SFTP server needs --ssh-key and --known-hosts, and takes no S3 credentials")
 	case request.SSHKey != "" && !location.IsSFTP():
 		return r, nil, fmt.Errorf("%s is not on an SFTP server, and takes no SSH key", location.Address)

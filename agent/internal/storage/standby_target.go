@@ -212,8 +212,8 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 			}
 		}
 		took := time.Since(began)
-		barelyFaster := round > 1 && took > previous*3/4
-		if took < shortRound || barelyFaster { // another round would not shorten the freeze
+		stoppedImproving := round > 1 && took > previous*3/4
+		if took < shortRound || stoppedImproving { // another round would not shorten the freeze
 			break
 		}
 		previous = took
@@ -296,6 +296,7 @@ func (t *standbyTarget) copyDump(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(slot.StateDir()), os.RemoveAll(slot.Dir())); err != nil {
 		return err
 	}
+	// A dump has no rounds: liveRound means only that this is not a final one.
 	stream, err := t.open(ctx, t.records[0].Key, liveRound)
 	if err != nil {
 		return err
