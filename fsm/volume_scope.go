@@ -48,8 +48,8 @@ func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
 func (s *State) Scales(sv Service) bool {
 	scale := sv.Spec.Scale
 	hasSeveral := len(s.nodesOf(sv.Name)) > 1 || sv.Decision.Desired > 1
-	allowsSeveral := scale.Max != 1 && scale.Max != defaultMaxContainers
-	return hasSeveral || scale.Min > 1 || allowsSeveral
+	asksForSeveral := scale.Max != 1 && scale.Max != defaultMaxContainers
+	return hasSeveral || scale.Min > 1 || asksForSeveral
 }
 
 // conflictWithUsers compares a declaration with those of the other services.
