@@ -233,7 +233,8 @@ func actBody(id int64, user, category string, edits map[string]any) string {
 		"imgB64":       pixelPNG,
 	}
 	for k, v := range edits {
-		if m[k] = v; v == nil {
+		m[k] = v
+		if v == nil {
 			delete(m, k)
 		}
 	}

@@ -342,7 +342,8 @@ func (d *jpegDecoder) finishProgressive() {
 		for at := range c.stride * c.rows {
 			var acBits int32
 			for k, x := range c.coefficients[at*len(b) : (at+1)*len(b)] {
-				if b[k] = int32(x) * quant[k]; k > 0 {
+				b[k] = int32(x) * quant[k]
+				if k > 0 {
 					acBits |= b[k]
 				}
 			}

@@ -74,7 +74,8 @@ func (cr *converter) markUses(text string) (line int, at string) {
 func (cr *converter) markLines(matches func(value string) bool) (line int, key string) {
 	cr.lines.walkAll(func(n *yaml.Node, at []string) {
 		if n.Kind == yaml.ScalarNode && matches(n.Value) {
-			if cr.faultyLines[n.Line] = true; line == 0 {
+			cr.faultyLines[n.Line] = true
+			if line == 0 {
 				line, key = n.Line, dottedPath(at)
 			}
 		}
