@@ -112,7 +112,8 @@ func (s *State) CheckpointStatus(h ProjectHistory, id uint64, now int64) Checkpo
 	c, kept := h.Checkpoint(id)
 	lost := c.has(func(v CheckpointVolume) bool {
 		_, member := s.Node(v.Copy.Node)
-		return v.Lost || (v.Backup == "" && !member)
+		removedBeforeUpload := v.Backup == "" && !member // its node had the only copy
+		return v.Lost || removedBeforeUpload
 	})
 	pastRetention := now-c.At >= c.Retention().Milliseconds()
 	switch {

@@ -86,7 +86,9 @@ func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, 
 		c.Volumes = append(c.Volumes, CheckpointVolume{Key: key})
 	}
 	migrates := slices.ContainsFunc(d.ProjectServices(project), func(sv Service) bool {
-		return sv.Task.Phase == Running || (sv.Spec.RunOnce && len(d.rows(sv.Name)) > 0)
+		runsBeforeCommand := sv.Task.Phase == Running
+		isUnfinishedRun := sv.Spec.RunOnce && len(d.rows(sv.Name)) > 0
+		return runsBeforeCommand || isUnfinishedRun
 	})
 	d.editDeployments(project, func(old *Deployment) {
 		if migrates && old.checkpointFit() == awaitsCheckpoint {

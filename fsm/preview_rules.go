@@ -148,7 +148,7 @@ func (s *State) hasVolumeData(name string) bool {
 func checkPreviews(s *State) error {
 	for _, p := range filter(s.Projects, Project.IsPreview) {
 		parent, ok := s.Project(p.Preview.Parent)
-		if !ok || parent.IsPreview() || !p.isValidPreviewOf(parent) {
+		if !ok || !p.isValidPreviewOf(parent) {
 			return fmt.Errorf("project %q is not a valid preview of %q", p.Name, p.Preview.Parent)
 		}
 		for _, name := range s.SeparatedNames(p.Name).Volumes {
@@ -161,5 +161,8 @@ func checkPreviews(s *State) error {
 }
 
 func (p Project) isValidPreviewOf(parent Project) bool {
+	if parent.IsPreview() {
+		return false // a preview has no previews
+	}
 	return p.Isolated && p.Settings.IsZero() && p.Name == PreviewProject(parent.Name, p.Preview.Name)
 }

@@ -195,10 +195,9 @@ func (s *State) wakeDependencies(sv Service) []string {
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
 		condition, _ := sv.Spec.dependencyOn(name)
 		other, exists := s.Service(name)
-		if !exists || other.Stopped || other.Removing || other.Newest().Outcome != Good {
-			return false
-		}
-		if other.Completed() || condition == ConditionCompleted {
+		meantToRun := exists && !other.Stopped && !other.Removing
+		willComeUp := meantToRun && other.Newest().Outcome == Good && !other.Completed()
+		if !willComeUp || condition == ConditionCompleted {
 			return false
 		}
 		if s.dependencyPath(name, sv.Name, map[string]bool{}) != nil { // they would wait for each other

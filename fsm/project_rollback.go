@@ -110,7 +110,9 @@ func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
 func (s *State) DefaultRollback(project string) (Deployment, error) {
 	h := s.History(project)
 	last := h.Latest()
-	if last.RollbackType() != NoRollback && !last.HasUndo() && last.Result() == Rolling {
+	rollbackUnderWay := last.RollbackType() != NoRollback && last.Result() == Rolling
+	// A rollback with data does not count here, unless it was left half restored and so has no undo.
+	if rollbackUnderWay && !last.HasUndo() {
 		return h.Deployment(last.To)
 	}
 	d := h.last(func(d Deployment) bool {

@@ -77,7 +77,7 @@ func (r RollingReboot) pauses(node string) bool {
 	return (r.Phase == RebootStopping || r.Phase == RebootBooting) && r.Node() == node
 }
 
-// takesOut returns the value of Node.Rebooting.
+// takesOut reports whether a node is being drained, stopped or booted. It is the value of Node.Rebooting.
 func (r RollingReboot) takesOut(node string) bool {
 	return r.pauses(node) || (r.Phase == RebootDraining && r.Node() == node)
 }
@@ -218,9 +218,13 @@ func (d *draft) enterRebootPhase(phase RebootPhase, code CauseCode, reason strin
 	d.resumeAll()
 }
 
+// isPastLastNode reports whether a reboot is still active although it has no node left.
+func (r RollingReboot) isPastLastNode() bool { return r.Active() && r.Node() == "" }
+
 // checkReboot checks that no node stays out of use without a reboot that will end.
 func checkReboot(s *State) error {
-	if r := s.Reboot; r.Done < 0 || (r.Active() && r.Node() == "") {
+	r := s.Reboot
+	if r.Done < 0 || r.isPastLastNode() {
 		return fmt.Errorf("the reboot is at node %d of %d", r.Done, len(r.Nodes))
 	}
 	for _, n := range s.Nodes {

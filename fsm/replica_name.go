@@ -31,7 +31,8 @@ func parseReplicaName(name string) (service string, number int, ok bool) {
 func (s *State) ReplicaAddress(from Spec, name string) int {
 	short, suffix, long := strings.Cut(name, ".")
 	service, number, ok := parseReplicaName(short)
-	if !ok || (long && suffix != service) {
+	wrongSuffix := long && suffix != service // the long form of db-1 is db-1.db
+	if !ok || wrongSuffix {
 		return 0
 	}
 	if separated, ok := from.Separated.Services[service]; ok {

@@ -7,7 +7,10 @@ import (
 
 // IsImported reports whether the data were imported or restored under a new name. Without a Project,
 // they belong to the first project that mounts them.
-func (r VolumeRecord) IsImported() bool { return r.Unclaimed || (r.Incoming != "" && r.Replaces == 0) }
+func (r VolumeRecord) IsImported() bool {
+	beganAsCopy := r.Incoming != "" && r.Replaces == 0 // a staged copy became its first directory
+	return r.Unclaimed || beganAsCopy
+}
 
 // recordOrigin notes that a volume has been restored from a backup. If the restore has created it
 // under its former name, it returns to the backup's project, and gets its name in that project's file.

@@ -335,7 +335,12 @@ func (d *draft) interruptStandby(run StandbyRun, reason string) {
 func (d *draft) abortSupersededStandbys() {
 	d.abortUnwantedPreviewCopies()
 	for _, b := range d.Backups {
-		if b.Run.ID == 0 || (b.Run.Method == StandbyDump && b.Run.Epoch == 0) {
+		if b.Run.ID == 0 {
+			continue
+		}
+		// A dump has no epoch if its key had no record with an owner, as when it stands for all
+		// replicas. There is then no single directory whose replacement would supersede it.
+		if b.Run.Method == StandbyDump && b.Run.Epoch == 0 {
 			continue
 		}
 		key := b.SourceKey()

@@ -12,9 +12,13 @@ func (s Spec) impliesCluster(v Volume) bool {
 	return v.Scope == "" && v.IfLost != IfLostBegin && s.Scale.Max == 1
 }
 
-// perNode reports whether a volume explicitly asks for a directory on each node.
+// perNode reports whether a volume explicitly asks for a directory on each node, with scope: node or
+// with if_lost: begin.
 func (v Volume) perNode() bool {
-	return v.Scope == ScopeNode || (v.IfLost == IfLostBegin && !v.BeginsEmpty())
+	if v.Scope == ScopeReplica {
+		return false // if_lost: begin has another meaning here; see BeginsEmpty
+	}
+	return v.Scope == ScopeNode || v.IfLost == IfLostBegin
 }
 
 func (v Volume) declaration() string {
