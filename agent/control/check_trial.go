@@ -142,10 +142,12 @@ func (s replicaSet) readinessFailure(v *fsm.State, healthy []fsm.Container) (las
 	sv, newest := s.service, s.service.Newest()
 	good, ok := sv.LastGood()
 	isUpdate := ok && !sv.BuildWasGood(newest.Build)
-	isNew := newest.AwaitsReadyTrial() || (isUpdate && sv.Spec.HasNewReadiness(good.Spec))
+	updateChangesCheck := isUpdate && sv.Spec.HasNewReadiness(good.Spec)
+	hasNewCheck := newest.AwaitsReadyTrial() || updateChangesCheck
 	hasRowsToReplace := len(s.outdated)+s.renewing > 0
 	canProceed := s.starting > 0 || (hasRowsToReplace && s.readinessObstacle() == "")
-	if !isNew || (isUpdate && canProceed) {
+	updateGoesOn := isUpdate && canProceed
+	if !hasNewCheck || updateGoesOn {
 		return last, false
 	}
 	for _, row := range healthy {

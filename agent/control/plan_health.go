@@ -188,10 +188,12 @@ const slowStartAfter = 30 * time.Second
 // isSlowToStart reports whether the failing check of a starting row has yet to be shown.
 func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
 	age, limit := time.Duration(now-row.Since)*time.Millisecond, startTimeout(sv, row)
-	if !failsFirstChecks(row, sv, o, now) || limit <= crashLoopLimit || age < slowStartAfter {
+	isSlow := failsFirstChecks(row, sv, o, now) && limit > crashLoopLimit && age >= slowStartAfter
+	if !isSlow {
 		return false
 	}
-	return row.Cause().Code != fsm.CauseSlowStart && row.Code != fsm.CauseHostRejected
+	alreadyShown := row.Cause().Code == fsm.CauseSlowStart || row.Code == fsm.CauseHostRejected
+	return !alreadyShown
 }
 
 // rejectsHost is like isSlowToStart for a failure that waiting is unlikely to fix, and so is shown at once.

@@ -179,7 +179,8 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 		if r.StoppedForCopy || (!pending && copyAwaitsStop) {
 			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		}
-		if r.Frozen() || (!pending && r.Move.Phase == fsm.MoveCopied) {
+		moveAwaitsStop := r.Move.Phase == fsm.MoveCopied
+		if r.Frozen() || (!pending && moveAwaitsStop) {
 			return revision, "", fmt.Sprintf("volume %s is moving", r.Key)
 		}
 	}

@@ -106,13 +106,9 @@ func (s replicaSet) rolloutSucceeded(v *fsm.State, now int64) bool {
 func (s replicaSet) rolledOut(v *fsm.State, now int64) bool {
 	sv, trusted := s.service, trustsStandIn(v, s.service, now)
 	for _, row := range s.kept {
-		if row.Build != sv.Newest().Build || row.Desired != fsm.Running {
-			return false
-		}
-		if isSteady(sv, row, now) {
-			continue
-		}
-		if !trusted || !sv.PassesRolloutCheck(row) || !sv.IsReady(row) {
+		vouchedFor := trusted && sv.PassesRolloutCheck(row) && sv.IsReady(row)
+		passed := vouchedFor || isSteady(sv, row, now)
+		if row.Build != sv.Newest().Build || row.Desired != fsm.Running || !passed {
 			return false
 		}
 	}
@@ -212,11 +208,10 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 // keepsExitingAtStart reports whether a row that has never been healthy is in a crash loop. A long
 // health.start_timeout is meant for a slow start, so a container that is running now is left alone.
 func keepsExitingAtStart(spec fsm.Spec, row fsm.Container, now int64) bool {
-	if spec.DefaultsLevel < fsm.ComposeLevel || time.Duration(spec.Health.StartTimeout) <= crashLoopLimit {
-		return false
-	}
+	allowsSlowStart := spec.DefaultsLevel >= fsm.ComposeLevel &&
+		time.Duration(spec.Health.StartTimeout) > crashLoopLimit
 	keepsExiting := row.Observed == fsm.Stopped && row.Failures >= crashLoopRestarts
-	return !row.Proven && keepsExiting && now-row.Began >= crashLoopLimit.Milliseconds()
+	return allowsSlowStart && !row.Proven && keepsExiting && now-row.Began >= crashLoopLimit.Milliseconds()
 }
 
 // withRowReason appends a row's reason to what, shortened so that both fit in a reason.

@@ -51,11 +51,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 		}
 		group, _ := v.StandbyGroup(key)
 		urgent := checkpointWaits(v, key, now)
-		blocked := slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member, urgent) })
-		if blocked || (!urgent && awaitsRollout(v, key, now)) {
-			continue
-		}
-		if dumpAwaitsPreview(v, key) {
+		if !mayCopyGroup(v, key, group, urgent, now) {
 			continue
 		}
 		to := standbyTarget(v, group, from, now)
@@ -101,6 +97,16 @@ func isServingData(v *fsm.State, r fsm.VolumeRecord) bool {
 	_, restoring := v.RestoreOf(r.Key)
 	intact := r.State == fsm.VolumeReady && !r.Missing && !restoring
 	return intact && nodeRunning(owner) && countHealthy(v.VolumeRows(r.Key)) > 0
+}
+
+// mayCopyGroup reports whether a volume and the rest of its group can be copied now. An urgent copy,
+// for which a checkpoint waits, does not wait for a rolling update.
+func mayCopyGroup(v *fsm.State, key string, group []string, urgent bool, now int64) bool {
+	blocked := slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member, urgent) })
+	if blocked || dumpAwaitsPreview(v, key) {
+		return false
+	}
+	return urgent || !awaitsRollout(v, key, now)
 }
 
 // canBeginStandby reports whether a volume can be copied now. A container that is starting for the

@@ -23,15 +23,14 @@ func planTasks(v *fsm.State, now int64) []Action {
 			plan = append(plan, superviseTask(v, sv, lost, now)...)
 			continue
 		}
-		if sv.Removing || sv.Stopped || !sv.NeedsBeforeTask() {
-			continue
-		}
-		if v.AwaitsDependency(sv) || !pullProgressOf(v, sv, now).available {
+		needsTask := !sv.Removing && !sv.Stopped && sv.NeedsBeforeTask()
+		if !needsTask || v.AwaitsDependency(sv) || !pullProgressOf(v, sv, now).available {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}
 		if task.Build == c.Build {
-			if task.Failed() || (task.Phase == fsm.Running && !lost) {
+			stillRunning := task.Phase == fsm.Running && !lost
+			if task.Failed() || stillRunning {
 				continue
 			}
 			c.Attempt = task.Attempt

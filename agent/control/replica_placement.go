@@ -93,7 +93,8 @@ func scaledDownNodes(v *fsm.State, services []string) (nodes []string) {
 func dataGone(v *fsm.State, r fsm.VolumeRecord) bool {
 	n, member := v.Node(r.Node)
 	removed := r.Node != "" && (!member || n.Status == fsm.NodeLeft) && sharedStoragePeer(v, r.Node) == ""
-	return removed || (r.Missing && nodeRunning(n))
+	reportedMissing := r.Missing && nodeRunning(n)
+	return removed || reportedMissing
 }
 
 // NodeForEmptyReplica returns a node on which a replica whose volume is gone can start again, or

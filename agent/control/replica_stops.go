@@ -40,7 +40,8 @@ func (s replicaSet) mayStopNow(v *fsm.State, row fsm.Container, now int64) bool 
 	if s.stopObstacle(v, row, now) != "" {
 		return false
 	}
-	return !s.stopsReplica || !row.Status || hasStaleVolume(v, row)
+	isSecondHealthyStop := s.stopsReplica && row.Status && !hasStaleVolume(v, row)
+	return !isSecondHealthyStop
 }
 
 // awaitsSteadyReplica reports whether the first updated replica has yet to show that it stays healthy.

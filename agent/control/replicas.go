@@ -221,7 +221,8 @@ func (s replicaSet) freeNumbers() (numbers []int) {
 // drainTime returns how long (ms) to wait for a row's in-flight requests. If no other container
 // serves in the meantime, the wait is downtime and is shortened.
 func (s replicaSet) drainTime() int64 {
-	if s.service.Stopped || (s.stopFirst && s.wanted <= 1) {
+	soleRowStopsFirst := s.stopFirst && s.wanted <= 1
+	if s.service.Stopped || soleRowStopsFirst {
 		return s.service.Spec.PauseDrain().Milliseconds()
 	}
 	return time.Duration(s.service.Spec.Drain).Milliseconds()

@@ -42,7 +42,8 @@ func (rp *repairPlanner) alternativeNode(row fsm.Container, code fsm.CauseCode) 
 		return "", false, false
 	}
 	cannotRun := code == fsm.CauseCannotRun
-	if !cannotRun && !rp.nodeAtFault(row) {
+	ownNodeUnfit := cannotRun || rp.nodeAtFault(row)
+	if !ownNodeUnfit {
 		return "", false, false
 	}
 	p := rp.scheduler()

@@ -117,10 +117,9 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	}
 	// A renamed service must not start while its predecessor is still running.
 	for _, sv := range v.Services {
-		if !sv.Removing || sv.Name == spec.Name {
-			continue
-		}
-		if !v.StopsFirst(spec) && !v.StopsFirst(sv.Spec) {
+		mayBePredecessor := sv.Removing && sv.Name != spec.Name
+		mustNotOverlap := mayBePredecessor && (v.StopsFirst(spec) || v.StopsFirst(sv.Spec))
+		if !mustNotOverlap {
 			continue
 		}
 		for _, x := range spec.Volumes {

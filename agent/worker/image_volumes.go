@@ -149,9 +149,12 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 		return false, err
 	}
 	marker := filepath.Join(dir, unusedMarker)
-	// Remove fails for a directory that has content.
 	withData := slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
-		return e.Name() == unusedMarker || (e.IsDir() && os.Remove(filepath.Join(dir, e.Name())) == nil)
+		if e.Name() == unusedMarker {
+			return true
+		}
+		// Remove fails for a directory that has content.
+		return e.IsDir() && os.Remove(filepath.Join(dir, e.Name())) == nil
 	})
 	if len(withData) == 0 {
 		return false, os.RemoveAll(dir)

@@ -55,7 +55,8 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 			return e.Index > seen && sameRow && isOOMExit(e)
 		})
 		sv, exists := v.Service(source.service)
-		removed := !exists || (source.added != "" && source.added != fmt.Sprint(sv.Added))
+		recreated := source.added != "" && source.added != fmt.Sprint(sv.Added) // another service has its name now
+		removed := !exists || recreated
 		wait, seen = oomReportDelay, v.Applied
 		if exitReported || removed || v.AtLevel() < fsm.DeploymentLevel {
 			continue

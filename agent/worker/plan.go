@@ -147,7 +147,7 @@ func planRow(in planInput) rowAction {
 	case r.Observed == fsm.Stopped || state.exitReason != "":
 		a.kill = append(a.kill, *current)
 		a.reason = "this generation was reported as stopped; waiting for the leader to start the next one"
-	case r.Observed != fsm.Running || (r.LocalAddr != current.Addr && current.State == stateRunning):
+	case r.Observed != fsm.Running || hasNewAddress(*current, r.LocalAddr):
 		a.verb, a.report = verbReport, in.observation(fsm.Running, "", "")
 		a.report.LocalAddr = current.Addr
 	}
@@ -244,6 +244,11 @@ func beforeRunning(p fsm.Phase) bool { return p == fsm.Pending || p == fsm.Start
 // hasExited reports whether the container's process has exited, even if its resources are not free
 // yet.
 func hasExited(c Container) bool { return !isAlive(c) || c.State == stateDying }
+
+// hasNewAddress reports whether a container runs at another address than the one that was reported.
+func hasNewAddress(c Container, reported string) bool {
+	return c.State == stateRunning && c.Addr != reported
+}
 
 // hasExitCode is like hasExited, but false for a container that is only created, being removed or dead.
 func hasExitCode(c Container) bool { return c.State == stateExited || c.State == stateDying }

@@ -194,7 +194,8 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 	if snap.now.Before(state.notBefore) {
 		return state.notBefore, a.verb != verbReap
 	}
-	if w.running >= maxOperations || (a.run && w.starts >= maxStarts) {
+	exceedsStartLimit := a.run && w.starts >= maxStarts
+	if w.running >= maxOperations || exceedsStartLimit {
 		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
 	}
 	w.startOperation(ctx, k, state, row, snap, a)

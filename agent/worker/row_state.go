@@ -68,7 +68,8 @@ func (o *rowOperation) superseded(row *fsm.Container) bool {
 	if row == nil {
 		return o.starts
 	}
-	return o.version != versionOfRow(row) || (o.starts && row.Desired != fsm.Running)
+	startsUnwantedRow := o.starts && row.Desired != fsm.Running
+	return o.version != versionOfRow(row) || startsUnwantedRow
 }
 
 // pruneRowStates drops the state of rows that are neither live nor busy.
