@@ -48,8 +48,9 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 	if cr.defaultBackup == nil || isOff(b.keys["backup"]) || volume.Decode(&v) != nil { // the spec parser reports the last
 		return
 	}
+	hasDirectoryOnEachNode := v.Scope == fsm.ScopeNode || (v.IfLost == fsm.IfLostBegin && !v.BeginsEmpty())
 	switch {
-	case v.Scope == fsm.ScopeNode || (v.IfLost == fsm.IfLostBegin && !v.BeginsEmpty()):
+	case hasDirectoryOnEachNode:
 		return
 	case b.external && v.Backup == nil:
 		cr.addNote("the project's default backup does not apply to an external volume: give it its own 'x-orch: {backup: {}}'", b.at[:2]...)

@@ -94,7 +94,9 @@ func (cr *converter) kindOf(dir *plannedDir, running bool) (as, reason string) {
 		return asCopy, ""
 	case dir.hasPurpose(purposeData):
 		return asVolume, "it is mounted as a data directory"
-	case dir.hasPurpose(purposeUnknown) || (dir.isPassedOn() && !dir.hasPurpose(purposeConfig)):
+	case dir.hasPurpose(purposeUnknown): // it is writable, so it may get data
+		return asVolume, ""
+	case dir.isPassedOn() && !dir.hasPurpose(purposeConfig): // one service may write files for another
 		return asVolume, ""
 	}
 	return asCopy, ""
@@ -115,14 +117,16 @@ func (u *bindUse) writes() bool { return !u.readOnly && !u.inImage }
 // source code.
 func (cr *converter) isWritten(dir *plannedDir) bool {
 	for _, other := range cr.binds.dirs {
-		if !slices.ContainsFunc(other.uses, (*bindUse).writes) {
-			continue
-		}
-		if other == dir || (isInside(other.path, dir.path) && !cr.isProjectRoot(other)) {
+		if slices.ContainsFunc(other.uses, (*bindUse).writes) && cr.covers(other, dir) {
 			return true
 		}
 	}
 	return false
+}
+
+// covers reports whether a mount of outer counts as one of dir. That of a project's root counts only for itself.
+func (cr *converter) covers(outer, dir *plannedDir) bool {
+	return outer == dir || (isInside(outer.path, dir.path) && !cr.isProjectRoot(outer))
 }
 
 // isPassedOn reports whether one service can write to a directory that another only reads.

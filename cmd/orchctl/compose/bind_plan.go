@@ -237,7 +237,8 @@ func (cr *converter) runsWithCopy(dir *plannedDir) bool {
 	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
 		spec, _ := cr.runningSpec(u.service.Name)
 		return hasBundleAt(spec, u.target) || slices.ContainsFunc(spec.Files, func(f fsm.File) bool {
-			return f.Target == u.target || (u.files != nil && isInside(u.target, f.Target))
+			isFileOfEarlierForm := u.files != nil && isInside(u.target, f.Target)
+			return f.Target == u.target || isFileOfEarlierForm
 		})
 	})
 }

@@ -105,5 +105,7 @@ func (in *Input) IsCompose() (bool, error) {
 	if composeFile != "" && specFile != "" {
 		return false, fmt.Errorf("%s is a Compose file and %s is an orch spec file: apply them with separate commands", composeFile, specFile)
 	}
-	return composeFile != "" || (in.workingDir != "" && specFile == ""), nil
+	// FindFiles looks for Compose files, so what it has found is one unless its content shows otherwise.
+	isPresumedCompose := in.workingDir != "" && specFile == ""
+	return composeFile != "" || isPresumedCompose, nil
 }

@@ -30,6 +30,11 @@ const (
 	healthSilence = 5 * time.Minute
 )
 
+// isDisabledCheck reports whether a healthcheck is turned off, in either of the ways that Compose has.
+func isDisabledCheck(h *types.HealthCheckConfig) bool {
+	return h.Disable || (len(h.Test) > 0 && h.Test[0] == "NONE")
+}
+
 // convertHealthCheck converts a service's healthcheck. It runs after convertNetworking, whose
 // choice of a check remains if there is no command to run.
 func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
@@ -49,7 +54,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	case h == nil:
 		h = &types.HealthCheckConfig{}
 		d.set(line, fsm.HealthImage, "health", "type")
-	case h.Disable || (len(h.Test) > 0 && h.Test[0] == "NONE"):
+	case isDisabledCheck(h):
 		d.set(line, fsm.HealthNone, "health", "type")
 		return
 	case len(h.Test) < 2 && earlier:

@@ -47,10 +47,8 @@ func (n *serviceNetwork) mainMapping() *portMapping {
 		func(*portMapping) bool { return true },
 	}
 	if n.earlier {
-		preferences = []func(*portMapping) bool{
-			func(m *portMapping) bool { return (notTLS(m) && m.asksFor(httpPort)) || m.isChanceHTTPPort() },
-			notTLS,
-		}
+		isPlainHTTP := func(m *portMapping) bool { return (notTLS(m) && m.asksFor(httpPort)) || m.isChanceHTTPPort() }
+		preferences = []func(*portMapping) bool{isPlainHTTP, notTLS}
 	}
 	for _, prefers := range preferences {
 		if i := slices.IndexFunc(n.mappings, prefers); i >= 0 {
@@ -68,9 +66,10 @@ func (n *serviceNetwork) chooseProtocol() {
 		n.port = n.inferPort()
 	}
 	health, _ := n.extension["health"].(map[string]any)
+	isPublishedAs80 := n.main != nil && n.main.asksFor(httpPort)
 	isPublicWithoutPort := n.extension["private"] == false && n.port == 0
 	switch {
-	case n.routed() || (n.main != nil && n.main.asksFor(httpPort)):
+	case n.routed() || isPublishedAs80:
 		n.protocol = fsm.HTTP
 	case n.port == grpcPort && health != nil:
 		n.protocol = fsm.HTTP2

@@ -36,6 +36,11 @@ type portMapping struct {
 
 func (m *portMapping) fixed() bool { return m.first != 0 && m.first == m.last }
 
+// allows reports whether the file lets the entry have a host port.
+func (m *portMapping) allows(port int) bool {
+	return m.first == 0 || (m.first <= port && port <= m.last)
+}
+
 func (m *portMapping) asksFor(port int) bool { return m.fixed() && m.first == port && !m.loopback }
 
 // suggestsTLS reports whether either side of the entry is a conventional port of HTTPS.

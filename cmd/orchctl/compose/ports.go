@@ -64,13 +64,9 @@ func (n *serviceNetwork) hasTLSSettings() bool {
 			settings = append(settings, name+"="+*value)
 		}
 	}
-	if n.main != nil && n.main.suggestsTLS() {
-		return true
-	}
-	if slices.Contains(n.references.tlsListeners, n.port) {
-		return true
-	}
-	return n.port != httpPort && slices.ContainsFunc(settings, tlsSettingRE.MatchString)
+	publishesTLS := n.main != nil && n.main.suggestsTLS()
+	configuresTLS := n.port != httpPort && slices.ContainsFunc(settings, tlsSettingRE.MatchString)
+	return publishesTLS || configuresTLS || slices.Contains(n.references.tlsListeners, n.port)
 }
 
 // inferProtocol returns the protocol of a new service's main port: HTTP if the file or the port's

@@ -161,12 +161,11 @@ func (a portAssigner) leaveTLSToNodes(n *serviceNetwork, m *portMapping) {
 // assignAny publishes a port that the file leaves to chance. It keeps the port that it has.
 func (a portAssigner) assignAny(n *serviceNetwork, m *portMapping) {
 	var candidates []int
-	allowed := func(port int) bool { return m.first == 0 || (m.first <= port && port <= m.last) }
-	if m == n.main && n.running.PublicPort != 0 && (n.earlier || allowed(n.running.PublicPort)) {
+	if m == n.main && n.running.PublicPort != 0 && (n.earlier || m.allows(n.running.PublicPort)) {
 		candidates = append(candidates, n.running.PublicPort)
 	}
 	for _, p := range n.running.Ports {
-		if p.Container == m.target && allowed(p.Public) {
+		if p.Container == m.target && m.allows(p.Public) {
 			candidates = append(candidates, p.Public)
 		}
 	}
