@@ -196,7 +196,7 @@ func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error
 	uploaded := false
 	for i, p := range plans {
 		canPush := p.Missing && docker.HasImage(a.ctx, specs[i].Image)
-		if !canPush || (!a.yes && !a.hasTerminal()) {
+		if !canPush || !a.canConfirm() {
 			continue // the plan of a missing image explains what to do
 		}
 		question := fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?",

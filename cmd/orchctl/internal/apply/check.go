@@ -63,7 +63,8 @@ func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) err
 	}
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	allowed, err := a.client.AllowedMounts(ctx, false)
+	const onlyThisNode = false
+	allowed, err := a.client.AllowedMounts(ctx, onlyThisNode)
 	if err != nil {
 		return fmt.Errorf("%s: find the nodes that allow %s with --allow-mount: %w", paths[0].At, paths[0].Mount.Source, err)
 	}

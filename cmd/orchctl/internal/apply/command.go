@@ -69,7 +69,7 @@ func (o applyFlags) newApplier(cmd *cobra.Command, session *cli.Session) (*appli
 func promptsOf(cmd *cobra.Command, session *cli.Session) prompts {
 	return prompts{
 		stdin:   cmd.InOrStdin(),
-		confirm: func(question string) error { return session.Confirm(cmd, false, question) },
+		confirm: func(question string) error { return session.AskConfirmation(cmd, question) },
 	}
 }
 

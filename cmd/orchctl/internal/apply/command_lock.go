@@ -28,7 +28,10 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 	release := a.holdLocks()
 	cmd.SetContext(a.ctx)
 	confirm = func(cmd *cobra.Command, yes bool, question string) error {
-		if err := a.Confirm(cmd, yes, question); err != nil {
+		resume := a.pauseRenewals()
+		err := session.Confirm(cmd, yes, question)
+		resume()
+		if err != nil {
 			return err
 		}
 		return a.confirmLocks()
@@ -38,10 +41,4 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 		return release(err)
 	}
 	return confirm, unlock, err
-}
-
-// Confirm is that of the session, for a command that has called Lock.
-func (a *applier) Confirm(cmd *cobra.Command, yes bool, question string) error {
-	defer a.pauseRenewals()()
-	return a.Session.Confirm(cmd, yes, question)
 }

@@ -49,17 +49,20 @@ const (
 
 // printReport prints the warnings and the new notes, unless that has been done.
 func (a *applier) printReport(detail reportDetail) {
-	brief := detail == warningsOnly
 	r := a.report
 	a.report = composeReport{}
-	hasLines := len(r.lines) > 0 && !brief
-	if hasLines {
+	checksNotes := detail == withNotes && len(r.lines) > 0
+	if checksNotes {
 		a.readShownNotes(r.project)
 	}
 	lines := slices.DeleteFunc(r.lines, func(line string) bool {
-		return !slices.Contains(r.warnings, line) && (brief || !a.notes.add(positionRE.ReplaceAllString(line, "")))
+		if slices.Contains(r.warnings, line) {
+			return false
+		}
+		isNewNote := checksNotes && a.notes.add(positionRE.ReplaceAllString(line, ""))
+		return !isNewNote
 	})
-	newFiles := hasLines && a.notes.add(directoryRE.ReplaceAllString(r.files, ""))
+	newFiles := checksNotes && a.notes.add(directoryRE.ReplaceAllString(r.files, ""))
 	hasNotes := newFiles || len(lines) > len(r.warnings)
 	if hasNotes {
 		printLine(a.Stderr, "Compose project %s, read from %s:", r.project, r.files)

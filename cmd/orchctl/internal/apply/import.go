@@ -242,7 +242,9 @@ func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry) er
 	}
 	defer f.Close()
 	n, err := io.Copy(archive, f)
-	if errors.Is(err, tar.ErrWriteTooLong) || (err == nil && n != header.Size) {
+	hasGrown := errors.Is(err, tar.ErrWriteTooLong)
+	hasShrunk := err == nil && n != header.Size
+	if hasGrown || hasShrunk {
 		return fmt.Errorf("%s changed while it was read: stop the program that writes it", file)
 	}
 	return err

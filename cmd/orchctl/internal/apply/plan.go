@@ -78,7 +78,8 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 		}
 		plans[i].Plan = p
 	}
-	if len(specs) > 1 || (len(specs) == 1 && len(specs[0].DependsOn) > 0) {
+	involvesSeveralServices := len(specs) > 1 || (len(specs) == 1 && len(specs[0].DependsOn) > 0)
+	if involvesSeveralServices {
 		ctx, cancel := a.requestContext()
 		defer cancel()
 		return plans, a.client.CheckTogether(ctx, specs)

@@ -178,9 +178,11 @@ func (p planPrinter) printChanges() {
 		}
 		p.detail(cli.DisplayName(c.Key), cmp.Or(c.From, none)+" -> "+cmp.Or(c.To, none))
 	}
+	isNew := p.Base == 0
+	keepsImage := !p.changes("image", "image (moved)") // otherwise the changes above show it
 	if p.Build != "" {
 		p.detail("image", p.Build+" would be built and pushed")
-	} else if p.Base == 0 || (p.all && !p.changes("image", "image (moved)")) {
+	} else if isNew || (p.all && keepsImage) {
 		p.detail("image", p.Digest)
 	}
 }

@@ -245,7 +245,7 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 	})
 }
 
-// planPreview reads what putPreview would return, and changes nothing.
+// planPreview asks for the preview's project and URL, and changes nothing.
 func (a *previewTarget) planPreview() error {
 	return a.requestPreview(api.PreviewRequest{TTL: fsm.Duration(a.ttl), WithData: a.withData, DryRun: true})
 }

@@ -56,8 +56,8 @@ func lostSeedWarnings(specs []fsm.Spec, plans []Result) (warnings []string) {
 		needsServer := slices.ContainsFunc(specs, func(o fsm.Spec) bool {
 			return !o.RunOnce && s.DependsOn[o.Name] != ""
 		})
-		isSeededDatabase := compose.IsStatefulImage(s.Image) && anyRun
-		isStore := isSeededDatabase || (seeded[s.Name] && !needsServer)
+		mayBeSeededDatabase := compose.IsStatefulImage(s.Image) && anyRun
+		isStore := mayBeSeededDatabase || (seeded[s.Name] && !needsServer)
 		inMemory := slices.DeleteFunc(slices.Clone(s.Tmpfs), scratchDirectoryRE.MatchString)
 		keepsData := len(s.Volumes) > 0 && len(inMemory) == 0
 		if s.RunOnce || !isStore || keepsData {

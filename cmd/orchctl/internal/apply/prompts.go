@@ -18,6 +18,9 @@ func (a *applier) hasTerminal() bool { return cli.IsTerminal(a.prompts.stdin) }
 // canPrompt reports whether a user is there to choose, in a run that is neither scripted nor dry.
 func (a *applier) canPrompt() bool { return !a.yes && !a.dry && a.hasTerminal() }
 
+// canConfirm reports whether the user has agreed in advance, or can be asked.
+func (a *applier) canConfirm() bool { return a.yes || a.hasTerminal() }
+
 // promptMode is what a step does about a choice that no flag has made.
 type promptMode int
 

@@ -184,7 +184,8 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	}
 	return awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
 		// A migration may have broken one whose rollout had finished.
-		if (v.Healthy == 0 && !v.Completed) || v.State == api.StateCrashing {
+		isDown := v.Healthy == 0 && !v.Completed
+		if isDown || v.State == api.StateCrashing {
 			return "", fmt.Errorf("service %s is %s: %s", s.nameInFile, v.State,
 				cmp.Or(v.Cause, "no healthy container"))
 		}

@@ -42,24 +42,25 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 	for attempt := 0; c.separatedName == ""; attempt++ { // as in resolveClash
 		name := fsm.SeparatedName(project, nameInFile, attempt)
 		restoredForProject := project != "" && r.owners.Restored[name] == project
-		isUnused := !hasValue(known, name) && !inFile(name)
+		hasNoNameInFile := !hasValue(known, name) && !inFile(name)
 		switch {
 		case !c.isolated && inFile(name):
-		case restoredForProject && isUnused && mustSeparate:
+		case restoredForProject && hasNoNameInFile && mustSeparate:
 			return name // a snapshot has given it the project, but no name in the file
 		case c.isolated || len(r.ownersOf(kindVolume, name)) == 0:
 			c.separatedName, c.hasSeparated = name, unowned(name)
 		}
 	}
 	plainIsAvailable := len(plainOwners) == 0 && (c.hasPlain || !c.isolated)
-	isValidChoice := chosen == c.separatedName || (chosen == nameInFile && !c.isolated)
+	// Unless a case below returns such a choice, the usual naming rules decide it.
+	isLeftToNaming := chosen == c.separatedName || (chosen == nameInFile && !c.isolated)
 	isRestored := c.hasPlain || c.hasSeparated
 	switch {
 	case chosen == nameInFile && plainIsAvailable:
 		return chosen
 	case chosen == c.separatedName && !c.isolated:
 		return chosen
-	case chosen != "" && !isValidChoice:
+	case chosen != "" && !isLeftToNaming:
 		r.err = errors.Join(r.err, fmt.Errorf("--use-volume %s=%s: expected %s, or %[1]s if no other project has that", nameInFile, chosen, c.separatedName))
 		return ""
 	case chosen != "" || len(plainOwners) > 0 || !isRestored:
@@ -99,7 +100,8 @@ func (a *applier) chooseRestored(choices []restoredChoice, mode promptMode) erro
 	}
 	var unanswered strings.Builder
 	for _, c := range choices {
-		if a.target().isDisposable() || (c.hasSeparated && a.clash.separate) {
+		isChosenByFlag := c.hasSeparated && a.clash.separate // --separate chooses only a volume that was restored
+		if a.target().isDisposable() || isChosenByFlag {
 			a.useVolumes[c.nameInFile] = c.separatedName
 			continue
 		}

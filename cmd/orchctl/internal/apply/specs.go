@@ -16,7 +16,7 @@ import (
 type Options struct {
 	// Wait is how long to wait for the rolling updates. With 0, they continue in the cluster.
 	Wait time.Duration
-	// Quiet leaves out the plans and the results. Warnings still go to stderr.
+	// Quiet discards stdout: the plans, their warnings and the results.
 	Quiet bool
 }
 
