@@ -149,7 +149,8 @@ func (m *machine) checkNetwork(wireGuard bool) {
 			m.report("/etc/default/orchd sets %s, which setup does not support: manage this node by hand (docs/install.md)", flag)
 		}
 	}
-	if m.isMember() || (m.unprivileged && m.installed != "") {
+	mayBeMember := m.unprivileged && m.installed != "" // the facts that would show it are missing
+	if m.isMember() || mayBeMember {
 		return
 	}
 	ports := append(clusterPorts(wireGuard), "7483/tcp")

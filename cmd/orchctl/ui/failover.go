@@ -141,7 +141,10 @@ func (m *monitor) candidates(s state) (next []string) {
 func (m *monitor) stateAfter(ctx context.Context, t time.Time) (state, error) {
 	ctx, cancel := context.WithTimeout(ctx, failoverWait)
 	defer cancel()
-	s, ok := m.waitFor(ctx, func(s state) bool { return s.denial != nil || (s.err == nil && s.requested.After(t)) })
+	s, ok := m.waitFor(ctx, func(s state) bool {
+		isFresh := s.err == nil && s.requested.After(t)
+		return isFresh || s.denial != nil
+	})
 	if !ok {
 		return s, s.staleReason()
 	}

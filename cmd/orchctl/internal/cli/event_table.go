@@ -49,13 +49,16 @@ func (t *EventTable) PrintFolded(events []api.Event) error {
 
 // Print prints an event, after the header if it is the first.
 func (t *EventTable) Print(e api.Event) error {
-	lines := [][]string{t.cells(e)}
-	t.widen(lines[0])
+	var lines [][]string
 	if !t.begun {
 		t.begun = true
-		lines = slices.Insert(lines, 0, []string{"TIME", "EVENT", "SERVICE", "NODE", "REASON"})
-		t.widen(lines[0])
+		header := []string{"TIME", "EVENT", "SERVICE", "NODE", "REASON"}
+		t.widen(header)
+		lines = append(lines, header)
 	}
+	cells := t.cells(e)
+	t.widen(cells)
+	lines = append(lines, cells)
 	var text strings.Builder
 	for _, cells := range lines {
 		line := ""

@@ -164,7 +164,9 @@ func (c *commands) listCommand() *cobra.Command {
 
 func (p *installation) list() error {
 	tooOld := p.requireCurrentImage("-o json")
-	if p.scriptDir != "" || (tooOld != nil && p.Output != "json") {
+	// The released script gets the output that it had, and an old image has no other.
+	printsPlainList := p.scriptDir != "" || (tooOld != nil && p.Output != "json")
+	if printsPlainList {
 		return p.stream(p.ctx, "list the databases", p.onPrimary("databases", "list"), nil, p.Stdout)
 	}
 	if tooOld != nil {

@@ -144,10 +144,8 @@ func (p *installation) findServices() (err error) {
 	p.specs = map[string]fsm.Spec{}
 	for _, name := range []string{dbService, etcdService, archiveService} {
 		settings, exists := p.overview.Services[name]
-		if !exists {
-			continue
-		}
-		if name == archiveService && (settings.Removing || settings.Project != ownProject) {
+		isRemovedOrForeign := settings.Removing || settings.Project != ownProject
+		if !exists || (name == archiveService && isRemovedOrForeign) {
 			continue
 		}
 		spec, err := request(p, func(c *api.Client, ctx context.Context) (fsm.Spec, error) {

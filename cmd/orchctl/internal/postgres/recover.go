@@ -136,13 +136,13 @@ func chooseDump(dumps []dump, from string) (dump, error) {
 		}
 		return !strings.HasPrefix(d.ID, from)
 	})
+	// Without from, several dumps of one cluster leave no doubt: the first is taken.
+	isRival := func(d dump) bool { return d.Cluster != dumps[0].Cluster || (from != "" && d.ID != dumps[0].ID) }
 	switch {
 	case len(dumps) == 0:
 		return dump{}, fmt.Errorf("found no dump %s; see 'orchctl backup status' and "+
 			"'orchctl volume backups postgres-databases'", cmp.Or(from, "of an earlier cluster"))
-	case slices.ContainsFunc(dumps, func(d dump) bool {
-		return d.Cluster != dumps[0].Cluster || (from != "" && d.ID != dumps[0].ID)
-	}):
+	case slices.ContainsFunc(dumps, isRival):
 		return dump{}, errors.New("several dumps could be meant; choose one from " +
 			"'orchctl volume backups postgres-databases', and pass --from ID")
 	}

@@ -105,7 +105,8 @@ func replaceHint(db fsm.Spec, hint string, old ...string) bool {
 	if all.Backup == nil || !slices.Contains(old, all.Backup.RestoreHint) {
 		return false
 	}
-	if all.Backup.RestoreHint == "" && slices.ContainsFunc(db.Volumes, isUsers) {
+	usersHintApplies := all.Backup.RestoreHint == "" && slices.ContainsFunc(db.Volumes, isUsers)
+	if usersHintApplies {
 		return false
 	}
 	all.Backup.RestoreHint = hint

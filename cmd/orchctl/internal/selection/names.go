@@ -67,8 +67,10 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 	getsPrefix := p.Isolated && p.File.Volumes[name] != "" && !p.File.External[inFile]
 	var own string
 	for _, v := range p.Volumes {
-		matchesClusterName := v.Name == name && !getsPrefix
-		if v.NameInFile == inFile || (own == "" && matchesClusterName) {
+		switch {
+		case v.NameInFile == inFile: // the last such match wins, also over a name in the cluster
+			own = v.Name
+		case own == "" && v.Name == name && !getsPrefix:
 			own = v.Name
 		}
 	}

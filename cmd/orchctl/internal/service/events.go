@@ -77,7 +77,8 @@ func parseEventQuery(args []string, since string) (q eventQuery, err error) {
 	if len(args) > 0 {
 		service, number, hasNumber := strings.Cut(args[0], "/")
 		q.number, _ = strconv.Atoi(number)
-		if service == "" || (hasNumber && q.number < 1) {
+		hasInvalidNumber := hasNumber && q.number < 1
+		if service == "" || hasInvalidNumber {
 			return q, fmt.Errorf("invalid name %q: expected a service or a container, such as web or web/1", args[0])
 		}
 		q.service = service

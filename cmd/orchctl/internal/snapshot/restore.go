@@ -52,8 +52,9 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 				return err
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				const allowStale = false
 				var archive bytes.Buffer
-				if err := c.Archive(ctx, false, &archive); err != nil {
+				if err := c.Archive(ctx, allowStale, &archive); err != nil {
 					return err
 				}
 				_, current, err := backup.Read(&archive)

@@ -69,7 +69,8 @@ func newSharedUses(from, to *fsm.State, spec fsm.Spec) []fsm.SharedUse {
 	return slices.DeleteFunc(to.SharedUses(spec), func(use fsm.SharedUse) bool {
 		if use.Kind == "volume" {
 			owner, owned := from.VolumeOwner(use.Name)
-			return (owned && owner == use.Project) || slices.Contains(from.VolumeProjects(use.Name), use.Project)
+			wasOwner := owned && owner == use.Project
+			return wasOwner || slices.Contains(from.VolumeProjects(use.Name), use.Project)
 		}
 		same := func(other fsm.SharedUse) bool { other.NeedsShare = use.NeedsShare; return other == use }
 		return slices.ContainsFunc(from.SharedUses(asNew), same) || !slices.Contains(remaining.SharedUses(asNew), use)

@@ -83,8 +83,11 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 		q.Project = a.Project.Name
 	}
 	r, err := c.Requests(ctx, q)
-	if errors.Is(err, fsm.ErrNoSuchService) || (a.AbsentService != nil && errors.Is(err, fsm.ErrLevel)) {
+	if errors.Is(err, fsm.ErrNoSuchService) {
 		return cmp.Or(a.AbsentService, err)
+	}
+	if a.AbsentService != nil && errors.Is(err, fsm.ErrLevel) {
+		return a.AbsentService // until its upgrade is finished, the cluster cannot look for a removed service
 	}
 	if err != nil {
 		return explainOlderNode("'orchctl requests'", err)
