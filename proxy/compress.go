@@ -42,7 +42,8 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 	if coding == "" || !canStream {
 		return nil
 	}
-	if code == http.StatusPartialContent || rs.method == http.MethodHead || req.get("Range") != "" {
+	wantsWholeBody := code != http.StatusPartialContent && rs.method != http.MethodHead && req.get("Range") == ""
+	if !wantsWholeBody {
 		return nil
 	}
 	e := rs.proxy.encoders.get(coding)
@@ -78,6 +79,7 @@ func (s *service) isCompressible(resp headerLookup, code int, length int64) bool
 		return false
 	}
 	contentType := s.effectiveHeader(resp, "Content-Type")
+	// A response with several ranges does not show the type of the whole.
 	return isTextType(contentType) || (partial && strings.HasPrefix(contentType, "multipart/byteranges"))
 }
 

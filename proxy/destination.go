@@ -109,6 +109,10 @@ func (s *service) leadsToDeclaredPort(port int) bool {
 	return port == httpPort && !s.TCP
 }
 
+// isHTTP reports whether a connection leads to the declared port of an HTTP service. All others are
+// proxied as plain TCP.
+func (d destination) isHTTP(s *service) bool { return d.port == 0 && !s.TCP }
+
 // bypassesRotation reports whether a connection goes to one of the service's Targets. The declared
 // port of a TCP service does so only while no row is in rotation, and only for other containers:
 // the members of a cluster must reach each other to become healthy.
@@ -116,8 +120,7 @@ func (d destination) bypassesRotation(s *service) bool {
 	if d.port != 0 {
 		return true
 	}
-	hasDeclaredTCPPort := s.TCP && s.Port != 0
-	return hasDeclaredTCPPort && len(s.rows) == 0 && d.inside.IsValid()
+	return s.TCP && len(s.rows) == 0 && s.Port != 0 && d.inside.IsValid()
 }
 
 func unmapped(a netip.AddrPort) netip.AddrPort {

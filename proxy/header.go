@@ -233,8 +233,11 @@ func (h *header) applyField(f headerField) error {
 	switch f.id {
 	case fieldContentLength:
 		n, ok := parseDecimal(f.value)
-		if !ok || (h.length >= 0 && h.length != n) {
+		if !ok {
 			return errContentLength
+		}
+		if h.length >= 0 && h.length != n {
+			return errContentLength // it contradicts an earlier Content-Length
 		}
 		h.length = n
 	case fieldTransferEncoding:

@@ -186,7 +186,8 @@ const (
 // waitToRedial waits between two attempts to connect to a target or a replica, the last of which
 // failed with err. It returns the error for the client once the wait is over.
 func (rs *requestState) waitToRedial(ctx context.Context, err error, expected bool, policy closedPortPolicy) error {
-	if expected || (errors.Is(err, ErrPortClosed) && rs.service.mayBeStarting()) {
+	isPlannedPause := expected || (errors.Is(err, ErrPortClosed) && rs.service.mayBeStarting())
+	if isPlannedPause {
 		return rs.waitAsPlanned(ctx, rs.redialInterval())
 	}
 	if errors.Is(err, ErrPortClosed) && policy == failIfClosed && rs.plannedSince.IsZero() {

@@ -110,9 +110,10 @@ func (pc *preparedConns) add(f flow, tc *targetConn) bool {
 	return true
 }
 
-// takeFor returns the connection that was prepared for a client, or nil.
+// takeFor returns the connection that was prepared for a client, or nil. Only plain TCP connections to
+// a service discovery address have one.
 func (pc *preparedConns) takeFor(client *net.TCPAddr, d destination, s *service) *targetConn {
-	if !d.inside.IsValid() || (d.port == 0 && !s.TCP) {
+	if !d.inside.IsValid() || d.isHTTP(s) {
 		return nil
 	}
 	return pc.take(flow{unmapped(client.AddrPort()), d.inside})

@@ -273,8 +273,11 @@ func (rs *requestState) holdRemaining() time.Duration {
 // responseTimeout returns how long the current row has to start its response, or 0 for no limit.
 // All attempts and waits of a request share one deadline.
 func (rs *requestState) responseTimeout() time.Duration {
-	if rs.responseDeadline.IsZero() || (len(rs.tried) < 2 && rs.holdDeadline.IsZero()) {
+	if rs.responseDeadline.IsZero() {
 		return rs.service.Timeout
+	}
+	if len(rs.tried) < 2 && rs.holdDeadline.IsZero() {
+		return rs.service.Timeout // no earlier attempt or wait has used any of it
 	}
 	return max(time.Until(rs.responseDeadline), time.Millisecond)
 }

@@ -16,10 +16,7 @@ func (re *response) parse(b []byte) error {
 	*re = response{header: re.header}
 	end := bytes.IndexByte(b, '\n')
 	line, rest := b[:end-1], b[end+1:]
-	if len(line) < 12 || unsafeString(line[:7]) != "HTTP/1." {
-		return errBadResponse
-	}
-	if line[7] != '0' && line[7] != '1' {
+	if len(line) < 12 || !isHTTP1Version(unsafeString(line[:8])) {
 		return errBadResponse
 	}
 	if line[8] != ' ' || (len(line) > 12 && line[12] != ' ') { // the spaces around the status code
@@ -47,6 +44,8 @@ func (re *response) parse(b []byte) error {
 func (re *response) hasNoBody(method string) bool {
 	return method == "HEAD" || statusForbidsBody(re.code) || re.length == 0
 }
+
+func isHTTP1Version(s string) bool { return s == "HTTP/1.1" || s == "HTTP/1.0" }
 
 func statusForbidsBody(code int) bool { return code < 200 || code == 204 || code == 304 }
 

@@ -141,7 +141,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		keep = keep && !resp.endsAtEOF()
 	case resp.chunked:
 		bufs.responseChunks.reset()
-		if c.decodeChunks() != nil || (bufs.responseChunks.done() && bufs.respR < bufs.respW) {
+		if c.decodeChunks() != nil || bufs.hasDataAfterLastChunk() {
 			return c.abortAttempt(rc, pump, errBadResponse) // nothing has been written to the client yet
 		}
 		result.err = c.copyChunked(rc)
@@ -168,6 +168,11 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	}
 	c.releaseConn(rc, keep && result.err == nil && bufs.respR == bufs.respW)
 	return result
+}
+
+// hasDataAfterLastChunk reports whether the row has sent more than its chunked response.
+func (b *requestBuffers) hasDataAfterLastChunk() bool {
+	return b.responseChunks.done() && b.respR < b.respW
 }
 
 // clientMaySendMore reports whether the client expects to send another request, or has begun to.

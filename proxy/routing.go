@@ -197,43 +197,47 @@ func (p *Proxy) tableRowCount() int {
 	return n
 }
 
+// sameService compares every field of Service, in the order of their declaration.
 func sameService(a, b Service) bool {
-	return sameOptions(&a, &b) && sameRules(&a, &b) && sameAccess(&a, &b) && sameContainers(&a, &b)
-}
-
-// sameOptions compares the fields that are neither slices nor maps, except RateLimit.
-func sameOptions(a, b *Service) bool {
-	return a.Name == b.Name && a.Mode == b.Mode &&
-		a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost && a.HealthTimeout == b.HealthTimeout &&
-		a.TCP == b.TCP && a.Inside == b.Inside && a.Port == b.Port &&
-		a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
-		a.Page == b.Page && a.DebugHeaders == b.DebugHeaders && a.Compress == b.Compress &&
-		a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
-		a.CountAll == b.CountAll && a.CountBuilds == b.CountBuilds && a.SlowAfter == b.SlowAfter &&
-		a.Expected == b.Expected && a.Unchecked == b.Unchecked && a.Preview == b.Preview &&
-		a.Readiness == b.Readiness && a.Drain == b.Drain
-}
-
-func sameRules(a, b *Service) bool {
-	sameRouting := slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Redirects, b.Redirects)
-	return sameRouting &&
-		slices.Equal(a.Headers, b.Headers) &&
-		slices.Equal(a.Uncounted, b.Uncounted) &&
-		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal)
-}
-
-func sameAccess(a, b *Service) bool {
-	return slices.Equal(a.Allow, b.Allow) &&
-		maps.Equal(a.BasicAuth, b.BasicAuth) &&
-		bytes.Equal(a.LoginKey, b.LoginKey) &&
-		a.RateLimit == b.RateLimit
-}
-
-func sameContainers(a, b *Service) bool {
-	return slices.Equal(a.Rows, b.Rows) &&
-		slices.Equal(a.Targets, b.Targets) &&
-		slices.Equal(a.Replicas, b.Replicas) &&
-		slices.Equal(a.LostNodes, b.LostNodes)
+	same := []bool{
+		a.Name == b.Name,
+		slices.Equal(a.Routes, b.Routes),
+		a.Mode == b.Mode,
+		slices.Equal(a.Rows, b.Rows),
+		a.HealthPath == b.HealthPath,
+		a.HealthHost == b.HealthHost,
+		a.HealthTimeout == b.HealthTimeout,
+		a.StripPrefix == b.StripPrefix,
+		a.TCP == b.TCP,
+		a.Inside == b.Inside,
+		slices.Equal(a.Headers, b.Headers),
+		slices.Equal(a.Redirects, b.Redirects),
+		a.Page == b.Page,
+		a.ExposeInternal == b.ExposeInternal,
+		a.DebugHeaders == b.DebugHeaders,
+		a.CountAll == b.CountAll,
+		slices.Equal(a.Uncounted, b.Uncounted),
+		a.MaxBody == b.MaxBody,
+		a.Timeout == b.Timeout,
+		a.Port == b.Port,
+		slices.Equal(a.Targets, b.Targets),
+		a.Readiness == b.Readiness,
+		a.Drain == b.Drain,
+		slices.Equal(a.LostNodes, b.LostNodes),
+		slices.Equal(a.Replicas, b.Replicas),
+		a.Expected == b.Expected,
+		a.Unchecked == b.Unchecked,
+		a.Preview == b.Preview,
+		a.CountBuilds == b.CountBuilds,
+		a.SlowAfter == b.SlowAfter,
+		a.Compress == b.Compress,
+		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal),
+		slices.Equal(a.Allow, b.Allow),
+		maps.Equal(a.BasicAuth, b.BasicAuth),
+		a.RateLimit == b.RateLimit,
+		bytes.Equal(a.LoginKey, b.LoginKey),
+	}
+	return !slices.Contains(same, false)
 }
 
 // turnsOf returns a service's turn allocator, creating it if needed. p.mu must be held.

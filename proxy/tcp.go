@@ -18,7 +18,7 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 		c.resetConn()
 		return true
 	}
-	if (s.TCP || to.port != 0) && !to.inside.IsValid() && !s.allows(c.peer.addr) {
+	if !to.isHTTP(s) && !to.inside.IsValid() && !s.allows(c.peer.addr) {
 		c.proxy.metrics.countLimit(limitAllow)
 		c.resetConn()
 		return true

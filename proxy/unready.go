@@ -52,8 +52,11 @@ func (s *Service) servingContainers() map[containerKey]string {
 func (p *Proxy) scheduleCloses(old, next *routingTable) {
 	for name, s := range next.services {
 		was := old.services[name]
-		if was == nil || (!s.Readiness && !was.Readiness) {
+		if was == nil {
 			continue
+		}
+		if !s.Readiness && !was.Readiness {
+			continue // only a readiness check closes connections, so there is nothing to start or cancel
 		}
 		serving := s.servingContainers()
 		for k, node := range was.servingContainers() {
