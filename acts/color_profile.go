@@ -22,7 +22,8 @@ const (
 func readColorProfile(data []byte) (profile []byte) {
 	visitJPEGSegments(data, func(marker byte, body []byte) {
 		b, ok := bytes.CutPrefix(body, []byte(profileName))
-		if !ok || marker != 0xe2 {
+		isProfileSegment := ok && marker == 0xe2
+		if !isProfileSegment {
 			return
 		}
 		if len(b) > 2 && b[0] == 1 && b[1] == 1 { // part 1 of 1

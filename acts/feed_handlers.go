@@ -78,7 +78,8 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(x, `{"acts":[`)
 		var last feedCursor
 		err := s.store.feed(r.Context(), query, func(a feedAct) error {
-			if x.items == limit || (x.items > 0 && x.n > longTextBatchSize) {
+			tooLong := x.items > 0 && x.n > longTextBatchSize // a page has at least one act
+			if x.items == limit || tooLong {
 				return errPageFull
 			}
 			x.items++

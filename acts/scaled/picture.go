@@ -89,8 +89,9 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 	}
 	switch len(d.components) {
 	case 3: // same rules as image/jpeg
-		named := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'
-		p.ycbcr = d.jfif || (d.adobe != 0 && !named)
+		namedRGB := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'
+		declaresRGB := d.adobe == 0 || namedRGB
+		p.ycbcr = d.jfif || !declaresRGB // JFIF is always YCbCr
 	case maxComponents:
 		if d.adobe < 0 {
 			return nil, ErrUnsupported

@@ -94,6 +94,7 @@ func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) 
 			continue
 		}
 		out = append(out, fsm.Certificate{Names: c.Names, Own: true, Pair: c.Pair, By: c.By})
+		// The fallback is listed once it has been issued, or while it is being ordered.
 		if c.Fallback.Until > 0 || (c.TriedAt > 0 && slices.Contains(ordered, c.Names[0])) {
 			c.Own = false
 			c.Pair = c.Fallback

@@ -86,7 +86,8 @@ func (s *Server) dialAfterPause(ctx context.Context, to ContainerPort) (PortStre
 			if err == nil || errors.Is(err, ErrBadRequest) {
 				return stream, err
 			}
-			if !s.isStarting(v, to) && !s.isStarting(s.view(), to) {
+			mayAcceptSoon := s.isStarting(v, to) || s.isStarting(s.view(), to)
+			if !mayAcceptSoon {
 				return stream, err
 			}
 		}

@@ -63,7 +63,9 @@ func OwnersOf(v *fsm.State) Owners {
 		}
 	}
 	for _, r := range v.Volumes {
-		if r.Project != "" || (!r.IsImported() && len(o.Volumes[r.Name()]) == 0) {
+		// A record without a project leaves the owner to the services that mount it, now or after an import.
+		ownedByMounts := r.Project == "" && (r.IsImported() || len(o.Volumes[r.Name()]) > 0)
+		if !ownedByMounts {
 			addVolume(r.Name(), r.Project)
 		}
 		if r.Unclaimed {

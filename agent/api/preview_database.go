@@ -103,13 +103,9 @@ func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string
 		if slices.ContainsFunc(spec.ExtraHosts, definesHost) {
 			return true
 		}
-		if host == "localhost" || addr.IsLoopback() {
-			return false
-		}
-		if v.NameStaysInside(preview.Name, name) {
-			return false
-		}
-		if slices.Contains(spec.OwnNames(), name) || spec.Separated.Services[name] != "" {
+		isOwnAddress := host == "localhost" || addr.IsLoopback() || slices.Contains(spec.OwnNames(), name)
+		isInPreview := v.NameStaysInside(preview.Name, name) || spec.Separated.Services[name] != ""
+		if isOwnAddress || isInPreview {
 			return false
 		}
 		// The names of the preview's file are recorded only after its first plan. One of the parent's file

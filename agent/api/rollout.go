@@ -140,11 +140,13 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 // checkUnchangedSpec refuses an apply that could only bring a new image, if the node failed to look for one.
 // An error from the registry is no reason to refuse.
 func checkUnchangedSpec(v *fsm.State, spec fsm.Spec, image ResolvedImage) error {
-	if !image.Unchecked || image.RegistryDown {
+	nodeFailed := image.Unchecked && !image.RegistryDown
+	if !nodeFailed {
 		return nil
 	}
 	sv, _ := v.Service(spec.Name)
-	if !hasImage(sv, spec.Image) || len(Diff(sv.Spec, spec)) > 0 {
+	unchanged := hasImage(sv, spec.Image) && len(Diff(sv.Spec, spec)) == 0
+	if !unchanged {
 		return nil
 	}
 	return fmt.Errorf("%w: the spec is unchanged, and the node could not check for a new image: %s",

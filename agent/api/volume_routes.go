@@ -96,7 +96,8 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	list := slices.DeleteFunc(plan.VolumeList(v), func(i VolumeInfo) bool {
-		return !i.Matches(c.Key) || (c.Node != "" && !v.SameLocation(i.Node, c.Node))
+		selected := i.Matches(c.Key) && (c.Node == "" || v.SameLocation(i.Node, c.Node))
+		return !selected
 	})
 	if r.URL.Query().Get("dry") == "1" {
 		s.addSizes(r.Context(), v, list)

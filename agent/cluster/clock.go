@@ -38,7 +38,7 @@ func (c *Clock) observe(stamp int64, kind stampKind, now time.Time) {
 	defer c.mu.Unlock()
 	if kind == replayedStamp && !c.live {
 		if at := c.timestampAt(now); stamp > at {
-			c.timestamp, c.since = stamp, now
+			c.set(stamp, now)
 		}
 		return
 	}
@@ -46,11 +46,13 @@ func (c *Clock) observe(stamp int64, kind stampKind, now time.Time) {
 	// as its commit took, and going back by that much for each entry would slow the cluster's time
 	// down.
 	if !c.live || stamp > c.timestampAt(now) {
-		c.timestamp = stamp
-		c.since = now
+		c.set(stamp, now)
 		c.live = true
 	}
 }
+
+// set makes the clock read stamp at now. c.mu must be held.
+func (c *Clock) set(stamp int64, now time.Time) { c.timestamp, c.since = stamp, now }
 
 // Now returns the timestamp for a command that is proposed now.
 func (c *Clock) Now() int64 {

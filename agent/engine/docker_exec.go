@@ -55,7 +55,8 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
 	code, exited, err := waitForExec(ctx, cli, created.ID)
-	if exited || (err != nil && ctx.Err() == nil) {
+	engineFailed := err != nil && ctx.Err() == nil // after a cancellation, the command must still be killed
+	if exited || engineFailed {
 		return code, false, err
 	}
 	if err := d.killExec(cli, id, created.ID, s.User); err != nil {

@@ -78,10 +78,8 @@ func (n nestedVolume) subpath() string {
 }
 
 func (m Mount) isVolume() bool {
-	if m.Volume {
-		return true
-	}
-	return !m.There && !m.ReadOnly && !m.Copy
+	isVolumeByDefault := !m.There && !m.ReadOnly && !m.Copy
+	return m.Volume || isVolumeByDefault
 }
 
 func isBelow(target, dir string) bool { return strings.HasPrefix(target, path.Clean(dir)+"/") }

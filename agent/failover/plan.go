@@ -52,7 +52,8 @@ const (
 func (o observation) shouldPublish(cutsConns bool) bool {
 	switch o.state {
 	case stateServing:
-		return o.published || (!o.Dead && o.duration >= o.holdDown)
+		isStable := !o.Dead && o.duration >= o.holdDown
+		return o.published || isStable
 	case stateLeaving:
 		return o.published && cutsConns
 	case stateUnresponsive:

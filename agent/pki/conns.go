@@ -84,7 +84,8 @@ func (c *Conns) Recheck(check Check) []Identity {
 	c.mu.Unlock()
 	var closed []Identity
 	for _, conn := range conns {
-		if conn.peer.Anonymous() || (conn.reverify() == nil && check(conn.peer) == nil) {
+		stillAccepted := conn.peer.Anonymous() || (conn.reverify() == nil && check(conn.peer) == nil)
+		if stillAccepted {
 			continue
 		}
 		conn.Close() // close the raw connection, because a TLS close would block on a peer that does not read

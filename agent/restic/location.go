@@ -82,8 +82,9 @@ func bucketLocation(endpoint, bucket, prefix string, query url.Values) (Location
 	}
 	scheme, host, _ := strings.Cut(strings.TrimSuffix(endpoint, "/"), "://")
 	prefix, region := path.Join("/", prefix, query.Get("prefix")), query.Get("region")
+	isHTTP := scheme == "http" || scheme == "https"
 	switch {
-	case (scheme != "http" && scheme != "https") || !hostName.MatchString(host):
+	case !isHTTP || !hostName.MatchString(host):
 		return Location{}, errors.New("invalid repository: expected an endpoint such as https://s3.example.com:9000, without credentials or a path")
 	case !bucketName.MatchString(bucket):
 		return Location{}, fmt.Errorf("invalid repository: %.80q is not a bucket name; expected 3 to 63 letters, digits, dots and hyphens", bucket)

@@ -94,7 +94,9 @@ func (f *Files) save(scope saveScope) {
 	if failure != nil && !f.failing {
 		f.Logger.Warn("cannot save statistics", "directory", f.Dir, "reason", failure)
 	}
-	f.failing = failure != nil || (f.failing && len(unsaved) == 0)
+	if len(unsaved) > 0 { // having nothing to save is no recovery
+		f.failing = failure != nil
+	}
 }
 
 // appendToFile first ends a line that an earlier write has left unfinished.

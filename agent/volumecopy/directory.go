@@ -144,7 +144,9 @@ func forEachName(ctx context.Context, dir int, visit func(name string) error) er
 		switch {
 		case err == unix.EINTR:
 			continue
-		case err == unix.ENOENT || (err == nil && n == 0):
+		case err == unix.ENOENT: // the directory has been removed
+			return nil
+		case err == nil && n == 0: // end of the directory
 			return nil
 		case err != nil:
 			return os.NewSyscallError("read directory", err)

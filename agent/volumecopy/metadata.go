@@ -34,7 +34,7 @@ func readMetadata(fd int, st *unix.Stat_t) (metadata, error) {
 
 func readXattrs(path string) (map[string]string, error) {
 	n, err := unix.Listxattr(path, nil)
-	if err == unix.ENOTSUP || (err == nil && n == 0) {
+	if err == unix.ENOTSUP || (err == nil && n == 0) { // they are not supported, or the file has none
 		return nil, nil
 	}
 	// The kernel limits the list and each value to 64 KiB, so neither can outgrow this buffer.

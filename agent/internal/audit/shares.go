@@ -21,7 +21,8 @@ func isAction(e api.AuditEntry) bool {
 
 func isClass(class string) bool {
 	kind, user, _ := strings.Cut(class, "@")
-	return classShares[class] > 0 || (scopedShares[kind] > 0 && user != "")
+	isScopedClass := scopedShares[kind] > 0 && user != ""
+	return classShares[class] > 0 || isScopedClass
 }
 
 // classOf depends on nothing that a user can choose, apart from the result.

@@ -84,12 +84,12 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 			tagged, _ := s.docker.LastTagged(ctx, spec.Image) // only another node may have the name
 			builtAt = max(0, tagged.UnixMilli())
 		}
-		needsNoPullCheck := !containerd || pushed || own.ID == ""
-		registryDisabled := !s.useRegistries || spec.Pull == fsm.PullNever
+		mayHaveBeenPulled := containerd && !pushed && own.ID != ""
+		mayQueryRegistry := s.useRegistries && spec.Pull != fsm.PullNever
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
 			digest, err = s.resolveDigest(ctx, v, spec, name, local.Digest, &resolved)
-		case needsNoPullCheck || registryDisabled:
+		case !mayHaveBeenPulled || !mayQueryRegistry:
 			return api.ResolvedImage{Image: own, Note: note, BuiltAt: builtAt}, nil
 		default:
 			if digest, note = s.digestIfPulled(ctx, spec.Image, name, own.ID); digest == "" {

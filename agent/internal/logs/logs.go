@@ -45,7 +45,8 @@ func (s *Service) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 	defer r.running.Wait()
 	for first := true; ; first = false {
 		v := s.Views.Committed()
-		if q.Before || (q.Number == 0 && !q.Local) {
+		wantsWholeService := q.Number == 0 && !q.Local // that includes its before command
+		if q.Before || wantsWholeService {
 			r.startTask(ctx, v, first)
 		}
 		for _, row := range v.RowsWithFinished(q.Service) {

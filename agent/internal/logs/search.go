@@ -197,5 +197,6 @@ func (s *clusterSearch) follow(ctx context.Context, live chan api.LogEntry) erro
 
 func (s *clusterSearch) mayPrintMore(v *fsm.State) bool {
 	_, hasProject := v.Project(s.Project)
-	return (len(s.Sources) == 0 && hasProject) || slices.ContainsFunc(v.Services, s.selectsService(v))
+	selectsWholeProject := len(s.Sources) == 0 && hasProject // it may get services later
+	return selectsWholeProject || slices.ContainsFunc(v.Services, s.selectsService(v))
 }

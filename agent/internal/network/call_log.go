@@ -124,7 +124,8 @@ func (l *callLog) forgetRemoved(v *fsm.State) {
 			return !exists(k.callee) || !exists(k.from.service)
 		}
 		_, hasProject := v.Project(k.from.project)
-		return !exists(k.callee) || (k.from.project != "" && !hasProject)
+		projectRemoved := k.from.project != "" && !hasProject
+		return !exists(k.callee) || projectRemoved
 	})
 }
 

@@ -57,7 +57,8 @@ func heldByContainer(v *fsm.State, self string, p fsm.PublishedPort) bool {
 	for i := range v.Containers {
 		if c := &v.Containers[i]; c.Port == p.Public {
 			n, _ := v.Node(c.Node)
-			return c.Node == self || (p.Address != "" && p.Address == n.Addr)
+			sharesAddress := p.Address != "" && p.Address == n.Addr
+			return c.Node == self || sharesAddress
 		}
 	}
 	return false

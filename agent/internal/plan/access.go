@@ -46,7 +46,9 @@ func failedUpdateWarnings(sv fsm.Service, spec fsm.Spec, startsContainers bool, 
 		target = good
 	}
 	loosened := loosenedAccess(spec, target.Spec, parse)
-	if loosened == "" || (!startsContainers && target.Build == sv.Newest().Build) {
+	hasUnprovenBuild := target.Build != sv.Newest().Build
+	mayFail := startsContainers || hasUnprovenBuild
+	if loosened == "" || !mayFail {
 		return nil
 	}
 	return []string{fmt.Sprintf("if this update fails, it is rolled back to revision %d, which %s; to prevent that, first apply only the access rules",

@@ -45,8 +45,7 @@ func (s *Service) Run(ctx context.Context) error {
 		_ = views.WaitFor(waiting, func(v *fsm.State) bool { // or until the interval has passed
 			hasNewRequest := v.Export.Pending() && v.Export.Requested > tried
 			neverTried := v.Export.Index+tried == 0
-			wanted := hasNewRequest || neverTried
-			return v.StoresExports() && wanted && views.IsLeader()
+			return v.StoresExports() && (hasNewRequest || neverTried) && views.IsLeader()
 		})
 		cancel()
 		v := views.Committed()

@@ -229,10 +229,12 @@ func (p *restorePlan) planServices() {
 			p.lose(project.Name, "service "+name, err)
 			return true
 		}
-		if !exists || (current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage())) {
+		needsStoredImage := exists && current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage())
+		if !exists || needsStoredImage {
 			p.services = append(p.services, s)
 		}
-		if !exists || (current.Stopped && current.Newest().Number == 1) { // a later revision is the user's
+		isAsRestored := exists && current.Stopped && current.Newest().Number == 1 // a later revision is the user's
+		if !exists || isAsRestored {
 			p.checkContent(s)
 			p.checkUpdate(s)
 		}

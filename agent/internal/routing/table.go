@@ -78,7 +78,8 @@ func portTargets(v *fsm.State, service, self string, restarts *LocalRestarts) (o
 			continue
 		}
 		t := proxy.Target{Number: c.Number, Generation: c.Generation, Node: c.Node}
-		t.Fallback = !c.Status || (c.Node != self && n.Status == fsm.NodeDead)
+		onDeadPeer := c.Node != self && n.Status == fsm.NodeDead
+		t.Fallback = !c.Status || onDeadPeer
 		if a, err := netip.ParseAddrPort(restarts.localAddr(c)); err == nil && c.Node == self {
 			t.IP = a.Addr()
 		}

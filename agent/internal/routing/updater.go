@@ -56,6 +56,7 @@ func (u *Updater) replicaTargets(v *fsm.State, sv fsm.Service, expected bool) (o
 		r := proxy.Replica{Target: proxy.Target{Number: i + 1}, Inside: u.Discovery.Address(address)}
 		r.Expected = expected
 		if row, ok := v.Container(sv.Name, r.Number); ok {
+			// A row that is not meant to run counts like a missing one: it is expected if the service is.
 			r.Expected = v.ExpectsRow(sv, row) || (expected && row.Desired != fsm.Running)
 			node, _ := v.Node(row.Node)
 			r.Node, r.Lost = row.Node, row.Node != u.Views.Self && (node.Status == fsm.NodeDead || node.Status == fsm.NodeLeft)

@@ -32,7 +32,8 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		if !shouldRun || s.Healthy+s.Degraded > 0 {
 			continue
 		}
-		if obstacle == "" && (sv.Spec.RunOnce || isStarting(v, sv, now)) {
+		isDownAsPlanned := obstacle == "" && (sv.Spec.RunOnce || isStarting(v, sv, now))
+		if isDownAsPlanned {
 			continue
 		}
 		if rows == nil {

@@ -114,7 +114,11 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	}
 	mayStart := func(id uploadID) bool {
 		up := u.uploads[id]
-		return up == nil || (up.cancel == nil && !now.Before(up.retryAt))
+		if up == nil {
+			return true
+		}
+		isRunning := up.cancel != nil
+		return !isRunning && !now.Before(up.retryAt)
 	}
 	for _, id := range dueCheckpoints(v, u.Store.Node) {
 		// A volume's first upload chooses its series, so no other runs beside it.
