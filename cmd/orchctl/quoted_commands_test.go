@@ -17,12 +17,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"orch/cmd/orchctl/internal/clitest"
 )
 
 // TestQuotedCommandsExist checks the subcommands, the flags and the number of arguments of every orchctl
 // command in the repository's messages, help, dashboard, scripts and manual.
 func TestQuotedCommandsExist(t *testing.T) {
-	root := completeCommandTree()
+	root := clitest.CompleteCommandTree()
 	checked, reported := map[string]int{}, map[string]bool{} // a string is also part of its concatenation
 	for _, p := range repositoryPassages(t) {
 		for _, c := range findCommands(p.text) {
@@ -43,7 +45,7 @@ func TestQuotedCommandsExist(t *testing.T) {
 }
 
 func TestQuotedCommandCheckFindsMistakes(t *testing.T) {
-	root := completeCommandTree()
+	root := clitest.CompleteCommandTree()
 	for source, want := range map[string]string{
 		`"orchctl node paint NODE " + labels`:                       `no subcommand "paint"`,
 		`"run 'orchctl services'"`:                                  `no subcommand "services"`,
@@ -77,15 +79,6 @@ func TestQuotedCommandCheckFindsMistakes(t *testing.T) {
 			t.Errorf("%s: error = %q, want %q", source, got, want)
 		}
 	}
-}
-
-// completeCommandTree includes what cobra adds only when it runs.
-func completeCommandTree() *cobra.Command {
-	root := (&app{}).rootCommand()
-	root.InitDefaultHelpCmd()
-	root.InitDefaultCompletionCmd()
-	root.InitDefaultVersionFlag()
-	return root
 }
 
 // passage is a text file, or a string in Go code.

@@ -13,8 +13,8 @@ const reserveAdvice = "use testutil.ReserveAddr, ReservePort, ReserveNetwork or 
 
 // isTestCode reports whether a file is a test, or code that tests and benchmarks run on this machine.
 func (f goFile) isTestCode() bool {
-	dirs := []string{"scripts/testutil", "scripts/testcluster", "scripts/bench", "scripts/with-engine", fixtureDir}
-	return f.test || slices.ContainsFunc(dirs, func(dir string) bool { return isUnder(f.dir, dir) })
+	dirs := []string{"scripts/testutil", "scripts/testcluster", "scripts/bench", "scripts/with-engine"}
+	return f.isTestOrFixture() || slices.ContainsFunc(dirs, func(dir string) bool { return isUnder(f.dir, dir) })
 }
 
 // forEachAddressUser visits the top-level declarations of all code that must reserve its addresses.

@@ -34,8 +34,11 @@ var agentTiers = []string{"agent/datadir", "agent/auth", "agent/cluster"}
 // lowInternal, which the public packages import.
 const agentInternal = "agent/internal"
 
-// fixtureDir holds helpers that only tests may import, so it may import the test libraries.
-const fixtureDir = agentInternal + "/fixture"
+// fixtureDirs hold helpers that only tests may import, so they may import the test libraries.
+var fixtureDirs = []string{agentInternal + "/fixture", "cmd/orchctl/internal/clitest"}
+
+// isTestOrFixture reports whether only tests compile a file.
+func (f goFile) isTestOrFixture() bool { return f.test || slices.Contains(fixtureDirs, f.dir) }
 
 // lowInternal maps the internal packages that lie below the public ones to what they may import.
 var lowInternal = map[string][]string{
@@ -118,9 +121,9 @@ func checkImports(t *sourceTree) (found []finding) {
 			switch {
 			case t.isForwardingPackage(dir) && f.dir != dir:
 				found = append(found, f.findingAt(at, "%s is deprecated; import the package that replaces it", dir))
-			case dir == fixtureDir && !f.test:
+			case slices.Contains(fixtureDirs, dir) && !f.test:
 				found = append(found, f.findingAt(at, "only tests may import %s", dir))
-			case !mayImport(from, to) && !((f.test || f.dir == fixtureDir) && slices.Contains(testLibraries, to)):
+			case !mayImport(from, to) && !(f.isTestOrFixture() && slices.Contains(testLibraries, to)):
 				found = append(found, f.findingAt(at,
 					"%s may not import %s; declare the interface that you need, and let a higher tier pass it in", from, dir))
 			}

@@ -79,6 +79,11 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"agent/internal/logs/a.go":      "package logs\n\nimport _ \"orch/agent/internal/fixture\"\n",
 			"agent/internal/logs/a_test.go": "package logs\n\nimport _ \"orch/agent/internal/fixture\"\n",
 		}, []string{"agent/internal/logs/a.go:3"}},
+		{"layers", map[string]string{
+			"cmd/orchctl/internal/clitest/a.go":   "package clitest\n\nimport _ \"orch/scripts/testutil\"\n",
+			"cmd/orchctl/internal/node/a.go":      "package node\n\nimport _ \"orch/cmd/orchctl/internal/clitest\"\n",
+			"cmd/orchctl/internal/node/a_test.go": "package node_test\n\nimport _ \"orch/cmd/orchctl/internal/clitest\"\n",
+		}, []string{"cmd/orchctl/internal/node/a.go:3"}},
 		{"no sleeps in tests", map[string]string{
 			"fsm/a_test.go": timeTest + "<-time.After(1)\nselect {\ncase <-done:\ncase <-time.After(1):\n}\nselect {\ncase <-time.After(1):\n}\n}\n",
 			"fsm/b_test.go": virtualTimeTest + "<-time.After(1)\n}\n",

@@ -15,7 +15,7 @@ const minDeadline = 10 * time.Second
 // forEachWallClockFunc visits the functions of the tests that do not run in virtual time.
 func (t *sourceTree) forEachWallClockFunc(visit func(goFile, *ast.FuncDecl)) {
 	for _, f := range t.goFiles {
-		if !f.test || f.usesVirtualTime() {
+		if !f.isTestOrFixture() || f.usesVirtualTime() {
 			continue
 		}
 		for _, decl := range f.ast.Decls {
