@@ -27,7 +27,8 @@ func (p *preview) planDrain(ctx context.Context, s state) error {
 	if err := s.checkNodeExists(id); err != nil {
 		return err
 	}
-	volumes, err := s.node.client.Volumes(ctx, false)
+	const measureSizes = false
+	volumes, err := s.node.client.Volumes(ctx, measureSizes)
 	if errors.Is(err, fsm.ErrLevel) {
 		p.warn("Volumes cannot be listed or moved until 'orchctl upgrade --finish'.")
 	} else if err != nil {

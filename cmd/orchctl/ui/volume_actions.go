@@ -10,7 +10,8 @@ import (
 
 func (p *preview) planBackup(ctx context.Context, s state) error {
 	name := p.request.Volume
-	volumes, err := s.node.client.Volumes(ctx, false)
+	const measureSizes = false
+	volumes, err := s.node.client.Volumes(ctx, measureSizes)
 	if err != nil {
 		return err
 	}

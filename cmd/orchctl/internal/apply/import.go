@@ -16,6 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -51,7 +52,7 @@ func (a *applier) offerImports(dirs []compose.LocalDirectory, specs []fsm.Spec, 
 func (a *applier) listVolumes() ([]api.VolumeInfo, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	return a.client.Volumes(ctx, false)
+	return a.client.Volumes(ctx, cli.WithoutSizes)
 }
 
 // importDirectories imports each directory on the node of the volumes that are mounted with it.

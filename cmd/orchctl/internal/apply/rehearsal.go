@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/docker"
 	"orch/fsm"
 )
@@ -162,7 +163,7 @@ func (t *rehearsalTarget) deploy(c change) error {
 func (t *rehearsalTarget) pushedImages(c change) (keys []string, err error) {
 	ctx, cancel := t.requestContext()
 	defer cancel()
-	images, err := t.client.Images(ctx, false)
+	images, err := t.client.Images(ctx, cli.WithoutSizes)
 	for i, spec := range c.specs {
 		name := fsm.ProjectImageName{Project: spec.Project, Name: spec.Image}
 		for _, image := range images {

@@ -12,7 +12,9 @@ import (
 
 // Volumes polls the list of volumes until check reports nothing pending.
 func Volumes(ctx context.Context, session *cli.Session, c *api.Client, limit time.Duration, check func([]api.VolumeInfo) (pending string, err error)) error {
-	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
+	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) {
+		return c.Volumes(ctx, cli.WithoutSizes)
+	}
 	return Poll(ctx, session, c, limit, fetch, check)
 }
 

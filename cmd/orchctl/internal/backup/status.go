@@ -34,7 +34,7 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 			if err != nil {
 				return err
 			}
-			volumes, err := c.Volumes(ctx, false)
+			volumes, err := c.Volumes(ctx, cli.WithoutSizes)
 			if err != nil {
 				return err
 			}

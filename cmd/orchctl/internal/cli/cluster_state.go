@@ -45,3 +45,9 @@ func DescribeResponses(v api.VersionResponses) string {
 	share := 100 * float64(v.Failures) / float64(max(1, v.Requests))
 	return fmt.Sprintf("%d of %d failed (%.1f%%), mean latency %.1f ms", v.Failures, v.Requests, share, v.LatencyMS)
 }
+
+// The values of the argument sizes of api.Client's Images and Volumes.
+const (
+	WithSizes    = true
+	WithoutSizes = false
+)

@@ -48,7 +48,7 @@ func (a Commands) PS() *cobra.Command {
 				return err
 			}
 			rows = slices.DeleteFunc(rows, func(r api.Row) bool { return a.Project.HidesService(r.Service) })
-			images, _ := c.Images(ctx, false) // older nodes do not have this route
+			images, _ := c.Images(ctx, cli.WithoutSizes) // older nodes do not have this route
 			if a.Project.Strict {
 				images = slices.DeleteFunc(images, func(i api.ImageInfo) bool {
 					return !slices.ContainsFunc(i.Services, func(revision string) bool {

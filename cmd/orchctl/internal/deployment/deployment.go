@@ -48,8 +48,8 @@ func (a Commands) bindWithProjectAdvice(cmd *cobra.Command, rule selection.Rule,
 	return cmd
 }
 
-// Join makes the changes of a command one deployment in each project.
-func Join(cmd *cobra.Command, command, why string) {
+// GroupChanges makes the changes of a command one deployment in each project.
+func GroupChanges(cmd *cobra.Command, command, why string) {
 	request := fsm.DeploymentRequest{ID: rand.Text(), Command: command, Why: why}
 	cmd.SetContext(api.WithDeployment(cmd.Context(), request))
 }
@@ -71,9 +71,9 @@ func WaitForRollouts(a selection.Invocation, cmd *cobra.Command, rollouts []*awa
 }
 
 // HistoryAdvice says where to find the result of a rollout, unless the command waits for it.
-func HistoryAdvice(service string, wait time.Duration) string {
+func HistoryAdvice(historyArgs string, wait time.Duration) string {
 	if wait != 0 {
 		return ""
 	}
-	return fmt.Sprintf("; see the result with 'orchctl history %s'", service)
+	return fmt.Sprintf("; see the result with 'orchctl history %s'", historyArgs)
 }

@@ -41,8 +41,8 @@ func (r projectRollback) run(ctx context.Context, c *api.Client) error {
 	if err != nil {
 		return err
 	}
-	repeatsDataRollback := r.withData && p.Idle
-	if repeatsDataRollback {
+	nothingToCommit := r.withData && p.Idle
+	if nothingToCommit {
 		return r.followDataRollback(p)
 	}
 	if p, err = r.confirmAndCommit(); err != nil {
@@ -217,7 +217,7 @@ func undoAdvice(d api.DeploymentInfo) string {
 	return fmt.Sprintf("\n'%s' undoes this rollback", d.Undo)
 }
 
-// waitForServices waits until the services that a rollback with data starts are healthy.
+// waitForServices waits until each service that a rollback with data starts has a healthy container, or has completed.
 func (r projectRollback) waitForServices(p api.ProjectRollbackPlan, d api.DeploymentInfo) error {
 	for _, name := range slices.Concat(p.Running, p.Start) {
 		if slices.Contains(d.Dropped, name) {

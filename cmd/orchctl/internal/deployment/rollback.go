@@ -71,7 +71,7 @@ services that still run an image that it leaves.`,
 		case len(args) > 1 && r.To != 0:
 			return fmt.Errorf("--to %d takes one service, because each has its own revisions", r.To)
 		case len(args) > 0:
-			Join(cmd, fsm.CommandRollback, r.Why)
+			GroupChanges(cmd, fsm.CommandRollback, r.Why)
 			return a.rollBack(cmd, args, r.To, cmp.Or(r.Why, "by hand"), r.wait, r.yes)
 		case r.withData:
 			r.wait = cmp.Or(r.wait, dataRollbackWait)
@@ -168,7 +168,7 @@ func servicesOnLeftImage(ctx context.Context, c *api.Client, r api.RolledBack, e
 		return "", nil, err
 	}
 	history, historyErr := c.History(ctx, r.Service)
-	images, err := c.Images(ctx, false)
+	images, err := c.Images(ctx, cli.WithoutSizes)
 	if err = cmp.Or(historyErr, err); err != nil {
 		return "", nil, err
 	}

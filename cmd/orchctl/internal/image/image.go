@@ -31,7 +31,7 @@ func (a Commands) Images() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			list, err := c.Images(ctx, true)
+			list, err := c.Images(ctx, cli.WithSizes)
 			if err != nil {
 				return err
 			}

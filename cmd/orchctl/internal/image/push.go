@@ -50,7 +50,7 @@ it does so in the whole cluster.`,
 					fmt.Fprintf(a.Stderr, "project %s is open, so %s gets this image in the whole cluster\n", project.Name, args[0])
 				}
 				if !project.Isolated {
-					list, err := c.Images(ctx, false)
+					list, err := c.Images(ctx, cli.WithoutSizes)
 					if err != nil {
 						return err
 					}
@@ -96,7 +96,7 @@ func (a Commands) waitForImage(ctx context.Context, c *api.Client, key string, l
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for progress := await.NewProgress(a.Session); ; {
-		list, err := c.Images(ctx, false)
+		list, err := c.Images(ctx, cli.WithoutSizes)
 		if errors.As(err, new(*api.Error)) {
 			return 0, err
 		}

@@ -179,8 +179,8 @@ func (r *recovery) startMembers() error {
 		}
 		return r.createServices(r.imageFlag, service)
 	}
-	isOutdated := r.exists(dbService) && !r.hasAllDumps()
-	if r.imageFlag != "" || isOutdated {
+	lacksDumpVolume := r.exists(dbService) && !r.hasAllDumps()
+	if r.imageFlag != "" || lacksDumpVolume {
 		if err := r.updateServices(r.imageFlag, etcdService, dbService, archiveService); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -84,8 +85,8 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 	case p.File.External[inFile]:
 		return Target{Name: name}, nil
 	}
-	mayBeMistaken := defined && (owner.Name != "" || p.Isolated)
-	if own != "" || mayBeMistaken {
+	mayMeanOtherVolume := defined && (owner.Name != "" || p.Isolated)
+	if own != "" || mayMeanOtherVolume {
 		return p.outside("volume", name, own, owner)
 	}
 	return Target{Name: name}, nil
@@ -106,7 +107,7 @@ func (p Project) absentVolume(ctx context.Context, c *api.Client, name string) (
 	if owner, taken := p.find(func(other api.ProjectInfo) bool { return hasVolume(other, name) }); taken {
 		return Target{}, fmt.Errorf("volume %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)
 	}
-	list, err := c.Volumes(ctx, false)
+	list, err := c.Volumes(ctx, cli.WithoutSizes)
 	if slices.ContainsFunc(list, func(v api.VolumeInfo) bool { return v.Matches(name) && (!p.Isolated || len(v.Users) > 0) }) {
 		err = fmt.Errorf("volume %s does not belong to project %s (%s): to use it, pass -p ''", name, p.Name, p.Origin)
 	}

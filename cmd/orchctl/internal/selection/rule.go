@@ -142,7 +142,7 @@ func (k Kind) namesInCluster(ctx context.Context, c *api.Client) (names []string
 		status, err := c.Status(ctx)
 		return cli.ServiceNames(status), err
 	}
-	list, err := c.Volumes(ctx, false)
+	list, err := c.Volumes(ctx, cli.WithoutSizes)
 	for _, v := range list {
 		names = append(names, v.Name)
 	}

@@ -50,7 +50,7 @@ line with the time of the latest. -o wide and -o json show every event.`,
 			}
 			err := a.printPastEvents(ctx, c, &q, table, follow, print)
 			if err == nil && follow {
-				q.follow = true
+				q.follow = true // only now, because the past events are read to their end first
 				err = a.readEvents(cmd.Context(), c, &q, print)
 			}
 			switch {

@@ -49,7 +49,7 @@ Without SERVICE, the whole project is restarted, each service after those that i
 		if err != nil {
 			return err
 		}
-		deployment.Join(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
+		deployment.GroupChanges(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
 		return selection.UntilFailure(stages, "restarted", func(services []string) error {
 			return a.restartServices(cmd, services, cmp.Or(why, "restart by hand"), wait)
 		})

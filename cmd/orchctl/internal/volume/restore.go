@@ -196,7 +196,9 @@ func (a invocation) waitForVolumeRestore(
 	if err != nil {
 		return err
 	}
-	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
+	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) {
+		return c.Volumes(ctx, cli.WithoutSizes)
+	}
 	listed := map[string]bool{}
 	volumeProgress := func(list []api.VolumeInfo) (string, error) {
 		return checkRestored(plan, list, listed)

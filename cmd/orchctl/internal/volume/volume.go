@@ -53,7 +53,7 @@ newest backup, and VERIFIED shows when a verification last passed.`,
 	}
 	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-			list, err := c.Volumes(ctx, true)
+			list, err := c.Volumes(ctx, cli.WithSizes)
 			if err != nil {
 				return err
 			}
