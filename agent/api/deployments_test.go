@@ -147,6 +147,22 @@ func TestScopedAdminRollsBackWithData(t *testing.T) {
 	}
 }
 
+func TestDataAreNotAbandonedDuringARollback(t *testing.T) {
+	s, ctx := startShop(t, fsm.RoleAdmin), t.Context()
+	s.caller.Projects = ""
+	s.failMigration(s.checkpoint())
+	if _, err := s.AbandonVolume(ctx, "data", MoveRequest{To: "n2", Dry: true}); err != nil {
+		t.Fatalf("before the rollback: %v", err)
+	}
+	if _, err := s.RollBackData(ctx, "shop", ProjectRollbackRequest{To: 1}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := s.AbandonVolume(ctx, "data", MoveRequest{To: "n2"})
+	if !errors.Is(err, fsm.ErrProjectConflict) || !strings.Contains(err.Error(), "--with-data --to 1") {
+		t.Errorf("error = %v, want a conflict that names the rollback", err)
+	}
+}
+
 var projectRequests = []string{"GET /v1/projects/%s/deployments", "GET /v1/projects/%s/checkpoints/1",
 	`POST /v1/projects/%s/checkpoints {"timeout":"1m"}`, `POST /v1/projects/%s/rollback {"to":1}`,
 	`POST /v1/projects/%s/data-rollback {"to":1}`}

@@ -40,6 +40,14 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 	case c.Abandon && record.State == fsm.VolumeReady && !record.Missing && v.SameLocation(record.Node, c.To):
 		return MovePlan{}, fmt.Errorf("%w: volume %s has its data on %s, so there is nothing to abandon", fsm.ErrVolumeConflict, c.Key, c.To)
 	}
+	if c.Abandon {
+		// The state machine allows it, as released, and the rollback would then call an empty volume restored.
+		for _, project := range v.VolumeProjects(record.Name()) {
+			if err := v.CheckNoDataRollback(project); err != nil {
+				return MovePlan{}, err
+			}
+		}
+	}
 	next, err := Try(v, c)
 	if err != nil {
 		return MovePlan{}, err
