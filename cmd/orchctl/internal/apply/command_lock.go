@@ -16,18 +16,27 @@ func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
 		"How long to wait for another apply or rollback of the same project (0 to fail immediately)")
 }
 
-// Lock takes the lock that an apply of the project takes. As with lock, unlock must be called even after an error.
-// Until then, the context of cmd ends if the lock is lost.
-// confirm is the session's, and lets the lock expire while the user is at the prompt.
-func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string, timeout time.Duration) (
-	confirm func(cmd *cobra.Command, yes bool, question string) error, unlock func(error) error, err error) {
+// ProjectLock is the lock of a project that another command holds.
+type ProjectLock struct {
+	// Client took the lock. It is that of another node if the first stopped responding during the wait.
+	Client *api.Client
+	// Confirm is the session's, and lets the lock expire while the user is at the prompt.
+	Confirm func(cmd *cobra.Command, yes bool, question string) error
+	// Unlock must be called even if Lock has failed. It takes and returns the error of the command.
+	Unlock func(error) error
+}
+
+// Lock takes the lock that an apply of the project takes. Until it is unlocked, the context of cmd ends if the
+// lock is lost.
+func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project string,
+	timeout time.Duration) (ProjectLock, error) {
 	parent := cmd.Context()
 	a := &applier{Session: session, ctx: parent, client: c, locks: &projectLocks{id: rand.Text()}}
 	a.lockTimeout = timeout
-	err = a.waitForLocks([]string{project})
+	err := a.waitForLocks([]string{project})
 	release := a.holdLocks()
 	cmd.SetContext(a.ctx)
-	confirm = func(cmd *cobra.Command, yes bool, question string) error {
+	confirm := func(cmd *cobra.Command, yes bool, question string) error {
 		resume := a.pauseRenewals()
 		err := session.Confirm(cmd, yes, question)
 		resume()
@@ -36,9 +45,9 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 		}
 		return a.confirmLocks()
 	}
-	unlock = func(err error) error {
+	unlock := func(err error) error {
 		defer cmd.SetContext(parent)
 		return release(err)
 	}
-	return confirm, unlock, err
+	return ProjectLock{Client: a.client, Confirm: confirm, Unlock: unlock}, err
 }

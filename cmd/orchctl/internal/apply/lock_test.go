@@ -70,16 +70,20 @@ func withLockCluster(t *testing.T, level int, test func(*testing.T, *lockCluster
 	})
 }
 
+func (c *lockCluster) newClient() *api.Client {
+	return api.NewClient("10.0.0.1:7480", &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return c.network.Host("10.0.0.2").Dial(ctx, addr)
+		}})
+}
+
 // lock takes the locks of an apply with a service in each project.
 func (c *lockCluster) lock(ctx context.Context, projects ...string) (*applier, func(error) error, error) {
 	a := newTestApplier(c.t, nil)
 	a.ctx = ctx
 	a.lockTimeout = defaultLockTimeout
 	a.Reconnect = func(_ context.Context, c *api.Client) *api.Client { return c }
-	a.client = api.NewClient("10.0.0.1:7480", &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return c.network.Host("10.0.0.2").Dial(ctx, addr)
-		}})
+	a.client = c.newClient()
 	var specs []string
 	for _, project := range projects {
 		specs = append(specs, "name: web"+project+"\nimage: web:1\nproject: '"+project+"'\n")
@@ -192,4 +196,20 @@ func TestNoLockWithoutAProjectOrBelowItsLevel(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLockReturnsTheClientThatTookIt(t *testing.T) {
+	withLockCluster(t, fsm.NewestLevel, func(t *testing.T, c *lockCluster) {
+		first, unlockFirst := c.mustLock(t.Context(), "shop")
+		time.AfterFunc(10*time.Second, func() { c.loseLeader(time.Minute) })
+		time.AfterFunc(80*time.Second, func() { unlockFirst(nil) })
+		session, other := *first.Session, c.newClient()
+		session.Reconnect = func(context.Context, *api.Client) *api.Client { return other }
+		cmd := &cobra.Command{}
+		cmd.SetContext(t.Context())
+		lock, err := Lock(cmd, &session, c.newClient(), "shop", defaultLockTimeout)
+		if err = lock.Unlock(err); err != nil || lock.Client != other {
+			t.Errorf("Lock: %v with client %p, want the one after the reconnection, %p", err, lock.Client, other)
+		}
+	})
 }

@@ -99,19 +99,20 @@ func (r projectRollback) send(request api.ProjectRollbackRequest) (api.ProjectRo
 }
 
 // confirmAndCommit plans again under the project's lock. The commit fails if another deployment came in between.
-func (r projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
-	confirm, unlock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
-	defer func() { err = unlock(err) }()
+func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
+	lock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
+	defer func() { err = lock.Unlock(err) }()
 	if err != nil {
 		return p, err
 	}
+	r.client = lock.Client
 	p, err = r.plan()
 	if err != nil || p.Idle {
 		return p, err
 	}
 	screen := cli.Session{Stdout: r.Stderr} // scripts read the result from stdout
 	_ = screen.Print(nil, func(w io.Writer) { printProjectRollback(w, p) })
-	if err := confirm(r.cmd, r.yes, "Roll back?"); err != nil {
+	if err := lock.Confirm(r.cmd, r.yes, "Roll back?"); err != nil {
 		return p, err
 	}
 	if err := r.waitUntilStored(p.Checkpoint); errors.Is(err, await.ErrTimedOut) {

@@ -140,11 +140,12 @@ func (e *envChange) run(ctx context.Context, c *api.Client) (err error) {
 	if len(names) > 1 {
 		return errors.New("--service: these services are in several projects: run one command for each")
 	} else if len(names) == 1 && names[0] != "" {
-		_, unlock, lockErr := apply.Lock(e.cmd, e.Session, c, names[0], e.lockTimeout)
-		defer func() { err = unlock(err) }()
+		lock, lockErr := apply.Lock(e.cmd, e.Session, c, names[0], e.lockTimeout)
+		defer func() { err = lock.Unlock(err) }()
 		if lockErr != nil {
 			return lockErr
 		}
+		c = lock.Client
 	}
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
