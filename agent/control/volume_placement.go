@@ -115,6 +115,9 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 			return fmt.Sprintf("volume %s is on %s and volume %s on %s; one has to move first", first.Key, first.Node, r.Key, r.Node)
 		}
 	}
+	if len(spec.Volumes) == 0 {
+		return "" // this is called for each row, and the rest reads every service
+	}
 	// A renamed service must not start while its predecessor is still running.
 	for _, sv := range v.Services {
 		mayBePredecessor := sv.Removing && sv.Name != spec.Name
