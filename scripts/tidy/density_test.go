@@ -16,7 +16,7 @@ const (
 func (t *sourceTree) productionNodes() iter.Seq2[goFile, ast.Node] {
 	return func(yield func(goFile, ast.Node) bool) {
 		for _, f := range t.goFiles {
-			if f.test || isUnder(f.dir, "scripts") {
+			if f.test || isUnder(f.dir, "scripts") || slices.Contains(fixtureDirs, f.dir) {
 				continue
 			}
 			for n := range ast.Preorder(f.ast) {

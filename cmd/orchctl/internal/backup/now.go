@@ -107,7 +107,8 @@ func (a invocation) awaitExport(
 		if status == nil {
 			return "", errors.New("exports were turned off")
 		}
-		if *result = *status; status.Pending {
+		*result = *status
+		if status.Pending {
 			return "the leader is storing the export", nil
 		}
 		if status.Error != "" {

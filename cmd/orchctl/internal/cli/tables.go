@@ -33,7 +33,7 @@ func writeRow(w io.Writer, cells ...any) {
 	fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
 
-// TableWidth says whether a table has all its columns, as with -o wide.
+// TableWidth selects the usual columns of a table, or those of -o wide.
 type TableWidth bool
 
 // The widths of a table.

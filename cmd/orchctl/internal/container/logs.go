@@ -70,7 +70,8 @@ func (n *lineCount) String() string { return strconv.Itoa(int(*n)) }
 
 func (n *lineCount) Set(text string) error {
 	count, err := strconv.ParseInt(text, 0, 0)
-	if *n = lineCount(count); text != "all" && (err != nil || count < 0) {
+	*n = lineCount(count)
+	if text != "all" && (err != nil || count < 0) {
 		return errors.New("expected a number of lines, or all")
 	}
 	return nil

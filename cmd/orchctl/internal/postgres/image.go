@@ -29,7 +29,8 @@ func (f *imageFlag) String() string { return string(*f) }
 func (f *imageFlag) Type() string   { return "IMAGE" }
 
 func (f *imageFlag) Set(name string) error {
-	if *f = imageFlag(name); !imageRE.MatchString(name) {
+	*f = imageFlag(name)
+	if !imageRE.MatchString(name) {
 		return errors.New("expected the name of an image")
 	}
 	return nil
