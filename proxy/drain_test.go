@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -30,6 +29,8 @@ type fakeLeader struct {
 	stops map[string]func() // by address
 	sent  *atomic.Int64
 	next  int // number of the most recently added row
+
+	completed chan struct{} // signalled after sent has grown
 }
 
 func (f *fakeLeader) launch(number int, generation uint64) Row {
@@ -52,12 +53,13 @@ func (f *fakeLeader) publish() {
 	if f.p.TableIndex() != f.index {
 		f.t.Fatalf("TableIndex = %d, want the latest table", f.p.TableIndex())
 	}
-	deadline := time.Now().Add(testTimeout)
+	deadline := time.After(testTimeout)
 	for before := f.sent.Load(); f.sent.Load() == before; {
-		if time.Now().After(deadline) {
+		select {
+		case <-f.completed:
+		case <-deadline:
 			f.t.Fatalf("requests stopped completing after %d", before)
 		}
-		runtime.Gosched()
 	}
 }
 
@@ -73,13 +75,14 @@ func (f *fakeLeader) drain(i int) Row {
 	row := f.rows[i]
 	f.rows[i].Draining = true
 	f.publish()
-	deadline := time.Now().Add(testTimeout)
+	deadline := time.After(testTimeout)
 	busy := func(l RowLoad) bool { return l.Number == row.Number && l.Generation == row.Generation }
 	for slices.ContainsFunc(f.p.InFlight(), busy) {
-		if time.Now().After(deadline) {
+		select {
+		case <-f.completed:
+		case <-deadline:
 			f.t.Fatalf("row %d does not drain: %+v", row.Number, f.p.InFlight())
 		}
-		runtime.Gosched()
 	}
 	f.stops[row.Addr]()
 	delete(f.stops, row.Addr)
@@ -112,7 +115,7 @@ func TestDrainUnderLongLoad(t *testing.T) {
 }
 
 func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
-	f := &fakeLeader{t: t, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2}
+	f := &fakeLeader{t: t, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2, completed: make(chan struct{}, 1)}
 	f.rows = []Row{f.launch(1, 1), f.launch(2, 1)}
 	defer func() {
 		for _, stop := range f.stops {
@@ -137,6 +140,10 @@ func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
 					resp.Body.Close()
 				}
 				f.sent.Add(1)
+				select {
+				case f.completed <- struct{}{}:
+				default:
+				}
 			}
 		})
 	}

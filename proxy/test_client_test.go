@@ -14,6 +14,9 @@ var testClients sync.Map // by test
 // testClient returns the test's own client. With a shared one, closing its idle connections can fail
 // the request of another test.
 func testClient(t testing.TB) *http.Client {
+	if c, found := testClients.Load(t); found {
+		return c.(*http.Client)
+	}
 	c, found := testClients.LoadOrStore(t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second})
 	if !found {
 		t.Cleanup(c.(*http.Client).CloseIdleConnections)
