@@ -46,6 +46,7 @@ func blackholeListener(t *testing.T) (addr string, fill func()) {
 // TestUnacknowledgedRequestIsRetried simulates a partitioned host, whose connections stay open. A
 // request sent there must move to another row without waiting for the service's timeout.
 func TestUnacknowledgedRequestIsRetried(t *testing.T) {
+	t.Parallel()
 	addr, cutOff := blackholeListener(t)
 	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}, startBackend(t, 2, nil))
 	table.Services[0].Timeout = time.Hour

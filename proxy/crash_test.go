@@ -79,7 +79,10 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 
 // TestSlowHealthCheckIsNotACrash checks that the health check after a 500 uses the service's own
 // timeout.
-func TestSlowHealthCheckIsNotACrash(t *testing.T) { onBothPaths(t, testSlowHealthCheckIsNotACrash) }
+func TestSlowHealthCheckIsNotACrash(t *testing.T) {
+	t.Parallel()
+	onBothPaths(t, testSlowHealthCheckIsNotACrash)
+}
 
 func testSlowHealthCheckIsNotACrash(t *testing.T, via requestPath) {
 	for limit, blamed := range map[time.Duration]int{0: 1, testTimeout: 0} {

@@ -14,6 +14,7 @@ import (
 // TestHTTP2QuietTimeout checks that a row may pause within a response, but not for longer
 // than QuietTimeout.
 func TestHTTP2QuietTimeout(t *testing.T) {
+	t.Parallel()
 	const pause = 200 * time.Millisecond
 	registry := prometheus.NewRegistry()
 	p, addr := startTLSWithConfig(t, Config{QuietTimeout: 5 * pause, Registry: registry}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {

@@ -219,6 +219,7 @@ func TestHTTP2HeaderLimits(t *testing.T) {
 // TestHTTP2RequestBodyTimeouts checks that a slow body is accepted, but one that stalls or falls
 // below the minimum rate is not.
 func TestHTTP2RequestBodyTimeouts(t *testing.T) {
+	t.Parallel()
 	slow := func(bytes int) (io.Reader, func()) { // one byte per tick
 		r, w := io.Pipe()
 		done := make(chan struct{})

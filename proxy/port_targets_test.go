@@ -192,6 +192,7 @@ func TestUnhealthyContainerIsReachableByName(t *testing.T) {
 }
 
 func TestPreparedConnectionServesItsClient(t *testing.T) {
+	t.Parallel()
 	var accepted atomic.Int32
 	backend := netip.MustParseAddrPort(testutil.Serve(t, func(conn *net.TCPConn) { fmt.Fprint(conn, "connection ", accepted.Add(1)) }))
 	p := startProxy(t, "n1", &turnCounter{}, targetTable(1, 5432, localTarget("n1")))

@@ -124,6 +124,7 @@ func TestRetryBudgetRefill(t *testing.T) {
 // TestExpiringIdleConnectionsAreNotReused checks that a row that closes idle connections fails no
 // POST, and no GET if it sends a Keep-Alive timeout.
 func TestExpiringIdleConnectionsAreNotReused(t *testing.T) {
+	t.Parallel()
 	onBothPaths(t, testExpiringIdleConnectionsAreNotReused)
 }
 

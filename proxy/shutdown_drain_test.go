@@ -185,6 +185,7 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 // TestInterruptedIdleConnectionServesPendingRequest checks that an interrupted idle connection is
 // closed only if no request has arrived.
 func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
+	t.Parallel()
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	for _, secure := range []bool{false, true} {
 		for name, interrupt := range map[string]func(t *testing.T, c *clientConn, dialled time.Time){

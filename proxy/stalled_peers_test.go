@@ -70,6 +70,7 @@ func TestHeldRequestIgnoresIdleTimeout(t *testing.T) {
 // TestSlowReaderDoesNotBreakUpstreamConnection uses a client that half-closes and reads its
 // responses late. The pooled upstream connection must still serve the next request.
 func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
+	testutil.SlowTier(t)
 	t.Parallel()
 	const responses = 1500
 	body := string(randomBytes(10_000))
@@ -83,13 +84,10 @@ func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	c.SetReadBuffer(64 << 10)
 	c.send(strings.Repeat(getRequest, responses))
 	c.CloseWrite()
-	var was int64
 	testutil.WaitFor(t, "the pipeline stalls", func() bool { // the client's buffers are full
-		now := served.Load()
-		still := now == was && now > 0
-		was = now
+		before := served.Load()
 		awaitSweep(t, p.Proxy, goneAfter+3*maxProbeInterval/2)
-		return still
+		return before > 0 && served.Load() == before
 	})
 	if n, err := io.Copy(io.Discard, c.in); err != nil || n < responses*10_000 {
 		t.Errorf("received %d bytes, %v, want all responses", n, err)
@@ -107,6 +105,7 @@ func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 // TestTunnelSurvivesHalfClose checks that a client that half-closes an upgraded connection still
 // receives data, however late.
 func TestTunnelSurvivesHalfClose(t *testing.T) {
+	t.Parallel()
 	goneAfter := 100 * time.Millisecond
 	reply, release := context.WithCancel(t.Context())
 	defer release()

@@ -159,6 +159,7 @@ func TestHeaderSentByteByByte(t *testing.T) {
 // TestCertificateFilesAreReloaded checks that new connections get the new certificate, and that an
 // invalid pair leaves the previous one in use.
 func TestCertificateFilesAreReloaded(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	addr := startTLS(t, dir, actsTable(1, startBackend(t, 1, nil)))
 	serial := func() int64 {
@@ -169,6 +170,8 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	if n := serial(); n != 1 {
 		t.Fatalf("serial = %d, want 1", n)
 	}
+	tick := time.NewTicker(20 * time.Millisecond) // each check costs a handshake
+	defer tick.Stop()
 	awaitSerial := func(want int64) {
 		t.Helper()
 		deadline := time.Now().Add(10 * time.Second)
@@ -176,6 +179,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			if time.Now().After(deadline) {
 				t.Fatalf("serial %d is not served", want)
 			}
+			<-tick.C
 		}
 	}
 	writeCertFiles(t, dir, 2)
@@ -187,6 +191,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		if n := serial(); n != 2 {
 			t.Fatalf("serial = %d with an invalid key file, want 2", n)
 		}
+		<-tick.C
 	}
 	writeCertFiles(t, dir, 3)
 	awaitSerial(3)
