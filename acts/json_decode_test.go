@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"gopkg.in/yaml.v3"
+
+	"orch/scripts/testutil"
 )
 
 func TestIgnoredJSONIsNotAllocated(t *testing.T) {
@@ -160,6 +162,7 @@ func TestLargestBodyFitsDecodeBudget(t *testing.T) {
 // TestLongTextsStayUnderMemoryLimit lists twenty captions of nearly the maximum body size to four
 // clients at once, within the memory of one container.
 func TestLongTextsStayUnderMemoryLimit(t *testing.T) {
+	testutil.SlowTier(t)
 	t.Parallel()
 	const acts, size, readers = 20, 13 << 20, 4
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // maxPeakMemory is the limit on a process's peak resident memory, in KiB.
@@ -35,6 +37,7 @@ func (p *actsProcess) peakMemory() int {
 // uploads of 10 MiB progress in lockstep, twelve of them complete, and twelve acts are listed. The
 // others stop at 256 KiB, because a thousand full bodies would take 14 GB of disk.
 func TestMemoryIsBounded(t *testing.T) {
+	testutil.SlowTier(t)
 	const connections, completed, partialSize = 1000, 12, 256 << 10
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
 	seedUserAndCategory(t, p.url)

@@ -116,6 +116,7 @@ func addLinkedActs(t testing.TB, s *Service, n int, photo []byte, caption string
 // with all kinds of slow reader at once: photos that are their own thumbnails, originals, lists
 // with photos and lists with texts. Buffering any one kind would exceed the limit.
 func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
+	testutil.SlowTier(t)
 	const limitKiB = 256 << 10
 	const narrow, originals, lists = 20, 300, 300
 	dir, metrics := t.TempDir(), testutil.ReserveAddr()

@@ -98,11 +98,7 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 		s.ServeHTTP(w, r)
 	})).URL
 	seedUserAndCategory(t, url)
-	for id := range 3 {
-		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(id, maxPhoto)); status != 201 {
-			t.Fatalf("unexpected response: %d %s", status, response)
-		}
-	}
+	addLinkedActs(t, s, 3, randomBytes(1, maxPhoto), "helped")
 	for len(done) > 0 {
 		<-done
 	}
