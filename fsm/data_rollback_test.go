@@ -7,6 +7,10 @@ import (
 
 // failedTwice returns a shop in which deployments 2 and 3 have migrated db and files, and have then failed.
 func failedTwice(t *testing.T) *shopCluster {
+	return failedTwiceShop.load(t, func() *shopCluster { return buildFailedTwice(t) })
+}
+
+func buildFailedTwice(t *testing.T) *shopCluster {
 	c := newShop(t, shopStore("files", 1), shopService("worker", 1))
 	for range 2 {
 		c.apply(c.checkpoint("db", "files"), shopWeb(2), shopService("worker", 2))
@@ -67,7 +71,7 @@ func eachRollbackStep(t *testing.T, check func(c *shopCluster, next Command)) {
 	c.do(c.withDataTo(1))
 	for c.history().Rollback.Phase != "" {
 		next := nextShopCommand(c.State)
-		check(&shopCluster{c.State, t}, next)
+		check(&shopCluster{State: c.State, t: t}, next)
 		c.do(next)
 	}
 }
@@ -90,7 +94,7 @@ func TestRollbackWithDataIsUndoneAtAnyStep(t *testing.T) {
 		if !isCommand[AdvanceDataRollback](next) && !isCommand[FinishRestore](next) {
 			return
 		}
-		again := &shopCluster{c.State, t}
+		again := &shopCluster{State: c.State, t: t}
 		c.wantSide(4, "worker:2")
 		again.do(again.withDataTo(again.latest().Undo))
 		again.wantSide(2, "worker:1")
@@ -195,7 +199,7 @@ func TestMigrationsRunAgainAfterTheirDataWereRolledBack(t *testing.T) {
 	c.rollOut()
 	c.wantRunning("db:1", "web:1")
 
-	undone := &shopCluster{c.State, t}
+	undone := &shopCluster{State: c.State, t: t}
 	undone.do(undone.withDataTo(2))
 	undone.settle()
 	c.apply(DeploymentRequest{}, newer...)

@@ -17,6 +17,26 @@ type shopCluster struct {
 		Fatal(...any)
 		Fatalf(string, ...any)
 	}
+	// snapshot is what snapshotOf was when try first saw it.
+	snapshot   []byte
+	snapshotOf *State
+}
+
+// savedShop is a starting state that is built once. It is kept as a snapshot, so that tests share no memory.
+type savedShop struct{ snapshot []byte }
+
+var plainShop, failedTwiceShop savedShop
+
+func (s *savedShop) load(t *testing.T, build func() *shopCluster) *shopCluster {
+	t.Helper()
+	if s.snapshot == nil {
+		s.snapshot = snapshotBytes(t, build().State)
+	}
+	state, err := ReadSnapshot(bytes.NewReader(s.snapshot))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &shopCluster{State: state, t: t}
 }
 
 func shopService(name string, version int) Spec {
@@ -45,7 +65,14 @@ func shopStore(name string, version int) Spec {
 
 // newShop returns a cluster in which deployment 1 has rolled out db, version 1 of web, and more.
 func newShop(t *testing.T, more ...Spec) *shopCluster {
-	c := &shopCluster{threeNodes(t, DeploymentLevel), t}
+	if len(more) == 0 {
+		return plainShop.load(t, func() *shopCluster { return buildShop(t) })
+	}
+	return buildShop(t, more...)
+}
+
+func buildShop(t *testing.T, more ...Spec) *shopCluster {
+	c := &shopCluster{State: threeNodes(t, DeploymentLevel), t: t}
 	c.do(SetBackupRepository{Repository: BackupRepository{ID: "5fe1", Location: "/backups", Password: "sealed:01"}})
 	c.deploy(DeploymentRequest{}, append(more, shopStore("db", 1), shopWeb(1))...)
 	return c
@@ -55,7 +82,7 @@ func newShop(t *testing.T, more ...Spec) *shopCluster {
 // changes nothing, even on a node that has read the state from a snapshot.
 func (c *shopCluster) try(command Command) error {
 	c.t.Helper()
-	before := snapshotBytes(c.t, c.State)
+	before := c.publishedSnapshot()
 	next, _, err := Apply(c.State, c.Applied+1, 1, c.Stamp+1000, command)
 	next.Events = nil // they would be most of each snapshot
 	if !bytes.Equal(before, snapshotBytes(c.t, c.State)) {
@@ -64,14 +91,24 @@ func (c *shopCluster) try(command Command) error {
 	if c.State = next; err != nil {
 		return err
 	}
-	restored, err := ReadSnapshot(bytes.NewReader(snapshotBytes(c.t, next)))
+	restored, err := ReadSnapshot(bytes.NewReader(c.publishedSnapshot()))
 	if err != nil {
 		c.t.Fatalf("after %#v: %v", command, err)
 	}
-	if twice, _, _ := Apply(restored, c.Applied+1, 1, c.Stamp, command); !sameContent(c.t, next, twice) {
-		c.t.Fatalf("%#v changes the state again:\n%s\n%s", command, snapshotBytes(c.t, next), snapshotBytes(c.t, twice))
+	twice, _, _ := Apply(restored, c.Applied+1, 1, c.Stamp, command)
+	twice.Applied = next.Applied // only the position in the log may differ
+	if again := snapshotBytes(c.t, twice); !bytes.Equal(c.publishedSnapshot(), again) {
+		c.t.Fatalf("%#v changes the state again:\n%s\n%s", command, c.publishedSnapshot(), again)
 	}
 	return nil
+}
+
+// publishedSnapshot writes each state only once. So a test that edits the state must replace c.State with a copy.
+func (c *shopCluster) publishedSnapshot() []byte {
+	if c.snapshotOf != c.State {
+		c.snapshot, c.snapshotOf = snapshotBytes(c.t, c.State), c.State
+	}
+	return c.snapshot
 }
 
 func (c *shopCluster) do(commands ...Command) {

@@ -53,7 +53,7 @@ func TestNothingRunsWhileDataAreReplaced(t *testing.T) {
 	start := failedTwice(t)
 	restored := 0
 	rapid.Check(t, func(t *rapid.T) {
-		c := &shopCluster{start.State, t}
+		c := &shopCluster{State: start.State, t: t}
 		c.do(c.withDataTo(1))
 		for range 45 {
 			next := nextShopCommand(c.State)
@@ -81,7 +81,7 @@ func TestNothingRunsWhileDataAreReplaced(t *testing.T) {
 func TestOnlySetEnvAndFailuresChangeVariables(t *testing.T) {
 	start := newShop(t, shopSeed(1))
 	rapid.Check(t, func(t *rapid.T) {
-		c := &shopCluster{start.State, t}
+		c := &shopCluster{State: start.State, t: t}
 		for range 15 {
 			version := 1 + drawUniform(t, 2)
 			spec := oneOf(t, shopWeb(version), shopSeed(version), shopStore("db", version))

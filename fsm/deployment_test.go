@@ -73,7 +73,7 @@ func TestChangesOfOlderClients(t *testing.T) {
 }
 
 func TestRaisingTheLevelRecordsWhatRuns(t *testing.T) {
-	c := &shopCluster{threeNodes(t, ProjectLevel), t}
+	c := &shopCluster{State: threeNodes(t, ProjectLevel), t: t}
 	c.do(PutService{Spec: shopWeb(1)}, PutService{Spec: privateSpec("", "alone")},
 		PutProject{Name: "empty", Isolated: true})
 	c.rollOut()
@@ -257,7 +257,7 @@ func TestAtomicRollbackLeavesAnUpgradedWriter(t *testing.T) {
 }
 
 func TestHistoryEndsWithItsProject(t *testing.T) {
-	c := &shopCluster{threeNodes(t, DeploymentLevel), t}
+	c := &shopCluster{State: threeNodes(t, DeploymentLevel), t: t}
 	c.do(PutService{Spec: shopWeb(1)}, RemoveService{Name: "web"}, RemoveProject{Name: "shop"})
 	if len(c.Histories) > 0 {
 		t.Errorf("histories = %+v, want none", c.Histories)

@@ -25,6 +25,13 @@ func sharedEventLog() *draft {
 }
 
 func TestNobodyPushesOutTheEventsOfOthers(t *testing.T) {
+	start := sharedEventLog()
+	before := map[string]int{"": 300, "shop": 600, "stage": 30, "stage-a": 20, "stage-b": 20, "stage-r": 20}
+	for service, count := range before {
+		for range count {
+			start.addEventAfter(1, "earlier", service)
+		}
+	}
 	for name, c := range map[string]struct {
 		own   string // the service whose events may go
 		flood func(d *draft)
@@ -40,14 +47,9 @@ func TestNobodyPushesOutTheEventsOfOthers(t *testing.T) {
 		"new previews": {"stage-a", func(d *draft) { d.addPreviewEvent("preview-created", d.Projects[2]) }},
 		"images":       {"none", func(d *draft) { d.addEvent("image-came", "", 0, "n1", "") }},
 	} {
-		d := sharedEventLog()
-		before := map[string]int{"": 300, "shop": 600, "stage": 30, "stage-a": 20, "stage-b": 20, "stage-r": 20}
-		for service, count := range before {
-			for range count {
-				d.addEventAfter(1, "earlier", service)
-			}
-		}
-		for range MaxEvents {
+		d := &draft{State: start.State, index: start.index}
+		d.Events = slices.Clone(start.Events)
+		for d.index < start.index+2*eventsPerShare { // fills the share, and then replaces its events
 			d.index++
 			c.flood(d)
 		}
@@ -87,7 +89,7 @@ func TestCrashLoopKeepsTheOtherEventsOfItsProject(t *testing.T) {
 	for range 100 {
 		d.addEventAfter(1, "service-changed", "shop")
 	}
-	for range MaxEvents {
+	for range crashesToFillTwice {
 		d.crash("shop")
 	}
 	if got := len(filter(d.Events, func(e Event) bool { return e.Kind == "service-changed" })); got != 100 {

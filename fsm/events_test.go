@@ -25,6 +25,9 @@ func (d *draft) crash(service string) {
 	}
 }
 
+// crashesToFillTwice is how many calls of crash add twice as many events as a full log has.
+const crashesToFillTwice = 2 * MaxEvents / 4
+
 func (d *draft) countEvents(service string) int {
 	return len(filter(d.Events, func(e Event) bool { return e.Service == service }))
 }
@@ -38,7 +41,7 @@ func TestCrashLoopKeepsOtherEvents(t *testing.T) {
 	} {
 		d := eventLog(c.level, c.before)
 		d.crash("db")
-		for i := range MaxEvents {
+		for i := range crashesToFillTwice {
 			d.crash(fmt.Sprint("web", i%c.loops))
 		}
 		grants, db, last := d.countEvents(""), d.countEvents("db"), d.Events[len(d.Events)-1]
@@ -50,7 +53,7 @@ func TestCrashLoopKeepsOtherEvents(t *testing.T) {
 
 func TestNewEventsReplaceThoseOfAnOldCrashLoop(t *testing.T) {
 	d := eventLog(ProjectLevel, 100)
-	for range MaxEvents {
+	for range crashesToFillTwice {
 		d.crash("web")
 	}
 	for range 800 {

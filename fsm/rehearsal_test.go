@@ -112,6 +112,19 @@ func TestRemovedRehearsalLeavesOnlyEventsOfItsParent(t *testing.T) {
 	}
 }
 
+// withMaxProjects adds isolated projects up to the limit. Only the last comes from a command, because each command
+// copies all of them.
+func withMaxProjects(t *testing.T, s *State) *State {
+	next := *s
+	next.Projects = slices.Clone(s.Projects)
+	for i := len(s.Projects); i < MaxProjects-1; i++ {
+		next.Projects = append(next.Projects,
+			Project{Name: fmt.Sprint("p", i), Isolated: true, Index: s.Applied, Created: s.Applied})
+	}
+	slices.SortFunc(next.Projects, func(a, b Project) int { return strings.Compare(a.Name, b.Name) })
+	return mustApply(t, &next, PutProject{Name: "p", Isolated: true})
+}
+
 // Unlike that of a preview, the parent of a rehearsal may have no settings that keep its record.
 func TestRehearsalNeverLosesItsParent(t *testing.T) {
 	empty := mustApply(t, &State{Level: DeploymentLevel}, PutService{Spec: privateSpec("shop", "web")})
@@ -127,10 +140,8 @@ func TestRehearsalNeverLosesItsParent(t *testing.T) {
 		"another project": {mustApply(t, empty, putRehearsal("r")), PutProject{Name: "last", Isolated: true}},
 		"the rehearsal":   {empty, putRehearsal("r")},
 	} {
-		for i := len(c.s.Projects); i < MaxProjects; i++ {
-			c.s = mustApply(t, c.s, PutProject{Name: fmt.Sprint("p", i), Isolated: true})
-		}
-		next, _, refusal := Apply(c.s, c.s.Applied+1, 1, 1, c.last)
+		full := withMaxProjects(t, c.s)
+		next, _, refusal := Apply(full, full.Applied+1, 1, 1, c.last)
 		if err := checkProjects(next); err != nil || refusal == nil {
 			t.Errorf("%s exceeds the limit: error = %v, invariant = %v; want only a refusal", name, refusal, err)
 		}

@@ -152,6 +152,11 @@ func TestRevocationLastsAsLongAsItsCA(t *testing.T) {
 	if s.Trust.IsRevoked("k1") || s.Trust.IsRevoked("k2") || !s.Trust.IsRevoked("k3") {
 		t.Errorf("when the old one is gone: %+v", s.Trust.Revoked)
 	}
+	// Each command copies all revocations, so only the last ten come from commands.
+	for len(s.Trust.Revoked) < MaxRevoked-10 {
+		key := fmt.Sprintf("kept%04d", len(s.Trust.Revoked)) // in order
+		s.Trust.Revoked = append(s.Trust.Revoked, Revocation{Key: key, Node: key, Since: s.Stamp})
+	}
 	for i := range MaxRevoked + 1 {
 		id := fmt.Sprint("n", i+10)
 		at(0, PutNode{Node: nodeWithKey(id, "key"+id)}) // checked once, below: each check reads all keys
