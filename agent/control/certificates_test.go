@@ -83,7 +83,9 @@ func TestCertificatesAreIssuedAndRenewed(t *testing.T) {
 				t.Errorf("b serves index %d, but %s was committed at %d", r.Serving, token, c.View().Changed)
 			}
 		}
-		defer c.leadWithIssuer("a", i)()
+		ctl := c.newControl("a")
+		ctl.cfg.Issuer, ctl.cfg.Interval = i, 20*time.Second // fewer passes of the other loops in five hours
+		defer runControl(t, ctl, true)()
 		c.putSite("shop.example", "*.shop.example", "10.0.0.1", "www.shop.example")
 		c.holdsFor(time.Minute, "no certificate is ordered", func(v *fsm.State) bool { return len(v.Certificates) == 0 })
 		c.mustPropose(setACMEServer)

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// fixedSeeds is the number of histories in 'make test'.
+	// fixedSeeds is the number of generated histories in TestModelKeepsItsPromises.
 	fixedSeeds = 50
 	// maxShrinkSteps ends the shrinking after about a minute.
 	maxShrinkSteps = 3_000_000
@@ -94,6 +94,7 @@ func (h history) report(t *testing.T, name, promise string) {
 }
 
 func TestModelKeepsItsPromises(t *testing.T) {
+	testutil.SlowTier(t)
 	testutil.WithoutRace(t) // it has one goroutine
 	stats := newModelStats()
 	histories := []history{ // for what the seeds reach only by chance

@@ -44,6 +44,7 @@ func (c *lifecycleCluster) deploy(specs ...fsm.Spec) {
 
 func (c *lifecycleCluster) advance(d time.Duration) {
 	c.t.Helper()
+	checked := &fsm.State{}
 	for range d / time.Second {
 		c.now += 1000
 		observations, reports := map[rowKey]probeState{}, map[string]Report{}
@@ -75,9 +76,10 @@ func (c *lifecycleCluster) advance(d time.Duration) {
 				c.apply(a.Command)
 			}
 		}
-		if err := fsm.Check(c.s); err != nil {
+		if err := checkSince(checked, c.s); err != nil {
 			c.t.Fatal(err)
 		}
+		checked = c.s
 	}
 }
 

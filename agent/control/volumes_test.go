@@ -50,10 +50,21 @@ func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
 // tryApply applies a command and reports whether it was accepted.
 func (m *volumeModel) tryApply(c fsm.Command) bool {
 	next, _, err := fsm.Apply(m.s, m.s.Applied+1, 1, m.now, c)
-	if m.s = next; fsm.Check(next) != nil {
-		m.t.Fatalf("%T %+v: %v", c, c, fsm.Check(next))
+	if broken := checkSince(m.s, next); broken != nil {
+		m.t.Fatalf("%T %+v: %v", c, c, broken)
 	}
+	m.s = next
 	return err == nil
+}
+
+// checkSince checks the invariants of next. It leaves out the event log if that is still the one of a state that
+// has been checked, because a long log takes most of the time.
+func checkSince(checked, next *fsm.State) error {
+	s := *next
+	if n := len(s.Events); n > 0 && n == len(checked.Events) && &s.Events[0] == &checked.Events[0] {
+		s.Events = nil
+	}
+	return fsm.Check(&s)
 }
 
 func (m *volumeModel) dir(node, key string) nodeService {
