@@ -7,6 +7,7 @@ import (
 	"iter"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -62,24 +63,35 @@ func checkFileLength(t *sourceTree) (found []finding) {
 	return found
 }
 
-// unfinishedMarker matches the marks of unfinished work. It is built from parts so that it does not
-// match itself.
-var unfinishedMarker = regexp.MustCompile(`\b(` + strings.Join([]string{"TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"}, "|") + `)\b|^(<{7}|={7}|>{7})( |$)`)
+// unfinishedWords mark unfinished work. They are built from parts so that this file does not match.
+var unfinishedWords = []string{"TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"}
+
+// conflictMarkers begin the lines that git adds in a merge conflict.
+var conflictMarkers = []string{"<<<<<<<", "=======", ">>>>>>>"}
+
+var unfinishedMarker = regexp.MustCompile(`\b(` + strings.Join(unfinishedWords, "|") + `)\b|` +
+	`^(` + strings.Join(conflictMarkers, "|") + `)( |$)`)
 
 func checkMarkers(t *sourceTree) []finding {
-	return grep(t, unfinishedMarker, "unfinished work; finish it, or describe the limit in the docs")
+	return grep(t, unfinishedMarker, slices.Concat(unfinishedWords, conflictMarkers),
+		"unfinished work; finish it, or describe the limit in the docs")
 }
 
-// localPath matches absolute paths on a developer's machine.
-var localPath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~/-])/(home|root|Users|work|workspace|builds)/[A-Za-z0-9_.]`)
+// localRoots begin the absolute paths on a developer's machine.
+var localRoots = []string{"/home/", "/root/", "/Users/", "/work/", "/workspace/", "/builds/"}
+
+var localPath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~/-])(` + strings.Join(localRoots, "|") + `)[A-Za-z0-9_.]`)
 
 func checkLocalPaths(t *sourceTree) []finding {
-	return grep(t, localPath, "a local path; write it relative to the repository, or take it as a flag")
+	return grep(t, localPath, localRoots, "a local path; write it relative to the repository, or take it as a flag")
 }
 
-func grep(t *sourceTree, re *regexp.Regexp, advice string) (found []finding) {
+// grep reports the lines that match re. Every match must contain one of the literals, because a search for those is
+// much faster, and rules out most files.
+func grep(t *sourceTree, re *regexp.Regexp, literals []string, advice string) (found []finding) {
 	for _, f := range t.texts {
-		if path.Base(f.path) == "go.sum" {
+		hasLiteral := slices.ContainsFunc(literals, func(s string) bool { return bytes.Contains(f.data, []byte(s)) })
+		if !hasLiteral || path.Base(f.path) == "go.sum" {
 			continue
 		}
 		for n, line := range numberedLines(f.data) {

@@ -59,6 +59,9 @@ func checkRetiredWords(t *sourceTree) (found []finding) {
 			continue
 		}
 		for n, line := range numberedLines(f.data) {
+			if !mayHaveRetiredWord(line) {
+				continue
+			}
 			if word := findRetiredWord(line); word != "" {
 				found = append(found, finding{f.path, n, fmt.Sprintf("%q is retired; write %s", word, retiredWords[word])})
 			}
@@ -74,6 +77,21 @@ func keepsOldWording(file string) bool {
 		file == "deploy/aws/first-boot.sh" || // a change would restart the machines of existing stacks
 
 		slices.Contains(dirs, "testdata") || slices.Contains(dirs, "migrations")
+}
+
+// retiredParts has the words of each key of retiredWords.
+var retiredParts = func() (parts [][]string) {
+	for retired := range retiredWords {
+		parts = append(parts, strings.Fields(retired))
+	}
+	return parts
+}()
+
+// mayHaveRetiredWord rules out most lines at a fraction of the cost of findRetiredWord.
+func mayHaveRetiredWord(line string) bool {
+	line = strings.ToLower(line)
+	isMissing := func(part string) bool { return !strings.Contains(line, part) }
+	return slices.ContainsFunc(retiredParts, func(parts []string) bool { return !slices.ContainsFunc(parts, isMissing) })
 }
 
 // findRetiredWord also looks inside identifiers, and ignores regular endings.
