@@ -66,27 +66,35 @@ func TestClientsReportEveryRequest(t *testing.T) {
 }
 
 func TestStressLoadNeedsLastingConnections(t *testing.T) {
-	var requests atomic.Int64
-	serve := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
-		io.Copy(io.Discard, r.Body)
-	}))
-	defer serve.Close()
-	closing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Connection", "close") }))
-	defer closing.Close()
+	const maxResponses = 1000 // later requests are held, so that the clients do not keep a core busy
 	for kind, l := range stressLoads {
-		l.connections = 10
-		before := requests.Load()
-		if err := l.run(t.Context(), serve.Listener.Addr().String(), "chaos.example.com", 3*time.Second); err != nil {
-			t.Errorf("%s: %v", kind, err)
-		}
-		if n := requests.Load() - before; n < 10 {
-			t.Errorf("%s: 10 clients sent only %d requests", kind, n)
-		}
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			var requests atomic.Int64
+			serve := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				n := requests.Add(1)
+				io.Copy(io.Discard, r.Body)
+				if n > maxResponses {
+					<-r.Context().Done()
+				}
+			}))
+			defer serve.Close()
+			l.connections = 10
+			if err := l.run(t.Context(), serve.Listener.Addr().String(), "chaos.example.com", 3*time.Second); err != nil {
+				t.Error(err)
+			}
+			if n := requests.Load(); n < 10 {
+				t.Errorf("10 clients sent only %d requests", n)
+			}
+		})
 	}
-	if err := (stressLoad{10, requestInLoop}).run(t.Context(), closing.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
-		t.Error("the load succeeded against a server that closes every connection")
-	}
+	t.Run("closing server", func(t *testing.T) {
+		closing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Connection", "close") }))
+		defer closing.Close()
+		if err := (stressLoad{10, requestInLoop}).run(t.Context(), closing.Listener.Addr().String(), "chaos.example.com", time.Second); err == nil {
+			t.Error("the load succeeded against a server that closes every connection")
+		}
+	})
 }
 
 func TestInvalidArgumentsAreRejected(t *testing.T) {
