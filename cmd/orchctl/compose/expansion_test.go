@@ -38,7 +38,8 @@ func TestExpansionHasALimit(t *testing.T) {
 			"compose.yaml:2: services.a.user: cannot expand variable BIG" + perValue},
 		"name": {map[string]string{"compose.yaml": plain + "name: " + repeated, ".env": large},
 			"compose.yaml:2: name: cannot expand variable BIG" + perValue},
-		"many values": {map[string]string{"compose.yaml": plain + "x-all: [" + strings.Repeat("$BIG,", 400) + "]",
+		// Each value is also split into shell words, which is slow. That ends at the semicolon.
+		"many values": {map[string]string{"compose.yaml": plain + "x-all: [" + strings.Repeat("a;$BIG,", 400) + "]",
 			".env": large}, "cannot expand variable BIG: variables may insert at most 32 MiB into one project"},
 		"many env files": {map[string]string{"compose.yaml": manyServices, ".env": large,
 			"a.env": "A=" + repeated[:10*len("$BIG")]},
