@@ -19,6 +19,7 @@ const fewRows = 100
 
 // The test counts executed statements instead of time, so the speed of the machine does not matter.
 func TestPassesGrowAtMostNLogN(t *testing.T) {
+	testutil.SlowTier(t) // it builds the leader with coverage counters, and runs it with the most rows
 	binary := filepath.Join(t.TempDir(), "bench-leader")
 	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader",
 		"-o", binary, ".")

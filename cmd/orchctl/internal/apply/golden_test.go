@@ -16,6 +16,7 @@ import (
 	"orch/agent/control"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 var updateGolden = flag.Bool("update", false, "rewrite the golden files in testdata")
@@ -47,8 +48,9 @@ ModuleNotFoundError: No module named 'stripe'
 `
 
 // TestEverydayOutput keeps what the most frequent applies print, so that a reviewer sees when it grows. After an
-// intended change, run: go test ./cmd/orchctl -run TestEverydayOutput -update
+// intended change, run: go test ./cmd/orchctl/internal/apply -run TestEverydayOutput -update
 func TestEverydayOutput(t *testing.T) {
+	testutil.SlowTier(t) // apply waits two seconds before each line of progress
 	s := serveEverydayShop(t)
 	s.wantGolden("unchanged", "apply --wait 1m")
 	s.wantGolden("unchanged_dry_run", "apply --dry-run")

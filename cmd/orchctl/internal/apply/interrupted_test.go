@@ -15,6 +15,7 @@ import (
 
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // filterRequests serves n1's API on another socket, and returns its path. A request for which allow
@@ -60,6 +61,9 @@ func writeInterruptedFile(t *testing.T) {
 // To the cluster, a killed orchctl is one that sends no further request. A read leaves no trace, so it is
 // enough to stop before each of the others.
 func TestRepeatingAKilledApplyRepairsIt(t *testing.T) {
+	testutil.SlowTier(t) // it applies twice in each of about 90 clusters
+	// Each import syncs its whole file system, which takes long on a disk that other tests write to.
+	t.Setenv("TMPDIR", testutil.TempDir(t))
 	const earlier = "services: {db: {image: 'db:0'}, cache: {image: 'cache:0', volumes: ['kept:/kept']}, gone: {image: 'gone:1'}}\nvolumes: {kept: {}}"
 	for name, x := range map[string]struct{ before, flags string }{
 		"new":      {},

@@ -17,9 +17,11 @@ import (
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/cmd/orchctl/internal/connection"
 	"orch/cmd/orchctl/internal/dashboard"
+	"orch/scripts/testutil"
 )
 
 func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
+	testutil.SlowTier(t) // it starts a real node, and each command first waits for a silent address
 	t.Chdir(t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("ORCH_ADDR", "")

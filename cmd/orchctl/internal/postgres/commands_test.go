@@ -18,6 +18,7 @@ import (
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // postgresCluster has scripted programs in place of the containers. scripts/e2e runs the real ones.
@@ -310,6 +311,7 @@ func TestPostgresArchiveOffReturnsTheHint(t *testing.T) {
 
 // TestPostgresRecoverRestartsOnlyCallers has a failed service in each project, and one without a project.
 func TestPostgresRecoverRestartsOnlyCallers(t *testing.T) {
+	testutil.SlowTier(t) // each recovery waits three times for two seconds
 	const projects = `[{"name":"blog","isolated":true}, {"name":"blog-1","isolated":true,"preview_of":"blog"},
 		{"name":"monitor","isolated":true,"call_all":true}, {"name":"open","isolated":false}, {"name":"postgres","isolated":%t},
 		{"name":"sho","isolated":true}, {"name":"shop","isolated":true}, {"name":"shop-1","isolated":true,"preview_of":"shop"}]`
