@@ -15,11 +15,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"orch/fsm"
+	"orch/scripts/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -170,10 +172,33 @@ func serveAs(t *testing.T, n Node, caller Option) *Client {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c := NewClient(path, nil)
+	runServer(t, NewServer(n, slog.New(slog.DiscardHandler), caller), l, c)
+	return c
+}
+
+// serveInMemory is like serve, for tests in virtual time, which stands still while a real socket is read.
+func serveInMemory(t *testing.T, n Node) *Client {
+	t.Helper()
+	const addr = "10.0.0.1:7480"
+	network := memnet.New()
+	network.SetLatency(time.Millisecond) // so that an endless exchange of requests reaches its deadline
+	host := network.Host("10.0.0.1")
+	l, err := host.Listen(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+	c := NewClient(addr, &http.Transport{DialContext: dial})
+	runServer(t, NewServer(n, slog.New(slog.DiscardHandler), asAdmin), l, c)
+	return c
+}
+
+// runServer serves until the test ends, and then closes the client and stops the server.
+func runServer(t *testing.T, s *Server, l net.Listener, c *Client) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- NewServer(n, slog.New(slog.DiscardHandler), caller).Run(ctx, l) }()
-	c := NewClient(path, nil)
+	go func() { ended <- s.Run(ctx, l) }()
 	t.Cleanup(func() {
 		c.Close()
 		cancel()
@@ -181,11 +206,17 @@ func serveAs(t *testing.T, n Node, caller Option) *Client {
 			t.Error(err)
 		}
 	})
-	return c
 }
 
 // startLeader serves a one-node cluster with one healthy row of acts.
 func startLeader(t *testing.T) (*fakeNode, *Client) {
+	t.Helper()
+	n := newLeader(t)
+	return n, serve(t, n)
+}
+
+// newLeader returns the node of startLeader, without a server.
+func newLeader(t *testing.T) *fakeNode {
 	t.Helper()
 	n := &fakeNode{Store: fsm.NewStore(), isLeader: true}
 	for _, c := range []fsm.Command{
@@ -203,7 +234,7 @@ func startLeader(t *testing.T) (*fakeNode, *Client) {
 	if _, err := n.ProposeHere(t.Context(), fsm.SetStatus{Row: row.Row(), Status: true, Reason: "healthy"}); err != nil {
 		t.Fatal(err)
 	}
-	return n, serve(t, n)
+	return n
 }
 
 // Scripts rely on these names and types.
@@ -272,11 +303,13 @@ func TestForwardingPreservesResultsAndErrors(t *testing.T) {
 
 // TestRetry checks how long this takes.
 func TestNoLeaderErrorSaysWhatToDo(t *testing.T) {
-	c := serve(t, &fakeNode{Store: fsm.NewStore()})
-	err := c.Scale(t.Context(), "acts", 3)
-	if !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "orchctl status") {
-		t.Errorf("error = %v, want ErrNoLeader with a hint", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := serveInMemory(t, &fakeNode{Store: fsm.NewStore()})
+		err := c.Scale(t.Context(), "acts", 3)
+		if !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "orchctl status") {
+			t.Errorf("error = %v, want ErrNoLeader with a hint", err)
+		}
+	})
 }
 
 func TestEventsAreFollowed(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"orch/fsm"
 )
@@ -67,46 +68,48 @@ func requestAs(h http.Handler, who, request string) *httptest.ResponseRecorder {
 }
 
 func TestRequestsInTheAuditLog(t *testing.T) {
-	s, spy := auditedServer(startTwoProjects(t))
-	h := s.routes()
-	for _, c := range []struct{ who, request, want string }{
-		{"", `POST /v1/services/prod-db/scale {"count":1}`, "dan [prod] scale prod-db count=1: ok"},
-		{"", `POST /v1/services/prod-db/stop?dry=1`, "dan [prod] stop prod-db : ok"},
-		{"", `POST /v1/services?service=prod-db {"name":"web","image":"web:1","env":{"A":"hunter2"}}`, "dan [] apply web image=web:1: ok"},
-		{"", `POST /v1/services/none/restart`, "dan [] restart none : failed no_such_service"},
-		{"", `GET /v1/services/none`, ""},
-		{"", `GET /v1/ps`, ""},
-		{"ann", `GET /v1/requests`, ""},
-		{"ann", `GET /v1/stats/period`, ""},
-		{"", `POST /v1/plan {"name":"web","image":"web:2"}`, ""},
-		{"", `POST /v1/volumes/prod-db/move {"to":"n9","dry":true}`, ""},
-		{"eve", `DELETE /v1/volumes/prod-db?dry=1`, ""},
-		{"node", `POST /v1/transfer {"to":"n1"}`, ""},
-		{"ci", `GET /v1/services/none`, ""},
-		{"ci", `GET /v1/services/prod-db`, "ci [prod] get prod-db : refused forbidden"},
-		{"ci", `GET /v1/volumes/prod-db/export`, "ci [prod] volume export prod-db : refused forbidden"},
-		{"ci", `GET /v1/services/prod-db/forward?port=1`, "ci [prod] forward prod-db : refused forbidden"},
-		{"ci", `GET /v1/token`, "ci [] token show : refused forbidden"},
-		{"ann", `GET /v1/exec?service=staging-db`, "ann [staging] exec staging-db : refused forbidden"},
-		{"ann", `POST /v1/propose`, "ann [] POST /v1/propose : refused forbidden"},
-		{"ci", `POST /v1/plan {"name":"new","image":"web:1","project":"prod"}`, "ci [prod] apply new image=web:1: refused forbidden"},
-		{"", `GET /v1/projects/prod/deployments`, ""},
-		{"", `POST /v1/projects/prod/checkpoints {"dry":true}`, ""},
-		{"", `POST /v1/projects/prod/checkpoints {"timeout":"5s"}`, "dan [prod] checkpoint prod timeout=5s: ok"},
-		{"", `POST /v1/projects/prod/rollback {"to":1,"dry":true}`, ""},
-		{"", `POST /v1/projects/prod/rollback {"to":1}`, "dan [prod] rollback prod to=1: ok"},
-		{"eve", `POST /v1/projects/prod/data-rollback {"to":1,"volumes":["prod-db"]}`,
-			"eve [prod] rollback --with-data prod to=1 volumes=prod-db: failed volume_conflict"},
-		{"ci", `GET /v1/projects/prod/deployments`, "ci [prod] history prod : refused forbidden"},
-		{"", `DELETE /v1/services/prod-db`, "dan [prod] service rm prod-db : ok"},
-		{"revoked", `GET /v1/ps`, "bob [] ps : refused removed"},
-		{"anonymous", `POST /v1/admit {"node":{"id":"n7"},"secret":"AAAA"}`, "[] admit node n7 : failed not_member"},
-	} {
-		w := requestAs(h, c.who, c.request)
-		if got, want := strings.ReplaceAll(spy.take(), " :", ":"), strings.ReplaceAll(c.want, " :", ":"); got != want {
-			t.Errorf("%s: recorded %q, want %q; response: %s", c.request, got, want, w.Body)
+	synctest.Test(t, func(t *testing.T) {
+		s, spy := auditedServer(startTwoProjects(t))
+		h := s.routes()
+		for _, c := range []struct{ who, request, want string }{
+			{"", `POST /v1/services/prod-db/scale {"count":1}`, "dan [prod] scale prod-db count=1: ok"},
+			{"", `POST /v1/services/prod-db/stop?dry=1`, "dan [prod] stop prod-db : ok"},
+			{"", `POST /v1/services?service=prod-db {"name":"web","image":"web:1","env":{"A":"hunter2"}}`, "dan [] apply web image=web:1: ok"},
+			{"", `POST /v1/services/none/restart`, "dan [] restart none : failed no_such_service"},
+			{"", `GET /v1/services/none`, ""},
+			{"", `GET /v1/ps`, ""},
+			{"ann", `GET /v1/requests`, ""},
+			{"ann", `GET /v1/stats/period`, ""},
+			{"", `POST /v1/plan {"name":"web","image":"web:2"}`, ""},
+			{"", `POST /v1/volumes/prod-db/move {"to":"n9","dry":true}`, ""},
+			{"eve", `DELETE /v1/volumes/prod-db?dry=1`, ""},
+			{"node", `POST /v1/transfer {"to":"n1"}`, ""},
+			{"ci", `GET /v1/services/none`, ""},
+			{"ci", `GET /v1/services/prod-db`, "ci [prod] get prod-db : refused forbidden"},
+			{"ci", `GET /v1/volumes/prod-db/export`, "ci [prod] volume export prod-db : refused forbidden"},
+			{"ci", `GET /v1/services/prod-db/forward?port=1`, "ci [prod] forward prod-db : refused forbidden"},
+			{"ci", `GET /v1/token`, "ci [] token show : refused forbidden"},
+			{"ann", `GET /v1/exec?service=staging-db`, "ann [staging] exec staging-db : refused forbidden"},
+			{"ann", `POST /v1/propose`, "ann [] POST /v1/propose : refused forbidden"},
+			{"ci", `POST /v1/plan {"name":"new","image":"web:1","project":"prod"}`, "ci [prod] apply new image=web:1: refused forbidden"},
+			{"", `GET /v1/projects/prod/deployments`, ""},
+			{"", `POST /v1/projects/prod/checkpoints {"dry":true}`, ""},
+			{"", `POST /v1/projects/prod/checkpoints {"timeout":"5s"}`, "dan [prod] checkpoint prod timeout=5s: ok"},
+			{"", `POST /v1/projects/prod/rollback {"to":1,"dry":true}`, ""},
+			{"", `POST /v1/projects/prod/rollback {"to":1}`, "dan [prod] rollback prod to=1: ok"},
+			{"eve", `POST /v1/projects/prod/data-rollback {"to":1,"volumes":["prod-db"]}`,
+				"eve [prod] rollback --with-data prod to=1 volumes=prod-db: failed volume_conflict"},
+			{"ci", `GET /v1/projects/prod/deployments`, "ci [prod] history prod : refused forbidden"},
+			{"", `DELETE /v1/services/prod-db`, "dan [prod] service rm prod-db : ok"},
+			{"revoked", `GET /v1/ps`, "bob [] ps : refused removed"},
+			{"anonymous", `POST /v1/admit {"node":{"id":"n7"},"secret":"AAAA"}`, "[] admit node n7 : failed not_member"},
+		} {
+			w := requestAs(h, c.who, c.request)
+			if got, want := strings.ReplaceAll(spy.take(), " :", ":"), strings.ReplaceAll(c.want, " :", ":"); got != want {
+				t.Errorf("%s: recorded %q, want %q; response: %s", c.request, got, want, w.Body)
+			}
 		}
-	}
+	})
 }
 
 func TestUnlistedRouteIsAuditedWithItsOutcome(t *testing.T) {

@@ -179,15 +179,17 @@ func (*slowRemovalNode) RemoveNode(ctx context.Context, _ string, _ bool, _ stri
 
 // Two nodes each consider the other the leader. Each attempt is forwarded only once.
 func TestForwardingLoopIsBroken(t *testing.T) {
-	a, b := &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}, &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}
-	toA, toB := serve(t, a), serve(t, b)
-	a.other, b.other = toB, toA
-	if err := toA.Transfer(t.Context(), "n9"); !errors.Is(err, ErrNoLeader) {
-		t.Errorf("error = %v, want ErrNoLeader", err)
-	}
-	if a.calls.Load() != b.calls.Load() || a.calls.Load() > int32(leaderWait/retryInterval)+1 {
-		t.Errorf("%d tries made %d hops", a.calls.Load(), b.calls.Load())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a, b := &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}, &forwardingNode{fakeNode: fakeNode{Store: fsm.NewStore()}}
+		toA, toB := serveInMemory(t, a), serveInMemory(t, b)
+		a.other, b.other = toB, toA
+		if err := toA.Transfer(t.Context(), "n9"); !errors.Is(err, ErrNoLeader) {
+			t.Errorf("error = %v, want ErrNoLeader", err)
+		}
+		if a.calls.Load() != b.calls.Load() || a.calls.Load() > int32(leaderWait/retryInterval)+1 {
+			t.Errorf("%d tries made %d hops", a.calls.Load(), b.calls.Load())
+		}
+	})
 }
 
 // forwardingNode believes that the other node is the leader.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"orch/fsm"
 )
@@ -40,13 +41,14 @@ func (n *lostRollbackNode) CatchUp(ctx context.Context) {
 }
 
 func rollBackWithLostResponse(t *testing.T, retryErr error) error {
-	n, c := startLeader(t)
+	n := newLeader(t)
+	c := serveInMemory(t, n)
 	for _, image := range []string{"web:1", "web:2"} {
 		if err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: image, Private: true}.WithDefaults(), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, err := serve(t, &lostRollbackNode{fakeNode: n, retryErr: retryErr}).RollBack(t.Context(), "web", 1, "")
+	_, err := serveInMemory(t, &lostRollbackNode{fakeNode: n, retryErr: retryErr}).RollBack(t.Context(), "web", 1, "")
 	return err
 }
 
@@ -65,8 +67,10 @@ func TestUnknownOutcomeAdvisesToCheckFirst(t *testing.T) {
 
 // A second rollback without --to would return to the revision that the first has left.
 func TestRollbackWithUnknownOutcomeIsNotCalledSafeToRepeat(t *testing.T) {
-	err := rollBackWithLostResponse(t, ErrNoLeader)
-	if !errors.Is(err, ErrUnknown) || strings.Contains(err.Error(), "which is safe") || !strings.Contains(err.Error(), "--to 1") {
-		t.Errorf("error = %v, want an unknown outcome with the advice to pass --to 1", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		err := rollBackWithLostResponse(t, ErrNoLeader)
+		if !errors.Is(err, ErrUnknown) || strings.Contains(err.Error(), "which is safe") || !strings.Contains(err.Error(), "--to 1") {
+			t.Errorf("error = %v, want an unknown outcome with the advice to pass --to 1", err)
+		}
+	})
 }
