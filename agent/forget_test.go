@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // removedMark is in the name of every project, service, host and volume that the test removes.
@@ -38,6 +39,7 @@ var keptFields = map[string]string{
 var keptFiles = regexp.MustCompile(`^(audit/|volumes/\.markers/|(logs|requests|last-words)/shop-jobs-)`)
 
 func TestRemovedPreviewsAreForgotten(t *testing.T) {
+	testutil.SlowTier(t)
 	checkForgetting(t, 10, "busybox", func(c *Config) {
 		c.ProcessImages = map[string]string{"busybox": busybox(t)}
 	})

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/scripts/testutil"
 )
 
 // A new node never shows or acts on the old states in the log that it replays.
 func TestJoinerStartsFromTheCurrentState(t *testing.T) {
+	testutil.SlowTier(t)
 	first := startNode(t, "n1", nextLoopback())
 	a, err := first.Init(t.Context())
 	if err != nil {

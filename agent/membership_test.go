@@ -22,6 +22,7 @@ import (
 	"orch/agent/datadir"
 	"orch/agent/internal/fixture"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // Without a quorum a node serves from its saved view and reports what is impaired. It is ready only
@@ -98,6 +99,7 @@ func findImpairment(s api.Status, what string) api.Impairment {
 // A lost machine is reinstalled under a new name before the old node is removed or declared dead.
 // While the old node is alive, its address is rejected. The new names sort first and last.
 func TestNewNameAtAnOldAddress(t *testing.T) {
+	testutil.SlowTier(t)
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, old := nodes[0], nodes[2]
 	token, err := one.JoinToken(t.Context())
@@ -152,6 +154,7 @@ func openMember(t *testing.T, id, apiAddr string) *cluster.Member {
 // A node that was down while it was leaving finishes the leave at its next start, even if it does
 // not know that it has left.
 func TestLeaveContinuesAfterRestart(t *testing.T) {
+	testutil.SlowTier(t)
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
 	propose := three.peerProposer(one, nodes[1])
@@ -183,6 +186,7 @@ func TestLeaveContinuesAfterRestart(t *testing.T) {
 // A restarted node applies its log only once a leader has confirmed it. Until then it must not
 // claim that it is in no cluster.
 func TestLeaveWaitsForTheLogAfterRestart(t *testing.T) {
+	testutil.SlowTier(t)
 	nodes := startCluster(t, "n1", "n2", "n3")
 	for _, n := range nodes {
 		n.stop()
@@ -206,6 +210,7 @@ func (tn *testNode) runUntilExit(when string) {
 // The leader of two nodes can be removed by force, because the other is then a quorum. The removal
 // is rejected if the others have no quorum.
 func TestRemoveByForce(t *testing.T) {
+	testutil.SlowTier(t)
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, two, three := nodes[0], nodes[1], nodes[2]
 	three.stop()
@@ -259,6 +264,7 @@ func TestRemoveByForce(t *testing.T) {
 // The node reports its exclusion, keeps its data, and cannot be recovered while the others are
 // running.
 func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
+	testutil.SlowTier(t)
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
 	three.stop()
@@ -333,6 +339,7 @@ func (tn *testNode) peerProposer(others ...*testNode) func(context.Context, fsm.
 // A removal is interrupted after the voter was removed. The same command finishes it, even if the
 // leader has made the node a voter again.
 func TestInterruptedForcedRemovalCanBeRepeated(t *testing.T) {
+	testutil.SlowTier(t)
 	for name, wait := range map[string]bool{"at once": false, "after it is a voter again": true} {
 		t.Run(name, func(t *testing.T) {
 			nodes := startCluster(t, "n1", "n2", "n3")

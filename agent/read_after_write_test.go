@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // A follower's next response includes what was committed through it, even while the leader changes.
@@ -50,6 +51,7 @@ func TestFollowerReadsItsOwnWrites(t *testing.T) {
 // A follower learns of a commit a moment after the leader. A command that it receives in that
 // moment must not be rejected as stale.
 func TestFollowerCatchesUpBeforeItRejectsACommand(t *testing.T) {
+	testutil.SlowTier(t)
 	type command func(context.Context, *testNode) error
 	ca := func(ctx context.Context, d *testNode) error { _, err := d.RotateCA(ctx); return err }
 	gossip := func(ctx context.Context, d *testNode) error { return d.RotateGossip(ctx) }

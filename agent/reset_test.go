@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"orch/agent/datadir"
+	"orch/scripts/testutil"
 )
 
 // Running the reset on one node too many must lose nothing.
 func TestResetStateNeedsALeader(t *testing.T) {
+	testutil.SlowTier(t)
 	all := startCluster(t, "n1", "n2", "n3")
 	damaged := all[2]
 	damaged.stop()

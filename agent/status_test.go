@@ -10,11 +10,13 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // A dead node is not reported as a gossip problem, and the status shows how many more voters may
 // fail.
 func TestStatusReportsADeadNode(t *testing.T) {
+	testutil.SlowTier(t)
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one := nodes[0]
 	votes := func(want api.Votes, also func(api.Status) bool) {

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/control"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // A node that was removed or has left still knows the gossip key, so the key must change.
@@ -58,6 +59,7 @@ func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
 // Without a restart, certificates are renewed, the gossip key is rotated, and the CA is rotated
 // once a year. Two nodes can connect on every day.
 func TestKeysRotateForThreeYears(t *testing.T) {
+	testutil.SlowTier(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		nodes := []*Manager{r.addNode("n1"), r.addNode("n2"), r.addNode("n3")}
