@@ -16,7 +16,7 @@ func AddLockFlag(cmd *cobra.Command, timeout *time.Duration) {
 		"How long to wait for another apply or rollback of the same project (0 to fail immediately)")
 }
 
-// ProjectLock is the lock of a project that another command holds.
+// ProjectLock is the lock of a project, in the hands of a command other than apply.
 type ProjectLock struct {
 	// Client took the lock. It is that of another node if the first stopped responding during the wait.
 	Client *api.Client
