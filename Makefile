@@ -48,7 +48,7 @@ help:
 		awk -F ':.*## ' "/^$$target:.*## /"' { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); \
 	done
 
-help-all: ## List all targets: the parts of the tests, the release check, chaos and benchmarks
+help-all: ## List all targets, with the release check and the benchmarks
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build
@@ -74,10 +74,10 @@ image: bin/acts ## Build the image acts:latest, if Docker is available
 		output=$$(docker build -q -t acts:latest -f deploy/Dockerfile.acts . 2>&1) || { echo "$$output" >&2; exit 1; }; \
 	fi
 
-install: build ## Install the binaries, man pages and systemd units (DESTDIR, PREFIX=/usr/local)
+install: build ## Install binaries, man pages and systemd units (DESTDIR, PREFIX)
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
 
-package: build $(OUT)/orchaws ## Build .deb and .rpm packages, and orchctl for Linux and macOS, into dist/ (ARCHS, MAC_ARCHS)
+package: build $(OUT)/orchaws ## Build .deb, .rpm and orchctl into dist/ (ARCHS, MAC_ARCHS)
 	@CGO_ENABLED=0 scripts/package
 
 clean: ## Remove all build output
@@ -92,7 +92,7 @@ up: build image ## Start a local cluster that runs acts (NODES=3)
 down: build ## Stop and remove the local cluster
 	@bin/orchctl dev down
 
-load: ## Send simulated user traffic to 127.0.0.1 (ARGS='-for 10m -rate 20', or ARGS=-help)
+load: ## Send simulated user traffic to 127.0.0.1 (ARGS=-help)
 	@$(GO) run ./scripts/load $(ARGS)
 
 lab: export ARCHS = $(HOST_ARCH)
@@ -112,7 +112,7 @@ lab-down: ## Remove those machines, but keep their image (docker images orch-mac
 # It runs targets one after the other, and ends with the time and CPU time of each.
 STAGES = go run ./scripts/stages
 
-test: ## Run the fast tier: every package's fast tests, and a cluster of three nodes
+test: ## Run every package's fast tests, and a cluster of three nodes
 	@$(STAGES) build test-packages test-smoke
 
 test-all: test test-slow ## Run all tests and checks, as CI does
@@ -257,7 +257,7 @@ test-containerd: ## Test images and volumes on Debian 13's Docker (STORE=contain
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 
-fuzz: ## Run the property tests with new cases (CASES=10000), then each fuzz target for 20 s
+fuzz: ## Try new cases: property tests (CASES=10000), then fuzz targets
 	RAPID_CHECKS=$(or $(CASES),10000) $(GO_TEST) -count=1 -timeout 0 $(PROPERTY_PACKAGES)
 	@for package in $$(go list ./...); do \
 		for target in $$($(GO_TEST) -list '^Fuzz' $$package | grep ^Fuzz); do \
@@ -286,7 +286,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
 .PHONY: bench bench-release bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
 
-bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
+bench: ## Benchmark the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
 
 bench-release: ## Compare repairs, turns, idle cost and photo reads with the last release (AGAINST=dff53afc,de7fde66)
