@@ -77,7 +77,7 @@ image: bin/acts ## Build the image acts:latest, if Docker is available
 install: build ## Install binaries, man pages and systemd units (DESTDIR, PREFIX)
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
 
-package: build $(OUT)/orchaws ## Build .deb, .rpm and orchctl into dist/ (ARCHS, MAC_ARCHS)
+package: build $(OUT)/orchaws ## Build .deb, .rpm and orchctl, all in dist/ (ARCHS, MAC_ARCHS)
 	@CGO_ENABLED=0 scripts/package
 
 clean: ## Remove all build output
