@@ -78,7 +78,12 @@ func checkMarkers(t *sourceTree) []finding {
 }
 
 // localRoots begin the absolute paths on a developer's machine.
-var localRoots = []string{"/home/", "/root/", "/Users/", "/work/", "/workspace/", "/builds/"}
+var localRoots = func() (roots []string) {
+	for _, name := range []string{"home", "root", "Users", "work", "workspace", "builds"} {
+		roots = append(roots, "/"+name+"/")
+	}
+	return roots
+}()
 
 var localPath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~/-])(` + strings.Join(localRoots, "|") + `)[A-Za-z0-9_.]`)
 
