@@ -12,11 +12,11 @@ const (
 	maxAssignedValues = 2
 )
 
-// productionNodes yields every node of the code that ships, each before its children.
+// productionNodes yields every node outside test files and scripts/, each before its children.
 func (t *sourceTree) productionNodes() iter.Seq2[goFile, ast.Node] {
 	return func(yield func(goFile, ast.Node) bool) {
 		for _, f := range t.goFiles {
-			if f.test || isUnder(f.dir, "scripts") || slices.Contains(fixtureDirs, f.dir) {
+			if f.test || isUnder(f.dir, "scripts") {
 				continue
 			}
 			for n := range ast.Preorder(f.ast) {

@@ -60,7 +60,8 @@ func WantRejectedWithoutChange(t *testing.T, l *FakeLeader, args, want string) {
 func WantNoChange(t *testing.T, l *FakeLeader, file string) {
 	t.Helper()
 	before := l.View().Applied
-	if out := MustRun(t, "apply", "-f", file); l.View().Applied != before {
+	out := MustRun(t, "apply", "-f", file)
+	if l.View().Applied != before {
 		t.Errorf("applying %s changed the cluster:\n%s", file, out)
 	}
 }

@@ -117,7 +117,10 @@ func (l *FakeLeader) Status(context.Context) api.Status {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	s, v := l.ClusterStatus, l.View()
-	s.ClusterID, s.Leader, s.CommitIndex, s.Services = v.ClusterID, l.LeaderName, v.Applied, api.Services(v, v.Stamp)
+	s.ClusterID = v.ClusterID
+	s.Leader = l.LeaderName
+	s.CommitIndex = v.Applied
+	s.Services = api.Services(v, v.Stamp)
 	return s
 }
 
@@ -159,7 +162,8 @@ func (l *FakeLeader) LeaderView(context.Context) (*fsm.State, error)            
 func (l *FakeLeader) Exec(_ context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
 	l.Mu.Lock()
 	exec := l.ExecHook
-	if l.Mu.Unlock(); exec != nil {
+	l.Mu.Unlock()
+	if exec != nil {
 		return exec(o, streams), nil
 	}
 	line := ""

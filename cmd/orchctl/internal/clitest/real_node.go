@@ -25,9 +25,16 @@ func StartRealNode(t *testing.T) (agent.Config, string) {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	c := agent.Default()
 	c.Addr = testutil.ReserveNetwork() + ".1"
-	c.NodeID, c.DataDir, c.Socket = "n1", filepath.Join(dir, "data"), filepath.Join(dir, "s")
-	c.ProxyAddr, c.MetricsAddr, c.Requests.TLSAddr = c.Addr+":8480", c.Addr+":7483", c.Addr+":9443"
-	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, "off", "v1"
+	c.NodeID = "n1"
+	c.DataDir = filepath.Join(dir, "data")
+	c.Socket = filepath.Join(dir, "s")
+	c.ProxyAddr = c.Addr + ":8480"
+	c.MetricsAddr = c.Addr + ":7483"
+	c.Requests.TLSAddr = c.Addr + ":9443"
+	c.Engine = "process"
+	c.ProcessImages = map[string]string{"none": "/bin/true"}
+	c.Firewall = "off"
+	c.Version = "v1"
 	c.Registry, c.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
 	c = c.Complete()
 	ctx, stop := context.WithCancel(context.Background())

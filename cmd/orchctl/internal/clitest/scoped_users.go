@@ -58,7 +58,8 @@ func ServeProduction(t *testing.T) (check func(t *testing.T, what, output string
 	production := func() string {
 		c.SyncNodes()
 		v := *c.View()
-		v.Applied, v.Changed, v.Stamp, v.Projects = 0, 0, 0, slices.Clone(v.Projects)
+		v.Applied, v.Changed, v.Stamp = 0, 0, 0
+		v.Projects = slices.Clone(v.Projects)
 		v.Projects[len(v.Projects)-1].Names = nil // staging may record the names of a file
 		text, _ := json.Marshal(v)
 		return string(text)
@@ -119,6 +120,9 @@ func ServeStaging(t *testing.T) (*VolumeCluster, *api.Client) {
 	c.WriteFile("n1", "staging-orphan", "secret", "of a removed service")
 	c.SyncNodes()
 	return c, ServeScopedUser(t, c, func(b *api.Backend) {
-		b.ImageResolver, b.ImageSource, b.ImageReceiver, b.Bundles = fakeContent{}, fakeContent{}, fakeContent{}, fakeContent{}
+		b.ImageResolver = fakeContent{}
+		b.ImageSource = fakeContent{}
+		b.ImageReceiver = fakeContent{}
+		b.Bundles = fakeContent{}
 	})
 }
