@@ -31,30 +31,6 @@ type ProjectHistory struct {
 	Rollback    DataRollback `json:"rollback,omitzero"`
 }
 
-// DeploymentRequest says which deployment the change of a service belongs to.
-type DeploymentRequest struct {
-	// ID is chosen by the client. It is the same for all changes of one command.
-	ID      string `json:"id"`
-	Command string `json:"command"`
-	Commit  string `json:"commit,omitempty"`
-	Why     string `json:"why,omitempty"`
-	// Remaining are the services that the command changes after this one.
-	Remaining []string `json:"remaining,omitempty"`
-	// Checkpoint was taken for it. NoCheckpoint is set if it needed one and has none.
-	Checkpoint   uint64 `json:"checkpoint,omitempty"`
-	NoCheckpoint bool   `json:"no_checkpoint,omitempty"`
-	// Atomic is set if the client undoes it after a failure.
-	Atomic bool `json:"atomic,omitempty"`
-	// ImagesFrom is the project whose images it deploys, and ImagesCommit the commit that those were built from.
-	ImagesFrom   string `json:"images_from,omitempty"`
-	ImagesCommit string `json:"images_commit,omitempty"`
-	// Notes are the checksums of the notes that applied to it, so that later commands need not repeat them.
-	Notes []uint32 `json:"notes,omitempty"`
-}
-
-// MaxDeploymentNotes limits DeploymentRequest.Notes.
-const MaxDeploymentNotes = 128
-
 // Deployment is what one command did to one project. It is only a record: services roll out by themselves.
 // Its states follow from several fields, so ask its methods for them.
 type Deployment struct {
@@ -137,17 +113,6 @@ func (d Deployment) Service(name string) (DeployedService, bool) {
 		return d.Services[i], true
 	}
 	return DeployedService{}, false
-}
-
-// IsContinuedBy reports whether a command that changes these services repeats d, which was interrupted.
-// One that has needed a checkpoint of its own does not.
-func (d Deployment) IsContinuedBy(r DeploymentRequest, services []string) bool {
-	if d.Result() != Incomplete || r.Checkpoint != 0 {
-		return false
-	}
-	sameCommand := d.Request.Command == r.Command && d.Request.Commit == truncate(r.Commit)
-	changesOnlyRemaining := len(services) > 0 && len(without(services, d.Request.Remaining...)) == 0
-	return sameCommand && changesOnlyRemaining
 }
 
 func findHistory(s []ProjectHistory, project string) (int, bool) {

@@ -121,18 +121,6 @@ func (h *ProjectHistory) dropOldestDeployment(spared uint64) {
 	h.Deployments = slices.Delete(h.Deployments, oldest, oldest+1)
 }
 
-// truncated returns the request within the limits of the state.
-func (r DeploymentRequest) truncated() DeploymentRequest {
-	r.ID = truncate(r.ID)
-	r.Command = truncate(r.Command)
-	r.Commit = truncate(r.Commit)
-	r.Why = truncate(r.Why)
-	r.ImagesFrom = truncate(r.ImagesFrom)
-	r.ImagesCommit = truncate(r.ImagesCommit)
-	r.Notes = r.Notes[:min(len(r.Notes), MaxDeploymentNotes)]
-	return r
-}
-
 // leavesFailedData reports whether the data after d are those of an unsuccessful deployment.
 func (d Deployment) leavesFailedData() bool {
 	unsuccessful := d.Result() != Good && d.Result() != Rolling

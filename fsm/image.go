@@ -303,3 +303,9 @@ func checkImages(s *State) error {
 	}
 	return nil
 }
+
+// ImageLost reports whether every node that had the image of a revision has lost it.
+func (s *State) ImageLost(r Revision) bool {
+	image, _ := s.Image(r.ImageKey())
+	return len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c ImageCopy) bool { return c.Has })
+}

@@ -43,7 +43,7 @@ const ProjectLevel = 18
 const DeploymentLevel = 19
 
 // IntegrityLevel introduced the checks of what orch has stored: of standby copies, of backups, and
-// of the state itself.
+// of the state itself. It also keeps the way back to earlier deployments open, and the variables of removed services.
 const IntegrityLevel = 20
 
 // ErrLevel means that a command uses a feature that not every node supports yet.

@@ -79,12 +79,6 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 // Idle reports whether the project already runs the deployment.
 func (r RollbackSteps) Idle() bool { return len(r.Return)+len(r.Stop)+len(r.Start) == 0 }
 
-// ImageLost reports whether every node that had the image of a revision has lost it.
-func (s *State) ImageLost(r Revision) bool {
-	image, _ := s.Image(r.ImageKey())
-	return len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c ImageCopy) bool { return c.Has })
-}
-
 // runsRevision reports whether a rollback to a revision would change nothing. A restart or a SetEnv since is no
 // change.
 func (s *State) runsRevision(sv Service, target Revision) bool {
@@ -141,21 +135,6 @@ func (h ProjectHistory) CheckDataKept(number uint64) error {
 		}
 	}
 	return nil
-}
-
-// AtomicRollback returns the deployment that a failed 'apply --atomic' returns to. It skips earlier attempts
-// that failed, because their client may have been killed before it undid them.
-func (h ProjectHistory) AtomicRollback() (Deployment, error) {
-	failed := h.Latest()
-	if !failed.Request.Atomic || failed.Result() == Good {
-		return Deployment{}, fmt.Errorf("%w: deployment %d of project %s is not a failed 'apply --atomic'; "+
-			"see 'orchctl history -p %[3]s'", ErrStale, failed.Number, h.Project)
-	}
-	d := h.last(func(d Deployment) bool { return !d.Request.Atomic || d.Result() == Good })
-	if d.Number == 0 {
-		return d, fmt.Errorf("%w: project %s has no earlier deployment to return to", ErrOutOfRange, h.Project)
-	}
-	return d, nil
 }
 
 // isApplied reports whether the latest deployment already has the result of the command.
