@@ -34,7 +34,7 @@ type Checkpoint struct {
 type CheckpointVolume struct {
 	Key  string      `json:"key"`
 	Copy StandbyCopy `json:"copy,omitzero"`
-	// Backup is the ID of restic's snapshot. Lost is set instead if the copy was gone before it was stored.
+	// Backup is the ID of restic's snapshot. Lost is set if that is gone, or the copy was before it was stored.
 	Backup string `json:"backup,omitempty"`
 	Lost   bool   `json:"lost,omitempty"`
 }
@@ -133,36 +133,39 @@ func (s *State) CheckpointStatus(h ProjectHistory, id uint64, now int64) Checkpo
 
 // AwaitingCheckpoint returns the checkpoint that waits for a copy of a volume.
 func (s *State) AwaitingCheckpoint(key string) (project string, c Checkpoint, ok bool) {
-	if len(s.Histories) == 0 {
-		return "", c, false
+	for _, h := range s.Histories {
+		copying, _ := h.Copying()
+		if v, listed := copying.Volume(key); !listed || v.Copy.ID != 0 {
+			continue
+		}
+		if owner, _, _ := s.BackupOwner(key); owner.Spec.Project == h.Project || s.AtLevel() >= IntegrityLevel {
+			return h.Project, copying, true
+		}
 	}
-	sv, _, _ := s.BackupOwner(key)
-	c, _ = s.History(sv.Spec.Project).Copying()
-	v, listed := c.Volume(key)
-	return sv.Spec.Project, c, listed && v.Copy.ID == 0
+	return "", Checkpoint{}, false
 }
 
-// CheckpointObstacle returns what a volume lacks to be in a checkpoint of a project, or "". It does not
-// look at backup.checkpoint.
-func (s *State) CheckpointObstacle(project, volume string) string {
-	record, recorded := s.Volume(volume)
-	_, v, declared := s.BackupOwner(volume)
-	isShared := func(r VolumeRecord) bool { return !slices.Equal(s.VolumeProjects(r.Name()), []string{project}) }
-	switch {
-	case s.IsPreview(project):
-		return "previews have no checkpoints"
-	case !recorded || record.Name() != volume:
-		return "it needs scope: cluster"
-	case slices.ContainsFunc(s.VolumeGroup(volume), isShared):
-		return "another project mounts it, or a volume that is mounted with it"
-	case !declared:
-		return "it needs a backup that has been applied, such as backup: {every: 1h}"
-	case v.Backup.Method() == StandbyDump:
-		return "it needs a backup without dump"
-	case !s.StoresBackups():
-		return "it needs a repository, which 'orchctl backup init' sets up"
+// CopiedOnlyForCheckpoint reports whether a checkpoint waits for the files of a volume whose backup does not copy
+// them: it has ended, has yet to be applied, or is a dump.
+func (s *State) CopiedOnlyForCheckpoint(key string) bool {
+	_, _, awaited := s.AwaitingCheckpoint(key)
+	return awaited && s.AtLevel() >= IntegrityLevel && !s.backsUpFiles(key)
+}
+
+// HoldsCheckpoint reports whether a node has a copy of a volume that it has yet to store for a checkpoint.
+func (s *State) HoldsCheckpoint(node, key string) bool {
+	for _, h := range s.Histories {
+		for _, c := range h.Checkpoints {
+			if v, listed := c.Volume(key); !listed || v.Copy.Node != node || v.Backup != "" {
+				continue
+			}
+			status := s.CheckpointStatus(h, c.ID, s.Stamp)
+			if status == CheckpointCopying || status == CheckpointUploading {
+				return true
+			}
+		}
 	}
-	return ""
+	return false
 }
 
 // scheduled returns the ID and the time (ms) of the latest copy that was made for an ordinary backup: c

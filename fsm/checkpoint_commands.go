@@ -15,6 +15,8 @@ type BeginCheckpoint struct {
 	Volumes []string `json:"volumes"`
 	Timeout Duration `json:"timeout"`
 	By      string   `json:"by,omitempty"`
+	// NewBackups are those of Volumes whose files get a backup only with the deployment that follows.
+	NewBackups []string `json:"new_backups,omitempty" level:"20"`
 }
 
 // CancelCheckpoint ends a checkpoint that was not copied in time, and the copies that only it needs.
@@ -40,7 +42,16 @@ type ReportCheckpoint struct {
 	Lost     bool   `json:"lost,omitempty"`
 }
 
+// LoseCheckpoint is a node's report that the repository no longer has the snapshot of a checkpoint's volume.
+type LoseCheckpoint struct {
+	Project string `json:"project" level:"20"`
+	ID      uint64 `json:"id"`
+	Key     string `json:"key"`
+	Node    string `json:"node"`
+}
+
 // Kind implements Command.
+func (LoseCheckpoint) Kind() Kind   { return KindLoseCheckpoint }
 func (BeginCheckpoint) Kind() Kind  { return KindBeginCheckpoint }
 func (CancelCheckpoint) Kind() Kind { return KindCancelCheckpoint }
 func (ReportCheckpoint) Kind() Kind { return KindReportCheckpoint }
@@ -55,23 +66,12 @@ func (c BeginCheckpoint) apply(d *draft) (any, error) {
 	if slices.ContainsFunc(d.History(c.Project).Checkpoints, repeats) {
 		return nil, nil
 	}
-	if err := cmp.Or(d.CheckNoDataRollback(c.Project), d.checkCheckpoint(c.Project, c.Volumes)); err != nil {
+	err := cmp.Or(d.CheckNoDataRollback(c.Project), d.checkCheckpoint(c.Project, c.Volumes, c.NewBackups))
+	if err != nil {
 		return nil, err
 	}
 	d.beginCheckpoint(c.Project, Checkpoint{Request: c.Request}, c.Volumes, time.Duration(c.Timeout))
 	return nil, nil
-}
-
-func (s *State) checkCheckpoint(project string, volumes []string) error {
-	if _, exists := s.Project(project); !exists {
-		return fmt.Errorf("%w: %.80q", ErrNoSuchProject, project)
-	}
-	for _, volume := range volumes {
-		if obstacle := s.CheckpointObstacle(project, volume); obstacle != "" {
-			return fmt.Errorf("%w: volume %.80s can have no checkpoint: %s", ErrVolumeConflict, volume, obstacle)
-		}
-	}
-	return nil
 }
 
 // beginCheckpoint adds c, and drops the checkpoints that are useless or too many. Nodes delete the snapshots
@@ -186,5 +186,23 @@ func (r ReportCheckpoint) apply(d *draft) (any, error) {
 			d.editBackup(r.Key).History.Series = r.Series
 		}
 	}
+	return nil, nil
+}
+
+func (r LoseCheckpoint) apply(d *draft) (any, error) {
+	h := d.History(r.Project)
+	old, _ := h.Checkpoint(r.ID)
+	v, _ := old.Volume(r.Key)
+	if v.Lost {
+		return nil, nil
+	}
+	// A rollback may have restored that volume already, and must then go on with the others.
+	if v.Backup == "" || h.Needs(r.ID) {
+		return nil, fmt.Errorf("%w: checkpoint %d is not stored, or is being restored", ErrStale, r.ID)
+	}
+	c := d.editCheckpoint(r.Project, r.ID)
+	c.editVolume(r.Key).Lost = true
+	c.Failure = BackupFailure{At: d.Stamp, Count: old.Failure.Count + 1,
+		Reason: fmt.Sprintf("snapshot %s of volume %s was deleted from the repository", v.Backup, v.Key)}
 	return nil, nil
 }

@@ -133,6 +133,7 @@ const (
 	KindBeginReadBack       Kind = 134
 	KindEndReadBack         Kind = 135
 	KindSuspectBackup       Kind = 136
+	KindLoseCheckpoint      Kind = 137
 
 	// Leases of volumes use 140 to 144.
 	KindConfirmLease Kind = 140
@@ -370,6 +371,7 @@ var formats = [256]commandFormat{
 
 	KindCompareStates: formatOf[CompareStates](1, allowedInRollback),
 
+	KindLoseCheckpoint:      formatOf[LoseCheckpoint](1, allowedInRollback),
 	KindBeginCheckpoint:     formatOf[BeginCheckpoint](1, refusedInRollback),
 	KindCancelCheckpoint:    formatOf[CancelCheckpoint](1, allowedInRollback),
 	KindReportCheckpoint:    formatOf[ReportCheckpoint](1, allowedInRollback),

@@ -158,7 +158,7 @@ func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 
 // beginSaving begins the checkpoint of the present data, or gives the rollback up if there can be none.
 func (d *draft) beginSaving(h ProjectHistory) {
-	if err := d.checkCheckpoint(h.Project, h.Rollback.Pending); err != nil {
+	if err := d.checkCheckpoint(h.Project, h.Rollback.Pending, h.Rollback.Pending); err != nil {
 		d.giveUpDataRollback(h.Project, err.Error())
 		return
 	}

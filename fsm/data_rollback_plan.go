@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -139,12 +138,7 @@ func (s *State) restoreObstacle(h ProjectHistory, to Deployment) string {
 
 // checkPresentCanBeSaved refuses before anything stops if the checkpoint of the present is bound to fail.
 func (s *State) checkPresentCanBeSaved(project string, volumes []string) error {
-	err := s.checkCheckpoint(project, volumes)
-	for _, key := range volumes {
-		_, obstacle := s.StandbySource(key)
-		err = cmp.Or(err, obstacle)
-	}
-	if err != nil {
+	if err := s.checkCopiesCanBegin(project, volumes); err != nil {
 		return fmt.Errorf("the present data cannot be saved first: %w", err)
 	}
 	return nil

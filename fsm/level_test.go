@@ -164,6 +164,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofDeployments := deploymentSamples()[name]; ofDeployments {
 			want.level, want.key = 19, key
 		}
+		if _, ofCheckpoints := checkpointSamples()[name]; ofCheckpoints {
+			want.level, want.key = 20, key
+		}
 		if _, ofChecks := standbyCheckSamples()[name]; ofChecks {
 			want.level, want.key = 20, key
 		}

@@ -98,6 +98,9 @@ func (s *State) PausedSince(row Container, at int64) bool {
 // StandbySource returns the node from which a key of BackupKeys is copied, or why it cannot be
 // copied now.
 func (s *State) StandbySource(key string) (node string, err error) {
+	if s.CopiedOnlyForCheckpoint(key) {
+		return s.FileCopySource(key)
+	}
 	sv, v, declared := s.BackupOwner(key)
 	if !declared {
 		return "", fmt.Errorf("%w: volume %s has no backup: add backup to it in the spec of its service; in a Compose file, under x-orch of the volume or of the directory's mount", ErrVolumeConflict, key)
@@ -105,6 +108,11 @@ func (s *State) StandbySource(key string) (node string, err error) {
 	if v.Backup.Method() == StandbyDump {
 		return s.dumpSource(sv, key)
 	}
+	return s.FileCopySource(key)
+}
+
+// FileCopySource returns the node from which the files of a volume are copied, or why they cannot be now.
+func (s *State) FileCopySource(key string) (node string, err error) {
 	r, _ := s.Volume(key)
 	if reason := s.standbyObstacle(r); reason != "" {
 		return "", fmt.Errorf("%w: volume %s %s", ErrVolumeConflict, key, reason)
@@ -142,12 +150,22 @@ func (s *State) dumpSource(sv Service, key string) (string, error) {
 // StandbyGroup returns the keys that are copied in one freeze with a key of BackupKeys, sorted and
 // including that one, and their method. If any of them asks for QuiesceStop, that applies to all.
 func (s *State) StandbyGroup(key string) (keys []string, method string) {
-	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == StandbyDump {
+	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == StandbyDump && !s.CopiedOnlyForCheckpoint(key) {
 		return []string{key}, StandbyDump
 	}
+	return s.FileCopyGroup(key)
+}
+
+// FileCopyGroup is StandbyGroup for a copy of a volume's files. It has key itself only if a backup or a
+// checkpoint asks for those.
+func (s *State) FileCopyGroup(key string) (keys []string, method string) {
 	r, _ := s.Volume(key)
 	method = QuiescePause
 	for _, member := range s.MoveGroup(r) {
+		if s.CopiedOnlyForCheckpoint(member.Key) {
+			keys = append(keys, member.Key)
+			continue
+		}
 		_, v, ok := s.BackupOwner(member.Key)
 		if !ok || v.Backup.Method() == StandbyDump || member.State == VolumeNew {
 			continue

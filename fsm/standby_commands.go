@@ -285,6 +285,10 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 		if run.ForCheckpoint {
 			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.Standby.scheduled()
 		}
+		if run.ForCheckpoint && old.Standby.ID == 0 && d.AtLevel() >= IntegrityLevel {
+			// The last copy was dropped when the backup ended, and this one must not resume it.
+			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.History.Newest.Copy, old.History.Newest.At
+		}
 		b.Run = StandbyRun{}
 		b.CopyFailure = BackupFailure{}
 		b.FailedID = 0
@@ -385,7 +389,8 @@ func (c ObserveStandby) apply(d *draft) (any, error) {
 
 func (c DropStandby) apply(d *draft) (any, error) {
 	b, _ := d.BackupRecord(c.Key)
-	if c.ID == 0 || b.Standby.ID != c.ID || slices.Contains(d.BackupKeys(), c.Key) {
+	holdsCheckpoint := d.AtLevel() >= IntegrityLevel && d.HoldsCheckpoint(b.Standby.Node, c.Key)
+	if c.ID == 0 || b.Standby.ID != c.ID || holdsCheckpoint || slices.Contains(d.BackupKeys(), c.Key) {
 		return nil, fmt.Errorf("%w: the standby copy of %q", ErrStale, truncate(c.Key))
 	}
 	d.editBackup(c.Key).Standby = StandbyCopy{}

@@ -99,6 +99,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ReportCheckpoint:
 		return requireSelf(c.Node)
+	case fsm.LoseCheckpoint:
+		return requireSelf(c.Node)
 	case fsm.ReportExport:
 		return requireSelf(c.Node)
 	case fsm.ReportPrune:

@@ -313,7 +313,10 @@ func (m *clusterModel) checkCopyIsDue(c fsm.BeginStandby) {
 	for _, key := range group {
 		b, _ := m.s.BackupRecord(key)
 		r, _ := m.s.Volume(key)
-		_, volume, _ := m.s.BackupOwner(key)
+		_, volume, declared := m.s.BackupOwner(key)
+		if !declared {
+			volume.Backup = &fsm.Backup{}
+		}
 		outdated := b.Standby.Node != c.To || b.Standby.Missing || b.Standby.Epoch != r.Epoch
 		due := m.now >= m.rollbacks.ordinary[key].At+volume.Backup.Interval().Milliseconds()
 		if outdated || due || b.Requested || b.CopyFailure.Count > 0 {

@@ -32,6 +32,19 @@ func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
 	return plan
 }
 
+// withCheckpointKeys adds to the keys of backups those of the volumes that only a checkpoint waits for.
+func withCheckpointKeys(v *fsm.State, keys []string) []string {
+	for _, h := range v.Histories {
+		c, _ := h.Copying()
+		for _, volume := range c.Volumes {
+			if v.CopiedOnlyForCheckpoint(volume.Key) && !slices.Contains(keys, volume.Key) {
+				keys = append(keys, volume.Key)
+			}
+		}
+	}
+	return keys
+}
+
 // checkpointWaits reports whether a checkpoint needs a copy of a volume now.
 func checkpointWaits(v *fsm.State, key string, now int64) bool {
 	project, c, awaits := v.AwaitingCheckpoint(key)
@@ -45,7 +58,8 @@ func checkpointWaits(v *fsm.State, key string, now int64) bool {
 func backupWaits(v *fsm.State, group []string, to string, now int64) bool {
 	return slices.ContainsFunc(group, func(key string) bool {
 		b, _ := v.BackupRecord(key)
-		return b.CopyFailure.Count > 0 || standbyDueAt(v, key, to) <= now
+		retries := b.CopyFailure.Count > 0 && !v.CopiedOnlyForCheckpoint(key)
+		return retries || standbyDueAt(v, key, to) <= now
 	})
 }
 

@@ -60,3 +60,25 @@ func TestPlanStandbyForCheckpoints(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckpointOfAVolumeWithoutABackup(t *testing.T) {
+	m := modelAfter("apply db", "wait 8s")
+	f := &planFixture{t, m.s, m.now}
+	sv, _ := f.s.Service(modelDB)
+	sv.Spec.Volumes = []fsm.Volume{{Name: modelDB, Target: sv.Spec.Volumes[0].Target, Scope: fsm.ScopeCluster}}
+	f.must(fsm.PutService{Spec: sv.Spec})
+	f.must(fsm.BeginCheckpoint{Project: modelProject, Request: "r", Volumes: []string{modelDB},
+		NewBackups: []string{modelDB}, Timeout: fsm.Duration(time.Minute)})
+	id := f.s.Applied
+	f.wantPlan(planStandby, []string{"checkpoint copy"})
+	f.finishCopy()
+
+	f.wait(takeoverGrace)
+	f.wantPlan(planStandby, nil)
+	f.must(fsm.ReportCheckpoint{Project: modelProject, ID: id, Key: modelDB, Node: f.record().Standby.Node,
+		Backup: "4f1c", Series: 1})
+	f.follow(planStandby)
+	if standby := f.record().Standby; standby.ID != 0 {
+		t.Errorf("standby copy = %+v, want it dropped once the checkpoint is stored", standby)
+	}
+}

@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -44,7 +45,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 	}
 	var next fsm.BeginStandby
 	earliest := now + 1
-	for _, key := range keys {
+	for _, key := range withCheckpointKeys(v, keys) {
 		from, err := v.StandbySource(key)
 		if b, _ := v.BackupRecord(key); err != nil || b.Run.ID != 0 || sending[from] >= maxCopiesPerNode {
 			continue
@@ -72,13 +73,18 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 // isStandbyUnwanted reports whether a service goes on using a volume without the backup that the
 // copy was made for. While the volume's data cannot be reached, the copy may be all that is left.
 func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
+	if v.HoldsCheckpoint(b.Standby.Node, b.Key) || v.CopiedOnlyForCheckpoint(b.Key) {
+		return false
+	}
 	name, _, _ := fsm.ParseVolumeKey(b.Key)
 	if _, _, declared := v.BackupOwner(b.Key); declared { // a dump has replaced copies of the replicas, or the reverse
 		successor, _ := v.BackupRecord(v.BackupKey(fsm.VolumeKey(name, 1)))
 		return successor.Standby.ID > b.Standby.ID
 	}
+	stillMounted := false // and not only by a container that is about to be replaced
 	for _, sv := range v.Services {
 		x, mounts := sv.Spec.Volume(name)
+		stillMounted = stillMounted || mounts
 		if x.Backup != nil { // it is being removed, and its backup outlives it
 			return false
 		}
@@ -86,7 +92,7 @@ func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 			return false
 		}
 	}
-	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
+	return stillMounted && slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		return (r.Key == b.Key || r.Name() == b.Key) && isServingData(v, r)
 	})
 }
@@ -153,6 +159,12 @@ func specOf(v *fsm.State, row fsm.Container) fsm.Spec {
 // standbyDueAt returns the time (ms) at which the next copy of a volume to a node is due.
 func standbyDueAt(v *fsm.State, key, to string) int64 {
 	b, _ := v.BackupRecord(key)
+	if b.Requested {
+		return 0
+	}
+	if v.CopiedOnlyForCheckpoint(key) {
+		return math.MaxInt64 // it has no schedule
+	}
 	r, _ := v.Volume(key)
 	_, volume, _ := v.BackupOwner(key)
 	every, last := volume.Backup.Interval(), b.Standby
@@ -160,8 +172,6 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	methodChanged := last.Dump != (volume.Backup.Method() == fsm.StandbyDump)
 	epochChanged := !last.Dump && last.Epoch != r.Epoch
 	switch {
-	case b.Requested:
-		return 0
 	case b.CopyFailure.Count > 0:
 		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
 	case targetLacksCopy || methodChanged || epochChanged || b.NeedsRepairCopy():

@@ -183,6 +183,9 @@ func (s Store) sweepStandby(v *fsm.State) error {
 		return nil
 	}
 	for _, e := range entries {
+		if v.HoldsCheckpoint(s.Node, e.Name()) {
+			continue
+		}
 		b, _ := v.BackupRecord(e.Name())
 		_, _, declared := v.BackupOwner(e.Name())
 		// The next attempt continues with what a failed one has copied.
