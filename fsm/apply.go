@@ -36,6 +36,8 @@ type draft struct {
 	State
 	index uint64
 	by    string // who requested the command
+	// rollbackTargets remembers keptRollbackTarget by project, because each changed service asks for it.
+	rollbackTargets map[string]uint64
 }
 
 // Apply returns the state after command c, which was proposed at stamp (ms) and committed at index

@@ -88,7 +88,7 @@ func (d *draft) revisionNeeded(s *Service, i int) bool {
 	if runsTask || s.runsJobOf(r) {
 		return true
 	}
-	if d.History(s.Spec.Project).keepsRevision(s.Name, r.Number) {
+	if d.keepsRevision(*s, r.Number) {
 		return true
 	}
 	if slices.ContainsFunc(later, func(o Revision) bool { return o.Build == r.Build }) {

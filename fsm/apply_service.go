@@ -123,9 +123,7 @@ func (r RemoveService) apply(d *draft) (any, error) {
 	}
 	s.Removing, s.Index = true, d.index
 	d.addEvent("service-removing", r.Name, 0, "", "")
-	if request := d.requestOf(r.Deployment, s.Spec.Project, CommandApply, ""); request.ID != "" {
-		d.recordChange(*s, request)
-	}
+	d.recordRemovalStart(*s, r.Deployment)
 	d.removeServiceIfEmpty(r.Name)
 	return nil, nil
 }

@@ -215,6 +215,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-19-alert"] = &State{Level: 19, Applied: 9, Services: []Service{
 		{Name: "web", Spec: alertSpec(), Revisions: []Revision{{Number: 1, Build: 1, Spec: alertSpec()}}}}}
 	snapshots["snapshot-level-19-deployments"] = deploymentSnapshot()
+	snapshots["snapshot-level-20-migration"] = migrationSnapshot()
 	snapshots["snapshot-level-19-causes"] = causeSnapshot()
 	snapshots["snapshot-level-20-compared"] = &State{Level: 20, Applied: 9, ComparedAt: 1_700_000_000_000}
 	snapshots["snapshot-level-18-reboot"] = rebootSnapshot()

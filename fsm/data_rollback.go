@@ -60,10 +60,11 @@ func (s *State) CheckNoDataRollback(project string) error {
 	if !h.Rollback.InProgress() {
 		return nil
 	}
-	return fmt.Errorf("%w: project %s is being rolled back with its data: "+
+	err := fmt.Errorf("%w: project %s is being rolled back with its data: "+
 		"wait for that with '%s', or undo it with '%s'", ErrProjectConflict, project,
 		s.DataRollbackCommand(project, h.Latest().To, h.Latest().Volumes),
 		s.DataRollbackCommand(project, h.Latest().Undo, h.Latest().Volumes))
+	return withObstacle("a rollback with data is unfinished", err)
 }
 
 // DataRollbackCommand returns the command that restores volumes to a deployment. It names them only if the
@@ -75,28 +76,6 @@ func (s *State) DataRollbackCommand(project string, to uint64, volumes []string)
 		command += " --volume " + strings.Join(volumes, " --volume ")
 	}
 	return command
-}
-
-// hasOtherData reports whether restoring these volumes leaves out a volume of a deployment, or a database.
-func (s *State) hasOtherData(project string, d Deployment, volumes []string) bool {
-	otherVolumes := without(s.deployedVolumes(d), volumes...)
-	databases := AttachedDatabases(s.ProjectServices(project)...)
-	return len(otherVolumes) > 0 || len(databases) > 0
-}
-
-// deployedVolumes returns the sorted names of the volumes that a deployment's revisions mount, except for
-// those with scope: node.
-func (s *State) deployedVolumes(d Deployment) (names []string) {
-	for _, entry := range d.Services {
-		sv, _ := s.Service(entry.Name)
-		for _, r := range filter(sv.Revisions, func(r Revision) bool { return r.Number == entry.Revision }) {
-			for _, v := range filter(r.Spec.Volumes, func(v Volume) bool { return s.ScopeOf(v) != ScopeNode }) {
-				names = append(names, v.Name)
-			}
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }
 
 func without(all []string, some ...string) []string {

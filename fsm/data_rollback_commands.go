@@ -54,7 +54,7 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	if d.CheckpointStatus(h, next.Source, d.Stamp) != CheckpointStored {
 		return nil, fmt.Errorf("%w: checkpoint %s is not in the repository yet", ErrStale, CheckpointName(next.Source))
 	}
-	undo := c.Base
+	undo := h.Current().Number
 	if next.Phase == RollbackRestoring {
 		undo = h.Latest().To // the latest deployment is only half of a restore
 		d.abortRollbackRestores(h, "the rollback was undone")
@@ -71,19 +71,16 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// prepareUndo makes the latest deployment one that a rollback can return to, even if a user has removed some of
+// prepareUndo makes the current deployment one that a rollback can return to, even if a user has removed some of
 // its services.
 func (d *draft) prepareUndo(h ProjectHistory) {
-	last := d.editLatest(h.Project)
+	last := d.editDeployment(h.Project, h.Current().Number)
 	if h.Rollback.InProgress() {
 		last.markFinished()
 	} else if last.Result() == Failed {
 		last.Outcome = Failed // it stays so without the services that are left out below
 	}
-	last.Services = filter(last.Services, func(entry DeployedService) bool {
-		sv, _ := d.Service(entry.Name)
-		return !sv.Removing && sv.Spec.Project == h.Project
-	})
+	last.Services = filter(last.Services, func(s DeployedService) bool { return d.hasService(h.Project, s.Name) })
 }
 
 func (d *draft) setRollbackPhase(project string, phase RollbackPhase) {
@@ -170,16 +167,15 @@ func (d *draft) beginSaving(h ProjectHistory) {
 func (d *draft) beginRestoring(h ProjectHistory) {
 	saved := h.Rollback.Index // the command that began the phase also began the checkpoint
 	d.editLatest(h.Project).Request.Checkpoint = saved
-	history := d.editHistory(h.Project)
-	earlier := len(history.Deployments) - 1
-	history.Deployments[earlier-1].markCheckpointFit()
-	history.linkCheckpoint(saved, earlier)
+	d.editDeployment(h.Project, h.Latest().Undo).markCheckpointFit()
+	d.editHistory(h.Project).linkCheckpoint(saved, len(h.Deployments)-1)
 	d.setRollbackPhase(h.Project, RollbackRestoring)
 }
 
 // returnToRestoredData gives the services the revisions that fit the restored data.
 func (d *draft) returnToRestoredData(h ProjectHistory) {
 	to, _ := h.Deployment(h.Latest().To)
+	to = d.withoutRemovedServices(h.Project, to)
 	steps, _ := d.RollbackSteps(h.Project, to) // they were checked at the start, and there is no other way now
 	// Each service gets a revision, so that its outcome shows whether it works with these data.
 	var all []RollBack

@@ -14,7 +14,7 @@ import (
 func (s *State) NextDataRollback(project string, to uint64, volumes []string) (next DataRollback, err error) {
 	h := s.History(project)
 	target, err := h.Deployment(to)
-	if err != nil {
+	if err = cmp.Or(err, h.checkTarget(target)); err != nil {
 		return DataRollback{}, err
 	}
 	volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
@@ -70,54 +70,74 @@ func (s *State) planDataRollback(h ProjectHistory, target Deployment, volumes []
 			next.Running = append(next.Running, sv.Name)
 		}
 	}
-	if _, err := s.RollbackSteps(h.Project, target); err != nil {
+	if _, err := s.DataRollbackSteps(h.Project, target); err != nil {
 		return next, err
 	}
-	if first == RollbackStopping {
-		return next, s.checkPresentCanBeSaved(h.Project, next.Pending)
+	if first != RollbackStopping {
+		return next, nil
+	}
+	if err := s.checkPresentCanBeSaved(h.Project, next.Pending); err != nil {
+		return next, withObstacle("the present data cannot be saved first", err)
 	}
 	return next, nil
 }
 
+// DataRollbackSteps is RollbackSteps for a rollback with data, which does without the services that were removed.
+func (s *State) DataRollbackSteps(project string, to Deployment) (RollbackSteps, error) {
+	remaining := s.withoutRemovedServices(project, to)
+	keepsRunning := func(entry DeployedService) bool {
+		sv, _ := s.Service(entry.Name)
+		return !sv.IsOneTime()
+	}
+	steps, err := s.RollbackSteps(project, remaining)
+	if len(remaining.Services) < len(to.Services) && !slices.ContainsFunc(remaining.Services, keepsRunning) {
+		const reason = "its services were removed since"
+		return steps, withObstacle(reason, fmt.Errorf(
+			"%w: cannot return to deployment %d, because %s, so that no service would run: "+
+				"apply the earlier file instead", ErrOutOfRange, to.Number, reason))
+	}
+	return steps, err
+}
+
+// withoutRemovedServices returns a deployment as a rollback with data returns to it. A service that was removed
+// and added again then counts as added since.
+func (s *State) withoutRemovedServices(project string, d Deployment) Deployment {
+	if s.AtLevel() >= IntegrityLevel {
+		d.Services = filter(d.Services, func(entry DeployedService) bool { return !s.wasRemoved(project, entry) })
+	}
+	return d
+}
+
 // volumesToRestore checks the checkpoint after a deployment, and the volumes that a user has chosen of it.
 func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []string) (volumes []string, err error) {
-	refuse := func(format string, args ...any) ([]string, error) {
-		return nil, fmt.Errorf("%w: cannot restore the data of deployment %d, because %s", ErrVolumeConflict,
-			to.Number, fmt.Sprintf(format, args...))
+	refuse := func(reason, advice string) ([]string, error) {
+		return nil, withObstacle(reason, fmt.Errorf("%w: cannot restore the data of deployment %d, because %s%s",
+			ErrVolumeConflict, to.Number, reason, advice))
 	}
-	databases := AttachedDatabases(s.ProjectServices(h.Project)...)
-	hasOnlyDatabases := len(databases) > 0 && len(s.deployedVolumes(to)) == 0
+	c := s.CheckpointCoverage(h.Project, to, to.NextCheckpoint)
+	hasOnlyDatabases := len(c.Databases) > 0 && len(s.deployedVolumes(h.Project, to)) == 0
 	if hasOnlyDatabases && to.NextCheckpoint == 0 {
-		return refuse("it has no volume, and so no checkpoint")
+		return refuse("it has no volume, and so no checkpoint", "")
 	}
 	if obstacle := s.restoreObstacle(h, to); obstacle != "" {
-		return refuse("%s; 'orchctl history -p %s' lists the checkpoints, and 'orchctl volume backups' the backups",
-			obstacle, h.Project)
+		return refuse(obstacle, fmt.Sprintf(
+			"; 'orchctl history -p %s' lists the checkpoints, and 'orchctl volume backups' the backups", h.Project))
 	}
-	c, _ := h.Checkpoint(to.NextCheckpoint)
-	var covered []string
-	for _, v := range c.Volumes {
-		covered = append(covered, v.Key)
-	}
-	name, list := CheckpointName(c.ID), strings.Join(covered, ", ")
-	if unknown := without(chosen, covered...); len(unknown) > 0 {
-		return refuse("checkpoint %s has no volume %.80q: choose among %s", name, unknown[0], list)
-	}
-	if len(chosen) > 0 {
+	name := CheckpointName(to.NextCheckpoint)
+	unknown := without(chosen, c.Volumes...)
+	switch {
+	case len(c.Volumes) == 0:
+		return refuse("the volumes of checkpoint "+name+" were deleted", "")
+	case len(unknown) > 0:
+		return refuse(fmt.Sprintf("checkpoint %s has no volume %.80q", name, unknown[0]),
+			": choose among "+strings.Join(c.Volumes, ", "))
+	case len(chosen) > 0:
 		return chosen, nil
+	case !c.IsWhole():
+		return refuse("checkpoint "+name+" lacks "+c.Lacks(),
+			"; to restore only what it has, add --volume "+strings.Join(c.Volumes, " --volume "))
 	}
-	var lacks []string
-	if missing := without(s.deployedVolumes(to), covered...); len(missing) > 0 {
-		lacks = append(lacks, "volume "+strings.Join(missing, ", "))
-	}
-	for _, a := range databases {
-		lacks = append(lacks, "database "+a.Database)
-	}
-	if len(lacks) > 0 {
-		return refuse("checkpoint %s lacks %s; to restore only what it has, add --volume %s",
-			name, strings.Join(lacks, " and "), strings.Join(covered, " --volume "))
-	}
-	return covered, nil
+	return c.Volumes, nil
 }
 
 // restoreObstacle returns why the checkpoint after a deployment cannot be restored for it, or "".
@@ -127,6 +147,8 @@ func (s *State) restoreObstacle(h ProjectHistory, to Deployment) string {
 		return "a migration ran for its code only after the next checkpoint was taken"
 	case changedBeforeCheckpoint:
 		return "a migration ran with no checkpoint before it"
+	case leftHalfRestored:
+		return "it is a rollback that restored only some of its volumes"
 	case awaitsCheckpoint:
 		return "no checkpoint has been taken since"
 	}

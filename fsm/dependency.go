@@ -87,6 +87,9 @@ func (s *State) unmetConditions(sv Service) []string {
 	if len(sv.Spec.DependsOn) == 0 || sv.Removing || sv.Stopped {
 		return nil
 	}
+	if sv.Newest().DataRestored && s.AtLevel() >= IntegrityLevel {
+		return nil // the rollback starts the services in order, and may leave one absent or stopped
+	}
 	build := sv.Newest().Build
 	if len(sv.FinishedContainers()) > 0 || sv.BuildWasGood(build) ||
 		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build }) {

@@ -16,6 +16,9 @@ const (
 	CommandRollback = "rollback"
 	CommandRestart  = "restart"
 	CommandEnv      = "env"
+	// CommandDown and CommandRemove only remove services; see Deployment.IsRemoval.
+	CommandDown   = "down"
+	CommandRemove = "service rm"
 	// CommandUpgrade records what a project ran when the cluster reached DeploymentLevel.
 	CommandUpgrade = "upgrade"
 )
@@ -60,6 +63,9 @@ type Deployment struct {
 	// another image has started on a volume.
 	Migrated bool `json:"migrated,omitempty"`
 	NewImage bool `json:"new_image,omitempty"`
+	// MigratedBy are the services whose migrations have started, and MigratedAt is the timestamp (ms) of the first.
+	MigratedBy []string `json:"migrated_by,omitempty" level:"20"`
+	MigratedAt int64    `json:"migrated_at,omitempty" level:"20"`
 	// NextCheckpoint is the first checkpoint after it. MigratedNext is set if that cannot fit its code; see
 	// HasFittingCheckpoint. They are stored here because the deployments in between may be dropped.
 	NextCheckpoint uint64 `json:"next_checkpoint,omitempty"`
@@ -140,6 +146,17 @@ func (h ProjectHistory) last(matches func(Deployment) bool) Deployment {
 // Latest returns the latest deployment, or the zero value.
 func (h ProjectHistory) Latest() Deployment { return h.last(func(Deployment) bool { return true }) }
 
+// IsRemoval reports whether d is the line of a 'down' or a 'service rm', to which nothing returns.
+func (d Deployment) IsRemoval() bool { return IsRemovalCommand(d.Request.Command) }
+
+// IsRemovalCommand reports whether a DeploymentRequest.Command only removes services.
+func IsRemovalCommand(command string) bool { return command == CommandDown || command == CommandRemove }
+
+// Current returns the deployment that gave the services their revisions: the latest that is no removal.
+func (h ProjectHistory) Current() Deployment {
+	return h.last(func(d Deployment) bool { return !d.IsRemoval() })
+}
+
 // Deployment returns the deployment with that number.
 func (h ProjectHistory) Deployment(number uint64) (Deployment, error) {
 	d := h.last(func(d Deployment) bool { return d.Number == number })
@@ -161,31 +178,7 @@ func (d Deployment) isSuccessful() bool {
 		// Its services need not be healthy. Outcome is Failed only if they had failed when it was rolled back in turn.
 		return d.Outcome != Failed
 	}
-	return d.Result() == Good && !d.AfterFailure
-}
-
-// isRollbackCandidate reports whether a rollback may choose d by itself.
-func (d Deployment) isRollbackCandidate() bool {
-	return d.Result() == Good && d.Request.Command != CommandRestart && d.Request.Command != CommandEnv
-}
-
-// protected returns the deployments that are kept with their revisions and the checkpoints after them,
-// however many follow.
-func (h ProjectHistory) protected() []Deployment {
-	successful, candidate := h.LastSuccessful(), h.last(Deployment.isRollbackCandidate)
-	numbers := []uint64{successful.Number, candidate.Number}
-	if h.Rollback.InProgress() {
-		numbers = append(numbers, h.Latest().To, h.Latest().Undo)
-	}
-	return filter(h.Deployments, func(d Deployment) bool { return slices.Contains(numbers, d.Number) })
-}
-
-// keepsRevision reports whether a protected deployment needs a revision.
-func (h ProjectHistory) keepsRevision(service string, revision uint64) bool {
-	return slices.ContainsFunc(h.protected(), func(d Deployment) bool {
-		s, _ := d.Service(service)
-		return s.Revision == revision
-	})
+	return d.Result() == Good && !d.AfterFailure && !d.IsRemoval()
 }
 
 // IsOneTime reports whether the service runs to completion, as a migration does.

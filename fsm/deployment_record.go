@@ -27,6 +27,12 @@ func (d *draft) editLatest(project string) *Deployment {
 	return &h.Deployments[len(h.Deployments)-1]
 }
 
+// editDeployment returns a writable copy of a deployment, which must exist.
+func (d *draft) editDeployment(project string, number uint64) *Deployment {
+	all := d.editHistory(project).Deployments
+	return &all[slices.IndexFunc(all, func(old Deployment) bool { return old.Number == number })]
+}
+
 // editDeployments calls edit with each deployment of a project.
 func (d *draft) editDeployments(project string, edit func(*Deployment)) {
 	if len(d.History(project).Deployments) == 0 {
@@ -105,20 +111,10 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 		}
 	}
 	if len(h.Deployments) >= maxDeployments {
-		h.dropOldestDeployment(to)
+		h.dropOldestDeployment(to, h.Current().Number, d.keptRollbackTarget(project))
 	}
 	h.Deployments = append(h.Deployments, next)
 	return &h.Deployments[len(h.Deployments)-1]
-}
-
-// dropOldestDeployment makes room for another. It spares the protected ones, and the one with that number.
-func (h *ProjectHistory) dropOldestDeployment(spared uint64) {
-	protected := h.protected()
-	oldest := slices.IndexFunc(h.Deployments, func(old Deployment) bool {
-		isProtected := slices.ContainsFunc(protected, func(p Deployment) bool { return p.Number == old.Number })
-		return !isProtected && old.Number != spared
-	})
-	h.Deployments = slices.Delete(h.Deployments, oldest, oldest+1)
 }
 
 // leavesFailedData reports whether the data after d are those of an unsuccessful deployment.
@@ -216,6 +212,17 @@ func (d *draft) recordAutomaticRollback(sv Service, failed uint64) {
 	})
 }
 
+// recordRemovalStart adds a removal to the deployment of its request, or else gives it a line of its own.
+func (d *draft) recordRemovalStart(sv Service, r *DeploymentRequest) {
+	request := d.requestOf(r, sv.Spec.Project, CommandApply, "")
+	switch {
+	case request.ID != "":
+		d.recordChange(sv, request)
+	case d.AtLevel() >= IntegrityLevel:
+		d.recordChange(sv, DeploymentRequest{Command: CommandRemove})
+	}
+}
+
 // recordRemoval keeps a later service of the same name from being taken for this one.
 func (d *draft) recordRemoval(sv Service) {
 	d.editEntries(sv.Spec, func(entry *DeployedService) {
@@ -227,14 +234,14 @@ func (d *draft) recordRemoval(sv Service) {
 }
 
 // recordServiceStart lets the rollout of a service that was stopped count. One that was waiting for an
-// apply joins the latest deployment.
+// apply joins the current deployment.
 func (d *draft) recordServiceStart(sv Service) {
 	d.editEntries(sv.Spec, func(entry *DeployedService) {
 		entry.Stopped = entry.Stopped && entry.Rollout != sv.Newest().Number
 	})
-	last := d.History(sv.Spec.Project).Latest()
-	if _, listed := last.Service(sv.Name); !listed && last.Number != 0 {
-		d.editLatest(sv.Spec.Project).put(unchangedEntry(sv))
+	current := d.History(sv.Spec.Project).Current()
+	if _, listed := current.Service(sv.Name); !listed && current.Number != 0 {
+		d.editDeployment(sv.Spec.Project, current.Number).put(unchangedEntry(sv))
 	}
 }
 
@@ -265,6 +272,10 @@ func (d *draft) recordMigration(sv Service, began int64) {
 		hasRevision := entry.Revision == sv.Newest().Number
 		hasCheckpoint := deployment.NextCheckpoint != 0
 		deployment.Migrated = deployment.Migrated || deployment.rollsOut(sv)
+		if deployment.rollsOut(sv) && d.AtLevel() >= IntegrityLevel {
+			deployment.MigratedBy = append(without(deployment.MigratedBy, sv.Name), sv.Name)
+			deployment.MigratedAt = cmp.Or(deployment.MigratedAt, began)
+		}
 		checkpointTooEarly := hasRevision && hasCheckpoint
 		checkpointTooLate := !hasRevision && !hasCheckpoint
 		if checkpointTooEarly || checkpointTooLate {

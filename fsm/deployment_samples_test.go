@@ -83,3 +83,9 @@ func deploymentSnapshot() *State {
 		Events:    []Event{{Index: 9, Kind: "volume-removed", Reason: "b", Share: "shop"}},
 		Histories: []ProjectHistory{history}}
 }
+
+func migrationSnapshot() *State {
+	migration := Deployment{Number: 1, Migrated: true, MigratedBy: []string{"web"}, MigratedAt: 3500}
+	return &State{Level: IntegrityLevel, Applied: 9, Projects: []Project{{Name: "shop"}},
+		Histories: []ProjectHistory{{Project: "shop", Deployments: []Deployment{migration}}}}
+}

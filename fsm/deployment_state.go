@@ -127,17 +127,22 @@ const (
 	awaitsCheckpoint checkpointFit = iota
 	// checkpointFits says nothing about whether it is still stored; see CheckpointStatus.
 	checkpointFits
-	// changedBeforeCheckpoint means that a migration, or half of a restore, came before any checkpoint.
+	// changedBeforeCheckpoint means that a migration came before any checkpoint.
 	changedBeforeCheckpoint
 	// migratedAfterCheckpoint means that the deployment's own migration ran only after the checkpoint.
 	migratedAfterCheckpoint
+	// leftHalfRestored means that the deployment is a rollback whose data fit no code.
+	leftHalfRestored
 )
 
 func (d Deployment) checkpointFit() checkpointFit {
 	hasCheckpoint := d.NextCheckpoint != 0
+	state := d.dataRollbackState()
 	switch {
 	case d.MigratedNext && hasCheckpoint:
 		return migratedAfterCheckpoint
+	case d.MigratedNext && (state == dataRollbackReversed || state == dataRollbackHalfRestored):
+		return leftHalfRestored
 	case d.MigratedNext:
 		return changedBeforeCheckpoint
 	case hasCheckpoint:

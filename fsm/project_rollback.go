@@ -37,20 +37,22 @@ type RollbackSteps struct {
 // RollbackSteps returns the steps to a deployment, or why the project cannot return to it.
 func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackSteps, err error) {
 	refuse := func(format string, args ...any) {
-		err = cmp.Or(err, fmt.Errorf("%w: cannot return to deployment %d, because %s: apply the earlier file instead",
-			ErrOutOfRange, to.Number, fmt.Sprintf(format, args...)))
+		reason := fmt.Sprintf(format, args...)
+		err = cmp.Or(err, withObstacle(reason, fmt.Errorf(
+			"%w: cannot return to deployment %d, because %s: apply the earlier file instead",
+			ErrOutOfRange, to.Number, reason)))
 	}
 	for _, entry := range to.Services {
 		sv, _ := s.Service(entry.Name)
-		i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == entry.Revision })
-		if entry.Revision == 0 || sv.Removing || sv.Spec.Project != project {
+		if s.wasRemoved(project, entry) {
 			refuse("service %s was removed since", entry.Name)
 			continue
-		} else if i < 0 {
+		}
+		target, kept := sv.keptRevision(entry.Revision)
+		if !kept {
 			refuse("revision %d of service %s is no longer kept", entry.Revision, entry.Name)
 			continue
 		}
-		target := sv.Revisions[i]
 		if sv.StartPending {
 			steps.Start = append(steps.Start, sv.Name)
 		}
@@ -60,20 +62,46 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 		if s.ImageLost(target) && !target.Spec.RunOnce {
 			refuse("no node has image %s of service %s any more", target.Spec.Image, sv.Name)
 		}
-		err = cmp.Or(err, s.checkRollBack(sv, target))
+		if conflict := s.checkRollBack(sv, target); conflict != nil {
+			reason := fmt.Sprintf("revision %d of service %s conflicts with other services", target.Number, sv.Name)
+			err = cmp.Or(err, withObstacle(reason, conflict))
+		}
 		steps.Return = append(steps.Return, RollBack{Service: sv.Name, Left: sv.Newest().Number, To: target.Number})
 		if s.mayHaveUpgradedFiles(sv, target) {
 			steps.Upgraded = append(steps.Upgraded, sv.Name)
 		}
 	}
+	steps.Stop = s.addedSince(project, to)
+	return steps, err
+}
+
+// addedSince returns the services that may run, although a deployment did not have them.
+func (s *State) addedSince(project string, d Deployment) (names []string) {
 	for _, sv := range s.ProjectServices(project) {
-		_, listed := to.Service(sv.Name)
+		_, listed := d.Service(sv.Name)
 		mayRun := !sv.Stopped || sv.Asleep
 		if !listed && !sv.Removing && mayRun {
-			steps.Stop = append(steps.Stop, sv.Name)
+			names = append(names, sv.Name)
 		}
 	}
-	return steps, err
+	return names
+}
+
+// wasRemoved reports whether a deployment's service has left the project since. Another may have its name now.
+func (s *State) wasRemoved(project string, entry DeployedService) bool {
+	return entry.Revision == 0 || !s.hasService(project, entry.Name)
+}
+
+func (s *State) hasService(project, name string) bool {
+	sv, _ := s.Service(name)
+	return !sv.Removing && sv.Spec.Project == project
+}
+
+func (sv Service) keptRevision(number uint64) (Revision, bool) {
+	if i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == number }); i >= 0 {
+		return sv.Revisions[i], true
+	}
+	return Revision{}, false
 }
 
 // Idle reports whether the project already runs the deployment.
@@ -82,13 +110,18 @@ func (r RollbackSteps) Idle() bool { return len(r.Return)+len(r.Stop)+len(r.Star
 // runsRevision reports whether a rollback to a revision would change nothing. A restart or a SetEnv since is no
 // change.
 func (s *State) runsRevision(sv Service, target Revision) bool {
-	newest := sv.Newest()
-	if !sameSpec(s.rollbackSpec(sv, target), sv.Spec) || !sameImage(newest, target) {
+	if !s.hasCodeOf(sv, target) {
 		return false
 	}
+	newest := sv.Newest()
 	unprovenRestart := newest.Build != target.Build && newest.Outcome != Good && sameEnvSet(sv.Spec, target.Spec)
 	awaitsRun := sv.Spec.RunOnce && !sv.Completed()
 	return !unprovenRestart && !awaitsRun && !sv.NeedsBeforeTask()
+}
+
+// hasCodeOf reports whether a service has the image and the spec that a rollback to a revision would give it.
+func (s *State) hasCodeOf(sv Service, target Revision) bool {
+	return sameImage(sv.Newest(), target) && sameSpec(s.rollbackSpec(sv, target), sv.Spec)
 }
 
 func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
@@ -97,28 +130,6 @@ func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
 	isHealthy := func(row Container) bool { return row.Build == newest.Build && row.Status }
 	succeeded := sv.BuildWasGood(newest.Build) || slices.ContainsFunc(s.rows(sv.Name), isHealthy)
 	return oneWriter && succeeded && !sv.IsOneTime() && !sameImage(newest, target)
-}
-
-// DefaultRollback returns the deployment that a rollback chooses by itself: the latest successful one that
-// differs from what runs. While a rollback is rolling out, it is that one's, so that a repeat does not undo it.
-func (s *State) DefaultRollback(project string) (Deployment, error) {
-	h := s.History(project)
-	last := h.Latest()
-	rollbackUnderWay := last.RollbackType() != NoRollback && last.Result() == Rolling
-	// A rollback with data does not count here, unless it was left half restored and so has no undo.
-	if rollbackUnderWay && !last.HasUndo() {
-		return h.Deployment(last.To)
-	}
-	d := h.last(func(d Deployment) bool {
-		steps, err := s.RollbackSteps(project, d)
-		differs := err != nil || !steps.Idle()
-		return d.isRollbackCandidate() && h.CheckDataKept(d.Number) == nil && differs
-	})
-	if d.Number == 0 {
-		return d, fmt.Errorf("%w: project %s has no successful deployment that differs from what runs; "+
-			"'orchctl history -p %[2]s' lists those for --to", ErrOutOfRange, project)
-	}
-	return d, nil
 }
 
 // CheckDataKept refuses a rollback without data to a deployment whose data a rollback has set aside.
@@ -130,11 +141,20 @@ func (h ProjectHistory) CheckDataKept(number uint64) error {
 		}
 		origin = d.To
 		if origin < number {
-			return fmt.Errorf("%w: deployment %d has set aside the data of deployment %d: add --with-data, "+
-				"or apply that one's file so that its migrations run", ErrOutOfRange, d.Number, number)
+			return withObstacle(fmt.Sprintf("deployment %d has set its data aside", d.Number),
+				fmt.Errorf("%w: deployment %d has set aside the data of deployment %d: add --with-data, "+
+					"or apply that one's file so that its migrations run", ErrOutOfRange, d.Number, number))
 		}
 	}
 	return nil
+}
+
+// codeRollbackSteps returns the steps of a rollback without data, or why it is refused.
+func (s *State) codeRollbackSteps(h ProjectHistory, to Deployment) (RollbackSteps, error) {
+	if err := cmp.Or(s.CheckNoDataRollback(h.Project), h.checkTarget(to), h.CheckDataKept(to.Number)); err != nil {
+		return RollbackSteps{}, err
+	}
+	return s.RollbackSteps(h.Project, to)
 }
 
 // isApplied reports whether the latest deployment already has the result of the command.
@@ -151,10 +171,10 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 	to, err := h.Deployment(c.To)
-	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err, h.CheckDataKept(c.To)); err != nil {
+	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err); err != nil {
 		return nil, err
 	}
-	steps, err := d.RollbackSteps(c.Project, to)
+	steps, err := d.codeRollbackSteps(h, to)
 	if err != nil {
 		return nil, err
 	}
@@ -238,9 +258,9 @@ func (d *draft) skipMigration(s *Service, oneTime bool) {
 // StoppedByRollback reports whether a rollback has stopped a service that was added since. Applying it is then a
 // change even if its spec is the same, so that it starts as part of a deployment.
 func (s *State) StoppedByRollback(sv Service) bool {
-	last := s.History(sv.Spec.Project).Latest()
-	_, listed := last.Service(sv.Name)
-	return sv.StartPending && last.Number != 0 && !listed
+	current := s.History(sv.Spec.Project).Current()
+	_, listed := current.Service(sv.Name)
+	return sv.StartPending && current.Number != 0 && !listed
 }
 
 // stopAdded stops a service that was added after the deployment that a rollback returns to. The next apply of

@@ -69,13 +69,17 @@ const (
 type deploymentKey struct{}
 
 // WithDeployment returns a context with which Apply, Delete, Restart and RollBack belong to a deployment.
-// Without one, each is a deployment of its own, except for Delete.
+// Without one, each is a deployment of its own.
 func WithDeployment(ctx context.Context, r fsm.DeploymentRequest) context.Context {
 	return context.WithValue(ctx, deploymentKey{}, r)
 }
 
 func setDeploymentHeader(ctx context.Context, header http.Header) {
 	if r, ok := ctx.Value(deploymentKey{}).(fsm.DeploymentRequest); ok {
+		if fsm.IsRemovalCommand(r.Command) {
+			setRemovalHeader(header, r)
+			return
+		}
 		r.Why = fmt.Sprintf("%.*s", fsm.MaxReason, r.Why) // the state keeps no more
 		text, _ := json.Marshal(r)                        // it has only strings and numbers
 		header.Set(deploymentHeader, url.QueryEscape(string(text)))

@@ -32,6 +32,7 @@ type (
 // Deployments, and the ways to undo them.
 type (
 	DeploymentInfo      = plan.DeploymentInfo      // a line of a project's `history`
+	WayBackInfo         = plan.WayBackInfo         // how a project can return to a deployment
 	CheckpointInfo      = plan.CheckpointInfo      // the status of a checkpoint
 	CheckpointPlan      = plan.CheckpointPlan      // the volumes that a checkpoint gets
 	SkippedVolume       = plan.SkippedVolume       // a volume that can have no checkpoint

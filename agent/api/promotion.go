@@ -39,7 +39,7 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 		}
 		sv := v.Services[i]
 		newest := sv.Newest()
-		latest := history.Latest()
+		latest := history.Current()
 		entry, _ := latest.Service(sv.Name)
 		image, _ := v.Image(newest.ImageKey())
 		problem := ""

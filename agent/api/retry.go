@@ -124,15 +124,6 @@ func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.C
 	reply(w, struct{}{}, s.commitCommand(r.Context(), idempotent, c))
 }
 
-func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {
-	deployment, err := s.deploymentOf(r)
-	if err == nil {
-		c := fsm.RemoveService{Name: r.PathValue("name"), By: s.callerName(r), Deployment: deployment}
-		err = s.commitRemoval(r.Context(), c, fsm.ErrNoSuchService)
-	}
-	reply(w, struct{}{}, err)
-}
-
 // forwardedHeader marks a request that a node makes while handling another one.
 const forwardedHeader = "Orch-Forwarded"
 

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ type DeploymentInfo struct {
 	Command string    `json:"command"`
 	Why     string    `json:"why"`
 	Commit  string    `json:"commit,omitempty"`
+	Subject string    `json:"subject,omitempty"` // of the commit
 	// ImagesFrom is the project whose images it deployed, and ImagesCommit the commit that those were built from.
 	ImagesFrom   string `json:"images_from,omitempty"`
 	ImagesCommit string `json:"images_commit,omitempty"`
@@ -33,7 +33,11 @@ type DeploymentInfo struct {
 	// Checkpoint has the data from before it. NoCheckpoint is set if it needed one and has none.
 	Checkpoint   *CheckpointInfo `json:"checkpoint,omitempty"`
 	NoCheckpoint bool            `json:"no_checkpoint,omitempty"`
-	// Volumes are those that it restores, and Undo is the command that reverses that.
+	// CheckpointLacks lists the data that Checkpoint does not have, as text.
+	CheckpointLacks string `json:"checkpoint_lacks,omitempty"`
+	// WayBack says how the project can return to it. Older nodes do not send it.
+	WayBack *WayBackInfo `json:"way_back,omitempty"`
+	// Volumes are those that it restores, and Undo is the command that reverses that, while one can.
 	Volumes []string `json:"volumes,omitempty"`
 	Undo    string   `json:"undo,omitempty"`
 	// Progress is set while it is an unfinished rollback with data.
@@ -60,22 +64,27 @@ func (d DeploymentInfo) record() fsm.Deployment {
 // Deployments returns the deployments of a project, newest first.
 func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 	list := []DeploymentInfo{}
-	for _, d := range slices.Backward(v.History(project).Deployments) {
+	h := v.History(project)
+	for _, d := range slices.Backward(h.Deployments) {
 		info := DeploymentInfo{
 			Number: d.Number, At: time.UnixMilli(d.At).UTC(), By: d.By, Command: d.Request.Command,
 			Why: oneLine(d.Request.Why), Commit: oneLine(d.Request.Commit), Reason: oneLine(d.Reason), To: d.To,
 			Revisions: map[string]uint64{}, Dropped: d.Dropped, Outcome: d.Result(), Migrated: d.Migrated,
 			Volumes: d.Volumes, Checkpoint: DescribeCheckpoint(v, project, d.Request.Checkpoint, now.Cluster),
 			ImagesFrom: oneLine(d.Request.ImagesFrom), ImagesCommit: oneLine(d.Request.ImagesCommit),
-			Notes: d.Request.Notes,
+			Notes: d.Request.Notes, Subject: oneLine(d.Request.Subject),
+			CheckpointLacks: checkpointLacks(v, h, d), WayBack: describeWayBack(v, h, d, now),
 		}
-		info.NoCheckpoint = d.Request.NoCheckpoint || (d.Migrated && info.Checkpoint == nil)
+		if d.IsRemoval() { // the rollouts that went on meanwhile are not its own
+			info.Outcome, info.Migrated = fsm.Good, false
+		}
+		info.NoCheckpoint = d.Request.NoCheckpoint || (info.Migrated && info.Checkpoint == nil)
 		for _, s := range d.Services {
 			if s.Changed {
 				info.Revisions[s.Name] = s.Rollout
 			}
 		}
-		if d.RestoresData() {
+		if d.RestoresData() && isUndoKept(v, h, d, now) {
 			info.Undo = v.DataRollbackCommand(project, d.Undo, d.Volumes)
 		}
 		if len(list) == 0 {
@@ -86,73 +95,16 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 	return list
 }
 
+// isUndoKept reports whether the deployment and the data that a rollback has left are still there. It ignores
+// obstacles that pass, such as the restore that has just ended.
+func isUndoKept(v *fsm.State, h fsm.ProjectHistory, rollback fsm.Deployment, now Now) bool {
+	left, err := h.Deployment(rollback.Undo)
+	isUnfinished := rollback.Outcome == fsm.Rolling
+	return err == nil && (isUnfinished || v.CheckpointStatus(h, left.NextCheckpoint, now.Cluster).Usable())
+}
+
 // oneLine makes a client's text safe to print in a table.
 func oneLine(text string) string { return strings.Join(strings.Fields(fsm.PlainText(text)), " ") }
-
-// FailureAdvice says that the data were not rolled back, and how to do that. It is "" unless a deployment has
-// failed since the last successful one, and the data may have changed since.
-func FailureAdvice(v *fsm.State, project string, now Now) string {
-	h := v.History(project)
-	base := h.LastSuccessful()
-	failed := slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
-		return d.Number > base.Number && d.Result() == fsm.Failed
-	})
-	if !failed || base.Number == 0 || h.Rollback.InProgress() || v.IsPreview(project) {
-		return ""
-	}
-	change := dataChangeSince(h, base)
-	if change == "" {
-		return ""
-	}
-	advice := change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now)
-	// The project may have run well between the attempts.
-	later := DescribeCheckpoint(v, project, h.Latest().Request.Checkpoint, now.Cluster)
-	if later != nil && later.ID != base.NextCheckpoint && later.Status.Usable() && !h.Latest().HasUndo() {
-		advice += fmt.Sprintf("; --to %d instead undoes only the last attempt, from %s ago",
-			h.Latest().Number-1, FormatAge(time.Duration(later.Age)))
-	}
-	return advice
-}
-
-// dataChangeSince says what may have changed the format of the data since a deployment, or returns "".
-func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) {
-	for _, d := range h.Deployments {
-		switch {
-		case d.Number <= base.Number:
-		case d.Migrated:
-			return fmt.Sprintf("deployment %d ran a migration", d.Number)
-		case d.NewImage && change == "":
-			change = fmt.Sprintf("deployment %d started a new image on a volume", d.Number)
-		}
-	}
-	return change
-}
-
-// dataRemedy says how to get the data of a deployment back.
-func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
-	databases, volumes := databaseAdvice(v, h, to, now), volumeRemedy(v, h, to, now.Cluster)
-	hasVolumes := func(sv fsm.Service) bool { return len(sv.Spec.Volumes) > 0 }
-	switch {
-	case databases == "":
-		return volumes
-	case to.NextCheckpoint == 0 && !slices.ContainsFunc(v.ProjectServices(h.Project), hasVolumes):
-		return databases
-	}
-	return databases + "; for the volumes, " + volumes
-}
-
-func volumeRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now int64) string {
-	c := DescribeCheckpoint(v, h.Project, to.NextCheckpoint, now)
-	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE -- COMMAND', or restore a backup"
-	switch {
-	case !to.HasFittingCheckpoint():
-		return "there is no checkpoint from before" + otherwise
-	case !c.Status.Usable():
-		return "the checkpoint from before is " + string(c.Status) + otherwise
-	}
-	return fmt.Sprintf("'%s' returns to the checkpoint from %s ago",
-		v.DataRollbackCommand(h.Project, to.Number, c.Volumes), FormatAge(time.Duration(c.Age)))
-}
 
 // RollbackProgress says what a project's unfinished rollback with data waits for, or returns "".
 func RollbackProgress(v *fsm.State, project string) string {

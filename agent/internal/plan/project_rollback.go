@@ -19,6 +19,8 @@ type ProjectRollbackPlan struct {
 	Outcome fsm.Outcome `json:"outcome,omitempty"`
 	// Idle is set if nothing changes. A rollback with data may then be repeating one that is unfinished.
 	Idle bool `json:"idle,omitempty"`
+	// Warnings say why the user may have meant something else, and so come first.
+	Warnings []string `json:"warnings,omitempty"`
 	// Services get a new revision, whose number is Left+1.
 	Services []RollbackPlan `json:"services"`
 	// Stop are the services that were added since, and Start those that an earlier rollback has stopped.
@@ -33,6 +35,12 @@ type ProjectRollbackPlan struct {
 	Checkpoint *CheckpointInfo `json:"checkpoint,omitempty"`
 	Volumes    []string        `json:"volumes,omitempty"`
 	Running    []string        `json:"running,omitempty"`
+	// MissingVolumes keep their present data, and so do ExcludedVolumes, which have checkpoint: off.
+	MissingVolumes  []string `json:"missing_volumes,omitempty"`
+	ExcludedVolumes []string `json:"excluded_volumes,omitempty"`
+	// Absent are the services that were removed since, and Readded those that were then added again. None will run.
+	Absent  []string `json:"absent,omitempty"`
+	Readded []string `json:"readded,omitempty"`
 	// Cancels is set if it only ends an unfinished rollback that has replaced no data.
 	Cancels bool `json:"cancels,omitempty"`
 }
@@ -51,18 +59,38 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	} else if number == 0 {
 		to, err = v.DefaultRollback(project)
 	}
-	if err = cmp.Or(err, h.CheckDataKept(to.Number)); err != nil {
-		return p, err
+	if err != nil {
+		return p, withAdvice(err, variablesWarning(v, h))
 	}
-	p, err = planServices(v, h, to, parse)
+	w := v.WayBack(project, to, now.Cluster)
+	p = planServices(v, h, to, w.Steps, parse)
+	if w.CodeErr != nil {
+		return p, withAdvice(w.CodeErr, codeRefusalAdvice(v, h, to, w, now))
+	}
 	if atomic {
 		upgraded := func(s RollbackPlan) bool { return slices.Contains(p.Upgraded, s.Service) }
 		p.Services = slices.DeleteFunc(p.Services, upgraded)
 	}
-	if change := dataChangeSince(h, to); change != "" && !v.IsPreview(project) {
+	if !atomic && !p.Idle {
+		p.warn(rolledBackWarning(v, h, to, now))
+	}
+	p.warn(variablesWarning(v, h))
+	change := cmp.Or(migrationsSince(h, to, now), dataChangeSince(h, to))
+	if change != "" && !v.IsPreview(project) {
 		p.DataWarning = fmt.Sprintf("%s, and the data are not rolled back; %s", change, dataRemedy(v, h, to, now))
 	}
-	return p, err
+	return p, nil
+}
+
+// codeRefusalAdvice names what is left after a rollback without data was refused.
+func codeRefusalAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, w fsm.WayBack, now Now) string {
+	if w.DataErr == nil {
+		return dataRemedy(v, h, to, now)
+	}
+	if to.IsRemoval() {
+		return ""
+	}
+	return fmt.Sprintf("'orchctl history -p %s' shows the way back to each deployment, for --to", h.Project)
 }
 
 // DataRollback returns what a rollback with data would do.
@@ -73,6 +101,9 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	to, _ := h.Deployment(number)
 	if errors.Is(err, fsm.ErrVolumeConflict) {
 		err = withDatabaseAdvice(err, v, h, to, now)
+	}
+	if err != nil {
+		err = withAdvice(err, readingAdvice(v, h, number, now))
 	}
 	restoresNothing := next.Source == 0 // it repeats or cancels the latest rollback
 	if err != nil || restoresNothing {
@@ -85,7 +116,13 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 		return ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
 			Idle: !next.InProgress(), Cancels: next.InProgress(), Running: running}, err
 	}
-	p, err := planServices(v, h, to, parse)
+	steps, err := v.DataRollbackSteps(project, to)
+	p := planServices(v, h, to, steps, parse)
+	p.warn(variablesWarning(v, h))
+	w := v.WayBack(project, to, now.Cluster)
+	p.Absent, p.Readded = w.Absent, w.Readded
+	coverage := v.CoverageOf(project, to, next.Pending)
+	p.MissingVolumes, p.ExcludedVolumes = coverage.Missing, coverage.Excluded
 	p.Idle = false
 	p.Upgraded = nil // their files are restored too
 	p.Volumes = next.Pending
@@ -95,17 +132,16 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	return p, err
 }
 
-func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment,
-	parse AllowParser) (ProjectRollbackPlan, error) {
-	steps, err := v.RollbackSteps(h.Project, to)
+func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, steps fsm.RollbackSteps,
+	parse AllowParser) ProjectRollbackPlan {
 	p := ProjectRollbackPlan{Project: h.Project, Base: h.Latest().Number, To: to.Number, Outcome: to.Result(),
 		Idle: steps.Idle(), Services: []RollbackPlan{}, Stop: steps.Stop, Start: steps.Start, Upgraded: steps.Upgraded}
 	for _, step := range steps.Return {
 		sv, _ := v.Service(step.Service)
 		// It refuses some steps that only a project can take, which then lack their changes.
-		service, _ := Rollback(v, sv, step.To, parse)
+		service, _ := planRollback(v, sv, step.To, parse)
 		service.Update = nil
 		p.Services = append(p.Services, service)
 	}
-	return p, err
+	return p
 }

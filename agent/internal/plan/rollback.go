@@ -33,6 +33,20 @@ type RollbackPlan struct {
 
 // DescribeRollback resolves the target of a rollback; 0 selects the previous good revision.
 func DescribeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (RolledBack, error) {
+	r, err := describeRollback(v, sv, to, parse)
+	r.warnOfRestoredData(sv)
+	return r, err
+}
+
+// warnOfRestoredData is only for the rollback of a service. That of a project knows which data fit its target.
+func (r *RolledBack) warnOfRestoredData(sv fsm.Service) {
+	const warning = "the data have been rolled back since, and may lack that revision's migrations"
+	if slices.ContainsFunc(sv.Revisions, func(o fsm.Revision) bool { return o.Number > r.To && o.DataRestored }) {
+		r.Warning = strings.TrimPrefix(r.Warning+"; "+warning, "; ")
+	}
+}
+
+func describeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (RolledBack, error) {
 	if to == 0 {
 		target, ok := sv.RollbackTarget()
 		if !ok {
@@ -52,16 +66,19 @@ func DescribeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser
 		warnings = append(warnings, backupRollbackWarnings(v, after, sv.Revisions[i].Spec)...)
 		next, _ := after.Service(sv.Name)
 		warnings = append(warnings, rollbackRisks(sv.Spec, next.Spec)...)
-		if slices.ContainsFunc(sv.Revisions[i+1:], func(r fsm.Revision) bool { return r.DataRestored }) {
-			warnings = append(warnings, "the data have been rolled back since, and may lack that revision's migrations")
-		}
 	}
 	return RolledBack{Service: sv.Name, Left: sv.Newest().Number, To: to, Warning: strings.Join(warnings, "; ")}, nil
 }
 
 // Rollback returns what a rollback to a revision would do; 0 selects the previous good one.
-func Rollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (p RollbackPlan, err error) {
-	if p.RolledBack, err = DescribeRollback(v, sv, to, parse); err != nil {
+func Rollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (RollbackPlan, error) {
+	p, err := planRollback(v, sv, to, parse)
+	p.warnOfRestoredData(sv)
+	return p, err
+}
+
+func planRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (p RollbackPlan, err error) {
+	if p.RolledBack, err = describeRollback(v, sv, to, parse); err != nil {
 		return p, err
 	}
 	if p.To == p.Left || !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == p.To }) {
@@ -94,6 +111,7 @@ func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan
 	if sv.Newest().Retagged(next.Spec, image) { // "rebuilt" or "new digest" would be wrong
 		p.Changes[len(p.Changes)-1].Key = "image ID"
 	}
+	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool { return isOverridden(next.Spec, c.Key) })
 	for i := range p.Rows {
 		if p.Rows[i].Action == "stand-in" {
 			p.Rows[i].Reason = "starts first, and serves while the others are replaced"
@@ -103,6 +121,13 @@ func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan
 		p.Before.Runs, p.Before.Note = false, "does not run again, and what it did for later revisions is not undone"
 	}
 	return &p
+}
+
+// isOverridden reports whether a key is a variable of the file that has no effect because of 'orchctl env set'.
+func isOverridden(spec fsm.Spec, key string) bool {
+	section, name, _ := strings.Cut(key, ".")
+	_, isSet := spec.EnvSet[name]
+	return isSet && (section == "env" || section == "secret_env")
 }
 
 // rollbackRisks says which data and secrets a service gets back or loses, without any secret's value.
@@ -131,7 +156,9 @@ func dataAndSecrets(spec fsm.Spec) (data, secrets map[string]string) {
 		data[m.Target] = "host path " + m.Source
 	}
 	_, _ = spec.MapSecrets(func(key, _, value string) (string, error) { // the callback never fails
-		secrets[key] = value
+		if !isOverridden(spec, key) {
+			secrets[key] = value
+		}
 		return value, nil
 	})
 	return data, secrets

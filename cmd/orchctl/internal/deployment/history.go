@@ -19,8 +19,13 @@ import (
 func (a Commands) History() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "history [SERVICE]", Short: "List a project's deployments or a service's revisions",
-		Long: `Without SERVICE, list the project's deployments: what each apply, rollback or restart did. A service
-that one removed or stopped has a minus sign. With SERVICE, list its revisions and their outcomes.`,
+		Long: `Without SERVICE, list the project's deployments: what each apply, rollback, restart, env, down or
+service rm did. A service that one removed or stopped has a minus sign.
+
+WAY BACK says what 'orchctl rollback --to NUMBER' can return to: that deployment's code, or with
+--with-data also its data. CHECKPOINT has the data from before the deployment.
+
+With SERVICE, list its revisions and their outcomes.`,
 		Args:    cobra.MaximumNArgs(1),
 		Example: "  orchctl history\n  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 	}

@@ -14,7 +14,7 @@ import (
 	"orch/fsm"
 )
 
-// longCellRE matches a reason that the table of deployments shortens, unless it is wide.
+// longCellRE matches a reason or subject that the table of deployments shortens, unless it is wide.
 var longCellRE = regexp.MustCompile(`(?s)^(.{31}).{2,}`)
 
 func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
@@ -23,7 +23,7 @@ func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
 		return err
 	}
 	return a.Print(list, func(w io.Writer) {
-		fmt.Fprintln(w, "NUMBER\tWHEN\tBY\tWHAT\tSERVICES\tOUTCOME\tMIGRATED\tCHECKPOINT")
+		fmt.Fprintln(w, "NUMBER\tWHEN\tBY\tWHAT\tSERVICES\tOUTCOME\tMIGRATED\tCHECKPOINT\tWAY BACK")
 		for _, d := range list {
 			cli.Fprintf(w, "%s\n", deploymentRow(d, a.Wide))
 		}
@@ -46,11 +46,17 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	for _, name := range d.Dropped {
 		changed = append(changed, "-"+name)
 	}
-	services, why := strings.Join(changed, ","), strings.TrimSpace(d.Commit+" "+d.Why)
+	services := strings.Join(changed, ",")
+	why := strings.TrimSpace(d.Commit + " " + d.Why)
+	subject := d.Subject
 	when := cli.FormatTime(d.At)
 	if !wide {
 		when = cli.Age(d.At) + " ago"
 		why = longCellRE.ReplaceAllString(why, "$1…")
+		subject = longCellRE.ReplaceAllString(subject, "$1…")
+	}
+	if subject != "" {
+		why += " (" + subject + ")"
 	}
 	what := d.Command
 	outcome := string(d.Outcome)
@@ -75,6 +81,13 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	} else if d.NoCheckpoint {
 		checkpoint = "no checkpoint"
 	}
-	return cli.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", d.Number, when, cli.OrDash(d.By),
-		strings.TrimSuffix(what+": "+why, ": "), cli.OrDash(services), outcome, migrated, checkpoint)
+	if d.CheckpointLacks != "" {
+		checkpoint += " (lacks " + d.CheckpointLacks + ")"
+	}
+	wayBack := "unknown" // the node is too old to say
+	if d.WayBack != nil {
+		wayBack = d.WayBack.Summary
+	}
+	return cli.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", d.Number, when, cli.OrDash(d.By),
+		strings.TrimSuffix(what+": "+why, ": "), cli.OrDash(services), outcome, migrated, checkpoint, wayBack)
 }

@@ -107,6 +107,9 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 	}
 	r.client = lock.Client
 	p, err = r.plan()
+	for _, warning := range p.Warnings {
+		cli.Fprintf(r.Stderr, "warning: %s\n", warning)
+	}
 	if err != nil || p.Idle {
 		return p, err
 	}
@@ -141,7 +144,10 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 			cli.Fprintf(w, format, name)
 		}
 	}
-	forEach("service %s stops, because it was added since\n", p.Stop...)
+	added := slices.DeleteFunc(slices.Clone(p.Stop), func(name string) bool { return slices.Contains(p.Readded, name) })
+	forEach("service %s stops, because it was added since\n", added...)
+	forEach("service %s stops until the next apply, because it was removed and added again since\n", p.Readded...)
+	forEach("service %s stays absent, because it was removed since\n", p.Absent...)
 	forEach("service %s starts again\n", p.Start...)
 	forEach("warning: service %s: its image may have changed the format of the files in its volume\n",
 		p.Upgraded...)
@@ -153,6 +159,8 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 			cli.Fprintf(w, "volume %s returns to checkpoint %s from %s ago\n",
 				name, c.Name, api.FormatAge(time.Duration(c.Age)))
 		}
+		forEach("volume %s keeps its present data, because it has checkpoint: off\n", p.ExcludedVolumes...)
+		forEach("warning: volume %s is not restored, and keeps its present data\n", p.MissingVolumes...)
 		fmt.Fprintln(w, "The project stops, and the writes since then are set aside in a checkpoint for 30 days.")
 	}
 }

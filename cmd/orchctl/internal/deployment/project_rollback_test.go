@@ -122,13 +122,63 @@ func TestProjectHistory(t *testing.T) {
 	name := fsm.CheckpointName(c.history().Checkpoints[0].ID)
 	clitest.WantOutput(t, "history -p shop", "alice apply: 4f1c4f1 a reason that is too lo… db,web good no "+name+" uploading")
 	c.storeCheckpoint()
-	clitest.WantOutput(t, "history -p shop -o wide", "for the table db,web good no "+name+" 1 ")
+	clitest.WantOutput(t, "history -p shop -o wide", "for the table db,web good no "+name+" current 1 ",
+		"db good no - code and data")
 	clitest.MustRun(t, "restart", "db", "web")
 	clitest.MustRun(t, "rollback", "db", "web", "--why", "slow")
 	clitest.WantOutput(t, "history -p shop", "rollback: slow db,web", "restart: by hand db,web")
 	var list []api.DeploymentInfo
 	if err := json.Unmarshal([]byte(clitest.MustRun(t, "history", "-p", "shop", "-o", "json")), &list); len(list) != 4 {
 		t.Errorf("deployments = %+v, %v; want one for each command", list, err)
+	}
+}
+
+func TestRemovalIsOneLineInTheHistory(t *testing.T) {
+	for command, line := range map[string]string{"down -p shop --yes": "down", "service rm db web": "service rm"} {
+		t.Run(line, func(t *testing.T) {
+			serveDeployedShop(t).storeCheckpoint()
+			clitest.MustRun(t, strings.Fields(command)...)
+			clitest.WantOutput(t, "history -p shop", line+" -db,-web good no - none: it only removed services 2 ",
+				"none: service db was removed since")
+			clitest.WantRejected(t, "rollback -p shop --to 3 --yes", "because it is a '"+line+"'")
+			clitest.WantRejected(t, rollbackWithData, "no service would run", "orchctl volume restore db-data --from cp-")
+		})
+	}
+}
+
+func TestSecondRollbackBeginsWithAWarning(t *testing.T) {
+	c := serveDeployedShop(t)
+	clitest.MustRun(t, "rollback", "-p", "shop", "--yes")
+	c.endRollouts(fsm.Good, "db")
+	clitest.WantOutput(t, "rollback -p shop --yes",
+		"(from --project) warning: deployment 2 was rolled back by deployment 3")
+}
+
+func TestUndoThatHasLeftTheHistorySaysHowToReadItsData(t *testing.T) {
+	c := serveDeployedShop(t)
+	c.storeCheckpoint()
+	c.Commit(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2})
+	c.finishRollback()
+	setAside := fsm.CheckpointName(c.history().Latest().Request.Checkpoint)
+	restored, _ := c.View().Volume("db-data")
+	c.Commit(fsm.ReportVolumes{Node: "n2", Seen: c.View().Applied,
+		Directories: []fsm.FoundDirectory{{Key: "db-data", Epoch: restored.Epoch}}})
+	c.endRollouts(fsm.Good, "db")
+	undo := strings.TrimPrefix(undoWithData, "orchctl ")
+	if plan, _ := clitest.Run(t, strings.Fields(undo)...); strings.Contains(plan, "may lack") {
+		t.Errorf("the undo warns of migrations that it restores:\n%s", plan)
+	} else {
+		clitest.WantText(t, plan, "returns to checkpoint "+setAside)
+	}
+	db := clitest.NewestOf(c.FakeLeader, "db").Spec
+	for version := range 9 {
+		db.Image = fmt.Sprint("db:1.", version)
+		c.Commit(fsm.PutService{Spec: db})
+		c.endRollouts(fsm.Good, "db")
+	}
+	clitest.WantRejected(t, undo, "has no deployment 2", "orchctl volume restore db-data --from "+setAside)
+	if out := clitest.MustRun(t, "history", "-p", "shop", "-o", "json"); strings.Contains(out, `"undo"`) {
+		t.Errorf("the history still offers the undo:\n%s", out)
 	}
 }
 

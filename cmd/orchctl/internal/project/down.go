@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/deployment"
 	"orch/cmd/orchctl/internal/selection"
 	"orch/cmd/orchctl/internal/service"
 	"orch/cmd/orchctl/internal/volume"
@@ -125,6 +126,7 @@ func (p downPlan) list(w io.Writer) {
 }
 
 func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duration) error {
+	deployment.GroupChanges(cmd, fsm.CommandDown, "")
 	stages := a.Project.Stages()
 	slices.Reverse(stages)
 	err := selection.UntilFailure(stages, "removed", func(services []string) error {

@@ -14,7 +14,9 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/deployment"
 	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
 )
 
 // Commands creates the commands of this package.
@@ -52,6 +54,7 @@ such as in a script, it does not ask.`,
 				return err
 			}
 		}
+		deployment.GroupChanges(cmd, fsm.CommandRemove, "")
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			var errs []error
 			for _, name := range args {

@@ -14,9 +14,10 @@ export const OUTCOMES = { good: 'good', rolling: 'info', failed: 'bad', incomple
 export const recordsDeployments = (cluster) => cluster.status.upgrade.level >= DEPLOYMENT_LEVEL;
 
 /** @param {Deployment} deployment */
-function checkpointCell({ checkpoint, no_checkpoint: missing }) {
+function checkpointCell({ checkpoint, no_checkpoint: missing, checkpoint_lacks: lacks }) {
   if (!checkpoint) return missing ? h('span.toned.warn', {}, 'no checkpoint') : NONE;
-  return [checkpoint.name, detail(checkpoint.status !== 'stored' && checkpoint.status)];
+  return [checkpoint.name, detail(checkpoint.status !== 'stored' && checkpoint.status),
+    detail(lacks && `lacks ${lacks}`)];
 }
 
 /** @param {Deployment} deployment */
@@ -31,10 +32,11 @@ const deploymentTable = (list) => [
     ['Deployment', (d) => [h('strong', {}, d.number), ` ${d.command}`, detail(d.to && `returned to ${d.to}`)]],
     ['Outcome', (d) => [badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'), detail(d.reason && prose(d.reason))], 'text'],
     ['When', (d) => [ago(d.at), detail(d.by && `by ${d.by}`)]],
-    ['Commit or reason', (d) => [d.commit, d.why].filter(Boolean).join(' · ') || NONE, 'text'],
+    ['Commit or reason', (d) => [d.commit, d.subject, d.why].filter(Boolean).join(' · ') || NONE, 'text'],
     ['Services', changedServices, 'text'],
     ['Migration', (d) => (d.migrated ? 'ran' : NONE)],
     ['Checkpoint', checkpointCell],
+    ['Way back', (d) => d.way_back?.summary ?? NONE, 'text'],
   ]),
 ];
 

@@ -78,6 +78,7 @@ interface Deployment {
   number: number; at: string; by: string; command: string; why: string; commit?: string; to?: number;
   revisions: Record<string, number>; dropped?: string[]; outcome: string; reason?: string; migrated: boolean;
   checkpoint?: { name: string; status: string }; no_checkpoint?: boolean; progress?: string; data_advice?: string;
+  subject?: string; checkpoint_lacks?: string; way_back?: { summary: string };
 }
 interface CrashLog { number: number; generation: number; node: string; ended: string; how: string; text: string }
 interface Setting { key: string; lines: string[] }

@@ -1,0 +1,163 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// FailureAdvice says that the data were not rolled back, and how to do that. It is "" unless a deployment has
+// failed since the last successful one, and the data may have changed since.
+func FailureAdvice(v *fsm.State, project string, now Now) string {
+	h := v.History(project)
+	base := h.LastSuccessful()
+	failed := slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
+		return d.Number > base.Number && d.Result() == fsm.Failed
+	})
+	if !failed || base.Number == 0 || h.Rollback.InProgress() || v.IsPreview(project) {
+		return ""
+	}
+	change := dataChangeSince(h, base)
+	if change == "" {
+		return ""
+	}
+	return change + ", and the data were not rolled back; " + dataRemedy(v, h, base, now) +
+		lastAttemptAdvice(v, h, base, now)
+}
+
+// lastAttemptAdvice offers a later checkpoint than that of base, because the project may have run well between two
+// attempts. It returns "" if there is none.
+func lastAttemptAdvice(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment, now Now) string {
+	attempt := h.Current()
+	to, err := h.Deployment(deploymentBefore(h, attempt.Request.Checkpoint))
+	if err != nil || to.NextCheckpoint == base.NextCheckpoint || attempt.HasUndo() {
+		return ""
+	}
+	w := v.WayBack(h.Project, to, now.Cluster)
+	if w.DataErr != nil {
+		return ""
+	}
+	return "; " + besideGaps(w, fmt.Sprintf("--to %d instead undoes only the last attempt, from %s ago",
+		to.Number, checkpointAge(v, h.Project, to.NextCheckpoint, now)))
+}
+
+// dataChangeSince says what may have changed the format of the data since a deployment, or returns "".
+func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) {
+	for _, d := range h.Deployments {
+		switch {
+		case d.Number <= base.Number || d.IsRemoval():
+		case d.Migrated:
+			return fmt.Sprintf("deployment %d ran a migration", d.Number)
+		case d.NewImage && change == "":
+			change = fmt.Sprintf("deployment %d started a new image on a volume", d.Number)
+		}
+	}
+	if base.NextMigration != 0 { // its deployment has left the history
+		return "a later deployment ran a migration"
+	}
+	return change
+}
+
+// migrationsSince names the services that have migrated since a deployment, and when. Many do at every release, so
+// a user needs that to judge the warning. It returns "" if there is no such record.
+func migrationsSince(h fsm.ProjectHistory, base fsm.Deployment, now Now) string {
+	migrated := slices.DeleteFunc(slices.Clone(h.Deployments), func(d fsm.Deployment) bool {
+		return d.Number <= base.Number || d.IsRemoval() || !d.Migrated
+	})
+	if len(migrated) == 0 || len(migrated[0].MigratedBy) == 0 {
+		return ""
+	}
+	first := migrated[0]
+	text := fmt.Sprintf("deployment %d ran a migration in %s %s ago",
+		first.Number, strings.Join(first.MigratedBy, ", "), FormatAge(now.since(first.MigratedAt)))
+	if len(migrated) > 1 {
+		text += fmt.Sprintf(" (and %d more since)", len(migrated)-1)
+	}
+	return text
+}
+
+// dataRemedy says how to get the data of a deployment back.
+func dataRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
+	databases, volumes := databaseAdvice(v, h, to, now), volumeRemedy(v, h, to, now)
+	hasVolumes := func(sv fsm.Service) bool { return len(sv.Spec.Volumes) > 0 }
+	switch {
+	case databases == "":
+		return volumes
+	case to.NextCheckpoint == 0 && !slices.ContainsFunc(v.ProjectServices(h.Project), hasVolumes):
+		return databases
+	}
+	return databases + "; for the volumes, " + volumes
+}
+
+func volumeRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
+	const otherwise = ": reverse the change with 'orchctl run --revision N SERVICE -- COMMAND', or restore a backup"
+	w := v.WayBack(h.Project, to, now.Cluster)
+	w.Data.Databases = nil // dataRemedy has named them
+	switch {
+	case !to.HasFittingCheckpoint():
+		return "there is no checkpoint from before" + otherwise
+	case w.DataErr != nil:
+		return "no rollback can restore them, because " + fsm.RollbackObstacle(w.DataErr) + otherwise
+	case len(w.Data.Missing) > 0:
+		return "the checkpoint from before is partial" + otherwise + "; " + dataOffer(v, h.Project, to, w, now)
+	}
+	return dataOffer(v, h.Project, to, w, now)
+}
+
+// dataOffer names the command of an open way back with data.
+func dataOffer(v *fsm.State, project string, to fsm.Deployment, w fsm.WayBack, now Now) string {
+	return besideGaps(w, fmt.Sprintf("'%s' returns to the checkpoint from %s ago",
+		v.DataRollbackCommand(project, to.Number, w.Data.Volumes), checkpointAge(v, project, to.NextCheckpoint, now)))
+}
+
+// besideGaps puts what an offer does not restore first, where a shortened notification cannot lose it.
+func besideGaps(w fsm.WayBack, offer string) string {
+	if gaps := dataGaps(w); gaps != "" {
+		return gaps + ", " + offer
+	}
+	return offer
+}
+
+func checkpointAge(v *fsm.State, project string, id uint64, now Now) string {
+	return FormatAge(time.Duration(DescribeCheckpoint(v, project, id, now.Cluster).Age))
+}
+
+// readingAdvice says how to read the data of a deployment that no rollback can return to. It returns "" if they are
+// gone, or if a rollback can.
+func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) string {
+	if number == 0 || number > h.Latest().Number || h.Rollback.InProgress() {
+		return ""
+	}
+	to, err := h.Deployment(number)
+	hasLeftHistory := err != nil
+	if !hasLeftHistory && v.WayBack(h.Project, to, now.Cluster).DataErr == nil {
+		return ""
+	}
+	var parts []string
+	for _, c := range slices.Backward(h.Checkpoints) {
+		mayHaveData := c.ID == to.NextCheckpoint || (hasLeftHistory && c.BeforeRestore)
+		if !mayHaveData || v.CheckpointStatus(h, c.ID, now.Cluster) != fsm.CheckpointStored {
+			continue
+		}
+		info := DescribeCheckpoint(v, h.Project, c.ID, now.Cluster)
+		origin := "from"
+		if c.BeforeRestore {
+			origin = "that a rollback set aside"
+		}
+		parts = append(parts, fmt.Sprintf("checkpoint %s has the data of %s %s %s ago, "+
+			"and 'orchctl volume restore %s --from %[1]s --as NEW' gives you a copy to read",
+			info.Name, strings.Join(info.Volumes, ", "), origin, FormatAge(time.Duration(info.Age)), info.Volumes[0]))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// withAdvice adds advice to an error, if there is any.
+func withAdvice(err error, advice string) error {
+	if advice == "" {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, advice)
+}

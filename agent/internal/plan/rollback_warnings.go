@@ -1,0 +1,52 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"orch/fsm"
+)
+
+// rolledBackWarning warns of a return to a deployment that was itself rolled back, or returns "".
+func rolledBackWarning(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
+	by := v.RolledBackBy(h.Project, to)
+	if by == 0 {
+		return ""
+	}
+	warning := fmt.Sprintf("deployment %d was rolled back by deployment %d, and this deploys it again", to.Number, by)
+	for _, d := range slices.Backward(h.Deployments) {
+		if d.Number >= to.Number || d.Result() != fsm.Good || v.RolledBackBy(h.Project, d) != 0 {
+			continue
+		}
+		if w := v.WayBack(h.Project, d, now.Cluster); w.CodeErr == nil && !w.Steps.Idle() {
+			return fmt.Sprintf("%s; to go further back, pass --to %d", warning, d.Number)
+		}
+	}
+	return fmt.Sprintf("%s; 'orchctl history -p %s' lists the others for --to", warning, h.Project)
+}
+
+// variablesWarning warns that a rollback does not undo the latest change, if 'orchctl env' has made that.
+func variablesWarning(v *fsm.State, h fsm.ProjectHistory) string {
+	for _, d := range slices.Backward(h.Deployments) {
+		if d.IsRemoval() || d.Request.Command == fsm.CommandRestart {
+			continue
+		}
+		if d.Request.Command != fsm.CommandEnv || d.Result() == fsm.Failed { // a failed one has undone itself
+			return ""
+		}
+		remedy := "'orchctl env set' or 'orchctl env unset'"
+		if v.AtLevel() >= fsm.IntegrityLevel {
+			remedy = fmt.Sprintf("'orchctl env rollback -p %s', or remove one with 'orchctl env unset'", h.Project)
+		}
+		return fmt.Sprintf("the latest change was of variables (deployment %d), and they stay as they are: "+
+			"undo it with %s", d.Number, remedy)
+	}
+	return ""
+}
+
+// warn adds a warning, unless it is empty.
+func (p *ProjectRollbackPlan) warn(warning string) {
+	if warning != "" {
+		p.Warnings = append(p.Warnings, warning)
+	}
+}
