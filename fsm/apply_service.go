@@ -16,9 +16,9 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(p.Spec.Project), d.CheckNoDataRollback(old.Spec.Project)); err != nil {
 		return nil, err
 	}
-	// Only a restore and a rehearsal bring their own. A SetEnv may have come after the request.
-	if !p.Shadowed && !old.Removing && (old.Name != "" || !d.IsRehearsal(p.Spec.Project)) {
-		p.Spec.EnvSet = old.Spec.EnvSet
+	var err error
+	if p.Spec.EnvSet, err = d.takeEnvSet(p, old); err != nil {
+		return nil, err
 	}
 	if _, err := p.put(d); err != nil {
 		return nil, err
@@ -121,6 +121,7 @@ func (r RemoveService) apply(d *draft) (any, error) {
 	if err := d.CheckNoDataRollback(s.Spec.Project); err != nil {
 		return nil, err
 	}
+	d.keepEnv(s.Spec)
 	s.Removing, s.Index = true, d.index
 	d.addEvent("service-removing", r.Name, 0, "", "")
 	d.recordRemovalStart(*s, r.Deployment)

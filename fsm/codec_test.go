@@ -222,6 +222,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-18-projects"] = projectSnapshot()
 	maps.Copy(snapshots, level12Snapshots())
 	snapshots["snapshot-level-18-restore-origin"] = restoreOriginSnapshot()
+	snapshots["snapshot-level-20-kept-env"] = keptEnvSnapshot()
 	snapshots["snapshot-level-20-standby-check"] = standbyCheckSnapshot()
 	snapshots["snapshot-level-18-previews"] = previewSnapshot()
 	snapshots["snapshot-level-19-listed-preview"] = listedPreviewSnapshot()

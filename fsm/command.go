@@ -153,6 +153,9 @@ const (
 	KindRemoveProject Kind = 181
 	KindDefineNames   Kind = 182
 
+	KindDropKeptEnv    Kind = 183
+	KindRestoreKeptEnv Kind = 184
+
 	KindSetDNSLogin     Kind = 200
 	KindSetDNSAddresses Kind = 201
 	KindReportDNS       Kind = 202
@@ -351,6 +354,9 @@ var formats = [256]commandFormat{
 	KindPutProject:    formatOf[PutProject](1, allowedInRollback),
 	KindRemoveProject: formatOf[RemoveProject](1, allowedInRollback),
 	KindDefineNames:   formatOf[DefineNames](1, allowedInRollback),
+
+	KindDropKeptEnv:    formatOf[DropKeptEnv](1, allowedInRollback),
+	KindRestoreKeptEnv: formatOf[RestoreKeptEnv](1, allowedInRollback),
 
 	KindUsePreview:     formatOf[UsePreview](1, allowedInRollback),
 	KindSleepPreview:   formatOf[SleepPreview](1, allowedInRollback),

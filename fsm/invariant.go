@@ -12,7 +12,7 @@ func Check(s *State) error {
 	for _, check := range []func(*State) error{checkOrder, checkReboot, checkRows, checkNextPorts, checkRevisions,
 		checkTurns, checkEvents, checkTrust, checkImages, checkCertificates, checkServiceAddresses, checkVolumeRecords,
 		checkStandbyRuns, checkRestores, checkJobRuns, checkNotifications, checkProjects, checkHistories, checkSleep,
-		checkLevel} {
+		checkKeptEnv, checkLevel} {
 		if err := check(s); err != nil {
 			return fmt.Errorf("invariant broken at index %d: %w", s.Applied, err)
 		}

@@ -167,6 +167,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofCheckpoints := checkpointSamples()[name]; ofCheckpoints {
 			want.level, want.key = 20, key
 		}
+		if _, ofEnv := keptEnvSamples()[name]; ofEnv {
+			want.level, want.key = 20, key
+		}
 		if _, ofChecks := standbyCheckSamples()[name]; ofChecks {
 			want.level, want.key = 20, key
 		}

@@ -116,6 +116,7 @@ func (s *State) WithoutPreviews() *State {
 		}
 	}
 	v.Services = filter(s.Services, func(sv Service) bool { return !s.IsPreview(sv.Spec.Project) })
+	v.KeptEnv = filter(s.KeptEnv, func(k KeptEnv) bool { return !s.IsPreview(k.Project) })
 	v.Containers = filter(s.Containers, func(c Container) bool { _, kept := findService(v.Services, c.Service); return kept })
 	v.Volumes = filter(s.Volumes, func(r VolumeRecord) bool { return !volumes[r.Name()] })
 	v.Directories = filter(s.Directories, func(dir VolumeDirectory) bool { name, _, _ := strings.Cut(dir.Key, "."); return !volumes[name] })

@@ -18,7 +18,7 @@ type PutProject struct {
 	By   string `json:"by,omitempty"`
 }
 
-// RemoveProject removes the record of a project that has no services or volumes, and every
+// RemoveProject removes the record of a project that has no services or volumes, its kept variables, and every
 // reference to it.
 type RemoveProject struct {
 	Name string `json:"name" level:"18"`
@@ -106,9 +106,10 @@ func (d *draft) editProject(name string) (*Project, error) {
 	if _, ok := d.Project(name); !ok && len(d.Projects) >= MaxProjects {
 		// Scripts that apply one project for each branch never remove the records.
 		d.Projects = filter(d.Projects, func(p Project) bool {
-			return p.Isolated || !p.Settings.IsZero() || d.checkProjectEmpty(p.Name) != nil || d.isReferenced(p.Name)
+			return p.Isolated || !p.Settings.IsZero() || !d.isUnused(p.Name)
 		})
 		d.dropOrphanedHistories()
+		d.dropOrphanedEnv()
 		if len(d.Projects) >= MaxProjects {
 			return nil, fmt.Errorf("%w: the limit of %d projects is reached: remove one with 'orchctl project rm NAME'", ErrOutOfRange, MaxProjects)
 		}
@@ -173,6 +174,11 @@ func (d *draft) dropProject(name string) {
 	}
 }
 
+// isUnused reports whether the record of a project may go without 'project rm'.
+func (s *State) isUnused(project string) bool {
+	return s.checkProjectEmpty(project) == nil && !s.isReferenced(project) && len(s.ProjectKeptEnv(project)) == 0
+}
+
 // isReferenced reports whether a grant or a shared_with names a project or its previews, or it has a rehearsal.
 // Only 'project rm' may then remove its record, so that no later project inherits the access.
 func (s *State) isReferenced(project string) bool {
@@ -185,6 +191,7 @@ func (s *State) isReferenced(project string) bool {
 func (d *draft) dropProjectRecord(name string) {
 	d.Projects = filter(d.Projects, func(p Project) bool { return p.Name != name })
 	d.dropOrphanedHistories()
+	d.dropOrphanedEnv()
 }
 
 // checkProjectEmpty returns an error that lists what a project still has, or nil.

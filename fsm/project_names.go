@@ -149,7 +149,7 @@ func (d *draft) recordProject(old, spec Spec, restored bool) error {
 		}
 		p.Upgraded = max(p.Upgraded, former.Upgraded)
 		p.define(former.Names)
-		if d.checkProjectEmpty(former.Name) == nil && !d.isReferenced(former.Name) {
+		if d.isUnused(former.Name) {
 			d.dropProjectRecord(former.Name)
 		}
 	}

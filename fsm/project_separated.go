@@ -75,7 +75,7 @@ func (d *draft) recordSeparated(spec Spec) {
 }
 
 func (s *State) projectInUse(p SeparatedProject) bool {
-	if s.IsIsolated(p.Project) {
+	if s.IsIsolated(p.Project) || len(s.ProjectKeptEnv(p.Project)) > 0 {
 		return true
 	}
 	for _, name := range p.Names.Volumes {

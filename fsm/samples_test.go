@@ -244,6 +244,7 @@ func samples() map[string]Command {
 		maps.Copy(all, more)
 	}
 	maps.Copy(all, restoreOriginSamples())
+	maps.Copy(all, keptEnvSamples())
 	maps.Copy(all, standbyCheckSamples())
 	maps.Copy(all, checkpointSamples())
 	all["210-put-preview-level-19-rehearsal"] = rehearsalSample

@@ -126,6 +126,9 @@ type State struct {
 
 	Projects []Project `json:"projects,omitempty" level:"18"` // by Name
 
+	KeptEnv  []KeptEnv `json:"kept_env,omitempty" level:"20"`  // by Project, Service
+	EnvUndos []EnvUndo `json:"env_undos,omitempty" level:"20"` // by Project
+
 	ApplyLocks []ApplyLock `json:"apply_locks,omitempty" level:"18"` // by Project
 
 	DNS DNS `json:"dns,omitzero" level:"18"`

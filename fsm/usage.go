@@ -16,7 +16,7 @@ type Usage struct {
 	Ports int `json:"ports"`
 	// Containers are Ports and what autoscaling has added.
 	Containers int `json:"containers"`
-	// SpecBytes counts each service's newest spec.
+	// SpecBytes counts each service's newest spec, and the variables of absent services.
 	SpecBytes int `json:"spec_bytes"`
 	// StateBytes is room in a snapshot. It includes what can be added without a command that may be refused.
 	StateBytes int `json:"state_bytes"`
@@ -147,6 +147,12 @@ func (s *State) Usages() Usages {
 		for _, d := range h.Deployments {
 			addRoom(h.Project, recordRoom+(len(d.Services)+len(d.Dropped)+len(d.Request.Remaining))*entryRoom)
 		}
+	}
+	for _, k := range s.KeptEnv {
+		u.add(s, k.Project, Usage{SpecBytes: k.Size, StateBytes: recordRoom + k.Size})
+	}
+	for _, undo := range s.EnvUndos {
+		addRoom(undo.Project, undo.Size)
 	}
 	for i := range s.Volumes {
 		addRoom(s.Volumes[i].Project, volumeRoom)

@@ -47,7 +47,7 @@ var resources = []resource{
 func IsLimited(c Command) bool {
 	switch c.(type) {
 	case PutService, SetEnv, ManualScale, PutProject, RestoreProject, DefineNames, PutPreview, KeepImage,
-		ExpectVolume, ImportVolume:
+		ExpectVolume, ImportVolume, RestoreKeptEnv:
 		return true
 	}
 	return false
@@ -74,10 +74,12 @@ func (s *State) CheckLimits(commands ...Command) error {
 func checkGrowth(before, after *State, c Command) error {
 	base := *before
 	base.Histories = after.Histories // every update adds to them, and must remain possible
+	base.EnvUndos = after.EnvUndos   // and so must the removal of a variable
 	was, now := base.Usages(), after.Usages()
 	author, isUser := before.Trust.User(Author(c))
 	put, _ := c.(PutService)
-	isRestore := put.Shadowed && author.Projects == "" && (!isUser || author.Role == RoleAdmin)
+	restores := put.Shadowed || c.Kind() == KindRestoreKeptEnv
+	isRestore := restores && author.Projects == "" && (!isUser || author.Role == RoleAdmin)
 	exceeded := func(was, now, limit Usage) (resource, bool) {
 		if isRestore {
 			now = Usage{StateBytes: now.StateBytes}

@@ -50,6 +50,8 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/owners": deploy, "POST /v1/plan": deploy, "POST /v1/check": deploy, "POST /v1/services": deploy, "DELETE /v1/services/none": deploy, "POST /v1/services/none/scale": deploy,
 		"GET /v1/overview": anyRole, "GET /v1/services/none/rollback": deploy,
 		"GET /v1/env": anyRole, "POST /v1/env": deploy,
+		"POST /v1/projects/{name}/env": deploy, "POST /v1/projects/{name}/env/rollback": deploy,
+		"POST /v1/projects/{name}/env/restore": admin, "DELETE /v1/projects/{name}/env": admin,
 		"POST /v1/services/none/rollback": deploy, "POST /v1/services/none/restart": deploy,
 		"GET /v1/jobs": anyRole, "POST /v1/services/none/jobs/JOB/runs": deploy, "GET /v1/services/none/jobs/JOB/runs/ID/logs": anyRole,
 		"POST /v1/init": admin, "POST /v1/join": admin, "POST /v1/leave": admin, "POST /v1/nodes/n1/drain": admin, "POST /v1/nodes/n1/undrain": admin,

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"maps"
 	"net/http"
@@ -19,8 +18,19 @@ import (
 var envRoutes = []route{
 	{"GET /v1/env", (*Server).listEnv, anyRole, filtered, read("env ls")},
 	{"POST /v1/env", withBody((*Server).changeEnv), deploy, checkedByHandler,
-		action("env", "services").unless(dryInBody)},
+		action("env", "services", "from").unless(dryInBody)},
+	{"POST /v1/projects/{name}/env", withKeptEnv(withBody((*Server).changeEnv)), deploy, projectInPath,
+		action("env", "services", "from").unless(dryInBody)},
+	{"POST /v1/projects/{name}/env/rollback", withKeptEnv(withBody((*Server).rollBackEnv)), deploy, projectInPath,
+		action("env rollback")},
+	{"POST /v1/projects/{name}/env/restore", withKeptEnv(withBody((*Server).restoreKeptEnv)), admin, denied,
+		action("snapshot restore", "service")},
+	{"DELETE /v1/projects/{name}/env", withKeptEnv((*Server).dropKeptEnv), admin, projectInPath,
+		action("down --volumes")},
 }
+
+// maxEnvNames limits the lists of a request. It is more than fit into a spec once they are sealed.
+const maxEnvNames = 1024
 
 // containerVariables are those that a node sets itself, whatever the spec says.
 var containerVariables = []string{"ORCH_GENERATION", "ORCH_NODE", "ORCH_NUMBER", "ORCH_PROXY", "ORCH_SERVICE"}
@@ -33,15 +43,33 @@ type EnvVariable struct {
 	At      time.Time `json:"at"`
 	// Attachment is set if the value is the URL of an attached database.
 	Attachment fsm.Attachment `json:"attachment,omitzero"`
+	Project    string         `json:"project,omitempty"`
+	// Kept is set if it outlives its service, and Absent if that was removed or has not been applied yet.
+	Kept   bool `json:"kept,omitempty"`
+	Absent bool `json:"absent,omitempty"`
 }
 
+// listEnv lists absent services only on request. An older client would take one for another project's of that name.
 func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 	s.backend.Proposer.CatchUp(r.Context())
-	list := []EnvVariable{}
-	for _, sv := range s.view().Services {
-		for name, v := range sv.Spec.EnvSet {
-			list = append(list, EnvVariable{Name: name, Service: sv.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
-				Attachment: v.Attachment})
+	state, list := s.view(), []EnvVariable{}
+	add := func(holder envHolder) {
+		spec := holder.spec()
+		kept := state.KeepsEnv(spec.Project)
+		if holder.service.Removing && kept { // the project has them now
+			return
+		}
+		for name, v := range spec.EnvSet {
+			list = append(list, EnvVariable{Name: name, Service: spec.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
+				Attachment: v.Attachment, Project: spec.Project, Kept: kept, Absent: holder.isAbsent()})
+		}
+	}
+	for _, sv := range state.Services {
+		add(envHolder{service: sv})
+	}
+	if r.URL.Query().Get("absent") == "1" {
+		for _, k := range state.KeptEnv {
+			add(envHolder{kept: k})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b EnvVariable) int { return cmp.Compare(a.Name, b.Name) })
@@ -51,6 +79,12 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 // Env lists the variables that commands have set, by name and service.
 func (c *Client) Env(ctx context.Context) (list []EnvVariable, err error) {
 	err = c.call(ctx, http.MethodGet, "/v1/env", nil, &list)
+	return list, err
+}
+
+// AllEnv is Env with the variables of absent services.
+func (c *Client) AllEnv(ctx context.Context) (list []EnvVariable, err error) {
+	err = c.call(ctx, http.MethodGet, "/v1/env?absent=1", nil, &list)
 	return list, err
 }
 
@@ -65,6 +99,10 @@ type EnvRequest struct {
 	Attachment fsm.Attachment `json:"attachment,omitzero"`
 	Replaces   []string       `json:"replaces,omitempty"`
 	Dry        bool           `json:"dry,omitempty"` // only check
+	// From is a service whose variables are copied, in place of Set and Unset.
+	From string `json:"from,omitempty"`
+	// Project makes the names mean that project's services, which may then be absent. It needs fsm.IntegrityLevel.
+	Project string `json:"-"`
 }
 
 // EnvChange is what an EnvRequest has done to one service.
@@ -77,6 +115,8 @@ type EnvChange struct {
 	NextStart bool `json:"next_start,omitempty"`
 	// InFile are those of the request's variables that the service's file sets too.
 	InFile []string `json:"in_file,omitempty"`
+	// Absent is set if the project keeps the variables until the service is applied. There is no Revision then.
+	Absent bool `json:"absent,omitempty"`
 }
 
 func (req EnvRequest) names() []string {
@@ -84,7 +124,15 @@ func (req EnvRequest) names() []string {
 }
 
 func (req EnvRequest) validate() error {
-	if len(req.Services) == 0 || len(req.names()) == 0 {
+	count := len(req.Set) + len(req.Unset)
+	if max(count, len(req.Replaces)) > maxEnvNames || len(req.Services) > fsm.MaxServiceAddress {
+		return fmt.Errorf("%w: expected at most %d variables and %d services, got %d and %d", ErrTooLarge,
+			maxEnvNames, fsm.MaxServiceAddress, max(count, len(req.Replaces)), len(req.Services))
+	}
+	if req.From != "" && count > 0 {
+		return fmt.Errorf("%w: expected either from, or variables in set or unset", ErrBadRequest)
+	}
+	if len(req.Services) == 0 || (count == 0 && req.From == "") {
 		return fmt.Errorf("%w: expected services, and variables in set or unset", ErrBadRequest)
 	}
 	if req.attaches() && (len(req.Set) != 1 || len(req.Unset) > 0) {
@@ -115,9 +163,6 @@ func (req EnvRequest) attaches() bool { return req.Attachment != fsm.Attachment{
 // newAttachments returns what a request changes in the attachments of a spec. It refuses to replace a value that
 // may be the URL of another database.
 func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.Attachment, error) {
-	if !req.attaches() {
-		return nil, nil
-	}
 	name := req.names()[0]
 	plain, err := s.backend.Unsealer.Unseal(spec)
 	value, attached := plain.Environment()[name], spec.EnvSet[name].Attachment
@@ -140,78 +185,83 @@ func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.A
 
 func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvRequest) {
 	s.backend.Proposer.CatchUp(r.Context())
+	req.Project = r.PathValue("name")
 	v, err := s.view(), req.validate()
 	if v.AtLevel() < fsm.DeploymentLevel {
 		err = levelError(v, "variables that are set by command", fsm.DeploymentLevel)
+	}
+	var edits []envEdit
+	if err == nil {
+		edits, err = s.requestedEdits(r.Context(), v, req)
 	}
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	c := fsm.SetEnv{Request: rand.Text(), By: s.callerName(r), Why: req.Why}
-	var changes []EnvChange
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(req.Services))) {
-		sv, _ := v.Service(name)
-		spec, err := s.specWithEnv(r.Context(), v, name, req)
-		var attachments map[string]fsm.Attachment
-		if err == nil {
-			attachments, err = s.newAttachments(sv.Spec, req)
-		}
-		if err != nil {
-			writeError(w, err)
-			return
-		}
-		stoppedByUser := sv.Stopped && !sv.Asleep
-		change := EnvChange{Service: name, Revision: sv.Newest().Number,
-			Changed:   !fsm.SameContainers(sv.Spec, spec) || attachments != nil,
-			NextStart: stoppedByUser || sv.Spec.RunOnce || sv.Completed()}
-		inFile := fsm.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
-		change.InFile = slices.DeleteFunc(req.names(), func(name string) bool { _, ok := inFile[name]; return !ok })
-		if change.Changed {
-			values := fsm.Spec{EnvSet: spec.EnvSet}.Environment()
-			c.Services = append(c.Services,
-				fsm.ServiceEnv{Service: name, Base: change.Revision, Values: values, Attachments: attachments})
-			change.Revision++
-		}
-		changes = append(changes, change)
-	}
-	if _, err := fsm.Encode(0, c); err != nil {
-		writeError(w, fmt.Errorf("%w: the variables of these services exceed %d bytes once encrypted: "+
-			"change one service at a time", ErrTooLarge, fsm.MaxCommand))
-		return
-	}
-	if len(c.Services) > 0 && !req.Dry {
+	c := s.newSetEnv(r, req.Why)
+	changes, err := s.planEnv(r.Context(), v, &c, edits)
+	if err == nil && len(c.Services) > 0 && !req.Dry {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
 	reply(w, changes, err)
 }
 
-// specWithEnv returns the sealed spec that a request gives a service, if an apply of that spec would be allowed.
-func (s *Server) specWithEnv(ctx context.Context, v *fsm.State, service string, req EnvRequest) (fsm.Spec, error) {
-	sv, exists := v.Service(service)
-	if err := s.checkScope(ctx, func(a scope.Access) error { return a.CheckService(service) }); err != nil {
-		return sv.Spec, err
-	} else if !exists || sv.Removing {
-		return sv.Spec, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchService, service)
+// requestedEdits checks the scope of all services before it reads any value.
+func (s *Server) requestedEdits(ctx context.Context, v *fsm.State, req EnvRequest) (edits []envEdit, err error) {
+	holders := map[string]envHolder{}
+	for _, name := range req.Services {
+		holder, err := s.findEnvHolder(ctx, v, req.Project, name)
+		if err != nil {
+			return nil, err
+		}
+		holders[holder.spec().Name] = holder
 	}
-	spec := sv.Spec
-	spec.EnvSet = maps.Collect(maps.All(spec.EnvSet))
-	for name, value := range req.Set {
-		spec.EnvSet[name] = fsm.SetVariable{Value: value}
+	edit := envEdit{set: req.Set, unset: req.Unset}
+	if req.From != "" {
+		if edit, err = s.copyEdit(ctx, v, req, holders); err != nil {
+			return nil, err
+		}
 	}
-	for _, name := range req.Unset {
-		delete(spec.EnvSet, name)
+	for _, name := range slices.Sorted(maps.Keys(holders)) {
+		edit.holder = holders[name]
+		if req.attaches() {
+			if edit.attachments, err = s.newAttachments(edit.holder.spec(), req); err != nil {
+				return nil, err
+			}
+		}
+		edits = append(edits, edit)
 	}
-	spec, err := s.sealSpec(ctx, spec)
+	return edits, nil
+}
+
+// copyEdit returns the edit that gives the variables of req.From to other services of its project.
+func (s *Server) copyEdit(ctx context.Context, v *fsm.State, req EnvRequest, to map[string]envHolder) (envEdit, error) {
+	holder, err := s.findEnvHolder(ctx, v, req.Project, req.From)
+	source := holder.spec()
+	if err == nil && !holder.isAbsent() { // the copy can be read with exec
+		err = s.checkScope(ctx, func(a scope.Access) error { return a.CheckExec(source.Name) })
+	}
 	if err != nil {
-		return spec, err
+		return envEdit{}, err
 	}
-	return spec, cmp.Or(checkSize(fsm.PutService{Spec: spec}), v.CheckNoDataRollback(spec.Project),
-		checkPreviewDatabase(s.wholeView(), s.backend.Unsealer, spec))
+	for _, name := range slices.Sorted(maps.Keys(to)) {
+		if to[name].spec().Project != source.Project {
+			return envEdit{}, fmt.Errorf("%w: services %s and %s are in different projects: "+
+				"set the variables with 'orchctl env set'", fsm.ErrProjectConflict, source.Name, name)
+		}
+	}
+	if len(source.EnvSet) == 0 {
+		return envEdit{}, badRequestf("service %.80q has no variables to copy: 'orchctl env ls' lists them", req.From)
+	}
+	return s.editFrom(source)
 }
 
 // ChangeEnv sets and removes variables. The services then roll out by themselves.
 func (c *Client) ChangeEnv(ctx context.Context, req EnvRequest) (changes []EnvChange, err error) {
-	err = c.call(ctx, http.MethodPost, "/v1/env", req, &changes)
+	path := "/v1/env"
+	if req.Project != "" {
+		path = projectPath(req.Project) + "/env"
+	}
+	err = c.call(ctx, http.MethodPost, path, req, &changes)
 	return changes, err
 }

@@ -124,7 +124,7 @@ func TestApplyKeepsVariablesAndCannotSetThem(t *testing.T) {
 		fsm.Place{Service: "prod-db", Number: 1, Node: "n1", Port: 8000}, fsm.RemoveService{Name: "prod-db"})
 	s.want("", setToken("other", "prod-db"), "status 404")
 	s.want("", postJSON("/v1/services", spec), "status 200")
-	s.wantToken("prod-db", "")
+	s.wantToken("prod-db", envValue)
 }
 
 func TestScopedUserSetsOnlyWhatTheyCouldApply(t *testing.T) {

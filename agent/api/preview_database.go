@@ -140,7 +140,11 @@ func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
 	if err != nil || len(outside) == 0 {
 		return err
 	}
-	for _, sv := range v.ProjectServices(preview.Preview.Parent) {
+	parents := v.ProjectServices(preview.Preview.Parent)
+	for _, kept := range v.ProjectKeptEnv(preview.Preview.Parent) {
+		parents = append(parents, fsm.Service{Spec: kept.Spec()})
+	}
+	for _, sv := range parents {
 		theirs, err := keys.Unseal(sv.Spec)
 		if err != nil {
 			return fmt.Errorf("compare the database URLs with those of project %s: %w", sv.Spec.Project, err)

@@ -21,6 +21,8 @@ type ProjectInfo struct {
 	fsm.ProjectSettings
 	Services []ProjectService `json:"services"`
 	Volumes  []ProjectVolume  `json:"volumes"`
+	// Absent are the services that it only keeps variables for.
+	Absent []AbsentService `json:"absent,omitempty"`
 	// PreviewOf is the parent, if the project is a preview.
 	PreviewOf string `json:"preview_of,omitempty"`
 	// Rehearsal is set if that preview is a rehearsal.
@@ -84,6 +86,7 @@ func projectInfo(v *fsm.State, name string) ProjectInfo {
 		s.Unmoved = len(slices.DeleteFunc(slices.Clone(rows), func(row fsm.Container) bool { return !row.OnDefaultNetwork }))
 		info.Services = append(info.Services, s)
 	}
+	info.Absent = absentServices(v, name)
 	inFile := map[string]string{}
 	for plain, separated := range v.SeparatedNames(name).Volumes {
 		inFile[separated] = plain

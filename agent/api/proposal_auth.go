@@ -33,6 +33,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindSetWireGuard: fsm.RoleAdmin, fsm.KindSetDNSLogin: fsm.RoleAdmin, fsm.KindSetDNSAddresses: fsm.RoleAdmin,
 	fsm.KindPutProject: fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
 	fsm.KindPutPreview: fsm.RoleDeploy, fsm.KindRemovePreview: fsm.RoleDeploy,
+	fsm.KindDropKeptEnv: fsm.RoleAdmin, fsm.KindRestoreKeptEnv: fsm.RoleAdmin,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only

@@ -43,6 +43,9 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
 	spec, err := plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
+	if err == nil && !restored {
+		spec, err = s.unsealRenamedEnv(v, spec)
+	}
 	if err != nil {
 		return spec, err
 	}

@@ -37,6 +37,7 @@ func TrySpec(v *fsm.State, spec fsm.Spec) (*fsm.State, error) {
 // SpecCommand returns the command that TrySpec tries.
 func SpecCommand(v *fsm.State, spec fsm.Spec) fsm.PutService {
 	spec.Separated.Services = resolveSeparated(v, spec)
+	spec.EnvSet = resolveEnvSet(v, spec)
 	// The plan of each spec has checked what it may share.
 	return fsm.PutService{Spec: resolveScopes(v, spec), DataFrom: spec.Source.DataFrom, Share: true}
 }

@@ -22,10 +22,8 @@ func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
 	if o.Restored {
 		return spec, nil
 	}
-	spec.Separated.Services, spec.EnvSet = resolveSeparated(v, spec), nil
-	if old, _ := v.Service(spec.Name); !old.Removing {
-		spec.EnvSet = old.Spec.EnvSet
-	}
+	spec.Separated.Services = resolveSeparated(v, spec)
+	spec.EnvSet = resolveEnvSet(v, spec)
 	return spec, checkProject(v, spec, o.KeepProject)
 }
 

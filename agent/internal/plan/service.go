@@ -203,6 +203,7 @@ func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fs
 		fsm.NewNotes("revision-failed", nil, failedRevisionNote(v, p)),
 		fsm.NewNotes("takeover", nil, takeoverNote(v, spec)),
 		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)),
+		fsm.NewNotes("env-kept", nil, keptEnvNote(v, spec)),
 		fsm.NewNotes("env-set", nil, envSetNote(spec)), imageNotes)
 	if p.StartPending {
 		const message = "an interrupted apply or a rollback has left the service stopped, and this apply starts it"

@@ -40,3 +40,24 @@ func TestSetVariablesReturnWithARestore(t *testing.T) {
 		}
 	}
 }
+
+func TestProjectWithOnlyKeptVariablesReturnsWithARestore(t *testing.T) {
+	sealed, err := pki.SealEnv(oldKey, "web", "env_set=TOKEN", "plain token")
+	if err != nil {
+		t.Fatal(err)
+	}
+	old, put := newState(t, oldCluster, "n1"), fsm.PutService{Spec: service("shop", "web")}
+	set := fsm.ServiceEnv{Service: "web", Base: 1, Values: map[string]string{"TOKEN": sealed}}
+	old.do(put, fsm.SetEnv{By: "alice", Services: []fsm.ServiceEnv{set}}, fsm.RemoveService{Name: "web"})
+	e, err := exportOf(old.State).resealed(oldKey, newKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, _ := restore(t, e)
+	s.do(put)
+	web, _ := s.Service("web")
+	v := web.Spec.EnvSet["TOKEN"]
+	if text, err := pki.OpenEnv(newKey, "web", "env_set=TOKEN", v.Value); text != "plain token" || v.By != "alice" {
+		t.Errorf("TOKEN = %q by %q, %v; want alice's value", text, v.By, err)
+	}
+}

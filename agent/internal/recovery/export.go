@@ -43,6 +43,8 @@ type export struct {
 	Images   []fsm.KeptImage   `json:"images,omitempty"` // those that no registry has
 	Users    []fsm.User        `json:"users,omitempty"`
 
+	KeptEnv []fsm.KeptEnv `json:"kept_env,omitempty"`
+
 	Certificates []fsm.Certificate  `json:"certificates,omitempty"`
 	Registries   []fsm.Registry     `json:"registries,omitempty"`
 	Targets      []fsm.NotifyTarget `json:"notify_targets,omitempty"`
@@ -124,6 +126,7 @@ func exportOf(v *fsm.State) export {
 			e.Services, used[s.storedImage()] = append(e.Services, s), true
 		}
 	}
+	e.KeptEnv = mapSlice(served.KeptEnv, func(k *fsm.KeptEnv) { k.Index, k.Size = 0, 0 })
 	for _, r := range v.Volumes {
 		b, _ := v.BackupRecord(v.BackupKey(r.Key))
 		owner, _ := v.VolumeOwner(r.Name())
@@ -197,6 +200,7 @@ func (e export) resealed(from, to []byte) (export, error) {
 		return spec
 	}
 	e.Services = mapSlice(e.Services, func(s *exportedService) { s.Spec = resealSpec(s.Spec) })
+	e.KeptEnv = mapSlice(e.KeptEnv, func(k *fsm.KeptEnv) { k.Variables = resealSpec(k.Spec()).EnvSet })
 	e.Projects = mapSlice(e.Projects, func(p *exportedProject) { // these are sealed like those of a service
 		p.Settings.Previews.BasicAuth = resealSpec(fsm.Spec{Name: fsm.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}).BasicAuth
 	})

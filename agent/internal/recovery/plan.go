@@ -69,6 +69,7 @@ func (p *restorePlan) make() error {
 		return err
 	}
 	p.planProjects()
+	p.planKeptEnv()
 	volumes := p.expectVolumes()
 	p.planServices()
 	p.planVolumes(volumes)

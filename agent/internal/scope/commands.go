@@ -25,6 +25,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.checkPut(c)
 	case fsm.SetEnv:
 		return a.checkSetEnv(c)
+	case fsm.DropKeptEnv:
+		return a.CheckProject(c.Project)
 	case fsm.RollBack:
 		return a.CheckRollback(c.Service, c.To)
 	case fsm.RollBackProject:
@@ -193,8 +195,12 @@ func (a Access) checkPut(c fsm.PutService) error {
 // checkSetEnv refuses a service that the scope could not apply, because a variable can change what it runs.
 func (a Access) checkSetEnv(c fsm.SetEnv) error {
 	for _, change := range c.Services {
-		sv, _ := a.View.Service(change.Service)
-		if err := cmp.Or(a.CheckService(change.Service), a.CheckSpec(sv.Spec)); err != nil {
+		err := a.CheckProject(change.Project)
+		if change.Project == "" { // the service is not absent
+			sv, _ := a.View.Service(change.Service)
+			err = cmp.Or(a.CheckService(change.Service), a.CheckSpec(sv.Spec))
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -200,6 +200,7 @@ func (a Access) HasBundle(digest string) bool { return slices.Contains(a.View.Bu
 // CheckSecrets refuses a secret that was submitted sealed, unless the scope has it already. Such a value
 // opens for any service of its name, which may have been another project's.
 func (a Access) CheckSecrets(submitted, sealed fsm.Spec) error {
+	sealed = a.withoutKeptEnv(sealed)
 	before, after := secretsOf(submitted), secretsOf(sealed)
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		if before[key] == after[key] && !hasRevision(a.View, func(r fsm.Revision) bool { return secretsOf(r.Spec)[key] == after[key] }) {
@@ -217,6 +218,14 @@ func secretsOf(spec fsm.Spec) map[string]string {
 		return value, nil
 	})
 	return values
+}
+
+// withoutKeptEnv removes the values that the project has kept for the service.
+func (a Access) withoutKeptEnv(spec fsm.Spec) fsm.Spec {
+	kept, _ := a.View.ReturningEnv(spec)
+	spec.EnvSet = maps.Clone(spec.EnvSet)
+	maps.DeleteFunc(spec.EnvSet, func(name string, v fsm.SetVariable) bool { return v == kept.Variables[name] })
+	return spec
 }
 
 func hasRevision(v *fsm.State, matches func(fsm.Revision) bool) bool {

@@ -36,6 +36,8 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 			view.Projects = append(view.Projects, fsm.Project{Name: p.Name, Isolated: p.Isolated, Settings: fsm.ProjectSettings{Previews: p.Settings.Previews}})
 		}
 	}
+	view.KeptEnv = filter(v.KeptEnv, func(k fsm.KeptEnv) bool { return a.covers(k.Project) })
+	view.EnvUndos = filter(v.EnvUndos, func(u fsm.EnvUndo) bool { return a.covers(u.Project) })
 	view.Containers = filter(v.Containers, func(c fsm.Container) bool { return a.HasService(c.Service) })
 	view.Volumes = filter(v.Volumes, func(r fsm.VolumeRecord) bool { return a.seesVolume(r.Key) })
 	view.Directories = filter(v.Directories, func(d fsm.VolumeDirectory) bool { return a.seesVolume(d.Key) })

@@ -16,6 +16,8 @@ type Result struct {
 	Applied bool `json:"applied"`
 	// Dropped is set for a service that --prune deletes because it is no longer in the file.
 	Dropped bool `json:"dropped,omitempty"`
+	// Variables are those of a service that is dropped.
+	Variables *PrunedVariables `json:"variables,omitempty"`
 	// Build is the image that a dry run would build and push. The plan does not know whether that
 	// changes the image.
 	Build string `json:"build,omitempty"`
@@ -28,6 +30,7 @@ type Result struct {
 	// Rehearsal is set, in the first plan, if the deployment was rehearsed.
 	Rehearsal *rehearsalResult `json:"rehearsal,omitempty"`
 
+	nameInFile     string   // of a service that is dropped
 	reminders      []string // the parts of Note that are printed once
 	createdStopped bool     // the service is, or may be, waiting for startLateServices
 }
@@ -49,6 +52,9 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 	a.addOutsideServices(file, specs, plans)
 	if a.prune {
 		deletions, err := a.planDeletions(specs, file.skipped)
+		if err == nil {
+			err = a.addPrunedVariables(specs, plans, deletions)
+		}
 		if err != nil {
 			return nil, nil, err
 		}

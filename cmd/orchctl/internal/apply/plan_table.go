@@ -63,6 +63,7 @@ func (p planPrinter) print() {
 	case p.Dropped:
 		printLine(p.w, "service %s is no longer in the file: it will be drained and removed; its volumes are kept",
 			p.Service)
+		p.printPrunedVariables()
 		return
 	case p.Base == 0:
 		printLine(p.w, "service %s is new: %s", p.Service, cli.Plural(len(p.Rows), "container"))

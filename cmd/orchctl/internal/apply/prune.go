@@ -42,7 +42,8 @@ func (a *applier) planDeletions(specs []fsm.Spec, skipped []string) (plans []Res
 		case err != nil:
 			return nil, fmt.Errorf("service %s: %w", name, err)
 		case spec.Project == specs[0].Project:
-			plans = append(plans, Result{Plan: api.Plan{Service: name, Changes: []api.Change{}, Rows: []api.PlanRow{}, Base: 1}, Dropped: true})
+			plan := api.Plan{Service: name, Changes: []api.Change{}, Rows: []api.PlanRow{}, Base: 1}
+			plans = append(plans, Result{Plan: plan, Dropped: true, nameInFile: spec.NameInFile()})
 		}
 	}
 	return plans, nil

@@ -85,6 +85,9 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 		}
 		request := attachRequest(database, driver(v.Attachment.Driver), imageURL, v.Service)
 		request.Why = "new password of database " + database
+		if v.Kept { // also if the service is removed meanwhile
+			request.Project = v.Project
+		}
 		changes, err := requestWith(p, (*api.Client).ChangeEnv, request)
 		if err != nil && !errors.Is(err, fsm.ErrNoSuchService) { // one that is being removed needs no URL
 			errs = errors.Join(errs,
@@ -112,13 +115,15 @@ func (p *installation) attached() (map[string][]string, error) {
 	variables, err := p.attachedVariables()
 	services := map[string][]string{}
 	for _, v := range variables {
-		services[v.Attachment.Database] = append(services[v.Attachment.Database], v.Service)
+		if !v.Absent {
+			services[v.Attachment.Database] = append(services[v.Attachment.Database], v.Service)
+		}
 	}
 	return services, err
 }
 
 func (p *installation) attachedVariables() ([]api.EnvVariable, error) {
-	variables, err := request(p, (*api.Client).Env)
+	variables, err := request(p, (*api.Client).AllEnv)
 	if errors.Is(err, api.ErrNoRoute) { // an older node has none
 		return nil, nil
 	}

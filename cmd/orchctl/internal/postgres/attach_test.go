@@ -149,6 +149,20 @@ func TestPasswordUpdatesEveryAttachedServiceEvenIfOneFails(t *testing.T) {
 	wantDatabaseURL(t, c, "blog-web", "postgresql://shop:pw2@orch-postgres/shop?sslmode=no-verify")
 }
 
+func TestPasswordReachesKeptVariablesAndCannotBeUndone(t *testing.T) {
+	c := serveAttachable(t)
+	clitest.WantOutput(t, attachShop+"--service web")
+	clitest.WantOutput(t, "down -p shop --yes")
+	clitest.WantOutput(t, "postgres password shop")
+	clitest.WantRejected(t, "env rollback -p shop", "postgres password shop")
+	clitest.WantOutput(t, "apply -f shop.yaml")
+	clitest.WantOutput(t, "env cp web worker --wait 0")
+	clitest.WantOutput(t, "env unset DATABASE_URL -p shop --all --wait 0")
+	clitest.WantOutput(t, "env rollback -p shop --wait 0", "database shop is attached by its earlier URL")
+	clitest.WantOutput(t, "env ls --service worker", "DATABASE_URL (database shop, libpq)")
+	wantDatabaseURL(t, c, "worker", strings.Replace(shopURL, "pw1", "pw2", 1))
+}
+
 func TestFailedMigrationPrintsTheRestoreOfTheAttachedDatabase(t *testing.T) {
 	c := serveAttachable(t)
 	clitest.WantOutput(t, attachShop+"--service web")

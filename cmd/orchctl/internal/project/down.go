@@ -27,6 +27,11 @@ type downPlan struct {
 	Services []string               `json:"services"`
 	Volumes  []string               `json:"volumes"`
 	Kept     []selection.KeptVolume `json:"kept_volumes"`
+	// Variables are deleted.
+	Variables     []selection.ServiceVariables `json:"variables"`
+	KeptVariables []selection.ServiceVariables `json:"kept_variables"`
+
+	dropsKeptEnv bool
 }
 
 // Down returns 'orchctl down'.
@@ -41,11 +46,13 @@ Compose file that apply would read here.
 
 --volumes also deletes the project's volumes and their data, and needs the role admin. It keeps
 external volumes, those made from directories, those that another project mounts, and all backups.
-It also keeps each volume that no apply has recorded as the project's own.`,
+It also keeps each volume that no apply has recorded as the project's own.
+
+The variables of 'orchctl env set' stay for the next apply, unless you pass --volumes.`,
 		Example: "  orchctl down\n  orchctl down -p shop-staging --volumes --yes",
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
-	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes and their data")
+	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes with their data, and its variables")
 	await.AddFlag(cmd, &wait, 5*time.Minute, "a service or a volume is gone")
 	rule := selection.Rule{Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {
@@ -62,14 +69,10 @@ It also keeps each volume that no apply has recorded as the project's own.`,
 			return err
 		}
 		plan.list(a.Stderr)
-		if len(plan.Services)+len(plan.Volumes) == 0 {
+		if len(plan.Services)+len(plan.Volumes)+len(plan.Variables) == 0 {
 			return a.PrintUnchanged(plan, "project %s has nothing to remove", plan.Project)
 		}
-		question := fmt.Sprintf("Remove these services of project %s?", plan.Project)
-		if len(plan.Volumes) > 0 {
-			question = fmt.Sprintf("Remove these, and delete the data of %s of project %s? This cannot be undone.", cli.Plural(len(plan.Volumes), "volume"), plan.Project)
-		}
-		if err := a.Confirm(cmd, yes, question); err != nil {
+		if err := a.Confirm(cmd, yes, plan.question()); err != nil {
 			return err
 		}
 		return a.runDown(cmd, plan, wait)
@@ -96,6 +99,12 @@ func (a *invocation) planDown(ctx context.Context, c *api.Client, volumes bool) 
 	for _, s := range a.Project.Services {
 		plan.Services = append(plan.Services, s.Name)
 	}
+	variables, err := selection.ProjectVariables(ctx, c, a.Project.ProjectInfo)
+	if err != nil {
+		return plan, err
+	}
+	plan.dropsKeptEnv = volumes && owners.Level >= fsm.IntegrityLevel
+	plan.addVariables(variables)
 	if !volumes {
 		for _, v := range a.Project.Volumes {
 			plan.Kept = append(plan.Kept, selection.KeptVolume{Name: v.Name, Reason: "--volumes was not given"})
@@ -123,6 +132,31 @@ func (p downPlan) list(w io.Writer) {
 	for _, v := range p.Kept {
 		fmt.Fprintf(w, "  keep volume %s: %s\n", v.Name, v.Reason)
 	}
+	for _, v := range p.KeptVariables {
+		fmt.Fprintf(w, "  keep %s: --volumes was not given\n", v)
+	}
+	for _, v := range p.Variables {
+		if v.Kept {
+			fmt.Fprintf(w, "  delete %s\n", v)
+		} else {
+			fmt.Fprintln(w, "warning:", v.LossWarning())
+		}
+	}
+}
+
+func (p downPlan) question() string {
+	var deleted []string
+	if len(p.Volumes) > 0 {
+		deleted = append(deleted, "the data of "+cli.Plural(len(p.Volumes), "volume"))
+	}
+	if len(p.Variables) > 0 {
+		deleted = append(deleted, countVariables(p.Variables))
+	}
+	if len(deleted) == 0 {
+		return fmt.Sprintf("Remove these services of project %s?", p.Project)
+	}
+	return fmt.Sprintf("Remove these, and delete %s of project %s? This cannot be undone.",
+		strings.Join(deleted, " and "), p.Project)
 }
 
 func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duration) error {
@@ -153,10 +187,17 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	for _, name := range plan.Volumes {
 		err = errors.Join(err, a.deleteVolume(cmd, name, wait))
 	}
+	if err == nil && plan.dropsKeptEnv { // data that remain may need their passwords
+		err = a.deleteVariables(cmd, plan)
+	}
 	if err != nil {
 		return err
 	}
-	return a.PrintResult(plan, "project %s: removed %s and %s", plan.Project, cli.Plural(len(plan.Services), "service"), cli.Plural(len(plan.Volumes), "volume"))
+	removed := cli.Plural(len(plan.Services), "service") + " and " + cli.Plural(len(plan.Volumes), "volume")
+	if len(plan.Variables) > 0 {
+		removed += ", and deleted " + countVariables(plan.Variables)
+	}
+	return a.PrintResult(plan, "project %s: removed %s", plan.Project, removed)
 }
 
 func (a invocation) waitUntilGone(cmd *cobra.Command, services []string, wait time.Duration) error {

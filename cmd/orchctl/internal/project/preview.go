@@ -14,6 +14,7 @@ import (
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
 )
 
 // Preview returns 'orchctl preview'.
@@ -59,8 +60,8 @@ func (a Commands) removePreviewCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a preview with its data", Args: cobra.ExactArgs(1),
-		Long: `Remove a preview with its services, volumes, networks, images and logs, and wait until it is gone.
-The command also succeeds if it is gone already. NAME may be the branch that 'preview up' was given.`,
+		Long: `Remove a preview with its services, volumes, variables, networks, images and logs, and wait until it is
+gone. The command also succeeds if it is gone already. NAME may be the branch that 'preview up' was given.`,
 		Example: "  orchctl preview rm pr-12 -p staging --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := selection.CheckPreviewName(args[0]); err != nil {
@@ -77,6 +78,13 @@ The command also succeeds if it is gone already. NAME may be the branch that 'pr
 					return err
 				} else if !exists {
 					return a.PrintUnchanged(result, "project %s has no preview %s", parent, name)
+				}
+				preview, err := readProject(ctx, c, fsm.PreviewProject(parent, name))
+				if err == nil {
+					_, err = a.listDeletedVariables(ctx, c, preview)
+				}
+				if err != nil {
+					return err
 				}
 				if err := a.Confirm(cmd, yes, fmt.Sprintf("Remove preview %s of project %s, and delete its data?", name, parent)); err != nil {
 					return err

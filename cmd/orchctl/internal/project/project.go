@@ -219,23 +219,40 @@ func (a Commands) removeProjectCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a project that has no services or volumes", Args: cobra.ExactArgs(1),
 		Long: `Remove a project that has no services or volumes; see 'orchctl down'. The project and its previews are
-also dropped from shared_with and from the grants of users. A user who had no other project is revoked.`,
+also dropped from shared_with and from the grants of users. A user who had no other project is revoked.
+
+The variables that the project has kept are deleted. The command names them, and asks in a terminal.`,
 		Example: "  orchctl down -p shop-staging --volumes\n  orchctl project rm shop-staging",
-		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, args []string) error {
-			effects, revoked, err := removalEffects(ctx, c, args[0])
-			if err == nil {
-				err = c.RemoveProject(ctx, args[0])
-			}
-			if err != nil {
-				return err
-			}
-			result := map[string]any{"removed": args[0]}
-			if len(revoked) > 0 {
-				result["revoked"] = revoked
-			}
-			return a.PrintResult(result, "project %s is removed%s", args[0], effects)
-		}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				return a.removeProject(ctx, cmd, c, args[0])
+			})
+		},
 	}
+}
+
+func (a Commands) removeProject(ctx context.Context, cmd *cobra.Command, c *api.Client, name string) error {
+	effects, revoked, err := removalEffects(ctx, c, name)
+	if err != nil {
+		return err
+	}
+	variables, err := a.confirmProjectVariables(ctx, cmd, c, name)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // the prompt does not count
+	defer cancel()
+	if err := c.RemoveProject(ctx, name); err != nil {
+		return err
+	}
+	result := map[string]any{"removed": name}
+	if len(revoked) > 0 {
+		result["revoked"] = revoked
+	}
+	if len(variables) > 0 {
+		result["variables"] = variables
+	}
+	return a.PrintResult(result, "project %s is removed%s", name, effects)
 }
 
 // removalEffects describes what else changes when a project is removed, one line for each.

@@ -52,6 +52,9 @@ var exitCases = map[string]exitCase{
 	"env ls": {unknown: []string{"--service none", "-p none"}},
 	"env set": {args: "A=1 --service web --wait 0", unknown: []string{"A=1 --service none", "A=1 -p none"},
 		repeats: true},
+	"env cp": {args: "web db --wait 0", unknown: []string{"none db", "web none"}, repeats: true,
+		after: "env set A=1 --service web --wait 0"},
+	"env rollback": {args: "-p shop --wait 0", unknown: []string{"", "-p none", "-p shop"}},
 	"env unset": {args: "A --service web --wait 0", unknown: []string{"A --service web,none"}, repeats: true,
 		after: "env set A=1 --service web --wait 0"},
 

@@ -21,6 +21,8 @@ type Invocation struct {
 	Project Project
 	// AbsentService is why a name was left as it is, if the rule allows removed services.
 	AbsentService error
+	// AbsentNames are the names that only Rule.Absent has allowed.
+	AbsentNames []string
 
 	connectErr error // why the project is unknown; the session then gives no client
 }

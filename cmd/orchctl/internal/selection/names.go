@@ -21,6 +21,8 @@ type Target struct {
 	Warning string
 	// InCopy is set if the name leads to what looks like another copy of the chosen project.
 	InCopy bool
+	// Absent is set if the service does not exist, and the command's rule accepts that.
+	Absent bool
 }
 
 // Service returns the service that a name means.

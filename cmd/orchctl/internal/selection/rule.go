@@ -46,6 +46,8 @@ type Rule struct {
 	PassesOutput bool
 	// Removed is set if a name may be that of a service which the project no longer has.
 	Removed bool
+	// Absent is set for the commands of variables, which a project can have without their service.
+	Absent AbsentRule
 }
 
 // Bind gives its handler and its completion to a command that takes or lists services or volumes, and
@@ -82,7 +84,7 @@ func Bind[I ~struct{ Invocation }](cmd *cobra.Command, session *cli.Session, rul
 // be mounted by those of any project.
 func (a Invocation) projectsToRead(cmd *cobra.Command, rule Rule, args []string) (projects []string) {
 	switch {
-	case rule.Kind == Volumes || a.AbsentService != nil:
+	case rule.Kind == Volumes || a.AbsentService != nil || len(a.AbsentNames) > 0:
 		return nil
 	case a.Project.Strict || rule.meansWholeProject(cmd, args):
 		return []string{a.Project.Name}
@@ -177,6 +179,10 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 	var err error
 	translate := func(arg string) string {
 		t, suffix, nameErr := a.Project.resolve(ctx, c, rule.Kind, arg)
+		if absent, absentErr := a.Project.absentService(ctx, c, rule.Absent, arg); absent.Absent || absentErr != nil {
+			t, nameErr = absent, absentErr
+			a.AbsentNames = append(a.AbsentNames, t.Name)
+		}
 		if nameErr != nil && rule.Removed && a.Project.Exists {
 			a.AbsentService = errors.Join(a.AbsentService, nameErr)
 			return arg
@@ -207,7 +213,7 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 		}
 	}
 	if rule.meansWholeProject(cmd, args) {
-		inside, err = true, cli.WithUsage(cmd, a.Project.Require())
+		inside, err = true, cli.WithUsage(cmd, a.Project.requireFor(rule))
 	}
 	if err == nil && inside && rule.Changes && !quiet {
 		fmt.Fprintf(a.Stderr, "project %s (%s)\n", a.Project.Name, a.Project.Origin)

@@ -32,6 +32,8 @@ type Project struct {
 	File compose.Outline
 
 	all []api.ProjectInfo
+	// directoryServices is File.Services even if -p names another project, to which that file may be applied.
+	directoryServices map[string]string
 }
 
 // Choose returns the project of --project or $ORCH_PROJECT, else a scoped user's only project, else
@@ -60,6 +62,9 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	}
 	if p.ProjectInfo, p.Exists = p.find(func(other api.ProjectInfo) bool { return other.Name == name }); !p.Exists {
 		p.Name = name
+	}
+	if p.File.Fault == nil {
+		p.directoryServices = p.File.Services
 	}
 	if p.File.Project != name {
 		p.File = compose.Outline{} // it describes another project

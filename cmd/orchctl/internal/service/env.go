@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,12 +19,13 @@ import (
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/deployment"
 	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
 )
 
 // Env returns 'orchctl env'.
 func (a Commands) Env() *cobra.Command {
-	return cli.ParentCommand("env", "Set, remove and list variables, without a file or a build",
-		a.envSet(), a.envUnset(), a.envList())
+	return cli.ParentCommand("env", "Set, copy, remove and list variables, without a file or a build",
+		a.envSet(), a.envUnset(), a.envCopy(), a.envRollback(), a.envList())
 }
 
 func (a Commands) envSet() *cobra.Command {
@@ -33,8 +35,10 @@ func (a Commands) envSet() *cobra.Command {
 		Long: `Set variables in a service's containers, with a rolling update on the images that run.
 
 The values are stored encrypted, and no command shows them. They win over the file, and stay
-through every apply and rollback until 'orchctl env unset'. No before command and no one-time
+through every apply, rollback and down until 'orchctl env unset'. No before command and no one-time
 service runs. If the update fails, the earlier values return.
+
+The service need not exist yet, if the directory's Compose file has it.
 
 KEY without a value reads it from a prompt or from stdin, which keeps it out of the shell's history.`,
 		Example: `  orchctl env set LOG_LEVEL=debug --service web
@@ -42,7 +46,7 @@ KEY without a value reads it from a prompt or from stdin, which keeps it out of 
   orchctl env set --from prod.env --all`,
 	}
 	cmd.Flags().StringVar(&file, "from", "", "Read variables from a `FILE` in the format of .env (- for stdin)")
-	return a.bindEnvChange(cmd, func(args []string, req *api.EnvRequest) (err error) {
+	return a.bindEnvChange(cmd, selection.InFile, func(args []string, req *api.EnvRequest) (err error) {
 		req.Set, err = readVariables(cmd, a.Stderr, args, file)
 		return err
 	})
@@ -52,10 +56,10 @@ func (a Commands) envUnset() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "unset KEY…", Short: "Remove variables that 'env set' has set",
 		Long: `Remove variables that 'orchctl env set' has set, with a rolling update. If the file sets such a
-variable too, its value applies again.`,
+variable too, its value applies again. --all includes the services that are absent.`,
 		Example: "  orchctl env unset LOG_LEVEL --service web",
 	}
-	return a.bindEnvChange(cmd, func(args []string, req *api.EnvRequest) error {
+	return a.bindEnvChange(cmd, selection.WithVariables, func(args []string, req *api.EnvRequest) error {
 		req.Unset = args
 		return cli.WithUsage(cmd, cobra.MinimumNArgs(1)(cmd, args))
 	})
@@ -73,6 +77,10 @@ func (e *EnvFlags) Add(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&e.named, "service", nil, "Services to change, unless the project has only one")
 	cmd.Flags().BoolVar(&e.all, "all", false, "Change all services of the project")
 	cmd.MarkFlagsMutuallyExclusive("service", "all")
+	e.addWaits(cmd)
+}
+
+func (e *EnvFlags) addWaits(cmd *cobra.Command) {
 	await.AddFlag(cmd, &e.wait, projectRestartWait, "all containers have been replaced")
 	apply.AddLockFlag(cmd, &e.lockTimeout)
 }
@@ -84,18 +92,23 @@ func (e *EnvFlags) Services(cmd *cobra.Command, a selection.Invocation) ([]strin
 	}
 	stages, err := a.StagesOf(cmd, e.named, "")
 	services := slices.Concat(stages...)
-	if err == nil && len(e.named) == 0 && !e.all && len(services) > 1 {
-		err = fmt.Errorf("project %s has the services %s: choose with --service NAME, or pass --all",
-			a.Project.Name, strings.Join(services, ", "))
+	return services, cmp.Or(err, e.checkChoice(a.Project.Name, services))
+}
+
+func (e *EnvFlags) checkChoice(project string, services []string) error {
+	if len(e.named) > 0 || e.all || len(services) <= 1 {
+		return nil
 	}
-	return services, err
+	return fmt.Errorf("project %s has the services %s: choose with --service NAME, or pass --all",
+		project, strings.Join(services, ", "))
 }
 
 // Run sends a request under the project's lock, prints the result, and waits for the rollouts.
 func (e *EnvFlags) Run(cmd *cobra.Command, session *cli.Session, c *api.Client, request api.EnvRequest) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
 	defer cancel()
-	return (&envChange{session, *e, cmd, request}).run(ctx, c)
+	change := &envChange{Session: session, EnvFlags: *e, cmd: cmd, request: request}
+	return change.run(ctx, c, change.sendRequest)
 }
 
 // envChange is one run of a command that changes variables.
@@ -104,43 +117,97 @@ type envChange struct {
 	EnvFlags
 	cmd     *cobra.Command
 	request api.EnvRequest
+	project string // that of the services, once run has found it
 }
 
-// bindEnvChange completes a command whose variables fill adds to the request.
-func (a Commands) bindEnvChange(cmd *cobra.Command, fill func([]string, *api.EnvRequest) error) *cobra.Command {
+// envResult is what a command has done: its verb applies to the variables with these names.
+type envResult struct {
+	verb    string
+	names   []string
+	changes []api.EnvChange
+}
+
+// envSender sends the request of one command.
+type envSender func(context.Context, *api.Client) (envResult, error)
+
+func newEnvChange(cmd *cobra.Command) *envChange {
 	e := &envChange{cmd: cmd}
-	e.Add(cmd)
 	cmd.Flags().StringVar(&e.request.Why, "why", "", "Reason to record in the history")
-	rule := selection.Rule{Flag: "service", Changes: true, Whole: true}
-	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) (err error) {
-		e.Session = a.Session
-		if e.request.Services, err = e.Services(cmd, a.Invocation); err == nil {
-			err = fill(args, &e.request)
-		}
-		if err != nil {
+	return e
+}
+
+// bindEnvChange completes a command whose variables fill adds to the request. absent says which services it
+// may mean without --service.
+func (a Commands) bindEnvChange(
+	cmd *cobra.Command, absent selection.AbsentRule, fill func([]string, *api.EnvRequest) error,
+) *cobra.Command {
+	e := newEnvChange(cmd)
+	e.Add(cmd)
+	rule := selection.Rule{Flag: "service", Changes: true, Whole: true, Absent: selection.InFile}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+		if err := e.chooseServices(a, absent); err != nil {
 			return err
 		}
-		return a.WithClient(cmd, e.run)
+		if err := fill(args, &e.request); err != nil {
+			return err
+		}
+		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return e.run(ctx, c, e.sendRequest) })
 	})
 }
 
-// run holds the locks until the rollouts end, so that an apply does not replace the revisions meanwhile.
-func (e *envChange) run(ctx context.Context, c *api.Client) (err error) {
-	cluster, err := c.Overview(ctx)
-	if err != nil {
-		return err
+// chooseServices includes absent services without their names if the project has no others, and in 'unset --all'.
+func (e *envChange) chooseServices(a invocation, rule selection.AbsentRule) (err error) {
+	present, absent := slices.Concat(a.Project.Stages()...), a.Project.AbsentServices(rule)
+	includesAbsent := len(present) == 0 || (e.all && rule == selection.WithVariables)
+	if includesAbsent && len(absent) > 0 && !e.cmd.Flags().Changed("service") {
+		a.AbsentNames, e.request.Services = absent, slices.Concat(present, absent)
+		err = e.checkChoice(a.Project.Name, e.request.Services)
+	} else {
+		e.request.Services, err = e.Services(e.cmd, a.Invocation)
 	}
+	return cmp.Or(err, e.chooseProject(a, e.request.Services))
+}
+
+// chooseProject names the project in the request only for absent services, because older nodes lack that route.
+func (e *envChange) chooseProject(a invocation, services []string) error {
+	e.Session = a.Session
+	if len(a.AbsentNames) == 0 {
+		return nil
+	}
+	for _, name := range services { // the node would accept a misspelled name as one more absent service
+		if !a.Project.IsPresent(name) && !slices.Contains(a.AbsentNames, name) {
+			return fmt.Errorf("%w: %q in project %s or in its file", fsm.ErrNoSuchService, name, a.Project.Name)
+		}
+	}
+	e.request.Project = a.Project.Name
+	return nil
+}
+
+// findProject returns the one project of the request's services, which is "" if they have none.
+func (e *envChange) findProject(ctx context.Context, c *api.Client) (project string, err error) {
+	if e.request.Project != "" {
+		return e.request.Project, nil
+	}
+	cluster, err := c.Overview(ctx)
 	projects := map[string]bool{}
 	for _, name := range e.request.Services {
 		if s, exists := cluster.Services[name]; exists {
-			projects[s.Project] = true
+			project, projects[s.Project] = s.Project, true
 		}
 	}
-	names := slices.Sorted(maps.Keys(projects))
-	if len(names) > 1 {
-		return errors.New("--service: these services are in several projects: run one command for each")
-	} else if len(names) == 1 && names[0] != "" {
-		lock, lockErr := apply.Lock(e.cmd, e.Session, c, names[0], e.lockTimeout)
+	if len(projects) > 1 {
+		return "", errors.New("--service: these services are in several projects: run one command for each")
+	}
+	return project, err
+}
+
+// run holds the lock until the rollouts end, so that an apply does not replace the revisions meanwhile.
+func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err error) {
+	if e.project, err = e.findProject(ctx, c); err != nil {
+		return err
+	}
+	if e.project != "" {
+		lock, lockErr := apply.Lock(e.cmd, e.Session, c, e.project, e.lockTimeout)
 		defer func() { err = lock.Unlock(err) }()
 		if lockErr != nil {
 			return lockErr
@@ -149,43 +216,42 @@ func (e *envChange) run(ctx context.Context, c *api.Client) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
-	if e.request.Why == "" { // so that the history says which variables
-		verb, variables := e.verbAndNames()
-		e.request.Why = verb + " " + variables
-	}
-	changes, err := c.ChangeEnv(ctx, e.request)
+	result, err := send(ctx, c)
 	if err != nil {
 		return err
 	}
-	rollouts, err := e.report(changes)
+	rollouts, err := e.report(result)
 	if err != nil || e.wait == 0 {
 		return err
 	}
 	if err = await.Revisions(e.cmd.Context(), e.Session, c, rollouts, e.wait); err != nil {
-		return errors.Join(err, e.valuesAfterFailure(c, changes))
+		return errors.Join(err, e.valuesAfterFailure(c, result.changes))
 	}
 	return nil
 }
 
 // report prints the result of the request, and returns the rollouts to wait for.
-func (e *envChange) report(changes []api.EnvChange) (rollouts []*await.Rollout, err error) {
+func (e *envChange) report(result envResult) (rollouts []*await.Rollout, err error) {
 	var services []string
 	unchanged := true
-	for _, change := range changes {
+	setsValues := e.request.Set != nil || e.request.From != ""
+	for _, change := range result.changes {
 		services, unchanged = append(services, change.Service), unchanged && !change.Changed
-		if names := strings.Join(change.InFile, ", "); names != "" && e.request.Set != nil {
+		if names := strings.Join(change.InFile, ", "); names != "" && setsValues {
 			fmt.Fprintf(e.Stderr, "note: service %s: this overrides the file's %s\n", change.Service, names)
-		} else if names != "" {
+		} else if names != "" && len(e.request.Unset) > 0 {
 			fmt.Fprintf(e.Stderr, "note: service %s: the file still sets %s\n", change.Service, names)
 		}
 		if !change.NextStart {
 			rollouts = append(rollouts,
 				&await.Rollout{Service: change.Service, Revision: change.Revision, Earlier: !change.Changed})
+		} else if change.Changed && change.Absent {
+			fmt.Fprintf(e.Stderr, "note: service %s is absent, and gets the change when it is applied\n", change.Service)
 		} else if change.Changed {
 			fmt.Fprintf(e.Stderr, "note: service %s gets the change when it next starts\n", change.Service)
 		}
 	}
-	state, names := e.verbAndNames()
+	state, names := result.verb, strings.Join(result.names, ", ")
 	if unchanged {
 		state = "already " + state
 	}
@@ -193,15 +259,21 @@ func (e *envChange) report(changes []api.EnvChange) (rollouts []*await.Rollout, 
 	if !unchanged && len(rollouts) > 0 {
 		advice = deployment.HistoryAdvice(rollouts[0].Service, e.wait)
 	}
-	return rollouts, e.PrintState(unchanged, map[string]any{"services": changes}, "%s %s in %s%s",
+	return rollouts, e.PrintState(unchanged, map[string]any{"services": result.changes}, "%s %s in %s%s",
 		names, state, strings.Join(services, ", "), advice)
 }
 
-func (e *envChange) verbAndNames() (verb, names string) {
+// sendRequest sets or removes variables.
+func (e *envChange) sendRequest(ctx context.Context, c *api.Client) (result envResult, err error) {
+	result = envResult{verb: "set", names: slices.Sorted(maps.Keys(e.request.Set))}
 	if e.request.Set == nil {
-		return "unset", strings.Join(e.request.Unset, ", ")
+		result = envResult{verb: "unset", names: e.request.Unset}
 	}
-	return "set", strings.Join(slices.Sorted(maps.Keys(e.request.Set)), ", ")
+	if e.request.Why == "" { // so that the history says which variables
+		e.request.Why = result.verb + " " + strings.Join(result.names, ", ")
+	}
+	result.changes, err = c.ChangeEnv(ctx, e.request)
+	return result, err
 }
 
 // valuesAfterFailure says which values the services have after a failed wait, as far as the node can tell.
@@ -211,7 +283,7 @@ func (e *envChange) valuesAfterFailure(c *api.Client, changes []api.EnvChange) e
 	var returned, kept, lines []string
 	for _, change := range changes {
 		switch history, err := c.History(ctx, change.Service); {
-		case err != nil || len(history) == 0 || !change.Changed:
+		case err != nil || len(history) == 0 || !change.Changed || change.Absent:
 		case history[0].Revision == change.Revision:
 			kept = append(kept, change.Service)
 		case history[0].Revision == change.Revision+1 && history[0].From != 0 && len(history[0].Changes) > 0:
@@ -237,24 +309,35 @@ func (a Commands) envList() *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().StringSliceVar(&services, "service", nil, "List only those of these services")
-	return selection.Bind(cmd, a.Session, selection.Rule{Flag: "service"}, func(a invocation, _ []string) error {
+	rule := selection.Rule{Flag: "service", Absent: selection.WithVariables}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-			list, err := c.Env(ctx)
+			list, err := c.AllEnv(ctx)
 			for _, name := range services {
-				if err == nil {
+				if err == nil && !slices.Contains(a.AbsentNames, name) {
 					_, err = c.History(ctx, name) // so that a misspelled name is no empty list
 				}
 			}
 			if err != nil {
 				return err
 			}
-			list = slices.DeleteFunc(list, func(v api.EnvVariable) bool {
-				isSelected := len(services) == 0 || slices.Contains(services, v.Service)
-				return a.Project.HidesService(v.Service) || !isSelected
-			})
+			list = slices.DeleteFunc(list, func(v api.EnvVariable) bool { return !a.listsVariable(v, services) })
 			return a.Print(list, func(w io.Writer) { printVariables(w, list) })
 		})
 	})
+}
+
+// listsVariable tells an absent service from another project's of the same name.
+func (a invocation) listsVariable(v api.EnvVariable, services []string) bool {
+	switch {
+	case slices.Contains(a.AbsentNames, v.Service):
+		return v.Project == a.Project.Name
+	case len(services) > 0:
+		return !v.Absent && slices.Contains(services, v.Service)
+	case v.Absent:
+		return !a.Project.Strict || v.Project == a.Project.Name
+	}
+	return !a.Project.HidesService(v.Service)
 }
 
 // printVariables prints one line for the services that got a variable from the same command.
@@ -265,6 +348,9 @@ func printVariables(w io.Writer, list []api.EnvVariable) {
 	}
 	var lines []api.EnvVariable
 	for _, v := range list {
+		if v.Absent {
+			v.Service += " (absent from " + v.Project + ")"
+		}
 		i := slices.IndexFunc(lines, func(l api.EnvVariable) bool { return l.Name == v.Name && l.At.Equal(v.At) })
 		if i >= 0 {
 			lines[i].Service += ", " + v.Service

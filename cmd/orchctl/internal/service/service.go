@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,6 +33,7 @@ func (a Commands) Delete() *cobra.Command {
 		SuggestFor: []string{"rm"},
 		Long: `Drain and remove services, keeping their volumes. If one cannot be removed, the others still
 are, and the command fails. No new backups of their volumes are made, and none is deleted.
+Their project keeps the variables of 'orchctl env set'. A service without a project loses them.
 
 On a terminal, the command asks for confirmation unless you pass --yes. Without a terminal,
 such as in a script, it does not ask.`,
@@ -41,7 +43,10 @@ such as in a script, it does not ask.`,
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-			return WarnOfLostBackups(ctx, a.Stderr, c, args...)
+			if err := WarnOfLostBackups(ctx, a.Stderr, c, args...); err != nil {
+				return err
+			}
+			return a.reportVariables(ctx, c, args)
 		}); err != nil {
 			return err
 		}
@@ -70,6 +75,21 @@ such as in a script, it does not ask.`,
 			return errors.Join(errs...)
 		})
 	})
+}
+
+// reportVariables says what becomes of the variables of services that are removed.
+func (a invocation) reportVariables(ctx context.Context, c *api.Client, services []string) error {
+	all, err := selection.ReadVariables(ctx, c)
+	for _, v := range all {
+		switch {
+		case v.Absent || !slices.Contains(services, v.Service):
+		case v.Kept:
+			fmt.Fprintf(a.Stderr, "note: project %s keeps %s\n", v.Project, v)
+		default:
+			fmt.Fprintln(a.Stderr, "warning:", v.LossWarning())
+		}
+	}
+	return err
 }
 
 // Scale returns 'orchctl scale'.

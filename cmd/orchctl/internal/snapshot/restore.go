@@ -22,7 +22,7 @@ import (
 )
 
 const restoreHelp = `Restore the services in a snapshot: their specs and manually set replica counts.
-Their projects are restored first, with their isolation and settings. Previews are skipped.
+Their projects are restored first, with their isolation, settings and kept variables. Previews are skipped.
 A service whose update had failed or not finished returns as its last good revision.
 
 Containers start as for a new service, with new numbers and ports. The old cluster's nodes,
@@ -90,6 +90,8 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 				a.warnOfTakeovers(v, current)
 				a.warnOfMissingTargets(v, current)
 				a.warnOfMissingDNSLogin(v, current)
+				a.warnOfReplacedVariables(v, current, plan)
+				variables := a.planKeptEnv(v, current)
 				if len(skipped) > 0 && !yes {
 					fmt.Fprintln(a.Stderr, "warning:", missingBundlesError(skipped))
 				}
@@ -104,7 +106,8 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
 				}
-				return errors.Join(a.restoreServices(ctx, c, v, current, plan), missingBundlesError(skipped))
+				return errors.Join(restoreKeptEnv(ctx, c, variables), a.restoreServices(ctx, c, v, current, plan),
+					missingBundlesError(skipped))
 			})
 		},
 	}
@@ -168,6 +171,9 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 	if out.Projects, err = decryptPreviewAuth(from, key); err != nil {
 		return nil, err
 	}
+	if out.KeptEnv, err = decryptKeptEnv(from, key); err != nil {
+		return nil, err
+	}
 	out.Services = slices.Clone(from.Services)
 	for i, s := range out.Services {
 		out.Services[i].Spec, err = s.Spec.MapSecrets(func(at, name, value string) (string, error) {
@@ -196,6 +202,9 @@ func secretNames(v *fsm.State) (names []string) {
 			}
 			return value, nil
 		})
+	}
+	for _, k := range v.KeptEnv {
+		names = append(names, "the variables of the absent service "+k.Service)
 	}
 	for _, p := range v.Projects {
 		if len(p.Settings.Previews.BasicAuth) > 0 {

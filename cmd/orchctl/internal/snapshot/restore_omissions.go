@@ -18,6 +18,7 @@ func (a Commands) withoutPreviews(from *fsm.State) *fsm.State {
 	out.Services = slices.DeleteFunc(slices.Clone(from.Services), func(sv fsm.Service) bool {
 		return from.IsPreview(sv.Spec.Project)
 	})
+	out.KeptEnv = from.WithoutPreviews().KeptEnv
 	out.Volumes = slices.DeleteFunc(slices.Clone(from.Volumes), func(r fsm.VolumeRecord) bool {
 		owner, _ := from.VolumeOwner(r.Name())
 		return from.IsPreview(owner)

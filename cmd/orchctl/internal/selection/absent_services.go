@@ -1,0 +1,95 @@
+package selection
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// AbsentRule says which services a command accepts besides those that exist.
+type AbsentRule int
+
+// The rules, each of which includes the one before.
+const (
+	WithVariables AbsentRule = iota + 1 // those that the project keeps variables for
+	InFile                              // those of the directory's file
+)
+
+// IsPresent reports whether the project has a service with this name in the cluster that is not being removed.
+func (p Project) IsPresent(name string) bool {
+	return slices.ContainsFunc(p.Services, func(s api.ProjectService) bool { return s.Name == name && !s.Removing })
+}
+
+// absentService returns the absent service of the project that a name means, or the zero value.
+func (p Project) absentService(ctx context.Context, c *api.Client, rule AbsentRule, name string) (Target, error) {
+	if rule == 0 || p.Name == "" || p.IsPresent(p.ownService(name).Name) {
+		return Target{}, nil
+	}
+	inFile := p.directoryServices[strings.ToLower(name)]
+	if kept := p.keptService(cmp.Or(inFile, strings.ToLower(name))); kept != "" {
+		return p.absentTarget(kept, name), nil
+	}
+	if rule != InFile || inFile == "" {
+		return Target{}, nil
+	}
+	owners, err := c.Owners(ctx)
+	owner, exists := owners.Services[name]
+	predatesProject := exists && owner == "" && !p.Exists
+	if err != nil || owners.Level < fsm.IntegrityLevel || predatesProject {
+		return Target{}, err
+	}
+	return p.absentTarget(inFile, name), nil
+}
+
+// keptService finds a service with kept variables by its name in the file, else by that in the cluster.
+func (p Project) keptService(name string) (found string) {
+	for _, s := range p.Absent {
+		if s.NameInFile == name {
+			return s.Name
+		}
+		if s.Name == name {
+			found = name
+		}
+	}
+	return found
+}
+
+func (p Project) absentTarget(name, typed string) Target {
+	t := p.inside(name)
+	t.Absent = true
+	owner, taken := p.find(func(other api.ProjectInfo) bool { return other.Name != p.Name && hasService(other, typed) })
+	if taken && !p.Strict {
+		t.Warning = fmt.Sprintf("using the absent service %s of project %s; for that of project %s, pass -p %[3]s",
+			typed, p.Name, owner.Name)
+	}
+	return t
+}
+
+// AbsentServices returns the names of all absent services that a rule accepts.
+func (p Project) AbsentServices(rule AbsentRule) (names []string) {
+	for _, s := range p.Absent {
+		if rule >= WithVariables {
+			names = append(names, s.Name)
+		}
+	}
+	for _, name := range slices.Compact(slices.Sorted(maps.Values(p.directoryServices))) {
+		if rule == InFile && p.keptService(name) == "" && !p.IsPresent(p.ownService(name).Name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// requireFor is Require, except that a command for the services of the file can come before the first apply.
+func (p Project) requireFor(rule Rule) error {
+	if rule.Absent == InFile && p.Name != "" && len(p.directoryServices) > 0 {
+		return nil
+	}
+	return p.Require()
+}
