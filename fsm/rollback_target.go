@@ -30,7 +30,7 @@ func (d Deployment) isRollbackCandidate() bool {
 }
 
 // lastDifferent returns the latest candidate that differs from what runs by more than removed services, or the zero
-// value. runs says whether a service counts as being at a revision.
+// value. runs reports whether a service counts as being at a revision.
 func (s *State) lastDifferent(h ProjectHistory, runs func(Service, Revision) bool) Deployment {
 	differs := func(entry DeployedService) bool {
 		if s.wasRemoved(h.Project, entry) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// WayBack says whether a project can return to a deployment: with its code, and with its code and data.
+// WayBack reports whether a project can return to a deployment: with its code, and with its code and data.
 type WayBack struct {
 	// CodeErr is why a rollback without data is refused, or nil. Steps are that rollback's.
 	CodeErr error

@@ -102,3 +102,18 @@ func TestPlanWarnsThatVariablesStay(t *testing.T) {
 		t.Errorf("after another release: warnings = %q, want none", p.Warnings)
 	}
 }
+
+func TestOnlyAServicesRollbackWarnsOfRestoredData(t *testing.T) {
+	s := newShop(t)
+	s.failMigration(s.checkpoint())
+	s.release(3)
+	web, _ := s.View().Service("web")
+	web.Revisions[len(web.Revisions)-1].DataRestored = true
+
+	alone, _ := Rollback(s.View(), web, 1, parseAllow)
+	s.wantInText(alone.Warning, "may lack that revision's migrations")
+	p, err := DataRollback(s.View(), "shop", 1, nil, s.present(), parseAllow)
+	if err != nil || p.Services[0].Warning != "" {
+		t.Errorf("with data: plan = %+v, %v; want no warning, because the migrations are restored", p, err)
+	}
+}
