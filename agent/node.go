@@ -158,7 +158,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
-		ObserveReboot: n.reboots.Observe, Reconciled: n.worker.Ready,
+		ObserveReboot: n.reboots.Observe, Reconciled: n.worker.Ready, HasImage: n.images.HasImage,
 		DialAddr: func(v *fsm.State, row fsm.Container) string {
 			addr, _ := routing.DialAddr(v, row, cfg.NodeID)
 			return addr
@@ -263,7 +263,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Status: n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Unsealer: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
-		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
+		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images, ImageChecker: n.images,
 		JobLogs: n.logs, ImageVolumes: n.images, Unplaced: n.status,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),

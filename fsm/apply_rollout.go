@@ -118,6 +118,9 @@ func (b RollBack) apply(d *draft) (any, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(project), d.checkRollBack(*s, to)); err != nil && !b.Failed {
 		return nil, err
 	}
+	if err := d.CheckRollbackImage(*s, to); err != nil && !b.Failed && d.AtLevel() >= IntegrityLevel {
+		return nil, err
+	}
 	if b.Failed && !s.Stopped { // variables that differ from the target's have never worked
 		s.Spec.EnvSet = s.Spec.envSetAfterFailure(to.Spec)
 	}

@@ -226,6 +226,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-20-standby-check"] = standbyCheckSnapshot()
 	snapshots["snapshot-level-18-previews"] = previewSnapshot()
 	snapshots["snapshot-level-19-listed-preview"] = listedPreviewSnapshot()
+	snapshots["snapshot-level-20-removed-image"] = removedImageSnapshot()
 	snapshots["snapshot-level-19-rehearsal"] = rehearsalSnapshot()
 	snapshots["snapshot-level-18-preview-sleep"] = previewSleepSnapshot()
 	snapshots["snapshot-level-18-preview-data"] = previewDataSnapshot()

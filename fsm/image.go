@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Image identifies what an image name resolved to. Unknown fields are empty.
@@ -52,6 +53,9 @@ type KeptImage struct {
 // IsPushed reports whether the image has a pushed name, in the whole cluster or in a project.
 func (i KeptImage) IsPushed() bool { return len(i.Pushed)+len(i.ProjectNames) > 0 }
 
+// FromRegistry reports whether the image's key is a registry's digest.
+func (i KeptImage) FromRegistry() bool { return strings.HasPrefix(i.Key, "sha256:") }
+
 // ImageCopy is a node's report about an image.
 type ImageCopy struct {
 	Node string `json:"node"`
@@ -61,6 +65,8 @@ type ImageCopy struct {
 	Failed bool   `json:"failed,omitempty"`
 	Reason string `json:"reason,omitempty"` // the progress, or why the image is missing
 	At     int64  `json:"at"`               // timestamp of the change, ms
+	// Removed means that the node no longer has the image, and fetches it again only if it is needed.
+	Removed bool `json:"removed,omitempty" level:"20"`
 }
 
 // On returns a node's report about the image.
@@ -95,34 +101,6 @@ func (s *State) PushedImage(name string) (KeptImage, bool) {
 	return KeptImage{}, false
 }
 
-// WantedImages returns the keys of the images that every node should have: those of the newest
-// revisions, those in use or about to be, and pushed ones. Other images stay where they are.
-func (s *State) WantedImages() (keys []string) {
-	type serviceBuild struct {
-		service string
-		build   uint64
-	}
-	running := map[serviceBuild]bool{}
-	for _, c := range s.Containers {
-		running[serviceBuild{c.Service, c.Build}] = true
-	}
-	for _, sv := range s.Services {
-		next, _ := s.RevisionToPlace(sv)
-		for i, r := range sv.Revisions {
-			if i == len(sv.Revisions)-1 || r.Number == next.Number || running[serviceBuild{sv.Name, r.Build}] {
-				keys = append(keys, r.ImageKey())
-			}
-		}
-	}
-	for _, i := range s.Images {
-		if i.IsPushed() {
-			keys = append(keys, i.Key)
-		}
-	}
-	slices.Sort(keys)
-	return slices.DeleteFunc(slices.Compact(keys), func(k string) bool { _, kept := s.Image(k); return !kept })
-}
-
 // syncImages updates the list of images to match the current revisions and nodes.
 func (d *draft) syncImages() {
 	if d.AtLevel() < 5 {
@@ -150,7 +128,7 @@ func (d *draft) syncImages() {
 		default:
 			continue
 		}
-		i.Copies = filter(i.Copies, func(c ImageCopy) bool { n, ok := d.Node(c.Node); return ok && n.Status != NodeLeft })
+		i.Copies = d.copiesOfMembers(i)
 		kept = append(kept, i)
 		delete(names, i.Key)
 	}
@@ -159,6 +137,31 @@ func (d *draft) syncImages() {
 	}
 	slices.SortFunc(kept, func(a, b KeptImage) int { return cmp.Compare(a.Key, b.Key) })
 	d.Images = kept
+}
+
+// copiesOfMembers drops the reports of nodes that have left. If those were the only ones, it records that the other
+// nodes lack the image, which would otherwise look like one that no node has looked for yet.
+func (d *draft) copiesOfMembers(i KeptImage) []ImageCopy {
+	copies := filter(i.Copies, func(c ImageCopy) bool { n, ok := d.Node(c.Node); return ok && n.Status != NodeLeft })
+	if len(copies) > 0 || len(i.Copies) == 0 || d.AtLevel() < IntegrityLevel {
+		return copies
+	}
+	for _, n := range d.Nodes {
+		if n.Status != NodeLeft {
+			copies = append(copies, ImageCopy{Node: n.ID, At: d.Stamp})
+		}
+	}
+	return copies
+}
+
+// forgetRemovals makes the nodes fetch an image again that was removed from them.
+func (d *draft) forgetRemovals(key string) {
+	i, kept := findImage(d.Images, key)
+	if !kept || !slices.ContainsFunc(d.Images[i].Copies, func(c ImageCopy) bool { return c.Removed }) {
+		return
+	}
+	d.Images, d.Changed = slices.Clone(d.Images), d.index
+	d.Images[i].Copies = filter(d.Images[i].Copies, func(c ImageCopy) bool { return !c.Removed })
 }
 
 // usesImageName reports whether an image's name is the one under which some service used it last.
@@ -194,6 +197,7 @@ func (k KeepImage) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: an image needs a key and a name of at most %d bytes", ErrOutOfRange, MaxReason)
 	}
 	d.releaseHeldImages(k)
+	d.forgetRemovals(k.Key)
 	if k.Project != "" {
 		return nil, d.keepProjectImage(k)
 	}
@@ -246,6 +250,8 @@ type HaveImage struct {
 	Has    bool   `json:"has,omitempty"`
 	Failed bool   `json:"failed,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// Removed is ImageCopy.Removed.
+	Removed bool `json:"removed,omitempty" level:"20"`
 }
 
 // Kind implements Command.
@@ -260,6 +266,7 @@ func (h HaveImage) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, h.Node)
 	}
 	now := ImageCopy{Node: h.Node, Has: h.Has, Failed: h.Failed && !h.Has, Reason: truncate(h.Reason), At: d.Stamp}
+	now.Removed = h.Removed && !h.Has
 	image := d.Images[i]
 	at, reported := slices.BinarySearchFunc(image.Copies, h.Node, func(o ImageCopy, node string) int { return cmp.Compare(o.Node, node) })
 	var old ImageCopy
@@ -279,7 +286,7 @@ func (h HaveImage) apply(d *draft) (any, error) {
 	d.Images = slices.Clone(d.Images)
 	d.Images[i], d.Changed = image, d.index
 	switch {
-	case now.Reason == "":
+	case now.Reason == "", now.Removed:
 	case now.Has && !old.Has:
 		d.addEventAbout("image-came", h.Key, h.Node, image.Name+": "+now.Reason)
 	case now.Failed && !old.Failed:
@@ -302,10 +309,4 @@ func checkImages(s *State) error {
 		}
 	}
 	return nil
-}
-
-// ImageLost reports whether every node that had the image of a revision has lost it.
-func (s *State) ImageLost(r Revision) bool {
-	image, _ := s.Image(r.ImageKey())
-	return len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c ImageCopy) bool { return c.Has })
 }

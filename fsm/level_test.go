@@ -37,6 +37,7 @@ func TestRequiredLevel(t *testing.T) {
 			"40-keep-image":          {5, "key"},
 			"41-have-image":          {5, "key"},
 			"41-have-image-not":      {5, "key"},
+			"41-have-image-removed":  {20, "removed"},
 			"42-put-registry":        {5, "host"},
 			"43-remove-registry":     {5, "host"},
 			"44-drop-image":          {5, "key"},

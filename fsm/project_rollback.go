@@ -59,8 +59,9 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 		if s.runsRevision(sv, target) {
 			continue
 		}
-		if s.ImageLost(target) && !target.Spec.RunOnce {
-			refuse("no node has image %s of service %s any more", target.Spec.Image, sv.Name)
+		if s.rollbackLacksImage(sv, target) {
+			refuse("no node has image %s of service %s any more%s",
+				target.Spec.Image, sv.Name, s.lostImageDetail(target))
 		}
 		if conflict := s.checkRollBack(sv, target); conflict != nil {
 			reason := fmt.Sprintf("revision %d of service %s conflicts with other services", target.Number, sv.Name)
@@ -221,7 +222,7 @@ func (d *draft) returnServices(project string, steps []RollBack, rollbackType Ro
 		if failed {
 			b.Reason = fmt.Sprintf("deployment %d failed", deployment.Number)
 		}
-		oneTime := to.Spec.RunOnce || (to.Spec.MayComplete() && s.Completed())
+		oneTime := s.skipsRunOf(to)
 		d.rollBack(s, b, to)
 		s, _ = d.editService(b.Service)
 		d.skipMigration(s, oneTime)

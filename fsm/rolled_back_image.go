@@ -22,6 +22,9 @@ func (d *draft) recordRolledBackImage(s *Service, b RollBack, left, to Revision)
 	if d.AtLevel() < DeploymentLevel || left.ImageKey() == "" || left.ImageKey() == to.ImageKey() {
 		return
 	}
+	if d.AtLevel() >= IntegrityLevel && left.Fingerprint != "" && left.Fingerprint == to.Fingerprint {
+		return // only one of the revisions knows the image's digest
+	}
 	byTag := left.Digest == "" && !strings.HasPrefix(left.Spec.Image, ImageKeyPrefix)
 	all := append(slices.Clip(s.RolledBackImages), RolledBackImage{Name: left.Spec.Image, Key: left.ImageKey(),
 		Revision: left.Number, At: d.Stamp, Held: !b.Failed && byTag && to.ImageKey() != ""})

@@ -90,6 +90,7 @@ func samples() map[string]Command {
 		"17-take-turns-late":     TakeTurns{Service: "acts", Node: "n1", Epoch: 1_700_000_000_000_000_000, Seq: 14, Served: 40, Ago: 17},
 		"40-keep-image":          KeepImage{Key: "1:a0b1", Name: "shop:7", By: "alice"},
 		"41-have-image":          HaveImage{Node: "n1", Key: "1:a0b1", Has: true, Reason: "from n2 in 2.1s"},
+		"41-have-image-removed":  HaveImage{Node: "n1", Key: "1:a0b1", Removed: true},
 		"41-have-image-not":      HaveImage{Node: "n1", Key: "1:a0b1", Failed: true, Reason: "no room"},
 		"42-put-registry":        PutRegistry{Host: "registry.example", User: "bob", Secret: "sealed:AQID", By: "alice"},
 		"44-drop-image":          DropImage{Key: "1:a0b1", By: "alice"},

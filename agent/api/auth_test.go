@@ -94,6 +94,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/certificates": anyRole, "POST /v1/certificates": deploy, "DELETE /v1/certificates": deploy,
 		"POST /v1/certificates/order": deploy, "POST /v1/acme": admin, "DELETE /v1/acme": admin,
 		"GET /v1/allowed-mounts?local=x": "node deploy admin",
+		"POST /v1/node/image/check":      nodes,
 		"GET /v1/node/container-port":    nodes, "GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
 		"POST /v1/propose": nodes, "POST /v1/node/probe": nodes, "POST /v1/suspect": nodes, "GET /v1/node/table": nodes, "POST /v1/node/follow": nodes, "DELETE /v1/node/votes/n7": nodes,
 	} {

@@ -63,6 +63,7 @@ type Backend struct {
 
 	JobLogs      JobLogReader
 	ImageVolumes ImageVolumeReader
+	ImageChecker ImageChecker
 	Unplaced     UnplacedLister
 }
 

@@ -38,6 +38,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	}
 	// A leaving node is already being drained; it only needs permission to abandon data.
 	if n, _ := s.view().Node(id); err == nil && !(body.AbandonData && n.LeaveRequested()) {
+		s.refreshAllImages(r.Context())
 		err = s.commit(r.Context(), idempotent, func(ctx context.Context, _ bool) error {
 			return s.backend.Nodes.DrainNode(ctx, id, within, s.callerName(r))
 		})

@@ -229,6 +229,7 @@ func reply(w http.ResponseWriter, body any, err error) {
 }
 
 func (s *Server) leave(w http.ResponseWriter, r *http.Request) {
+	s.refreshAllImages(r.Context())
 	reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.backend.Nodes.Leave(ctx, s.callerName(r)) }))
 }
 

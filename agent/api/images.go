@@ -104,9 +104,13 @@ type ImageCopy struct {
 // Images lists the cluster's images, sorted by name.
 func Images(v *fsm.State) []ImageInfo {
 	out, wanted := []ImageInfo{}, v.WantedImages()
+	needed := v.NeededImages()
 	for _, i := range v.Images {
 		info := ImageInfo{Name: i.Name, Key: i.Key, Pushed: i.IsPushed(), Wanted: slices.Contains(wanted, i.Key), Services: []string{},
 			Nodes: []ImageCopy{}, ProjectNames: i.ProjectNames}
+		if slices.ContainsFunc(i.Copies, func(c fsm.ImageCopy) bool { return c.Removed }) {
+			info.Wanted = slices.Contains(needed, i.Key)
+		}
 		projects := map[string]bool{}
 		for _, n := range i.ProjectNames {
 			projects[n.Project] = true
@@ -146,6 +150,7 @@ var imageRoutes = []route{
 	{"DELETE /v1/registries/{host}", (*Server).removeRegistry, deploy, denied, action("registry logout")},
 	nodeRoute("GET /v1/node/image", (*Server).describeImage),
 	nodeRoute("GET /v1/node/image/archive", (*Server).sendImageArchive),
+	nodeRoute("POST /v1/node/image/check", withBody((*Server).checkImages)),
 	nodeRoute("POST /v1/node/machine", withBody((*Server).describeMachine)),
 }
 
@@ -281,6 +286,7 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request, o ImageOffer)
 		writeError(w, err)
 		return
 	}
+	s.refreshImages(r.Context(), ImageCheck{Keys: []string{o.Key}}) // a node that has lost it then fetches it again
 	s.proposeAndReply(w, r, fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project, By: s.callerName(r)})
 }
 

@@ -28,6 +28,7 @@ type ProjectRollbackRequest struct {
 }
 
 func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
+	s.refreshProjectImages(r, req)
 	v, project := s.wholeView(), r.PathValue("name")
 	p, err := plan.ProjectRollback(v, project, req.To, req.Atomic, s.clocks(), specfile.AllowedPrefixes)
 	if len(req.Volumes) > 0 {
@@ -38,6 +39,7 @@ func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req Pro
 }
 
 func (s *Server) rollBackData(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
+	s.refreshProjectImages(r, req)
 	v, project := s.wholeView(), r.PathValue("name")
 	p, err := plan.DataRollback(v, project, req.To, req.Volumes, s.clocks(), specfile.AllowedPrefixes)
 	if req.To == 0 {

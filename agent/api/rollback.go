@@ -19,6 +19,9 @@ func (s *Server) planRollback(w http.ResponseWriter, r *http.Request) {
 	to, queryErr := queryInt(r, "to")
 	var p RollbackPlan
 	if err = errors.Join(err, queryErr); err == nil {
+		err = s.checkRollbackImage(r.Context(), sv, uint64(to))
+	}
+	if err == nil {
 		p, err = plan.Rollback(s.view(), sv, uint64(to), specfile.AllowedPrefixes)
 	}
 	if err == nil {
@@ -49,6 +52,9 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	result, err := plan.DescribeRollback(s.view(), sv, body.To, specfile.AllowedPrefixes)
+	if err == nil {
+		err = s.checkRollbackImage(r.Context(), sv, result.To)
+	}
 	if err != nil {
 		writeError(w, err)
 		return

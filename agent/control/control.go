@@ -127,6 +127,8 @@ type Config struct {
 	Unseal func(fsm.Spec) (fsm.Spec, error)
 	// ObserveReboot queries all nodes. If it is nil, a rolling reboot does not advance.
 	ObserveReboot func(context.Context, *fsm.State) RebootObservation
+	// HasImage makes a node look for an image in its engine, and correct its report. If it is nil, reports are trusted.
+	HasImage func(ctx context.Context, node, key string) (bool, error)
 	// CheckFrom makes a row's node call RunCheck, and returns its result.
 	CheckFrom func(ctx context.Context, row fsm.Container, check Check) error
 	Now       func() int64   // cluster time in ms

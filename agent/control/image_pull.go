@@ -50,7 +50,9 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 			s.available, s.failed = true, false
 			continue
 		}
-		if c.Failed && !(runsService[n.ID] && hasData(v, sv.Spec)) { // the node with the service's data must get the image
+		mustGetIt := runsService[n.ID] && hasData(v, sv.Spec)
+		if c.Failed && !mustGetIt {
+			s.failed = s.failed && pullFailedSince(c, sv.Newest().At, now)
 			failure = fmt.Sprintf("no node can pull the image; %s: %s", n.ID, c.Reason)
 			continue
 		}
@@ -68,7 +70,9 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	switch recent := now-sv.Newest().At < newNodePullWait.Milliseconds(); {
 	case s.failed:
 		s.waitReason = failure
-	case recent || !s.available:
+	case !s.available:
+		s.waitReason = cmp.Or(s.waitReason, otherWait, failure)
+	case recent:
 		s.waitReason = cmp.Or(s.waitReason, otherWait)
 	}
 	return s
@@ -91,4 +95,66 @@ func addNodesWithoutImage(v *fsm.State, out map[nodeService]int64) {
 			}
 		}
 	}
+}
+
+// pullFailedSince reports whether a node has failed to get an image for a change that began at since (ms). An earlier
+// failure counts only once the node has had time to report a new attempt.
+func pullFailedSince(c fsm.ImageCopy, since, now int64) bool {
+	return c.Failed && (c.At >= since || now-since >= newNodePullWait.Milliseconds())
+}
+
+// isImageUnobtainable reports whether every running node has tried and failed to get the image of a revision.
+func isImageUnobtainable(v *fsm.State, r fsm.Revision, now int64) bool {
+	image, _ := v.Image(r.ImageKey())
+	mayGetIt := func(n fsm.Node) bool { return !isDown(n.Status) && !pullFailedSince(image.On(n.ID), r.At, now) }
+	return len(image.Copies) > 0 && !slices.ContainsFunc(v.Nodes, mayGetIt)
+}
+
+// successorImage returns the image that a node must have before a row stops, to restart there with revision next.
+// A row that is lost anyway waits for none, and a running container keeps its own image from being removed.
+func successorImage(v *fsm.State, row fsm.Container, next fsm.Revision, node string) (fsm.KeptImage, bool) {
+	sv, _ := v.Service(row.Service)
+	n, _ := v.Node(row.Node)
+	keepsImage := node == row.Node && sv.RevisionOf(row).ImageKey() == next.ImageKey()
+	if keepsImage || isDown(n.Status) || hasStaleVolume(v, row) {
+		return fsm.KeptImage{}, false
+	}
+	return v.Image(next.ImageKey())
+}
+
+// lacksSuccessorImage reports whether a row must keep running, because a node lacks the image to replace it.
+func (s replicaSet) lacksSuccessorImage(v *fsm.State, row fsm.Container, node string) bool {
+	image, needed := successorImage(v, row, s.service.Newest(), node)
+	return needed && !image.On(node).Has
+}
+
+// imageObstacle names a node whose outdated row cannot be replaced there for lack of the image, or returns "".
+func (s replicaSet) imageObstacle(v *fsm.State) string {
+	image, _ := v.Image(s.service.Newest().ImageKey())
+	for _, row := range s.outdated {
+		if s.lacksSuccessorImage(v, row, row.Node) {
+			return fmt.Sprintf("waiting for the image; %s: %s", row.Node, reasonOrDefault(image.On(row.Node).Reason))
+		}
+	}
+	return ""
+}
+
+// lastCopiesReason describes the images that a drained or leaving node has yet to pass on, or returns "".
+func lastCopiesReason(v *fsm.State, n fsm.Node) string {
+	var names []string
+	failure := ""
+	for _, image := range v.LastCopiesOn(n) {
+		names = append(names, image.Name)
+		for _, c := range image.Copies {
+			if c.Failed {
+				failure = fmt.Sprintf("; %s cannot get %s: %s; to go on without it, remove it on %s with 'docker rmi'",
+					c.Node, image.Name, c.Reason, n.ID)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return "the other nodes have yet to copy the images that only it has: " + joinNames(slices.Compact(names)) + failure
 }

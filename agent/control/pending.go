@@ -142,7 +142,7 @@ func DrainRemainder(v *fsm.State, n fsm.Node) string {
 	case len(old) > 0:
 		return "the new owner has yet to confirm the data of " + joinNames(old)
 	}
-	return ""
+	return lastCopiesReason(v, n)
 }
 
 func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string) (Pending, bool) {
@@ -154,6 +154,8 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 		return pendingRemoval(n,
 			"it is leaving; waiting for the new owner to confirm the data and for the old copy to be set aside: "+joinNames(old),
 			noDueTime), true
+	case n.Status == fsm.NodeDraining && !inUse && len(v.LastCopiesOn(n)) > 0:
+		return pendingRemoval(n, "it is leaving; "+lastCopiesReason(v, n), noDueTime), true
 	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
 		return pendingRemoval(n,
 			"it is leaving, but remains a voter until a majority of the other nodes is healthy: "+

@@ -30,6 +30,15 @@ func planDataRollbacks(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		advance := fsm.AdvanceDataRollback{Project: h.Project, Index: r.Index}
+		awaitsImage, imageFailure := rollbackImageProgress(v, h, now)
+		if imageFailure != "" {
+			advance.Failure = imageFailure
+			plan = append(plan, Action{advance, imageFailure})
+			continue
+		}
+		if awaitsImage {
+			continue
+		}
 		if v.RollbackPhaseDone(h) {
 			plan = append(plan, Action{advance, "the rollback has finished " + string(r.Phase)})
 			continue

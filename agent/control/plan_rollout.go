@@ -56,10 +56,20 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if t := sv.Task; sv.NeedsBeforeTask() && t.Build == newest.TaskID() && t.Failed() {
 			reason, bad = taskWaitReason(v, sv), true
 		}
+		lacksImage := newest.From != 0 && len(v.Rows(sv.Name)) > 0 && isImageUnobtainable(v, newest, now)
+		if lacksImage {
+			reason, bad = "no node or registry can supply image "+newest.Spec.Image, true
+		}
 		if !bad || newest.Outcome != fsm.Rolling {
 			continue
 		}
-		if target, ok := rollbackTarget(v, sv); ok && newest.From == 0 {
+		target, ok := rollbackTarget(v, sv)
+		if ok && v.CheckRollbackImage(sv, target) != nil {
+			reason, ok = fmt.Sprintf("the image of revision %d is gone; %s", target.Number, reason), false
+		}
+		// A rollback that cannot start is taken back, so that the service can still scale and move.
+		isTakenBack := lacksImage && len(oneCopyOf(v, target)) > 0
+		if ok && (newest.From == 0 || isTakenBack) {
 			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: target.Number,
 				Failed: true, By: "orchd", Reason: reason}, reason})
 			continue
@@ -282,7 +292,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if reason := standInObstacle(sched, s); reason != "" && updated < s.wanted {
 		p.Reason += "; " + reason
 	}
-	if reason := cmp.Or(s.replicaRolloutObstacle(v, now), s.readinessObstacle()); reason != "" {
+	if reason := cmp.Or(s.replicaRolloutObstacle(v, now), s.readinessObstacle(), s.imageObstacle(v)); reason != "" {
 		p.Reason += "; " + reason
 	}
 	target, ok := rollbackTarget(v, sv)

@@ -130,7 +130,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		}
 		node, reason, ok := s.nextNode(v, p, rebalance, row)
 		port, reason, hasPort := p.portForRenewal(s.service, row, node, reason)
-		if !ok || !hasPort {
+		if !ok || !hasPort || s.lacksSuccessorImage(v, row, node) {
 			remaining = append(remaining, row)
 			continue
 		}

@@ -203,8 +203,13 @@ func noKick() <-chan struct{} { return nil }
 func (t *leaderTerm) planLoop(plan func(v *fsm.State, now int64) []Action) func(context.Context) error {
 	plan = t.skipSleepers(plan)
 	return func(ctx context.Context) error {
-		return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-			return t.cfg.Interval, t.proposeAll(ctx, plan(t.views.View(), t.cfg.Now()))
+		images := newImageChecker(&t.cfg)
+		defer images.queries.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		return t.runPasses(ctx, images.kick, func(ctx context.Context) (time.Duration, error) {
+			v := t.views.View()
+			return t.cfg.Interval, t.proposeAll(ctx, images.confirmedActions(ctx, v, plan(v, t.cfg.Now())))
 		})
 	}
 }

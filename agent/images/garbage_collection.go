@@ -124,7 +124,8 @@ func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string,
 	for _, sv := range v.Services {
 		for _, r := range sv.Revisions {
 			i, kept := v.Image(r.ImageKey())
-			if kept && !slices.Contains(wanted, i.Key) && slices.Contains(names, s.localName(i.Key)) {
+			wouldReturn := slices.Contains(wanted, i.Key) || isOnDrainedNode(v, i, s.cfg.Node)
+			if kept && !wouldReturn && slices.Contains(names, s.localName(i.Key)) {
 				oldRevisions = append(oldRevisions, r)
 			}
 		}
@@ -138,10 +139,19 @@ func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string,
 		}
 		tried[key] = true
 		if _, deleted := s.removeImage(ctx, s.localName(key), lowDisk); deleted {
-			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed to free disk space"})
+			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed to free disk space",
+				Removed: v.AtLevel() >= fsm.IntegrityLevel})
 			return
 		}
 	}
+}
+
+// isOnDrainedNode reports whether a drained node other than self has an image, and relies on the others to keep it.
+func isOnDrainedNode(v *fsm.State, image fsm.KeptImage, self string) bool {
+	return slices.ContainsFunc(v.ImageHolders(image), func(id string) bool {
+		n, _ := v.Node(id)
+		return n.Drained() && id != self
+	})
 }
 
 // checkDiskSpace describes the disk that is low on space, if any, and stores the result for

@@ -63,7 +63,7 @@ func (s *Store) markRemoved(t *imageTask, id string) {
 	defer s.mu.Unlock()
 	if t.id == id {
 		t.id = ""
-		t.status = "the image was removed outside orch"
+		t.status = removedOutside
 		t.nextAttempt = time.Time{}
 		s.wake()
 	}

@@ -52,13 +52,28 @@ func (s *Store) registryNames(image fsm.KeptImage) (names []string) {
 	return names
 }
 
-// findLocal looks up an image in the engine under every name that it may have.
+// findLocal looks up an image in the engine, and gives it orch's tag if it needs that.
 func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage, error) {
-	if s.cfg.Programs {
-		return s.engine.Image(ctx, image.Name)
+	found, name, err := s.lookUpLocal(ctx, image)
+	if err != nil || found.ID == "" || s.cfg.Programs {
+		return found, err
 	}
-	localName := s.localName(image.Key)
-	names := []string{localName}
+	// The containerd store deletes an image when the next build takes its only tag. A project's
+	// image loses its tag to the next project's build.
+	needsTag := isRegistryDigest(image.Key) || s.usesContainerdStore() || len(image.ProjectNames) > 0
+	if localName := s.localName(image.Key); needsTag && name != localName {
+		err = s.engine.Tag(ctx, found.ID, localName)
+	}
+	return found, err
+}
+
+// lookUpLocal tries every name that an image may have in the engine, and also returns the one that it has.
+func (s *Store) lookUpLocal(ctx context.Context, image fsm.KeptImage) (LocalImage, string, error) {
+	if s.cfg.Programs {
+		found, err := s.engine.Image(ctx, image.Name)
+		return found, image.Name, err
+	}
+	names := []string{s.localName(image.Key)}
 	if isRegistryDigest(image.Key) {
 		for _, name := range s.registryNames(image) {
 			names = append(names, s.registry.Pinned(name, image.Key))
@@ -67,7 +82,7 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 		names = append(names, image.Name)
 		for _, sv := range s.views.View().Services {
 			for _, r := range sv.Revisions {
-				if r.Fingerprint == image.Key && r.ImageID != "" {
+				if r.Fingerprint == image.Key && r.ImageID != "" && !slices.Contains(names, r.ImageID) {
 					names = append(names, r.ImageID)
 				}
 			}
@@ -76,21 +91,16 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 	for _, name := range names {
 		found, err := s.engine.Image(ctx, name)
 		if err != nil {
-			return LocalImage{}, err
+			return LocalImage{}, "", err
 		}
 		isOtherImage := !isRegistryDigest(image.Key) && found.Fingerprint != image.Key
 		isUnfinished := name == found.ID && s.isLoadingUpload(image.Key)
 		if found.ID == "" || isOtherImage || isUnfinished {
 			continue
 		}
-		// The containerd store deletes an image when the next build takes its only tag. A project's
-		// image loses its tag to the next project's build.
-		if name != localName && (isRegistryDigest(image.Key) || s.usesContainerdStore() || len(image.ProjectNames) > 0) {
-			err = s.engine.Tag(ctx, found.ID, localName)
-		}
-		return found, err
+		return found, name, nil
 	}
-	return LocalImage{}, nil
+	return LocalImage{}, "", nil
 }
 
 // ensureImage returns the local image once it is on disk, fetching it if necessary. The string describes the
@@ -125,7 +135,7 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 	}
 	start := time.Now()
 	from, err := s.fetchImage(ctx, image, report)
-	if errors.Is(err, errPlatformMismatch) && len(image.ProjectNames) == 0 { // fall back to an image of the same name that was built on this node
+	if errors.Is(err, errPlatformMismatch) && s.acceptsLocalBuild(image) {
 		localBuild, oerr := s.engine.Image(ctx, image.Name)
 		if oerr == nil && localBuild.ID != "" && !s.views.View().IsForeignImage(fsm.Spec{Image: image.Name}, localBuild.Fingerprint) {
 			return localBuild, "", nil
@@ -141,6 +151,14 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 		return found, "", err
 	}
 	return found, fmt.Sprintf("from %s in %s", from, time.Since(start).Round(100*time.Millisecond)), nil
+}
+
+// acceptsLocalBuild reports whether this node's build of the same name can replace an image for another platform.
+// For an earlier revision it cannot, because the name may have a newer build by now.
+func (s *Store) acceptsLocalBuild(image fsm.KeptImage) bool {
+	v := s.views.View()
+	isCurrent := image.IsPushed() || slices.Contains(v.NeededImages(), image.Key)
+	return isCurrent && len(image.ProjectNames) == 0
 }
 
 // fetchImage pulls an image from its registry, or else copies it from a node that has it.

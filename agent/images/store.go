@@ -62,6 +62,8 @@ type Config struct {
 	ContainerdStore func() bool
 	// Download writes an image from its registry as an archive. It is needed with that store.
 	Download func(ctx context.Context, name, digest string, w io.Writer) error
+	// QueryRegistry returns why an image could not be pulled, without pulling it; it may be nil.
+	QueryRegistry func(ctx context.Context, name, digest string) error
 	// Receive runs a transfer that adds an image with these new names to the engine, and returns when the
 	// image is on disk. If it is nil, the transfer just runs.
 	Receive func(ctx context.Context, names []string, transfer func() error) error
@@ -207,6 +209,9 @@ func (s *Store) Run(ctx context.Context) error {
 	changes, unsubscribe := s.views.Subscribe()
 	defer unsubscribe()
 	defer s.stopWorkers()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s.work.Go(func() { s.runChecks(ctx) })
 	for ctx.Err() == nil && s.cfg.Life.Err() == nil {
 		timer := time.NewTimer(s.reconcile(ctx))
 		select {
@@ -235,19 +240,22 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 	if _, member := v.Node(s.cfg.Node); !member || v.AtLevel() < 5 {
 		return checkInterval
 	}
-	wanted := v.WantedImages()
+	wanted := v.ImagesToFetch(s.cfg.Node)
 	now := time.Now()
 	s.notePreviewTags(v)
+	var reports []fsm.HaveImage
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {
+			if image, kept := v.Image(key); kept && t.id != "" && !image.On(s.cfg.Node).Has {
+				reports = append(reports, fsm.HaveImage{Node: s.cfg.Node, Key: key, Has: true})
+			}
 			status := cmp.Or(t.status, "no revision uses the image any more")
 			t.update(func() { t.failed, t.status = true, status }) // wakes any waiters
 			delete(s.tasks, key)
 		}
 	}
 	next := checkInterval
-	var reports []fsm.HaveImage
 	for _, key := range wanted {
 		image, _ := v.Image(key)
 		t := s.ensureTask(image)

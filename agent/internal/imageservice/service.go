@@ -82,6 +82,7 @@ func (s *Service) useDocker(d *engine.Docker, cfg *images.Config) images.Engine 
 	ownDisks := cfg.Disks
 	cfg.Disks = func() []string { return append(ownDisks(), d.DataDirs()...) }
 	cfg.ContainerdStore, cfg.Download = d.UsesContainerdStore, s.download
+	cfg.QueryRegistry = s.queryRegistry
 	dataDir := filepath.Dir(cfg.Dir)
 	a := &arrivals{dir: filepath.Join(dataDir, arrivalsDir), boot: disk.BootID("/"), docker: d, log: cfg.Logger}
 	cfg.Receive, cfg.Sync = a.receive, a.sync

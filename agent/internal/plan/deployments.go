@@ -117,6 +117,9 @@ func RollbackProgress(v *fsm.State, project string) string {
 	}
 	switch r := h.Rollback; r.Phase {
 	case fsm.RollbackStopping:
+		if fetch := imageFetchProgress(v, h); fetch != "" {
+			return fetch
+		}
 		var names []string
 		for _, sv := range slices.DeleteFunc(v.ProjectServices(project), v.ServiceAtRest) {
 			names = append(names, sv.Name)

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -30,7 +31,9 @@ func HeldImageNote(sv fsm.Service, name string, image fsm.Image, builtAt int64) 
 func rolledBackImageWarning(v *fsm.State, spec fsm.Spec, image fsm.Image) string {
 	is := func(key string) bool { return key != "" && (key == image.Digest || key == image.Fingerprint) }
 	own, _ := v.Service(spec.Name)
-	if is(own.Newest().ImageKey()) && !spec.RunOnce {
+	// With mounted code, an unchanged image says nothing about the version that runs.
+	runsImageAgain := spec.RunOnce && len(spec.Bundles) == 0 && reflect.DeepEqual(spec.Files, own.Spec.Files)
+	if is(own.Newest().ImageKey()) && !runsImageAgain {
 		return ""
 	}
 	for _, sv := range slices.Concat([]fsm.Service{own}, v.Services) {
@@ -50,3 +53,16 @@ func rolledBackImageWarning(v *fsm.State, spec fsm.Spec, image fsm.Image) string
 
 // shortImageKey abbreviates a digest or a fingerprint as 'orchctl images' does.
 func shortImageKey(key string) string { return shortImageID(key[strings.Index(key, ":")+1:]) }
+
+// imageFetchProgress describes an image that a node is fetching for a rollback with data, or returns "".
+func imageFetchProgress(v *fsm.State, h fsm.ProjectHistory) string {
+	for _, r := range v.DataRollbackRevisions(h) {
+		image, tracked := v.Image(r.ImageKey())
+		for _, row := range v.Rows(r.Spec.Name) {
+			if c := image.On(row.Node); tracked && !c.Has && !c.Failed {
+				return fmt.Sprintf("fetching image %s on %s", r.Spec.Image, row.Node)
+			}
+		}
+	}
+	return ""
+}

@@ -81,10 +81,14 @@ func containersOfDeadNode(v *fsm.State, node string) string {
 
 // missingImages reports the nodes that cannot get an image that they need.
 func missingImages(v *fsm.State) (out []api.Impairment) {
+	needed := v.NeededImages()
 	for _, key := range v.WantedImages() {
 		image, _ := v.Image(key)
+		if !slices.Contains(needed, key) && len(v.ImageHolders(image)) == 0 {
+			continue // it was pruned, as that of a completed migration may be
+		}
 		for _, c := range image.Copies {
-			if n, _ := v.Node(c.Node); c.Failed && n.Status == fsm.NodeAlive {
+			if n, _ := v.Node(c.Node); c.Failed && !c.Removed && n.Status == fsm.NodeAlive {
 				out = append(out, api.Impairment{
 					What: "image", Subject: key + "@" + c.Node,
 					Reason: fmt.Sprintf("%s cannot get %s: %s", c.Node, image.Name, c.Reason), Since: time.UnixMilli(c.At),

@@ -1,0 +1,74 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+func (f *fakeBackend) prune() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clear(f.images)
+}
+
+var putNextRevision = fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:8"}.WithDefaults()}
+
+func TestPrunedImageOfAnEarlierRevisionIsReportedAndNotFetched(t *testing.T) {
+	m := &fakeBackend{pull: func(context.Context) error { return nil }}
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
+		synctest.Wait()
+		mustPropose(t, c, putNextRevision)
+		m.prune()
+		time.Sleep(3*checkInterval + time.Second)
+		synctest.Wait()
+		if got := c.recordedCopy(registryDigest); got.Has || !got.Removed || m.pulls != 1 {
+			t.Errorf("state = %+v after %d pulls, want it removed after 1", got, m.pulls)
+		}
+		m.addImage(s.localName(registryDigest), LocalImage{ID: "loaded"})
+		time.Sleep(checkInterval)
+		if got := c.recordedCopy(registryDigest); !got.Has {
+			t.Errorf("state after a user has loaded it = %+v, want it present", got)
+		}
+	})
+}
+
+func TestCheckNoticesAPruneAtOnce(t *testing.T) {
+	m := &fakeBackend{pull: func(context.Context) error { time.Sleep(time.Second); return nil }}
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
+		wantCheck := func(want bool) {
+			t.Helper()
+			has, err := s.Check(t.Context(), registryDigest)
+			if got := c.recordedCopy(registryDigest); has != want || err != nil || got.Has != want {
+				t.Errorf("Check = %t, %v, state = %+v; want %t", has, err, got, want)
+			}
+		}
+		time.Sleep(2 * time.Second)
+		wantCheck(true)
+		m.prune()
+		wantCheck(false)
+		time.Sleep(2 * time.Second)
+		wantCheck(true) // the service needs it
+	})
+}
+
+func TestRegistryDecidesWhetherAPrunedImageIsLost(t *testing.T) {
+	s, c, _ := newIdleStore(t, removingEngine{fakeBackend: &fakeBackend{}})
+	mustPropose(t, c, fsm.PutService{Spec: putNextRevision.Spec, Digest: registryDigest})
+	mustPropose(t, c, fsm.HaveImage{Node: "n1", Key: registryDigest, Has: true})
+	sv, _ := c.View().Service("shop")
+	for _, response := range []error{nil, errors.New("manifest unknown"), nil} {
+		queries := 0
+		s.cfg.QueryRegistry = func(context.Context, string, string) error { queries++; return response }
+		queried := map[string]time.Time{}
+		s.checkImages(t.Context(), queried)
+		s.checkImages(t.Context(), queried)
+		if lost := c.View().ImageLost(sv.Newest()); lost != (response != nil) || queries != 1 {
+			t.Errorf("registry responds %v: lost = %t after %d queries, want one query", response, lost, queries)
+		}
+	}
+}

@@ -1,0 +1,30 @@
+package plan
+
+import (
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestUnchangedBaseImageOfMountedCodeIsNotCalledRolledBack(t *testing.T) {
+	code := []fsm.Bundle{{Target: "/app"}}
+	for name, tt := range map[string]struct {
+		spec    fsm.Spec
+		running string
+		warns   bool
+	}{
+		"code in the image":  {fsm.Spec{}, "1:base", true},
+		"mounted directory":  {fsm.Spec{Bundles: code}, "1:base", false},
+		"mounted file":       {fsm.Spec{Files: []fsm.File{{Target: "/migrate.sh"}}}, "1:base", false},
+		"another base image": {fsm.Spec{Bundles: code}, "1:earlier", true},
+	} {
+		tt.spec.Name, tt.spec.RunOnce = "migrate", true
+		v := &fsm.State{Services: []fsm.Service{
+			{Name: "migrate", Revisions: []fsm.Revision{{Number: 1, Fingerprint: tt.running}}},
+			{Name: "web", RolledBackImages: []fsm.RolledBackImage{{Key: "1:base", Revision: 2}}},
+		}}
+		if got := rolledBackImageWarning(v, tt.spec, fsm.Image{Fingerprint: "1:base"}); (got != "") != tt.warns {
+			t.Errorf("%s: warning = %q, want one: %t", name, got, tt.warns)
+		}
+	}
+}
