@@ -14,7 +14,7 @@ const RestoreTimePlaceholder = "{time}"
 
 var (
 	attachmentNameRE = regexp.MustCompile(`^[\w.-]{1,63}$`)
-	// A hint is pasted into a shell by other users, so it has nothing that a shell or a terminal would act on.
+	// Nodes of level 19 print a hint, so it has nothing that a shell or a terminal would act on.
 	restoreHintRE = regexp.MustCompile(`^orchctl[ ][\w .:=-]{0,128}\{time\}[\w .:=-]{0,32}$`)
 )
 
@@ -23,8 +23,13 @@ var (
 type Attachment struct {
 	Database string `json:"database"`
 	Driver   string `json:"driver,omitempty"`
-	// RestoreHint is the command that returns the database to the time in place of RestoreTimePlaceholder.
+	// RestoreHint is the client's text, which only nodes of level 19 advise. Use RestoreCommand.
 	RestoreHint string `json:"restore_hint"`
+}
+
+// RestoreCommand returns the command that returns the database to an RFC 3339 time.
+func (a Attachment) RestoreCommand(at string) string {
+	return "orchctl postgres restore --database " + CommandArgument(a.Database, "NAME") + " --at " + at
 }
 
 // Validate accepts the zero value, which is no attachment.

@@ -24,3 +24,15 @@ func PlainText(text string) string {
 	}
 	return cursorMovements.Replace(terminalControlRE.ReplaceAllString(text, ""))
 }
+
+var plainArgumentRE = regexp.MustCompile(`^\w[\w./:@+-]*$`)
+
+// CommandArgument returns a user's value for a command that orch advises, or the placeholder if a shell or
+// orchctl could take the value for anything but one argument. Quotes would not do, because messages put their
+// own around a command, and may be truncated.
+func CommandArgument(value, placeholder string) string {
+	if plainArgumentRE.MatchString(value) {
+		return value
+	}
+	return placeholder
+}

@@ -39,7 +39,8 @@ func (s *Server) sealSpec(ctx context.Context, spec fsm.Spec) (fsm.Spec, error) 
 func (s *Server) lookUpImage(ctx context.Context, spec fsm.Spec, digest string) (ResolvedImage, error) {
 	image, err := s.backend.ImageResolver.Image(ctx, spec, digest)
 	if s.scope != nil && err == nil && image.Image != (fsm.Image{}) && !s.scope.access().MayRun(image.Image) {
-		note := fmt.Sprintf("project %s does not have %s: run 'orchctl push -p %[1]s %s' where it was built", spec.Project, spec.Image, spec.Image)
+		note := fmt.Sprintf("project %s does not have %s: run 'orchctl push -p %[1]s %s' where it was built",
+			spec.Project, spec.Image, fsm.CommandArgument(spec.Image, "IMAGE"))
 		return ResolvedImage{Missing: true, PushAdvice: note}, nil
 	}
 	return image, err

@@ -50,7 +50,8 @@ func (s *Store) unresolvedID(ctx context.Context, r fsm.Revision) (id, reason st
 	if v := s.views.View(); r.ImageID == "" && v.HasIsolatedProject() {
 		found, err := s.engine.Image(ctx, r.Spec.Image)
 		if err == nil && v.IsForeignImage(r.Spec, found.Fingerprint) {
-			reason = fmt.Sprintf("image %s on %s belongs to another project: run 'orchctl push %[1]s' for this one, and apply again", r.Spec.Image, s.cfg.Node)
+			reason = fmt.Sprintf("image %s on %s belongs to another project: run 'orchctl push %s' for this one, and apply again",
+				r.Spec.Image, s.cfg.Node, fsm.CommandArgument(r.Spec.Image, "IMAGE"))
 		}
 		return "", reason, err
 	}

@@ -179,7 +179,8 @@ func (s *Store) fetchImage(ctx context.Context, image fsm.KeptImage, report func
 		if node, found := s.nodeWithoutReport(image); found {
 			return "", fmt.Errorf("%s %w whether it has image %s", node, errNotReported, image.Name)
 		}
-		return "", fmt.Errorf("no node has image %s: run 'orchctl push %s' on the machine that built it", image.Name, image.Name)
+		return "", fmt.Errorf("no node has image %s: run 'orchctl push %s' on the machine that built it",
+			image.Name, fsm.CommandArgument(image.Name, "IMAGE"))
 	}
 	rand.Shuffle(len(holders), func(i, j int) { holders[i], holders[j] = holders[j], holders[i] })
 	for _, node := range holders {

@@ -107,7 +107,7 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil
 	if resolved.Missing {
 		resolved.PushAdvice = fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
-			s.node, spec.Image, spec.Image)
+			s.node, spec.Image, fsm.CommandArgument(spec.Image, "IMAGE"))
 	}
 	return resolved, err
 }
@@ -174,7 +174,7 @@ func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) 
 	if pushed, ok := v.PushedImage(name); ok {
 		if builtLocally && local.Fingerprint != pushed.Key {
 			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that",
-				name, s.node, name)
+				name, s.node, fsm.CommandArgument(name, "IMAGE"))
 			local.ID = ""
 		}
 		return fsm.Image{ID: local.ID, Fingerprint: pushed.Key}, note, true

@@ -184,7 +184,7 @@ func (s *Service) registryPassword(host string) (user, password string, ok bool,
 	text, err := pki.OpenText(s.clusterKey(), RegistryPurpose(host), r.Secret)
 	if err != nil {
 		return "", "", false, fmt.Errorf("password for registry %s: %w: log in again with 'orchctl registry login %s -u %s'",
-			host, err, host, r.User)
+			host, err, fsm.CommandArgument(host, "REGISTRY"), fsm.CommandArgument(r.User, "NAME"))
 	}
 	return r.User, text, true, nil
 }

@@ -31,12 +31,16 @@ func (n Now) since(stamp int64) time.Duration {
 // databaseAdvice says how to return a project's attached databases to a deployment. It is "" if there are none.
 func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now) string {
 	var parts []string
+	unchecked := attachedByScopedUsers(v, h.Project)
 	for _, a := range fsm.AttachedDatabases(v.ProjectServices(h.Project)...) {
 		remedy := fmt.Sprintf(", and keeps its data: no migration has run since deployment %d", to.Number)
 		if to.NextMigration != 0 {
-			command := strings.ReplaceAll(a.RestoreHint, fsm.RestoreTimePlaceholder, now.timeBefore(to.NextMigration))
+			command := a.RestoreCommand(now.timeBefore(to.NextMigration))
 			remedy = fmt.Sprintf(": '%s' returns it to before the migration, %s ago, and sets later writes aside",
 				command, FormatAge(now.since(to.NextMigration)))
+			if unchecked[a.Database] {
+				remedy = " (a scoped user attached it, so check that it is this project's)" + remedy
+			}
 		}
 		parts = append(parts, "database "+a.Database+" is not part of any checkpoint"+remedy)
 	}
@@ -52,6 +56,19 @@ func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now N
 			strings.Join(slices.Compact(later), ", "))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// attachedByScopedUsers returns the databases that scoped users have named. The cluster cannot know whose they are.
+func attachedByScopedUsers(v *fsm.State, project string) map[string]bool {
+	databases := map[string]bool{}
+	for _, sv := range v.ProjectServices(project) {
+		for _, variable := range sv.Spec.EnvSet {
+			if user, _ := v.Trust.User(variable.By); user.Projects != "" {
+				databases[variable.Attachment.Database] = true
+			}
+		}
+	}
+	return databases
 }
 
 // withDatabaseAdvice adds to the refusal of a rollback with data what to do about the attached databases.

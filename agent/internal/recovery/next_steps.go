@@ -15,8 +15,9 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 	steps := []api.NextStep{}
 	if p.request.Rehearse {
 		for _, s := range p.Services {
-			if h := p.holds[s.Spec.Name]; h != nil && h.hint != "" {
-				steps = append(steps, api.NextStep{What: "To also start service " + s.Spec.Name + " on its dump:", Commands: append(h.first, h.hint)})
+			if h := p.holds[s.Spec.Name]; h != nil && h.hint != (dumpHint{}) {
+				what := fmt.Sprintf("Service %s is stopped. %sTo also start it on its dump:", s.Spec.Name, h.hint.note)
+				steps = append(steps, api.NextStep{What: what, Commands: h.commands(s.Spec.Name)})
 			}
 		}
 		return append(steps, api.NextStep{What: "Destroy these machines when you are done. The services hold real credentials: " +
@@ -66,17 +67,22 @@ func (p *restorePlan) continuations() (steps []api.NextStep) {
 				add(s.Spec.Name)
 			}
 		}
-		step := api.NextStep{What: fmt.Sprintf("Service %s is stopped, because %s. To continue:", name, strings.Join(h.reasons, ", and ")),
-			Commands: slices.Concat(h.first, []string{command + " start " + name}, h.then)}
-		if h.hint != "" {
-			step.What, step.Commands = strings.Replace(step.What, "To continue:", "Its spec says to continue with:", 1), append(h.first, h.hint)
-		}
-		steps = append(steps, step)
+		what := fmt.Sprintf("Service %s is stopped, because %s. %sTo continue:",
+			name, strings.Join(h.reasons, ", and "), h.hint.note)
+		steps = append(steps, api.NextStep{What: what, Commands: h.commands(name)})
 	}
 	for _, s := range p.Services {
 		add(s.Spec.Name)
 	}
 	return steps
+}
+
+// commands returns those that start the service on its data.
+func (h *hold) commands(service string) []string {
+	if h.hint.command != "" {
+		return slices.Concat(h.first, []string{h.hint.command})
+	}
+	return slices.Concat(h.first, []string{command + " start " + service}, h.then)
 }
 
 func (p *restorePlan) hosts() (hosts []string) {

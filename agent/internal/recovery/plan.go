@@ -53,9 +53,9 @@ type hold struct {
 	reasons []string
 	// pending lets a repeated restore or an apply start it.
 	pending bool
-	// The commands before and after `orchctl start`. A hint replaces that, and those after it.
+	// The commands before and after `orchctl start`. A hint's command replaces that, and those after it.
 	first, then []string
-	hint        string
+	hint        dumpHint
 }
 
 func (p *restorePlan) make() error {

@@ -105,13 +105,13 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 		if s.do(p.commands()...); s.summary() != "cache etcd a/dumped= a/lost= a/pinned=" {
 			t.Fatalf("after the restore: %s, want only cache and etcd running, and no data", s.summary())
 		}
-		wantText(t, "the next steps", p.nextSteps(nil, ""), "[load "+backups[1].ID[:8]+"]", "orchctl label NODE disk=ssd", "/srv/files",
+		wantText(t, "the next steps", p.nextSteps(nil, ""), `"load `+backups[1].ID[:8]+`"`, "orchctl label NODE disk=ssd", "/srv/files",
 			"[orchctl -p '' volume move lost x --abandon-data orchctl -p '' start lost]",
 			"start db orchctl -p '' volume restore dumped --from "+backups[0].ID[:8]+" --stdout | orchctl -p '' exec -i db -- YOUR-DATABASE-CLIENT orchctl -p '' volume backup dumped]",
 			"[orchctl -p '' start web]")
 	}
 	rehearsal := newState(t, "ffff0000", "x").plan(old, api.ClusterRestoreRequest{Rehearse: true}, backups...)
-	wantText(t, "the rehearsal", fmt.Sprint(rehearsal.nextSteps(nil, ""), rehearsal.report), "[load "+backups[1].ID[:8]+"]", "the dump of dumped is not tested")
+	wantText(t, "the rehearsal", fmt.Sprint(rehearsal.nextSteps(nil, ""), rehearsal.report), `"load `+backups[1].ID[:8]+`"`, "the dump of dumped is not tested")
 	for _, name := range []string{"db", "web", "undumped", "patroni", "lost", "mounting", "off"} {
 		if sv, _ := s.Service(name); sv.StartPending {
 			t.Errorf("the next apply would start %s", name)
@@ -127,17 +127,17 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 
 func TestOneHintStandsForAllDumpsOfAService(t *testing.T) {
 	one, all := volume("one"), volume("all")
-	one.Backup.Dump, all.Backup = []string{"dump"}, &fsm.Backup{Dump: []string{"dump"}, RestoreHint: "load {id}"}
+	one.Backup.Dump, all.Backup = []string{"dump"}, &fsm.Backup{Dump: []string{"dump"}, RestoreHint: postgresHint}
 	old, s := newState(t, oldCluster, "n1"), newState(t, "ffff0000", "x")
-	old.deploy(service("a", "db", one, all))
+	old.deploy(service("postgres", "db", one, all))
 	backups := []restic.Snapshot{backup("one", 1), backup("all", 1)}
 	backups[0].Dump, backups[1].Dump = true, true
 	for _, when := range []string{"at first", "once the service runs"} {
 		steps := fmt.Sprint(s.plan(old, api.ClusterRestoreRequest{}, backups...).nextSteps(nil, ""))
-		if !strings.Contains(steps, "load "+backups[1].ID[:8]) || strings.Contains(steps, "YOUR-DATABASE-CLIENT") {
+		if !strings.Contains(steps, "orchctl postgres recover --from "+backups[1].ID[:8]) || strings.Contains(steps, "YOUR-DATABASE-CLIENT") {
 			t.Errorf("next steps %s = %s, want only the hint", when, steps)
 		}
-		s.deploy(service("a", "db", one, all))
+		s.deploy(service("postgres", "db", one, all))
 	}
 }
 

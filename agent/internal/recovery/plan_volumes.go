@@ -170,19 +170,20 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 	p.noteBackup(v, b)
 	record, _ := p.before.Volume(v.Key)
 	last, known := p.before.LastRestore(v.Key)
-	step := api.NextStep{What: fmt.Sprintf("Volume %s was left as it is. If it lacks the data of %s:", b.Key, b.At.UTC().Format(time.RFC3339)),
-		Commands: []string{fmt.Sprintf("%s volume restore %s --from %.8s", command, b.Key, b.ID)}}
+	var hint dumpHint
+	commands := []string{fmt.Sprintf("%s volume restore %s --from %.8s", command, b.Key, b.ID)}
 	if b.Dump {
-		hint, commands := p.loadDump(v, b)
-		step.Commands = commands
-		if hint != "" {
-			step.What, step.Commands = strings.TrimSuffix(step.What, ":")+", its spec says to run:", []string{hint}
-		}
-		hasHint := func(v fsm.Volume) bool { return v.Backup != nil && v.Backup.RestoreHint != "" }
-		if owner, _, _ := p.after.BackupOwner(v.Key); hint == "" && slices.ContainsFunc(owner.Spec.Volumes, hasHint) {
-			return // that hint stands for all dumps of the service
+		hint, commands = p.loadDump(v, b)
+		if owner, _, _ := p.after.BackupOwner(v.Key); hint == (dumpHint{}) && hasBuiltInHint(owner.Spec) {
+			return
 		}
 	}
+	if hint.command != "" {
+		commands = []string{hint.command}
+	}
+	what := fmt.Sprintf("Volume %s was left as it is. %sIf it lacks the data of %s:",
+		b.Key, hint.note, b.At.UTC().Format(time.RFC3339))
+	step := api.NextStep{What: what, Commands: commands}
 	mayLackData := record.FromBackup == 0 || (known && last.Volumes[0].From.At < b.At.UnixMilli())
 	if mayLackData && !slices.ContainsFunc(p.reminders, func(s api.NextStep) bool { return s.What == step.What }) {
 		p.reminders = append(p.reminders, step)
@@ -190,13 +191,13 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 }
 
 // loadDump returns the restore_hint for a dump, if there is one, and the general commands that load it.
-func (p *restorePlan) loadDump(v exportedVolume, b restic.Snapshot) (hint string, commands []string) {
+func (p *restorePlan) loadDump(v exportedVolume, b restic.Snapshot) (hint dumpHint, commands []string) {
 	write := fmt.Sprintf("%s volume restore %s --from %.8s --stdout", command, b.Key, b.ID)
 	owner, declared, ok := p.after.BackupOwner(v.Key)
 	if !ok {
-		return "", []string{write}
+		return dumpHint{}, []string{write}
 	}
-	return strings.ReplaceAll(declared.Backup.RestoreHint, "{id}", b.ID[:restic.ShortID]), []string{
+	return newDumpHint(owner.Spec, declared.Backup.RestoreHint, b.ID[:restic.ShortID]), []string{
 		fmt.Sprintf("%s | %s exec -i %s -- YOUR-DATABASE-CLIENT", write, command, owner.Name),
 		fmt.Sprintf("%s volume backup %s", command, b.Key), // this cluster's first dump is of the empty database
 	}
@@ -315,7 +316,7 @@ func (p *restorePlan) memoryOf(volume string) (sum int64) {
 func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	backups, users := p.backupsOf(v), p.usersOf(v.name())
 	reason := fmt.Sprintf("volume %s has no backup", v.name())
-	var hint string
+	var hint dumpHint
 	var loadDump []string
 	if len(backups) > 0 {
 		p.noteRestoredBackup(v, backups[0])

@@ -117,7 +117,8 @@ func servesPort80(s fsm.Spec) bool {
 func checkUnbuiltImages(plans []Result, specs []fsm.Spec, all []compose.Build) (err error) {
 	for _, b := range all {
 		if i := slices.IndexFunc(specs, func(s fsm.Spec) bool { return buildMakes(b, s.Image) }); i >= 0 && !b.Optional && plans[i].Missing {
-			err = errors.Join(err, fmt.Errorf("%s: the cluster does not have image %s: apply without --no-build, or run 'orchctl push %[2]s'", b.At, specs[i].Image))
+			err = errors.Join(err, fmt.Errorf("%s: the cluster does not have image %s: apply without --no-build, or run 'orchctl push %s'",
+				b.At, specs[i].Image, fsm.CommandArgument(specs[i].Image, "IMAGE")))
 		}
 	}
 	return err
