@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"strings"
@@ -23,7 +24,11 @@ func (s *Server) lockProject(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, c)
+	err := s.commitCommand(r.Context(), idempotent, c)
+	if lock, _ := c.(fsm.LockProject); lock.Renew || errors.Is(err, fsm.ErrLocked) {
+		auditOf(r).skipRepeat()
+	}
+	reply(w, struct{}{}, err)
 }
 
 // LockProject takes the lock of a project for the holder id, or renews it; see fsm.LockProject.

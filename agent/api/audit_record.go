@@ -21,6 +21,8 @@ type auditRule struct {
 	keys   []string
 	isRead bool
 	dry    dryRunFlag
+	// repeats is set if clients repeat the request while they work or wait.
+	repeats bool
 }
 
 // dryRunFlag is where a route's handler looks for a dry run. Elsewhere the flag hides nothing.
@@ -43,6 +45,12 @@ func read(name string, keys ...string) auditRule {
 // unless makes an action count as a read if it is a dry run.
 func (a auditRule) unless(dry dryRunFlag) auditRule {
 	a.dry = dry
+	return a
+}
+
+// unlessRepeated leaves it to the handler to call either begin or skipRepeat. With neither, the result is recorded.
+func (a auditRule) unlessRepeated() auditRule {
+	a.repeats = true
 	return a
 }
 
@@ -82,7 +90,8 @@ func (s *Server) audited(route route, next http.Handler) http.Handler {
 		a := &auditRecord{ResponseWriter: w, server: s, request: r, rule: rule, entry: entry}
 		isDry := rule.dry == dryInQuery && r.URL.Query().Get("dry") == "1"
 		a.isRead = rule.isRead || isDry
-		if !a.isRead && !route.access.anonymous && route.access.allows(a.identify()) && rule.dry != dryInBody {
+		mayBeRead := a.isRead || rule.dry == dryInBody || rule.repeats
+		if !mayBeRead && !route.access.anonymous && route.access.allows(a.identify()) {
 			a.begin()
 		}
 		err := errResponseAborted // unless next returns
@@ -219,6 +228,9 @@ func (a *auditRecord) begin() {
 		a.server.backend.Audit.Record(a.entry)
 	}
 }
+
+// skipRepeat makes a request count as a read, because it only extends or waits for what is on record already.
+func (a *auditRecord) skipRepeat() { a.isRead = true }
 
 // end records the result. Only the first call counts.
 func (a *auditRecord) end(err error) {

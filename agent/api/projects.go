@@ -138,8 +138,9 @@ var projectRoutes = []route{
 	{"POST /v1/projects/{name}/names", atProjectLevel(withBody((*Server).defineNames)),
 		deploy, projectInPath, action("define names")},
 	// A lock only makes another apply wait, so it counts as a read.
-	{"POST /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, read("apply")},
-	{"DELETE /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, read("apply")},
+	{"POST /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject),
+		deploy, lockInPath, action("lock").unlessRepeated()},
+	{"DELETE /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, action("unlock")},
 	{"DELETE /v1/projects/{name}", atProjectLevel((*Server).removeProject), deploy, denied, action("project rm")},
 	{"GET /v1/previews", (*Server).listPreviews, anyRole, filtered, read("preview ls")},
 	{"POST /v1/projects/{name}/previews/{preview}", atProjectLevel((*Server).putPreview),

@@ -15,9 +15,8 @@ import (
 )
 
 var rehearsalRoutes = []route{
-	// It is repeated like the renewal of a lock, so it counts as a read.
 	{"POST /v1/projects/{name}/rehearsals/{preview}", withHistory(withBody((*Server).putRehearsal)),
-		deploy, projectInPath, read("apply --rehearse")},
+		deploy, projectInPath, action("apply --rehearse").unlessRepeated()},
 	{"POST /v1/projects/{name}/rehearsed-services", withHistory((*Server).rehearseService),
 		deploy, projectInPath, action("apply --rehearse", "name", "image")},
 }
@@ -43,6 +42,15 @@ func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehea
 		}
 	}
 	ttl := min(cmp.Or(body.TTL, maxRehearsalTTL), maxRehearsalTTL)
+	old, _ := s.view().Project(fsm.PreviewProject(r.PathValue("name"), r.PathValue("preview")))
+	left := time.Duration(old.Preview.Expires-s.now()) * time.Millisecond
+	// One that expires during this request would be created again, and a shorter time can amount to a removal.
+	isRenewal := old.Preview.Rehearsal && left > leaderWait+writeTimeout && left <= time.Duration(ttl)
+	if isRenewal {
+		auditOf(r).skipRepeat()
+	} else {
+		auditOf(r).begin()
+	}
 	s.replyToPutPreview(w, r, PreviewRequest{TTL: ttl}, fsm.PutPreview{Rehearsal: true})
 }
 
