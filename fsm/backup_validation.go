@@ -21,6 +21,8 @@ func (v Volume) restores() bool { return v.IfLost == IfLostRestore }
 
 // checkBackups validates backup, if_lost: restore and restore_after.
 func (s Spec) checkBackups(check func(ok bool, key string, value any, want string)) {
+	// What agrees with the first volume of each kind agrees with all, so the others need no comparison.
+	var firstOfKind []Volume
 	for i, v := range s.Volumes {
 		key := fmt.Sprintf("volumes[%d]", i)
 		v.checkRestore(key, check)
@@ -35,10 +37,19 @@ func (s Spec) checkBackups(check func(ok bool, key string, value any, want strin
 			check(copiesFiles || v.Backup.Checkpoint != CheckpointRequired, key+".backup.checkpoint", `"required"`,
 				`"auto" or "off", because a volume with dump or scope: replica can have no checkpoint`)
 		}
-		for _, other := range s.Volumes[:i] {
+		for _, other := range firstOfKind {
 			checkMountedTogether(key, v, other, check)
 		}
+		if !slices.ContainsFunc(firstOfKind, v.hasSameRules) {
+			firstOfKind = append(firstOfKind, v)
+		}
 	}
+}
+
+// hasSameRules reports whether checkMountedTogether compares the same keys of two volumes.
+func (v Volume) hasSameRules(other Volume) bool {
+	isCopied := func(v Volume) bool { return v.Backup != nil && v.Backup.Method() != StandbyDump }
+	return v.perNode() == other.perNode() && v.restores() == other.restores() && isCopied(v) == isCopied(other)
 }
 
 func (v Volume) checkRestore(key string, check func(ok bool, key string, value any, want string)) {

@@ -79,7 +79,8 @@ func (s *State) DataRollbackCommand(project string, to uint64, volumes []string)
 }
 
 func without(all []string, some ...string) []string {
-	return filter(all, func(name string) bool { return !slices.Contains(some, name) })
+	dropped := setOf(some)
+	return filter(all, func(name string) bool { return !dropped[name] })
 }
 
 // ServiceAtRest reports whether a service is stopped, and none of its containers can still be running.

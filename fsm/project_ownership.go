@@ -43,16 +43,18 @@ func describeProject(project string) string {
 
 // SharedUses lists what a spec would begin to share with other projects.
 func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
+	seen := map[SharedUse]bool{}
 	add := func(kind, name, project string) {
 		use := SharedUse{kind, name, project, s.IsIsolated(project) || s.IsIsolated(spec.Project)}
-		if !slices.Contains(uses, use) {
+		if !seen[use] {
+			seen[use] = true
 			uses = append(uses, use)
 		}
 	}
 	old, _ := s.Service(spec.Name)
-	had := old.Spec.routes()
+	had := setOf(old.Spec.routes())
 	for _, r := range spec.routes() {
-		if old.Name == "" || old.Removing || !slices.Contains(had, r) {
+		if old.Name == "" || old.Removing || !had[r] {
 			for _, project := range s.otherHostUsers(spec, r.Host) {
 				add("route", r.String(), project)
 			}

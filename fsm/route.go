@@ -186,15 +186,15 @@ func (s *State) routeConflicts(service string) func(Route) (owner string, taken 
 	if s.AtLevel() < 2 {
 		return func(Route) (string, bool) { return "", false }
 	}
-	var had []Route
+	var had map[Route]bool
 	if old, ok := s.Service(service); ok && !old.Removing {
-		had = old.Spec.routes()
+		had = setOf(old.Spec.routes())
 	}
 	owners := s.RouteOwners()
 	return func(r Route) (string, bool) {
 		name, taken := owners[r]
 		owner, _ := s.Service(name)
-		return name, taken && name != service && !owner.Removing && !slices.Contains(had, r)
+		return name, taken && name != service && !owner.Removing && !had[r]
 	}
 }
 

@@ -87,10 +87,17 @@ func (s Spec) ExpandSecrets(command []string) []string {
 
 // secretsOf returns the entries of SecretArgs that a command refers to.
 func (s Spec) secretsOf(command []string) map[string]string {
-	used := maps.Clone(s.SecretArgs)
-	maps.DeleteFunc(used, func(name, _ string) bool {
-		return !slices.ContainsFunc(command, func(arg string) bool { return strings.Contains(arg, "${secret:"+name+"}") })
-	})
+	if len(s.SecretArgs) == 0 {
+		return s.SecretArgs
+	}
+	used := map[string]string{}
+	for _, arg := range command {
+		for _, m := range secretReferenceRE.FindAllStringSubmatch(arg, -1) {
+			if value, defined := s.SecretArgs[m[1]]; defined {
+				used[m[1]] = value
+			}
+		}
+	}
 	return used
 }
 
@@ -102,6 +109,7 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 		check(secretNameRE.MatchString(name) && !strings.Contains(s.SecretArgs[name], "\x00"), "secrets."+name, "",
 			"invalid secret: use a name of letters, digits, _ . and - that starts with a letter or _, and a value without NUL")
 	}
+	want := "a reference to one of the secrets " + truncate(strings.Join(sortedKeys(s.SecretArgs), ", "))
 	checkReferences := func(key string, command []string) {
 		inserted := 0
 		for i, arg := range command {
@@ -112,7 +120,7 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 						"references that insert at most 1 MiB into a command")
 					return
 				}
-				check(defined, fmt.Sprintf("%s[%d]", key, i), m[0], "a reference to one of the secrets "+strings.Join(sortedKeys(s.SecretArgs), ", "))
+				check(defined, fmt.Sprintf("%s[%d]", key, i), m[0], want)
 			}
 		}
 	}

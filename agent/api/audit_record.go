@@ -148,7 +148,11 @@ func (a *auditRecord) findProject() {
 	e, v := &a.entry, a.server.view()
 	_, kind, _ := strings.Cut(e.Route, " /v1/")
 	kind, _, _ = strings.Cut(kind, "/")
-	for subject := range strings.FieldsSeq(e.Subject) {
+	subjects := strings.Fields(e.Subject)
+	if kind == "volumes" { // these routes take one, and finding its owner is a pass over the state
+		subjects = []string{e.Subject}
+	}
+	for _, subject := range subjects {
 		name, _, _ := strings.Cut(subject, "/")
 		project, exists := "", false
 		switch kind {

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"orch/agent/internal/plan"
-	"orch/agent/specfile"
+	"orch/agent/internal/scope"
 	"orch/fsm"
 )
 
@@ -74,11 +74,13 @@ type checkedSpec struct {
 
 // checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
 // which their individual plans cannot detect.
-func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []checkedSpec) {
-	if len(list) > fsm.MaxServiceAddress {
-		writeError(w, fmt.Errorf("%w: cannot check %d services: a cluster can have at most %d",
-			fsm.ErrLimit, len(list), fsm.MaxServiceAddress))
-		return
+func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list specList[checkedSpec]) {
+	for _, item := range list {
+		err := s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckProject(item.Spec.Project) })
+		if err != nil {
+			writeError(w, err)
+			return
+		}
 	}
 	before := s.view()
 	v := before
@@ -100,7 +102,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list []ch
 			return
 		}
 	}
-	result := checkResult{before.BackupLosses(plan.StateWithout(v, r.URL.Query()["remove"]))}
+	result := checkResult{before.BackupLosses(plan.StateWithout(v, distinct(r.URL.Query()["remove"])))}
 	reply(w, result, s.wholeView().CheckLimits(commands...))
 }
 
@@ -113,8 +115,8 @@ func (c checkedSpec) normalize(v *fsm.State) (fsm.Spec, error) {
 		return c.Spec, fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)
 	}
 	c.Spec.Source = decodeSource(query)
-	spec := specfile.Normalize(c.Spec)
-	if err := specfile.Validate(spec); err != nil {
+	spec, err := validSpec(c.Spec)
+	if err != nil {
 		return spec, err
 	}
 	if v.AtLevel() < fsm.VolumeLevel {

@@ -136,7 +136,8 @@ const (
 
 func readLogSearch(r *http.Request, kind logKind) (q LogSearch, err error) {
 	v := r.URL.Query()
-	q = LogSearch{Sources: v["source"], Project: v.Get("project"), Grep: v.Get("grep"), Follow: v.Get("follow") == "1"}
+	q = LogSearch{Sources: distinct(v["source"]), Project: v.Get("project"), Grep: v.Get("grep"),
+		Follow: v.Get("follow") == "1"}
 	q.Requests = kind == requestLogs
 	var errs [3]error
 	q.Tail, errs[0] = queryInt(r, "tail")

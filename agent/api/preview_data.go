@@ -38,13 +38,18 @@ type PreviewDataProgress struct {
 	Volumes map[string]string `json:"volumes,omitempty"`
 }
 
+// previewDataBody is how a node decodes a PreviewDataRequest.
+type previewDataBody struct {
+	Services specList[fsm.Spec] `json:"services"`
+}
+
 var previewDataRoutes = []route{
 	{"POST /v1/projects/{name}/data", withBody((*Server).requestPreviewData),
 		deploy, projectInPath, action("preview copy data")},
 	{"GET /v1/projects/{name}/data", (*Server).getPreviewData, anyRole, projectInPath, read("preview up")},
 }
 
-func (s *Server) requestPreviewData(w http.ResponseWriter, r *http.Request, request PreviewDataRequest) {
+func (s *Server) requestPreviewData(w http.ResponseWriter, r *http.Request, request previewDataBody) {
 	c := fsm.CopyPreviewData{Project: r.PathValue("name"), By: s.callerName(r)}
 	response, err := s.copyPreviewData(r.Context(), c, request.Services)
 	reply(w, response, err)

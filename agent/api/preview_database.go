@@ -48,21 +48,44 @@ func newDatabaseURL(key string, match []string) databaseURL {
 	return u
 }
 
-// sameDatabase compares the user, the path and the hosts. One common host is enough, and a port counts
-// only if both have one.
-func (u databaseURL) sameDatabase(other databaseURL) bool {
-	if u.user != other.user || u.path != other.path {
-		return false
-	}
-	for address := range strings.SplitSeq(u.hosts, ",") {
-		host, port := splitURLHost(address)
-		for otherAddress := range strings.SplitSeq(other.hosts, ",") {
-			if otherHost, otherPort := splitURLHost(otherAddress); host == otherHost && (port == otherPort || port == "" || otherPort == "") {
-				return true
-			}
+// databaseIndex has the keys of URLs, by their database and then by each of their addresses.
+type databaseIndex map[databaseName]map[databaseAddress]string
+
+type databaseName struct{ user, path string }
+
+type databaseAddress struct {
+	host, port string
+	anyPort    bool
+}
+
+func indexDatabases(urls []databaseURL) databaseIndex {
+	index := databaseIndex{}
+	for _, u := range slices.Backward(urls) { // the first key stays
+		name := databaseName{u.user, u.path}
+		if index[name] == nil {
+			index[name] = map[databaseAddress]string{}
+		}
+		keys := index[name]
+		for address := range strings.SplitSeq(u.hosts, ",") {
+			host, port := splitURLHost(address)
+			keys[databaseAddress{host: host, port: port}] = u.key
+			keys[databaseAddress{host: host, anyPort: true}] = u.key
 		}
 	}
-	return false
+	return index
+}
+
+// keyOf returns the key of a URL of the same database, or "". An omitted port matches any.
+func (index databaseIndex) keyOf(u databaseURL) string {
+	keys := index[databaseName{u.user, u.path}]
+	for address := range strings.SplitSeq(u.hosts, ",") {
+		host, port := splitURLHost(address)
+		wanted := databaseAddress{host: host, port: port, anyPort: port == ""}
+		if key := cmp.Or(keys[wanted], keys[databaseAddress{host: host}]); key != "" {
+			return key
+		}
+	}
+	return ""
 }
 
 // splitURLHost returns the host in lower case, and the port if there is one.
@@ -95,7 +118,7 @@ func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
 
 // leadsOutside reports whether a host of a URL is not one of the preview's own services.
 func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string) bool {
-	return slices.ContainsFunc(strings.Split(hosts, ","), func(address string) bool {
+	return slices.ContainsFunc(distinct(strings.Split(hosts, ",")), func(address string) bool {
 		host, _ := splitURLHost(address)
 		addr, _ := netip.ParseAddr(strings.Trim(host, "[]"))
 		name := strings.TrimSuffix(host, ".orch")
@@ -144,15 +167,16 @@ func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
 	for _, kept := range v.ProjectKeptEnv(preview.Preview.Parent) {
 		parents = append(parents, fsm.Service{Spec: kept.Spec()})
 	}
+	index := indexDatabases(outside)
 	for _, sv := range parents {
 		theirs, err := keys.Unseal(sv.Spec)
 		if err != nil {
 			return fmt.Errorf("compare the database URLs with those of project %s: %w", sv.Spec.Project, err)
 		}
 		for _, their := range databaseURLs(theirs) {
-			if i := slices.IndexFunc(outside, their.sameDatabase); i >= 0 {
+			if key := index.keyOf(their); key != "" {
 				return fmt.Errorf("%w: %s of service %s is the URL of a database that project %s uses, so a migration in the preview would change its data: give the preview a database of its own, or ask an admin to run 'orchctl project set %[4]s --preview-shared-database'",
-					fsm.ErrProjectConflict, outside[i].key, spec.NameInFile(), sv.Spec.Project)
+					fsm.ErrProjectConflict, key, spec.NameInFile(), sv.Spec.Project)
 			}
 		}
 	}

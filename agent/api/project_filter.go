@@ -29,7 +29,7 @@ func setProjectsHeader(ctx context.Context, header http.Header) {
 // projectFilter shortens responses that are complete. A scoped view would also change what they say about the
 // cluster, and about the room for containers.
 type projectFilter struct {
-	projects []string // nil means all
+	projects map[string]bool // nil means all
 	hidden   map[string]bool
 	hosts    []string // of the services that are not hidden
 }
@@ -40,10 +40,13 @@ func filterOf(r *http.Request, v *fsm.State) (f projectFilter) {
 		return f
 	}
 	names := strings.Split(r.Header.Get(projectsHeader), ",")
-	f = projectFilter{projects: names[:len(names)-1], hidden: map[string]bool{}}
+	f = projectFilter{projects: map[string]bool{}, hidden: map[string]bool{}}
+	for _, name := range names[:len(names)-1] {
+		f.projects[name] = true
+	}
 	for _, sv := range v.Services {
 		f.hidden[sv.Name] = !slices.ContainsFunc(sv.Revisions, func(revision fsm.Revision) bool {
-			return slices.Contains(f.projects, revision.Spec.Project)
+			return f.projects[revision.Spec.Project]
 		})
 		if !f.hidden[sv.Name] {
 			f.hosts = append(f.hosts, sv.Spec.Hosts...)
@@ -74,7 +77,7 @@ func (f projectFilter) rows(rows []Row) []Row {
 
 // hidesEvent keeps the events that a service had in an earlier project.
 func (f projectFilter) hidesEvent(e fsm.Event) bool {
-	if f.projects == nil || e.Project == "" || slices.Contains(f.projects, e.Project) {
+	if f.projects == nil || e.Project == "" || f.projects[e.Project] {
 		return false
 	}
 	hidden, exists := f.hidden[e.Service]

@@ -218,6 +218,11 @@ func (s *Server) changeProject(r *http.Request, edit func(*fsm.PutProject)) erro
 }
 
 func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body ProjectNames) {
+	if n := max(len(body.Names), len(body.Deletable), len(body.Volumes)); n > fsm.MaxProjectNames {
+		writeError(w, fmt.Errorf("%w: names, deletable and volumes: expected at most %d names in each, got %d",
+			fsm.ErrOutOfRange, fsm.MaxProjectNames, n))
+		return
+	}
 	name := r.PathValue("name")
 	err := validateProject(name, fsm.ProjectSettings{})
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {

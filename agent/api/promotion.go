@@ -28,7 +28,7 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 	history := v.History(project)
 	out := RunningImages{Images: map[string]string{}}
 	var services []fsm.Service
-	for _, name := range r.URL.Query()["service"] {
+	for _, name := range distinct(r.URL.Query()["service"]) {
 		i := slices.IndexFunc(v.Services, func(sv fsm.Service) bool {
 			return sv.Spec.Project == project && sv.Spec.NameInFile() == name && !sv.Removing
 		})

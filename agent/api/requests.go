@@ -89,7 +89,7 @@ func readRequestQuery(r *http.Request) (LogSearch, int, error) {
 		return q, 0, err
 	}
 	v := r.URL.Query()
-	q = LogSearch{Requests: true, Sources: v["service"], Project: q.Project, Since: q.Since, Until: q.Until}
+	q = LogSearch{Requests: true, Sources: distinct(v["service"]), Project: q.Project, Since: q.Since, Until: q.Until}
 	// A quotation mark within a value is escaped, so a path cannot match these.
 	if failed, slow := v.Get("failed") == "1", v.Get("slow") == "1"; failed && !slow {
 		q.Grep = `"failed":true`

@@ -7,13 +7,12 @@ import (
 	"net/http"
 
 	"orch/agent/internal/plan"
-	"orch/agent/specfile"
 	"orch/fsm"
 )
 
 var serviceRoutes = []route{
 	{"GET /v1/owners", (*Server).owners, deploy, filtered, read("apply")},
-	{"POST /v1/check", withBody((*Server).checkTogether), deploy, filtered, read("apply")},
+	{"POST /v1/check", withBody((*Server).checkTogether), deploy, checkedByHandler, read("apply")},
 	{"POST /v1/plan", (*Server).plan, deploy, checkedByHandler, read("apply", "name", "image")},
 	{"POST /v1/services", (*Server).apply, deploy, checkedByHandler, action("apply", "name", "image")},
 	// The spec contains env, so the role read does not get it.
@@ -33,16 +32,16 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 		return spec, err
 	}
 	spec.Source = decodeSource(r.URL.Query())
-	spec = specfile.Normalize(spec)
-	if err := specfile.Validate(spec); err != nil {
+	if err := s.checkSubmittedSpec(r, spec); err != nil {
 		return spec, err
 	}
-	if err := s.checkSubmittedSpec(r, spec); err != nil {
+	spec, err := validSpec(spec)
+	if err != nil {
 		return spec, err
 	}
 	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
-	spec, err := plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
+	spec, err = plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
 	if err == nil && !restored {
 		spec, err = s.unsealRenamedEnv(v, spec)
 	}

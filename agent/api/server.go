@@ -207,8 +207,8 @@ func withBody[T any](next func(*Server, http.ResponseWriter, *http.Request, T)) 
 func wrapBodyError(err error) error {
 	var tooLarge *http.MaxBytesError
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, fsm.ErrLimit):
+		return err
 	case errors.As(err, &tooLarge):
 		return fmt.Errorf("%w: the request body exceeds the limit of %d bytes", ErrTooLarge, tooLarge.Limit)
 	case errors.Is(err, io.EOF):

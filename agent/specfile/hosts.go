@@ -25,6 +25,10 @@ func normalizeHosts(spec fsm.Spec) fsm.Spec {
 
 func normalizeHost(input string) string {
 	host := strings.TrimSpace(input)
+	const maxBytes = 4096 // far above any valid name; encoding one takes quadratic time
+	if len(host) > maxBytes {
+		return input
+	}
 	if strings.IndexFunc(host, func(r rune) bool { return r > '~' }) >= 0 {
 		name, wildcard := strings.CutPrefix(host, "*.")
 		ascii, err := idna.Lookup.ToASCII(name)

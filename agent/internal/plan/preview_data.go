@@ -103,24 +103,7 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 // suitableNodes returns the nodes on which the users of the copies can run. Those may also mount volumes
 // that already have a node, directly or through other services.
 func (p *PreviewData) suitableNodes(v *fsm.State, specs []fsm.Spec) (nodes []string, err error) {
-	together := map[string]bool{}
-	for key := range p.Sources {
-		together[key] = true
-	}
-	var users []fsm.Spec
-	for rest := slices.Clone(specs); ; {
-		i := slices.IndexFunc(rest, func(s fsm.Spec) bool {
-			return slices.ContainsFunc(s.Volumes, func(x fsm.Volume) bool { return together[x.Key(1)] })
-		})
-		if i < 0 {
-			break
-		}
-		for _, x := range rest[i].Volumes {
-			together[x.Key(1)] = x.Scope != fsm.ScopeNode
-		}
-		users = append(users, rest[i])
-		rest = slices.Delete(rest, i, i+1)
-	}
+	users, together := p.mountedWithCopies(specs)
 	for _, n := range v.Nodes {
 		elsewhere := func(r fsm.VolumeRecord) bool {
 			return together[r.Key] && !v.SameLocation(cmp.Or(r.Node, r.Copy.To, n.ID), n.ID)
@@ -135,4 +118,39 @@ func (p *PreviewData) suitableNodes(v *fsm.State, specs []fsm.Spec) (nodes []str
 			fsm.ErrVolumeConflict)
 	}
 	return nodes, err
+}
+
+// mountedWithCopies returns the services and volumes that have to be on the node of the copies.
+func (p *PreviewData) mountedWithCopies(specs []fsm.Spec) (users []fsm.Spec, together map[string]bool) {
+	mounters := map[string][]int{}
+	for i, spec := range specs {
+		for _, x := range spec.Volumes {
+			mounters[x.Key(1)] = append(mounters[x.Key(1)], i)
+		}
+	}
+	together = map[string]bool{}
+	var queue []int
+	add := func(key string) {
+		if !together[key] {
+			together[key] = true
+			queue = append(queue, mounters[key]...)
+		}
+	}
+	for key := range p.Sources {
+		add(key)
+	}
+	for seen := map[int]bool{}; len(queue) > 0; queue = queue[1:] {
+		i := queue[0]
+		if seen[i] {
+			continue
+		}
+		seen[i] = true
+		users = append(users, specs[i])
+		for _, x := range specs[i].Volumes {
+			if x.Scope != fsm.ScopeNode {
+				add(x.Key(1))
+			}
+		}
+	}
+	return users, together
 }

@@ -202,11 +202,18 @@ func (a Access) HasBundle(digest string) bool { return slices.Contains(a.View.Bu
 func (a Access) CheckSecrets(submitted, sealed fsm.Spec) error {
 	sealed = a.withoutKeptEnv(sealed)
 	before, after := secretsOf(submitted), secretsOf(sealed)
-	for _, key := range slices.Sorted(maps.Keys(after)) {
-		if before[key] == after[key] && !hasRevision(a.View, func(r fsm.Revision) bool { return secretsOf(r.Spec)[key] == after[key] }) {
-			return forbidden("%s of service %s is a sealed value that project %s does not have: give the secret in plain text",
-				key, sealed.Name, sealed.Project)
+	maps.DeleteFunc(after, func(key, value string) bool { return before[key] != value }) // it came in plain text
+	allKnown := len(after) == 0 || hasRevision(a.View, func(r fsm.Revision) bool {
+		for key, value := range secretsOf(r.Spec) {
+			if after[key] == value {
+				delete(after, key)
+			}
 		}
+		return len(after) == 0
+	})
+	if !allKnown {
+		return forbidden("%s of service %s is a sealed value that project %s does not have: give the secret in plain text",
+			slices.Sorted(maps.Keys(after))[0], sealed.Name, sealed.Project)
 	}
 	return nil
 }
