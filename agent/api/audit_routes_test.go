@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,6 +11,10 @@ import (
 
 // readsWithoutGet are the routes that change nothing despite their method. The last two only fill a node's cache.
 var readsWithoutGet = []string{"POST /v1/plan", "POST /v1/check", "POST /v1/images/offer", "POST /v1/bundles/{digest}"}
+
+type noMounts struct{}
+
+func (noMounts) AllowedMounts(context.Context, bool) AllowedMounts { return nil }
 
 func TestEveryRouteThatChangesSomethingIsAudited(t *testing.T) {
 	wildcard := regexp.MustCompile(`\{\w+\}`)
@@ -22,6 +27,7 @@ func TestEveryRouteThatChangesSomethingIsAudited(t *testing.T) {
 		}
 		n := startTwoProjects(t)
 		s, _ := auditedServer(n)
+		s.backend.Mounts = noMounts{}
 		before := n.View()
 		request := strings.Replace(route.pattern, "projects/{name}", "projects/prod", 1)
 		requestAs(s.routes(), "eve", wildcard.ReplaceAllString(request, "prod-db")+` {"name":"web","image":"web:1"}`)

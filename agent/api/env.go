@@ -177,7 +177,7 @@ func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.A
 	remedy := "remove it from the service's file and apply that"
 	if _, isSet := spec.EnvSet[name]; isSet {
 		remedy = fmt.Sprintf("run 'orchctl env unset %s --service %s -p %s'",
-			name, spec.Name, cmp.Or(spec.Project, `""`))
+			fsm.CommandArgument(name, "NAME"), spec.Name, cmp.Or(spec.Project, `""`))
 	}
 	return nil, fmt.Errorf("%w: service %s has another %s than that of database %s: to replace it, first %s",
 		fsm.ErrProjectConflict, spec.Name, name, req.Attachment.Database, remedy)

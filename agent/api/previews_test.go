@@ -150,7 +150,11 @@ func TestSameDatabaseInAnotherSpelling(t *testing.T) {
 		"postgres://preview:secret@pg.example:5432/shop":             false,
 		"postgres://app:secret@pg2.example:5432/shop":                false,
 	} {
-		if u := parse(url); u.sameDatabase(parent) != want || parent.sameDatabase(u) != want {
+		same := func(a, b databaseURL) bool {
+			a.key = "URL"
+			return indexDatabases([]databaseURL{a}).keyOf(b) == a.key
+		}
+		if u := parse(url); same(u, parent) != want || same(parent, u) != want {
 			t.Errorf("%s: same database = %t, want %t", url, !want, want)
 		}
 	}

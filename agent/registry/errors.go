@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+
+	"orch/fsm"
 )
 
 // An error from ExplainError matches one of these if the registry rejected the request.
@@ -47,6 +49,9 @@ func ExplainError(host string, err error) error {
 			}
 			if (s.kind == ErrUnauthorized || s.kind == ErrDenied) && isPrivateECR(host) {
 				s.message = ecrAdvice
+			}
+			if s.kind == ErrUnauthorized || s.kind == ErrDenied { // these advise a command
+				host = fsm.CommandArgument(host, "REGISTRY")
 			}
 			return classifiedError{fmt.Errorf(s.message+" (%w)", host, err), s.kind}
 		}

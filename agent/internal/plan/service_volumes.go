@@ -24,6 +24,7 @@ type PlanVolume struct {
 
 // planVolumes describes the volumes of a spec; before and after are the states without and with it.
 func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
+	leftFor, mounted := volumesLeft(before, spec), after.VolumesOf(spec, 0)
 	for _, x := range spec.Volumes {
 		record, _ := after.Volume(x.Name)
 		p := PlanVolume{Name: x.Name, Target: x.Target, Scope: after.ScopeOf(x), Node: record.Node, Backup: backupPlan(before, after, x)}
@@ -31,7 +32,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 		case warning != "":
 			p.Note, p.Warning = warning, true
 		case p.Scope == fsm.ScopeCluster:
-			p.Note = clusterVolumeNote(before, after, spec, record)
+			p.Note = clusterVolumeNote(before, after, spec, record, mounted...)
 			if warning := clusterVolumeWarning(before, after, spec, record); warning != "" {
 				p.Note, p.Warning = p.Note+"; "+warning, true
 			}
@@ -49,7 +50,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 				p.Note, p.Warning = p.Note+"; the existing data stays on "+old.Node+", but containers may now be placed on other nodes", true
 			}
 		}
-		if left := volumeLeftFor(before, spec, x); left != "" {
+		if left := leftFor(x); left != "" {
 			note := "the service starts with this empty volume, and its data stays in volume " + left
 			if p.Warning {
 				note += "; " + p.Note
@@ -61,21 +62,31 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 	return out
 }
 
-// volumeLeftFor returns the volume with data that the empty volume x replaces in an update, or "". That
-// is the one at its path, or one that is no longer mounted and has no successor at its own.
-func volumeLeftFor(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
-	hasData := func(x fsm.Volume) bool {
+// volumesLeft returns a function for the volume with data that the empty volume x replaces in an update, or "".
+// That is the one at its path, or one that is no longer mounted and has no successor at its own.
+func volumesLeft(v *fsm.State, spec fsm.Spec) func(x fsm.Volume) string {
+	isEmpty := func(x fsm.Volume) bool {
 		record, _ := v.Volume(x.Key(1))
-		return record.State == fsm.VolumeExpected || len(v.DataLocations(x.Key(1))) > 0
+		return record.State != fsm.VolumeExpected && len(v.DataLocations(x.Key(1))) == 0
+	}
+	names, targets := map[string]bool{}, map[string]bool{}
+	for _, x := range spec.Volumes {
+		names[x.Name], targets[x.Target] = true, true
 	}
 	old, _ := v.Service(spec.Name)
-	for _, was := range old.Spec.Volumes {
-		succeeds := func(y fsm.Volume) bool { return y.Name == was.Name || y.Target == was.Target }
-		if (was.Target == x.Target || !slices.ContainsFunc(spec.Volumes, succeeds)) && hasData(was) && !hasData(x) {
-			return was.Name
+	withData := slices.DeleteFunc(slices.Clone(old.Spec.Volumes), isEmpty)
+	return func(x fsm.Volume) string {
+		if !isEmpty(x) {
+			return ""
 		}
+		for _, was := range withData {
+			hasSuccessor := names[was.Name] || targets[was.Target]
+			if was.Target == x.Target || !hasSuccessor {
+				return was.Name
+			}
+		}
+		return ""
 	}
-	return ""
 }
 
 // replicaRoom returns how many replicas have a node or can get one, and whether that is too few.
@@ -117,7 +128,8 @@ func droppedVolumeNotes(v *fsm.State, spec fsm.Spec) (notes []string) {
 	return notes
 }
 
-func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord) string {
+func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord,
+	mounted ...fsm.VolumeRecord) string {
 	old, _ := before.Volume(r.Key)
 	var note string
 	switch {
@@ -133,7 +145,7 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	default:
 		note = "its data is on " + r.Node
 	}
-	for _, other := range after.VolumesOf(spec, 0) {
+	for _, other := range mounted {
 		if r.Node != "" && other.Node != "" && !after.SameLocation(r.Node, other.Node) {
 			note += fmt.Sprintf("; %s is on %s, so one of them moves first, which pauses its users", other.Key, other.Node)
 		}

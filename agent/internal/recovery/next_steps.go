@@ -16,7 +16,7 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 	if p.request.Rehearse {
 		for _, s := range p.Services {
 			if h := p.holds[s.Spec.Name]; h != nil && h.hint != (dumpHint{}) {
-				what := fmt.Sprintf("Service %s is stopped. %sTo also start it on its dump:", s.Spec.Name, h.hint.note)
+				what := fmt.Sprintf("%sTo also start service %s on its dump:", h.hint.note, s.Spec.Name)
 				steps = append(steps, api.NextStep{What: what, Commands: h.commands(s.Spec.Name)})
 			}
 		}

@@ -30,7 +30,7 @@ func newDumpHint(owner fsm.Spec, text, backupID string) dumpHint {
 	if command, ok := builtInCommands[text]; ok && mayBeBuiltIn {
 		return dumpHint{command: strings.ReplaceAll(command, "{id}", backupID)}
 	}
-	return dumpHint{note: fmt.Sprintf("The author of its spec left a restore_hint, which orch has not checked: %q. ",
+	return dumpHint{note: fmt.Sprintf("The service's spec has a restore_hint, which orch has not checked: %q. ",
 		strings.ReplaceAll(text, "{id}", backupID))}
 }
 
