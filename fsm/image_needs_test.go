@@ -33,7 +33,7 @@ func TestRollbackRefusesAnImageThatNoNodeCanSupply(t *testing.T) {
 			c.wantRefused(ofService, ErrOutOfRange, tt.want)
 
 			released := *c.State
-			released.Level = DeploymentLevel
+			released.Level, released.Histories = DeploymentLevel, nil
 			mustApply(t, &released, ofService)
 			c.do(HaveImage{Node: "n2", Key: key, Has: true}, c.rollBackTo(2))
 		})
