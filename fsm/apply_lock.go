@@ -23,7 +23,7 @@ const (
 )
 
 // ApplyLock lets one apply at a time work on a project, which need not have a record. It is advisory:
-// no other command looks at it. No loop has to react to it, so it leaves State.Changed as it is.
+// only FinishAtomic waits for it. No loop has to react to it at once, so it leaves State.Changed as it is.
 type ApplyLock struct {
 	// Project is PARENT/NAME for a preview, so that a user's scope can cover one that does not exist yet.
 	Project string `json:"project"`

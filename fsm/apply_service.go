@@ -16,6 +16,9 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(p.Spec.Project), d.CheckNoDataRollback(old.Spec.Project)); err != nil {
 		return nil, err
 	}
+	if err := d.checkNotRolledBack(p.Spec.Project, p.Deployment); err != nil {
+		return nil, err
+	}
 	var err error
 	if p.Spec.EnvSet, err = d.takeEnvSet(p, old); err != nil {
 		return nil, err

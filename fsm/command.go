@@ -199,6 +199,8 @@ const (
 	KindBeginDataRollback   Kind = 149
 	KindAdvanceDataRollback Kind = 150
 	KindSetEnv              Kind = 151
+	KindSetAtomicDeadline   Kind = 152
+	KindFinishAtomic        Kind = 153
 )
 
 // commandFormat describes how one kind of command is stored in the log, and when it is refused.
@@ -385,6 +387,9 @@ var formats = [256]commandFormat{
 	KindBeginDataRollback:   formatOf[BeginDataRollback](1, conditionalInRollback), // a repeat or an undo
 	KindAdvanceDataRollback: formatOf[AdvanceDataRollback](1, allowedInRollback),
 	KindSetEnv:              formatOf[SetEnv](1, refusedInRollback),
+	// During a rollback with data, the latest deployment is not atomic, so these two do nothing.
+	KindSetAtomicDeadline: formatOf[SetAtomicDeadline](1, allowedInRollback),
+	KindFinishAtomic:      formatOf[FinishAtomic](1, allowedInRollback),
 }
 
 // Command is one change of the state.

@@ -52,6 +52,8 @@ type Deployment struct {
 	Reason  string  `json:"reason,omitempty"`
 	// AfterFailure marks a restart or rollback that keeps the data of an unsuccessful deployment.
 	AfterFailure bool `json:"after_failure,omitempty"`
+	// Deadline (ms) is when the leader rolls back an 'apply --atomic' that has not finished; see AwaitsDeadline.
+	Deadline int64 `json:"deadline,omitempty" level:"20"`
 
 	// To is the deployment that it returned to, as a rollback or after it had failed.
 	To uint64 `json:"to,omitempty"`

@@ -169,6 +169,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 	} else {
 		deployment.put(changedEntry(sv))
 	}
+	d.renewDeadline(project, r.Wait)
 }
 
 // remainingAfter keeps only as many names as the project may have services, because records are never refused.

@@ -162,6 +162,9 @@ func TestRequiredLevel(t *testing.T) {
 		if samples()[name].Kind() == KindCompareStates {
 			want.level, want.key = 20, "at"
 		}
+		if _, ofAtomic := atomicSamples()[name]; ofAtomic {
+			want.level, want.key = 20, key
+		}
 		if _, ofDeployments := deploymentSamples()[name]; ofDeployments {
 			want.level, want.key = 19, key
 		}

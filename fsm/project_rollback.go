@@ -175,6 +175,9 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err); err != nil {
 		return nil, err
 	}
+	if c.Atomic {
+		to = d.withoutRemovedServices(c.Project, to)
+	}
 	steps, err := d.codeRollbackSteps(h, to)
 	if err != nil {
 		return nil, err

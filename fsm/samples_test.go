@@ -256,6 +256,7 @@ func samples() map[string]Command {
 	maps.Copy(all, readBackSamples())
 	maps.Copy(all, causeSamples())
 	maps.Copy(all, deploymentSamples())
+	maps.Copy(all, atomicSamples())
 	return all
 }
 

@@ -66,6 +66,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/projects/NAME/images": deploy,
 		"POST /v1/projects/NAME/lock":  deploy, "DELETE /v1/projects/NAME/lock": deploy,
 		"GET /v1/projects/NAME/deployments": anyRole, "GET /v1/projects/NAME/checkpoints/ID": anyRole,
+		"POST /v1/projects/NAME/deadline":    deploy,
 		"POST /v1/projects/NAME/checkpoints": deploy, "POST /v1/projects/NAME/rollback": deploy,
 		"POST /v1/projects/NAME/data-rollback": admin,
 		"POST /v1/projects/NAME/isolate":       deploy, "POST /v1/projects/NAME/names": deploy,

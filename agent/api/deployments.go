@@ -24,6 +24,8 @@ var deploymentRoutes = []route{
 		anyRole, projectInPath, read("history")},
 	{"POST /v1/projects/{name}/rollback", withHistory(withBody((*Server).rollBackProject)),
 		deploy, projectInPath, action("rollback", "to", "atomic").unless(dryInBody)},
+	{"POST /v1/projects/{name}/deadline", withHistory(withBody((*Server).setDeadline)),
+		deploy, projectInPath, action("apply --atomic", "wait", "clear")},
 	{"POST /v1/projects/{name}/data-rollback", withHistory(withBody((*Server).rollBackData)),
 		admin, projectInPath, action("rollback --with-data", "to", "volumes").unless(dryInBody)},
 }
@@ -102,6 +104,11 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 			"and service names as remaining, got %.80q",
 			ErrBadRequest, deploymentHeader, maxDeploymentHeader, commands, text)
 	}
+	if s.view().AtLevel() < fsm.IntegrityLevel {
+		request.Subject = ""
+		request.Wait = 0
+		request.Migrates = false
+	}
 	return request, nil
 }
 
@@ -126,7 +133,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 	}
 	v, project := s.wholeView(), r.PathValue("name")
 	p := plan.Checkpoint(v, project, req.Modes)
-	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit}
+	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit, Migrates: true}
 	last := v.History(project).Latest()
 	status := v.CheckpointStatus(v.History(project), last.Request.Checkpoint, s.now())
 	if last.IsContinuedBy(apply, req.Services) && status.Usable() {

@@ -16,7 +16,7 @@ import (
 // leaderCommands are proposed only by the leader's own loops.
 var leaderCommands = []fsm.Kind{
 	fsm.KindPurgePreview, fsm.KindSleepPreview, fsm.KindSetPreviewRoom, fsm.KindCompareStates,
-	fsm.KindAdvanceReboot, fsm.KindCancelCheckpoint, fsm.KindAdvanceDataRollback,
+	fsm.KindAdvanceReboot, fsm.KindCancelCheckpoint, fsm.KindAdvanceDataRollback, fsm.KindFinishAtomic,
 	fsm.KindInitCluster, fsm.KindDecide, fsm.KindPlace, fsm.KindSetStatus, fsm.KindRelaunch, fsm.KindBackOff, fsm.KindDrain, fsm.KindStop, fsm.KindForget,
 	fsm.KindRenew, fsm.KindEndRollout, fsm.KindBeginTask, fsm.KindTimeOutTask, fsm.KindSetSigner, fsm.KindDropAuthority, fsm.KindBeginOrder, fsm.KindEndOrder,
 	fsm.KindFreezeMove, fsm.KindScheduleJob, fsm.KindBeginJob, fsm.KindSetReadiness, fsm.KindReportTrial, fsm.KindReportDNS,

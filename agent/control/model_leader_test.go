@@ -42,6 +42,7 @@ var modelLoops = []modelLoop{
 	{name: "volumes", plan: planMoves},
 	{name: "restores", observe: (*modelLeader).restoresPass},
 	{name: "rollbacks", plan: planDataRollbacks},
+	{name: "atomic", plan: planAtomic},
 	{name: "verify", plan: planVerifications},
 	{name: "read-back", plan: planReadBacks},
 	{name: "standby", plan: planStandby},

@@ -45,6 +45,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"volumes", func() []Action { return planMoves(v, now) }},
 		{"reboot", func() []Action { return planReboot(v, RebootObservation{}, now) }},
 		{"rollbacks", func() []Action { return planDataRollbacks(v, now) }},
+		{"atomic", func() []Action { return planAtomic(v, now) }},
 		{"verify", func() []Action { return planVerifications(v, now) }},
 		{"read-back", func() []Action { return planReadBacks(v, now) }},
 		{"restores", func() []Action { return planRestores(v, now, func(lostOwner) time.Duration { return time.Hour }) }},

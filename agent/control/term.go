@@ -121,6 +121,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"volumes", t.planLoop(planMoves)},
 		{"restores", t.restoresLoop},
 		{"rollbacks", t.planLoop(planDataRollbacks)},
+		{"atomic", t.planLoop(planAtomic)},
 		{"verify", t.planLoop(planVerifications)},
 		{"read-back", t.planLoop(planReadBacks)},
 		{"standby", t.planLoop(planStandby)},

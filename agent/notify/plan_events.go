@@ -33,7 +33,8 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 			continue
 		}
 		p.Summary += reason(v, e)
-		if advice := plan.FailureAdvice(v, e.Project, now); advice != "" && p.Key == "update:"+e.Service {
+		isFailedUpdate := p.Key == "update:"+e.Service || p.Key == "atomic:"+e.Project
+		if advice := plan.FailureAdvice(v, e.Project, now); advice != "" && isFailedUpdate {
 			p.Advice = advice + "; " + p.Advice // first, so that maxAdvice cannot cut off its command
 		}
 		c.EventIndex, changed = e.Index, true
@@ -67,6 +68,12 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 	case e.Kind == "data-rollback-failed" && e.By == "":
 		return typeFailure, Problem{Key: "rollback:" + e.Project, Summary: "a rollback with data failed in ",
 			Advice: fmt.Sprintf("see 'orchctl history -p %s'", e.Project)}
+	case e.Kind == fsm.EventAtomicRolledBack:
+		return typeFailure, Problem{Key: "atomic:" + e.Project, Summary: "--atomic is rolling back ",
+			Advice: fmt.Sprintf("see 'orchctl history -p %s'", e.Project)}
+	case e.Kind == fsm.EventAtomicRefused:
+		return typeFailure, Problem{Key: "atomic:" + e.Project,
+			Advice: fmt.Sprintf("its services may run different releases; see 'orchctl history -p %s'", e.Project)}
 	case e.Kind == "reboot-stopped" && cause.Code != fsm.CauseRequested:
 		return typeFailure, Problem{Key: "reboot", Summary: "the reboot stopped at node " + e.Node + ": ", Advice: "see 'orchctl status'"}
 	case e.Kind == "job-failed":

@@ -17,6 +17,16 @@ func lastNotices(v fsm.State) []fsm.Notice {
 	return c.Notices
 }
 
+func TestEndOfAnAbandonedAtomicApplyIsNotified(t *testing.T) {
+	for _, kind := range []string{fsm.EventAtomicRolledBack, fsm.EventAtomicRefused} {
+		e := fsm.Event{Index: 9, Kind: kind, Project: "shop", Reason: "deployment 2 of project shop"}
+		got := lastNotices(fsm.State{Applied: 9, Events: []fsm.Event{e}})
+		if len(got) != 1 || !strings.Contains(got[0].Summary, e.Reason) {
+			t.Errorf("%s: notices = %+v, want one with the reason", kind, got)
+		}
+	}
+}
+
 func TestFailedUpdateSaysThatTheDataStayed(t *testing.T) {
 	long := strings.Repeat("x", 63) // no name or reason may push the command out
 	stored := fsm.CheckpointVolume{Key: "data", Copy: fsm.StandbyCopy{ID: 8, At: 1000}, Backup: "abcd"}

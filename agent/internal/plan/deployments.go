@@ -40,6 +40,8 @@ type DeploymentInfo struct {
 	// Volumes are those that it restores, and Undo is the command that reverses that, while one can.
 	Volumes []string `json:"volumes,omitempty"`
 	Undo    string   `json:"undo,omitempty"`
+	// Deadline is set while the cluster would roll it back after a failure, or if it is unfinished at that time.
+	Deadline time.Time `json:"deadline,omitzero"`
 	// Progress is set while it is an unfinished rollback with data.
 	Progress string `json:"progress,omitempty"`
 	// DataAdvice is set for the latest deployment; see FailureAdvice.
@@ -89,6 +91,9 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 		}
 		if len(list) == 0 {
 			info.Progress, info.DataAdvice = RollbackProgress(v, project), FailureAdvice(v, project, now)
+		}
+		if len(list) == 0 && d.AwaitsDeadline() {
+			info.Deadline = now.Wall.Add(time.Duration(d.Deadline-now.Cluster) * time.Millisecond).UTC()
 		}
 		list = append(list, info)
 	}

@@ -55,7 +55,7 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	h := v.History(project)
 	to, err := h.Deployment(number)
 	if atomic {
-		to, err = h.AtomicRollback()
+		to, err = v.AtomicTarget(project)
 	} else if number == 0 {
 		to, err = v.DefaultRollback(project)
 	}

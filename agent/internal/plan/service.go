@@ -136,6 +136,9 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest = max(highest, c.Number)
+		if c.StandIn && c.Desired != fsm.Running { // that of the last update, which is only left to stop
+			continue
+		}
 		row := PlanRow{Number: c.Number, Node: c.Node, Port: c.Port, Action: "keep", Reason: "unchanged"}
 		if changesPort := after.PortOwner(c.Port) != "" && !spec.RunOnce; renew || changesPort {
 			replaced++

@@ -33,6 +33,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.checkProjectRollback(c.Project, c.To)
 	case fsm.BeginDataRollback: // its volumes are the project's alone, or the state machine refuses
 		return a.checkProjectRollback(c.Project, c.To)
+	case fsm.SetAtomicDeadline:
+		return a.CheckProject(c.Project)
 	case fsm.BeginCheckpoint:
 		return a.CheckProject(c.Project)
 	case fsm.RemoveService:

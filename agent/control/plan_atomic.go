@@ -1,0 +1,35 @@
+package control
+
+import (
+	"fmt"
+
+	"orch/agent/internal/scope"
+	"orch/fsm"
+)
+
+// planAtomic finishes each 'apply --atomic' that has succeeded, or that has failed or passed its deadline while no
+// orchctl is there to roll it back.
+func planAtomic(v *fsm.State, now int64) []Action {
+	var plan []Action
+	for _, h := range v.Histories {
+		if !v.AtomicDue(h.Project, now) {
+			continue
+		}
+		c := fsm.FinishAtomic{Project: h.Project, Base: h.Latest().Number}
+		if err := checkAtomicScope(v, h); err != nil {
+			c.Refusal = err.Error()
+		}
+		plan = append(plan, Action{c, fmt.Sprintf("deployment %d has ended or passed its deadline", c.Base)})
+	}
+	return limitActions(plan)
+}
+
+// checkAtomicScope refuses a rollback that the deployment's user could not ask for, such as one to a host path.
+func checkAtomicScope(v *fsm.State, h fsm.ProjectHistory) error {
+	user, _ := v.Trust.User(h.Latest().By)
+	to, err := v.AtomicTarget(h.Project)
+	if user.Projects == "" || err != nil { // the state machine finds that error too
+		return nil
+	}
+	return scope.New(v, user.Projects).CheckCommand(fsm.RollBackProject{Project: h.Project, To: to.Number})
+}
