@@ -52,7 +52,11 @@ func (s *Server) now() int64 { return max(s.view().Stamp, s.backend.Status.Repor
 func (s *Server) clocks() plan.Now { return plan.Now{Wall: time.Now(), Cluster: s.now()} }
 
 func (s *Server) listDeployments(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, plan.Deployments(s.wholeView(), r.PathValue("name"), s.clocks()))
+	v, project := s.wholeView(), r.PathValue("name")
+	now := s.clocks()
+	list := plan.Deployments(v, project, now)
+	noteCrashesAfterRollback(v, project, list, now.Cluster)
+	writeJSON(w, http.StatusOK, list)
 }
 
 // Deployments returns the deployments of a project, newest first.

@@ -19,8 +19,11 @@ import (
 var version string
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	signaled, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
+	// A request fails with the cause of its context, which must not look like a node that does not respond.
+	ctx, cancel := context.WithCancelCause(context.Background())
+	context.AfterFunc(signaled, func() { cancel(cli.ErrInterrupted) })
 	if err := root.Run(ctx, version, os.Args[1:], os.Stdout, os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "orchctl:", fsm.PlainText(err.Error())) // it may quote what another user wrote
 		code := cli.ExitError{Code: 1}

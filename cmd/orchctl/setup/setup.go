@@ -150,7 +150,7 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 		r.downloadDependencies(ctx)
 	}
 	if ctx.Err() != nil {
-		return p, fmt.Errorf("nothing was changed: %w", context.Cause(ctx))
+		return p, fmt.Errorf("nothing was changed: %v", context.Cause(ctx))
 	}
 	var problems strings.Builder
 	for _, m := range r.machines {

@@ -42,8 +42,14 @@ func (a *applier) apply(c change) error {
 	if err == nil && adopts {
 		err = a.defineNames(c.file, c.specs)
 	}
+	if err == nil && a.atomic { // the leader may have rolled back while this process was suspended
+		err = a.confirmLocks()
+	}
 	if a.lostLock(err) {
 		return cmp.Or(err, errLockLost) // the new holder starts the late services
+	}
+	if err != nil && a.atomic && (a.ctx.Err() != nil || errors.Is(err, fsm.ErrStale)) {
+		return err // a start could come after the leader's rollback
 	}
 	return errors.Join(err, a.startLateServices(c.plans))
 }

@@ -128,7 +128,7 @@ func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
 		}
 		fmt.Fprintf(a.Stderr, "service %s: %v\nKeep the data of which node? ", specs[i].Name, err)
 		resume := a.pauseRenewals()
-		line, _ := bufio.NewReader(a.prompts.stdin).ReadString('\n')
+		line, _ := bufio.NewReader(a.promptInput()).ReadString('\n')
 		resume()
 		if specs[i].Source.DataFrom = strings.TrimSpace(line); specs[i].Source.DataFrom == "" {
 			return errors.New("nothing was done")

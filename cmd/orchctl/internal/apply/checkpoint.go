@@ -51,7 +51,7 @@ func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.Checkpo
 			}
 		}
 	}
-	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.request.Remaining,
+	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.servicesToContinue(),
 		Timeout: fsm.Duration(a.checkpointTimeout)}
 }
 
@@ -88,7 +88,7 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 		err := a.takeCheckpoint(d, a.checkpointRequest(d, specs))
 		switch {
 		case a.ctx.Err() != nil:
-			return errors.New("the checkpoint was interrupted, and nothing was changed")
+			return errors.New("the wait was interrupted, and nothing was changed; only the checkpoint may go on")
 		case err != nil && d.checkpoint.Required:
 			return requiredCheckpointError(fmt.Errorf("project %s has no checkpoint: %w", d.project, err))
 		case err != nil:

@@ -4,10 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
@@ -25,8 +22,12 @@ type deployment struct {
 
 // planDeployments sets a.deployments, with the checkpoints that they need.
 func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
-	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply, Commit: a.gitCommit(in),
+	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply,
 		Why: a.why, ImagesFrom: a.imagesFrom, ImagesCommit: a.promotion.commit, Atomic: a.atomic}
+	request.Commit, request.Subject = a.readCommit(in)
+	if a.atomic {
+		request.Wait = fsm.Duration(a.waitLimit)
+	}
 	for i, spec := range specs {
 		required := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool {
 			return v.Backup != nil && v.Backup.Checkpoint == fsm.CheckpointRequired
@@ -55,7 +56,8 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 			changes = changes || !p.Idle() || p.StartPending
 			d.migrates, newImage = d.migrates || p.Migrates, newImage || p.NewImageOnVolume
 		}
-		if changes && (d.migrates || newImage) && !a.target().isDisposable() {
+		d.request.Migrates = d.migrates || newImage
+		if changes && d.request.Migrates && !a.target().isDisposable() {
 			if err := a.planCheckpoint(d, specs); err != nil {
 				return err
 			}
@@ -75,15 +77,11 @@ func (a *applier) withDeployment(ctx context.Context, service string) context.Co
 	return ctx
 }
 
-// gitCommit returns the HEAD of the repository that has the first file, or "" if Git cannot say.
-func (a *applier) gitCommit(in compose.Input) string {
-	if !a.recordsCommit {
-		return ""
+// servicesToContinue returns the services by which a node recognizes the repeat of an interrupted apply. An older
+// node compares any commits, so it gets none if the commit proves nothing.
+func (d *deployment) servicesToContinue() []string {
+	if !d.request.MayContinue() {
+		return nil
 	}
-	ctx, cancel := a.requestContext()
-	defer cancel()
-	// Without tags, describe prints the short hash. If it fails, it prints nothing.
-	out, _ := exec.CommandContext(ctx, "git", "-C", filepath.Dir(in.Files[0].Name),
-		"describe", "--always", "--dirty", "--exclude=*").Output()
-	return strings.TrimSpace(string(out))
+	return d.request.Remaining
 }

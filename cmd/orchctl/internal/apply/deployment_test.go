@@ -30,13 +30,19 @@ func TestApplyIsOneDeploymentWithItsCommit(t *testing.T) {
 	head := git("rev-parse --short HEAD")
 	clitest.WantOutput(t, "apply -f shop.yaml -y --why fix", "checkpoint: none for data before the migration (it needs a backup")
 	if d := c.LatestDeployment(); d.Number != 2 || d.Request.Commit != head || d.Request.Why != "fix" ||
-		d.Result() != fsm.Rolling {
+		d.Result() != fsm.Rolling || d.Request.Subject != "release" {
 		t.Errorf("deployment = %+v, want number 2 of commit %s, with all its changes", d, head)
 	}
 	clitest.WriteTestFile(t, "shop.yaml", "{name: web, project: shop, image: 'app:3'}")
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--yes", "--prune")
 	if d := c.LatestDeployment(); d.Number != 3 || d.Request.Commit != head+"-dirty" || len(d.Dropped) != 2 {
 		t.Errorf("deployment = %+v, want number 3 of a modified commit, with two removals", d)
+	}
+	git("commit -am " + strings.Repeat("long", 20_000))
+	clitest.WriteTestFile(t, "untracked", "")
+	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--yes", "--force")
+	if r := c.LatestDeployment().Request; !strings.HasSuffix(r.Commit, "-dirty") || len(r.Subject) != fsm.MaxReason {
+		t.Errorf("request = %+v, want a modified commit with a shortened subject", r)
 	}
 }
 

@@ -143,7 +143,7 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
 	defer a.pauseRenewals()()
 	var answer string
-	fmt.Fscanln(a.prompts.stdin, &answer) // no answer cancels
+	fmt.Fscanln(a.promptInput(), &answer) // no answer cancels
 	if answer = strings.ToLower(answer); answer != "import" && answer != "empty" {
 		return false, errors.New("no service was changed")
 	}

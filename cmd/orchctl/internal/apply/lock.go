@@ -58,11 +58,12 @@ func (a *applier) holdLocks() (unlock func(error) error) {
 	go func() {
 		defer close(released)
 		a.locks.keepRenewed(ctx, cancel)
-		a.locks.release(ctx) // also at Ctrl-C, which does not end a prompt
+		a.locks.release(ctx)
 	}()
 	a.ctx = ctx
 	return func(err error) error {
-		if lost := context.Cause(ctx); err != nil && errors.Is(lost, errLockLost) {
+		hidesCause := err != nil && !errors.Is(err, errLockLost)
+		if lost := context.Cause(ctx); hidesCause && errors.Is(lost, errLockLost) {
 			err = lost
 		}
 		cancel(nil)

@@ -109,7 +109,7 @@ func (a *applier) promptForClashChoice(question string) (clashChoice, error) {
 	defer a.pauseRenewals()()
 	fmt.Fprintf(a.Stderr, "%sType separate or adopt; anything else cancels: ", question)
 	var answer string
-	_, err := fmt.Fscanln(a.prompts.stdin, &answer)
+	_, err := fmt.Fscanln(a.promptInput(), &answer)
 	answer = strings.TrimPrefix(answer, "--") // the question names the choices by their flags
 	choice := clashChoice{separate: strings.EqualFold(answer, "separate"), adopt: strings.EqualFold(answer, "adopt")}
 	if err != nil || choice == (clashChoice{}) {

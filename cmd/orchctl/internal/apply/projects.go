@@ -132,7 +132,7 @@ func (a *applier) promptForIsolation(project string) error {
 	fmt.Fprintf(a.Stderr, `Project %s is new, and the cluster has other projects. An isolated project gets its own services and volumes,
 called %s, and neither calls other projects nor is called by them. If this is a renamed project, answer no.
 Isolate project %[1]s? [Y/n] `, project, fsm.SeparatedName(project, "NAME", 0))
-	line, err := bufio.NewReader(a.prompts.stdin).ReadString('\n')
+	line, err := bufio.NewReader(a.promptInput()).ReadString('\n')
 	switch answer := strings.ToLower(strings.TrimSpace(line)); {
 	case err != nil || !slices.Contains([]string{"", "y", "yes", "n", "no"}, answer):
 		return errors.New("nothing was done")

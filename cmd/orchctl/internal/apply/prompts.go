@@ -15,6 +15,8 @@ type prompts struct {
 
 func (a *applier) hasTerminal() bool { return cli.IsTerminal(a.prompts.stdin) }
 
+func (a *applier) promptInput() io.Reader { return cli.PromptInput(a.ctx, a.prompts.stdin) }
+
 // canPrompt reports whether a user is there to choose, in a run that is neither scripted nor dry.
 func (a *applier) canPrompt() bool { return !a.yes && !a.dry && a.hasTerminal() }
 

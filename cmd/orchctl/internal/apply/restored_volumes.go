@@ -117,7 +117,7 @@ func (a *applier) chooseRestored(choices []restoredChoice, mode promptMode) erro
 			fmt.Fprintf(a.Stderr, "%sType %s or %s; anything else cancels: ", question, c.nameInFile, c.separatedName)
 			var answer string
 			resume := a.pauseRenewals()
-			fmt.Fscanln(a.prompts.stdin, &answer) // no answer cancels
+			fmt.Fscanln(a.promptInput(), &answer) // no answer cancels
 			resume()
 			if answer != c.nameInFile && answer != c.separatedName {
 				return errors.New("nothing was done")

@@ -5,6 +5,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"orch/agent/api"
@@ -60,6 +61,10 @@ type applier struct {
 	reported bool
 	// retried has the failed services that this run restarts.
 	retried []string
+	// deploying is set once the command may have changed a service.
+	deploying bool
+	// repeated is the deployment that the command only waits for again, or 0; see renewDeadline.
+	repeated uint64
 }
 
 // run carries out the steps of an apply: lock, convert, check, build, plan, confirm, checkpoint, apply
@@ -70,7 +75,11 @@ func (a *applier) run(input compose.Input) (err error) {
 	if err != nil {
 		return err
 	}
-	return a.applyInput(input)
+	err = a.applyInput(input)
+	if !a.deploying && errors.Is(err, context.Canceled) {
+		return cli.ExplainInterrupt(a.ctx, err, "no service was changed")
+	}
+	return err
 }
 
 func (a *applier) applyInput(input compose.Input) error {

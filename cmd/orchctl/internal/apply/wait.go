@@ -37,7 +37,7 @@ func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err
 		isUnchanged := p.Base != 0 && len(p.Changes) == 0 && !a.restarts(p.Service)
 		removing := p.Removing || isUnchanged // an older node omits Removing
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,
-			Revived: p.Applied && removing})
+			Revived: p.Applied && removing, Atomic: a.atomic})
 	}
 	return watches, await.Revisions(a.ctx, a.Session, a.client, watches, a.waitLimit)
 }

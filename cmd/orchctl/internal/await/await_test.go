@@ -49,6 +49,19 @@ func TestRepeatedApplyWait(t *testing.T) {
 	}
 }
 
+func TestContainerBetweenTwoCrashesHasNotRecovered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		watch := crashWatch{}
+		for i, generation := range []uint64{4, 5, 6, 6} {
+			s := watchedService{rows: []api.Row{{Generation: generation, Status: true, State: api.StateCrashing}}}
+			if got, want := watch.isCrashing(s), i < 3; got != want {
+				t.Errorf("poll %d: crashing = %t, want %t", i, got, want)
+			}
+			time.Sleep(recoverySteady)
+		}
+	})
+}
+
 func TestProgressNamesOnlyObstacles(t *testing.T) {
 	const checked = "web/1 on n1 is waiting for its first health check to pass"
 	crashed := api.Restart{Reason: "exit code 1"}

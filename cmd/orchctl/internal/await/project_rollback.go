@@ -27,6 +27,8 @@ func ProjectRollback(ctx context.Context, session *cli.Session, c *api.Client, p
 			rollout := &Rollout{Service: name, Revision: s.Revision, Earlier: true}
 			if i := slices.IndexFunc(p.Services, func(s api.RollbackPlan) bool { return s.Service == name }); i >= 0 {
 				rollout.Revision, rollout.Earlier = p.Services[i].Left+1, false
+			} else {
+				rollout.crashes = crashWatch{}
 			}
 			if s.Project == p.Project && !s.Stopped && !s.Removing && !s.RunOnce {
 				rollouts = append(rollouts, rollout)
@@ -38,4 +40,24 @@ func ProjectRollback(ctx context.Context, session *cli.Session, c *api.Client, p
 		return err
 	}
 	return Revisions(ctx, session, c, rollouts, limit)
+}
+
+// recoverySteady is how long a container that was crashing must stay healthy. The cluster calls it crashing for
+// longer, which would hold up a rollback that has removed the cause.
+const recoverySteady = 10 * time.Second
+
+// crashWatch follows a service that has no rollout to judge it. Its containers may be healthy between two crashes.
+type crashWatch map[rowGeneration]time.Time // when each was first seen healthy
+
+func (w crashWatch) isCrashing(s watchedService) (crashing bool) {
+	for _, row := range s.rows {
+		key := rowGeneration{row.Number, row.Generation}
+		if !row.Status || w[key].IsZero() {
+			w[key] = time.Now()
+		}
+		if row.State == api.StateCrashing && time.Since(w[key]) < recoverySteady {
+			crashing = true
+		}
+	}
+	return crashing
 }

@@ -24,12 +24,15 @@ type Rollout struct {
 	Revived bool
 	// Temporary is set for a service that is removed afterwards, so that no command can be suggested for it.
 	Temporary bool
+	// Atomic is set if a timeout is followed by a rollback.
+	Atomic bool
 
 	history  []api.RevisionInfo // newest first; nil if the service is gone
 	rolling  bool               // it was seen in progress
 	finished bool
 	state    progressState
 	cause    failureCause
+	crashes  crashWatch // set if the service must not be crashing, whatever its revision's outcome
 }
 
 // Finished reports whether Revisions has said that the rollout finished.
@@ -76,6 +79,10 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		}
 		return pending[0].text, nil
 	})
+	if errors.Is(err, ErrTimedOut) && watches[0].crashes != nil && pending[0].state.trouble == api.StateCrashing {
+		return fmt.Errorf("service %s is still crashing after --wait %s (%s); see 'orchctl logs %[1]s --previous'",
+			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
+	}
 	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 &&
 		watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
 		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
@@ -84,7 +91,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 	if errors.Is(err, ErrTimedOut) {
 		reason := fmt.Sprintf("service %s: revision %d was not rolled out within --wait %s (%s)",
 			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0].text)
-		if watches[0].Temporary {
+		if watches[0].Temporary || watches[0].Atomic {
 			return errors.New(reason)
 		}
 		return errors.New(reason + "; the rolling update continues, and 'orchctl status' shows its progress")
@@ -109,6 +116,9 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	}
 	r := w.history[i]
 	down := s.status.Desired > 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Status })
+	if w.crashes != nil && w.crashes.isCrashing(s) {
+		down = true
+	}
 	if r.Outcome != fsm.Good || down {
 		r.Reason = w.showCause(ctx, session, c, r, s)
 	}

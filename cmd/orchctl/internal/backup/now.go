@@ -85,6 +85,10 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 	if result.Export != nil {
 		failures = append(failures, a.awaitExport(cmd, c, result.Export, deadline, wait))
 	}
+	if cli.IsInterrupted(cmd.Context()) {
+		return errors.Join(append(failures,
+			errors.New("interrupted; the backups that were requested go on: see 'orchctl backup status'"))...)
+	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
 	status, err = c.RepositoryStatus(ctx)

@@ -41,7 +41,7 @@ func (s *Session) AskConfirmation(cmd *cobra.Command, question string) error {
 		return errors.New("nothing was done: there is no terminal to prompt on; pass --yes to confirm")
 	}
 	fmt.Fprintf(s.Stderr, "%s [y/N] ", question)
-	line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	line, err := bufio.NewReader(PromptInput(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); err == nil && (answer == "y" || answer == "yes") {
 		return nil
 	}

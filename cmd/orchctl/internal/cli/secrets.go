@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -41,7 +44,12 @@ func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, label strin
 	defer unix.IoctlSetTermios(int(in.Fd()), SetTermios, &old)
 	defer fmt.Fprintln(stderr)
 	b := make([]byte, maxSecretSize)
-	n, err := in.Read(b) // a terminal returns one line per read
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, os.Interrupt)
+	defer stop()
+	n, err := PromptInput(ctx, in).Read(b) // a terminal returns one line per read
+	if ctx.Err() != nil {
+		return "", errors.New("interrupted; nothing was done")
+	}
 	if err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}

@@ -121,6 +121,8 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 	if err := r.waitUntilStored(p.Checkpoint); errors.Is(err, await.ErrTimedOut) {
 		return p, fmt.Errorf("nothing was done, because checkpoint %s was not stored within --wait %s: "+
 			"see 'orchctl backup status'", p.Checkpoint.Name, fsm.FormatDuration(r.wait))
+	} else if cli.IsInterrupted(r.cmd.Context()) {
+		return p, errors.New("interrupted; the rollback has not begun, and nothing was done")
 	} else if err != nil {
 		return p, fmt.Errorf("nothing was done: %w", err)
 	}

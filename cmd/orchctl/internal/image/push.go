@@ -126,6 +126,9 @@ func (a Commands) waitForImage(ctx context.Context, c *api.Client, key string, l
 		}
 		progress.Show(cmp.Or(strings.Join(missing, "; "), "the node has not listed the image"))
 		if await.Sleep(ctx, imagePollInterval) != nil {
+			if cli.IsInterrupted(ctx) {
+				return 0, errors.New("the wait was interrupted; the image is pushed, and the nodes go on copying it")
+			}
 			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s",
 				fsm.FormatDuration(limit), strings.Join(missing, "; "))
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // Transfer returns 'orchctl transfer'.
@@ -59,6 +61,9 @@ func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (ap
 			return s, nil
 		}
 		if await.Sleep(ctx, newLeaderPollInterval) != nil {
+			if cli.IsInterrupted(ctx) {
+				return s, errors.New("the wait was interrupted; leadership was transferred: see 'orchctl status'")
+			}
 			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again",
 				newLeaderTimeout, s.Leader)
 		}

@@ -107,10 +107,8 @@ func (c *commands) open(cmd *cobra.Command, n need, f func(*installation) error)
 	if err == nil {
 		err = f(p)
 	}
-	if err != nil && p.ctx.Err() != nil {
-		return fmt.Errorf("interrupted: %w", err)
-	}
-	return err
+	return cli.ExplainInterrupt(p.ctx, err,
+		"interrupted: the current step may still finish, but the cluster does not take the command's later steps")
 }
 
 // request makes one request, within --timeout.

@@ -268,7 +268,7 @@ func (r *recovery) restartCallers() error {
 				fmt.Fprintf(r.progress, "The service %s is %s; see 'orchctl ls'.\n", s.Name, s.State)
 			}
 		}
-		return nil
+		return context.Cause(r.ctx) // after Ctrl-C, some may still need their restart
 	}
 }
 

@@ -75,7 +75,8 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 		if err := a.Confirm(cmd, yes, plan.question()); err != nil {
 			return err
 		}
-		return a.runDown(cmd, plan, wait)
+		return cli.ExplainInterrupt(cmd.Context(), a.runDown(cmd, plan, wait),
+			"only the removals that have begun go on; repeat the command for the other services and volumes")
 	})
 }
 

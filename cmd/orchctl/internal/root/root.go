@@ -4,6 +4,7 @@ package root
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -25,7 +26,12 @@ type app struct {
 func Run(ctx context.Context, version string, args []string, stdout, stderr io.Writer) error {
 	root := Command(version, stdout, stderr)
 	root.SetArgs(args)
-	return root.ExecuteContext(ctx)
+	err := root.ExecuteContext(ctx)
+	if errors.Is(err, context.Canceled) { // a request was cut off, and the command has nothing more exact to say
+		return cli.ExplainInterrupt(ctx, err,
+			"orchctl takes no further step; any change that it had already requested may still take effect")
+	}
+	return err
 }
 
 // Command returns the whole tree, for one execution.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,9 +89,10 @@ that it depends on. A service that has completed does not run again.`,
 		if len(stages) > 0 {
 			a.warnOfRehearsal(cmd)
 		}
-		for _, services := range stages { // after a failure, depends_on holds back those that need the service
+		for i, services := range stages { // after a failure, depends_on holds back those that need the service
 			if cmd.Context().Err() != nil {
-				return errors.Join(err, errors.New("interrupted before all services were started"))
+				return errors.Join(err, fmt.Errorf("interrupted before all services were started; not started: %s",
+					strings.Join(slices.Concat(stages[i:]...), ", ")))
 			}
 			err = errors.Join(err, a.startServices(cmd, services, wait))
 		}

@@ -234,12 +234,16 @@ func (a invocation) waitForRestoredServices(
 	ctx context.Context, c *api.Client, plan api.RestorePlan, deadline time.Time,
 ) error {
 	for _, name := range plan.Pauses {
-		if err := await.Resumed(ctx, a.Session, c, name, plan.Node,
-			min(resumeWait, time.Until(deadline).Round(time.Second))); err != nil {
+		limit := min(resumeWait, time.Until(deadline).Round(time.Second))
+		err := await.Resumed(ctx, a.Session, c, name, plan.Node, limit)
+		if ctx.Err() != nil {
+			return errors.New("the wait was interrupted; the data were restored, and the cluster starts the services")
+		}
+		if err != nil {
 			fmt.Fprintf(a.Stderr, "warning: the data were restored, but service %s is not healthy: %v\n", name, err)
 		}
 	}
-	return ctx.Err()
+	return nil
 }
 
 // checkRestored returns what the volumes of a finished restore wait for. listed has the keys that an
