@@ -49,7 +49,8 @@ func TestRollbackChecksItsImageFirst(t *testing.T) {
 
 			method, path, _ := strings.Cut(route, " ")
 			w := httptest.NewRecorder()
-			server.http.Handler.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(`{"to":1}`)))
+			r := httptest.NewRequest(method, "http://127.0.0.1"+path, strings.NewReader(`{"to":1}`))
+			server.http.Handler.ServeHTTP(w, r)
 			refused := strings.Contains(w.Body.String(), "cannot be pulled")
 			if refused == registryHas || (w.Code == http.StatusOK) != registryHas {
 				t.Errorf("%s, the registry has the image: %t: got %d %s", route, registryHas, w.Code, w.Body)
