@@ -148,4 +148,15 @@ func TestCheckpointIsStoredAndRestoredByName(t *testing.T) {
 	if !errors.Is(err, api.ErrBadRequest) {
 		t.Errorf("restore from an unknown checkpoint: %v, want a refusal", err)
 	}
+
+	// A later backup notices that somebody has deleted the snapshot.
+	files, _ := filepath.Glob(filepath.Join(request.Repository, "snapshots", list.Checkpoints[0].ID+"*"))
+	if len(files) != 1 || os.Remove(files[0]) != nil {
+		t.Fatalf("snapshots = %q, want one to remove", files)
+	}
+	node.waitFor("a backup is requested", func(ctx context.Context) error {
+		_, err := node.BackUpVolume(ctx, "db")
+		return err
+	})
+	await(ids[1], fsm.CheckpointLost)
 }

@@ -81,6 +81,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/volumes/data/verify": deploy, "GET /v1/volumes/data/verify": anyRole,
 		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
 		"POST /v1/backup/init": admin, "POST /v1/backup/confirm-password": admin, "GET /v1/backup": anyRole, "GET /v1/volumes/data/backups": anyRole,
+		"GET /v1/backup/projects": anyRole,
 		"POST /v1/backup/restore": admin, "POST /v1/backup/export": deploy, "GET /v1/backup/export": anyRole,
 		"POST /v1/node/backup-prepare": nodes, "POST /v1/node/backup-check": nodes,
 		"GET /v1/restores": anyRole, "POST /v1/volumes/data/restore": admin, "DELETE /v1/volumes/data/restore": admin, "GET /v1/volumes/data/dump": admin,

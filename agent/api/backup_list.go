@@ -23,6 +23,8 @@ type BackupInfo struct {
 	Current bool `json:"current"`
 	// Checkpoint is the name of the checkpoint that it belongs to, such as cp-4711.
 	Checkpoint string `json:"checkpoint,omitempty"`
+	// SetAside marks the checkpoint in which a rollback has saved the data that it was about to replace.
+	SetAside bool `json:"set_aside,omitempty"`
 }
 
 // StandbyListing is a volume's last good standby copy.
@@ -65,6 +67,8 @@ type RepositoryStatus struct {
 	Export *ExportStatus `json:"export,omitempty"`
 	// Losses are what the loss of all machines would cost now.
 	Losses []Loss `json:"losses,omitempty"`
+	// Projects say which checkpoint each project's next migration would get.
+	Projects []NextCheckpoint `json:"projects,omitempty"`
 }
 
 // RepositoryVolume is the state of one volume's backups.
@@ -99,6 +103,7 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 		status.Nodes = s.backend.Backups.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
 	}
 	status.ReadOnly = v.RepositoryReadOnly()
+	status.Projects = plan.NextCheckpoints(v, v.Projects)
 	status.Export = exportStatus(v)
 	if s.backend.Exports != nil {
 		status.Losses = s.backend.Exports.Losses(v)

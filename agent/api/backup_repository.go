@@ -89,6 +89,8 @@ type BackupAccess struct {
 	List func(ctx context.Context, key string) ([]BackupInfo, error)
 	// Inventory, if set, is used instead of List. It also says why a backup may be missing.
 	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)
+	// CheckCheckpoint, if set, fails unless the repository still has what was stored of a checkpoint.
+	CheckCheckpoint func(ctx context.Context, id uint64) error
 }
 
 var backupRepositoryRoutes = []route{
@@ -99,6 +101,7 @@ var backupRepositoryRoutes = []route{
 		admin, denied, action("backup restore", "cluster", "rehearse").unless(dryInBody)},
 	{"GET /v1/backup/export", (*Server).getExport, anyRole, denied, read("backup now")},
 	{"GET /v1/backup", (*Server).backupStatus, anyRole, denied, read("backup status")},
+	{"GET /v1/backup/projects", (*Server).listNextCheckpoints, anyRole, filtered, read("backup status")},
 	{"GET /v1/volumes/{key}/backups", (*Server).volumeBackups, anyRole, volumeInPath, read("volume backups")},
 	nodeRoute("POST /v1/node/backup-prepare", withBody((*Server).prepareRepository)),
 	nodeRoute("POST /v1/node/backup-check", withBody((*Server).checkRepository)),

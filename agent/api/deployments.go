@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -120,6 +121,10 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 type CheckpointRequest struct {
 	// Modes has the backup.checkpoint of the volumes that have a backup in the file that is being applied.
 	Modes map[string]string `json:"modes,omitempty"`
+	// Methods has the fsm.Backup.Method of each volume in that file, or "" for one without a backup.
+	Methods map[string]string `json:"methods,omitempty"`
+	// Migrates is set if the apply runs a before command or a one-time service.
+	Migrates bool `json:"migrates,omitempty"`
 	// Commit and Services are those of the apply. They show whether it continues an interrupted one.
 	Commit   string       `json:"commit,omitempty"`
 	Services []string     `json:"services,omitempty"`
@@ -135,20 +140,27 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 			return
 		}
 	}
+	for volume, method := range req.Methods {
+		if !slices.Contains([]string{"", fsm.QuiescePause, fsm.QuiesceStop, fsm.StandbyDump}, method) {
+			writeError(w, fmt.Errorf(`%w: methods: expected "pause", "stop", "dump" or "" for volume %.80q, got %.80q`,
+				ErrBadRequest, volume, method))
+			return
+		}
+	}
 	v, project := s.wholeView(), r.PathValue("name")
-	p := plan.Checkpoint(v, project, req.Modes)
+	p := plan.CheckpointBefore(v, project, plan.Release{Modes: req.Modes, Methods: req.Methods, Migrates: req.Migrates})
 	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit, Migrates: true}
 	last := v.History(project).Latest()
 	status := v.CheckpointStatus(v.History(project), last.Request.Checkpoint, s.now())
 	if last.IsContinuedBy(apply, req.Services) && status.Usable() {
-		p = CheckpointPlan{Volumes: []string{}, Continues: last.Number}
+		p = plan.ContinuedCheckpoint(v.History(project), p)
 	}
 	if req.Dry || len(p.Volumes) == 0 {
 		writeJSON(w, http.StatusOK, p)
 		return
 	}
 	c := fsm.BeginCheckpoint{Project: project, Request: rand.Text(), Volumes: p.Volumes, Timeout: req.Timeout,
-		By: s.callerName(r)}
+		NewBackups: plan.NewBackups(v, project, p), By: s.callerName(r)}
 	err := s.commitCommand(r.Context(), idempotent, c)
 	for _, begun := range s.view().History(project).Checkpoints {
 		if begun.Request == c.Request {
@@ -165,6 +177,10 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 func (c *Client) BeginCheckpoint(ctx context.Context, project string,
 	req CheckpointRequest) (p CheckpointPlan, err error) {
 	err = c.call(ctx, http.MethodPost, projectPath(project)+"/checkpoints", req, &p)
+	if errors.Is(err, ErrBadRequest) && (len(req.Methods) > 0 || req.Migrates) { // older nodes refuse these keys
+		req.Methods, req.Migrates = nil, false
+		return c.BeginCheckpoint(ctx, project, req)
+	}
 	return p, err
 }
 

@@ -35,6 +35,7 @@ type (
 	WayBackInfo         = plan.WayBackInfo         // how a project can return to a deployment
 	CheckpointInfo      = plan.CheckpointInfo      // the status of a checkpoint
 	CheckpointPlan      = plan.CheckpointPlan      // the volumes that a checkpoint gets
+	NextCheckpoint      = plan.NextCheckpoint      // the checkpoint that a project's next migration would get
 	SkippedVolume       = plan.SkippedVolume       // a volume that can have no checkpoint
 	ProjectRollbackPlan = plan.ProjectRollbackPlan // what the rollback of a project does
 )

@@ -65,6 +65,9 @@ func (s *Server) replyToRollback(w http.ResponseWriter, r *http.Request, req Pro
 	if denial != nil && p.To != 0 {
 		err = denial
 	}
+	if err == nil {
+		err = s.checkRollbackSource(r.Context(), p)
+	}
 	if err == nil && !req.Dry {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}

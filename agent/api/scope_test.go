@@ -60,7 +60,7 @@ var openToScopedUsers = []string{
 	"GET /v1/volumes/{key}/export", "GET /v1/volumes/{key}/files", "POST /v1/volumes/{key}/import",
 	"POST /v1/volumes/{key}/move", "DELETE /v1/volumes/{key}/restore", "POST /v1/volumes/{key}/restore",
 	"GET /v1/volumes/{key}/verify", "POST /v1/volumes/{key}/verify",
-	"GET /v1/projects/{name}/images",
+	"GET /v1/projects/{name}/images", "GET /v1/backup/projects",
 	"GET /v1/projects/{name}/deployments", "POST /v1/projects/{name}/checkpoints",
 	"GET /v1/projects/{name}/checkpoints/{id}", "POST /v1/projects/{name}/rollback",
 	"POST /v1/projects/{name}/deadline",

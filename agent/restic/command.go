@@ -111,6 +111,8 @@ type invocation struct {
 	stderr io.Writer
 	// maxRetries, unless 0, ends restic when it announces that many retries.
 	maxRetries int
+	// resumes marks a dump that runs within resumeIfFileMissing.
+	resumes bool
 }
 
 // query returns the output of a command that only reads a little.

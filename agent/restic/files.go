@@ -45,13 +45,15 @@ func (r Repository) ExportPaths(ctx context.Context, w io.Writer, s Snapshot, pa
 			return &fs.PathError{Op: "open", Path: p, Err: fs.ErrNotExist}
 		}
 	}
-	out := tar.NewWriter(w)
-	for _, tree := range trees {
-		if err := r.exportSubtree(ctx, out, s.ID, tree); err != nil {
-			return err
+	return resumeIfFileMissing(w, func(w io.Writer) error {
+		out := tar.NewWriter(w)
+		for _, tree := range trees {
+			if err := r.exportSubtree(ctx, out, s.ID, tree); err != nil {
+				return err
+			}
 		}
-	}
-	return out.Close()
+		return out.Close()
+	})
 }
 
 // readOutput runs restic without a lock, and passes its output to read while it runs.
@@ -142,7 +144,7 @@ func (r Repository) exportSubtree(ctx context.Context, out *tar.Writer, id strin
 	if err := out.WriteHeader(h); err != nil {
 		return err
 	}
-	return r.readOutput(ctx, read, "dump", id, top.Path)
+	return r.pipeOutput(ctx, invocation{args: []string{"dump", id, top.Path}, resumes: true}, read)
 }
 
 // copyDumpedTree counts the entries, because restic 0.14 ends its archive without an error at a
@@ -152,7 +154,8 @@ func copyDumpedTree(out *tar.Writer, in *tar.Reader, tree subtree) error {
 		h, err := in.Next()
 		switch {
 		case err == io.EOF && count < tree.count:
-			return fmt.Errorf("restic dump: got %d of the %d entries in %q: run 'restic check'", count, tree.count, tree.top.Path)
+			return fmt.Errorf("%w: got %d of the %d entries in %q: run 'restic check'",
+				errShortDump, count, tree.count, tree.top.Path)
 		case err == io.EOF:
 			return nil
 		case err != nil:

@@ -2,6 +2,8 @@ package restic
 
 import (
 	"errors"
+	"hash/crc32"
+	"io"
 	"regexp"
 	"slices"
 )
@@ -22,9 +24,9 @@ var (
 )
 
 // repeatable reports whether the command ends with errMissingFile, for repeatIfFileMissing. A dump cannot
-// be repeated, because its output is passed on.
+// simply be repeated, because its output is passed on.
 func (in invocation) repeatable() bool {
-	return slices.Contains([]string{"ls", "restore", "snapshots"}, in.args[0])
+	return in.resumes || slices.Contains([]string{"ls", "restore", "snapshots"}, in.args[0])
 }
 
 // repeatIfFileMissing runs read again if a file was missing. Reading does not wait for a prune, which
@@ -35,4 +37,44 @@ func repeatIfFileMissing(read func() error) error {
 			return err
 		}
 	}
+}
+
+// resumeIfFileMissing is repeatIfFileMissing for output that is passed on. Each attempt writes from the start,
+// and w gets only what it does not have yet.
+func resumeIfFileMissing(w io.Writer, write func(io.Writer) error) error {
+	out := &resumingWriter{to: w}
+	for attempt := 1; ; attempt++ {
+		out.skip, out.skippedSum = out.sent, 0
+		err := write(out)
+		mayBePruned := errors.Is(err, errMissingFile) || errors.Is(err, errShortDump)
+		if !mayBePruned || attempt == readAttempts {
+			return err
+		}
+	}
+}
+
+var errOutputDiffers = errors.New("the repository changed during the read: try again")
+
+// resumingWriter discards the next skip bytes, which must be those that it has sent.
+type resumingWriter struct {
+	to                  io.Writer
+	sent, skip          int64
+	sentSum, skippedSum uint32
+}
+
+func (w *resumingWriter) Write(p []byte) (int, error) {
+	skipped := int(min(w.skip, int64(len(p))))
+	w.skip -= int64(skipped)
+	w.skippedSum = crc32.Update(w.skippedSum, crc32.IEEETable, p[:skipped])
+	if skipped > 0 && w.skip == 0 && w.skippedSum != w.sentSum {
+		return 0, errOutputDiffers
+	}
+	rest := p[skipped:]
+	if len(rest) == 0 {
+		return skipped, nil
+	}
+	n, err := w.to.Write(rest)
+	w.sent += int64(n)
+	w.sentSum = crc32.Update(w.sentSum, crc32.IEEETable, rest[:n])
+	return skipped + n, err
 }

@@ -3,6 +3,7 @@ package restic
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -61,5 +62,34 @@ func TestRestoreFailsIfAFileStaysMissing(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(r.Location.Address, "data")))
 	if err := r.Restore(t.Context(), stored, dir, 0); !errors.Is(err, errMissingFile) || exists(dir) {
 		t.Errorf("Restore = %v, want errMissingFile and no directory", err)
+	}
+}
+
+func TestExportPathsSurvivesAPrune(t *testing.T) {
+	r := newRepository(t)
+	stored := backUp(t, r, newVolume(t), sample)
+	var want, got strings.Builder
+	must(t, r.ExportPaths(t.Context(), &want, stored, []string{"."}))
+	breakFirstRun(t, "dump", "mv data moved", "mv moved data")
+	must(t, r.ExportPaths(t.Context(), &got, stored, []string{"."}))
+	if got.String() != want.String() {
+		t.Errorf("the archive of %d bytes differs from the undisturbed one of %d", got.Len(), want.Len())
+	}
+}
+
+func TestResumedOutputIsNeverAMixture(t *testing.T) {
+	for last, want := range map[string]string{"abcdef": "abcdef", "abXdef": "abcd"} {
+		attempts := []string{"abcd", "ab", last}
+		var got strings.Builder
+		err := resumeIfFileMissing(&got, func(w io.Writer) error {
+			_, err := io.WriteString(w, attempts[0])
+			if attempts = attempts[1:]; len(attempts) > 0 {
+				return errMissingFile
+			}
+			return err
+		})
+		if got.String() != want || (err == nil) != (last == want) {
+			t.Errorf("with %s: output = %s, %v; want %s", last, &got, err, want)
+		}
 	}
 }

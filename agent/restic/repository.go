@@ -130,6 +130,11 @@ func (r Repository) Forget(ctx context.Context, ids []string) error {
 	return err
 }
 
+// SnapshotIDs returns the full IDs of all snapshots, readable or not. It works while the repository is locked.
+func (r Repository) SnapshotIDs(ctx context.Context) ([]string, error) {
+	return r.snapshotIDs(ctx, []string{""})
+}
+
 // snapshotIDs returns the full IDs of the snapshots, readable or not, that start with one of prefixes.
 func (r Repository) snapshotIDs(ctx context.Context, prefixes []string) ([]string, error) {
 	text, err := r.query(ctx, "list", "snapshots", "--no-lock", "--quiet")

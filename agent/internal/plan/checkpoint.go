@@ -2,15 +2,10 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
 	"time"
 
 	"orch/fsm"
 )
-
-// maxAutoPause is the longest pause after which a volume still gets a checkpoint with checkpoint: auto.
-const maxAutoPause = 2 * time.Second
 
 // CheckpointPlan says which volumes of a project an apply takes a checkpoint of.
 type CheckpointPlan struct {
@@ -19,12 +14,32 @@ type CheckpointPlan struct {
 	Volumes []string `json:"volumes"`
 	// Skipped are the volumes with data that can have none, except for those with checkpoint: off.
 	Skipped []SkippedVolume `json:"skipped,omitempty"`
+	// Off are the volumes with data and checkpoint: off, and Databases the attached ones. No checkpoint has them.
+	Off       []string `json:"off,omitempty"`
+	Databases []string `json:"databases,omitempty"`
+	// SlowPauses has the last pause of those of Volumes that checkpoint: auto takes only before a migration.
+	SlowPauses map[string]fsm.Duration `json:"slow_pauses,omitempty"`
 	// Required is set if one of Volumes has checkpoint: required.
 	Required bool `json:"required,omitempty"`
 	// Failure is why the project's backups or checkpoints are not being stored, if that is known.
 	Failure string `json:"failure,omitempty"`
 	// Continues is the interrupted deployment that the apply continues. That one has the checkpoint.
 	Continues uint64 `json:"continues,omitempty"`
+}
+
+// NotRestored describes the project's data that the checkpoint lacks, each with the reason.
+func (p CheckpointPlan) NotRestored() (list []string) {
+	for _, database := range p.Databases {
+		name := fsm.CommandArgument(database, "NAME")
+		list = append(list, "database "+name+" (it is attached: see 'orchctl postgres restore')")
+	}
+	for _, volume := range p.Skipped {
+		list = append(list, "volume "+volume.Name+" ("+volume.Reason+")")
+	}
+	for _, volume := range p.Off {
+		list = append(list, "volume "+volume+" (it has checkpoint: off)")
+	}
+	return list
 }
 
 // SkippedVolume is a volume that can have no checkpoint.
@@ -45,71 +60,6 @@ type CheckpointInfo struct {
 	Age fsm.Duration `json:"age,omitempty"`
 	// Reason is its last failure, unless it is stored.
 	Reason string `json:"reason,omitempty"`
-}
-
-// Checkpoint returns the volumes of a project's checkpoint. modes has the backup.checkpoint of the file that
-// is being applied, by volume, which counts instead of the current one.
-func Checkpoint(v *fsm.State, project string, modes map[string]string) CheckpointPlan {
-	p := CheckpointPlan{Volumes: []string{}}
-	if v.IsPreview(project) {
-		return p
-	}
-	for _, name := range volumesWithData(v, project, modes) {
-		mode, inFile := modes[name]
-		if owner, current, _ := v.BackupOwner(name); owner.Spec.Project == project && !inFile {
-			mode = current.Backup.Checkpoint
-		}
-		required := mode == fsm.CheckpointRequired
-		obstacle := v.CheckpointObstacle(project, name)
-		if obstacle == "" && !required {
-			obstacle = slowCopyObstacle(v, name)
-		}
-		switch {
-		case mode == fsm.CheckpointOff:
-		case obstacle != "":
-			p.Skipped = append(p.Skipped, SkippedVolume{name, obstacle, required})
-		default:
-			p.Volumes, p.Required = append(p.Volumes, name), p.Required || required
-			b, _ := v.BackupRecord(name)
-			p.Failure = cmp.Or(p.Failure, b.History.Failure.Reason)
-		}
-	}
-	for _, c := range v.History(project).Checkpoints {
-		if v.CheckpointStatus(v.History(project), c.ID, v.Stamp) == fsm.CheckpointUploading {
-			p.Failure = cmp.Or(p.Failure, c.Failure.Reason)
-		}
-	}
-	return p
-}
-
-// volumesWithData returns the sorted names of the volumes that a project's services have used, except for
-// those with scope: node. After 'orchctl down', only the file mounts them.
-func volumesWithData(v *fsm.State, project string, inFile map[string]string) (names []string) {
-	for _, r := range v.Volumes {
-		if _, mounted := inFile[r.Name()]; mounted && r.Project == project && r.State != fsm.VolumeNew {
-			names = append(names, r.Name())
-		}
-	}
-	for _, sv := range v.ProjectServices(project) {
-		for _, x := range sv.Spec.Volumes {
-			if record, _ := v.Volume(x.Key(1)); v.ScopeOf(x) != fsm.ScopeNode && record.State != fsm.VolumeNew {
-				names = append(names, x.Name)
-			}
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-func slowCopyObstacle(v *fsm.State, volume string) string {
-	const remedy = "it needs checkpoint: required, because "
-	b, _ := v.BackupRecord(volume)
-	if _, method := v.StandbyGroup(volume); method == fsm.QuiesceStop {
-		return remedy + "its copy stops containers"
-	} else if pause := time.Duration(b.Standby.FreezeMS) * time.Millisecond; pause > maxAutoPause {
-		return fmt.Sprintf("%sits last copy paused containers for %s", remedy, pause.Round(100*time.Millisecond))
-	}
-	return ""
 }
 
 // DescribeCheckpoint returns nil for the ID 0.

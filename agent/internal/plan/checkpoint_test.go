@@ -62,7 +62,7 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 		if tt.inFile != "" {
 			modes["data"] = tt.inFile
 		}
-		p := Checkpoint(&v, "shop", modes)
+		p := CheckpointBefore(&v, "shop", Release{Modes: modes})
 		var skipped SkippedVolume
 		if len(p.Skipped) > 0 {
 			skipped = p.Skipped[0]

@@ -20,6 +20,8 @@ type PlanVolume struct {
 	Warning bool   `json:"warning,omitempty"`
 	// Backup says what its backup does, or that it ends.
 	Backup string `json:"backup,omitempty"`
+	// HasData is set if it has data before the apply, also from an import or a restore.
+	HasData bool `json:"has_data,omitempty"`
 }
 
 // planVolumes describes the volumes of a spec; before and after are the states without and with it.
@@ -28,6 +30,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 	for _, x := range spec.Volumes {
 		record, _ := after.Volume(x.Name)
 		p := PlanVolume{Name: x.Name, Target: x.Target, Scope: after.ScopeOf(x), Node: record.Node, Backup: backupPlan(before, after, x)}
+		p.HasData = hasData(before, x)
 		switch warning := UnscopedWarning(after, spec, x); {
 		case warning != "":
 			p.Note, p.Warning = warning, true
@@ -62,13 +65,15 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 	return out
 }
 
+func hasData(v *fsm.State, x fsm.Volume) bool {
+	record, _ := v.Volume(x.Key(1))
+	return record.State == fsm.VolumeExpected || len(v.DataLocations(x.Key(1))) > 0
+}
+
 // volumesLeft returns a function for the volume with data that the empty volume x replaces in an update, or "".
 // That is the one at its path, or one that is no longer mounted and has no successor at its own.
 func volumesLeft(v *fsm.State, spec fsm.Spec) func(x fsm.Volume) string {
-	isEmpty := func(x fsm.Volume) bool {
-		record, _ := v.Volume(x.Key(1))
-		return record.State != fsm.VolumeExpected && len(v.DataLocations(x.Key(1))) == 0
-	}
+	isEmpty := func(x fsm.Volume) bool { return !hasData(v, x) }
 	names, targets := map[string]bool{}, map[string]bool{}
 	for _, x := range spec.Volumes {
 		names[x.Name], targets[x.Target] = true, true

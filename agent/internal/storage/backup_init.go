@@ -42,7 +42,8 @@ type backupService struct {
 // BackupAccess gives the API's backup routes the repository.
 func (nv *Volumes) BackupAccess() *api.BackupAccess {
 	s := nv.backups
-	return &api.BackupAccess{Prepare: s.prepareOnLeader, PrepareHere: s.prepareRepository, CheckNodes: s.checkNodes, CheckHere: s.checkHere, Inventory: s.inventory}
+	return &api.BackupAccess{Prepare: s.prepareOnLeader, PrepareHere: s.prepareRepository, CheckNodes: s.checkNodes,
+		CheckHere: s.checkHere, Inventory: s.inventory, CheckCheckpoint: s.checkCheckpoint}
 }
 
 func (s *backupService) prepareOnLeader(ctx context.Context, request api.BackupInitRequest) (api.PreparedRepository, error) {
@@ -333,7 +334,7 @@ func (s *backupService) inventory(ctx context.Context, key string) (list []api.B
 	list = []api.BackupInfo{}
 	for _, b := range slices.Concat(inventory.Backups, inventory.Checkpoints) {
 		info := api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster,
-			Current: isCurrentBackup(v, b)}
+			Current: isCurrentBackup(v, b), SetAside: b.BeforeRestore}
 		if b.Checkpoint != 0 {
 			info.Checkpoint = fsm.CheckpointName(b.Checkpoint)
 		}

@@ -26,7 +26,7 @@ const (
 // applyRetention runs deleteExpired, and records its result in the state.
 func (u *backupUploader) applyRetention(ctx context.Context, repository restic.Repository, repositoryID, key, newestID string) (ok bool) {
 	err := u.deleteExpired(ctx, repository, key, newestID)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || errors.Is(err, errPruneYields) {
 		return false
 	}
 	record, _ := u.views.Committed().BackupRecord(key)
@@ -53,6 +53,7 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 	if err != nil {
 		return err
 	}
+	u.reportDeletedCheckpoints(ctx, key, inventory)
 	expired, err := u.currentlyExpired(ctx, key, inventory, newestID)
 	if err != nil {
 		return err
@@ -71,7 +72,7 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 	if !due {
 		return inventory.Damage
 	}
-	if err = repository.Prune(ctx); err != nil {
+	if err = pruneUntilNeeded(ctx, u.views, repository.Prune); err != nil {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		u.hasGarbage, u.prunedAt = true, previous

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
@@ -43,16 +45,46 @@ func requiredCheckpointError(cause error) error {
 }
 
 func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.CheckpointRequest {
-	modes := map[string]string{}
+	modes, methods := map[string]string{}, map[string]string{}
 	for _, spec := range specs {
+		if spec.Project != d.project {
+			continue
+		}
 		for _, v := range spec.Volumes {
-			if v.Backup != nil && spec.Project == d.project {
-				modes[v.Name] = v.Backup.Checkpoint
+			if v.Backup != nil {
+				modes[v.Name], methods[v.Name] = v.Backup.Checkpoint, v.Backup.Method()
+			} else if _, listed := methods[v.Name]; !listed {
+				methods[v.Name] = ""
 			}
 		}
 	}
 	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.servicesToContinue(),
-		Timeout: fsm.Duration(a.checkpointTimeout)}
+		Methods: methods, Migrates: d.migrates, Timeout: fsm.Duration(a.checkpointTimeout)}
+}
+
+// getsCheckpoint reports whether a deployment takes a checkpoint, or continues with one.
+func (a *applier) getsCheckpoint(d *deployment) bool {
+	return d.checkpoint.Continues != 0 || (len(d.checkpoint.Volumes) > 0 && !a.noCheckpoint)
+}
+
+// warnOfCheckpoint says what a checkpoint does not restore, and which of its pauses may be long.
+func (a *applier) warnOfCheckpoint(w io.Writer, d *deployment) {
+	if !a.getsCheckpoint(d) {
+		return
+	}
+	p := d.checkpoint
+	missing := strings.Join(p.NotRestored(), ", ")
+	if len(p.Skipped) > 0 {
+		printLine(w, "warning: the checkpoint of project %s is partial: it does not restore %s", d.project, missing)
+	} else if len(p.Databases) > 0 {
+		printLine(w, "warning: the checkpoint of project %s does not restore %s", d.project, missing)
+	}
+	for _, volume := range p.Volumes {
+		if pause, slow := p.SlowPauses[volume]; slow {
+			printLine(w, "warning: the checkpoint pauses the containers of volume %s, which last took %s; "+
+				"--no-checkpoint deploys without one", volume, time.Duration(pause).Round(100*time.Millisecond))
+		}
+	}
 }
 
 // printCheckpoint prints the plan's line about a checkpoint, if there is something to say.
@@ -67,13 +99,14 @@ func (a *applier) printCheckpoint(d *deployment) {
 		}
 	}
 	for _, v := range d.checkpoint.Skipped {
-		if d.migrates {
+		if d.migrates && !a.getsCheckpoint(d) {
 			parts = append(parts, fmt.Sprintf("none for %s before the migration (%s)", v.Name, v.Reason))
 		}
 	}
 	if len(parts) > 0 {
 		printLine(a.Stdout, "checkpoint: %s", strings.Join(parts, "; "))
 	}
+	a.warnOfCheckpoint(a.Stdout, d)
 }
 
 // takeCheckpoints returns once the volumes have been copied. It fails only for a required checkpoint.
@@ -101,6 +134,9 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+	for _, volume := range d.checkpoint.Volumes { // a slow pause since the plan must not leave one out
+		request.Modes[volume] = fsm.CheckpointRequired
+	}
 	begun, err := a.client.BeginCheckpoint(ctx, d.project, request)
 	lacks := func(volume string) bool { return !slices.Contains(begun.Volumes, volume) }
 	if err != nil {

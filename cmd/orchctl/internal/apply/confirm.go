@@ -12,7 +12,11 @@ import (
 // it also asks before anything is shared with another project, or with a writer outside the file. As
 // JSON, the plans are printed only with their outcome.
 func (a *applier) confirm(plans []Result) error {
-	if a.Output != "json" {
+	if a.Output == "json" {
+		for _, d := range a.deployments {
+			a.warnOfCheckpoint(a.Stderr, d)
+		}
+	} else {
 		for _, d := range a.deployments {
 			a.readShownNotes(d.project)
 		}

@@ -87,7 +87,7 @@ func TestCheckpointThatIsNotMade(t *testing.T) {
 
 func TestApplyRefusesBeforeAnyChange(t *testing.T) {
 	c := clitest.ServeRelease(t, "")
-	clitest.WriteRelease(t, 2, ", backup: {checkpoint: required}", "")
+	clitest.WriteRelease(t, 2, ", backup: {checkpoint: required, quiesce: stop}", "")
 	clitest.WriteTestFile(t, "none.yaml", "{name: a, image: x}")
 	clitest.WriteTestFile(t, "two.yaml", "{name: a, image: x, project: a}\n---\n{name: b, image: x, project: b}")
 	for args, want := range map[string]string{

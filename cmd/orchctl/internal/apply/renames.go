@@ -189,7 +189,8 @@ func (a *applier) addOutsideServices(file specFile, specs []fsm.Spec, plans []Re
 func (o outsideServices) noteEmptyVolumes(volumes []api.PlanVolume, old fsm.Spec) {
 	for i, v := range volumes {
 		j := slices.IndexFunc(old.Volumes, func(theirs fsm.Volume) bool { return theirs.Target == v.Target })
-		if j >= 0 && len(o.owners.Volumes[v.Name]) == 0 && slices.Contains(o.notInFile, old.Name) {
+		isNew := len(o.owners.Volumes[v.Name]) == 0 && !v.HasData
+		if j >= 0 && isNew && slices.Contains(o.notInFile, old.Name) {
 			volumes[i].Warning, volumes[i].Note = true, fmt.Sprintf("the service starts with this empty volume, and "+
 				"the data of service %s stays in volume %s", old.Name, old.Volumes[j].Name)
 			if v.Warning {

@@ -287,6 +287,12 @@ func TestPlanSaysThatAServiceLeavesItsData(t *testing.T) {
 	c.Commit(fsm.StopService{Service: "db", Stopped: true})
 	c.RemoveContainers("db")
 	wantLeaves("db: {image: store, volumes: ['pgdata:/data']}", leaves, true)
+	c.RestoreVolumeAs("aside", fsm.RestoreSource{Key: "data", Backup: "4f1c"})
+	file := "name: shop\nvolumes: {aside: {external: true}}\nservices: {old: {image: store, volumes: ['aside:/data']}}"
+	clitest.WriteTestFile(t, "compose.yaml", file)
+	if out := clitest.MustRun(t, "apply", "--dry-run"); strings.Contains(out, "the service starts with") {
+		t.Errorf("a restored volume is called empty:\n%s", out)
+	}
 	c.Deploy("other", fsm.ScopeCluster, "pgdata")
 	c.Start("other", 1, "n1")
 	wantLeaves("db: {image: store, volumes: ['pgdata:/data']}", "empty", false)

@@ -22,8 +22,8 @@ func (a Commands) backupStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the newest backups, and what the loss of all machines would cost", Args: cobra.NoArgs,
 		Long: `Show the backup repository, whether each node can open it now, each volume's newest backup, when
-each standby copy, backup and the export was last found whole, and what the loss of all machines
-would cost now.
+each standby copy, backup and the export was last found whole, what the loss of all machines would
+cost now, and whether each project's next migration would get a whole checkpoint.
 
 The command fails if a node that is up cannot open the repository, if the last export or a volume's
 last standby copy, backup, verification or pruning has failed, or if one is overdue or damaged.`,
@@ -32,6 +32,9 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
 		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
 			status, err := c.RepositoryStatus(ctx)
+			if errors.Is(err, api.ErrForbidden) {
+				return a.printScopedStatus(ctx, c, err)
+			}
 			if err != nil {
 				return err
 			}
@@ -43,6 +46,7 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 				return a.Project.HidesVolume(v.Name)
 			})
 			status.Losses = a.visibleLosses(status.Losses)
+			status.Projects = a.visibleCheckpoints(status.Projects)
 			addStageErrors(status.Volumes, volumes)
 			if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
 				return err
@@ -124,6 +128,12 @@ func repositoryError(status api.RepositoryStatus) error {
 }
 
 func repositoryTables(w io.Writer, status api.RepositoryStatus) {
+	if len(status.Projects) > 0 {
+		defer func() {
+			fmt.Fprintln(w)
+			checkpointTable(w, status.Projects)
+		}()
+	}
 	if status.Repository == "" {
 		fmt.Fprintln(w, noRepositoryHint)
 		checkTable(w, status)

@@ -1,0 +1,31 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestRollbackStopsNothingForACheckpointThatIsGone(t *testing.T) {
+	shop := newShop(t)
+	id := shop.checkpoint()
+	shop.failMigration(id)
+	node := &fakeNode{Store: shop.Store, isLeader: true, index: shop.View().Applied}
+	s := NewServer(node, slog.New(slog.DiscardHandler))
+	var checked uint64
+	s.backend.Backups = &BackupAccess{CheckCheckpoint: func(_ context.Context, id uint64) error {
+		checked = id
+		return fmt.Errorf("%w: it is lost", fsm.ErrVolumeConflict)
+	}}
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil)
+	r.SetPathValue("name", "shop")
+	s.rollBackData(w, r, ProjectRollbackRequest{To: 1})
+	if w.Code != http.StatusConflict || checked != id || shop.View().History("shop").Rollback.InProgress() {
+		t.Errorf("response = %d %s after a check of %d, want a refusal for checkpoint %d", w.Code, w.Body, checked, id)
+	}
+}

@@ -1,0 +1,67 @@
+package apply_test
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"orch/cmd/orchctl/internal/clitest"
+	"orch/fsm"
+)
+
+func TestPartialCheckpointIsAWarning(t *testing.T) {
+	const logs = `---
+{name: logs, project: shop, image: 'logs:1', private: true, volumes: [
+  {name: dumped, target: /a, scope: cluster, backup: {dump: [dump]}},
+  {name: cache, target: /b, scope: cluster, backup: {checkpoint: 'off'}}]}`
+	c := clitest.ServeRelease(t, ", backup: {}")
+	clitest.WriteTestFile(t, "logs.yaml", logs)
+	clitest.MustRun(t, "apply", "-f", "logs.yaml")
+	c.Start("logs", 1, "n1")
+	c.EndRollouts(fsm.Good, "logs")
+	clitest.WriteTestFile(t, "logs.yaml", strings.Replace(logs, "logs:1", "logs:2", 1))
+	for _, args := range []string{"shop.yaml", "logs.yaml", "shop.yaml -o json"} {
+		stdout, stderr, _ := clitest.RunWithStreams(t, "apply --dry-run -f "+args)
+		clitest.WantText(t, strings.Join(strings.Fields(stdout+stderr), " "),
+			"warning: the checkpoint of project shop is partial: it does not restore "+
+				"volume dumped (it needs a backup without dump), volume cache (it has checkpoint: off)")
+	}
+}
+
+func TestSlowPauseBeforeAMigrationIsAWarning(t *testing.T) {
+	c := clitest.ServeRelease(t, ", backup: {}")
+	c.Commit(fsm.BeginStandby{Key: "data", Seen: c.View().Applied, To: "n2"})
+	b, _ := c.View().BackupRecord("data")
+	id := b.Run.ID
+	c.Commit(fsm.ReportStandby{ID: id, Node: "n2", Copied: true},
+		fsm.FreezeStandby{ID: id, Deadline: c.View().Stamp + 60_000},
+		fsm.ConfirmStandby{ID: id, Node: "n1", PausedMS: 2500},
+		fsm.FinishStandby{ID: id, Node: "n2", Bytes: []int64{1}})
+	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "checkpoint: data, before", "took 2.5s", "--no-checkpoint")
+}
+
+func TestFileThatAddsABackupGetsItsCheckpoint(t *testing.T) {
+	c := clitest.ServeRelease(t, "")
+	clitest.WriteRelease(t, 2, ", backup: {checkpoint: required}", "")
+	result := c.RunInBackground("apply -f shop.yaml --yes")
+	checkpoint := c.WaitForCheckpoint()
+	c.CopyForCheckpoint()
+	if out, err := result(); err != nil || c.LatestDeployment().Request.Checkpoint != checkpoint.ID {
+		t.Errorf("error = %v, deployment = %+v, want checkpoint %d:\n%s", err, c.LatestDeployment(), checkpoint.ID, out)
+	}
+}
+
+func TestCheckpointOnAnOlderNode(t *testing.T) {
+	clitest.ServeRelease(t, ", backup: {}")
+	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
+		if strings.HasSuffix(r.URL.Path, "/checkpoints") {
+			body, _ := io.ReadAll(r.Body)
+			unknownKeys := strings.NewReplacer(`"methods"`, `"unknown"`, `"migrates"`, `"unknown2"`)
+			r.Body = io.NopCloser(bytes.NewBufferString(unknownKeys.Replace(string(body))))
+		}
+		return false
+	})
+	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "checkpoint: data, before the first change")
+}
