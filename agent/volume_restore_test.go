@@ -149,7 +149,7 @@ func TestCheckpointIsStoredAndRestoredByName(t *testing.T) {
 		t.Errorf("restore from an unknown checkpoint: %v, want a refusal", err)
 	}
 
-	// A later backup notices that somebody has deleted the snapshot.
+	// A later backup notices that a user has deleted the snapshot.
 	files, _ := filepath.Glob(filepath.Join(request.Repository, "snapshots", list.Checkpoints[0].ID+"*"))
 	if len(files) != 1 || os.Remove(files[0]) != nil {
 		t.Fatalf("snapshots = %q, want one to remove", files)

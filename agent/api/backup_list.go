@@ -46,6 +46,8 @@ type VolumeBackups struct {
 	Backups    []BackupInfo `json:"backups"` // newest first
 	// Checkpoints are like Backups, which has none of them.
 	Checkpoints []BackupInfo `json:"checkpoints,omitempty"`
+	// InHistory describes those of them that follow a kept deployment, by name. It is nil from older nodes.
+	InHistory map[string]ListedCheckpoint `json:"in_history,omitzero"`
 	// Warning is why a backup may be missing from the list.
 	Warning string `json:"warning,omitempty"`
 	// Damage describes the known damage to the standby copy and the backups.
@@ -151,6 +153,9 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 			list.Backups = slices.DeleteFunc(slices.Clone(backups), isCheckpoint)
 			list.Checkpoints = slices.DeleteFunc(backups, func(b BackupInfo) bool { return b.Checkpoint == "" })
 		}
+	}
+	if len(list.Checkpoints) > 0 {
+		list.InHistory = plan.ListedCheckpoints(s.wholeView(), v.Projects, key, s.now())
 	}
 	writeJSON(w, http.StatusOK, list)
 }

@@ -36,6 +36,7 @@ type (
 	CheckpointInfo      = plan.CheckpointInfo      // the status of a checkpoint
 	CheckpointPlan      = plan.CheckpointPlan      // the volumes that a checkpoint gets
 	NextCheckpoint      = plan.NextCheckpoint      // the checkpoint that a project's next migration would get
+	ListedCheckpoint    = plan.ListedCheckpoint    // a checkpoint among the backups of a volume
 	SkippedVolume       = plan.SkippedVolume       // a volume that can have no checkpoint
 	ProjectRollbackPlan = plan.ProjectRollbackPlan // what the rollback of a project does
 )

@@ -79,3 +79,16 @@ func TestContinuedCheckpointStaysPartial(t *testing.T) {
 		t.Errorf("plan = %+v, want deployment 2 without logs, and no refusal", p)
 	}
 }
+
+func TestListedCheckpointNamesWhatItLacks(t *testing.T) {
+	db := shopSpec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}, fsm.Volume{Name: "logs"})
+	s := newShop(t, db, shopSpec("web", "web:1"))
+	id := s.checkpoint()
+	s.failMigration(id)
+	s.checkpoint() // no deployment uses it
+	v := s.View()
+	got := fmt.Sprint(ListedCheckpoints(v, v.Projects, "data", v.Stamp))
+	if want := fmt.Sprintf("map[cp-%d:{stored [logs] []}]", id); got != want {
+		t.Errorf("listed = %s, want %s", got, want)
+	}
+}

@@ -74,7 +74,7 @@ func (nv *Volumes) reportIfDeleted(ctx context.Context, id uint64) (key string, 
 	key = c.Volumes[i].Key
 	nv.log.Warn("a checkpoint was deleted from the repository", "volume", key, "checkpoint", id)
 	if v.AtLevel() >= fsm.IntegrityLevel {
-		// The report is the node's, whoever has asked. If it is lost, the next check makes another.
+		// The report is the node's, not the caller's. If it is lost, the next check makes another.
 		lose := fsm.LoseCheckpoint{Project: h.Project, ID: id, Key: key, Node: nv.Store.Node}
 		_ = nv.propose(context.Background(), lose)
 	}

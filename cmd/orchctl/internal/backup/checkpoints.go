@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
 )
 
 // printScopedStatus prints the part of the status that a scoped user may read. It still fails, because success
@@ -59,4 +60,27 @@ func checkpointExtent(c api.NextCheckpoint) string {
 		return "volumes only"
 	}
 	return "whole"
+}
+
+// checkpointNote names a checkpoint among a volume's backups, with what keeps it from restoring the whole project.
+func checkpointNote(list api.VolumeBackups, b api.BackupInfo) string {
+	var remarks []string
+	if b.SetAside {
+		remarks = append(remarks, "set aside by a rollback")
+	}
+	c, inHistory := list.InHistory[b.Checkpoint]
+	coverage := fsm.CheckpointCoverage{Missing: c.MissingVolumes, Databases: c.MissingDatabases}
+	switch {
+	case list.InHistory == nil || b.Cluster != list.Cluster: // nothing more is known
+	case !inHistory || !c.Status.Usable():
+		remarks = append(remarks, "only for 'volume restore'")
+	case !coverage.IsWhole():
+		remarks = append(remarks, "partial: lacks "+coverage.Lacks())
+	case c.Status == fsm.CheckpointUploading:
+		remarks = append(remarks, "still uploading")
+	}
+	if len(remarks) == 0 {
+		return "checkpoint " + b.Checkpoint
+	}
+	return fmt.Sprintf("checkpoint %s (%s)", b.Checkpoint, strings.Join(remarks, "; "))
 }

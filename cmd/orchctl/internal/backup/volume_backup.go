@@ -166,7 +166,7 @@ func backupTable(w io.Writer, list api.VolumeBackups) {
 	for _, b := range all {
 		var note []string
 		if b.Checkpoint != "" {
-			note = append(note, "checkpoint "+b.Checkpoint)
+			note = append(note, checkpointNote(list, b))
 		}
 		if b.Cluster != list.Cluster {
 			note = append(note, "from cluster "+b.Cluster)

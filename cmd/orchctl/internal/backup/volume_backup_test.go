@@ -23,3 +23,21 @@ func TestCheckpointsAreListedAmongBackupsByTime(t *testing.T) {
 		t.Errorf("table = %q, want %q", out.String(), want)
 	}
 }
+
+func TestListedCheckpointLooksLikeNoMoreThanItIs(t *testing.T) {
+	list := api.VolumeBackups{InHistory: map[string]api.ListedCheckpoint{
+		"cp-1": {Status: "stored"},
+		"cp-2": {Status: "stored", MissingVolumes: []string{"db"}},
+		"cp-3": {Status: "lost"},
+	}}
+	for want, b := range map[string]api.BackupInfo{
+		"cp-1":                             {Checkpoint: "cp-1"},
+		"cp-2 (partial: lacks volume db)":  {Checkpoint: "cp-2"},
+		"cp-3 (only for 'volume restore')": {Checkpoint: "cp-3"},
+		"cp-4 (set aside by a rollback; only for 'volume restore')": {Checkpoint: "cp-4", SetAside: true},
+	} {
+		if got := checkpointNote(list, b); got != "checkpoint "+want {
+			t.Errorf("note = %q, want checkpoint %s", got, want)
+		}
+	}
+}
