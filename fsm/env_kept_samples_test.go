@@ -1,7 +1,8 @@
 package fsm
 
 func sampleKeptEnv() KeptEnv {
-	return KeptEnv{Project: "shop", Service: "shop-web", NameInFile: "web", Variables: sampleEnvSet(), Index: 8, Size: 190}
+	return KeptEnv{Project: "shop", Service: "shop-web", NameInFile: "web", Variables: sampleEnvSet(),
+		Index: 8, Size: 190}
 }
 
 // keptEnvSamples all need IntegrityLevel.

@@ -34,7 +34,8 @@ func newReplacedEnv(service, nameInFile string, before, after map[string]SetVari
 	for _, name := range sortedKeys(after) {
 		old, existed := before[name]
 		v := after[name]
-		sameAttachment := old.Attachment.Database == v.Attachment.Database && old.Attachment.Driver == v.Attachment.Driver
+		sameAttachment := old.Attachment.Database == v.Attachment.Database &&
+			old.Attachment.Driver == v.Attachment.Driver
 		switch {
 		case !existed:
 			r.Added = append(r.Added, name)

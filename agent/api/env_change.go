@@ -152,7 +152,8 @@ func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
 			change.Changed, part.Attachments[name] = true, attachment
 		}
 	}
-	if kept := e.holder.kept; e.holder.isAbsent() {
+	if e.holder.isAbsent() {
+		kept := e.holder.kept
 		change.Absent, change.NextStart = true, true
 		part.Project, part.NameInFile = kept.Project, kept.NameInFile
 		part.Base = kept.Index

@@ -54,4 +54,9 @@ volumes: {data: }
 	c.expectTexts("env unset -p shop NOTES_URL", "the file still sets NOTES_URL")
 	wantVariable("NOTES_URL", "file")
 	c.wantNotes("web", "one", "two")
+
+	c.expectTexts("env rollback -p shop", "NOTES_URL rolled back")
+	c.expectTexts("down -p shop --yes", "keep variable NOTES_URL")
+	release("three")
+	wantVariable("NOTES_URL", "second-s3cret")
 }

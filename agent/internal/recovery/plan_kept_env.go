@@ -10,7 +10,8 @@ import (
 // planKeptEnv restores the variables of absent services, for the projects that return.
 func (p *restorePlan) planKeptEnv() {
 	for _, saved := range p.KeptEnv {
-		if !slices.ContainsFunc(p.Projects, func(project exportedProject) bool { return project.Name == saved.Project }) {
+		isOwner := func(project exportedProject) bool { return project.Name == saved.Project }
+		if !slices.ContainsFunc(p.Projects, isOwner) {
 			continue
 		}
 		missing, err := p.after.MissingKeptEnv(saved)

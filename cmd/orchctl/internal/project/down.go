@@ -52,7 +52,7 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 		Example: "  orchctl down\n  orchctl down -p shop-staging --volumes --yes",
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
-	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes with their data, and its variables")
+	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes, data and variables")
 	await.AddFlag(cmd, &wait, 5*time.Minute, "a service or a volume is gone")
 	rule := selection.Rule{Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {

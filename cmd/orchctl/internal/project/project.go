@@ -216,7 +216,7 @@ that are running keep their hosts and ports.`,
 }
 
 func (a Commands) removeProjectCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a project that has no services or volumes", Args: cobra.ExactArgs(1),
 		Long: `Remove a project that has no services or volumes; see 'orchctl down'. The project and its previews are
 also dropped from shared_with and from the grants of users. A user who had no other project is revoked.
@@ -229,6 +229,8 @@ The variables that the project has kept are deleted. The command names them, and
 			})
 		},
 	}
+	cmd.Flags().BoolP("yes", "y", false, "Do not prompt for confirmation")
+	return cmd
 }
 
 func (a Commands) removeProject(ctx context.Context, cmd *cobra.Command, c *api.Client, name string) error {

@@ -86,5 +86,6 @@ func (a Commands) confirmProjectVariables(
 		return nil, err
 	}
 	question := fmt.Sprintf("Remove project %s, and delete %s? This cannot be undone.", name, countVariables(all))
-	return all, a.Confirm(cmd, !cli.StdinIsTerminal(cmd), question)
+	yes, _ := cmd.Flags().GetBool("yes")
+	return all, a.Confirm(cmd, yes || !cli.StdinIsTerminal(cmd), question)
 }

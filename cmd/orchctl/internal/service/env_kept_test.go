@@ -60,6 +60,14 @@ func TestServiceWithoutAProjectLosesItsVariables(t *testing.T) {
 	clitest.WantOutput(t, "env ls", "no variable")
 }
 
+// serveNoUsers answers the request of 'project rm' that the fake leader cannot.
+func serveNoUsers(t *testing.T) {
+	if err := os.Symlink("run/node1/orchd.sock", "n1.sock"); err != nil {
+		t.Fatal(err)
+	}
+	clitest.InterceptRequests(t, clitest.RespondAt("/v1/trust", "{}"))
+}
+
 func TestDeletionsNameTheKeptVariables(t *testing.T) {
 	for _, deletion := range []string{"down --volumes --yes", "project rm shop", "env unset TOKEN",
 		"env unset TOKEN --service api", "env unset TOKEN --all"} {
@@ -67,6 +75,7 @@ func TestDeletionsNameTheKeptVariables(t *testing.T) {
 			l := serveToken(t, fsm.NewestLevel)
 			clitest.WantOutput(t, "down --yes")
 			clitest.WantRejected(t, "down --volumes", "--yes")
+			serveNoUsers(t)
 			clitest.WantOutput(t, deletion, "TOKEN")
 			clitest.WantOutput(t, "apply")
 			clitest.WantVariables(t, l, "api", nil)
@@ -80,8 +89,9 @@ func TestProjectRemovalAsksAboutVariablesInATerminal(t *testing.T) {
 	if _, err := clitest.OpenPseudoTerminal(t).WriteString("n\n"); err != nil {
 		t.Fatal(err)
 	}
-	clitest.WantRejected(t, "project rm shop")
-	clitest.WantOutput(t, "env ls", "TOKEN")
+	serveNoUsers(t)
+	clitest.WantRejected(t, "project rm shop", "nothing was done")
+	clitest.WantOutput(t, "project rm shop --yes", "delete variable TOKEN of service api")
 }
 
 func TestVariablesAreSetBeforeTheFirstApply(t *testing.T) {
@@ -116,6 +126,7 @@ func TestPlanOfARenameShowsTheCopy(t *testing.T) {
 				t.Errorf("the copy is still advised:\n%s", out)
 			}
 			clitest.WantVariables(t, l, "app", token)
+			clitest.WantOutput(t, copyCommand+" --wait 0", "nothing changed")
 			clitest.WantRejected(t, "env cp app app", "name two services")
 			clitest.WantOutput(t, "env set TOKEN=other --wait 0")
 			clitest.WantOutput(t, copyCommand+" --wait 0", "replaces TOKEN of service app")
