@@ -180,7 +180,7 @@ func differsOnlyInEnvSet(a, b Revision) bool {
 // undoSetEnv returns the other services of a SetEnv to their earlier values once it has failed in one, so
 // that a project does not go on with two values of a password.
 func (d *draft) undoSetEnv(failed Service, b RollBack) {
-	last := d.History(failed.Spec.Project).Latest()
+	last := d.History(failed.Spec.Project).Current()
 	own, _ := last.Service(failed.Name)
 	if last.Request.Command != CommandEnv || own.Rollout != b.Left || !own.Changed || failed.Stopped {
 		return

@@ -77,7 +77,11 @@ func withDatabaseAdvice(err error, v *fsm.State, h fsm.ProjectHistory, to fsm.De
 	if advice == "" {
 		return err
 	}
-	if !to.HasFittingCheckpoint() || !v.CheckpointStatus(h, to.NextCheckpoint, now.Cluster).Usable() {
+	w := v.WayBack(h.Project, to, now.Cluster)
+	if w.DataErr == nil { // the refusal offers the volumes, which alone would repair nothing
+		return fmt.Errorf("%s; %w", advice, err)
+	}
+	if w.CodeErr == nil {
 		advice += fmt.Sprintf("; then 'orchctl rollback -p %s --to %d' returns the code", h.Project, to.Number)
 	}
 	return fmt.Errorf("%w; %s", err, advice)

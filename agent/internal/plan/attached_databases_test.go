@@ -77,6 +77,9 @@ func TestAdviceForAnAttachedDatabaseBesideACheckpoint(t *testing.T) {
 		t.Fatalf("without --volume: error = %v, want a refusal that suggests no rollback without data", err)
 	}
 	wantParts(t, "refusal", err.Error(), "lacks database shop", "add --volume data", hint)
+	if strings.Index(err.Error(), hint) > strings.Index(err.Error(), "add --volume") {
+		t.Errorf("refusal = %q, want the database's restore first", err)
+	}
 	p, err := DataRollback(s.View(), "shop", 2, []string{"data"}, now, parseAllow)
 	if err != nil {
 		t.Fatal(err)
