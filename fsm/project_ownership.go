@@ -132,12 +132,15 @@ func (s *State) VolumeOwner(name string) (project string, ok bool) {
 			return r.Project, true
 		}
 	}
-	for _, sv := range s.ByAge() { // a directory on each node has no record
+	users := State{Services: filter(s.Services, func(sv Service) bool {
 		_, mounts := sv.Spec.Volume(name)
-		if mounts && !s.IsIsolated(sv.Spec.Project) {
+		return mounts
+	})}
+	for _, sv := range users.ByAge() { // a directory on each node has no record
+		if !s.IsIsolated(sv.Spec.Project) {
 			return sv.Spec.Project, true
 		}
-		ok = ok || mounts // it was shared with an isolated project, whose own volumes are reserved
+		ok = true // it was shared with an isolated project, whose own volumes are reserved
 	}
 	return "", ok
 }

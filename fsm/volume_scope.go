@@ -245,9 +245,10 @@ func (d *draft) trackVolumes() {
 	if d.AtLevel() < VolumeLevel {
 		return
 	}
+	candidates := d.unrecordedClusterVolumes()
 	for _, sv := range d.Services {
 		for _, v := range sv.Spec.Volumes {
-			if _, recorded := d.Volume(v.Name); !recorded && d.isClusterVolume(v.Name) && len(d.rowLocations(v.Name)) <= 1 {
+			if _, recorded := d.Volume(v.Name); !recorded && candidates[v.Name] && len(d.rowLocations(v.Name)) <= 1 {
 				nodes, idle := d.rowLocations(v.Name), len(d.VolumeRows(v.Name)) == 0
 				r := d.addMountedVolume(v.Name, sv.Spec.Project)
 				if idle && len(nodes) == 1 {
@@ -256,18 +257,63 @@ func (d *draft) trackVolumes() {
 			}
 		}
 	}
+	var mounted map[string]bool
 	for _, r := range d.Volumes {
-		if r.Node == "" {
+		if r.Node != "" {
+			continue
+		}
+		if mounted == nil {
+			mounted = d.keysMountedByRows()
+		}
+		if mounted[r.Key] || len(d.DirectoriesOf(r.Key)) > 0 { // otherwise its data are nowhere
 			d.locateVolume(r)
 		}
 	}
 }
 
+func (s *State) keysMountedByRows() map[string]bool {
+	keys := map[string]bool{}
+	for _, sv := range s.Services {
+		for _, row := range s.rows(sv.Name) {
+			for _, v := range sv.SpecOf(row).Volumes {
+				keys[v.Key(row.Number)] = true
+			}
+		}
+	}
+	return keys
+}
+
+// unrecordedClusterVolumes has isClusterVolume of each volume without a record, from one pass over the services.
+func (d *draft) unrecordedClusterVolumes() map[string]bool {
+	users := map[string][]*Spec{}
+	for i := range d.Services {
+		spec := &d.Services[i].Spec
+		for _, v := range spec.Volumes {
+			if _, recorded := findVolume(d.Volumes, v.Name); !recorded {
+				users[v.Name] = append(users[v.Name], spec)
+			}
+		}
+	}
+	isCluster := map[string]bool{}
+	for name, specs := range users {
+		isCluster[name] = hasClusterScope(name, specs)
+	}
+	return isCluster
+}
+
 // isClusterVolume reports whether one user declares the scope, or all imply it.
 func (d *draft) isClusterVolume(name string) bool {
+	specs := make([]*Spec, len(d.Services))
+	for i := range d.Services {
+		specs[i] = &d.Services[i].Spec
+	}
+	return hasClusterScope(name, specs)
+}
+
+func hasClusterScope(name string, specs []*Spec) bool {
 	declared, implied := false, true
-	for _, sv := range d.Services {
-		v, uses := sv.Spec.Volume(name)
+	for _, spec := range specs {
+		v, uses := spec.Volume(name)
 		if !uses {
 			continue
 		}
@@ -275,7 +321,7 @@ func (d *draft) isClusterVolume(name string) bool {
 			return false
 		}
 		declared = declared || v.Scope == ScopeCluster
-		implied = implied && sv.Spec.impliesCluster(v)
+		implied = implied && spec.impliesCluster(v)
 	}
 	return declared || implied
 }
@@ -304,7 +350,8 @@ func (d *draft) editVolume(key string) *VolumeRecord {
 
 func (d *draft) addVolume(key, project string, state VolumeState) *VolumeRecord {
 	i, _ := findVolume(d.Volumes, key)
-	d.Volumes = slices.Insert(slices.Clone(d.Volumes), i, VolumeRecord{Key: key, Project: project, State: state, Index: d.index})
+	added := []VolumeRecord{{Key: key, Project: project, State: state, Index: d.index}}
+	d.Volumes = slices.Concat(d.Volumes[:i], added, d.Volumes[i:])
 	d.Changed = d.index
 	return &d.Volumes[i]
 }
