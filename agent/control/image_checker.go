@@ -53,8 +53,8 @@ func requiredImages(v *fsm.State, command fsm.Command) (required []requiredImage
 		if i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == c.To }); i >= 0 {
 			return oneCopyOf(v, sv.Revisions[i])
 		}
-	case fsm.RollBackProject:
-		to, _ := v.History(c.Project).Deployment(c.To)
+	case fsm.FinishAtomic:
+		to, _ := v.AtomicTarget(c.Project)
 		return oneCopyOf(v, v.RevisionsToRun(to)...)
 	case fsm.StopService:
 		if c.Rollback != 0 {

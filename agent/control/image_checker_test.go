@@ -167,3 +167,22 @@ func TestDataRollbackFetchesItsImagesFirst(t *testing.T) {
 	}
 	f.wantPlan(planDataRollbacks, []string{"advance"}) // there is nothing to start again
 }
+
+func TestAtomicRollbackConfirmsItsImages(t *testing.T) {
+	f := &planFixture{t: t, s: fsm.NewStore().View()}
+	f.must(fsm.InitCluster{ClusterID: "c", Level: fsm.NewestLevel})
+	f.must(fsm.PutNode{Node: fsm.Node{ID: "a", APIAddr: "a", RaftAddr: "a"}})
+	spec := testSpec(1)
+	spec.Project = "shop"
+	for i, outcome := range []fsm.Outcome{fsm.Good, fsm.Failed} {
+		key := "1:" + string(outcome)
+		request := &fsm.DeploymentRequest{ID: key, Command: fsm.CommandApply, Atomic: true}
+		f.must(fsm.PutService{Spec: spec, Fingerprint: key, Deployment: request})
+		f.must(fsm.HaveImage{Node: "a", Key: key, Has: true})
+		f.must(fsm.EndRollout{Service: spec.Name, Revision: uint64(i + 1), Outcome: outcome})
+	}
+	want := []requiredImage{{nodeImage: nodeImage{"a", "1:good"}, bestEffort: true}}
+	if got := requiredImages(f.s, fsm.FinishAtomic{Project: "shop", Base: 2}); !slices.Equal(got, want) {
+		t.Errorf("required images = %+v, want %+v", got, want)
+	}
+}
