@@ -122,7 +122,7 @@ func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command
 		}
 		code, err := c.Exec(cmd.Context(), o, streams)
 		if err != nil && cmd.Context().Err() != nil {
-			return fmt.Errorf("interrupted before %s had finished; the node stops it", o.Command[0])
+			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
 		}
 		if err == nil && !input && hasUnreadInput(cmd.InOrStdin()) { // checked last, so that the producer has had time to write
 			fmt.Fprintf(a.Stderr, "warning: %s did not get standard input: add -i to pass it on, or </dev/null to silence this\n", o.Command[0])
