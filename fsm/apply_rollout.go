@@ -121,8 +121,8 @@ func (b RollBack) apply(d *draft) (any, error) {
 	if err := d.CheckRollbackImage(*s, to); err != nil && !b.Failed && d.AtLevel() >= IntegrityLevel {
 		return nil, err
 	}
-	if b.Failed && !s.Stopped { // variables that differ from the target's have never worked
-		s.Spec.EnvSet = s.Spec.envSetAfterFailure(to.Spec)
+	if b.Failed && !s.Stopped {
+		s.Spec.EnvSet = s.Spec.envSetAfterFailure(d.variablesSource(*s, to).Spec)
 	}
 	d.rollBack(s, b, to)
 	if b.Failed {

@@ -163,10 +163,13 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 	deployment := d.editLatest(project)
 	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), d.remainingAfter(sv.Spec, r)
 	deployment.Request.Atomic = deployment.Request.Atomic || r.Atomic
-	if sv.Removing {
+	switch {
+	case sv.Removing:
 		deployment.drop(sv.Name)
 		deployment.Dropped = append(slices.Clip(deployment.Dropped), sv.Name)
-	} else {
+	case sv.StartPending && r.Command != CommandApply && d.AtLevel() >= IntegrityLevel:
+		// Only an apply starts it. If it were listed, a rollback to this deployment would too.
+	default:
 		deployment.put(changedEntry(sv))
 	}
 	d.renewDeadline(project, r.Wait)

@@ -177,6 +177,20 @@ func differsOnlyInEnvSet(a, b Revision) bool {
 	return !isRestart && sameSpec(spec, b.Spec) && sameImage(a, b)
 }
 
+// variablesSource returns the revision whose variables a service gets when it returns to another after a failure.
+// Those from before the release that has failed stay, even if they have never run, because they may be the only copy.
+func (s *State) variablesSource(sv Service, to Revision) Revision {
+	if s.AtLevel() < IntegrityLevel {
+		return to
+	}
+	for _, r := range slices.Backward(sv.Revisions) {
+		if r.Number > to.Number && !s.hasCodeOf(sv, r) {
+			return r
+		}
+	}
+	return to
+}
+
 // undoSetEnv returns the other services of a SetEnv to their earlier values once it has failed in one, so
 // that a project does not go on with two values of a password.
 func (d *draft) undoSetEnv(failed Service, b RollBack) {
@@ -186,7 +200,13 @@ func (d *draft) undoSetEnv(failed Service, b RollBack) {
 		return
 	}
 	d.undoKeptEnv(failed.Spec.Project, last.Request.ID)
-	for _, entry := range last.Services {
+	entries := slices.Clip(last.Services)
+	for _, sv := range d.ProjectServices(failed.Spec.Project) {
+		if sv.StartPending && sv.Newest().Restart == last.Request.ID && d.AtLevel() >= IntegrityLevel {
+			entries = append(entries, changedEntry(sv)) // the deployment does not list it
+		}
+	}
+	for _, entry := range entries {
 		sv, _ := d.Service(entry.Name)
 		i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == entry.Rollout-1 })
 		if !entry.Changed || sv.Removing || sv.Newest().Number != entry.Rollout || i < 0 {

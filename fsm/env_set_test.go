@@ -188,6 +188,28 @@ func TestFailedApplyKeepsVariables(t *testing.T) {
 	c.wantToken("one", "idle", "web", "worker")
 }
 
+func TestFailedReleaseKeepsVariablesThatHaveNotRun(t *testing.T) {
+	c := newShop(t).atNewestLevel()
+	c.do(c.setEnv("only-copy", "web"))
+	c.apply(DeploymentRequest{}, shopWeb(2))
+	c.do(c.setEnv("bad", "web"))
+	c.do(RollBack{Service: "web", Left: 4, To: 1, Failed: true})
+	c.wantToken("only-copy", "web")
+}
+
+func TestSetEnvDoesNotBringBackARolledBackService(t *testing.T) {
+	c := newShop(t).atNewestLevel()
+	c.deploy(DeploymentRequest{}, shopService("worker", 1))
+	c.do(c.rollBackTo(1))
+	c.deployEnv("one", "web", "worker")
+	c.do(c.setEnv("bad", "web", "worker"))
+	c.do(RollBack{Service: "web", Left: 3, To: 2, Failed: true})
+	c.wantToken("one", "web", "worker")
+	c.deploy(DeploymentRequest{}, shopWeb(2))
+	c.do(c.rollBackTo(4))
+	c.wantRunning("db:1", "web:1")
+}
+
 func TestFailedSetEnvReturnsEarlierValuesEverywhere(t *testing.T) {
 	c := newShop(t, shopSeed(1), shopService("idle", 1))
 	all := []string{"db", "idle", "seed", "web"}
