@@ -30,16 +30,17 @@ const (
 
 // promises is what the checks remember.
 type promises struct {
-	bootedAt  map[string]int64 // when each node last rebooted
-	dueTimes  map[string]bool
-	faulty    bool             // a node or a container has failed, which excuses an outage
-	stoppedAt map[string]int64 // the last time that each service was stopped or being removed
-	awaited   map[string]bool  // the services whose last container a planned change has stopped
-	turns     map[fsm.TakeTurns]uint64
-	nextTurn  map[string]uint64
-	runs      map[uint64]bool
-	lostRuns  map[uint64]bool
-	migrated  map[string]bool // by image
+	bootedAt    map[string]int64 // when each node last rebooted
+	dueTimes    map[string]bool
+	faulty      bool             // a node or a container has failed, which excuses an outage
+	stoppedAt   map[string]int64 // the last time that each service was stopped or being removed
+	awaited     map[string]bool  // the services whose last container a planned change has stopped
+	turns       map[fsm.TakeTurns]uint64
+	nextTurn    map[string]uint64
+	runs        map[uint64]bool
+	lostRuns    map[uint64]bool
+	migrated    map[string]bool // by image
+	atomicEnded uint64          // the last deployment that the leader has finished
 }
 
 func newPromises() promises {
@@ -88,6 +89,8 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 	}
 	m.followDeployments(source, c, before)
 	m.followData(source, c, before)
+	m.followReleases(c, before)
+	m.checkVariables(c, before)
 	for i := range m.s.Services {
 		sv := &m.s.Services[i]
 		if sv.Stopped || sv.Removing {

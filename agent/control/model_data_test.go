@@ -23,6 +23,7 @@ const (
 // does not rely on the state.
 type dataHistory struct {
 	version   int
+	parents   []int             // the version that each write has replaced, from version 1
 	expected  map[string]int    // by key; absent if a user has accepted whatever is there
 	copies    map[volumeAt]int  // by the ID of the standby copy
 	backups   map[string]uint64 // the standby copy of each backup
@@ -66,6 +67,7 @@ func (m *clusterModel) write(n *modelNode, c *modelContainer) {
 			m.fail(promiseIsolation, "%s of project %s mounts %s of project %s", c, c.spec.Project, mount.key, directory.project)
 		}
 		m.data.version++
+		m.data.parents = append(m.data.parents, directory.version)
 		directory.version, directory.project, m.data.expected[mount.key] = m.data.version, c.spec.Project, m.data.version
 	}
 }

@@ -8,10 +8,13 @@ import (
 	"orch/fsm"
 )
 
-const modelCheckpointTimeout = 12 * time.Second
+const (
+	modelCheckpointTimeout = 12 * time.Second
+	modelAtomicWait        = 40 * time.Second
+)
 
 var deployOptions = append([]string{"with-web", "with-setup", "interrupted", "atomic", "impatient", "required",
-	"no-checkpoint"}, specOptions...)
+	"no-checkpoint", "built", "renamed"}, specOptions...)
 
 // modelDeployment is an 'orchctl apply' of several services.
 type modelDeployment struct {
@@ -27,6 +30,10 @@ func (m *clusterModel) deploy(args []string) {
 	has := func(option string) bool { return slices.Contains(args, option) }
 	d := &modelDeployment{waitsUntil: m.now, interrupted: has("interrupted"),
 		request: fsm.DeploymentRequest{ID: m.unique("apply"), Command: fsm.CommandApply, Atomic: has("atomic")}}
+	if d.request.Atomic {
+		d.request.Wait = fsm.Duration(modelAtomicWait)
+		m.request(fsm.LockProject{Project: modelProject, ID: d.request.ID}) // the leader waits until it expires
+	}
 	d.specs = append(d.specs, m.newSpec(modelProject, args[0], args[1:]))
 	for _, service := range []string{"setup", "web"} {
 		if has("with-"+service) && service != args[0] {
@@ -65,8 +72,9 @@ func (m *clusterModel) continueDeployment() {
 		return
 	}
 	h := m.s.History(modelProject)
-	if last := h.Latest(); d.request.Atomic && last.Request.ID == d.request.ID && last.Result() == fsm.Failed {
-		if to, err := h.AtomicRollback(); err == nil {
+	rollsBack := d.request.Atomic && !d.interrupted
+	if last := h.Latest(); rollsBack && last.Request.ID == d.request.ID && last.Result() == fsm.Failed {
+		if to, err := m.s.AtomicTarget(modelProject); err == nil {
 			m.request(fsm.RollBackProject{Project: modelProject, To: to.Number, Base: last.Number, Atomic: true})
 		}
 		m.deployment = nil
@@ -93,27 +101,34 @@ func (m *clusterModel) continueDeployment() {
 		if put, ok := putCommand(m.s, d.specs[0]); ok {
 			put.Deployment = &request
 			commands = append(commands, put)
+			if sv, _ := m.s.Service(put.Spec.Name); sv.StartPending && !d.interrupted {
+				commands = append(commands, fsm.StopService{Service: sv.Name, IfPending: true})
+			}
 		}
 	}
 	d.waitsUntil, m.busy = 0, true
 	m.request(commands...)
 }
 
-// setEnv sets or removes a variable in one service, or in all of the project.
-func (m *clusterModel) setEnv(args []string) {
-	c := fsm.SetEnv{Request: m.unique("env")}
+// down removes all services. With the option, it waits for that, and deletes the volumes and the variables.
+func (m *clusterModel) down(options []string) {
+	request := &fsm.DeploymentRequest{ID: m.unique("down"), Command: fsm.CommandDown}
 	for _, sv := range m.s.ProjectServices(modelProject) {
-		change := fsm.ServiceEnv{Service: sv.Name, Base: sv.Newest().Number}
-		if args[1] != "unset" {
-			change.Values = map[string]string{"MODE": args[1]}
-		}
-		if !sv.Removing && (sv.Spec.NameInFile() == args[0] || slices.Contains(args, "all")) {
-			c.Services = append(c.Services, change)
+		m.request(fsm.RemoveService{Name: sv.Name, Deployment: request})
+	}
+	if !slices.Contains(options, "volumes") {
+		return
+	}
+	m.wait(20*time.Second, 0)
+	if len(m.s.ProjectServices(modelProject)) > 0 {
+		return
+	}
+	for _, r := range m.s.Volumes {
+		if r.Project == modelProject {
+			m.request(fsm.RemoveVolume{Key: r.Name()})
 		}
 	}
-	if len(c.Services) > 0 {
-		m.request(c)
-	}
+	m.request(fsm.DropKeptEnv{Project: modelProject})
 }
 
 func (m *clusterModel) rollBackProject([]string) {

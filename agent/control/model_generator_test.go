@@ -1,6 +1,7 @@
 package control
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -58,6 +59,10 @@ func generateHistory(seed uint64) history {
 		g.addDeployments()
 		return g.steps
 	}
+	if seed%6 == 4 {
+		g.addWaysBack()
+		return g.steps
+	}
 	faults, share := g.IntN(4) > 0, pick(g, 0.15, 0.25, 0.5)
 	for _, k := range stepKinds() {
 		if k.weight == 0 {
@@ -103,7 +108,7 @@ func (g *historyGenerator) addDeployments() {
 	g.chances = map[string]float64{"no-backup": 0, "frequent": pick(g, 0, 0, 0, 0.25), "migrate": 0.5, "crash": 0.2,
 		"bad-migration": 0.1, "quiesce-stop": pick(g, 0, 0, 0.5), "required": 0.8, "impatient": 0.15,
 		"interrupted": 0.25, "atomic": 0.25, "with-setup": 0.3, "with-web": 0.3, "one-volume": 0.1,
-		"no-checkpoint": 0.05, "all": 0.6}
+		"no-checkpoint": 0.05, "all": 0.6, "renamed": 0}
 	for _, service := range g.services {
 		g.steps = append(g.steps, "apply "+service+pick(g, "", " job", " if-lost", " keep-one"))
 	}
@@ -132,6 +137,70 @@ func (g *historyGenerator) addDeployments() {
 			g.steps = append(g.steps, "rollback-data undo", "until finishrestore", "until advancedatarollback",
 				"rollback-data undo", "wait 20s")
 		}
+	}
+}
+
+// addWaysBack makes a history of releases, with the ordinary actions between them that might close a way back.
+func (g *historyGenerator) addWaysBack() {
+	g.services = pick(g, []string{"db", "web"}, []string{"db", "files"}, []string{"db", "files", "web"},
+		[]string{"db", "worker"})
+	g.chances = map[string]float64{}
+	for _, option := range deployOptions {
+		g.chances[option] = 0
+	}
+	maps.Copy(g.chances, map[string]float64{"built": pick(g, 0.5, 1), "single": 0.7, "required": 0.5, "all": 0.4,
+		"api-key": 0.5, "volumes": 0.3, "one-volume": 0.1, "n1": 0.4, "n2": 0.4, "n3": 0.4})
+	g.addAllServices()
+	maps.Copy(g.chances, map[string]float64{"migrate": 0.4, "crash": 0.1, "renamed": 0.2, "no-backup": 0.1,
+		"with-setup": 0.1, "no-checkpoint": 0.1})
+	g.addVerb("set-env", pick(g, g.services...), "one")
+	g.addWait("wait", "1s", "20s", "20s")
+	for range 3 {
+		g.addVerb("deploy")
+		g.addWait("wait", "3s", "20s", "20s")
+		for range 2 {
+			g.addOrdinaryAction()
+			g.addWait("wait", "1s", "8s", "20s", "40s")
+		}
+	}
+}
+
+func (g *historyGenerator) addAllServices() {
+	for _, service := range g.services {
+		g.addVerb("deploy", service)
+		g.addWait("wait", "8s", "20s")
+	}
+}
+
+func (g *historyGenerator) addOrdinaryAction() {
+	service := pick(g, g.services...)
+	switch g.IntN(13) {
+	case 0, 1:
+		g.addVerb("set-env", service)
+		g.addWait("wait", "200ms", "20s")
+		g.steps = append(g.steps, pick(g, "rollback-env", "copy-env "+service+" "+pick(g, "db", "web", "worker")))
+	case 2, 3:
+		g.addVerb("remove", service)
+		g.addWait("wait", "200ms", "8s", "8s")
+		g.addVerb(pick(g, "deploy", "deploy", "set-env"), service)
+	case 4:
+		g.addVerb("down")
+		g.addWait("wait", "200ms", "8s", "8s")
+		g.addAllServices()
+	case 5, 6:
+		g.addVerb("prune")
+		g.addVerb(pick(g, "rollback-project", "rollback-data", "rollback", "restart"))
+	case 7, 8:
+		others := slices.Clone(nodeNames)
+		i := g.IntN(len(others))
+		g.steps = append(g.steps, "prune "+strings.Join(slices.Delete(others, i, i+1), " "), "leave "+nodeNames[i])
+	case 9:
+		g.steps = append(g.steps, "deploy "+service+" atomic with-web with-setup interrupted", "wait 40s")
+	case 10:
+		g.steps = append(g.steps, "deploy "+service+" atomic with-web crash", "until putservice", "kill-client",
+			"wait 40s")
+	default:
+		g.addVerb(pick(g, "rollback-data", "rollback-data", "rollback-project", "stop", "start", "recover"))
 	}
 }
 

@@ -77,12 +77,16 @@ func (m *clusterModel) runLoop(i int) {
 	}
 	m.stats.steps++
 	var commands []fsm.Command
-	actions := m.leader.plans[i](m.s, m.now)
+	leader, v := m.leader, m.s
+	actions := leader.plans[i](v, m.now)
 	if name == "standby" {
 		m.checkSchedule(actions)
 	}
 	for _, a := range actions {
-		commands = append(commands, a.Command)
+		if m.loops[i].plan == nil || leader.confirmsImages(v, a.Command) {
+			m.checkSuccessors(a.Command)
+			commands = append(commands, a.Command)
+		}
 	}
 	m.propose(name, commands...)
 }
@@ -237,6 +241,7 @@ func (l *modelLeader) changeMembership(v *fsm.State, c membershipChange) []Actio
 		m.endTerm()
 		m.elect(m.node(c.node))
 	case markLeft:
+		m.checkLastCopies(m.node(c.node))
 		n, _ := v.Node(c.node)
 		return []Action{{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: fsm.NodeLeft, Reason: c.reason}, c.reason}}
 	}

@@ -70,8 +70,13 @@ func (m *clusterModel) followDeployments(source string, c fsm.Command, before *f
 		}
 	case fsm.RollBack:
 		m.followAutomaticRollback(c, before)
+	case fsm.RemoveService:
+		m.stats.paths["removal by "+last.Request.Command]++
 	case fsm.RollBackProject:
 		m.stats.paths["project rollback"]++
+		m.skipMigrations()
+	case fsm.FinishAtomic:
+		m.promises.atomicEnded = c.Base
 		m.skipMigrations()
 	case fsm.BeginDataRollback:
 		if begins {

@@ -19,6 +19,8 @@ import (
 const (
 	// fixedSeeds is the number of generated histories in TestModelKeepsItsPromises.
 	fixedSeeds = 50
+	// fixedForkEvery is their modelStats.forkEvery.
+	fixedForkEvery = 24
 	// maxShrinkSteps ends the shrinking after about a minute.
 	maxShrinkSteps = 3_000_000
 )
@@ -40,6 +42,7 @@ func (h history) run(stats *modelStats) (m *clusterModel, broken violation) {
 	m = newClusterModel(stats)
 	for _, line := range h {
 		m.runStep(line)
+		m.checkWaysBack()
 	}
 	m.settle()
 	m.checkFollower()
@@ -58,6 +61,10 @@ func (h history) shrink(promise string) history {
 			h = candidate
 		}
 		return broken.promise == promise
+	}
+	spent.forkEvery = 0
+	if !try(h) { // it fails only on a fork
+		spent.forkEvery = 1
 	}
 	for size := 0; size != len(strings.Join(h, "")); {
 		size = len(strings.Join(h, ""))
@@ -97,9 +104,11 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	testutil.SlowTier(t)
 	testutil.WithoutRace(t) // it has one goroutine
 	stats := newModelStats()
+	stats.forkEvery = fixedForkEvery
 	histories := []history{ // for what the seeds reach only by chance
 		{"apply db if-lost verify keep-one", "wait 70s", "cut-off owner", "until finishrestore", "recover", "isolate", "wait 20s", "intrude"},
 		{"apply web migrate", "until begintask", "power-off n1"},
+		{"deploy web built", "wait 20s", "deploy web built", "wait 40s", "prune n1 n2", "leave n3", "wait 40s"},
 		{"preview a", "wait 20s", "drain n1 5m", "drain n2 5m", "drain n3 5m"},
 		{"apply db", "wait 20s", "deploy db migrate no-checkpoint", "wait 8s", "deploy db", "wait 8s",
 			"rollback-data oldest"},
@@ -121,6 +130,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 			return
 		}
 	}
+	t.Logf("%d steps have reached: %v", stats.steps, stats.paths)
 	for _, loop := range modelLoops {
 		if stats.changes[loop.name] == 0 {
 			t.Errorf("the loop %s has changed nothing in any history", loop.name)
@@ -129,14 +139,21 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	for _, promise := range []string{promiseData, promiseOneWriter, promiseStandby, promiseFencing, promiseIsolation, promiseKeep, promiseInvariants,
 		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseStopped,
 		promiseSide, promiseSetAside, promiseUndo, promiseCheckpoint, promiseSchedule, promiseRollback, promiseQuiet,
-		promiseHealthy, promiseFailover, promiseFinished, promiseCapacity, promiseSteady} {
+		promiseHealthy, promiseFailover, promiseFinished, promiseCapacity, promiseSteady, promiseWayAccepted,
+		promiseWayCode, promiseWayData, promiseSuccessor, promiseLastCopy, promiseVariables, promiseAtomic} {
 		if stats.checks[promise] == 0 {
 			t.Errorf("no history has tested %q", promise)
 		}
 	}
 	paths := []string{"late checkpoint", "failed upload", "lost checkpoint", "project rollback", "migration undone",
 		"half restored", "rollback given up", "stale rollback plan", "upload decided after a checkpoint",
-		"update with one wait"}
+		"update with one wait", "env set", "env cp", "env rollback", "variables return with their service",
+		"removal by down", "removal by service rm", "action waits for an image", "leader undoes half an apply",
+		"leader undoes a failed apply"}
+	for _, way := range []string{"with code", "with data", "with part of the data", "to a renamed volume",
+		"past a removed service", "past a service added again", "after a node has left", "after a prune"} {
+		paths = append(paths, "way back "+way)
+	}
 	for _, phase := range []string{"stopping", "saving", "restoring", "starting"} {
 		paths = append(paths, "election while "+phase, "fault while "+phase, "undo while "+phase)
 	}
@@ -162,9 +179,11 @@ func TestModelHasEveryLoop(t *testing.T) {
 
 func TestModelIsDeterministic(t *testing.T) {
 	testutil.WithoutRace(t)
-	for seed := range uint64(3) {
-		first, _ := generateHistory(seed).run(newModelStats())
-		second, _ := generateHistory(seed).run(newModelStats())
+	forked, plain := newModelStats(), newModelStats() // a fork must leave no trace
+	forked.forkEvery, plain.forkEvery = fixedForkEvery, 0
+	for _, seed := range []uint64{0, 1, 4} {
+		first, _ := generateHistory(seed).run(forked)
+		second, _ := generateHistory(seed).run(plain)
 		if !reflect.DeepEqual(first.s, second.s) {
 			t.Errorf("seed %d ends in two states:\n%s\n%s", seed, first.describe(5), second.describe(5))
 		}

@@ -45,6 +45,7 @@ func (m *clusterModel) settle() {
 	m.awaitRollback()
 	m.waitUntilQuiet()
 	m.awaitRollback() // its command may have been on its way
+	m.checkAtomicEnded()
 	if m.checkSettled() {
 		return
 	}
@@ -144,7 +145,8 @@ func (m *clusterModel) isRoutine(e, previous logEntry) bool {
 	}
 	container, found := before.Container(row.Service, row.Number)
 	_, restarts := e.command.(fsm.Relaunch)
-	return found && (isBadImage(container.Image) || slices.ContainsFunc(before.RowVolumes(container), func(r fsm.VolumeRecord) bool {
+	cannotRun := isBadImage(container.Image) || !m.isObtainable(container.Image)
+	return found && (cannotRun || slices.ContainsFunc(before.RowVolumes(container), func(r fsm.VolumeRecord) bool {
 		_, method := before.StandbyGroup(r.Key)
 		return r.Missing || method == fsm.QuiesceStop && !restarts
 	}))
@@ -216,6 +218,10 @@ func (m *clusterModel) lostVolumes() []fsm.VolumeRecord {
 
 // hasCause reports whether something that a user has to repair can explain a service's problem.
 func (m *clusterModel) hasCause(sv fsm.Service) bool {
+	return !m.isObtainable(sv.Spec.Image) || m.hasCauseBesideImage(sv)
+}
+
+func (m *clusterModel) hasCauseBesideImage(sv fsm.Service) bool {
 	failed := sv.Task.Failed() && sv.Task.Build == sv.Newest().TaskID() || slices.ContainsFunc(sv.Finished, func(f fsm.FinishedContainer) bool { return f.Failed })
 	if p, _ := m.s.Project(sv.Spec.Project); p.Preview.Sleep.NoRoom != "" || isBadRevision(sv.Newest()) || failed && m.promises.faulty || m.hasDrainedNode() {
 		return true
@@ -299,10 +305,11 @@ func (m *clusterModel) repair() {
 		case m.problemOf(sv) == "" || sv.Removing:
 		case p.IsPreview():
 			m.request(fsm.RemovePreview{Parent: p.Preview.Parent, Name: p.Preview.Name})
-		case isBadRevision(sv.Newest()) || sv.Newest().Outcome == fsm.Failed || len(sv.Spec.DependsOn) > 0:
+		case isBadRevision(sv.Newest()) || sv.Newest().Outcome == fsm.Failed || len(sv.Spec.DependsOn) > 0,
+			!m.isObtainable(sv.Spec.Image):
 			spec := sv.Spec
 			spec.Image, spec.Before, spec.DependsOn = m.unique("good"), nil, nil
-			m.request(fsm.PutService{Spec: spec, Fingerprint: spec.Image})
+			m.request(resolved(fsm.PutService{Spec: spec}))
 		}
 	}
 }

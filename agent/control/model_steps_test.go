@@ -84,10 +84,16 @@ func stepKinds() []stepKind {
 		{"crash", 2, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(n *modelNode, c *modelContainer) { n.kill(c, "exit code 137") })},
 		{"hang", 1, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(_ *modelNode, c *modelContainer) { c.hung = true })},
 
-		// Only the histories of addDeployments have the verbs without a weight.
+		// Only the histories of addDeployments and addWaysBack have the verbs without a weight.
 		{"deploy", 0, service, deployOptions, false, (*model).deploy},
 		{"deploy-again", 0, nil, nil, false, (*model).repeatDeployment},
-		{"set-env", 0, [][]string{serviceArgument, {"one", "two", "unset"}}, []string{"all"}, false, (*model).setEnv},
+		{"set-env", 0, [][]string{serviceArgument, {"one", "two", "unset"}}, []string{"all", "api-key"}, false,
+			(*model).setEnv},
+		{"copy-env", 0, [][]string{serviceArgument, serviceArgument}, nil, false, (*model).copyEnv},
+		{"rollback-env", 0, nil, nil, false, (*model).rollBackEnv},
+		{"kill-client", 0, nil, nil, false, func(m *model, _ []string) { m.deployment = nil }},
+		{"down", 0, nil, []string{"volumes"}, false, (*model).down},
+		{"prune", 0, nil, nodeNames, true, (*model).pruneNodes},
 		{"rollback-project", 0, nil, nil, false, (*model).rollBackProject},
 		{"rollback-data", 0, [][]string{{"newest", "oldest", "repeat", "undo"}}, []string{"one-volume"}, false,
 			(*model).rollBackData},
@@ -227,6 +233,7 @@ func (m *clusterModel) cancelRestore(r fsm.VolumeRecord, _ []string) {
 
 func (m *clusterModel) drain(n *modelNode, args []string) {
 	deadline, _ := time.ParseDuration(args[0]) // one of the choices
+	m.refreshImages()
 	m.request(fsm.DrainNode{ID: n.id, Deadline: m.now + deadline.Milliseconds()})
 }
 
@@ -246,7 +253,8 @@ func (m *clusterModel) cutOff(n *modelNode, _ []string) {
 // wipe switches a machine off, and erases its volumes, copies, images and containers.
 func (m *clusterModel) wipe(n *modelNode, _ []string) {
 	n.powerOff()
-	n.containers, n.images, n.storage = nil, map[string]bool{}, newModelStorage()
+	n.containers, n.storage = nil, newModelStorage()
+	n.prune()
 	for _, r := range m.s.Volumes {
 		if r.Node == n.id && r.State == fsm.VolumeNew { // the cluster has not learned of the first write
 			delete(m.data.expected, r.Key)

@@ -28,9 +28,9 @@ type modelStorage struct {
 	frozenUntil map[string]int64
 
 	// The daemon's memory.
-	transfers            map[uint64]*modelTransfer // by the ID of the move, copy or restore
-	retained             map[string]string         // the backup after which keep was applied, by key
-	imagesAt, reportedAt uint64                    // State.Changed at the last pass that had nothing to report
+	transfers  map[uint64]*modelTransfer // by the ID of the move, copy or restore
+	retained   map[string]string         // the backup after which keep was applied, by key
+	reportedAt uint64                    // State.Changed at the last pass that had nothing to report
 }
 
 // modelDirectory holds the version of its data, which each write replaces with a new one.

@@ -8,6 +8,8 @@ package control
 //	worker, storage, backups         what a node does
 //	checks, updates, data            the promises
 //	rollbacks, settle                more promises
+//	images, variables                their steps and promises
+//	releases, way_back, fork         what each deployment ran, and whether a rollback returns to that
 //	generator, search                making, running and shrinking histories
 
 import (
@@ -63,8 +65,11 @@ type clusterModel struct {
 	repository  modelRepository
 	checkpoints modelRepository
 	rollbacks   rollbackHistory
+	releases    map[uint64]*modelRelease // by deployment
+	variables   variableHistory
 	promises    promises
 	data        dataHistory
+	triedWays   map[string]bool // see checkWaysBack
 	stats       *modelStats
 	serial      int // for unique names
 }
@@ -98,6 +103,9 @@ func (m *clusterModel) fail(promise, format string, args ...any) {
 func newClusterModel(stats *modelStats) *clusterModel {
 	m := &clusterModel{s: &fsm.State{}, now: modelStart, loops: modelLoops, stats: stats, promises: newPromises(), data: newDataHistory()}
 	m.rollbacks = newRollbackHistory()
+	m.releases = map[uint64]*modelRelease{}
+	m.variables = newVariableHistory()
+	m.triedWays = map[string]bool{}
 	setup := []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel,
 		Authority: &fsm.Authority{Digest: "ca", Cert: []byte{1}, Key: []byte{1}}, Gossip: &fsm.GossipKey{ID: "gossip", Key: []byte{1}}}}
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -367,10 +375,13 @@ type modelStats struct {
 	changes map[string]int // commands that changed the state, by loop
 	checks  map[string]int // how often each promise was put to the test
 	paths   map[string]int // how often each case of a deployment or rollback was reached
+	// forkEvery saves time: only one in that many ways back is run to its end, and the first of each case.
+	// With 0, none is.
+	forkEvery int
 }
 
 func newModelStats() *modelStats {
-	return &modelStats{changes: map[string]int{}, checks: map[string]int{}, paths: map[string]int{}}
+	return &modelStats{changes: map[string]int{}, checks: map[string]int{}, paths: map[string]int{}, forkEvery: 1}
 }
 
 func (s *modelStats) countCommand(source string, changed bool) {

@@ -32,6 +32,9 @@ func (m *clusterModel) newSpec(project, service string, options []string) fsm.Sp
 	s := fsm.Spec{Name: clusterName(project, service), Project: project, Image: "good", Protocol: fsm.TCP, Scale: fsm.Scale{Min: 1, Max: 1},
 		Separated: fsm.Separated{Services: map[string]string{service: clusterName(project, service)}}}
 	mount := func(name, scope string, backup bool) {
+		if has("renamed") {
+			name += "-new"
+		}
 		v := fsm.Volume{Name: clusterName(project, name), Target: "/" + name, Scope: scope}
 		if backup && !has("no-backup") {
 			v = withBackup(v, has)
@@ -68,6 +71,10 @@ func (m *clusterModel) newSpec(project, service string, options []string) fsm.Sp
 		setOption(&s, option)
 	}
 	s.Image = m.unique(s.Image)
+	if has("built") && m.leader != nil {
+		s.Image += builtMark
+		m.leader.node.images.engine[s.Image] = true
+	}
 	return s
 }
 
@@ -123,7 +130,7 @@ func putCommand(v *fsm.State, spec fsm.Spec) (fsm.PutService, bool) {
 		return fsm.PutService{}, false
 	}
 	spec, err := plan.Resolve(v, spec, plan.ResolveOptions{KeepProject: true})
-	return fsm.PutService{Spec: spec, Fingerprint: spec.Image, KeepProject: true}, err == nil
+	return resolved(fsm.PutService{Spec: spec, KeepProject: true}), err == nil
 }
 
 func (m *clusterModel) apply(args []string) {
@@ -141,7 +148,8 @@ func (m *clusterModel) rollBack(sv fsm.Service, args []string) {
 }
 
 func (m *clusterModel) restart(sv fsm.Service, _ []string) {
-	m.request(fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Seen: sv.Index, Restart: m.unique("restart"), Fingerprint: sv.Spec.Image})
+	m.request(resolved(fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Seen: sv.Index,
+		Restart: m.unique("restart")}))
 }
 
 func (m *clusterModel) scale(sv fsm.Service, args []string) {
@@ -264,6 +272,7 @@ func (m *clusterModel) rotateAuthority([]string) {
 // leave asks a node to leave, unless another is not fully a member.
 func (m *clusterModel) leave(n *modelNode, _ []string) {
 	if len(m.s.Nodes) == len(m.nodes) && !slices.ContainsFunc(m.s.Nodes, func(o fsm.Node) bool { return o.Status != fsm.NodeAlive }) && n.hasLeader() {
+		m.refreshImages()
 		record, _ := m.s.Node(n.id)
 		m.request(fsm.SetNodeStatus{ID: n.id, Seen: record.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave"})
 	}

@@ -35,7 +35,7 @@ type modelNode struct {
 	bootsAt          int64 // the end of a reboot
 
 	containers []*modelContainer
-	images     map[string]bool
+	images     modelImages
 	storage    modelStorage
 
 	// The daemon's memory.
@@ -75,7 +75,7 @@ func (c *modelContainer) keys() (keys []string) {
 }
 
 func newModelNode(m *clusterModel, id string) *modelNode {
-	n := &modelNode{m: m, id: id, images: map[string]bool{}, storage: newModelStorage()}
+	n := &modelNode{m: m, id: id, images: newModelImages(), storage: newModelStorage()}
 	n.start()
 	return n
 }
@@ -98,6 +98,8 @@ func (n *modelNode) start() {
 	if !n.running {
 		n.running, n.caughtUp, n.routed, n.changedAt = true, false, nil, n.m.now
 		n.epoch++
+		clear(n.images.unnoticed)
+		n.images.idleAt = 0
 	}
 }
 
@@ -179,7 +181,7 @@ func (n *modelNode) pass() {
 	case self.MemoryMiB == 0:
 		n.report(fsm.ReportMemory{Node: n.id, MemoryMiB: 4096})
 	}
-	n.pullImages()
+	n.imagesPass()
 	n.storagePass()
 	n.runCommands()
 	n.removeOrphans(first)
@@ -226,25 +228,6 @@ func (n *modelNode) requestsInFlight() (loads []Load) {
 		}
 	}
 	return loads
-}
-
-// pullImages takes one pass for each image.
-func (n *modelNode) pullImages() {
-	if n.storage.imagesAt == n.view.Changed {
-		return
-	}
-	done := true
-	for _, key := range n.view.WantedImages() {
-		image, _ := n.view.Image(key)
-		if image.On(n.id).Has != n.images[key] {
-			n.report(fsm.HaveImage{Node: n.id, Key: key, Has: n.images[key]})
-		}
-		done = done && n.images[key] && image.On(n.id).Has
-		n.images[key] = true
-	}
-	if n.m.busy = n.m.busy || !done; done {
-		n.storage.imagesAt = n.view.Changed
-	}
 }
 
 func (n *modelNode) containerOf(row fsm.Container) *modelContainer {
@@ -332,11 +315,14 @@ func (n *modelNode) isOrphan(c *modelContainer) bool {
 // startContainer reports false if the container has to wait. One that cannot start has exited.
 func (n *modelNode) startContainer(c *modelContainer, number int) bool {
 	m := n.m
-	if !n.images[c.spec.Image] {
-		n.images[c.spec.Image], m.busy = true, true
+	if !n.images.engine[c.spec.Image] && !n.fetchImage(c.spec.Image) {
 		return false
 	}
-	mounts, err := n.mount(c.spec, number)
+	var mounts []modelMount
+	err := errNoImage
+	if n.images.engine[c.spec.Image] {
+		mounts, err = n.mount(c.spec, number)
+	}
 	if err == errNotYet {
 		return false
 	}

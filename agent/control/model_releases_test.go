@@ -1,0 +1,152 @@
+package control
+
+import (
+	"maps"
+	"slices"
+
+	"orch/fsm"
+)
+
+const promiseAtomic = "a failed 'apply --atomic' is rolled back, also without its client"
+
+// modelRelease is what a deployment ran, and on which data. It follows the services and the writes, and takes only
+// its number from the project's history.
+type modelRelease struct {
+	services map[string]releasedService
+	applied  []string // they belong to it even if its client has died before it started them
+	// versions are those of the volumes when the deployment ended, or a checkpoint was first asked for.
+	versions   map[string]int
+	dataClosed bool
+}
+
+type releasedService struct {
+	spec     fsm.Spec
+	revision uint64
+	removed  bool // a service of that name is another one
+}
+
+// followReleases runs after each command that has changed the state, and after followData.
+func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
+	h := m.s.History(modelProject)
+	number := h.Current().Number
+	if number == 0 {
+		return
+	}
+	if m.releases[number] == nil {
+		m.releases[number] = &modelRelease{services: map[string]releasedService{}}
+		if undo := m.releases[h.Latest().Undo]; undo != nil { // an undo returns to what ran until now
+			maps.DeleteFunc(undo.services, func(name string, _ releasedService) bool { return !m.hasService(name) })
+		}
+	}
+	m.followEarlierReleases(c, before)
+	current := m.releases[number]
+	for _, sv := range m.s.ProjectServices(modelProject) {
+		if put, _ := c.(fsm.PutService); put.Spec.Name == sv.Name && put.Restart == "" {
+			current.applied = append(current.applied, sv.Name)
+		}
+		isApplied := slices.Contains(current.applied, sv.Name) && h.Current().To == 0
+		switch {
+		case sv.Removing && h.Latest().IsRemoval():
+		case sv.Removing, sv.StartPending && !isApplied:
+			delete(current.services, sv.Name)
+		default:
+			current.services[sv.Name] = releasedService{spec: sv.Spec, revision: sv.Newest().Number}
+		}
+	}
+	if !current.dataClosed {
+		current.versions = maps.Clone(m.data.expected)
+		current.dataClosed = c.Kind() == fsm.KindBeginCheckpoint
+	}
+	if h.Latest().RollbackType() == fsm.RollbackAfterFailure && before.History(modelProject).Latest().To == 0 {
+		m.checkAtomicRollback(c, h.Latest(), before)
+	}
+}
+
+func (m *clusterModel) hasService(name string) bool {
+	sv, exists := m.s.Service(name)
+	return exists && !sv.Removing
+}
+
+// followEarlierReleases notes the services that are gone, and the revisions that have failed only after their
+// deployment. It forgets the data that something other than a rollback has replaced.
+func (m *clusterModel) followEarlierReleases(c fsm.Command, before *fsm.State) {
+	rollback, _ := c.(fsm.RollBack)
+	for _, was := range before.ProjectServices(modelProject) {
+		is, exists := m.s.Service(was.Name)
+		if exists && !rollback.Failed {
+			continue
+		}
+		for _, release := range m.releases {
+			s, had := release.services[was.Name]
+			switch {
+			case !had || s.removed:
+				continue
+			case !exists:
+				s.removed = true
+			case s.revision == was.Newest().Number:
+				s.spec, s.revision = is.Spec, is.Newest().Number
+			}
+			release.services[was.Name] = s
+		}
+	}
+	for _, old := range before.Volumes {
+		r, _ := m.s.Volume(old.Key)
+		rolledBack := slices.Contains(before.History(modelProject).Rollback.Pending, old.Key) &&
+			!slices.Contains(m.s.History(modelProject).Rollback.Pending, old.Key)
+		if r.Epoch == old.Epoch || c.Kind() == fsm.KindFinishMove || rolledBack {
+			continue
+		}
+		for _, release := range m.releases {
+			delete(release.versions, old.Key)
+		}
+	}
+}
+
+// checkAtomicRollback allows a service to keep an image that has run on its volume.
+func (m *clusterModel) checkAtomicRollback(c fsm.Command, d fsm.Deployment, before *fsm.State) {
+	m.stats.checks[promiseAtomic]++
+	switch {
+	case c.Kind() != fsm.KindFinishAtomic:
+	case len(d.Request.Remaining) > 0:
+		m.stats.paths["leader undoes half an apply"]++
+	default:
+		m.stats.paths["leader undoes a failed apply"]++
+	}
+	for _, sv := range m.s.ProjectServices(modelProject) {
+		was, _ := before.Service(sv.Name)
+		mayHaveUpgraded := len(was.Spec.Volumes) > 0 && !isBadImage(was.Spec.Image)
+		if problem := m.releases[d.To].difference(sv); problem != "" && !mayHaveUpgraded {
+			m.fail(promiseAtomic, "after the rollback to deployment %d, %s", d.To, problem)
+		}
+	}
+}
+
+// difference says how a service differs from the release, or returns "".
+func (r *modelRelease) difference(sv fsm.Service) string {
+	want, had := r.services[sv.Name]
+	switch {
+	case sv.Removing:
+	case !had || want.removed:
+		if !sv.Stopped {
+			return sv.Name + " is not stopped"
+		}
+	case sv.Spec.Image != want.spec.Image:
+		return sv.Name + " has image " + sv.Spec.Image + ", want " + want.spec.Image
+	case !slices.EqualFunc(sv.Spec.Volumes, want.spec.Volumes, func(a, b fsm.Volume) bool { return a.Name == b.Name }):
+		return sv.Name + " mounts other volumes"
+	case sv.StartPending:
+		return sv.Name + " stays stopped"
+	}
+	return ""
+}
+
+// checkAtomicEnded is called in a quiet cluster. A rollback that was refused has left a reason.
+func (m *clusterModel) checkAtomicEnded() {
+	last := m.s.History(modelProject).Latest()
+	if _, err := m.s.AtomicTarget(modelProject); err != nil || last.To != 0 || last.Reason != "" {
+		return
+	}
+	if len(last.Request.Remaining) > 0 || (last.Result() == fsm.Failed && m.promises.atomicEnded != last.Number) {
+		m.fail(promiseAtomic, "deployment %d stays %s", last.Number, last.Result())
+	}
+}
