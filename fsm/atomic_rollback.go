@@ -43,6 +43,20 @@ func (s *State) AtomicTarget(project string) (Deployment, error) {
 	return to, nil
 }
 
+// addedButNotStarted returns the services that a failed apply has added, and had yet to start. If they stayed in its
+// deployment, a later rollback to that one would start them.
+func (s *State) addedButNotStarted(failed, to Deployment) (names []string) {
+	for _, entry := range failed.Services {
+		sv, _ := s.Service(entry.Name)
+		_, existed := to.Service(entry.Name)
+		awaitsStart := sv.StartPending && !sv.Removing
+		if awaitsStart && !existed && s.AtLevel() >= IntegrityLevel {
+			names = append(names, sv.Name)
+		}
+	}
+	return names
+}
+
 // checkNotRolledBack refuses a further change of an apply that has been rolled back. It would begin a deployment
 // with only a part of the release.
 func (s *State) checkNotRolledBack(project string, r *DeploymentRequest) error {

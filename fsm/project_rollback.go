@@ -191,6 +191,7 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 		d.editLatest(c.Project).markRolledBack(c.To, truncate(c.Why))
 		isSafe := func(b RollBack) bool { return !slices.Contains(steps.Upgraded, b.Service) }
 		steps.Return = filter(steps.Return, isSafe)
+		steps.Stop = append(steps.Stop, d.addedButNotStarted(h.Latest(), to)...)
 	} else {
 		d.beginDeployment(c.Project, DeploymentRequest{ID: c.Request, Command: CommandRollback, Why: c.Why}, c.To)
 	}

@@ -186,3 +186,15 @@ func TestWayBackIsOpenExactlyIfTheRollbackIsAccepted(t *testing.T) {
 		}
 	})
 }
+
+func TestUndoneApplyKeepsNoServiceThatItHadYetToStart(t *testing.T) {
+	c := newShop(t).atNewestLevel()
+	request := &DeploymentRequest{ID: "a", Command: CommandApply, Atomic: true, Remaining: []string{"web"}}
+	c.do(PutService{Spec: shopService("worker", 1), Stopped: true, StartPending: true, Deployment: request})
+	undo := c.rollBackTo(1)
+	undo.Atomic = true
+	c.do(undo)
+	c.deploy(DeploymentRequest{}, shopWeb(2))
+	c.do(c.rollBackTo(2))
+	c.wantRunning("db:1", "web:1")
+}
