@@ -177,6 +177,19 @@ func (s *State) rollbackLacksImage(sv Service, to Revision) bool {
 	return s.ImageLost(to) && !sv.skipsRunOf(to)
 }
 
+// hasYetToStart reports whether a service that a rollback leaves at its revision still needs that one's image.
+func (s *State) hasYetToStart(sv Service) bool {
+	if s.AtLevel() < IntegrityLevel {
+		return false
+	}
+	if sv.Stopped {
+		return sv.StartPending || slices.Contains(s.History(sv.Spec.Project).Rollback.Running, sv.Name)
+	}
+	return !slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool {
+		return row.Observed == Running && sameImage(sv.RevisionOf(row), sv.Newest())
+	})
+}
+
 // CheckRollbackImage refuses to replace the containers of a service with those of a revision whose image is lost.
 func (s *State) CheckRollbackImage(sv Service, to Revision) error {
 	registryUnchecked := to.Digest != "" && s.AtLevel() < IntegrityLevel

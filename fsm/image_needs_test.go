@@ -88,3 +88,11 @@ func removedImageSnapshot() *State {
 		Images: []KeptImage{{Key: "1:a0b1", Name: "app", Copies: []ImageCopy{{Node: "n1", Removed: true}}}},
 	}
 }
+
+func TestRollbackStartsNoServiceWhoseImageIsLost(t *testing.T) {
+	c := newShop(t).atNewestLevel()
+	c.do(PutService{Spec: shopService("worker", 1), Fingerprint: "1:a"})
+	c.do(c.rollBackTo(1))
+	c.do(HaveImage{Node: "n1", Key: "1:a", Removed: true})
+	c.wantRefused(c.rollBackTo(2), ErrOutOfRange, "no node has image worker:1")
+}

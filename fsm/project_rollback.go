@@ -56,12 +56,13 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 		if sv.StartPending {
 			steps.Start = append(steps.Start, sv.Name)
 		}
-		if s.runsRevision(sv, target) {
-			continue
-		}
-		if s.rollbackLacksImage(sv, target) {
+		unchanged := s.runsRevision(sv, target)
+		if s.rollbackLacksImage(sv, target) && (!unchanged || s.hasYetToStart(sv)) {
 			refuse("no node has image %s of service %s any more%s",
 				target.Spec.Image, sv.Name, s.lostImageDetail(target))
+		}
+		if unchanged {
+			continue
 		}
 		if conflict := s.checkRollBack(sv, target); conflict != nil {
 			reason := fmt.Sprintf("revision %d of service %s conflicts with other services", target.Number, sv.Name)
