@@ -60,7 +60,7 @@ func generateHistory(seed uint64) history {
 		return g.steps
 	}
 	if seed%6 == 4 {
-		g.addWaysBack()
+		g.addWaysBack(seed / 6)
 		return g.steps
 	}
 	faults, share := g.IntN(4) > 0, pick(g, 0.15, 0.25, 0.5)
@@ -141,7 +141,8 @@ func (g *historyGenerator) addDeployments() {
 }
 
 // addWaysBack makes a history of releases, with the ordinary actions between them that might close a way back.
-func (g *historyGenerator) addWaysBack() {
+// Half of them are taken in turn, so that a few successive histories have them all.
+func (g *historyGenerator) addWaysBack(number uint64) {
 	g.services = pick(g, []string{"db", "web"}, []string{"db", "files"}, []string{"db", "files", "web"},
 		[]string{"db", "worker"})
 	g.chances = map[string]float64{}
@@ -155,11 +156,11 @@ func (g *historyGenerator) addWaysBack() {
 		"with-setup": 0.1, "no-checkpoint": 0.1})
 	g.addVerb("set-env", pick(g, g.services...), "one")
 	g.addWait("wait", "1s", "20s", "20s")
-	for range 3 {
+	for round := range uint64(3) {
 		g.addVerb("deploy")
 		g.addWait("wait", "3s", "20s", "20s")
-		for range 2 {
-			g.addOrdinaryAction()
+		for _, choice := range []uint64{g.Uint64(), 3*number + round} {
+			g.addOrdinaryAction(choice)
 			g.addWait("wait", "1s", "8s", "20s", "40s")
 		}
 	}
@@ -172,9 +173,9 @@ func (g *historyGenerator) addAllServices() {
 	}
 }
 
-func (g *historyGenerator) addOrdinaryAction() {
+func (g *historyGenerator) addOrdinaryAction(choice uint64) {
 	service := pick(g, g.services...)
-	switch g.IntN(13) {
+	switch choice*5%13 {
 	case 0, 1:
 		g.addVerb("set-env", service)
 		g.addWait("wait", "200ms", "20s")

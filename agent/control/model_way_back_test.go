@@ -188,7 +188,7 @@ func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 	}
 	isShown := func() bool {
 		return slices.ContainsFunc(m.shownWays(), func(other modelWay) bool {
-			return other.to == w.to && other.withData == w.withData && slices.Equal(other.Volumes, w.Volumes)
+			return other.to == w.to && other.withData == w.withData && (!w.withData || other.DataCommand == w.DataCommand)
 		})
 	}
 	m.awaitNone(promiseWayAccepted, func() string {
