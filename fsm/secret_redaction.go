@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -39,7 +38,21 @@ var (
 	percentEscapeRE = regexp.MustCompile(`%[[:xdigit:]]{2}`)
 	// shortWordRE matches the values that are likely to be part of other words.
 	shortWordRE = regexp.MustCompile(`^[a-z]{1,7}$`)
+
+	// plainValueRE matches a number or a word. Longer ones, and those in mixed case, may be generated secrets.
+	plainValueRE = regexp.MustCompile(`^(?:-?\d{1,10}(?:\.\d{1,4})?|[A-Za-z][a-z]{0,11}|[A-Z]{1,12})$`)
+	// sensitiveNameRE matches too many names rather than too few.
+	sensitiveNameRE = regexp.MustCompile(`(?i)pass|pw|secret|token|key|cred|auth|salt|pepper|seed|priv|sign|crypt|` +
+		`hash|hmac|jwt|cookie|licen[cs]e|phrase|bearer|otp|psk|` +
+		`(?:pin|code|session|login|access|cvv|sig)(?:[^a-z]|$)|(?:^|[^a-z])(?:sk|pat)(?:[^a-z]|$)`)
+	settingNameRE = regexp.MustCompile(`(?i)(?:^|_|^pg)(?:port|host|env|environment|mode|stage|level|format|name|db|` +
+		`database|driver|connection|timeout|interval|ttl|size|limit|workers|threads|version|uid|gid)$`)
 )
+
+// isPlainSetting reports whether a variable is one such as PORT=3000, without which an error is unreadable.
+func isPlainSetting(name, value string) bool {
+	return plainValueRE.MatchString(value) && !sensitiveNameRE.MatchString(name)
+}
 
 // RedactSecrets returns a container's output, or an error that may repeat its command, as PlainText
 // with "(secret)" in place of the secrets of all revisions. Call it before shortening the text.
@@ -73,9 +86,17 @@ func (forms secretForms) addSpec(s Spec) {
 	for _, value := range s.SecretArgs {
 		forms.addValue(value)
 	}
-	values := slices.Collect(maps.Values(s.SecretEnv))
-	for _, v := range s.EnvSet {
-		values = append(values, v.Value)
+	var values []string
+	for name, value := range s.SecretEnv {
+		// Somebody may have declared this one secret, so its name must also be that of a usual setting.
+		if !isPlainSetting(name, value) || !settingNameRE.MatchString(name) {
+			values = append(values, value)
+		}
+	}
+	for name, v := range s.EnvSet {
+		if !isPlainSetting(name, v.Value) {
+			values = append(values, v.Value)
+		}
 	}
 	for _, value := range values {
 		forms.addValue(value)

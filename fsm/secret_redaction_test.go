@@ -68,6 +68,23 @@ func TestSecretsAreRedactedInEveryForm(t *testing.T) {
 	}
 }
 
+func TestPlainSettingsAreNotRedacted(t *testing.T) {
+	for variable, hidden := range map[string]struct{ set, declared bool }{
+		"PORT=3000": {}, "APP_ENV=production": {}, "LOG_LEVEL=DEBUG": {},
+		"THEME=Dark": {declared: true}, "RATE=0.25": {declared: true},
+		"DB_PASSWORD=postgres": {true, true}, "ADMIN_PIN=1234": {true, true}, "dbPw=letmein": {true, true},
+		"KEY_NAME=banana": {true, true}, "MODE=hunter2": {true, true}, "MODE=xKqPzWvb": {true, true},
+		"NAME=correcthorsebattery": {true, true}, "CARD=4111111111111111": {true, true},
+	} {
+		name, value, _ := strings.Cut(variable, "=")
+		set := Spec{EnvSet: map[string]SetVariable{name: {Value: value}}}.RedactSecrets(value)
+		declared := Spec{SecretEnv: map[string]string{name: value}}.RedactSecrets(value)
+		if (set != value) != hidden.set || (declared != value) != hidden.declared {
+			t.Errorf("%s became %q by env set and %q by secret_env, want hidden = %+v", variable, set, declared, hidden)
+		}
+	}
+}
+
 func TestValuesOfSecretEnvFilesAreRedacted(t *testing.T) {
 	s := Spec{Env: map[string]string{"A": "public"}, Files: []File{
 		{Content: "public"},
