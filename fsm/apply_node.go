@@ -22,6 +22,9 @@ func (p PutNode) apply(d *draft) (any, error) {
 	}
 	if !ok {
 		n = n.WithClusterFields(Node{Status: NodeAlive, Since: d.Stamp, Index: d.index})
+		if d.AtLevel() >= IntegrityLevel {
+			n.Joined = d.Stamp
+		}
 		d.Nodes = slices.Insert(slices.Clone(d.Nodes), i, n)
 		d.addEvent("node-joined", "", 0, n.ID, n.Addr)
 		return nil, nil

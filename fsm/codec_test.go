@@ -218,6 +218,8 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-20-migration"] = migrationSnapshot()
 	snapshots["snapshot-level-19-causes"] = causeSnapshot()
 	snapshots["snapshot-level-20-compared"] = &State{Level: 20, Applied: 9, ComparedAt: 1_700_000_000_000}
+	snapshots["snapshot-level-20-joined"] = &State{Level: 20, Applied: 9, Nodes: []Node{
+		{ID: "n1", Status: NodeAlive, Joined: 1_700_000_000_000}}}
 	snapshots["snapshot-level-18-reboot"] = rebootSnapshot()
 	snapshots["snapshot-level-18-projects"] = projectSnapshot()
 	maps.Copy(snapshots, level12Snapshots())

@@ -385,6 +385,8 @@ type Node struct {
 	MemoryMiB int64 `json:"memory_mib,omitempty" level:"12"`
 	// Rebooting is set from when a rolling reboot reaches the node until its machine is back.
 	Rebooting bool `json:"rebooting,omitempty" level:"18"`
+	// Joined is when it first joined (ms), or 0 if that was below level 20.
+	Joined int64 `json:"joined,omitempty" level:"20"`
 }
 
 // Lease is the last range of turns that a node took for a service. It makes TakeTurns idempotent.

@@ -201,6 +201,7 @@ func (n Node) WithClusterFields(old Node) Node {
 	n.Status = old.Status
 	n.Reason = old.Reason
 	n.Since = old.Since
+	n.Joined = old.Joined
 	n.Index = old.Index
 	n.DrainDeadline = old.DrainDeadline
 	n.Leaves = old.Leaves

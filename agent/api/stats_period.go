@@ -74,12 +74,13 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 	} else if service != "" && len(names) == 0 {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
 	}
-	reports, missing := s.stats.collect(r.Context(), v.Nodes, q)
+	nodes := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool { return n.Joined/1000 >= q.End() })
+	reports, missing := s.stats.collect(r.Context(), nodes, q)
 	end := min(q.End(), s.stats.lastSecond())
 	out := StatsPeriod{
 		Since: time.Unix(q.From, 0).UTC(), Until: time.Unix(end, 0).UTC(), StepMS: q.Step * 1000,
 		Services: []ServiceStats{}, Nodes: []NodeStats{}, Points: mergeHistory(q, reports, withoutReplicas),
-		Missing: append(missing, incompleteShares(v, reports, q.From, end)...),
+		Missing: append(missing, incompleteShares(nodes, reports, q.From, end)...),
 	}
 	for _, name := range names {
 		out.Services = append(out.Services, ServiceStats{name, totalFigures(name, reports...)})
@@ -116,17 +117,17 @@ func totalFigures(name string, reports ...stats.Report) Figures {
 	return sum.figures(nil)
 }
 
-// incompleteShares lists the nodes that lack a part of a period, or have left with their share.
-func incompleteShares(v *fsm.State, reports []stats.Report, from, end int64) (out []MissingNode) {
-	for _, n := range v.Nodes {
+// incompleteShares lists the nodes that lack a part of a period since they joined, or have left with their share.
+func incompleteShares(nodes []fsm.Node, reports []stats.Report, from, end int64) (out []MissingNode) {
+	for _, n := range nodes {
 		if n.Status == fsm.NodeLeft && n.Since/1000 > from {
 			out = append(out, MissingNode{n.ID, "it has left the cluster"})
 		}
 		if i := slices.IndexFunc(reports, func(r stats.Report) bool { return r.Node == n.ID }); i >= 0 {
 			counted := time.Duration(countedSeconds(reports[i].Totals[""])) * time.Second
-			gap := time.Duration(end-from)*time.Second - counted
+			gap := time.Duration(end-max(from, n.Joined/1000))*time.Second - counted
 			amount := "no figures for " + fsm.FormatDuration(gap.Round(time.Minute))
-			if counted > 0 && gap > 10*counted { // as on a new node
+			if counted > 0 && gap > 10*counted { // as on a new node below level 20
 				amount = "figures for only " + fsm.FormatDuration(counted)
 			}
 			if gap >= minStatsGap {

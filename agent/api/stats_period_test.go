@@ -59,6 +59,8 @@ func TestPeriodIsMergedAndNamesMissingShares(t *testing.T) {
 		}
 		const gap = "it has no figures for 10m of this period"
 		period(start.Add(-10*time.Minute), 2400, MissingNode{"n1", gap}, MissingNode{"n2", gap})
+		c.state.Nodes[1].Joined = start.UnixMilli()
+		period(start.Add(-10*time.Minute), 2400, MissingNode{"n1", gap})
 
 		c.nodes["n2"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var olderQuery struct{ From, Step, Points int64 }
@@ -72,6 +74,8 @@ func TestPeriodIsMergedAndNamesMissingShares(t *testing.T) {
 		period(start, 2161, MissingNode{"n2", "some of its files are damaged; the rest is included"})
 		c.state.Nodes[1].Status, c.state.Nodes[2].Since = fsm.NodeDead, start.Add(time.Minute).UnixMilli()
 		period(start, 2160, MissingNode{"n2", "it is dead"}, MissingNode{"n3", "it has left the cluster"})
+		c.state.Nodes[1].Joined = start.Add(4 * time.Minute).UnixMilli()
+		period(start, 2160, MissingNode{"n3", "it has left the cluster"})
 	})
 }
 
