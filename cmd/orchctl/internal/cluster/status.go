@@ -62,8 +62,7 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 					cli.Fprintf(w, "service %s\n", alert.Summary())
 				}
 				if len(problems) == 0 && len(alerts) == 0 {
-					cli.Fprintf(w, "healthy: %s, %s\n",
-						cli.Plural(len(s.Nodes), "node"), cli.Plural(len(s.Services), "service"))
+					cli.Fprintf(w, "healthy: %s\n", describeSize(s))
 				}
 			})
 			if err == nil && failure != nil {
@@ -205,7 +204,18 @@ func healthSentence(s api.Status) string {
 	if len(s.Notes) > 0 || len(s.Impaired) > 0 {
 		advice = "see the notes below"
 	}
-	return fmt.Sprintf("The cluster is healthy (%s, %s): %s.", cli.Plural(len(s.Nodes), "node"), cli.Plural(len(s.Services), "service"), advice)
+	return fmt.Sprintf("The cluster is healthy (%s): %s.", describeSize(s), advice)
+}
+
+// describeSize counts the services, and the nodes that have not left.
+func describeSize(s api.Status) string {
+	members := 0
+	for _, n := range s.Nodes {
+		if n.Status != fsm.NodeLeft {
+			members++
+		}
+	}
+	return cli.Plural(members, "node") + ", " + cli.Plural(len(s.Services), "service")
 }
 
 func firstThree(list []string) string {

@@ -12,14 +12,15 @@ import (
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/cmd/orchctl/internal/cluster"
+	"orch/fsm"
 )
 
 // serveStatusOf serves a cluster whose only service is db, and which has a warning as a note.
-func serveStatusOf(t *testing.T, db api.ServiceStatus) {
+func serveStatusOf(t *testing.T, db api.ServiceStatus, nodes ...api.NodeInfo) {
 	t.Helper()
 	clitest.ServeShop(t)
 	db.Name, db.Desired, db.Healthy, db.Ready = "db", 1, 1, 1
-	s := api.Status{ClusterID: "c", Leader: "n1", Quorum: true, Services: []api.ServiceStatus{db},
+	s := api.Status{ClusterID: "c", Leader: "n1", Quorum: true, Services: []api.ServiceStatus{db}, Nodes: nodes,
 		Notes: []string{"db/1 uses 95% of its memory limit"}}
 	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
 		return r.URL.Path == "/v1/status" && json.NewEncoder(w).Encode(s) == nil
@@ -64,6 +65,16 @@ func TestWarningDoesNotFailTheCheck(t *testing.T) {
 	if out := clitest.MustRun(t, "status", "--check", "--requests"); out != "healthy: 0 nodes, 1 service\n" {
 		t.Errorf("output = %q, want only the healthy line", out)
 	}
+}
+
+func TestNodesThatLeftAreNotCounted(t *testing.T) {
+	nodes := make([]api.NodeInfo, 3)
+	for i, status := range []fsm.NodeStatus{fsm.NodeAlive, fsm.NodeLeft, fsm.NodeLeft} {
+		nodes[i].Status = status
+	}
+	serveStatusOf(t, api.ServiceStatus{State: api.StateHealthy}, nodes...)
+	clitest.WantOutput(t, "status --check", "healthy: 1 node, 1 service")
+	clitest.WantOutput(t, "status", "The cluster is healthy (1 node, 1 service)")
 }
 
 func TestRequestsFlagNeedsCheck(t *testing.T) {

@@ -161,7 +161,8 @@ export function summary(cluster) {
   if (count) return [`${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention.`, 'warn'];
   if (cluster.projects) return [`No problems in ${new Intl.ListFormat('en').format(cluster.projects)}, with ${plural(services.length, 'service')}.`, 'good'];
   if (services.length === 0) return ['The cluster is healthy, and ready for its first service.', 'good'];
-  return [`The cluster is healthy, with ${plural(services.length, 'service')} on ${plural(nodes.length, 'node')}.`, 'good'];
+  const members = nodes.filter((n) => n.status !== 'left');
+  return [`The cluster is healthy, with ${plural(services.length, 'service')} on ${plural(members.length, 'node')}.`, 'good'];
 }
 
 /** @param {string[]} names @param {string} noun @param {string} state */
