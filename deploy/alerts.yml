@@ -39,7 +39,7 @@ groups:
 
       - alert: HighErrorRate
         expr: |
-          sum by (job, service) (rate(orch_proxy_requests_total{service!="", code=~"5.."}[5m]))
+          sum by (job, service) (rate(orch_proxy_requests_total{service!="", code=~"500|502|503|504"}[5m]))
           / sum by (job, service) (rate(orch_proxy_requests_total[5m])) > 0.01
         for: 5m
         labels: {severity: warning}

@@ -40,6 +40,7 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 		rs.secure = peer.scheme == "https" || (peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https"))
 	}
 	rs.inside = peer.inside
+	rs.header = h
 	if rs.inside || !s.restricted {
 		err = rs.matchRedirect(target)
 	} else if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {

@@ -22,6 +22,7 @@ type bodyPump struct {
 	err       error         // set before done is closed
 	stopping  atomic.Bool
 	consumed  atomic.Bool // the whole body has been read
+	clock     uploadClock
 
 	mu        sync.Mutex
 	responded bool // the row has started to respond, so the response's timeouts apply
@@ -32,7 +33,9 @@ var errStopped = errors.New("the rest of the request body is no longer needed")
 const copySize = 32 << 10 // size of a body copy buffer
 
 func newBodyPump(c *clientConn) *bodyPump {
-	return &bodyPump{c: c, maxBody: c.bufs.state.service.MaxBody}
+	p := &bodyPump{c: c, maxBody: c.bufs.state.service.MaxBody}
+	c.bufs.state.upload = &p.clock
+	return p
 }
 
 // started reports whether part of the body may have been consumed.
@@ -133,6 +136,7 @@ func (p *bodyPump) run() {
 		p.err = p.sendChunked()
 	}
 	if p.err == nil {
+		p.clock.endBody()
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !p.responded { // now wait for the response
@@ -184,7 +188,9 @@ func (p *bodyPump) sendFixedLength(left int64) error {
 // splice moves the rest of the body with splice(2).
 func (p *bodyPump) splice(s *splicePipe, left int64) error {
 	for left > 0 {
+		p.clock.beginRead()
 		n, err := s.fillFrom(p.c.raw, left)
+		p.clock.endRead()
 		if err != nil {
 			if err = p.readError(err); err != nil {
 				return err
@@ -315,7 +321,9 @@ func (p *bodyPump) readBuffered(b []byte) (int, error) {
 
 func (p *bodyPump) read(b []byte) (int, error) {
 	for {
+		p.clock.beginRead()
 		n, err := p.c.conn.Read(b)
+		p.clock.endRead()
 		if n > 0 {
 			return n, nil
 		}

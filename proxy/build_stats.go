@@ -69,12 +69,16 @@ func (p *Proxy) pruneBuildStats(r *routingTable) {
 
 // countResponse notes the end of the current attempt's wait, and counts it unless it has been counted.
 func (rs *requestState) countResponse(u *upstream, code int) {
-	rs.headerTime = time.Since(rs.start)
+	uploading := rs.upload.waited()
+	rs.headerTime = time.Since(rs.start) - uploading
+	if !isFailure(code) {
+		u.stats.outcomes.noteSuccess(rs.proxy.clients.now.Load())
+	}
 	s := u.build.Load()
 	if s == nil || rs.attemptStart.IsZero() {
 		return
 	}
-	latency := time.Since(rs.attemptStart)
+	latency := time.Since(rs.attemptStart) - uploading
 	rs.attemptStart = time.Time{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +94,7 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 // countFailure counts an attempt that got no response, unless the client, this node or the network
 // is at fault.
 func (rs *requestState) countFailure(u *upstream, err error) {
-	if isNetworkUnreachable(err) {
+	if isNetworkUnreachable(err) || rs.isUploadStalled() {
 		return
 	}
 	if code := responseFor(err).status; code == http.StatusBadGateway || code == http.StatusGatewayTimeout {

@@ -58,6 +58,8 @@ type Config struct {
 	// the client is assumed to be gone and the row is released. The default is 10 s, so a client
 	// that only closed its sending side still gets any earlier response.
 	GoneAfter time.Duration
+	// abandonAfter is how long a client must have waited for RowResponses.Abandoned to count it.
+	abandonAfter time.Duration
 	// MaxConns limits this node's client connections.
 	// The default is 20,000, which is 200 MiB at 10 KiB per idle connection.
 	MaxConns int
@@ -142,6 +144,7 @@ func (c Config) withDefaults() Config {
 	duration(&c.BodyTimeout, 60*time.Second)
 	duration(&c.QuietTimeout, 10*time.Minute)
 	duration(&c.GoneAfter, 10*time.Second)
+	duration(&c.abandonAfter, 9800*time.Millisecond) // a client's timeout of 10 s starts before its request arrives
 	number(&c.MinBodyRate, 256)
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)

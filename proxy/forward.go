@@ -82,13 +82,13 @@ func (c *clientConn) admit() error {
 
 // writeError writes the response for err. closeAfter means that the connection must be closed.
 func (c *clientConn) writeError(err error, closeAfter bool) {
+	c.bufs.state.noteLocalResponse(responseFor(err))
 	if errors.Is(err, errClientGone) {
 		c.closing = true
 		return
 	}
 	r := responseFor(err).forService(c.bufs.state.service)
 	c.proxy.metrics.countLimit(r.limit)
-	c.bufs.state.clientAtFault = r.blamesClient()
 	closeAfter = closeAfter || c.draining() || c.timedOut()
 	if closeAfter {
 		c.closing = true

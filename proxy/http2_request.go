@@ -83,7 +83,9 @@ func (p *bodyPump) sendStream(s *http2Stream) error {
 	defer p.c.proxy.copyBufs.Put(buf)
 	var out []byte
 	for {
+		p.clock.beginRead()
 		n, err := s.Read(buf[:])
+		p.clock.endRead()
 		if p.total += int64(n); p.maxBody > 0 && p.total > p.maxBody {
 			return bodyTooLarge(p.maxBody)
 		}

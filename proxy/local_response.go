@@ -143,7 +143,7 @@ func (r *localResponse) retryAfter() bool { return r.status == http.StatusServic
 func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
 	r := responseFor(err)
 	e.proxy.metrics.countLimit(r.limit)
-	e.state.clientAtFault = r.blamesClient()
+	e.state.noteLocalResponse(r)
 	if isGRPCRequest(e.in) {
 		e.out.writeGRPCError(r)
 		return

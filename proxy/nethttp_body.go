@@ -102,6 +102,7 @@ type requestBody struct {
 	read            atomic.Bool
 	complete        atomic.Bool           // the whole body has been read
 	clientErr       atomic.Pointer[error] // first error from reading the client's body
+	clock           uploadClock
 
 	mu          sync.Mutex
 	closed      bool // the request has been served, so its stream may have been reused
@@ -151,10 +152,13 @@ func (b *requestBody) Read(p []byte) (int, error) {
 			}
 		}
 	}
+	b.clock.beginRead()
 	n, err := b.readWithTimeout(p)
+	b.clock.endRead()
 	b.remaining -= int64(n)
 	if (b.remaining == 0 && n > 0) || err == io.EOF {
 		b.complete.Store(true)
+		b.clock.endBody()
 		b.timer.reset(b.responseTimeout)
 	}
 	if err == io.EOF {

@@ -32,6 +32,7 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 			expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}),
 			done: make(chan struct{}),
 		}
+		e.state.upload = &e.body.clock
 		if isGRPCCall {
 			e.body.cfg = &e.proxy.grpcCfg
 		}

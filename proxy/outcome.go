@@ -3,6 +3,7 @@ package proxy
 import (
 	"math"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -27,7 +28,7 @@ type RecordedRequest struct {
 	// Target is as the client sent it, with the query.
 	Method, Host, Target string
 	Status               int
-	Latency              time.Duration // to the response header
+	Latency              time.Duration // to the response header, without the wait for the client's body
 	Failed, Slow         bool
 }
 
@@ -36,12 +37,24 @@ type outcomeCounts struct {
 	latency      [timeBuckets]atomic.Uint32
 	long         [longBuckets]atomic.Uint32
 	failed, slow atomic.Uint32
+	abandoned    atomic.Uint32
+	startErrors  atomic.Uint32
+	// lastSuccess is the time of the last response header that was no failure, in registry milliseconds, or 0.
+	lastSuccess atomic.Int64
 }
 
 // requestOutcome is what outcomeCounts records about one request.
 type requestOutcome struct {
 	latency      time.Duration
 	failed, slow bool
+	abandoned    bool
+	startError   bool
+}
+
+func (c *outcomeCounts) noteSuccess(now int64) {
+	if now >= c.lastSuccess.Load() { // at most one write for each tick of the clock
+		c.lastSuccess.Store(now + 1)
+	}
 }
 
 func (c *outcomeCounts) add(o requestOutcome) {
@@ -50,6 +63,12 @@ func (c *outcomeCounts) add(o requestOutcome) {
 	}
 	if o.slow {
 		c.slow.Add(1)
+	}
+	if o.abandoned {
+		c.abandoned.Add(1)
+	}
+	if o.startError {
+		c.startErrors.Add(1)
 	}
 	if o.latency >= longStart {
 		c.long[min(int(4*math.Log2(float64(o.latency)/float64(longStart))), longBuckets-1)].Add(1)
@@ -63,9 +82,74 @@ func (r *localResponse) blamesClient() bool {
 		r.status == http.StatusNotImplemented || r.status == http.StatusHTTPVersionNotSupported
 }
 
+// isFailure leaves out statuses such as 501 and 505, with which working applications refuse odd requests.
+func isFailure(code int) bool {
+	switch code {
+	case http.StatusInternalServerError, http.StatusBadGateway,
+		http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return false
+}
+
+// noteLocalResponse records the client's part in a response that the proxy generates.
+func (rs *requestState) noteLocalResponse(r *localResponse) {
+	rs.gaveUp = r == errClientClosedRequest || r == errWaiterClosed || r == errGRPCDeadline
+	rs.clientAtFault = rs.gaveUp || r.blamesClient() || rs.isUploadStalled()
+}
+
+// clientLeftAt returns when the client gave up. Over HTTP/1.1, its request goes on for up to GoneAfter.
+func (rs *requestState) clientLeftAt() time.Time {
+	if rs.client == nil || rs.client.closedAt.Load() == 0 {
+		return time.Now()
+	}
+	return rs.proxy.clients.start.Add(time.Duration(rs.client.closedAt.Load()) * time.Millisecond)
+}
+
+// wantsEvents reports whether the request is for server-sent events, whose header may come with the first event.
+func (rs *requestState) wantsEvents() bool {
+	return rs.header != nil && rs.header.get("Accept") == "text/event-stream"
+}
+
+// mayStaySilent reports whether the request may be for a stream that has had nothing to send.
+func (rs *requestState) mayStaySilent() bool {
+	if rs.header != nil && strings.HasPrefix(rs.header.get("Content-Type"), "application/grpc") {
+		return rs.header.get("Grpc-Timeout") == ""
+	}
+	return rs.wantsEvents()
+}
+
+// outcome judges an HTTP request that has ended after took.
+func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome {
+	o := requestOutcome{latency: rs.headerTime, failed: failed}
+	switch {
+	case rs.servedBy != nil:
+	case rs.gaveUp:
+		left := rs.clientLeftAt()
+		o.latency = max(0, left.Sub(rs.start)-rs.upload.waited())
+		sent, complete := rs.bodyEndedAt()
+		if !complete || rs.mayStaySilent() {
+			return o
+		}
+		o.abandoned = left.Sub(sent) >= rs.proxy.cfg.abandonAfter
+	default:
+		o.latency = max(0, took-rs.upload.waited())
+		if !failed {
+			return o // the service has no part in a refusal or a redirect
+		}
+	}
+	if rs.firstStart && !rs.holdDeadline.IsZero() {
+		o.startError = failed && rs.servedBy == nil
+		return o
+	}
+	limit := rs.service.SlowAfter
+	o.slow = limit > 0 && o.latency > limit && !rs.wantsEvents()
+	return o
+}
+
 // recordOutcome counts a request that has ended after took, and passes it on if it failed or was slow.
 func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, method, target string, took time.Duration) {
-	s, failed := rs.service, code >= http.StatusInternalServerError && !rs.clientAtFault
+	s, failed := rs.service, isFailure(code) && !rs.clientAtFault
 	if s == nil || s.TCP {
 		c.add(requestOutcome{latency: took, failed: failed})
 		return
@@ -74,13 +158,9 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 		c.add(requestOutcome{})
 		return
 	}
-	latency := took
-	if rs.servedBy != nil {
-		latency = rs.headerTime
-	}
-	overLimit := s.SlowAfter > 0 && latency > s.SlowAfter
-	c.add(requestOutcome{latency: latency, failed: failed, slow: overLimit})
-	slow := overLimit || latency > recordAfter
+	o := rs.outcome(failed, took)
+	c.add(o)
+	slow := o.slow || o.latency > recordAfter
 	if !failed && !slow {
 		return
 	}
@@ -89,7 +169,7 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 	}
 	r := RecordedRequest{
 		Service: s.Name, Method: method, Host: rs.host, Target: target,
-		Status: code, Latency: latency, Failed: failed, Slow: slow,
+		Status: code, Latency: o.latency, Failed: failed, Slow: slow,
 	}
 	if n := len(rs.tried); n > 0 {
 		r.Number, r.Build = rs.tried[n-1].Number, rs.tried[n-1].Build

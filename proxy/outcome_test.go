@@ -34,18 +34,27 @@ func forEachOutcomePath(t *testing.T, f http.HandlerFunc, edit func(*Service), t
 				recorded <- r
 			}
 			cfg := Config{NetHTTP: name == "nethttp", GoneAfter: time.Millisecond, RecordRequest: record}
+			cfg.abandonAfter = testAbandonAfter
 			test(t, outcomeTest{pp.start(t, cfg, table), recorded})
 		})
 	}
 }
 
-// wantCounts waits for the only request to be counted, which may be after the client has its response.
-func (o outcomeTest) wantCounts(t *testing.T, failed, slow uint32) {
+// counts waits for the only request to be counted, which may be after the client has its response.
+func (o outcomeTest) counts(t *testing.T) RowResponses {
 	t.Helper()
 	var got []RowResponses
 	read := o.proxy.ResponseReader()
 	testutil.WaitFor(t, "the request to be counted", func() bool { got = read(); return len(got) > 0 })
-	if len(got) != 1 || got[0].Errors != failed || got[0].Slow != slow {
+	if len(got) != 1 {
+		t.Errorf("responses = %+v, want those of one row", got)
+	}
+	return got[0]
+}
+
+func (o outcomeTest) wantCounts(t *testing.T, failed, slow uint32) {
+	t.Helper()
+	if got := o.counts(t); got.Errors != failed || got.Slow != slow {
 		t.Errorf("responses = %+v, want %d failed and %d slow", got, failed, slow)
 	}
 }

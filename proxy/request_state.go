@@ -44,8 +44,12 @@ type requestState struct {
 	cookie           string      // value of the sticky cookie
 	loginFields      string      // header lines that checkLogin adds to the response
 
-	headerTime    time.Duration // from start to the response header of servedBy
+	headerTime    time.Duration // from start to the response header of servedBy, without the wait for the client
 	clientAtFault bool          // the proxy's own response is no failure of the service
+	gaveUp        bool          // the client stopped waiting before there was a response
+	firstStart    bool          // the service had FirstStart when the request arrived
+	upload        *uploadClock  // nil unless the body is streamed
+	header        headerLookup  // nil until admit
 }
 
 // begin resets the state and finds the service, or returns the response that rejects the request.
@@ -69,6 +73,7 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 	if rs.service == nil {
 		return r.noRouteError(host)
 	}
+	rs.firstStart = rs.service.FirstStart
 	if d := rs.service.Timeout; d > 0 {
 		rs.responseDeadline = now.Add(d)
 	}

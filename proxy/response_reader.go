@@ -1,19 +1,45 @@
 package proxy
 
-import "maps"
+import (
+	"maps"
+	"time"
+)
 
 // RowResponses counts the responses of one row. Number is 0 for the proxy's own responses, and
 // Service is empty if no service matched.
 type RowResponses struct {
 	Service string
 	Number  int
-	Errors  uint32 // responses with a 5xx status, except those that the client has caused
+	Errors  uint32 // responses with status 500, 502, 503 or 504, except those that the client has caused
 	// Latency is a histogram of the time to the response header or, for a TCP service, to the end of
 	// the connection. Bucket i ends at 2^(17+i) ns, and the last one has no end.
 	Latency [timeBuckets]uint32
 	// Long divides that last bucket. Its bucket i ends at 2^(32+(i+1)/4) ns, and the last one has no end.
 	Long [longBuckets]uint32
 	Slow uint32 // requests that took longer than Service.SlowAfter
+	// Abandoned counts the requests whose clients gave up, 10 s or more after the end of their body.
+	Abandoned uint32
+	// StartErrors counts those of Errors that found no row during Service.FirstStart.
+	StartErrors uint32
+}
+
+// SinceLastSuccess returns how long ago each service last began a response that was no failure. A stream
+// counts when it begins, whereas RowResponses has it when it ends.
+func (p *Proxy) SinceLastSuccess() map[string]time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ages := map[string]time.Duration{}
+	for k, s := range p.stats {
+		at := s.outcomes.lastSuccess.Load()
+		if at == 0 {
+			continue
+		}
+		age := time.Duration(p.clients.elapsedMillis()-at) * time.Millisecond
+		if other, ok := ages[k.service]; !ok || age < other {
+			ages[k.service] = age
+		}
+	}
+	return ages
 }
 
 // ResponseReader returns a function that lists the responses since its previous call, omitting the
@@ -32,8 +58,10 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 				return
 			}
 			now.Errors, now.Slow = c.failed.Load(), c.slow.Load()
+			now.Abandoned, now.StartErrors = c.abandoned.Load(), c.startErrors.Load()
 			added := RowResponses{
 				Service: k.service, Number: k.number, Errors: now.Errors - before.Errors, Slow: now.Slow - before.Slow,
+				Abandoned: now.Abandoned - before.Abandoned, StartErrors: now.StartErrors - before.StartErrors,
 			}
 			for i, n := range now.Latency {
 				added.Latency[i] = n - before.Latency[i]

@@ -230,6 +230,7 @@ func sameService(a, b Service) bool {
 		a.Preview == b.Preview,
 		a.CountBuilds == b.CountBuilds,
 		a.SlowAfter == b.SlowAfter,
+		a.FirstStart == b.FirstStart,
 		a.Compress == b.Compress,
 		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal),
 		slices.Equal(a.Allow, b.Allow),

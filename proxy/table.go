@@ -85,6 +85,8 @@ type Service struct {
 
 	// SlowAfter, if set, is the time to the response header beyond which RowResponses.Slow counts a request.
 	SlowAfter time.Duration `json:",omitzero"`
+	// FirstStart is true during the first rollout. A request that has to wait for a row then raises no alert.
+	FirstStart bool `json:",omitzero"`
 
 	// Compress compresses text responses for clients that accept zstd or gzip.
 	Compress bool `json:",omitzero"`

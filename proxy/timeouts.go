@@ -35,6 +35,7 @@ type connTimer struct {
 	nextProbe     int64         // when to probe the sockets next; owned by the sweep
 	ackedDeadline int64         // the deadline for which acked was sampled; owned by the sweep
 	acked         int64         // bytes that the client had acknowledged at that point
+	closedAt      atomic.Int64  // when a probe first found that the client had closed its side, or 0
 	clientGone    atomic.Bool   // the client has disconnected, or has reset the stream
 	detached      atomic.Bool   // served by net/http or proxied as plain TCP
 	mu            sync.Mutex    // held while other goroutines set socket deadlines
@@ -209,6 +210,9 @@ func (c *clientConn) probeSockets(silentSince, now int64) {
 	waited := now - silentSince
 	c.nextProbe = now + min(max(waited/8, minProbeInterval.Milliseconds()), maxProbeInterval.Milliseconds())
 	closed, reset := c.peerState()
+	if closed {
+		c.closedAt.CompareAndSwap(0, now)
+	}
 	gone := reset || (closed && waited >= c.proxy.cfg.GoneAfter.Milliseconds())
 	if !gone && waited < ackTimeout.Milliseconds() {
 		return

@@ -1,0 +1,244 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/scripts/testutil"
+)
+
+const testAbandonAfter = 20 * time.Millisecond
+
+func makeAllSlow(s *Service) { s.SlowAfter = time.Nanosecond }
+
+// unfinishedBody sends one byte, and then nothing until ctx is done.
+func unfinishedBody(ctx context.Context) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	go io.WriteString(w, "x")
+	return r
+}
+
+func TestWhichAbortedRequestsAreAbandoned(t *testing.T) {
+	const grpc = "application/grpc"
+	large := func(context.Context) io.Reader { return strings.NewReader(strings.Repeat("x", 200<<10)) }
+	none := func(context.Context) io.Reader { return nil }
+	for name, c := range map[string]struct {
+		body   func(context.Context) io.Reader
+		header http.Header
+		want   uint32
+	}{
+		"no body":           {none, http.Header{}, 1},
+		"whole upload":      {large, http.Header{}, 1},
+		"unfinished upload": {unfinishedBody, http.Header{}, 0},
+		"events":            {none, http.Header{"Accept": {"text/event-stream"}}, 0},
+		"gRPC stream":       {none, http.Header{"Content-Type": {grpc}}, 0},
+		"gRPC call":         {none, http.Header{"Content-Type": {grpc}, "Grpc-Timeout": {"30S"}}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			aborts := make(chan context.CancelFunc, 1)
+			hang := func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.Path != "/hang" {
+					return
+				}
+				io.CopyN(io.Discard, r.Body, r.ContentLength)
+				time.AfterFunc(15*testAbandonAfter, <-aborts)
+				io.Copy(io.Discard, r.Body)
+				<-r.Context().Done()
+			}
+			forEachOutcomePath(t, hang, makeAllSlow, func(t *testing.T, o outcomeTest) {
+				ctx, cancel := context.WithCancel(t.Context())
+				aborts <- cancel
+				req, _ := http.NewRequestWithContext(ctx, "POST", o.url+"/hang", c.body(ctx))
+				req.Header = c.header
+				if resp, err := o.transport.RoundTrip(req); err == nil {
+					resp.Body.Close()
+					t.Fatalf("status = %d, want no response", resp.StatusCode)
+				}
+				if got := o.counts(t); got.Abandoned != c.want || got.Slow != c.want || got.Errors != 0 {
+					t.Errorf("responses = %+v, want %d abandoned and slow, and no error", got, c.want)
+				}
+				if got := o.proxy.SinceLastSuccess(); len(got) != 0 {
+					t.Errorf("last successes = %v, want none", got)
+				}
+			})
+		})
+	}
+}
+
+// The proxy keeps such a request for GoneAfter, which is not time that the client has waited.
+func TestClientThatLeavesAtOnceAbandonsNothing(t *testing.T) {
+	t.Parallel()
+	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	cfg := Config{GoneAfter: 3 * time.Second, abandonAfter: 2800 * time.Millisecond}
+	o := outcomeTest{optionClient: protocolPair{}.start(t, cfg, untimedTable(row))}
+	conn, err := net.Dial("tcp", strings.TrimPrefix(o.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	io.WriteString(conn, getRequest)
+	conn.Close()
+	if got := o.counts(t); got.Abandoned != 0 || got.Number != 0 {
+		t.Errorf("responses = %+v, want an unanswered request that is not abandoned", got)
+	}
+}
+
+func TestWaitOfAnAbandonedRequestBeginsAfterItsBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for wait, want := range map[time.Duration]bool{9 * time.Second: false, 10 * time.Second: true} {
+			rs := requestState{proxy: &Proxy{cfg: Default()}, service: newThreeRowService(), start: time.Now()}
+			rs.upload = &uploadClock{}
+			rs.upload.beginRead()
+			time.Sleep(time.Minute)
+			rs.upload.endRead()
+			rs.upload.endBody()
+			time.Sleep(wait)
+			rs.noteLocalResponse(errClientClosedRequest)
+			if got := rs.outcome(false, time.Since(rs.start)); got.abandoned != want || got.latency != wait {
+				t.Errorf("outcome after %v = %+v, want that latency, and abandoned = %t", wait, got, want)
+			}
+		}
+	})
+}
+
+func TestOpenStreamIsASuccess(t *testing.T) {
+	stream := func(w http.ResponseWriter, r *http.Request) {
+		http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}
+	forEachOutcomePath(t, stream, func(*Service) {}, func(t *testing.T, o outcomeTest) {
+		resp := o.send(t, "GET", "/download", nil)
+		if _, ok := o.proxy.SinceLastSuccess()["acts"]; !ok {
+			t.Error("the service has no success while its stream is open")
+		}
+		time.Sleep(2 * testAbandonAfter)
+		resp.Body.Close()
+		if got := o.counts(t); got.Abandoned != 0 || got.Errors != 0 {
+			t.Errorf("responses = %+v, want nothing abandoned and no error", got)
+		}
+	})
+}
+
+func TestClosedWebSocketIsASuccess(t *testing.T) {
+	upgrade := func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		io.Copy(io.Discard, conn)
+	}
+	table := untimedTable(protocolPair{}.startRow(t, 1, upgrade))
+	o := outcomeTest{optionClient: protocolPair{}.start(t, Config{abandonAfter: time.Nanosecond}, table)}
+	o.send(t, "GET", "/", nil, "Connection", "Upgrade", "Upgrade", "websocket").Body.Close()
+	if got := o.counts(t); got.Abandoned != 0 || got.Errors != 0 || len(o.proxy.SinceLastSuccess()) != 1 {
+		t.Errorf("responses = %+v, want only a success", got)
+	}
+}
+
+func TestLatencyLeavesOutTheWaitForTheClient(t *testing.T) {
+	const pause = 300 * time.Millisecond
+	for name, length := range map[string]int64{"chunked": -1, "copied": 2, "spliced": 2 * spliceThreshold} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			arrived := make(chan struct{}, 1)
+			read := func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/upload" {
+					arrived <- struct{}{}
+					io.Copy(io.Discard, r.Body)
+				}
+			}
+			forEachOutcomePath(t, read, makeAllSlow, func(t *testing.T, o outcomeTest) {
+				body, w := io.Pipe()
+				go func() {
+					defer w.Close()
+					io.WriteString(w, "x")
+					<-arrived
+					time.Sleep(pause)
+					w.Write(make([]byte, max(length-1, 1)))
+				}()
+				req, _ := http.NewRequestWithContext(t.Context(), "POST", o.url+"/upload", body)
+				req.ContentLength = length
+				start := time.Now()
+				resp, err := o.transport.RoundTrip(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				took := time.Since(start)
+				resp.Body.Close()
+				if r := o.wantRecord(t, "POST", "/upload", http.StatusOK, false); r.Latency > took-pause/2 {
+					t.Errorf("latency = %v of %v, want it without the client's pause of %v", r.Latency, took, pause)
+				}
+			})
+		})
+	}
+}
+
+func TestRowThatDropsAStalledUploadHasNotFailed(t *testing.T) {
+	t.Parallel()
+	drop := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/upload" {
+			return
+		}
+		time.Sleep(2 * minUploadStall)
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			conn.Close() // the server would first read the rest of the body
+		}
+		panic(http.ErrAbortHandler)
+	}
+	for name, pp := range map[string]protocolPair{
+		"http1": {}, "http2 client": {clientHTTP2: true}, "http2 container": {clientHTTP2: true, rowHTTP2: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := outcomeTest{optionClient: pp.start(t, Config{}, untimedTable(pp.startRow(t, 1, drop)))}
+			resp := o.send(t, "POST", "/upload", unfinishedBody(t.Context()))
+			if resp.StatusCode != http.StatusBadGateway {
+				t.Errorf("status = %d, want 502", resp.StatusCode)
+			}
+			o.wantCounts(t, 0, 0)
+		})
+	}
+}
+
+func TestOnlyFourStatusesAreFailures(t *testing.T) {
+	for status, failed := range map[int]uint32{500: 1, 501: 0, 502: 1, 503: 1, 504: 1, 505: 0} {
+		respond := func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/dav" {
+				w.WriteHeader(status)
+			}
+		}
+		forEachOutcomePath(t, respond, func(*Service) {}, func(t *testing.T, o outcomeTest) {
+			readText(t, o.send(t, "PROPFIND", "/dav", nil).Body)
+			o.wantCounts(t, failed, 0)
+		})
+	}
+}
+
+func TestWaitForTheFirstContainerIsExcused(t *testing.T) {
+	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
+		c := pp.start(t, Config{Hold: time.Millisecond}, untimedTable())
+		read := c.proxy.ResponseReader()
+		for i, excused := range []uint32{1, 0} {
+			table := untimedTable()
+			table.Index += uint64(i + 1)
+			table.Services[0].FirstStart = excused == 1
+			makeAllSlow(&table.Services[0])
+			c.proxy.SetTable(table)
+			c.get(t, "/")
+			var got []RowResponses
+			testutil.WaitFor(t, "the request to be counted", func() bool { got = read(); return len(got) > 0 })
+			if r := got[0]; r.Errors != 1 || r.StartErrors != excused || r.Slow != 1-excused {
+				t.Errorf("responses = %+v, want one error, %d of the start and %d slow", r, excused, 1-excused)
+			}
+		}
+	})
+}
