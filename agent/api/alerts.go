@@ -9,12 +9,12 @@ import (
 
 // RequestAlert says that a service is failing or slow.
 type RequestAlert struct {
-	// Count of the Requests of the last two minutes failed, or took longer than alert.p95.
+	// Count of the Requests of the last two minutes failed, were given up, or took longer than alert.p95.
 	Count    uint64 `json:"count"`
 	Requests uint64 `json:"requests"`
-	// Since is when it began, to the minute.
+	// Since is when it began.
 	Since time.Time `json:"since"`
-	// Reason has the share, and Advice a deployment of the last hour and the next command. Neither has a path.
+	// Reason has the share, and Advice the deployment before it and the next command. Neither has a path.
 	Reason string `json:"reason"`
 	Advice string `json:"advice"`
 }
@@ -24,6 +24,10 @@ type Measurements struct {
 	// Requests has the services that had any lately.
 	Requests map[string]stats.RecentRequests `json:"requests,omitempty"`
 	Warnings []ResourceWarning               `json:"warnings,omitempty"`
+	// Unanswered has those of Requests of which none succeeded, with the requests that clients gave up.
+	Unanswered map[string]stats.RecentProblems `json:"unanswered,omitempty"`
+	// SinceRollout has the part of Requests that came after the end of each service's latest rollout.
+	SinceRollout map[string]stats.RecentCounts `json:"since_rollout,omitempty"`
 }
 
 // ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.

@@ -23,7 +23,7 @@ type Figures struct {
 // received it.
 type Traffic struct {
 	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"` // responses with a 5xx status that the client has not caused
+	Errors   uint64 `json:"errors"` // responses with status 500, 502, 503 or 504 that the client has not caused
 	// RequestRate and ErrorRate are per second.
 	RequestRate float64 `json:"request_rate"`
 	ErrorRate   float64 `json:"error_rate"`

@@ -47,6 +47,9 @@ type Problem struct {
 	// Expected problems follow from something else. They are not reported, but one that was reported
 	// before has not ended either.
 	Expected bool
+	// DeployedAt is the start (ms) of the latest deployment that is known to have the problem, or 0. If that
+	// is later than the start of an open alert, the problem is reported again.
+	DeployedAt int64
 }
 
 // Observation is the health of the cluster at one moment.
@@ -91,6 +94,9 @@ func planProblems(n fsm.Notifications, seen Observation, now int64) (c fsm.Updat
 // advanceAlert returns the next state of an alert. p is nil if its problem was not observed.
 func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, []fsm.Notice) {
 	switch {
+	case a.Firing && p != nil && p.isOfDeploymentAfter(a.Since, now):
+		a.Count = 0 // a new deployment's problem is not flapping
+		return fire(a, *p, now)
 	case a.Firing && (p != nil || unknown):
 		a.ClearSince = 0
 	case p != nil && !p.Expected:
@@ -116,8 +122,14 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 	return a, nil
 }
 
+// isOfDeploymentAfter reports whether a deployment that began after since is due to be reported for p.
+func (p Problem) isOfDeploymentAfter(since, now int64) bool {
+	return !p.Expected && p.DeployedAt > since && elapsed(p.DeployedAt, now) >= reportAfter
+}
+
 func fire(a fsm.Alert, p Problem, now int64) (fsm.Alert, []fsm.Notice) {
 	a.Count++
+	a.Since = max(a.Since, p.DeployedAt)
 	if a.Count > 1 {
 		p.Advice = fmt.Sprintf("this has returned, so it counts as resolved only after %.0f minutes without it; %s",
 			resolveAfter(a.Count).Minutes(), p.Advice)

@@ -47,13 +47,20 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 		switch {
 		case noticeType != typeProblem:
 			c.Notices = append(c.Notices, newNotice(noticeType, p, e.At))
-		case !a.Firing:
+		case !a.Firing, followsNewRollout(v, e, a.Since):
 			a.Since = e.At
 			fired, notices := fire(a, p, e.At)
 			c.Put, c.Notices = append(c.Put, fired), append(c.Notices, notices...)
 		}
 	}
 	return c, changed
+}
+
+// followsNewRollout reports whether the event's service was updated between since and the event.
+func followsNewRollout(v *fsm.State, e fsm.Event, since int64) bool {
+	sv, _ := v.Service(e.Service)
+	r := sv.Newest()
+	return r.Outcome == fsm.Good && r.At > since && r.Ended <= e.At
 }
 
 // describeEvent returns the type of notice for an event, or "". The event's reason completes the

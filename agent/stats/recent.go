@@ -1,12 +1,19 @@
 package stats
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// AlertWindow is the time over which a service is judged as failing or slow.
 	AlertWindow = 2 * time.Minute
 	// SlowShare is the share of requests beyond a limit above which the 95th percentile exceeds it.
 	SlowShare = 0.05
+
+	windowSeconds = int64(AlertWindow / time.Second)
+	// fallbackErrorShare dates the failures of a service that has no limit for them.
+	fallbackErrorShare = 0.1
 )
 
 // RecentRequests counts the requests that a node has received for a service within AlertWindow.
@@ -16,59 +23,85 @@ type RecentRequests struct {
 	Slow     RecentProblems `json:"slow,omitzero"`
 }
 
-// RecentProblems counts the requests that failed, or those that were slow.
+// RecentProblems counts the requests that failed, were slow, or were abandoned.
 type RecentProblems struct {
 	Count uint64 `json:"count"`
-	// Since is the second at which their share became too high, to the minute.
+	// Since is the second at which their share became too high.
 	Since int64 `json:"since"`
 }
 
-// RecentRequests returns the counts of the services that had requests. errorShare returns the share
-// from which a service is failing.
-func (r *Recorder) RecentRequests(errorShare func(service string) float64) map[string]RecentRequests {
+// RecentCounts is what a node knows about the requests of a service within AlertWindow.
+type RecentCounts struct {
+	RecentRequests
+	// Abandoned are the requests whose clients gave up after a long wait.
+	Abandoned RecentProblems `json:"abandoned,omitzero"`
+}
+
+// RecentCounts returns a service's counts, leaving out the seconds before from.
+func (r *Recorder) RecentCounts(service string, from int64) RecentCounts {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out, start := map[string]RecentRequests{}, r.end-int64(AlertWindow/time.Second)
-	for name, s := range r.services {
-		var sum RecentRequests
-		for second := max(start, s.began, 0); second <= s.seconds.newest; second++ {
-			sample := &s.seconds.samples[second%int64(len(s.seconds.samples))]
-			if sample.stopped() {
-				continue
-			}
-			sum.Requests += sample.Requests()
-			sum.Failed.add(second, sample.Errors)
-			sum.Slow.add(second, sample.Slow)
-		}
-		if sum.Failed.Count > 0 {
-			sum.Failed.Since = s.onset(sum.Failed.Since, errorShare(name), func(m Sample) uint32 { return m.Errors })
-		}
-		if sum.Slow.Count > 0 {
-			sum.Slow.Since = s.onset(sum.Slow.Since, SlowShare, func(m Sample) uint32 { return m.Slow })
-		}
-		if sum.Requests > 0 {
-			out[name] = sum
-		}
+	s := r.services[service]
+	if s == nil {
+		return RecentCounts{}
 	}
-	return out
+	return s.countsFrom(max(from, r.end-windowSeconds))
+}
+
+func (s *series) countsFrom(from int64) (sum RecentCounts) {
+	for second := max(from, s.began, 0); second <= s.seconds.newest; second++ {
+		s.addTo(&sum, &s.seconds.samples[second%int64(len(s.seconds.samples))])
+	}
+	return sum
+}
+
+// addTo adds the requests of a sample that the service was meant to serve.
+func (s *series) addTo(sum *RecentCounts, sample *Sample) {
+	if sample.stopped() {
+		return
+	}
+	// The proxy's counters are not read at one instant, so a part can be ahead of its total.
+	excused := min(sample.startErrors, sample.Errors)
+	sum.Requests += sample.Requests() - min(uint64(excused), sample.Requests())
+	sum.Failed.add(s.failed.second, sample.Errors-excused)
+	sum.Slow.add(s.slow.second, sample.Slow)
+	sum.Abandoned.add(s.abandoned.second, sample.abandoned)
 }
 
 // stopped reports whether the service is known to have been stopped, and so was meant to refuse requests.
 func (s *Sample) stopped() bool { return s.HasReplicas && s.Replicas.Desired == 0 }
 
-func (p *RecentProblems) add(second int64, count uint32) {
-	if p.Count == 0 && count > 0 {
-		p.Since = second
+func (p *RecentProblems) add(since int64, count uint32) {
+	if count > 0 {
+		p.Since = since
+		p.Count += uint64(count)
 	}
-	p.Count += uint64(count)
 }
 
-// onset goes back from a second for as long as each minute has at least a share of such requests.
-func (s *series) onset(second int64, share float64, count func(Sample) uint32) int64 {
-	for minute := second/60 - 1; ; minute-- {
-		m := s.minutes.sum(minute, minute+1)
-		if count(m) == 0 || m.stopped() || float64(count(m)) < share*float64(m.Requests()) {
-			return (minute + 1) * 60
-		}
+// onset is the second since which too many requests have had a problem. It tells the deployment that came
+// before the problem from the rollback that followed, which may be in the same minute.
+type onset struct {
+	second int64
+	excess float64 // problems since then beyond the allowed share
+}
+
+// trackOnsets must be called before the sample is added to the series.
+func (s *series) trackOnsets(second int64, sample *Sample, errorShare float64) {
+	var added, window RecentCounts
+	s.addTo(&added, sample)
+	if added.Failed.Count+added.Slow.Count+added.Abandoned.Count > 0 {
+		window = s.countsFrom(second - windowSeconds)
 	}
+	track := func(o *onset, share float64, count, inWindow uint64) {
+		wasTooHigh := inWindow > 0 && float64(inWindow) >= share*float64(window.Requests)
+		isNew := second-o.second < windowSeconds // the window still has the good requests before it
+		continues := (isNew || wasTooHigh) && o.excess >= 0
+		if count > 0 && !continues {
+			*o = onset{second: second}
+		}
+		o.excess += float64(count) - share*float64(added.Requests)
+	}
+	track(&s.failed, cmp.Or(errorShare, fallbackErrorShare), added.Failed.Count, window.Failed.Count)
+	track(&s.slow, SlowShare, added.Slow.Count, window.Slow.Count)
+	track(&s.abandoned, 0, added.Abandoned.Count, window.Abandoned.Count)
 }

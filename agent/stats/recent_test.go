@@ -8,7 +8,7 @@ import (
 
 func (r *testRecorder) wantRecent(t *testing.T, want RecentRequests) {
 	t.Helper()
-	if got := r.RecentRequests(func(string) float64 { return 0.1 })["web"]; got != want {
+	if got := r.RecentCounts("web", 0).RecentRequests; got != want {
 		t.Errorf("recent requests = %+v, want %+v", got, want)
 	}
 }
@@ -31,6 +31,27 @@ func TestRecentRequestsCoverTheWindowAndFindTheOnset(t *testing.T) {
 	r.second += 1000 // a stall
 	r.advance(1)
 	r.wantRecent(t, RecentRequests{})
+}
+
+func TestOnsetIsExactAndOutlivesTheSeconds(t *testing.T) {
+	r := newTestRecorder()
+	web := &r.in.Responses[0]
+	web.Latency = Histogram{4: 100}
+	for range 2 { // the second outage has its own onset
+		web.Errors = 1
+		r.advance(217)
+		began := r.second
+		web.Errors = 100
+		r.advance(1000)
+		r.wantRecent(t, RecentRequests{Requests: 12000, Failed: RecentProblems{12000, began}})
+	}
+}
+
+func TestRecentRequestsOmitTheErrorsOfAFirstStart(t *testing.T) {
+	r := newTestRecorder()
+	r.in.Responses[0].StartErrors = 1
+	r.advance(30)
+	r.wantRecent(t, RecentRequests{Requests: 60})
 }
 
 func TestRecentRequestsOmitTheTimeOfAStop(t *testing.T) {

@@ -32,6 +32,10 @@ type Responses struct {
 	Latency Histogram
 	Long    LongHistogram
 	Slow    uint32
+	// Abandoned counts the requests whose clients gave up after a long wait.
+	Abandoned uint32
+	// StartErrors counts those of Errors that came before the service's first container was ready.
+	StartErrors uint32
 }
 
 // Reading is the input for one sample. The recorder does not modify its maps.
@@ -49,6 +53,8 @@ type Reading struct {
 	Restarts map[string]uint32
 	// MemoryLimits has the limits of this node's containers, in bytes.
 	MemoryLimits map[Container]float32
+	// ErrorShares has the share of failed requests from which each service is failing.
+	ErrorShares map[string]float64
 }
 
 // Report is one node's response to a Query.
@@ -144,6 +150,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	for i := range in.Responses {
 		c := &in.Responses[i]
 		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors, Slow: c.Slow}
+		added.abandoned, added.startErrors = c.Abandoned, c.StartErrors
 		if c.Long != (LongHistogram{}) {
 			added.Long = &c.Long
 		}
@@ -179,6 +186,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		if u, runsHere := usage[name]; !runsHere || u != (Usage{}) {
 			s.Usage, s.usageSeconds = u, seconds
 		}
+		r.services[name].trackOnsets(r.end-1, &s, in.ErrorShares[name])
 		r.services[name].add(r.end-1, s)
 	}
 	r.node.add(r.end-1, node)

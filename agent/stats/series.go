@@ -45,7 +45,8 @@ func (r *ring) sum(first, end int64) (total Sample) {
 type series struct {
 	seconds, minutes ring
 	// The series has the figures from the second began on. Those before saved have been taken for the files.
-	began, saved int64
+	began, saved            int64
+	failed, slow, abandoned onset
 }
 
 func newSeries(began int64) *series {

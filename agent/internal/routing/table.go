@@ -34,7 +34,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
-			SlowAfter: s.Spec.Alert.MaxP95(),
+			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s),
 		}
 		if r := s.Spec.RateLimit; r != nil {
 			p.RateLimit = proxy.RateLimit{Requests: r.Requests, Per: r.Period()}
@@ -67,6 +67,12 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 		t.Services = append(t.Services, p)
 	}
 	return t
+}
+
+// isFirstStart reports whether a service is being rolled out, and no rollout of it has succeeded yet.
+func isFirstStart(s fsm.Service) bool {
+	wasGood := slices.ContainsFunc(s.Revisions, func(r fsm.Revision) bool { return r.Outcome == fsm.Good })
+	return !wasGood && s.Newest().Outcome == fsm.Rolling
 }
 
 // portTargets returns the containers of a service that accept connections on any port. They include

@@ -150,3 +150,15 @@ func TestTargetsIncludeUnhealthyContainers(t *testing.T) {
 		t.Errorf("targets = %+v, want %+v", got, want)
 	}
 }
+
+func TestOnlyTheRolloutOfANewServiceIsAFirstStart(t *testing.T) {
+	for outcomes, want := range map[[2]fsm.Outcome]bool{
+		{fsm.Failed, fsm.Rolling}: true, {fsm.Good, fsm.Rolling}: false, {fsm.Replaced, fsm.Failed}: false,
+	} {
+		web := fsm.Service{Name: "web", Revisions: []fsm.Revision{{Outcome: outcomes[0]}, {Outcome: outcomes[1]}}}
+		table := Table(&fsm.State{Services: []fsm.Service{web}}, "n1", NewLocalRestarts(func() {}))
+		if got := table.Services[0].FirstStart; got != want {
+			t.Errorf("%v: first start = %t, want %t", outcomes, got, want)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
@@ -25,6 +26,7 @@ type Stats struct {
 	Disk      *DiskChecker
 	Source    api.StatsSource
 	view      func() *fsm.State
+	proxy     *proxy.Proxy
 }
 
 // StatsConfig is where the figures come from.
@@ -56,13 +58,14 @@ func NewStats(c StatsConfig) *Stats {
 	resources := &stats.ResourceSampler{Dir: c.DataDir, Running: running, Open: c.OpenUsage, Logger: c.Logger}
 	responses, replicas := c.Proxy.ResponseReader(), perView(m.Views.View, countReplicas)
 	tcp := perView(m.Views.View, tcpServices)
+	shares := perView(m.Views.View, errorShares)
 	limits := perView(m.Views.View, func(v *fsm.State) map[stats.Container]float32 { return memoryLimits(v, self) })
 	isCurrent := func() bool { return m.Views.Leader() != "" && c.Worker.Ready() }
 	restarts := restartCounter{self: self}
 	recorder := stats.NewRecorder(self, m.Clock.Now, func() stats.Reading {
 		in := stats.Reading{
 			Services: replicas(), TCP: tcp(), Stale: !isCurrent(),
-			Resources: resources.Latest(), MemoryLimits: limits(),
+			Resources: resources.Latest(), MemoryLimits: limits(), ErrorShares: shares(),
 		}
 		if !in.Stale { // a node that starts replays restarts that it has already counted
 			in.Restarts = restarts.count(m.Views.View())
@@ -71,6 +74,7 @@ func NewStats(c StatsConfig) *Stats {
 			in.Responses = append(in.Responses, stats.Responses{
 				Container: stats.Container{Service: r.Service, Number: r.Number},
 				Errors:    r.Errors, Latency: r.Latency, Long: r.Long, Slow: r.Slow,
+				Abandoned: r.Abandoned, StartErrors: r.StartErrors,
 			})
 		}
 		return in
@@ -86,7 +90,7 @@ func NewStats(c StatsConfig) *Stats {
 		},
 	}
 	return &Stats{
-		Recorder: recorder, Resources: resources, Files: files, view: m.Views.View,
+		Recorder: recorder, Resources: resources, Files: files, view: m.Views.View, proxy: c.Proxy,
 		Source: api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client},
 		Memory: &MemoryChecker{
 			Self: self, ClusterID: m.Identity.ClusterID, View: m.Views.View, Resources: resources.Latest,
@@ -100,14 +104,45 @@ func NewStats(c StatsConfig) *Stats {
 
 // Measure returns this node's warnings, and its share of what decides whether a service is failing or slow.
 func (s *Stats) Measure() api.Measurements {
-	errorShare := func(name string) float64 {
-		sv, _ := s.view().Service(name)
-		return sv.Spec.Alert.ErrorShare()
+	m := measureRequests(s.view(), s.Recorder, s.proxy.SinceLastSuccess(), time.UnixMilli(s.Source.Now()))
+	m.Warnings = slices.Concat(s.Memory.Warnings(), s.Disk.Warnings())
+	return m
+}
+
+func measureRequests(
+	v *fsm.State, r *stats.Recorder, sinceSuccess map[string]time.Duration, now time.Time,
+) api.Measurements {
+	m := api.Measurements{
+		Requests:     map[string]stats.RecentRequests{},
+		Unanswered:   map[string]stats.RecentProblems{},
+		SinceRollout: map[string]stats.RecentCounts{},
 	}
-	return api.Measurements{
-		Requests: s.Recorder.RecentRequests(errorShare),
-		Warnings: slices.Concat(s.Memory.Warnings(), s.Disk.Warnings()),
+	for _, sv := range v.Services {
+		counts := r.RecentCounts(sv.Name, 0)
+		age, everSucceeded := sinceSuccess[sv.Name]
+		succeeded := everSucceeded && age < stats.AlertWindow
+		if counts.Requests == 0 && !succeeded {
+			continue
+		}
+		m.Requests[sv.Name] = counts.RecentRequests
+		m.SinceRollout[sv.Name] = r.RecentCounts(sv.Name, sv.Newest().Ended/1000+1)
+		if succeeded {
+			continue
+		}
+		if everSucceeded { // clients also give up the long polls of a service that works
+			counts.Abandoned.Since = max(counts.Abandoned.Since, now.Add(-age).Unix())
+		}
+		m.Unanswered[sv.Name] = counts.Abandoned
 	}
+	return m
+}
+
+func errorShares(v *fsm.State) map[string]float64 {
+	shares := map[string]float64{}
+	for _, sv := range v.Services {
+		shares[sv.Name] = sv.Spec.Alert.ErrorShare()
+	}
+	return shares
 }
 
 func memoryLimits(v *fsm.State, node string) map[stats.Container]float32 {

@@ -15,42 +15,88 @@ import (
 const (
 	// minFailures keeps a few errors of a quiet service from making it failing.
 	minFailures = 10
-	// recentDeployment is for how long a deployment is named as a possible cause.
-	recentDeployment = time.Hour
+	// judgeRolloutAfter is how long after its end a rollout has had enough requests to be judged by them alone.
+	judgeRolloutAfter = time.Minute
 )
 
-// requestAlerts is the one rule for whether a service is failing or slow. nodes has the measurements of
-// the nodes that responded.
+// requestAlerts says whether a service is failing or slow. nodes has the measurements of the nodes that responded.
 func requestAlerts(
 	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
 ) (failing, slow *api.RequestAlert) {
 	if sv.Stopped || sv.Removing || sv.Spec.Protocol == fsm.TCP || v.IsPreview(sv.Spec.Project) {
 		return nil, nil
 	}
-	var sum stats.RecentRequests
-	for _, node := range nodes {
-		recent := node.Requests[sv.Name]
-		sum.Requests += recent.Requests
-		sum.Failed, sum.Slow = addProblems(sum.Failed, recent.Failed), addProblems(sum.Slow, recent.Slow)
-	}
-	share := func(p stats.RecentProblems) float64 { return float64(p.Count) / float64(max(sum.Requests, p.Count, 1)) }
-	alert := func(p stats.RecentProblems, what, flag string) *api.RequestAlert {
-		minutes := (max(0, now/1000-p.Since)/600 + 2) * 10
-		return &api.RequestAlert{
-			Count: p.Count, Requests: sum.Requests, Since: time.Unix(p.Since, 0).UTC(),
-			Reason: fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
-				100*share(p), what, p.Count, sum.Requests),
-			Advice: fmt.Sprintf("%ssee 'orchctl requests %s %s --since %dm'",
-				lastDeployment(v, sv, now), sv.Name, flag, minutes),
+	failing, slow = judgeRequests(sv, nodes, now, func(m api.Measurements) stats.RecentCounts {
+		return stats.RecentCounts{RecentRequests: m.Requests[sv.Name], Abandoned: m.Unanswered[sv.Name]}
+	})
+	for _, a := range []*api.RequestAlert{failing, slow} {
+		if a != nil {
+			a.Advice = changeBefore(v, sv, a.Since, now).describe(now) + a.Advice
 		}
 	}
-	if limit := sv.Spec.Alert.ErrorShare(); limit > 0 && sum.Failed.Count >= minFailures && share(sum.Failed) >= limit {
-		failing = alert(sum.Failed, "failed", "--failed")
+	return failing, slow
+}
+
+// alertsSinceRollout judges only the requests after the latest rollout, so that a fix or a rollback is not
+// charged with the failures before it.
+func alertsSinceRollout(
+	sv fsm.Service, nodes map[string]api.Measurements, now int64,
+) (failing, slow *api.RequestAlert) {
+	if r := sv.Newest(); r.Outcome != fsm.Good || now-r.Ended < judgeRolloutAfter.Milliseconds() {
+		return nil, nil
+	}
+	return judgeRequests(sv, nodes, now, func(m api.Measurements) stats.RecentCounts { return m.SinceRollout[sv.Name] })
+}
+
+// judgeRequests is the one rule for failing and slow. counts selects a node's share of the requests.
+func judgeRequests(
+	sv fsm.Service, nodes map[string]api.Measurements, now int64, counts func(api.Measurements) stats.RecentCounts,
+) (failing, slow *api.RequestAlert) {
+	var sum stats.RecentCounts
+	for _, node := range nodes {
+		recent := counts(node)
+		sum.Requests += recent.Requests
+		sum.Failed = addProblems(sum.Failed, recent.Failed)
+		sum.Slow = addProblems(sum.Slow, recent.Slow)
+		sum.Abandoned = addProblems(sum.Abandoned, recent.Abandoned)
+	}
+	share := func(p stats.RecentProblems) float64 { return float64(p.Count) / float64(max(sum.Requests, p.Count, 1)) }
+	describe := func(p stats.RecentProblems, what string) string {
+		return fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
+			100*share(p), what, p.Count, sum.Requests)
+	}
+	alert := func(p stats.RecentProblems, reason, flag string) *api.RequestAlert {
+		minutes := (max(0, now/1000-p.Since)/600 + 2) * 10
+		return &api.RequestAlert{
+			Count: p.Count, Requests: sum.Requests, Since: time.Unix(p.Since, 0).UTC(), Reason: reason,
+			Advice: fmt.Sprintf("see 'orchctl requests %s %s --since %dm'", sv.Name, flag, minutes),
+		}
+	}
+	switch limit := sv.Spec.Alert.ErrorShare(); {
+	case limit == 0:
+	case sum.Failed.Count >= minFailures && share(sum.Failed) >= limit:
+		failing = alert(sum.Failed, describe(sum.Failed, "failed"), "--failed")
+	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes):
+		reason := fmt.Sprintf("no request succeeded in the last 2 minutes, and clients gave up %d after 10s or more",
+			sum.Abandoned.Count)
+		failing = alert(sum.Abandoned, reason, "--slow")
 	}
 	if limit := sv.Spec.Alert.MaxP95(); limit > 0 && share(sum.Slow) > stats.SlowShare {
-		slow = alert(sum.Slow, "took over "+fsm.FormatDuration(limit), "--slow")
+		slow = alert(sum.Slow, describe(sum.Slow, "took over "+fsm.FormatDuration(limit)), "--slow")
 	}
 	return failing, slow
+}
+
+// anySucceeded is also true if an older node had requests, because that cannot tell.
+func anySucceeded(service string, nodes map[string]api.Measurements) bool {
+	for _, node := range nodes {
+		_, hadRequests := node.Requests[service]
+		_, unanswered := node.Unanswered[service]
+		if hadRequests && !unanswered {
+			return true
+		}
+	}
+	return false
 }
 
 func addProblems(sum, p stats.RecentProblems) stats.RecentProblems {
@@ -59,20 +105,6 @@ func addProblems(sum, p stats.RecentProblems) stats.RecentProblems {
 	}
 	sum.Count += p.Count
 	return sum
-}
-
-// lastDeployment returns the beginning of a sentence, or "" if nothing was deployed lately.
-func lastDeployment(v *fsm.State, sv fsm.Service, now int64) string {
-	what, at := fmt.Sprintf("revision %d", sv.Newest().Number), sv.Newest().At
-	d := v.History(sv.Spec.Project).Latest()
-	if d.Number > 0 && sv.Spec.Project != "" && now-d.At <= recentDeployment.Milliseconds() {
-		what, at = fmt.Sprintf("deployment %d of %s", d.Number, sv.Spec.Project), d.At
-	}
-	age := time.Duration(now-at) * time.Millisecond
-	if age > recentDeployment {
-		return ""
-	}
-	return fmt.Sprintf("%s began %s ago; ", what, fsm.FormatDuration(max(age.Round(time.Minute), time.Minute)))
 }
 
 // warningNotes returns the nodes' warnings for the status.
@@ -89,16 +121,25 @@ func warningNotes(nodes map[string]api.Measurements) (notes []fsm.CodedNote) {
 // measuredProblems returns the failing and slow services, and the nodes' warnings, for notifications.
 func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64) (out []notify.Problem) {
 	for _, sv := range v.Services {
-		add := func(state string, a *api.RequestAlert) {
-			if a != nil {
-				summary := fmt.Sprintf("service %s is %s since %s: %s",
-					sv.Name, state, a.Since.Format("15:04 MST"), a.Reason)
-				out = append(out, notify.Problem{Key: state + ":" + sv.Name, Summary: summary, Advice: a.Advice})
+		add := func(state string, a, sinceRollout *api.RequestAlert) {
+			if a == nil {
+				return
 			}
+			p := notify.Problem{
+				Key: state + ":" + sv.Name, Advice: a.Advice, DeployedAt: changeBefore(v, sv, a.Since, now).at,
+			}
+			when := "since " + a.Since.Format("15:04 MST")
+			if latest := latestRollout(v, sv); sinceRollout != nil && !latest.isBefore(a.Since) {
+				when = "also after " + latest.name
+				p.Advice, p.DeployedAt = sinceRollout.Advice, latest.at
+			}
+			p.Summary = fmt.Sprintf("service %s is %s %s: %s", sv.Name, state, when, a.Reason)
+			out = append(out, p)
 		}
 		failing, slow := requestAlerts(v, sv, nodes, now)
-		add("failing", failing)
-		add("slow", slow)
+		stillFailing, stillSlow := alertsSinceRollout(sv, nodes, now)
+		add("failing", failing, stillFailing)
+		add("slow", slow, stillSlow)
 	}
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
 		for _, w := range nodes[node].Warnings {

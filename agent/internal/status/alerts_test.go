@@ -79,7 +79,8 @@ func TestAlertNamesADeploymentOfTheLastHour(t *testing.T) {
 		}}
 		sv := fsm.Service{Spec: fsm.Spec{Project: x.project},
 			Revisions: []fsm.Revision{{Number: 3, At: alertTimeMinus(x.revision)}}}
-		if got := lastDeployment(v, sv, alertTime.UnixMilli()); got != x.want {
+		now := alertTime.UnixMilli()
+		if got := changeBefore(v, sv, alertTime, now).describe(now); got != x.want {
 			t.Errorf("%+v: got %q", x, got)
 		}
 	}
@@ -118,5 +119,76 @@ func TestMeasuredProblemsAndNotes(t *testing.T) {
 		notes[0].Subjects[0] != (fsm.Cause{Node: "n2", Service: "web"}) ||
 		notes[1].Subjects[0] != (fsm.Cause{Node: "n2"}) {
 		t.Errorf("notes = %+v, want one about web and one about only n2", notes)
+	}
+}
+
+func TestHangingServiceIsFailing(t *testing.T) {
+	hanging := func(abandoned uint64) api.Measurements {
+		m := measuredWeb(20, 0, 0, 0)
+		m.Unanswered = map[string]stats.RecentProblems{"web": {Count: abandoned, Since: alertTime.Unix()}}
+		return m
+	}
+	for name, x := range map[string]struct {
+		n1, n2 api.Measurements
+		errors fsm.Percent
+		want   bool
+	}{
+		"nodes add up":        {hanging(5), hanging(5), "", true},
+		"too few":             {hanging(5), hanging(4), "", false},
+		"an idle node":        {hanging(10), api.Measurements{}, "", true},
+		"a success elsewhere": {hanging(20), measuredWeb(1, 0, 0, 0), "", false},
+		"off":                 {hanging(20), hanging(20), "off", false},
+	} {
+		sv := fsm.Service{Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{Errors: x.errors}}}
+		nodes := map[string]api.Measurements{"n1": x.n1, "n2": x.n2}
+		if failing, _ := requestAlerts(&fsm.State{}, sv, nodes, alertTime.UnixMilli()); (failing != nil) != x.want {
+			t.Errorf("%s: failing = %+v, want %t", name, failing, x.want)
+		}
+	}
+}
+
+func TestProblemNamesTheDeploymentThatFails(t *testing.T) {
+	const minute = time.Minute
+	web := fsm.Service{Name: "web", Spec: fsm.Spec{Project: "shop"}, Revisions: []fsm.Revision{
+		{Number: 2, At: alertTimeMinus(2 * minute), Ended: alertTimeMinus(minute), Outcome: fsm.Good},
+	}}
+	history := fsm.ProjectHistory{Project: "shop", Deployments: []fsm.Deployment{
+		{Number: 1, At: alertTimeMinus(20 * minute)},
+		{Number: 2, At: alertTimeMinus(10 * minute), Dropped: []string{"db"},
+			Request: fsm.DeploymentRequest{Command: fsm.CommandRemove}},
+		{Number: 3, At: web.Newest().At, Services: []fsm.DeployedService{{Name: "web", Rollout: 2, Changed: true}}},
+	}}
+	v := &fsm.State{Services: []fsm.Service{web}, Histories: []fsm.ProjectHistory{history}}
+	for _, x := range []struct {
+		onset       time.Duration
+		failedSince uint64 // after deployment 3
+		text        string
+		deployedAt  int64
+	}{
+		{30 * minute, 0, "|see ", 0},
+		{10*minute + time.Second, 0, "|deployment 1 of shop began 20m ago; see ", alertTimeMinus(20 * minute)},
+		{5 * minute, 0, "|the removal of db from shop began 10m ago; see ", alertTimeMinus(10 * minute)},
+		{5 * minute, 20, "is failing also after deployment 3 of shop: ", web.Newest().At},
+		{minute, 20, "|deployment 3 of shop began 2m ago; see ", web.Newest().At},
+	} {
+		m := measuredWeb(100, 50, 0, x.onset)
+		after := measuredWeb(50, x.failedSince, 0, x.onset).Requests["web"]
+		m.SinceRollout = map[string]stats.RecentCounts{"web": {RecentRequests: after}}
+		p := measuredProblems(v, map[string]api.Measurements{"n1": m}, alertTime.UnixMilli())[0]
+		if !strings.Contains(p.Summary+"|"+p.Advice, x.text) || p.DeployedAt != x.deployedAt {
+			t.Errorf("problem = %+v, want %+v", p, x)
+		}
+	}
+}
+
+func TestOnlyACrashAfterARolloutIsChargedToIt(t *testing.T) {
+	web := fsm.Service{Name: "web", Decision: fsm.Decision{Desired: 1},
+		Revisions: []fsm.Revision{{Number: 2, At: 100, Ended: 200, Outcome: fsm.Good}}}
+	for crash, want := range map[int64]int64{150: 0, 250: 100} {
+		row := fsm.Container{Service: "web", Number: 1, Restarts: fsm.Restarts{Count: 1, At: crash}}
+		v := &fsm.State{Services: []fsm.Service{web}, Containers: []fsm.Container{row}}
+		if got := unhealthyServices(v, 300); len(got) != 1 || got[0].DeployedAt != want {
+			t.Errorf("crash at %d: problems = %+v, want one deployed at %d", crash, got, want)
+		}
 	}
 }

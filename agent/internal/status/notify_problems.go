@@ -110,7 +110,8 @@ func unhealthyServices(v *fsm.State, now int64) (out []notify.Problem) {
 		}
 		out = append(out, notify.Problem{
 			Key: "containers:" + s.Name, Summary: fmt.Sprintf("service %s: %d of %d containers are healthy", s.Name, s.Healthy, s.Desired),
-			Advice: fmt.Sprintf("see 'orchctl ps %s' and 'orchctl logs %[1]s'", s.Name),
+			Advice:     fmt.Sprintf("see 'orchctl ps %s' and 'orchctl logs %[1]s'", s.Name),
+			DeployedAt: crashingRolloutAt(v, sv),
 			// An update may replace one container after another for many minutes.
 			Expected: sv.Newest().Outcome == fsm.Rolling && sv.Newest().Number > 1 && s.Healthy > 0 && s.Healthy == s.Desired-1,
 		})
