@@ -88,7 +88,7 @@ func (forms secretForms) addSpec(s Spec) {
 	}
 	var values []string
 	for name, value := range s.SecretEnv {
-		// Somebody may have declared this one secret, so its name must also be that of a usual setting.
+		// A user may have declared this one secret, so its name must also be that of a usual setting.
 		if !isPlainSetting(name, value) || !settingNameRE.MatchString(name) {
 			values = append(values, value)
 		}

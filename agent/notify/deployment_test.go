@@ -28,7 +28,7 @@ func TestEachFailingDeploymentIsReportedOnce(t *testing.T) {
 	})
 }
 
-func TestKillAfterANewRolloutIsReportedAgain(t *testing.T) {
+func TestKillAfterTheNextRolloutIsReportedAgain(t *testing.T) {
 	for since, want := range map[int64]int{50: 1, 250: 0} {
 		v := &fsm.State{
 			Services: []fsm.Service{{Name: "web", Revisions: []fsm.Revision{{At: 100, Ended: 200, Outcome: fsm.Good}}}},

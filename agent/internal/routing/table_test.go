@@ -151,7 +151,7 @@ func TestTargetsIncludeUnhealthyContainers(t *testing.T) {
 	}
 }
 
-func TestOnlyTheRolloutOfANewServiceIsAFirstStart(t *testing.T) {
+func TestOnlyTheInitialRolloutIsAFirstStart(t *testing.T) {
 	for outcomes, want := range map[[2]fsm.Outcome]bool{
 		{fsm.Failed, fsm.Rolling}: true, {fsm.Good, fsm.Rolling}: false, {fsm.Replaced, fsm.Failed}: false,
 	} {

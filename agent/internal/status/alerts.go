@@ -19,7 +19,7 @@ const (
 	judgeRolloutAfter = time.Minute
 )
 
-// requestAlerts says whether a service is failing or slow. nodes has the measurements of the nodes that responded.
+// requestAlerts reports whether a service is failing or slow. nodes has the measurements of the nodes that responded.
 func requestAlerts(
 	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
 ) (failing, slow *api.RequestAlert) {
