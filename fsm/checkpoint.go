@@ -111,8 +111,9 @@ func (h ProjectHistory) Needs(id uint64) bool {
 func (s *State) CheckpointStatus(h ProjectHistory, id uint64, now int64) CheckpointStatus {
 	c, kept := h.Checkpoint(id)
 	lost := c.has(func(v CheckpointVolume) bool {
-		_, member := s.Node(v.Copy.Node)
-		removedBeforeUpload := v.Backup == "" && !member // its node had the only copy
+		holder, member := s.Node(v.Copy.Node)
+		hasLeft := holder.Status == NodeLeft && s.AtLevel() >= IntegrityLevel
+		removedBeforeUpload := v.Backup == "" && (!member || hasLeft) // its node had the only copy
 		return v.Lost || removedBeforeUpload
 	})
 	pastRetention := now-c.At >= c.Retention().Milliseconds()

@@ -175,7 +175,7 @@ func (g *historyGenerator) addAllServices() {
 
 func (g *historyGenerator) addOrdinaryAction(choice uint64) {
 	service := pick(g, g.services...)
-	switch choice*5%13 {
+	switch choice * 5 % 13 {
 	case 0, 1:
 		g.addVerb("set-env", service)
 		g.addWait("wait", "200ms", "20s")

@@ -12,7 +12,7 @@ import (
 // The promises about images.
 const (
 	promiseSuccessor = "no container is stopped before its successor's image is on its node"
-	promiseLastCopy  = "no node leaves with the last copy of an image"
+	promiseLastCopy  = "no node leaves with the last copy of an image or a checkpoint"
 )
 
 // The times of agent/images, in ms.
@@ -206,6 +206,13 @@ func (m *clusterModel) checkSuccessor(row fsm.Container, image, node string) {
 func (m *clusterModel) checkLastCopies(leaving *modelNode) {
 	if record, _ := m.s.Node(leaving.id); record.Status != fsm.NodeDraining {
 		return
+	}
+	h := m.s.History(modelProject)
+	for _, c := range h.Checkpoints {
+		onlyThere := func(v fsm.CheckpointVolume) bool { return v.Copy.Node == leaving.id && v.Backup == "" }
+		if !m.promises.faulty && !c.Canceled && slices.ContainsFunc(c.Volumes, onlyThere) {
+			m.fail(promiseLastCopy, "%s leaves before it has uploaded checkpoint %d", leaving.id, c.ID)
+		}
 	}
 	for _, image := range m.s.Images {
 		if !isBuiltImage(image.Name) || !leaving.images.engine[image.Name] || !image.On(leaving.id).Has {

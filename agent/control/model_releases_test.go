@@ -32,7 +32,8 @@ func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
 	if number == 0 {
 		return
 	}
-	if m.releases[number] == nil {
+	begins := m.releases[number] == nil
+	if begins {
 		m.releases[number] = &modelRelease{services: map[string]releasedService{}}
 		if undo := m.releases[h.Latest().Undo]; undo != nil { // an undo returns to what ran until now
 			maps.DeleteFunc(undo.services, func(name string, _ releasedService) bool { return !m.hasService(name) })
@@ -45,11 +46,13 @@ func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
 			current.applied = append(current.applied, sv.Name)
 		}
 		isApplied := slices.Contains(current.applied, sv.Name) && h.Current().To == 0
+		_, listed := current.services[sv.Name]
+		joins := begins || isApplied || !sv.Stopped
 		switch {
 		case sv.Removing && h.Latest().IsRemoval():
 		case sv.Removing, sv.StartPending && !isApplied:
 			delete(current.services, sv.Name)
-		default:
+		case listed || joins:
 			current.services[sv.Name] = releasedService{spec: sv.Spec, revision: sv.Newest().Number}
 		}
 	}

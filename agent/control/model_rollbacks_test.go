@@ -335,6 +335,9 @@ func (m *clusterModel) checkCopyIsDue(c fsm.BeginStandby) {
 // replaced that. It applies to nodes that know of the latest copy and backup.
 func (m *clusterModel) checkUploadIsDue(b fsm.BackupRecord, uploads bool) {
 	current, _ := m.s.BackupRecord(b.Key)
+	if _, _, declared := m.s.BackupOwner(b.Key); !declared && !uploads { // it is copied only for checkpoints
+		return
+	}
 	ordinary := m.rollbacks.ordinary[b.Key]
 	if current.Standby != b.Standby || current.History.Newest != b.History.Newest || ordinary.ID == b.Standby.ID {
 		return

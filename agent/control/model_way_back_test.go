@@ -147,6 +147,9 @@ func (m *clusterModel) checkVersion(w modelWay, key string, version int) {
 func (m *clusterModel) checkCodeOf(w modelWay, v *fsm.State) {
 	m.stats.checks[promiseWayCode]++
 	for _, sv := range v.ProjectServices(modelProject) {
+		if w.cancels() && sv.StartPending { // it did not run before the rollback either
+			continue
+		}
 		if problem := m.releases[w.to].difference(sv); problem != "" {
 			m.fail(promiseWayCode, "after %s, %s", w, problem)
 		}
@@ -179,7 +182,7 @@ func (m *clusterModel) runOnFork(w modelWay) {
 // if the cluster could not have known when it showed the way.
 func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 	for _, n := range m.nodes {
-		if record, member := m.s.Node(n.id); member && record.Status != fsm.NodeLeft && n.bootsAt == 0 {
+		if record, member := m.s.Node(n.id); member && record.Status != fsm.NodeLeft {
 			m.recoverNode(n)
 		}
 		for _, c := range n.containers {
@@ -188,7 +191,8 @@ func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 	}
 	isShown := func() bool {
 		return slices.ContainsFunc(m.shownWays(), func(other modelWay) bool {
-			return other.to == w.to && other.withData == w.withData && (!w.withData || other.DataCommand == w.DataCommand)
+			sameVolumes := !w.withData || other.DataCommand == w.DataCommand
+			return other.to == w.to && other.withData == w.withData && sameVolumes
 		})
 	}
 	m.awaitNone(promiseWayAccepted, func() string {
@@ -217,6 +221,10 @@ func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 			return "given up for a lost disk"
 		}
 		m.fail(promiseWayData, "it is given up: %s", last.Reason)
+	}
+	isLost := func(sv fsm.Service) bool { return !m.isObtainable(sv.Spec.Image) }
+	if w.cancels() && slices.ContainsFunc(m.s.Services, isLost) { // or the project could not even be applied again
+		return "canceled after a prune"
 	}
 	m.awaitNone(promiseWayCode, m.containerDifference)
 	m.checkCodeOf(w, m.s)

@@ -156,6 +156,8 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 			noDueTime), true
 	case n.Status == fsm.NodeDraining && !inUse && len(v.LastCopiesOn(n)) > 0:
 		return pendingRemoval(n, "it is leaving; "+lastCopiesReason(v, n), noDueTime), true
+	case n.Status == fsm.NodeDraining && !inUse && uploadsCheckpoint(v, n.ID):
+		return pendingRemoval(n, "it is leaving; waiting for it to upload a checkpoint", noDueTime), true
 	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
 		return pendingRemoval(n,
 			"it is leaving, but remains a voter until a majority of the other nodes is healthy: "+

@@ -73,3 +73,23 @@ func overwritesCheckpoint(v *fsm.State, project, key string) bool {
 			saved.Copy.Node == b.Standby.Node && saved.Copy.Slot != b.Standby.Slot
 	})
 }
+
+// uploadsCheckpoint reports whether a node has the only copy of a checkpoint's volume. An upload that keeps failing
+// does not count, so that the node can still leave.
+func uploadsCheckpoint(v *fsm.State, node string) bool {
+	for _, h := range v.Histories {
+		for _, c := range h.Checkpoints {
+			status := v.CheckpointStatus(h, c.ID, v.Stamp)
+			underWay := status == fsm.CheckpointCopying || status == fsm.CheckpointUploading
+			if !underWay || c.Failure.Count >= maxRollbackFailures {
+				continue
+			}
+			for _, volume := range c.Volumes {
+				if volume.Copy.Node == node && volume.Backup == "" && !volume.Lost {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}

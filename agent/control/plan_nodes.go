@@ -153,6 +153,7 @@ func (p *membershipPlanner) planLeave(n fsm.Node, member bool, reason string) {
 	case n.Status == fsm.NodeDead && len(movableRows(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && inUse:
 	case n.Status != fsm.NodeDead && len(oldCopiesOn(p.v, n.ID)) > 0:
 	case len(p.v.LastCopiesOn(n)) > 0:
+	case n.Status != fsm.NodeDead && uploadsCheckpoint(p.v, n.ID):
 	case !member && inUse: // it has data that a service is waiting for
 	case !member:
 		p.addChange(membershipChange{kind: markLeft, node: n.ID, reason: reason})
