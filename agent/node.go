@@ -52,6 +52,8 @@ type Node struct {
 	// ctx is done when the node stops. It is for work that outlives a request.
 	ctx  context.Context
 	stop context.CancelCauseFunc // cancels ctx
+	// stopRequested tells a clean stop from a failure, a handover or a leave.
+	stopRequested func() bool
 
 	member  *cluster.Member
 	machine *reboot.Machine

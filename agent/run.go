@@ -39,6 +39,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	n.cfg = cfg
 	n.ctx, n.stop = context.WithCancelCause(ctx)
 	defer n.stop(nil)
+	n.stopRequested = func() bool { return ctx.Err() != nil }
 
 	dir, err := datadir.Open(cfg.DataDir)
 	if err != nil {

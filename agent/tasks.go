@@ -130,12 +130,17 @@ func startTasks(ctx context.Context, tasks []task) (*errgroup.Group, context.Con
 }
 
 // stepDownOnStop transfers leadership when the node stops, while the support tasks still run.
+// At a clean stop, it then raises the counts of the volumes.
 func (n *Node) stepDownOnStop(ctx context.Context) error {
 	<-ctx.Done()
 	n.status.Stopping.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
+	hadLeader := n.member.Views.Leader() != ""
 	n.member.TransferLeadership(ctx)
+	if hadLeader && n.stopRequested() && !n.successor.TookOver() {
+		n.volumes.CountBeforeStop()
+	}
 	return nil
 }
 

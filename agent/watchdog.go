@@ -103,5 +103,5 @@ func (n *Node) prepareWorker(ctx context.Context) error {
 	if err := n.watchdog.ThawOverdue(ctx); err != nil {
 		return err
 	}
-	return n.member.Peers.WaitCaughtUp(ctx)
+	return n.volumes.WaitCaughtUp(ctx)
 }

@@ -77,6 +77,8 @@ const (
 	KindFreezeMove    Kind = 67
 	KindFinishMove    Kind = 68
 	KindAbortMove     Kind = 69
+	KindCountVolumes  Kind = 70
+	KindAcceptVolume  Kind = 71
 
 	// Node resources use 80 to 89.
 	KindReportMemory Kind = 80
@@ -286,6 +288,8 @@ var formats = [256]commandFormat{
 	KindFreezeMove:    formatOf[FreezeMove](1, allowedInRollback),
 	KindFinishMove:    formatOf[FinishMove](1, allowedInRollback),
 	KindAbortMove:     formatOf[AbortMove](1, allowedInRollback),
+	KindCountVolumes:  formatOf[CountVolumes](1, allowedInRollback),
+	KindAcceptVolume:  formatOf[AcceptVolume](1, conditionalInRollback), // other volumes
 
 	KindReportMemory: formatOf[ReportMemory](1, allowedInRollback),
 

@@ -32,6 +32,7 @@ func (c *shopCluster) rollbackExamples() (refused, passed []Command) {
 		StopService{Service: "web"},
 		restore("db"),
 		ImportVolume{Key: "db", Node: "n1", Incoming: "import-1"},
+		AcceptVolume{Key: "db"},
 	}
 	passed = []Command{
 		c.withDataTo(1),
@@ -41,6 +42,7 @@ func (c *shopCluster) rollbackExamples() (refused, passed []Command) {
 		automatic,
 		restore("files"),
 		ImportVolume{Key: "files", Node: "n1", Incoming: "import-1"},
+		AcceptVolume{Key: "files"},
 	}
 	return refused, passed
 }

@@ -151,6 +151,10 @@ func TestRequiredLevel(t *testing.T) {
 			"181-remove-project":               {18, "name"},
 			"182-define-names":                 {18, "project"},
 
+			"60-report-volumes-outdated": {20, "directories[0].outdated"},
+			"70-count-volumes":           {20, "node"},
+			"71-accept-volume":           {20, "key"},
+
 			"05-put-service-level-19-rolled-back-images": {19, "rolled_back_images"},
 			"40-keep-image-level-19-rolled-back-images":  {19, "restored"},
 			"05-put-service-level-19-marks":              {19, "marks"},

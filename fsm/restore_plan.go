@@ -41,6 +41,8 @@ func (s *State) AutomaticRestore(r VolumeRecord) (volumes []RestoredVolume, err 
 		from, readable := s.StandbyOf(member.Key)
 		_, leased := s.LeaseDelay(member.Key)
 		switch {
+		case member.Outdated:
+			return nil, fmt.Errorf("%s went back in time, and its newer directory may return", member.Key)
 		case s.WantedLease(member.Key) == 0:
 			return nil, fmt.Errorf("it is mounted together with %s, which does not have if_lost: restore", member.Key)
 		case !leased:

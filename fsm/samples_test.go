@@ -180,8 +180,13 @@ func samples() map[string]Command {
 		"123-finish-restore": FinishRestore{ID: 42, Node: "n2"},
 		"124-abort-restore":  AbortRestore{ID: 42, Node: "n2", Reason: "no space", By: "alice"},
 		"93-claim-job":       ClaimJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Claim: "5fe1"},
-		"140-confirm-lease":  ConfirmLease{Key: "data", Node: "n1", Epoch: 43, Delay: 300e9},
-		"94-end-job":         EndJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Status: JobFailed, Reason: "exit code 1"},
+		"70-count-volumes":   CountVolumes{Node: "n1", At: 5, Volumes: []CountedVolume{{Key: "data", Epoch: 43, Number: 2}}},
+		"71-accept-volume":   AcceptVolume{Key: "data", Epoch: 43, By: "ann"},
+		"60-report-volumes-outdated": ReportVolumes{Node: "n1", Seen: 44,
+			Directories: []FoundDirectory{{Key: "data", Epoch: 43, Outdated: &VolumeCount{Number: 1, At: 4}}}},
+
+		"140-confirm-lease": ConfirmLease{Key: "data", Node: "n1", Epoch: 43, Delay: 300e9},
+		"94-end-job":        EndJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Status: JobFailed, Reason: "exit code 1"},
 
 		"130-request-verification":      RequestVerification{Key: "db", By: "alice"},
 		"131-begin-verification":        BeginVerification{Key: "db", Seen: 41, Node: "n3", Revision: 4, Backup: "5fe1"},

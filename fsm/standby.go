@@ -126,6 +126,8 @@ func (s *State) standbyObstacle(r VolumeRecord) string {
 		return "has no data yet"
 	case !member || owner.Status.gone():
 		return "is on " + r.Node + ", which is down"
+	case r.Outdated:
+		return "went back in time on " + r.Node
 	case r.Missing:
 		return "is missing on " + r.Node
 	case r.Moving():

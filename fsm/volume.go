@@ -68,7 +68,7 @@ type VolumeRecord struct {
 	Missing bool        `json:"missing,omitempty"`
 	Move    VolumeMove  `json:"move,omitzero"`
 	Failure MoveFailure `json:"failure,omitzero"`
-	// Index is the index that last changed Node, Epoch or State.
+	// Index is the index that last changed Node, Epoch, State or Outdated.
 	Index uint64 `json:"index"`
 	// StoppedForCopy is set while its containers are stopped for a standby copy.
 	StoppedForCopy bool `json:"stopped_for_copy,omitempty" level:"14"`
@@ -76,8 +76,9 @@ type VolumeRecord struct {
 	Restoring bool `json:"restoring,omitempty" level:"14"`
 	// FirstEpoch is the epoch at which its data began, if they have been moved since; see HasHistory.
 	FirstEpoch uint64 `json:"first_epoch,omitempty" level:"14"`
-	// LostEpoch is the last epoch that was replaced by a restore while its owner was down. A directory
-	// of that epoch or an earlier one may have the only copy of some writes, and is never deleted.
+	// LostEpoch is the last epoch that was replaced by a restore while its owner was down, or that ended
+	// while Outdated. A directory of that epoch or an earlier one may have the only copy of some writes,
+	// and is never deleted.
 	LostEpoch uint64 `json:"lost_epoch,omitempty" level:"14"`
 	// Copy is set while a preview's volume waits for a copy of its parent's.
 	Copy PreviewCopy `json:"copy,omitzero" level:"18"`
@@ -88,6 +89,12 @@ type VolumeRecord struct {
 	FromBackup uint64 `json:"from_backup,omitempty" level:"18"`
 	// Unclaimed is set from the restore that creates the volume until a service mounts it.
 	Unclaimed bool `json:"unclaimed,omitempty" level:"18"`
+	// Count is the last count that the owner has written to the marker of this epoch.
+	Count VolumeCount `json:"count,omitzero" level:"20"`
+	// Outdated is set, together with Missing, while the owner has a directory that went back in time.
+	// FoundCount is the count of that directory.
+	Outdated   bool        `json:"outdated,omitempty" level:"20"`
+	FoundCount VolumeCount `json:"found_count,omitzero" level:"20"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or

@@ -22,6 +22,9 @@ type FoundDirectory struct {
 	Epoch uint64 `json:"epoch,omitempty"` // of its marker; 0 without one of this cluster
 	// Written is true for a replica's volume that has data, until the state has recorded that.
 	Written bool `json:"written,omitempty" level:"14"`
+	// Outdated is the count of a marker that is behind the state at Seen. Only the node can compare them:
+	// a later count may overtake its report.
+	Outdated *VolumeCount `json:"outdated,omitempty" level:"20"`
 }
 
 // ShareVolumes records whether two nodes have one volume directory, as Node has just tested.
@@ -112,6 +115,13 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 	for _, r := range d.Volumes {
 		if r.Node == v.Node && r.Index <= v.Seen {
 			f, present := found[r.Key]
+			if f.Outdated != nil {
+				d.markOutdated(r, *f.Outdated)
+				continue
+			}
+			if r.Outdated {
+				d.clearOutdated(r.Key)
+			}
 			d.confirmVolume(r, present && f.Epoch == r.Epoch)
 			if f.Written {
 				d.noteReplicaData(r)

@@ -158,6 +158,8 @@ func (s *State) Copyable(r VolumeRecord) error {
 		return fmt.Errorf("%w: volume %s is not on any node yet", ErrVolumeConflict, r.Key)
 	case !member || source.Status.gone():
 		return fmt.Errorf("%w: volume %s is on %s, which is down: start that node, %s", ErrVolumeConflict, r.Key, r.Node, s.LostVolumeRemedy(r.Key))
+	case r.Outdated:
+		return fmt.Errorf("%w: volume %s %s; %s", ErrVolumeConflict, r.Key, r.OutdatedReason(), r.OutdatedRemedy())
 	case r.Missing:
 		return fmt.Errorf("%w: the data of volume %s is missing on %s: put it back, %s", ErrVolumeConflict, r.Key, r.Node, s.LostVolumeRemedy(r.Key))
 	}

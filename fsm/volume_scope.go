@@ -367,6 +367,9 @@ func (d *draft) addMountedVolume(key, project string) *VolumeRecord {
 
 // setOwner begins a new epoch. It is the only place where a volume gets another directory.
 func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
+	if r.Outdated { // the newer directory may still return
+		r.LostEpoch = r.Epoch
+	}
 	*r = VolumeRecord{Key: r.Key, Project: r.Project, Node: node, Epoch: d.index, State: state, Index: d.index,
 		Restoring: r.Restoring, LostEpoch: r.LostEpoch, FromBackup: r.FromBackup, Unclaimed: r.Unclaimed}
 	if state == VolumeNew { // the data were abandoned

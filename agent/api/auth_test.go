@@ -79,6 +79,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
 		"POST /v1/volumes/data/verify": deploy, "GET /v1/volumes/data/verify": anyRole,
+		"POST /v1/volumes/data/accept":  admin,
 		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
 		"POST /v1/backup/init": admin, "POST /v1/backup/confirm-password": admin, "GET /v1/backup": anyRole, "GET /v1/volumes/data/backups": anyRole,
 		"GET /v1/backup/projects": anyRole,

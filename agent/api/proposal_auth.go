@@ -26,6 +26,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
 	fsm.KindRequestVerification: fsm.RoleDeploy, fsm.KindRequestStandby: fsm.RoleDeploy, fsm.KindCopyPreviewData: fsm.RoleDeploy,
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
+	fsm.KindAcceptVolume:        fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
 	fsm.KindSetClusterRestore: fsm.RoleAdmin, fsm.KindRestoreProject: fsm.RoleAdmin, fsm.KindRestoreCertificate: fsm.RoleAdmin,
 	fsm.KindRequestExport: fsm.RoleDeploy,
@@ -74,6 +75,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.ReportMemory:
 		return requireSelf(c.Node)
 	case fsm.ReportVolumes:
+		return requireSelf(c.Node)
+	case fsm.CountVolumes:
 		return requireSelf(c.Node)
 	case fsm.ShareVolumes:
 		return requireSelf(c.Node)

@@ -18,6 +18,7 @@ var volumeRoutes = []route{
 		deploy, volumeInPath, action("volume move", "to").unless(dryInBody)},
 	{"POST /v1/volumes/{key}/abandon", (*Server).abandonVolume,
 		admin, volumeInPath, action("volume abandon", "to").unless(dryInBody)},
+	{"POST /v1/volumes/{key}/accept", (*Server).acceptVolume, admin, volumeInPath, action("volume accept")},
 	{"DELETE /v1/volumes/{key}", (*Server).removeVolume, admin, volumeInPath, action("volume rm").unless(dryInQuery)},
 	{"POST /v1/volumes/{key}/expect", (*Server).expectVolume, admin, denied, action("volume expect")},
 	{"GET /v1/volumes/{key}/export", (*Server).exportVolume, deploy, volumeInPath, action("volume export")},

@@ -173,7 +173,7 @@ func (m *Member) RelayState(ctx context.Context) error { return m.relay.run(ctx)
 // Register updates this node's record after a start with a new address or version.
 func (m *Member) Register(ctx context.Context) error {
 	r := &registration{cfg: m.cfg, auth: m.Auth, views: m.Views, peers: m.Peers, proposer: m.Proposer, log: m.log}
-	return r.run(ctx)
+	return r.runAndReclaim(ctx)
 }
 
 // WatchFatalErrors returns an error when the store cannot apply the log, or the log belongs to

@@ -91,6 +91,7 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 	m.followData(source, c, before)
 	m.followReleases(c, before)
 	m.checkVariables(c, before)
+	m.checkNoFalseAlarm(before)
 	for i := range m.s.Services {
 		sv := &m.s.Services[i]
 		if sv.Stopped || sv.Removing {

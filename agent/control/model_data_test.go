@@ -147,7 +147,7 @@ func (m *clusterModel) checkDataGivenUp(source string, c fsm.Command, old fsm.Vo
 	gone := !member || owner.Status == fsm.NodeLeft || m.node(old.Node).storage.directories[old.Key] == nil
 	switch {
 	case m.data.expected[old.Key] == 0 && old.State == fsm.VolumeNew:
-	case source == userSource && (removes || move.Abandon):
+	case source == userSource && (removes || move.Abandon || c.Kind() == fsm.KindAcceptVolume):
 	case purges && before.IsPreview(old.Project):
 	case move.Abandon && old.Scope() == fsm.ScopeReplica && gone: // if_lost: begin
 	default:

@@ -31,12 +31,14 @@ type modelStorage struct {
 	transfers  map[uint64]*modelTransfer // by the ID of the move, copy or restore
 	retained   map[string]string         // the backup after which keep was applied, by key
 	reportedAt uint64                    // State.Changed at the last pass that had nothing to report
+	counted    countSchedule
 }
 
 // modelDirectory holds the version of its data, which each write replaces with a new one.
 type modelDirectory struct {
 	version int
 	project string // of the containers that have written to it
+	count   modelCount
 }
 
 type modelMount struct {
@@ -99,7 +101,7 @@ func (n *modelNode) open(r fsm.VolumeRecord) error {
 	case staged:
 		s.directories[r.Key] = &modelDirectory{version: version}
 		delete(s.staged, stagedKey{r.Incoming, r.Key})
-	case r.State != fsm.VolumeNew && s.directories[r.Key] == nil:
+	case r.State != fsm.VolumeNew && s.directories[r.Key] == nil, n.outdatedCount(r) != nil:
 		return errDataMissing
 	case s.markers[r.Key] == r.Epoch:
 		return nil
@@ -130,6 +132,7 @@ func (n *modelNode) mount(spec fsm.Spec, number int) (mounts []modelMount, err e
 func (n *modelNode) storagePass() {
 	n.renewLeases()
 	n.reconcileDirectories()
+	n.countIfDue()
 	v, seen := n.view, map[uint64]bool{}
 	receive := func(id uint64, target string, step func(*modelTransfer) fsm.Command) {
 		if target != n.id || seen[id] {
@@ -192,7 +195,8 @@ func (n *modelNode) reconcileDirectories() {
 		r, _ := v.Volume(key)
 		empty := s.directories[key].version == 0
 		report.Directories = append(report.Directories, fsm.FoundDirectory{Key: key, Empty: empty, Epoch: s.markers[key],
-			Written: !empty && r.Node == n.id && r.Scope() == fsm.ScopeReplica && !v.ReplicaHadData(key)})
+			Outdated: n.outdatedCount(r),
+			Written:  !empty && r.Node == n.id && r.Scope() == fsm.ScopeReplica && !v.ReplicaHadData(key)})
 	}
 	if next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, report); err == nil && next.Changed != v.Changed {
 		n.report(report)

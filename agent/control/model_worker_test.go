@@ -175,6 +175,7 @@ func (n *modelNode) pass() {
 		n.powerOff()
 		return
 	case r.Phase == fsm.RebootBooting && r.Node() == n.id && r.BootID == n.bootID:
+		n.raiseCounts()
 		n.powerOff()
 		n.bootsAt, m.promises.bootedAt[n.id] = m.now+bootTime, m.now
 		return

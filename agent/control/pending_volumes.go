@@ -23,7 +23,7 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 			}
 			out = append(out, pendingVolume("move", r.Key, " from "+r.Node+" to "+r.Move.To, reason, noDueTime))
 		case staysDuringDrain(v, r):
-		case nodeRunning(owner) && !r.Missing && awaitsMove:
+		case nodeRunning(owner) && (!r.Missing || r.Outdated) && awaitsMove:
 			out = append(out, upcomingMove(v, r, now))
 		}
 	}

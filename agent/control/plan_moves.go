@@ -247,7 +247,9 @@ func moveRows(v *fsm.State, m fsm.VolumeMove) (rows []fsm.Container) {
 
 // volumesOwnedBy lists the volumes whose data is on a node.
 func volumesOwnedBy(v *fsm.State, node string) []fsm.VolumeRecord {
-	return slices.DeleteFunc(slices.Clone(v.Volumes), func(r fsm.VolumeRecord) bool { return r.Node != node || r.Missing })
+	return slices.DeleteFunc(slices.Clone(v.Volumes), func(r fsm.VolumeRecord) bool {
+		return r.Node != node || (r.Missing && !r.Outdated)
+	})
 }
 
 // oldCopiesOn lists the volumes that have moved off a node but whose old directory is still there.

@@ -94,7 +94,7 @@ func dataGone(v *fsm.State, r fsm.VolumeRecord) bool {
 	n, member := v.Node(r.Node)
 	removed := r.Node != "" && (!member || n.Status == fsm.NodeLeft) && sharedStoragePeer(v, r.Node) == ""
 	reportedMissing := r.Missing && nodeRunning(n)
-	return removed || reportedMissing
+	return (removed || reportedMissing) && !r.Outdated
 }
 
 // NodeForEmptyReplica returns a node on which a replica whose volume is gone can start again, or

@@ -128,7 +128,13 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 		return report, false, err
 	}
 	for i, f := range found {
-		if r, _ := v.Volume(f.Key); r.Node == s.Node && r.Scope() == fsm.ScopeReplica && v.AtLevel() >= fsm.BackupLevel {
+		r, _ := v.Volume(f.Key)
+		if _, sleeps := known[f.Key]; !sleeps && r.Node == s.Node {
+			if found[i].Outdated, err = s.outdatedCount(v.ClusterID, r); err != nil {
+				return report, false, err
+			}
+		}
+		if r.Node == s.Node && r.Scope() == fsm.ScopeReplica && v.AtLevel() >= fsm.BackupLevel {
 			found[i].Written = !v.ReplicaHadData(f.Key) && s.HasData(f.Key)
 		}
 	}

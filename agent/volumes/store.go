@@ -2,7 +2,7 @@
 // that are staged for a move or an import, and the directories that were set aside.
 //
 // It guarantees that a container mounts a recorded volume only if the marker has the record's
-// epoch, that a volume with data is never created again, and that nothing is deleted unless the
+// epoch and count, that a volume with data is never created again, and that nothing is deleted unless the
 // replicated state says that it was removed or replaced. Every step may be interrupted and
 // repeated, also by another node that shares the directory. It never reads the files in a volume.
 package volumes
@@ -16,6 +16,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -119,7 +120,13 @@ func (s Store) Open(v *fsm.State, r fsm.VolumeRecord) error {
 	if s.removalPending(v, r.Key) {
 		return fmt.Errorf("%w: the previous data of %s are being removed", ErrNotYet, r.Key)
 	}
-	if err := s.withLock(func() error { return s.open(v, r) }); err != nil {
+	err := s.withLock(func() error {
+		if err := s.open(v, r); err != nil {
+			return err
+		}
+		return s.CheckCount(v.ClusterID, r)
+	})
+	if err != nil {
 		return fmt.Errorf("volume %s: %w", r.Key, err)
 	}
 	return nil
@@ -178,23 +185,36 @@ func (s Store) removalPending(v *fsm.State, key string) bool {
 type marker struct {
 	Cluster string `json:"cluster"`
 	Epoch   uint64 `json:"epoch"`
+	// Count is nil in the marker of an older release.
+	Count *fsm.VolumeCount `json:"count,omitempty"`
 }
 
 // readEpoch reads a marker. It is 0 if there is none for this cluster.
 func (s Store) readEpoch(cluster, key string) (uint64, error) {
+	m, err := s.readMarker(cluster, key)
+	return m.Epoch, err
+}
+
+// readMarker returns the zero marker if there is none for this cluster.
+func (s Store) readMarker(cluster, key string) (marker, error) {
 	content, err := os.ReadFile(filepath.Join(s.Dir, markersDir, key))
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
+		return marker{}, nil
 	}
 	var m marker
 	if err != nil || json.Unmarshal(content, &m) != nil || m.Cluster != cluster {
-		return 0, err
+		return marker{}, err
 	}
-	return m.Epoch, nil
+	return m, nil
 }
 
+// writeMarker begins an epoch, with a count of 0.
 func (s Store) writeMarker(cluster, key string, epoch uint64) error {
-	content, err := json.Marshal(marker{cluster, epoch})
+	return s.saveMarker(key, marker{cluster, epoch, &fsm.VolumeCount{At: time.Now().UnixMilli()}})
+}
+
+func (s Store) saveMarker(key string, m marker) error {
+	content, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}

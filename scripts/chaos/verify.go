@@ -23,6 +23,7 @@ var commonProperties = []property{
 	{"equal state at equal index", checkEqualState},
 	{"the nodes find their states equal", checkComparison},
 	{"state invariants hold", checkInvariants},
+	{"no volume is reported as gone back in time", checkNoOutdatedVolumes},
 	{"each turn is issued once", checkUniqueTurns},
 	{"writes are linearizable", checkLinearizable},
 	{"one leader per term", checkOneLeaderPerTerm},

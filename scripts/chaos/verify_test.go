@@ -107,6 +107,9 @@ func TestEveryPropertyCanFail(t *testing.T) {
 		{"equal state at equal index", "n2 is at index 899, but n1 is at 900", func(r *Record) { r.FinalStates[1].State.Applied = 899 }},
 		{"equal state at equal index", "2 of 3 nodes", func(r *Record) { r.FinalStates = r.FinalStates[:2] }},
 		{"the nodes find their states equal", "no hash", func(r *Record) { r.ComparisonError = "n2 has no hash" }},
+		{"no volume is reported as gone back in time", "n1: db went back", func(r *Record) {
+			r.FinalStates[0].State.Events = []fsm.Event{{Kind: fsm.EventVolumeOutdated, Reason: "db went back"}}
+		}},
 		{"state invariants hold", "share port 8201", func(r *Record) { r.FinalStates[0].State.Containers[1].Port = 8201 }},
 		{"each turn is issued once", "turn 5 went to chaos/1 through 10.0.0.2 and to chaos/2 through 10.0.0.3", func(r *Record) {
 			r.Requests = append(r.Requests, observed.Request{At: r.Began, To: "10.0.0.3", Code: 200, Container: "chaos/2", Turn: "5 exact"})

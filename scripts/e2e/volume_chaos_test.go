@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"orch/fsm"
 	"orch/scripts/testcluster"
 )
 
@@ -217,6 +218,9 @@ func (m *moveScenario) verify(owner *testcluster.Node) {
 	m.awaitHealthy("store", 1, owner)
 	m.verifyWrites("on " + owner.ID)
 	m.awaitDirectories("store", owner)
+	if events := m.ctl("events", "-o", "wide"); strings.Contains(events, fsm.EventVolumeOutdated) {
+		m.t.Fatalf("a volume was reported as gone back in time:\n%s", events)
+	}
 	for name, want := range m.files {
 		if got, err := os.ReadFile(filepath.Join(owner.VolumeDir(), "store", name)); err != nil || !bytes.Equal(got, want) {
 			m.t.Fatalf("file %s on %s differs from what was written: %d bytes of %d, %v", name, owner.ID, len(got), len(want), err)

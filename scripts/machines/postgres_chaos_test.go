@@ -250,6 +250,7 @@ func TestPostgresChaos(t *testing.T) {
 	defer func() { t.Logf("\n%s", strings.Join(table, "\n")) }()
 	for _, c := range cases {
 		result := d.runCase(c)
+		s.checkNoOutdatedVolumes()
 		s.logProgress(result.String())
 		table = append(table, result.String())
 	}

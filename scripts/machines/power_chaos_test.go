@@ -107,6 +107,7 @@ func (l *powerLab) runCut(operation powerCase, name string, seed int) string {
 		c.dir, c.via = t.TempDir(), c.pick(l.Machines)
 		operation.run(c)
 		c.checkHealthy()
+		c.checkNoOutdatedVolumes()
 	})
 	result := "passed"
 	if !passed {

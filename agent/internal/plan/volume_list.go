@@ -46,6 +46,8 @@ type VolumeInfo struct {
 	Epoch    uint64          `json:"epoch,omitempty"`
 	Move     fsm.VolumeMove  `json:"move,omitzero"`
 	Failure  fsm.MoveFailure `json:"failure,omitzero"`
+	// Outdated is set if the node has a directory that went back in time.
+	Outdated bool `json:"outdated,omitempty"`
 	// Protection is set if the volume has a backup.
 	Protection VolumeProtection `json:"protection,omitzero"`
 }
@@ -124,6 +126,7 @@ func recordInfo(v *fsm.State, r fsm.VolumeRecord) VolumeInfo {
 	if restore, active := v.RestoreOf(r.Key); active {
 		info.Message += "; being restored: " + restore.Progress()
 	}
+	info.Outdated = r.Outdated
 	if r.Failure.ID != 0 && !r.Moving() {
 		info.Message += fmt.Sprintf("; the last move, to %s, did not complete: %s", r.Failure.To, r.Failure.Reason)
 	}
@@ -149,6 +152,8 @@ func recordStatus(v *fsm.State, r fsm.VolumeRecord) (VolumeStatus, string) {
 		return VolumeNodeDown, "node down"
 	case r.Moving():
 		return VolumeMoving, moveMessage(r.Move)
+	case r.Outdated:
+		return VolumeMissing, r.OutdatedReason()
 	case r.Missing:
 		return VolumeMissing, "missing: the node does not have its data"
 	case r.State == fsm.VolumeNew:

@@ -51,7 +51,7 @@ func Restore(v *fsm.State, from fsm.RestoreSource, as, node string) (RestorePlan
 	}
 	for _, volume := range plan.Volumes {
 		record, _ := v.Volume(volume.Key)
-		if record.Node != "" && record.State != fsm.VolumeNew && !record.Missing {
+		if record.Node != "" && record.State != fsm.VolumeNew && (!record.Missing || record.Outdated) {
 			plan.Replaces = append(plan.Replaces, recordInfo(v, record))
 		}
 		for _, row := range v.VolumeRows(volume.Key) {

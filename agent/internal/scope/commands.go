@@ -75,6 +75,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.checkVolumeChange(c.Key)
 	case fsm.RemoveVolume:
 		return a.checkVolumeChange(c.Key)
+	case fsm.AcceptVolume:
+		return a.checkVolumeChange(c.Key)
 	case fsm.ImportVolume:
 		return a.checkVolumeChange(c.Key)
 	case fsm.BeginRestore:

@@ -31,6 +31,11 @@ func (nv *Volumes) runDump(ctx context.Context, key string, stdout io.Writer) er
 	if i < 0 {
 		return fmt.Errorf("%w: %s has no healthy and ready container for the dump of %s", fsm.ErrNoSuchRow, nv.Store.Node, key)
 	}
+	for _, r := range v.RowVolumes(rows[i]) { // the container may run on a directory that went back in time
+		if err := nv.Store.CheckCount(v.ClusterID, r); err != nil {
+			return fmt.Errorf("volume %s: %w", r.Key, err)
+		}
+	}
 	// The container may be paused for the copy of another volume.
 	if err := nv.Worker.AwaitThaw(ctx, worker.Name(nv.commands.clusterID(), rows[i])); err != nil {
 		return err

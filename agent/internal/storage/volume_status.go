@@ -18,6 +18,10 @@ func ImpairedVolumes(v *fsm.State) (out []api.Impairment) {
 		owner, member := v.Node(r.Node)
 		var reason, remedy string
 		switch {
+		case r.Outdated:
+			out = append(out, api.Impairment{What: "volume", Subject: r.Key, Reason: r.Key + " " + r.OutdatedReason(),
+				Meaning: "no container starts on it; " + r.OutdatedRemedy()})
+			continue
 		case r.Missing:
 			reason, remedy = fmt.Sprintf("the data of %s are missing on %s", r.Key, r.Node), "put that node's volume directory back"
 		case r.Node != "" && (!member || owner.Status == fsm.NodeLeft):

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -53,11 +54,13 @@ type Volumes struct {
 	backups  *backupService
 	log      *slog.Logger
 
+	caughtUp        atomic.Bool
 	lastRounds      lastRounds
 	restoreProgress restoreProgress
 
-	clusterKey func() []byte
-	removeAll  func(ctx context.Context, dir string) error
+	isRegistered func(*fsm.State) bool
+	clusterKey   func() []byte
+	removeAll    func(ctx context.Context, dir string) error
 }
 
 // Config is what storage needs from the node.
@@ -85,7 +88,7 @@ func New(c Config) *Volumes {
 		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
 		views:  m.Views, peers: m.Peers, proposer: m.Proposer, clock: m.Clock, log: c.Logger,
 		commands:   backupCommands{engine: c.Engine, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal},
-		clusterKey: m.Auth.ClusterKey, removeAll: c.RemoveAll,
+		clusterKey: m.Auth.ClusterKey, removeAll: c.RemoveAll, isRegistered: m.IsRegistered,
 	}
 	nv.backups = &backupService{nv, semaphore.NewWeighted(maxRepositoryQueries), semaphore.NewWeighted(1)}
 	nv.Leases = &LeaseRenewer{
@@ -102,7 +105,22 @@ func (nv *Volumes) Impairments() []api.Impairment {
 
 // Prepare is the worker's check before it mounts the volumes of a container.
 func (nv *Volumes) Prepare(spec fsm.Spec, number int) error {
-	return nv.Store.Prepare(nv.views.Committed(), spec, number)
+	caughtUp := nv.caughtUp.Load()
+	v := nv.views.Committed()
+	// 'orchctl run' does not wait for the worker, and the state may be as old as the directory.
+	if !caughtUp && v.AtLevel() >= fsm.IntegrityLevel && len(v.VolumesOf(spec, number)) > 0 {
+		return fmt.Errorf("%w: node %s has not reached a leader since it started", volumes.ErrNotYet, nv.Store.Node)
+	}
+	return nv.Store.Prepare(v, spec, number)
+}
+
+// WaitCaughtUp returns when the node has the leader's state. Until then, Prepare refuses recorded volumes.
+func (nv *Volumes) WaitCaughtUp(ctx context.Context) error {
+	if err := nv.peers.WaitCaughtUp(ctx); err != nil {
+		return err
+	}
+	nv.caughtUp.Store(true)
+	return nil
 }
 
 // Run returns when ctx is done. It touches nothing before the node has the newest state, because an
@@ -128,6 +146,7 @@ func (nv *Volumes) Run(ctx context.Context) error {
 			return nv.Store.Sweep(v, time.Now())
 		})
 	})
+	g.Go(func() error { return nv.countPeriodically(ctx) })
 	g.Go(func() error { return nv.receiveMoves(ctx) })
 	g.Go(func() error { return nv.receiveRestores(ctx) })
 	g.Go(func() error { return nv.receiveStandbys(ctx) })
@@ -169,7 +188,7 @@ func (nv *Volumes) runPeriodically(ctx context.Context, what string, pass func(c
 func (nv *Volumes) reconcile(ctx context.Context, v *fsm.State) error {
 	failed := nv.Store.Reconcile(v)
 	report, changed, err := nv.Store.Report(v)
-	if err == nil && changed {
+	if err == nil && changed && nv.mayReport(v, report) {
 		err = nv.propose(ctx, report)
 	}
 	return errors.Join(failed, err, nv.observeStandbys(ctx, v))

@@ -103,6 +103,7 @@ var exitCases = map[string]exitCase{
 	"volume ls":      {},
 	"volume move":    {args: "data n2", unknown: []string{"none n2", "data n9"}},
 	"volume rm":      {args: "data", unknown: []string{"none"}},
+	"volume accept":  {args: "data", unknown: []string{"none"}},
 	"volume export":  {args: "data", unknown: []string{"none"}},
 	"volume import":  {args: "data"},
 	"volume backup":  {args: "data", unknown: []string{"none"}},

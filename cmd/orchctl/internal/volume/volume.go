@@ -36,7 +36,7 @@ func (a Commands) Volume() *cobra.Command {
 	}
 	backups := backup.Commands{Session: a.Session}
 	cmd.AddCommand(a.volumeListCommand(), a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(),
-		a.volumeImportCommand(), a.volumeRestoreCommand(), a.volumeVerifyCommand(),
+		a.volumeImportCommand(), a.volumeRestoreCommand(), a.volumeVerifyCommand(), a.volumeAcceptCommand(),
 		backups.VolumeBackup(), backups.VolumeBackups())
 	return cmd
 }
