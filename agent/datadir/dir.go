@@ -176,8 +176,10 @@ var clusterFiles = append([]string{
 	"raft.db", "snapshots",
 }, secretFiles...)
 
+const setAsidePrefix = "left-"
+
 func (d *Dir) moveAside(clusterID string, names []string) (string, error) {
-	to, err := os.MkdirTemp(d.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")
+	to, err := os.MkdirTemp(d.Path, setAsidePrefix+clusterID[:min(8, len(clusterID))]+"-")
 	if err != nil {
 		return "", fmt.Errorf("move the cluster's data aside: %w", err)
 	}

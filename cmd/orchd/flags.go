@@ -12,7 +12,8 @@ import (
 // addNodeFlags adds the flags that configure the node. Every flag must be listed in flagGroups.
 func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f := root.PersistentFlags()
-	f.StringVar(&cfg.NodeID, "node-id", cfg.NodeID, "Name of this node, unique in the cluster")
+	f.StringVar(&cfg.NodeID, "node-id", cfg.NodeID,
+		"Name of this node, unique in the cluster; without this flag, a member keeps its stored name")
 	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "Directory for this node's Raft log, snapshots and identity (mode 0700)")
 	f.StringVar(&cfg.VolumeDir, "volume-dir", "", "Directory for volumes (default DATA-DIR/volumes)")
 	f.StringVar(&cfg.Addr, "addr", cfg.Addr,

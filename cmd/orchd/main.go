@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent"
+	"orch/agent/datadir"
 	"orch/agent/handover"
 	"orch/agent/systemd"
 	"orch/proxy"
@@ -65,6 +67,9 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			ready, spawned := handover.Spawned()
 			if cfg.Relieve && !spawned { // the new process must be a child of the service manager
 				return handover.Spawn(cmd.Context())
+			}
+			if !cmd.Flags().Changed("node-id") { // the host name may have changed
+				cfg.NodeID = cmp.Or(datadir.StoredNodeID(cfg.DataDir), cfg.NodeID)
 			}
 			cfg.Logger = log
 			cfg.Started = ready

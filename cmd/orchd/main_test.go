@@ -57,3 +57,18 @@ func TestPurgeReadsNodeIDFromDataDir(t *testing.T) {
 		t.Errorf("with another --node-id: purge = %q, %v; want an error", out, err)
 	}
 }
+
+func TestStoredNodeIDWinsOverHostName(t *testing.T) {
+	dir := t.TempDir()
+	identity := `{"cluster_id": "c", "node_id": "Not Valid"}` // so that orchd names it, and starts nothing
+	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte(identity), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for flag, want := range map[string]string{"--log-level=info": "Not Valid", "--node-id=From Flag": "From Flag"} {
+		var out bytes.Buffer
+		err := run(t.Context(), []string{"--data-dir", dir, "--profile", "none", flag}, &out, &out)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error = %v, want it to name the ID %q", flag, err, want)
+		}
+	}
+}
