@@ -75,12 +75,9 @@ type checkedSpec struct {
 // checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
 // which their individual plans cannot detect.
 func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list specList[checkedSpec]) {
-	for _, item := range list {
-		err := s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckProject(item.Spec.Project) })
-		if err != nil {
-			writeError(w, err)
-			return
-		}
+	if err := s.checkScope(r.Context(), func(a scope.Access) error { return checkScopedSpecs(a, list) }); err != nil {
+		writeError(w, err)
+		return
 	}
 	before := s.view()
 	v := before
@@ -104,6 +101,24 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 	}
 	result := checkResult{before.BackupLosses(plan.StateWithout(v, distinct(r.URL.Query()["remove"])))}
 	reply(w, result, s.wholeView().CheckLimits(commands...))
+}
+
+// maxCheckedVolumes limits the volumes in a scoped user's check, because each is compared with all others.
+const maxCheckedVolumes = 1024
+
+func checkScopedSpecs(a scope.Access, list []checkedSpec) error {
+	volumes := 0
+	for _, item := range list {
+		if err := a.CheckProject(item.Spec.Project); err != nil {
+			return err
+		}
+		volumes += len(item.Spec.Volumes)
+	}
+	if volumes > maxCheckedVolumes {
+		return badRequestf("volumes: expected at most %d in all services, got %d: apply fewer services at once",
+			maxCheckedVolumes, volumes)
+	}
+	return nil
 }
 
 // padding stands for what a client has left out of a spec, which counts against the limits.

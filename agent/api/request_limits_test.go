@@ -34,6 +34,8 @@ func TestScopeAndSizeAreCheckedBeforeTheEntries(t *testing.T) {
 	}
 	specs := "[" + jsonEntries(fsm.MaxServiceAddress+1, `{"unknown":1}`) + "]"
 	want("POST /v1/check", specs, "a cluster can have at most")
+	mounts := `{"spec":{"project":"staging","volumes":[` + jsonEntries(100, `{"name":"v#"}`) + `]}}`
+	want("POST /v1/check", "["+jsonEntries(11, mounts)+"]", "at most 1024 in all services")
 	want("POST /v1/check", `[{"unknown":1}]`, "unknown field")
 	want("POST /v1/projects/staging/data", `{"services":`+specs+`}`, "a cluster can have at most")
 	want("POST /v1/projects/staging/names", `{"volumes":[`+jsonEntries(513, `"?"`)+`]}`, "at most 512")
