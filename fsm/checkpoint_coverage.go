@@ -78,11 +78,17 @@ func (s *State) hasCheckpointOff(v Volume) bool {
 // deployedVolumes returns the volumes that a deployment's revisions mount by name, except for those with scope: node.
 func (s *State) deployedVolumes(project string, d Deployment) map[string]Volume {
 	volumes := map[string]Volume{}
+	for _, key := range d.RemovedVolumes {
+		if record, exists := s.Volume(key); exists {
+			volumes[record.Name()] = Volume{Name: record.Name()}
+		}
+	}
 	for _, entry := range d.Services {
 		sv, _ := s.Service(entry.Name)
 		r, kept := sv.keptRevision(entry.Revision)
-		if !kept && s.AtLevel() >= IntegrityLevel && s.hasService(project, entry.Name) {
-			r = sv.Newest() // a service that was added again still has its data
+		recorded := entry.Revision == 0 && len(d.RemovedVolumes) > 0
+		if !kept && !recorded && s.AtLevel() >= IntegrityLevel && s.hasService(project, entry.Name) {
+			r = sv.Newest() // it is all that is known
 		}
 		for _, v := range r.Spec.Volumes {
 			if s.ScopeOf(v) != ScopeNode {
@@ -91,6 +97,20 @@ func (s *State) deployedVolumes(project string, d Deployment) map[string]Volume 
 		}
 	}
 	return volumes
+}
+
+// volumesWithData returns the keys of the volumes that a whole checkpoint of a revision has.
+func (s *State) volumesWithData(sv Service, revision uint64) (keys []string) {
+	r, kept := sv.keptRevision(revision)
+	if !kept {
+		r = sv.Newest()
+	}
+	for _, v := range r.Spec.Volumes {
+		if record, exists := s.Volume(v.Key(1)); exists && record.State != VolumeNew && !s.hasCheckpointOff(v) {
+			keys = append(keys, record.Key)
+		}
+	}
+	return keys
 }
 
 // hasOtherData reports whether restoring these volumes is less than a rollback that names none.

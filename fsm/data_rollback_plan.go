@@ -88,11 +88,12 @@ func (s *State) DataRollbackSteps(project string, to Deployment) (RollbackSteps,
 	remaining := s.withoutRemovedServices(project, to)
 	keepsRunning := func(entry DeployedService) bool {
 		sv, _ := s.Service(entry.Name)
-		return !sv.IsOneTime()
+		starts := sv.StartPending || slices.Contains(s.History(project).Rollback.Running, sv.Name)
+		return !sv.IsOneTime() && (!sv.Stopped || starts)
 	}
 	steps, err := s.RollbackSteps(project, remaining)
 	if len(remaining.Services) < len(to.Services) && !slices.ContainsFunc(remaining.Services, keepsRunning) {
-		const reason = "its services were removed since"
+		const reason = "its services were removed or stopped since"
 		return steps, withObstacle(reason, fmt.Errorf(
 			"%w: cannot return to deployment %d, because %s, so that no service would run: "+
 				"apply the earlier file instead", ErrOutOfRange, to.Number, reason))

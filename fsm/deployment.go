@@ -47,6 +47,9 @@ type Deployment struct {
 	Services []DeployedService `json:"services,omitempty"`
 	// Dropped are the services that it removed, or stopped as a rollback.
 	Dropped []string `json:"dropped,omitempty"`
+	// RemovedVolumes are the keys of the volumes of its services that were removed since. A checkpoint without them
+	// stays partial.
+	RemovedVolumes []string `json:"removed_volumes,omitempty" level:"20"`
 	// Outcome and Reason are set if the result does not follow from Services; see Result.
 	Outcome Outcome `json:"outcome,omitempty"`
 	Reason  string  `json:"reason,omitempty"`

@@ -86,6 +86,12 @@ func (d *Deployment) drop(service string) {
 	d.Services = filter(d.Services, func(s DeployedService) bool { return s.Name != service })
 }
 
+// remove records that the deployment has removed or stopped a service.
+func (d *Deployment) remove(service string) {
+	d.drop(service)
+	d.Dropped = append(slices.Clip(d.Dropped), service)
+}
+
 func (d *Deployment) put(entry DeployedService) {
 	d.drop(entry.Name)
 	d.Services = append(d.Services, entry)
@@ -165,8 +171,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 	deployment.Request.Atomic = deployment.Request.Atomic || r.Atomic
 	switch {
 	case sv.Removing:
-		deployment.drop(sv.Name)
-		deployment.Dropped = append(slices.Clip(deployment.Dropped), sv.Name)
+		deployment.remove(sv.Name)
 	case sv.StartPending && r.Command != CommandApply && d.AtLevel() >= IntegrityLevel:
 		// Only an apply starts it. If it were listed, a rollback to this deployment would too.
 	default:
@@ -219,16 +224,28 @@ func (d *draft) recordAutomaticRollback(sv Service, failed uint64) {
 // recordRemovalStart adds a removal to the deployment of its request, or else gives it a line of its own.
 func (d *draft) recordRemovalStart(sv Service, r *DeploymentRequest) {
 	request := d.requestOf(r, sv.Spec.Project, CommandApply, "")
-	switch {
-	case request.ID != "":
-		d.recordChange(sv, request)
-	case d.AtLevel() >= IntegrityLevel:
-		d.recordChange(sv, DeploymentRequest{Command: CommandRemove})
+	if request.ID == "" {
+		if d.AtLevel() < IntegrityLevel {
+			return
+		}
+		request = DeploymentRequest{Command: CommandRemove}
 	}
+	last := d.History(sv.Spec.Project).Latest()
+	entry, _ := last.Service(sv.Name)
+	if request.Command == CommandRemove && last.AwaitsDeadline() && !entry.Changed {
+		d.editLatest(sv.Spec.Project).remove(sv.Name) // a later line would keep --atomic from rolling back
+		return
+	}
+	d.recordChange(sv, request)
 }
 
 // recordRemoval keeps a later service of the same name from being taken for this one.
 func (d *draft) recordRemoval(sv Service) {
+	d.editDeployments(sv.Spec.Project, func(old *Deployment) {
+		if entry, _ := old.Service(sv.Name); entry.Revision != 0 && d.AtLevel() >= IntegrityLevel {
+			old.RemovedVolumes = slices.Concat(old.RemovedVolumes, d.volumesWithData(sv, entry.Revision))
+		}
+	})
 	d.editEntries(sv.Spec, func(entry *DeployedService) {
 		entry.Revision = 0
 		if entry.Outcome == Rolling {

@@ -85,7 +85,8 @@ func deploymentSnapshot() *State {
 }
 
 func migrationSnapshot() *State {
-	migration := Deployment{Number: 1, Migrated: true, MigratedBy: []string{"web"}, MigratedAt: 3500}
+	migration := Deployment{Number: 1, Migrated: true, MigratedBy: []string{"web"}, MigratedAt: 3500,
+		RemovedVolumes: []string{"data"}}
 	return &State{Level: IntegrityLevel, Applied: 9, Projects: []Project{{Name: "shop"}},
 		Histories: []ProjectHistory{{Project: "shop", Deployments: []Deployment{migration}}}}
 }

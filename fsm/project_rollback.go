@@ -36,21 +36,20 @@ type RollbackSteps struct {
 
 // RollbackSteps returns the steps to a deployment, or why the project cannot return to it.
 func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackSteps, err error) {
-	refuse := func(format string, args ...any) {
-		reason := fmt.Sprintf(format, args...)
+	refuse := func(reason, detail string) {
 		err = cmp.Or(err, withObstacle(reason, fmt.Errorf(
-			"%w: cannot return to deployment %d, because %s: apply the earlier file instead",
-			ErrOutOfRange, to.Number, reason)))
+			"%w: cannot return to deployment %d, because %s%s: apply the earlier file instead",
+			ErrOutOfRange, to.Number, reason, detail)))
 	}
 	for _, entry := range to.Services {
 		sv, _ := s.Service(entry.Name)
 		if s.wasRemoved(project, entry) {
-			refuse("service %s was removed since", entry.Name)
+			refuse("service "+entry.Name+" was removed since", "")
 			continue
 		}
 		target, kept := sv.keptRevision(entry.Revision)
 		if !kept {
-			refuse("revision %d of service %s is no longer kept", entry.Revision, entry.Name)
+			refuse(fmt.Sprintf("revision %d of service %s is no longer kept", entry.Revision, entry.Name), "")
 			continue
 		}
 		if sv.StartPending {
@@ -58,8 +57,8 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 		}
 		unchanged := s.runsRevision(sv, target)
 		if s.rollbackLacksImage(sv, target) && (!unchanged || s.hasYetToStart(sv)) {
-			refuse("no node has image %s of service %s any more%s",
-				target.Spec.Image, sv.Name, s.lostImageDetail(target))
+			refuse(fmt.Sprintf("no node has image %s of service %s any more", target.Spec.Image, sv.Name),
+				s.lostImageDetail(target))
 		}
 		if unchanged {
 			continue
@@ -275,7 +274,5 @@ func (d *draft) stopAdded(project, service string) {
 	_, _ = StopService{Service: service, Stopped: true}.stopOrStart(d) // it exists, and is not being deleted
 	s, _ := d.editService(service)
 	s.StartPending, s.Index = true, d.index
-	deployment := d.editLatest(project)
-	deployment.drop(service)
-	deployment.Dropped = append(slices.Clip(deployment.Dropped), service)
+	d.editLatest(project).remove(service)
 }

@@ -16,6 +16,14 @@ func (s *State) DefaultRollback(project string) (Deployment, error) {
 		return h.Deployment(last.To)
 	}
 	d := s.lastDifferent(h, s.runsRevision)
+	wasRemoved := func(entry DeployedService) bool { return s.wasRemoved(project, entry) }
+	skipped := h.last(func(old Deployment) bool {
+		return old.isRollbackCandidate() && slices.ContainsFunc(old.Services, wasRemoved)
+	})
+	if d.Number == 0 && skipped.Number != 0 {
+		return d, fmt.Errorf("%w: project %s differs from deployment %d only by services that were removed since: "+
+			"apply the earlier file, or see 'orchctl history -p %[2]s' for --to", ErrOutOfRange, project, skipped.Number)
+	}
 	if d.Number == 0 {
 		return d, fmt.Errorf("%w: project %s has no successful deployment that differs from what runs; "+
 			"'orchctl history -p %[2]s' lists those for --to", ErrOutOfRange, project)

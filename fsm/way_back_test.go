@@ -154,6 +154,27 @@ func TestWayBackNamesWhatACheckpointLacks(t *testing.T) {
 	c.wantData(0, "cache")
 }
 
+func TestCheckpointStaysPartialWithoutTheServiceOfItsMissingVolume(t *testing.T) {
+	c := newShop(t, shopStore("files", 1)).atNewestLevel()
+	c.deploy(c.checkpoint("files"), shopWeb(2))
+	c.do(RemoveService{Name: "db"})
+	c.settle()
+	if w := c.wayBack(1); w.Data.Lacks() != "volume db" {
+		t.Errorf("way back = %+v, want one that lacks db", w)
+	}
+	c.do(RemoveService{Name: "web"}, StopService{Service: "files", Stopped: true})
+	c.wantRefused(c.withDataTo(1, "files"), ErrOutOfRange, "no service would run")
+}
+
+func TestRemovingAnotherServiceDoesNotEndAtomic(t *testing.T) {
+	c := newShop(t, shopService("worker", 1), shopService("tool", 1)).atNewestLevel()
+	c.apply(DeploymentRequest{Atomic: true, Wait: Duration(time.Hour)}, shopService("worker", 2), shopWeb(2))
+	c.do(RemoveService{Name: "tool"})
+	c.fail("web")
+	c.do(FinishAtomic{Project: "shop", Base: 2})
+	c.wantRunning("db:1", "web:1", "worker:1")
+}
+
 func TestHalfOfARestoreIsNotCalledAMigration(t *testing.T) {
 	c := failedTwice(t)
 	c.do(c.withDataTo(1))

@@ -17,7 +17,7 @@ func ListedCheckpoints(v *fsm.State, projects []fsm.Project, key string, now int
 		h := v.History(project.Name)
 		for _, d := range h.Deployments { // the last one before a checkpoint counts
 			c, _ := h.Checkpoint(d.NextCheckpoint)
-			if _, has := c.Volume(key); !has {
+			if _, has := c.Volume(key); !has || d.IsRemoval() {
 				continue
 			}
 			coverage := v.CheckpointCoverage(h.Project, d, c.ID)

@@ -88,7 +88,7 @@ func NewBackups(v *fsm.State, project string, p CheckpointPlan) (names []string)
 // NextCheckpoint is the checkpoint that a project's next migration would get.
 type NextCheckpoint struct {
 	Project string `json:"project"`
-	// Whole is set if no volume is skipped, and no failure is known.
+	// Whole is set if no volume is skipped, no database is attached, and no failure is known.
 	Whole bool `json:"whole"`
 	CheckpointPlan
 }
@@ -102,7 +102,8 @@ func NextCheckpoints(v *fsm.State, projects []fsm.Project) []NextCheckpoint {
 	for _, project := range projects {
 		if !project.IsPreview() && len(v.ProjectServices(project.Name)) > 0 {
 			p := Checkpoint(v, project.Name, nil)
-			list = append(list, NextCheckpoint{project.Name, len(p.Skipped) == 0 && p.Failure == "", p})
+			whole := len(p.Skipped)+len(p.Databases) == 0 && p.Failure == ""
+			list = append(list, NextCheckpoint{project.Name, whole, p})
 		}
 	}
 	return list

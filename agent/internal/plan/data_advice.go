@@ -20,7 +20,7 @@ func FailureAdvice(v *fsm.State, project string, now Now) string {
 	if !failed || base.Number == 0 || h.Rollback.InProgress() || v.IsPreview(project) {
 		return ""
 	}
-	change := dataChangeSince(h, base)
+	change := dataChangeSince(v, h, base)
 	if change == "" {
 		return ""
 	}
@@ -44,18 +44,36 @@ func lastAttemptAdvice(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment, 
 		to.Number, checkpointAge(v, h.Project, to.NextCheckpoint, now)))
 }
 
+// deploymentsSince returns the deployments after base that the present data have gone through. It leaves out those
+// that a rollback of all data has undone.
+func deploymentsSince(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment) (list []fsm.Deployment) {
+	origin := h.Latest().Number
+	for _, d := range slices.Backward(h.Deployments) {
+		if d.Number <= base.Number || d.Number > origin || d.IsRemoval() {
+			continue
+		}
+		list = append(list, d)
+		if d.RestoresData() && v.CoverageOf(h.Project, d, d.Volumes).IsWhole() {
+			origin = d.To
+		}
+	}
+	slices.Reverse(list)
+	return list
+}
+
 // dataChangeSince says what may have changed the format of the data since a deployment, or returns "".
-func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) {
-	for _, d := range h.Deployments {
+func dataChangeSince(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment) (change string) {
+	since := deploymentsSince(v, h, base)
+	for _, d := range since {
 		switch {
-		case d.Number <= base.Number || d.IsRemoval():
 		case d.Migrated:
 			return fmt.Sprintf("deployment %d ran a migration", d.Number)
 		case d.NewImage && change == "":
 			change = fmt.Sprintf("deployment %d started a new image on a volume", d.Number)
 		}
 	}
-	if base.NextMigration != 0 { // its deployment has left the history
+	restored := slices.ContainsFunc(since, fsm.Deployment.RestoresData)
+	if base.NextMigration != 0 && !restored { // its deployment has left the history
 		return "a later deployment ran a migration"
 	}
 	return change
@@ -63,10 +81,8 @@ func dataChangeSince(h fsm.ProjectHistory, base fsm.Deployment) (change string) 
 
 // migrationsSince names the services that have migrated since a deployment, and when. Many do at every release, so
 // a user needs that to judge the warning. It returns "" if there is no such record.
-func migrationsSince(h fsm.ProjectHistory, base fsm.Deployment, now Now) string {
-	migrated := slices.DeleteFunc(slices.Clone(h.Deployments), func(d fsm.Deployment) bool {
-		return d.Number <= base.Number || d.IsRemoval() || !d.Migrated
-	})
+func migrationsSince(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment, now Now) string {
+	migrated := slices.DeleteFunc(deploymentsSince(v, h, base), func(d fsm.Deployment) bool { return !d.Migrated })
 	if len(migrated) == 0 || len(migrated[0].MigratedBy) == 0 {
 		return ""
 	}
@@ -100,7 +116,8 @@ func volumeRemedy(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now Now
 	case !to.HasFittingCheckpoint():
 		return "there is no checkpoint from before" + otherwise
 	case w.DataErr != nil:
-		return "no rollback can restore them, because " + fsm.RollbackObstacle(w.DataErr) + otherwise
+		refusal := "no rollback can restore them, because " + fsm.RollbackObstacle(w.DataErr) + otherwise
+		return strings.TrimSuffix(refusal+"; "+readingAdvice(v, h, to.Number, now), "; ")
 	case len(w.Data.Missing) > 0:
 		return "the checkpoint from before is partial" + otherwise + "; " + dataOffer(v, h.Project, to, w, now)
 	}

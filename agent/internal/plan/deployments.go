@@ -100,12 +100,15 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 	return list
 }
 
-// isUndoKept reports whether the deployment and the data that a rollback has left are still there. It ignores
+// isUndoKept reports whether the code and the data that a rollback has left are still there. It ignores
 // obstacles that pass, such as the restore that has just ended.
 func isUndoKept(v *fsm.State, h fsm.ProjectHistory, rollback fsm.Deployment, now Now) bool {
 	left, err := h.Deployment(rollback.Undo)
-	isUnfinished := rollback.Outcome == fsm.Rolling
-	return err == nil && (isUnfinished || v.CheckpointStatus(h, left.NextCheckpoint, now.Cluster).Usable())
+	if rollback.Outcome == fsm.Rolling || err != nil {
+		return err == nil
+	}
+	_, err = v.DataRollbackSteps(h.Project, left)
+	return err == nil && v.CheckpointStatus(h, left.NextCheckpoint, now.Cluster).Usable()
 }
 
 // oneLine makes a client's text safe to print in a table.

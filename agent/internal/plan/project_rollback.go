@@ -38,6 +38,7 @@ type ProjectRollbackPlan struct {
 	// MissingVolumes keep their present data, and so do ExcludedVolumes, which have checkpoint: off.
 	MissingVolumes  []string `json:"missing_volumes,omitempty"`
 	ExcludedVolumes []string `json:"excluded_volumes,omitempty"`
+	Databases       []string `json:"databases,omitempty"` // the attached ones, which also keep theirs
 	// Absent are the services that were removed since, and Readded those that were then added again. None will run.
 	Absent  []string `json:"absent,omitempty"`
 	Readded []string `json:"readded,omitempty"`
@@ -75,7 +76,7 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 		p.warn(rolledBackWarning(v, h, to, now))
 	}
 	p.warn(variablesWarning(v, h))
-	change := cmp.Or(migrationsSince(h, to, now), dataChangeSince(h, to))
+	change := cmp.Or(migrationsSince(v, h, to, now), dataChangeSince(v, h, to))
 	if change != "" && !v.IsPreview(project) {
 		p.DataWarning = fmt.Sprintf("%s, and the data are not rolled back; %s", change, dataRemedy(v, h, to, now))
 	}
@@ -113,16 +114,17 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 				running = append(running, sv.Name)
 			}
 		}
-		return ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
-			Idle: !next.InProgress(), Cancels: next.InProgress(), Running: running}, err
+		p := ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
+			Idle: !next.InProgress(), Cancels: next.InProgress(), Running: running}
+		if repeated := h.Latest(); repeated.To == number {
+			p.nameGaps(v, to, repeated.Volumes, now)
+		}
+		return p, err
 	}
 	steps, err := v.DataRollbackSteps(project, to)
 	p := planServices(v, h, to, steps, parse)
 	p.warn(variablesWarning(v, h))
-	w := v.WayBack(project, to, now.Cluster)
-	p.Absent, p.Readded = w.Absent, w.Readded
-	coverage := v.CoverageOf(project, to, next.Pending)
-	p.MissingVolumes, p.ExcludedVolumes = coverage.Missing, coverage.Excluded
+	p.nameGaps(v, to, next.Pending, now)
 	p.Idle = false
 	p.Upgraded = nil // their files are restored too
 	p.Volumes = next.Pending
@@ -130,6 +132,15 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	p.Checkpoint = DescribeCheckpoint(v, project, next.Source, now.Cluster)
 	p.DataWarning = databaseAdvice(v, h, to, now)
 	return p, err
+}
+
+// nameGaps adds what a rollback of these volumes does not bring back.
+func (p *ProjectRollbackPlan) nameGaps(v *fsm.State, to fsm.Deployment, volumes []string, now Now) {
+	w := v.WayBack(p.Project, to, now.Cluster)
+	p.Absent, p.Readded = w.Absent, w.Readded
+	coverage := v.CoverageOf(p.Project, to, volumes)
+	p.MissingVolumes, p.ExcludedVolumes = coverage.Missing, coverage.Excluded
+	p.Databases = coverage.Databases
 }
 
 func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, steps fsm.RollbackSteps,

@@ -34,14 +34,22 @@ func variablesWarning(v *fsm.State, h fsm.ProjectHistory) string {
 		if d.Request.Command != fsm.CommandEnv || d.Result() == fsm.Failed { // a failed one has undone itself
 			return ""
 		}
-		remedy := "'orchctl env set' or 'orchctl env unset'"
-		if v.AtLevel() >= fsm.IntegrityLevel {
-			remedy = fmt.Sprintf("'orchctl env rollback -p %s', or remove one with 'orchctl env unset'", h.Project)
+		remedy := "change them with 'orchctl env set' or 'orchctl env unset'"
+		if isUndoneByEnvRollback(v, h.Project, d) {
+			remedy = fmt.Sprintf("undo it with 'orchctl env rollback -p %s', or remove one with 'orchctl env unset'",
+				h.Project)
 		}
-		return fmt.Sprintf("the latest change was of variables (deployment %d), and they stay as they are: "+
-			"undo it with %s", d.Number, remedy)
+		return fmt.Sprintf("the latest change was of variables (deployment %d), and they stay as they are: %s",
+			d.Number, remedy)
 	}
 	return ""
+}
+
+// isUndoneByEnvRollback reports whether 'env rollback' would undo a deployment, which was not itself such an undo.
+func isUndoneByEnvRollback(v *fsm.State, project string, d fsm.Deployment) bool {
+	undo, kept := v.EnvUndo(project)
+	newPassword := slices.ContainsFunc(undo.Services, func(r fsm.ReplacedEnv) bool { return r.NewPasswordOf != "" })
+	return kept && undo.Request == d.Request.ID && !undo.Rollback && !newPassword
 }
 
 // warn adds a warning, unless it is empty.

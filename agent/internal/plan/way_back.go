@@ -40,7 +40,7 @@ func describeWayBack(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now 
 	}
 	info.Current = info.Code && w.Steps.Idle()
 	if !info.Data {
-		info.Summary = info.summaryWithoutData(w, dataChangeSince(h, to) != "")
+		info.Summary = info.summaryWithoutData(w, dataChangeSince(v, h, to) != "")
 		return info
 	}
 	info.DataCommand = v.DataRollbackCommand(h.Project, to.Number, w.Data.Volumes)

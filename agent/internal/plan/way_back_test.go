@@ -117,3 +117,18 @@ func TestOnlyAServicesRollbackWarnsOfRestoredData(t *testing.T) {
 		t.Errorf("with data: plan = %+v, %v; want no warning, because the migrations are restored", p, err)
 	}
 }
+
+func TestMigrationThatWasRolledBackIsNoChangeOfTheData(t *testing.T) {
+	s := newShop(t)
+	s.failMigration(s.checkpoint())
+	h := s.View().History("shop")
+	first := h.Deployments[0]
+	rollback := fsm.Deployment{Number: 3, To: 1, Undo: 2, Volumes: []string{"data"}, Services: first.Services}
+	h.Deployments = append(h.Deployments, rollback)
+	if change := dataChangeSince(s.View(), h, first); change != "" {
+		t.Errorf("after the rollback: change = %q, want none", change)
+	}
+	undo := fsm.Deployment{Number: 4, To: 2, Undo: 3, Volumes: []string{"data"}, Services: first.Services}
+	h.Deployments = append(h.Deployments, undo)
+	s.wantInText(dataChangeSince(s.View(), h, first), "deployment 2 ran a migration")
+}

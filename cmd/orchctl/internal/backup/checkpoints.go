@@ -54,7 +54,7 @@ func checkpointExtent(c api.NextCheckpoint) string {
 		return "none"
 	case len(c.Skipped) > 0:
 		return "partial"
-	case !c.Whole:
+	case c.Failure != "":
 		return "may fail"
 	case len(c.Databases) > 0:
 		return "volumes only"

@@ -209,7 +209,7 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	case unchanged:
 		result = fmt.Sprintf("project %s has already been rolled back to deployment %d with its data", p.Project, p.To)
 	default:
-		result = fmt.Sprintf("project %s has the code and data of deployment %d", p.Project, p.To)
+		result = restoredResult(p)
 	}
 	succeededEarlier := unchanged && d.Outcome == fsm.Good
 	if !succeededEarlier {
@@ -218,6 +218,23 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 		}
 	}
 	return r.PrintState(unchanged, d, "%s%s", result, undoAdvice(d))
+}
+
+// restoredResult says what a finished rollback with data has brought back.
+func restoredResult(p api.ProjectRollbackPlan) string {
+	result := fmt.Sprintf("project %s has the code and data of deployment %d", p.Project, p.To)
+	var gaps []string
+	kept := fsm.CheckpointCoverage{Missing: slices.Concat(p.MissingVolumes, p.ExcludedVolumes), Databases: p.Databases}
+	if !kept.IsWhole() {
+		gaps = append(gaps, kept.Lacks())
+	}
+	if removed := slices.Concat(p.Absent, p.Readded); len(removed) > 0 {
+		gaps = append(gaps, "service "+strings.Join(removed, ", "))
+	}
+	if len(gaps) > 0 {
+		result += ", except for " + strings.Join(gaps, " and ")
+	}
+	return result
 }
 
 // undoAdvice returns a further line with the command that undoes a rollback, or "" if there is none.
