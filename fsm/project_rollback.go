@@ -44,7 +44,11 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 	for _, entry := range to.Services {
 		sv, _ := s.Service(entry.Name)
 		if s.wasRemoved(project, entry) {
-			refuse("service "+entry.Name+" was removed since", "")
+			reason := "service " + entry.Name + " was removed since"
+			if s.hasService(project, entry.Name) {
+				reason += ", and added again"
+			}
+			refuse(reason, "")
 			continue
 		}
 		target, kept := sv.keptRevision(entry.Revision)
@@ -152,10 +156,11 @@ func (h ProjectHistory) CheckDataKept(number uint64) error {
 
 // codeRollbackSteps returns the steps of a rollback without data, or why it is refused.
 func (s *State) codeRollbackSteps(h ProjectHistory, to Deployment) (RollbackSteps, error) {
-	if err := cmp.Or(s.CheckNoDataRollback(h.Project), h.checkTarget(to), h.CheckDataKept(to.Number)); err != nil {
+	if err := cmp.Or(s.CheckNoDataRollback(h.Project), h.checkTarget(to)); err != nil {
 		return RollbackSteps{}, err
 	}
-	return s.RollbackSteps(h.Project, to)
+	steps, err := s.RollbackSteps(h.Project, to)
+	return steps, cmp.Or(err, h.CheckDataKept(to.Number)) // the latter advises --with-data, which needs the code too
 }
 
 // isApplied reports whether the latest deployment already has the result of the command.

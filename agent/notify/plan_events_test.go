@@ -35,6 +35,10 @@ func TestFailedUpdateSaysThatTheDataStayed(t *testing.T) {
 		Deployments: []fsm.Deployment{{Number: 1, NextCheckpoint: 7}, {Number: 2, Outcome: fsm.Failed, Migrated: true}},
 		Checkpoints: []fsm.Checkpoint{{ID: 7, Volumes: []fsm.CheckpointVolume{stored}}},
 	}}}
+	v.Level = fsm.NewestLevel
+	v.Projects = []fsm.Project{{Name: long}}
+	v.Nodes = []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}}
+	v.Volumes = []fsm.VolumeRecord{{Key: "data", Project: long, Node: "n1", State: fsm.VolumeReady}}
 	v.Events = []fsm.Event{{Index: 9, At: 301_000, Kind: "rolled-back", By: "orchd", Project: long, Service: long,
 		Reason: strings.Repeat("<_>", 200)}}
 	m := message{cluster: "c1", notices: lastNotices(v)}

@@ -85,7 +85,8 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 
 // codeRefusalAdvice names what is left after a rollback without data was refused.
 func codeRefusalAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, w fsm.WayBack, now Now) string {
-	if w.DataErr == nil {
+	needsData := h.CheckDataKept(to.Number) != nil || dataChangeSince(v, h, to) != ""
+	if w.DataErr == nil && needsData {
 		return dataRemedy(v, h, to, now)
 	}
 	if to.IsRemoval() {
@@ -125,6 +126,7 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	p := planServices(v, h, to, steps, parse)
 	p.warn(variablesWarning(v, h))
 	p.nameGaps(v, to, next.Pending, now)
+	p.warn(removedServicesWarning(slices.Concat(p.Absent, p.Readded)))
 	p.Idle = false
 	p.Upgraded = nil // their files are restored too
 	p.Volumes = next.Pending

@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/fsm"
 )
@@ -50,6 +51,15 @@ func isUndoneByEnvRollback(v *fsm.State, project string, d fsm.Deployment) bool 
 	undo, kept := v.EnvUndo(project)
 	newPassword := slices.ContainsFunc(undo.Services, func(r fsm.ReplacedEnv) bool { return r.NewPasswordOf != "" })
 	return kept && undo.Request == d.Request.ID && !undo.Rollback && !newPassword
+}
+
+// removedServicesWarning matters most after a rename, when a rollback leaves a service running under neither name.
+func removedServicesWarning(services []string) string {
+	if len(services) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("service %s will be down after the rollback, until you apply that deployment's file",
+		strings.Join(services, ", "))
 }
 
 // warn adds a warning, unless it is empty.

@@ -132,3 +132,16 @@ func TestMigrationThatWasRolledBackIsNoChangeOfTheData(t *testing.T) {
 	h.Deployments = append(h.Deployments, undo)
 	s.wantInText(dataChangeSince(s.View(), h, first), "deployment 2 ran a migration")
 }
+
+func TestRollbackPastARenameIsNotAdvisedAndWarns(t *testing.T) {
+	s := newShop(t)
+	request := &fsm.DeploymentRequest{ID: "rename", Command: fsm.CommandApply, Checkpoint: s.checkpoint()}
+	s.do(fsm.RemoveService{Name: "web", Deployment: request},
+		fsm.PutService{Spec: shopSpec("app", "web:1"), Deployment: request})
+	_, err := ProjectRollback(s.View(), "shop", 1, false, s.present(), parseAllow)
+	if err == nil || strings.Contains(err.Error(), "--with-data") {
+		t.Errorf("error = %v, want a refusal that offers no restore, because no migration has run", err)
+	}
+	p, _ := DataRollback(s.View(), "shop", 1, nil, s.present(), parseAllow)
+	s.wantInText(fmt.Sprint(p.Warnings), "service web will be down")
+}
