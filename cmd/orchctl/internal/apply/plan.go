@@ -79,6 +79,10 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
 			err = fmt.Errorf("%w; if another service in this file gives it up, apply that service on its own first", err)
 		}
+		if errors.Is(err, fsm.ErrRouteTaken) && a.prune {
+			err = fmt.Errorf("%w; if you have renamed that service, first copy its variables with "+
+				"'orchctl env cp OLD %s', and remove it with 'orchctl service rm OLD'", err, s.NameInFile())
+		}
 		if err != nil {
 			return nil, fmt.Errorf("service %s: %w", s.Name, err)
 		}
