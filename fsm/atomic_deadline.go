@@ -44,6 +44,20 @@ func (c SetAtomicDeadline) author() string { return c.By }
 // AwaitsDeadline reports whether the leader has yet to finish d, provided that it is the latest deployment.
 func (d Deployment) AwaitsDeadline() bool { return d.Deadline != 0 && d.RollbackType() == NoRollback }
 
+// latestAttempt returns the latest deployment with only the rollouts that decide its --atomic: its own, and those of
+// the earlier attempts that a rollback would also undo.
+func (h ProjectHistory) latestAttempt() Deployment {
+	before := h.beforeAtomicAttempts().Number
+	last := h.Latest()
+	last.Services = filter(last.Services, func(entry DeployedService) bool {
+		return slices.ContainsFunc(h.Deployments, func(d Deployment) bool {
+			made, _ := d.Service(entry.Name)
+			return d.Number > before && made.Changed && made.Rollout == entry.Rollout
+		})
+	})
+	return last
+}
+
 // servicesWith returns the services whose rollout has that outcome. Like orchctl, it ignores stopped ones.
 func (d Deployment) servicesWith(outcome Outcome) (names []string) {
 	for _, entry := range d.Services {
@@ -73,10 +87,11 @@ func (d Deployment) atomicFailure() string {
 // AtomicDue reports whether FinishAtomic is due for a project. A rollback waits for the project's lock: its holder
 // either rolls back itself, or has planned its changes on what runs now.
 func (s *State) AtomicDue(project string, now int64) bool {
-	last := s.History(project).Latest()
-	if !last.AwaitsDeadline() {
+	h := s.History(project)
+	if !h.Latest().AwaitsDeadline() {
 		return false
 	}
+	last := h.latestAttempt()
 	if last.isRolledOut() {
 		return true
 	}
@@ -104,6 +119,8 @@ func (d *draft) renewDeadline(project string, wait Duration) {
 	deployment := d.editLatest(project)
 	deployment.Request.Wait = wait
 	deployment.Deadline = deadline
+	user, _ := d.Trust.User(d.by)
+	deployment.DeadlineScope = cmp.Or(user.Projects, last.DeadlineScope)
 	deployment.Reason = "" // that of a refused rollback
 }
 
@@ -112,7 +129,7 @@ func (c SetAtomicDeadline) apply(d *draft) (any, error) {
 	if err := h.checkLatest(c.Base); err != nil {
 		return nil, err
 	}
-	last := h.Latest()
+	last := h.latestAttempt()
 	switch {
 	case last.RollbackType() == RollbackAfterFailure:
 		return nil, fmt.Errorf("%w: deployment %d of project %s has been rolled back", ErrStale, c.Base, c.Project)
@@ -125,7 +142,7 @@ func (c SetAtomicDeadline) apply(d *draft) (any, error) {
 }
 
 func (c FinishAtomic) apply(d *draft) (any, error) {
-	last := d.History(c.Project).Latest()
+	last := d.History(c.Project).latestAttempt()
 	if last.Number != c.Base || !d.AtomicDue(c.Project, d.Stamp) {
 		return nil, fmt.Errorf("%w: deployment %d of project %s is not due", ErrStale, c.Base, c.Project)
 	}

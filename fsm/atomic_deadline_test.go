@@ -18,7 +18,7 @@ func atomicSamples() map[string]Command {
 }
 
 func atomicSnapshot() *State {
-	deployment := Deployment{Number: 2, Index: 8, Request: atomicRequest, Deadline: 63_000}
+	deployment := Deployment{Number: 2, Index: 8, Request: atomicRequest, Deadline: 63_000, DeadlineScope: "shop"}
 	return &State{Level: IntegrityLevel, Applied: 9, Projects: []Project{{Name: "shop"}},
 		Histories: []ProjectHistory{{Project: "shop", Deployments: []Deployment{deployment}}}}
 }
@@ -138,6 +138,21 @@ func TestMigrationContinuesOnlyAnExactCommit(t *testing.T) {
 		c.apply(DeploymentRequest{Commit: commit, Migrates: true}, shopWeb(2))
 		if got := c.latest().Number; got != want {
 			t.Errorf("commit %q: the repeat is deployment %d, want %d", commit, got, want)
+		}
+	}
+}
+
+func TestDeadlineCountsOnlyTheRolloutsOfAtomicAttempts(t *testing.T) {
+	for atomic, want := range map[bool]string{false: "web:2", true: "web:1"} {
+		c := newAtomicShop(t)
+		earlier := DeploymentRequest{ID: "r0", Command: CommandApply, Atomic: atomic}
+		c.do(PutService{Spec: shopService("worker", 2), Deployment: &earlier},
+			PutService{Spec: shopWeb(2), Deployment: &atomicRequest},
+			EndRollout{Service: "web", Revision: 2, Outcome: Good})
+		c.passTime(60_000)
+		c.do(c.finishAtomic())
+		if got := c.service("web").Spec.Image; got != want {
+			t.Errorf("the unfinished rollout is atomic: %t: image = %s, want %s", atomic, got, want)
 		}
 	}
 }

@@ -57,6 +57,8 @@ type Deployment struct {
 	AfterFailure bool `json:"after_failure,omitempty"`
 	// Deadline (ms) is when the leader rolls back an 'apply --atomic' that has not finished; see AwaitsDeadline.
 	Deadline int64 `json:"deadline,omitempty" level:"20"`
+	// DeadlineScope limits that rollback. It is the scope of the last scoped user who set or renewed the deadline.
+	DeadlineScope UserScope `json:"deadline_scope,omitempty" level:"20"`
 
 	// To is the deployment that it returned to, as a rollback or after it had failed.
 	To uint64 `json:"to,omitempty"`

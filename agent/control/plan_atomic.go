@@ -24,12 +24,12 @@ func planAtomic(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// checkAtomicScope refuses a rollback that the deployment's user could not ask for, such as one to a host path.
+// checkAtomicScope refuses a rollback that the deadline's user could not ask for, such as one to a host path.
 func checkAtomicScope(v *fsm.State, h fsm.ProjectHistory) error {
-	user, _ := v.Trust.User(h.Latest().By)
+	projects := h.Latest().DeadlineScope
 	to, err := v.AtomicTarget(h.Project)
-	if user.Projects == "" || err != nil { // the state machine finds that error too
+	if projects == "" || err != nil { // the state machine finds that error too
 		return nil
 	}
-	return scope.New(v, user.Projects).CheckCommand(fsm.RollBackProject{Project: h.Project, To: to.Number})
+	return scope.New(v, projects).CheckCommand(fsm.RollBackProject{Project: h.Project, To: to.Number})
 }

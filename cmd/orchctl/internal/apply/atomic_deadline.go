@@ -41,11 +41,12 @@ func (a *applier) renewDeadline(c change) (hadDeadline bool, err error) {
 	return hadDeadline, nil
 }
 
-// isRepeatOf reports whether plans change nothing because d, which has not succeeded, has made their revisions.
+// isRepeatOf reports whether plans make no revision because d, which has not succeeded, has made them.
 func isRepeatOf(d api.DeploymentInfo, plans []Result) bool {
 	isOpen := d.Command == fsm.CommandApply && d.To == 0 && d.Outcome != fsm.Good
 	hasRevision := func(p Result) bool { return d.Revisions[p.Service] == p.Revision }
-	return isOpen && allIdle(plans) && slices.ContainsFunc(plans, hasRevision)
+	makesRevision := func(p Result) bool { return !p.Idle() }
+	return isOpen && !slices.ContainsFunc(plans, makesRevision) && slices.ContainsFunc(plans, hasRevision)
 }
 
 // noteDeadline tells the user of a plain apply that an earlier --atomic still holds.
