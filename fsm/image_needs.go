@@ -100,7 +100,7 @@ func (s *State) ImageHolders(i KeptImage) (nodes []string) {
 
 // LastCopiesOn returns the images that a drained or leaving node has yet to pass on to a node that stays.
 func (s *State) LastCopiesOn(n Node) []KeptImage {
-	if s.AtLevel() < IntegrityLevel || !n.Drained() || n.Status.gone() {
+	if s.AtLevel() < IntegrityLevel || !n.Drained() || n.AbandonData || n.Status.gone() {
 		return nil
 	}
 	staying := filter(s.Nodes, func(o Node) bool { return !o.Status.gone() && !o.Drained() })

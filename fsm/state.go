@@ -379,7 +379,8 @@ type Node struct {
 	SharesVolumes string `json:"shares_volumes,omitempty" level:"11"`
 	// VolumesUnknown is set from an upgrade until the node has listed its volume directories.
 	VolumesUnknown bool `json:"volumes_unknown,omitempty" level:"11"`
-	// AbandonData lets containers leave this node without their volumes that have no scope.
+	// AbandonData lets containers leave this node without their volumes that have no scope. The node also
+	// passes on no images.
 	AbandonData bool `json:"abandon_data,omitempty" level:"11"`
 	// MemoryMiB is the memory of its machine; 0 until it has reported that.
 	MemoryMiB int64 `json:"memory_mib,omitempty" level:"12"`

@@ -14,7 +14,7 @@ const maxCheckedImages = 4096
 // ImageCheck asks a node to look for images in its engine, and to correct its reports.
 type ImageCheck struct {
 	Keys []string `json:"keys"`
-	// Registry also makes it query the registries of those that are missing.
+	// Registry also makes it query the registries of those that are missing. One that it could pull counts as present.
 	Registry bool `json:"registry,omitempty"`
 }
 
@@ -22,8 +22,8 @@ type ImageCheck struct {
 type ImageChecker interface {
 	// CheckImages runs a check on this node, and returns for each key whether it has the image.
 	CheckImages(ctx context.Context, c ImageCheck) ([]bool, error)
-	// RefreshImages runs a check on every node that responds promptly.
-	RefreshImages(ctx context.Context, c ImageCheck)
+	// RefreshImages runs a check on every node that responds promptly, and returns the keys that any has confirmed.
+	RefreshImages(ctx context.Context, c ImageCheck) (confirmed []string)
 }
 
 func (s *Server) checkImages(w http.ResponseWriter, r *http.Request, c ImageCheck) {
@@ -45,17 +45,19 @@ func (c *Client) CheckImages(ctx context.Context, check ImageCheck) (has []bool,
 }
 
 // refreshImages brings the reports about images up to date, also in this node's view.
-func (s *Server) refreshImages(ctx context.Context, c ImageCheck) {
+func (s *Server) refreshImages(ctx context.Context, c ImageCheck) (unconfirmed []string) {
 	v := s.wholeView()
 	keys := slices.Compact(slices.Sorted(slices.Values(c.Keys)))
 	keys = slices.DeleteFunc(keys, func(key string) bool { _, kept := v.Image(key); return !kept })
 	if s.backend.ImageChecker == nil || len(keys) == 0 {
-		return
+		return nil
 	}
+	var confirmed []string
 	for c.Keys = range slices.Chunk(keys, maxCheckedImages) {
-		s.backend.ImageChecker.RefreshImages(ctx, c)
+		confirmed = append(confirmed, s.backend.ImageChecker.RefreshImages(ctx, c)...)
 	}
 	s.backend.Proposer.CatchUp(ctx)
+	return slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(confirmed, key) })
 }
 
 // refreshAllImages precedes a drain, which has to know the images that only its node has.
@@ -67,9 +69,9 @@ func (s *Server) refreshAllImages(ctx context.Context) {
 	s.refreshImages(ctx, all)
 }
 
-// refreshImagesOf brings fsm.State.ImageLost up to date for revisions. It queries a registry only about an image
-// that no node has.
-func (s *Server) refreshImagesOf(ctx context.Context, revisions ...fsm.Revision) {
+// refreshImagesOf returns the whole view for planning a rollback to revisions. In it, an image that no node has is
+// lost unless its registry has just confirmed it.
+func (s *Server) refreshImagesOf(ctx context.Context, revisions ...fsm.Revision) *fsm.State {
 	var keys []string
 	for _, r := range revisions {
 		keys = append(keys, r.ImageKey())
@@ -80,11 +82,36 @@ func (s *Server) refreshImagesOf(ctx context.Context, revisions ...fsm.Revision)
 		image, _ := v.Image(key)
 		return !image.FromRegistry() || len(v.ImageHolders(image)) > 0
 	})
-	s.refreshImages(ctx, ImageCheck{Keys: keys, Registry: true})
+	if v.AtLevel() < fsm.IntegrityLevel { // nodes query no registry
+		return v
+	}
+	unconfirmed := s.refreshImages(ctx, ImageCheck{Keys: keys, Registry: true})
+	return withFailedPulls(s.wholeView(), unconfirmed)
 }
 
-// refreshProjectImages precedes the plan of a project's rollback. That plan reports a target that does not exist.
-func (s *Server) refreshProjectImages(r *http.Request, req ProjectRollbackRequest) {
+// withFailedPulls returns a view in which no node can pull these images, even one that has reported no failure.
+func withFailedPulls(v *fsm.State, keys []string) *fsm.State {
+	out := *v
+	out.Images = slices.Clone(v.Images)
+	for i, image := range v.Images {
+		if !slices.Contains(keys, image.Key) {
+			continue
+		}
+		var copies []fsm.ImageCopy
+		for _, n := range v.Nodes {
+			c := image.On(n.ID)
+			if !c.Has && !c.Failed {
+				c = fsm.ImageCopy{Node: n.ID, Failed: true, Reason: "its registry has not confirmed it"}
+			}
+			copies = append(copies, c)
+		}
+		out.Images[i].Copies = copies
+	}
+	return &out
+}
+
+// refreshProjectImages is refreshImagesOf for a project's rollback. Its plan reports a target that does not exist.
+func (s *Server) refreshProjectImages(r *http.Request, req ProjectRollbackRequest) *fsm.State {
 	v, project := s.wholeView(), r.PathValue("name")
 	to, _ := v.History(project).Deployment(req.To)
 	if req.Atomic {
@@ -92,7 +119,7 @@ func (s *Server) refreshProjectImages(r *http.Request, req ProjectRollbackReques
 	} else if req.To == 0 {
 		to, _ = v.DefaultRollback(project)
 	}
-	s.refreshImagesOf(r.Context(), v.RevisionsToRun(to)...)
+	return s.refreshImagesOf(r.Context(), v.RevisionsToRun(to)...)
 }
 
 // checkRollbackImage refuses the rollback of a service to a revision whose image is lost; 0 selects the default.
@@ -104,6 +131,5 @@ func (s *Server) checkRollbackImage(ctx context.Context, sv fsm.Service, to uint
 	if i < 0 {
 		return nil // the plan reports that
 	}
-	s.refreshImagesOf(ctx, sv.Revisions[i])
-	return s.wholeView().CheckRollbackImage(sv, sv.Revisions[i])
+	return s.refreshImagesOf(ctx, sv.Revisions[i]).CheckRollbackImage(sv, sv.Revisions[i])
 }

@@ -18,10 +18,14 @@ type prunedEngine struct {
 	registryHas bool
 }
 
-func (e prunedEngine) RefreshImages(_ context.Context, c ImageCheck) {
+func (e prunedEngine) RefreshImages(_ context.Context, c ImageCheck) []string {
 	for _, key := range c.Keys {
-		e.commit(fsm.HaveImage{Node: "n1", Key: key, Removed: true, Failed: c.Registry && !e.registryHas})
+		e.commit(fsm.HaveImage{Node: "n1", Key: key, Removed: true})
 	}
+	if c.Registry && e.registryHas {
+		return c.Keys
+	}
+	return nil // a query that hangs reports no failure either
 }
 
 func TestRollbackChecksItsImageFirst(t *testing.T) {

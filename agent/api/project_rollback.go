@@ -28,8 +28,8 @@ type ProjectRollbackRequest struct {
 }
 
 func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
-	s.refreshProjectImages(r, req)
-	v, project := s.wholeView(), r.PathValue("name")
+	v := s.refreshProjectImages(r, req)
+	project := r.PathValue("name")
 	p, err := plan.ProjectRollback(v, project, req.To, req.Atomic, s.clocks(), specfile.AllowedPrefixes)
 	if len(req.Volumes) > 0 {
 		err = fmt.Errorf("%w: volumes: only a rollback with data restores them", ErrBadRequest)
@@ -39,8 +39,8 @@ func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req Pro
 }
 
 func (s *Server) rollBackData(w http.ResponseWriter, r *http.Request, req ProjectRollbackRequest) {
-	s.refreshProjectImages(r, req)
-	v, project := s.wholeView(), r.PathValue("name")
+	v := s.refreshProjectImages(r, req)
+	project := r.PathValue("name")
 	p, err := plan.DataRollback(v, project, req.To, req.Volumes, s.clocks(), specfile.AllowedPrefixes)
 	if req.To == 0 {
 		err = fmt.Errorf("%w: a rollback with data needs the deployment to return to: "+

@@ -128,7 +128,8 @@ func TestLeavingNodePassesOnItsLastCopies(t *testing.T) {
 		hasLeft := func(v *fsm.State) bool { n, _ := v.Node("c"); return n.Status == fsm.NodeLeft }
 		c.holdsFor(time.Minute, "c stays", func(v *fsm.State) bool { return !hasLeft(v) })
 		n, _ := c.View().Node("c")
-		if got := DrainRemainder(c.View(), n); !strings.Contains(got, "a cannot get shop:7: no space left") {
+		want := "a cannot get shop:7: no space left; to go on without them, run 'orchctl node drain c --abandon-data'"
+		if got := DrainRemainder(c.View(), n); !strings.Contains(got, want) {
 			t.Errorf("remainder = %q, want the failed transfer", got)
 		}
 		c.mustPropose(fsm.HaveImage{Node: "b", Key: "1:a", Has: true})
@@ -136,14 +137,32 @@ func TestLeavingNodePassesOnItsLastCopies(t *testing.T) {
 	})
 }
 
-func TestDataRollbackFetchesItsImagesFirst(t *testing.T) {
-	state := *rollbackFixtures()[fsm.RollbackStopping]
+// rollbackWithoutImage returns a rollback with data to the image sha256:old, which no node has yet.
+func rollbackWithoutImage(t *testing.T, phase fsm.RollbackPhase) *planFixture {
+	state := *rollbackFixtures()[phase]
 	state.Services = slices.Clone(state.Services)
 	db := &state.Services[slices.IndexFunc(state.Services, func(sv fsm.Service) bool { return sv.Name == modelDB })]
 	db.Revisions = slices.Clone(db.Revisions)
 	db.Revisions[0].Digest, db.Revisions[0].Spec.Image = "sha256:old", "old"
 	state.Images = []fsm.KeptImage{{Key: "sha256:old"}}
-	f := &planFixture{t, &state, state.Stamp}
+	return &planFixture{t, &state, state.Stamp}
+}
+
+func TestFailedSaveEndsARollbackThatWaitsForAnImage(t *testing.T) {
+	f := rollbackWithoutImage(t, fsm.RollbackSaving)
+	f.wantPlan(planDataRollbacks, nil)
+	for range maxRollbackFailures {
+		f.wait(minStandbyRetry)
+		f.failCopy()
+	}
+	f.follow(planDataRollbacks)
+	if got := f.s.History(modelProject).Latest().Reason; !strings.Contains(got, "could not be saved") {
+		t.Errorf("reason = %q, want the rollback given up", got)
+	}
+}
+
+func TestDataRollbackFetchesItsImagesFirst(t *testing.T) {
+	f := rollbackWithoutImage(t, fsm.RollbackStopping)
 	owner := f.volume().Node
 	if !slices.Contains(f.s.ImagesToFetch(owner), "sha256:old") {
 		t.Error("the node with the data does not fetch the image")
@@ -153,6 +172,7 @@ func TestDataRollbackFetchesItsImagesFirst(t *testing.T) {
 	}
 	f.wantPlan(planDataRollbacks, nil)
 
+	f.now += 2 * rollbackPatience.Milliseconds() // a slow fetch does not end the order of depends_on
 	f.must(fsm.HaveImage{Node: owner, Key: "sha256:old", Has: true})
 	f.wantPlan(planDataRollbacks, []string{"stop web"})
 	want := []requiredImage{{nodeImage: nodeImage{owner, "sha256:old"}}}

@@ -147,8 +147,7 @@ func lastCopiesReason(v *fsm.State, n fsm.Node) string {
 		names = append(names, image.Name)
 		for _, c := range image.Copies {
 			if c.Failed {
-				failure = fmt.Sprintf("; %s cannot get %s: %s; to go on without it, remove it on %s with 'docker rmi'",
-					c.Node, image.Name, c.Reason, n.ID)
+				failure = fmt.Sprintf("; %s cannot get %s: %s", c.Node, image.Name, c.Reason)
 			}
 		}
 	}
@@ -156,5 +155,7 @@ func lastCopiesReason(v *fsm.State, n fsm.Node) string {
 		return ""
 	}
 	slices.Sort(names)
-	return "the other nodes have yet to copy the images that only it has: " + joinNames(slices.Compact(names)) + failure
+	return fmt.Sprintf("the other nodes have yet to copy the images that only it has: %s%s; "+
+		"to go on without them, run 'orchctl node drain %s --abandon-data'",
+		joinNames(slices.Compact(names)), failure, n.ID)
 }

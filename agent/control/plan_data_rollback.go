@@ -30,25 +30,21 @@ func planDataRollbacks(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		advance := fsm.AdvanceDataRollback{Project: h.Project, Index: r.Index}
-		awaitsImage, imageFailure := rollbackImageProgress(v, h, now)
-		if imageFailure != "" {
-			advance.Failure = imageFailure
-			plan = append(plan, Action{advance, imageFailure})
-			continue
+		awaitsImage, failure := rollbackImageProgress(v, h, now)
+		done := v.RollbackPhaseDone(h)
+		if failure == "" && !done {
+			failure = rollbackFailure(v, h, now)
 		}
-		if awaitsImage {
-			continue
-		}
-		if v.RollbackPhaseDone(h) {
+		switch {
+		case failure != "":
+			advance.Failure = failure
+			plan = append(plan, Action{advance, failure})
+		case awaitsImage:
+		case done:
 			plan = append(plan, Action{advance, "the rollback has finished " + string(r.Phase)})
-			continue
+		default:
+			plan = append(plan, rollbackSteps(v, h, now)...)
 		}
-		advance.Failure = rollbackFailure(v, h, now)
-		if advance.Failure != "" {
-			plan = append(plan, Action{advance, advance.Failure})
-			continue
-		}
-		plan = append(plan, rollbackSteps(v, h, now)...)
 	}
 	return limitActions(plan)
 }
@@ -73,8 +69,16 @@ func rollbackSteps(v *fsm.State, h fsm.ProjectHistory, now int64) []Action {
 }
 
 // keepsOrder reports whether a phase still follows depends_on, which it does only until it is late.
-func keepsOrder(r fsm.DataRollback, now int64) bool {
-	return now-r.Since < rollbackPatience.Milliseconds()
+// The time that the nodes took to fetch its images does not count.
+func keepsOrder(v *fsm.State, h fsm.ProjectHistory, now int64) bool {
+	since := h.Rollback.Since
+	for _, r := range revisionsToFetch(v, h) {
+		image, _ := v.Image(r.ImageKey())
+		for _, c := range image.Copies {
+			since = max(since, c.At)
+		}
+	}
+	return now-since < rollbackPatience.Milliseconds()
 }
 
 // rollbackStops stops each service after those that depend on it.
@@ -87,7 +91,7 @@ func rollbackStops(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Action
 		stillUsed := slices.ContainsFunc(services, func(other fsm.Service) bool {
 			return other.Spec.DependsOn[sv.Name] != "" && !v.ServiceAtRest(other)
 		})
-		if stillUsed && keepsOrder(h.Rollback, now) {
+		if stillUsed && keepsOrder(v, h, now) {
 			continue
 		}
 		stop := fsm.StopService{Service: sv.Name, Stopped: true, Rollback: h.Rollback.Index}
@@ -106,7 +110,7 @@ func rollbackStarts(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Actio
 		awaitsDependency := slices.ContainsFunc(r.Running, func(name string) bool {
 			return sv.Spec.DependsOn[name] != "" && !hasStarted(v, name)
 		})
-		if awaitsDependency && keepsOrder(r, now) {
+		if awaitsDependency && keepsOrder(v, h, now) {
 			continue
 		}
 		start := fsm.StopService{Service: sv.Name, Stopped: false, Rollback: r.Index}

@@ -79,12 +79,12 @@ func (s *Store) reportMissing(ctx context.Context, v *fsm.State, image fsm.KeptI
 	}
 }
 
-// CheckRegistry reports to the cluster whether this node could pull an image that it does not have.
-func (s *Store) CheckRegistry(ctx context.Context, key string) {
+// CheckRegistry reports to the cluster whether this node could pull an image that it does not have, and returns that.
+func (s *Store) CheckRegistry(ctx context.Context, key string) bool {
 	v := s.views.View()
 	image, _ := v.Image(key)
 	if v.AtLevel() < fsm.IntegrityLevel || !image.FromRegistry() || s.cfg.QueryRegistry == nil {
-		return
+		return false
 	}
 	var err error
 	for _, name := range s.registryNames(image) {
@@ -95,7 +95,7 @@ func (s *Store) CheckRegistry(ctx context.Context, key string) {
 	image, _ = s.views.View().Image(key)
 	own := image.On(s.cfg.Node)
 	if t, _ := s.taskOf(key); t != nil || ctx.Err() != nil { // a task reports the result of its own pulls
-		return
+		return err == nil
 	}
 	report := fsm.HaveImage{Node: s.cfg.Node, Key: key, Removed: true, Reason: "only its registry has the image"}
 	if err != nil {
@@ -104,6 +104,7 @@ func (s *Store) CheckRegistry(ctx context.Context, key string) {
 	if report.Failed != own.Failed {
 		s.proposeReport(ctx, report)
 	}
+	return err == nil
 }
 
 // runChecks keeps the reports true for the images that have no task, such as those of earlier revisions.

@@ -72,3 +72,30 @@ func TestRegistryDecidesWhetherAPrunedImageIsLost(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainedNodeProtectsOnlyTheLastStayingCopy(t *testing.T) {
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "n1"}, {ID: "n2", DrainDeadline: 1}, {ID: "n3"}}}
+	var image fsm.KeptImage
+	for i, want := range []bool{false, true, false} {
+		image.Copies = append(image.Copies, fsm.ImageCopy{Node: v.Nodes[i].ID, Has: true})
+		if got := isOnlyStayingHolder(v, image, "n1"); got != want {
+			t.Errorf("copies %+v: protected = %t, want %t", image.Copies, got, want)
+		}
+	}
+}
+
+func TestNewerLocalBuildDoesNotServeARollback(t *testing.T) {
+	s, c, _ := newIdleStore(t, removingEngine{fakeBackend: &fakeBackend{}})
+	wantAccepted := func(key string, want bool) {
+		t.Helper()
+		if image, _ := c.View().Image(key); s.acceptsLocalBuild(image) != want {
+			t.Errorf("a local build replaces %s: %t, want %t", key, !want, want)
+		}
+	}
+	for _, key := range []string{"1:a", "1:b"} {
+		mustPropose(t, c, fsm.PutService{Spec: putNextRevision.Spec, Fingerprint: key})
+		wantAccepted(key, true)
+	}
+	mustPropose(t, c, fsm.RollBack{Service: "shop", Left: 2, To: 1})
+	wantAccepted("1:a", false)
+}

@@ -124,7 +124,7 @@ func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string,
 	for _, sv := range v.Services {
 		for _, r := range sv.Revisions {
 			i, kept := v.Image(r.ImageKey())
-			wouldReturn := slices.Contains(wanted, i.Key) || isOnDrainedNode(v, i, s.cfg.Node)
+			wouldReturn := slices.Contains(wanted, i.Key) || isOnlyStayingHolder(v, i, s.cfg.Node)
 			if kept && !wouldReturn && slices.Contains(names, s.localName(i.Key)) {
 				oldRevisions = append(oldRevisions, r)
 			}
@@ -146,12 +146,14 @@ func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string,
 	}
 }
 
-// isOnDrainedNode reports whether a drained node other than self has an image, and relies on the others to keep it.
-func isOnDrainedNode(v *fsm.State, image fsm.KeptImage, self string) bool {
-	return slices.ContainsFunc(v.ImageHolders(image), func(id string) bool {
+// isOnlyStayingHolder reports whether other nodes have an image, but all of them are drained and rely on self.
+func isOnlyStayingHolder(v *fsm.State, image fsm.KeptImage, self string) bool {
+	holders := v.ImageHolders(image)
+	staying := slices.DeleteFunc(slices.Clone(holders), func(id string) bool {
 		n, _ := v.Node(id)
-		return n.Drained() && id != self
+		return n.Drained()
 	})
+	return len(holders) > 1 && slices.Equal(staying, []string{self})
 }
 
 // checkDiskSpace describes the disk that is low on space, if any, and stores the result for

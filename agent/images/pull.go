@@ -158,7 +158,16 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 func (s *Store) acceptsLocalBuild(image fsm.KeptImage) bool {
 	v := s.views.View()
 	isCurrent := image.IsPushed() || slices.Contains(v.NeededImages(), image.Key)
-	return isCurrent && len(image.ProjectNames) == 0
+	return isCurrent && len(image.ProjectNames) == 0 && !hasNewerBuild(v, image)
+}
+
+// hasNewerBuild reports whether a service went from an image to another of the same name, even if it has returned.
+func hasNewerBuild(v *fsm.State, image fsm.KeptImage) bool {
+	isOtherBuild := func(r fsm.Revision) bool { return r.Spec.Image == image.Name && r.ImageKey() != image.Key }
+	return slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
+		first := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.ImageKey() == image.Key })
+		return first >= 0 && slices.ContainsFunc(sv.Revisions[first:], isOtherBuild)
+	})
 }
 
 // fetchImage pulls an image from its registry, or else copies it from a node that has it.

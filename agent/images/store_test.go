@@ -80,6 +80,11 @@ func (f *fakeBackend) Tag(ctx context.Context, id, name string) error {
 func (f *fakeBackend) Untag(_ context.Context, name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	for other, image := range f.images { // as in the engine, digest references go with the tag
+		if strings.Contains(other, "@") && image.ID == f.images[name].ID {
+			delete(f.images, other)
+		}
+	}
 	delete(f.images, name)
 	return nil
 }

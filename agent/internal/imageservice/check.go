@@ -31,7 +31,7 @@ func (s *Service) CheckImages(ctx context.Context, c api.ImageCheck) ([]bool, er
 		checks.Go(func() (err error) {
 			has[i], err = s.Store.Check(ctx, key)
 			if err == nil && !has[i] && c.Registry {
-				s.Store.CheckRegistry(ctx, key)
+				has[i] = s.Store.CheckRegistry(ctx, key)
 			}
 			return err
 		})
@@ -40,21 +40,35 @@ func (s *Service) CheckImages(ctx context.Context, c api.ImageCheck) ([]bool, er
 }
 
 // RefreshImages implements api.ImageChecker.
-func (s *Service) RefreshImages(ctx context.Context, c api.ImageCheck) {
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+func (s *Service) RefreshImages(ctx context.Context, c api.ImageCheck) (confirmed []string) {
+	timeout := refreshTimeout
+	if c.Registry {
+		timeout += resolveTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	var mu sync.Mutex
 	var checks sync.WaitGroup
 	for _, n := range s.state().Nodes {
 		if n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {
 			continue
 		}
 		checks.Go(func() {
-			if _, err := s.checkOn(ctx, n.ID, c); err != nil {
+			has, err := s.checkOn(ctx, n.ID, c)
+			if err != nil {
 				s.log.Debug("a node did not check its images", "peer", n.ID, "reason", err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for i, key := range c.Keys {
+				if i < len(has) && has[i] {
+					confirmed = append(confirmed, key)
+				}
 			}
 		})
 	}
 	checks.Wait()
+	return confirmed
 }
 
 // HasImage implements control.Config.HasImage. A node of an older release cannot check, so its report counts.

@@ -14,7 +14,7 @@ import (
 
 const defaultDrainDeadline = 10 * time.Minute
 
-const abandonHelp = "Also move containers whose volumes have no scope, leaving their data behind"
+const abandonHelp = "Leave behind the data of volumes that have no scope, and images that no other node has"
 
 // Drain returns 'orchctl drain'.
 func (a Commands) Drain() *cobra.Command {
