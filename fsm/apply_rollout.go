@@ -129,6 +129,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 		sv, _ := d.Service(b.Service)
 		d.recordAutomaticRollback(sv, b.Left)
 		d.undoSetEnv(sv, b)
+		d.dropFailedEnvUndo(project)
 	} else {
 		d.usePreview(project)
 		sv, _ := d.Service(b.Service)

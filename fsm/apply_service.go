@@ -31,6 +31,9 @@ func (p PutService) apply(d *draft) (any, error) {
 		d.recordNoChange(p.Spec, p.Deployment)
 		return nil, nil
 	}
+	if !old.Removing && old.Spec.Project != p.Spec.Project {
+		d.dropEnvUndoOf(old.Spec)
+	}
 	command := CommandApply
 	if p.Restart != "" && sameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
 		command = CommandRestart
@@ -94,7 +97,9 @@ func (p PutService) put(d *draft) (any, error) {
 		s.StartPending = p.StartPending
 	}
 	if !same {
-		d.addRevision(s, d.withBeforeFrom(old, p.newRevision(old.Newest())))
+		r := d.withBeforeFrom(old, p.newRevision(old.Newest()))
+		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !sameEnvSet(old.Spec, p.Spec)
+		d.addRevision(s, r)
 	}
 	d.assignReplicaAddresses()
 	d.syncImages()

@@ -25,6 +25,8 @@ type Attachment struct {
 	Driver   string `json:"driver,omitempty"`
 	// RestoreHint is the client's text, which only nodes of level 19 advise. Use RestoreCommand.
 	RestoreHint string `json:"restore_hint"`
+	// ScopedBy is the user who attached it, if that was a scoped one, who may have no access to the database.
+	ScopedBy string `json:"scoped_by,omitempty" level:"20"`
 }
 
 // RestoreCommand returns the command that returns the database to an RFC 3339 time.
@@ -70,7 +72,9 @@ func AttachedDatabases(services ...Service) []Attachment {
 func (s Spec) envSetAfterFailure(earlier Spec) map[string]SetVariable {
 	variables := maps.Clone(earlier.EnvSet)
 	for name, v := range s.EnvSet {
-		if v.Attachment.Database != "" && v.Attachment == variables[name].Attachment {
+		was := variables[name].Attachment
+		was.ScopedBy = v.Attachment.ScopedBy // another user may have changed the password
+		if v.Attachment.Database != "" && v.Attachment == was {
 			variables[name] = v
 		}
 	}

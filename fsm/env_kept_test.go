@@ -135,3 +135,49 @@ func TestKeptVariablesCountInTheShare(t *testing.T) {
 	c.do(unset)
 	c.wantKept()
 }
+
+func TestFailedSetEnvKeepsTheUndoBeforeIt(t *testing.T) {
+	for value, isRollback := range map[string]bool{"bad": false, "one": true} {
+		c := shopAtLevel(t, IntegrityLevel)
+		c.deployEnv("one", "web", "worker")
+		c.deployEnv("two", "web", "worker")
+		failing := c.setEnv(value, "web", "worker")
+		failing.Rollback = isRollback
+		c.do(failing, RollBack{Service: "web", Left: 4, To: 3, Failed: true})
+		c.wantToken("two", "web", "worker")
+		undo, _ := c.EnvUndo("shop")
+		if len(undo.Services) != 2 || undo.Services[0].Earlier["TOKEN"].Value != "one" || undo.Rollback {
+			t.Errorf("undo after the failure of %q = %+v, want that of the command before", value, undo)
+		}
+	}
+}
+
+func TestKeptVariablesStayIfTheirApplyFails(t *testing.T) {
+	for _, value := range []string{"two", ""} {
+		c := shopAtLevel(t, IntegrityLevel)
+		c.deployEnv("one", "db")
+		c.do(RemoveService{Name: "db"}) // it still has its container
+		c.do(c.setKept(value, "db"), PutService{Spec: shopStore("db", 2)})
+		c.do(RollBack{Service: "db", Left: 3, To: 2, Failed: true})
+		c.wantToken(value, "db")
+	}
+	c := shopAtLevel(t, IntegrityLevel)
+	other := shopService("mail", 1)
+	other.Project = "blog"
+	c.do(c.setKept("one", "mail"), PutService{Spec: other}, PutService{Spec: shopService("mail", 2)})
+	c.do(RollBack{Service: "mail", Left: 2, To: 1, Failed: true})
+	c.wantToken("one", "mail")
+}
+
+func TestMovedServiceLeavesNoUndo(t *testing.T) {
+	c := shopAtLevel(t, IntegrityLevel)
+	c.deployEnv("one", "worker")
+	c.deployEnv("two", "web", "worker")
+	moved := shopService("worker", 1)
+	moved.Project = "blog"
+	c.do(PutService{Spec: moved})
+	undo, _ := c.EnvUndo("shop")
+	if len(undo.Services) != 1 || undo.Services[0].Service != "web" || undo.Previous != nil {
+		t.Errorf("undo = %+v, want only that of web", undo)
+	}
+}

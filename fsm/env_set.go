@@ -184,7 +184,7 @@ func (s *State) variablesSource(sv Service, to Revision) Revision {
 		return to
 	}
 	for _, r := range slices.Backward(sv.Revisions) {
-		if r.Number > to.Number && !s.hasCodeOf(sv, r) {
+		if r.Number > to.Number && (r.TookKeptEnv || !s.hasCodeOf(sv, r)) {
 			return r
 		}
 	}

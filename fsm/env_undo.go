@@ -14,6 +14,9 @@ type EnvUndo struct {
 	Services []ReplacedEnv `json:"services"`
 	// Rollback is set if that command was itself an 'env rollback'.
 	Rollback bool `json:"rollback,omitempty"`
+	// Previous and PreviousRollback are those of the command before. They return if this one fails.
+	Previous         []ReplacedEnv `json:"previous,omitempty"`
+	PreviousRollback bool          `json:"previous_rollback,omitempty"`
 	// Size is what it counts for in Usage.
 	Size int `json:"size"`
 }
@@ -70,11 +73,62 @@ func (d *draft) recordEnvUndo(project string, c SetEnv, services []ReplacedEnv) 
 	if _, exists := d.Project(project); !exists || d.AtLevel() < IntegrityLevel {
 		return
 	}
-	undo := EnvUndo{Project: project, Request: truncate(c.Request), Services: services, Rollback: c.Rollback}
+	previous, _ := d.EnvUndo(project)
+	d.putEnvUndo(EnvUndo{Project: project, Request: truncate(c.Request), Services: services, Rollback: c.Rollback,
+		Previous: previous.Services, PreviousRollback: previous.Rollback})
+}
+
+// putEnvUndo stores a record, or removes it if it has no services.
+func (d *draft) putEnvUndo(undo EnvUndo) {
+	d.EnvUndos = filter(d.EnvUndos, func(u EnvUndo) bool { return u.Project != undo.Project })
+	if len(undo.Services) == 0 {
+		return
+	}
 	undo.Size = encodedSize(undo)
-	others := filter(d.EnvUndos, func(u EnvUndo) bool { return u.Project != project })
-	i, _ := findEnvUndo(others, project)
-	d.EnvUndos = slices.Insert(slices.Clip(others), i, undo)
+	i, _ := findEnvUndo(d.EnvUndos, undo.Project)
+	d.EnvUndos = slices.Insert(slices.Clip(d.EnvUndos), i, undo)
+}
+
+// dropFailedEnvUndo forgets the commands of which an automatic rollback has left nothing to undo.
+func (d *draft) dropFailedEnvUndo(project string) {
+	hasEffect := func(r ReplacedEnv) bool { return !d.isEnvUndone(project, r) }
+	for {
+		undo, exists := d.EnvUndo(project)
+		if !exists || slices.ContainsFunc(undo.Services, hasEffect) {
+			return
+		}
+		d.putEnvUndo(EnvUndo{Project: project, Services: undo.Previous, Rollback: undo.PreviousRollback})
+	}
+}
+
+func (s *State) isEnvUndone(project string, r ReplacedEnv) bool {
+	kept, _ := s.FindKeptEnv(project, r.Service, r.NameInFile)
+	spec := kept.Spec()
+	if sv, present := s.PresentService(project, r.Service, r.NameInFile); present {
+		spec = sv.Spec
+	}
+	return r.NewPasswordOf == "" && sameEnvSet(spec, Spec{EnvSet: r.undo(spec.EnvSet)})
+}
+
+// undo returns a copy of some variables without this change.
+func (r ReplacedEnv) undo(current map[string]SetVariable) map[string]SetVariable {
+	variables := maps.Collect(maps.All(current))
+	maps.Copy(variables, r.Earlier)
+	for _, name := range r.Added {
+		delete(variables, name)
+	}
+	return variables
+}
+
+// dropEnvUndoOf forgets the earlier values of a service that leaves its project, and takes its variables with it.
+func (d *draft) dropEnvUndoOf(spec Spec) {
+	undo, exists := d.EnvUndo(spec.Project)
+	if !exists {
+		return
+	}
+	stays := func(r ReplacedEnv) bool { return r.NameInFile != spec.NameInFile() }
+	undo.Services, undo.Previous = filter(undo.Services, stays), filter(undo.Previous, stays)
+	d.putEnvUndo(undo)
 }
 
 // undoKeptEnv returns the absent services of a failed SetEnv to their earlier values.
@@ -88,11 +142,7 @@ func (d *draft) undoKeptEnv(project, request string) {
 		if _, present := d.PresentService(project, r.Service, r.NameInFile); present || kept.Service != r.Service {
 			continue
 		}
-		kept.Variables = maps.Collect(maps.All(kept.Variables))
-		maps.Copy(kept.Variables, r.Earlier)
-		for _, name := range r.Added {
-			delete(kept.Variables, name)
-		}
+		kept.Variables = r.undo(kept.Variables)
 		d.putKeptEnv(kept)
 	}
 }

@@ -47,12 +47,15 @@ type EnvVariable struct {
 	// Kept is set if it outlives its service, and Absent if that was removed or has not been applied yet.
 	Kept   bool `json:"kept,omitempty"`
 	Absent bool `json:"absent,omitempty"`
+	// Unconfirmed is set if a scoped user other than the caller has attached it. It must get no new password.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // listEnv lists absent services only on request. An older client would take one for another project's of that name.
 func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 	s.backend.Proposer.CatchUp(r.Context())
 	state, list := s.view(), []EnvVariable{}
+	caller := s.callerName(r)
 	add := func(holder envHolder) {
 		spec := holder.spec()
 		kept := state.KeepsEnv(spec.Project)
@@ -61,7 +64,8 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 		}
 		for name, v := range spec.EnvSet {
 			list = append(list, EnvVariable{Name: name, Service: spec.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
-				Attachment: v.Attachment, Project: spec.Project, Kept: kept, Absent: holder.isAbsent()})
+				Attachment: v.Attachment, Project: spec.Project, Kept: kept, Absent: holder.isAbsent(),
+				Unconfirmed: v.Attachment.ScopedBy != "" && v.Attachment.ScopedBy != caller})
 		}
 	}
 	for _, sv := range state.Services {
@@ -186,9 +190,13 @@ func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.A
 func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvRequest) {
 	s.backend.Proposer.CatchUp(r.Context())
 	req.Project = r.PathValue("name")
+	req.Attachment.ScopedBy = "" // only the node sets it
 	v, err := s.view(), req.validate()
 	if v.AtLevel() < fsm.DeploymentLevel {
 		err = levelError(v, "variables that are set by command", fsm.DeploymentLevel)
+	}
+	if req.attaches() && s.scope != nil && v.AtLevel() >= fsm.IntegrityLevel {
+		req.Attachment.ScopedBy = s.callerName(r)
 	}
 	var edits []envEdit
 	if err == nil {

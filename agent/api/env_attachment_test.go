@@ -66,3 +66,16 @@ func TestInvalidAttachmentsAreRefused(t *testing.T) {
 	s.want("", attachToken("shop", envValue, func(r *EnvRequest) { r.Set, r.Unset = nil, []string{"A"} }), "status 400")
 	s.wantToken("prod-db", "")
 }
+
+func TestAttachmentOfAScopedUserIsUnconfirmed(t *testing.T) {
+	s := startEnvServer(t, startTwoProjects(t))
+	request := attachToken("shop", envValue, func(r *EnvRequest) {
+		r.Services, r.Attachment.ScopedBy = []string{"staging-db"}, "ann"
+	})
+	s.want("ci", request, "status 200")
+	s.want("ann", "GET /v1/env", `"scoped_by":"ci"`, `"unconfirmed":true`)
+	s.want("", request, `"changed":true`)
+	if got := s.spec("staging-db").EnvSet["TOKEN"].Attachment.ScopedBy; got != "" {
+		t.Errorf("scoped_by = %q after an admin has attached it, want none", got)
+	}
+}

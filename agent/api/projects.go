@@ -137,7 +137,6 @@ var projectRoutes = []route{
 		deploy, denied, action("project isolate")},
 	{"POST /v1/projects/{name}/names", atProjectLevel(withBody((*Server).defineNames)),
 		deploy, projectInPath, action("define names")},
-	// A lock only makes another apply wait, so it counts as a read.
 	{"POST /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject),
 		deploy, lockInPath, action("lock").unlessRepeated()},
 	{"DELETE /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, action("unlock")},

@@ -18,6 +18,7 @@ type variableKey struct{ service, name string }
 type variableHistory struct {
 	values modelVariables
 	undo   modelVariables            // the edit that reverses the last command
+	before modelVariables            // the undo that returns if the last command fails
 	meant  map[string]modelVariables // the edits that are on their way, by request
 	undoOf map[string]modelVariables // by request
 }
@@ -143,7 +144,7 @@ func (m *clusterModel) checkVariables(command fsm.Command, before *fsm.State) {
 	case fsm.SetEnv:
 		m.followEnv(c)
 	case fsm.DropKeptEnv:
-		h.undo = nil
+		h.undo, h.before = nil, nil
 		maps.DeleteFunc(h.values, func(key variableKey, _ string) bool {
 			return !m.hasService(clusterName(modelProject, key.service))
 		})
@@ -154,6 +155,7 @@ func (m *clusterModel) checkVariables(command fsm.Command, before *fsm.State) {
 	case fsm.RollBack:
 		if c.Failed {
 			m.followFailedEnv(c, stored, before)
+			h.dropFailedUndo()
 		}
 	}
 	m.stats.checks[promiseVariables]++
@@ -172,7 +174,7 @@ func (m *clusterModel) followEnv(c fsm.SetEnv) {
 		h.values.set(key, value)
 	}
 	if len(undo) > 0 {
-		h.undo = undo
+		h.undo, h.before = undo, h.undo
 		h.undoOf[c.Request] = undo
 		h.meant[c.Request] = nil // a repeat changes nothing
 		m.stats.paths["env "+c.Why]++
@@ -193,5 +195,17 @@ func (m *clusterModel) followFailedEnv(c fsm.RollBack, stored modelVariables, be
 				m.stats.paths["failed env taken back"]++
 			}
 		}
+	}
+}
+
+// dropFailedUndo forgets the commands that have been taken back completely.
+func (h *variableHistory) dropFailedUndo() {
+	for len(h.undo) > 0 {
+		for key, earlier := range h.undo {
+			if h.values[key] != earlier {
+				return
+			}
+		}
+		h.undo, h.before = h.before, nil
 	}
 }

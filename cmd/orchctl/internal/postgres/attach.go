@@ -83,6 +83,12 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 		if v.Attachment.Database != database {
 			continue
 		}
+		if v.Unconfirmed {
+			fmt.Fprintf(p.Stderr, "warning: %s does not get the new URL, because the scoped user %s attached it; "+
+				"if it may use this database, run 'orchctl postgres create %s --project %s --attach --service %[1]s'\n",
+				v.Service, v.Attachment.ScopedBy, database, v.Project)
+			continue
+		}
 		request := attachRequest(database, driver(v.Attachment.Driver), imageURL, v.Service)
 		request.Why = "new password of database " + database
 		if v.Kept { // also if the service is removed meanwhile
@@ -110,16 +116,20 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 	return services, errs
 }
 
-// attached returns the services that have the URL of each database from --attach.
-func (p *installation) attached() (map[string][]string, error) {
+// attached returns the services that have the URL of each database from --attach. The names of absent ones
+// have a mark, so they are only for people to read.
+func (p *installation) attached() (present, absent map[string][]string, err error) {
 	variables, err := p.attachedVariables()
-	services := map[string][]string{}
+	present, absent = map[string][]string{}, map[string][]string{}
 	for _, v := range variables {
-		if !v.Absent {
-			services[v.Attachment.Database] = append(services[v.Attachment.Database], v.Service)
+		database := v.Attachment.Database
+		if v.Absent {
+			absent[database] = append(absent[database], v.Service+" (absent from "+v.Project+")")
+		} else {
+			present[database] = append(present[database], v.Service)
 		}
 	}
-	return services, err
+	return present, absent, err
 }
 
 func (p *installation) attachedVariables() ([]api.EnvVariable, error) {

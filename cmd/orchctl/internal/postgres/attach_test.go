@@ -194,3 +194,27 @@ func TestPreviewDoesNotInheritAnAttachedDatabase(t *testing.T) {
 		t.Errorf("revision of the preview = %+v, want one without variables", got)
 	}
 }
+
+func TestPasswordSkipsWhatAScopedUserAttached(t *testing.T) {
+	c := serveAttachable(t)
+	clitest.WantOutput(t, attachShop+"--service web")
+	web := clitest.NewestOf(c.FakeLeader, "web")
+	v := web.Spec.EnvSet["DATABASE_URL"]
+	v.Attachment.ScopedBy = "ci"
+	c.Commit(fsm.SetEnv{Request: "scoped", Services: []fsm.ServiceEnv{{Service: "web", Base: web.Number,
+		Values:      map[string]string{"DATABASE_URL": v.Value},
+		Attachments: map[string]fsm.Attachment{"DATABASE_URL": v.Attachment}}}})
+	clitest.WantOutput(t, "env cp web worker --wait 0")
+	const confirm = "postgres create shop --project shop --attach --service web"
+	clitest.WantOutput(t, "postgres password shop", "worker does not get the new URL", confirm)
+	wantDatabaseURL(t, c, "web", shopURL)
+	clitest.WantOutput(t, confirm+" --wait 0")
+	wantDatabaseURL(t, c, "web", strings.Replace(shopURL, "pw1", "pw2", 1))
+}
+
+func TestDropNamesAbsentServices(t *testing.T) {
+	serveAttachable(t)
+	clitest.WantOutput(t, attachShop+"--service web")
+	clitest.WantOutput(t, "down -p shop --yes")
+	clitest.WantOutput(t, "postgres drop shop --yes", "web (absent from shop)")
+}

@@ -176,7 +176,7 @@ func (p *installation) list() error {
 	if err := p.outputJSON(p.onPrimary("databases", "list", "--json"), &list); err != nil {
 		return err
 	}
-	attached, err := p.attached()
+	attached, absent, err := p.attached()
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ func (p *installation) list() error {
 		fmt.Fprintln(w, "NAME\tOWNER\tSIZE\tCONNECTIONS\tATTACHED")
 		for _, d := range list {
 			cli.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Name, d.Owner, units.BytesSize(float64(d.Bytes)), d.Connections,
-				cli.OrDash(strings.Join(d.Attached, ",")))
+				cli.OrDash(strings.Join(append(d.Attached, absent[d.Name]...), ",")))
 		}
 	})
 }
@@ -257,11 +257,11 @@ func (c *commands) dropCommand() *cobra.Command {
 				return fmt.Errorf("drop deletes the database %s with all its data; confirm that with --yes", name)
 			}
 			return c.open(cmd, needPrimary, func(p *installation) error {
-				attached, err := p.attached()
+				attached, absent, err := p.attached()
 				if err != nil {
 					return err
 				}
-				if services := attached[name]; len(services) > 0 {
+				if services := append(attached[name], absent[name]...); len(services) > 0 {
 					fmt.Fprintf(c.Stderr, "warning: the database %s is attached to %s; "+
 						"'orchctl env unset DATABASE_URL -p PROJECT' removes its URL\n", name, strings.Join(services, ", "))
 				}

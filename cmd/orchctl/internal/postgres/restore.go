@@ -194,7 +194,7 @@ func (o *restoreOptions) report(p *installation) error {
 	if o.as != "" {
 		return p.PrintResult(result, "To look at it, run: orchctl postgres psql --database %s", o.as)
 	}
-	attached, _ := p.attached() // only for the advice
+	attached, _, _ := p.attached() // only for the advice
 	return p.PrintResult(result, "Restart the services that use it, with: orchctl restart %s",
 		cmp.Or(strings.Join(attached[o.database], " "), "SERVICE"))
 }

@@ -81,11 +81,20 @@ func (a Commands) confirmProjectVariables(
 	if err != nil || willBeRefused {
 		return nil, err
 	}
-	all, err := a.listDeletedVariables(ctx, c, p)
+	all, err := selection.ProjectVariables(ctx, c, p)
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}
 	question := fmt.Sprintf("Remove project %s, and delete %s? This cannot be undone.", name, countVariables(all))
 	yes, _ := cmd.Flags().GetBool("yes")
-	return all, a.Confirm(cmd, yes || !cli.StdinIsTerminal(cmd), question)
+	if !yes && !cli.StdinIsTerminal(cmd) { // scripts from when 'down' deleted them pass no --yes
+		for _, v := range all {
+			fmt.Fprintf(a.Stderr, "warning: removing project %s deletes %s\n", name, v)
+		}
+		return all, nil
+	}
+	for _, v := range all {
+		fmt.Fprintf(a.Stderr, "  delete %s\n", v)
+	}
+	return all, a.Confirm(cmd, yes, question)
 }

@@ -3,6 +3,7 @@ package selection
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -39,12 +40,16 @@ func (p Project) absentService(ctx context.Context, c *api.Client, rule AbsentRu
 		return Target{}, nil
 	}
 	owners, err := c.Owners(ctx)
-	owner, exists := owners.Services[name]
-	predatesProject := exists && owner == "" && !p.Exists
-	if err != nil || owners.Level < fsm.IntegrityLevel || predatesProject {
+	if err != nil || owners.Level < fsm.IntegrityLevel || p.runsWithoutProject(owners.Services, inFile) {
 		return Target{}, err
 	}
 	return p.absentTarget(inFile, name), nil
+}
+
+// runsWithoutProject reports whether a service of the file was applied before it had a project, and so is not absent.
+func (p Project) runsWithoutProject(owners map[string]string, name string) bool {
+	owner, exists := owners[name]
+	return exists && owner == "" && !p.Isolated
 }
 
 // keptService finds a service with kept variables by its name in the file, else by that in the cluster.
@@ -87,9 +92,28 @@ func (p Project) AbsentServices(rule AbsentRule) (names []string) {
 }
 
 // requireFor is Require, except that a command for the services of the file can come before the first apply.
-func (p Project) requireFor(rule Rule) error {
-	if rule.Absent == InFile && p.Name != "" && len(p.directoryServices) > 0 {
+func (p Project) requireFor(ctx context.Context, c *api.Client, rule Rule) error {
+	acceptsFile := rule.Absent == InFile && p.Name != "" && len(p.directoryServices) > 0
+	if !acceptsFile || len(p.Stages()) > 0 {
+		return p.Require()
+	}
+	owners, err := c.Owners(ctx)
+	for _, name := range p.AbsentServices(InFile) {
+		if p.keptService(name) == "" && p.runsWithoutProject(owners.Services, name) {
+			return fmt.Errorf("service %s runs without a project: choose it with --service %[1]s -p ''", name)
+		}
+	}
+	return err
+}
+
+// allowBeforeFirstApply drops the error of Choose that a project does not exist, if it is the directory's own.
+// Any other name may be misspelled.
+func (p Project) allowBeforeFirstApply(err error) error {
+	if !errors.Is(err, fsm.ErrNoSuchProject) || len(p.directoryServices) == 0 {
+		return err
+	}
+	if p.File.Project == p.Name {
 		return nil
 	}
-	return p.Require()
+	return fmt.Errorf("%w, or 'orchctl project create' to add one", err)
 }

@@ -28,13 +28,17 @@ type Invocation struct {
 }
 
 // choose returns an invocation in the chosen project, and the client that has looked that up.
-func choose(ctx context.Context, session cli.Session) (Invocation, *api.Client) {
+func choose(ctx context.Context, session cli.Session, rule Rule) (Invocation, *api.Client) {
 	a, connect := Invocation{Session: &session}, session.Connect
 	c, err := connect(ctx)
 	if err == nil {
 		lookup, cancel := context.WithTimeout(ctx, session.Timeout)
 		defer cancel()
-		if a.Project, err = Choose(lookup, &session, c); err != nil {
+		a.Project, err = Choose(lookup, &session, c)
+		if rule.Absent == InFile {
+			err = a.Project.allowBeforeFirstApply(err)
+		}
+		if err != nil {
 			c.Close()
 			c = nil
 		}

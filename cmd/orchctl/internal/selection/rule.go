@@ -59,7 +59,7 @@ func Bind[I ~struct{ Invocation }](cmd *cobra.Command, session *cli.Session, rul
 		if name, given := session.ExplicitProject(); name == "" && !rule.needsProject(cmd, args, given) {
 			return handler(I{Invocation{Session: session}}, args)
 		}
-		a, c := choose(cmd.Context(), *session)
+		a, c := choose(cmd.Context(), *session, rule)
 		if a.connectErr != nil {
 			if cmd.Context().Err() != nil {
 				return errors.New("interrupted; nothing was done")
@@ -213,7 +213,7 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 		}
 	}
 	if rule.meansWholeProject(cmd, args) {
-		inside, err = true, cli.WithUsage(cmd, a.Project.requireFor(rule))
+		inside, err = true, cli.WithUsage(cmd, a.Project.requireFor(ctx, c, rule))
 	}
 	if err == nil && inside && rule.Changes && !quiet {
 		fmt.Fprintf(a.Stderr, "project %s (%s)\n", a.Project.Name, a.Project.Origin)

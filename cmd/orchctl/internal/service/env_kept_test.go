@@ -185,3 +185,28 @@ func TestSnapshotRestoreNamesTheKeptValuesThatItReplaces(t *testing.T) {
 	clitest.WantOutput(t, "snapshot restore monday.snap --yes", "in place of its present TOKEN")
 	clitest.WantVariables(t, l, "api", map[string]string{"TOKEN": envSecret, "MORE": "1"})
 }
+
+func TestProjectRemovalWarnsAScriptOfVariables(t *testing.T) {
+	serveToken(t, fsm.NewestLevel)
+	clitest.WantOutput(t, "down --yes")
+	serveNoUsers(t)
+	clitest.WantOutput(t, "project rm shop", "warning: removing project shop deletes variable TOKEN of service api")
+}
+
+func TestEnvSetCreatesOnlyTheProjectOfTheDirectory(t *testing.T) {
+	clitest.WithBlog(t, fsm.NewestLevel)
+	writeCompose(t, "api")
+	clitest.WantRejected(t, "env set A=1 -p shpo --service api", "no such project", "project create")
+	clitest.WantRejected(t, "env set A=1 -p shpo", "no such project", "project create")
+	clitest.WantOutput(t, "env set A=1 -p shop", "when it is applied")
+}
+
+func TestServiceWithoutAProjectIsNotAbsent(t *testing.T) {
+	c := clitest.ServeShop(t)
+	clitest.WriteTestFile(t, "compose.yaml", "{name: site, services: {web: {image: app}, mail: {image: app}}}")
+	clitest.WantRejected(t, "env set A=1 --wait 0", "web runs without a project")
+	clitest.WantOutput(t, "env set A=1 --service mail", "when it is applied") // the project exists from here on
+	clitest.WantRejected(t, "env set A=1 --all --wait 0", "web runs without a project")
+	clitest.WantOutput(t, "env set --service web --wait 0 TOKEN="+envSecret)
+	clitest.WantVariables(t, c.FakeLeader, "web", token)
+}
