@@ -192,6 +192,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 		proxyConfig.IsClosedPeer = n.network.IsClosed
 	}
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
+	n.proxy.SetTable(proxy.Table{Away: true}) // a request may arrive before the first table
 	n.network.SetProxy(n.proxy)
 	n.routes = &routing.Updater{
 		Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Discovery: n.network.Discovery, Restarts: n.restarts,

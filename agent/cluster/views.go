@@ -49,6 +49,19 @@ func (vs *Views) View() *fsm.State {
 	return v
 }
 
+// ServingView returns View, and whether requests may be routed by it. They may not while a joining
+// node replays the log from before its admission, whose services and access rules are outdated.
+func (vs *Views) ServingView() (v *fsm.State, ok bool) {
+	id := vs.identity.Get() // first, so that the view is not from before an init or a join
+	v = vs.View()
+	for _, admitted := range id.Peers {
+		if admitted.ID == vs.Self && v.Applied < admitted.Index {
+			return v, false
+		}
+	}
+	return v, id.ClusterID != "" && len(v.Nodes) > 0
+}
+
 // KnownNodes returns the nodes in the state or, until there is one, the members from when this node
 // joined.
 func (vs *Views) KnownNodes() []fsm.Node {

@@ -31,13 +31,17 @@ func (u *Updater) Run(ctx context.Context) error {
 	defer unsubscribe()
 	secrets := routingSecrets{log: u.Logger}
 	for {
-		v := u.Views.View()
+		v, canServe := u.Views.ServingView()
 		next := Table(v, u.Views.Self, u.Restarts)
 		secrets.addTo(&next, v, u.ClusterKey())
 		next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
 		for i, s := range v.Services {
 			next.Services[i].Inside = u.Discovery.Address(s.Inside)
 			next.Services[i].Replicas = u.replicaTargets(v, s, next.Services[i].Expected)
+		}
+		if !canServe {
+			next.Away = true
+			next.Services = nil
 		}
 		u.Proxy.SetTable(next)
 		u.Predecessor.SetTable(next)
