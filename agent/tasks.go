@@ -40,6 +40,7 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 		{"state relay", m.RelayState},
 		{"state hashes", n.hasher.Run},
 		{"firewall", n.network.Firewall.Run},
+		{"docker rules", n.network.WatchDockerRules},
 		{"wireguard", n.network.RunTunnel},
 		{"cloudflare failover", n.cloudflare.Run},
 		{"images", n.images.Store.Run},

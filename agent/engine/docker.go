@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -42,6 +43,8 @@ type Docker struct {
 	// reachable from this host.
 	rootless bool
 	selinux  bool // the engine confines containers with SELinux
+	// iptablesBackend is false if the engine names another firewall backend, such as nftables.
+	iptablesBackend bool
 	// containerdStore is true if the engine uses the containerd image store.
 	containerdStore bool
 	root            string // the engine's data directory
@@ -122,6 +125,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	defer d.mu.Unlock()
 	d.apiVersion, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
 	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
+	d.iptablesBackend = info.FirewallBackend == nil || strings.HasPrefix(info.FirewallBackend.Driver, "iptables")
 	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)
 	d.containerdStore = slices.ContainsFunc(info.DriverStatus, func(status [2]string) bool { return status[0] == "driver-type" })
 	d.containerdRoot = ""

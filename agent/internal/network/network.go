@@ -10,6 +10,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/discovery"
 	"orch/agent/engine"
+	"orch/agent/firewall"
 	"orch/agent/wireguard"
 	"orch/fsm"
 	"orch/proxy"
@@ -42,6 +43,8 @@ type Network struct {
 
 	projects *projectNetworks
 	calls    *callGuard
+
+	dockerRules firewall.DockerRules
 }
 
 // Open reserves the service addresses. The caller must call SetProxy before it runs any part,

@@ -48,7 +48,7 @@ func (sr *Reporter) reportedImpairments() []api.Impairment {
 		provider = sr.DNSProvider()
 	}
 	return slices.Concat(sr.impairedDNSFailover(), network.ImpairedPublishedPorts(sr.Network.Discovery), sr.Network.Redirect.Impairments(),
-		sr.Volumes.Impairments(), provider)
+		sr.Volumes.Impairments(), sr.Network.ImpairedDockerRules(), provider)
 }
 
 // deadNodes reports the nodes that were declared dead.
@@ -150,7 +150,8 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 		out = append(out, api.Impairment{
 			What: "disk", Reason: reason, Since: since,
 			Meaning: "everything works until the disk is full; free some space ('du -sh volumes/*' in orchd's data " +
-				"directory shows what each volume uses, and 'docker system df' what images use). " +
+				"directory shows what each volume uses, with --inodes how many files, " +
+				"and 'docker system df' what images use). " +
 				"Images of old revisions are removed automatically, and a rollback fetches them again",
 		})
 	}
