@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"orch/agent/internal/disk"
 	"orch/fsm"
 )
 
@@ -128,14 +129,14 @@ func (s *Store) Put(digest string, r io.Reader) error {
 }
 
 func checkFreeSpace(dir string, needed int64) error {
-	var disk syscall.Statfs_t
-	if err := syscall.Statfs(dir, &disk); err != nil {
+	var stat syscall.Statfs_t
+	if err := syscall.Statfs(dir, &stat); err != nil {
 		return err
 	}
-	if free := int64(disk.Bavail) * int64(disk.Bsize); free < needed {
+	if free := int64(stat.Bavail) * int64(stat.Bsize); free < needed {
 		return fmt.Errorf("%w: %s has %d MiB free, and needs %d MiB: free some space", syscall.ENOSPC, dir, free>>20, needed>>20)
 	}
-	return nil
+	return disk.CheckInodes(dir)
 }
 
 // verify checks an archive and its digest, and reports whether it has private entries.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/go-units"
 
+	"orch/agent/internal/disk"
 	"orch/fsm"
 )
 
@@ -161,6 +162,9 @@ func isOnlyStayingHolder(v *fsm.State, image fsm.KeptImage, self string) bool {
 func (s *Store) checkDiskSpace(now time.Time) string {
 	lowDisk := ""
 	for _, dir := range s.cfg.Disks() {
+		if inodes := disk.ReadInodes(dir); inodes.Low() {
+			lowDisk = fmt.Sprintf("only %d of %d inodes free on the disk of %s", inodes.Free, inodes.Total, dir)
+		}
 		free, total, err := s.cfg.Room(dir)
 		if err == nil && free < lowDiskThreshold && free < total/10 { // errors are ignored because the engine may be remote
 			lowDisk = fmt.Sprintf("only %s of %s free on the disk of %s",

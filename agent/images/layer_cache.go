@@ -11,6 +11,8 @@ import (
 
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
+
+	"orch/agent/internal/disk"
 )
 
 // Limits of the layer cache.
@@ -73,6 +75,9 @@ func (c *layerCache) acquire(key string, size int64, expected []string) (entry *
 	}
 	if free, _, err := diskSpace(c.dir); err != nil || free < size+diskReserve {
 		return nil, false, errors.Join(err, fmt.Errorf("not enough disk space in %s: %s free, %s needed", c.dir, units.HumanSize(float64(free)), units.HumanSize(float64(size+diskReserve))))
+	}
+	if err := disk.CheckInodes(c.dir); err != nil {
+		return nil, false, err
 	}
 	dir, err := os.MkdirTemp(c.dir, "image-")
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"orch/agent/internal/disk"
 )
 
 const (
@@ -66,9 +68,12 @@ func watchFreeSpace(dir *os.File, minFree int64, done <-chan struct{}) error {
 	tick := time.NewTicker(spaceInterval)
 	defer tick.Stop()
 	for {
-		var disk unix.Statfs_t
-		if unix.Fstatfs(int(dir.Fd()), &disk) == nil && int64(disk.Bavail)*int64(disk.Bsize) < minFree {
+		var stat unix.Statfs_t
+		if unix.Fstatfs(int(dir.Fd()), &stat) == nil && int64(stat.Bavail)*int64(stat.Bsize) < minFree {
 			return fmt.Errorf("not enough free space: the restore would leave less than %d MiB on the disk", minFree>>20)
+		}
+		if err := disk.CheckInodes(dir.Name()); err != nil {
+			return err
 		}
 		select {
 		case <-done:

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/atomicfile"
+	"orch/agent/internal/disk"
 	"orch/fsm"
 )
 
@@ -75,20 +76,23 @@ const (
 
 // Reserve is the space that a copy has to leave free: a twentieth of the disk, within bounds.
 func (s Store) Reserve() int64 {
-	var disk unix.Statfs_t
-	if unix.Statfs(s.Dir, &disk) != nil {
+	var stat unix.Statfs_t
+	if unix.Statfs(s.Dir, &stat) != nil {
 		return maxReserve
 	}
-	return min(max(int64(disk.Blocks)*int64(disk.Bsize)/20, minReserve), maxReserve)
+	return min(max(int64(stat.Blocks)*int64(stat.Bsize)/20, minReserve), maxReserve)
 }
 
-// Room is the space that copies may take: what is free beyond Reserve.
+// Room is the space that copies may take: what is free beyond Reserve, and none without inodes.
 func (s Store) Room() (int64, error) {
-	var disk unix.Statfs_t
-	if err := cmp.Or(os.MkdirAll(s.Dir, 0o700), unix.Statfs(s.Dir, &disk)); err != nil { // a new node may lack it
+	var stat unix.Statfs_t
+	if err := cmp.Or(os.MkdirAll(s.Dir, 0o700), unix.Statfs(s.Dir, &stat)); err != nil { // a new node may lack it
 		return 0, fmt.Errorf("measure the free space of %s: %w", s.Dir, err)
 	}
-	return max(0, int64(disk.Bavail)*int64(disk.Bsize)-s.Reserve()), nil
+	if disk.CheckInodes(s.Dir) != nil {
+		return 0, nil
+	}
+	return max(0, int64(stat.Bavail)*int64(stat.Bsize)-s.Reserve()), nil
 }
 
 // Prepare returns nil if a container of that spec and number may mount its volumes on this node.

@@ -15,6 +15,7 @@ import (
 	"github.com/docker/go-units"
 
 	"orch/agent/api"
+	"orch/agent/internal/disk"
 	"orch/agent/internal/sleep"
 	"orch/agent/volumecopy"
 	"orch/fsm"
@@ -49,21 +50,26 @@ type DiskChecker struct {
 type diskMeasurement struct {
 	At      time.Time        `json:"at"`
 	Used    map[string]int64 `json:"used"`             // by directory
+	Inodes  map[string]int64 `json:"inodes,omitzero"`  // those in use, by directory
 	Volumes map[string]int64 `json:"volumes,omitzero"` // nil if they were not measured
 }
 
 type diskUsage struct {
 	device     uint64
 	used, free int64
+	inodes     disk.Inodes
 }
 
 // readDiskUsage leaves out the blocks that are reserved for root, as df's percentage does.
 func readDiskUsage(dir string) (diskUsage, error) {
 	var file syscall.Stat_t
-	var disk syscall.Statfs_t
-	err := cmp.Or(syscall.Stat(dir, &file), syscall.Statfs(dir, &disk))
-	size := int64(disk.Bsize)
-	return diskUsage{uint64(file.Dev), int64(disk.Blocks-disk.Bfree) * size, int64(disk.Bavail) * size}, err
+	var stat syscall.Statfs_t
+	err := cmp.Or(syscall.Stat(dir, &file), syscall.Statfs(dir, &stat))
+	size := int64(stat.Bsize)
+	return diskUsage{
+		device: uint64(file.Dev), used: int64(stat.Blocks-stat.Bfree) * size, free: int64(stat.Bavail) * size,
+		inodes: disk.ReadInodes(dir),
+	}, err
 }
 
 // Run checks until ctx is done. It does not wait for a check, which a shared directory may block for good.
@@ -87,7 +93,7 @@ func (c *DiskChecker) checkRepeatedly(ctx context.Context) {
 }
 
 func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
-	now := diskMeasurement{At: time.Now(), Used: map[string]int64{}}
+	now := diskMeasurement{At: time.Now(), Used: map[string]int64{}, Inodes: map[string]int64{}}
 	c.history = slices.DeleteFunc(c.history, func(m diskMeasurement) bool {
 		return now.At.Sub(m.At) > diskRateWindow || m.At.After(now.At)
 	})
@@ -101,12 +107,15 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 	for _, dir := range slices.Sorted(maps.Keys(disks)) {
 		d := disks[dir]
 		now.Used[dir] = d.used
+		now.Inodes[dir] = d.inodes.Total - d.inodes.Free
 		if float64(d.used) > diskWarningShare*float64(d.used+d.free) && c.timeLeft(dir, d) <= diskFullWithin {
 			filling = append(filling, dir)
+		} else {
+			warnings = append(warnings, c.inodeWarnings(dir, d.inodes)...)
 		}
 	}
 	isRecent := func(m diskMeasurement) bool { return m.Volumes != nil && now.At.Sub(m.At) < volumeSizeInterval }
-	if len(filling) > len(c.Warnings()) || !slices.ContainsFunc(c.history, isRecent) {
+	if len(filling)+len(warnings) > len(c.Warnings()) || !slices.ContainsFunc(c.history, isRecent) {
 		now.Volumes = measureVolumes(ctx, c.VolumeDir)
 	}
 	c.history = append(c.history, now)
@@ -127,13 +136,35 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 	return warnings
 }
 
-// timeLeft spreads the growth over the whole window even if the history is shorter, so that the first
-// images of a new node are not taken for a rate. It returns at most twice diskFullWithin.
+// inodeWarnings returns a warning if a disk is running out of inodes.
+func (c *DiskChecker) inodeWarnings(dir string, inodes disk.Inodes) []api.ResourceWarning {
+	used := inodes.Total - inodes.Free
+	left := c.extrapolate(used, inodes.Free, func(m diskMeasurement) int64 { return m.Inodes[dir] })
+	if float64(used) <= diskWarningShare*float64(inodes.Total) || left > diskFullWithin {
+		return nil
+	}
+	return []api.ResourceWarning{{
+		Code: "disk-filling", Subject: dir,
+		Reason: fmt.Sprintf(
+			"the disk of %s on %s uses %.0f%% of its inodes, and fills in about %s at the rate of the last 6 hours",
+			dir, c.Self, 100*float64(used)/float64(inodes.Total),
+			fsm.FormatDuration(max(left.Round(10*time.Minute), time.Minute))),
+		Advice: "delete files or enlarge the disk; 'du --inodes -d 2' in that directory shows where the files are",
+	}}
+}
+
+// timeLeft returns the time until a disk has no free bytes.
 func (c *DiskChecker) timeLeft(dir string, d diskUsage) time.Duration {
+	return c.extrapolate(d.used, d.free, func(m diskMeasurement) int64 { return m.Used[dir] })
+}
+
+// extrapolate spreads the growth over the whole window even if the history is shorter, so that the first
+// images of a new node are not taken for a rate. It returns the time left, at most twice diskFullWithin.
+func (c *DiskChecker) extrapolate(used, free int64, usedAt func(diskMeasurement) int64) time.Duration {
 	left := float64(2 * diskFullWithin)
-	i := slices.IndexFunc(c.history, func(m diskMeasurement) bool { return m.Used[dir] > 0 })
-	if i >= 0 && d.used > c.history[i].Used[dir] {
-		left = min(left, float64(diskRateWindow)*float64(d.free)/float64(d.used-c.history[i].Used[dir]))
+	i := slices.IndexFunc(c.history, func(m diskMeasurement) bool { return usedAt(m) > 0 })
+	if i >= 0 && used > usedAt(c.history[i]) {
+		left = min(left, float64(diskRateWindow)*float64(free)/float64(used-usedAt(c.history[i])))
 	}
 	return time.Duration(left)
 }
