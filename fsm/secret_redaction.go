@@ -44,14 +44,17 @@ var (
 	// sensitiveNameRE matches too many names rather than too few.
 	sensitiveNameRE = regexp.MustCompile(`(?i)pass|pw|secret|token|key|cred|auth|salt|pepper|seed|priv|sign|crypt|` +
 		`hash|hmac|jwt|cookie|licen[cs]e|phrase|bearer|otp|psk|` +
-		`(?:pin|code|session|login|access|cvv|sig)(?:[^a-z]|$)|(?:^|[^a-z])(?:sk|pat)(?:[^a-z]|$)`)
-	settingNameRE = regexp.MustCompile(`(?i)(?:^|_|^pg)(?:port|host|env|environment|mode|stage|level|format|name|db|` +
-		`database|driver|connection|timeout|interval|ttl|size|limit|workers|threads|version|uid|gid)$`)
+		`pin(?:[^g]|$)|code|session|login|access|cv[vc]|[m2]fa|sig|recovery|(?:^|[^a-z])(?:sk|pat)s?(?:[^a-z]|$)`)
+	camelCaseRE = regexp.MustCompile(`([a-z])([A-Z])`)
+	// settingNameRE matches whole names, because an ending such as that of PATIENT_NAME says too little.
+	settingNameRE = regexp.MustCompile(`(?i)^(?:(?:\w+_|pg)?(?:port|host|env|timeout|workers|threads)|environment|` +
+		`log_(?:level|format)|(?:db_|database_|postgres_|mysql_|pg)(?:name|db|database|driver|connection)|p?[ug]id)$`)
 )
 
 // isPlainSetting reports whether a variable is one such as PORT=3000, without which an error is unreadable.
 func isPlainSetting(name, value string) bool {
-	return plainValueRE.MatchString(value) && !sensitiveNameRE.MatchString(name)
+	words := camelCaseRE.ReplaceAllString(name, "${1}_$2")
+	return plainValueRE.MatchString(value) && !sensitiveNameRE.MatchString(name+" "+words)
 }
 
 // RedactSecrets returns a container's output, or an error that may repeat its command, as PlainText

@@ -71,6 +71,9 @@ func TestSecretsAreRedactedInEveryForm(t *testing.T) {
 func TestPlainSettingsAreNotRedacted(t *testing.T) {
 	for variable, hidden := range map[string]struct{ set, declared bool }{
 		"PORT=3000": {}, "APP_ENV=production": {}, "LOG_LEVEL=DEBUG": {},
+		"ADMIN_PINS=1234": {true, true}, "RECOVERY_CODES=1234": {true, true}, "pinNumber=1234": {true, true},
+		"CVC=1234": {true, true}, "MFA=123456": {true, true}, "githubPat=banana": {true, true},
+		"PATIENT_NAME=Smith": {declared: true}, "SHIPPING=express": {declared: true}, "DB_NAME=shop": {},
 		"THEME=Dark": {declared: true}, "RATE=0.25": {declared: true},
 		"DB_PASSWORD=postgres": {true, true}, "ADMIN_PIN=1234": {true, true}, "dbPw=letmein": {true, true},
 		"KEY_NAME=banana": {true, true}, "MODE=hunter2": {true, true}, "MODE=xKqPzWvb": {true, true},
