@@ -80,7 +80,8 @@ type Alert struct {
 	Summary string `json:"summary,omitempty"` // as it was reported
 	// ClearSince is the time (ms) since which the problem has been absent, or 0.
 	ClearSince int64 `json:"clear_since,omitempty"`
-	// Count is how often it has fired.
+	// Count is how often it has fired. If it is 0 while Firing, the problem has outlasted a deployment,
+	// and Since is the start of that.
 	Count int `json:"count,omitempty"`
 }
 

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -39,5 +40,31 @@ func TestKillAfterTheNextRolloutIsReportedAgain(t *testing.T) {
 		if len(c.Notices) != want {
 			t.Errorf("alert open since %d: notices = %+v, want %d", since, c.Notices, want)
 		}
+	}
+}
+
+func TestFailureAfterARolloutIsNotFlapping(t *testing.T) {
+	v := &fsm.State{
+		Services: []fsm.Service{{Name: "web", Revisions: []fsm.Revision{{At: 100, Ended: 200, Outcome: fsm.Good}}}},
+		Events:   []fsm.Event{{Index: 1, At: 300, Kind: "job-failed", Service: "web"}},
+	}
+	for _, a := range []fsm.Alert{{Firing: true, Since: 50}, {ClearSince: 50}} {
+		a.Key, a.Count = "job:web/", 2
+		v.Notifications.Alerts = []fsm.Alert{a}
+		c, _ := planEvents(v, func(*fsm.State, fsm.Event) string { return "" }, plan.Now{})
+		if len(c.Put) != 1 || resolveAfter(c.Put[0].Count) != resolveAfter(1) {
+			t.Errorf("%+v became %+v, want it to resolve like a first failure", a, c.Put)
+		}
+	}
+}
+
+func TestDurationAfterASecondNoticeSaysWhereItStarts(t *testing.T) {
+	const minute = 60_000
+	a := fsm.Alert{Firing: true, Since: minute, Count: 1}
+	a, _ = advanceAlert(a, &Problem{DeployedAt: 60 * minute}, false, 62*minute)
+	a, _ = advanceAlert(a, nil, false, 65*minute)
+	a, notices := advanceAlert(a, nil, false, 66*minute)
+	if len(notices) != 1 || !strings.Contains(notices[0].Advice, "after which it lasted 5m") || a.Count != 1 {
+		t.Errorf("notices = %+v, count = %d, want the time since the deployment, and 1", notices, a.Count)
 	}
 }

@@ -95,7 +95,6 @@ func planProblems(n fsm.Notifications, seen Observation, now int64) (c fsm.Updat
 func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, []fsm.Notice) {
 	switch {
 	case a.Firing && p != nil && p.isOfDeploymentAfter(a.Since, now):
-		a.Count = 0 // a new deployment's problem is not flapping
 		return fire(a, *p, now)
 	case a.Firing && (p != nil || unknown):
 		a.ClearSince = 0
@@ -113,6 +112,10 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 		a.Since = 0
 	case a.Firing && elapsed(a.ClearSince, now) >= resolveAfter(a.Count):
 		lasted := "it lasted " + fsm.FormatDuration(elapsed(a.Since, a.ClearSince).Round(time.Second))
+		if a.Count == 0 {
+			lasted = "it began before the deployment that was last reported, after which " + lasted
+			a.Count = 1
+		}
 		notice := newNotice(typeResolved, Problem{Key: a.Key, Summary: a.Summary, Advice: lasted}, now)
 		a.Firing = false
 		a.Since = 0
@@ -129,7 +132,10 @@ func (p Problem) isOfDeploymentAfter(since, now int64) bool {
 
 func fire(a fsm.Alert, p Problem, now int64) (fsm.Alert, []fsm.Notice) {
 	a.Count++
-	a.Since = max(a.Since, p.DeployedAt)
+	if p.DeployedAt > a.Since {
+		a.Since = p.DeployedAt
+		a.Count = 0 // a new deployment's problem is not flapping
+	}
 	if a.Count > 1 {
 		p.Advice = fmt.Sprintf("this has returned, so it counts as resolved only after %.0f minutes without it; %s",
 			resolveAfter(a.Count).Minutes(), p.Advice)

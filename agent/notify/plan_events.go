@@ -44,11 +44,17 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 		} else if noticeType == typeProblem && len(n.Alerts)+len(c.Put) >= fsm.MaxAlerts {
 			noticeType = typeFailure
 		}
+		p.DeployedAt = rolloutBefore(v, e)
 		switch {
 		case noticeType != typeProblem:
 			c.Notices = append(c.Notices, newNotice(noticeType, p, e.At))
-		case !a.Firing, followsNewRollout(v, e, a.Since):
+		case !a.Firing:
 			a.Since = e.At
+			if p.DeployedAt > a.ClearSince {
+				a.Count = 0 // a new deployment's problem is not flapping
+			}
+			fallthrough
+		case p.DeployedAt > a.Since:
 			fired, notices := fire(a, p, e.At)
 			c.Put, c.Notices = append(c.Put, fired), append(c.Notices, notices...)
 		}
@@ -56,11 +62,14 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 	return c, changed
 }
 
-// followsNewRollout reports whether the event's service was updated between since and the event.
-func followsNewRollout(v *fsm.State, e fsm.Event, since int64) bool {
+// rolloutBefore returns when the latest rollout of the event's service began, if it succeeded before the event.
+// Otherwise it returns 0.
+func rolloutBefore(v *fsm.State, e fsm.Event) int64 {
 	sv, _ := v.Service(e.Service)
-	r := sv.Newest()
-	return r.Outcome == fsm.Good && r.At > since && r.Ended <= e.At
+	if r := sv.Newest(); r.Outcome == fsm.Good && r.Ended <= e.At {
+		return r.At
+	}
+	return 0
 }
 
 // describeEvent returns the type of notice for an event, or "". The event's reason completes the
