@@ -190,7 +190,7 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 	for left > 0 {
 		p.clock.beginRead()
 		n, err := s.fillFrom(p.c.raw, left)
-		p.clock.endRead()
+		p.clock.endRead(int64(n))
 		if err != nil {
 			if err = p.readError(err); err != nil {
 				return err
@@ -323,7 +323,7 @@ func (p *bodyPump) read(b []byte) (int, error) {
 	for {
 		p.clock.beginRead()
 		n, err := p.c.conn.Read(b)
-		p.clock.endRead()
+		p.clock.endRead(int64(n))
 		if n > 0 {
 			return n, nil
 		}

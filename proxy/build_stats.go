@@ -71,7 +71,7 @@ func (p *Proxy) pruneBuildStats(r *routingTable) {
 func (rs *requestState) countResponse(u *upstream, code int) {
 	uploading := rs.upload.waited()
 	rs.headerTime = time.Since(rs.start) - uploading
-	if !isFailure(code) {
+	if !raisesAlert(code) {
 		u.stats.outcomes.noteSuccess(rs.proxy.clients.now.Load())
 	}
 	s := u.build.Load()

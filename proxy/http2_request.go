@@ -85,7 +85,7 @@ func (p *bodyPump) sendStream(s *http2Stream) error {
 	for {
 		p.clock.beginRead()
 		n, err := s.Read(buf[:])
-		p.clock.endRead()
+		p.clock.endRead(int64(n))
 		if p.total += int64(n); p.maxBody > 0 && p.total > p.maxBody {
 			return bodyTooLarge(p.maxBody)
 		}

@@ -154,7 +154,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	}
 	b.clock.beginRead()
 	n, err := b.readWithTimeout(p)
-	b.clock.endRead()
+	b.clock.endRead(int64(n))
 	b.remaining -= int64(n)
 	if (b.remaining == 0 && n > 0) || err == io.EOF {
 		b.complete.Store(true)

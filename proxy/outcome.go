@@ -16,6 +16,8 @@ const (
 	longStart   = 1 << (firstBucket + timeBuckets - 2) * time.Nanosecond
 	// methodTCP stands for a connection that the proxy does not read.
 	methodTCP = "TCP"
+	// minGRPCDeadline is the shortest deadline that a service is expected to meet.
+	minGRPCDeadline = 500 * time.Millisecond
 )
 
 // RecordedRequest is a request that failed or was slow. Its strings are valid only during the call
@@ -34,11 +36,12 @@ type RecordedRequest struct {
 
 // outcomeCounts counts requests as their users experience them. The counts may wrap around.
 type outcomeCounts struct {
-	latency      [timeBuckets]atomic.Uint32
-	long         [longBuckets]atomic.Uint32
-	failed, slow atomic.Uint32
-	abandoned    atomic.Uint32
-	startErrors  atomic.Uint32
+	latency       [timeBuckets]atomic.Uint32
+	long          [longBuckets]atomic.Uint32
+	failed, slow  atomic.Uint32
+	abandoned     atomic.Uint32
+	excusedErrors atomic.Uint32
+	failedMillis  atomic.Uint32
 	// lastSuccess is the time of the last response header that was no failure, in registry milliseconds, or 0.
 	lastSuccess atomic.Int64
 }
@@ -48,7 +51,7 @@ type requestOutcome struct {
 	latency      time.Duration
 	failed, slow bool
 	abandoned    bool
-	startError   bool
+	excused      bool
 }
 
 func (c *outcomeCounts) noteSuccess(now int64) {
@@ -61,14 +64,17 @@ func (c *outcomeCounts) add(o requestOutcome) {
 	if o.failed {
 		c.failed.Add(1)
 	}
+	if o.failed && !o.excused {
+		c.failedMillis.Add(uint32(o.latency.Milliseconds()))
+	}
 	if o.slow {
 		c.slow.Add(1)
 	}
 	if o.abandoned {
 		c.abandoned.Add(1)
 	}
-	if o.startError {
-		c.startErrors.Add(1)
+	if o.excused {
+		c.excusedErrors.Add(1)
 	}
 	if o.latency >= longStart {
 		c.long[min(int(4*math.Log2(float64(o.latency)/float64(longStart))), longBuckets-1)].Add(1)
@@ -82,8 +88,8 @@ func (r *localResponse) blamesClient() bool {
 		r.status == http.StatusNotImplemented || r.status == http.StatusHTTPVersionNotSupported
 }
 
-// isFailure leaves out statuses such as 501 and 505, with which working applications refuse odd requests.
-func isFailure(code int) bool {
+// raisesAlert leaves out statuses such as 501 and 505, with which working applications refuse odd requests.
+func raisesAlert(code int) bool {
 	switch code {
 	case http.StatusInternalServerError, http.StatusBadGateway,
 		http.StatusServiceUnavailable, http.StatusGatewayTimeout:
@@ -94,8 +100,9 @@ func isFailure(code int) bool {
 
 // noteLocalResponse records the client's part in a response that the proxy generates.
 func (rs *requestState) noteLocalResponse(r *localResponse) {
-	rs.gaveUp = r == errClientClosedRequest || r == errWaiterClosed || r == errGRPCDeadline
-	rs.clientAtFault = rs.gaveUp || r.blamesClient() || rs.isUploadStalled()
+	impatient := r == errGRPCDeadline && time.Since(rs.start) < minGRPCDeadline
+	rs.gaveUp = r == errClientClosedRequest || r == errWaiterClosed || impatient
+	rs.clientAtFault = rs.gaveUp || r.blamesClient() || (r != errCrashed && rs.isUploadStalled())
 }
 
 // clientLeftAt returns when the client gave up. Over HTTP/1.1, its request goes on for up to GoneAfter.
@@ -111,9 +118,13 @@ func (rs *requestState) wantsEvents() bool {
 	return rs.header != nil && rs.header.get("Accept") == "text/event-stream"
 }
 
+func (rs *requestState) isGRPC() bool {
+	return rs.header != nil && strings.HasPrefix(rs.header.get("Content-Type"), "application/grpc")
+}
+
 // mayStaySilent reports whether the request may be for a stream that has had nothing to send.
 func (rs *requestState) mayStaySilent() bool {
-	if rs.header != nil && strings.HasPrefix(rs.header.get("Content-Type"), "application/grpc") {
+	if rs.isGRPC() {
 		return rs.header.get("Grpc-Timeout") == ""
 	}
 	return rs.wantsEvents()
@@ -139,7 +150,7 @@ func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome 
 		}
 	}
 	if rs.firstStart && !rs.holdDeadline.IsZero() {
-		o.startError = failed && rs.servedBy == nil
+		o.excused = failed && rs.servedBy == nil
 		return o
 	}
 	limit := rs.service.SlowAfter
@@ -149,7 +160,7 @@ func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome 
 
 // recordOutcome counts a request that has ended after took, and passes it on if it failed or was slow.
 func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, method, target string, took time.Duration) {
-	s, failed := rs.service, isFailure(code) && !rs.clientAtFault
+	s, failed := rs.service, code >= http.StatusInternalServerError && !rs.clientAtFault
 	if s == nil || s.TCP {
 		c.add(requestOutcome{latency: took, failed: failed})
 		return
@@ -159,6 +170,7 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 		return
 	}
 	o := rs.outcome(failed, took)
+	o.excused = o.excused || (failed && !raisesAlert(code))
 	c.add(o)
 	slow := o.slow || o.latency > recordAfter
 	if !failed && !slow {

@@ -97,7 +97,7 @@ func TestWaitOfAnAbandonedRequestBeginsAfterItsBody(t *testing.T) {
 			rs.upload = &uploadClock{}
 			rs.upload.beginRead()
 			time.Sleep(time.Minute)
-			rs.upload.endRead()
+			rs.upload.endRead(1)
 			rs.upload.endBody()
 			time.Sleep(wait)
 			rs.noteLocalResponse(errClientClosedRequest)
@@ -209,16 +209,20 @@ func TestRowThatDropsAStalledUploadHasNotFailed(t *testing.T) {
 	}
 }
 
-func TestOnlyFourStatusesAreFailures(t *testing.T) {
-	for status, failed := range map[int]uint32{500: 1, 501: 0, 502: 1, 503: 1, 504: 1, 505: 0} {
+func TestEvery5xxIsAnErrorButOnlyFourRaiseAlerts(t *testing.T) {
+	for status, excused := range map[int]uint32{500: 0, 501: 1, 502: 0, 503: 0, 504: 0, 507: 1} {
 		respond := func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/dav" {
+				time.Sleep(2 * time.Millisecond)
 				w.WriteHeader(status)
 			}
 		}
 		forEachOutcomePath(t, respond, func(*Service) {}, func(t *testing.T, o outcomeTest) {
 			readText(t, o.send(t, "PROPFIND", "/dav", nil).Body)
-			o.wantCounts(t, failed, 0)
+			if got := o.counts(t); got.Errors != 1 || got.ExcusedErrors != excused || (got.FailedMillis == 0) != (excused == 1) {
+				t.Fatalf("status %d: responses = %+v, want one error, %d excused, and the time of the rest", status, got, excused)
+			}
+			o.wantRecord(t, "PROPFIND", "/dav", status, true)
 		})
 	}
 }
@@ -236,8 +240,44 @@ func TestWaitForTheFirstContainerIsExcused(t *testing.T) {
 			c.get(t, "/")
 			var got []RowResponses
 			testutil.WaitFor(t, "the request to be counted", func() bool { got = read(); return len(got) > 0 })
-			if r := got[0]; r.Errors != 1 || r.StartErrors != excused || r.Slow != 1-excused {
+			if r := got[0]; r.Errors != 1 || r.ExcusedErrors != excused || r.Slow != 1-excused {
 				t.Errorf("responses = %+v, want one error, %d of the start and %d slow", r, excused, 1-excused)
+			}
+		}
+	})
+}
+
+type grpcContentType struct{ headerLookup }
+
+func (grpcContentType) get(string) string { return "application/grpc" }
+
+func TestWhoIsAtFaultDuringAnUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for name, c := range map[string]struct {
+			reads, size int64
+			silence     time.Duration
+			header      headerLookup
+			response    *localResponse
+			client      bool
+		}{
+			"steady":         {50, 4096, 0, nil, errUnreachable, false},
+			"stopped":        {50, 4096, time.Second, nil, errUnreachable, true},
+			"very slow":      {50, 1, 0, nil, errUnreachable, true},
+			"crashed":        {0, 0, time.Second, nil, errCrashed, false},
+			"idle stream":    {0, 0, time.Minute, grpcContentType{}, errUnreachable, false},
+			"usual deadline": {0, 0, 5 * time.Second, grpcContentType{}, errGRPCDeadline, false},
+			"short deadline": {0, 0, time.Millisecond, grpcContentType{}, errGRPCDeadline, true},
+		} {
+			rs := requestState{start: time.Now(), upload: &uploadClock{}, header: c.header}
+			for range c.reads {
+				rs.upload.beginRead()
+				time.Sleep(100 * time.Millisecond)
+				rs.upload.endRead(c.size)
+			}
+			rs.upload.beginRead()
+			time.Sleep(c.silence)
+			if rs.noteLocalResponse(c.response); rs.clientAtFault != c.client {
+				t.Errorf("%s: client at fault = %t, want %t", name, rs.clientAtFault, c.client)
 			}
 		}
 	})

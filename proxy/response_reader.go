@@ -10,7 +10,7 @@ import (
 type RowResponses struct {
 	Service string
 	Number  int
-	Errors  uint32 // responses with status 500, 502, 503 or 504, except those that the client has caused
+	Errors  uint32 // responses with a 5xx status, except those that the client has caused
 	// Latency is a histogram of the time to the response header or, for a TCP service, to the end of
 	// the connection. Bucket i ends at 2^(17+i) ns, and the last one has no end.
 	Latency [timeBuckets]uint32
@@ -19,8 +19,11 @@ type RowResponses struct {
 	Slow uint32 // requests that took longer than Service.SlowAfter
 	// Abandoned counts the requests whose clients gave up, 10 s or more after the end of their body.
 	Abandoned uint32
-	// StartErrors counts those of Errors that found no row during Service.FirstStart.
-	StartErrors uint32
+	// ExcusedErrors counts those of Errors that raise no alert: statuses other than 500, 502, 503 and 504,
+	// and requests that found no row during Service.FirstStart.
+	ExcusedErrors uint32
+	// FailedMillis is the sum of the latencies of the other errors.
+	FailedMillis uint32
 }
 
 // SinceLastSuccess returns how long ago each service last began a response that was no failure. A stream
@@ -58,10 +61,12 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 				return
 			}
 			now.Errors, now.Slow = c.failed.Load(), c.slow.Load()
-			now.Abandoned, now.StartErrors = c.abandoned.Load(), c.startErrors.Load()
+			now.Abandoned, now.ExcusedErrors = c.abandoned.Load(), c.excusedErrors.Load()
+			now.FailedMillis = c.failedMillis.Load()
 			added := RowResponses{
 				Service: k.service, Number: k.number, Errors: now.Errors - before.Errors, Slow: now.Slow - before.Slow,
-				Abandoned: now.Abandoned - before.Abandoned, StartErrors: now.StartErrors - before.StartErrors,
+				Abandoned: now.Abandoned - before.Abandoned, ExcusedErrors: now.ExcusedErrors - before.ExcusedErrors,
+				FailedMillis: now.FailedMillis - before.FailedMillis,
 			}
 			for i, n := range now.Latency {
 				added.Latency[i] = n - before.Latency[i]

@@ -21,7 +21,7 @@ func TestResponseReaderReturnsEachResponseOnce(t *testing.T) {
 	want := []RowResponses{
 		{Latency: [timeBuckets]uint32{16: 1}, Long: [longBuckets]uint32{20: 1}},
 		{
-			Service: "web", Number: 2, Errors: 2, Slow: 1,
+			Service: "web", Number: 2, Errors: 2, FailedMillis: 2, Slow: 1,
 			Latency: [timeBuckets]uint32{3: 4, 16: 1}, Long: [longBuckets]uint32{5: 1},
 		},
 	}

@@ -10,6 +10,8 @@ import (
 type uploadClock struct {
 	mu          sync.Mutex
 	total       time.Duration
+	silence     time.Duration // the part of total since the last byte
+	bytes       int64
 	readStarted time.Time // zero between reads
 	ended       time.Time // zero until the body is complete
 }
@@ -20,12 +22,18 @@ func (c *uploadClock) beginRead() {
 	c.readStarted = time.Now()
 }
 
-func (c *uploadClock) endRead() {
+func (c *uploadClock) endRead(n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.readStarted.IsZero() {
-		c.total += time.Since(c.readStarted)
+		wait := time.Since(c.readStarted)
+		c.total += wait
+		c.silence += wait
 		c.readStarted = time.Time{}
+	}
+	if n > 0 {
+		c.bytes += n
+		c.silence = 0
 	}
 }
 
@@ -59,14 +67,26 @@ func (rs *requestState) bodyEndedAt() (time.Time, bool) {
 	return c.ended, !c.ended.IsZero()
 }
 
-// minUploadStall is below the time after which servers close the connection of a slow client.
-const minUploadStall = 500 * time.Millisecond
+const (
+	// minUploadStall is below the time after which servers close the connection of a slow client.
+	minUploadStall = 500 * time.Millisecond
+	// minUploadRate, in bytes per second, is above the rates that servers demand.
+	minUploadRate = 1024
+)
 
-// isUploadStalled reports whether the request has spent most of its time waiting for a body that is
-// still incomplete. A row that closes the connection then is not at fault.
+// isUploadStalled reports whether the client has stopped sending its body, or sends almost nothing.
+// A row that closes the connection then is not at fault. A gRPC stream may be idle at any time.
 func (rs *requestState) isUploadStalled() bool {
-	if _, complete := rs.bodyEndedAt(); complete {
+	if _, complete := rs.bodyEndedAt(); complete || rs.isGRPC() {
 		return false
 	}
-	return rs.upload.waited() >= max(minUploadStall, time.Since(rs.start)/2)
+	c := rs.upload
+	waited := c.waited()
+	if waited < max(minUploadStall, time.Since(rs.start)/2) {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	currentRead := waited - c.total
+	return c.silence+currentRead >= minUploadStall || float64(c.bytes) < minUploadRate*waited.Seconds()
 }

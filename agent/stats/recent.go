@@ -2,6 +2,7 @@ package stats
 
 import (
 	"cmp"
+	"math"
 	"time"
 )
 
@@ -61,7 +62,7 @@ func (s *series) addTo(sum *RecentCounts, sample *Sample) {
 		return
 	}
 	// The proxy's counters are not read at one instant, so a part can be ahead of its total.
-	excused := min(sample.startErrors, sample.Errors)
+	excused := min(sample.excusedErrors, sample.Errors)
 	sum.Requests += sample.Requests() - min(uint64(excused), sample.Requests())
 	sum.Failed.add(s.failed.second, sample.Errors-excused)
 	sum.Slow.add(s.slow.second, sample.Slow)
@@ -81,7 +82,9 @@ func (p *RecentProblems) add(since int64, count uint32) {
 // onset is the second since which too many requests have had a problem. It tells the deployment that came
 // before the problem from the rollback that followed, which may be in the same minute.
 type onset struct {
-	second int64
+	second int64   // when the first of these requests began
+	seen   int64   // when it ended
+	count  uint64  // problems since then
 	excess float64 // problems since then beyond the allowed share
 }
 
@@ -92,16 +95,32 @@ func (s *series) trackOnsets(second int64, sample *Sample, errorShare float64) {
 	if added.Failed.Count+added.Slow.Count+added.Abandoned.Count > 0 {
 		window = s.countsFrom(second - windowSeconds)
 	}
-	track := func(o *onset, share float64, count, inWindow uint64) {
+	track := func(o *onset, share float64, count, inWindow uint64, latency time.Duration) {
 		wasTooHigh := inWindow > 0 && float64(inWindow) >= share*float64(window.Requests)
-		isNew := second-o.second < windowSeconds // the window still has the good requests before it
+		isNew := second-o.seen < windowSeconds // the window still has the good requests before it
 		continues := (isNew || wasTooHigh) && o.excess >= 0
+		began := second - int64(latency/time.Second)
 		if count > 0 && !continues {
-			*o = onset{second: second}
+			*o = onset{second: began, seen: second}
+		} else if count > 0 && o.count == 1 && second > o.seen+1 {
+			o.second = began // a single earlier problem may be unrelated
 		}
+		o.count += count
 		o.excess += float64(count) - share*float64(added.Requests)
 	}
-	track(&s.failed, cmp.Or(errorShare, fallbackErrorShare), added.Failed.Count, window.Failed.Count)
-	track(&s.slow, SlowShare, added.Slow.Count, window.Slow.Count)
-	track(&s.abandoned, 0, added.Abandoned.Count, window.Abandoned.Count)
+	failedAfter := time.Duration(sample.failedMillis) * time.Millisecond / time.Duration(max(added.Failed.Count, 1))
+	track(&s.failed, cmp.Or(errorShare, fallbackErrorShare), added.Failed.Count, window.Failed.Count, failedAfter)
+	track(&s.slow, SlowShare, added.Slow.Count, window.Slow.Count, sample.latencyOfSlowest(sample.Slow))
+	track(&s.abandoned, 0, added.Abandoned.Count, window.Abandoned.Count, sample.latencyOfSlowest(sample.abandoned))
+}
+
+// latencyOfSlowest returns how long the n slowest requests took at least, or 0 if that is below MaxLatency.
+func (s *Sample) latencyOfSlowest(n uint32) time.Duration {
+	for i := len(LongHistogram{}) - 1; s.Long != nil && i >= 0; i-- {
+		if s.Long[i] >= n {
+			return time.Duration(float64(MaxLatency) * math.Exp2(float64(i)/4))
+		}
+		n -= s.Long[i]
+	}
+	return 0
 }

@@ -49,7 +49,7 @@ func TestOnsetIsExactAndOutlivesTheSeconds(t *testing.T) {
 
 func TestRecentRequestsOmitTheErrorsOfAFirstStart(t *testing.T) {
 	r := newTestRecorder()
-	r.in.Responses[0].StartErrors = 1
+	r.in.Responses[0].ExcusedErrors = 1
 	r.advance(30)
 	r.wantRecent(t, RecentRequests{Requests: 60})
 }
@@ -85,4 +85,27 @@ func TestQuantileOfLongRequests(t *testing.T) {
 			t.Errorf("p50 = %v, want %v", got, firstBound)
 		}
 	}
+}
+
+func TestOnsetIsWhenTheRequestsBegan(t *testing.T) {
+	for _, failedAfter := range []int64{0, 30} { // a slow success does not date a quick failure
+		r := newTestRecorder()
+		ended := r.second
+		r.in.Responses[0] = Responses{Container: web1, Latency: Histogram{4: 1, 16: 1}, Long: LongHistogram{11: 1},
+			Errors: 1, Slow: 1, FailedMillis: uint32(failedAfter * 1000)}
+		r.advance(200)
+		r.wantRecent(t, RecentRequests{240, RecentProblems{120, ended - failedAfter}, RecentProblems{120, ended - 28}})
+	}
+}
+
+func TestSingleEarlierFailureIsNotTheOnset(t *testing.T) {
+	r := newTestRecorder()
+	began, failure := r.second+10, r.in.Responses
+	for range 11 {
+		r.in.Responses = failure
+		r.advance(1)
+		r.in.Responses = nil
+		r.advance(9)
+	}
+	r.wantRecent(t, RecentRequests{Requests: 33, Failed: RecentProblems{11, began}})
 }

@@ -34,8 +34,10 @@ type Responses struct {
 	Slow    uint32
 	// Abandoned counts the requests whose clients gave up after a long wait.
 	Abandoned uint32
-	// StartErrors counts those of Errors that came before the service's first container was ready.
-	StartErrors uint32
+	// ExcusedErrors counts those of Errors that raise no alert.
+	ExcusedErrors uint32
+	// FailedMillis is the sum of the latencies of the other errors.
+	FailedMillis uint32
 }
 
 // Reading is the input for one sample. The recorder does not modify its maps.
@@ -150,7 +152,8 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	for i := range in.Responses {
 		c := &in.Responses[i]
 		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors, Slow: c.Slow}
-		added.abandoned, added.startErrors = c.Abandoned, c.StartErrors
+		added.abandoned, added.excusedErrors = c.Abandoned, c.ExcusedErrors
+		added.failedMillis = c.FailedMillis
 		if c.Long != (LongHistogram{}) {
 			added.Long = &c.Long
 		}

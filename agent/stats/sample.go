@@ -138,8 +138,8 @@ type Sample struct {
 	Long *LongHistogram `json:"long,omitempty"` // nil without such requests
 	// Slow counts the requests that took longer than the service's alert.p95. It is not stored.
 	Slow uint32 `json:"slow,omitempty"`
-	// abandoned and startErrors are as in Responses. Only alerts need them.
-	abandoned, startErrors uint32
+	// abandoned, excusedErrors and failedMillis are as in Responses. Only alerts need them.
+	abandoned, excusedErrors, failedMillis uint32
 	// Restarts counts the containers of this node that crashed or failed their health check.
 	Restarts uint32 `json:"restarts,omitempty"`
 	// PeakMemory is the most that one container used, and MemoryLimit the highest limit of one, in bytes.
@@ -170,7 +170,8 @@ func (s *Sample) addCounts(other Sample) {
 	s.Connections += other.Connections
 	s.Slow += other.Slow
 	s.abandoned += other.abandoned
-	s.startErrors += other.startErrors
+	s.excusedErrors += other.excusedErrors
+	s.failedMillis += other.failedMillis
 	s.Restarts += other.Restarts
 	s.PeakMemory, s.MemoryLimit = max(s.PeakMemory, other.PeakMemory), max(s.MemoryLimit, other.MemoryLimit)
 }

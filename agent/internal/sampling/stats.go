@@ -74,7 +74,7 @@ func NewStats(c StatsConfig) *Stats {
 			in.Responses = append(in.Responses, stats.Responses{
 				Container: stats.Container{Service: r.Service, Number: r.Number},
 				Errors:    r.Errors, Latency: r.Latency, Long: r.Long, Slow: r.Slow,
-				Abandoned: r.Abandoned, StartErrors: r.StartErrors,
+				Abandoned: r.Abandoned, ExcusedErrors: r.ExcusedErrors, FailedMillis: r.FailedMillis,
 			})
 		}
 		return in

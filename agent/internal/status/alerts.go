@@ -53,13 +53,15 @@ func judgeRequests(
 	sv fsm.Service, nodes map[string]api.Measurements, now int64, counts func(api.Measurements) stats.RecentCounts,
 ) (failing, slow *api.RequestAlert) {
 	var sum stats.RecentCounts
+	var failed, late, abandoned []stats.RecentProblems
 	for _, node := range nodes {
 		recent := counts(node)
 		sum.Requests += recent.Requests
-		sum.Failed = addProblems(sum.Failed, recent.Failed)
-		sum.Slow = addProblems(sum.Slow, recent.Slow)
-		sum.Abandoned = addProblems(sum.Abandoned, recent.Abandoned)
+		failed = append(failed, recent.Failed)
+		late = append(late, recent.Slow)
+		abandoned = append(abandoned, recent.Abandoned)
 	}
+	sum.Failed, sum.Slow, sum.Abandoned = sumProblems(failed), sumProblems(late), sumProblems(abandoned)
 	share := func(p stats.RecentProblems) float64 { return float64(p.Count) / float64(max(sum.Requests, p.Count, 1)) }
 	describe := func(p stats.RecentProblems, what string) string {
 		return fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
@@ -99,11 +101,18 @@ func anySucceeded(service string, nodes map[string]api.Measurements) bool {
 	return false
 }
 
-func addProblems(sum, p stats.RecentProblems) stats.RecentProblems {
-	if p.Count > 0 && (sum.Count == 0 || p.Since < sum.Since) {
-		sum.Since = p.Since
+// sumProblems takes the earliest onset. It prefers nodes with several problems, because a single one may be unrelated.
+func sumProblems(nodes []stats.RecentProblems) (sum stats.RecentProblems) {
+	var needed uint64 = 1
+	if slices.ContainsFunc(nodes, func(p stats.RecentProblems) bool { return p.Count > 1 }) {
+		needed = 2
 	}
-	sum.Count += p.Count
+	for _, p := range nodes {
+		if p.Count >= needed && (sum.Since == 0 || p.Since < sum.Since) {
+			sum.Since = p.Since
+		}
+		sum.Count += p.Count
+	}
 	return sum
 }
 

@@ -192,3 +192,11 @@ func TestOnlyACrashAfterARolloutIsChargedToIt(t *testing.T) {
 		}
 	}
 }
+
+func TestSingleFailureOnAnotherNodeIsNotTheOnset(t *testing.T) {
+	nodes := map[string]api.Measurements{"n1": measuredWeb(1, 1, 0, time.Minute), "n2": measuredWeb(20, 20, 0, 0)}
+	failing, _ := requestAlerts(&fsm.State{}, fsm.Service{Name: "web"}, nodes, alertTime.UnixMilli())
+	if failing == nil || !failing.Since.Equal(alertTime) {
+		t.Errorf("failing = %+v, want it since %v", failing, alertTime)
+	}
+}
