@@ -61,7 +61,9 @@ func judgeRequests(
 		late = append(late, recent.Slow)
 		abandoned = append(abandoned, recent.Abandoned)
 	}
-	sum.Failed, sum.Slow, sum.Abandoned = sumProblems(failed), sumProblems(late), sumProblems(abandoned)
+	sum.Failed = sumProblems(failed)
+	sum.Slow = sumProblems(late)
+	sum.Abandoned = sumProblems(abandoned)
 	share := func(p stats.RecentProblems) float64 { return float64(p.Count) / float64(max(sum.Requests, p.Count, 1)) }
 	describe := func(p stats.RecentProblems, what string) string {
 		return fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
