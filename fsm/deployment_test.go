@@ -210,7 +210,7 @@ func TestProjectRollbackRefusesWhatIsGone(t *testing.T) {
 	const removed = "service worker was removed since: apply the earlier file"
 	c.wantRefused(c.rollBackTo(1), ErrOutOfRange, removed)
 	c.deploy(DeploymentRequest{}, shopService("worker", 7)) // its revision is 1 again
-	c.wantRefused(c.rollBackTo(1), ErrOutOfRange, removed)
+	c.wantRefused(c.rollBackTo(1), ErrOutOfRange, "removed since, and added again: apply the earlier file")
 
 	for version := range MaxRevisions { // one deployment, so that only revisions are dropped
 		old.do(PutService{Spec: shopWeb(3 + version), Deployment: &DeploymentRequest{ID: "r1", Command: CommandApply}})

@@ -67,7 +67,7 @@ func TestBackupsWithoutACommandAndTheExportAreReadWeekly(t *testing.T) {
 
 func TestNothingIsReadBackBelowItsLevel(t *testing.T) {
 	m := newReadBackModel(t, fsm.Backup{})
-	m.s.Level = fsm.DeploymentLevel
+	m.lowerLevel(fsm.DeploymentLevel)
 	if plan := planReadBacks(m.s, m.now); len(plan) > 0 || m.tryApply(fsm.RequestVerification{Key: "a"}) {
 		t.Errorf("plan = %+v, want none, and a refused request", plan)
 	}

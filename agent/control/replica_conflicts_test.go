@@ -11,7 +11,7 @@ import (
 func upgradedReplicas(t *testing.T, replicas int) (*volumeModel, fsm.Spec) {
 	spec := dataSpec("db", fsm.ScopeReplica, replicas, "db")
 	m := newVolumeModel(t, false)
-	m.s.Level = fsm.ComposeLevel
+	m.lowerLevel(fsm.ComposeLevel)
 	m.tryApply(fsm.PutService{Spec: spec})
 	m.runUntil("it runs", m.settled)
 	m.run(20)

@@ -222,7 +222,7 @@ func TestReplicasStartTogetherOnSeparateNodes(t *testing.T) {
 func TestReplicasThatShareANodeStayAfterUpgrade(t *testing.T) {
 	spec := dataSpec("db", fsm.ScopeReplica, 4, "db")
 	m := newVolumeModel(t, false)
-	m.s.Level = fsm.ComposeLevel
+	m.lowerLevel(fsm.ComposeLevel)
 	m.tryApply(fsm.PutService{Spec: spec})
 	m.runUntil("it runs", m.settled)
 	m.run(20)

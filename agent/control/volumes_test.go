@@ -39,6 +39,14 @@ func newVolumeModel(t rapid.TB, shared bool, specs ...fsm.Spec) *volumeModel {
 	return w
 }
 
+// lowerLevel makes a new cluster one of an earlier release.
+func (m *volumeModel) lowerLevel(level int) {
+	m.s.Level = level
+	for i := range m.s.Nodes {
+		m.s.Nodes[i].Joined = 0
+	}
+}
+
 func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
 	s := fsm.Spec{Name: name, Image: "x", Protocol: fsm.TCP, Scale: fsm.Scale{Min: containers, Max: containers}}
 	for _, v := range volumes {

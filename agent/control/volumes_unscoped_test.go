@@ -53,7 +53,7 @@ func TestServiceWithoutScopeReturnsToItsData(t *testing.T) {
 
 func TestStoppedServiceKeepsItsOwnDirectory(t *testing.T) {
 	w := newVolumeModel(t, false)
-	w.s.Level = fsm.VolumeLevel - 1
+	w.lowerLevel(fsm.VolumeLevel - 1)
 	w.tryApply(fsm.PutService{Spec: dataSpec("one", "", 1, "data")})
 	w.tryApply(fsm.PutService{Spec: dataSpec("two", "", 1, "data")})
 	w.runUntil("both run", w.settled)

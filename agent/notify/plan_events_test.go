@@ -36,6 +36,7 @@ func TestFailedUpdateSaysThatTheDataStayed(t *testing.T) {
 		Checkpoints: []fsm.Checkpoint{{ID: 7, Volumes: []fsm.CheckpointVolume{stored}}},
 	}}}
 	v.Level = fsm.NewestLevel
+	v.BackupRepository.ID, v.Histories[0].Checkpoints[0].Repository = "r1", "r1"
 	v.Projects = []fsm.Project{{Name: long}}
 	v.Nodes = []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}}
 	v.Volumes = []fsm.VolumeRecord{{Key: "data", Project: long, Node: "n1", State: fsm.VolumeReady}}
