@@ -77,8 +77,8 @@ type VolumeRecord struct {
 	// FirstEpoch is the epoch at which its data began, if they have been moved since; see HasHistory.
 	FirstEpoch uint64 `json:"first_epoch,omitempty" level:"14"`
 	// LostEpoch is the last epoch that was replaced by a restore while its owner was down, or that ended
-	// while Outdated. A directory of that epoch or an earlier one may have the only copy of some writes,
-	// and is never deleted.
+	// or lost its directory while Outdated. A directory of that epoch or an earlier one may have the only copy
+	// of some writes, and is never deleted.
 	LostEpoch uint64 `json:"lost_epoch,omitempty" level:"14"`
 	// Copy is set while a preview's volume waits for a copy of its parent's.
 	Copy PreviewCopy `json:"copy,omitzero" level:"18"`

@@ -119,10 +119,14 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 				d.markOutdated(r, *f.Outdated)
 				continue
 			}
+			hasData := present && f.Epoch == r.Epoch
 			if r.Outdated {
 				d.clearOutdated(r.Key)
 			}
-			d.confirmVolume(r, present && f.Epoch == r.Epoch)
+			if r.Outdated && !hasData {
+				d.editVolume(r.Key).LostEpoch = r.Epoch // the newer directory is still somewhere else
+			}
+			d.confirmVolume(r, hasData)
 			if f.Written {
 				d.noteReplicaData(r)
 			}

@@ -59,6 +59,7 @@ func TestOlderDirectoryIsUnavailableUntilTheNewerReturns(t *testing.T) {
 	c.wantMount(clone, errOutdated)
 	c.must(os.RemoveAll(clone.Path("data")))
 	c.wantMount(clone, ErrMissing)
+	c.wantNewerDirectoryKept()
 }
 
 func TestNewerDirectoryIsKeptButNotMountedAfterAccept(t *testing.T) {
@@ -70,14 +71,19 @@ func TestNewerDirectoryIsKeptButNotMountedAfterAccept(t *testing.T) {
 	c.wantMount(clone, nil)
 	c.apply(accept) // a repeat adopts nothing
 	c.wantMount(c.n1, ErrMissing)
+	c.wantNewerDirectoryKept()
+}
 
+// wantNewerDirectoryKept replaces the volume on another node, and checks that n1 never deletes its directory.
+func (c *cluster) wantNewerDirectoryKept() {
+	c.t.Helper()
 	c.write(c.n2.Staged("import-1", "data"), "imported")
 	c.apply(fsm.ImportVolume{Key: "data", Node: "n2", Epoch: c.record().Epoch, Incoming: "import-1"})
 	c.sync(c.n2)
 	c.sync(c.n1)
 	c.must(c.n1.Sweep(c.v, time.Now().Add(2*KeepReplaced)))
 	if kept := c.setAside(c.n1); len(kept) != 1 {
-		t.Errorf("set aside = %q, want the newer directory", kept)
+		c.t.Errorf("set aside = %q, want the newer directory", kept)
 	}
 }
 

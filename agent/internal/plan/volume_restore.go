@@ -126,7 +126,9 @@ func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (war
 			continue
 		}
 		warning := fmt.Sprintf("%s is mounted together with %s, and is not restored with it", other.Key, volume.Key)
-		if _, lost := v.OwnerLoss(other); lost || other.Missing {
+		if other.Outdated {
+			warning += "; it went back in time, so their services wait: " + other.OutdatedRemedy()
+		} else if _, lost := v.OwnerLoss(other); lost || other.Missing {
 			warning += fmt.Sprintf("; their services wait until you restore it or run 'orchctl volume move %s %s --abandon-data'", other.Key, p.Node)
 		}
 		warnings = append(warnings, warning)

@@ -17,6 +17,8 @@ const (
 	countTimeout = time.Minute
 	// finalCountTimeout bounds how long the count delays a stop.
 	finalCountTimeout = 2 * time.Second
+	// catchUpWait is how long an 'orchctl run' on a node that has just started waits for the leader's counts.
+	catchUpWait = 5 * time.Second
 )
 
 // countPeriodically raises the counts of this node's volumes as soon as it has any, and then each interval.
@@ -62,7 +64,10 @@ func (nv *Volumes) raiseCounts(ctx context.Context) error {
 	if !nv.mayCount(v) {
 		return nil
 	}
-	c, err := nv.Store.RaiseCounts(ctx, v, time.Now())
+	deadline, _ := ctx.Deadline()
+	writes, cancel := context.WithTimeout(ctx, time.Until(deadline)/2) // the proposal needs the rest
+	defer cancel()
+	c, err := nv.Store.RaiseCounts(writes, v, time.Now())
 	if len(c.Volumes) == 0 {
 		return err
 	}

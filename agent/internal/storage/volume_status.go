@@ -17,14 +17,15 @@ func ImpairedVolumes(v *fsm.State) (out []api.Impairment) {
 	for _, r := range v.Volumes {
 		owner, member := v.Node(r.Node)
 		var reason, remedy string
+		ownerRemoved := r.Node != "" && (!member || owner.Status == fsm.NodeLeft)
 		switch {
-		case r.Outdated:
+		case r.Outdated && !ownerRemoved:
 			out = append(out, api.Impairment{What: "volume", Subject: r.Key, Reason: r.Key + " " + r.OutdatedReason(),
 				Meaning: "no container starts on it; " + r.OutdatedRemedy()})
 			continue
-		case r.Missing:
+		case r.Missing && !r.Outdated:
 			reason, remedy = fmt.Sprintf("the data of %s are missing on %s", r.Key, r.Node), "put that node's volume directory back"
-		case r.Node != "" && (!member || owner.Status == fsm.NodeLeft):
+		case ownerRemoved:
 			reason = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node)
 			remedy = "join that node again under its name"
 		case r.Node == "" && v.RepositoryReadOnly(): // 'backup restore' says how it continues

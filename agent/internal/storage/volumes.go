@@ -105,13 +105,16 @@ func (nv *Volumes) Impairments() []api.Impairment {
 
 // Prepare is the worker's check before it mounts the volumes of a container.
 func (nv *Volumes) Prepare(spec fsm.Spec, number int) error {
-	caughtUp := nv.caughtUp.Load()
 	v := nv.views.Committed()
 	// 'orchctl run' does not wait for the worker, and the state may be as old as the directory.
-	if !caughtUp && v.AtLevel() >= fsm.IntegrityLevel && len(v.VolumesOf(spec, number)) > 0 {
-		return fmt.Errorf("%w: node %s has not reached a leader since it started", volumes.ErrNotYet, nv.Store.Node)
+	if !nv.caughtUp.Load() && v.AtLevel() >= fsm.IntegrityLevel && len(v.VolumesOf(spec, number)) > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), catchUpWait)
+		defer cancel()
+		if nv.WaitCaughtUp(ctx) != nil {
+			return fmt.Errorf("%w: node %s has not reached a leader since it started", volumes.ErrNotYet, nv.Store.Node)
+		}
 	}
-	return nv.Store.Prepare(v, spec, number)
+	return nv.Store.Prepare(nv.views.Committed(), spec, number)
 }
 
 // WaitCaughtUp returns when the node has the leader's state. Until then, Prepare refuses recorded volumes.
