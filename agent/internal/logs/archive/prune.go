@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"orch/agent/internal/disk"
 )
 
 // maxDiskReserve limits the space that kept logs leave free, which is a tenth of the disk.
@@ -19,9 +17,6 @@ func diskSpace(dir string) (free, total int64) {
 	var stat unix.Statfs_t
 	if unix.Statfs(dir, &stat) != nil {
 		return 1 << 60, 0 // the write reports what is wrong
-	}
-	if disk.CheckInodes(dir) != nil {
-		stat.Bavail = 0 // no new file may use them
 	}
 	return int64(stat.Bavail) * int64(stat.Bsize), int64(stat.Blocks) * int64(stat.Bsize)
 }
