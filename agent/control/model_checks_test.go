@@ -63,7 +63,9 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 			m.fail(promiseStopped, "%s/%d is placed", c.Service, c.Number)
 		}
 	case fsm.Relaunch:
-		if row, _ := before.Container(c.Row.Service, c.Row.Number); !m.promises.faulty && !isBadImage(row.Image) && m.promises.bootedAt[row.Node] <= row.Began {
+		row, _ := before.Container(c.Row.Service, c.Row.Number)
+		canRun := !isBadImage(row.Image) && m.isObtainable(row.Image)
+		if !m.promises.faulty && canRun && m.promises.bootedAt[row.Node] <= row.Began {
 			m.fail(promiseUndisturbed, "%s/%d is relaunched: %s", row.Service, row.Number, c.Reason)
 		}
 	case fsm.BeginJob:
@@ -114,7 +116,8 @@ func (m *clusterModel) checkVerdict(service string, outcome fsm.Outcome, reason 
 	m.stats.checks[promiseVerdict]++
 	sv, _ := before.Service(service)
 	works := !isBadImage(sv.Spec.Image) || sv.Spec.RunOnce && !strings.HasPrefix(sv.Spec.Image, "crash")
-	if outcome == fsm.Good && !works || outcome == fsm.Failed && !isBadRevision(sv.Newest()) && !m.promises.faulty {
+	mayFail := isBadRevision(sv.Newest()) || m.promises.faulty || !m.isObtainable(sv.Spec.Image)
+	if outcome == fsm.Good && !works || outcome == fsm.Failed && !mayFail {
 		m.fail(promiseVerdict, "%s of %s is %s: %s", sv.Spec.Image, service, outcome, reason)
 	}
 }

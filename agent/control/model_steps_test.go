@@ -93,7 +93,7 @@ func stepKinds() []stepKind {
 		{"rollback-env", 0, nil, nil, false, (*model).rollBackEnv},
 		{"kill-client", 0, nil, nil, false, func(m *model, _ []string) { m.deployment = nil }},
 		{"down", 0, nil, []string{"volumes"}, false, (*model).down},
-		{"prune", 0, nil, nodeNames, true, (*model).pruneNodes},
+		{"prune", 0, nil, nodeNames, false, (*model).pruneNodes},
 		{"rollback-project", 0, nil, nil, false, (*model).rollBackProject},
 		{"rollback-data", 0, [][]string{{"newest", "oldest", "repeat", "undo"}}, []string{"one-volume"}, false,
 			(*model).rollBackData},
