@@ -98,9 +98,10 @@ func (s *State) ImageHolders(i KeptImage) (nodes []string) {
 	return nodes
 }
 
-// LastCopiesOn returns the images that a drained or leaving node has yet to pass on to a node that stays.
+// LastCopiesOn returns the images that a drained or leaving node has yet to pass on to a node that stays. With
+// AbandonData, it leaves out those that a node has failed to copy.
 func (s *State) LastCopiesOn(n Node) []KeptImage {
-	if s.AtLevel() < IntegrityLevel || !n.Drained() || n.AbandonData || n.Status.gone() {
+	if s.AtLevel() < IntegrityLevel || !n.Drained() || n.Status.gone() {
 		return nil
 	}
 	staying := filter(s.Nodes, func(o Node) bool { return !o.Status.gone() && !o.Drained() })
@@ -111,6 +112,9 @@ func (s *State) LastCopiesOn(n Node) []KeptImage {
 		return nil
 	}
 	return filter(s.Images, func(i KeptImage) bool {
+		if n.AbandonData && slices.ContainsFunc(staying, func(o Node) bool { return i.On(o.ID).Failed }) {
+			return false
+		}
 		return i.On(n.ID).Has && !slices.ContainsFunc(staying, func(o Node) bool { return i.On(o.ID).Has })
 	})
 }

@@ -99,16 +99,19 @@ func TestRollbackStartsNoServiceWhoseImageIsLost(t *testing.T) {
 
 func TestWhichNodeWaitsToPassOnItsImages(t *testing.T) {
 	other := Node{ID: "n2", Status: NodeAlive}
+	failing := Node{ID: "n3", Status: NodeAlive}
 	for name, tt := range map[string]struct {
 		nodes []Node
 		want  int
 	}{
 		"leaving":    {[]Node{{ID: "n1", Status: NodeDraining}, other}, 1},
-		"abandoning": {[]Node{{ID: "n1", Status: NodeDraining, AbandonData: true}, other}, 0},
+		"abandoning": {[]Node{{ID: "n1", Status: NodeDraining, AbandonData: true}, other}, 1},
+		"giving up":  {[]Node{{ID: "n1", Status: NodeDraining, AbandonData: true}, failing}, 0},
+		"retrying":   {[]Node{{ID: "n1", Status: NodeDraining}, failing}, 1},
 		"rebooting":  {[]Node{{ID: "n1", Status: NodeAlive, Rebooting: true}, other}, 0},
 		"the last":   {[]Node{{ID: "n1", Status: NodeDraining}, {ID: "n2", Status: NodeLeft}}, 0},
 	} {
-		image := KeptImage{Key: "1:a", Copies: []ImageCopy{{Node: "n1", Has: true}}}
+		image := KeptImage{Key: "1:a", Copies: []ImageCopy{{Node: "n1", Has: true}, {Node: "n3", Failed: true}}}
 		s := State{Level: IntegrityLevel, Nodes: tt.nodes, Images: []KeptImage{image}}
 		if got := s.LastCopiesOn(tt.nodes[0]); len(got) != tt.want {
 			t.Errorf("%s: last copies = %+v, want %d", name, got, tt.want)

@@ -128,7 +128,7 @@ func TestLeavingNodePassesOnItsLastCopies(t *testing.T) {
 		hasLeft := func(v *fsm.State) bool { n, _ := v.Node("c"); return n.Status == fsm.NodeLeft }
 		c.holdsFor(time.Minute, "c stays", func(v *fsm.State) bool { return !hasLeft(v) })
 		n, _ := c.View().Node("c")
-		want := "a cannot get shop:7: no space left; to go on without them, run 'orchctl node drain c --abandon-data'"
+		want := "a cannot get shop:7: no space left; to go on without those that fail, run 'orchctl node drain c --abandon-data'"
 		if got := DrainRemainder(c.View(), n); !strings.Contains(got, want) {
 			t.Errorf("remainder = %q, want the failed transfer", got)
 		}

@@ -156,6 +156,6 @@ func lastCopiesReason(v *fsm.State, n fsm.Node) string {
 	}
 	slices.Sort(names)
 	return fmt.Sprintf("the other nodes have yet to copy the images that only it has: %s%s; "+
-		"to go on without them, run 'orchctl node drain %s --abandon-data'",
+		"to go on without those that fail, run 'orchctl node drain %s --abandon-data'",
 		joinNames(slices.Compact(names)), failure, n.ID)
 }
