@@ -56,6 +56,7 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 	s.backend.Proposer.CatchUp(r.Context())
 	state, list := s.view(), []EnvVariable{}
 	caller := s.callerName(r)
+	listsAll := r.URL.Query().Get("absent") == "1"
 	add := func(holder envHolder) {
 		spec := holder.spec()
 		kept := state.KeepsEnv(spec.Project)
@@ -63,15 +64,19 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		for name, v := range spec.EnvSet {
+			unconfirmed := v.Attachment.ScopedBy != "" && v.Attachment.ScopedBy != caller
+			if unconfirmed && !listsAll {
+				v.Attachment = fsm.Attachment{} // an older client would give it the database's next password
+			}
 			list = append(list, EnvVariable{Name: name, Service: spec.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
 				Attachment: v.Attachment, Project: spec.Project, Kept: kept, Absent: holder.isAbsent(),
-				Unconfirmed: v.Attachment.ScopedBy != "" && v.Attachment.ScopedBy != caller})
+				Unconfirmed: unconfirmed})
 		}
 	}
 	for _, sv := range state.Services {
 		add(envHolder{service: sv})
 	}
-	if r.URL.Query().Get("absent") == "1" {
+	if listsAll {
 		for _, k := range state.KeptEnv {
 			add(envHolder{kept: k})
 		}

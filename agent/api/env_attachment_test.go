@@ -73,7 +73,8 @@ func TestAttachmentOfAScopedUserIsUnconfirmed(t *testing.T) {
 		r.Services, r.Attachment.ScopedBy = []string{"staging-db"}, "ann"
 	})
 	s.want("ci", request, "status 200")
-	s.want("ann", "GET /v1/env", `"scoped_by":"ci"`, `"unconfirmed":true`)
+	s.want("ann", "GET /v1/env?absent=1", `"scoped_by":"ci"`, `"unconfirmed":true`)
+	s.want("ann", "GET /v1/env", `Z","project":"staging"`) // no attachment follows the time
 	s.want("", request, `"changed":true`)
 	if got := s.spec("staging-db").EnvSet["TOKEN"].Attachment.ScopedBy; got != "" {
 		t.Errorf("scoped_by = %q after an admin has attached it, want none", got)

@@ -84,9 +84,9 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 			continue
 		}
 		if v.Unconfirmed {
-			fmt.Fprintf(p.Stderr, "warning: %s does not get the new URL, because the scoped user %s attached it; "+
-				"if it may use this database, run 'orchctl postgres create %s --project %s --attach --service %[1]s'\n",
-				v.Service, v.Attachment.ScopedBy, database, v.Project)
+			errs = errors.Join(errs, fmt.Errorf("%s does not get the new URL, because the scoped user %s attached it; "+
+				"if it may use this database, run 'orchctl postgres create %s --project %s --attach --service %[1]s'",
+				v.Service, v.Attachment.ScopedBy, database, v.Project))
 			continue
 		}
 		request := attachRequest(database, driver(v.Attachment.Driver), imageURL, v.Service)

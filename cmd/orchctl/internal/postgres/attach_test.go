@@ -206,7 +206,7 @@ func TestPasswordSkipsWhatAScopedUserAttached(t *testing.T) {
 		Attachments: map[string]fsm.Attachment{"DATABASE_URL": v.Attachment}}}})
 	clitest.WantOutput(t, "env cp web worker --wait 0")
 	const confirm = "postgres create shop --project shop --attach --service web"
-	clitest.WantOutput(t, "postgres password shop", "worker does not get the new URL", confirm)
+	clitest.WantRejected(t, "postgres password shop", "worker does not get the new URL", confirm)
 	wantDatabaseURL(t, c, "web", shopURL)
 	clitest.WantOutput(t, confirm+" --wait 0")
 	wantDatabaseURL(t, c, "web", strings.Replace(shopURL, "pw1", "pw2", 1))
