@@ -247,7 +247,7 @@ func TestWaitForTheFirstContainerIsExcused(t *testing.T) {
 	})
 }
 
-type grpcContentType struct{ headerLookup }
+type grpcContentType struct{}
 
 func (grpcContentType) get(string) string { return "application/grpc" }
 
