@@ -49,7 +49,9 @@ func TestIsolatedProjectsRunTheirOwnBuilds(t *testing.T) {
 	}
 	wantRelease := func(service, release string) {
 		t.Helper()
-		if out, err := node.Engine.Docker(ctx, "ps", "--filter", "name="+service, "--format", `{{.Label "release"}}`); err != nil || out != release {
+		out, err := node.Engine.Docker(ctx, "ps", "--filter", "name="+service, "--format", `{{.Label "release"}}`)
+		running := slices.Compact(strings.Fields(out)) // the stand-in may still be stopping
+		if err != nil || !slices.Equal(running, []string{release}) {
 			t.Fatalf("%s runs release %q, %v; want %q", service, out, err, release)
 		}
 	}
