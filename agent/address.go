@@ -89,6 +89,14 @@ func (c Config) listenAddrs() []string {
 	return []string{c.listenAddr(c.ProxyAddr), c.listenAddr(c.Requests.TLSAddr)}
 }
 
+// wantedSockets returns the addresses whose sockets systemd may keep from an earlier run.
+func (c Config) wantedSockets(deferral *network.PortDeferral) []string {
+	if deferral.Active() {
+		return nil
+	}
+	return c.listenAddrs()
+}
+
 // listenAddr applies --listen-all to the value of --proxy-addr or --tls-addr.
 func (c Config) listenAddr(addr string) string {
 	if _, port, err := net.SplitHostPort(addr); err == nil && c.ListenAll {

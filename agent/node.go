@@ -72,6 +72,7 @@ type Node struct {
 
 	// Requests.
 	proxy        *proxy.Proxy
+	deferral     *network.PortDeferral
 	turns        *routing.TurnSource
 	routes       *routing.Updater
 	publicAPI    *auth.PublicAPI
@@ -243,6 +244,8 @@ func (n *Node) wireAPI(eng containerEngine) {
 		DNSProvider: n.cloudflare.Impairments,
 		Measure:     n.stats.Measure,
 		Hasher:      n.hasher,
+		Deferral:    n.deferral,
+		BindAddr:    cfg.Addr,
 	}
 	n.notifications = status.NewNotifications(m, n.status, cfg.DataDir, n.log)
 	n.reboots.Impairments = n.notifications.Problems
@@ -272,6 +275,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
 		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,
 		Closer:  n.network,
+		Ports:   portOpener{n},
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))

@@ -28,14 +28,15 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	n.log = cfg.Logger.With("node", cfg.NodeID)
+	n.deferral = network.LoadPortDeferral(cfg.DataDir)
 	if cfg.Relieve {
-		if n.predecessor, err = handover.TakeOver(ctx, cfg.Socket, cfg.listenAddrs()); err != nil {
+		if n.predecessor, err = handover.TakeOver(ctx, cfg.Socket, cfg.wantedSockets(n.deferral)); err != nil {
 			return err
 		}
 		defer n.predecessor.Close()
 		cfg.Sockets = n.predecessor.Sockets
 	}
-	cfg.Sockets = cfg.Sockets.DropUnwanted(cfg.listenAddrs()...)
+	cfg.Sockets = cfg.Sockets.DropUnwanted(cfg.wantedSockets(n.deferral)...)
 	n.cfg = cfg
 	n.ctx, n.stop = context.WithCancelCause(ctx)
 	defer n.stop(nil)
@@ -67,7 +68,9 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	if err := n.member.OpenLog(); err != nil {
 		return err
 	}
-	n.network = network.Open(cfg.networkConfig(eng), n.member)
+	networkConfig := cfg.networkConfig(eng)
+	networkConfig.Deferral = n.deferral
+	n.network = network.Open(networkConfig, n.member)
 	defer n.network.Discovery.Close()
 	n.wire(eng)
 	if err := n.member.Recoverer.FinishInterrupted(); err != nil {

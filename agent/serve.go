@@ -37,7 +37,7 @@ func (n *Node) listen() (l nodeListeners, err error) {
 	}
 	open("api-addr", n.cfg.APIAddr, &l.api)
 	open("metrics-addr", n.cfg.MetricsAddr, &l.metrics)
-	if err == nil {
+	if err == nil && !n.deferral.Active() {
 		err = n.cfg.Requests.checkPorts(n.cfg.ProxyAddr, n.cfg.listenPublic)
 	}
 	if err == nil {
@@ -87,14 +87,35 @@ func (n *Node) serveRequests(ctx context.Context) error {
 	case <-timeout:
 		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.NotReadyReason())
 	}
-	public, err := n.cfg.Requests.listen(n.cfg.ProxyAddr, n.systemd.listenPublic)
+	if n.deferral.Active() {
+		n.log.Info("leaving the HTTP and HTTPS ports to Docker until 'orchctl apply --take-over'")
+		n.status.Serving.Store(true)
+		n.predecessor.StopAccepting()
+		return n.proxy.Run(ctx) // for the service addresses and published ports
+	}
+	public, err := n.openPublicPorts()
 	if err != nil {
 		return err
 	}
-	n.status.SetServing(public[0].Addr())
-	n.log.Info("serving requests", "addr", n.cfg.listenAddr(n.cfg.ProxyAddr), "tls", len(public) > 1)
 	n.predecessor.StopAccepting()
 	return n.proxy.Run(ctx, public...)
+}
+
+func (n *Node) openPublicPorts() ([]net.Listener, error) {
+	public, err := n.cfg.Requests.listen(n.cfg.ProxyAddr, n.systemd.listenPublic)
+	if err != nil {
+		return nil, err
+	}
+	n.status.SetServing(public[0].Addr())
+	n.log.Info("serving requests", "addr", n.cfg.listenAddr(n.cfg.ProxyAddr), "tls", len(public) > 1)
+	return public, nil
+}
+
+func (n *Node) serveHTTPS(ctx context.Context) error {
+	if !n.deferral.Wait(ctx) {
+		return nil
+	}
+	return n.https.Run(ctx, n.systemd.listenPublic)
 }
 
 func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {

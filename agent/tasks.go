@@ -77,7 +77,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"preview use", n.previews.Run},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},
-		{"https", func(ctx context.Context) error { return n.https.Run(ctx, n.systemd.listenPublic) }},
+		{"https", n.serveHTTPS},
 		{"service discovery", n.runDiscovery},
 		{"port redirect", n.network.Redirect.Run},
 		{"project networks", n.network.RunProjectNetworks},

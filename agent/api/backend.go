@@ -60,6 +60,7 @@ type Backend struct {
 	Forwarder  PortForwarder
 	Previews   PreviewWaker
 	Exports    ClusterRestorer
+	Ports      PortOpener
 
 	JobLogs      JobLogReader
 	ImageVolumes ImageVolumeReader

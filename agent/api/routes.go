@@ -35,7 +35,7 @@ func (s *Server) routeTable() []route {
 		projectRoutes, deploymentRoutes, promotionRoutes, envRoutes, previewDataRoutes, rehearsalRoutes,
 		volumeRoutes, diskRoutes, volumeBackupRoutes, backupRepositoryRoutes, restoreRoutes,
 		clusterRoutes, drainRoutes, labelRoutes, rebootRoutes, recoveryRoutes, chaosRoutes,
-		trustRoutes, certificateRoutes, dnsRoutes, publicAPIRoutes, wireGuardRoutes,
+		trustRoutes, certificateRoutes, dnsRoutes, publicAPIRoutes, wireGuardRoutes, deferredPortRoutes,
 	)
 	if s.backend.VolumePeer != nil {
 		table = append(table, volumePeerRoutes...)

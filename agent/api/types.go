@@ -68,6 +68,10 @@ type NodeInfo struct {
 	MemoryMiB int64 `json:"memory_mib,omitempty"`
 	// SharesVolumes names the other nodes that have the same volume directory.
 	SharesVolumes []string `json:"shares_volumes,omitempty"`
+	// BindAddr is the address on its machine, if NAT maps Addr to that.
+	BindAddr string `json:"bind_addr,omitempty"`
+	// PortsDeferred is set while it leaves its HTTP and HTTPS ports to Docker; see Client.OpenPorts.
+	PortsDeferred bool `json:"ports_deferred,omitempty"`
 }
 
 // Status is the state of the cluster as seen by one node.
@@ -224,6 +228,9 @@ type Report struct {
 	WireGuard []Impairment `json:"wireguard,omitempty"`
 	// Notes are its own lines for Status.Notes.
 	Notes []string `json:"notes,omitempty"`
+	// BindAddr and PortsDeferred are those of its NodeInfo.
+	BindAddr      string `json:"bind_addr,omitempty"`
+	PortsDeferred bool   `json:"ports_deferred,omitempty"`
 	// StateHashes are the newest hashes of its state, oldest first.
 	StateHashes []StateHash `json:"state_hashes,omitempty"`
 	// Measurements are absent from an older node.

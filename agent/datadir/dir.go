@@ -63,6 +63,9 @@ const (
 // OutageFile exists from a notification that there is no leader until the one that there is.
 const OutageFile = "outage.json"
 
+// DeferPortsFile makes a node that starts leave its HTTP and HTTPS ports alone. 'orchctl setup' and users create it.
+const DeferPortsFile = "defer-ports"
+
 // BundlesDir holds the directories and files that were uploaded for the cluster's services.
 const BundlesDir = "bundles"
 

@@ -9,6 +9,7 @@ import (
 
 // StoredNodeID returns the ID of the node that a data directory belongs to, or "". It takes no lock,
 // which another orchd has during a handover. Open and ReadIdentity report an unusable directory.
+// cmd/orchctl/setup/inspect.sh follows the same rule.
 func StoredNodeID(path string) string {
 	if id, ok, _ := (&Dir{Path: path}).ReadIdentity(""); ok {
 		return id.NodeID

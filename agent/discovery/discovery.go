@@ -68,6 +68,8 @@ type Config struct {
 	Redirects func() bool
 	// OnProjectNetwork reports whether an address is on another bridge of this node. It may be nil.
 	OnProjectNetwork func(netip.Addr) bool
+	// IsDeferred reports whether a port must stay free on the service addresses for now. It may be nil.
+	IsDeferred func(port int) bool
 }
 
 // Discovery runs service discovery on one node.

@@ -135,7 +135,7 @@ func (d *Discovery) wantedEndpoints() (wanted map[endpoint]bool, blocked map[int
 	if d.block == nil {
 		return wanted, blocked
 	}
-	if d.cfg.Covered != 80 {
+	if d.needsListener(80) {
 		wanted[endpoint{addr: d.ProxyAddress()}] = true
 	}
 	if d.cfg.ServeRedirected != nil {
@@ -145,19 +145,27 @@ func (d *Discovery) wantedEndpoints() (wanted map[endpoint]bool, blocked map[int
 		for i, number := range s.Replicas {
 			// The proxy knows the replica by its address. Until it does, a connection must not
 			// reach another one, so the listener names no real service.
-			if a := d.block.serviceAddr(number); a.IsValid() && s.Ports[0] != d.cfg.Covered {
+			if a := d.block.serviceAddr(number); a.IsValid() && d.needsListener(s.Ports[0]) {
 				addr := netip.AddrPortFrom(a, uint16(s.Ports[0])).String()
 				wanted[endpoint{addr: addr, service: s.Name + "/" + strconv.Itoa(i+1), container: s.Ports[0]}] = true
 			}
 		}
 		a := d.block.serviceAddr(s.Number)
 		for _, port := range s.Ports {
-			if a.IsValid() && port != d.cfg.Covered { // the proxy's wildcard listener identifies the service by local address
+			if a.IsValid() && d.needsListener(port) {
 				wanted[endpoint{addr: netip.AddrPortFrom(a, uint16(port)).String(), service: s.Name}] = true
 			}
 		}
 	}
 	return wanted, blocked
+}
+
+// needsListener reports whether the service addresses get their own listeners on a port.
+func (d *Discovery) needsListener(port int) bool {
+	if d.cfg.IsDeferred != nil && d.cfg.IsDeferred(port) {
+		return false
+	}
+	return port != d.cfg.Covered // the proxy's wildcard listener identifies the service by local address
 }
 
 // listen opens the listener for ep. During a handover, the next process listens on the same address

@@ -50,6 +50,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 		ServeRedirected: func(ctx context.Context, l net.Listener) error {
 			return n.proxy.AddListener(ctx, proxy.RedirectListener{Listener: l})
 		},
+		IsDeferred:       n.cfg.isDeferred,
 		Redirects:        func() bool { return n.Redirect.works() },
 		OnProjectNetwork: func(a netip.Addr) bool { _, ok := n.projects.projectAt(a); return ok },
 	})

@@ -24,6 +24,7 @@ type Config struct {
 	Engine        *engine.Docker // nil with the process engine
 	SubnetPools   []netip.Prefix // for the networks of projects; nil selects the default
 	HasTLSFiles   bool           // --tls-cert is set
+	Deferral      *PortDeferral
 	FirewallOff   bool
 	AllowMetadata bool
 	Logger        *slog.Logger

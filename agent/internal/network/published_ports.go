@@ -34,6 +34,9 @@ func publishedPorts(v *fsm.State, c Config, servesTLS bool) (out []discovery.Pub
 				port.Container = 0
 			}
 			port.Blocked = c.checkNotOwnPort(cmp.Or(p.Address, proxyHost), p.Public, servesTLS || len(v.Certificates) > 0 || v.PublicAPI.Enabled)
+			if c.isDeferred(p.Public) {
+				port.Blocked = errPortDeferred
+			}
 			out = append(out, port)
 		}
 	}

@@ -34,6 +34,7 @@ type Reporter struct {
 	Self, Version string
 	PublicAddrs   []string // at which clients reach this node
 	DNSName       string
+	BindAddr      string
 
 	Identity    *datadir.IdentityStore
 	Views       *cluster.Views
@@ -44,6 +45,7 @@ type Reporter struct {
 	Clock       *cluster.Clock
 	Gossip      *cluster.Gossip
 	Network     *network.Network
+	Deferral    *network.PortDeferral
 	Volumes     *storage.Volumes
 	HTTPS       *certificates.Listener
 	Machine     *reboot.Machine
@@ -58,7 +60,7 @@ type Reporter struct {
 	DNSProvider func() []api.Impairment // may be nil
 	Measure     func() api.Measurements
 
-	Serving  atomic.Bool // the public port is open
+	Serving  atomic.Bool // the public port is open, or deferred
 	Stopping atomic.Bool
 
 	unserved unservedAddresses
@@ -110,6 +112,7 @@ func (sr *Reporter) Report() api.Report {
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
+	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
 	r.StateHashes = sr.stateHashes()
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
 	r.ServingIndex = index
@@ -173,6 +176,9 @@ func (sr *Reporter) notes(v *fsm.State, reports map[string]api.Report) []fsm.Cod
 		fsm.NewNotes("partial-isolation", self, sr.Network.IsolationNotes()...))
 	for _, n := range v.Nodes {
 		notes = append(notes, fsm.NewNotes("unserved-address", []fsm.Cause{{Node: n.ID}}, reports[n.ID].Notes...)...)
+		if reports[n.ID].PortsDeferred {
+			notes = append(notes, network.DeferredPortsNote(n.ID))
+		}
 	}
 	return notes
 }
@@ -238,6 +244,10 @@ func (sr *Reporter) nodeInfos(v *fsm.State, leader string, reports map[string]ap
 			AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].SupportedLevel(), Labels: o.LabelSet(),
 		}
 		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
+		out[i].PortsDeferred = reports[o.ID].PortsDeferred
+		if addr := reports[o.ID].BindAddr; addr != o.Addr {
+			out[i].BindAddr = addr
+		}
 		if o.Drained() {
 			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, sr.Clock.Now())
 			out[i].Remaining = control.DrainRemainder(v, o)

@@ -45,7 +45,10 @@ func (a *applier) printLive(watches []*await.Rollout) {
 // liveAddresses is cli.Addresses with URLs. They begin with http until a certificate has arrived.
 func liveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api.CertificateInfo) (list []string) {
 	hosts := s.Hosts
-	alive := slices.IndexFunc(nodes, func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive })
+	alive := slices.IndexFunc(nodes, func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive && !n.PortsDeferred })
+	if alive < 0 && slices.ContainsFunc(nodes, func(n api.NodeInfo) bool { return n.PortsDeferred }) {
+		hosts = nil // their URLs still lead to Docker's containers
+	}
 	if len(hosts) == 0 && alive >= 0 { // it serves any host
 		_, port, _ := net.SplitHostPort(nodes[alive].ProxyAddr) // its host may stand for all addresses
 		hosts = []string{strings.TrimSuffix(net.JoinHostPort(nodes[alive].Addr, cmp.Or(port, "80")), ":80")}

@@ -25,3 +25,12 @@ func TestLiveAddresses(t *testing.T) {
 		}
 	}
 }
+
+func TestNoURLIsLiveWhilePortsAreDeferred(t *testing.T) {
+	nodes := []api.NodeInfo{{Addr: "10.0.0.1", Status: fsm.NodeAlive, PortsDeferred: true}}
+	for _, hosts := range [][]string{nil, {"example.com"}} {
+		if got := liveAddresses(api.ServiceStatus{Hosts: hosts, Routes: []string{"/"}}, nodes, nil); len(got) > 0 {
+			t.Errorf("addresses = %q, want none", got)
+		}
+	}
+}
