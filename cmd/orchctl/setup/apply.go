@@ -117,6 +117,9 @@ func (r *runner) prepare(ctx context.Context, m *machine) error {
 			return err
 		}
 	}
+	if err := r.configureDeferral(ctx, m); err != nil {
+		return err
+	}
 	if len(m.newOptions) > 0 {
 		if err := r.writeOptions(ctx, m); err != nil {
 			return err

@@ -30,6 +30,7 @@ type machine struct {
 	newOptions   []string // orchd flags that setup has to add
 	packages     []string // those of the distribution that setup has to install
 	uploadRestic bool
+	deferPorts   bool // the new node has to leave ports 80 and 443 to Docker
 	problems     []string
 }
 
@@ -57,7 +58,9 @@ type facts struct {
 	wireGuardOn                         bool
 	options                             string // ORCHD_OPTS
 	plainOptions                        bool   // setup can add to them without losing any
-	clusterID, memberID                 string
+	portsDeferred                       bool
+	clusterID                           string
+	storedID                            string      // of a member, or of a node that was reset to join again
 	status                              *api.Status // nil unless orchd responds
 }
 
@@ -91,6 +94,7 @@ func parseFacts(text string) (facts, error) {
 		defaultIP: one("default_ip"), ips: all["ip"], wireGuardSupport: one("wireguard"), options: strings.Trim(one("options"), `"'`),
 		services: all["service"], wanted: all["wanted"], restic: one("restic"), localRestic: one("local_restic") != "",
 		ufw: all["ufw"], zone: one("zone"), zonePorts: all["zone_ports"], defaultInterface: one("interface"),
+		portsDeferred:  one("ports_deferred") != "",
 		modulesMissing: one("modules_missing"),
 		plainOptions:   plainOptionsRE.MatchString(one("options")) && one("own_unit") == "",
 	}
@@ -113,17 +117,18 @@ func parseFacts(text string) (facts, error) {
 			f.listeners = append(f.listeners, listener{addr[:i], addr[i+1:] + "/" + protocol, process})
 		}
 	}
-	var identity struct {
+	var identity, beforeReset struct {
 		ClusterID string `json:"cluster_id"`
 		NodeID    string `json:"node_id"`
 	}
 	var tunnel struct{ Mode string }
+	_ = json.Unmarshal([]byte(one("identity_before_reset")), &beforeReset) // orchd ignores a damaged one too
 	for key, into := range map[string]any{"identity": &identity, "status": &f.status, "tunnel": &tunnel} {
 		if err := json.Unmarshal([]byte(cmp.Or(one(key), "null")), into); err != nil {
 			return f, fmt.Errorf("read the node's %s: %w", key, err)
 		}
 	}
-	f.clusterID, f.memberID = identity.ClusterID, identity.NodeID
+	f.clusterID, f.storedID = identity.ClusterID, cmp.Or(identity.NodeID, beforeReset.NodeID)
 	if f.status != nil {
 		f.clusterID = cmp.Or(f.status.ClusterID, f.clusterID)
 	}
@@ -191,7 +196,7 @@ func (m *machine) isMember() bool { return m.clusterID != "" }
 func (m *machine) platform() platform { return platform{m.format, goArch[m.processor]} }
 
 func (m *machine) nodeID() string {
-	return cmp.Or(m.option("--node-id"), m.memberID, strings.ToLower(m.hostname))
+	return cmp.Or(m.option("--node-id"), m.storedID, strings.ToLower(m.hostname))
 }
 
 // bindIP is the address on which orchd listens.
@@ -205,10 +210,15 @@ func (m *machine) bindIP() string {
 // peerIP is the address at which the other nodes reach the machine.
 func (m *machine) peerIP() string { return cmp.Or(m.option("--advertise-addr"), m.bindIP()) }
 
-// portUser returns the process that listens on a port of the node's addresses.
+// isOnNodeAddress reports whether a listener would conflict with one of orchd on the same port.
+func (m *machine) isOnNodeAddress(l listener) bool {
+	return slices.Contains([]string{"*", "0.0.0.0", "[::]", m.bindIP(), m.defaultIP}, l.ip)
+}
+
+// portUser returns the process that listens on a port of the node's addresses, unless the node leaves it that port.
 func (m *machine) portUser(port string) (process string, used bool) {
 	for _, l := range m.listeners {
-		if l.port == port && slices.Contains([]string{"*", "0.0.0.0", "[::]", m.bindIP(), m.defaultIP}, l.ip) {
+		if l.port == port && m.isOnNodeAddress(l) && !m.defersTo(l) {
 			return l.process, true
 		}
 	}

@@ -50,6 +50,10 @@ route=$(ip -4 route get 192.0.2.1)
 echo "interface=$interface"
 ip -o -4 address show | awk -F '[ /]+' '{print "ip=" $4}'
 ss -Hlntup | awk '{split($7, process, "\""); print "listener=" $1, $5, process[2]}'
+# Without its userland proxy, Docker needs no listener for a published port.
+systemctl -q is-active docker && timeout 10 docker ps --format '{{.Ports}}' | tr ' ' '\n' |
+	sed -En 's#^([0-9.]+:(80|443))(-[0-9]+)?->.*/tcp,?$#listener=tcp \1 dockerd#p'
+[ -e /var/lib/orchd/defer-ports ] && echo ports_deferred=yes
 systemctl list-units --plain --no-legend --type service --state running | awk '{print "service=" $1}'
 
 ufw status verbose | sed -n '/^Status: active/,$s/^/ufw=/p'
@@ -75,5 +79,11 @@ unit=$(sed 's/\s*$//' /etc/systemd/system/orchd.service{,.d/*.conf})
 grep -qE '^\s*(Environment=.*ORCHD_OPTS|EnvironmentFile=$|ExecStart=)' <<<"$unit" && echo own_unit=yes
 sed -n 's/^\s*EnvironmentFile=-\?//p' <<<"$unit" | xargs -rd '\n' sed -n 's/^\s*ORCHD_OPTS.*/own_unit=yes/p'
 [ -e /var/lib/orchd/node.json ] && echo "identity=$(tr -d '\n' </var/lib/orchd/node.json)"
+# As in datadir.StoredNodeID: a node that has set its state aside, but kept its key, also keeps its ID.
+newest=
+for dir in /var/lib/orchd/left-*; do
+	[ "$dir" -nt "$newest" ] && newest=$dir
+done
+[ "$newest" ] && [ ! -e "$newest/node.key" ] && echo "identity_before_reset=$(tr -d '\n' <"$newest/node.json")"
 echo "status=$(ctl status -o json | tr -d '\n')"
 echo "tunnel=$(ctl wireguard status -o json | tr -d '\n')"

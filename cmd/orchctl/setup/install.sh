@@ -11,7 +11,11 @@ if [ "$1" = orch ]; then
 	cat >"$package"
 	chmod 644 "$package"
 	echo "$2  $package" | sha256sum --check --status || { echo 'the upload is incomplete' >&2; exit 1; }
-	set -- "$package"
+	# The package recommends Docker, which would replace one that is a snap or a static binary.
+	case $format in
+	deb) set -- --no-install-recommends "$package" ;;
+	rpm) set -- --setopt=install_weak_deps=False "$package" ;;
+	esac
 fi
 
 # The package manager writes to a file, so it finishes even if the connection is lost. A repeated

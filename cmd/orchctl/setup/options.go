@@ -48,7 +48,7 @@ func (m *machine) listenAllConflict(nodeAddr string) string {
 		}
 	}
 	for _, l := range m.listeners {
-		if (l.port == "80/tcp" || l.port == "443/tcp") && !m.isOrchd(l.process) {
+		if l.isWebPort() && !m.isOrchd(l.process) && !m.defersTo(l) {
 			return fmt.Sprintf("%s uses port %s of %s", cmp.Or(l.process, "another program"), l.port, l.ip)
 		}
 	}

@@ -157,6 +157,7 @@ func (m *machine) checkNetwork(wireGuard bool) {
 	if addr := m.option("--proxy-addr"); addr == "" || addr == m.defaultIP+":80" {
 		ports = append(ports, "80/tcp", "443/tcp")
 		m.checkFirewall()
+		m.chooseDeferral()
 	}
 	for _, port := range ports {
 		switch process, used := m.portUser(port); {
@@ -176,7 +177,13 @@ func (m *machine) isOrchd(process string) bool {
 
 var nodeIDRE = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,62}$`)
 
-const renameAdvice = "change it with 'hostnamectl set-hostname NAME'"
+// renameAdvice says how to give the node another name.
+func (m *machine) renameAdvice() string {
+	if m.storedID != "" && !m.isMember() {
+		return "it has that name from before 'orchd reset', so add --node-id NAME to ORCHD_OPTS in /etc/default/orchd"
+	}
+	return "change it with 'hostnamectl set-hostname NAME'"
+}
 
 func (m *machine) checkMembership(first *machine) {
 	known := first.inspected && !first.unprivileged
@@ -188,11 +195,11 @@ func (m *machine) checkMembership(first *machine) {
 	case m.isMember() && m.status == nil:
 		m.report("it is a node, but orchd does not respond: see 'systemctl status orchd' there")
 	case !nodeIDRE.MatchString(m.nodeID()):
-		m.report("the host name %q is not a valid node name: %s", m.nodeID(), renameAdvice)
+		m.report("the host name %q is not a valid node name: %s", m.nodeID(), m.renameAdvice())
 	case !m.isMember() && first.status != nil:
 		for _, n := range first.status.Nodes {
 			if n.ID == m.nodeID() && n.Addr != m.peerIP() && n.Addr != m.bindIP() {
-				m.report("the cluster already has a node with the host name %q: %s", n.ID, renameAdvice)
+				m.report("the cluster already has a node with the host name %q: %s", n.ID, m.renameAdvice())
 			}
 		}
 	}
@@ -203,7 +210,7 @@ func (m *machine) checkUnique(others []*machine) {
 		if m.bindIP() != "" && (m.bindIP() == other.bindIP() || m.peerIP() == other.peerIP()) {
 			m.report("it has the same address as %s: name each machine once, and give each its own address", other.target)
 		} else if m.nodeID() == other.nodeID() {
-			m.report("it has the same host name as %s, %q: %s", other.target, m.nodeID(), renameAdvice)
+			m.report("it has the same host name as %s, %q: %s", other.target, m.nodeID(), m.renameAdvice())
 		}
 	}
 }
