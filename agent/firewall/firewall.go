@@ -6,8 +6,7 @@
 //
 // The rules of the chain are replaced atomically, so no packet ever sees a partial set. They are
 // restored within one interval if another program flushes them. Like the containers, they outlive
-// the daemon, until Remove is called. Only Run and Remove block, and they must not run
-// concurrently.
+// the daemon, until Remove is called. Run and Remove must not run concurrently.
 //
 // The package never changes other rules or chains, and does not affect other ports.
 package firewall
@@ -35,6 +34,10 @@ type Config struct {
 	// Published returns further ports that must be public, because services publish them. It may be
 	// nil.
 	Published func() []uint16
+	// Foreign returns the ports of containers that orch does not manage, which stay public. It may be nil.
+	// A port is not opened while IsAssigned reports that one of our containers has it, or may be starting on it.
+	Foreign    func() []uint16
+	IsAssigned func(port uint16) bool
 	// Containers returns the addresses of this node's containers on Bridge. A host on the same
 	// network could route to them directly, bypassing the published port. It may be nil.
 	Containers func() []netip.Addr
@@ -93,8 +96,12 @@ type Firewall struct {
 	lastListing listingCache
 	loggedPeers []netip.Addr // the peers in the last log message
 
-	mu    sync.Mutex
-	state State
+	checked     chan struct{} // closed after the first check
+	markChecked func()
+
+	mu      sync.Mutex
+	state   State
+	foreign []uint16 // see IsForeignPort
 }
 
 // appliedChain holds the rules that were last applied, and the form in which iptables lists them.
@@ -127,7 +134,10 @@ func New(cfg Config) (*Firewall, error) {
 	case cfg.Logger == nil:
 		return nil, errors.New("firewall: a logger is required")
 	}
-	return &Firewall{cfg: cfg, chain: "ORCHD-" + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}, nil
+	f := &Firewall{cfg: cfg, chain: "ORCHD-" + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}
+	f.checked = make(chan struct{})
+	f.markChecked = sync.OnceFunc(func() { close(f.checked) })
+	return f, nil
 }
 
 // Chain returns the name of the chain that f owns.

@@ -161,13 +161,14 @@ func portRules(match string, ports []uint16, target string) (out []string) {
 
 // secondAddressRules refuse the container ports on a further address that is translated to the
 // node's, as on AWS. The callers' nodes do not know that address.
-func (f *Firewall) secondAddressRules() (out []string) {
+func (f *Firewall) secondAddressRules(foreign []uint16) (out []string) {
 	if f.cfg.Isolates == nil || !f.cfg.Isolates() {
 		return nil
 	}
 	match := fmt.Sprintf("-d %s ", f.cfg.Address)
 	translated := fmt.Sprintf("-m conntrack ! --ctorigdst %s --ctdir ORIGINAL", f.cfg.Address)
-	public := slices.DeleteFunc(slices.Concat(f.cfg.Open, f.cfg.Published()), func(port uint16) bool { return !f.cfg.Ports.contains(port) })
+	public := slices.Concat(f.cfg.Open, f.cfg.Published(), foreign)
+	public = slices.DeleteFunc(public, func(port uint16) bool { return !f.cfg.Ports.contains(port) })
 	return append(portRules(match, public, translated+" -j RETURN"),
 		fmt.Sprintf("%s-p tcp --dport %d:%d %s -j REJECT --reject-with tcp-reset", match, f.cfg.Ports.First, f.cfg.Ports.Last, translated))
 }

@@ -14,6 +14,7 @@ import (
 // the peers may have changed. A loopback address needs no rules.
 func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChanged <-chan struct{}) error {
 	if f.cfg.Address.IsLoopback() {
+		f.markChecked()
 		<-ctx.Done()
 		return nil
 	}
@@ -21,6 +22,7 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 	defer tick.Stop()
 	last := f.desired(peers)
 	f.reconcile(ctx, last)
+	f.markChecked()
 	for {
 		select {
 		case <-ctx.Done():
@@ -40,13 +42,16 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 
 // desiredRules holds the rules that should be in effect.
 type desiredRules struct {
-	peers []netip.Addr
-	rules []string
+	peers   []netip.Addr
+	foreign []uint16
+	rules   []string
 }
 
 func (f *Firewall) desired(peers func() []netip.Addr) desiredRules {
 	allowed := sameFamily(peers(), f.cfg.Address)
-	return desiredRules{peers: allowed, rules: f.rules(allowed, sameFamily(f.cfg.Containers(), f.cfg.Address))}
+	containers := sameFamily(f.cfg.Containers(), f.cfg.Address)
+	foreign := f.reserveForeignPorts()
+	return desiredRules{peers: allowed, foreign: foreign, rules: f.rules(allowed, containers, foreign)}
 }
 
 // reconcile checks and repairs the rules once, and logs what changed.
@@ -66,6 +71,7 @@ func (f *Firewall) reconcile(ctx context.Context, desired desiredRules) {
 			"chain", f.chain)
 		f.loggedPeers = desired.peers
 	}
+	f.releaseForeignPorts(desired.foreign)
 	f.clearFailure()
 }
 

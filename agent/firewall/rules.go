@@ -24,7 +24,7 @@ const (
 // connection's original destination. They match only the original direction, because a container's
 // reply belongs to the same connection. A connection to a container's own address bypasses the
 // published port and is dropped.
-func (f *Firewall) rules(peers, containers []netip.Addr) []string {
+func (f *Firewall) rules(peers, containers []netip.Addr, foreign []uint16) []string {
 	var out []string
 	bridges := allBridges(f.cfg.Bridge)
 	for _, a := range sameFamily(f.cfg.Shut, f.cfg.Address) {
@@ -34,12 +34,12 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", bridges, f.cfg.Inside),
 			fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.Inside))
 	}
-	out = append(out, f.secondAddressRules()...)
+	out = append(out, f.secondAddressRules(foreign)...)
 	for _, p := range peers {
 		out = append(out, fmt.Sprintf("-s %s -j RETURN", p))
 	}
 	out = append(out, fmt.Sprintf("-i %s -j RETURN", bridges))
-	for _, port := range f.cfg.Open {
+	for _, port := range slices.Concat(f.cfg.Open, foreign) {
 		if f.cfg.Ports.contains(port) {
 			out = append(out,
 				fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))

@@ -81,7 +81,7 @@ func TestRulesInOrder(t *testing.T) {
 		"-d 172.17.0.2 -p tcp -m conntrack --ctorigdst 172.17.0.2 --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP",
 		"-p tcp -m conntrack --ctorigdst 10.0.0.1 --ctorigdstport 8000:8999 --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP",
 	}
-	if got := f.rules(parseAddrs("10.0.0.2", "10.0.0.3"), parseAddrs("172.17.0.2")); !slices.Equal(got, want) {
+	if got := f.rules(parseAddrs("10.0.0.2", "10.0.0.3"), parseAddrs("172.17.0.2"), nil); !slices.Equal(got, want) {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))
 	}
 }

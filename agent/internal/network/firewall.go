@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,7 @@ type firewallSync struct {
 	discoveryBlock netip.Prefix
 	log            *slog.Logger
 	publishedPorts func() []uint16                   // may be nil
+	foreign        *foreignPorts                     // may be nil
 	rules          atomic.Pointer[firewall.Firewall] // nil until the node is in a cluster, and with --firewall off
 }
 
@@ -45,6 +47,9 @@ func (f *firewallSync) Run(ctx context.Context) error {
 		return err
 	}
 	cfg.Published, cfg.Isolates = f.publishedPorts, func() bool { return f.views.View().HasIsolatedProject() }
+	if f.foreign != nil {
+		cfg.Foreign, cfg.IsAssigned = f.foreign.list, f.isAssigned
+	}
 	fw, err := firewall.New(cfg)
 	if err != nil {
 		return err
@@ -56,6 +61,13 @@ func (f *firewallSync) Run(ctx context.Context) error {
 		return nil
 	}
 	f.rules.Store(fw)
+	if f.foreign != nil {
+		events := f.cfg.Engine.Events(ctx, nil)
+		f.foreign.refresh(ctx) // before the first rules, which would otherwise cut their connections
+		var watching sync.WaitGroup
+		watching.Go(func() { f.foreign.watch(ctx, events) })
+		defer watching.Wait()
+	}
 	changed, unsubscribe := f.views.Store.Subscribe()
 	defer unsubscribe()
 	return fw.Run(ctx, f.peerAddrs, changed)

@@ -56,6 +56,7 @@ func Open(cfg Config, m *cluster.Member) *Network {
 	n.Discovery, n.Tunnel = openDiscovery(n), newTunnel(n)
 	n.Firewall = &firewallSync{
 		cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.Discovery.Block(), publishedPorts: n.openPublishedPorts, log: cfg.Logger,
+		foreign: openForeignPorts(n),
 	}
 	return n
 }

@@ -92,8 +92,11 @@ func ownerLabels(cluster, node string) map[string]string {
 }
 
 // JoinNetwork makes a container of an isolated project use that project's network. For any
-// container, it first waits for the firewall rules that isolate projects.
+// container, it first waits for the firewall rules that isolate projects, and refuses a public host port.
 func (n *Network) JoinNetwork(ctx context.Context, service string, container *engine.Spec) error {
+	if err := n.Firewall.checkNotForeign(ctx, container.HostPort); err != nil {
+		return err
+	}
 	if err := n.Redirect.waitForIsolation(ctx); err != nil { // only then does CheckClosable know the result
 		return err
 	}
