@@ -1,0 +1,147 @@
+package compose
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
+)
+
+var (
+	traefikRuleRE = regexp.MustCompile(`^traefik\.http\.routers\.([\w-]+)\.rule$`)
+	traefikPortRE = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
+	// hostMatcherRE captures the arguments of Host(…), which may stand in parentheses.
+	hostMatcherRE = regexp.MustCompile(`(?i)^[\s(]*Host\s*\(([^()]*)\)[\s)]*$`)
+)
+
+// traefikRouter is an HTTP router in the labels of a service, as Traefik 2 and 3 define it.
+type traefikRouter struct {
+	name           string
+	hosts          []string // empty unless the rule matches only by host name
+	port           uint64   // 0 if no label names it
+	hasMiddlewares bool
+}
+
+// adviseOnTraefikRules reports the x-orch that replaces each service's Host rules. The labels are valid, so
+// this is never the reason for a refusal.
+func (cr *converter) adviseOnTraefikRules(report func(text string, at ...string)) {
+	for _, s := range cr.servicesInOrder() {
+		if _, converted := extensionOf(s)["hosts"]; converted {
+			continue
+		}
+		at := []string{"services", s.Name, "labels"}
+		routers := traefikRouters(s.Labels)
+		if len(routers) == 0 && s.Deploy != nil { // where Swarm has them
+			at = []string{"services", s.Name, "deploy", "labels"}
+			routers = traefikRouters(s.Deploy.Labels)
+		}
+		if advice := traefikAdvice(routers); advice != "" {
+			report(advice, at...)
+		}
+	}
+}
+
+// traefikAdvice says what to write instead of the routers, or is empty if none has a simple rule.
+func traefikAdvice(routers []traefikRouter) string {
+	first := slices.IndexFunc(routers, func(r traefikRouter) bool { return len(r.hosts) > 0 })
+	if first < 0 {
+		return ""
+	}
+	port := routers[first].port // all hosts of a service lead to one port
+	var hosts, uncovered []string
+	for _, r := range routers {
+		if len(r.hosts) == 0 || r.port != port {
+			uncovered = append(uncovered, "router "+r.name)
+			continue
+		}
+		for _, host := range r.hosts {
+			if !slices.Contains(hosts, host) {
+				hosts = append(hosts, host)
+			}
+		}
+		if r.hasMiddlewares { // one may be what keeps strangers out
+			uncovered = append(uncovered, "the middlewares of router "+r.name)
+		}
+	}
+	keys := "hosts: [" + strings.Join(hosts, ", ") + "]"
+	if port != 0 {
+		keys += fmt.Sprintf(", container_port: %d", port)
+	}
+	advice := "the cluster does not read Traefik's labels: write 'x-orch: {" + keys + "}' instead"
+	if len(uncovered) > 0 {
+		advice += ". That does not replace " + joinLimited(uncovered, maxListedPlaces)
+	}
+	return advice
+}
+
+// traefikRouters returns the routers that lead to the container with these labels, sorted by name.
+func traefikRouters(written types.Labels) (routers []traefikRouter) {
+	labels := map[string]string{} // Traefik ignores the case of keys
+	for key, value := range written {
+		labels[strings.ToLower(key)] = strings.ToLower(strings.TrimSpace(value))
+	}
+	if labels["traefik.enable"] == "false" {
+		return nil
+	}
+	ports := traefikPorts(labels)
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		m := traefikRuleRE.FindStringSubmatch(key)
+		if m == nil {
+			continue
+		}
+		prefix := strings.TrimSuffix(key, "rule")
+		service, provider, _ := strings.Cut(labels[prefix+"service"], "@")
+		if !slices.Contains([]string{"", "docker", "swarm"}, provider) {
+			continue // such as Traefik's dashboard, api@internal
+		}
+		routers = append(routers, traefikRouter{
+			name:           m[1],
+			hosts:          parseHostRule(labels[key]),
+			port:           ports[service],
+			hasMiddlewares: labels[prefix+"middlewares"] != "",
+		})
+	}
+	return routers
+}
+
+// traefikPorts returns the port of each Traefik service. If there is only one, a router need not name it, so it
+// is also returned for the empty name.
+func traefikPorts(labels map[string]string) map[string]uint64 {
+	ports := map[string]uint64{}
+	var last uint64
+	for key, value := range labels {
+		m := traefikPortRE.FindStringSubmatch(key)
+		if port, err := strconv.ParseUint(value, 10, 16); m != nil && err == nil {
+			ports[m[1]] = port
+			last = port
+		}
+	}
+	if len(ports) == 1 {
+		ports[""] = last
+	}
+	return ports
+}
+
+// parseHostRule returns the hosts of a rule such as Host(`a`, `b`) || Host(`c`), or nil for any other rule.
+func parseHostRule(rule string) (hosts []string) {
+	for matcher := range strings.SplitSeq(rule, "||") {
+		m := hostMatcherRE.FindStringSubmatch(matcher)
+		if m == nil {
+			return nil
+		}
+		for argument := range strings.SplitSeq(m[1], ",") {
+			host, err := strconv.Unquote(strings.TrimSpace(argument))
+			if err != nil || !fsm.ValidHost(host) || strings.HasPrefix(host, "*") {
+				return nil
+			}
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
