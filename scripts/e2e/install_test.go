@@ -117,6 +117,11 @@ func TestInstalledFilesWork(t *testing.T) {
 			t.Errorf("%s is not a completion script", path)
 		}
 	}
+	for _, path := range []string{"lib/orch/spec.schema.json", "lib/orch/compose.schema.json"} {
+		if !strings.Contains(read(path), `"container_port": {`) {
+			t.Errorf("%s is not a schema with the keys of a spec", path)
+		}
+	}
 	if save := read("lib/systemd/system/acts-save.service"); !strings.Contains(save, "ExecStart=/usr/lib/orch/acts/database save") || !strings.HasPrefix(read("lib/orch/acts/database"), "#!/bin/sh") {
 		t.Errorf("the unit does not back up the database: %s", save)
 	}

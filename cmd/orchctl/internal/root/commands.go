@@ -22,6 +22,7 @@ import (
 	"orch/cmd/orchctl/internal/notify"
 	"orch/cmd/orchctl/internal/postgres"
 	"orch/cmd/orchctl/internal/project"
+	"orch/cmd/orchctl/internal/schema"
 	"orch/cmd/orchctl/internal/service"
 	"orch/cmd/orchctl/internal/snapshot"
 	"orch/cmd/orchctl/internal/stats"
@@ -80,7 +81,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		certificate.Commands{Session: s}.Cert(), dns.Commands{Session: s}.DNS())
 
 	const other = "Other commands"
-	addGroup(other, dev.Command(s), chaos.Commands{Session: s}.Chaos(), a.versionCommand(), manCommand())
+	addGroup(other, dev.Command(s), chaos.Commands{Session: s}.Chaos(), schema.Command(), a.versionCommand(), manCommand())
 	root.AddCommand(connectionTopic())
 	omitFromHelp(root, duplicates)
 	root.SetHelpCommandGroupID(other)

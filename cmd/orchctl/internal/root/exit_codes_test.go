@@ -167,6 +167,7 @@ var exitCases = map[string]exitCase{
 	"dev up":   {args: "--dir web.yaml/dev --nodes 0", local: true},
 	"dev down": {args: "--dir web.yaml/dev extra", local: true},
 	"chaos":    {args: "crash"},
+	"schema":   {args: "none", local: true},
 	"version":  {},
 	"man":      {args: "web.yaml/pages", local: true},
 }

@@ -1,0 +1,103 @@
+package schema
+
+import (
+	"reflect"
+	"strings"
+	"unicode"
+
+	"github.com/google/jsonschema-go/jsonschema"
+
+	"orch/fsm"
+)
+
+// The patterns use only the syntax that Go and JavaScript share.
+const (
+	numberPattern   = `[-+]?([0-9.][0-9_.]*([eE][-+]?[0-9]+)?|0[xXoObB][0-9a-fA-F_]+)`
+	sizePattern     = `[0-9]+ ?[kKmMgG][iI][bB]`
+	durationPattern = `[-+]?(0|([0-9.][0-9. ]*([nNuUµμmM]?[sS]|[mMhHdD]) *)+)`
+)
+
+// choices are the keys with a fixed set of values.
+var choices = map[string][]string{
+	"depends_on": {
+		fsm.ConditionStarted, fsm.ConditionStarted + fsm.OptionalSuffix,
+		fsm.ConditionHealthy, fsm.ConditionHealthy + fsm.OptionalSuffix,
+		fsm.ConditionCompleted, fsm.ConditionCompleted + fsm.OptionalSuffix,
+	},
+	"files.encoding":  {fsm.Base64},
+	"health.fallback": {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthNone},
+	"health.type":     {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthCommand, fsm.HealthImage, fsm.HealthNone},
+	"protocol":        {fsm.HTTP, fsm.HTTP2, fsm.TCP, "h2c", "grpc"},
+	"pull":            {fsm.PullMissing, fsm.PullAlways, fsm.PullNever},
+	"rollout.order":   {fsm.StopFirst},
+	"scale.count":     {fsm.AllRequests},
+	"turn":            {"leased", "exact"},
+
+	"volumes.backup.checkpoint": {fsm.CheckpointAuto, fsm.CheckpointRequired, fsm.CheckpointOff},
+	"volumes.backup.quiesce":    {fsm.QuiescePause, fsm.QuiesceStop},
+	"volumes.if_lost":           {fsm.IfLostWait, fsm.IfLostBegin, fsm.IfLostRestore},
+	"volumes.scope":             {fsm.ScopeCluster, fsm.ScopeReplica, fsm.ScopeNode},
+}
+
+// scalarSchema returns the schema of a value that is neither a list nor a mapping. Each may be quoted.
+func scalarSchema(t reflect.Type, path string) *jsonschema.Schema {
+	limitPattern := numberPattern + "|" + anyCase("unlimited")
+	switch {
+	case choices[path] != nil:
+		return choiceOf(choices[path]...)
+	case path == "max_body", path == "resources.memory_mib", path == "resources.swap_mib":
+		return typeOrString("integer", limitPattern+"|"+sizePattern, "an integer, a size such as 16MiB, or unlimited")
+	case path == "resources.cpus":
+		return typeOrString("number", limitPattern, "a number or unlimited")
+	case t == reflect.TypeFor[fsm.Duration]():
+		s := typeOrString("integer", durationPattern, "a duration such as 2m, 30s or 750ms")
+		s.AnyOf = []*jsonschema.Schema{{Types: []string{"string", "null"}}, {Enum: []any{0}}} // only 0 needs no unit
+		return s
+	case t.Kind() == reflect.Bool:
+		return typeOrString("boolean", anyCase("true|false|yes|no|on|off|y|n|null|~|"), "true or false")
+	case t.Kind() == reflect.Int, t.Kind() == reflect.Int64:
+		return typeOrString("integer", numberPattern, "an integer")
+	}
+	return anyScalar()
+}
+
+// anyScalar is the schema of a string, which needs no quotes even if it looks like a number.
+func anyScalar() *jsonschema.Schema {
+	return &jsonschema.Schema{Types: []string{"string", "number", "boolean", "null"}}
+}
+
+// choiceOf accepts the values in any case, and an empty one for the default. Editors offer them as examples.
+func choiceOf(values ...string) *jsonschema.Schema {
+	s := &jsonschema.Schema{Type: "null"}
+	allowStrings(s, anyCase(strings.Join(values, "|"))+"|", "one of: "+strings.Join(values, ", "))
+	for _, value := range values {
+		s.Examples = append(s.Examples, value)
+	}
+	return s
+}
+
+func typeOrString(jsonType, pattern, expected string) *jsonschema.Schema {
+	s := &jsonschema.Schema{Types: []string{jsonType, "null"}}
+	allowStrings(s, pattern, expected)
+	return s
+}
+
+// allowStrings makes s accept the strings that match a pattern. For others, editors show what was expected.
+func allowStrings(s *jsonschema.Schema, pattern, expected string) {
+	allowTypes(s, "string")
+	s.Pattern = `^\s*(` + pattern + `)\s*$`
+	s.Extra = map[string]any{"patternErrorMessage": "Expected " + expected + "."}
+}
+
+// anyCase makes a pattern of lower-case words ignore case, for which JSON Schema has no flag.
+func anyCase(words string) string {
+	var pattern strings.Builder
+	for _, r := range words {
+		if unicode.IsLower(r) {
+			pattern.WriteString("[" + string(r) + string(unicode.ToUpper(r)) + "]")
+		} else {
+			pattern.WriteRune(r)
+		}
+	}
+	return pattern.String()
+}
