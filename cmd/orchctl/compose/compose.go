@@ -173,9 +173,11 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	if len(r.errs) > 0 {
 		r.dropErrors(loadErrors, r.faultyLines)
 		r.adviseOnTraefikRules(r.addError)
+		r.warnOfTraefikMiddlewares(r.addError)
 		return Project{}, r.reportErrors()
 	}
 	r.adviseOnTraefikRules(r.explain)
+	r.warnOfTraefikMiddlewares(r.addNote)
 	out.Notes, out.Warnings = r.reportNotes()
 	return out, nil
 }

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -14,8 +15,8 @@ import (
 )
 
 var (
-	traefikRuleRE = regexp.MustCompile(`^traefik\.http\.routers\.([\w-]+)\.rule$`)
-	traefikPortRE = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
+	traefikRouterRE = regexp.MustCompile(`^traefik\.http\.routers\.([\w-]+)\.(rule|middlewares)$`)
+	traefikPortRE   = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
 	// hostMatcherRE captures the arguments of Host(…), which may stand in parentheses.
 	hostMatcherRE = regexp.MustCompile(`(?i)^[\s(]*Host\s*\(([^()]*)\)[\s)]*$`)
 )
@@ -35,20 +36,36 @@ func (cr *converter) adviseOnTraefikRules(report func(text string, at ...string)
 		if _, converted := extensionOf(s)["hosts"]; converted {
 			continue
 		}
-		at := []string{"services", s.Name, "labels"}
-		routers := traefikRouters(s.Labels)
-		if len(routers) == 0 && s.Deploy != nil { // where Swarm has them
-			at = []string{"services", s.Name, "deploy", "labels"}
-			routers = traefikRouters(s.Deploy.Labels)
-		}
-		if advice := traefikAdvice(routers); advice != "" {
+		routers, at := traefikRoutersOf(s)
+		if advice := traefikAdvice(s, routers); advice != "" {
 			report(advice, at...)
 		}
 	}
 }
 
+// warnOfTraefikMiddlewares reports each service with middlewares, because one of them may restrict access.
+func (cr *converter) warnOfTraefikMiddlewares(report func(text string, at ...string)) {
+	for _, s := range cr.servicesInOrder() {
+		routers, at := traefikRoutersOf(s)
+		if slices.ContainsFunc(routers, func(r traefikRouter) bool { return r.hasMiddlewares }) {
+			// The name keeps the notes of many services from being grouped and cut short.
+			report("the cluster does not run Traefik's middlewares: if they restrict access to "+s.Name+
+				", set basic_auth or allow in its x-orch. Then remove their labels", at...)
+		}
+	}
+}
+
+// traefikRoutersOf returns the routers of a service, and the path of their labels.
+func traefikRoutersOf(s types.ServiceConfig) (routers []traefikRouter, at []string) {
+	routers = traefikRouters(s.Labels)
+	if len(routers) == 0 && s.Deploy != nil { // where Swarm has them
+		return traefikRouters(s.Deploy.Labels), []string{"services", s.Name, "deploy", "labels"}
+	}
+	return routers, []string{"services", s.Name, "labels"}
+}
+
 // traefikAdvice says what to write instead of the routers, or is empty if none has a simple rule.
-func traefikAdvice(routers []traefikRouter) string {
+func traefikAdvice(s types.ServiceConfig, routers []traefikRouter) string {
 	first := slices.IndexFunc(routers, func(r traefikRouter) bool { return len(r.hosts) > 0 })
 	if first < 0 {
 		return ""
@@ -65,19 +82,46 @@ func traefikAdvice(routers []traefikRouter) string {
 				hosts = append(hosts, host)
 			}
 		}
-		if r.hasMiddlewares { // one may be what keeps strangers out
-			uncovered = append(uncovered, "the middlewares of router "+r.name)
-		}
 	}
-	keys := "hosts: [" + strings.Join(hosts, ", ") + "]"
-	if port != 0 {
-		keys += fmt.Sprintf(", container_port: %d", port)
-	}
-	advice := "the cluster does not read Traefik's labels: write 'x-orch: {" + keys + "}' instead"
+	advice := "the cluster does not read Traefik's labels: " + hostsAdvice(s, hosts, port)
 	if len(uncovered) > 0 {
 		advice += ". That does not replace " + joinLimited(uncovered, maxListedPlaces)
 	}
 	return advice
+}
+
+// hostsAdvice says how to serve the hosts, without repeating a key that the service already has.
+func hostsAdvice(s types.ServiceConfig, hosts []string, labelPort uint64) string {
+	keys := []string{"hosts: [" + strings.Join(hosts, ", ") + "]"}
+	port := cmp.Or(labelPort, onlyExposedPort(s))
+	declaredPort, declaresPort := extensionOf(s)["container_port"]
+	var portAdvice string
+	switch {
+	case declaresPort:
+		if labelPort != 0 && fmt.Sprint(declaredPort) != fmt.Sprint(labelPort) {
+			portAdvice = fmt.Sprintf(", and change container_port to %d", labelPort)
+		}
+	case port != 0:
+		keys = append(keys, fmt.Sprintf("container_port: %d", port))
+	default: // Traefik takes the port from the image, which the cluster does not
+		portAdvice = ", and set container_port there to the port that the application listens on"
+	}
+	if _, hasExtension := s.Extensions["x-orch"]; hasExtension {
+		return "add '" + strings.Join(keys, "' and '") + "' to its x-orch" + portAdvice
+	}
+	return "write 'x-orch: {" + strings.Join(keys, ", ") + "}' instead" + portAdvice
+}
+
+// onlyExposedPort returns the port in expose, or 0 unless that is a single TCP port.
+func onlyExposedPort(s types.ServiceConfig) uint64 {
+	if len(s.Expose) != 1 {
+		return 0
+	}
+	port, err := strconv.ParseUint(strings.TrimSuffix(s.Expose[0], "/tcp"), 10, 16)
+	if err != nil {
+		return 0
+	}
+	return port
 }
 
 // traefikRouters returns the routers that lead to the container with these labels, sorted by name.
@@ -91,18 +135,18 @@ func traefikRouters(written types.Labels) (routers []traefikRouter) {
 	}
 	ports := traefikPorts(labels)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		m := traefikRuleRE.FindStringSubmatch(key)
-		if m == nil {
+		m := traefikRouterRE.FindStringSubmatch(key)
+		if m == nil || slices.ContainsFunc(routers, func(r traefikRouter) bool { return r.name == m[1] }) {
 			continue
 		}
-		prefix := strings.TrimSuffix(key, "rule")
+		prefix := strings.TrimSuffix(key, m[2])
 		service, provider, _ := strings.Cut(labels[prefix+"service"], "@")
 		if !slices.Contains([]string{"", "docker", "swarm"}, provider) {
 			continue // such as Traefik's dashboard, api@internal
 		}
 		routers = append(routers, traefikRouter{
 			name:           m[1],
-			hosts:          parseHostRule(labels[key]),
+			hosts:          parseHostRule(labels[prefix+"rule"]),
 			port:           ports[service],
 			hasMiddlewares: labels[prefix+"middlewares"] != "",
 		})
