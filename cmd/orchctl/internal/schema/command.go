@@ -1,7 +1,7 @@
 // Package schema generates the JSON Schemas with which editors check and complete specs and Compose files.
 //
-// A schema accepts every spelling that the parsers accept. It checks keys, types and fixed sets of values, and
-// leaves ranges and combinations of keys to the parsers.
+// A schema checks keys, types and fixed sets of values, and leaves ranges and combinations of keys to the parsers.
+// It accepts what they accept, except that a value from a fixed set must be spelled as in the manual.
 package schema
 
 import (
@@ -21,7 +21,8 @@ func Command() *cobra.Command {
 		Short: "Print a JSON Schema for editors",
 		Long: `Print the JSON Schema of a spec (the default), or of a Compose file with x-orch.
 It needs no cluster. An editor with the YAML language server then completes, explains and
-checks the keys of a file that begins with this line:
+checks the keys of a spec, or those in x-orch. Begin the file with this line, and repeat
+it after each ---:
 
   # yaml-language-server: $schema=compose.schema.json`,
 		Example:   "  orchctl schema compose >compose.schema.json\n  orchctl schema spec >spec.schema.json",

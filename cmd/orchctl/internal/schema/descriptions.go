@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"cmp"
 	_ "embed"
 	"encoding/json"
 	"strings"
@@ -31,8 +30,7 @@ func loadDescriptions() (rows descriptions, err error) {
 	return rows, err
 }
 
-// describe sets the description of each key below s. A key without a row, such as mounts.source, is explained
-// in that of its parent.
+// describe sets the description of each key below s.
 func (rows descriptions) describe(s *jsonschema.Schema, path, defaultLabel string) {
 	if s == nil {
 		return
@@ -42,7 +40,7 @@ func (rows descriptions) describe(s *jsonschema.Schema, path, defaultLabel strin
 	for key, value := range s.Properties {
 		keyPath := joinPath(path, key)
 		row := rows[manualNames.Replace(keyPath)]
-		value.Description = cmp.Or(row.Meaning, rows[path].Meaning)
+		value.Description = row.Meaning
 		if row.Default != "" {
 			value.Description += "\n\n" + defaultLabel + ": " + row.Default
 		}

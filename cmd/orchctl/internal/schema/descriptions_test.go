@@ -84,7 +84,7 @@ func TestEveryKeyIsDescribed(t *testing.T) {
 	}
 	check(spec, "")
 
-	// These are on other pages, and would silently get their parent's description if their table were missed.
+	// Defaults are shown too, also from other pages.
 	for want, s := range map[string]*jsonschema.Schema{
 		"Default: `1h`":  volumeKey(spec, "backup").Properties["every"],
 		"Default: `UTC`": spec.Properties["jobs"].AdditionalProperties.Properties["timezone"],

@@ -27,7 +27,7 @@ var choices = map[string][]string{
 	"files.encoding":  {fsm.Base64},
 	"health.fallback": {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthNone},
 	"health.type":     {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthCommand, fsm.HealthImage, fsm.HealthNone},
-	"protocol":        {fsm.HTTP, fsm.HTTP2, fsm.TCP, "h2c", "grpc"},
+	"protocol":        {fsm.HTTP, fsm.HTTP2, fsm.TCP},
 	"pull":            {fsm.PullMissing, fsm.PullAlways, fsm.PullNever},
 	"rollout.order":   {fsm.StopFirst},
 	"scale.count":     {fsm.AllRequests},
@@ -66,13 +66,13 @@ func anyScalar() *jsonschema.Schema {
 	return &jsonschema.Schema{Types: []string{"string", "number", "boolean", "null"}}
 }
 
-// choiceOf accepts the values in any case, and an empty one for the default. Editors offer them as examples.
+// choiceOf accepts exactly these values, and null for the default.
 func choiceOf(values ...string) *jsonschema.Schema {
-	s := &jsonschema.Schema{Type: "null"}
-	allowStrings(s, anyCase(strings.Join(values, "|"))+"|", "one of: "+strings.Join(values, ", "))
+	s := &jsonschema.Schema{}
 	for _, value := range values {
-		s.Examples = append(s.Examples, value)
+		s.Enum = append(s.Enum, value)
 	}
+	s.Enum = append(s.Enum, nil)
 	return s
 }
 

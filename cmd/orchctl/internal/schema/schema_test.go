@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -51,7 +52,11 @@ var sampleValues = []string{
 	`"0x10"`, `"1_000"`, `"5e-1"`, "true", `"False"`, "yes", "off", "30s", "1m30s", "30 S", "1.5h", "750ms", "7d",
 	"64MiB", "1 gib", "64m", "Unlimited", "5%", "0640", "TCP", "grpc", "h2c", "http2", "none", "image", "Always", "never",
 	"exact", "all", "stop", "stop-first", "required", "node", "replica", "begin", "healthy:optional", "on-failure",
+	"tcp", "always",
 }
+
+// undocumentedChoiceRE matches the samples that the parser takes for a choice, although the manual has none of them.
+var undocumentedChoiceRE = regexp.MustCompile(`: (""|TCP|Always)[]}]|protocol: (h2c|grpc)`)
 
 // siblings are the keys without which the parser rejects a mapping, whatever its other values are.
 var siblings = map[string][]string{
@@ -106,10 +111,17 @@ func TestSpecSchemaAcceptsWhatTheParserDoes(t *testing.T) {
 	accepted := 0
 	for _, spec := range specs {
 		if _, err := specfile.Parse("web.yaml", []byte(spec)); err != nil {
+			if strings.Contains(err.Error(), "has no value") && validate(t, s, spec) == nil {
+				t.Errorf("%s was accepted, but the parser says: %v", spec, err)
+			}
 			continue
 		}
 		accepted++
-		if err := validate(t, s, spec); err != nil {
+		err := validate(t, s, spec)
+		if err == nil {
+			continue
+		}
+		if !undocumentedChoiceRE.MatchString(spec) || !strings.Contains(err.Error(), "must be one of") {
 			t.Errorf("%s: %v", spec, err)
 		}
 	}
@@ -130,6 +142,11 @@ func TestSpecSchemaRejectsMistakes(t *testing.T) {
 		"env_set: {}":                     "env_set",
 		"hosts: a.test":                   "/hosts",
 		"protocol: udp":                   "/protocol",
+		"volumes: [{scope: Node}]":        "/scope",
+		"volumes: [{backup: null}]":       "/backup",
+		"allow:":                          "/allow",
+		"basic_auth:":                     "/basic_auth",
+		"rate_limit:":                     "/rate_limit",
 		"timeout: 30":                     "/timeout",
 		"timeout: soon":                   "/timeout",
 		"max_body: 16MB":                  "/max_body",
@@ -157,20 +174,22 @@ func TestComposeSchemaAgreesWithTheParser(t *testing.T) {
 		"services: {a: {image: x, x-orch: %s}}",
 		[]string{"null", "{rollout: {order: start-first}}", "{scale: {min: $N}, sticky: '${OFF}', timeout: '${N}m'}",
 			"{protocol: '${P:-http}', max_body: '${N}MiB', ulimits: {nofile: $N}}"},
-		[]string{"{hostz: []}", "{scale: {mni: 1}}", "{scale: {min: two}}", "{backup: {}}", "{hosts: $N}"},
+		[]string{"{hostz: []}", "{scale: {mni: 1}}", "{scale: {min: two}}", "{backup: {}}", "{hosts: $N}",
+			"{allow: null}", "{basic_auth: null}", "{rate_limit: null}"},
 	}, {
 		"services: {a: {image: x, volumes: ['data:/d']}}\nvolumes: {data: {x-orch: %s}}",
 		[]string{"{scope: '${S:-node}'}", "{backup: false, restore_after: false}", "{backup: $OFF}",
 			"{backup: {keep: 7, service: a, dump: [a]}}", "{backup: {}, if_lost: restore, restore_after: 5m}"},
-		[]string{"{scop: node}", "{scope: nod}", "{backup: true}", "{backup: {evry: 1h}}", "{as: copy}"},
+		[]string{"{scop: node}", "{scope: nod}", "{backup: true}", "{backup: {evry: 1h}}", "{as: copy}",
+			"{scope: Node}", "{backup: null}"},
 	}, {
 		"services: {a: {image: x, volumes: [{type: bind, source: ./d, target: /d, x-orch: %s}]}}",
 		[]string{"{as: volume, backup: {every: '${N}h', service: a}}", "{backup: false}"},
-		[]string{"{az: copy}", "{as: link}", "{backup: {evry: 1h}}", "{scope: node}"},
+		[]string{"{az: copy}", "{as: link}", "{backup: {evry: 1h}}", "{scope: node}", "{as: Volume}", "{backup: null}"},
 	}, {
 		"services: {a: {image: x}}\nx-orch: %s",
 		[]string{"{backup: {keep: 30d}}", "{backup: false}"},
-		[]string{"{backup: {evry: 1h}}", "{backup: {dump: [a]}}"},
+		[]string{"{backup: {evry: 1h}}", "{backup: {dump: [a]}}", "{backup: null}"},
 	}, {
 		"x-orch: &shared %s\nservices: {a: {image: x, x-orch: {<<: *shared}}}",
 		[]string{"{scale: {min: 2}}"},

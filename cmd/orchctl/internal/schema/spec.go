@@ -13,6 +13,9 @@ import (
 // draft07 is the version of JSON Schema that editors support best.
 const draft07 = "http://json-schema.org/draft-07/schema#"
 
+// keysWithoutNull need a value, because without one they would look like a protection and be none.
+var keysWithoutNull = []string{"allow", "basic_auth", "rate_limit", "rollout.max_errors", "volumes.backup"}
+
 // specSchema returns the schema of one document of a spec file.
 func specSchema() (*jsonschema.Schema, error) {
 	s, err := serviceSchema("Default")
@@ -42,7 +45,7 @@ func serviceSchema(defaultLabel string) (*jsonschema.Schema, error) {
 }
 
 // adaptToYAML turns the schema of a type's JSON into that of the YAML which agent/specfile reads. There, null
-// is the same as an omitted key. A path, such as volumes.scope, leaves out list indexes and the keys of maps.
+// usually means an omitted key. A path, such as volumes.scope, leaves out list indexes and the keys of maps.
 func adaptToYAML(s *jsonschema.Schema, t reflect.Type, path string) {
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -65,6 +68,9 @@ func adaptToYAML(s *jsonschema.Schema, t reflect.Type, path string) {
 		*s = *mappingOf(keys)
 	default:
 		*s = *scalarSchema(t, path)
+	}
+	if slices.Contains(keysWithoutNull, path) {
+		s.Types = slices.DeleteFunc(s.Types, func(name string) bool { return name == "null" })
 	}
 }
 
