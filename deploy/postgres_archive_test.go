@@ -31,6 +31,7 @@ ssl_cert_file = '/tmp/tls.crt'
 ssl_key_file = '/tmp/tls.key'
 max_connections = 150
 recovery_target = ''
+recovery_target_lsn = ''
 recovery_target_time = ''
 recovery_target_xid = ''
 END
@@ -76,6 +77,7 @@ func TestPostgresArchive(t *testing.T) {
 	c.expectFailure(`archive find 2999-01-01T00:00:00Z`, "cannot restore 2999-01-01T00:00:00Z")
 	c.expect(`archive find latest`, "2020-01-02T00:00:00Z") // not of the server that runs
 	c.checkFailover()
+	c.checkDrop()
 	c.checkOlderCopy()
 	c.checkGap()
 	c.checkPruning()
@@ -106,6 +108,22 @@ q postgres "SELECT pg_create_physical_replication_slot('orch_archive', true)"
 clock >/tmp/at-failover; write third; write fourth`)
 	c.expect(`rows $(cat /tmp/at-third); rows $(cat /tmp/at-failover); field 'len(s["ranges"]), s["problem"]'`,
 		"first second third\nfirst second\n2")
+}
+
+// checkDrop restores the moment before a DROP DATABASE, beside a database whose drop was interrupted earlier. The
+// archive is paused, so that the next commit after that moment is that of the drop.
+func (c archiveContainer) checkDrop() {
+	c.run(`q postgres 'CREATE DATABASE dropped' 'CREATE DATABASE half' \
+	"UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'"
+kill -STOP $(cat /tmp/receiver)
+q dropped 'CREATE TABLE t AS SELECT generate_series(1, 1000)'; clock >/tmp/at-drop
+q postgres 'DROP DATABASE dropped'; kill -CONT $(cat /tmp/receiver)`)
+	c.expect(`archive replay $(cat /tmp/at-drop) 2>/tmp/replay.log >/tmp/dump || cat /tmp/replay.log
+tar -tf /tmp/dump | cut -d/ -f1 | paste -s -d' '
+tar -xOf /tmp/dump dropped/ | pg_restore --data-only --file=- | grep -c '^[0-9]'`, "index.json dropped shop app\n1000")
+	c.expectFailure(`archive replay $(clock) half`, "had already begun then; choose an earlier time")
+	c.expect(`databases dump 2>&1 >/dev/null`, "Skipping half, because its DROP DATABASE has begun.")
+	c.run(`databases drop half`)
 }
 
 // checkOlderCopy continues from a copy of the volume, as after the loss of the receiver's machine.
