@@ -24,6 +24,9 @@ type fakeDatabases struct {
 }
 
 func (f *fakeDatabases) Exec(_ context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
+	if o.Command[0] == "psql" {
+		fmt.Fprintln(streams.Out, "0.8.0") // the version of pgvector
+	}
 	if o.Command[0] != "databases" {
 		return 0, nil
 	}
@@ -147,6 +150,33 @@ func TestPasswordUpdatesEveryAttachedServiceEvenIfOneFails(t *testing.T) {
 	wantDatabaseURL(t, c, "web", strings.Replace(shopURL, "pw1", "pw2", 1))
 	wantDatabaseURL(t, c, "worker", strings.Replace(shopURL, "pw1", "pw2", 1))
 	wantDatabaseURL(t, c, "blog-web", "postgresql://shop:pw2@orch-postgres/shop?sslmode=no-verify")
+}
+
+func TestPasswordKeepsTheFormOfAJDBCAttachment(t *testing.T) {
+	c := serveAttachable(t)
+	const url = "jdbc:postgresql://orch-postgres/shop?sslmode=require&user=shop&password="
+	clitest.WantOutput(t, attachShop+"--service web --driver jdbc", url+"pw1")
+	wantDatabaseURL(t, c, "web", url+"pw1")
+	c.EndRollouts(fsm.Good, "web")
+	result := c.RunInBackground("postgres password shop")
+	c.WaitForRevision("web", 3)
+	c.EndRollouts(fsm.Good, "web")
+	if _, err := result(); err != nil {
+		t.Fatal(err)
+	}
+	wantDatabaseURL(t, c, "web", url+"pw2")
+}
+
+func TestCreateWarnsOfOldPgvector(t *testing.T) {
+	serveAttachable(t)
+	for extension, want := range map[string]bool{"vector": true, "cube": false} {
+		var stdout, stderr bytes.Buffer
+		err := clitest.Execute(t.Context(), []string{"postgres", "create", "shop", "--extension", extension}, &stdout, &stderr)
+		if err != nil || stdout.String() != shopURL+"\n" || strings.Contains(stderr.String(), "CVE-2026-3172") != want {
+			t.Errorf("%s: stdout = %q, stderr = %q, error = %v; want the URL, and a warning: %t",
+				extension, &stdout, &stderr, err, want)
+		}
+	}
 }
 
 func TestPasswordReachesKeptVariablesAndCannotBeUndone(t *testing.T) {

@@ -105,6 +105,9 @@ func (o *createOptions) create(p *installation) error {
 	if err != nil {
 		return err
 	}
+	if slices.Contains(o.extensions, "vector") {
+		p.warnOfOldPgvector()
+	}
 	if o.name != "app" {
 		url = created
 	}

@@ -3,6 +3,7 @@ package postgres
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -15,11 +16,12 @@ type driver string
 const (
 	driverLibpq   = "libpq"
 	driverAsyncpg = "asyncpg" // under SQLAlchemy; asyncpg alone takes the default URL
-	driverNode    = "node"    // the package pg
+	driverNode    = "node"    // the package pg, which Prisma 7 uses too; postgres.js takes the default URL
+	driverJDBC    = "jdbc"
 )
 
 // drivers are the values of --driver. The first is the default.
-var drivers = []string{driverLibpq, "pgx", "sqlalchemy", driverAsyncpg, driverNode}
+var drivers = []string{driverLibpq, "pgx", "sqlalchemy", driverAsyncpg, driverNode, driverJDBC}
 
 func (d *driver) String() string { return string(*d) }
 func (d *driver) Type() string   { return "DRIVER" }
@@ -46,7 +48,20 @@ func (d driver) url(imageURL string) string {
 		return "postgresql+asyncpg://" + address + "?ssl=require"
 	case driverNode: // with require, it verifies the certificate, which is self-signed
 		return "postgresql://" + address + "?sslmode=no-verify"
+	case driverJDBC:
+		return jdbcURL(address)
 	default: // SQLAlchemy rejects postgres://
 		return "postgresql://" + address + "?sslmode=require"
 	}
+}
+
+// jdbcURL moves the credentials of USER:PASSWORD@HOST/NAME into parameters, because JDBC takes none before the host.
+func jdbcURL(address string) string {
+	at := strings.LastIndex(address, "@")
+	user, password, _ := strings.Cut(address[:max(at, 0)], ":")
+	if decoded, err := url.PathUnescape(password); err == nil { // the image does not escape the password of app
+		password = decoded
+	}
+	return fmt.Sprintf("jdbc:postgresql://%s?sslmode=require&user=%s&password=%s",
+		address[at+1:], user, url.QueryEscape(password))
 }

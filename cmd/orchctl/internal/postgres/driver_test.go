@@ -1,6 +1,8 @@
 package postgres
 
 import (
+	"net/url"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -17,11 +19,26 @@ func TestParseDriver(t *testing.T) {
 	if err != nil || got != want {
 		t.Errorf("default URL = %q, %v, want %q", got, err, want)
 	}
-	want = "--driver jdbc: expected one of libpq, pgx, sqlalchemy, asyncpg, node"
-	if err := d.Set("jdbc"); err == nil || err.Error() != want {
+	want = "--driver odbc: expected one of libpq, pgx, sqlalchemy, asyncpg, node, jdbc"
+	if err := d.Set("odbc"); err == nil || err.Error() != want {
 		t.Errorf("error = %v, want %q", err, want)
 	}
 }
+
+func FuzzJDBCURLKeepsThePassword(f *testing.F) {
+	f.Add("a+b&c=d@e:f/g %41%")
+	f.Fuzz(func(t *testing.T, password string) {
+		jdbc := driver(driverJDBC).url("postgres://app:" + url.PathEscape(password) + "@db:5432/app?sslmode=require")
+		query, found := strings.CutPrefix(jdbc, "jdbc:postgresql://db:5432/app?")
+		values, err := url.ParseQuery(query)
+		if !found || err != nil || values.Get("password") != password {
+			t.Errorf("URL = %q, %v, want one with the password %q", jdbc, err, password)
+		}
+	})
+}
+
+// jdbcJar runs on the host, because Java would be most of the clients' image.
+const jdbcJar = "/usr/share/java/postgresql.jar"
 
 // startWithClients prints the ID of a container of the image, plus Debian's clients. They are not
 // installed on the host, because Debian's node-pg conflicts with any other build of Node.js.
@@ -59,6 +76,13 @@ asyncio.run(main())`},
 pool.query(process.argv[2]).then(result => { console.log(result.rows[0].state); pool.end() })`},
 }
 
+func requireJDBC(t *testing.T) {
+	_, jarErr := os.Stat(jdbcJar)
+	if _, err := exec.LookPath("javac"); err != nil || jarErr != nil {
+		t.Skip("requires the packages default-jdk-headless and libpostgresql-jdbc-java")
+	}
+}
+
 func TestDriversConnectWithTLS(t *testing.T) {
 	testutil.SlowTier(t)
 	testutil.WithoutRace(t)
@@ -83,13 +107,17 @@ func TestDriversConnectWithTLS(t *testing.T) {
 
 	const query = "SELECT concat(user, ' ssl=', ssl) AS state FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
 	connect := func(d driver, url string) (state string, err error) {
-		if d != "pgx" {
+		if clientPrograms[d] != nil {
 			args := append(append([]string{"exec", container}, clientPrograms[d]...), url, query)
 			out, err := exec.CommandContext(t.Context(), "docker", args...).CombinedOutput()
 			return strings.TrimSpace(string(out)), err
 		}
-		published := output("docker", "port", container, "5432")
-		conn, err := pgx.Connect(t.Context(), strings.Replace(url, "orch-postgres.orch:5432", published, 1))
+		url = strings.Replace(url, "orch-postgres.orch:5432", output("docker", "port", container, "5432"), 1)
+		if d == driverJDBC {
+			out, err := exec.CommandContext(t.Context(), "java", "-cp", jdbcJar, "testdata/Query.java", url, query).CombinedOutput()
+			return strings.TrimSpace(string(out)), err
+		}
+		conn, err := pgx.Connect(t.Context(), url)
 		if err != nil {
 			return "", err
 		}
@@ -98,10 +126,19 @@ func TestDriversConnectWithTLS(t *testing.T) {
 		return state, err
 	}
 	for _, name := range drivers {
-		d := driver(name)
-		if state, err := connect(d, d.url(imageURL)); err != nil || state != "shop ssl=t" {
-			t.Errorf("%s: state = %q, %v, want an encrypted connection of shop", d, state, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			d := driver(name)
+			if d == driverJDBC {
+				requireJDBC(t)
+			}
+			if state, err := connect(d, d.url(imageURL)); err != nil || state != "shop ssl=t" {
+				t.Errorf("state = %q, %v, want an encrypted connection of shop", state, err)
+			}
+		})
+	}
+
+	if got := output("docker", "exec", container, "psql", "-XAt", "-c", oldPgvectorQuery); got != "0.8.0" {
+		t.Errorf("old version of pgvector = %q, want 0.8.0, as docs/postgres.md says", got)
 	}
 
 	// These failures are the reasons for the variants.
