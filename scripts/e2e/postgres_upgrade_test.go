@@ -36,7 +36,7 @@ func TestPostgresUpgradeGuide(t *testing.T) {
 	page, err := os.ReadFile("../../docs/postgres-upgrade.md")
 	c.must(err)
 	// The test has no registry and no terminal.
-	adapt := strings.NewReplacer("image: postgres:", "image: "+repository+":",
+	adapt := strings.NewReplacer("image: postgres:", "image: "+repository+":", "-trixie", "", "-bookworm", "",
 		"orchctl apply", "orchctl apply --yes", "orchctl volume rm", "orchctl volume rm --yes")
 	blocks := regexp.MustCompile("(?s)```(?:yaml|sh)\n(.*?)```").FindAllStringSubmatch(adapt.Replace(string(page)), -1)
 	if len(blocks) != 6 {
