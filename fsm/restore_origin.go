@@ -9,7 +9,7 @@ import (
 // they belong to the first project that mounts them.
 func (r VolumeRecord) IsImported() bool {
 	beganAsCopy := r.Incoming != "" && r.Replaces == 0 // a staged copy became its first directory
-	return r.Unclaimed || beganAsCopy
+	return r.Unclaimed || beganAsCopy || r.TakeOver.IsUnfinished()
 }
 
 // recordOrigin notes that a volume has been restored from a backup. If the restore has created it
@@ -44,6 +44,9 @@ func (d *draft) markClaimed(name string) {
 	for _, r := range d.Volumes {
 		if r.Unclaimed && r.Name() == name {
 			d.editVolume(r.Key).Unclaimed = false
+		}
+		if r.TakeOver.IsUnfinished() && r.Name() == name {
+			d.editVolume(r.Key).TakeOver.Mounted = true
 		}
 	}
 }

@@ -95,6 +95,8 @@ type VolumeRecord struct {
 	// FoundCount is the count of that directory.
 	Outdated   bool        `json:"outdated,omitempty" level:"20"`
 	FoundCount VolumeCount `json:"found_count,omitzero" level:"20"`
+	// TakeOver is set if the data of this epoch came from Docker Compose.
+	TakeOver TakeOver `json:"take_over,omitzero" level:"20"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or

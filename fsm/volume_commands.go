@@ -59,6 +59,8 @@ type ImportVolume struct {
 	Epoch    uint64 `json:"epoch,omitempty"`
 	Incoming string `json:"incoming"`
 	By       string `json:"by,omitempty"`
+	// TakeOver becomes that of the record.
+	TakeOver TakeOver `json:"take_over,omitzero" level:"20"`
 }
 
 // StopService stops all containers of a service while keeping the service and its data, or starts
@@ -373,6 +375,9 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 	if old.Incoming == v.Incoming {
 		return nil, nil
 	}
+	if err := v.TakeOver.Validate(); err != nil {
+		return nil, err
+	}
 	if err := d.VolumeImportable(v.Key); err != nil {
 		return nil, err
 	}
@@ -388,6 +393,7 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 	r := d.editVolume(v.Key)
 	d.setOwner(r, v.Node, VolumeExpected)
 	r.Incoming, r.Replaces = v.Incoming, old.Epoch
+	r.TakeOver = v.TakeOver
 	d.addVolumeEvent("volume-imported", v.Key, v.Node, v.Key)
 	return nil, nil
 }

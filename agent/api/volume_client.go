@@ -59,7 +59,12 @@ func (c *Client) ExportVolume(ctx context.Context, name, node string, live bool,
 // checks. The volume is ready once its node has confirmed the data. After an error, a Read of
 // archive may still be blocked.
 func (c *Client) ImportVolume(ctx context.Context, name string, o ImportOptions, archive io.Reader) (plan ImportPlan, err error) {
-	path := volumePath(name, "/import", url.Values{"node": {o.Node}, "replace": {queryFlag(o.Replace)}, "dry": {queryFlag(archive == nil)}})
+	query := url.Values{"node": {o.Node}, "replace": {queryFlag(o.Replace)}, "dry": {queryFlag(archive == nil)}}
+	if o.TakeOver.Project != "" {
+		query.Set("take_over", o.TakeOver.Project)
+		query.Set("last_start", fmt.Sprint(o.TakeOver.LastStart))
+	}
+	path := volumePath(name, "/import", query)
 	if archive == nil {
 		err = c.volumeCall(ctx, http.MethodPost, path, nil, &plan)
 	} else {

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
 	"orch/agent/internal/plan"
@@ -28,17 +30,28 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 	body, done := uploadBody(w, r)
 	defer done()
 	query := r.URL.Query()
-	key, options := r.PathValue("key"), ImportOptions{Node: query.Get("node"), Replace: query.Get("replace") == "1"}
+	key, dry := r.PathValue("key"), query.Get("dry") == "1"
+	options, err := parseImportOptions(query)
+	if err != nil {
+		writeError(w, err)
+		return
+	}
 	v, err := s.volumeView(r.Context(), key, options.Node)
 	var p ImportPlan
 	if err == nil {
 		p, err = plan.Import(v, key, s.backend.Volumes.Node, options)
 	}
-	if err != nil || query.Get("dry") == "1" {
+	if err == nil && dry && options.TakeOver.Project != "" {
+		var space diskSpace
+		space, err = s.diskOf(p.Node).space(r.Context(), nil)
+		p.Room = space.Room
+	}
+	if err != nil || dry {
 		reply(w, p, err)
 		return
 	}
 	c := fsm.ImportVolume{Key: key, Node: p.Node, Epoch: p.Epoch, Incoming: "import-" + rand.Text(), By: s.callerName(r)}
+	c.TakeOver = options.TakeOver
 	if err := s.diskOf(c.Node).stage(r.Context(), c.Incoming, key, body); err != nil {
 		s.discardImport(r.Context(), c)
 		writeError(w, err)
@@ -46,6 +59,17 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 	}
 	options.Node = p.Node
 	reply(w, p, s.commitImport(r.Context(), c, options))
+}
+
+func parseImportOptions(query url.Values) (o ImportOptions, err error) {
+	o = ImportOptions{Node: query.Get("node"), Replace: query.Get("replace") == "1"}
+	o.TakeOver.Project = query.Get("take_over")
+	if text := query.Get("last_start"); text != "" {
+		if o.TakeOver.LastStart, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return o, badRequestf("last_start=%.80q: expected a time in milliseconds", text)
+		}
+	}
+	return o, o.TakeOver.Validate()
 }
 
 // commitImport proposes a staged import. It keeps the staged copy unless the command is known to

@@ -11,6 +11,8 @@ import (
 type ImportOptions struct {
 	Node    string // empty for the volume's node
 	Replace bool   // existing data may be replaced
+	// TakeOver marks the data. It may replace those of an unfinished take-over of the same project.
+	TakeOver fsm.TakeOver
 }
 
 // ImportPlan describes what an import does.
@@ -21,6 +23,8 @@ type ImportPlan struct {
 	// gets a higher one.
 	Replaces bool   `json:"replaces"`
 	Epoch    uint64 `json:"epoch"`
+	// Room is how many bytes the node can take. Only the dry run of a take-over has it.
+	Room int64 `json:"room,omitempty"`
 }
 
 // Import returns what an import would do, or why it is refused. self is the node that handles
@@ -41,7 +45,8 @@ func Import(v *fsm.State, key, self string, options ImportOptions) (ImportPlan, 
 	} else {
 		err = checkImportNode(v, key, plan.Node)
 	}
-	if err == nil && plan.Replaces && !options.Replace {
+	repeatsTakeOver := record.TakeOver.IsUnfinished() && record.TakeOver.Project == options.TakeOver.Project
+	if err == nil && plan.Replaces && !options.Replace && !repeatsTakeOver {
 		err = fmt.Errorf("%w: volume %s has data, which the import would replace: add --yes to confirm", fsm.ErrVolumeConflict, key)
 	}
 	return plan, err

@@ -48,6 +48,8 @@ type VolumeInfo struct {
 	Failure  fsm.MoveFailure `json:"failure,omitzero"`
 	// Outdated is set if the node has a directory that went back in time.
 	Outdated bool `json:"outdated,omitempty"`
+	// TakeOver is set if the data came from Docker Compose.
+	TakeOver fsm.TakeOver `json:"take_over,omitzero"`
 	// Protection is set if the volume has a backup.
 	Protection VolumeProtection `json:"protection,omitzero"`
 }
@@ -119,7 +121,7 @@ func VolumeList(v *fsm.State) []VolumeInfo {
 func recordInfo(v *fsm.State, r fsm.VolumeRecord) VolumeInfo {
 	info := VolumeInfo{
 		Name: r.Key, Project: r.Project, Scope: r.Scope(), Users: append([]string{}, v.VolumeUsers(r.Name())...),
-		Recorded: true, Epoch: r.Epoch, Move: r.Move, Failure: r.Failure,
+		Recorded: true, Epoch: r.Epoch, Move: r.Move, Failure: r.Failure, TakeOver: r.TakeOver,
 	}
 	info.locate(v, r.Node)
 	info.Status, info.Message = recordStatus(v, r)

@@ -51,6 +51,26 @@ type Project struct {
 
 	// Builds are the images that the file can build, each after those that it needs.
 	Builds []Build
+
+	// Dir is the project's directory.
+	Dir string
+	// Origins says how Compose runs each service, by the name in Specs.
+	Origins map[string]Origin
+}
+
+// Origin is what the spec of a service does not say about its containers under Compose.
+type Origin struct {
+	Name      string   // the key in the file
+	Restart   string   // the value of restart, unless deploy.restart_policy overrides it
+	DependsOn []string // keys in the file
+}
+
+func originOf(s types.ServiceConfig) Origin {
+	o := Origin{Name: s.Name, DependsOn: slices.Sorted(maps.Keys(s.DependsOn))}
+	if s.Deploy == nil || s.Deploy.RestartPolicy == nil {
+		o.Restart = s.Restart
+	}
+	return o
 }
 
 // File is a Compose file.
@@ -153,10 +173,12 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	r.dropPortsOfRunOnce()
 	out := Project{Name: r.project.Name, Skipped: skipped, SkippedNames: skippedNames, OwnVolumes: r.readVolumes()}
 	out.ExternalVolumes = r.externalVolumes()
+	out.Dir, out.Origins = r.project.WorkingDir, map[string]Origin{}
 	r.planNetworking()
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
+			out.Origins[spec.Name] = originOf(s)
 		}
 	}
 	out.Anonymous, out.UnaskedPort80 = r.anonymous, r.unaskedPort80

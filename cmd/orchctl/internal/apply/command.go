@@ -31,6 +31,10 @@ a backup. Only 'orchctl rollback --with-data' returns to it; --atomic restores n
 --rehearse runs the migrations and the new version on a copy of the project's volumes, where
 they can reach nothing else, and changes nothing. --rehearse-first then deploys them.
 
+--take-over moves an application that Docker Compose runs on this machine, with its data and the
+exact images of its containers. Run it as root, in the application's directory. It stops the old
+containers, deletes nothing, and prints the way back. If it is interrupted, repeat it.
+
 A renamed service is a new one. It is refused while its old self has the same volume: remove
 that with --prune or 'orchctl service rm'.
 
@@ -45,6 +49,10 @@ each such service gets the image that it runs in that project, such as staging.
 In an isolated project, new services and volumes are called PROJECT-NAME. In an open one, if
 another project has a service or volume of the same name, apply asks whether to separate the
 two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
+
+// notWithTakeOver are the flags that choose other images or data than the old application's, or need a running project.
+var notWithTakeOver = []string{"images-from", "import-data", "start-empty", "data-from", "use-volume", "adopt",
+	"atomic", "prune", "rehearse", "rehearse-first"}
 
 // applyFlags are the flags of 'apply' and 'preview up'.
 type applyFlags struct {
@@ -85,7 +93,7 @@ func Command(session *cli.Session) *cobra.Command {
   orchctl apply -f deploy/acts.yaml --yes --why 'release 7'
   orchctl apply -f - < acts.yaml`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.atomic && !cmd.Flags().Changed("wait") {
+			if (o.atomic || o.takeOver) && !cmd.Flags().Changed("wait") {
 				o.waitLimit = defaultAtomicWait
 			}
 			if err := o.check(cmd); err != nil {
@@ -134,6 +142,10 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.rehearseOnly, "rehearse", false, "Only try the deployment on a copy of the data, without a network")
 	f.BoolVar(&o.rehearseFirst, "rehearse-first", false, "Rehearse, and deploy the same images if that succeeds")
 	f.BoolVar(&o.keep, "keep", false, "Leave the rehearsal running for an hour")
+	f.BoolVar(&o.takeOver, "take-over", false, "Move the application from Docker Compose on this machine (implies --wait 30m)")
+	for _, other := range notWithTakeOver {
+		cmd.MarkFlagsMutuallyExclusive("take-over", other)
+	}
 	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")
 	cmd.MarkFlagsMutuallyExclusive("rehearse", "rehearse-first", "dry-run")
 	return cmd
@@ -144,6 +156,8 @@ func (o applyFlags) check(cmd *cobra.Command) error {
 	switch {
 	case o.atomic && o.waitLimit <= 0:
 		return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
+	case o.takeOver && o.waitLimit <= 0:
+		return fmt.Errorf("--wait %s: --take-over needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
 	case o.imagesFrom == "" && cmd.Flags().Changed("images-from"): // such as an unset variable
 		return errors.New(`--images-from "": expected the name of a project`)
 	case o.imagesFrom != "" && (o.source.input.Build || o.source.input.NoBuild):

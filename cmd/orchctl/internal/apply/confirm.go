@@ -12,6 +12,19 @@ import (
 // it also asks before anything is shared with another project, or with a writer outside the file. As
 // JSON, the plans are printed only with their outcome.
 func (a *applier) confirm(plans []Result) error {
+	if err := a.showPlans(plans); err != nil {
+		return err
+	}
+	shares := !a.share && a.hasTerminal() &&
+		slices.ContainsFunc(plans, func(p Result) bool { return len(p.SharedUses)+len(p.OtherWriters) > 0 })
+	needsConsent := changesRunningService(plans) || shares
+	if a.dry || !needsConsent {
+		return nil
+	}
+	return a.askToConfirm("Apply these changes?")
+}
+
+func (a *applier) showPlans(plans []Result) error {
 	if a.Output == "json" {
 		for _, d := range a.deployments {
 			a.warnOfCheckpoint(a.Stderr, d)
@@ -39,13 +52,7 @@ func (a *applier) confirm(plans []Result) error {
 			}
 		}
 	}
-	shares := !a.share && a.hasTerminal() &&
-		slices.ContainsFunc(plans, func(p Result) bool { return len(p.SharedUses)+len(p.OtherWriters) > 0 })
-	needsConsent := changesRunningService(plans) || shares
-	if a.dry || !needsConsent {
-		return nil
-	}
-	return a.askToConfirm("Apply these changes?")
+	return nil
 }
 
 // changesRunningService reports whether any plan changes an existing service.

@@ -31,6 +31,10 @@ type specFile struct {
 	// projectGiven is set if the project of native specs comes from the command line.
 	projectGiven bool
 
+	// dir and origins are those of a compose.Project.
+	dir     string
+	origins map[string]compose.Origin
+
 	builds []compose.Build
 	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
 	unaskedPort80 string
@@ -173,7 +177,8 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
-		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80}, nil
+		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80,
+		dir: p.Dir, origins: p.Origins}, nil
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files. Unless project is

@@ -18,7 +18,10 @@ const maxLiveAddresses = 3
 
 // printLive says where the services that were rolled out are reached. The apply has succeeded even if it cannot.
 func (a *applier) printLive(watches []*await.Rollout) {
-	watches = slices.DeleteFunc(watches, func(w *await.Rollout) bool { return !w.Finished() })
+	watches = slices.DeleteFunc(watches, func(w *await.Rollout) bool {
+		endsTakeOver := a.takeOver && w.Earlier // the interrupted command did not print it
+		return !w.Finished() && !endsTakeOver
+	})
 	if len(watches) == 0 || a.Output == "json" || a.target().isDisposable() { // a preview prints its own URL
 		return
 	}
@@ -30,13 +33,14 @@ func (a *applier) printLive(watches []*await.Rollout) {
 		if !slices.ContainsFunc(watches, func(w *await.Rollout) bool { return w.Service == s.Name }) {
 			continue
 		}
+		isEarlier := func(w *await.Rollout) bool { return w.Service == s.Name && !w.Finished() } // it may have completed
 		list := liveAddresses(s, status.Nodes, certificates.Certificates)
 		if more := len(list) - maxLiveAddresses; more > 0 {
 			list = append(list[:maxLiveAddresses], fmt.Sprintf("and %d more", more))
 		}
 		if len(list) > 0 {
 			cli.Fprintf(a.Stdout, "service %s is live at %s\n", s.Name, strings.Join(list, ", "))
-		} else { // a worker may not listen on its port
+		} else if !slices.ContainsFunc(watches, isEarlier) { // a worker may not listen on its port
 			cli.Fprintf(a.Stdout, "service %s is live, inside the cluster\n", s.Name)
 		}
 	}

@@ -21,7 +21,7 @@ type fileFlags struct {
 }
 
 // composeOnlyFlags have no meaning for native spec files.
-var composeOnlyFlags = []string{"env-file", "profile", "build", "no-build", "images-from"}
+var composeOnlyFlags = []string{"env-file", "profile", "build", "no-build", "images-from", "take-over"}
 
 func (f *fileFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()

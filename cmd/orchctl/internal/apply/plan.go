@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/takeover"
 	"orch/fsm"
 )
 
@@ -29,6 +30,8 @@ type Result struct {
 	OtherWriters []string `json:"other_writers,omitempty"`
 	// Rehearsal is set, in the first plan, if the deployment was rehearsed.
 	Rehearsal *rehearsalResult `json:"rehearsal,omitempty"`
+	// TakeOver is set, in the first plan, by --take-over.
+	TakeOver *takeover.Plan `json:"take_over,omitempty"`
 
 	nameInFile     string   // of a service that is dropped
 	reminders      []string // the parts of Note that are printed once

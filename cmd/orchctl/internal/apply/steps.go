@@ -22,7 +22,7 @@ type settings struct {
 	imagesFrom                        string
 	alwaysBuild, noBuild              bool
 	yes, force, dry, prune            bool
-	importData, startEmpty            bool
+	importData, startEmpty, takeOver  bool
 	share                             bool
 	useVolumes                        map[string]string // see specFile.volumeChoices
 	waitLimit, lockTimeout            time.Duration
@@ -96,6 +96,9 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 	a.readOnlyProjectsOf(specs)
+	if a.takeOver {
+		return a.takeOverFrom(input, change{file: file, specs: specs}, volumes)
+	}
 	var draft draftPlans
 	if a.imagesFrom != "" {
 		draft, err = a.promote(file, specs)

@@ -10,8 +10,9 @@ import (
 	"orch/fsm"
 )
 
-// target is where an apply takes effect: in the file's projects, in a preview, or first in a rehearsal. The other
-// two embed projectTarget, and replace the steps in which they differ. The methods are in the order of their use.
+// target is where an apply takes effect: in the file's projects, in a preview, first in a rehearsal, or in place of
+// Compose. The others embed projectTarget, and replace the steps in which they differ.
+// The methods are in the order of their use.
 type target interface {
 	// lockNames returns the locks that the apply holds.
 	lockNames(in compose.Input) ([]string, error)

@@ -51,16 +51,25 @@ func CheckHealth(ctx context.Context, c *api.Client) error {
 	return c.Healthy(ctx)
 }
 
-// DevDir returns the default directory of this user's development cluster for an installed orchctl.
-func DevDir() (string, error) {
+// StateDir returns the directory in which this user's programs keep their state.
+func StateDir() (string, error) {
 	if state := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(state) { // the XDG specification says to ignore relative paths
-		return filepath.Join(state, "orch-dev"), nil
+		return state, nil
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", fmt.Errorf("cannot find your home directory: %w: choose a directory for the cluster with --dir", err)
+		return "", fmt.Errorf("cannot find your home directory: %w", err)
 	}
-	return filepath.Join(home, ".local", "state", "orch-dev"), nil
+	return filepath.Join(home, ".local", "state"), nil
+}
+
+// DevDir returns the default directory of this user's development cluster for an installed orchctl.
+func DevDir() (string, error) {
+	state, err := StateDir()
+	if err != nil {
+		return "", fmt.Errorf("%w: choose a directory for the cluster with --dir", err)
+	}
+	return filepath.Join(state, "orch-dev"), nil
 }
 
 // devDirs returns the directories that may hold a development cluster: that of a clone in the

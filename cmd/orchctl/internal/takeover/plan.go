@@ -1,0 +1,312 @@
+package takeover
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/docker/go-units"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// largeLayer is the size from which a writable layer may hold data, and not only caches and PID files.
+const largeLayer = 10 * units.MB
+
+// Service is a service of the Compose file.
+type Service struct {
+	compose.Origin
+	Spec fsm.Spec
+	// HasBuild is set if the file can build its image, and IsBuilt if the take-over does.
+	HasBuild, IsBuilt bool
+	// SourceTargets are the mounts that are left out, because the image has their source code.
+	SourceTargets []string
+}
+
+// File is the converted Compose file.
+type File struct {
+	Services []Service // dependencies first
+	// Directories and DockerVolumes say where Compose keeps each volume of the cluster. The mounts of the old
+	// containers take precedence, but a service may have no container.
+	Directories   map[string]compose.LocalDirectory
+	DockerVolumes map[string]string
+}
+
+// facts are all that a plan depends on.
+type facts struct {
+	File
+	project, composeProject string
+
+	old, others   []container
+	earlier       record
+	images        map[string]dockerImage  // by ID
+	dockerVolumes map[string]dockerVolume // by name
+	sizes         map[string]int64        // by path; see measure
+
+	applied      bool // the cluster has a service of the project
+	volumes      []api.VolumeInfo
+	certificates []api.CertificateInfo
+	nodes        []api.NodeInfo
+	localNode    api.NodeInfo // zero unless this server is a node
+}
+
+// Plan is what a take-over does.
+type Plan struct {
+	// OnlyApplies is set if an earlier run has come as far as step 5.
+	OnlyApplies bool `json:"only_applies,omitempty"`
+	// Stops has the old containers. Those of one stage stop together.
+	Stops    [][]Stop `json:"stops"`
+	Images   []Image  `json:"images"`
+	Imports  []Import `json:"imports"`
+	Warnings []string `json:"warnings"`
+
+	refusals []error
+	// unimported are the volumes that can be left behind only if they are empty.
+	unimported []mount
+}
+
+// Stop is an old container, with what it takes to start it again.
+type Stop struct {
+	Container  string `json:"container"`
+	Restart    string `json:"restart"`
+	WasRunning bool   `json:"was_running"`
+	id         string
+}
+
+// Image is the image of an old container, which gets the name that the file has for it.
+type Image struct {
+	Name string `json:"name"`
+	ID   string `json:"id"`
+}
+
+func (p *Plan) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(p.Warnings, text) {
+		p.Warnings = append(p.Warnings, text)
+	}
+}
+
+func (p *Plan) refuse(format string, args ...any) {
+	p.refusals = append(p.refusals, fmt.Errorf(format, args...))
+}
+
+func (p *Plan) err() error { return errors.Join(p.refusals...) }
+
+// newPlan is pure.
+func newPlan(f facts) *Plan {
+	p := &Plan{OnlyApplies: f.applied, Stops: planStops(f)}
+	p.planImports(f)
+	for _, s := range f.Services {
+		p.planImage(f, s)
+	}
+	if f.applied {
+		p.refusals, p.Warnings = nil, nil // they concern steps that are over
+		p.checkResumable(f)
+		p.checkOtherContainers(f)
+		return p
+	}
+	p.checkTargets(f)
+	p.checkOtherContainers(f)
+	for _, c := range f.old {
+		p.checkContainer(f, c)
+	}
+	p.checkCertificates(f)
+	return p
+}
+
+func (f facts) serviceOf(c container) (Service, bool) {
+	i := slices.IndexFunc(f.Services, func(s Service) bool { return s.Name == c.service() })
+	if i < 0 {
+		return Service{}, false
+	}
+	return f.Services[i], true
+}
+
+func (f facts) containersOf(service string) []container {
+	return slices.DeleteFunc(slices.Clone(f.old), func(c container) bool { return c.service() != service })
+}
+
+// planStops puts each service before those that it depends on. What has left the file, usually a proxy, is first.
+func planStops(f facts) [][]Stop {
+	depth := map[string]int{}
+	for range f.Services { // no chain is longer
+		for _, s := range f.Services {
+			depth[s.Name] = max(depth[s.Name], 1)
+			for _, dependency := range s.DependsOn {
+				depth[dependency] = max(depth[dependency], depth[s.Name]+1)
+			}
+		}
+	}
+	byDepth := map[int][]Stop{}
+	for _, c := range f.old {
+		s, _ := f.serviceOf(c)
+		state := f.earlier.stateOf(c)
+		stop := Stop{Container: c.Name, Restart: cmp.Or(s.Restart, state.Restart), WasRunning: state.Running, id: c.ID}
+		byDepth[depth[c.service()]] = append(byDepth[depth[c.service()]], stop)
+	}
+	var stages [][]Stop
+	for _, d := range slices.Sorted(maps.Keys(byDepth)) {
+		stages = append(stages, byDepth[d])
+	}
+	return stages
+}
+
+func (p *Plan) planImage(f facts, s Service) {
+	if s.IsBuilt {
+		return
+	}
+	name := s.Spec.Image
+	containers := f.containersOf(s.Name)
+	if len(containers) == 0 {
+		p.warn("service %s has no old container, so the nodes may have to pull %s during the downtime", s.Name, name)
+	}
+	for _, c := range containers {
+		isRenamed := !s.HasBuild && c.Config.Image != c.Image && !compose.SameImage(c.Config.Image, name)
+		i := slices.IndexFunc(p.Images, func(image Image) bool { return image.Name == name })
+		switch {
+		case isRenamed:
+			p.refuse("container %s runs %s, but the file has %s: change the image after the move, "+
+				"or run 'docker compose up -d' first", c.Name, c.Config.Image, name)
+		case f.images[c.Image].ID == "":
+			p.refuse("the image of container %s is no longer in Docker: run 'docker compose up -d' first", c.Name)
+		case i < 0:
+			p.Images = append(p.Images, Image{Name: name, ID: c.Image})
+		case p.Images[i].ID != c.Image:
+			p.refuse("container %s and another run different versions of %s: run 'docker compose up -d' first",
+				c.Name, name)
+		}
+	}
+}
+
+// checkResumable refuses to call a move finished unless the cluster has all that the old application wrote.
+func (p *Plan) checkResumable(f facts) {
+	const choices = "to move the old data, run 'orchctl down -p %[1]s' and repeat this command; " +
+		"to keep the cluster's data, apply without --take-over, with the old containers stopped"
+	for _, c := range f.old {
+		if c.State.Running {
+			p.refuse("project %s already has services in the cluster, and container %s runs too: "+choices,
+				f.project, c.Name)
+			return
+		}
+	}
+	for _, im := range p.Imports {
+		mark := f.takeOverOf(im.Volume)
+		if mark.Project != f.project {
+			p.refuse("project %s already has services in the cluster, but volume %s is not from a take-over: "+choices,
+				f.project, im.Volume)
+			return
+		}
+		if lastStart(f.old) > mark.LastStart {
+			p.refuse("the old containers of project %s have run since their data were imported: "+choices, f.project)
+			return
+		}
+	}
+}
+
+// neededPorts returns the ports that the cluster will open on this server.
+func (f facts) neededPorts() (ports []int) {
+	if f.localNode.ID == "" {
+		return nil
+	}
+	if f.localNode.PortsDeferred {
+		ports = []int{80, 443}
+	}
+	for _, s := range f.Services {
+		if s.Spec.PublicPort != 0 {
+			ports = append(ports, s.Spec.PublicPort)
+		}
+		for _, port := range s.Spec.Ports {
+			ports = append(ports, port.Public)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(ports)))
+}
+
+// checkOtherContainers names those that the take-over does not stop, but that have its data or ports.
+func (p *Plan) checkOtherContainers(f facts) {
+	ports := f.neededPorts()
+	for _, c := range f.others {
+		if c.project() == f.composeProject {
+			if c.State.Running {
+				p.refuse("container %s of 'docker compose run' still runs: wait for it, or stop it", c.Name)
+			}
+			continue
+		}
+		for _, port := range ports {
+			if c.State.Running && c.publishes(port) && !c.belongsToNode() { // a node moves its own containers
+				p.refuse("%s holds port %d, which the move needs: stop it, or give it another port", c, port)
+			}
+		}
+		for _, m := range c.Mounts {
+			p.checkSharedMount(c, m)
+		}
+	}
+}
+
+// checkContainer lists what an old container has that its replacement will not.
+func (p *Plan) checkContainer(f facts, c container) {
+	s, inFile := f.serviceOf(c)
+	if !inFile {
+		p.warn("container %s stops, and nothing replaces it: service %s is not in the file, or its profile is inactive",
+			c.Name, c.service())
+	} else if names := changedVariables(c, f.images[c.Image], s.Spec); len(names) > 0 {
+		p.warn("service %s: these variables differ from those of container %s: %s",
+			s.Name, c.Name, strings.Join(names, ", "))
+	}
+	if c.SizeRw >= largeLayer {
+		p.warn("container %s has written %s outside its volumes, which is left out: see 'docker diff %[1]s'",
+			c.Name, formatSize(c.SizeRw))
+	}
+	for _, m := range c.Mounts {
+		p.checkMount(f, c, m)
+	}
+}
+
+// changedVariables returns only names, because the values may be secret.
+func changedVariables(c container, image dockerImage, spec fsm.Spec) (names []string) {
+	before, after := variablesOf(c.Config.Env), variablesOf(image.Config.Env)
+	maps.Copy(after, spec.Environment())
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	delete(all, "affinity:container") // Compose v1 adds it when it recreates a container
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if before[name] != after[name] {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func variablesOf(env []string) map[string]string {
+	variables := map[string]string{}
+	for _, entry := range env {
+		name, value, _ := strings.Cut(entry, "=")
+		variables[name] = value
+	}
+	return variables
+}
+
+func (f facts) hosts() (hosts []string) {
+	for _, s := range f.Services {
+		hosts = append(hosts, s.Spec.Hosts...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(hosts)))
+}
+
+func (p *Plan) checkCertificates(f facts) {
+	hosts := slices.DeleteFunc(f.hosts(), func(host string) bool {
+		return slices.ContainsFunc(f.certificates, func(c api.CertificateInfo) bool {
+			return c.State == "valid" && fsm.Certificate{Names: c.Names}.Covers(host)
+		})
+	})
+	if len(hosts) > 0 {
+		p.warn("the cluster has no certificate yet for %s, so HTTPS fails until it gets one; "+
+			"to avoid that, upload the present one with 'orchctl cert put CERT.pem KEY.pem'", strings.Join(hosts, ", "))
+	}
+}
+
+func formatSize(bytes int64) string { return units.HumanSizeWithPrecision(float64(bytes), 3) }

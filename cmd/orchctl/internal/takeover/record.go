@@ -1,0 +1,67 @@
+package takeover
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"orch/agent/atomicfile"
+	"orch/cmd/orchctl/internal/cli"
+)
+
+// record has what Docker forgets when a take-over stops the containers, by their IDs. A repeat needs it only to
+// start the right ones again. Whether data may be replaced is decided by the cluster.
+type record map[string]earlierState
+
+type earlierState struct {
+	Running   bool      `json:"running"`
+	StartedAt time.Time `json:"started_at"`
+	Restart   string    `json:"restart"`
+}
+
+// stateOf returns the state of a container before any take-over.
+func (r record) stateOf(c container) earlierState {
+	state := earlierState{c.State.Running, c.State.StartedAt, c.restartPolicy()}
+	earlier, recorded := r[c.ID]
+	if recorded && state.Restart == noRestart {
+		state.Restart = earlier.Restart
+	}
+	if earlier.Running && earlier.StartedAt.Equal(state.StartedAt) {
+		state.Running = true
+	}
+	return state
+}
+
+func recordPath(project string) (string, error) {
+	dir, err := cli.StateDir()
+	return filepath.Join(dir, "orch-take-over", filepath.Base(project)+".json"), err
+}
+
+func readRecord(path string) (r record, err error) {
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(content, &r)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the record of an earlier take-over: %w: remove %s", err, path)
+	}
+	return r, nil
+}
+
+func (r record) write(path string) error {
+	content, err := json.Marshal(r)
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(path), 0o700)
+	}
+	if err != nil {
+		return err
+	}
+	return atomicfile.WriteFile(path, content)
+}
