@@ -229,6 +229,8 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-20-volume-count"] = &State{Level: 20, Applied: 9, Volumes: []VolumeRecord{{
 		Key: "db", Node: "n1", Epoch: 7, State: VolumeReady, Missing: true, Outdated: true,
 		Count: VolumeCount{Number: 2, At: 5}, FoundCount: VolumeCount{Number: 1, At: 4}}}}
+	snapshots["snapshot-level-20-take-over"] = &State{Level: 20, Applied: 9, Volumes: []VolumeRecord{{
+		Key: "db", Node: "n1", Epoch: 7, State: VolumeReady, TakeOver: TakeOver{Project: "shop", LastStart: 5, Mounted: true}}}}
 	snapshots["snapshot-level-18-previews"] = previewSnapshot()
 	snapshots["snapshot-level-19-listed-preview"] = listedPreviewSnapshot()
 	snapshots["snapshot-level-20-removed-image"] = removedImageSnapshot()

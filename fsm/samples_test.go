@@ -183,7 +183,7 @@ func samples() map[string]Command {
 		"70-count-volumes":   CountVolumes{Node: "n1", At: 5, Volumes: []CountedVolume{{Key: "data", Epoch: 43, Number: 2}}},
 		"71-accept-volume":   AcceptVolume{Key: "data", Epoch: 43, By: "ann"},
 		"64-import-volume-take-over": ImportVolume{Key: "db", Node: "n1", Incoming: "import-n1-5fe1",
-			TakeOver: TakeOver{Project: "shop", LastStart: 1700000000000}},
+			TakeOver: TakeOver{Project: "shop", LastStart: 1700000000000, Mounted: true}},
 		"60-report-volumes-outdated": ReportVolumes{Node: "n1", Seen: 44,
 			Directories: []FoundDirectory{{Key: "data", Epoch: 43, Outdated: &VolumeCount{Number: 1, At: 4}}}},
 

@@ -95,6 +95,8 @@ type Input struct {
 	DeclinePort80 bool
 	// Preview converts the files for a preview, which reads .env only if EnvFiles names it.
 	Preview bool
+	// TakeOver is set if the caller imports the data of Docker's volumes.
+	TakeOver bool
 
 	workingDir string // set by FindFiles; its .env file is read as well
 }

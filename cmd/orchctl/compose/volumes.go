@@ -129,7 +129,7 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 	} else if hasOtherDriver || len(declared.DriverOpts) > 0 {
 		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
-	if declared.External {
+	if bool(declared.External) && !cr.input.TakeOver {
 		cr.explain("the volume starts empty unless the cluster has it: data in the Docker volume of this name is not copied; use 'orchctl volume import'", "volumes", v.Source)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {

@@ -66,6 +66,7 @@ func (o applyFlags) newApplier(cmd *cobra.Command, session *cli.Session) (*appli
 	a.alwaysBuild, a.noBuild = o.source.input.Build, o.source.input.NoBuild
 	a.recordsCommit = len(o.source.files) == 0 || o.source.files[0] != "-"
 	source := o.source
+	source.input.TakeOver = o.takeOver
 	source.input.ProjectName, a.projectChosen = session.ExplicitProject()
 	if o.imagesFrom != "" { // each service with build gets 'pull: never', and needs no sources
 		source.input.Build, source.input.NoBuild = true, true

@@ -16,6 +16,9 @@ import (
 // directories to import.
 func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	a.warnOfPostgresVersions(specs, plans)
+	if err := a.confirmUnfinishedTakeOver(plans); err != nil {
+		return nil, err
+	}
 	if !a.target().isDisposable() && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
 		if a.canPrompt() {
 			if err := a.askToConfirm("Start without Docker's data?"); err != nil {
@@ -24,6 +27,34 @@ func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]
 		}
 	}
 	return a.offerImports(file.binds.Imports, specs, plans)
+}
+
+// confirmUnfinishedTakeOver asks before a plain apply starts a service on data that Compose may have changed since.
+func (a *applier) confirmUnfinishedTakeOver(plans []Result) error {
+	var filled []string
+	for _, p := range plans {
+		for _, v := range p.Volumes {
+			if p.Base == 0 && v.HasData {
+				filled = append(filled, v.Name)
+			}
+		}
+	}
+	if a.takeOver || len(filled) == 0 {
+		return nil
+	}
+	existing, err := a.listVolumes()
+	i := slices.IndexFunc(existing, func(v api.VolumeInfo) bool {
+		return v.TakeOver.IsUnfinished() && slices.Contains(filled, v.Name)
+	})
+	if i < 0 {
+		return err
+	}
+	printLine(a.Stderr, "warning: volume %s is from an unfinished take-over of project %s, and lacks what Compose has "+
+		"written since; to finish that, run 'orchctl apply --take-over'", existing[i].Name, existing[i].TakeOver.Project)
+	if a.dry {
+		return nil
+	}
+	return a.askToConfirm("Start on that copy?")
 }
 
 // warnOfDockerVolumes shows how to import each new volume that the local Docker has, and reports whether

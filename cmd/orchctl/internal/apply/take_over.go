@@ -297,7 +297,8 @@ func (t *takeOverTarget) deploy(c change) error {
 	const hasServices = true
 	if err != nil {
 		return fmt.Errorf("%w\nthe take-over does not go back by itself, because the new containers may have taken "+
-			"writes: repeat the command to finish it\n%s", err, t.move.WayBack(hasServices))
+			"writes: repeat the command to finish it, or deploy a fix with 'orchctl apply'\n%s",
+			err, t.move.WayBack(hasServices))
 	}
 	printLine(t.progress(), "project %s has moved; its old containers are stopped, and keep their data", c.specs[0].Project)
 	if change := t.move.DNSChange(); change != "" {

@@ -64,7 +64,7 @@ func (f facts) boundVolumes() map[string]string {
 	nodes := map[string]string{}
 	for _, s := range f.Services {
 		i := slices.IndexFunc(f.nodes, func(n api.NodeInfo) bool {
-			return n.Status == fsm.NodeAlive && s.Spec.MatchesNode(fsm.Node{ID: n.ID, Labels: n.Labels})
+			return n.Status == fsm.NodeAlive && hasLabels(n, s.Spec.Nodes)
 		})
 		for _, v := range s.Spec.Volumes {
 			if i >= 0 && len(s.Spec.Nodes) > 0 {
@@ -78,6 +78,15 @@ func (f facts) boundVolumes() map[string]string {
 		}
 	}
 	return nodes
+}
+
+func hasLabels(n api.NodeInfo, labels map[string]string) bool {
+	for key, value := range labels {
+		if have, ok := n.Labels[key]; !ok || have != value {
+			return false
+		}
+	}
+	return true
 }
 
 // Import is step 4. When it succeeds, the cluster has all that the old application has written.

@@ -110,6 +110,7 @@ func newPlan(f facts) *Plan {
 		return p
 	}
 	p.checkTargets(f)
+	p.checkReplicas(f)
 	p.checkOtherContainers(f)
 	for _, c := range f.old {
 		p.checkContainer(f, c)

@@ -103,6 +103,18 @@ func (p *Plan) checkTargets(f facts) {
 	}
 }
 
+// checkReplicas refuses what the cluster would refuse only after the import, which puts a volume on one node.
+func (p *Plan) checkReplicas(f facts) {
+	for _, s := range f.Services {
+		for _, v := range s.Spec.Volumes {
+			if v.Scope == "" && s.Spec.Scale.Max > 1 && p.ImportOf(v.Name) != nil {
+				p.refuse("the replicas of service %s share volume %s: make it a named volume with 'x-orch: {scope: cluster}'",
+					s.Name, v.Name)
+			}
+		}
+	}
+}
+
 // checkMount lists or refuses a mount of an old container that is not imported.
 func (p *Plan) checkMount(f facts, c container, m mount) {
 	s, inFile := f.serviceOf(c)

@@ -1,0 +1,173 @@
+package takeover
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+var dbVolume = mount{Type: volumeMount, Name: "shop_db", Source: "/v/db", Destination: "/data", RW: true}
+
+func running(project, service string, mounts ...mount) container {
+	c := container{ID: project + service, Name: project + "_" + service + "_1", Image: "sha256:1", Mounts: mounts}
+	c.State.Running, c.State.StartedAt = true, time.UnixMilli(1000)
+	c.Config.Image = service
+	c.Config.Labels = map[string]string{projectLabel: project, serviceLabel: service, oneOffLabel: "False",
+		directoryLabel: "/srv/" + project}
+	c.HostConfig.RestartPolicy.Name = "always"
+	return c
+}
+
+func onPort443(c container) container {
+	json.Unmarshal([]byte(`{"443/tcp": [{"HostPort": "443"}]}`), &c.HostConfig.PortBindings)
+	return c
+}
+
+func shop() facts {
+	return facts{
+		project: "shop", composeProject: "shop",
+		File: File{Services: []Service{
+			{Origin: compose.Origin{Name: "db", Restart: "on-failure:3"},
+				Spec: fsm.Spec{Image: "db", Volumes: []fsm.Volume{{Name: "db", Target: "/data"}}}},
+			{Origin: compose.Origin{Name: "web", DependsOn: []string{"db"}}, Spec: fsm.Spec{Image: "web"}},
+		}},
+		old:    []container{running("shop", "db", dbVolume), running("shop", "web")},
+		images: map[string]dockerImage{"sha256:1": {ID: "sha256:1"}, "sha256:2": {ID: "sha256:2"}},
+		dockerVolumes: map[string]dockerVolume{"extra": {Driver: "local"},
+			"shop_db": {Name: "shop_db", Driver: "local", Mountpoint: "/v/db"}},
+		sizes: map[string]int64{"/v/db": blockSize, "/v/extra": blockSize},
+	}
+}
+
+func TestPlanRefusesOrWarns(t *testing.T) {
+	extra := mount{Type: volumeMount, Name: "extra", Source: "/v/extra", Destination: "/data/sub", RW: true}
+	bind := mount{Type: bindMount, Source: "/srv/shop/conf", Destination: "/conf", RW: true}
+	imported := func(mark fsm.TakeOver) func(*facts) {
+		return func(f *facts) {
+			f.volumes = []api.VolumeInfo{{Name: "db", Recorded: true, Status: api.VolumeReady, TakeOver: mark}}
+		}
+	}
+	applied := func(mark fsm.TakeOver) func(*facts) {
+		return func(f *facts) {
+			imported(mark)(f)
+			f.applied, f.old[0].State.Running, f.old[1].State.Running = true, false, false
+		}
+	}
+	for _, c := range []struct {
+		name             string
+		change           func(*facts)
+		refusal, warning string
+	}{
+		{"nothing unusual", func(*facts) {}, "", ""},
+		{"volume inside another", func(f *facts) { f.old[0].Mounts = []mount{dbVolume, extra} }, "at /data/sub", ""},
+		{"empty volume", func(f *facts) { f.old[1].Mounts, f.sizes = []mount{extra}, nil }, "", "is empty"},
+		{"scope node", func(f *facts) { f.Services[0].Spec.Volumes[0].Scope = fsm.ScopeNode }, "nothing would import", ""},
+		{"replicas", func(f *facts) { f.Services[0].Spec.Scale.Max = 2 }, "{scope: cluster}", ""},
+		{"volume driver", func(f *facts) { f.dockerVolumes["shop_db"] = dockerVolume{Driver: "nfs"} }, "has a driver", ""},
+		{"two sources", func(f *facts) {
+			f.old = append(f.old, running("shop", "db", mount{Type: bindMount, Source: "/x", Destination: "/data"}))
+		}, "would get both", ""},
+		{"removed service", func(f *facts) { f.old = append(f.old, running("shop", "queue", extra)) },
+			"add service queue", "nothing replaces it"},
+		{"replaced proxy", func(f *facts) { f.old = append(f.old, onPort443(running("shop", "caddy", extra))) },
+			"", "with the proxy"},
+		{"target with other data", imported(fsm.TakeOver{}), "already has data", ""},
+		{"target of another project", imported(fsm.TakeOver{Project: "blog"}), "already has data", ""},
+		{"target that was mounted", imported(fsm.TakeOver{Project: "shop", Mounted: true}), "already has data", ""},
+		{"target of an unfinished run", imported(fsm.TakeOver{Project: "shop"}), "", ""},
+		{"repeat of step 5", applied(fsm.TakeOver{Project: "shop", LastStart: 1000}), "", ""},
+		{"old writes since step 5", applied(fsm.TakeOver{Project: "shop", LastStart: 999}), "have run since", ""},
+		{"plain apply before", applied(fsm.TakeOver{}), "not from a take-over", ""},
+		{"both run", func(f *facts) { f.applied = true }, "runs too", ""},
+		{"other writer", func(f *facts) { f.others = []container{running("blog", "cron", dbVolume)} },
+			"blog_cron_1 of Compose project blog also uses", ""},
+		{"other reader", func(f *facts) { f.others = []container{running("blog", "cron", mount{Source: "/v/db"})} },
+			"", "blog_cron_1"},
+		{"port on a node", func(f *facts) {
+			f.others = []container{onPort443(running("edge", "traefik"))}
+			f.localNode = api.NodeInfo{ID: "n1", PortsDeferred: true}
+		}, "project edge holds port 443", ""},
+		{"port elsewhere", func(f *facts) { f.others = []container{onPort443(running("edge", "traefik"))} }, "", ""},
+		{"one-off container", func(f *facts) { f.others = []container{running("shop", "web")} }, "still runs", ""},
+		{"edited image", func(f *facts) { f.Services[0].Spec.Image = "db:2" }, "the file has db:2", ""},
+		{"two versions", func(f *facts) {
+			f.old = append(f.old, running("shop", "web"))
+			f.old[2].Image = "sha256:2"
+		}, "different versions", ""},
+		{"directory left out", func(f *facts) { f.old[1].Mounts = []mount{bind} }, "", "is left out"},
+		{"directory copied", func(f *facts) {
+			f.old[1].Mounts, f.Services[1].Spec.Bundles = []mount{bind}, []fsm.Bundle{{Target: "/conf"}}
+		}, "", "becomes a copy"},
+		{"large layer", func(f *facts) { f.old[1].SizeRw = 2 * largeLayer }, "", "written 20MB"},
+		{"variables", func(f *facts) {
+			f.old[1].Config.Env = []string{"SAME=1", "GONE=hunter2", "KEY=hunter2"}
+			f.Services[1].Spec.SecretEnv = map[string]string{"SAME": "1", "KEY": "hunter3", "NEW": "1"}
+		}, "", "shop_web_1: GONE, KEY, NEW\n"},
+		{"certificates", func(f *facts) {
+			f.Services[1].Spec.Hosts = []string{"a.example.com", "example.com"}
+			f.certificates = []api.CertificateInfo{{State: "valid", Names: []string{"*.example.com"}}}
+		}, "", "yet for example.com, so"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := shop()
+			c.change(&f)
+			p := newPlan(f)
+			if err := p.err(); (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+				t.Errorf("refusal = %v, want %q", err, c.refusal)
+			}
+			warnings := strings.Join(p.Warnings, "\n") + "\n"
+			if (p.Warnings == nil) != (c.warning == "") || !strings.Contains(warnings, c.warning) {
+				t.Errorf("warnings = %q, want %q", warnings, c.warning)
+			}
+		})
+	}
+}
+
+func TestVolumeOfServiceWithoutContainerIsImported(t *testing.T) {
+	f := shop()
+	f.old, f.DockerVolumes = f.old[1:], map[string]string{"db": "shop_db"}
+	if im := newPlan(f).ImportOf("db"); im == nil || im.Path != "/v/db" {
+		t.Errorf("import = %+v, want one of /v/db", im)
+	}
+}
+
+func TestWayBackAfterKillStartsOnlyWhatRan(t *testing.T) {
+	f := shop()
+	f.localNode.ID, f.earlier = "n1", record{}
+	migration := running("shop", "migrate")
+	migration.State.Running, migration.HostConfig.RestartPolicy.Name = false, ""
+	f.old = append(f.old, migration, onPort443(running("shop", "caddy")))
+	for i, c := range f.old {
+		f.earlier[c.ID] = f.earlier.stateOf(c)
+		f.old[i].State.Running, f.old[i].HostConfig.RestartPolicy.Name = false, noRestart
+	}
+	want := strings.Join([]string{":", "orchctl down -p shop --yes", api.DeferPortsCommand,
+		"docker update --restart=always shop_caddy_1 shop_web_1", "docker update --restart=on-failure:3 shop_db_1",
+		"docker start shop_db_1", "docker start shop_web_1", "docker start shop_caddy_1"}, "\n    ")
+	if got := (&Move{facts: f, plan: newPlan(f)}).WayBack(true); !strings.HasSuffix(got, want) {
+		t.Errorf("way back = %s\nwant%s", got, want)
+	}
+}
+
+func TestFindProject(t *testing.T) {
+	all := []container{running("shop", "web"), running("blog", "web"), running("staging", "web")}
+	all[2].Config.Labels[directoryLabel] = "/srv/shop"
+	for _, c := range []struct{ name, dir, want string }{
+		{"shop", "/srv/shop", "shop <nil>"},
+		{"renamed", "/srv/blog", "blog <nil>"},
+		{"renamed", "/srv/shop", "choose one with -p"},
+		{"shop", "/srv/copy", "was started in /srv/shop"},
+		{"wiki", "/srv/wiki", "has no container"},
+	} {
+		got := fmt.Sprintln(findProject(all, c.name, func(dir string) bool { return dir == c.dir }))
+		if !strings.Contains(got, c.want) {
+			t.Errorf("project %s in %s = %q, want %q", c.name, c.dir, got, c.want)
+		}
+	}
+}
