@@ -126,6 +126,11 @@ func (m *Move) readCluster(ctx context.Context) error {
 	}
 	f.nodes = slices.DeleteFunc(status.Nodes, func(n api.NodeInfo) bool { return n.Status == fsm.NodeLeft })
 	f.localNode, _ = api.LocalNode(f.nodes)
+	if f.localNode.PortsDeferred {
+		if err := client.MayOpenPorts(ctx, f.localNode.ID); err != nil {
+			return fmt.Errorf("give ports 80 and 443 to node %s: %w", f.localNode.ID, err)
+		}
+	}
 	list, err := client.Certificates(ctx)
 	if err != nil && !errors.Is(err, api.ErrForbidden) {
 		return err
