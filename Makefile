@@ -222,6 +222,7 @@ test-isolation: ## Run one Compose file as production and staging on three machi
 test-previews: ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader
 test-rollback: ## Undo a failed migration of a Django shop on three machines, and kill orchctl and the leader meanwhile
 test-requests: ## Break a Django shop on three machines, and find its failed and slow requests after a restart
+test-backup-open: ## Copy deleted orders of a Django shop back from opened backups, on three machines under load
 test-rehearsal: ## Rehearse bad and good releases of a Django shop on three machines under load
 test-reboot: ## Reboot three machines one at a time under load
 test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and check their output
@@ -236,6 +237,7 @@ test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qem
 chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
 
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
+	test-backup-open \
 	test-rollback test-requests test-rehearsal test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres \
 	chaos-power test-postgres-archive chaos-backups test-recovery test-vm chaos
 .PHONY: $(PROOF_TARGETS)

@@ -73,7 +73,7 @@ func TestGoldenCommands(t *testing.T) {
 // setByApply lists the fields that a command carries but apply overwrites.
 var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, reflect.TypeFor[User]().Name() + ".Since": true,
 	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true, "Node.Rebooting": true,
-	"Preview.NameWasListed": true, "Preview.Rehearsal": true, "Node.Joined": true}
+	"Preview.NameWasListed": true, "Preview.Rehearsal": true, "Preview.OpenedBackup": true, "Node.Joined": true}
 
 // visitFields visits each field of a struct recursively, named as Type.Field.
 func visitFields(v reflect.Value, visit func(name string, zero bool)) {
@@ -235,6 +235,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-19-listed-preview"] = listedPreviewSnapshot()
 	snapshots["snapshot-level-20-removed-image"] = removedImageSnapshot()
 	snapshots["snapshot-level-19-rehearsal"] = rehearsalSnapshot()
+	snapshots["snapshot-level-20-opened-backup"] = openedBackupSnapshot()
 	snapshots["snapshot-level-18-preview-sleep"] = previewSleepSnapshot()
 	snapshots["snapshot-level-18-preview-data"] = previewDataSnapshot()
 	snapshots["snapshot-level-18-cluster-restore"] = clusterRestoreSnapshot()

@@ -158,6 +158,8 @@ const (
 	KindDropKeptEnv    Kind = 183
 	KindRestoreKeptEnv Kind = 184
 
+	KindRestoreOpenedBackup Kind = 185
+
 	KindSetDNSLogin     Kind = 200
 	KindSetDNSAddresses Kind = 201
 	KindReportDNS       Kind = 202
@@ -378,6 +380,8 @@ var formats = [256]commandFormat{
 	KindPutPreview:    formatOf[PutPreview](1, allowedInRollback),
 	KindRemovePreview: formatOf[RemovePreview](1, allowedInRollback),
 	KindPurgePreview:  formatOf[PurgePreview](1, allowedInRollback),
+
+	KindRestoreOpenedBackup: formatOf[RestoreOpenedBackup](1, allowedInRollback),
 
 	KindSetPublicAPI: formatOf[SetPublicAPI](1, allowedInRollback),
 

@@ -184,6 +184,9 @@ func TestRequiredLevel(t *testing.T) {
 		if samples()[name] == Command(rehearsalSample) {
 			want.level, want.key = 19, "rehearsal"
 		}
+		if _, ofOpening := openedBackupSamples()[name]; ofOpening {
+			want.level, want.key = 20, key
+		}
 		if _, ofReadBacks := readBackSamples()[name]; ofReadBacks {
 			want.level, want.key = 20, key
 		}

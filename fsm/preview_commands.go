@@ -12,8 +12,9 @@ type PutPreview struct {
 	// Expires is a time in ms.
 	Expires int64  `json:"expires"`
 	By      string `json:"by,omitempty"`
-	// Rehearsal must be the same each time.
-	Rehearsal bool `json:"rehearsal,omitempty" level:"19"`
+	// Rehearsal and OpenedBackup must be the same each time. The latter needs the former.
+	Rehearsal    bool `json:"rehearsal,omitempty" level:"19"`
+	OpenedBackup bool `json:"opened_backup,omitempty" level:"20"`
 }
 
 // Kind implements Command.
@@ -44,6 +45,7 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	p.Preview.Expires = c.Expires
 	if !exists {
 		p.Preview.Rehearsal = c.Rehearsal
+		p.Preview.OpenedBackup = c.Rehearsal && c.OpenedBackup
 		p.Preview.NameWasListed = d.isReferenced(name) // refused below DeploymentLevel
 		d.addPreviewEvent("preview-created", *p)
 	}
@@ -65,7 +67,7 @@ func (s *State) checkPutPreview(c PutPreview) error {
 			ErrOutOfRange, c.Name, maxLabelLength)
 	case settings.Domain == "" && !c.Rehearsal:
 		return fmt.Errorf("%w: project %s allows no previews: an admin can run 'orchctl project set %[2]s --preview-domain DOMAIN'", ErrProjectConflict, c.Parent)
-	case exists && old.Preview.Rehearsal != c.Rehearsal,
+	case exists && old.Preview.Rehearsal != c.Rehearsal, exists && old.Preview.OpenedBackup != c.OpenedBackup,
 		old.Preview.Parent != c.Parent && (exists || s.checkProjectEmpty(name) != nil || !s.SeparatedNames(name).IsZero()):
 		return fmt.Errorf("%w: project %s exists and is not a preview of %s: choose another name", ErrProjectConflict, name, c.Parent)
 	case !exists && s.AtLevel() < DeploymentLevel && s.isReferenced(name): // see Preview.NameWasListed
@@ -74,7 +76,7 @@ func (s *State) checkPutPreview(c PutPreview) error {
 	case old.Preview.Removing:
 		return errPreviewRemoving(old.Preview)
 	case !exists && c.Rehearsal:
-		return s.checkRehearsalLimit(c.Parent)
+		return s.checkRehearsalLimit(c)
 	case !exists && len(s.Previews(c.Parent)) >= cmp.Or(settings.Max, DefaultMaxPreviews):
 		return fmt.Errorf("%w: project %s has reached its limit of %d previews: remove one with 'orchctl preview rm NAME', or ask an admin to run 'orchctl project set %[2]s --max-previews N'",
 			ErrOutOfRange, c.Parent, cmp.Or(settings.Max, DefaultMaxPreviews))

@@ -74,6 +74,8 @@ func (s *State) CheckPreviewData(project string) error {
 		return fmt.Errorf("%w: %q is not a preview", ErrNoSuchProject, truncate(project))
 	case p.Preview.Removing:
 		return fmt.Errorf("%w: preview %s is being removed", ErrProjectConflict, p.Preview.Name)
+	case p.Preview.OpenedBackup:
+		return fmt.Errorf("%w: %s is an opened backup, which gets no copy of the present data", ErrProjectConflict, project)
 	case !settings.Data || !isPrivate:
 		return fmt.Errorf("%w: project %s allows no copies of its data: an admin can run 'orchctl project set %[2]s' with --preview-data and --preview-auth",
 			ErrProjectConflict, p.Preview.Parent)
@@ -140,6 +142,11 @@ func (s *State) IncomingBytes(node string) (bytes int64) {
 			bytes += b.Standby.Bytes // its slot may be empty
 		}
 	}
+	for _, r := range s.Restores {
+		if r.Phase == RestoreStaging && s.SameLocation(r.Node, node) {
+			bytes += r.Bytes
+		}
+	}
 	return bytes
 }
 
@@ -158,14 +165,35 @@ func (c CopyPreviewData) apply(d *draft) (any, error) {
 		}
 		needed += c.Volumes[key]
 	}
-	if needed > 0 && needed+incoming > c.Room {
-		size := func(bytes int64) string { return units.BytesSize(float64(max(0, bytes))) }
-		return nil, fmt.Errorf("%w: the copy needs %s on node %s, which has %s to spare, and copies in progress need %s of that: free some space there, or remove a preview",
-			ErrVolumeConflict, size(needed), c.Node, size(c.Room), size(incoming))
+	if err := checkRoom(c.Node, needed, incoming, c.Room); err != nil {
+		return nil, err
 	}
 	p, _ := d.editProject(c.Project) // it exists
 	p.Preview.Data = PreviewData{Requested: true}
 	return nil, nil
+}
+
+// checkRoom refuses a copy that would not fit on a node beside those in progress.
+func checkRoom(node string, needed, incoming, room int64) error {
+	if needed <= 0 || needed+incoming <= room {
+		return nil
+	}
+	size := func(bytes int64) string { return units.BytesSize(float64(max(0, bytes))) }
+	return fmt.Errorf("%w: the copy needs %s on node %s, which has %s to spare, and copies in progress need %s of "+
+		"that: free some space there, or remove a preview",
+		ErrVolumeConflict, size(needed), node, size(room), size(incoming))
+}
+
+// expectPreviewVolume keeps containers from starting on a volume before it has its data.
+func (d *draft) expectPreviewVolume(project, key string) *VolumeRecord {
+	if _, recorded := d.Volume(key); !recorded {
+		d.addVolume(key, project, VolumeExpected)
+	}
+	r := d.editVolume(key)
+	r.Project = project
+	r.State = VolumeExpected
+	r.Index = d.index
+	return r
 }
 
 func (c CopyPreviewData) expectCopy(d *draft, key string) error {
@@ -184,13 +212,7 @@ func (c CopyPreviewData) expectCopy(d *draft, key string) error {
 	case slices.ContainsFunc(d.Volumes, func(r VolumeRecord) bool { return r.Project == c.Project && r.Copy.Of == source.Key }):
 		return fmt.Errorf("%w: two volumes of the file stand for volume %s: give it one name", ErrVolumeConflict, source.Key)
 	}
-	if _, recorded := d.Volume(key); !recorded {
-		d.addVolume(key, c.Project, VolumeExpected)
-	}
-	r := d.editVolume(key)
-	r.Project = c.Project
-	r.State = VolumeExpected
-	r.Index = d.index
+	r := d.expectPreviewVolume(c.Project, key)
 	r.Copy = PreviewCopy{Of: source.Key, To: c.Node, Bytes: max(0, c.Volumes[key])}
 	return nil
 }

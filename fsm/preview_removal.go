@@ -49,6 +49,7 @@ func (c RemovePreview) apply(d *draft) (any, error) {
 	} else {
 		d.addPreviewEvent("preview-removing", old)
 	}
+	d.dropOpeningRestore(old.Name)
 	for _, sv := range d.ProjectServices(old.Name) {
 		if _, err := (RemoveService{Name: sv.Name}).apply(d); err != nil {
 			return nil, err
@@ -59,7 +60,9 @@ func (c RemovePreview) apply(d *draft) (any, error) {
 
 // addPreviewEvent adds an event to the parent's, where it outlives the preview.
 func (d *draft) addPreviewEvent(kind string, p Project) {
-	if p.Preview.Rehearsal {
+	if p.Preview.OpenedBackup {
+		kind = strings.Replace(kind, "preview", "opened-backup", 1)
+	} else if p.Preview.Rehearsal {
 		kind = strings.Replace(kind, "preview", "rehearsal", 1)
 	}
 	d.appendEvent(Event{Kind: kind, Project: p.Preview.Parent, Reason: p.Name})

@@ -8,7 +8,7 @@ import (
 // A rehearsal is a preview that runs a deployment on a copy of its parent's data, and has no connection to
 // anything outside itself.
 
-// maxRehearsals limits those of one project, because each has a copy of the volumes.
+// maxRehearsals limits those of one project, because each has a copy of the volumes. Opened backups are counted apart.
 const maxRehearsals = 3
 
 // rehearsalSettings take the place of the parent's. A rehearsal expires before it would fall asleep.
@@ -24,13 +24,19 @@ func (s *State) rehearsals(parent string) []Project {
 	return filter(s.Projects, func(p Project) bool { return p.Preview.Rehearsal && p.Preview.Parent == parent })
 }
 
-func (s *State) checkRehearsalLimit(parent string) error {
-	running := filter(s.rehearsals(parent), func(p Project) bool { return !p.Preview.Removing })
+func (s *State) checkRehearsalLimit(c PutPreview) error {
+	running := filter(s.rehearsals(c.Parent), func(p Project) bool {
+		return !p.Preview.Removing && p.Preview.OpenedBackup == c.OpenedBackup
+	})
 	if len(running) < maxRehearsals {
 		return nil
 	}
-	return fmt.Errorf("%w: project %s already has %d rehearsals: wait for one to end, or remove it with "+
-		"'orchctl preview rm %s -p %[2]s'", ErrOutOfRange, parent, maxRehearsals, running[0].Preview.Name)
+	kind := "rehearsals"
+	if c.OpenedBackup {
+		kind = "opened backups"
+	}
+	return fmt.Errorf("%w: project %s already has %d %s: wait for one to end, or remove it with "+
+		"'orchctl preview rm %s -p %[2]s'", ErrOutOfRange, c.Parent, maxRehearsals, kind, running[0].Preview.Name)
 }
 
 // CheckRehearsalCopy returns why a rehearsal may not copy a volume, or nil.

@@ -45,6 +45,9 @@ type VolumeRestore struct {
 	Reason   string `json:"reason,omitempty"` // why it failed
 	// Damage names the files of the standby copy that did not match their checksums.
 	Damage string `json:"damage,omitempty" level:"20"`
+	// OpenedBackup is the project that it fills, if it is of a RestoreOpenedBackup. Bytes is then its size.
+	OpenedBackup string `json:"opened_backup,omitempty" level:"20"`
+	Bytes        int64  `json:"bytes,omitempty" level:"20"`
 }
 
 // RestoredVolume is one volume of a restore.

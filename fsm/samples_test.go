@@ -256,6 +256,7 @@ func samples() map[string]Command {
 	maps.Copy(all, standbyCheckSamples())
 	maps.Copy(all, checkpointSamples())
 	all["210-put-preview-level-19-rehearsal"] = rehearsalSample
+	maps.Copy(all, openedBackupSamples())
 	all["250-compare-states"] = CompareStates{At: 1_700_000_000_000}
 	maps.Copy(all, rolledBackImageSamples())
 	maps.Copy(all, specMarksSamples())

@@ -89,6 +89,8 @@ type BackupAccess struct {
 	List func(ctx context.Context, key string) ([]BackupInfo, error)
 	// Inventory, if set, is used instead of List. It also says why a backup may be missing.
 	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)
+	// Snapshots is like Inventory, for all volumes. It is not limited to the scope of a user.
+	Snapshots func(ctx context.Context) (list []StoredSnapshot, warning string, err error)
 	// CheckCheckpoint, if set, fails unless the repository still has what was stored of a checkpoint.
 	CheckCheckpoint func(ctx context.Context, id uint64) error
 }

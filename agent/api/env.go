@@ -203,6 +203,9 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 	if req.attaches() && s.scope != nil && v.AtLevel() >= fsm.IntegrityLevel {
 		req.Attachment.ScopedBy = s.callerName(r)
 	}
+	if err == nil {
+		err = s.checkOpenedBackups(r, append(byServices(req.Services), byService(req.From))...)
+	}
 	var edits []envEdit
 	if err == nil {
 		edits, err = s.requestedEdits(r.Context(), v, req)

@@ -161,7 +161,10 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 		detail = fmt.Sprintf("revision=%d %s", first.Order.Revision, detail)
 	}
 	audit.describe(first.Order.Service, first.Order.Number, detail)
-	code, err := s.execInScope(ctx, *first.Order, streams)
+	var code int
+	if err = s.checkOpenedBackups(r, byService(first.Order.Service)); err == nil {
+		code, err = s.execInScope(ctx, *first.Order, streams)
+	}
 	last := execMessage{Code: &code}
 	if err != nil {
 		last = execMessage{}

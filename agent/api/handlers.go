@@ -105,9 +105,9 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 }
 
 var logRoutes = []route{
-	{"GET /v1/logs", (*Server).logs, anyRole, serviceInQuery, read("logs")},
-	{"GET /v1/last-words", (*Server).crashLogs, anyRole, serviceInQuery, read("logs --previous")},
-	{"GET /v1/logs/search", (*Server).searchLogs, anyRole, checkedByHandler, read("logs")},
+	{"GET /v1/logs", guardingLogs((*Server).logs), anyRole, serviceInQuery, read("logs")},
+	{"GET /v1/last-words", guardingLogs((*Server).crashLogs), anyRole, serviceInQuery, read("logs --previous")},
+	{"GET /v1/logs/search", guardingLogs((*Server).searchLogs), anyRole, checkedByHandler, read("logs")},
 	{"GET /v1/requests", (*Server).searchRequests, anyRole, checkedByHandler, read("requests")},
 	nodeRoute("GET /v1/node/logs", (*Server).searchNodeLogs),
 }

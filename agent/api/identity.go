@@ -78,7 +78,7 @@ func (s *Server) authorize(route route) http.Handler {
 		case caller.Projects != "":
 			s.serveScoped(w, r, route, caller)
 		default:
-			route.handler(s, w, r)
+			s.serveGuarded(w, r, route)
 		}
 	})
 }

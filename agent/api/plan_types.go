@@ -41,6 +41,13 @@ type (
 	ProjectRollbackPlan = plan.ProjectRollbackPlan // what the rollback of a project does
 )
 
+// Opened backups.
+type (
+	StoredSnapshot = plan.StoredSnapshot // a backup or a checkpoint of one volume
+	OpenedVolume   = plan.OpenedVolume   // a volume of the copy, and the time of its data
+	OpenedService  = plan.OpenedService  // a service of the copy, and its revision
+)
+
 // The values of VolumeInfo.Status.
 const (
 	VolumeReady        = plan.VolumeReady

@@ -104,12 +104,19 @@ func (s *Server) placePreviewData(ctx context.Context, v *fsm.State, p plan.Prev
 		nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return spaces[node].Arch != spaces[source.Node].Arch })
 	}
 	if len(nodes) == 0 {
-		return cmp.Or(errs[p.Nodes[0]], fmt.Errorf("%w: no node for the preview has the architecture of the nodes with the parent's data", fsm.ErrVolumeConflict))
+		return cmp.Or(errs[p.Nodes[0]], errOtherArchitecture)
 	}
-	room := func(node string) int64 { return spaces[node].Room - v.IncomingBytes(node) }
-	c.Node = slices.MaxFunc(nodes, func(a, b string) int { return cmp.Compare(room(a), room(b)) })
+	c.Node = nodeWithMostRoom(v, nodes, spaces)
 	c.Room = spaces[c.Node].Room
 	return nil
+}
+
+var errOtherArchitecture = fmt.Errorf(
+	"%w: no node for the copy has the architecture of the nodes with the parent's data", fsm.ErrVolumeConflict)
+
+func nodeWithMostRoom(v *fsm.State, nodes []string, spaces map[string]diskSpace) string {
+	room := func(node string) int64 { return spaces[node].Room - v.IncomingBytes(node) }
+	return slices.MaxFunc(nodes, func(a, b string) int { return cmp.Compare(room(a), room(b)) })
 }
 
 // diskSpace is what a node reports before a copy.
@@ -182,6 +189,8 @@ func previewDataProgress(v *fsm.State, project string, after uint64) PreviewData
 		return PreviewDataProgress{Pending: "this node has not seen the request yet"}
 	case !record.IsPreview() || record.Preview.Removing:
 		return PreviewDataProgress{Error: "the preview was removed"}
+	case record.Preview.OpenedBackup:
+		return openingProgress(v, project)
 	}
 	p := PreviewDataProgress{Error: record.Preview.Data.Failure, Volumes: map[string]string{}}
 	for _, r := range v.Volumes {

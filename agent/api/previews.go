@@ -74,6 +74,8 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 		info.State, info.Cause = StateSleeping, ""
 	} else if p.Preview.Sleep.NoRoom != "" {
 		info.State, info.Cause = StateUnplaced, p.Preview.Sleep.NoRoom
+	} else if node := lostNodeOf(v, p); node != "" {
+		info.State, info.Cause = StateUnplaced, "node "+node+" is down, and has the data of the copy"
 	}
 	return info
 }

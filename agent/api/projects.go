@@ -27,6 +27,8 @@ type ProjectInfo struct {
 	PreviewOf string `json:"preview_of,omitempty"`
 	// Rehearsal is set if that preview is a rehearsal.
 	Rehearsal bool `json:"rehearsal,omitempty"`
+	// OpenedBackup is set if that rehearsal is an opened backup.
+	OpenedBackup bool `json:"opened_backup,omitempty"`
 	// OutsideNames are names of its file that have led to another project since before the upgrade.
 	OutsideNames []string `json:"outside_names,omitempty"`
 	// Scoped is set if the caller is a scoped user, who is shown only their own projects.
@@ -78,7 +80,8 @@ func projectsOf(v *fsm.State) []ProjectInfo {
 func projectInfo(v *fsm.State, name string) ProjectInfo {
 	p, _ := v.Project(name)
 	info := ProjectInfo{Name: name, Isolated: p.Isolated, PreviewOf: p.Preview.Parent, ProjectSettings: withoutHashes(p.Settings), OutsideNames: p.OutsideNames,
-		Rehearsal: p.Preview.Rehearsal, Services: []ProjectService{}, Volumes: []ProjectVolume{}}
+		Rehearsal: p.Preview.Rehearsal, OpenedBackup: p.Preview.OpenedBackup,
+		Services: []ProjectService{}, Volumes: []ProjectVolume{}}
 	for _, sv := range v.ProjectServices(name) {
 		rows := v.Rows(sv.Name)
 		s := ProjectService{Name: sv.Name, NameInFile: sv.Spec.NameInFile(), Aliases: sv.Spec.Aliases, SharedWith: sv.Spec.SharedWith,

@@ -36,6 +36,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindPutProject: fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
 	fsm.KindPutPreview: fsm.RoleDeploy, fsm.KindRemovePreview: fsm.RoleDeploy,
 	fsm.KindDropKeptEnv: fsm.RoleAdmin, fsm.KindRestoreKeptEnv: fsm.RoleAdmin,
+	fsm.KindRestoreOpenedBackup: fsm.RoleAdmin,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only
@@ -158,6 +159,9 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return fmt.Errorf("%w: only the leader may propose command %d", ErrForbidden, c.Kind())
 	}
 	if move, ok := c.(fsm.MoveVolume); ok && move.Abandon {
+		minRole = fsm.RoleAdmin
+	}
+	if put, ok := c.(fsm.PutPreview); ok && put.OpenedBackup {
 		minRole = fsm.RoleAdmin
 	}
 	if remove, ok := c.(fsm.RemoveProject); ok && len(v.Trust.UsersOf(remove.Name)) > 0 {

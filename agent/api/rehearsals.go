@@ -34,14 +34,25 @@ type rehearsalRequest struct {
 	TTL fsm.Duration `json:"ttl"`
 }
 
-func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehearsalRequest) {
+func (s *Server) checkClosable() error {
 	if closer := s.backend.Closer; closer != nil {
 		if err := closer.CheckClosable(); err != nil {
-			writeError(w, fmt.Errorf("%w: %w", ErrBadRequest, err))
-			return
+			return fmt.Errorf("%w: %w", ErrBadRequest, err)
 		}
 	}
-	ttl := min(cmp.Or(body.TTL, maxRehearsalTTL), maxRehearsalTTL)
+	return nil
+}
+
+func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehearsalRequest) {
+	if err := s.checkClosable(); err != nil {
+		writeError(w, err)
+		return
+	}
+	s.renewRehearsal(w, r, min(cmp.Or(body.TTL, maxRehearsalTTL), maxRehearsalTTL), fsm.PutPreview{Rehearsal: true})
+}
+
+// renewRehearsal is replyToPutPreview, and leaves a mere renewal out of the audit log.
+func (s *Server) renewRehearsal(w http.ResponseWriter, r *http.Request, ttl fsm.Duration, c fsm.PutPreview) {
 	old, _ := s.view().Project(fsm.PreviewProject(r.PathValue("name"), r.PathValue("preview")))
 	left := time.Duration(old.Preview.Expires-s.now()) * time.Millisecond
 	// One that expires during this request would be created again, and a shorter time can amount to a removal.
@@ -51,7 +62,7 @@ func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehea
 	} else {
 		auditOf(r).begin()
 	}
-	s.replyToPutPreview(w, r, PreviewRequest{TTL: ttl}, fsm.PutPreview{Rehearsal: true})
+	s.replyToPutPreview(w, r, PreviewRequest{TTL: ttl}, c)
 }
 
 // PutRehearsal creates a rehearsal of a project without services, or sets how long it stays. RemovePreview removes it.
@@ -93,16 +104,23 @@ func (s *Server) rehearseService(w http.ResponseWriter, r *http.Request) {
 		reply(w, RehearsedService{}, err)
 		return
 	}
-	name := c.Spec.Name
-	c.Spec.Name = spec.Name // secrets are sealed for a name
-	if c.Spec, err = s.backend.Unsealer.Unseal(c.Spec); err == nil {
-		c.Spec.Name = name
-		c.Spec, err = s.backend.Keys.Seal(c.Spec)
-	}
+	c.Spec, err = s.resealCopy(c.Spec, spec.Name)
 	if err == nil {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
-	reply(w, RehearsedService{name, slices.Sorted(maps.Keys(c.Spec.DependsOn))}, err)
+	reply(w, RehearsedService{c.Spec.Name, slices.Sorted(maps.Keys(c.Spec.DependsOn))}, err)
+}
+
+// resealCopy gives the copy of a service its secrets, which are sealed for the name of the original.
+func (s *Server) resealCopy(spec fsm.Spec, original string) (fsm.Spec, error) {
+	name := spec.Name
+	spec.Name = original
+	spec, err := s.backend.Unsealer.Unseal(spec)
+	if err != nil {
+		return spec, err
+	}
+	spec.Name = name
+	return s.backend.Keys.Seal(spec)
 }
 
 // RehearseService adds a service to a rehearsal, given by its project, as Apply would deploy it. It is stopped.

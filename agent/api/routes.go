@@ -33,7 +33,7 @@ func (s *Server) routeTable() []route {
 		statusRoutes, logRoutes, statsRoutes, callRoutes, notifyRoutes, auditRoutes,
 		serviceRoutes, jobRoutes, execRoutes, forwardRoutes, imageRoutes, bundleRoutes, mountRoutes,
 		projectRoutes, deploymentRoutes, promotionRoutes, envRoutes, previewDataRoutes, rehearsalRoutes,
-		volumeRoutes, diskRoutes, volumeBackupRoutes, backupRepositoryRoutes, restoreRoutes,
+		volumeRoutes, diskRoutes, volumeBackupRoutes, backupRepositoryRoutes, restoreRoutes, openedBackupRoutes,
 		clusterRoutes, drainRoutes, labelRoutes, rebootRoutes, recoveryRoutes, chaosRoutes,
 		trustRoutes, certificateRoutes, dnsRoutes, publicAPIRoutes, wireGuardRoutes, deferredPortRoutes,
 	)

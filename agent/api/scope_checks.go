@@ -14,10 +14,13 @@ import (
 	"orch/fsm"
 )
 
-// The checks in this file are for what the state alone cannot decide. All pass an unscoped caller.
+// The checks in this file are for what the state alone cannot decide. All pass an unscoped admin.
 
-// checkSubmittedSpec refuses what a scoped user may not send, before the spec is compared with the state.
+// checkSubmittedSpec refuses what the user may not send, before the spec is compared with the state.
 func (s *Server) checkSubmittedSpec(r *http.Request, spec fsm.Spec) error {
+	if err := s.checkOpenedBackups(r, byProject(spec.Project)); err != nil {
+		return err
+	}
 	return s.checkScope(r.Context(), func(a scope.Access) error {
 		if query := r.URL.Query(); query.Get("share") == "1" || query.Get("shadowed") == "1" {
 			return scope.ErrShare

@@ -53,7 +53,7 @@ func (s *Server) serveScoped(w http.ResponseWriter, r *http.Request, route route
 		writeError(w, err)
 		return
 	}
-	route.handler(scoped, w, r)
+	scoped.serveGuarded(w, r, route)
 }
 
 func scopeDenial(caller Identity) error {

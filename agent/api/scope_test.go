@@ -66,6 +66,7 @@ var openToScopedUsers = []string{
 	"GET /v1/projects/{name}/checkpoints/{id}", "POST /v1/projects/{name}/rollback",
 	"POST /v1/projects/{name}/deadline",
 	"POST /v1/projects/{name}/rehearsals/{preview}", "POST /v1/projects/{name}/rehearsed-services",
+	"POST /v1/projects/{name}/opened-backups/{preview}", "POST /v1/projects/{name}/opened-backups/{preview}/keep",
 	"POST /v1/projects/{name}/data-rollback", "GET /v1/requests", "GET /v1/stats/period",
 	"GET /v1/env", "POST /v1/env",
 	"POST /v1/projects/{name}/env", "POST /v1/projects/{name}/env/rollback", "DELETE /v1/projects/{name}/env",

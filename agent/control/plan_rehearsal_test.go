@@ -44,3 +44,24 @@ func TestRehearsalExpires(t *testing.T) {
 		t.Errorf("projects = %+v, services = %+v; want only the parent", c.Projects, c.Services)
 	}
 }
+
+func TestOpenedBackupNeverSleepsAndYieldsOnlyToProduction(t *testing.T) {
+	c := newPreviewCluster(t, 4096)
+	c.Level = fsm.IntegrityLevel
+	c.do(fsm.PutPreview{Parent: "shop", Name: "b", Expires: 1e12, Rehearsal: true, OpenedBackup: true})
+	c.do(fsm.PutService{Spec: previewSpec("shop-b", "db", 3072)})
+	c.run(time.Hour)
+	if plan := planSleep(c.State, c.Stamp+(48*time.Hour).Milliseconds()); len(plan) > 0 {
+		t.Errorf("plan for an idle copy = %+v, want no action", plan)
+	}
+	c.do(fsm.PutPreview{Parent: "shop", Name: "r", Expires: 1e12, Rehearsal: true})
+	c.do(fsm.PutService{Spec: previewSpec("shop-r", "db", 3072)})
+	c.run(time.Minute)
+	c.wantRunning("b-db")
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 2048)})
+	c.run(time.Minute)
+	c.wantRunning("prod-web")
+	if p, exists := c.Project("shop-b"); exists && !p.Preview.Removing {
+		t.Errorf("copy = %+v, want it removed", p.Preview)
+	}
+}

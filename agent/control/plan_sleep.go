@@ -59,7 +59,11 @@ func (p awakePreview) isBusy(v *fsm.State, now int64) bool {
 	})
 }
 
+// sleep frees the preview's memory and nodes. An opened backup never sleeps, so it ends instead.
 func (p awakePreview) sleep(reason string) Action {
+	if p.Preview.OpenedBackup {
+		return Action{fsm.RemovePreview{Parent: p.Preview.Parent, Name: p.Preview.Name}, reason}
+	}
 	return Action{fsm.SleepPreview{Project: p.Name, LastUsed: p.Preview.Sleep.LastUsed, Reason: reason}, reason}
 }
 
@@ -68,6 +72,9 @@ func (p awakePreview) sleep(reason string) Action {
 func planSleep(v *fsm.State, now int64) (plan []Action) {
 	previews := awakePreviews(v)
 	for _, p := range previews {
+		if p.Preview.OpenedBackup {
+			continue
+		}
 		if limit := v.PreviewSettingsOf(p.Project).IdleLimit(); p.idleTime(now) >= limit && !p.isBeingApplied(v, now) && !p.isBusy(v, now) {
 			plan = append(plan, p.sleep("not used for "+fsm.FormatDuration(limit)))
 		}

@@ -113,6 +113,9 @@ func (r *previewRoom) victimsFor(p awakePreview, previews []awakePreview, now in
 	v, m := r.sr.view, r.memory
 	m.kept = maps.Clone(m.kept)
 	idle := slices.DeleteFunc(slices.Clone(previews), func(o awakePreview) bool {
+		if o.Preview.OpenedBackup {
+			return true
+		}
 		return o.Name == p.Name || o.idleTime(now) < 3*v.PreviewSettingsOf(o.Project).UseInterval() || o.isBeingApplied(v, now) || o.isBusy(v, now)
 	})
 	for {

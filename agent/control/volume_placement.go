@@ -156,6 +156,8 @@ func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 		return fmt.Sprintf("volume %s is being restored", r.Key)
 	case r.AwaitsCopy():
 		return fmt.Sprintf("volume %s is being copied from the parent", r.Key)
+	case v.IsOpenedBackup(r.Project):
+		return fmt.Sprintf("volume %s was not restored: run 'orchctl backup open' again", r.Key)
 	case r.State == fsm.VolumeExpected && v.IsPreview(r.Project):
 		return fmt.Sprintf("volume %s did not get its copy of the parent's data: run 'orchctl preview up' with --with-data again, or remove the preview", r.Key)
 	case v.Unreported() != "":

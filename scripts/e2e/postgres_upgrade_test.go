@@ -89,9 +89,27 @@ func TestPostgresUpgradeGuide(t *testing.T) {
 	sh(query, "17|5051")
 }
 
-// importPostgresImages makes the tag 17 from the image of 'orchctl postgres', and the tag 15 from this machine's
-// PostgreSQL, whose real major version it returns.
+const importPostgresScript = `set -eo pipefail
+import() {
+	docker import -c "ENV PATH=/usr/lib/postgresql/$2/bin" -c 'USER postgres' -c 'EXPOSE 5432' \
+		-c 'ENTRYPOINT ["/bin/sh", "/start"]' - "$1"
+}`
+
+// importPostgresImages is importLocalPostgres, and makes the tag 17 from the image of 'orchctl postgres'.
 func importPostgresImages(t *testing.T) (repository, oldMajor string) {
+	t.Helper()
+	repository, oldMajor = importLocalPostgres(t)
+	const script = importPostgresScript + `
+image=$(../machines/postgres-image)
+docker run --rm -i --pull never "$image" sh -s /usr/lib/postgresql/17/bin <testdata/postgres_files.sh | import "$0:17" 17`
+	if err := runBuild(".", "bash", "-c", script, repository); err != nil {
+		t.Fatal(err)
+	}
+	return repository, oldMajor
+}
+
+// importLocalPostgres makes the tag 15 from this machine's PostgreSQL, whose real major version it returns.
+func importLocalPostgres(t *testing.T) (repository, oldMajor string) {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/1[0-7]/bin/initdb") // the pattern is valid
 	if len(found) == 0 {
@@ -103,14 +121,8 @@ func importPostgresImages(t *testing.T) (repository, oldMajor string) {
 	oldMajor = filepath.Base(filepath.Dir(filepath.Dir(found[0])))
 	repository = fmt.Sprintf("orch-test-%08x/postgres", rand.Uint32())
 	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", repository+":15", repository+":17") })
-	const script = `set -eo pipefail
-import() {
-	docker import -c "ENV PATH=/usr/lib/postgresql/$2/bin" -c 'USER postgres' -c 'EXPOSE 5432' \
-		-c 'ENTRYPOINT ["/bin/sh", "/start"]' - "$1"
-}
-sh -s "/usr/lib/postgresql/$1/bin" <testdata/postgres_files.sh | import "$0:15" "$1"
-image=$(../machines/postgres-image)
-docker run --rm -i --pull never "$image" sh -s /usr/lib/postgresql/17/bin <testdata/postgres_files.sh | import "$0:17" 17`
+	const script = importPostgresScript + `
+sh -s "/usr/lib/postgresql/$1/bin" <testdata/postgres_files.sh | import "$0:15" "$1"`
 	if err := runBuild(".", "bash", "-c", script, repository, oldMajor); err != nil {
 		t.Fatal(err)
 	}

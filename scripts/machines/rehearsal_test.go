@@ -41,7 +41,7 @@ func TestRehearsal(t *testing.T) {
 	killed := time.Now()
 	s.failRehearsal("unique", "5m", "is duplicated")
 	s.failRehearsal("crashing", "45s", "this release crashes")
-	s.awaitNoRehearsal(killed)
+	s.awaitNoCopy("rehearsal", killed)
 	if after := s.productionState(); after != before {
 		t.Errorf("the rehearsals have changed production from\n%s\nto\n%s", before, after)
 	}
@@ -53,7 +53,7 @@ func TestRehearsal(t *testing.T) {
 	}
 
 	s.deployGoodRelease()
-	s.awaitNoRehearsal(time.Now())
+	s.awaitNoCopy("rehearsal", time.Now())
 	s.checkEveryOrder(firstOrder)
 }
 
@@ -160,8 +160,8 @@ func (s *rehearsalScenario) failRehearsal(release, patience, lastOutput string) 
 	s.logProgress("release " + release + " has stopped at its rehearsal")
 }
 
-// awaitNoRehearsal waits until no machine has a project, container, network or volume of a rehearsal.
-func (s *rehearsalScenario) awaitNoRehearsal(since time.Time) {
+// awaitNoCopy waits until no machine has a project, container, network or volume with a text in its name.
+func (s *rehearsalScenario) awaitNoCopy(text string, since time.Time) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Minute)
 	defer cancel()
@@ -171,11 +171,11 @@ func (s *rehearsalScenario) awaitNoRehearsal(since time.Time) {
 orchctl project ls
 docker ps -a --format '{{.Names}}'
 docker network ls --format '{{.Name}}'
-ls /var/lib/orchd/volumes 2>/dev/null || true`)
+ls /var/lib/orchd/volumes /var/lib/orchd/volumes/.incoming/* 2>/dev/null || true`)
 			if err != nil {
 				return err
-			} else if strings.Contains(out, "rehearsal") {
-				return fmt.Errorf("%s still has a rehearsal:\n%s", m.Name, out)
+			} else if strings.Contains(out, text) {
+				return fmt.Errorf("%s still has a copy:\n%s", m.Name, out)
 			}
 		}
 		return nil
@@ -184,7 +184,7 @@ ls /var/lib/orchd/volumes 2>/dev/null || true`)
 		s.t.Error(err)
 		return
 	}
-	s.logProgress(fmt.Sprintf("no rehearsal is left, %s after orchctl ended", time.Since(since).Round(time.Second)))
+	s.logProgress(fmt.Sprintf("no copy is left, %s after orchctl ended", time.Since(since).Round(time.Second)))
 }
 
 // deployGoodRelease also logs where the time of its rehearsal went.

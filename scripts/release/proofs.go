@@ -64,6 +64,8 @@ func proofs() []proof {
 			usesPackage: true, needs: lab},
 		{name: "rehearsal", dir: machines, tests: []string{"TestRehearsal"}, timeout: "40m",
 			usesPackage: true, needs: lab},
+		{name: "backup-open", dir: machines, tests: []string{"TestOpenBackup"}, timeout: "40m",
+			usesPackage: true, needs: lab},
 		{name: "rollback", dir: machines, tests: []string{"TestRollbackWithData"}, timeout: "40m",
 			usesPackage: true, needs: lab},
 		{name: "reboot", dir: machines, tests: []string{"TestRollingReboot"}, timeout: "40m",

@@ -164,9 +164,9 @@ func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) s
 		if c.BeforeRestore {
 			origin = "that a rollback set aside"
 		}
-		parts = append(parts, fmt.Sprintf("checkpoint %s has the data of %s %s %s ago, "+
-			"and 'orchctl volume restore %s --from %[1]s --as NEW' gives you a copy to read",
-			info.Name, strings.Join(info.Volumes, ", "), origin, FormatAge(time.Duration(info.Age)), info.Volumes[0]))
+		parts = append(parts, fmt.Sprintf("checkpoint %s has the data of %s %s %s ago, and '%s' gives you a copy to read",
+			info.Name, strings.Join(info.Volumes, ", "), origin, FormatAge(time.Duration(info.Age)),
+			readingCommand(v, h.Project, c)))
 	}
 	return strings.Join(parts, "; ")
 }

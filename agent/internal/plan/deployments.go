@@ -40,6 +40,8 @@ type DeploymentInfo struct {
 	// Volumes are those that it restores, and Undo is the command that reverses that, while one can.
 	Volumes []string `json:"volumes,omitempty"`
 	Undo    string   `json:"undo,omitempty"`
+	// Open is the command that gives a copy of the data that it has set aside, while these are stored.
+	Open string `json:"open,omitempty"`
 	// Deadline is set while the cluster would roll it back after a failure, or if it is unfinished at that time.
 	Deadline time.Time `json:"deadline,omitzero"`
 	// Progress is set while it is an unfinished rollback with data.
@@ -88,6 +90,10 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 		}
 		if d.RestoresData() && isUndoKept(v, h, d, now) {
 			info.Undo = v.DataRollbackCommand(project, d.Undo, d.Volumes)
+		}
+		saved, _ := h.Checkpoint(d.Request.Checkpoint)
+		if saved.BeforeRestore && v.CheckpointStatus(h, saved.ID, now.Cluster) == fsm.CheckpointStored {
+			info.Open = readingCommand(v, project, saved)
 		}
 		if len(list) == 0 {
 			info.Progress, info.DataAdvice = RollbackProgress(v, project), FailureAdvice(v, project, now)

@@ -15,7 +15,7 @@ import (
 // The secrets remain sealed for the original.
 func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService, runs bool, err error) {
 	record, _ := v.Project(project)
-	if !record.Preview.Rehearsal || record.Preview.Parent != c.Spec.Project {
+	if !record.Preview.Rehearsal || record.Preview.OpenedBackup || record.Preview.Parent != c.Spec.Project {
 		return c, false, fmt.Errorf("%w: %.80q is no rehearsal of project %s", fsm.ErrNoSuchProject, project,
 			c.Spec.Project)
 	}

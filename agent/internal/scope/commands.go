@@ -69,6 +69,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.CheckVolume(c.Key)
 	case fsm.CopyPreviewData:
 		return a.CheckProject(c.Project)
+	case fsm.RestoreOpenedBackup: // its backups are the parent's, or the state machine refuses
+		return a.CheckProject(c.Project)
 	case fsm.RequestVerification:
 		return a.CheckVolume(c.Key)
 	case fsm.MoveVolume:

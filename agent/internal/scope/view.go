@@ -79,6 +79,9 @@ func volumeName(key string) string {
 }
 
 func (a Access) ownsRestore(r fsm.VolumeRestore) bool {
+	if r.OpenedBackup != "" { // it may read the checkpoint of a removed volume
+		return a.covers(r.OpenedBackup)
+	}
 	return all(r.Volumes, func(v fsm.RestoredVolume) bool { return a.OwnsVolume(v.Key) && a.OwnsVolume(v.From.Key) })
 }
 

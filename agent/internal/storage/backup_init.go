@@ -43,7 +43,7 @@ type backupService struct {
 func (nv *Volumes) BackupAccess() *api.BackupAccess {
 	s := nv.backups
 	return &api.BackupAccess{Prepare: s.prepareOnLeader, PrepareHere: s.prepareRepository, CheckNodes: s.checkNodes,
-		CheckHere: s.checkHere, Inventory: s.inventory, CheckCheckpoint: s.checkCheckpoint}
+		CheckHere: s.checkHere, Inventory: s.inventory, Snapshots: s.snapshots, CheckCheckpoint: s.checkCheckpoint}
 }
 
 func (s *backupService) prepareOnLeader(ctx context.Context, request api.BackupInitRequest) (api.PreparedRepository, error) {
@@ -321,7 +321,8 @@ func (s *backupService) checkAccess(ctx context.Context, check api.RepositoryChe
 	return s.checkRepositoryID(ctx, repository, check.Repository.ID)
 }
 
-func (s *backupService) inventory(ctx context.Context, key string) (list []api.BackupInfo, warning string, err error) {
+// listSnapshots returns the backups and checkpoints of a key, or of all keys for "".
+func (s *backupService) listSnapshots(ctx context.Context, key string) (_ []restic.Snapshot, warning string, _ error) {
 	if err := s.queries.Acquire(ctx, 1); err != nil {
 		return nil, "", err
 	}
@@ -330,9 +331,24 @@ func (s *backupService) inventory(ctx context.Context, key string) (list []api.B
 	if inventory.Damage != nil {
 		warning = "a backup may be missing from the list: " + inventory.Damage.Error()
 	}
+	return slices.Concat(inventory.Backups, inventory.Checkpoints), warning, err
+}
+
+func (s *backupService) snapshots(ctx context.Context) (list []api.StoredSnapshot, warning string, err error) {
+	stored, warning, err := s.listSnapshots(ctx, "")
+	v := s.views.Committed()
+	for _, b := range stored {
+		list = append(list, api.StoredSnapshot{ID: b.ID, Key: b.Key, At: b.At, Bytes: b.Bytes, Dump: b.Dump,
+			Current: isCurrentBackup(v, b), Checkpoint: b.Checkpoint, SetAside: b.BeforeRestore})
+	}
+	return list, warning, err
+}
+
+func (s *backupService) inventory(ctx context.Context, key string) (list []api.BackupInfo, warning string, err error) {
+	stored, warning, err := s.listSnapshots(ctx, key)
 	v := s.views.Committed()
 	list = []api.BackupInfo{}
-	for _, b := range slices.Concat(inventory.Backups, inventory.Checkpoints) {
+	for _, b := range stored {
 		info := api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster,
 			Current: isCurrentBackup(v, b), SetAside: b.BeforeRestore}
 		if b.Checkpoint != 0 {

@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-var errPruneYields = errors.New("a rollback or a checkpoint needs the repository")
+var errPruneYields = errors.New("a rollback, a checkpoint or an opened backup needs the repository")
 
 type stateWaiter interface {
 	WaitFor(ctx context.Context, condition func(*fsm.State) bool) error
@@ -17,13 +17,16 @@ type stateWaiter interface {
 
 // pruneUntilNeeded interrupts a prune whose lock holds up a rollback or a checkpoint. restic then releases the
 // lock and leaves a consistent repository, which a later prune cleans up.
+// An opened backup takes no lock, so a prune would move the data that it reads.
 func pruneUntilNeeded(ctx context.Context, views stateWaiter, prune func(context.Context) error) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() {
-		needed := func(v *fsm.State) bool { return rollbackNeedsRepository(v) || checkpointIsHeldUp(v) }
+		needed := func(v *fsm.State) bool {
+			return rollbackNeedsRepository(v) || checkpointIsHeldUp(v) || v.IsOpeningBackup()
+		}
 		if views.WaitFor(ctx, needed) == nil {
 			cancel(errPruneYields)
 		}

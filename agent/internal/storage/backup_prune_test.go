@@ -47,3 +47,18 @@ func TestRunningPruneYields(t *testing.T) {
 		})
 	}
 }
+
+func TestPruneYieldsToAnOpenedBackup(t *testing.T) {
+	for phase, want := range map[fsm.RestorePhase]error{fsm.RestoreStaging: errPruneYields, fsm.RestoreDone: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			v := &fsm.State{Restores: []fsm.VolumeRestore{{ID: 7, Phase: phase, OpenedBackup: "shop-b"}}}
+			err := pruneUntilNeeded(t.Context(), laterState{v}, func(ctx context.Context) error {
+				sleep.For(ctx, time.Hour)
+				return ctx.Err()
+			})
+			if err != want {
+				t.Errorf("%s: prune = %v, want %v", phase, err, want)
+			}
+		})
+	}
+}

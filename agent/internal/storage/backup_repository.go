@@ -110,5 +110,7 @@ func (nv *Volumes) fetchBackup(ctx context.Context, key, id, dir string) (restic
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
+	// A lock would hold up the deletion of expired backups, and with it the next backup. Prunes wait instead.
+	repository.ReadOnly = repository.ReadOnly || isBeingOpened(nv.views.Committed(), id)
 	return snapshot, repository.Restore(ctx, snapshot, dir, nv.Store.Reserve())
 }

@@ -64,7 +64,7 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 	u.mu.Lock()
 	u.hasGarbage = u.hasGarbage || len(expired) > 0
 	previous := u.prunedAt
-	due := u.hasGarbage && time.Since(previous) >= pruneInterval
+	due := u.hasGarbage && time.Since(previous) >= pruneInterval && !u.views.Committed().IsOpeningBackup()
 	if due {
 		u.hasGarbage, u.prunedAt = false, time.Now()
 	}

@@ -60,6 +60,9 @@ func newestChange(ctx context.Context, dir string) (newest int64) {
 // impairments reports the stalled restores. The leader ends one that stalls after it has stopped the containers.
 func (p *restoreProgress) impairments(v *fsm.State) (out []api.Impairment) {
 	for _, r := range v.Restores {
+		if r.OpenedBackup != "" {
+			continue // no problem of the cluster
+		}
 		value, _ := p.writtenAt.Load(r.ID)
 		since, watched := value.(time.Time)
 		if !watched || !r.Active() || r.Phase == fsm.RestoreFrozen || time.Since(since) < restoreStallTimeout {

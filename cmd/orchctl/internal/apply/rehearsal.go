@@ -2,18 +2,13 @@ package apply
 
 import (
 	"cmp"
-	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/docker"
 	"orch/fsm"
@@ -32,12 +27,7 @@ const (
 // rehearsalTarget is the target of --rehearse and --rehearse-first. It plans for the project like a plain apply.
 // The nodes turn each service of that deployment into one of the rehearsal.
 type rehearsalTarget struct {
-	projectTarget
-	info api.PreviewInfo // set by beforeBuild
-	// renewalCtx ends with the renewals. Its cause may say why the rehearsal cannot go on.
-	renewalCtx  context.Context
-	stop        context.CancelCauseFunc
-	renewals    sync.WaitGroup
+	closedCopy  // its info is set by beforeBuild
 	hasServices bool
 	images      []string // the result of pushedImages at its start
 }
@@ -49,7 +39,7 @@ type rehearsalResult struct {
 
 // runRehearsal is run for a rehearsal.
 func (a *applier) runRehearsal(input compose.Input) error {
-	t := &rehearsalTarget{projectTarget: projectTarget{a}}
+	t := &rehearsalTarget{closedCopy: closedCopy{projectTarget: projectTarget{a}, renew: (*api.Client).PutRehearsal}}
 	a.otherTarget = t
 	err := a.run(input)
 	if t.info.Project != "" {
@@ -78,7 +68,7 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	}
 	ctx, cancel := t.requestContext()
 	defer cancel()
-	name := "rehearsal-" + strings.ToLower(rand.Text()[:4])
+	name := newCopyName("rehearsal")
 	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
 	switch {
 	case predatesDeployments(err):
@@ -91,26 +81,8 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	}
 	t.info = info
 	t.readOnlyProjectsOf(specs, info.Project)
-	t.renewalCtx, t.stop = context.WithCancelCause(t.ctx)
-	t.renewals.Go(t.keepRenewed)
+	t.startRenewals()
 	return nil
-}
-
-// keepRenewed ignores errors: several renewals may fail before the rehearsal expires, and the wait then says so.
-func (t *rehearsalTarget) keepRenewed() {
-	for await.Sleep(t.renewalCtx, rehearsalRenewInterval) == nil {
-		// A renewal that is canceled could still arrive after the removal, and create the rehearsal again.
-		info, _ := t.setTTL(rehearsalTTL)
-		if info.State == api.StateUnplaced {
-			t.stop(errors.New(info.Cause))
-		}
-	}
-}
-
-func (t *rehearsalTarget) setTTL(ttl time.Duration) (api.PreviewInfo, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.renewalCtx), t.Timeout)
-	defer cancel()
-	return t.client.PutRehearsal(ctx, t.info.Parent, t.info.Name, fsm.Duration(ttl))
 }
 
 // builtName differs from the project's, because this machine's engine may also be a node's.
@@ -179,8 +151,7 @@ func (t *rehearsalTarget) pushedImages(c change) (keys []string, err error) {
 
 // release removes the rehearsal, or with --keep sets its time. If that fails, the rehearsal expires.
 func (t *rehearsalTarget) release(wait time.Duration) {
-	t.stop(nil)
-	t.renewals.Wait()
+	t.endRenewals()
 	if !t.keep || !t.hasServices {
 		t.remove(wait)
 	} else if info, err := t.setTTL(keptRehearsalTTL); err != nil {
@@ -190,17 +161,5 @@ func (t *rehearsalTarget) release(wait time.Duration) {
 			info.Expires.Local().Format(time.TimeOnly), info.Project)
 		fmt.Fprintf(t.Stderr, "  see 'orchctl logs -p %s', and remove it with 'orchctl preview rm %s -p %s'\n",
 			info.Project, info.Name, info.Parent)
-	}
-}
-
-// remove waits for at most limit, and not after Ctrl-C. The removal continues in the cluster.
-func (t *rehearsalTarget) remove(limit time.Duration) {
-	ctx := t.ctx
-	if ctx.Err() != nil {
-		ctx, limit = context.WithoutCancel(ctx), 0
-	}
-	err := RemovePreview(ctx, t.Session, t.client, t.info.Parent, t.info.Name, limit)
-	if err != nil && !errors.Is(err, fsm.ErrNoSuchProject) {
-		fmt.Fprintf(t.Stderr, "warning: the cluster will remove project %s by itself: %v\n", t.info.Project, err)
 	}
 }

@@ -133,7 +133,7 @@ func (t *rehearsalTarget) specsAfter(c change) ([]fsm.Spec, error) {
 
 // runServices starts first what the deployment would find running. A migration may rely on its database without
 // depends_on, and that has yet to recover from the copy.
-func (t *rehearsalTarget) runServices(services []rehearsedService) error {
+func (t *closedCopy) runServices(services []rehearsedService) error {
 	session, limit := *t.Session, cmp.Or(t.waitLimit, defaultRehearsalWait)
 	session.Stdout = io.Discard // scripts look there for the end of the real rollouts
 	awaitStatus := func(check func(rehearsedService, api.ServiceStatus) (string, error)) error {
@@ -142,7 +142,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 			for _, s := range services {
 				i := slices.IndexFunc(all.Services, func(v api.ServiceStatus) bool { return v.Name == s.Service })
 				if i < 0 {
-					return "", errors.New("the rehearsal has expired or was removed")
+					return "", fmt.Errorf("project %s has expired or was removed", t.info.Project)
 				}
 				if pending, err := check(s, all.Services[i]); pending != "" || err != nil {
 					return pending, err
@@ -193,7 +193,7 @@ func (t *rehearsalTarget) runServices(services []rehearsedService) error {
 	})
 }
 
-func (t *rehearsalTarget) start(services []rehearsedService) error {
+func (t *closedCopy) start(services []rehearsedService) error {
 	for _, s := range services {
 		ctx, cancel := context.WithTimeout(t.renewalCtx, t.Timeout)
 		err := t.client.StartService(ctx, s.Service)

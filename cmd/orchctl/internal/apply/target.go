@@ -56,6 +56,9 @@ func (t projectTarget) lockNames(in compose.Input) ([]string, error) { return t.
 func (t projectTarget) adapt(file *specFile) error {
 	for _, project := range t.projects.list {
 		if project.PreviewOf != "" && slices.Contains(projectsOf(file.specs), project.Name) {
+			if project.OpenedBackup {
+				return fmt.Errorf("project %s is an opened backup, which cannot be updated", project.Name)
+			}
 			if project.Rehearsal {
 				return fmt.Errorf("project %s is a rehearsal, which cannot be updated: start another with "+
 					"'orchctl apply --rehearse -p %s'", project.Name, project.PreviewOf)

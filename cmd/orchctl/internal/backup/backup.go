@@ -1,4 +1,4 @@
-// Package backup has the commands that manage the backup repository, make and list backups, and
+// Package backup has the commands that manage the backup repository, make and list backups, open one, and
 // restore a cluster from them. Package volume restores a single volume.
 package backup
 
@@ -22,6 +22,7 @@ const repositoryWait = 5 * time.Minute
 
 // Backup returns 'orchctl backup'.
 func (a Commands) Backup() *cobra.Command {
-	return cli.ParentCommand("backup", "Back up the cluster to a repository, and restore it (init, now, status, restore)",
-		a.backupInitCommand(), a.backupNowCommand(), a.backupStatusCommand(), a.backupRestoreCommand())
+	return cli.ParentCommand("backup", "Back up the cluster to a repository, and restore it (init, now, status, open, restore)",
+		a.backupInitCommand(), a.backupNowCommand(), a.backupStatusCommand(), a.backupOpenCommand(),
+		a.backupRestoreCommand())
 }

@@ -211,13 +211,17 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	default:
 		result = restoredResult(p)
 	}
+	advice := undoAdvice(d)
+	if d.Open != "" && !d.EndedEarly() {
+		advice = fmt.Sprintf("\n'%s' gives you a copy of the data that were set aside%s", d.Open, advice)
+	}
 	succeededEarlier := unchanged && d.Outcome == fsm.Good
 	if !succeededEarlier {
 		if err := r.waitForServices(p, d); err != nil {
-			return fmt.Errorf("%s, but %w%s", result, err, undoAdvice(d))
+			return fmt.Errorf("%s, but %w%s", result, err, advice)
 		}
 	}
-	return r.PrintState(unchanged, d, "%s%s", result, undoAdvice(d))
+	return r.PrintState(unchanged, d, "%s%s", result, advice)
 }
 
 // restoredResult says what a finished rollback with data has brought back.

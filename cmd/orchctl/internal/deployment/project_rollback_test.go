@@ -168,7 +168,7 @@ func TestUndoThatHasLeftTheHistorySaysHowToReadItsData(t *testing.T) {
 		c.Commit(fsm.PutService{Spec: db})
 		c.endRollouts(fsm.Good, "db")
 	}
-	clitest.WantRejected(t, undo, "has no deployment 2", "orchctl volume restore db-data --from "+setAside)
+	clitest.WantRejected(t, undo, "has no deployment 2", "orchctl backup open -p shop --from "+setAside)
 	if out := clitest.MustRun(t, "history", "-p", "shop", "-o", "json"); strings.Contains(out, `"undo"`) {
 		t.Errorf("the history still offers the undo:\n%s", out)
 	}
@@ -228,6 +228,8 @@ func TestRollbackWithData(t *testing.T) {
 			clitest.WantText(t, out, "volume db-data returns to checkpoint cp-", "the writes since then are set aside")
 			if phase == api.PhaseFailed {
 				clitest.WantError(t, err, "service db has no healthy container", "'"+undoWithData+"' undoes")
+			} else if !strings.Contains(out, "'orchctl backup open -p shop --from cp-") {
+				t.Errorf("output = %q, %v; want the command that opens what was set aside", out, err)
 			} else if err != nil || !strings.HasSuffix(out, "'"+undoWithData+"' undoes this rollback\n") {
 				t.Errorf("error = %v, want success and the undo at the end of:\n%s", err, out)
 			}

@@ -140,6 +140,7 @@ var exitCases = map[string]exitCase{
 
 	"backup init":      {args: "/none/backups"},
 	"backup now":       {},
+	"backup open":      {args: "-p shop"},
 	"backup restore":   {args: "/none/backups --password-file password --yes"},
 	"backup status":    {},
 	"snapshot save":    {args: "new.snap"},

@@ -153,6 +153,9 @@ func valueIf[T any](given bool, value T) *T {
 
 // PreviewKind returns what messages call a project that has a parent.
 func PreviewKind(p api.ProjectInfo) string {
+	if p.OpenedBackup {
+		return "backup"
+	}
 	if p.Rehearsal {
 		return "rehearsal"
 	}

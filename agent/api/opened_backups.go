@@ -1,0 +1,244 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"orch/agent/internal/plan"
+	"orch/fsm"
+)
+
+var openedBackupRoutes = []route{
+	{"POST /v1/projects/{name}/opened-backups/{preview}", withHistory(withBody((*Server).openBackup)),
+		admin, projectInPath, action("backup open", "services", "from", "at")},
+	{"POST /v1/projects/{name}/opened-backups/{preview}/keep", withHistory(withBody((*Server).keepOpenedBackup)),
+		admin, projectInPath, action("backup open --keep").unlessRepeated()},
+}
+
+const (
+	// MaxOpenedBackupTTL is the longest time for which KeepOpenedBackup keeps a copy.
+	MaxOpenedBackupTTL = 24 * time.Hour
+	// openingTTL is how long a new copy stays unless its client renews it.
+	openingTTL = 2 * time.Minute
+)
+
+// OpenBackupRequest says which data of a project are opened, and which services start on them.
+type OpenBackupRequest struct {
+	// Services are names in the cluster. Without any, those that mount a restored volume start.
+	Services []string `json:"services,omitempty"`
+	// From is the ID of a backup or the name of a checkpoint. Otherwise each volume gets its newest up to At, or now.
+	From string    `json:"from,omitempty"`
+	At   time.Time `json:"at,omitzero"`
+}
+
+// OpenedBackup is a closed copy of a project on its earlier data.
+type OpenedBackup struct {
+	Name     string          `json:"name"`
+	Parent   string          `json:"parent"`
+	Project  string          `json:"project"`
+	Node     string          `json:"node"`
+	Expires  time.Time       `json:"expires"`
+	Volumes  []OpenedVolume  `json:"volumes"`
+	Services []OpenedService `json:"services"`
+	Notes    []string        `json:"notes,omitempty"`
+	// After is what PreviewDataProgress takes.
+	After uint64 `json:"after,omitempty"`
+}
+
+func (s *Server) openBackup(w http.ResponseWriter, r *http.Request, req OpenBackupRequest) {
+	put := fsm.PutPreview{Parent: r.PathValue("name"), Name: r.PathValue("preview"), By: s.callerName(r),
+		Rehearsal: true, OpenedBackup: true}
+	p, err := s.planOpening(r.Context(), put, req)
+	if err == nil {
+		err = s.placeOpening(r.Context(), &p)
+	}
+	if err == nil {
+		put.Expires = s.now() + openingTTL.Milliseconds()
+		err = s.commitOpening(r.Context(), put, p)
+	}
+	reply(w, OpenedBackup{Name: put.Name, Parent: put.Parent, Project: p.Restore.Project, Node: p.Restore.Node,
+		Expires: timeOf(put.Expires), Volumes: p.Volumes, Services: p.Services, Notes: p.Notes,
+		After: s.view().Applied}, err)
+}
+
+// checkOpening has the refusals that need no repository.
+func checkOpening(v *fsm.State, put fsm.PutPreview, req OpenBackupRequest) error {
+	switch {
+	case v.AtLevel() < fsm.IntegrityLevel:
+		return levelError(v, "opened backups", fsm.IntegrityLevel)
+	case req.From != "" && !req.At.IsZero():
+		return badRequestf("from and at both choose the data: give one of them")
+	case v.BackupRepository == nil:
+		return badRequestf("the cluster has no backup repository: run 'orchctl backup init REPOSITORY', " +
+			"or read a standby copy with 'orchctl volume restore VOLUME --as NEW'")
+	case v.IsOpenedBackup(fsm.PreviewProject(put.Parent, put.Name)):
+		return fmt.Errorf("%w: %s is already open: choose another name", fsm.ErrExists, put.Name)
+	}
+	_, err := plan.Try(v, put)
+	return err
+}
+
+func (s *Server) planOpening(ctx context.Context, put fsm.PutPreview, req OpenBackupRequest) (plan.Opening, error) {
+	if err := checkOpening(s.wholeView(), put, req); err != nil {
+		return plan.Opening{}, err
+	}
+	if s.backend.Backups.Snapshots == nil {
+		return plan.Opening{}, errNoVolumeAccess
+	}
+	snapshots, warning, err := s.backend.Backups.Snapshots(ctx)
+	if err != nil {
+		return plan.Opening{}, err
+	}
+	o := plan.OpenOptions{Parent: put.Parent, Name: put.Name, Services: distinct(req.Services), From: req.From,
+		At: req.At, Snapshots: snapshots}
+	if s.scope != nil {
+		o.CheckRevision = s.scope.access().CheckRollback
+	}
+	p, err := plan.OpenBackup(s.wholeView(), o)
+	if err != nil {
+		return p, err
+	}
+	if warning != "" {
+		p.Notes = append(p.Notes, warning)
+	}
+	if err := s.checkClosable(); err != nil {
+		return p, fmt.Errorf("%w; to get the data without a closed copy, run '%s'", err,
+			strings.Join(p.RestoreCommands(), "' and '"))
+	}
+	return p, nil
+}
+
+// placeOpening chooses the node with the most room, among those with the architecture of the parent's volumes.
+// The nodes of these may be down.
+func (s *Server) placeOpening(ctx context.Context, p *plan.Opening) error {
+	v := s.wholeView()
+	candidates, err := p.Nodes(v)
+	if err != nil {
+		return fmt.Errorf("%w; name fewer services", err)
+	}
+	alive := map[string][]string{}
+	for _, n := range v.Nodes {
+		if n.Status == fsm.NodeAlive {
+			alive[n.ID] = nil
+		}
+	}
+	spaces, errs := s.measureSpace(ctx, alive)
+	nodes := slices.DeleteFunc(slices.Clone(candidates), func(node string) bool {
+		return errs[node] != nil || slices.ContainsFunc(p.Volumes, func(volume OpenedVolume) bool {
+			original, _ := v.Volume(volume.Name)
+			arch := spaces[original.Node].Arch
+			return arch != "" && arch != spaces[node].Arch
+		})
+	})
+	if len(nodes) == 0 {
+		return cmp.Or(errs[candidates[0]], errOtherArchitecture)
+	}
+	p.Restore.Node = nodeWithMostRoom(v, nodes, spaces)
+	p.Restore.Room = spaces[p.Restore.Node].Room
+	return nil
+}
+
+// commitOpening tries all commands first, so that a refusal creates nothing. What a later failure leaves expires.
+func (s *Server) commitOpening(ctx context.Context, put fsm.PutPreview, p plan.Opening) (err error) {
+	commands := []fsm.Command{put}
+	for _, original := range slices.Sorted(maps.Keys(p.Puts)) {
+		c := p.Puts[original]
+		c.By = put.By
+		if c.Spec, err = s.resealCopy(c.Spec, original); err != nil {
+			return err
+		}
+		commands = append(commands, c)
+	}
+	p.Restore.By = put.By
+	commands = append(commands, p.Restore)
+	v := s.wholeView()
+	for _, c := range commands {
+		if v, err = plan.Try(v, c); err != nil {
+			return err
+		}
+	}
+	for _, c := range commands {
+		if err := s.commitCommand(ctx, idempotent, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Server) keepOpenedBackup(w http.ResponseWriter, r *http.Request, body rehearsalRequest) {
+	project, ttl := fsm.PreviewProject(r.PathValue("name"), r.PathValue("preview")), time.Duration(body.TTL)
+	switch {
+	case ttl < time.Second || ttl > MaxOpenedBackupTTL:
+		writeError(w, badRequestf("ttl: expected 1s to 24h, got %s", fsm.FormatDuration(ttl)))
+	case !s.view().IsOpenedBackup(project):
+		writeError(w, fmt.Errorf("%w: %.80q is not an opened backup, or has expired", fsm.ErrNoSuchProject, project))
+	case ttl > openingTTL: // more than a renewal
+		auditOf(r).entry.Detail = "ttl=" + fsm.FormatDuration(ttl)
+		auditOf(r).begin()
+		s.replyToPutPreview(w, r, PreviewRequest{TTL: body.TTL}, fsm.PutPreview{Rehearsal: true, OpenedBackup: true})
+	default:
+		s.renewRehearsal(w, r, body.TTL, fsm.PutPreview{Rehearsal: true, OpenedBackup: true})
+	}
+}
+
+// openingProgress is previewDataProgress for an opened backup.
+func openingProgress(v *fsm.State, project string) PreviewDataProgress {
+	p := PreviewDataProgress{Volumes: map[string]string{}}
+	for _, r := range v.Volumes {
+		switch restore, _ := v.LastRestore(r.Key); {
+		case r.Project != project:
+		case r.Node != "":
+			p.Volumes[r.Key] = r.Node
+		case restore.Active():
+			p.Pending = fmt.Sprintf("restoring %s: %s", units.BytesSize(float64(restore.Bytes)), restore.Progress())
+		default:
+			p.Error = cmp.Or(restore.Reason, "volume "+r.Key+" was not restored")
+		}
+	}
+	return p
+}
+
+// lostNodeOf returns a node that is down, and has or receives the data of an opened backup, or "".
+func lostNodeOf(v *fsm.State, p fsm.Project) string {
+	if !p.Preview.OpenedBackup {
+		return ""
+	}
+	for _, r := range v.Volumes {
+		if r.Project != p.Name {
+			continue
+		}
+		restore, _ := v.RestoreOf(r.Key)
+		r.Node = cmp.Or(r.Node, restore.Node)
+		if _, lost := v.OwnerLoss(r); lost {
+			return r.Node
+		}
+	}
+	return ""
+}
+
+func openedBackupPath(parent, name string) string {
+	return projectPath(parent) + "/opened-backups/" + url.PathEscape(name)
+}
+
+// OpenBackup creates a closed copy of a project with stopped services, and begins to restore its volumes. The copy
+// expires within minutes, unless KeepOpenedBackup renews it. RemovePreview removes it.
+func (c *Client) OpenBackup(ctx context.Context, parent, name string, r OpenBackupRequest) (b OpenedBackup, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, openedBackupPath(parent, name), r, &b)
+	return b, err
+}
+
+// KeepOpenedBackup sets how long an opened backup stays from now on.
+func (c *Client) KeepOpenedBackup(ctx context.Context, parent, name string,
+	ttl fsm.Duration) (p PreviewInfo, err error) {
+	err = c.call(ctx, http.MethodPost, openedBackupPath(parent, name)+"/keep", rehearsalRequest{ttl}, &p)
+	return p, err
+}

@@ -1,0 +1,154 @@
+package plan
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+// snapshot returns a backup of this moment.
+func (s shop) snapshot(id, key string) StoredSnapshot {
+	return StoredSnapshot{ID: id, Key: key, At: time.UnixMilli(s.View().Stamp), Bytes: 100, Current: true}
+}
+
+func (s shop) planOpening(o OpenOptions, snapshots ...StoredSnapshot) (Opening, error) {
+	o.Parent, o.Name, o.Snapshots = "shop", "b", snapshots
+	return OpenBackup(s.View(), o)
+}
+
+// wantOpening looks for a text in the error, or in a summary of the plan.
+func (s shop) wantOpening(want string, o OpenOptions, snapshots ...StoredSnapshot) {
+	s.t.Helper()
+	p, err := s.planOpening(o, snapshots...)
+	var parts []string
+	for _, v := range p.Volumes {
+		parts = append(parts, v.Name+"="+v.From)
+	}
+	for _, sv := range p.Services {
+		parts = append(parts, sv.Image)
+		if !sv.RanThen {
+			parts = append(parts, sv.Reason)
+		}
+	}
+	s.wantInText(fmt.Sprint(parts, p.Notes, err), want)
+}
+
+func TestOpeningChoosesTheData(t *testing.T) {
+	s := newShop(t, shopSpec("db", "db:1", fsm.Volume{Name: "data"}), shopSpec("web", "web:1", fsm.Volume{Name: "files"}))
+	at := func(hour time.Duration) time.Time { return time.Unix(0, 0).Add(hour * time.Hour) }
+	snapshots := []StoredSnapshot{
+		{ID: "a1", Key: "data", At: at(1), Current: true},
+		{ID: "f2", Key: "files", At: at(2), Current: true},
+		{ID: "a3", Key: "data", At: at(3), Current: true},
+		{ID: "a4", Key: "data", At: at(4), Current: true, Checkpoint: 4},
+		{ID: "a5", Key: "data", At: at(5), Current: true, Checkpoint: 5, SetAside: true},
+		{ID: "f5", Key: "files", At: at(5), Current: true, Checkpoint: 5, SetAside: true},
+		{ID: "e6", Key: "data", At: at(6)},
+		{ID: "b6", Key: "blog", At: at(6), Current: true},
+	}
+	both := []string{"db", "web"}
+	for _, c := range []struct {
+		options OpenOptions
+		want    string
+	}{
+		{OpenOptions{}, "[data=cp-4 files=f2 db:1 web:1]"},
+		{OpenOptions{At: at(3)}, "[data=a3 files=f2 db:1 web:1]"},
+		{OpenOptions{At: at(1)}, "[data=a1 db:1] [volume files has no backup up to"},
+		{OpenOptions{At: at(1), Services: both}, "service web: volume files has no backup up to 1970-01-01T01:00:00Z"},
+		{OpenOptions{At: at(0)}, "nothing to open"},
+		{OpenOptions{From: "cp-5"}, "[data=cp-5 files=cp-5 db:1 web:1]"},
+		{OpenOptions{From: "a3"}, "[data=a3 db:1]"},
+		{OpenOptions{From: "f2", Services: both}, "[data=a1 files=f2 db:1 web:1]"},
+		{OpenOptions{From: "a"}, "several IDs"},
+		{OpenOptions{From: "e6"}, "no such backup"},
+		{OpenOptions{From: "b6"}, "no such backup"},
+		{OpenOptions{Services: []string{"web"}}, "[files=f2 web:1]"},
+		{OpenOptions{Services: []string{"blog"}}, "no such service"},
+	} {
+		s.wantOpening(c.want, c.options, snapshots...)
+	}
+}
+
+func TestOpeningChoosesTheRevisionOfTheData(t *testing.T) {
+	s := newShop(t)
+	release := func(image string, mounts ...fsm.Mount) {
+		db, _ := s.View().Service("db")
+		db.Spec.Image, db.Spec.Mounts = image, mounts
+		s.do(fsm.PutService{Spec: db.Spec})
+		s.succeed("db")
+	}
+	first := s.snapshot("a1", "data")
+	release("db:2", fsm.Mount{Source: "/srv", Target: "/srv"})
+	second := s.snapshot("a2", "data")
+	s.wantOpening("[data=a1 db:1]", OpenOptions{}, first)
+	s.wantOpening("service db: it mounts the host path /srv", OpenOptions{}, second)
+	release("db:3")
+	third := s.snapshot("a3", "data")
+	s.wantOpening("db:3 revision 2 mounts a host path", OpenOptions{}, second)
+	scoped := OpenOptions{CheckRevision: func(string, uint64) error { return errors.New("denied") }}
+	s.wantOpening("db:3 revision 1 needs an unscoped user", scoped, first)
+	for i := range 2 * fsm.MaxRevisions { // the first stays, because a container runs it
+		release(fmt.Sprint("db:4.", i))
+	}
+	s.wantOpening("no revision of that time is kept", OpenOptions{}, third)
+}
+
+func TestOpeningRunsNothingThatChangesTheData(t *testing.T) {
+	s := newShop(t)
+	migrate := shopSpec("migrate", "web:2", fsm.Volume{Name: "data"})
+	migrate.RunOnce = true
+	web := shopSpec("web", "web:2", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
+	web.Before, web.Jobs = []string{"migrate"}, map[string]fsm.Job{"mail": {}}
+	web.DependsOn = map[string]string{"db": fsm.ConditionHealthy, "migrate": fsm.ConditionCompleted}
+	s.do(fsm.PutService{Spec: migrate}, fsm.PutService{Spec: web})
+	backup := s.snapshot("a1", "data")
+	s.wantOpening("[data=a1 db:1]", OpenOptions{}, backup)
+	s.wantOpening("one-time service", OpenOptions{Services: []string{"migrate"}}, backup)
+	p, err := s.planOpening(OpenOptions{Services: []string{"db", "web"}}, backup)
+	got := p.Puts["web"].Spec
+	waitsOnlyForDB := maps.Equal(got.DependsOn, map[string]string{"shop-b-db": fsm.ConditionHealthy})
+	if err != nil || len(got.Before)+len(got.Jobs) > 0 || !waitsOnlyForDB {
+		t.Errorf("web = %+v, %v; want no before command or job, and only a wait for its own db", got, err)
+	}
+}
+
+func TestOpeningNamesTheCommandForOtherData(t *testing.T) {
+	s := newShop(t)
+	s.attach()
+	backup := s.snapshot("a1", "data")
+	s.wantOpening("'orchctl postgres restore --database", OpenOptions{Services: []string{"db", "web"}}, backup)
+	backup.Dump = true
+	s.wantOpening("'orchctl volume restore data -p shop --from a1 --stdout'", OpenOptions{}, backup)
+}
+
+func TestRemovalOfAnOpenedBackupEndsItsRestoreInEachPhase(t *testing.T) {
+	for steps := range 3 {
+		s := newShop(t)
+		before := s.View()
+		p, err := s.planOpening(OpenOptions{}, s.snapshot("a1", "data"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Restore.Node, p.Restore.Room = "n2", 100
+		s.do(fsm.PutPreview{Parent: "shop", Name: "b", Expires: 1 << 50, Rehearsal: true, OpenedBackup: true},
+			p.Puts["db"], p.Restore, p.Restore)
+		if v := s.View(); len(v.Restores) != 1 || v.IncomingBytes("n2") != 100 {
+			t.Fatalf("restores = %+v, want one that reserves its space", v.Restores)
+		}
+		id := s.View().Restores[0].ID
+		s.do([]fsm.Command{fsm.ReportRestore{ID: id, Node: "n2"}, fsm.FreezeRestore{ID: id}}[:steps]...)
+		s.do(fsm.RemovePreview{Parent: "shop", Name: "b"}, fsm.PurgePreview{Project: "shop-b"})
+		v := s.View()
+		if len(v.Restores) > 0 || len(v.Projects) != 1 || len(v.Volumes) != 1 {
+			t.Errorf("after %d steps, want nothing left in %+v, %+v and %+v", steps, v.Restores, v.Projects, v.Volumes)
+		}
+		if !slices.Equal(v.Containers, before.Containers) {
+			t.Errorf("containers = %+v, want %+v", v.Containers, before.Containers)
+		}
+	}
+}
