@@ -175,6 +175,8 @@ func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) 
 		if builtLocally && local.Fingerprint != pushed.Key {
 			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that",
 				name, s.node, fsm.CommandArgument(name, "IMAGE"))
+		}
+		if local.Fingerprint != pushed.Key { // also after a pull: a plan would read the other image's VOLUMEs
 			local.ID = ""
 		}
 		return fsm.Image{ID: local.ID, Fingerprint: pushed.Key}, note, true

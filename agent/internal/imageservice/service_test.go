@@ -28,6 +28,8 @@ func TestClusterImagesNeedNoRegistry(t *testing.T) {
 		"from a registry elsewhere": {v: &fsm.State{Services: []fsm.Service{revision("shop:7", "1:f1", "sha256:d1")}}},
 		"pushed":                    {v: pushed, want: fsm.Image{Fingerprint: "1:pushed"}, own: true},
 		"pushed, and built here":    {v: pushed, local: engine.Image{ID: "i2", Fingerprint: "1:f2"}, want: fsm.Image{Fingerprint: "1:pushed"}, own: true, note: "orchctl push shop:7"},
+		"pushed, and pulled here": {v: pushed, local: engine.Image{ID: "i2", Fingerprint: "1:f2", Digest: "sha256:d2"},
+			want: fsm.Image{Fingerprint: "1:pushed"}, own: true},
 	} {
 		got, note, own := (&Service{node: "n1"}).clusterImage(c.v, fsm.Spec{Image: "shop:7"}, c.local)
 		if got != c.want || own != c.own || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
