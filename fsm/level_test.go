@@ -152,6 +152,7 @@ func TestRequiredLevel(t *testing.T) {
 			"182-define-names":                 {18, "project"},
 
 			"60-report-volumes-outdated": {20, "directories[0].outdated"},
+			"64-import-volume-take-over": {20, "take_over"},
 			"70-count-volumes":           {20, "node"},
 			"71-accept-volume":           {20, "key"},
 
