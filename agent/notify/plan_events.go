@@ -98,7 +98,8 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 			Advice: fmt.Sprintf("further failures are not reported until a run succeeds; see 'orchctl job logs %s'", job)}
 	case e.Kind == fsm.EventOOMKilled, e.Kind == "died" && cause.Code == fsm.CauseOutOfMemory:
 		return typeProblem, Problem{Key: "oom:" + e.Service, Summary: "service " + e.Service + " on " + e.Node + ": ",
-			Advice: fmt.Sprintf("repeats are not reported; check its memory limit in 'orchctl describe %s'", e.Service)}
+			Advice: fmt.Sprintf("repeats are not reported; check its memory limit in 'orchctl describe %s', "+
+				"and the node's memory in 'orchctl stats': a higher limit makes a full node worse", e.Service)}
 	case e.Kind == "standby-failed" && cause.Code != fsm.CauseCopyInterrupted:
 		return typeProblem, FailedBackup(cause.Volume, fsm.StageCopy, "")
 	case e.Kind == "standby-damaged":

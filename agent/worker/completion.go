@@ -51,6 +51,7 @@ type containerHistory struct {
 	startSeen, signaled bool
 	exitedItself        bool
 	died                bool
+	diedUnsignaled      bool      // the engine had sent it no signal by then
 	listedExited        time.Time // when a listing first showed its exit
 	updated             time.Time
 }
@@ -99,6 +100,7 @@ func (ew *exitWitness) record(e Event, now time.Time) {
 	case "die":
 		h := ew.history(e.ID, now)
 		h.died, h.exitedItself = true, h.startSeen || now.Sub(ew.since) >= longestStop
+		h.diedUnsignaled = !h.signaled
 	}
 }
 
@@ -133,6 +135,26 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 		return now.Sub(h.updated) > exitEventRetention
 	})
 	return causes
+}
+
+// hintOutOfMemory names both causes, because a higher limit makes the second worse. It must not end with
+// fsm.ReasonOutOfMemory, which older nodes take as certain.
+const hintOutOfMemory = "possibly out of memory (its own limit, or the whole node)"
+
+// withKillHint explains a SIGKILL that the engine did not send. With cgroup v2, the engine can miss that the
+// kernel killed a container for lack of memory (https://github.com/containerd/containerd/issues/8893).
+func (ew *exitWitness) withKillHint(c Container) Container {
+	if !hasExitCode(c) || c.ExitCode != killedCode || c.Reason != "" {
+		return c
+	}
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	h := ew.history(c.ID, time.Now())
+	mayHaveBeenStopped := h.signaled || c.Created.Before(ew.engineLost)
+	if h.diedUnsignaled || !mayHaveBeenStopped {
+		c.Reason = hintOutOfMemory
+	}
+	return c
 }
 
 // hasCompleted reports whether c, the row's current container, is done.

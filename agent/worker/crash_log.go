@@ -92,7 +92,7 @@ func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, cra
 	exit := w.exits[crashed.container.ID]
 	w.mu.Unlock()
 	if !crashed.died && exit.exitedBefore(crashed.killed) {
-		crashed.container, crashed.died = exit.applyTo(crashed.container), true
+		crashed.container, crashed.died = w.witness.withKillHint(exit.applyTo(crashed.container)), true
 	}
 	if crashed.died {
 		crashed.log.How = exitReason(crashed.container)

@@ -83,18 +83,18 @@ func TestCrashLogReadTimesOutOnBusyEngine(t *testing.T) {
 			h.wantRow(1, fsm.Running, "")
 			h.advance(5 * time.Second)
 			logs, err := h.w.CrashLogs("acts", 0, 0)
-			if err != nil || len(logs) != 1 || logs[0].Text != want || logs[0].How != "exit code 137" {
+			if err != nil || len(logs) != 1 || logs[0].Text != want || logs[0].How != unexplainedKill {
 				t.Errorf("logs after %s: %+v, %v", busy, logs, err)
 			}
 		})
 	}
 }
 
-// The hint is in the row's reason, not only in a log. A killed container gets no hint.
+// The hint is in the row's reason, not only in a log. A killed container gets none from its log.
 func TestExitReasonIncludesHint(t *testing.T) {
 	for code, want := range map[int]string{
 		1:   "exit code 1: the root file system is read-only: set tmpfs: [/var/cache] to allow writes there, or read_only: false for everywhere",
-		137: "exit code 137",
+		137: unexplainedKill,
 	} {
 		withTestNode(t, func(h *testNode) {
 			h.place(1, "n1", 8000)

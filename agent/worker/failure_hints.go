@@ -68,13 +68,14 @@ func hintFromLog(output string, redact func(string) string) string {
 }
 
 // addHints sets the Reason of exited containers to a hint from their logs, which are read once per
-// container. Killed containers are skipped: no restriction made them exit, and reading their logs
-// would delay the restart.
+// container. The logs of killed containers are skipped: no restriction made them exit, and reading
+// them would delay the restart.
 func (w *Worker) addHints(ctx context.Context, list []Container) {
 	known := map[string]string{}
 	for i := range list {
 		c := &list[i]
 		c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
+		*c = w.witness.withKillHint(*c)
 		failedByItself := hasExitCode(*c) && c.ExitCode > 0 && c.ExitCode != killedCode
 		if !failedByItself || c.Reason != "" {
 			continue

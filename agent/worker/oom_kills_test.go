@@ -13,6 +13,8 @@ import (
 
 const killedInActs = "oom-killed: out of memory: the kernel killed a process of acts/1"
 
+const unexplainedKill = "exit code 137: possibly out of memory (its own limit, or the whole node)"
+
 func withRunningReplica(t *testing.T, level int, f func(h *testNode)) {
 	dir := t.TempDir()
 	withTestNode(t, func(h *testNode) {
@@ -100,7 +102,7 @@ func TestOOMKillAfterTheExitIsReported(t *testing.T) {
 		h.engine.crash(h.containerName(1), 137, "")
 		h.advance(soon)
 		h.killForMemory(1, time.Minute)
-		h.wantKillsAndExits("died: exit code 137", killedInActs)
+		h.wantKillsAndExits("died: "+unexplainedKill, killedInActs)
 	})
 }
 
@@ -164,4 +166,23 @@ func TestCrashLogKeepsALongLineWhole(t *testing.T) {
 			t.Errorf("crash logs = %.60v, %v; want the long line and the last", logs, err)
 		}
 	})
+}
+
+func TestKillIsPossiblyOutOfMemoryUnlessTheEngineSentIt(t *testing.T) {
+	for byEngine, want := range map[bool]string{false: unexplainedKill, true: "exit code 137"} {
+		for _, level := range []int{fsm.DeploymentLevel - 1, fsm.DeploymentLevel} {
+			withRunningReplica(t, level, func(h *testNode) {
+				if byEngine {
+					h.engine.locked(func() { h.engine.publish(h.engine.find(h.containerName(1)), "kill") })
+					h.advance(soon)
+				}
+				h.engine.crash(h.containerName(1), 137, "")
+				h.advance(soon)
+				h.wantKillsAndExits("died: " + want)
+				if code := h.row(1).Cause().Code; code != fsm.CauseOther {
+					t.Errorf("level %d: cause = %q, want %q, because it is not certain", level, code, fsm.CauseOther)
+				}
+			})
+		}
+	}
 }

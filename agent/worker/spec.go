@@ -21,7 +21,8 @@ const (
 const (
 	// lowOOMScoreAdj makes the kernel kill a container first, even before restic.
 	lowOOMScoreAdj = 1000
-	// lowCPUShares is a sixteenth of the default. With the minimum, a busy node would fail its health checks.
+	// lowCPUShares is a sixteenth of the default with cgroup v1, and a 33rd or an eighth with v2.
+	// With the minimum, a busy node would fail its health checks.
 	lowCPUShares = 64
 )
 

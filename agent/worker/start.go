@@ -43,7 +43,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		}
 		if !isAlive(c) {
 			observed.Phase, observed.LocalAddr = fsm.Stopped, ""
-			observed.Reason, observed.Code = exitReason(c), causeOfExit(c)
+			observed.Reason, observed.Code = exitReason(w.witness.withKillHint(c)), causeOfExit(c)
 		}
 		return observed, nil
 	}

@@ -357,8 +357,9 @@ func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	if c.ExitCode < 0 {
 		reason = "exited"
 	}
-	if c.Reason != "" {
-		reason += ", " + w.redactSecrets(c.Labels[LabelService], c.Reason)
+	c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
+	if detail := w.witness.withKillHint(c).Reason; detail != "" {
+		reason += ", " + detail
 	}
 	var out bytes.Buffer
 	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {

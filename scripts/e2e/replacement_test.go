@@ -49,7 +49,7 @@ func waitForCrashLog(t *testing.T, ctx context.Context, n *testcluster.Node, row
 	t.Helper()
 	// If a health check fails before a slow engine reports the exit, the leader's reason takes the
 	// place of the exit code. How the check fails depends on when it meets the dying process.
-	reasons := []string{"exit code 137"}
+	reasons := []string{"exit code 137", "possibly out of memory (its own limit, or the whole node)"}
 	events, err := n.Events(ctx)
 	if err != nil {
 		t.Fatal(err)

@@ -77,7 +77,7 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 }
 
 // quotedOutputRE matches the last lines of a command, with which its node ends the reason.
-var quotedOutputRE = regexp.MustCompile(`(exit code \d+(?:, out of memory)?): .*`)
+var quotedOutputRE = regexp.MustCompile(`(exit code \d+(?:, (?:possibly )?out of memory[^:]*)?): .*`)
 
 // crashLogOf returns the newest log that a container has left while it ran r. Nodes also keep those of earlier
 // containers with its number, and of the one that it has replaced.
