@@ -23,6 +23,8 @@ type Network struct {
 	Bridge   string       // the name of its interface, if that was chosen
 	Subnet   netip.Prefix // its first IPv4 subnet
 	Labels   map[string]string
+	// NoMasquerade makes CreateNetwork turn off source NAT, so that other hosts cannot reply to its containers.
+	NoMasquerade bool `json:"-"`
 }
 
 // NetworkPrefix must begin the name of a network that containers join, for Container.Addr to be set.
@@ -71,6 +73,9 @@ func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 		return n, err
 	}
 	options := map[string]string{optionBridgeName: n.Bridge}
+	if n.NoMasquerade {
+		options[optionMasquerade] = "false"
+	}
 	if standard, err := d.api().NetworkInspect(ctx, network.NetworkBridge, network.InspectOptions{}); err == nil && standard.Options[optionMTU] != "" {
 		options[optionMTU] = standard.Options[optionMTU]
 	}

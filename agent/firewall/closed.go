@@ -38,15 +38,17 @@ type closedChains struct {
 	mu                  sync.Mutex
 	removed             bool // they are known to be absent
 	nat, forward, inet6 ownedChain
+	routes              closedRoutes
 }
 
 func newClosedChains(block netip.Prefix) *closedChains {
-	name := "ORCHD-" + block.Addr().String() + "-OUT"
+	name := chainPrefix + block.Addr().String() + "-OUT"
 	return &closedChains{
 		bridges: closedBridges(block),
 		nat:     ownedChain{table: "nat", parent: chainPrerouting, name: name},
 		forward: ownedChain{table: "mangle", parent: chainForward, name: name},
 		inet6:   ownedChain{table: "mangle", parent: chainPrerouting, name: name, ipv6: true},
+		routes:  closedRoutes{bridges: closedBridges(block), table: int(blockNumber(block))},
 	}
 }
 
@@ -65,6 +67,7 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 	first := r.cfg.Listener.Addr() // it has the routes of all services, and every listener on all addresses
 	refuse := fmt.Sprintf("-j DNAT --to-destination %s:%d", first, refusedPort)
 	err := errors.Join(
+		c.routes.ensure(r.cfg.Isolation()),
 		c.forward.ensure(ctx, []string{others, "-m conntrack --ctdir REPLY -j RETURN", "-j DROP"}),
 		c.nat.ensure(ctx, []string{others,
 			fmt.Sprintf("-d %s -p tcp %s", first, refuse),
@@ -86,5 +89,5 @@ func (c *closedChains) remove(ctx context.Context) error {
 			return fmt.Errorf("a container of a rehearsal still runs on %s, so its rules stay", link.Name)
 		}
 	}
-	return errors.Join(c.nat.remove(ctx), c.forward.remove(ctx), c.inet6.remove(ctx))
+	return errors.Join(c.nat.remove(ctx), c.forward.remove(ctx), c.inet6.remove(ctx), c.routes.remove())
 }

@@ -93,6 +93,7 @@ type Firewall struct {
 
 	// Results of the last check. While Run is active, only it uses them.
 	applied     appliedChain
+	early       *ownedChain
 	lastListing listingCache
 	loggedPeers []netip.Addr // the peers in the last log message
 
@@ -134,7 +135,8 @@ func New(cfg Config) (*Firewall, error) {
 	case cfg.Logger == nil:
 		return nil, errors.New("firewall: a logger is required")
 	}
-	f := &Firewall{cfg: cfg, chain: "ORCHD-" + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}
+	f := &Firewall{cfg: cfg, chain: chainPrefix + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}
+	f.early = f.newEarlyChain(f.family())
 	f.checked = make(chan struct{})
 	f.markChecked = sync.OnceFunc(func() { close(f.checked) })
 	return f, nil

@@ -28,7 +28,8 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 	if err != nil {
 		return err
 	}
-	hasJump := t.reaches(c.parent, c.name) && t.countJumps(c.parent, c.name) == 1
+	bypassed := len(t.acceptsBefore(c.parent, c.name)) > 0
+	hasJump := t.reaches(c.parent, c.name) && t.countJumps(c.parent, c.name) == 1 && !bypassed
 	if applied && hasJump && slices.Equal(c.applied.listed, t[c.name]) {
 		c.lastListing.generation = generation
 		return nil

@@ -86,6 +86,9 @@ func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed boo
 		return false, err
 	}
 	if f.isUpToDate(t, rules) {
+		if err := f.ensureEarlyChain(ctx, t, rules); err != nil {
+			return false, err
+		}
 		f.lastListing.generation = generation
 		return false, nil
 	}
@@ -102,7 +105,7 @@ func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed boo
 		f.applied = appliedChain{}
 		return false, errors.New("another process is changing the rules concurrently")
 	}
-	return true, nil
+	return true, f.ensureEarlyChain(ctx, t, rules)
 }
 
 // recordFailure records why the ports may be unprotected, and logs the reason when it changes.
@@ -155,6 +158,9 @@ func (f *Firewall) removeFrom(ctx context.Context, family string) error {
 		if errors.Is(err, errNotInstalled) || f.cfg.Address.IsLoopback() || family != f.family() {
 			return nil
 		}
+		return err
+	}
+	if err := f.newEarlyChain(family).remove(ctx); err != nil {
 		return err
 	}
 	script := f.removeScript(t)

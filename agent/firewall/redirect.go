@@ -80,7 +80,7 @@ func NewRedirect(cfg RedirectConfig) *Redirect {
 }
 
 func redirectChains(block netip.Prefix) (nat, mangle ownedChain, direct directChains) {
-	name := "ORCHD-" + block.Addr().String()
+	name := chainPrefix + block.Addr().String()
 	nat = ownedChain{table: "nat", parent: chainPrerouting, name: name}
 	mangle = ownedChain{table: "mangle", parent: chainPrerouting, name: name}
 	return nat, mangle, directChains{
@@ -166,8 +166,10 @@ func (r *Redirect) recordResult(err error) {
 	}
 }
 
-// queueNumber returns a netfilter queue that differs for each block of a host.
-func (r *Redirect) queueNumber() uint16 { return 0x7000 + uint16(r.cfg.Block.Addr().As4()[2]) }
+// blockNumber differs for each block of a host. It numbers a netfilter queue and a routing table.
+func blockNumber(block netip.Prefix) uint16 { return 0x7000 + uint16(block.Addr().As4()[2]) }
+
+func (r *Redirect) queueNumber() uint16 { return blockNumber(r.cfg.Block) }
 
 // scopeRules let all packets return that are not from a container to a service address.
 func (r *Redirect) scopeRules() []string {

@@ -102,6 +102,8 @@ func TestApplyScriptChangesOnlyOwnRules(t *testing.T) {
 		"all in place":                  {"-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
 		"after a conditional rule":      {"-A INPUT -s 10.9.0.0/16 -j ACCEPT\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
 		"after an unconditional ACCEPT": {"-A INPUT -j ACCEPT\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-D INPUT -j CHAIN", "-I INPUT 1 -j CHAIN"}},
+		"after another node's chain":    {"-A ORCHD-2 -j ACCEPT\n-A INPUT -j ORCHD-2\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
+		"after a chain that blocks":     {"-A ban -j DROP\n-A INPUT -j ban\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", nil},
 		"duplicate jump":                {"-A INPUT -j CHAIN\n-A INPUT -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-D INPUT -j CHAIN", "-D INPUT -j CHAIN", "-I INPUT 1 -j CHAIN"}},
 		"chain with a similar name":     {"-A INPUT -j CHAIN-2\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},
 		"conditional jump":              {"-A INPUT -i eth1 -j CHAIN\n-A FORWARD -j CHAIN\n", []string{"-I INPUT 1 -j CHAIN"}},

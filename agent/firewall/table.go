@@ -45,7 +45,7 @@ func (t filterTable) countJumps(from, to string) (n int) {
 }
 
 // reaches reports whether one chain jumps to another before it unconditionally accepts or returns.
-// Conditional rules before the jump are the administrator's exceptions and are respected.
+// For conditional rules, see acceptsBefore.
 func (t filterTable) reaches(from, to string) bool {
 	for _, r := range t[from] {
 		switch r {

@@ -337,6 +337,10 @@ func TestRehearsalReachesNothingAndLeavesNothing(t *testing.T) {
 		}
 	}
 	checkClosed()
+	options := c.inspect(c.inspect(workers[0], "{{.HostConfig.NetworkMode}}"), "{{.Options}}")
+	if !strings.Contains(options, "enable_ip_masquerade:false") {
+		t.Errorf("options of the closed network = %s, want no masquerading", options)
+	}
 	rows := c.dbRows(rehearsal, "/")
 	if !strings.Contains(rows, "duplicate") || !strings.Contains(rows, "migrated-kept") {
 		t.Errorf("the copy's rows = %q, want production's and that of the migration", rows)

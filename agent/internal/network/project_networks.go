@@ -145,6 +145,7 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 		network.Bridge = firewall.ProjectBridge(network.Subnet)
 		if pn.views.View().IsRehearsal(project) {
 			network.Bridge = firewall.ClosedBridge(pn.Discovery.Block(), network.Subnet)
+			network.NoMasquerade = true
 		}
 		if network, err = pn.cfg.Engine.CreateNetwork(ctx, network); err == nil {
 			pn.cfg.Logger.Info("project network created", "project", project, "subnet", network.Subnet)
