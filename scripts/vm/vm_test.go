@@ -19,6 +19,7 @@ var steps = []struct {
 	run  func(machine)
 }{
 	{"setup", machine.setUp},
+	{"kills and priority", machine.checkKillsAndPriority}, // needs only the setup, and leaves nothing
 	{"deploy", machine.deploy},
 	{"addresses", machine.checkAddresses},
 	{"limits", machine.checkLimits},
@@ -60,12 +61,18 @@ func (m machine) setUp() {
 	m.guest.run("docker info; iptables --version; restic version", "Cgroup Version: 2", "Cgroup Driver: systemd", "apparmor", "nf_tables")
 }
 
-// deploy applies one Compose file as the open project shop and the isolated project staging.
-func (m machine) deploy() {
+func (m machine) pushImage() string {
 	image := fmt.Sprint("orch-vm-test:", os.Getpid())
 	m.host.run(`cp "$(command -v busybox)" app/; docker build -q --network none -t ` + image + " app")
 	defer m.host.run("docker rmi " + image)
-	m.host.run("orchctl push " + image + "; orchctl project create staging")
+	m.host.run("orchctl push " + image)
+	return image
+}
+
+// deploy applies one Compose file as the open project shop and the isolated project staging.
+func (m machine) deploy() {
+	image := m.pushImage()
+	m.host.run("orchctl project create staging")
 	for _, project := range []string{"shop", "staging"} {
 		m.host.run(fmt.Sprintf(`export IMAGE=%s COPY=%s
 			orchctl apply -p $COPY -f app/compose.yaml --yes --wait 10m
