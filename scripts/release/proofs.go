@@ -76,6 +76,8 @@ func proofs() []proof {
 			env: []string{"POSTGRES=1"}, needs: nodes},
 		{name: "postgres-archive", dir: machines, tests: []string{"TestPostgresArchive"}, timeout: "60m",
 			usesPackage: true, needs: lab},
+		{name: "take-over", dir: machines, tests: []string{"TestTakeOver"}, timeout: "90m",
+			subtests: true, resumable: true, usesPackage: true, needs: lab},
 		{name: "vm", dir: "scripts/vm", tests: []string{"TestVirtualMachine"}, timeout: "90m",
 			usesPackage: true, needs: []requirement{docker, qemu, busybox, program("ssh")}},
 		{name: "chaos-volumes", dir: e2e, tests: []string{"TestVolumeChaos"}, timeout: "60m",
