@@ -56,8 +56,12 @@ func (p PutNode) apply(d *draft) (any, error) {
 		n.Since = d.Stamp
 	}
 	n.Index = d.index
+	before := d.Nodes
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i] = n
+	if moved && d.AtLevel() >= IntegrityLevel {
+		d.moveWireGuardPeers(before)
+	}
 	d.addEvent("node-changed", "", 0, n.ID, n.Addr+" "+n.Version)
 	return nil, nil
 }

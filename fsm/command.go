@@ -51,12 +51,15 @@ const (
 	KindDropAuthority Kind = 36
 	KindSetGossipKeys Kind = 37
 
-	// Images use 40 to 49.
+	// Images use 40 to 44.
 	KindKeepImage      Kind = 40
 	KindHaveImage      Kind = 41
 	KindPutRegistry    Kind = 42
 	KindRemoveRegistry Kind = 43
 	KindDropImage      Kind = 44
+
+	// Node addresses use 45 to 49.
+	KindMoveNodes Kind = 45
 
 	// Certificates use 50 to 59.
 	KindSetACME            Kind = 50
@@ -292,6 +295,8 @@ var formats = [256]commandFormat{
 	KindAbortMove:     formatOf[AbortMove](1, allowedInRollback),
 	KindCountVolumes:  formatOf[CountVolumes](1, allowedInRollback),
 	KindAcceptVolume:  formatOf[AcceptVolume](1, conditionalInRollback), // other volumes
+
+	KindMoveNodes: formatOf[MoveNodes](1, allowedInRollback),
 
 	KindReportMemory: formatOf[ReportMemory](1, allowedInRollback),
 

@@ -154,6 +154,7 @@ func TestRequiredLevel(t *testing.T) {
 			"60-report-volumes-outdated": {20, "directories[0].outdated"},
 			"64-import-volume-take-over": {20, "take_over"},
 			"70-count-volumes":           {20, "node"},
+			"45-move-nodes":              {20, "nodes"},
 			"71-accept-volume":           {20, "key"},
 
 			"05-put-service-level-19-rolled-back-images": {19, "rolled_back_images"},

@@ -146,6 +146,8 @@ func samples() map[string]Command {
 		"26-end-task-canceled":          EndTask{Service: "acts", Build: 4, Attempt: 2, Node: "n1", Canceled: true, Reason: "canceled"},
 		"28-time-out-task":              TimeOutTask{Service: "acts", Build: 4, Attempt: 2, Reason: "it did not finish within before_timeout (1m0s)"},
 
+		"45-move-nodes": MoveNodes{Nodes: []Node{{ID: "n1", Addr: "10.0.1.1", APIAddr: "10.0.1.1:7480", RaftAddr: "10.0.1.1:7481", Index: 7}}},
+
 		"80-report-memory": ReportMemory{Node: "n1", MemoryMiB: 3900},
 
 		"190-begin-reboot": BeginReboot{Request: RebootRequest{ID: "r1", Nodes: []string{"n2", "n1"}, DeadlineMS: 900_000, TrafficDelayMS: 90_000},

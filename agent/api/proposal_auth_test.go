@@ -15,6 +15,7 @@ import (
 
 // leaderCommands are proposed only by the leader's own loops.
 var leaderCommands = []fsm.Kind{
+	fsm.KindMoveNodes,
 	fsm.KindPurgePreview, fsm.KindSleepPreview, fsm.KindSetPreviewRoom, fsm.KindCompareStates,
 	fsm.KindAdvanceReboot, fsm.KindCancelCheckpoint, fsm.KindAdvanceDataRollback, fsm.KindFinishAtomic,
 	fsm.KindInitCluster, fsm.KindDecide, fsm.KindPlace, fsm.KindSetStatus, fsm.KindRelaunch, fsm.KindBackOff, fsm.KindDrain, fsm.KindStop, fsm.KindForget,
