@@ -8,27 +8,20 @@ import (
 	"orch/agent/dns"
 	"orch/agent/engine"
 	"orch/agent/internal/network"
+	"orch/agent/systemd"
 	"orch/proxy"
 )
 
 // addrAuto makes a node detect its own address.
 const addrAuto = "auto"
 
-// defaultRouteAddr returns the address of the interface with the default route, or "" if there is
-// none. It sends no packets. The destinations are documentation addresses (RFC 5737 and 3849),
-// which only a default route matches.
-func defaultRouteAddr() string {
-	for _, to := range [...]string{"192.0.2.1:9", "[2001:db8::1]:9"} {
-		c, err := net.Dial("udp", to)
-		if err != nil {
-			continue
-		}
-		defer c.Close()
-		if from, ok := c.LocalAddr().(*net.UDPAddr); ok && !from.IP.IsLoopback() {
-			return from.IP.String()
-		}
+// watchAddress stops a node whose detected address was replaced, as by DHCP, so that systemd restarts it
+// on the new one. Without systemd's supervision, nothing might start it again.
+func (n *Node) watchAddress(ctx context.Context) error {
+	if !n.cfg.addrIsDetected || systemd.WatchdogTimeout() == 0 {
+		return nil
 	}
-	return ""
+	return network.WatchAddress(ctx, n.cfg.Addr)
 }
 
 func (c Config) validateAdvertiseAddr(report func(flag, value, want string)) {

@@ -105,6 +105,8 @@ type Config struct {
 
 	Logger   *slog.Logger
 	Registry *prometheus.Registry
+
+	addrIsDetected bool // Complete has replaced addrAuto
 }
 
 // defaultStatsMaxSize also applies to a Config from before StatsMaxSize existed.
@@ -130,7 +132,8 @@ func Default() Config {
 // Complete fills in the settings that derive from others.
 func (c Config) Complete() Config {
 	if c.Addr == addrAuto {
-		c.Addr = cmp.Or(defaultRouteAddr(), addrAuto)
+		c.Addr = cmp.Or(network.DefaultRouteAddr(), addrAuto)
+		c.addrIsDetected = true
 	}
 	setDefault := func(p *string, port int) {
 		if *p == "" {

@@ -147,8 +147,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
 	n.worker = worker.New(worker.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.network.ContainerDNS, Allowed: cfg.AllowMounts,
-		JoinNetwork: n.network.JoinNetwork,
-		ClusterID:   m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
+		JoinNetwork: n.network.JoinNetwork, IsRegistered: m.IsRegistered,
+		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
@@ -265,7 +265,7 @@ func (n *Node) newAPIServer() *api.Server {
 	m, relay := n.member, routing.PortRelay(n.proxy)
 	backend := api.Backend{
 		State: m.Views, Proposer: m.Proposer, Upgrader: m.Proposer,
-		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer, Reboots: n.reboots,
+		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer, Reboots: n.reboots, Locator: m.Locator,
 		Status: n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Unsealer: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,

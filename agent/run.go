@@ -21,7 +21,9 @@ const transferTimeout = 2 * time.Second
 
 // Run runs a node until ctx is done, the node leaves its cluster or another process takes over. It
 // returns nil in those cases, after everything that it started has stopped.
-func Run(ctx context.Context, cfg Config) error { return new(Node).run(ctx, cfg) }
+func Run(ctx context.Context, cfg Config) error {
+	return network.ExplainMissingAddress(new(Node).run(ctx, cfg))
+}
 
 func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	if err := cfg.Validate(); err != nil {

@@ -36,6 +36,8 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 		{"routing table", n.routes.Run},
 		{"recovery epoch", m.Recoverer.WatchEpoch},
 		{"registration", m.Register},
+		{"moved nodes", m.Locator.Run},
+		{"own address", n.watchAddress},
 		{"memory report", m.ReportMemory},
 		{"state relay", m.RelayState},
 		{"state hashes", n.hasher.Run},

@@ -101,6 +101,8 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/allowed-mounts?local=x": "node deploy admin",
 		"POST /v1/node/image/check":      nodes,
 		"GET /v1/node/container-port":    nodes, "GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
+		"POST /v1/node/locate": nodes,
+
 		"POST /v1/propose": nodes, "POST /v1/node/probe": nodes, "POST /v1/suspect": nodes, "GET /v1/node/table": nodes, "POST /v1/node/follow": nodes, "DELETE /v1/node/votes/n7": nodes,
 	} {
 		method, path, _ := strings.Cut(route, " ")

@@ -61,6 +61,7 @@ type Backend struct {
 	Previews   PreviewWaker
 	Exports    ClusterRestorer
 	Ports      PortOpener
+	Locator    Locator
 
 	JobLogs      JobLogReader
 	ImageVolumes ImageVolumeReader

@@ -34,7 +34,7 @@ func (s *Server) routeTable() []route {
 		serviceRoutes, jobRoutes, execRoutes, forwardRoutes, imageRoutes, bundleRoutes, mountRoutes,
 		projectRoutes, deploymentRoutes, promotionRoutes, envRoutes, previewDataRoutes, rehearsalRoutes,
 		volumeRoutes, diskRoutes, volumeBackupRoutes, backupRepositoryRoutes, restoreRoutes, openedBackupRoutes,
-		clusterRoutes, drainRoutes, labelRoutes, rebootRoutes, recoveryRoutes, chaosRoutes,
+		clusterRoutes, drainRoutes, labelRoutes, locateRoutes, rebootRoutes, recoveryRoutes, chaosRoutes,
 		trustRoutes, certificateRoutes, dnsRoutes, publicAPIRoutes, wireGuardRoutes, deferredPortRoutes,
 	)
 	if s.backend.VolumePeer != nil {

@@ -269,6 +269,8 @@ type Admission struct {
 	Epoch     uint64     `json:"epoch,omitempty"` // number of the cluster's latest recovery
 	// Token lets more nodes join. Only init returns it.
 	Token JoinToken `json:"token,omitzero"`
+	// Missing are the IDs of the nodes that a join on a member has not found.
+	Missing []string `json:"missing,omitempty"`
 }
 
 // Rows is RowsAt for the time of the state's last command.

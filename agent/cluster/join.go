@@ -24,6 +24,7 @@ type Joiner struct {
 	views    *Views
 	proposer *Proposer
 	admitter *Admitter
+	locator  *Locator
 	auth     *auth.Manager
 	clock    *Clock
 	log      *slog.Logger
@@ -49,12 +50,17 @@ func (j *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]b
 	return j.identity.Save(id)
 }
 
-// Join joins the cluster of the node at addr. It can be retried.
+// Join joins the cluster of the node at addr. It can be retried. On a member it takes no token, and tells
+// this node where another member has moved.
 func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, error) {
+	if token == "" && j.identity.ClusterID() != "" {
+		return j.rejoin(ctx, addr)
+	}
 	j.identity.Transition.Lock()
 	defer j.identity.Transition.Unlock()
 	if id := j.identity.ClusterID(); id != "" {
-		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first", api.ErrMember, id)
+		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first; "+
+			"to tell it the new address of another member, leave out the token", api.ErrMember, id)
 	}
 	if host, _, err := net.SplitHostPort(addr); err != nil || net.ParseIP(host) == nil {
 		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480",

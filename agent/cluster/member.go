@@ -64,6 +64,7 @@ type Member struct {
 	Proposer *Proposer
 	Gossip   *Gossip
 	Quorum   *Quorum
+	Locator  *Locator
 
 	Admitter  *Admitter
 	Joiner    *Joiner
@@ -119,7 +120,7 @@ func newMember(nodeCtx context.Context, dir *datadir.Dir, store *fsm.Store, cfg 
 		cfg: cfg, identity: identity, views: views, peers: peers, proposer: proposer, quorum: quorum, auth: keys,
 		rejections: rejections, clock: clock, log: log,
 	}
-	return &Member{
+	m := &Member{
 		Identity: identity, Auth: keys, Rejections: rejections,
 		Clock: clock, Views: views, Peers: peers, Proposer: proposer, Gossip: gossip, Quorum: quorum, Admitter: admitter,
 		Joiner: &Joiner{
@@ -136,6 +137,9 @@ func newMember(nodeCtx context.Context, dir *datadir.Dir, store *fsm.Store, cfg 
 		},
 		cfg: cfg, log: log, relay: &stateRelay{views: views, peers: peers, log: log},
 	}
+	m.Locator = m.newLocator()
+	m.Joiner.locator = m.Locator
+	return m
 }
 
 // OpenLog opens the Raft log and port. The caller closes Views.Raft.

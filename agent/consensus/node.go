@@ -75,8 +75,9 @@ type Node struct {
 	commits  commitNotifier
 	metrics  *nodeMetrics
 
-	raft     atomic.Pointer[raftInstance]
-	inflight inflightRequests
+	raft      atomic.Pointer[raftInstance]
+	inflight  inflightRequests
+	overrides addressOverrides
 
 	leadership chan bool // capacity 1; holds the latest value
 	leading    atomic.Bool
@@ -132,7 +133,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	n.trans = transport{commits: &n.commits, commitIndex: n.commitIndexInTerm, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.raftLog.named("transport"),
 		MaxRPCsInFlight: 1, // no pipelining: it can deadlock (hashicorp/raft#612)
-	})}
+	}), overrides: &n.overrides}
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.trans.NetworkTransport.Close())
 	}

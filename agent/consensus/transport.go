@@ -23,6 +23,7 @@ type transport struct {
 	*raft.NetworkTransport
 	commits     *commitNotifier
 	commitIndex func(term uint64) uint64
+	overrides   *addressOverrides
 }
 
 // SetHeartbeatHandler does nothing, which disables the fast path.
@@ -43,7 +44,7 @@ func (t transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req 
 	if isPlainHeartbeat(req) {
 		return t.sendHeartbeat(id, addr, req, r)
 	}
-	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), req, r)
+	err := t.NetworkTransport.AppendEntries(id, t.target(id, addr), req, r)
 	if err == nil && r.Success {
 		t.commits.recordAck(id, req)
 	}
@@ -55,7 +56,7 @@ func (t transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req 
 // heartbeat.
 func (t transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	if withCommit := t.commits.withCommitIndex(id, req, t.commitIndex(req.Term)); withCommit != nil {
-		err := t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), withCommit, r)
+		err := t.NetworkTransport.AppendEntries(id, t.target(id, addr), withCommit, r)
 		if err == nil && r.Success {
 			t.commits.recordAck(id, withCommit)
 		}
@@ -65,7 +66,7 @@ func (t transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req 
 		t.commits.forget(id)
 		*r = raft.AppendEntriesResponse{}
 	}
-	return t.NetworkTransport.AppendEntries(id, addressWithID(id, addr), req, r)
+	return t.NetworkTransport.AppendEntries(id, t.target(id, addr), req, r)
 }
 
 // errPlaceholderEntry occurs if a leader read its log just as it lost leadership.
@@ -73,22 +74,22 @@ var errPlaceholderEntry = errors.New("cannot send an entry that a snapshot has r
 
 // RequestVote implements raft.Transport.
 func (t transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	return t.NetworkTransport.RequestVote(id, addressWithID(id, addr), req, r)
+	return t.NetworkTransport.RequestVote(id, t.target(id, addr), req, r)
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	return t.NetworkTransport.RequestPreVote(id, addressWithID(id, addr), req, r)
+	return t.NetworkTransport.RequestPreVote(id, t.target(id, addr), req, r)
 }
 
 // InstallSnapshot implements raft.Transport.
 func (t transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, r *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.NetworkTransport.InstallSnapshot(id, addressWithID(id, addr), req, r, data)
+	return t.NetworkTransport.InstallSnapshot(id, t.target(id, addr), req, r, data)
 }
 
 // TimeoutNow implements raft.Transport.
 func (t transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
-	return t.NetworkTransport.TimeoutNow(id, addressWithID(id, addr), req, r)
+	return t.NetworkTransport.TimeoutNow(id, t.target(id, addr), req, r)
 }
 
 // idSeparator separates the node ID from the address. It occurs in neither.

@@ -2,8 +2,10 @@ package worker
 
 import (
 	"context"
+	"net"
 
 	"orch/agent/internal/sleep"
+	"orch/fsm"
 )
 
 // The engine gives the address of a stopped container to the next one that starts. While the worker
@@ -42,4 +44,25 @@ func (w *Worker) watchAddresses(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// registeredHostIP returns the address that containers must be published on, or "" until the state has it.
+func (w *Worker) registeredHostIP(v *fsm.State) string {
+	if w.cfg.IsRegistered == nil || !w.cfg.IsRegistered(v) {
+		return ""
+	}
+	return w.cfg.HostIP
+}
+
+// isOnOldAddress reports whether a container must be replaced, because it is published on an address that
+// the node has left. One that runs once, or is draining, may finish.
+func (in planInput) isOnOldAddress(c Container) bool {
+	if c.State != stateRunning || in.spec.RunOnce || in.row.Desired != fsm.Running {
+		return false
+	}
+	published, wanted := net.ParseIP(c.HostIP), net.ParseIP(in.hostIP)
+	if published == nil || published.IsUnspecified() || wanted == nil {
+		return false
+	}
+	return !published.Equal(wanted)
 }

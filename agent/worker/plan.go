@@ -43,6 +43,7 @@ type planInput struct {
 	firstPass   bool          // this process has not finished reconciling yet
 	leaderless  bool          // there has been no leader for a while
 	orphanDelay time.Duration // how long an orphan keeps running
+	hostIP      string        // see registeredHostIP
 	level       int           // of the state
 	now         time.Time
 
@@ -147,6 +148,10 @@ func planRow(in planInput) rowAction {
 	case r.Observed == fsm.Stopped || state.exitReason != "":
 		a.kill = append(a.kill, *current)
 		a.reason = "this generation was reported as stopped; waiting for the leader to start the next one"
+	case in.isOnOldAddress(*current):
+		a.verb, a.stop = verbStop, []Container{*current}
+		a.reason = fmt.Sprintf("its node has moved from %s to %s", current.HostIP, in.hostIP)
+		a.report = in.observation(fsm.Stopped, fsm.CauseNodeFault, a.reason)
 	case r.Observed != fsm.Running || hasNewAddress(*current, r.LocalAddr):
 		a.verb, a.report = verbReport, in.observation(fsm.Running, "", "")
 		a.report.LocalAddr = current.Addr

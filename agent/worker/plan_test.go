@@ -31,3 +31,13 @@ func TestLongReasonStaysWholeFromLevel18(t *testing.T) {
 		t.Errorf("reason = %q, want %q", got, reason)
 	}
 }
+
+func TestContainerOnOldAddressIsReplaced(t *testing.T) {
+	row := fsm.Container{Service: "web", Number: 1, Generation: 1, Desired: fsm.Running, Observed: fsm.Running}
+	c := Container{State: stateRunning, HostIP: "10.0.0.1", Labels: map[string]string{LabelGeneration: "1", LabelCreated: "0"}}
+	for hostIP, want := range map[string]actionVerb{"10.0.0.2": verbStop, "10.0.0.1": verbNone, "": verbNone} {
+		if a := planAction(planInput{row: &row, present: []Container{c}, hostIP: hostIP}); a.verb != want {
+			t.Errorf("on a node at %q: action = %+v, want %q", hostIP, a, want)
+		}
+	}
+}

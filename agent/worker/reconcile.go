@@ -185,7 +185,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
 		blocked: unleased || snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
-		leaderless: w.isLeaderless(),
+		leaderless: w.isLeaderless(), hostIP: w.registeredHostIP(snap.view),
 	})
 	if a.verb == verbNone {
 		w.logAdopted(k, state, row, snap)

@@ -59,6 +59,9 @@ type Config struct {
 	Node   string // ID of this node, as in the rows
 	HostIP string // address that containers are published on
 	Proxy  string // host:port of this node's proxy, passed to containers
+	// IsRegistered reports whether the state has this process's address for the node. Only then are containers
+	// replaced that are published on another address than HostIP. If it is nil, they never are.
+	IsRegistered func(*fsm.State) bool
 	// Allowed are the only host paths that containers may mount. Paths below them are not allowed,
 	// because a container that can write there could replace them with links.
 	Allowed []string

@@ -127,7 +127,8 @@ func impairedLeadership(since time.Time, leader string, voters []string, unhealt
 	}
 	return []api.Impairment{{
 		What: "no leader", Since: since, Reason: reason,
-		Meaning: "requests are served, but nothing is moved, scaled or changed; start or repair the missing nodes (docs/troubleshooting.md, 'Lost quorum')",
+		Meaning: "requests are served, but nothing is moved, scaled or changed; start or repair the missing nodes (docs/troubleshooting.md, 'Lost quorum'); " +
+			"if they have new IP addresses, run 'orchctl join NEW-ADDRESS' here for each",
 	}}
 }
 

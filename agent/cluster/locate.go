@@ -1,0 +1,195 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/consensus"
+	"orch/agent/internal/sleep"
+	"orch/fsm"
+)
+
+const (
+	// locateTimeout bounds one query. A node that takes longer is taken not to be at that address.
+	locateTimeout = 2 * time.Second
+	// candidateLifetime is how long an address is queried after it was last mentioned.
+	candidateLifetime = time.Minute
+	// maxCandidates limits the addresses that are queried besides those in the state.
+	maxCandidates = 256
+	// confirmationLifetime lets a few passes act on an admin's 'orchctl join'.
+	confirmationLifetime = 10 * time.Second
+)
+
+// Locator finds the members that have moved to other addresses. It lets Raft reach them before there is a
+// quorum, and on the leader it records the addresses. It sends nothing while there is a leader and no node
+// seems to have moved. docs/decisions/voters.md explains the rules.
+type Locator struct {
+	observe  func() (localView, error)
+	query    func(ctx context.Context, addr string, req api.LocateRequest) (api.Location, error)
+	override func(raftAddrs map[string]string)
+	barrier  func(context.Context) error
+	commit   func(context.Context, fsm.Command) (any, error)
+	log      *slog.Logger
+
+	overrides map[string]string // only Run uses it
+	// searchRequested is set when a node has called from another address than its recorded one.
+	searchRequested atomic.Bool
+
+	mu             sync.Mutex
+	candidates     map[string]time.Time // API addresses that the state lacks, and when each expires
+	responding     []string             // the addresses that responded in the last search
+	confirmedUntil time.Time
+}
+
+// localView is what a node knows without asking the others.
+type localView struct {
+	self     fsm.Node // with this process's addresses
+	epoch    uint64
+	level    int
+	leader   string
+	nodes    []fsm.Node         // as recorded, without those that have left
+	members  []consensus.Member // of the Raft configuration
+	gossiped map[string]string  // the gossip addresses of the nodes that are not dead, by ID
+}
+
+// Run searches for moved members until ctx is done.
+func (l *Locator) Run(ctx context.Context) error {
+	failing := false
+	for sleep.For(ctx, checkInterval) {
+		err := l.pass(ctx)
+		if err != nil && !failing && ctx.Err() == nil {
+			l.log.Warn("failed to update the addresses of nodes; retrying", "reason", err)
+		}
+		failing = err != nil
+	}
+	return nil
+}
+
+func (l *Locator) pass(ctx context.Context) error {
+	v, err := l.observe()
+	if err != nil {
+		return err
+	}
+	requested := l.searchRequested.Swap(false)
+	if v.isSettled() && len(l.overrides) == 0 && !requested {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*locateTimeout)
+	defer cancel()
+	if v.isLeader() { // it acts on its state, which must be current
+		if err := l.barrier(ctx); err != nil {
+			return err
+		}
+		if v, err = l.observe(); err != nil {
+			return err
+		}
+	}
+	s, err := l.search(ctx, v, api.LocateRequest{APIAddr: v.self.APIAddr})
+	if err != nil {
+		l.setOverrides(nil)
+		return err
+	}
+	l.setOverrides(s.planOverrides(l.overrides))
+	for _, c := range s.planMoves() {
+		if _, err := l.commit(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Locator) setOverrides(next map[string]string) {
+	for id, addr := range next {
+		if l.overrides[id] != addr {
+			l.log.Info("found a node at a new address", "peer", id, "addr", addr)
+		}
+	}
+	l.overrides = next
+	l.override(next)
+}
+
+// search queries the recorded addresses and the candidates concurrently.
+func (l *Locator) search(ctx context.Context, v localView, req api.LocateRequest) (searchResult, error) {
+	responses := map[string]api.Location{}
+	var mu sync.Mutex
+	var queries sync.WaitGroup
+	for _, addr := range append(v.recordedAddrs(), l.candidateAddrs(v)...) {
+		if addr == v.self.APIAddr {
+			continue
+		}
+		queries.Go(func() {
+			location, err := l.query(ctx, addr, req)
+			if err != nil {
+				return
+			}
+			l.addCandidates(location.Peers...)
+			l.addCandidates(location.Node.APIAddr)
+			mu.Lock()
+			defer mu.Unlock()
+			responses[addr] = location
+		})
+	}
+	queries.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.responding = slices.Sorted(maps.Keys(responses))
+	found, err := v.identify(responses)
+	return searchResult{localView: v, found: found, confirmed: time.Now().Before(l.confirmedUntil)}, err
+}
+
+// Locate implements api.Locator.
+func (l *Locator) Locate(caller string, req api.LocateRequest) (api.Location, error) {
+	if _, err := netip.ParseAddrPort(req.APIAddr); err != nil {
+		return api.Location{}, fmt.Errorf("%w: api_addr %.64q: expected IP:PORT", api.ErrBadRequest, req.APIAddr)
+	}
+	v, err := l.observe()
+	if err != nil {
+		return api.Location{}, err
+	}
+	if recorded, _ := v.recorded(caller); recorded.APIAddr != req.APIAddr {
+		l.addCandidates(req.APIAddr)
+		l.searchRequested.Store(true)
+	}
+	if req.Confirmed {
+		l.confirm()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	peers := append(v.recordedAddrs(), l.responding...)
+	return api.Location{Node: v.self, Epoch: v.epoch, HasLeader: v.leader != "", Peers: peers}, nil
+}
+
+func (l *Locator) confirm() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.confirmedUntil = time.Now().Add(confirmationLifetime)
+}
+
+func (l *Locator) addCandidates(addrs ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, addr := range addrs {
+		if _, err := netip.ParseAddrPort(addr); err == nil && len(l.candidates) < maxCandidates {
+			l.candidates[addr] = time.Now().Add(candidateLifetime)
+		}
+	}
+}
+
+// candidateAddrs drops the candidates that have expired or are recorded, and returns the others.
+func (l *Locator) candidateAddrs(v localView) []string {
+	recorded := v.recordedAddrs()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.candidates, func(addr string, expires time.Time) bool {
+		return time.Now().After(expires) || slices.Contains(recorded, addr)
+	})
+	return slices.Sorted(maps.Keys(l.candidates))
+}

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/membership"
+	"orch/agent/pki"
+	"orch/fsm"
+)
+
+// newLocator connects a Locator to this node's state, Raft, gossip and keys.
+func (m *Member) newLocator() *Locator {
+	return &Locator{
+		observe: m.localView, query: m.queryLocation, barrier: m.Proposer.Barrier, commit: m.Proposer.ProposeHere,
+		override: func(addrs map[string]string) { m.Views.Raft.OverrideAddresses(addrs) }, // the log is not open yet
+		log:      m.log, candidates: map[string]time.Time{},
+	}
+}
+
+func (m *Member) localView() (v localView, err error) {
+	v = localView{
+		self: m.cfg.nodeRecord(m.Auth.KeyDigest()), epoch: m.Identity.Epoch(), level: m.Views.View().AtLevel(),
+		nodes:    slices.DeleteFunc(slices.Clone(m.Views.KnownNodes()), func(n fsm.Node) bool { return n.Status == fsm.NodeLeft }),
+		gossiped: map[string]string{},
+	}
+	v.leader, _ = m.Views.Raft.Leader()
+	if list := m.Gossip.list.Load(); list != nil {
+		for _, o := range list.Members() {
+			if o.Status == membership.Alive || o.Status == membership.Suspect {
+				v.gossiped[o.ID] = o.Addr
+			}
+		}
+	}
+	v.members, err = m.Views.Raft.Members()
+	return v, err
+}
+
+// queryLocation queries whichever member runs at addr. Its certificate says which one that is.
+func (m *Member) queryLocation(ctx context.Context, addr string, req api.LocateRequest) (api.Location, error) {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	conn, err := m.Auth.Dial(ctx, addr, "")
+	if err != nil {
+		return api.Location{}, err
+	}
+	defer conn.Close()
+	peer, _ := pki.PeerOf(new(conn.(*tls.Conn).ConnectionState())) // Dial has verified it
+	c := api.NewClient(addr, &http.Transport{
+		DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+	})
+	defer c.Close()
+	location, err := c.Locate(ctx, req)
+	if recorded, _ := m.Views.View().Node(peer.Node); errors.Is(err, api.ErrNoRoute) && recorded.APIAddr == addr {
+		// A node of an earlier release has not moved. It does not say whether it has a leader, so assume that.
+		return api.Location{Node: recorded, Epoch: m.Identity.Epoch(), HasLeader: true}, nil
+	}
+	if err == nil && location.Node.ID != peer.Node {
+		err = fmt.Errorf("node %s responded as node %.64q", peer.Node, location.Node.ID)
+	}
+	return location, err
+}
