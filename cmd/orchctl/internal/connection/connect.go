@@ -106,7 +106,17 @@ func (b *Bundle) findNode(ctx context.Context) (*api.Client, error) {
 		}
 		c.Close()
 	}
-	return nil, fmt.Errorf("no node of %s is reachable: %w", b.Source(), last)
+	return nil, fmt.Errorf("no node of %s is reachable: %w\n%s", b.Source(), last, b.movedAdvice())
+}
+
+// movedAdvice says how to reach a cluster whose nodes have other addresses than those in the bundle.
+func (b *Bundle) movedAdvice() string {
+	const condition = "If the machines have new addresses, "
+	if len(b.SSH) > 0 {
+		return condition + "update the context by naming them all in 'orchctl setup USER@HOST'."
+	}
+	_, port, _ := net.SplitHostPort(slices.Concat(b.PublicAddrs, b.Addrs)[0]) // a bundle has at least one
+	return condition + "pass --addr NEW-ADDRESS:" + port + " or set $ORCH_ADDR to that, or ask an admin for a new bundle."
 }
 
 // preferAddr makes the next command start with addr, because ssh takes long to give up on a machine.

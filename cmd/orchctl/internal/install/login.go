@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"orch/agent/api"
 	"orch/agent/pki"
 	"orch/cmd/orchctl/internal/connection"
 	"orch/cmd/orchctl/setup"
@@ -25,6 +27,10 @@ func (a Commands) loginThroughSSH(ctx context.Context, c setup.Cluster, grant fu
 		name := newUserName()
 		b = &connection.Bundle{Name: name, Context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]setup.Route{}}
 	}
+	maps.DeleteFunc(b.SSH, func(addr string, _ setup.Route) bool { // ssh takes long to give up on an old address
+		host, _, _ := net.SplitHostPort(addr)
+		return !slices.ContainsFunc(c.Status.Nodes, func(n api.NodeInfo) bool { return n.Addr == host })
+	})
 	maps.Copy(b.SSH, c.Routes)
 	b.Addrs = slices.Sorted(maps.Keys(b.SSH))
 	if time.Until(b.Until) > renewLoginWithin && a.useContext(ctx, b) == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -20,13 +21,17 @@ func (a Commands) Join() *cobra.Command {
 
 The join token is read from --token, --token-file or stdin. To get it, run 'orchctl token show'
 on a member; 'orchctl init' also prints it. If a join is interrupted, run the command again
-to resume it.`,
+to resume it.
+
+On a node that is already a member, join takes no token, and tells it the new address of another
+member. That is needed if all machines have new IP addresses. Switch the old machines off first
+if the new ones are copies of them.`,
 		Example: "  orchctl join 10.0.0.1:7480 --token orch1-...\n  ssh 10.0.0.1 orchctl token show -q | orchctl join 10.0.0.1:7480",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if token != "" && file != "" {
 				return errors.New("--token and --token-file cannot be used together")
 			}
-			if token == "" {
+			if file != "" || (token == "" && !a.isMember(cmd)) {
 				text, err := cli.PromptSecret(file, cmd.InOrStdin(), a.Stderr, "Token")
 				if err != nil {
 					return fmt.Errorf("--token-file: %w", err)
@@ -38,6 +43,10 @@ to resume it.`,
 				if err != nil {
 					return err
 				}
+				if len(adm.Missing) > 0 {
+					return a.PrintResult(adm, "Found the member at %s, but not yet %s. Repeat the command for each that has moved.",
+						args[0], strings.Join(adm.Missing, ", "))
+				}
 				return a.PrintResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
 					adm.ClusterID, cli.Plural(len(adm.Nodes), "node"))
 			})
@@ -46,4 +55,14 @@ to resume it.`,
 	cmd.Flags().StringVar(&token, "token", "", "Join token (visible to other users of this machine while the command runs)")
 	cmd.Flags().StringVar(&file, "token-file", "", "File with the join token (- for stdin)")
 	return cmd
+}
+
+// isMember is false for a node that does not respond. The join itself then reports that.
+func (a Commands) isMember(cmd *cobra.Command) bool {
+	var status api.Status
+	err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
+		status, err = c.Status(ctx)
+		return err
+	})
+	return err == nil && status.ClusterID != ""
 }
