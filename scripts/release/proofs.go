@@ -70,6 +70,8 @@ func proofs() []proof {
 			usesPackage: true, needs: lab},
 		{name: "reboot", dir: machines, tests: []string{"TestRollingReboot"}, timeout: "40m",
 			usesPackage: true, needs: lab},
+		{name: "addresses", dir: machines, tests: []string{"TestNewAddresses"}, timeout: "40m",
+			usesPackage: true, needs: []requirement{root, docker, program("mmdebstrap"), busybox}},
 		{name: "tutorial", dir: machines, tests: []string{"TestTutorial"}, timeout: "40m",
 			usesPackage: true, needs: lab, inputs: []string{"docs/tutorial.md"}},
 		{name: "postgres", dir: e2e, tests: []string{"TestPostgresRecipe"}, timeout: "60m",
