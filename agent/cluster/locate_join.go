@@ -45,7 +45,8 @@ func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) 
 			return nil, fmt.Errorf("%w: node %s runs at both %s and %s: one of the machines is a clone; switch it off",
 				api.ErrBadRequest, other.ID, location.Node.APIAddr, other.APIAddr)
 		}
-		if isFound && (s.isRecorded() || !fsm.Majority(s.countVoters())) {
+		needsMoreNodes := len(s.missing()) > 0 && !fsm.Majority(s.countVoters())
+		if isFound && (s.isRecorded() || needsMoreNodes) {
 			return s.missing(), nil
 		}
 		if !sleep.For(ctx, introduceInterval) {

@@ -140,6 +140,8 @@ func TestSettledClusterSendsNoLocateRequests(t *testing.T) {
 		n.leader = "n1"
 		n.startAll(1, 2, 3)
 		n.wantRecorded(1, 2, 3)
+		n.mu.Lock()
+		defer n.mu.Unlock()
 		if n.queries != 0 {
 			t.Errorf("%d queries, want none", n.queries)
 		}
@@ -225,4 +227,18 @@ func TestMoveWaitsForGossip(t *testing.T) {
 	if plan := s.planMoves(); plan != nil {
 		t.Errorf("plan = %+v, want none while gossip has the node at its old address", plan)
 	}
+}
+
+// A node that was admitted, but whose Raft port is blocked, has neither a leader nor a Raft configuration.
+func TestRepeatedJoinFailsUntilLeaderReachesNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newLocatorNetwork(t, 2)
+		n.members = nil
+		n.startAll(1)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		if _, err := n.start("n2", 2).introduce(ctx, "10.0.0.1:7480"); !errors.Is(err, api.ErrNoLeader) {
+			t.Errorf("join = %v, want ErrNoLeader", err)
+		}
+	})
 }
