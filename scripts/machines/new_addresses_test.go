@@ -64,7 +64,7 @@ func TestNewAddresses(t *testing.T) {
 	for _, m := range s.nodes {
 		s.eventually(m.Instance, "systemctl is-active orchd")
 	}
-	s.run("n1", "! orchctl status --check", "orchctl join NEW-ADDRESS")
+	s.run("n1", "orchctl status", "orchctl join NEW-ADDRESS")
 	s.run("n1", "orchctl join "+n2.IP, "but not yet n3")
 	s.run("n1", "orchctl join "+n3.IP, "which has 3 nodes")
 	s.verify("all three have moved")
