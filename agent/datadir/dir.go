@@ -110,7 +110,10 @@ func Open(dir string) (*Dir, error) {
 }
 
 // Close releases the lock.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error {
+	// Closing alone would leave the lock with a child process that is between fork and exec.
+	return errors.Join(unix.Flock(int(d.lock.Fd()), unix.LOCK_UN), d.lock.Close())
+}
 
 // ReadIdentity reads node.json. ok is false if the node is not in a cluster. It fails if the
 // directory belongs to another node, unless nodeID is empty.
