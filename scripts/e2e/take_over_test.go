@@ -49,8 +49,8 @@ func TestTakeOver(t *testing.T) {
 	a.checkPlan()
 	a.interrupt("step 4", "ps", func(p *os.Process) { p.Signal(os.Interrupt) }, "were started again")
 	a.expectOld(oldRunning)
-	_, err := a.project.run(a.ctx, a.orchctl("apply")...) // it would start on the outdated copies
-	a.expectIn(fmt.Sprint(err), "an unfinished take-over", "pass --yes")
+	_, err := a.project.run(a.ctx, a.orchctl("apply", "--yes")...) // it would start on the outdated copies
+	a.expectIn(fmt.Sprint(err), "an unfinished take-over", "orchctl volume rm")
 	a.expectNoServices()
 	a.followWayBack(a.finish())
 }
@@ -284,17 +284,15 @@ func (a *oldApplication) finish() string {
 
 func (a *oldApplication) followWayBack(out string) {
 	_, rest, _ := strings.Cut(out, "To return to Compose")
-	for _, line := range strings.Split(strings.TrimSpace(rest), "\n")[1:] {
-		switch words := strings.Fields(line); words[0] {
-		case "orchctl":
-			a.run(a.orchctl(words[1:]...)...)
-		case "docker":
-			a.expectNoServices()
-			a.run(words...)
-		default:
+	_, script, _ := strings.Cut(strings.TrimSpace(rest), "\n")
+	for line := range strings.Lines(script) {
+		if program := strings.Fields(line)[0]; program != "orchctl" && program != "docker" {
 			a.t.Fatalf("the way back has the unexpected command %q", line)
 		}
 	}
+	a.expectIn(script, "--addr '"+cmp.Or(a.addr, a.via.Socket)+"' &&") // it must not reach another cluster
+	a.run("env", "PATH="+binaries.Dir+":"+os.Getenv("PATH"), "sh", "-c", script)
+	a.expectNoServices()
 	if got := a.run("docker", "exec", a.db, "sh", "-ec", describeFiles); got != a.files {
 		a.t.Errorf("files after the way back:\n%s\nwant:\n%s", got, a.files)
 	}

@@ -3,6 +3,7 @@ package apply
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -65,6 +66,7 @@ func (o applyFlags) newApplier(cmd *cobra.Command, session *cli.Session) (*appli
 	a := &applier{Session: session, settings: o.settings, ctx: cmd.Context(), prompts: promptsOf(cmd, session)}
 	a.alwaysBuild, a.noBuild = o.source.input.Build, o.source.input.NoBuild
 	a.recordsCommit = len(o.source.files) == 0 || o.source.files[0] != "-"
+	a.connectionFlags = func() []string { return connectionFlagsOf(cmd) }
 	source := o.source
 	source.input.TakeOver = o.takeOver
 	source.input.ProjectName, a.projectChosen = session.ExplicitProject()
@@ -73,6 +75,17 @@ func (o applyFlags) newApplier(cmd *cobra.Command, session *cli.Session) (*appli
 	}
 	input, err := source.load(cmd)
 	return a, input, err
+}
+
+// connectionFlagsOf returns the flags that select the cluster, quoted for a shell. Once the command has connected,
+// they also have the values of $ORCH_ADDR and $ORCH_CONTEXT.
+func connectionFlagsOf(cmd *cobra.Command) (words []string) {
+	for _, name := range []string{"context", "addr"} {
+		if value := cmd.Flag(name).Value.String(); value != "" {
+			words = append(words, "--"+name, "'"+strings.ReplaceAll(value, "'", `'\''`)+"'")
+		}
+	}
+	return words
 }
 
 func promptsOf(cmd *cobra.Command, session *cli.Session) prompts {

@@ -16,7 +16,7 @@ import (
 // directories to import.
 func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	a.warnOfPostgresVersions(specs, plans)
-	if err := a.confirmUnfinishedTakeOver(plans); err != nil {
+	if err := a.checkUnfinishedTakeOver(plans); err != nil {
 		return nil, err
 	}
 	if !a.target().isDisposable() && !a.startEmpty && a.warnOfDockerVolumes(file, specs, plans) {
@@ -29,8 +29,8 @@ func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]
 	return a.offerImports(file.binds.Imports, specs, plans)
 }
 
-// confirmUnfinishedTakeOver asks before a plain apply starts a service on data that Compose may have changed since.
-func (a *applier) confirmUnfinishedTakeOver(plans []Result) error {
+// checkUnfinishedTakeOver keeps a plain apply from starting a service on data that Compose may have changed since.
+func (a *applier) checkUnfinishedTakeOver(plans []Result) error {
 	var filled []string
 	for _, p := range plans {
 		for _, v := range p.Volumes {
@@ -49,12 +49,10 @@ func (a *applier) confirmUnfinishedTakeOver(plans []Result) error {
 	if i < 0 {
 		return err
 	}
-	printLine(a.Stderr, "warning: volume %s is from an unfinished take-over of project %s, and lacks what Compose has "+
-		"written since; to finish that, run 'orchctl apply --take-over'", existing[i].Name, existing[i].TakeOver.Project)
-	if a.dry {
-		return nil
-	}
-	return a.askToConfirm("Start on that copy?")
+	return fmt.Errorf("volume %s is from an unfinished take-over of project %s, and lacks what Compose has "+
+		"written since: finish that with 'orchctl apply --take-over', or delete the copy with 'orchctl volume rm %[1]s'"+
+		"\nif Compose no longer has the data, first save them with 'orchctl volume export %[1]s', and import them afterwards",
+		existing[i].Name, existing[i].TakeOver.Project)
 }
 
 // warnOfDockerVolumes shows how to import each new volume that the local Docker has, and reports whether

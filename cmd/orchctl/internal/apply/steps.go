@@ -44,6 +44,8 @@ type applier struct {
 	ctx     context.Context
 	prompts prompts
 	client  *api.Client // set by lock or convert
+	// connectionFlags is set by newApplier; see connectionFlagsOf.
+	connectionFlags func() []string
 	// report is held back until the plans show whether anything changes.
 	report composeReport
 	notes  shownNotes

@@ -29,6 +29,8 @@ type takeOverTarget struct {
 	// moveErr is the complete error of step 3 or 4. applying is set from step 5 on.
 	moveErr  error
 	applying bool
+	// stopping is set from step 3 on, whose errors say what has become of the old containers.
+	stopping bool
 }
 
 // takeOverFrom replaces the steps of applyInput from build on.
@@ -37,15 +39,10 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	a.otherTarget = t
 	directories := c.file.binds.Imports
 	c.file.binds.Imports, a.startEmpty = nil, true // checkData has nothing to ask
+	defer func() { err = t.explainEarlierStop(err, c.specs) }()
 	if err := t.findContainers(c, volumes.owners); err != nil {
 		return err
 	}
-	defer func() {
-		if err != nil && !a.deploying && t.move.HasStopped() {
-			err = fmt.Errorf("%w\nthe old containers are still stopped from an earlier take-over: "+
-				"repeat the command when this is solved", err)
-		}
-	}()
 	if c.plans, err = t.planServices(c, volumes); err != nil {
 		return err
 	}
@@ -70,6 +67,18 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	return t.deploy(c)
 }
 
+// explainEarlierStop adds the way back to the error of a run that has found the old application stopped.
+func (t *takeOverTarget) explainEarlierStop(err error, specs []fsm.Spec) error {
+	if err == nil || t.stopping || t.applying {
+		return err
+	}
+	if t.move == nil || !t.move.HasStopped() {
+		return err
+	}
+	return fmt.Errorf("%w\nthe old containers are still stopped from an earlier take-over\n%s",
+		err, t.move.WayBack(t.hasServices(specs[0].Project)))
+}
+
 func (t *takeOverTarget) progress() io.Writer {
 	if t.Output == "json" {
 		return t.Stderr
@@ -88,7 +97,7 @@ func (t *takeOverTarget) findContainers(c change, owners api.Owners) (err error)
 	}
 	project := c.specs[0].Project
 	t.move, err = takeover.Find(t.ctx, takeover.Config{Session: t.Session, Client: t.client, Out: t.progress(),
-		Project: project, Dir: c.file.dir, Applied: hasValue(owners.Services, project)})
+		Project: project, Dir: c.file.dir, Applied: hasValue(owners.Services, project), ConnectionFlags: t.connectionFlags()})
 	if err == nil && !t.projects.userIsScoped() {
 		err = t.move.CheckRole(t.ctx)
 	}
@@ -255,6 +264,7 @@ func (t *takeOverTarget) moveData(specs []fsm.Spec) error {
 		return fmt.Errorf("%v\nnothing was stopped", err)
 	}
 	fmt.Fprintln(t.progress(), "step 3 of 5: stopping the old containers")
+	t.stopping = true
 	err := t.move.Stop(t.ctx)
 	if err == nil {
 		fmt.Fprintln(t.progress(), "step 4 of 5: importing the data")

@@ -51,11 +51,23 @@ func (m *Move) ChooseNodes(ctx context.Context, requiredNode func(string, map[st
 		m.plan.Imports[i].Node, nodes[im.Volume] = node, node
 		needed[node] += im.Size
 		if needed[node] > accepted.Room {
-			return fmt.Errorf("%s does not fit: the move needs %s on node %s, which has room for %s: "+
-				"free some space there", im.Source, formatSize(needed[node]), node, formatSize(accepted.Room))
+			return fmt.Errorf("%s does not fit: the move needs %s on node %s, which has room for %s: %s",
+				im.Source, formatSize(needed[node]), node, formatSize(accepted.Room), m.spaceAdvice(node))
 		}
 	}
 	return nil
+}
+
+// spaceAdvice names the copies of an earlier run, which take space until their replacements are complete.
+func (m *Move) spaceAdvice(node string) string {
+	advice := "free some space there"
+	for _, im := range m.plan.Imports {
+		info, _ := await.FindVolume(m.facts.volumes, im.Volume)
+		if info.Node == node && m.facts.hasUnfinishedCopy(im.Volume) {
+			advice += fmt.Sprintf("\n'orchctl volume rm %s' deletes only an earlier copy of %s", im.Volume, im.Source)
+		}
+	}
+	return advice
 }
 
 // boundVolumes returns the nodes of the volumes that exist, or whose services ask for labels. The cluster does not

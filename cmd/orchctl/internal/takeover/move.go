@@ -29,6 +29,8 @@ type Config struct {
 	Project, Dir string
 	// Applied is set if the cluster has a service of the project.
 	Applied bool
+	// ConnectionFlags select the cluster in a printed command. They are quoted for a shell.
+	ConnectionFlags []string
 }
 
 // Move is one run of a take-over.
@@ -40,7 +42,7 @@ type Move struct {
 	recordPath    string
 }
 
-// Find finds the application's containers in the local Docker.
+// Find finds the application's containers in the local Docker. Once it has them, it returns a Move even with an error.
 func Find(ctx context.Context, c Config) (*Move, error) {
 	m := &Move{config: c, facts: facts{project: c.Project, applied: c.Applied, images: map[string]dockerImage{}}}
 	f := &m.facts
@@ -69,6 +71,9 @@ func Find(ctx context.Context, c Config) (*Move, error) {
 	}
 	if m.recordPath, err = recordPath(f.composeProject); err == nil {
 		f.earlier, err = readRecord(m.recordPath)
+	}
+	if err == nil {
+		err = m.readNodes(ctx) // WayBack needs the local node, even without a plan
 	}
 	return m, err
 }
@@ -116,16 +121,27 @@ func (m *Move) requestContext(ctx context.Context) (context.Context, context.Can
 	return context.WithTimeout(ctx, m.config.Session.Timeout)
 }
 
-func (m *Move) readCluster(ctx context.Context) error {
-	ctx, cancel := m.requestContext(api.WithProjects(ctx, nil)) // no certificate belongs to the project yet
+func (m *Move) readNodes(ctx context.Context) error {
+	ctx, cancel := m.requestContext(api.WithProjects(ctx, nil))
 	defer cancel()
-	f, client := &m.facts, m.config.Client
-	status, err := client.Status(ctx)
+	f := &m.facts
+	status, err := m.config.Client.Status(ctx)
 	if err != nil {
 		return err
 	}
 	f.nodes = slices.DeleteFunc(status.Nodes, func(n api.NodeInfo) bool { return n.Status == fsm.NodeLeft })
 	f.localNode, _ = api.LocalNode(f.nodes)
+	if f.localNode.ID != "" && f.localNode.Level == 0 {
+		return fmt.Errorf("node %s on this server did not report whether it has ports 80 and 443: "+
+			"check it with 'orchctl status', and repeat the command", f.localNode.ID)
+	}
+	return nil
+}
+
+func (m *Move) readCluster(ctx context.Context) error {
+	ctx, cancel := m.requestContext(api.WithProjects(ctx, nil)) // no certificate belongs to the project yet
+	defer cancel()
+	f, client := &m.facts, m.config.Client
 	if f.localNode.PortsDeferred {
 		if err := client.MayOpenPorts(ctx, f.localNode.ID); err != nil {
 			return fmt.Errorf("give ports 80 and 443 to node %s: %w", f.localNode.ID, err)
@@ -183,7 +199,11 @@ func (m *Move) OpenPorts(ctx context.Context) error {
 	if !m.facts.localNode.PortsDeferred {
 		return nil
 	}
-	ctx, cancel := m.requestContext(ctx)
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	// The node would go on with an interrupted request, and Restart would find the ports taken.
+	ctx, cancel := m.requestContext(context.WithoutCancel(ctx))
 	defer cancel()
 	return m.config.Client.OpenPorts(ctx, m.facts.localNode.ID)
 }

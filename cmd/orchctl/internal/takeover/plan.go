@@ -185,27 +185,40 @@ func (p *Plan) planImage(f facts, s Service) {
 
 // checkResumable refuses to call a move finished unless the cluster has all that the old application wrote.
 func (p *Plan) checkResumable(f facts) {
-	const choices = "to move the old data, run 'orchctl down -p %[1]s' and repeat this command; " +
-		"to keep the cluster's data, apply without --take-over, with the old containers stopped"
+	reason := p.whyNotResumable(f)
+	if reason == "" {
+		return
+	}
+	p.refuse("project %s already has services in the cluster, but %s\n"+
+		"to keep the cluster's data, stop the old containers, turn their restart policy off, and apply without --take-over\n"+
+		"to move the old data instead, which takes the services down and loses all that they have written: "+
+		"run 'orchctl down -p %[1]s', save each of its volumes with 'orchctl volume export NAME', "+
+		"delete it with 'orchctl volume rm NAME', and repeat this command", f.project, reason)
+}
+
+// whyNotResumable returns "" if an earlier run has finished steps 3 and 4, and nothing has undone them.
+func (p *Plan) whyNotResumable(f facts) string {
 	for _, c := range f.old {
 		if c.State.Running {
-			p.refuse("project %s already has services in the cluster, and container %s runs too: "+choices,
-				f.project, c.Name)
-			return
+			return fmt.Sprintf("container %s runs too", c.Name)
+		}
+		if policy := c.restartPolicy(); policy != noRestart {
+			return fmt.Sprintf("container %s still has the restart policy %s", c.Name, policy)
+		}
+		if _, recorded := f.earlier[c.ID]; !recorded && len(p.Imports) == 0 { // otherwise the volumes show it
+			return fmt.Sprintf("no take-over has stopped container %s", c.Name)
 		}
 	}
 	for _, im := range p.Imports {
 		mark := f.takeOverOf(im.Volume)
 		if mark.Project != f.project {
-			p.refuse("project %s already has services in the cluster, but volume %s is not from a take-over: "+choices,
-				f.project, im.Volume)
-			return
+			return fmt.Sprintf("volume %s is not from a take-over, or has been moved or replaced since", im.Volume)
 		}
 		if lastStart(f.old) > mark.LastStart {
-			p.refuse("the old containers of project %s have run since their data were imported: "+choices, f.project)
-			return
+			return "the old containers have run since their data were imported"
 		}
 	}
+	return ""
 }
 
 // neededPorts returns the ports that the cluster will open on this server.

@@ -57,6 +57,20 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 		return func(f *facts) {
 			imported(mark)(f)
 			f.applied, f.old[0].State.Running, f.old[1].State.Running = true, false, false
+			f.old[0].HostConfig.RestartPolicy.Name, f.old[1].HostConfig.RestartPolicy.Name = noRestart, noRestart
+		}
+	}
+	appliedWithoutData := func(earlier record) func(*facts) {
+		return func(f *facts) {
+			applied(fsm.TakeOver{})(f)
+			f.old, f.earlier = f.old[1:], earlier
+		}
+	}
+	removedFromPort443 := func(target string, env ...string) func(*facts) {
+		return func(f *facts) {
+			c := onPort443(running("shop", "front", extra))
+			c.Mounts[0].Destination, c.Config.Env = target, env
+			f.old = append(f.old, c)
 		}
 	}
 	for _, c := range []struct {
@@ -75,8 +89,11 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 		}, "would get both", ""},
 		{"removed service", func(f *facts) { f.old = append(f.old, running("shop", "queue", extra)) },
 			"add service queue", "nothing replaces it"},
-		{"replaced proxy", func(f *facts) { f.old = append(f.old, onPort443(running("shop", "caddy", extra))) },
-			"", "with the proxy"},
+		{"replaced Traefik", removedFromPort443("/letsencrypt"), "", "with the proxy"},
+		{"replaced Caddy", removedFromPort443("/data", "CADDY_VERSION=v2"), "", "with the proxy"},
+		{"site of a Caddy", removedFromPort443("/srv", "CADDY_VERSION=v2"), "add service front", "nothing replaces it"},
+		{"renamed application", removedFromPort443("/var/www/html"), "add service front", "nothing replaces it"},
+		{"application with Caddy's path", removedFromPort443("/data"), "add service front", "nothing replaces it"},
 		{"target with other data", imported(fsm.TakeOver{}), "already has data", ""},
 		{"target of another project", imported(fsm.TakeOver{Project: "blog"}), "already has data", ""},
 		{"target that was mounted", imported(fsm.TakeOver{Project: "shop", Mounted: true}), "already has data", ""},
@@ -84,6 +101,13 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 		{"repeat of step 5", applied(fsm.TakeOver{Project: "shop", LastStart: 1000}), "", ""},
 		{"old writes since step 5", applied(fsm.TakeOver{Project: "shop", LastStart: 999}), "have run since", ""},
 		{"plain apply before", applied(fsm.TakeOver{}), "not from a take-over", ""},
+		{"advice to begin again", applied(fsm.TakeOver{}), "'orchctl volume rm NAME', and repeat", ""},
+		{"restart policy is on", func(f *facts) {
+			applied(fsm.TakeOver{Project: "shop", LastStart: 1000})(f)
+			f.old[1].HostConfig.RestartPolicy.Name = "always"
+		}, "restart policy always", ""},
+		{"no data, stopped by hand", appliedWithoutData(nil), "no take-over has stopped", ""},
+		{"no data, repeat of step 5", appliedWithoutData(record{"shopweb": {Running: true}}), "", ""},
 		{"both run", func(f *facts) { f.applied = true }, "runs too", ""},
 		{"other writer", func(f *facts) { f.others = []container{running("blog", "cron", dbVolume)} },
 			"blog_cron_1 of Compose project blog also uses", ""},
@@ -147,10 +171,11 @@ func TestWayBackAfterKillStartsOnlyWhatRan(t *testing.T) {
 		f.earlier[c.ID] = f.earlier.stateOf(c)
 		f.old[i].State.Running, f.old[i].HostConfig.RestartPolicy.Name = false, noRestart
 	}
-	want := strings.Join([]string{":", "orchctl down -p shop --yes", api.DeferPortsCommand,
+	want := strings.Join([]string{":\n    orchctl down -p shop --yes --context prod", api.DeferPortsCommand,
 		"docker update --restart=always shop_caddy_1 shop_web_1", "docker update --restart=on-failure:3 shop_db_1",
-		"docker start shop_db_1", "docker start shop_web_1", "docker start shop_caddy_1"}, "\n    ")
-	if got := (&Move{facts: f, plan: newPlan(f)}).WayBack(true); !strings.HasSuffix(got, want) {
+		"docker start shop_db_1", "docker start shop_web_1", "docker start shop_caddy_1"}, " &&\n    ")
+	m := &Move{facts: f, config: Config{ConnectionFlags: []string{"--context", "prod"}}}
+	if got := m.WayBack(true); !strings.HasSuffix(got, want) {
 		t.Errorf("way back = %s\nwant%s", got, want)
 	}
 }

@@ -88,15 +88,19 @@ func (f facts) takeOverOf(volume string) fsm.TakeOver {
 	return info.TakeOver
 }
 
+// hasUnfinishedCopy reports whether an earlier run has imported a volume that no service has mounted since.
+func (f facts) hasUnfinishedCopy(volume string) bool {
+	mark := f.takeOverOf(volume)
+	return mark.IsUnfinished() && mark.Project == f.project
+}
+
 // checkTargets refuses to replace data that may exist nowhere else. The cluster checks that again at the import.
 func (p *Plan) checkTargets(f facts) {
 	for _, im := range p.Imports {
-		mark := f.takeOverOf(im.Volume)
-		isOwnCopy := mark.IsUnfinished() && mark.Project == f.project
 		hasData := slices.ContainsFunc(f.volumes, func(v api.VolumeInfo) bool {
 			return v.Matches(im.Volume) && v.Status != api.VolumeNotCreated
 		})
-		if hasData && !isOwnCopy {
+		if hasData && !f.hasUnfinishedCopy(im.Volume) {
 			p.refuse("volume %s already has data in the cluster, which %s would replace: if you do not need them, "+
 				"run 'orchctl volume rm %[1]s'; otherwise give the volume another name in the file", im.Volume, im.Source)
 		}
@@ -144,8 +148,8 @@ func (p *Plan) checkMount(f facts, c container, m mount) {
 	case inFile:
 		p.refuse(problem+"give service %s a volume of scope cluster at %s", m, c.Name, s.Name, m.Destination)
 	default:
-		p.refuse(problem+"add service %s to the file or pass its --profile; to leave the volume behind, "+
-			"stop the container and run 'docker rm %[2]s'", m, c.Name, c.service())
+		p.refuse(problem+"add service %s to the file under that name, or pass its --profile; "+
+			"to leave the volume behind, stop the container and run 'docker rm %[2]s'", m, c.Name, c.service())
 	}
 }
 
@@ -160,12 +164,26 @@ func fateOfBind(spec fsm.Spec, target string) string {
 	return "is left out"
 }
 
-// belongsToReplacedProxy reports whether a container that has port 80 or 443, and has left the file, mounts a volume.
-// That has its certificates. The user cannot remove the container first without taking the application down.
+// certificateDirectories are where proxies usually have their certificates and ACME challenges.
+var certificateDirectories = []string{"/acme", "/certs", "/letsencrypt", "/etc/letsencrypt", "/etc/nginx/certs",
+	"/etc/nginx/ssl", "/etc/traefik/acme", "/etc/traefik/certs", "/var/www/certbot"}
+
+// keepsCertificatesAt counts Caddy's directories only in its image, because applications use the same paths.
+func (c container) keepsCertificatesAt(dir string) bool {
+	if dir == "/data" || dir == "/config" {
+		return variablesOf(c.Config.Env)["CADDY_VERSION"] != ""
+	}
+	return slices.Contains(certificateDirectories, dir)
+}
+
+// belongsToReplacedProxy reports whether a volume has the certificates of a container that has port 80 or 443, and
+// has left the file. The user cannot remove that container first without taking the application down.
 func (f facts) belongsToReplacedProxy(volume mount) bool {
 	return slices.ContainsFunc(f.old, func(c container) bool {
 		_, inFile := f.serviceOf(c)
-		mountsIt := slices.ContainsFunc(c.Mounts, func(m mount) bool { return m.Name == volume.Name })
+		mountsIt := slices.ContainsFunc(c.Mounts, func(m mount) bool {
+			return m.Name == volume.Name && c.keepsCertificatesAt(m.Destination)
+		})
 		return !inFile && c.publishesWebPort() && mountsIt
 	})
 }

@@ -65,26 +65,29 @@ func (m *Move) DNSChange() string {
 }
 
 // WayBack returns the commands that return to Compose, below a heading. hasServices reports whether the cluster may
-// run a part of the application.
+// have got a part of the application since Find. Each command runs only if the one before it has succeeded.
 func (m *Move) WayBack(hasServices bool) string {
-	lines := []string{"To return to Compose, with the data as they were when it stopped:"}
-	if hasServices {
-		lines = append(lines, "orchctl down -p "+m.facts.project+" --yes")
+	const heading = "To return to Compose, with the data as they were when it stopped:"
+	plan := Plan{Stops: planStops(m.facts)} // the run may have failed before it had a plan
+	var lines []string
+	if hasServices || m.facts.applied {
+		down := "orchctl down -p " + m.facts.project + " --yes"
+		lines = append(lines, strings.Join(append([]string{down}, m.config.ConnectionFlags...), " "))
 	}
 	if m.facts.localNode.ID != "" && slices.ContainsFunc(m.facts.old, container.publishesWebPort) {
 		lines = append(lines, api.DeferPortsCommand)
 	}
-	for _, args := range m.plan.policyCommands() {
+	for _, args := range plan.policyCommands() {
 		lines = append(lines, "docker "+strings.Join(args, " "))
 	}
-	stages := m.plan.startOrder()
+	stages := plan.startOrder()
 	for _, names := range stages {
 		lines = append(lines, "docker start "+strings.Join(names, " "))
 	}
 	if len(stages) == 0 { // the user had stopped them all
 		lines = append(lines, "docker compose -p "+fsm.CommandArgument(m.facts.composeProject, "PROJECT")+" start")
 	}
-	return strings.Join(lines, "\n    ")
+	return heading + "\n    " + strings.Join(lines, " &&\n    ")
 }
 
 // policyCommands returns the arguments of the docker commands that restore the restart policies.
