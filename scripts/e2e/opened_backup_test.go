@@ -58,7 +58,6 @@ func TestDeletedRowsGuide(t *testing.T) {
 	c.must(os.WriteFile(filepath.Join(dir, "compose.yaml"), fmt.Appendf(nil, deletedRowsFile, images+":15"), 0o600))
 	sh("orchctl backup init " + repository + " --password-file password\norchctl apply --yes --start-empty --wait 5m")
 	query("create table orders as select n id, 40 + n % 10 customer from generate_series(1, 100) n")
-	query("alter system set fsync = off") // or the copy's crash recovery syncs each file, which is slow on a busy disk
 	sh("orchctl volume backup data")
 	beforeMistake := time.Now().Format(time.DateTime)
 	query("delete from orders where customer = 42; insert into orders values (1000, 7)")
@@ -68,7 +67,6 @@ func TestDeletedRowsGuide(t *testing.T) {
 	if name == nil {
 		t.Fatal("the output does not end with the command that removes the copy")
 	}
-	sh("orchctl logs -p shop-" + name[1])
 	sh(strings.NewReplacer("backup-k3xq", name[1], "preview rm", "preview rm --yes").Replace(string(guide[2])))
 	if got := query("select count(*), sum(id) from orders"); !strings.Contains(got, "101|6050") {
 		t.Errorf("count and sum of the orders = %q, want all earlier ones and the later one", got)
