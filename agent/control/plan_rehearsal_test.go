@@ -65,3 +65,17 @@ func TestOpenedBackupNeverSleepsAndYieldsOnlyToProduction(t *testing.T) {
 		t.Errorf("copy = %+v, want it removed", p.Preview)
 	}
 }
+
+func TestPreviewSleepsBeforeAnOpenedBackupIsRemoved(t *testing.T) {
+	c := newPreviewCluster(t, 4096)
+	c.Level = fsm.IntegrityLevel
+	c.do(fsm.PutPreview{Parent: "shop", Name: "b", Expires: 1e12, Rehearsal: true, OpenedBackup: true})
+	c.do(fsm.PutService{Spec: previewSpec("shop-b", "db", 1024)})
+	c.run(time.Minute)
+	c.up("p", 1024)
+	c.run(time.Minute)
+	c.wantRunning("b-db", "p-s0")
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 2200)})
+	c.run(time.Minute)
+	c.wantRunning("prod-web", "b-db")
+}

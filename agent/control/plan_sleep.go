@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ type awakePreview struct {
 	services []fsm.Service
 }
 
-// awakePreviews returns them, the longest idle first.
+// awakePreviews returns them, the longest idle first. Opened backups come last, because they cannot wake again.
 func awakePreviews(v *fsm.State) (previews []awakePreview) {
 	for i := range v.Projects {
 		if p := &v.Projects[i]; p.Preview.Parent != "" && !p.Preview.Sleep.Asleep && !p.Preview.Removing {
@@ -27,8 +28,15 @@ func awakePreviews(v *fsm.State) (previews []awakePreview) {
 			}
 		}
 	}
-	slices.SortStableFunc(previews, func(a, b awakePreview) int { return cmp.Compare(a.Preview.Sleep.LastUsed, b.Preview.Sleep.LastUsed) })
+	slices.SortStableFunc(previews, func(a, b awakePreview) int { return cmp.Compare(a.sleepOrder(), b.sleepOrder()) })
 	return previews
+}
+
+func (p awakePreview) sleepOrder() int64 {
+	if p.Preview.OpenedBackup {
+		return math.MaxInt64
+	}
+	return p.Preview.Sleep.LastUsed
 }
 
 func (p awakePreview) idleTime(now int64) time.Duration {
