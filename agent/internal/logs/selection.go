@@ -22,6 +22,10 @@ func (s selection) matchingSources(v *fsm.State, service, project string) (sourc
 	if !allowed || !requested {
 		return nil, false
 	}
+	// An opened backup needs an admin. The API can check that only for a named project or a current service.
+	if v.IsOpenedBackup(project) && s.Project == "" && !hasService(v, service, project) {
+		return nil, false
+	}
 	// A name that has passed to another project means the current service.
 	if current, ok := v.Service(service); ok && current.Spec.Project != project && s.Project == "" && s.projects == nil {
 		return nil, false
