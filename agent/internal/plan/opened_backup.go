@@ -43,7 +43,7 @@ type OpenedService struct {
 	Service string `json:"service"` // in the cluster
 	Image   string `json:"image"`
 	Port    int    `json:"port,omitempty"`
-	// Revision is the parent's. RanThen is false if it is today's, and Reason then says why.
+	// Revision is the parent's. Unless it is known to have run on these data, Reason says why it was chosen.
 	Revision uint64 `json:"revision"`
 	RanThen  bool   `json:"ran_then"`
 	Reason   string `json:"reason,omitempty"`
@@ -127,28 +127,30 @@ func (o *opener) considerService(sv fsm.Service) error {
 	return nil
 }
 
-// chooseRevision returns the revision that fits the data, or else today's and the reason.
+// chooseRevision returns the revision that fits the data, or else today's. It gives a reason unless that ran then.
 func (o *opener) chooseRevision(sv fsm.Service) (_ fsm.Revision, ranThen bool, reason string) {
 	then, kept := o.choice.revisionOf(o.view.History(o.options.Parent), sv)
 	today := sv.Newest()
 	today.Spec = sv.Spec
 	switch check := o.options.CheckRevision; {
 	case !kept:
-		return today, false, "no revision of that time is kept"
+		return today, false, "no revision of that time is kept, so this is today's"
 	case then.Number == today.Number:
 		return today, true, ""
 	case then.Spec.Project != o.options.Parent:
 		reason = "belonged to another project"
 	case len(then.Spec.Mounts) > 0:
 		reason = "mounts a host path"
-	case o.view.ImageLost(then):
+	case o.view.ImageLost(then.Revision):
 		reason = "has an image that no node has any more"
 	case check != nil && check(sv.Name, then.Number) != nil:
 		reason = "needs an unscoped user"
+	case then.failed != 0:
+		return then.Revision, false, fmt.Sprintf("the failed revision %d may have changed the data since", then.failed)
 	default:
-		return then, true, ""
+		return then.Revision, true, ""
 	}
-	return today, false, fmt.Sprintf("revision %d %s", then.Number, reason)
+	return today, false, fmt.Sprintf("revision %d %s, so this is today's", then.Number, reason)
 }
 
 // lackingData says which data of a service cannot be opened, and how to read them instead.
@@ -209,6 +211,13 @@ func (o *opener) addVolume(key string, s StoredSnapshot) {
 	from := fsm.RestoreSource{Key: s.Key, Backup: s.ID, At: s.At.UnixMilli()}
 	p.Restore.Volumes = append(p.Restore.Volumes, fsm.RestoredVolume{Key: key, From: from})
 	p.Restore.Bytes += s.Bytes
+	if s.Unreported {
+		o.addNotes("backup " + s.name() + " was not reported as stored, so it may be incomplete")
+	}
+	for _, other := range o.choice.otherReplicas(s) {
+		o.addNotes(fmt.Sprintf("volume %s is left out, because the copy has one replica: open it with --from %.8s",
+			other.Key, other.ID))
+	}
 }
 
 // renameDependencies also drops those on services that do not start.

@@ -20,6 +20,8 @@ type StoredSnapshot struct {
 	// Checkpoint is 0 for an ordinary backup. SetAside marks the data that a rollback has replaced.
 	Checkpoint uint64
 	SetAside   bool
+	// Unreported marks a backup after the last one that was reported as stored. It may be incomplete.
+	Unreported bool
 }
 
 func (s StoredSnapshot) volume() string { return fsm.VolumeRecord{Key: s.Key}.Name() }
@@ -44,6 +46,8 @@ func (s StoredSnapshot) belongsTo(v *fsm.State, h fsm.ProjectHistory) bool {
 
 // backupChoice is the data that --from or --at means. Its lists begin with the newest snapshot.
 type backupChoice struct {
+	// named are those whose own ID --from gives. They come before the other replicas of their checkpoint.
+	named []StoredSnapshot
 	// requested are the snapshots of --from, or else all up to the time.
 	requested []StoredSnapshot
 	// earlier are all up to the time, for the volumes that --from does not have.
@@ -61,9 +65,12 @@ func chooseBackups(v *fsm.State, o OpenOptions) (c backupChoice, err error) {
 			return c, err
 		}
 		c.until = c.requested[0].At
+		c.named = slices.DeleteFunc(slices.Clone(c.requested), func(s StoredSnapshot) bool {
+			return !strings.HasPrefix(s.ID, o.From)
+		})
 	}
 	c.earlier = slices.DeleteFunc(own, func(s StoredSnapshot) bool {
-		return s.SetAside || (!c.until.IsZero() && s.At.After(c.until))
+		return s.SetAside || s.Unreported || (!c.until.IsZero() && s.At.After(c.until))
 	})
 	if o.From == "" {
 		c.requested = c.earlier
@@ -109,10 +116,24 @@ func newestOf(list []StoredSnapshot, volume fsm.Volume) (StoredSnapshot, bool) {
 
 // snapshotOf returns what a volume is restored from.
 func (c backupChoice) snapshotOf(volume fsm.Volume) (StoredSnapshot, bool) {
-	if s, found := newestOf(c.requested, volume); found {
-		return s, true
+	for _, list := range [][]StoredSnapshot{c.named, c.requested, c.earlier} {
+		if s, found := newestOf(list, volume); found {
+			return s, true
+		}
 	}
-	return newestOf(c.earlier, volume)
+	return StoredSnapshot{}, false
+}
+
+// otherReplicas returns the newest requested snapshot of each replica that is not the chosen one.
+func (c backupChoice) otherReplicas(chosen StoredSnapshot) (others []StoredSnapshot) {
+	seen := map[string]bool{chosen.Key: true}
+	for _, s := range c.requested {
+		if s.volume() == chosen.volume() && !seen[s.Key] {
+			seen[s.Key] = true
+			others = append(others, s)
+		}
+	}
+	return others
 }
 
 // isRequested reports whether the user has asked for the files of a volume.
@@ -129,10 +150,17 @@ func (c backupChoice) describeLimit() string {
 	return " up to " + c.until.UTC().Format(time.RFC3339)
 }
 
+// pastRevision is the last revision before a snapshot that has not failed.
+type pastRevision struct {
+	fsm.Revision
+	// failed is the number of a later one that may have run then, or 0.
+	failed uint64
+}
+
 // revisionOf returns the revision that ran when a service's data were copied, if it is kept.
-func (c backupChoice) revisionOf(h fsm.ProjectHistory, sv fsm.Service) (fsm.Revision, bool) {
+func (c backupChoice) revisionOf(h fsm.ProjectHistory, sv fsm.Service) (pastRevision, bool) {
 	if len(c.requested) == 0 {
-		return fsm.Revision{}, false
+		return pastRevision{}, false
 	}
 	revision, kept := revisionAt(h, sv, c.requested[0])
 	// Its own volumes may have been copied earlier than the project's last one.
@@ -150,18 +178,23 @@ func (c backupChoice) revisionOf(h fsm.ProjectHistory, sv fsm.Service) (fsm.Revi
 
 // revisionAt returns the last revision before a snapshot that has not failed. kept is false if a later one may
 // have run then, and has been dropped.
-func revisionAt(h fsm.ProjectHistory, sv fsm.Service, s StoredSnapshot) (_ fsm.Revision, kept bool) {
+func revisionAt(h fsm.ProjectHistory, sv fsm.Service, s StoredSnapshot) (past pastRevision, kept bool) {
 	checkpoint, _ := h.Checkpoint(s.Checkpoint)
 	at := max(s.At.UnixMilli(), checkpoint.At) // the repository has only whole seconds
 	for i, r := range slices.Backward(sv.Revisions) {
-		if r.At > at || r.Outcome == fsm.Failed {
+		if r.At > at {
 			continue
 		}
+		if r.Outcome == fsm.Failed {
+			past.failed = max(past.failed, r.Number)
+			continue
+		}
+		past.Revision = r
 		hasNoGap := i+1 == len(sv.Revisions) || sv.Revisions[i+1].Number == r.Number+1
-		return r, hasNoGap || slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
+		return past, hasNoGap || slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
 			deployed, _ := d.Service(sv.Name)
 			return s.Checkpoint != 0 && d.NextCheckpoint == s.Checkpoint && deployed.Revision == r.Number
 		})
 	}
-	return fsm.Revision{}, false
+	return pastRevision{}, false
 }

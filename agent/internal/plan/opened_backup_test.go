@@ -48,6 +48,7 @@ func TestOpeningChoosesTheData(t *testing.T) {
 		{ID: "a4", Key: "data", At: at(4), Current: true, Checkpoint: 4},
 		{ID: "a5", Key: "data", At: at(5), Current: true, Checkpoint: 5, SetAside: true},
 		{ID: "f5", Key: "files", At: at(5), Current: true, Checkpoint: 5, SetAside: true},
+		{ID: "d7", Key: "data", At: at(7), Current: true, Unreported: true},
 		{ID: "e6", Key: "data", At: at(6)},
 		{ID: "b6", Key: "blog", At: at(6), Current: true},
 	}
@@ -64,6 +65,7 @@ func TestOpeningChoosesTheData(t *testing.T) {
 		{OpenOptions{From: "cp-5"}, "[data=cp-5 files=cp-5 db:1 web:1]"},
 		{OpenOptions{From: "a3"}, "[data=a3 db:1]"},
 		{OpenOptions{From: "f2", Services: both}, "[data=a1 files=f2 db:1 web:1]"},
+		{OpenOptions{From: "d7"}, "[data=d7 db:1] [backup d7 was not reported"},
 		{OpenOptions{From: "a"}, "several IDs"},
 		{OpenOptions{From: "e6"}, "no such backup"},
 		{OpenOptions{From: "b6"}, "no such backup"},
@@ -96,6 +98,25 @@ func TestOpeningChoosesTheRevisionOfTheData(t *testing.T) {
 		release(fmt.Sprint("db:4.", i))
 	}
 	s.wantOpening("no revision of that time is kept", OpenOptions{}, third)
+}
+
+func TestOpeningNamesAFailedRevisionThatMayHaveRun(t *testing.T) {
+	s := newShop(t)
+	before := s.snapshot("a1", "data")
+	db, _ := s.View().Service("db")
+	db.Spec.Image = "db:2"
+	s.do(fsm.PutService{Spec: db.Spec}, fsm.EndRollout{Service: "db", Revision: 2, Outcome: fsm.Failed})
+	s.wantOpening("[data=a1 db:1]", OpenOptions{}, before)
+	s.wantOpening("db:1 the failed revision 2 may have", OpenOptions{}, s.snapshot("a2", "data"))
+}
+
+func TestOpeningTakesTheNamedReplica(t *testing.T) {
+	s := newShop(t, shopSpec("db", "db:1", fsm.Volume{Name: "data", Scope: fsm.ScopeReplica}))
+	first, second := s.snapshot("a1", fsm.VolumeKey("data", 1)), s.snapshot("b2", fsm.VolumeKey("data", 2))
+	first.Checkpoint, second.Checkpoint = 5, 5
+	s.wantOpening(first.Key+"=cp-5 db:1] [volume "+second.Key+" is left out", OpenOptions{From: "cp-5"}, first, second)
+	s.wantOpening("open it with --from b2", OpenOptions{}, first, second)
+	s.wantOpening(second.Key+"=cp-5 db:1]", OpenOptions{From: "b2"}, first, second)
 }
 
 func TestOpeningRunsNothingThatChangesTheData(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"orch/agent/internal/backoff"
+	"orch/agent/internal/storage"
 	"orch/agent/restic"
 	"orch/fsm"
 )
@@ -98,10 +99,12 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 		s.Logger.Info("stored the export", "id", report.ID)
 	}
 	_ = s.commit(parent, report) // if it is lost, the next pass stores the export again
-	// An opened backup reads without a lock, so a prune would move its data.
 	if report.ID != "" && time.Since(*deletedAt) >= refreshInterval && !s.Member.Views.Committed().IsOpeningBackup() {
 		*deletedAt = time.Now()
-		if err := deleteExpired(ctx, repository, e.Cluster, time.UnixMilli(report.At)); err != nil && ctx.Err() == nil {
+		err := storage.PruneUntilOpened(ctx, s.Member.Views, func(ctx context.Context) error {
+			return deleteExpired(ctx, repository, e.Cluster, time.UnixMilli(report.At))
+		})
+		if err != nil && ctx.Err() == nil {
 			s.Logger.Warn("failed to delete expired exports; retrying in a day", "reason", err)
 		}
 	}

@@ -339,7 +339,8 @@ func (s *backupService) snapshots(ctx context.Context) (list []api.StoredSnapsho
 	v := s.views.Committed()
 	for _, b := range stored {
 		list = append(list, api.StoredSnapshot{ID: b.ID, Key: b.Key, At: b.At, Bytes: b.Bytes, Dump: b.Dump,
-			Current: isCurrentBackup(v, b), Checkpoint: b.Checkpoint, SetAside: b.BeforeRestore})
+			Current: isCurrentBackup(v, b), Checkpoint: b.Checkpoint, SetAside: b.BeforeRestore,
+			Unreported: b.Checkpoint == 0 && !isReportedOrOlder(v, b.Key, b)})
 	}
 	return list, warning, err
 }

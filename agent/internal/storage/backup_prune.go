@@ -17,16 +17,26 @@ type stateWaiter interface {
 
 // pruneUntilNeeded interrupts a prune whose lock holds up a rollback or a checkpoint. restic then releases the
 // lock and leaves a consistent repository, which a later prune cleans up.
-// An opened backup takes no lock, so a prune would move the data that it reads.
 func pruneUntilNeeded(ctx context.Context, views stateWaiter, prune func(context.Context) error) error {
+	needed := func(v *fsm.State) bool {
+		return rollbackNeedsRepository(v) || checkpointIsHeldUp(v) || v.IsOpeningBackup()
+	}
+	return pruneUntil(ctx, views, needed, prune)
+}
+
+// PruneUntilOpened interrupts a prune when a backup is being opened. Every prune must yield to that, because the
+// opening takes no lock, and a prune would move the data that it reads.
+func PruneUntilOpened(ctx context.Context, views stateWaiter, prune func(context.Context) error) error {
+	return pruneUntil(ctx, views, (*fsm.State).IsOpeningBackup, prune)
+}
+
+func pruneUntil(ctx context.Context, views stateWaiter, needed func(*fsm.State) bool,
+	prune func(context.Context) error) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() {
-		needed := func(v *fsm.State) bool {
-			return rollbackNeedsRepository(v) || checkpointIsHeldUp(v) || v.IsOpeningBackup()
-		}
 		if views.WaitFor(ctx, needed) == nil {
 			cancel(errPruneYields)
 		}

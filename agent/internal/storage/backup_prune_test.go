@@ -52,12 +52,15 @@ func TestPruneYieldsToAnOpenedBackup(t *testing.T) {
 	for phase, want := range map[fsm.RestorePhase]error{fsm.RestoreStaging: errPruneYields, fsm.RestoreDone: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			v := &fsm.State{Restores: []fsm.VolumeRestore{{ID: 7, Phase: phase, OpenedBackup: "shop-b"}}}
-			err := pruneUntilNeeded(t.Context(), laterState{v}, func(ctx context.Context) error {
+			prune := func(ctx context.Context) error {
 				sleep.For(ctx, time.Hour)
 				return ctx.Err()
-			})
-			if err != want {
-				t.Errorf("%s: prune = %v, want %v", phase, err, want)
+			}
+			if err := pruneUntilNeeded(t.Context(), laterState{v}, prune); err != want {
+				t.Errorf("%s: routine prune = %v, want %v", phase, err, want)
+			}
+			if err := PruneUntilOpened(t.Context(), laterState{v}, prune); err != want {
+				t.Errorf("%s: other prune = %v, want %v", phase, err, want)
 			}
 		})
 	}

@@ -137,15 +137,20 @@ func expiredCheckpoints(v *fsm.State, inventory restic.Inventory, newestID strin
 // newestGoodBackup returns the ID of the last backup that was reported as stored, or that of the one
 // before if it is no longer in the list. A later snapshot may be incomplete.
 func newestGoodBackup(v *fsm.State, key string, list []restic.Snapshot) string {
-	record, _ := v.BackupRecord(key)
-	newest := record.History.Newest
 	for _, s := range list {
-		isReported := s.Copy == newest.Copy && strings.HasPrefix(s.ID, newest.ID)
-		if isCurrentBackup(v, s) && (isReported || s.Copy < newest.Copy) {
+		if isCurrentBackup(v, s) && isReportedOrOlder(v, key, s) {
 			return s.ID
 		}
 	}
 	return ""
+}
+
+// isReportedOrOlder compares a backup with the last one that was reported as stored.
+func isReportedOrOlder(v *fsm.State, key string, s restic.Snapshot) bool {
+	record, _ := v.BackupRecord(key)
+	newest := record.History.Newest
+	isReported := s.Copy == newest.Copy && strings.HasPrefix(s.ID, newest.ID)
+	return isReported || s.Copy < newest.Copy
 }
 
 // freeSpace deletes the expired backups of all volumes from a full repository, and the data that no
@@ -172,7 +177,7 @@ func (u *backupUploader) freeSpace(ctx context.Context, repository restic.Reposi
 		}
 		damage, failure = cmp.Or(damage, inventory.Damage), cmp.Or(failure, err)
 	}
-	if err := repository.PruneFull(ctx); err != nil {
+	if err := PruneUntilOpened(ctx, u.views, repository.PruneFull); err != nil {
 		return deleted, cmp.Or(damage, failure, err)
 	}
 	return deleted, failure

@@ -111,8 +111,7 @@ func (a invocation) describeOpening(b api.OpenedBackup) {
 		if s.RanThen {
 			cli.Fprintf(a.Stderr, "service %s gets revision %d (%s), which ran then\n", s.Name, s.Revision, s.Image)
 		} else {
-			cli.Fprintf(a.Stderr, "service %s gets today's revision %d (%s), because %s\n",
-				s.Name, s.Revision, s.Image, s.Reason)
+			cli.Fprintf(a.Stderr, "service %s gets revision %d (%s): %s\n", s.Name, s.Revision, s.Image, s.Reason)
 		}
 	}
 	for _, note := range b.Notes {
