@@ -29,6 +29,8 @@ const (
 	MaxOpenedBackupTTL = 24 * time.Hour
 	// openingTTL is how long a new copy stays unless its client renews it.
 	openingTTL = 2 * time.Minute
+	// downloadQueryTimeout keeps a lost node from holding up the report of the progress.
+	downloadQueryTimeout = time.Second
 )
 
 // OpenBackupRequest says which data of a project are opened, and which services start on them.
@@ -52,6 +54,11 @@ type OpenedBackup struct {
 	Notes    []string        `json:"notes,omitempty"`
 	// After is what PreviewDataProgress takes.
 	After uint64 `json:"after,omitempty"`
+}
+
+// RestoreCommands returns the commands that give the same data as new volumes.
+func (b OpenedBackup) RestoreCommands() []string {
+	return plan.Opening{Volumes: b.Volumes}.RestoreCommands()
 }
 
 func (s *Server) openBackup(w http.ResponseWriter, r *http.Request, req OpenBackupRequest) {
@@ -147,7 +154,7 @@ func (s *Server) placeOpening(ctx context.Context, p *plan.Opening) error {
 	return nil
 }
 
-// commitOpening tries all commands first, so that a refusal creates nothing. What a later failure leaves expires.
+// commitOpening tries all commands first, so that a refusal creates nothing. A later failure removes the copy.
 func (s *Server) commitOpening(ctx context.Context, put fsm.PutPreview, p plan.Opening) (err error) {
 	commands := []fsm.Command{put}
 	for _, original := range slices.Sorted(maps.Keys(p.Puts)) {
@@ -166,8 +173,13 @@ func (s *Server) commitOpening(ctx context.Context, put fsm.PutPreview, p plan.O
 			return err
 		}
 	}
-	for _, c := range commands {
+	if err := s.commitCommand(ctx, idempotent, put); err != nil {
+		return err
+	}
+	for _, c := range commands[1:] {
 		if err := s.commitCommand(ctx, idempotent, c); err != nil {
+			remove := fsm.RemovePreview{Parent: put.Parent, Name: put.Name, By: put.By}
+			_ = s.commitCommand(ctx, idempotent, remove) // otherwise it expires
 			return err
 		}
 	}
@@ -205,6 +217,25 @@ func openingProgress(v *fsm.State, project string) PreviewDataProgress {
 		}
 	}
 	return p
+}
+
+// describeDownload returns what the node of an opened backup adds to openingProgress, or "".
+func (s *Server) describeDownload(ctx context.Context, v *fsm.State, project string) string {
+	i := slices.IndexFunc(v.Restores, func(r fsm.VolumeRestore) bool { return r.OpenedBackup == project })
+	if i < 0 || v.Restores[i].Phase != fsm.RestoreStaging {
+		return ""
+	}
+	restore := v.Restores[i]
+	ctx, cancel := context.WithTimeout(ctx, downloadQueryTimeout)
+	defer cancel()
+	space, _ := s.diskOf(restore.Node).space(ctx, nil) // a renewal reports a lost node
+	switch download := space.Downloads[restore.ID]; {
+	case download.Stalled:
+		return ", which has stalled: check 'orchctl backup status'"
+	case download.Bytes > 0:
+		return ", up to " + units.BytesSize(float64(min(download.Bytes, restore.Bytes))) + " so far"
+	}
+	return ""
 }
 
 // lostNodeOf returns a node that is down, and has or receives the data of an opened backup, or "".

@@ -133,6 +133,12 @@ func TestOpeningReportsALostNodeAndAFailedRestore(t *testing.T) {
 	wantResponse(t, s, postOpening, `{}`, `"node":"n1"`)
 	const progress = "GET /v1/projects/staging-b/data"
 	wantResponse(t, s, progress, "", `"pending":"restoring 600B`)
+	for want, download := range map[string]Download{"up to 200B so far": {Bytes: 200}, "stalled": {Stalled: true}} {
+		s.backend.Volumes.Downloads = func() map[uint64]Download {
+			return map[uint64]Download{n.View().Restores[0].ID: download}
+		}
+		wantResponse(t, s, progress, "", want)
+	}
 	down := fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeDead, Seen: n.View().Applied}
 	if _, err := n.ProposeHere(t.Context(), down); err != nil {
 		t.Fatal(err)
@@ -142,4 +148,25 @@ func TestOpeningReportsALostNodeAndAFailedRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantResponse(t, s, progress, "", `"error":"lost"`)
+}
+
+// roomTaker lets the node's room run out between the plan and its last command.
+type roomTaker struct{ Proposer }
+
+func (p roomTaker) Propose(ctx context.Context, c fsm.Command) (any, error) {
+	if restore, ok := c.(fsm.RestoreOpenedBackup); ok {
+		restore.Room = 1
+		c = restore
+	}
+	return p.Proposer.Propose(ctx, c)
+}
+
+func TestPartlyCommittedOpeningIsRemoved(t *testing.T) {
+	n := startTwoProjects(t)
+	s := withBackups(t, n, rehearsalServer(n, stagingAdmin))
+	s.backend.Proposer = roomTaker{s.backend.Proposer}
+	wantResponse(t, s, postOpening, `{}`, "needs 600B")
+	if p, _ := n.View().Project("staging-b"); !p.Preview.Removing {
+		t.Errorf("copy = %+v, want it removed", p.Preview)
+	}
 }

@@ -57,7 +57,12 @@ func (s *Server) requestPreviewData(w http.ResponseWriter, r *http.Request, requ
 
 func (s *Server) getPreviewData(w http.ResponseWriter, r *http.Request) {
 	after, err := queryInt(r, "after")
-	reply(w, previewDataProgress(s.view(), r.PathValue("name"), uint64(after)), err)
+	v, project := s.view(), r.PathValue("name")
+	progress := previewDataProgress(v, project, uint64(after))
+	if progress.Pending != "" {
+		progress.Pending += s.describeDownload(r.Context(), v, project)
+	}
+	reply(w, progress, err)
 }
 
 func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, specs []fsm.Spec) (PreviewDataResponse, error) {
@@ -119,11 +124,12 @@ func nodeWithMostRoom(v *fsm.State, nodes []string, spaces map[string]diskSpace)
 	return slices.MaxFunc(nodes, func(a, b string) int { return cmp.Compare(room(a), room(b)) })
 }
 
-// diskSpace is what a node reports before a copy.
+// diskSpace is what a node reports before and during a copy.
 type diskSpace struct {
-	Room  int64            `json:"room"`
-	Arch  string           `json:"arch"`
-	Sizes map[string]int64 `json:"sizes,omitempty"`
+	Room      int64               `json:"room"`
+	Arch      string              `json:"arch"`
+	Sizes     map[string]int64    `json:"sizes,omitempty"`
+	Downloads map[uint64]Download `json:"downloads,omitempty"`
 }
 
 // measureSpace queries nodes at once. Unlike measure, it waits for large volumes. A node without any
@@ -164,7 +170,11 @@ func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) 
 	if err != nil {
 		return diskSpace{}, err
 	}
-	return diskSpace{room, runtime.GOARCH, sizes}, nil
+	space := diskSpace{Room: room, Arch: runtime.GOARCH, Sizes: sizes}
+	if d.Downloads != nil {
+		space.Downloads = d.Downloads()
+	}
+	return space, nil
 }
 
 func (s *Server) sendDiskSpace(w http.ResponseWriter, r *http.Request, d localDisk) {

@@ -37,6 +37,15 @@ type VolumeAccess struct {
 	InUse func(ctx context.Context, key string) error
 	// OneOffs changes whenever a one-off container with the volume starts or ends on this node.
 	OneOffs func(key string) uint64
+	// Downloads, if set, returns the progress of the restores to this node, by their IDs.
+	Downloads func() map[uint64]Download
+}
+
+// Download is the progress of a restore on its node.
+type Download struct {
+	// Bytes is an upper bound, because a file may take all its space once it is begun.
+	Bytes   int64 `json:"bytes"`
+	Stalled bool  `json:"stalled,omitempty"`
 }
 
 // volumeDisk is the volume directory of this node or of another.

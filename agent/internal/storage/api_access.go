@@ -13,7 +13,8 @@ import (
 func (nv *Volumes) VolumeAccess(oneOffs func(key string) uint64) *api.VolumeAccess {
 	return &api.VolumeAccess{
 		Node: nv.Store.Node, Store: nv.Store, Peer: nv.peers.Client, InUse: nv.Worker.VolumeInUse, OneOffs: oneOffs, Usage: volumecopy.Usage,
-		Room: nv.Store.Room,
+		Downloads: nv.restoreProgress.downloads,
+		Room:      nv.Store.Room,
 		Export: func(ctx context.Context, w io.Writer, dir string) error {
 			_, err := nv.copier.Export(ctx, w, dir)
 			return err

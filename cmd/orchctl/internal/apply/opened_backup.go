@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -72,7 +73,8 @@ func (t *closedCopy) runOpened(opened api.OpenedBackup) error {
 	if err == nil {
 		if err = t.runServices(services); err != nil {
 			err = fmt.Errorf("%w\na service of the copy reaches only those that start with it: "+
-				"name all that it needs, or only the database", err)
+				"name all that it needs, or only the database\nto get the data without starting a service, run '%s'",
+				err, strings.Join(opened.RestoreCommands(), "' and '"))
 		}
 	}
 	if err != nil && t.renewalCtx.Err() != nil {

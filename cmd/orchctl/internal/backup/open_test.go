@@ -1,8 +1,13 @@
 package backup_test
 
 import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 
+	"orch/agent/api"
 	"orch/cmd/orchctl/internal/clitest"
 )
 
@@ -19,5 +24,32 @@ func TestOpenRefusesInvalidArguments(t *testing.T) {
 		"none":                "no such service",
 	} {
 		clitest.WantRejected(t, "backup open -p shop "+args, want)
+	}
+}
+
+// The responses are those of TestOpeningReportsALostNodeAndAFailedRestore in package api.
+func TestOpenEndsAndRemovesTheCopyWhenItsNodeIsLost(t *testing.T) {
+	clitest.ServeShop(t)
+	var removed atomic.Bool
+	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+		switch path := r.URL.Path; {
+		case strings.HasSuffix(path, "/keep"):
+			fmt.Fprintf(w, `{"state":%q,"cause":"node n2 is down"}`, api.StateUnplaced)
+		case strings.Contains(path, "/opened-backups/"):
+			fmt.Fprint(w, `{"project":"shop-b","node":"n2"}`)
+		case path == "/v1/projects/shop-b/data":
+			fmt.Fprint(w, `{"pending":"restoring 600B"}`)
+		case r.Method == http.MethodDelete && strings.HasPrefix(path, "/v1/projects/shop/previews/backup-"):
+			removed.Store(true)
+			fmt.Fprint(w, `{}`)
+		default:
+			return false
+		}
+		return true
+	})
+	_, err := clitest.Run(t, "backup", "open", "-p", "shop")
+	clitest.WantError(t, err, "node n2 is down", "the backup was not opened")
+	if !removed.Load() {
+		t.Error("the command has not removed the copy")
 	}
 }
