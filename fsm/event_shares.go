@@ -43,7 +43,7 @@ func (d *draft) shareOf(e Event) string {
 	}
 	p, _ := d.Project(e.share())
 	switch subject, _, _ := strings.Cut(e.Kind, "-"); {
-	case p.Preview.Rehearsal, subject == "rehearsal":
+	case p.Preview.Rehearsal, subject == "rehearsal", strings.HasPrefix(e.Kind, "opened-backup-"):
 		return "rehearsals:" + cmp.Or(p.Preview.Parent, e.Project)
 	case p.IsPreview(), subject == "preview":
 		return PreviewsPrefix + cmp.Or(p.Preview.Parent, e.Project)

@@ -36,3 +36,12 @@ func TestOpenedBackupsAreCountedApartFromRehearsals(t *testing.T) {
 	wantApplyError(t, s, CopyPreviewData{Project: "shop-a"}, "no copy of the present data")
 	wantApplyError(t, s, RestoreOpenedBackup{Project: "shop-r"}, "not an opened backup")
 }
+
+func TestEventsOfAnOpenedBackupCountAsThoseOfARehearsal(t *testing.T) {
+	s := withRehearsal(t, projectCluster(t))
+	s.Level = IntegrityLevel
+	s = mustApply(t, s, putOpenedBackup("b"))
+	if e := s.Events[len(s.Events)-1]; e.Kind != "opened-backup-created" || e.Share != "rehearsals:shop" {
+		t.Errorf("event = %+v, want opened-backup-created in the share rehearsals:shop", e)
+	}
+}
