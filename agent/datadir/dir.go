@@ -66,6 +66,10 @@ const OutageFile = "outage.json"
 // DeferPortsFile makes a node that starts leave its HTTP and HTTPS ports alone. 'orchctl setup' and users create it.
 const DeferPortsFile = "defer-ports"
 
+// ForeignPortsFile makes the firewall leave the ports of other containers open. Only a new directory gets it,
+// so that neither an upgrade nor a rejoin opens a port that was closed.
+const ForeignPortsFile = "allow-foreign-ports"
+
 // BundlesDir holds the directories and files that were uploaded for the cluster's services.
 const BundlesDir = "bundles"
 
@@ -98,6 +102,11 @@ func Open(dir string) (*Dir, error) {
 	if err := pki.CheckOwner(dir); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
+	if isMissing(dir, lockFile) && isMissing(dir, IdentityFile) { // no orchd has used it
+		if err := os.WriteFile(filepath.Join(dir, ForeignPortsFile), nil, 0o600); err != nil {
+			return nil, fmt.Errorf("initialize data directory: %w", err)
+		}
+	}
 	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
@@ -107,6 +116,11 @@ func Open(dir string) (*Dir, error) {
 		return nil, fmt.Errorf("%w: %s is %w: stop it, or choose another directory with --data-dir", ErrUnusable, lock.Name(), ErrInUse)
 	}
 	return &Dir{Path: dir, lock: lock}, nil
+}
+
+func isMissing(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // Close releases the lock.

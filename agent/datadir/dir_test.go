@@ -159,3 +159,25 @@ func openDir(t *testing.T, dir string) *Dir {
 	t.Cleanup(func() { f.Close() })
 	return f
 }
+
+func TestOnlyNewDirectoriesAllowForeignPorts(t *testing.T) {
+	d, err := Open(filepath.Join(t.TempDir(), "data"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	marker := filepath.Join(d.Path, ForeignPortsFile)
+	if err := errors.Join(os.Remove(marker), d.SaveIdentity(Identity{ClusterID: "c", NodeID: "n1"})); err != nil {
+		t.Fatal(err)
+	}
+	_, err = d.SetAsideForRejoin("c")
+	if err := errors.Join(err, d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if d, err = Open(d.Path); err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	if _, err := os.Stat(marker); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("stat %s after a reset = %v, want it to stay absent", marker, err)
+	}
+}

@@ -35,6 +35,7 @@ func (f *Firewall) reserveForeignPorts() (ports []uint16) {
 				continue
 			}
 			f.foreign = append(f.foreign, port)
+			f.log.Info("leaving a port open for a container that orch does not manage", "port", port)
 		}
 		ports = append(ports, port)
 	}

@@ -10,20 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/atomicfile"
+	"orch/agent/datadir"
 	"orch/agent/engine"
 	"orch/agent/internal/sleep"
 	"orch/agent/worker"
 	"orch/fsm"
 )
 
-const (
-	// foreignPortsFile, in the data directory, makes the firewall leave foreign ports open. Nodes that joined
-	// under an earlier release lack it, because they have closed these ports, and an upgrade opens none.
-	foreignPortsFile = "allow-foreign-ports"
-	// foreignPortsInterval is the time between listings if the engine reports no event.
-	foreignPortsInterval = 30 * time.Second
-)
+// foreignPortsInterval is the time between listings if the engine reports no event.
+const foreignPortsInterval = 30 * time.Second
 
 // foreignPorts tracks the host ports of the containers that orch does not manage, such as those of Compose.
 type foreignPorts struct {
@@ -38,12 +33,7 @@ func openForeignPorts(n *Network) *foreignPorts {
 	if n.cfg.Engine == nil || addr.IsLoopback() {
 		return nil
 	}
-	marker := filepath.Join(n.cfg.DataDir, foreignPortsFile)
-	if n.member.Identity.ClusterID() == "" {
-		if err := atomicfile.WriteFile(marker, nil); err != nil {
-			n.cfg.Logger.Warn("the firewall will close ports 8000-8999 of other containers too", "reason", err)
-		}
-	}
+	marker := filepath.Join(n.cfg.DataDir, datadir.ForeignPortsFile)
 	if _, err := os.Stat(marker); err != nil || n.cfg.FirewallOff {
 		return nil
 	}
