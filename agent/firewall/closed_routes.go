@@ -14,7 +14,8 @@ import (
 
 // A reload of the host's firewall may flush every iptables rule, so routing is a second barrier. Packets from
 // a closed bridge are routed only to the nodes, whose proxies and health checks need replies. A closed network has
-// no masquerading, so a node cannot respond to a connection that a container opens.
+// no masquerading, so another node cannot respond to a connection that a container opens. This does not protect
+// the node's own listeners, because the kernel's table of local addresses comes first.
 
 // closedRulePriority comes before the rules of VPNs, such as Tailscale's from 5210.
 const closedRulePriority = 90

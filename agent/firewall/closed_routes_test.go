@@ -27,7 +27,7 @@ func TestClosedNetworkHoldsAfterAFlush(t *testing.T) {
 	}
 	network.run("node", withoutOurs+"*mangle\nCOMMIT\n", "iptables-restore")
 
-	for _, addr := range []string{outside, containerAddr + ":80", nodeAddr + ":8000"} {
+	for _, addr := range []string{outside, containerAddr + ":80"} {
 		network.expectBlocked("staging", addr) // even if the host masquerades
 	}
 	network.run("node", "", "sh", "-c", "iptables -t nat -D POSTROUTING -s 172.16.5.0/24 -o lan0 -j MASQUERADE")
@@ -35,6 +35,17 @@ func TestClosedNetworkHoldsAfterAFlush(t *testing.T) {
 	network.expectOpen("node", closedAddr+":80")
 	network.expectOpen("peer", nodeAddr+":8001")
 	network.expectOpen("container", outside)
+
+	// The documented limit: until the next check, it reaches what listens on the node, such as Docker's userland proxy.
+	network.serve("node", nodeAddr+":8000")
+	network.expectBlocked("staging", nodeAddr+":8000") // Docker's rules still translate the port
+	network.run("node", "*nat\nCOMMIT\n*filter\n:FORWARD ACCEPT [0:0]\nCOMMIT\n", "iptables-restore")
+	network.expectBlocked("staging", containerAddr+":80")
+	network.expectOpen("staging", nodeAddr+":8000")
+	if err := network.closeNetworks(r); err != nil {
+		t.Fatal(err)
+	}
+	network.expectRefused("staging", nodeAddr+":8000")
 
 	network.ip("node", "link del "+network.bridge)
 	network.mustRunIn("node", func() error { return RemoveRedirect(t.Context(), testBlock) })

@@ -3,6 +3,7 @@ package firewall
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 )
 
@@ -12,6 +13,8 @@ const chainPrerouting = "PREROUTING"
 type ownedChain struct {
 	table, parent, name string
 	ipv6                bool
+	// protects, if set, is a chain before whose first bypass a new jump goes, instead of at the top.
+	protects string
 
 	applied     appliedChain
 	lastListing listingCache
@@ -28,7 +31,7 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 	if err != nil {
 		return err
 	}
-	bypassed := len(t.acceptsBefore(c.parent, c.name)) > 0
+	bypassed := t.firstBypass(c.parent, c.name) > 0
 	hasJump := t.reaches(c.parent, c.name) && t.countJumps(c.parent, c.name) == 1 && !bypassed
 	if applied && hasJump && slices.Equal(c.applied.listed, t[c.name]) {
 		c.lastListing.generation = generation
@@ -39,7 +42,7 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 		script += "-A " + c.name + " " + rule + "\n"
 	}
 	if !hasJump {
-		script += c.deleteJumps(t) + "-I " + c.parent + " 1 -j " + c.name + "\n"
+		script += c.deleteJumps(t) + fmt.Sprintf("-I %s %d -j %s\n", c.parent, c.jumpPosition(t), c.name)
 	}
 	c.applied = appliedChain{}
 	if err := c.restore(ctx, script); err != nil {
@@ -49,6 +52,13 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 		c.applied = appliedChain{rules: rules, listed: t[c.name]}
 	}
 	return err
+}
+
+func (c *ownedChain) jumpPosition(t filterTable) int {
+	if c.protects != "" && t.countJumps(c.parent, c.name) == 0 {
+		return t.jumpPosition(c.parent, c.protects)
+	}
+	return t.jumpPosition(c.parent, c.name)
 }
 
 func (c *ownedChain) remove(ctx context.Context) error {

@@ -95,6 +95,9 @@ func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed boo
 	if err := f.restore(ctx, f.family(), f.applyScript(t, rules)); err != nil {
 		return false, err
 	}
+	for _, parent := range parentChains(t) {
+		f.warnOfPassedExceptions(t, parent, f.chain)
+	}
 	// Versions of iptables list the same rule differently, so the next check compares against this
 	// listing.
 	if t, err = f.readTable(ctx, f.family()); err != nil {

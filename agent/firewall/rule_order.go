@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// Other programs insert rules that accept packets before our chains see them. Tailscale accepts everything from
-// its interface, at the top of INPUT and FORWARD. We move only our own jumps, and only past such a rule. Packets
-// that we do not block continue to it.
+// A bypass is a jump to another program's chain that accepts packets before our chains see them, as Tailscale
+// has at the top of INPUT and FORWARD. We move only our own jumps, and only past a bypass. Packets that we do not
+// block continue to it. A conditional rule that accepts by itself is an administrator's exception, and so is
+// everything in DOCKER-USER.
 
 // chainPrefix begins the names of the chains of all nodes on a host, which must not compete for the first place.
 const chainPrefix = "ORCHD-"
@@ -36,40 +37,57 @@ func (t filterTable) mayAccept(rule string, visited map[string]bool) bool {
 	return slices.ContainsFunc(t[target], func(next string) bool { return t.mayAccept(next, visited) })
 }
 
-// acceptsBefore returns the rules of one chain that may accept a packet before its jump to another.
-func (t filterTable) acceptsBefore(from, to string) (rules []string) {
-	for _, rule := range t[from][:max(0, slices.Index(t[from], "-j "+to))] {
-		if t.mayAccept(rule, map[string]bool{}) {
-			rules = append(rules, rule)
+// rulesBefore returns the rules of parent that precede its jump to a chain, if it has one.
+func (t filterTable) rulesBefore(parent, chain string) []string {
+	return t[parent][:max(0, slices.Index(t[parent], "-j "+chain))]
+}
+
+// firstBypass returns the rule number of the first bypass before the jump to a chain, or 0.
+func (t filterTable) firstBypass(parent, chain string) int {
+	if parent == chainDocker {
+		return 0
+	}
+	return 1 + slices.IndexFunc(t.rulesBefore(parent, chain), func(rule string) bool {
+		return ruleTarget(rule) != "ACCEPT" && t.mayAccept(rule, map[string]bool{})
+	})
+}
+
+// jumpPosition keeps a bypassed jump behind as many exceptions as possible.
+func (t filterTable) jumpPosition(parent, chain string) int {
+	if !t.reaches(parent, chain) {
+		return 1
+	}
+	return max(1, t.firstBypass(parent, chain))
+}
+
+// warnOfPassedExceptions names the exceptions that our rules pass when they move ahead of a bypass of chain.
+func (f *Firewall) warnOfPassedExceptions(t filterTable, parent, chain string) {
+	bypass := t.firstBypass(parent, chain)
+	if bypass == 0 {
+		return
+	}
+	for _, rule := range t.rulesBefore(parent, chain)[bypass:] {
+		if ruleTarget(rule) == "ACCEPT" {
+			f.log.Warn("an ACCEPT rule no longer opens container ports; if it should, move it to the top of its chain",
+				"chain", parent, "rule", rule, "behind", t[parent][bypass-1])
 		}
 	}
-	return rules
 }
 
-// isException reports whether a rule is taken for an administrator's exception: it is in DOCKER-USER, or it
-// accepts certain sources or ports by itself.
-func isException(parent, rule string) bool {
-	isSpecific := strings.HasPrefix(rule, "-s ") || strings.Contains(rule, " --dport")
-	return parent == chainDocker || (isSpecific && ruleTarget(rule) == "ACCEPT")
-}
-
-// firstBypass returns the number of the first rule that bypasses our chain and is no exception, or 0.
-func (f *Firewall) firstBypass(t filterTable, parent string) int {
-	for _, rule := range t.acceptsBefore(parent, f.chain) {
-		if !isException(parent, rule) {
-			return slices.Index(t[parent], rule) + 1
-		}
-	}
-	return 0
-}
-
-// newEarlyChain returns the chain that comes first in FORWARD while another rule there bypasses DOCKER-USER.
+// newEarlyChain returns the chain that precedes a bypass of DOCKER-USER in FORWARD.
 func (f *Firewall) newEarlyChain(family string) *ownedChain {
-	return &ownedChain{table: "filter", parent: chainForward, name: f.chain + "-PRE", ipv6: family == "ip6"}
+	return &ownedChain{
+		table: "filter", parent: chainForward, name: f.chain + "-PRE", ipv6: family == "ip6", protects: chainDocker,
+	}
 }
 
 func (f *Firewall) ensureEarlyChain(ctx context.Context, t filterTable, rules []string) error {
-	if wantedJumps(t)[chainDocker] && len(t.acceptsBefore(chainForward, chainDocker)) > 0 {
+	if wantedJumps(t)[chainDocker] && t.firstBypass(chainForward, chainDocker) > 0 {
+		if t.reaches(chainForward, f.early.name) {
+			f.warnOfPassedExceptions(t, chainForward, f.early.name)
+		} else {
+			f.warnOfPassedExceptions(t, chainForward, chainDocker)
+		}
 		return f.early.ensure(ctx, earlyRules(rules))
 	}
 	if _, exists := t[f.early.name]; exists {

@@ -29,7 +29,6 @@ func (network *testNetwork) addRules(table, rules string) {
 func TestPortsStayClosedIfAnotherProgramAcceptsFirst(t *testing.T) {
 	for name, theirs := range map[string]string{
 		"Tailscale":           tailscaleRules,
-		"plain rules":         "-I INPUT -i lan0 -j ACCEPT\n-I FORWARD -s 10.77.0.0/24 -j ACCEPT\n",
 		"without DOCKER-USER": "-D FORWARD -j DOCKER-USER\n" + tailscaleRules,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,18 +59,41 @@ func TestPortsStayClosedIfAnotherProgramAcceptsFirst(t *testing.T) {
 				t.Errorf("the rules do not settle:\n%s", fw.log.String())
 			}
 
-			network.addRules("filter", "-I FORWARD -i lan0 -j ACCEPT\n") // as when that program restarts
+			network.addRules("filter", "-I FORWARD -j ts-forward\n") // as when that program restarts
 			testutil.WaitFor(t, "the port is closed again", func() bool {
 				return !network.reaches("outsider", nodeAddr+":8000", blockedTimeout)
 			})
 			fw.stop()
-			network.addRules("filter", "-D FORWARD -i lan0 -j ACCEPT\n")
+			network.addRules("filter", "-D FORWARD -j ts-forward\n")
 			network.mustRunIn("node", func() error { return fw.Remove(t.Context()) })
 			if got, want := withoutCounters(network.listFilterTable()), withoutOurRules(before); got != want {
 				t.Errorf("rules after Remove:\n%s\nwant:\n%s", got, want)
 			}
 		})
 	}
+}
+
+func TestDirectAcceptIsAnExceptionUntilABypassPrecedesIt(t *testing.T) {
+	network := newTestNetwork(t)
+	network.serve("container", ":80")
+	network.serve("node", nodeAddr+":8500")
+	check := func(newRules string, expect func(host, addr string), wantWarnings int) {
+		t.Helper()
+		network.addRules("filter", newRules)
+		fw := network.startFirewall(nil, neighborAddrs["peer"])
+		defer fw.stop()
+		expect("outsider", nodeAddr+":8000")
+		expect("outsider", nodeAddr+":8500")
+		if log := fw.log.String(); strings.Count(log, `rule="-i lan0 -j ACCEPT"`) != wantWarnings {
+			t.Errorf("after\n%swant %d warnings that name the exception, got:\n%s", newRules, wantWarnings, log)
+		}
+	}
+	const exceptions = "-I INPUT -i lan0 -j ACCEPT\n-I FORWARD -i lan0 -j ACCEPT\n"
+	const restart = "-D INPUT -j ts-input\n-I INPUT -j ts-input\n-D FORWARD -j ts-forward\n-I FORWARD -j ts-forward\n"
+	network.startFirewall(nil, neighborAddrs["peer"]).stop()
+	check(tailscaleRules+exceptions, network.expectOpen, 0)
+	check(restart, network.expectBlocked, 2)
+	check(exceptions, network.expectOpen, 0)
 }
 
 func withoutOurRules(listing string) (out string) {
@@ -98,7 +120,7 @@ func TestIsolationHoldsIfAnotherProgramAcceptsFirst(t *testing.T) {
 
 	network.run("node", dockerNftables, "nft", "-f", "-")
 	for table, parent := range map[string]string{"mangle": chainPrerouting, "nat": chainPrerouting, "filter": chainForward} {
-		network.addRules(table, "-I "+parent+" -i docker0+ -j ACCEPT\n")
+		network.addRules(table, ":vpn - [0:0]\n-A vpn -i docker0+ -j ACCEPT\n-I "+parent+" -j vpn\n")
 	}
 	network.expectOpen("staging", nodeAddr+":8003")
 	check()

@@ -92,19 +92,11 @@ func (f *Firewall) applyScript(t filterTable, rules []string) string {
 		if wanted := wantedJumps(t)[parent]; wanted != f.hasJump(t, parent) {
 			s += f.deleteJumps(t, parent)
 			if wanted {
-				s += fmt.Sprintf("-I %s %d -j %s\n", parent, f.jumpPosition(t, parent), f.chain)
+				s += fmt.Sprintf("-I %s %d -j %s\n", parent, t.jumpPosition(parent, f.chain), f.chain)
 			}
 		}
 	}
 	return s + "COMMIT\n"
-}
-
-// jumpPosition keeps a bypassed jump behind as many exceptions as possible.
-func (f *Firewall) jumpPosition(t filterTable, parent string) int {
-	if !t.reaches(parent, f.chain) {
-		return 1
-	}
-	return max(1, f.firstBypass(t, parent))
 }
 
 // removeScript returns a script that undoes applyScript, or "" if our chain does not exist.
@@ -132,7 +124,7 @@ func (f *Firewall) hasJump(t filterTable, parent string) bool {
 	if !wantedJumps(t)[parent] {
 		return t.countJumps(parent, f.chain) > 0
 	}
-	return t.reaches(parent, f.chain) && t.countJumps(parent, f.chain) == 1 && f.firstBypass(t, parent) == 0
+	return t.reaches(parent, f.chain) && t.countJumps(parent, f.chain) == 1 && t.firstBypass(parent, f.chain) == 0
 }
 
 // isUpToDate reports whether the table still matches the last applied script, and that script had

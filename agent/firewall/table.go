@@ -45,7 +45,7 @@ func (t filterTable) countJumps(from, to string) (n int) {
 }
 
 // reaches reports whether one chain jumps to another before it unconditionally accepts or returns.
-// For conditional rules, see acceptsBefore.
+// For conditional rules, see firstBypass.
 func (t filterTable) reaches(from, to string) bool {
 	for _, r := range t[from] {
 		switch r {
