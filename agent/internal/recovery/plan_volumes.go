@@ -306,7 +306,7 @@ func (p *restorePlan) placeVolumes(volumes []fsm.RestoredVolume, load map[string
 
 func (p *restorePlan) memoryOf(volume string) (sum int64) {
 	for _, s := range p.usersOf(volume) {
-		sum += cmp.Or(s.Spec.Resources.MemoryMiB, assumedMemoryMiB)
+		sum += cmp.Or(max(0, s.Spec.Resources.MemoryMiB), assumedMemoryMiB)
 	}
 	return max(sum, 1)
 }

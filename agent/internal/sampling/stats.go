@@ -150,10 +150,13 @@ func memoryLimits(v *fsm.State, node string) map[stats.Container]float32 {
 	for _, row := range v.RowsOn(node) {
 		sv, _ := v.Service(row.Service)
 		container := stats.Container{Service: row.Service, Number: row.Number}
-		limits[container] = float32(sv.SpecOf(row).Resources.MemoryMiB << 20)
+		limits[container] = float32(memoryLimit(sv.SpecOf(row)))
 	}
 	return limits
 }
+
+// memoryLimit returns bytes, or 0 for fsm.Unlimited.
+func memoryLimit(s fsm.Spec) int64 { return max(0, s.Resources.MemoryMiB) << 20 }
 
 // restartCounter counts the restarts of a node's containers from one state to the next.
 type restartCounter struct {

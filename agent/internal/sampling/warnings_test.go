@@ -15,17 +15,27 @@ import (
 
 func TestMemoryWarningNeedsTenMinutesOfAnonymousMemory(t *testing.T) {
 	for name, c := range map[string]struct {
+		limitMiB     int64
 		anonymousMiB uint64
 		rule         fsm.Percent
 		want         int
-	}{"high": {95, "", 1}, "file cache": {50, "", 0}, "off": {95, "off", 0}, "own limit": {60, "50%", 1}} {
+	}{
+		"high":       {100, 95, "", 1},
+		"file cache": {100, 50, "", 0},
+		"off":        {100, 95, "off", 0},
+		"own limit":  {100, 60, "50%", 1},
+		"unlimited":  {fsm.Unlimited, 95, "", 0},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			spec := fsm.Spec{Resources: fsm.Resources{MemoryMiB: 100}, Alert: fsm.AlertRules{Memory: c.rule}}
+			spec := fsm.Spec{Resources: fsm.Resources{MemoryMiB: c.limitMiB}, Alert: fsm.AlertRules{Memory: c.rule}}
 			v := &fsm.State{
 				Services: []fsm.Service{
 					{Name: "web", Spec: spec, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec}}},
 				},
 				Containers: []fsm.Container{{Service: "web", Number: 1, Node: "n1", Build: 1, Observed: fsm.Running}},
+			}
+			if limit := memoryLimits(v, "n1")[stats.Container{Service: "web", Number: 1}]; limit < 0 {
+				t.Errorf("%s: limit in the statistics = %v, want at least 0", name, limit)
 			}
 			usage := map[stats.Container]stats.Usage{{Service: "web", Number: 1}: {Memory: 99 << 20}}
 			checker := &MemoryChecker{
