@@ -186,3 +186,20 @@ func TestKillIsPossiblyOutOfMemoryUnlessTheEngineSentIt(t *testing.T) {
 		}
 	}
 }
+
+func TestKilledJobIsNotCertainlyOutOfMemory(t *testing.T) {
+	for level, wantHint := range map[int]bool{fsm.DeploymentLevel - 1: false, fsm.DeploymentLevel: true} {
+		withTestNode(t, func(h *testNode) {
+			h.apply(fsm.SetLevel{Level: level, Seen: h.index})
+			h.apply(fsm.PutService{Spec: jobSpec("acts:1", 0)})
+			h.beginRun()
+			h.start()
+			h.wantRun(fsm.JobRunning, 1)
+			h.engine.exit(h.jobContainers()[0].ID, 137, "")
+			h.wantRun(fsm.JobFailed, 1)
+			if reason := h.job().Failure.Reason; strings.Contains(reason, fsm.ReasonOutOfMemory) != wantHint {
+				t.Errorf("level %d: reason = %q, want a hint: %v", level, reason, wantHint)
+			}
+		})
+	}
+}

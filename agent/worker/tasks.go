@@ -358,8 +358,11 @@ func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 		reason = "exited"
 	}
 	c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
-	if detail := w.witness.withKillHint(c).Reason; detail != "" {
-		reason += ", " + detail
+	if w.views.View().AtLevel() >= fsm.DeploymentLevel { // below it, fsm.ParseCause takes a job's hint as certain
+		c = w.witness.withKillHint(c)
+	}
+	if c.Reason != "" {
+		reason += ", " + c.Reason
 	}
 	var out bytes.Buffer
 	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
