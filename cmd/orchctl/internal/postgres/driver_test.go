@@ -62,6 +62,10 @@ pg_ctl start --silent --log=/tmp/log \
 createdb app
 databases create shop`
 
+// printOldPgvector prints the installed version of pgvector, unless Debian has updated it to one with the fixes.
+const printOldPgvector = `version=$(psql -XAt -c "SELECT default_version FROM pg_available_extensions WHERE name = 'vector'")
+dpkg --compare-versions "${version:?}" ge 0.8.3 || echo "$version"`
+
 // clientPrograms connect to the URL in their first argument, and print the result of the query in their second.
 var clientPrograms = map[driver][]string{
 	driverLibpq: {"sh", "-c", `psql -XAt -d "$0" -c "$1"`},
@@ -79,7 +83,11 @@ pool.query(process.argv[2]).then(result => { console.log(result.rows[0].state); 
 func requireJDBC(t *testing.T) {
 	_, jarErr := os.Stat(jdbcJar)
 	if _, err := exec.LookPath("javac"); err != nil || jarErr != nil {
-		t.Skip("requires the packages default-jdk-headless and libpostgresql-jdbc-java")
+		const reason = "requires the packages default-jdk-headless and libpostgresql-jdbc-java"
+		if os.Getenv("CI") == "true" {
+			t.Fatal(reason)
+		}
+		t.Skip(reason)
 	}
 }
 
@@ -137,8 +145,9 @@ func TestDriversConnectWithTLS(t *testing.T) {
 		})
 	}
 
-	if got := output("docker", "exec", container, "psql", "-XAt", "-c", oldPgvectorQuery); got != "0.8.0" {
-		t.Errorf("old version of pgvector = %q, want 0.8.0, as docs/postgres.md says", got)
+	wantOld := output("docker", "exec", container, "sh", "-ec", printOldPgvector)
+	if got := output("docker", "exec", container, "psql", "-XAt", "-c", oldPgvectorQuery); got != wantOld {
+		t.Errorf("old version of pgvector = %q, want %q", got, wantOld)
 	}
 
 	// These failures are the reasons for the variants.
