@@ -290,6 +290,7 @@ func TestPlanVoters(t *testing.T) {
 	voter := func(id string) Voter { return Voter{id, "raft-" + id, true} }
 	all := []Voter{voter("a"), voter("b"), voter("c")}
 	onB := []fsm.Container{{Service: "acts", Number: 1, Node: "b"}}
+	oldB := []Voter{voter("a"), {"b", "old", true}, voter("c")}
 	for name, tc := range map[string]struct {
 		nodes []fsm.Node
 		rows  []fsm.Container
@@ -300,6 +301,8 @@ func TestPlanVoters(t *testing.T) {
 		"all there":                        {[]fsm.Node{a, b, c}, nil, all, nil, ""},
 		"new":                              {[]fsm.Node{a, b, c}, nil, all[:2], nil, "add as non-voter c raft-c"},
 		"moved":                            {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "old", true}}, nil, "add as non-voter c raft-c"},
+		"moved, leaves":                    {[]fsm.Node{a, node("b", fsm.NodeDraining, 0), c}, onB, oldB, nil, "add as non-voter b raft-b"},
+		"moved, suspect":                   {[]fsm.Node{a, node("b", fsm.NodeSuspect, 0), c}, nil, oldB, nil, "add as non-voter b raft-b"},
 		"behind":                           {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "raft-c", false}}, map[string]bool{"c": true}, ""},
 		"caught up":                        {[]fsm.Node{a, b, c}, nil, []Voter{voter("a"), voter("b"), {"c", "raft-c", false}}, nil, "promote to voter c raft-c"},
 		"a dead one is not added":          {[]fsm.Node{a, b, node("c", fsm.NodeDead, 10*day)}, nil, all[:2], nil, ""},

@@ -71,6 +71,8 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 	for _, n := range v.Nodes {
 		m, member := p.member(n.ID)
 		switch {
+		case member && !isDown(n.Status) && m.Addr != n.RaftAddr:
+			p.planJoin(n)
 		case n.Status == fsm.NodeLeft:
 			if member {
 				p.planRemoval(n.ID, "it has left")
@@ -80,7 +82,7 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 		case deadTooLong(n, cfg.Now()):
 			p.planLeave(n, member, "it has been dead for too long")
 		case n.Status != fsm.NodeAlive:
-		case !member || m.Addr != n.RaftAddr:
+		case !member:
 			p.planJoin(n)
 		case !m.Voter && health[n.ID].Healthy && health[n.ID].For >= cfg.Stable:
 			p.addChange(membershipChange{kind: addVoter, node: n.ID, addr: n.RaftAddr,
