@@ -31,7 +31,7 @@ type FakeLeader struct {
 	Mu            sync.Mutex
 	IsLeader      bool
 	LeaderName    string
-	token         string // the token passed to Join
+	JoinedWith    string // the token passed to Join
 	Key           []byte // the key that encrypts secrets
 	ClusterStatus api.Status
 	ExecHook      func(api.ExecRequest, api.ExecStreams) int // if set, the programs of the containers
@@ -74,7 +74,7 @@ func (l *FakeLeader) Init(context.Context, string) (api.Admission, error) {
 func (l *FakeLeader) Join(_ context.Context, _, token string) (api.Admission, error) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	l.token = token
+	l.JoinedWith = token
 	return api.Admission{ClusterID: "c1", Nodes: make([]fsm.Node, 2)}, nil
 }
 func (l *FakeLeader) Leave(context.Context, string) error { return api.ErrNotMember }

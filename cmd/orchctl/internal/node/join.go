@@ -24,14 +24,17 @@ on a member; 'orchctl init' also prints it. If a join is interrupted, run the co
 to resume it.
 
 On a node that is already a member, join takes no token, and tells it the new address of another
-member. That is needed if all machines have new IP addresses. Switch the old machines off first
-if the new ones are copies of them.`,
+member. That is needed if most machines have new IP addresses. Switch the old machines off first
+if the new ones are copies of them. In a script or through ssh, redirect stdin from /dev/null.`,
 		Example: "  orchctl join 10.0.0.1:7480 --token orch1-...\n  ssh 10.0.0.1 orchctl token show -q | orchctl join 10.0.0.1:7480",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if token != "" && file != "" {
 				return errors.New("--token and --token-file cannot be used together")
 			}
-			if file != "" || (token == "" && !a.isMember(cmd)) {
+			// A member needs no prompt. A piped token is still sent, so that a script on a clone is refused.
+			wouldPrompt := token == "" && file == "" && cli.StdinIsTerminal(cmd)
+			skipPrompt := wouldPrompt && a.isMember(cmd)
+			if token == "" && !skipPrompt {
 				text, err := cli.PromptSecret(file, cmd.InOrStdin(), a.Stderr, "Token")
 				if err != nil {
 					return fmt.Errorf("--token-file: %w", err)
@@ -44,7 +47,8 @@ if the new ones are copies of them.`,
 					return err
 				}
 				if len(adm.Missing) > 0 {
-					return a.PrintResult(adm, "Found the member at %s, but not yet %s. Repeat the command for each that has moved.",
+					return a.PrintResult(adm, "Found the member at %s, but not yet %s. Repeat the command now for each that has moved.\n"+
+						"A leader declares missing nodes dead, and 'if_lost: restore' then replaces their volumes with older copies.",
 						args[0], strings.Join(adm.Missing, ", "))
 				}
 				return a.PrintResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
