@@ -71,5 +71,8 @@ func TestAllNodesMoveAndSwapAddresses(t *testing.T) {
 	waitForAddresses(nodes)
 
 	restartAt(nodes, ips[1], ips[2], ips[0])
+	if _, err := nodes[0].Join(t.Context(), ips[2], ""); err != nil {
+		t.Fatalf("join after the swap: %v", err)
+	}
 	waitForAddresses(nodes)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -26,21 +27,27 @@ const (
 	maxCandidates = 256
 	// confirmationLifetime lets a few passes act on an admin's 'orchctl join'.
 	confirmationLifetime = 10 * time.Second
+	// moveAfter is how long a node must be absent from its recorded address before another is recorded, as for
+	// its death. One query can fail, and gossip knows no nodes just after a start.
+	moveAfter = 3 * time.Second
 )
 
 // Locator finds the members that have moved to other addresses. It lets Raft reach them before there is a
 // quorum, and on the leader it records the addresses. It sends nothing while there is a leader and no node
 // seems to have moved. docs/decisions/voters.md explains the rules.
 type Locator struct {
-	observe  func() (localView, error)
-	query    func(ctx context.Context, addr string, req api.LocateRequest) (api.Location, error)
-	override func(raftAddrs map[string]string)
-	barrier  func(context.Context) error
-	commit   func(context.Context, fsm.Command) (any, error)
-	log      *slog.Logger
+	observe        func() (localView, error)
+	query          func(ctx context.Context, addr string, req api.LocateRequest) (api.Location, error)
+	override       func(raftAddrs map[string]string)
+	allowCandidate func(bool)
+	barrier        func(context.Context) error
+	commit         func(context.Context, fsm.Command) (any, error)
+	log            *slog.Logger
 
-	overrides map[string]string // only Run uses it
-	// searchRequested is set when a node has called from another address than its recorded one.
+	overrides   map[string]string    // only Run uses it
+	absentSince map[string]time.Time // from the recorded address, by ID; only Run uses it
+	// searchRequested is set when a node has called from another address than its recorded one, and while
+	// a move waits.
 	searchRequested atomic.Bool
 
 	mu             sync.Mutex
@@ -78,8 +85,12 @@ func (l *Locator) pass(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if v.leader != "" {
+		l.allowCandidate(false)
+	}
 	requested := l.searchRequested.Swap(false)
 	if v.isSettled() && len(l.overrides) == 0 && !requested {
+		l.absentSince = nil
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*locateTimeout)
@@ -92,18 +103,46 @@ func (l *Locator) pass(ctx context.Context) error {
 			return err
 		}
 	}
-	s, err := l.search(ctx, v, api.LocateRequest{APIAddr: v.self.APIAddr})
+	s, err := l.search(ctx, v)
 	if err != nil {
 		l.setOverrides(nil)
+		l.allowCandidate(false)
+		l.absentSince = nil
 		return err
 	}
 	l.setOverrides(s.planOverrides(l.overrides))
+	l.allowCandidate(s.mayElectAtNewAddresses())
+	l.trackAbsences(s)
+	if l.hasRecentMove(s) {
+		l.searchRequested.Store(true)
+		return nil
+	}
 	for _, c := range s.planMoves() {
 		if _, err := l.commit(ctx, c); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// trackAbsences also runs without a leader, so that a new one need not wait, and declare moved nodes dead meanwhile.
+func (l *Locator) trackAbsences(s searchResult) {
+	next := map[string]time.Time{}
+	for _, n := range s.nodes {
+		if !sameAddress(n, s.found[n.ID].Node) {
+			next[n.ID] = cmp.Or(l.absentSince[n.ID], time.Now())
+		}
+	}
+	l.absentSince = next
+}
+
+func (l *Locator) hasRecentMove(s searchResult) bool {
+	for id, since := range l.absentSince {
+		if _, ok := s.found[id]; ok && time.Since(since) < moveAfter {
+			return true
+		}
+	}
+	return false
 }
 
 func (l *Locator) setOverrides(next map[string]string) {
@@ -117,7 +156,7 @@ func (l *Locator) setOverrides(next map[string]string) {
 }
 
 // search queries the recorded addresses and the candidates concurrently.
-func (l *Locator) search(ctx context.Context, v localView, req api.LocateRequest) (searchResult, error) {
+func (l *Locator) search(ctx context.Context, v localView) (searchResult, error) {
 	responses := map[string]api.Location{}
 	var mu sync.Mutex
 	var queries sync.WaitGroup
@@ -126,7 +165,7 @@ func (l *Locator) search(ctx context.Context, v localView, req api.LocateRequest
 			continue
 		}
 		queries.Go(func() {
-			location, err := l.query(ctx, addr, req)
+			location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr})
 			if err != nil {
 				return
 			}

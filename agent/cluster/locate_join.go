@@ -23,6 +23,9 @@ func (j *Joiner) rejoin(ctx context.Context, addr string) (api.Admission, error)
 			api.ErrBadRequest, addr)
 	}
 	missing, err := j.locator.introduce(ctx, addr)
+	if err == nil && len(missing) == 0 {
+		err = j.waitUntilVoter(ctx, j.identity.ClusterID())
+	}
 	return api.Admission{
 		ClusterID: j.identity.ClusterID(), Nodes: j.views.KnownNodes(), Epoch: j.identity.Epoch(), Missing: missing,
 	}, err
@@ -36,7 +39,11 @@ func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) 
 		return nil, err
 	}
 	for {
-		s, err := l.searchConfirmed(ctx)
+		v, err := l.observe()
+		if err != nil {
+			return nil, err
+		}
+		s, err := l.search(ctx, v)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 		}
@@ -48,6 +55,9 @@ func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) 
 		needsMoreNodes := len(s.missing()) > 0 && !fsm.Majority(s.countVoters())
 		if isFound && (s.isRecorded() || needsMoreNodes) {
 			return s.missing(), nil
+		}
+		if isFound {
+			l.confirmFound(ctx, s)
 		}
 		if !sleep.For(ctx, introduceInterval) {
 			return nil, fmt.Errorf("%w has recorded the new addresses yet, although node %s responds at %s: "+
@@ -82,14 +92,15 @@ func (l *Locator) findMemberAt(ctx context.Context, addr string) (fsm.Node, erro
 	return location.Node, nil
 }
 
-// searchConfirmed also lets the nodes that it reaches elect a leader without the missing voters.
-func (l *Locator) searchConfirmed(ctx context.Context) (searchResult, error) {
-	v, err := l.observe()
-	if err != nil {
-		return searchResult{}, err
-	}
+// confirmFound lets the nodes that were found elect a leader at their new addresses.
+func (l *Locator) confirmFound(ctx context.Context, s searchResult) {
 	l.confirm()
-	return l.search(ctx, v, api.LocateRequest{APIAddr: v.self.APIAddr, Confirmed: true})
+	for id, location := range s.found {
+		if id != s.self.ID {
+			// The caller repeats this until there is a leader.
+			_, _ = l.query(ctx, location.Node.APIAddr, api.LocateRequest{APIAddr: s.self.APIAddr, Confirmed: true})
+		}
+	}
 }
 
 // isRecorded reports whether there is a leader, and the state has the addresses of the nodes that were found.

@@ -20,8 +20,9 @@ import (
 func (m *Member) newLocator() *Locator {
 	return &Locator{
 		observe: m.localView, query: m.queryLocation, barrier: m.Proposer.Barrier, commit: m.Proposer.ProposeHere,
-		override: func(addrs map[string]string) { m.Views.Raft.OverrideAddresses(addrs) }, // the log is not open yet
-		log:      m.log, candidates: map[string]time.Time{},
+		override:       func(addrs map[string]string) { m.Views.Raft.OverrideAddresses(addrs) }, // the log is not open yet
+		allowCandidate: func(allowed bool) { m.Views.Raft.AllowMovedCandidate(allowed) },
+		log:            m.log, candidates: map[string]time.Time{},
 	}
 }
 
@@ -58,12 +59,24 @@ func (m *Member) queryLocation(ctx context.Context, addr string, req api.LocateR
 	})
 	defer c.Close()
 	location, err := c.Locate(ctx, req)
-	if recorded, _ := m.Views.View().Node(peer.Node); errors.Is(err, api.ErrNoRoute) && recorded.APIAddr == addr {
-		// A node of an earlier release has not moved. It does not say whether it has a leader, so assume that.
-		return api.Location{Node: recorded, Epoch: m.Identity.Epoch(), HasLeader: true}, nil
+	if err != nil {
+		v := localView{nodes: m.Views.KnownNodes(), epoch: m.Identity.Epoch()}
+		return v.locateByHandshake(peer.Node, addr, err)
 	}
-	if err == nil && location.Node.ID != peer.Node {
+	if location.Node.ID != peer.Node {
 		err = fmt.Errorf("node %s responded as node %.64q", peer.Node, location.Node.ID)
 	}
 	return location, err
+}
+
+// locateByHandshake handles a query that failed after node id had authenticated at addr. If that is its recorded
+// address, it has not moved, and it may have a leader. A node of an earlier release never says so, and must not
+// prevent every election of a moved peer.
+func (v localView) locateByHandshake(id, addr string, failure error) (api.Location, error) {
+	recorded, _ := v.recorded(id)
+	if recorded.APIAddr != addr {
+		return api.Location{}, failure
+	}
+	isEarlierRelease := errors.Is(failure, api.ErrNoRoute)
+	return api.Location{Node: recorded, Epoch: v.epoch, HasLeader: !isEarlierRelease}, nil
 }

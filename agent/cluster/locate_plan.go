@@ -94,8 +94,17 @@ func (s searchResult) countVoters() (found, all int) {
 	return found, all
 }
 
-// mayElectAtNewAddresses reports whether Raft may use addresses that no quorum has recorded. A node that
-// seems to have moved may be a clone, whose original forms a quorum with the voters that were not found.
+func (s searchResult) countMovedVoters() (moved int) {
+	for _, m := range s.members {
+		if location, ok := s.found[m.ID]; ok && m.Voter && m.HasMovedTo(location.Node.RaftAddr) {
+			moved++
+		}
+	}
+	return moved
+}
+
+// mayElectAtNewAddresses reports whether Raft may use addresses that no quorum has recorded. Nodes that seem to
+// have moved may be clones, whose originals form a quorum by themselves or with the voters that were not found.
 func (s searchResult) mayElectAtNewAddresses() bool {
 	for _, location := range s.found {
 		if location.HasLeader {
@@ -103,7 +112,7 @@ func (s searchResult) mayElectAtNewAddresses() bool {
 		}
 	}
 	found, all := s.countVoters()
-	return found == all || s.confirmed
+	return s.confirmed || (found == all && !fsm.Majority(s.countMovedVoters(), all))
 }
 
 // planOverrides returns the Raft addresses to use in place of the configured ones, by ID.

@@ -22,12 +22,13 @@ type locatorNetwork struct {
 	t       *testing.T
 	members []consensus.Member
 
-	mu        sync.Mutex
-	state     *fsm.State
-	leader    string
-	queries   int
-	locators  map[string]*Locator       // by API address
-	overrides map[int]map[string]string // by host
+	mu          sync.Mutex
+	state       *fsm.State
+	leader      string
+	queries     int
+	locators    map[string]*Locator       // by API address
+	overrides   map[int]map[string]string // by host
+	mayCampaign map[int]bool              // by host
 }
 
 func nodeAtHost(id string, host int) fsm.Node {
@@ -38,7 +39,7 @@ func nodeAtHost(id string, host int) fsm.Node {
 func newLocatorNetwork(t *testing.T, voters int) *locatorNetwork {
 	n := &locatorNetwork{
 		t: t, state: &fsm.State{Level: fsm.NewestLevel},
-		locators: map[string]*Locator{}, overrides: map[int]map[string]string{},
+		locators: map[string]*Locator{}, overrides: map[int]map[string]string{}, mayCampaign: map[int]bool{},
 	}
 	for host := 1; host <= voters; host++ {
 		node := nodeAtHost(fmt.Sprint("n", host), host)
@@ -66,6 +67,7 @@ func (n *locatorNetwork) start(id string, host int) *Locator {
 	l := &Locator{commit: n.commit, log: slog.New(slog.DiscardHandler), candidates: map[string]time.Time{}}
 	l.barrier = context.Context.Err
 	l.override = func(addrs map[string]string) { n.locked(func() { n.overrides[host] = addrs }) }
+	l.allowCandidate = func(allowed bool) { n.locked(func() { n.mayCampaign[host] = allowed }) }
 	l.observe = func() (localView, error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -101,6 +103,16 @@ func (n *locatorNetwork) wantOverrides(host int, want map[string]string) {
 	defer n.mu.Unlock()
 	if got := n.overrides[host]; !maps.Equal(got, want) {
 		n.t.Errorf("overrides at host %d = %v, want %v", host, got, want)
+	}
+}
+
+func (n *locatorNetwork) wantCandidate(host int, want bool) {
+	n.t.Helper()
+	time.Sleep(confirmationLifetime / 2)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if got := n.mayCampaign[host]; got != want {
+		n.t.Errorf("host %d may request votes = %v, want %v", host, got, want)
 	}
 }
 
@@ -148,10 +160,19 @@ func TestSettledClusterSendsNoLocateRequests(t *testing.T) {
 	})
 }
 
-func TestMovedMajorityMeetsThroughUnmovedNode(t *testing.T) {
+func TestMovedMajorityNeedsConfirmation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLocatorNetwork(t, 3)
-		n.startAll(11, 12, 3)
+		n.startAll(11, 12)
+		unmoved := n.start("n3", 3)
+		n.wantOverrides(3, nil)
+		n.wantOverrides(11, nil)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		if _, err := unmoved.introduce(ctx, "10.0.0.11:7480"); !errors.Is(err, api.ErrNoLeader) {
+			t.Errorf("join without an election = %v, want ErrNoLeader", err)
+		}
+		n.wantCandidate(12, true)
 		n.wantOverrides(3, map[string]string{"n1": "10.0.0.11:7481", "n2": "10.0.0.12:7481"})
 		n.wantOverrides(11, map[string]string{"n2": "10.0.0.12:7481"})
 	})
@@ -241,4 +262,59 @@ func TestRepeatedJoinFailsUntilLeaderReachesNode(t *testing.T) {
 			t.Errorf("join = %v, want ErrNoLeader", err)
 		}
 	})
+}
+
+func TestMovedNodeRequestsVotesWhileAllVotersRespond(t *testing.T) {
+	for _, hosts := range [][]int{{11, 2}, {11, 2, 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newLocatorNetwork(t, len(hosts))
+			n.startAll(hosts...)
+			n.wantCandidate(11, true)
+			n.locked(func() { delete(n.locators, "10.0.0.2:7480") })
+			n.wantCandidate(11, false)
+		})
+	}
+}
+
+func TestRefusedJoinConfirmsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newLocatorNetwork(t, 3)
+		n.startAll(1, 2)
+		if _, err := n.start("n1", 11).introduce(t.Context(), "10.0.0.2:7480"); !errors.Is(err, api.ErrBadRequest) {
+			t.Errorf("join on a clone = %v, want a refusal", err)
+		}
+		n.locked(func() { delete(n.locators, "10.0.0.1:7480") })
+		n.wantCandidate(11, false)
+		n.wantOverrides(2, nil)
+	})
+}
+
+func TestBriefAbsencesDoNotGiveRecordToClone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newLocatorNetwork(t, 3)
+		n.leader = "n1"
+		n.startAll(1, 2, 13)
+		original := n.start("n3", 3)
+		for range 3 {
+			time.Sleep(2 * moveAfter)
+			n.locked(func() { delete(n.locators, "10.0.0.3:7480") })
+			time.Sleep(moveAfter - checkInterval/2)
+			n.locked(func() { n.locators["10.0.0.3:7480"] = original })
+		}
+		n.wantRecorded(1, 2, 3)
+	})
+}
+
+func TestHandshakeAtRecordedAddressFindsNode(t *testing.T) {
+	node := nodeAtHost("n1", 1)
+	v := localView{nodes: []fsm.Node{node}}
+	for failure, hasLeader := range map[error]bool{context.DeadlineExceeded: true, api.ErrNoRoute: false} {
+		got, err := v.locateByHandshake("n1", node.APIAddr, failure)
+		if err != nil || got.Node != node || got.HasLeader != hasLeader {
+			t.Errorf("after %q: %+v, %v; want n1 with HasLeader %v", failure, got, err, hasLeader)
+		}
+		if _, err := v.locateByHandshake("n1", "10.0.0.11:7480", failure); !errors.Is(err, failure) {
+			t.Errorf("at another address: %v, want %v", err, failure)
+		}
+	}
 }

@@ -28,6 +28,7 @@ func TestVotersElectLeaderAfterAllHaveMoved(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			n.OverrideAddresses(addrs)
+			n.AllowMovedCandidate(true)
 		}
 		for id, addr := range addrs {
 			must(t, c.leader().AddNonvoter(timeoutCtx(t, testTimeout), id, addr))
@@ -37,6 +38,7 @@ func TestVotersElectLeaderAfterAllHaveMoved(t *testing.T) {
 
 		for _, n := range c.nodes {
 			n.OverrideAddresses(nil)
+			n.AllowMovedCandidate(false)
 		}
 		lost := c.leader()
 		lost.close(t)

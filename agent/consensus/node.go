@@ -79,6 +79,8 @@ type Node struct {
 	inflight  inflightRequests
 	overrides addressOverrides
 
+	movedCandidateAllowed atomic.Bool
+
 	leadership chan bool // capacity 1; holds the latest value
 	leading    atomic.Bool
 	monitor    monitorState
@@ -133,7 +135,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	n.trans = transport{commits: &n.commits, commitIndex: n.commitIndexInTerm, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.raftLog.named("transport"),
 		MaxRPCsInFlight: 1, // no pipelining: it can deadlock (hashicorp/raft#612)
-	}), overrides: &n.overrides}
+	}), overrides: &n.overrides, mayRequestVotes: n.mayRequestVotes}
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.trans.NetworkTransport.Close())
 	}

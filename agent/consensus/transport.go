@@ -24,6 +24,8 @@ type transport struct {
 	commits     *commitNotifier
 	commitIndex func(term uint64) uint64
 	overrides   *addressOverrides
+
+	mayRequestVotes func() bool
 }
 
 // SetHeartbeatHandler does nothing, which disables the fast path.
@@ -74,11 +76,17 @@ var errPlaceholderEntry = errors.New("cannot send an entry that a snapshot has r
 
 // RequestVote implements raft.Transport.
 func (t transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+	if !t.mayRequestVotes() {
+		return errMovedCandidate
+	}
 	return t.NetworkTransport.RequestVote(id, t.target(id, addr), req, r)
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+	if !t.mayRequestVotes() {
+		return errMovedCandidate
+	}
 	return t.NetworkTransport.RequestPreVote(id, t.target(id, addr), req, r)
 }
 
