@@ -71,6 +71,7 @@ func TestNewAddresses(t *testing.T) {
 	s.reconnectUsers()
 
 	s.must(s.Renumber(s.ctx, map[*machines.Machine]int{n1: 32, n2: 31}))
+	s.eventually("n1", "orchctl join "+n2.IP)
 	s.verify("two nodes have swapped addresses")
 
 	s.must(s.nodeWithRole("leader").ReplaceAddress(s.ctx, 41))
