@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/agent/internal/disk"
 )
 
 // maxDiskReserve limits the space that kept logs leave free, which is a tenth of the disk.
@@ -18,7 +20,11 @@ func diskSpace(dir string) (free, total int64) {
 	if unix.Statfs(dir, &stat) != nil {
 		return 1 << 60, 0 // the write reports what is wrong
 	}
-	return int64(stat.Bavail) * int64(stat.Bsize), int64(stat.Blocks) * int64(stat.Bsize)
+	total = int64(stat.Blocks) * int64(stat.Bsize)
+	if disk.CheckInodes(dir) != nil {
+		return 0, total // containers need the last inodes to start
+	}
+	return int64(stat.Bavail) * int64(stat.Bsize), total
 }
 
 // sizeOnDisk rounds up to whole blocks, so that the size limit also limits the number of files.
