@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // A command waits for an election instead of failing.
@@ -148,5 +149,30 @@ func TestJoinDuringElection(t *testing.T) {
 	out, err := late.Ctl(ctx, "nodes")
 	if err != nil || !strings.Contains(out, "n4") {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// DNS may name a machine before it has joined. Clients retry a 503, but believe a 404.
+func TestJoiningNodeAnswersNo404(t *testing.T) {
+	runParallel(t)
+	c, ctx := startCluster(t, 1, actsSpec(1, 1))
+	first := c.Nodes[0]
+	_, err := first.WaitHealthy(ctx, 1)
+	c.must(err)
+	late := testcluster.AddNode(c.Cluster, "n2", first.IP[:strings.LastIndex(first.IP, ".")]+".2")
+	c.must(late.Start(ctx))
+	load := startLoad(ctx, c)
+	defer load.stop()
+	load.stopNode(first)
+	testutil.WaitFor(t, "requests reach the new node", func() bool { return len(load.Failures()) > 0 })
+
+	_, err = late.Join(ctx, first)
+	c.must(err)
+	before := load.OK.Load()
+	testutil.WaitFor(t, "the new node serves", func() bool { return load.OK.Load() > before+20 })
+	for _, f := range load.Failures() {
+		if strings.HasPrefix(f.What, "404") {
+			t.Fatalf("%s answered %s, want 503 or 200", f.Node, f.What)
+		}
 	}
 }
