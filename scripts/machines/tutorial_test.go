@@ -67,25 +67,31 @@ docker exec -e image=$image $0 bash -ec "$1"`, s.machine(mirrorHost).Name, serve
 // prepareClient gives the client the files of a clone and the DNS records, and starts the servers
 // that stand in for Let's Encrypt and S3.
 func (s *tutorialRun) prepareClient() {
-	var addresses []net.IP
-	records := ""
-	for _, m := range s.Machines[:3] {
-		addresses = append(addresses, net.ParseIP(m.IP))
-		records += m.IP + " guestbook.example.com staging.example.com pr-1-guestbook-staging.example.dev\n"
-	}
+	first := s.machine("n1")
+	addresses := []net.IP{net.ParseIP(first.IP)}
+	s.addDNSRecords("n1")
 	acme := testutil.ACMEAt(s.t, s.HostIP(), 80, 90*24*time.Hour, func(string) []net.IP { return addresses })
 	bucket, _ := testutil.S3At(s.t, s.HostIP())
-	s.run("client", fmt.Sprintf("mkdir /deploy; printf '%s' >>/etc/hosts; echo '%s' >>/etc/ssl/certs/ca-certificates.crt; touch /tmp/shell",
-		records, acme.RootsPEM))
+	s.run("client", fmt.Sprintf("mkdir /deploy; echo '%s' >>/etc/ssl/certs/ca-certificates.crt; touch /tmp/shell",
+		acme.RootsPEM))
 	for from, to := range map[string]string{tutorialDir: "/deploy/tutorial", acme.CA: "/acme.pem"} {
 		_, err := testcluster.Docker(s.ctx, "cp", from, s.Client+":"+to)
 		s.must(err)
 	}
 	s.placeholders = strings.NewReplacer(
+		"DOMAIN=n1", "DOMAIN="+first.IP,
+		"http://n1", "http://"+first.IP,
 		"letsencrypt", acme.Directory+" --ca /acme.pem",
 		"s3://my-backups/orch?region=eu-west-1", strings.Replace(bucket, "&use_path_style=true", "", 1),
 		"YOUR_KEY_ID", testutil.Credentials["AWS_ACCESS_KEY_ID"],
 		"YOUR_SECRET", testutil.Credentials["AWS_SECRET_ACCESS_KEY"])
+}
+
+func (s *tutorialRun) addDNSRecords(hosts ...string) {
+	const names = "guestbook.example.com staging.example.com pr-1-guestbook-staging.example.dev"
+	for _, host := range hosts {
+		s.run("client", fmt.Sprintf("echo %s %s >>/etc/hosts", s.machine(host).IP, names))
+	}
 }
 
 func (s *tutorialRun) runStep(step tutorialStep) {
@@ -99,7 +105,11 @@ func (s *tutorialRun) runStep(step tutorialStep) {
 		return
 	case "power off and repeat":
 		if s.lost == nil {
-			s.lost = s.machine(s.volumeNode("guestbook-data"))
+			if node := s.volumeNode("guestbook-data"); node != "n1" {
+				s.t.Fatalf("the data are on %s, but the page says n1", node)
+			}
+			s.addDNSRecords("n2", "n3")
+			s.lost = s.machine("n1")
 			s.must(s.lost.Kill(s.ctx))
 		}
 	case "power on and repeat":
