@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"sync"
 
+	"orch/agent/atomicfile"
 	"orch/agent/datadir"
 	"orch/agent/internal/disk"
 	"orch/fsm"
@@ -74,7 +75,7 @@ func (d *PortDeferral) End(check, open func() error) error {
 		return fmt.Errorf("remove %s: %w", d.file, err)
 	}
 	if err := open(); err != nil {
-		return err
+		return errors.Join(err, atomicfile.WriteFile(d.file, nil)) // Compose keeps the ports, also after a reboot
 	}
 	close(d.ended)
 	return nil
