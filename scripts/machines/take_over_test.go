@@ -193,7 +193,7 @@ func (s *takeOverScenario) moveWithKills() string {
 		s.killAt("^take-over of")
 		s.killAt("^step 2")
 	})
-	for _, line := range []string{"^step 3", "^step 4", "^  copied", "^step 5", "^service .* applied"} {
+	for _, line := range []string{"^step 3", "^step 4", "^  copied", "^step 5", "^service .* is starting"} {
 		s.killAt(line)
 	}
 	return s.onOld(takeOverCommand)
