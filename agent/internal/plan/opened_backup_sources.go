@@ -92,7 +92,8 @@ func namedSnapshots(own []StoredSnapshot, o OpenOptions) ([]StoredSnapshot, erro
 	}
 	if name == "" {
 		return nil, fmt.Errorf("%w: --from %.80q: project %s has no such backup or checkpoint: choose one from "+
-			"'orchctl volume backups VOLUME'; one of another cluster or of a removed volume needs '%s'",
+			"'orchctl volume backups VOLUME'; a standby copy, or a backup of another cluster or of a removed volume, "+
+			"needs '%s'",
 			ErrBadRequest, o.From, o.Parent, restoreAsCommand("VOLUME", "ID"))
 	}
 	return slices.DeleteFunc(slices.Clone(own), func(s StoredSnapshot) bool { return s.name() != name }), nil
