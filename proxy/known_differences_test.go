@@ -30,7 +30,7 @@ const (
 	bothAccept     stricterSide = "both accept" // but parse it differently
 )
 
-// knownDifference is an intended difference from net/http. docs/http.md explains it under its name,
+// knownDifference is an intended difference from net/http. docs/reference/http.md explains it under its name,
 // below the heading for its kind and side.
 type knownDifference struct {
 	kind      differenceKind
@@ -143,10 +143,10 @@ func normalizeEscapes(native, reference *parsedMessage) {
 	}
 }
 
-// TestKnownDifferencesAreDocumented checks that docs/http.md explains exactly the listed
+// TestKnownDifferencesAreDocumented checks that docs/reference/http.md explains exactly the listed
 // differences.
 func TestKnownDifferencesAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../docs/http.md")
+	page, err := os.ReadFile("../docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
