@@ -54,13 +54,13 @@ func TestDeferredPortsStayFreeUntilOpened(t *testing.T) {
 		if err := other.OpenPorts(t.Context(), "n2"); err == nil || !strings.Contains(err.Error(), l.Addr().String()) {
 			t.Fatalf("OpenPorts = %v, want an error that names %s", err, l.Addr())
 		}
-		l.Close()
+		releasePort(l)
 	}
 
 	restart() // as in a reboot, when orchd is faster than the containers
 	expectDeferred(true)
 	must(other.MayOpenPorts(t.Context(), "n2"))
-	occupy(server.cfg.ProxyAddr).Close()
+	releasePort(occupy(server.cfg.ProxyAddr))
 
 	must(other.OpenPorts(t.Context(), "n2"))
 	must(server.OpenPorts(t.Context(), "n2"))
@@ -69,4 +69,20 @@ func TestDeferredPortsStayFreeUntilOpened(t *testing.T) {
 	response.Body.Close()
 	restart()
 	expectDeferred(false)
+}
+
+func TestReleasedPortIsFreeWhileAChildHasItsSocket(t *testing.T) {
+	addr := nextLoopback() + ":8480"
+	for range 2 {
+		l, err := Default().listenPublic(addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		inherited, err := l.(*net.TCPListener).File()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { inherited.Close() })
+		releasePort(l)
+	}
 }
