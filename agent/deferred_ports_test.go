@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/datadir"
+	"orch/agent/internal/network"
 	"orch/fsm"
 )
 
@@ -54,13 +55,13 @@ func TestDeferredPortsStayFreeUntilOpened(t *testing.T) {
 		if err := other.OpenPorts(t.Context(), "n2"); err == nil || !strings.Contains(err.Error(), l.Addr().String()) {
 			t.Fatalf("OpenPorts = %v, want an error that names %s", err, l.Addr())
 		}
-		releasePort(l)
+		network.ReleasePort(l)
 	}
 
 	restart() // as in a reboot, when orchd is faster than the containers
 	expectDeferred(true)
 	must(other.MayOpenPorts(t.Context(), "n2"))
-	releasePort(occupy(server.cfg.ProxyAddr))
+	network.ReleasePort(occupy(server.cfg.ProxyAddr))
 
 	must(other.OpenPorts(t.Context(), "n2"))
 	must(server.OpenPorts(t.Context(), "n2"))
@@ -83,6 +84,6 @@ func TestReleasedPortIsFreeWhileAChildHasItsSocket(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { inherited.Close() })
-		releasePort(l)
+		network.ReleasePort(l)
 	}
 }

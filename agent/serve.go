@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -14,6 +13,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/auth"
 	"orch/agent/handover"
+	"orch/agent/internal/network"
 	"orch/agent/internal/status"
 )
 
@@ -174,22 +174,9 @@ func (n *Node) checkDeferredPorts() error {
 		if err != nil {
 			return fmt.Errorf("%w; stop what uses it ('docker ps' or 'ss -ltnp' shows it)", err)
 		}
-		releasePort(l)
+		network.ReleasePort(l)
 	}
 	return nil
-}
-
-// releasePort closes a listener so that its port is free at once. After Close alone, a child process that is
-// just starting keeps it until its exec.
-func releasePort(l net.Listener) {
-	defer l.Close()
-	socket, ok := l.(syscall.Conn)
-	if !ok {
-		return
-	}
-	if raw, err := socket.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) })
-	}
 }
 
 func (n *Node) openDeferredPorts() error {

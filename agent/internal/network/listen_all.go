@@ -36,8 +36,21 @@ func ListenOnAll(inherited systemd.Sockets, addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	exclusive.Close()
+	ReleasePort(exclusive)
 	return proxy.ListenWith(context.Background(), ":"+port, setReusePort)
+}
+
+// ReleasePort closes a listener so that its port is free at once. After Close alone, a child process that is
+// just starting keeps it until its exec.
+func ReleasePort(l net.Listener) {
+	defer l.Close()
+	socket, ok := l.(*net.TCPListener)
+	if !ok {
+		return // an inherited socket must keep listening
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) })
+	}
 }
 
 func setReusePort(raw syscall.RawConn) (err error) {
