@@ -20,7 +20,9 @@ import (
 func (m *Member) newLocator() *Locator {
 	return &Locator{
 		observe: m.localView, query: m.queryLocation, barrier: m.Proposer.Barrier, commit: m.Proposer.ProposeHere,
-		override:       func(addrs map[string]string) { m.Views.Raft.OverrideAddresses(addrs) }, // the log is not open yet
+		override: func(addrs map[string]string) { // the log is not open yet
+			m.Views.Raft.OverrideAddresses(addrs)
+		},
 		allowCandidate: func(allowed bool) { m.Views.Raft.AllowMovedCandidate(allowed) },
 		log:            m.log, candidates: map[string]time.Time{},
 	}
@@ -29,7 +31,9 @@ func (m *Member) newLocator() *Locator {
 func (m *Member) localView() (v localView, err error) {
 	v = localView{
 		self: m.cfg.nodeRecord(m.Auth.KeyDigest()), epoch: m.Identity.Epoch(), level: m.Views.View().AtLevel(),
-		nodes:    slices.DeleteFunc(slices.Clone(m.Views.KnownNodes()), func(n fsm.Node) bool { return n.Status == fsm.NodeLeft }),
+		nodes: slices.DeleteFunc(slices.Clone(m.Views.KnownNodes()), func(n fsm.Node) bool {
+			return n.Status == fsm.NodeLeft
+		}),
 		gossiped: map[string]string{},
 	}
 	v.leader, _ = m.Views.Raft.Leader()
@@ -55,7 +59,8 @@ func (m *Member) queryLocation(ctx context.Context, addr string, req api.LocateR
 	defer conn.Close()
 	peer, _ := pki.PeerOf(new(conn.(*tls.Conn).ConnectionState())) // Dial has verified it
 	c := api.NewClient(addr, &http.Transport{
-		DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		DisableKeepAlives: true,
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
 	})
 	defer c.Close()
 	location, err := c.Locate(ctx, req)

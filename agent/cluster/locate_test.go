@@ -71,7 +71,9 @@ func (n *locatorNetwork) start(id string, host int) *Locator {
 	l.observe = func() (localView, error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return localView{self: self, level: n.state.Level, leader: n.leader, nodes: n.state.Nodes, members: n.members}, nil
+		return localView{
+			self: self, level: n.state.Level, leader: n.leader, nodes: n.state.Nodes, members: n.members,
+		}, nil
 	}
 	l.query = func(_ context.Context, addr string, req api.LocateRequest) (api.Location, error) {
 		var other *Locator

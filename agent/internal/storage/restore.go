@@ -287,7 +287,9 @@ func (nv *Volumes) hasForeignBackups(ctx context.Context, key string) bool {
 // isBeingOpened reports whether an opened backup is reading the snapshot with that ID.
 func isBeingOpened(v *fsm.State, id string) bool {
 	return slices.ContainsFunc(v.Restores, func(r fsm.VolumeRestore) bool {
-		reads := slices.ContainsFunc(r.Volumes, func(volume fsm.RestoredVolume) bool { return volume.From.Backup == id })
+		reads := slices.ContainsFunc(r.Volumes, func(volume fsm.RestoredVolume) bool {
+			return volume.From.Backup == id
+		})
 		return reads && r.OpenedBackup != "" && r.Active()
 	})
 }

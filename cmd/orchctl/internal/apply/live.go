@@ -33,7 +33,9 @@ func (a *applier) printLive(watches []*await.Rollout) {
 		if !slices.ContainsFunc(watches, func(w *await.Rollout) bool { return w.Service == s.Name }) {
 			continue
 		}
-		isEarlier := func(w *await.Rollout) bool { return w.Service == s.Name && !w.Finished() } // it may have completed
+		isEarlier := func(w *await.Rollout) bool {
+			return w.Service == s.Name && !w.Finished() // it may have completed
+		}
 		list := liveAddresses(s, status.Nodes, certificates.Certificates)
 		if more := len(list) - maxLiveAddresses; more > 0 {
 			list = append(list[:maxLiveAddresses], fmt.Sprintf("and %d more", more))

@@ -97,7 +97,9 @@ func (t *takeOverTarget) findContainers(c change, owners api.Owners) (err error)
 	}
 	project := c.specs[0].Project
 	t.move, err = takeover.Find(t.ctx, takeover.Config{Session: t.Session, Client: t.client, Out: t.progress(),
-		Project: project, Dir: c.file.dir, Applied: hasValue(owners.Services, project), ConnectionFlags: t.connectionFlags()})
+		Project: project, Dir: c.file.dir, Applied: hasValue(owners.Services, project),
+		ConnectionFlags: t.connectionFlags(),
+	})
 	if err == nil && !t.projects.userIsScoped() {
 		err = t.move.CheckRole(t.ctx)
 	}
@@ -126,7 +128,9 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 				return storesPath(c.specs[i], target)
 			})
 			p.Missing = false
-			p.SetNotes(slices.DeleteFunc(p.CodedNotes, func(n fsm.CodedNote) bool { return n.Code == fsm.CauseImageMissing }))
+			p.SetNotes(slices.DeleteFunc(p.CodedNotes, func(n fsm.CodedNote) bool {
+				return n.Code == fsm.CauseImageMissing
+			}))
 		}
 	}
 	if plans, err = t.planSpecs(c.specs); err != nil {

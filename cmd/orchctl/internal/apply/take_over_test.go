@@ -66,7 +66,8 @@ func TestRefusalAfterKilledTakeOverHasWayBack(t *testing.T) {
 	t.Setenv("PATH", dir)
 	for name, content := range killedTakeOver {
 		path := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o700)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o700))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

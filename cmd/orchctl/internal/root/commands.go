@@ -81,7 +81,8 @@ func (a *app) addCommands(root *cobra.Command) {
 		certificate.Commands{Session: s}.Cert(), dns.Commands{Session: s}.DNS())
 
 	const other = "Other commands"
-	addGroup(other, dev.Command(s), chaos.Commands{Session: s}.Chaos(), schema.Command(), a.versionCommand(), manCommand())
+	addGroup(other, dev.Command(s), chaos.Commands{Session: s}.Chaos(), schema.Command(),
+		a.versionCommand(), manCommand())
 	root.AddCommand(connectionTopic())
 	omitFromHelp(root, duplicates)
 	root.SetHelpCommandGroupID(other)

@@ -86,7 +86,9 @@ func listContainers(ctx context.Context) (all []container, err error) {
 			return nil, err
 		}
 		known := idsOf(all)
-		ids := slices.DeleteFunc(strings.Fields(string(out)), func(id string) bool { return slices.Contains(known, id) })
+		ids := slices.DeleteFunc(strings.Fields(string(out)), func(id string) bool {
+			return slices.Contains(known, id)
+		})
 		var found []container
 		found, err = inspectContainers(ctx, ids)
 		all = append(all, found...)
