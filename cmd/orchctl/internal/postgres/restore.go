@@ -195,7 +195,8 @@ func (o *restoreOptions) report(p *installation) error {
 		return p.PrintResult(result, "To look at it, run: orchctl postgres psql --database %s", o.as)
 	}
 	attached, _, _ := p.attached() // only for the advice
-	return p.PrintResult(result, "Restart the services that use it, with: orchctl restart %s",
+	return p.PrintResult(result, "If this undoes a migration, roll its code back first, or a restart runs it again.\n"+
+		"Restart the services that use it, with: orchctl restart %s",
 		cmp.Or(strings.Join(attached[o.database], " "), "SERVICE"))
 }
 
