@@ -146,6 +146,8 @@ type ServiceStatus struct {
 	Preview bool `json:"preview,omitempty"`
 	// Blocked says which dependency it waits for, if the user has to act.
 	Blocked string `json:"blocked,omitempty"`
+	// Planned is set while it lacks containers because of a change that has neither failed nor is overdue.
+	Planned PlannedChange `json:"planned,omitempty"`
 	// Failing and Slow are set while its requests are. Neither affects State or Status.Impaired.
 	Failing *RequestAlert `json:"failing,omitempty"`
 	Slow    *RequestAlert `json:"slow,omitempty"`
@@ -176,6 +178,8 @@ type Impairment struct {
 	// Subject names what is affected, if there can be several. Together with What, it identifies
 	// the impairment while Reason changes.
 	Subject string `json:"subject,omitempty"`
+	// Expected is set on a rollback with data until it is overdue.
+	Expected bool `json:"expected,omitempty"`
 }
 
 // Event is a line of `events`.

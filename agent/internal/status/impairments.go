@@ -19,7 +19,7 @@ func clusterImpairments(v *fsm.State, now int64) []api.Impairment {
 	v = v.WithoutPreviews()
 	return slices.Concat(deadNodes(v), ImpairedRoutes(v), missingImages(v), api.LifecycleImpairments(v), impairedJobs(v, time.Now()),
 		storage.ImpairedVolumes(v), certificates.Impairments(v, time.Now()), storage.ImpairedBackups(v, now), api.ReadinessImpairments(v),
-		api.RollbackImpairments(v), impairedNotifyTargets(v))
+		impairedRollbacks(v, now), impairedNotifyTargets(v))
 }
 
 // raftImpairments returns the impairments of Raft on this node. voters and unhealthy

@@ -11,16 +11,13 @@ import (
 	"orch/fsm"
 )
 
-// usualRollbackTime is how long a rollback with data may take before it is notified.
-const usualRollbackTime = 15 * time.Minute
-
 // observeProblems lists what 'orchctl status --check' reports on any node, and failing backups.
 // nodes has the nodes that responded.
 func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64) (seen notify.Observation) {
 	v = v.WithoutPreviews()
 	for _, i := range clusterImpairments(v, now) {
 		p := problemOf(i)
-		p.Expected = i.What == api.RollbackImpairment && time.UnixMilli(now).Sub(i.Since) < usualRollbackTime
+		p.Expected = i.Expected
 		seen.Problems = append(seen.Problems, p)
 	}
 	for _, i := range api.ExpiringBundles(v, time.UnixMilli(now)) {

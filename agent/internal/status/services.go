@@ -28,6 +28,7 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		if obstacle != "" && s.State != api.StateCrashing {
 			s.State, s.Cause = api.StateUnplaced, obstacle
 		}
+		s.Planned = plannedChange(v, sv, *s, now)
 		shouldRun := !sv.Stopped && !sv.Removing && s.Desired != 0
 		if !shouldRun || s.Healthy+s.Degraded > 0 {
 			continue
