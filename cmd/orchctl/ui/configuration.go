@@ -19,6 +19,10 @@ import (
 // nameOnlyKeys are the maps of a spec whose values may be secret, also where they are not sealed.
 var nameOnlyKeys = []string{"env", "secret_env", "secrets", "basic_auth", "labels", "headers"}
 
+// internalKeys are the keys that 'orchctl apply' sets by itself, to separate a project or to run a Compose service
+// as Docker would.
+var internalKeys = []string{"separated", "image_tmp", "allow_setuid", "expose_internal"}
+
 // setting is a top-level key of a spec, with one line for each of its entries.
 type setting struct {
 	Key   string   `json:"key"`
@@ -43,7 +47,8 @@ func (s *Server) serveConfiguration(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, settings)
 }
 
-// listSettings returns the limits of a spec and the keys that differ from their defaults, without secrets.
+// listSettings returns the limits of a spec and the keys that differ from their defaults, without secrets
+// and internal keys.
 func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	spec, _ = spec.MapSecrets(func(_, _, _ string) (string, error) { return credentials.Hidden, nil }) // copies Files
 	for i := range spec.Files {
@@ -51,6 +56,9 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	}
 	if spec.Page != "" {
 		spec.Page = credentials.Hidden
+	}
+	if spec.Hostname == spec.NameInFile() { // every Compose service gets that
+		spec.Hostname = ""
 	}
 	var root, defaults yaml.Node
 	if err := errors.Join(root.Encode(spec), defaults.Encode(fsm.Spec{Name: spec.Name}.WithDefaults())); err != nil {
@@ -63,6 +71,13 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	delete(defaultLines, "resources")
 	for pair := range slices.Chunk(root.Content, 2) {
 		key := pair[0].Value
+		if slices.Contains(internalKeys, key) {
+			continue
+		}
+		if key == "bundles" {
+			settings = append(settings, setting{key, formatBundles(spec.Bundles)})
+			continue
+		}
 		lines := slices.DeleteFunc(formatSetting(key, pair[1]), func(line string) bool {
 			return slices.Contains(defaultLines[key], line)
 		})
@@ -71,6 +86,18 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 		}
 	}
 	return settings, nil
+}
+
+// formatBundles returns the paths of the uploaded directories, without their digests.
+func formatBundles(bundles []fsm.Bundle) (lines []string) {
+	for _, b := range bundles {
+		line := "target: " + credentials.Hide(b.Target)
+		if b.Writable {
+			line += ", writable: true"
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 // formatSetting returns the lines of a top-level key, without the values that may be secret.

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -55,6 +56,23 @@ resources = memory_mib: unlimited | cpus: 1 | pids: 256
 		c.expect("postgres://(hidden)@db", "POST /api/preview", `{"action": "rollback", "service": "web", "revision": 2}`)
 		c.expect("no_such_service", "GET /api/v1/services/db/configuration", "")
 	})
+}
+
+func TestConfigurationOmitsInternalKeys(t *testing.T) {
+	got, err := listSettings(fsm.Spec{
+		Name: "shop-web", Image: "web:3", Project: "shop", Hostname: "web",
+		ImageTmp: true, AllowSetuid: true, ExposeInternal: true,
+		Separated: fsm.Separated{Services: map[string]string{"web": "shop-web"}},
+		Bundles:   []fsm.Bundle{{Target: "/site", Digest: "sha256:12"}, {Target: "/cache", Writable: true}},
+	})
+	want := []setting{
+		{"image", []string{"web:3"}},
+		{"project", []string{"shop"}},
+		{"bundles", []string{"target: /site", "target: /cache, writable: true"}},
+	}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("settings = %v, %v; want %v", got, err, want)
+	}
 }
 
 func TestConfigurationNeedsTheDeployRole(t *testing.T) {

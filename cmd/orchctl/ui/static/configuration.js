@@ -7,6 +7,7 @@ import { session } from './session.js';
 
 /** A spec rarely changes without a new revision. */
 const REFRESH_MS = 15_000;
+const OMITTED = 'Defaults, internal keys, the values of variables and the contents of files are left out.';
 
 /** @param {Setting[]} settings */
 const settingList = (settings) =>
@@ -34,5 +35,5 @@ export function configurationCard(service, settings) {
   /** @type {import('./resources.js').Resource<Setting[]>} */
   const spec = load(`services/${service.name}/configuration`, { every: REFRESH_MS, version: settings?.revision });
   return card('Configuration', '', loaded(spec, (all) => settingList(all ?? [])),
-    h('footer', {}, h('p', {}, prose(`Defaults, the values of variables and the contents of files are left out. See 'orchctl get ${service.name}'.`))));
+    h('footer', {}, h('p', {}, prose(`${OMITTED} See 'orchctl get ${service.name}'.`))));
 }
