@@ -1,9 +1,12 @@
 // @ts-check
 // Run by TestDashboardModules, which fails on any error in the console.
 import { chartView, plot } from '../../../cmd/orchctl/ui/static/chart.js';
+import { clusterMap } from '../../../cmd/orchctl/ui/static/cluster_map.js';
 import { h, render } from '../../../cmd/orchctl/ui/static/dom.js';
 import { percentile } from '../../../cmd/orchctl/ui/static/format.js';
-import { problems, serviceState, summary } from '../../../cmd/orchctl/ui/static/health.js';
+import {
+  containerState, errorShare, problems, serviceState, summary,
+} from '../../../cmd/orchctl/ui/static/health.js';
 import { CHARTS } from '../../../cmd/orchctl/ui/static/history.js';
 import { LogStream } from '../../../cmd/orchctl/ui/static/log_stream.js';
 import { foldEvents } from '../../../cmd/orchctl/ui/static/pages/events.js';
@@ -52,6 +55,53 @@ function testHealthSummary() {
     const [, tone] = summary(/** @type {any} */ ({ status: { ...healthy, ...status }, containers: [] }));
     expect(`health with ${JSON.stringify(status)}`, tone, want);
   }
+}
+
+function testPlannedPause() {
+  const rollback = { what: 'rollback', subject: 'shop' };
+  const rollingBack = 'Project shop is paused for a rollback with data.,info,rolling back,info,0';
+  for (const { web, impaired = [], want } of [
+    { web: { planned: 'update' }, want: 'Service web is paused for an update.,info,updating,info,0' },
+    { web: { planned: 'volume' }, want: 'Service web is paused while a volume is copied.,info,paused,info,0' },
+    { web: { planned: 'update', failing: { advice: '' } }, want: 'Service web is failing.,warn,failing,warn,1' },
+    { web: { state: 'unhealthy' }, want: 'Service web is down.,bad,unhealthy,bad,1' },
+    { web: { planned: 'rollback', state: 'stopped' }, impaired: [{ ...rollback, expected: true }], want: rollingBack },
+    { web: { planned: 'rollback', rollout: { outcome: 'failed' }, failing: {} }, want: rollingBack },
+    {
+      web: { state: 'stopped' }, impaired: [rollback],
+      want: 'Project shop is still being rolled back.,bad,stopped,idle,1',
+    },
+    {
+      web: { planned: 'start' }, impaired: [{ what: 'job' }],
+      want: 'Service web is starting and 1 problem needs attention.,warn,starting,info,1',
+    },
+  ]) {
+    /** @type {any} */
+    const service = { name: 'web', healthy: 0, desired: 1, state: 'updating', ...web };
+    /** @type {any} */
+    const cluster = {
+      status: { leader: 'n1', nodes: [], services: [service], impaired, upgrade: {} }, containers: [],
+      services: { web: { project: 'shop', stopped: service.state === 'stopped' } },
+    };
+    const got = [summary(cluster), serviceState(cluster, service), problems(cluster).length];
+    expect(`headline, badge and problems with ${JSON.stringify(web)}`, got.join(), want);
+  }
+  const starting = /** @type {any} */ ({ state: 'starting', phase: 'running', status: false });
+  expect('container before its first check', containerState(starting).join(), 'starting,info');
+  expect('errors while requests wait', errorShare({ request_rate: 0, error_rate: 0 }), 0);
+  expect('errors that were not measured', errorShare(undefined), undefined);
+}
+
+async function testMapShowsWholeNames() {
+  const href = '/cmd/orchctl/ui/static/css/graphics.css';
+  await new Promise((onload) => {
+    document.head.append(Object.assign(document.createElement('link'), { rel: 'stylesheet', href, onload }));
+  });
+  const containers = [{ service: 'customer-portal-staging-worker', number: 1, node: 'n1', phase: 'running' }];
+  const status = { nodes: [{ id: 'n1', status: 'alive' }] };
+  render(document.body, [clusterMap(/** @type {any} */ ({ status, containers }))]);
+  const name = /** @type {HTMLElement} */ (document.querySelector('.chip span'));
+  expect('hidden width of a name', name.scrollWidth - name.clientWidth, 0);
 }
 
 function testPreviewsAreNoProblem() {
@@ -142,6 +192,7 @@ async function testLogsAreSortedAndBounded() {
 testUpdateKeepsFocusAndSelection();
 testChartLeavesGaps();
 testHealthSummary();
+testPlannedPause();
 testPreviewsAreNoProblem();
 testServiceIsOneProblem();
 testFailingAndSlow();
@@ -149,5 +200,6 @@ testPeriod();
 testLongChartHasDates();
 testRequestTable();
 testCrashLoopIsFolded();
+await testMapShowsWholeNames();
 await testLogsAreSortedAndBounded();
 document.title = 'finished';

@@ -10,6 +10,12 @@ import { capitalize, plural } from './format.js';
 const HARMLESS = ['restarted', 'slow disk'];
 /** `serviceProblem` lists this impairment, with a link to the service. */
 const SERVICE_DOWN = 'service down';
+/** The subject of this impairment is a project that is being rolled back with its data. */
+const ROLLBACK = 'rollback';
+/** The states of a service that lacks containers as planned. The nodes decide when that is overdue. */
+const PLANNED_STATES = new Map([
+  [ROLLBACK, 'rolling back'], ['update', 'updating'], ['volume', 'paused'], ['start', 'starting'], ['run', 'running'],
+]);
 /** The subject of these impairments is a service, and `serviceProblem` includes them. */
 const OF_SERVICE = ['service', 'dependency'];
 /** The states in which the nodes report a cause. The checks of counts and phases below are for older nodes. */
@@ -28,16 +34,30 @@ export function trackShortages({ status }) {
   completeAt = new Map(status.services.map((s) => [s.name, s.healthy >= s.desired ? Date.now() : completeAt.get(s.name) ?? 0]));
 }
 
+/** @param {Service} service */
+const lacksContainers = ({ healthy, desired, planned, state }) => healthy < desired && !planned && state !== 'stopped';
+
+/** @param {Service} service */
+const isDown = (service) => service.healthy === 0 && lacksContainers(service);
+
+/**
+ * Requests fail during a rollback with data, as planned. In any other pause they should only wait.
+ * @param {Service} service
+ * @returns {Pick<Service, 'failing' | 'slow'>}
+ */
+const alerts = (service) => (service.planned === ROLLBACK ? {} : service);
+
 /** @param {Cluster} cluster @param {Service} service @returns {State} */
 export function serviceState(cluster, service) {
   const settings = cluster.services[service.name];
   if (settings?.removing) return ['removing', 'idle'];
   if (service.state === 'sleeping') return ['sleeping', 'idle'];
+  if (service.planned && !alerts(service).failing) return [PLANNED_STATES.get(service.planned) ?? 'paused', 'info'];
   if (settings?.stopped) return ['stopped', 'idle'];
   if (service.completed) return ['completed', 'idle'];
   if (service.state && FAULTY_STATES.includes(service.state)) return [service.state, service.healthy ? 'warn' : 'bad'];
   if (service.desired === 0 && cluster.containers.some((c) => c.service === service.name && c.phase === 'failed')) return ['failed', 'bad'];
-  if (service.healthy === 0 && service.desired > 0) return ['down', 'bad'];
+  if (isDown(service)) return ['down', 'bad'];
   if (service.failing || service.slow) return [service.failing ? 'failing' : 'slow', 'warn'];
   if (service.rollout?.outcome === 'rolling') return ['updating', 'info'];
   if (service.healthy < service.desired) return ['degraded', 'warn'];
@@ -50,6 +70,9 @@ export function containerState({ state, phase, status, degraded, ready, code }) 
   if (state && FAULTY_STATES.includes(state)) return [state, 'bad'];
   if (state === 'unknown') return [state, 'warn'];
   if (degraded) return ['degraded', 'warn'];
+  // The phase of both is "running" for a time, without a passed health check.
+  if (state === 'starting' || state === 'running') return [state, 'info'];
+  if (state === 'stopping' || state === 'stopped') return [state, 'idle'];
   // The API has one phase for a crash and for a planned stop, so only the code can choose the colour.
   if (phase === 'failed' || (phase === 'stopped' && code !== 'requested')) return [phase, 'bad'];
   if (phase === 'pending' || phase === 'starting') return [phase, 'info'];
@@ -75,9 +98,9 @@ export function nodeState({ status, drained, applied_index: appliedIndex }) {
 export function problems(cluster) {
   const { impaired, services, notes = [], upgrade } = cluster.status;
   /** @type {Problem[]} */
-  const found = impaired.filter((i) => i.what !== SERVICE_DOWN && !services.some((s) => concerns(i, s.name))).map(({ what, reason, meaning, since }) => ({
-    title: capitalize(displayName(what)), reason, cure: meaning, since, tone: HARMLESS.includes(what) ? 'info' : 'warn',
-  }));
+  const found = impaired
+    .filter((i) => !i.expected && i.what !== SERVICE_DOWN && !services.some((s) => concerns(i, s.name)))
+    .map(impairmentProblem);
   found.push(...services.flatMap((service) => serviceProblem(cluster, service) ?? []));
   for (const reason of notes) found.push({ title: '', reason, cure: '', tone: 'info' });
   if (upgrade.to > upgrade.level) {
@@ -87,6 +110,18 @@ export function problems(cluster) {
   const order = ['bad', 'warn', 'info'];
   return found.sort((a, b) => order.indexOf(a.tone) - order.indexOf(b.tone));
 }
+
+/** @param {Status['impaired'][number]} impairment @returns {Problem} */
+function impairmentProblem({ what, reason, meaning, since, expected }) {
+  const tone = expected || HARMLESS.includes(what) ? 'info' : 'warn';
+  return { title: capitalize(displayName(what)), reason, cure: meaning, since, tone };
+}
+
+/**
+ * Lists the progress of the rollbacks with data that are on time. The others are among the problems.
+ * @param {Cluster} cluster
+ */
+export const plannedRollbacks = ({ status }) => status.impaired.filter((i) => i.expected).map(impairmentProblem);
 
 /** @param {Status['impaired'][number]} impairment @param {string} service */
 const concerns = ({ what, subject = '' }, service) => OF_SERVICE.includes(what) && subject.split('/')[0] === service;
@@ -105,11 +140,15 @@ export function serviceProblem(cluster, service) {
 }
 
 /** @param {Cluster} cluster @param {Service} service */
-function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause = '', failing, slow }) {
+function serviceFaults(cluster, service) {
+  const { name, healthy, desired, rollout, state, planned } = service;
+  const { failing, slow } = alerts(service);
+  let { cause = '' } = service;
   /** @type {Omit<Problem, 'title'>[]} */
   const found = cluster.status.impaired.filter((i) => concerns(i, name))
     .map(({ reason, meaning, since }) => ({ reason, cure: meaning, since, tone: healthy ? 'warn' : 'bad' }));
-  const short = healthy < desired && (healthy === 0 || Date.now() - (completeAt.get(name) ?? 0) > SHORTAGE_GRACE_MS);
+  const isPastGrace = Date.now() - (completeAt.get(name) ?? 0) > SHORTAGE_GRACE_MS;
+  const short = isDown(service) || (lacksContainers(service) && isPastGrace);
   if (found.length === 0 && (short || (cause && state !== 'updating'))) {
     const container = cluster.containers.find((c) => c.service === name && c.reason && containerState(c)[1] !== 'good');
     cause ||= container?.reason ?? '';
@@ -126,7 +165,7 @@ function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause 
     const text = found.length ? `${reason}; ${advice}` : reason;
     found.push({ tone: 'warn', reason: text, cure: capitalize(advice), since });
   }
-  if (rollout?.outcome === 'failed') {
+  if (rollout?.outcome === 'failed' && planned !== ROLLBACK) {
     const rolledBack = rollout.runs !== rollout.revision;
     const known = found.some((fault) => fault.reason.includes(rollout.reason));
     found.push({
@@ -144,26 +183,52 @@ function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause 
  * @returns {State}
  */
 export function summary(cluster) {
-  const { leader, nodes, services } = cluster.status;
+  const { leader, nodes, services, impaired } = cluster.status;
   if (!leader) return ['The cluster has no leader: requests are served, but nothing can change.', 'bad'];
   const counted = services.filter((s) => !isPreview(cluster, s));
-  const down = counted.filter((s) => s.healthy === 0 && s.desired > 0).map((s) => s.name);
-  const degraded = counted.filter((s) => s.healthy > 0 && s.healthy < s.desired).map((s) => s.name);
+  const down = counted.filter(isDown).map((s) => s.name);
+  const degraded = counted.filter((s) => s.healthy > 0 && lacksContainers(s)).map((s) => s.name);
+  const overdue = impaired.filter((i) => i.what === ROLLBACK && !i.expected).map((i) => i.subject ?? '');
   const dead = nodes.filter((n) => n.status === 'dead').map((n) => n.id);
   const inState = (/** @type {'failing' | 'slow'} */ state) =>
-    clause(counted.filter((s) => s[state] && !down.includes(s.name)).map((s) => s.name), 'service', state);
+    clause(counted.filter((s) => alerts(s)[state] && !down.includes(s.name)).map((s) => s.name), 'service', state);
   const clauses = [
     clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers'),
-    inState('failing'), inState('slow'),
+    clause(overdue, 'project', 'still being rolled back'), inState('failing'), inState('slow'),
   ].filter(Boolean);
-  if (clauses.length) return [`${capitalize(new Intl.ListFormat('en').format(clauses))}.`, down.length ? 'bad' : 'warn'];
+  if (clauses.length) return [sentence(clauses), down.length || overdue.length ? 'bad' : 'warn'];
+  const planned = plannedClauses(cluster, counted);
   const count = problems(cluster).filter((p) => p.tone !== 'info').length;
-  if (count) return [`${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention.`, 'warn'];
+  const attention = `${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention`;
+  if (count) return [sentence([...planned, attention]), 'warn'];
+  if (planned.length) return [sentence(planned), 'info'];
   if (cluster.projects) return [`No problems in ${new Intl.ListFormat('en').format(cluster.projects)}, with ${plural(services.length, 'service')}.`, 'good'];
   if (services.length === 0) return ['The cluster is healthy, and ready for its first service.', 'good'];
   const members = nodes.filter((n) => n.status !== 'left');
   return [`The cluster is healthy, with ${plural(services.length, 'service')} on ${plural(members.length, 'node')}.`, 'good'];
 }
+
+/**
+ * Describes the planned pauses. A service that still has a healthy container is not paused.
+ * @param {Cluster} cluster @param {Service[]} services
+ */
+function plannedClauses(cluster, services) {
+  const pausedFor = (/** @type {string} */ change) =>
+    services.filter((s) => s.planned === change && s.healthy === 0).map((s) => s.name);
+  const projects = new Set([
+    ...cluster.status.impaired.filter((i) => i.what === ROLLBACK).map((i) => i.subject ?? ''),
+    ...pausedFor(ROLLBACK).flatMap((name) => cluster.services[name]?.project ?? []),
+  ]);
+  return [
+    clause([...projects], 'project', 'paused for a rollback with data'),
+    clause(pausedFor('update'), 'service', 'paused for an update'),
+    clause(pausedFor('volume'), 'service', 'paused while a volume is copied'),
+    clause(pausedFor('start'), 'service', 'starting'),
+  ].filter(Boolean);
+}
+
+/** @param {string[]} clauses */
+const sentence = (clauses) => `${capitalize(new Intl.ListFormat('en').format(clauses))}.`;
 
 /** @param {string[]} names @param {string} noun @param {string} state */
 function clause(names, noun, state) {
@@ -180,7 +245,8 @@ export function describeQuorum({ votes }) {
 }
 
 /**
- * Returns the share of requests that failed.
+ * Returns the share of requests that failed. While requests wait for a pause to end, none completes and none fails.
  * @param {Traffic} [traffic]
  */
-export const errorShare = (traffic) => (traffic?.request_rate ? traffic.error_rate / traffic.request_rate : undefined);
+export const errorShare = (traffic) =>
+  traffic && (traffic.request_rate ? traffic.error_rate / traffic.request_rate : 0);

@@ -18,7 +18,7 @@ interface Cluster {
 interface Status {
   cluster_id: string; leader: string; term: number; services: Service[]; nodes: NodeInfo[]; notes?: string[];
   pending: { what: string; reason: string; due_in_ms: number }[];
-  impaired: { what: string; reason: string; since?: string; meaning: string; subject?: string }[];
+  impaired: { what: string; reason: string; since?: string; meaning: string; subject?: string; expected?: boolean }[];
   votes: { all: number; able: number; may_lose: number };
   upgrade: { level: number; to: number; waits: string[] | null };
 }
@@ -29,7 +29,7 @@ interface Service {
   ports?: { public: number; container: number }[];
   /** An older node sends neither. */
   state?: string; cause?: string;
-  failing?: RequestAlert; slow?: RequestAlert;
+  failing?: RequestAlert; slow?: RequestAlert; planned?: string;
 }
 interface RequestAlert { since: string; reason: string; advice: string }
 interface ServiceSettings {

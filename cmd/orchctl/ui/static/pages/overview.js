@@ -4,7 +4,7 @@ import { clusterMap } from '../cluster_map.js';
 import { card, detail, noServices, notice, problemList, prose } from '../components.js';
 import { h } from '../dom.js';
 import { capitalize, duration, percent, percentile, rate } from '../format.js';
-import { describeQuorum, errorShare, problems, summary } from '../health.js';
+import { describeQuorum, errorShare, plannedRollbacks, problems, summary } from '../health.js';
 import { CHARTS, chartPoints, hasHistory, loadHistory, missingNote } from '../history.js';
 import { icon } from '../icons.js';
 import { href } from '../router.js';
@@ -18,7 +18,9 @@ function headlineFigures({ stats, status }) {
   const history = loadHistory({});
   const points = history.value ? chartPoints(history.value) : [];
   const sparkline = history.error ? { class: 'stale', title: history.error } : { title: 'The last 5 minutes' };
-  const traffic = stats?.cluster.traffic;
+  // orchctl polls only for an open page, so one that has just been opened gets the history first.
+  const latest = history.error ? undefined : points.at(-1);
+  const traffic = (stats?.cluster ?? latest)?.traffic;
   const total = (/** @type {'healthy' | 'desired'} */ key) => status.services.reduce((sum, s) => sum + s[key], 0);
   /** @param {string} label @param {Child} value @param {import('../chart.js').Chart} chart */
   const figure = (label, value, chart) =>
@@ -46,7 +48,7 @@ export function overviewPage(cluster) {
   const [sentence, tone] = summary(cluster);
   const all = problems(cluster);
   const notes = all.filter((p) => p.tone === 'info');
-  const found = all.filter((p) => p.tone !== 'info');
+  const found = [...all.filter((p) => p.tone !== 'info'), ...plannedRollbacks(cluster)];
   const failing = (/** @type {Service} */ s) => Number(found.some((p) => p.service === s.name));
   const shown = status.services.toSorted((a, b) => failing(b) - failing(a)).slice(0, MAX_SERVICES);
   const more = status.services.length > MAX_SERVICES ? `All ${status.services.length} services` : 'All services';
