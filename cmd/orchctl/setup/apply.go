@@ -130,6 +130,9 @@ func (r *runner) prepare(ctx context.Context, m *machine) error {
 			return err
 		}
 	}
+	if err := r.checkDeferral(ctx, m); err != nil {
+		return err
+	}
 	if err := r.serveAllAddresses(ctx, m); err != nil {
 		return err
 	}
