@@ -96,6 +96,9 @@ func TestTakeOverAfterFailures(t *testing.T) {
 	a.run(a.orchctl("exec", "main-db", "--", "touch", "/data/new")...)
 	a.run(a.orchctl("service", "rm", "web", "--yes")...) // as if the kill had come between the two services
 	out := a.finish()
+	if strings.Contains(out, "would be built") {
+		t.Error("the plan has a build, want none in a repeat of step 5")
+	}
 	a.run(a.orchctl("exec", "main-db", "--", "cat", "/data/new")...)
 	a.followWayBack(out)
 }

@@ -141,7 +141,11 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 		return nil, err
 	}
 	useOldImages()
-	plans, _, err = t.plan(c.file, c.specs, imageVolumes{}, draftPlans{plans, t.builds})
+	draft := draftPlans{plans: plans}
+	if !hasValue(volumes.owners.Services, c.specs[0].Project) { // a repeat that only finishes step 5 builds nothing
+		draft.unbuilt = t.builds
+	}
+	plans, _, err = t.plan(c.file, c.specs, imageVolumes{}, draft)
 	return plans, err
 }
 
