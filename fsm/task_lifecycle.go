@@ -43,7 +43,14 @@ func (s *State) TaskWanted(sv Service) bool {
 	}
 	superseded := sv.Task.Build != sv.Newest().TaskID()
 	stopped := sv.Stopped && s.AtLevel() >= TaskLevel // below this level, nothing could restart it
-	return !superseded && !sv.Removing && !stopped
+	return !superseded && !sv.Removing && !stopped && !s.taskLostVolume(sv)
+}
+
+// taskLostVolume reports whether a volume of the service's task now belongs to another node, as after
+// --abandon-data. The task could not start, or would migrate a directory that is no longer used.
+func (s *State) taskLostVolume(sv Service) bool {
+	isElsewhere := func(r VolumeRecord) bool { return r.Node != "" && !s.SameLocation(r.Node, sv.Task.Node) }
+	return s.AtLevel() >= IntegrityLevel && slices.ContainsFunc(s.VolumesOf(sv.Spec, 0), isElsewhere)
 }
 
 // AwaitsTask reports whether the newest revision has to wait, for its own before command, for the

@@ -179,6 +179,17 @@ func TestBeforeCommandOfARemovedNodeDoesNotBlockAnImport(t *testing.T) {
 	}
 }
 
+func TestBeforeCommandIsStoppedWhenItsVolumeIsAbandoned(t *testing.T) {
+	for level, want := range map[int]bool{DeploymentLevel: true, IntegrityLevel: false} {
+		s := mustApply(t, threeNodes(t, level), withVolume("db", 1, Volume{Scope: ScopeCluster}))
+		s = mustApply(t, s, BeginTask{Service: "db", Build: 1, Node: "n1"})
+		s = mustApply(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n2", Abandon: true})
+		if got := s.TaskWanted(s.Services[0]); got != want {
+			t.Errorf("level %d: TaskWanted = %t, want %t", level, got, want)
+		}
+	}
+}
+
 // stopOnlyContainer stops the service of the only container, and removes that container.
 func stopOnlyContainer(t *testing.T, s *State) *State {
 	t.Helper()
