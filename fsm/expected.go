@@ -35,9 +35,18 @@ func (s *State) ExpectsContainer(sv Service) bool {
 		return expected
 	}
 	if len(sv.LastNodes) == 0 {
-		return s.IsPreview(sv.Spec.Project)
+		return s.IsPreview(sv.Spec.Project) || s.rolloutAwaitsVolumes(sv)
 	}
 	return slices.ContainsFunc(sv.LastNodes, s.nodeUp)
+}
+
+// rolloutAwaitsVolumes reports whether a service without rows is about to get one where its volumes are.
+// A stop-first update removes the row if, once it has stopped, the newest revision has a volume that is
+// frozen or on another node.
+func (s *State) rolloutAwaitsVolumes(sv Service) bool {
+	records := s.VolumesOf(sv.Spec, 0)
+	isLost := func(r VolumeRecord) bool { return r.Missing || (!s.nodeUp(r.Node) && !s.Claimable(r)) }
+	return sv.Newest().Outcome == Rolling && len(records) > 0 && !slices.ContainsFunc(records, isLost)
 }
 
 // ExpectsRow is ExpectsContainer for one row, whether or not the others serve.

@@ -18,6 +18,14 @@ func TestExpectsContainer(t *testing.T) {
 	serving := func(w world) { w.row.Status, w.row.Proven, w.row.WasHealthy = true, true, true }
 	paused := func(w world) { w.row.Proven, w.row.Paused, w.row.Desired = true, true, Stopped }
 	noRows := func(w world) { w.Containers = nil }
+	// An update has removed the row, because its volume is on another node.
+	displaced := func(w world) {
+		w.sv.Spec.Volumes = []Volume{{Name: "data", Target: "/data", Scope: ScopeCluster}}
+		w.Nodes = append(w.Nodes, Node{ID: "n2", Status: NodeAlive})
+		w.Volumes = []VolumeRecord{{Key: "data", Node: "n2", State: VolumeReady}}
+		update(w)
+		noRows(w)
+	}
 	preview := func(w world) { w.Projects = []Project{{Name: "p", Preview: Preview{Parent: "shop"}}} }
 	unready := func(w world) {
 		serving(w)
@@ -59,6 +67,11 @@ func TestExpectsContainer(t *testing.T) {
 		"stopped by hand":          {false, func(w world) { w.sv.Stopped = true }},
 		"started by hand":          {true, func(w world) { noRows(w); w.sv.LastNodes = []string{"n1"} }},
 		"cannot be placed":         {false, noRows},
+		"update cannot be placed":  {false, func(w world) { update(w); noRows(w) }},
+		"follows its volume":       {true, displaced},
+		"volume is missing":        {false, func(w world) { displaced(w); w.Volumes[0].Missing = true }},
+		"volume is on a dead node": {false, func(w world) { displaced(w); w.Nodes[1].Status = NodeDead }},
+		"has failed to follow it":  {false, func(w world) { displaced(w); w.sv.Revisions[1].Outcome = Failed }},
 		"asleep":                   {true, func(w world) { noRows(w); w.sv.Stopped, w.sv.Asleep = true, true }},
 		"asleep and removed":       {false, func(w world) { w.sv.Stopped, w.sv.Asleep, w.sv.Removing = true, true, true }},
 		"woken":                    {true, func(w world) { noRows(w); preview(w) }},

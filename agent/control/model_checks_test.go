@@ -193,8 +193,8 @@ func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.S
 	rebooted := m.s.Reboot.Active() && slices.ContainsFunc(before.Rows(sv.Name), func(row fsm.Container) bool { // it cannot move
 		return isRebooting(m.s, row.Node) && !movesForReboot(before, row, m.now) || m.promises.bootedAt[row.Node] > row.Began
 	})
-	split := len(m.s.Rows(sv.Name)) == 0 && hasSplitVolumes(m.s, sv.Spec) // an exception of guarantee 4
-	if len(m.s.Rotation(sv.Name)) > 0 || rebooted || split || m.s.StopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision) {
+	mayFail := m.s.StopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision)
+	if len(m.s.Rotation(sv.Name)) > 0 || rebooted || mayFail {
 		delete(m.promises.awaited, sv.Name)
 		return
 	}
