@@ -20,6 +20,8 @@ import (
 type browser struct {
 	t   *testing.T
 	ctx context.Context
+	// patience limits each wait.
+	patience time.Duration
 
 	mu            sync.Mutex
 	consoleErrors []string // including exceptions, failed requests and CSP violations
@@ -36,7 +38,7 @@ func startBrowser(t *testing.T) *browser {
 		chromedp.Cancel(ctx) // waits for the browser
 		end()
 	})
-	b := &browser{t: t, ctx: ctx}
+	b := &browser{t: t, ctx: ctx, patience: 30 * time.Second}
 	if err := chromedp.Do(ctx, chromedp.EmulateViewport(1280, 800)); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +89,7 @@ func (b *browser) load(url string) {
 // waitFor evaluates a JavaScript expression until it is true.
 func (b *browser) waitFor(format string, args ...any) {
 	b.t.Helper()
-	expression, ctx := fmt.Sprintf(format, args...), stepContext(b.t, b.ctx, 30*time.Second)
+	expression, ctx := fmt.Sprintf(format, args...), stepContext(b.t, b.ctx, b.patience)
 	if err := testcluster.Poll(ctx, 100*time.Millisecond, func() error {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
 		if err == nil && !ok {
@@ -111,4 +113,33 @@ func (b *browser) waitForText(selector, text string) {
 func (b *browser) click(selector string) {
 	b.t.Helper()
 	b.waitFor("(document.querySelector(%q).click(), true)", selector+":enabled")
+}
+
+func (b *browser) do(action chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	if err := chromedp.Do(stepContext(b.t, b.ctx, b.patience), action); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// press types into the element that has the focus. A carriage return is Enter.
+func (b *browser) press(keys string) {
+	b.t.Helper()
+	b.do(chromedp.KeyEvent(keys))
+}
+
+// activate is click with the keyboard.
+func (b *browser) activate(selector string) {
+	b.t.Helper()
+	b.waitFor("(e => (e.focus(), e === document.activeElement))(document.querySelector(%q))", selector+":enabled")
+	b.press("\r")
+}
+
+// expectFitsPhone checks that neither the page nor its dialog scrolls sideways at 400 px.
+func (b *browser) expectFitsPhone() {
+	b.t.Helper()
+	b.do(chromedp.EmulateViewport(400, 800))
+	b.waitFor("innerWidth === 400 && [...document.querySelectorAll(%q)].every(e => e.scrollWidth <= e.clientWidth)",
+		"html, nav, dialog")
+	b.do(chromedp.EmulateViewport(1280, 800))
 }

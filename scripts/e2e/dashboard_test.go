@@ -100,9 +100,10 @@ func TestDashboard(t *testing.T) {
 }
 
 // startDashboard runs 'orchctl ui' through a node, as a new remote user, and returns its link.
-func startDashboard(t *testing.T, ctx context.Context, n *testcluster.Node, name, role string) string {
+func startDashboard(t *testing.T, ctx context.Context, n *testcluster.Node, name, role string,
+	flags ...string) string {
 	t.Helper()
-	user := grantAndLogIn(t, ctx, n, name, role)
+	user := grantAndLogIn(t, ctx, n, name, role, flags...)
 	cmd := exec.Command(filepath.Join(binaries.Dir, "orchctl"), "ui", "--no-open", "-o", "json", "--addr", n.IP+":7480")
 	cmd.Env, cmd.Stderr = []string{"XDG_CONFIG_HOME=" + user.home}, t.Output()
 	stdout, err := cmd.StdoutPipe()
@@ -163,10 +164,10 @@ func showDashboardDeployments(b *browser, c *cluster, n *testcluster.Node) {
 	b.waitFor("location.hash = '#/services'")
 	b.waitForText("[data-project=blog]", "web")
 	b.click("[data-project=blog] button[aria-expanded=false]")
-	b.waitForText("td[data-label='Commit or reason']", dashboardMarkup)
+	b.waitForText(".deployment strong", dashboardMarkup)
 	b.waitFor("location.hash = '#/services/web'")
 	b.waitForText("h1", "web")
-	b.waitForText("td[data-label=Services]", "web")
+	b.waitForText(".deployment .detail", "web")
 	b.waitFor("!document.querySelector('#injected')")
 	b.waitFor("location.hash = '#/'")
 	b.waitForText("[data-leader]", n.ID)

@@ -16,33 +16,49 @@ import (
 	"orch/fsm"
 )
 
-// actions has the role that the API requires for each action, and the function that plans it.
-var actions = map[string]struct {
-	role fsm.Role
-	plan func(p *preview, ctx context.Context, s state) error
-}{
-	"scale":    {fsm.RoleDeploy, (*preview).planScale},
-	"restart":  {fsm.RoleDeploy, (*preview).planRestart},
-	"rollback": {fsm.RoleDeploy, (*preview).planRollback},
-	"stop":     {fsm.RoleDeploy, (*preview).planStop},
-	"start":    {fsm.RoleDeploy, (*preview).planStart},
-	"run-job":  {fsm.RoleDeploy, (*preview).planJobRun},
-	"backup":   {fsm.RoleDeploy, (*preview).planBackup},
-	"drain":    {fsm.RoleAdmin, (*preview).planDrain},
-	"undrain":  {fsm.RoleAdmin, (*preview).planUndrain},
+// action is what the API requires for an action, and the function that plans it.
+type action struct {
+	role        fsm.Role
+	clusterWide bool // and so not for a scoped user
+	plan        func(p *preview, ctx context.Context, s state) error
 }
 
-func allowedActions(role fsm.Role) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(actions)), func(name string) bool { return !role.Includes(actions[name].role) })
+var actions = map[string]action{
+	"scale":    {role: fsm.RoleDeploy, plan: (*preview).planScale},
+	"restart":  {role: fsm.RoleDeploy, plan: (*preview).planRestart},
+	"rollback": {role: fsm.RoleDeploy, plan: (*preview).planRollback},
+	"stop":     {role: fsm.RoleDeploy, plan: (*preview).planStop},
+	"start":    {role: fsm.RoleDeploy, plan: (*preview).planStart},
+	"run-job":  {role: fsm.RoleDeploy, plan: (*preview).planJobRun},
+	"backup":   {role: fsm.RoleDeploy, plan: (*preview).planBackup},
+
+	"env-set":          {role: fsm.RoleDeploy, plan: (*preview).planSetVariable},
+	"env-unset":        {role: fsm.RoleDeploy, plan: (*preview).planUnsetVariable},
+	"project-rollback": {role: fsm.RoleDeploy, plan: (*preview).planCodeRollback},
+	"data-rollback":    {role: fsm.RoleAdmin, plan: (*preview).planDataRollback},
+
+	"drain":   {role: fsm.RoleAdmin, clusterWide: true, plan: (*preview).planDrain},
+	"undrain": {role: fsm.RoleAdmin, clusterWide: true, plan: (*preview).planUndrain},
 }
 
-// actionRole returns the role that decides about actions. Those of an admin concern nodes, and so are not
-// for a scoped user.
-func actionRole(o api.Overview) fsm.Role {
-	if o.Projects != "" && o.Role == fsm.RoleAdmin {
-		return fsm.RoleDeploy
+// checkAction returns why the user of an overview may not take an action, or nil.
+func checkAction(o api.Overview, name string) error {
+	action, ok := actions[name]
+	switch {
+	case !ok:
+		names := strings.Join(slices.Sorted(maps.Keys(actions)), ", ")
+		return errorf("bad_request", "invalid action %.80q: expected one of %s", name, names)
+	case !o.Role.Includes(action.role):
+		return errorf("forbidden", "%s has the role %s, but %s requires %s", o.User, o.Role, name, action.role)
+	case action.clusterWide && o.Projects != "":
+		return errorf("forbidden", "%s is scoped to %s, and %s concerns the whole cluster", o.User, o.Projects, name)
 	}
-	return o.Role
+	return nil
+}
+
+func allowedActions(o api.Overview) []string {
+	names := slices.Sorted(maps.Keys(actions))
+	return slices.DeleteFunc(names, func(name string) bool { return checkAction(o, name) != nil })
 }
 
 type actionRequest struct {
@@ -53,22 +69,61 @@ type actionRequest struct {
 	Node     string `json:"node"`
 	Volume   string `json:"volume"`
 	Job      string `json:"job"`
+
+	Project    string   `json:"project"`
+	Deployment uint64   `json:"deployment"`
+	Variable   string   `json:"variable"`
+	Services   []string `json:"services"` // whose variable changes
 }
+
+// confirmation runs the action of a preview.
+type confirmation struct {
+	ID      string `json:"id"`
+	Project string `json:"project"` // as the user has typed it
+	Value   string `json:"value"`   // of a variable
+}
+
+// serviceChange names its service if the action may change several.
+type serviceChange struct {
+	Service string `json:"service,omitempty"`
+	api.Change
+}
+
+type sendFunc func(context.Context, *api.Client) error
 
 // preview is an action that waits for the user's confirmation.
 type preview struct {
-	ID       string       `json:"id"`
-	Title    string       `json:"title"`
-	Command  string       `json:"command"`
-	Effects  []string     `json:"effects"`
-	Warnings []string     `json:"warnings"`
-	Changes  []api.Change `json:"changes"`
+	ID       string          `json:"id"`
+	Title    string          `json:"title"`
+	Command  string          `json:"command"`
+	Effects  []string        `json:"effects"`
+	Warnings []string        `json:"warnings"`
+	Changes  []serviceChange `json:"changes"`
+	// Follow is the deployment that will show the progress, if any.
+	Follow uint64 `json:"follow,omitempty"`
 
 	request  actionRequest
 	revision uint64   // of the service when the preview was made; 0 if unknown
 	args     []string // of orchctl
-	send     func(context.Context, *api.Client) error
+	send     sendFunc
 	accepted string // the message after send has succeeded
+
+	needsProjectName bool
+	needsValue       bool
+	value            string // set by confirm
+}
+
+// confirm checks what the user has typed.
+func (p *preview) confirm(c confirmation) error {
+	if p.needsProjectName && c.Project != p.request.Project {
+		return errorf("bad_request", "nothing was changed: expected the project's name, %s, as confirmation, got %.80q",
+			p.request.Project, c.Project)
+	}
+	p.value = strings.TrimSuffix(c.Value, "\n") // as 'orchctl env set' does with stdin
+	if p.needsValue && p.value == "" {
+		return errorf("bad_request", "nothing was changed: got no value; for an empty one, run 'orchctl env set KEY='")
+	}
+	return nil
 }
 
 func (p *preview) effect(format string, args ...any) {
@@ -80,20 +135,15 @@ func (p *preview) warn(format string, args ...any) {
 }
 
 func newPreview(ctx context.Context, s state, request actionRequest) (*preview, error) {
-	action, ok := actions[request.Action]
-	if !ok {
-		return nil, errorf("bad_request", "invalid action %.80q: expected one of %s", request.Action, strings.Join(allowedActions(fsm.RoleAdmin), ", "))
+	if err := checkAction(s.overview, request.Action); err != nil {
+		return nil, err
 	}
-	if o := s.overview; !o.Role.Includes(action.role) {
-		return nil, errorf("forbidden", "%s has the role %s, but %s requires %s", o.User, o.Role, request.Action, action.role)
-	} else if !actionRole(o).Includes(action.role) {
-		return nil, errorf("forbidden", "%s is scoped to %s, and %s concerns the whole cluster", o.User, o.Projects, request.Action)
-	}
-	p := &preview{request: request, revision: s.overview.Services[request.Service].Revision, Warnings: []string{}, Changes: []api.Change{}}
+	p := &preview{request: request, revision: s.overview.Services[request.Service].Revision,
+		Effects: []string{}, Warnings: []string{}, Changes: []serviceChange{}}
 	if s.overview.Status.Leader == "" {
 		p.warn("The cluster has no leader, and accepts no change until it has one.")
 	}
-	return p, action.plan(p, ctx, s)
+	return p, actions[request.Action].plan(p, ctx, s)
 }
 
 func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
@@ -118,16 +168,18 @@ func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) runAction(w http.ResponseWriter, r *http.Request) {
-	var body struct {
-		ID string `json:"id"`
-	}
-	if err := readJSON(w, r, &body); err != nil {
+	var body confirmation
+	if err := readJSONUpTo(w, r, maxConfirmation, &body); err != nil {
 		writeError(w, err)
 		return
 	}
 	p, ok := s.previews.take(body.ID)
 	if !ok {
 		writeError(w, errorf("stale", "this preview has been used or has expired: check the events, and open the action again if you need it"))
+		return
+	}
+	if err := p.confirm(body); err != nil {
+		writeError(w, err)
 		return
 	}
 	// Closing the tab does not take back a confirmation.
@@ -175,7 +227,7 @@ func (s *Server) commandLine(args []string) string {
 	return shellJoin(words)
 }
 
-var plainShellWord = regexp.MustCompile(`^[\w./:@-]+$`)
+var plainShellWord = regexp.MustCompile(`^[\w.,/:@-]+$`)
 
 func shellJoin(words []string) string {
 	quoted := slices.Clone(words)

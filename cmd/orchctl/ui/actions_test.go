@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/api"
 	"orch/agent/specfile"
 	"orch/fsm"
 )
@@ -82,7 +83,8 @@ func TestRolesLimitActions(t *testing.T) {
 		c.expect(`"actions":[]`, "GET /api/snapshot", "")
 		c.expect("requires deploy", "POST /api/preview", restartWeb)
 	})
-	if got := allowedActions(fsm.RoleDeploy); !slices.Contains(got, "scale") || slices.Contains(got, "drain") {
+	got := allowedActions(api.Overview{Role: fsm.RoleDeploy})
+	if !slices.Contains(got, "scale") || slices.Contains(got, "drain") {
 		t.Errorf("actions of deploy = %v, want scale and not drain", got)
 	}
 }

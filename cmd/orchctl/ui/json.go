@@ -9,13 +9,24 @@ import (
 	"orch/agent/api"
 )
 
-// maxBody limits a request body, in bytes. The largest has two names.
-const maxBody = 4 << 10
+// Limits of a request body, in bytes. A confirmation may have the value of a variable, and the others only names.
+const (
+	maxBody         = 4 << 10
+	maxConfirmation = 128 << 10
+)
 
 func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody))
+	return readJSONUpTo(w, r, maxBody, into)
+}
+
+func readJSONUpTo(w http.ResponseWriter, r *http.Request, limit int64, into any) error {
+	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
 	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
+	err := d.Decode(into)
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return errorf("bad_request", "the request is too large: expected at most %d KiB", limit>>10)
+	}
+	if err != nil {
 		return errorf("bad_request", "invalid request body: %v", err)
 	}
 	return nil

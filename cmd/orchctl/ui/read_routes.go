@@ -16,9 +16,12 @@ type bodyFormat func(w http.ResponseWriter, body []byte)
 var readRoutes = map[string]bodyFormat{
 	"/v1/backup":                      asJSON,
 	"/v1/certificates":                asJSON,
+	"/v1/env":                         asJSON,
 	"/v1/events":                      linesAsArray,
 	"/v1/jobs":                        asJSON,
 	"/v1/last-words":                  asJSON,
+	"/v1/previews":                    asJSON,
+	"/v1/projects":                    asJSON,
 	"/v1/projects/{name}/deployments": asJSON,
 	"/v1/requests":                    asJSON,
 	"/v1/restores":                    asJSON,

@@ -89,6 +89,9 @@ func (s *Server) routes() http.Handler {
 	private("GET /api/snapshot", s.serveSnapshot)
 	private("GET /api/logs", s.serveLogs)
 	private("GET /api/v1/services/{name}/configuration", s.serveConfiguration)
+	private("GET /api/v1/projects/{name}/addresses", serveRead(s, readAddresses))
+	private("GET /api/v1/projects/{name}/next-checkpoint", serveRead(s, readNextCheckpoint))
+	private("GET /api/v1/projects/{name}/traffic", serveRead(s, readTraffic))
 	private("POST /api/preview", s.previewAction)
 	private("POST /api/run", s.runAction)
 	for path, format := range readRoutes {

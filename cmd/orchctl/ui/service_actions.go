@@ -66,7 +66,9 @@ func (p *preview) warnIfStopped(sv service) {
 	}
 }
 
-const stopFirstWarning = "Each container stops before its replacement starts. Requests wait while the service has no other."
+func (p *preview) warnOfPause(service string) {
+	p.warn("Each container of %s stops before its replacement starts. Requests wait while it has no other.", service)
+}
 
 func (p *preview) planRestart(_ context.Context, s state) error {
 	sv, err := s.service(p.request.Service)
@@ -80,7 +82,7 @@ func (p *preview) planRestart(_ context.Context, s state) error {
 	default:
 		p.effect("A rolling update replaces %s.", cli.Plural(sv.Desired, "container"))
 		if sv.StopsFirst {
-			p.warn(stopFirstWarning)
+			p.warnOfPause(sv.Name)
 		}
 	}
 	p.effect("The service keeps its image, even if the tag now points to another.")
@@ -116,11 +118,13 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	}
 	p.Title = fmt.Sprintf("Roll %s back to %s", sv.Name, target)
 	p.revision = plan.Left
-	p.Changes = append(p.Changes, plan.Changes...)
+	for _, change := range plan.Changes {
+		p.Changes = append(p.Changes, serviceChange{Change: change})
+	}
 	p.effect("A rolling update returns to the spec and image of %s.", target)
 	p.effect("The data in volumes and your spec file stay as they are.")
 	if plan.StopsFirst && !sv.RunOnce {
-		p.warn(stopFirstWarning)
+		p.warnOfPause(sv.Name)
 	}
 	if plan.Warning != "" {
 		p.warn("Note that %s.", plan.Warning)

@@ -68,7 +68,7 @@ func (s state) snapshot() snapshot {
 	if s.age() > staleAfter {
 		out.Stale, out.Error = true, toAPIError(s.staleReason())
 	}
-	out.Actions, out.Data = allowedActions(actionRole(o)), &snapshotData{Overview: o}
+	out.Actions, out.Data = allowedActions(o), &snapshotData{Overview: o}
 	switch {
 	case s.statsErr != nil:
 		out.Data.StatsError = toAPIError(s.statsErr).Message

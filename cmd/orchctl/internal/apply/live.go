@@ -36,7 +36,7 @@ func (a *applier) printLive(watches []*await.Rollout) {
 		isEarlier := func(w *await.Rollout) bool {
 			return w.Service == s.Name && !w.Finished() // it may have completed
 		}
-		list := liveAddresses(s, status.Nodes, certificates.Certificates)
+		list := LiveAddresses(s, status.Nodes, certificates.Certificates)
 		if more := len(list) - maxLiveAddresses; more > 0 {
 			list = append(list[:maxLiveAddresses], fmt.Sprintf("and %d more", more))
 		}
@@ -48,8 +48,8 @@ func (a *applier) printLive(watches []*await.Rollout) {
 	}
 }
 
-// liveAddresses is cli.Addresses with URLs. They begin with http until a certificate has arrived.
-func liveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api.CertificateInfo) (list []string) {
+// LiveAddresses is cli.Addresses with URLs. They begin with http until a certificate has arrived.
+func LiveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api.CertificateInfo) (list []string) {
 	hosts := s.Hosts
 	alive := slices.IndexFunc(nodes, func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive && !n.PortsDeferred })
 	if alive < 0 && slices.ContainsFunc(nodes, func(n api.NodeInfo) bool { return n.PortsDeferred }) {

@@ -20,7 +20,7 @@ func TestLiveAddresses(t *testing.T) {
 		"port 5432 of every node":             {Inside: true, Ports: []fsm.PublishedPort{{Public: 5432}}},
 		"":                                    {Name: "db", Inside: true, Routes: root, ContainerPort: 5432},
 	} {
-		if got := strings.Join(liveAddresses(s, nodes, certificates), " "); got != want {
+		if got := strings.Join(LiveAddresses(s, nodes, certificates), " "); got != want {
 			t.Errorf("addresses = %q, want %q", got, want)
 		}
 	}
@@ -29,7 +29,7 @@ func TestLiveAddresses(t *testing.T) {
 func TestNoURLIsLiveWhilePortsAreDeferred(t *testing.T) {
 	nodes := []api.NodeInfo{{Addr: "10.0.0.1", Status: fsm.NodeAlive, PortsDeferred: true}}
 	for _, hosts := range [][]string{nil, {"example.com"}} {
-		if got := liveAddresses(api.ServiceStatus{Hosts: hosts, Routes: []string{"/"}}, nodes, nil); len(got) > 0 {
+		if got := LiveAddresses(api.ServiceStatus{Hosts: hosts, Routes: []string{"/"}}, nodes, nil); len(got) > 0 {
 			t.Errorf("addresses = %q, want none", got)
 		}
 	}

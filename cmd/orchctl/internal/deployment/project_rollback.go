@@ -129,44 +129,6 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 	return r.commit(p)
 }
 
-func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
-	if p.Cancels {
-		cli.Fprintf(w, "project %s: the unfinished rollback ends, and services start on the same data\n", p.Project)
-		return
-	}
-	cli.Fprintf(w, "project %s returns to deployment %d\n", p.Project, p.To)
-	if p.Outcome == fsm.Failed {
-		fmt.Fprintf(w, "warning: deployment %d had failed, so its services may not work\n", p.To)
-	}
-	for _, service := range p.Services {
-		apply.RollbackTable(w, service)
-	}
-	forEach := func(format string, names ...string) {
-		for _, name := range names {
-			cli.Fprintf(w, format, name)
-		}
-	}
-	added := slices.DeleteFunc(slices.Clone(p.Stop), func(name string) bool { return slices.Contains(p.Readded, name) })
-	forEach("service %s stops, because it was added since\n", added...)
-	forEach("service %s stops until the next apply, because it was removed and added again since\n", p.Readded...)
-	forEach("service %s stays absent, because it was removed since\n", p.Absent...)
-	forEach("service %s starts again\n", p.Start...)
-	forEach("warning: service %s: its image may have changed the format of the files in its volume\n",
-		p.Upgraded...)
-	if p.DataWarning != "" {
-		cli.Fprintf(w, "warning: %s\n", p.DataWarning)
-	}
-	if c := p.Checkpoint; c != nil {
-		for _, name := range p.Volumes {
-			cli.Fprintf(w, "volume %s returns to checkpoint %s from %s ago\n",
-				name, c.Name, api.FormatAge(time.Duration(c.Age)))
-		}
-		forEach("volume %s keeps its present data, because it has checkpoint: off\n", p.ExcludedVolumes...)
-		forEach("warning: volume %s is not restored, and keeps its present data\n", p.MissingVolumes...)
-		fmt.Fprintln(w, "The project stops, and the writes since then are set aside in a checkpoint for 30 days.")
-	}
-}
-
 func (r projectRollback) waitUntilStored(checkpoint *api.CheckpointInfo) error {
 	if checkpoint == nil || checkpoint.Status == fsm.CheckpointStored {
 		return nil
@@ -262,18 +224,10 @@ func (r projectRollback) waitForServices(p api.ProjectRollbackPlan, d api.Deploy
 	return nil
 }
 
-// deploymentToFollow returns the number of the deployment that shows the progress of a rollback with data.
-func deploymentToFollow(p api.ProjectRollbackPlan) uint64 {
-	if p.Idle || p.Cancels { // neither makes a deployment
-		return p.Base
-	}
-	return p.Base + 1
-}
-
 // waitForDeployment waits until a rollback with data has ended. unchanged is set if it had before the command.
 func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.DeploymentInfo, unchanged bool,
 	err error) {
-	number := deploymentToFollow(p)
+	number := NumberToFollow(p)
 	fetch := func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
 		list, err := c.Deployments(ctx, p.Project)
 		if errors.Is(err, fsm.ErrLevel) || errors.Is(err, fsm.ErrNoSuchProject) || errors.Is(err, api.ErrNoLeader) {

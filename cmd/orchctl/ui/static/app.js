@@ -66,7 +66,7 @@ function dashboard(cluster, page, name) {
       h('main.stack', { key: `${page}/${name}`, tabindex: -1, class: stale && 'stale' },
         name && section && h('a.back', { href: href(page) }, `← ${section.title}`),
         content ?? empty('No such page', 'Choose one from the navigation.'))),
-    actionDialog(),
+    actionDialog(cluster),
     helpDialog(),
   ];
 }

@@ -138,8 +138,8 @@ export function loaded({ value, error, readAt }, view) {
 
 /** @param {Change[]} changes */
 export const changeList = (changes) =>
-  changes.length > 0 && h('dl.changes', {}, changes.map(({ key, from, to }) => [
-    h('dt', {}, key === 'name' ? key : displayName(key)),
+  changes.length > 0 && h('dl.changes', {}, changes.map(({ service, key, from, to }) => [
+    h('dt', {}, service && `${service}: `, key === 'name' ? key : displayName(key)),
     h('dd', {}, from && h('del', {}, from), to && h('ins', {}, to)),
   ]));
 

@@ -1,12 +1,16 @@
 // @ts-check
-// Shows the deployments of a project, like 'orchctl history'.
-import { ago, badge, card, detail, empty, loaded, notice, prose, table } from './components.js';
+// Shows the deployments of a project, like 'orchctl history', with a button for each way back.
+import { actionButton, mayRun } from './actions.js';
+import { ago, badge, card, detail, empty, loaded, notice, prose } from './components.js';
 import { h } from './dom.js';
-import { NONE, capitalize } from './format.js';
-import { load } from './resources.js';
+import { capitalize } from './format.js';
+import { loadDeployments } from './projects.js';
+import { param, setParams } from './router.js';
 
 /** The state level from which a cluster records deployments. */
 const DEPLOYMENT_LEVEL = 19;
+/** How many deployments are shown at first. */
+const RECENT = 5;
 /** @type {Record<string, Tone>} */
 export const OUTCOMES = { good: 'good', rolling: 'info', failed: 'bad', incomplete: 'warn' };
 
@@ -14,38 +18,78 @@ export const OUTCOMES = { good: 'good', rolling: 'info', failed: 'bad', incomple
 export const recordsDeployments = (cluster) => cluster.status.upgrade.level >= DEPLOYMENT_LEVEL;
 
 /** @param {Deployment} deployment */
-function checkpointCell({ checkpoint, no_checkpoint: missing, checkpoint_lacks: lacks }) {
-  if (!checkpoint) return missing ? h('span.toned.warn', {}, 'no checkpoint') : NONE;
-  return [checkpoint.name, detail(checkpoint.status !== 'stored' && checkpoint.status),
-    detail(lacks && `lacks ${lacks}`)];
+export function deploymentTitle({ command, to, volumes, subject, why }) {
+  if (volumes?.length) return `Rollback to ${to} with data`;
+  if (to && command === 'rollback') return `Rollback to ${to}`;
+  return subject || why || capitalize(command);
+}
+
+/** @param {Child[]} parts those that are empty are left out */
+const dotted = (parts) => parts.filter(Boolean).map((part, i) => [i > 0 && ' · ', part]);
+
+/** @param {Deployment} deployment */
+function checkpointNote({ checkpoint, no_checkpoint: missing, checkpoint_lacks: lacks }) {
+  if (!checkpoint) return missing && h('span.toned.warn', {}, 'no checkpoint');
+  return [`checkpoint ${checkpoint.name}`, checkpoint.status !== 'stored' && ` (${checkpoint.status})`,
+    lacks && h('span.toned.warn', {}, ` lacks ${lacks}`)];
 }
 
 /** @param {Deployment} deployment */
 const changedServices = ({ revisions, dropped = [] }) =>
-  [...Object.keys(revisions), ...dropped.map((name) => `${name} (removed or stopped)`)].join(', ') || NONE;
+  [...Object.keys(revisions), ...dropped.map((name) => `${name} (removed or stopped)`)].join(', ');
 
-/** @param {Deployment[]} list newest first */
-const deploymentTable = (list) => [
-  list[0].progress && notice('info', `A rollback with data is unfinished: ${list[0].progress}`),
-  list[0].data_advice && notice('warn', capitalize(list[0].data_advice)),
-  table(list, (d) => d.number, [
-    ['Deployment', (d) => [h('strong', {}, d.number), ` ${d.command}`, detail(d.to && `returned to ${d.to}`)]],
-    ['Outcome', (d) => [badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'), detail(d.reason && prose(d.reason))], 'text'],
-    ['When', (d) => [ago(d.at), detail(d.by && `by ${d.by}`)]],
-    ['Commit or reason', (d) => [d.commit, d.subject, d.why].filter(Boolean).join(' · ') || NONE, 'text'],
-    ['Services', changedServices, 'text'],
-    ['Migration', (d) => (d.migrated ? 'ran' : NONE)],
-    ['Checkpoint', checkpointCell],
-    ['Way back', (d) => d.way_back?.summary ?? NONE, 'text'],
-  ]),
-];
+/** @param {Deployment} d */
+function description(d) {
+  const title = deploymentTitle(d);
+  const returnedAfterFailure = Boolean(d.to) && d.command !== 'rollback';
+  return h('div', {},
+    h('div.tools', {}, h('strong', {}, title), badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'),
+      returnedAfterFailure && h('span.tag', {}, `returned to ${d.to}`),
+      d.migrated && h('span.tag', {}, 'ran a migration')),
+    detail(dotted([
+      d.commit && h('span.mono', {}, d.commit),
+      [`${d.command} `, ago(d.at), d.by && ` by ${d.by}`],
+      d.why !== title && d.why,
+      changedServices(d),
+      checkpointNote(d),
+    ])),
+    detail(d.reason && prose(d.reason)));
+}
 
-/** @param {Cluster} cluster @param {string} [project] */
-export function deploymentsCard(cluster, project) {
+/** @param {string} project @param {Deployment} d */
+function wayBack(project, { number: deployment, way_back: way }) {
+  const offersCode = !way || (way.code && !way.current); // an older node says it only in the plan
+  const dataLabel = way?.partial ? 'With part of the data' : 'With data';
+  const lacksRole = way?.data && mayRun('project-rollback') && !mayRun('data-rollback');
+  const isOnlyCurrent = way?.current && !way.data;
+  return [
+    h('div.way-back', {}, !isOnlyCurrent && h('span.muted', {}, 'Way back: '), way?.summary ?? 'unknown',
+      detail(lacksRole && 'A rollback with data needs the admin role.')),
+    h('div.tools', { role: 'group', 'aria-label': `Roll back to deployment ${deployment}` },
+      offersCode && actionButton('Roll back', { action: 'project-rollback', project, deployment }),
+      way?.data && actionButton(dataLabel, { action: 'data-rollback', project, deployment }, 'Roll back with data')),
+  ];
+}
+
+/** @param {string} project @param {Deployment[]} list newest first */
+function deploymentList(project, list) {
+  const showsAll = param('history') === 'all';
+  const shown = showsAll ? list : list.slice(0, RECENT);
+  const onclick = () => setParams({ history: showsAll ? '' : 'all' });
+  return [
+    list[0].progress && notice('info', `A rollback with data is unfinished: ${list[0].progress}`),
+    list[0].data_advice && notice('warn', capitalize(list[0].data_advice)),
+    h('ul.list', {}, shown.map((d) => h('li.deployment', { key: d.number, 'data-deployment': d.number },
+      h('b.muted', {}, d.number), description(d), wayBack(project, d)))),
+    list.length > RECENT && h('footer', {}, `${shown.length} of ${list.length}`,
+      h('button', { onclick }, showsAll ? 'Show fewer' : 'Show all')),
+  ];
+}
+
+/** @param {Cluster} cluster @param {string} [project] @param {string} [title] */
+export function deploymentsCard(cluster, project, title = `Deployments of ${project}`) {
   if (!project || !recordsDeployments(cluster)) return null;
-  /** @type {import('./resources.js').Resource<Deployment[]>} */
-  const deployments = load(`projects/${encodeURIComponent(project)}/deployments`);
-  return card(`Deployments of ${project}`, h('code', {}, `orchctl history -p ${project}`), loaded(deployments, (list) =>
-    (list?.length ? deploymentTable(list) :
+  return card(title, h('code', {}, `orchctl history -p ${project}`), loaded(loadDeployments(project), (list) =>
+    (list?.length ? deploymentList(project, list) :
       empty('No deployments yet', 'The next change of the project is listed here.'))));
 }

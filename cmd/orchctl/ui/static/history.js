@@ -1,10 +1,11 @@
 // @ts-check
-// The charts of a service or a node over a chosen period.
+// The charts of a project, a service or a node over a chosen period.
 import { chartView } from './chart.js';
 import { detail, loaded, notice } from './components.js';
 import { h } from './dom.js';
 import { bytes, dateTime, number, percent, percentile, rate } from './format.js';
 import { period, periodControls } from './period.js';
+import { projectPath } from './projects.js';
 import { load } from './resources.js';
 import { session } from './session.js';
 
@@ -44,23 +45,27 @@ export const CHARTS = {
 };
 
 /**
- * The history of a node or the cluster includes every project, so a scoped user has only that of a service.
+ * The history of a node or the cluster includes every project, so a scoped user has only those of services and
+ * projects.
  * @param {Record<string, string>} subject
  */
-export const hasHistory = (subject) => Boolean(subject.service) || !session.cluster?.projects;
+export const hasHistory = (subject) => Boolean(subject.service || subject.project) || !session.cluster?.projects;
 
 /**
- * @param {Record<string, string>} subject a service, a node, or nothing for the cluster
+ * @param {Record<string, string>} subject a project, a service, a node, or nothing for the cluster
  * @returns {import('./resources.js').Resource<StatsHistory>}
  */
 export function loadHistory(subject) {
   const chosen = period();
   if (!hasHistory(subject) || chosen.error !== undefined) return { readAt: 0 };
   const { ms, until, every } = chosen;
-  const query = new URLSearchParams({ ...subject, range: `${Math.ceil(ms / 1000)}s` });
+  const { project, ...filter } = subject;
+  const path = project ? projectPath(project, 'traffic') : 'stats/history';
+  const liveEvery = project ? 2000 : 700; // a project takes a request for each service
+  const query = new URLSearchParams({ ...filter, range: `${Math.ceil(ms / 1000)}s` });
   if (until) query.set('until', new Date(until).toJSON());
   /** @type {import('./resources.js').Resource<StatsHistory>} */
-  const history = load(`stats/history?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? 700 : every, version: 0 });
+  const history = load(`${path}?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? liveEvery : every, version: 0 });
   // An older node ignores `until`, and responds with the latest figures.
   const isOtherPeriod = until && history.value?.points.some((p) => Date.parse(p.at) > until);
   return isOtherPeriod ? { readAt: 0, error: "A past period needs newer nodes: see 'orchctl upgrade'." } : history;
@@ -110,7 +115,8 @@ export function historySection(subject, names, now, markers) {
   const charts = names.map((name) => CHARTS[name === 'memory' && hasPeak ? 'peakMemory' : name]);
   return h('section.history', { 'aria-label': 'History' },
     h('div.spread', {}, periodControls(),
-      markers && h('div.legend', {}, h('span.marker-key.deploy', {}, 'deploy'), h('span.marker-key.scale', {}, 'scaling'))),
+      markers && h('div.legend', {}, h('span.marker-key.deploy', {}, 'deploy'),
+        subject.service && h('span.marker-key.scale', {}, 'scaling'))),
     error ? notice('info', error) : loaded(history, () => points.length > 1
       ? h('div.charts', {}, charts.map((chart) => chartView(chart, points, markers ?? [], now)))
       : notice('info', 'This period is too short for a chart. Figures older than two days are kept by the hour.')),

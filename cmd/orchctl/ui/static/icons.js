@@ -9,6 +9,7 @@ const CIRCLE = 'M8 1.5a6.5 6.5 0 1 0 0 13a6.5 6.5 0 0 0 0-13';
  */
 const PATHS = {
   overview: 'M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z',
+  projects: 'M1.5 3h4.5l1.5 2h7v8.5h-13z',
   services: 'M8 1.5l6 3v7l-6 3l-6-3v-7zM2 4.5l6 3l6-3M8 7.5v7',
   logs: 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6',
   nodes: 'M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h.5M4.5 11.5h.5',

@@ -5,6 +5,8 @@ import { jobPage, jobsPage } from './pages/jobs.js';
 import { logsPage } from './pages/logs.js';
 import { nodePage, nodesPage } from './pages/nodes.js';
 import { overviewPage } from './pages/overview.js';
+import { projectPage } from './pages/project.js';
+import { projectsPage } from './pages/projects.js';
 import { servicePage } from './pages/service.js';
 import { servicesPage } from './pages/services.js';
 import { volumePage, volumesPage } from './pages/volumes.js';
@@ -15,6 +17,7 @@ import { volumePage, volumesPage } from './pages/volumes.js';
  */
 export const SECTIONS = [
   { path: '', title: 'Overview', page: overviewPage },
+  { path: 'projects', title: 'Projects', page: projectsPage, item: projectPage },
   { path: 'services', title: 'Services', page: servicesPage, item: servicePage },
   { path: 'logs', title: 'Logs', page: logsPage },
   { path: 'nodes', title: 'Nodes', page: nodesPage, item: nodePage },

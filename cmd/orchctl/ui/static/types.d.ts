@@ -69,7 +69,7 @@ interface RequestReport { count: number; groups: RequestGroup[]; notices: { noti
 interface ClusterEvent {
   index: number; at: string; kind: string; service: string; number: number; node: string; reason: string; by?: string;
 }
-interface Change { key: string; from: string; to: string }
+interface Change { service?: string; key: string; from: string; to: string }
 interface Revision {
   revision: number; image: string; at: string; by: string; why: string; from: number;
   outcome: string; reason: string; changes: Change[] | null; lost?: boolean;
@@ -78,8 +78,22 @@ interface Deployment {
   number: number; at: string; by: string; command: string; why: string; commit?: string; to?: number;
   revisions: Record<string, number>; dropped?: string[]; outcome: string; reason?: string; migrated: boolean;
   checkpoint?: { name: string; status: string }; no_checkpoint?: boolean; progress?: string; data_advice?: string;
-  subject?: string; checkpoint_lacks?: string; way_back?: { summary: string };
+  subject?: string; checkpoint_lacks?: string; volumes?: string[]; undo?: string; open?: string;
+  way_back?: { summary: string; code: boolean; current?: boolean; data: boolean; partial?: boolean };
 }
+interface Project {
+  name: string; services: { name: string }[]; volumes: { name: string }[];
+  preview_of?: string; rehearsal?: boolean; opened_backup?: boolean;
+}
+interface ProjectPreview {
+  name: string; parent: string; project: string; state: string; cause?: string; expires: string;
+  urls?: Record<string, string>;
+}
+interface Variable {
+  name: string; service: string; by: string; at: string; project?: string; absent?: boolean;
+  attachment?: { database: string };
+}
+interface NextCheckpoint { whole: boolean; volumes: string[] | null; failure?: string; lacks?: string[] }
 interface CrashLog { number: number; generation: number; node: string; ended: string; how: string; text: string }
 interface Setting { key: string; lines: string[] }
 interface LogLine { at?: string; service?: string; number?: number; before?: boolean; job?: string; notice?: boolean; kind?: string; line: string }
@@ -101,5 +115,10 @@ interface Job {
 interface Certificate { names: string[]; own?: boolean; issuer?: string; until?: string; state: string; reason?: string; next?: string }
 interface Certificates { acme?: { directory: string }; certificates: Certificate[] | null }
 
-interface Action { action: string; service?: string; node?: string; volume?: string; job?: string; count?: number; revision?: number }
-interface Preview { id: string; title: string; command: string; effects: string[]; warnings: string[]; changes: Change[] }
+interface Action {
+  action: string; service?: string; node?: string; volume?: string; job?: string; count?: number; revision?: number;
+  project?: string; deployment?: number; variable?: string; services?: string[];
+}
+interface Preview {
+  id: string; title: string; command: string; effects: string[]; warnings: string[]; changes: Change[]; follow?: number;
+}

@@ -1,6 +1,8 @@
 // @ts-check
 import { actionButton } from '../actions.js';
-import { ago, badge, card, changeList, detail, empty, loaded, notice, pageHeader, problemList, prose } from '../components.js';
+import {
+  ago, badge, card, changeList, detail, empty, link, loaded, notice, pageHeader, problemList, prose,
+} from '../components.js';
 import { configurationCard } from '../configuration.js';
 import { containerTable } from '../container_table.js';
 import { OUTCOMES, deploymentsCard } from '../deployments.js';
@@ -75,14 +77,15 @@ export function servicePage(cluster, name) {
   const revisions = history.value ?? [];
   const containers = cluster.containers.filter((c) => c.service === name);
   const problem = serviceProblem(cluster, service);
-  const facts = [addresses(service), settings?.image, settings && `revision ${settings.revision}`, settings?.project && `project ${settings.project}`];
+  const facts = [addresses(service), settings?.image, settings && `revision ${settings.revision}`];
+  const project = settings?.project && [' · project ', link('projects', settings.project)];
   const none = settings?.stopped
     ? empty('The service is stopped', 'Its spec and data are kept. To start it:', `orchctl start ${name}`)
     : service.state === 'sleeping'
       ? empty('The preview is sleeping', 'The next request wakes it, and so does:', `orchctl start ${name}`)
       : empty('No containers', service.scale_reason);
   return [
-    pageHeader([name, badge(...serviceState(cluster, service))], facts.filter(Boolean).join(' · '),
+    pageHeader([name, badge(...serviceState(cluster, service))], [facts.filter(Boolean).join(' · '), project],
       h('a.button', { href: href('logs', '', { service: name }) }, 'Logs'),
       !settings?.removing && serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
     problem && [card('', '', problemList([problem])), crashCard(name)],

@@ -33,7 +33,9 @@ export function serviceTable(cluster, services, brief) {
   ];
   const shown = columns.filter(([, , classes]) => !brief || !classes?.includes('optional'));
   const project = (/** @type {Service} */ s) => cluster.services[s.name]?.project;
-  if (brief && services.some(project)) shown.splice(2, 0, ['Project', (s) => project(s) ?? NONE, 'optional']);
+  if (brief && services.some(project)) {
+    shown.splice(2, 0, ['Project', (s) => link('projects', project(s) ?? ''), 'optional']);
+  }
   return table(services, (s) => s.name, shown);
 }
 
@@ -60,7 +62,7 @@ function projectCards(cluster, services) {
     const tools = [h('span.muted', {}, plural(members.length, 'service')),
       project && recordsDeployments(cluster) && h('button', { 'aria-expanded': String(open), onclick }, 'Deployments')];
     return h('div.project.stack', { key: `project ${project}`, 'data-project': project },
-      card(project || (hasProjects ? 'No project' : ''), tools, serviceTable(cluster, members)),
+      card(project ? link('projects', project) : hasProjects && 'No project', tools, serviceTable(cluster, members)),
       open && deploymentsCard(cluster, project));
   });
 }

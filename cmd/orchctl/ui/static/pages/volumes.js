@@ -26,7 +26,7 @@ function refreshFooter(label, { readAt, error }) {
 }
 
 /** @param {BackupStage} [stage] */
-function stageCell(stage) {
+export function stageCell(stage) {
   if (!stage) return NONE;
   const age = stage.age_seconds == null ? 'none yet' : `${duration(stage.age_seconds * 1000)} ago`;
   return [
@@ -37,6 +37,13 @@ function stageCell(stage) {
 }
 
 /** @param {Volume} volume */
+export const volumeBadge = ({ status }) => badge(status.replaceAll('_', ' '), TONES[status] ?? 'idle');
+
+/** @param {Volume} volume */
+export const backupButton = ({ name, protection }) =>
+  protection?.copy && actionButton('Back up', { action: 'backup', volume: name });
+
+/** @param {Volume} volume */
 const volumeKey = ({ name, node }) => `${name} ${node}`;
 
 /** @param {Volume[]} volumes @param {import('../resources.js').Resource<Volume[]>} measured */
@@ -44,14 +51,14 @@ function volumeTable(volumes, measured) {
   const sizes = new Map(measured.value?.map((v) => [volumeKey(v), v.size]));
   return [table(volumes, volumeKey, [
     ['Volume', (v) => [link('volumes', v.name), v.scope && detail(`scope ${v.scope}`)]],
-    ['State', (v) => [badge(v.status.replaceAll('_', ' '), TONES[v.status] ?? 'idle'), v.message !== v.status && detail(prose(v.message))]],
+    ['State', (v) => [volumeBadge(v), v.message !== v.status && detail(prose(v.message))]],
     ['Node', (v) => link('nodes', v.node)],
     ['Used by', (v) => (v.users?.length ? v.users.map((user) => h('div', {}, link('services', user))) : NONE)],
     ['Size', (v) => bytes(sizes.get(volumeKey(v)))],
     ['Standby copy', (v) => stageCell(v.protection?.copy)],
     ['Backup', (v) => stageCell(v.protection?.backup)],
     ['Verified', (v) => stageCell(v.protection?.verification)],
-    ['', (v) => v.protection?.copy && actionButton('Back up', { action: 'backup', volume: v.name }), 'end'],
+    ['', backupButton, 'end'],
   ]), refreshFooter('Sizes measured', measured)];
 }
 

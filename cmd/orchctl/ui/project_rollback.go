@@ -1,0 +1,126 @@
+package ui
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/credentials"
+	"orch/cmd/orchctl/internal/deployment"
+	"orch/fsm"
+)
+
+// rollbackFunc is the client's method for a rollback with data, or for one without.
+type rollbackFunc func(*api.Client, context.Context, string, api.ProjectRollbackRequest) (
+	api.ProjectRollbackPlan, error)
+
+func (p *preview) planCodeRollback(ctx context.Context, s state) error {
+	p.Title = fmt.Sprintf("Roll %s back to deployment %d", p.request.Project, p.request.Deployment)
+	p.args = []string{"rollback", "-p", p.request.Project}
+	plan, err := p.planProjectRollback(ctx, s, (*api.Client).RollBackProject, nil)
+	for _, service := range plan.Services {
+		if service.StopsFirst && !s.overview.Services[service.Service].RunOnce {
+			p.warnOfPause(service.Service)
+		}
+	}
+	p.effect("The data in volumes and your files stay as they are.")
+	return err
+}
+
+func (p *preview) planDataRollback(ctx context.Context, s state) error {
+	project, number := p.request.Project, p.request.Deployment
+	list, err := s.node.client.Deployments(ctx, project)
+	if err != nil {
+		return err
+	}
+	var volumes []string
+	extent := "its data"
+	for _, d := range list {
+		if d.Number == number && d.WayBack != nil && d.WayBack.Partial {
+			volumes = d.WayBack.Volumes // the cluster restores a part only by name
+			extent = "part of its data"
+		}
+	}
+	p.Title = fmt.Sprintf("Roll %s back to deployment %d with %s", project, number, extent)
+	p.args = []string{"rollback", "-p", project, "--with-data"}
+	p.needsProjectName = true
+	plan, err := p.planProjectRollback(ctx, s, (*api.Client).RollBackData, volumes)
+	if err != nil {
+		return err
+	}
+	if plan.Cancels {
+		p.Title = "Cancel the rollback of " + project
+	}
+	if c := plan.Checkpoint; c != nil && c.Status == fsm.CheckpointUploading {
+		return errorf("bad_request", "checkpoint %s is still being uploaded: check again in a moment, "+
+			"or see 'orchctl backup status'", c.Name)
+	}
+	return nil
+}
+
+func (p *preview) planProjectRollback(ctx context.Context, s state, rollBack rollbackFunc,
+	volumes []string) (plan api.ProjectRollbackPlan, err error) {
+	project, number := p.request.Project, p.request.Deployment
+	if project == "" || number == 0 {
+		return plan, errorf("bad_request", "expected a project, and the number of one of its deployments")
+	}
+	dryRun := api.ProjectRollbackRequest{To: number, Volumes: volumes, Dry: true}
+	if plan, err = rollBack(s.node.client, ctx, project, dryRun); err != nil {
+		return plan, err
+	}
+	if plan.Idle {
+		return plan, errorf("stale", "nothing would change: project %s has deployment %d, or is returning to it",
+			project, number)
+	}
+	p.describeProjectRollback(plan)
+	p.args = append(p.args, "--to", strconv.FormatUint(number, 10))
+	for _, name := range volumes {
+		p.args = append(p.args, "--volume", name)
+	}
+	// With Base, the cluster refuses it if another deployment has come since this plan.
+	request := api.ProjectRollbackRequest{To: number, Volumes: volumes, Base: plan.Base}
+	p.send = withProjectLock(project, func(ctx context.Context, c *api.Client) error {
+		_, err := rollBack(c, ctx, project, request)
+		return err
+	})
+	p.Follow = deployment.NumberToFollow(plan)
+	p.accepted = fmt.Sprintf("Project %s is rolling back to deployment %d.", project, number)
+	return plan, nil
+}
+
+func (p *preview) describeProjectRollback(plan api.ProjectRollbackPlan) {
+	for _, warning := range plan.Warnings {
+		p.warn("%s", asSentence(warning))
+	}
+	for _, line := range deployment.PlanLines(plan) {
+		switch {
+		case line.Service != nil:
+			p.describeServiceRollback(*line.Service)
+		case line.Warning:
+			p.warn("%s", asSentence(line.Text))
+		default:
+			p.effect("%s", asSentence(line.Text))
+		}
+	}
+}
+
+func (p *preview) describeServiceRollback(plan api.RollbackPlan) {
+	p.effect("Service %s returns to revision %d.", plan.Service, plan.To)
+	credentials.HideInChanges(plan.Changes)
+	for _, change := range plan.Changes {
+		p.Changes = append(p.Changes, serviceChange{plan.Service, change})
+	}
+	if plan.Warning != "" {
+		p.warn("Service %s: %s.", plan.Service, plan.Warning)
+	}
+}
+
+// asSentence takes a message of orch, which begins with an ASCII character.
+func asSentence(message string) string {
+	if message == "" {
+		return ""
+	}
+	return strings.ToUpper(message[:1]) + strings.TrimSuffix(message[1:], ".") + "."
+}
