@@ -155,7 +155,7 @@ func (d projectDashboard) setAndUnsetVariable() {
 	d.wantVariable("VERSION", "s3cret <i>\nline two")
 
 	b.activate("[data-variable=VERSION] [data-action=env-set]")
-	b.waitForText("dialog", "The present value is removed")
+	b.waitForText("dialog", "Its present value in shop-worker")
 	b.waitFor("document.querySelector('textarea').value === ''")
 	b.activate("dialog [data-close]")
 	b.waitFor("!document.querySelector('dialog')")

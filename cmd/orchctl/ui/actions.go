@@ -99,14 +99,14 @@ type preview struct {
 	Effects  []string        `json:"effects"`
 	Warnings []string        `json:"warnings"`
 	Changes  []serviceChange `json:"changes"`
-	// Follow is the deployment that will show the progress, if any.
-	Follow uint64 `json:"follow,omitempty"`
+	Label    string          `json:"label,omitempty"` // replaces that of the button which confirms
 
 	request  actionRequest
 	revision uint64   // of the service when the preview was made; 0 if unknown
 	args     []string // of orchctl
 	send     sendFunc
-	accepted string // the message after send has succeeded
+	accepted string           // the message after send has succeeded
+	rollback *startedRollback // set by send
 
 	needsProjectName bool
 	needsValue       bool
@@ -189,7 +189,7 @@ func (s *Server) runAction(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	writeJSON(w, http.StatusOK, map[string]string{"message": p.accepted})
+	writeJSON(w, http.StatusOK, map[string]any{"message": p.accepted, "rollback": p.rollback})
 }
 
 // sendOnce sends an action to a node that has just responded. It never retries, because a restart

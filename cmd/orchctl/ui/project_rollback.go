@@ -16,6 +16,13 @@ import (
 type rollbackFunc func(*api.Client, context.Context, string, api.ProjectRollbackRequest) (
 	api.ProjectRollbackPlan, error)
 
+// startedRollback is what the page needs to show a rollback's progress and result.
+type startedRollback struct {
+	Deployment uint64 `json:"deployment"`
+	Cancels    bool   `json:"cancels,omitempty"` // it ends that deployment, which is another rollback
+	Gaps       string `json:"gaps,omitempty"`    // what it does not bring back
+}
+
 func (p *preview) planCodeRollback(ctx context.Context, s state) error {
 	p.Title = fmt.Sprintf("Roll %s back to deployment %d", p.request.Project, p.request.Deployment)
 	p.args = []string{"rollback", "-p", p.request.Project}
@@ -51,7 +58,8 @@ func (p *preview) planDataRollback(ctx context.Context, s state) error {
 		return err
 	}
 	if plan.Cancels {
-		p.Title = "Cancel the rollback of " + project
+		p.Title = "End the unfinished rollback of " + project
+		p.Label = "End the rollback"
 	}
 	if c := plan.Checkpoint; c != nil && c.Status == fsm.CheckpointUploading {
 		return errorf("bad_request", "checkpoint %s is still being uploaded: check again in a moment, "+
@@ -79,15 +87,34 @@ func (p *preview) planProjectRollback(ctx context.Context, s state, rollBack rol
 	for _, name := range volumes {
 		p.args = append(p.args, "--volume", name)
 	}
-	// With Base, the cluster refuses it if another deployment has come since this plan.
-	request := api.ProjectRollbackRequest{To: number, Volumes: volumes, Base: plan.Base}
-	p.send = withProjectLock(project, func(ctx context.Context, c *api.Client) error {
-		_, err := rollBack(c, ctx, project, request)
-		return err
-	})
-	p.Follow = deployment.NumberToFollow(plan)
-	p.accepted = fmt.Sprintf("Project %s is rolling back to deployment %d.", project, number)
+	p.send = withProjectLock(project, p.commitRollback(rollBack, dryRun, plan))
 	return plan, nil
+}
+
+func (p *preview) commitRollback(rollBack rollbackFunc, dryRun api.ProjectRollbackRequest,
+	confirmed api.ProjectRollbackPlan) sendFunc {
+	project := confirmed.Project
+	request := dryRun
+	request.Dry = false
+	request.Base = confirmed.Base // the cluster refuses it if another deployment has come since
+	return func(ctx context.Context, c *api.Client) error {
+		if confirmed.Cancels { // once the other rollback has replaced data, the same request restores them
+			now, err := rollBack(c, ctx, project, dryRun)
+			if err != nil {
+				return errorf("stale", "nothing was changed: %v", err)
+			}
+			if !now.Cancels {
+				return errorf("stale", "nothing was changed: it is too late to cancel; check again to undo instead")
+			}
+		}
+		plan, err := rollBack(c, ctx, project, request)
+		p.rollback = &startedRollback{deployment.NumberToFollow(plan), plan.Cancels, deployment.Gaps(plan)}
+		p.accepted = fmt.Sprintf("Project %s is rolling back to deployment %d.", project, plan.To)
+		if plan.Cancels {
+			p.accepted = fmt.Sprintf("The rollback of %s is ending.", project)
+		}
+		return err
+	}
 }
 
 func (p *preview) describeProjectRollback(plan api.ProjectRollbackPlan) {

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,8 +42,7 @@ func TestProjectRollbackRunsOnlyItsPlan(t *testing.T) {
 		c.expect("400", "POST /api/run", outdated)
 		c.wantCartImage("cart:3")
 
-		c.expect(`"follow":4`, "POST /api/preview", rollBackShop)
-		c.expect("200 OK", "POST /api/run", c.confirmation(rollBackShop))
+		c.expect(`"rollback":{"deployment":4}`, "POST /api/run", c.confirmation(rollBackShop))
 		c.wantCartImage("cart:1")
 		c.expect("nothing would change", "POST /api/preview", rollBackShop)
 	})
@@ -117,5 +117,21 @@ func TestTrafficIsSummedByTime(t *testing.T) {
 	}
 	if got := points[0].Traffic; got.RequestRate != 6 || got.ErrorRate != 2 {
 		t.Errorf("traffic = %+v, want 6 requests and 2 errors", got)
+	}
+}
+
+func TestLateCancelDoesNotBecomeARestore(t *testing.T) {
+	for _, inTime := range []bool{true, false} {
+		committed := false
+		rollBack := func(_ *api.Client, _ context.Context, _ string, request api.ProjectRollbackRequest) (
+			api.ProjectRollbackPlan, error) {
+			committed = committed || !request.Dry
+			return api.ProjectRollbackPlan{Cancels: inTime}, nil
+		}
+		confirmed := api.ProjectRollbackPlan{Cancels: true}
+		err := new(preview).commitRollback(rollBack, api.ProjectRollbackRequest{Dry: true}, confirmed)(t.Context(), nil)
+		if committed != inTime || (err == nil) != inTime {
+			t.Errorf("in time = %t: committed = %t, error = %v", inTime, committed, err)
+		}
 	}
 }

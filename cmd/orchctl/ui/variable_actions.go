@@ -99,11 +99,11 @@ func (p *preview) warnOfPresentValues(variables []api.EnvVariable) {
 		}
 		services = append(services, v.Service)
 		if database := v.Attachment.Database; database != "" {
-			p.warn("This variable attaches %s to the database %s.", v.Service, database)
+			p.warn("This detaches %s from the database %s.", v.Service, database)
 		}
 	}
 	if len(services) > 0 {
-		p.effect("The present value is removed from %s.", strings.Join(services, ", "))
+		p.effect("Its present value in %s is discarded.", strings.Join(services, ", "))
 	}
 }
 

@@ -57,7 +57,8 @@ func TestScopedDashboardHasNothingOfProduction(t *testing.T) {
 	for _, path := range []string{"snapshot", "logs?service=db", "v1/backup", "v1/certificates", "v1/events", "v1/jobs", "v1/last-words?service=db",
 		"v1/restores", "v1/services/db/revisions", "v1/stats", "v1/stats/history?service=db", "v1/volumes", "v1/volumes/data/backup",
 		"v1/volumes/data/backups", "v1/volumes/data/verify", "v1/services/db/jobs/report/runs/1/logs",
-		"v1/projects", "v1/previews", "v1/env?absent=1", "v1/projects/shop/addresses", "v1/projects/shop/next-checkpoint"} {
+		"v1/projects", "v1/previews", "v1/env?absent=1",
+		"v1/projects/shop/addresses", "v1/projects/shop/traffic", "v1/projects/shop/next-checkpoint"} {
 		status, text := call(path, "")
 		if status == http.StatusOK && (strings.Contains(text, `"db"`) && !strings.Contains(text, "no such service") ||
 			strings.Contains(text, `"name":"data"`) || strings.Contains(text, "shop")) {

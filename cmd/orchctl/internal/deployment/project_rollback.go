@@ -189,6 +189,14 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 // restoredResult says what a finished rollback with data has brought back.
 func restoredResult(p api.ProjectRollbackPlan) string {
 	result := fmt.Sprintf("project %s has the code and data of deployment %d", p.Project, p.To)
+	if gaps := Gaps(p); gaps != "" {
+		result += ", except for " + gaps
+	}
+	return result
+}
+
+// Gaps lists what a rollback with data does not bring back, or returns "".
+func Gaps(p api.ProjectRollbackPlan) string {
 	var gaps []string
 	kept := fsm.CheckpointCoverage{Missing: slices.Concat(p.MissingVolumes, p.ExcludedVolumes), Databases: p.Databases}
 	if !kept.IsWhole() {
@@ -197,10 +205,7 @@ func restoredResult(p api.ProjectRollbackPlan) string {
 	if removed := slices.Concat(p.Absent, p.Readded); len(removed) > 0 {
 		gaps = append(gaps, "service "+strings.Join(removed, ", "))
 	}
-	if len(gaps) > 0 {
-		result += ", except for " + strings.Join(gaps, " and ")
-	}
-	return result
+	return strings.Join(gaps, " and ")
 }
 
 // undoAdvice returns a further line with the command that undoes a rollback, or "" if there is none.

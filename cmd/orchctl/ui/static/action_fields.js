@@ -55,7 +55,7 @@ export function variableFields(prompt, edit) {
       h('label.field', {}, 'Name', h('input.mono', { ...VERBATIM, name: 'variable', oninput })),
     // An input would drop the line breaks of a pasted key. Only this element ever has the value: see takeValue.
     h('label.field', {}, 'Value', h('textarea.mono', { ...VERBATIM, name: 'value', rows: 2, required: true }),
-      detail('It is stored encrypted, and never shown again.')),
+      detail('It is stored encrypted, and never shown again. Each attempt empties this field.')),
   ];
 }
 

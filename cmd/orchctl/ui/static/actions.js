@@ -22,6 +22,7 @@ const NO_RESPONSE = "orchctl did not respond. Check with 'orchctl events' whethe
  * @property {string} text in the field for a count or for the project's name
  * @property {'checking' | 'ready' | 'running' | 'following' | 'failed' | 'unknown'} phase
  * @property {Preview} [preview]
+ * @property {StartedRollback} [rollback] that the dialog follows
  * @property {string} [error]
  */
 /** @type {Prompt | undefined} */
@@ -68,16 +69,20 @@ const needsProjectName = ({ action }) => action.action === 'data-rollback';
 const canConfirm = (prompt) =>
   prompt.phase === 'ready' && (!needsProjectName(prompt) || prompt.text.trim() === prompt.action.project);
 
+/** Moves the focus from a button that is about to be disabled or removed. */
+const keepFocusInDialog = () => /** @type {HTMLElement} */ (document.querySelector('[data-close]')).focus();
+
 /** @param {Prompt} prompt @param {HTMLFormElement} form */
 async function run(prompt, form) {
   if (!canConfirm(prompt)) return;
   prompt.phase = 'running';
-  /** @type {HTMLElement} */ (form.querySelector('[data-close]')).focus(); // all else becomes disabled
+  keepFocusInDialog();
   redraw();
   try {
     const project = needsProjectName(prompt) ? prompt.text.trim() : undefined;
-    const { message } = await post('run', { id: prompt.preview?.id, project, value: takeValue(form) });
-    if (current === prompt && prompt.preview?.follow) {
+    const { message, rollback } = await post('run', { id: prompt.preview?.id, project, value: takeValue(form) });
+    if (current === prompt && rollback) {
+      prompt.rollback = rollback;
       prompt.phase = 'following';
     } else {
       toast(message);
@@ -127,18 +132,22 @@ function buttons(prompt) {
   const { label, action, phase } = prompt;
   const wasSent = ['running', 'following', 'unknown'].includes(phase);
   const style = DISRUPTIVE.includes(action.action) && 'danger';
+  const checkAgain = () => {
+    keepFocusInDialog();
+    preview(prompt, action);
+  };
   return h('footer', {},
     h('button', { type: 'button', 'data-close': true, onclick: closeDialog }, wasSent ? 'Close' : 'Cancel'),
-    phase === 'failed' && h('button', { type: 'button', onclick: () => preview(prompt, action) }, 'Check again'),
+    phase === 'failed' && h('button', { type: 'button', onclick: checkAgain }, 'Check again'),
     phase !== 'following' && h('button.primary', { 'data-confirm': true, class: style, disabled: !canConfirm(prompt) },
-      phase === 'running' ? 'Working…' : label));
+      phase === 'running' ? 'Working…' : prompt.preview?.label ?? label));
 }
 
 /** @param {Cluster} cluster */
 export function actionDialog(cluster) {
   const prompt = current;
   if (!prompt) return false;
-  const { label, action, phase, preview: plan } = prompt;
+  const { label, action, rollback, preview: plan } = prompt;
   const onclose = () => {
     current = undefined;
     redraw();
@@ -148,8 +157,8 @@ export function actionDialog(cluster) {
     run(prompt, event.target);
   };
   const title = plan?.title ?? `${label} ${action.service ?? action.node ?? action.volume ?? `in ${action.project}`}`;
-  const body = phase === 'following'
-    ? rollbackProgress(cluster, action.project ?? '', plan?.follow ?? 0)
+  const body = rollback
+    ? rollbackProgress(cluster, action.project ?? '', rollback)
     : planView(cluster, prompt);
   return dialog(title, onclose, h('form', { onsubmit }, body, buttons(prompt)));
 }

@@ -29,7 +29,7 @@ const dotted = (parts) => parts.filter(Boolean).map((part, i) => [i > 0 && ' · 
 
 /** @param {Deployment} deployment */
 function checkpointNote({ checkpoint, no_checkpoint: missing, checkpoint_lacks: lacks }) {
-  if (!checkpoint) return missing && h('span.toned.warn', {}, 'no checkpoint');
+  if (!checkpoint) return missing && h('span.toned.warn', {}, 'no checkpoint before it');
   return [`checkpoint ${checkpoint.name}`, checkpoint.status !== 'stored' && ` (${checkpoint.status})`,
     lacks && h('span.toned.warn', {}, ` lacks ${lacks}`)];
 }
@@ -63,10 +63,11 @@ function wayBack(project, { number: deployment, way_back: way }) {
   const lacksRole = way?.data && mayRun('project-rollback') && !mayRun('data-rollback');
   const isOnlyCurrent = way?.current && !way.data;
   return [
-    h('div.way-back', {}, !isOnlyCurrent && h('span.muted', {}, 'Way back: '), way?.summary ?? 'unknown',
+    h('div.way-back', {}, !isOnlyCurrent && h('span.muted', {}, 'Way back: '),
+      way?.summary ?? prose("unknown on this older node; see 'orchctl upgrade'"),
       detail(lacksRole && 'A rollback with data needs the admin role.')),
     h('div.tools', { role: 'group', 'aria-label': `Roll back to deployment ${deployment}` },
-      offersCode && actionButton('Roll back', { action: 'project-rollback', project, deployment }),
+      offersCode && actionButton('Roll back to this', { action: 'project-rollback', project, deployment }, 'Roll back'),
       way?.data && actionButton(dataLabel, { action: 'data-rollback', project, deployment }, 'Roll back with data')),
   ];
 }

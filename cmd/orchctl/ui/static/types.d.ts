@@ -120,5 +120,6 @@ interface Action {
   project?: string; deployment?: number; variable?: string; services?: string[];
 }
 interface Preview {
-  id: string; title: string; command: string; effects: string[]; warnings: string[]; changes: Change[]; follow?: number;
+  id: string; title: string; command: string; effects: string[]; warnings: string[]; changes: Change[]; label?: string;
 }
+interface StartedRollback { deployment: number; cancels?: boolean; gaps?: string }

@@ -1,5 +1,7 @@
 // @ts-check
-import { badge, card, detail, due, empty, link, loaded, pageHeader, problemList, prose } from '../components.js';
+import {
+  badge, card, detail, due, empty, link, loaded, notice, pageHeader, problemList, prose,
+} from '../components.js';
 import { deploymentTitle, deploymentsCard, recordsDeployments } from '../deployments.js';
 import { h } from '../dom.js';
 import { serviceProblem } from '../health.js';
@@ -80,10 +82,11 @@ function projectView(cluster, project, all) {
     card('Services', '', services.length
       ? serviceTable(cluster, services)
       : empty('No services', "Deploy them from the project's directory:", `orchctl apply -p ${name}`)),
-    deploymentsCard(cluster, name, 'Deployments'),
+    deploymentsCard(cluster, name, 'Deployments') ??
+      notice('info', "Deployments and variables need state level 19: see 'orchctl upgrade'."),
     h('div.columns.even', {},
-      recordsDeployments(cluster) && variablesCard(name, services),
-      h('div.stack', {}, volumesCard(project), previews)),
+      h('div.stack', {}, recordsDeployments(cluster) && variablesCard(name, services), previews),
+      volumesCard(project)),
   ];
 }
 
