@@ -61,7 +61,7 @@ resources = memory_mib: unlimited | cpus: 1 | pids: 256
 func TestConfigurationOmitsInternalKeys(t *testing.T) {
 	got, err := listSettings(fsm.Spec{
 		Name: "shop-web", Image: "web:3", Project: "shop", Hostname: "web",
-		ImageTmp: true, AllowSetuid: true, ExposeInternal: true,
+		ImageTmp:  true,
 		Separated: fsm.Separated{Services: map[string]string{"web": "shop-web"}},
 		Bundles:   []fsm.Bundle{{Target: "/site", Digest: "sha256:12"}, {Target: "/cache", Writable: true}},
 	})

@@ -12,6 +12,8 @@ import { LogStream } from '../../../cmd/orchctl/ui/static/log_stream.js';
 import { foldEvents } from '../../../cmd/orchctl/ui/static/pages/events.js';
 import { period, periodControls } from '../../../cmd/orchctl/ui/static/period.js';
 import { requestTable } from '../../../cmd/orchctl/ui/static/requests.js';
+import { migrationProtection } from '../../../cmd/orchctl/ui/static/project_volumes.js';
+import { rollbackStatus } from '../../../cmd/orchctl/ui/static/rollback_progress.js';
 
 /** @param {string} what @param {unknown} got @param {unknown} want */
 function expect(what, got, want) {
@@ -179,6 +181,35 @@ function testCrashLoopIsFolded() {
   expect('events of a service', fold(true), 'back-off 1,died 1,service-changed 0,service-changed 0');
 }
 
+function testOnlyAWholeRollbackIsASuccess() {
+  /** @type {[string, object, object, Tone, RegExp][]} */
+  const cases = [
+    ['whole', {}, {}, 'good', /^good,.*deployment 1\.$/],
+    ['not yet listed', {}, { number: 2 }, 'good', /^info/],
+    ['replaced', {}, { number: 4 }, 'good', /^warn,Deployment 4/],
+    ['restoring', {}, { progress: 'restoring data' }, 'good', /^info,Restoring data/],
+    ['failed', {}, { outcome: 'failed', reason: 'exit code 3' }, 'good', /^bad,.*exit code 3/],
+    ['crashing', {}, {}, 'bad', /^warn,.*Not all services/],
+    ['partial', { gaps: 'database shop' }, {}, 'good', /^warn,.*except for database shop/],
+    ['canceled', { cancels: true }, { outcome: 'failed', reason: 'canceled' }, 'good', /^good,.*unchanged/],
+  ];
+  for (const [name, rollback, deployment, services, want] of cases) {
+    const latest = /** @type {Deployment} */ ({ number: 3, to: 1, outcome: 'good', ...deployment });
+    const got = rollbackStatus({ deployment: 3, ...rollback }, latest, services).join();
+    expect(`${name} rollback: ${got} matches ${want}`, want.test(got), true);
+  }
+}
+
+function testOnlyAWholeCheckpointProtects() {
+  const tone = (/** @type {Partial<NextCheckpoint>} */ checkpoint) =>
+    migrationProtection({ whole: false, volumes: ['data'], ...checkpoint })?.[0];
+  expect('whole', tone({ whole: true }), 'good');
+  expect('partial', tone({ lacks: ['volume rows'] }), 'warn');
+  expect('failing', tone({ failure: 'the repository is full' }), 'warn');
+  expect('turned off', tone({ whole: true, volumes: [], lacks: ['volume data'] }), 'warn');
+  expect('no data', tone({ whole: true, volumes: null }), undefined);
+}
+
 async function testLogsAreSortedAndBounded() {
   const stream = new LogStream('service=web');
   stream.follow();
@@ -201,5 +232,7 @@ testLongChartHasDates();
 testRequestTable();
 testCrashLoopIsFolded();
 await testMapShowsWholeNames();
+testOnlyAWholeRollbackIsASuccess();
+testOnlyAWholeCheckpointProtects();
 await testLogsAreSortedAndBounded();
 document.title = 'finished';

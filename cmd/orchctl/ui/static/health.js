@@ -123,6 +123,15 @@ function impairmentProblem({ what, reason, meaning, since, expected }) {
  */
 export const plannedRollbacks = ({ status }) => status.impaired.filter((i) => i.expected).map(impairmentProblem);
 
+/**
+ * Lists a project's unfinished rollback with data, and what is wrong with its services.
+ * @param {Cluster} cluster @param {string} project @param {Service[]} services
+ */
+export const projectProblems = (cluster, project, services) => [
+  ...cluster.status.impaired.filter((i) => i.what === ROLLBACK && i.subject === project).map(impairmentProblem),
+  ...services.flatMap((service) => serviceProblem(cluster, service) ?? []),
+];
+
 /** @param {Status['impaired'][number]} impairment @param {string} service */
 const concerns = ({ what, subject = '' }, service) => OF_SERVICE.includes(what) && subject.split('/')[0] === service;
 

@@ -4,7 +4,7 @@ import {
 } from '../components.js';
 import { deploymentTitle, deploymentsCard, recordsDeployments } from '../deployments.js';
 import { h } from '../dom.js';
-import { serviceProblem } from '../health.js';
+import { projectProblems } from '../health.js';
 import { historySection } from '../history.js';
 import { volumesCard } from '../project_volumes.js';
 import { loadDeployments, projectPath, projectServices, totalTraffic, worstState } from '../projects.js';
@@ -72,7 +72,7 @@ function projectView(cluster, project, all) {
   if (seesOnlyPreviews) return [pageHeader(name, 'You have access to its previews.'), previews];
 
   const services = projectServices(cluster, name);
-  const problems = services.flatMap((service) => serviceProblem(cluster, service) ?? []);
+  const problems = projectProblems(cluster, name, services);
   const now = { traffic: totalTraffic(cluster, services) };
   return [
     pageHeader([name, badge(...worstState(cluster, services))], subtitle(project),

@@ -67,6 +67,15 @@ const serviceActions = ({ name: service, desired }, stopped, hasHistory) => [
   stopped ? actionButton('Start', { action: 'start', service }) : actionButton('Stop', { action: 'stop', service }),
 ];
 
+/** @param {Service} service @param {ServiceSettings} [settings] */
+function noContainers({ name, state, planned, scale_reason: reason }, settings) {
+  const start = `orchctl start ${name}`;
+  if (planned === 'rollback') return empty('The project is being rolled back', 'The service starts again by itself.');
+  if (settings?.stopped) return empty('The service is stopped', 'Its spec and data are kept. To start it:', start);
+  if (state === 'sleeping') return empty('The preview is sleeping', 'The next request wakes it, and so does:', start);
+  return empty('No containers', reason);
+}
+
 /** @param {Cluster} cluster @param {string} name */
 export function servicePage(cluster, name) {
   const service = cluster.status.services.find((s) => s.name === name);
@@ -79,15 +88,13 @@ export function servicePage(cluster, name) {
   const problem = serviceProblem(cluster, service);
   const facts = [addresses(service), settings?.image, settings && `revision ${settings.revision}`];
   const project = settings?.project && [' · project ', link('projects', settings.project)];
-  const none = settings?.stopped
-    ? empty('The service is stopped', 'Its spec and data are kept. To start it:', `orchctl start ${name}`)
-    : service.state === 'sleeping'
-      ? empty('The preview is sleeping', 'The next request wakes it, and so does:', `orchctl start ${name}`)
-      : empty('No containers', service.scale_reason);
+  const none = noContainers(service, settings);
+  const acceptsChanges = !settings?.removing && !(settings?.stopped && service.planned);
   return [
     pageHeader([name, badge(...serviceState(cluster, service))], [facts.filter(Boolean).join(' · '), project],
       h('a.button', { href: href('logs', '', { service: name }) }, 'Logs'),
-      !settings?.removing && serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
+      acceptsChanges &&
+        serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
     problem && [card('', '', problemList([problem])), crashCard(name)],
     service.rollout?.outcome === 'rolling' && notice('info', `Revision ${service.rollout.revision} is being rolled out.`),
     historySection({ service: name }, ['requests', 'errors', 'latency', 'containers', 'cpu', 'memory'],
