@@ -48,10 +48,11 @@ func plannedChange(v *fsm.State, sv fsm.Service, s api.ServiceStatus, now int64)
 	}
 	newest := sv.Newest()
 	rolling := newest.Outcome == fsm.Rolling
+	followsFailure := s.Rollout != nil && s.Rollout.Outcome == fsm.Failed // a stopped service has no rollout
 	switch {
 	case inRollback, rolling && newest.DataRestored: // a rollback ends before its services are healthy
 		return api.PlannedRollback
-	case rolling && s.Rollout.Outcome == fsm.Failed: // it recovers from a failed update
+	case rolling && followsFailure:
 		return ""
 	case slices.ContainsFunc(rows, func(row fsm.Container) bool { return row.Paused }):
 		return api.PlannedVolume

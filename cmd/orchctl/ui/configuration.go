@@ -20,7 +20,7 @@ import (
 var nameOnlyKeys = []string{"env", "secret_env", "secrets", "basic_auth", "labels", "headers"}
 
 // internalKeys are the keys that 'orchctl apply' sets by itself, to separate a project or to run a Compose service
-// as Docker would. Those that turn a protection off, such as allow_setuid, are shown whoever has set them.
+// as Docker would. Those that turn a protection off, such as allow_setuid, are always shown.
 var internalKeys = []string{"separated", "image_tmp"}
 
 // setting is a top-level key of a spec, with one line for each of its entries.

@@ -75,7 +75,7 @@ func TestProjectActionsRefuseBadRequests(t *testing.T) {
 			c.expect(tc[1], "POST /api/preview", `{"project":"shop","action":`+tc[0]+`}`)
 		}
 		c.expect("at most 128 KiB", "POST /api/run", `{"value":"`+strings.Repeat("s3cret", 30_000)+`"}`)
-		time.Sleep(time.Second) // net/http waits before it closes a connection with an unread body
+		c.watch(time.Second) // net/http waits before it closes a connection with an unread body
 	})
 }
 
