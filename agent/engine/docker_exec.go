@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 
 	"orch/agent/internal/sleep"
@@ -35,6 +36,12 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	cli := d.api()
 	s.Out = &startFailureWriter{session: s}
 	created, err := d.createExec(ctx, id, s.execOptions())
+	if errdefs.IsInvalidArgument(err) { // newer releases of Docker look up the user here, and older ones at the start
+		if reason := s.explainMissingAccount(err.Error()); reason != "" {
+			fmt.Fprint(s.Err, reason, s.lineEnd())
+			return exitCodeNotStarted, false, nil
+		}
+	}
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}

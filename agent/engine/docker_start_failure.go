@@ -14,6 +14,12 @@ var missingProgramRE = regexp.MustCompile(`OCI runtime \w+ failed: .*exec: (".*?
 // missingAccountsRE matches the error of Docker 26 for a name in an image without /etc/passwd or /etc/group.
 var missingAccountsRE = regexp.MustCompile(`^open /\S+/etc/(passwd|group): no such file or directory\s*$`)
 
+// unlistedAccountRE matches the error of Docker 26's containerd store for a name that those files lack.
+var unlistedAccountRE = regexp.MustCompile(`^no (user|group)s found\r\n$`)
+
+// startFailureRE matches the beginning of each of these errors in the output of an exec.
+var startFailureRE = regexp.MustCompile(`^(OCI runtime exec failed: |unable to find |open /|no (user|group)s found)`)
+
 // explainStartFailure rewords Docker's error for a program or user that the container lacks. It
 // returns "" for any other text.
 func (s *Session) explainStartFailure(program, text string) string {
@@ -23,10 +29,26 @@ func (s *Session) explainStartFailure(program, text string) string {
 		}
 		return fmt.Sprintf("cannot run %s: %s", m[1], m[2])
 	}
-	if m := missingAccount.FindStringSubmatch(text); m != nil && s.User != "" && strings.Contains(text, "no matching entries in") {
-		return fmt.Sprintf("cannot run as %s: the container has no %s %s; use one that exists, or a numeric ID", s.User, m[1], m[2])
+	return s.explainMissingAccount(text)
+}
+
+// explainMissingAccount is explainStartFailure for a user or group only.
+func (s *Session) explainMissingAccount(text string) string {
+	const unlisted = "cannot run as %s: the container has no %s %s; use one that exists, or a numeric ID"
+	if s.User == "" {
+		return ""
 	}
-	if m := missingAccountsRE.FindStringSubmatch(text); m != nil && s.User != "" {
+	if m := missingAccount.FindStringSubmatch(text); m != nil && strings.Contains(text, "no matching entries in") {
+		return fmt.Sprintf(unlisted, s.User, m[1], m[2])
+	}
+	if m := unlistedAccountRE.FindStringSubmatch(text); m != nil {
+		name, group, _ := strings.Cut(s.User, ":")
+		if m[1] == "group" {
+			name = group
+		}
+		return fmt.Sprintf(unlisted, s.User, m[1], name)
+	}
+	if m := missingAccountsRE.FindStringSubmatch(text); m != nil {
 		return fmt.Sprintf("cannot run as %s: the container has no user %[1]s, because it has no /etc/%s; use a numeric ID", s.User, m[1])
 	}
 	return ""
@@ -42,7 +64,7 @@ type startFailureWriter struct {
 func (w *startFailureWriter) Write(b []byte) (int, error) {
 	if !w.started {
 		w.started = true
-		if text := string(b); strings.HasPrefix(text, "OCI runtime exec failed: ") || strings.HasPrefix(text, "unable to find ") || strings.HasPrefix(text, "open /") {
+		if text := string(b); startFailureRE.MatchString(text) {
 			if reason := w.session.explainStartFailure(w.session.Command[0], text); reason != "" {
 				_, err := io.WriteString(w.session.Err, reason+w.session.lineEnd())
 				return len(b), err

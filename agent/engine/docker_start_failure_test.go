@@ -2,9 +2,34 @@ package engine
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
+
+// Docker's error depends on its release, on its image store, and on whether the container has these files.
+func TestExecAsAnAccountThatIsNotListed(t *testing.T) {
+	b, d := dockerFixture(t), newTestDocker(t)
+	s := b.spec(t)
+	s.Writable = true
+	withShell(t, &s)
+	c := b.run(t, s)
+	etc := t.TempDir()
+	failOn(t, os.WriteFile(filepath.Join(etc, "passwd"), []byte("ann:x:7:8::/:/bin/sh\n"), 0o644))
+	failOn(t, os.WriteFile(filepath.Join(etc, "group"), []byte("staff:x:8:\n"), 0o644))
+	dockerCLI(t, "cp", etc+"/.", c.ID+":/etc")
+	for user, want := range map[string]string{"bob": "has no user bob;", "ann:guests": "has no group guests;"} {
+		var stdout, stderr bytes.Buffer
+		session := Session{Command: []string{"id"}, User: user, Out: &stdout, Err: &stderr}
+		code, err := d.Attach(t.Context(), c.ID, session)
+		failOn(t, err)
+		if code != exitCodeNotStarted || stdout.Len() > 0 || !strings.Contains(stderr.String(), want) {
+			t.Errorf("as %s: code %d, stdout %q, stderr %q; want %d and %q on stderr",
+				user, code, &stdout, &stderr, exitCodeNotStarted, want)
+		}
+	}
+}
 
 func TestCommandRunsAsItsUserOrSaysWhyNot(t *testing.T) {
 	b, d := dockerFixture(t), newTestDocker(t)
