@@ -246,15 +246,16 @@ PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog te
 $(PROOF_TARGETS): release-runner
 	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))
 
-WITH_ENGINE = $(GO) run ./scripts/with-engine -store '$(STORE)'
+WITH_ENGINE = $(GO) run ./scripts/with-engine -debian '$(DEBIAN)' -store '$(STORE)'
 # All end-to-end tests of images, and one of volumes.
 CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go | tr '\n' '|')TestVolumeScopes
 
 .PHONY: test-containerd
-test-containerd: ## Test images and volumes on Debian 13's Docker (STORE=containerd or classic)
+test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testing for the newest; STORE=classic)
 	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
 	@grep -q '^func TestVolumeScopes(' scripts/e2e/*_test.go || { echo 'scripts/e2e has no TestVolumeScopes: update CONTAINERD_TESTS in the Makefile' >&2; exit 1; }
-	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m ./agent/engine ./agent/images
+	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m \
+		./agent/engine ./agent/images ./agent/internal/imageservice
 	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m -run '^($(CONTAINERD_TESTS))$$' ./scripts/e2e
 
 ##@ Further checks

@@ -102,9 +102,19 @@ func sizesInContainer(t *testing.T, d *Docker, e *testutil.Engine, image string)
 	}
 }
 
+// useCtrOf puts the ctr that comes with an engine first in PATH, as on a machine that has installed it.
+func useCtrOf(t *testing.T, kind testutil.EngineKind) {
+	dir, err := kind.Programs(t.Context())
+	failOn(t, err)
+	if dir != "" {
+		t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	}
+}
+
 // The engine dies with a layer that no image has yet, and the layer's files are lost, as in a power cut.
 func TestLayersOfAnInterruptedPullAreNotReused(t *testing.T) {
-	for _, kind := range []testutil.EngineKind{testutil.InstalledEngine, testutil.ContainerdStore} {
+	kinds := []testutil.EngineKind{testutil.InstalledEngine, testutil.ClassicStore, testutil.ContainerdStore}
+	for _, kind := range kinds {
 		t.Run("store="+string(kind), func(t *testing.T) {
 			ctx := t.Context()
 			d, e := dockerOfKind(t, kind)
@@ -125,7 +135,10 @@ func TestLayersOfAnInterruptedPullAreNotReused(t *testing.T) {
 			failOn(t, e.Restart(ctx, kind))
 			resume()
 
-			if d.UsesContainerdStore() { // this Docker does not report its containerd
+			useCtrOf(t, kind)
+			reported, err := d.api().Info(ctx)
+			failOn(t, err)
+			if d.UsesContainerdStore() && reported.Containerd == nil { // before Docker 27
 				info := &system.ContainerdInfo{Address: e.ContainerdSocket()}
 				info.Namespaces.Containers = dockerNamespace
 				failOn(t, d.removeTransferLeases(ctx, info, began))

@@ -39,6 +39,7 @@ func proofs() []proof {
 	const e2e, machines = "scripts/e2e", "scripts/machines"
 	lab := []requirement{root, docker, program("mmdebstrap")}
 	nodes := []requirement{root, docker}
+	engines := []requirement{root, docker, program("mmdebstrap"), program("docker-registry")}
 	qemu, busybox := program("qemu-system-x86_64"), program("busybox")
 	return []proof{
 		{name: "aws", command: []string{"scripts/check-aws"}, needs: []requirement{program("tofu", "terraform")}},
@@ -56,8 +57,10 @@ func proofs() []proof {
 			usesPackage: true, needs: lab},
 		{name: "setup", dir: machines, tests: []string{"TestSetup"}, timeout: "40m", usesPackage: true, needs: lab},
 		// With CI=true, a test fails instead of skipping itself when it lacks a program.
-		{name: "containerd", command: []string{"make", "test-containerd", "STORE=containerd"}, env: []string{"CI=true"},
-			needs: []requirement{root, docker, program("mmdebstrap"), program("docker-registry")}},
+		{name: "containerd", command: []string{"make", "test-containerd", "STORE=containerd", "DEBIAN=trixie"},
+			env: []string{"CI=true"}, needs: engines},
+		{name: "newest-docker", command: []string{"make", "test-containerd", "STORE=containerd", "DEBIAN=testing"},
+			env: []string{"CI=true"}, needs: engines},
 		{name: "isolation", dir: machines, tests: []string{"TestIsolation"}, timeout: "40m",
 			usesPackage: true, needs: lab},
 		{name: "previews", dir: machines, tests: []string{"TestPreviews"}, timeout: "40m",

@@ -37,7 +37,8 @@ func (k EngineKind) daemonConfig() string {
 	if k == InstalledEngine {
 		return "{}"
 	}
-	return fmt.Sprintf(`{"features": {"containerd-snapshotter": %t}}`, k == ContainerdStore)
+	// Docker 29 gives each container a time namespace, which Debian 12's runc rejects.
+	return fmt.Sprintf(`{"features": {"containerd-snapshotter": %t, "time-namespaces": false}}`, k == ContainerdStore)
 }
 
 // Programs returns the directory with the daemons of this kind, or "" for those in PATH. The first
@@ -56,17 +57,21 @@ func (k EngineKind) Programs(ctx context.Context) (string, error) {
 }
 
 // Debian13Programs returns the directory with Debian 13's dockerd, containerd and docker-compose.
-func Debian13Programs(ctx context.Context) (string, error) {
+func Debian13Programs(ctx context.Context) (string, error) { return DebianPrograms(ctx, "trixie") }
+
+// DebianPrograms is like Debian13Programs for another suite, such as testing.
+func DebianPrograms(ctx context.Context, suite string) (string, error) {
 	module, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
 	var stderr bytes.Buffer
-	script := exec.CommandContext(ctx, filepath.Join(filepath.Dir(string(module)), "scripts", "testutil", "debian13-docker"))
+	path := filepath.Join(filepath.Dir(string(module)), "scripts", "testutil", "debian-docker")
+	script := exec.CommandContext(ctx, path, suite)
 	script.Stderr = &stderr
 	dir, err := script.Output()
 	if err != nil {
-		return "", fmt.Errorf("get the Docker of Debian 13: %w: %s", err, &stderr)
+		return "", fmt.Errorf("get the Docker of Debian %s: %w: %s", suite, err, &stderr)
 	}
 	return strings.TrimSpace(string(dir)), nil
 }
