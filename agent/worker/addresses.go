@@ -12,6 +12,9 @@ import (
 // cannot write to the state, the state may therefore name an address at which another container
 // responds.
 
+// reportsAddresses reports whether passes must tell the proxy where the containers are.
+func (w *Worker) reportsAddresses() bool { return !w.Ready() || w.isLeaderless() }
+
 // reportAddresses tells the proxy where this node's containers are according to a listing. It skips
 // the rows that were busy during the listing.
 func (w *Worker) reportAddresses(list []Container, busy map[rowKey]bool) {

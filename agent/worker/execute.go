@@ -70,7 +70,7 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, 
 		}
 		state.op = nil
 		w.recordOutcome(k, state, a, err, cause)
-		w.wake()
+		w.wakeFor(k.service)
 	})
 }
 

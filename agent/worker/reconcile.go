@@ -25,7 +25,10 @@ type passSnapshot struct {
 	view        *fsm.State
 	rows        map[rowKey]fsm.Container
 	present     map[rowKey][]Container
-	neededPorts map[int]bool // ports of this node's rows
+	neededPorts map[int]bool     // ports of this node's rows
+	portHolders map[int][]rowKey // of the live containers, by host port
+	hasOrphan   bool             // a live container has no row
+	scope       listingScope
 	now         time.Time
 	// stopping are the before commands that are within their grace period.
 	stopping []taskKey
@@ -38,7 +41,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	// An operation that started before the listing may make it stale. Such rows wait for the pass
 	// that follows the end of their operation.
 	busy, listed := w.busyRows(), time.Now()
-	list, err := w.listContainers(ctx)
+	list, scope, err := w.listForPass(ctx, busy)
 	if err != nil {
 		return 0, err
 	}
@@ -50,15 +53,16 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	w.markFrozen(list, listed)
 	w.markLeaseStops(list)
 	w.addHints(ctx, list)
-	if !w.Ready() || w.isLeaderless() {
+	if scope == nil && w.reportsAddresses() {
 		w.reportAddresses(list, busy)
 	}
 	snap := w.takeSnapshot(list)
+	snap.scope = scope
 	snap.stopping, snap.causes = stopping, w.witness.causes(list, snap.now)
 	w.metrics.recordPass(len(list))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	wait := w.cfg.Interval
+	wait := time.Until(w.lastListing.expires)
 	settled := true
 	for _, k := range sortedKeys(snap.rows, snap.present) {
 		at, done := w.reconcileRow(ctx, k, snap, busy[k])
@@ -112,11 +116,21 @@ func (w *Worker) listContainers(ctx context.Context) ([]Container, error) {
 // takeSnapshot reads the view after the listing, so that rows are never older than the containers.
 func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 	snap := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list),
-		neededPorts: map[int]bool{}, now: time.Now()}
+		neededPorts: map[int]bool{}, portHolders: map[int][]rowKey{}, now: time.Now()}
 	for _, r := range snap.view.RowsOn(w.cfg.Node) {
 		k := rowKey{r.Service, r.Number}
 		snap.rows[k] = r
 		snap.neededPorts[r.Port] = true
+	}
+	for _, c := range list {
+		if !isAlive(c) {
+			continue
+		}
+		k := rowKeyOf(c)
+		snap.portHolders[c.HostPort] = append(snap.portHolders[c.HostPort], k)
+		if _, hasRow := snap.rows[k]; !hasRow {
+			snap.hasOrphan = true
+		}
 	}
 	return snap
 }
@@ -146,22 +160,10 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 	}
 	sv, _ := s.view.Service(row.Service)
 	_, exclusive := s.view.RequiredVolume(sv.Spec)
-	if exclusive && s.taskMayWrite(sv) {
+	if exclusive && (s.hasOrphan || s.taskMayWrite(sv)) {
 		return true
 	}
-	for other, list := range s.present {
-		if other == k {
-			continue
-		}
-		_, hasRow := s.rows[other]
-		mayWriteVolume := exclusive && !hasRow
-		for _, c := range list {
-			if isAlive(c) && (c.HostPort == row.Port || mayWriteVolume) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.portHolders[row.Port], func(holder rowKey) bool { return holder != k })
 }
 
 // reconcileRow plans one row and starts the operation that it needs. It returns when to check the
@@ -175,7 +177,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		return time.Time{}, !blocksReady(state.op.verb)
 	}
 	if wasBusy {
-		w.wake()
+		w.wakeFor(k.service)
 		return time.Time{}, false
 	}
 	state.syncWithRow(row)
@@ -197,6 +199,10 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 	exceedsStartLimit := a.run && w.starts >= maxStarts
 	if w.running >= maxOperations || exceedsStartLimit {
 		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
+	}
+	if !snap.scope.includes(k.service) { // an event may have been lost since its containers were listed
+		w.wake()
+		return time.Time{}, false
 	}
 	w.startOperation(ctx, k, state, row, snap, a)
 	return a.recheckAt, !blocksReady(a.verb)

@@ -36,8 +36,9 @@ type spareTracker struct {
 
 // spareDue records when a spare is due and whether its creation has been attempted.
 type spareDue struct {
-	at    time.Time
-	tried bool
+	service string
+	at      time.Time
+	tried   bool
 }
 
 func isSpare(c Container) bool { return strings.HasSuffix(c.Name, spareSuffix) }
@@ -69,10 +70,10 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 			wanted[Name(w.cfg.ClusterID(), row)+spareSuffix] = row
 		}
 	}
-	if name := w.spares.findUnneeded(wanted, existing); name != "" {
+	if service, name := w.spares.findUnneeded(wanted, existing); name != "" {
 		delete(w.spares.due, name)
 		// Remove it by name, because its ID may belong to a row's container by now.
-		w.runSpareOp(name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
+		w.runSpareOp(service, name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
 		return
 	}
 	for name, row := range wanted {
@@ -80,36 +81,36 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 		switch {
 		case !row.Status:
 		case !known:
-			w.spares.due[name] = spareDue{at: snap.now.Add(spareAfter)}
+			w.spares.due[name] = spareDue{service: row.Service, at: snap.now.Add(spareAfter)}
 		case w.running > 0 || snap.now.Before(due.at):
 		case !due.tried || !slices.ContainsFunc(existing, func(c Container) bool { return c.Name == name }):
-			w.spares.due[name] = spareDue{snap.now.Add(spareRetry), true}
+			w.spares.due[name] = spareDue{row.Service, snap.now.Add(spareRetry), true}
 			sv, _ := snap.view.Service(row.Service)
-			w.runSpareOp(name, func() error { return w.createSpare(ctx, name, row, sv.RevisionOf(row)) })
+			w.runSpareOp(row.Service, name, func() error { return w.createSpare(ctx, name, row, sv.RevisionOf(row)) })
 			return
 		}
 	}
 }
 
-// findUnneeded returns the name of a spare that is not wanted or was started externally, or "".
+// findUnneeded returns the service and name of a spare that is not wanted or was started externally, or "".
 // That includes spares that no longer exist, so that the engine forgets them too.
-func (s *spareTracker) findUnneeded(wanted map[string]fsm.Container, existing []Container) string {
+func (s *spareTracker) findUnneeded(wanted map[string]fsm.Container, existing []Container) (service, name string) {
 	for _, c := range existing {
 		if _, isWanted := wanted[c.Name]; !isWanted || c.State != stateCreated {
-			return c.Name
+			return c.Labels[LabelService], c.Name
 		}
 	}
 	for name, due := range s.due {
 		if _, isWanted := wanted[name]; !isWanted && due.tried {
-			return name
+			return due.service, name
 		} else if !isWanted {
 			delete(s.due, name)
 		}
 	}
-	return ""
+	return "", ""
 }
 
-func (w *Worker) runSpareOp(name string, do func() error) {
+func (w *Worker) runSpareOp(service, name string, do func() error) {
 	w.spares.busy.Store(true)
 	w.ops.Go(func() {
 		err := do()
@@ -118,7 +119,7 @@ func (w *Worker) runSpareOp(name string, do func() error) {
 			w.log.Debug("failed to create or remove spare container", "container", name, "reason", err)
 			return
 		}
-		w.wake()
+		w.wakeFor(service)
 	})
 }
 

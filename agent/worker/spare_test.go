@@ -11,10 +11,9 @@ import (
 	"orch/fsm"
 )
 
-// startWithSpare runs acts/1 until it has a spare. It returns the spare's name and a channel with
-// the specs of all spares created.
-func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worker.Spec) {
-	specs = make(chan worker.Spec, 10)
+// enableSpares makes the next worker create spares, and returns a channel with their specs.
+func enableSpares(h *testNode) chan worker.Spec {
+	specs := make(chan worker.Spec, 10)
 	h.edit = func(c *worker.Config) {
 		c.Image = func(context.Context, fsm.Revision) (string, string, error) { return "sha256:1", "", nil }
 		c.Spare = func(ctx context.Context, name string, s worker.Spec) error {
@@ -24,6 +23,13 @@ func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worke
 			return nil
 		}
 	}
+	return specs
+}
+
+// startWithSpare runs acts/1 until it has a spare. It returns the spare's name and a channel with
+// the specs of all spares created.
+func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worker.Spec) {
+	specs = enableSpares(h)
 	h.place(1, "n1", 8000)
 	h.startWith(e)
 	h.advance(time.Minute)

@@ -11,7 +11,7 @@
 //   - Containers without a row are stopped. At startup this happens before Ready.
 //
 // Correctness relies on a full pass at every interval. Engine events and state changes only start a
-// pass early.
+// pass early, which may list only the services that have changed.
 //
 // The worker never chooses a node, port or number, never creates a new generation, and never runs
 // health checks. It touches only containers that have both labels, except for a stale container of
@@ -147,6 +147,8 @@ type Worker struct {
 	sweeper      volumeSweeper
 	witness      exitWitness
 	gate         volumeGate
+	changed      changedServices
+	lastListing  fullListing
 	hints        map[string]string // by ID of an exited container; used by passes only
 	sweepFailed  bool              // the last pass failed to remove files; used by passes only
 
@@ -281,14 +283,19 @@ func (w *Worker) watchEvents(ctx context.Context) {
 			if e.Kind == "oom" {
 				w.countOOMKill(ctx, e)
 			}
-			w.wake()
+			w.wakeFor(e.Labels[LabelService])
 		}
 		sleep.For(ctx, retryDelay(n))
 		w.wake()
 	}
 }
 
-func (w *Worker) wake() {
+// wake starts a full pass early.
+func (w *Worker) wake() { w.wakeFor(allServices) }
+
+// wakeFor starts a pass early, which lists at least the containers of a service.
+func (w *Worker) wakeFor(service string) {
+	w.changed.add(service)
 	select {
 	case w.wakeup <- struct{}{}:
 	default:
