@@ -2,9 +2,10 @@ package network
 
 import (
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
+
+	"github.com/vishvananda/netlink"
 
 	"orch/agent/engine"
 	"orch/agent/firewall"
@@ -78,14 +79,16 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 	return iso
 }
 
+// bridgeSubnets runs after every change of the state. It avoids net.InterfaceByName, which reads the
+// interfaces of all containers and networks.
 func bridgeSubnets(name string) (subnets []netip.Prefix) {
-	bridge, err := net.InterfaceByName(name)
+	bridge, err := netlink.LinkByName(name)
 	if err != nil {
 		return nil
 	}
-	addrs, _ := bridge.Addrs() // empty if the interface was just removed
+	addrs, _ := netlink.AddrList(bridge, netlink.FAMILY_V4) // empty if the interface was just removed
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() {
+		if p, err := netip.ParsePrefix(a.IPNet.String()); err == nil {
 			subnets = append(subnets, p.Masked())
 		}
 	}

@@ -143,3 +143,12 @@ func TestCallLogIsBoundedAndSaysSinceWhen(t *testing.T) {
 		t.Error("the connection that is still open is not listed")
 	})
 }
+
+func TestBridgeSubnets(t *testing.T) {
+	if got := bridgeSubnets("lo"); !slices.Contains(got, netip.MustParsePrefix("127.0.0.0/8")) {
+		t.Errorf("subnets of lo = %v, want 127.0.0.0/8 among them", got)
+	}
+	if got := bridgeSubnets("orch-missing"); got != nil {
+		t.Errorf("subnets of a missing interface = %v, want none", got)
+	}
+}
