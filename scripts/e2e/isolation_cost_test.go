@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"orch/scripts/testcluster"
 )
 
 // TestIsolationCost is a benchmark. It alternates between an open and an isolated project on one node,
-// before and after that node has got 100 isolated projects, and prints the medians.
+// before and after that node has got 100 isolated projects, and prints the medians and their growth.
 func TestIsolationCost(t *testing.T) {
 	runAlone(t, isBenchmark)
 	if os.Getenv("BENCH_ISOLATION") == "" {
@@ -23,7 +25,7 @@ func TestIsolationCost(t *testing.T) {
 	for _, project := range []string{"open", "p0"} {
 		c.applyCallers(project, "name: db, command: [serve, db]", "name: web, command: [serve, web]")
 	}
-	c.compareProjects("1 isolated project")
+	alone := c.compareProjects("1 isolated project")
 
 	const projects = 100
 	for i := 1; i < projects; i++ {
@@ -37,11 +39,19 @@ func TestIsolationCost(t *testing.T) {
 	c.must(err)
 	for i := 1; i < projects; i++ {
 		c.expectCalls("exec", fmt.Sprintf("p%d-web", i), fmt.Sprintf("web:8000=p%d", i), fmt.Sprintf("p%d-web:8000", i-1))
+		awaitSpare(t, c.ctx, fmt.Sprintf("p%d-web", i)) // its creation would compete with a repair
 	}
-	c.compareProjects("100 isolated projects")
+	among := c.compareProjects("100 isolated projects")
+	for i, project := range []string{"open", "isolated"} {
+		growth := func(what string) time.Duration { return (among[what][i] - alone[what][i]).Round(time.Millisecond) }
+		repair, docker := growth("repair"), growth("Docker alone")
+		fmt.Printf("growth from 1 to 100   %-8s   repair %8v   Docker alone %8v   beyond Docker %8v\n",
+			project, repair, docker, repair-docker)
+	}
 }
 
-func (c *cluster) compareProjects(title string) {
+// compareProjects prints and returns the medians of each measurement, in the open and the isolated project.
+func (c *cluster) compareProjects(title string) map[string][2]time.Duration {
 	const rounds = 9
 	samples := map[string]*[2][]time.Duration{"new connection": {}, "open connection": {}, "repair": {}, "Docker alone": {}}
 	for range rounds {
@@ -55,10 +65,13 @@ func (c *cluster) compareProjects(title string) {
 			}
 		}
 	}
+	medians := map[string][2]time.Duration{}
 	for _, what := range []string{"new connection", "open connection", "repair", "Docker alone"} {
 		open, isolated := slices.Sorted(slices.Values(samples[what][0]))[rounds/2], slices.Sorted(slices.Values(samples[what][1]))[rounds/2]
 		fmt.Printf("%-22s %-16s open %12v   isolated %12v   ratio %.2f\n", title, what, open, isolated, float64(isolated)/float64(open))
+		medians[what] = [2]time.Duration{open, isolated}
 	}
+	return medians
 }
 
 // awaitSpare waits for the spare of a service's first container, which it gets 10 s after it has become healthy.
@@ -74,8 +87,8 @@ func awaitSpare(t *testing.T, ctx context.Context, service string) {
 	}
 }
 
-// timePlainRestart returns how long Docker takes to kill a container and start it again, with a published
-// port on the network of a service's container.
+// timePlainRestart returns how long Docker takes for the operations of a repair, on the network of a service's
+// container: it kills a container with a published port, and removes it while it renames and starts a spare.
 func (c *cluster) timePlainRestart(service string) time.Duration {
 	docker := func(args ...string) string {
 		out, err := testcluster.Docker(c.ctx, args...)
@@ -85,11 +98,21 @@ func (c *cluster) timePlainRestart(service string) time.Duration {
 	neighbor, err := testcluster.ContainerID(c.ctx, waitForRow(c.t, c.via, c.ctx, service, func(testcluster.Row) error { return nil }))
 	c.must(err)
 	network := docker("inspect", "--format", "{{.HostConfig.NetworkMode}}", neighbor)
-	id := docker("run", "--detach", "--network", network, "--publish", c.via.IP+":9000:8000", c.image, "serve", "plain")
-	defer docker("rm", "--force", id)
+	create := []string{"create", "--network", network, "--publish", c.via.IP + ":9000:8000", c.image, "serve", "plain"}
+	old, spare := docker(create...), docker(create...)
+	defer testcluster.Docker(context.WithoutCancel(c.ctx), "rm", "--force", old, spare)
+	docker("start", old)
 	start := time.Now()
-	docker("kill", id)
-	docker("start", id)
+	docker("kill", old)
+	docker("wait", old) // until then, it may hold the port
+	var removal errgroup.Group
+	removal.Go(func() error {
+		_, err := testcluster.Docker(c.ctx, "rm", "--force", old)
+		return err
+	})
+	docker("rename", spare, "plain-"+spare)
+	docker("start", spare)
+	c.must(removal.Wait())
 	return time.Since(start)
 }
 

@@ -2,7 +2,9 @@ package testcluster
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,15 +52,48 @@ func (n *Node) WaitForRow(ctx context.Context, old Row, matches func(Row) bool) 
 }
 
 // TimeRepair kills a row's container, and returns the time until the node sees a healthy replacement.
+// It follows the events, because polling a hundred rows would take CPU time from the repair.
 func (n *Node) TimeRepair(ctx context.Context, old Row) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
 	id, err := ContainerID(ctx, old)
 	if err != nil {
 		return 0, err
 	}
+	stream, err := n.followNewEvents(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer stream.Close()
 	start := time.Now()
 	if _, err := Docker(ctx, "kill", id); err != nil {
 		return 0, err
 	}
-	err = n.WaitForRow(ctx, old, func(r Row) bool { return r.Generation > old.Generation && r.Status })
-	return time.Since(start), err
+	relaunched := false
+	for events := json.NewDecoder(stream); ; {
+		var e Event
+		if err := events.Decode(&e); err != nil {
+			return 0, fmt.Errorf("wait for the replacement of %s/%d: %w", old.Service, old.Number, err)
+		}
+		switch {
+		case e.Service != old.Service || e.Number != old.Number:
+		case e.Kind == "relaunched":
+			relaunched = true
+		case e.Kind == "healthy" && relaunched:
+			return time.Since(start), nil
+		}
+	}
+}
+
+// followNewEvents returns a stream of the events from now on, as JSON.
+func (n *Node) followNewEvents(ctx context.Context) (io.ReadCloser, error) {
+	past, err := n.Events(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var last uint64
+	for _, e := range past {
+		last = max(last, e.Index)
+	}
+	return n.open(ctx, fmt.Sprint("/v1/events?follow=1&since=", last))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -288,30 +289,40 @@ func (n *Node) JoinWithToken(ctx context.Context, via *Node, token string) (stri
 	return string(out), err
 }
 
-// get queries the node's API over its socket, which is cheaper than running orchctl.
-func (n *Node) get(ctx context.Context, path string, into any) error {
+// open returns the body of a successful GET request to the node's API.
+func (n *Node) open(ctx context.Context, path string) (io.ReadCloser, error) {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", n.Socket)
 	}
 	tr := &http.Transport{DialContext: dial, DisableKeepAlives: true}
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://orchd"+path, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	resp, err := tr.RoundTrip(req)
 	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		discardBody(resp.Body)
+		return nil, fmt.Errorf("%s%s: %s", n.ID, path, resp.Status)
+	}
+	return resp.Body, nil
+}
+
+// get queries the node's API over its socket, which is cheaper than running orchctl.
+func (n *Node) get(ctx context.Context, path string, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	body, err := n.open(ctx, path)
+	if err != nil {
 		return err
 	}
-	defer discardBody(resp.Body)
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s%s: %s", n.ID, path, resp.Status)
-	}
+	defer discardBody(body)
 	if into == nil {
 		return nil
 	}
-	return json.NewDecoder(resp.Body).Decode(into)
+	return json.NewDecoder(body).Decode(into)
 }
 
 // Ready returns nil once the node has caught up and accepts requests.
