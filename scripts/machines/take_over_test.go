@@ -99,7 +99,8 @@ func wordPressAndNewMachines(t *testing.T, deb string) *takeOverScenario {
 	s.startCompose("scripts/e2e/testdata/wordpress", s.shell("scripts/machines/wordpress-image"),
 		`printf 'WEB_PORT=80\nDB_PASS=not-a-secret\n' >>.env`)
 	// By address, because the client loses its /etc/hosts in a reboot.
-	s.onOld(fmt.Sprintf("orchctl setup root@%s root@%s root@%s", s.Machines[0].IP, s.Machines[1].IP, s.Machines[2].IP))
+	s.onOld(fmt.Sprintf("orchctl setup --packages /dist root@%s root@%s root@%s",
+		s.Machines[0].IP, s.Machines[1].IP, s.Machines[2].IP))
 	s.visitor = newVisitor(strings.TrimSpace(s.onOld("hostname -i"))+":80", s.Machines[0].IP+":80")
 	s.must(s.visitor.installWordPress(s.ctx))
 	s.startWriting(s.visitor.uploadToWordPress)
@@ -193,7 +194,8 @@ func (s *takeOverScenario) moveWithKills() string {
 		s.killAt("^take-over of")
 		s.killAt("^step 2")
 	})
-	for _, line := range []string{"^step 3", "^step 4", "^  copied", "^step 5", "^service .* is starting"} {
+	const containerProgress = "^service .* on n[0-9] is " // orchctl may not see each state of a container
+	for _, line := range []string{"^step 3", "^step 4", "^  copied", "^step 5", containerProgress} {
 		s.killAt(line)
 	}
 	return s.onOld(takeOverCommand)
