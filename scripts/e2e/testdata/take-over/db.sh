@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Makes numbered writes, and a last one when it is stopped.
 trap 'echo stopped >>/data/log; exit' TERM
 while :; do
