@@ -59,7 +59,7 @@ function description(d) {
 /** @param {string} project @param {Deployment} d */
 function wayBack(project, { number: deployment, way_back: way }) {
   const offersCode = !way || (way.code && !way.current); // an older node says it only in the plan
-  const dataLabel = way?.partial ? 'With part of the data' : 'With data';
+  const dataLabel = `${offersCode ? 'With' : 'Roll back with'} ${way?.partial ? 'part of the data' : 'data'}`;
   const lacksRole = way?.data && mayRun('project-rollback') && !mayRun('data-rollback');
   const isOnlyCurrent = way?.current && !way.data;
   return [
