@@ -260,11 +260,23 @@ func (m *clusterModel) containerDifference() string {
 		if !sv.Stopped && !sv.Removing && !sv.Spec.RunOnce {
 			want = []string{sv.Spec.Image}
 		}
-		if !slices.Equal(slices.Compact(got), want) && !m.hasCauseBesideImage(sv) {
+		got = slices.Compact(got)
+		if !slices.Equal(got, want) && !m.hasCauseBesideImage(sv) && !m.awaitsRemovedNode(sv) {
 			return fmt.Sprintf("%s runs %q, want %q", sv.Name, got, want)
 		}
 	}
 	return ""
+}
+
+// awaitsRemovedNode reports whether a service waits, and says why, because 'orchctl node rm' has removed a failed
+// node with one of its volumes. Only the user may restore or abandon those data.
+func (m *clusterModel) awaitsRemovedNode(sv fsm.Service) bool {
+	isOnRemovedNode := func(r fsm.VolumeRecord) bool {
+		owner, member := m.s.Node(r.Node)
+		_, mounted := sv.Spec.Volume(r.Name())
+		return mounted && r.Node != "" && (!member || owner.Status == fsm.NodeLeft)
+	}
+	return m.promises.faulty && slices.ContainsFunc(m.s.Volumes, isOnRemovedNode) && m.saysWhy(sv)
 }
 
 // casesOf returns the paths that count once a way has been followed to its end.
