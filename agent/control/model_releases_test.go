@@ -47,10 +47,11 @@ func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
 		}
 		isApplied := slices.Contains(current.applied, sv.Name) && h.Current().To == 0
 		_, listed := current.services[sv.Name]
-		joins := begins || isApplied || !sv.Stopped
+		isDue := isApplied || m.returnsWithData(sv.Name)
+		joins := begins || isDue || !sv.Stopped
 		switch {
 		case sv.Removing && h.Latest().IsRemoval():
-		case sv.Removing, sv.StartPending && !isApplied:
+		case sv.Removing, sv.StartPending && !isDue:
 			delete(current.services, sv.Name)
 		case listed || joins:
 			current.services[sv.Name] = releasedService{spec: sv.Spec, revision: sv.Newest().Number}
@@ -63,6 +64,17 @@ func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
 	if h.Latest().RollbackType() == fsm.RollbackAfterFailure && before.History(modelProject).Latest().To == 0 {
 		m.checkAtomicRollback(c, h.Latest(), before)
 	}
+}
+
+// returnsWithData reports whether a rollback has restored all its data, and its target has a service. That service
+// belongs to the rollback even if an undo comes before its start.
+func (m *clusterModel) returnsWithData(name string) bool {
+	h := m.s.History(modelProject)
+	if h.Rollback.Phase != fsm.RollbackStarting || h.Latest().EndedEarly() {
+		return false
+	}
+	s, had := m.releases[h.Latest().To].services[name]
+	return had && !s.removed
 }
 
 func (m *clusterModel) hasService(name string) bool {
