@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// getSnapshot serves a snapshot file, as described in docs/recovery.md. With stale=1 it does not
+// getSnapshot serves a snapshot file, as described in docs/reference/recovery.md. With stale=1 it does not
 // need a leader.
 func (s *Server) getSnapshot(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)

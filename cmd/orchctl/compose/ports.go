@@ -13,7 +13,7 @@ import (
 )
 
 // These tables guess the protocol of a port when the file does not specify one. The rule is
-// outlined in docs/compose.md.
+// outlined in docs/reference/compose.md, 'Ports'.
 
 // tcpPorts are well-known ports that do not serve HTTP: databases, queues, mail and shells.
 var tcpPorts = map[int]bool{

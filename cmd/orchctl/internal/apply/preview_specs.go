@@ -19,7 +19,7 @@ const (
 )
 
 // previewRewriter turns the services of the parent's file into those of a preview, as
-// docs/previews.md describes. The nodes refuse a spec that breaks these rules.
+// docs/reference/projects.md describes. The nodes refuse a spec that breaks these rules.
 type previewRewriter struct {
 	api.PreviewInfo
 	// main is the main web service, by its name in the file. rewrite chooses one if it is empty.
