@@ -3,6 +3,8 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"net"
 	"os"
 	"slices"
 	"testing"
@@ -10,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"orch/agent/worker"
 	"orch/scripts/testcluster"
 )
 
@@ -88,7 +91,7 @@ func awaitSpare(t *testing.T, ctx context.Context, service string) {
 }
 
 // timePlainRestart returns how long Docker takes for the operations of a repair, on the network of a service's
-// container: it kills a container with a published port, and removes it while it renames and starts a spare.
+// container: while it kills and removes a container, it renames a spare, and starts that once the port is free.
 func (c *cluster) timePlainRestart(service string) time.Duration {
 	docker := func(args ...string) string {
 		out, err := testcluster.Docker(c.ctx, args...)
@@ -98,19 +101,25 @@ func (c *cluster) timePlainRestart(service string) time.Duration {
 	neighbor, err := testcluster.ContainerID(c.ctx, waitForRow(c.t, c.via, c.ctx, service, func(testcluster.Row) error { return nil }))
 	c.must(err)
 	network := docker("inspect", "--format", "{{.HostConfig.NetworkMode}}", neighbor)
-	create := []string{"create", "--network", network, "--publish", c.via.IP + ":9000:8000", c.image, "serve", "plain"}
+	published := c.via.IP + ":9000"
+	create := []string{"create", "--network", network, "--publish", published + ":8000", c.image, "serve", "plain"}
 	old, spare := docker(create...), docker(create...)
 	defer testcluster.Docker(context.WithoutCancel(c.ctx), "rm", "--force", old, spare)
 	docker("start", old)
 	start := time.Now()
-	docker("kill", old)
-	docker("wait", old) // until then, it may hold the port
 	var removal errgroup.Group
 	removal.Go(func() error {
 		_, err := testcluster.Docker(c.ctx, "rm", "--force", old)
 		return err
 	})
 	docker("rename", spare, "plain-"+spare)
+	c.must(testcluster.Poll(stepContext(c.t, c.ctx, time.Minute), 5*time.Millisecond, func() error {
+		listener, err := net.Listen("tcp", published)
+		if err != nil {
+			return err
+		}
+		return listener.Close()
+	}))
 	docker("start", spare)
 	c.must(removal.Wait())
 	return time.Since(start)
@@ -119,6 +128,8 @@ func (c *cluster) timePlainRestart(service string) time.Duration {
 // timeRepair kills a service's container once it has a spare, and returns the time until the next is healthy.
 func timeRepair(t *testing.T, ctx context.Context, n *testcluster.Node, service string) time.Duration {
 	awaitSpare(t, ctx, service)
+	// A full pass has just created the spare, and a real crash may come at any time between two of them.
+	<-stepContext(t, ctx, rand.N(worker.DefaultInterval)).Done()
 	old := waitForRow(t, n, ctx, service, func(testcluster.Row) error { return nil })
 	took, err := n.TimeRepair(ctx, old)
 	if err != nil {
