@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
+
 	"orch/scripts/testcluster"
 	"orch/scripts/testutil"
 )
@@ -70,7 +72,7 @@ func TestDashboard(t *testing.T) {
 	confirmAction(b, "#/volumes", "backup", "orchctl volume backup orders", "was requested")
 	confirmAction(b, "#/jobs", "run-job", "orchctl job run shop/report", "A run of shop/report")
 	b.waitFor("location.hash = '#/'")
-	b.waitForText("[data-leader]", leader.ID)
+	awaitLeaderOnMap(b, c)
 	b.waitForText("#last-change", "by bob: job requested shop")
 
 	c.on(leader).applyFile("worker", fmt.Sprintf("{name: worker, image: %s, command: ['3'], private: true}", testdataImage(t, "task")))
@@ -97,6 +99,17 @@ func TestDashboard(t *testing.T) {
 	}
 	b.waitForText("body[data-state=stale] main", "shop")
 	b.expectNoErrors(true)
+}
+
+// awaitLeaderOnMap asks the cluster each time, because a busy machine can cause an election.
+func awaitLeaderOnMap(b *browser, c *cluster) {
+	b.t.Helper()
+	const marked = "document.querySelector('[data-leader]')?.dataset.leader ?? ''"
+	testutil.WaitFor(b.t, "the map marks the leader", func() bool {
+		shown, _ := chromedp.Run(stepContext(b.t, b.ctx, b.patience), chromedp.Evaluate[string](marked))
+		leader, err := c.Leader(c.ctx)
+		return err == nil && shown == leader.ID
+	})
 }
 
 // startDashboard runs 'orchctl ui' through a node, as a new remote user, and returns its link.
@@ -170,7 +183,7 @@ func showDashboardDeployments(b *browser, c *cluster, n *testcluster.Node) {
 	b.waitForText(".deployment .detail", "web")
 	b.waitFor("!document.querySelector('#injected')")
 	b.waitFor("location.hash = '#/'")
-	b.waitForText("[data-leader]", n.ID)
+	awaitLeaderOnMap(b, c)
 }
 
 // searchDashboardLogs types into the fields of the log page.

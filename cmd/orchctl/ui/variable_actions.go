@@ -103,7 +103,7 @@ func (p *preview) warnOfPresentValues(variables []api.EnvVariable) {
 		}
 	}
 	if len(services) > 0 {
-		p.effect("Its present value in %s is discarded.", strings.Join(services, ", "))
+		p.effect("Its present value in %s no longer applies.", strings.Join(services, ", "))
 	}
 }
 
