@@ -64,11 +64,15 @@ func traefikRoutersOf(s types.ServiceConfig) (routers []traefikRouter, at []stri
 	return routers, []string{"services", s.Name, "labels"}
 }
 
-// traefikAdvice says what to write instead of the routers, or is empty if none has a simple rule.
+// traefikAdvice says what to write instead of the routers, or is empty if there are none.
 func traefikAdvice(s types.ServiceConfig, routers []traefikRouter) string {
+	if len(routers) == 0 {
+		return ""
+	}
+	const unread = "the cluster does not read Traefik's labels: "
 	first := slices.IndexFunc(routers, func(r traefikRouter) bool { return len(r.hosts) > 0 })
 	if first < 0 {
-		return ""
+		return unread + "replace the rules of " + s.Name + " with hosts, routes and allow in its x-orch"
 	}
 	port := routers[first].port // all hosts of a service lead to one port
 	var hosts, uncovered []string
@@ -83,7 +87,7 @@ func traefikAdvice(s types.ServiceConfig, routers []traefikRouter) string {
 			}
 		}
 	}
-	advice := "the cluster does not read Traefik's labels: " + hostsAdvice(s, hosts, port)
+	advice := unread + hostsAdvice(s, hosts, port)
 	if len(uncovered) > 0 {
 		advice += ". That does not replace " + joinLimited(uncovered, maxListedPlaces)
 	}

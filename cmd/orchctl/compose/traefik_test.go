@@ -115,6 +115,16 @@ func TestOtherTraefikRulesGetNoHosts(t *testing.T) {
 		"labels: ['R.a.rule=!Host(`a.test`)']",
 		"labels: ['R.a.rule=HostRegexp(`a.test`)']",
 		"labels: ['R.a.rule=Host(`${UNSET:-}`)']",
+	} {
+		_, err := readWithTraefik(t, keys, traefikService)
+		if err == nil || strings.Contains(err.Error(), "a.test") || !strings.Contains(err.Error(), "the rules of web") {
+			t.Errorf("%s: error = %v, want advice without a host", keys, err)
+		}
+	}
+}
+
+func TestUnusedTraefikRulesGetNoAdvice(t *testing.T) {
+	for _, keys := range []string{
 		"labels: ['R.a.rule=Host(`a.test`)', traefik.enable=false]",
 		"labels: ['R.a.rule=Host(`a.test`)', R.a.service=api@internal]",
 		"labels: ['R.a.rule=Host(`a.test`)'], x-orch: {hosts: [a.test]}",

@@ -133,7 +133,7 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	case a.startEmpty:
 		return false, nil
 	case a.dry:
-		fmt.Fprintf(a.Stderr, "%s%s\n", &list, choices)
+		fmt.Fprintf(a.Stderr, "%s%s\n%s\n", &list, choices, takeOverAdvice)
 		return false, nil
 	case a.importData:
 		return true, nil

@@ -105,6 +105,8 @@ func findDockerVolume(inDocker []string, file specFile, spec fsm.Spec, volume st
 	return ""
 }
 
+const takeOverAdvice = "If Compose runs the application here, --take-over moves it with all its data."
+
 // importAdvice returns the commands that copy a Docker volume, before the apply or after it. They use the
 // names in the cluster and no project, which may not exist yet.
 func importAdvice(specs []fsm.Spec, source, volume string, afterApply bool) string {
@@ -112,7 +114,7 @@ func importAdvice(specs []fsm.Spec, source, volume string, afterApply bool) stri
 	command := fmt.Sprintf("    docker run --rm -v %s:/v:ro busybox tar -C /v -c . |\n"+
 		"      orchctl volume import %s -p ''", source, volume)
 	if !afterApply {
-		return fmt.Sprintf(advice+"%s\n", "before you apply", command)
+		return fmt.Sprintf(advice+"%s\n  %s\n", "before you apply", command, takeOverAdvice)
 	}
 	var users string
 	for _, spec := range specs {

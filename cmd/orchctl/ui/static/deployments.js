@@ -56,19 +56,36 @@ function description(d) {
     detail(d.reason && prose(d.reason)));
 }
 
-/** @param {string} project @param {Deployment} d */
-function wayBack(project, { number: deployment, way_back: way }) {
-  const offersCode = !way || (way.code && !way.current); // an older node says it only in the plan
-  const dataLabel = `${offersCode ? 'With' : 'Roll back with'} ${way?.partial ? 'part of the data' : 'data'}`;
-  const lacksRole = way?.data && mayRun('project-rollback') && !mayRun('data-rollback');
-  const isOnlyCurrent = way?.current && !way.data;
+/** @param {WayBack} way */
+function dataLabel({ code, current, partial, volumes }) {
+  if (!volumes?.length) return 'End the rollback'; // an unfinished one, which has replaced no data
+  const isBesideCodeButton = code && !current;
+  return `${isBesideCodeButton ? 'With' : 'Roll back with'} ${partial ? 'part of the data' : 'data'}`;
+}
+
+/** @param {WayBack} [way] */
+function wayBackText(way) {
+  if (!way) return prose("An older node does not show the way back: see 'orchctl upgrade'.");
+  const lacksRole = way.data && mayRun('project-rollback') && !mayRun('data-rollback');
   return [
-    h('div.way-back', {}, !isOnlyCurrent && h('span.muted', {}, 'Way back: '),
-      way?.summary ?? prose("unknown on this older node; see 'orchctl upgrade'"),
-      detail(lacksRole && 'A rollback with data needs the admin role.')),
+    (!way.current || way.data) && h('span.muted', {}, 'Way back: '), way.summary,
+    detail(lacksRole && 'A rollback with data needs the admin role.'),
+  ];
+}
+
+/** @param {string} project @param {Deployment} d @param {Deployment[]} all newest first */
+function wayBack(project, d, all) {
+  const { number: deployment, way_back: way } = d;
+  const offersCode = !way || (way.code && !way.current); // an older node says it only in the plan
+  const isLastEnv = d === all.find(({ command }) => command === 'env');
+  return [
+    h('div.way-back', {}, wayBackText(way),
+      detail(way?.current && d !== all[0] && 'Its code runs now.'),
+      detail(way && isLastEnv && prose("Only 'orchctl env rollback' undoes variables."))),
     h('div.tools', { role: 'group', 'aria-label': `Roll back to deployment ${deployment}` },
       offersCode && actionButton('Roll back to this', { action: 'project-rollback', project, deployment }, 'Roll back'),
-      way?.data && actionButton(dataLabel, { action: 'data-rollback', project, deployment }, 'Roll back with data')),
+      way?.data &&
+        actionButton(dataLabel(way), { action: 'data-rollback', project, deployment }, 'Roll back with data')),
   ];
 }
 
@@ -81,7 +98,7 @@ function deploymentList(project, list) {
     list[0].progress && notice('info', `A rollback with data is unfinished: ${list[0].progress}`),
     list[0].data_advice && notice('warn', capitalize(list[0].data_advice)),
     h('ul.list', {}, shown.map((d) => h('li.deployment', { key: d.number, 'data-deployment': d.number },
-      h('b.muted', {}, d.number), description(d), wayBack(project, d)))),
+      h('b.muted', {}, d.number), description(d), wayBack(project, d, list)))),
     list.length > RECENT && h('footer', {}, `${shown.length} of ${list.length}`,
       h('button', { onclick }, showsAll ? 'Show fewer' : 'Show all')),
   ];

@@ -45,6 +45,7 @@ export function rollbackProgress(cluster, project, rollback) {
         detail(s.cause && prose(s.cause))))),
       ended?.open && h('p', {}, h('code', {}, ended.open), ' gives you a copy of the data that were set aside.'),
       ended?.undo && h('p', {}, h('code', {}, ended.undo), ' undoes this rollback.'),
-      detail('Closing this does not stop a rollback.'));
+      detail(latest?.outcome === 'rolling' &&
+        'It goes on if you close this. To end or undo it, use the row of the deployment before it.'));
   });
 }

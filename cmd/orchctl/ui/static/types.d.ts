@@ -79,7 +79,10 @@ interface Deployment {
   revisions: Record<string, number>; dropped?: string[]; outcome: string; reason?: string; migrated: boolean;
   checkpoint?: { name: string; status: string }; no_checkpoint?: boolean; progress?: string; data_advice?: string;
   subject?: string; checkpoint_lacks?: string; volumes?: string[]; undo?: string; open?: string;
-  way_back?: { summary: string; code: boolean; current?: boolean; data: boolean; partial?: boolean };
+  way_back?: WayBack;
+}
+interface WayBack {
+  summary: string; code: boolean; current?: boolean; data: boolean; partial?: boolean; volumes?: string[];
 }
 interface Project {
   name: string; services: { name: string }[]; volumes: { name: string }[];

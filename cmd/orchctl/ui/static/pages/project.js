@@ -93,7 +93,7 @@ function projectView(cluster, project, all) {
 /** @param {string} name */
 const noSuchProject = (name) => [
   pageHeader(name, ''),
-  card('', '', empty('No such project', 'It may have been removed. List the projects:', 'orchctl project ls')),
+  card('', '', empty('No such project', 'List the projects that you have access to:', 'orchctl project ls')),
 ];
 
 /** @param {Cluster} cluster @param {string} name */
