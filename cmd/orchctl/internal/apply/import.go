@@ -138,7 +138,7 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	case a.importData:
 		return true, nil
 	case a.yes || !a.hasTerminal():
-		return false, fmt.Errorf("%sno service was changed: %s", &list, choices)
+		return false, fmt.Errorf("%sno service was changed: %s\n%s", &list, choices, takeOverAdvice)
 	}
 	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
 	defer a.pauseRenewals()()

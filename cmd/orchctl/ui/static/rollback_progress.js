@@ -27,8 +27,10 @@ export function rollbackStatus({ deployment: number, cancels, gaps }, latest, se
 }
 
 /** @param {Tone} tone @param {string} result @param {Tone} services @returns {[Tone, string]} */
-const withHealth = (tone, result, services) =>
-  (services === 'good' ? [tone, result] : ['warn', `${result} Not all services are healthy.`]);
+function withHealth(tone, result, services) {
+  if (services === 'good') return [tone, result];
+  return ['warn', `${result} ${services === 'idle' ? 'No service is running.' : 'Not all services are healthy.'}`];
+}
 
 /** @param {Cluster} cluster @param {string} project @param {StartedRollback} rollback */
 export function rollbackProgress(cluster, project, rollback) {
