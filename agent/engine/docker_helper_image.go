@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/docker/docker/api/types/image"
+	"github.com/docker/docker/api/types/mount"
 )
 
 const (
-	// helperImageLabel marks a temporary empty image.
+	// helperImageLabel marks a temporary image.
 	helperImageLabel = "orch.helper"
 	// emptyArchiveSize is the size of a tar archive without entries: two blocks of zeros.
 	emptyArchiveSize = 1024
@@ -29,22 +31,51 @@ func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageC
 	if !errors.Is(err, ErrNoImage) {
 		return err
 	}
-	empty, err := d.importEmptyImage(ctx)
+	return d.withImportedImage(ctx, bytes.NewReader(make([]byte, emptyArchiveSize)), use)
+}
+
+// canCopyFiles reports whether Docker can open a container's file system. Debian's Docker 28.5 cannot if the
+// image has a VOLUME with a relative path.
+func (d *Docker) canCopyFiles(ctx context.Context, id string) bool {
+	_, err := d.api().ContainerStatPath(ctx, id, "/")
+	return err == nil
+}
+
+// withFlattenedHelper calls use with a second helper that has the files of the first, but no VOLUME. That
+// copies the whole image, because a container cannot drop a VOLUME.
+func (d *Docker) withFlattenedHelper(
+	ctx context.Context, first, staged string, mounts []mount.Mount, use func(id string) error,
+) error {
+	files, err := d.api().ContainerExport(ctx, first)
+	if err != nil {
+		return fmt.Errorf("export helper container: %w", classify(err))
+	}
+	defer files.Close()
+	// Docker has filled the other mounts when it created the first helper.
+	mounts = slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return m.Target != helperMount })
+	return d.withImportedImage(ctx, files, func(flattened imageConfig) error {
+		return d.withHelper(ctx, flattened, staged, mounts, use)
+	})
+}
+
+// withImportedImage calls use with a temporary image that has the files of a tar archive.
+func (d *Docker) withImportedImage(ctx context.Context, files io.Reader, use func(imageConfig) error) error {
+	id, err := d.importImage(ctx, files)
 	if err != nil {
 		return fmt.Errorf("create helper image: %w", classify(err))
 	}
-	err = use(imageConfig{name: empty, id: empty})
+	err = use(imageConfig{name: id, id: id})
 	removeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
-	if _, err := d.api().ImageRemove(removeCtx, empty, image.RemoveOptions{}); err != nil {
-		d.volumes.log().Warn("failed to remove empty helper image: remove it with 'docker rmi'", "image", empty, "reason", err)
+	if _, err := d.api().ImageRemove(removeCtx, id, image.RemoveOptions{}); err != nil {
+		d.volumes.log().Warn("failed to remove helper image: remove it with 'docker rmi'", "image", id, "reason", err)
 	}
 	return err
 }
 
-// importEmptyImage returns the ID of a new image that has no files.
-func (d *Docker) importEmptyImage(ctx context.Context) (id string, err error) {
-	source := image.ImportSource{Source: bytes.NewReader(make([]byte, emptyArchiveSize)), SourceName: "-"}
+// importImage returns the ID of a new image that has the files of a tar archive.
+func (d *Docker) importImage(ctx context.Context, files io.Reader) (id string, err error) {
+	source := image.ImportSource{Source: files, SourceName: "-"}
 	response, err := d.api().ImageImport(ctx, source, "", image.ImportOptions{Changes: []string{"LABEL " + helperImageLabel + "=true"}})
 	if err != nil {
 		return "", err

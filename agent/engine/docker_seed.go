@@ -108,7 +108,12 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 	if err != nil {
 		return fmt.Errorf("create helper container: %w", classifyCreate(err))
 	}
-	return errors.Join(use(created.ID), d.remove(context.WithoutCancel(ctx), created.ID, removeVolumes))
+	if image.hasRelativeVolume && !d.canCopyFiles(ctx, created.ID) {
+		err = d.withFlattenedHelper(ctx, created.ID, staged, mounts, use)
+	} else {
+		err = use(created.ID)
+	}
+	return errors.Join(err, d.remove(context.WithoutCancel(ctx), created.ID, removeVolumes))
 }
 
 // seedVolume fills a staging directory in parent with what the image has at target, and calls publish

@@ -37,6 +37,7 @@ type imageConfig struct {
 	volumes  []string
 
 	entrypoint, command []string
+	hasRelativeVolume   bool // a VOLUME was written without the leading slash
 }
 
 func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, error) {
@@ -48,6 +49,11 @@ func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, er
 	if found.Config != nil {
 		image.user, image.volumes = found.Config.User, imageVolumePaths(found.Config.Volumes)
 		image.entrypoint, image.command = found.Config.Entrypoint, found.Config.Cmd
+		for target := range found.Config.Volumes {
+			if !path.IsAbs(target) {
+				image.hasRelativeVolume = true
+			}
+		}
 	}
 	return image, nil
 }
