@@ -91,6 +91,14 @@ func TestClaimOfAnUndoRestsOnItsWholeStep(t *testing.T) {
 	}
 }
 
+func TestOpenedBackupMustHaveTheRowsOfItsTime(t *testing.T) {
+	for file, valid := range map[string]bool{"<1><2>": true, "<1><2><5><": true, "<1><5>": false, "<1><2><6>": false} {
+		if err := checkOpenedRows(file, []row{{number: 1}, {number: 2}}, 5); (err == nil) != valid {
+			t.Errorf("checkOpenedRows(%q) = %v, want valid = %t", file, err, valid)
+		}
+	}
+}
+
 func TestTwoWritersAreFound(t *testing.T) {
 	first, cutOff := alive("db", "n1", 0, 0, 20), []restore{{ended: at(15), cutOff: []string{"n1"}}}
 	for name, c := range map[string]struct {

@@ -31,6 +31,9 @@ func (c *command) verify(undoneBy []string, check func() error) {
 	c.checked = time.Now()
 }
 
+// isProven reports whether the command's claim has been checked, and was true.
+func (c *command) isProven() bool { return !c.checked.IsZero() && c.disproof == nil }
+
 func (a action) claimState(c *command, undoneBy []string, holds func(api.Overview) bool) {
 	a.claim(c, undoneBy, func() error {
 		v, err := a.overview(c.via)
@@ -96,7 +99,7 @@ func (o *operator) ranBy(t time.Time, match func(process) bool) bool {
 }
 
 // lasting are the commands and faults whose effect goes on after they have succeeded.
-var lasting = slices.Concat(nodeFaults, []string{"stop", "remove", "drain", "leave", "snapshot-restore", "full-disk"})
+var lasting = slices.Concat(outages, []string{"stop", "remove", "drain", "leave", "snapshot-restore", "full-disk"})
 
 // mayUndo reports whether other may have made the claim of c false.
 func mayUndo(other, c *command) bool {
@@ -120,7 +123,8 @@ func checkClaims(commands []*command) (judged, skipped []*command, violations []
 			skipped = append(skipped, c)
 		default:
 			judged = append(judged, c)
-			violations = append(violations, fmt.Sprintf("%s exited with 0 at %s, but %v", c.line, clock(c.end), c.disproof))
+			violations = append(violations,
+				fmt.Sprintf("%s exited with %d at %s, but %v", c.line, c.code, clock(c.end), c.disproof))
 		}
 	}
 	return judged, skipped, violations

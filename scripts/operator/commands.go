@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -35,7 +36,16 @@ type command struct {
 type action struct {
 	*operator
 	step
-	owner int // the index of the machine that had the volume
+	owner int      // the index of the machine that had the volume
+	first *command // see command.first
+	// killWhen is a shell condition on which orchctl gets SIGKILL.
+	killWhen string
+}
+
+// after returns the action for commands whose claims rest on all that has happened since c.
+func (a action) after(c *command) action {
+	a.first, c.first = c, c
+	return a
 }
 
 func (a action) machine(n int) *machines.Machine { return a.Machines[(a.owner+n)%len(a.Machines)] }
@@ -46,20 +56,35 @@ func (a action) onService(op, args string) *command {
 	return a.orchctl(op, a.name(), "-p "+a.project+" "+strings.ReplaceAll(args, "$S", a.service))
 }
 
+const (
+	runOrchctl = `exec 2>&1; is_due() { %s; }; export -f is_due
+timeout --preserve-status -s INT -k 2m %f %s %s
+echo exit code $?`
+	// killedOrchctl is a shell that becomes orchctl, beside a child that kills it.
+	killedOrchctl = `bash -c 'while kill -0 $$; do is_due && kill -KILL $$; sleep 0.2; done &>/dev/null &
+exec orchctl "$@"' orchctl`
+	// curlAPI is followed by a route.
+	curlAPI = "curl -fsS -m 30 --unix-socket /run/orchd/orchd.sock http://orchd/v1/"
+)
+
 var exitLine = regexp.MustCompile(`(?s)^(.*)exit code (\d+)$`)
 
 // orchctl runs a command, and sends it SIGINT at the step's limit.
 func (a action) orchctl(op, object, args string) *command {
-	c := &command{op: op, object: object, via: a.machine(a.via), start: time.Now()}
+	c := &command{op: op, object: object, via: a.machine(a.via), start: time.Now(), first: a.first}
 	c.line, _, _ = strings.Cut("orchctl "+args, "\n")
 	limit := patience
 	if a.limit > 0 {
 		limit, c.line = a.limit, fmt.Sprintf("%s (Ctrl-C after %s)", c.line, a.limit)
 	}
 	a.begin(c)
-	out, err := c.via.Exec(a.ctx, fmt.Sprintf("exec 2>&1; timeout --preserve-status -s INT -k 2m %f orchctl %s\necho exit code $?", limit.Seconds(), args))
+	program := "orchctl"
+	if a.killWhen != "" {
+		program = killedOrchctl
+	}
+	out, err := c.via.Exec(a.ctx, fmt.Sprintf(runOrchctl, cmp.Or(a.killWhen, "false"), limit.Seconds(), program, args))
 	found := exitLine.FindStringSubmatch(out)
-	if found == nil { // the machine has rebooted
+	if found == nil { // the machine has rebooted, or lost its power
 		a.finish(c, -1, fmt.Sprint(out, err))
 		return c
 	}
@@ -94,8 +119,7 @@ func (c *command) find(pattern string) string {
 
 // get reads a route of a node's API. The request before it makes the node catch up with the leader.
 func (o *operator) get(m *machines.Machine, route string, into any) error {
-	const curl = "curl -fsS -m 30 --unix-socket /run/orchd/orchd.sock http://orchd/v1/"
-	out, err := m.Exec(o.ctx, curl+"owners >/dev/null && "+curl+route)
+	out, err := m.Exec(o.ctx, curlAPI+"owners >/dev/null && "+curlAPI+route)
 	if err == nil {
 		err = json.Unmarshal([]byte(out), into)
 	}

@@ -61,19 +61,6 @@ func (a action) rollBackProject() {
 	})
 }
 
-// applyAtomic applies a database that works with a web service that crashes.
-func (a action) applyAtomic() {
-	version := a.newVersion()
-	file := a.on("db").spec(goodImage, version, false) + "---\n" + a.on("web").spec(crashingImage, version, false)
-	c := a.onProject("apply-atomic", "apply --yes --atomic"+wait+" -f - <<END\n"+file+"END")
-	a.claim(c, updatesAndStops, func() error { return errors.New("web cannot have become healthy") })
-	if c.code == 1 && strings.Contains(c.output, "was rolled back to deployment") {
-		c.verify(updatesAndStops, func() error {
-			return a.on("db").runsOnly(c, func(p process) bool { return p.Version != version })
-		})
-	}
-}
-
 // applyWithCheckpoint migrates the database. It requires the checkpoint, because a volume that is stopped for a copy
 // gets none by default. The deployment's reason is the version.
 func (a action) applyWithCheckpoint() (c *command, version string) {
@@ -104,12 +91,8 @@ func (a action) rollBackData() {
 	if first.code != 0 || d.Checkpoint == nil {
 		return
 	}
-	first.first = first
-	rollBack := func(a action, to any) *command {
-		c := a.onProject("rollback-data", fmt.Sprint(withData, to, wait))
-		c.first = first
-		return c
-	}
+	a = a.after(first)
+	rollBack := func(a action, to any) *command { return a.onProject("rollback-data", fmt.Sprint(withData, to, wait)) }
 	c := rollBack(a, d.Number-1)
 	if c.code != 0 && a.limit > 0 {
 		a.via++
@@ -203,20 +186,6 @@ func (a action) runRevision() {
 		}
 		return err
 	})
-}
-
-// setMark sets the variable MARK, or unsets it if mark is empty.
-func (a action) setMark(mark string) {
-	args := "env set MARK=" + mark
-	if mark == "" {
-		args = "env unset MARK"
-	}
-	c := a.onService("env", args+" --service $S"+wait)
-	if !strings.Contains(c.output, "when it next starts") {
-		a.claim(c, updatesAndStops, func() error {
-			return a.runsOnly(c, func(p process) bool { return p.Mark == mark })
-		})
-	}
 }
 
 func (a action) setShare(percent int, lowPriority bool) {

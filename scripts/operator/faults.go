@@ -6,12 +6,6 @@ import (
 	"time"
 )
 
-// fault is a pair of shell commands for one machine. revert may run twice, or after a reboot.
-type fault struct {
-	weight         int
-	inject, revert string
-}
-
 const (
 	dropInbound  = "iptables -w -t raw -I PREROUTING -i eth0 -s $PEERS -j DROP"
 	dropOutbound = "iptables -w -t mangle -I POSTROUTING -o eth0 -d $PEERS -j DROP"
@@ -19,38 +13,45 @@ const (
 	signalMain   = "systemctl kill --kill-whom=main --signal "
 )
 
-var faults = map[string]fault{
-	"kill-orchd":     {3, signalMain + "KILL orchd; systemctl stop orchd", "systemctl start --no-block orchd"},
-	"kill-container": {2, "docker ps -q --filter label=orch.service=$SERVICE | xargs -r docker kill", "true"},
-	"partition":      {2, dropInbound + " && " + dropOutbound, dropNothing},
-	"drop-inbound":   {1, dropInbound, dropNothing},
-	"slow-engine": {2, "systemd-run -q --collect -u slow-engine bash -c 'while " + signalMain + "STOP docker; do sleep 4; " + signalMain + "CONT docker; sleep 0.2; done'",
-		"systemctl stop slow-engine; " + signalMain + "CONT docker"},
-	// Without its preallocated space, the Raft log notices at once.
-	"full-disk": {2, `cd /var/lib/orchd; ` + signalMain + `STOP orchd; fallocate --dig-holes raft.db
-mount -o remount,size=$(($(df --output=used . | tail -n 1) + 4096))k "$PWD" && head -c 64M /dev/zero >>filler; ` + signalMain + `CONT orchd; df .`,
-		"rm -f /var/lib/orchd/filler; mount -o remount,size=4g /var/lib/orchd"},
+// fillDisks fills a machine's own disks with deleted files, so that it can boot after a power cut. Without its
+// preallocated space, the Raft log notices at once.
+const fillDisks = signalMain + `STOP orchd && fallocate --dig-holes /var/lib/orchd/raft.db
+for disk in /mnt/*; do
+	mountpoint -q $disk && exec {filler}>$disk/filler && rm $disk/filler && sync $disk || continue
+	for ((size = 1 << 34; size >= 4096; size /= 2)); do
+		while fallocate -o $(stat -Lc %s /dev/fd/$filler) -l $size /dev/fd/$filler 2>/dev/null; do :; done
+	done
+done
+setsid sleep infinity &>/dev/null &
+echo $! >>/run/fillers
+` + signalMain + `CONT orchd; df /mnt/*`
+
+const (
+	freeDisks  = "xargs kill </run/fillers; rm -f /run/fillers"
+	slowEngine = "systemd-run -q --collect -u slow-engine bash -c " +
+		"'while " + signalMain + "STOP docker; do sleep 4; " + signalMain + "CONT docker; sleep 0.2; done'"
+)
+
+// faults last until the step's limit.
+var faults = map[string]operation{
+	"kill-orchd": {3, shellFault(signalMain+"KILL orchd; systemctl stop orchd", "systemctl start --no-block orchd")},
+	"kill-container": {2,
+		shellFault("docker ps -q --filter label=orch.service=$SERVICE | xargs -r docker kill", "true")},
+	"partition":     {2, shellFault(dropInbound+" && "+dropOutbound, dropNothing)},
+	"drop-inbound":  {1, shellFault(dropInbound, dropNothing)},
+	"slow-engine":   {2, shellFault(slowEngine, "systemctl stop slow-engine; "+signalMain+"CONT docker")},
+	"full-disk":     {2, shellFault(fillDisks, freeDisks)},
+	"power-cut":     {4, func(a action) { a.cutPower(a.machine(a.node)) }},
+	"power-cut-all": {2, func(a action) { a.cutPower(a.Machines...) }},
 }
 
-// useOwnDisk gives the data directory a file system that can be filled, and that survives a reboot.
-const useOwnDisk = `systemctl stop orchd
-if [ -d /mnt/volumes ]; then umount -l /var/lib/orchd/volumes; cp -aT /mnt/volumes /var/lib/orchd/volumes; fi
-mv /var/lib/orchd /var/lib/orchd.saved; mkdir /var/lib/orchd
-cat >/etc/systemd/system/orchd-disk.service <<END
-[Unit]
-Before=orchd.service docker.service
-[Service]
-Type=oneshot
-RemainAfterExit=yes
-ExecStart=sh -ec 'mount -t tmpfs -o size=4g disk /var/lib/orchd; cp -aT /var/lib/orchd.saved /var/lib/orchd; rm -r /var/lib/orchd.saved'
-ExecStop=cp -aT /var/lib/orchd /var/lib/orchd.saved
-[Install]
-WantedBy=multi-user.target
-END
-systemctl enable -q --now orchd-disk; systemctl start orchd`
+// shellFault is a pair of shell commands for one machine. revert may run twice, or after a reboot.
+func shellFault(inject, revert string) func(action) {
+	return func(a action) { a.injectFault(inject, revert) }
+}
 
 // injectFault records the fault as one command that lasts until it is reverted.
-func (a action) injectFault(f fault) {
+func (a action) injectFault(inject, revert string) {
 	m := a.machine(a.node)
 	env := fmt.Sprintf("PEERS=%s SERVICE=%s\n", strings.Join(m.Peers(), ","), a.name())
 	c := &command{op: a.op, via: m, line: "(fault)", start: time.Now()}
@@ -58,12 +59,12 @@ func (a action) injectFault(f fault) {
 		c.object = a.name()
 	}
 	a.begin(c)
-	out, err := m.Exec(a.ctx, env+f.inject)
+	out, err := m.Exec(a.ctx, env+inject)
 	if err != nil { // the machine may be rebooting
 		c.code, out = 1, err.Error()
 	}
 	a.sleep(a.limit)
-	if err := a.poll(func() error { _, err := m.Exec(a.ctx, env+f.revert); return err }); err != nil {
+	if err := a.poll(func() error { _, err := m.Exec(a.ctx, env+revert); return err }); err != nil {
 		a.fail("operator", "revert %s: %v", a.step, err)
 	}
 	a.finish(c, c.code, out)

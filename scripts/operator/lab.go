@@ -42,14 +42,10 @@ func (o *operator) setUp(dir string) error {
 		return err
 	}
 	// orchaws would deploy acts, and join or remove nodes behind the operator's back.
-	for _, script := range []string{"systemctl disable -q --now orchaws", useOwnDisk} {
-		for _, m := range o.Machines {
-			if _, err := m.Exec(ctx, "set -e\n"+script); err != nil {
-				return err
-			}
-		}
-	}
 	for _, m := range o.Machines {
+		if _, err := m.Exec(ctx, "systemctl disable -q --now orchaws"); err != nil {
+			return err
+		}
 		if _, err := testcluster.Docker(ctx, "update", "--restart", "always", m.Name); err != nil { // for reboots
 			return err
 		}
@@ -57,6 +53,11 @@ func (o *operator) setUp(dir string) error {
 	err := machines.CopyFile(ctx, app, o.Machines[0].Name, "/opt/app")
 	if err = errors.Join(err, o.WaitForCluster(ctx)); err != nil {
 		return err
+	}
+	for _, m := range o.Machines { // from here on, orch has to sync what it needs after a power cut
+		if err := m.Sync(ctx); err != nil {
+			return err
+		}
 	}
 	if _, err := o.Machines[0].Exec(ctx, fmt.Sprintf(setUpCluster, strings.Join(projects, " "), o.HostIP())); err != nil {
 		return err

@@ -29,7 +29,7 @@ var operations = map[string]operation{
 	"stop":             {3, func(a action) { a.stop(); a.next().start() }},
 	"remove":           {3, func(a action) { a.remove(); a.next().apply(goodImage, false) }},
 	"move":             {6, action.move},
-	"backup":           {4, action.backup},
+	"backup":           {4, func(a action) { a.backup() }},
 	"restore":          {4, action.restore},
 	"drain":            {4, func(a action) { a.drain("drain"); a.sleep(10 * time.Second); a.next().drain("undrain") }},
 	"transfer":         {3, action.transfer},
@@ -50,6 +50,13 @@ var operations = map[string]operation{
 	"env":              {2, func(a action) { a.setMark(a.newVersion()); a.next().setMark("") }},
 	"project-set":      {1, func(a action) { a.setShare(50, true); a.next().setShare(30, false) }},
 	"inspect":          {2, action.inspect},
+	"env-rollback":     {2, func(a action) { a.withNewMark(action.rollBackVariable) }},
+	"env-cp":           {2, func(a action) { a.withNewMark(action.copyVariable) }},
+	"env-kept":         {2, func(a action) { a.withNewMark(action.keepVariable) }},
+	"atomic-killed":    {2, action.killAtomic},
+	"backup-open":      {3, action.openBackup},
+	"verify":           {3, action.verifyVolume},
+	"accept":           {2, action.acceptVolume}, // see prepareAccept
 }
 
 // wait is longer than patience, so that a command that hangs does not end by itself.
@@ -59,13 +66,15 @@ const wait = " --wait 20m"
 var (
 	// applies may create a service, and projectRollbacks may stop or start one.
 	applies = []string{"apply", "apply-atomic", "apply-checkpoint", "rehearse-first", "promote",
-		"snapshot-restore"}
-	projectRollbacks = []string{"rollback-project", "rollback-data", "apply-atomic"}
-	specChanges      = slices.Concat(applies, projectRollbacks, []string{"rollback", "restart", "remove", "env"})
+		"snapshot-restore", "atomic-killed", "apply-kept"}
+	projectRollbacks = []string{"rollback-project", "rollback-data", "apply-atomic", "atomic-killed"}
+	specChanges      = slices.Concat(applies, projectRollbacks, variableChanges,
+		[]string{"rollback", "restart", "remove"})
 	// The containers of a node that is out of reach keep running, although the cluster has replaced them.
 	nodeFaults  = []string{"kill-orchd", "partition", "drop-inbound"}
+	outages     = slices.Concat(nodeFaults, powerCuts)
 	nodeChanges = []string{"drain", "undrain", "leave", "join", "reboot"}
-	updates     = slices.Concat(specChanges, nodeFaults)
+	updates     = slices.Concat(specChanges, outages)
 	relocations = slices.Concat(nodeChanges, []string{"move", "restore", "rollback-data"})
 	// A stopped service takes a spec without running it.
 	updatesAndStops = slices.Concat(updates, []string{"stop"})
@@ -138,18 +147,21 @@ func (a action) volumeIsOn(c *command, node string) error {
 	return err
 }
 
-func (a action) backup() {
+const storedBackup = `stored as backup (\w+)`
+
+func (a action) backup() *command {
 	c := a.on("db").onService("backup", "volume backup data"+wait)
 	a.claim(c, nil, func() error {
 		out, err := c.via.Exec(a.ctx, "orchctl -p "+a.project+" volume backups data")
 		if err != nil || strings.Contains(out, "warning") {
 			return errors.Join(errUnreadable, err)
 		}
-		if id := c.find(`stored as backup (\w+)`); id == "" || !strings.Contains(out, id) {
+		if id := c.find(storedBackup); id == "" || !strings.Contains(out, id) {
 			return fmt.Errorf("the backup is not listed:\n%s", out)
 		}
 		return nil
 	})
+	return c
 }
 
 // restore uses the standby copy, or with node 2 the newest backup.
@@ -171,7 +183,9 @@ func (a action) restore() {
 func (a action) drain(op string) {
 	node := a.machine(a.node).Instance
 	c := a.orchctl(op, "", "node "+op+" "+node)
-	a.claimState(c, slices.Concat(nodeChanges, nodeFaults), func(v api.Overview) bool { return (nodeStatus(v, node) == fsm.NodeDraining) == (op == "drain") })
+	a.claimState(c, slices.Concat(nodeChanges, outages), func(v api.Overview) bool {
+		return (nodeStatus(v, node) == fsm.NodeDraining) == (op == "drain")
+	})
 }
 
 func nodeStatus(v api.Overview, node string) fsm.NodeStatus {
@@ -184,13 +198,16 @@ func nodeStatus(v api.Overview, node string) fsm.NodeStatus {
 func (a action) transfer() {
 	node := a.machine(a.node).Instance
 	c := a.orchctl("transfer", "", "transfer "+node)
-	a.claimState(c, slices.Concat(nodeFaults, []string{"transfer", "full-disk", "leave", "reboot"}), func(v api.Overview) bool { return v.Status.Leader == node })
+	undoneBy := slices.Concat(outages, []string{"transfer", "full-disk", "leave", "reboot"})
+	a.claimState(c, undoneBy, func(v api.Overview) bool { return v.Status.Leader == node })
 }
 
 func (a action) saveSnapshot() {
 	file := fmt.Sprintf("/var/tmp/%d.snap", time.Now().UnixNano())
 	c := a.orchctl("snapshot-save", "", "snapshot save "+file)
-	a.claim(c, []string{"reboot"}, func() error { _, err := c.via.Exec(a.ctx, "orchctl snapshot inspect "+file); return err })
+	a.claim(c, nil, func() error { // the machine may be off for a while, but the file must outlive that
+		return a.poll(func() error { _, err := c.via.Exec(a.ctx, "orchctl snapshot inspect "+file); return err })
+	})
 }
 
 func (a action) restoreSnapshot() {

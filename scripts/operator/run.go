@@ -16,7 +16,7 @@ import (
 )
 
 // repairAfter is when the operator starts to repair although commands still run, because they may be
-// waiting for that. The faults of a generated round have ended by then.
+// waiting for that. Most faults have ended by then.
 const repairAfter = 45 * time.Second
 
 // operator is one run on one lab.
@@ -30,7 +30,9 @@ type operator struct {
 	versions, rowNumbers atomic.Int64
 	stepsEnded           atomic.Bool
 	checkedUntil         time.Time
-	keptRows             map[string]int // how many of rows were present at the last check
+	keptRows             map[string]int       // how many of rows were present at the last check
+	rewinds              map[string][]restore // by project; the volume that went back in time before this round
+	power                sync.Mutex           // held from a power cut until its machines boot
 
 	mu        sync.Mutex
 	commands  []*command // of this round
@@ -94,14 +96,16 @@ func (o *operator) play(r round) bool {
 		v, _ := o.volume(o.Machines[0], project) // any machine will do without it
 		owners[project] = max(0, slices.IndexFunc(o.Machines, func(m *machines.Machine) bool { return m.Instance == v.Node }))
 	}
+	o.prepareAccept(r, owners)
 	o.commands = nil
 	o.stepsEnded.Store(false)
 	var steps sync.WaitGroup
 	for _, s := range r {
 		steps.Go(func() {
 			o.sleep(s.delay)
-			if a, f := (action{o, s, owners[s.project]}), faults[s.op]; f.weight > 0 {
-				a.injectFault(f)
+			a := action{operator: o, step: s, owner: owners[s.project]}
+			if fault, isFault := faults[s.op]; isFault {
+				fault.run(a)
 			} else {
 				operations[s.op].run(a)
 			}
@@ -208,7 +212,7 @@ func (o *operator) checkRows(project string, restores []restore) {
 		o.fail(checkRows, "%v", err)
 		return
 	}
-	rollbacks := requestedDataRollbacks(o.commands, project, history)
+	rollbacks := slices.Concat(requestedDataRollbacks(o.commands, project, history), o.rewinds[project])
 	restores = slices.Concat(restores, rollbacks)
 	kept, lost := findLostRows(acknowledged, file, restores)
 	o.count(checkRows, len(acknowledged)-o.keptRows[project])

@@ -43,6 +43,9 @@ func (a action) repair(v api.Overview) error {
 		}) {
 			repairs = append(repairs, a.finishDataRollback)
 		}
+		if len(a.rewinds[a.project]) > 0 && a.checkOutdated() == nil { // any other alarm is false, and must stay
+			repairs = append(repairs, a.acceptVolume)
+		}
 		for _, service := range services {
 			a := a.on(service)
 			s, exists := v.Services[a.name()]
@@ -57,9 +60,13 @@ func (a action) repair(v api.Overview) error {
 					a.onService("apply", "apply --yes -f - <<END\n"+a.spec(goodImage, a.newVersion(), false)+"END")
 				})
 			}
-			if s, exists := v.Services[a.project+"-pr-"+service]; exists && !s.Removing && a.stepsEnded.Load() {
-				repairs = append(repairs, func() { a.orchctl("preview-rm", a.project+"-pr", "-p "+a.project+" preview rm pr --yes --wait 0") })
-			}
+		}
+	}
+	for _, s := range v.Services {
+		parent, name, isCopy := strings.Cut(s.Project, "-") // a preview, a rehearsal or an opened backup
+		if isCopy && !s.Removing && a.stepsEnded.Load() && !strings.HasPrefix(name, "rehearsal-") {
+			args := "-p " + parent + " preview rm " + name + " --yes --wait 0"
+			repairs = append(repairs, func() { a.orchctl("preview-rm", s.Project, args) })
 		}
 	}
 	for _, repair := range repairs {
@@ -93,6 +100,9 @@ func (o *operator) settle() error {
 		if !strings.Contains(p.What, " job ") && p.Reason != "it is scheduled" {
 			note("pending: %s: %s", p.What, p.Reason)
 		}
+	}
+	for _, a.project = range projects {
+		problems = append(problems, a.checkNoDeadline())
 	}
 	processes := o.listProcesses()
 	for _, s := range v.Status.Services {

@@ -89,14 +89,14 @@ func generateRound(seed uint64, n int) (r round) {
 		return s
 	}
 	for range 3 + rng.IntN(4) {
-		s := newStep(pick(rng, operations, func(o operation) int { return o.weight }))
+		s := newStep(pick(rng, operations))
 		if rng.IntN(6) == 0 {
 			s.limit = milliseconds(100, 2_000)
 		}
 		r = append(r, s)
 	}
 	for range rng.IntN(3) {
-		s := newStep(pick(rng, faults, func(f fault) int { return f.weight }))
+		s := newStep(pick(rng, faults))
 		s.limit = milliseconds(1_000, 25_000)
 		r = append(r, s)
 	}
@@ -104,10 +104,10 @@ func generateRound(seed uint64, n int) (r round) {
 	return r
 }
 
-func pick[T any](rng *rand.Rand, table map[string]T, weight func(T) int) string {
+func pick(rng *rand.Rand, table map[string]operation) string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(table)) {
-		names = append(names, slices.Repeat([]string{name}, weight(table[name]))...)
+		names = append(names, slices.Repeat([]string{name}, table[name].weight)...)
 	}
 	return names[rng.IntN(len(names))]
 }

@@ -1,6 +1,6 @@
 // Command app is the image that the random operator deploys. Its argument selects a role: db, web,
 // job or migrate. Every process reports to the operator, which so knows what really runs without
-// asking orch. With the argument version, it only prints that.
+// asking orch. With the argument version or rows, it only prints these.
 package main
 
 import (
@@ -24,6 +24,8 @@ import (
 
 const (
 	port           = ":8000"
+	dataDir        = "/data/"
+	rowsFile       = dataDir + "rows"
 	reportInterval = 300 * time.Millisecond
 	taskDuration   = 3 * time.Second
 )
@@ -40,6 +42,11 @@ func main() {
 func run(role string) error {
 	if role == "version" {
 		_, err := fmt.Println("version", os.Getenv("VERSION"))
+		return err
+	}
+	if role == "rows" {
+		rows, err := os.ReadFile(rowsFile)
+		fmt.Println(string(rows))
 		return err
 	}
 	service := os.Getenv("ORCH_SERVICE")
@@ -63,7 +70,7 @@ func run(role string) error {
 	http.HandleFunc("/project", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, p.Project) })
 	switch role {
 	case "db":
-		file, err := os.OpenFile("/data/rows", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+		file, err := openDatabase()
 		if err != nil {
 			return err
 		}
@@ -79,6 +86,22 @@ func run(role string) error {
 		return nil
 	}
 	return http.ListenAndServe(port, nil)
+}
+
+// openDatabase syncs the directory too, or a power cut could take a new file with its acknowledged rows.
+func openDatabase() (*os.File, error) {
+	if _, err := os.Stat(dataDir + report.SpareFile); err != nil {
+		if err := os.WriteFile(dataDir+report.SpareFile, bytes.Repeat([]byte("."), 64), 0o644); err != nil {
+			return nil, err
+		}
+	}
+	dir, err := os.Open(dataDir)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	file, err := os.OpenFile(rowsFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	return file, errors.Join(err, dir.Sync())
 }
 
 // write acknowledges a row once it is synced. The brackets keep a torn write from looking like a row.

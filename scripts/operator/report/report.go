@@ -15,8 +15,13 @@ type Process struct {
 	Mark                                      string // the variable that 'env set' sets
 }
 
-// InRehearsal reports whether the process must be unable to reach the operator.
-func (p Process) InRehearsal() bool { return strings.Contains(p.Service, "-rehearsal-") }
+// InRehearsal reports whether the process must be unable to reach the operator. An opened backup is a rehearsal too.
+func (p Process) InRehearsal() bool {
+	return strings.Contains(p.Service, "-rehearsal-") || strings.Contains(p.Service, "-backup-")
+}
+
+// SpareFile is a file in the database's volume that nothing reads, so the operator can damage its copies.
+const SpareFile = "spare"
 
 // Report proves that a process was alive at a time. It is also the acknowledgement of a row.
 type Report struct {
