@@ -67,7 +67,9 @@ func (d *Docker) Networks(ctx context.Context, labels map[string]string) ([]Netw
 // CreateNetwork creates a network and returns it with its ID. It gets the MTU of the default bridge,
 // which Docker does not pass on by itself.
 func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	// The engine finishes a canceled request. Before Docker 25, a repeat meanwhile creates a second network of that
+	// name, and no container can start on either.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
 		return n, err
