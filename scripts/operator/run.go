@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -144,14 +145,19 @@ func (o *operator) repairUntilDone(steps *sync.WaitGroup) {
 
 func (o *operator) waitUntilSettled() error {
 	last := ""
-	return o.poll(func() error {
+	settle := func() error {
 		err := o.settle()
 		if err != nil && err.Error() != last {
 			last = err.Error()
 			o.record("not settled: %s", last)
 		}
 		return err
-	})
+	}
+	err := o.poll(settle)
+	if errors.Is(err, errRecentCrashes) {
+		return o.poll(settle)
+	}
+	return err
 }
 
 // restartDaemons tries to bring back a cluster that has not settled, so that the run can go on.

@@ -12,6 +12,10 @@ import (
 	"orch/scripts/machines"
 )
 
+// errRecentCrashes doubles the time to settle: after three restarts, as by power cuts, a service that runs is reported
+// as crashing for five more minutes.
+var errRecentCrashes = errors.New("a service runs, but has restarted several times")
+
 // clusterView returns the overview of the leader, and the action that runs commands there.
 func (o *operator) clusterView() (a action, v api.Overview, err error) {
 	for i, m := range o.Machines {
@@ -107,6 +111,9 @@ func (o *operator) settle() error {
 	processes := o.listProcesses()
 	for _, s := range v.Status.Services {
 		alive := len(slices.DeleteFunc(slices.Clone(processes), func(p process) bool { return !p.serves(s.Name) || time.Since(p.seen) > reportDelay }))
+		if s.State == api.StateCrashing && alive == s.Desired {
+			problems = append(problems, errRecentCrashes)
+		}
 		if s.State != api.StateHealthy || s.Preview || alive != s.Desired {
 			note("%s is %s, with %d of %d processes: %s", s.Name, s.State, alive, s.Desired, s.Cause)
 		}
