@@ -15,6 +15,14 @@ import (
 
 const volumeDir = "/var/lib/orchd/volumes"
 
+// readAttempts allows for a busy host, on which exec may not reach the other node in time.
+const readAttempts = 3
+
+// errCopyUnreadable is excused only by one of readObstacles at that time.
+var errCopyUnreadable = errors.New("the opened backup cannot be read")
+
+var readObstacles = slices.Concat(outages, []string{"slow-engine", "full-disk", "drain", "leave", "reboot"})
+
 // openBackup stores a backup and opens it, or with node 2 the newest one. repair removes the copy.
 func (a action) openBackup() {
 	backup := a.next().backup()
@@ -30,25 +38,53 @@ func (a action) openBackup() {
 	if from == "" {
 		lastRow = a.rowNumbers.Load()
 	}
+	if c.code != 0 {
+		return
+	}
+	file, err := a.readOpenedRows(c)
+	if err != nil {
+		c.disproveOpened(err)
+		return
+	}
 	a.claim(c, []string{"restore", "rollback-data"}, func() error {
-		file, err := c.via.Exec(a.ctx, "orchctl exec -p "+c.find(`is open as project (\S+)`)+" db -- /app rows")
-		if err != nil {
-			return errors.Join(errUnreadable, err)
-		}
 		return checkOpenedRows(file, a.rowsBefore(backup.start), lastRow)
 	})
 }
 
-// rowsBefore returns the rows that the database had at a time. If a restore may have dropped some in this round,
+func (a action) readOpenedRows(c *command) (file string, err error) {
+	for range readAttempts {
+		file, err = c.via.Exec(a.ctx, "orchctl exec -p "+c.find(`is open as project (\S+)`)+" db -- /app rows")
+		if err == nil || isEmptyVolume(err) {
+			break
+		}
+	}
+	return file, err
+}
+
+func isEmptyVolume(err error) bool { return strings.Contains(err.Error(), report.NoRowsFile) }
+
+// disproveOpened records why an opened backup could not be read. Nothing excuses an empty volume.
+func (c *command) disproveOpened(err error) {
+	if isEmptyVolume(err) {
+		c.verify(nil, func() error { return err })
+		return
+	}
+	c.verify(readObstacles, func() error { return errors.Join(errCopyUnreadable, err) })
+}
+
+// rowsBefore returns the rows that the database had at a time. If it may have been restored earlier in this round,
 // it returns only those of the process that ran then.
 func (a action) rowsBefore(t time.Time) []row {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	restored := len(a.rewinds[a.project]) > 0 || slices.ContainsFunc(a.commands, func(c *command) bool {
-		return c.op == "restore" || c.op == "rollback-data"
+	restored := slices.ContainsFunc(a.commands, func(c *command) bool {
+		restores := c.op == "restore" && c.object == a.project+"-db"
+		rollsBack := c.op == "rollback-data" && c.object == a.project
+		return (restores || rollsBack) && c.start.Before(t)
 	})
 	return slices.DeleteFunc(slices.Clone(a.rows[a.project]), func(r row) bool {
-		return r.synced.After(t) || (restored && a.processes[r.writer.ID].seen.Before(t))
+		mayBeReplaced := restored && a.processes[r.writer.ID].seen.Before(t)
+		return r.synced.After(t) || mayBeReplaced || r.mayBeDropped(a.rewinds[a.project])
 	})
 }
 

@@ -17,6 +17,19 @@ const reportDelay = 1500 * time.Millisecond
 // errUnreadable means that a claim could not be checked.
 var errUnreadable = errors.New("the node does not respond")
 
+// outageEffect is a disproof that a power cut can explain: which processes run, who leads, or a node that is down.
+// What the cluster has stored must outlive a cut.
+type outageEffect struct{ error }
+
+// isOutageEffect reports whether err has no other part.
+func isOutageEffect(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !isOutageEffect(part) })
+	}
+	_, ok := err.(outageEffect)
+	return ok
+}
+
 // claim checks what a command has claimed with exit code 0. checkClaims judges the result when the
 // round has ended, and all overlapping commands are known.
 func (a action) claim(c *command, undoneBy []string, check func() error) {
@@ -78,7 +91,7 @@ func (a action) noneRuns(c *command, service string, match func(process) bool) e
 	a.sleep(time.Until(c.end.Add(reportDelay)))
 	for _, p := range a.listProcesses() {
 		if p.serves(service) && p.seen.After(c.end) && match(p) {
-			return fmt.Errorf("%s still runs", p)
+			return outageEffect{fmt.Errorf("%s still runs", p)}
 		}
 	}
 	return nil
@@ -89,7 +102,7 @@ func (a action) noneRuns(c *command, service string, match func(process) bool) e
 func (a action) someRan(c *command, service string, match func(process) bool) error {
 	a.sleep(time.Until(c.end.Add(reportDelay)))
 	if !a.ranBy(c.end, func(p process) bool { return p.serves(service) && p.seen.After(c.start) && match(p) }) {
-		return fmt.Errorf("%s had no such process", service)
+		return outageEffect{fmt.Errorf("%s had no such process", service)}
 	}
 	return nil
 }
@@ -99,7 +112,7 @@ func (o *operator) ranBy(t time.Time, match func(process) bool) bool {
 }
 
 // lasting are the commands and faults whose effect goes on after they have succeeded.
-var lasting = slices.Concat(outages, []string{"stop", "remove", "drain", "leave", "snapshot-restore", "full-disk"})
+var lasting = slices.Concat(nodeFaults, []string{"stop", "remove", "drain", "leave", "snapshot-restore", "full-disk"})
 
 // mayUndo reports whether other may have made the claim of c false.
 func mayUndo(other, c *command) bool {
@@ -108,8 +121,22 @@ func mayUndo(other, c *command) bool {
 	}
 	includes := func(a, b string) bool { return a == "" || a == b || strings.HasPrefix(b, a+"-") }
 	sameObject := includes(other.object, c.object) || includes(c.object, other.object)
+	if other == c || !sameObject {
+		return false
+	}
+	if !slices.Contains(c.undoneBy, other.op) || !other.start.Before(c.checked) {
+		return false
+	}
+	overlaps := other.end.Add(rejoinTime).After(c.start)
+	if errors.Is(c.disproof, errCopyUnreadable) {
+		goesOn := other.code != 0 && slices.Contains(nodeChanges, other.op)
+		return overlaps || goesOn
+	}
+	if slices.Contains(powerCuts, other.op) {
+		return overlaps && isOutageEffect(c.disproof)
+	}
 	overBefore := other.end.Before(cmp.Or(c.first, c).start) && other.code == 0 && !slices.Contains(lasting, other.op)
-	return other != c && sameObject && slices.Contains(c.undoneBy, other.op) && other.start.Before(c.checked) && !overBefore
+	return !overBefore
 }
 
 // checkClaims judges the claims of a round. One that has held counts even if others overlapped.

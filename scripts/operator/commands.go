@@ -104,7 +104,9 @@ func (o *operator) begin(c *command) {
 }
 
 func (o *operator) finish(c *command, code int, output string) {
+	o.mu.Lock()
 	c.end, c.code, c.output = time.Now(), code, output
+	o.mu.Unlock()
 	o.record("%s, from %s on %s: exit code %d\n    %s", c.line+" ["+c.op+"]", clock(c.start), c.via.Instance, code,
 		strings.ReplaceAll(strings.TrimSpace(output), "\n", "\n    "))
 }

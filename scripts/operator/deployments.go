@@ -55,7 +55,7 @@ func (a action) rollBackProject() {
 			return p.Project == a.project && p.Role == "migrate" && p.Started.After(c.start)
 		}
 		if a.ranBy(c.end, migrates) {
-			err = errors.Join(err, errors.New("a migration has run"))
+			return errors.New("a migration has run")
 		}
 		return err
 	})

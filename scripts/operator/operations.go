@@ -183,9 +183,24 @@ func (a action) restore() {
 func (a action) drain(op string) {
 	node := a.machine(a.node).Instance
 	c := a.orchctl(op, "", "node "+op+" "+node)
-	a.claimState(c, slices.Concat(nodeChanges, outages), func(v api.Overview) bool {
-		return (nodeStatus(v, node) == fsm.NodeDraining) == (op == "drain")
+	a.claim(c, slices.Concat(nodeChanges, outages), func() error {
+		v, err := a.overview(c.via)
+		if err != nil {
+			return err
+		}
+		return checkStatusAfter(op, nodeStatus(v, node))
 	})
+}
+
+func checkStatusAfter(op string, status fsm.NodeStatus) error {
+	if (status == fsm.NodeDraining) == (op == "drain") {
+		return nil
+	}
+	err := fmt.Errorf("the node is %s", status)
+	if status == fsm.NodeDead || status == fsm.NodeSuspect { // these hide a drain
+		return outageEffect{err}
+	}
+	return err
 }
 
 func nodeStatus(v api.Overview, node string) fsm.NodeStatus {
@@ -199,7 +214,13 @@ func (a action) transfer() {
 	node := a.machine(a.node).Instance
 	c := a.orchctl("transfer", "", "transfer "+node)
 	undoneBy := slices.Concat(outages, []string{"transfer", "full-disk", "leave", "reboot"})
-	a.claimState(c, undoneBy, func(v api.Overview) bool { return v.Status.Leader == node })
+	a.claim(c, undoneBy, func() error {
+		v, err := a.overview(c.via)
+		if err == nil && v.Status.Leader != node {
+			return outageEffect{fmt.Errorf("the leader is %q", v.Status.Leader)}
+		}
+		return err
+	})
 }
 
 func (a action) saveSnapshot() {

@@ -60,6 +60,16 @@ func (a action) checkOutdated() error {
 	return err
 }
 
+// awaitsAccept reports whether the volume went back in time, and no accept has succeeded since.
+func (a action) awaitsAccept() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.rewinds[a.project]) > 0 && !slices.ContainsFunc(a.commands, func(c *command) bool {
+		succeeded := !c.end.IsZero() && c.code == 0
+		return succeeded && c.op == "accept" && c.object == a.project+"-db"
+	})
+}
+
 // acceptVolume follows rewindVolume. checkRows then requires every row of the older data.
 func (a action) acceptVolume() {
 	c := a.on("db").onService("accept", "volume accept data --yes")

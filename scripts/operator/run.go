@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -153,11 +152,7 @@ func (o *operator) waitUntilSettled() error {
 		}
 		return err
 	}
-	err := o.poll(settle)
-	if errors.Is(err, errRecentCrashes) {
-		return o.poll(settle)
-	}
-	return err
+	return pollUntilSettled(o.poll, settle)
 }
 
 // restartDaemons tries to bring back a cluster that has not settled, so that the run can go on.

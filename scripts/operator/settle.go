@@ -12,9 +12,45 @@ import (
 	"orch/scripts/machines"
 )
 
-// errRecentCrashes doubles the time to settle: after three restarts, as by power cuts, a service that runs is reported
-// as crashing for five more minutes.
-var errRecentCrashes = errors.New("a service runs, but has restarted several times")
+// recentCrashes is the result of settle if its only problem is services that run, but are reported as crashing. After
+// three restarts, as by power cuts, that lasts for five minutes. It has the processes of these services.
+type recentCrashes []process
+
+func (r recentCrashes) Error() string {
+	var names []string
+	for _, p := range r {
+		names = append(names, p.ID+" of "+p.Service)
+	}
+	return "these processes run, but count as crashing: " + strings.Join(names, ", ")
+}
+
+// pollUntilSettled polls a second time if recent crashes were the only problem, and those services have not started
+// again since. The last result alone would not show that, because a scheduled backup may just be running.
+func pollUntilSettled(poll func(func() error) error, settle func() error) error {
+	var since time.Time
+	var restarted error
+	watch := func() error {
+		err := settle()
+		var crashes recentCrashes
+		if errors.As(err, &crashes) && since.IsZero() {
+			since = time.Now()
+		}
+		for _, p := range crashes {
+			if p.Started.After(since) {
+				restarted = fmt.Errorf("a crashing service has started again: %s", p)
+			}
+		}
+		return err
+	}
+	err := poll(watch)
+	if err == nil {
+		return nil
+	}
+	if !since.IsZero() && restarted == nil {
+		err = poll(watch)
+	}
+	return errors.Join(err, restarted)
+}
 
 // clusterView returns the overview of the leader, and the action that runs commands there.
 func (o *operator) clusterView() (a action, v api.Overview, err error) {
@@ -47,7 +83,7 @@ func (a action) repair(v api.Overview) error {
 		}) {
 			repairs = append(repairs, a.finishDataRollback)
 		}
-		if len(a.rewinds[a.project]) > 0 && a.checkOutdated() == nil { // any other alarm is false, and must stay
+		if a.awaitsAccept() && a.checkOutdated() == nil { // any other alarm is false, and must stay
 			repairs = append(repairs, a.acceptVolume)
 		}
 		for _, service := range services {
@@ -109,12 +145,16 @@ func (o *operator) settle() error {
 		problems = append(problems, a.checkNoDeadline())
 	}
 	processes := o.listProcesses()
+	var crashes recentCrashes
 	for _, s := range v.Status.Services {
-		alive := len(slices.DeleteFunc(slices.Clone(processes), func(p process) bool { return !p.serves(s.Name) || time.Since(p.seen) > reportDelay }))
-		if s.State == api.StateCrashing && alive == s.Desired {
-			problems = append(problems, errRecentCrashes)
-		}
-		if s.State != api.StateHealthy || s.Preview || alive != s.Desired {
+		running := slices.DeleteFunc(slices.Clone(processes), func(p process) bool {
+			return !p.serves(s.Name) || time.Since(p.seen) > reportDelay
+		})
+		alive := len(running)
+		runsAsDesired := alive == s.Desired && !s.Preview
+		if s.State == api.StateCrashing && runsAsDesired && alive > 0 {
+			crashes = append(crashes, running...)
+		} else if s.State != api.StateHealthy || !runsAsDesired {
 			note("%s is %s, with %d of %d processes: %s", s.Name, s.State, alive, s.Desired, s.Cause)
 		}
 	}
@@ -124,7 +164,10 @@ func (o *operator) settle() error {
 	for _, m := range o.Machines {
 		problems = append(problems, o.checkNode(m))
 	}
-	return errors.Join(problems...)
+	if err := errors.Join(problems...); err != nil || len(crashes) == 0 {
+		return err
+	}
+	return crashes
 }
 
 // checkNode returns an error unless a node reports no problem, and takes writes for both projects.

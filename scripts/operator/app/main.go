@@ -46,6 +46,9 @@ func run(role string) error {
 	}
 	if role == "rows" {
 		rows, err := os.ReadFile(rowsFile)
+		if errors.Is(err, os.ErrNotExist) {
+			return errors.New(report.NoRowsFile)
+		}
 		fmt.Println(string(rows))
 		return err
 	}

@@ -23,6 +23,9 @@ func (p Process) InRehearsal() bool {
 // SpareFile is a file in the database's volume that nothing reads, so the operator can damage its copies.
 const SpareFile = "spare"
 
+// NoRowsFile is the error of the argument rows on an empty volume.
+const NoRowsFile = "the volume has no file of rows"
+
 // Report proves that a process was alive at a time. It is also the acknowledgement of a row.
 type Report struct {
 	Process
