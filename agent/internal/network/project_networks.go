@@ -136,7 +136,10 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 			return network, listErr
 		}
 		if len(existing) > 0 {
-			return existing[0], pn.remember(project, existing[0])
+			if network, err = pn.removeDuplicates(ctx, project, existing); err != nil {
+				return network, err
+			}
+			return network, pn.remember(project, network)
 		}
 		network = engine.Network{Name: fmt.Sprintf("%s%s-%s-%.6s", engine.NetworkPrefix, project, pn.cfg.NodeID, cluster), Labels: labels}
 		if network.Subnet, err = pn.freeSubnet(ctx); err != nil {
@@ -153,6 +156,27 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 		}
 	}
 	return network, err
+}
+
+// removeDuplicates removes all but one of a project's networks, and returns that one. Before Docker 25, a creation
+// that is repeated after a timeout or a crash can leave two of one name, and no container can start on either.
+func (pn *projectNetworks) removeDuplicates(
+	ctx context.Context, project string, networks []engine.Network,
+) (engine.Network, error) {
+	kept := networks[0]
+	for _, extra := range networks[1:] {
+		if extra.ID == pn.known.Load().byProject[project].ID { // a container may be about to start on it
+			kept, extra = extra, kept
+		}
+		if pn.cfg.Engine.RemoveNetwork(ctx, extra.ID) != nil { // the engine refuses if it is in use
+			kept, extra = extra, kept
+			if err := pn.cfg.Engine.RemoveNetwork(ctx, extra.ID); err != nil {
+				return kept, fmt.Errorf("remove the duplicate of network %s: %w", kept.Name, err)
+			}
+		}
+		pn.cfg.Logger.Warn("duplicate project network removed", "project", project, "subnet", extra.Subnet)
+	}
+	return kept, nil
 }
 
 // remember records a network in memory and on disk. The caller holds pn.mu.
