@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// helperImageLabel marks a temporary image.
+	// helperImageLabel marks a temporary image. Its value is the ID of the helper that it copies, or noHelper.
 	helperImageLabel = "orch.helper"
+	noHelper         = "true"
 	// emptyArchiveSize is the size of a tar archive without entries: two blocks of zeros.
 	emptyArchiveSize = 1024
 )
@@ -31,7 +32,7 @@ func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageC
 	if !errors.Is(err, ErrNoImage) {
 		return err
 	}
-	return d.withImportedImage(ctx, bytes.NewReader(make([]byte, emptyArchiveSize)), use)
+	return d.withImportedImage(ctx, noHelper, bytes.NewReader(make([]byte, emptyArchiveSize)), use)
 }
 
 // canCopyFiles reports whether Docker can open a container's file system. Debian's Docker 28.5 cannot if the
@@ -53,14 +54,14 @@ func (d *Docker) withFlattenedHelper(
 	defer files.Close()
 	// Docker has filled the other mounts when it created the first helper.
 	mounts = slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return m.Target != helperMount })
-	return d.withImportedImage(ctx, files, func(flattened imageConfig) error {
+	return d.withImportedImage(ctx, first, files, func(flattened imageConfig) error {
 		return d.withHelper(ctx, flattened, staged, mounts, use)
 	})
 }
 
 // withImportedImage calls use with a temporary image that has the files of a tar archive.
-func (d *Docker) withImportedImage(ctx context.Context, files io.Reader, use func(imageConfig) error) error {
-	id, err := d.importImage(ctx, files)
+func (d *Docker) withImportedImage(ctx context.Context, helper string, files io.Reader, use func(imageConfig) error) error {
+	id, err := d.importImage(ctx, helper, files)
 	if err != nil {
 		return fmt.Errorf("create helper image: %w", classify(err))
 	}
@@ -73,10 +74,24 @@ func (d *Docker) withImportedImage(ctx context.Context, files io.Reader, use fun
 	return err
 }
 
+// removeFlattenedImage removes the image that a crashed process has made of a helper, if there is one.
+func (d *Docker) removeFlattenedImage(ctx context.Context, helper string) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	filter := labelFilter(map[string]string{helperImageLabel: helper})
+	images, err := d.api().ImageList(ctx, image.ListOptions{All: true, Filters: filter})
+	for _, found := range images {
+		_, removeErr := d.api().ImageRemove(ctx, found.ID, image.RemoveOptions{})
+		err = errors.Join(err, removeErr)
+	}
+	return err
+}
+
 // importImage returns the ID of a new image that has the files of a tar archive.
-func (d *Docker) importImage(ctx context.Context, files io.Reader) (id string, err error) {
+func (d *Docker) importImage(ctx context.Context, helper string, files io.Reader) (id string, err error) {
 	source := image.ImportSource{Source: files, SourceName: "-"}
-	response, err := d.api().ImageImport(ctx, source, "", image.ImportOptions{Changes: []string{"LABEL " + helperImageLabel + "=true"}})
+	options := image.ImportOptions{Changes: []string{"LABEL " + helperImageLabel + "=" + helper}}
+	response, err := d.api().ImageImport(ctx, source, "", options)
 	if err != nil {
 		return "", err
 	}

@@ -87,6 +87,9 @@ func (d *Docker) removeLeftovers(ctx context.Context, parent string) error {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(parent, e.Name())))
 		}
 	}
+	for _, c := range helpers {
+		err = errors.Join(err, d.removeFlattenedImage(ctx, c.ID))
+	}
 	return err
 }
 
