@@ -60,7 +60,9 @@ func (d *Docker) withFlattenedHelper(
 }
 
 // withImportedImage calls use with a temporary image that has the files of a tar archive.
-func (d *Docker) withImportedImage(ctx context.Context, helper string, files io.Reader, use func(imageConfig) error) error {
+func (d *Docker) withImportedImage(
+	ctx context.Context, helper string, files io.Reader, use func(imageConfig) error,
+) error {
 	id, err := d.importImage(ctx, helper, files)
 	if err != nil {
 		return fmt.Errorf("create helper image: %w", classify(err))
