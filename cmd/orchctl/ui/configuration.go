@@ -29,22 +29,12 @@ type setting struct {
 	Lines []string `json:"lines"`
 }
 
-func (s *Server) serveConfiguration(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.Timeout)
-	defer cancel()
-	var settings []setting
-	err := s.monitor.read(ctx, func(ctx context.Context, s state) error {
-		spec, err := s.node.client.Spec(ctx, r.PathValue("name"), 0)
-		if err == nil {
-			settings, err = listSettings(spec)
-		}
-		return err
-	})
+func readConfiguration(ctx context.Context, s state, r *http.Request) ([]setting, error) {
+	spec, err := s.node.client.Spec(ctx, r.PathValue("name"), 0)
 	if err != nil {
-		writeError(w, err)
-		return
+		return nil, err
 	}
-	writeJSON(w, http.StatusOK, settings)
+	return listSettings(spec)
 }
 
 // listSettings returns the limits of a spec and the keys that differ from their defaults, without secrets

@@ -17,24 +17,6 @@ import (
 // maxParallelHistories limits the requests for one chart. Each makes the node query all others.
 const maxParallelHistories = 4
 
-// serveRead responds with what read has made of a node's responses.
-func serveRead[T any](s *Server, read func(context.Context, state, *http.Request) (T, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.Timeout)
-		defer cancel()
-		var body T
-		err := s.monitor.read(ctx, func(ctx context.Context, s state) (err error) {
-			body, err = read(ctx, s, r)
-			return err
-		})
-		if err != nil {
-			writeError(w, err)
-			return
-		}
-		writeJSON(w, http.StatusOK, body)
-	}
-}
-
 func (s state) projectServices(project string) (list []api.ServiceStatus) {
 	for _, status := range s.overview.Status.Services {
 		if s.overview.Services[status.Name].Project == project {

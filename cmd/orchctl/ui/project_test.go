@@ -74,6 +74,8 @@ func TestProjectActionsRefuseBadRequests(t *testing.T) {
 		} {
 			c.expect(tc[1], "POST /api/preview", `{"project":"shop","action":`+tc[0]+`}`)
 		}
+		setVariable := c.server.previews.add(&preview{needsValue: true})
+		c.expect("got no value", "POST /api/run", `{"id":"`+setVariable+`"}`)
 		c.expect("at most 128 KiB", "POST /api/run", `{"value":"`+strings.Repeat("s3cret", 30_000)+`"}`)
 		c.watch(time.Second) // net/http waits before it closes a connection with an unread body
 	})

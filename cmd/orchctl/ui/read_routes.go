@@ -69,3 +69,21 @@ func (s *Server) forwardRead(write bodyFormat) http.HandlerFunc {
 		write(w, body)
 	}
 }
+
+// serveRead responds with what read has made of a node's responses.
+func serveRead[T any](s *Server, read func(context.Context, state, *http.Request) (T, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.Timeout)
+		defer cancel()
+		var body T
+		err := s.monitor.read(ctx, func(ctx context.Context, s state) (err error) {
+			body, err = read(ctx, s, r)
+			return err
+		})
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		writeJSON(w, http.StatusOK, body)
+	}
+}

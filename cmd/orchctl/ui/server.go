@@ -88,7 +88,7 @@ func (s *Server) routes() http.Handler {
 	private := func(pattern string, h http.HandlerFunc) { m.Handle(pattern, s.requireToken(h)) }
 	private("GET /api/snapshot", s.serveSnapshot)
 	private("GET /api/logs", s.serveLogs)
-	private("GET /api/v1/services/{name}/configuration", s.serveConfiguration)
+	private("GET /api/v1/services/{name}/configuration", serveRead(s, readConfiguration))
 	private("GET /api/v1/projects/{name}/addresses", serveRead(s, readAddresses))
 	private("GET /api/v1/projects/{name}/next-checkpoint", serveRead(s, readNextCheckpoint))
 	private("GET /api/v1/projects/{name}/traffic", serveRead(s, readTraffic))
