@@ -58,6 +58,7 @@ func TestOnlyNodeMovesToNewAddress(t *testing.T) {
 
 func TestAllNodesMoveAndSwapAddresses(t *testing.T) {
 	testutil.SlowTier(t)
+	testutil.ChangesRaftAddress(t)
 	t.Parallel()
 	nodes := startCluster(t, "n1", "n2", "n3")
 	waitForAddresses(nodes)

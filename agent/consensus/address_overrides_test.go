@@ -5,9 +5,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 func TestVotersElectLeaderAfterAllHaveMoved(t *testing.T) {
+	testutil.ChangesRaftAddress(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.propose("before")

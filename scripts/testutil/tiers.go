@@ -47,6 +47,14 @@ func WithoutRace(t testing.TB) {
 	deferTest(t, slowWithoutRace, reason)
 }
 
+// ChangesRaftAddress says that a leader changes the address of a follower to which it is replicating.
+// hashicorp/raft, up to 1.8.0, then overwrites the follower's ID with an equal one, while updateLastAppended
+// reads it without the lock. The race detector reports that now and then, so the test runs without it.
+func ChangesRaftAddress(t testing.TB) {
+	t.Helper()
+	WithoutRace(t)
+}
+
 func raceDetector() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
