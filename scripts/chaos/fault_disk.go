@@ -43,7 +43,8 @@ dd if=/dev/zero of=raft.db bs=$((page / 2)) seek=$((root * 2)) count=1 conv=notr
 
 const (
 	newestSnapshot = "$(ls -t snapshots/*[0-9]/state.bin | head -n 1)"
-	wipeCommand    = "systemctl stop orchd; docker ps -aq | xargs -r docker rm -f; find /var/lib/orchd -mindepth 1 -delete"
+	wipeCommand    = "systemctl stop orchd; docker ps -aq | xargs -r docker rm -f; " +
+		"find /var/lib/orchd -mindepth 1 ! -path /var/lib/orchd/volumes -delete" // that may be a mount point
 )
 
 // corruptionFault runs a command in the data directory. orchd must then refuse to start, and name

@@ -85,7 +85,8 @@ func (d *databaseScenario) wipe(m *machines.Machine) {
 	replica := fmt.Sprint("db/", d.replicaOn(m, "db"))
 	other := m.Others()[0]
 	d.output(m, "systemctl kill --signal=STOP orchd; docker ps -aq | xargs docker rm -f\n"+
-		"systemctl stop --no-block orchd; systemctl kill --signal=KILL orchd; systemctl stop orchd; find /var/lib/orchd -mindepth 1 -delete")
+		"systemctl stop --no-block orchd; systemctl kill --signal=KILL orchd; systemctl stop orchd\n"+
+		"find /var/lib/orchd -mindepth 1 ! -path /var/lib/orchd/volumes -delete") // that may be a mount point
 	d.waitForFailover(m)
 	d.waitFor(func() error {
 		_, err := other.Exec(d.ctx, "orchctl node rm "+m.Instance)

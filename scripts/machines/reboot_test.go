@@ -11,9 +11,17 @@ import (
 )
 
 const (
-	recordBoots = `sed -i '$i date >>/var/log/boots' /usr/local/sbin/boot`
-	countBoots  = "wc -l </var/log/boots"
-	rebootAll   = "orchctl node reboot --all --yes --traffic-delay 5s --deadline 5m"
+	recordBoots = `cat >/etc/systemd/system/record-boot.service <<END
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh -c "date >>/var/log/boots"
+[Install]
+WantedBy=multi-user.target
+END
+systemctl enable record-boot`
+	countBoots = "wc -l </var/log/boots"
+	rebootAll  = "orchctl node reboot --all --yes --traffic-delay 5s --deadline 5m"
 )
 
 // TestRollingReboot reboots three machines while clients write to acts and the replicated PostgreSQL.

@@ -183,9 +183,10 @@ func (s *rollbackScenario) killOrchctl(command, condition string) {
 // killWhileSaving keeps the rollback unfinished by pausing the S3 server, and checks what the project refuses.
 func (s *rollbackScenario) killWhileSaving(command string) {
 	s.t.Helper()
+	s.killOrchctl(command, inPhase("stopping")+" || "+inPhase("saving")) // its plan needs the repository
 	s.shell("docker pause $0-cloud", s.Name)
 	defer testcluster.Docker(context.Background(), "unpause", s.Name+"-cloud")
-	s.killOrchctl(command, inPhase("saving"))
+	s.waitForSuccess(s.via, inPhase("saving"))
 	s.nextMachine()
 	s.expectFailure("orchctl status --check", "project shop is being rolled back")
 	s.expectFailure("orchctl start -p shop web", "is being rolled back")
