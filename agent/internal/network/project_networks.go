@@ -267,9 +267,15 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	remaining := map[string]engine.Network{}
+	byProject := map[string][]engine.Network{}
 	for _, network := range networks {
 		project := network.Labels[labelProject]
+		byProject[project] = append(byProject[project], network)
+	}
+	remaining := map[string]engine.Network{}
+	for project, existing := range byProject {
+		network, removeErr := pn.removeDuplicates(ctx, project, existing)
+		err = errors.Join(err, removeErr)
 		if needsNetwork(pn.views.View(), project) || pn.cfg.Engine.RemoveNetwork(ctx, network.ID) != nil { // it may still be in use
 			remaining[project], err = network, errors.Join(err, pn.remember(project, network))
 		}

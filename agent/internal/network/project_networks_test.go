@@ -20,7 +20,8 @@ func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *
 		w.Header().Set("Api-Version", "1.41")
 		switch id := path.Base(r.URL.Path); {
 		case id == "networks":
-			io.WriteString(w, `[{"Id": "extra", "Name": "orch-wiki"}, {"Id": "wiki", "Name": "orch-wiki"}]`)
+			io.WriteString(w, `[{"Id": "extra", "Name": "orch-wiki", "Labels": {"orch.project": "wiki"}},
+				{"Id": "wiki", "Name": "orch-wiki", "Labels": {"orch.project": "wiki"}}]`)
 		case r.Method != http.MethodDelete:
 			io.WriteString(w, "{}")
 		case slices.Contains(inUse, id):
@@ -60,5 +61,16 @@ func TestUnusedDuplicateOfANetworkIsRemoved(t *testing.T) {
 		if len(removed) != 1 || <-removed != c.removed {
 			t.Errorf("%s: ensure has not removed exactly the network %s", name, c.removed)
 		}
+	}
+}
+
+func TestSweepRecordsTheDuplicateThatIsInUse(t *testing.T) {
+	n := restartedNetwork(t, twoProjectState(t))
+	n.member = &cluster.Member{Identity: datadir.NewIdentityStore(nil, nil)}
+	n.cfg.Engine = engineWithDuplicates(t, []string{"extra"}, make(chan string, 2))
+	n.cfg.Logger = slog.New(slog.DiscardHandler)
+	err := n.projects.sweep(t.Context())
+	if recorded := n.projects.known.Load().byProject["wiki"]; err != nil || recorded.ID != "extra" {
+		t.Errorf("sweep = %v, and recorded %q, want extra", err, recorded.ID)
 	}
 }
