@@ -54,9 +54,15 @@ func (d *Docker) withFlattenedHelper(
 	defer files.Close()
 	// Docker has filled the other mounts when it created the first helper.
 	mounts = slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return m.Target != helperMount })
-	return d.withImportedImage(ctx, first, files, func(flattened imageConfig) error {
+	err = d.withImportedImage(ctx, first, files, func(flattened imageConfig) error {
 		return d.withHelper(ctx, flattened, staged, mounts, use)
 	})
+	if err == nil || ctx.Err() == nil {
+		return err
+	}
+	err = fmt.Errorf("copy an image with a relative VOLUME (an absolute path needs no copy): %w", err)
+	// Docker may have completed the import.
+	return errors.Join(err, d.removeFlattenedImage(context.WithoutCancel(ctx), first))
 }
 
 // withImportedImage calls use with a temporary image that has the files of a tar archive.
@@ -76,7 +82,7 @@ func (d *Docker) withImportedImage(
 	return err
 }
 
-// removeFlattenedImage removes the image that a crashed process has made of a helper, if there is one.
+// removeFlattenedImage removes the image that an interrupted import has made of a helper, if there is one.
 func (d *Docker) removeFlattenedImage(ctx context.Context, helper string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
