@@ -250,10 +250,12 @@ func (m *clusterModel) awaitNone(promise string, problem func() string) {
 func (m *clusterModel) containerDifference() string {
 	for _, sv := range m.s.ProjectServices(modelProject) {
 		var got, want []string
+		runsOnMember := false
 		for _, n := range m.nodes {
 			for _, c := range n.containers {
 				if c.spec.Name == sv.Name && c.command == "" && !c.exited {
 					got = append(got, c.spec.Image)
+					runsOnMember = runsOnMember || !m.wasRemoved(n.id)
 				}
 			}
 		}
@@ -261,7 +263,8 @@ func (m *clusterModel) containerDifference() string {
 			want = []string{sv.Spec.Image}
 		}
 		got = slices.Compact(got)
-		if !slices.Equal(got, want) && !m.hasCauseBesideImage(sv) && !m.awaitsRemovedNode(sv) {
+		awaitsData := !runsOnMember && m.awaitsRemovedNode(sv)
+		if !slices.Equal(got, want) && !m.hasCauseBesideImage(sv) && !awaitsData {
 			return fmt.Sprintf("%s runs %q, want %q", sv.Name, got, want)
 		}
 	}
@@ -272,11 +275,15 @@ func (m *clusterModel) containerDifference() string {
 // node with one of its volumes. Only the user may restore or abandon those data.
 func (m *clusterModel) awaitsRemovedNode(sv fsm.Service) bool {
 	isOnRemovedNode := func(r fsm.VolumeRecord) bool {
-		owner, member := m.s.Node(r.Node)
 		_, mounted := sv.Spec.Volume(r.Name())
-		return mounted && r.Node != "" && (!member || owner.Status == fsm.NodeLeft)
+		return mounted && r.Node != "" && m.wasRemoved(r.Node)
 	}
 	return m.promises.faulty && slices.ContainsFunc(m.s.Volumes, isOnRemovedNode) && m.saysWhy(sv)
+}
+
+func (m *clusterModel) wasRemoved(node string) bool {
+	record, exists := m.s.Node(node)
+	return !exists || record.Status == fsm.NodeLeft
 }
 
 // casesOf returns the paths that count once a way has been followed to its end.
