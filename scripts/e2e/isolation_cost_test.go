@@ -47,34 +47,53 @@ func TestIsolationCost(t *testing.T) {
 	among := c.compareProjects("100 isolated projects")
 	for i, project := range []string{"open", "isolated"} {
 		growth := func(what string) time.Duration { return (among[what][i] - alone[what][i]).Round(time.Millisecond) }
-		repair, docker := growth("repair"), growth("Docker alone")
-		fmt.Printf("growth from 1 to 100   %-8s   repair %8v   Docker alone %8v   beyond Docker %8v\n",
-			project, repair, docker, repair-docker)
+		fmt.Printf("growth from 1 to 100   %-8s   repair %8v   orch's part %8v   Docker alone %8v\n",
+			project, growth("repair"), growth("orch's part"), growth("Docker alone"))
 	}
 }
 
 // compareProjects prints and returns the medians of each measurement, in the open and the isolated project.
 func (c *cluster) compareProjects(title string) map[string][2]time.Duration {
 	const rounds = 9
-	samples := map[string]*[2][]time.Duration{"new connection": {}, "open connection": {}, "repair": {}, "Docker alone": {}}
+	samples := [2]map[string][]time.Duration{{}, {}}
 	for range rounds {
 		for i, prefix := range []string{"", "p0-"} {
 			var fresh, open time.Duration
 			_, err := fmt.Sscan(c.ctl("exec", prefix+"web", "--", "/caller", "time", "db:8000"), &fresh, &open)
 			c.must(err)
-			for what, took := range map[string]time.Duration{"new connection": fresh, "open connection": open,
-				"Docker alone": c.timePlainRestart(prefix + "db"), "repair": timeRepair(c.t, c.ctx, c.via, prefix+"db")} {
-				samples[what][i] = append(samples[what][i], took)
-			}
+			record := func(what string, took time.Duration) { samples[i][what] = append(samples[i][what], took) }
+			record("new connection", fresh)
+			record("open connection", open)
+			record("Docker alone", c.timePlainRestart(prefix+"db"))
+			repair := timeRepair(c.t, c.ctx, c.via, prefix+"db")
+			record("repair", repair)
+			record("orch's part", c.timeOutsideDocker(prefix+"db", repair))
 		}
 	}
 	medians := map[string][2]time.Duration{}
-	for _, what := range []string{"new connection", "open connection", "repair", "Docker alone"} {
-		open, isolated := slices.Sorted(slices.Values(samples[what][0]))[rounds/2], slices.Sorted(slices.Values(samples[what][1]))[rounds/2]
+	for _, what := range []string{"new connection", "open connection", "repair", "orch's part", "Docker alone"} {
+		open := slices.Sorted(slices.Values(samples[0][what]))[rounds/2]
+		isolated := slices.Sorted(slices.Values(samples[1][what]))[rounds/2]
 		fmt.Printf("%-22s %-16s open %12v   isolated %12v   ratio %.2f\n", title, what, open, isolated, float64(isolated)/float64(open))
 		medians[what] = [2]time.Duration{open, isolated}
 	}
 	return medians
+}
+
+// timeOutsideDocker returns how much of the repair that has just ended was not spent on Docker's kill and start:
+// from the container's exit until its spare is renamed, and from the spare's start until it is healthy.
+func (c *cluster) timeOutsideDocker(service string, repair time.Duration) time.Duration {
+	healthy := time.Now()
+	out, err := testcluster.Docker(c.ctx, "events", "--format", "{{.Action}} {{.TimeNano}}",
+		"--since", healthy.Add(-repair).Format(time.RFC3339Nano), "--until", healthy.Format(time.RFC3339Nano),
+		"--filter", "label="+worker.LabelService+"="+service,
+		"--filter", "event=die", "--filter", "event=rename", "--filter", "event=start")
+	c.must(err)
+	var exited, renamed, started int64
+	if _, err := fmt.Sscanf(out, "die %d\nrename %d\nstart %d", &exited, &renamed, &started); err != nil {
+		c.t.Fatalf("events of the repair = %q, want die, rename and start", out)
+	}
+	return time.Duration(renamed-exited) + healthy.Sub(time.Unix(0, started))
 }
 
 // awaitSpare waits for the spare of a service's first container, which it gets 10 s after it has become healthy.
