@@ -169,10 +169,10 @@ func (pn *projectNetworks) removeDuplicates(
 			kept, extra = extra, kept
 		}
 		if pn.cfg.Engine.RemoveNetwork(ctx, extra.ID) != nil { // the engine refuses if it is in use
-			kept, extra = extra, kept
-			if err := pn.cfg.Engine.RemoveNetwork(ctx, extra.ID); err != nil {
+			if err := pn.cfg.Engine.RemoveNetwork(ctx, kept.ID); err != nil {
 				return kept, fmt.Errorf("remove the duplicate of network %s: %w", kept.Name, err)
 			}
+			kept, extra = extra, kept
 		}
 		pn.cfg.Logger.Warn("duplicate project network removed", "project", project, "subnet", extra.Subnet)
 	}

@@ -74,3 +74,13 @@ func TestSweepRecordsTheDuplicateThatIsInUse(t *testing.T) {
 		t.Errorf("sweep = %v, and recorded %q, want extra", err, recorded.ID)
 	}
 }
+
+func TestSweepKeepsItsRecordIfNoDuplicateCanBeRemoved(t *testing.T) {
+	n := restartedNetwork(t, twoProjectState(t))
+	n.member = &cluster.Member{Identity: datadir.NewIdentityStore(nil, nil)}
+	n.cfg.Engine = engineWithDuplicates(t, []string{"extra", "wiki"}, nil)
+	err := n.projects.sweep(t.Context())
+	if recorded := n.projects.known.Load().byProject["wiki"]; err == nil || recorded.ID != "wiki" {
+		t.Errorf("sweep = %v, and recorded %q, want an error and wiki", err, recorded.ID)
+	}
+}
