@@ -252,6 +252,13 @@ func (m *moveScenario) moveAgain() {
 		_, err := m.via.Ctl(m.ctx, "status", "--check")
 		return err
 	})
-	m.ctl("volume", "move", "store", to.ID)
+	// A probe that was sent while the node was down can make it suspect after its restart.
+	m.await("the move is accepted", func() error {
+		_, err := m.via.Ctl(m.ctx, "volume", "move", "store", to.ID)
+		if err != nil && !strings.Contains(err.Error(), " is suspect;") {
+			m.t.Fatal(err)
+		}
+		return err
+	})
 	m.verify(to)
 }
