@@ -12,6 +12,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/datadir"
 	"orch/agent/engine"
+	"orch/fsm"
 )
 
 // engineWithDuplicates has the networks extra and wiki under one name, which Docker 25 and later cannot have.
@@ -65,7 +66,9 @@ func TestUnusedDuplicateOfANetworkIsRemoved(t *testing.T) {
 }
 
 func TestSweepRecordsTheDuplicateThatIsInUse(t *testing.T) {
-	n := restartedNetwork(t, twoProjectState(t))
+	v := twoProjectState(t, fsm.PutService{Spec: fsm.Spec{Name: "pages", Project: "wiki", Private: true}})
+	v.Projects = []fsm.Project{{Name: "wiki", Isolated: true}} // so that it needs a network
+	n := restartedNetwork(t, v)
 	n.member = &cluster.Member{Identity: datadir.NewIdentityStore(nil, nil)}
 	n.cfg.Engine = engineWithDuplicates(t, []string{"extra"}, make(chan string, 2))
 	n.cfg.Logger = slog.New(slog.DiscardHandler)
