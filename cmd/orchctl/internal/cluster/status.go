@@ -157,6 +157,10 @@ func healthSentence(s api.Status) string {
 	}
 	var problems, updating []string
 	advice := ""
+	if problem := cli.QuorumProblem(s); problem != "" {
+		problems = append(problems, problem)
+		advice = "check the other nodes and the network between them"
+	}
 	for _, n := range s.Nodes { // a scoped user gets no impairments of nodes
 		if n.Status == fsm.NodeDead && !isImpaired("node", n.ID) {
 			problems = append(problems, "node "+n.ID+" is down")

@@ -32,6 +32,11 @@ func TestStatusCheck(t *testing.T) {
 	l.ClusterStatus.Impaired = []api.Impairment{{What: "restarted", Reason: "it was stuck"}, {What: "slow disk", Reason: "a write took 80 ms"}}
 	wantExitCode(0, "healthy: 1 node, 0 services")
 	clitest.WantOutput(t, "status", "The cluster is healthy", "NOTE restarted: it was stuck", "NOTE slow disk: a write")
+	l.ClusterStatus.Votes = api.Votes{All: 3, Able: 1}
+	wantExitCode(cluster.ExitImpaired, "only 1 of 3 voters available")
+	clitest.WantOutput(t, "status", "The cluster needs attention (only 1 of 3 voters available)")
+	l.ClusterStatus.Votes.Able = 2
+	wantExitCode(0)
 	for _, c := range []fsm.Command{
 		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()},
 		fsm.Decide{Service: "acts", Seen: 3, Decision: fsm.Decision{Desired: 2}},
