@@ -73,7 +73,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 			return 0, err
 		}
 		req.Number, req.Local = row.Number, true
-		return c.Exec(ctx, req, streams)
+		return forward(ctx, c, req, streams)
 	}
 	resized := make(chan engine.Size)
 	ctx, cancel := context.WithCancel(ctx)
