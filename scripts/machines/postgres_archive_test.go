@@ -376,6 +376,21 @@ func (a *archiveScenario) loseSlot() moment {
 	return inGap
 }
 
+// waitForFailedCheck runs the archive's check until it has failed. A scheduled run in progress delays that.
+func (a *archiveScenario) waitForFailedCheck(cause string) {
+	a.t.Helper()
+	a.waitFor(func() error {
+		out := a.output(a.by, "orchctl status")
+		if strings.Contains(out, cause) {
+			return nil
+		}
+		if _, err := a.by.Exec(a.ctx, "orchctl job run postgres-archive/check"); err == nil {
+			a.t.Fatalf("the check passed, want a failure with %q", cause)
+		}
+		return fmt.Errorf("status = %s, want %q", out, cause)
+	})
+}
+
 func (a *archiveScenario) checkGap() {
 	inGap := a.loseSlot()
 	ranges := a.waitForRanges(2)
@@ -384,8 +399,7 @@ func (a *archiveScenario) checkGap() {
 	}) {
 		a.t.Errorf("ranges = %v, want none with %v", ranges, inGap.time)
 	}
-	a.expectFailure("orchctl job run postgres-archive/check || { orchctl job logs postgres-archive/check; false; }",
-		"the archive has a gap after")
+	a.waitForFailedCheck("the archive has a gap after")
 	a.expectFailure("orchctl status --check", "postgres-archive/check")
 	a.expectFailure("orchctl postgres restore --database shop --as shop_gap"+inGap.flag(), "cannot restore")
 	if databases := a.output(a.by, "orchctl postgres ls"); strings.Contains(databases, "shop_gap") {
