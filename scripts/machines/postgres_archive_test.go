@@ -384,10 +384,11 @@ func (a *archiveScenario) waitForFailedCheck(cause string) {
 		if strings.Contains(out, cause) {
 			return nil
 		}
-		if _, err := a.by.Exec(a.ctx, "orchctl job run postgres-archive/check"); err == nil {
+		_, err := a.by.Exec(a.ctx, "orchctl job run postgres-archive/check")
+		if err == nil {
 			a.t.Fatalf("the check passed, want a failure with %q", cause)
 		}
-		return fmt.Errorf("status = %s, want %q", out, cause)
+		return fmt.Errorf("status = %s, want %q; the last run: %w", out, cause, err)
 	})
 }
 

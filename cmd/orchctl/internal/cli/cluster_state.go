@@ -4,16 +4,12 @@ import (
 	"fmt"
 
 	"orch/agent/api"
-	"orch/fsm"
 )
 
 // StatusProblems returns one line for each problem in s.
 func StatusProblems(s api.Status) (out []string) {
 	if s.ClusterID == "" {
 		return []string{"this node is not in a cluster"}
-	}
-	if problem := QuorumProblem(s); problem != "" {
-		out = append(out, problem)
 	}
 	for _, i := range s.Impaired {
 		if NeedsAttention(i) {
@@ -26,16 +22,6 @@ func StatusProblems(s api.Status) (out []string) {
 		}
 	}
 	return out
-}
-
-// QuorumProblem describes a cluster that still has a leader although most voters do not respond, or returns "".
-// No impairment reports that until the leader steps down.
-func QuorumProblem(s api.Status) string {
-	votes := s.Votes
-	if s.Leader == "" || votes.All == 0 || fsm.Majority(votes.Able, votes.All) {
-		return ""
-	}
-	return fmt.Sprintf("only %d of %d voters available", votes.Able, votes.All)
 }
 
 // NeedsAttention is false for an impairment that is harmless, or repeats the state of a service.

@@ -129,7 +129,7 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 	}
 	cli.Fprintf(w, "Turns\t%s\n", s.TurnMode)
 	if s.Votes.All > 0 {
-		cli.Fprintf(w, "Quorum\t%s\n", describeQuorum(s.Votes))
+		cli.Fprintf(w, "Quorum\t%s\n", describeQuorum(s))
 	}
 	cli.Fprintf(w, "Leader\t%s (term %d, commit index %d)\n", cmp.Or(s.Leader, "none"), s.Term, s.CommitIndex)
 }
@@ -157,10 +157,6 @@ func healthSentence(s api.Status) string {
 	}
 	var problems, updating []string
 	advice := ""
-	if problem := cli.QuorumProblem(s); problem != "" {
-		problems = append(problems, problem)
-		advice = "check the other nodes and the network between them"
-	}
 	for _, n := range s.Nodes { // a scoped user gets no impairments of nodes
 		if n.Status == fsm.NodeDead && !isImpaired("node", n.ID) {
 			problems = append(problems, "node "+n.ID+" is down")
@@ -230,10 +226,14 @@ func firstThree(list []string) string {
 }
 
 // describeQuorum describes how many more voters the cluster can lose.
-func describeQuorum(v api.Votes) string {
+func describeQuorum(s api.Status) string {
+	v := s.Votes
+	hasMajority := fsm.Majority(v.Able, v.All)
 	have := fmt.Sprintf("%d of %d voters available", v.Able, v.All)
 	switch {
-	case !fsm.Majority(v.Able, v.All):
+	case !hasMajority && s.Leader != "": // a busy voter can miss the one short probe, and still vote
+		return have + " to this node just now, but the cluster still has a leader"
+	case !hasMajority:
 		return have + ": no quorum, so no changes can be made"
 	case v.MayLose > 0:
 		return fmt.Sprintf("%s; the cluster can lose %d more and keep quorum", have, v.MayLose)

@@ -32,11 +32,6 @@ func TestStatusCheck(t *testing.T) {
 	l.ClusterStatus.Impaired = []api.Impairment{{What: "restarted", Reason: "it was stuck"}, {What: "slow disk", Reason: "a write took 80 ms"}}
 	wantExitCode(0, "healthy: 1 node, 0 services")
 	clitest.WantOutput(t, "status", "The cluster is healthy", "NOTE restarted: it was stuck", "NOTE slow disk: a write")
-	l.ClusterStatus.Votes = api.Votes{All: 3, Able: 1}
-	wantExitCode(cluster.ExitImpaired, "only 1 of 3 voters available")
-	clitest.WantOutput(t, "status", "The cluster needs attention (only 1 of 3 voters available)")
-	l.ClusterStatus.Votes.Able = 2
-	wantExitCode(0)
 	for _, c := range []fsm.Command{
 		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()},
 		fsm.Decide{Service: "acts", Seen: 3, Decision: fsm.Decision{Desired: 2}},
@@ -50,6 +45,14 @@ func TestStatusCheck(t *testing.T) {
 	wantExitCode(cluster.ExitUnreachable)
 }
 
+func TestSlowVotersAreNoLostQuorum(t *testing.T) {
+	l := clitest.ServeFakeLeader(t)
+	l.ClusterStatus.Impaired = nil
+	l.ClusterStatus.Votes = api.Votes{All: 3, Able: 1}
+	clitest.WantOutput(t, "status", "1 of 3 voters available to this node just now, but the cluster still has a leader")
+	clitest.WantOutput(t, "status --check", "healthy")
+}
+
 func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 	for want, v := range map[string]api.Votes{
 		"3 of 3 voters available; the cluster can lose 1 more and keep quorum": {All: 3, Able: 3, MayLose: 1},
@@ -57,7 +60,7 @@ func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 		"1 of 3 voters available: no quorum":                                   {All: 3, Able: 1},
 		"1 of 1 voters available; no fault tolerance (that needs three nodes)": {All: 1, Able: 1},
 	} {
-		if got := cluster.DescribeQuorum(v); !strings.Contains(got, want) {
+		if got := cluster.DescribeQuorum(api.Status{Votes: v}); !strings.Contains(got, want) {
 			t.Errorf("describeQuorum(%+v) = %q, want %q", v, got, want)
 		}
 	}
