@@ -153,7 +153,26 @@ func (r projectRollback) followCodeRollback(p api.ProjectRollbackPlan) error {
 	if err := r.PrintState(p.Idle, p, result, p.Project, p.To); err != nil || r.wait == 0 {
 		return err
 	}
-	return await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait)
+	if err := await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait); err != nil || p.Idle {
+		return err
+	}
+	return r.checkNotFailed(NumberToFollow(p))
+}
+
+// checkNotFailed asks the history, because a rollout that failed early has been replaced by one that succeeds.
+func (r projectRollback) checkNotFailed(number uint64) error {
+	fetch := func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
+		return c.Deployments(ctx, r.Project.Name)
+	}
+	hasFailed := func(d api.DeploymentInfo) bool { return d.Number == number && d.Outcome == fsm.Failed }
+	check := func(list []api.DeploymentInfo) (pending string, err error) {
+		if slices.ContainsFunc(list, hasFailed) {
+			return "", fmt.Errorf("the rollback has failed: see deployment %d in 'orchctl history -p %s'",
+				number, r.Project.Name)
+		}
+		return "", nil
+	}
+	return await.Poll(r.cmd.Context(), r.Session, r.client, r.wait, fetch, check)
 }
 
 // followDataRollback waits for a rollback with data, and ends with the command that undoes it.
