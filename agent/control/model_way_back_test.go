@@ -115,7 +115,7 @@ func (m *clusterModel) checkWay(w modelWay) {
 		}
 	}
 	if !w.withData {
-		m.checkCodeOf(w, after)
+		m.checkCodeOf(w, after.ProjectServices(modelProject))
 	}
 }
 
@@ -144,9 +144,9 @@ func (m *clusterModel) checkVersion(w modelWay, key string, version int) {
 	}
 }
 
-func (m *clusterModel) checkCodeOf(w modelWay, v *fsm.State) {
+func (m *clusterModel) checkCodeOf(w modelWay, services []fsm.Service) {
 	m.stats.checks[promiseWayCode]++
-	for _, sv := range v.ProjectServices(modelProject) {
+	for _, sv := range services {
 		if w.cancels() && sv.StartPending { // it did not run before the rollback either
 			continue
 		}
@@ -227,13 +227,33 @@ func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 		return "canceled after a prune"
 	}
 	m.awaitNone(promiseWayCode, m.containerDifference)
-	m.checkCodeOf(w, m.s)
+	hasFailed := func(sv fsm.Service) bool { return m.failedOnBadImage(w, sv) }
+	m.checkCodeOf(w, slices.DeleteFunc(slices.Clone(m.s.ProjectServices(modelProject)), hasFailed))
 	for _, key := range w.Volumes {
 		if version, known := m.data.expected[key]; known && w.withData { // each write checks that it finds this one
 			m.checkVersion(w, key, version)
 		}
 	}
 	return ""
+}
+
+// failedOnBadImage reports whether a way without data has led a service to an image that cannot run. The history must
+// then show the rollback as failed, and the service must have returned to a good revision.
+func (m *clusterModel) failedOnBadImage(w modelWay, sv fsm.Service) bool {
+	image := m.releases[w.to].services[sv.Name].spec.Image
+	if w.withData || !isBadImage(image) || sv.StartPending {
+		return false
+	}
+	rollback := m.s.History(modelProject).Latest()
+	entry, _ := rollback.Service(sv.Name)
+	showsFailure := rollback.To == w.to && rollback.Result() == fsm.Failed
+	triedImage := slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool {
+		return r.Number == entry.Rollout && r.Spec.Image == image && r.Outcome == fsm.Failed
+	})
+	returnedToGood := slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool {
+		return r.Number == sv.Newest().From && r.Outcome == fsm.Good
+	})
+	return showsFailure && triedImage && returnedToGood
 }
 
 // awaitNone lets the cluster run until a problem is gone.
