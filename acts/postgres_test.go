@@ -30,10 +30,7 @@ func (s *postgresServer) startPgBouncer(t *testing.T) string {
 	t.Helper()
 	path, err := exec.LookPath("pgbouncer")
 	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("no PgBouncer is installed (apt-get install pgbouncer)")
-		}
-		t.Skip("no PgBouncer is installed (apt-get install pgbouncer)")
+		testutil.Missing(t, "no PgBouncer is installed (apt-get install pgbouncer)")
 	}
 	config := filepath.Join(s.Dir, "pgbouncer.ini")
 	err = os.WriteFile(config, []byte(fmt.Sprintf("[databases]\npostgres = host=%s user=acts\n[pgbouncer]\npool_mode = transaction\ndefault_pool_size = 3\nmax_client_conn = 500\nlisten_port = 6432\nlisten_addr =\nunix_socket_dir = %s\nauth_type = any\n", s.Dir, s.Dir)), 0o644)

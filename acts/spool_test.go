@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // TestSpoolErrorIsPermanent checks that a spool keeps failing after space is freed, because its
@@ -15,7 +17,7 @@ import (
 func TestSpoolErrorIsPermanent(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		t.Skip(err)
+		testutil.Missing(t, "%v", err)
 	}
 	defer full.Close()
 	for name, write := range map[string]func(x *spool) error{

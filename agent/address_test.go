@@ -16,7 +16,7 @@ import (
 func TestAddrAutoUsesTheDefaultRoute(t *testing.T) {
 	testutil.SlowTier(t)
 	if os.Getuid() != 0 {
-		t.Skip("a network namespace needs root")
+		testutil.Missing(t, "a network namespace needs root")
 	}
 	done := make(chan struct{})
 	go func() {

@@ -38,7 +38,7 @@ func TestFullRepositoryLosesOnlyExpiredBackups(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skip("needs root")
+		testutil.Missing(t, "needs root")
 	}
 	t.Cleanup(func() { syscall.Unmount(disk, syscall.MNT_DETACH) })
 	request := api.BackupInitRequest{Repository: testutil.ResticRepository(t, filepath.Join(disk, "r")), Password: testutil.ResticPassword}

@@ -21,7 +21,7 @@ func startSFTP(t *testing.T) (url, key, knownHosts string) {
 	testutil.SlowTier(t)
 	sshd, err := exec.LookPath("sshd")
 	if err != nil || os.Geteuid() != 0 || os.MkdirAll("/run/sshd", 0o755) != nil {
-		t.Skip("needs root and sshd: apt install openssh-server")
+		testutil.Missing(t, "needs root and sshd: apt install openssh-server")
 	}
 	file, addr := filepath.Join(t.TempDir(), "key"), testutil.ReserveAddr()
 	keys, err := exec.Command("sh", "-ec", `ssh-keygen -q -t ed25519 -N '' -f "$0"; cat "$0.pub" "$0"`, file).Output()

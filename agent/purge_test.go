@@ -102,10 +102,7 @@ func TestPurgeRemovesFirewallRules(t *testing.T) {
 		if err == nil {
 			return
 		}
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("namespaces and iptables are needed: %v", err)
-		}
-		t.Skipf("needs root and iptables: %v", err)
+		testutil.Missing(t, "needs root and iptables: %v", err)
 	}
 	if os.Geteuid() != 0 {
 		need(errors.New("not root"))

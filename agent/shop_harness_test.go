@@ -139,7 +139,7 @@ func (s *shop) exec(request api.ExecRequest) string {
 func busybox(t *testing.T) string {
 	path, err := exec.LookPath("busybox")
 	if err != nil {
-		t.Skip("needs the package busybox-static")
+		testutil.Missing(t, "needs the package busybox-static")
 	}
 	return path
 }
@@ -147,7 +147,7 @@ func busybox(t *testing.T) string {
 func busyboxImage(t *testing.T) string {
 	testutil.SlowTier(t)
 	if exec.Command("docker", "info").Run() != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and the package docker.io")
+		testutil.Missing(t, "needs root and the package docker.io")
 	}
 	image := fmt.Sprint("orch-test-busybox:", time.Now().UnixNano())
 	script := `mkdir bin && cp "$0" bin && for p in sh echo true wget cat; do ln -s busybox bin/$p; done &&

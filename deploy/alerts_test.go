@@ -13,7 +13,7 @@ import (
 func TestAlertRulesPassPromtool(t *testing.T) {
 	testutil.SlowTier(t)
 	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("needs promtool: apt install prometheus")
+		testutil.Missing(t, "needs promtool: apt install prometheus")
 	}
 	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "testdata/alerts_test.yml"}} {
 		if out, err := exec.CommandContext(t.Context(), "promtool", args...).CombinedOutput(); err != nil {

@@ -15,10 +15,7 @@ func TestDatabaseScript(t *testing.T) {
 	testutil.SlowTier(t)
 	servers, err := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if err != nil || len(servers) == 0 || os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" && os.Getuid() == 0 {
-			t.Fatal("no PostgreSQL server is installed (apt-get install postgresql)")
-		}
-		t.Skip("requires root and a PostgreSQL server (apt-get install postgresql)")
+		testutil.Missing(t, "requires root and a PostgreSQL server (apt-get install postgresql)")
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "testdata/machine.sh", t.TempDir())
 	out, err := cmd.CombinedOutput()

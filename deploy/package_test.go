@@ -108,7 +108,7 @@ func simulateInstall(t *testing.T, installed []string) []string {
 func TestInstallingTheDebRemovesNoPackage(t *testing.T) {
 	testutil.SlowTier(t)
 	if _, err := exec.LookPath("apt-get"); err != nil {
-		t.Skip("needs apt-get")
+		testutil.Missing(t, "needs apt-get")
 	}
 	for name, c := range map[string]struct{ installed, want []string }{
 		"no engine":       {nil, []string{"Inst containerd", "Inst docker.io", "Inst orch"}},

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // A unit is named in up to five places. If one is missed, only an upgraded or uninstalled machine
@@ -45,7 +47,7 @@ func TestEveryUnitIsPackaged(t *testing.T) {
 // needrestart evaluates its configuration as Perl, and matches each unit against override_rc.
 func TestNeedrestartSkipsOrchd(t *testing.T) {
 	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip("needs perl")
+		testutil.Missing(t, "needs perl")
 	}
 	const script = `%nrconf = (override_rc => {qr(^docker) => 0}); do "./package/needrestart.conf"; die $@ if $@;
 		for $unit (@ARGV) { print $unit unless grep { $unit =~ $_ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}} }`

@@ -41,7 +41,7 @@ func startImageContainer(t *testing.T, dockerFlags ...string) imageContainer {
 	testutil.SlowTier(t)
 	testutil.WithoutRace(t)
 	if _, err := exec.LookPath("mmdebstrap"); err != nil || exec.CommandContext(t.Context(), "docker", "info").Run() != nil {
-		t.Skip("requires a Docker Engine and mmdebstrap")
+		testutil.Missing(t, "requires a Docker Engine and mmdebstrap")
 	}
 	start := exec.CommandContext(t.Context(), "sh", "-ec", `image=$(../scripts/machines/postgres-image)
 docker run -d --rm --init --network none --read-only --tmpfs /tmp --tmpfs /databases:mode=1777 -e PGDATA=/tmp/pg "$@" "$image" sleep 1200`, "sh")

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // runWithPrograms runs a script with programs, given as shell code, in place of the installed ones.
@@ -65,7 +67,7 @@ func TestPostgresScriptWrapsOrchctl(t *testing.T) {
 
 func TestOldPatroniIsRefused(t *testing.T) {
 	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("requires dpkg, as in the image")
+		testutil.Missing(t, "requires dpkg, as in the image")
 	}
 	for version, accepted := range map[string]bool{"3.0.2": false, "4.0.6": false, "4.0.7": true, "4.0.10": true, "4.1.0": true} {
 		out, err := runWithPrograms(t, map[string]string{"python3": "echo " + version}, "../cmd/orchctl/internal/postgres/image/member", "check-patroni")

@@ -94,7 +94,7 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 	const childEnv = "ORCH_TEST_NETWORK"
 	if os.Getenv(childEnv) == "" { // run in a separate network namespace, because the test drops packets
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {
-			t.Skip("requires root and iptables")
+			testutil.Missing(t, "requires root and iptables")
 		}
 		cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.run=^TestAckTimeoutIgnoresSlowReader$")
 		cmd.Env = append(os.Environ(), childEnv+"=1")

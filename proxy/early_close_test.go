@@ -129,7 +129,7 @@ func testTruncatedResponseIsDetectable(t *testing.T, via requestPath) {
 			}
 			t.Run(fmt.Sprintf("%s, reset %t", name, reset), func(t *testing.T) {
 				if via.netHTTP && c.version == "1.0" && !strings.Contains(c.head, "Length") {
-					t.Skip("net/http cannot reset a connection, and HTTP/1.0 has no other way to signal truncation")
+					testutil.NotApplicable(t, "net/http cannot reset a connection, and HTTP/1.0 has no other way to signal truncation")
 				}
 				arrived := make(chan struct{})
 				p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {

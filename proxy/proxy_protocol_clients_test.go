@@ -16,10 +16,7 @@ func skipUnlessInstalled(t *testing.T, program string) {
 	t.Helper()
 	testutil.SlowTier(t)
 	if _, err := exec.LookPath(program); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skipf("%s is not installed (apt-get install %[1]s)", program)
+		testutil.Missing(t, "%s is not installed (apt-get install %[1]s)", program)
 	}
 }
 

@@ -142,10 +142,7 @@ func TestSmugglingPastNginx(t *testing.T) {
 	testutil.SlowTier(t)
 	binary, err := exec.LookPath("nginx")
 	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("nginx is not installed (apt-get install nginx-light)")
-		}
-		t.Skip("nginx is not installed (apt-get install nginx-light)")
+		testutil.Missing(t, "nginx is not installed (apt-get install nginx-light)")
 	}
 	dir := t.TempDir()
 	addr := testutil.ReserveAddr()

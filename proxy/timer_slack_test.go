@@ -17,7 +17,7 @@ import (
 func TestTuneSetsTimerSlackOfAllThreads(t *testing.T) {
 	testutil.WithoutRace(t) // which needs cgo
 	if _, _, err := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errors.Is(err, syscall.ENOTSUP) {
-		t.Skip("not supported with cgo")
+		testutil.NotApplicable(t, "not supported with cgo")
 	}
 	Tune()
 	var started, done sync.WaitGroup

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // dialEnv makes the test binary connect to a socket, so that it can do so as another user.
@@ -23,10 +25,7 @@ func TestSocketIsForTheGroup(t *testing.T) {
 		return
 	}
 	if os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("switching users needs root")
-		}
-		t.Skip("switching users needs root")
+		testutil.Missing(t, "switching users needs root")
 	}
 	const group, gid, nobody = "daemon", 1, 65534 // the same on Debian and most other systems
 	// Other users must be able to enter the directory.

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -264,10 +265,7 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 // A directory's owner could replace the files in it.
 func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("changing a directory's owner needs root")
-		}
-		t.Skip("changing a directory's owner needs root")
+		testutil.Missing(t, "changing a directory's owner needs root")
 	}
 	for _, mode := range []os.FileMode{0o700, 0o777 | os.ModeSticky} {
 		dir := t.TempDir()

@@ -306,8 +306,8 @@ func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 
 func TestSnapshotOnFullDiskFreesItsSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-			t.Skip("mounting a small disk requires root; TestFailedSnapshotLeavesNothing covers the cleanup")
+		if os.Geteuid() != 0 {
+			testutil.Missing(t, "mounting a small disk requires root; TestFailedSnapshotLeavesNothing covers the cleanup")
 		}
 		c := newCluster(t, 1, func(_ int, cfg *Config) { mountSmallDisk(t, cfg.Dir) })
 		s := c.leader()

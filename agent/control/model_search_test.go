@@ -202,7 +202,7 @@ func TestFailingHistoryShrinks(t *testing.T) {
 // TestModelOnNewSeeds is 'make simulate-faults'. It reports the first history that breaks each promise.
 func TestModelOnNewSeeds(t *testing.T) {
 	if os.Getenv("MODEL_MINUTES") == "" {
-		t.Skip("run 'make simulate-faults'")
+		testutil.NotApplicable(t, "run 'make simulate-faults'")
 	}
 	minutes, err := strconv.ParseFloat(os.Getenv("MODEL_MINUTES"), 64)
 	if err != nil || !(minutes >= 0) {

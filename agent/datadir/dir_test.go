@@ -50,10 +50,7 @@ func TestUnusableDirectoryIsRejected(t *testing.T) {
 // The owner of the directory or of a key file could replace the keys.
 func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("chown needs root")
-		}
-		t.Skip("chown needs root")
+		testutil.Missing(t, "chown needs root")
 	}
 	dir := filepath.Join(t.TempDir(), "data")
 	f := openDir(t, dir)

@@ -17,7 +17,7 @@ func newNamespace(t *testing.T) func(f func()) {
 	t.Helper()
 	testutil.SlowTier(t)
 	if os.Geteuid() != 0 {
-		t.Skip("a network namespace needs root")
+		testutil.Missing(t, "a network namespace needs root")
 	}
 	calls, done := make(chan func()), make(chan error)
 	t.Cleanup(func() { close(calls) })

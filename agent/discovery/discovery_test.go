@@ -53,7 +53,7 @@ func startNode(t *testing.T, dataDir string, services ...Service) (node *testNod
 	t.Helper()
 	testutil.SlowTier(t)
 	if os.Geteuid() != 0 {
-		t.Skip("adding service addresses requires root")
+		testutil.Missing(t, "adding service addresses requires root")
 	}
 	node = &testNode{services: services, changed: make(chan struct{}, 1)}
 	var served sync.WaitGroup

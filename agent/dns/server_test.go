@@ -56,7 +56,7 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	resolver := subnet + ".53"
 	packets, err := net.ListenPacket("udp", net.JoinHostPort(resolver, "53"))
 	if err != nil {
-		t.Skipf("cannot listen on port 53: %v", err)
+		testutil.Missing(t, "cannot listen on port 53: %v", err)
 	}
 	started := make(chan struct{})
 	r := &dns.Server{PacketConn: packets, NotifyStartedFunc: func() { close(started) }, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {

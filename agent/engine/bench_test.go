@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // BenchmarkDocker measures a restart on the real engine, from the request to the first response, in
 // ms. Run it with -benchtime 10x on an idle machine.
 func BenchmarkDocker(b *testing.B) {
 	if service.image == "" {
-		b.Skip("no Docker Engine here")
+		testutil.Missing(b, "no Docker Engine here")
 	}
 	d, err := NewDocker("")
 	if err != nil {

@@ -20,7 +20,7 @@ func engineWithoutCPUQuota(t *testing.T) *testutil.Engine {
 	t.Helper()
 	const controller = "/sys/fs/cgroup/cpu"
 	if _, err := os.Stat(filepath.Join(controller, "cpu.cfs_quota_us")); err != nil || os.Geteuid() != 0 {
-		t.Skip("hiding the cpu controller from one engine needs root and cgroup v1")
+		testutil.NotApplicable(t, "hiding the cpu controller from one engine needs root and cgroup v1")
 	}
 	runtime.LockOSThread() // never unlocked, so the thread and its namespace end with the test
 	mustAll(t, unix.Unshare(unix.CLONE_NEWNS))

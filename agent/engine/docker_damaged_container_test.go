@@ -15,7 +15,7 @@ func TestContainerThatCannotBeInspectedIsRemoved(t *testing.T) {
 	failOn(t, d.Load(ctx, imageArchive(t, tar.Header{Name: "program", Size: 1})))
 	links := engineFiles(e, "link")
 	if len(links) == 0 {
-		t.Skip("the installed engine does not use an overlay driver of the classic store")
+		testutil.NotApplicable(t, "the installed engine does not use an overlay driver of the classic store")
 	}
 	for _, path := range links { // as a power cut leaves them
 		failOn(t, os.Truncate(path, 0))

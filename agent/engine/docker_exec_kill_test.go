@@ -39,7 +39,7 @@ func processesIn(t *testing.T, d *Docker, id string) string {
 // The test service does not reap orphans, so each one that a kill leaves to it stays as a zombie.
 func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root may stop the processes of a container")
+		testutil.Missing(t, "only root may stop the processes of a container")
 	}
 	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)

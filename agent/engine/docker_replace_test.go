@@ -94,5 +94,5 @@ func killProxy(t *testing.T, s Spec) {
 			return
 		}
 	}
-	t.Skip("needs root and an engine with docker-proxy")
+	testutil.Missing(t, "needs root and an engine with docker-proxy")
 }

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // volumeFixture is a Docker engine with a volume directory and an image of its own.
@@ -28,7 +30,7 @@ type volumeFixture struct {
 func newVolumeFixture(t *testing.T, instructions ...string) volumeFixture {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can inspect and remove the files of other users")
+		testutil.Missing(t, "only root can inspect and remove the files of other users")
 	}
 	b := volumeFixture{engineFixture: dockerFixture(t), dir: filepath.Join(t.TempDir(), "volumes")}
 	b.d = b.engineUnderTest.(*Docker)

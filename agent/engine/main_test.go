@@ -118,7 +118,7 @@ func newTestDocker(t *testing.T) *Docker {
 	t.Helper()
 	testutil.SlowTier(t)
 	if service.image == "" {
-		t.Skip("no Docker Engine here")
+		testutil.Missing(t, "no Docker Engine here")
 	}
 	d, err := NewDocker("")
 	if err != nil {

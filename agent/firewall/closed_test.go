@@ -200,7 +200,7 @@ func TestClosedNetworkHoldsWithoutTheNATRules(t *testing.T) {
 
 func TestClosedNetworkDropsIPv6(t *testing.T) {
 	if _, err := os.Stat("/proc/net/if_inet6"); err != nil {
-		t.Skipf("a kernel without IPv6: %v", err)
+		testutil.NotApplicable(t, "a kernel without IPv6: %v", err)
 	}
 	network := newClosedNetwork(t)
 	network.ip("node", "addr add fd78::1/64 dev "+network.bridge+" nodad")
@@ -268,7 +268,7 @@ func TestClosedRulesStayUntilTheLastContainerIsGone(t *testing.T) {
 
 func TestBrokenIP6TablesFailsOnlyTheRehearsal(t *testing.T) {
 	if _, err := os.Stat("/proc/net/if_inet6"); err != nil {
-		t.Skipf("a kernel without IPv6: %v", err)
+		testutil.NotApplicable(t, "a kernel without IPv6: %v", err)
 	}
 	network, dir := newClosedNetwork(t), t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ip6tables-save"), []byte("#!/bin/sh\nexit 1\n"), 0o700); err != nil {

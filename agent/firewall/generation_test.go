@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // useCountingIptables puts one backend of iptables first in $PATH, and returns a function that
@@ -18,7 +20,7 @@ func useCountingIptables(t *testing.T, kind string) func() int {
 	for _, verb := range []string{"", "-save", "-restore"} {
 		program, err := exec.LookPath("iptables-" + kind + verb)
 		if err != nil {
-			t.Skip(err)
+			testutil.Missing(t, "%v", err)
 		}
 		script := fmt.Sprintf("#!/bin/sh\necho >>\"$0.runs\"\nexec %s \"$@\"\n", program)
 		if err := os.WriteFile(filepath.Join(dir, "iptables"+verb), []byte(script), 0o755); err != nil {
@@ -40,7 +42,7 @@ func TestRulesAreListedOnlyAfterAChange(t *testing.T) {
 			network := newTestNetwork(t)
 			listings := useCountingIptables(t, kind)
 			if err := network.runIn("node", func() error { _, err := runCommand("", "iptables", "-N", "OTHERS"); return err }); err != nil {
-				t.Skipf("this kernel lacks the backend: %v", err)
+				testutil.NotApplicable(t, "this kernel lacks the backend: %v", err)
 			}
 			f := testFirewall(t, func(c *Config) { c.Address = netip.MustParseAddr(nodeAddr) })
 			peers := parseAddrs(nodeAddr)

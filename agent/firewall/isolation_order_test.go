@@ -59,8 +59,8 @@ func newIsolatedNetwork(t *testing.T) (*testNetwork, *Isolation) {
 // Of two nat chains with the same priority, the kernel runs the one that was added last first.
 func TestIsolationHoldsIfDockerTranslatesFirst(t *testing.T) {
 	network, iso := newIsolatedNetwork(t)
-	if _, err := exec.LookPath("nft"); err != nil && os.Getenv("CI") != "true" {
-		t.Skip("needs the package nftables")
+	if _, err := exec.LookPath("nft"); err != nil {
+		testutil.Missing(t, "needs the package nftables")
 	}
 	var wanted atomic.Pointer[Isolation]
 	wanted.Store(iso)

@@ -268,7 +268,7 @@ func TestContainersOnUnknownBridgeStayReachable(t *testing.T) {
 // IPv6 has its own tables, and connections usually arrive through Docker's userland proxy.
 func TestIPv6PortsAreProtected(t *testing.T) {
 	if _, err := os.Stat("/proc/net/if_inet6"); err != nil {
-		t.Skipf("a kernel without IPv6: %v", err)
+		testutil.NotApplicable(t, "a kernel without IPv6: %v", err)
 	}
 	network := newTestNetwork(t)
 	const node = "fd77::1"

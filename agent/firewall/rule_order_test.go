@@ -2,7 +2,6 @@ package firewall
 
 import (
 	"net/netip"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -107,8 +106,8 @@ func withoutOurRules(listing string) (out string) {
 
 func TestIsolationHoldsIfAnotherProgramAcceptsFirst(t *testing.T) {
 	network, iso := newIsolatedNetwork(t)
-	if _, err := exec.LookPath("nft"); err != nil && os.Getenv("CI") != "true" {
-		t.Skip("needs the package nftables")
+	if _, err := exec.LookPath("nft"); err != nil {
+		testutil.Missing(t, "needs the package nftables")
 	}
 	peer := neighborAddrs["peer"] + ":8002"
 	network.serve("peer", peer)

@@ -69,10 +69,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 		if err == nil {
 			return
 		}
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("namespaces and iptables are needed: %v", err)
-		}
-		t.Skipf("needs root, iproute2 and iptables: %v", err)
+		testutil.Missing(t, "needs root, iproute2 and iptables: %v", err)
 	}
 	if os.Geteuid() != 0 {
 		need(errors.New("not root"))

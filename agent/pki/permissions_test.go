@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // TestCheckOwner matters because a file's owner can replace it regardless of its mode.
@@ -24,10 +26,7 @@ func TestCheckOwner(t *testing.T) {
 		t.Errorf("missing file: err = %v, want ErrNotExist", err)
 	}
 	if os.Geteuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("chown requires root")
-		}
-		t.Skip("chown requires root")
+		testutil.Missing(t, "chown requires root")
 	}
 	for path, want := range map[string]string{file: "chown 0 " + file + "'", dir: "chown 0 " + dir + " " + dir + "/*'"} {
 		if err := os.Chown(path, 65534, 0); err != nil {

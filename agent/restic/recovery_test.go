@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 func nthCopy(n uint64) Snapshot {
@@ -115,7 +117,7 @@ func TestForgetGivesUpOnAFileThatCannotBeDeleted(t *testing.T) {
 	s := backUp(t, r, newVolume(t), sample)
 	path := snapshotFile(t, r, s.ID)
 	if err := unix.Mount(path, path, "", unix.MS_BIND, ""); err != nil {
-		t.Skip("needs root")
+		testutil.Missing(t, "needs root")
 	}
 	defer unix.Unmount(path, unix.MNT_DETACH)
 	if err := r.Forget(t.Context(), []string{s.ID}); !errors.Is(err, errRetries) || countLocks(r) != 0 {

@@ -195,7 +195,7 @@ func TestSnapshotWithADeviceNodeIsNotRestored(t *testing.T) {
 	t.Parallel()
 	volume := newVolume(t)
 	if err := unix.Mknod(filepath.Join(volume, "null"), unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3))); err != nil {
-		t.Skip("needs root")
+		testutil.Missing(t, "needs root")
 	}
 	r, dir := newRepository(t), filepath.Join(t.TempDir(), "new")
 	if err := r.Restore(t.Context(), backUp(t, r, volume, sample), dir, 0); err == nil || !strings.Contains(err.Error(), "device node") || exists(dir) {

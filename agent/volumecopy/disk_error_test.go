@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 func TestOnlyADiskErrorRemovesTheTargetFile(t *testing.T) {
@@ -44,7 +46,7 @@ func TestExportDoesNotLinkToANameThatItSkipped(t *testing.T) {
 
 	// A lease makes the open fail, as a bad disk would.
 	if _, err := unix.FcntlInt(first.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
-		t.Skipf("the file system has no leases: %v", err)
+		testutil.NotApplicable(t, "the file system has no leases: %v", err)
 	}
 	if err := e.writeEntry(int(root.Fd()), "first", top.child("first")); err == nil {
 		t.Fatal("the leased file was exported, want an error")

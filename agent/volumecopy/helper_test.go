@@ -17,6 +17,8 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 const helperArgument = "volume-helper"
@@ -46,7 +48,7 @@ const (
 func listenAsSystemd(t *testing.T, capabilities string) (Copier, <-chan *os.Process) {
 	requireRoot(t)
 	if _, err := exec.LookPath("setpriv"); err != nil {
-		t.Skip("needs setpriv of util-linux")
+		testutil.Missing(t, "needs setpriv of util-linux")
 	}
 	self, err := os.Executable()
 	must(t, err)

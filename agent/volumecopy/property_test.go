@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"orch/scripts/testutil"
 )
 
 // treeEditor makes random changes to a tree. Few names make clashes likely; an edit that the kernel
@@ -196,6 +198,6 @@ func TestImportRestoresAnyExport(t *testing.T) {
 
 func skipWithoutUserXattrs(t *testing.T, dir string) {
 	if err := unix.Setxattr(dir, "user.a", nil, 0); err != nil {
-		t.Skipf("tmpfs has user attributes since Linux 6.6: %v", err)
+		testutil.NotApplicable(t, "tmpfs has user attributes since Linux 6.6: %v", err)
 	}
 }

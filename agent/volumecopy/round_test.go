@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 func TestRoundKeepsEveryKindOfEntry(t *testing.T) {
@@ -67,7 +69,7 @@ func requireTrustedTimes(t *testing.T, dir string) {
 	must(t, err)
 	defer root.Close()
 	if !protectMappedPages(int(root.Fd())) {
-		t.Skip("needs ext4, XFS or btrfs")
+		testutil.NotApplicable(t, "needs ext4, XFS or btrfs")
 	}
 }
 

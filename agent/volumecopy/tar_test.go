@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 func requireHolesKept(t *testing.T, dir string) {
@@ -45,7 +47,7 @@ func TestExportThenImportKeepsEveryKindOfEntry(t *testing.T) {
 func runGNUTar(t *testing.T, input []byte, args ...string) []byte {
 	t.Helper()
 	if version, _ := exec.Command("tar", "--version").Output(); !bytes.Contains(version, []byte("GNU tar")) {
-		t.Skip("needs GNU tar")
+		testutil.Missing(t, "needs GNU tar")
 	}
 	var stderr bytes.Buffer
 	cmd := exec.Command("tar", args...)

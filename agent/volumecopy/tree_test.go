@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 // testingT is what *testing.T and *rapid.T have in common.
@@ -37,7 +39,7 @@ func must(t testingT, err error) {
 
 func requireRoot(t testing.TB) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testutil.Missing(t, "needs root")
 	}
 }
 
@@ -45,7 +47,7 @@ func requireRoot(t testing.TB) {
 func mountTmpfs(t testing.TB, options string) string {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, options); err != nil {
-		t.Skipf("cannot mount a tmpfs: %v", err)
+		testutil.Missing(t, "cannot mount a tmpfs: %v", err)
 	}
 	t.Cleanup(func() { must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	return dir

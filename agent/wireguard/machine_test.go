@@ -58,7 +58,7 @@ func newMachine(t testing.TB, v *fsm.State, addr string) *machine {
 	}()
 	t.Cleanup(func() { close(m.calls) })
 	if err := m.run(func() error { m.thread = syscall.Gettid(); return syscall.Unshare(syscall.CLONE_NEWNET) }); err != nil {
-		t.Skipf("cannot create a network namespace: %v", err)
+		testutil.Missing(t, "cannot create a network namespace: %v", err)
 	}
 	t.Cleanup(func() { must(t, m.run(func() error { return Remove(dir, v.ClusterID, id) })) })
 	key, err := loadKey(dir)
@@ -89,8 +89,8 @@ func newPair(t testing.TB, prefix string) (a, b *machine) {
 				os.WriteFile("/proc/sys/net/ipv4/conf/all/rp_filter", []byte("1"), 0o600), serveEcho(t))
 		}))
 		err := m.run(m.configure)
-		if errors.Is(err, exec.ErrNotFound) && os.Getenv("CI") != "true" {
-			t.Skip(err)
+		if errors.Is(err, exec.ErrNotFound) {
+			testutil.Missing(t, "%v", err)
 		}
 		must(t, err)
 	}

@@ -71,7 +71,7 @@ func TestContainersLeaveFromThePrimaryAddress(t *testing.T) {
 	const inNamespace = "ORCH_TEST_NETWORK"
 	if os.Getenv(inNamespace) == "" {
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {
-			t.Skip("needs root and iptables")
+			testutil.Missing(t, "needs root and iptables")
 		}
 		cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), inNamespace+"=1")

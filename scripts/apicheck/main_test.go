@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // releasedStore uses a library that cannot be loaded, as a release does whose dependency was dropped.
@@ -45,7 +47,7 @@ func newRepository(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
 	if _, err := runCommand(root, "git", "init"); err != nil {
-		t.Skipf("needs git: %v", err)
+		testutil.Missing(t, "needs git: %v", err)
 	}
 	writeFile(t, root, "go.mod", "module orch\n\ngo 1.26\n")
 	writeFile(t, root, "store/store.go", releasedStore)

@@ -27,10 +27,10 @@ import (
 func applicationsImage(t *testing.T, packages ...string) (wait func() string) {
 	t.Helper()
 	if binaries.Engine != "docker" {
-		t.Skip("no Docker Engine")
+		testutil.Missing(t, "no Docker Engine")
 	}
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
-		t.Skip("no mmdebstrap: apt-get install mmdebstrap")
+		testutil.Missing(t, "no mmdebstrap: apt-get install mmdebstrap")
 	}
 	args := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"",
 		"--dpkgopt=force-unsafe-io",

@@ -58,7 +58,7 @@ func backupPhases() []backupPhase {
 func skipUnlessBackupChaos(t *testing.T) {
 	t.Helper()
 	if os.Getenv("CHAOS_BACKUPS") == "" {
-		t.Skip("run it with 'make chaos-backups'")
+		testutil.NotApplicable(t, "run it with 'make chaos-backups'")
 	}
 	if _, err := exec.LookPath("restic"); err != nil || os.Geteuid() != 0 {
 		t.Fatal("needs root and the package restic")

@@ -102,7 +102,7 @@ func buildRelease(t *testing.T, commit string) string {
 func buildReleasedProgram(t *testing.T, commit, program string) string {
 	t.Helper()
 	if _, err := runCommand("git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-		t.Skipf("this checkout does not have the release %s (git fetch --unshallow): %v", commit, err)
+		testutil.Missing(t, "this checkout does not have the release %s (git fetch --unshallow): %v", commit, err)
 	}
 	return buildOnce(t, program+" of "+commit, func() (string, error) {
 		cache, err := os.UserCacheDir()
@@ -147,7 +147,7 @@ var baseImages sync.Map
 func sharedImage(t *testing.T, name string, build func(dir, image string) error) string {
 	t.Helper()
 	if binaries.Engine != "docker" {
-		t.Skip("needs a Docker Engine")
+		testutil.Missing(t, "needs a Docker Engine")
 	}
 	base := buildOnce(t, "the image "+name, func() (string, error) {
 		image := binaries.Image + "-base-" + name
@@ -190,7 +190,7 @@ func testdataImage(t *testing.T, name string) string {
 func derivedImage(t *testing.T, name string, lines ...string) string {
 	t.Helper()
 	if binaries.Engine != "docker" {
-		t.Skip("needs a Docker Engine")
+		testutil.Missing(t, "needs a Docker Engine")
 	}
 	tag := binaries.Image + "-" + name
 	cmd := exec.CommandContext(t.Context(), "docker", "build", "-q", "-t", tag, "-")

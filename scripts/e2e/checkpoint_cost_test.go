@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // migratingFile has a database, and a service whose every version runs a migration.
@@ -39,7 +40,7 @@ x-orch: {backup: {every: 24h}}
 func TestCheckpointCost(t *testing.T) {
 	runAlone(t, isBenchmark)
 	if os.Getenv("BENCH_CHECKPOINTS") == "" {
-		t.Skip("run 'make bench-checkpoints'")
+		testutil.NotApplicable(t, "run 'make bench-checkpoints'")
 	}
 	const files, changed, runs = 1000, 10, 5
 	disk := t.TempDir() // on tmpfs, each round would read all files instead of the changed ones

@@ -68,7 +68,7 @@ func (l lostCluster) files(t *testing.T) map[string]string {
 // when it is gone, with an image that then exists only in the repository.
 func TestClusterIsRestoredFromItsRepository(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can read the volumes")
+		testutil.Missing(t, "only root can read the volumes")
 	}
 	runParallel(t)
 	dir := t.TempDir()

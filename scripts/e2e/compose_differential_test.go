@@ -25,10 +25,7 @@ import (
 func TestSameAsCompose(t *testing.T) {
 	runParallel(t)
 	image := busyboxImage(t)
-	programs, err := testutil.Debian13Programs(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	programs := debian13Programs(t)
 	c := newVolumeCluster(t, 3, image)
 	sources, err := os.ReadDir("testdata/compose")
 	c.must(err)
@@ -63,15 +60,26 @@ func TestSameAsCompose(t *testing.T) {
 	}
 }
 
+// debian13Programs returns the directory that has Debian 13's Docker Compose.
+func debian13Programs(t *testing.T) string {
+	t.Helper()
+	if _, err := exec.LookPath("mmdebstrap"); err != nil {
+		testutil.Missing(t, "needs mmdebstrap (apt-get install mmdebstrap)")
+	}
+
+	programs, err := testutil.Debian13Programs(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return programs
+}
+
 // busyboxImage builds the image of testdata/busybox.sh.
 func busyboxImage(t *testing.T) string {
 	t.Helper()
 	_, err := os.Stat("/usr/share/doc/busybox-static")
-	if _, lookErr := exec.LookPath("mmdebstrap"); errors.Join(err, lookErr) != nil || binaries.Engine != "docker" || os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("busybox-static, mmdebstrap, a Docker Engine or root is missing")
-		}
-		t.Skip("needs root, a Docker Engine and two packages (apt-get install busybox-static mmdebstrap)")
+	if err != nil || binaries.Engine != "docker" || os.Getuid() != 0 {
+		testutil.Missing(t, "needs root, a Docker Engine and BusyBox (apt-get install busybox-static)")
 	}
 	return sharedImage(t, "busybox", func(dir, image string) error {
 		return runBuild(".", "sh", "testdata/busybox.sh", dir, image)

@@ -72,7 +72,7 @@ func TestAPIContractWithSeparateUsersService(t *testing.T) {
 func TestImageContainsOnlyActs(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
-		t.Skip("no Docker Engine")
+		testutil.Missing(t, "no Docker Engine")
 	}
 	for field, want := range map[string]string{
 		"{{.Config.User}}":            "10001:10001",

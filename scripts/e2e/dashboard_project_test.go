@@ -34,7 +34,7 @@ type projectDashboard struct {
 // TestDashboardProjects undoes a release and its migration from the project's page, as users of each role.
 func TestDashboardProjects(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can read the volumes")
+		testutil.Missing(t, "only root can read the volumes")
 	}
 	runParallel(t)
 	d := projectDashboard{b: startBrowser(t), cluster: newVolumeCluster(t, 2, testdataImage(t, "notes"))}

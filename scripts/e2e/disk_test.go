@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // A leader whose disk is full steps down, keeps serving and reports the problem. It recovers
@@ -109,10 +110,7 @@ func TestDrainNodeWithFullDisk(t *testing.T) {
 func clusterWithSmallDisk(t *testing.T, containers int) (c *cluster, ctx context.Context, leader, small *testcluster.Node) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("a small disk can only be mounted by root")
-		}
-		t.Skip("a small disk can only be mounted by root")
+		testutil.Missing(t, "a small disk can only be mounted by root")
 	}
 	c, ctx = startCluster(t, 3, actsSpec(containers, containers))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), containers); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // Containers are checked by TCP connection, by a command that their own node runs, or not at all.
@@ -15,7 +16,7 @@ import (
 func TestHealthCheckTypes(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
-		t.Skip("health commands need a Docker Engine")
+		testutil.Missing(t, "health commands need a Docker Engine")
 	}
 	c, ctx := startCluster(t, 2, "")
 	apply := func(name, health string) {

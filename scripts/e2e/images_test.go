@@ -25,7 +25,7 @@ import (
 func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*cluster, context.Context) {
 	t.Helper()
 	if binaries.Engine != "docker" || os.Getuid() != 0 {
-		t.Skip("a Docker Engine per node needs Docker and root")
+		testutil.Missing(t, "a Docker Engine per node needs Docker and root")
 	}
 	ctx, cancel := context.WithTimeout(testutil.InterruptibleContext(t), 15*time.Minute)
 	t.Cleanup(cancel)
@@ -115,7 +115,7 @@ func startRegistry(t *testing.T) (addr string, stop func()) {
 	t.Helper()
 	binary, err := exec.LookPath("docker-registry")
 	if err != nil {
-		t.Skip("no docker-registry is installed")
+		testutil.Missing(t, "no docker-registry is installed")
 	}
 	addr = fmt.Sprint("127.0.0.1:", testutil.ReservePort())
 	dir := t.TempDir()

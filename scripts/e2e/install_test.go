@@ -136,7 +136,7 @@ func TestInstalledFilesWork(t *testing.T) {
 		t.Errorf("the installed acts would have separate data on each machine:\n%s", spec)
 	}
 	if binaries.Engine != "docker" {
-		t.Skip("building the image needs a Docker Engine")
+		testutil.Missing(t, "building the image needs a Docker Engine")
 	}
 
 	c, ctx := startCluster(t, 1, "")
@@ -169,10 +169,10 @@ func TestInstalledByRPM(t *testing.T) {
 	arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(os.Getenv("PACKAGE")), "orch-*."+arch+".rpm"))
 	if err != nil || os.Getenv("PACKAGE") == "" || len(files) != 1 {
-		t.Skip("PACKAGE is not set to a .deb with an .rpm next to it: run make package")
+		testutil.NotApplicable(t, "PACKAGE is not set to a .deb with an .rpm next to it: run make package")
 	}
 	if _, err := exec.LookPath("rpm"); err != nil || os.Getuid() != 0 {
-		t.Skip("needs root and rpm (apt-get install rpm)")
+		testutil.Missing(t, "needs root and rpm (apt-get install rpm)")
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh",
 		"testdata/rpm.sh", t.TempDir(), files[0])

@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/worker"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // TestIsolationCost is a benchmark. It alternates between an open and an isolated project on one node,
@@ -21,7 +22,7 @@ import (
 func TestIsolationCost(t *testing.T) {
 	runAlone(t, isBenchmark)
 	if os.Getenv("BENCH_ISOLATION") == "" {
-		t.Skip("run make bench-isolation")
+		testutil.NotApplicable(t, "run make bench-isolation")
 	}
 	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
 	c.ctl("project", "create", "p0")

@@ -18,7 +18,7 @@ import (
 // startCallerCluster starts nodes for services of testdata/caller.
 func startCallerCluster(t *testing.T, nodes int, configure func(*testcluster.Node)) *cluster {
 	if os.Geteuid() != 0 {
-		t.Skip("service addresses and firewall rules need root")
+		testutil.Missing(t, "service addresses and firewall rules need root")
 	}
 	image := testdataImage(t, "caller")
 	c, _ := startClusterWith(t, nodes, "", configure)

@@ -131,7 +131,7 @@ func (d dualStackNode) checkServiceAddresses() {
 
 func newDualStackNode(t *testing.T) dualStackNode {
 	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
+		testutil.Missing(t, "network namespaces need root")
 	}
 	d := dualStackNode{cluster: newCluster(t, t.Context(), testcluster.New(binariesFor(t), testutil.TempDir(t), 0))}
 	d.waitTime = 20 * time.Second

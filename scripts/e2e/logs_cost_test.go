@@ -15,11 +15,12 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 func skipUnlessLogsBenchmark(t *testing.T) {
 	if os.Getenv("BENCH_LOGS") == "" {
-		t.Skip("run make bench-logs")
+		testutil.NotApplicable(t, "run make bench-logs")
 	}
 }
 

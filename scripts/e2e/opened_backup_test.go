@@ -29,7 +29,7 @@ x-orch: {backup: {every: 24h}}
 // TestDeletedRowsGuide runs the commands of "Get deleted rows back" in docs/backups.md.
 func TestDeletedRowsGuide(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can close a network")
+		testutil.Missing(t, "only root can close a network")
 	}
 	runParallel(t)
 	dir := t.TempDir()

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // pausingCompose is nginx in front of a slow service with a volume, and a TCP service. Both wait for
@@ -61,10 +62,7 @@ func nginxImage(t *testing.T, conf string) string {
 	t.Helper()
 	base := busyboxImage(t)
 	if _, err := os.Stat("/usr/sbin/nginx"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("needs nginx (apt-get install nginx-light)")
+		testutil.Missing(t, "needs nginx (apt-get install nginx-light)")
 	}
 	dir, image := t.TempDir(), base+"-nginx"
 	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(conf), 0o644); err != nil {
@@ -87,7 +85,7 @@ func TestPlannedPauseFailsNoRequest(t *testing.T) {
 	runParallel(t)
 	useRaceDetector(t)
 	if testcluster.ProxyPort() != "80" {
-		t.Skip("service addresses need root")
+		testutil.Missing(t, "service addresses need root")
 	}
 	file := strings.ReplaceAll(pausingCompose, "NGINX", nginxImage(t, pausingNginxConf))
 	c := newVolumeCluster(t, 2, testdataImage(t, "notes"))

@@ -40,12 +40,8 @@ type netNamespace struct {
 func newNetNamespace(t *testing.T) *netNamespace {
 	t.Helper()
 	need := func(err error) {
-		switch {
-		case err == nil:
-		case os.Getenv("CI") == "true":
-			t.Fatalf("namespaces, iptables and Docker are needed: %v", err)
-		default:
-			t.Skipf("needs root, iproute2, iptables and Docker: %v", err)
+		if err != nil {
+			testutil.Missing(t, "needs root, iproute2, iptables and Docker: %v", err)
 		}
 	}
 	if os.Geteuid() != 0 {

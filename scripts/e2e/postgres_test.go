@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // postgresScenario is three nodes on which the script deploy/postgres/postgres runs.
@@ -62,7 +64,7 @@ func (c postgresScenario) expectFailure(script, want string) {
 // gives two projects a database each, and recovers them in new clusters.
 func TestPostgresRecipe(t *testing.T) {
 	if os.Getenv("POSTGRES") == "" {
-		t.Skip("takes several minutes: run make test-postgres")
+		testutil.NotApplicable(t, "takes several minutes: run make test-postgres")
 	}
 	runParallel(t)
 	dir := t.TempDir()

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // upgradeGuideOverride adds the application that the guide only mentions, and shortens the rollouts.
@@ -113,10 +114,7 @@ func importLocalPostgres(t *testing.T) (repository, oldMajor string) {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/1[0-7]/bin/initdb") // the pattern is valid
 	if len(found) == 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("no PostgreSQL server up to version 17 is installed (apt-get install postgresql)")
-		}
-		t.Skip("needs a PostgreSQL server up to version 17 (apt-get install postgresql)")
+		testutil.Missing(t, "needs a PostgreSQL server up to version 17 (apt-get install postgresql)")
 	}
 	oldMajor = filepath.Base(filepath.Dir(filepath.Dir(found[0])))
 	repository = fmt.Sprintf("orch-test-%08x/postgres", rand.Uint32())

@@ -45,7 +45,7 @@ func newPreviewBenchmark(t *testing.T, image string) (c *cluster, file string) {
 
 func previewBenchmarkImage(t *testing.T) string {
 	if os.Getenv("BENCH_PREVIEWS") == "" {
-		t.Skip("run make bench-previews")
+		testutil.NotApplicable(t, "run make bench-previews")
 	}
 	return testdataImage(t, "notes")
 }
@@ -55,8 +55,7 @@ func previewBenchmarkImage(t *testing.T) string {
 func TestWakeCost(t *testing.T) {
 	runAlone(t, isBenchmark)
 	c, file := newPreviewBenchmark(t, previewBenchmarkImage(t))
-	programs, err := testutil.Debian13Programs(t.Context())
-	c.must(err)
+	programs := debian13Programs(t)
 	composeFile := filepath.Join(t.TempDir(), "compose.yaml")
 	c.must(os.WriteFile(composeFile, []byte(strings.NewReplacer("IMAGE", c.image, "127.0.0.1:PORT", c.via.IP+":18000").Replace(benchmarkFile)), 0o600))
 	compose := func(args ...string) {

@@ -47,7 +47,7 @@ var dataRollbackCommand = regexp.MustCompile(`orchctl (rollback -p shop --with-d
 // before its migration, and back.
 func TestFailedMigrationIsUndone(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can read the volumes")
+		testutil.Missing(t, "only root can read the volumes")
 	}
 	runParallel(t)
 	dir := t.TempDir()

@@ -69,7 +69,7 @@ func (c *cluster) awaitCurl(n *testcluster.Node, status string, args ...string) 
 
 func TestProxyOptionsThroughEveryNode(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("needs the package curl")
+		testutil.Missing(t, "needs the package curl")
 	}
 	runParallel(t)
 	open := statelessSpec(2, 2) + "ports: [{public: 7311, container: 8000}]\n"

@@ -21,7 +21,7 @@ import (
 func TestActsWaitsForItsDatabase(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
-		t.Skip("undeclared ports need a Docker Engine")
+		testutil.Missing(t, "undeclared ports need a Docker Engine")
 	}
 	db := testutil.NewPostgres(t)
 	c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // startPOSTs creates categories through each node, one at a time, until stop is called. Any status
@@ -340,7 +341,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if binaries.Engine != "docker" {
-		t.Skip("removing the machine's containers needs a Docker Engine")
+		testutil.Missing(t, "removing the machine's containers needs a Docker Engine")
 	}
 	lost := c.Nodes[2]
 	gone := containerIDs(t, ctx, rowsOn(rows, lost.ID))

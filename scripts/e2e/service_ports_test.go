@@ -41,7 +41,7 @@ ports: [{public: 8900, container: 3000}%s]
 func TestEveryPortIsReachable(t *testing.T) {
 	runParallel(t)
 	if testcluster.ProxyPort() != "80" {
-		t.Skip("service addresses need root")
+		testutil.Missing(t, "service addresses need root")
 	}
 	image := testdataImage(t, "ports")
 	c, ctx := startClusterWith(t, 3, "", func(n *testcluster.Node) {

@@ -24,7 +24,7 @@ import (
 func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
-		t.Skip("removing a lost node's containers needs a Docker Engine")
+		testutil.Missing(t, "removing a lost node's containers needs a Docker Engine")
 	}
 	db := testutil.NewPostgres(t)
 	c, ctx := startClusterWith(t, 3, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })

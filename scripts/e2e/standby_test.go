@@ -15,6 +15,7 @@ import (
 
 	"orch/fsm"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // standbyCopy is a copy that 'orchctl volume backup' has made.
@@ -59,7 +60,7 @@ func (s standbyCopy) lines(volume, file string) []string {
 // one alone, and a copy that is deleted or drained is replaced.
 func TestStandbyCopies(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can read the copies")
+		testutil.Missing(t, "only root can read the copies")
 	}
 	runParallel(t)
 	useRaceDetector(t)
@@ -154,7 +155,7 @@ func TestStandbyCopyOnOneNode(t *testing.T) {
 func TestMeasureFreeze(t *testing.T) {
 	runAlone(t, isBenchmark)
 	if os.Getenv("BENCH_FREEZE") == "" {
-		t.Skip("run 'make bench-freeze'")
+		testutil.NotApplicable(t, "run 'make bench-freeze'")
 	}
 	const files, changed, runs = 1000, 10, 5
 	disk := t.TempDir() // the nodes' own directories may be on tmpfs, where every file is read in each round

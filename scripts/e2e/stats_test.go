@@ -22,7 +22,7 @@ import (
 // cluster step by step while Prometheus evaluates deploy/alerts.yml.
 func TestStatsAndAlerts(t *testing.T) {
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("needs Prometheus: apt install prometheus")
+		testutil.Missing(t, "needs Prometheus: apt install prometheus")
 	}
 	runParallel(t)
 	c, ctx := startCluster(t, 3, statelessSpec(2, 2))

@@ -107,7 +107,7 @@ func TestTakeOverFromComposeV1(t *testing.T) {
 	skipUnlessTakeOverProof(t)
 	runParallel(t)
 	if version, _ := exec.Command("docker-compose", "version", "--short").Output(); !strings.HasPrefix(string(version), "1.") {
-		t.Skip("needs Compose v1 (apt-get install docker-compose, on Debian 12)")
+		testutil.Missing(t, "needs Compose v1 (apt-get install docker-compose, on Debian 12)")
 	}
 	a := startOldApplication(t, "docker-compose", 3)
 	a.ctl("project", "create", a.name) // it is isolated, so its names differ from the file's
@@ -122,16 +122,13 @@ func TestTakeOverFromComposeV1(t *testing.T) {
 
 func skipUnlessTakeOverProof(t *testing.T) {
 	if os.Getenv("TAKE_OVER") == "" {
-		t.Skip("belongs to make release-check")
+		testutil.NotApplicable(t, "belongs to make release-check")
 	}
 }
 
 func composeV2(t *testing.T) string {
 	busyboxImage(t) // it skips the test if a program is missing
-	programs, err := testutil.Debian13Programs(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	programs := debian13Programs(t)
 	return filepath.Join(programs, "docker-compose")
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"orch/fsm"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // moveScenario moves the volume of a service that is receiving writes. Source, target and leader
@@ -54,7 +55,7 @@ func TestMoveSurvivesKilledTarget(t *testing.T) {
 // TestVolumeChaos injects faults into each phase of a move; see docs/chaos.md.
 func TestVolumeChaos(t *testing.T) {
 	if os.Getenv("CHAOS_VOLUMES") == "" {
-		t.Skip("run it with 'make chaos-volumes'")
+		testutil.NotApplicable(t, "run it with 'make chaos-volumes'")
 	}
 	image := testdataImage(t, "notes")
 	add := func(name string, run func(*moveScenario)) {
@@ -84,10 +85,7 @@ func TestVolumeChaos(t *testing.T) {
 func newMoveScenario(t *testing.T, image string) *moveScenario {
 	t.Helper()
 	if os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("only root can hold a move in a phase")
-		}
-		t.Skip("only root can hold a move in a phase")
+		testutil.Missing(t, "only root can hold a move in a phase")
 	}
 	m := &moveScenario{files: map[string][]byte{}, groups: map[*testcluster.Node]int{}}
 	m.cluster = newVolumeCluster(t, 3, image, func(n *testcluster.Node) {

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // postgresSpec sets neither scale nor scope. Its drain timeout is longer than the test's, so a
@@ -136,10 +136,7 @@ func postgresImage(t *testing.T) string {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
 	if len(found) == 0 || binaries.Engine != "docker" {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("no PostgreSQL server is installed (apt-get install postgresql)")
-		}
-		t.Skip("needs a Docker Engine and a PostgreSQL server (apt-get install postgresql)")
+		testutil.Missing(t, "needs a Docker Engine and a PostgreSQL server (apt-get install postgresql)")
 	}
 	return sharedImage(t, "postgres", func(dir, image string) error {
 		return runBuild(".", "sh", "testdata/postgres.sh", filepath.Dir(found[len(found)-1]), dir, image)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // The owner's orchd dies while its container runs. The container is stopped before the standby copy
@@ -16,7 +17,7 @@ import (
 // prevent the restore.
 func TestLostVolumeIsRestoredAutomatically(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can read the copies")
+		testutil.Missing(t, "only root can read the copies")
 	}
 	runParallelIdle(t)
 	useRaceDetector(t)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // verifiedSpec dumps one file. Its verification checks its own container, hangs while the dump says
@@ -73,16 +74,15 @@ func TestBackupsAreVerified(t *testing.T) {
 	c.must(verifier.Start(c.ctx))
 	c.awaitOutput("store: the standby copy of", "events")
 
-	backupColumn := "-"
-	if _, err := exec.LookPath("restic"); err == nil {
-		c.ctl("backup", "init", filepath.Join(t.TempDir(), "repository"))
-		c.awaitOutput(`"newest"`, "backup", "status", "-o", "json")
-		c.ctl("volume", "verify", "store")
-		c.awaitOutput("store: backup ", "events")
-		backupColumn = `\d+[sm] ago`
+	if _, err := exec.LookPath("restic"); err != nil {
+		testutil.Missing(t, "the rest needs restic: apt install restic")
 	}
+	c.ctl("backup", "init", filepath.Join(t.TempDir(), "repository"))
+	c.awaitOutput(`"newest"`, "backup", "status", "-o", "json")
+	c.ctl("volume", "verify", "store")
+	c.awaitOutput("store: backup ", "events")
 
-	if out := c.ctl("volume", "ls"); !regexp.MustCompile(`(?m)^store .* \d+[sm] ago +` + backupColumn + ` +\d+[sm] ago +ready`).MatchString(out) {
+	if out := c.ctl("volume", "ls"); !regexp.MustCompile(`(?m)^store .* \d+[sm] ago +\d+[sm] ago +\d+[sm] ago +ready`).MatchString(out) {
 		t.Errorf("volume ls = %q, want the ages of the copy and the verification", out)
 	}
 	if out, _ := c.via.Ctl(c.ctx, "status"); strings.Contains(out, "verification") || !strings.Contains(out, "no backup of volume other") {

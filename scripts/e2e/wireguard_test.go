@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -153,8 +152,8 @@ func (c natScenario) turnOnUnderLoad() {
 }
 
 func TestWireGuardBehindNAT(t *testing.T) {
-	if _, err := exec.LookPath("wireguard-go"); err != nil && os.Getenv("CI") != "true" {
-		t.Skip(err)
+	if _, err := exec.LookPath("wireguard-go"); err != nil {
+		testutil.Missing(t, "%v", err)
 	}
 	runParallel(t)
 	c := startNATCluster(t)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // TestWordPress runs Debian's WordPress and MariaDB twice, from the same Compose file, on three
@@ -24,7 +25,7 @@ import (
 // a database is drained.
 func TestWordPress(t *testing.T) {
 	if os.Getenv("WORDPRESS") == "" {
-		t.Skip("takes several minutes: run make test-wordpress")
+		testutil.NotApplicable(t, "takes several minutes: run make test-wordpress")
 	}
 	runParallel(t)
 	image := applicationsImage(t, "wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "mariadb-server")()

@@ -158,7 +158,7 @@ END`
 func TestMachines(t *testing.T) {
 	deb := os.Getenv("PACKAGE")
 	if deb == "" {
-		t.Skip("PACKAGE is not set to a .deb: run make package")
+		testutil.NotApplicable(t, "PACKAGE is not set to a .deb: run make package")
 	}
 	s := newScenario(t, deb)
 	s.logProgress("three machines are booting")

@@ -26,7 +26,7 @@ for dir in $dirs; do echo unsynced in $dir >$dir/unsynced; done`
 
 func TestPowerCutLosesOnlyUnsyncedWrites(t *testing.T) {
 	if os.Getenv("PACKAGE") == "" {
-		t.Skip("belongs to make test-machines")
+		testutil.NotApplicable(t, "belongs to make test-machines")
 	}
 	ctx, cancel := context.WithTimeout(testutil.InterruptibleContext(t), 15*time.Minute)
 	t.Cleanup(cancel)

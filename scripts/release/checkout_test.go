@@ -22,7 +22,7 @@ type checkout struct {
 func newCheckout(t *testing.T, proofs ...proof) *checkout {
 	for _, name := range []string{"git", "make"} {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skip(err)
+			testutil.Missing(t, "%v", err)
 		}
 	}
 	c := &checkout{t: t, proofs: proofs, signals: make(chan os.Signal, 2)}

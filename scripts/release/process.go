@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -19,7 +20,8 @@ const outputDelay = 10 * time.Second
 func (r *runner) execute(args, env []string, log io.Writer) error {
 	reader, writer := io.Pipe()
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), env...)
+	// With CI=true, a test fails instead of skipping itself when it lacks a program or a commit.
+	cmd.Env = slices.Concat(os.Environ(), env, []string{"CI=true"})
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = writer, writer, outputDelay
 	// The go command does not forward signals, so they go to a process group.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -22,8 +22,8 @@ type testFunction struct {
 	gates []string // variables without which it skips the test
 }
 
-// skipUnlessSet matches `if os.Getenv("NAME") == "" { t.Skip(…) }`.
-var skipUnlessSet = regexp.MustCompile(`os\.Getenv\("(\w+)"\)\s+(?:if \w+ )?== "" \{\s+\w+\.Skip`)
+// skipUnlessSet matches `if os.Getenv("NAME") == "" { testutil.NotApplicable(…) }`.
+var skipUnlessSet = regexp.MustCompile(`os\.Getenv\("(\w+)"\)\s+(?:if \w+ )?== "" \{\s+testutil\.NotApplicable`)
 
 // readTestFunctions returns the functions of the test files below scripts, by directory and name.
 func readTestFunctions(t *testing.T) map[string]map[string]testFunction {

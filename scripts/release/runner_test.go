@@ -111,6 +111,12 @@ func TestSkippedOrMissingTestHasNotPassed(t *testing.T) {
 		"missing: skipped: sample has no TestRenamed", "unmet: skipped: needs no-such-program")
 }
 
+func TestProofsRunAsInCI(t *testing.T) {
+	t.Setenv("CI", "")
+	c := newCheckout(t, script("strict", "env | grep -x CI=true"))
+	c.run().expect("strict", "strict: passed")
+}
+
 func TestCompileErrorIsInLog(t *testing.T) {
 	c := newCheckout(t, goTest("cases", "TestCases"))
 	c.write("sample/bad_test.go", "package sample\nvar _ = misspelled\n")

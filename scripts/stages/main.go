@@ -3,7 +3,8 @@
 //	go run ./scripts/stages [-beside 'STAGE...'] STAGE...
 //
 // A stage is a target of the Makefile, or a program if it has a slash. Commands with the same directory in
-// ORCH_TEST_REPORTS count as one run. Its summary also has the slowest tests in the output of 'go test -json' there.
+// ORCH_TEST_REPORTS count as one run. Its summary also has the skipped and the slowest tests in the output of
+// 'go test -json' there.
 package main
 
 import (

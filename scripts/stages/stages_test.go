@@ -96,6 +96,8 @@ func TestSummaryHasEarlierRunsAndSlowestTests(t *testing.T) {
 {"Action":"pass","Package":"e2e","Test":"TestWaits","Elapsed":500}
 {"Action":"fail","Package":"e2e","Test":"TestParent/parallel","Elapsed":70}
 {"Action":"fail","Package":"e2e","Test":"TestParent","Elapsed":0.1}
+{"Action":"attr","Package":"e2e","Test":"TestIPv6","Key":"not-applicable","Value":"no IPv6"}
+{"Action":"skip","Package":"e2e","Test":"TestIPv6"}
 {"Action":"skip","Package":"e2e","Test":"TestSkipped"}
 {"Action":"fail","Package":"e2e","Elapsed":600}
 `)
@@ -116,7 +118,9 @@ func TestSummaryHasEarlierRunsAndSlowestTests(t *testing.T) {
 	if err := printSummary(&out, results, reports); err != nil {
 		t.Fatal(err)
 	}
-	want := `SLOWEST TESTS TIME PACKAGE STAGE
+	want := `SKIPPED TESTS PACKAGE STAGE REASON
+		TestIPv6 e2e test-e2e no IPv6
+		SLOWEST TESTS TIME PACKAGE STAGE
 		TestParent 1:10 e2e test-e2e
 		TestWaits 0:05 e2e test-e2e
 		STAGE TIME CPU RESULT

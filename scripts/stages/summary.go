@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"text/tabwriter"
 	"time"
 )
@@ -14,6 +15,9 @@ import (
 const (
 	stagesFile  = "stages.json"
 	listedTests = 20
+
+	// notApplicableKey is the attribute in which testutil.NotApplicable gives its reason.
+	notApplicableKey = "not-applicable"
 )
 
 // readResults returns the stages that have run with a directory of reports, if there is one.
@@ -46,13 +50,36 @@ func writeResults(reports string, results []result) error {
 	return os.WriteFile(filepath.Join(reports, stagesFile), data, 0o644)
 }
 
-// printSummary prints the cost of each stage, after the slowest tests if there are reports.
-func printSummary(w io.Writer, results []result, reports string) error {
-	if reports == "" {
+// printSummary prints the cost of each stage. With a directory of reports, the skipped and the slowest tests
+// come first.
+func printSummary(w io.Writer, results []result, dir string) error {
+	if dir == "" {
 		return printStages(w, results)
 	}
-	tests, err := readTestTimes(reports)
-	return errors.Join(err, printSlowest(w, tests), printStages(w, results))
+
+	reports, readErr := readReports(dir)
+	tests, timesErr := testTimes(reports)
+	return errors.Join(readErr, timesErr, printSkipped(w, reports), printSlowest(w, tests), printStages(w, results))
+}
+
+// printSkipped leaves out the tests that only belong to another tier.
+func printSkipped(w io.Writer, reports []report) error {
+	var lines []string
+	for _, r := range reports {
+		for _, e := range r.events {
+			if e.Key == notApplicableKey {
+				lines = append(lines, strings.Join([]string{e.Test, e.Package, r.stage, e.Value}, "\t"))
+			}
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(table, "\nSKIPPED TESTS\tPACKAGE\tSTAGE\tREASON")
+	fmt.Fprintln(table, strings.Join(lines, "\n"))
+	return table.Flush()
 }
 
 func printStages(w io.Writer, results []result) error {

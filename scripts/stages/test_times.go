@@ -2,10 +2,7 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -20,29 +17,18 @@ type testTime struct {
 	elapsed          time.Duration
 }
 
-// testEvent is a line of 'go test -json'.
-type testEvent struct {
-	Action, Package, Test string
-	Elapsed               float64 // seconds
-	Key, Value            string  // of an attribute
-}
-
-// readTestTimes returns the tests in the files STAGE.*.jsonl of a directory, the slowest first.
-func readTestTimes(dir string) (tests []testTime, err error) {
-	paths, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
-	if err != nil {
-		return nil, err
-	}
-	for _, path := range paths {
-		times, err := readReport(path)
+// testTimes returns the tests of the reports, the slowest first.
+func testTimes(reports []report) (tests []testTime, err error) {
+	for _, r := range reports {
+		times, err := timesByTest(r.events)
 		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", path, err)
+			return nil, fmt.Errorf("read the times of %s: %w", r.stage, err)
 		}
-		stage, _, _ := strings.Cut(filepath.Base(path), ".")
 		for id, elapsed := range withSubtests(times) {
-			tests = append(tests, testTime{stage, id.pkg, id.name, elapsed})
+			tests = append(tests, testTime{r.stage, id.pkg, id.name, elapsed})
 		}
 	}
+
 	slices.SortFunc(tests, func(a, b testTime) int {
 		return cmp.Or(cmp.Compare(b.elapsed, a.elapsed), cmp.Compare(a.name, b.name))
 	})
@@ -51,18 +37,9 @@ func readTestTimes(dir string) (tests []testTime, err error) {
 
 type testID struct{ pkg, name string }
 
-func readReport(path string) (map[testID]time.Duration, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	times := map[testID]time.Duration{}
-	for decoder := json.NewDecoder(file); decoder.More(); {
-		var e testEvent
-		if err := decoder.Decode(&e); err != nil {
-			return nil, err
-		}
+func timesByTest(events []testEvent) (times map[testID]time.Duration, err error) {
+	times = map[testID]time.Duration{}
+	for _, e := range events {
 		id := testID{e.Package, e.Test}
 		if _, known := times[id]; known || e.Test == "" {
 			continue

@@ -70,10 +70,7 @@ func startACME(t *testing.T, ip string, port int, lifetime time.Duration, nameSe
 	SlowTier(t)
 	dir := t.TempDir()
 	if err := buildTool(t.Context(), pebblePackage, dir); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
+		Missing(t, "%v", err)
 	}
 	public := net.JoinHostPort(ip, strconv.Itoa(ReservePort()))
 	private := net.JoinHostPort("127.0.0.1", strconv.Itoa(ReservePort()))

@@ -29,11 +29,7 @@ func Browser(t testing.TB) (program, env string) {
 			return self, browserVariable + "=" + path
 		}
 	}
-	const missing = "no Chromium is installed (apt-get install chromium-headless-shell)"
-	if os.Getenv("CI") == "true" {
-		t.Fatal(missing)
-	}
-	t.Skip(missing)
+	Missing(t, "no Chromium is installed (apt-get install chromium-headless-shell)")
 	return "", ""
 }
 

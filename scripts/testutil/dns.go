@@ -65,10 +65,7 @@ func NewDNS(t testing.TB, records ...string) *DNS {
 	t.Helper()
 	SlowTier(t)
 	if _, err := exec.LookPath("knotd"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("knotd is missing: apt install knot")
+		Missing(t, "knotd is missing: apt install knot")
 	}
 	d := &DNS{Addr: ReserveAddr(), t: t, dir: t.TempDir()}
 	d.Key = filepath.Join(d.dir, "key")

@@ -16,12 +16,8 @@ const engineStartLimit = 10 * time.Minute
 func EngineForTest(t testing.TB, kind EngineKind) *Engine {
 	t.Helper()
 	SlowTier(t)
-	unavailable := t.Skipf
-	if os.Getenv("CI") == "true" {
-		unavailable = t.Fatalf
-	}
 	if os.Getuid() != 0 {
-		unavailable("starting a Docker Engine needs root")
+		Missing(t, "starting a Docker Engine needs root")
 	}
 	needed := map[string]string{"docker": "docker.io", "runc": "runc", "ip": "iproute2"}
 	if kind != InstalledEngine && os.Getenv(ProgramsVariable) == "" {
@@ -29,7 +25,7 @@ func EngineForTest(t testing.TB, kind EngineKind) *Engine {
 	}
 	for binary, debianPackage := range needed {
 		if _, err := exec.LookPath(binary); err != nil {
-			unavailable("%s is missing: apt install %s", binary, debianPackage)
+			Missing(t, "%s is missing: apt install %s", binary, debianPackage)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), engineStartLimit)

@@ -14,7 +14,7 @@ func DiskWithInodes(t testing.TB, free, total int) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=8g,nr_inodes=%d", total)); err != nil {
-		t.Skipf("cannot mount a tmpfs: %v", err)
+		Missing(t, "cannot mount a tmpfs: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 	for i := range total - free - 1 { // the directory has one

@@ -27,10 +27,7 @@ func NewPostgres(t testing.TB) *Postgres {
 	SlowTier(t)
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("no PostgreSQL server is installed (apt-get install postgresql)")
-		}
-		t.Skip("no PostgreSQL server is installed (apt-get install postgresql)")
+		Missing(t, "no PostgreSQL server is installed (apt-get install postgresql)")
 	}
 	slices.Sort(found)
 	dir, err := os.MkdirTemp("", "pg") // not t.TempDir(): the server's user needs access, and socket paths must be short

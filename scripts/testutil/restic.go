@@ -30,7 +30,7 @@ func ResticRepository(t testing.TB, dir string) string {
 	t.Helper()
 	SlowTier(t)
 	if _, err := exec.LookPath("restic"); err != nil {
-		t.Skip("needs restic: apt install restic")
+		Missing(t, "needs restic: apt install restic")
 	}
 	config, err := base64.StdEncoding.DecodeString(resticConfig)
 	for _, name := range []string{"data", "index", "keys", "locks", "snapshots"} {

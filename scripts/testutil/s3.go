@@ -44,10 +44,7 @@ func S3At(t *testing.T, ip string) (url, dir string) {
 	SlowTier(t)
 	bin := t.TempDir()
 	if err := BuildS3(t.Context(), bin); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
+		Missing(t, "%v", err)
 	}
 	root := t.TempDir()
 	dir = filepath.Join(root, "data", "bucket")

@@ -188,6 +188,11 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"fsm/a.go":      "package fsm\n\nimport (\n\t\"math/rand/v2\"\n\t\"net/http\"\n\t\"os\"\n\t\"time\"\n)\n\nvar now = time.Now\n\nvar d time.Duration\n\nfunc a() { go a() }\n",
 			"fsm/a_test.go": "package fsm\n\nimport _ \"os\"\n",
 		}, []string{"fsm/a.go:10", "fsm/a.go:14", "fsm/a.go:4", "fsm/a.go:5", "fsm/a.go:6"}},
+		{"no silent skips", map[string]string{
+			"fsm/a_test.go":             inFunction(`t.Skip("a")`, `c.t.Skipf("b")`, "skip := b.SkipNow", "parser.Skip()"),
+			"scripts/testutil/dns.go":   inFunction("tb.Skip()"),
+			"scripts/testutil/skips.go": inFunction("t.Skip()"),
+		}, []string{"fsm/a_test.go:3", "fsm/a_test.go:4", "fsm/a_test.go:5", "scripts/testutil/dns.go:3"}},
 		{"one level per release", map[string]string{
 			"fsm/level.go": "package fsm\n\nconst NewestLevel = 5\n",
 			"CHANGELOG.md": "## Unreleased (level 4)\n## Second release (commit b, 2026-02-01, levels 2 to 3)\n",

@@ -50,6 +50,7 @@ func rules() []rule {
 		{"one caller of raft.Apply", checkSingleRaftApply},
 		{"pure state", checkPureFSM},
 		{"one level per release", checkOneLevelPerRelease},
+		{"no silent skips", checkSkips},
 		{"no sleeps in tests", checkTestSleeps},
 		{"no speed in assertions", checkTestTimeLimits},
 		{"no fixed addresses in tests", checkFixedAddresses},

@@ -20,7 +20,7 @@ func TestLocalIDAsksTheEngine(t *testing.T) {
 	}
 	testutil.SlowTier(t)
 	if exec.Command("docker", "version").Run() != nil {
-		t.Skip("needs a Docker Engine")
+		testutil.Missing(t, "needs a Docker Engine")
 	}
 	create := exec.Command("docker", "import", "-", image)
 	create.Stdin = bytes.NewReader(make([]byte, 1024)) // an empty tar archive

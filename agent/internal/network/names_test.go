@@ -45,7 +45,7 @@ func twoProjectState(t *testing.T, commands ...fsm.Command) *fsm.State {
 func twoProjectNames(t *testing.T, commands ...fsm.Command) nodeNames {
 	testutil.SlowTier(t)
 	if os.Geteuid() != 0 {
-		t.Skip("adding service addresses requires root")
+		testutil.Missing(t, "adding service addresses requires root")
 	}
 	v := twoProjectState(t, commands...)
 	dataDir := t.TempDir()

@@ -24,7 +24,7 @@ route add 128.0.0.0/1 dev lo table 100
 func TestSubnetsAvoidTheRoutesOfAllTables(t *testing.T) {
 	testutil.SlowTier(t)
 	if os.Geteuid() != 0 {
-		t.Skip("a network namespace needs root")
+		testutil.Missing(t, "a network namespace needs root")
 	}
 	if os.Getenv("ORCH_TEST_IN_NAMESPACE") == "" {
 		cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.run=^"+t.Name()+"$")

@@ -235,7 +235,7 @@ func FuzzSplitterIgnoresWriteBoundaries(f *testing.F) {
 	f.Add([]byte(randomLog(0, 200)+"rest"), 33)
 	f.Fuzz(func(t *testing.T, text []byte, at int) {
 		if at < 0 || at > len(text) || len(text) >= MaxLine {
-			t.Skip()
+			return
 		}
 		if whole, cut := splitLines(text), splitLines(text[:at], text[at:]); fmt.Sprintf("%q", whole) != fmt.Sprintf("%q", cut) {
 			t.Errorf("lines = %q in one write, and %q in two", whole, cut)

@@ -156,7 +156,7 @@ func TestTerminalAsksBeforeStartingWithoutDockersData(t *testing.T) {
 func TestAdviceImportsARealDockerVolume(t *testing.T) {
 	testutil.SlowTier(t)
 	if exec.Command("docker", "version").Run() != nil {
-		t.Skip("needs a Docker Engine")
+		testutil.Missing(t, "needs a Docker Engine")
 	}
 	c := clitest.NewVolumeCluster(t)
 	name := "orch-test-" + strings.ToLower(rand.Text()[:8])

@@ -13,6 +13,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 func TestApplyIsOneDeploymentWithItsCommit(t *testing.T) {
@@ -20,7 +21,7 @@ func TestApplyIsOneDeploymentWithItsCommit(t *testing.T) {
 	git := func(args string) string {
 		out, err := exec.Command("git", strings.Fields("-c user.name=t -c user.email=t@example.com "+args)...).Output()
 		if err != nil {
-			t.Skipf("git %s: %v", args, err)
+			testutil.Missing(t, "git %s: %v", args, err)
 		}
 		return strings.TrimSpace(string(out))
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"orch/cmd/orchctl/internal/clitest"
+	"orch/scripts/testutil"
 )
 
 // runWithStdinFile is Run with a file as standard input.
@@ -53,7 +54,7 @@ func TestExecWarnsOfInputThatItDrops(t *testing.T) {
 
 func TestExecWarnsOfAProducerThatHasNotWrittenYet(t *testing.T) {
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d/fd/0", os.Getppid())); err != nil {
-		t.Skip("needs the standard input of the parent process:", err)
+		testutil.NotApplicable(t, "needs the standard input of the parent process: %v", err)
 	}
 	clitest.ServeActs(t)
 	r, w, err := os.Pipe()

@@ -83,11 +83,7 @@ pool.query(process.argv[2]).then(result => { console.log(result.rows[0].state); 
 func requireJDBC(t *testing.T) {
 	_, jarErr := os.Stat(jdbcJar)
 	if _, err := exec.LookPath("javac"); err != nil || jarErr != nil {
-		const reason = "requires the packages default-jdk-headless and libpostgresql-jdbc-java"
-		if os.Getenv("CI") == "true" {
-			t.Fatal(reason)
-		}
-		t.Skip(reason)
+		testutil.Missing(t, "requires the packages default-jdk-headless and libpostgresql-jdbc-java")
 	}
 }
 
@@ -96,7 +92,7 @@ func TestDriversConnectWithTLS(t *testing.T) {
 	testutil.WithoutRace(t)
 	t.Parallel()
 	if _, err := exec.LookPath("mmdebstrap"); err != nil || exec.Command("docker", "info").Run() != nil {
-		t.Skip("requires a Docker Engine and mmdebstrap")
+		testutil.Missing(t, "requires a Docker Engine and mmdebstrap")
 	}
 	output := func(program string, args ...string) string {
 		t.Helper()
