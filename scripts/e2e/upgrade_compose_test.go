@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/fsm"
 	"orch/scripts/testcluster"
 )
 
@@ -126,9 +127,17 @@ func TestUpgradeFromFourthRelease(t *testing.T) {
 	p.checkSameContainers()
 }
 
-// Nodes of the fifth release and this one keep one history, and each can roll back what the other has deployed.
 func TestUpgradeFromFifthRelease(t *testing.T) {
-	p := deployWithRelease(t, fifthRelease)
+	testUpgradeWithHistory(t, fifthRelease, 19)
+}
+
+func TestUpgradeFromLastRelease(t *testing.T) {
+	testUpgradeWithHistory(t, lastRelease, 20)
+}
+
+// Nodes of a release and of this code keep one history, and each can roll back what the other has deployed.
+func testUpgradeWithHistory(t *testing.T, release string, releasedLevel int) {
+	p := deployWithRelease(t, release)
 	p.upgradeFirstNode()
 	p.checkSameContainers()
 
@@ -143,7 +152,9 @@ func TestUpgradeFromFifthRelease(t *testing.T) {
 	p.applyAsReleased()
 	p.on(oldNode).expectOutput("deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
 
-	p.on(newNode).expectRejected("node "+oldNode.ID+" still runs orchd", "upgrade", "--finish")
+	if releasedLevel < fsm.NewestLevel {
+		p.on(newNode).expectRejected("node "+oldNode.ID+" still runs orchd", "upgrade", "--finish")
+	}
 	p.finishUpgrade()
 	for _, n := range p.Nodes {
 		p.on(n).expectOutput("rollback to 3", "history", "-p", "shop")

@@ -20,6 +20,7 @@ const (
 	thirdRelease  = "dff53afc"
 	fourthRelease = "de7fde66"
 	fifthRelease  = "06819e3a"
+	lastRelease   = "3315cd66"
 )
 
 // Nodes of the first release and this one share a log and send each other snapshots. New features
