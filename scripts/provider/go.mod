@@ -2,6 +2,8 @@ module orch/scripts/provider
 
 go 1.26.0
 
+toolchain go1.26.8
+
 require (
 	github.com/hashicorp/terraform-plugin-go v0.31.0
 	gopkg.in/yaml.v3 v3.0.1
