@@ -40,7 +40,7 @@ HOST_DEB  = $$(ls "$$PWD"/dist/orch_*_$(HOST_ARCH).deb)
 # Test targets that run in parallel compete for the CPU and miss their deadlines.
 .NOTPARALLEL:
 
-USUAL_TARGETS := build up down load test test-all lint fuzz bench package install clean help-all
+USUAL_TARGETS := build up down load test gate test-all lint fuzz bench package install clean help-all
 
 .PHONY: help help-all
 help:
@@ -107,7 +107,7 @@ lab-down: ## Remove those machines, but keep their image (docker images orch-mac
 	@$(GO) run ./scripts/machines/lab down
 
 ##@ Tests
-.PHONY: test test-all test-slow ci-prepare gotestsum
+.PHONY: test gate test-all test-slow ci-prepare gotestsum
 
 # It runs targets one after the other, and ends with the time and CPU time of each.
 STAGES = go run ./scripts/stages
@@ -115,9 +115,12 @@ STAGES = go run ./scripts/stages
 test: ## Run every package's fast tests, and a cluster of three nodes
 	@$(STAGES) build test-packages test-smoke
 
-test-all: test test-slow ## Run all tests and checks, as CI does
+# The stages without deadlines run beside the others, in the time in which those wait.
+gate: ## Run what CI runs after make test: lint, and the main slow tests
+	@$(STAGES) -beside 'lint check-api gate-model' build gate-race gate-engine gate-acts gate-e2e
 
-# The stages that only compile use the time in which the tests wait.
+test-all: test test-slow ## Run the fast tier and the whole slow tier
+
 test-slow: ## Run the slow tier: lint, the race detector, and the tests that need time or other programs
 	@machines='test-machines test-installed'; \
 	if [ "$$CI" != true ] && ! { [ "$$(id -u)" = 0 ] && docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
@@ -141,21 +144,51 @@ PARALLEL := -p 4 -parallel 4 -timeout 20m
 
 # Property tests use a fixed seed, so that they cannot fail at random on an unrelated change.
 # `make fuzz` tries new cases.
-test-packages test-race test-programs: export RAPID_SEED ?= 1
+test-packages gate-race test-race test-programs: export RAPID_SEED ?= 1
 test-packages: ## Run the fast tests of every package
 	$(GO_TEST) $(PARALLEL) -short $(PACKAGES) ./scripts/tidy
 
 # End-to-end tests make the binaries themselves, which the test cache cannot see. They also limit their
 # own parallelism, and choose whether their nodes have the race detector.
 GO_TEST_E2E  = $(GO_TEST) -count=1 -parallel 100
-SMOKE_TESTS := TestThreeNodesUnderLoad|TestAutoscalingFollowsRequestCount
+SMOKE_TESTS := TestThreeNodesUnderLoad TestAutoscalingFollowsRequestCount
+
+# $(call named,DIRECTORY,TESTS) gives the arguments of go test for those tests. It stops make if a test is
+# missing, because go test would pass without it.
+named        = $(strip $(foreach test,$(2),$(call require-test,$(1),$(test)))) \
+	-run '^($(shell echo $(2) | tr ' ' '|'))$$' ./$(1)
+require-test = $(if $(shell grep -lw '^func $(2)' $(1)/*_test.go),,$(error $(1) has no test $(2)))
 
 # The race detector would compile everything once more. test-e2e repeats these tests with it.
 test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
-	@for name in $(subst |, ,$(SMOKE_TESTS)); do \
-		grep -q "^func $$name(" scripts/e2e/*_test.go || { echo "scripts/e2e has no $$name: update SMOKE_TESTS in the Makefile" >&2; exit 1; }; \
-	done
-	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m -run '^($(SMOKE_TESTS))$$' ./scripts/e2e
+	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m $(call named,scripts/e2e,$(SMOKE_TESTS))
+
+##@ Parts of the gate, beside lint and check-api; the slow tier has all of their tests
+.PHONY: gate-race gate-model gate-engine gate-acts gate-e2e
+
+# The packages in which many goroutines share memory, the slowest first.
+CONCURRENT_PACKAGES := proxy agent/control agent/consensus agent/worker agent/cluster agent/membership agent/api \
+	agent/auth agent/engine agent/handover agent/images agent/volumecopy agent/watchdog \
+	agent/internal/logs agent/internal/network agent/internal/routing agent/internal/storage
+
+gate-race: ## Run the fast tests of the concurrent packages with the race detector
+	$(GO_TEST_RACE) $(PARALLEL) -short $(CONCURRENT_PACKAGES:%=./%)
+
+# Beside other stages, it gets only the time that they leave.
+gate-model: ## Run the model of the control plane on its fixed seeds
+	$(GO_TEST) -timeout 60m $(call named,agent/control,TestModelKeepsItsPromises)
+
+gate-engine: ## Test the engine's contract on Docker and on processes
+	$(GO_TEST_RACE) -count=1 $(call named,agent/engine,TestContract)
+
+gate-acts: ## Visit acts in a browser
+	$(GO_TEST) -count=1 $(call named,acts,TestPageFirstVisit)
+
+GUARANTEE_TESTS = $(or $(shell grep -F '| `scripts/e2e` |' docs/architecture.md | grep -oE '\bTest\w+'), \
+	$(error docs/architecture.md has no table of end-to-end tests))
+
+gate-e2e: ## Run the end-to-end tests of the guarantees in docs/architecture.md, and one of the dashboard
+	$(GO_TEST_E2E) -timeout 40m $(call named,scripts/e2e,$(GUARANTEE_TESTS) TestDashboard)
 
 ##@ Parts of the slow tier
 .PHONY: lint check-api check-macos test-race test-programs test-e2e test-machines test-installed
@@ -248,18 +281,20 @@ $(PROOF_TARGETS): release-runner
 
 WITH_ENGINE = $(GO) run ./scripts/with-engine -debian '$(DEBIAN)' -store '$(STORE)'
 # All end-to-end tests of images, and one of volumes.
-CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go | tr '\n' '|')TestVolumeScopes
+CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go) TestVolumeScopes
 
 .PHONY: test-containerd
 test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testing for the newest; STORE=classic)
 	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
-	@grep -q '^func TestVolumeScopes(' scripts/e2e/*_test.go || { echo 'scripts/e2e has no TestVolumeScopes: update CONTAINERD_TESTS in the Makefile' >&2; exit 1; }
 	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m \
 		./agent/engine ./agent/images ./agent/internal/imageservice
-	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m -run '^($(CONTAINERD_TESTS))$$' ./scripts/e2e
+	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m $(call named,scripts/e2e,$(CONTAINERD_TESTS))
 
 ##@ Further checks
-.PHONY: fuzz simulate-faults soak
+.PHONY: check-vulnerabilities fuzz simulate-faults soak
+
+check-vulnerabilities: ## Run govulncheck on the programs that ship; it downloads Go's vulnerability database
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/...
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 

@@ -1,4 +1,4 @@
-// Command release runs the proofs that CI does not run, and prints a table of their results. It records
+// Command release runs the proofs that a release must pass, and prints a table of their results. It records
 // which have passed for the current production code, so that the next run continues with the others.
 // It implements `make release-check` and the targets of single proofs, and runs at the top of the checkout.
 package main

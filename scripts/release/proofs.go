@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// proof is a test that CI does not run. It is either tests of one Go package, or a command.
+// proof is a test that a release must pass. It is either tests of one Go package, or a command.
 type proof struct {
 	name string
 
@@ -34,8 +34,32 @@ type proof struct {
 	inputs      []string // files that do not ship, but whose change makes a result out of date
 }
 
-// proofs are ordered by their expected duration, shortest first.
+// proofs begin with the parts of `make test-all`, which cover the most in the least time.
 func proofs() []proof {
+	return append(partsOfTestAll(), scenarios()...)
+}
+
+func partsOfTestAll() []proof {
+	nodes := []requirement{root, docker}
+	lab := []requirement{root, docker, program("mmdebstrap")}
+	const keepPackage = "--assume-old=package" // the runner builds it once for all proofs
+
+	return []proof{
+		{name: "lint", command: []string{"make", "lint"}},
+		{name: "api", command: []string{"make", "check-api"}},
+		{name: "macos", command: []string{"make", "check-macos"}},
+		{name: "fast", command: []string{"make", "test"}, needs: nodes},
+		{name: "race", command: []string{"make", "test-race"}, needs: []requirement{root, program("gcc")}},
+		{name: "programs", command: []string{"make", "test-programs"}, needs: lab},
+		{name: "e2e", command: []string{"make", "test-e2e"}, needs: lab},
+		{name: "machines", command: []string{"make", "test-machines", keepPackage}, usesPackage: true, needs: lab},
+		{name: "installed", command: []string{"make", "test-installed"}, usesPackage: true,
+			needs: []requirement{root, docker, program("rpm")}},
+	}
+}
+
+// scenarios are ordered by their expected duration, shortest first.
+func scenarios() []proof {
 	const e2e, machines = "scripts/e2e", "scripts/machines"
 	lab := []requirement{root, docker, program("mmdebstrap")}
 	nodes := []requirement{root, docker}

@@ -171,3 +171,21 @@ func TestMakefileAndProofsAgree(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryStageOfTheSlowTierIsAProof(t *testing.T) {
+	makefile, err := os.ReadFile("../../Makefile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	recipe := regexp.MustCompile(`(?m)^test-slow:.*((?:\n\t.*)+)`).FindSubmatch(makefile)
+	if recipe == nil {
+		t.Fatal("the Makefile has no recipe for test-slow")
+	}
+
+	for _, stage := range regexp.MustCompile(`\b(lint|(test|check)-[\w-]+)`).FindAllString(string(recipe[1]), -1) {
+		runsStage := func(p proof) bool { return slices.Contains(p.command, stage) }
+		if !slices.ContainsFunc(proofs(), runsStage) {
+			t.Errorf("no proof runs make %s; add it to partsOfTestAll", stage)
+		}
+	}
+}
