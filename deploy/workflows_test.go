@@ -25,7 +25,8 @@ func TestWorkflowsPassActionlint(t *testing.T) {
 	if err := os.WriteFile(path, []byte(example), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "run", actionlint, path, "../.github/workflows/release.yml")
+	cmd := exec.CommandContext(t.Context(), "go", "run", actionlint, path,
+		"../.github/workflows/ci.yml", "../.github/workflows/release.yml")
 	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("actionlint: %v\n%s", err, out)

@@ -8,6 +8,10 @@ on:
 permissions: {}
 
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+    permissions: {contents: read}
+
   package:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -16,14 +20,14 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
-        with: {go-version: '1.26', check-latest: true, cache: false}
+        with: {go-version-file: go.mod, cache: false}
       - run: make package
       - uses: actions/upload-artifact@v6
         with: {name: dist, path: dist, if-no-files-found: error, retention-days: 1}
 
   # The build and its tools never see a token that can write.
   publish:
-    needs: package
+    needs: [test, package]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions: {contents: write}
