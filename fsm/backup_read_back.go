@@ -165,3 +165,13 @@ func (s *State) BackupFoundWhole(key string) int64 {
 	}
 	return passed
 }
+
+// RunningReadBack returns the read-back in progress. Its ID is 0 if there is none.
+func (s *State) RunningReadBack() (key string, run ReadBackRun) {
+	for _, r := range s.Backups {
+		if run := r.History.ReadBack.Run; run.ID != 0 {
+			return r.Key, run
+		}
+	}
+	return ExportKey, s.Export.ReadBack.Run
+}

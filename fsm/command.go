@@ -410,3 +410,14 @@ type Command interface {
 	Kind() Kind
 	apply(*draft) (any, error)
 }
+
+// authoredCommand is implemented by commands that a user can request.
+type authoredCommand interface{ author() string }
+
+// Author returns who requested a command, or "" for the cluster itself.
+func Author(c Command) string {
+	if a, ok := c.(authoredCommand); ok {
+		return a.author()
+	}
+	return ""
+}

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 )
@@ -36,122 +35,6 @@ func (s Spec) envSetValues() map[string]SetVariable {
 }
 
 func sameEnvSet(a, b Spec) bool { return maps.Equal(a.envSetValues(), b.envSetValues()) }
-
-// SetEnv replaces Spec.EnvSet in some services, as one deployment of each project. The new revisions have the
-// images of the current ones, and start no before command and no one-time service.
-type SetEnv struct {
-	Services []ServiceEnv `json:"services" level:"19"`
-	// Request is unique for each request, so that a repeated command changes nothing.
-	Request string `json:"request"`
-	By      string `json:"by,omitempty"`
-	Why     string `json:"why,omitempty"`
-	// Rollback is set if the values are those of the project's EnvUndo.
-	Rollback bool `json:"rollback,omitempty" level:"20"`
-}
-
-// ServiceEnv is the part of a SetEnv for one service.
-type ServiceEnv struct {
-	Service string `json:"service"`
-	// Base is the revision that the change is based on.
-	Base uint64 `json:"base"`
-	// Values are sealed. They include the variables that stay.
-	Values map[string]string `json:"values,omitempty"`
-	// Attachments are those that change. Any other variable keeps its own for as long as it keeps its value.
-	Attachments map[string]Attachment `json:"attachments,omitempty" level:"19"`
-	// Project and NameInFile are set only for an absent service. Base is then its KeptEnv.Index.
-	Project    string `json:"project,omitempty" level:"20"`
-	NameInFile string `json:"name_in_file,omitempty" level:"20"`
-}
-
-// Kind implements Command.
-func (SetEnv) Kind() Kind { return KindSetEnv }
-
-func (c SetEnv) author() string { return c.By }
-
-func (c SetEnv) apply(d *draft) (any, error) {
-	byProject := map[string][]ReplacedEnv{}
-	for _, change := range c.Services {
-		project, set := change.Project, c.setKept
-		if project == "" {
-			sv, _ := d.Service(change.Service)
-			project, set = sv.Spec.Project, c.setInService
-		}
-		replaced, err := set(d, change)
-		if err != nil {
-			return nil, err
-		}
-		if replaced.Service != "" {
-			byProject[project] = append(byProject[project], replaced)
-		}
-	}
-	for _, project := range sortedKeys(byProject) {
-		d.recordEnvUndo(project, c, byProject[project])
-	}
-	return nil, nil
-}
-
-// variables returns what the change makes of the current variables. An unchanged one keeps its author and time.
-func (e ServiceEnv) variables(current map[string]SetVariable, by string, at int64) (map[string]SetVariable, error) {
-	if len(e.Values) == 0 {
-		return nil, nil
-	}
-	variables := map[string]SetVariable{}
-	for name, value := range e.Values {
-		v := current[name]
-		attachment, attaches := e.Attachments[name]
-		if err := attachment.Validate(); err != nil {
-			return nil, err
-		}
-		attachmentChanged := attaches && v.Attachment != attachment
-		if v.Value != value || attachmentChanged {
-			v = SetVariable{Value: value, By: truncate(by), At: at, Attachment: attachment}
-		}
-		variables[name] = v
-	}
-	return variables, nil
-}
-
-// setInService adds a revision. It returns the zero value if nothing changes.
-func (c SetEnv) setInService(d *draft, change ServiceEnv) (ReplacedEnv, error) {
-	s, err := d.editService(change.Service)
-	if err != nil {
-		return ReplacedEnv{}, err
-	}
-	last := s.Newest()
-	spec := s.Spec
-	if spec.EnvSet, err = change.variables(s.Spec.EnvSet, c.By, d.Stamp); err != nil {
-		return ReplacedEnv{}, err
-	}
-	isRetry := c.Request != "" && s.hasRestart(c.Request)
-	switch {
-	case isRetry || maps.Equal(s.Spec.EnvSet, spec.EnvSet):
-		return ReplacedEnv{}, nil
-	case s.Removing:
-		return ReplacedEnv{}, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, s.Name)
-	case last.Number != change.Base:
-		return ReplacedEnv{}, fmt.Errorf("%w: service %s is at revision %d, not %d",
-			ErrStale, s.Name, last.Number, change.Base)
-	}
-	if err := d.CheckNoDataRollback(spec.Project); err != nil {
-		return ReplacedEnv{}, err
-	}
-	r := Revision{Number: last.Number + 1, Build: last.Number + 1, Spec: spec, Marks: last.Marks,
-		ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
-		BeforeFrom: last.TaskID(), SkipsBefore: s.isPastBefore(), By: truncate(c.By), Why: truncate(c.Why)}
-	// A new build would run again, or replace the containers for nothing but an attachment.
-	if spec.RunOnce || s.Completed() || sameEnvSet(s.Spec, spec) {
-		r.Build = last.Build
-	}
-	replaced := newReplacedEnv(s.Name, spec.NameInFile(), s.Spec.EnvSet, spec.EnvSet)
-	s.Index = d.index
-	d.addRevision(s, r)
-	d.addEvent("service-changed", change.Service, 0, "", fmt.Sprintf("revision %d: variables changed", r.Number))
-	d.usePreview(spec.Project)
-	d.syncImages()
-	sv, _ := d.Service(change.Service)
-	d.recordChange(sv, DeploymentRequest{ID: c.Request, Command: CommandEnv, Why: c.Why})
-	return replaced, nil
-}
 
 // isPastBefore reports whether the newest revision has a before command that it no longer waits for.
 func (sv Service) isPastBefore() bool { return len(sv.Spec.Before) > 0 && !sv.NeedsBeforeTask() }

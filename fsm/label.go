@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,42 +13,6 @@ const ZoneLabel = "zone"
 
 // MaxLabels limits the labels of a node.
 const MaxLabels = 32
-
-// LabelNode sets and removes labels of a node. Services can use labels to select their nodes.
-type LabelNode struct {
-	ID   string            `json:"id" level:"8"`
-	Set  map[string]string `json:"set,omitempty"`
-	Drop []string          `json:"drop,omitempty"`
-	By   string            `json:"by,omitempty"`
-}
-
-// Kind implements Command.
-func (LabelNode) Kind() Kind { return KindLabelNode }
-
-func (n LabelNode) author() string { return n.By }
-
-func (n LabelNode) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, n.ID)
-	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, n.ID)
-	}
-	labels := d.Nodes[i].LabelSet()
-	for _, k := range n.Drop {
-		delete(labels, k)
-	}
-	maps.Copy(labels, n.Set)
-	if len(labels) > MaxLabels {
-		return nil, fmt.Errorf("%w: too many labels (%d) on node %s; the limit is %d", ErrOutOfRange, len(labels), n.ID, MaxLabels)
-	}
-	text := encodeLabels(labels)
-	if text == d.Nodes[i].Labels {
-		return nil, nil
-	}
-	d.Nodes = slices.Clone(d.Nodes)
-	d.Nodes[i].Labels, d.Nodes[i].Index = text, d.index
-	d.addEvent("node-labelled", "", 0, n.ID, text)
-	return nil, nil
-}
 
 // encodeLabels returns the stored form of labels: K=V,K=V, sorted by key.
 func encodeLabels(labels map[string]string) string {

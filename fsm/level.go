@@ -55,55 +55,6 @@ var ErrNewer = errors.New("upgrade this node")
 // AtLevel returns the level of the state.
 func (s *State) AtLevel() int { return max(1, s.Level) }
 
-// SetLevel raises the level. Seen is the index of the state in which every node was found to
-// support it. A node that joined or changed since then may run an older release.
-type SetLevel struct {
-	Level int    `json:"level"`
-	Seen  uint64 `json:"seen"`
-	By    string `json:"by,omitempty"`
-}
-
-// Kind implements Command.
-func (SetLevel) Kind() Kind { return KindSetLevel }
-
-func (l SetLevel) author() string { return l.By }
-
-func (l SetLevel) apply(d *draft) (any, error) {
-	if l.Level <= d.AtLevel() {
-		return nil, nil
-	}
-	for _, n := range d.Nodes {
-		if n.Index > l.Seen {
-			return nil, fmt.Errorf("%w: node %s", ErrStale, n.ID)
-		}
-	}
-	if d.AtLevel() < VolumeLevel && l.Level >= VolumeLevel {
-		d.Nodes = slices.Clone(d.Nodes)
-		for i := range d.Nodes {
-			d.Nodes[i].VolumesUnknown = true
-		}
-	}
-	if d.AtLevel() < ProjectLevel && l.Level >= ProjectLevel {
-		d.addExistingProjects()
-	}
-	if d.AtLevel() < DeploymentLevel && l.Level >= DeploymentLevel {
-		d.recordExistingProjects()
-	}
-	d.Level = l.Level
-	d.Services = slices.Clone(d.Services)
-	for i := range d.Services { // while its first revision is still known
-		if s := &d.Services[i]; s.Added == 0 {
-			s.Added = s.createdAt()
-		}
-		d.updateSize(&d.Services[i])
-	}
-	d.assignAddresses()
-	d.syncImages()
-	d.trackVolumes()
-	d.addEvent("level-raised", "", 0, "", fmt.Sprintf("every node knows level %d", l.Level))
-	return nil, nil
-}
-
 // levelSetter is implemented by commands that set the level.
 type levelSetter interface{ targetLevel() int }
 

@@ -167,3 +167,31 @@ func (p Preview) Host(service, domain string) string {
 	}
 	return string(label) + "." + domain
 }
+
+// previewVolumes returns the names that a preview has reserved. Nothing else is ever deleted with it.
+func (s *State) previewVolumes(project string) []string {
+	return slices.Sorted(maps.Values(s.SeparatedNames(project).Volumes))
+}
+
+// PreviewRemovalWait says what PurgePreview has to wait for, or returns "". It does not wait for the
+// directories of a dead node, which deletes them when it returns.
+func (s *State) PreviewRemovalWait(project string) string {
+	for i := range s.Services {
+		if sv := &s.Services[i]; sv.Spec.Project == project {
+			return "service " + sv.Name + " is stopping"
+		}
+	}
+	volumes := s.previewVolumes(project)
+	for _, name := range filter(volumes, s.hasVolumeData) {
+		if err := s.VolumeRemovable(name, ""); err != nil {
+			return strings.TrimPrefix(err.Error(), ErrVolumeConflict.Error()+": ")
+		}
+	}
+	for _, dir := range s.Directories {
+		name, _, _ := strings.Cut(dir.Key, ".")
+		if n, _ := s.Node(dir.Node); dir.Remove != 0 && !n.Status.gone() && slices.Contains(volumes, name) {
+			return fmt.Sprintf("%s is deleting volume %s", dir.Node, dir.Key)
+		}
+	}
+	return ""
+}

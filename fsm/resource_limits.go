@@ -60,3 +60,16 @@ func (s Spec) composeLevelValue() string {
 	}
 	return s.composeLevelHealthValue()
 }
+
+// ExplicitMemoryMiB returns the memory limit, or 0 if there is none or it is a default. A default
+// says nothing about what the program needs, and a few of them exceed the memory of a small machine.
+// Stored specs have their defaults filled in, so defaults are recognized by value: 256 MiB, or for a
+// Compose file before ComposeLevel 1 GiB together with 1,024 processes.
+func (r Resources) ExplicitMemoryMiB() int64 {
+	isDefault := r.MemoryMiB == 256
+	isComposeDefault := r.MemoryMiB == 1024 && r.Pids == 1024
+	if r.MemoryMiB == Unlimited || isDefault || isComposeDefault {
+		return 0
+	}
+	return r.MemoryMiB
+}

@@ -214,3 +214,23 @@ func checkStandbyRuns(s *State) error {
 func (run StandbyRun) stopsContainers() bool {
 	return run.Method == QuiesceStop && run.Phase == StandbyFrozen
 }
+
+// FrozenSibling returns a volume that is frozen for another copy and has a user in common with a
+// copy's volumes, or "". Freezing both would take out two replicas of one service.
+func (s *State) FrozenSibling(id uint64) string {
+	usersOf := func(key string) []string {
+		name, _, _ := ParseVolumeKey(key)
+		return s.VolumeUsers(name)
+	}
+	var keys, users []string
+	for _, b := range s.StandbyRunOf(id) {
+		keys, users = append(keys, b.SourceKey()), append(users, usersOf(b.SourceKey())...)
+	}
+	for _, b := range s.Backups {
+		if b.Run.ID != id && b.Run.Phase == StandbyFrozen && (slices.Contains(keys, b.SourceKey()) ||
+			slices.ContainsFunc(usersOf(b.SourceKey()), func(user string) bool { return slices.Contains(users, user) })) {
+			return b.SourceKey()
+		}
+	}
+	return ""
+}

@@ -12,20 +12,6 @@ import (
 	"unicode/utf8"
 )
 
-// CompareStates marks the log index at which the nodes hash their states. The hashes are not in the log.
-type CompareStates struct {
-	At int64 `json:"at" level:"20"` // timestamp, ms
-}
-
-// Kind implements Command.
-func (CompareStates) Kind() Kind { return KindCompareStates }
-
-// apply checks nothing, so that a node takes part whatever is wrong with its state.
-func (c CompareStates) apply(d *draft) (any, error) {
-	d.ComparedAt = c.At
-	return nil, nil
-}
-
 // Digest returns a SHA-256 of all that a snapshot keeps. Unlike the bytes of a snapshot, it is the same for a
 // nil list and an empty one. It can confirm a guess at a variable's value, so it must not leave the node without
 // a key, and it may change with any version.

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 )
@@ -137,33 +136,4 @@ func (s *State) withBeforeFrom(sv Service, r Revision) Revision {
 		r.BeforeFrom = last.BeforeFrom
 	}
 	return r
-}
-
-// TimeOutTask fails a task that has exceeded before_timeout. Its node then stops it, and reports
-// the end with EndTask.
-type TimeOutTask struct {
-	Service string `json:"service" level:"12"`
-	Build   uint64 `json:"build"`
-	Attempt int    `json:"attempt"`
-	Reason  string `json:"reason,omitempty"`
-}
-
-// Kind implements Command.
-func (TimeOutTask) Kind() Kind { return KindTimeOutTask }
-
-func (t TimeOutTask) apply(d *draft) (any, error) {
-	s, err := d.editService(t.Service)
-	if err != nil {
-		return nil, err
-	}
-	if s.Task.Build != t.Build || s.Task.Attempt != t.Attempt || s.Task.Phase != Running {
-		return nil, fmt.Errorf("%w: that before command of %s is not running", ErrStale, t.Service)
-	}
-	if s.Task.TimedOut {
-		return nil, nil
-	}
-	s.Index = d.index
-	s.Task.TimedOut, s.Task.Reason = true, truncate(t.Reason)
-	d.addEvent("task-timed-out", t.Service, 0, s.Task.Node, t.Reason)
-	return nil, nil
 }

@@ -258,3 +258,13 @@ func filter[T any](in []T, keep func(T) bool) []T {
 	}
 	return out
 }
+
+// nodesOf lists the nodes that have a container of a service, not counting stand-ins.
+func (s *State) nodesOf(service string) (nodes []string) {
+	for _, row := range s.rows(service) {
+		if !row.StandIn && !slices.Contains(nodes, row.Node) {
+			nodes = append(nodes, row.Node)
+		}
+	}
+	return nodes
+}

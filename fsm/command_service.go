@@ -6,6 +6,96 @@ import (
 	"slices"
 )
 
+// PutService adds a service or replaces its spec, creating a revision. Seen is the Service.Index
+// and Base the revision that the change is based on; 0 accepts any. Restart, which is unique per
+// request, replaces every container even if the spec is unchanged. ImageID is what the image name
+// resolved to; a different ID counts as a change, because a tag can move to a new image.
+type PutService struct {
+	Spec    Spec   `json:"spec"`
+	Seen    uint64 `json:"seen,omitempty"`
+	Base    uint64 `json:"base,omitempty"`
+	Restart string `json:"restart,omitempty"`
+	ImageID string `json:"image_id,omitempty"`
+	By      string `json:"by,omitempty"`
+	Why     string `json:"why,omitempty"`
+	// Fingerprint identifies the image's content; see Image.
+	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
+	// Digest is the image's registry digest.
+	Digest string `json:"digest,omitempty" level:"5"`
+	// Shadowed accepts routes that belong to another service, which keeps them. It is used to
+	// restore a state that had such a conflict.
+	Shadowed bool `json:"shadowed,omitempty" level:"2"`
+	// DataFrom is the node whose directory a new cluster volume uses, if several nodes have one.
+	DataFrom string `json:"data_from,omitempty" level:"11"`
+	// Stopped creates the service in the stopped state, for a restore. It does not stop an existing
+	// one.
+	Stopped bool `json:"stopped,omitempty" level:"11"`
+	// StartPending says that Stopped is only meant to last until the rest of the file is applied.
+	StartPending bool `json:"start_pending,omitempty" level:"18"`
+	// KeepProject refuses to replace a service of another open project, and to mount one of
+	// OwnVolumes if another project has it.
+	KeepProject bool `json:"keep_project,omitempty" level:"18"`
+	// OwnVolumes are the volumes of Spec that its file does not mean to share.
+	OwnVolumes []string `json:"own_volumes,omitempty" level:"18"`
+	// Share allows the State.SharedUses that involve an isolated project.
+	Share bool `json:"share,omitempty" level:"18"`
+	// IfAbsent leaves a service that exists as it is.
+	IfAbsent bool `json:"if_absent,omitempty" level:"18"`
+	// Manual is the Service.Manual of a new service, for a restore.
+	Manual int `json:"manual,omitempty" level:"18"`
+	// RolledBackImages are those of a new service, for a restore.
+	RolledBackImages []RolledBackImage `json:"rolled_back_images,omitempty" level:"19"`
+	// Marks are those of the new revision. Without any, an unchanged spec keeps its own.
+	Marks SpecMarks `json:"marks,omitzero" level:"19"`
+	// Deployment is nil if an older client has asked for the change.
+	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
+}
+
+// RemoveService starts deleting a service. The service is removed with its last container.
+type RemoveService struct {
+	Name string `json:"name"`
+	By   string `json:"by,omitempty"`
+	// Deployment is set if an apply removes the service. Without it or the project's lock, it is no deployment.
+	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
+}
+
+// ManualScale sets the number of replicas. Count 0 returns the service to autoscaling.
+type ManualScale struct {
+	Service string `json:"service"`
+	Count   int    `json:"count"`
+	By      string `json:"by,omitempty"`
+}
+
+// Decide records a scaling decision.
+type Decide struct {
+	Service  string   `json:"service"`
+	Seen     uint64   `json:"seen"` // Service.Index
+	Decision Decision `json:"decision"`
+}
+
+// StopService stops all containers of a service while keeping the service and its data, or starts
+// it again.
+type StopService struct {
+	Service string `json:"service" level:"11"`
+	Stopped bool   `json:"stopped,omitempty"`
+	By      string `json:"by,omitempty"`
+	// IfPending leaves a service alone unless it has Service.StartPending.
+	IfPending bool `json:"if_pending,omitempty" level:"18"`
+	// Rollback is the DataRollback.Index if the command is a step of that rollback.
+	Rollback uint64 `json:"rollback,omitempty" level:"19"`
+}
+
+func (PutService) Kind() Kind    { return KindPutService }
+func (RemoveService) Kind() Kind { return KindRemoveService }
+func (ManualScale) Kind() Kind   { return KindManualScale }
+func (Decide) Kind() Kind        { return KindDecide }
+func (StopService) Kind() Kind   { return KindStopService }
+
+func (p PutService) author() string    { return p.By }
+func (r RemoveService) author() string { return r.By }
+func (m ManualScale) author() string   { return m.By }
+func (ss StopService) author() string  { return ss.By }
+
 // apply does not validate the spec, because validation rules may change between releases and the
 // meaning of a log must not. Proposers validate it.
 func (p PutService) apply(d *draft) (any, error) {
@@ -174,5 +264,41 @@ func (de Decide) apply(d *draft) (any, error) {
 	s.Decision.Reason = truncate(s.Decision.Reason)
 	d.assignReplicaAddresses()
 	d.addEvent("scaled", de.Service, 0, "", s.Decision.Reason)
+	return nil, nil
+}
+
+func (ss StopService) apply(d *draft) (any, error) {
+	if err := ss.checkDuringRollback(&d.State); err != nil {
+		return nil, err
+	}
+	return ss.stopOrStart(d)
+}
+
+func (ss StopService) stopOrStart(d *draft) (any, error) {
+	wasPending := d.clearStartPending(ss.Service)
+	if ss.IfPending && !wasPending {
+		return nil, nil
+	}
+	if d.stopInPreview(ss) {
+		return nil, nil
+	}
+	s, err := d.editService(ss.Service)
+	switch {
+	case err != nil || s.Stopped == ss.Stopped:
+		return nil, err
+	case s.Removing:
+		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, ss.Service)
+	}
+	s.Stopped, s.Index = ss.Stopped, d.index
+	kind := "service-started"
+	if ss.Stopped {
+		kind = "service-stopped"
+		if nodes := d.nodesOf(ss.Service); len(nodes) > 0 {
+			s.LastNodes = nodes
+		}
+	} else {
+		d.recordServiceStart(*s)
+	}
+	d.addEvent(kind, ss.Service, 0, "", "")
 	return nil, nil
 }

@@ -7,6 +7,47 @@ import (
 	"slices"
 )
 
+// Renew drains a row and, once it has stopped, restarts it on Node with the same number and port.
+// Build must be the service's newest build, or the command is stale.
+type Renew struct {
+	Row      Row    `json:"row"`
+	Node     string `json:"node"`
+	Build    uint64 `json:"build"`
+	Deadline int64  `json:"deadline"` // drain deadline; a timestamp in ms
+	Reason   string `json:"reason,omitempty"`
+
+	// Port replaces the row's port at the restart, unless it is 0.
+	Port int `json:"port,omitempty" level:"13"`
+}
+
+// RollBack creates a new revision from revision To. Left must be the service's newest revision.
+// Failed marks Left as failed.
+type RollBack struct {
+	Service string `json:"service"`
+	Left    uint64 `json:"left"`
+	To      uint64 `json:"to"`
+	Failed  bool   `json:"failed,omitempty"`
+	By      string `json:"by,omitempty"`
+	Reason  string `json:"reason,omitempty"`
+	// Deployment is nil if the leader or an older client has asked for the rollback.
+	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
+}
+
+// EndRollout records the outcome of a service's newest revision.
+type EndRollout struct {
+	Service  string    `json:"service"`
+	Revision uint64    `json:"revision"`
+	Outcome  Outcome   `json:"outcome"` // good or failed
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
+}
+
+func (Renew) Kind() Kind      { return KindRenew }
+func (RollBack) Kind() Kind   { return KindRollBack }
+func (EndRollout) Kind() Kind { return KindEndRollout }
+
+func (b RollBack) author() string { return b.By }
+
 // newRevision returns the revision that p creates for a service whose newest revision is last.
 func (p PutService) newRevision(last Revision) Revision {
 	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: p.Spec, By: truncate(p.By), Why: truncate(p.Why),
@@ -279,29 +320,6 @@ func (d *draft) handleRowStopped(r *Container) {
 	}
 	d.startGeneration(r, node, "", reason)
 	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
-}
-
-func (n DrainNode) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, n.ID)
-	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, n.ID)
-	}
-	if n.Deadline != 0 && d.Nodes[i].Status == NodeLeft {
-		return nil, fmt.Errorf("%w: %s has left", ErrNodeDown, n.ID)
-	}
-	if d.Nodes[i].DrainDeadline == n.Deadline && d.Nodes[i].AbandonData == n.AbandonData {
-		return nil, nil
-	}
-	d.Nodes = slices.Clone(d.Nodes)
-	d.Nodes[i].DrainDeadline = n.Deadline
-	d.Nodes[i].AbandonData = n.AbandonData
-	d.Nodes[i].Index = d.index
-	if n.Deadline == 0 {
-		d.addEvent("node-undrained", "", 0, n.ID, "")
-		return nil, nil
-	}
-	d.addEvent("node-drained", "", 0, n.ID, "")
-	return nil, nil
 }
 
 // sameSpec compares specs as a snapshot stores them, so an empty list equals a nil one. Otherwise a

@@ -63,30 +63,16 @@ type ImportVolume struct {
 	TakeOver TakeOver `json:"take_over,omitzero" level:"20"`
 }
 
-// StopService stops all containers of a service while keeping the service and its data, or starts
-// it again.
-type StopService struct {
-	Service string `json:"service" level:"11"`
-	Stopped bool   `json:"stopped,omitempty"`
-	By      string `json:"by,omitempty"`
-	// IfPending leaves a service alone unless it has Service.StartPending.
-	IfPending bool `json:"if_pending,omitempty" level:"18"`
-	// Rollback is the DataRollback.Index if the command is a step of that rollback.
-	Rollback uint64 `json:"rollback,omitempty" level:"19"`
-}
-
 // Kind implements Command.
 func (ReportVolumes) Kind() Kind { return KindReportVolumes }
 func (ShareVolumes) Kind() Kind  { return KindShareVolumes }
 func (RemoveVolume) Kind() Kind  { return KindRemoveVolume }
 func (ExpectVolume) Kind() Kind  { return KindExpectVolume }
 func (ImportVolume) Kind() Kind  { return KindImportVolume }
-func (StopService) Kind() Kind   { return KindStopService }
 
 func (v RemoveVolume) author() string { return v.By }
 func (v ExpectVolume) author() string { return v.By }
 func (v ImportVolume) author() string { return v.By }
-func (ss StopService) author() string { return ss.By }
 
 func checkVolumeKey(key string) error {
 	if _, _, ok := ParseVolumeKey(key); !ok {
@@ -396,50 +382,4 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 	r.TakeOver = v.TakeOver
 	d.addVolumeEvent("volume-imported", v.Key, v.Node, v.Key)
 	return nil, nil
-}
-
-func (ss StopService) apply(d *draft) (any, error) {
-	if err := ss.checkDuringRollback(&d.State); err != nil {
-		return nil, err
-	}
-	return ss.stopOrStart(d)
-}
-
-func (ss StopService) stopOrStart(d *draft) (any, error) {
-	wasPending := d.clearStartPending(ss.Service)
-	if ss.IfPending && !wasPending {
-		return nil, nil
-	}
-	if d.stopInPreview(ss) {
-		return nil, nil
-	}
-	s, err := d.editService(ss.Service)
-	switch {
-	case err != nil || s.Stopped == ss.Stopped:
-		return nil, err
-	case s.Removing:
-		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, ss.Service)
-	}
-	s.Stopped, s.Index = ss.Stopped, d.index
-	kind := "service-started"
-	if ss.Stopped {
-		kind = "service-stopped"
-		if nodes := d.nodesOf(ss.Service); len(nodes) > 0 {
-			s.LastNodes = nodes
-		}
-	} else {
-		d.recordServiceStart(*s)
-	}
-	d.addEvent(kind, ss.Service, 0, "", "")
-	return nil, nil
-}
-
-// nodesOf lists the nodes that have a container of a service, not counting stand-ins.
-func (s *State) nodesOf(service string) (nodes []string) {
-	for _, row := range s.rows(service) {
-		if !row.StandIn && !slices.Contains(nodes, row.Node) {
-			nodes = append(nodes, row.Node)
-		}
-	}
-	return nodes
 }

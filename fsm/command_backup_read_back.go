@@ -48,16 +48,6 @@ func (BeginReadBack) Kind() Kind    { return KindBeginReadBack }
 func (EndReadBack) Kind() Kind      { return KindEndReadBack }
 func (SuspectBackup) Kind() Kind    { return KindSuspectBackup }
 
-// RunningReadBack returns the read-back in progress. Its ID is 0 if there is none.
-func (s *State) RunningReadBack() (key string, run ReadBackRun) {
-	for _, r := range s.Backups {
-		if run := r.History.ReadBack.Run; run.ID != 0 {
-			return r.Key, run
-		}
-	}
-	return ExportKey, s.Export.ReadBack.Run
-}
-
 func (d *draft) editReadBack(key string) *ReadBack {
 	if key == ExportKey {
 		d.Changed = d.index

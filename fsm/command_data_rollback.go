@@ -90,26 +90,6 @@ func (d *draft) setRollbackPhase(project string, phase RollbackPhase) {
 	r.Index = d.index
 }
 
-// RollbackPhaseDone reports whether the state allows a rollback with data to enter its next phase.
-func (s *State) RollbackPhaseDone(h ProjectHistory) bool {
-	switch r := h.Rollback; r.Phase {
-	case RollbackStopping:
-		return !slices.ContainsFunc(s.ProjectServices(h.Project), func(sv Service) bool { return !s.ServiceAtRest(sv) })
-	case RollbackSaving:
-		return s.CheckpointStatus(h, r.Index, s.Stamp) == CheckpointStored
-	case RollbackRestoring:
-		return len(r.Pending) == 0
-	}
-	isStopped := func(name string) bool { sv, _ := s.Service(name); return sv.Stopped }
-	return !slices.ContainsFunc(h.Rollback.Running, isStopped)
-}
-
-// RollbackSourceLost reports whether a rollback can never restore the rest of its volumes, because the cluster
-// has another repository.
-func (s *State) RollbackSourceLost(h ProjectHistory) bool {
-	return h.Rollback.Phase == RollbackRestoring && s.CheckpointStatus(h, h.Rollback.Source, s.Stamp) == CheckpointLost
-}
-
 // mayGiveUpRollback reports whether a rollback with data can end before it has restored its volumes. Once it has
 // replaced one, it keeps trying for as long as it can.
 func (s *State) mayGiveUpRollback(h ProjectHistory) bool {

@@ -169,26 +169,6 @@ func (c ReportStandby) apply(d *draft) (any, error) {
 	return nil, err
 }
 
-// FrozenSibling returns a volume that is frozen for another copy and has a user in common with a
-// copy's volumes, or "". Freezing both would take out two replicas of one service.
-func (s *State) FrozenSibling(id uint64) string {
-	usersOf := func(key string) []string {
-		name, _, _ := ParseVolumeKey(key)
-		return s.VolumeUsers(name)
-	}
-	var keys, users []string
-	for _, b := range s.StandbyRunOf(id) {
-		keys, users = append(keys, b.SourceKey()), append(users, usersOf(b.SourceKey())...)
-	}
-	for _, b := range s.Backups {
-		if b.Run.ID != id && b.Run.Phase == StandbyFrozen && (slices.Contains(keys, b.SourceKey()) ||
-			slices.ContainsFunc(usersOf(b.SourceKey()), func(user string) bool { return slices.Contains(users, user) })) {
-			return b.SourceKey()
-		}
-	}
-	return ""
-}
-
 func (c FreezeStandby) apply(d *draft) (any, error) {
 	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool { return run.Phase == StandbyCopied })
 	if err != nil {

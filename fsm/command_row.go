@@ -6,6 +6,105 @@ import (
 	"slices"
 )
 
+// Place adds a row: generation 1, to be started by Node.
+type Place struct {
+	Service string `json:"service"`
+	Number  int    `json:"number"`
+	Node    string `json:"node"`
+	Port    int    `json:"port"`
+	Reason  string `json:"reason,omitempty"`
+	StandIn bool   `json:"stand_in,omitempty"`
+}
+
+// Row identifies a row, and the version of it that a command is based on.
+type Row struct {
+	Service    string `json:"service"`
+	Number     int    `json:"number"`
+	Generation uint64 `json:"generation"`
+	Seen       uint64 `json:"seen"` // Container.Index
+}
+
+// SetStatus records the result of a health check. Silent means that the check timed out rather than
+// failed: the container is busy or hung.
+type SetStatus struct {
+	Row    Row       `json:"row"`
+	Status bool      `json:"status"`
+	Reason string    `json:"reason,omitempty"`
+	Code   CauseCode `json:"code,omitempty" level:"19"`
+	Silent bool      `json:"silent,omitempty" level:"3"`
+}
+
+// Relaunch starts the next generation of a row, on Node and Port.
+type Relaunch struct {
+	Row      Row       `json:"row"`
+	Node     string    `json:"node"`
+	Port     int       `json:"port"`
+	Failures int       `json:"failures"`
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
+	// Unfit means that the row moves because its node could not run it. The service records that
+	// node.
+	Unfit bool `json:"unfit,omitempty" level:"4"`
+}
+
+// BackOff delays a row's next relaunch until RetryAt (ms).
+type BackOff struct {
+	Row      Row       `json:"row"`
+	RetryAt  int64     `json:"retry_at"`
+	Failures int       `json:"failures"`
+	Reason   string    `json:"reason,omitempty"`
+	Code     CauseCode `json:"code,omitempty" level:"19"`
+}
+
+// Drain takes a row out of rotation permanently. Deadline is a timestamp in ms.
+type Drain struct {
+	Row      Row    `json:"row"`
+	Deadline int64  `json:"deadline"`
+	Reason   string `json:"reason,omitempty"`
+}
+
+// Stop tells a drained row's node to stop it. The row is removed once it has stopped.
+type Stop struct {
+	Row    Row    `json:"row"`
+	Reason string `json:"reason,omitempty"`
+}
+
+// Forget removes a draining or stopping row whose node cannot confirm that it has stopped.
+type Forget struct {
+	Row    Row    `json:"row"`
+	Reason string `json:"reason,omitempty"`
+}
+
+// Observe is a node's report about one of its rows. It needs no Seen, because the phases of a
+// generation only move forward. Created is the row's Created index, which keeps a late report about
+// a removed row from affecting its successor; 0 matches any.
+type Observe struct {
+	Node       string    `json:"node"`
+	Service    string    `json:"service"`
+	Number     int       `json:"number"`
+	Generation uint64    `json:"generation"`
+	Created    uint64    `json:"created,omitempty"`
+	Phase      Phase     `json:"phase"`
+	LocalAddr  string    `json:"local_addr,omitempty"`
+	PortTaken  bool      `json:"port_taken,omitempty"`
+	Reason     string    `json:"reason,omitempty"`
+	Code       CauseCode `json:"code,omitempty" level:"19"`
+	// ImageID and Fingerprint identify the image that the container was started from; see Image.
+	ImageID     string `json:"image_id,omitempty" level:"4"`
+	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
+	// Completed means that the container exited with code 0 by itself; see Spec.MayComplete.
+	Completed bool `json:"completed,omitempty" level:"13"`
+}
+
+func (Place) Kind() Kind     { return KindPlace }
+func (SetStatus) Kind() Kind { return KindSetStatus }
+func (Relaunch) Kind() Kind  { return KindRelaunch }
+func (BackOff) Kind() Kind   { return KindBackOff }
+func (Drain) Kind() Kind     { return KindDrain }
+func (Stop) Kind() Kind      { return KindStop }
+func (Forget) Kind() Kind    { return KindForget }
+func (Observe) Kind() Kind   { return KindObserve }
+
 // checkPlacement returns an error if a row cannot be placed on node and port. except is the row
 // that may already have the port.
 func (d *draft) checkPlacement(node string, port int, except *Container) error {

@@ -1,0 +1,87 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// TakeTurns issues Count turns to a node and counts Served requests. Its result is the first turn,
+// a uint64. Repeating the same Epoch and Seq returns the same range.
+type TakeTurns struct {
+	Service string `json:"service"`
+	Node    string `json:"node"`
+	Epoch   uint64 `json:"epoch"`
+	Seq     uint64 `json:"seq"`
+	Count   uint64 `json:"count"`
+	Served  uint64 `json:"served"`
+	// Busy and Worked are the load of this node's containers; see Bucket.
+	Busy   uint64 `json:"busy,omitempty" level:"9"`
+	Worked uint64 `json:"worked,omitempty" level:"9"`
+	// Ago is the age of these counts in seconds, if the node could not reach a leader earlier.
+	Ago uint32 `json:"ago,omitempty" level:"10"`
+}
+
+func (TakeTurns) Kind() Kind { return KindTakeTurns }
+
+func (t TakeTurns) apply(d *draft) (any, error) {
+	if t.Count > MaxTurnsPerTake {
+		return nil, fmt.Errorf("%w: cannot take %d turns at once; the limit is %d", ErrOutOfRange, t.Count, MaxTurnsPerTake)
+	}
+	if _, ok := d.Node(t.Node); !ok {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, t.Node)
+	}
+	i, held := slices.BinarySearchFunc(d.Leases, t, func(l Lease, t TakeTurns) int {
+		return cmp.Or(cmp.Compare(l.Service, t.Service), cmp.Compare(l.Node, t.Node))
+	})
+	if held {
+		last := d.Leases[i]
+		switch order := cmp.Or(cmp.Compare(t.Epoch, last.Epoch), cmp.Compare(t.Seq, last.Seq)); {
+		case order < 0:
+			return nil, fmt.Errorf("%w: turns for %s were taken at epoch %d seq %d; this is epoch %d seq %d",
+				ErrStale, t.Node, last.Epoch, last.Seq, t.Epoch, t.Seq)
+		case order == 0 && t.Count != last.Count:
+			return nil, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d",
+				ErrStale, t.Epoch, t.Seq, t.Node, last.Count, t.Count)
+		case order == 0:
+			return last.From, nil
+		}
+	}
+	s, err := d.editService(t.Service)
+	if err != nil {
+		return nil, err
+	}
+	lease := Lease{Service: t.Service, Node: t.Node, Epoch: t.Epoch, Seq: t.Seq, From: s.Turn, Count: t.Count}
+	d.Leases = slices.Clone(d.Leases)
+	if held {
+		d.Leases[i] = lease
+	} else {
+		d.Leases = slices.Insert(d.Leases, i, lease)
+	}
+	s.Turn += t.Count
+	if t.Served > 0 || t.Busy > 0 || t.Worked > 0 {
+		s.Buckets = addToBuckets(s.Buckets, Bucket{d.Stamp/1000 - int64(t.Ago), t.Served, t.Busy, t.Worked}, s.Spec.Scale)
+	}
+	return lease.From, nil
+}
+
+// addToBuckets adds a report to a copy of the buckets, and drops those that are older than the
+// window plus the cooldown.
+func addToBuckets(old []Bucket, report Bucket, sc Scale) []Bucket {
+	keep := int64(sc.Window+sc.Cooldown)/1e9 + 1
+	for len(old) > 0 && old[0].Second <= report.Second-keep {
+		old = old[1:]
+	}
+	b := slices.Clone(old)
+	k := len(b)
+	for k > 0 && b[k-1].Second >= report.Second {
+		k--
+	}
+	if k == len(b) || b[k].Second != report.Second {
+		return slices.Insert(b, k, report)
+	}
+	b[k].Count += report.Count
+	b[k].Busy += report.Busy
+	b[k].Worked += report.Worked
+	return b
+}
