@@ -43,13 +43,9 @@ type CompareStates struct {
 }
 
 // Kind implements Command.
-func (InitCluster) Kind() Kind { return KindInitCluster }
-func (Note) Kind() Kind        { return KindNote }
-
-// Kind implements Command.
-func (SetLevel) Kind() Kind { return KindSetLevel }
-
-// Kind implements Command.
+func (InitCluster) Kind() Kind   { return KindInitCluster }
+func (Note) Kind() Kind          { return KindNote }
+func (SetLevel) Kind() Kind      { return KindSetLevel }
 func (CompareStates) Kind() Kind { return KindCompareStates }
 
 func (c InitCluster) author() string { return c.By }

@@ -63,12 +63,8 @@ func (PutNode) Kind() Kind       { return KindPutNode }
 func (SetNodeStatus) Kind() Kind { return KindSetNodeStatus }
 func (RemoveNode) Kind() Kind    { return KindRemoveNode }
 func (DrainNode) Kind() Kind     { return KindDrainNode }
-
-// Kind implements Command.
-func (LabelNode) Kind() Kind { return KindLabelNode }
-
-// Kind implements Command.
-func (ReportMemory) Kind() Kind { return KindReportMemory }
+func (LabelNode) Kind() Kind     { return KindLabelNode }
+func (ReportMemory) Kind() Kind  { return KindReportMemory }
 
 func (s SetNodeStatus) author() string { return s.By }
 func (n RemoveNode) author() string    { return n.By }

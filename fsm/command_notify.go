@@ -42,16 +42,10 @@ type ReportDelivery struct {
 }
 
 // Kind implements Command.
-func (AddNotifyTarget) Kind() Kind { return KindAddNotifyTarget }
-
-// Kind implements Command.
+func (AddNotifyTarget) Kind() Kind    { return KindAddNotifyTarget }
 func (RemoveNotifyTarget) Kind() Kind { return KindRemoveNotifyTarget }
-
-// Kind implements Command.
-func (UpdateAlerts) Kind() Kind { return KindUpdateAlerts }
-
-// Kind implements Command.
-func (ReportDelivery) Kind() Kind { return KindReportDelivery }
+func (UpdateAlerts) Kind() Kind       { return KindUpdateAlerts }
+func (ReportDelivery) Kind() Kind     { return KindReportDelivery }
 
 func (c AddNotifyTarget) author() string    { return c.By }
 func (c RemoveNotifyTarget) author() string { return c.By }

@@ -25,12 +25,8 @@ type SetPreviewRoom struct {
 }
 
 // Kind implements Command.
-func (UsePreview) Kind() Kind { return KindUsePreview }
-
-// Kind implements Command.
-func (SleepPreview) Kind() Kind { return KindSleepPreview }
-
-// Kind implements Command.
+func (UsePreview) Kind() Kind     { return KindUsePreview }
+func (SleepPreview) Kind() Kind   { return KindSleepPreview }
 func (SetPreviewRoom) Kind() Kind { return KindSetPreviewRoom }
 
 func (c UsePreview) apply(d *draft) (any, error) {

@@ -36,13 +36,9 @@ type StopReboot struct {
 }
 
 // Kind implements Command.
-func (BeginReboot) Kind() Kind { return KindBeginReboot }
-
-// Kind implements Command.
+func (BeginReboot) Kind() Kind   { return KindBeginReboot }
 func (AdvanceReboot) Kind() Kind { return KindAdvanceReboot }
-
-// Kind implements Command.
-func (StopReboot) Kind() Kind { return KindStopReboot }
+func (StopReboot) Kind() Kind    { return KindStopReboot }
 
 func (c BeginReboot) author() string { return c.By }
 func (c StopReboot) author() string  { return c.By }

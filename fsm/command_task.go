@@ -35,12 +35,8 @@ type TimeOutTask struct {
 }
 
 // Kind implements Command.
-func (BeginTask) Kind() Kind { return KindBeginTask }
-
-// Kind implements Command.
-func (EndTask) Kind() Kind { return KindEndTask }
-
-// Kind implements Command.
+func (BeginTask) Kind() Kind   { return KindBeginTask }
+func (EndTask) Kind() Kind     { return KindEndTask }
 func (TimeOutTask) Kind() Kind { return KindTimeOutTask }
 
 func (t BeginTask) apply(d *draft) (any, error) {
