@@ -60,57 +60,86 @@ func differsOnlyInEnvSet(a, b Revision) bool {
 	return !isRestart && sameSpec(spec, b.Spec) && sameImage(a, b)
 }
 
-// variablesSource returns the revision whose variables a service gets when it returns to another after a failure.
-// Those from before the release that has failed stay, even if they have never run, because they may be the only copy.
-func (s *State) variablesSource(sv Service, to Revision) Revision {
+// variablesSource returns the revision whose variables a service gets when a failed rollout returns it to target.
+//
+// Variables that were set between target and the failed release are kept, even if no container has run with them,
+// because the state may have their only copy. Below IntegrityLevel, the service gets the variables of target.
+func (s *State) variablesSource(sv Service, target Revision) Revision {
 	if s.AtLevel() < IntegrityLevel {
-		return to
+		return target
 	}
+
 	for _, r := range slices.Backward(sv.Revisions) {
-		if r.Number > to.Number && (r.TookKeptEnv || !s.hasCodeOf(sv, r)) {
+		if r.Number <= target.Number {
+			continue
+		}
+		if r.TookKeptEnv {
+			return r // the project had these variables before the release
+		}
+
+		belongsToFailedRelease := s.hasCodeOf(sv, r)
+		if !belongsToFailedRelease {
 			return r
 		}
 	}
-	return to
+	return target
 }
 
 // undoSetEnv returns the other services of a SetEnv to their earlier values once it has failed in one, so
 // that a project does not go on with two values of a password.
-func (d *draft) undoSetEnv(failed Service, b RollBack) {
-	last := d.History(failed.Spec.Project).Current()
-	own, _ := last.Service(failed.Name)
-	if last.Request.Command != CommandEnv || own.Rollout != b.Left || !own.Changed || failed.Stopped {
+func (d *draft) undoSetEnv(failed Service, rollback RollBack) {
+	project := failed.Spec.Project
+	deployment := d.History(project).Current()
+	own, _ := deployment.Service(failed.Name)
+	failedInSetEnv := deployment.Request.Command == CommandEnv && own.Changed && own.Rollout == rollback.Left
+	if !failedInSetEnv || failed.Stopped {
 		return
 	}
-	d.undoKeptEnv(failed.Spec.Project, last.Request.ID)
-	entries := slices.Clip(last.Services)
-	for _, sv := range d.ProjectServices(failed.Spec.Project) {
-		if sv.StartPending && sv.Newest().Restart == last.Request.ID && d.AtLevel() >= IntegrityLevel {
+
+	d.undoKeptEnv(project, deployment.Request.ID)
+
+	entries := slices.Clip(deployment.Services)
+	for _, sv := range d.ProjectServices(project) {
+		if sv.StartPending && sv.Newest().Restart == deployment.Request.ID && d.AtLevel() >= IntegrityLevel {
 			entries = append(entries, changedEntry(sv)) // the deployment does not list it
 		}
 	}
+
+	reason := "the new variables failed in service " + failed.Name + ": " + rollback.Reason
 	for _, entry := range entries {
-		sv, _ := d.Service(entry.Name)
-		i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == entry.Rollout-1 })
-		if !entry.Changed || sv.Removing || sv.Newest().Number != entry.Rollout || i < 0 {
-			continue
+		if entry.Changed {
+			d.undoEnvRevision(entry.Name, entry.Rollout, rollback.By, reason)
 		}
-		earlier, skipsBefore := sv.Revisions[i], sv.isPastBefore()
-		variables := sv.Spec.envSetAfterFailure(earlier.Spec)
-		if maps.Equal(variables, sv.Spec.EnvSet) {
-			continue
-		}
-		s, _ := d.editService(entry.Name)
-		s.Spec.EnvSet = variables
-		d.rollBack(s, RollBack{Service: entry.Name, Left: entry.Rollout, To: earlier.Number, Failed: true,
-			By: b.By, Reason: "the new variables failed in service " + failed.Name + ": " + b.Reason}, earlier)
-		s, _ = d.editService(entry.Name)
-		s.Revisions = slices.Clone(s.Revisions)
-		r := &s.Revisions[len(s.Revisions)-1]
-		r.SkipsBefore = skipsBefore
-		if earlier.Outcome != Good && earlier.From == 0 {
-			r.From = 0 // an unfinished update goes on: its before command runs, and its failure rolls it back
-		}
-		d.recordAutomaticRollback(*s, entry.Rollout)
 	}
+}
+
+// undoEnvRevision rolls back the revision that a SetEnv has added to a service, if it is still the newest.
+func (d *draft) undoEnvRevision(service string, revision uint64, by, reason string) {
+	sv, _ := d.Service(service)
+	i := slices.IndexFunc(sv.Revisions, func(r Revision) bool { return r.Number == revision-1 })
+	if sv.Removing || sv.Newest().Number != revision || i < 0 {
+		return
+	}
+
+	earlier := sv.Revisions[i]
+	skipsBefore := sv.isPastBefore()
+	variables := sv.Spec.envSetAfterFailure(earlier.Spec)
+	if maps.Equal(variables, sv.Spec.EnvSet) {
+		return
+	}
+
+	s, _ := d.editService(service)
+	s.Spec.EnvSet = variables
+	rollback := RollBack{Service: service, Left: revision, To: earlier.Number, Failed: true, By: by, Reason: reason}
+	d.rollBack(s, rollback, earlier)
+
+	s, _ = d.editService(service)
+	s.Revisions = slices.Clone(s.Revisions)
+	added := &s.Revisions[len(s.Revisions)-1]
+	added.SkipsBefore = skipsBefore
+	if earlier.Outcome != Good && earlier.From == 0 {
+		added.From = 0 // an unfinished update goes on: its before command runs, and its failure rolls it back
+	}
+
+	d.recordAutomaticRollback(*s, revision)
 }
