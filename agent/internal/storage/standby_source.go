@@ -127,29 +127,54 @@ func (l *lastRounds) join(ctx context.Context, id uint64, key string, stream io.
 	}
 }
 
+// freezeSignals coordinates the senders of a last round, one for each volume, with their common freeze.
+type freezeSignals struct {
+	ready  chan struct{} // gets a signal from each sender when its target is ready
+	frozen chan struct{} // closed when the senders may read
+	read   chan struct{} // gets a signal from each sender when it has read its volume
+}
+
+func newFreezeSignals(senders int) freezeSignals {
+	return freezeSignals{
+		ready:  make(chan struct{}, senders),
+		frozen: make(chan struct{}),
+		read:   make(chan struct{}, senders),
+	}
+}
+
+// senderHooks returns the hooks that make a sender wait for the freeze before it reads.
+func (s freezeSignals) senderHooks(ctx context.Context) volumecopy.SendHooks {
+	return volumecopy.SendHooks{
+		BeforeRead: func() error {
+			s.ready <- struct{}{}
+			return receiveSignals(ctx, s.frozen, 1)
+		},
+		AfterRead: func() { s.read <- struct{}{} },
+	}
+}
+
 // sendLastRound sends all volumes of a copy within one freeze. The freeze begins when the target is
 // ready for all of them, and ends when they have been read: the target syncs after that.
 func (nv *Volumes) sendLastRound(ctx context.Context, run fsm.StandbyRun, streams map[string]io.ReadWriteCloser) {
-	sendCtx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	ready := make(chan struct{}, len(streams))
-	read := make(chan struct{}, len(streams))
-	frozen := make(chan struct{})
-	hooks := volumecopy.SendHooks{
-		BeforeRead: func() error {
-			ready <- struct{}{}
-			return receiveSignals(sendCtx, frozen, 1)
-		},
-		AfterRead: func() { read <- struct{}{} },
+	// The senders outlive a failure until its reason is committed, or the target would first see its streams break.
+	sendCtx, stopSenders := context.WithCancelCause(ctx)
+	defer stopSenders(nil)
+	abort := func(err error) {
+		nv.abortStandby(ctx, run.ID, err)
+		stopSenders(err)
 	}
-	// readCtx ends first, so that the reason is committed before the target sees its streams break.
+
+	// The wait for the senders ends when one of them fails, or at the deadline.
 	limit := time.Duration(run.Deadline-run.At) * time.Millisecond
-	deadline := time.Now().Add(min(limit, time.Duration(run.Deadline-nv.clock.Now())*time.Millisecond))
+	remaining := time.Duration(run.Deadline-nv.clock.Now()) * time.Millisecond
+	deadline := time.Now().Add(min(limit, remaining))
 	readCtx, failRead := context.WithCancelCause(ctx)
 	defer failRead(nil)
-	readCtx, cancel := context.WithDeadlineCause(readCtx, deadline, fmt.Errorf(
-		"the last round did not finish within %s: too much changes, or there are too many files; consider backup.dump", fsm.FormatDuration(limit.Round(time.Second))))
+	readCtx, cancel := context.WithDeadlineCause(readCtx, deadline, lastRoundTimeoutError(limit))
 	defer cancel()
+
+	signals := newFreezeSignals(len(streams))
+	hooks := signals.senderHooks(sendCtx)
 	var senders sync.WaitGroup
 	defer senders.Wait()
 	for key, stream := range streams {
@@ -159,20 +184,30 @@ func (nv *Volumes) sendLastRound(ctx context.Context, run fsm.StandbyRun, stream
 			}
 		})
 	}
-	confirm, err := fsm.ConfirmStandby{ID: run.ID, Node: nv.Store.Node}, receiveSignals(readCtx, ready, len(streams))
-	if err == nil {
-		confirm.PausedMS, err = nv.whileFrozen(readCtx, run, slices.Sorted(maps.Keys(streams)), deadline, func() error {
-			close(frozen)
-			return receiveSignals(readCtx, read, len(streams))
-		})
+
+	if err := receiveSignals(readCtx, signals.ready, len(streams)); err != nil {
+		abort(err)
+		return
 	}
-	if err == nil {
-		err = nv.proposeUntilDecided(ctx, confirm)
-	}
+
+	pausedMS, err := nv.whileFrozen(readCtx, run, slices.Sorted(maps.Keys(streams)), deadline, func() error {
+		close(signals.frozen)
+		return receiveSignals(readCtx, signals.read, len(streams))
+	})
 	if err != nil {
-		nv.abortStandby(ctx, run.ID, err)
-		fail(err)
+		abort(err)
+		return
 	}
+
+	confirm := fsm.ConfirmStandby{ID: run.ID, Node: nv.Store.Node, PausedMS: pausedMS}
+	if err := nv.proposeUntilDecided(ctx, confirm); err != nil {
+		abort(err)
+	}
+}
+
+func lastRoundTimeoutError(limit time.Duration) error {
+	return fmt.Errorf("the last round did not finish within %s: too much changes, or there are too many files; "+
+		"consider backup.dump", fsm.FormatDuration(limit.Round(time.Second)))
 }
 
 // whileFrozen runs f while nothing can write to the volumes, and returns how long (ms) it has paused
