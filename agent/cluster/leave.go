@@ -85,42 +85,61 @@ func (l *Leaver) announceLeave(ctx context.Context) {
 // its vote or was removed, and a node that rejoins first replays its earlier leave. So at least one
 // peer must confirm, and no reachable peer may disagree.
 func (l *Leaver) checkWithPeers(ctx context.Context) peerVerdict {
-	self, ok := l.views.Committed().Node(l.cfg.NodeID)
-	expected := ok && (self.Status == fsm.NodeLeft || self.Status == fsm.NodeDraining)
-	if l.wasMember = l.wasMember || ok; l.wasMember && !ok { // removed, even if Raft still hears from a leader
-		expected = true
-	}
-	if !expected {
+	self, listed := l.views.Committed().Node(l.cfg.NodeID)
+	l.wasMember = l.wasMember || listed
+
+	isLeaving := listed && (self.Status == fsm.NodeLeft || self.Status == fsm.NodeDraining)
+	wasRemoved := l.wasMember && !listed // even if Raft still hears from a leader
+	expectsLeave := isLeaving || wasRemoved
+	if !expectsLeave {
 		if leader, _ := l.views.Raft.Leader(); leader != "" || l.identity.ClusterID() == "" {
 			return verdictNone
 		}
 	}
-	return l.queryPeers(ctx, expected)
+
+	return l.queryPeers(ctx, expectsLeave)
 }
 
-func (l *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
+// queryPeers returns the highest verdict of the peers, or verdictNone if any peer treats this node as a member.
+// expectsLeave is whether this node's own state says that it is leaving or gone.
+func (l *Leaver) queryPeers(ctx context.Context, expectsLeave bool) peerVerdict {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
+
 	verdict := verdictNone
-	for _, o := range l.views.KnownNodes() {
-		isGone := o.Status == fsm.NodeLeft || (o.Status == fsm.NodeDead && expected)
-		if o.ID == l.cfg.NodeID || isGone {
+	for _, peer := range l.views.KnownNodes() {
+		isGone := peer.Status == fsm.NodeLeft || (peer.Status == fsm.NodeDead && expectsLeave)
+		if peer.ID == l.cfg.NodeID || isGone {
 			continue
 		}
-		nodes, err := l.peers.ClientAt(o.APIAddr).Nodes(ctx)
-		switch {
-		case errors.Is(err, api.ErrRemoved), errors.Is(err, api.ErrLeft) && expected:
-			verdict = max(verdict, verdictLeft)
-		case errors.Is(err, api.ErrLeft):
-			verdict = verdictExcluded
-		case err != nil:
-		case !expected || hasNodeWithStatus(nodes, l.cfg.NodeID, func(s fsm.NodeStatus) bool { return s != fsm.NodeLeft }):
-			return verdictNone
-		default:
-			verdict = max(verdict, verdictLeft)
+
+		nodes, err := l.peers.ClientAt(peer.APIAddr).Nodes(ctx)
+		if err != nil {
+			verdict = max(verdict, verdictFromError(err, expectsLeave))
+			continue
 		}
+
+		isMember := hasNodeWithStatus(nodes, l.cfg.NodeID, func(s fsm.NodeStatus) bool { return s != fsm.NodeLeft })
+		if isMember || !expectsLeave { // only a refusal proves an unexpected leave
+			return verdictNone
+		}
+		verdict = max(verdict, verdictLeft)
 	}
 	return verdict
+}
+
+// verdictFromError returns what a failed request to a peer says about this node's membership.
+func verdictFromError(err error, expectsLeave bool) peerVerdict {
+	switch {
+	case errors.Is(err, api.ErrRemoved):
+		return verdictLeft
+	case errors.Is(err, api.ErrLeft) && expectsLeave:
+		return verdictLeft
+	case errors.Is(err, api.ErrLeft):
+		return verdictExcluded
+	default:
+		return verdictNone // an unreachable peer neither confirms nor disagrees
+	}
 }
 
 // hasNodeWithStatus reports whether the list has the node with a matching status.
