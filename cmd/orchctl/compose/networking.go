@@ -153,7 +153,7 @@ func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports 
 			publicPort = m.public
 		case cr.upgraded():
 			ports = append(ports, p)
-		case n.canDoWithout(m):
+		case n.isOptionalPort(m):
 			cr.addNoteOnce("only one port of each service is served, and none on 127.0.0.1: for the ports that the file names, "+applyAfterUpgrade, m.at...)
 		default:
 			cr.addError(fmt.Sprintf("the cluster can publish port %d only after 'orchctl upgrade --finish'", m.public), m.at...)

@@ -45,7 +45,7 @@ func (cr *converter) assignPublicPorts() {
 			case !n.publishes(m):
 			case !m.fixed():
 				chance = append(chance, func() { a.assignAny(n, m) })
-			case n.canDoWithout(m):
+			case n.isOptionalPort(m):
 				optional = append(optional, func() { a.assignFixed(n, m) })
 			default:
 				a.assignFixed(n, m)
@@ -73,14 +73,20 @@ func (n *serviceNetwork) publishes(m *portMapping) bool {
 	return true
 }
 
-// canDoWithout reports whether a port is left out if it is not available, because earlier releases
-// accepted the file without publishing it.
-func (n *serviceNetwork) canDoWithout(m *portMapping) bool {
-	if n.routed() {
-		return m.target == n.port || n.earlier
+// isOptionalPort reports whether an entry of ports is left out, instead of refused, if its host port is taken.
+// Earlier releases did not publish such entries, and the files that they accepted must still apply.
+func (n *serviceNetwork) isOptionalPort(m *portMapping) bool {
+	if n.routed() && m.target == n.port {
+		return true // the proxy serves this container port anyway
 	}
-	onlyWayIn := m == n.main && !m.loopback && !n.root
-	return n.earlier && (!onlyWayIn || n.declares("public_port"))
+	if !n.earlier {
+		return false
+	}
+
+	// A service with the earlier defaults needs only its main public port, and only if nothing else leads to it.
+	isMainPublicPort := m == n.main && !m.loopback
+	isReachableOtherwise := n.routed() || n.root || n.declares("public_port")
+	return !isMainPublicPort || isReachableOtherwise
 }
 
 // claim gives a port to n, or reports the service of this file that has it.
@@ -136,7 +142,7 @@ func (a portAssigner) assignFixed(n *serviceNetwork, m *portMapping) {
 		a.leaveTLSToNodes(n, m)
 	case n.routed() && n.port == httpsPort && !n.declares("container_port"):
 		a.leaveTLSToNodes(n, m)
-	case n.canDoWithout(m) && a.owner(port) != "":
+	case n.isOptionalPort(m) && a.owner(port) != "":
 		a.addNote(fmt.Sprintf("port %d is not published, because the service %s has it", port, a.owner(port)), m.at...)
 	case a.claim(port, n, m.at):
 		m.public = port // the server reports a conflict with another project, after asking about projects
