@@ -28,20 +28,31 @@ func FailureAdvice(v *fsm.State, project string, now Now) string {
 		lastAttemptAdvice(v, h, base, now)
 }
 
-// lastAttemptAdvice offers a later checkpoint than that of base, because the project may have run well between two
-// attempts. It returns "" if there is none.
+// lastAttemptAdvice offers to undo only the last of several attempts since base, the last successful deployment.
+// The project may have run well between the attempts, and a rollback to base would undo what it wrote then.
+// It returns "" if the last attempt has no usable checkpoint of its own.
 func lastAttemptAdvice(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment, now Now) string {
 	attempt := h.Current()
-	to, err := h.Deployment(deploymentBefore(h, attempt.Request.Checkpoint))
-	if err != nil || to.NextCheckpoint == base.NextCheckpoint || attempt.HasUndo() {
+	if attempt.HasUndo() {
+		return "" // it is itself a rollback with data
+	}
+
+	previous, err := h.Deployment(deploymentBefore(h, attempt.Request.Checkpoint))
+	if err != nil {
+		return "" // the attempt took no checkpoint, or the deployment before it has left the history
+	}
+	if previous.NextCheckpoint == base.NextCheckpoint {
+		return "" // a rollback to base restores the same data
+	}
+
+	wayBack := v.WayBack(h.Project, previous, now.Cluster)
+	if wayBack.DataErr != nil {
 		return ""
 	}
-	w := v.WayBack(h.Project, to, now.Cluster)
-	if w.DataErr != nil {
-		return ""
-	}
-	return "; " + besideGaps(w, fmt.Sprintf("--to %d instead undoes only the last attempt, from %s ago",
-		to.Number, checkpointAge(v, h.Project, to.NextCheckpoint, now)))
+
+	age := checkpointAge(v, h.Project, previous.NextCheckpoint, now)
+	offer := fmt.Sprintf("--to %d instead undoes only the last attempt, from %s ago", previous.Number, age)
+	return "; " + besideGaps(wayBack, offer)
 }
 
 // deploymentsSince returns the deployments after base that the present data have gone through. It leaves out those
