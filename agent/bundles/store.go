@@ -121,11 +121,7 @@ func (s *Store) Put(digest string, r io.Reader) error {
 	if err := os.Rename(f.Name(), s.path(digest)); err != nil {
 		return err
 	}
-	dir, err := os.Open(s.cfg.Dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return disk.SyncDirStrict(s.cfg.Dir)
 }
 
 func checkFreeSpace(dir string, needed int64) error {

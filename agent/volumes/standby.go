@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/atomicfile"
+	"orch/agent/internal/disk"
 	"orch/fsm"
 )
 
@@ -46,7 +47,7 @@ func (s *StandbySlot) Complete(id uint64) error {
 	if err := atomicfile.WriteFile(filepath.Join(s.path, standbyIDFile), strconv.AppendUint(nil, id, 10)); err != nil {
 		return err
 	}
-	return syncDir(s.path)
+	return disk.SyncDir(s.path)
 }
 
 // Release unlocks the slot. It may be called more than once.
@@ -170,7 +171,7 @@ func (s Store) invalidate(path string, id uint64) error {
 		}
 	}
 	for dir := path; ; dir = filepath.Dir(dir) {
-		if err := syncDir(dir); err != nil || dir == filepath.Clean(s.Dir) {
+		if err := disk.SyncDir(dir); err != nil || dir == filepath.Clean(s.Dir) {
 			return err
 		}
 	}

@@ -62,11 +62,11 @@ func (s Store) Stage(incoming string) error {
 	if err := os.MkdirAll(s.Staging(incoming), 0o700); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(filepath.Join(s.Dir, incomingDir)), syncDir(s.Dir))
+	return errors.Join(disk.SyncDir(filepath.Join(s.Dir, incomingDir)), disk.SyncDir(s.Dir))
 }
 
 // Sync makes sure that the names of the staged copies survive a power failure.
-func (s Store) Sync(incoming string) error { return syncDir(s.Staging(incoming)) }
+func (s Store) Sync(incoming string) error { return disk.SyncDir(s.Staging(incoming)) }
 
 // Bounds of the space that a copy leaves free, in bytes: the Raft log is on the same disk by default.
 const (
@@ -173,7 +173,7 @@ func (s Store) install(cluster string, r fsm.VolumeRecord, oldEpoch uint64) erro
 	if err := os.Rename(s.Staged(r.Incoming, r.Key), s.Path(r.Key)); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(s.Dir), s.Sync(r.Incoming))
+	return errors.Join(disk.SyncDir(s.Dir), s.Sync(r.Incoming))
 }
 
 func (s Store) removalPending(v *fsm.State, key string) bool {
@@ -225,7 +225,7 @@ func (s Store) saveMarker(key string, m marker) error {
 	if err := atomicfile.WriteFile(filepath.Join(s.Dir, markersDir, key), content); err != nil {
 		return err
 	}
-	return syncDir(s.Dir)
+	return disk.SyncDir(s.Dir)
 }
 
 // withLock runs f while no other goroutine or node changes markers or renames volumes.
@@ -268,16 +268,4 @@ func isEmpty(path string) bool {
 	defer dir.Close()
 	_, err = dir.Readdirnames(1)
 	return errors.Is(err, io.EOF)
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := dir.Sync(); !errors.Is(err, unix.EINVAL) { // some network file systems cannot sync a directory
-		return err
-	}
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/disk"
 	"orch/fsm"
 )
 
@@ -43,7 +44,7 @@ func (s Store) setPathAside(path, key string, until expiry) error {
 	if err := os.Rename(path, filepath.Join(dir, name)); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(dir), syncDir(s.Dir))
+	return errors.Join(disk.SyncDir(dir), disk.SyncDir(s.Dir))
 }
 
 // Sweep deletes what has been set aside for long enough, staged and standby copies that nothing needs, and

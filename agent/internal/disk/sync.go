@@ -13,15 +13,28 @@ import (
 
 // SyncDir syncs the entries of a directory, but not the files that they name.
 func SyncDir(path string) error {
+	err := SyncDirStrict(path)
+	if errors.Is(err, unix.EINVAL) && isSyncError(err) {
+		return nil // some network file systems cannot sync a directory
+	}
+	return err
+}
+
+// SyncDirStrict is like SyncDir, but fails on a file system that cannot sync a directory.
+func SyncDirStrict(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	if err := dir.Sync(); !errors.Is(err, unix.EINVAL) { // some network file systems cannot sync a directory
-		return err
-	}
-	return nil
+
+	return dir.Sync()
+}
+
+// isSyncError reports whether err comes from syncing a file, as opposed to opening it.
+func isSyncError(err error) bool {
+	pathErr, ok := errors.AsType[*fs.PathError](err)
+	return ok && pathErr.Op == "sync"
 }
 
 // SyncFileSystem syncs the file system that holds the directory at path. If this process may not open or
