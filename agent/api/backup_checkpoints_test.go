@@ -8,13 +8,14 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
 func TestRollbackStopsNothingForACheckpointThatIsGone(t *testing.T) {
-	shop := newShop(t)
-	id := shop.checkpoint()
-	shop.failMigration(id)
+	shop := shoptest.New(t)
+	id := shop.TakeCheckpoint()
+	shop.FailMigration(id)
 	node := &fakeNode{Store: shop.Store, isLeader: true, index: shop.View().Applied}
 	s := NewServer(node, slog.New(slog.DiscardHandler))
 	var checked uint64

@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
 // shopServer serves a shop that also has the project prod.
 type shopServer struct {
-	shop
+	shoptest.Shop
 	*httptest.Server
 	*Client
 	caller Identity
@@ -25,9 +26,9 @@ type shopServer struct {
 
 // startShop calls as a user with a role, who is scoped to shop.
 func startShop(t *testing.T, role fsm.Role) *shopServer {
-	s := &shopServer{shop: newShop(t), caller: Identity{Name: "ci", Role: role, Projects: "shop"}}
+	s := &shopServer{Shop: shoptest.New(t), caller: Identity{Name: "ci", Role: role, Projects: "shop"}}
 	prod := fsm.Spec{Name: "prod-web", Image: "prod", Project: "prod", Private: true}.WithDefaults()
-	s.do(fsm.PutService{Spec: prod}, fsm.PutProject{Name: "shop", Isolated: true, Base: s.View().Projects[0].Index},
+	s.Do(fsm.PutService{Spec: prod}, fsm.PutProject{Name: "shop", Isolated: true, Base: s.View().Projects[0].Index},
 		fsm.Grant{Person: fsm.User{Name: "ci", Role: role, Key: "k", Projects: "shop"}})
 	n := &fakeNode{Store: s.Store, isLeader: true}
 	identify := WithIdentify(func(*http.Request) Identity { n.index = n.View().Applied; return s.caller })
@@ -59,7 +60,7 @@ func (s *shopServer) applyWeb(t *testing.T, image string, r fsm.DeploymentReques
 	t.Helper()
 	r.Command = fsm.CommandApply
 	ctx := WithDeployment(t.Context(), r)
-	if err := s.Client.Apply(ctx, shopSpec("web", image), ApplyOptions{}); err != nil {
+	if err := s.Client.Apply(ctx, shoptest.Spec("web", image), ApplyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -80,7 +81,7 @@ func TestScopedDeployerDeploysAndRollsBack(t *testing.T) {
 		t.Errorf("checkpoint = %+v, %v; want it copying", c, err)
 	}
 
-	id := s.checkpoint()
+	id := s.TakeCheckpoint()
 	s.applyWeb(t, "web:2", fsm.DeploymentRequest{ID: "a", Commit: "c0ffee", Checkpoint: id, Remaining: []string{"db"}})
 	request.Commit, request.Services = "c0ffee", []string{"db"}
 	if p, err := s.BeginCheckpoint(ctx, "shop", request); err != nil || p.Continues != 2 || p.ID != 0 {
@@ -119,7 +120,7 @@ func TestScopedDeployerDeploysAndRollsBack(t *testing.T) {
 
 func TestScopedAdminRollsBackWithData(t *testing.T) {
 	s, ctx := startShop(t, fsm.RoleAdmin), t.Context()
-	s.failMigration(s.checkpoint())
+	s.FailMigration(s.TakeCheckpoint())
 	for range 2 {
 		if _, err := s.RollBackData(ctx, "shop", ProjectRollbackRequest{To: 1}); err != nil {
 			t.Fatal(err)
@@ -150,7 +151,7 @@ func TestScopedAdminRollsBackWithData(t *testing.T) {
 func TestDataAreNotAbandonedDuringARollback(t *testing.T) {
 	s, ctx := startShop(t, fsm.RoleAdmin), t.Context()
 	s.caller.Projects = ""
-	s.failMigration(s.checkpoint())
+	s.FailMigration(s.TakeCheckpoint())
 	if _, err := s.AbandonVolume(ctx, "data", MoveRequest{To: "n2", Dry: true}); err != nil {
 		t.Fatalf("before the rollback: %v", err)
 	}
@@ -184,16 +185,16 @@ func TestScopedUserCannotReturnToWhatTheyCouldNotApply(t *testing.T) {
 			spec.Volumes = []fsm.Volume{{Name: "files", Target: "/files", Scope: fsm.ScopeCluster}}
 		},
 	} {
-		s, web := startShop(t, fsm.RoleAdmin), shopSpec("web", "web:2")
-		owner := shopSpec("prod-files", "prod", fsm.Volume{Name: "files"})
+		s, web := startShop(t, fsm.RoleAdmin), shoptest.Spec("web", "web:2")
+		owner := shoptest.Spec("prod-files", "prod", fsm.Volume{Name: "files"})
 		owner.Project = "prod"
 		edit(&web)
-		s.do(fsm.PutService{Spec: owner}, fsm.PutService{Spec: web, Share: true})
-		s.succeed("web")
+		s.Do(fsm.PutService{Spec: owner}, fsm.PutService{Spec: web, Share: true})
+		s.Succeed("web")
 		if got := s.send(`POST /v1/projects/shop/checkpoints {"dry":true}`, ""); strings.Contains(got, "prod") {
 			t.Errorf("%s: checkpoint = %s, want nothing of prod", name, got)
 		}
-		s.applyWeb(t, "web:3", fsm.DeploymentRequest{Checkpoint: s.checkpoint()})
+		s.applyWeb(t, "web:3", fsm.DeploymentRequest{Checkpoint: s.TakeCheckpoint()})
 		for _, request := range []string{`rollback {"dry":true}`, `rollback {"to":2}`, `data-rollback {"to":2}`,
 			`data-rollback {"to":2,"volumes":["data"],"dry":true}`} {
 			got := s.send("POST /v1/projects/shop/"+request, "")
@@ -206,9 +207,9 @@ func TestScopedUserCannotReturnToWhatTheyCouldNotApply(t *testing.T) {
 
 func TestDeploymentsNeedTheirLevel(t *testing.T) {
 	n := &fakeNode{Store: fsm.NewStore(), isLeader: true, index: 1}
-	shop{n.Store, t}.do(fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1})
+	shoptest.Shop{Store: n.Store, T: t}.Do(fsm.InitCluster{ClusterID: "c1", Level: fsm.DeploymentLevel - 1})
 	c, ctx := serve(t, n), WithDeployment(t.Context(), fsm.DeploymentRequest{ID: "a", Command: fsm.CommandApply})
-	err := errors.Join(c.Apply(ctx, shopSpec("web", "web:1"), ApplyOptions{}), c.Restart(ctx, "web", ""))
+	err := errors.Join(c.Apply(ctx, shoptest.Spec("web", "web:1"), ApplyOptions{}), c.Restart(ctx, "web", ""))
 	_, rollbackErr := c.RollBack(ctx, "web", 1, "")
 	if err = errors.Join(err, rollbackErr, c.Delete(ctx, "web")); err != nil || len(n.View().Histories) > 0 {
 		t.Errorf("changes with the header: %v, and histories %+v; want neither", err, n.View().Histories)
@@ -270,11 +271,11 @@ func TestTextsOfADeploymentAreShortAndPlain(t *testing.T) {
 
 func TestDeploymentGetsOnlyItsOwnCheckpoint(t *testing.T) {
 	for name, since := range map[string]func(s *shopServer, id uint64){
-		"that of another deployment": func(s *shopServer, id uint64) { s.failMigration(id) },
-		"from before another":        func(s *shopServer, _ uint64) { s.failMigration(0) },
+		"that of another deployment": func(s *shopServer, id uint64) { s.FailMigration(id) },
+		"from before another":        func(s *shopServer, _ uint64) { s.FailMigration(0) },
 	} {
 		s := startShop(t, fsm.RoleDeploy)
-		id := s.checkpoint()
+		id := s.TakeCheckpoint()
 		since(s, id)
 		s.applyWeb(t, "web:3", fsm.DeploymentRequest{ID: "a", Checkpoint: id})
 		if d := s.latest(t); d.Checkpoint != nil || !d.NoCheckpoint {

@@ -35,7 +35,7 @@ var agentTiers = []string{"agent/datadir", "agent/auth", "agent/cluster"}
 const agentInternal = "agent/internal"
 
 // fixtureDirs hold helpers that only tests may import, so they may import the test libraries.
-var fixtureDirs = []string{agentInternal + "/fixture", "cmd/orchctl/internal/clitest"}
+var fixtureDirs = []string{agentInternal + "/fixture", agentInternal + "/plan/shoptest", "cmd/orchctl/internal/clitest"}
 
 // isTestOrFixture reports whether only tests compile a file.
 func (f goFile) isTestOrFixture() bool { return f.test || slices.Contains(fixtureDirs, f.dir) }

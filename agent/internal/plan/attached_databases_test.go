@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
@@ -13,25 +14,25 @@ const restoreShop = "database shop is not part of any checkpoint: 'orchctl postg
 
 // attach attaches the database shop to web, as deployment 2.
 func (s shop) attach() {
-	s.t.Helper()
-	s.do(fsm.SetEnv{Request: "attach", Services: []fsm.ServiceEnv{{Service: "web", Base: 1,
+	s.T.Helper()
+	s.Do(fsm.SetEnv{Request: "attach", Services: []fsm.ServiceEnv{{Service: "web", Base: 1,
 		Values: map[string]string{"DATABASE_URL": "url"}, Attachments: map[string]fsm.Attachment{"DATABASE_URL": {
 			Database: "shop", RestoreHint: "orchctl postgres restore --database shop --at {time}"}}}}})
-	s.succeed("web")
+	s.Succeed("web")
 }
 
 // failAttachedMigration returns the moment five minutes after the migration began. By the wall clock, which is
 // decades from cluster time, it began at 10:00:00.9 UTC.
 func (s shop) failAttachedMigration(checkpoint uint64) Now {
-	s.t.Helper()
+	s.T.Helper()
 	web, _ := s.View().Service("web")
 	web.Spec.Image, web.Spec.Before = "web:2", []string{"migrate"}
-	s.do(fsm.PutService{Spec: web.Spec,
+	s.Do(fsm.PutService{Spec: web.Spec,
 		Deployment: &fsm.DeploymentRequest{Command: fsm.CommandApply, Checkpoint: checkpoint}})
 	web, _ = s.View().Service("web")
-	s.do(fsm.BeginTask{Service: "web", Build: web.Newest().TaskID(), Node: "n1"})
+	s.Do(fsm.BeginTask{Service: "web", Build: web.Newest().TaskID(), Node: "n1"})
 	began := s.View().Stamp
-	s.do(fsm.EndTask{Service: "web", Build: web.Newest().TaskID(), Attempt: 1, Node: "n1"},
+	s.Do(fsm.EndTask{Service: "web", Build: web.Newest().TaskID(), Attempt: 1, Node: "n1"},
 		fsm.RollBack{Service: "web", Left: web.Newest().Number, To: 2, Failed: true, By: "orchd"})
 	return Now{Cluster: began + 300_000, Wall: time.Date(2026, 5, 1, 12, 5, 0, 9e8, time.FixedZone("", 2*3600))}
 }
@@ -46,7 +47,7 @@ func wantParts(t *testing.T, what, got string, parts ...string) {
 }
 
 func TestAdviceForAnAttachedDatabaseWithoutVolumes(t *testing.T) {
-	s := newShop(t, shopSpec("web", "web:1"))
+	s := newShop(t, shoptest.Spec("web", "web:1"))
 	s.attach()
 	now := s.failAttachedMigration(0)
 	const hint = restoreShop + "2026-05-01T09:59:59Z' returns it to before the migration, 5m ago, and sets later writes aside"
@@ -68,7 +69,7 @@ func TestAdviceForAnAttachedDatabaseWithoutVolumes(t *testing.T) {
 func TestAdviceForAnAttachedDatabaseBesideACheckpoint(t *testing.T) {
 	s := newShop(t)
 	s.attach()
-	now := s.failAttachedMigration(s.checkpoint())
+	now := s.failAttachedMigration(s.TakeCheckpoint())
 	const hint = restoreShop + "2026-05-01T09:59:59Z'"
 	wantParts(t, "advice", FailureAdvice(s.View(), "shop", now), hint,
 		"for the volumes, 'orchctl rollback -p shop --with-data --to 2 --volume data'")
@@ -90,8 +91,8 @@ func TestAdviceForAnAttachedDatabaseBesideACheckpoint(t *testing.T) {
 func TestAttachedDatabaseNeedsNoRestoreWithoutAMigration(t *testing.T) {
 	s := newShop(t)
 	s.attach()
-	s.do(fsm.PutService{Spec: shopSpec("web", "web:2"),
-		Deployment: &fsm.DeploymentRequest{Command: fsm.CommandApply, Checkpoint: s.checkpoint()}})
+	s.Do(fsm.PutService{Spec: shoptest.Spec("web", "web:2"),
+		Deployment: &fsm.DeploymentRequest{Command: fsm.CommandApply, Checkpoint: s.TakeCheckpoint()}})
 	p, err := DataRollback(s.View(), "shop", 2, []string{"data"}, Now{Cluster: s.View().Stamp}, parseAllow)
 	if err != nil {
 		t.Fatal(err)
@@ -102,8 +103,8 @@ func TestAttachedDatabaseNeedsNoRestoreWithoutAMigration(t *testing.T) {
 func TestRehearsalRefusesAnAttachedDatabase(t *testing.T) {
 	s := newShop(t)
 	s.attach()
-	s.do(fsm.PutPreview{Parent: "shop", Name: "r", Expires: 1 << 50, Rehearsal: true})
-	spec, err := Resolve(s.View(), shopSpec("web", "web:2"), ResolveOptions{})
+	s.Do(fsm.PutPreview{Parent: "shop", Name: "r", Expires: 1 << 50, Rehearsal: true})
+	spec, err := Resolve(s.View(), shoptest.Spec("web", "web:2"), ResolveOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

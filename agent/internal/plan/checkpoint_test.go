@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
@@ -17,7 +18,7 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 	}
 	mountedByBlog := func(b *fsm.Backup) func(*fsm.State) {
 		return func(v *fsm.State) {
-			spec := shopSpec("blog", "blog", fsm.Volume{Name: "data", Backup: b})
+			spec := shoptest.Spec("blog", "blog", fsm.Volume{Name: "data", Backup: b})
 			spec.Project = "blog"
 			blog := fsm.Service{Name: "blog", Spec: spec, Revisions: []fsm.Revision{{Spec: spec}}}
 			v.Services = append([]fsm.Service{blog}, v.Services...)
@@ -55,7 +56,7 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 		}},
 	} {
 		tt.volume.Name = "data"
-		v, modes := *newShop(t, shopSpec("db", "db:1", tt.volume)).View(), map[string]string{}
+		v, modes := *newShop(t, shoptest.Spec("db", "db:1", tt.volume)).View(), map[string]string{}
 		if tt.edit != nil {
 			tt.edit(&v)
 		}
@@ -76,13 +77,13 @@ func TestWhichVolumesGetACheckpoint(t *testing.T) {
 }
 
 func TestWhichUpdatesCallForACheckpoint(t *testing.T) {
-	migrating, once := shopSpec("web", "web:1"), shopSpec("migrate", "web:1")
+	migrating, once := shoptest.Spec("web", "web:1"), shoptest.Spec("migrate", "web:1")
 	migrating.Before, once.RunOnce = []string{"migrate"}, true
-	db := shopSpec("db", "db:1", fsm.Volume{Name: "data"})
-	cache := shopSpec("cache", "cache:1", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
+	db := shoptest.Spec("db", "db:1", fsm.Volume{Name: "data"})
+	cache := shoptest.Spec("cache", "cache:1", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
 	s := newShop(t, db, cache)
-	s.do(fsm.PutService{Spec: migrating})
-	s.succeed("web")
+	s.Do(fsm.PutService{Spec: migrating})
+	s.Succeed("web")
 	v := s.View()
 	upgraded := func(spec fsm.Spec) fsm.Spec { spec.Image += ".1"; return spec }
 	configured := db
@@ -97,8 +98,8 @@ func TestWhichUpdatesCallForACheckpoint(t *testing.T) {
 		"a new image on a volume":       {upgraded(db), false, true},
 		"the same image on a volume":    {configured, false, false},
 		"a new image on a cache":        {upgraded(cache), false, false},
-		"a new volume":                  {shopSpec("new", "new", fsm.Volume{Name: "new"}), false, false},
-		"a new service on a volume":     {shopSpec("new", "new", fsm.Volume{Name: "data"}), false, true},
+		"a new volume":                  {shoptest.Spec("new", "new", fsm.Volume{Name: "new"}), false, false},
+		"a new service on a volume":     {shoptest.Spec("new", "new", fsm.Volume{Name: "data"}), false, true},
 	} {
 		p := Service(v, tt.spec, fsm.Image{}, false, parseAllow)
 		if p.Migrates != tt.migrates || p.NewImageOnVolume != tt.newImage {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
@@ -32,7 +33,7 @@ func TestVolumeIsLeftOutOnlyForATrueReason(t *testing.T) {
 		"read-only repository": {inFile: "pause", skipped: "until a restore has ended",
 			edit: func(v *fsm.State) { v.ClusterRestore.Repository = "r" }},
 	} {
-		v := *newShop(t, shopSpec("db", "db:1", fsm.Volume{Name: "data", Backup: tt.current})).View()
+		v := *newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Backup: tt.current})).View()
 		if tt.edit != nil {
 			tt.edit(&v)
 		}
@@ -50,7 +51,8 @@ func TestVolumeIsLeftOutOnlyForATrueReason(t *testing.T) {
 
 func TestVolumeThatIsCopiedAnywayIsInTheCheckpoint(t *testing.T) {
 	stop := &fsm.Backup{Quiesce: fsm.QuiesceStop}
-	s := newShop(t, shopSpec("db", "db:1", fsm.Volume{Name: "a", Backup: stop}, fsm.Volume{Name: "b", Backup: stop}))
+	s := newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "a", Backup: stop},
+		fsm.Volume{Name: "b", Backup: stop}))
 	if p := Checkpoint(s.View(), "shop", map[string]string{"a": fsm.CheckpointRequired}); len(p.Volumes) != 2 {
 		t.Errorf("plan = %+v, want both volumes", p)
 	}
@@ -58,7 +60,7 @@ func TestVolumeThatIsCopiedAnywayIsInTheCheckpoint(t *testing.T) {
 
 func TestNextCheckpoint(t *testing.T) {
 	s := newShop(t)
-	s.do(fsm.PutService{Spec: shopSpec("unstarted", "x", fsm.Volume{Name: "empty", Scope: fsm.ScopeReplica})})
+	s.Do(fsm.PutService{Spec: shoptest.Spec("unstarted", "x", fsm.Volume{Name: "empty", Scope: fsm.ScopeReplica})})
 	v := *s.View()
 	v.Backups = []fsm.BackupRecord{{Key: "data", Standby: fsm.StandbyCopy{ID: 1, FreezeMS: 2500}}}
 	if next := NextCheckpoints(&v, v.Projects)[0]; !next.Whole || next.SlowPauses["data"] != 2500e6 {
@@ -72,7 +74,7 @@ func TestNextCheckpoint(t *testing.T) {
 
 func TestContinuedCheckpointStaysPartial(t *testing.T) {
 	s := newShop(t)
-	s.failMigration(s.checkpoint())
+	s.FailMigration(s.TakeCheckpoint())
 	fresh := CheckpointPlan{Skipped: []SkippedVolume{{Name: "data"}, {Name: "logs", Required: true}}}
 	p := ContinuedCheckpoint(s.View().History("shop"), fresh)
 	if p.Continues != 2 || len(p.Skipped) != 1 || p.Skipped[0] != (SkippedVolume{Name: "logs"}) {
@@ -81,11 +83,11 @@ func TestContinuedCheckpointStaysPartial(t *testing.T) {
 }
 
 func TestListedCheckpointNamesWhatItLacks(t *testing.T) {
-	db := shopSpec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}, fsm.Volume{Name: "logs"})
-	s := newShop(t, db, shopSpec("web", "web:1"))
-	id := s.checkpoint()
-	s.failMigration(id)
-	s.checkpoint() // no deployment uses it
+	db := shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}, fsm.Volume{Name: "logs"})
+	s := newShop(t, db, shoptest.Spec("web", "web:1"))
+	id := s.TakeCheckpoint()
+	s.FailMigration(id)
+	s.TakeCheckpoint() // no deployment uses it
 	v := s.View()
 	got := fmt.Sprint(ListedCheckpoints(v, v.Projects, "data", v.Stamp))
 	if want := fmt.Sprintf("map[cp-%d:{stored [logs] []}]", id); got != want {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
@@ -14,10 +15,10 @@ const undoCommand = "'orchctl rollback -p shop --with-data --to 1' returns to th
 
 func TestFailureAdvice(t *testing.T) {
 	failWeb := func(s shop) {
-		s.do(fsm.PutService{Spec: shopSpec("web", "web:2")},
+		s.Do(fsm.PutService{Spec: shoptest.Spec("web", "web:2")},
 			fsm.RollBack{Service: "web", Left: 2, To: 1, Failed: true})
 	}
-	migrate := func(s shop) { s.failMigration(s.checkpoint()) }
+	migrate := func(s shop) { s.FailMigration(s.TakeCheckpoint()) }
 	for name, tt := range map[string]struct {
 		act   func(shop)
 		later time.Duration
@@ -28,13 +29,13 @@ func TestFailureAdvice(t *testing.T) {
 		"a migration": {act: migrate, later: 5 * time.Minute,
 			want: "deployment 2 ran a migration, and the data were not rolled back; " + undoCommand + "5m"},
 		"a retried one":         {act: func(s shop) { migrate(s); migrate(s) }, want: undoCommand},
-		"no checkpoint":         {act: func(s shop) { s.failMigration(0) }, want: "there is no checkpoint"},
-		"a later one":           {act: func(s shop) { s.failMigration(0); migrate(s) }, want: "no checkpoint"},
+		"no checkpoint":         {act: func(s shop) { s.FailMigration(0) }, want: "there is no checkpoint"},
+		"a later one":           {act: func(s shop) { s.FailMigration(0); migrate(s) }, want: "no checkpoint"},
 		"an expired checkpoint": {act: migrate, later: 8 * 24 * time.Hour, want: "is expired"},
 		"a fix since": {act: func(s shop) {
 			migrate(s)
-			s.do(fsm.PutService{Spec: shopSpec("web", "web:3")})
-			s.succeed("web")
+			s.Do(fsm.PutService{Spec: shoptest.Spec("web", "web:3")})
+			s.Succeed("web")
 		}},
 	} {
 		s := newShop(t)
@@ -54,10 +55,10 @@ func TestProjectRollbackPlan(t *testing.T) {
 	request := &fsm.DeploymentRequest{ID: "second", Command: fsm.CommandApply, Atomic: true}
 	db, _ := s.View().Service("db")
 	db.Spec.Image = "db:2"
-	for _, spec := range []fsm.Spec{db.Spec, shopSpec("web", "web:2"), shopSpec("worker", "web:2")} {
-		s.do(fsm.PutService{Spec: spec, Deployment: request})
+	for _, spec := range []fsm.Spec{db.Spec, shoptest.Spec("web", "web:2"), shoptest.Spec("worker", "web:2")} {
+		s.Do(fsm.PutService{Spec: spec, Deployment: request})
 	}
-	s.succeed("db")
+	s.Succeed("db")
 	for atomic, want := range map[bool][]string{false: {"db", "web"}, true: {"web"}} {
 		p, err := ProjectRollback(s.View(), "shop", 0, atomic, Now{}, parseAllow)
 		var services []string
@@ -75,8 +76,8 @@ func TestProjectRollbackPlan(t *testing.T) {
 
 func TestRollbackPlansAfterAMigration(t *testing.T) {
 	s := newShop(t)
-	id := s.checkpoint()
-	s.failMigration(id)
+	id := s.TakeCheckpoint()
+	s.FailMigration(id)
 	now := Now{Cluster: s.View().Stamp}
 	p, err := ProjectRollback(s.View(), "shop", 1, false, now, parseAllow)
 	if err != nil || !strings.Contains(p.DataWarning, undoCommand) {
@@ -88,7 +89,7 @@ func TestRollbackPlansAfterAMigration(t *testing.T) {
 		t.Fatalf("with data: plan = %+v, %v; want volume data of checkpoint %d, and both services", p, err, id)
 	}
 
-	s.do(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2})
+	s.Do(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2})
 	if p, err = DataRollback(s.View(), "shop", 1, nil, now, parseAllow); err != nil || !p.Idle {
 		t.Errorf("a repeat: plan = %+v, %v; want it idle", p, err)
 	}

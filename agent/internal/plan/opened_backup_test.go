@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
@@ -23,7 +24,7 @@ func (s shop) planOpening(o OpenOptions, snapshots ...StoredSnapshot) (Opening, 
 
 // wantOpening looks for a text in the error, or in a summary of the plan.
 func (s shop) wantOpening(want string, o OpenOptions, snapshots ...StoredSnapshot) {
-	s.t.Helper()
+	s.T.Helper()
 	p, err := s.planOpening(o, snapshots...)
 	var parts []string
 	for _, v := range p.Volumes {
@@ -39,7 +40,8 @@ func (s shop) wantOpening(want string, o OpenOptions, snapshots ...StoredSnapsho
 }
 
 func TestOpeningChoosesTheData(t *testing.T) {
-	s := newShop(t, shopSpec("db", "db:1", fsm.Volume{Name: "data"}), shopSpec("web", "web:1", fsm.Volume{Name: "files"}))
+	s := newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "data"}),
+		shoptest.Spec("web", "web:1", fsm.Volume{Name: "files"}))
 	at := func(hour time.Duration) time.Time { return time.Unix(0, 0).Add(hour * time.Hour) }
 	snapshots := []StoredSnapshot{
 		{ID: "a1", Key: "data", At: at(1), Current: true},
@@ -81,8 +83,8 @@ func TestOpeningChoosesTheRevisionOfTheData(t *testing.T) {
 	release := func(image string, mounts ...fsm.Mount) {
 		db, _ := s.View().Service("db")
 		db.Spec.Image, db.Spec.Mounts = image, mounts
-		s.do(fsm.PutService{Spec: db.Spec})
-		s.succeed("db")
+		s.Do(fsm.PutService{Spec: db.Spec})
+		s.Succeed("db")
 	}
 	first := s.snapshot("a1", "data")
 	release("db:2", fsm.Mount{Source: "/srv", Target: "/srv"})
@@ -105,13 +107,13 @@ func TestOpeningNamesAFailedRevisionThatMayHaveRun(t *testing.T) {
 	before := s.snapshot("a1", "data")
 	db, _ := s.View().Service("db")
 	db.Spec.Image = "db:2"
-	s.do(fsm.PutService{Spec: db.Spec}, fsm.EndRollout{Service: "db", Revision: 2, Outcome: fsm.Failed})
+	s.Do(fsm.PutService{Spec: db.Spec}, fsm.EndRollout{Service: "db", Revision: 2, Outcome: fsm.Failed})
 	s.wantOpening("[data=a1 db:1]", OpenOptions{}, before)
 	s.wantOpening("db:1 the failed revision 2 may have", OpenOptions{}, s.snapshot("a2", "data"))
 }
 
 func TestOpeningTakesTheNamedReplica(t *testing.T) {
-	s := newShop(t, shopSpec("db", "db:1", fsm.Volume{Name: "data", Scope: fsm.ScopeReplica}))
+	s := newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Scope: fsm.ScopeReplica}))
 	first, second := s.snapshot("a1", fsm.VolumeKey("data", 1)), s.snapshot("b2", fsm.VolumeKey("data", 2))
 	first.Checkpoint, second.Checkpoint = 5, 5
 	s.wantOpening(first.Key+"=cp-5 db:1] [volume "+second.Key+" is left out", OpenOptions{From: "cp-5"}, first, second)
@@ -121,12 +123,12 @@ func TestOpeningTakesTheNamedReplica(t *testing.T) {
 
 func TestOpeningRunsNothingThatChangesTheData(t *testing.T) {
 	s := newShop(t)
-	migrate := shopSpec("migrate", "web:2", fsm.Volume{Name: "data"})
+	migrate := shoptest.Spec("migrate", "web:2", fsm.Volume{Name: "data"})
 	migrate.RunOnce = true
-	web := shopSpec("web", "web:2", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
+	web := shoptest.Spec("web", "web:2", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
 	web.Before, web.Jobs = []string{"migrate"}, map[string]fsm.Job{"mail": {}}
 	web.DependsOn = map[string]string{"db": fsm.ConditionHealthy, "migrate": fsm.ConditionCompleted}
-	s.do(fsm.PutService{Spec: migrate}, fsm.PutService{Spec: web})
+	s.Do(fsm.PutService{Spec: migrate}, fsm.PutService{Spec: web})
 	backup := s.snapshot("a1", "data")
 	s.wantOpening("[data=a1 db:1]", OpenOptions{}, backup)
 	s.wantOpening("one-time service", OpenOptions{Services: []string{"migrate"}}, backup)
@@ -156,14 +158,14 @@ func TestRemovalOfAnOpenedBackupEndsItsRestoreInEachPhase(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.Restore.Node, p.Restore.Room = "n2", 100
-		s.do(fsm.PutPreview{Parent: "shop", Name: "b", Expires: 1 << 50, Rehearsal: true, OpenedBackup: true},
+		s.Do(fsm.PutPreview{Parent: "shop", Name: "b", Expires: 1 << 50, Rehearsal: true, OpenedBackup: true},
 			p.Puts["db"], p.Restore, p.Restore)
 		if v := s.View(); len(v.Restores) != 1 || v.IncomingBytes("n2") != 100 {
 			t.Fatalf("restores = %+v, want one that reserves its space", v.Restores)
 		}
 		id := s.View().Restores[0].ID
-		s.do([]fsm.Command{fsm.ReportRestore{ID: id, Node: "n2"}, fsm.FreezeRestore{ID: id}}[:steps]...)
-		s.do(fsm.RemovePreview{Parent: "shop", Name: "b"}, fsm.PurgePreview{Project: "shop-b"})
+		s.Do([]fsm.Command{fsm.ReportRestore{ID: id, Node: "n2"}, fsm.FreezeRestore{ID: id}}[:steps]...)
+		s.Do(fsm.RemovePreview{Parent: "shop", Name: "b"}, fsm.PurgePreview{Project: "shop-b"})
 		v := s.View()
 		if len(v.Restores) > 0 || len(v.Projects) != 1 || len(v.Volumes) != 1 {
 			t.Errorf("after %d steps, want nothing left in %+v, %+v and %+v", steps, v.Restores, v.Projects, v.Volumes)

@@ -9,20 +9,21 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
 // rehearse creates the rehearsal shop-r unless it exists, and adds a service. The result is zero if it does not run.
 func (s shop) rehearse(c fsm.PutService) fsm.Service {
-	s.t.Helper()
-	s.do(fsm.PutPreview{Parent: "shop", Name: "r", Expires: 1 << 50, Rehearsal: true})
+	s.T.Helper()
+	s.Do(fsm.PutPreview{Parent: "shop", Name: "r", Expires: 1 << 50, Rehearsal: true})
 	c, runs, err := Rehearsal(s.View(), "shop-r", c)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	} else if !runs {
 		return fsm.Service{}
 	}
-	s.do(c)
+	s.Do(c)
 	sv, _ := s.View().Service(c.Spec.Name)
 	return sv
 }
@@ -33,7 +34,7 @@ func putWithImage(spec fsm.Spec, image string) fsm.PutService {
 }
 
 func TestRehearsalRunsOneStoppedPrivateContainer(t *testing.T) {
-	s, web := newShop(t), shopSpec("web", "web:2")
+	s, web := newShop(t), shoptest.Spec("web", "web:2")
 	web.Private, web.Hosts, web.Routes = false, []string{"shop.example"}, []string{"/"}
 	web.SharedWith = []string{"blog"}
 	web.Ports, web.Jobs = []fsm.PublishedPort{{Public: 2222, Container: 22}}, map[string]fsm.Job{"mail": {}}
@@ -49,14 +50,14 @@ func TestRehearsalRunsOneStoppedPrivateContainer(t *testing.T) {
 func TestRehearsalHasTheImageOfTheDeploymentAndLeavesTheParentAlone(t *testing.T) {
 	s := newShop(t)
 	db, _ := s.View().Service("db")
-	web := shopSpec("web", "web:1")
-	s.do(fsm.KeepImage{Key: "1:old", Name: "web:1"}, fsm.PutService{Spec: web, Restart: "x", Fingerprint: "1:old"},
+	web := shoptest.Spec("web", "web:1")
+	s.Do(fsm.KeepImage{Key: "1:old", Name: "web:1"}, fsm.PutService{Spec: web, Restart: "x", Fingerprint: "1:old"},
 		fsm.PutService{Spec: db.Spec, Restart: "x", ImageID: "id", Fingerprint: "1:db", Digest: "sha256:db"})
 	before := s.View()
 	if got := s.rehearse(fsm.PutService{Spec: db.Spec}).Newest(); got.Digest != "sha256:db" || got.ImageID != "id" {
 		t.Errorf("unchanged service: revision = %+v, want the running image", got)
 	}
-	s.do(fsm.KeepImage{Key: "1:new", Name: "web:1", Project: "shop-r"})
+	s.Do(fsm.KeepImage{Key: "1:new", Name: "web:1", Project: "shop-r"})
 	if got := s.rehearse(fsm.PutService{Spec: web, Fingerprint: "1:new"}); got.Newest().ImageKey() != "1:new" {
 		t.Errorf("new build: revision = %+v, want its image", got.Newest())
 	}
@@ -72,9 +73,10 @@ func TestRehearsalHasTheImageOfTheDeploymentAndLeavesTheParentAlone(t *testing.T
 }
 
 func TestRehearsalRunsOnlyWhatTheDeploymentWould(t *testing.T) {
-	web, seed, paused := shopSpec("web", "web:1"), shopSpec("seed", "seed:1"), shopSpec("paused", "paused:1")
+	web, seed := shoptest.Spec("web", "web:1"), shoptest.Spec("seed", "seed:1")
+	paused := shoptest.Spec("paused", "paused:1")
 	web.Before, seed.RunOnce = []string{"migrate"}, true
-	scaled, dependent, pending := web, shopSpec("new", "new:1"), shopSpec("pending", "pending:1")
+	scaled, dependent, pending := web, shoptest.Spec("new", "new:1"), shoptest.Spec("pending", "pending:1")
 	scaled.Scale.Min, dependent.Before = 2, web.Before
 	dependent.DependsOn = map[string]string{"seed": fsm.ConditionCompleted}
 	for _, c := range []struct {
@@ -92,12 +94,12 @@ func TestRehearsalRunsOnlyWhatTheDeploymentWould(t *testing.T) {
 		{fsm.PutService{Spec: pending, Stopped: true, StartPending: true}, true, false},
 	} {
 		s := newShop(t, paused)
-		s.do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: web}, fsm.PutService{Spec: seed},
+		s.Do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: web}, fsm.PutService{Spec: seed},
 			fsm.BeginTask{Service: "web", Build: 1, Node: "n1"},
 			fsm.EndTask{Service: "web", Build: 1, Attempt: 1, Node: "n1", Good: true},
 			fsm.Place{Service: "seed", Number: 1, Node: "n1", Port: 8100},
 			fsm.Observe{Node: "n1", Service: "seed", Number: 1, Generation: 1, Phase: fsm.Stopped, Completed: true})
-		s.succeed("web")
+		s.Succeed("web")
 		sv := s.rehearse(c.put)
 		if runs, before := sv.Name != "", sv.NeedsBeforeTask(); runs != c.runs || before != c.before {
 			t.Errorf("%s: runs = %t, before = %t; want %t, %t", c.put.Spec.Image, runs, before, c.runs, c.before)
@@ -110,14 +112,15 @@ func TestRehearsalRunsOnlyWhatTheDeploymentWould(t *testing.T) {
 
 func TestRehearsalKeepsNamesAndDependencies(t *testing.T) {
 	for _, kind := range []string{"open", "separated", "isolated"} {
-		s, db, web := newShop(t, shopSpec("other", "other:1")), shopSpec("db", "db:1"), shopSpec("web", "web:1")
+		s := newShop(t, shoptest.Spec("other", "other:1"))
+		db, web := shoptest.Spec("db", "db:1"), shoptest.Spec("web", "web:1")
 		switch kind {
 		case "separated":
 			db.Name, db.Separated.Services = "shop-db", map[string]string{"db": "shop-db"}
 			web.Separated = db.Separated
 		case "isolated":
 			record, _ := s.View().Project("shop")
-			s.do(fsm.PutProject{Name: "shop", Isolated: true, Base: record.Index})
+			s.Do(fsm.PutProject{Name: "shop", Isolated: true, Base: record.Index})
 			db.Name, db.Separated.Services = "shop-db", map[string]string{"db": "shop-db"}
 			web.Name, web.Separated.Services = "shop-web", map[string]string{"web": "shop-web"}
 		}
@@ -134,11 +137,11 @@ func TestRehearsalKeepsNamesAndDependencies(t *testing.T) {
 }
 
 func TestRehearsalRefusesADependencyThatWouldBlockTheDeployment(t *testing.T) {
-	seed := shopSpec("seed", "seed:1")
+	seed := shoptest.Spec("seed", "seed:1")
 	seed.RunOnce = true
 	for name, condition := range map[string]string{"seed": fsm.ConditionCompleted, "paused": fsm.ConditionStarted} {
-		s, web := newShop(t, shopSpec("paused", "paused:1")), shopSpec("web", "web:2")
-		s.do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: seed},
+		s, web := newShop(t, shoptest.Spec("paused", "paused:1")), shoptest.Spec("web", "web:2")
+		s.Do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: seed},
 			fsm.Place{Service: "seed", Number: 1, Node: "n1", Port: 8100},
 			fsm.Observe{Node: "n1", Service: "seed", Number: 1, Generation: 1, Phase: fsm.Stopped},
 			fsm.EndRollout{Service: "seed", Revision: 1, Outcome: fsm.Failed})
@@ -154,9 +157,9 @@ func TestRehearsalRefusesADependencyThatWouldBlockTheDeployment(t *testing.T) {
 }
 
 func TestRehearsalRefusesHostMountsAndOtherProjects(t *testing.T) {
-	s, web := newShop(t), shopSpec("web", "web:1")
+	s, web := newShop(t), shoptest.Spec("web", "web:1")
 	s.rehearse(fsm.PutService{Spec: web})
-	mounting, foreign := web, shopSpec("blog", "blog:1")
+	mounting, foreign := web, shoptest.Spec("blog", "blog:1")
 	mounting.Mounts, foreign.Project = []fsm.Mount{{Source: "/srv", Target: "/srv"}}, "blog"
 	for _, c := range []struct {
 		project string
@@ -180,7 +183,7 @@ func TestRehearsalCopiesAVolumeOrSaysWhyNot(t *testing.T) {
 		{Name: "stops", Backup: &fsm.Backup{Quiesce: fsm.QuiesceStop}}, {Name: "foreign"}, {Name: "spread"}}
 	specs := map[string]fsm.Spec{}
 	for _, volume := range volumes {
-		specs[volume.Name] = shopSpec(volume.Name, "app:1", volume)
+		specs[volume.Name] = shoptest.Spec(volume.Name, "app:1", volume)
 	}
 	foreign := specs["foreign"]
 	foreign.Project = "blog"
@@ -200,10 +203,10 @@ func TestRehearsalCopiesAVolumeOrSaysWhyNot(t *testing.T) {
 	} {
 		s := newShop(t, slices.Collect(maps.Values(specs))...)
 		found := []fsm.FoundDirectory{{Key: "cache"}, {Key: "spread"}, {Key: "unowned"}}
-		s.do(fsm.ReportVolumes{Node: "n2", Directories: found})
+		s.Do(fsm.ReportVolumes{Node: "n2", Directories: found})
 		spec, exists := specs[name]
 		if !exists || spec.Project != "shop" {
-			spec = shopSpec("new", "app:1", fsm.Volume{Name: name})
+			spec = shoptest.Spec("new", "app:1", fsm.Volume{Name: name})
 		}
 		copied := s.rehearse(fsm.PutService{Spec: spec}).Spec
 		p, err := NewPreviewData(s.View(), "shop-r", []fsm.Spec{copied})

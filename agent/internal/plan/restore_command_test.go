@@ -4,15 +4,16 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
 func TestStoredRestoreHintIsNeverAdvised(t *testing.T) {
-	s := newShop(t, shopSpec("web", "web:1"))
+	s := newShop(t, shoptest.Spec("web", "web:1"))
 	attachment := fsm.Attachment{Database: "main", RestoreHint: "orchctl down -p {time} -p blog --volumes"}
-	s.do(fsm.SetEnv{Request: "attach", By: "ci", Services: []fsm.ServiceEnv{{Service: "web", Base: 1,
+	s.Do(fsm.SetEnv{Request: "attach", By: "ci", Services: []fsm.ServiceEnv{{Service: "web", Base: 1,
 		Values: map[string]string{"URL": "url"}, Attachments: map[string]fsm.Attachment{"URL": attachment}}}})
-	s.succeed("web")
+	s.Succeed("web")
 	now := s.failAttachedMigration(0)
 	v := *s.View()
 	for _, scope := range []fsm.UserScope{"", "shop"} {

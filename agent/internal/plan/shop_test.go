@@ -1,103 +1,16 @@
 package plan
 
 import (
-	"fmt"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
-// shop is a cluster with the nodes n1 and n2, a repository, and the project shop.
-type shop struct {
-	*fsm.Store
-	t *testing.T
-}
+// shop lets the tests of this package add their own steps to shoptest.Shop.
+type shop struct{ shoptest.Shop }
 
-// shopSpec returns a service of project shop. Each volume gets a target, and by default scope: cluster.
-func shopSpec(name, image string, volumes ...fsm.Volume) fsm.Spec {
-	for i := range volumes {
-		if volumes[i].Target = "/" + volumes[i].Name; volumes[i].Scope == "" {
-			volumes[i].Scope = fsm.ScopeCluster
-		}
-	}
-	return fsm.Spec{Name: name, Image: image, Project: "shop", Private: true, Volumes: volumes}.WithDefaults()
-}
-
-// newShop returns a shop whose deployment 1 has rolled out the specs. Without any, those are web, and db with
-// the volume data, which has a backup.
 func newShop(t *testing.T, specs ...fsm.Spec) shop {
 	t.Helper()
-	if len(specs) == 0 {
-		specs = append(specs, shopSpec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}),
-			shopSpec("web", "web:1"))
-	}
-	s := shop{fsm.NewStore(), t}
-	s.do(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel},
-		fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}},
-		fsm.PutNode{Node: fsm.Node{ID: "n2", RaftAddr: "r2", APIAddr: "a2"}},
-		fsm.SetBackupRepository{Repository: fsm.BackupRepository{ID: "r", Location: "/backups", Password: "p"}})
-	for i, spec := range specs {
-		s.do(fsm.PutService{Spec: spec, Deployment: &fsm.DeploymentRequest{ID: "first", Command: fsm.CommandApply}},
-			fsm.Place{Service: spec.Name, Number: 1, Node: "n1", Port: 8000 + i})
-	}
-	report := fsm.ReportVolumes{Node: "n1", Seen: s.View().Applied}
-	for _, r := range s.View().Volumes {
-		report.Directories = append(report.Directories, fsm.FoundDirectory{Key: r.Key, Epoch: r.Epoch})
-	}
-	s.do(report)
-	for _, spec := range specs {
-		s.do(fsm.Observe{Node: "n1", Service: spec.Name, Number: 1, Generation: 1, Phase: fsm.Running})
-		s.do(fsm.SetStatus{Row: s.View().Rows(spec.Name)[0].Row(), Status: true})
-		s.succeed(spec.Name)
-	}
-	return s
-}
-
-// do applies commands, a second apart.
-func (s shop) do(commands ...fsm.Command) {
-	s.t.Helper()
-	for _, c := range commands {
-		index := s.View().Applied + 1
-		data, err := fsm.Encode(int64(index)*1000, c)
-		if err == nil {
-			err, _ = s.Apply(index, 1, data).(error)
-		}
-		if err != nil {
-			s.t.Fatalf("%T: %v", c, err)
-		}
-	}
-}
-
-// succeed ends the rollout of a service.
-func (s shop) succeed(service string) {
-	s.t.Helper()
-	sv, _ := s.View().Service(service)
-	s.do(fsm.EndRollout{Service: service, Revision: sv.Newest().Number, Outcome: fsm.Good})
-}
-
-// checkpoint takes and stores a checkpoint of the volume data, and returns its ID.
-func (s shop) checkpoint() uint64 {
-	s.t.Helper()
-	id := s.View().Applied + 1
-	run := id + 1
-	s.do(fsm.BeginCheckpoint{Project: "shop", Request: fmt.Sprint(id), Volumes: []string{"data"}, Timeout: 120e9},
-		fsm.BeginStandby{Key: "data", Seen: id, To: "n2", ForCheckpoint: true},
-		fsm.ReportStandby{ID: run, Node: "n2", Copied: true}, fsm.FreezeStandby{ID: run},
-		fsm.ConfirmStandby{ID: run, Node: "n1"}, fsm.FinishStandby{ID: run, Node: "n2", Bytes: []int64{1}},
-		fsm.ReportCheckpoint{Project: "shop", ID: id, Key: "data", Node: "n2", Backup: "abcd", Series: 1})
-	return id
-}
-
-// failMigration adds a deployment with a checkpoint, or 0, in which web runs a before command and is rolled back.
-func (s shop) failMigration(checkpoint uint64) {
-	s.t.Helper()
-	good, _ := s.View().Service("web")
-	spec := good.Spec
-	spec.Image, spec.Before = "web:2", []string{"migrate"}
-	request := &fsm.DeploymentRequest{Command: fsm.CommandApply, Checkpoint: checkpoint}
-	s.do(fsm.PutService{Spec: spec, Deployment: request})
-	web, _ := s.View().Service("web")
-	s.do(fsm.BeginTask{Service: "web", Build: web.Newest().TaskID(), Node: "n1"},
-		fsm.EndTask{Service: "web", Build: web.Newest().TaskID(), Attempt: 1, Node: "n1", Good: true},
-		fsm.RollBack{Service: "web", Left: web.Newest().Number, To: 1, Failed: true, By: "orchd", Reason: "it crashed"})
+	return shop{shoptest.New(t, specs...)}
 }

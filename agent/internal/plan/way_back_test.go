@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/internal/plan/shoptest"
 	"orch/fsm"
 )
 
@@ -12,38 +13,38 @@ func (s shop) present() Now { return Now{Cluster: s.View().Stamp} }
 
 // release rolls out a version of web, which sets the variable URL.
 func (s shop) release(version int) {
-	s.t.Helper()
-	spec := shopSpec("web", fmt.Sprint("web:", version))
+	s.T.Helper()
+	spec := shoptest.Spec("web", fmt.Sprint("web:", version))
 	spec.Env = map[string]string{"URL": fmt.Sprint(version)}
-	s.do(fsm.PutService{Spec: spec})
-	s.succeed("web")
+	s.Do(fsm.PutService{Spec: spec})
+	s.Succeed("web")
 }
 
 func (s shop) wantInText(text string, parts ...string) {
-	s.t.Helper()
+	s.T.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
-			s.t.Errorf("no %q in %q", part, text)
+			s.T.Errorf("no %q in %q", part, text)
 		}
 	}
 }
 
 func (s shop) planRollback(to uint64) ProjectRollbackPlan {
-	s.t.Helper()
+	s.T.Helper()
 	p, err := ProjectRollback(s.View(), "shop", to, false, s.present(), parseAllow)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return p
 }
 
 func TestPartialCheckpointIsShownOnlyBesideWhatItLacks(t *testing.T) {
-	s := newShop(t, shopSpec("web", "web:1"),
-		shopSpec("uploads", "files:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}),
-		shopSpec("db", "db:1", fsm.Volume{Name: "rows", Backup: &fsm.Backup{Dump: []string{"dump"}}}),
-		shopSpec("cache", "cache:1", fsm.Volume{Name: "keys", Backup: &fsm.Backup{Checkpoint: fsm.CheckpointOff}}))
-	s.failMigration(s.checkpoint())
-	s.failMigration(s.checkpoint())
+	s := newShop(t, shoptest.Spec("web", "web:1"),
+		shoptest.Spec("uploads", "files:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}),
+		shoptest.Spec("db", "db:1", fsm.Volume{Name: "rows", Backup: &fsm.Backup{Dump: []string{"dump"}}}),
+		shoptest.Spec("cache", "cache:1", fsm.Volume{Name: "keys", Backup: &fsm.Backup{Checkpoint: fsm.CheckpointOff}}))
+	s.FailMigration(s.TakeCheckpoint())
+	s.FailMigration(s.TakeCheckpoint())
 
 	const gaps = "without volume rows and volume keys (checkpoint: off)"
 	const offer = gaps + ", 'orchctl rollback -p shop --with-data --to 1 --volume data' returns"
@@ -65,7 +66,7 @@ func TestHistorySaysWhyDataCannotReturn(t *testing.T) {
 	if got := Deployments(s.View(), "shop", s.present())[1].WayBack.Summary; got != "code" {
 		t.Errorf("without a migration: way back = %q, want code", got)
 	}
-	s.failMigration(0)
+	s.FailMigration(0)
 	s.wantInText(Deployments(s.View(), "shop", s.present())[1].WayBack.Summary,
 		"code only: a migration ran with no checkpoint before it")
 }
@@ -78,8 +79,8 @@ func TestPlanWarnsOfADeploymentThatWasRolledBack(t *testing.T) {
 		s := newShop(t)
 		s.release(2)
 		s.release(3)
-		s.do(rollback)
-		s.succeed("web")
+		s.Do(rollback)
+		s.Succeed("web")
 		s.wantInText(fmt.Sprint(s.planRollback(0).Warnings), "deployment 3 was rolled back by deployment 4", "--to 1")
 		if p := s.planRollback(1); len(p.Warnings) > 0 {
 			t.Errorf("after %T: warnings = %q, want none for deployment 1", rollback, p.Warnings)
@@ -90,8 +91,8 @@ func TestPlanWarnsOfADeploymentThatWasRolledBack(t *testing.T) {
 func TestPlanWarnsThatVariablesStay(t *testing.T) {
 	s := newShop(t)
 	s.release(2)
-	s.do(fsm.SetEnv{Services: []fsm.ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"URL": "sealed"}}}})
-	s.succeed("web")
+	s.Do(fsm.SetEnv{Services: []fsm.ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"URL": "sealed"}}}})
+	s.Succeed("web")
 	p := s.planRollback(0)
 	s.wantInText(fmt.Sprint(p.Warnings), "(deployment 3)", "'orchctl env rollback -p shop'")
 	if changes := p.Services[0].Changes; len(changes) != 1 || changes[0].Key != "image" {
@@ -105,7 +106,7 @@ func TestPlanWarnsThatVariablesStay(t *testing.T) {
 
 func TestOnlyAServicesRollbackWarnsOfRestoredData(t *testing.T) {
 	s := newShop(t)
-	s.failMigration(s.checkpoint())
+	s.FailMigration(s.TakeCheckpoint())
 	s.release(3)
 	web, _ := s.View().Service("web")
 	web.Revisions[len(web.Revisions)-1].DataRestored = true
@@ -120,7 +121,7 @@ func TestOnlyAServicesRollbackWarnsOfRestoredData(t *testing.T) {
 
 func TestMigrationThatWasRolledBackIsNoChangeOfTheData(t *testing.T) {
 	s := newShop(t)
-	s.failMigration(s.checkpoint())
+	s.FailMigration(s.TakeCheckpoint())
 	h := s.View().History("shop")
 	first := h.Deployments[0]
 	rollback := fsm.Deployment{Number: 3, To: 1, Undo: 2, Volumes: []string{"data"}, Services: first.Services}
@@ -135,9 +136,9 @@ func TestMigrationThatWasRolledBackIsNoChangeOfTheData(t *testing.T) {
 
 func TestRollbackPastARenameIsNotAdvisedAndWarns(t *testing.T) {
 	s := newShop(t)
-	request := &fsm.DeploymentRequest{ID: "rename", Command: fsm.CommandApply, Checkpoint: s.checkpoint()}
-	s.do(fsm.RemoveService{Name: "web", Deployment: request},
-		fsm.PutService{Spec: shopSpec("app", "web:1"), Deployment: request})
+	request := &fsm.DeploymentRequest{ID: "rename", Command: fsm.CommandApply, Checkpoint: s.TakeCheckpoint()}
+	s.Do(fsm.RemoveService{Name: "web", Deployment: request},
+		fsm.PutService{Spec: shoptest.Spec("app", "web:1"), Deployment: request})
 	_, err := ProjectRollback(s.View(), "shop", 1, false, s.present(), parseAllow)
 	if err == nil || strings.Contains(err.Error(), "--with-data") {
 		t.Errorf("error = %v, want a refusal that offers no restore, because no migration has run", err)
