@@ -203,6 +203,10 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		}, []string{"CHANGELOG.md:0"}},
 		{"gofmt", map[string]string{"fsm/a.go": "package fsm\n\nvar  a = 1\n"}, []string{"fsm/a.go:3"}},
 		{"small files", map[string]string{"fsm/a.go": "package fsm\n" + strings.Repeat("//\n", maxLines), "fsm/b.go": "package fsm\n" + strings.Repeat("//\n", maxLines-1)}, []string{fmt.Sprintf("fsm/a.go:%d", maxLines+1)}},
+		{"small files", map[string]string{
+			"fsm/a.go": "package fsm\n" + strings.Repeat("\n//\n", maxLines),
+			"fsm/b.go": "package fsm\n" + strings.Repeat("\n//\n", maxLines-1),
+		}, []string{fmt.Sprintf("fsm/a.go:%d", 2*maxLines+1)}},
 		{"no leftovers", map[string]string{"docs/a.md": "well\n" + "TO" + "DO: more\nXXXXXX\n" + strings.Repeat("<", 7) + " HEAD\n", "go.sum": "X" + "XX\n"}, []string{"docs/a.md:2", "docs/a.md:4"}},
 		{"no local paths", map[string]string{"docs/a.md": "in /var/lib/x\nsee `/" + "home/me/x`\n/" + "root/.ssh\nhttp://h/" + "work/x and ~/" + "work/y\n"}, []string{"docs/a.md:2", "docs/a.md:3"}},
 		{"links", map[string]string{

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// maxLines is the limit for a Go file.
+// maxLines is the limit for a Go file. Blank lines do not count.
 const maxLines = 450
 
 // numberedLines yields each line with its number, from 1.
@@ -56,11 +56,25 @@ func firstDifference(a, b []byte) int {
 
 func checkFileLength(t *sourceTree) (found []finding) {
 	for _, f := range t.texts {
-		if n := bytes.Count(f.data, []byte("\n")); strings.HasSuffix(f.path, ".go") && n > maxLines {
-			found = append(found, finding{f.path, maxLines + 1, fmt.Sprintf("%d lines; split it by job, the limit is %d", n, maxLines)})
+		if !strings.HasSuffix(f.path, ".go") {
+			continue
+		}
+		if lines := nonBlankLines(f.data); len(lines) > maxLines {
+			advice := fmt.Sprintf("%d non-blank lines; split it by job, the limit is %d", len(lines), maxLines)
+			found = append(found, finding{f.path, lines[maxLines], advice})
 		}
 	}
 	return found
+}
+
+// nonBlankLines returns the numbers of the lines that are not blank.
+func nonBlankLines(b []byte) (numbers []int) {
+	for n, line := range numberedLines(b) {
+		if strings.TrimSpace(line) != "" {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers
 }
 
 // unfinishedWords mark unfinished work. They are built from parts so that this file does not match.
