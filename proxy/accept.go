@@ -48,6 +48,7 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, to des
 	})
 	defer workers.close()
 	defer onDone()
+
 	dispatch := func(conn net.Conn) {
 		p.metrics.accepted.Add(1)
 		if int(p.metrics.conns.Add(1)) > p.cfg.MaxConns {
@@ -58,6 +59,7 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, to des
 		}
 		workers.dispatch(conn)
 	}
+
 	for {
 		conn, err := l.Accept()
 		switch {
@@ -114,6 +116,7 @@ func acceptQueued(l net.Listener, dispatch func(net.Conn), timeout time.Duration
 		took := time.Since(start)
 		return took < acceptQueuedTimeout || (queued > 0 && took < timeout)
 	}
+
 	for inTime() && setAcceptDeadline(l, time.Now().Add(acceptQueuedTimeout)) && hasQueuedConn(raw) {
 		conn, err := l.Accept()
 		switch {

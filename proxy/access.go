@@ -39,13 +39,16 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 	if s.sticky != nil || len(s.LoginKey) > 0 {
 		rs.secure = peer.scheme == "https" || (peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https"))
 	}
+
 	rs.inside = peer.inside
 	rs.header = h
+
 	if rs.inside || !s.restricted {
 		err = rs.matchRedirect(target)
 	} else if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {
 		return err // not counted, so that rejected clients cannot cause scaling
 	}
+
 	if rs.counts {
 		s.turns.served.Add(1)
 	}
@@ -55,6 +58,7 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 	if s.sticky != nil {
 		rs.cookie = findCookie(h.get("Cookie"), s.sticky.name)
 	}
+
 	return err
 }
 
@@ -73,21 +77,25 @@ func (rs *requestState) checkAccess(ctx context.Context, client netip.Addr, h he
 	if !s.allows(client) {
 		return errNotAllowed
 	}
+
 	if s.limiter != nil {
 		if wait := s.limiter.take(clientKeyOf(client), rs.start.Sub(rs.proxy.clients.start)); wait > 0 {
 			return tooManyRequests(wait)
 		}
 	}
+
 	if err := rs.matchRedirect(target); err != nil || s.auth == nil {
 		return err
 	}
 	if rs.method == http.MethodOptions && s.answersPreflight(h) {
 		return errPreflight
 	}
+
 	defer rs.restartResponseDeadline() // the wait for a hash must not count against the row
 	if len(s.LoginKey) > 0 {
 		return rs.checkLogin(ctx, clientKeyOf(client), h)
 	}
+
 	return s.auth.check(ctx, rs.proxy.hashing, clientKeyOf(client), h.get("Authorization"))
 }
 

@@ -30,6 +30,7 @@ func (p *Proxy) recordRequest(state *requestState, code int, method, target, pee
 	if state.endUse != nil {
 		state.endUse()
 	}
+
 	stats, number := &p.unrouted, 0
 	if state.service != nil {
 		stats = state.service.localStats
@@ -39,9 +40,11 @@ func (p *Proxy) recordRequest(state *requestState, code int, method, target, pee
 	}
 	stats.record(code, took)
 	p.recordOutcome(state, &stats.outcomes, code, method, target, took)
+
 	if p.cfg.AccessLog <= 0 || p.requestCount.Add(1)%uint64(p.cfg.AccessLog) != 0 {
 		return
 	}
+
 	// The query may contain private data such as tokens, names and search terms.
 	path, _, _ := strings.Cut(target, "?")
 	// Clone the strings, because they point into a buffer that is reused.
@@ -52,6 +55,7 @@ func (p *Proxy) recordRequest(state *requestState, code int, method, target, pee
 	if state.service != nil {
 		entry.service = strings.Clone(state.service.Name)
 	}
+
 	select {
 	case p.accessLog <- entry:
 	default:
@@ -65,6 +69,7 @@ func (p *Proxy) startAccessLog() (stopAndFlush func()) {
 	if p.cfg.AccessLog <= 0 {
 		return func() {}
 	}
+
 	done, stop := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -75,6 +80,7 @@ func (p *Proxy) startAccessLog() (stopAndFlush func()) {
 				continue
 			default:
 			}
+
 			select {
 			case entry := <-p.accessLog:
 				entry.log(p.cfg.Logger)
@@ -83,6 +89,7 @@ func (p *Proxy) startAccessLog() (stopAndFlush func()) {
 			}
 		}
 	}()
+
 	return func() {
 		close(stop)
 		select {

@@ -101,18 +101,22 @@ func (p *bodyPump) finishes() bool {
 	if !p.consumed.Load() {
 		return false
 	}
+
 	select {
 	case <-p.done:
 		return true
 	default:
 	}
+
 	grace := time.NewTimer(finalWriteGrace)
 	defer grace.Stop()
+
 	select {
 	case <-p.done:
 		return true
 	case <-grace.C:
 	}
+
 	p.rc.SetWriteDeadline(longAgo) // fails only on a closed connection; does not affect a completed write
 	<-p.done
 	return p.err == nil && p.rc.SetWriteDeadline(time.Time{}) == nil
@@ -127,6 +131,7 @@ func (p *bodyPump) aborted() bool { return p != nil && p.stopping.Load() }
 func (p *bodyPump) run() {
 	defer close(p.done)
 	defer p.c.recoverRequest(p.rc)
+
 	switch bufs := p.c.bufs; {
 	case !bufs.req.chunked:
 		p.err = p.sendFixedLength(bufs.req.length)
@@ -135,6 +140,7 @@ func (p *bodyPump) run() {
 	default:
 		p.err = p.sendChunked()
 	}
+
 	if p.err == nil {
 		p.clock.endBody()
 		p.mu.Lock()
@@ -146,6 +152,7 @@ func (p *bodyPump) run() {
 		}
 		return
 	}
+
 	var local *localResponse
 	if errors.As(p.err, &local) || errors.Is(p.err, errClientGone) {
 		p.rc.Close() // unblocks the goroutine that waits for the response
@@ -163,14 +170,17 @@ func (p *bodyPump) sendFixedLength(left int64) error {
 			return err
 		}
 	}
+
 	if c.raw != nil && left >= spliceThreshold {
 		if s := c.proxy.pipes.get(); s != nil {
 			defer c.proxy.pipes.put(s)
 			return p.splice(s, left)
 		}
 	}
+
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
+
 	for left > 0 {
 		n, err := p.read(buf[:min(left, int64(len(buf)))])
 		if err != nil {
@@ -181,6 +191,7 @@ func (p *bodyPump) sendFixedLength(left int64) error {
 			return err
 		}
 	}
+
 	p.consumed.Store(true)
 	return nil
 }
@@ -200,10 +211,12 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 		if n == 0 {
 			return errBodyTruncated
 		}
+
 		left -= int64(n)
 		if left == 0 {
 			p.consumed.Store(true)
 		}
+
 		if err := p.recordProgress(n); err != nil {
 			return err
 		}
@@ -211,6 +224,7 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -219,6 +233,7 @@ func (p *bodyPump) sendChunked() error {
 	bufs := p.c.bufs
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
+
 	var out []byte
 	bufs.requestChunks.reset()
 	have := 0
@@ -229,19 +244,23 @@ func (p *bodyPump) sendChunked() error {
 			return err
 		}
 		have += n
+
 		at := 0
 		for at < have {
 			data, n, done, err := bufs.requestChunks.next(buf[at:have])
 			if err != nil {
 				return err
 			}
+
 			p.total += int64(len(data))
 			if p.maxBody > 0 && p.total > p.maxBody {
 				return bodyTooLarge(p.maxBody)
 			}
+
 			if len(data) > 0 {
 				out = appendChunk(out, data)
 			}
+
 			at += n
 			if done {
 				p.unread(buf[at:have], buffered)
@@ -253,12 +272,14 @@ func (p *bodyPump) sendChunked() error {
 				break
 			}
 		}
+
 		if len(out) > 0 {
 			if err := p.send(out, moreFollows); err != nil {
 				return err
 			}
 			out = out[:0]
 		}
+
 		have = copy(buf[:], buf[at:have])
 	}
 }

@@ -82,19 +82,23 @@ func (c *clientConn) releaseBuffers() {
 	if bufs == nil {
 		return
 	}
+
 	if bufs.r < bufs.w && !c.closing {
 		if c.phase != phaseHeader {
 			return
 		}
 		c.savePartialHeader(bufs)
 	}
+
 	c.bufs = nil
 	c.savedBuffer = nil
 	bufs.r, bufs.w, bufs.scan, bufs.respR, bufs.respW = 0, 0, 0, 0, 0
+
 	if len(bufs.in) > maxPooledBuffer || cap(bufs.out) > maxPooledBuffer || cap(bufs.respOut) > maxPooledBuffer ||
 		len(bufs.respIn) > maxPooledBuffer {
 		return
 	}
+
 	bufs.state = requestState{tried: bufs.state.tried[:0]}
 	c.proxy.requestBufs.Put(bufs)
 }

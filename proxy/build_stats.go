@@ -74,14 +74,18 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 	if !raisesAlert(code) {
 		u.stats.outcomes.noteSuccess(rs.proxy.clients.now.Load())
 	}
+
 	s := u.build.Load()
 	if s == nil || rs.attemptStart.IsZero() {
 		return
 	}
+
 	latency := time.Since(rs.attemptStart) - uploading
 	rs.attemptStart = time.Time{}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c := s.byNode[u.Node]
 	c.Requests++
 	c.Latency += latency

@@ -56,6 +56,7 @@ func newCertStore(material *TLSMaterial) *certStore {
 	if material == nil {
 		return nil
 	}
+
 	out := &certStore{own: map[string][]*Certificate{}, issued: map[string][]*Certificate{}, challenges: material.Answers}
 	for i := range material.Certificates {
 		c := &material.Certificates[i]
@@ -63,6 +64,7 @@ func newCertStore(material *TLSMaterial) *certStore {
 		if c.Own {
 			byName = out.own
 		}
+
 		for _, name := range c.Names {
 			byName[name] = append(byName[name], c)
 			slices.SortStableFunc(byName[name], func(a, b *Certificate) int {
@@ -70,6 +72,7 @@ func newCertStore(material *TLSMaterial) *certStore {
 			})
 		}
 	}
+
 	return out
 }
 
@@ -120,10 +123,12 @@ func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, 
 			return nil, err
 		}
 	}
+
 	certs := p.routing.Load().certs
 	if certs == nil {
 		return files, nil
 	}
+
 	var buf [maxHostLen]byte
 	host, now := appendNormalizedHost(buf[:0], name), time.Now()
 	first := files
@@ -137,6 +142,7 @@ func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, 
 			first = c
 		}
 	}
+
 	return first, nil
 }
 

@@ -61,15 +61,18 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 				}
 				return nil, i, false, nil
 			}
+
 			if c.trailerLen += end + 1; end < 1 || b[i+end-1] != '\r' || c.trailerLen > maxTrailer {
 				return nil, i, false, errChunk
 			}
+
 			line := b[i : i+end-1]
 			i += end + 1
 			if len(line) == 0 {
 				c.state = chunksDone
 				return nil, i, true, nil
 			}
+
 			allowed, err := trailerAllowed(line)
 			if err != nil {
 				return nil, i, false, err
@@ -83,8 +86,10 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 			}
 			i++
 		}
+
 		consumed = i
 	}
+
 	return nil, consumed, false, nil
 }
 
@@ -94,6 +99,7 @@ func (c *chunkReader) step(x byte) error {
 	if c.lineLen > maxChunkLine {
 		return errChunk
 	}
+
 	switch c.state {
 	case inSize:
 		if v := unhex(x); v >= 0 {
@@ -104,9 +110,11 @@ func (c *chunkReader) step(x byte) error {
 			c.remaining = c.remaining<<4 | int64(v)
 			return nil
 		}
+
 		if c.digits == 0 {
 			return errChunk
 		}
+
 		switch x {
 		case '\r':
 			c.state = sizeLF
@@ -121,10 +129,12 @@ func (c *chunkReader) step(x byte) error {
 		if x != '\n' {
 			return errChunk
 		}
+
 		c.overhead = max(c.overhead+int64(c.lineLen)-16-2*c.remaining, 0)
 		if c.overhead > maxChunkOverhead {
 			return errChunk
 		}
+
 		c.lineLen, c.digits = 0, 0
 		c.state = inData
 		if c.remaining == 0 {
@@ -141,6 +151,7 @@ func (c *chunkReader) step(x byte) error {
 		}
 		c.state, c.lineLen = inSize, 0
 	}
+
 	return nil
 }
 

@@ -49,15 +49,18 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	secure, isTLS := conn.(*tlsConn)
 	peerIP := peer.AddrPort().Addr().Unmap()
 	c.peer = p.newPeerInfo(peerIP, isTLS)
+
 	if secure != nil {
 		c.sock = rawSocket(secure.tracked.Conn)
 	} else {
 		c.sock = rawSocket(conn)
 		c.raw = c.sock
 	}
+
 	p.clients.add(c)
 	defer p.clients.remove(c)
 	defer c.recoverConn()
+
 	r := p.routing.Load()
 	to := r.destinationOf(conn, listener)
 	closed, admitted := p.admit(conn, peerIP, to)
@@ -68,6 +71,7 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	if closed != nil {
 		defer closed()
 	}
+
 	c.listenerService, c.peer.inside = to.service, to.inside.IsValid()
 	if c.allowsProxyHeader(peerIP, to) {
 		if !c.acceptProxyHeader() {
@@ -78,18 +82,22 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 		}
 		r = p.routing.Load() // the table may have changed during the wait
 	}
+
 	if c.serveTCP(r.services[to.service], to, peer) {
 		return
 	}
 	if isTLS && !c.handshake(secure, http2) {
 		return
 	}
+
 	c.serve()
 	c.closing = true
 	c.releaseBuffers()
+
 	if c.preface != nil && c.serveHTTP2(http2) {
 		return
 	}
+
 	if c.truncated {
 		c.resetConn()
 	} else if c.finalResponse != nil {
@@ -97,6 +105,7 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	} else if tcp, isTLS := conn.(*net.TCPConn); isTLS && c.lastWrite {
 		tcp.CloseWrite() // flushes corked data, which Close would drop if there is unread input
 	}
+
 	conn.Close()
 }
 
@@ -107,6 +116,7 @@ func (c *clientConn) handshake(secure *tlsConn, http2 *connListener) bool {
 	if c.draining() {
 		c.scheduleRecheck()
 	}
+
 	secure.tracked.retryRead = c.handshakeRetryFunc()
 	err := c.handshakeOrDivert(secure)
 	secure.tracked.retryRead = nil
@@ -120,6 +130,7 @@ func (c *clientConn) handshake(secure *tlsConn, http2 *connListener) bool {
 		secure.Close()
 		return false
 	}
+
 	return secure.ConnectionState().NegotiatedProtocol != "h2" || !c.serveHTTP2(http2)
 }
 
@@ -181,6 +192,7 @@ func (c *clientConn) serve() {
 		}
 		return
 	}
+
 	c.onReadable = c.pollRead
 	for !c.closing {
 		err := c.raw.Read(c.onReadable)
@@ -215,6 +227,7 @@ func (c *clientConn) pollRead(fd uintptr) bool {
 			c.closing = true
 			return true
 		}
+
 		bufs.w += n
 		short := bufs.w < len(bufs.in)
 		if c.serveBuffered() || c.closing {
@@ -237,6 +250,7 @@ func (c *clientConn) blockingRead() {
 		c.bufs.w += m
 		b = b[m:]
 	}
+
 	if n > 0 && c.serveBuffered() {
 		c.serveStreaming()
 	}
@@ -247,6 +261,7 @@ func (c *clientConn) blockingRead() {
 		}
 		c.handleInterrupt()
 	}
+
 	c.releaseBuffers()
 }
 
@@ -259,6 +274,7 @@ func (c *clientConn) serveBuffered() bool {
 			bufs.r += 2 // an empty line before a request (RFC 9112, 2.2)
 			continue
 		}
+
 		b := bufs.in[bufs.r:bufs.w]
 		end, next, err := scanHeader(b, bufs.scan)
 		switch {
@@ -274,6 +290,7 @@ func (c *clientConn) serveBuffered() bool {
 			c.scheduleRecheck()
 			return false
 		}
+
 		bufs.scan = 0
 		if err == nil {
 			err = bufs.req.parse(b[:max(end, 0)], c.peer.scheme == "https")
@@ -284,15 +301,18 @@ func (c *clientConn) serveBuffered() bool {
 			}
 			return true
 		}
+
 		bufs.r += end
 		if bufs.req.chunked || bufs.req.length > int64(bufs.w-bufs.r) || bufs.req.wantsUpgrade() {
 			return true
 		}
+
 		c.serveRequest(bufferedRequest)
 		if c.closing {
 			return true
 		}
 	}
+
 	bufs.r, bufs.w = 0, 0
 	if c.phase == phaseForwarding {
 		c.sawHTTP1 = true
@@ -300,6 +320,7 @@ func (c *clientConn) serveBuffered() bool {
 	} else { // an empty line is not a request, so the idle timeout keeps running
 		c.scheduleRecheck()
 	}
+
 	return false
 }
 
@@ -312,6 +333,7 @@ func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 		if line < 0 && len(b) > limits.target+lineOverhead {
 			return errTargetTooLong
 		}
+
 		if line >= 0 {
 			var r request
 			r.limits = limits
@@ -320,9 +342,11 @@ func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 			}
 		}
 	}
+
 	if len(b) > limits.size {
 		return errHeaderTooLarge
 	}
+
 	return nil
 }
 
@@ -355,12 +379,14 @@ func (c *clientConn) handleInterrupt() {
 		c.rejectMalformed(errHeaderTimeout)
 		return
 	}
+
 	if !timedOut {
 		c.clearInterrupt()
 		if !c.mayCloseIdle() {
 			return
 		}
 	}
+
 	switch {
 	case c.ctx.Err() == nil && c.hasPendingInput():
 		if timedOut {

@@ -25,6 +25,7 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 	if rs.inside { // between containers it would only cost CPU time
 		return nil
 	}
+
 	if code == http.StatusNotModified { // caches copy these fields to the response that they have
 		if rs.service.effectiveHeader(resp, "Vary") != "" { // without one, the cache keeps its own
 			addVary(resp)
@@ -34,23 +35,28 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 		}
 		return nil
 	}
+
 	if !rs.service.isCompressible(resp, code, length) {
 		return nil
 	}
+
 	addVary(resp) // also to a part, because caches combine it with the whole (RFC 9110, 15.3.7)
 	coding := preferredCoding(req.get("Accept-Encoding"))
 	if coding == "" || !canStream {
 		return nil
 	}
+
 	wantsWholeBody := code != http.StatusPartialContent && rs.method != http.MethodHead && req.get("Range") == ""
 	if !wantsWholeBody {
 		return nil
 	}
+
 	e := rs.proxy.encoders.get(coding)
 	if e == nil {
 		rs.proxy.metrics.countLimit(limitEncoders)
 		return nil
 	}
+
 	for _, name := range [...]string{"Content-Length", "Accept-Ranges", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest"} {
 		resp.Del(name) // they describe the uncompressed bytes
 	}
@@ -64,11 +70,13 @@ func (s *service) isCompressible(resp headerLookup, code int, length int64) bool
 	if code < http.StatusOK || code == http.StatusNoContent || code == http.StatusResetContent {
 		return false
 	}
+
 	partial := code == http.StatusPartialContent
 	tooShort := length >= 0 && length < minCompressedLength
 	if !partial && (tooShort || resp.get("Content-Range") != "") {
 		return false
 	}
+
 	if resp.get("Content-Encoding") != "" || s.overridesHeader([]byte("Content-Encoding")) {
 		return false
 	}
@@ -78,6 +86,7 @@ func (s *service) isCompressible(resp headerLookup, code int, length int64) bool
 	if hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform") {
 		return false
 	}
+
 	contentType := s.effectiveHeader(resp, "Content-Type")
 	// A response with several ranges does not show the type of the whole.
 	return isTextType(contentType) || (partial && strings.HasPrefix(contentType, "multipart/byteranges"))
@@ -128,9 +137,11 @@ func preferredCoding(accept string) string {
 			other = parseWeight(parameter)
 		}
 	}
+
 	if gzip < 0 {
 		gzip = other
 	}
+
 	best := max(zstd, gzip)
 	switch {
 	case best == 0 || best < identity:
@@ -138,6 +149,7 @@ func preferredCoding(accept string) string {
 	case best == zstd:
 		return codingZstd
 	}
+
 	return codingGzip
 }
 

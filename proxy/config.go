@@ -128,11 +128,13 @@ func (c Config) withDefaults() Config {
 			*d = v
 		}
 	}
+
 	number := func(n *int, v int) {
 		if *n == 0 {
 			*n = v
 		}
 	}
+
 	duration(&c.Hold, 2*time.Second)
 	duration(&c.PlannedHold, 60*time.Second)
 	duration(&c.DrainTimeout, 8*time.Second)
@@ -156,6 +158,7 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	return c
 }
 

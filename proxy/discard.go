@@ -39,10 +39,12 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 		if c.conn.SetReadDeadline(last.Add(discardIdle)) != nil {
 			return true
 		}
+
 		n, err := c.conn.Read(buf)
 		if c.shouldStopReading(err) {
 			return true
 		}
+
 		total += n
 		if n > 0 {
 			last = time.Now()
@@ -50,6 +52,7 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 			break
 		}
 	}
+
 	return false
 }
 

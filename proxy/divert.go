@@ -66,6 +66,7 @@ func (c *clientConn) handshakeOrDivert(secure *tlsConn) error {
 	if protocol == "" {
 		return secure.HandshakeContext(c.ctx)
 	}
+
 	tracked := secure.tracked
 	recorder := &helloRecorder{Conn: tracked.Conn, protocol: protocol}
 	c.replaceSocket(tracked, recorder)
@@ -75,5 +76,6 @@ func (c *clientConn) handshakeOrDivert(secure *tlsConn) error {
 		c.clearTimeout()
 		diverter.Take(&trackedConn{Conn: recorder.Conn, unread: recorder.recorded, announcedAddr: c.announcedAddr, closed: make(chan struct{})})
 	}
+
 	return err
 }

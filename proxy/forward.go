@@ -23,9 +23,11 @@ func (c *clientConn) serveRequest(kind requestKind) {
 	c.recheckAt.Store(0)
 	c.silentSince.Store(0)
 	c.phase = phaseForwarding
+
 	if !c.setTimeout(0) { // the previous phase timed out, but a request that has arrived gets its own timeouts
 		c.clearTimeout()
 	}
+
 	err := state.begin(c.proxy, c.listenerService, bufs.req.method, unsafeString(bufs.req.host), bufs.req.path, time.Now(), c.intercept())
 	state.client = c
 	if err == nil {
@@ -39,8 +41,10 @@ func (c *clientConn) serveRequest(kind requestKind) {
 		c.finishRequest(responseFor(err).status)
 		return
 	}
+
 	bufs.req.stripLen = encodedPrefixLen(bufs.req.target, state.stripLen)
 	bufs.out = bufs.req.append(bufs.out[:0], &c.peer)
+
 	var pump *bodyPump
 	if kind == bufferedRequest {
 		if n := int(bufs.req.length); n > 0 {
@@ -50,6 +54,7 @@ func (c *clientConn) serveRequest(kind requestKind) {
 	} else if !bufs.req.wantsUpgrade() {
 		pump = newBodyPump(c)
 	}
+
 	code, err := c.forwardWithRetries(pump)
 	if err != nil {
 		c.writeError(err, pump != nil || !bufs.req.keepAlive())
@@ -87,6 +92,7 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 		c.closing = true
 		return
 	}
+
 	r := responseFor(err).forService(c.bufs.state.service)
 	c.proxy.metrics.countLimit(r.limit)
 	closeAfter = closeAfter || c.draining() || c.timedOut()
@@ -97,6 +103,7 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 		c.bodyLeft = !c.bufs.req.hasNoBody() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
 		return
 	}
+
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
 	if c.write(r.append(c.bufs.respOut[:0], &c.bufs.req, thenKeepOpen)) != nil {
 		c.closing = true
@@ -111,10 +118,12 @@ func (c *clientConn) forwardWithRetries(pump *bodyPump) (code int, err error) {
 		if err := state.claimUpstream(c.ctx); err != nil {
 			return 0, err
 		}
+
 		u := state.upstream
 		if u.HTTP2 {
 			return 0, errHTTP2Required
 		}
+
 		result := c.attempt(u, pump)
 		if result.err == nil && !result.retry {
 			return result.code, nil
@@ -123,10 +132,12 @@ func (c *clientConn) forwardWithRetries(pump *bodyPump) (code int, err error) {
 			c.closing = true // the client has a partial response, so no other can follow
 			return result.code, nil
 		}
+
 		if result.retry {
 			state.prepareRetry(u, errUnreachable)
 			continue
 		}
+
 		if err := state.handleFailure(u, result.err, result.sent, !pump.started()); err != nil {
 			return 0, err
 		}
@@ -158,6 +169,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 			}
 			rc.row = u
 		}
+
 		reused := !rc.fresh
 		c.attachUpstream(rc)
 		result, noResponse := c.forward(u, rc, pump)
@@ -165,6 +177,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 			sent = max(sent, result.sent)
 			result.sent = sent
 		}
+
 		// The row may have just closed the idle connection. That says nothing about its health, so
 		// try a new connection.
 		if reused && noResponse && !pump.started() && mayResendOnNewConn(c.bufs.req.method, result.err) {
@@ -174,6 +187,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 			}
 			continue
 		}
+
 		return result
 	}
 }
@@ -201,6 +215,7 @@ func (c *clientConn) discardConn(rc *upstreamConn) {
 func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (result attemptResult, noResponse bool) {
 	bufs := c.bufs
 	bufs.respR, bufs.respW = 0, 0
+
 	var n int
 	var err error
 	if pump == nil {
@@ -213,11 +228,13 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 		pump.start(rc)
 		n, err = rc.Read(bufs.respIn)
 	}
+
 	bufs.respW = n
 	if err != nil {
 		if rc.unreachable.Load() {
 			err = errAckTimeout
 		}
+
 		result := attemptResult{err: c.upstreamError(err), sent: sentMaybe}
 		if errors.Is(err, errStaleConn) || (rc.wrote == 0 && u.Direct) {
 			result.sent = sentNothing
@@ -228,8 +245,10 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 		if !errors.Is(err, errStaleConn) || rc.fresh {
 			c.discardConn(rc)
 		}
+
 		return result, true
 	}
+
 	result = c.handleResponse(u, rc, pump)
 	return result, false
 }

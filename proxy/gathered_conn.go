@@ -93,6 +93,7 @@ func (g *gatheredConn) flush() {
 		err := g.send(*batch)
 		*batch = (*batch)[:0]
 		gatherBufs.Put(batch)
+
 		g.update(func() {
 			if err != nil {
 				g.err, g.pending = err, nil

@@ -63,6 +63,7 @@ func (r *localResponse) grpcCode() codes.Code {
 	if r == errStreamReset {
 		return codes.Internal
 	}
+
 	switch r.status {
 	case http.StatusPermanentRedirect:
 		return codes.FailedPrecondition
@@ -79,6 +80,7 @@ func (r *localResponse) grpcCode() codes.Code {
 	case http.StatusTooManyRequests, http.StatusRequestEntityTooLarge, http.StatusRequestHeaderFieldsTooLarge:
 		return codes.ResourceExhausted
 	}
+
 	return codes.Internal
 }
 

@@ -52,6 +52,7 @@ func (q *hashQueue) run(ctx context.Context, client clientKey, needed func() boo
 	if shard.waiters.Add(1) > maxHashWaiters {
 		return errHashingBusy
 	}
+
 	timeout := time.After(maxHashWait)
 	for _, semaphore := range [...]chan struct{}{shard.first, q.running} {
 		select {
@@ -62,10 +63,12 @@ func (q *hashQueue) run(ctx context.Context, client clientKey, needed func() boo
 		case <-ctx.Done():
 			return errClientGone
 		}
+
 		if !needed() {
 			return nil
 		}
 	}
+
 	hash()
 	return nil
 }

@@ -39,6 +39,7 @@ func classifyField(b []byte) fieldID {
 	if isProxyInfoField(b) {
 		return fieldProxyInfo
 	}
+
 	if i := bytes.IndexByte(b, '_'); i >= 0 && len(b) <= maxKnownFieldLen {
 		var dashed [maxKnownFieldLen]byte
 		copy(dashed[:], b)
@@ -47,10 +48,12 @@ func classifyField(b []byte) fieldID {
 				dashed[i] = '-'
 			}
 		}
+
 		if lookupField(dashed[:len(b)]) != fieldOther || isProxyInfoField(dashed[:len(b)]) {
 			return fieldAlias
 		}
 	}
+
 	return fieldOther
 }
 
@@ -62,6 +65,7 @@ func isProxyInfoField(b []byte) bool {
 	if len(b) < 9 {
 		return false
 	}
+
 	switch b[0] | 0x20 {
 	case 'x':
 		for _, s := range [...]string{"x-real-ip", "x-client-ip", "x-cluster-client-ip", "x-original-url", "x-rewrite-url"} {
@@ -77,6 +81,7 @@ func isProxyInfoField(b []byte) bool {
 	case 'f':
 		return equalFold(b, "fastly-client-ip")
 	}
+
 	return false
 }
 
@@ -88,6 +93,7 @@ func lookupField(b []byte) fieldID {
 		}
 		return fieldOther
 	}
+
 	switch len(b) {
 	case 2:
 		return is("te", fieldTE)
@@ -130,6 +136,7 @@ func lookupField(b []byte) fieldID {
 	case 19:
 		return is("proxy-authorization", fieldHopByHop)
 	}
+
 	return fieldOther
 }
 
@@ -202,6 +209,7 @@ func (h *header) parseFields(b []byte) error {
 		if end < 1 || b[end-1] != '\r' {
 			return errField
 		}
+
 		line := b[:end-1]
 		b = b[end+1:]
 		if len(line) == 0 {
@@ -210,14 +218,17 @@ func (h *header) parseFields(b []byte) error {
 		if len(h.fields) >= h.limits.fields {
 			return errTooManyFields
 		}
+
 		colon := bytes.IndexByte(line, ':')
 		if colon < 1 || !allInClass(line[:colon], isToken) {
 			return errField // includes obs-fold and whitespace before the colon
 		}
+
 		value := trimOWS(line[colon+1:])
 		if !validFieldValue(value) {
 			return errField
 		}
+
 		f := headerField{name: line[:colon], value: value, id: classifyField(line[:colon])}
 		h.fields = append(h.fields, f)
 		if f.id != fieldOther {
@@ -257,6 +268,7 @@ func (h *header) applyField(f headerField) error {
 	case fieldKeepAlive:
 		h.keepAliveSeconds = parseKeepAliveTimeout(f.value)
 	}
+
 	return nil
 }
 
@@ -306,6 +318,7 @@ func (h *header) finishParse() error {
 	if h.chunked && h.minor == 0 {
 		return errTransferEncoding
 	}
+
 	options := 0
 	for i := range h.fields {
 		if h.chunked && h.fields[i].id == fieldTrailer && announcesFraming(h.fields[i].value) {
@@ -314,6 +327,7 @@ func (h *header) finishParse() error {
 		if h.fields[i].id != fieldConnection {
 			continue
 		}
+
 		for value := h.fields[i].value; len(value) > 0; {
 			var t []byte
 			t, value = cutToken(value)
@@ -324,6 +338,7 @@ func (h *header) finishParse() error {
 			if len(t) == 0 || equalFold(t, "close") || equalFold(t, "keep-alive") || equalFold(t, "upgrade") {
 				continue
 			}
+
 			for j := range h.fields {
 				if f := &h.fields[j]; len(f.name) == len(t) && bytes.EqualFold(f.name, t) {
 					f.drop = true
@@ -332,6 +347,7 @@ func (h *header) finishParse() error {
 			}
 		}
 	}
+
 	return nil
 }
 

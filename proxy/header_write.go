@@ -88,6 +88,7 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 	b = append(b, " HTTP/1.1\r\nHost: "...)
 	b = append(b, r.host...)
 	b = append(b, "\r\n"...)
+
 	for i := range r.fields {
 		f := &r.fields[i]
 		switch {
@@ -99,10 +100,12 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 			b = f.append(b)
 		}
 	}
+
 	b = r.appendForwarded(b, peer)
 	if r.stripLen > 0 {
 		b = appendField(b, forwardedPrefixHeader, r.target[:r.stripLen])
 	}
+
 	if r.http2 {
 		b = append(b, "Via: 2.0"...)
 	} else {
@@ -114,22 +117,26 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 	}
 	b = append(b, r.id...)
 	b = append(b, "\r\n"...)
+
 	if r.usesMaxForwards() && r.maxForwards >= 0 {
 		b = append(b, "Max-Forwards: "...)
 		b = strconv.AppendInt(b, r.maxForwards-1, 10)
 		b = append(b, "\r\n"...)
 	}
+
 	switch {
 	case r.chunked:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	case r.length >= 0:
 		b = appendLength(b, r.length)
 	}
+
 	if r.wantsUpgrade() {
 		b = r.appendUpgrade(b)
 	} else if r.trailers {
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
 	}
+
 	return append(b, "\r\n"...)
 }
 
@@ -148,6 +155,7 @@ func (r *request) appendForwarded(b []byte, peer *peerInfo) []byte {
 	}
 	b = append(b, peer.ip...)
 	b = append(b, "\r\n"...)
+
 	if peer.trusted {
 		for i := range r.fields {
 			switch f := &r.fields[i]; {
@@ -158,6 +166,7 @@ func (r *request) appendForwarded(b []byte, peer *peerInfo) []byte {
 			}
 		}
 	}
+
 	if !proto {
 		b = append(b, "X-Forwarded-Proto: "...)
 		b = append(b, peer.scheme...)
@@ -166,6 +175,7 @@ func (r *request) appendForwarded(b []byte, peer *peerInfo) []byte {
 	if !host && len(r.host) > 0 {
 		b = appendField(b, "X-Forwarded-Host", r.host)
 	}
+
 	b = append(b, "Forwarded: "...)
 	b = append(b, peer.forwarded...)
 	b = appendForwarded(b, r.host, peer.scheme)
@@ -196,6 +206,7 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 	if re.code >= 200 && !re.hasDate {
 		b = appendDate(b)
 	}
+
 	for i := range re.fields {
 		f := &re.fields[i]
 		switch {
@@ -204,22 +215,26 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 			b = f.append(b)
 		}
 	}
+
 	if state.service.sticky != nil && (re.code >= 200 || re.code == 101) {
 		b = state.appendStickyCookie(b)
 	}
 	if state.loginFields != "" && (re.code >= 200 || re.code == 101) {
 		b = append(b, state.loginFields...)
 	}
+
 	if re.code == 101 {
 		return append(re.appendUpgrade(b), "\r\n"...)
 	}
 	if re.code < 200 {
 		return append(b, "\r\n"...)
 	}
+
 	b = append(b, state.service.headerLines...)
 	if state.service.DebugHeaders {
 		b = state.appendDebugHeaders(b)
 	}
+
 	switch {
 	case re.code == 204:
 	case re.length >= 0 && !re.compressed:
@@ -228,12 +243,14 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 	case r.minor == 1:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
+
 	switch {
 	case after == thenClose:
 		b = append(b, "Connection: close\r\n"...)
 	case r.minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
+
 	return append(b, "\r\n"...)
 }
 
@@ -263,6 +280,7 @@ func (r *localResponse) append(b []byte, req *request, after afterResponse) []by
 	b = append(b, "\r\n"...)
 	b = appendDate(b)
 	b = append(b, fields...)
+
 	if r.location != "" {
 		b = append(b, "Location: "...)
 		b = append(b, r.location...)
@@ -272,15 +290,18 @@ func (r *localResponse) append(b []byte, req *request, after afterResponse) []by
 	if r.retryAfter() {
 		b = append(b, "Retry-After: 1\r\n"...)
 	}
+
 	switch {
 	case after == thenClose:
 		b = append(b, "Connection: close\r\n"...)
 	case req.minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
+
 	b = append(b, "\r\n"...)
 	if req != nil && req.method == "HEAD" {
 		return b // a body would be read as the next response
 	}
+
 	return append(b, body...)
 }

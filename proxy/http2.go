@@ -18,15 +18,18 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		e.out.writeTimeout = p.cfg.BodyTimeout
 		defer e.out.extendDeadline() // buffered output is written after the handler returns
 	}
+
 	if r.ProtoMajor == 1 { // otherwise the server reads the whole body before it sends a response
 		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
 			p.cfg.Logger.Debug("failed to enable full duplex", "reason", err)
 		}
 	}
+
 	defer func() {
 		e.state.releaseUpstream()
 		p.recordRequest(&e.state, e.out.status, r.Method, r.RequestURI, e.peer.ip, e.id)
 	}()
+
 	if err := e.serve(); err != nil {
 		e.writeError(&e.out, err)
 		if r.ProtoMajor > 1 && e.out.status == http.StatusRequestEntityTooLarge {
@@ -89,22 +92,27 @@ func (e *httpExchange) admit(r *http.Request) error {
 	if r.URL.Host != "" {
 		path = cmp.Or(path, "/") // http://host has an empty path
 	}
+
 	listenerService := ""
 	if e.conn != nil {
 		listenerService = e.conn.listenerService
 	}
+
 	if err := e.state.begin(e.proxy, listenerService, r.Method, r.Host, path, time.Now(), e.intercept(r, path)); err != nil {
 		return err
 	}
 	s := e.state.service
+
 	if err := e.state.admit(r.Context(), &e.peer, mapHeader{r.Header}, originForm(r)); err != nil {
 		return err
 	}
+
 	if r.ProtoMajor > 1 {
 		if err := e.checkHeaderLimits(r); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case r.Method == http.MethodConnect:
 		return errConnect
@@ -115,9 +123,11 @@ func (e *httpExchange) admit(r *http.Request) error {
 	case r.ContentLength > s.MaxBody && s.MaxBody > 0:
 		return bodyTooLarge(s.MaxBody)
 	}
+
 	if n, applies := maxForwards(r); applies {
 		return checkMaxForwards(r.Method, n)
 	}
+
 	return nil
 }
 
@@ -135,6 +145,7 @@ func (e *httpExchange) checkHeaderLimits(r *http.Request) error {
 	for _, values := range r.Header {
 		fields += len(values)
 	}
+
 	switch limits := e.proxy.limits; {
 	case len(r.RequestURI) > limits.target:
 		return errTargetTooLong
@@ -147,11 +158,13 @@ func (e *httpExchange) checkHeaderLimits(r *http.Request) error {
 	case !validHost(unsafeBytes(r.Host)):
 		return errHost
 	}
+
 	for _, host := range r.Header["Host"] { // must match :authority, which is in r.Host
 		if !strings.EqualFold(host, r.Host) {
 			return errHost
 		}
 	}
+
 	return nil
 }
 

@@ -74,6 +74,7 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	c.recheckAt.Store(0)
 	c.detached.Store(true)
 	c.clearInterrupt()
+
 	var conn net.Conn
 	tracked := newTrackedConn(c.conn)
 	if secure, ok := c.conn.(*tlsConn); ok {
@@ -81,16 +82,20 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	} else {
 		conn, tracked.unread = tracked, c.preface
 	}
+
 	tracked.announcedAddr = c.announcedAddr
 	tracked.listenerService, tracked.peerInfo = c.listenerService, c.peer
+
 	socket := tracked.Conn
 	defer context.AfterFunc(c.ctx, func() { socket.Close() })()
+
 	gathered := newGatheredConn(socket, c.proxy.cfg.BodyTimeout)
 	c.replaceSocket(tracked, gathered)
 	if http2.serve(c.ctx, conn, tracked.closed) {
 		gathered.awaitFlushed()
 		return true
 	}
+
 	c.replaceSocket(tracked, socket)
 	c.closing, c.finalResponse = true, []byte(goAwayFrames)
 	return false

@@ -20,12 +20,14 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 	r.minor = 1
 	r.chunked = in.ContentLength < 0
 	r.stripLen = encodedPrefixLen(r.target, b.state.stripLen)
+
 	if in.ContentLength > 0 || in.Method == http.MethodPost || in.Method == http.MethodPut || in.Method == http.MethodPatch {
 		r.length = in.ContentLength
 	}
 	if n, applies := maxForwards(in); applies {
 		r.maxForwards = n
 	}
+
 	for name, values := range in.Header {
 		id := classifyField(unsafeBytes(name))
 		for _, v := range values {
@@ -37,6 +39,7 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 			}
 		}
 	}
+
 	var announced []string
 	for name := range in.Trailer {
 		if r.chunked && forwardsTrailer(name) {
@@ -46,6 +49,7 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 	if announced != nil {
 		r.Add("Trailer", strings.Join(announced, ","))
 	}
+
 	b.out = r.append(b.out[:0], peer)
 	r.trailers = true // every HTTP/2 client can receive them
 }
@@ -81,14 +85,17 @@ func forwardsTrailer(name string) bool {
 func (p *bodyPump) sendStream(s *http2Stream) error {
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
+
 	var out []byte
 	for {
 		p.clock.beginRead()
 		n, err := s.Read(buf[:])
 		p.clock.endRead(int64(n))
+
 		if p.total += int64(n); p.maxBody > 0 && p.total > p.maxBody {
 			return bodyTooLarge(p.maxBody)
 		}
+
 		if n > 0 {
 			out = appendChunk(out[:0], buf[:n])
 			if err := p.send(out, moreFollows); err != nil {

@@ -16,6 +16,7 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder
 	resp := &bufs.resp
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
 	c.awaitClient()
+
 	result.err = s.writeHeader()
 	if result.err == nil && !noBody {
 		result.err = c.copyDecoded(rc, s, e)
@@ -23,14 +24,17 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder
 			addFieldLines(s.out.Header(), http.TrailerPrefix, bufs.responseChunks.trailers)
 		}
 	}
+
 	c.countResponseTimeout(result.err)
 	bufs.state.servedBy = bufs.state.upstream
+
 	delimited := noBody || !resp.endsAtEOF()
 	reusable := result.err == nil && resp.reusable() && delimited
 	keep := reusable && bufs.respR == bufs.respW && pump.fullyRead()
 	if pump.stop(rc) != nil || pump.aborted() {
 		keep = false
 	}
+
 	c.releaseConn(rc, keep)
 	return result
 }

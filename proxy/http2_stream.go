@@ -40,12 +40,14 @@ func (e *httpExchange) forwardStream(out streamWriter) (err error) {
 	s := &http2Stream{conn: e.conn, in: e.in, out: out}
 	bufs := p.requestBufs.Get().(*requestBuffers)
 	bufs.stream, bufs.state = s, e.state
+
 	c := &s.client
 	c.proxy = p
 	c.ctx = e.in.Context()
 	c.conn = s
 	c.bufs = bufs
 	c.detached.Store(true) // net/http drains the connection
+
 	p.clients.add(c)
 	defer p.clients.remove(c)
 	defer context.AfterFunc(c.ctx, c.cancelUpstream)()
@@ -58,10 +60,12 @@ func (e *httpExchange) forwardStream(out streamWriter) (err error) {
 	if p.cfg.AccessLog > 0 {
 		e.id = string(bufs.req.id)
 	}
+
 	func() {
 		defer func() { e.state = bufs.state }() // also after a panic, so that the right row is released
 		e.out.status, err = c.forwardWithRetries(pump)
 	}()
+
 	bufs.stream, bufs.state = nil, requestState{}
 	c.releaseBuffers()
 	if c.closing {

@@ -44,6 +44,7 @@ func traversesInternal(p string) bool {
 			return true // no legitimate client encodes this many times
 		}
 	}
+
 	var segments []string
 	for s := range strings.SplitSeq(strings.ReplaceAll(p, "\\", "/"), "/") {
 		s, _, _ = strings.Cut(s, ";")
@@ -59,6 +60,7 @@ func traversesInternal(p string) bool {
 			}
 		}
 	}
+
 	return false
 }
 

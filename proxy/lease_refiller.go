@@ -19,11 +19,13 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 	refiller := &leaseRefiller{turnAllocator: t, size: 1, last: time.Now()}
 	report := time.NewTimer(untilNextReport())
 	defer report.Stop()
+
 	for {
 		due, ticks := false, report.C
 		if t.asleep.Load() {
 			ticks = nil // a timer that nobody waits for costs nothing
 		}
+
 		select {
 		case <-ctx.Done():
 			due = true
@@ -34,6 +36,7 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 			due = true
 			report.Reset(untilNextReport())
 		}
+
 		stopping := ctx.Err() != nil || t.stopped()
 		req := TakeRequest{Service: t.name}
 		var waiting []chan uint64
@@ -41,15 +44,18 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 			waiting = t.takeWaiters()
 			req.Count = len(waiting) + refiller.nextLeaseSize(time.Now())
 		}
+
 		mustReport := due && t.hasUnreported()
 		if req.Count > 0 || mustReport || len(refiller.backlog) > 0 {
 			req.Seq = t.seq.Add(1)
 			refiller.propose(ctx, req, refiller.nextSample(due, stopping), waiting)
 		}
+
 		if stopping {
 			t.failWaiters(t.takeWaiters())
 			return
 		}
+
 		if len(refiller.backlog) > 0 {
 			select {
 			case t.wakeup <- struct{}{}:
@@ -122,6 +128,7 @@ func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usa
 	req.Served = sample.served
 	req.Busy = sample.busy
 	req.Worked = sample.worked
+
 	for {
 		req.Ago = time.Since(sample.at)
 		c, last := ctx, ctx.Err() != nil || l.stopped()
@@ -130,11 +137,13 @@ func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usa
 			c, cancel = context.WithTimeout(context.WithoutCancel(ctx), reportInterval)
 			defer cancel()
 		}
+
 		from, err := l.source.Take(c, req)
 		if err == nil {
 			l.distribute(from, req.Count, waiting)
 			return
 		}
+
 		l.fallBackToLocal()
 		l.failWaiters(waiting)
 		waiting = nil
@@ -142,6 +151,7 @@ func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usa
 		if last {
 			return
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-l.quit:

@@ -26,6 +26,7 @@ func (c *clientConn) lingerClose(resp []byte) {
 	if c.ctx.Err() != nil {
 		return
 	}
+
 	c.clearTimeout()
 	deadline := time.Now().Add(lingerTime)
 	giveUpAt := time.Now().Add(c.proxy.cfg.BodyTimeout)
@@ -35,10 +36,12 @@ func (c *clientConn) lingerClose(resp []byte) {
 	if c.write(resp) != nil {
 		return
 	}
+
 	half, ok := c.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
+
 	b := make([]byte, lingerRead)
 	if c.bodyLeft {
 		closed := c.discardBody(b)
@@ -47,12 +50,14 @@ func (c *clientConn) lingerClose(resp []byte) {
 			return
 		}
 	}
+
 	unacked := c.unackedBytes()
 	for n := 0; ; {
 		m, err := c.conn.Read(b)
 		if c.shouldStopReading(err) {
 			return
 		}
+
 		n += m
 		now := time.Now()
 		if n < lingerBytes && now.Before(deadline) {
@@ -61,6 +66,7 @@ func (c *clientConn) lingerClose(resp []byte) {
 			}
 			continue
 		}
+
 		// A long response may still be in transit. Closing would make a client that is still
 		// sending lose it, so that client gets up to BodyTimeout. A client that sends nothing is
 		// waited for only while it keeps reading.
@@ -70,6 +76,7 @@ func (c *clientConn) lingerClose(resp []byte) {
 		if unacked == 0 || stalled || now.After(giveUpAt) {
 			return
 		}
+
 		deadline = now.Add(lingerTime)
 		if c.conn.SetDeadline(deadline) != nil {
 			return

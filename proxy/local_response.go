@@ -144,16 +144,19 @@ func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
 	r := responseFor(err)
 	e.proxy.metrics.countLimit(r.limit)
 	e.state.noteLocalResponse(r)
+
 	if isGRPCRequest(e.in) {
 		e.out.writeGRPCError(r)
 		return
 	}
+
 	h := w.Header()
 	fields, body := r.forService(e.state.service).content(acceptsHTML(e.in.Method, []byte(e.in.Header.Get("Accept"))))
 	for line := range strings.Lines(fields) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		h.Add(name, value)
 	}
+
 	if r.location != "" {
 		h.Set("Location", r.location)
 	}
@@ -163,6 +166,7 @@ func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
 	if r.retryAfter() {
 		h.Set("Retry-After", "1")
 	}
+
 	w.WriteHeader(r.status)
 	w.Write(body) // fails only if the client is gone
 }

@@ -16,21 +16,26 @@ func (rs *requestState) restorePrefix(location, target string) string {
 			origin, rest = ownOrigin, location[len(ownOrigin):]
 		}
 	}
+
 	if !strings.HasPrefix(rest, "/") || strings.HasPrefix(rest, "//") || strings.HasPrefix(rest, `/\`) {
 		return location // relative, or another host
 	}
+
 	path := rest
 	if i := strings.IndexAny(path, "?#"); i >= 0 {
 		path = path[:i]
 	}
+
 	path = percentDecode(path)
 	if strings.Contains(path+"/", rs.path[:rs.stripLen]+"/") {
 		return location
 	}
+
 	appendsSlash := path == stripPath(rs.path, rs.stripLen)+"/"
 	if !appendsSlash && (origin != "" || rs.routing.match(rs.host, path) != nil) {
 		return location
 	}
+
 	return origin + target[:encodedPrefixLen(target, rs.stripLen)] + rest
 }
 

@@ -23,6 +23,7 @@ func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h head
 	mac := hmac.New(sha256.New, rs.service.LoginKey)
 	mac.Write(appendNormalizedHost(nil, rs.host))
 	cookie := loginCookiePrefix + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+
 	valid := false
 	// There may be several, because another host of the domain can set a cookie of the same name.
 	others := slices.DeleteFunc(strings.Split(h.get("Cookie"), ";"), func(pair string) bool {
@@ -34,13 +35,16 @@ func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h head
 	if len(others) > 0 {
 		h.Add("Cookie", strings.TrimSpace(strings.Join(others, ";")))
 	}
+
 	if valid {
 		rs.loginFields = privateResponse
 		return nil
 	}
+
 	if err := rs.service.auth.check(ctx, rs.proxy.hashing, client, h.get("Authorization")); err != nil {
 		return err
 	}
+
 	if rs.secure {
 		cookie += "; Secure"
 	}

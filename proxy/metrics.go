@@ -27,6 +27,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 	d := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("orch_proxy_"+name, help, labels, nil)
 	}
+
 	return &proxyMetrics{
 		proxy:    p,
 		requests: d("requests_total", "Total requests by service, container number (0 if the proxy responded) and status code (499 if the client disconnected first).", "service", "number", "code"),
@@ -65,6 +66,7 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
+
 	p := m.proxy
 	p.mu.Lock()
 	times := map[string]*[timeBuckets]uint64{}
@@ -73,35 +75,42 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 		if times[k.service] == nil {
 			times[k.service] = &[timeBuckets]uint64{}
 		}
+
 		for i := range s.codes {
 			if n := s.codes[i].Load(); n > 0 {
 				count(m.requests, n, k.service, strconv.Itoa(k.number), strconv.Itoa(i+100))
 			}
 		}
+
 		for i := range s.times {
 			times[k.service][i] += s.times[i].Load()
 		}
 		nanos[k.service] += s.nanos.Load()
 	}
+
 	for i := range p.unrouted.codes {
 		if n := p.unrouted.codes[i].Load(); n > 0 {
 			count(m.requests, n, "", "0", strconv.Itoa(i+100))
 		}
 	}
+
 	for name, t := range p.turns {
 		for _, s := range sources {
 			count(m.turns, t.spent(s), name, string(s))
 		}
 		gauge(m.lease, float64(t.leaseSize.Load()), name)
 	}
+
 	for name, s := range p.routing.Load().services {
 		gauge(m.waiting, float64(s.queue.waiting.Load()+s.queue.planned.Load()), name)
 		gauge(m.throttled, float64(s.throttledRows()), name)
 	}
 	p.mu.Unlock()
+
 	for _, l := range p.InFlight() {
 		gauge(m.inFlight, float64(l.InFlight), l.Service, strconv.Itoa(l.Number), strconv.FormatUint(l.Generation, 10))
 	}
+
 	for name, b := range times {
 		buckets := map[float64]uint64{}
 		sum := uint64(0)
@@ -113,14 +122,17 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 		}
 		c <- prometheus.MustNewConstHistogram(m.seconds, sum, time.Duration(nanos[name]).Seconds(), buckets, name)
 	}
+
 	count(m.retried, m.retries.Load())
 	count(m.ejectedDesc, m.ejections.Load())
 	for i := noLimit + 1; i < numLimits; i++ {
 		count(m.limitHitsDesc, m.limitHits[i].Load(), limitNames[i])
 	}
+
 	for name, v := range m.proxy.cfg.limitValues() {
 		gauge(m.limitDesc, v, name)
 	}
+
 	gauge(m.open, float64(m.conns.Load()))
 	count(m.acceptedDesc, m.accepted.Load())
 	count(m.dropped, m.droppedLogs.Load())

@@ -152,15 +152,18 @@ func (b *requestBody) Read(p []byte) (int, error) {
 			}
 		}
 	}
+
 	b.clock.beginRead()
 	n, err := b.readWithTimeout(p)
 	b.clock.endRead(int64(n))
+
 	b.remaining -= int64(n)
 	if (b.remaining == 0 && n > 0) || err == io.EOF {
 		b.complete.Store(true)
 		b.clock.endBody()
 		b.timer.reset(b.responseTimeout)
 	}
+
 	if err == io.EOF {
 		for name := range b.trailers { // net/http only fills in the trailers of the incoming request
 			b.trailers[name] = b.clientTrailers[name]
@@ -169,6 +172,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if err != nil && err != io.EOF && err != errStopped {
 		b.clientErr.CompareAndSwap(nil, &err)
 	}
+
 	return n, err
 }
 
@@ -181,10 +185,12 @@ func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 	if !b.setReadDeadline(time.Now().Add(b.cfg.BodyTimeout)) {
 		return 0, errStopped
 	}
+
 	n, err := b.ReadCloser.Read(p)
 	if !b.setReadDeadline(time.Time{}) { // a slow row must not count against the client
 		return 0, errStopped
 	}
+
 	b.total += int64(n)
 	if d := time.Since(b.start); err == nil && !b.responded.Load() && d > b.cfg.MinBodyAfter &&
 		b.total < int64(d/time.Second)*int64(b.cfg.MinBodyRate) {
@@ -193,6 +199,7 @@ func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = errBodyTimeout
 	}
+
 	return n, err
 }
 

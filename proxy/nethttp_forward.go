@@ -27,6 +27,7 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		if n := e.state.service.MaxBody; n > 0 && !isGRPCCall {
 			limited = http.MaxBytesReader(w, r.Body, n)
 		}
+
 		e.body = &requestBody{
 			ReadCloser: limited, cfg: &e.proxy.cfg, remaining: r.ContentLength, start: time.Now(),
 			expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}),
@@ -39,13 +40,16 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		if r.ProtoMajor > 1 {
 			e.body.setDeadline = http.NewResponseController(w).SetReadDeadline
 		}
+
 		w.onContinue = sync.OnceFunc(func() { close(e.body.continueSent) })
 		defer e.body.finish()
 		r.Body = e.body
 	}
+
 	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || e.body != nil || !r.ProtoAtLeast(1, 1) {
 		r.Header.Del("Upgrade") // protocols such as h2c would hide later requests from the proxy
 	}
+
 	proxy := httputil.ReverseProxy{
 		Transport:      e,
 		Rewrite:        e.rewrite,
@@ -55,6 +59,7 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		ErrorLog:       log.New(io.Discard, "", 0), // relevant errors already appear in responses or metrics
 	}
 	defer func() { e.proxy.encoders.release(w.encoder) }()
+
 	proxy.ServeHTTP(w, r)
 	if w.encoder != nil {
 		w.extendDeadline()
@@ -70,12 +75,14 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	if r.In.ContentLength == 0 || (r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0) {
 		r.Out.Header.Del("Expect") // there is no body, or the client does not support 100 Continue
 	}
+
 	if stripLen := e.state.stripLen; stripLen > 0 {
 		sent := r.In.URL.EscapedPath()
 		end := encodedPrefixLen(sent, stripLen)
 		r.Out.URL.Path, r.Out.URL.RawPath = stripPath(r.In.URL.Path, stripLen), stripPath(sent, end)
 		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // after any values from the client
 	}
+
 	trusted := e.peer.trusted
 	for name := range r.Out.Header {
 		switch classifyField([]byte(name)) {
@@ -87,6 +94,7 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 			}
 		}
 	}
+
 	if trusted {
 		for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "Forwarded"} {
 			r.Out.Header[name] = r.In.Header[name]
@@ -94,11 +102,13 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	} else {
 		r.Out.Header.Del("Forwarded")
 	}
+
 	host, proto := r.Out.Header.Get("X-Forwarded-Host"), r.Out.Header.Get("X-Forwarded-Proto")
 	r.SetXForwarded()
 	if strings.Contains(r.In.RemoteAddr, "%") { // without the zone; such a peer is never trusted
 		r.Out.Header.Set("X-Forwarded-For", e.peer.ip)
 	}
+
 	if host != "" {
 		r.Out.Header.Set("X-Forwarded-Host", host)
 	} else if r.In.Host == "" {
@@ -108,6 +118,7 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 		r.Out.Header.Set("X-Forwarded-Proto", proto)
 	}
 	r.Out.Header.Add("Forwarded", e.peer.forwarded+string(appendForwarded(nil, r.In.Host, e.peer.scheme)))
+
 	for _, v := range r.In.Header.Values("X-Request-Id") {
 		if validRequestID(v) {
 			e.id = v
@@ -118,6 +129,7 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	}
 	r.Out.Header.Set("X-Request-Id", e.id)
 	r.Out.Header.Add("Via", fmt.Sprintf("%d.%d orchd", r.In.ProtoMajor, r.In.ProtoMinor))
+
 	if n, applies := maxForwards(r.In); applies {
 		r.Out.Header.Set("Max-Forwards", strconv.FormatInt(n-1, 10))
 	}
@@ -130,12 +142,14 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err := e.state.claimUpstream(r.Context()); err != nil {
 			return nil, err
 		}
+
 		u := e.state.upstream
 		resp, sent, err := e.send(r, u)
 		if err != nil {
 			if r.Context().Err() != nil {
 				err = errClientGone
 			}
+
 			if e.body != nil && e.body.clientErr.Load() != nil { // not the row's fault
 				return nil, requestBodyError(*e.body.clientErr.Load())
 			}
@@ -144,6 +158,7 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			}
 			continue
 		}
+
 		e.state.countResponse(u, resp.StatusCode)
 		if resp.StatusCode >= 500 {
 			browser := acceptsHTML(r.Method, []byte(r.Header.Get("Accept")))
@@ -157,6 +172,7 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 				continue
 			}
 		}
+
 		e.state.servedBy = u
 		return resp, nil
 	}
@@ -168,13 +184,16 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	if e.state.service.Readiness {
 		u.cancelWhenUnready(ctx, cancel)
 	}
+
 	var wrote atomic.Bool // may be set concurrently, even after the response has arrived
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
+
 	timer := newResponseTimer(e.state.responseTimeout(), func() { cancel(errResponseTimeout) })
 	out := r.WithContext(ctx)
 	url := *r.URL
 	url.Host = u.Addr
 	out.URL = &url
+
 	if e.body != nil {
 		out.Body = e.body.forAttempt(u.HTTP2) // the reverse proxy's wrapper would not survive a failed attempt
 		e.body.sentAt = time.Now()
@@ -189,12 +208,14 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 			}
 		}
 	}
+
 	transport := e.proxy.transport
 	if u.HTTP2 {
 		transport = e.proxy.h2cTransport
 	} else if !isIdempotent(r.Method) || e.state.delivered {
 		transport = e.proxy.recentTransport
 	}
+
 	resp, err := transport.RoundTrip(out)
 	timer.stop()
 	if e.body != nil && err == nil {
@@ -206,12 +227,14 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 		} else if resetErr := streamResetError(e.in, err); resetErr != nil {
 			err = resetErr
 		}
+
 		cancel(nil)
 		if wrote.Load() {
 			return nil, sentMaybe, err
 		}
 		return nil, sentNothing, err
 	}
+
 	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
 		resp.Body = newIdleTimeoutBody(resp.Body, e.proxy.cfg.QuietTimeout, func() {
 			e.proxy.metrics.countLimit(limitQuietTime)
@@ -221,10 +244,12 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 		conn := resp.Body
 		context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
 	}
+
 	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })
 	if u.HTTP2 && isGRPC(resp.Header) {
 		resp.Body = &grpcBody{resp.Body, e.in, resp}
 	}
+
 	return resp, sentMaybe, nil
 }
 
@@ -234,13 +259,16 @@ func (e *httpExchange) modifyResponse(resp *http.Response) error {
 	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), e.in.Header.Get("Upgrade")) {
 		return errBadResponse // the reverse proxy also rejects this, but leaves the container's connection open
 	}
+
 	e.out.headerOnly = resp.ContentLength == 0
 	for _, h := range [3]string{"X-Orch-Node", "X-Orch-Container", "X-Orch-Turn"} {
 		resp.Header.Del(h)
 	}
+
 	if e.hasUnreadBody() {
 		resp.Header.Set("Connection", "close")
 	}
+
 	state := &e.state
 	for _, h := range state.service.Headers {
 		if h.replaces() {
@@ -250,11 +278,13 @@ func (e *httpExchange) modifyResponse(resp *http.Response) error {
 			resp.Header.Add(h.Name, h.Value)
 		}
 	}
+
 	if state.stripLen > 0 {
 		for i, location := range resp.Header["Location"] {
 			resp.Header["Location"][i] = state.restorePrefix(location, e.in.URL.EscapedPath())
 		}
 	}
+
 	if state.service.DebugHeaders {
 		addFieldLines(resp.Header, "", state.appendDebugHeaders(nil))
 	}
@@ -264,9 +294,11 @@ func (e *httpExchange) modifyResponse(resp *http.Response) error {
 	if state.loginFields != "" {
 		addFieldLines(resp.Header, "", []byte(state.loginFields))
 	}
+
 	if state.service.Compress {
 		e.out.compressWith(state.negotiateCompression(
 			mapHeader{e.in.Header}, mapHeader{resp.Header}, resp.StatusCode, resp.ContentLength, e.in.ProtoAtLeast(1, 1)))
 	}
+
 	return nil
 }

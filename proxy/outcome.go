@@ -79,6 +79,7 @@ func (c *outcomeCounts) add(o requestOutcome) {
 	if o.latency >= longStart {
 		c.long[min(int(4*math.Log2(float64(o.latency)/float64(longStart))), longBuckets-1)].Add(1)
 	}
+
 	c.latency[timeBucket(o.latency)].Add(1) // last, because a reader looks for a change here
 }
 
@@ -149,10 +150,12 @@ func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome 
 			return o // the service has no part in a refusal or a redirect
 		}
 	}
+
 	if rs.firstStart && !rs.holdDeadline.IsZero() {
 		o.excused = failed && rs.servedBy == nil
 		return o
 	}
+
 	limit := rs.service.SlowAfter
 	o.slow = limit > 0 && o.latency > limit && !rs.wantsEvents()
 	return o
@@ -169,9 +172,11 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 		c.add(requestOutcome{})
 		return
 	}
+
 	o := rs.outcome(failed, took)
 	o.excused = o.excused || (failed && !raisesAlert(code))
 	c.add(o)
+
 	slow := o.slow || o.latency > recordAfter
 	if !failed && !slow {
 		return
@@ -179,6 +184,7 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 	if p.cfg.RecordRequest == nil || s.Preview.Asleep {
 		return
 	}
+
 	r := RecordedRequest{
 		Service: s.Name, Method: method, Host: rs.host, Target: target,
 		Status: code, Latency: o.latency, Failed: failed, Slow: slow,
@@ -186,5 +192,6 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 	if n := len(rs.tried); n > 0 {
 		r.Number, r.Build = rs.tried[n-1].Number, rs.tried[n-1].Build
 	}
+
 	p.cfg.RecordRequest(r)
 }

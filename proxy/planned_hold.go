@@ -41,20 +41,25 @@ func (rs *requestState) waitAsPlanned(ctx context.Context, interval time.Duratio
 			return errPlannedQueueFull
 		}
 	}
+
 	if rs.plannedSince.IsZero() {
 		rs.plannedSince = began
 	}
+
 	if rs.plannedRemaining() <= 0 {
 		return errPlannedHold
 	}
+
 	timer := time.NewTimer(min(interval, rs.plannedRemaining()))
 	defer timer.Stop()
+
 	select {
 	case <-rs.routing.changed:
 	case <-timer.C:
 	case <-ctx.Done():
 		return errClientGone
 	}
+
 	rs.excludeWait(began)
 	return rs.checkWaitingClient()
 }
@@ -127,15 +132,18 @@ func (rs *requestState) isNotListening(ctx context.Context) bool {
 	if !rs.service.Unchecked || u.Direct || u.listens.Load() || !rs.service.mayBeStarting() {
 		return false
 	}
+
 	return !u.health.check(func() bool {
 		if u.listens.Load() {
 			return true
 		}
+
 		conn, err := rs.proxy.connect(ctx, "tcp", u.Addr)
 		if err != nil {
 			return true // the request's own attempt fails before it sends anything
 		}
 		defer conn.Close()
+
 		conn.SetReadDeadline(time.Now().Add(minOpenTime))
 		_, err = conn.Read(make([]byte, 1))
 		u.listens.Store(err == nil || errors.Is(err, os.ErrDeadlineExceeded))
@@ -193,6 +201,7 @@ func (rs *requestState) waitToRedial(ctx context.Context, err error, expected bo
 	if errors.Is(err, ErrPortClosed) && policy == failIfClosed && rs.plannedSince.IsZero() {
 		return err
 	}
+
 	left := rs.holdRemaining()
 	if err == errBusy || errors.Is(err, errDialTimeout) {
 		left = max(left, rs.plannedRemaining())
@@ -200,11 +209,13 @@ func (rs *requestState) waitToRedial(ctx context.Context, err error, expected bo
 	if left <= 0 {
 		return err
 	}
+
 	select {
 	case <-rs.routing.changed:
 	case <-time.After(min(left, targetRetryInterval)):
 	case <-ctx.Done():
 		return errClientGone
 	}
+
 	return nil
 }

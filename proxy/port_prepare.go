@@ -42,12 +42,14 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 	if !ok {
 		return false
 	}
+
 	if r.mayWaitAsPlanned(d) {
 		defer p.heldSYNs.Add(-1)
 		if p.heldSYNs.Add(1) > maxHeldSYNs {
 			return true // it waits as an accepted connection instead
 		}
 	}
+
 	state := requestState{proxy: p}
 	tc, err := state.connectTarget(ctx, d)
 	if tc != nil && !state.plannedSince.IsZero() {
@@ -61,6 +63,7 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 	if err == nil && p.waitForRotation(ctx, d.service) {
 		return true
 	}
+
 	return ctx.Err() != nil // when interrupted, the listener decides
 }
 

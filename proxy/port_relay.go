@@ -26,6 +26,7 @@ type Nodes interface {
 func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targetConn) bool {
 	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
 	c.clearInterrupt()
+
 	p := c.proxy
 	var err error
 	if tc == nil {
@@ -41,23 +42,28 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 		return false
 	}
 	defer tc.close()
+
 	if d.replica == 0 { // readiness does not apply to a replica's own address
 		c.attachTarget(tc)
 	}
+
 	conn := c.conn
 	if secure, ok := conn.(*tlsConn); ok {
 		conn = secure.tracked.Conn // the container does its own TLS
 	}
 	defer conn.Close()
+
 	if tc.lost != nil {
 		defer context.AfterFunc(tc.lost, func() {
 			conn.Close()
 			tc.stream.Close()
 		})()
 	}
+
 	if client, ok := conn.(*net.TCPConn); ok {
 		p.relay(c.ctx, client, tc.stream)
 	}
+
 	state.servedBy = tc.slots
 	p.recordRequest(state, http.StatusOK, methodTCP, "", c.peer.ip, "")
 	return true
@@ -72,24 +78,29 @@ func (p *Proxy) RelayToContainer(ctx context.Context, to ContainerPort, accept f
 		p.metrics.countLimit(limitConns)
 		return errTooManyConns
 	}
+
 	s := p.routing.Load().services[to.Service]
 	if s == nil || p.relayCtx.Err() != nil {
 		return ErrNoTarget
 	}
+
 	target, ok := p.localTarget(s, to)
 	if !ok {
 		return ErrNoTarget
 	}
+
 	container, err := p.dialBridge(ctx, target.IP, to.Port)
 	if err != nil {
 		return err
 	}
 	defer container.Close()
+
 	peer, err := accept()
 	if err != nil {
 		return err
 	}
 	defer peer.Close()
+
 	p.relay(p.relayCtx, peer, container)
 	return nil
 }
@@ -102,6 +113,7 @@ func (p *Proxy) relay(ctx context.Context, client, container Stream) {
 		container.Close()
 	}
 	defer context.AfterFunc(ctx, abort)()
+
 	var upload sync.WaitGroup
 	upload.Go(func() {
 		if _, err := io.Copy(container, client); err != nil {
@@ -113,6 +125,7 @@ func (p *Proxy) relay(ctx context.Context, client, container Stream) {
 		}
 		container.CloseWrite() // fails only on a broken connection, which the other copy reports
 	})
+
 	if _, err := io.Copy(client, container); err != nil {
 		abort()
 	} else {

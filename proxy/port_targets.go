@@ -85,9 +85,11 @@ func (p *Proxy) updateTargets(next *routingTable) {
 			}
 			p.targetSlots[k].restore()
 			keep[k] = true
+
 			if t.Unready {
 				continue
 			}
+
 			at := len(s.targets.list)
 			if !t.Fallback {
 				at = s.targets.preferred
@@ -96,6 +98,7 @@ func (p *Proxy) updateTargets(next *routingTable) {
 			s.targets.list = slices.Insert(s.targets.list, at, target{t, p.targetSlots[k]})
 		}
 	}
+
 	for k, slots := range p.targetSlots {
 		if keep[k] {
 			continue
@@ -138,20 +141,24 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 	if d.replica != 0 {
 		return rs.connectReplica(ctx, d)
 	}
+
 	for {
 		rs.routing = rs.proxy.routing.Load()
 		s := rs.routing.services[d.service]
 		if s == nil {
 			return nil, errNoUpstream
 		}
+
 		rs.service = s
 		if !d.bypassesRotation(s) {
 			return nil, nil
 		}
+
 		tc, err := rs.proxy.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
 		if err == nil {
 			return tc, nil
 		}
+
 		policy := failIfClosed
 		if d.port == 0 {
 			policy = retryIfClosed

@@ -100,6 +100,7 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	}
 	p.relayCtx, p.abortRelays = context.WithCancel(context.Background())
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
+
 	p.transport = &http.Transport{
 		DialContext:            p.connect,
 		MaxIdleConnsPerHost:    maxIdlePerUpstream,
@@ -113,12 +114,15 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	p.retryBudget.tokens.Store(minRetriesPerSecond * retryBurstSeconds)
 	p.recentTransport = p.transport.Clone()
 	p.recentTransport.IdleConnTimeout = safeIdleMillis * time.Millisecond
+
 	p.grpcCfg = cfg
 	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.QuietTimeout, 0
+
 	p.h2cTransport = p.transport.Clone()
 	p.h2cTransport.Protocols = new(http.Protocols)
 	p.h2cTransport.Protocols.SetUnencryptedHTTP2(true)
 	p.h2cTransport.HTTP2 = &http.HTTP2Config{SendPingTimeout: upstreamPingTimeout, PingTimeout: upstreamPingTimeout}
+
 	p.limits = headerLimits{cfg.MaxHead, cfg.MaxFields, cfg.MaxTarget}
 	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
 	p.copyBufs.New = func() any { return new([copySize]byte) }
@@ -126,9 +130,11 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	p.metrics = newMetrics(p)
 	p.clients.start, p.clients.wakeup = time.Now(), make(chan struct{}, 1)
 	p.SetTable(Table{})
+
 	if cfg.Registry != nil {
 		cfg.Registry.MustRegister(p.metrics)
 	}
+
 	return p
 }
 
@@ -138,6 +144,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 	// Draining requests still need turns, so the refillers outlive ctx.
 	refillCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+
 	var refillers sync.WaitGroup
 	p.mu.Lock()
 	p.startRefiller = func(t *turnAllocator) { refillers.Go(func() { t.runRefiller(refillCtx) }) }
@@ -145,23 +152,29 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 		p.startRefiller(t)
 	}
 	p.mu.Unlock()
+
 	stopAccessLog := p.startAccessLog()
 	err := p.serve(ctx, listeners)
 	stopAccessLog()
+
 	p.mu.Lock()
 	p.startRefiller = func(*turnAllocator) {}
 	p.mu.Unlock()
+
 	stop()
 	refillers.Wait()
+
 	p.transport.CloseIdleConnections()
 	p.recentTransport.CloseIdleConnections()
 	p.h2cTransport.CloseIdleConnections()
 	p.pipes.close()
+
 	p.mu.Lock()
 	for _, u := range p.upstreams {
 		u.idle.close()
 	}
 	p.mu.Unlock()
+
 	return err
 }
 
@@ -183,11 +196,13 @@ func (p *Proxy) AddListener(ctx context.Context, l net.Listener) error {
 func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	abortCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx)) // canceled to abort whatever outlives the drain timeout
 	defer stop(nil)
+
 	g, ctx := errgroup.WithContext(ctx)
 	server := p.newHTTPServer(abortCtx)
 	http2Conns := newConnListener()
 	g.Go(func() error { return wrapServeError(server.Serve(http2Conns)) })
 	g.Go(func() error { p.clients.sweep(abortCtx, p); return nil })
+
 	var nativeListeners sync.Map // of *net.Listener; those of a service are closed when it is removed
 	var accepting sync.WaitGroup
 	startListener := func(l net.Listener) {
@@ -199,6 +214,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 			g.Go(func() error { return wrapServeError(server.Serve(l)) })
 			return
 		}
+
 		nativeListeners.Store(&l, nil)
 		accepting.Add(1)
 		g.Go(func() error {
@@ -206,9 +222,11 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 			return p.acceptLoop(ctx, abortCtx, l, to, http2Conns, accepting.Done)
 		})
 	}
+
 	for _, l := range listeners {
 		startListener(l)
 	}
+
 	for ctx.Err() == nil {
 		select {
 		case l := <-p.newListeners:
@@ -216,6 +234,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 		case <-ctx.Done():
 		}
 	}
+
 	takeover, takenOver := context.Cause(ctx).(TakenOver)
 	p.clients.takenOver.Store(takenOver)
 	p.shuttingDown.Store(!takenOver) // send new clients to other nodes, unless the next process serves them here
@@ -223,11 +242,13 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 		interruptAccept(*l.(*net.Listener))
 	}
 	accepting.Wait() // accepted connections are always served
+
 	drain, cancel := takeover.Until, context.CancelFunc(func() {})
 	if !takenOver {
 		drain, cancel = context.WithTimeout(context.WithoutCancel(ctx), p.cfg.DrainTimeout)
 	}
 	defer cancel()
+
 	serverDone := make(chan struct{})
 	go func() {
 		defer close(serverDone)
@@ -235,9 +256,11 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 			server.Close()
 		}
 	}()
+
 	if !p.clients.drain(drain, &p.metrics.conns) {
 		p.cfg.Logger.Warn("drain timed out; aborting remaining requests")
 	}
+
 	<-serverDone
 	stop(errDraining)
 	p.abortRelays()

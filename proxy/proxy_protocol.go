@@ -67,6 +67,7 @@ func (c *clientConn) readProxyHeader() (header []byte, err error) {
 	if c.draining() {
 		c.scheduleRecheck()
 	}
+
 	var giveUpAt time.Time
 	for lastTry := false; ; {
 		waitErr := c.sock.Read(func(fd uintptr) bool {
@@ -80,6 +81,7 @@ func (c *clientConn) readProxyHeader() (header []byte, err error) {
 		if !errors.Is(waitErr, os.ErrDeadlineExceeded) || c.timedOut() || lastTry {
 			return nil, waitErr
 		}
+
 		if giveUpAt.IsZero() {
 			giveUpAt = time.Now().Add(c.proxy.shutdownGrace())
 		}
@@ -102,14 +104,17 @@ func takeProxyHeader(fd uintptr) ([]byte, error) {
 	case n == 0:
 		return nil, io.EOF
 	}
+
 	size, err := proxyHeaderSize(buf[:n])
 	if size == 0 {
 		return nil, err
 	}
+
 	header := make([]byte, size)
 	if n, _ := recv(fd, header, 0); n != size {
 		return nil, io.ErrUnexpectedEOF
 	}
+
 	return header, nil
 }
 
@@ -120,6 +125,7 @@ func proxyHeaderSize(b []byte) (int, error) {
 		n := min(len(b), len(signature))
 		return string(b[:n]) == signature[:n]
 	}
+
 	switch {
 	case matches(proxyV1Signature):
 		if end := bytes.IndexByte(b[:min(len(b), proxyV1MaxSize)], '\n'); end >= 0 {
@@ -139,6 +145,7 @@ func proxyHeaderSize(b []byte) (int, error) {
 			return size, nil
 		}
 	}
+
 	return 0, errProxyHeaderIncomplete
 }
 

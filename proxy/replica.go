@@ -43,6 +43,7 @@ func (p *Proxy) updateReplicas(old, next *routingTable) {
 				was.markLost()
 				was = nil
 			}
+
 			if was != nil {
 				current.slots = was.slots
 				current.lost = was.lost
@@ -51,6 +52,7 @@ func (p *Proxy) updateReplicas(old, next *routingTable) {
 				current.slots = &upstream{Row: Row{Number: r.Number}, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
 				current.lost, current.markLost = context.WithCancel(context.Background())
 			}
+
 			s.replicas = append(s.replicas, current)
 			if r.Inside.IsValid() {
 				next.byAddr[r.Inside] = addressOwner{s.Name, r.Number}

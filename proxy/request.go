@@ -52,6 +52,7 @@ func (r *request) parseRequestLine(line []byte) error {
 	if i < 1 || j == i || !allInClass(line[:i], isToken) {
 		return errRequestLine
 	}
+
 	version, target := line[j+1:], line[i+1:j]
 	if len(version) != 8 || unsafeString(version[:5]) != "HTTP/" || version[6] != '.' {
 		return errRequestLine
@@ -60,16 +61,19 @@ func (r *request) parseRequestLine(line []byte) error {
 		return errVersion
 	}
 	r.minor = version[7] - '0'
+
 	if len(target) > r.limits.target {
 		return errTargetTooLong
 	}
 	if len(target) == 0 || !allInClass(target, isTarget) {
 		return errTarget
 	}
+
 	r.method, r.target = unsafeString(line[:i]), target
 	if r.method == "CONNECT" {
 		return errConnect
 	}
+
 	return nil
 }
 
@@ -99,19 +103,23 @@ func (r *request) validate(secure bool) error {
 			}
 		}
 	}
+
 	missingHost := len(r.host) == 0 && r.minor == 1 // HTTP/1.0 needs none
 	if hosts > 1 || missingHost || !validHost(r.host) {
 		return errHost
 	}
+
 	if r.target[0] != '/' {
 		if err := r.parseAbsoluteForm(secure); err != nil {
 			return err
 		}
 	}
+
 	path := r.target
 	if i := bytes.IndexByte(path, '?'); i >= 0 {
 		path = path[:i]
 	}
+
 	if bytes.IndexByte(path, '%') < 0 {
 		r.path = unsafeString(path)
 		return nil
@@ -119,6 +127,7 @@ func (r *request) validate(secure bool) error {
 	if !escapesValid(path) {
 		return errTarget
 	}
+
 	r.path = percentDecode(unsafeString(path))
 	return nil
 }
@@ -130,6 +139,7 @@ func (r *request) parseAbsoluteForm(secure bool) error {
 	if secure {
 		scheme = "https://"
 	}
+
 	t := r.target
 	if r.method == "OPTIONS" && len(t) == 1 && t[0] == '*' {
 		return nil
@@ -137,6 +147,7 @@ func (r *request) parseAbsoluteForm(secure bool) error {
 	if len(t) < len(scheme) || !equalFold(t[:len(scheme)], scheme) {
 		return errTarget
 	}
+
 	t = t[len(scheme):]
 	i := bytes.IndexAny(t, "/?")
 	host := t
@@ -146,6 +157,7 @@ func (r *request) parseAbsoluteForm(secure bool) error {
 	if len(host) == 0 || !bytes.EqualFold(host, r.host) {
 		return errHost
 	}
+
 	switch {
 	case i < 0:
 		r.target = []byte("/")
@@ -154,6 +166,7 @@ func (r *request) parseAbsoluteForm(secure bool) error {
 	default:
 		r.target = t[i:]
 	}
+
 	return nil
 }
 

@@ -62,6 +62,7 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 		tried: rs.tried[:0],
 	}
 	rs.service = rs.findService(r)
+
 	if listenerService == "" {
 		if path == alivePath {
 			return p.aliveResponse(r)
@@ -70,9 +71,11 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 			return intercepted
 		}
 	}
+
 	if rs.service == nil {
 		return r.noRouteError(host)
 	}
+
 	rs.firstStart = rs.service.FirstStart
 	if d := rs.service.Timeout; d > 0 {
 		rs.responseDeadline = now.Add(d)
@@ -80,6 +83,7 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 	if listenerService == "" {
 		rs.stripLen = rs.service.stripLength(path)
 	}
+
 	stripped := stripPath(path, rs.stripLen)
 	if isInternalPath(path) || (rs.stripLen > 0 && isInternalPath(stripped)) {
 		if !rs.service.ExposeInternal {
@@ -87,6 +91,7 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 		}
 		return nil
 	}
+
 	rs.counts = countsForScaling(rs.service, stripped)
 	return nil
 }
@@ -120,23 +125,28 @@ func (rs *requestState) claimRow(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if len(rs.tried) > 0 {
 		rs.refresh()
 	}
+
 	for {
 		if rs.tryClaim(ctx) {
 			return nil
 		}
+
 		r := rs.proxy.routing.Load()
 		if r != rs.routing { // the claim failed on an outdated table
 			rs.refresh()
 			continue
 		}
+
 		if rs.hasUntried() {
 			err := rs.waitForCapacity(ctx)
 			if err == nil && rs.upstream == nil {
 				continue
 			}
+
 			// Check this before the last claim. Otherwise a throttle that ends in between would
 			// fail the request.
 			extended := err == errBusy && ctx.Err() == nil && rs.extendHold()
@@ -148,15 +158,18 @@ func (rs *requestState) claimRow(ctx context.Context) error {
 			}
 			return err
 		}
+
 		if err := rs.checkPreviewWait(); err != nil {
 			return err
 		}
+
 		if rs.service.Expected {
 			if err := rs.waitForExpected(ctx); err != nil {
 				return err
 			}
 			continue
 		}
+
 		if !rs.waitForNewTable(ctx, r) {
 			return cmp.Or[error](rs.lastErr, errNoUpstream)
 		}
@@ -201,6 +214,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 	if len(rs.service.rows) == 0 {
 		return false
 	}
+
 	if u := rs.stickyRow(); u != nil {
 		if !u.claim() { // wait for a full row, because another one lacks the session
 			return false
@@ -209,12 +223,14 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 		rs.beginAttempt()
 		return true
 	}
+
 	if rs.source == "" {
 		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.turnMode)
 	}
 	if rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode); rs.upstream == nil {
 		return false
 	}
+
 	rs.beginAttempt()
 	return true
 }
@@ -379,24 +395,29 @@ const defaultHealthTimeout = 300 * time.Millisecond
 func (p *Proxy) probeHealth(ctx context.Context, u *upstream, path, host string, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+u.Addr+path, nil)
 	if err != nil {
 		return false
 	}
 	req.Host = host
+
 	transport := p.transport
 	if u.HTTP2 {
 		transport = p.h2cTransport
 	}
+
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return errors.Is(err, errNodeResources) // a local failure says nothing about the row
 	}
 	defer resp.Body.Close()
+
 	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection can be reused
 	if resp.StatusCode == http.StatusNotFound {
 		return path == defaultHealthPath
 	}
+
 	return resp.StatusCode >= 200 && resp.StatusCode <= 299
 }
 

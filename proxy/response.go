@@ -14,6 +14,7 @@ type response struct {
 func (re *response) parse(b []byte) error {
 	re.reset()
 	*re = response{header: re.header}
+
 	end := bytes.IndexByte(b, '\n')
 	line, rest := b[:end-1], b[end+1:]
 	if len(line) < 12 || !isHTTP1Version(unsafeString(line[:8])) {
@@ -22,21 +23,25 @@ func (re *response) parse(b []byte) error {
 	if line[8] != ' ' || (len(line) > 12 && line[12] != ' ') { // the spaces around the status code
 		return errBadResponse
 	}
+
 	re.minor = line[7] - '0'
 	code, ok := parseDecimal(line[9:12])
 	if !ok || code < 100 || !validFieldValue(line) {
 		return errBadResponse
 	}
+
 	re.code = int(code)
 	if len(line) > 13 {
 		re.reason = line[13:]
 	}
+
 	if re.parseFields(rest) != nil || re.finishParse() != nil {
 		return errBadResponse
 	}
 	if (re.code < 200 || re.code == 204) && (re.chunked || re.length > 0) {
 		return errBadResponse // RFC 9110, 8.6 and RFC 9112, 6.1
 	}
+
 	return nil
 }
 

@@ -29,11 +29,13 @@ func (b *requestBuffers) negotiateCompression() *encoder {
 func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) error {
 	bufs := c.bufs
 	bufs.responseChunks.reset()
+
 	to, left := io.Writer(w), bufs.resp.length
 	if e != nil {
 		e.Reset(w)
 		to = e
 	}
+
 	for {
 		done, err := bufs.decodeBuffered(to, &left)
 		if err != nil {
@@ -42,6 +44,7 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 		if done {
 			break
 		}
+
 		if e == nil {
 			err = w.Flush()
 		} else if nothingToRead(rc.raw) { // each flush makes the compression worse
@@ -50,6 +53,7 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 		if err != nil {
 			return err
 		}
+
 		c.makeReadSpace()
 		if err := c.readMore(rc); errors.Is(err, io.EOF) && bufs.resp.endsAtEOF() {
 			break
@@ -57,9 +61,11 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 			return c.upstreamError(err)
 		}
 	}
+
 	if e != nil {
 		return e.Close()
 	}
+
 	return nil
 }
 
@@ -78,6 +84,7 @@ func (b *requestBuffers) decodeBuffered(w io.Writer, left *int64) (done bool, er
 			}
 			done = *left == 0
 		}
+
 		b.respR += n
 		if n == 0 { // a trailer line is incomplete
 			break
@@ -86,6 +93,7 @@ func (b *requestBuffers) decodeBuffered(w io.Writer, left *int64) (done bool, er
 			return false, err
 		}
 	}
+
 	return done, nil
 }
 

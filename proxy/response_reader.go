@@ -60,9 +60,11 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 			if now.Latency == before.Latency {
 				return
 			}
+
 			now.Errors, now.Slow = c.failed.Load(), c.slow.Load()
 			now.Abandoned, now.ExcusedErrors = c.abandoned.Load(), c.excusedErrors.Load()
 			now.FailedMillis = c.failedMillis.Load()
+
 			added := RowResponses{
 				Service: k.service, Number: k.number, Errors: now.Errors - before.Errors, Slow: now.Slow - before.Slow,
 				Abandoned: now.Abandoned - before.Abandoned, ExcusedErrors: now.ExcusedErrors - before.ExcusedErrors,
@@ -75,21 +77,26 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 				now.Long[i] = c.long[i].Load()
 				added.Long[i] = now.Long[i] - before.Long[i]
 			}
+
 			now.Service, now.Number = k.service, k.number
 			totals[c], out = now, append(out, added)
 		}
 		read(statsKey{}, &p.unrouted.outcomes)
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		maps.DeleteFunc(totals, func(c *outcomeCounts, row RowResponses) bool {
 			s := p.stats[statsKey{row.Service, row.Number}]
 			return c != &p.unrouted.outcomes && (s == nil || c != &s.outcomes)
 		})
+
 		for k, s := range p.stats {
 			if t := p.turns[k.service]; t == nil || !t.asleep.Load() {
 				read(k, &s.outcomes)
 			}
 		}
+
 		return out
 	}
 }

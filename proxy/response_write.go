@@ -21,6 +21,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 			return c.abortAttempt(rc, pump, errClientGone)
 		}
 	}
+
 	if resp.code == 101 {
 		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.protocol, bufs.req.protocol) || !resp.connUpgrade {
 			return c.abortAttempt(rc, pump, errBadResponse)
@@ -28,6 +29,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		bufs.state.countResponse(u, resp.code)
 		return c.tunnel(rc)
 	}
+
 	noBody := resp.hasNoBody(bufs.req.method)
 	declared := resp.length
 	if noBody {
@@ -36,6 +38,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 	if declared >= 0 && int64(bufs.respW-bufs.respR) > declared {
 		return c.abortAttempt(rc, pump, errBadResponse) // more data than the header declared
 	}
+
 	bufs.state.countResponse(u, resp.code)
 	if resp.code >= 500 {
 		retry, err := bufs.state.afterServerError(c.ctx, resp.code, u, pump == nil, bufs.req.acceptsHTML())
@@ -47,15 +50,19 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 			return attemptResult{retry: true}
 		}
 	}
+
 	pump.markResponded()
 	if bufs.req.stripLen > 0 {
 		bufs.restoreLocation()
 	}
+
 	e := bufs.negotiateCompression()
 	defer c.proxy.encoders.release(e)
+
 	if bufs.stream != nil {
 		return bufs.stream.writeResponse(rc, pump, e, noBody)
 	}
+
 	return c.writeResponse(rc, pump, e, noBody)
 }
 
@@ -92,8 +99,10 @@ func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
 			bufs.respR += end
 			return err
 		}
+
 		scan = next
 		c.makeReadSpace()
+
 		n, err := rc.Read(bufs.respIn[bufs.respW:])
 		if err != nil {
 			return c.upstreamError(err)
@@ -122,6 +131,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	resp := &bufs.resp
 	r := &bufs.req
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
+
 	closeEndsBody := !noBody && resp.length < 0 && r.minor == 0 // HTTP/1.0 has no chunks
 	after := thenKeepOpen
 	if !r.keepAlive() || c.draining() || !pump.fullyRead() || closeEndsBody {
@@ -129,6 +139,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	}
 	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, after)
 	keep := resp.reusable()
+
 	c.awaitClient()
 	switch {
 	case noBody:
@@ -152,9 +163,11 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		result.err = c.copyUntilEOF(rc)
 		keep = false
 	}
+
 	c.countResponseTimeout(result.err)
 	bufs.state.servedBy = bufs.state.upstream
 	c.truncated = result.err != nil && closeEndsBody
+
 	if pump != nil && !pump.fullyRead() {
 		keep = false
 		c.finalResponse, c.bodyLeft = []byte{}, true // the request body is unread, so linger to make sure that the client gets the response
@@ -162,10 +175,12 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 	if pump.stop(rc) != nil || pump.aborted() {
 		keep = false
 	}
+
 	c.closing = c.closing || after == thenClose
 	if after == thenClose && result.err == nil && c.finalResponse == nil && bufs.clientMaySendMore() {
 		c.finalResponse = []byte{} // closing with unread input would drop the response in transit
 	}
+
 	c.releaseConn(rc, keep && result.err == nil && bufs.respR == bufs.respW)
 	return result
 }
@@ -239,6 +254,7 @@ func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 	if err := c.flush(); err != nil || left == 0 {
 		return err
 	}
+
 	if c.raw != nil && left >= spliceThreshold {
 		s := c.proxy.pipes.get()
 		if s != nil {
@@ -246,6 +262,7 @@ func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 			return c.spliceResponse(s, rc, left)
 		}
 	}
+
 	for left > 0 {
 		bufs.respR, bufs.respW = 0, 0
 		if err := c.readMore(rc); err != nil {
@@ -258,6 +275,7 @@ func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 			return errClientGone
 		}
 	}
+
 	bufs.respR, bufs.respW = 0, 0
 	return nil
 }
@@ -290,19 +308,23 @@ func (c *clientConn) copyUntilEOF(rc *upstreamConn) error {
 		if bufs.respR < bufs.respW {
 			c.appendBodyData(bufs.respIn[bufs.respR:bufs.respW])
 		}
+
 		bufs.respR, bufs.respW = 0, 0
 		if err := c.flush(); err != nil {
 			return err
 		}
+
 		if err := c.readMore(rc); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			return c.upstreamError(err)
 		}
 	}
+
 	if bufs.req.minor == 1 {
 		bufs.respOut = append(bufs.respOut, "0\r\n\r\n"...)
 	}
+
 	return c.flush()
 }
 
@@ -379,6 +401,7 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 	bufs.state.servedBy = bufs.state.upstream
 	c.closing = true
 	defer c.discardConn(rc)
+
 	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, thenKeepOpen)
 	bufs.respOut = append(bufs.respOut, bufs.respIn[bufs.respR:bufs.respW]...)
 	if result.err = c.flush(); result.err != nil {
@@ -387,9 +410,11 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 	if _, result.err = rc.Write(bufs.in[bufs.r:bufs.w]); result.err != nil {
 		return result
 	}
+
 	bufs.r, bufs.w = 0, 0
 	c.setTimeout(0)
 	c.silentSince.Store(0) // a half-closed client may still be reading
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -400,6 +425,7 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 		}
 		c.conn.Close() // also ends the other direction
 	}()
+
 	for {
 		_, err := io.Copy(rc.TCPConn, c.conn)
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.ctx.Err() == nil {
@@ -411,6 +437,7 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 		}
 		break
 	}
+
 	<-done
 	return result
 }

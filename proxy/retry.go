@@ -25,23 +25,28 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 		rs.releaseForRedial()
 		return nil
 	}
+
 	rs.countFailure(u, err)
 	rs.releaseUpstream()
 	if !isUpstreamFault(err) {
 		return err
 	}
+
 	rs.reportFailure(u, err)
 	clientErr := err
 	if s == sentMaybe {
 		clientErr = errUpstreamClosed
 	}
+
 	if !mayRetry(rs.method, s, replayable) {
 		return clientErr
 	}
+
 	mayHaveArrived := s == sentMaybe && !isNetworkUnreachable(err)
 	if mayHaveArrived && !rs.allowResend() {
 		return clientErr
 	}
+
 	rs.prepareRetry(u, clientErr)
 	return nil
 }

@@ -52,6 +52,7 @@ type service struct {
 func (p *Proxy) SetTable(t Table) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	old := p.routing.Load()
 	if old != nil && old.table.Away == t.Away && old.table.Names == t.Names &&
 		slices.EqualFunc(old.table.Services, t.Services, sameService) {
@@ -59,11 +60,13 @@ func (p *Proxy) SetTable(t Table) {
 		p.pruneUpstreams()
 		return
 	}
+
 	next := &routingTable{
 		table: t, services: map[string]*service{}, byAddr: map[netip.Addr]addressOwner{}, certs: newCertStore(t.Names),
 		changed: make(chan struct{}),
 	}
 	next.index.Store(t.Index)
+
 	keep := map[rowKey]bool{}
 	for _, s := range t.Services {
 		svc := p.buildService(s, keep)
@@ -75,11 +78,14 @@ func (p *Proxy) SetTable(t Table) {
 			next.addRoute(r, svc)
 		}
 	}
+
 	next.sortRoutes()
 	p.pruneBuildStats(next)
 	p.updateTargets(next)
 	p.updateReplicas(old, next)
+
 	p.routing.Store(next)
+
 	for k, u := range p.upstreams {
 		if !keep[k] {
 			u.drain()
@@ -87,6 +93,7 @@ func (p *Proxy) SetTable(t Table) {
 		}
 	}
 	p.pruneUpstreams()
+
 	for name, t := range p.turns {
 		if next.services[name] == nil {
 			t.stop()
@@ -94,6 +101,7 @@ func (p *Proxy) SetTable(t Table) {
 			delete(p.queues, name)
 		}
 	}
+
 	if old != nil {
 		p.scheduleCloses(old, next)
 		close(old.changed)
@@ -108,6 +116,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	}
 	svc.turns.setAsleep(s.Preview.Asleep)
 	svc.Redirects = sortRedirects(s.Redirects)
+
 	var fallbacks []*upstream
 	for _, r := range s.Rows {
 		k := rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}
@@ -117,13 +126,16 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 			svc.slowStart(u)
 			p.upstreams[k] = u
 		}
+
 		keep[k] = true
 		u.build.Store(p.buildStatsOf(&s, r.Build))
+
 		if r.Draining {
 			u.drain()
 			u.idle.close()
 			continue
 		}
+
 		u.idle.open()
 		u.restore()
 		if r.Fallback { // not u.Fallback, which is from the first table that had the row
@@ -132,10 +144,12 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		}
 		svc.rows = append(svc.rows, u)
 	}
+
 	if len(svc.rows) > 0 {
 		svc.fallbacks = len(fallbacks)
 	}
 	svc.rows = append(svc.rows, fallbacks...)
+
 	svc.notePauseEnd(p.routing.Load().services[s.Name], p.cfg.PlannedHold)
 	svc.sticky = newStickyCookies(svc)
 	svc.setAccessRules(p.routing.Load().services[s.Name])
@@ -165,6 +179,7 @@ func (p *Proxy) pruneUpstreams() {
 func (p *Proxy) forgetRemoved() (responses uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	services, busy := p.routing.Load().services, map[string]bool{}
 	for _, set := range [...]map[rowKey]*upstream{p.upstreams, p.targetSlots} {
 		for k, u := range set {
@@ -177,6 +192,7 @@ func (p *Proxy) forgetRemoved() (responses uint64) {
 			}
 		}
 	}
+
 	for k, s := range p.stats {
 		if services[k.service] != nil || busy[k.service] {
 			continue
@@ -186,6 +202,7 @@ func (p *Proxy) forgetRemoved() (responses uint64) {
 		}
 		delete(p.stats, k)
 	}
+
 	return responses
 }
 
@@ -238,6 +255,7 @@ func sameService(a, b Service) bool {
 		a.RateLimit == b.RateLimit,
 		bytes.Equal(a.LoginKey, b.LoginKey),
 	}
+
 	return !slices.Contains(same, false)
 }
 

@@ -54,6 +54,7 @@ func (s *service) matchRedirect(host, path, target string) error {
 	if len(s.Redirects) == 0 || !strings.HasPrefix(target, "/") {
 		return nil
 	}
+
 	var buf [maxHostLen]byte
 	name := appendNormalizedHost(buf[:0], host)
 	for _, r := range s.Redirects { // longest path first, then hosts
@@ -63,6 +64,7 @@ func (s *service) matchRedirect(host, path, target string) error {
 			}
 			continue
 		}
+
 		from := strings.TrimSuffix(r.From, "/")
 		if strings.HasPrefix(path, from) && (len(path) == len(from) || path[len(from)] == '/') {
 			return &localResponse{
@@ -71,6 +73,7 @@ func (s *service) matchRedirect(host, path, target string) error {
 			}
 		}
 	}
+
 	return nil
 }
 

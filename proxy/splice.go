@@ -40,7 +40,9 @@ func newSplicePipe() *splicePipe {
 	if unix.Pipe2(fds[:], unix.O_NONBLOCK|unix.O_CLOEXEC) != nil {
 		return nil // out of file descriptors; the caller copies instead
 	}
+
 	unix.FcntlInt(uintptr(fds[1]), unix.F_SETPIPE_SZ, pipeSize) // may fail above the per-user limit; 64 KiB also works
+
 	s := &splicePipe{r: fds[0], w: fds[1]}
 	s.fill = func(fd uintptr) bool { return s.move(int(fd), s.w, s.want) }
 	s.drain = func(fd uintptr) bool {
@@ -51,13 +53,16 @@ func newSplicePipe() *splicePipe {
 			if s.err != nil || s.n == 0 {
 				return true
 			}
+
 			s.buffered -= s.n
 			if s.onProgress != nil {
 				s.onProgress()
 			}
 		}
+
 		return true
 	}
+
 	return s
 }
 

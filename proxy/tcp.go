@@ -18,23 +18,28 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 		c.resetConn()
 		return true
 	}
+
 	if !to.isHTTP(s) && !to.inside.IsValid() && !s.allows(c.peer.addr) {
 		c.proxy.metrics.countLimit(limitAllow)
 		c.resetConn()
 		return true
 	}
+
 	prepared := c.proxy.prepared.takeFor(peer, to, s)
 	bypasses := prepared != nil || to.bypassesRotation(s)
 	if !bypasses && !s.TCP {
 		return false
 	}
+
 	state := &requestState{proxy: c.proxy, client: c, service: s, listenerService: s.Name, start: time.Now()}
 	if bypasses && c.proxyToTarget(state, to, prepared) {
 		return true
 	}
+
 	if s.TCP {
 		c.proxyTCP(state)
 	}
+
 	return s.TCP
 }
 
@@ -43,16 +48,19 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 // request on that row.
 func (c *clientConn) proxyTCP(state *requestState) {
 	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
+
 	p := c.proxy
 	state.refresh()
 	if s := state.service; s.CountAll {
 		s.turns.served.Add(1)
 	}
+
 	code := http.StatusOK
 	defer func() {
 		state.releaseUpstream()
 		p.recordRequest(state, code, methodTCP, "", c.peer.ip, "")
 	}()
+
 	rc, err := c.dialAnyUpstream(state)
 	if err != nil {
 		code, state.clientAtFault = responseFor(err).status, responseFor(err).blamesClient()
@@ -62,6 +70,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	}
 	defer rc.Close()
 	defer c.conn.Close()
+
 	state.servedBy = state.upstream
 	c.attachUpstream(rc) // so that a shutdown aborts both connections
 	c.copyBothWays(rc)
@@ -95,6 +104,7 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 	if !ok {
 		return
 	}
+
 	var upload sync.WaitGroup
 	upload.Go(func() {
 		if _, err := io.Copy(rc.TCPConn, client); err != nil {
@@ -103,6 +113,7 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 		}
 		rc.CloseWrite()
 	})
+
 	if _, err := io.Copy(client, rc.TCPConn); err != nil {
 		client.SetDeadline(longAgo)
 	} else {

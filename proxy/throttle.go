@@ -59,6 +59,7 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 		t.sustained, t.neededAt = 0, now
 		return min(limit, max(minCapacity, min(capacity, inFlight)/2))
 	}
+
 	t.sustained, t.margin = inFlight, max(t.margin, 1-ratio)
 	underused := inFlight < capacity/2
 	if capacity == limit || (underused && now.Sub(t.neededAt) >= throttleCooldown) {
@@ -67,6 +68,7 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 	if underused {
 		return capacity
 	}
+
 	t.neededAt = now
 	base := max(capacity, inFlight) // cheap long-lived requests, such as WebSockets, should not use up capacity
 	left := (1 - ratio) / t.margin
@@ -78,6 +80,7 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 	case left < 0.5:
 		capacity = max(minCapacity, capacity*3/4)
 	}
+
 	t.margin *= 0.99 // the health endpoint may have become permanently slower
 	return min(limit, capacity)
 }
@@ -117,9 +120,11 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	if unthrottled { // cap it during the probe, or it could have many seconds of work queued by the time it proves slow
 		u.setCapacity(min(u.limit, inFlight+max(backlogThreshold, inFlight/4)))
 	}
+
 	path, host := s.healthEndpoint(u)
 	t.probedAt = time.Now()
 	p.probeHealth(ctx, u, path, host, s.HealthTimeout)
+
 	now, previous := time.Now(), u.capacity()
 	ratio := float64(now.Sub(t.probedAt)) / float64(s.HealthTimeout)
 	capacity := t.nextCapacity(previous, u.limit, inFlight, ratio, now)
@@ -129,10 +134,12 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	if capacity < u.limit {
 		s.queue.throttledAt.Store(&now)
 	}
+
 	u.setCapacity(capacity)
 	for range min(int64(capacity)-int64(previous), s.queue.waiting.Load()) {
 		s.queue.notifyRelease()
 	}
+
 	switch {
 	case capacity < previous && !t.logged:
 		t.logged = true

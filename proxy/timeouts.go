@@ -133,6 +133,7 @@ func (c *clientConn) checkTimeouts(now int64) {
 	if due > 0 && c.silentSince.Load() == writingToClient && c.extendIfReading(due, now) {
 		return
 	}
+
 	if due > 0 && due <= now {
 		c.mu.Lock()
 		if c.deadline.CompareAndSwap(due, overdue) {
@@ -144,6 +145,7 @@ func (c *clientConn) checkTimeouts(now int64) {
 		c.mu.Unlock()
 		return
 	}
+
 	if recheckAt := c.recheckAt.Load(); recheckAt > 0 && recheckAt <= now {
 		c.mu.Lock()
 		if c.recheckAt.CompareAndSwap(recheckAt, 0) {
@@ -151,6 +153,7 @@ func (c *clientConn) checkTimeouts(now int64) {
 		}
 		c.mu.Unlock()
 	}
+
 	if silentSince := c.silentSince.Load(); silentSince > 0 {
 		c.probeSockets(silentSince, now)
 	}
@@ -173,13 +176,16 @@ func (c *clientConn) extendIfReading(due, now int64) bool {
 	case now < due:
 		return false
 	}
+
 	acked := c.ackedBytes()
 	if acked <= c.acked+half*int64(c.proxy.cfg.MinBodyRate)/1000 {
 		return false
 	}
+
 	if c.deadline.CompareAndSwap(due, now+half) {
 		c.ackedDeadline, c.acked = now+half, acked
 	}
+
 	return true
 }
 
@@ -207,21 +213,27 @@ func (c *clientConn) probeSockets(silentSince, now int64) {
 	if now < c.nextProbe {
 		return
 	}
+
 	waited := now - silentSince
 	c.nextProbe = now + min(max(waited/8, minProbeInterval.Milliseconds()), maxProbeInterval.Milliseconds())
+
 	closed, reset := c.peerState()
 	if closed {
 		c.closedAt.CompareAndSwap(0, now)
 	}
+
 	gone := reset || (closed && waited >= c.proxy.cfg.GoneAfter.Milliseconds())
 	if !gone && waited < ackTimeout.Milliseconds() {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.upstreamConn == nil || (!gone && !c.upstreamConn.ackTimedOut()) {
 		return
 	}
+
 	if c.silentSince.CompareAndSwap(silentSince, 0) {
 		c.clientGone.Store(gone)
 		c.upstreamConn.unreachable.Store(!gone)
@@ -326,8 +338,10 @@ func (c *clientConn) draining() bool { return c.proxy.clients.stopping.Load() }
 func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
+
 	var probes sync.WaitGroup
 	defer probes.Wait()
+
 	interval := sweepInterval
 	responses := p.upstreamResponseCount()
 	var nextMaintenance, nextThrottleCheck int64
@@ -338,8 +352,10 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 		case <-tick.C:
 		case <-r.wakeup:
 		}
+
 		now := r.elapsedMillis()
 		r.now.Store(now)
+
 		if now >= nextMaintenance {
 			nextMaintenance = now + 1000
 			total := p.upstreamResponseCount()
@@ -348,10 +364,12 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 			p.pipes.trim(now)
 			p.expireIdle(now - upstreamIdleTimeout.Milliseconds())
 		}
+
 		if now >= nextThrottleCheck {
 			nextThrottleCheck = now + throttleCheckInterval.Milliseconds()
 			p.checkThrottles(ctx, &probes)
 		}
+
 		r.each(func(c *clientConn) { c.checkTimeouts(now) })
 		if d := r.nextSweepInterval(); d != interval {
 			interval = d

@@ -66,19 +66,23 @@ const certReloadInterval = time.Second
 func (c *certFiles) get() (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.pair != nil && time.Since(c.checkedAt) < certReloadInterval {
 		return c.pair, nil
 	}
 	c.checkedAt = time.Now()
+
 	var modTimes [2]time.Time
 	for i, f := range [2]string{c.certFile, c.keyFile} {
 		if st, err := os.Stat(f); err == nil {
 			modTimes[i] = st.ModTime()
 		}
 	}
+
 	if c.pair != nil && modTimes == c.modTimes {
 		return c.pair, nil
 	}
+
 	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
 	switch {
 	case err == nil:
@@ -87,5 +91,6 @@ func (c *certFiles) get() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("read certificate %s and key %s: %w; expected a PEM certificate and its matching key",
 			c.certFile, c.keyFile, err)
 	}
+
 	return c.pair, nil
 }

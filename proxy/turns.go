@@ -136,15 +136,19 @@ func (t *turnAllocator) waitForLease(ctx context.Context) (uint64, Source) {
 	if t.localSince.Load() == 0 {
 		t.leaseWaiters.Add(1)
 		defer t.leaseWaiters.Add(-1)
+
 		timeout := time.NewTimer(leaseWaitTimeout)
 		defer timeout.Stop()
+
 		for t.localSince.Load() == 0 {
 			t.mu.Lock()
 			commandDone := t.commandDone
 			t.mu.Unlock()
+
 			if turn, ok := t.spend(); ok {
 				return turn, Leased
 			}
+
 			t.requestLease()
 			select {
 			case <-commandDone:
@@ -153,9 +157,11 @@ func (t *turnAllocator) waitForLease(ctx context.Context) (uint64, Source) {
 				t.fallBackToLocal()
 			case <-ctx.Done():
 			}
+
 			break
 		}
 	}
+
 	t.requestLease()
 	return t.local.Add(1) - 1, Local
 }

@@ -13,6 +13,7 @@ func (t *turnAllocator) takeExact(ctx context.Context) (uint64, Source) {
 		t.requestLease()
 		return t.local.Add(1) - 1, Local
 	}
+
 	result := make(chan uint64, 1)
 	t.mu.Lock()
 	if len(t.waiting) >= maxWaiting {
@@ -22,8 +23,10 @@ func (t *turnAllocator) takeExact(ctx context.Context) (uint64, Source) {
 	t.waiting = append(t.waiting, result)
 	t.mu.Unlock()
 	t.wakeRefiller()
+
 	timeout := time.NewTimer(exactWaitTimeout)
 	defer timeout.Stop()
+
 	select {
 	case turn, ok := <-result:
 		if ok {
@@ -34,6 +37,7 @@ func (t *turnAllocator) takeExact(ctx context.Context) (uint64, Source) {
 		t.fallBackToLocal()
 	case <-ctx.Done():
 	}
+
 	return t.local.Add(1) - 1, Local
 }
 

@@ -58,6 +58,7 @@ func (p *Proxy) scheduleCloses(old, next *routingTable) {
 		if !s.Readiness && !was.Readiness {
 			continue // only a readiness check closes connections, so there is nothing to start or cancel
 		}
+
 		serving := s.servingContainers()
 		for k, node := range was.servingContainers() {
 			if _, ok := serving[k]; !ok && s.Readiness {
@@ -66,6 +67,7 @@ func (p *Proxy) scheduleCloses(old, next *routingTable) {
 				p.pendingCloses[k] = pending
 			}
 		}
+
 		for k, pending := range p.pendingCloses {
 			if _, ok := serving[k]; ok {
 				pending.timer.Stop()
@@ -81,15 +83,18 @@ func (p *Proxy) scheduleCloses(old, next *routingTable) {
 func (p *Proxy) closeUnready(k containerKey, pending *pendingClose) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.pendingCloses[k] != pending {
 		return
 	}
+
 	pending.scans++
 	if pending.scans < closeScans {
 		pending.timer.Reset(closeScanInterval)
 	} else {
 		delete(p.pendingCloses, k)
 	}
+
 	p.clients.each(func(c *clientConn) { c.disconnectFrom(k) })
 	for _, u := range p.upstreams {
 		if u.is(k) {

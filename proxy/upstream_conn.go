@@ -84,6 +84,7 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	c.n = 0
 	c.err = nil
 	c.requestSent = false
+
 	err = c.raw.Read(c.onReadable)
 	if err == nil {
 		err = c.err
@@ -92,6 +93,7 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	c.out = nil
 	c.in = nil
 	c.err = nil
+
 	if err == syscall.EAGAIN { // the send buffer is full, so fall back to blocking calls
 		m, werr := c.Write(out[c.wrote:])
 		c.wrote += m
@@ -103,6 +105,7 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	if n == 0 && err == nil {
 		err = io.EOF
 	}
+
 	return n, err
 }
 
@@ -114,25 +117,30 @@ func (c *upstreamConn) pollRoundTrip(fd uintptr) bool {
 			c.err = errStaleConn
 			return true
 		}
+
 		n, err := send(fd, c.out, 0)
 		c.wrote = n
 		if err == 0 && n == len(c.out) {
 			return false
 		}
+
 		c.err = syscall.EAGAIN
 		if err != 0 && err != syscall.EAGAIN {
 			c.err = err
 		}
 		return true
 	}
+
 	n, err := recv(fd, c.in, 0)
 	if err == syscall.EAGAIN {
 		return false
 	}
+
 	c.n = n
 	if err != 0 {
 		c.err = err
 	}
+
 	return true
 }
 

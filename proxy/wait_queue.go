@@ -56,15 +56,18 @@ func (q *waitQueue) waitAmong(ctx context.Context, limit int64, timeout time.Dur
 	if waiting > limit {
 		return errQueueFull
 	}
+
 	t := time.NewTimer(timeout)
 	defer t.Stop()
 	tick := time.NewTicker(queuePollInterval * time.Duration(1+waiting/waitersPerPollStep))
 	defer tick.Stop()
+
 	for {
 		tableChanged := changed()
 		if tryClaim() {
 			return nil
 		}
+
 		select {
 		case n := <-q.wakeups:
 			if tryClaim() {
