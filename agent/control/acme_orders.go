@@ -78,13 +78,16 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	if orders, _, _ := planCertificates(v, o.cfg.Now()); !slices.Contains(orders, name) {
 		return // the pass used a view from before the previous order ended
 	}
+
 	begin := beginOrderCommand(v, name, o.cfg.Now())
 	if !o.commit(ctx, begin, "certificate order started") {
 		return
 	}
+
 	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout,
 		errors.New("the ACME server did not issue the certificate within "+fsm.FormatDuration(orderTimeout)))
 	defer cancel()
+
 	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, keyAuth string) error {
 		challenge := begin
 		challenge.Token, challenge.Answer = token, keyAuth
@@ -97,11 +100,13 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	if ctx.Err() != nil && err != nil {
 		return
 	}
+
 	end := fsm.EndOrder{Name: name, Pair: pair}
 	if err != nil {
 		if orderCtx.Err() != nil {
 			err = context.Cause(orderCtx)
 		}
+
 		end = failedOrderCommand(begin, o.cfg.Now(), wait, err)
 		if serverUnavailable(err) {
 			pause := o.cfg.Now() + wait.Milliseconds()
@@ -111,6 +116,7 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 		}
 		o.cfg.Logger.Warn("failed to obtain certificate", "name", name, "tries", begin.Tries, "reason", err)
 	}
+
 	o.commit(ctx, end, "certificate order finished")
 }
 

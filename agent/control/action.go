@@ -36,9 +36,11 @@ func (t *leaderTerm) propose(ctx context.Context, a Action) (resolved bool, err 
 	if ctx.Err() != nil {
 		return false, nil
 	}
+
 	name := commandName(a.Command)
 	proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
+
 	switch _, err := t.proposer.Propose(proposeCtx, a.Command); {
 	case err == nil:
 		t.recordCommit()

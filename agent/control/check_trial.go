@@ -61,6 +61,7 @@ func runningRowsOfNewestBuild(v *fsm.State, sv fsm.Service) (rows []fsm.Containe
 func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) error {
 	passed := row
 	row.PassedChecksOf, passed.PassedChecksOf = 0, sv.RevisionOf(row).Trial.HealthChangedBy
+
 	s := sv.SpecOf(passed)
 	if row.Node != c.cfg.Node && (checksOnOwner(s) || s.Rollout.Check != nil) {
 		longest := c.probeTimeout(s) + c.probeTimeout(sv.SpecOf(row)) + maxCheckTimeout
@@ -68,6 +69,7 @@ func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Cont
 		defer cancel()
 		return c.cfg.CheckFrom(ctx, row, newHealthCheck)
 	}
+
 	err := c.checkHealth(ctx, v, passed, sv)
 	// Some failures are tolerated, but only as long as the check has never passed.
 	unhealthy, failed := errors.AsType[*Unhealthy](err)
@@ -79,6 +81,7 @@ func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Cont
 	if err != nil || !s.Rollout.Check.IsNewComparedTo(sv.SpecOf(row).Rollout.Check) {
 		return err
 	}
+
 	return c.runCheck(ctx, v, row, s, rolloutCheck)
 }
 
@@ -115,6 +118,7 @@ type checkFailure struct {
 func (s replicaSet) firstCheckFailure(v *fsm.State) (first checkFailure, found bool) {
 	sv, newest := s.service, s.service.Newest()
 	healthy := slices.DeleteFunc(runningRowsOfNewestBuild(v, sv), func(row fsm.Container) bool { return !row.Status })
+
 	var failures []checkFailure
 	for _, row := range healthy {
 		if newest.AwaitsHealthTrial(row) && row.TrialFailure != "" {
@@ -128,11 +132,13 @@ func (s replicaSet) firstCheckFailure(v *fsm.State) (first checkFailure, found b
 	if failure, ok := s.readinessFailure(v, healthy); ok {
 		failures = append(failures, failure)
 	}
+
 	for _, f := range failures {
 		if !found || f.deadline < first.deadline {
 			first, found = f, true
 		}
 	}
+
 	return first, found
 }
 
@@ -144,12 +150,14 @@ func (s replicaSet) readinessFailure(v *fsm.State, healthy []fsm.Container) (las
 	isUpdate := ok && !sv.BuildWasGood(newest.Build)
 	updateChangesCheck := isUpdate && sv.Spec.HasNewReadiness(good.Spec)
 	hasNewCheck := newest.AwaitsReadyTrial() || updateChangesCheck
+
 	hasRowsToReplace := len(s.outdated)+s.renewing > 0
 	canProceed := s.starting > 0 || (hasRowsToReplace && s.readinessObstacle() == "")
 	updateGoesOn := isUpdate && canProceed
 	if !hasNewCheck || updateGoesOn {
 		return last, false
 	}
+
 	for _, row := range healthy {
 		cause := row.UnreadyReason
 		if newest.AwaitsReadyTrial() {
@@ -158,10 +166,12 @@ func (s replicaSet) readinessFailure(v *fsm.State, healthy []fsm.Container) (las
 		if cause == "" {
 			return last, false
 		}
+
 		if f := newCheckFailure(v, sv, row, "the new readiness check, nor did any other container", cause); f.deadline > last.deadline {
 			last = f
 		}
 	}
+
 	return last, len(healthy) > 0
 }
 

@@ -24,6 +24,7 @@ func rollbackImageProgress(v *fsm.State, h fsm.ProjectHistory, now int64) (waits
 		if !tracked {
 			continue
 		}
+
 		var available, fetching bool
 		var nodeFailure string
 		for _, n := range possibleNodes(v, r.Spec) {
@@ -40,12 +41,14 @@ func rollbackImageProgress(v *fsm.State, h fsm.ProjectHistory, now int64) (waits
 				waits = waits || hostsService(v, r.Spec, n.ID)
 			}
 		}
+
 		if !available && fetching {
 			waits = true
 		} else if !available {
 			failure = cmp.Or(failure, nodeFailure)
 		}
 	}
+
 	return waits, failure
 }
 

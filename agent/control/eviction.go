@@ -94,6 +94,7 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 			}
 			continue
 		}
+
 		rows := v.Rows(sv.Name)
 		i := slices.IndexFunc(rows, func(row fsm.Container) bool {
 			return row.Node == node && row.Desired == fsm.Running && mustMove(v, sv, row, now)
@@ -101,13 +102,16 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 		if i < 0 {
 			continue
 		}
+
 		if reason := replicaSetDuringTask(v, sv, optionalMoves{}, now).moveObstacle(v, node, now); reason != "" {
 			reasons = append(reasons, fmt.Sprintf("%s cannot move: %s", sv.Name, reason))
 		}
 	}
+
 	if more := len(reasons) - maxListed; more > 0 {
 		reasons = append(reasons[:maxListed], fmt.Sprintf("%d more services cannot move", more))
 	}
+
 	return strings.Join(reasons, "; ")
 }
 
@@ -130,15 +134,18 @@ func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	if s.stopFirst {
 		return ""
 	}
+
 	for _, row := range slices.Concat(s.extra, s.kept) {
 		if row.Node != node && !row.Status && (row.Failures > 0 || !s.mayRecover(row, now)) {
 			reason := fsm.WithoutBackOff(reasonOrDefault(row.Reason))
 			return fmt.Sprintf("waiting for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, reason)
 		}
 	}
+
 	if len(s.extra) == 0 {
 		return standInObstacle(newScheduler(v), s)
 	}
+
 	return ""
 }
 

@@ -52,14 +52,17 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 		if s.Health.Type = cmp.Or(s.Health.Fallback, fsm.HealthNone); s.Health.Type == fsm.HealthNone {
 			return nil
 		}
+
 		err := c.probePort(ctx, v, row, s, c.probeTimeout(s))
 		if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) {
 			unhealthy.Code, unhealthy.Reason = fsm.CauseFallback, "health.fallback: "+unhealthy.Reason
 		}
+
 		return err
 	default:
 		return c.probeFromOwner(ctx, row, sv)
 	}
+
 	return c.probePort(ctx, v, row, s, c.probeTimeout(s))
 }
 

@@ -101,19 +101,23 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 		h.roundStart = now
 		h.round++
 	}
+
 	releaseHeldFailures(h.watches, now)
 	h.startProbes(ctx, v, now)
+
 	clusterNow := h.cfg.Now()
 	plan := planHealth(v, h.observations(), clusterNow, h.cfg.Jitter())
 	if err := h.proposeAll(ctx, plan); err != nil {
 		return 0, err
 	}
+
 	if err := h.recordFirstRound(ctx); err != nil {
 		return 0, err
 	}
 	if err := h.recordIgnoredChecks(ctx); err != nil {
 		return 0, err
 	}
+
 	return h.nextWakeup(v, time.Now(), h.cfg.Now()), nil
 }
 
@@ -124,6 +128,7 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 		if row.Observed != fsm.Running || row.Desired != fsm.Running {
 			continue
 		}
+
 		k := rowKeyOf(row)
 		live[k] = true
 		w := h.watches[k]
@@ -131,12 +136,14 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 			w = &rowWatch{next: now}
 			h.watches[k] = w
 		}
+
 		if n, _ := v.Node(row.Node); isDown(n.Status) != w.nodeDown {
 			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
 		}
 		w.row = row
 		w.state.WasHealthy = w.state.WasHealthy || row.Status || row.Silent != 0 || hasClosedPort(row)
 	}
+
 	for k := range h.watches {
 		if !live[k] {
 			delete(h.watches, k)
@@ -151,6 +158,7 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 		if w.busy || h.inFlight >= maxProbes {
 			continue
 		}
+
 		sv, ok := v.Service(row.Service)
 		mayAskOwner := w.state.NeedsOpinion && !w.state.Held && w.state.Owner == ownerNotAsked
 		switch {
@@ -217,6 +225,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 	if w == nil {
 		return
 	}
+
 	w.busy = false
 	if r.isOpinion {
 		w.state.Owner = r.owner
@@ -224,6 +233,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 			"owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
 		return
 	}
+
 	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
 	sv, _ := h.views.View().Service(r.key.service)
 	if r.err != nil && (h.overlapsPause(w.row, w.last) || waitsForNeighbor(h.views.View(), w.row, r.err, h.cfg.Now())) {
@@ -234,27 +244,32 @@ func (h *healthChecker) handleResult(r probeResult) {
 		h.handleProbeUnavailable(w, r.err, next)
 		return
 	}
+
 	w.unavailable = false
 	mayBeAnother := w.row.Node == h.cfg.Node && h.cfg.Reconciled != nil && !h.cfg.Reconciled()
 	if r.err != nil || !mayBeAnother { // its success would make every later 404 of this build a failure
 		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
 	}
 	r.err = h.ignoreBrokenCheck(w, sv, r.err)
+
 	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
 	h.scheduleNextProbe(w, sv, now, starting)
 	if w.state.WasHealthy && !w.state.Healthy && !w.state.Responded {
 		h.probeAllBy(next)
 	}
+
 	verdict := "healthy"
 	if r.err != nil {
 		verdict = "failing"
 	}
 	h.metrics.probes.WithLabelValues(verdict).Inc()
+
 	if changed {
 		h.cfg.Logger.Info("health check result changed", "service", r.key.service, "number", r.key.number,
 			"owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
 	}
+
 	if w.reprobe {
 		w.next = now
 	}
@@ -289,6 +304,7 @@ func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, clusterNow int64
 			next = t
 		}
 	}
+
 	for _, w := range h.watches {
 		if !w.busy && h.inFlight < maxProbes {
 			soonest(w.next)
@@ -297,11 +313,13 @@ func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, clusterNow int64
 			soonest(w.heldUntil)
 		}
 	}
+
 	for _, row := range v.Containers {
 		if row.RetryAt > clusterNow {
 			soonest(now.Add(time.Duration(row.RetryAt-clusterNow) * time.Millisecond))
 		}
 	}
+
 	return max(0, next.Sub(now))
 }
 

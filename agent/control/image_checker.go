@@ -66,6 +66,7 @@ func requiredImages(v *fsm.State, command fsm.Command) (required []requiredImage
 			return dataRollbackImages(v, v.History(c.Project))
 		}
 	}
+
 	return required
 }
 
@@ -113,8 +114,10 @@ func (c *imageChecker) confirmedActions(ctx context.Context, v *fsm.State, plan 
 	if c.cfg.HasImage == nil {
 		return plan
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	keep := map[nodeImage]bool{}
 	for _, a := range plan {
 		required := requiredImages(v, a.Command)
@@ -128,12 +131,14 @@ func (c *imageChecker) confirmedActions(ctx context.Context, v *fsm.State, plan 
 			confirmed = append(confirmed, a)
 			continue
 		}
+
 		for _, image := range required {
 			if pending || time.Since(c.results[image.nodeImage].at) < imageCheckRetry {
 				keep[image.nodeImage] = true
 			}
 		}
 	}
+
 	maps.DeleteFunc(c.results, func(image nodeImage, r imageResult) bool { return !r.at.IsZero() && !keep[image] })
 	return confirmed
 }

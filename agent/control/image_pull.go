@@ -30,14 +30,17 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	if !tracked {
 		return pullProgress{available: true}
 	}
+
 	runsService := map[string]bool{} // by node
 	for _, row := range v.Rows(sv.Name) {
 		runsService[row.Node] = true
 	}
+
 	counts := schedulable
 	if !slices.ContainsFunc(v.Nodes, schedulable) { // containers still start on a drained node that has their data
 		counts = nodeRunning
 	}
+
 	s := pullProgress{failed: true}
 	failure := ""
 	otherWait := ""
@@ -45,27 +48,32 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 		if !counts(n) {
 			continue
 		}
+
 		c := image.On(n.ID)
 		if c.Has {
 			s.available, s.failed = true, false
 			continue
 		}
+
 		mustGetIt := runsService[n.ID] && hasData(v, sv.Spec)
 		if c.Failed && !mustGetIt {
 			s.failed = s.failed && pullFailedSince(c, sv.Newest().At, now)
 			failure = fmt.Sprintf("no node can pull the image; %s: %s", n.ID, c.Reason)
 			continue
 		}
+
 		s.failed = false
 		if otherWait != "" && (s.waitReason != "" || !runsService[n.ID]) {
 			continue
 		}
+
 		reason := fmt.Sprintf("waiting for the image; %s: %s", n.ID, reasonOrDefault(c.Reason))
 		if runsService[n.ID] {
 			s.waitReason = cmp.Or(s.waitReason, reason)
 		}
 		otherWait = cmp.Or(otherWait, reason)
 	}
+
 	s.failed = s.failed && failure != ""
 	switch recent := now-sv.Newest().At < newNodePullWait.Milliseconds(); {
 	case s.failed:
@@ -75,6 +83,7 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	case recent:
 		s.waitReason = cmp.Or(s.waitReason, otherWait)
 	}
+
 	return s
 }
 

@@ -60,6 +60,7 @@ func (p *memberProgress) update(r Report, unreachable bool, leaderIndex uint64, 
 func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []Voter) map[string]memberHealth {
 	unreachable, old := r.voters.Silent(), r.progress
 	r.progress = map[string]*memberProgress{}
+
 	out := map[string]memberHealth{r.cfg.Node: {Healthy: true, For: time.Hour, Applied: v.Applied}}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -68,22 +69,27 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 		if m.ID == r.cfg.Node || !ok || !nodeRunning(n) {
 			continue
 		}
+
 		progress := old[m.ID]
 		if progress == nil {
 			progress = &memberProgress{}
 		}
 		r.progress[m.ID] = progress
+
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 			defer cancel()
+
 			report, err := r.peers.Report(ctx, m.ID)
 			now := time.Now()
 			if err != nil {
 				progress.healthySince = time.Time{}
 				return
 			}
+
 			_, isUnreachable := unreachable[m.ID]
 			progress.update(report, isUnreachable, v.Applied, now)
+
 			mu.Lock()
 			defer mu.Unlock()
 			out[m.ID] = memberHealth{Healthy: !progress.healthySince.IsZero(), For: now.Sub(progress.healthySince),
@@ -91,5 +97,6 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 		})
 	}
 	wg.Wait()
+
 	return out
 }

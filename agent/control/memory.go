@@ -121,6 +121,7 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 			}
 		}
 	}
+
 	var over, uncovered []string
 	var overNodes, uncoveredServices []fsm.Cause
 	for _, n := range v.Nodes {
@@ -128,6 +129,7 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 			over = append(over, fmt.Sprintf("%s (%d of %d MiB)", n.ID, m.kept[n.ID], n.MemoryMiB))
 			overNodes = append(overNodes, fsm.Cause{Node: n.ID})
 		}
+
 		if services := m.servicesWithoutCapacity(v, n.ID, movable[n.ID]); len(services) > 0 {
 			uncovered = append(uncovered, fmt.Sprintf("%s (%s)", n.ID, strings.Join(services, ", ")))
 			for _, name := range services {
@@ -135,6 +137,7 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 			}
 		}
 	}
+
 	const advice = "add a node or memory, or lower resources.memory_mib"
 	if len(over) > 0 {
 		notes = append(notes, fsm.CodedNote{Code: "memory-overcommitted", Subjects: overNodes, Message: fmt.Sprintf(
@@ -146,6 +149,7 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 			"the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s",
 			joinNames(uncovered), advice)})
 	}
+
 	return notes
 }
 
@@ -155,6 +159,7 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers []fsm.Spec) (services []string) {
 	m.kept = maps.Clone(m.kept)
 	slices.SortStableFunc(containers, func(a, b fsm.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })
+
 	for _, spec := range containers {
 		limit := spec.Resources.MemoryMiB
 		candidates := 0
@@ -163,6 +168,7 @@ func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers
 			if n.ID == lost || !isEligible(spec, n) {
 				continue
 			}
+
 			candidates++
 			if m.fit(n.ID, limit, keptRow) != hasCapacity {
 				continue
@@ -171,11 +177,13 @@ func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers
 				best = n.ID
 			}
 		}
+
 		if best != "" {
 			m.add(best, limit, keptRow)
 		} else if candidates > 0 && !slices.Contains(services, spec.Name) {
 			services = append(services, spec.Name)
 		}
 	}
+
 	return services
 }

@@ -59,6 +59,7 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 		members[m.ID] = m
 		delete(r.absentSince, m.ID)
 	}
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := make(map[string]nodeObservation, len(v.Nodes))
@@ -74,6 +75,7 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 		default:
 			m = Member{Status: "absent", Since: r.absentSince[n.ID]}
 		}
+
 		s := nodeObservation{Gossip: m.Status, For: now.Sub(m.Since), APIResponds: n.ID == r.cfg.Node}
 		if s.APIResponds || n.Status == fsm.NodeLeft || !s.needsConfirmation(n.Status) {
 			mu.Lock()
@@ -81,17 +83,20 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 			mu.Unlock()
 			continue
 		}
+
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 			defer cancel()
 			_, err := r.peers.Report(ctx, n.ID)
 			s.APIResponds = err == nil
+
 			mu.Lock()
 			defer mu.Unlock()
 			out[n.ID] = s
 		})
 	}
 	wg.Wait()
+
 	return out
 }
 
@@ -116,12 +121,15 @@ func (r *nodeReconciler) changeMembership(ctx context.Context) (changed bool, er
 		r.recordFailure(ctx, "read Raft configuration", err)
 		return false, nil
 	}
+
 	if !r.changeDue(v, list) { // query members only when a change is due
 		r.progress, r.failing = nil, map[string]bool{}
 		return false, nil
 	}
+
 	plan := planVoters(v, list, r.checkMembers(ctx, v, list), r.cfg)
 	slices.SortStableFunc(plan, func(a, b membershipChange) int { return compareBool(r.failing[a.describe()], r.failing[b.describe()]) })
+
 	for _, c := range plan {
 		err := r.applyChange(ctx, v, c)
 		if err == nil {
@@ -131,6 +139,7 @@ func (r *nodeReconciler) changeMembership(ctx context.Context) (changed bool, er
 		}
 		r.recordFailure(ctx, c.describe(), err)
 	}
+
 	return false, nil
 }
 
@@ -142,6 +151,7 @@ func (r *nodeReconciler) changeDue(v *fsm.State, list []Voter) bool {
 func (r *nodeReconciler) applyChange(ctx context.Context, v *fsm.State, c membershipChange) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
+
 	switch c.kind {
 	case addNonvoter:
 		return r.voters.AddNonvoter(ctx, c.node, c.addr)
@@ -152,11 +162,13 @@ func (r *nodeReconciler) applyChange(ctx context.Context, v *fsm.State, c member
 	case transferLeadership:
 		return r.voters.Transfer(ctx, c.node)
 	}
+
 	n, _ := v.Node(c.node)
 	done, err := r.propose(ctx, Action{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: fsm.NodeLeft, Reason: c.reason}, c.reason})
 	if err == nil && !done {
 		err = errUncommitted
 	}
+
 	return err
 }
 

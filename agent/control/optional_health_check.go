@@ -26,6 +26,7 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 	if after == 0 || w.nodeDown || !sv.SpecOf(w.row).ChecksByCommand() {
 		return err
 	}
+
 	k := serviceKey{sv.Name, sv.Added}
 	oldest, known := h.passing[k]
 	mustPass := known && w.row.Build >= oldest
@@ -36,6 +37,7 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 		}
 		return nil
 	}
+
 	if w.ignored != "" { // once ignored, a check stays ignored until it passes
 		w.ignored = err.Error()
 		return nil
@@ -46,6 +48,7 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 	if !w.row.Status && h.cfg.Now()-w.row.Since < after.Milliseconds() { // Since restarts with Status
 		return err
 	}
+
 	w.ignored = err.Error()
 	return nil
 }

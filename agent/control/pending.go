@@ -55,6 +55,7 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 			out = append(out, p)
 		}
 	}
+
 	sched := newScheduler(v)
 	out = append(out, upcomingPortChanges(sched)...)
 	out = append(out, upcomingNetworkChanges(v)...)
@@ -66,14 +67,17 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 			out = append(out, p)
 		}
 	}
+
 	for _, n := range v.Nodes {
 		if p, ok := upcomingNode(v, n, now, unable); ok {
 			out = append(out, p)
 		}
 	}
+
 	slices.SortStableFunc(out, func(a, b Pending) int {
 		return cmp.Or(cmp.Compare(a.DueMS, b.DueMS), cmp.Compare(a.What, b.What))
 	})
+
 	return out
 }
 
@@ -124,6 +128,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 			return pendingRow("relaunch", row, "", "unless it passes its health check first", left), true
 		}
 	}
+
 	return Pending{}, false
 }
 
@@ -188,6 +193,7 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 		}
 		return pendingRemoval(n, reason, max(0, n.Since+reapAfter.Milliseconds()-now)), true
 	}
+
 	return Pending{}, false
 }
 

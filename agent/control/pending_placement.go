@@ -21,12 +21,14 @@ func UnplacedRows(v *fsm.State, now int64) map[string]fsm.Container {
 		if s.wanted == 0 || s.paused {
 			continue
 		}
+
 		s.standIns = s.extra
 		for _, row := range s.kept {
 			if row.Build != sv.Newest().Build {
 				s.outdated = append(s.outdated, row)
 			}
 		}
+
 		_, unplaced := s.planPlacements(sr)
 		begun := sv.Task.Build == sv.Newest().TaskID() && !sv.Task.Canceled
 		if unplaced.Reason == "" && sv.NeedsBeforeTask() && !begun {
@@ -34,10 +36,12 @@ func UnplacedRows(v *fsm.State, now int64) map[string]fsm.Container {
 				unplaced = fsm.Container{Number: s.highestNumber + 1, Reason: sr.placementObstacle(sv, 0)}
 			}
 		}
+
 		if unplaced.Reason != "" {
 			out[sv.Name] = unplaced
 		}
 	}
+
 	return out
 }
 
@@ -47,11 +51,13 @@ func (sr *scheduler) placementObstacle(sv fsm.Service, number int) string {
 	if reason := cmp.Or(volumeObstacle(v, sv.Spec, number), startObstacle(v, sv)); reason != "" {
 		return reason
 	}
+
 	if number > 0 && v.Replicated(sv.Spec) {
 		if reason := sr.unplacedReason(sv, number); reason != "" {
 			return reason
 		}
 	}
+
 	owner, _ := sr.volumeOwner(sv.Spec, number)
 	n, _ := v.Node(owner)
 	switch limit := sr.maxPerNode[sv.Name]; {
@@ -64,6 +70,7 @@ func (sr *scheduler) placementObstacle(sv fsm.Service, number int) string {
 	case limit > 0:
 		return fmt.Sprintf("every eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers", limit)
 	}
+
 	return "waiting for the node that has its volumes"
 }
 

@@ -20,10 +20,12 @@ func upcomingReplicas(v *fsm.State, now int64) (out []Pending) {
 			out = append(out, pendingVolume("replace", r.Key, " with an empty one", reason, noDueTime))
 		}
 	}
+
 	for _, sv := range v.Services {
 		if !v.Replicated(sv.Spec) || sv.Removing || sv.Stopped {
 			continue
 		}
+
 		s, sched := replicaSetOf(v, sv, optionalMoves{}, now), newScheduler(v)
 		for _, number := range s.freeNumbers() {
 			if reason := sched.unplacedReason(sv, number); reason != "" {
@@ -31,12 +33,14 @@ func upcomingReplicas(v *fsm.State, now int64) (out []Pending) {
 				out = append(out, pendingRow("start", row, "", reason, noDueTime))
 			}
 		}
+
 		for _, row := range s.extra {
 			if other := s.stopObstacle(v, row, now); other != "" && row.Desired == fsm.Running {
 				out = append(out, pendingRow("stop", row, "", waitsForReplica(other), noDueTime))
 			}
 		}
 	}
+
 	return out
 }
 
@@ -83,17 +87,20 @@ func replicaDrainObstacle(v *fsm.State, sv fsm.Service, node string, now int64) 
 	if !n.Drained() || !nodeRunning(n) {
 		return ""
 	}
+
 	s := replicaSetOf(v, sv, optionalMoves{}, now)
 	for _, row := range s.kept {
 		if row.Node != node || row.Desired != fsm.Running {
 			continue
 		}
+
 		r, _ := v.ReplicaVolume(sv.Spec, row.Number)
 		stuck := s.isBlocked(row) || (sharedStoragePeer(v, node) == "" && lacksMoveTarget(v, r))
 		other := s.stopObstacle(v, row, now)
 		if stuck && other == "" {
 			other = s.movingReplica(v)
 		}
+
 		switch {
 		case stuck && !stopsForDrain(v, sv, n):
 			return fmt.Sprintf("%s/%d cannot move: %s", sv.Name, row.Number, noRoomReason(v, sv.Spec))
@@ -101,6 +108,7 @@ func replicaDrainObstacle(v *fsm.State, sv fsm.Service, node string, now int64) 
 			return fmt.Sprintf("%s/%d keeps running: %s", sv.Name, row.Number, waitsForReplica(other))
 		}
 	}
+
 	return ""
 }
 
@@ -113,12 +121,14 @@ func replicaNotes(v *fsm.State) (notes []fsm.CodedNote) {
 		if !v.Replicated(sv.Spec) || sv.Spec.Scale.PerNode != 0 || sv.Removing {
 			continue
 		}
+
 		nodes, first := v.ReplicaNodes(sv), map[string]int{}
 		for _, number := range slices.Sorted(maps.Keys(nodes)) {
 			r, _ := v.ReplicaVolume(sv.Spec, number)
 			if _, placed := v.Container(sv.Name, number); !placed {
 				continue
 			}
+
 			if other, taken := first[nodes[number]]; taken {
 				notes = append(notes, fsm.CodedNote{Code: "replicas-share-node",
 					Subjects: []fsm.Cause{{Service: sv.Name, Volume: r.Key}},
@@ -129,5 +139,6 @@ func replicaNotes(v *fsm.State) (notes []fsm.CodedNote) {
 			first[nodes[number]] = cmp.Or(first[nodes[number]], number)
 		}
 	}
+
 	return notes
 }

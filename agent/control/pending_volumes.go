@@ -27,11 +27,13 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 			out = append(out, upcomingMove(v, r, now))
 		}
 	}
+
 	for _, sv := range v.Services {
 		if reason := startObstacle(v, sv); reason != "" {
 			out = append(out, pendingService("start", sv.Name, "", reason, noDueTime))
 		}
 	}
+
 	return out
 }
 
@@ -60,6 +62,7 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 	if _, reason := formerNodes(v, sv); reason != "" {
 		return reason
 	}
+
 	rows := v.Rows(sv.Name)
 	for number := 1; number <= max(1, sv.Decision.Desired); number++ {
 		if slices.ContainsFunc(rows, func(row fsm.Container) bool {
@@ -70,12 +73,14 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 		if reason := volumeObstacle(v, sv.Spec, number); reason != "" {
 			return reason
 		}
+
 		for _, r := range v.VolumesOf(sv.Spec, number) {
 			if n, member := v.Node(r.Node); r.Node != "" && (!member || isDown(n.Status)) && sharedStoragePeer(v, r.Node) == "" {
 				return fmt.Sprintf("volume %s is on node %s, which is down: start that node, %s", r.Key, r.Node, v.LostVolumeRemedy(r.Key))
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -95,6 +100,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 			keys = append(keys, r.Key)
 		}
 	}
+
 	for _, row := range v.RowsOn(node) {
 		sv, _ := v.Service(row.Service)
 		switch {
@@ -105,10 +111,12 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 			leftBehind = dataLeftBehindSuffix(v, sv.SpecOf(row), node)
 		}
 	}
+
 	n, _ := v.Node(node)
 	for _, service := range stoppedServicesOn(v, n) {
 		pinned = append(pinned, service+" (stopped)")
 	}
+
 	text := ""
 	switch {
 	case len(keys) == 0 || sharedStoragePeer(v, node) != "":
@@ -117,6 +125,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 	default:
 		text = fmt.Sprintf("; volumes are copied first, regardless of the deadline, and their services pause briefly: %s", joinNames(keys))
 	}
+
 	if len(staying) > 0 {
 		text += "; no other node can take these replicas, so they stop until the undrain and keep their volumes: " + joinNames(staying)
 	}
@@ -127,6 +136,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 		}
 		text += fmt.Sprintf("; kept in place with data that cannot move: %s: %s", joinNames(pinned), fix)
 	}
+
 	return text + leftBehind
 }
 

@@ -32,6 +32,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	if !stable || v.Reboot.Active() {
 		return rebalanceMove{}
 	}
+
 	var candidates []fsm.Container // rows that may move
 	pinned := map[string]bool{}    // services that must stay at a volume's location
 	total, perService := map[string]int{}, map[nodeService]int{}
@@ -44,17 +45,21 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 				s.kept = append(slices.Clip(s.kept), row)
 			}
 		}
+
 		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
 			return rebalanceMove{}
 		}
+
 		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.PlacementMemoryMiB()
 		memory.addService(s, limit[sv.Name])
+
 		stays := s.staysDuringRebalance(v)
 		for _, row := range s.kept {
 			steady := row.Status && !row.Paused && now-row.Since >= fsm.StableAfter
 			if !steady && !isRestartedByCopy(v, row, now) {
 				return rebalanceMove{}
 			}
+
 			total[row.Node]++
 			perService[nodeService{row.Node, row.Service}]++
 			if steady && !stays && slices.Contains(nodes, row.Node) {
@@ -62,14 +67,17 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 			}
 		}
 	}
+
 	zone := map[string]string{}
 	for _, n := range v.Nodes {
 		zone[n.ID] = n.Zone()
 	}
+
 	perZone := map[nodeService]int{}
 	for at, n := range perService {
 		perZone[nodeService{zone[at.node], at.service}] += n
 	}
+
 	unfitAt := unfitNodes(v)
 	mismatch := labelMismatches(v)
 	allowed := func(from, to, service string) bool {
@@ -88,11 +96,13 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		return total[from]-total[to] >= 2 && perService[nodeService{from, service}] > perService[nodeService{to, service}] &&
 			allowed(from, to, service)
 	}
+
 	for _, uneven := range []func(from, to, service string) bool{unevenService, unevenTotal} {
 		if m := bestRebalance(candidates, nodes, total, uneven); m != (rebalanceMove{}) {
 			return m
 		}
 	}
+
 	return rebalanceMove{}
 }
 

@@ -24,10 +24,12 @@ func planCertificates(v *fsm.State, now int64) (orders []string, removals []Acti
 			recheckIn = min(recheckIn, time.Duration(v.ACME.NextOrder(c)-now)*time.Millisecond)
 		}
 	}
+
 	for _, c := range v.Certificates {
 		if at := c.Pair.ExpiringAt(); c.Own && at > now {
 			recheckIn = min(recheckIn, time.Duration(min(at-now, recheckIn.Milliseconds()+1))*time.Millisecond)
 		}
+
 		// Keep a certificate that is still valid: the service may come back, and servers issue only
 		// a few per week.
 		automatic := !c.Own && !c.Asked
@@ -38,6 +40,7 @@ func planCertificates(v *fsm.State, now int64) (orders []string, removals []Acti
 				"certificate is unused"})
 		}
 	}
+
 	return previewOrdersLast(v, orders), limitActions(removals), recheckIn
 }
 

@@ -15,6 +15,7 @@ func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
 		if !copying || now < c.Deadline {
 			continue
 		}
+
 		reason := "it was not copied within " + fsm.FormatDuration(time.Duration(c.Deadline-c.At)*time.Millisecond)
 		cause := c.Failure.Reason
 		for _, volume := range c.Volumes {
@@ -27,8 +28,10 @@ func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
 		if cause != "" {
 			reason = fmt.Sprintf("%s: %s", reason, cause)
 		}
+
 		plan = append(plan, Action{fsm.CancelCheckpoint{Project: h.Project, ID: c.ID, Reason: reason}, reason})
 	}
+
 	return plan
 }
 

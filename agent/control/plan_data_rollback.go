@@ -29,12 +29,14 @@ func planDataRollbacks(v *fsm.State, now int64) (plan []Action) {
 		if !r.InProgress() {
 			continue
 		}
+
 		advance := fsm.AdvanceDataRollback{Project: h.Project, Index: r.Index}
 		awaitsImage, failure := rollbackImageProgress(v, h, now)
 		done := v.RollbackPhaseDone(h)
 		if failure == "" && !done {
 			failure = rollbackFailure(v, h, now)
 		}
+
 		switch {
 		case failure != "":
 			advance.Failure = failure
@@ -46,6 +48,7 @@ func planDataRollbacks(v *fsm.State, now int64) (plan []Action) {
 			plan = append(plan, rollbackSteps(v, h, now)...)
 		}
 	}
+
 	return limitActions(plan)
 }
 
@@ -130,19 +133,23 @@ func rollbackRestores(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Act
 			if !slices.Contains(r.Pending, member.Key) {
 				continue
 			}
+
 			saved, _ := source.Volume(member.Key)
 			from := fsm.RestoreSource{Key: member.Key, Backup: saved.Backup, At: saved.Copy.At}
 			c.Volumes = append(c.Volumes, fsm.RestoredVolume{Key: member.Key, Epoch: member.Epoch, From: from})
 			due = due && isRollbackRestoreDue(v, r, member, now)
 		}
+
 		if !due || len(c.Volumes) == 0 || c.Volumes[0].Key != key {
 			continue
 		}
+
 		if node, err := v.ChooseRestoreNode(c.Volumes); err == nil {
 			c.Node = node
 			plan = append(plan, Action{c, rollbackReason})
 		}
 	}
+
 	return plan
 }
 
@@ -185,6 +192,7 @@ func saveFailure(v *fsm.State, h fsm.ProjectHistory, now int64) string {
 	if !underWay || c.Failure.Count >= maxRollbackFailures {
 		return reasonOrDefault(c.Failure.Reason)
 	}
+
 	patience := rollbackPatience.Milliseconds()
 	for _, saved := range c.Volumes {
 		_, obstacle := v.StandbySource(saved.Key)
@@ -196,5 +204,6 @@ func saveFailure(v *fsm.State, h fsm.ProjectHistory, now int64) string {
 			return fmt.Sprintf("node %s is down", holder.ID)
 		}
 	}
+
 	return ""
 }

@@ -35,6 +35,7 @@ func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[strin
 		if isDown(n.Status) {
 			continue
 		}
+
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 			defer cancel()
@@ -42,12 +43,14 @@ func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[strin
 			if err != nil {
 				return // without a report, the node is assumed to still use its rows
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			out[n.ID] = r
 		})
 	}
 	wg.Wait()
+
 	return out
 }
 
@@ -77,12 +80,14 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 		if row.Desired == fsm.Running {
 			continue
 		}
+
 		n, _ := v.Node(row.Node)
 		blocker := drainBlocker(v, row, reports, busy)
 		free, expired := blocker == "", now >= row.DrainDeadline
 		stop := func(stopReason, reason string) {
 			plan = append(plan, Action{fsm.Stop{Row: row.Row(), Reason: stopReason}, reason})
 		}
+
 		switch {
 		case isDown(n.Status) && stopUnconfirmed(v, row):
 		case isDown(n.Status) && (row.Desired == fsm.Stopped || free || expired):
@@ -98,6 +103,7 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 			stop(blocker+" at the drain deadline", "deadline")
 		}
 	}
+
 	return limitActions(plan)
 }
 

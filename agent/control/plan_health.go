@@ -38,6 +38,7 @@ func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jit
 		if !ok || row.Desired != fsm.Running || sv.Removing {
 			continue
 		}
+
 		n, _ := v.Node(row.Node)
 		leaving := isEvicted(v, sv, row) && !rp.isBlocked(sv, row)
 		switch o := observations[rowKeyOf(row)]; {
@@ -56,6 +57,7 @@ func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jit
 			rp.planLaunching(row, sv)
 		}
 	}
+
 	return limitActions(rp.plan)
 }
 
@@ -104,13 +106,16 @@ func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probe
 			return
 		}
 	}
+
 	if reason := awaitsNodeReason(rp.v, sv, row); reason != "" {
 		rp.reportStuck(row, fsm.CauseNodeFault, reason)
 		return
 	}
+
 	if row.RetryAt > max(rp.now, row.Since) {
 		return
 	}
+
 	if node, ok := rp.scheduler().nodeFor(placementRequest{spec: sv.SpecOf(row), number: row.Number}); ok {
 		reason := "node " + row.Node + " is down" + dataLeftBehindSuffix(rp.v, sv.SpecOf(row), row.Node)
 		rp.relaunch(row, node, row.Port, row.Failures, fsm.CauseNodeFault, reason)
@@ -154,6 +159,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return
 	}
+
 	reason := o.Reason
 	switch previous := fsm.WithoutBackOff(row.Reason); {
 	case o.WasHealthy:
@@ -163,6 +169,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	case previous != row.Reason: // keep the reason that the backoff has recorded
 		reason = previous
 	}
+
 	switch {
 	case o.NeedsOpinion && (o.Owner == ownerNotAsked || o.Owner == ownerDisagrees):
 	case o.NeedsOpinion && o.Owner == ownerUnreachable && o.MassFailure:
@@ -225,16 +232,19 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 			return o.Reason + "; is health.path correct?"
 		}
 	}
+
 	if o.Responded {
 		return o.Reason
 	}
 	if s.HealthPort() != s.ContainerPort {
 		return fmt.Sprintf("%s: %s; does it listen on health.port %d?", check, o.Reason, s.HealthPort())
 	}
+
 	reason := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
 	if s.Protocol == fsm.HTTP2 {
 		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"
 	}
+
 	return fsm.WithExposedPort(reason, row)
 }
 
@@ -325,6 +335,7 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, cod
 	if row.Status && rp.now-row.Since >= fsm.StableAfter {
 		failures = 0
 	}
+
 	wait := restartDelay(failures, rp.jitter)
 	inBackoff := row.RetryAt > row.Since // an older RetryAt belongs to an earlier crash
 	switch {

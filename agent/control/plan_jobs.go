@@ -55,6 +55,7 @@ func planJob(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64, wall time.
 	if status, reason := abandonedRun(v, sv, j, now); status != "" {
 		return Action{fsm.EndJob{Service: sv.Name, Job: j.Name, Run: run.ID, Node: run.Node, Status: status, Reason: reason}, reason}, true
 	}
+
 	schedule := fsm.ScheduleJob{Service: sv.Name, Job: j.Name, Seen: j.Index}
 	switch {
 	case !declared:
@@ -67,17 +68,20 @@ func planJob(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64, wall time.
 	case !sv.JobWanted(j.Name) || run.Status == fsm.JobRunning:
 		return Action{}, false
 	}
+
 	due := !active && !job.Suspend && wall.UnixMilli() >= j.Next
 	n, _ := v.Node(run.Node)
 	stuck := active && (!nodeRunning(n) || now-run.Began >= reassignJobAfter.Milliseconds())
 	if !due && !stuck && (active || j.Request == "") {
 		return Action{}, false
 	}
+
 	revision, node, obstacle := placeJob(v, sv, j.Name)
 	begin := fsm.BeginJob{Service: sv.Name, Job: j.Name, Seen: j.Index, Node: node, Revision: revision.Number, Now: wall.UnixMilli()}
 	if due { // one run stands for every due time up to now
 		begin.Next = nextDue(job, j, wall)
 	}
+
 	return Action{begin, "a run is due"}, obstacle == "" && node != run.Node && (!due || begin.Next != 0)
 }
 
@@ -114,6 +118,7 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 	case removed:
 		return fsm.JobLost, fmt.Sprintf("node %s was removed during the run", run.Node)
 	}
+
 	spec := sv.RunRevision(run).Spec
 	timeout := time.Duration(spec.Jobs[j.Name].Timeout)
 	expired := timeout > 0 && now-run.Began >= (timeout+time.Duration(spec.Grace)+jobStopMargin).Milliseconds()
@@ -121,6 +126,7 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 	if expired && !slices.ContainsFunc(v.RowsOn(run.Node), v.Degraded) {
 		return fsm.JobLost, fmt.Sprintf("node %s was lost during the run, and the timeout has passed", run.Node)
 	}
+
 	return "", ""
 }
 
@@ -167,6 +173,7 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 	if mayCallRebootingNode(v, sv) {
 		return revision, "", fmt.Sprintf("node %s is being rebooted", v.Reboot.Node())
 	}
+
 	// A new run waits for a copy or a move that is ready to freeze, or frequent runs would delay it
 	// forever. A pending run must not, because they wait for it.
 	run, pending := sv.Job(name).ActiveRun()
@@ -174,16 +181,19 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 		if restore, active := v.RestoreOf(r.Key); active && restore.Phase != fsm.RestoreStaging {
 			return revision, "", fmt.Sprintf("volume %s is being restored", r.Key)
 		}
+
 		b, _ := v.BackupRecord(r.Key)
 		copyAwaitsStop := b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied
 		if r.StoppedForCopy || (!pending && copyAwaitsStop) {
 			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		}
+
 		moveAwaitsStop := r.Move.Phase == fsm.MoveCopied
 		if r.Frozen() || (!pending && moveAwaitsStop) {
 			return revision, "", fmt.Sprintf("volume %s is moving", r.Key)
 		}
 	}
+
 	if len(revision.Spec.Volumes) == 0 {
 		for _, row := range v.Rotation(sv.Name) { // these nodes have the image
 			if n, _ := v.Node(row.Node); row.Build == revision.Build && schedulable(n) && n.ID != run.Node {
@@ -191,10 +201,12 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 			}
 		}
 	}
+
 	sv.Spec = revision.Spec
 	if node, ok = taskNode(v, sv, newScheduler(v)); !ok {
 		return revision, "", "no node that may run it, or that has its volumes, is available"
 	}
+
 	return revision, node, ""
 }
 

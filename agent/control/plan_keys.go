@@ -15,6 +15,7 @@ import (
 func (t *leaderTerm) keysLoop(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Interval)
 	defer tick.Stop()
+
 	lastErr := ""
 	for {
 		select {
@@ -22,6 +23,7 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
+
 		v := t.views.View()
 		keys := Keys{Now: t.cfg.Now(), Followed: map[string]uint64{}, Fresh: t.cfg.GossipKey}
 		if len(v.Trust.Authorities) > 1 || len(v.Trust.Gossip) > 1 {
@@ -29,6 +31,7 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 				keys.Followed[id] = r.Trust
 			}
 		}
+
 		c, _, err := keys.Plan(v)
 		if err != nil && err.Error() != lastErr {
 			lastErr = err.Error()
@@ -37,6 +40,7 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 		if c == nil || err != nil {
 			continue
 		}
+
 		if err := t.proposeAll(ctx, []Action{{c, "key rotation"}}); err != nil {
 			return err
 		}
@@ -62,6 +66,7 @@ func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waitReason string, err error) 
 	if len(t.Authorities) == 0 {
 		return nil, "", nil
 	}
+
 	lagging := ks.laggingNodes(v)
 	switch {
 	case len(t.Authorities) > 1 && lagging != "":
@@ -80,10 +85,12 @@ func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waitReason string, err error) 
 	case len(t.Gossip) == 0 || !ks.gossipKeyStale(t):
 		return nil, "", nil
 	}
+
 	k, err := ks.Fresh()
 	if err != nil {
 		return nil, "", err
 	}
+
 	return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], k}, Reason: "distributed a new gossip key"}, "", nil
 }
 

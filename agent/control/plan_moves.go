@@ -36,25 +36,30 @@ func planMoves(v *fsm.State, now int64) []Action {
 			plan = append(plan, advanceMove(v, r, now)...)
 		}
 	}
+
 	split := splitVolumes(v)
 	for _, r := range v.Volumes {
 		owner, member := v.Node(r.Node)
 		if !member || owner.Rebooting {
 			continue
 		}
+
 		mustLeaveOwner := owner.Drained() || isDown(owner.Status)
 		needsMove := mustLeaveOwner || split[r.Key]
 		if !needsMove || r.Moving() || r.Missing {
 			continue
 		}
+
 		if to := sharedStoragePeer(v, r.Node); to != "" && mustLeaveOwner {
 			reason := fmt.Sprintf("%s shares the volume directory", to)
 			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: reason}, reason})
 			continue
 		}
+
 		if busy[r.Node] || !nodeRunning(owner) || now < moveRetryAt(r) || checkCopyable(v, r) != nil {
 			continue
 		}
+
 		if p == nil {
 			p = newScheduler(v)
 		}
@@ -65,6 +70,7 @@ func planMoves(v *fsm.State, now int64) []Action {
 			plan = append(plan, Action{c, c.Reason})
 		}
 	}
+
 	return limitActions(plan)
 }
 
@@ -114,16 +120,19 @@ func (sr *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolum
 			return c, false
 		}
 	}
+
 	for _, other := range sr.view.VolumeGroup(r.Key) {
 		if n, _ := sr.view.Node(other.Node); schedulable(n) {
 			c.To, c.Reason = n.ID, fmt.Sprintf("it is mounted together with %s", other.Key)
 			return c, !sr.view.SameLocation(r.Node, n.ID)
 		}
 	}
+
 	// A move that could not finish would hold a node that the replica which is out may need.
 	if !owner.Drained() || replicaStopObstacle(sr.view, sr.view.VolumeRows(r.Key)) != "" {
 		return c, false
 	}
+
 	c.To, c.Reason = sr.moveTarget(r), fmt.Sprintf("node %s is drained or leaving", r.Node)
 	return c, c.To != ""
 }
@@ -136,10 +145,12 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	for _, member := range sr.view.MoveGroup(r) {
 		users = append(users, sr.view.VolumeUsers(member.Name())...)
 	}
+
 	first := ""
 	if len(users) > 0 {
 		first = users[0]
 	}
+
 	withData := slices.Concat(sr.view.DataLocations(r.Key), scaledDownNodes(sr.view, users))
 	for _, avoid := range [][]string{append(withData, r.Failure.To), {r.Failure.To}, nil} {
 		node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
@@ -153,6 +164,7 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 			return node
 		}
 	}
+
 	return ""
 }
 
@@ -187,9 +199,11 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	case !r.Frozen() && r.Move.ForDrain && !source.Drained():
 		return fmt.Sprintf("node %s is no longer drained", source.ID)
 	}
+
 	if key := v.MoveLeavesBehind(r); key != "" && !r.Frozen() {
 		return fmt.Sprintf("volume %s is now mounted together with it, and has to move too", key)
 	}
+
 	lastProgress := r.Move.Since
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
@@ -200,15 +214,18 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 		if image, kept := v.Image(revision.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
 			return fmt.Sprintf("node %s cannot pull image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
 		}
+
 		limit := time.Duration(revision.Spec.Grace) + freezeMargin
 		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
 			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, fsm.FormatDuration(limit))
 		}
 	}
+
 	limit := map[fsm.MovePhase]time.Duration{fsm.MoveCopying: copyStallTimeout, fsm.MoveFrozen: finalStallTimeout}[r.Move.Phase]
 	if limit > 0 && now-lastProgress >= limit.Milliseconds() {
 		return fmt.Sprintf("node %s has reported no progress for %s", target.ID, fsm.FormatDuration(limit))
 	}
+
 	return ""
 }
 
@@ -217,6 +234,7 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 	if target, _ := v.Node(m.To); target.Status != fsm.NodeAlive {
 		return fmt.Sprintf("node %s is %s", m.To, target.Status)
 	}
+
 	for _, r := range v.MoveOf(m.ID) {
 		if service := v.VolumeTask(r.Key); service != "" {
 			return fmt.Sprintf("the before command of %s is running", service)
@@ -225,6 +243,7 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 			return fmt.Sprintf("job %s is running", job)
 		}
 	}
+
 	for _, row := range moveRows(v, m) {
 		sv, _ := v.Service(row.Service)
 		key := sv.RevisionOf(row).ImageKey()
@@ -232,9 +251,11 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 			return fmt.Sprintf("node %s does not have image %s yet", m.To, row.Image)
 		}
 	}
+
 	if other := replicaStopObstacle(v, moveRows(v, m)); other != "" {
 		return waitsForReplica(other)
 	}
+
 	return ""
 }
 

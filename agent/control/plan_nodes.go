@@ -17,9 +17,11 @@ func planNodes(v *fsm.State, self string, observations map[string]nodeObservatio
 		if !ok || n.Status == fsm.NodeLeft {
 			continue
 		}
+
 		set := func(status fsm.NodeStatus, reason string) {
 			plan = append(plan, Action{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: status, Reason: reason}, reason})
 		}
+
 		absentTooLong := s.Gossip == "absent" && s.For >= absentAfter
 		lost := s.Gossip == "dead" || s.Gossip == "left" || absentTooLong
 		switch {
@@ -37,6 +39,7 @@ func planNodes(v *fsm.State, self string, observations map[string]nodeObservatio
 			set(fsm.NodeSuspect, "gossip reports it dead, but its API responds: is UDP open between the nodes?")
 		}
 	}
+
 	return limitActions(plan)
 }
 
@@ -89,11 +92,13 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 				reason: fmt.Sprintf("it has kept up for %s", fsm.FormatDuration(cfg.Stable))})
 		}
 	}
+
 	for _, m := range list {
 		if _, ok := v.Node(m.ID); !ok && m.ID != cfg.Node {
 			p.planRemoval(m.ID, "it is not in the node list")
 		}
 	}
+
 	return p.plan
 }
 

@@ -31,6 +31,7 @@ func planReadBacks(v *fsm.State, now int64) []Action {
 		if !v.CanReadBack(key) {
 			continue
 		}
+
 		if v.ReadBack(key).Since == 0 && v.ReadBackInterval(key) != 0 {
 			plan = append(plan, Action{fsm.ScheduleReadBack{Key: key}, "it has a backup to read back"})
 		}
@@ -38,16 +39,19 @@ func planReadBacks(v *fsm.State, now int64) []Action {
 			next, earliest = key, at
 		}
 	}
+
 	if key, run := v.RunningReadBack(); run.ID != 0 {
 		return limitActions(append(plan, cancelReadBack(v, key, run)...))
 	}
 	if earliest > now {
 		return limitActions(plan)
 	}
+
 	if node, found := placeReadBack(v, next); found {
 		begin := fsm.BeginReadBack{Key: next, Seen: v.ReadBack(next).Ended, Node: node}
 		plan = append(plan, Action{begin, "a read-back is due"})
 	}
+
 	return limitActions(plan)
 }
 
@@ -58,6 +62,7 @@ func nextReadBack(v *fsm.State, key string) int64 {
 		limit := cmp.Or(v.ReadBackInterval(key), maxSuspectRetry)
 		return f.At + backoff.Doubled(min(minReadBackRetry, limit), f.Count-1, limit).Milliseconds()
 	}
+
 	due, scheduled := v.ReadBackDue(key)
 	switch {
 	case state.Requested, key == fsm.ExportKey && replacedDamagedExport(v.Export):
@@ -71,6 +76,7 @@ func nextReadBack(v *fsm.State, key string) int64 {
 	case state.Damage.Count > 0:
 		return retryAt(state.Damage)
 	}
+
 	return due
 }
 

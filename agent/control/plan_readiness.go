@@ -100,6 +100,7 @@ func planReadiness(v *fsm.State, seen map[checkKey]checkState) []Action {
 			passing[k.service] = true
 		}
 	}
+
 	var leaving, others []Action
 	for sv, row := range checkedRows(v) {
 		n, _ := v.Node(row.Node)
@@ -108,6 +109,7 @@ func planReadiness(v *fsm.State, seen map[checkKey]checkState) []Action {
 		if passing[sv.Name] {
 			policy = failIfUnavailable
 		}
+
 		c := fsm.SetReadiness{
 			Row: row.Row(), Ready: readiness.verdict(row.Ready, isDown(n.Status), policy),
 			Checked: seen[checkKeyOf(row, rolloutCheck)].verdict(row.Checked, isDown(n.Status), failIfUnavailable),
@@ -115,16 +117,19 @@ func planReadiness(v *fsm.State, seen map[checkKey]checkState) []Action {
 		if !c.Ready {
 			c.Reason = unreadyReason(row, readiness, isDown(n.Status))
 		}
+
 		// Only the first reason is recorded, because a command's output may differ each time.
 		if c.Ready == row.Ready && c.Checked == row.Checked && (c.Reason == "" || row.UnreadyReason != "") {
 			continue
 		}
+
 		if row.Ready && !c.Ready {
 			leaving = append(leaving, Action{c, c.Reason})
 		} else {
 			others = append(others, Action{c, "check result changed"})
 		}
 	}
+
 	return limitActions(append(leaving, others...))
 }
 

@@ -85,15 +85,18 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		}
 		return ""
 	}
+
 	if seen.BootIDs[n.ID] == "" || !nodeRunning(n) {
 		return "the node does not respond"
 	}
+
 	switch r.Phase {
 	case fsm.RebootDraining:
 		impairments := maps.Clone(seen.Impairments)
 		maps.DeleteFunc(impairments, func(key, _ string) bool { // the reboot itself postpones these
 			return strings.HasPrefix(key, "job:") || strings.HasPrefix(key, "backup:") || strings.HasPrefix(key, "containers:")
 		})
+
 		obstacle := cmp.Or(unfinishedWork(v, n.ID), unmovedRow(v, n.ID, now),
 			firstNew(missingContainers(v)), firstNew(rebootRisks(v, seen, n.ID)), firstNew(impairments))
 		if obstacle == "" && now < r.Since+r.TrafficDelayMS {
@@ -113,6 +116,7 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		}
 		return ""
 	}
+
 	obstacle := cmp.Or(firstNew(missingContainers(v)), firstNew(seen.Impairments))
 	if obstacle == "" && (now-r.Since < fsm.StableAfter || slices.ContainsFunc(v.WithoutPreviews().RowsOn(n.ID), func(row fsm.Container) bool {
 		return now-row.Since < fsm.StableAfter &&
@@ -120,6 +124,7 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 	})) {
 		return fmt.Sprintf("the node and its containers must stay healthy for %s", fsm.StableAfter*time.Millisecond)
 	}
+
 	return obstacle
 }
 
@@ -152,11 +157,13 @@ func unfinishedWork(v *fsm.State, node string) string {
 			return fmt.Sprintf("the before command of %s is running", sv.Name)
 		}
 	}
+
 	for _, row := range others.RowsOn(node) {
 		if specOf(v, row).RunOnce && row.Observed != fsm.Stopped {
 			return fmt.Sprintf("%s/%d has not completed", row.Service, row.Number)
 		}
 	}
+
 	for _, r := range v.Volumes {
 		if r.Moving() && (r.Node == node || r.Move.To == node) {
 			return fmt.Sprintf("volume %s is moving", r.Key)
@@ -165,11 +172,13 @@ func unfinishedWork(v *fsm.State, node string) string {
 			return fmt.Sprintf("volume %s is being restored", r.Key)
 		}
 	}
+
 	for _, b := range v.Backups {
 		if b.Run.From == node || b.Run.To == node || b.Verification.Run.Node == node {
 			return fmt.Sprintf("a backup of %s is being made or verified", b.Key)
 		}
 	}
+
 	return ""
 }
 

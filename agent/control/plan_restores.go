@@ -68,16 +68,19 @@ func planRestores(v *fsm.State, now int64, watched func(lostOwner) time.Duration
 			plan = append(plan, Action{fsm.FreezeRestore{ID: r.ID}, "the new directories are complete"})
 		}
 	}
+
 	for _, r := range v.Volumes {
 		a, awaited := nextAutomaticRestore(v, r)
 		if !awaited || a.obstacle != nil {
 			continue
 		}
+
 		isFirstOfGroup := a.command.Volumes[0].Key == r.Key
 		if isFirstOfGroup && now >= a.due && watched(a.owner) >= a.delay {
 			plan = append(plan, Action{a.command, fmt.Sprintf("node %s has been lost for %s", r.Node, fsm.FormatDuration(a.delay))})
 		}
 	}
+
 	return limitActions(plan)
 }
 
@@ -96,20 +99,24 @@ func nextAutomaticRestore(v *fsm.State, r fsm.VolumeRecord) (a automaticRestore,
 	if !lost || v.WantedLease(r.Key) == 0 {
 		return a, false
 	}
+
 	last, _ := v.LastRestore(r.Key)
 	if last.Active() {
 		return a, false
 	}
+
 	a.owner = lostOwner{r.Node, loss}
 	a.command = fsm.BeginRestore{Request: fmt.Sprintf("%s-%d", r.Key, v.Applied), Automatic: true, LossIndex: loss.Index}
 	if a.command.Volumes, a.obstacle = v.AutomaticRestore(r); a.obstacle != nil {
 		return a, true
 	}
+
 	a.command.Node, a.obstacle = v.ChooseRestoreNode(a.command.Volumes)
 	for _, member := range a.command.Volumes {
 		delay, _ := v.LeaseDelay(member.Key)
 		a.delay = max(a.delay, delay)
 	}
+
 	a.due = loss.Since + a.delay.Milliseconds()
 	if isRebooting(v, r.Node) {
 		a.due = max(a.due, v.Reboot.Deadline())
@@ -117,6 +124,7 @@ func nextAutomaticRestore(v *fsm.State, r fsm.VolumeRecord) (a automaticRestore,
 	if last.Phase == fsm.RestoreFailed {
 		a.due = max(a.due, last.Since+backoff.Doubled(minRestoreRetry, last.Failures-1, maxRestoreRetry).Milliseconds())
 	}
+
 	return a, true
 }
 
@@ -125,6 +133,7 @@ func restoreAbortReason(v *fsm.State, r fsm.VolumeRestore, now int64) string {
 	if err := v.RestoreConflict(r); err != nil {
 		return refusalText(err)
 	}
+
 	frozen := r.Phase == fsm.RestoreFrozen
 	switch target, member := v.Node(r.Node); {
 	case !member || target.Status == fsm.NodeLeft:
@@ -132,6 +141,7 @@ func restoreAbortReason(v *fsm.State, r fsm.VolumeRestore, now int64) string {
 	case target.Status == fsm.NodeDead && (frozen || now-target.Since >= restoreTargetWait.Milliseconds()):
 		return fmt.Sprintf("node %s is down", r.Node)
 	}
+
 	lastProgress := r.Since
 	for _, row := range restoreRows(v, r) {
 		sv, _ := v.Service(row.Service)
@@ -141,12 +151,14 @@ func restoreAbortReason(v *fsm.State, r fsm.VolumeRestore, now int64) string {
 		}
 		lastProgress = max(lastProgress, row.DrainDeadline+time.Duration(revision.Spec.Grace).Milliseconds())
 	}
+
 	switch {
 	case !frozen || now-lastProgress < finalStallTimeout.Milliseconds():
 		return ""
 	case v.RestoreIdle(r):
 		return fmt.Sprintf("node %s has not switched to the new data within %s", r.Node, fsm.FormatDuration(finalStallTimeout))
 	}
+
 	return fmt.Sprintf("its containers have not stopped within %s after their grace period", fsm.FormatDuration(finalStallTimeout))
 }
 
@@ -183,19 +195,23 @@ func upcomingRestores(v *fsm.State, now int64) (out []Pending) {
 		if !r.Active() {
 			continue
 		}
+
 		reason := r.Progress()
 		if obstacle := restoreObstacle(v, r); obstacle != "" && r.Phase != fsm.RestoreFrozen {
 			reason += "; waiting: " + obstacle
 		}
+
 		for _, volume := range r.Volumes {
 			out = append(out, pendingVolume("restore", volume.Key, " from "+volume.From.Describe(), reason, noDueTime))
 		}
 	}
+
 	for _, r := range v.Volumes {
 		if a, awaited := nextAutomaticRestore(v, r); awaited {
 			out = append(out, a.pending(v, r, now))
 		}
 	}
+
 	return out
 }
 

@@ -29,6 +29,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if sv.Removing || newest.Number == 0 || newest.Outcome == fsm.Good {
 			continue
 		}
+
 		s := replicaSetOf(v, sv, moves, now)
 		failedRequests := responseFailure(sv)
 		if failedRequests == "" && s.rolloutSucceeded(v, now) {
@@ -39,10 +40,12 @@ func planRollout(v *fsm.State, now int64) []Action {
 			} else if hasTooFewRequests(sv) {
 				code, reason = fsm.CauseTooFewRequests, reason+fsm.ReasonTooFewRequests
 			}
+
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,
 				Outcome: fsm.Good, Reason: reason, Code: code}, reason})
 			continue
 		}
+
 		reason, bad := rolloutFailure(v, sv, now)
 		if !bad && failedRequests != "" {
 			reason, bad = failedRequests, true
@@ -60,13 +63,16 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if lacksImage {
 			reason, bad = "no node or registry can supply image "+newest.Spec.Image, true
 		}
+
 		if !bad || newest.Outcome != fsm.Rolling {
 			continue
 		}
+
 		target, ok := rollbackTarget(v, sv)
 		if ok && v.CheckRollbackImage(sv, target) != nil {
 			reason, ok = fmt.Sprintf("the image of revision %d is gone; %s", target.Number, reason), false
 		}
+
 		// A rollback that cannot start is taken back, so that the service can still scale and move.
 		isTakenBack := lacksImage && len(oneCopyOf(v, target)) > 0
 		if ok && (newest.From == 0 || isTakenBack) {
@@ -74,9 +80,11 @@ func planRollout(v *fsm.State, now int64) []Action {
 				Failed: true, By: "orchd", Reason: reason}, reason})
 			continue
 		}
+
 		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed,
 			Reason: reason, Code: fsm.CauseOther}, reason})
 	}
+
 	return limitActions(plan)
 }
 
@@ -184,11 +192,13 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 	if sv.Spec.RunOnce {
 		return runFailure(v, sv, now)
 	}
+
 	good, _ := sv.LastGood()
 	shortensStart := good.Build == newest.Build && sv.Spec.Health.StartTimeout < good.Spec.Health.StartTimeout
 	if sv.BuildWasGood(newest.Build) && !shortensStart {
 		return "", false
 	}
+
 	within := time.Duration(sv.Spec.Rollout.HealthyWithin)
 	crashes, last := 0, fsm.Container{}
 	for _, row := range v.Rows(sv.Name) {
@@ -209,9 +219,11 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 			}
 		}
 	}
+
 	if crashes < crashLoopRestarts || last.Service == "" {
 		return "", false
 	}
+
 	return withRowReason(v, fmt.Sprintf("%s/%d on %s keeps crashing: ", last.Service, last.Number, last.Node), last), true
 }
 
@@ -263,16 +275,19 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
 		return pendingService("delete", sv.Name, "", taskWaitReason(v, sv), noDueTime), true
 	}
+
 	if sv.Removing || sv.Stopped {
 		return Pending{}, false
 	}
 	if sv.Spec.RunOnce {
 		return upcomingRun(sv, s)
 	}
+
 	unfinished := newest.Outcome == fsm.Rolling || newest.Outcome == fsm.Failed
 	if !unfinished || newest.Number <= 1 {
 		return Pending{}, false
 	}
+
 	updated := s.countUpdated()
 	p := Pending{What: fmt.Sprintf("roll out %s revision %d", sv.Name, newest.Number), DueMS: noDueTime,
 		Cause: fsm.Cause{Code: fsm.CauseRollOut, Service: sv.Name}}
@@ -281,6 +296,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Code, p.What = fsm.CauseRollBack, fmt.Sprintf("roll %s back to revision %d", sv.Name, newest.From)
 		p.Reason += "; " + newest.Why
 	}
+
 	if newest.Outcome == fsm.Failed {
 		p.Reason = failedRolloutReason(sv)
 		return p, true
@@ -289,12 +305,14 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + s.pull.waitReason
 		return p, true
 	}
+
 	if reason := standInObstacle(sched, s); reason != "" && updated < s.wanted {
 		p.Reason += "; " + reason
 	}
 	if reason := cmp.Or(s.replicaRolloutObstacle(v, now), s.readinessObstacle(), s.imageObstacle(v)); reason != "" {
 		p.Reason += "; " + reason
 	}
+
 	target, ok := rollbackTarget(v, sv)
 	if f, failing := s.firstCheckFailure(v); failing && ok && newest.From == 0 {
 		return pendingRollback(sv, target, f.reason, max(0, f.deadline-now)), true
@@ -302,9 +320,11 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if updated == s.wanted && !checksPassed(sv, s.kept) {
 		p.Reason += "; waiting for one of them to pass the readiness check"
 	}
+
 	if !ok || newest.From != 0 || sv.BuildWasGood(newest.Build) {
 		return p, true
 	}
+
 	isNextDeadline := func(left int64) bool { return left > 0 && (p.DueMS == noDueTime || left < p.DueMS) }
 	for _, row := range v.Rows(sv.Name) {
 		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
@@ -318,6 +338,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 			p = pendingRollback(sv, target, reason, deadline-now)
 		}
 	}
+
 	return p, true
 }
 

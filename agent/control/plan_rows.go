@@ -46,29 +46,35 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 	if s.awaitsImage || s.awaitsTask {
 		return nil, unplaced
 	}
+
 	for i, number := range s.freeNumbers() {
 		if blocked != "" {
 			return nil, fsm.Container{Number: number, Reason: blocked}
 		}
+
 		reason, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
 		if standIn {
 			reason = "stand-in for other containers"
 		}
+
 		// Allocate the port first, so that no node is counted as used if there is no free port.
 		port := p.allocatePort(s.service.Spec.PortBase)
 		if port == 0 {
 			return plan, fsm.Container{Number: number, Reason: noPortReason()}
 		}
+
 		next := placementRequest{spec: s.service.Spec, number: number, standIn: standIn}
 		if i < len(former) {
 			next.near = former[i]
 		}
+
 		withRoom, ok := p.previewNode(s.service)
 		if !ok {
 			project, _ := p.view.Project(s.service.Spec.Project)
 			return nil, fsm.Container{Number: number, Reason: project.Preview.Sleep.NoRoom}
 		}
 		next.near = cmp.Or(withRoom, next.near)
+
 		node, ok := p.nodeFor(next)
 		if !ok && unplaced.Reason == "" {
 			unplaced = fsm.Container{Number: number, Reason: p.placementObstacle(s.service, number)}
@@ -79,9 +85,11 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 		if !ok {
 			break
 		}
+
 		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port,
 			Reason: reason, StandIn: standIn}, reason})
 	}
+
 	return plan, unplaced
 }
 
@@ -106,11 +114,13 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	var plan []Action
 	var remaining []fsm.Container
 	defer func() { s.outdated = remaining }()
+
 	parallel := max(1, s.service.Spec.Rollout.Parallel)
 	busy := s.renewing + s.starting
 	unchecked := s.countUnchecked(now)
 	standIns := countHealthy(s.standIns)
 	covered := s.notServing
+
 	for _, row := range s.outdated {
 		olderBuild := row.Build != s.service.Newest().Build
 		awaitsProvenBuild := olderBuild && !s.proven && !s.stopFirst
@@ -118,26 +128,31 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 			remaining = append(remaining, row)
 			continue
 		}
+
 		full := busy >= parallel || (olderBuild && busy+unchecked >= parallel)
 		needsSlot := !s.replicated && (olderBuild || row.Status)
 		lacksStandIn := row.Status && standIns <= covered && !s.stopFirst
 		uncovered := lacksStandIn || !s.readyCover.allows(row)
 		disruptive := (needsSlot && full) || uncovered
+
 		forced := s.isRenewalForced(v, row, now)
 		if !forced && (disruptive || s.shouldDelayRenewal(v, row, now)) {
 			remaining = append(remaining, row)
 			continue
 		}
+
 		node, reason, ok := s.nextNode(v, p, rebalance, row)
 		port, reason, hasPort := p.portForRenewal(s.service, row, node, reason)
 		if !ok || !hasPort || s.lacksSuccessorImage(v, row, node) {
 			remaining = append(remaining, row)
 			continue
 		}
+
 		deadline := now
 		if !forced {
 			deadline += s.drainTimeOf(row)
 		}
+
 		busy++
 		s.renewing++
 		s.readyCover.take(row)
@@ -147,9 +162,11 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		} else if !row.Proven {
 			s.unproven--
 		}
+
 		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build,
 			Deadline: deadline, Reason: reason, Port: port}, reason})
 	}
+
 	return plan
 }
 
@@ -190,6 +207,7 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 	if mustChangeNetwork(v, s.service, row) {
 		reason = "moving to the network of project " + s.service.Spec.Project
 	}
+
 	switch {
 	case !ok:
 		return "", "", false
@@ -198,11 +216,13 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 		if !isDown(n.Status) && pinningVolume(v, s.service, row) != "" {
 			next.near = row.Node
 		}
+
 		node, ok = p.nodeFor(next)
 		reason = fmt.Sprintf("moving from node %s to %s", row.Node, node)
 		if !v.SameLocation(row.Node, node) {
 			reason += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
 		}
+
 		return node, reason, ok
 	case s.followsVolumes(v, row, owner):
 		node, ok = p.nodeFor(next)
@@ -213,9 +233,11 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 	case rebalance.matches(row):
 		return rebalance.to, fmt.Sprintf("moving from node %s to %s to rebalance", row.Node, rebalance.to), true
 	}
+
 	if node, ok := p.nodeWithMoreMemory(s.service, row); ok {
 		return node, fmt.Sprintf("%s; moving to %s, which has memory for the new limit", reason, node), true
 	}
+
 	return row.Node, reason, true
 }
 
@@ -236,12 +258,14 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 	if trustsStandIn(v, s.service, now) { // without the stand-in, the rows would have to become steady
 		cover += s.countUnchecked(now)
 	}
+
 	surplusStandIns := len(s.standIns) - s.wantedStandIns()
 	surplusHealthy := countHealthy(s.extra) - cover
 	standIns := map[int]bool{} // by number
 	for _, row := range s.standIns {
 		standIns[row.Number] = true
 	}
+
 	for _, row := range s.extra {
 		standIn := standIns[row.Number]
 		neededAsStandIn := standIn && surplusStandIns <= 0
@@ -252,6 +276,7 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 		if s.wanted > 0 && !s.mayStopNow(v, row, now) {
 			continue
 		}
+
 		s.stopsReplica = true
 		s.readyCover.take(row)
 		if standIn {
@@ -260,9 +285,11 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 		if row.Status {
 			surplusHealthy--
 		}
+
 		reason := surplusReason(s.service, row)
 		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: now + s.drainTimeOf(row), Reason: reason}, reason})
 	}
+
 	return plan
 }
 

@@ -56,12 +56,14 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		d.Reason = fmt.Sprintf("stopped; run 'orchctl start %s' to start it", sv.Name)
 		return d
 	}
+
 	sc, second := sv.Spec.Scale, now/1000-1
 	d.Requests = sv.Requests(second*1000, time.Duration(sc.Window).Milliseconds())
 	if sv.Manual != 0 {
 		d.Desired, d.Reason = sv.Manual, fmt.Sprintf("manually scaled to %d", sv.Manual)
 		return d
 	}
+
 	for _, metric := range scaleMetrics(sv.Spec) {
 		now, peak := metric.windowSum(sv, second), metric.peakSum(sv, second)
 		desired := metric.desiredReplicas(sc, peak)
@@ -69,6 +71,7 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 			continue
 		}
 		d.Desired = desired
+
 		peakNote := ""
 		if metric.desiredReplicas(sc, now) != desired {
 			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), fsm.FormatDuration(time.Duration(sc.Cooldown)))
@@ -76,9 +79,11 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		d.Reason = fmt.Sprintf("%s in %s%s, %s per container",
 			metric.formatWithUnit(now), fsm.FormatDuration(time.Duration(sc.Window)), peakNote, metric.format(metric.perContainer))
 	}
+
 	if sc.Min == sc.Max {
 		d.Reason = "fixed at " + containerCount(d.Desired)
 	}
+
 	return d
 }
 

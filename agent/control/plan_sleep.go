@@ -87,9 +87,11 @@ func planSleep(v *fsm.State, now int64) (plan []Action) {
 			plan = append(plan, p.sleep("not used for "+fsm.FormatDuration(limit)))
 		}
 	}
+
 	if len(plan) > 0 || len(previews) == 0 {
 		return limitActions(plan)
 	}
+
 	sr := newScheduler(v)
 	for _, p := range previews {
 		for _, row := range p.rows(v) {
@@ -98,12 +100,14 @@ func planSleep(v *fsm.State, now int64) (plan []Action) {
 			}
 		}
 	}
+
 	room := sr.previewRoom()
 	for _, p := range previews {
 		victims, noRoom := room.victimsFor(p, previews, now)
 		if noRoom != p.Preview.Sleep.NoRoom {
 			plan = append(plan, Action{fsm.SetPreviewRoom{Project: p.Name, NoRoom: noRoom}, cmp.Or(noRoom, "there is room")})
 		}
+
 		for _, victim := range victims {
 			plan = append(plan, victim.sleep(fmt.Sprintf("preview %s needs its memory", p.Name)))
 		}
@@ -111,5 +115,6 @@ func planSleep(v *fsm.State, now int64) (plan []Action) {
 			break // the others are planned with what that leaves
 		}
 	}
+
 	return limitActions(plan)
 }

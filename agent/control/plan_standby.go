@@ -43,6 +43,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 			plan = append(plan, Action{fsm.DropStandby{Key: b.Key, ID: b.Standby.ID}, "the volume no longer has a backup"})
 		}
 	}
+
 	var next fsm.BeginStandby
 	earliest := now + 1
 	for _, key := range withCheckpointKeys(v, keys) {
@@ -50,11 +51,13 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 		if b, _ := v.BackupRecord(key); err != nil || b.Run.ID != 0 || sending[from] >= maxCopiesPerNode {
 			continue
 		}
+
 		group, _ := v.StandbyGroup(key)
 		urgent := checkpointWaits(v, key, now)
 		if !mayCopyGroup(v, key, group, urgent, now) {
 			continue
 		}
+
 		to := standbyTarget(v, group, from, now)
 		c, due := fsm.BeginStandby{Key: key, Seen: v.Applied, To: to}, standbyDueAt(v, key, to)
 		if urgent {
@@ -64,9 +67,11 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 			next, earliest = c, due
 		}
 	}
+
 	if next.Key != "" {
 		plan = append(plan, Action{next, "a standby copy is due"})
 	}
+
 	return limitActions(append(plan, planPreviewCopies(v, now)...))
 }
 
@@ -76,11 +81,13 @@ func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 	if v.HoldsCheckpoint(b.Standby.Node, b.Key) || v.CopiedOnlyForCheckpoint(b.Key) {
 		return false
 	}
+
 	name, _, _ := fsm.ParseVolumeKey(b.Key)
 	if _, _, declared := v.BackupOwner(b.Key); declared { // a dump has replaced copies of the replicas, or the reverse
 		successor, _ := v.BackupRecord(v.BackupKey(fsm.VolumeKey(name, 1)))
 		return successor.Standby.ID > b.Standby.ID
 	}
+
 	stillMounted := false // and not only by a container that is about to be replaced
 	for _, sv := range v.Services {
 		x, mounts := sv.Spec.Volume(name)
@@ -92,6 +99,7 @@ func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 			return false
 		}
 	}
+
 	return stillMounted && slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		return (r.Key == b.Key || r.Name() == b.Key) && isServingData(v, r)
 	})
@@ -165,12 +173,14 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	if v.CopiedOnlyForCheckpoint(key) {
 		return math.MaxInt64 // it has no schedule
 	}
+
 	r, _ := v.Volume(key)
 	_, volume, _ := v.BackupOwner(key)
 	every, last := volume.Backup.Interval(), b.Standby
 	targetLacksCopy := last.Node != to || last.Missing
 	methodChanged := last.Dump != (volume.Backup.Method() == fsm.StandbyDump)
 	epochChanged := !last.Dump && last.Epoch != r.Epoch
+
 	switch {
 	case b.CopyFailure.Count > 0:
 		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
@@ -179,6 +189,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	case last.ScheduledID != 0:
 		return last.ScheduledAt + every.Milliseconds()
 	}
+
 	// However long a freeze takes, the service gets half of the interval to run.
 	return last.At + max(every.Milliseconds(), last.FreezeMS+every.Milliseconds()/2)
 }
@@ -222,6 +233,7 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 	if run.Method != fsm.QuiesceStop {
 		return ""
 	}
+
 	for _, b := range v.StandbyRunOf(run.ID) {
 		if other := replicaStopObstacle(v, v.VolumeRows(b.SourceKey())); other != "" {
 			return waitsForReplica(other)
@@ -232,12 +244,14 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 		if job, _ := v.VolumeJob(b.SourceKey()); job != "" {
 			return fmt.Sprintf("job %s is running", job)
 		}
+
 		for _, row := range v.VolumeRows(b.SourceKey()) {
 			if specOf(v, row).RunOnce && row.Observed != fsm.Stopped {
 				return fmt.Sprintf("%s/%d has not completed", row.Service, row.Number)
 			}
 		}
 	}
+
 	return ""
 }
 

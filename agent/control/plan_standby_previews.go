@@ -16,6 +16,7 @@ func planPreviewCopies(v *fsm.State, now int64) []Action {
 			sending[b.Run.From], receiving[r.Project] = true, true
 		}
 	}
+
 	var next fsm.VolumeRecord
 	for _, r := range v.Volumes {
 		if !r.AwaitsCopy() || receiving[r.Project] {
@@ -25,9 +26,11 @@ func planPreviewCopies(v *fsm.State, now int64) []Action {
 			next = r
 		}
 	}
+
 	if next.Key == "" {
 		return nil
 	}
+
 	return []Action{{fsm.BeginPreviewCopy{Key: next.Key}, "a preview waits for its data"}}
 }
 

@@ -23,10 +23,12 @@ func planTasks(v *fsm.State, now int64) []Action {
 			plan = append(plan, superviseTask(v, sv, lost, now)...)
 			continue
 		}
+
 		needsTask := !sv.Removing && !sv.Stopped && sv.NeedsBeforeTask()
 		if !needsTask || v.AwaitsDependency(sv) || !pullProgressOf(v, sv, now).available {
 			continue
 		}
+
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}
 		if task.Build == c.Build {
 			stillRunning := task.Phase == fsm.Running && !lost
@@ -38,17 +40,20 @@ func planTasks(v *fsm.State, now int64) []Action {
 				c.Reason = fmt.Sprintf("node %s was lost while running it", task.Node)
 			}
 		}
+
 		if p == nil {
 			p = newScheduler(v)
 		}
 		if _, hasRoom := p.previewNode(sv); !hasRoom {
 			continue
 		}
+
 		if node, ok := taskNode(v, sv, p); ok && !mayCallRebootingNode(v, sv) {
 			c.Node = node
 			plan = append(plan, Action{c, c.Reason})
 		}
 	}
+
 	return limitActions(plan)
 }
 
@@ -118,10 +123,12 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 			return row.Node, nodeRunning(n) && !n.Rebooting
 		}
 	}
+
 	task := placementRequest{spec: sv.Spec, standIn: true}
 	if rows := v.Rows(sv.Name); len(rows) > 0 && len(sv.Spec.Volumes) > 0 {
 		task.near = rows[0].Node // a volume that the update adds belongs there
 	}
+
 	former, blocked := formerNodes(v, sv)
 	if blocked != "" {
 		return "", false
@@ -129,6 +136,7 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	if len(former) > 0 {
 		task.near = former[0]
 	}
+
 	withRoom, _ := p.previewNode(sv)
 	task.near = cmp.Or(withRoom, task.near)
 	node, ok := p.nodeFor(task)

@@ -31,14 +31,17 @@ func planVerifications(v *fsm.State, now int64) []Action {
 			}
 			continue
 		}
+
 		if !sv.Spec.Verifies(r.Key) || !verificationDue(sv, r.Verification, now) {
 			continue
 		}
+
 		if begin, obstacle := placeVerification(v, sv, r, busy); obstacle == "" {
 			plan = append(plan, Action{begin, "a verification is due"})
 			busy[begin.Node] = true
 		}
 	}
+
 	return limitActions(plan)
 }
 
@@ -87,11 +90,13 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 		revision = sv.Newest()
 	}
 	begin = fsm.BeginVerification{Key: r.Key, Seen: r.Verification.Ended, Revision: revision.Number}
+
 	image, tracked := v.Image(revision.ImageKey())
 	candidates := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool {
 		unavailable := n.Status != fsm.NodeAlive || n.Rebooting
 		return unavailable || (tracked && !image.On(n.ID).Has)
 	})
+
 	switch {
 	case v.StoresBackups() && r.History.Newest.ID == "":
 		return begin, "the volume has no backup yet"
@@ -103,9 +108,11 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 		candidates = slices.DeleteFunc(candidates, func(n fsm.Node) bool { return n.ID != r.Standby.Node })
 		obstacle = fmt.Sprintf("%s, which has the standby copy, is down or lacks the service's image", r.Standby.Node)
 	}
+
 	if len(candidates) == 0 {
 		return begin, obstacle
 	}
+
 	owner, _ := v.Volume(r.Key)
 	// Only a node that never had the data proves that the repository is enough to get them back.
 	begin.Node = slices.MinFunc(candidates, func(a, b fsm.Node) int {
@@ -120,6 +127,7 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 	if busy[begin.Node] {
 		return begin, fmt.Sprintf("%s is verifying another volume", begin.Node)
 	}
+
 	return begin, ""
 }
 

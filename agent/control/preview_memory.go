@@ -22,11 +22,13 @@ func (sr *scheduler) previewRoom() *previewRoom {
 	if sr.room != nil {
 		return sr.room
 	}
+
 	r := &previewRoom{sr: sr, memory: sr.memory, nodes: map[string]string{}, lacks: map[string]bool{}}
 	previews := awakePreviews(sr.view)
 	slices.SortStableFunc(previews, func(a, b awakePreview) int { // those that have begun to start go first
 		return cmp.Or(cmp.Compare(min(1, len(b.rows(sr.view))), min(1, len(a.rows(sr.view)))), cmp.Compare(a.Preview.Sleep.Woke, b.Preview.Sleep.Woke))
 	})
+
 	for _, p := range previews {
 		if memory, nodes, short := r.pack(p, r.memory); short.Name == "" {
 			r.memory = memory
@@ -35,6 +37,7 @@ func (sr *scheduler) previewRoom() *previewRoom {
 			r.lacks[p.Name] = true
 		}
 	}
+
 	sr.room = r
 	return r
 }
@@ -61,15 +64,18 @@ func (r *previewRoom) candidates(sv fsm.Service, m memoryUse) (nodes []string) {
 	case len(former) > 0 && persistentUnscopedVolume(v, sv.Spec) != "":
 		return former[:1]
 	}
+
 	for _, n := range v.Nodes {
 		if isEligible(sv.Spec, n) {
 			nodes = append(nodes, n.ID)
 		}
 	}
+
 	slices.SortStableFunc(nodes, func(a, b string) int {
 		return cmp.Or(cmp.Compare(r.sr.unfit[nodeService{a, sv.Name}], r.sr.unfit[nodeService{b, sv.Name}]),
 			cmp.Compare(slices.Index(former, b), slices.Index(former, a)), cmp.Compare(m.total[b]-m.kept[b], m.total[a]-m.kept[a]))
 	})
+
 	return nodes
 }
 
@@ -80,6 +86,7 @@ func (r *previewRoom) pack(p awakePreview, m memoryUse) (_ memoryUse, nodes map[
 		return sv.Stopped || sv.Removing || len(sv.FinishedContainers()) > 0 || len(splitRows(r.sr.view, sv).kept) > 0
 	})
 	slices.SortStableFunc(missing, func(a, b fsm.Service) int { return cmp.Compare(len(r.candidates(a, m)), len(r.candidates(b, m))) })
+
 	m.kept, nodes = maps.Clone(m.kept), map[string]string{}
 	volumeNodes := map[string]string{}
 	for _, sv := range missing {
@@ -90,6 +97,7 @@ func (r *previewRoom) pack(p awakePreview, m memoryUse) (_ memoryUse, nodes map[
 				candidates = []string{node}
 			}
 		}
+
 		i := slices.IndexFunc(candidates, func(node string) bool { return m.fit(node, limit, keptRow) == hasCapacity })
 		if i < 0 && len(candidates) > 0 {
 			return m, nil, sv
@@ -101,6 +109,7 @@ func (r *previewRoom) pack(p awakePreview, m memoryUse) (_ memoryUse, nodes map[
 			}
 		}
 	}
+
 	return m, nodes, fsm.Service{}
 }
 
@@ -110,19 +119,23 @@ func (r *previewRoom) victimsFor(p awakePreview, previews []awakePreview, now in
 	if !r.lacks[p.Name] {
 		return nil, ""
 	}
+
 	v, m := r.sr.view, r.memory
 	m.kept = maps.Clone(m.kept)
+
 	idle := slices.DeleteFunc(slices.Clone(previews), func(o awakePreview) bool {
 		if o.Preview.OpenedBackup {
 			return true
 		}
 		return o.Name == p.Name || o.idleTime(now) < 3*v.PreviewSettingsOf(o.Project).UseInterval() || o.isBeingApplied(v, now) || o.isBusy(v, now)
 	})
+
 	for {
 		_, _, short := r.pack(p, m)
 		if short.Name == "" {
 			return victims, ""
 		}
+
 		nodes := r.candidates(short, m)
 		i := slices.IndexFunc(idle, func(o awakePreview) bool {
 			return slices.ContainsFunc(o.rows(v), func(row fsm.Container) bool { return slices.Contains(nodes, targetNode(row)) })
@@ -131,10 +144,12 @@ func (r *previewRoom) victimsFor(p awakePreview, previews []awakePreview, now in
 			return nil, fmt.Sprintf("no room for the %d MiB of %s: the memory is needed by other projects or by previews in use; "+
 				"try later, lower its memory limits, or add memory", short.Spec.Resources.PlacementMemoryMiB(), short.Name)
 		}
+
 		for _, row := range idle[i].rows(v) {
 			sv, _ := v.Service(row.Service)
 			m.kept[targetNode(row)] -= sv.Spec.Resources.PlacementMemoryMiB()
 		}
+
 		victims, idle = append(victims, idle[i]), slices.Delete(idle, i, i+1)
 	}
 }

@@ -47,6 +47,7 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
+
 	wrappedDial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
@@ -54,13 +55,16 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 		}
 		return conn, nil
 	}
+
 	http1 := &http.Transport{
 		DialContext: wrappedDial, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second,
 		DisableCompression: true, MaxResponseHeaderBytes: 64 << 10,
 	}
+
 	http2 := &http.Transport{DialContext: wrappedDial, DisableKeepAlives: true, DisableCompression: true,
 		MaxResponseHeaderBytes: 64 << 10, Protocols: new(http.Protocols)}
 	http2.Protocols.SetUnencryptedHTTP2(true)
+
 	return &prober{wrappedDial, http1, http2}
 }
 
@@ -84,8 +88,10 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	if addr == "" {
 		return &Unhealthy{Reason: "no address to probe", dialFailed: true}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var err error
 	switch s.HealthType() {
 	case fsm.HealthHTTP:
@@ -95,6 +101,7 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	default:
 		err = p.probeTCP(ctx, addr, timeout)
 	}
+
 	var unhealthy *Unhealthy
 	var dial *dialError
 	switch {
@@ -103,6 +110,7 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	case errors.As(err, &dial):
 		return &Unhealthy{Reason: shortReason(err, min(timeout, dialTimeout)), dialFailed: true, Silent: isTimeout(err)}
 	}
+
 	return &Unhealthy{Reason: shortReason(err, timeout), Silent: isTimeout(err)}
 }
 
@@ -114,15 +122,18 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		return err
 	}
 	req.Host = s.Health.Host
+
 	transport := p.http
 	if s.Protocol == fsm.HTTP2 {
 		transport = p.http2
 	}
+
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	switch resp.StatusCode {
 	case http.StatusBadRequest, http.StatusForbidden, http.StatusMisdirectedRequest:
 		host := "Host " + addr
@@ -132,12 +143,14 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		return &Unhealthy{Code: fsm.CauseHostRejected, responded: true,
 			Reason: fmt.Sprintf("GET %s returned %d for %s", withoutQuery(s.Health.Path), resp.StatusCode, host)}
 	}
+
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		return &Unhealthy{
 			Reason: fmt.Sprintf("GET %s returned %d", withoutQuery(s.Health.Path), resp.StatusCode), responded: true,
 			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.UsesDefaultHealthCheck(),
 		}
 	}
+
 	// The status decides. The body is read only so that the connection can be reused.
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxHealthBody))
 	return nil

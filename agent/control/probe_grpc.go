@@ -36,21 +36,25 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	}
 	req.Header.Set("Content-Type", "application/grpc")
 	req.Header.Set("Te", "trailers")
+
 	resp, err := p.http2.RoundTrip(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/grpc") {
 		if resp.StatusCode >= http.StatusInternalServerError {
 			return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned HTTP status %d", resp.StatusCode), responded: true}
 		}
 		return nil
 	}
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHealthBody))
 	if err != nil {
 		return err
 	}
+
 	rawStatus := cmp.Or(resp.Trailer.Get("Grpc-Status"), resp.Header.Get("Grpc-Status"))
 	code, err := strconv.ParseUint(rawStatus, 10, 32)
 	switch code := codes.Code(code); {
@@ -66,6 +70,7 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, reason), ": "),
 			responded: true, quotesResponse: true}
 	}
+
 	status, ok := parseServingStatus(body)
 	if !ok {
 		return &Unhealthy{Reason: "gRPC health check returned a malformed message", responded: true}
@@ -73,6 +78,7 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	if status != "SERVING" {
 		return &Unhealthy{Reason: "gRPC health check returned " + status, responded: true}
 	}
+
 	return nil
 }
 
@@ -82,24 +88,29 @@ func parseServingStatus(body []byte) (_ string, ok bool) {
 	if len(body) < grpcHeaderLen {
 		return "", false
 	}
+
 	status := int32(0)
 	for rest := body[grpcHeaderLen:]; len(rest) > 0; {
 		field, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 {
 			return "", false
 		}
+
 		rest = rest[n:]
 		if n = protowire.ConsumeFieldValue(field, kind, rest); n < 0 {
 			return "", false
 		}
+
 		if field == 1 && kind == protowire.VarintType {
 			value, _ := protowire.ConsumeVarint(rest)
 			status = int32(value)
 		}
 		rest = rest[n:]
 	}
+
 	if status < 0 || int(status) >= len(servingStatus) {
 		return strconv.Itoa(int(status)), true
 	}
+
 	return servingStatus[status], true
 }

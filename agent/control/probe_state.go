@@ -77,8 +77,10 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 		w.next = nextRound
 		return old.WasHealthy && old.Failures > 0
 	}
+
 	w.state = probeState{Probed: true, WasHealthy: old.WasHealthy, Failures: old.Failures + 1, Reason: err.Error(), Held: true}
 	w.heldUntil = now
+
 	unhealthy, _ := err.(*Unhealthy)
 	if unhealthy == nil || !unhealthy.responded {
 		w.heldUntil = now.Add(failureHold)
@@ -89,10 +91,12 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 		w.state.TimedOut = unhealthy.Silent
 		w.state.Responded = unhealthy.responded
 	}
+
 	w.next = nextRound
 	if starting {
 		w.next = now.Add(min(fastProbeInterval, firstProbeInterval+time.Duration(old.Failures)*time.Millisecond))
 	}
+
 	return w.state.WasHealthy && w.state.Failures == 1
 }
 
@@ -105,15 +109,18 @@ func releaseHeldFailures(watches map[rowKey]*rowWatch, now time.Time) {
 		if !w.state.Held || now.Before(w.heldUntil) {
 			continue
 		}
+
 		if results == nil {
 			results, failed = newestResults(watches)
 		}
+
 		finished, _ := slices.BinarySearchFunc(results, w.resultRound, func(o *rowWatch, round uint64) int {
 			if o.resultRound >= round {
 				return -1
 			}
 			return 1
 		})
+
 		w.state.Held = false
 		w.state.MassFailure = w.state.WasHealthy && finished >= minMassFailure && failed[finished]*2 > finished
 		w.state.NeedsOpinion = w.state.NeedsOpinion || w.state.MassFailure

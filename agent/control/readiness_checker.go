@@ -52,10 +52,12 @@ func newReadinessChecker(t *leaderTerm) *readinessChecker {
 func (r *readinessChecker) run(ctx context.Context) error {
 	changed, unsubscribe := r.views.Subscribe()
 	defer unsubscribe()
+
 	// Probes never block on results, which has a slot for each of them.
 	ctx, cancel := context.WithCancel(ctx)
 	defer r.tasks.Wait()
 	defer cancel()
+
 	for {
 		v := r.views.View()
 		next := r.startProbes(ctx, v, time.Now())
@@ -63,6 +65,7 @@ func (r *readinessChecker) run(ctx context.Context) error {
 		if err := r.proposeAll(ctx, append(planReadiness(v, seen), planTrials(v, seen)...)); err != nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -71,6 +74,7 @@ func (r *readinessChecker) run(ctx context.Context) error {
 		case result := <-r.results:
 			r.handleResult(result)
 		}
+
 		for len(r.results) > 0 {
 			r.handleResult(<-r.results)
 		}
@@ -90,9 +94,11 @@ func (r *readinessChecker) startProbes(ctx context.Context, v *fsm.State, now ti
 			w = &checkWatch{revision: revision, probe: probe, next: now}
 		}
 		r.watches[k] = w
+
 		if w.busy || r.inFlight >= maxProbes {
 			continue
 		}
+
 		if !now.Before(w.next) {
 			w.busy, w.next = true, now.Add(r.checkInterval(spec, c.check))
 			r.inFlight++
@@ -102,6 +108,7 @@ func (r *readinessChecker) startProbes(ctx context.Context, v *fsm.State, now ti
 			next = w.next
 		}
 	}
+
 	return next
 }
 

@@ -90,19 +90,23 @@ func (c *Control) runCheck(ctx context.Context, v *fsm.State, row fsm.Container,
 	if p == nil {
 		return fmt.Errorf("%w: service %s has no %q on this node yet", errProbeUnavailable, row.Service, check)
 	}
+
 	timeout, port := checkTimeout(s, p), cmp.Or(p.Port, s.HealthPort())
 	if row.Node != c.cfg.Node && (len(p.Command) > 0 || port != s.ContainerPort) {
 		ctx, cancel := context.WithTimeout(ctx, timeout+commandMargin)
 		defer cancel()
 		return c.cfg.CheckFrom(ctx, row, check)
 	}
+
 	if len(p.Command) > 0 {
 		return c.runCheckCommand(ctx, row, check, p.Command, timeout)
 	}
+
 	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: p.Path, Host: s.Health.Host, Port: port}
 	if p.Path == "" {
 		s.Health.Type = fsm.HealthTCP
 	}
+
 	return c.probePort(ctx, v, row, s, timeout)
 }
 

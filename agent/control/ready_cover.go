@@ -25,6 +25,7 @@ func (s replicaSet) newReadyCover(now int64) readyCover {
 	if !hasChecks(sv) || s.wanted == 0 || s.singleWriter || sv.Spec.HasScope(fsm.ScopeReplica) {
 		return readyCover{}
 	}
+
 	ready := 0
 	standbys := 0
 	warmingUp := false
@@ -39,6 +40,7 @@ func (s replicaSet) newReadyCover(now int64) readyCover {
 			standbys++
 		}
 	}
+
 	fewStandbys := 2*standbys < s.wanted
 	limited := warmingUp || (!s.stopFirst && fewStandbys)
 	return readyCover{service: sv, limited: limited, spare: ready - (s.wanted - standbys)}

@@ -23,23 +23,28 @@ type RebootStep struct {
 func PreviewReboot(v *fsm.State, seen RebootObservation, nodes []string, now int64) (steps []RebootStep, accepted []string) {
 	problems := missingContainers(v)
 	maps.Copy(problems, seen.Impairments)
+
 	for _, node := range nodes {
 		during := *v
 		during.Nodes = slices.Clone(v.Nodes)
 		for i, n := range v.Nodes {
 			during.Nodes[i].Rebooting = n.ID == node
 		}
+
 		step, risks := previewRows(&during, node, now), rebootRisks(v, seen, node)
 		step.Risks = slices.Sorted(maps.Values(risks))
+
 		for _, r := range v.Volumes {
 			if r.Node != node && v.WantedLease(r.Key) > 0 && len(quorumRisk(seen, node)) > 0 {
 				step.Pauses = append(step.Pauses, fmt.Sprintf("the services of volume %s if the quorum is lost for %s: it has if_lost: restore",
 					r.Key, fsm.FormatDuration(v.WantedLease(r.Key)/2)))
 			}
 		}
+
 		steps = append(steps, step)
 		maps.Copy(problems, risks)
 	}
+
 	return steps, slices.Sorted(maps.Keys(problems))
 }
 
@@ -62,12 +67,14 @@ func previewRows(v *fsm.State, node string, now int64) RebootStep {
 				step.Moves = append(step.Moves, name)
 			}
 		}
+
 		if len(stays) > 0 && len(stays) == len(rows) {
 			step.Pauses = append(step.Pauses, fmt.Sprintf("%s until %s is back: %s", sv.Name, node, reason))
 		} else {
 			step.Stops = append(step.Stops, stays...)
 		}
 	}
+
 	return step
 }
 
@@ -121,6 +128,7 @@ func missingContainers(v *fsm.State) map[string]string {
 		if len(rows) == 0 && v.AwaitsTask(sv) { // its before command may be waiting for the reboot
 			continue
 		}
+
 		wanted, replicated := splitRows(v, sv).wanted, v.Replicated(sv.Spec)
 		healthy := len(slices.DeleteFunc(slices.Clone(rows), func(row fsm.Container) bool { return v.ReplicaDown(sv, row.Number) != "" }))
 		for n := 1; n <= wanted; n++ {
@@ -132,6 +140,7 @@ func missingContainers(v *fsm.State) map[string]string {
 			}
 		}
 	}
+
 	return missing
 }
 

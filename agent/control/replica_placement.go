@@ -127,12 +127,14 @@ func emptyReplicaObstacle(v *fsm.State, sv fsm.Service, r fsm.VolumeRecord) stri
 			peers++
 		}
 	}
+
 	switch {
 	case peers == 0:
 		return "no other replica has data"
 	case NodeForEmptyReplica(v, r) == "":
 		return noRoomReason(v, sv.Spec)
 	}
+
 	return ""
 }
 

@@ -15,6 +15,7 @@ func (s replicaSet) stopObstacle(v *fsm.State, row fsm.Container, now int64) str
 	if !s.replicated || hasStaleVolume(v, row) {
 		return ""
 	}
+
 	// Replicas that are still starting, or cannot start, may need each other to become healthy, so
 	// they change together.
 	if !row.Status {
@@ -24,11 +25,13 @@ func (s replicaSet) stopObstacle(v *fsm.State, row fsm.Container, now int64) str
 			return ""
 		}
 	}
+
 	// A build that has never worked would otherwise block its own rollback or fix.
 	if v.ReplicaFault(s.service, row.Number) != "" && !s.service.BuildWasGood(row.Build) && s.renewing+s.starting == 0 &&
 		row.Build != s.service.Newest().Build {
 		return ""
 	}
+
 	return v.ReplicaOut(s.service, row.Number)
 }
 

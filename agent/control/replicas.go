@@ -78,12 +78,14 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	if sv.Removing || sv.Stopped {
 		s.wanted = 0
 	}
+
 	for _, f := range sv.FinishedContainers() {
 		s.highestNumber, s.usedNumbers[f.Number] = max(s.highestNumber, f.Number), true
 		if s.wanted > 0 {
 			s.wanted, s.finished = s.wanted-1, s.finished+1
 		}
 	}
+
 	soleRowStopsFirst := sv.Spec.Rollout.Order == fsm.StopFirst && s.wanted == 1 && !s.replicated
 	var rows []fsm.Container
 	for _, row := range v.Rows(sv.Name) {
@@ -96,11 +98,13 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 			s.runStopping = true
 		}
 	}
+
 	// Scaling down must not leave only finished containers, if that stops one that still serves.
 	if s.wanted == 0 && s.finished > 0 && len(sv.FinishedContainers()) < sv.Spec.Scale.Max &&
 		slices.ContainsFunc(rows, func(row fsm.Container) bool { return row.Build == sv.Newest().Build }) {
 		s.wanted = 1
 	}
+
 	n := s.sortRows(v, rows)
 	s.kept = rows[:n]
 	s.extra = rows[n:]
@@ -126,6 +130,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 	}
 	s.awaitsImage = len(rows) == 0 && s.pull.waitReason != "" && !s.pull.failed
 	s.blocked, s.readyCover = s.blockedRows(v, now), s.newReadyCover(now)
+
 	newest := sv.Newest().Build
 	_, awaitsData := v.RequiredVolume(sv.Spec)
 	needsReplacement := func(row fsm.Container) bool {
@@ -133,6 +138,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		if isDown(n.Status) && (awaitsData || awaitsNodeReason(v, sv, row) != "") { // it cannot start without its data
 			return false
 		}
+
 		canUpdate := row.Build != newest && s.pull.waitReason == ""
 		if canUpdate || hasStaleVolume(v, row) || moves.rebalance.matches(row) {
 			return true
@@ -142,9 +148,11 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		}
 		return mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
+
 	s.proven = slices.ContainsFunc(rows, func(row fsm.Container) bool {
 		return row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)
 	})
+
 	for _, row := range s.kept {
 		if !row.Status || row.Silent != 0 || row.Desired != fsm.Running {
 			s.notServing++
@@ -153,6 +161,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 			s.renewing++
 			continue
 		}
+
 		if v.Degraded(row) && canReplaceUnstopped(v, sv, row) {
 			s.degraded++
 		}
@@ -164,23 +173,28 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		if !row.Status && !needsReplacement(row) && !s.mayRecover(row, now) {
 			s.givenUp++
 		}
+
 		if row.Proven || row.Status {
 			continue
 		}
+
 		s.unproven++
 		if !needsReplacement(row) && s.mayRecover(row, now) {
 			s.starting++
 		}
 	}
+
 	for _, row := range s.extra {
 		if row.NextNode == "" && !needsReplacement(row) && !s.stopFirst {
 			s.standIns = append(s.standIns, row)
 		}
 	}
+
 	slices.SortStableFunc(s.outdated, func(a, b fsm.Container) int { return cmp.Or(compareBool(a.Status, b.Status), byPort(a, b)) })
 	if s.replicated {
 		sortReplicas(v, sv, s.outdated)
 	}
+
 	return s
 }
 

@@ -23,6 +23,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 	if len(v.Nodes) > 0 {
 		cfg.Node = v.Nodes[0].ID
 	}
+
 	reports := sampleReports(v)
 	observations := map[string]nodeObservation{}
 	members := make([]Voter, 0, len(v.Nodes))
@@ -32,6 +33,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 			For: time.Hour, APIResponds: alive}
 		members = append(members, Voter{ID: n.ID, Addr: n.RaftAddr, Voter: true})
 	}
+
 	h := newHealthChecker(&leaderTerm{Control: &Control{cfg: cfg}})
 	return []Pass{
 		{"health", func() []Action { return h.samplePass(v, now, unresponsive) }},

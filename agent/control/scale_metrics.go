@@ -26,6 +26,7 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 	mean := func(sum uint64) string {
 		return strconv.FormatFloat(math.Round(float64(sum)/window*100)/100, 'f', -1, 64)
 	}
+
 	defaultsToRequests := sc.InFlight == 0 && sc.CPU == 0
 	if sc.RequestsPerContainer > 0 || defaultsToRequests {
 		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Count }, uint64(max(1, sc.RequestsPerContainer)), "requests",
@@ -39,6 +40,7 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 		each := float64(sc.CPU) / 100 * sp.Resources.ScalingCPUs() * window
 		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Worked }, uint64(max(1, each)), "CPUs in use", mean})
 	}
+
 	return all
 }
 

@@ -39,14 +39,17 @@ func newScheduler(v *fsm.State) *scheduler {
 		zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: v.UnavailablePorts(), nextFreePort: map[int]int{},
 		portOwners: v.PortOwners(), reserved: map[nodeService][]int{},
 	}
+
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
 			sr.rowsOnNode[n.ID] = 0
 		}
 	}
+
 	for _, n := range v.Nodes {
 		sr.zone[n.ID] = n.Zone()
 	}
+
 	sr.memory = newMemoryUse(v)
 	for _, sv := range v.Services {
 		sr.maxPerNode[sv.Name] = v.NodeLimit(sv.Spec)
@@ -59,6 +62,7 @@ func newScheduler(v *fsm.State) *scheduler {
 			}
 		}
 	}
+
 	for _, c := range v.Containers {
 		if _, isSchedulable := sr.rowsOnNode[targetNode(c)]; isSchedulable {
 			sr.rowsOnNode[targetNode(c)]++
@@ -67,6 +71,7 @@ func newScheduler(v *fsm.State) *scheduler {
 		}
 		sr.highestPort = max(sr.highestPort, c.Port, c.NextPort)
 	}
+
 	return sr
 }
 

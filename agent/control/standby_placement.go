@@ -25,6 +25,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 	if shutsDown(from) || shutsDown(b.Standby.Node) {
 		return ""
 	}
+
 	candidates := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool {
 		return n.Status == fsm.NodeLeft || v.SameLocation(from, n.ID)
 	})
@@ -34,6 +35,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 		}
 		return from
 	}
+
 	if i := slices.IndexFunc(candidates, func(n fsm.Node) bool { return n.ID == b.Standby.Node }); i >= 0 && !b.Requested {
 		_, volume, _ := v.BackupOwner(group[0])
 		patience := min(standbyNodePatience, volume.Backup.Interval())
@@ -41,11 +43,14 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 			return ""
 		}
 	}
+
 	if candidates = slices.DeleteFunc(candidates, func(n fsm.Node) bool { return !nodeRunning(n) || shutsDown(n.ID) }); len(candidates) == 0 {
 		return ""
 	}
+
 	source, _ := v.Node(from)
 	users, copies := standbyUsers(v, group), standbyCounts(v)
+
 	// Each entry is a reason to avoid a node, the most important first.
 	drawbacks := func(n fsm.Node) []bool {
 		return []bool{
@@ -58,6 +63,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 			hasOtherReplica(v, group, n.ID),
 		}
 	}
+
 	return slices.MinFunc(candidates, func(x, y fsm.Node) int {
 		return cmp.Or(slices.CompareFunc(drawbacks(x), drawbacks(y), compareBool), cmp.Compare(copies[x.ID], copies[y.ID]), cmp.Compare(x.ID, y.ID))
 	}).ID

@@ -25,6 +25,7 @@ func (c *Control) Run(ctx context.Context, leadership <-chan bool) error {
 	defer c.prober.close()
 	stop := func() {}
 	defer func() { stop() }()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -61,6 +62,7 @@ func (c *Control) startLeading(ctx context.Context) (stop func()) {
 func (c *Control) lead(ctx context.Context) {
 	c.metrics.leading.Set(1)
 	defer c.metrics.leading.Set(0)
+
 	log := c.cfg.Logger
 	for retries := 0; ; retries++ {
 		log.Info("became leader")
@@ -69,18 +71,22 @@ func (c *Control) lead(ctx context.Context) {
 		if time.Since(startedAt) > maxTermRetry {
 			retries = 0 // the term was stable for a while
 		}
+
 		if ctx.Err() != nil {
 			log.Info("no longer leader", "reason", context.Cause(ctx))
 			return
 		}
+
 		c.metrics.failed.Inc()
 		log.Error("control loop failed, transferring leadership", "reason", err)
+
 		transferCtx, cancel := context.WithTimeout(ctx, transferTimeout)
 		err = c.voters.Transfer(transferCtx, "")
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			log.Error("failed to transfer leadership, retrying as leader", "reason", err)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -180,11 +186,13 @@ func runLoop(ctx context.Context, l leaderLoop) (err error) {
 func (t *leaderTerm) runPasses(ctx context.Context, kick func() <-chan struct{}, pass func(context.Context) (time.Duration, error)) error {
 	changed, unsubscribe := t.views.Subscribe()
 	defer unsubscribe()
+
 	for {
 		wait, err := pass(ctx)
 		if err != nil {
 			return err
 		}
+
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():

@@ -30,6 +30,7 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 	if !ok {
 		return "", false
 	}
+
 	owner = cmp.Or(owner, s.near)
 	service := s.spec.Name
 	full := func(at nodeService) bool { return !s.standIn && sr.isFullFor(at, s.number) }
@@ -39,23 +40,27 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 		}
 		return owner != "" && !sr.view.SameLocation(owner, at.node)
 	}, service, s.role())
+
 	// Data takes precedence over labels and drains: the container runs there until the data has
 	// moved.
 	if n, _ := sr.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && sr.mayRunWithData(s, n, full(nodeService{owner, service})) {
 		node, ok = owner, true
 		sr.serviceRows[nodeService{owner, service}]++
 	}
+
 	if ok {
 		sr.releaseReservation(service, s.number)
 	}
 	if ok && s.standIn {
 		sr.standIns[nodeService{node, service}]++
 	}
+
 	for _, v := range s.spec.Volumes {
 		if scope := sr.view.ScopeOf(v); ok && (scope == fsm.ScopeCluster || scope == fsm.ScopeReplica) {
 			sr.claimed[v.Key(s.number)] = node
 		}
 	}
+
 	return node, ok
 }
 
@@ -65,6 +70,7 @@ func (sr *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bo
 	if volumeObstacle(sr.view, spec, number) != "" {
 		return "", false
 	}
+
 	var unowned []string
 	for _, v := range spec.Volumes {
 		key := v.Key(number)
@@ -80,6 +86,7 @@ func (sr *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bo
 			owner = node
 		}
 	}
+
 	// A new volume goes to the node of any volume that another container mounts together with it.
 	for _, key := range unowned {
 		for _, r := range sr.view.VolumeGroup(key) {
@@ -88,6 +95,7 @@ func (sr *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bo
 			}
 		}
 	}
+
 	return owner, true
 }
 
@@ -115,9 +123,11 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 			return fmt.Sprintf("volume %s is on %s and volume %s on %s; one has to move first", first.Key, first.Node, r.Key, r.Node)
 		}
 	}
+
 	if len(spec.Volumes) == 0 {
 		return "" // this is called for each row, and the rest reads every service
 	}
+
 	// A renamed service must not start while its predecessor is still running.
 	for _, sv := range v.Services {
 		mayBePredecessor := sv.Removing && sv.Name != spec.Name
@@ -125,12 +135,14 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 		if !mustNotOverlap {
 			continue
 		}
+
 		for _, x := range spec.Volumes {
 			if v.ScopeOf(x) != fsm.ScopeNode && stillMounts(v, sv, x.Name, x.Key(number)) {
 				return fmt.Sprintf("service %s, which is being deleted, still uses volume %s", sv.Name, x.Key(number))
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -167,6 +179,7 @@ func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'",
 			r.Key, joinNames(nodes))
 	}
+
 	return fmt.Sprintf("no node has the data of volume %s: join the node that has it, run 'orchctl volume restore %[1]s' or 'orchctl volume import %[1]s', "+
 		"or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
 }
@@ -204,18 +217,22 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		}
 		return records[0].Key
 	}
+
 	n, _ := v.Node(row.Node)
 	if n.AbandonData || row.StandIn {
 		return ""
 	}
+
 	if volume, required := v.RequiredVolume(sv.Spec); required {
 		if _, mounted := sv.SpecOf(row).Volume(volume); mounted {
 			return volume
 		}
 	}
+
 	if v.AtLevel() < fsm.VolumeLevel { // below this level the user cannot override the pinning
 		return ""
 	}
+
 	for _, x := range sv.Spec.Volumes {
 		_, mounted := sv.SpecOf(row).Volume(x.Name)
 		hasUnscopedData := mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin
@@ -223,6 +240,7 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 			return x.Name
 		}
 	}
+
 	return ""
 }
 
@@ -264,6 +282,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 	default:
 		nodes = v.DataLocations(volume)
 	}
+
 	_, required := v.RequiredVolume(sv.Spec)
 	lost := ""
 	nodes = slices.DeleteFunc(nodes, func(id string) bool {
@@ -280,6 +299,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 		reason = fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec",
 			lost, volume)
 	}
+
 	return nodes, reason
 }
 
@@ -336,5 +356,6 @@ func awaitsNodeReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec",
 			row.Node, volume)
 	}
+
 	return ""
 }
