@@ -68,6 +68,7 @@ func (s *State) AliasOwner(from Spec, name string) string {
 	if _, separated := from.Separated.Services[name]; separated || isOwnService {
 		return ""
 	}
+
 	var own *Service
 	var foreign []string
 	for i := range s.Services {
@@ -82,12 +83,14 @@ func (s *State) AliasOwner(from Spec, name string) string {
 			own = sv
 		}
 	}
+
 	switch {
 	case own != nil:
 		return own.Name
 	case isService || len(foreign) != 1 || strings.Contains(name, "."):
 		return ""
 	}
+
 	return foreign[0]
 }
 
@@ -97,12 +100,14 @@ func (s *State) checkAliasClashes(spec Spec) error {
 	if s.AtLevel() < ComposeLevel {
 		return nil
 	}
+
 	names := spec.OwnNames()
 	for i := range s.Services {
 		other := &s.Services[i]
 		if other.Name == spec.Name || other.Removing || other.Spec.Project != spec.Project {
 			continue
 		}
+
 		for _, name := range other.Spec.OwnNames() {
 			switch ours, theirs := slices.Contains(spec.Aliases, name), slices.Contains(other.Spec.Aliases, name); {
 			case ours && theirs:
@@ -117,6 +122,7 @@ func (s *State) checkAliasClashes(spec Spec) error {
 			}
 		}
 	}
+
 	return nil
 }
 

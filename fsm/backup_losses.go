@@ -16,6 +16,7 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 		}
 	}
 	slices.Sort(names)
+
 	add := func(format string, args ...any) { losses = append(losses, fmt.Sprintf(format, args...)) }
 	for _, name := range slices.Compact(names) {
 		_, was, had := s.BackupOwner(name)
@@ -26,11 +27,13 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 		if !has {
 			continue
 		}
+
 		if keep := s.currentRetention(name); now.Backup.Keep.keepsLess(keep) {
 			add("keep of volume %s goes from %s to %s, so its backups beyond that are deleted", name, keep, cmp.Or(now.Backup.Keep, defaultRetention))
 		} else if keep == "" && s.AtLevel() >= ProjectLevel && s.hasStoredBackup(name) { // an earlier release did not record its keep
 			add("volume %s has earlier backups, and those beyond keep %s are deleted", name, cmp.Or(now.Backup.Keep, defaultRetention))
 		}
+
 		if had && was.Backup.Method() != StandbyDump && now.Backup.Method() == StandbyDump {
 			add("the standby copy of volume %s is deleted after the first dump, which you have to load yourself to restore it", name)
 		}
@@ -38,6 +41,7 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 			add("volume %s is no longer restored automatically if its node is lost", name)
 		}
 	}
+
 	return losses
 }
 

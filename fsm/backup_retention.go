@@ -57,9 +57,11 @@ func (r Retention) Expired(times []time.Time) (expired []int) {
 	if err != nil {
 		return nil
 	}
+
 	for i := 1; i < len(times); i++ {
 		age, newer := times[0].Sub(times[i]), times[i-1]
 		lastOf := func(period time.Duration) bool { return !times[i].Truncate(period).Equal(newer.Truncate(period)) }
+
 		var keep bool
 		switch {
 		case count > 0:
@@ -77,5 +79,6 @@ func (r Retention) Expired(times []time.Time) (expired []int) {
 			expired = append(expired, i)
 		}
 	}
+
 	return expired
 }

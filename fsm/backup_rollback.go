@@ -16,15 +16,18 @@ func (s *State) WithCurrentBackups(earlier Spec) Spec {
 	if s.AtLevel() < ProjectLevel || len(earlier.Volumes) == 0 {
 		return earlier
 	}
+
 	sv, _ := s.Service(earlier.Name)
 	if slices.ContainsFunc(earlier.Volumes, func(v Volume) bool { _, _, declared := s.BackupOwner(v.Name); return declared }) {
 		earlier = s.withCurrentScopes(sv.Spec, earlier)
 	}
+
 	kept, adopted := earlier.withoutBackups(), map[string]bool{}
 	for i, v := range earlier.Volumes {
 		if v.perNode() {
 			continue
 		}
+
 		source := s.backupSource(sv, earlier, v.Name)
 		now, _ := source.Volume(v.Name)
 		if v.restores() || now.restores() {
@@ -33,16 +36,20 @@ func (s *State) WithCurrentBackups(earlier Spec) Spec {
 				kept.Volumes[i].IfLost = ""
 			}
 		}
+
 		if now.Backup == nil {
 			continue
 		}
+
 		backup := *now.Backup
 		if _, _, declared := s.BackupOwner(v.Name); !declared && backup.Keep.keepsLess(s.currentRetention(v.Name)) {
 			backup.Keep = s.currentRetention(v.Name)
 		}
+
 		backup.Dump, backup.Verify = kept.adoptSecrets(source, backup.Dump, adopted), kept.adoptSecrets(source, backup.Verify, adopted)
 		kept.Volumes[i].Backup = &backup
 	}
+
 	kept.alignBackups(sv.Spec)
 	return kept
 }

@@ -38,6 +38,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 	if !declared {
 		return nil
 	}
+
 	r, _ := s.BackupRecord(key)
 	interval := v.Backup.Interval()
 	since := sv.declaredSince(v.Name, func(Backup) bool { return true })
@@ -76,6 +77,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 		verified := BackupStage{Name: StageVerification, Last: read.Passed, Failure: read.Damage, Overdue: damaged}
 		stages = append(stages, verified)
 	}
+
 	return stages
 }
 

@@ -29,6 +29,7 @@ func (s Spec) checkBackups(check func(ok bool, key string, value any, want strin
 		if first, _ := s.Volume(v.Name); !reflect.DeepEqual(first.Backup, v.Backup) && v.Backup != nil {
 			check(false, key+".backup", "", fmt.Sprintf("volume %s is listed twice: declare its backup in the first entry", v.Name))
 		}
+
 		if v.Backup != nil {
 			check(!v.perNode(), key+".backup", "",
 				fmt.Sprintf("a volume with %s has a directory on each node and cannot be backed up: use scope: cluster or scope: replica", v.declaration()))
@@ -37,9 +38,11 @@ func (s Spec) checkBackups(check func(ok bool, key string, value any, want strin
 			check(copiesFiles || v.Backup.Checkpoint != CheckpointRequired, key+".backup.checkpoint", `"required"`,
 				`"auto" or "off", because a volume with dump or scope: replica can have no checkpoint`)
 		}
+
 		for _, other := range firstOfKind {
 			checkMountedTogether(key, v, other, check)
 		}
+
 		if !slices.ContainsFunc(firstOfKind, v.hasSameRules) {
 			firstOfKind = append(firstOfKind, v)
 		}
@@ -107,6 +110,7 @@ func (s *State) conflictWithBackups(spec Spec, v Volume) error {
 	if unscoped && !spec.impliesCluster(v) {
 		return unscopedBackupError(v)
 	}
+
 	old, _ := s.Service(spec.Name)
 	_, had := old.Spec.Volume(v.Name)
 	for _, sv := range s.Services {
@@ -114,6 +118,7 @@ func (s *State) conflictWithBackups(spec Spec, v Volume) error {
 		if !uses || sv.Name == spec.Name || sv.Removing {
 			continue
 		}
+
 		sameProject := spec.Project != "" && spec.Project == sv.Spec.Project
 		switch {
 		case unscoped && !sv.Spec.impliesCluster(theirs):
@@ -136,6 +141,7 @@ func (s *State) conflictWithBackups(spec Spec, v Volume) error {
 			}
 		}
 	}
+
 	return nil
 }
 

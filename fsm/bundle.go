@@ -27,6 +27,7 @@ func IsBundleDigest(digest string) bool { return bundleDigestRE.MatchString(dige
 // checkBundles validates the bundles of a spec.
 func (s Spec) checkBundles(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Bundles) <= maxBundles, "bundles", len(s.Bundles), fmt.Sprintf("at most %d entries", maxBundles))
+
 	used := slices.Clone(s.Tmpfs)
 	for _, v := range s.Volumes {
 		used = append(used, path.Clean(v.Target))
@@ -37,6 +38,7 @@ func (s Spec) checkBundles(check func(ok bool, key string, value any, want strin
 	for _, m := range s.Mounts {
 		used = append(used, m.Target)
 	}
+
 	for i, b := range s.Bundles[:min(len(s.Bundles), maxBundles)] {
 		key := fmt.Sprintf("bundles[%d]", i)
 		absolute := path.IsAbs(b.Target) && path.Clean(b.Target) == b.Target && b.Target != "/" && !strings.ContainsAny(b.Target, ":\x00")

@@ -132,12 +132,14 @@ func ParseCause(source, text string) Cause {
 	if text == "" {
 		return Cause{}
 	}
+
 	c := Cause{Code: CauseOther}
 	is := func(code CauseCode, matches bool) {
 		if matches && c.Code == CauseOther {
 			c.Code = code
 		}
 	}
+
 	name, _, _ := strings.Cut(text, ": ")
 	interrupted := strings.HasSuffix(text, " during the copy") || strings.HasSuffix(text, " is being restored")
 	switch source {
@@ -193,5 +195,6 @@ func ParseCause(source, text string) Cause {
 	case TextOfPlanNote:
 		is(CauseImageMissing, strings.HasSuffix(text, " where it was built"))
 	}
+
 	return c
 }

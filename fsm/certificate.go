@@ -133,6 +133,7 @@ func (d *draft) editCertificate(names []string) (*Certificate, error) {
 			return nil, fmt.Errorf("%w: invalid certificate names %q", ErrOutOfRange, names)
 		}
 	}
+
 	i, exists := findCertificate(d.Certificates, names)
 	switch {
 	case len(names) == 0 || len(names) > MaxHosts:
@@ -144,6 +145,7 @@ func (d *draft) editCertificate(names []string) (*Certificate, error) {
 	default:
 		d.Certificates = slices.Insert(slices.Clone(d.Certificates), i, Certificate{Names: names, Since: d.Stamp})
 	}
+
 	d.Changed = d.index
 	return &d.Certificates[i], nil
 }

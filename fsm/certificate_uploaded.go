@@ -41,6 +41,7 @@ func (s *State) ACMENames(now int64) []string {
 			}
 		}
 	}
+
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
 		if covered[name] || covered[wildcardFor(name)] {

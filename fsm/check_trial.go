@@ -88,10 +88,12 @@ func (d *draft) beginTrial(sv Service, next Revision) *CheckTrial {
 	if d.AtLevel() < DeploymentLevel || next.Spec.RunOnce {
 		return nil
 	}
+
 	d.clearTrialFailures(sv.Name)
 	if !sv.BuildWasGood(next.Build) && !slices.ContainsFunc(d.rows(sv.Name), isHealthy) {
 		return newBuildTrial(sv, next)
 	}
+
 	anyRow := Container{Build: next.Build}
 	previous, inForce := sv.RevisionOf(anyRow), sv.SpecOf(anyRow)
 	t := CheckTrial{Health: inForce.Health, RolloutCheck: inForce.Rollout.Check, Ready: inForce.Ready}
@@ -106,6 +108,7 @@ func (d *draft) beginTrial(sv Service, next Revision) *CheckTrial {
 	if t.HealthChangedBy == 0 && !t.ReadyPending {
 		return nil
 	}
+
 	return &t
 }
 

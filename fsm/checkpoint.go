@@ -116,6 +116,7 @@ func (s *State) CheckpointStatus(h ProjectHistory, id uint64, now int64) Checkpo
 		removedBeforeUpload := v.Backup == "" && (!member || hasLeft) // its node had the only copy
 		return v.Lost || removedBeforeUpload
 	})
+
 	pastRetention := now-c.At >= c.Retention().Milliseconds()
 	switch {
 	case !kept || (pastRetention && !h.Needs(id)):
@@ -129,6 +130,7 @@ func (s *State) CheckpointStatus(h ProjectHistory, id uint64, now int64) Checkpo
 	case c.has(func(v CheckpointVolume) bool { return v.Backup == "" }):
 		return CheckpointUploading
 	}
+
 	return CheckpointStored
 }
 

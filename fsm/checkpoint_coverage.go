@@ -83,6 +83,7 @@ func (s *State) deployedVolumes(project string, d Deployment) map[string]Volume 
 			volumes[record.Name()] = Volume{Name: record.Name()}
 		}
 	}
+
 	for _, entry := range d.Services {
 		sv, _ := s.Service(entry.Name)
 		r, kept := sv.keptRevision(entry.Revision)
@@ -90,12 +91,14 @@ func (s *State) deployedVolumes(project string, d Deployment) map[string]Volume 
 		if !kept && !recorded && s.AtLevel() >= IntegrityLevel && s.hasService(project, entry.Name) {
 			r = sv.Newest() // it is all that is known
 		}
+
 		for _, v := range r.Spec.Volumes {
 			if s.ScopeOf(v) != ScopeNode {
 				volumes[v.Name] = v
 			}
 		}
 	}
+
 	return volumes
 }
 

@@ -26,6 +26,7 @@ func (s *State) ownershipObstacle(project, volume string) string {
 	record, recorded := s.Volume(volume)
 	isOneDirectory := recorded && record.Name() == volume
 	isShared := func(r VolumeRecord) bool { return !slices.Equal(s.VolumeProjects(r.Name()), []string{project}) }
+
 	if s.IsPreview(project) {
 		return "previews have no checkpoints"
 	}
@@ -38,6 +39,7 @@ func (s *State) ownershipObstacle(project, volume string) string {
 		}
 		return ""
 	}
+
 	isReplica := func(r VolumeRecord) bool { return keyCovers(volume, r.Key) && r.Scope() == ScopeReplica }
 	pausesOthers := func(r VolumeRecord) bool { return s.backsUpFiles(r.Key) && isShared(r) }
 	switch {
@@ -50,6 +52,7 @@ func (s *State) ownershipObstacle(project, volume string) string {
 	case slices.ContainsFunc(s.VolumeGroup(volume), pausesOthers):
 		return "it is copied together with a volume that another project, or a service without one, owns or mounts"
 	}
+
 	return ""
 }
 

@@ -42,16 +42,19 @@ func (c LockProject) apply(d *draft) (any, error) {
 	if c.ID == "" || len(c.Project)+len(c.ID) > MaxReason {
 		return nil, fmt.Errorf("%w: id: expected a short random text, got %q", ErrOutOfRange, truncate(c.ID))
 	}
+
 	atLimit := len(d.ApplyLocks) >= maxApplyLocks
 	locks := slices.DeleteFunc(slices.Clone(d.ApplyLocks), func(l ApplyLock) bool {
 		expired := l.Expires <= d.Stamp
 		longExpired := l.Expires+keepExpiredLock.Milliseconds() <= d.Stamp
 		return longExpired || (expired && atLimit)
 	})
+
 	i, found := slices.BinarySearchFunc(locks, c.Project, func(l ApplyLock, project string) int { return strings.Compare(l.Project, project) })
 	if !found {
 		locks = slices.Insert(locks, i, ApplyLock{})
 	}
+
 	l := locks[i]
 	switch {
 	case l.ID == c.ID:
@@ -66,6 +69,7 @@ func (c LockProject) apply(d *draft) (any, error) {
 	default:
 		locks[i] = ApplyLock{Project: c.Project, ID: c.ID, By: d.by, Since: d.Stamp}
 	}
+
 	locks[i].Expires, d.ApplyLocks = d.Stamp+ApplyLockTTL.Milliseconds(), locks
 	return nil, nil
 }

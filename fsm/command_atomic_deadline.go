@@ -44,13 +44,16 @@ func (d *draft) renewDeadline(project string, wait Duration) {
 	if to := d.withoutRemovedServices(project, h.beforeAtomicAttempts()); len(to.Services) == 0 {
 		return
 	}
+
 	deadline := d.Stamp + time.Duration(wait).Milliseconds()
 	if deadline == last.Deadline {
 		return
 	}
+
 	deployment := d.editLatest(project)
 	deployment.Request.Wait = wait
 	deployment.Deadline = deadline
+
 	user, _ := d.Trust.User(d.by)
 	deployment.DeadlineScope = cmp.Or(user.Projects, last.DeadlineScope)
 	deployment.Reason = "" // that of a refused rollback
@@ -78,10 +81,12 @@ func (c FinishAtomic) apply(d *draft) (any, error) {
 	if last.Number != c.Base || !d.AtomicDue(c.Project, d.Stamp) {
 		return nil, fmt.Errorf("%w: deployment %d of project %s is not due", ErrStale, c.Base, c.Project)
 	}
+
 	d.editLatest(c.Project).Deadline = 0
 	if last.isRolledOut() {
 		return nil, nil
 	}
+
 	kind := EventAtomicRolledBack
 	reason := last.atomicFailure()
 	if err := c.rollBack(d, reason); err != nil {
@@ -89,6 +94,7 @@ func (c FinishAtomic) apply(d *draft) (any, error) {
 		reason = fmt.Sprintf("%s, and --atomic could not roll back: %v", reason, err)
 		d.editLatest(c.Project).Reason = d.truncateReason(reason)
 	}
+
 	reason = fmt.Sprintf("deployment %d of project %s: %s", c.Base, c.Project, reason)
 	d.addCausedEvent(Event{Kind: kind, Project: c.Project}, CauseOther, reason)
 	return nil, nil

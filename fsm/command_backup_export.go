@@ -37,20 +37,24 @@ func (c ReportExport) apply(d *draft) (any, error) {
 	if d.BackupRepository == nil || d.BackupRepository.ID != c.Repository {
 		return nil, fmt.Errorf("%w: the backup repository was replaced", ErrStale)
 	}
+
 	e := &d.Export
 	if c.Index <= e.Index { // a repetition, or the report of an earlier leader
 		return nil, nil
 	}
+
 	e.Index, d.Changed = c.Index, d.index
 	if c.ID != "" {
 		e.ID = truncate(c.ID)
 		e.At = c.At
 		e.Digest = truncate(c.Digest)
 	}
+
 	if c.Error == "" {
 		e.Failure = BackupFailure{}
 		return nil, nil
 	}
+
 	if e.Failure.Count == 0 {
 		d.addCausedEvent(Event{Kind: "backup-failed", Node: c.Node}, CauseOther, "the export: "+c.Error)
 	}

@@ -44,6 +44,7 @@ func (r ReportBackup) apply(d *draft) (any, error) {
 			h.Keep = d.currentRetention(v.Name)
 		}
 	}
+
 	return nil, nil
 }
 

@@ -107,6 +107,7 @@ func (c EndReadBack) apply(d *draft) (any, error) {
 	if run.ID == 0 || run.ID != c.Run || run.Node != c.Node {
 		return nil, fmt.Errorf("%w: %.80q has no read-back %d on %.80s", ErrStale, c.Key, c.Run, c.Node)
 	}
+
 	sv, _, _ := d.BackupOwner(c.Key)
 	addEvent := func(kind string) {
 		event := Event{Kind: kind, Service: sv.Name, Node: c.Node}
@@ -115,6 +116,7 @@ func (c EndReadBack) apply(d *draft) (any, error) {
 		}
 		d.addCausedEvent(event, CauseOther, c.Key+": "+c.Reason)
 	}
+
 	state := d.editReadBack(c.Key)
 	state.Run = ReadBackRun{}
 	if c.Result == ReadBackCanceled {
@@ -122,6 +124,7 @@ func (c EndReadBack) apply(d *draft) (any, error) {
 		addEvent("verify-canceled")
 		return nil, nil
 	}
+
 	state.Ended = run.ID
 	switch {
 	case c.Result == ReadBackDamaged:
@@ -136,9 +139,11 @@ func (c EndReadBack) apply(d *draft) (any, error) {
 		state.Unread = BackupFailure{At: d.Stamp, Count: state.Unread.Count + 1, Reason: truncate(c.Reason)}
 		return nil, nil
 	}
+
 	state.Unread = BackupFailure{}
 	if state.Suspect == run.Suspect {
 		state.Suspect = ""
 	}
+
 	return nil, nil
 }

@@ -23,6 +23,7 @@ func (c SetBackupRepository) apply(d *draft) (any, error) {
 	if d.BackupRepository != nil {
 		old = *d.BackupRepository
 	}
+
 	r := c.Repository
 	switch {
 	case r.ID == "" || len(r.ID) > maxResticID || r.Location == "" || r.Password == "":
@@ -32,6 +33,7 @@ func (c SetBackupRepository) apply(d *draft) (any, error) {
 	case c.Replaces != old:
 		return nil, fmt.Errorf("%w: the backup repository", ErrStale)
 	}
+
 	d.BackupRepository, d.Changed = &c.Repository, d.index
 	if c.Repository.ID != old.ID { // it has none of the recorded backups
 		d.Backups = slices.Clone(d.Backups)
@@ -39,12 +41,15 @@ func (c SetBackupRepository) apply(d *draft) (any, error) {
 			d.Backups[i].History = BackupHistory{Series: d.Backups[i].History.Series}
 		}
 	}
+
 	if c.Repository.ID != old.ID || !c.Repository.Export {
 		d.Export = ExportRecord{}
 	}
+
 	old.PasswordPending = c.Repository.PasswordPending // a change of this alone gets no event
 	if old != c.Repository {
 		d.addEvent("backup-repository-set", "", 0, "", c.Repository.Location)
 	}
+
 	return nil, nil
 }

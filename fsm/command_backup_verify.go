@@ -81,9 +81,11 @@ func (c EndVerification) apply(d *draft) (any, error) {
 	if run.ID == 0 || run.ID != c.Run || run.Node != c.Node {
 		return nil, fmt.Errorf("%w: volume %.80s has no verification %d on %.80s", ErrStale, c.Key, c.Run, c.Node)
 	}
+
 	sv, _, _ := d.BackupOwner(c.Key)
 	state := &d.editBackup(c.Key).Verification
 	state.Run = VerificationRun{}
+
 	switch {
 	case c.Canceled:
 		state.Requested = sv.Spec.Verifies(c.Key)
@@ -101,6 +103,7 @@ func (c EndVerification) apply(d *draft) (any, error) {
 		d.addCausedEvent(Event{Kind: "verify-failed", Service: sv.Name, Node: c.Node, Volume: c.Key}, c.Code,
 			d.verifyFailureReason(c.Key+": "+c.Reason))
 	}
+
 	return nil, nil
 }
 

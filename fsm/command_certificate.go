@@ -82,15 +82,18 @@ func (a SetACME) apply(d *draft) (any, error) {
 	case next.Key == "":
 		return nil, fmt.Errorf("%w: the account at %s has no key", ErrOutOfRange, next.Directory)
 	}
+
 	if err := d.CheckHTTPSPort(); err != nil {
 		return nil, err
 	}
+
 	next.Since, next.By = d.Stamp, truncate(a.By)
 	d.ACME = next
 	d.Certificates = slices.Clone(d.Certificates)
 	for i := range d.Certificates { // the new server may accept what the old one rejected
 		d.Certificates[i].Tries, d.Certificates[i].RetryAt = 0, 0
 	}
+
 	d.addEvent("acme", "", 0, "", next.Directory+" is asked for certificates")
 	return nil, nil
 }
@@ -119,6 +122,7 @@ func (c RequestCertificate) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: cannot order %s: wildcard certificates cannot be issued with the HTTP-01 challenge; run 'orchctl dns login' for its zone, or upload your own with 'orchctl cert put'",
 			ErrOutOfRange, c.Name)
 	}
+
 	old, exists := d.Certificate(c.Name)
 	switch {
 	case exists && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
@@ -126,10 +130,12 @@ func (c RequestCertificate) apply(d *draft) (any, error) {
 	case old.RetryAt == RetryNow:
 		return nil, nil
 	}
+
 	x, err := d.editCertificate([]string{c.Name})
 	if err != nil {
 		return nil, err
 	}
+
 	x.By, x.RetryAt = truncate(c.By), RetryNow
 	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // otherwise it is removed once no service has the name
 	d.addEventAbout("certificate-asked", c.Name, "", c.Name)
@@ -151,15 +157,18 @@ func (o BeginOrder) apply(d *draft) (any, error) {
 	if d.blocksOrders(old) {
 		return nil, fmt.Errorf("%w: %s now has an uploaded certificate", ErrStale, o.Name)
 	}
+
 	sameAttempt := old.Tries == o.Tries && old.RetryAt == o.RetryAt
 	sameChallenge := old.Token == o.Token && old.Answer == o.Answer
 	if exists && sameAttempt && sameChallenge {
 		return nil, nil
 	}
+
 	x, err := d.editCertificate([]string{o.Name})
 	if err != nil {
 		return nil, err
 	}
+
 	x.Tries = o.Tries
 	x.RetryAt = o.RetryAt
 	x.TriedAt = d.Stamp
@@ -173,18 +182,22 @@ func (o EndOrder) apply(d *draft) (any, error) {
 	if !exists || d.blocksOrders(old) {
 		return nil, fmt.Errorf("%w: a certificate for %s is no longer needed", ErrStale, o.Name)
 	}
+
 	issued := o.Pair.check() == nil
 	if issued && old.ACMEPair().equal(o.Pair) {
 		return nil, nil
 	}
+
 	failureRecorded := old.Token == "" && old.RetryAt == o.RetryAt && old.Reason == truncate(o.Reason)
 	if !issued && failureRecorded {
 		return nil, nil
 	}
+
 	x, err := d.editCertificate([]string{o.Name})
 	if err != nil {
 		return nil, err
 	}
+
 	x.Token = ""
 	x.Answer = ""
 	x.RetryAt = o.RetryAt
@@ -192,10 +205,12 @@ func (o EndOrder) apply(d *draft) (any, error) {
 	if d.ACME.Directory != "" {
 		d.ACME.PausedUntil = max(d.ACME.PausedUntil, o.PauseUntil)
 	}
+
 	if !issued {
 		d.addEventAbout("certificate-failed", o.Name, "", o.Name+": "+o.Reason)
 		return nil, nil
 	}
+
 	if x.Own {
 		x.Fallback, x.Tries = o.Pair, 0
 	} else {
@@ -203,6 +218,7 @@ func (o EndOrder) apply(d *draft) (any, error) {
 		x.Since = d.Stamp
 		x.Tries = 0
 	}
+
 	d.addEventAbout("certificate", o.Name, "", describeCertificate(x.Names, o.Pair))
 	return nil, nil
 }

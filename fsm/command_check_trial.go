@@ -31,6 +31,7 @@ func (t ReportTrial) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	sv, _ := d.Service(r.Service)
 	newest := sv.Newest()
 	awaited := newest.AwaitsHealthTrial(*r)
@@ -40,6 +41,7 @@ func (t ReportTrial) apply(d *draft) (any, error) {
 	if !awaited || newest.Number != t.Revision || newest.Build != r.Build || r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d awaits no such check of revision %d", ErrStale, r.Service, r.Number, t.Revision)
 	}
+
 	r.TrialFailure = d.truncateReason(t.Failure)
 	switch {
 	case t.Failure != "":
@@ -51,6 +53,7 @@ func (t ReportTrial) apply(d *draft) (any, error) {
 	default:
 		r.PassedChecksOf, r.Checked = newest.Trial.HealthChangedBy, newest.Spec.Rollout.Check != nil
 	}
+
 	return nil, nil
 }
 

@@ -78,6 +78,7 @@ func (c BeginCheckpoint) apply(d *draft) (any, error) {
 // of a dropped one, unless it has BeforeRestore.
 func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, timeout time.Duration) {
 	d.cancelCheckpoint(project, "another checkpoint began")
+
 	c.ID = d.index
 	c.At = d.Stamp
 	c.Deadline = d.Stamp + timeout.Milliseconds()
@@ -85,20 +86,24 @@ func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, 
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(volumes))) {
 		c.Volumes = append(c.Volumes, CheckpointVolume{Key: key})
 	}
+
 	migrates := slices.ContainsFunc(d.ProjectServices(project), func(sv Service) bool {
 		runsBeforeCommand := sv.Task.Phase == Running
 		isUnfinishedRun := sv.Spec.RunOnce && len(d.rows(sv.Name)) > 0
 		return runsBeforeCommand || isUnfinishedRun
 	})
+
 	d.editDeployments(project, func(old *Deployment) {
 		if migrates && old.checkpointFit() == awaitsCheckpoint {
 			old.markCheckpointUnfit() // half of a migration fits no code
 		}
 	})
+
 	h := d.editHistory(project)
 	kept := filter(h.Checkpoints, func(old Checkpoint) bool {
 		return !old.Canceled && d.CheckpointStatus(*h, old.ID, d.Stamp) != CheckpointExpired
 	})
+
 	sameKind := func(old Checkpoint) bool { return old.BeforeRestore == c.BeforeRestore }
 	if len(filter(kept, sameKind)) >= maxCheckpoints {
 		protected := h.protected()
@@ -186,6 +191,7 @@ func (r ReportCheckpoint) apply(d *draft) (any, error) {
 			d.editBackup(r.Key).History.Series = r.Series
 		}
 	}
+
 	return nil, nil
 }
 

@@ -81,23 +81,27 @@ func (l SetLevel) apply(d *draft) (any, error) {
 	if l.Level <= d.AtLevel() {
 		return nil, nil
 	}
+
 	for _, n := range d.Nodes {
 		if n.Index > l.Seen {
 			return nil, fmt.Errorf("%w: node %s", ErrStale, n.ID)
 		}
 	}
+
 	if d.AtLevel() < VolumeLevel && l.Level >= VolumeLevel {
 		d.Nodes = slices.Clone(d.Nodes)
 		for i := range d.Nodes {
 			d.Nodes[i].VolumesUnknown = true
 		}
 	}
+
 	if d.AtLevel() < ProjectLevel && l.Level >= ProjectLevel {
 		d.addExistingProjects()
 	}
 	if d.AtLevel() < DeploymentLevel && l.Level >= DeploymentLevel {
 		d.recordExistingProjects()
 	}
+
 	d.Level = l.Level
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services { // while its first revision is still known
@@ -106,6 +110,7 @@ func (l SetLevel) apply(d *draft) (any, error) {
 		}
 		d.updateSize(&d.Services[i])
 	}
+
 	d.assignAddresses()
 	d.syncImages()
 	d.trackVolumes()

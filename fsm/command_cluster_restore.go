@@ -59,19 +59,23 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 	if !projectRE.MatchString(p.Name) || p.IsPreview() {
 		return nil, fmt.Errorf("%w: project %.80q cannot be restored", ErrOutOfRange, p.Name)
 	}
+
 	record, err := d.editProject(p.Name)
 	if err != nil {
 		return nil, err
 	}
+
 	// It reserves no name that this cluster has given away. Its services are then refused one by one.
 	freeService := func(name string) bool {
 		old, exists := d.Service(name)
 		return (!exists || old.Spec.Project == p.Name) && d.checkServiceOwner(PutService{Spec: Spec{Name: name, Project: p.Name}}) == nil
 	}
 	freeVolume := func(name string) bool { owner, owned := d.VolumeOwner(name); return !owned || owner == p.Name }
+
 	p.KeptServices = filter(p.KeptServices, freeService)
 	p.KeptVolumes = filter(p.KeptVolumes, freeVolume)
 	p.DeletableVolumes = filter(p.DeletableVolumes, freeVolume)
+
 	names := Separated{filterNames(c.Separated.Services, freeService), filterNames(c.Separated.Volumes, freeVolume)}
 	p.Index, p.Created = d.index, d.index
 	*record = p
@@ -102,10 +106,12 @@ func (c RestoreCertificate) apply(d *draft) (any, error) {
 	if err := d.CheckHTTPSPort(); err != nil {
 		return nil, err
 	}
+
 	x, err := d.editCertificate(saved.Names)
 	if err != nil {
 		return nil, err
 	}
+
 	*x = Certificate{Names: slices.Clone(saved.Names), Own: saved.Own, Asked: saved.Asked, Pair: saved.Pair, Fallback: saved.Fallback,
 		Priority: saved.Priority, Since: d.Stamp, By: truncate(c.By)}
 	d.addEvent("certificate", "", 0, "", describeCertificate(saved.Names, saved.Pair))

@@ -43,10 +43,12 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	if !next.InProgress() {
 		return nil, nil // it is a repeat, or the undo of an aborted rollback
 	}
+
 	h := d.History(c.Project)
 	if err := h.checkLatest(c.Base); err != nil {
 		return nil, err
 	}
+
 	if next.Phase == RollbackStarting {
 		d.giveUpDataRollback(c.Project, "it was canceled")
 		return nil, nil
@@ -54,6 +56,7 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	if d.CheckpointStatus(h, next.Source, d.Stamp) != CheckpointStored {
 		return nil, fmt.Errorf("%w: checkpoint %s is not in the repository yet", ErrStale, CheckpointName(next.Source))
 	}
+
 	undo := h.Current().Number
 	if next.Phase == RollbackRestoring {
 		undo = h.Latest().To // the latest deployment is only half of a restore
@@ -62,6 +65,7 @@ func (c BeginDataRollback) apply(d *draft) (any, error) {
 	} else {
 		d.prepareUndo(h)
 	}
+
 	deployment := d.beginDeployment(c.Project, DeploymentRequest{Command: CommandRollback, Why: c.Why}, c.To)
 	deployment.markRunning(next.Pending, undo)
 	d.editHistory(c.Project).Rollback = next
@@ -119,6 +123,7 @@ func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 		d.giveUpDataRollback(c.Project, c.Failure)
 		return nil, nil
 	}
+
 	switch h.Rollback.Phase {
 	case RollbackStopping:
 		d.beginSaving(h)
@@ -130,6 +135,7 @@ func (c AdvanceDataRollback) apply(d *draft) (any, error) {
 	default:
 		d.endDataRollback(c.Project)
 	}
+
 	return nil, nil
 }
 
@@ -157,6 +163,7 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 	to, _ := h.Deployment(h.Latest().To)
 	to = d.withoutRemovedServices(h.Project, to)
 	steps, _ := d.RollbackSteps(h.Project, to) // they were checked at the start, and there is no other way now
+
 	// Each service gets a revision, so that its outcome shows whether it works with these data.
 	var all []RollBack
 	for _, entry := range to.Services {
@@ -166,11 +173,13 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 		}
 	}
 	d.returnServices(h.Project, all, RollbackOfData)
+
 	running := slices.Concat(h.Rollback.Running, without(steps.Start, h.Rollback.Running...))
 	for _, sv := range d.ProjectServices(h.Project) {
 		if _, listed := to.Service(sv.Name); listed || sv.Removing {
 			continue
 		}
+
 		if sv.IsOneTime() || len(sv.Spec.Before) > 0 { // its migration is undone, so it must run again
 			s, _ := d.editService(sv.Name)
 			restart := PutService{Spec: sv.Spec, Restart: CheckpointName(d.index), By: h.Latest().By,
@@ -178,12 +187,14 @@ func (d *draft) returnToRestoredData(h ProjectHistory) {
 			s.Index = d.index
 			d.addRevision(s, restart.newRevision(sv.Newest()))
 		}
+
 		d.editLatest(h.Project).drop(sv.Name)
 		if slices.Contains(running, sv.Name) {
 			d.stopAdded(h.Project, sv.Name)
 		}
 		running = without(running, sv.Name)
 	}
+
 	d.editHistory(h.Project).Rollback.Running = running
 }
 

@@ -40,6 +40,7 @@ func (c SetDNSLogin) apply(d *draft) (any, error) {
 	if c.Login.Token == d.DNS.Login.Token {
 		return nil, nil
 	}
+
 	next := DNS{Login: c.Login, Owners: d.DNS.Owners, Index: d.index}
 	for _, r := range d.DNS.Records {
 		if slices.ContainsFunc(c.Login.Zones, func(z DNSZone) bool { return z.Name == r.Zone }) {
@@ -49,17 +50,20 @@ func (c SetDNSLogin) apply(d *draft) (any, error) {
 				"start or undrain the node first, or run 'orchctl dns logout --force'", ErrOutOfRange, r.Name, r.Node)
 		}
 	}
+
 	if c.Login.Token == "" {
 		d.addEvent("dns-logout", "", 0, "", d.DNS.Login.Provider)
 	} else {
 		d.addEvent("dns-login", "", 0, "", c.Login.Provider)
 	}
+
 	d.DNS, d.Certificates = next, slices.Clone(d.Certificates)
 	for i, x := range d.Certificates { // orders may have failed for lack of this token
 		if x.RetryAt > 0 && c.Login.Covers(x.Names[0]) {
 			d.Certificates[i].Tries, d.Certificates[i].RetryAt = 0, 0
 		}
 	}
+
 	return nil, nil
 }
 
@@ -67,6 +71,7 @@ func (c SetDNSAddresses) apply(d *draft) (any, error) {
 	if _, ok := d.Node(c.Node); !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
 	}
+
 	owners := map[string]string{}
 	maps.Copy(owners, d.DNS.Owners)
 	maps.DeleteFunc(owners, func(_, node string) bool {
@@ -76,12 +81,14 @@ func (c SetDNSAddresses) apply(d *draft) (any, error) {
 	for _, addr := range c.Addrs {
 		owners[addr] = c.Node
 	}
+
 	if !maps.Equal(owners, d.DNS.Owners) {
 		d.DNS.Owners = owners
 		d.DNS.Checked = false
 		d.DNS.Index = d.index
 		d.addEvent("dns-address", "", 0, c.Node, strings.Join(c.Addrs, ", "))
 	}
+
 	return nil, nil
 }
 
@@ -89,16 +96,19 @@ func (c ReportDNS) apply(d *draft) (any, error) {
 	if c.Seen != d.DNS.Index || d.DNS.Login.Token == "" {
 		return nil, fmt.Errorf("%w: the DNS settings have changed", ErrStale)
 	}
+
 	before, reported := map[[2]string]string{}, map[string]bool{}
 	for _, r := range d.DNS.Records {
 		before[[2]string{r.Name, r.Addr}] = r.Status
 	}
+
 	for _, r := range c.Records {
 		if (before[[2]string{r.Name, r.Addr}] == DNSWithdrawn) != (r.Status == DNSWithdrawn) && !reported[r.Node] {
 			reported[r.Node] = true
 			d.addEvent("dns-"+r.Status, "", 0, r.Node, r.Addr)
 		}
 	}
+
 	d.DNS.Records = c.Records
 	d.DNS.Problem = c.Problem
 	d.DNS.Checked = true

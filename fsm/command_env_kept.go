@@ -13,10 +13,12 @@ func (c SetEnv) setKept(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 	if err != nil {
 		return ReplacedEnv{}, err
 	}
+
 	undo, _ := d.EnvUndo(change.Project)
 	if c.Request != "" && undo.Request == truncate(c.Request) { // a retry
 		return ReplacedEnv{}, nil
 	}
+
 	_, present := d.PresentService(change.Project, change.Service, change.NameInFile)
 	if !present && maps.Equal(kept.Variables, variables) {
 		return ReplacedEnv{}, nil
@@ -27,6 +29,7 @@ func (c SetEnv) setKept(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 	if err := cmp.Or(d.CheckNoDataRollback(change.Project), d.prepareKeptEnv(kept)); err != nil {
 		return ReplacedEnv{}, err
 	}
+
 	replaced := newReplacedEnv(kept.Service, kept.NameInFile, kept.Variables, variables)
 	kept.Variables = variables
 	d.putKeptEnv(kept)

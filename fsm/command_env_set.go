@@ -44,6 +44,7 @@ func (c SetEnv) apply(d *draft) (any, error) {
 			sv, _ := d.Service(change.Service)
 			project, set = sv.Spec.Project, c.setInService
 		}
+
 		replaced, err := set(d, change)
 		if err != nil {
 			return nil, err
@@ -52,9 +53,11 @@ func (c SetEnv) apply(d *draft) (any, error) {
 			byProject[project] = append(byProject[project], replaced)
 		}
 	}
+
 	for _, project := range sortedKeys(byProject) {
 		d.recordEnvUndo(project, c, byProject[project])
 	}
+
 	return nil, nil
 }
 
@@ -85,11 +88,13 @@ func (c SetEnv) setInService(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 	if err != nil {
 		return ReplacedEnv{}, err
 	}
+
 	last := s.Newest()
 	spec := s.Spec
 	if spec.EnvSet, err = change.variables(s.Spec.EnvSet, c.By, d.Stamp); err != nil {
 		return ReplacedEnv{}, err
 	}
+
 	isRetry := c.Request != "" && s.hasRestart(c.Request)
 	switch {
 	case isRetry || maps.Equal(s.Spec.EnvSet, spec.EnvSet):
@@ -100,9 +105,11 @@ func (c SetEnv) setInService(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 		return ReplacedEnv{}, fmt.Errorf("%w: service %s is at revision %d, not %d",
 			ErrStale, s.Name, last.Number, change.Base)
 	}
+
 	if err := d.CheckNoDataRollback(spec.Project); err != nil {
 		return ReplacedEnv{}, err
 	}
+
 	r := Revision{Number: last.Number + 1, Build: last.Number + 1, Spec: spec, Marks: last.Marks,
 		ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
 		BeforeFrom: last.TaskID(), SkipsBefore: s.isPastBefore(), By: truncate(c.By), Why: truncate(c.Why)}
@@ -110,12 +117,14 @@ func (c SetEnv) setInService(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 	if spec.RunOnce || s.Completed() || sameEnvSet(s.Spec, spec) {
 		r.Build = last.Build
 	}
+
 	replaced := newReplacedEnv(s.Name, spec.NameInFile(), s.Spec.EnvSet, spec.EnvSet)
 	s.Index = d.index
 	d.addRevision(s, r)
 	d.addEvent("service-changed", change.Service, 0, "", fmt.Sprintf("revision %d: variables changed", r.Number))
 	d.usePreview(spec.Project)
 	d.syncImages()
+
 	sv, _ := d.Service(change.Service)
 	d.recordChange(sv, DeploymentRequest{ID: c.Request, Command: CommandEnv, Why: c.Why})
 	return replaced, nil

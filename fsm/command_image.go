@@ -36,6 +36,7 @@ func (k KeepImage) apply(d *draft) (any, error) {
 	if k.Key == "" || k.Name == "" || len(k.Key) > MaxReason || len(k.Name) > MaxReason {
 		return nil, fmt.Errorf("%w: an image needs a key and a name of at most %d bytes", ErrOutOfRange, MaxReason)
 	}
+
 	d.releaseHeldImages(k)
 	d.forgetRemovals(k.Key)
 	if k.Project != "" {
@@ -44,16 +45,19 @@ func (k KeepImage) apply(d *draft) (any, error) {
 	if old, ok := d.PushedImage(k.Name); ok && old.Key == k.Key {
 		return nil, nil
 	}
+
 	d.Images = slices.Clone(d.Images)
 	for i := range d.Images {
 		d.Images[i].Pushed = filter(d.Images[i].Pushed, func(name string) bool { return name != k.Name })
 	}
+
 	i, exists := findImage(d.Images, k.Key)
 	if !exists {
 		d.Images = slices.Insert(d.Images, i, KeptImage{Key: k.Key})
 	}
 	d.Images[i].Pushed = append(d.Images[i].Pushed, k.Name) // filter has made a copy
 	slices.Sort(d.Images[i].Pushed)
+
 	d.syncImages()
 	d.addEvent("image-pushed", "", 0, "", k.Name)
 	return nil, nil
@@ -105,8 +109,10 @@ func (h HaveImage) apply(d *draft) (any, error) {
 	if n, ok := d.Node(h.Node); !ok || n.Status == NodeLeft {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, h.Node)
 	}
+
 	now := ImageCopy{Node: h.Node, Has: h.Has, Failed: h.Failed && !h.Has, Reason: truncate(h.Reason), At: d.Stamp}
 	now.Removed = h.Removed && !h.Has
+
 	image := d.Images[i]
 	at, reported := slices.BinarySearchFunc(image.Copies, h.Node, func(o ImageCopy, node string) int { return cmp.Compare(o.Node, node) })
 	var old ImageCopy
@@ -123,8 +129,10 @@ func (h HaveImage) apply(d *draft) (any, error) {
 	} else {
 		image.Copies = slices.Insert(slices.Clone(image.Copies), at, now)
 	}
+
 	d.Images = slices.Clone(d.Images)
 	d.Images[i], d.Changed = image, d.index
+
 	switch {
 	case now.Reason == "", now.Removed:
 	case now.Has && !old.Has:
@@ -132,5 +140,6 @@ func (h HaveImage) apply(d *draft) (any, error) {
 	case now.Failed && !old.Failed:
 		d.addEventAbout("image-missing", h.Key, h.Node, image.Name+": "+now.Reason)
 	}
+
 	return nil, nil
 }

@@ -105,6 +105,7 @@ func (c ScheduleJob) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	job, declared := s.Spec.Jobs[c.Job]
 	matchesSpec := c.Schedule == "" && j.Index != 0 // it removes an existing record
 	if declared {
@@ -113,17 +114,20 @@ func (c ScheduleJob) apply(d *draft) (any, error) {
 	if j.Index != c.Seen || !matchesSpec {
 		return nil, fmt.Errorf("%w: job %s/%s", ErrStale, c.Service, c.Job)
 	}
+
 	j.Schedule = c.Schedule
 	j.Since = c.Now
 	j.Next = c.Next
 	j.Index = d.index
 	d.Changed = d.index
+
 	if declared {
 		return nil, nil
 	}
 	if _, active := j.ActiveRun(); !active {
 		s.Jobs = filter(s.Jobs, func(other JobState) bool { return other.Name != c.Job })
 	}
+
 	return nil, nil
 }
 
@@ -132,6 +136,7 @@ func (c RequestJob) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	run, active := j.ActiveRun()
 	switch {
 	case c.ID == "" || len(c.ID) > MaxReason:
@@ -146,6 +151,7 @@ func (c RequestJob) apply(d *draft) (any, error) {
 	case j.Request != "":
 		return nil, fmt.Errorf("%w: a run of job %s/%s is waiting to start; 'orchctl status' shows why", ErrExists, c.Service, c.Job)
 	}
+
 	j.Request, j.Index = c.ID, d.index
 	d.addEvent("job-requested", c.Service, 0, "", c.Job)
 	return nil, nil
@@ -156,6 +162,7 @@ func (c BeginJob) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	run := JobRun{ID: d.index, Node: c.Node, Revision: c.Revision, Status: JobPending, At: c.Now, Began: d.Stamp}
 	spec := s.RunRevision(run).Spec
 	last, active := j.ActiveRun()
@@ -164,22 +171,26 @@ func (c BeginJob) apply(d *draft) (any, error) {
 	if j.Index != c.Seen || !runnable || last.Status == JobRunning || rescheduled {
 		return nil, fmt.Errorf("%w: job %s/%s", ErrStale, c.Service, c.Job)
 	}
+
 	if err := d.checkNodeAcceptsRun(c.Node); err != nil {
 		return nil, err
 	}
 	if err := d.claimVolumes(spec, 0, c.Node); err != nil {
 		return nil, err
 	}
+
 	if active {
 		run.Request, j.Runs = last.Request, j.Runs[:len(j.Runs)-1]
 	} else {
 		run.Request, j.Request = j.Request, ""
 	}
+
 	if c.Next != 0 {
 		j.Done = appendRecent(j.Done, j.Next)
 		j.Since = c.Now
 		j.Next = c.Next
 	}
+
 	j.Runs = appendRecent(j.Runs, run)
 	j.Index = d.index
 	d.Changed = d.index
@@ -209,15 +220,18 @@ func (c EndJob) apply(d *draft) (any, error) {
 	if c.Status != JobSucceeded && c.Status != JobCanceled && !c.Status.failed() {
 		return nil, fmt.Errorf("%w: invalid result of a run %q", ErrOutOfRange, c.Status)
 	}
+
 	_, j, run, err := d.editRun(c.Service, c.Job, c.Run, c.Node)
 	if err != nil || !run.Status.Active() {
 		return nil, err
 	}
+
 	run.Status = c.Status
 	run.Reason = truncate(c.Reason)
 	run.Claim = ""
 	run.Ended = d.Stamp
 	j.Index, d.Changed = d.index, d.index
+
 	failing := j.Failure.ID != 0
 	switch {
 	case c.Status.failed():
@@ -232,6 +246,7 @@ func (c EndJob) apply(d *draft) (any, error) {
 		j.Failure = JobRun{}
 		d.addEvent("job-recovered", c.Service, 0, c.Node, c.Job)
 	}
+
 	d.removeServiceIfEmpty(c.Service)
 	return nil, nil
 }

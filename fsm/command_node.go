@@ -79,6 +79,7 @@ func (p PutNode) apply(d *draft) (any, error) {
 	if err := d.checkAddrFree(n); err != nil {
 		return nil, err
 	}
+
 	i, ok := findNode(d.Nodes, n.ID)
 	if ok && n.Key == "" {
 		n.Key = d.Nodes[i].Key
@@ -86,6 +87,7 @@ func (p PutNode) apply(d *draft) (any, error) {
 	if d.Trust.IsRevoked(n.Key) {
 		return nil, fmt.Errorf("%w: the key of node %s is revoked: start with an empty data directory to generate a new key", ErrRefused, n.ID)
 	}
+
 	if !ok {
 		n = n.WithClusterFields(Node{Status: NodeAlive, Since: d.Stamp, Index: d.index})
 		if d.AtLevel() >= IntegrityLevel {
@@ -95,6 +97,7 @@ func (p PutNode) apply(d *draft) (any, error) {
 		d.addEvent("node-joined", "", 0, n.ID, n.Addr)
 		return nil, nil
 	}
+
 	old := d.Nodes[i]
 	if old.Key != "" && n.Key != old.Key {
 		if old.Status != NodeLeft {
@@ -104,10 +107,12 @@ func (p PutNode) apply(d *draft) (any, error) {
 			return nil, err
 		}
 	}
+
 	moved := old.RaftAddr != n.RaftAddr || old.APIAddr != n.APIAddr
 	if moved && !old.Status.gone() {
 		return nil, fmt.Errorf("%w: node %s is %s at %s; choose another ID, or stop that node first", ErrExists, n.ID, old.Status, old.RaftAddr)
 	}
+
 	n = n.WithClusterFields(old)
 	if n.Status == NodeLeft {
 		n.Status = NodeAlive
@@ -115,19 +120,23 @@ func (p PutNode) apply(d *draft) (any, error) {
 		n.DrainDeadline = 0
 		n.AbandonData = false
 	}
+
 	if n == old {
 		return nil, nil
 	}
+
 	if n.Status != old.Status {
 		n.Since = d.Stamp
 	}
 	n.Index = d.index
+
 	before := d.Nodes
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i] = n
 	if moved && d.AtLevel() >= IntegrityLevel {
 		d.moveWireGuardPeers(before)
 	}
+
 	d.addEvent("node-changed", "", 0, n.ID, n.Addr+" "+n.Version)
 	return nil, nil
 }
@@ -147,6 +156,7 @@ func (s SetNodeStatus) apply(d *draft) (any, error) {
 	if !s.Status.valid() {
 		return nil, fmt.Errorf("%w: invalid node status %q", ErrOutOfRange, s.Status)
 	}
+
 	i, ok := findNode(d.Nodes, s.ID)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, s.ID)
@@ -154,11 +164,13 @@ func (s SetNodeStatus) apply(d *draft) (any, error) {
 	if d.Nodes[i].Index > s.Seen {
 		return nil, fmt.Errorf("%w: node %s", ErrStale, s.ID)
 	}
+
 	if d.Nodes[i].Status.gone() && !s.Status.gone() {
 		if err := d.checkAddrFree(d.Nodes[i]); err != nil {
 			return nil, err
 		}
 	}
+
 	if s.Revoke || s.Status == NodeLeft {
 		cause := revokedOnLeave
 		if s.Revoke {
@@ -168,6 +180,7 @@ func (s SetNodeStatus) apply(d *draft) (any, error) {
 			return nil, err
 		}
 	}
+
 	d.Nodes = slices.Clone(d.Nodes)
 	n := &d.Nodes[i]
 	n.Leaves = n.LeaveRequested() && s.Status == NodeDead
@@ -175,6 +188,7 @@ func (s SetNodeStatus) apply(d *draft) (any, error) {
 	n.Reason = truncate(s.Reason)
 	n.Since = d.Stamp
 	n.Index = d.index
+
 	d.syncImages()
 	d.addEvent("node-"+string(s.Status), "", 0, s.ID, s.Reason)
 	return nil, nil
@@ -205,6 +219,7 @@ func (n LabelNode) apply(d *draft) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, n.ID)
 	}
+
 	labels := d.Nodes[i].LabelSet()
 	for _, k := range n.Drop {
 		delete(labels, k)
@@ -213,10 +228,12 @@ func (n LabelNode) apply(d *draft) (any, error) {
 	if len(labels) > MaxLabels {
 		return nil, fmt.Errorf("%w: too many labels (%d) on node %s; the limit is %d", ErrOutOfRange, len(labels), n.ID, MaxLabels)
 	}
+
 	text := encodeLabels(labels)
 	if text == d.Nodes[i].Labels {
 		return nil, nil
 	}
+
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i].Labels, d.Nodes[i].Index = text, d.index
 	d.addEvent("node-labelled", "", 0, n.ID, text)
@@ -249,14 +266,17 @@ func (n DrainNode) apply(d *draft) (any, error) {
 	if d.Nodes[i].DrainDeadline == n.Deadline && d.Nodes[i].AbandonData == n.AbandonData {
 		return nil, nil
 	}
+
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i].DrainDeadline = n.Deadline
 	d.Nodes[i].AbandonData = n.AbandonData
 	d.Nodes[i].Index = d.index
+
 	if n.Deadline == 0 {
 		d.addEvent("node-undrained", "", 0, n.ID, "")
 		return nil, nil
 	}
+
 	d.addEvent("node-drained", "", 0, n.ID, "")
 	return nil, nil
 }

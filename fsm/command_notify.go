@@ -65,9 +65,11 @@ func (c AddNotifyTarget) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: the limit of %d notification targets is reached: remove one with 'orchctl notify rm'",
 			ErrOutOfRange, MaxNotifyTargets)
 	}
+
 	if !n.WantsNotices() {
 		n.Index, n.EventIndex = d.index, d.index
 	}
+
 	n.Targets = slices.Insert(slices.Clone(n.Targets), i, NotifyTarget{
 		Name: c.Name, Format: c.Format, URL: c.URL, SigningSecret: c.SigningSecret, Created: d.index, Cursor: n.Seq,
 	})
@@ -98,6 +100,7 @@ func (c UpdateAlerts) apply(d *draft) (any, error) {
 	if !n.WantsNotices() || c.Seen != n.Index {
 		return nil, fmt.Errorf("%w: the alerts are at index %d, not %d", ErrStale, n.Index, c.Seen)
 	}
+
 	n.Alerts = slices.DeleteFunc(slices.Clone(n.Alerts), func(a Alert) bool { return slices.Contains(c.Remove, a.Key) })
 	for _, a := range c.Put {
 		i, exists := slices.BinarySearchFunc(n.Alerts, a, func(a, b Alert) int { return cmp.Compare(a.Key, b.Key) })
@@ -110,6 +113,7 @@ func (c UpdateAlerts) apply(d *draft) (any, error) {
 	if len(n.Alerts) > MaxAlerts {
 		return nil, fmt.Errorf("%w: %d alerts, and the limit is %d", ErrOutOfRange, len(n.Alerts), MaxAlerts)
 	}
+
 	n.Queue = slices.Clip(n.Queue)
 	for _, notice := range c.Notices {
 		n.Seq++
@@ -117,6 +121,7 @@ func (c UpdateAlerts) apply(d *draft) (any, error) {
 		n.Queue = append(n.Queue, notice)
 	}
 	n.trimQueue()
+
 	n.EventIndex = max(n.EventIndex, c.EventIndex)
 	n.Index = d.index
 	d.Changed = d.index
@@ -129,6 +134,7 @@ func (c ReportDelivery) apply(d *draft) (any, error) {
 	if !exists || n.Targets[i].Created != c.Created || c.Cursor > n.Seq {
 		return nil, fmt.Errorf("%w: notification target %s was removed", ErrStale, c.Name)
 	}
+
 	t := n.Targets[i]
 	t.Failure = c.Failure
 	t.Failure.Reason = truncate(t.Failure.Reason)
@@ -139,11 +145,13 @@ func (c ReportDelivery) apply(d *draft) (any, error) {
 	default:
 		t.Cursor, t.DeliveredAt = c.Cursor, d.Stamp
 	}
+
 	if t != n.Targets[i] {
 		n.Targets = slices.Clone(n.Targets)
 		n.Targets[i], d.Changed = t, d.index
 		n.trimQueue()
 	}
+
 	return nil, nil
 }
 

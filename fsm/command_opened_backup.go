@@ -31,23 +31,28 @@ func (c RestoreOpenedBackup) apply(d *draft) (any, error) {
 	case old.Preview.Data.Requested:
 		return nil, nil
 	}
+
 	if err := checkRoom(c.Node, c.Bytes, d.IncomingBytes(c.Node), c.Room); err != nil {
 		return nil, err
 	}
+
 	for _, v := range c.Volumes {
 		if err := d.checkOpenedVolume(old, v); err != nil {
 			return nil, err
 		}
 		d.expectPreviewVolume(c.Project, v.Key)
 	}
+
 	begin := BeginRestore{Request: fmt.Sprintf("%s/%d", c.Project, d.index), Node: c.Node, Volumes: c.Volumes}
 	if _, err := begin.apply(d); err != nil {
 		return nil, err
 	}
+
 	d.Restores = slices.Clone(d.Restores)
 	restore := &d.Restores[len(d.Restores)-1]
 	restore.OpenedBackup = c.Project
 	restore.Bytes = max(0, c.Bytes)
+
 	p, _ := d.editProject(c.Project) // it exists
 	p.Preview.Data.Requested = true
 	return nil, nil

@@ -27,11 +27,13 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	if err := d.checkPutPreview(c); err != nil {
 		return nil, err
 	}
+
 	old, exists := d.Project(name)
 	if exists && old.Preview.Expires == c.Expires {
 		d.usePreview(name)
 		return nil, nil
 	}
+
 	p, err := d.editProject(name)
 	if err != nil {
 		return nil, err
@@ -39,16 +41,19 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	if _, kept := d.Project(c.Parent); !kept { // it was empty, and has made room
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, c.Parent)
 	}
+
 	p.Isolated = true
 	p.Preview.Parent = c.Parent
 	p.Preview.Name = c.Name
 	p.Preview.Expires = c.Expires
+
 	if !exists {
 		p.Preview.Rehearsal = c.Rehearsal
 		p.Preview.OpenedBackup = c.Rehearsal && c.OpenedBackup
 		p.Preview.NameWasListed = d.isReferenced(name) // refused below DeploymentLevel
 		d.addPreviewEvent("preview-created", *p)
 	}
+
 	d.usePreview(name)
 	return nil, nil
 }
@@ -81,5 +86,6 @@ func (s *State) checkPutPreview(c PutPreview) error {
 		return fmt.Errorf("%w: project %s has reached its limit of %d previews: remove one with 'orchctl preview rm NAME', or ask an admin to run 'orchctl project set %[2]s --max-previews N'",
 			ErrOutOfRange, c.Parent, cmp.Or(settings.Max, DefaultMaxPreviews))
 	}
+
 	return nil
 }

@@ -35,6 +35,7 @@ func (c CopyPreviewData) apply(d *draft) (any, error) {
 	if err := d.CheckPreviewData(c.Project); err != nil {
 		return nil, err
 	}
+
 	var needed int64
 	incoming := d.IncomingBytes(c.Node)
 	for _, key := range slices.Sorted(maps.Keys(c.Volumes)) {
@@ -46,9 +47,11 @@ func (c CopyPreviewData) apply(d *draft) (any, error) {
 		}
 		needed += c.Volumes[key]
 	}
+
 	if err := checkRoom(c.Node, needed, incoming, c.Room); err != nil {
 		return nil, err
 	}
+
 	p, _ := d.editProject(c.Project) // it exists
 	p.Preview.Data = PreviewData{Requested: true}
 	return nil, nil
@@ -70,6 +73,7 @@ func (c CopyPreviewData) expectCopy(d *draft, key string) error {
 	if owner, _ := d.VolumeOwner(VolumeRecord{Key: key}.Name()); owner != c.Project {
 		return fmt.Errorf("%w: %q in %s", ErrNoSuchVolume, truncate(key), c.Project)
 	}
+
 	source, err := d.PreviewSource(c.Project, key)
 	err = cmp.Or(err, d.VolumeImportable(key))
 	switch {
@@ -82,6 +86,7 @@ func (c CopyPreviewData) expectCopy(d *draft, key string) error {
 	case slices.ContainsFunc(d.Volumes, func(r VolumeRecord) bool { return r.Project == c.Project && r.Copy.Of == source.Key }):
 		return fmt.Errorf("%w: two volumes of the file stand for volume %s: give it one name", ErrVolumeConflict, source.Key)
 	}
+
 	r := d.expectPreviewVolume(c.Project, key)
 	r.Copy = PreviewCopy{Of: source.Key, To: c.Node, Bytes: max(0, c.Volumes[key])}
 	return nil
@@ -92,6 +97,7 @@ func (c BeginPreviewCopy) apply(d *draft) (any, error) {
 	if !first.AwaitsCopy() || len(d.previewRun(first.Project)) > 0 {
 		return nil, fmt.Errorf("%w: volume %q waits for no copy, or its preview has one in progress", ErrStale, truncate(c.Key))
 	}
+
 	from, _ := d.Volume(first.Copy.Of)
 	group, method := d.MoveGroup(from), d.previewCopyMethod(from)
 	for _, r := range d.Volumes {
@@ -99,6 +105,7 @@ func (c BeginPreviewCopy) apply(d *draft) (any, error) {
 		if r.Key != c.Key && !together {
 			continue
 		}
+
 		source, err := d.PreviewSource(r.Project, r.Key)
 		if err == nil && source.Key != r.Copy.Of {
 			err = fmt.Errorf("volume %s was removed", r.Copy.Of)
@@ -110,9 +117,11 @@ func (c BeginPreviewCopy) apply(d *draft) (any, error) {
 			d.failPreviewData(r.Project, err.Error())
 			break
 		}
+
 		d.editBackup(r.Key).Run = StandbyRun{ID: d.index, Of: source.Key, From: from.Node, To: r.Copy.To, Method: method, Epoch: source.Epoch,
 			At: d.Stamp, Phase: StandbyCopying, Since: d.Stamp}
 	}
+
 	return nil, nil
 }
 

@@ -41,6 +41,7 @@ func (c RemovePreview) apply(d *draft) (any, error) {
 	case c.Expired != 0 && c.Expired != old.Preview.Expires:
 		return nil, fmt.Errorf("%w: preview %s has been extended", ErrStale, old.Name)
 	}
+
 	p, _ := d.editProject(old.Name) // it exists
 	p.Preview.Removing = true
 	if c.Expired != 0 {
@@ -48,12 +49,14 @@ func (c RemovePreview) apply(d *draft) (any, error) {
 	} else {
 		d.addPreviewEvent("preview-removing", old)
 	}
+
 	d.dropOpeningRestore(old.Name)
 	for _, sv := range d.ProjectServices(old.Name) {
 		if _, err := (RemoveService{Name: sv.Name}).apply(d); err != nil {
 			return nil, err
 		}
 	}
+
 	return nil, nil
 }
 
@@ -72,23 +75,28 @@ func (c PurgePreview) apply(d *draft) (any, error) {
 	if !p.Preview.Removing || d.PreviewRemovalWait(c.Project) != "" {
 		return nil, fmt.Errorf("%w: project %.80s is not a preview that is ready to be purged", ErrStale, c.Project)
 	}
+
 	for _, name := range filter(d.previewVolumes(p.Name), d.hasVolumeData) {
 		if _, err := (RemoveVolume{Key: name}).apply(d); err != nil {
 			return nil, err
 		}
 	}
+
 	if d.PreviewRemovalWait(p.Name) != "" {
 		return nil, nil
 	}
+
 	hosts, inUse := d.previewHosts(p), d.serviceHosts()
 	d.Certificates = filter(d.Certificates, func(c Certificate) bool {
 		return c.Own || c.Asked || !slices.Contains(hosts, c.Names[0]) || slices.Contains(inUse, c.Names[0])
 	})
+
 	services := d.SeparatedNames(p.Name).Services
 	d.ReservedAddresses = filter(d.ReservedAddresses, func(r ReservedAddress) bool {
 		service, _, _ := strings.Cut(r.Service, "/")
 		return !hasValue(services, service)
 	})
+
 	d.Events = filter(d.Events, func(e Event) bool { return e.Project != p.Name })
 	d.dropProject(p.Name)
 	d.addPreviewEvent("preview-removed", p)

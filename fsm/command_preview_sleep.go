@@ -53,16 +53,20 @@ func (d *draft) usePreview(project string) {
 	if sleep == nil {
 		return
 	}
+
 	sleep.LastUsed = d.Stamp
 	if !sleep.Asleep {
 		return
 	}
+
 	sleep.Asleep = false
 	sleep.Woke = d.Stamp
 	d.Changed = d.index
+
 	if d.isStoppedByUser(project) {
 		return
 	}
+
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
 		if sv := &d.Services[i]; sv.Asleep && sv.Spec.Project == project {
@@ -74,6 +78,7 @@ func (d *draft) usePreview(project string) {
 			}
 		}
 	}
+
 	d.addProjectEvent("preview-woke", project)
 }
 
@@ -92,12 +97,15 @@ func (c SleepPreview) apply(d *draft) (any, error) {
 	case sleep.Asleep:
 		return nil, nil
 	}
+
 	sleep.Asleep = true
 	sleep.NoRoom = ""
 	d.Changed = d.index
+
 	if d.isStoppedByUser(c.Project) {
 		return nil, nil
 	}
+
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
 		if sv := &d.Services[i]; sv.Spec.Project == c.Project && !sv.Stopped && !sv.Removing {
@@ -109,6 +117,7 @@ func (c SleepPreview) apply(d *draft) (any, error) {
 			}
 		}
 	}
+
 	d.appendEvent(Event{Kind: "preview-sleeping", Project: c.Project, Reason: truncate(c.Project + ": " + c.Reason)})
 	return nil, nil
 }

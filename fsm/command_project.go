@@ -48,14 +48,18 @@ func (p PutProject) apply(d *draft) (any, error) {
 	case old.Index != p.Base || endsIsolation:
 		return nil, fmt.Errorf("%w: project %s", ErrStale, p.Name)
 	}
+
 	if err := d.checkPreviewSettings(old, p.Settings.Previews); err != nil {
 		return nil, err
 	}
+
 	record, err := d.editProject(p.Name)
 	if err != nil {
 		return nil, err
 	}
+
 	record.Settings, record.Index = p.Settings, d.index
+
 	kind := "project-changed"
 	if p.Isolated && !old.Isolated {
 		kind = "project-isolated"

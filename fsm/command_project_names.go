@@ -33,16 +33,19 @@ func (n DefineNames) apply(d *draft) (any, error) {
 	if err := n.reserveVolumes(d); err != nil {
 		return nil, err
 	}
+
 	old, existed := d.Project(n.Project)
 	changed := d.Changed
 	p, err := d.editProject(n.Project)
 	if err != nil {
 		return nil, err
 	}
+
 	if n.Complete {
 		inFile := func(name string) bool { return slices.Contains(n.Names, name) || d.hasOwnName(p.Name, name) }
 		p.Names, p.OutsideNames = filter(p.Names, inFile), filter(p.OutsideNames, inFile)
 	}
+
 	for _, name := range n.Names {
 		switch {
 		case slices.Contains(p.Names, name):
@@ -52,6 +55,7 @@ func (n DefineNames) apply(d *draft) (any, error) {
 			p.OutsideNames = append(slices.Clip(p.OutsideNames), name)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(n.Deletable)) {
 		owner, owned := d.VolumeOwner(name)
 		ownedByOther := owned && owner != p.Name
@@ -62,9 +66,11 @@ func (n DefineNames) apply(d *draft) (any, error) {
 			p.DeletableVolumes = appendName(p.DeletableVolumes, name)
 		}
 	}
+
 	if existed && slices.Equal(old.Names, p.Names) && slices.Equal(old.OutsideNames, p.OutsideNames) && slices.Equal(old.DeletableVolumes, p.DeletableVolumes) {
 		d.Changed = changed // every apply sends this command
 	}
+
 	return nil, nil
 }
 

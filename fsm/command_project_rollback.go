@@ -38,13 +38,16 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 	if c.isApplied(h.Latest()) {
 		return nil, nil
 	}
+
 	to, err := h.Deployment(c.To)
 	if err = cmp.Or(d.CheckNoDataRollback(c.Project), h.checkLatest(c.Base), err); err != nil {
 		return nil, err
 	}
+
 	if c.Atomic {
 		to = d.withoutRemovedServices(c.Project, to)
 	}
+
 	steps, err := d.codeRollbackSteps(h, to)
 	if err != nil {
 		return nil, err
@@ -52,6 +55,7 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 	if steps.Idle() && !c.Atomic {
 		return nil, nil
 	}
+
 	rollbackType := RollbackOfCode
 	if c.Atomic {
 		rollbackType = RollbackAfterFailure
@@ -62,6 +66,7 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 	} else {
 		d.beginDeployment(c.Project, DeploymentRequest{ID: c.Request, Command: CommandRollback, Why: c.Why}, c.To)
 	}
+
 	d.usePreview(c.Project)
 	d.returnServices(c.Project, steps.Return, rollbackType)
 	for _, name := range steps.Stop {
@@ -70,6 +75,7 @@ func (c RollBackProject) apply(d *draft) (any, error) {
 	for _, name := range steps.Start {
 		_, _ = StopService{Service: name}.stopOrStart(d) // it exists, and is not being deleted
 	}
+
 	return nil, nil
 }
 
@@ -86,11 +92,13 @@ func (d *draft) returnServices(project string, steps []RollBack, rollbackType Ro
 		if failed {
 			b.Reason = fmt.Sprintf("deployment %d failed", deployment.Number)
 		}
+
 		oneTime := s.skipsRunOf(to)
 		d.rollBack(s, b, to)
 		s, _ = d.editService(b.Service)
 		d.skipMigration(s, oneTime)
 		s.Revisions[len(s.Revisions)-1].DataRestored = rollbackType == RollbackOfData
+
 		entry := changedEntry(*s)
 		if failed {
 			entry, _ = d.History(project).Latest().Service(s.Name)

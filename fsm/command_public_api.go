@@ -44,15 +44,18 @@ func (c SetPublicAPI) apply(d *draft) (any, error) {
 	if c.Enabled == d.PublicAPI.Enabled && slices.Equal(c.Hosts, d.PublicAPI.Hosts) {
 		return nil, nil
 	}
+
 	kind := "public-api-off"
 	if c.Enabled {
 		kind = "public-api-on"
 	}
+
 	if owner := d.PortOwner(httpsPort); c.Enabled && owner != "" {
 		return nil, fmt.Errorf("%w: the nodes cannot serve the API on port %d, because %s publishes it: "+
 			"apply that service without the port and with 'hosts: [www.example.com]'%s first",
 			ErrRouteTaken, httpsPort, d.describeService(owner), composeKeyHint)
 	}
+
 	d.PublicAPI = PublicAPI{Enabled: c.Enabled, Hosts: append([]string(nil), c.Hosts...)}
 	d.addEvent(kind, "", 0, "", strings.Join(c.Hosts, ", "))
 	return nil, nil

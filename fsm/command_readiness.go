@@ -22,15 +22,18 @@ func (s SetReadiness) apply(d *draft) (any, error) {
 	if (s.Ready || s.Checked) && r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d is %s, not running", ErrStale, r.Service, r.Number, r.Observed)
 	}
+
 	switch {
 	case s.Ready && !r.Ready:
 		d.addEvent("ready", r.Service, r.Number, r.Node, "it passes its readiness check")
 	case !s.Ready && r.Ready:
 		d.addEvent("unready", r.Service, r.Number, r.Node, s.Reason)
 	}
+
 	if !s.Checked {
 		d.noteCheckEnded(r)
 	}
+
 	r.Ready = s.Ready
 	r.Checked = s.Checked
 	r.UnreadyReason = d.truncateReason(s.Reason)

@@ -86,6 +86,7 @@ func (c AdvanceReboot) apply(d *draft) (any, error) {
 		r.Done++
 		d.enterRebootPhase(RebootFinished, "", "")
 	}
+
 	d.Reboot.Accepted = filter(d.Reboot.Accepted, func(key string) bool { return !slices.Contains(c.Resolved, key) })
 	return nil, nil
 }

@@ -22,6 +22,7 @@ func (p PutRegistry) apply(d *draft) (any, error) {
 	if p.Host == "" || p.Secret == "" {
 		return nil, fmt.Errorf("%w: a registry needs a host and a password", ErrOutOfRange)
 	}
+
 	i, exists := findRegistry(d.Registries, p.Host)
 	r := Registry{Host: p.Host, User: p.User, Secret: p.Secret, Since: d.Stamp, By: truncate(p.By)}
 	d.Registries = slices.Clone(d.Registries)
@@ -36,6 +37,7 @@ func (p PutRegistry) apply(d *draft) (any, error) {
 	default:
 		d.Registries = slices.Insert(d.Registries, i, r)
 	}
+
 	d.addEvent("registry-known", "", 0, "", fmt.Sprintf("%s, as %s", p.Host, p.User))
 	return nil, nil
 }

@@ -69,6 +69,7 @@ func (c BeginRestore) apply(d *draft) (any, error) {
 	if slices.ContainsFunc(d.Restores, func(r VolumeRestore) bool { return r.Request == c.Request }) {
 		return nil, nil
 	}
+
 	r := VolumeRestore{ID: d.index, Request: c.Request, Node: c.Node, Volumes: slices.Clone(c.Volumes), Phase: RestoreStaging,
 		Since: d.Stamp, Automatic: c.Automatic, LossIndex: c.LossIndex}
 	if err := c.check(&d.State); err != nil {
@@ -77,9 +78,11 @@ func (c BeginRestore) apply(d *draft) (any, error) {
 	if err := d.RestoreConflict(r); err != nil {
 		return nil, err
 	}
+
 	if last, _ := d.LastRestore(r.Volumes[0].Key); last.Phase == RestoreFailed && last.Volumes[0].Epoch == r.Volumes[0].Epoch {
 		r.Failures = last.Failures
 	}
+
 	for _, v := range r.Volumes {
 		record, _ := d.Volume(v.Key)
 		if record.Node != "" && !d.nodeUp(record.Node) {
@@ -87,6 +90,7 @@ func (c BeginRestore) apply(d *draft) (any, error) {
 		}
 		d.addVolumeEvent("volume-restoring", v.Key, r.Node, fmt.Sprintf("%s from %s", v.Key, v.From.Describe()))
 	}
+
 	d.Restores, d.Changed = append(withoutOldRestores(d.Restores), r), d.index
 	return nil, nil
 }
@@ -111,12 +115,14 @@ func (c BeginRestore) check(s *State) error {
 	if !s.nodeUp(c.Node) {
 		return fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.Node))
 	}
+
 	for i, v := range c.Volumes {
 		err := cmp.Or(checkVolumeKey(v.Key), checkVolumeKey(v.From.Key), s.checkRestoreDuringRollback(c, v.Key),
 			s.checkNotRestoring(v.Key))
 		if err != nil {
 			return err
 		}
+
 		record, _ := s.Volume(v.Key)
 		standby, readable := s.StandbyOf(v.From.Key)
 		outOfOrder := i > 0 && c.Volumes[i-1].Key >= v.Key
@@ -133,13 +139,16 @@ func (c BeginRestore) check(s *State) error {
 				ErrVolumeConflict, v.From.Describe())
 		}
 	}
+
 	if !c.Automatic {
 		return nil
 	}
+
 	record, _ := s.Volume(c.Volumes[0].Key)
 	if volumes, err := s.AutomaticRestore(record); err != nil || !slices.Equal(volumes, c.Volumes) {
 		return fmt.Errorf("%w: that is not the automatic restore of volume %s", ErrStale, record.Key)
 	}
+
 	return nil
 }
 
@@ -150,6 +159,7 @@ func (s *State) RestoreConflict(r VolumeRestore) error {
 		if record.Epoch != v.Epoch {
 			return fmt.Errorf("%w: volume %s has been created, moved or replaced meanwhile", ErrStale, v.Key)
 		}
+
 		if err := s.checkImportScope(v.Key); err != nil {
 			return err
 		}
@@ -159,6 +169,7 @@ func (s *State) RestoreConflict(r VolumeRestore) error {
 		if !r.Automatic {
 			continue
 		}
+
 		loss, lost := s.OwnerLoss(record)
 		switch delay, wanted := s.LeaseDelay(v.Key); {
 		case !lost || loss.Index != r.LossIndex:
@@ -167,6 +178,7 @@ func (s *State) RestoreConflict(r VolumeRestore) error {
 			return fmt.Errorf("%w: if_lost and restore_after of volume %s do not allow it now", ErrStale, v.Key)
 		}
 	}
+
 	return nil
 }
 
@@ -217,6 +229,7 @@ func (c FreezeRestore) apply(d *draft) (any, error) {
 	if err := d.RestoreConflict(r); err != nil {
 		return nil, err
 	}
+
 	d.setRestorePhase(r, RestoreFrozen)
 	for _, key := range r.Keys() {
 		for _, row := range d.VolumeRows(key) {
@@ -225,6 +238,7 @@ func (c FreezeRestore) apply(d *draft) (any, error) {
 			}
 		}
 	}
+
 	return nil, nil
 }
 
@@ -242,15 +256,18 @@ func (c FinishRestore) apply(d *draft) (any, error) {
 	if !d.RestoreIdle(r) {
 		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, r.Volumes[0].Key)
 	}
+
 	for _, v := range r.Volumes {
 		d.switchToRestored(r, v)
 		if !r.Automatic {
 			d.recordRollbackRestore(v.Key)
 		}
 	}
+
 	if r.Automatic && r.Damage != "" {
 		d.addDamageEvent("volume-restored-damaged", r.Volumes[0].Key, r.Node, r.Damage)
 	}
+
 	r.Failures = 0
 	d.setRestorePhase(r, RestoreDone)
 	d.resumeAll()

@@ -93,6 +93,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	r.At = d.Stamp
 	r.Outcome = Rolling
 	d.carryOverReadiness(*s, r)
+
 	s.Revisions = slices.Clone(s.Revisions)
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
 		old := &s.Revisions[n-1]
@@ -101,12 +102,14 @@ func (d *draft) addRevision(s *Service, r Revision) {
 			r.Responses = old.Responses
 		}
 	}
+
 	s.Revisions, s.ResponseReports = append(s.Revisions, r), nil
 	s.Spec = r.Spec
 	s.RolledBackImages = filter(s.RolledBackImages, func(i RolledBackImage) bool { return i.Key != r.ImageKey() })
 	if s.Manual != 0 {
 		s.Manual = min(max(s.Manual, s.Spec.Scale.Min), s.Spec.Scale.Max)
 	}
+
 	for i := 0; i < len(s.Revisions)-1 && len(s.Revisions) > MaxRevisions; {
 		if d.revisionNeeded(s, i) {
 			i++
@@ -114,6 +117,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 		}
 		s.Revisions = slices.Delete(s.Revisions, i, i+1)
 	}
+
 	d.updateSize(s)
 }
 
@@ -143,6 +147,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	newest := s.Newest()
 	switch {
 	case s.Removing:
@@ -150,11 +155,13 @@ func (b RollBack) apply(d *draft) (any, error) {
 	case newest.Number != b.Left:
 		return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, b.Service, newest.Number, b.Left)
 	}
+
 	i := slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == b.To })
 	if i < 0 || b.To == b.Left {
 		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'",
 			ErrOutOfRange, b.To, b.Service, b.Left, b.Service)
 	}
+
 	project, to := s.Spec.Project, s.Revisions[i]
 	if err := cmp.Or(d.CheckNoDataRollback(project), d.checkRollBack(*s, to)); err != nil && !b.Failed {
 		return nil, err
@@ -162,9 +169,11 @@ func (b RollBack) apply(d *draft) (any, error) {
 	if err := d.CheckRollbackImage(*s, to); err != nil && !b.Failed && d.AtLevel() >= IntegrityLevel {
 		return nil, err
 	}
+
 	if b.Failed && !s.Stopped {
 		s.Spec.EnvSet = s.Spec.envSetAfterFailure(d.variablesSource(*s, to).Spec)
 	}
+
 	d.rollBack(s, b, to)
 	if b.Failed {
 		sv, _ := d.Service(b.Service)
@@ -176,6 +185,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 		sv, _ := d.Service(b.Service)
 		d.recordChange(sv, d.requestOf(b.Deployment, project, CommandRollback, b.Reason))
 	}
+
 	return nil, nil
 }
 
@@ -196,16 +206,19 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 	newest := s.Newest()
 	was := s.Spec
 	spec := d.rollbackSpec(*s, to)
+
 	if b.Failed && (d.AtLevel() < DeploymentLevel || newest.Outcome == Rolling) {
 		s.Revisions = slices.Clone(s.Revisions)
 		d.setOutcome(&s.Revisions[len(s.Revisions)-1], Failed, CauseOther, b.Reason)
 	}
+
 	s.Index = d.index
 	build, beforeFrom := s.rollbackBuild(to, spec)
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: build, BeforeFrom: beforeFrom, Spec: spec,
 		Marks: to.Marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
 		By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})
 	d.recordRolledBackImage(s, b, newest, to)
+
 	d.assignReplicaAddresses()
 	d.syncImages()
 	d.trackVolumes()
@@ -217,10 +230,12 @@ func (e EndRollout) apply(d *draft) (any, error) {
 	if e.Outcome != Good && e.Outcome != Failed {
 		return nil, fmt.Errorf("%w: invalid rollout outcome %q", ErrOutOfRange, e.Outcome)
 	}
+
 	s, err := d.editService(e.Service)
 	if err != nil {
 		return nil, err
 	}
+
 	last := s.Newest()
 	switch {
 	case last.Number != e.Revision:
@@ -230,10 +245,12 @@ func (e EndRollout) apply(d *draft) (any, error) {
 	case last.Outcome == Good:
 		return nil, fmt.Errorf("%w: revision %d of %s has already been rolled out", ErrStale, e.Revision, e.Service)
 	}
+
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
 	d.setOutcome(r, e.Outcome, e.Code, e.Reason)
 	s.Index, s.ResponseReports = d.index, nil
+
 	kind := "rolled-out"
 	if e.Outcome == Failed {
 		kind = "roll-out-failed"
@@ -241,6 +258,7 @@ func (e EndRollout) apply(d *draft) (any, error) {
 		r.Trial = nil
 		d.clearTrialFailures(s.Name)
 	}
+
 	d.addEvent(kind, e.Service, 0, "", fmt.Sprintf("revision %d: %s", e.Revision, e.Reason))
 	return nil, nil
 }
@@ -253,14 +271,17 @@ func (rw Renew) apply(d *draft) (any, error) {
 	if r.Desired != Running {
 		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
+
 	sv, ok := d.Service(r.Service)
 	if !ok || sv.Removing {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, r.Service)
 	}
+
 	next := d.nextRevision(sv, *r)
 	if next.Build != rw.Build {
 		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, r.Service, next.Build, rw.Build)
 	}
+
 	if err := d.checkPlacement(rw.Node, r.Port, r); err != nil {
 		return nil, err
 	}
@@ -273,9 +294,11 @@ func (rw Renew) apply(d *draft) (any, error) {
 	if err := d.checkReplicaStop(r.Service, r.Number); err != nil {
 		return nil, err
 	}
+
 	if err := d.reserveNextPort(r, rw.Node, rw.Port); err != nil {
 		return nil, err
 	}
+
 	r.Desired = Draining
 	r.DrainDeadline = rw.Deadline
 	r.NextNode = rw.Node
@@ -291,20 +314,24 @@ func (d *draft) handleRowStopped(r *Container) {
 		d.resume(r)
 		return
 	}
+
 	sv, ok := d.Service(r.Service)
 	if r.NextNode == "" || !ok || sv.Removing || sv.Stopped {
 		d.removeRow(*r)
 		return
 	}
+
 	node := r.Node
 	if n, ok := d.Node(r.NextNode); ok && !n.Status.gone() {
 		node = n.ID
 	}
+
 	next := d.nextRevision(sv, *r)
 	if d.claimVolumes(next.Spec, r.Number, node) != nil {
 		d.removeRow(*r) // the leader places another one when the volumes allow it
 		return
 	}
+
 	d.noteSkippedDependencies(sv, next.Build)
 	d.setHealthy(r, false)
 	r.Build = next.Build
@@ -314,6 +341,7 @@ func (d *draft) handleRowStopped(r *Container) {
 	r.Proven = false
 	r.Failures = 0
 	r.Restarts = Restarts{}
+
 	reason := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {
 		reason = "moved from node " + r.Node

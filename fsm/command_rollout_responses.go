@@ -26,6 +26,7 @@ func (r ReportResponses) apply(d *draft) (any, error) {
 	if _, ok := d.Node(r.Node); !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(r.Node))
 	}
+
 	previous := s.ReportedBy(r.Node)
 	switch newest := s.Newest(); {
 	case !r.Total.inRange():
@@ -35,12 +36,14 @@ func (r ReportResponses) apply(d *draft) (any, error) {
 	case r.Total.New.Requests <= previous.New.Requests:
 		return nil, nil
 	}
+
 	s.Revisions, s.ResponseReports = slices.Clone(s.Revisions), slices.Clone(s.ResponseReports)
 	i, found := s.findReport(r.Node)
 	if !found {
 		s.ResponseReports = slices.Insert(s.ResponseReports, i, ResponseReport{Node: r.Node})
 	}
 	s.ResponseReports[i].Total = r.Total
+
 	sum := &s.Revisions[len(s.Revisions)-1].Responses
 	*sum = sum.addMultiple(previous, -1).Add(r.Total)
 	return nil, nil

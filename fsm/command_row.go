@@ -132,6 +132,7 @@ func (p Place) apply(d *draft) (any, error) {
 	if !ok || d.Services[si].Removing {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, p.Service)
 	}
+
 	i, ok := findContainer(d.Containers, p.Service, p.Number)
 	if ok {
 		return nil, fmt.Errorf("%w: container %s/%d already exists", ErrExists, p.Service, p.Number)
@@ -142,10 +143,12 @@ func (p Place) apply(d *draft) (any, error) {
 	if err := d.checkPlacement(p.Node, p.Port, nil); err != nil {
 		return nil, err
 	}
+
 	s := d.Services[si]
 	if s.Stopped && d.AtLevel() >= ProjectLevel { // 'orchctl stop' may already have reported that no container runs
 		return nil, fmt.Errorf("%w: service %s has been stopped", ErrStale, s.Name)
 	}
+
 	revision, ok := d.RevisionToPlace(s)
 	if !ok {
 		return nil, fmt.Errorf("%w: service %s is waiting for its before command or a dependency", ErrStale, s.Name)
@@ -153,12 +156,14 @@ func (p Place) apply(d *draft) (any, error) {
 	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: volume %s would have two writers", ErrVolumeConflict, volume)
 	}
+
 	if err := d.checkReplicaArrival(s, p.Number, p.Node); err != nil {
 		return nil, err
 	}
 	if err := d.claimVolumes(revision.Spec, p.Number, p.Node); err != nil {
 		return nil, err
 	}
+
 	if len(s.LastNodes) > 0 {
 		d.Services = slices.Clone(d.Services)
 		d.Services[si].LastNodes = nil
@@ -167,7 +172,9 @@ func (p Place) apply(d *draft) (any, error) {
 		d.Services = slices.Clone(d.Services)
 		d.Services[si].Finished = nil
 	}
+
 	d.noteSkippedDependencies(s, revision.Build)
+
 	row := Container{
 		Service: p.Service, Number: p.Number, Generation: 1, Node: p.Node, Port: p.Port,
 		Desired: Running, Observed: Pending, Build: revision.Build, Image: revision.Spec.Image, ImageID: revision.ImageID,
@@ -186,6 +193,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 	if s.Status && r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d is %s, not running", ErrStale, r.Service, r.Number, r.Observed)
 	}
+
 	d.setReason(r, s.Code, s.Reason)
 	kind, was := "unhealthy", r.Silent
 	switch {
@@ -197,6 +205,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 	if r.Status == s.Status && (was == 0) == (r.Silent == 0) {
 		return nil, nil
 	}
+
 	if d.AtLevel() >= ProjectLevel && (s.Status || r.Status) {
 		r.WasHealthy = true
 	}
@@ -204,6 +213,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 		d.setHealthy(r, s.Status)
 	}
 	r.Proven = r.Proven || s.Status
+
 	if s.Status && !s.Silent {
 		kind = "healthy"
 	}
@@ -231,12 +241,15 @@ func (rh Relaunch) apply(d *draft) (any, error) {
 	if err := d.checkPlacement(rh.Node, rh.Port, r); err != nil {
 		return nil, err
 	}
+
 	sv, _ := d.Service(r.Service)
 	if err := d.claimVolumes(sv.SpecOf(*r), r.Number, rh.Node); err != nil {
 		return nil, err
 	}
+
 	d.countRestart(r, rh.Reason)
 	d.setHealthy(r, false)
+
 	if rh.Unfit && r.Node != rh.Node {
 		s, err := d.editService(r.Service)
 		if err != nil {
@@ -247,6 +260,7 @@ func (rh Relaunch) apply(d *draft) (any, error) {
 	if r.Node != rh.Node && !rh.Unfit { // a failed node does not count against the build, but a build that no node can run does
 		r.Began = d.Stamp
 	}
+
 	r.Port, r.Failures = rh.Port, rh.Failures
 	d.startGeneration(r, rh.Node, rh.Code, rh.Reason)
 	d.addRowEvent("relaunched", r, rh.Code, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, rh.Reason))
@@ -369,10 +383,12 @@ func (o Observe) apply(d *draft) (any, error) {
 	if o.Phase.rank() < 0 || o.Phase == Draining {
 		return nil, fmt.Errorf("%w: invalid observed phase %q", ErrOutOfRange, o.Phase)
 	}
+
 	i, ok := findContainer(d.Containers, o.Service, o.Number)
 	if !ok {
 		return nil, fmt.Errorf("%w: %s/%d", ErrNoSuchRow, o.Service, o.Number)
 	}
+
 	have := d.Containers[i]
 	if o.Created != 0 && have.Created != o.Created {
 		return nil, fmt.Errorf("%w: %s/%d was placed at index %d, not %d", ErrStale, o.Service, o.Number, have.Created, o.Created)
@@ -381,6 +397,7 @@ func (o Observe) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %s/%d is at generation %d, %s on %s", ErrStale, o.Service, o.Number, have.Generation, have.Observed,
 			have.Node)
 	}
+
 	next := have
 	next.Observed = o.Phase
 	next.LocalAddr = o.LocalAddr
@@ -391,6 +408,7 @@ func (o Observe) apply(d *draft) (any, error) {
 	if next == have {
 		return nil, nil
 	}
+
 	d.recordImage(&have, Image{ID: o.ImageID, Fingerprint: o.Fingerprint})
 	if have.Observed.rank() < Running.rank() && o.Phase.rank() >= Running.rank() && !next.FailedToStart() {
 		d.recordContainerStart(have)
@@ -401,23 +419,29 @@ func (o Observe) apply(d *draft) (any, error) {
 	if o.Phase == Running && have.Observed != Running && !have.Status {
 		next.Since, next.RetryAt = d.Stamp, 0 // the engine's startup time does not count against the container
 	}
+
 	r := d.touchRow(i)
 	next.Index = r.Index
 	*r = next
+
 	if o.PortTaken && !have.PortTaken {
 		d.addRowEvent("port-taken", r, o.Code, o.Reason)
 	}
+
 	if o.Phase != Stopped || have.Observed == Stopped || d.finishRow(*r, o) {
 		return nil, nil
 	}
+
 	if r.Status {
 		d.setHealthy(r, false)
 	}
+
 	if r.Desired != Running {
 		d.addRowEvent("stopped", r, o.Code, o.Reason)
 		d.handleRowStopped(r)
 		return nil, nil
 	}
+
 	d.addRowEvent("died", r, o.Code, o.Reason)
 	return nil, nil
 }

@@ -102,6 +102,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	if p.Spec.Name == "" {
 		return nil, fmt.Errorf("%w: a service needs a name", ErrOutOfRange)
 	}
+
 	old, _ := d.Service(p.Spec.Name)
 	if err := cmp.Or(d.CheckNoDataRollback(p.Spec.Project), d.CheckNoDataRollback(old.Spec.Project)); err != nil {
 		return nil, err
@@ -109,6 +110,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := d.checkNotRolledBack(p.Spec.Project, p.Deployment); err != nil {
 		return nil, err
 	}
+
 	var err error
 	if p.Spec.EnvSet, err = d.takeEnvSet(p, old); err != nil {
 		return nil, err
@@ -116,14 +118,17 @@ func (p PutService) apply(d *draft) (any, error) {
 	if _, err := p.put(d); err != nil {
 		return nil, err
 	}
+
 	sv, _ := d.Service(p.Spec.Name)
 	if sv.Index != d.index {
 		d.recordNoChange(p.Spec, p.Deployment)
 		return nil, nil
 	}
+
 	if !old.Removing && old.Spec.Project != p.Spec.Project {
 		d.dropEnvUndoOf(old.Spec)
 	}
+
 	command := CommandApply
 	if p.Restart != "" && sameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
 		command = CommandRestart
@@ -138,8 +143,10 @@ func (p PutService) put(d *draft) (any, error) {
 		if err := d.CheckConflicts(p); err != nil {
 			return nil, err
 		}
+
 		d.reserveVolumes(p)
 		d.usePreview(p.Spec.Project)
+
 		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped, StartPending: p.StartPending}
 		if p.Manual > 0 {
 			s.Manual = min(max(p.Manual, p.Spec.Scale.Min), p.Spec.Scale.Max)
@@ -148,21 +155,25 @@ func (p PutService) put(d *draft) (any, error) {
 			s.Added = d.Stamp
 		}
 		s.RolledBackImages = p.RolledBackImages
+
 		d.addRevision(&s, p.newRevision(Revision{}))
 		d.Services = slices.Insert(slices.Clone(d.Services), i, s)
 		d.assignAddresses()
 		d.syncImages()
+
 		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
 		d.declareVolumes(p.Spec, p.DataFrom, nil)
 		d.recordSeparated(p.Spec)
 		return nil, d.recordProject(Spec{}, p.Spec, p.Shadowed)
 	}
+
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	same = same && !d.StoppedByRollback(old)
 	if p.IfAbsent || (same && !old.Removing) {
 		return nil, nil
 	}
+
 	if p.Seen != 0 && old.Index > p.Seen {
 		return nil, fmt.Errorf("%w: service %s", ErrStale, old.Name)
 	}
@@ -175,9 +186,11 @@ func (p PutService) put(d *draft) (any, error) {
 	if err := d.checkRestoredPorts(old, p.Spec); err != nil {
 		return nil, err
 	}
+
 	d.reserveVolumes(p)
 	d.usePreview(old.Spec.Project)
 	added := d.volumesAddedWhileStopped(old, p.Spec)
+
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
 	s.Index = d.index
@@ -186,11 +199,13 @@ func (p PutService) put(d *draft) (any, error) {
 		s.Stopped = p.Stopped
 		s.StartPending = p.StartPending
 	}
+
 	if !same {
 		r := d.withBeforeFrom(old, p.newRevision(old.Newest()))
 		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !sameEnvSet(old.Spec, p.Spec)
 		d.addRevision(s, r)
 	}
+
 	d.assignReplicaAddresses()
 	d.syncImages()
 	d.addEvent("service-changed", s.Name, 0, "",
@@ -232,6 +247,7 @@ func (m ManualScale) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	sc := s.Spec.Scale
 	if m.Count != 0 && (m.Count < sc.Min || m.Count > sc.Max) {
 		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file",
@@ -240,11 +256,13 @@ func (m ManualScale) apply(d *draft) (any, error) {
 	if s.Manual == m.Count {
 		return nil, nil
 	}
+
 	s.Manual, s.Index = m.Count, d.index
 	if m.Count == 0 {
 		d.addEvent("scale-auto", m.Service, 0, "", "")
 		return nil, nil
 	}
+
 	d.addEvent("scale-by-hand", m.Service, 0, "", fmt.Sprintf("%d containers", m.Count))
 	return nil, nil
 }
@@ -282,6 +300,7 @@ func (ss StopService) stopOrStart(d *draft) (any, error) {
 	if d.stopInPreview(ss) {
 		return nil, nil
 	}
+
 	s, err := d.editService(ss.Service)
 	switch {
 	case err != nil || s.Stopped == ss.Stopped:
@@ -289,7 +308,9 @@ func (ss StopService) stopOrStart(d *draft) (any, error) {
 	case s.Removing:
 		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, ss.Service)
 	}
+
 	s.Stopped, s.Index = ss.Stopped, d.index
+
 	kind := "service-started"
 	if ss.Stopped {
 		kind = "service-stopped"
@@ -299,6 +320,7 @@ func (ss StopService) stopOrStart(d *draft) (any, error) {
 	} else {
 		d.recordServiceStart(*s)
 	}
+
 	d.addEvent(kind, ss.Service, 0, "", "")
 	return nil, nil
 }

@@ -124,16 +124,19 @@ func (c BeginStandby) apply(d *draft) (any, error) {
 	if _, _, awaited := d.AwaitingCheckpoint(c.Key); c.ForCheckpoint && !awaited {
 		return nil, fmt.Errorf("%w: no checkpoint waits for volume %s", ErrStale, c.Key)
 	}
+
 	keys, method := d.StandbyGroup(c.Key)
 	for _, key := range keys {
 		if _, err := d.StandbySource(key); err != nil {
 			return nil, err
 		}
+
 		b := d.editBackup(key)
 		anotherStarted := b.Run.ID != 0 || max(b.Standby.ID, b.FailedID) > c.Seen
 		if anotherStarted || (c.ForCheckpoint && b.Requested) {
 			return nil, fmt.Errorf("%w: another copy of volume %s has started", ErrStale, key)
 		}
+
 		r, _ := d.Volume(key)
 		b.Requested = false
 		b.Run = StandbyRun{ID: d.index, From: from, To: c.To, Method: method, Epoch: r.Epoch, At: d.Stamp, Phase: StandbyCopying, Since: d.Stamp}
@@ -142,6 +145,7 @@ func (c BeginStandby) apply(d *draft) (any, error) {
 			b.Run.Slot = 1 - b.Standby.Slot
 		}
 	}
+
 	return nil, nil
 }
 
@@ -177,21 +181,25 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 	if key := d.FrozenSibling(c.ID); key != "" {
 		return nil, fmt.Errorf("%w: volume %s of the same service is frozen", ErrVolumeConflict, key)
 	}
+
 	for _, old := range records {
 		b := d.editBackup(old.Key)
 		b.Run.Phase = StandbyFrozen
 		b.Run.Since = d.Stamp
 		b.Run.At = d.Stamp
 		b.Run.Deadline = c.Deadline
+
 		key := old.SourceKey()
 		if b.Run.Method == QuiescePause {
 			d.editBackup(key).PausedUntil = c.Deadline
 			continue
 		}
+
 		purpose := "its backup"
 		if b.Run.Of != "" {
 			purpose = "a preview"
 		}
+
 		d.editVolume(key).StoppedForCopy = true
 		for _, row := range d.VolumeRows(key) {
 			if err := d.checkReplicaStop(row.Service, row.Number); err != nil {
@@ -202,6 +210,7 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 			}
 		}
 	}
+
 	return nil, nil
 }
 
@@ -213,6 +222,7 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, old := range records {
 		run, key := old.Run, old.SourceKey()
 		switch run.Method {
@@ -224,11 +234,13 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 			}
 			run.FreezeMS = d.Stamp - run.At
 		}
+
 		run.Phase = StandbySyncing
 		run.Since = d.Stamp
 		run.Bytes = c.Bytes
 		d.editBackup(old.Key).Run = run
 	}
+
 	d.restartAfterCopy(records)
 	return nil, nil
 }
@@ -256,6 +268,7 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 		d.finishPreviewCopy(records)
 		return nil, nil
 	}
+
 	for i, old := range records {
 		run, b := old.Run, d.editBackup(old.Key)
 		b.recordRepair(run)
@@ -269,14 +282,17 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 			// The last copy was dropped when the backup ended, and this one must not resume it.
 			b.Standby.ScheduledID, b.Standby.ScheduledAt = old.History.Newest.Copy, old.History.Newest.At
 		}
+
 		b.Run = StandbyRun{}
 		b.CopyFailure = BackupFailure{}
 		b.FailedID = 0
 		b.FailedOn = ""
+
 		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
 			d.addVolumeEvent("standby-copied", old.Key, run.To, old.Key)
 		}
 	}
+
 	return nil, nil
 }
 
@@ -294,6 +310,7 @@ func (d *draft) abortStandby(records []BackupRecord, code CauseCode, reason stri
 		d.failPreviewData(d.projectOfKey(records[0].Key), reason)
 		return
 	}
+
 	d.recordCheckpointFailure(records, reason)
 	for _, old := range records {
 		b := d.editBackup(old.Key)
@@ -301,6 +318,7 @@ func (d *draft) abortStandby(records []BackupRecord, code CauseCode, reason stri
 			b.Run = StandbyRun{}
 			continue
 		}
+
 		b.Run = StandbyRun{}
 		b.FailedID = old.Run.ID
 		b.FailedOn = old.Run.To
@@ -308,6 +326,7 @@ func (d *draft) abortStandby(records []BackupRecord, code CauseCode, reason stri
 		b.CopyFailure.Reason, b.CopyFailure.Code = d.storedReason(code, truncate(reason))
 		d.addCausedEvent(Event{Kind: "standby-failed", Node: old.Run.To, Volume: old.Key}, code, old.Key+": "+reason)
 	}
+
 	d.restartAfterCopy(records)
 }
 
@@ -323,11 +342,13 @@ func (d *draft) abortSupersededStandbys() {
 		if b.Run.ID == 0 {
 			continue
 		}
+
 		// A dump has no epoch if its key had no record with an owner, as when it stands for all
 		// replicas. There is then no single directory whose replacement would supersede it.
 		if b.Run.Method == StandbyDump && b.Run.Epoch == 0 {
 			continue
 		}
+
 		key := b.SourceKey()
 		r, _ := d.Volume(key)
 		switch {

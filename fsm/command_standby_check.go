@@ -80,10 +80,12 @@ func (c EndStandbyCheck) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	check := &b.Check
 	if c.Seen <= check.Ended {
 		return nil, fmt.Errorf("%w: a later check of the standby copy of %s has ended", ErrStale, c.Key)
 	}
+
 	check.Ended = c.Seen
 	check.At = d.Stamp
 	check.Damage = cmp.Or(shortenReason(c.Damage, maxDamageText), b.UnrepairedDamage())
@@ -94,5 +96,6 @@ func (c EndStandbyCheck) apply(d *draft) (any, error) {
 	if c.Seen >= check.Requested {
 		check.Requested = 0
 	}
+
 	return nil, nil
 }

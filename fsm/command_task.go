@@ -53,6 +53,7 @@ func (t BeginTask) apply(d *draft) (any, error) {
 	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.Task.Build != t.Build {
 		return nil, fmt.Errorf("%w: an earlier before command of %s is still running", ErrStale, t.Service)
 	}
+
 	last := 0
 	if s.Task.Build == t.Build {
 		last = s.Task.Attempt
@@ -61,17 +62,20 @@ func (t BeginTask) apply(d *draft) (any, error) {
 	if last != t.Attempt || hasResult {
 		return nil, fmt.Errorf("%w: attempt %d of %s has already started or finished", ErrStale, last, t.Service)
 	}
+
 	if err := d.checkNodeAcceptsRun(t.Node); err != nil {
 		return nil, err
 	}
 	if err := d.claimVolumes(s.Spec, 0, t.Node); err != nil {
 		return nil, err
 	}
+
 	s.Index = d.index
 	s.Task = Task{Build: t.Build, Attempt: last + 1, Node: t.Node, Phase: Running}
 	if d.AtLevel() >= TaskLevel {
 		s.Task.Began = d.Stamp
 	}
+
 	d.addEvent("task-begun", t.Service, 0, t.Node, t.Reason)
 	d.recordMigration(*s, d.Stamp)
 	return nil, nil
@@ -88,6 +92,7 @@ func (t EndTask) apply(d *draft) (any, error) {
 	if s.Task.Phase == Stopped {
 		return nil, nil
 	}
+
 	s.Index = d.index
 	s.Task.Phase = Stopped
 	if !s.Task.TimedOut {
@@ -97,13 +102,16 @@ func (t EndTask) apply(d *draft) (any, error) {
 	} else {
 		t.Code = "" // it belongs to the reason that is dropped
 	}
+
 	if t.Good {
 		d.markUsed(d.VolumesOf(s.TaskRevision().Spec, 0), t.Node)
 	}
+
 	d.addCausedEvent(Event{Kind: "task-ended", Service: t.Service, Node: t.Node}, t.Code, s.Task.Reason)
 	if d.AtLevel() >= TaskLevel {
 		d.removeServiceIfEmpty(t.Service)
 	}
+
 	return nil, nil
 }
 

@@ -77,17 +77,20 @@ func (c InitCluster) initTrust(d *draft) {
 	if c.Authority == nil {
 		return // written by a cluster without authentication
 	}
+
 	t := &d.Trust
 	a := *c.Authority
 	a.Since = d.Stamp
 	t.Authorities = []Authority{a}
 	t.Signer = a.Digest
 	t.Index = d.index
+
 	if c.Gossip != nil {
 		k := *c.Gossip
 		k.Since = d.Stamp
 		t.Gossip = []GossipKey{k}
 	}
+
 	if c.Token != nil {
 		t.Token = *c.Token
 		t.Token.Since = d.Stamp
@@ -132,6 +135,7 @@ func (t Trust) CheckAdmission(s *State, id, key, token string, now int64) error 
 		return fmt.Errorf("%w: node %s is already in the cluster with a different key (%s, %s): give this node another --node-id; if it is the same machine and has lost its data, wait until 'orchctl node ls' shows it as dead, then run 'orchctl node rm %s' on another node",
 			ErrExists, id, old.Status, old.RaftAddr, id)
 	}
+
 	return nil
 }
 
@@ -157,6 +161,7 @@ func (g Grant) apply(d *draft) (any, error) {
 	if err := d.checkGrantScope(p); err != nil {
 		return nil, err
 	}
+
 	i, ok := findUser(d.Trust.People, p.Name)
 	if ok {
 		p.Since = d.Trust.People[i].Since
@@ -167,6 +172,7 @@ func (g Grant) apply(d *draft) (any, error) {
 	if !ok && len(d.Trust.People) >= MaxUsers {
 		return nil, fmt.Errorf("%w: the limit of %d users is reached: revoke one first with 'orchctl revoke NAME'", ErrOutOfRange, MaxUsers)
 	}
+
 	p.Since = d.Stamp
 	d.Trust.People = slices.Clone(d.Trust.People)
 	if ok {
@@ -174,6 +180,7 @@ func (g Grant) apply(d *draft) (any, error) {
 	} else {
 		d.Trust.People = slices.Insert(d.Trust.People, i, p)
 	}
+
 	reason := fmt.Sprintf("%s has the role %s", p.Name, p.Role)
 	if p.Projects != "" {
 		reason += " in " + p.Projects.String()
@@ -205,6 +212,7 @@ func (d *draft) revokeKey(n Node, cause revocationCause) error {
 	if n.Key == "" {
 		return nil
 	}
+
 	left := cause == revokedOnLeave
 	r := Revocation{Key: n.Key, Node: n.ID, Since: d.Stamp, Left: left, Lost: left && !n.LeaveRequested()}
 	i, ok := findRevocation(d.Trust.Revoked, n.Key)
@@ -220,6 +228,7 @@ func (d *draft) revokeKey(n Node, cause revocationCause) error {
 		return fmt.Errorf("%w: the limit of %d revoked node keys is reached: run 'orchctl ca rotate' to clear the list",
 			ErrOutOfRange, MaxRevoked)
 	}
+
 	d.Trust.Revoked = slices.Insert(slices.Clone(d.Trust.Revoked), i, r)
 	return nil
 }
@@ -249,16 +258,19 @@ func (aa AddAuthority) apply(d *draft) (any, error) {
 	if _, ok := d.Trust.Authority(aa.Authority.Digest); ok {
 		return nil, nil
 	}
+
 	switch n := len(d.Trust.Authorities); {
 	case n == 0:
 		return nil, fmt.Errorf("%w: this cluster was created without a CA", ErrOutOfRange)
 	case n > 1:
 		return nil, fmt.Errorf("%w: a CA rotation is already in progress: run 'orchctl status' to see what it is waiting for", ErrExists)
 	}
+
 	t, err := d.editTrust(aa.Seen)
 	if err != nil {
 		return nil, err
 	}
+
 	a := aa.Authority
 	a.Since = d.Stamp
 	t.Authorities = append(slices.Clone(t.Authorities), a)

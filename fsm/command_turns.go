@@ -31,6 +31,7 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 	if _, ok := d.Node(t.Node); !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, t.Node)
 	}
+
 	i, held := slices.BinarySearchFunc(d.Leases, t, func(l Lease, t TakeTurns) int {
 		return cmp.Or(cmp.Compare(l.Service, t.Service), cmp.Compare(l.Node, t.Node))
 	})
@@ -47,10 +48,12 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 			return last.From, nil
 		}
 	}
+
 	s, err := d.editService(t.Service)
 	if err != nil {
 		return nil, err
 	}
+
 	lease := Lease{Service: t.Service, Node: t.Node, Epoch: t.Epoch, Seq: t.Seq, From: s.Turn, Count: t.Count}
 	d.Leases = slices.Clone(d.Leases)
 	if held {
@@ -58,10 +61,12 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 	} else {
 		d.Leases = slices.Insert(d.Leases, i, lease)
 	}
+
 	s.Turn += t.Count
 	if t.Served > 0 || t.Busy > 0 || t.Worked > 0 {
 		s.Buckets = addToBuckets(s.Buckets, Bucket{d.Stamp/1000 - int64(t.Ago), t.Served, t.Busy, t.Worked}, s.Spec.Scale)
 	}
+
 	return lease.From, nil
 }
 

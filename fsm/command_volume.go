@@ -86,6 +86,7 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, v.Node)
 	}
+
 	found := map[string]FoundDirectory{}
 	for _, f := range v.Directories {
 		if err := checkVolumeKey(f.Key); err != nil {
@@ -93,6 +94,7 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 		}
 		found[f.Key] = f
 	}
+
 	if d.Nodes[i].VolumesUnknown {
 		d.Nodes, d.Changed = slices.Clone(d.Nodes), d.index
 		d.Nodes[i].VolumesUnknown = false
@@ -100,6 +102,7 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 	if next := v.merge(&d.State, found); !slices.Equal(next, d.Directories) {
 		d.Directories, d.Changed = next, d.index
 	}
+
 	for _, r := range d.Volumes {
 		if r.Node == v.Node && r.Index <= v.Seen {
 			f, present := found[r.Key]
@@ -107,6 +110,7 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 				d.markOutdated(r, *f.Outdated)
 				continue
 			}
+
 			hasData := present && f.Epoch == r.Epoch
 			if r.Outdated {
 				d.clearOutdated(r.Key)
@@ -114,12 +118,14 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 			if r.Outdated && !hasData {
 				d.editVolume(r.Key).LostEpoch = r.Epoch // the newer directory is still somewhere else
 			}
+
 			d.confirmVolume(r, hasData)
 			if f.Written {
 				d.noteReplicaData(r)
 			}
 		}
 	}
+
 	d.trackVolumes()
 	return nil, nil
 }
@@ -133,20 +139,24 @@ func (v ReportVolumes) merge(s *State, found map[string]FoundDirectory) []Volume
 		if dir.Remove == 0 && dir.Node == v.Node { // the report replaces it
 			continue
 		}
+
 		f, present := found[dir.Key]
 		removed := !present || f.Epoch >= dir.Remove // the current directory is newer than the request
 		requestSeen := dir.Remove != 0 && dir.Remove <= v.Seen
 		if requestSeen && removed && s.SameLocation(dir.Node, v.Node) {
 			continue
 		}
+
 		removalPending[dir.Key] = removalPending[dir.Key] || dir.Node == v.Node
 		next = append(next, dir)
 	}
+
 	for key, f := range found {
 		if !removalPending[key] {
 			next = append(next, VolumeDirectory{Key: key, Node: v.Node, Empty: f.Empty, Epoch: f.Epoch})
 		}
 	}
+
 	slices.SortFunc(next, compareDirectories)
 	return next
 }
@@ -220,6 +230,7 @@ func (v RemoveVolume) apply(d *draft) (any, error) {
 	if err := d.VolumeRemovable(v.Key, v.Node); err != nil {
 		return nil, err
 	}
+
 	dirs := slices.Clone(d.Directories)
 	for _, r := range d.Volumes {
 		if _, member := d.Node(r.Node); member && v.Node == "" && keyCovers(v.Key, r.Key) {
@@ -229,15 +240,18 @@ func (v RemoveVolume) apply(d *draft) (any, error) {
 			}
 		}
 	}
+
 	for i, dir := range dirs {
 		if keyCovers(v.Key, dir.Key) && dir.Remove == 0 && (v.Node == "" || d.SameLocation(dir.Node, v.Node)) {
 			dirs[i].Remove = d.index
 		}
 	}
 	d.Directories = dirs
+
 	if v.Node == "" {
 		d.removeBackups(v.Key)
 	}
+
 	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return v.Node != "" || !keyCovers(v.Key, r.Key) })
 	d.forgetRemovedReplicas()
 	d.addVolumeEvent("volume-removed", v.Key, v.Node, v.Key)
@@ -253,9 +267,11 @@ func (s *State) VolumeRemovable(key, node string) error {
 	if err := checkVolumeKey(key); err != nil {
 		return err
 	}
+
 	at := func(other string) bool { return node == "" || s.SameLocation(other, node) }
 	records := filter(s.Volumes, func(r VolumeRecord) bool { return keyCovers(key, r.Key) })
 	dirs := filter(s.Directories, func(dir VolumeDirectory) bool { return keyCovers(key, dir.Key) && dir.Remove == 0 && at(dir.Node) })
+
 	name, replica, _ := ParseVolumeKey(key)
 	if users := s.VolumeUsers(name); len(users) > 0 && node == "" && replica == 0 {
 		owner, _ := s.VolumeOwner(name)
@@ -267,16 +283,19 @@ func (s *State) VolumeRemovable(key, node string) error {
 		return fmt.Errorf("%w: volume %s is in use by %s: remove it from the spec, or remove the service first with 'orchctl service rm'",
 			ErrVolumeConflict, key, strings.Join(users, ", "))
 	}
+
 	if len(dirs) == 0 && node != "" {
 		return fmt.Errorf("%w: %q has no directory on %s", ErrNoSuchVolume, key, truncate(node))
 	}
 	if len(dirs) == 0 && len(records) == 0 {
 		return fmt.Errorf("%w: %q", ErrNoSuchVolume, key)
 	}
+
 	keys := []string{key}
 	for _, dir := range dirs {
 		keys = append(keys, dir.Key)
 	}
+
 	for _, k := range keys {
 		if rows := filter(s.VolumeRows(k), func(row Container) bool { return at(row.Node) }); len(rows) > 0 {
 			return fmt.Errorf("%w: volume %s is in use by %s/%d on %s", ErrVolumeConflict, k, rows[0].Service, rows[0].Number, rows[0].Node)
@@ -285,6 +304,7 @@ func (s *State) VolumeRemovable(key, node string) error {
 			return s.checkNoJobUses(k)
 		}
 	}
+
 	for _, r := range records {
 		switch {
 		case node == "" && s.checkNotRestoring(r.Key) != nil:
@@ -295,6 +315,7 @@ func (s *State) VolumeRemovable(key, node string) error {
 			return fmt.Errorf("%w: the directory on %s is volume %s itself: omit the node to remove the volume", ErrVolumeConflict, node, r.Key)
 		}
 	}
+
 	return nil
 }
 
@@ -316,10 +337,12 @@ func (s *State) VolumeImportable(key string) error {
 	if err := checkVolumeKey(key); err != nil {
 		return err
 	}
+
 	h, _ := s.dataRollbackOf(key)
 	if err := cmp.Or(s.CheckNoDataRollback(h.Project), s.checkNotRestoring(key)); err != nil {
 		return err
 	}
+
 	record, _ := s.Volume(key)
 	if rows := s.VolumeRows(key); len(rows) > 0 {
 		return fmt.Errorf("%w: volume %s is in use by %s/%d: run 'orchctl stop %[3]s' first",
@@ -334,6 +357,7 @@ func (s *State) VolumeImportable(key string) error {
 	if record.Moving() {
 		return fmt.Errorf("%w: volume %s is moving to %s: try again when the move has finished", ErrVolumeConflict, key, record.Move.To)
 	}
+
 	return s.checkImportScope(key)
 }
 
@@ -361,6 +385,7 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 	if old.Incoming == v.Incoming {
 		return nil, nil
 	}
+
 	if err := v.TakeOver.Validate(); err != nil {
 		return nil, err
 	}
@@ -373,9 +398,11 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 	if old.Epoch != v.Epoch {
 		return nil, fmt.Errorf("%w: volume %s is at epoch %d, not %d", ErrStale, v.Key, old.Epoch, v.Epoch)
 	}
+
 	if !recorded {
 		d.addVolume(v.Key, "", VolumeNew)
 	}
+
 	r := d.editVolume(v.Key)
 	d.setOwner(r, v.Node, VolumeExpected)
 	r.Incoming, r.Replaces = v.Incoming, old.Epoch

@@ -48,10 +48,12 @@ func (c AcceptVolume) apply(d *draft) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, truncate(c.Key))
 	}
+
 	h, _ := d.dataRollbackOf(c.Key)
 	if err := cmp.Or(d.CheckNoDataRollback(h.Project), d.checkNotRestoring(c.Key)); err != nil {
 		return nil, err
 	}
+
 	switch {
 	case !r.Outdated:
 		return nil, nil
@@ -62,6 +64,7 @@ func (c AcceptVolume) apply(d *draft) (any, error) {
 	case !d.nodeUp(r.Node): // it may return with another directory than the user has seen
 		return nil, fmt.Errorf("%w: volume %s is on %s: start that node first", ErrNodeDown, c.Key, r.Node)
 	}
+
 	d.setOwner(d.editVolume(c.Key), r.Node, VolumeExpected)
 	d.addVolumeEvent("volume-accepted", c.Key, r.Node, c.Key+" "+r.OutdatedReason())
 	d.retryVolumeRows(c.Key)

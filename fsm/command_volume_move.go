@@ -68,6 +68,7 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 	if err := d.checkNotRestoring(v.Key); err != nil {
 		return nil, err
 	}
+
 	target, ok := d.Node(v.To)
 	alreadyThere := r.Node == v.To && !r.Moving() && !r.Missing
 	switch {
@@ -97,9 +98,11 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 			fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
 		return nil, nil
 	}
+
 	if err := d.Copyable(r); err != nil {
 		return nil, err
 	}
+
 	for _, member := range d.MoveGroup(r) {
 		if err := d.Copyable(member); err != nil {
 			return nil, err
@@ -110,10 +113,12 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 		if err := d.CheckReplicaTarget(member.Key, v.To); err != nil && v.ForDrain { // the API checks a user's move
 			return nil, err
 		}
+
 		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: v.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: v.ForDrain}
 		d.addVolumeEvent("volume-moving", member.Key, member.Node,
 			fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
 	}
+
 	return nil, nil
 }
 
@@ -124,21 +129,25 @@ func (v MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	if r.Node == v.To && r.State == VolumeReady && !r.Missing {
 		return nil // there is nothing to give up
 	}
+
 	if r.State != VolumeNew { // its node may have been lost before it could report the data
 		d.noteReplicaData(r)
 	}
+
 	d.setOwner(d.editVolume(r.Key), v.To, VolumeNew)
 	reason := r.Key + " continues with what this node has"
 	if r.Node != "" {
 		reason += "; its data on " + r.Node + " were abandoned"
 	}
 	d.addVolumeEvent("volume-abandoned", r.Key, v.To, reason)
+
 	// A container on the target may also have a deleted directory mounted.
 	for _, row := range d.VolumeRows(r.Key) {
 		if n, _ := d.Node(row.Node); !n.Status.gone() && row.Desired == Running {
 			d.pause(row, "the data of volume "+r.Key+" were abandoned")
 		}
 	}
+
 	d.resumeAll()
 	return nil
 }
@@ -181,10 +190,12 @@ func (m FreezeMove) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	next := records[0].Move
 	if next.Phase != MoveCopied {
 		return nil, fmt.Errorf("%w: move %d is %s", ErrStale, m.ID, next.Phase)
 	}
+
 	for _, r := range records {
 		if key := d.MoveLeavesBehind(r); key != "" && d.AtLevel() >= ProjectLevel {
 			return nil, fmt.Errorf("%w: volume %s is not part of move %d", ErrStale, key, m.ID)
@@ -195,10 +206,12 @@ func (m FreezeMove) apply(d *draft) (any, error) {
 			}
 		}
 	}
+
 	next.Phase = MoveFrozen
 	next.Since = d.Stamp
 	next.Bytes = 0
 	d.updateMove(records, next)
+
 	for _, r := range records {
 		for _, row := range d.VolumeRows(r.Key) {
 			if row.Desired == Running || row.NextNode != "" {
@@ -206,6 +219,7 @@ func (m FreezeMove) apply(d *draft) (any, error) {
 			}
 		}
 	}
+
 	return nil, nil
 }
 
@@ -235,15 +249,18 @@ func (d *draft) resume(r *Container) {
 		r.Desired = Stopped
 		return
 	}
+
 	sv, _ := d.Service(r.Service)
 	if sv.Removing || sv.Stopped {
 		d.removeRow(*r)
 		return
 	}
+
 	node, reason := r.Node, "its volume is on this node"
 	if d.Reboot.Index == d.index {
 		reason = "it was paused for a reboot"
 	}
+
 	for _, v := range d.RowVolumes(*r) {
 		if _, member := d.Node(v.Node); member && !d.SameLocation(v.Node, r.Node) {
 			node, reason = v.Node, "moved with its volume from node "+r.Node
@@ -253,6 +270,7 @@ func (d *draft) resume(r *Container) {
 		d.removeRow(*r) // it was added during the move, and has another volume that must move first
 		return
 	}
+
 	d.setHealthy(r, false)
 	r.Paused, r.Began = false, d.Stamp
 	d.startGeneration(r, node, "", reason)
@@ -279,6 +297,7 @@ func (m FinishMove) apply(d *draft) (any, error) {
 	if !d.MoveIdle(m.ID) {
 		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, records[0].Key)
 	}
+
 	for _, old := range records {
 		switch r := d.editVolume(old.Key); {
 		case slices.Contains(m.Copied, old.Key):
@@ -296,8 +315,10 @@ func (m FinishMove) apply(d *draft) (any, error) {
 		default:
 			return nil, fmt.Errorf("%w: volume %s has data that was not copied", ErrVolumeConflict, old.Key)
 		}
+
 		d.addVolumeEvent("volume-moved", old.Key, m.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
 	}
+
 	d.resumeAll()
 	return nil, nil
 }

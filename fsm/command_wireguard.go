@@ -68,6 +68,7 @@ func (c ReportWireGuard) apply(d *draft) (any, error) {
 	if err := c.validate(); err != nil || !d.WireGuard.Enabled() {
 		return nil, err
 	}
+
 	var peers []WireGuardPeer
 	for _, p := range d.WireGuard.Peers {
 		if _, member := d.WireGuardPeer(p.Node); !member || p.Node == c.Node {
@@ -79,6 +80,7 @@ func (c ReportWireGuard) apply(d *draft) (any, error) {
 			return nil, fmt.Errorf("%w: node %s has the same key or --addr (%s); both must be unique", ErrExists, p.Node, p.BindAddr)
 		}
 	}
+
 	old, _ := d.WireGuardPeer(c.Node)
 	number := max(old.Number, 1)
 	for slices.ContainsFunc(peers, func(p WireGuardPeer) bool { return p.Number == number }) {
@@ -87,14 +89,17 @@ func (c ReportWireGuard) apply(d *draft) (any, error) {
 	if number > MaxWireGuardPeers {
 		return nil, fmt.Errorf("%w: the tunnel connects at most %d nodes", ErrOutOfRange, MaxWireGuardPeers)
 	}
+
 	peers = append(peers, WireGuardPeer{Node: n.ID, NodeKey: n.Key, Number: number, PublicKey: c.PublicKey, BindAddr: c.BindAddr, Ready: c.Ready})
 	slices.SortFunc(peers, func(a, b WireGuardPeer) int { return a.Number - b.Number })
 	if !slices.Equal(peers, d.WireGuard.Peers) {
 		d.WireGuard.Peers, d.Changed = peers, d.index
 	}
+
 	if d.WireGuardCanTurnOn() {
 		d.WireGuard.Mode = WireGuardOn
 		d.addEvent("wireguard-on", "", 0, "", "every node reaches the others through the tunnel")
 	}
+
 	return nil, nil
 }

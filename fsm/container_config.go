@@ -67,6 +67,7 @@ func (s Spec) containerConfig() Spec {
 			s.Volumes[i].Scope = ""
 		}
 	}
+
 	return s
 }
 

@@ -115,10 +115,12 @@ func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, w
 	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname),
 		"a host name such as broker, with at most 63 letters, digits, dashes and dots")
 	check(s.ShmSize == "" || s.ShmSize.Bytes() > 0, "shm_size", strconv.Quote(string(s.ShmSize)), "a size between 64k and 1024g, such as 256m")
+
 	for i, f := range s.Files {
 		check(f.Mode == "" || f.Mode.Perm() != 0, fmt.Sprintf("files[%d].mode", i), strconv.Quote(string(f.Mode)),
 			"an octal mode from 0400 to 0777, such as 0640")
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {
 		key, limit := "ulimits."+name, s.Ulimits[name]
 		value := fmt.Sprintf("{soft: %d, hard: %d}", limit.Soft, limit.Hard)

@@ -55,14 +55,17 @@ func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, 
 		check(ok, key, fmt.Sprintf("%q", p), "an absolute path such as /var/cache/nginx")
 		return ok
 	}
+
 	for i, arg := range s.Entrypoint {
 		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != "" || s.ClearsEntrypoint()), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", arg),
 			"a program and its arguments as list items")
 	}
+
 	if s.WorkingDir != "" && s.WorkingDir != "/" {
 		absolute("working_dir", s.WorkingDir)
 	}
 	check(s.StopSignal == "" || signalRE.MatchString(s.StopSignal), "stop_signal", fmt.Sprintf("%q", s.StopSignal), "a signal such as SIGQUIT")
+
 	check(len(s.Tmpfs) <= maxTmpfs, "tmpfs", len(s.Tmpfs), fmt.Sprintf("at most %d entries", maxTmpfs))
 	for i, p := range s.Tmpfs {
 		key := fmt.Sprintf("tmpfs[%d]", i)
@@ -71,11 +74,13 @@ func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, 
 			check(!taken, key, fmt.Sprintf("%q", p), "a directory that is not already in tmpfs or volumes")
 		}
 	}
+
 	for i, c := range s.Capabilities {
 		ok := c == AllCapabilities || slices.Contains(DefaultCapabilities, c)
 		check(ok, fmt.Sprintf("capabilities[%d]", i), fmt.Sprintf("%q", c),
 			"default (all allowed capabilities) or one of "+strings.Join(DefaultCapabilities, ", "))
 	}
+
 	check(len(s.Labels) <= maxLabels, "labels", len(s.Labels), fmt.Sprintf("at most %d entries", maxLabels))
 	for _, k := range sortedKeys(s.Labels) {
 		check(k != "" && !strings.ContainsAny(k, "=\x00") && !strings.HasPrefix(k, ReservedLabelPrefix), "labels", fmt.Sprintf("%q", k),

@@ -18,11 +18,11 @@ func (s *State) NextDataRollback(project string, to uint64, volumes []string) (n
 	if err = cmp.Or(err, h.checkTarget(target)); err != nil {
 		return DataRollback{}, err
 	}
+
 	volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
 	last, current := h.Latest(), h.Rollback
 	aborted := last.dataRollbackState() == dataRollbackAborted
 	undoesLast := last.Undo == to
-
 	if aborted && undoesLast {
 		return DataRollback{}, nil // it has replaced nothing, so there is nothing to undo
 	}
@@ -42,6 +42,7 @@ func (s *State) NextDataRollback(project string, to uint64, volumes []string) (n
 	case current.Phase == RollbackRestoring:
 		return s.planDataRollback(h, target, last.Volumes, RollbackRestoring)
 	}
+
 	return s.planDataRollback(h, target, volumes, RollbackStopping)
 }
 
@@ -65,12 +66,14 @@ func (s *State) planDataRollback(h ProjectHistory, target Deployment, volumes []
 	if next.Pending, err = s.volumesToRestore(h, target, volumes); err != nil {
 		return next, err
 	}
+
 	for _, sv := range s.ProjectServices(h.Project) {
 		meantToRun := !sv.Stopped || slices.Contains(h.Rollback.Running, sv.Name)
 		if meantToRun && !sv.Removing {
 			next.Running = append(next.Running, sv.Name)
 		}
 	}
+
 	if _, err := s.DataRollbackSteps(h.Project, target); err != nil {
 		return next, err
 	}
@@ -80,6 +83,7 @@ func (s *State) planDataRollback(h ProjectHistory, target Deployment, volumes []
 	if err := s.checkPresentCanBeSaved(h.Project, next.Pending); err != nil {
 		return next, withObstacle("the present data cannot be saved first", err)
 	}
+
 	return next, nil
 }
 
@@ -116,6 +120,7 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 		return nil, withObstacle(reason, fmt.Errorf("%w: cannot restore the data of deployment %d, because %s%s",
 			ErrVolumeConflict, to.Number, reason, advice))
 	}
+
 	c := s.CheckpointCoverage(h.Project, to, to.NextCheckpoint)
 	hasOnlyDatabases := len(c.Databases) > 0 && len(s.deployedVolumes(h.Project, to)) == 0
 	if hasOnlyDatabases && to.NextCheckpoint == 0 {
@@ -125,6 +130,7 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 		return refuse(obstacle, fmt.Sprintf(
 			"; 'orchctl history -p %s' lists the checkpoints, and 'orchctl volume backups' the backups", h.Project))
 	}
+
 	name := CheckpointName(to.NextCheckpoint)
 	unknown := without(chosen, c.Volumes...)
 	switch {
@@ -139,6 +145,7 @@ func (s *State) volumesToRestore(h ProjectHistory, to Deployment, chosen []strin
 		return refuse("checkpoint "+name+" lacks "+c.Lacks(),
 			"; to restore only what it has, add --volume "+strings.Join(c.Volumes, " --volume "))
 	}
+
 	return c.Volumes, nil
 }
 

@@ -49,11 +49,14 @@ func (s *State) CheckDependencies(spec Spec) error {
 		default:
 			continue
 		}
+
 		faults = append(faults, Fault{Key: "depends_on." + name, Want: want})
 	}
+
 	if len(faults) == 0 {
 		return nil
 	}
+
 	return faults
 }
 
@@ -115,6 +118,7 @@ func (s *State) meetsCondition(service, condition string) bool {
 	case sv.Stopped:
 		return false
 	}
+
 	newest, finished := sv.Newest(), len(sv.FinishedContainers())
 	started := finished > 0
 	healthy := 0
@@ -129,10 +133,12 @@ func (s *State) meetsCondition(service, condition string) bool {
 			healthy++
 		}
 	}
+
 	if condition == ConditionHealthy && !sv.Spec.RunOnce {
 		rolledOut := !outdated && healthy+finished >= sv.Decision.Desired
 		return healthy > 0 && (newest.Outcome == Good || rolledOut)
 	}
+
 	return condition == ConditionStarted && started
 }
 
@@ -184,8 +190,10 @@ func (s *State) dependencyObstacle(dependent, name, condition string, visited ma
 	case visited[name]:
 		return ""
 	}
+
 	if reason, blocked := s.dependencyWait(sv, visited); blocked {
 		return name + " is " + reason
 	}
+
 	return ""
 }

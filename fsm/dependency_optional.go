@@ -34,18 +34,21 @@ func (s *State) dependencyFailed(name string, visited map[string]bool) bool {
 		return false
 	}
 	visited[name] = true
+
 	sv, exists := s.Service(name)
 	_, wasGood := sv.LastGood()
 	stopped := sv.Stopped && (wasGood || len(sv.LastNodes) > 0) // apply creates some services stopped, and starts them last
 	if !exists || sv.Removing || stopped {
 		return true
 	}
+
 	crashes := func(row Container) bool {
 		return row.Build == sv.Newest().Build && !row.Status && row.Failures >= dependencyFailures
 	}
 	if sv.Newest().Outcome == Failed || slices.ContainsFunc(s.rows(name), crashes) {
 		return true
 	}
+
 	return slices.ContainsFunc(s.unmetConditions(sv), func(next string) bool {
 		_, optional := sv.Spec.dependencyOn(next)
 		return !optional && s.dependencyFailed(next, visited)

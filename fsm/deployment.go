@@ -102,9 +102,11 @@ func (d Deployment) Result() Outcome {
 	if len(counted) == 0 && !d.HasUndo() {
 		counted = d.Services
 	}
+
 	has := func(o Outcome) bool {
 		return slices.ContainsFunc(counted, func(s DeployedService) bool { return s.Outcome == o })
 	}
+
 	switch {
 	case d.Outcome != "":
 		return d.Outcome
@@ -117,6 +119,7 @@ func (d Deployment) Result() Outcome {
 	case has(Replaced):
 		return Replaced
 	}
+
 	return Good
 }
 

@@ -104,11 +104,13 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 	h := d.editHistory(project)
 	last := h.Latest()
 	r = r.truncated()
+
 	// A checkpoint from before the last deployment does not have the data that fit that one's code.
 	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && (!c.IsCopied() || c.ID < last.Index) {
 		r.Checkpoint, r.NoCheckpoint = 0, true
 	}
 	h.linkCheckpoint(r.Checkpoint, len(h.Deployments))
+
 	next := Deployment{Number: last.Number + 1, Index: d.index, At: d.Stamp, By: d.by, Request: r, To: to}
 	next.AfterFailure = r.Command != CommandApply && last.leavesFailedData()
 	for _, sv := range d.ProjectServices(project) {
@@ -116,9 +118,11 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 			next.Services = append(next.Services, unchangedEntry(sv))
 		}
 	}
+
 	if len(h.Deployments) >= maxDeployments {
 		h.dropOldestDeployment(to, h.Current().Number, d.keptRollbackTarget(project))
 	}
+
 	h.Deployments = append(h.Deployments, next)
 	return &h.Deployments[len(h.Deployments)-1]
 }
@@ -161,14 +165,17 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 	if _, exists := d.Project(project); !exists || d.AtLevel() < DeploymentLevel {
 		return
 	}
+
 	last := d.History(project).Latest()
 	sameCommand := r.ID != "" && last.Request.ID == truncate(r.ID) && last.Outcome == ""
 	if !sameCommand && !last.IsContinuedBy(r, append([]string{sv.Name}, r.Remaining...)) {
 		d.beginDeployment(project, r, 0)
 	}
+
 	deployment := d.editLatest(project)
 	deployment.Request.ID, deployment.Request.Remaining = truncate(r.ID), d.remainingAfter(sv.Spec, r)
 	deployment.Request.Atomic = deployment.Request.Atomic || r.Atomic
+
 	switch {
 	case sv.Removing:
 		deployment.remove(sv.Name)
@@ -177,6 +184,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 	default:
 		deployment.put(changedEntry(sv))
 	}
+
 	d.renewDeadline(project, r.Wait)
 }
 
@@ -292,11 +300,13 @@ func (d *draft) recordMigration(sv Service, began int64) {
 		entry, _ := deployment.Service(sv.Name)
 		hasRevision := entry.Revision == sv.Newest().Number
 		hasCheckpoint := deployment.NextCheckpoint != 0
+
 		deployment.Migrated = deployment.Migrated || deployment.rollsOut(sv)
 		if deployment.rollsOut(sv) && d.AtLevel() >= IntegrityLevel {
 			deployment.MigratedBy = append(without(deployment.MigratedBy, sv.Name), sv.Name)
 			deployment.MigratedAt = cmp.Or(deployment.MigratedAt, began)
 		}
+
 		checkpointTooEarly := hasRevision && hasCheckpoint
 		checkpointTooLate := !hasRevision && !hasCheckpoint
 		if checkpointTooEarly || checkpointTooLate {

@@ -45,17 +45,21 @@ func (s Spec) checkDockerOptions(check func(ok bool, key string, value any, want
 		check(domainRE.MatchString(name) && (hostAddressRE.MatchString(address) || address == hostGateway), fmt.Sprintf("extra_hosts[%d]", i),
 			strconv.Quote(entry), "NAME:ADDRESS, such as ldap:10.0.0.7 or host.docker.internal:"+hostGateway)
 	}
+
 	for i, domain := range s.DNSSearch {
 		check(domainRE.MatchString(domain), fmt.Sprintf("dns_search[%d]", i), strconv.Quote(domain), "a domain such as example.com")
 	}
+
 	for i, group := range s.GroupAdd {
 		check(groupRE.MatchString(group), fmt.Sprintf("group_add[%d]", i), strconv.Quote(group), "a group name or numeric ID")
 	}
+
 	for _, name := range sortedKeys(s.Sysctls) {
 		check(slices.Contains(safeSysctls, name), "sysctls."+name, "",
 			"not allowed, because it could affect the node or other containers: remove it; allowed are "+strings.Join(safeSysctls, ", "))
 		check(sysctlValueRE.MatchString(s.Sysctls[name]), "sysctls."+name, strconv.Quote(s.Sysctls[name]), "one or more numbers, such as 1024")
 	}
+
 	for _, dir := range sortedKeys(s.TmpfsOptions) {
 		key := "tmpfs_options." + dir
 		check(slices.Contains(s.Tmpfs, dir), key, "", "this directory is not in tmpfs: add it there")

@@ -109,6 +109,7 @@ func (d *draft) takeEnvSet(p PutService, old Service) (map[string]SetVariable, e
 	if !returns || isIgnored {
 		return own, nil
 	}
+
 	variables, ok := kept.sealedFor(p.Spec)
 	if !ok && p.Shadowed {
 		return own, nil // they stay kept
@@ -116,6 +117,7 @@ func (d *draft) takeEnvSet(p PutService, old Service) (map[string]SetVariable, e
 	if !ok {
 		return nil, fmt.Errorf("%w: the variables of service %s", ErrStale, kept.NameInFile)
 	}
+
 	for _, name := range sortedKeys(own) {
 		if v, isKept := variables[name]; isKept && v.Value != own[name].Value && !p.Shadowed {
 			return nil, fmt.Errorf("%w: service %s has the variable %q, and project %s keeps another value for it: "+
@@ -123,6 +125,7 @@ func (d *draft) takeEnvSet(p PutService, old Service) (map[string]SetVariable, e
 		}
 		variables[name] = own[name]
 	}
+
 	kept.Variables = nil
 	d.putKeptEnv(kept)
 	return variables, nil
@@ -173,8 +176,10 @@ func (s *State) MissingKeptEnv(saved KeptEnv) (KeptEnv, error) {
 	if present {
 		current = sv.Spec.EnvSet
 	}
+
 	saved.Variables = maps.Clone(saved.Variables)
 	maps.DeleteFunc(saved.Variables, func(name string, _ SetVariable) bool { _, has := current[name]; return has })
+
 	switch {
 	case len(saved.Variables) == 0:
 	case present:
@@ -184,6 +189,7 @@ func (s *State) MissingKeptEnv(saved KeptEnv) (KeptEnv, error) {
 		return saved, fmt.Errorf("%w: the service is called %s now: set them with 'orchctl env set'",
 			ErrProjectConflict, kept.Service)
 	}
+
 	return saved, nil
 }
 

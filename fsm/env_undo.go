@@ -49,9 +49,11 @@ func newReplacedEnv(service, nameInFile string, before, after map[string]SetVari
 			delete(r.Earlier, name)
 		}
 	}
+
 	if len(r.Earlier) == 0 {
 		r.Earlier = nil // as after a snapshot
 	}
+
 	return r
 }
 

@@ -61,21 +61,26 @@ func (s *State) sharedEventToDrop(next Event) int {
 		if len(s.Events) < maxSharedEvents {
 			return -1
 		}
+
 		used := s.serviceUsages().Projects
 		for name := range sizes {
 			if project := name[strings.Index(name, ":")+1:]; project == "" || used[project].Addresses > 0 {
 				delete(sizes, name)
 			}
 		}
+
 		if len(sizes) > 0 { // what is left belongs to projects without services
 			return slices.IndexFunc(s.Events, func(e Event) bool { return sizes[e.share()] > 0 })
 		}
+
 		share = largest
 	}
+
 	counts := func(e *Event) bool { return e.share() == share }
 	if !strings.HasPrefix(share, PreviewsPrefix) {
 		return eventToDrop(s.Events, next, counts)
 	}
+
 	preview, _ := s.largestEventGroup(func(e *Event) string { return e.Project }, counts)
 	return eventToDrop(s.Events, next, func(e *Event) bool { return e.Project == preview && counts(e) })
 }

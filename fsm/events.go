@@ -57,8 +57,10 @@ func (d *draft) appendEvent(e Event) {
 			return
 		}
 	}
+
 	share := d.shareOf(e)
 	e.Share = ""
+
 	kept, drop := d.Events, -1
 	if d.AtLevel() >= DeploymentLevel {
 		if share != e.Project {
@@ -75,6 +77,7 @@ func (d *draft) appendEvent(e Event) {
 			drop = eventToDrop(kept, e, anyEvent)
 		}
 	}
+
 	d.Events = slices.Concat(kept[:max(drop, 0)], kept[drop+1:], []Event{e})
 }
 
@@ -108,33 +111,40 @@ func eventToDrop(events []Event, next Event, counts func(*Event) bool) int {
 		if !counts(e) {
 			continue
 		}
+
 		all++
 		if !IsHealthEvent(e.Kind) {
 			continue
 		}
+
 		s := shares[e.Service]
 		if s == nil {
 			s = &share{oldest: i}
 			shares[e.Service] = s
 		}
+
 		s.count, total = s.count+1, total+1
 		if s.count > largest.count {
 			largest = *s
 		}
 	}
+
 	if s := shares[next.Service]; s != nil && IsHealthEvent(next.Kind) {
 		own = *s
 	}
+
 	for _, s := range []share{own, largest} {
 		if s.count >= healthEventsPerService && next.At-events[s.oldest].At >= recentEventAge {
 			return s.oldest
 		}
 	}
+
 	hasMany := total >= max(1, all/4)
 	for i := range events {
 		if counts(&events[i]) && (!hasMany || IsHealthEvent(events[i].Kind)) {
 			return i
 		}
 	}
+
 	return 0
 }

@@ -16,6 +16,7 @@ func (s *State) ExpectsContainer(sv Service) bool {
 	if sv.Removing || sv.Stopped || sv.Spec.RunOnce {
 		return sv.Asleep && !sv.Removing
 	}
+
 	expected, placed := false, false
 	for _, row := range s.rows(sv.Name) {
 		if s.InRotation(row) && sv.IsReady(row) {
@@ -25,9 +26,11 @@ func (s *State) ExpectsContainer(sv Service) bool {
 		if s.InRotation(row) && !s.ExpectsRow(sv, row) && !sv.Spec.HasScope(ScopeReplica) {
 			return false
 		}
+
 		expected = expected || s.ExpectsRow(sv, row)
 		placed = placed || row.Desired == Running || row.NextNode != "" || row.Paused
 	}
+
 	if s.isWaking(sv) {
 		return true
 	}
@@ -37,6 +40,7 @@ func (s *State) ExpectsContainer(sv Service) bool {
 	if len(sv.LastNodes) == 0 {
 		return s.IsPreview(sv.Spec.Project) || s.rolloutAwaitsVolumes(sv)
 	}
+
 	return slices.ContainsFunc(sv.LastNodes, s.nodeUp)
 }
 
@@ -60,15 +64,18 @@ func (s *State) ExpectsRow(sv Service, row Container) bool {
 	if row.Desired != Running {
 		return (row.Paused || row.NextNode != "") && (row.Proven || sv.wasGoodAt(s.Stamp))
 	}
+
 	restarted := row.Proven && row.Generation > 1
 	replaced := restarted || sv.wasGoodAt(row.Began)
 	if !replaced || sv.IsReady(row) {
 		return false
 	}
+
 	// A new build that fails is rolled back, so a container is on its way in either case.
 	if newest := sv.Newest(); !row.Proven && newest.Outcome == Rolling && (row.Build != newest.Build || !sv.BuildWasGood(row.Build)) {
 		return true
 	}
+
 	switch {
 	case s.Stamp-row.Began >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds():
 		return false
@@ -81,6 +88,7 @@ func (s *State) ExpectsRow(sv Service, row Container) bool {
 			return e.At >= row.Began && e.Kind == "unready" && e.Service == row.Service && e.Number == row.Number
 		})
 	}
+
 	return !row.WasHealthy && row.Silent == 0 && row.Observed != Stopped // it has resumed after a pause
 }
 

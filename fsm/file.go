@@ -74,20 +74,24 @@ func FilesFit(files []File) bool {
 // checkFiles validates the files of a spec.
 func (s Spec) checkFiles(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Files) <= maxFiles, "files", len(s.Files), fmt.Sprintf("at most %d entries", maxFiles))
+
 	length := 0
 	for i, f := range s.Files {
 		key := fmt.Sprintf("files[%d]", i)
 		absolute := strings.HasPrefix(f.Target, "/") && path.Clean(f.Target) == f.Target && f.Target != "/" && !strings.ContainsAny(f.Target,
 			":,\x00")
 		check(absolute, key+".target", fmt.Sprintf("%q", f.Target), "an absolute path such as /etc/nginx/nginx.conf")
+
 		taken := slices.Contains(s.Tmpfs, f.Target) || slices.ContainsFunc(s.Volumes, func(v Volume) bool { return path.Clean(v.Target) == f.Target }) ||
 			slices.ContainsFunc(s.Files[:i], func(o File) bool { return o.Target == f.Target || strings.HasPrefix(f.Target, o.Target+"/") })
 		check(!absolute || !taken, key+".target", fmt.Sprintf("%q", f.Target), "a path that is not used by a volume, a tmpfs or another file")
 		check(f.Encoding == "" || f.Encoding == Base64, key+".encoding", fmt.Sprintf("%q", f.Encoding),
 			`"base64" for binary content; omit it for text`)
+
 		_, err := f.Bytes()
 		check(err == nil || strings.HasPrefix(f.Content, sealedPrefix), key+".content", "", "not valid base64")
 		check(utf8.ValidString(f.Content), key+".content", "", "not valid UTF-8: use encoding: base64 for binary content")
+
 		before := length
 		length += f.encodedSize()
 		if before <= MaxFiles {

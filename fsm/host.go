@@ -49,6 +49,7 @@ func expectedHost(host string) string {
 	if i := strings.IndexAny(name, "/?#"); i >= 0 {
 		name, path = name[:i], strings.Trim(name[i:], "/")
 	}
+
 	name, port, _ := strings.Cut(name, ":")
 	switch {
 	case host == "*" || host == "*.":
@@ -62,6 +63,7 @@ func expectedHost(host string) string {
 	case port != "":
 		return fmt.Sprintf("only the name %s; it applies to every port", name)
 	}
+
 	return fmt.Sprintf("only the name %s", name)
 }
 
@@ -71,9 +73,11 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 		check(false, "hosts", n, fmt.Sprintf("at most %d entries; *.example.com matches all subdomains of example.com", MaxHosts))
 		return
 	}
+
 	if n := len(s.Hosts) * len(s.Routes); len(s.Hosts) > 0 && n > MaxHostRoutes {
 		check(false, "hosts", n, fmt.Sprintf("at most %d combinations of hosts and routes; use fewer, or split the service", MaxHostRoutes))
 	}
+
 	first := map[string]int{}
 	for i, h := range s.Hosts {
 		key, value := fmt.Sprintf("hosts[%d]", i), fmt.Sprintf("%q", h)
@@ -81,6 +85,7 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 			check(false, key, value, expectedHost(h))
 			continue
 		}
+
 		if before, duplicate := first[NormalHost(h)]; duplicate {
 			check(false, key, "", fmt.Sprintf("%s duplicates hosts[%d]: list it once", value, before))
 			continue

@@ -106,6 +106,7 @@ func (d *draft) syncImages() {
 	if d.AtLevel() < 5 {
 		return
 	}
+
 	names := map[string]string{}
 	for _, sv := range d.Services {
 		for _, r := range sv.Revisions {
@@ -114,6 +115,7 @@ func (d *draft) syncImages() {
 			}
 		}
 	}
+
 	var kept []KeptImage
 	for _, i := range d.Images {
 		name, needed := names[i.Key]
@@ -128,10 +130,12 @@ func (d *draft) syncImages() {
 		default:
 			continue
 		}
+
 		i.Copies = d.copiesOfMembers(i)
 		kept = append(kept, i)
 		delete(names, i.Key)
 	}
+
 	for key, name := range names {
 		kept = append(kept, KeptImage{Key: key, Name: name})
 	}

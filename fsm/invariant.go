@@ -30,6 +30,7 @@ func checkOrder(s *State) error {
 		}
 		return nil
 	}
+
 	return cmp.Or(
 		checkSorted("services", len(s.Services), func(i int) int {
 			return cmp.Compare(s.Services[i-1].Name, s.Services[i].Name)
@@ -55,6 +56,7 @@ func checkRows(s *State) error {
 			return fmt.Errorf("%s and %s share port %d", other, name, c.Port)
 		}
 		ports[c.Port] = name
+
 		_, hasService := s.Service(c.Service)
 		_, hasNode := s.Node(c.Node)
 		switch {
@@ -76,6 +78,7 @@ func checkRows(s *State) error {
 			return fmt.Errorf("%s was created at index %d and modified at index %d", name, c.Created, c.Index)
 		}
 	}
+
 	return nil
 }
 
@@ -91,15 +94,18 @@ func checkRevisions(s *State) error {
 			}
 			last, builds[r.Build] = r.Number, true
 		}
+
 		if !sameSpec(sv.Newest().Spec, sv.Spec) {
 			return fmt.Errorf("the spec of %s differs from its revision %d", sv.Name, last)
 		}
+
 		for _, c := range s.Rows(sv.Name) {
 			if !builds[c.Build] {
 				return fmt.Errorf("%s/%d has build %d, which no revision describes", c.Service, c.Number, c.Build)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -111,6 +117,7 @@ func checkServiceAddresses(s *State) error {
 			return fmt.Errorf("%s and %s share the internal address %d", other, sv.Name, sv.Inside)
 		}
 		owners[sv.Inside] = sv.Name
+
 		for _, number := range sv.ReplicaAddresses {
 			if other, taken := owners[number]; taken {
 				return fmt.Errorf("%s and a replica of %s share the internal address %d", other, sv.Name, number)
@@ -118,12 +125,14 @@ func checkServiceAddresses(s *State) error {
 			owners[number] = sv.Name
 		}
 	}
+
 	for _, r := range s.ReservedAddresses {
 		if other, taken := owners[r.Number]; taken {
 			return fmt.Errorf("address %d is reserved for %s, but belongs to %s", r.Number, r.Service, other)
 		}
 		owners[r.Number] = r.Service
 	}
+
 	return nil
 }
 
@@ -137,12 +146,14 @@ func checkTurns(s *State) error {
 		if l.From+l.Count > sv.Turn {
 			return fmt.Errorf("lease of %s on %s ends at %d, but only %d turns were issued", l.Service, l.Node, l.From+l.Count, sv.Turn)
 		}
+
 		for _, o := range s.Leases[:i] {
 			if o.Service == l.Service && o.From < l.From+l.Count && l.From < o.From+o.Count {
 				return fmt.Errorf("nodes %s and %s hold the same turns of %s", o.Node, l.Node, l.Service)
 			}
 		}
 	}
+
 	for _, sv := range s.Services {
 		for i := 1; i < len(sv.Buckets); i++ {
 			if sv.Buckets[i-1].Second >= sv.Buckets[i].Second {
@@ -150,6 +161,7 @@ func checkTurns(s *State) error {
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -181,6 +181,7 @@ func (s Spec) checkJobs(check func(ok bool, key string, value any, want string))
 		check(false, "jobs", len(s.Jobs), fmt.Sprintf("at most %d jobs", maxJobs))
 		return
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Jobs)) {
 		job, key := s.Jobs[name], "jobs."+name
 		check(jobNameRE.MatchString(name), key, strconv.Quote(name),
@@ -188,6 +189,7 @@ func (s Spec) checkJobs(check func(ok bool, key string, value any, want string))
 		if _, err := parseSchedule(job.Schedule); err != nil {
 			check(false, key+".schedule", strconv.Quote(job.Schedule), err.Error())
 		}
+
 		_, err := job.location()
 		check(err == nil, key+".timezone", strconv.Quote(job.Timezone), "an IANA time zone such as Europe/Berlin; omit it for UTC")
 		check(len(job.Command) > 0, key+".command", "", "required: give the program and its arguments as a list, such as [sh, -c, 'echo hello']")

@@ -68,6 +68,7 @@ func parseSchedule(text string) (cronSchedule, error) {
 	if len(fields) == 1 && fields[0] == "@midnight" {
 		fields[0] = "@daily"
 	}
+
 	isMacro := len(fields) == 1 && slices.Contains(cronMacros, fields[0])
 	segments, err := gronx.Segments(strings.Join(fields, " "))
 	hasAllFields := isMacro || len(fields) == len(cronFields)
@@ -75,9 +76,11 @@ func parseSchedule(text string) (cronSchedule, error) {
 		return cronSchedule{}, errors.New(`five fields (minute, hour, day of the month, month, day of the week) such as "30 2 * * *", ` +
 			"or @hourly, @daily, @weekly, @monthly or @yearly")
 	}
+
 	if isMacro {
 		fields = segments[1:]
 	}
+
 	values := make([][]int, len(cronFields))
 	for i, f := range cronFields {
 		var ok bool
@@ -86,10 +89,12 @@ func parseSchedule(text string) (cronSchedule, error) {
 				f.descendingRangeHint(segments[i+1]))
 		}
 	}
+
 	c := cronSchedule{minutes: values[0], hours: values[1], days: append([]string{"*", "*", "*"}, segments[3:]...)}
 	if _, ok := c.firstFrom(0); !ok {
 		return cronSchedule{}, errors.New("a day that exists in one of its months")
 	}
+
 	return c, nil
 }
 
@@ -105,6 +110,7 @@ func (f cronField) values(field, segment string, position int) (values []int, ok
 			return nil, false
 		}
 	}
+
 	var checker gronx.SegmentChecker
 	for item := range strings.SplitSeq(segment, ",") {
 		before := len(values)
@@ -120,6 +126,7 @@ func (f cronField) values(field, segment string, position int) (values []int, ok
 			return nil, false
 		}
 	}
+
 	slices.Sort(values)
 	return slices.Compact(values), true
 }
@@ -173,6 +180,7 @@ func (c cronSchedule) next(t time.Time) (time.Time, bool) {
 		_, offset := time.Unix(unix, 0).In(zone).Zone()
 		return int64(offset)
 	}
+
 	for from := t.Unix() + 1; ; {
 		start, end := time.Unix(from, 0).In(zone).ZoneBounds()
 		offset := offsetAt(from)
@@ -183,10 +191,12 @@ func (c cronSchedule) next(t time.Time) (time.Time, bool) {
 				earliest = reached
 			}
 		}
+
 		local, ok := c.firstFrom(earliest)
 		if !ok {
 			return time.Time{}, false
 		}
+
 		if !end.IsZero() && end.Unix() <= from { // ZoneBounds ends a leap year one day early
 			end = time.Unix(from+daySeconds, 0)
 		}

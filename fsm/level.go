@@ -101,6 +101,7 @@ func RequiredLevel(c Command) (level int, key string) {
 	if set, ok := c.(SetBackupRepository); ok && strings.HasPrefix(set.Repository.Location, "sftp:") {
 		return ProjectLevel, "repository.location with sftp"
 	}
+
 	return level, key
 }
 
@@ -139,6 +140,7 @@ func highestLevel(v reflect.Value, keys []leveledField, path string) (level int,
 			level, key = l, k
 		}
 	}
+
 	switch {
 	case len(keys) == 0:
 	case v.Kind() == reflect.Pointer && !v.IsNil():
@@ -162,6 +164,7 @@ func highestLevel(v reflect.Value, keys []leveledField, path string) (level int,
 			raise(highestLevel(f, k.nested, at))
 		}
 	}
+
 	return level, key
 }
 

@@ -111,21 +111,25 @@ func (s *State) WithoutPreviews() *State {
 	if !slices.ContainsFunc(s.Projects, Project.IsPreview) {
 		return s
 	}
+
 	v, volumes := *s, map[string]bool{}
 	for _, p := range filter(s.Separated, func(p SeparatedProject) bool { return s.IsPreview(p.Project) }) {
 		for _, name := range p.Names.Volumes {
 			volumes[name] = true
 		}
 	}
+
 	v.Services = filter(s.Services, func(sv Service) bool { return !s.IsPreview(sv.Spec.Project) })
 	v.KeptEnv = filter(s.KeptEnv, func(k KeptEnv) bool { return !s.IsPreview(k.Project) })
 	v.Containers = filter(s.Containers, func(c Container) bool { _, kept := findService(v.Services, c.Service); return kept })
 	v.Volumes = filter(s.Volumes, func(r VolumeRecord) bool { return !volumes[r.Name()] })
 	v.Directories = filter(s.Directories, func(dir VolumeDirectory) bool { name, _, _ := strings.Cut(dir.Key, "."); return !volumes[name] })
+
 	v.Images = slices.Clone(s.Images)
 	for i := range v.Images {
 		v.Images[i].ProjectNames = filter(v.Images[i].ProjectNames, func(n ProjectImageName) bool { return !s.IsPreview(n.Project) })
 	}
+
 	return &v
 }
 
@@ -181,17 +185,20 @@ func (s *State) PreviewRemovalWait(project string) string {
 			return "service " + sv.Name + " is stopping"
 		}
 	}
+
 	volumes := s.previewVolumes(project)
 	for _, name := range filter(volumes, s.hasVolumeData) {
 		if err := s.VolumeRemovable(name, ""); err != nil {
 			return strings.TrimPrefix(err.Error(), ErrVolumeConflict.Error()+": ")
 		}
 	}
+
 	for _, dir := range s.Directories {
 		name, _, _ := strings.Cut(dir.Key, ".")
 		if n, _ := s.Node(dir.Node); dir.Remove != 0 && !n.Status.gone() && slices.Contains(volumes, name) {
 			return fmt.Sprintf("%s is deleting volume %s", dir.Node, dir.Key)
 		}
 	}
+
 	return ""
 }

@@ -77,27 +77,32 @@ func (s *State) PreviewSource(project, key string) (VolumeRecord, error) {
 			break
 		}
 	}
+
 	if !p.Preview.Rehearsal { // whose "file" has the parent's names in the cluster
 		// A name may contain ${COMPOSE_PROJECT_NAME}, whose underscores become dashes.
 		dashed := func(project string) string { return strings.ReplaceAll(project, "_", "-") }
 		name = strings.Replace(name, dashed(project), dashed(p.Preview.Parent), 1)
 		name = cmp.Or(s.SeparatedNames(p.Preview.Parent).Volumes[name], name)
 	}
+
 	if owner, _ := s.VolumeOwner(name); !p.IsPreview() || owner != p.Preview.Parent {
 		return VolumeRecord{}, nil
 	}
+
 	if i := slices.IndexFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == name && r.State != VolumeNew }); i >= 0 {
 		if reason := s.standbyObstacle(s.Volumes[i]); reason != "" {
 			return VolumeRecord{}, fmt.Errorf("%w: cannot copy the data of %s now: volume %s %s", ErrVolumeConflict, p.Preview.Parent, s.Volumes[i].Key, reason)
 		}
 		return s.Volumes[i], nil
 	}
+
 	for _, sv := range s.ProjectServices(p.Preview.Parent) {
 		if v, ok := sv.Spec.Volume(name); ok && s.ScopeOf(v) == "" && !v.perNode() && len(s.DataLocations(name)) > 0 {
 			return VolumeRecord{}, fmt.Errorf("%w: volume %s of %s has a directory on each node, so there is no single one to copy: give it scope: cluster, or scope: node to start empty",
 				ErrVolumeConflict, name, p.Preview.Parent)
 		}
 	}
+
 	return VolumeRecord{}, nil
 }
 
@@ -112,16 +117,19 @@ func (s *State) IncomingBytes(node string) (bytes int64) {
 			moves[r.Move.ID], bytes = true, bytes+max(0, r.Move.Total-r.Move.Bytes)
 		}
 	}
+
 	for _, b := range s.Backups {
 		if b.Run.Phase == StandbyCopying && s.SameLocation(b.Run.To, node) {
 			bytes += b.Standby.Bytes // its slot may be empty
 		}
 	}
+
 	for _, r := range s.Restores {
 		if r.Phase == RestoreStaging && s.SameLocation(r.Node, node) {
 			bytes += r.Bytes
 		}
 	}
+
 	return bytes
 }
 

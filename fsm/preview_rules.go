@@ -83,22 +83,26 @@ func (s *State) checkPreviewRules(spec Spec) error {
 			return fmt.Errorf("%w: service %s %s; 'orchctl preview up %s -p %s' adapts a file to a preview", ErrProjectConflict, spec.NameInFile(), problem, p.Preview.Name, p.Preview.Parent)
 		}
 	}
+
 	for _, v := range spec.Volumes {
 		if owner, _ := s.VolumeOwner(v.Name); owner != spec.Project && s.IsPreview(owner) {
 			return fmt.Errorf("%w: volume %s belongs to %s, and will be deleted with it: use another",
 				ErrProjectConflict, v.Name, s.describeOwner(owner))
 		}
 	}
+
 	for _, name := range sortedKeys(spec.DependsOn) {
 		if sv, _ := s.Service(name); sv.Spec.Project != spec.Project && s.IsPreview(sv.Spec.Project) {
 			return fmt.Errorf("%w: depends_on: service %s belongs to the preview %s, which sleeps and expires: remove the dependency", ErrProjectConflict, name, sv.Spec.Project)
 		}
 	}
+
 	old, _ := s.Service(spec.Name)
 	if former, _ := s.Project(old.Spec.Project); former.Name != spec.Project && !former.Settings.Previews.IsZero() {
 		return fmt.Errorf("%w: service %s belongs to project %s, which allows previews and so cannot be adopted: rename the service, or apply the file with -p %[3]s",
 			ErrProjectConflict, spec.Name, former.Name)
 	}
+
 	return nil
 }
 
@@ -111,6 +115,7 @@ func (s *State) previewSpecProblem(p Project, spec Spec) string {
 			return fmt.Sprintf("has the host %s: expected %s or %s", host, hosts[0], p.Preview.Host(spec.NameInFile(), s.PreviewSettingsOf(p).Domain))
 		}
 	}
+
 	for _, v := range spec.Volumes {
 		switch {
 		case v.Backup != nil || v.IfLost == IfLostRestore:
@@ -119,6 +124,7 @@ func (s *State) previewSpecProblem(p Project, spec Spec) string {
 			return fmt.Sprintf("mounts the volume %s, which is not the preview's own", v.Name)
 		}
 	}
+
 	switch memory := spec.Resources.MemoryMiB; {
 	case spec.Public() && len(spec.Hosts) == 0:
 		return "would serve every host: expected the host " + hosts[0]
@@ -135,6 +141,7 @@ func (s *State) previewSpecProblem(p Project, spec Spec) string {
 	case memory > MaxPreviewMemoryMiB && !p.Preview.Rehearsal:
 		return fmt.Sprintf("has resources.memory_mib %d: expected a limit of at most %d", memory, MaxPreviewMemoryMiB)
 	}
+
 	return ""
 }
 

@@ -119,15 +119,18 @@ func ValidateProject(name string, s ProjectSettings) error {
 			errs = append(errs, fmt.Errorf("%s", Fault{key, fmt.Sprint(value), want}))
 		}
 	}
+
 	check(projectRE.MatchString(name), "project", fmt.Sprintf("%.80q", name), expectedProjectName)
 	check(len(s.Hosts) <= maxProjectEntries, "hosts", len(s.Hosts), fmt.Sprintf("at most %d entries", maxProjectEntries))
 	check(len(s.Ports) <= maxProjectEntries, "ports", len(s.Ports), fmt.Sprintf("at most %d entries", maxProjectEntries))
+
 	for _, host := range s.Hosts[:min(len(s.Hosts), maxProjectEntries)] {
 		check(ValidHost(host), "host", fmt.Sprintf("%.80q", host), "a name such as shop.example.com, or *.example.com for all its subdomains")
 	}
 	for _, port := range s.Ports[:min(len(s.Ports), maxProjectEntries)] {
 		check(port >= 1 && port <= 65535, "port", port, "1 to 65535")
 	}
+
 	check(s.MaxShare >= 0 && s.MaxShare <= 100, "max_share", s.MaxShare, "a percentage from 1 to 100")
 	s.Previews.check(check)
 	return errors.Join(errs...)

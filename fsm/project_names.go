@@ -29,23 +29,28 @@ func (d *draft) recordProject(old, spec Spec, restored bool) error {
 	if d.AtLevel() < ProjectLevel {
 		return nil
 	}
+
 	former, adopted := d.Project(old.Project)
 	adopted = adopted && old.Project != spec.Project
 	if adopted { // its other services go on using these names
 		p, _ := d.editProject(former.Name) // it exists
 		p.Names = filter(p.Names, func(name string) bool { return !slices.Contains(old.OwnNames(), name) })
 	}
+
 	if spec.Project == "" {
 		return nil
 	}
+
 	p, err := d.editProject(spec.Project)
 	if err != nil {
 		return err
 	}
+
 	p.define(spec.OwnNames())
 	if p.Isolated && restored {
 		d.keepRestoredNames(p, spec)
 	}
+
 	if adopted && len(d.ProjectServices(former.Name)) == 0 {
 		if p.Settings.IsZero() {
 			p.Settings, p.Index = former.Settings, d.index
@@ -56,6 +61,7 @@ func (d *draft) recordProject(old, spec Spec, restored bool) error {
 			d.dropProjectRecord(former.Name)
 		}
 	}
+
 	return nil
 }
 

@@ -51,6 +51,7 @@ func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
 			uses = append(uses, use)
 		}
 	}
+
 	old, _ := s.Service(spec.Name)
 	had := setOf(old.Spec.routes())
 	for _, r := range spec.routes() {
@@ -60,6 +61,7 @@ func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
 			}
 		}
 	}
+
 	for _, v := range spec.Volumes {
 		_, mounted := old.Spec.Volume(v.Name)
 		if owners := s.VolumeProjects(v.Name); !mounted && !slices.Contains(owners, spec.Project) {
@@ -68,6 +70,7 @@ func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
 			}
 		}
 	}
+
 	return uses
 }
 
@@ -79,6 +82,7 @@ func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
 		if other.Name == spec.Name || other.Removing || other.Spec.Project == spec.Project || !other.Spec.Public() {
 			continue
 		}
+
 		// An admin has chosen the domain of a preview, so a wildcard above it is no accident.
 		wildcards := !s.IsPreview(spec.Project) && !s.IsPreview(other.Spec.Project)
 		overlaps := func(theirs string) bool {
@@ -92,6 +96,7 @@ func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
 			projects = append(projects, other.Spec.Project)
 		}
 	}
+
 	return projects
 }
 
@@ -122,16 +127,19 @@ func (s *State) VolumeOwner(name string) (project string, ok bool) {
 			return p.Project, true
 		}
 	}
+
 	for _, p := range s.Projects {
 		if slices.Contains(p.KeptVolumes, name) {
 			return p.Name, true
 		}
 	}
+
 	for _, r := range s.Volumes {
 		if r.Name() == name && (r.Project != "" || !r.IsImported()) {
 			return r.Project, true
 		}
 	}
+
 	users := State{Services: filter(s.Services, func(sv Service) bool {
 		_, mounts := sv.Spec.Volume(name)
 		return mounts
@@ -142,6 +150,7 @@ func (s *State) VolumeOwner(name string) (project string, ok bool) {
 		}
 		ok = true // it was shared with an isolated project, whose own volumes are reserved
 	}
+
 	return "", ok
 }
 
@@ -169,16 +178,19 @@ func (s *State) ProjectVolumes(project string) []string {
 			names = append(names, v.Name)
 		}
 	}
+
 	for _, r := range s.Volumes {
 		if r.Project == project {
 			names = append(names, r.Name())
 		}
 	}
+
 	record, _ := s.Project(project)
 	reserved := slices.Clone(record.KeptVolumes)
 	for _, name := range s.SeparatedNames(project).Volumes {
 		reserved = append(reserved, name)
 	}
+
 	names = append(names, filter(reserved, func(name string) bool { return len(s.DataLocations(name)) > 0 })...)
 	slices.Sort(names)
 	return filter(slices.Compact(names), func(name string) bool { owner, ok := s.VolumeOwner(name); return ok && owner == project })
@@ -198,6 +210,7 @@ func (s *State) checkOwnership(p PutService) error {
 	if err := s.checkIsolatedNames(p); err != nil {
 		return err
 	}
+
 	for _, use := range s.SharedUses(p.Spec) {
 		taken := use.describe(s.describeOwner(use.Project))
 		own := use.Kind == "volume" && slices.Contains(p.OwnVolumes, use.Name)
@@ -211,6 +224,7 @@ func (s *State) checkOwnership(p PutService) error {
 				ErrProjectConflict, taken)
 		}
 	}
+
 	return nil
 }
 
@@ -223,11 +237,13 @@ func (s *State) checkServiceOwner(p PutService) error {
 			owner, taken = other.Project, true
 		}
 	}
+
 	for _, other := range s.Projects {
 		if !taken && slices.Contains(other.KeptServices, spec.Name) {
 			owner, taken = other.Name, true
 		}
 	}
+
 	switch {
 	case !taken || owner == spec.Project:
 	case s.IsIsolated(owner) || s.IsIsolated(spec.Project):
@@ -236,6 +252,7 @@ func (s *State) checkServiceOwner(p PutService) error {
 	case p.KeepProject && owner != "" && !old.Removing:
 		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt", ErrProjectConflict, spec.Name, owner)
 	}
+
 	return nil
 }
 
@@ -245,10 +262,12 @@ func (s *State) checkIsolatedNames(p PutService) error {
 	if !s.IsIsolated(spec.Project) {
 		return nil
 	}
+
 	refuse := func(kind, name, nameInFile, advice string) error {
 		return fmt.Errorf("%w: project %s is isolated, so its %s %s must be called %s: %s",
 			ErrProjectConflict, spec.Project, kind, name, SeparatedName(spec.Project, nameInFile, 0), advice)
 	}
+
 	const applyAgain = "apply the project's file again, with the current orchctl"
 	known := s.SeparatedNames(spec.Project)
 	for _, names := range []struct {
@@ -261,10 +280,12 @@ func (s *State) checkIsolatedNames(p PutService) error {
 			}
 		}
 	}
+
 	old, exists := s.Service(spec.Name)
 	if record, _ := s.Project(spec.Project); !exists && spec.NameInFile() == spec.Name && !slices.Contains(record.KeptServices, spec.Name) {
 		return refuse("service", spec.Name, spec.Name, applyAgain)
 	}
+
 	for _, v := range spec.Volumes {
 		_, mounted := old.Spec.Volume(v.Name)
 		if mounted || p.Share || hasValue(spec.Separated.Volumes, v.Name) {
@@ -274,6 +295,7 @@ func (s *State) checkIsolatedNames(p PutService) error {
 			return refuse("volume", v.Name, v.Name, "if it is not an external volume, "+applyAgain+"; otherwise allow it with 'orchctl apply --share' as an unscoped user")
 		}
 	}
+
 	return s.checkNewNamesFree(spec)
 }
 

@@ -22,6 +22,7 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 			"%w: cannot return to deployment %d, because %s%s: apply the earlier file instead",
 			ErrOutOfRange, to.Number, reason, detail)))
 	}
+
 	for _, entry := range to.Services {
 		sv, _ := s.Service(entry.Name)
 		if s.wasRemoved(project, entry) {
@@ -32,14 +33,17 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 			refuse(reason, "")
 			continue
 		}
+
 		target, kept := sv.keptRevision(entry.Revision)
 		if !kept {
 			refuse(fmt.Sprintf("revision %d of service %s is no longer kept", entry.Revision, entry.Name), "")
 			continue
 		}
+
 		if sv.StartPending {
 			steps.Start = append(steps.Start, sv.Name)
 		}
+
 		unchanged := s.runsRevision(sv, target)
 		if s.rollbackLacksImage(sv, target) && (!unchanged || s.hasYetToStart(sv)) {
 			refuse(fmt.Sprintf("no node has image %s of service %s any more", target.Spec.Image, sv.Name),
@@ -48,15 +52,18 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 		if unchanged {
 			continue
 		}
+
 		if conflict := s.checkRollBack(sv, target); conflict != nil {
 			reason := fmt.Sprintf("revision %d of service %s conflicts with other services", target.Number, sv.Name)
 			err = cmp.Or(err, withObstacle(reason, conflict))
 		}
+
 		steps.Return = append(steps.Return, RollBack{Service: sv.Name, Left: sv.Newest().Number, To: target.Number})
 		if s.mayHaveUpgradedFiles(sv, target) {
 			steps.Upgraded = append(steps.Upgraded, sv.Name)
 		}
 	}
+
 	steps.Stop = s.addedSince(project, to)
 	return steps, err
 }

@@ -120,5 +120,6 @@ func passwordHashProblem(value string) string {
 	case value == "":
 		return "the hash is empty, perhaps because it was read as a variable: " + dollarHint
 	}
+
 	return "expected a bcrypt hash, got a plain password or a hash that lost its $ signs to variable expansion"
 }

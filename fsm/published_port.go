@@ -145,11 +145,13 @@ func (s *State) checkPortClaim(spec Spec, port int) error {
 			"remove the port and give the service a host name, such as 'hosts: [www.example.com]'%s, and the nodes terminate TLS for it",
 			ErrOutOfRange, port, composeKeyHint)
 	}
+
 	for _, n := range s.Nodes {
 		if err := n.checkPortUnused(port); err != nil && n.Status != NodeLeft {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -208,6 +210,7 @@ func (s *State) withoutTakenPorts(current, target Spec) Spec {
 	if taken(target.PublicPort) {
 		target.PublicPort = current.PublicPort
 	}
+
 	declared := target
 	target.Ports = nil
 	for _, p := range declared.Ports {
@@ -220,10 +223,12 @@ func (s *State) withoutTakenPorts(current, target Spec) Spec {
 			}
 			p = current.Ports[i]
 		}
+
 		if !target.publishes(p.Public) {
 			target.Ports = append(target.Ports, p)
 		}
 	}
+
 	return target
 }
 

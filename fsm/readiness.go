@@ -75,10 +75,12 @@ func (s Spec) checkProbes(check func(ok bool, key string, value any, want string
 	usesPort := !s.ChecksByCommand() && s.HealthType() != HealthNone
 	check(s.Health.Port == 0 || usesPort, "health.port", "",
 		"cannot be set for a health check of type "+s.HealthType()+", which uses no port: remove it")
+
 	checkProbe := func(key string, p *Probe) {
 		if p == nil {
 			return
 		}
+
 		overNetwork := p.Path != "" || p.Port != 0
 		check(!s.RunOnce, key, "", runOnceConflict)
 		check(overNetwork || len(p.Command) > 0, key, "", "needs a path, a port or a command, such as {path: /ready}")
@@ -89,12 +91,14 @@ func (s Spec) checkProbes(check func(ok bool, key string, value any, want string
 			check(len(query) <= 200 && !strings.ContainsAny(query, " \t\r\n#"), key+".path", fmt.Sprintf("%q", p.Path),
 				"a query of up to 200 characters without spaces or #")
 		}
+
 		checkPort(key+".port", p.Port)
 		for i, arg := range p.Command {
 			check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("%s.command[%d]", key, i), fmt.Sprintf("%q", arg),
 				"a program and its arguments as list items")
 		}
 	}
+
 	checkProbe("ready", s.Ready)
 	checkProbe("rollout.check", s.Rollout.Check)
 }

@@ -38,6 +38,7 @@ func (s Spec) unreachableRedirect(from string) (want string) {
 	case isPath && !slices.ContainsFunc(s.routes(), func(r Route) bool { return pathWithin(source, r.Path) || pathWithin(r.Path, source) }):
 		return "use a path below one of the service's routes, or add " + source + " to routes"
 	}
+
 	for _, other := range sortedKeys(s.Redirect) {
 		isDuplicate := other < from && redirectSource(other) == source
 		hiddenByRoot := !isPath && redirectSource(other) == "/"
@@ -45,6 +46,7 @@ func (s Spec) unreachableRedirect(from string) (want string) {
 			return "redirect." + other + " takes the same requests: remove one of them"
 		}
 	}
+
 	return ""
 }
 

@@ -82,18 +82,21 @@ func (s *State) checkReplicaNames(spec Spec) error {
 	if s.AtLevel() < BackupLevel {
 		return nil
 	}
+
 	old, _ := s.Service(spec.Name)
 	for i := range s.Services {
 		other := &s.Services[i]
 		if other.Name == spec.Name || other.Removing {
 			continue
 		}
+
 		for _, name := range replicaNameClashes(spec, other.Spec) {
 			if !slices.Contains(replicaNameClashes(old.Spec, other.Spec), name) {
 				return fmt.Errorf("%w: a replica of %s would have the name %s, which leads to %s: rename one of the two services",
 					ErrExists, spec.Name, name, s.describeService(other.Name))
 			}
 		}
+
 		for _, name := range replicaNameClashes(other.Spec, spec) {
 			if !slices.Contains(replicaNameClashes(other.Spec, old.Spec), name) {
 				return fmt.Errorf("%w: the name %s leads to a replica of %s: choose another name",
@@ -101,6 +104,7 @@ func (s *State) checkReplicaNames(spec Spec) error {
 			}
 		}
 	}
+
 	return nil
 }
 

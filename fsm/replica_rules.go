@@ -67,6 +67,7 @@ func (s *State) ReplicaNodes(sv Service) map[int]string {
 			stopped = append(stopped, number)
 		}
 	}
+
 	for _, number := range stopped { // each takes a free node at the location of its volume, if there is one
 		r, _ := s.ReplicaVolume(sv.Spec, number)
 		owner, _ := s.Node(r.Node)
@@ -74,6 +75,7 @@ func (s *State) ReplicaNodes(sv Service) map[int]string {
 		free := filter(append([]string{r.Node}, owner.SharedWith()...), func(id string) bool { return !slices.Contains(used, id) })
 		nodes[number] = append(free, r.Node)[0]
 	}
+
 	return nodes
 }
 
@@ -85,6 +87,7 @@ func (s *State) CheckReplicaTarget(key, node string) error {
 		if !s.Replicated(sv.Spec) || sv.Removing {
 			continue
 		}
+
 		nodes, others := s.ReplicaNodes(sv), 0
 		for number, on := range nodes {
 			if on == node && number != replica {
@@ -96,6 +99,7 @@ func (s *State) CheckReplicaTarget(key, node string) error {
 				ErrVolumeConflict, node, user, others+1)
 		}
 	}
+
 	return nil
 }
 
@@ -105,6 +109,7 @@ func (s *State) checkReplicaArrival(sv Service, number int, node string) error {
 	if !s.Replicated(sv.Spec) {
 		return nil
 	}
+
 	nodes := s.ReplicaNodes(sv)
 	others := 0
 	incoming := false
@@ -117,9 +122,11 @@ func (s *State) checkReplicaArrival(sv Service, number int, node string) error {
 			incoming = true
 		}
 	}
+
 	if row, _ := s.Container(sv.Name, number); incoming && row.Node != node && nodes[number] != node && others >= s.NodeLimit(sv.Spec) {
 		return fmt.Errorf("%w: another replica of %s is moving to node %s", ErrVolumeConflict, sv.Name, node)
 	}
+
 	return nil
 }
 
@@ -133,12 +140,14 @@ func (s *State) ReplicaDown(sv Service, number int) string {
 		}
 		return ""
 	}
+
 	for _, r := range s.RowVolumes(row) {
 		isElsewhere := r.Node != "" && !s.SameLocation(r.Node, row.Node)
 		if r.Missing || isElsewhere {
 			return "has lost its data"
 		}
 	}
+
 	n, _ := s.Node(row.Node)
 	switch {
 	case n.Status != NodeAlive && n.Status != NodeDraining:
@@ -148,6 +157,7 @@ func (s *State) ReplicaDown(sv Service, number int) string {
 	case !row.Status || row.Silent != 0:
 		return "is not healthy"
 	}
+
 	return ""
 }
 

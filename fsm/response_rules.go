@@ -33,6 +33,7 @@ func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want
 		check(headerRE.MatchString(k) && !reserved, "headers."+k, "", "invalid or reserved header name: use a header such as X-Frame-Options")
 		check(len(s.Headers[k]) <= 4096 && strings.IndexFunc(s.Headers[k], func(r rune) bool { return r < ' ' || r > '~' }) < 0, "headers."+k, fmt.Sprintf("%q", s.Headers[k]), "one line of ASCII; an empty value removes the header")
 	}
+
 	check(len(s.Redirect) <= maxResponseRules, "redirect", len(s.Redirect), fmt.Sprintf("at most %d entries", maxResponseRules))
 	for _, from := range sortedKeys(s.Redirect) {
 		key, to := "redirect."+from, s.Redirect[from]
@@ -43,6 +44,7 @@ func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want
 			host = parts[1]
 		}
 		check(valid, key, fmt.Sprintf("%q", to), "a URL such as https://shop.example.com, or a path such as /new")
+
 		if !strings.HasPrefix(from, "/") {
 			listed := slices.ContainsFunc(s.Hosts, func(h string) bool { return NormalHost(h) == NormalHost(from) })
 			check(listed, key, fmt.Sprintf("%q", from), "a path such as /old, or one of the service's hosts")
@@ -51,11 +53,13 @@ func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want
 				"a URL with a different host; this one would cause a redirect loop")
 			continue
 		}
+
 		old := strings.TrimSuffix(path.Clean(from), "/")
 		leavesPath := to != old && !strings.HasPrefix(to, old+"/")
 		check(!valid || host != "" || leavesPath, key, fmt.Sprintf("%q", to),
 			"a different path; this one would cause a redirect loop")
 	}
+
 	check(s.Page == "" || strings.Contains(s.Page, "<"), "page", "plain text", "HTML")
 	check(len(s.Page) <= MaxPage, "page", len(s.Page), fmt.Sprintf("at most %d bytes; link to external images and styles instead", MaxPage))
 	s.checkProxyOptions(check)

@@ -199,6 +199,7 @@ func checkRestores(s *State) error {
 			}
 		}
 	}
+
 	for _, v := range s.Volumes {
 		r, active := s.RestoreOf(v.Key)
 		frozenWithoutRestore := v.Restoring && r.Phase != RestoreFrozen
@@ -207,5 +208,6 @@ func checkRestores(s *State) error {
 			return fmt.Errorf("volume %s is frozen without a restore, or moves during one", v.Key)
 		}
 	}
+
 	return nil
 }

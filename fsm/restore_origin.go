@@ -17,11 +17,13 @@ func (r VolumeRecord) IsImported() bool {
 func (d *draft) recordOrigin(v RestoredVolume) {
 	record := d.editVolume(v.Key)
 	record.FromBackup = cmp.Or(record.FromBackup, d.index)
+
 	name := record.Name()
 	replacesClaimedData := v.Epoch != 0 && !record.Unclaimed
 	if v.Key != v.From.Key || replacesClaimedData || len(d.VolumeUsers(name)) > 0 {
 		return
 	}
+
 	record.Unclaimed = true
 	project := v.From.Project
 	owner, owned := d.VolumeOwner(name)
@@ -30,6 +32,7 @@ func (d *draft) recordOrigin(v RestoredVolume) {
 		return
 	}
 	record.Project = project
+
 	nameInFile := v.From.NameInFile
 	// A project that already has a volume for that name keeps it.
 	plainOwner, _ := d.VolumeOwner(nameInFile)

@@ -56,11 +56,14 @@ func (s *State) AutomaticRestore(r VolumeRecord) (volumes []RestoredVolume, err 
 		case len(volumes) > 0 && volumes[0].From.Copy != from.Copy:
 			return nil, fmt.Errorf("the standby copies of %s and %s were not made together", volumes[0].Key, member.Key)
 		}
+
 		volumes = append(volumes, RestoredVolume{Key: member.Key, Epoch: member.Epoch, From: from})
 	}
+
 	if len(volumes) == 0 {
 		return nil, errors.New("it is not on any node")
 	}
+
 	return volumes, nil
 }
 
@@ -93,6 +96,7 @@ func (s *State) CheckRestoreNode(volumes []RestoredVolume, node string) error {
 		if n.Status != NodeAlive || n.Leaving() {
 			return fmt.Errorf("%w: %s is down, drained or leaving", ErrNodeDown, node)
 		}
+
 		for _, other := range s.VolumeGroup(v.Key) {
 			restored := slices.ContainsFunc(volumes, func(v RestoredVolume) bool { return v.Key == other.Key })
 			_, lost := s.OwnerLoss(other)
@@ -102,10 +106,12 @@ func (s *State) CheckRestoreNode(volumes []RestoredVolume, node string) error {
 					ErrVolumeConflict, v.Key, other.Key, other.Node, node)
 			}
 		}
+
 		if err := s.checkUsersFit(v.Key, n); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -15,6 +15,7 @@ func (s *State) DefaultRollback(project string) (Deployment, error) {
 	if rollbackUnderWay && !last.HasUndo() {
 		return h.Deployment(last.To)
 	}
+
 	d := s.lastDifferent(h, s.runsRevision)
 	wasRemoved := func(entry DeployedService) bool { return s.wasRemoved(project, entry) }
 	skipped := h.last(func(old Deployment) bool {
@@ -28,6 +29,7 @@ func (s *State) DefaultRollback(project string) (Deployment, error) {
 		return d, fmt.Errorf("%w: project %s has no successful deployment that differs from what runs; "+
 			"'orchctl history -p %[2]s' lists those for --to", ErrOutOfRange, project)
 	}
+
 	return d, nil
 }
 

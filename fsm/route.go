@@ -135,16 +135,19 @@ func (s *State) CheckRoutes(spec Spec) error {
 	if err := cmp.Or(s.checkPublishedPorts(spec), s.checkAliasClashes(spec), s.checkReplicaNames(spec)); err != nil {
 		return err
 	}
+
 	taken := s.routeConflicts(spec.Name)
 	for _, r := range spec.routes() {
 		owner, conflict := taken(r)
 		if !conflict {
 			continue
 		}
+
 		hint := s.RouteConflictHint(spec.Name)
 		if len(spec.Ports) > 0 {
 			hint += ", or set 'routes: []' to serve it only on its published ports"
 		}
+
 		sv, _ := s.Service(owner)
 		if len(sv.Spec.Hosts) == 0 {
 			hint += fmt.Sprintf("; to free the route, apply %s with 'routes: []', which keeps its published ports", owner)
@@ -157,6 +160,7 @@ func (s *State) CheckRoutes(spec Spec) error {
 		hint += s.copyHint(spec, owner, "x-orch: {hosts: [\"${HOST}\"]}", "HOST")
 		return fmt.Errorf("%w: route %s belongs to %s; %s", ErrRouteTaken, r, s.describeService(owner), hint)
 	}
+
 	return nil
 }
 
@@ -212,14 +216,17 @@ func (s *State) RouteConflictHint(service string) string {
 func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
 	taken := s.routeConflicts(target.Name)
 	target = s.withoutTakenAliases(s.withoutTakenPorts(sv.Spec, target))
+
 	anyTaken := func(hosts, routes []string) bool {
 		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.routes(), func(r Route) bool { _, conflict := taken(r); return conflict })
 	}
+
 	hosts := slices.DeleteFunc(slices.Clone(target.Hosts), func(h string) bool { return anyTaken([]string{h}, target.Routes) })
 	if len(hosts) > 0 {
 		target.Hosts = hosts
 		return target
 	}
+
 	routes := slices.DeleteFunc(slices.Clone(target.Routes), func(r string) bool { return anyTaken(target.Hosts, []string{r}) })
 	switch {
 	case len(routes) == len(target.Routes):
@@ -230,5 +237,6 @@ func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
 	default:
 		target.Routes = routes
 	}
+
 	return target
 }

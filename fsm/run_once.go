@@ -136,6 +136,7 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 	default:
 		return false
 	}
+
 	d.removeRow(r)
 	return true
 }

@@ -26,6 +26,7 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 			return s, err
 		}
 	}
+
 	s.EnvSet = maps.Clone(s.EnvSet)
 	for _, name := range slices.Sorted(maps.Keys(s.EnvSet)) {
 		v := s.EnvSet[name]
@@ -34,18 +35,21 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 		}
 		s.EnvSet[name] = v
 	}
+
 	s.SecretArgs = maps.Clone(s.SecretArgs)
 	for _, name := range sortedKeys(s.SecretArgs) { // no variable has = in its name
 		if s.SecretArgs[name], err = convert("secrets."+name, "secret="+sealedSecretName(name), s.SecretArgs[name]); err != nil {
 			return s, err
 		}
 	}
+
 	s.BasicAuth = maps.Clone(s.BasicAuth)
 	for _, user := range sortedKeys(s.BasicAuth) {
 		if s.BasicAuth[user], err = convert("basic_auth."+user, "basic_auth="+user, s.BasicAuth[user]); err != nil {
 			return s, err
 		}
 	}
+
 	s.Files = slices.Clone(s.Files)
 	for i, f := range s.Files {
 		if !f.Secret {
@@ -55,6 +59,7 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 			return s, err
 		}
 	}
+
 	return s, nil
 }
 
@@ -105,10 +110,12 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 	if len(s.SecretArgs) == 0 {
 		return // below ComposeLevel, ${secret:NAME} was ordinary text, and it is valid in a shell
 	}
+
 	for _, name := range sortedKeys(s.SecretArgs) {
 		check(secretNameRE.MatchString(name) && !strings.Contains(s.SecretArgs[name], "\x00"), "secrets."+name, "",
 			"invalid secret: use a name of letters, digits, _ . and - that starts with a letter or _, and a value without NUL")
 	}
+
 	want := "a reference to one of the secrets " + truncate(strings.Join(sortedKeys(s.SecretArgs), ", "))
 	checkReferences := func(key string, command []string) {
 		inserted := 0
@@ -124,6 +131,7 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 			}
 		}
 	}
+
 	checkReferences("command", s.Command)
 	checkReferences("entrypoint", s.Entrypoint)
 	checkReferences("before", s.Before)

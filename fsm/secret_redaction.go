@@ -89,6 +89,7 @@ func (forms secretForms) addSpec(s Spec) {
 	for _, value := range s.SecretArgs {
 		forms.addValue(value)
 	}
+
 	var values []string
 	for name, value := range s.SecretEnv {
 		// A user may have declared this one secret, so its name must also be that of a usual setting.
@@ -96,17 +97,20 @@ func (forms secretForms) addSpec(s Spec) {
 			values = append(values, value)
 		}
 	}
+
 	for name, v := range s.EnvSet {
 		if !isPlainSetting(name, v.Value) {
 			values = append(values, v.Value)
 		}
 	}
+
 	for _, value := range values {
 		forms.addValue(value)
 		if strings.Contains(value, "${ORCH_PROXY}") { // the container has an address there
 			forms.addValue(strings.ReplaceAll(value, "${ORCH_PROXY}", "\n"))
 		}
 	}
+
 	for _, f := range s.Files {
 		if content, err := f.Bytes(); f.Secret && err == nil {
 			forms.addValue(string(content))
@@ -183,6 +187,7 @@ func (forms secretForms) addEncodings(value string) {
 func (forms secretForms) redact(text string) string {
 	hidden := make([]bool, len(text))
 	forms.mark(text, hidden)
+
 	var visible []byte
 	from := 0
 	for _, control := range append(terminalControlRE.FindAllStringIndex(text, -1), []int{len(text), len(text)}) {
@@ -190,6 +195,7 @@ func (forms secretForms) redact(text string) string {
 		visible, from = append(visible, text[from:control[0]]...), control[1]
 	}
 	forms.mark(string(visible), hidden)
+
 	var out strings.Builder
 	for i, b := range visible {
 		if !hidden[i] {
@@ -198,6 +204,7 @@ func (forms secretForms) redact(text string) string {
 			out.WriteString("(secret)")
 		}
 	}
+
 	return PlainText(out.String())
 }
 
@@ -208,6 +215,7 @@ func (forms secretForms) mark(text string, hidden []bool) {
 			hidden[i] = true
 		}
 	}
+
 	for form := range forms {
 		for end := 0; strings.Contains(text[end:], form); {
 			start := end + strings.Index(text[end:], form)
@@ -215,6 +223,7 @@ func (forms secretForms) mark(text string, hidden []bool) {
 				hide(start, end)
 			}
 		}
+
 		// A long text may be the tail of an output, and so begin in the middle of a secret.
 		for n := len(form) - 1; n >= minRedactedLength && len(text) > MaxReason; n-- {
 			if strings.HasPrefix(text, form[len(form)-n:]) {

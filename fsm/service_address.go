@@ -48,6 +48,7 @@ func (d *draft) allocateAddress(service string) int {
 	if i := slices.IndexFunc(d.ReservedAddresses, func(r ReservedAddress) bool { return r.Service == service }); i >= 0 {
 		return d.takeReservedAddress(i)
 	}
+
 	taken := map[int]bool{}
 	for _, s := range d.Services {
 		taken[s.Inside] = true
@@ -55,17 +56,21 @@ func (d *draft) allocateAddress(service string) int {
 			taken[number] = true
 		}
 	}
+
 	for _, r := range d.ReservedAddresses {
 		taken[r.Number] = true
 	}
+
 	for range MaxServiceAddress {
 		if d.Inside = d.Inside%MaxServiceAddress + 1; !taken[d.Inside] {
 			return d.Inside
 		}
 	}
+
 	if len(d.ReservedAddresses) > 0 {
 		return d.takeReservedAddress(0)
 	}
+
 	return 0
 }
 

@@ -49,12 +49,14 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	default:
 		b = b[head:]
 	}
+
 	var s State
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&s); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, cmp.Or(checkSnapshotLevel(b), err))
 	}
+
 	if s.AtLevel() > NewestLevel {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, newerLevelError(ErrNewer, s.Level))
 	}
@@ -64,6 +66,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	if err := Check(&s); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
+
 	return &s, nil
 }
 

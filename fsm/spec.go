@@ -292,6 +292,7 @@ func (s Spec) WithDefaults() Spec {
 	setDefault(&s.Health.Timeout, s.defaultHealthTimeout())
 	setDefault(&s.Health.Failures, 1)
 	setDefault(&s.Health.StartTimeout, Duration(15*time.Second))
+
 	setDefault(&s.Scale.Min, 1)
 	if s.HasScope(ScopeCluster) || s.HasScope(ScopeReplica) {
 		setDefault(&s.Scale.Max, s.Scale.Min)
@@ -303,6 +304,7 @@ func (s Spec) WithDefaults() Spec {
 		setDefault(&s.Scale.Window, Duration(2*time.Minute))
 		setDefault(&s.Scale.RequestsPerContainer, 20)
 	}
+
 	setDefault(&s.Scale.Cooldown, Duration(2*time.Minute))
 	setDefault(&s.Resources.MemoryMiB, 256)
 	setDefault(&s.Resources.CPUs, 1)
@@ -314,12 +316,14 @@ func (s Spec) WithDefaults() Spec {
 	setDefault(&s.Timeout, Duration(30*time.Second))
 	setDefault(&s.Drain, Duration(30*time.Second))
 	setDefault(&s.Grace, Duration(10*time.Second))
+
 	if len(s.Routes) == 0 && s.Public() {
 		s.Routes = []string{"/"}
 	}
 	if s.Uncounted == nil {
 		s.Uncounted = []string{"/api/v1/_health", "/api/v1/_crash", "/api/v1/_count"}
 	}
+
 	return s
 }
 

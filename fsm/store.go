@@ -35,10 +35,12 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	if err := s.Fatal(); err != nil {
 		return err
 	}
+
 	stamp, c, err := Decode(data)
 	if err != nil {
 		return s.stop(fmt.Errorf("log entry %d: %w", index, err))
 	}
+
 	old := s.View()
 	next, result, err := Apply(old, index, term, stamp, c)
 	s.current.Store(next)
@@ -47,9 +49,11 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	} else {
 		s.notify(waitersOnly)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return result
 }
 

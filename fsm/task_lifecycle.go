@@ -70,6 +70,7 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 	if s.AtLevel() >= ProjectLevel && len(s.rows(sv.Name)) == 0 {
 		return s.revisionToRevive(sv)
 	}
+
 	var proven Revision
 	for _, r := range slices.Backward(sv.Revisions) {
 		for _, row := range s.rows(sv.Name) {
@@ -82,6 +83,7 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 			}
 		}
 	}
+
 	return proven, proven.Number != 0
 }
 

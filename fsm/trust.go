@@ -167,15 +167,18 @@ func checkTrust(s *State) error {
 	if len(t.People) > MaxUsers || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {
 		return fmt.Errorf("limit exceeded: %d users, %d CAs, %d revoked keys", len(t.People), len(t.Authorities), len(t.Revoked))
 	}
+
 	for i := 1; i < len(t.People); i++ {
 		if t.People[i-1].Name >= t.People[i].Name {
 			return fmt.Errorf("user %q is not after %q", t.People[i].Name, t.People[i-1].Name)
 		}
 	}
+
 	for i := 1; i < len(t.Revoked); i++ {
 		if t.Revoked[i-1].Key >= t.Revoked[i].Key {
 			return fmt.Errorf("revoked key %d is not after the one before", i)
 		}
 	}
+
 	return nil
 }

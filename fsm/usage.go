@@ -135,34 +135,42 @@ func (s *State) Usages() Usages {
 	if s.AtLevel() < DeploymentLevel {
 		return u
 	}
+
 	addRoom := func(project string, bytes int) { u.add(s, project, Usage{StateBytes: bytes}) }
 	for _, p := range s.Projects {
 		names := len(p.Names) + len(p.OutsideNames) + len(p.KeptServices) + len(p.KeptVolumes) + len(p.DeletableVolumes)
 		addRoom(p.Name, recordRoom+names*entryRoom+len(p.Settings.Hosts)*nameRoom)
 	}
+
 	for _, p := range s.Separated {
 		addRoom(p.Project, (len(p.Names.Services)+len(p.Names.Volumes))*nameRoom)
 	}
+
 	for _, h := range s.Histories {
 		for _, d := range h.Deployments {
 			addRoom(h.Project, recordRoom+(len(d.Services)+len(d.Dropped)+len(d.Request.Remaining))*entryRoom)
 		}
 	}
+
 	for _, k := range s.KeptEnv {
 		u.add(s, k.Project, Usage{SpecBytes: k.Size, StateBytes: recordRoom + k.Size})
 	}
+
 	for _, undo := range s.EnvUndos {
 		addRoom(undo.Project, undo.Size)
 	}
+
 	for i := range s.Volumes {
 		addRoom(s.Volumes[i].Project, volumeRoom)
 	}
+
 	for _, image := range s.Images {
 		u.Cluster.StateBytes += len(image.Pushed)*recordRoom + len(image.Copies)*entryRoom
 		for _, name := range image.ProjectNames {
 			addRoom(name.Project, recordRoom)
 		}
 	}
+
 	u.Cluster.StateBytes += (len(s.Leases) + len(s.Directories) + len(s.UsedReplicas)) * entryRoom
 	return u
 }

@@ -75,24 +75,29 @@ func checkGrowth(before, after *State, c Command) error {
 	base := *before
 	base.Histories = after.Histories // every update adds to them, and must remain possible
 	base.EnvUndos = after.EnvUndos   // and so must the removal of a variable
+
 	was, now := base.Usages(), after.Usages()
 	author, isUser := before.Trust.User(Author(c))
 	put, _ := c.(PutService)
 	restores := put.Shadowed || c.Kind() == KindRestoreKeptEnv
 	isRestore := restores && author.Projects == "" && (!isUser || author.Role == RoleAdmin)
+
 	exceeded := func(was, now, limit Usage) (resource, bool) {
 		if isRestore {
 			now = Usage{StateBytes: now.StateBytes}
 		} else if was.SpecBytes > limit.SpecBytes && now.Addresses <= was.Addresses && now.Ports <= was.Ports {
 			now.SpecBytes = 0 // what is above the limit already can be updated
 		}
+
 		for _, r := range resources {
 			if r.of(now) > max(r.of(was), r.of(limit)) {
 				return r, true
 			}
 		}
+
 		return resource{}, false
 	}
+
 	for _, account := range sortedKeys(now.Projects) {
 		if author.Projects == "" || now.Projects[account] == was.Projects[account] || after.IsPreview(account) {
 			continue
@@ -104,11 +109,13 @@ func checkGrowth(before, after *State, c Command) error {
 				r.shareAdvice(account))
 		}
 	}
+
 	if r, ok := exceeded(was.Cluster, now.Cluster, clusterLimits); ok {
 		return fmt.Errorf("%w: the cluster would use %s %s, and the limit is %s%s", ErrLimit,
 			r.format(r.of(now.Cluster)), r.name, r.format(r.of(clusterLimits)),
 			before.clusterAdvice(was, r, author.Projects))
 	}
+
 	return nil
 }
 
@@ -156,15 +163,18 @@ func (s *State) ScaleLimiter() func(sv Service, desired int) int {
 		if desired <= has.Containers {
 			return desired
 		}
+
 		if u.Projects == nil { // in most seconds no service grows
 			u = s.serviceUsages()
 		}
+
 		limitAddresses := func(used, limit Usage) {
 			if sv.Spec.HasScope(ScopeReplica) {
 				desired = min(desired, has.Addresses-1+max(0, limit.Addresses-used.Addresses))
 			}
 		}
 		limitAddresses(u.Cluster, clusterLimits)
+
 		if s.hasScopedUser(sv.Spec.Project) {
 			for _, account := range s.accounts(sv.Spec.Project) {
 				used, share := u.Projects[account], s.Share(account)
@@ -172,6 +182,7 @@ func (s *State) ScaleLimiter() func(sv Service, desired int) int {
 				limitAddresses(used, share)
 			}
 		}
+
 		gets := sv.networkUsage(desired)
 		added := Usage{Addresses: gets.Addresses - has.Addresses, Containers: gets.Containers - has.Containers}
 		u.add(s, sv.Spec.Project, added)
@@ -196,6 +207,7 @@ func (s *State) UsageNotes() (notes []CodedNote) {
 		notes = append(notes, CodedNote{Code: "cluster-limit",
 			Message: "the cluster uses " + amount + s.clusterAdvice(u, r, "")})
 	})
+
 	subjects := map[string][]Cause{} // a scoped user sees a note because of a service
 	for i := range s.Services {
 		sv := &s.Services[i]
@@ -204,12 +216,14 @@ func (s *State) UsageNotes() (notes []CodedNote) {
 			account = accounts[1]
 		}
 		subjects[account] = subject
+
 		if (sv.Inside == 0 || sv.lacksReplicaAddress()) && !sv.Removing && s.AtLevel() >= BackupLevel {
 			const text = "the name of service %s or of a replica has no address, because all %d were taken: " +
 				"remove another service"
 			notes = append(notes, CodedNote{"no-address", fmt.Sprintf(text, sv.Name, MaxServiceAddress), subject})
 		}
 	}
+
 	for _, account := range sortedKeys(subjects) {
 		nearlyUsed(u.Projects[account], s.Share(account), func(r resource, amount string) {
 			if s.hasScopedUser(account) {
@@ -218,5 +232,6 @@ func (s *State) UsageNotes() (notes []CodedNote) {
 			}
 		})
 	}
+
 	return notes
 }

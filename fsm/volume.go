@@ -190,9 +190,11 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 			fmt.Sprintf("a volume of scope %s never starts empty: remove if_lost, or use scope: node", v.Scope))
 		check(v.IfLost != IfLostWait || v.Scope != ScopeNode, key+".if_lost", "",
 			"containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
+
 		first, _ := s.Volume(v.Name)
 		check(first.Scope == v.Scope, key+".scope", "", fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
 	}
+
 	s.checkBackups(check)
 	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order),
 		`"stop-first"; omit it to let the volumes decide`)
@@ -219,11 +221,13 @@ func checkVolumeRecords(s *State) error {
 			return fmt.Errorf("volume %s moves from %q to %q", r.Key, r.Node, r.Move.To)
 		}
 	}
+
 	for i := 1; i < len(s.Directories); i++ {
 		if compareDirectories(s.Directories[i-1], s.Directories[i]) >= 0 {
 			return fmt.Errorf("directories: entry %d is not after entry %d", i, i-1)
 		}
 	}
+
 	for _, c := range s.Containers {
 		if !c.Paused {
 			continue
@@ -233,5 +237,6 @@ func checkVolumeRecords(s *State) error {
 			return fmt.Errorf("%s/%d is paused, desired %s and observed %s", c.Service, c.Number, c.Desired, c.Observed)
 		}
 	}
+
 	return nil
 }

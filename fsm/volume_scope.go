@@ -64,6 +64,7 @@ func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 		if !uses || sv.Name == spec.Name || sv.Removing {
 			continue
 		}
+
 		switch {
 		case (v.Scope == ScopeReplica) != (theirs.Scope == ScopeReplica):
 			return fmt.Errorf("%w: volume %s has scope: replica in only one of the services %s and %s: declare it the same way in both, or use another name",
@@ -79,6 +80,7 @@ func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 				ErrVolumeConflict, v.Name, v.declaration(), sv.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -106,6 +108,7 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 		return fmt.Errorf("%w: volume %s is one directory with one writer, and scale.max is %d: add scope: cluster to let all containers share it, "+
 			"or scope: node to give each node a directory of its own", ErrVolumeConflict, v.Name, spec.Scale.Max)
 	}
+
 	return nil
 }
 
@@ -114,21 +117,25 @@ func (s *State) checkDataUnambiguous(spec Spec, v Volume, dataFrom string) error
 	if _, recorded := s.Volume(v.Name); recorded {
 		return nil
 	}
+
 	// A service from before the upgrade, which has always implied the scope, stays where it runs.
 	old, _ := s.Service(spec.Name)
 	was, had := old.Spec.Volume(v.Name)
 	if placed := had && old.Spec.impliesCluster(was) && len(s.rows(spec.Name))+len(old.LastNodes) > 0; v.Scope != ScopeCluster && (!spec.impliesCluster(v) || placed) {
 		return nil
 	}
+
 	nodes := s.DataLocations(v.Name)
 	if len(nodes) < 2 || s.anyAt(nodes, dataFrom) {
 		return nil
 	}
+
 	slices.Sort(nodes)
 	if dataFrom != "" {
 		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s",
 			ErrVolumeAmbiguous, truncate(dataFrom), v.Name, strings.Join(nodes, ", "))
 	}
+
 	return fmt.Errorf("%w: volume %s has a directory on each of %s, but scope cluster uses only one: choose it with 'orchctl apply --data-from NODE'. "+
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
 }
@@ -153,6 +160,7 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 	if s.AtLevel() < VolumeLevel {
 		return earlier
 	}
+
 	earlier.Volumes = slices.Clone(earlier.Volumes)
 	for i, v := range earlier.Volumes {
 		_, recorded := s.Volume(v.Name)
@@ -173,6 +181,7 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 			earlier.Volumes[i].Backup, earlier.Volumes[i].RestoreAfter = nil, 0
 		}
 	}
+
 	return earlier
 }
 
@@ -196,6 +205,7 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 	if d.AtLevel() < VolumeLevel {
 		return
 	}
+
 	for _, v := range spec.Volumes {
 		i, recorded := findVolume(d.Volumes, v.Name)
 		switch {
@@ -209,11 +219,14 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 		case !recorded && slices.Contains(added, v.Name) && d.isClusterVolume(v.Name):
 			d.addMountedVolume(v.Name, spec.Project)
 		}
+
 		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) && !d.sharedWithIsolation(v.Name, spec.Project) {
 			d.setProject(v.Name, spec.Project)
 		}
+
 		d.markClaimed(v.Name)
 	}
+
 	d.trackVolumes()
 }
 
@@ -245,6 +258,7 @@ func (d *draft) trackVolumes() {
 	if d.AtLevel() < VolumeLevel {
 		return
 	}
+
 	candidates := d.unrecordedClusterVolumes()
 	for _, sv := range d.Services {
 		for _, v := range sv.Spec.Volumes {
@@ -257,6 +271,7 @@ func (d *draft) trackVolumes() {
 			}
 		}
 	}
+
 	var mounted map[string]bool
 	for _, r := range d.Volumes {
 		if r.Node != "" {

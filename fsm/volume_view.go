@@ -220,18 +220,22 @@ func (s *State) mountSets() (sets [][]VolumeRecord) {
 			sets = append(sets, s.VolumesOf(spec, number))
 		}
 	}
+
 	for _, sv := range s.Services {
 		numbers := 1
 		if sv.Spec.HasScope(ScopeReplica) {
 			numbers = sv.Spec.Scale.Max
 		}
+
 		for number := 1; number <= numbers; number++ {
 			add(sv.Spec, number)
 		}
+
 		for _, row := range s.rows(sv.Name) {
 			add(sv.SpecOf(row), row.Number)
 		}
 	}
+
 	return sets
 }
 

@@ -47,6 +47,7 @@ func (s *State) WayBack(project string, to Deployment, now int64) (w WayBack) {
 			w.Readded = append(w.Readded, entry.Name)
 		}
 	}
+
 	return w
 }
 
