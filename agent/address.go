@@ -38,6 +38,7 @@ func (c Config) validateDNSFailover(report func(flag, value, want string)) {
 			report("public-addr", a, "expected an IP address at which clients reach this node")
 		}
 	}
+
 	given := c.DNSName != "" || c.DNSServer != "" || c.DNSKey != ""
 	for _, f := range []struct{ flag, value, want string }{
 		{"dns-name", c.DNSName, "expected the cluster's public name, for example acts.example.com"},
@@ -48,6 +49,7 @@ func (c Config) validateDNSFailover(report func(flag, value, want string)) {
 			report(f.flag, f.value, f.want)
 		}
 	}
+
 	if c.DNSName != "" {
 		if _, err := dns.New(c.DNSName, c.DNSServer, c.DNSKey); err != nil {
 			report("dns-name", c.DNSName, "expected a name like acts.example.com")

@@ -135,6 +135,7 @@ func (c Config) Complete() Config {
 		c.Addr = cmp.Or(network.DefaultRouteAddr(), addrAuto)
 		c.addrIsDetected = true
 	}
+
 	setDefault := func(p *string, port int) {
 		if *p == "" {
 			*p = net.JoinHostPort(c.Addr, fmt.Sprint(port))
@@ -144,6 +145,7 @@ func (c Config) Complete() Config {
 	setDefault(&c.APIAddr, PortAPI)
 	setDefault(&c.RaftAddr, PortRaft)
 	setDefault(&c.GossipAddr, PortGossip)
+
 	if c.Requests.TLSCert != "" {
 		setDefault(&c.Requests.TLSAddr, PortTLS)
 	}
@@ -153,11 +155,13 @@ func (c Config) Complete() Config {
 	if c.VolumeDir == "" && c.DataDir != "" {
 		c.VolumeDir = filepath.Join(c.DataDir, "volumes")
 	}
+
 	for _, dir := range []*string{&c.DataDir, &c.VolumeDir} { // bind mounts need absolute paths
 		if abs, err := filepath.Abs(*dir); err == nil && *dir != "" {
 			*dir = abs
 		}
 	}
+
 	return c
 }
 
@@ -188,6 +192,7 @@ func (c Config) Validate() error {
 	report := func(flag, value, want string) {
 		problems = append(problems, fmt.Errorf("--%s %q: %s", flag, value, want))
 	}
+
 	if !nodeRE.MatchString(c.NodeID) {
 		report("node-id", c.NodeID, "use 1 to 63 lower-case letters, digits, dots and dashes")
 	}
@@ -197,15 +202,18 @@ func (c Config) Validate() error {
 	if _, err := network.ParseSubnetPools(c.ProjectSubnets); err != nil {
 		report("project-subnets", c.ProjectSubnets, err.Error())
 	}
+
 	if c.Addr == addrAuto {
 		report("addr", c.Addr, "no default route to detect the address from: give the IP address at which the other nodes reach this machine")
 		return errors.Join(problems...) // the other addresses derive from it
 	}
+
 	// Container ports are published on this address. A wildcard address would bypass the host's
 	// firewall.
 	if ip := net.ParseIP(c.Addr); ip == nil || ip.IsUnspecified() {
 		report("addr", c.Addr, "expected the IP address at which the other nodes reach this machine")
 	}
+
 	for _, a := range []struct{ flag, value string }{
 		{"proxy-addr", c.ProxyAddr}, {"api-addr", c.APIAddr}, {"raft-addr", c.RaftAddr}, {"gossip-addr", c.GossipAddr},
 		{"metrics-addr", c.MetricsAddr},
@@ -215,6 +223,7 @@ func (c Config) Validate() error {
 			report(a.flag, a.value, "expected IP:PORT")
 			continue
 		}
+
 		switch ip := net.ParseIP(host); {
 		case a.flag == "proxy-addr" && (host == "" || ip != nil):
 		case ip == nil || ip.IsUnspecified():
@@ -224,6 +233,7 @@ func (c Config) Validate() error {
 			report(a.flag, a.value, "metrics are served on loopback only, for example 127.0.0.1:7483")
 		}
 	}
+
 	if c.Socket == "" || len(c.Socket) > 100 {
 		report("socket", c.Socket, "expected a path of at most 100 bytes (the limit for Unix sockets)")
 	}
@@ -233,17 +243,20 @@ func (c Config) Validate() error {
 	if c.Engine == "process" && len(c.ProcessImages) == 0 {
 		report("process-image", "", "the process engine needs at least one IMAGE=PATH")
 	}
+
 	for _, path := range c.AllowMounts {
 		if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
 			report("allow-mount", path, "expected the absolute path of a directory or file, for example /srv/pictures")
 		}
 	}
+
 	if c.Registries != registriesAuto && c.Registries != registriesOff {
 		report("registries", c.Registries, `expected "auto" or "off"`)
 	}
 	if c.Firewall != firewallAuto && c.Firewall != firewallOff {
 		report("firewall", c.Firewall, `expected "auto" or "off"`)
 	}
+
 	if c.SnapshotTo != "" {
 		if err := backup.ValidateDestination(c.SnapshotTo); err != nil {
 			report("snapshot-to", c.SnapshotTo, "expected the absolute path of a directory, or s3://BUCKET?region=REGION")
@@ -255,12 +268,15 @@ func (c Config) Validate() error {
 			report("snapshot-keep", fmt.Sprint(c.SnapshotKeep), "expected at least 1")
 		}
 	}
+
 	c.validateRetention(report)
 	c.validateDNSFailover(report)
 	c.validateAdvertiseAddr(report)
+
 	if c.Profile != "lan" && c.Profile != "cloud" && c.Profile != "wan" {
 		report("profile", c.Profile, `expected "lan", "cloud" or "wan"`)
 	}
+
 	c.Requests.validate(report)
 	return errors.Join(problems...)
 }

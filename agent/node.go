@@ -132,14 +132,17 @@ func (n *Node) wireContainers(eng containerEngine) {
 		DataDir: cfg.DataDir, UseRegistries: cfg.Registries != registriesOff, Member: m, Engine: eng,
 		Settled: func() bool { return n.worker.Ready() }, Logger: n.log,
 	})
+
 	n.cloudflare = cloudflare.New(cloudflare.Config{
 		State: m.Views.Committed, ClusterKey: m.Auth.ClusterKey, IsLeader: m.Views.IsLeader, Barrier: m.Views.Raft.Barrier,
 		Propose: m.Proposer.ProposeHere, PeerAddresses: n.peerAddresses, PublicAddrs: cfg.clientAddrs(), Logger: n.log,
 	})
+
 	n.certificates = &certificates.Service{
 		Version: cfg.Version, State: m.Views.Committed, ClusterKey: m.Auth.ClusterKey, PresentDNS: n.cloudflare.Present, Logger: n.log,
 	}
 	n.restarts = routing.NewLocalRestarts(m.Views.Store.Poke)
+
 	workerEngine := workerEngineAdapter{eng}
 	n.volumes = storage.New(storage.Config{
 		Dir: cfg.VolumeDir, Member: m, Engine: eng, Watchdog: n.watchdog, RemoveAll: workerEngine.RemoveAll, Logger: n.log,
@@ -155,6 +158,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
+
 	n.volumes.Worker = n.worker
 	n.previews = previews.New(previews.Config{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
 	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker, Previews: n.previews}
@@ -175,38 +179,47 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.probes = &probes.Service{Views: m.Views, Control: n.control}
 	n.suspects = probes.NewSuspectReporter(n.probes, m.Peers, n.log)
 	n.turns = routing.NewTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
+
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node = cfg.NodeID
 	proxyConfig.Logger = n.log
 	proxyConfig.Registry = cfg.Registry
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
 	n.publicAPI = m.Auth.PublicAPI()
+
 	n.requestLog = logs.NewRequestLog(logs.RequestConfig{
 		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.RequestsDir), Keep: time.Duration(cfg.LogsKeep),
 		View: m.Views.View, Logger: n.log,
 	})
+
 	proxyConfig.RecordRequest = n.requestLog.Record
 	proxyConfig.Diverter = n.publicAPI
 	proxyConfig.Dial, proxyConfig.UsePreview = n.network.Tunnel.Dial, n.previews.Use
+
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
 		proxyConfig.IsClosedPeer = n.network.IsClosed
 	}
+
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
 	n.proxy.SetTable(proxy.Table{Away: true}) // a request may arrive before the first table
 	n.network.SetProxy(n.proxy)
+
 	n.routes = &routing.Updater{
 		Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Discovery: n.network.Discovery, Restarts: n.restarts,
 		ClusterKey: m.Auth.ClusterKey, Certificates: n.certificates.ProxyCertificates, Logger: n.log,
 	}
+
 	n.https = &certificates.Listener{Addr: cfg.Requests.clusterTLSAddr(), Sockets: cfg.Sockets, Views: m.Views, Proxy: n.proxy, Logger: n.log}
 	n.failover = network.NewDNSFailover(cfg.DNSName, cfg.DNSServer, cfg.DNSKey, m.Views, m.Peers, n.log)
 	n.responses = sampling.NewResponseReporter(m, n.proxy, n.log)
+
 	n.stats = sampling.NewStats(sampling.StatsConfig{
 		DataDir: cfg.DataDir, VolumeDir: cfg.VolumeDir, MaxSize: cmp.Or(cfg.StatsMaxSize, defaultStatsMaxSize).Bytes(),
 		Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, AnonymousMemory: eng.AnonymousMemory,
 		Logger: n.log,
 	})
+
 	n.sampler = &sampling.LoadSampler{
 		Self: cfg.NodeID, ClusterID: m.Identity.ClusterID, Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Engine: eng,
 		Logger: n.log,
@@ -221,6 +234,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 	})
 	n.recovery = recovery.New(recovery.Config{Member: m, Storage: n.volumes, ImageService: n.images, Bundles: n.mounts, Logger: n.log})
 	n.logs = &logs.Service{Self: cfg.NodeID, Views: m.Views, Peers: m.Peers, Worker: n.worker}
+
 	n.history = logs.NewHistory(logs.Config{
 		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.LogsDir), Keep: time.Duration(cfg.LogsKeep), MaxSize: cfg.LogsMaxSize.Bytes(),
 		Engine: eng, Timed: cfg.Engine == "docker", Containers: n.worker.Containers, Saved: n.logs.SavedOutput,
@@ -228,14 +242,17 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Logger: n.log,
 	})
 	eng.BeforeRemoval(n.history.Keep)
+
 	n.audit = audit.Open(audit.Config{
 		Node: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.AuditDir), Keep: time.Duration(cfg.AuditKeep), MaxSize: cfg.AuditMaxSize.Bytes(),
 		View: m.Views.View, Client: m.Peers.Client, Logger: n.log,
 	})
+
 	m.Rejections.OnUntrusted = n.audit.RecordRejection
 	n.faults = &chaos.Injector{
 		Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Quorum: m.Quorum, Engine: eng, Logger: n.log,
 	}
+
 	n.status = &status.Reporter{
 		Self: cfg.NodeID, Version: cfg.Version, PublicAddrs: cfg.clientAddrs(), DNSName: cfg.DNSName,
 		Identity: m.Identity, Views: m.Views, Peers: m.Peers, Quorum: m.Quorum, Keyring: m.Keyring, Auth: m.Auth, Machine: n.machine,
@@ -247,6 +264,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Deferral:    n.deferral,
 		BindAddr:    cfg.Addr,
 	}
+
 	n.notifications = status.NewNotifications(m, n.status, cfg.DataDir, n.log)
 	n.reboots.Impairments = n.notifications.Problems
 }
@@ -279,6 +297,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Ports:   portOpener{n},
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
+
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))
 }
 

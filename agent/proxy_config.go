@@ -108,6 +108,7 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	}
 	checkPrefixes("trusted-proxies", c.TrustedProxies)
 	checkPrefixes("proxy-protocol-from", c.ProxyProtocolFrom)
+
 	// An address copied from 'ip addr' would let its whole network announce any client. Released
 	// versions accept this form for --trusted-proxies, so it stays valid there.
 	for _, s := range c.ProxyProtocolFrom {
@@ -115,14 +116,17 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 			report("proxy-protocol-from", s, fmt.Sprintf("expected %s for the network, or %s for one address", p.Masked(), p.Addr()))
 		}
 	}
+
 	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, c.RedirectHTTP) {
 		report("redirect-http", c.RedirectHTTP, `expected "auto", "always" or "off"`)
 	}
+
 	checkInt := func(flag string, v, lowest, highest int) {
 		if v < lowest || v > highest {
 			report(flag, strconv.Itoa(v), fmt.Sprintf("expected %d to %d", lowest, highest))
 		}
 	}
+
 	checkInt("access-log", c.AccessLog, 0, 1_000_000_000)
 	checkInt("max-connections", c.MaxConns, 1, 1_000_000)
 	checkInt("max-in-flight", c.MaxInFlight, 1, 1_000_000)
@@ -131,19 +135,23 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	checkInt("max-fields", c.MaxFields, 8, 10_000)
 	checkInt("max-target", c.MaxTarget, 256, 1<<20)
 	checkInt("min-body-rate", c.MinBodyRate, 1, 1<<30)
+
 	if c.MaxTarget > c.MaxHead {
 		report("max-target", strconv.Itoa(c.MaxTarget),
 			fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", c.MaxHead))
 	}
+
 	checkDuration := func(flag string, v, lowest, highest time.Duration) {
 		if v < lowest || v > highest {
 			report(flag, fsm.FormatDuration(v), fmt.Sprintf("expected %s to %s", fsm.FormatDuration(lowest), fsm.FormatDuration(highest)))
 		}
 	}
 	checkDuration("hold", c.Hold, time.Millisecond, time.Minute)
+
 	if c.PlannedHold != 0 { // a Config from before this field gets the default
 		checkDuration("planned-hold", c.PlannedHold, time.Millisecond, 10*time.Minute)
 	}
+
 	checkDuration("dial-timeout", c.DialTimeout, 10*time.Millisecond, time.Minute)
 	checkDuration("head-timeout", c.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
 	checkDuration("body-timeout", c.BodyTimeout, 100*time.Millisecond, time.Hour)
@@ -158,14 +166,17 @@ func (c *ProxyConfig) validateTLS(report func(flag, value, want string)) {
 	if c.TLSAddr == tlsOff && c.TLSCert == "" && c.TLSKey == "" {
 		return
 	}
+
 	host, port, err := net.SplitHostPort(c.TLSAddr)
 	isValidHost := host == "" || net.ParseIP(host) != nil
 	if err != nil || !isValidHost || !isPort(port) {
 		report("tls-addr", c.TLSAddr, "expected IP:PORT, or off to disable TLS")
 	}
+
 	if c.TLSCert == "" && c.TLSKey == "" { // the cluster's certificates are served
 		return
 	}
+
 	for _, f := range []struct{ flag, path string }{{"tls-cert", c.TLSCert}, {"tls-key", c.TLSKey}} {
 		if file, err := os.Open(f.path); err != nil {
 			report(f.flag, f.path, "expected a PEM file that orchd can read; --tls-cert and --tls-key must be given together")
@@ -202,17 +213,20 @@ func (c *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listen
 	if c.TLSCert == "" {
 		return []net.Listener{l}, nil
 	}
+
 	t, err := open(c.TLSAddr)
 	if err != nil {
 		l.Close()
 		return nil, fmt.Errorf("--tls-addr: %w; stop what uses it, or choose another address", err)
 	}
+
 	secure, err := proxy.NewTLSListener(t, c.TLSCert, c.TLSKey)
 	if err != nil {
 		l.Close()
 		t.Close()
 		return nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
 	}
+
 	return []net.Listener{l, secure}, nil
 }
 

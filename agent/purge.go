@@ -36,10 +36,12 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 		return "", 0, err
 	}
 	defer dir.Close()
+
 	id, ok, err := dir.ReadIdentity(cfg.NodeID)
 	if err != nil || !ok {
 		return "", 0, err
 	}
+
 	if parentPath := rejoinedParent(dir.Path, id); parentPath != "" {
 		parent, err := datadir.Open(parentPath)
 		if err != nil {
@@ -48,21 +50,25 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 		}
 		defer parent.Close()
 	}
+
 	cfg.NodeID = id.NodeID
 	e, err := newEngine(cfg)
 	if err != nil {
 		return id.NodeID, 0, err
 	}
 	defer e.Close()
+
 	list, err := e.List(ctx, map[string]string{worker.LabelCluster: id.ClusterID, worker.LabelNode: id.NodeID})
 	if err != nil {
 		return id.NodeID, 0, err
 	}
+
 	for i, c := range list {
 		if err := e.Kill(ctx, c.ID); err != nil {
 			return id.NodeID, i, fmt.Errorf("remove %s: %w", c.Name, err)
 		}
 	}
+
 	if err := (workerEngineAdapter{e}).RemoveAll(ctx, filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
@@ -72,6 +78,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := imageservice.RemoveAll(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
+
 	if err := network.RemoveServiceAddresses(ctx, dir.Path); err != nil {
 		return id.NodeID, len(list), err
 	}
@@ -81,9 +88,11 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if cfg.Firewall == firewallOff {
 		return id.NodeID, len(list), nil
 	}
+
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	// The node's last address decides whether unreadable rules are an error: on loopback there
 	// never were any.
 	if v, err := dir.LoadView(); err == nil && v != nil {
@@ -91,10 +100,12 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			cfg.Addr = self.Addr
 		}
 	}
+
 	fw, err := network.NewFirewall(cfg.networkConfig(e), id.ClusterID)
 	if err == nil {
 		err = network.RemoveRules(ctx, fw)
 	}
+
 	return id.NodeID, len(list), err
 }
 

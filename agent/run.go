@@ -29,6 +29,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
+
 	n.log = cfg.Logger.With("node", cfg.NodeID)
 	n.deferral = network.LoadPortDeferral(cfg.DataDir)
 	if cfg.Relieve {
@@ -38,6 +39,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 		defer n.predecessor.Close()
 		cfg.Sockets = n.predecessor.Sockets
 	}
+
 	cfg.Sockets = cfg.Sockets.DropUnwanted(cfg.wantedSockets(n.deferral)...)
 	n.cfg = cfg
 	n.ctx, n.stop = context.WithCancelCause(ctx)
@@ -49,35 +51,43 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	defer dir.Close()
+
 	n.hasher = statehash.NewHasher(cfg.Version)
 	if n.member, err = cluster.Load(n.ctx, dir, n.clusterConfig()); err != nil {
 		return err
 	}
+
 	unregister, err := n.member.Auth.RegisterMetrics(cfg.Registry)
 	if err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
 	defer unregister()
+
 	eng, err := newEngine(cfg)
 	if err != nil {
 		return err
 	}
 	defer eng.Close()
+
 	if n.watchdog, err = openWatchdog(cfg, eng, n.log); err != nil {
 		return err
 	}
 	defer n.watchdog.Close()
+
 	if err := n.member.OpenLog(); err != nil {
 		return err
 	}
+
 	networkConfig := cfg.networkConfig(eng)
 	networkConfig.Deferral = n.deferral
 	n.network = network.Open(networkConfig, n.member)
 	defer n.network.Discovery.Close()
+
 	n.wire(eng)
 	if err := n.member.Recoverer.FinishInterrupted(); err != nil {
 		return errors.Join(err, n.member.Views.Raft.Close(context.Background()))
 	}
+
 	listeners, err := n.listen()
 	if err != nil {
 		return errors.Join(err, n.member.Views.Raft.Close(context.Background()))
@@ -88,6 +98,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	err = n.runTasks(listeners)
 	n.audit.Close()
 	n.watchdog.Close() // before a successor gets the data directory
+
 	if n.successor.TookOver() {
 		return errors.Join(err, eng.Close(), dir.Close(), n.successor.Finish(ctx))
 	}
@@ -118,16 +129,19 @@ func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	if err := network.RemoveServiceAddresses(context.WithoutCancel(n.ctx), n.cfg.DataDir); err != nil {
 		n.log.Warn("failed to remove the service addresses", "reason", err)
 	}
+
 	if err := removeProjectNetworks(context.WithoutCancel(n.ctx), eng, clusterID, n.cfg.NodeID); err != nil {
 		n.log.Warn("failed to remove the networks of projects", "reason", err)
 	}
 	if err := imageservice.RemoveAll(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}
+
 	backupDir, err := dir.SetAside(clusterID)
 	if err != nil {
 		return err
 	}
+
 	n.log.Info(fmt.Sprintf("left the cluster and set its data aside; remove remaining containers with 'orchd purge --data-dir %s'", backupDir),
 		"cluster", clusterID, "folder", backupDir)
 	return nil

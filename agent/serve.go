@@ -28,6 +28,7 @@ func (n *Node) listen() (l nodeListeners, err error) {
 			}
 		}
 	}
+
 	open := func(flag, addr string, into *net.Listener) {
 		if err != nil {
 			return
@@ -36,6 +37,7 @@ func (n *Node) listen() (l nodeListeners, err error) {
 			err = fmt.Errorf("--%s: %w; stop what uses it, or choose another address", flag, err)
 		}
 	}
+
 	open("api-addr", n.cfg.APIAddr, &l.api)
 	open("metrics-addr", n.cfg.MetricsAddr, &l.metrics)
 	if err == nil && !n.deferral.Active() {
@@ -51,6 +53,7 @@ func (n *Node) listen() (l nodeListeners, err error) {
 		closeAll()
 		return l, err
 	}
+
 	l.api = n.member.Auth.SecureAPI(l.api, n.member.Rejections.HandshakeReporter("api"))
 	l.publicAPI = n.publicAPI.Listen(n.member.Rejections.HandshakeReporter("api"))
 	return l, nil
@@ -74,12 +77,14 @@ func (n *Node) serveRequests(ctx context.Context) error {
 			close(noCluster)
 		}
 	}
+
 	if n.member.Views.Saved != nil {
 		timeout = time.After(serveSavedViewAfter)
 	}
 	if n.member.Identity.ClusterID() == "" { // the predecessor has nothing to serve either
 		n.predecessor.StopAccepting()
 	}
+
 	select {
 	case <-ctx.Done():
 		return nil
@@ -88,16 +93,19 @@ func (n *Node) serveRequests(ctx context.Context) error {
 	case <-timeout:
 		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.NotReadyReason())
 	}
+
 	if n.deferral.Active() {
 		n.log.Info("leaving the HTTP and HTTPS ports to Docker until 'orchctl apply --take-over'")
 		n.status.Serving.Store(true)
 		n.predecessor.StopAccepting()
 		return n.proxy.Run(ctx) // for the service addresses and published ports
 	}
+
 	public, err := n.openPublicPorts()
 	if err != nil {
 		return err
 	}
+
 	n.predecessor.StopAccepting()
 	return n.proxy.Run(ctx, public...)
 }
@@ -126,19 +134,23 @@ func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("register metrics: %w", err)
 	}
 	defer n.cfg.Registry.Unregister(metrics)
+
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))
 	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status))
 	mux.Handle("GET /-/", api.HealthHandler(n.status))
+
 	s := &http.Server{
 		Handler: api.RequireDirectHost(mux), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
 		WriteTimeout: 30 * time.Second,
 	}
 	stop := context.AfterFunc(ctx, func() { s.Close() })
 	defer stop()
+
 	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve metrics: %w", err)
 	}
+
 	return nil
 }
 

@@ -40,14 +40,18 @@ func (n *systemdNotifier) run(ctx context.Context) error {
 			systemd.Stopping()
 		}
 	}()
+
 	client := api.NewClient(n.cfg.Socket, nil)
 	defer client.Close()
+
 	watchdog := systemd.WatchdogTimeout()
 	tick := time.NewTicker(notifyInterval)
 	defer tick.Stop()
+
 	ready := false
 	lastStatus := ""
 	began := time.Now()
+
 	lastPing := time.Now()
 	for {
 		now, status := time.Now(), "serving requests"
@@ -66,10 +70,12 @@ func (n *systemdNotifier) run(ctx context.Context) error {
 			lastStatus = status
 			systemd.Status(status)
 		}
+
 		if watchdog > 0 && now.Sub(lastPing) >= watchdog/4 && apiResponds(ctx, client, watchdog/4) {
 			lastPing = now
 			systemd.PingWatchdog()
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

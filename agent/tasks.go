@@ -49,12 +49,14 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 		{"bundles", n.mounts.Store.Run},
 		{"key sync", func(ctx context.Context) error { return m.Auth.Run(ctx, m.Views.Subscribe, m.Gossip.SetKeys) }},
 	}
+
 	if n.backups != nil {
 		tasks = append(tasks, task{"backups", n.backups.Run})
 	}
 	if n.failover != nil {
 		tasks = append(tasks, task{"dns failover", n.failover.Run})
 	}
+
 	return tasks
 }
 
@@ -91,11 +93,13 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"leave", n.member.Leaver.WaitUntilRemoved},
 		{"step down", n.stepDownOnStop},
 	}
+
 	if n.predecessor != nil {
 		tasks = append(tasks, task{"predecessor", func(ctx context.Context) error {
 			return n.successor.RunUntilReplaced(ctx, func(ctx context.Context) error { return n.predecessor.Run(ctx, n.proxy) })
 		}})
 	}
+
 	return tasks
 }
 

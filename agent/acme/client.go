@@ -105,10 +105,12 @@ func (s Server) Register(ctx context.Context, email string) (err error) {
 		return err
 	}
 	defer done(&err)
+
 	directory, err := c.Discover(ctx)
 	if err != nil {
 		return explainError(err)
 	}
+
 	account := &acme.Account{}
 	if b := s.Binding; b != nil {
 		account.ExternalAccountBinding = &acme.ExternalAccountBinding{KID: b.KeyID, Key: b.HMACKey}
@@ -118,13 +120,16 @@ func (s Server) Register(ctx context.Context, email string) (err error) {
 		}
 		return explainError(err)
 	}
+
 	if email != "" {
 		account.Contact = []string{"mailto:" + email}
 	}
+
 	_, err = c.Register(ctx, account, acme.AcceptTOS)
 	if errors.Is(err, acme.ErrAccountAlreadyExists) {
 		return nil
 	}
+
 	return explainError(err)
 }
 
@@ -159,26 +164,32 @@ func (s Server) obtain(ctx context.Context, name string, method challenge) (_ Is
 		return IssuedCertificate{}, err
 	}
 	defer done(&err)
+
 	order, err := c.AuthorizeOrder(ctx, acme.DomainIDs(name))
 	if err != nil {
 		return IssuedCertificate{}, explainError(err)
 	}
+
 	for _, url := range order.AuthzURLs {
 		if err := authorize(ctx, c, url, method); err != nil {
 			return IssuedCertificate{}, explainError(err)
 		}
 	}
+
 	if order, err = c.WaitOrder(ctx, order.URI); err != nil {
 		return IssuedCertificate{}, explainError(err)
 	}
+
 	key, err := NewKey()
 	if err != nil {
 		return IssuedCertificate{}, err
 	}
+
 	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{name}}, key)
 	if err != nil {
 		return IssuedCertificate{}, err
 	}
+
 	chain, _, err := c.CreateCertFromOrder(ctx, order, csr, true)
 	return IssuedCertificate{chain, key}, explainError(err)
 }
@@ -189,10 +200,12 @@ func authorize(ctx context.Context, c *acme.Client, url string, method challenge
 	if err != nil || authz.Status == acme.StatusValid {
 		return err
 	}
+
 	for _, ch := range authz.Challenges {
 		if ch.Type != method.kind {
 			continue
 		}
+
 		response, err := method.response(c, ch.Token)
 		if err != nil {
 			return err
@@ -203,8 +216,10 @@ func authorize(ctx context.Context, c *acme.Client, url string, method challenge
 		if _, err := c.Accept(ctx, ch); err != nil {
 			return err
 		}
+
 		_, err = c.WaitAuthorization(ctx, url)
 		return err
 	}
+
 	return fmt.Errorf("the server offers no %s challenge for %s", strings.ToUpper(method.kind), authz.Identifier.Value)
 }

@@ -46,6 +46,7 @@ func explainError(err error) error {
 	if orderErr, ok := errors.AsType[*acme.OrderError](err); ok && orderErr.Problem != nil {
 		return errors.New(problemDetail(orderErr.Problem))
 	}
+
 	var problem *acme.Error
 	if !errors.As(err, &problem) {
 		return err
@@ -53,6 +54,7 @@ func explainError(err error) error {
 	if wait, limited := acme.RateLimit(err); limited {
 		return &RateLimitError{Reason: problemDetail(problem), Wait: min(max(wait, 0), maxRetryAfter)}
 	}
+
 	return errors.New(problemDetail(problem))
 }
 

@@ -84,18 +84,22 @@ func (s *Server) audited(route route, next http.Handler) http.Handler {
 	if s.backend.Audit == nil {
 		return next
 	}
+
 	rule := route.audit
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		entry := AuditEntry{At: time.Now(), Action: cmp.Or(rule.name, route.pattern), Route: route.pattern}
 		a := &auditRecord{ResponseWriter: w, server: s, request: r, rule: rule, entry: entry}
 		isDry := rule.dry == dryInQuery && r.URL.Query().Get("dry") == "1"
 		a.isRead = rule.isRead || isDry
+
 		mayBeRead := a.isRead || rule.dry == dryInBody || rule.repeats
 		if !mayBeRead && !route.access.anonymous && route.access.allows(a.identify()) {
 			a.begin()
 		}
+
 		err := errResponseAborted // unless next returns
 		defer func() { a.end(cmp.Or(a.err, err)) }()
+
 		next.ServeHTTP(a, r.WithContext(context.WithValue(r.Context(), auditKey{}, a)))
 		if w.Header().Get(errorTrailer) == "" {
 			err = nil
@@ -148,10 +152,12 @@ func (a *auditRecord) findProject() {
 	e, v := &a.entry, a.server.view()
 	_, kind, _ := strings.Cut(e.Route, " /v1/")
 	kind, _, _ = strings.Cut(kind, "/")
+
 	subjects := strings.Fields(e.Subject)
 	if kind == "volumes" { // these routes take one, and finding its owner is a pass over the state
 		subjects = []string{e.Subject}
 	}
+
 	for _, subject := range subjects {
 		name, _, _ := strings.Cut(subject, "/")
 		project, exists := "", false
@@ -165,12 +171,14 @@ func (a *auditRecord) findProject() {
 			sv, ok := v.Service(name)
 			project, exists = sv.Spec.Project, ok
 		}
+
 		if scope := a.caller.Projects; exists && scope != "" && !scope.Covers(v, project) {
 			a.foreign, e.Project = true, project
 		} else if !a.foreign {
 			e.Project = cmp.Or(e.Project, project)
 		}
 	}
+
 	e.Index = cmp.Or(e.Index, v.Applied)
 }
 
@@ -179,17 +187,21 @@ func (a *auditRecord) describeBody(body any) {
 	if a.ended || len(a.rule.keys) == 0 {
 		return
 	}
+
 	var fields map[string]any
 	if data, err := json.Marshal(body); err != nil || json.Unmarshal(data, &fields) != nil {
 		return
 	}
+
 	caller, e := a.identify(), &a.entry
 	isDry := fields["dry"] == true || fields["try"] == true || fields["dry_run"] == true
 	if a.rule.dry == dryInBody && isDry {
 		a.isRead = true
 	}
+
 	e.Project, _ = fields["project"].(string)
 	a.foreign = false
+
 	for i, key := range a.rule.keys {
 		outer, inner, nested := strings.Cut(key, ".")
 		value := fields[outer]
@@ -197,6 +209,7 @@ func (a *auditRecord) describeBody(body any) {
 			object, _ := value.(map[string]any)
 			value = object[inner]
 		}
+
 		text := strings.Trim(fmt.Sprint(value), "[]")
 		switch {
 		case value == nil:
@@ -207,6 +220,7 @@ func (a *auditRecord) describeBody(body any) {
 			e.Detail = strings.TrimSpace(e.Detail + " " + key + "=" + text)
 		}
 	}
+
 	if caller.Name != "" { // an unauthenticated caller leaves a record only once it is known which kind
 		a.begin()
 	}
@@ -241,16 +255,19 @@ func (a *auditRecord) end(err error) {
 	if a.ended {
 		return
 	}
+
 	a.ended = true
 	if a.isRead && err == nil {
 		return
 	}
+
 	caller := a.identify()
 	// A node that has just joined is refused until this one has heard of it.
 	isForbiddenNode := errors.Is(caller.Refused, ErrForbidden) && strings.HasPrefix(caller.Name, "node ")
 	if caller.Node != "" || isForbiddenNode {
 		return
 	}
+
 	a.findProject()
 	e := &a.entry
 	e.Result, e.DurationMS = AuditOK, time.Since(e.At).Milliseconds()
@@ -271,6 +288,7 @@ func (a *auditRecord) classify(err error) (AuditResult, string) {
 	if a.status >= http.StatusBadRequest {
 		status = a.status
 	}
+
 	switch code := response.Code; {
 	case a.foreign && slices.Contains([]string{"no_such_service", "no_such_volume"}, code):
 		return AuditRefused, "forbidden"
@@ -283,5 +301,6 @@ func (a *auditRecord) classify(err error) (AuditResult, string) {
 	case code == "outcome_unknown" || code == "timeout" || a.request.Context().Err() != nil:
 		return AuditInterrupted, code
 	}
+
 	return AuditFailed, response.Code
 }

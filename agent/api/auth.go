@@ -214,8 +214,10 @@ func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer func() { done(err) }()
+
 	var q AdmitRequest
 	r.Body = http.MaxBytesReader(w, r.Body, maxAdmitBody)
+
 	if err = readJSON(w, r, &q); err != nil {
 		writeError(w, err)
 		return
@@ -224,6 +226,7 @@ func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	q.Level = max(1, q.Level)
 	var a Admitted
 	err = retry(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
@@ -243,6 +246,7 @@ const (
 func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 	var o TokenRequest
 	err := readJSON(w, r, &o)
+
 	ttl := time.Duration(o.TTLMS) * time.Millisecond
 	switch {
 	case err != nil:
@@ -255,6 +259,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	var t JoinToken
 	err = s.commit(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
 		t, err = s.backend.Admitter.NewJoinToken(ctx, o, s.callerName(r))
@@ -266,6 +271,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	var o GrantRequest
 	err := readJSON(w, r, &o)
+
 	ttl := time.Duration(o.TTLMS) * time.Millisecond
 	switch {
 	case err != nil:
@@ -278,6 +284,7 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	var g Granted
 	err = s.commit(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
 		g, err = s.backend.Users.Grant(ctx, o, s.callerName(r))
@@ -286,6 +293,7 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	if err == nil && s.view().PublicAPI.Enabled {
 		g.Public = new(s.publicAPIStatus(r.Context()))
 	}
+
 	reply(w, g, err)
 }
 

@@ -97,6 +97,7 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	status := RepositoryStatus{Nodes: []RepositoryNode{}, Volumes: []RepositoryVolume{}}
 	if repository := v.BackupRepository; repository != nil {
 		status.Repository = repository.Location
@@ -104,12 +105,15 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 		status.PasswordPending = repository.PasswordPending
 		status.Nodes = s.backend.Backups.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
 	}
+
 	status.ReadOnly = v.RepositoryReadOnly()
 	status.Projects = plan.NextCheckpoints(v, v.Projects)
 	status.Export = exportStatus(v)
+
 	if s.backend.Exports != nil {
 		status.Losses = s.backend.Exports.Losses(v)
 	}
+
 	for _, key := range v.BackupKeys() {
 		b, _ := v.BackupRecord(key)
 		h := b.History
@@ -121,6 +125,7 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 		}
 		status.Volumes = append(status.Volumes, volume)
 	}
+
 	writeJSON(w, http.StatusOK, status)
 }
 
@@ -135,14 +140,17 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	key = v.BackupKey(key)
 	keys := v.BackupKeys()
 	if i := slices.IndexFunc(keys, func(k string) bool { return strings.HasPrefix(k, key+".") }); i >= 0 {
 		writeError(w, fmt.Errorf("%w: each replica of volume %s has its own backups: name one, such as %s", ErrBadRequest, key, keys[i]))
 		return
 	}
+
 	list := VolumeBackups{Volume: key, Cluster: v.ClusterID, Standby: standbyListing(v, key), Backups: []BackupInfo{}}
 	list.Damage = knownDamage(v, key)
+
 	if v.BackupRepository != nil {
 		list.Repository = v.BackupRepository.Location
 		var backups []BackupInfo
@@ -154,9 +162,11 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 			list.Checkpoints = slices.DeleteFunc(backups, func(b BackupInfo) bool { return b.Checkpoint == "" })
 		}
 	}
+
 	if len(list.Checkpoints) > 0 {
 		list.InHistory = plan.ListedCheckpoints(s.wholeView(), v.Projects, key, s.now())
 	}
+
 	writeJSON(w, http.StatusOK, list)
 }
 

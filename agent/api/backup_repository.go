@@ -162,6 +162,7 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request, request Bac
 		}
 		request.Export = nil // the leader may not know the key
 	}
+
 	var p PreparedRepository
 	if err == nil {
 		p, err = s.backend.Backups.Prepare(r.Context(), request)
@@ -170,6 +171,7 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request, request Bac
 		c := fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)}
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Missing: p.Missing, Export: p.Repository.Export,
 		Password: p.Password, Notes: p.Notes}, err)
 }

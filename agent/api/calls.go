@@ -44,12 +44,14 @@ func judgeCalls(v *fsm.State, all Calls) Calls {
 	byPair := func(a, b Call) int {
 		return cmp.Or(cmp.Compare(a.CallerProject, b.CallerProject), cmp.Compare(a.Caller, b.Caller), cmp.Compare(a.Callee, b.Callee))
 	}
+
 	calls := slices.Clone(all.Calls)
 	for i, c := range calls {
 		if sv, ok := v.Service(c.Caller); ok && !v.IsIsolated(c.CallerProject) { // it may have been adopted
 			calls[i].CallerProject = sv.Spec.Project
 		}
 	}
+
 	slices.SortFunc(calls, byPair)
 	all.Calls = []Call{}
 	for _, c := range calls {
@@ -71,6 +73,7 @@ func judgeCalls(v *fsm.State, all Calls) Calls {
 			all.Calls = append(all.Calls, c)
 		}
 	}
+
 	return all
 }
 

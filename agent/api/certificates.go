@@ -59,6 +59,7 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 	if a := v.ACME; a.Directory != "" {
 		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: timeOf(a.Since), By: a.By}
 	}
+
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
 		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until),
@@ -66,6 +67,7 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
 			i.Next = timeOf(v.ACME.NextOrder(c))
 		}
+
 		i.Overridden = certificateOverrides(v, c, now.UnixMilli())
 		switch {
 		case c.Pair.Until > now.UnixMilli():
@@ -77,11 +79,14 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 		default:
 			i.State = "ordered"
 		}
+
 		out.Certificates = append(out.Certificates, i)
 	}
+
 	for _, name := range uncoveredHosts(v) {
 		out.Certificates = append(out.Certificates, missingCertificateInfo(name, out.ACME != nil, v.DNS.Login.Covers(name)))
 	}
+
 	return out
 }
 
@@ -161,10 +166,12 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		c, err = s.backend.Certificates.Pair(body.Files)
 	}
+
 	c.By = s.callerName(r)
 	if err == nil {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	var v *fsm.State
 	if err == nil {
 		v, err = stateAfterPut(s.view(), c)
@@ -173,6 +180,7 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	stored, _ := v.Certificate(c.Names...)
 	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until), State: "valid", By: c.By}
 	i.Overridden = certificateOverrides(v, stored, time.Now().UnixMilli())
@@ -214,6 +222,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 		names[i] = fsm.NormalHost(names[i])
 	}
 	slices.Sort(names)
+
 	exact, exists := v.Certificate(names...)
 	if !exact.Own { // prefer an uploaded certificate with additional names to an ACME one
 		var matches []string
@@ -222,6 +231,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 				matches = append(matches, strings.Join(c.Names, " "))
 			}
 		}
+
 		switch {
 		case len(matches) == 1:
 			return strings.Fields(matches[0]), nil
@@ -233,6 +243,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 				ErrBadRequest, strings.Join(names, ", "))
 		}
 	}
+
 	if !exact.Own && v.ACME.Directory != "" && (!strings.HasPrefix(names[0], "*") || v.DNS.Login.Covers(names[0])) {
 		for _, s := range v.Services {
 			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return fsm.NormalHost(h) == names[0] }) {
@@ -241,6 +252,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 			}
 		}
 	}
+
 	return names, nil
 }
 

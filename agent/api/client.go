@@ -93,9 +93,11 @@ func (c *Client) request(ctx context.Context, method, path string, header http.H
 	if err != nil {
 		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
+
 	req.Header = header
 	setDeploymentHeader(ctx, header)
 	setProjectsHeader(ctx, header)
+
 	resp, err := c.http.Do(req)
 	if withURL := (*url.Error)(nil); errors.As(err, &withURL) {
 		err = withURL.Err // the URL means nothing to a user
@@ -106,6 +108,7 @@ func (c *Client) request(ctx context.Context, method, path string, header http.H
 	case err != nil:
 		return nil, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
+
 	return resp, nil
 }
 

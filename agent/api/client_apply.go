@@ -44,6 +44,7 @@ func (o ApplyOptions) query() url.Values {
 	if o.Base != 0 {
 		v.Set("base", strconv.FormatUint(o.Base, 10))
 	}
+
 	for name, on := range map[string]bool{"stopped": o.Stopped, "restart": o.Restart, "shadowed": o.Shadowed, "start_pending": o.StartPending,
 		"routes_freed": o.RoutesFreed, "keep_project": o.KeepProject, "keep_image": o.KeepImage, "share": o.Share,
 		"no_build": o.NoBuild} {
@@ -51,17 +52,20 @@ func (o ApplyOptions) query() url.Values {
 			v.Set(name, "1")
 		}
 	}
+
 	if o.Manual != 0 {
 		v.Set("manual", strconv.Itoa(o.Manual))
 	}
 	if o.OwnVolumes != "" {
 		v["own_volume"] = strings.Split(o.OwnVolumes, ",")
 	}
+
 	for name, value := range map[string]string{"digest": o.Digest, "why": o.Why, "image_key": o.ImageKey} {
 		if value != "" {
 			v.Set(name, value)
 		}
 	}
+
 	return v
 }
 

@@ -29,15 +29,18 @@ func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o App
 	if err = post(spec); !mayBeTooNew(err) || len(fallbacksFor(spec, 0)) == 0 {
 		return nil, err
 	}
+
 	status, statusErr := c.Status(ctx)
 	if statusErr != nil {
 		return nil, err
 	}
+
 	for _, f := range fallbacksFor(spec, status.Upgrade.Level) {
 		if notes, err = f.notes, post(f.spec); !mayBeTooNew(err) {
 			break
 		}
 	}
+
 	return notes, err
 }
 

@@ -74,6 +74,7 @@ func completeRow(r *Row) {
 	if r.State != "" {
 		return
 	}
+
 	switch r.RestartsUnknown = true; {
 	case r.Degraded:
 		r.State = StateDegraded
@@ -97,11 +98,13 @@ func (c *Client) appliedWithoutEvent(ctx context.Context, since uint64) bool {
 	if err != nil || after.AppliedIndex <= since { // a node that lags has not applied the command yet
 		return false
 	}
+
 	const follow = false
 	var events bytes.Buffer
 	if c.Events(ctx, follow, since, &events) != nil || ctx.Err() != nil {
 		return false
 	}
+
 	for line := range bytes.Lines(events.Bytes()) {
 		var e Event
 		if json.Unmarshal(line, &e) != nil {
@@ -111,6 +114,7 @@ func (c *Client) appliedWithoutEvent(ctx context.Context, since uint64) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -142,6 +146,7 @@ func (c *Client) ownersFromSpecs(ctx context.Context) (Owners, error) {
 	if err != nil {
 		return Owners{}, err
 	}
+
 	var state fsm.State
 	for _, sv := range status.Services {
 		spec, err := c.Spec(ctx, sv.Name, 0)
@@ -155,6 +160,7 @@ func (c *Client) ownersFromSpecs(ctx context.Context) (Owners, error) {
 			state.Services = append(state.Services, fsm.Service{Name: sv.Name, Spec: spec})
 		}
 	}
+
 	return OwnersOf(&state), nil
 }
 
@@ -168,6 +174,7 @@ func (c *Client) ProjectMembers(ctx context.Context, chosen string) ([]ProjectIn
 	} else if chosen == "" {
 		return nil, nil
 	}
+
 	var owners Owners
 	err = c.call(ctx, http.MethodGet, "/v1/owners", nil, &owners)
 	if errors.Is(err, ErrNoRoute) { // that release has no projects
@@ -176,6 +183,7 @@ func (c *Client) ProjectMembers(ctx context.Context, chosen string) ([]ProjectIn
 		owners, err = c.ownersForReader(ctx)
 		return projectsFromOwners(owners), err
 	}
+
 	list = projectsFromOwners(owners)
 	if i := slices.IndexFunc(list, func(p ProjectInfo) bool { return p.Name == chosen }); i >= 0 {
 		for j, sv := range list[i].Services {
@@ -186,6 +194,7 @@ func (c *Client) ProjectMembers(ctx context.Context, chosen string) ([]ProjectIn
 			list[i].Services[j].DependsOn = slices.Sorted(maps.Keys(spec.DependsOn))
 		}
 	}
+
 	return list, err
 }
 
@@ -197,17 +206,20 @@ func projectsFromOwners(owners Owners) (list []ProjectInfo) {
 		}
 		return &list[i]
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(owners.Services)) {
 		p := project(owners.Services[name])
 		inFile := nameInFile(owners.Separated[p.Name].Services, name)
 		p.Services = append(p.Services, ProjectService{Name: name, NameInFile: inFile})
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(owners.Volumes)) {
 		for _, owner := range owners.Volumes[name] {
 			p, inFile := project(owner), nameInFile(owners.Separated[owner].Volumes, name)
 			p.Volumes = append(p.Volumes, ProjectVolume{Name: name, NameInFile: inFile})
 		}
 	}
+
 	return slices.DeleteFunc(list, func(p ProjectInfo) bool { return p.Name == "" })
 }
 
@@ -227,13 +239,16 @@ func (c *Client) ownersForReader(ctx context.Context) (Owners, error) {
 	if err != nil {
 		return o, err
 	}
+
 	separated := func(project, name string) map[string]string {
 		return map[string]string{strings.TrimPrefix(name, fsm.SeparatedName(project, "", 0)): name}
 	}
+
 	for name, s := range overview.Services {
 		o.Services[name] = s.Project
 		o.Separated[s.Project] = o.Separated[s.Project].With(fsm.Separated{Services: separated(s.Project, name)})
 	}
+
 	const measureSizes = false
 	volumes, err := c.Volumes(ctx, measureSizes)
 	for _, v := range volumes {
@@ -241,6 +256,7 @@ func (c *Client) ownersForReader(ctx context.Context) (Owners, error) {
 		o.Volumes[name] = []string{v.Project}
 		o.Separated[v.Project] = o.Separated[v.Project].With(fsm.Separated{Volumes: separated(v.Project, name)})
 	}
+
 	return o, err
 }
 

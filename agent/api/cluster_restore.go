@@ -140,6 +140,7 @@ func (s *Server) restoreCluster(w http.ResponseWriter, r *http.Request) {
 		if err := readJSON(w, r, &request); err != nil {
 			return err
 		}
+
 		v, err := s.repositoryView(r.Context())
 		if err = cmp.Or(request.Access.validate(), err); err != nil {
 			return err
@@ -147,6 +148,7 @@ func (s *Server) restoreCluster(w http.ResponseWriter, r *http.Request) {
 		if v.AtLevel() < fsm.ProjectLevel || s.backend.Exports == nil {
 			return levelError(v, "restores of a cluster", fsm.ProjectLevel)
 		}
+
 		report, err := s.backend.Exports.RestoreCluster(r.Context(), request, s.callerName(r), func(text string) {
 			_ = emit(restoreEvent{Progress: text}) // a client that has disconnected cancels the request
 		})
@@ -156,6 +158,7 @@ func (s *Server) restoreCluster(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
+
 		return emit(restoreEvent{Report: &report})
 	})
 }

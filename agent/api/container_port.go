@@ -45,6 +45,7 @@ func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
 	if err == nil && (s.backend.PortRelay == nil || *s.backend.PortRelay == nil) {
 		err = fsm.ErrNoSuchRow
 	}
+
 	hijacked := false
 	if err == nil {
 		err = (*s.backend.PortRelay)(r.Context(), to, func() (PortStream, error) {

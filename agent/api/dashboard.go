@@ -40,14 +40,17 @@ func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporte
 			http.NotFound(w, r)
 			return
 		}
+
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
+
 		v, report := state.View(), status.Report()
 		var unplaced map[string]fsm.Container
 		if lister, ok := status.(UnplacedLister); ok {
 			unplaced = lister.UnplacedRows(v)
 		}
+
 		data := struct {
 			Node   string
 			Status Status

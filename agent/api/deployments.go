@@ -99,6 +99,7 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 	if text == "" || s.view().AtLevel() < fsm.DeploymentLevel {
 		return nil, nil
 	}
+
 	commands := []string{fsm.CommandApply, fsm.CommandRollback, fsm.CommandRestart}
 	plain, _ := url.QueryUnescape(text) // it is then empty, which is no JSON
 	request = &fsm.DeploymentRequest{}
@@ -109,11 +110,13 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 			"and service names as remaining, got %.80q",
 			ErrBadRequest, deploymentHeader, maxDeploymentHeader, commands, text)
 	}
+
 	if s.view().AtLevel() < fsm.IntegrityLevel {
 		request.Subject = ""
 		request.Wait = 0
 		request.Migrates = false
 	}
+
 	return request, nil
 }
 
@@ -140,6 +143,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 			return
 		}
 	}
+
 	for volume, method := range req.Methods {
 		if !slices.Contains([]string{"", fsm.QuiescePause, fsm.QuiesceStop, fsm.StandbyDump}, method) {
 			writeError(w, fmt.Errorf(`%w: methods: expected "pause", "stop", "dump" or "" for volume %.80q, got %.80q`,
@@ -147,6 +151,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 			return
 		}
 	}
+
 	v, project := s.wholeView(), r.PathValue("name")
 	p := plan.CheckpointBefore(v, project, plan.Release{Modes: req.Modes, Methods: req.Methods, Migrates: req.Migrates})
 	apply := fsm.DeploymentRequest{Command: fsm.CommandApply, Commit: req.Commit, Migrates: true}
@@ -155,10 +160,12 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 	if last.IsContinuedBy(apply, req.Services) && status.Usable() {
 		p = plan.ContinuedCheckpoint(v.History(project), p)
 	}
+
 	if req.Dry || len(p.Volumes) == 0 {
 		writeJSON(w, http.StatusOK, p)
 		return
 	}
+
 	c := fsm.BeginCheckpoint{Project: project, Request: rand.Text(), Volumes: p.Volumes, Timeout: req.Timeout,
 		NewBackups: plan.NewBackups(v, project, p), By: s.callerName(r)}
 	err := s.commitCommand(r.Context(), idempotent, c)
@@ -170,6 +177,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 	if err == nil && p.ID == 0 {
 		err = fmt.Errorf("%w: this node has yet to learn of the checkpoint", ErrUnknown)
 	}
+
 	reply(w, p, err)
 }
 

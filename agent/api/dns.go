@@ -95,6 +95,7 @@ func (s *Server) dnsLogin(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	if c.Login, err = s.backend.DNS.Login(r.Context(), body); err != nil {
 		writeError(w, fmt.Errorf("%w: the token was not stored: %w", ErrBadRequest, err))
 		return

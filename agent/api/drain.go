@@ -31,11 +31,13 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	if err == nil && (body.DeadlineMS < 1 || within > maxDrainDeadline) {
 		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBadRequest, fsm.FormatDuration(within), fsm.FormatDuration(maxDrainDeadline))
 	}
+
 	id := r.PathValue("id")
 	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.callerName(r)}
 	if err == nil && body.AbandonData {
 		err = s.backend.Upgrader.Understood(r.Context(), abandon)
 	}
+
 	// A leaving node is already being drained; it only needs permission to abandon data.
 	if n, _ := s.view().Node(id); err == nil && !(body.AbandonData && n.LeaveRequested()) {
 		s.refreshAllImages(r.Context())
@@ -47,6 +49,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 		reply(w, struct{}{}, err)
 		return
 	}
+
 	v := s.view()
 	n, _ := v.Node(id)
 	abandon.Deadline = max(n.DrainDeadline, v.Stamp+body.DeadlineMS)

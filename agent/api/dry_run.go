@@ -24,11 +24,13 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 	if query.Get("restart") == "1" {
 		c.Restart = rand.Text()
 	}
+
 	c.Stopped = query.Get("stopped") == "1"
 	c.Shadowed = query.Get("shadowed") == "1" && level >= 2 // level 1 does not reject route conflicts
 	if level >= fsm.VolumeLevel {
 		c.DataFrom = spec.Source.DataFrom
 	}
+
 	if level >= fsm.ProjectLevel {
 		c.KeepProject = query.Get("keep_project") == "1"
 		c.OwnVolumes = query["own_volume"]
@@ -38,9 +40,11 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 			c.Manual, _ = strconv.Atoi(query.Get("manual"))
 		}
 	}
+
 	if level >= fsm.DeploymentLevel {
 		c.Marks = spec.Source.Marks
 	}
+
 	return c
 }
 
@@ -79,6 +83,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 		writeError(w, err)
 		return
 	}
+
 	before := s.view()
 	v := before
 	var commands []fsm.Command
@@ -99,6 +104,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 			return
 		}
 	}
+
 	result := checkResult{before.BackupLosses(plan.StateWithout(v, distinct(r.URL.Query()["remove"])))}
 	reply(w, result, s.wholeView().CheckLimits(commands...))
 }

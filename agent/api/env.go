@@ -63,6 +63,7 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 		if holder.service.Removing && kept { // the project has them now
 			return
 		}
+
 		for name, v := range spec.EnvSet {
 			unconfirmed := v.Attachment.ScopedBy != "" && v.Attachment.ScopedBy != caller
 			if unconfirmed && !listsAll {
@@ -73,14 +74,17 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 				Unconfirmed: unconfirmed})
 		}
 	}
+
 	for _, sv := range state.Services {
 		add(envHolder{service: sv})
 	}
+
 	if listsAll {
 		for _, k := range state.KeptEnv {
 			add(envHolder{kept: k})
 		}
 	}
+
 	slices.SortStableFunc(list, func(a, b EnvVariable) int { return cmp.Compare(a.Name, b.Name) })
 	writeJSON(w, http.StatusOK, list)
 }
@@ -141,12 +145,14 @@ func (req EnvRequest) validate() error {
 	if req.From != "" && count > 0 {
 		return fmt.Errorf("%w: expected either from, or variables in set or unset", ErrBadRequest)
 	}
+
 	if len(req.Services) == 0 || (count == 0 && req.From == "") {
 		return fmt.Errorf("%w: expected services, and variables in set or unset", ErrBadRequest)
 	}
 	if req.attaches() && (len(req.Set) != 1 || len(req.Unset) > 0) {
 		return fmt.Errorf("%w: an attachment needs exactly one variable in set, and none in unset", ErrBadRequest)
 	}
+
 	isInvalid := func(r rune) bool { return r == '=' || unicode.IsSpace(r) || !unicode.IsPrint(r) }
 	for _, name := range req.names() {
 		value, isSet := req.Set[name]
@@ -164,6 +170,7 @@ func (req EnvRequest) validate() error {
 			return fmt.Errorf("%w: variable %.80q is in both set and unset", ErrBadRequest, name)
 		}
 	}
+
 	return req.Attachment.Validate()
 }
 
@@ -183,11 +190,13 @@ func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.A
 	case value == "" || isSameDatabase:
 		return map[string]fsm.Attachment{name: req.Attachment}, nil
 	}
+
 	remedy := "remove it from the service's file and apply that"
 	if _, isSet := spec.EnvSet[name]; isSet {
 		remedy = fmt.Sprintf("run 'orchctl env unset %s --service %s -p %s'",
 			fsm.CommandArgument(name, "NAME"), spec.Name, cmp.Or(spec.Project, `""`))
 	}
+
 	return nil, fmt.Errorf("%w: service %s has another %s than that of database %s: to replace it, first %s",
 		fsm.ErrProjectConflict, spec.Name, name, req.Attachment.Database, remedy)
 }
@@ -196,6 +205,7 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 	s.backend.Proposer.CatchUp(r.Context())
 	req.Project = r.PathValue("name")
 	req.Attachment.ScopedBy = "" // only the node sets it
+
 	v, err := s.view(), req.validate()
 	if v.AtLevel() < fsm.DeploymentLevel {
 		err = levelError(v, "variables that are set by command", fsm.DeploymentLevel)
@@ -206,6 +216,7 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 	if err == nil {
 		err = s.checkOpenedBackups(r, append(byServices(req.Services), byService(req.From))...)
 	}
+
 	var edits []envEdit
 	if err == nil {
 		edits, err = s.requestedEdits(r.Context(), v, req)
@@ -214,11 +225,13 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 		writeError(w, err)
 		return
 	}
+
 	c := s.newSetEnv(r, req.Why)
 	changes, err := s.planEnv(r.Context(), v, &c, edits)
 	if err == nil && len(c.Services) > 0 && !req.Dry {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	reply(w, changes, err)
 }
 
@@ -232,12 +245,14 @@ func (s *Server) requestedEdits(ctx context.Context, v *fsm.State, req EnvReques
 		}
 		holders[holder.spec().Name] = holder
 	}
+
 	edit := envEdit{set: req.Set, unset: req.Unset}
 	if req.From != "" {
 		if edit, err = s.copyEdit(ctx, v, req, holders); err != nil {
 			return nil, err
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(holders)) {
 		edit.holder = holders[name]
 		if req.attaches() {
@@ -247,6 +262,7 @@ func (s *Server) requestedEdits(ctx context.Context, v *fsm.State, req EnvReques
 		}
 		edits = append(edits, edit)
 	}
+
 	return edits, nil
 }
 
@@ -260,15 +276,18 @@ func (s *Server) copyEdit(ctx context.Context, v *fsm.State, req EnvRequest, to 
 	if err != nil {
 		return envEdit{}, err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(to)) {
 		if to[name].spec().Project != source.Project {
 			return envEdit{}, fmt.Errorf("%w: services %s and %s are in different projects: "+
 				"set the variables with 'orchctl env set'", fsm.ErrProjectConflict, source.Name, name)
 		}
 	}
+
 	if len(source.EnvSet) == 0 {
 		return envEdit{}, badRequestf("service %.80q has no variables to copy: 'orchctl env ls' lists them", req.From)
 	}
+
 	return s.editFrom(source)
 }
 

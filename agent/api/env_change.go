@@ -93,17 +93,20 @@ func (s *Server) planEnv(ctx context.Context, v *fsm.State, c *fsm.SetEnv, edits
 		if err != nil {
 			return nil, err
 		}
+
 		change, part := edit.describe(spec)
 		changes = append(changes, change)
 		if !change.Changed {
 			continue
 		}
+
 		c.Services = append(c.Services, part)
 		if _, err := fsm.Encode(0, *c); err != nil {
 			return nil, fmt.Errorf("%w: the variables of these services exceed %d bytes once encrypted: "+
 				"change one service at a time", ErrTooLarge, fsm.MaxCommand)
 		}
 	}
+
 	return changes, nil
 }
 
@@ -114,13 +117,16 @@ func (s *Server) editedSpec(ctx context.Context, v *fsm.State, edit envEdit) (fs
 	for name, value := range edit.set {
 		spec.EnvSet[name] = fsm.SetVariable{Value: value}
 	}
+
 	for _, name := range edit.unset {
 		delete(spec.EnvSet, name)
 	}
+
 	seal := s.sealSpec
 	if edit.holder.isAbsent() {
 		seal = s.sealKeptEnv
 	}
+
 	spec, err := seal(ctx, spec)
 	if err == nil {
 		err = cmp.Or(checkSize(fsm.PutService{Spec: spec}), v.CheckNoDataRollback(spec.Project))
@@ -128,6 +134,7 @@ func (s *Server) editedSpec(ctx context.Context, v *fsm.State, edit envEdit) (fs
 	if err != nil {
 		return spec, err
 	}
+
 	return spec, checkPreviewDatabase(s.wholeView(), s.backend.Unsealer, spec)
 }
 
@@ -142,6 +149,7 @@ func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
 		if _, ok := inFile[name]; ok {
 			change.InFile = append(change.InFile, name)
 		}
+
 		old, had := before[name]
 		value, has := part.Values[name]
 		staying := old.Attachment
@@ -152,6 +160,7 @@ func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
 			change.Changed, part.Attachments[name] = true, attachment
 		}
 	}
+
 	if e.holder.isAbsent() {
 		kept := e.holder.kept
 		change.Absent, change.NextStart = true, true
@@ -159,6 +168,7 @@ func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
 		part.Base = kept.Index
 		return change, part
 	}
+
 	sv := e.holder.service
 	stoppedByUser := sv.Stopped && !sv.Asleep
 	change.NextStart = stoppedByUser || sv.Spec.RunOnce || sv.Completed()
@@ -166,5 +176,6 @@ func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
 	if change.Changed {
 		change.Revision++
 	}
+
 	return change, part
 }

@@ -82,21 +82,26 @@ func (s *Server) rollBackEnv(w http.ResponseWriter, r *http.Request, req envRoll
 			"change a variable with 'orchctl env set'", fsm.ErrOutOfRange, r.PathValue("name")))
 		return
 	}
+
 	edits, err := s.undoEdits(v, undo)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
+
 	result := describeUndo(undo)
 	c := s.newSetEnv(r, req.Why)
 	c.Rollback = true
+
 	if c.Why == "" {
 		c.Why = "rollback of " + strings.Join(result.Variables, ", ")
 	}
+
 	result.Services, err = s.planEnv(r.Context(), v, &c, edits)
 	if err == nil && len(c.Services) > 0 {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	reply(w, result, err)
 }
 

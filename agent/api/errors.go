@@ -158,10 +158,12 @@ func levelError(v *fsm.State, feature string, level int) error {
 func toAPIError(err error) (e *Error, status int) {
 	e = &Error{"internal", userMessage(err)}
 	status = http.StatusInternalServerError
+
 	hint := "see the orchd log on this node for details"
 	if errors.As(err, new(fsm.SpecError)) {
 		err = fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
+
 	for _, r := range errorCodes {
 		if errors.Is(err, r.err) {
 			e.Code = r.code
@@ -170,10 +172,12 @@ func toAPIError(err error) (e *Error, status int) {
 			break
 		}
 	}
+
 	// An error from another node, of any release, already has its hint.
 	if hint != "" && !errors.As(err, new(*Error)) && !strings.Contains(e.Message, "orchctl") {
 		e.Message += "; " + hint
 	}
+
 	return e, status
 }
 

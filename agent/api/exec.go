@@ -121,20 +121,24 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 		return // Accept has sent an error response
 	}
 	defer c.CloseNow()
+
 	c.SetReadLimit(maxExecMessage)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
+
 	var first execMessage
 	if kind, b, err := c.Read(ctx); err == nil && kind == websocket.MessageText && json.Unmarshal(b, &first) == nil {
 		first.Order = cmp.Or(first.Order, first.OrderAs, first.OrderAt)
 	} else {
 		first.Order = nil
 	}
+
 	if first.Order == nil {
 		auditOf(r).end(ErrBadRequest)
 		c.Close(websocket.StatusPolicyViolation, "the first message must be the request, as JSON")
 		return
 	}
+
 	first.Order.Own = target == oneOffContainer
 	out := &execWriter{ctx: ctx, c: c}
 	resized := make(chan ExecSize, 1)
@@ -143,6 +147,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 	if first.Order.Input {
 		streams.In = in
 	}
+
 	inputDone := make(chan struct{})
 	go func() { // exits when the connection closes
 		defer close(inputDone)
@@ -151,8 +156,10 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 		// Only the client can mark the input as complete. If it already has, this has no effect.
 		feed.CloseWithError(errInputTruncated)
 	}()
+
 	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program",
 		first.Order.program(), "user", first.Order.User)
+
 	audit, detail := auditOf(r), first.Order.program()
 	if first.Order.User != "" {
 		detail = "user=" + first.Order.User + " " + detail
@@ -161,10 +168,12 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 		detail = fmt.Sprintf("revision=%d %s", first.Order.Revision, detail)
 	}
 	audit.describe(first.Order.Service, first.Order.Number, detail)
+
 	var code int
 	if err = s.checkOpenedBackups(r, byService(first.Order.Service)); err == nil {
 		code, err = s.execInScope(ctx, *first.Order, streams)
 	}
+
 	last := execMessage{Code: &code}
 	if err != nil {
 		last = execMessage{}
@@ -173,9 +182,11 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 	audit.entry.ExitCode = last.Code
 	audit.end(err)
 	in.Close()
+
 	if out.sendMessage(last) == nil {
 		c.Close(websocket.StatusNormalClosure, "")
 	}
+
 	c.CloseNow()
 	<-inputDone
 }
@@ -187,6 +198,7 @@ func (s *Server) checkRun(o ExecRequest) error {
 	if !o.Own || !exists { // the executor reports a missing service
 		return nil
 	}
+
 	err := v.CheckNoDataRollback(sv.Spec.Project)
 	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == o.Revision })
 	switch {
@@ -199,6 +211,7 @@ func (s *Server) checkRun(o ExecRequest) error {
 	case o.Revision != sv.Newest().Number:
 		_, err = plan.Rollback(s.view(), sv, o.Revision, specfile.AllowedPrefixes)
 	}
+
 	return err
 }
 
@@ -213,6 +226,7 @@ func receiveInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, r
 			feed.Write(b) // fails if the command has exited
 			continue
 		}
+
 		var w execMessage
 		if json.Unmarshal(b, &w) != nil {
 			return
@@ -220,6 +234,7 @@ func receiveInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, r
 		if w.End {
 			feed.Close()
 		}
+
 		if w.Size != nil {
 			select {
 			case <-resized: // only the latest size matters
@@ -290,6 +305,7 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (code int, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	path := o.route() + "?service=" + url.QueryEscape(o.Service) // for the audit log, if the user is refused before the first message
 	conn, resp, err := websocket.Dial(ctx, "ws"+strings.TrimPrefix(c.base, "http")+path, &websocket.DialOptions{HTTPClient: c.http})
 	if err != nil {
@@ -300,9 +316,11 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		return 0, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
 	defer conn.CloseNow()
+
 	conn.SetReadLimit(maxExecMessage)
 	out := &execWriter{ctx: ctx, c: conn}
 	o.Input = streams.In != nil
+
 	first := execMessage{Order: &o}
 	if o.Revision != 0 {
 		first = execMessage{OrderAt: &o}
@@ -312,6 +330,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	if err := out.sendMessage(first); err != nil {
 		return 0, err
 	}
+
 	if streams.In != nil {
 		go func() {
 			if err := out.sendInput(streams.In); err != nil {
@@ -319,6 +338,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 			}
 		}()
 	}
+
 	go func() {
 		for {
 			select {
@@ -332,6 +352,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 			}
 		}
 	}()
+
 	for {
 		kind, b, err := conn.Read(ctx)
 		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
@@ -346,6 +367,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		if err != nil {
 			return 0, fmt.Errorf("%w from %s: the connection to the command was lost: %w", ErrUnreachable, c.name, err)
 		}
+
 		if kind == websocket.MessageBinary && len(b) > 0 {
 			to := streams.Out
 			if b[0] == 2 {
@@ -356,6 +378,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 			}
 			continue
 		}
+
 		var w execMessage
 		switch err := json.Unmarshal(b, &w); {
 		case err != nil:

@@ -54,6 +54,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
 			defer end()
 		}
 	}
+
 	var container PortStream
 	if err == nil {
 		auditOf(r).describe(to.Service, to.Number, fmt.Sprintf("port=%d", to.Port))
@@ -67,10 +68,12 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer container.Close()
+
 	client, err := upgradeToPortStream(w)
 	if err == nil {
 		JoinStreams(r.Context(), client, container)
 	}
+
 	auditOf(r).end(cmp.Or(err, r.Context().Err()))
 }
 
@@ -79,6 +82,7 @@ func (s *Server) dialAfterPause(ctx context.Context, to ContainerPort) (PortStre
 	for deadline := time.Now().Add(forwardHold); time.Now().Before(deadline); {
 		v := s.view()
 		sv, _ := v.Service(to.Service)
+
 		// A container that is not ready yet can be reached by its number, or on another port.
 		needsReady := to.Number == 0 && to.Port == sv.Spec.ContainerPort
 		if !needsReady || !v.ExpectsContainer(sv) {
@@ -91,12 +95,14 @@ func (s *Server) dialAfterPause(ctx context.Context, to ContainerPort) (PortStre
 				return stream, err
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("wait for a container of %s: %w", to.Service, ctx.Err())
 		case <-time.After(forwardRetryInterval):
 		}
 	}
+
 	return s.dialService(ctx, to)
 }
 
@@ -121,9 +127,11 @@ func (s *Server) dialService(ctx context.Context, to ContainerPort) (stream Port
 	if s.backend.Forwarder == nil {
 		return nil, fmt.Errorf("%w: this server cannot forward ports", ErrBadRequest)
 	}
+
 	if _, err := forwardTargets(s.view(), to); err != nil {
 		s.backend.Proposer.CatchUp(ctx) // it may just have started, through another node
 	}
+
 	v := s.view()
 	rows, err := forwardTargets(v, to)
 	for i := 0; i < maxForwardAttempts && len(rows) > 0; i++ {
@@ -144,6 +152,7 @@ func (s *Server) dialService(ctx context.Context, to ContainerPort) (stream Port
 			err = fmt.Errorf("connect to %s/%d on %s: %w", row.Service, row.Number, row.Node, err)
 		}
 	}
+
 	return nil, err
 }
 
@@ -159,6 +168,7 @@ func forwardTargets(v *fsm.State, to ContainerPort) ([]fsm.Container, error) {
 			return !isRunning || !isTarget
 		})
 	}
+
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchService, to.Service)
@@ -169,6 +179,7 @@ func forwardTargets(v *fsm.State, to ContainerPort) ([]fsm.Container, error) {
 	case to.Number != 0:
 		return nil, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, sv.Name, to.Number)
 	}
+
 	return nil, fmt.Errorf("%w: %s has no running container", fsm.ErrNoSuchRow, sv.Name)
 }
 

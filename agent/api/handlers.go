@@ -73,8 +73,10 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	changed, unsubscribe := s.backend.State.Subscribe()
 	defer unsubscribe()
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	last := uint64(since)
 	enc := json.NewEncoder(w)
@@ -92,10 +94,12 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 				return
 			}
 		}
+
 		last = next
 		if err := flush.Flush(); err != nil || r.URL.Query().Get("follow") != "1" {
 			return
 		}
+
 		select {
 		case <-r.Context().Done():
 			return

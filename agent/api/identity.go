@@ -67,6 +67,7 @@ func (s *Server) authorize(route route) http.Handler {
 			route.handler(s, w, r)
 			return
 		}
+
 		a, caller := route.access, s.identify(r)
 		switch {
 		case caller.Refused != nil:

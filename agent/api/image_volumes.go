@@ -26,10 +26,13 @@ func (s *Server) planImage(
 	if err != nil || reader == nil {
 		return image, nil, nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), imageVolumesTimeout)
 	defer cancel()
+
 	paths, err := readImageVolumes(ctx, reader, spec.Image, image)
 	notes = plan.ImageVolumeWarnings(spec, paths)
+
 	var inUse []string
 	if old, exists := s.view().Service(spec.Name); exists && !old.Removing {
 		inUse = imageVolumesInUse(ctx, reader, old, paths)
@@ -39,6 +42,7 @@ func (s *Server) planImage(
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("could not check whether %s has a VOLUME that is missing from 'volumes': %v", spec.Image, err))
 	}
+
 	return image, unused, notes, nil
 }
 

@@ -111,10 +111,12 @@ func Images(v *fsm.State) []ImageInfo {
 		if slices.ContainsFunc(i.Copies, func(c fsm.ImageCopy) bool { return c.Removed }) {
 			info.Wanted = slices.Contains(needed, i.Key)
 		}
+
 		projects := map[string]bool{}
 		for _, n := range i.ProjectNames {
 			projects[n.Project] = true
 		}
+
 		for _, sv := range v.Services {
 			for _, r := range sv.Revisions {
 				if r.ImageKey() == i.Key {
@@ -123,16 +125,20 @@ func Images(v *fsm.State) []ImageInfo {
 				}
 			}
 		}
+
 		delete(projects, "")
 		info.Projects = slices.Sorted(maps.Keys(projects))
+
 		for _, n := range v.Nodes {
 			if n.Status != fsm.NodeLeft {
 				c := i.On(n.ID)
 				info.Nodes = append(info.Nodes, ImageCopy{n.ID, c.Has, c.Failed, c.Reason})
 			}
 		}
+
 		out = append(out, info)
 	}
+
 	slices.SortStableFunc(out, func(a, b ImageInfo) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
@@ -180,8 +186,10 @@ func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
 			return filter.hidden[service]
 		})
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), imageSizesTimeout)
 	defer cancel()
+
 	for i := range list {
 		if r.URL.Query().Get("sizes") != "1" || ctx.Err() != nil {
 			break
@@ -190,6 +198,7 @@ func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
 			list[i].Size = details.Size
 		}
 	}
+
 	writeJSON(w, http.StatusOK, list)
 }
 

@@ -29,9 +29,11 @@ func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) e
 	started, encoder := false, json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
 	w.Header().Set("Content-Type", "application/x-ndjson")
+
 	err := produce(func(item T) error {
 		mu.Lock()
 		defer mu.Unlock()
+
 		started = true
 		if flush == nil {
 			flush = time.AfterFunc(streamFlushDelay, func() {
@@ -43,10 +45,13 @@ func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) e
 				}
 			})
 		}
+
 		return encoder.Encode(item)
 	})
+
 	mu.Lock()
 	defer mu.Unlock()
+
 	flush = nil
 	if err != nil && !started {
 		writeError(w, err)
@@ -67,11 +72,13 @@ func requestJSONStream[T any](ctx context.Context, c *Client, method, path strin
 		return err
 	}
 	defer r.Close()
+
 	for lines := bufio.NewReader(r); ; {
 		line, err := lines.ReadBytes('\n')
 		if err == io.EOF && len(line) == 0 {
 			return nil
 		}
+
 		var item T
 		var end streamEnd
 		if bytes.HasPrefix(line, []byte(`{"error":{`)) && json.Unmarshal(line, &end) == nil {

@@ -46,10 +46,12 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 			}
 			rows = append(rows, row)
 		}
+
 		wait, _ := v.DependencyWait(sv)
 		next, placeable := v.RevisionToPlace(sv)
 		row := Row{Service: sv.Name, Number: 1, Phase: fsm.Pending, State: StatePending, Image: sv.Spec.Image,
 			Code: fsm.CauseOther}
+
 		missing, isUnplaced := unplaced[sv.Name]
 		switch {
 		case isUnplaced:
@@ -70,12 +72,15 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		default:
 			row.Reason, row.Code = wait, fsm.CauseDependency
 		}
+
 		if row.Reason != "" {
 			rows = append(rows, row)
 		}
+
 		if wait == "" {
 			continue
 		}
+
 		for i, row := range rows {
 			if row.Service == sv.Name && row.Reason == "" {
 				rows[i].Reason = fmt.Sprintf("revision %d is %s", sv.Newest().Number, wait)
@@ -83,6 +88,7 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 			}
 		}
 	}
+
 	slices.SortStableFunc(rows, func(a, b Row) int { return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Number, b.Number)) })
 	return rows
 }

@@ -188,17 +188,20 @@ func (s *Server) searchLogsInScope(ctx context.Context, q LogSearch, emit func(L
 	if s.scope == nil {
 		return s.backend.LogSearch.SearchLogs(ctx, q, nil, emit)
 	}
+
 	s.backend.Proposer.CatchUp(ctx)
 	a := s.scope.access()
 	var projects []string
 	for _, p := range a.Projects() {
 		projects = append(projects, p.Name)
 	}
+
 	if q.Project != "" || len(projects) == 0 {
 		if err := a.CheckProject(q.Project); err != nil {
 			return err
 		}
 	}
+
 	err := s.backend.LogSearch.SearchLogs(ctx, q, projects, func(e LogEntry) error {
 		for _, project := range projects {
 			// The end of one preview must not end the streams of the others, unless its name is taken again.
@@ -209,12 +212,14 @@ func (s *Server) searchLogsInScope(ctx context.Context, q LogSearch, emit func(L
 		}
 		return emit(e)
 	})
+
 	for _, source := range q.Sources { // the same refusal, whether or not another project has the service
 		if errors.Is(err, fsm.ErrNoSuchService) {
 			service, _, _ := strings.Cut(source, "/")
 			err = cmp.Or(a.CheckService(service), err)
 		}
 	}
+
 	return err
 }
 

@@ -101,26 +101,32 @@ func (s *Server) planOpening(ctx context.Context, put fsm.PutPreview, req OpenBa
 	if s.backend.Backups.Snapshots == nil {
 		return plan.Opening{}, errNoVolumeAccess
 	}
+
 	snapshots, warning, err := s.backend.Backups.Snapshots(ctx)
 	if err != nil {
 		return plan.Opening{}, err
 	}
+
 	o := plan.OpenOptions{Parent: put.Parent, Name: put.Name, Services: distinct(req.Services), From: req.From,
 		At: req.At, Snapshots: snapshots}
 	if s.scope != nil {
 		o.CheckRevision = s.scope.access().CheckRollback
 	}
+
 	p, err := plan.OpenBackup(s.wholeView(), o)
 	if err != nil {
 		return p, err
 	}
+
 	if warning != "" {
 		p.Notes = append(p.Notes, warning)
 	}
+
 	if err := s.checkClosable(); err != nil {
 		return p, fmt.Errorf("%w; to get the data without a closed copy, run '%s'", err,
 			strings.Join(p.RestoreCommands(), "' and '"))
 	}
+
 	return p, nil
 }
 
@@ -132,12 +138,14 @@ func (s *Server) placeOpening(ctx context.Context, p *plan.Opening) error {
 	if err != nil {
 		return fmt.Errorf("%w; name fewer services", err)
 	}
+
 	alive := map[string][]string{}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive {
 			alive[n.ID] = nil
 		}
 	}
+
 	spaces, errs := s.measureSpace(ctx, alive)
 	nodes := slices.DeleteFunc(slices.Clone(candidates), func(node string) bool {
 		return errs[node] != nil || slices.ContainsFunc(p.Volumes, func(volume OpenedVolume) bool {
@@ -149,6 +157,7 @@ func (s *Server) placeOpening(ctx context.Context, p *plan.Opening) error {
 	if len(nodes) == 0 {
 		return cmp.Or(errs[candidates[0]], errOtherArchitecture)
 	}
+
 	p.Restore.Node = nodeWithMostRoom(v, nodes, spaces)
 	p.Restore.Room = spaces[p.Restore.Node].Room
 	return nil
@@ -165,17 +174,21 @@ func (s *Server) commitOpening(ctx context.Context, put fsm.PutPreview, p plan.O
 		}
 		commands = append(commands, c)
 	}
+
 	p.Restore.By = put.By
 	commands = append(commands, p.Restore)
+
 	v := s.wholeView()
 	for _, c := range commands {
 		if v, err = plan.Try(v, c); err != nil {
 			return err
 		}
 	}
+
 	if err := s.commitCommand(ctx, idempotent, put); err != nil {
 		return err
 	}
+
 	for _, c := range commands[1:] {
 		if err := s.commitCommand(ctx, idempotent, c); err != nil {
 			remove := fsm.RemovePreview{Parent: put.Parent, Name: put.Name, By: put.By}
@@ -183,6 +196,7 @@ func (s *Server) commitOpening(ctx context.Context, put fsm.PutPreview, p plan.O
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -49,6 +49,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	report := s.backend.Status.Report()
 	rows, filter := RowsAt(v, max(v.Stamp, report.Now)), filterOf(r, v)
 	s.markUnleased(v, rows)
+
 	o := Overview{Node: report.Node, User: caller.Name, Role: caller.Role, Projects: caller.Projects, Addrs: []string{},
 		Status: filter.status(status), Containers: filter.rows(withUnscheduled(v, rows, s.unplacedRows(v))),
 		Services: map[string]ServiceSettings{}}
@@ -57,6 +58,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 			o.Addrs = append(o.Addrs, n.APIAddr)
 		}
 	}
+
 	for _, sv := range v.Services {
 		if filter.hidden[sv.Name] {
 			continue
@@ -65,9 +67,11 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped && !sv.Asleep, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
 			StopsFirst: v.StopsFirst(sv.Spec), Preview: v.IsPreview(sv.Spec.Project)}
 	}
+
 	if n := len(v.Events); n > 0 {
 		o.LastEvent = v.Events[n-1].Index
 	}
+
 	writeCompressedJSON(w, r, o)
 }
 

@@ -48,11 +48,13 @@ func OwnersOf(v *fsm.State) Owners {
 		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{}, KeptServices: map[string]string{},
 		Restored: map[string]string{}, Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
 	o.Previews = map[string]string{}
+
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
 			o.Volumes[name] = append(o.Volumes[name], project)
 		}
 	}
+
 	for _, sv := range v.Services {
 		if !sv.Removing {
 			o.Services[sv.Name], o.DefaultsLevels[sv.Name] = sv.Spec.Project, sv.Spec.DefaultsLevel
@@ -62,6 +64,7 @@ func OwnersOf(v *fsm.State) Owners {
 			o.Mounts[sv.Name] = append(o.Mounts[sv.Name], volume.Name)
 		}
 	}
+
 	for _, r := range v.Volumes {
 		// A record without a project leaves the owner to the services that mount it, now or after an import.
 		ownedByMounts := r.Project == "" && (r.IsImported() || len(o.Volumes[r.Name()]) > 0)
@@ -72,9 +75,11 @@ func OwnersOf(v *fsm.State) Owners {
 			o.Restored[r.Name()] = cmp.Or(o.Restored[r.Name()], r.Project)
 		}
 	}
+
 	for _, p := range v.Separated {
 		o.Separated[p.Project] = p.Names
 	}
+
 	for _, p := range v.Projects {
 		if p.Isolated {
 			o.Isolated[p.Name] = append([]string{}, p.KeptVolumes...)
@@ -86,6 +91,7 @@ func OwnersOf(v *fsm.State) Owners {
 			o.KeptServices[name] = p.Name
 		}
 	}
+
 	return o
 }
 

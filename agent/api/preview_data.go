@@ -71,12 +71,14 @@ func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, spe
 	if v.AtLevel() < fsm.ProjectLevel {
 		return PreviewDataResponse{}, levelError(v, "previews", fsm.ProjectLevel)
 	}
+
 	if v.IsRehearsal(c.Project) { // it gets its services first
 		specs = nil
 		for _, sv := range v.ProjectServices(c.Project) {
 			specs = append(specs, sv.Spec)
 		}
 	}
+
 	p, err := plan.NewPreviewData(v, c.Project, specs)
 	if err == nil && len(p.Sources) > 0 {
 		err = s.placePreviewData(ctx, v, p, &c)
@@ -84,6 +86,7 @@ func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, spe
 	if err == nil {
 		err = s.commitCommand(ctx, idempotent, c)
 	}
+
 	s.backend.Proposer.CatchUp(ctx)
 	return PreviewDataResponse{p.Copying, p.Notes, s.view().Applied}, err
 }
@@ -95,11 +98,14 @@ func (s *Server) placePreviewData(ctx context.Context, v *fsm.State, p plan.Prev
 	for _, node := range p.Nodes {
 		keys[node] = nil
 	}
+
 	for _, source := range p.Sources {
 		keys[source.Node] = append(keys[source.Node], source.Key)
 	}
+
 	spaces, errs := s.measureSpace(ctx, keys)
 	c.Volumes = map[string]int64{}
+
 	nodes := p.Nodes
 	for key, source := range p.Sources {
 		if err := errs[source.Node]; err != nil {
@@ -111,6 +117,7 @@ func (s *Server) placePreviewData(ctx context.Context, v *fsm.State, p plan.Prev
 	if len(nodes) == 0 {
 		return cmp.Or(errs[p.Nodes[0]], errOtherArchitecture)
 	}
+
 	c.Node = nodeWithMostRoom(v, nodes, spaces)
 	c.Room = spaces[c.Node].Room
 	return nil
@@ -138,6 +145,7 @@ func (s *Server) measureSpace(ctx context.Context, keys map[string][]string) (ma
 	spaces, errs := map[string]diskSpace{}, map[string]error{}
 	short, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for node, keys := range keys {
@@ -145,6 +153,7 @@ func (s *Server) measureSpace(ctx context.Context, keys map[string][]string) (ma
 		if len(keys) == 0 {
 			ctx = short
 		}
+
 		wg.Go(func() {
 			space, err := s.diskOf(node).space(ctx, keys)
 			mu.Lock()
@@ -153,6 +162,7 @@ func (s *Server) measureSpace(ctx context.Context, keys map[string][]string) (ma
 		})
 	}
 	wg.Wait()
+
 	return spaces, errs
 }
 
@@ -160,6 +170,7 @@ func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) 
 	if d.Room == nil {
 		return diskSpace{}, errNoVolumeAccess
 	}
+
 	room, err := d.Room()
 	sizes := map[string]int64{}
 	for _, key := range keys {
@@ -170,10 +181,12 @@ func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) 
 	if err != nil {
 		return diskSpace{}, err
 	}
+
 	space := diskSpace{Room: room, Arch: runtime.GOARCH, Sizes: sizes}
 	if d.Downloads != nil {
 		space.Downloads = d.Downloads()
 	}
+
 	return space, nil
 }
 
@@ -202,6 +215,7 @@ func previewDataProgress(v *fsm.State, project string, after uint64) PreviewData
 	case record.Preview.OpenedBackup:
 		return openingProgress(v, project)
 	}
+
 	p := PreviewDataProgress{Error: record.Preview.Data.Failure, Volumes: map[string]string{}}
 	for _, r := range v.Volumes {
 		switch b, _ := v.BackupRecord(r.Key); {
@@ -214,6 +228,7 @@ func previewDataProgress(v *fsm.State, project string, after uint64) PreviewData
 			p.Pending = "volume " + r.Copy.Of + ": waiting for other copies, and for the parent to run for a while after them"
 		}
 	}
+
 	return p
 }
 

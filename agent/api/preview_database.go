@@ -126,16 +126,19 @@ func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string
 		if slices.ContainsFunc(spec.ExtraHosts, definesHost) {
 			return true
 		}
+
 		isOwnAddress := host == "localhost" || addr.IsLoopback() || slices.Contains(spec.OwnNames(), name)
 		isInPreview := v.NameStaysInside(preview.Name, name) || spec.Separated.Services[name] != ""
 		if isOwnAddress || isInPreview {
 			return false
 		}
+
 		// The names of the preview's file are recorded only after its first plan. One of the parent's file
 		// is either among them, or leads nowhere unless that service is shared.
 		if !v.NameStaysInside(preview.Preview.Parent, name) {
 			return true
 		}
+
 		return slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
 			return sv.Spec.Project != preview.Name && v.MayCall(preview.Name, &sv.Spec) && mayResolveTo(v, name, sv)
 		})
@@ -158,21 +161,25 @@ func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
 	if !preview.IsPreview() || v.PreviewSettingsOf(preview).SharedDatabase {
 		return nil
 	}
+
 	plain, err := keys.Unseal(spec)
 	outside := slices.DeleteFunc(databaseURLs(plain), func(u databaseURL) bool { return !leadsOutside(v, preview, spec, u.hosts) })
 	if err != nil || len(outside) == 0 {
 		return err
 	}
+
 	parents := v.ProjectServices(preview.Preview.Parent)
 	for _, kept := range v.ProjectKeptEnv(preview.Preview.Parent) {
 		parents = append(parents, fsm.Service{Spec: kept.Spec()})
 	}
+
 	index := indexDatabases(outside)
 	for _, sv := range parents {
 		theirs, err := keys.Unseal(sv.Spec)
 		if err != nil {
 			return fmt.Errorf("compare the database URLs with those of project %s: %w", sv.Spec.Project, err)
 		}
+
 		for _, their := range databaseURLs(theirs) {
 			if key := index.keyOf(their); key != "" {
 				return fmt.Errorf("%w: %s of service %s is the URL of a database that project %s uses, so a migration in the preview would change its data: give the preview a database of its own, or ask an admin to run 'orchctl project set %[4]s --preview-shared-database'",
@@ -180,5 +187,6 @@ func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
 			}
 		}
 	}
+
 	return nil
 }

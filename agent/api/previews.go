@@ -50,14 +50,17 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 	if p.Preview.Rehearsal {
 		info.URL = ""
 	}
+
 	worst, sleeps := 0, false // it does not if a user has stopped all its services
 	for _, status := range services {
 		if status.Project != p.Name {
 			continue
 		}
+
 		if sv, _ := v.Service(status.Name); len(sv.Spec.Hosts) > 0 && !sv.Removing {
 			info.URLs[sv.Spec.NameInFile()] = publicURL(v, sv.Spec.Hosts[0], now)
 		}
+
 		sleeps = sleeps || status.State == StateSleeping
 		if urgency := slices.Index(statesByUrgency, status.State); urgency > worst {
 			worst = urgency
@@ -65,9 +68,11 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 			info.Cause = status.Cause
 		}
 	}
+
 	if c, _ := v.Certificate(p.Preview.Host("", domain)); info.Cause == "" && c.Reason != "" {
 		info.Cause = "its certificate could not be ordered: " + c.Reason
 	}
+
 	if p.Preview.Removing {
 		info.State, info.Cause = StateRemoving, v.PreviewRemovalWait(p.Name)
 	} else if sleeps {
@@ -77,6 +82,7 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 	} else if node := lostNodeOf(v, p); node != "" {
 		info.State, info.Cause = StateUnplaced, "node "+node+" is down, and has the data of the copy"
 	}
+
 	return info
 }
 
@@ -103,8 +109,10 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 	if ttl < time.Second || ttl > maxPreviewTTL {
 		err = badRequestf("--ttl: expected 1s to %s, got %s", fsm.FormatDuration(maxPreviewTTL), fsm.FormatDuration(ttl))
 	}
+
 	c.Parent, c.Name = r.PathValue("name"), r.PathValue("preview")
 	c.Expires, c.By = now+ttl.Milliseconds(), s.callerName(r)
+
 	v, name := s.wholeView(), fsm.PreviewProject(c.Parent, c.Name)
 	existed := v.IsPreview(name)
 	if err == nil {
@@ -114,12 +122,14 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 		writeError(w, err)
 		return
 	}
+
 	p, _ := v.Project(name)
 	if body.WithData && !v.PreviewSettingsOf(p).Data {
 		err = fmt.Errorf("%w: project %s allows no copies of its data: an admin can run 'orchctl project set %[2]s --preview-data' with --preview-auth", ErrForbidden, c.Parent)
 	} else if !body.DryRun {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	info := previewInfo(v, p, Services(v, now), now)
 	info.New, info.LastUsed = !existed, timeOf(now)
 	reply(w, info, err)
@@ -145,28 +155,34 @@ func (s *Server) commitProject(r *http.Request, c fsm.PutProject) error {
 	if err := validateProject(c.Name, c.Settings); err != nil {
 		return err
 	}
+
 	old, _ := s.view().Project(c.Name)
 	if old.IsPreview() && c.Base == 0 { // the state machine would take it for a repeated command
 		return fmt.Errorf("%w: the name %s belongs to %s", fsm.ErrExists, c.Name, old.Preview.Describe())
 	}
+
 	if previews := &c.Settings.Previews; !previews.Equal(old.Settings.Previews) {
 		if !s.identify(r).Role.Includes(fsm.RoleAdmin) {
 			return fmt.Errorf("%w: changing the settings for the previews of project %s requires the role admin", ErrForbidden, c.Name)
 		}
+
 		// The rules are those of a spec's keys.
 		rules := specfile.Normalize(fsm.Spec{Name: "previews", Image: "previews", Allow: append([]string(nil), previews.Allow...)})
 		if len(previews.BasicAuth) > 0 {
 			rules.BasicAuth = previews.BasicAuth
 		}
+
 		if err := specfile.Validate(rules); err != nil {
 			return fmt.Errorf("--preview-auth: %w", err)
 		}
+
 		sealed, err := s.backend.Keys.Seal(fsm.Spec{Name: fsm.PreviewsPrefix + c.Name, BasicAuth: previews.BasicAuth})
 		if err != nil {
 			return err
 		}
 		previews.BasicAuth = sealed.BasicAuth
 	}
+
 	return s.commitCommand(r.Context(), idempotent, c)
 }
 

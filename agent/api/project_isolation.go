@@ -51,25 +51,30 @@ func isolationPlan(before, after *fsm.State, p fsm.Project, calls Calls) Isolati
 				sv.Name, strings.Join(sv.Spec.Aliases, ", ")))
 		}
 	}
+
 	out.Cut.Calls = slices.DeleteFunc(out.Cut.Calls, func(c Call) bool {
 		callee, _ := before.Service(c.Callee)
 		return c.Allow == "" || !before.MayCall(c.CallerProject, &callee.Spec)
 	})
+
 	for _, name := range p.OutsideNames {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the name %s will no longer lead to another project, because this project's file defines it", name))
 	}
+
 	for _, sv := range after.ProjectServices(p.Name) {
 		for _, host := range sv.Spec.Names() {
 			if sv.Spec.Public() {
 				out.Public[sv.Name] = append(out.Public[sv.Name], cmp.Or(host, "any host")+" "+strings.Join(sv.Spec.Routes, " "))
 			}
 		}
+
 		for _, port := range after.PublishedPorts(sv) {
 			if port.Address == "" { // containers cannot reach a port on loopback
 				out.Public[sv.Name] = append(out.Public[sv.Name], fmt.Sprintf("port %d", port.Public))
 			}
 		}
 	}
+
 	return out
 }
 
@@ -84,6 +89,7 @@ func sharedWithOthers(v *fsm.State, project string) (shared []string) {
 			shared = append(shared, use.String())
 		}
 	}
+
 	for _, volume := range volumes {
 		for _, other := range v.VolumeProjects(volume) {
 			if other != project {
@@ -91,6 +97,7 @@ func sharedWithOthers(v *fsm.State, project string) (shared []string) {
 			}
 		}
 	}
+
 	slices.Sort(shared)
 	return slices.Compact(shared)
 }

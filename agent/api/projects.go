@@ -89,14 +89,17 @@ func projectInfo(v *fsm.State, name string) ProjectInfo {
 		s.Unmoved = len(slices.DeleteFunc(slices.Clone(rows), func(row fsm.Container) bool { return !row.OnDefaultNetwork }))
 		info.Services = append(info.Services, s)
 	}
+
 	info.Absent = absentServices(v, name)
 	inFile := map[string]string{}
 	for plain, separated := range v.SeparatedNames(name).Volumes {
 		inFile[separated] = plain
 	}
+
 	for _, volume := range v.ProjectVolumes(name) {
 		info.Volumes = append(info.Volumes, ProjectVolume{volume, cmp.Or(inFile[volume], volume), slices.Contains(p.DeletableVolumes, volume)})
 	}
+
 	return info
 }
 
@@ -225,20 +228,24 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 			fsm.ErrOutOfRange, fsm.MaxProjectNames, n))
 		return
 	}
+
 	name := r.PathValue("name")
 	err := validateProject(name, fsm.ProjectSettings{})
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
 		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}
+
 	for _, volume := range slices.AppendSeq(slices.Clone(body.Volumes), maps.Keys(body.Deletable)) {
 		if _, replica, ok := fsm.ParseVolumeKey(volume); err == nil && (!ok || replica != 0) {
 			err = badRequestf("deletable and volumes: expected the name of a volume, got %.80q", volume)
 		}
 	}
+
 	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, Volumes: body.Volumes, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	reply(w, projectInfo(s.view(), name), err)
 }
 

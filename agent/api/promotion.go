@@ -27,6 +27,7 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 	v, project := s.view(), r.PathValue("name")
 	history := v.History(project)
 	out := RunningImages{Images: map[string]string{}}
+
 	var services []fsm.Service
 	for _, name := range distinct(r.URL.Query()["service"]) {
 		i := slices.IndexFunc(v.Services, func(sv fsm.Service) bool {
@@ -37,11 +38,13 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 				fsm.ErrNoSuchService, name, project))
 			return
 		}
+
 		sv := v.Services[i]
 		newest := sv.Newest()
 		latest := history.Current()
 		entry, _ := latest.Service(sv.Name)
 		image, _ := v.Image(newest.ImageKey())
+
 		problem := ""
 		switch {
 		case newest.Outcome == fsm.Failed:
@@ -53,10 +56,12 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 		case !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has }):
 			problem = "no node has its image: apply the file there again"
 		}
+
 		if problem != "" {
 			writeError(w, fmt.Errorf("%w: service %s: %s", fsm.ErrProjectConflict, sv.Name, problem))
 			return
 		}
+
 		services = append(services, sv)
 		out.Images[name] = newest.Fingerprint
 		if newest.Digest != "" {
@@ -64,6 +69,7 @@ func (s *Server) runningImages(w http.ResponseWriter, r *http.Request) {
 			out.Images[name] = repository + "@" + newest.Digest
 		}
 	}
+
 	out.Commit = imagesCommit(history, services)
 	writeJSON(w, http.StatusOK, out)
 }
@@ -78,8 +84,10 @@ func imagesCommit(history fsm.ProjectHistory, services []fsm.Service) string {
 			for _, r := range sv.Revisions {
 				keys[r.Number] = r.ImageKey()
 			}
+
 			entry, _ := d.Service(sv.Name)
 			before, known := keys[entry.Rollout-1]
+
 			// Revision differs from Rollout after an automatic rollback.
 			matches = matches && keys[entry.Revision] == present && (!entry.Changed || keys[entry.Rollout] == present)
 			isNewImage := entry.Rollout == 1 || (known && before != present)
@@ -87,12 +95,14 @@ func imagesCommit(history fsm.ProjectHistory, services []fsm.Service) string {
 				changed = true
 			}
 		}
+
 		if matches && changed && d.Request.ImagesFrom != "" {
 			return fsm.PlainText(d.Request.ImagesCommit)
 		} else if matches && changed {
 			return fsm.PlainText(d.Request.Commit)
 		}
 	}
+
 	return ""
 }
 

@@ -48,6 +48,7 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		}
 		return nil
 	}
+
 	switch c := c.(type) {
 	case fsm.Observe:
 		return requireSelf(c.Node)
@@ -154,10 +155,12 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 			return fmt.Errorf("%w: node %s may only add a gossip key; the leader completes the rotation", ErrForbidden, caller.Node)
 		}
 	}
+
 	minRole, ok := requiredRoles[c.Kind()]
 	if !ok {
 		return fmt.Errorf("%w: only the leader may propose command %d", ErrForbidden, c.Kind())
 	}
+
 	if move, ok := c.(fsm.MoveVolume); ok && move.Abandon {
 		minRole = fsm.RoleAdmin
 	}
@@ -167,11 +170,13 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	if remove, ok := c.(fsm.RemoveProject); ok && len(v.Trust.UsersOf(remove.Name)) > 0 {
 		minRole = fsm.RoleAdmin
 	}
+
 	if put, ok := c.(fsm.PutProject); ok {
 		if old, _ := v.Project(put.Name); !old.Settings.Previews.Equal(put.Settings.Previews) {
 			minRole = fsm.RoleAdmin
 		}
 	}
+
 	return authorizeAuthor(caller, v, c, minRole)
 }
 

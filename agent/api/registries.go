@@ -42,10 +42,12 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 		User     string `json:"user"`
 		Password string `json:"password"`
 	}
+
 	err := readJSON(w, r, &body)
 	if err == nil && (body.User == "" || body.Password == "") {
 		err = fmt.Errorf("%w: a registry login requires a user and a password", ErrBadRequest)
 	}
+
 	var c fsm.PutRegistry
 	if err == nil {
 		c, err = s.backend.ImageResolver.Login(r.Context(), body.Host, body.User, body.Password)
@@ -54,6 +56,7 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	c.By = s.callerName(r)
 	s.proposeAndReply(w, r, c)
 }

@@ -99,15 +99,18 @@ func (s *Server) rehearseService(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	c, runs, err := plan.Rehearsal(s.view(), r.PathValue("name"), s.putCommand(r, spec, image.Image, 0))
 	if err != nil || !runs {
 		reply(w, RehearsedService{}, err)
 		return
 	}
+
 	c.Spec, err = s.resealCopy(c.Spec, spec.Name)
 	if err == nil {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
+
 	reply(w, RehearsedService{c.Spec.Name, slices.Sorted(maps.Keys(c.Spec.DependsOn))}, err)
 }
 

@@ -88,23 +88,28 @@ func readRequestQuery(r *http.Request) (LogSearch, int, error) {
 	if err != nil {
 		return q, 0, err
 	}
+
 	v := r.URL.Query()
 	q = LogSearch{Requests: true, Sources: distinct(v["service"]), Project: q.Project, Since: q.Since, Until: q.Until}
+
 	// A quotation mark within a value is escaped, so a path cannot match these.
 	if failed, slow := v.Get("failed") == "1", v.Get("slow") == "1"; failed && !slow {
 		q.Grep = `"failed":true`
 	} else if slow && !failed {
 		q.Grep = `"slow":true`
 	}
+
 	for _, name := range q.Sources {
 		if !logSourceRE.MatchString(name + "/1") {
 			return q, 0, badRequestf("invalid name %.80q: expected a service, such as web", name)
 		}
 	}
+
 	each, err := queryInt(r, "each")
 	if err == nil && (each < 0 || each > MaxLogTail) {
 		err = badRequestf("invalid each=%d: expected 1 to %d, or 0 for groups", each, MaxLogTail)
 	}
+
 	return q, each, err
 }
 
@@ -118,6 +123,7 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	out, groups := RequestReport{Requests: []RecordedRequest{}, Notices: []LogEntry{}}, requestGroups{}
 	err = s.searchLogsInScope(r.Context(), q, func(e LogEntry) error {
 		var request RecordedRequest
@@ -127,20 +133,25 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 			}
 			return nil
 		}
+
 		if json.Unmarshal([]byte(e.Line), &request) != nil { // the notice about its damaged file follows
 			return nil
 		}
+
 		request.At = e.At
 		request.Service = e.Service
 		request.Node = e.Node
 		out.Count += request.Count
+
 		if each == 0 {
 			groups.add(request)
 		} else {
 			out.Requests = append(out.Requests[max(0, len(out.Requests)+1-each):], request)
 		}
+
 		return nil
 	})
+
 	out.Groups = groups.sorted()
 	reply(w, out, err)
 }

@@ -33,6 +33,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = readJSON(w, r, &body)
 	}
+
 	deployment, headerErr := s.deploymentOf(r)
 	err = cmp.Or(err, headerErr, s.view().CheckNoDataRollback(sv.Spec.Project))
 	if err == nil && sv.Stopped && !sv.Asleep {
@@ -42,11 +43,13 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	// A command without an image keeps that of the newest revision.
 	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r),
 		Why: body.Why, Deployment: deployment}
 	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
 	defer cancel()
+
 	result := Restarted{Revision: c.Base + 1}
 	now, err := s.lookUpImage(lookupCtx, sv.Spec, "")
 	switch {
@@ -60,6 +63,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	case sv.Newest().Retagged(sv.Spec, now.Image):
 		result.Note = fmt.Sprintf("the tag %s has moved to another image; the service keeps its image, and 'orchctl apply' deploys the new one", sv.Spec.Image)
 	}
+
 	reply(w, result, s.commitCommand(r.Context(), idempotent, c))
 }
 

@@ -31,6 +31,7 @@ func retryFor(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	giveUp := time.After(limit - (writeTimeout - leaderWait))
 	var lastUnknownErr error // the last error with an unknown outcome
 	for {
@@ -40,19 +41,23 @@ func retryFor(
 			lastUnknownErr = err
 			recordEffect(ctx, effectUnknown) // the next attempt may find that this one made the change
 		}
+
 		mayRetry := errors.Is(err, ErrNoLeader) || (unknown && kind == idempotent)
 		if !mayRetry {
 			return err
 		}
+
 		select {
 		case <-time.After(retryInterval):
 			continue
 		case <-giveUp:
 		case <-ctx.Done():
 		}
+
 		if lastUnknownErr != nil { // we cannot claim that nothing was changed
 			return lastUnknownErr
 		}
+
 		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)",
 			ErrNoLeader, err)
 	}

@@ -42,15 +42,18 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		To  uint64 `json:"to"`
 		Why string `json:"why"`
 	}
+
 	sv, err := s.lookupService(r)
 	if err == nil {
 		err = readJSON(w, r, &body)
 	}
+
 	deployment, headerErr := s.deploymentOf(r)
 	if err = errors.Join(err, headerErr); err != nil {
 		writeError(w, err)
 		return
 	}
+
 	result, err := plan.DescribeRollback(s.view(), sv, body.To, specfile.AllowedPrefixes)
 	if err == nil {
 		err = s.checkRollbackImage(r.Context(), sv, result.To)
@@ -59,6 +62,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why,
 		Deployment: deployment}
 	err = s.commit(r.Context(), idempotent, func(ctx context.Context, maybeApplied bool) error {
@@ -76,6 +80,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%w: service %s may be rolling back to revision %d; check 'orchctl history %[2]s', or repeat the command with --to %[3]d",
 			ErrUnknown, sv.Name, c.To)
 	}
+
 	reply(w, result, err)
 }
 

@@ -31,14 +31,17 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if err := readJSON(w, r, &spec); err != nil {
 		return spec, err
 	}
+
 	spec.Source = decodeSource(r.URL.Query())
 	if err := s.checkSubmittedSpec(r, spec); err != nil {
 		return spec, err
 	}
+
 	spec, err := validSpec(spec)
 	if err != nil {
 		return spec, err
 	}
+
 	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
 	spec, err = plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
@@ -48,6 +51,7 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if err != nil {
 		return spec, err
 	}
+
 	spec, err = s.sealSpec(r.Context(), spec)
 	if err == nil {
 		err = checkPreviewDatabase(s.wholeView(), s.backend.Unsealer, spec)
@@ -55,6 +59,7 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if restored { // after sealing, so that equal secrets compare equal
 		spec = v.WithCurrentBackups(spec)
 	}
+
 	return spec, err
 }
 
@@ -64,6 +69,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		err = cmp.Or(s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec}),
 			s.view().CheckNoDataRollback(spec.Project))
 	}
+
 	routesFreed := r.URL.Query().Get("routes_freed") == "1"
 	if err == nil && r.URL.Query().Get("shadowed") != "1" && !routesFreed {
 		err = s.view().CheckRoutes(spec)
@@ -71,6 +77,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.view().VolumeConflict(spec, spec.Source.DataFrom)
 	}
+
 	var image ResolvedImage
 	var imageVolumes, warnings []string
 	if err == nil {
@@ -80,6 +87,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	v := s.view()
 	p := PlanOf(v, spec, image.Image, r.URL.Query().Get("restart") == "1")
 	if !p.Idle() {
@@ -90,12 +98,15 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	p.Digest = image.Digest
 	p.Missing = image.Missing
 	p.ImageVolumes = imageVolumes
+
 	if image.kept {
 		p.Digest = "" // the apply would take it for the digest of the spec's image name
 	}
+
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
 	p.SetNotes(plan.Notes(v, spec, p, append(fsm.NewNotes("image-volume", nil, warnings...), image.notes()...)))
 	p.PlacementWarnings = s.placementWarnings(r.Context(), v, spec)
@@ -127,6 +138,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	c := s.putCommand(r, spec, image.Image, uint64(base))
 	c.Deployment, err = s.deploymentOf(r)
 	if err = cmp.Or(err, checkSize(c)); err == nil {
@@ -136,6 +148,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	s.proposeAndReply(w, r, c)
 }
 
@@ -213,6 +226,7 @@ func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, sv.Spec)
 		return
 	}
+
 	for _, v := range sv.Revisions {
 		if v.Number == uint64(revision) {
 			v.Spec.DefaultsLevel, v.Spec.EnvSet = 0, nil
@@ -220,6 +234,7 @@ func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions",
 		ErrBadRequest, sv.Name, revision, sv.Name))
 }

@@ -102,6 +102,7 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 			return !a.Concerns(i.subject()) && (i.What != RollbackImpairment || a.CheckProject(i.Subject) != nil)
 		}),
 	}
+
 	// A note on backups lists the volumes of all projects, so the scope gets its own in its place.
 	backups := plan.BackupNotes(s.state.StateReader.View().WithoutPreviews(), a.OwnsVolume)
 	out.CodedNotes = append(slices.DeleteFunc(slices.Clone(all.CodedNotes), func(n fsm.CodedNote) bool {
@@ -109,9 +110,11 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 		return replaced || !a.Concerns(n.Subjects...)
 	}), backups...)
 	out.Notes = fsm.NoteMessages(out.CodedNotes)
+
 	for i := range out.Nodes {
 		out.Nodes[i].Data, out.Nodes[i].Blocked, out.Nodes[i].Remaining = "", "", "" // they name volumes and containers
 	}
+
 	return out
 }
 
@@ -139,11 +142,13 @@ func currentBackupsOnly(backups BackupAccess, restores RestoreAccess) (*BackupAc
 		list, warning, err := inventory(ctx, key)
 		return slices.DeleteFunc(list, func(b BackupInfo) bool { return !b.Current }), warning, err
 	}
+
 	restores.FindBackup = func(ctx context.Context, key, id string) (fsm.RestoreSource, error) {
 		from, err := find(ctx, key, id)
 		if err != nil {
 			return from, err
 		}
+
 		list, _, err := backups.Inventory(ctx, key)
 		if err == nil && !slices.ContainsFunc(list, func(b BackupInfo) bool { return strings.HasPrefix(from.Backup, b.ID) }) {
 			return fsm.RestoreSource{}, fmt.Errorf("%w: that backup is of an earlier volume called %s, which needs an unscoped user: choose one from 'orchctl volume backups %[2]s' with --from",
@@ -151,5 +156,6 @@ func currentBackupsOnly(backups BackupAccess, restores RestoreAccess) (*BackupAc
 		}
 		return from, err
 	}
+
 	return &backups, &restores
 }

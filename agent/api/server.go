@@ -82,14 +82,17 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 	for _, o := range options {
 		o(s)
 	}
+
 	b := &s.backend
 	b.findOptionalMethods()
 	b.Volumes = cmp.Or(b.Volumes, &VolumeAccess{})
 	b.Backups = cmp.Or(b.Backups, &BackupAccess{})
 	b.Restores = cmp.Or(b.Restores, &RestoreAccess{})
+
 	if b.Stats != nil {
 		s.stats = &statsCollector{StatsSource: *b.Stats, timedOut: map[string]time.Time{}}
 	}
+
 	s.http = &http.Server{
 		Handler:           rejectBrowsers(recordEffects(s.routes())),
 		ReadHeaderTimeout: 5 * time.Second,
@@ -99,6 +102,7 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 		ConnContext:       s.connContext,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
+
 	return s
 }
 
@@ -118,6 +122,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		}
 		return ctx
 	}
+
 	var g errgroup.Group
 	for _, l := range listeners {
 		g.Go(func() error {
@@ -127,12 +132,15 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 			return nil
 		})
 	}
+
 	<-ctx.Done()
 	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
+
 	if err := s.http.Shutdown(shutdownCtx); err != nil {
 		s.http.Close()
 	}
+
 	return g.Wait()
 }
 
@@ -225,6 +233,7 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	name := r.PathValue("name")
 	v := s.view()
 	sv, _ := v.Service(name)
@@ -236,6 +245,7 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	s.proposeAndReply(w, r, fsm.ManualScale{Service: name, Count: body.Count, By: s.callerName(r)})
 }
 
@@ -251,6 +261,7 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 		writeError(w, wrapBodyError(err))
 		return
 	}
+
 	_, c, err := fsm.Decode(data)
 	if err != nil {
 		writeError(w, fmt.Errorf("%w: %w", ErrBadRequest, err))
@@ -260,17 +271,21 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
 	defer cancel()
+
 	result, err := s.backend.Proposer.ProposeHere(ctx, c)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
+
 	var out proposeResponse
 	if turn, ok := result.(uint64); ok {
 		out.Turn = &turn
 	}
+
 	setChangedHeader(ctx)
 	writeJSON(w, http.StatusOK, out)
 }

@@ -70,6 +70,7 @@ func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 	case c.Observed == fsm.Pending:
 		return StatePending
 	}
+
 	return StateStarting
 }
 
@@ -138,14 +139,17 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	case s.Completed:
 		return StateCompleted, ""
 	}
+
 	rows, newest := v.Rows(sv.Name), sv.Newest()
 	find := func(states ...State) int {
 		return slices.IndexFunc(rows, func(c fsm.Container) bool { return slices.Contains(states, containerState(v, sv, c, now)) })
 	}
+
 	causeOf := func(i int) string {
 		r := rowOf(v, rows[i], now)
 		return fmt.Sprintf("%s/%d: %s", sv.Name, r.Number, cmp.Or(r.Reason, string(r.State)))
 	}
+
 	if i := find(StateCrashing); i >= 0 {
 		return StateCrashing, causeOf(i)
 	}
@@ -155,6 +159,7 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	if i := slices.IndexFunc(rows, func(c fsm.Container) bool { return c.UnreadyReason != "" }); i >= 0 && s.Ready == 0 && s.Healthy > 0 {
 		return StateUnhealthy, causeOf(i)
 	}
+
 	switch wait, blocked := v.DependencyWait(sv); {
 	case blocked, wait != "" && newest.Outcome != fsm.Failed:
 		return StateUpdating, wait
@@ -165,6 +170,7 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	case newest.Outcome == fsm.Rolling || s.Healthy < s.Desired || len(rows) == 0:
 		return StateUpdating, ""
 	}
+
 	return StateHealthy, ""
 }
 

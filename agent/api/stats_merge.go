@@ -30,6 +30,7 @@ func (t *sampleSum) add(samples ...stats.Sample) {
 		if seconds > 0 {
 			share = float32(s.Seconds) / float32(seconds)
 		}
+
 		u := s.Usage
 		t.usage = t.usage.Plus(stats.Usage{CPU: u.CPU * share, Memory: u.Memory * share, Disk: u.Disk * share})
 		t.peakMemory, t.memoryLimit = max(t.peakMemory, s.PeakMemory), max(t.memoryLimit, s.MemoryLimit)
@@ -41,9 +42,11 @@ func (t *sampleSum) add(samples ...stats.Sample) {
 			t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds
 		}
 	}
+
 	if seconds == 0 {
 		return
 	}
+
 	t.nodes++
 	t.traffic.Requests += requests
 	t.traffic.Errors += failures
@@ -128,21 +131,25 @@ func mergeCurrent(v *fsm.State, reports []stats.Report) Stats {
 		out.Cluster.Replicas.Healthy += s.Healthy
 		out.Cluster.Replicas.Desired += s.Desired
 	}
+
 	containers := map[stats.Container]*ContainerStats{}
 	for i, c := range v.Containers {
 		out.Containers[i] = ContainerStats{Service: c.Service, Number: c.Number, Node: c.Node}
 		containers[stats.Container{Service: c.Service, Number: c.Number}] = &out.Containers[i]
 	}
+
 	byNode := map[string]stats.Report{}
 	for _, r := range reports {
 		byNode[r.Node] = r
 	}
+
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft {
 			r := byNode[n.ID]
 			out.Nodes = append(out.Nodes, NodeStats{n.ID, sumPoint(0, r).figures(nil), usageOf(r.Capacity), addContainers(containers, r)})
 		}
 	}
+
 	return out
 }
 

@@ -55,13 +55,16 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 	if err := cmp.Or(sinceErr, untilErr); err != nil {
 		return nil, err
 	}
+
 	q, err := s.stats.periodQuery(since, until, stats.MaxPeriodPoints)
 	if err != nil {
 		return nil, err
 	}
+
 	v := s.view()
 	service := r.URL.Query().Get("service")
 	project := r.URL.Query().Get("project")
+
 	var names []string
 	for _, sv := range v.Services {
 		if (service == "" || sv.Name == service) && (project == "" || sv.Spec.Project == project) {
@@ -69,11 +72,13 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 		}
 	}
 	q.Totals, q.Services = true, strings.Join(names, " ")
+
 	if _, exists := v.Project(project); project != "" && !exists && len(names) == 0 {
 		return nil, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchProject, project)
 	} else if service != "" && len(names) == 0 {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
 	}
+
 	nodes := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool { return n.Joined/1000 >= q.End() })
 	reports, missing := s.stats.collect(r.Context(), nodes, q)
 	end := min(q.End(), s.stats.lastSecond())
@@ -85,12 +90,14 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 	for _, name := range names {
 		out.Services = append(out.Services, ServiceStats{name, totalFigures(name, reports...)})
 	}
+
 	for _, report := range reports {
 		if s.scope == nil { // the figures of a machine include other projects
 			out.Nodes = append(out.Nodes,
 				NodeStats{ID: report.Node, Figures: totalFigures("", report), Capacity: usageOf(report.Capacity)})
 		}
 	}
+
 	return out, nil
 }
 

@@ -70,10 +70,12 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 	if err != nil {
 		return nil, err
 	}
+
 	v, service := s.view(), r.URL.Query().Get("service")
 	if _, ok := v.Service(service); !ok && service != "" {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
 	}
+
 	end, seconds := s.stats.lastSecond(), int64(window/time.Second)
 	reports, missing := s.stats.collect(r.Context(), v.Nodes, stats.Query{Current: true, From: end - seconds, Step: seconds})
 	out := mergeCurrent(v, reports)
@@ -83,6 +85,7 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 	out.At = time.Unix(end, 0).UTC()
 	out.WindowMS = window.Milliseconds()
 	out.Missing = missing
+
 	filter := filterOf(r, v)
 	hides := func(name string) bool { return filter.hidden[name] || (service != "" && name != service) }
 	out.Services = slices.DeleteFunc(out.Services, func(s ServiceStats) bool { return hides(s.Name) })
@@ -95,15 +98,18 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 	if err != nil {
 		return nil, err
 	}
+
 	until, err := queryTime(r, "until")
 	if err != nil {
 		return nil, err
 	}
+
 	v := s.view()
 	service := r.URL.Query().Get("service")
 	id := r.URL.Query().Get("node")
 	nodes := v.Nodes
 	detail := withReplicas
+
 	_, exists := v.Service(service)
 	switch {
 	case service != "" && id != "":
@@ -118,6 +124,7 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 		nodes = []fsm.Node{node}
 		detail = withoutReplicas
 	}
+
 	q := stats.HistoryQuery(service, s.stats.lastSecond(), span)
 	if !until.IsZero() {
 		if q, err = s.stats.periodQuery(until.Add(-span), until, stats.MaxPoints); err != nil {
@@ -125,6 +132,7 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 		}
 		q.Service = service
 	}
+
 	reports, missing := s.stats.collect(r.Context(), nodes, q)
 	return StatsHistory{StepMS: q.Step * 1000, Points: mergeHistory(q, reports, detail), Missing: missing}, nil
 }
@@ -159,6 +167,7 @@ func (c *statsCollector) collect(ctx context.Context, nodes []fsm.Node, q stats.
 		wg.Go(func() { results[i], errs[i] = c.queryNode(ctx, n, q) })
 	}
 	wg.Wait()
+
 	missing = []MissingNode{}
 	for i, n := range nodes {
 		if errs[i] != nil {
@@ -170,6 +179,7 @@ func (c *statsCollector) collect(ctx context.Context, nodes []fsm.Node, q stats.
 			missing = append(missing, MissingNode{n.ID, "some of its files are damaged; the rest is included"})
 		}
 	}
+
 	return reports, missing
 }
 
@@ -181,16 +191,20 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	if n.Status == fsm.NodeDead {
 		return r, errors.New("it is dead")
 	}
+
 	peer, err := c.Peer(n.ID)
 	if err != nil {
 		return r, err
 	}
+
 	timeout := c.timeoutFor(n.ID)
 	if !q.Current && q.Step >= 60 {
 		timeout *= statsFileFactor
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	err = peer.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
 	c.recordResult(n.ID, err)
 	switch {
@@ -201,6 +215,7 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	case err == nil && r.Node != n.ID:
 		return r, fmt.Errorf("node %q responded at its address", r.Node)
 	}
+
 	return r, err
 }
 

@@ -26,6 +26,7 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 	for _, r := range reports {
 		u.To = max(u.To, r.SupportedLevel())
 	}
+
 	for _, n := range v.Nodes {
 		r, responded := reports[n.ID]
 		switch {
@@ -41,6 +42,7 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 				n.ID, n.Status, n.ID))
 		}
 	}
+
 	return u
 }
 

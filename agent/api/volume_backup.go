@@ -110,6 +110,7 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 		r, _ := v.Volume(key)
 		p.Copy, p.SameDisk = b.Standby, v.SameLocation(b.Standby.Node, r.Node)
 	}
+
 	standby, _ := v.Node(p.Copy.Node)
 	switch obstacle := standbyObstacle(v, key); {
 	case p.Copy.ID != 0 && v.BackupRepository == nil:
@@ -142,6 +143,7 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 	default:
 		p.Pending = "waiting for a node to copy to, or for other copies to finish"
 	}
+
 	return p
 }
 

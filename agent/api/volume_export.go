@@ -50,20 +50,24 @@ func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeD
 func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, contentType string, write func(io.Writer) error) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Trailer", errorTrailer)
+
 	out := &trackingWriter{ResponseWriter: w}
 	err := write(out)
 	if err == nil {
 		return
 	}
+
 	if !out.started {
 		w.Header().Del("Trailer")
 		writeError(w, err)
 		return
 	}
+
 	s.log.Warn("volume export failed", "volume", key, "reason", err)
 	if r.Header.Get("TE") != "trailers" {
 		panic(http.ErrAbortHandler)
 	}
+
 	e, _ := toAPIError(err)
 	e.Message = e.Message[:min(len(e.Message), maxTrailerMessage)]
 	text, _ := json.Marshal(e) // two strings always encode
@@ -76,13 +80,16 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 	if err := plan.CheckVolumeName(key); err != nil {
 		return err
 	}
+
 	d.proposer.CatchUp(ctx)
 	changes, unsubscribe := d.state.Subscribe()
 	defer unsubscribe()
+
 	guard := exportGuard{disk: d, key: key, live: live, start: d.state.View(), oneOffs: d.OneOffs(key)}
 	if err := guard.checkStart(ctx); err != nil {
 		return err
 	}
+
 	copying, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
@@ -97,6 +104,7 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 			}
 		}
 	})
+
 	out := &withholdingWriter{w: w}
 	err := d.Export(copying, out, d.Store.Path(key))
 	interrupted := context.Cause(copying)
@@ -108,12 +116,14 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 	case err != nil:
 		return fmt.Errorf("export volume %s: %w", key, err)
 	}
+
 	if err := guard.checkContainers(ctx); err != nil {
 		return err
 	}
 	if err := guard.checkUnchanged(); err != nil {
 		return err
 	}
+
 	_, err = w.Write(out.tail)
 	return err
 }

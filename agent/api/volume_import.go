@@ -29,6 +29,7 @@ var importName = regexp.MustCompile(`^import-[A-Z2-7]{1,64}$`)
 func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 	body, done := uploadBody(w, r)
 	defer done()
+
 	query := r.URL.Query()
 	key, dry := r.PathValue("key"), query.Get("dry") == "1"
 	options, err := parseImportOptions(query)
@@ -36,6 +37,7 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	v, err := s.volumeView(r.Context(), key, options.Node)
 	var p ImportPlan
 	if err == nil {
@@ -50,13 +52,16 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 		reply(w, p, err)
 		return
 	}
+
 	c := fsm.ImportVolume{Key: key, Node: p.Node, Epoch: p.Epoch, Incoming: "import-" + rand.Text(), By: s.callerName(r)}
 	c.TakeOver = options.TakeOver
+
 	if err := s.diskOf(c.Node).stage(r.Context(), c.Incoming, key, body); err != nil {
 		s.discardImport(r.Context(), c)
 		writeError(w, err)
 		return
 	}
+
 	options.Node = p.Node
 	reply(w, p, s.commitImport(r.Context(), c, options))
 }
@@ -80,6 +85,7 @@ func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options I
 		s.discardImport(ctx, c)
 		return err
 	}
+
 	uncertain := false
 	err := retryFor(ctx, importCommitTimeout, idempotent, func(ctx context.Context, _ bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
@@ -94,6 +100,7 @@ func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options I
 	case !uncertain:
 		s.discardImport(ctx, c)
 	}
+
 	return err
 }
 
@@ -123,6 +130,7 @@ func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.R
 	if err := errors.Join(checkImportName(incoming), plan.CheckVolumeName(key)); err != nil {
 		return err
 	}
+
 	checkUnused := func() error {
 		if err := d.InUse(ctx, key); err != nil {
 			return fmt.Errorf("%w: import again later", err)
@@ -132,6 +140,7 @@ func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.R
 	if err := checkUnused(); err != nil {
 		return err
 	}
+
 	if err := d.Store.Stage(incoming); err != nil {
 		return fmt.Errorf("import volume %s: %w", key, err)
 	}
@@ -141,6 +150,7 @@ func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.R
 	if err := d.Store.Sync(incoming); err != nil {
 		return fmt.Errorf("import volume %s: %w", key, err)
 	}
+
 	return checkUnused()
 }
 

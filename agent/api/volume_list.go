@@ -39,12 +39,14 @@ func (s *Server) listVolumes(w http.ResponseWriter, r *http.Request) {
 func (s *Server) addSizes(ctx context.Context, v *fsm.State, list []VolumeInfo) {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout+measureSlack)
 	defer cancel()
+
 	byNode := map[string][]*VolumeInfo{}
 	for i := range list {
 		if node := plan.LiveNodeAt(v, list[i].Node); node != "" && list[i].Status != VolumeMissing {
 			byNode[node] = append(byNode[node], &list[i])
 		}
 	}
+
 	var wg sync.WaitGroup
 	for node, lines := range byNode {
 		wg.Go(func() {
@@ -52,10 +54,12 @@ func (s *Server) addSizes(ctx context.Context, v *fsm.State, list []VolumeInfo) 
 			for _, line := range lines {
 				keys = append(keys, line.Name)
 			}
+
 			sizes, err := s.diskOf(node).measure(ctx, keys)
 			if err != nil {
 				s.log.Debug("failed to measure volumes", "node", node, "reason", err)
 			}
+
 			for _, line := range lines {
 				if size, known := sizes[line.Name]; known {
 					line.Size = &size
@@ -69,14 +73,17 @@ func (s *Server) addSizes(ctx context.Context, v *fsm.State, list []VolumeInfo) 
 func (d localDisk) measure(ctx context.Context, keys []string) (map[string]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var g errgroup.Group
 	g.SetLimit(maxMeasuring)
+
 	sizes := map[string]int64{}
 	for _, key := range keys {
 		if plan.CheckVolumeName(key) != nil {
 			continue
 		}
+
 		g.Go(func() error {
 			if size, _, err := d.Usage(ctx, d.Store.Path(key)); err == nil {
 				mu.Lock()
@@ -86,6 +93,7 @@ func (d localDisk) measure(ctx context.Context, keys []string) (map[string]int64
 			return nil
 		})
 	}
+
 	return sizes, g.Wait()
 }
 
@@ -95,12 +103,14 @@ func addProtection(v *fsm.State, list []VolumeInfo, now int64) {
 		if !list[i].Recorded {
 			continue
 		}
+
 		key := v.BackupKey(list[i].Name)
 		for _, stage := range v.BackupStages(key, now) {
 			info := &BackupStageInfo{Overdue: stage.Overdue, Failure: stage.Failure.Reason}
 			if stage.Last != 0 {
 				info.AgeSeconds = new(max(0, now-stage.Last) / 1000)
 			}
+
 			switch p := &list[i].Protection; stage.Name {
 			case fsm.StageCopy:
 				r, _ := v.BackupRecord(key)

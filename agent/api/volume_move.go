@@ -31,11 +31,13 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, mode moveMod
 		writeError(w, err)
 		return
 	}
+
 	key := r.PathValue("key")
 	if _, err := s.volumeView(r.Context(), key, req.To); err != nil {
 		writeError(w, err)
 		return
 	}
+
 	var p MovePlan
 	reply(w, &p, s.retryIfStale(r.Context(), func() (err error) {
 		v := s.view()
@@ -47,6 +49,7 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, mode moveMod
 		if req.Epoch != nil && *req.Epoch != p.Volume.Epoch {
 			return fmt.Errorf("%w: volume %s is now on %q", fsm.ErrStale, key, p.Volume.Node)
 		}
+
 		// Only a move with its data is retried after an unknown outcome. The repeat is recognized,
 		// though it starts again if the first has failed meanwhile.
 		if mode == abandonData {

@@ -50,6 +50,7 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 		send, err = s.backend.VolumePeer.OpenCopy(r.Context(), s.identify(r).Node,
 			CopyRequest{q.Get("key"), uint64(move), q.Get("final") == "1", q.Get("arch")})
 	}
+
 	var conn net.Conn
 	if err == nil {
 		// The target sends nothing before it has the 101, so the server has buffered nothing.
@@ -60,6 +61,7 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
+
 	if switchProtocols(conn, copyProtocol) == nil {
 		send(r.Context(), conn)
 	}

@@ -85,10 +85,12 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 	if err != nil {
 		return RestorePlan{}, err
 	}
+
 	from, warnings, err := s.chooseSource(ctx, v, key, req.From)
 	if err != nil {
 		return RestorePlan{}, err
 	}
+
 	p, err := plan.Restore(s.view(), from, req.As, req.Node) // the repository may have been slow
 	p.Now, p.Warnings = s.backend.Restores.Now(), slices.Concat([]string{}, warnings, p.Warnings)
 	if err == nil {
@@ -100,12 +102,14 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 	if req.Confirmed != nil && !plan.SameEffect(p, *req.Confirmed) {
 		return p, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
 	}
+
 	p.Request = rand.Text()
 	begin := fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by}
 	err = s.commitCommand(ctx, idempotent, begin)
 	if errors.Is(err, ErrUnknown) || errors.Is(err, context.DeadlineExceeded) { // a second restore would drop the writes since the first
 		err = fmt.Errorf("%w: the restore of %s may have begun, and then continues; check 'orchctl events' before you repeat it", ErrUnknown, key)
 	}
+
 	return p, err
 }
 
@@ -141,6 +145,7 @@ func (s *Server) sendSource(w http.ResponseWriter, r *http.Request, paths []stri
 		writeError(w, err)
 		return
 	}
+
 	from, warnings, err := s.chooseSource(r.Context(), v, key, r.URL.Query().Get("from"))
 	switch {
 	case err != nil:
@@ -174,6 +179,7 @@ func (s *Server) sendStandbyArchive(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error {
 		if len(paths) > 0 {
 			return s.backend.Restores.WriteFiles(r.Context(), fsm.RestoreSource{Key: key, Copy: uint64(id), Node: s.backend.Volumes.Node}, paths, w)
@@ -227,6 +233,7 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 	if standby.Copy != 0 {
 		unreadable = standby.Describe() + " is missing, or that node is down"
 	}
+
 	switch {
 	case readable && id == FromStandby:
 		return standby, nil, nil
@@ -247,9 +254,11 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 			err = replicated
 		}
 	}
+
 	if id == "" && standby.Copy != 0 {
 		warnings = append(warnings, unreadable)
 	}
+
 	return from, warnings, err
 }
 

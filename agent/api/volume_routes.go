@@ -96,10 +96,12 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	list := slices.DeleteFunc(plan.VolumeList(v), func(i VolumeInfo) bool {
 		selected := i.Matches(c.Key) && (c.Node == "" || v.SameLocation(i.Node, c.Node))
 		return !selected
 	})
+
 	if r.URL.Query().Get("dry") == "1" {
 		s.addSizes(r.Context(), v, list)
 		writeJSON(w, http.StatusOK, list)

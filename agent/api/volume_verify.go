@@ -35,10 +35,12 @@ func verifications(v *fsm.State, name string) ([]VerificationInfo, error) {
 	if err := plan.CheckVolumeName(name); err != nil {
 		return nil, err
 	}
+
 	matches := func(key string) bool { return key == name || strings.HasPrefix(key, name+".") }
 	if !slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool { return matches(r.Key) }) {
 		return nil, fmt.Errorf("%w: %q; 'orchctl volume ls' lists the volumes, and only those of scope cluster or replica have backups", fsm.ErrNoSuchVolume, name)
 	}
+
 	sv, _, declared := v.BackupOwner(name)
 	if !declared {
 		return nil, fmt.Errorf("%w: volume %s has no backup: add 'backup: {}' to it", ErrBadRequest, name)
@@ -47,12 +49,14 @@ func verifications(v *fsm.State, name string) ([]VerificationInfo, error) {
 		return nil, fmt.Errorf("%w: volume %s has no backup.verify: add a command that checks the restored data to "+
 			"the spec of its service, or run 'orchctl upgrade --finish'", ErrBadRequest, name)
 	}
+
 	var list []VerificationInfo
 	for _, key := range v.BackupKeys() {
 		if matches(key) || key == v.BackupKey(name) {
 			list = append(list, verificationOf(v, key))
 		}
 	}
+
 	return list, nil
 }
 
@@ -81,10 +85,12 @@ func verificationOf(v *fsm.State, key string) VerificationInfo {
 	case read.Requested || read.Run.Requested || read.Ended != 0: // not if the first backup came after the request
 		info = readBackInfo(read)
 	}
+
 	info.Volume, info.Index = key, v.Applied
 	if v.AtLevel() >= fsm.IntegrityLevel {
 		info.addStandbyCheck(v, r)
 	}
+
 	return info
 }
 

@@ -18,6 +18,7 @@ func WriteFile(path string, content []byte) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(content)
 	if err == nil {
 		err = f.Sync()
@@ -28,13 +29,16 @@ func WriteFile(path string, content []byte) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
+
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
+
 	if err := d.Sync(); !errors.Is(err, syscall.EINVAL) { // some network file systems cannot sync a directory
 		return err
 	}
+
 	return nil
 }

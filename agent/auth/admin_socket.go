@@ -23,11 +23,13 @@ func WithSocketUser(ctx context.Context, c net.Conn) context.Context {
 	if !ok {
 		return ctx
 	}
+
 	name := "unknown user"
 	raw, err := u.SyscallConn()
 	if err != nil {
 		return ctx
 	}
+
 	raw.Control(func(fd uintptr) {
 		cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 		if err != nil {
@@ -38,6 +40,7 @@ func WithSocketUser(ctx context.Context, c net.Conn) context.Context {
 			name = account.Username
 		}
 	})
+
 	return context.WithValue(ctx, socketUserKey{}, name)
 }
 
@@ -47,6 +50,7 @@ func ListenSocket(path, group string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
+
 	c, err := net.Dial("unix", path)
 	switch {
 	case err == nil:
@@ -57,15 +61,18 @@ func ListenSocket(path, group string) (net.Listener, error) {
 			return nil, fmt.Errorf("--socket: %w", err)
 		}
 	}
+
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
+
 	// Until the chmod, the umask keeps other users out: connecting needs write permission.
 	if err := cmp.Or(os.Chmod(path, 0o600), grantGroupAccess(path, group)); err != nil {
 		l.Close()
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
+
 	return l, nil
 }
 

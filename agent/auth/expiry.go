@@ -21,17 +21,20 @@ func (m *Manager) Impairments(v *fsm.State, now time.Time) (out []api.Impairment
 	if own == nil {
 		return nil
 	}
+
 	if _, since, syncErr := m.SyncStatus(); syncErr != nil {
 		out = append(out, api.Impairment{What: "keys", Reason: syncErr.Error(), Since: since,
 			Meaning: fmt.Sprintf("this node keeps its current keys, and its certificate expires at %s; see docs/troubleshooting.md, 'Expired certificate'",
 				own.Cert.NotAfter.Format(time.RFC3339))})
 	}
+
 	if left := own.Cert.NotAfter.Sub(now); left < certificateWarningPeriod {
 		out = append(out, api.Impairment{What: "certificate",
 			Reason:  fmt.Sprintf("it expires at %s", own.Cert.NotAfter.Format(time.RFC3339)),
 			Since:   own.Cert.NotAfter.Add(-certificateWarningPeriod),
 			Meaning: "after that the other nodes reject this one; it is renewed automatically once this node has caught up: see docs/troubleshooting.md, 'Expired certificate'"})
 	}
+
 	cas, err := Authorities(v)
 	for i, ca := range cas {
 		if err == nil && v.Trust.Authorities[i].Digest == v.Trust.Signer && ca.NotAfter.Sub(now) < caWarningPeriod {
@@ -40,5 +43,6 @@ func (m *Manager) Impairments(v *fsm.State, now time.Time) (out []api.Impairment
 				Meaning: "run 'orchctl ca rotate' to replace it without downtime"})
 		}
 	}
+
 	return out
 }

@@ -45,10 +45,12 @@ func (m *Manager) Identify(r *http.Request) api.Identity {
 		name, _ := r.Context().Value(socketUserKey{}).(string)
 		return api.Identity{Name: name + " on " + m.id, Role: fsm.RoleAdmin}
 	}
+
 	peer, ok := pki.PeerOf(r.TLS)
 	if !ok || peer.Anonymous() {
 		return api.Identity{Key: peer.Key}
 	}
+
 	refused := func(err error) api.Identity { return api.Identity{Name: peer.String(), Key: peer.Key, Refused: err} }
 	if err := m.live.Reverify(r.TLS); err != nil {
 		return refused(fmt.Errorf("%w: %w", api.ErrForbidden, err))
@@ -56,14 +58,17 @@ func (m *Manager) Identify(r *http.Request) api.Identity {
 	if err := m.CheckRevoked(peer); err != nil {
 		return refused(err)
 	}
+
 	out := api.Identity{Name: peer.String(), Key: peer.Key, Node: peer.Node}
 	if peer.Node != "" {
 		if err := m.checkKnownNode(peer); err != nil {
 			return refused(err)
 		}
 	}
+
 	if p, ok := m.state().Trust.User(peer.Person); ok {
 		out.Role, out.Projects = p.Role, p.Projects
 	}
+
 	return out
 }

@@ -59,6 +59,7 @@ func (m *Manager) Load(member datadir.Identity) error {
 		return fmt.Errorf("%w: the keys in %s are incomplete: %w; restore them from a backup of this node, or run 'orchctl node rm %s' on another node, move the directory away and join again",
 			datadir.ErrUnusable, m.dir.Path, err, member.NodeID)
 	}
+
 	c, err := m.dir.Credentials(member.ClusterID)
 	if err != nil {
 		return hint(err)
@@ -66,14 +67,17 @@ func (m *Manager) Load(member datadir.Identity) error {
 	if id, err := c.Identity(); err != nil || id.Node != member.NodeID || id.Cluster != member.ClusterID {
 		return hint(fmt.Errorf("%s belongs to %s in cluster %s", datadir.CertFile, id, id.Cluster))
 	}
+
 	key, err := m.dir.ClusterKey(false)
 	if err != nil {
 		return hint(err)
 	}
+
 	gossip, err := m.dir.GossipKeys()
 	if err != nil {
 		return hint(err)
 	}
+
 	m.SetCredentials(c, key, gossip)
 	return nil
 }
@@ -139,6 +143,7 @@ func (m *Manager) CheckRevoked(peer pki.Identity) error {
 		}
 		return nil
 	}
+
 	r, revoked := v.Trust.Revocation(peer.Key)
 	n, ok := v.Node(peer.Node)
 	switch {
@@ -151,6 +156,7 @@ func (m *Manager) CheckRevoked(peer pki.Identity) error {
 		return fmt.Errorf("%w: node %s was removed from this cluster and its key was revoked: it can join again with an empty data directory",
 			api.ErrRemoved, peer.Node)
 	}
+
 	return nil
 }
 

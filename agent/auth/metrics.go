@@ -19,6 +19,7 @@ func (m *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 			return 0
 		})
 	}
+
 	all := []prometheus.Collector{
 		gauge("certificate_end_seconds", "Expiry of this node's certificate, in Unix time. It is renewed a month earlier.",
 			func(c *pki.Credentials) time.Time { return c.Cert.NotAfter }),
@@ -39,16 +40,19 @@ func (m *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 			return 0
 		}),
 	}
+
 	remove = func() {
 		for _, c := range all {
 			r.Unregister(c)
 		}
 	}
+
 	for _, c := range all {
 		if err := r.Register(c); err != nil {
 			remove()
 			return nil, err
 		}
 	}
+
 	return remove, nil
 }

@@ -93,6 +93,7 @@ func (r *Rejections) countJoin(from string) (finish func(error), wait time.Durat
 	for len(r.order) > 0 && now.Sub(r.joins[r.order[0]].began) >= joinWindow {
 		r.forgetOldest()
 	}
+
 	j := r.joins[client]
 	if j == nil {
 		if len(r.order) >= maxAddresses {
@@ -101,6 +102,7 @@ func (r *Rejections) countJoin(from string) (finish func(error), wait time.Durat
 		j = &joinAttempts{began: now}
 		r.joins[client], r.order = j, append(r.order, client)
 	}
+
 	switch {
 	case j.failed >= maxFailedJoins:
 		wait = max(j.began.Add(joinWindow).Sub(now).Round(time.Second), time.Second)
@@ -110,10 +112,12 @@ func (r *Rejections) countJoin(from string) (finish func(error), wait time.Durat
 		j.inProgress++
 	}
 	r.mu.Unlock()
+
 	if wait > 0 {
 		r.logRejection("api", from, api.ErrTooMany)
 		return nil, wait, tooConcurrent
 	}
+
 	return func(err error) {
 		callersFault := err != nil
 		for _, other := range [...]error{api.ErrNoLeader, api.ErrUnknown, api.ErrNotMember, api.ErrUnreachable, context.DeadlineExceeded, context.Canceled} {
@@ -122,8 +126,10 @@ func (r *Rejections) countJoin(from string) (finish func(error), wait time.Durat
 		if callersFault {
 			r.logRejection("api", from, err)
 		}
+
 		r.mu.Lock()
 		defer r.mu.Unlock()
+
 		j.inProgress--
 		if callersFault {
 			j.failed++

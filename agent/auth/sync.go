@@ -16,8 +16,10 @@ import (
 func (m *Manager) Run(ctx context.Context, subscribe func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
 	changed, unsubscribe := subscribe()
 	defer unsubscribe()
+
 	due := time.NewTimer(0)
 	defer due.Stop()
+
 	var closePublic <-chan time.Time
 	for {
 		if m.state().PublicAPI.Enabled {
@@ -26,12 +28,15 @@ func (m *Manager) Run(ctx context.Context, subscribe func() (<-chan struct{}, fu
 		} else if m.wasPublic.Load() && closePublic == nil {
 			closePublic = time.After(publicCloseDelay)
 		}
+
 		before := m.live.Get()
 		m.closeRevokedConns()
 		m.syncKeys(time.Now(), setGossip)
+
 		if m.live.Get() != before { // a CA may have been dropped
 			m.closeRevokedConns()
 		}
+
 		due.Reset(m.nextCheckIn(time.Now()))
 		select {
 		case <-ctx.Done():
@@ -77,12 +82,15 @@ func (m *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
 	if c := m.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || isOutdatedState(v, c) {
 		return
 	}
+
 	err := m.syncCertificate(v, now)
 	if err == nil {
 		err = m.syncGossipKeys(v, setGossip)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if err == nil {
 		m.syncedIndex = v.Trust.Index
 	}
@@ -93,6 +101,7 @@ func (m *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
 	case err == nil && m.syncErr != nil:
 		m.log.Info("this node's keys are up to date again")
 	}
+
 	m.syncErr = err
 }
 
@@ -120,25 +129,30 @@ func (m *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	sameCAs := slices.EqualFunc(cas, c.CAs, (*x509.Certificate).Equal)
 	certCurrent := c.Issuer() == v.Trust.Signer && !pki.RenewalDue(c.Cert, m.jitter, now)
 	if sameCAs && certCurrent && !m.unsaved {
 		return nil
 	}
+
 	next := pki.Credentials{Cluster: c.Cluster, Key: c.Key, Cert: c.Cert, CAs: cas}
 	if self, ok := v.Node(m.id); !certCurrent && ok && self.Status != fsm.NodeLeft {
 		if next.Cert, err = m.Sign(v, pki.Identity{Cluster: c.Cluster, Node: m.id}, c.Key.Public(), pki.NodeCertLifetime); err != nil {
 			return fmt.Errorf("renew the certificate: %w", err)
 		}
 	}
+
 	complete, err := next.Complete()
 	if err != nil {
 		return err
 	}
+
 	m.live.Set(complete) // before saving, so that a full disk does not keep a dropped CA trusted
 	if !certCurrent {
 		m.log.Info("certificate renewed", "until", complete.Cert.NotAfter)
 	}
+
 	err = m.dir.SaveCredentials(complete)
 	m.unsaved = err != nil
 	return err

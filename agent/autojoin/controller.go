@@ -138,6 +138,7 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 	if err != nil {
 		return observation{}, err
 	}
+
 	obs := observation{NodeStatus: local, record: c.record, startedAt: startedAt}
 	if obs.Cluster == "" || !obs.ownsRecord() || time.Since(c.recordReadAt) >= recordReadInterval {
 		if c.record, err = Newest(ctx, c.store, c.record.Number); err != nil {
@@ -146,14 +147,17 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 		}
 		c.recordReadAt, obs.record = time.Now(), c.record
 	}
+
 	progress := progressKey{obs.Cluster, obs.Leader != "", obs.Votes, obs.record.Number, obs.record.Cluster, obs.record.rank()}
 	if progress != c.progress || c.progressAt.IsZero() {
 		c.progress, c.progressAt = progress, time.Now()
 	}
 	obs.unchangedFor = time.Since(c.progressAt)
+
 	if obs.Cluster != "" && obs.record.Cluster != "" && !obs.ownsRecord() && obs.rank() < rankEstablished {
 		obs.reachable = c.anyNodeResponds(ctx, obs.record)
 	}
+
 	return obs, nil
 }
 
@@ -192,6 +196,7 @@ func (c *Controller) execute(ctx context.Context, next action, obs observation) 
 	case actionNeedOperator:
 		return false, errNeedsOperator
 	}
+
 	return false, nil
 }
 

@@ -26,30 +26,36 @@ func (c *Controller) currentRecord(ctx context.Context, obs observation) (Record
 	if err != nil {
 		return record, err
 	}
+
 	if invitation.Token == record.Token {
 		invitation.Renew = record.Renew
 	} else {
 		invitation.Renew = renewalTime(invitation)
 	}
+
 	if now := time.Now(); invitation.Uses < 1 || !now.Before(invitation.Renew) {
 		if invitation, err = c.orchd.Invite(ctx, true); err != nil {
 			return record, err
 		}
 		invitation.Renew = renewalTime(invitation)
 	}
+
 	if !obs.ownsRecord() {
 		record.Maker, record.Restores = obs.Node, 0
 	}
+
 	record.Cluster = obs.Cluster
 	record.Nodes = nil
 	record.Votes = obs.Votes
 	record.Invitation = invitation
 	record.Settled = obs.isEstablished(c.cfg.Patience)
+
 	for _, p := range obs.Nodes {
 		if !p.Dead {
 			record.Nodes = append(record.Nodes, p)
 		}
 	}
+
 	return record, nil
 }
 
@@ -106,8 +112,10 @@ func (c *Controller) removeTerminated(ctx context.Context, self string, ids []st
 	if terminated, known := gone[self]; !known || terminated {
 		return errors.New("the cloud does not know this instance, so its reports on other instances cannot be trusted; check the region, and that the node's ID is its instance ID")
 	}
+
 	before := c.dead.unknownSince
 	c.dead.unknownSince = map[string]time.Time{}
+
 	var errs []error
 	for _, id := range ids {
 		terminated, known := gone[id]
@@ -119,10 +127,12 @@ func (c *Controller) removeTerminated(ctx context.Context, self string, ids []st
 			c.dead.unknownSince[id] = since
 			terminated = time.Since(since) >= unknownInstanceTimeout
 		}
+
 		if terminated {
 			c.cfg.Logger.Info("removing node whose instance was terminated", "member", id)
 			errs = append(errs, c.orchd.Remove(ctx, id))
 		}
 	}
+
 	return errors.Join(errs...)
 }

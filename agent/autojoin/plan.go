@@ -89,6 +89,7 @@ func plan(obs observation, timeout time.Duration) (action, string) {
 	if obs.Cluster == "" {
 		return planWithoutCluster(obs, obs.unchangedFor >= timeout)
 	}
+
 	ownRank, recordRank := obs.rank(), obs.record.rank()
 	switch {
 	case obs.Leader == "" && ownRank < rankEstablished && obs.unchangedFor >= timeout:
@@ -110,6 +111,7 @@ func plan(obs observation, timeout time.Duration) (action, string) {
 	case obs.reachable:
 		return actionAbandon, fmt.Sprintf("abandoning this cluster, which has no data to lose, to join cluster %s", obs.record.Cluster)
 	}
+
 	return actionWait, fmt.Sprintf("waiting: auto-join record %d names cluster %s, but none of its nodes responds",
 		obs.record.Number, obs.record.Cluster)
 }

@@ -57,10 +57,12 @@ func (a *Addresses) Point(ctx context.Context, instanceIDs []string) (changed bo
 	if err != nil || !slices.ContainsFunc(list, func(x elasticIP) bool { return !slices.Contains(instanceIDs, x.Instance) }) {
 		return false, err
 	}
+
 	secondaries, err := a.instances.SecondaryAddresses(ctx, instanceIDs)
 	if err != nil {
 		return false, err
 	}
+
 	moves, err := planMoves(list, secondaries, instanceIDs)
 	for _, m := range moves {
 		var response struct{}
@@ -73,8 +75,10 @@ func (a *Addresses) Point(ctx context.Context, instanceIDs []string) (changed bo
 		}, &response); merr != nil {
 			return changed, fmt.Errorf("associate %s with %s: %w", m.address.Public, m.to.Instance, merr)
 		}
+
 		changed = true
 	}
+
 	return changed, err
 }
 
@@ -89,12 +93,15 @@ type addressMove struct {
 func planMoves(list []elasticIP, secondaries []SecondaryAddress, instanceIDs []string) (moves []addressMove, err error) {
 	list, secondaries = slices.Clone(list), slices.Clone(secondaries)
 	slices.SortFunc(list, func(a, b elasticIP) int { return cmp.Compare(a.ID, b.ID) })
+
 	slices.SortFunc(secondaries, func(a, b SecondaryAddress) int {
 		return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.Private, b.Private))
 	})
+
 	secondaries = slices.DeleteFunc(secondaries, func(s SecondaryAddress) bool {
 		return slices.ContainsFunc(list, func(x elasticIP) bool { return x.Private == s.Private })
 	})
+
 	var unplaced []string
 	for _, x := range list {
 		switch {
@@ -105,9 +112,11 @@ func planMoves(list []elasticIP, secondaries []SecondaryAddress, instanceIDs []s
 			moves, secondaries = append(moves, addressMove{x, secondaries[0]}), secondaries[1:]
 		}
 	}
+
 	if len(unplaced) > 0 && len(instanceIDs) >= len(list) { // with fewer instances than addresses, leftovers are expected
 		err = fmt.Errorf("no instance that serves requests has a free secondary private address for %s", strings.Join(unplaced, " and "))
 	}
+
 	return moves, err
 }
 
@@ -135,11 +144,13 @@ func (c *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secon
 			} `xml:"networkInterfaceSet>item"`
 		} `xml:"reservationSet>item>instancesSet>item"`
 	}
+
 	if q, valid := describeInstancesQuery(ids); valid == 0 {
 		return nil, nil
 	} else if err := c.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
+
 	for _, i := range response.Instances {
 		for _, n := range i.Interfaces {
 			secondary := SecondaryAddress{Instance: i.ID, Interface: n.ID}
@@ -148,6 +159,7 @@ func (c *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secon
 					secondary.Primary = a.Private
 				}
 			}
+
 			for _, a := range n.Addresses {
 				if !a.Primary {
 					secondary.Private = a.Private
@@ -156,5 +168,6 @@ func (c *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secon
 			}
 		}
 	}
+
 	return secondaries, nil
 }

@@ -37,10 +37,12 @@ func OpenInstances(ctx context.Context, region string) (*Instances, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load AWS configuration: %w", err)
 	}
+
 	x := &Instances{cfg: cfg, endpoint: "https://ec2." + region + ".amazonaws.com/", http: &http.Client{Timeout: requestTimeout}}
 	if cfg.BaseEndpoint != nil {
 		x.endpoint = *cfg.BaseEndpoint
 	}
+
 	for _, source := range cfg.ConfigSources { // as the SDK's clients do
 		if s, ok := source.(interface {
 			GetServiceBaseEndpoint(context.Context, string) (string, bool, error)
@@ -51,6 +53,7 @@ func OpenInstances(ctx context.Context, region string) (*Instances, error) {
 			}
 		}
 	}
+
 	return x, nil
 }
 
@@ -75,10 +78,12 @@ func (c *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, er
 			gone[id] = false
 		}
 	}
+
 	q, valid := describeInstancesQuery(ids)
 	if valid == 0 {
 		return gone, nil
 	}
+
 	var response struct {
 		Instances []struct {
 			ID    string `xml:"instanceId"`
@@ -88,9 +93,11 @@ func (c *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, er
 	if err := c.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
+
 	for _, i := range response.Instances {
 		gone[i.ID] = i.State == "terminated" || i.State == "shutting-down"
 	}
+
 	return gone, nil
 }
 
@@ -115,20 +122,24 @@ func (c *Instances) call(ctx context.Context, q url.Values, into any) error {
 	if err != nil {
 		return err
 	}
+
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
 	credentials, err := c.cfg.Credentials.Retrieve(ctx)
 	if err != nil {
 		return err
 	}
+
 	sum := sha256.Sum256(body)
 	if err := v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "ec2", c.cfg.Region, time.Now()); err != nil {
 		return err
 	}
+
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
 		return err
@@ -136,6 +147,7 @@ func (c *Instances) call(ctx context.Context, q url.Values, into any) error {
 	if resp.StatusCode != http.StatusOK {
 		return parseAPIError(resp.Status, text)
 	}
+
 	return xml.Unmarshal(text, into)
 }
 

@@ -58,15 +58,18 @@ func Write(w io.Writer, v *fsm.State, node, version string, now time.Time) (Meta
 		Index:     v.Applied,
 		TakenAt:   now.UTC().Truncate(time.Second),
 	}
+
 	meta, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return m, fmt.Errorf("write snapshot file: %w", err)
 	}
+
 	meta = append(meta, '\n')
 	var state bytes.Buffer
 	if err := fsm.WriteSnapshot(&state, v); err != nil {
 		return m, err
 	}
+
 	sums := sumLine(metaFile, meta) + sumLine(stateFile, state.Bytes())
 	t := tar.NewWriter(w)
 	for _, f := range []struct {
@@ -81,9 +84,11 @@ func Write(w io.Writer, v *fsm.State, node, version string, now time.Time) (Meta
 			return m, fmt.Errorf("write snapshot file: %w", err)
 		}
 	}
+
 	if err := t.Close(); err != nil {
 		return m, fmt.Errorf("write snapshot file: %w", err)
 	}
+
 	return m, nil
 }
 
@@ -100,9 +105,11 @@ func Read(r io.Reader) (Meta, *fsm.State, error) {
 	if want := sumLine(metaFile, files[metaFile]) + sumLine(stateFile, files[stateFile]); string(files[sumsFile]) != want {
 		return Meta{}, nil, fmt.Errorf("%w: checksum mismatch: the file is modified or corrupt; use an older snapshot", ErrArchive)
 	}
+
 	var m Meta
 	d := json.NewDecoder(bytes.NewReader(files[metaFile]))
 	d.DisallowUnknownFields()
+
 	if err := d.Decode(&m); err != nil {
 		return m, nil, fmt.Errorf("%w: %s: %w", ErrArchive, metaFile, err)
 	}
@@ -110,6 +117,7 @@ func Read(r io.Reader) (Meta, *fsm.State, error) {
 		return m, nil, fmt.Errorf("%w: unsupported format %d (expected %d); use the release that wrote it (%s)",
 			ErrArchive, m.Format, Format, m.Version)
 	}
+
 	v, err := fsm.ReadSnapshot(bytes.NewReader(files[stateFile]))
 	if err != nil {
 		return m, nil, fmt.Errorf("%w: %s: %w", ErrArchive, stateFile, err)
@@ -117,6 +125,7 @@ func Read(r io.Reader) (Meta, *fsm.State, error) {
 	if v.ClusterID != m.ClusterID || v.Applied != m.Index || v.Term != m.Term {
 		return m, nil, fmt.Errorf("%w: %s and %s describe different states", ErrArchive, metaFile, stateFile)
 	}
+
 	return m, v, nil
 }
 
@@ -131,6 +140,7 @@ func readTar(r io.Reader) (map[string][]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrArchive, err)
 		}
+
 		isKnown := h.Name == metaFile || h.Name == stateFile || h.Name == sumsFile
 		if !isKnown || files[h.Name] != nil {
 			return nil, fmt.Errorf("%w: unexpected entry %q", ErrArchive, h.Name)
@@ -139,6 +149,7 @@ func readTar(r io.Reader) (map[string][]byte, error) {
 			return nil, fmt.Errorf("%w: %s: %w", ErrArchive, h.Name, err)
 		}
 	}
+
 	var missing []string
 	for _, name := range []string{metaFile, stateFile, sumsFile} {
 		if files[name] == nil {
@@ -148,5 +159,6 @@ func readTar(r io.Reader) (map[string][]byte, error) {
 	if missing != nil {
 		return nil, fmt.Errorf("%w: missing %s", ErrArchive, strings.Join(missing, ", "))
 	}
+
 	return files, nil
 }

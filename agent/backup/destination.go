@@ -54,18 +54,22 @@ func OpenDestination(ctx context.Context, to string) (*Destination, error) {
 		}
 		return &Destination{b, to}, nil
 	}
+
 	if err := ValidateDestination(to); err != nil {
 		return nil, err
 	}
+
 	b, err := objects.OpenS3(ctx, to)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", to, err)
 	}
+
 	u, _ := url.Parse(to) // validated above
 	// A URL with both has always meant the prefix alone.
 	if dir := path.Clean("/" + u.Path)[1:]; dir != "" && u.Query().Get("prefix") == "" {
 		return &Destination{bucketDirectory{b.WithPrefix(dir + "/"), b}, to}, nil
 	}
+
 	return &Destination{b, to}, nil
 }
 
@@ -167,6 +171,7 @@ func (d *Destination) List(ctx context.Context, clusterID string, now time.Time)
 			names = append(names, o.Key)
 		}
 	}
+
 	limit := now.Add(maxClockSkew).UTC().Format(timestampLayout)
 	slices.SortFunc(names, func(a, b string) int {
 		x, y := nameTimestamp(a), nameTimestamp(b)
@@ -178,6 +183,7 @@ func (d *Destination) List(ctx context.Context, clusterID string, now time.Time)
 		}
 		return strings.Compare(x, y)
 	})
+
 	return names, nil
 }
 

@@ -47,12 +47,14 @@ func LastGood(v *fsm.State) (*fsm.State, map[string]LeftOut) {
 		if newest.Outcome == fsm.Good || newest.From == good.Number { // it is good, or a rollback to the good one
 			continue
 		}
+
 		// The command keeps the current backups and project, and takes no route from another service.
 		rollBack := fsm.RollBack{Service: sv.Name, Left: newest.Number, To: good.Number, Failed: true}
 		next, _, err := fsm.Apply(served, v.Applied, v.Term, v.Stamp, rollBack)
 		if err != nil {
 			continue // it refuses only what the conditions above exclude
 		}
+
 		served = next
 		spec := &served.Services[i].Spec
 		if spec.Public() && sv.Spec.Public() { // the proxy has enforced these since the apply
@@ -60,11 +62,13 @@ func LastGood(v *fsm.State) (*fsm.State, map[string]LeftOut) {
 			spec.BasicAuth = sv.Spec.BasicAuth
 			spec.RateLimit = sv.Spec.RateLimit
 		}
+
 		if !reflect.DeepEqual(*spec, sv.Spec) || good.ImageKey() != newest.ImageKey() { // a restart is no update
 			leftOut[sv.Name] = LeftOut{Revision: newest.Number, Image: sv.Spec.Image, Good: good.Number,
 				Failed: newest.Outcome == fsm.Failed}
 		}
 	}
+
 	for i, sv := range served.Services {
 		_, wasGood := sv.LastGood()
 		for _, name := range slices.Sorted(maps.Keys(sv.Spec.DependsOn)) {
@@ -78,5 +82,6 @@ func LastGood(v *fsm.State) (*fsm.State, map[string]LeftOut) {
 			}
 		}
 	}
+
 	return served, leftOut
 }

@@ -78,6 +78,7 @@ func NewSchedule(cfg Config, s Source) *Schedule {
 func (s *Schedule) Run(ctx context.Context) error {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
+
 	var retryAt time.Time
 	for {
 		select {
@@ -85,6 +86,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
+
 		if !s.source.Leads() {
 			s.recordResult(time.Time{}, nil)
 			retryAt = time.Time{}
@@ -93,6 +95,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 		if time.Now().Before(retryAt) {
 			continue
 		}
+
 		if err := s.writeIfDue(ctx); err != nil && ctx.Err() == nil {
 			retryAt = time.Now().Add(retryAfter)
 		}
@@ -126,15 +129,18 @@ func (s *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Ti
 	if err != nil {
 		return last, err
 	}
+
 	v, err := s.source.View(ctx)
 	if err != nil {
 		return last, err
 	}
+
 	if last.IsZero() { // first check since becoming the leader
 		if last, err = dest.Newest(ctx, v.ClusterID, time.Now()); err != nil || !s.isDue(last) {
 			return last, err
 		}
 	}
+
 	var b bytes.Buffer
 	m, err := Write(&b, v, s.cfg.Node, s.cfg.Version, time.Now())
 	if err != nil {
@@ -143,6 +149,7 @@ func (s *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Ti
 	if err := dest.Put(ctx, m.Name(), b.Bytes()); err != nil {
 		return last, err
 	}
+
 	s.cfg.Logger.Info("snapshot file written", "to", s.cfg.To, "name", m.Name(), "index", m.Index)
 	return m.TakenAt, dest.Prune(ctx, v.ClusterID, s.cfg.Keep, time.Now())
 }

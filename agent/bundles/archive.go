@@ -47,8 +47,10 @@ func Pack(source string, skip func(path string) bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var p packer
 	p.tar = tar.NewWriter(&p.archive)
+
 	err = filepath.WalkDir(resolved, func(file string, e fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(file, resolved)
 		switch {
@@ -67,9 +69,11 @@ func Pack(source string, skip func(path string) bool) ([]byte, error) {
 	if err = cmp.Or(err, p.tar.Close()); err != nil {
 		return nil, err
 	}
+
 	if p.archive.Len() > MaxSize {
 		return nil, ErrTooLarge
 	}
+
 	return p.archive.Bytes(), nil
 }
 
@@ -105,6 +109,7 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 	if err != nil {
 		return err
 	}
+
 	header := &tar.Header{Name: name, Mode: int64(info.Mode().Perm())}
 	var content io.Reader = strings.NewReader("")
 	switch info.Mode().Type() {
@@ -127,20 +132,24 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 	default:
 		return nil
 	}
+
 	// Owners differ between checkouts, so they are recorded only where they decide who can read.
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && isPrivate(header) {
 		header.Uid, header.Gid = int(stat.Uid), int(stat.Gid)
 	}
+
 	p.entries++
 	if p.entries > MaxEntries || int64(p.archive.Len())+header.Size > MaxSize {
 		return ErrTooLarge
 	}
+
 	if err := p.tar.WriteHeader(header); err != nil {
 		return err
 	}
 	if _, err := io.CopyN(p.tar, content, header.Size); err != nil {
 		return fmt.Errorf("read %s: %w", file, err)
 	}
+
 	return nil
 }
 
@@ -166,6 +175,7 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
+
 		_, duplicate := isDir[h.Name]
 		isRoot := h.Name == rootName && h.Typeflag != tar.TypeSymlink
 		isInTree := isRoot || isDir[path.Dir(h.Name)]
@@ -179,6 +189,7 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 		case len(isDir) >= MaxEntries || h.Size > MaxSize-size: // a sparse file is larger than its archive
 			return ErrTooLarge
 		}
+
 		isDir[h.Name], size = h.Typeflag == tar.TypeDir, size+h.Size
 		if err := visit(h, archive); err != nil {
 			return err
@@ -193,6 +204,7 @@ func extract(r io.Reader, dir string) error {
 		return err
 	}
 	defer root.Close()
+
 	return readEntries(r, func(h *tar.Header, content io.Reader) (err error) {
 		mode := fs.FileMode(h.Mode)
 		switch h.Typeflag {
@@ -209,6 +221,7 @@ func extract(r io.Reader, dir string) error {
 		if err != nil {
 			return err
 		}
+
 		return root.Chmod(h.Name, mode)
 	})
 }

@@ -97,17 +97,21 @@ func (s *Store) Put(digest string, r io.Reader) error {
 	if err := os.MkdirAll(s.cfg.Dir, 0o700); err != nil {
 		return err
 	}
+
 	needed := s.reserved.Add(MaxSize)
 	defer s.reserved.Add(-MaxSize)
+
 	if err := checkFreeSpace(s.cfg.Dir, needed); err != nil {
 		return err
 	}
+
 	f, err := os.CreateTemp(s.cfg.Dir, incomingPrefix)
 	if err != nil {
 		return err
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
+
 	if _, err := io.Copy(f, io.LimitReader(r, MaxSize+1)); err != nil {
 		return err
 	}
@@ -117,10 +121,12 @@ func (s *Store) Put(digest string, r io.Reader) error {
 	if err := f.Sync(); err != nil {
 		return err
 	}
+
 	s.keep(digest)
 	if err := os.Rename(f.Name(), s.path(digest)); err != nil {
 		return err
 	}
+
 	return disk.SyncDirStrict(s.cfg.Dir)
 }
 
@@ -178,6 +184,7 @@ func (s *Store) download(ctx context.Context, digest string) error {
 		if nodes[i].ID == s.cfg.Node || nodes[i].Status == fsm.NodeLeft {
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, downloadTimeout)
 		archive, err := s.cfg.Download(ctx, nodes[i].ID, digest)
 		if err == nil {
@@ -186,14 +193,17 @@ func (s *Store) download(ctx context.Context, digest string) error {
 			}
 			archive.Close()
 		}
+
 		cancel()
 		if err == nil {
 			return nil
 		}
 	}
+
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	return failure
 }
 
@@ -203,25 +213,30 @@ func (s *Store) Extract(ctx context.Context, digest, dest string) (private bool,
 	if err := s.Fetch(ctx, digest); err != nil {
 		return false, err
 	}
+
 	f, err := s.Open(digest)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
+
 	if private, err = verify(f, digest); errors.Is(err, ErrInvalid) { // the next attempt downloads it again
 		return false, errors.Join(err, os.Remove(f.Name()))
 	}
 	if _, statErr := os.Lstat(dest); err != nil || statErr == nil {
 		return private, err
 	}
+
 	staging, err := os.MkdirTemp(filepath.Dir(dest), incomingPrefix)
 	if err != nil {
 		return false, err
 	}
 	defer os.RemoveAll(staging)
+
 	if err := extract(f, staging); err != nil {
 		return false, err
 	}
+
 	return private, os.Rename(filepath.Join(staging, rootName), dest)
 }
 
@@ -263,8 +278,10 @@ func (s *Store) removeUnused(used []string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	unused := map[string]time.Time{}
 	for _, e := range entries {
 		since, known := s.unusedSince[e.Name()]
@@ -278,6 +295,7 @@ func (s *Store) removeUnused(used []string) error {
 			err = errors.Join(err, os.Remove(s.path(e.Name())))
 		}
 	}
+
 	s.unusedSince = unused
 	return err
 }

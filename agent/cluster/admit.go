@@ -39,6 +39,7 @@ func (a *Admitter) Admit(ctx context.Context, req api.AdmitRequest, key string) 
 	if err != nil {
 		return api.Admitted{}, err
 	}
+
 	req.Node.Key = key
 	if _, err := a.proposer.Propose(ctx, fsm.Admit{Node: req.Node, Token: pki.SecretDigest(req.Secret)}); err != nil {
 		return api.Admitted{}, a.explainAddrInUse(ctx, req.Node, err)
@@ -46,6 +47,7 @@ func (a *Admitter) Admit(ctx context.Context, req api.AdmitRequest, key string) 
 	if err := a.quorum.removeVoterViaLeader(ctx, req.Node.ID); err != nil {
 		return api.Admitted{}, err
 	}
+
 	var v *fsm.State
 	err = a.views.WaitFor(ctx, func(now *fsm.State) bool {
 		x, ok := now.Node(req.Node.ID)
@@ -55,6 +57,7 @@ func (a *Admitter) Admit(ctx context.Context, req api.AdmitRequest, key string) 
 	if err != nil {
 		return api.Admitted{}, fmt.Errorf("admit %s: %w", req.Node.ID, err)
 	}
+
 	a.log.Info("node admitted", "joiner", req.Node.ID, "addr", req.Node.RaftAddr)
 	return a.buildAdmission(v, req.Node.ID, public)
 }
@@ -83,10 +86,12 @@ func (a *Admitter) checkJoinRequest(req api.AdmitRequest, key string) (public an
 	if a.identity.ClusterID() == "" {
 		return nil, fmt.Errorf("%w: run 'orchctl init' there, or give the address of a cluster member", api.ErrNotMember)
 	}
+
 	v := a.views.Committed()
 	if err := v.Trust.CheckAdmission(v, req.Node.ID, key, pki.SecretDigest(req.Secret), a.clock.Now()); err != nil {
 		return nil, err
 	}
+
 	public, digest, err := pki.ParseCSR(req.Request)
 	switch skew := time.Since(time.UnixMilli(req.Now)); { // certificates use the system clock, not the cluster's
 	case err != nil:
@@ -106,6 +111,7 @@ func (a *Admitter) checkJoinRequest(req api.AdmitRequest, key string) (public an
 		return nil, fmt.Errorf("%w: %s (version %s) uses node protocol %d and this node (version %s) uses protocol %d, but they may differ by at most one: install a closer version there, or upgrade this cluster first",
 			api.ErrBadRequest, req.Node.ID, req.Node.Version, req.Protocol, a.cfg.Version, Protocol)
 	}
+
 	return public, nil
 }
 

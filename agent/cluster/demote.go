@@ -113,6 +113,7 @@ func (q *Quorum) Transfer(ctx context.Context, to, by string) error {
 			return err
 		}
 	}
+
 	leader, _ := q.views.Raft.Leader()
 	switch leader {
 	case to:
@@ -123,9 +124,11 @@ func (q *Quorum) Transfer(ctx context.Context, to, by string) error {
 	case q.views.Self:
 		return toAPIError(q.views.Raft.Transfer(ctx, to))
 	}
+
 	c, err := q.peers.LeaderClient()
 	if err != nil {
 		return err
 	}
+
 	return api.ClassifyForwardError(c.Transfer(ctx, to))
 }

@@ -16,12 +16,14 @@ func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 	if !ok {
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 	}
+
 	others := 0
 	for _, o := range v.Nodes {
 		if o.ID != id && o.Status == fsm.NodeAlive && !o.Leaving() {
 			others++
 		}
 	}
+
 	switch {
 	case node.Status == fsm.NodeDraining:
 		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress",
@@ -30,6 +32,7 @@ func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 		return fmt.Errorf("%w: no other node is available for the containers of %s: start or join one first, or run 'orchctl node undrain'",
 			api.ErrBadRequest, id)
 	}
+
 	_, err := l.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: l.clock.Now() + max(1, within.Milliseconds()), By: by})
 	return err
 }

@@ -31,18 +31,22 @@ func (g *Gossip) Run(ctx context.Context) error {
 	if !g.identity.WaitJoined(ctx) {
 		return nil
 	}
+
 	timings, err := membership.Profile(g.cfg.Profile)
 	if err != nil {
 		return err
 	}
+
 	at, err := netip.ParseAddrPort(g.cfg.GossipAddr)
 	if err != nil {
 		return fmt.Errorf("--gossip-addr %q: %w", g.cfg.GossipAddr, err)
 	}
+
 	advertised, err := netip.ParseAddrPort(g.cfg.advertised(g.cfg.GossipAddr))
 	if err != nil {
 		return fmt.Errorf("--advertise-addr %q: %w", g.cfg.AdvertiseAddr, err)
 	}
+
 	list, err := membership.New(membership.Config{
 		ID: g.cfg.NodeID, BindAddr: at.Addr().String(), BindPort: int(at.Port()), ClusterID: g.identity.ClusterID(),
 		Keys: g.auth.GossipKeys(), Timings: timings, Allow: g.allowMember, Logger: g.cfg.Logger, Registry: g.cfg.Registry,
@@ -51,10 +55,12 @@ func (g *Gossip) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	g.list.Store(list)
 	if err := list.SetKeys(g.auth.GossipKeys()); err != nil { // the keys may have changed in the meantime
 		return err
 	}
+
 	return list.Run(ctx, func() []string {
 		var addrs []string
 		for _, o := range g.views.KnownNodes() {

@@ -56,8 +56,10 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 	if token == "" && j.identity.ClusterID() != "" {
 		return j.rejoin(ctx, addr)
 	}
+
 	j.identity.Transition.Lock()
 	defer j.identity.Transition.Unlock()
+
 	if id := j.identity.ClusterID(); id != "" {
 		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first; "+
 			"to tell it the new address of another member, leave out the token", api.ErrMember, id)
@@ -66,6 +68,7 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480",
 			api.ErrBadRequest, addr)
 	}
+
 	t, err := pki.ParseToken(token)
 	if err != nil {
 		return api.Admission{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
@@ -74,10 +77,12 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join",
 			api.ErrMember, j.cfg.DataDir))
 	}
+
 	a, err := j.waitForAdmission(ctx, addr, t)
 	if err != nil {
 		return api.Admission{}, fmt.Errorf("join: %w", err)
 	}
+
 	return a.Admission, j.waitUntilVoter(ctx, a.ClusterID)
 }
 
@@ -99,6 +104,7 @@ func (j *Joiner) waitForAdmission(ctx context.Context, addr string, token pki.To
 		default:
 			return a, err
 		}
+
 		if !sleep.For(ctx, admissionRetryInterval) {
 			return a, addrInUse
 		}
@@ -115,14 +121,17 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.To
 	if err != nil {
 		return api.Admitted{}, err
 	}
+
 	request, err := pki.NewCSR(key)
 	if err != nil {
 		return api.Admitted{}, err
 	}
+
 	tlsConfig, err := pki.JoinTLSConfig(key, token.CA, time.Now)
 	if err != nil {
 		return api.Admitted{}, err
 	}
+
 	conns := pki.NewConns()
 	c := api.NewClient(addr, &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, joinDialTimeout)
@@ -130,6 +139,7 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.To
 		return conns.Dial(ctx, addr, tlsConfig)
 	}})
 	defer c.Close()
+
 	req := api.AdmitRequest{
 		Node: j.cfg.nodeRecord(j.auth.KeyDigest()), Secret: token.Secret[:], Request: request, Now: time.Now().UnixMilli(),
 		Protocol: Protocol,
@@ -137,14 +147,17 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.To
 	if req.Node.Key, err = pki.KeyDigest(key.Public()); err != nil {
 		return api.Admitted{}, err
 	}
+
 	a, err := c.Admit(ctx, req)
 	if err != nil {
 		return a, err
 	}
+
 	certs, err := pki.DecodeCerts(a.Certificate)
 	if err != nil {
 		return a, fmt.Errorf("response from %s: %w", addr, err)
 	}
+
 	cas, err := pki.DecodeCerts(a.Authorities)
 	if err != nil {
 		return a, fmt.Errorf("response from %s: %w", addr, err)
@@ -152,16 +165,19 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.To
 	if id, err := pki.IdentityOf(certs[0]); err != nil || id.Node != j.cfg.NodeID || id.Cluster != a.ClusterID {
 		return a, fmt.Errorf("response from %s: the certificate is for %s", addr, id)
 	}
+
 	creds := pki.Credentials{Cluster: a.ClusterID, Key: key, Cert: certs[0], CAs: cas}
 	if err := j.fetchInitialState(ctx, creds, a); err != nil {
 		j.log.Warn("failed to fetch the leader's state; replaying the log from the start", "reason", err)
 	}
+
 	err = j.becomeMember(creds, a.ClusterKey, a.GossipKeys, datadir.Identity{
 		ClusterID: a.ClusterID, NodeID: j.cfg.NodeID, Peers: a.Nodes, Epoch: a.Epoch,
 	})
 	if err != nil {
 		j.views.relayed.Store(nil) // this node is not in that cluster
 	}
+
 	return a, err
 }
 

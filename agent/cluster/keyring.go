@@ -30,26 +30,31 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores",
 			api.ErrBadRequest, g.Name)
 	}
+
 	public, key, err := pki.ParseCSR(g.Request)
 	if err != nil {
 		return api.Granted{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
+
 	ttl := time.Duration(g.TTLMS) * time.Millisecond // the API has checked the range
 	until := time.Now().Add(ttl)
 	user := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by, Projects: g.Projects}
 	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: user}); err != nil {
 		return api.Granted{}, err
 	}
+
 	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.User(user.Name); return ok && x.Key == key })
 	v := k.views.View()
 	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), Person: g.Name}, public, ttl)
 	if err != nil {
 		return api.Granted{}, err
 	}
+
 	cas, err := auth.Authorities(v)
 	if err != nil {
 		return api.Granted{}, err
 	}
+
 	out := api.Granted{
 		ClusterID: k.identity.ClusterID(), Name: g.Name, Role: g.Role, Certificate: pki.EncodeCerts(cert),
 		Authorities: pki.EncodeCerts(cas...), Until: cert.NotAfter,
@@ -59,6 +64,7 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 			out.Addrs = append(out.Addrs, o.APIAddr)
 		}
 	}
+
 	return out, nil
 }
 

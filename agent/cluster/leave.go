@@ -38,8 +38,10 @@ type Leaver struct {
 func (l *Leaver) WaitUntilRemoved(ctx context.Context) error {
 	changed, unsubscribe := l.views.Store.Subscribe()
 	defer unsubscribe()
+
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
+
 	for {
 		switch l.checkWithPeers(ctx) {
 		case verdictLeft:
@@ -53,6 +55,7 @@ func (l *Leaver) WaitUntilRemoved(ctx context.Context) error {
 				l.cfg.DataDir))
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -156,11 +159,13 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 			return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
 		}
 	}
+
 	v := l.views.Committed()
 	self, ok := v.Node(l.cfg.NodeID)
 	if !ok {
 		return fmt.Errorf("%w", api.ErrNotMember)
 	}
+
 	others := 0
 	for _, o := range v.Nodes {
 		if o.ID != self.ID && o.Status == fsm.NodeAlive {
@@ -170,6 +175,7 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 	if others == 0 {
 		return fmt.Errorf("%w: no other node is alive to take over its containers: start or join one first", api.ErrBadRequest)
 	}
+
 	voters, unhealthy, err := l.quorum.checkVoters(ctx, v)
 	if err != nil {
 		return err
@@ -178,12 +184,14 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl node rm', then leave",
 			api.ErrBadRequest, lost)
 	}
+
 	_, err = l.proposer.Propose(ctx, fsm.SetNodeStatus{
 		ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by,
 	})
 	if errors.Is(err, api.ErrUnknown) && l.leaveAccepted(ctx) {
 		return nil
 	}
+
 	return err
 }
 

@@ -88,13 +88,16 @@ func (l *Locator) pass(ctx context.Context) error {
 	if v.leader != "" {
 		l.allowCandidate(false)
 	}
+
 	requested := l.searchRequested.Swap(false)
 	if v.isSettled() && len(l.overrides) == 0 && !requested {
 		l.absentSince = nil
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 3*locateTimeout)
 	defer cancel()
+
 	if v.isLeader() { // it acts on its state, which must be current
 		if err := l.barrier(ctx); err != nil {
 			return err
@@ -103,6 +106,7 @@ func (l *Locator) pass(ctx context.Context) error {
 			return err
 		}
 	}
+
 	s, err := l.search(ctx, v)
 	if err != nil {
 		l.setOverrides(nil)
@@ -110,18 +114,22 @@ func (l *Locator) pass(ctx context.Context) error {
 		l.absentSince = nil
 		return err
 	}
+
 	l.setOverrides(s.planOverrides(l.overrides))
 	l.allowCandidate(s.mayElectAtNewAddresses())
 	l.trackAbsences(s)
+
 	if l.hasRecentMove(s) {
 		l.searchRequested.Store(true)
 		return nil
 	}
+
 	for _, c := range s.planMoves() {
 		if _, err := l.commit(ctx, c); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -164,6 +172,7 @@ func (l *Locator) search(ctx context.Context, v localView) (searchResult, error)
 		if addr == v.self.APIAddr {
 			continue
 		}
+
 		queries.Go(func() {
 			location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr})
 			if err != nil {
@@ -177,8 +186,10 @@ func (l *Locator) search(ctx context.Context, v localView) (searchResult, error)
 		})
 	}
 	queries.Wait()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.responding = slices.Sorted(maps.Keys(responses))
 	found, err := v.identify(responses)
 	return searchResult{localView: v, found: found, confirmed: time.Now().Before(l.confirmedUntil)}, err
@@ -189,6 +200,7 @@ func (l *Locator) Locate(caller string, req api.LocateRequest) (api.Location, er
 	if _, err := netip.ParseAddrPort(req.APIAddr); err != nil {
 		return api.Location{}, fmt.Errorf("%w: api_addr %.64q: expected IP:PORT", api.ErrBadRequest, req.APIAddr)
 	}
+
 	v, err := l.observe()
 	if err != nil {
 		return api.Location{}, err
@@ -197,11 +209,14 @@ func (l *Locator) Locate(caller string, req api.LocateRequest) (api.Location, er
 		l.addCandidates(req.APIAddr)
 		l.searchRequested.Store(true)
 	}
+
 	if req.Confirmed {
 		l.confirm()
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	peers := append(v.recordedAddrs(), l.responding...)
 	return api.Location{Node: v.self, Epoch: v.epoch, HasLeader: v.leader != "", Peers: peers}, nil
 }

@@ -38,27 +38,33 @@ func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	for {
 		v, err := l.observe()
 		if err != nil {
 			return nil, err
 		}
+
 		s, err := l.search(ctx, v)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 		}
+
 		location, isFound := s.found[other.ID]
 		if isFound && !sameAddress(location.Node, other) {
 			return nil, fmt.Errorf("%w: node %s runs at both %s and %s: one of the machines is a clone; switch it off",
 				api.ErrBadRequest, other.ID, location.Node.APIAddr, other.APIAddr)
 		}
+
 		needsMoreNodes := len(s.missing()) > 0 && !fsm.Majority(s.countVoters())
 		if isFound && (s.isRecorded() || needsMoreNodes) {
 			return s.missing(), nil
 		}
+
 		if isFound {
 			l.confirmFound(ctx, s)
 		}
+
 		if !sleep.For(ctx, introduceInterval) {
 			return nil, fmt.Errorf("%w has recorded the new addresses yet, although node %s responds at %s: "+
 				"check that the nodes' ports are open between the new addresses, and run the command again",
@@ -76,6 +82,7 @@ func (l *Locator) findMemberAt(ctx context.Context, addr string) (fsm.Node, erro
 	if err != nil {
 		return fsm.Node{}, err
 	}
+
 	location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr})
 	switch {
 	case err != nil:
@@ -88,6 +95,7 @@ func (l *Locator) findMemberAt(ctx context.Context, addr string) (fsm.Node, erro
 		return fsm.Node{}, fmt.Errorf("%w, which was recovered without node %s: give the address of another member",
 			api.ErrMember, location.Node.ID)
 	}
+
 	l.addCandidates(append(location.Peers, location.Node.APIAddr)...)
 	return location.Node, nil
 }

@@ -52,17 +52,20 @@ func (m *Member) localView() (v localView, err error) {
 func (m *Member) queryLocation(ctx context.Context, addr string, req api.LocateRequest) (api.Location, error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
+
 	conn, err := m.Auth.Dial(ctx, addr, "")
 	if err != nil {
 		return api.Location{}, err
 	}
 	defer conn.Close()
+
 	peer, _ := pki.PeerOf(new(conn.(*tls.Conn).ConnectionState())) // Dial has verified it
 	c := api.NewClient(addr, &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
 	})
 	defer c.Close()
+
 	location, err := c.Locate(ctx, req)
 	if err != nil {
 		v := localView{nodes: m.Views.KnownNodes(), epoch: m.Identity.Epoch()}
@@ -71,6 +74,7 @@ func (m *Member) queryLocation(ctx context.Context, addr string, req api.LocateR
 	if location.Node.ID != peer.Node {
 		err = fmt.Errorf("node %s responded as node %.64q", peer.Node, location.Node.ID)
 	}
+
 	return location, err
 }
 

@@ -64,6 +64,7 @@ func (v localView) identify(responses map[string]api.Location) (map[string]api.L
 			claims[r.Node.ID] = append(claims[r.Node.ID], r)
 		}
 	}
+
 	found := map[string]api.Location{}
 	for _, n := range v.nodes {
 		all := claims[n.ID]
@@ -73,10 +74,12 @@ func (v localView) identify(responses map[string]api.Location) (map[string]api.L
 			found[n.ID] = all[0]
 		}
 	}
+
 	if own := claims[v.self.ID]; len(own) > 1 && found[v.self.ID].Node != v.self {
 		return nil, fmt.Errorf("node %s also runs at %s: one of the machines is a clone; switch it off",
 			v.self.ID, own[1].Node.APIAddr)
 	}
+
 	return found, nil
 }
 
@@ -147,12 +150,14 @@ func (s searchResult) planMoves() []fsm.Command {
 			moved = append(moved, n)
 		}
 	}
+
 	if len(moved) == 0 || !s.isLeader() {
 		return nil
 	}
 	if s.level >= fsm.IntegrityLevel {
 		return []fsm.Command{fsm.MoveNodes{Nodes: moved}}
 	}
+
 	// At earlier levels only a dead node can move. The leader then finds that it is back.
 	var deaths, updates []fsm.Command
 	for _, n := range moved {
@@ -160,5 +165,6 @@ func (s searchResult) planMoves() []fsm.Command {
 			fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: fsm.NodeDead, Reason: "it has moved to " + n.Addr})
 		updates = append(updates, fsm.PutNode{Node: n})
 	}
+
 	return append(deaths, updates...)
 }

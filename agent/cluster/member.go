@@ -90,6 +90,7 @@ func Load(nodeCtx context.Context, dir *datadir.Dir, cfg Config) (*Member, error
 	if err := dir.CheckPermissions(); err != nil {
 		return nil, err
 	}
+
 	m := newMember(nodeCtx, dir, fsm.NewStore(), cfg)
 	if joined {
 		if err := m.Auth.Load(id); err != nil {
@@ -97,12 +98,14 @@ func Load(nodeCtx context.Context, dir *datadir.Dir, cfg Config) (*Member, error
 		}
 		m.Identity.Restore(id)
 	}
+
 	// The saved view is only a copy. Without it the node cannot serve until it has a quorum.
 	if saved, err := dir.LoadView(); err != nil {
 		m.log.Warn("failed to read the saved state; it will be recreated", "reason", err)
 	} else if saved != nil && saved.ClusterID == id.ClusterID { // otherwise left by an interrupted join
 		m.Views.Saved = saved
 	}
+
 	return m, nil
 }
 
@@ -112,6 +115,7 @@ func newMember(nodeCtx context.Context, dir *datadir.Dir, store *fsm.Store, cfg 
 	views := &Views{Self: cfg.NodeID, identity: identity, Store: store}
 	keys, rejections := auth.NewManager(cfg.NodeID, dir, views.View, log), auth.NewRejections(log, time.Now)
 	keys.KnownNodes = views.KnownNodes
+
 	peers := newPeers(views, keys, clock, cfg.Report)
 	proposer := &Proposer{views: views, peers: peers, clock: clock, log: log}
 	gossip := &Gossip{cfg: cfg, identity: identity, views: views, auth: keys, log: log}
@@ -120,6 +124,7 @@ func newMember(nodeCtx context.Context, dir *datadir.Dir, store *fsm.Store, cfg 
 		cfg: cfg, identity: identity, views: views, peers: peers, proposer: proposer, quorum: quorum, auth: keys,
 		rejections: rejections, clock: clock, log: log,
 	}
+
 	m := &Member{
 		Identity: identity, Auth: keys, Rejections: rejections,
 		Clock: clock, Views: views, Peers: peers, Proposer: proposer, Gossip: gossip, Quorum: quorum, Admitter: admitter,
@@ -137,6 +142,7 @@ func newMember(nodeCtx context.Context, dir *datadir.Dir, store *fsm.Store, cfg 
 		},
 		cfg: cfg, log: log, relay: &stateRelay{views: views, peers: peers, log: log},
 	}
+
 	m.Locator = m.newLocator()
 	m.Joiner.locator = m.Locator
 	return m
@@ -147,13 +153,16 @@ func (m *Member) OpenLog() (err error) {
 	if m.Timings, err = consensus.Profile(m.cfg.Profile); err != nil {
 		return err
 	}
+
 	layer, err := m.Auth.ListenRaft(m.cfg.RaftAddr, m.Rejections.HandshakeReporter("raft"))
 	if err != nil {
 		return err
 	}
+
 	if addr, err := netip.ParseAddrPort(m.cfg.advertised(m.cfg.RaftAddr)); err == nil && m.cfg.AdvertiseAddr != "" {
 		layer = advertisedLayer{layer, addr}
 	}
+
 	machine := &stateMachine{Store: m.Views.Store, clock: m.Clock, observer: m.cfg.Observer}
 	raft, err := consensus.Open(consensus.Config{
 		ID: m.cfg.NodeID, Addr: m.cfg.RaftAddr, Layer: layer, Dir: m.cfg.DataDir, Timings: m.Timings,
@@ -163,6 +172,7 @@ func (m *Member) OpenLog() (err error) {
 		layer.Close() // the error of Open is the one that matters
 		return err
 	}
+
 	atStart := raft.Status()
 	machine.lastTerm.Store(atStart.Term)
 	machine.lastIndex.Store(atStart.LastIndex)
@@ -186,6 +196,7 @@ func (m *Member) WatchFatalErrors(ctx context.Context) error {
 	store := m.Views.Store
 	changed, unsubscribe := store.Subscribe()
 	defer unsubscribe()
+
 	for {
 		if err := store.Fatal(); errors.Is(err, fsm.ErrCorrupt) {
 			return fmt.Errorf("%w: the log in %s is damaged: if the other nodes are healthy, run 'orchd reset' to resync this node from them",
@@ -193,10 +204,12 @@ func (m *Member) WatchFatalErrors(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
+
 		if have, want := store.View().ClusterID, m.Identity.ClusterID(); have != "" && want != "" && have != want {
 			return fmt.Errorf("%w: %s belongs to cluster %s, but its log to cluster %s: move the directory away and join again",
 				datadir.ErrUnusable, m.cfg.DataDir, want, have)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -31,8 +31,10 @@ func (m *Member) ReportMemory(ctx context.Context) error {
 		m.log.Warn("memory size unknown; placement assumes that this node has enough", "reason", err)
 		return nil
 	}
+
 	changed, unsubscribe := m.Views.Subscribe()
 	defer unsubscribe()
+
 	for {
 		wake, retry := changed, (<-chan time.Time)(nil)
 		v := m.Views.Committed()
@@ -44,6 +46,7 @@ func (m *Member) ReportMemory(ctx context.Context) error {
 			cancel()
 			wake, retry = nil, time.After(checkInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -211,6 +211,7 @@ func (p *Peers) FetchReports(ctx context.Context, v *fsm.State) map[string]api.R
 		if o.Status == fsm.NodeLeft {
 			continue
 		}
+
 		wg.Go(func() {
 			r, err := p.fetchReport(ctx, o.ID)
 			if err != nil {
@@ -222,6 +223,7 @@ func (p *Peers) FetchReports(ctx context.Context, v *fsm.State) map[string]api.R
 		})
 	}
 	wg.Wait()
+
 	return out
 }
 

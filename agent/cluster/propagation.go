@@ -28,19 +28,23 @@ func (p *Proposer) waitForAllNodes(ctx context.Context, condition func(*fsm.Stat
 func (p *Proposer) Unconfirmed(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
+
 	goal, err := p.peers.leaderApplied(ctx)
 	if err != nil {
 		goal = p.views.Committed().Applied // the leader has just died: use the local index
 	}
+
 	for {
 		v := p.views.Committed()
 		reports := p.peers.FetchReports(ctx, v)
+
 		var unreachable, behind []string
 		for _, o := range v.Nodes {
 			r, ok := reports[o.ID]
 			if o.ID == p.views.Self {
 				r.AppliedIndex, ok = v.Applied, true
 			}
+
 			switch {
 			case o.Status == fsm.NodeLeft:
 			case !ok:
@@ -49,6 +53,7 @@ func (p *Proposer) Unconfirmed(ctx context.Context) []string {
 				behind = append(behind, o.ID)
 			}
 		}
+
 		if len(behind) == 0 || ctx.Err() != nil {
 			return slices.Sorted(slices.Values(append(unreachable, behind...)))
 		}

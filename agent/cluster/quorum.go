@@ -40,14 +40,17 @@ func (q *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (v
 	if err != nil {
 		return nil, unhealthy, err
 	}
+
 	hasLeader, failedHeartbeats := q.views.Leader() != "", q.views.Raft.Silent()
 	for _, m := range members {
 		if !m.Voter {
 			continue
 		}
+
 		voters = append(voters, m.ID)
 		x, ok := v.Node(m.ID)
 		r, responded := reports[m.ID]
+
 		_, heartbeatFails := failedHeartbeats[m.ID]
 		switch {
 		case !ok || x.Status == fsm.NodeDead || x.Status == fsm.NodeLeft:
@@ -60,6 +63,7 @@ func (q *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (v
 			unhealthy[m.ID] = "has no contact with the leader (is its Raft port, 7481, open?)"
 		}
 	}
+
 	return voters, unhealthy, nil
 }
 

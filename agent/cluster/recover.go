@@ -37,6 +37,7 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	if me.ClusterID == "" {
 		return api.Recovery{}, fmt.Errorf("%w: there is nothing to recover", api.ErrNotMember)
 	}
+
 	v := r.views.View()
 	plan := api.Recovery{
 		ClusterID: me.ClusterID, Node: me.NodeID, Epoch: me.Epoch, Services: len(v.Services), Rows: len(v.Containers),
@@ -44,15 +45,18 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	}
 	plan.Leader, _ = r.views.Raft.Leader()
 	plan.Holds = r.logPosition()
+
 	members, err := r.views.Raft.Members()
 	if err != nil {
 		return plan, err
 	}
+
 	for _, m := range members {
 		if m.ID != me.NodeID {
 			plan.Members = append(plan.Members, api.Survivor{ID: m.ID, Addr: m.Addr, Voter: m.Voter})
 		}
 	}
+
 	rejectedBy := r.querySurvivors(ctx, plan.Members)
 	self := slices.IndexFunc(members, func(m consensus.Member) bool { return m.ID == me.NodeID })
 	switch {
@@ -65,6 +69,7 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	if self < 0 && plan.Refused == "" {
 		plan.Refused = "this node is not in its own Raft configuration: recover a node that is, and this one will be added again"
 	}
+
 	return plan, nil
 }
 
@@ -79,6 +84,7 @@ func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) 
 	var mu sync.Mutex
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	for i := range members {
 		m := &members[i]
@@ -87,17 +93,20 @@ func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) 
 			if err != nil {
 				return
 			}
+
 			report, err := c.Report(ctx)
 			if errors.Is(err, api.ErrLeft) || errors.Is(err, api.ErrRemoved) {
 				mu.Lock()
 				rejectedBy = m.ID
 				mu.Unlock()
 			}
+
 			m.Answers, m.Leader = err == nil && report.Node == m.ID, report.Leader
 			m.Holds = api.LogPosition{Term: report.LastTerm, Index: report.LastIndex, Applied: report.AppliedIndex}
 		})
 	}
 	wg.Wait()
+
 	return rejectedBy
 }
 
@@ -111,10 +120,12 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 		return fmt.Sprintf("the disk of node %s is not writable (see 'orchctl status' there): free space on it or repair it, then run 'orchctl recover' again",
 			plan.Node)
 	}
+
 	voters, responding := 0, 0
 	if isVoter {
 		voters, responding = 1, 1
 	}
+
 	best := plan.Holds
 	bestNode, follower := plan.Node, api.Survivor{}
 	for _, m := range plan.Members {
@@ -124,6 +135,7 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 				responding++
 			}
 		}
+
 		if m.Answers && best.Less(m.Holds) {
 			best, bestNode = m.Holds, m.ID
 		}
@@ -131,6 +143,7 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 			follower = m
 		}
 	}
+
 	switch {
 	case fsm.Majority(responding, voters):
 		return fmt.Sprintf("%d of %d voters respond, which is a quorum, so they can elect a leader; 'orchctl status' on each shows what prevents that",
@@ -141,6 +154,7 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 	case bestNode != plan.Node:
 		return fmt.Sprintf("node %s has a newer log (term %d, index %d): run 'orchctl recover' there", bestNode, best.Term, best.Index)
 	}
+
 	return ""
 }
 
@@ -157,6 +171,7 @@ const recordTimeout = 20 * time.Second
 func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by string) (api.Recovery, error) {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
+
 	plan, err := r.Recovery(ctx)
 	switch {
 	case err != nil:
@@ -169,15 +184,19 @@ func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by stri
 		return plan, fmt.Errorf("%w: cluster %s, term %d, index %d does not match this node (cluster %s, term %d, index %d): run 'orchctl recover' again",
 			api.ErrBadRequest, req.ClusterID, req.Term, req.Index, plan.ClusterID, plan.Holds.Term, plan.Holds.Index)
 	}
+
 	ctx, cancel := r.detachContext(ctx)
 	defer cancel()
+
 	plan.Epoch = nextEpoch(plan.Epoch, r.clock.Now())
 	const advice = "nothing was changed, and the cluster continues as before if a majority returns: fix this, then run 'orchctl recover' again"
 	if err := r.identity.Update(func(id *datadir.Identity) { id.Recovering = plan.Epoch }); err != nil {
 		return plan, fmt.Errorf("%w; %s", err, advice)
 	}
+
 	r.log.Warn("recovering the cluster from this node alone", "cluster", plan.ClusterID, "term", plan.Holds.Term, "index", plan.Holds.Index,
 		"epoch", plan.Epoch)
+
 	recovered := false
 	err = r.views.Raft.Recover(ctx, fsm.NewStore(), func() {
 		recovered = true
@@ -185,12 +204,14 @@ func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by stri
 		// This must happen before there is a leader that could make them voters.
 		r.makeSurvivorsFollow(ctx, plan)
 	})
+
 	if !recovered {
 		if clearErr := r.identity.Update(func(id *datadir.Identity) { id.Recovering = 0 }); clearErr != nil {
 			r.log.Warn("failed to clear the marker of an aborted recovery; the next start clears it", "reason", clearErr)
 		}
 		return plan, fmt.Errorf("%w; %s", err, advice)
 	}
+
 	r.gossip.announceEpoch(plan.Epoch)
 	return plan, r.recordRecovery(ctx, plan, by, err)
 }
@@ -200,10 +221,12 @@ func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by stri
 func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by string, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
+
 	if r.views.Committed().Reboot.Active() {
 		stop := fsm.StopReboot{Reason: fsm.RebootCanceled + " by a recovery", Code: fsm.CauseRequested, By: by}
 		err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, stop))
 	}
+
 	var lost []string
 	for _, m := range plan.Members {
 		if !m.Answers {
@@ -211,6 +234,7 @@ func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by st
 			err = errors.Join(err, r.markLeft(ctx, m.ID))
 		}
 	}
+
 	reason := fmt.Sprintf("recovered on %s from term %d, index %d; excluded: %s",
 		plan.Node, plan.Holds.Term, plan.Holds.Index, strings.Join(lost, ", "))
 	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{
@@ -220,6 +244,7 @@ func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by st
 		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl node rm'",
 			plan.Node, err)
 	}
+
 	return nil
 }
 
@@ -253,10 +278,12 @@ func (r *Recoverer) FinishInterrupted() error {
 	if me.Recovering == 0 {
 		return nil
 	}
+
 	alone, err := r.views.isSingleNodeLog()
 	if err != nil {
 		return err
 	}
+
 	epoch := me.Epoch
 	if alone {
 		epoch = me.Recovering
@@ -265,10 +292,12 @@ func (r *Recoverer) FinishInterrupted() error {
 	} else {
 		r.log.Warn("an interrupted recovery changed nothing; if the quorum is still lost, run 'orchctl recover' again")
 	}
+
 	if err := r.identity.SetEpoch(epoch); err != nil {
 		r.log.Warn("failed to record the result of an interrupted recovery; retrying", "reason", err)
 		r.identity.UpdateInMemory(func(id *datadir.Identity) { id.Epoch, id.Recovering = epoch, epoch })
 	}
+
 	return nil
 }
 

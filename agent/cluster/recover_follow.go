@@ -13,6 +13,7 @@ import (
 func (r *Recoverer) Follow(ctx context.Context, req api.FollowRequest) error {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
+
 	me := r.identity.Get()
 	switch leader, _ := r.views.Raft.Leader(); {
 	case ctx.Err() != nil: // the caller has given up on this node
@@ -27,15 +28,18 @@ func (r *Recoverer) Follow(ctx context.Context, req api.FollowRequest) error {
 	case leader != "" && leader != req.Node: // the caller is no longer the leader, or it would not ask
 		return fmt.Errorf("%w: node %s is the leader here: the cluster has a quorum and needs no recovery", api.ErrBadRequest, leader)
 	}
+
 	r.views.relayed.Store(nil)
 	backupDir, err := r.views.Raft.ResetLog(ctx)
 	if err != nil {
 		return err
 	}
+
 	r.log.Warn("following a recovered cluster; the log was set aside", "recovered", req.Node, "epoch", req.Epoch, "folder", backupDir)
 	if err := r.identity.SetEpoch(req.Epoch); err != nil {
 		return err
 	}
+
 	r.gossip.announceEpoch(req.Epoch)
 	return nil
 }

@@ -27,14 +27,17 @@ func (r *registration) run(ctx context.Context) error {
 	if !r.views.identity.WaitJoined(ctx) {
 		return nil
 	}
+
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
+
 	var logged error
 	for {
 		if old, ok := r.currentRecord(); ok {
 			if !r.isOutdated(old) {
 				return nil
 			}
+
 			err := r.proposeUpdate(ctx)
 			// A new address is rejected while the state shows the node as alive, because this could
 			// be a second node with the same name. Gossip resolves that within seconds.
@@ -43,6 +46,7 @@ func (r *registration) run(ctx context.Context) error {
 				logged = err
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -49,10 +49,12 @@ func (r *stateRelay) run(ctx context.Context) error {
 	if !r.views.identity.WaitJoined(ctx) {
 		return nil
 	}
+
 	for wait := relayInterval; ; {
 		if !sleep.For(ctx, wait) {
 			return nil
 		}
+
 		next := time.Now().Add(relayInterval)
 		applied := r.views.Store.View().Applied
 		switch since, old := r.views.Raft.LeaderlessSince(), r.views.relayed.Load(); {
@@ -65,6 +67,7 @@ func (r *stateRelay) run(ctx context.Context) error {
 		case since.IsZero(): // even if the leader fails now, no fetch is due before then
 			next = time.Now().Add(RelayAfter)
 		}
+
 		wait = time.Until(next)
 	}
 }

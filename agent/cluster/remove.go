@@ -28,6 +28,7 @@ func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl node ls' shows it as dead, and a compromised one immediately with --force",
 			api.ErrBadRequest, id, node.Status)
 	}
+
 	var c fsm.Command = fsm.SetNodeStatus{
 		ID: id, Seen: node.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by,
 	}
@@ -37,6 +38,7 @@ func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 	if _, err := l.proposer.Propose(ctx, c); err != nil {
 		return err
 	}
+
 	l.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { now, ok := v.Node(id); return !ok || now.Status == fsm.NodeLeft })
 	return nil
 }

@@ -43,18 +43,22 @@ func (k *Keyring) RotateCA(ctx context.Context, by string, key crypto.PublicKey)
 	if k.identity.ClusterID() == "" {
 		return api.Rotated{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
+
 	a, err := auth.NewAuthority(k.identity.ClusterID(), k.auth.ClusterKey())
 	if err != nil {
 		return api.Rotated{}, err
 	}
+
 	_, err = k.proposer.Propose(ctx, fsm.AddAuthority{Seen: v.Trust.Index, Authority: a, By: by})
 	if err != nil && !errors.Is(err, fsm.ErrExists) {
 		return api.Rotated{}, err
 	}
+
 	out := api.Rotated{Begun: err == nil}
 	if key == nil {
 		return out, nil
 	}
+
 	out.Certificate, out.Authorities, err = k.reissueCertificate(ctx, by, key)
 	return out, err
 }
@@ -65,24 +69,29 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 	if err := k.peers.WaitCaughtUp(ctx); err != nil {
 		return nil, nil, fmt.Errorf("%w: run the command again", err)
 	}
+
 	v := k.views.Committed()
 	peer := pki.Identity{Cluster: k.identity.ClusterID(), Person: name}
 	if peer.Key, err = pki.KeyDigest(key); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
+
 	user, ok := v.Trust.User(name)
 	if !ok || user.Key != peer.Key { // revoked since the request arrived
 		return nil, nil, k.auth.CheckRevoked(peer)
 	}
+
 	k.waitForKeyRollout(ctx, v.Trust.Index)
 	issued, err := k.auth.Sign(v, peer, key, time.Until(time.UnixMilli(user.Until)))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	trusted, err := auth.Authorities(v)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	return pki.EncodeCerts(issued), pki.EncodeCerts(trusted...), nil
 }
 
@@ -130,6 +139,7 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 	if c == nil {
 		return api.Trust{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
+
 	t := k.views.View().Trust
 	at := func(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 	out := api.Trust{
@@ -137,24 +147,30 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 		Token: api.TokenInfo{Expires: at(t.Token.Expires), Uses: t.Token.Uses}, Authorities: []api.AuthorityInfo{},
 		Gossip: []api.KeyInfo{}, People: []api.UserInfo{}, Revoked: []api.RevokedInfo{},
 	}
+
 	cas, err := auth.Authorities(k.views.View())
 	if err != nil {
 		return out, err
 	}
+
 	for i, a := range t.Authorities {
 		out.Authorities = append(out.Authorities, api.AuthorityInfo{
 			Digest: a.Digest, Signs: a.Digest == t.Signer, Since: at(a.Since), Until: cas[i].NotAfter,
 		})
 	}
+
 	for _, g := range t.Gossip {
 		out.Gossip = append(out.Gossip, api.KeyInfo{ID: g.ID, Since: at(g.Since)})
 	}
+
 	for _, p := range t.People {
 		out.People = append(out.People, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By, Projects: p.Projects})
 	}
+
 	for _, r := range t.Revoked {
 		out.Revoked = append(out.Revoked, api.RevokedInfo{Node: r.Node, Since: at(r.At())})
 	}
+
 	_, out.Pending, err = k.RotationProgress(ctx).Plan(k.views.Store.View())
 	return out, err
 }

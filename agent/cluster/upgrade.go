@@ -16,6 +16,7 @@ func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, e
 		if err := p.peers.WaitCaughtUp(ctx); err != nil {
 			return api.Upgrade{}, err
 		}
+
 		v := p.views.Committed()
 		u := api.UpgradeOf(v, p.peers.Reports(ctx, v))
 		switch {
@@ -24,6 +25,7 @@ func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, e
 		case u.To <= u.Level:
 			return u, nil
 		}
+
 		_, err := p.Propose(ctx, fsm.SetLevel{Level: u.To, Seen: v.Applied, By: by})
 		if errors.Is(err, fsm.ErrStale) && ctx.Err() == nil {
 			continue // a node joined or changed, so check again
@@ -31,6 +33,7 @@ func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, e
 		if err != nil {
 			return u, err
 		}
+
 		err = p.views.WaitFor(ctx, func(v *fsm.State) bool { return v.AtLevel() >= u.To })
 		u.Level = u.To
 		return u, err

@@ -36,18 +36,22 @@ func compactDB(dir string) (err error) {
 			err = fmt.Errorf("compact %s: %w", path, errors.Join(err, os.RemoveAll(tmp)))
 		}
 	}()
+
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
+
 	from, err := bbolt.Open(path, 0o600, readOnlyBoltOptions())
 	if err != nil {
 		return err
 	}
 	defer from.Close()
+
 	to, err := bbolt.Open(tmp, 0o600, boltOptions())
 	if err != nil {
 		return err
 	}
+
 	err = bbolt.Compact(to, from, compactTxSize)
 	if err == nil {
 		err = to.Sync()
@@ -58,5 +62,6 @@ func compactDB(dir string) (err error) {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
+
 	return syncDir(dir)
 }

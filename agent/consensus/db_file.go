@@ -114,26 +114,32 @@ func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 			err = corruptError(path, "%v", r)
 		}
 	}()
+
 	db, err := bbolt.Open(path, 0o600, readOnlyBoltOptions())
 	if err != nil {
 		return 0, openError(path, err)
 	}
 	defer db.Close()
+
 	err = db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > info.Size() {
 			return corruptError(path, "the file is truncated: it has %d of %d bytes", info.Size(), tx.Size())
 		}
+
 		conf, logs := tx.Bucket([]byte("conf")), tx.Bucket([]byte("logs"))
 		if conf == nil || logs == nil {
 			return corruptError(path, "the file is not a Raft log")
 		}
+
 		term, err := verifyConf(path, conf)
 		if err != nil {
 			return err
 		}
+
 		live, err = verifyLog(path, logs, term, snap)
 		return err
 	})
+
 	return live, err
 }
 
@@ -160,12 +166,14 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 	if snap != nil {
 		floor = snap.Index
 	}
+
 	next, lastTerm := floor+1, uint64(0)
 	c := logs.Cursor()
 	for k, v := c.First(); k != nil; k, v = c.Next() {
 		if len(k) != 8 {
 			return 0, corruptError(path, "an entry has a key of %d bytes", len(k))
 		}
+
 		live += int64(len(k) + len(v))
 		index := binary.BigEndian.Uint64(k)
 		var l raft.Log
@@ -175,6 +183,7 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 		if l.Index != index || l.Term == 0 || l.Term > term {
 			return 0, corruptError(path, "entry %d has index %d and term %d, but the current term is %d", index, l.Index, l.Term, term)
 		}
+
 		if index <= floor {
 			continue
 		}
@@ -183,6 +192,7 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 		}
 		next, lastTerm = index+1, l.Term
 	}
+
 	return live, nil
 }
 

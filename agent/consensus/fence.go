@@ -59,11 +59,13 @@ func (f *fence) guard(operation string, write func() error) error {
 	})
 	f.mu.Unlock()
 	defer f.lower(w)
+
 	for retries := 0; ; retries++ {
 		err := write()
 		if err == nil {
 			return nil
 		}
+
 		f.raise(w, fmt.Sprintf("%s: %v", operation, err))
 		select {
 		case <-f.sealed:
@@ -76,16 +78,19 @@ func (f *fence) guard(operation string, write func() error) error {
 func (f *fence) raise(w *pendingWrite, reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if w.timer == nil { // the write has already finished
 		return
 	}
 	if _, known := f.faults[w]; known {
 		return
 	}
+
 	f.faults[w] = struct{}{}
 	if len(f.faults) > 1 {
 		return
 	}
+
 	f.since, f.reason = time.Now(), reason
 	close(f.raised)
 	f.gate.block()

@@ -48,11 +48,14 @@ func (c *commitNotifier) recordAck(id raft.ServerID, req *raft.AppendEntriesRequ
 		m.index, m.entryTerm = req.Entries[n-1].Index, req.Entries[n-1].Term
 	}
 	m.knownCommit = min(req.LeaderCommitIndex, m.index) // it cannot have applied more than it has
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.followers == nil {
 		c.followers = map[raft.ServerID]followerProgress{}
 	}
+
 	known := c.followers[id]
 	switch { // responses may arrive out of order
 	case known.leaderTerm > m.leaderTerm:
@@ -62,6 +65,7 @@ func (c *commitNotifier) recordAck(id raft.ServerID, req *raft.AppendEntriesRequ
 		m.entryTerm = known.entryTerm
 		m.knownCommit = max(known.knownCommit, m.knownCommit)
 	}
+
 	c.followers[id] = m
 }
 

@@ -56,9 +56,11 @@ func (rl *raftLogger) Accept(name string, level hclog.Level, msg string, args ..
 			slogLevel = slog.LevelInfo
 		}
 	}
+
 	if !rl.log.Enabled(context.Background(), slogLevel) {
 		return
 	}
+
 	attrs := []slog.Attr{slog.String("from", name)}
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
@@ -68,6 +70,7 @@ func (rl *raftLogger) Accept(name string, level hclog.Level, msg string, args ..
 		}
 		attrs = append(attrs, slog.String(k, v))
 	}
+
 	if slogLevel == slog.LevelWarn {
 		dropped, ok := rl.shouldLog(key, time.Now())
 		if !ok {

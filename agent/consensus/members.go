@@ -70,6 +70,7 @@ func (n *Node) addServer(ctx context.Context, id, addr string, suffrage raft.Ser
 	if err != nil {
 		return err
 	}
+
 	for _, m := range all {
 		if m.Addr == addr && m.ID != id {
 			return fmt.Errorf("%w: %s is the address of node %s; remove that node first, or give %s a different --raft-addr",
@@ -80,6 +81,7 @@ func (n *Node) addServer(ctx context.Context, id, addr string, suffrage raft.Ser
 			return nil
 		}
 	}
+
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
 		if suffrage == raft.Voter {
 			return r.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)
@@ -89,6 +91,7 @@ func (n *Node) addServer(ctx context.Context, id, addr string, suffrage raft.Ser
 	if err != nil {
 		return fmt.Errorf("add node %s: %w", id, err)
 	}
+
 	return nil
 }
 
@@ -99,6 +102,7 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+
 	found, others := false, 0
 	for _, m := range all {
 		if m.ID == id {
@@ -107,6 +111,7 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 			others++
 		}
 	}
+
 	switch {
 	case !n.leading.Load():
 		return fmt.Errorf("remove node %s: %w", id, ErrNotLeader)
@@ -115,12 +120,14 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 	case others == 0:
 		return fmt.Errorf("%w: %s is the last voter, and a cluster needs at least one", ErrMember, id)
 	}
+
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
 		return r.RemoveServer(raft.ServerID(id), 0, enqueueTimeout)
 	})
 	if err != nil {
 		return fmt.Errorf("remove node %s: %w", id, err)
 	}
+
 	return nil
 }
 
@@ -130,14 +137,17 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	if !n.leading.Load() {
 		return fmt.Errorf("transfer leadership: %w", ErrNotLeader)
 	}
+
 	all, err := n.Members()
 	if err != nil {
 		return err
 	}
+
 	others := slices.DeleteFunc(all, func(m Member) bool { return !m.Voter || m.ID == n.cfg.ID })
 	if len(others) == 0 {
 		return fmt.Errorf("%w: there is no other voter to become the leader", ErrMember)
 	}
+
 	var addr string
 	if to != "" {
 		i := slices.IndexFunc(others, func(m Member) bool { return m.ID == to })
@@ -146,6 +156,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 		}
 		addr = others[i].Addr
 	}
+
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
 		if to == "" {
 			return r.LeadershipTransfer()
@@ -155,5 +166,6 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
+
 	return nil
 }

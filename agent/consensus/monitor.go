@@ -102,16 +102,20 @@ func (n *Node) runMonitor(ctx context.Context) {
 	defer close(n.monitorDone)
 	mon := &n.monitor
 	mon.trailing, mon.rateAt = n.cfg.Timings.TrailingLogs, time.Now()
+
 	tick, slow := time.NewTicker(fastCheckInterval), time.NewTicker(slowCheckInterval)
 	defer tick.Stop()
 	defer slow.Stop()
+
 	var leaderCheck <-chan time.Time
 	n.checkDiskLatency()
+
 	for {
 		var fastTick <-chan time.Time // a ticker that is not being read causes no wakeups
 		if n.needsAttention() {
 			fastTick = tick.C
 		}
+
 		select {
 		case <-ctx.Done():
 			n.publishLeadership(false)
@@ -243,12 +247,14 @@ func (n *Node) checkTrailing(now time.Time) {
 	mon := &n.monitor
 	r := n.raft.Load()
 	index := r.LastIndex()
+
 	elapsed := now.Sub(mon.rateAt)
 	if mon.rateIndex > 0 && index >= mon.rateIndex && elapsed > 0 {
 		want := min(uint64(float64(index-mon.rateIndex)*float64(trailingWindow)/float64(elapsed)), maxTrailing)
 		if mon.trailing < want || mon.lowRateSince.IsZero() {
 			mon.lowRateSince = now
 		}
+
 		// Ignore increases of less than a quarter as noise.
 		change := want > mon.trailing+mon.trailing/4
 		if shrink := now.Sub(mon.lowRateSince) >= trailingWindow; shrink && !change {
@@ -256,6 +262,7 @@ func (n *Node) checkTrailing(now time.Time) {
 			change = want < mon.trailing
 			mon.lowRateSince = now
 		}
+
 		if change && n.cfg.Timings.TrailingLogs >= minScaledTrailing {
 			c := r.ReloadableConfig()
 			c.TrailingLogs = want
@@ -264,6 +271,7 @@ func (n *Node) checkTrailing(now time.Time) {
 			}
 		}
 	}
+
 	mon.rateIndex, mon.rateAt = index, now
 }
 
@@ -322,15 +330,18 @@ func (n *Node) startFromDisk() error {
 	if _, err := dropConflict(n.rawStore, snap); err != nil {
 		return err
 	}
+
 	if snap != nil && snap.Index > n.fsm.applied.Load() {
 		if err := restoreInto(n.fsm, n.cfg.Dir, snap); err != nil {
 			return err
 		}
 	}
 	n.fsm.replayed.Store(0)
+
 	// Replace the cache, which may hold deleted entries.
 	if err := n.wrapStores(); err != nil {
 		return err
 	}
+
 	return n.start()
 }

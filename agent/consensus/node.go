@@ -102,6 +102,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	if cfg.ID == "" || cfg.Dir == "" || cfg.StallLimit <= 0 || cfg.Timings.RPC <= 0 {
 		return nil, errors.New("open raft: ID, Dir and Timings are required; get Timings from Profile")
 	}
+
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), fsm: &fsmAdapter{StateMachine: m},
 		latency: &diskLatency{}, leadership: make(chan bool, 1), monitorDone: make(chan struct{}), closed: make(chan struct{}),
@@ -109,6 +110,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	}
 	n.inflight.init()
 	n.raftLog = newRaftLogger(n.log)
+
 	if err := n.openDataDir(); err != nil {
 		return nil, fmt.Errorf("open raft store: %w", err)
 	}
@@ -117,30 +119,37 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 			err = errors.Join(err, n.bolt.Close())
 		}
 	}()
+
 	layer := cfg.Layer
 	if layer == nil {
 		if layer, err = listenPlain(cfg.Addr); err != nil {
 			return nil, err
 		}
 	}
+
 	n.rawStore = n.bolt
 	if cfg.wrapDisk != nil {
 		n.rawStore = cfg.wrapDisk(n.bolt)
 	}
+
 	n.gate = newConnGate(layer)
 	n.fence = newFence(cfg.StallLimit, n.gate, n.log)
 	if err := n.wrapStores(); err != nil {
 		return nil, errors.Join(err, n.gate.Close())
 	}
+
 	n.trans = transport{commits: &n.commits, commitIndex: n.commitIndexInTerm, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.raftLog.named("transport"),
 		MaxRPCsInFlight: 1, // no pipelining: it can deadlock (hashicorp/raft#612)
 	}), overrides: &n.overrides, mayRequestVotes: n.mayRequestVotes}
+
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.trans.NetworkTransport.Close())
 	}
+
 	n.latency.probe(n.rawStore)
 	n.metrics = newMetrics(n)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stopMonitor = cancel
 	go n.runMonitor(ctx)
@@ -152,10 +161,12 @@ func (n *Node) openDataDir() error {
 	if err := os.MkdirAll(n.cfg.Dir, 0o700); err != nil {
 		return err
 	}
+
 	snap, err := verifySnapshots(n.cfg.Dir)
 	if err != nil {
 		return err
 	}
+
 	path := filepath.Join(n.cfg.Dir, dbFile)
 	switch _, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist) && snap != nil:
@@ -167,29 +178,35 @@ func (n *Node) openDataDir() error {
 	case err != nil:
 		return err
 	}
+
 	live, err := verifyDB(n.cfg.Dir, snap)
 	if err != nil {
 		return err
 	}
+
 	if snap != nil {
 		if err := restoreInto(n.fsm, n.cfg.Dir, snap); err != nil {
 			return err
 		}
 	}
+
 	if needsCompaction(n.cfg.Dir, live) {
 		if err := compactDB(n.cfg.Dir); err != nil {
 			n.log.Warn("failed to compact raft.db", "reason", err)
 		}
 	}
+
 	if n.bolt, err = openDB(n.cfg.Dir); err != nil {
 		return err
 	}
+
 	if n.snaps, err = openSnapshots(n.cfg.Dir, n.raftLog); err == nil {
 		_, err = dropConflict(n.bolt, snap)
 	}
 	if err != nil {
 		return errors.Join(err, n.bolt.Close())
 	}
+
 	return nil
 }
 
@@ -258,6 +275,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.SnapshotThreshold = t.SnapshotThreshold
 	c.TrailingLogs = t.TrailingLogs
 	c.MaxAppendEntries, c.BatchApplyCh = maxAppendEntries, true
+
 	// A removed node must keep serving and report its removal. It becomes a follower that is in no
 	// configuration and starts no election.
 	c.ShutdownOnRemove = false
@@ -314,11 +332,13 @@ func (n *Node) close(ctx context.Context) error {
 	if n.fence.isRaised() {
 		n.fence.seal() // requests in flight cannot finish before this
 	}
+
 	drain, cancel := context.WithTimeout(ctx, closeDrainTimeout)
 	n.inflight.close(drain)
 	cancel()
 	n.fence.seal()
 	n.stopMonitor()
+
 	done := make(chan error, 1)
 	go func() {
 		defer close(n.closed)
@@ -327,6 +347,7 @@ func (n *Node) close(ctx context.Context) error {
 		err = errors.Join(err, n.trans.NetworkTransport.Close())
 		done <- errors.Join(err, n.bolt.Close())
 	}()
+
 	select {
 	case err := <-done:
 		if err != nil {

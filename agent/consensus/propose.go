@@ -33,6 +33,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint
 	if err := ctx.Err(); err != nil {
 		return nil, 0, err // nothing has been sent
 	}
+
 	var f raft.ApplyFuture
 	err = n.await(ctx, func(r *raft.Raft) raft.Future {
 		f = r.Apply(data, enqueueTimeout)
@@ -41,12 +42,15 @@ func (n *Node) Propose(ctx context.Context, data []byte) (result any, index uint
 	if err != nil {
 		return nil, 0, err
 	}
+
 	if n.commits.recordCommit(time.Now()) {
 		n.raft.Load().VerifyLeader() // triggers heartbeats, which carry the commit index; the result is not needed
 	}
+
 	if refusal, ok := f.Response().(error); ok {
 		return nil, f.Index(), refusal
 	}
+
 	return f.Response(), f.Index(), nil
 }
 
@@ -70,9 +74,11 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) er
 		return fmt.Errorf("%w (%s)", ErrFenced, reason)
 	default:
 	}
+
 	if err := n.inflight.enter(); err != nil {
 		return err
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		defer n.inflight.leave()
@@ -81,6 +87,7 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) er
 		n.monitor.transfer.record(err)
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return translateError(err)

@@ -63,12 +63,15 @@ func (n *Node) Recover(ctx context.Context, scratch StateMachine, onRecovered fu
 	err := n.runOnMonitor(ctx, func() error {
 		n.gate.block()
 		defer n.gate.unblock()
+
 		if err := n.stopRaft("recovering from lost quorum"); err != nil {
 			return err
 		}
+
 		last := n.raft.Load().LastIndex()
 		c := n.raftConfig()
 		c.NoSnapshotRestoreOnStart = false // scratch is still empty
+
 		err := n.wrapStores()
 		if err == nil {
 			// Recovery falls back to an older snapshot if the latest one is unreadable. It then
@@ -83,12 +86,14 @@ func (n *Node) Recover(ctx context.Context, scratch StateMachine, onRecovered fu
 		if err != nil && !n.recoveredFrom(last) {
 			return errors.Join(err, n.resumeRaft("recovery failed"))
 		}
+
 		onRecovered()
 		return errors.Join(err, n.resumeRaft("recovered: this node was made the only voter"))
 	})
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
+
 	return nil
 }
 
@@ -187,13 +192,16 @@ func (n *Node) resumeRaft(reason string) error {
 func (n *Node) moveStoresAside(backupDir *string) error {
 	n.storesMu.Lock()
 	defer n.storesMu.Unlock()
+
 	if err := n.bolt.Close(); err != nil {
 		return err
 	}
+
 	to, err := os.MkdirTemp(n.cfg.Dir, "set-aside-")
 	if err != nil {
 		return errors.Join(err, n.reopen())
 	}
+
 	*backupDir = to
 	names := []string{dbFile, snapshotDir}
 	for i, name := range names {
@@ -204,9 +212,11 @@ func (n *Node) moveStoresAside(backupDir *string) error {
 			return errors.Join(err, n.reopen())
 		}
 	}
+
 	if err := errors.Join(syncDir(to), createDB(n.cfg.Dir)); err != nil {
 		return err
 	}
+
 	return n.reopen()
 }
 

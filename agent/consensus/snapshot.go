@@ -153,11 +153,13 @@ func verifySnapshots(dir string) (*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read snapshots: %w", err)
 	}
+
 	var newest *raft.SnapshotMeta
 	for _, e := range entries {
 		if !e.IsDir() || strings.HasSuffix(e.Name(), tmpSuffix) {
 			continue
 		}
+
 		meta, err := verifySnapshot(filepath.Join(dir, e.Name()))
 		if err != nil {
 			return nil, err
@@ -166,6 +168,7 @@ func verifySnapshots(dir string) (*raft.SnapshotMeta, error) {
 			newest = meta
 		}
 	}
+
 	return newest, nil
 }
 
@@ -175,6 +178,7 @@ func verifySnapshot(dir string) (*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, corruptError(path, "%v", err)
 	}
+
 	var meta struct {
 		raft.SnapshotMeta
 		CRC []byte
@@ -186,12 +190,14 @@ func verifySnapshot(dir string) (*raft.SnapshotMeta, error) {
 		return nil, corruptError(path, "invalid metadata: snapshot %q, index %d, term %d, version %d", meta.ID, meta.Index, meta.Term,
 			meta.Version)
 	}
+
 	path = filepath.Join(dir, stateFile)
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, corruptError(path, "%v", err)
 	}
 	defer f.Close()
+
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	if _, err := io.Copy(sum, f); err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
@@ -199,6 +205,7 @@ func verifySnapshot(dir string) (*raft.SnapshotMeta, error) {
 	if !bytes.Equal(sum.Sum(nil), meta.CRC) {
 		return nil, corruptError(path, "checksum mismatch")
 	}
+
 	return &meta.SnapshotMeta, nil
 }
 

@@ -43,6 +43,7 @@ func (n *Node) Status() Status {
 	}
 	s.LeaderID, s.LeaderAddr = n.Leader()
 	s.Leaderless = n.LeaderlessSince()
+
 	switch state := r.State(); {
 	case n.leading.Load():
 		s.State = "leader"
@@ -53,12 +54,14 @@ func (n *Node) Status() Status {
 	default:
 		s.State = "follower" // includes a fenced leader, which cannot act as one
 	}
+
 	if m, ok, err := n.findMember(n.cfg.ID); err == nil && ok {
 		s.Voter = m.Voter
 	}
 	if info, err := os.Stat(filepath.Join(n.cfg.Dir, dbFile)); err == nil {
 		s.DBBytes = info.Size()
 	}
+
 	var reason string
 	var since time.Time
 	if s.Fenced, reason, since = n.fence.state(); s.Fenced {

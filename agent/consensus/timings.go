@@ -43,16 +43,20 @@ func Profile(name string) (Timings, error) {
 		SnapshotInterval:  30 * time.Second,
 		TrailingLogs:      commandRate * uint64(trailingWindow/time.Second),
 	}
+
 	switch name {
 	case "lan":
 		// A round trip takes under 1 ms and an fsync 1-5 ms; 300 ms is 60 times
 		// that, and replaces a dead leader in about half a second.
 		t.Heartbeat, t.Election = 300*time.Millisecond, 300*time.Millisecond
+
 		// Raft requires that this does not exceed Heartbeat, so that an old leader has stepped down
 		// before a new one can be elected.
 		t.LeaderLease = 250 * time.Millisecond
+
 		// Heartbeats announce commits, so this matters only for a follower that missed entries.
 		t.Commit = 250 * time.Millisecond
+
 		// RPC exceeds the longest write that does not count as a stall.
 		t.RPC = 2 * time.Second
 		t.Stall = time.Second
@@ -78,5 +82,6 @@ func Profile(name string) (Timings, error) {
 	default:
 		return Timings{}, fmt.Errorf("unknown profile %q: expected \"lan\", \"cloud\" or \"wan\"", name)
 	}
+
 	return t, nil
 }

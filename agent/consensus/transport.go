@@ -165,22 +165,27 @@ func (g *connGate) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	if !ok {
 		return nil, fmt.Errorf("raft connection to %s: missing node ID", addr)
 	}
+
 	g.mu.Lock()
 	ctx, cancel := context.WithTimeout(g.dialCtx, timeout)
 	g.mu.Unlock()
 	defer cancel()
+
 	if ctx.Err() != nil {
 		return nil, errGateClosed
 	}
+
 	c, err := g.Layer.Dial(ctx, id, at)
 	if err != nil {
 		return nil, err
 	}
+
 	gc, ok := g.track(c, outboundConn)
 	if !ok {
 		c.Close()
 		return nil, errGateClosed
 	}
+
 	return gc, nil
 }
 

@@ -61,6 +61,7 @@ func (m *monitorState) observe(r *raft.Raft) {
 func (m *monitorState) recordObservation(o raft.Observation, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	switch o := o.Data.(type) {
 	case raft.FailedHeartbeatObservation:
 		if !m.raftIsLeader {

@@ -91,6 +91,7 @@ func Open(dir string) (*Dir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w; choose another with --data-dir", err)
 	}
+
 	info, err := os.Stat(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
@@ -102,11 +103,13 @@ func Open(dir string) (*Dir, error) {
 	if err := pki.CheckOwner(dir); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
+
 	if isMissing(dir, lockFile) && isMissing(dir, IdentityFile) { // no orchd has used it
 		if err := os.WriteFile(filepath.Join(dir, ForeignPortsFile), nil, 0o600); err != nil {
 			return nil, fmt.Errorf("initialize data directory: %w", err)
 		}
 	}
+
 	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
@@ -115,6 +118,7 @@ func Open(dir string) (*Dir, error) {
 		lock.Close()
 		return nil, fmt.Errorf("%w: %s is %w: stop it, or choose another directory with --data-dir", ErrUnusable, lock.Name(), ErrInUse)
 	}
+
 	return &Dir{Path: dir, lock: lock}, nil
 }
 

@@ -65,14 +65,17 @@ func (d *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	key, err := pki.NewKey()
 	if err != nil {
 		return nil, err
 	}
+
 	b, err = pki.EncodeKey(key)
 	if err != nil {
 		return nil, err
 	}
+
 	return key, d.writeFile(keyFile, b)
 }
 
@@ -109,6 +112,7 @@ func (d *Dir) GossipKeys() ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var keys [][]byte
 	for _, line := range bytes.Fields(b) {
 		k, err := base64.StdEncoding.DecodeString(string(line))
@@ -118,10 +122,12 @@ func (d *Dir) GossipKeys() ([][]byte, error) {
 		}
 		keys = append(keys, k)
 	}
+
 	if len(keys) == 0 {
 		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, with mode 0600",
 			ErrUnusable, filepath.Join(d.Path, gossipFile))
 	}
+
 	return keys, nil
 }
 
@@ -157,17 +163,21 @@ func (d *Dir) Credentials(cluster string) (*pki.Credentials, error) {
 		}
 		parts[name] = b
 	}
+
 	key, err := pki.DecodeKey(parts[keyFile])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", keyFile, err)
 	}
+
 	certs, err := pki.DecodeCerts(parts[CertFile])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", CertFile, err)
 	}
+
 	cas, err := pki.DecodeCerts(parts[authorityFile])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", authorityFile, err)
 	}
+
 	return pki.Credentials{Cluster: cluster, Key: key, Cert: certs[0], CAs: cas}.Complete()
 }

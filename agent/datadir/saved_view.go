@@ -64,6 +64,7 @@ type ViewSource interface {
 func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Logger) error {
 	changed, unsubscribe := source.Subscribe()
 	defer unsubscribe()
+
 	var saved uint64
 	failing := false
 	for {
@@ -80,9 +81,11 @@ func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Log
 				log.Warn("writing the saved state", "ok", !failing, "err", err)
 			}
 		}
+
 		if !sleep.For(ctx, viewSaveInterval) {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

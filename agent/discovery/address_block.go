@@ -48,6 +48,7 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 	if err != nil || previous < 0 || previous >= maxBlocks {
 		previous = -1
 	}
+
 	for _, number := range blockOrder(previous, routedBlocks()) {
 		lock, err := lockBlock(number)
 		for until := time.Now().Add(releaseWait); number == previous && err != nil && time.Now().Before(until); lock, err = lockBlock(number) {
@@ -59,11 +60,13 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 		if err != nil {
 			continue
 		}
+
 		b := &addressBlock{prefix: blockPrefix(number), release: sync.OnceFunc(func() { lock.Close() })}
 		if err := changeLocalRoute(b.prefix, netlink.RouteReplace); err != nil {
 			b.release()
 			return nil, wrapSetupError(err)
 		}
+
 		if number != previous {
 			if previous >= 0 {
 				b.lost = blockPrefix(previous)
@@ -73,8 +76,10 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 				return nil, fmt.Errorf("save service address block: %w", err)
 			}
 		}
+
 		return b, nil
 	}
+
 	return nil, errNoBlock
 }
 

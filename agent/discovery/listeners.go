@@ -36,20 +36,24 @@ const (
 func (d *Discovery) runListeners(ctx context.Context) error {
 	changed, unsubscribe := d.cfg.Changed()
 	defer unsubscribe()
+
 	open := map[endpoint]net.Listener{}
 	resolvers := resolverSet{running: map[serviceResolver]context.CancelFunc{}}
 	defer resolvers.close()
+
 	delay := firstListenRetry
 	for {
 		if d.block != nil {
 			resolvers.update(ctx, d.wantedResolvers(), d.runResolver)
 		}
+
 		var retryAfter <-chan time.Time
 		if d.updateListeners(ctx, open) {
 			delay = firstListenRetry
 		} else {
 			retryAfter = time.After(delay)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil // the proxy closes the listeners after accepting their queued connections
@@ -69,6 +73,7 @@ func (d *Discovery) updateListeners(ctx context.Context, open map[endpoint]net.L
 		if open[ep] != nil {
 			continue
 		}
+
 		l, err := d.listen(ctx, ep)
 		switch {
 		case ep.published == 0:
@@ -82,14 +87,17 @@ func (d *Discovery) updateListeners(ctx context.Context, open map[endpoint]net.L
 		}
 		open[ep], added = l, append(added, ep)
 	}
+
 	for ep, l := range open { // last, so that a port whose destination changes is never closed
 		if !wanted[ep] {
 			l.Close() // accepted connections stay open
 			delete(open, ep)
 		}
 	}
+
 	d.pruneFaults(wanted)
 	d.setPortFaults(portFaults)
+
 	// Serving waits for the proxy. In a handover, all ports must be open by then, because the
 	// previous process closes them.
 	for _, ep := range added {
@@ -97,6 +105,7 @@ func (d *Discovery) updateListeners(ctx context.Context, open map[endpoint]net.L
 			open[ep].Close()
 		}
 	}
+
 	return complete
 }
 
@@ -132,15 +141,18 @@ func (d *Discovery) wantedEndpoints() (wanted map[endpoint]bool, blocked map[int
 		addr := net.JoinHostPort(cmp.Or(p.Host, d.cfg.Public), strconv.Itoa(p.Port))
 		wanted[endpoint{addr: addr, service: p.Service, published: p.Port, container: p.Container}] = true
 	}
+
 	if d.block == nil {
 		return wanted, blocked
 	}
+
 	if d.needsListener(80) {
 		wanted[endpoint{addr: d.ProxyAddress()}] = true
 	}
 	if d.cfg.ServeRedirected != nil {
 		wanted[endpoint{addr: d.RedirectAddress().String(), redirected: true}] = true
 	}
+
 	for _, s := range services {
 		for i, number := range s.Replicas {
 			// The proxy knows the replica by its address. Until it does, a connection must not
@@ -150,6 +162,7 @@ func (d *Discovery) wantedEndpoints() (wanted map[endpoint]bool, blocked map[int
 				wanted[endpoint{addr: addr, service: s.Name + "/" + strconv.Itoa(i+1), container: s.Ports[0]}] = true
 			}
 		}
+
 		a := d.block.serviceAddr(s.Number)
 		for _, port := range s.Ports {
 			if a.IsValid() && d.needsListener(port) {
@@ -157,6 +170,7 @@ func (d *Discovery) wantedEndpoints() (wanted map[endpoint]bool, blocked map[int
 			}
 		}
 	}
+
 	return wanted, blocked
 }
 

@@ -47,6 +47,7 @@ func localPrefixes(bridge string) (out []netip.Prefix) {
 	if err != nil {
 		return out
 	}
+
 	for _, i := range interfaces {
 		addrs, _ := i.Addrs() // empty if the interface was just removed
 		for _, a := range addrs {
@@ -60,6 +61,7 @@ func localPrefixes(bridge string) (out []netip.Prefix) {
 			out = append(out, p.Masked())
 		}
 	}
+
 	return out
 }
 

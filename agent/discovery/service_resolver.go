@@ -42,21 +42,25 @@ func (d *Discovery) HostsFor(separated map[string]string) (out []string) {
 	if !d.Block().IsValid() {
 		return nil
 	}
+
 	addrs := map[string]netip.Addr{}
 	add := func(name string, a netip.Addr) {
 		if a.IsValid() && name != "localhost" {
 			out = append(out, name+":"+a.String(), name+"."+Zone+":"+a.String())
 		}
 	}
+
 	for _, s := range d.cfg.Services() {
 		addrs[s.Name] = d.block.serviceAddr(s.Number)
 		if _, hidden := separated[s.Name]; !hidden {
 			add(s.Name, addrs[s.Name])
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(separated)) {
 		add(name, addrs[separated[name]])
 	}
+
 	return out
 }
 

@@ -19,6 +19,7 @@ func (n *Name) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m.SetTsig(k.name, k.algorithm, tsigFudge, time.Now().Unix())
 	c := &dns.Client{Net: "tcp", Timeout: queryTimeout, TsigSecret: map[string]string{k.name: k.secret}}
 	r, _, err := c.ExchangeContext(ctx, m, n.server)
@@ -33,6 +34,7 @@ func (n *Name) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 	if err != nil {
 		return nil, fmt.Errorf("server %s: %w", n.server, err)
 	}
+
 	return r, nil
 }
 
@@ -51,6 +53,7 @@ func (n *Name) rejectionReason(r *dns.Msg, k tsigKey) string {
 			return "its clock differs from this host's by more than five minutes"
 		}
 	}
+
 	switch r.Rcode {
 	case dns.RcodeSuccess, dns.RcodeNameError: // NXDOMAIN means that the name does not exist yet
 		return ""
@@ -59,5 +62,6 @@ func (n *Name) rejectionReason(r *dns.Msg, k tsigKey) string {
 	case dns.RcodeNXRrset, dns.RcodeYXRrset:
 		return name + " has changed since it was read"
 	}
+
 	return "responded with " + dns.RcodeToString[r.Rcode]
 }

@@ -51,6 +51,7 @@ func (c ResolvConf) ForContainer(zone string) (servers, search []string) {
 		if err != nil {
 			continue
 		}
+
 		// Docker's bridges have no IPv6 by default, so those resolvers get only the places that are left.
 		isIPv6 := func(s string) bool { return strings.Contains(s, ":") }
 		for _, s := range append(slices.DeleteFunc(slices.Clone(conf.Servers), isIPv6), conf.Servers...) {
@@ -59,14 +60,17 @@ func (c ResolvConf) ForContainer(zone string) (servers, search []string) {
 				servers = append(servers, s)
 			}
 		}
+
 		for _, s := range conf.Search {
 			if !slices.Contains(search, s) {
 				search = append(search, s)
 			}
 		}
+
 		if len(servers) > 1 {
 			break
 		}
 	}
+
 	return servers, search
 }

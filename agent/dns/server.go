@@ -54,13 +54,16 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 		w.Close()
 		return
 	}
+
 	a, found, inZone := s.lookup(from.Addr().Unmap(), q.Question[0])
 	if !found && !inZone && (s.LocalOnly == nil || !s.LocalOnly(from.Addr())) {
 		w.WriteMsg(s.Conf.forward(q, w.RemoteAddr().Network()))
 		return
 	}
+
 	reply := new(dns.Msg).SetReply(q)
 	reply.Authoritative, reply.RecursionAvailable = true, true
+
 	switch {
 	case !found:
 		reply.Rcode = dns.RcodeNameError
@@ -70,6 +73,7 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 			A:   a.AsSlice(),
 		}}
 	}
+
 	w.WriteMsg(reply)
 }
 

@@ -70,9 +70,11 @@ func parseKey(text string) (k tsigKey, err error) {
 	} else if p := strings.Split(text, ":"); len(p) == 3 {
 		k = tsigKey{name: p[1], algorithm: p[0], secret: p[2]}
 	}
+
 	if _, ok := dns.IsDomainName(k.name); !ok || k.name == "" {
 		return tsigKey{}, errors.New(keyFormatHint)
 	}
+
 	algorithm, ok := tsigAlgorithms[strings.ToLower(strings.TrimSuffix(k.algorithm, "."))]
 	if !ok {
 		return tsigKey{}, errors.New("unsupported algorithm: expected hmac-sha224, hmac-sha256, hmac-sha384 or hmac-sha512")
@@ -80,5 +82,6 @@ func parseKey(text string) (k tsigKey, err error) {
 	if secret, err := base64.StdEncoding.DecodeString(k.secret); err != nil || len(secret) == 0 {
 		return tsigKey{}, errors.New("the secret is not valid base64; " + keyFormatHint)
 	}
+
 	return tsigKey{name: dns.CanonicalName(k.name), algorithm: algorithm, secret: k.secret}, nil
 }

@@ -78,6 +78,7 @@ func (n *Name) Point(ctx context.Context, addrs []string) (changed bool, err err
 		if err != nil {
 			return false, err
 		}
+
 		have, err := n.lookupRecords(ctx, rrtype)
 		if err != nil {
 			return false, err
@@ -86,13 +87,16 @@ func (n *Name) Point(ctx context.Context, addrs []string) (changed bool, err err
 			changes = append(changes, rrsetChange{have, want})
 		}
 	}
+
 	if len(changes) == 0 {
 		return false, nil
 	}
+
 	zone, err := n.findZone(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	_, err = n.exchange(ctx, n.buildUpdate(zone, changes))
 	return err == nil, err
 }

@@ -103,13 +103,16 @@ func (d *Docker) Close() error {
 func (d *Docker) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	d.mu.Lock()
 	disconnects, stale := d.disconnects, d.checked != d.disconnects
 	d.mu.Unlock()
+
 	p, err := d.api().Ping(ctx)
 	if err != nil {
 		return fmt.Errorf("ping: %w: %w", ErrUnavailable, err)
 	}
+
 	cli, known, err := d.negotiateVersion(p)
 	if err != nil {
 		return err
@@ -117,12 +120,15 @@ func (d *Docker) Ping(ctx context.Context) error {
 	if known && !stale {
 		return nil
 	}
+
 	info, err := cli.Info(ctx)
 	if err != nil {
 		return fmt.Errorf("get engine info: %w: %w", ErrUnavailable, err)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.apiVersion, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
 	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
 	d.iptablesBackend = info.FirewallBackend == nil || strings.HasPrefix(info.FirewallBackend.Driver, "iptables")
@@ -132,6 +138,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	if d.containerdStore {
 		d.containerdRoot = systemContainerdRoot(info.Containerd, containerdConfigFile)
 	}
+
 	return nil
 }
 
@@ -187,9 +194,11 @@ func (d *Docker) connect(ctx context.Context) error {
 func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return Image{}, err
 	}
+
 	found, err := d.api().ImageInspect(ctx, image)
 	if errdefs.IsNotFound(err) {
 		return Image{}, nil
@@ -197,6 +206,7 @@ func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
 	if err != nil {
 		return Image{}, fmt.Errorf("inspect image %s: %w", image, classify(err))
 	}
+
 	i := Image{
 		ID: found.ID, Fingerprint: fingerprint(found), Digest: d.digestOf(image, found.RepoDigests),
 		Layers: found.RootFS.Layers, Platform: platform(found.Os, found.Architecture, found.Variant), Size: found.Size,
@@ -204,6 +214,7 @@ func (d *Docker) Image(ctx context.Context, image string) (Image, error) {
 	if d.UsesContainerdStore() {
 		i.Size = cmp.Or(d.unpackedSize(ctx, i.ID), i.Size)
 	}
+
 	return i, nil
 }
 

@@ -53,6 +53,7 @@ func (all *adoptionGroup) join(ctx context.Context, id string, adopt func(contex
 		if all.running == nil {
 			all.running = map[string]*adoptionJob{}
 		}
+
 		all.running[id] = a
 		go func() {
 			defer cancel()
@@ -64,6 +65,7 @@ func (all *adoptionGroup) join(ctx context.Context, id string, adopt func(contex
 		}()
 	}
 	all.mu.Unlock()
+
 	select {
 	case <-a.done:
 		return a.err
@@ -109,11 +111,14 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	if d.volumes.KeepIn == nil {
 		return nil, nil
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	if err := d.connect(timeoutCtx); err != nil {
 		return nil, err
 	}
+
 	c, err := d.inspectOrList(timeoutCtx, id)
 	if errdefs.IsNotFound(err) {
 		return nil, nil
@@ -124,14 +129,17 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	if c.State.Status == container.StateRemoving || !d.hasAnonymous(Container{State: c.State.Status, Labels: c.Config.Labels}, c.Mounts) {
 		return nil, nil
 	}
+
 	layout := layoutOf(c)
 	// Docker gives a VOLUME with a relative path an anonymous volume even beneath a mount of ours.
 	anonymous := slices.DeleteFunc(slices.Clone(c.Mounts), func(m container.MountPoint) bool {
 		return !isAnonymous(m) || layout.covers(path.Join("/", m.Destination))
 	})
+
 	if err := d.killAndWait(timeoutCtx, c.ID); err != nil {
 		return nil, err
 	}
+
 	err = d.adoptions.join(ctx, c.ID, func(ctx context.Context) error {
 		for _, m := range anonymous {
 			if err := d.adoptVolume(ctx, c, m); err != nil {
@@ -144,9 +152,11 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	if err != nil {
 		return nil, fmt.Errorf("adopt anonymous volumes of %s, which is kept until this succeeds: %w", path.Base(c.Name), err)
 	}
+
 	for _, m := range anonymous {
 		names = append(names, m.Name)
 	}
+
 	return names, nil
 }
 
@@ -183,12 +193,14 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	if !isMissing(d.recordPath(m.Name)) {
 		return nil
 	}
+
 	target := path.Join("/", m.Destination)
 	kept := keptMount(d.volumes.keepDir(c.Config.Labels), target).Source
 	parent := filepath.Dir(kept)
 	subpath := filepath.Base(kept)
 	sibling := kept
 	var err error
+
 	// Docker does not distinguish a volume from a writable host mount, but only volumes are in Dir.
 	if n, nested := layoutOf(c).enclosingVolume(target); nested && isBelow(n.volume.Source, d.volumes.Dir) {
 		parent = n.volume.Source
@@ -199,6 +211,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	if err == nil && stateBelow(parent, subpath) == dirOccupied {
 		err = errOccupied
 	}
+
 	log := d.volumes.log().With("container", path.Base(c.Name), "path", target, "docker_volume", m.Name,
 		"directory", filepath.Join(parent, subpath))
 	if err == nil {
@@ -214,6 +227,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 			return disk.SyncFileSystem(filepath.Dir(sibling))
 		})
 	}
+
 	record := recordCopied
 	if errors.Is(err, errOccupied) {
 		log.Warn("an anonymous volume was not adopted and stays in Docker: copy what you need from it, then remove it with 'docker volume rm'",
@@ -222,9 +236,11 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	} else if err != nil {
 		return err
 	}
+
 	if err := os.MkdirAll(filepath.Join(d.volumes.Dir, adoptedDir), 0o700); err != nil {
 		return err
 	}
+
 	return os.WriteFile(d.recordPath(m.Name), []byte(record), 0o600)
 }
 

@@ -49,8 +49,10 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
 	defer resizing.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	resizing.Go(func() {
 		for {
 			select {
@@ -61,6 +63,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
 			}
 		}
 	})
+
 	inputFailed, copied := make(chan error, 1), make(chan error, 1)
 	if s.In != nil {
 		go func() { // exits when the caller closes In
@@ -73,6 +76,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
 			r.CloseWrite()
 		}()
 	}
+
 	go func() { copied <- s.copyOutput(r.Reader) }()
 	select {
 	case err = <-copied:
@@ -84,6 +88,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
 	if err == nil {
 		return nil
 	}
+
 	go io.Copy(io.Discard, r.Reader) // unread output would delay the kill; ends with ctx
 	return fmt.Errorf("%w: %w", errStreamFailed, err)
 }

@@ -62,18 +62,23 @@ func (d *Docker) unpackedSize(ctx context.Context, id string) int64 {
 	d.mu.Lock()
 	size := d.unpackedSizes[id]
 	d.mu.Unlock()
+
 	if size > 0 {
 		return size
 	}
+
 	history, err := d.api().ImageHistory(ctx, id)
 	if err != nil {
 		return 0
 	}
+
 	for _, layer := range history {
 		size += layer.Size
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.unpackedSizes == nil || len(d.unpackedSizes) >= maxCachedSizes {
 		d.unpackedSizes = map[string]int64{}
 	}
@@ -101,19 +106,23 @@ func (d *Docker) NeverPulled(ctx context.Context, id string) bool {
 	d.mu.Lock()
 	supported := d.containerdStore && versions.GreaterThanOrEqualTo(d.apiVersion, identityAPIVersion)
 	d.mu.Unlock()
+
 	if !supported {
 		return false
 	}
+
 	// The client library knows neither this version nor the field.
 	cli, err := client.NewClientWithOpts(append(slices.Clone(d.opts), client.WithVersion(identityAPIVersion))...)
 	if err != nil {
 		return false
 	}
 	defer cli.Close()
+
 	var raw bytes.Buffer
 	if _, err := cli.ImageInspect(ctx, id, client.ImageInspectWithRawResponse(&raw)); err != nil {
 		return false
 	}
+
 	var found struct {
 		Identity struct{ Pull []json.RawMessage }
 	}

@@ -17,6 +17,7 @@ func archiveCopy(w *tar.Writer, source string, uid, gid int) error {
 		return err
 	}
 	defer root.Close()
+
 	return fs.WalkDir(root.FS(), filepath.Base(source), func(name string, e fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrPermission) && e != nil && e.IsDir() { // an earlier attempt has assigned it
 			return nil
@@ -27,27 +28,33 @@ func archiveCopy(w *tar.Writer, source string, uid, gid int) error {
 		if !e.IsDir() && !e.Type().IsRegular() {
 			return nil
 		}
+
 		info, err := e.Info()
 		if err != nil {
 			return err
 		}
+
 		header, err := tar.FileInfoHeader(info, "")
 		if err != nil || header.Uid == uid {
 			return err
 		}
+
 		header.Name, header.Mode = name, int64(info.Mode().Perm())
 		header.Uid = uid
 		header.Gid = gid
 		header.Uname = ""
 		header.Gname = ""
+
 		if err := w.WriteHeader(header); err != nil || e.IsDir() {
 			return err
 		}
+
 		f, err := root.Open(name)
 		if err != nil {
 			return err
 		}
 		defer f.Close()
+
 		_, err = io.CopyN(w, f, header.Size)
 		return err
 	})

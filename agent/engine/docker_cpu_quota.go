@@ -19,6 +19,7 @@ func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, hos
 	if host.NanoCPUs == 0 || !errdefs.IsInvalidArgument(err) {
 		return created.ID, err
 	}
+
 	info, infoErr := d.api().Info(ctx)
 	hasQuota := info.CPUCfsQuota && info.CPUCfsPeriod
 	if infoErr != nil || hasQuota {
@@ -28,6 +29,7 @@ func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, hos
 		return "", fmt.Errorf("resources.cpus is %g, but this node cannot limit CPU time: remove that key, or enable the cpu controller of cgroups: %w",
 			float64(host.NanoCPUs)/1e9, err)
 	}
+
 	unlimited := *host
 	unlimited.NanoCPUs = 0
 	created, err = d.api().ContainerCreate(ctx, cfg, &unlimited, nil, nil, name)
@@ -35,5 +37,6 @@ func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, hos
 		d.volumes.log().Warn("container created without a CPU limit: the Docker Engine has no CPU quota support; enable the cpu controller of cgroups",
 			"container", name)
 	}
+
 	return created.ID, err
 }

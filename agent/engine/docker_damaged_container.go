@@ -39,6 +39,7 @@ func describeDamaged(s container.Summary, cause error) container.InspectResponse
 		ExitCode: unknownExitCode,
 		Error:    "the engine cannot inspect it, so its image may be damaged: " + cause.Error(),
 	}
+
 	c := container.InspectResponse{
 		ContainerJSONBase: &container.ContainerJSONBase{
 			ID:         s.ID,
@@ -50,17 +51,20 @@ func describeDamaged(s container.Summary, cause error) container.InspectResponse
 		Config: &container.Config{Image: s.Image, Labels: s.Labels},
 		Mounts: s.Mounts,
 	}
+
 	if len(s.Names) > 0 {
 		c.Name = s.Names[0]
 	}
 	if s.NetworkSettings != nil {
 		c.NetworkSettings = &container.NetworkSettings{Networks: s.NetworkSettings.Networks}
 	}
+
 	for _, p := range s.Ports {
 		if p.PublicPort != 0 {
 			port := nat.Port(strconv.Itoa(int(p.PrivatePort)) + "/" + p.Type)
 			c.HostConfig.PortBindings[port] = []nat.PortBinding{{HostIP: p.IP, HostPort: strconv.Itoa(int(p.PublicPort))}}
 		}
 	}
+
 	return c
 }

@@ -38,16 +38,20 @@ func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, sin
 	if d.connect(ctx) != nil {
 		return since
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	f := labelFilter(labels)
 	f.Add("type", string(events.ContainerEventType))
+
 	for _, kind := range []events.Action{
 		events.ActionStart, events.ActionDie, events.ActionKill, events.ActionStop, events.ActionPause,
 		events.ActionUnPause, events.ActionOOM, events.ActionDestroy,
 	} {
 		f.Add("event", string(kind))
 	}
+
 	opts := events.ListOptions{Filters: f, Since: fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond())}
 	in, errs := d.api().Events(ctx, opts) // returns once the engine has responded
 	select {
@@ -55,9 +59,11 @@ func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, sin
 		return since
 	default:
 	}
+
 	if gap {
 		sendEvent(ctx, out, Event{Kind: Resync, At: time.Now()})
 	}
+
 	for {
 		select {
 		case <-errs:

@@ -33,8 +33,10 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	if err := d.connect(ctx); err != nil {
 		return 0, false, err
 	}
+
 	cli := d.api()
 	s.Out = &startFailureWriter{session: s}
+
 	created, err := d.createExec(ctx, id, s.execOptions())
 	if errdefs.IsInvalidArgument(err) { // newer releases of Docker look up the user here, and older ones at the start
 		if reason := s.explainMissingAccount(err.Error()); reason != "" {
@@ -46,11 +48,14 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
 	defer d.ownExecs.Delete(created.ID)
+
 	// Closing the connection ends the command's input, so it stays open until the command is killed.
 	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
 	defer detach()
+
 	streamDone := make(chan error, 1) // buffered, so that a hung engine blocks only the goroutine
 	go func() { streamDone <- s.startExec(attachCtx, cli, created.ID) }()
+
 	select {
 	case err = <-streamDone:
 	case <-ctx.Done():
@@ -61,6 +66,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		}
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
+
 	code, exited, err := waitForExec(ctx, cli, created.ID)
 	engineFailed := err != nil && ctx.Err() == nil // after a cancellation, the command must still be killed
 	if exited || engineFailed {
@@ -69,6 +75,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	if err := d.killExec(cli, id, created.ID, s.User); err != nil {
 		return 0, true, fmt.Errorf("kill a command in %.12s: %w", id, err)
 	}
+
 	return 128 + int(syscall.SIGKILL), true, nil
 }
 

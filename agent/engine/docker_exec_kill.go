@@ -40,6 +40,7 @@ type runningExec struct {
 func (d *Docker) killExec(cli *client.Client, id, exec, user string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), killExecTimeout)
 	defer cancel()
+
 	i, err := cli.ContainerExecInspect(ctx, exec)
 	for deadline := time.Now().Add(execStartTimeout); err == nil && i.Pid == 0 && i.ExitCode == 0; { // it is about to start
 		if time.Now().After(deadline) {
@@ -51,14 +52,17 @@ func (d *Docker) killExec(cli *client.Client, id, exec, user string) error {
 	if err != nil || !i.Running || i.Pid <= 1 {
 		return classify(err)
 	}
+
 	inside, err := pidInContainer(i.Pid, i.ContainerID)
 	if err != nil {
 		return err
 	}
+
 	e := runningExec{cli, id, user, i.Pid, inside}
 	if c, err := cli.ContainerInspect(ctx, id); err == nil && c.HostConfig != nil && c.HostConfig.Init != nil && *c.HostConfig.Init {
 		return e.signalGroup(ctx, syscall.SIGKILL)
 	}
+
 	switch tree := e.processes(0); {
 	case len(tree) <= 1:
 	case !slices.ContainsFunc(tree, lacksPrivileges):
@@ -67,6 +71,7 @@ func (d *Docker) killExec(cli *client.Client, id, exec, user string) error {
 	default:
 		e.interrupt(ctx, exec)
 	}
+
 	return e.signalGroup(ctx, syscall.SIGKILL)
 }
 
@@ -103,11 +108,13 @@ func (e runningExec) killChildrenFirst(foreground int) {
 		for _, p := range tree {
 			syscall.Kill(p.PID, syscall.SIGSTOP) // here and below, an error means that it has exited
 		}
+
 		<-time.After(execPollInterval) // let a fork in progress complete
 		tree = e.processes(foreground)
 		if len(tree) <= 1 || time.Now().After(deadline) {
 			break
 		}
+
 		for _, p := range tree {
 			isChild := func(c procfs.ProcStat) bool { return c.PPID == p.PID }
 			switch {
@@ -119,8 +126,10 @@ func (e runningExec) killChildrenFirst(foreground int) {
 				syscall.Kill(p.PID, syscall.SIGCONT)
 			}
 		}
+
 		<-time.After(execPollInterval)
 	}
+
 	for _, p := range tree {
 		syscall.Kill(p.PID, syscall.SIGKILL)
 	}
@@ -156,6 +165,7 @@ func (e runningExec) processes(foreground int) (tree []procfs.ProcStat) {
 			children[stat.PPID] = append(children[stat.PPID], stat)
 		}
 	}
+
 	for i := 0; i < len(tree); i++ {
 		for _, c := range children[tree[i].PID] {
 			if c.PGRP == e.pid || c.PGRP == foreground || c.PGRP == c.TPGID {
@@ -163,6 +173,7 @@ func (e runningExec) processes(foreground int) (tree []procfs.ProcStat) {
 			}
 		}
 	}
+
 	return tree
 }
 

@@ -14,6 +14,7 @@ func fingerprint(i image.InspectResponse) string {
 	if i.Config == nil || len(i.RootFS.Layers) == 0 {
 		return ""
 	}
+
 	c := i.Config
 	b, err := json.Marshal(struct {
 		OS, Architecture, Variant string
@@ -29,6 +30,7 @@ func fingerprint(i image.InspectResponse) string {
 	if err != nil {
 		return ""
 	}
+
 	sum := sha256.Sum256(b)
 	return "1:" + hex.EncodeToString(sum[:])
 }

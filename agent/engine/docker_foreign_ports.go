@@ -13,13 +13,16 @@ import (
 func (d *Docker) ForeignPorts(ctx context.Context, addr netip.Addr, ownLabel string) ([]uint16, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
+
 	list, err := d.api().ContainerList(ctx, container.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", classify(err))
 	}
+
 	var ports []uint16
 	for _, c := range list {
 		for _, p := range c.Ports {
@@ -28,6 +31,7 @@ func (d *Docker) ForeignPorts(ctx context.Context, addr netip.Addr, ownLabel str
 			}
 		}
 	}
+
 	slices.Sort(ports)
 	return slices.Compact(ports), nil
 }

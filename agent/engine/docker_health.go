@@ -12,6 +12,7 @@ func (d *Docker) HealthCommand(ctx context.Context, id string) ([]string, error)
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
+
 	c, err := d.api().ContainerInspect(ctx, id)
 	if err != nil {
 		return nil, fmt.Errorf("inspect %.12s: %w", id, classify(err))
@@ -19,6 +20,7 @@ func (d *Docker) HealthCommand(ctx context.Context, id string) ([]string, error)
 	if c.Config == nil || c.Config.Healthcheck == nil || len(c.Config.Healthcheck.Test) < 2 {
 		return nil, nil
 	}
+
 	switch test := c.Config.Healthcheck.Test; {
 	case test[0] == "CMD":
 		return test[1:], nil

@@ -52,6 +52,7 @@ func (d *Docker) withFlattenedHelper(
 		return fmt.Errorf("export helper container: %w", classify(err))
 	}
 	defer files.Close()
+
 	// Docker has filled the other mounts when it created the first helper.
 	mounts = slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return m.Target != helperMount })
 	err = d.withImportedImage(ctx, first, files, func(flattened imageConfig) error {
@@ -61,6 +62,7 @@ func (d *Docker) withFlattenedHelper(
 		return err
 	}
 	err = fmt.Errorf("copy an image with a relative VOLUME (an absolute path needs no copy): %w", err)
+
 	// Docker may have completed the import.
 	return errors.Join(err, d.removeFlattenedImage(context.WithoutCancel(ctx), first))
 }
@@ -104,6 +106,7 @@ func (d *Docker) importImage(ctx context.Context, helper string, files io.Reader
 		return "", err
 	}
 	defer response.Close()
+
 	// The status of the last message is the ID.
 	for messages := json.NewDecoder(response); ; {
 		var message struct{ Status, Error string }
@@ -115,6 +118,7 @@ func (d *Docker) importImage(ctx context.Context, helper string, files io.Reader
 		case message.Error != "":
 			return "", errors.New(message.Error)
 		}
+
 		id = message.Status
 	}
 }

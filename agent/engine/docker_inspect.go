@@ -22,15 +22,19 @@ import (
 func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return Container{}, err
 	}
+
 	r, err := d.inspectOrList(ctx, id)
 	if err != nil {
 		return Container{}, fmt.Errorf("inspect %.64s: %w", id, classify(err))
 	}
+
 	c := Container{ID: r.ID, Name: strings.TrimPrefix(r.Name, "/"), Image: r.Config.Image, ImageID: r.Image, Labels: r.Config.Labels}
 	c.Created, _ = time.Parse(time.RFC3339Nano, r.Created)
+
 	if r.State != nil {
 		c.State = r.State.Status
 		c.ExitCode = r.State.ExitCode
@@ -39,6 +43,7 @@ func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 			c.Reason = fsm.ReasonOutOfMemory
 		}
 	}
+
 	c.AnonymousVolumes = d.hasAnonymous(c, r.Mounts)
 	for port, bindings := range r.HostConfig.PortBindings {
 		for _, b := range bindings {
@@ -49,6 +54,7 @@ func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 			c.Addr = d.bridgeAddr(r.NetworkSettings.Networks, port.Port())
 		}
 	}
+
 	return c, nil
 }
 
@@ -72,19 +78,23 @@ func (d *Docker) bridgeAddr(nets map[string]*network.EndpointSettings, port stri
 func (d *Docker) List(ctx context.Context, labels map[string]string) ([]Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
+
 	list, err := d.api().ContainerList(ctx, container.ListOptions{All: true, Filters: labelFilter(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", classify(err))
 	}
+
 	out := make([]Container, 0, len(list))
 	for _, s := range list {
 		if c, complete := d.fromSummary(s); complete {
 			out = append(out, c)
 			continue
 		}
+
 		c, err := d.Inspect(ctx, s.ID)
 		if errors.Is(err, ErrNotFound) {
 			continue // removed in the meantime
@@ -94,6 +104,7 @@ func (d *Docker) List(ctx context.Context, labels map[string]string) ([]Containe
 		}
 		out = append(out, c)
 	}
+
 	return out, nil
 }
 
@@ -106,20 +117,24 @@ func (d *Docker) fromSummary(s container.Summary) (Container, bool) {
 	if !isRunningOrCreated || len(s.Names) == 0 || s.NetworkSettings == nil {
 		return Container{}, false
 	}
+
 	c := Container{
 		ID: s.ID, Name: strings.TrimPrefix(s.Names[0], "/"), Image: s.Image, Labels: s.Labels,
 		State: s.State, Created: time.Unix(s.Created, 0),
 	}
 	c.AnonymousVolumes = d.hasAnonymous(c, s.Mounts)
+
 	for _, p := range s.Ports {
 		if p.PublicPort != 0 && p.Type == "tcp" {
 			c.HostIP, c.HostPort = p.IP, int(p.PublicPort)
 			c.Addr = d.bridgeAddr(s.NetworkSettings.Networks, strconv.Itoa(int(p.PrivatePort)))
 		}
 	}
+
 	if s.State == stateCreated {
 		return c, true
 	}
+
 	return c, c.HostPort != 0 && (c.Addr != "" || d.isRootless())
 }
 

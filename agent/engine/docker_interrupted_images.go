@@ -47,9 +47,11 @@ func (d *Docker) DiscardImage(ctx context.Context, name string) error {
 func (d *Docker) DiscardUnusedLayers(ctx context.Context, since time.Time) error {
 	infoCtx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	if err := d.connect(infoCtx); err != nil {
 		return err
 	}
+
 	info, err := d.api().Info(infoCtx)
 	if err != nil {
 		return fmt.Errorf("get engine info: %w: %w", ErrUnavailable, err)
@@ -57,10 +59,12 @@ func (d *Docker) DiscardUnusedLayers(ctx context.Context, since time.Time) error
 	if d.UsesContainerdStore() {
 		return d.removeTransferLeases(ctx, info.Containerd, since)
 	}
+
 	records := classicRecords(filepath.Join(info.DockerRootDir, "image", info.Driver))
 	if _, err := os.Stat(string(records)); err != nil {
 		return err
 	}
+
 	err = d.discardUnnamedImages(ctx, records, since)
 	return errors.Join(err, d.releaseLayers(ctx, records, since))
 }
@@ -127,6 +131,7 @@ func layerHolderArchive(diffIDs []string) (*bytes.Buffer, error) {
 		"config.json":   object{"os": "linux", "architecture": runtime.GOARCH, "rootfs": rootFS},
 		"manifest.json": []object{{"Config": "config.json", "RepoTags": []string{layerHolderName}, "Layers": diffIDs}},
 	}
+
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for name, value := range files {
@@ -141,6 +146,7 @@ func layerHolderArchive(diffIDs []string) (*bytes.Buffer, error) {
 			return nil, err
 		}
 	}
+
 	return &archive, w.Close()
 }
 

@@ -41,10 +41,12 @@ func (d *Docker) Logs(ctx context.Context, id string, o Output, w io.Writer) err
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
+
 	c, err := d.api().ContainerInspect(ctx, id)
 	if err != nil {
 		return fmt.Errorf("logs of %.12s: %w", id, classify(err))
 	}
+
 	running := c.State != nil && c.State.Running
 	j := lineJoiner{terminal: c.Config != nil && c.Config.Tty, skipUnfinished: running && (o.Follow || o.SkipUnfinished)}
 	j.emit = func(l logLine) (err error) {
@@ -56,12 +58,14 @@ func (d *Docker) Logs(ctx context.Context, id string, o Output, w io.Writer) err
 		}
 		return err
 	}
+
 	if o.Lines > 0 {
 		var next time.Time
 		if next, err = d.readLastLines(ctx, id, o.Lines, j); next.After(o.Since) {
 			o.Since = next
 		}
 	}
+
 	follows := o.Follow && running
 	if err == nil && (o.Lines <= 0 || follows) {
 		opts := container.LogsOptions{Follow: o.Follow, Tail: "all"}
@@ -74,6 +78,7 @@ func (d *Docker) Logs(ctx context.Context, id string, o Output, w io.Writer) err
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("logs of %.12s: %w", id, err)
 	}
+
 	return nil
 }
 
@@ -108,6 +113,7 @@ func (d *Docker) readLog(ctx context.Context, id string, opts container.LogsOpti
 		return classify(err)
 	}
 	defer r.Close()
+
 	stdout, stderr := &logStream{lineJoiner: j}, &logStream{lineJoiner: j}
 	if j.terminal { // a terminal has one stream, which is not multiplexed
 		pieces := bufio.NewScanner(r)
@@ -121,6 +127,7 @@ func (d *Docker) readLog(ctx context.Context, id string, opts container.LogsOpti
 	if err != nil || j.skipUnfinished {
 		return err
 	}
+
 	return cmp.Or(stdout.endLine(), stderr.endLine())
 }
 
@@ -164,22 +171,27 @@ func (s *logStream) Write(piece []byte) (int, error) {
 	if err != nil || at.Before(s.notBefore) {
 		return len(piece), err
 	}
+
 	began, ends := at.UnixNano(), bytes.HasSuffix(text, []byte("\n"))
 	if s.hadNewline && s.wholeFrom == 0 {
 		s.wholeFrom = began
 	}
+
 	s.hadNewline = s.hadNewline || ends
 	if ends && len(s.line.text) == 0 {
 		s.newest = max(s.newest, began)
 		return len(piece), s.emit(logLine{began, began, bytes.Clone(text)})
 	}
+
 	if len(s.line.text)+len(bytes.TrimRight(text, "\r\n")) > MaxLogLine {
 		err = s.endLine()
 	}
+
 	s.line.began, s.line.text = began, append(s.line.text, text...)
 	if ends && err == nil {
 		err = s.endLine()
 	}
+
 	return len(piece), err
 }
 

@@ -48,20 +48,25 @@ func (d *Docker) labelledBind(m Mount) (string, error) {
 	if _, err := os.Stat(m.Source); err != nil {
 		return "", err
 	}
+
 	options := ":z"
 	if m.ReadOnly {
 		options = ":ro,z"
 	}
+
 	if !m.isVolume() { // the source is removed only with its container, so it needs no link
 		return m.Source + ":" + m.Target + options, nil
 	}
+
 	dir := filepath.Join(cmp.Or(d.volumes.Dir, filepath.Dir(m.Source)), bindLinksDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
+
 	link := filepath.Join(dir, fmt.Sprintf("%s-%.8x", filepath.Base(m.Source), sha256.Sum256([]byte(m.Source))))
 	if err := os.Symlink(m.Source, link); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
 	}
+
 	return link + ":" + m.Target + options, nil
 }

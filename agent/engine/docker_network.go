@@ -71,9 +71,11 @@ func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 	// name, and no container can start on either.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return n, err
 	}
+
 	options := map[string]string{optionBridgeName: n.Bridge}
 	if n.NoMasquerade {
 		options[optionMasquerade] = "false"
@@ -81,6 +83,7 @@ func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 	if standard, err := d.api().NetworkInspect(ctx, network.NetworkBridge, network.InspectOptions{}); err == nil && standard.Options[optionMTU] != "" {
 		options[optionMTU] = standard.Options[optionMTU]
 	}
+
 	created, err := d.api().NetworkCreate(ctx, n.Name, network.CreateOptions{
 		Driver: network.NetworkBridge, Labels: n.Labels, Options: options, EnableIPv6: new(false),
 		IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: n.Subnet.String(), Gateway: n.Subnet.Addr().Next().String()}}},
@@ -88,6 +91,7 @@ func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 	if err != nil {
 		return n, fmt.Errorf("create network %s with subnet %s: %w", n.Name, n.Subnet, classify(err))
 	}
+
 	n.ID = created.ID
 	return n, nil
 }
@@ -136,6 +140,7 @@ func (d *Docker) LabelsAt(networkID string, addr netip.Addr) (map[string]string,
 	if current && time.Since(cached.at) < addressCacheTime {
 		return cached.labels, nil
 	}
+
 	labels, err, _ := d.addresses.lookups.Do(fmt.Sprint(addr, starts), func() (any, error) {
 		labels, err := d.findLabelsAt(networkID, addr)
 		if err != nil && current { // containers may outlive a restart of the engine
@@ -146,6 +151,7 @@ func (d *Docker) LabelsAt(networkID string, addr netip.Addr) (map[string]string,
 		}
 		return labels, err
 	})
+
 	return labels.(map[string]string), err
 }
 
@@ -153,14 +159,17 @@ func (d *Docker) LabelsAt(networkID string, addr netip.Addr) (map[string]string,
 func (d *Docker) findLabelsAt(networkID string, addr netip.Addr) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
+
 	networkID = cmp.Or(networkID, network.NetworkBridge)
 	n, err := d.api().NetworkInspect(ctx, networkID, network.InspectOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("inspect network %.12s: %w", networkID, classify(err))
 	}
+
 	for id, endpoint := range n.Containers {
 		if p, err := netip.ParsePrefix(endpoint.IPv4Address); err != nil || p.Addr() != addr {
 			continue
@@ -171,5 +180,6 @@ func (d *Docker) findLabelsAt(networkID string, addr netip.Addr) (map[string]str
 		}
 		return list[0].Labels, nil
 	}
+
 	return nil, nil
 }

@@ -29,6 +29,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
 	}
+
 	// Closing the connection ends the container's input, so it stays open until the container is gone.
 	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
@@ -37,17 +38,21 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		detach()
 		copying.Wait()
 	}()
+
 	cli := d.api()
 	r, err := cli.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: s.Attach.In != nil, Stdout: true, Stderr: true})
 	if err != nil {
 		return 0, fmt.Errorf("attach to %s: %w", s.Name, classify(err))
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	exited, failed := cli.ContainerWait(ctx, id, container.WaitConditionNextExit)
 	if err := d.start(ctx, id); err != nil {
 		r.Close()
 		cancel()
+
 		select { // one of them always receives a value
 		case <-exited:
 		case <-failed:
@@ -59,12 +64,14 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		}
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
 	}
+
 	copied := make(chan error, 1)
 	copying.Go(func() {
 		copied <- s.Attach.copyStreams(attachCtx, r, func(ctx context.Context, size container.ResizeOptions) error {
 			return cli.ContainerResize(ctx, id, size)
 		})
 	})
+
 	select { // the last output may arrive after the exit
 	case err = <-copied:
 	case <-ctx.Done():
@@ -73,6 +80,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	if err != nil {
 		cancel()
 	}
+
 	select {
 	case result := <-exited:
 		return int(result.StatusCode), err
@@ -84,12 +92,14 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 func (d *Docker) createOnce(ctx context.Context, s Spec) (id string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	if err := s.validate(); err != nil {
 		return "", err
 	}
 	if err := d.connect(ctx); err != nil {
 		return "", err
 	}
+
 	p, err := d.planContainer(ctx, s)
 	if err != nil {
 		return "", err
@@ -100,6 +110,7 @@ func (d *Docker) createOnce(ctx context.Context, s Spec) (id string, err error) 
 	if err := d.chownFiles(ctx, p); err != nil {
 		return "", err
 	}
+
 	id, err = d.create(ctx, p)
 	return id, classifyCreate(err)
 }

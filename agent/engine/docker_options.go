@@ -61,16 +61,21 @@ func (p containerPlan) setOptions(host *container.HostConfig) {
 	host.ShmSize = p.ShmBytes
 	host.GroupAdd = p.Groups
 	host.Sysctls = p.Sysctls
+
 	if !p.AllowSetuid {
 		host.SecurityOpt = []string{"no-new-privileges"}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(p.Ulimits)) {
 		host.Ulimits = append(host.Ulimits, &container.Ulimit{Name: name, Soft: p.Ulimits[name].Soft, Hard: p.Ulimits[name].Hard})
 	}
+
 	if !p.runsInit() {
 		return
 	}
+
 	host.Init = new(true)
+
 	// Without KILL, init could not forward the stop signal to a program that has changed its user.
 	// A process with SETUID can signal every process in the container anyway.
 	if slices.Contains(p.Capabilities, "SETUID") && !slices.Contains(p.Capabilities, "KILL") {

@@ -36,6 +36,7 @@ func (d *Docker) removeEntries(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	entries, err := os.ReadDir(dir)
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
@@ -45,6 +46,7 @@ func (d *Docker) removeEntries(ctx context.Context, dir string) error {
 	if err := errors.Join(err, w.Close(), d.connect(ctx)); err != nil {
 		return err
 	}
+
 	return d.withHelperImage(ctx, noImageID, func(image imageConfig) error {
 		return d.withHelper(ctx, image, dir, []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: helperMount}}, func(id string) error {
 			return classify(d.api().CopyToContainer(ctx, id, helperMount, &archive, container.CopyToContainerOptions{AllowOverwriteDirWithFile: true}))

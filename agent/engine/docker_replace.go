@@ -25,10 +25,12 @@ var errStartedEarly = errors.New("started before Docker had released the port")
 func (d *Docker) startInSlot(ctx context.Context, id string, s Spec) error {
 	slotFree := make(chan error, 1)
 	go func() { slotFree <- s.waitForSlot() }()
+
 	var poll <-chan time.Time
 	if s.StartWhenPortFree {
 		poll = time.Tick(portPollInterval)
 	}
+
 	for {
 		select {
 		case err := <-slotFree:
@@ -38,16 +40,20 @@ func (d *Docker) startInSlot(ctx context.Context, id string, s Spec) error {
 			return d.start(ctx, id)
 		case <-poll:
 		}
+
 		if !portIsFree(s.HostIP, s.HostPort) {
 			continue
 		}
+
 		err := d.start(ctx, id)
 		if errors.Is(err, ErrPortTaken) {
 			err = errStartedEarly
 		}
+
 		if slotErr := <-slotFree; slotErr != nil {
 			return slotErr
 		}
+
 		return err
 	}
 }

@@ -51,19 +51,23 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 	if err := d.connect(ctx); err != nil {
 		return Container{}, err
 	}
+
 	unlock, err := d.names.lock(ctx, s.Name)
 	if err != nil {
 		return Container{}, err
 	}
 	defer unlock()
+
 	p, adopted, err := d.prepare(ctx, s)
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
+
 	id, adopted, err := d.claimName(ctx, p)
 	if err != nil || adopted.ID != "" {
 		return adopted, err
 	}
+
 	if err := d.startInSlot(ctx, id, s); err != nil {
 		// Free the name and the disk space even if ctx is done.
 		if kerr := d.Kill(context.WithoutCancel(ctx), id); kerr != nil {
@@ -71,10 +75,12 @@ func (d *Docker) run(ctx context.Context, s Spec) (Container, error) {
 		}
 		return Container{}, err
 	}
+
 	c, err := d.Inspect(ctx, id)
 	if found, ferr := d.api().ImageInspect(ctx, c.ImageID); err == nil && ferr == nil { // these are optional hints
 		c.Fingerprint, c.Exposes = fingerprint(found), otherExposedPorts(found, s.ContainerPort)
 	}
+
 	return c, err
 }
 
@@ -179,20 +185,25 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 			NanoCPUs: s.NanoCPUs, CPUShares: s.CPUShares, PidsLimit: &s.PidsLimit,
 		},
 	}
+
 	if s.Unpublished {
 		host.PortBindings = nil
 	}
+
 	host.NetworkMode = container.NetworkMode(s.Network)
 	if s.NoNetwork {
 		host.NetworkMode = "none"
 	}
+
 	binds, tmpfs := p.layout.dockerMounts(d.linksSource(p.layout))
 	for _, dir := range tmpfs {
 		host.Tmpfs[dir] = cmp.Or(s.TmpfsOptions[withoutLinks(dir)], tmpfsOptions)
 	}
+
 	if err := d.addMounts(host, binds); err != nil {
 		return "", err
 	}
+
 	p.setOptions(host)
 	cfg := &container.Config{
 		Image: p.image.name, Labels: s.allLabels(), Env: s.Env, Entrypoint: s.Entrypoint, Cmd: s.Command, User: s.User,
@@ -205,6 +216,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	if s.Unpublished {
 		cfg.ExposedPorts = nil
 	}
+
 	if s.Attach != nil {
 		cfg.User = cmp.Or(s.Attach.User, s.User) // only here, so that volumes and files still belong to the service's user
 		cfg.Tty = s.Attach.Terminal
@@ -214,6 +226,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 			host.ConsoleSize = [2]uint{s.Attach.Size.Height, s.Attach.Size.Width}
 		}
 	}
+
 	return d.createContainer(ctx, cfg, host, s.Name)
 }
 

@@ -45,24 +45,29 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}
+
 	if d.volumes.Dir != "" {
 		if err := restrictToOwner(d.volumes.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.volumes.log().Warn("other users of this host may be able to read volumes: give the volume directory mode 0700", "reason", err)
 		}
 	}
+
 	lock, err := os.Open(parent)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_SH); err != nil {
 		return fmt.Errorf("lock %s: %w", parent, err)
 	}
+
 	staged, err := os.MkdirTemp(parent, stagingPrefix)
 	if err != nil {
 		return err
 	}
 	err = use(staged)
+
 	cleanupErr := os.RemoveAll(staged)
 	if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
 		cleanupErr = d.removeLeftovers(context.WithoutCancel(ctx), parent)
@@ -70,6 +75,7 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 	if cleanupErr != nil {
 		d.volumes.log().Warn("failed to remove temporary copies of a volume", "directory", parent, "reason", cleanupErr)
 	}
+
 	return err
 }
 
@@ -99,23 +105,29 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 	for _, target := range image.volumes {
 		host.Tmpfs[target] = "" // otherwise Docker would fill an anonymous volume
 	}
+
 	for _, m := range mounts {
 		delete(host.Tmpfs, filepath.Clean(m.Target))
 	}
+
 	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/",
 		Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
+
 	// Docker completes a canceled create, and the container's ID would be lost.
 	createCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
+
 	created, err := d.api().ContainerCreate(createCtx, cfg, host, nil, nil, "")
 	if err != nil {
 		return fmt.Errorf("create helper container: %w", classifyCreate(err))
 	}
+
 	if image.hasRelativeVolume && !d.canCopyFiles(ctx, created.ID) {
 		err = d.withFlattenedHelper(ctx, created.ID, staged, mounts, use)
 	} else {
 		err = use(created.ID)
 	}
+
 	return errors.Join(err, d.remove(context.WithoutCancel(ctx), created.ID, removeVolumes))
 }
 
@@ -126,6 +138,7 @@ func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent
 		if err := os.Chmod(staged, untouchedMode); err != nil {
 			return err
 		}
+
 		// Docker populates volumes but not bind mounts, so this is a volume that binds the directory.
 		bound := &mount.Driver{Name: "local", Options: map[string]string{"type": "none", "o": "bind", "device": staged}}
 		mounts := []mount.Mount{
@@ -135,6 +148,7 @@ func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent
 		if err := d.withHelper(ctx, p.image, staged, mounts, func(id string) error { return d.setOwner(ctx, id, staged, p) }); err != nil {
 			return err
 		}
+
 		// Docker syncs nothing that it copies, and a volume is filled only once.
 		if err := disk.SyncTree(staged); err != nil {
 			return err
@@ -142,6 +156,7 @@ func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent
 		if err := publish(staged); err != nil {
 			return err
 		}
+
 		return disk.SyncDir(parent)
 	})
 }
@@ -153,6 +168,7 @@ func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containe
 	if err != nil {
 		return err
 	}
+
 	uid, gid, numeric := numericUser(p.User)
 	mode := int64(info.Sys().(*syscall.Stat_t).Mode&0o7777 | 0o700)
 	if info.Mode() == untouchedMode {
@@ -160,11 +176,13 @@ func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containe
 	} else if p.User == "" {
 		return nil
 	}
+
 	if name := cmp.Or(p.User, p.image.user); !numeric && name != "" {
 		if uid, gid, err = d.lookUpUser(ctx, helper, name); err != nil {
 			return err
 		}
 	}
+
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	header := &tar.Header{Typeflag: tar.TypeDir, Name: helperMount[1:], Mode: mode, Uid: uid, Gid: gid, ModTime: info.ModTime()}
@@ -174,6 +192,7 @@ func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containe
 	if err := d.api().CopyToContainer(ctx, helper, "/", &archive, container.CopyToContainerOptions{}); err != nil {
 		return fmt.Errorf("set owner %d:%d: %w", uid, gid, classify(err))
 	}
+
 	return nil
 }
 

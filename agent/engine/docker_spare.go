@@ -19,19 +19,23 @@ func (d *Docker) CreateSpare(ctx context.Context, name string, s Spec) error {
 func (d *Docker) createSpare(ctx context.Context, name string, s Spec) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	if err := s.validate(); err != nil {
 		return err
 	}
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
+
 	// A spare creates no volume: its directory may have been moved to another node.
 	p, err := d.planContainer(ctx, s)
 	if err != nil {
 		return err
 	}
+
 	renamed := p
 	renamed.Name = name
+
 	id, running, err := d.claimName(ctx, renamed)
 	if err != nil {
 		return err
@@ -39,6 +43,7 @@ func (d *Docker) createSpare(ctx context.Context, name string, s Spec) error {
 	if running.ID != "" {
 		return fmt.Errorf("%w: the spare was started externally", ErrNameTaken)
 	}
+
 	d.spares.put(name, spareContainer{id, p})
 	return nil
 }

@@ -41,6 +41,7 @@ func (s *Session) explainMissingAccount(text string) string {
 	if m := missingAccount.FindStringSubmatch(text); m != nil && strings.Contains(text, "no matching entries in") {
 		return fmt.Sprintf(unlisted, s.User, m[1], m[2])
 	}
+
 	if m := unlistedAccountRE.FindStringSubmatch(text); m != nil {
 		name, group, _ := strings.Cut(s.User, ":")
 		if m[1] == "group" {
@@ -48,9 +49,11 @@ func (s *Session) explainMissingAccount(text string) string {
 		}
 		return fmt.Sprintf(unlisted, s.User, m[1], name)
 	}
+
 	if m := missingAccountsRE.FindStringSubmatch(text); m != nil {
 		return fmt.Sprintf("cannot run as %s: the container has no user %[1]s, because it has no /etc/%s; use a numeric ID", s.User, m[1])
 	}
+
 	return ""
 }
 

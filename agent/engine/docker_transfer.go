@@ -117,6 +117,7 @@ func readProgress(r io.Reader, progress func(done, all int64)) error {
 		case strings.HasPrefix(line.Stream, "Error unpacking image"): // the only way that the containerd store reports this
 			return errors.New(strings.TrimSpace(line.Stream))
 		}
+
 		p := parts[line.ID]
 		switch line.Status {
 		case "Downloading":
@@ -124,6 +125,7 @@ func readProgress(r io.Reader, progress func(done, all int64)) error {
 		case "Download complete", "Pull complete":
 			parts[line.ID] = part{p.all, p.all}
 		}
+
 		var sum part
 		for _, p := range parts {
 			sum.done, sum.all = sum.done+p.done, sum.all+p.all
@@ -182,9 +184,11 @@ func (d *Docker) Tag(ctx context.Context, id, name string) error {
 func (d *Docker) Untag(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
+
 	found, err := d.api().ImageInspect(ctx, name)
 	if errdefs.IsNotFound(err) {
 		return nil
@@ -192,12 +196,14 @@ func (d *Docker) Untag(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("inspect image %s: %w", name, classify(err))
 	}
+
 	for _, n := range referencesToRemove(name, found) {
 		if _, err := d.api().ImageRemove(ctx, n, image.RemoveOptions{PruneChildren: true}); err != nil &&
 			!errdefs.IsNotFound(err) && !errdefs.IsConflict(err) {
 			return fmt.Errorf("remove image %s: %w", n, classify(err))
 		}
 	}
+
 	return nil
 }
 
@@ -255,8 +261,10 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 	if len(layers) == 0 {
 		return 0, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	list, err := d.listImages(ctx)
 	if err != nil {
 		return 0, err
@@ -264,9 +272,11 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 	if d.UsesContainerdStore() {
 		return 0, nil
 	}
+
 	shared := make([]int, len(list))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxParallelInspects)
+
 	for i, summary := range list {
 		g.Go(func() error {
 			found, err := d.api().ImageInspect(ctx, summary.ID)
@@ -280,6 +290,7 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 			return nil
 		})
 	}
+
 	err = g.Wait()
 	return slices.Max(append(shared, 0)), err
 }

@@ -16,13 +16,16 @@ import (
 func (d *Docker) VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) ([]VolumeUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
+
 	list, err := d.api().ContainerList(ctx, container.ListOptions{Filters: labelFilter(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", classify(err))
 	}
+
 	var users []VolumeUser
 	for _, s := range list {
 		mounts := slices.ContainsFunc(s.Mounts, func(m container.MountPoint) bool { return isInAny(bindSource(m.Source), dirs) })
@@ -35,6 +38,7 @@ func (d *Docker) VolumeUsers(ctx context.Context, labels map[string]string, dirs
 		}
 		users = append(users, user)
 	}
+
 	return users, nil
 }
 

@@ -87,16 +87,19 @@ func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, erro
 	if err != nil {
 		return containerPlan{}, err
 	}
+
 	own := volumeLayout{mounts: s.Mounts, tmpfs: s.Tmpfs}
 	if !s.ImageTmp {
 		own.tmpfs = append([]string{"/tmp"}, s.Tmpfs...)
 	}
+
 	l := volumeLayout{mounts: slices.Clone(own.mounts), tmpfs: own.tmpfs, imageVolumes: image.volumes}
 	keepDir := d.volumes.keepDir(s.Labels)
 	for _, target := range image.volumes {
 		if own.covers(target) {
 			continue
 		}
+
 		n, nested := own.enclosingVolume(target)
 		if nested && stateBelow(n.volume.Source, n.subpath()) != dirOccupied {
 			// Keep the path free for the data that an older container still has in an anonymous
@@ -107,12 +110,14 @@ func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, erro
 			}
 			nested = len(holders) == 0
 		}
+
 		if nested {
 			l.nested = append(l.nested, n)
 		} else if keepDir != "" {
 			l.mounts = append(l.mounts, keptMount(keepDir, target))
 		}
 	}
+
 	return containerPlan{s, image, l}, nil
 }
 
@@ -131,6 +136,7 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		if !m.isVolume() || !isMissing(m.Source) {
 			continue
 		}
+
 		promoted, err := d.promoteKept(p, m)
 		if !promoted && err == nil {
 			err = d.seedVolume(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error {
@@ -145,19 +151,23 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 			return fmt.Errorf("create volume %s from %s in the image: %w", m.Source, m.Target, err)
 		}
 	}
+
 	for _, n := range p.layout.nested {
 		if err := d.seedNested(ctx, p, n); err != nil && !errors.Is(err, errOccupied) {
 			d.volumes.log().Warn("a VOLUME of the image could not be created in its volume; the container starts without it",
 				"container", p.Name, "path", n.target, "reason", err)
 		}
 	}
+
 	for _, dir := range seeded {
 		d.recordSeed(dir, dir) // a nested VOLUME may have added files
 	}
+
 	p.layout.makeMountPoints()
 	if links := d.linksSource(p.layout); links != "" {
 		return makeLinks(links)
 	}
+
 	return nil
 }
 
@@ -178,10 +188,12 @@ func (d *Docker) promoteKept(p containerPlan, volume Mount) (promoted bool, err 
 	if keepDir == "" {
 		return false, nil
 	}
+
 	kept := keptMount(keepDir, path.Clean(volume.Target)).Source
 	if info, err := os.Lstat(kept); err != nil || !info.IsDir() {
 		return false, nil
 	}
+
 	link, err := filepath.Rel(keepDir, volume.Source)
 	if err == nil {
 		err = renameNew(kept, volume.Source)
@@ -192,6 +204,7 @@ func (d *Docker) promoteKept(p containerPlan, volume Mount) (promoted bool, err 
 	if err := os.Symlink(link, kept); err != nil {
 		return true, err
 	}
+
 	return true, errors.Join(disk.SyncDir(keepDir), disk.SyncDir(filepath.Dir(volume.Source)))
 }
 

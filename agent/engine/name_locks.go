@@ -22,9 +22,11 @@ func (n *nameLocks) lock(ctx context.Context, name string) (unlock func(), err e
 			if n.held == nil {
 				n.held = map[string]chan struct{}{}
 			}
+
 			done := make(chan struct{})
 			n.held[name] = done
 			n.mu.Unlock()
+
 			return func() {
 				n.mu.Lock()
 				delete(n.held, name)
@@ -33,6 +35,7 @@ func (n *nameLocks) lock(ctx context.Context, name string) (unlock func(), err e
 			}, nil
 		}
 		n.mu.Unlock()
+
 		select {
 		case <-busy:
 		case <-ctx.Done():

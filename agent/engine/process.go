@@ -61,15 +61,18 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 	if !filepath.IsAbs(cfg.Dir) {
 		return nil, fmt.Errorf("process directory %q must be an absolute path", cfg.Dir)
 	}
+
 	cfg.ListenEnv = cmp.Or(cfg.ListenEnv, DefaultListenEnv)
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create process directory: %w", err)
 	}
+
 	p := &Process{cfg: cfg, children: map[string]*childProcess{}, watchDone: make(chan struct{})}
 	records, err := loadRecords(cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, r := range records {
 		c := &childProcess{containerRecord: r, done: make(chan struct{})}
 		if r.State == stateCreated {
@@ -81,6 +84,7 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 		p.children[r.ID] = c
 		p.refreshState(c)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	go p.watch(ctx)

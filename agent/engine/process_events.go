@@ -48,12 +48,14 @@ func (h *eventHub) takeLost(s *subscriber) bool {
 func (p *Process) Events(ctx context.Context, labels map[string]string) <-chan Event {
 	h := &p.hub
 	s := &subscriber{labels: labels, in: make(chan Event, eventBuffer)}
+
 	h.mu.Lock()
 	if h.subs == nil {
 		h.subs = map[*subscriber]struct{}{}
 	}
 	h.subs[s] = struct{}{}
 	h.mu.Unlock()
+
 	out := make(chan Event)
 	go func() {
 		defer close(out)
@@ -62,6 +64,7 @@ func (p *Process) Events(ctx context.Context, labels map[string]string) <-chan E
 			delete(h.subs, s)
 			h.mu.Unlock()
 		}()
+
 		for {
 			select {
 			case <-ctx.Done():
@@ -74,5 +77,6 @@ func (p *Process) Events(ctx context.Context, labels map[string]string) <-chan E
 			}
 		}
 	}()
+
 	return out
 }

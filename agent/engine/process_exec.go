@@ -51,16 +51,20 @@ func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, 
 	if err != nil {
 		return 0, false, err
 	}
+
 	proc, running := p.runningProcess(c)
 	if !running {
 		return 0, false, fmt.Errorf("run a command in %.12s: container is not running", id)
 	}
+
 	cmd, err := proc.execCommand(ctx, s.Command)
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, err)
 	}
+
 	cmd.Stdout, cmd.Stderr = s.Out, s.Err
 	cmd.WaitDelay = time.Second // a process that has left the group may keep the output open
+
 	if s.In != nil {
 		in, err := cmd.StdinPipe()
 		if err != nil {
@@ -71,6 +75,7 @@ func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, 
 			in.Close()
 		}()
 	}
+
 	err = cmd.Run()
 	if cmd.Process != nil {
 		processIdentity{Pid: cmd.Process.Pid}.killGroup() // kill any remaining children
@@ -79,6 +84,7 @@ func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, 
 		fmt.Fprint(s.Err, err)
 		return exitCodeNotStarted, false, nil
 	}
+
 	return cmd.ProcessState.ExitCode(), ctx.Err() != nil, nil
 }
 
@@ -92,12 +98,15 @@ func (p processIdentity) execCommand(ctx context.Context, command []string) (*ex
 	if err != nil {
 		return nil, fmt.Errorf("read process environment: %w", err)
 	}
+
 	dir, err := os.Readlink(procDir + "/cwd")
 	if err != nil {
 		return nil, fmt.Errorf("read process working directory: %w", err)
 	}
+
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Err = dir, nil
+
 	for kv := range bytes.SplitSeq(bytes.TrimRight(env, "\x00"), []byte{0}) {
 		if !bytes.HasPrefix(kv, []byte(containerIDEnv+"=")) { // otherwise it would be mistaken for the container
 			cmd.Env = append(cmd.Env, string(kv))
@@ -106,11 +115,13 @@ func (p processIdentity) execCommand(ctx context.Context, command []string) (*ex
 	cmd.Path = lookPath(command[0], cmd.Env)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+
 	if info, err := os.Stat(procDir); err == nil && os.Geteuid() == 0 {
 		if st, ok := info.Sys().(*syscall.Stat_t); ok {
 			cmd.SysProcAttr.Credential = &syscall.Credential{Uid: st.Uid, Gid: st.Gid}
 		}
 	}
+
 	return cmd, nil
 }
 

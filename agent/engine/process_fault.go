@@ -14,8 +14,10 @@ func (p *Process) Pause(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
+
 	for { // a thread stops only when its system call has ended
 		if err := p.signalGroup(id, syscall.SIGSTOP); err != nil {
 			return err

@@ -104,6 +104,7 @@ func (c *childProcess) findStarted() {
 		if err != nil {
 			continue // it has exited, or belongs to another user
 		}
+
 		for kv := range bytes.SplitSeq(env, []byte{0}) {
 			if !bytes.Equal(kv, mark) {
 				continue
@@ -125,6 +126,7 @@ func checkTraversable(path string, uid, gid int) error {
 		if err != nil {
 			return fmt.Errorf("volume directory: %w", err)
 		}
+
 		st, ok := info.Sys().(*syscall.Stat_t)
 		need := os.FileMode(0o001)
 		switch {
@@ -133,6 +135,7 @@ func checkTraversable(path string, uid, gid int) error {
 		case ok && int(st.Gid) == gid:
 			need = 0o010
 		}
+
 		if info.Mode().Perm()&need == 0 && uid != 0 {
 			return fmt.Errorf("user %d cannot enter %s to reach %s: allow it with chmod o+x, or choose another volume directory",
 				uid, dir, path)

@@ -54,18 +54,22 @@ func keepTail(from, to string, skip int64) error {
 		return err
 	}
 	defer in.Close()
+
 	if _, err := in.Seek(skip-1, io.SeekStart); err != nil {
 		return err
 	}
+
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
+
 	lines := bufio.NewReader(in)
 	for err = bufio.ErrBufferFull; err == bufio.ErrBufferFull; {
 		_, err = lines.ReadSlice('\n')
 	}
+
 	_, err = io.Copy(out, lines)
 	return err
 }
@@ -95,6 +99,7 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 		}
 		old = append(old[:bytes.LastIndexByte(old, '\n')+1], data...) // a rotation drops the end of an unfinished line
 	}
+
 	f, err := os.Open(files[0])
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // created, never started
@@ -103,6 +108,7 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 		return err
 	}
 	defer f.Close()
+
 	current, err := io.ReadAll(f)
 	if err != nil {
 		return err
@@ -110,8 +116,10 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 	if _, err := w.Write(lastLines(append(old, current...), tail)); err != nil {
 		return err
 	}
+
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()
+
 	for offset := int64(len(current)); follow; {
 		exited := false
 		select {
@@ -121,6 +129,7 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 			exited = true // read once more for the last lines
 		case <-tick.C:
 		}
+
 		info, err := f.Stat()
 		if err != nil {
 			return err
@@ -128,13 +137,16 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 		if info.Size() < offset { // it was rotated
 			offset = 0
 		}
+
 		n, err := io.Copy(w, io.NewSectionReader(f, offset, info.Size()-offset))
 		if err != nil {
 			return err
 		}
+
 		offset += n
 		follow = !exited
 	}
+
 	return nil
 }
 

@@ -75,12 +75,14 @@ func loadRecords(dir string) ([]containerRecord, error) {
 	if err != nil {
 		return nil, fmt.Errorf("process directory: %w", err)
 	}
+
 	var out []containerRecord
 	for _, path := range files {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			return nil, fmt.Errorf("read container record: %w", err)
 		}
+
 		var r containerRecord
 		err = json.Unmarshal(data, &r)
 		if err == nil && (!validNameRE.MatchString(r.Name) || r.ID != strings.TrimSuffix(filepath.Base(path), ".json")) {
@@ -91,5 +93,6 @@ func loadRecords(dir string) ([]containerRecord, error) {
 		}
 		out = append(out, r)
 	}
+
 	return out, nil
 }

@@ -38,11 +38,13 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	if err := s.waitForSlot(); err != nil {
 		return Container{}, err
 	}
+
 	unlock, err := p.names.lock(ctx, s.Name)
 	if err != nil {
 		return Container{}, err
 	}
 	defer unlock()
+
 	if c, err := p.find(s.Name); err == nil {
 		existing := p.inspectChild(c)
 		switch {
@@ -51,17 +53,21 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 		case existing.State == stateRunning:
 			return existing, nil
 		}
+
 		if err := p.Kill(ctx, existing.ID); err != nil {
 			return Container{}, err
 		}
 	}
+
 	if ok, err := p.HasImage(ctx, s.Image); err != nil || !ok {
 		return Container{}, errors.Join(err, fmt.Errorf("%w: no executable is configured for %s", ErrNoImage, s.Image))
 	}
+
 	cmd, err := p.buildCommand(s)
 	if err != nil {
 		return Container{}, err
 	}
+
 	c, err := p.reserve(s)
 	if err != nil {
 		return Container{}, err
@@ -70,6 +76,7 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 		p.removeChild(c)
 		return Container{}, err
 	}
+
 	return p.inspectChild(c), nil
 }
 
@@ -80,15 +87,19 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid log size %q, expected a size such as 10m: %w", s.LogMaxSize, err)
 	}
+
 	var id [16]byte
 	rand.Read(id[:])
+
 	c := &childProcess{containerRecord: containerRecord{
 		ID: hex.EncodeToString(id[:]), Name: s.Name, Image: s.Image, Labels: s.allLabels(), State: stateCreated,
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(), LogMaxBytes: size, LogMaxFiles: s.LogMaxFiles,
 		Mounts: mountSources(s.Mounts),
 	}, done: make(chan struct{})}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	// A process that has just started may not be listening yet, so checking with the kernel is not
 	// enough.
 	for _, o := range p.children {
@@ -96,6 +107,7 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 			return nil, fmt.Errorf("%w by container %s", ErrPortTaken, o.Name)
 		}
 	}
+
 	l, err := net.Listen("tcp", c.addr())
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
@@ -103,10 +115,12 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 	case err != nil:
 		return nil, fmt.Errorf("the publish address and port must be usable by this user: %w", err)
 	}
+
 	l.Close()
 	if err := c.save(p.cfg.Dir); err != nil {
 		return nil, err
 	}
+
 	p.children[c.ID] = c
 	return c, nil
 }
@@ -118,6 +132,7 @@ func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 	if p.cfg.KeepUser || os.Geteuid() != 0 {
 		user = ""
 	}
+
 	if err := makeVolumes(s.Mounts, user); err != nil {
 		return nil, err
 	}
@@ -127,6 +142,7 @@ func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 	if slices.ContainsFunc(s.Mounts, func(m Mount) bool { return m.There || m.ReadOnly || m.Copy }) {
 		return nil, errors.New("files: not supported by the process engine, whose processes see the host's files directly; remove them, or use the Docker Engine")
 	}
+
 	cmd := exec.Command(p.cfg.Binaries[s.Image], s.Command...)
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -138,11 +154,13 @@ func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 			}
 		}
 	}
+
 	cmd.Env = []string{"PATH=/usr/local/bin:/usr/bin:/bin"}
 	for _, e := range s.Env {
 		k, v, _ := strings.Cut(e, "=")
 		cmd.Env = append(cmd.Env, k+"="+hostPath(v, s.Mounts))
 	}
+
 	addr := net.JoinHostPort(s.HostIP, strconv.Itoa(s.HostPort))
 	// Later entries override earlier ones.
 	cmd.Env = append(cmd.Env, "PORT="+strconv.Itoa(s.HostPort), "LISTEN="+addr, p.cfg.ListenEnv+"="+addr)
@@ -170,14 +188,17 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 		return fmt.Errorf("open log: %w", err)
 	}
 	defer logFile.Close()
+
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.Env = append(cmd.Env, containerIDEnv+"="+c.ID)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
+
 	proc, err := identifyProcess(cmd.Process.Pid) // it exists, at least as a zombie, until it is waited for
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	c.Process = proc
 	c.State = stateRunning
 	c.startedByUs = true
@@ -189,6 +210,7 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 		proc.killGroup()
 		return err
 	}
+
 	p.hub.publish(c.event("start"))
 	return nil
 }

@@ -30,11 +30,13 @@ func (s Spec) validate() error {
 	case s.ContainerPort < 1 || s.ContainerPort > 65535:
 		return fmt.Errorf("invalid container port %d: expected 1 to 65535", s.ContainerPort)
 	}
+
 	for _, m := range s.Mounts {
 		if !filepath.IsAbs(m.Source) || !filepath.IsAbs(m.Target) {
 			return fmt.Errorf("mount %s at %s: both paths must be absolute", m.Source, m.Target)
 		}
 	}
+
 	return nil
 }
 

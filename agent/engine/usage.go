@@ -27,6 +27,7 @@ func (d *Docker) OpenUsage(ctx context.Context, id string) (UsageReader, error) 
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
+
 	c, err := d.api().ContainerInspect(ctx, id)
 	if err != nil {
 		return nil, fmt.Errorf("inspect %.64s: %w", id, classify(err))
@@ -34,6 +35,7 @@ func (d *Docker) OpenUsage(ctx context.Context, id string) (UsageReader, error) 
 	if c.State == nil || !c.State.Running {
 		return nil, fmt.Errorf("%w: %.64s is not running", ErrNotFound, id)
 	}
+
 	if proc, err := procfs.NewProc(c.State.Pid); err == nil {
 		groups, _ := proc.Cgroups() // without any, the first read fails
 		read := cgroupUsage(os.DirFS("/sys/fs/cgroup"), groups, c.ID)
@@ -41,6 +43,7 @@ func (d *Docker) OpenUsage(ctx context.Context, id string) (UsageReader, error) 
 			return read, nil
 		}
 	}
+
 	return func(ctx context.Context) (time.Duration, uint64, error) { return d.queryUsage(ctx, c.ID) }, nil
 }
 
@@ -99,6 +102,7 @@ func cgroupUsage(root fs.FS, groups []procfs.Cgroup, id string) UsageReader {
 			memory, cache = cgroupValue{dir + "/memory.current", ""}, cgroupValue{dir + "/memory.stat", "inactive_file "}
 		}
 	}
+
 	return func(context.Context) (time.Duration, uint64, error) {
 		used, cpuErr := cpu.read(root)
 		total, memoryErr := memory.read(root)
@@ -129,15 +133,18 @@ func (p *Process) OpenUsage(_ context.Context, id string) (UsageReader, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return func(context.Context) (time.Duration, uint64, error) {
 		process, running := p.runningProcess(c)
 		if !running {
 			return 0, 0, fmt.Errorf("%w: %.64s is not running", ErrNotFound, id)
 		}
+
 		proc, err := procfs.NewProc(process.Pid)
 		if err != nil {
 			return 0, 0, fmt.Errorf("%w: %w", ErrNotFound, err)
 		}
+
 		s, err := proc.Stat()
 		if err != nil {
 			return 0, 0, fmt.Errorf("%w: %w", ErrNotFound, err)

@@ -29,15 +29,18 @@ func makeVolumes(mounts []Mount, user string) error {
 		if err := os.MkdirAll(m.Source, 0o700); err != nil {
 			return fmt.Errorf("create volume directory: %w", err)
 		}
+
 		if numeric && os.Geteuid() == 0 {
 			if err := os.Chown(m.Source, uid, gid); err != nil {
 				return errors.Join(fmt.Errorf("change owner of volume directory to user %s: %w", user, err), os.Remove(m.Source))
 			}
 		}
+
 		if err := errors.Join(disk.SyncDir(m.Source), disk.SyncDir(filepath.Dir(m.Source))); err != nil {
 			return fmt.Errorf("create volume directory: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -88,11 +91,13 @@ func openBelow(volume, subpath string, policy missingDirPolicy) (*os.File, error
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: volume, Err: err}
 	}
+
 	for name := range strings.SplitSeq(subpath, "/") {
 		parent := fd
 		if policy == createIfMissing {
 			_ = unix.Mkdirat(parent, name, 0o755) // if it is still missing, Openat fails
 		}
+
 		fd, err = unix.Openat(parent, name, flags|unix.O_NOFOLLOW, 0)
 		unix.Close(parent)
 		if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP) {
@@ -102,6 +107,7 @@ func openBelow(volume, subpath string, policy missingDirPolicy) (*os.File, error
 			return nil, &fs.PathError{Op: "open", Path: filepath.Join(volume, subpath), Err: err}
 		}
 	}
+
 	return os.NewFile(uintptr(fd), filepath.Join(volume, subpath)), nil
 }
 
@@ -144,13 +150,16 @@ func stateBelow(volume, subpath string) dirState {
 		return dirUnreadable
 	}
 	defer dir.Close()
+
 	if _, err := dir.Readdirnames(1); err == nil {
 		return dirOccupied
 	} else if !errors.Is(err, io.EOF) {
 		return dirUnreadable
 	}
+
 	if info, err := dir.Stat(); err == nil && info.Mode() == fs.ModeDir|0o755 && info.Sys().(*syscall.Stat_t).Uid == 0 {
 		return dirMountPoint
 	}
+
 	return dirEmpty
 }

@@ -123,6 +123,7 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 	if len(l.nested) == 0 {
 		return l.mounts, l.tmpfs
 	}
+
 	// A volume with a nested VOLUME is mounted late, and so is everything below it.
 	mountedLate := func(target string) bool {
 		return slices.ContainsFunc(l.mounts, func(m Mount) bool {
@@ -130,6 +131,7 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 				slices.ContainsFunc(l.nested, func(n nestedVolume) bool { return isBelow(n.target, m.Target) })
 		})
 	}
+
 	depth := 0
 	for _, target := range l.imageVolumes {
 		if mountedLate(target) {
@@ -137,20 +139,24 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 			depth = max(depth, strings.Count(target, "/"))
 		}
 	}
+
 	lateTarget := func(target string) string {
 		if !mountedLate(target) {
 			return target
 		}
 		return strings.Repeat(linksTarget+"/"+rootLink, (depth+1)/2) + target // each repetition adds two levels
 	}
+
 	binds = []Mount{{Source: links, Target: linksTarget, ReadOnly: true}}
 	for _, m := range l.mounts {
 		m.Target = lateTarget(m.Target)
 		binds = append(binds, m)
 	}
+
 	for _, target := range l.tmpfs {
 		tmpfs = append(tmpfs, lateTarget(target))
 	}
+
 	return binds, tmpfs
 }
 

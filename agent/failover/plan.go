@@ -83,6 +83,7 @@ func selectNodes(observations []observation, cutsConns bool) []string {
 		if o.undecided() {
 			return nil
 		}
+
 		if o.state == stateServing {
 			serving = append(serving, o.ID)
 		}
@@ -91,6 +92,7 @@ func selectNodes(observations []observation, cutsConns bool) []string {
 			anyServing = anyServing || o.state == stateServing
 		}
 	}
+
 	if !anyServing {
 		selected = serving
 	}

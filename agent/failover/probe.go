@@ -28,6 +28,7 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 		wg.Go(func() { states[i] = u.probe(ctx, n.Public) })
 	}
 	wg.Wait()
+
 	now := time.Now()
 	next := map[string]nodeHistory{}
 	out := make([]observation, len(nodes))
@@ -36,6 +37,7 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 		if state == stateServing && n.Goes {
 			state = stateLeaving
 		}
+
 		history, known := u.history[n.ID]
 		if !known {
 			history.holdDown = u.cfg.Pause
@@ -43,12 +45,14 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 		if !known || history.state != state {
 			history.state, history.since = state, now
 		}
+
 		next[n.ID] = history
 		out[i] = observation{
 			Node: n, state: state, duration: now.Sub(history.since), published: history.published,
 			holdDown: history.holdDown,
 		}
 	}
+
 	u.history = next
 	return out
 }
@@ -98,10 +102,12 @@ const probeTimeout = time.Second
 func probeNode(ctx context.Context, addr string) nodeState {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/-/alive", nil)
 	if err != nil {
 		return stateUnreachable
 	}
+
 	t := &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: probeTimeout / 2}).DialContext}
 	resp, err := t.RoundTrip(req)
 	var dial *net.OpError
@@ -111,9 +117,11 @@ func probeNode(ctx context.Context, addr string) nodeState {
 	case err != nil:
 		return stateUnresponsive
 	}
+
 	resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		return stateLeaving
 	}
+
 	return stateServing
 }

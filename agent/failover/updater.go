@@ -111,32 +111,39 @@ func (u *Updater) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if isLeader != u.isLeader {
 		u.isLeader = isLeader
 		u.history = map[string]nodeHistory{}
 		u.lastRead = time.Time{}
 		u.retryAt = time.Time{}
 	}
+
 	if u.refresh.Swap(false) {
 		u.lastRead, u.retryAt = time.Time{}, time.Time{}
 	}
+
 	if !isLeader {
 		return u.checkAccess(ctx)
 	}
+
 	observations := u.observe(ctx, nodes)
 	if time.Now().Before(u.retryAt) {
 		return errSkipped
 	}
+
 	if time.Since(u.lastRead) >= refreshInterval {
 		if err := u.readTarget(ctx, observations); err != nil {
 			return err
 		}
 	}
+
 	selected := selectNodes(observations, u.cfg.Cuts)
 	addrs := addressesOf(observations, selected)
 	if len(addrs) == 0 || slices.Equal(addrs, u.lastWritten) {
 		return nil
 	}
+
 	return u.writeTarget(ctx, observations, selected, addrs)
 }
 
@@ -175,14 +182,17 @@ func (u *Updater) readTarget(ctx context.Context, observations []observation) er
 func (u *Updater) writeTarget(ctx context.Context, observations []observation, selected, addrs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(u.cfg.Timeout, targetTimeout))
 	defer cancel()
+
 	if u.cluster.Leads(ctx) != nil { // the new leader will do it
 		return errSkipped
 	}
+
 	changed, err := u.target.Point(ctx, addrs)
 	if err != nil {
 		u.lastWritten = nil // the update may have been applied, or part of it
 		return err
 	}
+
 	u.lastWritten = addrs
 	var reasons []any
 	for _, o := range observations {
@@ -191,10 +201,12 @@ func (u *Updater) writeTarget(ctx context.Context, observations []observation, s
 			u.setPublished(o.ID, published)
 		}
 	}
+
 	if changed {
 		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(addrs, " "),
 			slog.Group("because", reasons...))
 	}
+
 	return nil
 }
 
@@ -214,8 +226,10 @@ func (u *Updater) recordResult(ctx context.Context, err error) {
 	if errors.Is(err, errSkipped) || ctx.Err() != nil {
 		return
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if err == nil {
 		if u.reason != "" {
 			u.cfg.Logger.Info("failover updates recovered", "name", u.cfg.Name)
@@ -223,6 +237,7 @@ func (u *Updater) recordResult(ctx context.Context, err error) {
 		u.reason, u.failingSince = "", time.Time{}
 		return
 	}
+
 	u.retryAt = time.Now().Add(cmp.Or(u.cfg.Retry, retryDelay))
 	if u.reason == "" {
 		u.failingSince = time.Now()

@@ -58,10 +58,12 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 	c := r.closed
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if r.cfg.HasClosedNetwork == nil || !r.cfg.HasClosedNetwork() {
 		c.removed = c.removed || c.remove(ctx) == nil
 		return nil
 	}
+
 	c.removed = false
 	others := "! -i " + c.bridges + "+ -j RETURN"
 	first := r.cfg.Listener.Addr() // it has the routes of all services, and every listener on all addresses
@@ -74,9 +76,11 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 			fmt.Sprintf("-d %s -p tcp -j RETURN", r.cfg.Block), // the other chains decide
 			fmt.Sprintf("-d %s -p udp --dport 53 -m socket -j RETURN", r.cfg.Block),
 			"-p tcp " + refuse, "-p udp " + refuse}))
+
 	if _, statErr := os.Stat("/proc/sys/net/ipv6"); !errors.Is(statErr, os.ErrNotExist) {
 		err = errors.Join(err, c.inet6.ensure(ctx, []string{others, "-j DROP"}))
 	}
+
 	return err
 }
 

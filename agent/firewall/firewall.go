@@ -116,6 +116,7 @@ func New(cfg Config) (*Firewall, error) {
 	if cfg.Ports == (Ports{}) {
 		cfg.Ports = defaultPorts
 	}
+
 	cfg.Bridge = cmp.Or(cfg.Bridge, defaultBridge)
 	if cfg.Containers == nil {
 		cfg.Containers = func() []netip.Addr { return nil }
@@ -123,6 +124,7 @@ func New(cfg Config) (*Firewall, error) {
 	if cfg.Published == nil {
 		cfg.Published = func() []uint16 { return nil }
 	}
+
 	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
 	cfg.Address = cfg.Address.Unmap().WithZone("")
 	switch {
@@ -135,6 +137,7 @@ func New(cfg Config) (*Firewall, error) {
 	case cfg.Logger == nil:
 		return nil, errors.New("firewall: a logger is required")
 	}
+
 	f := &Firewall{cfg: cfg, chain: chainPrefix + shortHash(cfg.Cluster) + "-" + shortHash(cfg.Node), log: cfg.Logger}
 	f.early = f.newEarlyChain(f.family())
 	f.checked = make(chan struct{})

@@ -49,11 +49,14 @@ func (f *Firewall) restore(ctx context.Context, family, script string) error {
 func runIptables(ctx context.Context, stdin, name string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.WaitDelay = time.Second
 	cmd.Stdin = strings.NewReader(stdin)
+
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+
 	err := cmd.Run()
 	switch {
 	case err == nil:
@@ -63,11 +66,13 @@ func runIptables(ctx context.Context, stdin, name string, args ...string) ([]byt
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("%s: %w", name, context.Cause(ctx))
 	}
+
 	for line := range strings.Lines(stderr.String()) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
 			return nil, fmt.Errorf("%s: %s", name, strings.TrimPrefix(line, name+" "))
 		}
 	}
+
 	return nil, fmt.Errorf("%s: %w", name, err)
 }
 

@@ -66,6 +66,7 @@ func (r *Redirect) serviceRules(iso *Isolation, queue string, queueWorks bool) [
 	if iso == nil {
 		return nil
 	}
+
 	out := []string{fmt.Sprintf("-i %s -p tcp -j MARK --set-mark %#x", projectBridges(r.cfg.Bridge), refusedMark)}
 	for _, c := range iso.Callers {
 		switch {
@@ -78,13 +79,16 @@ func (r *Redirect) serviceRules(iso *Isolation, queue string, queueWorks bool) [
 			}
 		}
 	}
+
 	out = append(out, fmt.Sprintf("-p tcp -m mark --mark %#x %s", refusedMark, queue))
 	if queueWorks {
 		queue = strings.TrimSuffix(queue, queueBypass)
 	}
+
 	for _, a := range iso.Services {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp %s", r.cfg.Bridge, a, queue))
 	}
+
 	return out
 }
 
@@ -123,11 +127,13 @@ func (r *Redirect) directRules(iso *Isolation) []string {
 	for _, subnet := range iso.DefaultSubnets {
 		out = append(out, fmt.Sprintf("-i %s -d %s %s", projects, subnet, refuseForwarded))
 	}
+
 	for _, c := range iso.Callers {
 		if c.Bridge != "" {
 			out = append(out, fmt.Sprintf("! -i %s -d %s %s", c.Bridge, c.Subnet, refuseForwarded))
 		}
 	}
+
 	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
 		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.ClosedPorts, refuse)...)
 	}
@@ -138,10 +144,12 @@ func (r *Redirect) directRules(iso *Isolation) []string {
 			out = append(out, c.match()+" -j RETURN")
 		}
 	}
+
 	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp --dport %d:%d %s", projects, node, defaultPorts.First, defaultPorts.Last, refuse))
 		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.Ports, refuse)...)
 	}
+
 	return append(out, keepMark)
 }
 

@@ -27,30 +27,37 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 	if unchanged && applied {
 		return nil
 	}
+
 	t, err := c.list(ctx)
 	if err != nil {
 		return err
 	}
+
 	bypassed := t.firstBypass(c.parent, c.name) > 0
 	hasJump := t.reaches(c.parent, c.name) && t.countJumps(c.parent, c.name) == 1 && !bypassed
 	if applied && hasJump && slices.Equal(c.applied.listed, t[c.name]) {
 		c.lastListing.generation = generation
 		return nil
 	}
+
 	script := ":" + c.name + " - [0:0]\n"
 	for _, rule := range rules {
 		script += "-A " + c.name + " " + rule + "\n"
 	}
+
 	if !hasJump {
 		script += c.deleteJumps(t) + fmt.Sprintf("-I %s %d -j %s\n", c.parent, c.jumpPosition(t), c.name)
 	}
+
 	c.applied = appliedChain{}
 	if err := c.restore(ctx, script); err != nil {
 		return err
 	}
+
 	if t, err = c.list(ctx); err == nil && len(t[c.name]) == len(rules) { // otherwise the next check applies them again
 		c.applied = appliedChain{rules: rules, listed: t[c.name]}
 	}
+
 	return err
 }
 

@@ -18,11 +18,14 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 		<-ctx.Done()
 		return nil
 	}
+
 	tick := time.NewTicker(f.cfg.Interval)
 	defer tick.Stop()
+
 	last := f.desired(peers)
 	f.reconcile(ctx, last)
 	f.markChecked()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -36,6 +39,7 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 			}
 			last = current
 		}
+
 		f.reconcile(ctx, last)
 	}
 }
@@ -81,10 +85,12 @@ func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed boo
 	if unchanged && slices.Equal(f.applied.rules, rules) {
 		return false, nil
 	}
+
 	t, err := f.readTable(ctx, f.family())
 	if err != nil {
 		return false, err
 	}
+
 	if f.isUpToDate(t, rules) {
 		if err := f.ensureEarlyChain(ctx, t, rules); err != nil {
 			return false, err
@@ -92,22 +98,27 @@ func (f *Firewall) ensureRules(ctx context.Context, rules []string) (changed boo
 		f.lastListing.generation = generation
 		return false, nil
 	}
+
 	if err := f.restore(ctx, f.family(), f.applyScript(t, rules)); err != nil {
 		return false, err
 	}
+
 	for _, parent := range parentChains(t) {
 		f.warnOfPassedExceptions(t, parent, f.chain)
 	}
+
 	// Versions of iptables list the same rule differently, so the next check compares against this
 	// listing.
 	if t, err = f.readTable(ctx, f.family()); err != nil {
 		return false, err
 	}
+
 	f.applied = appliedChain{rules: rules, listed: t[f.chain]}
 	if !f.isUpToDate(t, rules) || len(t[f.chain]) != len(rules) {
 		f.applied = appliedChain{}
 		return false, errors.New("another process is changing the rules concurrently")
 	}
+
 	return true, f.ensureEarlyChain(ctx, t, rules)
 }
 
@@ -163,9 +174,11 @@ func (f *Firewall) removeFrom(ctx context.Context, family string) error {
 		}
 		return err
 	}
+
 	if err := f.newEarlyChain(family).remove(ctx); err != nil {
 		return err
 	}
+
 	script := f.removeScript(t)
 	if script == "" {
 		return nil
@@ -173,6 +186,7 @@ func (f *Firewall) removeFrom(ctx context.Context, family string) error {
 	if err := f.restore(ctx, family, script); err != nil {
 		return err
 	}
+
 	f.log.Info("removed the firewall rules of the container ports", "chain", f.chain)
 	return nil
 }

@@ -95,8 +95,10 @@ func redirectChains(block netip.Prefix) (nat, mangle ownedChain, direct directCh
 func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 	tick := time.NewTicker(r.cfg.Interval)
 	defer tick.Stop()
+
 	queue := &synQueue{number: r.queueNumber(), prepare: r.cfg.Prepare}
 	defer queue.close()
+
 	warned, hasDirect := false, true // an earlier process may have left those chains
 	var iso *Isolation
 	var natErr error
@@ -107,6 +109,7 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 			if err := r.CloseNetworks(ctx); err != nil && ctx.Err() == nil { // not in State: other projects are unaffected
 				r.cfg.Logger.Warn("failed to set the firewall rules of the rehearsals", "reason", err)
 			}
+
 			natErr = r.nat.ensure(ctx, r.natRules())
 			if iso != nil {
 				natErr, hasDirect = errors.Join(r.ensureDirect(ctx, iso), natErr), true
@@ -114,16 +117,19 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 				hasDirect = r.direct.remove(ctx) != nil
 			}
 		}
+
 		unready, queueErr := r.cfg.Unready(), queue.open(ctx)
 		queueErr = errors.Join(queueErr, r.mangle.ensure(ctx, r.mangleRules(unready, iso, queueErr == nil)))
 		if ctx.Err() != nil { // an interrupted check has no result
 			return
 		}
+
 		r.recordResult(natErr)
 		r.isolating.Store(iso != nil)
 		if natErr == nil && queueErr != nil && !warned {
 			r.cfg.Logger.Warn("closed ports of services will accept connections and then reset them", "reason", queueErr)
 		}
+
 		warned = natErr == nil && queueErr != nil
 		for due := false; !due; {
 			select {

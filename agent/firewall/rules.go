@@ -30,6 +30,7 @@ func (f *Firewall) rules(peers, containers []netip.Addr, foreign []uint16) []str
 	for _, a := range sameFamily(f.cfg.Shut, f.cfg.Address) {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp ! --dport 53 -j DROP", bridges, a))
 	}
+
 	if f.cfg.Inside.IsValid() && f.cfg.Address.Is4() {
 		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", bridges, f.cfg.Inside),
 			fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.Inside))
@@ -38,6 +39,7 @@ func (f *Firewall) rules(peers, containers []netip.Addr, foreign []uint16) []str
 	for _, p := range peers {
 		out = append(out, fmt.Sprintf("-s %s -j RETURN", p))
 	}
+
 	out = append(out, fmt.Sprintf("-i %s -j RETURN", bridges))
 	for _, port := range slices.Concat(f.cfg.Open, foreign) {
 		if f.cfg.Ports.contains(port) {
@@ -45,17 +47,20 @@ func (f *Firewall) rules(peers, containers []netip.Addr, foreign []uint16) []str
 				fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))
 		}
 	}
+
 	for _, port := range f.cfg.Published() {
 		if f.cfg.Ports.contains(port) { // matches the current destination, and so no packet that Docker forwards to a container
 			out = append(out, fmt.Sprintf("-d %s -p tcp --dport %d -j RETURN", f.cfg.Address, port))
 		}
 	}
+
 	// A packet with a local source address can only come from this host, because the kernel drops
 	// such packets from the network.
 	const drop = " --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP"
 	for _, c := range containers {
 		out = append(out, fmt.Sprintf("-d %s -p tcp -m conntrack --ctorigdst %s", c, c)+drop)
 	}
+
 	return append(out,
 		fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d:%d", f.cfg.Address, f.cfg.Ports.First, f.cfg.Ports.Last)+drop)
 }

@@ -44,9 +44,11 @@ func (q *synQueue) open(ctx context.Context) error {
 	if q.failed.Swap(false) {
 		q.close()
 	}
+
 	if q.stop != nil {
 		return nil
 	}
+
 	queue, err := nfqueue.Open(&nfqueue.Config{
 		NfQueue: q.number, MaxQueueLen: maxQueuedSYNs, MaxPacketLen: synHeaderBytes, Copymode: nfqueue.NfQnlCopyPacket,
 		Flags: nfqueue.NfQaCfgFlagFailOpen, WriteTimeout: verdictTimeout,
@@ -54,6 +56,7 @@ func (q *synQueue) open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open netfilter queue %d: %w", q.number, err)
 	}
+
 	q.pending = map[connectionAttempt]bool{}
 	ctx, stopPreparing := context.WithCancel(ctx)
 	readCtx, stopReading := context.WithCancel(context.WithoutCancel(ctx))
@@ -65,6 +68,7 @@ func (q *synQueue) open(ctx context.Context) error {
 		stopReading()
 		queue.Close()
 	}
+
 	err = queue.RegisterWithErrorFunc(readCtx, func(a nfqueue.Attribute) int {
 		if a.PacketID != nil && a.Payload != nil {
 			q.handle(ctx, queue, *a.PacketID, *a.Payload, a.Mark != nil && *a.Mark == refusedMark)
@@ -82,6 +86,7 @@ func (q *synQueue) open(ctx context.Context) error {
 		q.close()
 		return fmt.Errorf("open netfilter queue %d: %w", q.number, err)
 	}
+
 	return nil
 }
 
@@ -99,6 +104,7 @@ func (q *synQueue) handle(ctx context.Context, queue *nfqueue.Nfqueue, id uint32
 	attempt, ok := parseSYN(packet)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	switch {
 	case !ok || ctx.Err() != nil:
 		queue.SetVerdict(id, nfqueue.NfAccept)
@@ -107,6 +113,7 @@ func (q *synQueue) handle(ctx context.Context, queue *nfqueue.Nfqueue, id uint32
 		queue.SetVerdict(id, nfqueue.NfDrop)
 		return
 	}
+
 	q.pending[attempt] = true
 	q.verdicts.Go(func() {
 		var options []nfqueue.VerdictOption
@@ -115,8 +122,10 @@ func (q *synQueue) handle(ctx context.Context, queue *nfqueue.Nfqueue, id uint32
 		} else if marked {
 			options = append(options, nfqueue.WithMark(0))
 		}
+
 		q.mu.Lock()
 		defer q.mu.Unlock()
+
 		delete(q.pending, attempt)
 		queue.SetVerdictWithOption(id, nfqueue.NfAccept, options...)
 	})

@@ -95,15 +95,18 @@ func (c *Conn) ReceiveGreeting(message any) (fds []int, err error) {
 	if err := c.conn.SetReadDeadline(time.Now().Add(messageTimeout)); err != nil {
 		return nil, err
 	}
+
 	b, rights := make([]byte, maxGreeting), make([]byte, 4<<10)
 	n, rightsLen, _, _, err := c.conn.ReadMsgUnix(b, rights)
 	if err != nil {
 		return nil, err
 	}
+
 	list, err := unix.ParseSocketControlMessage(rights[:rightsLen])
 	if err != nil {
 		return nil, err
 	}
+
 	for _, m := range list {
 		received, err := unix.ParseUnixRights(&m)
 		if err != nil {
@@ -111,8 +114,10 @@ func (c *Conn) ReceiveGreeting(message any) (fds []int, err error) {
 		}
 		fds = append(fds, received...)
 	}
+
 	for _, fd := range fds {
 		unix.CloseOnExec(fd)
 	}
+
 	return fds, json.Unmarshal(b[:n], message)
 }

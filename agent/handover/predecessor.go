@@ -43,18 +43,21 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 		return nil, fmt.Errorf("no running orchd to take over from: %w; start it with 'systemctl restart orchd'", err)
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	var offer, msg message
 	fds, err := conn.ReceiveGreeting(&offer)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("take over from the running orchd: %w", err)
 	}
+
 	sockets := systemd.SocketsFromFDs(fds, offer.SocketNames)
 	if unwanted := sockets.UnwantedAddrs(publicAddrs...); len(unwanted) > 0 {
 		conn.Close()
 		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses",
 			strings.Join(unwanted, ", "))
 	}
+
 	if err = conn.Send(message{TakeOverPID: os.Getpid()}); err == nil {
 		err = conn.Receive(&msg, time.Time{})
 	}
@@ -62,6 +65,7 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 		conn.Close()
 		return nil, errors.Join(errPredecessorExited, err)
 	}
+
 	systemd.SetNotifyEnv(offer.SystemdEnv)
 	pr := &Predecessor{Sockets: sockets, conn: conn}
 	pr.remaining.Store(msg.InFlight)
@@ -86,6 +90,7 @@ func (pr *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 		}
 		hangUp()
 	})()
+
 	counted := map[string]uint64{}
 	for {
 		var msg message
@@ -96,9 +101,11 @@ func (pr *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 			}
 			return nil
 		}
+
 		if msg.InFlight == nil {
 			continue
 		}
+
 		pr.remaining.Store(msg.InFlight)
 		for service, n := range msg.InFlight.Served {
 			p.AddServed(service, n-min(counted[service], n))

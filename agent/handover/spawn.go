@@ -44,11 +44,13 @@ func Spawn(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
 	}
+
 	ready, readyPipe, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
 	}
 	defer ready.Close()
+
 	cmd := exec.Command(binary, os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.ExtraFiles = []*os.File{readyPipe}
@@ -59,14 +61,17 @@ func Spawn(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
 	}
+
 	stop := context.AfterFunc(ctx, func() { ready.Close() })
 	defer stop()
+
 	if n, _ := ready.Read(make([]byte, 1)); n == 0 {
 		if ctx.Err() != nil {
 			return fmt.Errorf("wait for the new process: %w", context.Cause(ctx))
 		}
 		return errExited
 	}
+
 	return nil
 }
 

@@ -63,6 +63,7 @@ func NewSuccessor(nodeCtx context.Context, cfg Config) *Successor {
 func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
+
 	for {
 		conn, err := l.Accept()
 		switch {
@@ -74,6 +75,7 @@ func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 		case err != nil:
 			return fmt.Errorf("wait for the next orchd: %w", err)
 		}
+
 		peer := NewConn(conn.(*net.UnixConn))
 		pid, err := s.offerSockets(peer)
 		if err != nil {
@@ -81,10 +83,12 @@ func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 			s.cfg.Logger.Warn("handover to another orchd failed", "reason", err)
 			continue
 		}
+
 		s.cfg.StopNode(ErrTakenOver)
 		if !errors.Is(context.Cause(s.nodeCtx), ErrTakenOver) { // the node was already stopping
 			return peer.Close()
 		}
+
 		s.cfg.Logger.Info("handing over to another orchd", "pid", pid)
 		s.conn = peer
 		s.pid.Store(int64(pid))
@@ -145,24 +149,29 @@ func (s *Successor) Finish(ctx context.Context) error {
 	systemd.SetMainPID(int(s.pid.Load()))
 	last := s.currentInFlight()
 	s.conn.Send(message{Released: true, InFlight: &last}) // if this fails the successor has exited, which readMessages detects
+
 	drainCtx, endDrain := context.WithCancel(context.Background())
 	defer endDrain()
+
 	endDrainSoon := func() { time.AfterFunc(DrainTimeout, endDrain) }
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		s.readMessages(drainCtx, endDrain)
 		endDrainSoon() // nothing supervises this process any longer
 	})
+
 	defer context.AfterFunc(ctx, func() {
 		if s.servingCtx.Err() == nil { // the successor is not serving yet, and must stop too
 			s.conn.Close()
 		}
 		endDrainSoon()
 	})()
+
 	ended := make(chan error, 1)
 	go func() { ended <- s.tasks.Wait() }()
 	tick := time.NewTicker(inFlightInterval)
 	defer tick.Stop()
+
 	for {
 		var err error
 		running := true
@@ -171,10 +180,12 @@ func (s *Successor) Finish(ctx context.Context) error {
 			running = false
 		case <-tick.C:
 		}
+
 		if now := s.currentInFlight(); !now.equal(last) {
 			last = now
 			s.conn.Send(message{InFlight: &now})
 		}
+
 		if !running {
 			s.cfg.Logger.Info("handover complete: old connections drained")
 			s.conn.Close()

@@ -42,10 +42,12 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 		if h.Typeflag != tar.TypeReg {
 			continue // a directory, or a link to a duplicate layer
 		}
+
 		file, layer, size, err := spoolToFile(in, dir)
 		if err != nil {
 			return nil, err
 		}
+
 		switch {
 		case slices.Contains(layers, layer) && !seen[layer]:
 			seen[layer] = true
@@ -60,21 +62,25 @@ func Unpack(r io.Reader, dir string, layers []string, each func(layer, file stri
 			return nil, err
 		}
 	}
+
 	configFile, err := configPath(metadata["manifest.json"])
 	if err != nil {
 		return nil, err
 	}
+
 	switch config = metadata[configFile]; {
 	case config == nil && metadata["index.json"] != nil:
 		return nil, errors.New("the engine saved only the manifest: " + incompleteAdvice)
 	case config == nil:
 		return nil, errors.New("the engine saved no image configuration")
 	}
+
 	for _, l := range layers {
 		if !seen[l] {
 			return nil, fmt.Errorf("the engine did not save layer %s", l)
 		}
 	}
+
 	return config, nil
 }
 
@@ -132,6 +138,7 @@ func (entry *cacheEntry) writeArchive(ctx context.Context, w io.Writer, name str
 		if sent[layer] {
 			continue
 		}
+
 		sent[layer] = true
 		if err := entry.wait(ctx, func() bool { _, ok := entry.sizes[layer]; return ok }); err != nil {
 			return fmt.Errorf("layer %s: %w", layer, err)
@@ -140,14 +147,17 @@ func (entry *cacheEntry) writeArchive(ctx context.Context, w io.Writer, name str
 			return err
 		}
 	}
+
 	if err := entry.wait(ctx, func() bool { return entry.config != nil }); err != nil {
 		return err
 	}
+
 	for _, t := range entry.metadataFiles(name, layers) {
 		if err := writeTarFile(out, t.name, int64(len(t.content)), bytes.NewReader(t.content)); err != nil {
 			return err
 		}
 	}
+
 	return out.Close()
 }
 
@@ -197,6 +207,7 @@ func newDescriptor(mediaType string, b []byte) descriptor {
 func (entry *cacheEntry) metadataFiles(name string, layers []string) []metadataFile {
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
+
 	type object map[string]any
 	complete := true
 	paths, list := []string{}, []descriptor{}
@@ -205,15 +216,18 @@ func (entry *cacheEntry) metadataFiles(name string, layers []string) []metadataF
 		complete = complete && ok
 		paths, list = append(paths, blobPath(l)), append(list, descriptor{MediaType: "application/vnd.oci.image.layer.v1.tar", Digest: l, Size: size})
 	}
+
 	marshal := func(v any) []byte { b, _ := json.Marshal(v); return b } // strings and numbers always marshal
 	config := newDescriptor("application/vnd.oci.image.config.v1+json", entry.config)
 	out := []metadataFile{
 		{blobPath(config.Digest), entry.config},
 		{"manifest.json", marshal([]object{{"Config": blobPath(config.Digest), "RepoTags": []string{name}, "Layers": paths}})},
 	}
+
 	if !complete { // an OCI layout must contain every layer
 		return out
 	}
+
 	const media = "application/vnd.oci.image.manifest.v1+json"
 	manifest := marshal(object{"schemaVersion": 2, "mediaType": media, "config": config, "layers": list})
 	manifestDescriptor := newDescriptor(media, manifest)

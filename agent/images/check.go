@@ -24,6 +24,7 @@ func (s *Store) Check(ctx context.Context, key string) (bool, error) {
 	if !kept {
 		return false, nil
 	}
+
 	t, id := s.taskOf(key)
 	var found LocalImage
 	var err error
@@ -35,6 +36,7 @@ func (s *Store) Check(ctx context.Context, key string) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("%w: %w", errEngineUnavailable, err)
 	}
+
 	if found.ID == "" {
 		if id != "" {
 			s.markRemoved(t, id)
@@ -42,6 +44,7 @@ func (s *Store) Check(ctx context.Context, key string) (bool, error) {
 		s.reportMissing(ctx, v, image)
 		return false, nil
 	}
+
 	if image.On(s.cfg.Node).Has {
 		return true, nil
 	}
@@ -51,6 +54,7 @@ func (s *Store) Check(ctx context.Context, key string) (bool, error) {
 	if err := s.cfg.Sync(); err != nil {
 		return false, err
 	}
+
 	s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Has: true})
 	return true, nil
 }
@@ -86,17 +90,20 @@ func (s *Store) CheckRegistry(ctx context.Context, key string) bool {
 	if v.AtLevel() < fsm.IntegrityLevel || !image.FromRegistry() || s.cfg.QueryRegistry == nil {
 		return false
 	}
+
 	var err error
 	for _, name := range s.registryNames(image) {
 		if err = s.cfg.QueryRegistry(ctx, name, key); err == nil {
 			break
 		}
 	}
+
 	image, _ = s.views.View().Image(key)
 	own := image.On(s.cfg.Node)
 	if t, _ := s.taskOf(key); t != nil || ctx.Err() != nil { // a task reports the result of its own pulls
 		return err == nil
 	}
+
 	report := fsm.HaveImage{Node: s.cfg.Node, Key: key, Removed: true, Reason: "only its registry has the image"}
 	if err != nil {
 		report.Failed, report.Reason = true, toSingleLine(err).Error()
@@ -104,6 +111,7 @@ func (s *Store) CheckRegistry(ctx context.Context, key string) bool {
 	if report.Failed != own.Failed {
 		s.proposeReport(ctx, report)
 	}
+
 	return err == nil
 }
 
@@ -127,10 +135,12 @@ func (s *Store) checkImages(ctx context.Context, queried map[string]time.Time) {
 	if _, member := v.Node(s.cfg.Node); !member {
 		return
 	}
+
 	maps.DeleteFunc(queried, func(key string, _ time.Time) bool {
 		image, kept := v.Image(key)
 		return !kept || image.On(s.cfg.Node).Has
 	})
+
 	var missing []string
 	for _, image := range v.Images {
 		if t, _ := s.taskOf(image.Key); t != nil {
@@ -140,6 +150,7 @@ func (s *Store) checkImages(ctx context.Context, queried map[string]time.Time) {
 			missing = append(missing, image.Key)
 		}
 	}
+
 	for _, key := range missing {
 		v = s.views.View()
 		image, _ := v.Image(key)

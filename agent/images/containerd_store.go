@@ -62,10 +62,12 @@ func (s *Store) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, 
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	return s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
 		if ok, err := s.isExportable(ctx, id, progress); ok || err != nil {
 			return err
 		}
+
 		r, w := io.Pipe()
 		downloaded := make(chan error, 1)
 		go func() {
@@ -73,6 +75,7 @@ func (s *Store) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, 
 			w.CloseWithError(err)
 			downloaded <- err
 		}()
+
 		err := s.cfg.Receive(ctx, nil, func() error { return s.engine.Load(ctx, &progressReader{r: r, progress: progress}) })
 		r.Close()
 		if derr := <-downloaded; derr != nil && !errors.Is(derr, io.ErrClosedPipe) {
@@ -81,6 +84,7 @@ func (s *Store) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, 
 		if err == nil {
 			s.log.Info("downloaded the layers that the engine skipped", "image", image.Name, "key", image.Key)
 		}
+
 		return err
 	}, func(string) {})
 }
@@ -93,6 +97,7 @@ func (s *Store) isExportable(ctx context.Context, id string, progress func(done,
 		return false, err
 	}
 	defer r.Close()
+
 	var manifest []byte
 	files := map[string]bool{}
 	for archive := tar.NewReader(&progressReader{r: r, progress: progress}); ; {

@@ -31,21 +31,25 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 	if s.cfg.Programs || now.Sub(s.lastCollection) < checkInterval || !s.cfg.Settled() {
 		return
 	}
+
 	s.lastCollection = now
 	names, err := s.engine.Names(ctx, s.cfg.Repository())
 	if err != nil {
 		return // retried in a later pass
 	}
+
 	maps.DeleteFunc(s.unused, func(name string, _ time.Time) bool { return !slices.Contains(names, name) })
 	needed := map[string]bool{}
 	for _, i := range v.Images {
 		needed[s.localName(i.Key)] = true
 	}
+
 	for name := range s.previewTags.Range {
 		if !needed[name.(string)] && !slices.Contains(names, name.(string)) { // this node may never have had it
 			s.previewTags.Delete(name)
 		}
 	}
+
 	for _, name := range names {
 		since, known := s.unused[name]
 		_, ofPreview := s.previewTags.Load(name)
@@ -62,6 +66,7 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 			}
 		}
 	}
+
 	if lowDisk := s.checkDiskSpace(now); lowDisk != "" {
 		s.freeDiskSpace(ctx, v, names, lowDisk)
 	}
@@ -132,12 +137,14 @@ func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string,
 		}
 	}
 	slices.SortStableFunc(oldRevisions, func(a, b fsm.Revision) int { return cmp.Compare(a.At, b.At) })
+
 	tried := map[string]bool{}
 	for _, r := range oldRevisions {
 		key := r.ImageKey()
 		if tried[key] {
 			continue
 		}
+
 		tried[key] = true
 		if _, deleted := s.removeImage(ctx, s.localName(key), lowDisk); deleted {
 			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed to free disk space",
@@ -171,11 +178,14 @@ func (s *Store) checkDiskSpace(now time.Time) string {
 				units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if lowDisk != "" && s.lowDisk == "" {
 		s.lowDiskSince = now
 	}
+
 	s.lowDisk = lowDisk
 	return lowDisk
 }

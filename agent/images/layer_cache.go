@@ -67,8 +67,10 @@ func (c *layerCache) acquire(key string, size int64, expected []string) (entry *
 	if err := c.initDir(); err != nil {
 		return nil, false, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if entry := c.items[key]; entry != nil && !entry.hasFailed() {
 		entry.addUsers(1)
 		return entry, false, nil
@@ -79,10 +81,12 @@ func (c *layerCache) acquire(key string, size int64, expected []string) (entry *
 	if err := disk.CheckInodes(c.dir); err != nil {
 		return nil, false, err
 	}
+
 	dir, err := os.MkdirTemp(c.dir, "image-")
 	if err != nil {
 		return nil, false, err
 	}
+
 	entry = &cacheEntry{dir: dir, expected: expected, sizes: map[string]int64{}, users: 1, lastUsed: time.Now(),
 		changed: make(chan struct{})}
 	if old := c.items[key]; old != nil {
@@ -189,6 +193,7 @@ func (entry *cacheEntry) wait(ctx context.Context, ready func() bool) error {
 		case finished:
 			return errors.New("a layer is missing")
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

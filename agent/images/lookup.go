@@ -17,16 +17,19 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err 
 		if !kept {
 			return s.unresolvedID(ctx, r)
 		}
+
 		s.mu.Lock()
 		// The task of an image that is not wanted is dropped when it ends.
 		if t == nil || (t.id == "" && !t.failed) {
 			t = s.ensureTask(image)
 		}
+
 		id, changed := t.id, t.changed
 		if t.failed {
 			reason = t.status
 		}
 		s.mu.Unlock()
+
 		switch {
 		case id != "":
 			if found, err := s.engine.Image(ctx, id); err != nil || found.ID != "" {
@@ -36,6 +39,7 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err 
 		case reason != "":
 			return "", reason, nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return "", "", fmt.Errorf("image %s is still being fetched: %w", image.Name, ctx.Err())

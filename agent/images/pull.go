@@ -73,6 +73,7 @@ func (s *Store) lookUpLocal(ctx context.Context, image fsm.KeptImage) (LocalImag
 		found, err := s.engine.Image(ctx, image.Name)
 		return found, image.Name, err
 	}
+
 	names := []string{s.localName(image.Key)}
 	if isRegistryDigest(image.Key) {
 		for _, name := range s.registryNames(image) {
@@ -88,11 +89,13 @@ func (s *Store) lookUpLocal(ctx context.Context, image fsm.KeptImage) (LocalImag
 			}
 		}
 	}
+
 	for _, name := range names {
 		found, err := s.engine.Image(ctx, name)
 		if err != nil {
 			return LocalImage{}, "", err
 		}
+
 		isOtherImage := !isRegistryDigest(image.Key) && found.Fingerprint != image.Key
 		isUnfinished := name == found.ID && s.isLoadingUpload(image.Key)
 		if found.ID == "" || isOtherImage || isUnfinished {
@@ -100,6 +103,7 @@ func (s *Store) lookUpLocal(ctx context.Context, image fsm.KeptImage) (LocalImag
 		}
 		return found, name, nil
 	}
+
 	return LocalImage{}, "", nil
 }
 
@@ -127,12 +131,14 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 	if s.cfg.Programs {
 		return found, "", fmt.Errorf("no executable is configured for image %s on %s: set one with --process-image", image.Name, s.cfg.Node)
 	}
+
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	case <-ctx.Done():
 		return found, "", ctx.Err()
 	}
+
 	start := time.Now()
 	from, err := s.fetchImage(ctx, image, report)
 	if errors.Is(err, errPlatformMismatch) && s.acceptsLocalBuild(image) {
@@ -144,12 +150,14 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 	if err != nil {
 		return found, "", err
 	}
+
 	if found, err = s.findLocal(ctx, image); err == nil && found.ID == "" {
 		err = fmt.Errorf("the image received from %s is not %s", from, image.Name)
 	}
 	if err != nil {
 		return found, "", err
 	}
+
 	return found, fmt.Sprintf("from %s in %s", from, time.Since(start).Round(100*time.Millisecond)), nil
 }
 
@@ -183,6 +191,7 @@ func (s *Store) fetchImage(ctx context.Context, image fsm.KeptImage, report func
 			err = errors.Join(err, perr)
 		}
 	}
+
 	holders := s.nodesWithImage(s.views.View(), image)
 	if len(holders) == 0 && err == nil {
 		if node, found := s.nodeWithoutReport(image); found {
@@ -191,6 +200,7 @@ func (s *Store) fetchImage(ctx context.Context, image fsm.KeptImage, report func
 		return "", fmt.Errorf("no node has image %s: run 'orchctl push %s' on the machine that built it",
 			image.Name, fsm.CommandArgument(image.Name, "IMAGE"))
 	}
+
 	rand.Shuffle(len(holders), func(i, j int) { holders[i], holders[j] = holders[j], holders[i] })
 	for _, node := range holders {
 		perr := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
@@ -201,6 +211,7 @@ func (s *Store) fetchImage(ctx context.Context, image fsm.KeptImage, report func
 		}
 		err = errors.Join(err, fmt.Errorf("from %s: %w", node, perr))
 	}
+
 	return "", toSingleLine(err)
 }
 

@@ -36,17 +36,20 @@ func (s *Store) Send(ctx context.Context, key string, skip int, w io.Writer) err
 	if err != nil {
 		return err
 	}
+
 	entry, fresh, err := s.cache.acquire(key, found.Size, nil)
 	if err != nil {
 		return err
 	}
 	defer entry.release()
+
 	if !fresh && !entry.willHaveLayers(found.Layers[min(skip, len(found.Layers)):]) { // the entry is from an upload and lacks some layers
 		if entry, fresh, err = s.cache.acquire(key+" whole", found.Size, nil); err != nil {
 			return err
 		}
 		defer entry.release()
 	}
+
 	if fresh {
 		entry.addUsers(1)
 		s.mu.Lock()
@@ -56,10 +59,12 @@ func (s *Store) Send(ctx context.Context, key string, skip int, w io.Writer) err
 			s.saveToCache(s.cfg.Life, entry, found)
 		})
 		s.mu.Unlock()
+
 		if !started {
 			entry.finish(nil, errors.New("this node is shutting down"))
 		}
 	}
+
 	return entry.writeArchive(ctx, w, s.localName(key), found.Layers, skip)
 }
 

@@ -206,11 +206,14 @@ func (s *Store) Run(ctx context.Context) error {
 	if err := s.cache.initDir(); err != nil {
 		return err
 	}
+
 	changes, unsubscribe := s.views.Subscribe()
 	defer unsubscribe()
 	defer s.stopWorkers()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	s.work.Go(func() { s.runChecks(ctx) })
 	for ctx.Err() == nil && s.cfg.Life.Err() == nil {
 		timer := time.NewTimer(s.reconcile(ctx))
@@ -223,6 +226,7 @@ func (s *Store) Run(ctx context.Context) error {
 		}
 		timer.Stop()
 	}
+
 	return nil
 }
 
@@ -240,10 +244,12 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 	if _, member := v.Node(s.cfg.Node); !member || v.AtLevel() < 5 {
 		return checkInterval
 	}
+
 	wanted := v.ImagesToFetch(s.cfg.Node)
 	now := time.Now()
 	s.notePreviewTags(v)
 	var reports []fsm.HaveImage
+
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {
@@ -255,6 +261,7 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 			delete(s.tasks, key)
 		}
 	}
+
 	next := checkInterval
 	for _, key := range wanted {
 		image, _ := v.Image(key)
@@ -262,6 +269,7 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 		if !t.busy {
 			next = min(next, max(t.nextAttempt.Sub(now), 0))
 		}
+
 		r, delay := t.nextReport(image.On(s.cfg.Node), now)
 		if delay == 0 {
 			t.lastReport = now
@@ -271,11 +279,13 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 		next = min(next, max(delay, progressInterval))
 	}
 	s.mu.Unlock()
+
 	for _, r := range reports {
 		if !s.proposeReport(ctx, r) {
 			next = min(next, minRetryDelay)
 		}
 	}
+
 	s.cache.evictIdle(now)
 	s.collectGarbage(ctx, v, now)
 	return next
@@ -352,22 +362,27 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 		s.mu.Unlock()
 		s.wake()
 	})
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.wake()
+
 	t.busy = false
 	if err != nil && ctx.Err() != nil {
 		return
 	}
+
 	threshold := failureThreshold
 	if errors.Is(err, errNotReported) {
 		threshold = unreportedThreshold
 	}
+
 	t.update(func() {
 		t.checked = true
 		if !errors.Is(err, errEngineUnavailable) {
 			t.id = found.ID
 		}
+
 		if status != "" { // it was fetched again
 			t.completeID = ""
 		}
@@ -379,6 +394,7 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 			s.scheduleCompletion(image, t)
 			return
 		}
+
 		t.failures++
 		t.failed, t.status = t.failed || t.failures >= threshold, err.Error()
 		t.nextAttempt = time.Now().Add(backoff.Doubled(minRetryDelay, t.failures-1, maxRetryDelay))

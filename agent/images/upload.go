@@ -81,6 +81,7 @@ func (s *Store) PrepareUpload(ctx context.Context, o Offer, queryNode func(ctx c
 	if err := o.validate(); err != nil {
 		return plan, err
 	}
+
 	s.previewTags.Delete(s.localName(o.Key)) // the push may rely on it
 	common, err := s.commonLayers(ctx, o, queryNode)
 	if err != nil {
@@ -89,11 +90,13 @@ func (s *Store) PrepareUpload(ctx context.Context, o Offer, queryNode func(ctx c
 	if found, err := s.findLocal(ctx, fsm.KeptImage{Key: o.Key, Name: o.Name}); err != nil || found.ID != "" {
 		return UploadPlan{Has: err == nil}, err
 	}
+
 	entry, _, err := s.cache.acquire(o.Key, o.Size, o.Layers[common:])
 	if err != nil {
 		return plan, err
 	}
 	defer entry.release()
+
 	plan.Layers = map[string]int64{}
 	for _, l := range o.Layers[common:] {
 		if entry.hasLayer(l) {
@@ -104,6 +107,7 @@ func (s *Store) PrepareUpload(ctx context.Context, o Offer, queryNode func(ctx c
 			plan.Layers[l] = info.Size()
 		}
 	}
+
 	return plan, nil
 }
 
@@ -115,6 +119,7 @@ func (s *Store) commonLayers(ctx context.Context, o Offer, queryNode func(ctx co
 			nodes = append(nodes, n.ID)
 		}
 	}
+
 	replies, errs := make([]Machine, len(nodes)), make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
@@ -127,6 +132,7 @@ func (s *Store) commonLayers(ctx context.Context, o Offer, queryNode func(ctx co
 		})
 	}
 	wg.Wait()
+
 	common := len(o.Layers)
 	for i, m := range replies {
 		switch {
@@ -140,6 +146,7 @@ func (s *Store) commonLayers(ctx context.Context, o Offer, queryNode func(ctx co
 			common = min(common, m.Layers)
 		}
 	}
+
 	return max(0, common), nil
 }
 
@@ -154,6 +161,7 @@ func (s *Store) UploadLayer(key, layer string, from, size int64, r io.Reader) er
 		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrUploadRejected)
 	}
 	defer entry.release()
+
 	if !slices.Contains(entry.expected, layer) {
 		return fmt.Errorf("%w: layer %.80q was not requested", ErrUploadRejected, layer)
 	}
@@ -163,18 +171,22 @@ func (s *Store) UploadLayer(key, layer string, from, size int64, r io.Reader) er
 	if free, _, err := s.cfg.Room(entry.dir); err != nil || size-from > free-diskReserve {
 		return errors.Join(err, fmt.Errorf("%w: not enough disk space for a layer of %d bytes on %s", ErrUploadRejected, size, s.cfg.Node))
 	}
+
 	f, err := os.OpenFile(entry.partialPath(layer), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	if have, err := f.Seek(0, io.SeekEnd); err != nil || have != from {
 		return errors.Join(err, fmt.Errorf("%w: expected the layer to resume at byte %d, got %d: push the image again", ErrUploadRejected, have, from))
 	}
+
 	n, err := io.Copy(f, io.LimitReader(r, size-from+1))
 	if err != nil {
 		return fmt.Errorf("layer upload interrupted at byte %d of %d: %w", from+n, size, err)
 	}
+
 	h := sha256.New()
 	if _, err = f.Seek(0, io.SeekStart); err == nil {
 		_, err = io.Copy(h, f)
@@ -185,6 +197,7 @@ func (s *Store) UploadLayer(key, layer string, from, size int64, r io.Reader) er
 	if got := fmt.Sprintf("sha256:%x", h.Sum(nil)); got != layer {
 		return errors.Join(fmt.Errorf("%w: a layer does not match its digest: push the image again", ErrUploadRejected), os.Remove(entry.partialPath(layer)))
 	}
+
 	return entry.addLayer(layer, entry.partialPath(layer), size)
 }
 
@@ -206,10 +219,12 @@ func (s *Store) FinishUpload(ctx context.Context, o Offer, config []byte) error 
 	if err := o.validate(); err != nil {
 		return err
 	}
+
 	kept := fsm.KeptImage{Key: o.Key, Name: o.Name}
 	if o.Project != "" {
 		kept.ProjectNames = []fsm.ProjectImageName{{Project: o.Project, Name: o.Name}}
 	}
+
 	found, err := s.findLocal(ctx, kept)
 	if err != nil {
 		return err
@@ -217,21 +232,25 @@ func (s *Store) FinishUpload(ctx context.Context, o Offer, config []byte) error 
 	if found.ID != "" {
 		return s.cfg.Sync() // it may have been built here
 	}
+
 	entry := s.cache.acquireUpload(o.Key)
 	if entry == nil {
 		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrUploadRejected)
 	}
 	defer entry.release()
+
 	if missing := slices.IndexFunc(entry.expected, func(l string) bool { return !entry.hasLayer(l) }); missing >= 0 {
 		return fmt.Errorf("%w: layer %s was not uploaded: push the image again", ErrUploadRejected, entry.expected[missing])
 	}
 	if len(config) == 0 {
 		return fmt.Errorf("%w: the image configuration is missing: push the image again", ErrUploadRejected)
 	}
+
 	entry.finish(config, nil)
 	if err = s.loadUpload(ctx, entry, o); err != nil {
 		entry.finish(nil, err) // other nodes must not get what has not been verified
 	}
+
 	return err
 }
 
@@ -243,12 +262,14 @@ func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) erro
 	if err != nil {
 		return err
 	}
+
 	temporary := s.cfg.Repository() + ":upload-" + rand.Text()
 	defer func() {
 		if err := s.engine.Untag(context.WithoutCancel(ctx), temporary); err != nil && !errors.Is(err, ErrOnlyUntagged) {
 			s.log.Warn("failed to remove the tag of an upload; will retry", "image", temporary, "reason", err)
 		}
 	}()
+
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(entry.writeArchive(ctx, w, temporary, o.Layers, have)) }()
 	s.loadingUploads.Store(temporary, o.Key)
@@ -258,6 +279,7 @@ func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) erro
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
+
 	loaded, err := s.engine.Image(ctx, temporary)
 	if err != nil {
 		return err
@@ -268,6 +290,7 @@ func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) erro
 	if err := s.engine.Tag(ctx, loaded.ID, s.localName(o.Key)); err != nil {
 		return err
 	}
+
 	return s.cfg.Sync()
 }
 

@@ -13,14 +13,17 @@ func (l *List) SetKeys(keys [][]byte) error {
 	if l.keys == nil || len(keys) == 0 {
 		return errors.New("gossip keys: cannot turn encryption on or off after startup")
 	}
+
 	for _, k := range keys {
 		if err := l.keys.AddKey(k); err != nil {
 			return fmt.Errorf("gossip key: %w", err)
 		}
 	}
+
 	if err := l.keys.UseKey(keys[0]); err != nil {
 		return fmt.Errorf("gossip key: %w", err)
 	}
+
 	for _, k := range slices.Clone(l.keys.GetKeys()) {
 		if slices.ContainsFunc(keys, func(x []byte) bool { return slices.Equal(x, k) }) {
 			continue
@@ -29,5 +32,6 @@ func (l *List) SetKeys(keys [][]byte) error {
 			return fmt.Errorf("gossip key: %w", err)
 		}
 	}
+
 	return nil
 }

@@ -95,10 +95,12 @@ func New(cfg Config) (*List, error) {
 	case cfg.Timings.ProbeInterval <= 0 || cfg.Timings.Rejoin <= 0:
 		return nil, errors.New("gossip requires Timings; get them from Profile")
 	}
+
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.network == nil {
 		cfg.network = hostNetwork{}
 	}
+
 	l := &List{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), table: newMemberTable(),
 		idClaims: make(chan string, 1), conflicts: make(chan Conflict, 1),
@@ -110,9 +112,11 @@ func New(cfg Config) (*List, error) {
 			return nil, fmt.Errorf("gossip key: %w", err)
 		}
 	}
+
 	if err := l.SetMeta(cfg.Meta); err != nil {
 		return nil, err
 	}
+
 	return l, nil
 }
 
@@ -195,9 +199,11 @@ func (l *List) Leave(ctx context.Context) error {
 	l.mu.Lock()
 	g, next := l.gossip, l.meta
 	l.mu.Unlock()
+
 	if g == nil {
 		return fmt.Errorf("leave: %w", ErrNotRunning)
 	}
+
 	limit := l.cfg.Timings.Stream
 	if d, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(d))
@@ -205,18 +211,22 @@ func (l *List) Leave(ctx context.Context) error {
 	if limit <= 0 {
 		return fmt.Errorf("leave: %w", context.Cause(ctx))
 	}
+
 	next.Leaving = true
 	if err := l.storeMeta(next); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
+
 	l.broadcastMu.Lock()
 	defer l.broadcastMu.Unlock()
+
 	if err := g.UpdateNode(limit); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
 	if err := g.Leave(limit); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
+
 	return nil
 }
 

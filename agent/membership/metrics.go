@@ -8,6 +8,7 @@ func (l *List) registerMetrics() (remove func()) {
 	if r == nil {
 		return func() {}
 	}
+
 	var all []prometheus.Collector
 	for _, status := range []string{Alive, Suspect, Dead, Left} {
 		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -22,12 +23,14 @@ func (l *List) registerMetrics() (remove func()) {
 			}
 			return float64(n)
 		})
+
 		if err := r.Register(c); err != nil {
 			l.log.Warn("failed to register metric", "name", "members", "reason", err)
 			continue
 		}
 		all = append(all, c)
 	}
+
 	return func() {
 		for _, c := range all {
 			r.Unregister(c)

@@ -37,6 +37,7 @@ func (t *transport) readPackets() {
 		if n == 0 || n > maxPacketSize {
 			continue
 		}
+
 		select {
 		case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buf[:n]), From: from, Timestamp: time.Now()}:
 		case <-t.stop:

@@ -31,9 +31,11 @@ func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	l.gossip, l.addr = g, g.LocalNode().Address()
 	l.mu.Unlock()
+
 	close(l.ready)
 	defer l.registerMetrics()()
 	defer func() {
@@ -42,11 +44,14 @@ func (l *List) Run(ctx context.Context, seeds func() []string) (err error) {
 		l.mu.Unlock()
 		err = errors.Join(err, g.Shutdown())
 	}()
+
 	started, established := time.Now(), false
 	rejoin := time.NewTimer(0)
 	defer rejoin.Stop()
+
 	suspectCheck := time.NewTicker(l.cfg.Timings.ProbeInterval)
 	defer suspectCheck.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -95,12 +100,15 @@ func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []
 		if s == l.Addr() || present[s] || ctx.Err() != nil {
 			continue
 		}
+
 		alone = true
+
 		// memberlist would block on a DNS lookup for anything but IP:PORT.
 		if _, err := netip.ParseAddrPort(s); err != nil {
 			errs = append(errs, fmt.Errorf("invalid gossip address %q: expected IP:PORT", s))
 			continue
 		}
+
 		if _, err := g.Join([]string{s}); err != nil {
 			if one := errors.Unwrap(err); one != nil {
 				err = one // memberlist wraps the error in a multi-line list
@@ -111,8 +119,10 @@ func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []
 			errs = append(errs, fmt.Errorf("cannot gossip with %s (it is down, in another cluster, or has a different key): %w", s, err))
 			continue
 		}
+
 		n++
 	}
+
 	errs = append(errs, l.blockedUDPErrors()...)
 	l.setImpairment(errors.Join(errs...))
 	return alone && n <= 1
@@ -159,6 +169,7 @@ func (l *List) checkDuplicateID(ctx context.Context, g *memberlist.Memberlist, e
 	default:
 		return nil
 	}
+
 	if established {
 		if other != l.loggedClaimant {
 			l.log.Error("ignoring another node that claims this node's ID; give that node a unique ID", "addr", other)
@@ -166,10 +177,12 @@ func (l *List) checkDuplicateID(ctx context.Context, g *memberlist.Memberlist, e
 		l.loggedClaimant = other
 		return nil
 	}
+
 	addr, err := net.ResolveUDPAddr("udp", other)
 	if err != nil {
 		return nil // the address comes from memberlist, which dials it
 	}
+
 	for range claimPings {
 		if ctx.Err() != nil {
 			return nil
@@ -178,6 +191,7 @@ func (l *List) checkDuplicateID(ctx context.Context, g *memberlist.Memberlist, e
 			return fmt.Errorf("%w: node %s is already running at %s; give this node a different --node-id", ErrDuplicate, l.cfg.ID, other)
 		}
 	}
+
 	l.log.Info("this node's ID is still registered at an old address; waiting for that entry to expire", "addr", other)
 	return nil
 }

@@ -67,8 +67,10 @@ func (t *transport) acceptStreams() {
 func (t *transport) trackStream(raw net.Conn) *limitedConn {
 	s := newLimitedConn(raw, t.streamTimeout)
 	s.source, s.onClose = sourceNetwork(raw.RemoteAddr()), t.untrackStream
+
 	t.mu.Lock()
 	t.inbound = append(t.inbound, s)
+
 	var evicted *limitedConn
 	if len(t.inbound) > maxStreams {
 		i := evictionIndex(t.inbound)
@@ -76,6 +78,7 @@ func (t *transport) trackStream(raw net.Conn) *limitedConn {
 		t.inbound = slices.Delete(t.inbound, i, i+1)
 	}
 	t.mu.Unlock()
+
 	if evicted != nil {
 		// Close waits for the stream's reader, which must not delay the next Accept.
 		t.closing <- struct{}{}
@@ -83,6 +86,7 @@ func (t *transport) trackStream(raw net.Conn) *limitedConn {
 		t.log.Printf("[WARN] memberlist: more than %d concurrent streams: closing the oldest from %s; restrict the gossip port to the cluster's nodes in the network's firewall",
 			maxStreams, evicted.source.Addr())
 	}
+
 	return s
 }
 

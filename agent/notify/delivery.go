@@ -39,10 +39,12 @@ func (n *Notifier) deliver(ctx context.Context, target fsm.NotifyTarget) error {
 		if err != nil {
 			return err
 		}
+
 		t, _ := v.Notifications.Target(target.Name)
 		if t.Created != target.Created || !isDue(v.Notifications, t, n.cfg.Now()) {
 			return nil
 		}
+
 		waiting := v.Notifications.Undelivered(t)
 		var m message
 		pause := heartbeatInterval
@@ -50,12 +52,14 @@ func (n *Notifier) deliver(ctx context.Context, target fsm.NotifyTarget) error {
 			m, pause = nextMessage(v.ClusterID, t, waiting), messageGap
 		}
 		err = n.send(ctx, t, m)
+
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
 			n.cfg.Logger.Warn("failed to send a notification", "target", t.Name, "reason", err)
 		}
+
 		report := planReport(t, waiting, len(m.notices), err, n.cfg.Now(), rand.Float64())
 		if report.Cursor != 0 || report.Failure != t.Failure {
 			if err := n.propose(ctx, report); err != nil {

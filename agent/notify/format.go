@@ -104,12 +104,15 @@ func newRequest(ctx context.Context, t fsm.NotifyTarget, m message) (*http.Reque
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, t.URL, bytes.NewReader(body))
 	if err != nil {
 		return nil, errors.New("the URL is invalid") // err quotes it
 	}
+
 	r.Header.Set("User-Agent", "orch")
 	r.Header.Set("Content-Type", "application/json")
+
 	switch t.Format {
 	case fsm.NotifyHeartbeat:
 		r.Method = http.MethodGet
@@ -127,6 +130,7 @@ func newRequest(ctx context.Context, t fsm.NotifyTarget, m message) (*http.Reque
 	case fsm.NotifyJSON:
 		err = sign(r.Header, t.SigningSecret, m.id, time.Now(), body)
 	}
+
 	return r, err
 }
 

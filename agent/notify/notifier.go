@@ -98,13 +98,16 @@ func (n *Notifier) runPass(ctx context.Context) {
 	if !member {
 		return
 	}
+
 	n.trackOutage(ctx, leader)
 	if leader != n.cfg.Node {
 		return
 	}
+
 	if err := n.updateAlerts(ctx); err != nil && ctx.Err() == nil {
 		n.cfg.Logger.Warn("failed to update the alerts", "reason", err)
 	}
+
 	current := n.state.View().Notifications
 	for _, t := range current.Targets {
 		if !isDue(current, t, n.cfg.Now()) {
@@ -113,6 +116,7 @@ func (n *Notifier) runPass(ctx context.Context) {
 		if _, running := n.delivering.LoadOrStore(t.Created, true); running {
 			continue
 		}
+
 		n.deliveries.Go(func() {
 			defer n.delivering.Delete(t.Created)
 			if err := n.deliver(ctx, t); err != nil && ctx.Err() == nil {
@@ -129,8 +133,10 @@ func (n *Notifier) updateAlerts(ctx context.Context) error {
 	if !v.Notifications.WantsNotices() {
 		return nil
 	}
+
 	seen, now := n.cfg.Observe(ctx, v), n.cfg.Now()
 	seen.Problems = append(recentOOMKills(v, now), seen.Problems...)
+
 	for range maxCommandsPerPass {
 		v = n.state.View()
 		c, changed := planEvents(v, n.cfg.EventReason, plan.Now{Wall: time.Now(), Cluster: n.cfg.Now()})
@@ -144,6 +150,7 @@ func (n *Notifier) updateAlerts(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -60,6 +60,7 @@ func (n *Notifier) trackOutage(ctx context.Context, leader string) {
 	if hasEnded(v, n.Outage()) || !v.Notifications.WantsNotices() {
 		n.saveOutage(Outage{})
 	}
+
 	if leader == "" {
 		tracker.lostAt, tracker.restoredAt = cmp.Or(tracker.lostAt, time.Now()), time.Time{}
 		if lasted := time.Since(tracker.lostAt); lasted >= reportAfter && v.Notifications.WantsNotices() {
@@ -67,13 +68,16 @@ func (n *Notifier) trackOutage(ctx context.Context, leader string) {
 		}
 		return
 	}
+
 	tracker.lostAt = time.Time{}
 	tracker.restoredAt = cmp.Or(tracker.restoredAt, time.Now())
 	tracker.failures = nil
+
 	o := n.Outage()
 	if o.ID == "" || time.Since(tracker.restoredAt) < resolveAfter(recentOutages(v, n.cfg.Now())+1) {
 		return
 	}
+
 	// Every node that knows the outage proposes this, and the ID makes it one event.
 	if err := n.propose(ctx, fsm.Note{ID: o.ID, What: leaderRestoredEvent, Node: n.cfg.Node,
 		Reason: fmt.Sprintf("%s had no leader from %s; now %s is the leader", n.cfg.Node, formatTime(o.Since), leader)}); err != nil {
@@ -103,20 +107,24 @@ func planOutage(v *fsm.State, self string, o Outage, peers map[string]Peer, last
 		if id < self {
 			wait += takeOverAfter
 		}
+
 		leaderKnown = leaderKnown || p.HasLeader // then the leader reports this node
 		if p.Outage.ID == "" || hasEnded(v, p.Outage) {
 			continue
 		}
+
 		if o.ID == "" || p.Outage.ID < o.ID {
 			o.ID, o.Since = p.Outage.ID, p.Outage.Since
 		}
 		o = o.withNotified(p.Outage.Notified...)
 	}
+
 	send = !leaderKnown && lasted >= wait && lasted < giveUpAfter
 	if send && o.ID == "" {
 		o.Since = now - lasted.Milliseconds()
 		o.ID = fmt.Sprintf("%s-%d", noLeaderKey, o.Since)
 	}
+
 	return o, send
 }
 
@@ -129,9 +137,11 @@ func (n *Notifier) reportOutage(ctx context.Context, v *fsm.State, lasted time.D
 	peers, now := n.cfg.Peers(ctx, v), n.cfg.Now()
 	o, send := planOutage(v, n.cfg.Node, n.Outage(), peers, lasted, now)
 	n.saveOutage(o)
+
 	if !send {
 		return
 	}
+
 	p := Problem{
 		Key:     noLeaderKey,
 		Summary: fmt.Sprintf("%s has had no leader since %s, and reaches %d of the other nodes", n.cfg.Node, formatTime(o.Since), len(peers)),
@@ -141,14 +151,18 @@ func (n *Notifier) reportOutage(ctx context.Context, v *fsm.State, lasted time.D
 		p.Summary = "the disk of " + n.cfg.Node + " is full or stalled; " + p.Summary
 		p.Advice = "free some space ('du -sh volumes/*' in the data directory shows each volume's size); " + p.Advice
 	}
+
 	m := message{id: fmt.Sprintf("msg_%.8s_%s", v.ClusterID, o.ID), cluster: v.ClusterID}
 	m.notices = []fsm.Notice{newNotice(typeProblem, p, now)}
+
 	due := slices.DeleteFunc(slices.Clone(v.Notifications.Targets), func(t fsm.NotifyTarget) bool {
 		return t.Format == fsm.NotifyHeartbeat || slices.Contains(o.Notified, t.Name) || now < n.outage.failures[t.Name].RetryAt
 	})
+
 	if n.outage.failures == nil {
 		n.outage.failures = map[string]fsm.DeliveryFailure{}
 	}
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, t := range due {

@@ -68,19 +68,23 @@ func planProblems(n fsm.Notifications, seen Observation, now int64) (c fsm.Updat
 			problems[p.Key] = &p
 		}
 	}
+
 	full := func() bool { return len(c.Put)+len(c.Remove) >= maxChanges }
 	for _, old := range n.Alerts {
 		a, notices := advanceAlert(old, problems[old.Key], slices.Contains(seen.Unreachable, old.Node), now)
 		delete(problems, old.Key)
+
 		if a != old {
 			c.Put, c.Notices = append(c.Put, a), append(c.Notices, notices...)
 		} else if a.Since == 0 && (a.Count == 0 || elapsed(a.ClearSince, now) >= forgetAfter || len(n.Alerts) == fsm.MaxAlerts) {
 			c.Remove = append(c.Remove, a.Key)
 		}
+
 		if full() {
 			return c, true
 		}
 	}
+
 	room := fsm.MaxAlerts - len(n.Alerts)
 	for _, key := range slices.Sorted(maps.Keys(problems)) {
 		if p := problems[key]; !p.Expected && room > 0 && !full() {
@@ -88,6 +92,7 @@ func planProblems(n fsm.Notifications, seen Observation, now int64) (c fsm.Updat
 			room--
 		}
 	}
+
 	return c, len(c.Put)+len(c.Remove) > 0
 }
 
@@ -116,12 +121,14 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 			lasted = "it began before the deployment that was last reported, after which " + lasted
 			a.Count = 1
 		}
+
 		notice := newNotice(typeResolved, Problem{Key: a.Key, Summary: a.Summary, Advice: lasted}, now)
 		a.Firing = false
 		a.Since = 0
 		a.Summary = ""
 		return a, []fsm.Notice{notice}
 	}
+
 	return a, nil
 }
 

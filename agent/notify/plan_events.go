@@ -19,24 +19,29 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 	now plan.Now) (c fsm.UpdateAlerts, changed bool) {
 	n := v.Notifications
 	c.Seen = n.Index
+
 	for _, e := range v.Events {
 		if e.Index <= n.EventIndex {
 			continue
 		}
+
 		// Only failed standby copies share an entry. Those beyond the limit are reported as problems.
 		isLaterEntry := changed && e.Index != c.EventIndex
 		if isLaterEntry || len(c.Notices) == maxChanges {
 			break
 		}
+
 		noticeType, p := describeEvent(e)
 		if noticeType == "" || v.IsPreview(e.Project) {
 			continue
 		}
+
 		p.Summary += reason(v, e)
 		isFailedUpdate := p.Key == "update:"+e.Service || p.Key == "atomic:"+e.Project
 		if advice := plan.FailureAdvice(v, e.Project, now); advice != "" && isFailedUpdate {
 			p.Advice = advice + "; " + p.Advice // first, so that maxAdvice cannot cut off its command
 		}
+
 		c.EventIndex, changed = e.Index, true
 		a := fsm.Alert{Key: cleanKey(p.Key)}
 		if i := slices.IndexFunc(n.Alerts, func(o fsm.Alert) bool { return o.Key == a.Key }); i >= 0 {
@@ -44,6 +49,7 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 		} else if noticeType == typeProblem && len(n.Alerts)+len(c.Put) >= fsm.MaxAlerts {
 			noticeType = typeFailure
 		}
+
 		p.DeployedAt = rolloutBefore(v, e)
 		switch {
 		case noticeType != typeProblem:
@@ -59,6 +65,7 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string,
 			c.Put, c.Notices = append(c.Put, fired), append(c.Notices, notices...)
 		}
 	}
+
 	return c, changed
 }
 
@@ -116,6 +123,7 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 	case e.Kind == leaderRestoredEvent:
 		return typeResolved, Problem{Key: noLeaderKey}
 	}
+
 	return "", p
 }
 

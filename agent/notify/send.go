@@ -53,20 +53,24 @@ func (n *Notifier) SendTest(ctx context.Context, t fsm.NotifyTarget) error {
 func (n *Notifier) send(ctx context.Context, sealed fsm.NotifyTarget, m message) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
+
 	t, err := n.cfg.Unseal(sealed)
 	if err != nil {
 		return fmt.Errorf("decrypt the URL: %w", err)
 	}
+
 	request, err := newRequest(ctx, t, m)
 	if err != nil {
 		return err
 	}
+
 	request.Close = true
 	response, err := n.client.Do(request)
 	if err != nil {
 		return withoutAddress(err)
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode/100 != 2 {
 		delay, _ := backoff.ParseRetryAfter(response.Header.Get("Retry-After"), time.Now(), maxRetryAfter)
 		if t.Format == fsm.NotifyDiscord {
@@ -74,6 +78,7 @@ func (n *Notifier) send(ctx context.Context, sealed fsm.NotifyTarget, m message)
 		}
 		return statusError{response.StatusCode, delay}
 	}
+
 	return nil
 }
 

@@ -38,6 +38,7 @@ func NewTarget(existing fsm.Notifications, name, address string, format fsm.Noti
 	case name != "" && !targetName.MatchString(name):
 		return t, fmt.Errorf("invalid name %q: expected up to 32 lowercase letters, digits and hyphens", name)
 	}
+
 	t = fsm.NotifyTarget{Name: name, URL: address, Format: cmp.Or(format, detectFormat(u))}
 	switch t.Format {
 	case fsm.NotifyJSON:
@@ -52,6 +53,7 @@ func NewTarget(existing fsm.Notifications, name, address string, format fsm.Noti
 	default:
 		return t, fmt.Errorf("invalid format %q: expected json, slack, discord, ntfy or heartbeat", format)
 	}
+
 	t.Name = cmp.Or(name, unusedName(existing, string(t.Format)))
 	return t, nil
 }

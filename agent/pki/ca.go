@@ -51,21 +51,26 @@ func NewCA(cluster string, now time.Time) (*CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
+
 	c, err := newTemplate(pkix.Name{CommonName: "orch cluster " + cluster}, now, CALifetime)
 	if err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
+
 	c.NotBefore = now.Add(-backdateCA)
 	c.IsCA, c.BasicConstraintsValid, c.MaxPathLenZero = true, true, true
 	c.KeyUsage = x509.KeyUsageCertSign
+
 	der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
+
 	return &CA{cert, key}, nil
 }
 
@@ -94,24 +99,29 @@ func (c *CA) Sign(identity Identity, public crypto.PublicKey, now time.Time, lif
 	if _, err := KeyDigest(public); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
 	uri, err := identity.uri()
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
 	t, err := newTemplate(pkix.Name{CommonName: identity.String()}, now, lifetime)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
 	t.URIs = append(t.URIs, uri)
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	if identity.Node != "" {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, t, c.Cert, public, c.key)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
 	return x509.ParseCertificate(der)
 }
 

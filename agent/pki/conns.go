@@ -57,11 +57,13 @@ func (c *Conns) remove(conn *Conn) {
 func (c *Conns) add(conn *Conn, t *tls.Conn, config *tls.Config) {
 	cs := t.ConnectionState()
 	peer, _ := PeerOf(&cs)
+
 	c.mu.Lock()
 	conn.peer, conn.reverify = peer, func() error { return nil }
 	if config.VerifyConnection != nil {
 		conn.reverify = func() error { return config.VerifyConnection(cs) }
 	}
+
 	c.open[conn] = struct{}{}
 	var evicted *Conn
 	if peer.Anonymous() {
@@ -71,6 +73,7 @@ func (c *Conns) add(conn *Conn, t *tls.Conn, config *tls.Config) {
 		}
 	}
 	c.mu.Unlock()
+
 	if evicted != nil {
 		evicted.Close()
 	}

@@ -47,6 +47,7 @@ func (c Credentials) Complete() (*Credentials, error) {
 	if !c.Key.PublicKey.Equal(c.Cert.PublicKey) {
 		return nil, errors.New("credentials: the certificate does not match the key")
 	}
+
 	c.pool, c.verified = x509.NewCertPool(), &verifyCache{entries: map[verifyCacheKey]validityPeriod{}}
 	c.pair = tls.Certificate{Certificate: [][]byte{c.Cert.Raw}, PrivateKey: c.Key, Leaf: c.Cert}
 	for _, ca := range c.CAs {
@@ -59,6 +60,7 @@ func (c Credentials) Complete() (*Credentials, error) {
 	if len(c.pair.Certificate) == 1 {
 		return nil, errors.New("credentials: the certificate is not signed by a trusted CA")
 	}
+
 	return &c, nil
 }
 
@@ -145,28 +147,33 @@ func (l *Live) verify(cs tls.ConnectionState, policy anonymousPolicy, use x509.E
 	if len(cs.PeerCertificates) == 0 {
 		return Identity{}, fmt.Errorf("%w: the peer presented no certificate", ErrUntrusted)
 	}
+
 	leaf := cs.PeerCertificates[0]
 	id, err := IdentityOf(leaf)
 	if err != nil {
 		return id, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
+
 	if id.Anonymous() {
 		if policy == rejectAnonymous || !isSelfSigned(leaf) {
 			return id, fmt.Errorf("%w: it contains no identity", ErrUntrusted)
 		}
 		return id, nil
 	}
+
 	if id.Cluster != creds.Cluster {
 		return id, fmt.Errorf("%w: %s belongs to cluster %s, expected %s", ErrUntrusted, id, id.Cluster, creds.Cluster)
 	}
 	if err := creds.verifyChain(leaf, use, time.Now()); err != nil {
 		return id, fmt.Errorf("%w: %s: %w", ErrUntrusted, id, err)
 	}
+
 	if check != nil {
 		if err := check(id); err != nil {
 			return id, fmt.Errorf("%w: %s: %w", ErrUntrusted, id, err)
 		}
 	}
+
 	return id, nil
 }
 
@@ -202,13 +209,16 @@ func (c *Credentials) verifyChain(leaf *x509.Certificate, use x509.ExtKeyUsage, 
 	c.verified.mu.Lock()
 	period, ok := c.verified.entries[key]
 	c.verified.mu.Unlock()
+
 	if ok && !now.Before(period.from) && !now.After(period.to) {
 		return nil
 	}
+
 	chains, err := leaf.Verify(x509.VerifyOptions{Roots: c.pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use}})
 	if err != nil {
 		return err
 	}
+
 	period = validityPeriod{leaf.NotBefore, leaf.NotAfter}
 	for _, x := range chains[0] {
 		if x.NotBefore.After(period.from) {
@@ -218,11 +228,14 @@ func (c *Credentials) verifyChain(leaf *x509.Certificate, use x509.ExtKeyUsage, 
 			period.to = x.NotAfter
 		}
 	}
+
 	c.verified.mu.Lock()
 	defer c.verified.mu.Unlock()
+
 	if len(c.verified.entries) >= maxVerifyCacheSize {
 		clear(c.verified.entries)
 	}
+
 	c.verified.entries[key] = period
 	return nil
 }
@@ -266,8 +279,10 @@ func verifyPinnedChain(chain []*x509.Certificate, ca [32]byte, now time.Time) er
 		if subtle.ConstantTimeCompare([]byte(d), []byte(want)) != 1 {
 			continue
 		}
+
 		pool := x509.NewCertPool()
 		pool.AddCert(c)
+
 		_, err := chain[0].Verify(x509.VerifyOptions{
 			Roots: pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		})
@@ -281,7 +296,9 @@ func verifyPinnedChain(chain []*x509.Certificate, ca [32]byte, now time.Time) er
 		if id, err := IdentityOf(chain[0]); err != nil || id.Node == "" {
 			return fmt.Errorf("%w: not a node certificate", ErrUntrusted)
 		}
+
 		return nil
 	}
+
 	return fmt.Errorf("%w: the remote node does not belong to the cluster that issued the token, or its CA has been rotated since: run 'orchctl token show' on that node to get the current token", ErrUntrusted)
 }

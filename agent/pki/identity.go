@@ -78,23 +78,28 @@ func IdentityOf(c *x509.Certificate) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
+
 	id := Identity{Key: key}
 	if len(c.URIs) == 0 {
 		return id, nil
 	}
+
 	u := c.URIs[0]
 	kind, name, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	id.Cluster = u.Host
+
 	switch kind {
 	case "node":
 		id.Node = name
 	case "person":
 		id.Person = name
 	}
+
 	// Accept only the canonical form, without a query, port or escapes.
 	if want, err := id.uri(); err != nil || len(c.URIs) != 1 || want.String() != u.String() {
 		return Identity{}, fmt.Errorf("%w: %q", ErrIdentity, c.URIs)
 	}
+
 	return id, nil
 }
 

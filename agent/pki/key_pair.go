@@ -110,6 +110,7 @@ func (f *parsedFiles) addPEMBlock(b *pem.Block) error {
 	case strings.HasPrefix(b.Type, "PKCS7"):
 		return errPKCS7
 	}
+
 	return nil // ignore parameters, public keys and other blocks
 }
 
@@ -129,10 +130,12 @@ func (f *parsedFiles) addDER(b []byte) error {
 		f.keys = append(f.keys, k)
 		return nil
 	}
+
 	var outer asn1.RawValue
 	if _, err := asn1.Unmarshal(b, &outer); err != nil || outer.Tag != asn1.TagSequence {
 		return errNoCertOrKey
 	}
+
 	var version int
 	var kind asn1.ObjectIdentifier
 	if _, err := asn1.Unmarshal(outer.Bytes, &version); err == nil && version == 3 {
@@ -141,6 +144,7 @@ func (f *parsedFiles) addDER(b []byte) error {
 	if _, err := asn1.Unmarshal(outer.Bytes, &kind); err == nil {
 		return errPKCS7
 	}
+
 	return errNoCertOrKey
 }
 
@@ -171,6 +175,7 @@ func (f *parsedFiles) findPair() (Pair, error) {
 	case len(f.certs) == 0:
 		return Pair{}, errors.New("found a key but no certificate: also pass the certificate file")
 	}
+
 	for _, k := range f.keys {
 		for _, c := range f.certs {
 			if public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok && public.Equal(k.Public()) {
@@ -178,6 +183,7 @@ func (f *parsedFiles) findPair() (Pair, error) {
 			}
 		}
 	}
+
 	return Pair{}, fmt.Errorf("the key does not match the certificate for %s: pass the key that the certificate was issued for",
 		displayName(f.certs[0]))
 }

@@ -48,6 +48,7 @@ func (l *Listener) acceptLoop(ctx context.Context) {
 	defer close(l.stopped)
 	defer l.wg.Wait()
 	defer l.closePending()
+
 	for {
 		raw, err := l.Listener.Accept()
 		if errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
@@ -64,6 +65,7 @@ func (l *Listener) acceptLoop(ctx context.Context) {
 			}
 			continue
 		}
+
 		c := &Conn{Conn: raw, conns: l.conns}
 		l.addPending(c)
 		l.wg.Go(func() { l.handshake(ctx, c) })
@@ -100,6 +102,7 @@ func (l *Listener) handshake(ctx context.Context, c *Conn) {
 	t := tls.Server(c, l.config)
 	handshakeCtx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	err := t.HandshakeContext(handshakeCtx)
+
 	cancel()
 	l.removePending(c)
 	if err == nil {
@@ -113,6 +116,7 @@ func (l *Listener) handshake(ctx context.Context, c *Conn) {
 		}
 		return
 	}
+
 	select {
 	case l.ready <- t:
 	case <-ctx.Done():

@@ -82,6 +82,7 @@ func tokenChecksum(b []byte) uint32 {
 func ParseToken(text string) (Token, error) {
 	var t Token
 	text = strings.TrimSpace(text)
+
 	body, ok := strings.CutPrefix(text, tokenPrefix)
 	switch {
 	case text == "":
@@ -92,6 +93,7 @@ func ParseToken(text string) (Token, error) {
 		return t, fmt.Errorf("%w: got %d characters, expected %d: copy the whole line",
 			ErrToken, len(text), len(tokenPrefix)+tokenEncoding.EncodedLen(tokenLen))
 	}
+
 	b, err := tokenEncoding.DecodeString(body)
 	if err != nil || tokenEncoding.EncodeToString(b) != body { // unused trailing bits must be zero
 		return t, fmt.Errorf("%w: it contains an invalid character: copy it again", ErrToken)
@@ -99,6 +101,7 @@ func ParseToken(text string) (Token, error) {
 	if binary.BigEndian.Uint32(b[tokenLen-4:]) != tokenChecksum(b[:tokenLen-4]) {
 		return t, fmt.Errorf("%w: checksum mismatch, probably a typo: copy it again", ErrToken)
 	}
+
 	copy(t.CA[:], b)
 	copy(t.Secret[:], b[len(t.CA):])
 	return t, nil

@@ -41,21 +41,25 @@ func ExplainError(host string, err error) error {
 		return nil
 	}
 	err = sanitizedError{err}
+
 	text := strings.ToLower(err.Error())
 	for _, s := range errorPatterns {
 		for _, phrase := range s.phrases {
 			if !strings.Contains(text, phrase) {
 				continue
 			}
+
 			if (s.kind == ErrUnauthorized || s.kind == ErrDenied) && isPrivateECR(host) {
 				s.message = ecrAdvice
 			}
 			if s.kind == ErrUnauthorized || s.kind == ErrDenied { // these advise a command
 				host = fsm.CommandArgument(host, "REGISTRY")
 			}
+
 			return classifiedError{fmt.Errorf(s.message+" (%w)", host, err), s.kind}
 		}
 	}
+
 	return fmt.Errorf("registry %s: %w", host, err)
 }
 

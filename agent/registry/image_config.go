@@ -19,15 +19,18 @@ func (k *Keychain) ImageVolumes(ctx context.Context, image string) ([]string, er
 	if err != nil {
 		return nil, err
 	}
+
 	found, err := remote.Image(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(k),
 		remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH}), remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
 	if err != nil {
 		return nil, fmt.Errorf("read the manifest: %w", err)
 	}
+
 	config, err := found.ConfigFile()
 	if err != nil {
 		return nil, fmt.Errorf("read the configuration: %w", err)
 	}
+
 	var paths []string
 	for target := range config.Config.Volumes {
 		paths = append(paths, path.Join("/", target))

@@ -21,39 +21,47 @@ func (k *Keychain) WriteArchive(ctx context.Context, image, platform string, w i
 	if err != nil {
 		return err
 	}
+
 	wanted, err := v1.ParsePlatform(platform)
 	if err != nil {
 		return err
 	}
+
 	top, err := remote.Get(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(k), remote.WithPlatform(*wanted),
 		remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
 	if err != nil {
 		return fmt.Errorf("read the manifest: %w", sanitizedError{err})
 	}
+
 	found, err := top.Image()
 	if err != nil {
 		return fmt.Errorf("read the manifest for %s: %w", platform, sanitizedError{err})
 	}
+
 	out := layoutWriter{tar.NewWriter(w)}
 	if err := out.writeImage(found); err != nil {
 		return sanitizedError{err}
 	}
+
 	if top.MediaType.IsIndex() {
 		if err := out.writeBlob(top.Manifest); err != nil {
 			return err
 		}
 	}
+
 	entry := v1.Descriptor{MediaType: top.MediaType, Digest: top.Digest, Size: top.Size,
 		Annotations: map[string]string{"io.containerd.image.name": image}}
 	index, err := json.Marshal(v1.IndexManifest{SchemaVersion: 2, Manifests: []v1.Descriptor{entry}})
 	if err != nil {
 		return err
 	}
+
 	for file, data := range map[string][]byte{"index.json": index, "oci-layout": []byte(`{"imageLayoutVersion":"1.0.0"}`)} {
 		if err := out.writeFile(file, int64(len(data)), bytes.NewReader(data)); err != nil {
 			return err
 		}
 	}
+
 	return out.Close()
 }
 
@@ -65,11 +73,13 @@ func (w layoutWriter) writeImage(image v1.Image) error {
 	if err != nil {
 		return err
 	}
+
 	for _, layer := range layers {
 		if err := w.writeLayer(layer); err != nil {
 			return fmt.Errorf("download a layer: %w", err)
 		}
 	}
+
 	for _, read := range []func() ([]byte, error){image.RawConfigFile, image.RawManifest} {
 		data, err := read()
 		if err != nil {
@@ -79,6 +89,7 @@ func (w layoutWriter) writeImage(image v1.Image) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

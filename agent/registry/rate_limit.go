@@ -41,8 +41,10 @@ func (k *Keychain) CheckRateLimit(ctx context.Context, image string, err error) 
 	if err == nil || !isRateLimitMessage(err.Error()) {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, rateLimitProbeTimeout)
 	defer cancel()
+
 	delay := time.Duration(0)
 	ref, perr := name.ParseReference(image, name.WeakValidation)
 	if perr == nil {
@@ -54,6 +56,7 @@ func (k *Keychain) CheckRateLimit(ctx context.Context, image string, err error) 
 	if delay == 0 {
 		return err
 	}
+
 	delay = min(delay, maxRateLimitWait)
 	return &RateLimitError{fmt.Errorf("%w; retrying in %s", err, delay.Round(time.Second)), time.Now().Add(delay)}
 }

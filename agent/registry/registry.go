@@ -96,20 +96,24 @@ func (k *Keychain) WithAuth(ctx context.Context, n Name, request func(auth strin
 	if err != nil {
 		return fmt.Errorf("credentials for %s: %w", n.Registry, err)
 	}
+
 	c, err := authn.Authorization(ctx, a)
 	if err != nil {
 		return fmt.Errorf("credentials for %s: %w", n.Registry, err)
 	}
+
 	auth := ""
 	if *c != (authn.AuthConfig{}) {
 		if auth, err = encodeAuthHeader(*c, n.Registry); err != nil {
 			return err
 		}
 	}
+
 	err = request(auth)
 	if configErr != nil && (errors.Is(err, ErrUnauthorized) || errors.Is(err, ErrDenied) || errors.Is(err, ErrNotFound)) {
 		return fmt.Errorf("%w; Docker's credentials on this node could not be read: %w", err, sanitizedError{configErr})
 	}
+
 	return err
 }
 

@@ -133,14 +133,17 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	if err != nil {
 		return fmt.Errorf("create restic's cache: %w", err)
 	}
+
 	if r.ReadOnly {
 		if !slices.Contains([]string{"cat", "dump", "list", "ls", "restore", "snapshots"}, in.args[0]) {
 			return fmt.Errorf("restic %s: the repository is only being read", in.args[0])
 		}
 		in.args = slices.Insert(slices.Clone(in.args), 1, "--no-lock")
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	stderr := &tailBuffer{changed: func(text []byte) {
 		if in.repeatable() && retryOfMissingFile.Match(text) {
 			cancel(errMissingFile)
@@ -149,6 +152,7 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 			cancel(errRetries)
 		}
 	}}
+
 	cmd := exec.CommandContext(ctx, program, in.args...)
 	cmd.Env = r.environment(cmd.Environ(), filepath.Join(stateDir, cacheName))
 	cmd.Dir = in.dir
@@ -158,19 +162,23 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	if in.stderr != nil {
 		cmd.Stderr = io.MultiWriter(stderr, in.stderr)
 	}
+
 	writeInput := func() {}
 	if in.input != nil {
 		if writeInput, err = pipeInput(cmd, in.input, cancel); err != nil {
 			return fmt.Errorf("start restic: %w", err)
 		}
 	}
+
 	// Before 0.17, only SIGINT makes restic remove its lock.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
+
 	// An orphan would go on reading a directory that is written to again, and store the mixture. The
 	// kernel sends this signal when the thread ends that started the process.
 	cmd.SysProcAttr = killWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	err = cmd.Start()
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
@@ -178,16 +186,19 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	case err != nil:
 		return fmt.Errorf("start restic: %w", err)
 	}
+
 	// restic must not inherit orchd's protection from the OOM killer. It works without this, too.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("500"), 0)
 	forget := r.recordStart(cmd.Process.Pid, in.args)
 	writeInput()
+
 	if err = cmd.Wait(); err == nil {
 		if err := r.syncChanges(in); err != nil {
 			return err
 		}
 		forget()
 	}
+
 	return r.exitError(ctx, in, cmd.ProcessState, stderr, err)
 }
 
@@ -272,6 +283,7 @@ func failure(command string, state *os.ProcessState, stderr *tailBuffer) error {
 	case code < 0 || stderr.reason() == "":
 		return fmt.Errorf("restic %s: %s", command, state)
 	}
+
 	return fmt.Errorf("restic %s: %s", command, stderr.reason())
 }
 
@@ -301,9 +313,11 @@ func (b *tailBuffer) reason() (reason string) {
 		if strings.Contains(line, "signal interrupt received") { // what follows is caused by that
 			break
 		}
+
 		if _, cause, ok := strings.Cut(line, "returned error, retrying after "); ok {
 			_, line, _ = strings.Cut(cause, ": ")
 		}
+
 		fatal, isFatal := strings.CutPrefix(line, "Fatal: ")
 		// The count of errors says less than the first of them.
 		isErrorCount := strings.HasPrefix(fatal, "There were ")
@@ -311,6 +325,7 @@ func (b *tailBuffer) reason() (reason string) {
 			reason = fatal
 		}
 	}
+
 	return fmt.Sprintf("%.400s", reason)
 }
 

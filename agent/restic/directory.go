@@ -27,10 +27,12 @@ func WriteProbe(dir string) (name string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", explainUnwritable(dir, err)
 	}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return "", err
 	}
+
 	if !exists(filepath.Join(dir, "config")) || !exists(filepath.Join(dir, "keys")) {
 		for _, entry := range entries {
 			known := []string{"data", "index", "keys", "locks", "snapshots", "lost+found"}
@@ -39,6 +41,7 @@ func WriteProbe(dir string) (name string, err error) {
 			}
 		}
 	}
+
 	return writeProbe(dir)
 }
 

@@ -22,33 +22,41 @@ func RestoreWarning(ctx context.Context, dir string) string {
 	if err != nil {
 		return "cannot check which files restic restores as they are: " + err.Error()
 	}
+
 	var sparse, link, attribute string
 	names := make([]byte, 64<<10) // the kernel's limit for the names of a file's attributes
+
 	// What cannot be read fails the backup.
 	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return nil
 		}
+
 		name := strings.TrimPrefix(path, dir+"/")
 		if sparse == "" && !v.atLeast(15) && entry.Type().IsRegular() && hasLargeHoles(path) {
 			sparse = fmt.Sprintf("sparse files such as %.30q at their full size; ", name)
 		}
+
 		if link == "" && !v.atLeast(16) && entry.Type() == fs.ModeSymlink {
 			if target, _ := os.Readlink(path); !utf8.ValidString(target) {
 				link = fmt.Sprintf("links such as %.30q with a changed target (not UTF-8); ", name)
 			}
 		}
+
 		if n, err := unix.Llistxattr(path, names); attribute == "" && err == nil && !utf8.Valid(names[:n]) {
 			attribute = fmt.Sprintf("an attribute of %.30q with a changed name (not UTF-8); ", name)
 		}
+
 		return ctx.Err()
 	})
+
 	advice := "rename it"
 	if sparse+link != "" {
 		advice = "install restic 0.16 or newer"
 	} else if attribute == "" {
 		return ""
 	}
+
 	return fmt.Sprintf("restic %s restores %s%s", v, sparse+link+attribute, advice)
 }
 

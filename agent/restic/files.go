@@ -45,6 +45,7 @@ func (r Repository) ExportPaths(ctx context.Context, w io.Writer, s Snapshot, pa
 			return &fs.PathError{Op: "open", Path: p, Err: fs.ErrNotExist}
 		}
 	}
+
 	return resumeIfFileMissing(w, func(w io.Writer) error {
 		out := tar.NewWriter(w)
 		for _, tree := range trees {
@@ -122,6 +123,7 @@ func (r Repository) exportSubtree(ctx context.Context, out *tar.Writer, id strin
 			h.Mode |= bit
 		}
 	}
+
 	read := func(output io.Reader) error { return copyDumpedTree(out, tar.NewReader(output), tree) }
 	switch top.Type {
 	case "dir":
@@ -134,16 +136,20 @@ func (r Repository) exportSubtree(ctx context.Context, out *tar.Writer, id strin
 		if err != nil {
 			return err
 		}
+
 		_, target, found := strings.Cut(string(line), top.Path+" -> ")
 		if !found {
 			return fmt.Errorf("restic ls does not show the target of the symbolic link %q: restore its directory", top.Path)
 		}
+
 		h.Typeflag, h.Linkname = tar.TypeSymlink, strings.TrimSuffix(target, "\n")
 		return out.WriteHeader(h)
 	}
+
 	if err := out.WriteHeader(h); err != nil {
 		return err
 	}
+
 	return r.pipeOutput(ctx, invocation{args: []string{"dump", id, top.Path}, resumes: true}, read)
 }
 
@@ -163,6 +169,7 @@ func copyDumpedTree(out *tar.Writer, in *tar.Reader, tree subtree) error {
 		case tree.special[listedPath(path.Join("/", h.Name))]:
 			continue
 		}
+
 		h.Name, h.Format = path.Base(tree.top.Path)+strings.TrimPrefix(path.Join("/", h.Name), tree.top.Path), tar.FormatPAX
 		if err := out.WriteHeader(h); err != nil {
 			return err

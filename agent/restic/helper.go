@@ -42,6 +42,7 @@ func (r Repository) restoreInHelper(ctx context.Context, id string, scratch *os.
 	if r.HelperSocket == "" {
 		return false, nil
 	}
+
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: r.HelperSocket})
 	// The socket is for root. A node that another user runs on the same machine works without it.
 	if errors.Is(err, unix.ENOENT) || (errors.Is(err, unix.EACCES) && os.Geteuid() != 0) {
@@ -51,6 +52,7 @@ func (r Repository) restoreInHelper(ctx context.Context, id string, scratch *os.
 		return true, fmt.Errorf("connect to the restore helper: %w; run `systemctl restart orchd-restore.socket`", err)
 	}
 	defer conn.Close()
+
 	fds := []int{int(scratch.Fd())}
 	if r.Location.IsDirectory() {
 		repository, err := os.Open(r.Location.Address)
@@ -60,10 +62,12 @@ func (r Repository) restoreInHelper(ctx context.Context, id string, scratch *os.
 		defer repository.Close()
 		fds = append(fds, int(repository.Fd()))
 	}
+
 	defer context.AfterFunc(ctx, func() {
 		conn.CloseWrite()
 		conn.SetDeadline(time.Now().Add(2 * interruptGrace))
 	})()
+
 	var result helperResult
 	if _, _, err = conn.WriteMsgUnix([]byte{0}, unix.UnixRights(fds...), nil); err == nil {
 		err = json.NewEncoder(conn).Encode(helperRequest{r, id})
@@ -79,6 +83,7 @@ func (r Repository) restoreInHelper(ctx context.Context, id string, scratch *os.
 	case result.Error != "":
 		return true, errors.New(result.Error)
 	}
+
 	return true, nil
 }
 
@@ -93,6 +98,7 @@ func ServeHelper(ctx context.Context, socket *os.File) error {
 	if uid != os.Geteuid() {
 		return fmt.Errorf("rejected a client with user ID %d; only %d may connect", uid, os.Geteuid())
 	}
+
 	fds, err := receiveDescriptors(socket)
 	for _, fd := range fds {
 		defer unix.Close(fd)
@@ -100,32 +106,40 @@ func ServeHelper(ctx context.Context, socket *os.File) error {
 	if err != nil {
 		return fmt.Errorf("receive the directories: %w", err)
 	}
+
 	conn, err := net.FileConn(socket)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	var request helperRequest
 	if err := json.NewDecoder(conn).Decode(&request); err != nil {
 		return fmt.Errorf("read the request: %w", err)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() { // ends when conn is closed
 		io.Copy(io.Discard, conn)
 		cancel()
 	}()
+
 	// These paths lead to orchd's mounts, which are writable, unlike the helper's own.
 	pathOf := func(fd int) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), fd) }
 	r, scratch := request.Repository, pathOf(fds[0])
 	r.StateDir = filepath.Join(scratch, "state")
+
 	if len(fds) > 1 {
 		r.Location.Address = pathOf(fds[1])
 	}
+
 	var result helperResult
 	if err := r.restoreInto(ctx, request.Snapshot, scratch); err != nil {
 		result.Error = err.Error()
 	}
+
 	return json.NewEncoder(conn).Encode(result)
 }
 

@@ -46,6 +46,7 @@ func (r Repository) Inventory(ctx context.Context, key string) (inventory Invent
 	if r.Location.IsDirectory() { // the cache would hide a damaged file, and saves little here
 		args = append(args, "--no-cache")
 	}
+
 	err = repeatIfFileMissing(func() error {
 		out.Reset()
 		warnings.Reset()
@@ -54,12 +55,14 @@ func (r Repository) Inventory(ctx context.Context, key string) (inventory Invent
 	if err != nil {
 		return inventory, err
 	}
+
 	if _, reason, failed := strings.Cut(warnings.String(), "could not load snapshots: "); failed {
 		return inventory, fmt.Errorf("restic snapshots: %.300s", strings.TrimSpace(reason))
 	}
 	if inventory, err = parseInventory(out.Bytes(), key); err != nil {
 		return inventory, err
 	}
+
 	var damaged []string
 	if damaged, inventory.Damage = skippedSnapshots(warnings.String()); len(damaged) > 0 {
 		damaged, err = r.snapshotIDs(ctx, damaged)
@@ -70,6 +73,7 @@ func (r Repository) Inventory(ctx context.Context, key string) (inventory Invent
 	if inventory.Damage != nil { // a marker may belong to the snapshot that cannot be read
 		inventory.Leftovers = nil
 	}
+
 	return inventory, err
 }
 
@@ -111,6 +115,7 @@ func parseInventory(text []byte, key string) (inventory Inventory, err error) {
 	if inventory.Backups, err = parseSnapshots(text, key); err == nil {
 		err = json.Unmarshal(text, &entries)
 	}
+
 	all := slices.Clone(inventory.Backups)
 	for _, marker := range entries {
 		if len(marker.ID) >= ShortID && slices.ContainsFunc(marker.Tags, func(tag string) bool { return strings.HasPrefix(tag, streamTag) }) {
@@ -119,6 +124,7 @@ func parseInventory(text []byte, key string) (inventory Inventory, err error) {
 		if key != "" && !slices.Contains(marker.Tags, markerKeyTag+key) {
 			continue
 		}
+
 		isMarked := func(s Snapshot) bool { return slices.Contains(marker.Tags, markerIDTag+s.ID[:ShortID]) }
 		if i := slices.IndexFunc(all, isMarked); i >= 0 {
 			inventory.Leftovers = append(inventory.Leftovers, all[i].ID)
@@ -127,9 +133,11 @@ func parseInventory(text []byte, key string) (inventory Inventory, err error) {
 		}
 		inventory.Backups = slices.DeleteFunc(inventory.Backups, isMarked)
 	}
+
 	inventory.Checkpoints = slices.DeleteFunc(slices.Clone(inventory.Backups), func(s Snapshot) bool {
 		return s.Checkpoint == 0
 	})
+
 	inventory.Backups = slices.DeleteFunc(inventory.Backups, func(s Snapshot) bool { return s.Checkpoint != 0 })
 	return inventory, err
 }

@@ -51,6 +51,7 @@ func ParseLocation(text string) (Location, error) {
 	default:
 		text = "https://" + text[len("s3:"):]
 	}
+
 	u, err := url.Parse(text)
 	if err != nil || u.Fragment != "" {
 		return Location{}, errLocation
@@ -58,16 +59,19 @@ func ParseLocation(text string) (Location, error) {
 	if u.User != nil {
 		return Location{}, errors.New("invalid repository: the URL contains credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead")
 	}
+
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return Location{}, errLocation
 	}
+
 	if u.Scheme == "s3" {
 		return bucketLocation(cmp.Or(query.Get("endpoint"), "https://s3.amazonaws.com"), u.Host, u.Path, query)
 	}
 	if query.Has("endpoint") {
 		return Location{}, errors.New("invalid repository: it has two endpoints; use s3://BUCKET?endpoint=URL")
 	}
+
 	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	return bucketLocation(u.Scheme+"://"+u.Host, bucket, prefix, query)
 }
@@ -80,6 +84,7 @@ func bucketLocation(endpoint, bucket, prefix string, query url.Values) (Location
 			return Location{}, fmt.Errorf("invalid repository: unsupported parameter %.40q; expected region, endpoint or prefix", key)
 		}
 	}
+
 	scheme, host, _ := strings.Cut(strings.TrimSuffix(endpoint, "/"), "://")
 	prefix, region := path.Join("/", prefix, query.Get("prefix")), query.Get("region")
 	isHTTP := scheme == "http" || scheme == "https"
@@ -93,5 +98,6 @@ func bucketLocation(endpoint, bucket, prefix string, query url.Values) (Location
 	case !regionName.MatchString(region):
 		return Location{}, fmt.Errorf("invalid repository: %.80q is not a region; expected a name such as eu-west-1", region)
 	}
+
 	return Location{Address: "s3:" + scheme + "://" + host + path.Join("/", bucket, prefix), Region: region}, nil
 }

@@ -102,10 +102,12 @@ func (r Repository) removeStaleLocks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ids, err := r.query(ctx, "list", "locks", "--no-lock", "--quiet")
 	if err != nil {
 		return err
 	}
+
 	stale := false
 	for id := range strings.FieldsSeq(string(ids)) {
 		var l lock
@@ -113,6 +115,7 @@ func (r Repository) removeStaleLocks(ctx context.Context) error {
 		if err != nil || json.Unmarshal(text, &l) != nil {
 			return nil // it was removed or renewed meanwhile, so its owner is running
 		}
+
 		_, notStartedHere := os.Stat(r.startedFile(l.PID))
 		switch {
 		case time.Since(l.Time) > lockLifetime:
@@ -124,8 +127,10 @@ func (r Repository) removeStaleLocks(ctx context.Context) error {
 			stale = true
 		}
 	}
+
 	if !stale {
 		return nil
 	}
+
 	return r.run(ctx, invocation{args: []string{"unlock"}})
 }

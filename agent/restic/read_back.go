@@ -53,6 +53,7 @@ func (r Repository) ReadBack(ctx context.Context, id string) error {
 		if err == nil {
 			return nil
 		}
+
 		existing, listErr := r.snapshotIDs(ctx, []string{id})
 		if listErr != nil {
 			return listErr
@@ -63,6 +64,7 @@ func (r Repository) ReadBack(ctx context.Context, id string) error {
 		if slices.ContainsFunc(objects, func(object string) bool { return slices.Contains(earlier, object) }) {
 			return fmt.Errorf("snapshot %.8s is %w: %w", id, ErrDamaged, err)
 		}
+
 		mayBeDamage := len(objects) > 0 || errors.Is(err, errShortDump)
 		if !mayBeDamage || attempt == readAttempts {
 			return err
@@ -76,14 +78,17 @@ func (r Repository) ReadBack(ctx context.Context, id string) error {
 func (r Repository) readSnapshot(ctx context.Context, id string) (objects []string, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	stall := time.AfterFunc(readStallTimeout, func() { cancel(errReadStalled) })
 	defer stall.Stop()
+
 	stderr := &tailBuffer{changed: func(text []byte) {
 		objects = damagedObjects(string(text))
 		if keepsFailing(objects) { // before 0.17, restic would go on for about 100 s
 			cancel(errRetries)
 		}
 	}}
+
 	count := func(counter func(io.Reader) (int, error), args ...string) (n int, err error) {
 		in := invocation{args: append(args, "--no-cache"), stderr: stderr}
 		err = r.pipeOutput(ctx, in, func(output io.Reader) (err error) {
@@ -92,6 +97,7 @@ func (r Repository) readSnapshot(ctx context.Context, id string) (objects []stri
 		})
 		return n, err
 	}
+
 	listed, err := count(countListed, "ls", "--json", id)
 	if err != nil && len(objects) == 0 { // restic 0.18's ls crashes at a damaged directory, which stats names
 		args := []string{"stats", "--mode", "raw-data", id, "--no-cache", "--no-lock", "--quiet"}
@@ -100,10 +106,12 @@ func (r Repository) readSnapshot(ctx context.Context, id string) (objects []stri
 	if err != nil {
 		return objects, err
 	}
+
 	dumped, err := count(countDumped, "dump", id, "/")
 	if err == nil && (dumped < listed || listed == 0) { // restic 0.14 lists nothing if it cannot load the snapshot
 		err = errShortDump
 	}
+
 	return objects, err
 }
 
@@ -174,14 +182,17 @@ func (r Repository) ReadBackStream(ctx context.Context, id string) error {
 	if err := r.ReadBack(ctx, id); err != nil {
 		return err
 	}
+
 	text, err := r.query(ctx, "cat", "snapshot", id, "--no-cache", "--no-lock", "--quiet")
 	if err != nil {
 		return err
 	}
+
 	var stream Stream
 	if err := json.Unmarshal(text, &stream); err != nil {
 		return fmt.Errorf("parse snapshot %.8s: %w", id, err)
 	}
+
 	for _, attachment := range stream.Values(AttachmentTag) {
 		err := r.ReadBack(ctx, attachment)
 		if errors.Is(err, ErrNoBackup) {
@@ -191,5 +202,6 @@ func (r Repository) ReadBackStream(ctx context.Context, id string) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -44,16 +44,19 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 	if filepath.Base(dir) != s.Key {
 		return "", fmt.Errorf("the directory %s is not named after volume %s", dir, s.Key)
 	}
+
 	var out tailBuffer
 	// A backup of "." would lack the owner and mode of the top directory.
 	in := invocation{dir: filepath.Dir(dir), stdout: &out, args: []string{
 		"backup", "--json", "--quiet", "--cleanup-cache", "--host", snapshotHost, "--tag", s.tags(), "--time", s.At.UTC().Format(time.DateTime), "--", s.Key,
 	}}
+
 	// restic reads all snapshots to find the previous one. Without that, it reads every file instead.
 	if err = r.runLocking(ctx, in); errors.Is(err, errUnreadable) {
 		in.args = slices.Insert(in.args, 1, "--force")
 		err = r.runLocking(ctx, in)
 	}
+
 	r.removeOwnStaleLocks(ctx)
 	switch id = storedID(out.text); {
 	case errors.Is(err, errIncomplete) && id != "": // restic has stored the other files
@@ -66,6 +69,7 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 	case id == "":
 		return "", errors.New("restic backup reported no snapshot")
 	}
+
 	return id, nil
 }
 
@@ -90,6 +94,7 @@ func Expired(list []Snapshot, storedID string, policy func([]time.Time) []int) (
 	if at < 0 {
 		return nil
 	}
+
 	stored := list[at]
 	candidates, times := []string{stored.ID}, []time.Time{stored.At}
 	for _, s := range list {
@@ -101,9 +106,11 @@ func Expired(list []Snapshot, storedID string, policy func([]time.Time) []int) (
 			candidates, times = append(candidates, s.ID), append(times, s.At)
 		}
 	}
+
 	for _, i := range policy(times) {
 		ids = append(ids, candidates[i])
 	}
+
 	return ids
 }
 
@@ -112,6 +119,7 @@ func (r Repository) Forget(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
+
 	for chunk := range slices.Chunk(ids, maxForget) {
 		// While restic retries, its lock blocks every backup.
 		err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...), maxRetries: maxQueryRetries})
@@ -122,11 +130,13 @@ func (r Repository) Forget(ctx context.Context, ids []string) error {
 			return err
 		}
 	}
+
 	// Before 0.19, restic exits with 0 even if it could not delete them.
 	left, err := r.snapshotIDs(ctx, ids)
 	if len(left) > 0 {
 		return fmt.Errorf("restic forget did not delete snapshot %.8s; allow deleting files under snapshots/ in the repository", left[0])
 	}
+
 	return err
 }
 

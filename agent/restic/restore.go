@@ -88,15 +88,18 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 	if err != nil {
 		return err
 	}
+
 	target := filepath.Join(scratch, targetDir)
 	args := []string{"restore", id, "--quiet", "--target", target}
 	if version.atLeast(15) {
 		args = append(args, "--sparse")
 	}
+
 	err = repeatIfFileMissing(func() error {
 		if err := os.RemoveAll(target); err != nil {
 			return err
 		}
+
 		// The lock keeps a prune from failing this restore. But a lock that a lost node has left, or a
 		// full repository, must not prevent it, and restic verifies all that it reads. So if restic did
 		// not get as far as creating the target, it runs again without a lock.
@@ -104,8 +107,10 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 		if _, statErr := os.Stat(target); err != nil && statErr != nil && ctx.Err() == nil {
 			err = r.run(ctx, invocation{args: append(args, "--no-lock")})
 		}
+
 		return err
 	})
+
 	r.removeOwnStaleLocks(ctx)
 	return err
 }

@@ -43,6 +43,7 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 	if m == nil {
 		return r.execute(ctx, in)
 	}
+
 	var paths []string
 	for _, content := range []string{r.SSH.Key, r.SSH.KnownHosts, ""} {
 		// The files are unlinked before they are written, so that a crash leaves no key behind.
@@ -51,6 +52,7 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 			return fmt.Errorf("create a file for ssh: %w", err)
 		}
 		defer f.Close()
+
 		if err = os.Remove(f.Name()); err == nil {
 			_, err = io.WriteString(f, content+"\n")
 		}
@@ -59,6 +61,7 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 		}
 		paths = append(paths, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()))
 	}
+
 	key := paths[0]
 	knownHosts := paths[1]
 	logFile := paths[2]
@@ -66,10 +69,12 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 		sshCommand, key, knownHosts, logFile, m[1], cmp.Or(m[3], "22"), strings.Trim(m[2], "[]"))
 	in.args = slices.Insert(slices.Clone(in.args), 1, option)
 	err := r.execute(ctx, in)
+
 	// restic only says that the connection was closed. The last line of ssh's log says why.
 	log, _ := os.ReadFile(logFile)
 	if text := strings.TrimSpace(string(log)); err != nil && text != "" {
 		return fmt.Errorf("%.300s (%w)", text[strings.LastIndexByte(text, '\n')+1:], err)
 	}
+
 	return err
 }

@@ -76,6 +76,7 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return nil, fmt.Errorf("parse the output of restic snapshots: %w", err)
 	}
+
 	var list []Snapshot
 	for _, entry := range entries {
 		s := Snapshot{ID: entry.ID, At: entry.Time.UTC()}
@@ -103,14 +104,17 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 				s.BeforeRestore = true
 			}
 		}
+
 		isWanted := key == "" || s.Key == key
 		if isWanted && s.hasRequiredTags() && len(s.ID) >= ShortID {
 			list = append(list, s)
 		}
 	}
+
 	slices.SortFunc(list, func(a, b Snapshot) int {
 		return cmp.Or(b.At.Compare(a.At), cmp.Compare(b.Copy, a.Copy), cmp.Compare(a.ID, b.ID))
 	})
+
 	return list, nil
 }
 

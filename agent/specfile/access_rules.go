@@ -18,6 +18,7 @@ func Validate(s fsm.Spec) error {
 	if err := s.Validate(); err != nil && !errors.As(err, &faults) {
 		return err
 	}
+
 	for i, p := range AllowedPrefixes(s) {
 		f := fsm.Fault{Key: fmt.Sprintf("allow[%d]", i), Value: strconv.Quote(s.Allow[i])}
 		switch {
@@ -28,11 +29,14 @@ func Validate(s fsm.Spec) error {
 		default:
 			continue
 		}
+
 		faults = append(faults, f)
 	}
+
 	if len(faults) == 0 {
 		return nil
 	}
+
 	return faults
 }
 

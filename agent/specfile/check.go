@@ -71,6 +71,7 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	if path == "depends_on" && n.Kind == yaml.SequenceNode {
 		expandDependencyList(n)
 	}
+
 	switch {
 	case n.Kind == yaml.AliasNode:
 		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
@@ -158,14 +159,17 @@ func (c *documentChecker) filterPairs(n *yaml.Node, path string, keep func(k, v 
 			c.faults = append(c.faults, Fault{c.file, k.Line, fmt.Sprintf("%s: duplicate key, first set on line %d; remove one of them", at, first)})
 			continue
 		}
+
 		fullKey := joinKey(path, k.Value) // the key as Validate reports it
 		seen[k.Value] = k.Line
 		c.lines[at] = k.Line
 		c.lines[fullKey] = k.Line
+
 		if keep(k, v, at) {
 			kept = append(kept, k, v)
 		}
 	}
+
 	n.Content = kept
 }
 
@@ -217,6 +221,7 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 	if n.Kind != yaml.ScalarNode {
 		return
 	}
+
 	value := strings.TrimSpace(n.Value)
 	switch {
 	case slices.Contains(limitKeys, path) && strings.EqualFold(value, unlimited):

@@ -20,16 +20,19 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 	if envFile == nil {
 		return
 	}
+
 	list := []*yaml.Node{envFile}
 	if envFile.Kind == yaml.SequenceNode {
 		list = envFile.Content
 	}
+
 	values, lines := map[string]string{}, map[string]int{}
 	for _, n := range list {
 		if n.Kind != yaml.ScalarNode {
 			c.rejectValue(n, "env_file", displayValue(n), "a file name or a list of file names")
 			continue
 		}
+
 		content, _, fault := ReadInclude(c.file, n.Value)
 		var fileValues map[string]string
 		if fault == "" {
@@ -39,10 +42,12 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 			c.rejectValue(n, "env_file", "", displayValue(n)+": "+fault)
 			continue
 		}
+
 		for name, value := range fileValues {
 			values[name], lines[name] = value, n.Line
 		}
 	}
+
 	removeKey(root, "env_file")
 	env, secret := mappingValue(root, "env"), mappingValue(root, "secret_env")
 	if env == nil || env.ShortTag() == "!!null" {
@@ -53,14 +58,17 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 	if env.Kind != yaml.MappingNode {
 		return // reported later as a type error
 	}
+
 	for _, n := range []*yaml.Node{env, secret} {
 		for i := 0; n != nil && n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
 			delete(values, n.Content[i].Value)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		addKey(env, name, values[name], lines[name])
 	}
+
 	if faults := checkEntries(c.file, env, "env with env_file"); faults != nil {
 		c.faults, env.Content = append(c.faults, faults...), nil
 	}
@@ -102,6 +110,7 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 	if !utf8.Valid(content) {
 		return nil, "the file is not valid UTF-8: save it as UTF-8"
 	}
+
 	referenced := map[string]bool{}
 	var expansion Expansion
 	parse := func(mode lookupMode) error {
@@ -112,6 +121,7 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 		}, values)
 		return errors.Unwrap(dotenv.ParseWithFormat(bytes.NewReader(content), "", values, lookup, ""))
 	}
+
 	err := parse(emptyValues) // otherwise the parser prints a warning for each undefined variable
 	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
 	for _, name := range slices.Sorted(maps.Keys(referenced)) {
@@ -124,6 +134,7 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 	if err == nil {
 		err = parse(valuesFromFile)
 	}
+
 	if expansion.Fault != "" {
 		return nil, expansion.Fault
 	}
@@ -131,5 +142,6 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 		return nil, unterminatedRE.ReplaceAllString(badNameRE.ReplaceAllString(err.Error(), "$1"),
 			unterminatedMessage) + ": expected KEY=value lines with all quotes closed"
 	}
+
 	return values, ""
 }

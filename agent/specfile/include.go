@@ -63,6 +63,7 @@ func (c *documentChecker) readSource(item *yaml.Node, path string) {
 			c.rejectValue(source, path+".source", "", fault)
 			break
 		}
+
 		f := fsm.FileOf("", b)
 		addKey(item, "content", f.Content, source.Line)
 		if f.Encoding != "" {
@@ -73,6 +74,7 @@ func (c *documentChecker) readSource(item *yaml.Node, path string) {
 			addKey(item, "executable", "true", source.Line)
 		}
 	}
+
 	removeKey(item, "source")
 }
 
@@ -83,6 +85,7 @@ func ReadInclude(file, name string) (content []byte, executable bool, fault stri
 	if !filepath.IsAbs(name) {
 		path = filepath.Join(filepath.Dir(file), name)
 	}
+
 	info, err := os.Stat(path) // stat first, because opening a pipe would block
 	switch {
 	case name == "":
@@ -99,14 +102,17 @@ func ReadInclude(file, name string) (content []byte, executable bool, fault stri
 		return nil, false, fmt.Sprintf("%s is %d KiB, and the files of a service are limited to %d KiB in total: put it into the image or a volume",
 			path, (info.Size()+1023)>>10, fsm.MaxFiles>>10)
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, false, err.Error()
 	}
 	defer f.Close()
+
 	if content, err = io.ReadAll(io.LimitReader(f, fsm.MaxFiles+1)); err != nil {
 		return nil, false, err.Error()
 	}
+
 	return content, info.Mode().Perm()&0o111 != 0, ""
 }
 

@@ -20,10 +20,12 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 	if err := root.Encode(spec); err != nil {
 		return nil, err
 	}
+
 	if spec.Uncounted != nil && len(spec.Uncounted) == 0 { // empty differs from omitted
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: "uncounted"},
 			&yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle})
 	}
+
 	spellUnlimited(&root)
 	text := func() []byte {
 		var b bytes.Buffer
@@ -34,10 +36,12 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 		}
 		return b.Bytes()
 	}
+
 	want, err := json.Marshal(spec)
 	if err != nil {
 		return nil, err
 	}
+
 	roundTrips := func() bool {
 		parsed, err := Parse("", text())
 		if err != nil || len(parsed) != 1 {
@@ -49,9 +53,11 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 		got, err := json.Marshal(parsed[0])
 		return err == nil && bytes.Equal(got, want)
 	}
+
 	if !roundTrips() {
 		return nil, fmt.Errorf("cannot write the spec of %s as a YAML file that this release can read: use JSON output instead", spec.Name)
 	}
+
 	removeDefaults(&root, roundTrips)
 	return text(), nil
 }

@@ -56,6 +56,7 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 	if len(content) > MaxSize {
 		return nil, Error{{file, 0, fmt.Sprintf("the file is %d bytes long, and the limit is %d: split it", len(content), MaxSize)}}
 	}
+
 	var specs []fsm.Spec
 	var faults Error
 	names := map[string]int{} // service name to line number
@@ -71,14 +72,17 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 			}
 			return nil, append(faults, syntaxFault(file, err))
 		}
+
 		if doc.Kind != yaml.DocumentNode || doc.Content[0].ShortTag() == "!!null" {
 			continue // empty document
 		}
+
 		line, text := FindTextFault(nil, doc.Content, nil) // before ParseDocument removes what is invalid
 		spec, invalid := ParseDocument(file, doc.Content[0])
 		if line > 0 && len(invalid) > 0 {
 			invalid = append(Error{{file, line, text}}, invalid...)
 		}
+
 		if first, duplicate := names[spec.Name]; duplicate && spec.Name != "" {
 			invalid = append(invalid, Fault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name",
 				spec.Name, first)})
@@ -87,12 +91,14 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 		}
 		specs, faults = append(specs, spec), append(faults, invalid...)
 	}
+
 	if len(faults) > 0 {
 		return nil, faults
 	}
 	if len(specs) == 0 {
 		return nil, Error{{file, 0, "the file defines no service; start with name: and image:"}}
 	}
+
 	return specs, nil
 }
 
@@ -102,18 +108,22 @@ func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
 	if faults := CheckEntries(file, root); faults != nil {
 		return spec, faults
 	}
+
 	c := newDocumentChecker(file)
 	c.resolveIncludes(root)
 	c.checkValue(root, c.defaults, "")
+
 	if root.Kind != yaml.MappingNode {
 		return spec, c.faults
 	}
 	if err := root.Decode(&spec); err != nil {
 		return spec, append(c.faults, syntaxFault(file, err))
 	}
+
 	if spec.Routes != nil && len(spec.Routes) == 0 {
 		spec.Private = spec.Protocol == ""
 	}
+
 	spec = Normalize(spec)
 	if invalid, ok := errors.AsType[fsm.SpecError](Validate(spec)); ok {
 		for _, f := range invalid {
@@ -122,6 +132,7 @@ func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(c.faults, func(a, b Fault) int { return cmp.Compare(a.Line, b.Line) })
 	return spec, c.faults
 }

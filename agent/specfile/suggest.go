@@ -19,11 +19,13 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 	if ours, ok := dockerKeyEquivalent(key, known); ok {
 		return fmt.Sprintf("did you mean %q?", ours), ours
 	}
+
 	if group, nested, dotted := strings.Cut(key, "."); dotted && isPlainKey(nested) { // as the docs' tables name it
 		if _, ok := known[group]; ok {
 			return fmt.Sprintf("write '%s: {%s: VALUE}'", group, nested), ""
 		}
 	}
+
 	all := slices.Sorted(maps.Keys(known))
 	suggestion, distance := Closest(key, all)
 	if placement, ok := misplacedKeyHint(key); ok {
@@ -32,9 +34,11 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 		}
 		return fmt.Sprintf("did you mean %q? %s", suggestion, placement), suggestion // "host" could be hosts or health.host
 	}
+
 	if suggestion != "" {
 		return fmt.Sprintf("did you mean %q?", suggestion), suggestion
 	}
+
 	return "valid keys are " + strings.Join(all, ", "), ""
 }
 
@@ -101,11 +105,13 @@ func editDistance(a, b string) int {
 	if len(a) > 2*maxShown {
 		return len(a)
 	}
+
 	var before []int
 	last := make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j
 	}
+
 	for i := range len(a) {
 		row := make([]int, len(b)+1)
 		row[0] = i + 1
@@ -119,7 +125,9 @@ func editDistance(a, b string) int {
 				row[j+1] = min(row[j+1], before[j-1]+1)
 			}
 		}
+
 		before, last = last, row
 	}
+
 	return last[len(b)]
 }

@@ -169,8 +169,10 @@ func (f *Files) prune(now int64) {
 			compact(filepath.Join(f.Dir, strings.TrimSuffix(name, minutesSuffix)), start)
 		}
 	}
+
 	names, _ := fs.Glob(os.DirFS(f.Dir), "*/*")
 	slices.SortFunc(names, func(a, b string) int { return cmp.Compare(filepath.Base(b), filepath.Base(a)) })
+
 	var size int64
 	for _, name := range names {
 		path := filepath.Join(f.Dir, name)

@@ -11,6 +11,7 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 	r.sampleIfDue()
 	out, tcp := Report{Node: r.self, Capacity: r.resources.Capacity}, r.tcp
 	r.mu.Unlock()
+
 	read := func(name string) (points, totals []Sample) {
 		points, totals = make([]Sample, q.Points), make([]Sample, divideUp(q.End()-q.From, totalStep))
 		known, damaged := r.eachSample(name, q, files, func(s timedSample) {
@@ -23,6 +24,7 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 		}
 		return points, totals
 	}
+
 	if q.From < 0 || q.Step > totalStep {
 		return out
 	}
@@ -30,8 +32,10 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 		out.Points, _ = read(q.Service)
 		return out
 	}
+
 	out.Points, out.Totals = make([]Sample, q.Points), map[string][]Sample{}
 	_, out.Totals[""] = read("")
+
 	services := strings.Fields(q.Services)
 	for _, name := range services {
 		var points []Sample
@@ -45,6 +49,7 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 			sum.Seconds, sum.Usage = max(sum.Seconds, p.Seconds), sum.Usage.Plus(p.Usage)
 		}
 	}
+
 	return out
 }
 
@@ -56,19 +61,23 @@ func (r *Recorder) eachSample(name string, q Query, files *Files, visit func(tim
 	if name == "" {
 		s = r.node
 	}
+
 	var inMemory []timedSample
 	if s != nil {
 		inMemory, filesEnd = s.minutesBetween(q.From, q.End()), min(filesEnd, s.oldest())
 	}
 	r.mu.Unlock()
+
 	if files != nil {
 		damaged = files.read(name, q.From, filesEnd, visit)
 	}
+
 	for _, sample := range inMemory {
 		if sample.at >= q.From && sample.at < q.End() {
 			visit(sample)
 		}
 	}
+
 	return s != nil || files != nil, damaged
 }
 
@@ -84,6 +93,7 @@ const (
 func (r *Recorder) takeUnsaved(scope saveScope) map[string][]timedSample {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.sampleIfDue()
 	end := r.end / 60 * 60
 	if scope == allMinutes {
@@ -93,6 +103,7 @@ func (r *Recorder) takeUnsaved(scope saveScope) map[string][]timedSample {
 		}
 		end += 60
 	}
+
 	out := map[string][]timedSample{}
 	take := func(name string, s *series) {
 		if s.saved < end {
@@ -100,8 +111,10 @@ func (r *Recorder) takeUnsaved(scope saveScope) map[string][]timedSample {
 		}
 	}
 	take("", r.node)
+
 	for name, s := range r.services {
 		take(name, s)
 	}
+
 	return out
 }

@@ -44,20 +44,25 @@ func appendLine(b []byte, s timedSample) []byte {
 	if s.HasReplicas {
 		n[columnHasReplicas] = 1
 	}
+
 	for i := 0; s.Latency != nil && i < len(s.Latency); i++ {
 		n[columnLatency+i] = uint64(s.Latency[i])
 	}
+
 	for i := 0; s.Long != nil && i < len(s.Long); i++ {
 		n[columnLong+i] = uint64(s.Long[i])
 	}
+
 	used := n[:]
 	for len(used) > 1 && used[len(used)-1] == 0 {
 		used = used[:len(used)-1]
 	}
+
 	var numbers []byte
 	for _, value := range used {
 		numbers = strconv.AppendUint(append(numbers, ' '), value, 10)
 	}
+
 	return fmt.Appendf(b, "%08x%s\n", crc32.ChecksumIEEE(numbers), numbers)
 }
 
@@ -66,10 +71,12 @@ func parseLine(line []byte) (timedSample, bool) {
 	if len(line) <= checksumLength {
 		return timedSample{}, false
 	}
+
 	checksum, err := strconv.ParseUint(string(line[:checksumLength]), 16, 32)
 	if err != nil || uint32(checksum) != crc32.ChecksumIEEE(line[checksumLength:]) {
 		return timedSample{}, false
 	}
+
 	var n [columns]uint64
 	used := 0
 	for field := range bytes.SplitSeq(line[checksumLength+1:], []byte{' '}) {
@@ -81,6 +88,7 @@ func parseLine(line []byte) (timedSample, bool) {
 		}
 		used++
 	}
+
 	s := Sample{
 		Seconds: uint16(n[columnSeconds]), usageSeconds: uint16(n[columnUsageSeconds]),
 		Usage:      Usage{float32(n[columnCPU]) / 1e6, float32(n[columnMemory]), float32(n[columnDisk])},
@@ -88,17 +96,20 @@ func parseLine(line []byte) (timedSample, bool) {
 		Replicas: Replicas{int32(n[columnHealthy]), int32(n[columnDesired])}, HasReplicas: n[columnHasReplicas] == 1,
 		Restarts: uint32(n[columnRestarts]), Errors: uint32(n[columnErrors]), Connections: uint32(n[columnConnections]),
 	}
+
 	if used > columnLatency {
 		s.Latency = &Histogram{}
 		for i := range s.Latency {
 			s.Latency[i] = uint32(n[columnLatency+i])
 		}
 	}
+
 	if used > columnLong {
 		s.Long = &LongHistogram{}
 		for i := range s.Long {
 			s.Long[i] = uint32(n[columnLong+i])
 		}
 	}
+
 	return timedSample{int64(n[columnAt]), s}, true
 }

@@ -95,6 +95,7 @@ func (s *series) trackOnsets(second int64, sample *Sample, errorShare float64) {
 	if added.Failed.Count+added.Slow.Count+added.Abandoned.Count > 0 {
 		window = s.countsFrom(second - windowSeconds)
 	}
+
 	track := func(o *onset, share float64, count, inWindow uint64, latency time.Duration) {
 		wasTooHigh := inWindow > 0 && float64(inWindow) >= share*float64(window.Requests)
 		isNew := second-o.seen < windowSeconds // the window still has the good requests before it
@@ -108,6 +109,7 @@ func (s *series) trackOnsets(second int64, sample *Sample, errorShare float64) {
 		o.count += count
 		o.excess += float64(count) - share*float64(added.Requests)
 	}
+
 	failedAfter := time.Duration(sample.failedMillis) * time.Millisecond / time.Duration(max(added.Failed.Count, 1))
 	track(&s.failed, cmp.Or(errorShare, fallbackErrorShare), added.Failed.Count, window.Failed.Count, failedAfter)
 	track(&s.slow, SlowShare, added.Slow.Count, window.Slow.Count, sample.latencyOfSlowest(sample.Slow))

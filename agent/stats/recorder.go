@@ -149,6 +149,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	if in.Machine != (Usage{}) {
 		node.Usage, node.usageSeconds = in.Machine, seconds
 	}
+
 	for i := range in.Responses {
 		c := &in.Responses[i]
 		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors, Slow: c.Slow}
@@ -164,11 +165,13 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		node.extend(added)
 		traffic[c.Service] = s
 	}
+
 	for c, u := range in.Containers {
 		s := traffic[c.Service]
 		s.addCounts(Sample{PeakMemory: u.Memory, MemoryLimit: in.MemoryLimits[c]})
 		traffic[c.Service] = s
 	}
+
 	usage := in.byService()
 	for name, replicas := range in.Services {
 		node.Replicas.Healthy += replicas.Healthy
@@ -179,6 +182,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 			}
 			r.services[name] = newSeries(r.end - 1)
 		}
+
 		s := traffic[name]
 		s.Seconds = seconds
 		s.Replicas = replicas
@@ -189,9 +193,11 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		if u, runsHere := usage[name]; !runsHere || u != (Usage{}) {
 			s.Usage, s.usageSeconds = u, seconds
 		}
+
 		r.services[name].trackOnsets(r.end-1, &s, in.ErrorShares[name])
 		r.services[name].add(r.end-1, s)
 	}
+
 	r.node.add(r.end-1, node)
 }
 
@@ -204,8 +210,10 @@ func (r *Recorder) report(q Query, files *Files) Report {
 	if !q.Current && q.Step >= 60 {
 		return r.historyReport(q, files)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.sampleIfDue() // the timer is late on a busy machine
 	out := Report{Node: r.self}
 	switch {
@@ -217,6 +225,7 @@ func (r *Recorder) report(q Query, files *Files) Report {
 		}
 		out.Points, out.Services = []Sample{current(r.node, r.resources.Machine)}, map[string]Sample{}
 		out.Capacity, out.Containers = r.resources.Capacity, r.containerReports()
+
 		usage := r.resources.byService()
 		for name, s := range r.services {
 			out.Services[name] = current(s, usage[name])
@@ -226,6 +235,7 @@ func (r *Recorder) report(q Query, files *Files) Report {
 	case r.services[q.Service] != nil:
 		out.Points = r.services[q.Service].fineSamples(q)
 	}
+
 	return out
 }
 

@@ -72,14 +72,17 @@ func (s *ResourceSampler) Run(ctx context.Context) error {
 		if err != nil {
 			s.Logger.Debug("failed to measure the machine", "reason", err)
 		}
+
 		next := Resources{used, capacity, make(map[Container]Usage, len(meters))}
 		for _, m := range meters {
 			next.Containers[m.container] = m.usage
 		}
 		pause := max(minResourcePause, time.Duration(len(meters))*pausePerContainer)
+
 		s.mu.Lock()
 		s.latest, s.expires = next, time.Now().Add(pause+2*resourceTimeout)
 		s.mu.Unlock()
+
 		if !sleep.For(ctx, pause) {
 			return nil
 		}
@@ -97,8 +100,10 @@ type containerMeter struct {
 func (s *ResourceSampler) measureContainers(ctx context.Context, previous map[string]*containerMeter) map[string]*containerMeter {
 	ctx, cancel := context.WithTimeout(ctx, resourceTimeout)
 	defer cancel()
+
 	var reads errgroup.Group
 	reads.SetLimit(maxUsageReads)
+
 	meters := map[string]*containerMeter{}
 	for name, c := range s.Running() {
 		m := previous[name]
@@ -106,6 +111,7 @@ func (s *ResourceSampler) measureContainers(ctx context.Context, previous map[st
 			m = &containerMeter{container: c}
 		}
 		meters[name] = m
+
 		reads.Go(func() error {
 			err := s.measureContainer(ctx, name, m)
 			if err != nil {
@@ -114,9 +120,11 @@ func (s *ResourceSampler) measureContainers(ctx context.Context, previous map[st
 			return err
 		})
 	}
+
 	if err := reads.Wait(); err != nil { // usually it has just exited
 		s.Logger.Debug("failed to measure a container", "reason", err)
 	}
+
 	return meters
 }
 

@@ -158,6 +158,7 @@ func (s *Sample) addCounts(other Sample) {
 		}
 		s.Latency.Add(other.Latency)
 	}
+
 	if other.Long != nil {
 		if s.Long == nil {
 			s.Long = &LongHistogram{}
@@ -166,6 +167,7 @@ func (s *Sample) addCounts(other Sample) {
 			s.Long[i] += n
 		}
 	}
+
 	s.Errors += other.Errors
 	s.Connections += other.Connections
 	s.Slow += other.Slow

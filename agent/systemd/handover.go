@@ -24,15 +24,18 @@ func (s Sockets) WithListeners(listeners ...net.Listener) (all Sockets, done fun
 			f.Close()
 		}
 	}
+
 	for _, l := range listeners {
 		tcp, ok := l.(syscall.Conn)
 		if !ok || s.hasSocketFor(l.Addr().String()) {
 			continue
 		}
+
 		raw, err := tcp.SyscallConn() // not File; see StoreSocket
 		if err != nil {
 			return all, done, fmt.Errorf("hand over %s: %w", l.Addr(), err)
 		}
+
 		fd := -1
 		cerr := raw.Control(func(src uintptr) { fd, err = unix.FcntlInt(src, unix.F_DUPFD_CLOEXEC, 0) })
 		if errors.Is(cerr, net.ErrClosed) { // by Release
@@ -43,6 +46,7 @@ func (s Sockets) WithListeners(listeners ...net.Listener) (all Sockets, done fun
 		}
 		all = append(all, os.NewFile(uintptr(fd), storedFDName))
 	}
+
 	return all, done, nil
 }
 

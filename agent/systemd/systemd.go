@@ -52,11 +52,13 @@ func StoreSocket(l net.Listener, inherited Sockets) error {
 	if notifySocket == "" || !ok || inherited.hasSocketFor(l.Addr().String()) {
 		return nil
 	}
+
 	sock, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
 	}
 	defer unix.Close(sock)
+
 	raw, err := tcp.SyscallConn() // not File, whose Fd method would put the socket into blocking mode
 	if err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
@@ -67,6 +69,7 @@ func StoreSocket(l net.Listener, inherited Sockets) error {
 	}); cerr != nil || err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), errors.Join(cerr, err))
 	}
+
 	return nil
 }
 

@@ -169,6 +169,7 @@ func (w *fileWriter) writeData(data []byte, offset int64) error {
 	if err := w.space.reserve(int64(len(data)), 0); err != nil {
 		return err
 	}
+
 	w.unflushed += len(data)
 	for len(data) > 0 {
 		n, err := unix.Pwrite(w.fd, data, offset)
@@ -180,9 +181,11 @@ func (w *fileWriter) writeData(data []byte, offset int64) error {
 		}
 		data, offset = data[n:], offset+int64(n)
 	}
+
 	if w.unflushed >= writebackBytes {
 		w.startWriteback()
 	}
+
 	return nil
 }
 

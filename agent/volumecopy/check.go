@@ -90,6 +90,7 @@ func (k *checker) open(c *openCopy) (err error) {
 	if c.state, err = createRoot(k.StateDir); err != nil {
 		return err
 	}
+
 	state := int(c.state.Fd())
 	if err := lockDirectory(k.ctx, state); err != nil {
 		return err
@@ -97,10 +98,12 @@ func (k *checker) open(c *openCopy) (err error) {
 	if c.list, err = openList(state); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	err = writeList(state, k.MinFree, func(w *listWriter) error { return k.listFiles(w, int(c.root.Fd()), nil) })
 	if err == nil {
 		c.list, err = openList(state)
 	}
+
 	return err
 }
 
@@ -129,11 +132,13 @@ func (k *checker) listFiles(w *listWriter, dir int, path *entryPath) error {
 		case fileType(&st) != unix.S_IFDIR:
 			return nil
 		}
+
 		fd, err := openDirectory(dir, name)
 		if err != nil {
 			return child.wrap(err)
 		}
 		defer unix.Close(fd)
+
 		return k.listFiles(w, fd, child)
 	})
 }
@@ -141,18 +146,22 @@ func (k *checker) listFiles(w *listWriter, dir int, path *entryPath) error {
 func (k *checker) scan() error {
 	var c openCopy
 	defer c.close()
+
 	release, err := k.hold(&c)
 	if err != nil {
 		return err
 	}
+
 	release()
 	reader, err := newDiskReader(k.ctx, c.root, k.Yield)
 	if err != nil {
 		return err
 	}
 	defer reader.close()
+
 	restorePriority := lowerIOPriority()
 	defer restorePriority()
+
 	return c.list.forEach(func(path []byte, listed fileSum) error {
 		read, whole, err := reader.compare(path, listed)
 		if !whole {
@@ -168,16 +177,19 @@ func (k *checker) scan() error {
 func (k *checker) conclude() (damage Damage, err error) {
 	var c openCopy
 	defer c.close()
+
 	release, err := k.hold(&c)
 	if err != nil {
 		return damage, err
 	}
 	defer release()
+
 	reader, err := newDiskReader(k.ctx, c.root, nil)
 	if err != nil {
 		return damage, err
 	}
 	defer reader.close()
+
 	err = c.list.forEach(func(path []byte, listed fileSum) error {
 		if before, suspected := k.suspects[keyOf(path)]; !suspected || before != listed {
 			return nil
@@ -191,6 +203,7 @@ func (k *checker) conclude() (damage Damage, err error) {
 	if err != nil || len(k.learned) == 0 {
 		return damage, err
 	}
+
 	return damage, writeList(int(c.state.Fd()), k.MinFree, func(w *listWriter) error {
 		return c.list.forEach(func(path []byte, listed fileSum) error {
 			// A round that had rewritten the file would have given it a sum.
@@ -229,16 +242,19 @@ func (c Checked) removeDamagedFiles(ctx context.Context, progress func()) error 
 		return err
 	}
 	defer list.close()
+
 	root, err := openRoot(c.Dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+
 	reader, err := newDiskReader(ctx, root, progress)
 	if err != nil {
 		return err
 	}
 	defer reader.close()
+
 	return list.forEach(func(name []byte, listed fileSum) error {
 		if _, whole, err := reader.compare(name, listed); whole || err != nil {
 			return err

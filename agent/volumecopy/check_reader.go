@@ -52,16 +52,19 @@ func (r *diskReader) sumFile(name string) (fileSum, error) {
 	if err := r.pace(pageSize); err != nil {
 		return fileSum{}, err
 	}
+
 	parent, err := openParent(r.root, name)
 	if err != nil {
 		return fileSum{}, err
 	}
 	defer unix.Close(parent)
+
 	fd, err := openAt(parent, path.Base(name), unix.O_PATH)
 	if err != nil {
 		return fileSum{}, err
 	}
 	defer unix.Close(fd)
+
 	st, err := statFile(fd)
 	if err != nil {
 		return fileSum{}, err
@@ -72,10 +75,12 @@ func (r *diskReader) sumFile(name string) (fileSum, error) {
 	if sum, known := r.linked[inodeOf(&st)]; known {
 		return sum, nil
 	}
+
 	sum, err := r.sumContent(fd, st.Size)
 	if err == nil && hasOtherNames(&st) {
 		r.linked[inodeOf(&st)] = sum
 	}
+
 	return sum, err
 }
 
@@ -85,12 +90,14 @@ func (r *diskReader) sumContent(pathFD int, size int64) (fileSum, error) {
 		return fileSum{}, err
 	}
 	defer unix.Close(fd)
+
 	var crc sparseCRC
 	for crc.end < size {
 		start, end, err := nextExtent(fd, crc.end, size)
 		if err != nil || start == end {
 			return crc.sum(size), err
 		}
+
 		for offset := max(crc.end, start-start%blockSize); offset < end; offset = crc.end {
 			data := r.buffer[:min(checkReadBytes, size-offset)]
 			if err := readDirect(fd, data, offset); err != nil {
@@ -102,6 +109,7 @@ func (r *diskReader) sumContent(pathFD int, size int64) (fileSum, error) {
 			}
 		}
 	}
+
 	return crc.sum(size), nil
 }
 

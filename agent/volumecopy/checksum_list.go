@@ -142,14 +142,17 @@ func (l *checksumList) checkTrailer() error {
 	if err != nil {
 		return err
 	}
+
 	l.size = info.Size() - listTrailerBytes
 	if l.size < 0 {
 		return errDamagedList
 	}
+
 	var entries sparseCRC
 	if _, err := io.CopyN(&entries, l.file, l.size); err != nil {
 		return err
 	}
+
 	var trailer uint32
 	if err := binary.Read(l.file, binary.LittleEndian, &trailer); err != nil {
 		return err
@@ -157,6 +160,7 @@ func (l *checksumList) checkTrailer() error {
 	if trailer != entries.crc {
 		return errDamagedList
 	}
+
 	return nil
 }
 
@@ -176,6 +180,7 @@ func parseEntries(r io.Reader, visit func(path []byte, sum fileSum) error) error
 		} else if err != nil {
 			return errDamagedList
 		}
+
 		shared := int64(binary.LittleEndian.Uint32(header[0:]))
 		rest := int64(binary.LittleEndian.Uint32(header[4:]))
 		size := binary.LittleEndian.Uint64(header[8:])
@@ -184,6 +189,7 @@ func parseEntries(r io.Reader, visit func(path []byte, sum fileSum) error) error
 		if !validPath || size > math.MaxInt64 || sum.state > sumFresh {
 			return errDamagedList
 		}
+
 		path = append(path[:shared], make([]byte, rest)...)
 		if _, err := io.ReadFull(r, path[shared:]); err != nil {
 			return errDamagedList

@@ -68,16 +68,19 @@ func (c Copier) Receive(ctx context.Context, conn io.ReadWriteCloser, dir string
 	if o.StateDir == "" {
 		return Stats{}, refuseRound(ctx, conn, errors.New("ReceiveOptions.StateDir is empty; specify a directory next to the copy"))
 	}
+
 	root, err := createRoot(dir)
 	if err != nil {
 		return Stats{}, refuseRound(ctx, conn, err)
 	}
 	defer root.Close()
+
 	state, err := createRoot(o.StateDir)
 	if err != nil {
 		return Stats{}, refuseRound(ctx, conn, err)
 	}
 	defer state.Close()
+
 	helper, err := c.startHelper(ctx, helperRequest{operationReceive, o.Final, o.MinFree, o.Checksums}, root, state)
 	if err != nil {
 		return Stats{}, refuseRound(ctx, conn, err)
@@ -85,6 +88,7 @@ func (c Copier) Receive(ctx context.Context, conn io.ReadWriteCloser, dir string
 	if helper != nil {
 		return helper.receive(ctx, conn, o.Progress)
 	}
+
 	return receive(ctx, conn, root, state, o)
 }
 

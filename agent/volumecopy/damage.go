@@ -41,6 +41,7 @@ func (d Damage) String() string {
 	if d.List {
 		return "its list of checksums, so no file could be checked"
 	}
+
 	var names []string
 	room := maxDamageNames
 	for _, file := range d.Files {
@@ -54,10 +55,12 @@ func (d Damage) String() string {
 		}
 		names = append(names, name)
 	}
+
 	text := strings.Join(names, ", ")
 	if more := d.Count - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more in that node's log", more)
 	}
+
 	return text
 }
 

@@ -137,6 +137,7 @@ func forEachName(ctx context.Context, dir int, visit func(name string) error) er
 	if _, err := unix.Seek(dir, 0, 0); err != nil {
 		return os.NewSyscallError("seek", err)
 	}
+
 	buf := make([]byte, 2048)
 	var names []string
 	for {
@@ -151,6 +152,7 @@ func forEachName(ctx context.Context, dir int, visit func(name string) error) er
 		case err != nil:
 			return os.NewSyscallError("read directory", err)
 		}
+
 		_, _, names = unix.ParseDirent(buf[:n], -1, names[:0])
 		for _, name := range names {
 			if ctx.Err() != nil {

@@ -47,6 +47,7 @@ func (g *spaceGuard) check(bytes, inodes int64) (spareBytes, spareInodes int64, 
 	if err := unix.Fstatfs(g.dir, &fs); err != nil {
 		return 0, 0, os.NewSyscallError("statfs", err)
 	}
+
 	free := int64(fs.Bavail) * int64(fs.Bsize)
 	usable := free - min(max(g.minFree, 0), free) - spaceMargin
 	if bytes > usable {
@@ -56,12 +57,14 @@ func (g *spaceGuard) check(bytes, inodes int64) (spareBytes, spareInodes int64, 
 	if fs.Files == 0 { // inodes are allocated on demand, as on btrfs
 		return usable - bytes, 2 * measureEveryInodes, nil
 	}
+
 	kept := int64(min(fs.Files/20+1, maxSpareInodes))
 	freeInodes := int64(min(fs.Ffree, 1<<62))
 	if inodes > 0 && inodes > freeInodes-kept {
 		return 0, 0, fmt.Errorf("%w: %d more inodes are needed, %d are free and %d must stay free; delete files on that disk",
 			ErrNoSpace, inodes, freeInodes, kept)
 	}
+
 	return usable - bytes, max(freeInodes-kept-inodes, 0), nil
 }
 

@@ -48,13 +48,16 @@ func sendRequest(control *net.UnixConn, request helperRequest, dirs []*os.File) 
 	if err != nil {
 		return nil, err
 	}
+
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("socketpair", err)
 	}
+
 	ours := os.NewFile(uintptr(pair[0]), "stream")
 	defer ours.Close()
 	defer unix.Close(pair[1])
+
 	fds := []int{pair[1]}
 	for _, dir := range dirs {
 		fds = append(fds, int(dir.Fd()))
@@ -62,6 +65,7 @@ func sendRequest(control *net.UnixConn, request helperRequest, dirs []*os.File) 
 	if _, _, err := control.WriteMsgUnix(text, unix.UnixRights(fds...), nil); err != nil {
 		return nil, err
 	}
+
 	return unixConn(ours)
 }
 
@@ -70,6 +74,7 @@ func sendRequest(control *net.UnixConn, request helperRequest, dirs []*os.File) 
 func (h *helperProcess) wait(ctx context.Context, progress func(Stats)) (Stats, error) {
 	defer h.control.Close()
 	defer context.AfterFunc(ctx, func() { h.control.CloseWrite() })()
+
 	reports := json.NewDecoder(h.control)
 	var report helperReport
 	for !report.Done {
@@ -81,12 +86,14 @@ func (h *helperProcess) wait(ctx context.Context, progress func(Stats)) (Stats, 
 			progress(report.Stats)
 		}
 	}
+
 	switch {
 	case report.Error == "":
 		return report.Stats, nil
 	case ctx.Err() != nil:
 		return report.Stats, context.Cause(ctx)
 	}
+
 	return report.Stats, &remoteError{report.Error, report.NoSpace}
 }
 
@@ -115,11 +122,13 @@ func (h *helperProcess) receive(ctx context.Context, conn io.ReadWriteCloser, pr
 		readErr <- relay(h.data, conn)
 		h.data.CloseWrite()
 	})
+
 	relays.Go(func() {
 		defer close(delivered)
 		_ = relay(conn, h.data) // the helper's result says why its stream ended
 		h.data.CloseRead()
 	})
+
 	stats, err := h.wait(ctx, progress)
 	select {
 	case cause := <-readErr: // the helper saw only that its stream ended
@@ -128,13 +137,16 @@ func (h *helperProcess) receive(ctx context.Context, conn io.ReadWriteCloser, pr
 		}
 	default:
 	}
+
 	select {
 	case <-delivered:
 	case <-time.After(closeLimit):
 	}
+
 	conn.Close()
 	h.data.Close()
 	relays.Wait()
+
 	return stats, err
 }
 

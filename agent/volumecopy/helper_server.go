@@ -50,13 +50,17 @@ func ServeHelper(ctx context.Context, socket *os.File) error {
 		return fmt.Errorf("%w; this command is started by orchd-volumes.socket", err)
 	}
 	defer control.Close()
+
 	if err := checkSameUser(socket); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var latest atomic.Pointer[Stats]
 	latest.Store(new(Stats))
+
 	result := make(chan helperReport)
 	go func() {
 		stats, err := serveRequest(ctx, control, func(s Stats) { latest.Store(&s) })
@@ -66,8 +70,10 @@ func ServeHelper(ctx context.Context, socket *os.File) error {
 		}
 		result <- report
 	}()
+
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
+
 	for {
 		var report helperReport
 		select {
@@ -75,6 +81,7 @@ func ServeHelper(ctx context.Context, socket *os.File) error {
 		case <-ticker.C:
 			report.Stats = *latest.Load()
 		}
+
 		control.SetWriteDeadline(time.Now().Add(idleLimit))
 		err := json.NewEncoder(control).Encode(report)
 		if report.Done {
@@ -123,6 +130,7 @@ func serveRequest(ctx context.Context, control *net.UnixConn, progress func(Stat
 			file.Close()
 		}
 	}()
+
 	if err != nil {
 		return Stats{}, fmt.Errorf("read the request to the volume helper: %w", err)
 	}
@@ -130,22 +138,28 @@ func serveRequest(ctx context.Context, control *net.UnixConn, progress func(Stat
 		return Stats{}, fmt.Errorf("the volume helper has no operation %q with %d descriptors; reload orchd, so that both run the same release",
 			request.Operation, len(files))
 	}
+
 	data, err := unixConn(files[0])
 	if err != nil {
 		return Stats{}, err
 	}
+
 	files[0].Close() // data has its own descriptor, and closing that must end the stream
 	defer data.Close()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { data.Close() })()
+
 	go func() { // ends when ServeHelper closes control
 		io.Copy(io.Discard, control)
 		cancel()
 	}()
+
 	if request.Operation == operationImport {
 		return importTar(ctx, data, files[1], request.MinFree)
 	}
+
 	return receive(ctx, data, files[1], files[2], ReceiveOptions{
 		Final: request.Final, MinFree: request.MinFree, Progress: progress, Checksums: request.Checksums,
 	})
@@ -155,21 +169,25 @@ func serveRequest(ctx context.Context, control *net.UnixConn, progress func(Stat
 func readRequest(control *net.UnixConn) (request helperRequest, files []*os.File, err error) {
 	control.SetReadDeadline(time.Now().Add(idleLimit))
 	defer control.SetReadDeadline(time.Time{})
+
 	text, rights := make([]byte, maxRequestBytes), make([]byte, unix.CmsgSpace(4*maxRequestFiles))
 	n, rightsLength, _, _, err := control.ReadMsgUnix(text, rights)
 	if err != nil {
 		return request, nil, err
 	}
+
 	messages, err := unix.ParseSocketControlMessage(rights[:rightsLength])
 	if err != nil {
 		return request, nil, err
 	}
+
 	for _, message := range messages {
 		fds, _ := unix.ParseUnixRights(&message) // other kinds of message hold no descriptors
 		for _, fd := range fds {
 			files = append(files, os.NewFile(uintptr(fd), "a descriptor from orchd"))
 		}
 	}
+
 	err = json.Unmarshal(text[:n], &request)
 	return request, files, err
 }

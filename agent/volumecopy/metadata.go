@@ -37,17 +37,21 @@ func readXattrs(path string) (map[string]string, error) {
 	if err == unix.ENOTSUP || (err == nil && n == 0) { // they are not supported, or the file has none
 		return nil, nil
 	}
+
 	// The kernel limits the list and each value to 64 KiB, so neither can outgrow this buffer.
 	buf := blockBuffers.Get().(*[blockSize]byte)
 	defer blockBuffers.Put(buf)
+
 	if n, err = unix.Listxattr(path, buf[:]); err != nil {
 		return nil, fmt.Errorf("list extended attributes: %w", err)
 	}
+
 	xattrs, total := map[string]string{}, 0
 	for name := range strings.SplitSeq(string(buf[:n]), "\x00") {
 		if name == "" || belongsToHost(name) {
 			continue
 		}
+
 		n, err := unix.Getxattr(path, name, buf[:])
 		if err == unix.ENODATA {
 			continue
@@ -60,6 +64,7 @@ func readXattrs(path string) (map[string]string, error) {
 		}
 		xattrs[name] = string(buf[:n])
 	}
+
 	return xattrs, nil
 }
 
@@ -69,7 +74,9 @@ func (m *metadata) apply(fd int) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	path := descriptorPath(fd)
+
 	// The owner comes first, because chown clears setuid, setgid and file capabilities.
 	if st.Uid != m.uid || st.Gid != m.gid {
 		changed = true
@@ -77,22 +84,26 @@ func (m *metadata) apply(fd int) (changed bool, err error) {
 			return true, fmt.Errorf("set owner %d:%d: %w", m.uid, m.gid, err)
 		}
 	}
+
 	present, err := readXattrs(path)
 	if err != nil {
 		return changed, err
 	}
+
 	if !maps.Equal(present, m.xattrs) {
 		changed = true
 		if err := replaceXattrs(path, present, m.xattrs); err != nil {
 			return true, err
 		}
 	}
+
 	if fileType(&st) != unix.S_IFLNK && (changed || st.Mode&0o7777 != m.mode) {
 		changed = true
 		if err := unix.Chmod(path, m.mode); err != nil {
 			return true, fmt.Errorf("set mode %04o: %w%s", m.mode, err, helperHint(err))
 		}
 	}
+
 	if st.Mtim != m.mtime {
 		changed = true
 		if err := setModTime(fd, m.mtime); err != nil {
@@ -102,6 +113,7 @@ func (m *metadata) apply(fd int) (changed bool, err error) {
 	if !changed {
 		return false, nil
 	}
+
 	return true, m.confirm(fd)
 }
 

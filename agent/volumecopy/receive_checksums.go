@@ -60,6 +60,7 @@ func (s *roundSums) keep(file *targetFile) (kept bool, err error) {
 	if s == nil {
 		return true, nil
 	}
+
 	path := s.pathOf(file.path)
 	sum := fileSum{size: file.size}
 	if s.previous != nil {
@@ -70,6 +71,7 @@ func (s *roundSums) keep(file *targetFile) (kept bool, err error) {
 	if sum.state == sumFresh {
 		sum.state = sumKnown
 	}
+
 	if file.group != (linkGroup{}) {
 		// A check relies on it that a name whose sum stays unknown keeps its content. A new link would not.
 		if sum.state == sumUnknown {
@@ -77,6 +79,7 @@ func (s *roundSums) keep(file *targetFile) (kept bool, err error) {
 		}
 		s.groups[file.group] = &groupSum{sum: sum}
 	}
+
 	return true, s.list.add(path, sum)
 }
 
@@ -119,6 +122,7 @@ func (s *roundSums) finish(file *targetFile) error {
 	if s == nil {
 		return nil
 	}
+
 	sum := file.sum.added.sum(file.size)
 	if !file.isNew {
 		sum.crc ^= file.sum.before.upTo(file.size) ^ file.sum.removed.upTo(file.size)
@@ -126,6 +130,7 @@ func (s *roundSums) finish(file *targetFile) error {
 	if !s.final {
 		sum.state = sumFresh
 	}
+
 	if group := s.groups[file.group]; group != nil {
 		for _, path := range group.waiting {
 			if err := s.list.add(s.pathOf(path), sum); err != nil {
@@ -134,6 +139,7 @@ func (s *roundSums) finish(file *targetFile) error {
 		}
 		*group = groupSum{sum: sum}
 	}
+
 	return s.list.add(s.pathOf(file.path), sum)
 }
 

@@ -47,20 +47,24 @@ func (r *receiver) receiveFile(f *frame, dir *openDir, path *entryPath) error {
 	if err := f.finish(); err != nil {
 		return err
 	}
+
 	linked, err := r.linkToEarlierName(dir, path.name, file.group)
 	if err != nil {
 		return err
 	}
+
 	if linked {
 		if err := r.state.sums.addLink(file); err != nil {
 			return err
 		}
 		return r.queueReply(reply{isLink: true})
 	}
+
 	st, err := statAt(dir.fd, path.name)
 	if err != nil && !vanished(err) {
 		return err
 	}
+
 	// A directory that changes while it is listed can yield a name twice.
 	reusable := err == nil && fileType(&st) == unix.S_IFREG && r.state.claim(&st, file.group) &&
 		!slices.ContainsFunc(r.pending, func(other *targetFile) bool { return other.inode == inodeOf(&st) })
@@ -71,6 +75,7 @@ func (r *receiver) receiveFile(f *frame, dir *openDir, path *entryPath) error {
 			return err
 		}
 	}
+
 	var response reply
 	if skip {
 		r.stats.Bytes += file.size
@@ -85,6 +90,7 @@ func (r *receiver) receiveFile(f *frame, dir *openDir, path *entryPath) error {
 	if err != nil {
 		return err
 	}
+
 	return r.queueReply(response)
 }
 
@@ -113,16 +119,19 @@ func (r *receiver) openFile(dir *openDir, file *targetFile, reuse bool) (err err
 	if err != nil {
 		return err
 	}
+
 	r.pending = append(r.pending, file)
 	st, err := statFile(file.fd)
 	if err != nil {
 		return err
 	}
+
 	file.inode = inodeOf(&st)
 	r.state.sums.begin(file, st.Size)
 	if st.Size == file.size {
 		return nil
 	}
+
 	return os.NewSyscallError("truncate", unix.Ftruncate(file.fd, file.size))
 }
 
@@ -157,8 +166,10 @@ func (r *receiver) sendHashes(file *targetFile) error {
 	if file.isNew {
 		return nil
 	}
+
 	buf := blockBuffers.Get().(*[blockSize]byte)
 	defer blockBuffers.Put(buf)
+
 	blocks := dataBlocks{fd: file.fd, size: file.size}
 	var hashes payload
 	for count := 1; r.ctx.Err() == nil; count++ {
@@ -169,13 +180,16 @@ func (r *receiver) sendHashes(file *targetFile) error {
 		if index == noBlock {
 			return r.send(frameHashes, hashes)
 		}
+
 		data := buf[:blockLength(file.size, index)]
 		if err := readPadded(file.fd, data, index*blockSize); err != nil {
 			return err
 		}
+
 		if file.sum != nil && !file.sum.isCarried {
 			file.sum.before.add(data, index*blockSize)
 		}
+
 		hash := r.hasher.sum(data)
 		hashes = hashes.size(index).bytes(hash[:])
 		if count%hashesPerFrame == 0 {
@@ -185,6 +199,7 @@ func (r *receiver) sendHashes(file *targetFile) error {
 			hashes = hashes[:0]
 		}
 	}
+
 	return context.Cause(r.ctx)
 }
 
@@ -195,21 +210,25 @@ func (r *receiver) handleContent(f *frame, file *targetFile) error {
 	if f.kind != frameBlock && f.kind != frameHole {
 		return f.unexpected()
 	}
+
 	index := f.size()
 	if index >= blockCount(file.size) {
 		return protocolError("block %d of a file of %d bytes", index, file.size)
 	}
+
 	offset, length := index*blockSize, blockLength(file.size, index)
 	r.countBytes(file, offset+int64(length))
 	if err := file.removeFromSum(offset, length); err != nil {
 		return err
 	}
+
 	if f.kind == frameHole {
 		if err := f.finish(); err != nil {
 			return err
 		}
 		return file.punchHole(offset, length)
 	}
+
 	hash, data := blockHash(f.take(len(blockHash{}))), f.take(length)
 	if err := f.finish(); err != nil {
 		return err
@@ -217,6 +236,7 @@ func (r *receiver) handleContent(f *frame, file *targetFile) error {
 	if err := file.write(data, offset); err != nil {
 		return err
 	}
+
 	// The hash is checked against what the file now holds, which also covers the writing of holes.
 	if err := readPadded(file.fd, data, offset); err != nil {
 		return err
@@ -225,9 +245,11 @@ func (r *receiver) handleContent(f *frame, file *targetFile) error {
 		return fmt.Errorf("the block at offset %d does not match its hash after it was written; check the memory and disks of both nodes",
 			offset)
 	}
+
 	if file.sum != nil {
 		file.sum.added.add(data, offset)
 	}
+
 	return nil
 }
 
@@ -241,6 +263,7 @@ func (r *receiver) finishFile(f *frame, file *targetFile) error {
 	if _, err := r.applyMetadata(f, file.fd); err != nil {
 		return err
 	}
+
 	st, err := statFile(file.fd)
 	if err == nil && trusted {
 		err = r.state.addRecord(file.record(&st))
@@ -251,6 +274,7 @@ func (r *receiver) finishFile(f *frame, file *targetFile) error {
 	if err := r.state.sums.finish(file); err != nil {
 		return err
 	}
+
 	r.countBytes(file, file.size)
 	file.finish()
 	r.changes.add(file.fd)

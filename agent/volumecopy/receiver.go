@@ -61,6 +61,7 @@ func (r *receiver) run(root, stateDir int) (err error) {
 	}
 	defer r.state.close()
 	defer r.changes.close()
+
 	r.changes.syncAll = !r.state.wasSynced
 	if err := r.start(root); err != nil {
 		return err
@@ -68,6 +69,7 @@ func (r *receiver) run(root, stateDir int) (err error) {
 	if err := r.receiveTree(root); err != nil {
 		return err
 	}
+
 	if err := r.state.removeLinks(r.ctx); err != nil {
 		return err
 	}
@@ -77,6 +79,7 @@ func (r *receiver) run(root, stateDir int) (err error) {
 	if err := r.state.commit(); err != nil {
 		return err
 	}
+
 	return r.send(frameDone)
 }
 
@@ -90,6 +93,7 @@ func (r *receiver) start(root int) (err error) {
 	if err := r.send(frameStart, payload{}.size(protocolVersion).bytes(key[:]).flag(r.options.Final)); err != nil {
 		return err
 	}
+
 	f, err := r.receive(nil, maxFrameBytes)
 	if err != nil {
 		return err
@@ -97,11 +101,13 @@ func (r *receiver) start(root int) (err error) {
 	if f.kind != frameTotals {
 		return f.unexpected()
 	}
+
 	r.stats.TotalBytes = f.size()
 	bytes, inodes := f.size(), f.size()
 	if err := f.finish(); err != nil {
 		return err
 	}
+
 	if _, _, err = r.space.check(bytes, inodes); errors.Is(err, ErrNoSpace) {
 		var present treeSummary
 		if present, err = summarize(r.ctx, root); err == nil && (bytes > present.diskBytes || inodes > present.inodes) {
@@ -111,6 +117,7 @@ func (r *receiver) start(root int) (err error) {
 	if err != nil {
 		return err
 	}
+
 	r.reportProgress()
 	return r.send(frameAccept)
 }
@@ -127,23 +134,29 @@ func (r *receiver) receiveTree(root int) error {
 	if err != nil {
 		return err
 	}
+
 	r.open = []openDir{{fd: fd}}
 	repliesDone := make(chan struct{})
 	go func() {
 		defer close(repliesDone)
 		r.sendReplies()
 	}()
+
 	if err = r.handleFrames(); err != nil {
 		r.fail(markNoSpace(err))
 	}
+
 	close(r.replies)
 	<-repliesDone
+
 	for _, dir := range r.open {
 		unix.Close(dir.fd)
 	}
+
 	for _, file := range r.pending {
 		unix.Close(file.fd)
 	}
+
 	return err
 }
 
@@ -154,6 +167,7 @@ func (r *receiver) handleFrames() error {
 		if err != nil {
 			return err
 		}
+
 		switch {
 		case f.kind == frameEnd && len(r.open) == 0 && len(r.pending) == 0:
 			return f.finish()
@@ -168,10 +182,12 @@ func (r *receiver) handleFrames() error {
 		if err != nil {
 			return err
 		}
+
 		if time.Since(r.reportedAt) >= progressInterval {
 			r.reportProgress()
 		}
 	}
+
 	return context.Cause(r.ctx)
 }
 
@@ -194,6 +210,7 @@ func (r *receiver) handleTree(f *frame, dir *openDir) error {
 		path := dir.path.child(f.name())
 		return path.wrap(r.handleEntry(f, dir, path))
 	}
+
 	return f.unexpected()
 }
 
@@ -242,6 +259,7 @@ func (r *receiver) enterDirectory(parent *openDir, path *entryPath) error {
 	if path.tooDeep() {
 		return errTooDeep
 	}
+
 	fd, err := openWritableDirectory(parent.fd, path.name)
 	isNew := vanished(err)
 	if isNew {
@@ -256,6 +274,7 @@ func (r *receiver) enterDirectory(parent *openDir, path *entryPath) error {
 	if err == nil {
 		r.open = append(r.open, openDir{fd, path, isNew})
 	}
+
 	return err
 }
 
@@ -298,6 +317,7 @@ func (r *receiver) receiveSpecial(f *frame, dir *openDir, name string) error {
 	if linked, err := r.linkToEarlierName(dir, name, group); linked || err != nil {
 		return err
 	}
+
 	if !r.canKeepSpecial(dir.fd, name, target, group) {
 		if err := r.prepareEntry(dir, name); err != nil {
 			return err
@@ -306,15 +326,18 @@ func (r *receiver) receiveSpecial(f *frame, dir *openDir, name string) error {
 			return err
 		}
 	}
+
 	fd, err := openAt(dir.fd, name, unix.O_PATH)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(fd)
+
 	changed, err := r.applyMetadata(f, fd)
 	if err != nil {
 		return err
 	}
+
 	r.changes.syncAll = r.changes.syncAll || changed // fsync does not work on these
 	return r.state.rememberName(dir.fd, name, group)
 }
@@ -349,6 +372,7 @@ func (r *receiver) linkToEarlierName(dir *openDir, name string, group linkGroup)
 	if group == (linkGroup{}) {
 		return false, nil
 	}
+
 	earlier, err := statAt(r.state.links, group.fileName())
 	if vanished(err) {
 		return false, nil
@@ -356,12 +380,14 @@ func (r *receiver) linkToEarlierName(dir *openDir, name string, group linkGroup)
 	if err != nil {
 		return false, err
 	}
+
 	if present, err := statAt(dir.fd, name); err == nil && inodeOf(&present) == inodeOf(&earlier) {
 		return true, nil
 	}
 	if err := r.prepareEntry(dir, name); err != nil {
 		return false, err
 	}
+
 	r.changes.syncAll = true // the inode's count of links changes too
 	return true, os.NewSyscallError("link", unix.Linkat(r.state.links, group.fileName(), dir.fd, name, 0))
 }

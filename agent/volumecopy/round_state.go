@@ -81,11 +81,13 @@ func (s *roundState) prepare(ctx context.Context) (err error) {
 	if err := s.loadRecords(); err != nil {
 		return err
 	}
+
 	for _, name := range []string{recordsName, newRecordsName, newListName, linksName} {
 		if err := removeAll(ctx, s.dir, name); err != nil {
 			return err
 		}
 	}
+
 	if err := s.space.reserve(2*pageSize, 2); err != nil {
 		return err
 	}
@@ -95,20 +97,25 @@ func (s *roundState) prepare(ctx context.Context) (err error) {
 	if s.links, err = openDirectory(s.dir, linksName); err != nil {
 		return err
 	}
+
 	fd, err := openAt(s.dir, newRecordsName, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
 	if err != nil {
 		return err
 	}
+
 	s.file = os.NewFile(uintptr(fd), newRecordsName)
 	s.writer = bufio.NewWriterSize(s.file, pageSize)
+
 	if s.sums != nil {
 		if s.sums.list, err = createList(s.dir, s.space); err != nil {
 			return err
 		}
 	}
+
 	if !s.wasSynced {
 		return nil
 	}
+
 	return os.NewSyscallError("fsync", unix.Fsync(s.dir))
 }
 
@@ -121,12 +128,15 @@ func (s *roundState) loadRecords() error {
 	if err != nil {
 		return err
 	}
+
 	file := os.NewFile(uintptr(fd), recordsName)
 	defer file.Close()
+
 	info, err := file.Stat()
 	if err != nil {
 		return err
 	}
+
 	s.wasSynced, s.previous = true, make([]versionStamp, min(info.Size()/int64(len(versionStamp{})), maxRecords))
 	reader := bufio.NewReader(file)
 	for i := range s.previous {
@@ -134,6 +144,7 @@ func (s *roundState) loadRecords() error {
 			return err
 		}
 	}
+
 	slices.SortFunc(s.previous, compareStamps)
 	return s.sums.loadPrevious(s.dir)
 }

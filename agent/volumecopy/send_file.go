@@ -24,29 +24,35 @@ func (s *sender) sendFile(file *sourceFile) error {
 	if err != nil {
 		return err
 	}
+
 	if reply.kind == frameSkip {
 		if isLink := reply.flag(); !isLink {
 			s.dataBytes.Add(file.stat.Size)
 		}
 		return reply.finish()
 	}
+
 	theirs := &targetHashes{sender: s, frame: reply, size: file.stat.Size, index: -1}
 	trusted, err := s.sendContent(file, theirs)
 	if err != nil {
 		return err
 	}
+
 	meta, err := readMetadata(file.fd, &file.stat)
 	if err != nil {
 		return err
 	}
+
 	after, err := statFile(file.fd)
 	if err != nil {
 		return err
 	}
+
 	unchanged := stampOf(nil, &after) == stampOf(nil, &file.stat)
 	if s.final && !unchanged {
 		return errSourceChanged
 	}
+
 	s.dataBytes.Add(file.stat.Size)
 	return s.send(frameFileEnd, payload{}.flag(trusted && unchanged).metadata(meta))
 }
@@ -96,10 +102,12 @@ func protectMappedPages(fd int) bool {
 func (s *sender) sendChangedBlocks(fd int, size int64, theirs *targetHashes) error {
 	buf := blockBuffers.Get().(*[blockSize]byte)
 	defer blockBuffers.Put(buf)
+
 	ours := dataBlocks{fd: fd, size: size}
 	if err := theirs.advance(); err != nil {
 		return err
 	}
+
 	for s.ctx.Err() == nil {
 		index, err := ours.next()
 		for err == nil && theirs.index < index {
@@ -110,6 +118,7 @@ func (s *sender) sendChangedBlocks(fd int, size int64, theirs *targetHashes) err
 		if err != nil || index == noBlock {
 			return err
 		}
+
 		data := buf[:blockLength(size, index)]
 		if err := readPadded(fd, data, index*blockSize); err != nil {
 			return err
@@ -124,6 +133,7 @@ func (s *sender) sendChangedBlocks(fd int, size int64, theirs *targetHashes) err
 			return err
 		}
 	}
+
 	return context.Cause(s.ctx)
 }
 
@@ -142,6 +152,7 @@ func (t *targetHashes) advance() (err error) {
 			return err
 		}
 	}
+
 	switch t.frame.kind {
 	case frameHashesEnd:
 		t.index = noBlock
@@ -154,5 +165,6 @@ func (t *targetHashes) advance() (err error) {
 		}
 		return nil
 	}
+
 	return t.frame.unexpected()
 }

@@ -88,25 +88,30 @@ func (s *sender) run(root int) error {
 	if err := s.readStart(); err != nil {
 		return err
 	}
+
 	if s.hooks.BeforeRead != nil {
 		if err := s.hooks.BeforeRead(); err != nil {
 			return err
 		}
 	}
+
 	before, err := summarize(s.ctx, root)
 	if err != nil {
 		return err
 	}
+
 	s.totalBytes = max(before.dataBytes, 0)
 	if err := s.send(frameTotals, payload{}.size(s.totalBytes).size(before.diskBytes).size(before.inodes)); err != nil {
 		return err
 	}
+
 	if _, err := s.expectReply(frameAccept); err != nil {
 		return err
 	}
 	if err := s.sendTree(root); err != nil {
 		return err
 	}
+
 	if s.final {
 		after, err := summarize(s.ctx, root)
 		if err != nil {
@@ -116,12 +121,15 @@ func (s *sender) run(root int) error {
 			return errSourceChanged
 		}
 	}
+
 	if s.hooks.AfterRead != nil {
 		s.hooks.AfterRead()
 	}
+
 	if err := s.send(frameEnd); err != nil {
 		return err
 	}
+
 	_, err = s.expectReply(frameDone)
 	return err
 }
@@ -134,15 +142,18 @@ func (s *sender) readStart() error {
 	if version := f.size(); version != protocolVersion {
 		return protocolError("it asks for version %d and this node has %d; upgrade this node", version, protocolVersion)
 	}
+
 	key := hashKey(f.take(len(hashKey{})))
 	s.final = f.flag()
 	if err := f.finish(); err != nil {
 		return err
 	}
+
 	// A crash can lose a file's data and keep its times, so no stamp is valid after a reboot.
 	if s.bootID, err = os.ReadFile("/proc/sys/kernel/random/boot_id"); err != nil {
 		return err
 	}
+
 	s.hasher, err = newHasher(key)
 	return err
 }
@@ -177,6 +188,7 @@ func (s *sender) walkDirectory(dir int, path *entryPath) error {
 	if err := s.sendNames(dir); err != nil {
 		return err
 	}
+
 	err := forEachName(s.ctx, dir, func(name string) error {
 		child := path.child(name)
 		return child.wrap(s.sendEntry(dir, child))
@@ -184,14 +196,17 @@ func (s *sender) walkDirectory(dir int, path *entryPath) error {
 	if err != nil {
 		return err
 	}
+
 	st, err := statFile(dir)
 	if err != nil {
 		return err
 	}
+
 	meta, err := readMetadata(dir, &st)
 	if err != nil {
 		return err
 	}
+
 	return s.send(frameLeave, payload{}.metadata(meta))
 }
 
@@ -227,20 +242,24 @@ func (s *sender) sendEntry(dir int, path *entryPath) error {
 	if err != nil {
 		return err
 	}
+
 	st, err := statFile(fd)
 	if err == nil && fileType(&st) == unix.S_IFREG {
 		return s.announceFile(sourceFile{fd, path, st})
 	}
 	defer unix.Close(fd)
+
 	if err != nil {
 		return err
 	}
+
 	switch fileType(&st) {
 	case unix.S_IFDIR:
 		return s.sendDirectory(fd, path)
 	case unix.S_IFLNK, unix.S_IFIFO:
 		return s.sendSpecial(fd, name, &st)
 	}
+
 	return s.send(frameAbsent, name)
 }
 

@@ -15,11 +15,13 @@ func StoreStream(r io.Reader, path string, minFree int64, progress func(bytes in
 		return 0, err
 	}
 	defer dir.Close()
+
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close()
+
 	space := spaceGuard{dir: int(dir.Fd()), minFree: minFree}
 	for buf := make([]byte, maxQueuedBytes); ; {
 		n, readErr := r.Read(buf)
@@ -29,6 +31,7 @@ func StoreStream(r io.Reader, path string, minFree int64, progress func(bytes in
 		if _, err := file.Write(buf[:n]); err != nil {
 			return size, markNoSpace(err)
 		}
+
 		size += int64(n)
 		progress(size)
 		if readErr == io.EOF {

@@ -167,12 +167,15 @@ func (s *stream) writeQueued() {
 		for len(s.queued) == 0 && !s.closing {
 			s.changed.Wait()
 		}
+
 		batch, s.queued = s.queued, batch[:0]
 		s.changed.Broadcast()
 		s.mu.Unlock()
+
 		if len(batch) == 0 {
 			return
 		}
+
 		s.writing.Store(true)
 		n, err := s.conn.Write(batch)
 		s.writing.Store(false)
@@ -198,6 +201,7 @@ func (s *stream) failAfterWrite(err error) {
 func (s *stream) watchPeer() {
 	ticker := time.NewTicker(pingInterval)
 	defer ticker.Stop()
+
 	var idle, stalled time.Duration
 	var lastRead, lastFrames int64
 	for {
@@ -206,6 +210,7 @@ func (s *stream) watchPeer() {
 			return
 		case <-ticker.C:
 		}
+
 		idle, stalled = idle+pingInterval, stalled+pingInterval
 		read := s.bytesRead.Load()
 		waitsForPeer := s.reading.Load() || s.writing.Load()
@@ -215,6 +220,7 @@ func (s *stream) watchPeer() {
 		if frames := s.frames.Load(); frames != lastFrames {
 			stalled, lastFrames = 0, frames
 		}
+
 		switch {
 		case idle >= idleLimit:
 			s.fail(errIdle)
@@ -223,6 +229,7 @@ func (s *stream) watchPeer() {
 			s.fail(errStalled)
 			s.conn.Close()
 		}
+
 		s.mu.Lock()
 		if len(s.queued) == 0 && !s.closing {
 			s.enqueueLocked(framePing)
@@ -251,23 +258,29 @@ func (s *stream) close(err error, awaitPeer func()) error {
 		s.fail(err)
 		err = context.Cause(s.ctx)
 	}
+
 	s.fail(errClosed)
 	_, fromPeer := errors.AsType[*remoteError](err)
+
 	s.mu.Lock()
 	if err != nil && !fromPeer {
 		s.enqueueLocked(frameError, payload{}.flag(errors.Is(err, ErrNoSpace)).text(printable(err.Error())))
 	}
+
 	s.closing = true
 	s.changed.Broadcast()
 	s.mu.Unlock()
+
 	if awaitPeer != nil && !fromPeer {
 		timer := time.AfterFunc(closeLimit, func() { s.conn.Close() })
 		awaitPeer()
 		timer.Stop()
 	}
+
 	s.conn.Close()
 	s.stopWatching()
 	close(s.closed)
 	s.workers.Wait()
+
 	return err
 }

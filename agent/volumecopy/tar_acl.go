@@ -40,6 +40,7 @@ func parseACL(text string) ([]byte, error) {
 		if len(fields) < 3 || len(fields) > 4 {
 			return nil, fmt.Errorf("the ACL entry %q is malformed", entry)
 		}
+
 		tag, id := aclTags[fields[0]], uint64(math.MaxUint32)
 		if who := fields[1]; who != "" {
 			if len(fields) == 4 { // bsdtar appends the number to the name
@@ -51,18 +52,22 @@ func parseACL(text string) ([]byte, error) {
 			}
 			tag = namedACLTags[fields[0]]
 		}
+
 		if tag == 0 || len(fields[2]) < 3 {
 			return nil, fmt.Errorf("the ACL entry %q is malformed", entry)
 		}
+
 		var permissions uint16
 		for i := range 3 {
 			if fields[2][i] == "rwx"[i] {
 				permissions |= 4 >> i
 			}
 		}
+
 		value = binary.LittleEndian.AppendUint16(value, tag)
 		value = binary.LittleEndian.AppendUint16(value, permissions)
 		value = binary.LittleEndian.AppendUint32(value, uint32(id))
 	}
+
 	return value, nil
 }

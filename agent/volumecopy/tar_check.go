@@ -36,18 +36,21 @@ func (c Checked) Export(ctx context.Context, w io.Writer, paths []string) (Damag
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Damage{}, err
 	}
+
 	if err := c.writeArchive(ctx, w, paths, check); err != nil {
 		return Damage{}, err
 	}
 	if len(check.unread) == 0 {
 		return check.damage, nil
 	}
+
 	err = list.forEach(func(name []byte, _ fileSum) error {
 		if _, unread := check.unread[keyOf(name)]; unread && isSelected(string(name), paths) {
 			check.damage.add(name)
 		}
 		return nil
 	})
+
 	return check.damage, err
 }
 

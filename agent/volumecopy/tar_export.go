@@ -52,10 +52,12 @@ func (e *exporter) writeEntry(dir int, name string, path *entryPath) error {
 		return err
 	}
 	defer unix.Close(fd)
+
 	st, err := statFile(fd)
 	if err != nil {
 		return err
 	}
+
 	header := tarHeader{name: path.String()}
 	switch fileType(&st) {
 	case unix.S_IFDIR:
@@ -72,12 +74,15 @@ func (e *exporter) writeEntry(dir int, name string, path *entryPath) error {
 	default:
 		return nil
 	}
+
 	if header.metadata, err = readMetadata(fd, &st); err != nil {
 		return err
 	}
+
 	if path != nil {
 		e.stats.Files++
 	}
+
 	if first := e.earlierName(&st, path); first != nil {
 		header.kind = tar.TypeLink
 		header.target = first.String()
@@ -86,6 +91,7 @@ func (e *exporter) writeEntry(dir int, name string, path *entryPath) error {
 			e.check.take(path) // the content was checked under its first name
 		}
 	}
+
 	switch header.kind {
 	case tar.TypeReg:
 		err := e.writeFile(fd, &st, path, header)
@@ -96,6 +102,7 @@ func (e *exporter) writeEntry(dir int, name string, path *entryPath) error {
 	case tar.TypeDir:
 		return e.writeDirectory(fd, path, header)
 	}
+
 	return e.out.writeHeader(header)
 }
 
@@ -123,6 +130,7 @@ func (e *exporter) writeDirectory(fd int, path *entryPath, header tarHeader) err
 	if err := e.out.writeHeader(header); err != nil {
 		return err
 	}
+
 	dir, err := openDirectory(fd, ".")
 	if vanished(err) {
 		return nil
@@ -131,6 +139,7 @@ func (e *exporter) writeDirectory(fd int, path *entryPath, header tarHeader) err
 		return err
 	}
 	defer unix.Close(dir)
+
 	return forEachName(e.ctx, dir, func(name string) error {
 		child := path.child(name)
 		return child.wrap(e.check.skipUnreadable(child, e.writeEntry(dir, name, child)))
@@ -143,6 +152,7 @@ func (e *exporter) writeFile(pathFD int, st *unix.Stat_t, path *entryPath, heade
 		return err
 	}
 	defer unix.Close(fd)
+
 	extents, sparseMap := []extent{{0, st.Size}}, []byte(nil)
 	if isSparse(st) {
 		if extents, err = listExtents(fd, st.Size, maxTarExtents); err != nil {
@@ -150,21 +160,25 @@ func (e *exporter) writeFile(pathFD int, st *unix.Stat_t, path *entryPath, heade
 		}
 		header.sparseSize, sparseMap = st.Size, formatSparseMap(extents)
 	}
+
 	header.size = int64(len(sparseMap))
 	for _, x := range extents {
 		header.size += x.end - x.start
 	}
+
 	if err := e.out.writeHeader(header); err != nil {
 		return err
 	}
 	if err := e.out.write(sparseMap); err != nil {
 		return err
 	}
+
 	for _, x := range extents {
 		if err := e.writeExtent(fd, x); err != nil {
 			return err
 		}
 	}
+
 	e.check.finishFile(path, st.Size)
 	e.stats.Bytes += st.Size
 	return e.out.pad()

@@ -48,16 +48,19 @@ func importTar(ctx context.Context, r io.Reader, root *os.File, minFree int64) (
 	if err != nil {
 		return Stats{}, err
 	}
+
 	im := &importer{ctx: ctx, space: &spaceGuard{dir: fd, minFree: minFree}}
 	if err = im.run(r, fd); err == nil {
 		return im.stats, nil
 	}
+
 	for _, dir := range im.open {
 		unix.Close(dir.fd)
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errTruncated
 	}
+
 	return im.stats, errors.Join(markNoSpace(err), removeContents(context.WithoutCancel(ctx), fd))
 }
 
@@ -65,6 +68,7 @@ func (im *importer) run(r io.Reader, root int) error {
 	if _, _, err := im.space.check(0, 0); err != nil {
 		return err
 	}
+
 	input, err := decompress(readerFunc(func(p []byte) (int, error) {
 		n, err := r.Read(p)
 		im.stats.SentBytes += int64(n)
@@ -73,6 +77,7 @@ func (im *importer) run(r io.Reader, root int) error {
 	if err != nil {
 		return err
 	}
+
 	if err := im.enter(root, ".", newDirectory); err != nil {
 		return err
 	}
@@ -85,6 +90,7 @@ func (im *importer) run(r io.Reader, root int) error {
 	if err := im.leaveUntil(0); err != nil {
 		return err
 	}
+
 	return os.NewSyscallError("syncfs", unix.Syncfs(root))
 }
 
@@ -131,6 +137,7 @@ func (im *importer) extractAll(input io.Reader) error {
 		}
 		return n, err
 	}))
+
 	for empty := true; im.ctx.Err() == nil; {
 		header, err := archive.Next()
 		switch {
@@ -145,11 +152,13 @@ func (im *importer) extractAll(input io.Reader) error {
 		case header.Typeflag == tar.TypeXGlobalHeader || header.Typeflag == 'V': // comments and labels
 			continue
 		}
+
 		empty = false
 		if err := im.extract(header, archive); err != nil {
 			return &pathError{header.Name, err}
 		}
 	}
+
 	return context.Cause(im.ctx)
 }
 
@@ -170,15 +179,18 @@ func (im *importer) extract(header *tar.Header, content io.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	meta, err := metadataOfHeader(header)
 	if err != nil {
 		return err
 	}
+
 	for name, value := range meta.xattrs {
 		if err := im.space.reserve(int64(len(name)+len(value)), 0); err != nil {
 			return err
 		}
 	}
+
 	im.stats.Files += int64(min(len(names), 1))
 	switch {
 	case header.Typeflag == tar.TypeChar || header.Typeflag == tar.TypeBlock:
@@ -192,6 +204,7 @@ func (im *importer) extract(header *tar.Header, content io.Reader) error {
 	case len(names) == 0:
 		return errors.New("the root of the archive is not a directory")
 	}
+
 	dir, err := im.changeDirectory(names[:len(names)-1])
 	if err != nil {
 		return err
@@ -199,6 +212,7 @@ func (im *importer) extract(header *tar.Header, content io.Reader) error {
 	if err := im.space.reserveEntry(); err != nil {
 		return err
 	}
+
 	name := names[len(names)-1]
 	if header.Typeflag == tar.TypeLink {
 		return im.extractLink(dir.fd, name, header.Linkname)
@@ -206,12 +220,14 @@ func (im *importer) extract(header *tar.Header, content io.Reader) error {
 	if err := removeAll(im.ctx, dir.fd, name); err != nil { // a later entry replaces an earlier one
 		return err
 	}
+
 	switch header.Typeflag {
 	case tar.TypeReg, tar.TypeCont, tar.TypeGNUSparse:
 		return im.extractFile(dir.fd, name, header, &meta, content)
 	case tar.TypeSymlink, tar.TypeFifo:
 		return extractSpecial(dir.fd, name, header, &meta)
 	}
+
 	return fmt.Errorf("entries of type %q are not supported; create a plain archive", header.Typeflag)
 }
 
@@ -240,6 +256,7 @@ func (im *importer) changeDirectory(names []string) (*importDir, error) {
 	if len(names) > maxDepth {
 		return nil, errTooDeep
 	}
+
 	shared := 0
 	for shared < len(names) && shared+1 < len(im.open) && im.open[shared+1].name == names[shared] {
 		shared++
@@ -247,15 +264,18 @@ func (im *importer) changeDirectory(names []string) (*importDir, error) {
 	if err := im.leaveUntil(shared + 1); err != nil {
 		return nil, err
 	}
+
 	for _, name := range names[shared:] {
 		if err := im.space.reserveEntry(); err != nil {
 			return nil, err
 		}
+
 		parent := im.open[len(im.open)-1].fd
 		err := unix.Mkdirat(parent, name, 0o700)
 		if err != nil && err != unix.EEXIST {
 			return nil, os.NewSyscallError("mkdir", err)
 		}
+
 		origin := newDirectory
 		if err == unix.EEXIST {
 			origin = existingDirectory
@@ -264,6 +284,7 @@ func (im *importer) changeDirectory(names []string) (*importDir, error) {
 			return nil, err
 		}
 	}
+
 	return &im.open[len(im.open)-1], nil
 }
 
@@ -318,21 +339,26 @@ func (im *importer) extractFile(dir int, name string, header *tar.Header, meta *
 			return err
 		}
 	}
+
 	fd, err := openAt(dir, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(fd)
+
 	if err := unix.Ftruncate(fd, header.Size); err != nil {
 		return os.NewSyscallError("truncate", err)
 	}
+
 	buf := blockBuffers.Get().(*[blockSize]byte)
 	defer blockBuffers.Put(buf)
+
 	file := fileWriter{fd: fd, space: im.space, sparse: sparse, isNew: true}
 	for index := range blockCount(header.Size) {
 		if im.ctx.Err() != nil {
 			return context.Cause(im.ctx)
 		}
+
 		data := buf[:blockLength(header.Size, index)]
 		if _, err := io.ReadFull(content, data); err != nil {
 			return err
@@ -342,6 +368,7 @@ func (im *importer) extractFile(dir int, name string, header *tar.Header, meta *
 		}
 		im.stats.Bytes += int64(len(data))
 	}
+
 	file.finish()
 	_, err = meta.apply(fd)
 	return err
@@ -371,6 +398,7 @@ func (im *importer) extractLink(dir int, name, target string) error {
 	if err != nil || len(names) == 0 {
 		return fmt.Errorf("the hard link's target %q is not a file of the archive", target)
 	}
+
 	targetDir, err := openDirectory(im.open[0].fd, ".")
 	for i := 0; err == nil && i < len(names)-1; i++ {
 		parent := targetDir
@@ -381,6 +409,7 @@ func (im *importer) extractLink(dir int, name, target string) error {
 		return fmt.Errorf("hard link to %q: %w", target, err)
 	}
 	defer unix.Close(targetDir)
+
 	targetName := names[len(names)-1]
 	wanted, err := statAt(targetDir, targetName)
 	if err != nil {
@@ -392,5 +421,6 @@ func (im *importer) extractLink(dir int, name, target string) error {
 	if err := removeAll(im.ctx, dir, name); err != nil {
 		return err
 	}
+
 	return os.NewSyscallError("link", unix.Linkat(targetDir, targetName, dir, name, 0))
 }

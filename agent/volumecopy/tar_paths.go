@@ -26,6 +26,7 @@ func exportPaths(ctx context.Context, w io.Writer, dir string, paths []string, c
 		return err
 	}
 	defer root.Close()
+
 	parents := make([]int, len(paths))
 	for i, p := range paths { // a missing path must fail before any data are sent
 		if parents[i], err = openParent(int(root.Fd()), p); vanished(err) {
@@ -35,8 +36,10 @@ func exportPaths(ctx context.Context, w io.Writer, dir string, paths []string, c
 		}
 		defer unix.Close(parents[i])
 	}
+
 	e := &exporter{ctx: ctx, out: &tarWriter{w: bufio.NewWriterSize(w, blockSize)}, linked: map[inodeID]firstName{}}
 	e.check = check
+
 	for i, p := range paths {
 		if check != nil {
 			check.top = p
@@ -46,6 +49,7 @@ func exportPaths(ctx context.Context, w io.Writer, dir string, paths []string, c
 			return top.wrap(err)
 		}
 	}
+
 	return e.out.finish()
 }
 

@@ -79,11 +79,13 @@ func (h *tarHeader) paxRecords() (records []byte) {
 		length := len(rest) + len(strconv.Itoa(len(rest)+len(strconv.Itoa(len(rest)))))
 		records = append(strconv.AppendInt(records, int64(length), 10), rest...)
 	}
+
 	addIf := func(needed bool, key string, value any) {
 		if needed {
 			add(key, value)
 		}
 	}
+
 	sparse := h.sparseSize > 0
 	add("mtime", formatPaxTime(h.mtime))
 	addIf(len(h.name) > maxTarName && !sparse, "path", h.name)
@@ -95,9 +97,11 @@ func (h *tarHeader) paxRecords() (records []byte) {
 	addIf(sparse, "GNU.sparse.minor", 0)
 	addIf(sparse, "GNU.sparse.name", h.name)
 	addIf(sparse, "GNU.sparse.realsize", h.sparseSize)
+
 	for _, name := range slices.Sorted(maps.Keys(h.xattrs)) {
 		add(tarXattrPrefix+xattrEscaper.Replace(name), h.xattrs[name])
 	}
+
 	return records
 }
 
@@ -116,6 +120,7 @@ func (h *tarHeader) ustarBlock() []byte {
 		}
 		copy(field, fmt.Sprintf("%0*o", len(field)-1, n))
 	}
+
 	copy(block[0:100], h.name)
 	octal(block[100:108], int64(h.mode), maxTarID)
 	octal(block[108:116], int64(h.uid), maxTarID)
@@ -126,6 +131,7 @@ func (h *tarHeader) ustarBlock() []byte {
 	block[156] = h.kind
 	copy(block[157:257], h.target)
 	copy(block[257:265], "ustar\x0000")
+
 	checksum := 0
 	for _, b := range block {
 		checksum += int(b)

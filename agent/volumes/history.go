@@ -31,10 +31,12 @@ func listFiles(dir string, limit int) (listing, error) {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
+
 		info, err := entry.Info()
 		if err != nil || info.Size() == 0 {
 			return err
 		}
+
 		fmt.Fprintf(digest, "%q %d %d\n", name, info.Size(), info.ModTime().UnixNano())
 		l.Files++
 		if l.Files > limit {
@@ -42,6 +44,7 @@ func listFiles(dir string, limit int) (listing, error) {
 		}
 		return nil
 	})
+
 	l.Digest = fmt.Sprintf("%x", digest.Sum(nil))
 	return l, err
 }

@@ -93,6 +93,7 @@ func (s Store) list(cluster string, known map[string]fsm.FoundDirectory) ([]fsm.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	var found []fsm.FoundDirectory
 	for _, e := range entries {
 		if f, ok := known[e.Name()]; ok {
@@ -102,12 +103,14 @@ func (s Store) list(cluster string, known map[string]fsm.FoundDirectory) ([]fsm.
 		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !dirExists(s.Path(e.Name())) {
 			continue
 		}
+
 		epoch, err := s.readEpoch(cluster, e.Name())
 		if err != nil {
 			return nil, err
 		}
 		found = append(found, fsm.FoundDirectory{Key: e.Name(), Empty: isEmpty(s.Path(e.Name())), Epoch: epoch})
 	}
+
 	return found, nil
 }
 
@@ -123,10 +126,12 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 			known[dir.Key] = fsm.FoundDirectory{Key: dir.Key, Epoch: dir.Epoch}
 		}
 	}
+
 	found, err := s.list(v.ClusterID, known)
 	if err != nil {
 		return report, false, err
 	}
+
 	for i, f := range found {
 		r, _ := v.Volume(f.Key)
 		if _, sleeps := known[f.Key]; !sleeps && r.Node == s.Node {
@@ -138,6 +143,7 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 			found[i].Written = !v.ReplicaHadData(f.Key) && s.HasData(f.Key)
 		}
 	}
+
 	report = fsm.ReportVolumes{Node: s.Node, Seen: v.Applied, Directories: found}
 	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, report)
 	return report, err == nil && next.Changed != v.Changed, err

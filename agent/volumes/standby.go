@@ -163,6 +163,7 @@ func (s Store) invalidate(path string, id uint64) error {
 	case present >= id: // the caller's state is old, so the copy may be the last good one
 		return fmt.Errorf("%w: %s already has copy %d", fsm.ErrVolumeConflict, path, present)
 	}
+
 	// A process that was killed in Complete has left a temporary file.
 	leftovers, _ := fs.Glob(os.DirFS(path), ".*.tmp") // the pattern is valid
 	for _, name := range append(leftovers, standbyIDFile) {
@@ -170,6 +171,7 @@ func (s Store) invalidate(path string, id uint64) error {
 			return err
 		}
 	}
+
 	for dir := path; ; dir = filepath.Dir(dir) {
 		if err := disk.SyncDir(dir); err != nil || dir == filepath.Clean(s.Dir) {
 			return err

@@ -234,11 +234,13 @@ func (s Store) withLock(f func() error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+
 	lock, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	for {
 		err := unix.Flock(int(lock.Fd()), unix.LOCK_EX)
 		if err == nil {
@@ -248,8 +250,10 @@ func (s Store) withLock(f func() error) error {
 			return fmt.Errorf("lock %s: %w", dir, err)
 		}
 	}
+
 	// A child process between fork and exec has the descriptor too, so closing is not enough.
 	defer unix.Flock(int(lock.Fd()), unix.LOCK_UN)
+
 	return f()
 }
 

@@ -83,13 +83,16 @@ func (c *Client) current() orders {
 func (c *Client) change(edit func(*orders)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return errors.New("orchd is stopping")
 	}
+
 	next := orders{Freezes: map[string]freeze{}, Leases: map[string]Lease{}}
 	maps.Copy(next.Freezes, c.orders.Freezes)
 	maps.Copy(next.Leases, c.orders.Leases)
 	edit(&next)
+
 	err := c.claimDir()
 	if err == nil {
 		err = writeOrders(c.cfg.Dir, next)
@@ -97,11 +100,13 @@ func (c *Client) change(edit func(*orders)) error {
 	if err != nil {
 		return fmt.Errorf("write the watchdog's orders: %w", err)
 	}
+
 	c.orders = next
 	select {
 	case c.wakeup <- struct{}{}:
 	default:
 	}
+
 	return nil
 }
 
@@ -131,6 +136,7 @@ func (c *Client) WatchFreeze(ctx context.Context, u Users, ids []string, deadlin
 	if err := c.change(func(o *orders) { o.Freezes[id] = f }); err != nil {
 		return nil, err
 	}
+
 	done = func(resumed bool) {
 		// If this fails, the order stays until its deadline, and Run then removes it.
 		_ = c.change(func(o *orders) {
@@ -140,10 +146,12 @@ func (c *Client) WatchFreeze(ctx context.Context, u Users, ids []string, deadlin
 			}
 		})
 	}
+
 	if err := c.ensureRunning(ctx); err != nil {
 		done(true)
 		return nil, err
 	}
+
 	return done, nil
 }
 
@@ -231,6 +239,7 @@ func (c *Client) Run(ctx context.Context) error {
 			}
 			failing, next = err != nil, time.After(recheckInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -238,6 +247,7 @@ func (c *Client) Run(ctx context.Context) error {
 			continue
 		case <-c.wakeup:
 		}
+
 		select { // a failed launch changes the orders, and must not cause the next one at once
 		case <-ctx.Done():
 		case <-time.After(tick):

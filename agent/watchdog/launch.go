@@ -42,17 +42,21 @@ func (c *Client) launch(ctx context.Context, connect func() (net.Conn, error)) e
 	if err != nil {
 		return err
 	}
+
 	conn, err := connect()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Now()) })()
+
 	if err := json.NewEncoder(conn).Encode(request{Dir: c.cfg.Dir, Engine: settings}); err != nil {
 		return err
 	}
+
 	var resp response
 	if err := json.NewDecoder(conn).Decode(&resp); err != nil {
 		return fmt.Errorf("no response: %w", err)
@@ -60,6 +64,7 @@ func (c *Client) launch(ctx context.Context, connect func() (net.Conn, error)) e
 	if resp.Error != "" {
 		return errors.New(resp.Error)
 	}
+
 	return nil
 }
 
@@ -69,23 +74,29 @@ func (c *Client) spawn() (net.Conn, error) {
 	if len(c.cfg.Command) == 0 {
 		return nil, errors.New("this program has no watchdog command")
 	}
+
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
+
 	ours, theirs := os.NewFile(uintptr(fds[0]), "watchdog"), os.NewFile(uintptr(fds[1]), "orchd")
 	defer ours.Close()
 	defer theirs.Close()
+
 	cmd := exec.Command(c.cfg.Command[0], c.cfg.Command[1:]...)
 	cmd.Args[0], cmd.Dir = os.Args[0], "/" // for ps
 	cmd.Stdin, cmd.SysProcAttr = theirs, &syscall.SysProcAttr{Setsid: true}
+
 	// The reader of a pipe would wait for the watchdog to exit, and may also block its writes.
 	if info, err := os.Stderr.Stat(); err == nil && info.Mode()&os.ModeNamedPipe == 0 {
 		cmd.Stderr = os.Stderr
 	}
+
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	go cmd.Wait() // only to reap it; it may outlive this process
 	return net.FileConn(ours)
 }

@@ -43,21 +43,26 @@ func Serve(ctx context.Context, conn io.ReadWriteCloser, open func(settings []by
 	if err := json.NewDecoder(io.LimitReader(conn, maxRequest)).Decode(&req); err != nil {
 		return fmt.Errorf("read the request of orchd: %w", err)
 	}
+
 	w := &watcher{dir: req.Dir, now: Now, log: log.With("process", "watchdog")}
 	err := checkPrivate(req.Dir)
 	if err == nil {
 		w.engine, err = open(req.Engine)
 	}
+
 	var held io.Closer
 	if err == nil {
 		held, err = lock(w.dir, watchdogLock, unix.F_WRLCK)
 	}
+
 	var resp response
 	if err != nil && !errors.Is(err, errLocked) {
 		resp.Error = err.Error()
 	}
+
 	_ = json.NewEncoder(conn).Encode(resp) // if orchd has died, the orders matter all the more
 	conn.Close()
+
 	for err == nil {
 		w.run(ctx)
 		held.Close()
@@ -71,6 +76,7 @@ func Serve(ctx context.Context, conn io.ReadWriteCloser, open func(settings []by
 	if errors.Is(err, errLocked) {
 		return nil
 	}
+
 	return err
 }
 
@@ -130,18 +136,22 @@ func (w *watcher) pass(ctx context.Context) error {
 		mu    sync.Mutex // guards errs, recheck and w.lastNeeded
 		errs  []error
 	)
+
 	recheck := map[string]Instant{}
 	// enforce starts step unless it recently found nothing to do. A new stage of an order has a new name.
 	enforce := func(name string, step func() (users int, err error)) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		if recheck[name] = w.recheck[name]; w.now() < recheck[name] {
 			return
 		}
+
 		steps.Go(func() {
 			users, err := step()
 			mu.Lock()
 			defer mu.Unlock()
+
 			errs = append(errs, err)
 			if err == nil {
 				recheck[name] = w.now().Add(recheckInterval)
@@ -151,6 +161,7 @@ func (w *watcher) pass(ctx context.Context) error {
 			}
 		})
 	}
+
 	for key, l := range w.orders.Leases {
 		switch now := w.now(); {
 		case now >= l.Expires.Add(l.Grace):
@@ -164,12 +175,14 @@ func (w *watcher) pass(ctx context.Context) error {
 			})
 		}
 	}
+
 	for id, f := range w.orders.Freezes {
 		if w.now() >= f.Deadline || !w.daemonRuns { // the copy has ended with orchd
 			enforce("thaw "+id, func() (int, error) { return 0, thaw(ctx, w.engine, f, w.log) })
 		}
 	}
 	steps.Wait()
+
 	w.recheck = recheck
 	return errors.Join(errs...)
 }

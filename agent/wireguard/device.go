@@ -93,18 +93,22 @@ func configureDevice(name string, key wgtypes.Key, peers []wgtypes.PeerConfig) e
 		return err
 	}
 	defer client.Close()
+
 	device, err := client.Device(name)
 	if err != nil {
 		return fmt.Errorf("read the settings of %s: %w", name, err)
 	}
+
 	change := wgtypes.Config{Peers: peerChanges(device.Peers, peers)}
 	if device.PrivateKey != key || device.ListenPort != Port {
 		change.PrivateKey, change.ListenPort = &key, new(Port)
 	} else if len(change.Peers) == 0 {
 		return nil
 	}
+
 	if err := client.ConfigureDevice(name, change); err != nil {
 		return fmt.Errorf("configure %s on UDP port %d: %w", name, Port, err)
 	}
+
 	return nil
 }

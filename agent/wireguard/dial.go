@@ -62,19 +62,23 @@ func (t *Tunnel) Dial(ctx context.Context, d net.Dialer, network, addr string) (
 	if len(v.WireGuard.Peers) == 0 {
 		return d.DialContext(ctx, network, addr)
 	}
+
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil || !networkFor(to.Addr()).Contains(to.Addr()) {
 		return d.DialContext(ctx, network, addr)
 	}
+
 	for _, p := range v.WireGuard.Peers {
 		if Addr(p) == to.Addr() {
 			d.Control = bindTo(InterfaceName(v.ClusterID, t.cfg.Node), d.Control)
 			return d.DialContext(ctx, network, netip.AddrPortFrom(bindAddr(p), to.Port()).String())
 		}
 	}
+
 	if !v.WireGuard.Enabled() && to.Addr() != network4.Addr() { // a node whose own address is in the range
 		return d.DialContext(ctx, network, addr)
 	}
+
 	return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("the node has not set up WireGuard: %w", syscall.EHOSTUNREACH)}
 }
 

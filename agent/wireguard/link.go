@@ -35,8 +35,10 @@ func ensureLink(ctx context.Context, name string) (netlink.Link, error) {
 	if link, err := netlink.LinkByName(name); !errors.As(err, new(netlink.LinkNotFoundError)) {
 		return link, err
 	}
+
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = name
+
 	err := netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: attrs})
 	if errors.Is(err, syscall.EOPNOTSUPP) {
 		ctx, cancel := context.WithTimeout(ctx, startTimeout)
@@ -51,6 +53,7 @@ func ensureLink(ctx context.Context, name string) (netlink.Link, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("create interface %s: %w", name, err)
 	}
+
 	return netlink.LinkByName(name)
 }
 

@@ -49,18 +49,22 @@ func ping(ctx context.Context, name string, to netip.Addr, size int) error {
 		kind = ipv6.ICMPTypeEchoRequest
 		header = ipv6.HeaderLen
 	}
+
 	conn, err := (&net.Dialer{Control: bindTo(name, nil)}).DialContext(ctx, network, to.String())
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	data, response := make([]byte, size-header-icmpHeader), make([]byte, size)
 	rand.Read(data)
+
 	request, err := (&icmp.Message{Type: kind, Body: &icmp.Echo{Data: data}}).Marshal(nil)
 	if err != nil {
 		return err
 	}
+
 	for range pingAttempts {
 		conn.SetDeadline(time.Now().Add(pingTimeout))
 		for _, err = conn.Write(request); err == nil; {
@@ -70,6 +74,7 @@ func ping(ctx context.Context, name string, to netip.Addr, size int) error {
 			}
 		}
 	}
+
 	return err
 }
 

@@ -74,6 +74,7 @@ func (t *Tunnel) Run(ctx context.Context, changed <-chan struct{}) error {
 			t.reachedAll = false
 			t.plainClosed = false
 		}
+
 		var err error
 		switch {
 		case v.WireGuard.Enabled():
@@ -81,13 +82,16 @@ func (t *Tunnel) Run(ctx context.Context, changed <-chan struct{}) error {
 		case t.mode == fsm.WireGuardOff && time.Since(t.modeSince) > removeAfter:
 			err = Remove(t.cfg.Dir, v.ClusterID, t.cfg.Node)
 		}
+
 		if ctx.Err() == nil {
 			t.setProblem(err)
 		}
+
 		wake, tick := changed, (<-chan time.Time)(nil)
 		if t.mode != "" {
 			wake, tick = nil, time.After(checkInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -120,21 +124,25 @@ func (t *Tunnel) check(ctx context.Context, v *fsm.State) error {
 	if bind := t.cfg.BindAddr; bind.IsLoopback() || networkFor(bind).Contains(bind) {
 		return fmt.Errorf("--addr is %s, but must not be a loopback address or in %s", bind, networkFor(bind))
 	}
+
 	key, err := loadKey(t.cfg.Dir)
 	if err != nil {
 		return fmt.Errorf("load the private key: %w", err)
 	}
+
 	name := InterfaceName(v.ClusterID, t.cfg.Node)
 	link, err := ensureLink(ctx, name)
 	if err != nil {
 		return err
 	}
+
 	if err := configureDevice(name, key, wantedPeers(v, t.cfg.Node)); err != nil {
 		return err
 	}
 	if err := t.report(ctx, v, key.PublicKey().String(), ready); err != nil {
 		return fmt.Errorf("publish the public key: %w", err)
 	}
+
 	self, ok := t.cfg.View().WireGuardPeer(t.cfg.Node)
 	if !ok {
 		return errors.New("waiting for an address in the tunnel")
@@ -145,6 +153,7 @@ func (t *Tunnel) check(ctx context.Context, v *fsm.State) error {
 	if err := t.probePeers(ctx, v, name); err != nil {
 		return err
 	}
+
 	t.reachedAll = true
 	return t.checkPlain(v)
 }

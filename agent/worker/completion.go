@@ -109,15 +109,18 @@ func (ew *exitWitness) record(e Event, now time.Time) {
 func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCause {
 	ew.mu.Lock()
 	defer ew.mu.Unlock()
+
 	causes := map[string]exitCause{}
 	for _, c := range list {
 		h := ew.history(c.ID, now)
 		if !hasExitCode(c) || c.ExitCode != 0 {
 			continue
 		}
+
 		if h.listedExited.IsZero() {
 			h.listedExited = now
 		}
+
 		switch {
 		case h.signaled:
 			causes[c.ID] = causeInterrupted
@@ -131,9 +134,11 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 			causes[c.ID] = causeUnwitnessed
 		}
 	}
+
 	maps.DeleteFunc(ew.containers, func(_ string, h *containerHistory) bool {
 		return now.Sub(h.updated) > exitEventRetention
 	})
+
 	return causes
 }
 

@@ -52,6 +52,7 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 	if completed := w.saveFinishedOutput(ctx, k, c); completed {
 		return nil
 	}
+
 	crashed := &crashedContainer{container: c,
 		died: hasExited(c) && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
 	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,
@@ -62,15 +63,19 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 		}
 		crashed.log.How = row.Reason
 	}
+
 	if w.cfg.WordsDir == "" {
 		return crashed
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 	defer cancel()
+
 	var text tailBuffer
 	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
 		w.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
 	}
+
 	crashed.log.Text = text.String()
 	return crashed
 }
@@ -91,18 +96,22 @@ func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, cra
 	w.mu.Lock()
 	exit := w.exits[crashed.container.ID]
 	w.mu.Unlock()
+
 	if !crashed.died && exit.exitedBefore(crashed.killed) {
 		crashed.container, crashed.died = w.witness.withKillHint(exit.applyTo(crashed.container)), true
 	}
+
 	if crashed.died {
 		crashed.log.How = exitReason(crashed.container)
 		if state.exitReported != versionOf(crashed.container) {
 			w.reportExit(ctx, k, crashed.container)
 		}
 	}
+
 	if w.cfg.WordsDir == "" {
 		return
 	}
+
 	if err := w.saveCrashLog(crashed.log); err != nil {
 		w.log.Warn("failed to save crash log", "service", k.service, "number", k.number, "reason", err)
 	}
@@ -130,6 +139,7 @@ func (w *Worker) pruneCrashLogs() error {
 	if err != nil || len(list) <= maxCrashLogs {
 		return err
 	}
+
 	modTime := func(e os.DirEntry) int64 {
 		info, err := e.Info()
 		if err != nil {
@@ -138,11 +148,13 @@ func (w *Worker) pruneCrashLogs() error {
 		return info.ModTime().UnixNano()
 	}
 	slices.SortFunc(list, func(a, b os.DirEntry) int { return cmp.Compare(modTime(a), modTime(b)) })
+
 	for _, e := range list[:len(list)-maxCrashLogs] {
 		if err := os.Remove(filepath.Join(w.cfg.WordsDir, e.Name())); err != nil && !os.IsNotExist(err) {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -153,15 +165,18 @@ func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error)
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("read crash logs: %w", err)
 	}
+
 	var out []CrashLog
 	for _, e := range list {
 		if !strings.HasPrefix(e.Name(), service+"-") || !strings.HasSuffix(e.Name(), ".json") {
 			continue
 		}
+
 		b, err := os.ReadFile(filepath.Join(w.cfg.WordsDir, e.Name()))
 		if os.IsNotExist(err) {
 			continue
 		}
+
 		var l CrashLog
 		if err == nil {
 			err = json.Unmarshal(b, &l)
@@ -169,11 +184,13 @@ func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error)
 		if err != nil {
 			return nil, fmt.Errorf("read crash log %s: %w", e.Name(), err)
 		}
+
 		if l.Service == service && (number == 0 || l.Number == number) {
 			l.Text = lastLines(l.Text, tail)
 			out = append(out, l)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b CrashLog) int { return cmp.Compare(a.Number, b.Number) })
 	return out, nil
 }

@@ -19,18 +19,21 @@ func (w *Worker) reportEngineDown(ctx context.Context) {
 	if reason == "" || time.Since(since) < engineDownReportDelay {
 		return
 	}
+
 	v := w.views.View()
 	for _, row := range v.RowsOn(w.cfg.Node) {
 		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken ||
 			row.Cause().Code == fsm.CauseNoEngine {
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		_, err := w.proposer.Propose(ctx, fsm.Observe{
 			Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created,
 			Phase: row.Observed, Code: fsm.CauseNoEngine,
 			Reason: fsm.ReasonNoEngine + v.ShortenReason(reason, len(fsm.ReasonNoEngine)+leaderReasonReserve),
 		})
+
 		cancel()
 		if err != nil {
 			return // retried with the next attempt to reach the engine

@@ -46,28 +46,35 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, 
 	ctx, cancel := context.WithCancelCause(ctx)
 	state.op = &rowOperation{verb: a.verb, starts: a.run, version: state.version, cancel: cancel}
 	w.running++
+
 	if a.run {
 		w.starts++
 	}
+
 	var revision fsm.Revision // the row's own revision; the service may have a newer one
 	if row != nil {
 		sv, _ := snap.view.Service(row.Service)
 		revision = sv.RevisionOf(*row)
 	}
+
 	w.ops.Go(func() {
 		err := w.adoptVolumes(ctx, snap.present[k])
 		if err == nil {
 			err = w.execute(ctx, k, state, row, revision, a)
 		}
+
 		cause := context.Cause(ctx)
 		cancel(nil)
 		w.metrics.recordAction(a.verb, err)
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		w.running--
 		if a.run {
 			w.starts--
 		}
+
 		state.op = nil
 		w.recordOutcome(k, state, a, err, cause)
 		w.wakeFor(k.service)
@@ -103,50 +110,60 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 			return err
 		}
 	}
+
 	if a.verb == verbReport && observed != nil && !a.stopsAnonymousVolumes() {
 		if err := w.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
 		observed = nil
 	}
+
 	grace := orphanGrace
 	if row != nil {
 		grace = time.Duration(revision.Spec.Grace)
 	}
+
 	var crashed []*crashedContainer
 	var clearErr error
 	var clearing sync.WaitGroup
 	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, state, row, a, grace) })
+
 	cleared := func() error { clearing.Wait(); return clearErr }
 	defer func() { // even if the replacement does not start
 		for _, l := range crashed {
 			w.recordCrash(ctx, k, state, l)
 		}
 	}()
+
 	if !w.canCreateConcurrently(row, a) && cleared() != nil {
 		return clearErr
 	}
+
 	if a.run {
 		var err error
 		if observed, err = w.startContainer(ctx, state, *row, revision, cleared, w.canStartWhenPortFree(*row, a)); err != nil {
 			return err
 		}
+
 		if revision.Spec.MayComplete() && observed.Phase == fsm.Stopped && state.exitReason == "" {
 			// It has exited already, and the next pass finds out why.
 			observed.Phase = fsm.Running
 			observed.Reason = ""
 			observed.Code = ""
 		}
+
 		if a.localRestart {
 			w.recordLocalRestart(state, *row, observed)
 			observed = nil // there is no leader; a later pass reports it
 		}
 	}
+
 	if observed != nil {
 		if err := w.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
 	}
+
 	for _, c := range a.sweep {
 		if l := w.captureCrashLog(ctx, k, row, c); l != nil {
 			crashed = append(crashed, l)
@@ -155,6 +172,7 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -192,6 +210,7 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 			w.logRemoval(k, c, what, a.reason)
 		}
 	}
+
 	for _, c := range a.kill {
 		logOnce("container killed", c)
 		if l := w.captureCrashLog(ctx, k, row, c); l != nil {
@@ -201,12 +220,14 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 			return crashed, err
 		}
 	}
+
 	for _, c := range a.stop {
 		logOnce("stopping container", c)
 		if err := w.stop(ctx, c, grace); err != nil {
 			return crashed, err
 		}
 	}
+
 	return crashed, nil
 }
 
@@ -242,6 +263,7 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) err
 func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Observe) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
+
 	_, err := w.proposer.Propose(ctx, o)
 	switch {
 	case err == nil:
@@ -252,10 +274,12 @@ func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Obse
 	default:
 		return fmt.Errorf("report %s/%d as %s: %w", o.Service, o.Number, o.Phase, err)
 	}
+
 	state.sent, state.sentAt = o, time.Now()
 	if o.Phase == fsm.Stopped && err == nil {
 		state.exitReason, state.exitReasonCode = o.Reason, o.Code
 		state.exitReported = rowVersion{o.Created, o.Generation}
 	}
+
 	return nil
 }

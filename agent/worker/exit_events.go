@@ -38,6 +38,7 @@ func (w *Worker) recordEvent(e Event) {
 	w.witness.record(e, time.Now())
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	exit := w.exits[e.ID]
 	switch e.Kind {
 	case "oom":
@@ -54,6 +55,7 @@ func (w *Worker) recordEvent(e Event) {
 	default:
 		return
 	}
+
 	w.exits[e.ID] = exit
 }
 
@@ -89,29 +91,35 @@ func (e exitEvent) applyTo(c Container) Container {
 func (w *Worker) markDying(list []Container, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	kept := map[string]exitEvent{}
 	for id, exit := range w.exits {
 		if !exit.at.IsZero() && now.Sub(exit.at) < exitEventRetention {
 			kept[id] = exit
 		}
 	}
+
 	for i := range list {
 		c := &list[i]
 		exit, hasEvent := w.exits[c.ID]
 		if !hasEvent {
 			continue
 		}
+
 		survived := !exit.oomAt.IsZero() && cmp.Or(exit.at, now).Sub(exit.oomAt) >= oomExitWindow
 		if survived && causeOfExit(*c) == fsm.CauseOutOfMemory {
 			c.Reason = "" // Docker keeps it set after any kill
 		}
+
 		if exit.at.IsZero() {
 			kept[c.ID] = exit // out of memory, but there is no die event yet
 			continue
 		}
+
 		if isAlive(*c) && now.Sub(exit.at) < exitEventWindow {
 			*c = exit.applyTo(*c)
 		}
 	}
+
 	w.exits = kept
 }

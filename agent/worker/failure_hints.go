@@ -52,6 +52,7 @@ func hintFromLog(output string, redact func(string) string) string {
 		if failed := initFailedRE.FindStringSubmatch(lines[i]); failed != nil {
 			return redact(failed[1]) + ": check entrypoint and command"
 		}
+
 		line := strings.ToLower(lines[i])
 		for _, failure := range knownFailures {
 			if !strings.Contains(line, failure.text) {
@@ -64,6 +65,7 @@ func hintFromLog(output string, redact func(string) string) string {
 			return "the root file system is read-only: set tmpfs: [" + path.Dir(quoted[1]) + "] to allow writes there, or read_only: false for everywhere"
 		}
 	}
+
 	return ""
 }
 
@@ -76,10 +78,12 @@ func (w *Worker) addHints(ctx context.Context, list []Container) {
 		c := &list[i]
 		c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
 		*c = w.witness.withKillHint(*c)
+
 		failedByItself := hasExitCode(*c) && c.ExitCode > 0 && c.ExitCode != killedCode
 		if !failedByItself || c.Reason != "" {
 			continue
 		}
+
 		hint, cached := w.hints[c.ID]
 		if !cached {
 			ctx, cancel := context.WithTimeout(ctx, hintTimeout)
@@ -91,5 +95,6 @@ func (w *Worker) addHints(ctx context.Context, list []Container) {
 		}
 		known[c.ID], c.Reason = hint, hint
 	}
+
 	w.hints = known
 }

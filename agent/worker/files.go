@@ -45,13 +45,16 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 	if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, content, 0o600)); err != nil {
 		return err
 	}
+
 	public := fs.FileMode(0o444)
 	if f.Executable {
 		public = 0o555
 	}
+
 	owned := OwnedFile{Path: path, Mode: cmp.Or(f.Mode.Perm(), public&0o700), UnlessRoot: f.Mode == ""}
 	user, _, _ := strings.Cut(spec.User, ":")
 	uid, err := strconv.Atoi(user)
+
 	// Without a user in the spec, the image chooses one, and only secrets are given to that user.
 	mayNeedNonRootOwner := user != "0" && (user != "" || f.Secret)
 	switch {
@@ -60,6 +63,7 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 	case f.Mode != "" || mayNeedNonRootOwner:
 		spec.OwnedFiles = append(spec.OwnedFiles, owned)
 	}
+
 	return os.Chmod(path, public)
 }
 
@@ -71,6 +75,7 @@ func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
+
 	busyNow := w.busyRows() // a one-off container may have got its files since the listing
 	for _, f := range dirs {
 		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
@@ -88,6 +93,7 @@ func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 	if err != nil && !w.sweepFailed {
 		w.log.Warn("failed to remove files of deleted containers, retrying", "reason", err)
 	}
+
 	w.sweepFailed = err != nil
 }
 

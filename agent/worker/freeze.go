@@ -59,19 +59,23 @@ func (w *Worker) FreezeVolumes(ctx context.Context, keys []string, deadline time
 	if w.cfg.Pauser == nil || w.cfg.Watchdog == nil {
 		return nil, errors.New("this node cannot pause containers")
 	}
+
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
+
 	// Nodes that share a volume directory and an engine may all have users.
 	fr := &freezer{Worker: w, labels: map[string]string{LabelCluster: w.cfg.ClusterID()}, deadline: deadline, done: func(bool) {}}
 	for _, key := range keys {
 		fr.dirs = append(fr.dirs, filepath.Join(w.cfg.VolumeDir, key))
 	}
+
 	if fr.freeze, err = w.gate.beginFreeze(ctx, keys); err != nil {
 		return nil, err
 	}
 	if err := fr.pause(ctx); err != nil {
 		return nil, fmt.Errorf("pause the containers of %s: %w", strings.Join(keys, ", "), errors.Join(err, fr.resume()))
 	}
+
 	end := sync.OnceValue(func() error { return errors.Join(fr.checkUnbroken(), fr.resume()) })
 	timer := time.AfterFunc(time.Until(deadline), func() { end() })
 	return func() error {
@@ -96,12 +100,14 @@ func (fr *freezer) pause(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var ids []string
 	for _, u := range users {
 		if !u.Paused {
 			ids = append(ids, u.ID)
 		}
 	}
+
 	if len(ids) > 0 {
 		done, err := fr.cfg.Watchdog.WatchFreeze(ctx, fr.labels, fr.dirs, ids, fr.deadline)
 		if err != nil {
@@ -109,9 +115,11 @@ func (fr *freezer) pause(ctx context.Context) error {
 		}
 		fr.ids, fr.done = ids, done
 	}
+
 	if err := fr.forEach(ctx, fr.pauseContainer); err != nil {
 		return err
 	}
+
 	fr.gate.markPaused(fr.freeze)
 	return ctx.Err()
 }
@@ -134,6 +142,7 @@ func (fr *freezer) settledUsers(ctx context.Context) ([]VolumeUser, error) {
 		if err != nil && (busy == "" || ctx.Err() == nil) {
 			return nil, err
 		}
+
 		starting = slices.DeleteFunc(starting, func(name string) bool {
 			return slices.ContainsFunc(users, func(u VolumeUser) bool { return u.Name == name })
 		})
@@ -146,6 +155,7 @@ func (fr *freezer) settledUsers(ctx context.Context) ([]VolumeUser, error) {
 				return users, nil
 			}
 		}
+
 		if !sleep.For(ctx, settleInterval) {
 			return nil, fmt.Errorf("container %s is still starting, stopping or paused for another copy: %w", busy, ctx.Err())
 		}
@@ -166,6 +176,7 @@ func (fr *freezer) forEach(ctx context.Context, do func(ctx context.Context, id 
 func (fr *freezer) checkUnbroken() error {
 	ctx, cancel := context.WithDeadline(context.Background(), fr.deadline)
 	defer cancel()
+
 	users, err := fr.cfg.Pauser.VolumeUsers(ctx, fr.labels, fr.dirs)
 	if !time.Now().Before(fr.deadline) {
 		return errors.New("the containers were resumed at the deadline, before the copy was complete")
@@ -173,20 +184,24 @@ func (fr *freezer) checkUnbroken() error {
 	if err != nil {
 		return fmt.Errorf("check that the containers stayed paused: %w", err)
 	}
+
 	ran := fr.gate.resumedEarly(fr.freeze)
 	for _, u := range users {
 		if !u.Paused || !fr.freeze.pauses(u.ID) {
 			ran = cmp.Or(ran, u.Name)
 		}
 	}
+
 	for _, u := range fr.freeze.users {
 		if !slices.ContainsFunc(users, func(now VolumeUser) bool { return now.ID == u.ID }) {
 			return fsm.CauseCopyInterrupted.Errorf("container %s exited during the copy", u.Name)
 		}
 	}
+
 	if ran != "" {
 		return fsm.CauseCopyInterrupted.Errorf("container %s ran during the copy", ran)
 	}
+
 	return nil
 }
 

@@ -83,18 +83,21 @@ func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 		return
 	}
 	w.sweeper.next = snap.now.Add(volumeSweepInterval)
+
 	dir := filepath.Join(w.cfg.VolumeDir, imageVolumesDir, w.cfg.Node)
 	expired, err := expireImageVolumes(dir, snap.now, func(k rowKey) bool {
 		_, exists := snap.view.Service(k.service)
 		stopped := exists && len(snap.view.Rows(k.service)) == 0
 		return stopped || snap.row(k) != nil || len(snap.present[k]) > 0 || busy[k]
 	})
+
 	services, _ := os.ReadDir(dir) // it exists only once there has been such a volume
 	for _, e := range services {
 		if _, exists := snap.view.Service(e.Name()); !exists && e.Name() != trashDir {
 			_ = os.Remove(filepath.Join(dir, e.Name())) // it fails while there are data
 		}
 	}
+
 	for _, k := range expired {
 		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service,
 			"number", k.number, "unused_for", imageVolumeRetention)
@@ -102,11 +105,13 @@ func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 	if err != nil && !w.sweeper.failing {
 		w.log.Warn("failed to free unused image volumes", "reason", err)
 	}
+
 	w.sweeper.failing = err != nil
 	trash := filepath.Join(dir, trashDir)
 	if _, err := os.Lstat(trash); err != nil {
 		return
 	}
+
 	w.sweeper.busy.Store(true)
 	w.ops.Go(func() {
 		defer w.sweeper.busy.Store(false)
@@ -125,6 +130,7 @@ func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (exp
 		if nerr != nil {
 			continue
 		}
+
 		k, rowDir := rowKey{filepath.Dir(row), number}, filepath.Join(dir, row)
 		if inUse(k) {
 			if rerr := os.Remove(filepath.Join(rowDir, unusedMarker)); !errors.Is(rerr, fs.ErrNotExist) {
@@ -132,12 +138,14 @@ func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (exp
 			}
 			continue
 		}
+
 		trashed, rerr := expireRow(rowDir, filepath.Join(dir, trashDir), now)
 		err = errors.Join(err, rerr)
 		if trashed {
 			expired = append(expired, k)
 		}
 	}
+
 	return expired, err
 }
 
@@ -148,6 +156,7 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	marker := filepath.Join(dir, unusedMarker)
 	withData := slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
 		if e.Name() == unusedMarker {
@@ -159,6 +168,7 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	if len(withData) == 0 {
 		return false, os.RemoveAll(dir)
 	}
+
 	info, err := os.Stat(marker)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, errors.Join(os.WriteFile(marker, nil, 0o600), os.Chtimes(marker, now, now))
@@ -169,10 +179,12 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	if err := os.MkdirAll(trash, 0o700); err != nil {
 		return false, err
 	}
+
 	trashEntry, err := os.MkdirTemp(trash, "")
 	if err != nil {
 		return false, err
 	}
+
 	err = os.Rename(dir, filepath.Join(trashEntry, "row"))
 	return err == nil, err
 }

@@ -80,6 +80,7 @@ func (s *jobSupervisor) awaitResult(ctx context.Context) (fsm.JobStatus, string,
 		revision := sv.RunRevision(run)
 		timeout := time.Duration(revision.Spec.Jobs[s.key.job].Timeout)
 		claimedByOther := run.Status == fsm.JobRunning && run.Claim != s.claim
+
 		interval := taskInterval
 		switch {
 		case err != nil:
@@ -111,6 +112,7 @@ func (s *jobSupervisor) awaitResult(ctx context.Context) (fsm.JobStatus, string,
 			}
 			continue
 		}
+
 		if !sleep.For(ctx, interval) {
 			return "", "", context.Cause(ctx)
 		}
@@ -142,15 +144,19 @@ func (s *jobSupervisor) start(ctx context.Context, revision fsm.Revision) (failu
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+
 		startCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
 		defer context.AfterFunc(ctx, func() { time.AfterFunc(jobStartLinger, cancel) })()
+
 		claimCtx, cancelClaim := context.WithTimeout(startCtx, proposeTimeout)
 		defer cancelClaim()
+
 		claim := fsm.ClaimJob{Service: k.service, Job: k.job, Run: k.build, Node: s.cfg.Node, Claim: s.claim}
 		if _, err := s.proposer.Propose(claimCtx, claim); err != nil {
 			return claimError{err}
 		}
+
 		s.attempted, s.began = true, time.Now()
 		s.log.Debug("starting job", "service", k.service, "job", k.job, "run", k.build)
 		return s.runCommand(startCtx, spec)

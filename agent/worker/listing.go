@@ -64,18 +64,22 @@ func (w *Worker) listForPass(ctx context.Context, busy map[rowKey]bool) ([]Conta
 			w.changed.add(k.service)
 		}
 	}
+
 	if w.reportsAddresses() || !time.Now().Before(w.lastListing.expires) {
 		w.changed.add(allServices)
 	}
+
 	scope := w.changed.nextScope()
 	list, err := w.listScope(ctx, scope)
 	if err != nil {
 		w.changed.add(allServices)
 		return nil, nil, err
 	}
+
 	if scope == nil {
 		w.lastListing = fullListing{slices.Clone(list), time.Now().Add(w.cfg.Interval)}
 	}
+
 	return list, scope, nil
 }
 
@@ -84,11 +88,14 @@ func (w *Worker) listScope(ctx context.Context, scope listingScope) ([]Container
 	if scope == nil {
 		return w.listContainers(ctx)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
+
 	list := slices.DeleteFunc(slices.Clone(w.lastListing.containers), func(c Container) bool {
 		return scope.includes(c.Labels[LabelService])
 	})
+
 	for _, service := range scope {
 		labels := w.nodeLabels()
 		labels[LabelService] = service
@@ -98,5 +105,6 @@ func (w *Worker) listScope(ctx context.Context, scope listingScope) ([]Container
 		}
 		list = append(list, found...)
 	}
+
 	return list, nil
 }

@@ -23,6 +23,7 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 	if found, err := w.copyFinishedOutput(k, o, out); found {
 		return err
 	}
+
 	list, _ = withoutSpares(list)
 	var newest *Container
 	for _, c := range groupByRow(list)[k] {
@@ -33,12 +34,14 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 	if newest == nil {
 		return fmt.Errorf("%w: %s on %s; see 'orchctl ps' for its node", ErrNoContainer, k, w.cfg.Node)
 	}
+
 	if err := w.engine.Logs(ctx, newest.ID, o, out); err != nil {
 		if found, err := w.copyFinishedOutput(k, o, out); found { // it has just been removed
 			return err
 		}
 		return fmt.Errorf("logs of %s: %w", k, err)
 	}
+
 	return nil
 }
 

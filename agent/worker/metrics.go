@@ -19,15 +19,18 @@ func newMetrics(w *Worker) *metrics {
 	name := func(n, help string) prometheus.Opts {
 		return prometheus.Opts{Namespace: "orch", Subsystem: "worker", Name: n, Help: help}
 	}
+
 	m := &metrics{
 		passes: prometheus.NewCounter(prometheus.CounterOpts(name("passes_total",
 			"Number of reconciliation passes over this node's containers."))),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts(name("actions_total",
 			"Number of container operations, by action and result.")), []string{"action", "result"}),
 	}
+
 	gauge := func(n, help string, read func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts(name(n, help)), read)
 	}
+
 	m.all = []prometheus.Collector{
 		m.passes, m.actions,
 		gauge("containers", "Number of containers on this node at the last pass, including exited ones.",
@@ -39,6 +42,7 @@ func newMetrics(w *Worker) *metrics {
 			return 1
 		}),
 	}
+
 	return m
 }
 

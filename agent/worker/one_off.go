@@ -16,20 +16,25 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 	if !ok {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
+
 	revision, replica := sv.RevisionOf(row), row.Number
 	if revision.Build != row.Build {
 		return 0, fmt.Errorf("%w: that revision of %s is no longer kept", fsm.ErrStale, row.Service)
 	}
+
 	if w.cfg.Image != nil { // an earlier revision's image is fetched only now; prepareSpecAs reports a failure
 		w.cfg.Image(ctx, revision)
 	}
+
 	row.Number = 0
 	row.Port = 0
 	row.Image = revision.Spec.Image
 	row.ImageID = revision.ImageID
 	row.Generation = rand.Uint64() | 1<<63 // higher than any task's generation
+
 	id := strconv.FormatUint(row.Generation, 10)
 	defer w.trackOneOff(id, row.Service)()
+
 	spec, err := w.prepareSpecAs(ctx, row, revision, replica)
 	if err != nil {
 		if failure := w.classifyStartError(ctx, row, err); !failure.retry {
@@ -37,15 +42,18 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		}
 		return 0, err
 	}
+
 	setOneOffCommand(&spec, w.taskLabels(revision.Spec, id), command)
 	ended, err := w.admitStart(ctx, spec.Name, revision.Spec, replica)
 	if err != nil {
 		return 0, err
 	}
 	defer ended()
+
 	if err := w.views.View().CheckNoDataRollback(sv.Spec.Project); err != nil { // it may have begun while this waited
 		return 0, err
 	}
+
 	code, err := run(spec)
 	if lapsed := w.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {
 		err = fmt.Errorf("the command may have been stopped before it finished: %w", lapsed)
@@ -53,6 +61,7 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 	if err == nil {
 		err = w.syncVolumes(revision.Spec, replica)
 	}
+
 	return code, err
 }
 

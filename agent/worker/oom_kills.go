@@ -49,26 +49,32 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 			return
 		}
 		w.mu.Unlock()
+
 		v := w.views.View()
 		exitReported := slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
 			sameRow := e.Service == source.service && e.Number == number
 			return e.Index > seen && sameRow && isOOMExit(e)
 		})
+
 		sv, exists := v.Service(source.service)
 		recreated := source.added != "" && source.added != fmt.Sprint(sv.Added) // another service has its name now
 		removed := !exists || recreated
 		wait, seen = oomReportDelay, v.Applied
+
 		if exitReported || removed || v.AtLevel() < fsm.DeploymentLevel {
 			continue
 		}
+
 		note := fsm.Note{What: fsm.EventOOMKilled, Service: source.service, Number: number, Node: w.cfg.Node,
 			ID: fmt.Sprintf("oom-%x", rand.Uint64()), Code: fsm.CauseOutOfMemory}
 		note.Reason = fmt.Sprintf("%s: the kernel killed a process of %s/%s",
 			fsm.ReasonOutOfMemory, source.service, cmp.Or(source.replica, "(one-off)"))
 		wait = oomFoldInterval
+
 		if count > 1 {
 			note.Reason += fmt.Sprintf(", about %d times", count)
 		}
+
 		for w.proposeNote(ctx, note) != nil && sleep.For(ctx, maxRetryDelay) { // until there is a leader
 		}
 	}

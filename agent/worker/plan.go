@@ -81,9 +81,11 @@ func planOrphans(in planInput) rowAction {
 			a.recheckAt = due
 		}
 	}
+
 	if len(a.kill)+len(a.stop)+len(a.sweep) == 0 {
 		a.verb = verbNone
 	}
+
 	return a
 }
 
@@ -131,6 +133,7 @@ func planRow(in planInput) rowAction {
 		// A daemon exited between creating and starting it.
 		a.kill, current = append(a.kill, *current), nil
 	}
+
 	switch {
 	case current == nil:
 		a = planMissing(in, a)
@@ -156,6 +159,7 @@ func planRow(in planInput) rowAction {
 		a.verb, a.report = verbReport, in.observation(fsm.Running, "", "")
 		a.report.LocalAddr = current.Addr
 	}
+
 	return a.dropIfIdle(in)
 }
 
@@ -175,6 +179,7 @@ func planMissing(in planInput, a rowAction) rowAction {
 	case r.Desired == fsm.Draining:
 		reason = "drained before it was started"
 	}
+
 	switch {
 	case reason != "":
 		a.verb, a.report = verbReport, in.observation(fsm.Stopped, code, reason)
@@ -188,6 +193,7 @@ func planMissing(in planInput, a rowAction) rowAction {
 	default:
 		a = a.asStart(in)
 	}
+
 	return a
 }
 

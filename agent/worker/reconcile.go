@@ -45,23 +45,29 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	list, spares := withoutSpares(list)
 	w.sweepFiles(ctx, list, busy)
+
 	stopping := w.stoppingTasks(list)
 	list = w.reconcileTasks(ctx, list)
 	w.markDying(list, time.Now())
 	w.markFrozen(list, listed)
 	w.markLeaseStops(list)
 	w.addHints(ctx, list)
+
 	if scope == nil && w.reportsAddresses() {
 		w.reportAddresses(list, busy)
 	}
+
 	snap := w.takeSnapshot(list)
 	snap.scope = scope
 	snap.stopping, snap.causes = stopping, w.witness.causes(list, snap.now)
 	w.metrics.recordPass(len(list))
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	wait := time.Until(w.lastListing.expires)
 	settled := true
 	for _, k := range sortedKeys(snap.rows, snap.present) {
@@ -71,16 +77,20 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 			wait = min(wait, max(at.Sub(snap.now), passGap))
 		}
 	}
+
 	w.reconcileSpares(ctx, snap, spares)
 	w.sweepImageVolumes(snap, busy)
+
 	w.pruneRowStates(func(k rowKey) bool {
 		_, wanted := snap.rows[k]
 		return wanted || len(snap.present[k]) > 0
 	})
+
 	if settled && !w.Ready() {
 		w.log.Info("initial reconciliation complete", "rows", len(snap.rows))
 		close(w.reconciled)
 	}
+
 	return wait, nil
 }
 
@@ -122,6 +132,7 @@ func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 		snap.rows[k] = r
 		snap.neededPorts[r.Port] = true
 	}
+
 	for _, c := range list {
 		if !isAlive(c) {
 			continue
@@ -132,6 +143,7 @@ func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 			snap.hasOrphan = true
 		}
 	}
+
 	return snap
 }
 
@@ -176,12 +188,15 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		}
 		return time.Time{}, !blocksReady(state.op.verb)
 	}
+
 	if wasBusy {
 		w.wakeFor(k.service)
 		return time.Time{}, false
 	}
+
 	state.syncWithRow(row)
 	w.trackOrphans(k, state, row, snap)
+
 	unleased := w.lacksLease(row, snap.specOf(row))
 	a := planAction(planInput{
 		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level,
@@ -193,9 +208,11 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		w.logAdopted(k, state, row, snap)
 		return a.recheckAt, true
 	}
+
 	if snap.now.Before(state.notBefore) {
 		return state.notBefore, a.verb != verbReap
 	}
+
 	exceedsStartLimit := a.run && w.starts >= maxStarts
 	if w.running >= maxOperations || exceedsStartLimit {
 		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
@@ -204,6 +221,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		w.wake()
 		return time.Time{}, false
 	}
+
 	w.startOperation(ctx, k, state, row, snap, a)
 	return a.recheckAt, !blocksReady(a.verb)
 }

@@ -61,6 +61,7 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 	if w.cfg.Spare == nil || w.spares.busy.Load() {
 		return
 	}
+
 	wanted := map[string]fsm.Container{}
 	for _, row := range snap.rows {
 		if !beforeRunning(row.Observed) { // a row that has not started yet is about to use the spare of its current generation
@@ -70,12 +71,14 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 			wanted[Name(w.cfg.ClusterID(), row)+spareSuffix] = row
 		}
 	}
+
 	if service, name := w.spares.findUnneeded(wanted, existing); name != "" {
 		delete(w.spares.due, name)
 		// Remove it by name, because its ID may belong to a row's container by now.
 		w.runSpareOp(service, name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
 		return
 	}
+
 	for name, row := range wanted {
 		due, known := w.spares.due[name]
 		switch {

@@ -42,28 +42,34 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
 		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
 	}
+
 	v := w.views.View()
 	sv, _ := v.Service(row.Service) // s may be from before a project adopted the service
 	project, _ := v.Project(cmp.Or(sv.Spec.Project, s.Project))
 	setPriority(&out, project)
+
 	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
 		s.Hostname = ""
 		out.Hostname = s.HostnameOf(0)
 	}
+
 	if w.cfg.NamesFor != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)
 	} else if w.cfg.Names != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.Names()
 	}
+
 	if s.HasScope(fsm.ScopeReplica) { // the engine adds the host name, with an address that the container can bind to
 		out.Hosts = slices.DeleteFunc(out.Hosts, func(entry string) bool { return strings.HasPrefix(entry, out.Hostname+":") })
 	}
+
 	// Resolvers use the first match in /etc/hosts, so the user's entries come first.
 	out.Hosts, out.Search = slices.Concat(s.ExtraHosts, out.Hosts), slices.Concat(out.Search, s.DNSSearch)
 	if out.Labels == nil {
 		out.Labels = map[string]string{}
 	}
 	maps.Copy(out.Labels, w.rowLabels(row)) // these identify the container, so they override the user's
+
 	for _, v := range s.Volumes {
 		// Specs are validated before they are proposed. Check again anyway, because a name that
 		// escapes the volume directory would give the container access to the host.
@@ -73,12 +79,14 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Key(replica)), Target: v.Target,
 			ReadOnly: v.ReadOnly, Volume: v.ReadOnly, NoCopy: v.NoCopy})
 	}
+
 	for _, m := range s.Mounts {
 		if !slices.Contains(w.cfg.Allowed, m.Source) {
 			return Spec{}, mountNotAllowedError(m.Source)
 		}
 		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, There: true, ReadOnly: !m.Writable})
 	}
+
 	return out, nil
 }
 

@@ -28,6 +28,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		c, err = w.runContainer(ctx, row, spec)
 		started()
 	}
+
 	if err := waitForSlot(); err != nil { // not the new container's fault
 		return nil, err
 	}
@@ -35,6 +36,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		state.started, state.portTakenReason = true, ""
 		w.log.Info("container started", "service", row.Service, "number", row.Number, "generation", row.Generation, "port", row.Port)
 		observed.Phase, observed.LocalAddr = fsm.Running, c.Addr
+
 		if w.views.View().AtLevel() >= 4 {
 			observed.ImageID, observed.Fingerprint = c.ImageID, c.Fingerprint
 		}
@@ -45,8 +47,10 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 			observed.Phase, observed.LocalAddr = fsm.Stopped, ""
 			observed.Reason, observed.Code = exitReason(w.witness.withKillHint(c)), causeOfExit(c)
 		}
+
 		return observed, nil
 	}
+
 	failure := w.classifyStartError(ctx, row, err)
 	switch {
 	case failure.retry:
@@ -67,6 +71,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		observed.Reason = state.exitReason
 		observed.Code = state.exitReasonCode
 	}
+
 	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
 		"reason", observed.Reason)
 	return observed, nil
@@ -87,22 +92,27 @@ func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 	if spec, err = w.containerSpec(row, revision.Spec, replica); err != nil {
 		return spec, err
 	}
+
 	spec.InfoLabels = infoLabels(w.views.View(), row.Service, revision)
 	if err := w.resolveImage(ctx, &spec, revision); err != nil {
 		return spec, err
 	}
+
 	if w.cfg.PrepareVolumes != nil && len(revision.Spec.Volumes) > 0 {
 		if err := w.cfg.PrepareVolumes(revision.Spec, replica); err != nil {
 			return spec, err
 		}
 	}
+
 	w.setVolumeHistory(&spec, revision.Spec, replica)
 	if err := w.writeFiles(&spec, revision.Spec.Files); err != nil {
 		return spec, err
 	}
+
 	if err = w.copyBundles(ctx, &spec, revision.Spec.Bundles); err == nil && w.cfg.JoinNetwork != nil {
 		err = w.cfg.JoinNetwork(ctx, row.Service, &spec)
 	}
+
 	return spec, err
 }
 
@@ -132,6 +142,7 @@ func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revisio
 func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
+
 	reportCtx, cancelReport := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
@@ -141,12 +152,15 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 				Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
 		}
 	})
+
 	c, err := w.engine.Run(ctx, spec)
 	if err != nil && w.cfg.Classify(err) == NameTaken && w.clearName(ctx, row, spec.Name) {
 		c, err = w.engine.Run(ctx, spec)
 	}
+
 	cancelReport()
 	reporting.Wait()
+
 	return c, err
 }
 
@@ -187,6 +201,7 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	if denied := mountNotAllowedError(""); errors.As(err, &denied) {
 		return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.ReasonCannotRun, row.Node, err)}
 	}
+
 	// Reasons are truncated in the state, which would cut the advice out of the engine's long
 	// message.
 	if explained := interface{ Reason() string }(nil); errors.As(err, &explained) {
@@ -207,9 +222,11 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return startFailure{retry: true}
 	}
+
 	// An engine that fails in the middle of a start may return an unrelated error.
 	if _, lerr := w.listContainers(ctx); lerr != nil {
 		return startFailure{retry: true}
 	}
+
 	return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, w.redactSecrets(row.Service, err.Error()))}
 }

@@ -47,6 +47,7 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 	if k, isTask := taskKeyOf(c); isTask {
 		w.saveTaskOutput(k, soFar) // for TaskLogs, while the engine removes the container
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	var out tailBuffer
@@ -54,6 +55,7 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 		defer close(done)
 		_ = w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true, Follow: true}, &out)
 	}()
+
 	return func() string {
 		defer cancel()
 		defer time.AfterFunc(crashLogTimeout, cancel).Stop()

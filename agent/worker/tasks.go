@@ -94,8 +94,10 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 			keys = append(keys, currentTask(sv))
 		}
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for _, c := range list {
 		switch k, isTask := taskKeyOf(c); {
 		case c.Labels[LabelTask] == "":
@@ -106,10 +108,12 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 			w.ops.Go(func() { w.kill(ctx, c) }) // on failure, the next pass retries
 		}
 	}
+
 	for _, k := range keys {
 		if w.activeTasks[k] {
 			continue
 		}
+
 		w.activeTasks[k] = true
 		w.ops.Go(func() {
 			if k.job != "" {
@@ -123,6 +127,7 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 			w.wake()
 		})
 	}
+
 	return rows
 }
 
@@ -219,6 +224,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			started = true
 			continue
 		}
+
 		if !sleep.For(ctx, taskInterval) {
 			return false, context.Cause(ctx)
 		}
@@ -257,6 +263,7 @@ func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 	if err == nil {
 		command, err = w.revealCommand(revision.Spec, command)
 	}
+
 	var started func()
 	if err == nil {
 		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
@@ -273,6 +280,7 @@ func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 			return startErr.reason, nil
 		}
 	}
+
 	return "", err
 }
 
@@ -357,6 +365,7 @@ func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	if c.ExitCode < 0 {
 		reason = "exited"
 	}
+
 	c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
 	if w.views.View().AtLevel() >= fsm.DeploymentLevel { // below it, fsm.ParseCause takes a job's hint as certain
 		c = w.witness.withKillHint(c)
@@ -364,11 +373,13 @@ func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	if c.Reason != "" {
 		reason += ", " + c.Reason
 	}
+
 	var out bytes.Buffer
 	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
 		if output := strings.Join(strings.Fields(w.redactSecrets(c.Labels[LabelService], out.String())), " "); output != "" {
 			reason += ": " + output
 		}
 	}
+
 	return reason
 }

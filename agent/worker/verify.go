@@ -21,6 +21,7 @@ func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, vol
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	id := strconv.FormatUint(row.Generation, 10)
 	defer w.trackOneOff(id, verifyService)()
+
 	spec, err := w.verificationSpec(ctx, row, revision, volume.Backup.Verify)
 	code := 0
 	if err == nil {
@@ -34,12 +35,14 @@ func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, vol
 	if failure := w.classifyStartError(ctx, row, err); !failure.retry {
 		return 0, errors.New(failure.reason)
 	}
+
 	return 0, errors.New(w.redactSecrets(row.Service, err.Error()))
 }
 
 func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revision fsm.Revision, command []string) (spec Spec, err error) {
 	s := revision.Spec
 	s.Volumes, s.Mounts = nil, nil
+
 	if s.HasSecrets() {
 		if s, err = w.cfg.Reveal(s); err != nil {
 			return spec, err
@@ -48,6 +51,7 @@ func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revisi
 	if spec, err = w.containerSpec(row, s, 0); err != nil {
 		return spec, err
 	}
+
 	row.Service = verifyService
 	spec.Name = Name(w.cfg.ClusterID(), row)
 	setOneOffCommand(&spec, w.taskLabels(fsm.Spec{Name: verifyService, Labels: s.Labels}, ""), s.ExpandSecrets(command))
@@ -55,12 +59,14 @@ func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revisi
 	if spec.Hostname != "" { // some databases do not start unless it resolves
 		spec.Hosts = []string{spec.Hostname + ":127.0.0.1"}
 	}
+
 	if err := w.resolveImage(ctx, &spec, revision); err != nil {
 		return spec, err
 	}
 	if err := w.writeFiles(&spec, s.Files); err != nil {
 		return spec, err
 	}
+
 	err = w.copyBundles(ctx, &spec, s.Bundles)
 	return spec, err
 }

@@ -14,15 +14,18 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 	if err := w.OneOffUses(key); err != nil {
 		return err
 	}
+
 	list, err := w.listContainers(ctx)
 	if err != nil {
 		return err
 	}
+
 	v := w.views.View()
 	for _, c := range list {
 		if !isAlive(c) || c.Labels[LabelService] == verifyService {
 			continue
 		}
+
 		// The mounts of a deleted service's container are unknown.
 		sv, known := v.Service(c.Labels[LabelService])
 		spec := sv.Spec
@@ -33,6 +36,7 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 			return fmt.Errorf("%w: container %s on %s may still write to %s", fsm.ErrVolumeConflict, c.Name, w.cfg.Node, key)
 		}
 	}
+
 	return nil
 }
 

@@ -226,16 +226,19 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 			return false
 		}
 	}
+
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { w.watchAddresses(watchCtx) })
 	defer watching.Wait()
 	defer stopWatching()
+
 	for n := 1; ; n++ {
 		err := w.cfg.CaughtUp(ctx)
 		if err == nil {
 			return true
 		}
+
 		if n == 1 && ctx.Err() == nil {
 			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
 		}
@@ -252,6 +255,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 		if gap := passGap - time.Since(last); gap > 0 {
 			sleep.For(ctx, gap)
 		}
+
 		wait, err := w.pass(ctx)
 		w.engineHealth.update(ctx, w.log, err)
 		if err != nil {
@@ -260,6 +264,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 			sleep.For(ctx, retryDelay(failures))
 			continue
 		}
+
 		failures, last = 0, time.Now()
 		timer := time.NewTimer(wait)
 		select {
@@ -268,6 +273,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 		case <-w.wakeup:
 		case <-timer.C:
 		}
+
 		timer.Stop()
 	}
 }

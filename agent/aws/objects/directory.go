@@ -77,10 +77,12 @@ func (d *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, e
 			if err != nil || path == d.dir || strings.HasSuffix(path, attrsSuffix) {
 				return nil
 			}
+
 			key, err := filepath.Rel(d.dir, path)
 			if err != nil {
 				return err
 			}
+
 			key = filepath.ToSlash(key)
 			if entry.IsDir() {
 				if key += "/"; !strings.HasPrefix(key, prefix) && !strings.HasPrefix(prefix, key) {
@@ -88,9 +90,11 @@ func (d *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, e
 				}
 				return nil
 			}
+
 			if !strings.HasPrefix(key, prefix) {
 				return nil
 			}
+
 			info, err := entry.Info()
 			if errors.Is(err, fs.ErrNotExist) { // deleted in the meantime
 				return nil
@@ -101,6 +105,7 @@ func (d *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, e
 			if !yield(Object{key, info.ModTime()}, nil) {
 				return filepath.SkipAll
 			}
+
 			return nil
 		})
 		if err != nil {

@@ -24,6 +24,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	if r.next >= r.size {
 		return 0, io.EOF
 	}
+
 	if r.next != r.offset {
 		other, err := r.open(r.next)
 		if err != nil {
@@ -32,12 +33,14 @@ func (r *Reader) Read(p []byte) (int, error) {
 		r.r.Close()
 		r.r, r.offset = other, r.next
 	}
+
 	n, err := r.r.Read(p)
 	r.offset += int64(n)
 	r.next = r.offset
 	if err == io.EOF && r.offset < r.size {
 		err = io.ErrUnexpectedEOF
 	}
+
 	return n, err
 }
 

@@ -56,12 +56,14 @@ func OpenS3(ctx context.Context, bucketURL string) (*S3, error) {
 	if err != nil || u.Scheme != "s3" || u.Host == "" {
 		return nil, errors.New("invalid bucket URL: expected s3://BUCKET?region=REGION")
 	}
+
 	q := u.Query()
 	take := func(key string) string { defer q.Del(key); return q.Get(key) }
 	b := &S3{name: u.Host, prefix: escapeKey(take("prefix"))}
 	if key := take("kmskeyid"); key != "" {
 		b.kmsKey = &key
 	}
+
 	if kind := take("ssetype"); kind != "" {
 		for _, known := range b.encryption.Values() {
 			if strings.EqualFold(kind, string(known)) {
@@ -72,6 +74,7 @@ func OpenS3(ctx context.Context, bucketURL string) (*S3, error) {
 			return nil, fmt.Errorf("ssetype=%s: expected one of %v", kind, b.encryption.Values())
 		}
 	}
+
 	var options []func(*s3.Options)
 	for _, x := range []struct {
 		key string
@@ -92,12 +95,15 @@ func OpenS3(ctx context.Context, bucketURL string) (*S3, error) {
 		}
 		options = append(options, func(o *s3.Options) { x.set(o, enabled) })
 	}
+
 	cfg, err := gcaws.V2ConfigFromURLParams(ctx, q)
 	if err != nil {
 		return nil, err
 	}
+
 	// Otherwise every read from a server without checksums logs a line to standard error.
 	quiet := func(o *s3.Options) { o.DisableLogOutputChecksumValidationSkipped = true }
+
 	// Ceph and other servers refuse the trailing checksum that the SDK sends by default.
 	compatible := func(o *s3.Options) {
 		if (q.Has("endpoint") || o.BaseEndpoint != nil) && !q.Has("request_checksum_calculation") {
@@ -201,6 +207,7 @@ func translateError(err error) error {
 		(responseErr.HTTPStatusCode() == http.StatusNotFound || responseErr.HTTPStatusCode() == http.StatusMovedPermanently) {
 		code = "NotFound"
 	}
+
 	switch code {
 	case "NoSuchBucket", "NoSuchKey", "NotFound", "ObjectNotInActiveTierError":
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
@@ -209,5 +216,6 @@ func translateError(err error) error {
 	case "PreconditionFailed":
 		return fmt.Errorf("%w: %w", fs.ErrExist, err)
 	}
+
 	return err
 }

@@ -75,6 +75,7 @@ func Open(cfg Config) *Log {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		cfg.Logger.Error("failed to read the audit log", "reason", err)
 	}
+
 	for _, name := range names { // sorted, and so by time
 		class := name.Name()[:max(0, strings.LastIndex(name.Name(), "-"))]
 		start, timeErr := time.Parse(timeLayout+".jsonl", strings.TrimPrefix(name.Name(), class+"-"))
@@ -84,6 +85,7 @@ func Open(cfg Config) *Log {
 			l.files[class] = []file{}
 		}
 	}
+
 	for _, name := range names {
 		if strings.HasPrefix(name.Name(), "running-") {
 			path := filepath.Join(cfg.Dir, name.Name())
@@ -97,6 +99,7 @@ func Open(cfg Config) *Log {
 			}
 		}
 	}
+
 	return l
 }
 
@@ -137,8 +140,10 @@ func (l *Log) Record(e api.AuditEntry) {
 func (l *Log) write(e api.AuditEntry) string {
 	line, _ := json.Marshal(e) // strings, numbers and a current time always encode
 	runningPath := filepath.Join(l.cfg.Dir, "running-"+filepath.Base(e.ID))
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.closed {
 		return ""
 	}
@@ -147,10 +152,12 @@ func (l *Log) write(e api.AuditEntry) string {
 		appendLine(runningPath, line) // if the disk is still full at its end, that is reported
 		return ""
 	}
+
 	delete(l.running, e.ID)
 	f := l.fileFor(l.classOf(e), e.At)
 	size, err := appendLine(f.path, line)
 	path := f.path
+
 	f.size = max(f.size, size)
 	l.pruneAll()
 	if err != nil {
@@ -163,6 +170,7 @@ func (l *Log) write(e api.AuditEntry) string {
 	if err == nil || !isAction(e) { // otherwise the next start can still record that it began
 		os.Remove(runningPath)
 	}
+
 	return path
 }
 

@@ -34,18 +34,23 @@ type source = merge.Source[api.AuditEntry]
 func (l *Log) Search(ctx context.Context, q api.AuditQuery, emit func(api.AuditEntry) error) error {
 	var requests sync.WaitGroup
 	defer requests.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	sources, err := l.localSources(q)
 	if err != nil {
 		return err
 	}
+
 	for _, node := range l.cfg.View().Nodes {
 		if node.ID == l.cfg.Node || node.Status == fsm.NodeLeft {
 			continue
 		}
+
 		entries := make(chan api.AuditEntry)
 		requests.Go(func() { l.searchPeer(ctx, node, q, entries) })
+
 		sources = append(sources, source{Items: func(yield func(api.AuditEntry) bool) {
 			for e := range entries {
 				if !yield(e) {
@@ -54,6 +59,7 @@ func (l *Log) Search(ctx context.Context, q api.AuditQuery, emit func(api.AuditE
 			}
 		}})
 	}
+
 	return emitMerged(ctx, sources, q.Tail, emit)
 }
 
@@ -68,14 +74,18 @@ func (l *Log) searchPeer(ctx context.Context, node fsm.Node, q api.AuditQuery, e
 			return ctx.Err()
 		}
 	}
+
 	limit := silenceLimit
 	if node.Status == fsm.NodeDead {
 		limit = deadSilenceLimit
 	}
+
 	request, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	silence := time.AfterFunc(limit, cancel)
 	defer silence.Stop()
+
 	c, err := l.cfg.Client(node.ID)
 	if err == nil {
 		err = c.NodeAudit(request, q, func(e api.AuditEntry) error {
@@ -87,6 +97,7 @@ func (l *Log) searchPeer(ctx context.Context, node fsm.Node, q api.AuditQuery, e
 			return send(e)
 		})
 	}
+
 	timedOut := err != nil && request.Err() != nil
 	switch {
 	case errors.Is(err, api.ErrNoRoute):
@@ -116,28 +127,34 @@ func (l *Log) localSources(q api.AuditQuery) (sources []source, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	selected := func(entries []api.AuditEntry) iter.Seq[api.AuditEntry] {
 		entries = slices.DeleteFunc(entries, func(e api.AuditEntry) bool { return !matches(e, q, pattern) })
 		slices.SortStableFunc(entries, func(a, b api.AuditEntry) int { return a.At.Compare(b.At) })
 		return slices.Values(entries)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var notices []api.AuditEntry
 	if l.unwritten > 0 {
 		notices = append(notices, notice(l.cfg.Node, api.LogWarning, "entries that could not be written since orchd started: %d; see its log", l.unwritten))
 	}
+
 	for _, class := range slices.Sorted(maps.Keys(l.files)) {
 		showsNotices := l.showsNotices(q, class)
 		if until := l.expiredUntil(class); until.After(q.Since) && showsNotices {
 			notices = append(notices, notice(l.cfg.Node, api.LogExpired, "entries up to %s have expired (%s)", until.UTC().Format(time.RFC3339), class))
 		}
+
 		for _, f := range l.files[class] {
 			tooOld := f.start.Add(fileSpan).Before(q.Since)
 			tooNew := !q.Until.IsZero() && !f.start.Before(q.Until)
 			if f.size == 0 || tooOld || tooNew {
 				continue
 			}
+
 			sources = append(sources, source{Start: f.start, Items: func(yield func(api.AuditEntry) bool) {
 				data, err := os.ReadFile(f.path)
 				if err != nil && !showsNotices {
@@ -152,6 +169,7 @@ func (l *Log) localSources(q api.AuditQuery) (sources []source, err error) {
 			}})
 		}
 	}
+
 	return append(sources, source{Items: slices.Values(notices)}, source{Items: selected(slices.Collect(maps.Values(l.running)))}), nil
 }
 

@@ -55,6 +55,7 @@ func (l *Log) shares() map[string]int64 {
 	for class, part := range classShares {
 		shares[class] = part * sixteenth
 	}
+
 	for kind, part := range scopedShares {
 		sizes, room := map[string]int64{}, part*sixteenth
 		for class, files := range l.files {
@@ -62,6 +63,7 @@ func (l *Log) shares() map[string]int64 {
 				sizes[class] = totalSize(files)
 			}
 		}
+
 		for _, user := range l.cfg.View().Trust.People {
 			if user.Projects != "" {
 				sizes[kind+"@"+user.Name] = room
@@ -70,6 +72,7 @@ func (l *Log) shares() map[string]int64 {
 		if len(sizes) > 0 {
 			shares["actions"] -= room
 		}
+
 		var share int64
 		for i, size := range slices.Sorted(maps.Values(sizes)) {
 			share = room / int64(len(sizes)-i)
@@ -78,10 +81,12 @@ func (l *Log) shares() map[string]int64 {
 				break
 			}
 		}
+
 		for class := range sizes {
 			shares[class] = share
 		}
 	}
+
 	return shares
 }
 

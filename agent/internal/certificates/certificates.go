@@ -46,12 +46,14 @@ func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 	if next := v.Certificates; len(next) == len(c.rows) && (len(next) == 0 || &next[0] == &c.rows[0]) {
 		return c.served
 	}
+
 	decrypted := map[string]proxy.Certificate{}
 	material := &proxy.TLSMaterial{Answers: map[string]string{}}
 	add := func(x fsm.Certificate) {
 		if x.Pair.Key == "" {
 			return
 		}
+
 		served, ok := c.decrypted[x.Pair.Key]
 		if !ok {
 			pair, err := c.decryptPair(x)
@@ -61,10 +63,12 @@ func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 			}
 			served = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
 		}
+
 		served.Priority = x.Priority
 		decrypted[x.Pair.Key] = served
 		material.Certificates = append(material.Certificates, served)
 	}
+
 	for _, x := range v.Certificates {
 		if x.Token != "" {
 			material.Answers[x.Token] = x.Answer
@@ -72,12 +76,14 @@ func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 		add(x)
 		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
 	}
+
 	c.rows = v.Certificates
 	c.decrypted = decrypted
 	c.served = material
 	if len(v.Certificates) == 0 {
 		c.served = nil
 	}
+
 	return c.served
 }
 
@@ -143,6 +149,7 @@ func (c *Service) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	if err != nil {
 		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
+
 	var names []string
 	for _, name := range pair.Chain[0].DNSNames {
 		if name = fsm.NormalHost(name); fsm.ValidHost(name) {
@@ -150,11 +157,13 @@ func (c *Service) Pair(files [][]byte) (fsm.PutCertificate, error) {
 		}
 	}
 	slices.Sort(names)
+
 	names = slices.Compact(names)
 	if len(names) == 0 {
 		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name",
 			api.ErrBadRequest, pair.Chain[0].DNSNames)
 	}
+
 	p, err := c.encryptPair(names, pair.Chain, pair.Key)
 	return fsm.PutCertificate{Names: names, Pair: p}, err
 }
@@ -170,6 +179,7 @@ func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetAC
 	bad := func(err error) (fsm.SetACME, string, error) {
 		return set, "", fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
+
 	set.ACME = fsm.ACME{Mail: a.Mail}
 	if set.ACME.Directory, err = acme.DirectoryURL(a.Server); err != nil {
 		return bad(err)
@@ -177,15 +187,18 @@ func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetAC
 	if _, err := mail.ParseAddress(a.Mail); a.Mail != "" && err != nil {
 		return bad(fmt.Errorf("--mail %q: expected an address like name@example.com", a.Mail))
 	}
+
 	if len(a.Roots) > 0 {
 		if set.ACME.Roots, err = pki.ReadRoots(a.Roots); err != nil {
 			return bad(fmt.Errorf("--ca: %w", err))
 		}
 	}
+
 	binding, err := acme.ParseBinding(a.EABKeyID, a.EABHMACKey)
 	if err != nil {
 		return bad(err)
 	}
+
 	k, err := acme.NewKey()
 	if old := c.State().ACME; old.Directory == set.ACME.Directory {
 		set.ACME.Key = old.Key
@@ -196,8 +209,10 @@ func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetAC
 	if err != nil {
 		return set, "", err
 	}
+
 	s := c.acmeServer(set.ACME, k)
 	s.Binding = binding // used once, and never stored
+
 	if !a.Agree {
 		terms, err = s.Terms(ctx)
 	} else {
@@ -206,6 +221,7 @@ func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetAC
 	if err != nil {
 		return bad(fmt.Errorf("%s: %w", set.ACME.Directory, err))
 	}
+
 	return set, terms, nil
 }
 
@@ -238,6 +254,7 @@ func (c *Service) Issue(ctx context.Context, a fsm.ACME, name string, present co
 	if err != nil {
 		return p, 0, err
 	}
+
 	issued, err := c.obtain(ctx, c.acmeServer(a, k), name, present)
 	if l := (*acme.RateLimitError)(nil); errors.As(err, &l) {
 		wait = l.Wait
@@ -245,6 +262,7 @@ func (c *Service) Issue(ctx context.Context, a fsm.ACME, name string, present co
 	if err != nil {
 		return p, wait, err
 	}
+
 	var chain []*x509.Certificate
 	for _, der := range issued.Chain {
 		link, err := x509.ParseCertificate(der)
@@ -253,6 +271,7 @@ func (c *Service) Issue(ctx context.Context, a fsm.ACME, name string, present co
 		}
 		chain = append(chain, link)
 	}
+
 	p, err = c.encryptPair([]string{name}, chain, issued.Key)
 	return p, 0, err
 }

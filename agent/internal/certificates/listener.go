@@ -36,12 +36,15 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 	if h.Addr == "" {
 		return nil
 	}
+
 	changed, unsubscribe := h.Views.Subscribe()
 	defer unsubscribe()
+
 	inherited, err := h.Sockets.Listen(h.Addr) // a port that systemd has opened is served at once, so that clients do not hang
 	if inherited != nil && err == nil {
 		inherited.Close()
 	}
+
 	var l net.Listener
 	// 'api public off' may have been committed while orchd restarted and systemd kept the port.
 	for wasPublic := h.Views.Saved != nil && h.Views.Saved.PublicAPI.Enabled; ; {
@@ -56,10 +59,12 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 				l, retry = nil, time.After(listenRetryInterval)
 				break
 			}
+
 			inherited = nil
 			if err := h.addToProxy(ctx, l); err != nil {
 				return err
 			}
+
 			wasPublic = wasPublic || v.PublicAPI.Enabled
 			if ctx.Err() == nil {
 				continue
@@ -72,11 +77,13 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 			h.Views.Store.Poke()
 			h.Logger.Info("closed the TLS port")
 		}
+
 		wasPublic = v.PublicAPI.Enabled
 		wake := changed
 		if retry != nil {
 			wake = nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

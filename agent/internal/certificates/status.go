@@ -31,6 +31,7 @@ func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 			} else if c.Own {
 				what = "no replacement for your own certificate for " + name
 			}
+
 			needs := name + " must resolve to these nodes, and port 80 must be publicly reachable"
 			if usesDNS(v, name) {
 				needs = "the token from 'orchctl dns login' must be able to edit its zone"
@@ -39,6 +40,7 @@ func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 				Meaning: fmt.Sprintf("the order is retried at %s; %s. To retry now, run 'orchctl cert order %s'",
 					time.UnixMilli(v.ACME.NextOrder(c)).Format(time.DateTime), needs, c.Names[0])})
 		}
+
 		if c.Own && now.UnixMilli() > c.Pair.ExpiringAt() && !hasReplacement(v, c, now.UnixMilli()) {
 			out = append(out, api.Impairment{What: "https", Subject: name + "/own",
 				Reason:  fmt.Sprintf("your own certificate for %s expires at %s", name, time.UnixMilli(c.Pair.Until).Format(time.DateTime)),
@@ -46,6 +48,7 @@ func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 				Meaning: "upload a new one with 'orchctl cert put', or remove it with 'orchctl cert rm' so that the ACME server, if one is configured, issues one"})
 		}
 	}
+
 	return out
 }
 

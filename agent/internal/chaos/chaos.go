@@ -55,24 +55,30 @@ func (i *Injector) Chaos(ctx context.Context, req api.ChaosRequest, by string) (
 	if req.Local {
 		return t, i.injectLocally(ctx, req)
 	}
+
 	t, err = i.chooseTarget(ctx, req)
 	if err != nil {
 		return t, err
 	}
+
 	if !req.Try {
 		i.Logger.Warn("injecting a fault", "fault", string(req.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
 	}
+
 	if t.From != "" && !req.Try {
 		if err := i.transferLeadership(ctx, t.Node); err != nil {
 			return t, err
 		}
 	}
+
 	req.Local = true
 	req.Service = t.Service
 	req.Number = t.Number
+
 	if t.Node == i.Self {
 		return t, i.injectLocally(ctx, req)
 	}
+
 	c, err := i.Peers.Client(t.Node)
 	if err == nil {
 		_, err = c.Chaos(ctx, req)
@@ -80,6 +86,7 @@ func (i *Injector) Chaos(ctx context.Context, req api.ChaosRequest, by string) (
 	if req.Fault == api.LeaderKilled && !req.Try && errors.Is(api.ClassifyForwardError(err), api.ErrUnknown) {
 		return t, nil // the leader died before it sent its response
 	}
+
 	return t, err
 }
 
@@ -88,16 +95,19 @@ func (i *Injector) chooseTarget(ctx context.Context, req api.ChaosRequest) (t ap
 	if err := i.Peers.WaitCaughtUp(ctx); err != nil {
 		return t, err
 	}
+
 	v := i.Views.Committed()
 	reports := i.Peers.Reports(ctx, v)
 	voters, unhealthy, err := i.Quorum.UnhealthyVoters(v, reports)
 	if err != nil {
 		return t, err
 	}
+
 	safety := safetyCheck{v, cluster.CountVotes(voters, unhealthy), api.UpgradeOf(v, reports)}
 	if err := safety.checkStable(); err != nil {
 		return t, err
 	}
+
 	t.Fault = req.Fault
 	if req.Fault == api.LeaderKilled {
 		if err := safety.checkLeaderLoss(); err != nil {
@@ -109,10 +119,12 @@ func (i *Injector) chooseTarget(ctx context.Context, req api.ChaosRequest) (t ap
 		t.Host, t.Path = publicRoute(v, "")
 		return t, nil
 	}
+
 	row, err := safety.chooseContainer(req)
 	if err != nil {
 		return t, err
 	}
+
 	t.Node = row.Node
 	t.Service = row.Service
 	t.Number = row.Number
@@ -168,6 +180,7 @@ func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) erro
 	if req.Fault == api.LeaderKilled {
 		return i.killSelf(ctx, req.Try)
 	}
+
 	row, ok := i.Views.Committed().Container(req.Service, req.Number)
 	if !ok || row.Node != i.Self {
 		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, req.Service, req.Number, i.Self)
@@ -175,6 +188,7 @@ func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) erro
 	if req.Try {
 		return nil
 	}
+
 	name := worker.Name(i.Identity.ClusterID(), row)
 	if req.Fault == api.ContainerCrashed {
 		return i.Engine.Crash(ctx, name)
@@ -182,12 +196,15 @@ func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) erro
 	if err := i.Engine.Pause(ctx, name); err != nil {
 		return err
 	}
+
 	sleep.For(ctx, time.Duration(req.PauseMS)*time.Millisecond)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
+
 	if err := i.Engine.Resume(ctx, name); err != nil && !errors.Is(err, engine.ErrNotFound) { // it may have been replaced
 		return err
 	}
+
 	return nil
 }
 
@@ -205,12 +222,14 @@ func (i *Injector) killSelf(ctx context.Context, try bool) error {
 		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')",
 			api.ErrUnsafeFault, i.Self)
 	}
+
 	if try {
 		return nil
 	}
 	if err := restart(); err != nil {
 		return err
 	}
+
 	i.Logger.Warn("killing this process as requested")
 	time.AfterFunc(selfKillDelay, func() { syscall.Kill(os.Getpid(), syscall.SIGKILL) })
 	return nil

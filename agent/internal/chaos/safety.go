@@ -30,14 +30,17 @@ func (c safetyCheck) checkStable() error {
 				api.ErrUnsafeFault, n.ID, n.Status, n.ID)
 		}
 	}
+
 	if !c.upgrade.Finished() {
 		return fmt.Errorf("%w: an upgrade is in progress: 'orchctl upgrade' shows what remains", api.ErrUnsafeFault)
 	}
+
 	for _, sv := range c.state.Services {
 		if newest := sv.Newest(); sv.Removing || newest.Outcome == fsm.Rolling {
 			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done",
 				api.ErrUnsafeFault, newest.Number, sv.Name)
 		}
+
 		rows := slices.DeleteFunc(c.state.Rows(sv.Name), func(row fsm.Container) bool {
 			return row.StandIn && row.Desired != fsm.Running // it stops after its update has finished
 		})
@@ -46,6 +49,7 @@ func (c safetyCheck) checkStable() error {
 				api.ErrUnsafeFault, sv.Name, healthy, wanted, sv.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -79,24 +83,29 @@ func (c safetyCheck) chooseContainer(req api.ChaosRequest) (fsm.Container, error
 		if req.Service != "" && sv.Name != req.Service {
 			continue
 		}
+
 		if err := c.checkContainerLoss(sv); err != nil {
 			if firstRefusal == nil {
 				firstRefusal = err
 			}
 			continue
 		}
+
 		for _, row := range c.state.Rotation(sv.Name) {
 			if req.Number == 0 || row.Number == req.Number {
 				return row, nil
 			}
 		}
+
 		return fsm.Container{}, fmt.Errorf("%w: %s/%d", fsm.ErrNoSuchRow, sv.Name, req.Number)
 	}
+
 	switch {
 	case firstRefusal != nil:
 		return fsm.Container{}, firstRefusal
 	case req.Service != "":
 		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, req.Service)
 	}
+
 	return fsm.Container{}, fmt.Errorf("%w: no service is running: deploy one with 'orchctl apply -f FILE'", api.ErrUnsafeFault)
 }

@@ -60,13 +60,16 @@ func (s *Service) Present(ctx context.Context, name, value string) (cleanUp func
 	if !ok {
 		return func() {}, fmt.Errorf("no DNS login covers %s", name)
 	}
+
 	c, err := s.clientFor(login)
 	if err != nil {
 		return func() {}, err
 	}
+
 	s.txtMu.Lock()
 	s.activeTXT[value] = true
 	s.txtMu.Unlock()
+
 	name = "_acme-challenge." + strings.TrimPrefix(name, "*.")
 	id, err := s.createTXT(ctx, c, z, name, value)
 	if err == nil {
@@ -75,6 +78,7 @@ func (s *Service) Present(ctx context.Context, name, value string) (cleanUp func
 	if err != nil {
 		err = fmt.Errorf("TXT record %s: %w", name, err)
 	}
+
 	return func() {
 		s.txtMu.Lock()
 		delete(s.activeTXT, value)

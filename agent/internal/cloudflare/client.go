@@ -76,25 +76,31 @@ func (c *client) call(ctx context.Context, method, path string, body, result any
 	if until := time.UnixMilli(c.pausedUntil.Load()); time.Now().Before(until) {
 		return 0, fmt.Errorf("the rate limit of Cloudflare's API is exceeded until %s UTC", until.UTC().Format(time.TimeOnly))
 	}
+
 	var data []byte
 	if body != nil {
 		if data, err = json.Marshal(body); err != nil {
 			return 0, err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(data))
 	if err != nil {
 		return 0, err
 	}
+
 	req.Header.Set("Authorization", "Bearer "+c.token)
 	req.Header.Set("Content-Type", "application/json")
+
 	resp, err := c.transport.RoundTrip(req)
 	if err != nil {
 		return 0, fmt.Errorf("cannot reach %s: %w", req.URL.Host, err)
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode == http.StatusTooManyRequests {
 		pause := rateLimitPause
 		if seconds, err := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 12); err == nil { // up to 68 minutes
@@ -102,6 +108,7 @@ func (c *client) call(ctx context.Context, method, path string, body, result any
 		}
 		c.pausedUntil.Store(time.Now().Add(pause).UnixMilli())
 	}
+
 	return c.decodeResponse(resp.StatusCode, resp.Body, result)
 }
 
@@ -115,6 +122,7 @@ func (c *client) decodeResponse(status int, body io.Reader, result any) (pages i
 		} `json:"result_info"`
 	}
 	envelope.Success = true // the documented response to DELETE has only a result
+
 	err = json.NewDecoder(io.LimitReader(body, maxResponseSize)).Decode(&envelope)
 	switch {
 	case status == http.StatusOK && err != nil:
@@ -126,6 +134,7 @@ func (c *client) decodeResponse(status int, body io.Reader, result any) (pages i
 	case result != nil:
 		err = json.Unmarshal(envelope.Result, result)
 	}
+
 	return envelope.Info.Pages, err
 }
 

@@ -119,16 +119,19 @@ func (t *failoverTarget) Point(ctx context.Context, serving []string) (changed b
 		t.updater.Refresh()
 		return changed, nil
 	}
+
 	problem := ""
 	if err != nil {
 		problem = err.Error()
 	}
+
 	if d := t.cfg.State().DNS; d.Login.Token == v.DNS.Login.Token && d.Problem != problem {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout) // the problem may be that ctx has expired
 		defer cancel()
 		_, reportErr := t.cfg.Propose(ctx, fsm.ReportDNS{Seen: d.Index, Records: d.Records, Problem: problem})
 		err = cmp.Or(err, reportErr)
 	}
+
 	return changed, err
 }
 
@@ -140,6 +143,7 @@ func (s *Service) syncZones(ctx context.Context, owners map[string]string, servi
 	if err != nil {
 		return false, err
 	}
+
 	zones := v.DNS.Login.Zones
 	plans := make([]zonePlan, len(zones))
 	readErr := forEachZone(zones, func(i int, z fsm.DNSZone) error {
@@ -151,16 +155,19 @@ func (s *Service) syncZones(ctx context.Context, owners map[string]string, servi
 		plans[i] = planZone(v, z.Name, live, owners, serving)
 		return s.removeStaleTXT(ctx, c, z, live)
 	})
+
 	report := fsm.ReportDNS{Seen: v.DNS.Index, Problem: v.DNS.Problem}
 	if readErr != nil {
 		report.Problem = readErr.Error()
 	}
+
 	for _, p := range plans {
 		report.Records = append(report.Records, p.records...)
 	}
 	if err := checkSize(report.Records); err != nil {
 		return false, err
 	}
+
 	if !v.DNS.Checked || !slices.Equal(report.Records, v.DNS.Records) {
 		_, err = s.cfg.Propose(ctx, report)
 	} else {
@@ -169,6 +176,7 @@ func (s *Service) syncZones(ctx context.Context, owners map[string]string, servi
 	if err != nil {
 		return false, err
 	}
+
 	var wrote atomic.Bool
 	err = forEachZone(zones, func(i int, z fsm.DNSZone) error {
 		p := plans[i]
@@ -178,6 +186,7 @@ func (s *Service) syncZones(ctx context.Context, owners map[string]string, servi
 		}
 		return err
 	})
+
 	return wrote.Load(), cmp.Or(readErr, err)
 }
 

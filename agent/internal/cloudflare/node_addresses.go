@@ -34,6 +34,7 @@ func (s *Service) Addresses() ([]string, error) {
 func (s *Service) findOwners(ctx context.Context, v *fsm.State) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	reported, responded := map[string]string{}, map[string]bool{}
@@ -42,6 +43,7 @@ func (s *Service) findOwners(ctx context.Context, v *fsm.State) map[string]strin
 			addrs, err := s.cfg.PeerAddresses(ctx, n.ID)
 			mu.Lock()
 			defer mu.Unlock()
+
 			responded[n.ID] = err == nil
 			for _, addr := range append(addrs, n.Addr) {
 				if addr = normalAddr(addr); reported[addr] == "" {
@@ -53,6 +55,7 @@ func (s *Service) findOwners(ctx context.Context, v *fsm.State) map[string]strin
 		})
 	}
 	wg.Wait()
+
 	owners := map[string]string{}
 	for _, r := range v.DNS.Records {
 		if !responded[r.Node] {
@@ -60,11 +63,13 @@ func (s *Service) findOwners(ctx context.Context, v *fsm.State) map[string]strin
 		}
 	}
 	maps.Copy(owners, reported)
+
 	for addr, node := range v.DNS.Owners {
 		if isMember(v, node) {
 			owners[addr] = node
 		}
 	}
+
 	return owners
 }
 

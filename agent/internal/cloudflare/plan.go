@@ -45,6 +45,7 @@ func planZone(v *fsm.State, zone string, live []record, owners map[string]string
 	for _, r := range v.DNS.Records {
 		deleting[[2]string{r.Name, r.Addr}] = r.Status == fsm.DNSWithdrawing
 	}
+
 	add := func(r fsm.DNSRecord, id string) {
 		key, owner := r.Name+" "+recordType(r.Addr), owners[r.Addr]
 		if owner != "" && owner != sharedOwner {
@@ -55,6 +56,7 @@ func planZone(v *fsm.State, zone string, live []record, owners map[string]string
 			sets[key] = append(sets[key], nodeRecord{r, id, wanted, deleting[[2]string{r.Name, r.Addr}]})
 		}
 	}
+
 	exists := map[[2]string]bool{}
 	for _, r := range live {
 		if r.Type != "A" && r.Type != "AAAA" {
@@ -67,15 +69,18 @@ func planZone(v *fsm.State, zone string, live []record, owners map[string]string
 			add(fsm.DNSRecord{Zone: zone, Name: r.Name, Addr: addr, TTL: r.TTL, Proxied: r.Proxied, Attributes: string(other)}, r.ID)
 		}
 	}
+
 	for _, r := range v.DNS.Records {
 		deleted := r.Zone == zone && r.Withdrawn() && !exists[[2]string{r.Name, r.Addr}]
 		if deleted && (isMember(v, r.Node) || isMember(v, owners[r.Addr])) {
 			add(r, "")
 		}
 	}
+
 	for _, set := range sets {
 		p.addSet(set)
 	}
+
 	slices.SortFunc(p.records, func(a, b fsm.DNSRecord) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Addr, b.Addr)) })
 	return p
 }
@@ -90,6 +95,7 @@ func (p *zonePlan) addSet(set []nodeRecord) {
 	if !slices.ContainsFunc(set, func(r nodeRecord) bool { return r.Node != set[0].Node || r.id == "" }) {
 		return // the name of one node
 	}
+
 	for _, r := range set {
 		replaceable := slices.ContainsFunc(set, func(o nodeRecord) bool { return o.canReplace(r) })
 		switch {
@@ -107,6 +113,7 @@ func (p *zonePlan) addSet(set []nodeRecord) {
 		default:
 			r.Status = fsm.DNSKept
 		}
+
 		p.records = append(p.records, r.DNSRecord)
 	}
 }

@@ -102,13 +102,16 @@ func (s *Service) Login(ctx context.Context, r api.DNSLoginRequest) (l fsm.DNSLo
 	case !tokenRE.MatchString(r.Token):
 		return l, errors.New("the token is empty or malformed: expected the whole API token, without a name, quotes or spaces")
 	}
+
 	if l.Token, err = pki.SealText(s.cfg.ClusterKey(), TokenPurpose(l), r.Token); err != nil {
 		return l, err
 	}
+
 	c := &client{url: l.URL, token: r.Token, transport: s.transport}
 	if l.Zones, err = selectZones(ctx, c, r.Zones); err != nil {
 		return l, err
 	}
+
 	// A token cannot read its own permissions, so only a write shows that it may write.
 	return l, forEachZone(l.Zones, func(_ int, z fsm.DNSZone) error {
 		id, err := s.createTXT(ctx, c, z, "_orch-check."+z.Name, rand.Text())

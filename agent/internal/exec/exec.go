@@ -42,6 +42,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	if err := req.Check(); err != nil {
 		return 0, err
 	}
+
 	if e.Previews != nil {
 		end, err := e.Previews.Wake(ctx, req.Service)
 		if err != nil {
@@ -49,9 +50,11 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 		}
 		defer end()
 	}
+
 	v := e.Views.Committed()
 	sv, _ := v.Service(req.Service)
 	row, err := execTarget(v, req)
+
 	// A failed or one-time service may have no container, although it is not stopped.
 	hasNoRows := sv.Name != "" && len(v.Rows(sv.Name)) == 0
 	idle := sv.Stopped || (req.Revision != 0 && hasNoRows)
@@ -64,6 +67,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	if err != nil {
 		return 0, err
 	}
+
 	if row.Node != e.Self {
 		if req.Local {
 			return 0, fmt.Errorf("%w: %s/%d has just moved from %s to %s", fsm.ErrStale, row.Service, row.Number, e.Self, row.Node)
@@ -75,9 +79,11 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 		req.Number, req.Local = row.Number, true
 		return forward(ctx, c, req, streams)
 	}
+
 	resized := make(chan engine.Size)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() {
 		for {
 			select {
@@ -91,10 +97,12 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 			}
 		}
 	}()
+
 	session := engine.Session{
 		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out,
 		Err: streams.Err, User: req.User,
 	}
+
 	if !req.Own {
 		name := worker.Name(e.Identity.ClusterID(), row)
 		if err := e.Worker.AwaitThaw(ctx, name); err != nil {
@@ -102,21 +110,27 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 		}
 		return e.Engine.Attach(ctx, name, session)
 	}
+
 	e.OneOffs.count(sv.SpecOf(row))
 	defer e.OneOffs.count(sv.SpecOf(row))
+
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	go func() { // its later writes would be neither saved nor restored
 		_ = e.Views.WaitFor(running, func(v *fsm.State) bool { return v.CheckNoDataRollback(sv.Spec.Project) != nil })
 		stop(errRolledBack)
 	}()
+
 	code, err := e.Worker.RunOneOff(running, row, req.Command, func(spec worker.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(running, spec)
 	})
+
 	if context.Cause(running) == errRolledBack {
 		err = errRolledBack
 	}
+
 	return code, err
 }
 
@@ -182,10 +196,12 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 			owners = append(owners, record.Node)
 		}
 	}
+
 	candidates := append(slices.Concat(owners, withData), self)
 	for _, n := range v.Nodes {
 		candidates = append(candidates, n.ID)
 	}
+
 	for _, id := range candidates {
 		n, member := v.Node(id)
 		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
@@ -195,5 +211,6 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 			return row, nil
 		}
 	}
+
 	return row, fmt.Errorf("%w: no node that is up has the volumes and labels of %s: see 'orchctl volume ls'", fsm.ErrNodeDown, sv.Name)
 }

@@ -65,10 +65,12 @@ func (a *arrivals) receive(ctx context.Context, names []string, transfer func() 
 	if err := a.discardInterrupted(ctx); err != nil {
 		return err
 	}
+
 	record, err := a.begin(names)
 	if err != nil {
 		return fmt.Errorf("record the arrival of an image: %w", err)
 	}
+
 	transferErr := transfer()
 	err = a.sync() // also after a failure, which may leave layers
 	if err == nil {
@@ -80,6 +82,7 @@ func (a *arrivals) receive(ctx context.Context, names []string, transfer func() 
 		record.boot = "" // its writes may be lost, as in a power cut
 		a.interrupted = append(a.interrupted, record)
 	}
+
 	return errors.Join(transferErr, err)
 }
 
@@ -153,10 +156,12 @@ func (a *arrivals) load() error {
 	if a.loaded {
 		return nil
 	}
+
 	entries, err := os.ReadDir(a.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	var records []arrival
 	for _, entry := range entries {
 		path := filepath.Join(a.dir, entry.Name())
@@ -164,12 +169,14 @@ func (a *arrivals) load() error {
 			_ = os.Remove(path)
 			continue
 		}
+
 		record, err := readArrival(path)
 		if err != nil {
 			return err
 		}
 		records = append(records, record)
 	}
+
 	a.interrupted, a.loaded = records, true
 	return nil
 }
@@ -182,18 +189,21 @@ func (a *arrivals) cleanUp(ctx context.Context) error {
 	if err := a.docker.Ping(ctx); err != nil {
 		return err
 	}
+
 	if err := a.discardLost(ctx); err != nil {
 		if a.failingSince.IsZero() && ctx.Err() == nil {
 			a.failingSince = time.Now()
 		}
 		return fmt.Errorf("clean up after an interrupted image transfer (%s): %w", damagedImageAdvice, err)
 	}
+
 	if err := a.sync(); err != nil {
 		return err
 	}
 	if err := a.end(a.interrupted...); err != nil {
 		return err
 	}
+
 	a.interrupted = nil
 	a.failingSince = time.Time{}
 	return nil
@@ -212,11 +222,13 @@ func (a *arrivals) discardLost(ctx context.Context) error {
 	if len(starts) == 0 {
 		return nil
 	}
+
 	for _, name := range names {
 		if err := a.docker.DiscardImage(ctx, name); err != nil {
 			return err
 		}
 	}
+
 	err := a.docker.DiscardUnusedLayers(ctx, slices.MinFunc(starts, time.Time.Compare))
 	keepsFailing := !a.failingSince.IsZero() && time.Since(a.failingSince) >= discardPatience
 	switch {
@@ -228,5 +240,6 @@ func (a *arrivals) discardLost(ctx context.Context) error {
 	default:
 		return err
 	}
+
 	return nil
 }

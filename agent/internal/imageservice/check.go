@@ -45,21 +45,26 @@ func (s *Service) RefreshImages(ctx context.Context, c api.ImageCheck) (confirme
 	if c.Registry {
 		timeout += resolveTimeout
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var checks sync.WaitGroup
 	for _, n := range s.state().Nodes {
 		if n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {
 			continue
 		}
+
 		checks.Go(func() {
 			has, err := s.checkOn(ctx, n.ID, c)
 			if err != nil {
 				s.log.Debug("a node did not check its images", "peer", n.ID, "reason", err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			for i, key := range c.Keys {
 				if i < len(has) && has[i] {
 					confirmed = append(confirmed, key)
@@ -68,6 +73,7 @@ func (s *Service) RefreshImages(ctx context.Context, c api.ImageCheck) (confirme
 		})
 	}
 	checks.Wait()
+
 	return confirmed
 }
 

@@ -14,12 +14,14 @@ func (s *Service) Locate(ctx context.Context, key string) (about images.LocalIma
 	if about, err = s.Store.About(ctx, key); err == nil {
 		return about, func(w io.Writer) error { return s.Store.Send(ctx, key, 0, w) }, nil
 	}
+
 	v := s.state()
 	image, _ := v.Image(key)
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeDead || !image.On(n.ID).Has {
 			continue
 		}
+
 		if about, err := s.About(ctx, n.ID, key); err == nil {
 			return about, func(w io.Writer) error {
 				archive, err := s.Fetch(ctx, n.ID, key, 0)
@@ -32,5 +34,6 @@ func (s *Service) Locate(ctx context.Context, key string) (about images.LocalIma
 			}, nil
 		}
 	}
+
 	return about, nil, err
 }

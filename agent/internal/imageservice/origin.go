@@ -56,9 +56,11 @@ func fromRegistrySince(v *fsm.State, spec fsm.Spec) time.Time {
 func (s *Service) digestIfPulled(ctx context.Context, image string, name registry.Name, id string) (digest, note string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+
 	if name.Repository == actsRepository || s.docker.NeverPulled(ctx, id) {
 		return "", ""
 	}
+
 	auth, err := s.credentials.AuthHeader(ctx, name)
 	if err == nil {
 		digest, err = s.docker.Resolve(ctx, image, auth)
@@ -79,6 +81,7 @@ func (s *Service) digestIfPulled(ctx context.Context, image string, name registr
 	case err != nil:
 		return "", fmt.Sprintf("%s is used as a locally built image, because the registry could not be checked: %v", image, err)
 	}
+
 	return digest, ""
 }
 

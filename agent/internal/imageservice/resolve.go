@@ -33,6 +33,7 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	if s.docker == nil {
 		return resolved, nil
 	}
+
 	v := s.state()
 	name, err := registry.Parse(spec.Image)
 	if err != nil && v.AtLevel() >= 5 {
@@ -41,19 +42,23 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	if key, byKey := strings.CutPrefix(spec.Image, fsm.ImageKeyPrefix); byKey && v.AtLevel() >= fsm.ProjectLevel {
 		return imageByKey(v, key)
 	}
+
 	local, engineUp, err := s.inspectLocal(ctx, spec.Image)
 	if v.IsForeignImage(spec, local.Fingerprint) {
 		local = engine.Image{}
 	}
+
 	_, pushed := v.PushedImage(spec.Image)
 	if _, own := v.ProjectImage(spec.Project, spec.Image); own {
 		pushed = true
 	}
+
 	knownWithoutEngine := cmp.Or(name.Digest, digest) != "" || (pushed && spec.Pull != fsm.PullAlways)
 	needsEngine := v.AtLevel() < 5 || !knownWithoutEngine
 	if err != nil && needsEngine {
 		return s.lookupFailed(v, spec, engineUp, err)
 	}
+
 	err = nil
 	resolved.ID, resolved.Fingerprint = local.ID, local.Fingerprint
 	switch {
@@ -63,10 +68,12 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	case v.AtLevel() < 5:
 		return resolved, nil
 	}
+
 	if digest != "" && !digestRE.MatchString(digest) {
 		return resolved, fmt.Errorf("%w: digest=%.80q: expected the digest from the plan, or none", api.ErrBadRequest, digest)
 	}
 	digest = cmp.Or(name.Digest, digest)
+
 	containerd := s.docker.UsesContainerdStore()
 	if digest == "" {
 		if containerd && local.ID != "" {
@@ -78,12 +85,14 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 				local.Digest = local.ID
 			}
 		}
+
 		own, note, ok := s.clusterImage(v, spec, local)
 		var builtAt int64
 		if sv, _ := v.Service(spec.Name); ok && !pushed && len(sv.RolledBackImages) > 0 {
 			tagged, _ := s.docker.LastTagged(ctx, spec.Image) // only another node may have the name
 			builtAt = max(0, tagged.UnixMilli())
 		}
+
 		mayHaveBeenPulled := containerd && !pushed && own.ID != ""
 		mayQueryRegistry := s.useRegistries && spec.Pull != fsm.PullNever
 		switch {
@@ -97,18 +106,22 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 			}
 		}
 	}
+
 	if digest != "" && digest != local.Digest && digest != local.ID {
 		resolved.ID, resolved.Fingerprint = sameImageByID(v, spec, digest)
 	}
+
 	resolved.Digest = digest
 	if digest != "" && engineUp && v.IsIsolated(spec.Project) {
 		err = s.identifyBuild(ctx, v, &resolved.Image)
 	}
+
 	resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil
 	if resolved.Missing {
 		resolved.PushAdvice = fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
 			s.node, spec.Image, fsm.CommandArgument(spec.Image, "IMAGE"))
 	}
+
 	return resolved, err
 }
 
@@ -147,20 +160,24 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 	if s.docker == nil || image.Image == (fsm.Image{}) {
 		return nil, nil
 	}
+
 	if image.ID != "" {
 		if paths, err := s.docker.ImageVolumes(ctx, image.ID); !errors.Is(err, engine.ErrNoImage) {
 			return paths, err
 		}
 	}
+
 	switch kept, err := s.Store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); {
 	case err == nil:
 		return s.docker.ImageVolumes(ctx, kept.ID)
 	case !errors.Is(err, images.ErrImageNotFound) && image.Digest == "":
 		return nil, err
 	}
+
 	if image.Digest == "" || !s.useRegistries || image.Note != "" { // a note means that the registry did not respond
 		return nil, nil
 	}
+
 	return s.credentials.ImageVolumes(ctx, s.Pinned(name, image.Digest))
 }
 
@@ -171,6 +188,7 @@ func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) 
 	if own, ok := v.ProjectImage(spec.Project, name); ok {
 		return fsm.Image{Fingerprint: own.Key}, "", true
 	}
+
 	if pushed, ok := v.PushedImage(name); ok {
 		if builtLocally && local.Fingerprint != pushed.Key {
 			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that",
@@ -181,14 +199,17 @@ func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) 
 		}
 		return fsm.Image{ID: local.ID, Fingerprint: pushed.Key}, note, true
 	}
+
 	if local.ID != "" {
 		return fsm.Image{ID: local.ID, Fingerprint: local.Fingerprint}, "", builtLocally
 	}
+
 	for _, sv := range trustedServices(v, spec) {
 		if r := sv.Newest(); r.Spec.Image == name && r.Digest == "" && r.Fingerprint != "" {
 			return fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint}, "", true
 		}
 	}
+
 	return i, "", false
 }
 
@@ -263,18 +284,22 @@ func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec
 	case !s.useRegistries && spec.Pull != fsm.PullAlways:
 		return known, nil
 	}
+
 	if !s.useRegistries {
 		return "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)",
 			api.ErrBadRequest, name.Registry, s.node)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+
 	var requested, authenticated bool
 	err = s.credentials.WithAuth(ctx, name, func(auth string) (err error) {
 		requested, authenticated = true, auth != ""
 		digest, err = s.docker.Resolve(ctx, spec.Image, auth)
 		return registry.ExplainError(name.Registry, err)
 	})
+
 	unreadable := !requested && ctx.Err() == nil
 	refused := unreadable || errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
 	switch {
@@ -291,6 +316,7 @@ func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec
 		result.Unchecked, result.RegistryDown = usesImageName(v, spec), ctx.Err() == nil
 		return known, nil
 	}
+
 	result.Note = err.Error()
 	return "", nil
 }

@@ -59,12 +59,14 @@ func New(life context.Context, c Config) *Service {
 		node: m.Views.Self, useRegistries: c.UseRegistries, state: m.Views.Committed, clusterKey: m.Auth.ClusterKey, peers: m.Peers, log: c.Logger,
 	}
 	s.credentials = registry.NewKeychain(s.registryPassword)
+
 	cfg := images.Config{
 		Node: s.node, Dir: filepath.Join(c.DataDir, imageStagingDir), Logger: c.Logger, Life: life,
 		Disks:      func() []string { return []string{c.DataDir} },
 		Settled:    c.Settled,
 		Repository: func() string { return clusterRepository(m.Identity.ClusterID()) },
 	}
+
 	var store images.Engine
 	switch eng := c.Engine.(type) {
 	case *engine.Docker:

@@ -80,8 +80,10 @@ func (f *follower) read(ctx context.Context, src source, o engine.Output) iter.S
 func (f *follower) follow(ctx context.Context, emit func(api.LogEntry) error) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	send := serialize(emit, stop)
 	copyEntries := func(src source, o engine.Output) {
 		for e := range f.read(ctx, src, o) {
@@ -91,11 +93,13 @@ func (f *follower) follow(ctx context.Context, emit func(api.LogEntry) error) er
 			}
 		}
 	}
+
 	for tick, failing := time.Tick(followInterval), false; ; {
 		live, err := f.liveSources(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			send(f.failureNotice(err))
 		}
+
 		failing = err != nil
 		kept, _ := f.keptSources() // the history has reported the error
 		for _, src := range slices.Concat(kept, live) {
@@ -108,6 +112,7 @@ func (f *follower) follow(ctx context.Context, emit func(api.LogEntry) error) er
 				})
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -80,6 +80,7 @@ func describeContainer(v *fsm.State, c engine.Container) (archive.Container, boo
 		n, _ := strconv.ParseUint(c.Labels[label], 10, 63)
 		return n
 	}
+
 	sv := archive.Service{
 		Name: c.Labels[worker.LabelService], Added: int64(number(worker.LabelServiceAdded)),
 		Project: c.Labels[worker.LabelProject], ProjectCreated: number(worker.LabelProjectCreated),
@@ -91,10 +92,12 @@ func describeContainer(v *fsm.State, c engine.Container) (archive.Container, boo
 			sv.Added = current.Added
 		}
 	}
+
 	sv, _, drop := currentOwner(v, sv)
 	kept := archive.Container{
 		Service: sv, ID: c.ID[:min(len(c.ID), shortID)], Replica: worker.ReplicaOf(c), Revision: number(worker.LabelRevision), Created: c.Created,
 	}
+
 	// The names become those of files.
 	valid := api.LogSearch{Sources: []string{sv.Name + "/" + kept.Replica}}.Validate() == nil
 	return kept, valid && !drop

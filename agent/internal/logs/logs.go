@@ -39,16 +39,20 @@ func (s *Service) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 		_ = s.Peers.WaitCaughtUp(timeoutCtx) // logs need no leader
 		cancel()
 	}
+
 	changed, unsubscribe := s.Views.Store.Subscribe()
 	defer unsubscribe()
+
 	r := &logStreams{service: s, query: q, lines: &lineWriter{w: w}, seen: map[logSource]bool{}}
 	defer r.running.Wait()
+
 	for first := true; ; first = false {
 		v := s.Views.Committed()
 		wantsWholeService := q.Number == 0 && !q.Local // that includes its before command
 		if q.Before || wantsWholeService {
 			r.startTask(ctx, v, first)
 		}
+
 		for _, row := range v.RowsWithFinished(q.Service) {
 			matchesNumber := q.Number == 0 || q.Number == row.Number
 			matchesNode := !q.Local || row.Node == s.Self
@@ -56,10 +60,12 @@ func (s *Service) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 				r.startRow(ctx, row, first)
 			}
 		}
+
 		if _, exists := v.Service(q.Service); !q.Follow || q.Local || !exists {
 			r.running.Wait()
 			return errors.Join(r.errs...)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -118,16 +124,19 @@ func (s *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	node, _ := v.Node(sv.Task.Node)
 	g := logSource{0, sv.Task.Build, uint64(sv.Task.Attempt)}
 	isUp := node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft
+
 	// A node of an older release would respond with the output of its other containers.
 	mayForward := !q.Local && isUp && v.AtLevel() >= fsm.TaskLevel
 	reachable := sv.Task.Node == s.service.Self || mayForward
 	if s.seen[g] || !reachable {
 		return
 	}
+
 	s.seen[g] = true
 	if !first {
 		q.Tail = 0
 	}
+
 	s.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error {
 		return s.service.taskLogs(ctx, q, sv.Task.Node, s.lines)
 	})
@@ -164,6 +173,7 @@ func (s *Service) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container
 		}
 		return err
 	}
+
 	read := func(ctx context.Context, q api.LogQuery, w io.Writer) error {
 		c, err := s.Peers.Client(row.Node)
 		if err != nil {
@@ -171,12 +181,15 @@ func (s *Service) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container
 		}
 		return c.Logs(ctx, q, w)
 	}
+
 	out := lines.prefixed("")
 	defer out.flush()
+
 	q.Number, q.Local = row.Number, true
 	if !q.Follow {
 		return read(ctx, q, out)
 	}
+
 	rows := func() []fsm.Container { return s.Views.Committed().RowsWithFinished(row.Service) }
 	(&resumingLog{row: row, query: q, rows: rows, read: read, out: out}).follow(ctx)
 	return nil
@@ -238,20 +251,25 @@ func (s *Service) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog
 	if err != nil {
 		return nil, err
 	}
+
 	out := make([]api.CrashLog, len(own))
 	for i, l := range own {
 		out[i] = api.CrashLog(l)
 	}
+
 	if q.Local {
 		return out, nil
 	}
+
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 	q.Local = true
+
 	for _, x := range s.Views.Committed().Nodes {
 		if x.ID == s.Self || x.Status == fsm.NodeLeft {
 			continue
 		}
+
 		requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 			defer cancel()
@@ -265,9 +283,11 @@ func (s *Service) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog
 		})
 	}
 	requests.Wait()
+
 	slices.SortFunc(out, func(a, b api.CrashLog) int {
 		return cmp.Or(cmp.Compare(a.Number, b.Number), a.Ended.Compare(b.Ended), cmp.Compare(a.Node, b.Node))
 	})
+
 	return out, nil
 }
 

@@ -97,14 +97,17 @@ func (n *nodeStream) run(ctx context.Context) {
 					n.complete = e.At
 				}
 			}
+
 			return sendTo(ctx, out, e)
 		})
+
 		opening.Do(func() { n.failed = true; close(n.opened) })
 		member, _ := n.search.cfg.View().Node(n.node)
 		hasLeft := member.ID == "" || member.Status == fsm.NodeLeft
 		if err != nil && !reported && !hasLeft {
 			_, reported = sendTo(ctx, out, n.failureNotice(err)), true
 		}
+
 		endHistory()
 		if !q.Follow || hasLeft {
 			return
@@ -112,6 +115,7 @@ func (n *nodeStream) run(ctx context.Context) {
 		if !sleep.For(ctx, logResumeInterval) {
 			return
 		}
+
 		if !n.complete.IsZero() && n.search.cfg.Timed {
 			q.Since, q.Tail = later(n.complete, n.newest.Add(-resumeOverlap)), 0
 		}
@@ -133,14 +137,18 @@ func (n *nodeStream) read(ctx context.Context, q api.LogSearch, each func(api.Lo
 	if n.node == cfg.Self {
 		return n.search.SearchNodeLogs(ctx, q, n.search.projects, each)
 	}
+
 	client, err := cfg.Peer(n.node)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	var responded atomic.Bool
 	n.search.running.Go(func() { cancel(n.watch(ctx, &responded)) })
+
 	err = client.SearchNodeLogs(ctx, q, n.search.projects, func(e api.LogEntry) error {
 		responded.Store(true)
 		return each(e)
@@ -148,6 +156,7 @@ func (n *nodeStream) read(ctx context.Context, q api.LogSearch, each func(api.Lo
 	if err != nil && context.Cause(ctx) == errNoResponse {
 		return errNoResponse
 	}
+
 	return err
 }
 
@@ -157,6 +166,7 @@ func (n *nodeStream) watch(ctx context.Context, responded *atomic.Bool) error {
 		member, _ := n.search.cfg.View().Node(n.node)
 		return member.Status == fsm.NodeDead
 	}
+
 	began := time.Now()
 	wasDead := isDead()
 	tick := time.Tick(deadOpenTimeout)
@@ -166,6 +176,7 @@ func (n *nodeStream) watch(ctx context.Context, responded *atomic.Bool) error {
 			return nil
 		case <-tick:
 		}
+
 		dead := isDead()
 		justDied := dead && !wasDead
 		failedToOpen := !responded.Load() && (dead || time.Since(began) >= openTimeout)

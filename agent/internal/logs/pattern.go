@@ -42,6 +42,7 @@ func (p *pattern) requiredTexts(re *syntax.Regexp) (texts [][]byte) {
 		}
 		return len(slices.MinFunc(texts, func(a, b []byte) int { return len(a) - len(b) }))
 	}
+
 	switch re.Op {
 	case syntax.OpLiteral:
 		p.fold = p.fold || re.Flags&syntax.FoldCase != 0
@@ -63,6 +64,7 @@ func (p *pattern) requiredTexts(re *syntax.Regexp) (texts [][]byte) {
 			texts = append(texts, other...)
 		}
 	}
+
 	return texts
 }
 

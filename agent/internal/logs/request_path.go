@@ -35,6 +35,7 @@ func foldPath(target string) string {
 		_, path, _ := strings.Cut(rest, "/")
 		target = "/" + path
 	}
+
 	var folded []string
 	size := 0
 	for segment := range strings.SplitSeq(target, "/") {
@@ -45,6 +46,7 @@ func foldPath(target string) string {
 		}
 		folded = append(folded, segment)
 	}
+
 	return strings.Join(folded, "/")
 }
 
@@ -89,6 +91,7 @@ func isWord(word string) bool {
 	if looksLikeID || countRunes(letters, unicode.IsLetter) < length {
 		return false
 	}
+
 	// Random letters change their case more often than words do, and have fewer vowels.
 	part, consonants := 0, 0
 	for i, r := range letters {
@@ -98,6 +101,7 @@ func isWord(word string) bool {
 			}
 			part, consonants = 0, 0
 		}
+
 		part++
 		consonants++
 		if isVowel(r) {
@@ -107,6 +111,7 @@ func isWord(word string) bool {
 			return false
 		}
 	}
+
 	return length < 13 || 4*countRunes(letters, isVowel) > length
 }
 

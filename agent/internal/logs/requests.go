@@ -72,19 +72,23 @@ func (l *RequestLog) Record(r proxy.RecordedRequest) {
 		Number: r.Number, Method: printable(r.Method, maxMethod), Host: printable(fsm.NormalHost(r.Host), maxHost),
 		Path: foldPath(r.Target), Status: r.Status, Failed: r.Failed, Slow: r.Slow,
 	}
+
 	v := l.files.cfg.View()
 	sv, _ := v.Service(r.Service)
 	owner, exists, _ := currentOwner(v, archive.Service{Name: r.Service, Added: sv.Added})
 	if !exists {
 		return
 	}
+
 	for _, revision := range sv.Revisions {
 		if r.Number > 0 && revision.Build == r.Build {
 			kind.Revision = revision.Number
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.batches[owner] == nil {
 		l.batches[owner] = &requestBatch{last: map[api.RecordedRequest]int{}}
 	}
@@ -124,15 +128,18 @@ func (l *RequestLog) Run(ctx context.Context) error {
 func (l *RequestLog) flush() {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
+
 	l.mu.Lock()
 	batches := l.batches
 	l.batches = map[archive.Service]*requestBatch{}
 	l.mu.Unlock()
+
 	v := l.files.cfg.View()
 	for owner, batch := range batches {
 		if _, _, dropped := currentOwner(v, owner); dropped {
 			continue
 		}
+
 		lines := map[time.Time][]byte{} // by hour
 		for _, r := range batch.records {
 			hour, stamp := r.At.Truncate(time.Hour), archive.Stamp(r.At)
@@ -140,6 +147,7 @@ func (l *RequestLog) flush() {
 			text, _ := json.Marshal(r) // it has only strings and finite numbers
 			lines[hour] = fmt.Appendf(lines[hour], "%s %s\n", stamp, text)
 		}
+
 		source := archive.Container{Service: owner, ID: l.id, Replica: "requests"}
 		for hour, text := range lines {
 			l.files.Archive.Append(archive.File{Container: source, First: hour, Last: hour.Add(time.Hour)}, text)

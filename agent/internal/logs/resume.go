@@ -79,6 +79,7 @@ func (l *resumingLog) Write(b []byte) (int, error) {
 		}
 		return l.out.Write(b)
 	}
+
 	at := l.timeOf(line)
 	if l.resuming {
 		isOld := !l.lastTime.IsZero() && !at.After(l.lastTime)
@@ -88,6 +89,7 @@ func (l *resumingLog) Write(b []byte) (int, error) {
 		l.resuming = false
 		l.report("the log continues after an interruption; lines may be missing")
 	}
+
 	l.lastLine, l.lastTime = line, at
 	return l.out.Write(b)
 }

@@ -74,12 +74,14 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 		}
 		sources = append(sources, merge.Source[api.LogEntry]{Items: stream.historyEntries})
 	}
+
 	if err := s.checkSources(known); err != nil && len(silent) > 0 {
 		return fmt.Errorf("%w (node %s did not respond, and may have older %s)",
 			err, strings.Join(silent, ", "), s.subject())
 	} else if err != nil {
 		return err
 	}
+
 	entries := merge.ByTime(sources, entryTime)
 	if s.Tail > 0 {
 		var err error
@@ -87,11 +89,13 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 			return err
 		}
 	}
+
 	for e := range entries {
 		if err := s.send(e); err != nil {
 			return err
 		}
 	}
+
 	for _, service := range slices.Sorted(maps.Keys(s.expired)) {
 		if s.Tail == 0 || s.printed[service].lines < s.Tail {
 			until := s.expired[service]
@@ -105,6 +109,7 @@ func (s *clusterSearch) sendHistory(ctx context.Context, streams []*nodeStream) 
 			}
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -145,10 +150,13 @@ func (s *clusterSearch) send(e api.LogEntry) error {
 		}
 		return nil
 	}
+
 	if e.Notice != "" {
 		return s.emit(e)
 	}
+
 	before := s.printed[e.Service]
+
 	// A service that was removed and added again counts its revisions from 1.
 	sv, _ := s.cfg.View().Service(e.Service)
 	isCurrent := sv.Added <= e.At.UnixMilli()
@@ -156,6 +164,7 @@ func (s *clusterSearch) send(e api.LogEntry) error {
 		before.revision = 0
 	}
 	s.printed[e.Service] = printed{before.lines + 1, later(before.last, e.At), max(before.revision, e.Revision)}
+
 	if before.lines > 0 && e.Revision > before.revision {
 		// A search may have left out its first lines.
 		text := fmt.Sprintf("revision %d of %s has begun", e.Revision, e.Service)
@@ -166,6 +175,7 @@ func (s *clusterSearch) send(e api.LogEntry) error {
 			return err
 		}
 	}
+
 	return s.emit(e)
 }
 
@@ -174,6 +184,7 @@ func formatUTC(at time.Time) string { return at.UTC().Format(time.DateTime + " M
 // follow emits lines as they arrive.
 func (s *clusterSearch) follow(ctx context.Context, live chan api.LogEntry) error {
 	err := s.emit(api.LogEntry{Notice: api.LogFollowing})
+
 	// The last lines of a removed service may take two looks of its node.
 	const lingerTicks = 3
 	for tick, absent := time.Tick(followInterval), 0; err == nil && (absent < lingerTicks || len(live) > 0); {
@@ -192,6 +203,7 @@ func (s *clusterSearch) follow(ctx context.Context, live chan api.LogEntry) erro
 			return ctx.Err()
 		}
 	}
+
 	return err
 }
 

@@ -27,41 +27,49 @@ func (h *History) SearchNodeLogs(ctx context.Context, q api.LogSearch, projects 
 			err = fmt.Errorf("%w: orchd on %s is stopping", api.ErrUnreachable, h.cfg.Self)
 		}
 	}()
+
 	if q.Requests {
 		h.cfg.Requests.flush()
 		h = h.cfg.Requests.files
 	}
+
 	s, began := nodeSearch{h, selection{q, projects}, newPattern(q.Grep)}, time.Now()
 	for _, notice := range s.openingNotices() {
 		if err := emit(notice); err != nil {
 			return err
 		}
 	}
+
 	sources, err := s.allSources(ctx)
 	if err != nil {
 		if err := emit(s.failureNotice(err)); err != nil {
 			return err
 		}
 	}
+
 	f := &follower{nodeSearch: s, containers: map[string]*progress{}}
 	sources = slices.DeleteFunc(sources, func(src source) bool { return f.skipsInHistory(src) || !s.mayHaveLinesInRange(src) })
+
 	history := f.mergedEntries(ctx, sources)
 	if q.Tail > 0 {
 		if history, err = f.lastEntries(ctx, sources, began); err != nil {
 			return err
 		}
 	}
+
 	for e := range history {
 		if err := emit(e); err != nil {
 			return err
 		}
 	}
+
 	if !q.Follow || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if err := emit(api.LogEntry{At: began, Notice: api.LogFollowing}); err != nil {
 		return err
 	}
+
 	return f.follow(ctx, emit)
 }
 
@@ -75,6 +83,7 @@ func (s nodeSearch) openingNotices() []api.LogEntry {
 		if selected && sv.MissingUntil.After(s.Since) {
 			expired = append(expired, expiryNotice(sv.Name, sv.MissingUntil))
 		}
+
 		replicas := map[string]bool{"": true}
 		if slices.ContainsFunc(sources, func(source string) bool { return strings.Contains(source, "/") }) {
 			files, _ := s.Archive.Files(sv) // allSources reports the error
@@ -85,12 +94,14 @@ func (s nodeSearch) openingNotices() []api.LogEntry {
 				replicas[c.Replica] = replicas[c.Replica] || c.Service.Name == sv.Name
 			}
 		}
+
 		for _, source := range sources {
 			if _, replica, _ := strings.Cut(source, "/"); replicas[replica] {
 				known = append(known, source)
 			}
 		}
 	}
+
 	return append([]api.LogEntry{{Notice: sourcesNotice, Line: strings.Join(known, " ")}}, expired...)
 }
 

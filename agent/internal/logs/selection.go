@@ -22,19 +22,23 @@ func (s selection) matchingSources(v *fsm.State, service, project string) (sourc
 	if !allowed || !requested {
 		return nil, false
 	}
+
 	// An opened backup needs an admin. The API can check that only for a named project or a current service.
 	if v.IsOpenedBackup(project) && s.Project == "" && !hasService(v, service, project) {
 		return nil, false
 	}
+
 	// A name that has passed to another project means the current service.
 	if current, ok := v.Service(service); ok && current.Spec.Project != project && s.Project == "" && s.projects == nil {
 		return nil, false
 	}
+
 	for _, source := range s.Sources {
 		if name, _, _ := strings.Cut(source, "/"); s.namesService(v, name, service, project) {
 			sources = append(sources, source)
 		}
 	}
+
 	return sources, len(sources) > 0 || len(s.Sources) == 0
 }
 
@@ -100,18 +104,23 @@ func (s selection) currentReplicas(v *fsm.State) (list []currentReplica) {
 		if !selected {
 			continue
 		}
+
 		add := func(replica, node string, exited bool) {
 			if node != "" && includes(sources, replica) {
 				list = append(list, currentReplica{sv, replica, node, exited})
 			}
 		}
+
 		for _, row := range v.Rows(sv.Name) {
 			add(strconv.Itoa(row.Number), row.Node, false)
 		}
+
 		for _, f := range sv.FinishedContainers() {
 			add(strconv.Itoa(f.Number), f.Node, true)
 		}
+
 		add("before", sv.Task.Node, true)
 	}
+
 	return list
 }

@@ -78,6 +78,7 @@ func (s nodeSearch) allSources(ctx context.Context) ([]source, error) {
 	if s.Requests {
 		return s.keptSources()
 	}
+
 	live, liveErr := s.liveSources(ctx)
 	waitErr := s.Archive.Wait(ctx, s.selects)
 	list, keptErr := s.keptSources()
@@ -88,6 +89,7 @@ func (s nodeSearch) allSources(ctx context.Context) ([]source, error) {
 		}
 		found[src.ID], found[src.Service.Name+"/"+src.Replica] = true, true
 	}
+
 	// The output of a finished container stays readable for as long as the state lists it.
 	for _, r := range s.currentReplicas(s.cfg.View()) {
 		if name := r.service.Name + "/" + r.replica; r.exited && r.node == s.cfg.Self && !found[name] {
@@ -95,6 +97,7 @@ func (s nodeSearch) allSources(ctx context.Context) ([]source, error) {
 			list = append(list, source{File: archive.File{Container: c}, kind: savedOutput})
 		}
 	}
+
 	// A live container comes last even if it was created earlier, as a spare.
 	slices.SortStableFunc(list, func(a, b source) int { return cmp.Or(int(a.kind-b.kind), a.First.Compare(b.First)) })
 	return list, errors.Join(liveErr, waitErr, keptErr)
@@ -115,11 +118,13 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 		if e.Number, _ = strconv.Atoi(src.Replica); e.Number == 0 && !e.Before {
 			e.Job = src.Replica
 		}
+
 		since, until := archive.Stamp(o.Since), archive.Stamp(s.Until)
 		hasUntil := !s.Until.IsZero()
 		isOutsidePeriod := func(stamp []byte) bool {
 			return bytes.Compare(stamp, since) < 0 || (hasUntil && bytes.Compare(stamp, until) >= 0)
 		}
+
 		grep := s.grep.clone()
 		var first time.Time
 		var size int
@@ -128,11 +133,13 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 			if size == 0 {
 				first = archive.StampTime(stamp)
 			}
+
 			size += archive.StoredSize(text)
 			timed := len(stamp) > 0
 			if (timed && isOutsidePeriod(stamp)) || !grep.matches(text) {
 				return nil
 			}
+
 			e.At = cmp.Or(archive.StampTime(stamp), src.First)
 			e.Untimed = !timed
 			e.Line = string(text)
@@ -141,6 +148,7 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 			}
 			return nil
 		}}
+
 		err := s.copySource(ctx, src, o, lines, func() bool { return size > 0 })
 		if !done {
 			err = cmp.Or(lines.Flush(), err)
@@ -169,24 +177,29 @@ func (s nodeSearch) copySource(ctx context.Context, src source, o engine.Output,
 		number, _ := strconv.Atoi(src.Replica)
 		return s.cfg.Saved(ctx, src.Service.Name, number, engine.Output{Times: true}, w)
 	}
+
 	err := s.cfg.Engine.Logs(ctx, src.engineID, o, w)
 	if err == nil || hasWritten() || o.Follow {
 		return err
 	}
+
 	// The container may just have been removed.
 	if waitErr := s.Archive.Wait(ctx, func(c archive.Container) bool { return c.ID == src.ID }); waitErr != nil {
 		return waitErr
 	}
+
 	files, _ := s.Archive.Files(src.Service) // the engine's error says enough
 	files = slices.DeleteFunc(files, func(f archive.File) bool { return f.ID != src.ID })
 	if len(files) == 0 && !errors.Is(err, engine.ErrNotFound) {
 		return err
 	}
+
 	for _, f := range files {
 		if err := s.Archive.Read(f, w); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

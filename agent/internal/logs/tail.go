@@ -29,11 +29,13 @@ func (b *tailBuffer) add(entries iter.Seq[api.LogEntry], n int) error {
 	if b.lines == nil {
 		b.lines = map[string][]api.LogEntry{}
 	}
+
 	for e := range entries {
 		if e.Notice != "" {
 			b.notices = append(b.notices, e)
 			continue
 		}
+
 		key := e.Source()
 		lines := append(b.lines[key], e)
 		b.size += entrySize + len(e.Line)
@@ -42,10 +44,12 @@ func (b *tailBuffer) add(entries iter.Seq[api.LogEntry], n int) error {
 			lines[0], lines = api.LogEntry{}, lines[1:]
 		}
 		b.lines[key] = lines
+
 		if b.size > maxTailBytes {
 			return fmt.Errorf("%w: the last lines of these containers exceed %d MiB: ask for fewer, or for all lines with 'orchctl logs -n 0'", api.ErrTooLarge, maxTailBytes>>20)
 		}
 	}
+
 	return nil
 }
 
@@ -70,17 +74,21 @@ func (f *follower) lastEntries(ctx context.Context, sources []source, began time
 			f.update(src, func(p *progress) { p.advance(began) })
 			continue
 		}
+
 		if f.Grep == "" && f.Until.IsZero() {
 			o.Lines = missing
 		}
+
 		older := tailBuffer{size: all.size}
 		if err := older.add(f.read(ctx, src, o), missing); err != nil {
 			return nil, err
 		}
+
 		all.notices = append(all.notices, older.notices...)
 		all.lines[key] = append(older.lines[key], all.lines[key]...)
 		all.size = older.size
 	}
+
 	return all.sorted(), nil
 }
 
@@ -92,6 +100,7 @@ func (s selection) lastOfCluster(v *fsm.State, entries iter.Seq[api.LogEntry]) (
 	if err := b.add(entries, s.Tail); err != nil {
 		return nil, err
 	}
+
 	current, covered := map[string]bool{}, map[string]time.Time{} // by source, and by service
 	for _, r := range s.currentReplicas(v) {
 		key, from := r.service.Name+"/"+r.replica, time.Time{}
@@ -103,10 +112,12 @@ func (s selection) lastOfCluster(v *fsm.State, entries iter.Seq[api.LogEntry]) (
 			covered[r.service.Name] = from
 		}
 	}
+
 	for key, lines := range b.lines {
 		if !current[key] && !slices.Contains(s.Sources, key) {
 			b.lines[key] = slices.DeleteFunc(lines, func(e api.LogEntry) bool { return e.At.Before(covered[e.Service]) })
 		}
 	}
+
 	return b.sorted(), nil
 }

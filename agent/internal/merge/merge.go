@@ -30,12 +30,14 @@ func ByTime[T any](sources []Source[T], timeOf func(T) time.Time) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		waiting := slices.Clone(sources)
 		slices.SortStableFunc(waiting, func(a, b Source[T]) int { return a.Start.Compare(b.Start) })
+
 		var open []*cursor[T] // newest first
 		defer func() {
 			for _, c := range open {
 				c.stop()
 			}
 		}()
+
 		advance := func(c *cursor[T]) {
 			var ok bool
 			if c.item, ok = c.next(); !ok {
@@ -45,6 +47,7 @@ func ByTime[T any](sources []Source[T], timeOf func(T) time.Time) iter.Seq[T] {
 			i, _ := slices.BinarySearchFunc(open, c, func(a, b *cursor[T]) int { return cmp.Or(b.at.Compare(a.at), b.order-a.order) })
 			open = slices.Insert(open, i, c)
 		}
+
 		for len(open)+len(waiting) > 0 {
 			last := len(open) - 1
 			if len(waiting) > 0 && (last < 0 || !waiting[0].Start.After(open[last].at)) {
@@ -54,10 +57,12 @@ func ByTime[T any](sources []Source[T], timeOf func(T) time.Time) iter.Seq[T] {
 				advance(c)
 				continue
 			}
+
 			c := open[last]
 			if !yield(c.item) {
 				return
 			}
+
 			open = open[:last]
 			advance(c)
 		}

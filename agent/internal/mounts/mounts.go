@@ -84,6 +84,7 @@ func (m *Service) FetchBundle(ctx context.Context, digest string, replicate bool
 	if err != nil || !replicate {
 		return err == nil, err
 	}
+
 	stored, members := callPeers(ctx, m, replicateTimeout, func(ctx context.Context, c *api.Client) (bool, error) {
 		found, err := c.FetchBundle(ctx, digest)
 		if err == nil && !found {
@@ -95,6 +96,7 @@ func (m *Service) FetchBundle(ctx context.Context, digest string, replicate bool
 		return true, fmt.Errorf("%w: only %d of %d nodes stored the content, and a majority is needed: see 'orchctl status'",
 			api.ErrUnreachable, copies, members)
 	}
+
 	return true, nil
 }
 
@@ -122,10 +124,12 @@ func callPeers[T any](ctx context.Context, m *Service, timeout time.Duration,
 	var mu sync.Mutex
 	var calls errgroup.Group
 	calls.SetLimit(maxPeerCalls)
+
 	for _, n := range nodes {
 		if n.ID == m.self || n.Status == fsm.NodeDead {
 			continue
 		}
+
 		calls.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
@@ -138,5 +142,6 @@ func callPeers[T any](ctx context.Context, m *Service, timeout time.Duration,
 		})
 	}
 	calls.Wait()
+
 	return results, len(nodes)
 }

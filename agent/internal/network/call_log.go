@@ -156,21 +156,26 @@ func (n *Network) Calls(ctx context.Context, local bool) api.Calls {
 		if local || node.ID == n.cfg.NodeID || node.Status == fsm.NodeLeft {
 			continue
 		}
+
 		requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, callsTimeout)
 			defer cancel()
+
 			theirs, err := n.member.Peers.ClientAt(node.APIAddr).NodeCalls(ctx)
 			mu.Lock()
 			defer mu.Unlock()
+
 			if err != nil {
 				all.Missing = append(all.Missing, node.ID)
 				return
 			}
+
 			all.Calls = append(all.Calls, theirs.Calls...)
 			maps.Copy(all.Since, theirs.Since)
 		})
 	}
 	requests.Wait()
+
 	slices.Sort(all.Missing)
 	return all
 }

@@ -63,6 +63,7 @@ func (g *callGuard) askEngine(addr netip.Addr) (from caller, ok bool) {
 func (g *callGuard) decide(addr netip.Addr, callee string) (from caller, allowed, identified bool) {
 	v := g.views.View()
 	from, identified = g.rowAt(v, addr)
+
 	to, exists := v.Service(callee)
 	project, onOwnNetwork := g.projects.projectAt(addr)
 	switch {
@@ -85,6 +86,7 @@ func (g *callGuard) decide(addr netip.Addr, callee string) (from caller, allowed
 		}
 		identified = true
 	}
+
 	return from, v.MayCall(from.project, &to.Spec), identified
 }
 

@@ -62,12 +62,14 @@ func (d *PortDeferral) Wait(ctx context.Context) bool {
 func (d *PortDeferral) End(check, open func() error) error {
 	d.ending.Lock()
 	defer d.ending.Unlock()
+
 	if !d.Active() {
 		return nil
 	}
 	if err := check(); err != nil {
 		return err
 	}
+
 	if err := os.Remove(d.file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -77,6 +79,7 @@ func (d *PortDeferral) End(check, open func() error) error {
 	if err := open(); err != nil {
 		return errors.Join(err, atomicfile.WriteFile(d.file, nil)) // Compose keeps the ports, also after a reboot
 	}
+
 	close(d.ended)
 	return nil
 }

@@ -20,6 +20,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 	if n.cfg.Engine == nil {
 		return nil
 	}
+
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
 	var d *discovery.Discovery
 	d = discovery.Open(discovery.Config{

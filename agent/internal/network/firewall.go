@@ -42,24 +42,29 @@ func (f *firewallSync) Run(ctx context.Context) error {
 	if !f.identity.WaitJoined(ctx) {
 		return nil
 	}
+
 	cfg, err := firewallConfig(f.cfg, f.identity.ClusterID(), f.discoveryBlock, f.containerAddrs)
 	if err != nil {
 		return err
 	}
+
 	cfg.Published, cfg.Isolates = f.publishedPorts, func() bool { return f.views.View().HasIsolatedProject() }
 	if f.foreign != nil {
 		cfg.Foreign, cfg.IsAssigned = f.foreign.list, f.isAssigned
 	}
+
 	fw, err := firewall.New(cfg)
 	if err != nil {
 		return err
 	}
+
 	if f.cfg.FirewallOff {
 		if err := RemoveRules(ctx, fw); err != nil {
 			f.log.Warn("failed to remove the firewall rules of an earlier run", "reason", err)
 		}
 		return nil
 	}
+
 	f.rules.Store(fw)
 	if f.foreign != nil {
 		events := f.cfg.Engine.Events(ctx, nil)
@@ -68,8 +73,10 @@ func (f *firewallSync) Run(ctx context.Context) error {
 		watching.Go(func() { f.foreign.watch(ctx, events) })
 		defer watching.Wait()
 	}
+
 	changed, unsubscribe := f.views.Store.Subscribe()
 	defer unsubscribe()
+
 	return fw.Run(ctx, f.peerAddrs, changed)
 }
 

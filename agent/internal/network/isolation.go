@@ -36,15 +36,18 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 				addrs = append(addrs, a)
 			}
 		}
+
 		for _, project := range append([]string{sv.Spec.Project}, sv.Spec.SharedWith...) {
 			if p, _ := v.Project(project); project == sv.Spec.Project || !p.Preview.NameWasListed {
 				allowed[project] = append(allowed[project], addrs...)
 			}
 		}
+
 		if v.IsIsolated(sv.Spec.Project) {
 			iso.Services = append(iso.Services, addrs...)
 		}
 	}
+
 	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
 	for _, project := range slices.Sorted(maps.Keys(networks)) {
 		network := networks[project]
@@ -53,6 +56,7 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 		}
 		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
 	}
+
 	published := v.PortOwners()
 	for _, row := range v.Containers {
 		sv, _ := v.Service(row.Service)
@@ -66,16 +70,20 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 				iso.ClosedPorts = append(iso.ClosedPorts, uint16(port))
 			}
 		}
+
 		if row.Node != self || isolated {
 			continue
 		}
+
 		if a, err := netip.ParseAddrPort(row.LocalAddr); err == nil && a.Addr().Is4() && callsAll(sv.Spec.Project) {
 			iso.Callers = append(iso.Callers, firewall.Caller{Subnet: netip.PrefixFrom(a.Addr(), 32), All: true})
 		}
 	}
+
 	for _, port := range slices.Sorted(maps.Keys(published)) {
 		iso.Open = append(iso.Open, uint16(port))
 	}
+
 	return iso
 }
 

@@ -21,6 +21,7 @@ func ListenOnAll(inherited systemd.Sockets, addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if tcp, ok := l.(*net.TCPListener); ok { // a socket unit may have opened it without the option
 		raw, err := tcp.SyscallConn()
 		if err == nil {
@@ -31,11 +32,13 @@ func ListenOnAll(inherited systemd.Sockets, addr string) (net.Listener, error) {
 		}
 		return proxy.InheritedListener{Listener: l}, nil
 	}
+
 	// Without this check, another server that sets the option would silently get some of the clients.
 	exclusive, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
+
 	ReleasePort(exclusive)
 	return proxy.ListenWith(context.Background(), ":"+port, setReusePort)
 }

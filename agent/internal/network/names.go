@@ -104,19 +104,23 @@ func (nn nodeNames) omittedHosts(spec fsm.Spec, overrides map[string]string) map
 	if spec.HostnameIsOwnName() {
 		omitted[strings.ToLower(spec.Hostname)] = true // the engine adds it, with the container's address
 	}
+
 	if own, _ := nn.view.Service(spec.Name); !hasOwnResolver(nn.view, own) || !nn.discovery.ServesDNS() {
 		return omitted
 	}
+
 	if spec.HostnameIsOwnName() {
 		for _, name := range spec.OwnNames() {
 			omitted[name] = true // see resolve
 		}
 	}
+
 	for _, sv := range nn.view.Services {
 		if sv.Spec.Project != spec.Project && overrides[sv.Name] == "" && spec.ResolvesOtherProjectsByDNS() {
 			omitted[sv.Name] = true
 		}
 	}
+
 	return omitted
 }
 

@@ -100,6 +100,7 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 	if err := n.Redirect.waitForIsolation(ctx); err != nil { // only then does CheckClosable know the result
 		return err
 	}
+
 	v := n.views.View()
 	sv, exists := v.Service(service)
 	closed := v.IsRehearsal(sv.Spec.Project)
@@ -108,9 +109,11 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 	} else if err := n.CheckClosable(); closed && err != nil {
 		return err
 	}
+
 	if n.cfg.Engine == nil || !v.IsIsolated(sv.Spec.Project) {
 		return nil
 	}
+
 	network, err := n.projects.ensure(ctx, sv.Spec.Project)
 	if err == nil && closed {
 		err = n.closeNetwork(ctx, network, container)
@@ -118,6 +121,7 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 	if err != nil {
 		return err
 	}
+
 	container.Network = network.ID
 	return n.projects.mountResolvConf(sv.Spec.Project, container)
 }
@@ -127,6 +131,7 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 func (pn *projectNetworks) ensure(ctx context.Context, project string) (network engine.Network, err error) {
 	pn.mu.Lock()
 	defer pn.mu.Unlock()
+
 	cluster := pn.member.Identity.ClusterID()
 	labels := ownerLabels(cluster, pn.cfg.NodeID)
 	labels[labelProject] = project
@@ -135,16 +140,19 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 		if listErr != nil {
 			return network, listErr
 		}
+
 		if len(existing) > 0 {
 			if network, err = pn.removeDuplicates(ctx, project, existing); err != nil {
 				return network, err
 			}
 			return network, pn.remember(project, network)
 		}
+
 		network = engine.Network{Name: fmt.Sprintf("%s%s-%s-%.6s", engine.NetworkPrefix, project, pn.cfg.NodeID, cluster), Labels: labels}
 		if network.Subnet, err = pn.freeSubnet(ctx); err != nil {
 			return network, err
 		}
+
 		network.Bridge = firewall.ProjectBridge(network.Subnet)
 		if pn.views.View().IsRehearsal(project) {
 			network.Bridge = firewall.ClosedBridge(pn.Discovery.Block(), network.Subnet)
@@ -155,6 +163,7 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 			return network, pn.remember(project, network)
 		}
 	}
+
 	return network, err
 }
 
@@ -232,8 +241,10 @@ func (n *Network) RunProjectNetworks(ctx context.Context) error {
 	if n.cfg.Engine == nil || !n.member.Identity.WaitJoined(ctx) {
 		return nil
 	}
+
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
+
 	for synced := false; ctx.Err() == nil; {
 		v := n.views.View()
 		unneeded := func(project string) bool { return !needsNetwork(v, project) }
@@ -244,11 +255,13 @@ func (n *Network) RunProjectNetworks(ctx context.Context) error {
 				n.cfg.Logger.Debug("failed to update the project networks", "reason", err)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
 		}
 	}
+
 	return nil
 }
 
@@ -263,15 +276,18 @@ func needsNetwork(v *fsm.State, project string) bool {
 func (pn *projectNetworks) sweep(ctx context.Context) error {
 	pn.mu.Lock()
 	defer pn.mu.Unlock()
+
 	networks, err := pn.cfg.Engine.Networks(ctx, ownerLabels(pn.member.Identity.ClusterID(), pn.cfg.NodeID))
 	if err != nil {
 		return err
 	}
+
 	byProject := map[string][]engine.Network{}
 	for _, network := range networks {
 		project := network.Labels[labelProject]
 		byProject[project] = append(byProject[project], network)
 	}
+
 	remaining := map[string]engine.Network{}
 	for project, existing := range byProject {
 		network, removeErr := pn.removeDuplicates(ctx, project, existing)
@@ -280,11 +296,13 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 			remaining[project], err = network, errors.Join(err, pn.remember(project, network))
 		}
 	}
+
 	for project := range pn.known.Load().byProject {
 		if _, remains := remaining[project]; !remains {
 			err = errors.Join(err, os.RemoveAll(pn.dirOf(project)))
 		}
 	}
+
 	pn.publish(remaining)
 	pn.views.Store.Poke()
 	return err

@@ -29,10 +29,12 @@ func publishedPorts(v *fsm.State, c Config, servesTLS bool) (out []discovery.Pub
 			if heldByContainer(v, c.NodeID, p) {
 				continue
 			}
+
 			port := discovery.PublishedPort{Service: s.Name, Host: p.Address, Port: p.Public, Container: p.Container}
 			if p.Container == s.Spec.ContainerPort {
 				port.Container = 0
 			}
+
 			port.Blocked = c.checkNotOwnPort(cmp.Or(p.Address, proxyHost), p.Public, servesTLS || len(v.Certificates) > 0 || v.PublicAPI.Enabled)
 			if c.isDeferred(p.Public) {
 				port.Blocked = errPortDeferred
@@ -40,6 +42,7 @@ func publishedPorts(v *fsm.State, c Config, servesTLS bool) (out []discovery.Pub
 			out = append(out, port)
 		}
 	}
+
 	return out
 }
 

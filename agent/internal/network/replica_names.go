@@ -15,6 +15,7 @@ func (nn nodeNames) replicaHosts(spec fsm.Spec) (hosts []string) {
 		if len(sv.ReplicaAddresses) == 0 || (sv.Spec.Project != spec.Project && nn.discovery.ServesDNS()) {
 			continue
 		}
+
 		bases := []string{sv.Name}
 		for plain, separated := range spec.Separated.Services {
 			if separated == sv.Name {
@@ -22,6 +23,7 @@ func (nn nodeNames) replicaHosts(spec fsm.Spec) (hosts []string) {
 			}
 		}
 		slices.Sort(bases)
+
 		for _, base := range bases {
 			for i, number := range sv.ReplicaAddresses {
 				short, address := fsm.ReplicaName(base, i+1), nn.discovery.Address(number).String()
@@ -34,6 +36,7 @@ func (nn nodeNames) replicaHosts(spec fsm.Spec) (hosts []string) {
 			}
 		}
 	}
+
 	return hosts
 }
 

@@ -43,26 +43,32 @@ func (pn *projectNetworks) freeSubnet(ctx context.Context) (netip.Prefix, error)
 	if err != nil {
 		return netip.Prefix{}, err
 	}
+
 	used, err := routedPrefixes()
 	if err != nil {
 		return netip.Prefix{}, fmt.Errorf("list the routes: %w", err)
 	}
+
 	for _, network := range networks {
 		used = append(used, network.Subnet)
 	}
+
 	pools, margin := pn.cfg.SubnetPools, subnetBits
 	if len(pools) == 0 {
 		pools, margin = defaultSubnetPools, siteBits
 	}
+
 	own, _ := netip.ParseAddr(pn.cfg.Addr) // behind NAT, the state has another address
 	for _, node := range append(pn.Firewall.peerAddrs(), own) {
 		site, _ := node.Prefix(margin)
 		used = append(used, site)
 	}
+
 	subnet, ok := firstFreeSubnet(pools, used)
 	if !ok {
 		return subnet, fmt.Errorf("no subnet of %s is free for the project's network: start orchd with another --project-subnets", pools)
 	}
+
 	return subnet, nil
 }
 

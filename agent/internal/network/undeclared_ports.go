@@ -104,6 +104,7 @@ func (r *portRedirect) Impairments() []api.Impairment {
 	if r == nil || r.rules == nil {
 		return nil
 	}
+
 	s := r.rules.State()
 	if s.Reason != "" && r.views.View().HasIsolatedProject() {
 		return []api.Impairment{{
@@ -112,9 +113,11 @@ func (r *portRedirect) Impairments() []api.Impairment {
 				"orchd needs root, iptables and the kernel modules xt_socket, xt_multiport, xt_mark and ipt_REJECT",
 		}}
 	}
+
 	if s.Reason == "" || !hasCooperatingServices(r.views.View()) {
 		return nil
 	}
+
 	return []api.Impairment{{
 		What: "service ports", Reason: "the NAT rules for service names cannot be set: " + s.Reason, Since: s.Since,
 		Meaning: "containers on that node reach only the declared port of each service; orchd needs root, iptables and the kernel module xt_socket",

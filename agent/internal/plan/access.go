@@ -23,6 +23,7 @@ func bypassWarnings(spec fsm.Spec) []string {
 	if spec.RateLimit != nil {
 		keys = append(keys, "rate_limit")
 	}
+
 	for _, p := range spec.Ports {
 		if p.Container != spec.ContainerPort && p.Address == "" {
 			ports = append(ports, strconv.Itoa(p.Public))
@@ -31,10 +32,12 @@ func bypassWarnings(spec fsm.Spec) []string {
 	if len(keys) == 0 || len(ports) == 0 {
 		return nil
 	}
+
 	subject := "port " + ports[0] + " is"
 	if len(ports) > 1 {
 		subject = "ports " + strings.Join(ports, ", ") + " are"
 	}
+
 	return []string{fmt.Sprintf("%s forwarded as plain TCP, without %s; only allow applies there", subject, strings.Join(keys, " and "))}
 }
 
@@ -73,11 +76,13 @@ func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 	if !target.Public() && target.PublicPort == 0 && len(target.Ports) == 0 {
 		return ""
 	}
+
 	var changes []string
 	allowed := parse(current)
 	isNew := func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(allowed, func(a netip.Prefix) bool { return a.Bits() <= p.Bits() && a.Contains(p.Addr()) })
 	}
+
 	switch {
 	case len(allowed) == 0:
 	case len(target.Allow) == 0:
@@ -85,6 +90,7 @@ func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 	case slices.ContainsFunc(parse(target), isNew):
 		changes = append(changes, "allows other addresses")
 	}
+
 	var users []string
 	for user, hash := range target.BasicAuth {
 		if current.BasicAuth[user] != hash {
@@ -92,6 +98,7 @@ func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 		}
 	}
 	slices.Sort(users)
+
 	switch {
 	case len(current.BasicAuth) == 0:
 	case len(target.BasicAuth) == 0:
@@ -99,5 +106,6 @@ func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 	case len(users) > 0:
 		changes = append(changes, "accepts the earlier password of "+strings.Join(users, ", "))
 	}
+
 	return strings.Join(changes, " and ")
 }

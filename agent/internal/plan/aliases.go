@@ -24,11 +24,13 @@ func planStaleAliases(v *fsm.State, spec fsm.Spec) (out []PlanStaleAlias) {
 		if slices.Contains(old.Spec.Aliases, alias) {
 			continue
 		}
+
 		stale := PlanStaleAlias{Alias: alias, Previous: previousAliasOwner(v, spec, alias)}
 		moved := stale.Previous != ""
 		if _, isService := v.Service(alias); !moved && isService && alias != spec.Name {
 			stale.Previous = alias
 		}
+
 		for _, sv := range v.Services {
 			knowsName := moved || (stale.Previous != "" && !sv.Spec.ResolvesOtherProjectsByDNS())
 			if knowsName && sv.Spec.Project == spec.Project && !sv.Removing && len(v.Rows(sv.Name)) > 0 {
@@ -39,6 +41,7 @@ func planStaleAliases(v *fsm.State, spec fsm.Spec) (out []PlanStaleAlias) {
 			out = append(out, stale)
 		}
 	}
+
 	return out
 }
 

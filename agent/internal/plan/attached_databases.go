@@ -44,6 +44,7 @@ func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now N
 		}
 		parts = append(parts, "database "+a.Database+" is not part of any checkpoint"+remedy)
 	}
+
 	// The cluster does not learn of a restore, and the project may have run well after one.
 	var later []string
 	for _, d := range h.Deployments {
@@ -55,6 +56,7 @@ func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now N
 		parts = append(parts, "if you have restored it since, use the time of a later migration instead: "+
 			strings.Join(slices.Compact(later), ", "))
 	}
+
 	return strings.Join(parts, "; ")
 }
 

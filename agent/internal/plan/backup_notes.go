@@ -17,12 +17,14 @@ func BackupNotes(v *fsm.State, include func(key string) bool) (notes []fsm.Coded
 	if v.AtLevel() < fsm.BackupLevel {
 		return nil
 	}
+
 	var unprotected, sameDisk, unpruned, inexact []string
 	var pruneReason, warning string
 	for _, r := range v.Volumes {
 		if !include(r.Key) {
 			continue
 		}
+
 		_, _, declared := v.BackupOwner(r.Key)
 		b, _ := v.BackupRecord(v.BackupKey(r.Key))
 		switch {
@@ -36,6 +38,7 @@ func BackupNotes(v *fsm.State, include func(key string) bool) (notes []fsm.Coded
 		}):
 			sameDisk = append(sameDisk, b.Key)
 		}
+
 		if declared && b.History.PruneFailure.Count > 0 {
 			unpruned, pruneReason = append(unpruned, b.Key), b.History.PruneFailure.Reason
 		}
@@ -43,6 +46,7 @@ func BackupNotes(v *fsm.State, include func(key string) bool) (notes []fsm.Coded
 			inexact, warning = append(inexact, b.Key), b.History.Newest.Warning
 		}
 	}
+
 	note := func(code fsm.CauseCode, volumes []string, format string, args ...any) {
 		volumes = slices.Compact(slices.Sorted(slices.Values(volumes)))
 		var subjects []fsm.Cause
@@ -54,16 +58,19 @@ func BackupNotes(v *fsm.State, include func(key string) bool) (notes []fsm.Coded
 			notes = append(notes, fsm.CodedNote{Code: code, Message: message, Subjects: subjects})
 		}
 	}
+
 	note("no-backup", unprotected, "no backup of %s: add 'backup: {}' to a volume whose data must survive its node; "+
 		"in a Compose file, add 'x-orch: {backup: {}}' at the top level for all volumes, or to one volume or directory mount")
 	note("standby-on-same-disk", sameDisk,
 		"the standby copy of %s is on the same disk as the data; it moves to another node's disk when there is one")
 	note("prune-failed", unpruned, "expired backups of %s are not being deleted: %s", pruneReason)
 	note("inexact-backup", inexact, "a restore of %s from the repository would differ: %s", warning)
+
 	if v.BackupRepository == nil {
 		note("no-repository", slices.DeleteFunc(v.BackupKeys(), func(key string) bool { return !include(key) }),
 			"only the last copy of %s is kept, on the nodes: run 'orchctl backup init' to keep backups elsewhere")
 	}
+
 	return notes
 }
 

@@ -21,6 +21,7 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 		}
 		return ""
 	}
+
 	every := fsm.FormatDuration(x.Backup.Interval())
 	parts := []string{map[string]string{
 		fsm.QuiescePause: "copied every " + every + "; its containers are paused while the last changes are copied",
@@ -32,17 +33,20 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 	} else {
 		parts = append(parts, "stored in the repository")
 	}
+
 	if len(x.Backup.Verify) > 0 {
 		parts = append(parts, "verified daily")
 	} else if interval := after.ReadBackInterval(x.Name); interval != 0 {
 		parts = append(parts, "read back every "+fsm.FormatDuration(interval))
 	}
+
 	if x.IfLost == fsm.IfLostRestore {
 		parts = append(parts, fmt.Sprintf("if its node is lost for %s, the last copy replaces it and newer writes are lost", FormatAge(x.RestoreDelay())))
 	}
 	if _, was, _ := before.BackupOwner(x.Name); before.AtLevel() < fsm.ProjectLevel && len(before.VolumeUsers(x.Name)) > 0 && !reflect.DeepEqual(was.Backup, x.Backup) {
 		parts = append(parts, "until 'orchctl upgrade --finish', a rollback undoes this, also an automatic one")
 	}
+
 	return strings.Join(parts, "; ")
 }
 

@@ -34,12 +34,14 @@ func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
 	sv, _ := after.Service(spec.Name)
 	var p PlanBefore
 	continues := after.TaskWanted(sv)
+
 	isRunning := v.TaskWanted(old) || (old.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel)
 	if isRunning && !continues {
 		r := old.TaskRevision()
 		p.Warning = fmt.Sprintf("the before command of revision %d is still running on %s; it gets its stop signal, and is killed after %s",
 			r.Number, old.Task.Node, fsm.FormatDuration(time.Duration(r.Spec.Grace)))
 	}
+
 	switch {
 	case len(spec.Before) == 0 && p.Warning == "":
 		return nil
@@ -57,8 +59,10 @@ func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
 	default:
 		p.Note = "does not run: neither it nor the containers change"
 	}
+
 	if volume, single := after.SingleWriter(sv.Spec); single && p.Runs && len(v.VolumeRows(volume)) > 0 {
 		p.Note += fmt.Sprintf(", while the running container has volume %s too", volume)
 	}
+
 	return &p
 }

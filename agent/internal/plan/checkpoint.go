@@ -67,6 +67,7 @@ func DescribeCheckpoint(v *fsm.State, project string, id uint64, now int64) *Che
 	if id == 0 {
 		return nil
 	}
+
 	h := v.History(project)
 	c, _ := h.Checkpoint(id)
 	info := &CheckpointInfo{ID: id, Name: fsm.CheckpointName(id), Status: v.CheckpointStatus(h, id, now),
@@ -75,11 +76,13 @@ func DescribeCheckpoint(v *fsm.State, project string, id uint64, now int64) *Che
 	for _, volume := range c.Volumes {
 		info.Volumes, at = append(info.Volumes, volume.Key), min(cmp.Or(at, volume.Copy.At), volume.Copy.At)
 	}
+
 	if c.IsCopied() {
 		info.At, info.Age = time.UnixMilli(at).UTC(), fsm.Duration(fsm.RestoreSource{At: at}.Age(now))
 	}
 	if info.Status != fsm.CheckpointStored {
 		info.Reason = c.Failure.Reason
 	}
+
 	return info
 }

@@ -33,6 +33,7 @@ func CheckpointBefore(v *fsm.State, project string, release Release) CheckpointP
 	if v.IsPreview(project) {
 		return p
 	}
+
 	c := checkpointChoice{v, project, release}
 	for _, name := range c.volumesWithData() {
 		if c.mode(name) == fsm.CheckpointOff {
@@ -43,6 +44,7 @@ func CheckpointBefore(v *fsm.State, project string, release Release) CheckpointP
 			p.Skipped = append(p.Skipped, SkippedVolume{name, obstacle, c.isRequired(name)})
 			continue
 		}
+
 		p.Volumes = append(p.Volumes, name)
 		p.Required = p.Required || c.isRequired(name)
 		p.Failure = cmp.Or(p.Failure, knownFailure(v, name))
@@ -50,15 +52,18 @@ func CheckpointBefore(v *fsm.State, project string, release Release) CheckpointP
 			p.SlowPauses[name] = fsm.Duration(pause)
 		}
 	}
+
 	for _, a := range fsm.AttachedDatabases(v.ProjectServices(project)...) {
 		p.Databases = append(p.Databases, a.Database)
 	}
+
 	h := v.History(project)
 	for _, earlier := range h.Checkpoints {
 		if v.CheckpointStatus(h, earlier.ID, v.Stamp) == fsm.CheckpointUploading {
 			p.Failure = cmp.Or(p.Failure, earlier.Failure.Reason)
 		}
 	}
+
 	return p
 }
 
@@ -128,6 +133,7 @@ func (c checkpointChoice) volumesWithData() (names []string) {
 			}
 		}
 	}
+
 	for _, r := range c.v.Volumes {
 		_, hasMode := c.Modes[r.Name()]
 		_, hasMethod := c.Methods[r.Name()]
@@ -136,6 +142,7 @@ func (c checkpointChoice) volumesWithData() (names []string) {
 			names = append(names, r.Name())
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -159,17 +159,20 @@ func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) s
 	if number == 0 || number > h.Latest().Number || h.Rollback.InProgress() {
 		return ""
 	}
+
 	to, err := h.Deployment(number)
 	hasLeftHistory := err != nil
 	if !hasLeftHistory && v.WayBack(h.Project, to, now.Cluster).DataErr == nil {
 		return ""
 	}
+
 	var parts []string
 	for _, c := range slices.Backward(h.Checkpoints) {
 		mayHaveData := c.ID == to.NextCheckpoint || (hasLeftHistory && c.BeforeRestore)
 		if !mayHaveData || v.CheckpointStatus(h, c.ID, now.Cluster) != fsm.CheckpointStored {
 			continue
 		}
+
 		info := DescribeCheckpoint(v, h.Project, c.ID, now.Cluster)
 		origin := "from"
 		if c.BeforeRestore {
@@ -179,6 +182,7 @@ func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) s
 			info.Name, strings.Join(info.Volumes, ", "), origin, FormatAge(time.Duration(info.Age)),
 			readingCommand(v, h.Project, c)))
 	}
+
 	return strings.Join(parts, "; ")
 }
 

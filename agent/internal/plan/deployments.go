@@ -83,14 +83,17 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 			info.Outcome, info.Migrated = fsm.Good, false
 		}
 		info.NoCheckpoint = d.Request.NoCheckpoint || (info.Migrated && info.Checkpoint == nil)
+
 		for _, s := range d.Services {
 			if s.Changed {
 				info.Revisions[s.Name] = s.Rollout
 			}
 		}
+
 		if d.RestoresData() && isUndoKept(v, h, d, now) {
 			info.Undo = v.DataRollbackCommand(project, d.Undo, d.Volumes)
 		}
+
 		saved, _ := h.Checkpoint(d.Request.Checkpoint)
 		if saved.BeforeRestore && v.CheckpointStatus(h, saved.ID, now.Cluster) == fsm.CheckpointStored {
 			info.Open = readingCommand(v, project, saved)
@@ -101,8 +104,10 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 		if len(list) == 0 && d.AwaitsDeadline() {
 			info.Deadline = now.Wall.Add(time.Duration(d.Deadline-now.Cluster) * time.Millisecond).UTC()
 		}
+
 		list = append(list, info)
 	}
+
 	return list
 }
 
@@ -129,6 +134,7 @@ func RollbackProgress(v *fsm.State, project string) string {
 		}
 		return text + "; the last attempt failed: " + failure
 	}
+
 	switch r := h.Rollback; r.Phase {
 	case fsm.RollbackStopping:
 		if fetch := imageFetchProgress(v, h); fetch != "" {
@@ -153,5 +159,6 @@ func RollbackProgress(v *fsm.State, project string) string {
 	case fsm.RollbackStarting:
 		return "starting the services"
 	}
+
 	return ""
 }

@@ -93,12 +93,15 @@ func flattenSpec(s fsm.Spec) map[string]string {
 	for _, f := range s.Files {
 		out["files."+f.Target] = fmt.Sprintf("%+v", f)
 	}
+
 	for _, b := range s.Bundles {
 		out["files."+b.Target] = fmt.Sprintf("%+v", b)
 	}
+
 	for name, v := range s.EnvSet {
 		out["env_set."+name] = v.Value
 	}
+
 	s.Files, s.Bundles, s.EnvSet = nil, nil, nil
 	b, err := json.Marshal(s)
 	var top map[string]json.RawMessage
@@ -108,12 +111,14 @@ func flattenSpec(s fsm.Spec) map[string]string {
 	if err != nil {
 		return out // unreachable for a spec that was read from JSON or YAML
 	}
+
 	flattenJSON(out, "", top)
 	for key, value := range out {
 		if value == fmt.Sprint(fsm.Unlimited) && (key == "max_body" || strings.HasPrefix(key, "resources.")) {
 			out[key] = "unlimited"
 		}
 	}
+
 	return out
 }
 

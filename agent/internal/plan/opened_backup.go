@@ -76,21 +76,26 @@ func OpenBackup(v *fsm.State, options OpenOptions) (Opening, error) {
 			return Opening{}, fmt.Errorf("%w: %.80q in project %s", fsm.ErrNoSuchService, name, options.Parent)
 		}
 	}
+
 	choice, err := chooseBackups(v, options)
 	if err != nil {
 		return Opening{}, err
 	}
+
 	o := opener{view: v, options: options, choice: choice}
 	o.plan.Puts = map[string]fsm.PutService{}
 	o.plan.Restore.Project = fsm.PreviewProject(options.Parent, options.Name)
+
 	for _, sv := range v.ProjectServices(options.Parent) {
 		if err := o.considerService(sv); err != nil {
 			return Opening{}, fmt.Errorf("%w: service %s: %w", ErrBadRequest, sv.Spec.NameInFile(), err)
 		}
 	}
+
 	if len(o.plan.Volumes) == 0 {
 		return Opening{}, o.errNothingToOpen()
 	}
+
 	o.renameDependencies()
 	slices.SortFunc(o.plan.Restore.Volumes, func(a, b fsm.RestoredVolume) int { return cmp.Compare(a.Key, b.Key) })
 	return o.plan, nil
@@ -102,6 +107,7 @@ func (o *opener) considerService(sv fsm.Service) error {
 	if sv.Removing || (len(o.options.Services) > 0 && !isNamed) {
 		return nil
 	}
+
 	revision, ranThen, reason := o.chooseRevision(sv)
 	spec := revision.Spec
 	isOneTime := spec.RunOnce || sv.IsOneTime()
@@ -111,17 +117,20 @@ func (o *opener) considerService(sv fsm.Service) error {
 	if isOneTime {
 		return nil
 	}
+
 	lacking := o.lackingData(spec)
 	if !isNamed && !slices.ContainsFunc(spec.Volumes, o.choice.isRequested) {
 		o.addNotes(lacking...)
 		return nil
 	}
+
 	if len(spec.Mounts) > 0 {
 		lacking = append(lacking, "it mounts the host path "+spec.Mounts[0].Source+", which the copy would share")
 	}
 	if len(lacking) > 0 {
 		return fmt.Errorf("%s; to open only other services, name them", strings.Join(lacking, "; "))
 	}
+
 	o.plan.Services = append(o.plan.Services, OpenedService{Name: spec.NameInFile(), Service: o.addCopy(revision),
 		Image: spec.Image, Port: spec.ContainerPort, Revision: revision.Number, RanThen: ranThen, Reason: reason})
 	return nil
@@ -132,6 +141,7 @@ func (o *opener) chooseRevision(sv fsm.Service) (_ fsm.Revision, ranThen bool, r
 	then, kept := o.choice.revisionOf(o.view.History(o.options.Parent), sv)
 	today := sv.Newest()
 	today.Spec = sv.Spec
+
 	switch check := o.options.CheckRevision; {
 	case !kept:
 		return today, false, "no revision of that time is kept, so this is today's"
@@ -150,6 +160,7 @@ func (o *opener) chooseRevision(sv fsm.Service) (_ fsm.Revision, ranThen bool, r
 	default:
 		return then.Revision, true, ""
 	}
+
 	return today, false, fmt.Sprintf("revision %d %s, so this is today's", then.Number, reason)
 }
 
@@ -164,6 +175,7 @@ func (o *opener) lackingData(spec fsm.Spec) (lacking []string) {
 			lacking = append(lacking, "volume "+volume.Name+" has no backup"+o.choice.describeLimit())
 		}
 	}
+
 	for _, a := range fsm.AttachedDatabases(fsm.Service{Spec: spec}) {
 		at := "TIME"
 		if !o.choice.until.IsZero() {
@@ -172,6 +184,7 @@ func (o *opener) lackingData(spec fsm.Spec) (lacking []string) {
 		lacking = append(lacking, fmt.Sprintf("the attached database %s is in no volume of the project: "+
 			"get a copy with '%s --as NEW'", a.Database, a.RestoreCommand(at)))
 	}
+
 	return lacking
 }
 
@@ -277,15 +290,18 @@ func readingCommand(v *fsm.State, project string, c fsm.Checkpoint) string {
 		o.Snapshots = append(o.Snapshots,
 			StoredSnapshot{ID: volume.Backup, Key: volume.Key, At: time.UnixMilli(volume.Copy.At), Checkpoint: c.ID})
 	}
+
 	opens := func(services ...string) bool {
 		o.Services = services
 		_, err := OpenBackup(v, o)
 		return err == nil && v.AtLevel() >= fsm.IntegrityLevel
 	}
+
 	command := fmt.Sprintf("orchctl backup open -p %s --from %s", project, o.From)
 	if opens() {
 		return command
 	}
+
 	var names []string
 	for _, sv := range v.ProjectServices(project) {
 		if opens(sv.Name) {
@@ -295,5 +311,6 @@ func readingCommand(v *fsm.State, project string, c fsm.Checkpoint) string {
 	if len(names) == 0 {
 		return restoreAsCommand(c.Volumes[0].Key, o.From)
 	}
+
 	return command + " " + strings.Join(names, " ")
 }

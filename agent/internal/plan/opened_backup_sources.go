@@ -69,12 +69,15 @@ func chooseBackups(v *fsm.State, o OpenOptions) (c backupChoice, err error) {
 			return !strings.HasPrefix(s.ID, o.From)
 		})
 	}
+
 	c.earlier = slices.DeleteFunc(own, func(s StoredSnapshot) bool {
 		return s.SetAside || s.Unreported || (!c.until.IsZero() && s.At.After(c.until))
 	})
+
 	if o.From == "" {
 		c.requested = c.earlier
 	}
+
 	return c, nil
 }
 
@@ -190,6 +193,7 @@ func revisionAt(h fsm.ProjectHistory, sv fsm.Service, s StoredSnapshot) (past pa
 			past.failed = max(past.failed, r.Number)
 			continue
 		}
+
 		past.Revision = r
 		hasNoGap := i+1 == len(sv.Revisions) || sv.Revisions[i+1].Number == r.Number+1
 		return past, hasNoGap || slices.ContainsFunc(h.Deployments, func(d fsm.Deployment) bool {
@@ -197,5 +201,6 @@ func revisionAt(h fsm.ProjectHistory, sv fsm.Service, s StoredSnapshot) (past pa
 			return s.Checkpoint != 0 && d.NextCheckpoint == s.Checkpoint && deployed.Revision == r.Number
 		})
 	}
+
 	return pastRevision{}, false
 }

@@ -16,6 +16,7 @@ func avoidPause(after *fsm.State, spec fsm.Spec, rows int) string {
 		}
 		return yaml
 	}
+
 	volume, required := after.RequiredVolume(spec)
 	switch {
 	case min(rows, spec.Scale.Max) > 1:
@@ -27,17 +28,20 @@ func avoidPause(after *fsm.State, spec fsm.Spec, rows int) string {
 	case !required:
 		return "if two containers may run at once, remove rollout.order"
 	}
+
 	var volumes []string
 	for _, x := range spec.Volumes {
 		if scope := after.ScopeOf(x); x.Name == volume || scope == fsm.ScopeCluster {
 			volumes = append(volumes, x.Name)
 		}
 	}
+
 	advice := fmt.Sprintf("if two containers may write to %s at once (never a database's files), "+
 		"set %s on the service, and %s on any volume that has no scope",
 		strings.Join(volumes, " and "), key("scale: {max: 2}"), key("scope: cluster"))
 	if spec.Rollout.Order == fsm.StopFirst {
 		advice += ", and remove rollout.order"
 	}
+
 	return advice
 }

@@ -38,6 +38,7 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 	if limit == 0 {
 		return ""
 	}
+
 	used := memoryOfOtherServices(v, spec.Name)
 	var largest fsm.Node
 	var capacity int64
@@ -48,11 +49,13 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 		if n.MemoryMiB == 0 { // not reported yet
 			return ""
 		}
+
 		if n.MemoryMiB > largest.MemoryMiB {
 			largest = n
 		}
 		capacity += max(0, n.MemoryMiB-used[n.ID]) / limit
 	}
+
 	sv, _ := v.Service(spec.Name)
 	wanted := int64(max(spec.Scale.Min, min(sv.Decision.Desired, spec.Scale.Max)))
 	switch {
@@ -62,6 +65,7 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 		return fmt.Sprintf("resources.memory_mib is %d, but the largest node that can run it, %s, has %d MiB; it starts anyway, and may be killed for lack of memory",
 			limit, largest.ID, largest.MemoryMiB)
 	}
+
 	return fmt.Sprintf("resources.memory_mib is %d, so the nodes have enough memory for only %d of %d replicas; all start anyway, and may be killed for lack of memory",
 		limit, capacity, wanted)
 }

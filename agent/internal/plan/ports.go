@@ -22,6 +22,7 @@ func planPortMoves(v, after *fsm.State, spec fsm.Spec) (moves []PlanPortMove) {
 	if !spec.PublishesContainerPort() {
 		return nil
 	}
+
 	displaced := func(c fsm.Container) bool {
 		restartsOnSamePort := c.NextNode != "" && c.NextPort == 0
 		needsPort := c.Desired == fsm.Running || restartsOnSamePort
@@ -30,19 +31,23 @@ func planPortMoves(v, after *fsm.State, spec fsm.Spec) (moves []PlanPortMove) {
 		}
 		return after.PortOwner(c.Port) == spec.Name && v.PortOwner(c.Port) != spec.Name
 	}
+
 	for _, c := range v.Containers {
 		if !displaced(c) {
 			continue
 		}
+
 		sv, _ := v.Service(c.Service)
 		if sv.Spec.RunOnce { // it keeps its port until it has finished
 			continue
 		}
+
 		rows := v.Rows(c.Service)
 		staying := slices.DeleteFunc(slices.Clone(rows), displaced)
 		pause := v.StopsFirst(sv.Spec) && pauses(sv.Spec, len(rows)-len(staying), len(rows))
 		moves = append(moves, PlanPortMove{c.Service, c.Number, c.Port, pause})
 	}
+
 	return moves
 }
 

@@ -28,6 +28,7 @@ func NewPreviewData(v *fsm.State, project string, specs []fsm.Spec) (p PreviewDa
 	if err := v.CheckPreviewData(project); err != nil {
 		return p, err
 	}
+
 	p.Sources = map[string]fsm.VolumeRecord{}
 	seen := map[string]bool{}
 	for _, spec := range specs {
@@ -40,9 +41,11 @@ func NewPreviewData(v *fsm.State, project string, specs []fsm.Spec) (p PreviewDa
 			}
 		}
 	}
+
 	if err = p.checkUnmatched(v, project); err == nil && len(p.Sources) > 0 {
 		p.Nodes, err = p.suitableNodes(v, specs)
 	}
+
 	return p, err
 }
 
@@ -72,12 +75,14 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 	if owner, _ := v.VolumeOwner(volume.Name); owner != project {
 		return fmt.Errorf("%w: %.80q in %s", fsm.ErrNoSuchVolume, volume.Name, project)
 	}
+
 	note := func(text string) { p.Notes = append(p.Notes, "volume "+key+" "+text) }
 	record, _ := v.Volume(key)
 	source, err := v.PreviewSource(project, key)
 	if err == nil && v.IsRehearsal(project) {
 		err = checkRehearsalVolume(v, project, volume, source)
 	}
+
 	p.matched = append(p.matched, source.Name())
 	switch {
 	case record.AwaitsCopy():
@@ -97,6 +102,7 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 	default:
 		p.Sources[key], p.Copying = source, append(p.Copying, key)
 	}
+
 	return nil
 }
 
@@ -128,6 +134,7 @@ func (p *PreviewData) mountedWithCopies(specs []fsm.Spec) (users []fsm.Spec, tog
 			mounters[x.Key(1)] = append(mounters[x.Key(1)], i)
 		}
 	}
+
 	together = map[string]bool{}
 	var queue []int
 	add := func(key string) {
@@ -136,21 +143,26 @@ func (p *PreviewData) mountedWithCopies(specs []fsm.Spec) (users []fsm.Spec, tog
 			queue = append(queue, mounters[key]...)
 		}
 	}
+
 	for key := range p.Sources {
 		add(key)
 	}
+
 	for seen := map[int]bool{}; len(queue) > 0; queue = queue[1:] {
 		i := queue[0]
 		if seen[i] {
 			continue
 		}
+
 		seen[i] = true
 		users = append(users, specs[i])
+
 		for _, x := range specs[i].Volumes {
 			if x.Scope != fsm.ScopeNode {
 				add(x.Key(1))
 			}
 		}
 	}
+
 	return users, together
 }

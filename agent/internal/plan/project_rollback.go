@@ -53,6 +53,7 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	if err := v.CheckNoDataRollback(project); err != nil {
 		return p, err
 	}
+
 	h := v.History(project)
 	to, err := h.Deployment(number)
 	if atomic {
@@ -63,11 +64,13 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	if err != nil {
 		return p, withAdvice(err, variablesWarning(v, h))
 	}
+
 	w := v.WayBack(project, to, now.Cluster)
 	p = planServices(v, h, to, w.Steps, parse)
 	if w.CodeErr != nil {
 		return p, withAdvice(w.CodeErr, codeRefusalAdvice(v, h, to, w, now))
 	}
+
 	if atomic {
 		upgraded := func(s RollbackPlan) bool { return slices.Contains(p.Upgraded, s.Service) }
 		p.Services = slices.DeleteFunc(p.Services, upgraded)
@@ -75,11 +78,13 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 	if !atomic && !p.Idle {
 		p.warn(rolledBackWarning(v, h, to, now))
 	}
+
 	p.warn(variablesWarning(v, h))
 	change := cmp.Or(migrationsSince(v, h, to, now), dataChangeSince(v, h, to))
 	if change != "" && !v.IsPreview(project) {
 		p.DataWarning = fmt.Sprintf("%s, and the data are not rolled back; %s", change, dataRemedy(v, h, to, now))
 	}
+
 	return p, nil
 }
 
@@ -107,6 +112,7 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	if err != nil {
 		err = withAdvice(err, readingAdvice(v, h, number, now))
 	}
+
 	restoresNothing := next.Source == 0 // it repeats or cancels the latest rollback
 	if err != nil || restoresNothing {
 		running := h.Rollback.Running
@@ -115,13 +121,16 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 				running = append(running, sv.Name)
 			}
 		}
+
 		p := ProjectRollbackPlan{Project: project, Base: h.Latest().Number, To: number, Services: []RollbackPlan{},
 			Idle: !next.InProgress(), Cancels: next.InProgress(), Running: running}
 		if repeated := h.Latest(); repeated.To == number {
 			p.nameGaps(v, to, repeated.Volumes, now)
 		}
+
 		return p, err
 	}
+
 	steps, err := v.DataRollbackSteps(project, to)
 	p := planServices(v, h, to, steps, parse)
 	p.warn(variablesWarning(v, h))

@@ -52,22 +52,26 @@ func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
 	isPlain := func(names map[string]string, name string) bool {
 		return names[name] != "" && !slices.Contains(slices.Collect(maps.Values(names)), name)
 	}
+
 	refuse := func(kind, plain, name string) error {
 		return fmt.Errorf("%w: %s %s of project %s is called %s in this cluster: use that name, or apply the project's file with the current orchctl",
 			fsm.ErrProjectConflict, kind, plain, spec.Project, name)
 	}
+
 	if isPlain(names.Services, spec.Name) {
 		return refuse("service", spec.Name, names.Services[spec.Name])
 	}
 	if v.IsIsolated(spec.Project) { // it may mean another project's volume, which needs --share
 		return nil
 	}
+
 	old, _ := v.Service(spec.Name)
 	for _, volume := range spec.Volumes {
 		if _, had := old.Spec.Volume(volume.Name); !had && isPlain(names.Volumes, volume.Name) {
 			return refuse("volume", volume.Name, names.Volumes[volume.Name])
 		}
 	}
+
 	return nil
 }
 

@@ -19,17 +19,20 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 		return c, false, fmt.Errorf("%w: %.80q is no rehearsal of project %s", fsm.ErrNoSuchProject, project,
 			c.Spec.Project)
 	}
+
 	c.Shadowed = true // another service of the file may give up its routes
 	after, err := Try(v, c)
 	if err != nil {
 		return c, false, err
 	}
+
 	sv, _ := after.Service(c.Spec.Name)
 	spec, newest := c.Spec, sv.Newest()
 	staysStopped := sv.Stopped && !sv.StartPending
 	if staysStopped || len(sv.FinishedContainers()) > 0 {
 		return c, false, nil
 	}
+
 	if len(spec.Mounts) > 0 {
 		return c, false, fmt.Errorf("%w: it mounts the host path %s, which a rehearsal would share with the project: "+
 			"use a volume, or apply without a rehearsal", ErrBadRequest, spec.Mounts[0].Source)
@@ -39,15 +42,18 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 			"reach: try the change in a project with a database of its own, or apply without a rehearsal",
 			ErrBadRequest, databases[0].Database)
 	}
+
 	if !sv.NeedsBeforeTask() {
 		spec.Before, spec.BeforeTimeout = nil, 0
 	}
+
 	// The rehearsal leaves out a dependency that does not run there, but the deployment would wait for it.
 	sv.Spec.DependsOn = maps.Clone(spec.DependsOn)
 	maps.DeleteFunc(sv.Spec.DependsOn, func(name, _ string) bool { return rehearsedName(v, project, name) != "" })
 	if reason, blocked := after.DependencyWait(sv); blocked {
 		return c, false, fmt.Errorf("%w: the deployment would be %s", ErrBadRequest, reason)
 	}
+
 	spec = withRehearsalNames(after, project, withoutOutsideEffects(spec))
 	return fsm.PutService{Spec: spec, ImageID: newest.ImageID, Fingerprint: newest.Fingerprint, Digest: newest.Digest,
 		Marks: c.Marks, Stopped: true, By: c.By, Why: c.Why}, true, nil
@@ -69,14 +75,17 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 	spec.DependsOn, spec.Volumes = map[string]string{}, nil
 	spec.Hostname = original.HostnameOf(1) // some programs, such as RabbitMQ, find their data by it
 	spec.Separated = fsm.Separated{Services: map[string]string{inFile: spec.Name}}
+
 	if original.Name != inFile && !slices.Contains(spec.Aliases, original.Name) {
 		spec.Aliases = append(slices.Clip(spec.Aliases), original.Name)
 	}
+
 	for name, condition := range original.DependsOn {
 		if rehearsed := rehearsedName(v, project, name); rehearsed != "" {
 			spec.DependsOn[rehearsed] = condition
 		}
 	}
+
 	for _, x := range original.Volumes {
 		name := fsm.SeparatedName(project, x.Name, 0)
 		spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{x.Name: name}})
@@ -87,8 +96,10 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 		if x.IfLost == fsm.IfLostRestore {
 			x.IfLost = ""
 		}
+
 		spec.Volumes = append(spec.Volumes, x)
 	}
+
 	return spec
 }
 

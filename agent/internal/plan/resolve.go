@@ -42,12 +42,14 @@ func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
 	default:
 		spec.DefaultsLevel = 0
 	}
+
 	switch {
 	case spec.DefaultsLevel == 0 && !spec.HasInit():
 		spec.Init = nil // init: false is already its default
 	case spec.Source.Compose && spec.Init == nil:
 		spec.Init = new(false)
 	}
+
 	return spec
 }
 
@@ -58,6 +60,7 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 	if len(spec.Volumes) == 0 {
 		return spec
 	}
+
 	old, exists := v.Service(spec.Name)
 	if v.AtLevel() < fsm.VolumeLevel {
 		if spec.Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) && (!exists || old.Spec.Scale.Max == 1) {
@@ -65,6 +68,7 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 		}
 		return spec
 	}
+
 	spec.Volumes = slices.Clone(spec.Volumes)
 	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return lacksScope(x) && usedPerNode(v, spec, x.Name) }) &&
 		len(v.VolumesOf(spec, 0)) == 0
@@ -84,9 +88,11 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 			}
 		}
 	}
+
 	if spec.Source.DefaultScale {
 		spec.Scale.Max = DefaultMax(spec)
 	}
+
 	return spec
 }
 

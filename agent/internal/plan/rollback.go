@@ -58,8 +58,10 @@ func describeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser
 				"one (%d): choose one from 'orchctl history %[2]s' and pass it with --to",
 				fsm.ErrOutOfRange, sv.Name, since, sv.Newest().Number)
 		}
+
 		to = target.Number
 	}
+
 	warnings := slices.DeleteFunc([]string{accessRollbackWarning(sv, to, parse)}, func(s string) bool { return s == "" })
 	if i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to }); i >= 0 {
 		after, _ := Try(v, fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: to})
@@ -67,6 +69,7 @@ func describeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser
 		next, _ := after.Service(sv.Name)
 		warnings = append(warnings, rollbackRisks(sv.Spec, next.Spec)...)
 	}
+
 	return RolledBack{Service: sv.Name, Left: sv.Newest().Number, To: to, Warning: strings.Join(warnings, "; ")}, nil
 }
 
@@ -108,18 +111,22 @@ func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan
 	p.Migrates = false
 	p.NewImageOnVolume = false
 	p.SetNotes(Notes(v, next.Spec, p, nil))
+
 	if sv.Newest().Retagged(next.Spec, image) { // "rebuilt" or "new digest" would be wrong
 		p.Changes[len(p.Changes)-1].Key = "image ID"
 	}
+
 	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool { return isOverridden(next.Spec, c.Key) })
 	for i := range p.Rows {
 		if p.Rows[i].Action == "stand-in" {
 			p.Rows[i].Reason = "starts first, and serves while the others are replaced"
 		}
 	}
+
 	if len(next.Spec.Before) > 0 && !next.NeedsBeforeTask() {
 		p.Before.Runs, p.Before.Note = false, "does not run again, and what it did for later revisions is not undone"
 	}
+
 	return &p
 }
 

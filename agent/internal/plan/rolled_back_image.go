@@ -31,11 +31,13 @@ func HeldImageNote(sv fsm.Service, name string, image fsm.Image, builtAt int64) 
 func rolledBackImageWarning(v *fsm.State, spec fsm.Spec, image fsm.Image) string {
 	is := func(key string) bool { return key != "" && (key == image.Digest || key == image.Fingerprint) }
 	own, _ := v.Service(spec.Name)
+
 	// With mounted code, an unchanged image says nothing about the version that runs.
 	runsImageAgain := spec.RunOnce && len(spec.Bundles) == 0 && reflect.DeepEqual(spec.Files, own.Spec.Files)
 	if is(own.Newest().ImageKey()) && !runsImageAgain {
 		return ""
 	}
+
 	for _, sv := range slices.Concat([]fsm.Service{own}, v.Services) {
 		for _, r := range sv.RolledBackImages {
 			if sv.Spec.Project == spec.Project && is(r.Key) {
@@ -48,6 +50,7 @@ func rolledBackImageWarning(v *fsm.State, spec fsm.Spec, image fsm.Image) string
 			}
 		}
 	}
+
 	return ""
 }
 

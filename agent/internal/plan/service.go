@@ -93,18 +93,22 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Asleep && !sv.Removing && !sv.StartPending
 	p.StartPending, p.Removing = sv.StartPending && !sv.Removing, sv.Removing
 	p.BackupLosses = v.BackupLosses(after)
+
 	updated := stateAfterUpdate(v, spec, image, restart)
 	next, _ := updated.Service(spec.Name)
 	p.Before = planBefore(v, updated, spec)
+
 	runsOneTimeService := next.IsOneTime() && len(next.FinishedContainers()) == 0
 	p.Migrates = p.runsBefore() || runsOneTimeService
 	p.NewImageOnVolume = updated.BringsNewImage(next)
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
 	p.AccessWarnings = bypassWarnings(spec)
+
 	if v.AtLevel() >= fsm.ProjectLevel {
 		p.SharedUses = v.SharedUses(spec)
 	}
+
 	if !exists {
 		p.Revision, p.ImageWarning = 1, rolledBackImageWarning(v, spec, image)
 		for n := 1; n <= spec.Scale.Min; n++ {
@@ -112,6 +116,7 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 		}
 		return p
 	}
+
 	p.Changes = Diff(sv.Spec, spec)
 	retagged := sv.Newest().Retagged(spec, image)
 	if retagged {
@@ -120,6 +125,7 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	if len(p.Changes) > 0 || restart || sv.Removing || v.StoppedByRollback(sv) {
 		p.Revision, p.ImageWarning = base+1, rolledBackImageWarning(v, spec, image)
 	}
+
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
 	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.runsBefore(), parse)...)
@@ -139,6 +145,7 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 		if c.StandIn && c.Desired != fsm.Running { // that of the last update, which is only left to stop
 			continue
 		}
+
 		row := PlanRow{Number: c.Number, Node: c.Node, Port: c.Port, Action: "keep", Reason: "unchanged"}
 		if changesPort := after.PortOwner(c.Port) != "" && !spec.RunOnce; renew || changesPort {
 			replaced++
@@ -150,25 +157,31 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 				row.Reason += fmt.Sprintf("; gets another port, because %d is published", c.Port)
 			}
 		}
+
 		for _, r := range after.VolumesOf(spec, c.Number) {
 			if r.Node != "" && !after.SameLocation(r.Node, c.Node) {
 				row.Action, row.Reason = "renew", fmt.Sprintf("moves to %s, which has volume %s", r.Node, r.Key)
 			}
 		}
+
 		p.Rows = append(p.Rows, row)
 	}
+
 	if p.Pause = stopsFirst && !spec.RunOnce && pauses(spec, replaced, len(p.Rows)); p.Pause {
 		p.AvoidPause = avoidPause(after, spec, len(p.Rows))
 	}
+
 	sv, _ := v.Service(spec.Name)
 	p.Rows = planRuns(sv, spec, renew, p.Rows)
 	if replaced == 0 || stopsFirst {
 		return
 	}
+
 	reason := "starts first, and serves while a container changes its port"
 	if renew {
 		reason = fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s", fsm.FormatDuration(time.Duration(spec.Rollout.HealthyWithin)))
 	}
+
 	for i, port := range nextPorts(after, spec.PortBase, min(spec.Rollout.Parallel, replaced)) {
 		p.Rows = append(p.Rows, PlanRow{Number: highest + 1 + i, Port: port, Action: "stand-in", Reason: reason})
 	}

@@ -31,6 +31,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 		record, _ := after.Volume(x.Name)
 		p := PlanVolume{Name: x.Name, Target: x.Target, Scope: after.ScopeOf(x), Node: record.Node, Backup: backupPlan(before, after, x)}
 		p.HasData = hasData(before, x)
+
 		switch warning := UnscopedWarning(after, spec, x); {
 		case warning != "":
 			p.Note, p.Warning = warning, true
@@ -53,6 +54,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 				p.Note, p.Warning = p.Note+"; the existing data stays on "+old.Node+", but containers may now be placed on other nodes", true
 			}
 		}
+
 		if left := leftFor(x); left != "" {
 			note := "the service starts with this empty volume, and its data stays in volume " + left
 			if p.Warning {
@@ -60,8 +62,10 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 			}
 			p.Note, p.Warning = note, true
 		}
+
 		out = append(out, p)
 	}
+
 	return out
 }
 
@@ -78,18 +82,21 @@ func volumesLeft(v *fsm.State, spec fsm.Spec) func(x fsm.Volume) string {
 	for _, x := range spec.Volumes {
 		names[x.Name], targets[x.Target] = true, true
 	}
+
 	old, _ := v.Service(spec.Name)
 	withData := slices.DeleteFunc(slices.Clone(old.Spec.Volumes), isEmpty)
 	return func(x fsm.Volume) string {
 		if !isEmpty(x) {
 			return ""
 		}
+
 		for _, was := range withData {
 			hasSuccessor := names[was.Name] || targets[was.Target]
 			if was.Target == x.Target || !hasSuccessor {
 				return was.Name
 			}
 		}
+
 		return ""
 	}
 }
@@ -150,14 +157,17 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	default:
 		note = "its data is on " + r.Node
 	}
+
 	for _, other := range mounted {
 		if r.Node != "" && other.Node != "" && !after.SameLocation(r.Node, other.Node) {
 			note += fmt.Sprintf("; %s is on %s, so one of them moves first, which pauses its users", other.Key, other.Node)
 		}
 	}
+
 	if unused := slices.DeleteFunc(after.DataLocations(r.Key), func(node string) bool { return after.SameLocation(r.Node, node) }); len(unused) > 0 {
 		note += fmt.Sprintf("; the data on %s is kept but not used", strings.Join(unused, ", "))
 	}
+
 	if users := slices.DeleteFunc(after.VolumeUsers(r.Key), func(name string) bool { return name == spec.Name }); len(users) > 0 {
 		note += "; shared with " + strings.Join(users, ", ")
 		for _, name := range users {
@@ -168,6 +178,7 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 			}
 		}
 	}
+
 	return note
 }
 
@@ -195,6 +206,7 @@ func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
 	if v.ScopeOf(x) != "" || x.IfLost == fsm.IfLostBegin {
 		return ""
 	}
+
 	nodes := v.DataLocations(x.Name)
 	var risk string
 	switch {
@@ -205,14 +217,17 @@ func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
 	default:
 		return ""
 	}
+
 	if v.AtLevel() < fsm.VolumeLevel {
 		return risk + ". For one writer, apply scale.max: 1"
 	}
+
 	remedy := "For one directory and one writer, apply scope: cluster with scale.max: 1"
 	if len(nodes) > 1 {
 		slices.Sort(nodes)
 		remedy += fmt.Sprintf(" and --data-from one of %s", strings.Join(nodes, ", "))
 	}
+
 	return fmt.Sprintf("%s. %s; for a cache, scope: node", risk, remedy)
 }
 

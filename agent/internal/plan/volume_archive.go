@@ -33,22 +33,26 @@ func Import(v *fsm.State, key, self string, options ImportOptions) (ImportPlan, 
 	if err := v.VolumeImportable(key); err != nil {
 		return ImportPlan{}, err
 	}
+
 	record, _ := v.Volume(key)
 	hasRecordedData := record.Node != "" && record.State != fsm.VolumeNew && !record.Missing
 	plan := ImportPlan{
 		Volume: key, Node: options.Node, Epoch: record.Epoch,
 		Replaces: len(v.DataLocations(key)) > 0 || hasRecordedData,
 	}
+
 	var err error
 	if plan.Node == "" {
 		plan.Node, err = chooseImportNode(v, key, self)
 	} else {
 		err = checkImportNode(v, key, plan.Node)
 	}
+
 	repeatsTakeOver := record.TakeOver.IsUnfinished() && record.TakeOver.Project == options.TakeOver.Project
 	if err == nil && plan.Replaces && !options.Replace && !repeatsTakeOver {
 		err = fmt.Errorf("%w: volume %s has data, which the import would replace: add --yes to confirm", fsm.ErrVolumeConflict, key)
 	}
+
 	return plan, err
 }
 
@@ -96,6 +100,7 @@ func ExportSource(v *fsm.State, key, node string) (string, error) {
 	if err := CheckNotReplicated(v, key); err != nil {
 		return "", err
 	}
+
 	var locations []string
 	for _, info := range VolumeList(v) {
 		if info.Name != key || info.Node == "" || info.Status == VolumeRemoving {
@@ -104,11 +109,13 @@ func ExportSource(v *fsm.State, key, node string) (string, error) {
 		if node != "" && !v.SameLocation(info.Node, node) {
 			continue
 		}
+
 		locations = append(locations, info.Node)
 		if info.Recorded {
 			break
 		}
 	}
+
 	switch {
 	case len(locations) == 0 && node != "":
 		return "", fmt.Errorf("%w: node %s has no directory %q", fsm.ErrNoSuchVolume, node, key)
@@ -120,5 +127,6 @@ func ExportSource(v *fsm.State, key, node string) (string, error) {
 	case LiveNodeAt(v, locations[0]) == "":
 		return "", fmt.Errorf("%w: volume %s is on %s: start that node", fsm.ErrNodeDown, key, locations[0])
 	}
+
 	return LiveNodeAt(v, locations[0]), nil
 }

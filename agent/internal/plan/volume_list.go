@@ -93,6 +93,7 @@ func VolumeList(v *fsm.State) []VolumeInfo {
 	for _, r := range v.Volumes {
 		list = append(list, recordInfo(v, r))
 	}
+
 	for _, dir := range v.Directories {
 		listed := slices.ContainsFunc(list, func(i VolumeInfo) bool {
 			return i.Name == dir.Key && v.SameLocation(i.Node, dir.Node) && (i.Status == VolumeRemoving) == (dir.Remove != 0)
@@ -101,6 +102,7 @@ func VolumeList(v *fsm.State) []VolumeInfo {
 			list = append(list, directoryInfo(v, dir))
 		}
 	}
+
 	for _, sv := range v.Services {
 		for _, volume := range sv.Spec.Volumes {
 			if !slices.ContainsFunc(list, func(i VolumeInfo) bool { return i.Matches(volume.Name) }) {
@@ -110,11 +112,13 @@ func VolumeList(v *fsm.State) []VolumeInfo {
 			}
 		}
 	}
+
 	slices.SortStableFunc(list, func(a, b VolumeInfo) int {
 		nameA, replicaA, _ := fsm.ParseVolumeKey(a.Name)
 		nameB, replicaB, _ := fsm.ParseVolumeKey(b.Name)
 		return cmp.Or(cmp.Compare(nameA, nameB), cmp.Compare(replicaA, replicaB))
 	})
+
 	return list
 }
 
@@ -163,6 +167,7 @@ func recordStatus(v *fsm.State, r fsm.VolumeRecord) (VolumeStatus, string) {
 	case r.State == fsm.VolumeExpected:
 		return VolumeUnconfirmed, "waiting for " + r.Node + " to confirm the data"
 	}
+
 	return VolumeReady, "ready"
 }
 
@@ -205,6 +210,7 @@ func directoryInfo(v *fsm.State, dir fsm.VolumeDirectory) VolumeInfo {
 		info = declared
 		info.Status, info.Message = VolumeReady, "ready"
 	}
+
 	info.locate(v, dir.Node)
 	switch {
 	case info.NodeDown && info.Status == VolumeReady:
@@ -212,6 +218,7 @@ func directoryInfo(v *fsm.State, dir fsm.VolumeDirectory) VolumeInfo {
 	case info.NodeDown:
 		info.Message += "; node down"
 	}
+
 	return info
 }
 

@@ -40,6 +40,7 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 	case c.Abandon && record.State == fsm.VolumeReady && !record.Missing && v.SameLocation(record.Node, c.To):
 		return MovePlan{}, fmt.Errorf("%w: volume %s has its data on %s, so there is nothing to abandon", fsm.ErrVolumeConflict, c.Key, c.To)
 	}
+
 	if c.Abandon {
 		// The state machine allows it, as released, and the rollback would then call an empty volume restored.
 		for _, project := range v.VolumeProjects(record.Name()) {
@@ -48,10 +49,12 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 			}
 		}
 	}
+
 	next, err := Try(v, c)
 	if err != nil {
 		return MovePlan{}, err
 	}
+
 	moved, _ := next.Volume(c.Key)
 	plan := MovePlan{
 		Volume: recordInfo(v, record), To: c.To, Copies: moved.Moving(), Along: []string{}, Pauses: []string{},
@@ -60,10 +63,12 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 	if record.Moving() && moved.Moving() {
 		plan.After = record.Move.ID - 1
 	}
+
 	group := []fsm.VolumeRecord{record}
 	if plan.Copies {
 		group = next.MoveOf(moved.Move.ID)
 	}
+
 	for _, member := range group {
 		if err := checkLabels(v, member.Name(), c.To); err != nil {
 			return MovePlan{}, err
@@ -71,20 +76,24 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 		if err := v.CheckReplicaTarget(member.Key, c.To); err != nil && !v.SameLocation(record.Node, c.To) {
 			return MovePlan{}, err
 		}
+
 		for _, row := range v.VolumeRows(member.Key) {
 			if (plan.Copies || c.Abandon) && !slices.Contains(plan.Pauses, row.Service) {
 				plan.Pauses = append(plan.Pauses, row.Service)
 			}
 		}
 	}
+
 	if c.Abandon {
 		group = slices.DeleteFunc(v.VolumeGroup(c.Key), func(r fsm.VolumeRecord) bool { return v.SameLocation(r.Node, c.To) || v.Claimable(r) })
 	}
+
 	for _, member := range group {
 		if member.Key != c.Key {
 			plan.Along = append(plan.Along, member.Key)
 		}
 	}
+
 	return plan, nil
 }
 

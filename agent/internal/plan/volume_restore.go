@@ -38,6 +38,7 @@ func Restore(v *fsm.State, from fsm.RestoreSource, as, node string) (RestorePlan
 	if plan.Volumes, err = restoredVolumes(v, from, as); err != nil {
 		return plan, err
 	}
+
 	if plan.Node == "" {
 		plan.Node, err = v.ChooseRestoreNode(plan.Volumes)
 	} else {
@@ -49,11 +50,13 @@ func Restore(v *fsm.State, from fsm.RestoreSource, as, node string) (RestorePlan
 	if _, err := Try(v, fsm.BeginRestore{Request: "plan", Node: plan.Node, Volumes: plan.Volumes}); err != nil {
 		return plan, err
 	}
+
 	for _, volume := range plan.Volumes {
 		record, _ := v.Volume(volume.Key)
 		if record.Node != "" && record.State != fsm.VolumeNew && (!record.Missing || record.Outdated) {
 			plan.Replaces = append(plan.Replaces, recordInfo(v, record))
 		}
+
 		for _, row := range v.VolumeRows(volume.Key) {
 			if !slices.Contains(plan.Pauses, row.Service) {
 				plan.Pauses = append(plan.Pauses, row.Service)
@@ -61,6 +64,7 @@ func Restore(v *fsm.State, from fsm.RestoreSource, as, node string) (RestorePlan
 		}
 		plan.Warnings = append(plan.Warnings, plan.warningsAbout(v, volume)...)
 	}
+
 	return plan, nil
 }
 
@@ -78,10 +82,12 @@ func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes [
 		}
 		return []fsm.RestoredVolume{{Key: as, Epoch: record.Epoch, From: from}}, nil
 	}
+
 	record, recorded := v.Volume(from.Key)
 	if from.Backup != "" || from.Dump || !recorded {
 		return []fsm.RestoredVolume{{Key: from.Key, Epoch: record.Epoch, From: from}}, nil
 	}
+
 	for _, member := range v.VolumeGroup(from.Key) {
 		theirs, readable := v.StandbyOf(member.Key)
 		switch {
@@ -93,6 +99,7 @@ func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes [
 			volumes = append(volumes, fsm.RestoredVolume{Key: member.Key, Epoch: member.Epoch, From: theirs})
 		}
 	}
+
 	return volumes, nil
 }
 
@@ -106,6 +113,7 @@ func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (war
 	if b, _ := v.BackupRecord(volume.Key); volume.From.Backup == "" && volume.From.Key == volume.Key && !record.HasHistory(b.Standby.Epoch) {
 		warnings = append(warnings, fmt.Sprintf("this copy is from before the data of %s were last imported, restored or abandoned", volume.Key))
 	}
+
 	if project := volume.From.Project; project != "" && volume.From.Key == volume.Key {
 		plainOwner, _ := v.VolumeOwner(volume.From.NameInFile)
 		if owner, _ := v.VolumeOwner(name); owner != "" && owner != project {
@@ -114,6 +122,7 @@ func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (war
 			warnings = append(warnings, fmt.Sprintf("this was the volume %s of project %s, which has another volume of that name now and will not use these data", volume.From.NameInFile, project))
 		}
 	}
+
 	// This is no refusal, because restored replicas may become healthy only when all are restored.
 	for _, row := range v.VolumeRows(volume.Key) {
 		sv, _ := v.Service(row.Service)
@@ -121,10 +130,12 @@ func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (war
 			warnings = append(warnings, fmt.Sprintf("this stops %s/%d and replaces its data while %s", row.Service, row.Number, out))
 		}
 	}
+
 	for _, other := range v.VolumeGroup(volume.Key) {
 		if slices.ContainsFunc(p.Volumes, func(restored fsm.RestoredVolume) bool { return restored.Key == other.Key }) {
 			continue
 		}
+
 		warning := fmt.Sprintf("%s is mounted together with %s, and is not restored with it", other.Key, volume.Key)
 		if other.Outdated {
 			warning += "; it went back in time, so their services wait: " + other.OutdatedRemedy()
@@ -133,5 +144,6 @@ func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (war
 		}
 		warnings = append(warnings, warning)
 	}
+
 	return warnings
 }

@@ -39,14 +39,17 @@ func describeWayBack(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now 
 		Removed: slices.Concat(w.Absent, w.Readded),
 	}
 	info.Current = info.Code && w.Steps.Idle()
+
 	if !info.Data {
 		info.Summary = info.summaryWithoutData(w, dataChangeSince(v, h, to) != "")
 		return info
 	}
+
 	info.DataCommand = v.DataRollbackCommand(h.Project, to.Number, w.Data.Volumes)
 	if len(w.Data.Volumes) > 0 {
 		info.Checkpoint = fsm.CheckpointName(to.NextCheckpoint)
 	}
+
 	info.Volumes = w.Data.Volumes
 	info.Partial = !w.Data.IsWhole()
 	info.MissingVolumes = w.Data.Missing

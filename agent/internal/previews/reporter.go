@@ -59,17 +59,20 @@ func New(cfg Config) *Reporter {
 func (r *Reporter) Use(project string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	u := r.usages[project]
 	if u == nil {
 		u = &usage{}
 		r.usages[project] = u
 	}
+
 	if !u.pending {
 		select {
 		case r.kick <- struct{}{}:
 		default:
 		}
 	}
+
 	u.open, u.pending = u.open+1, true
 	return func() {
 		r.mu.Lock()
@@ -82,6 +85,7 @@ func (r *Reporter) Use(project string) (end func()) {
 func (r *Reporter) Run(ctx context.Context) error {
 	changed, unsubscribe := r.cfg.Subscribe()
 	defer unsubscribe()
+
 	for failures := 0; ; {
 		wait, err := r.report(ctx)
 		if err == nil {
@@ -90,6 +94,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 			r.cfg.Logger.Debug("failed to report the use of a preview, retrying", "reason", err)
 			wait, failures = backoff.Doubled(minRetry, failures, maxRetry), failures+1
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -107,6 +112,7 @@ func (r *Reporter) report(ctx context.Context) (wait time.Duration, err error) {
 		if u == nil {
 			return wait, nil
 		}
+
 		attempt, cancel := context.WithTimeout(ctx, proposeTimeout)
 		_, err := r.cfg.Propose(attempt, fsm.UsePreview{Project: p.Name, Node: r.cfg.Node})
 		cancel()
@@ -116,6 +122,7 @@ func (r *Reporter) report(ctx context.Context) (wait time.Duration, err error) {
 			r.mu.Unlock()
 			return 0, err
 		}
+
 		if p.Preview.Sleep.Asleep {
 			u.wokenFrom = p.Preview.Sleep.LastUsed
 		}
@@ -126,6 +133,7 @@ func (r *Reporter) report(ctx context.Context) (wait time.Duration, err error) {
 func (r *Reporter) takeDue(v *fsm.State) (_ fsm.Project, _ *usage, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	wait = time.Hour
 	for project, u := range r.usages {
 		p, exists := v.Project(project)
@@ -143,6 +151,7 @@ func (r *Reporter) takeDue(v *fsm.State) (_ fsm.Project, _ *usage, wait time.Dur
 			wait = min(wait, left)
 		}
 	}
+
 	return fsm.Project{}, nil, wait
 }
 
@@ -154,10 +163,13 @@ func (r *Reporter) Wake(ctx context.Context, service string) (end func(), err er
 	if !r.cfg.View().IsPreview(project) {
 		return func() {}, nil
 	}
+
 	changed, unsubscribe := r.cfg.Subscribe()
 	defer unsubscribe()
+
 	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
+
 	for end = r.Use(project); ; {
 		v := r.cfg.View()
 		p, _ := v.Project(project)
@@ -171,6 +183,7 @@ func (r *Reporter) Wake(ctx context.Context, service string) (end func(), err er
 		case !sleep.Asleep && !slices.ContainsFunc(v.ProjectServices(project), v.ExpectsContainer):
 			return end, nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -57,12 +57,14 @@ func (m *Machine) Run(ctx context.Context) error {
 	if !m.Allowed || id == "" || !strings.Contains(m.read("proc/self/cgroup")+"\n", "/system.slice/orchd.service\n") {
 		return nil
 	}
+
 	obeyed := "" // the ID of a reboot
 	ordered := func() bool {
 		r := m.View().Reboot
 		isForThisBoot := r.Phase == fsm.RebootBooting && r.Node() == m.Self && r.BootID == id
 		return isForThisBoot && r.ID != obeyed && m.Now() < r.Deadline()
 	}
+
 	for {
 		m.boot.Store(api.Boot{ID: id, RebootReason: m.rebootReason()})
 		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -70,6 +72,7 @@ func (m *Machine) Run(ctx context.Context) error {
 		if order := m.View().Reboot.ID; ordered() && m.CatchUp(attemptCtx) == nil && ordered() && m.reboot(attemptCtx, order) {
 			obeyed = order
 		}
+
 		cancel()
 		if !sleep.For(ctx, checkInterval) {
 			return nil

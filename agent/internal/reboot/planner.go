@@ -50,13 +50,16 @@ func plan(v *fsm.State, seen control.RebootObservation, leader string, r api.Reb
 	if err := checkRequest(v, r); err != nil {
 		return nil, begin, err
 	}
+
 	begin.Request = r.RebootRequest
 	if begin.Request.Nodes, err = selectNodes(v, seen, leader, r); err != nil {
 		return nil, begin, err
 	}
+
 	if len(seen.BootIDs) == 1 { // clients have no other node to go to
 		begin.Request.TrafficDelayMS = 0
 	}
+
 	preview, accepted := control.PreviewReboot(v, seen, begin.Request.Nodes, now)
 	for _, step := range preview {
 		if len(step.Risks) > 0 && !r.Force && !r.Dry {
@@ -64,6 +67,7 @@ func plan(v *fsm.State, seen control.RebootObservation, leader string, r api.Reb
 		}
 		steps = append(steps, api.RebootStep(step))
 	}
+
 	begin.Accepted = accepted
 	return steps, begin, nil
 }
@@ -94,9 +98,11 @@ func selectNodes(v *fsm.State, seen control.RebootObservation, leader string, r 
 			nodes = append(nodes, n.ID)
 		}
 	}
+
 	if r.All && leader != "" {
 		nodes = append(nodes, leader)
 	}
+
 	for i, id := range nodes {
 		n, member := v.Node(id)
 		switch bootID, responds := seen.BootIDs[id]; {
@@ -113,5 +119,6 @@ func selectNodes(v *fsm.State, seen control.RebootObservation, leader string, r 
 				"unless /etc/default/orchd has ORCHD_ALLOW_REBOOT=no", api.ErrBadRequest, id)
 		}
 	}
+
 	return nodes, nil
 }

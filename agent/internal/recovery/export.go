@@ -110,14 +110,17 @@ func exportOf(v *fsm.State) export {
 	e := export{Level: v.AtLevel(), Cluster: v.ClusterID, Nodes: map[string]string{}, Registries: v.Registries, ACME: v.ACME, DNS: v.DNS.Login,
 		PublicAPI: v.PublicAPI, WireGuard: v.WireGuard.Enabled()}
 	e.ACME.PausedUntil, e.LastGood = 0, true
+
 	for _, n := range v.Nodes {
 		e.Nodes[n.ID] = n.APIAddr
 	}
+
 	for _, p := range v.Projects {
 		if !p.IsPreview() {
 			e.Projects = append(e.Projects, exportedProject{p, v.SeparatedNames(p.Name)})
 		}
 	}
+
 	used := map[string]bool{}
 	served, leftOut := statebackup.LastGood(v)
 	for _, sv := range served.ByAge() {
@@ -126,29 +129,35 @@ func exportOf(v *fsm.State) export {
 			e.Services, used[s.storedImage()] = append(e.Services, s), true
 		}
 	}
+
 	e.KeptEnv = mapSlice(served.KeptEnv, func(k *fsm.KeptEnv) { k.Index, k.Size = 0, 0 })
 	for _, r := range v.Volumes {
 		b, _ := v.BackupRecord(v.BackupKey(r.Key))
 		owner, _ := v.VolumeOwner(r.Name())
 		e.Volumes = append(e.Volumes, exportedVolume{r.Key, owner, r.State == fsm.VolumeNew, b.History.Series, cmp.Or(r.FirstEpoch, r.Epoch, r.Index)})
 	}
+
 	for _, i := range v.Images {
 		i.Copies = nil
 		if i.IsPushed() || used[i.Key] {
 			e.Images = append(e.Images, i)
 		}
 	}
+
 	for _, u := range v.Trust.People {
 		e.Users = append(e.Users, fsm.User{Name: u.Name, Role: u.Role, Until: u.Until, Projects: u.Projects})
 	}
+
 	for _, c := range v.Certificates {
 		if c.Pair.Key != "" {
 			e.Certificates = append(e.Certificates, fsm.Certificate{Names: c.Names, Own: c.Own, Asked: c.Asked, Pair: c.Pair, Priority: c.Priority, Fallback: c.Fallback})
 		}
 	}
+
 	for _, t := range v.Notifications.Targets {
 		e.Targets = append(e.Targets, fsm.NotifyTarget{Name: t.Name, Format: t.Format, URL: t.URL, SigningSecret: t.SigningSecret})
 	}
+
 	return e
 }
 
@@ -188,6 +197,7 @@ func (e export) resealed(from, to []byte) (export, error) {
 		errs = append(errs, err)
 		return sealed
 	}
+
 	resealSpec := func(spec fsm.Spec) fsm.Spec {
 		spec, err := spec.MapSecrets(func(_, name, sealed string) (string, error) {
 			text, err := pki.OpenEnv(from, spec.Name, name, sealed)
@@ -199,19 +209,24 @@ func (e export) resealed(from, to []byte) (export, error) {
 		errs = append(errs, err)
 		return spec
 	}
+
 	e.Services = mapSlice(e.Services, func(s *exportedService) { s.Spec = resealSpec(s.Spec) })
 	e.KeptEnv = mapSlice(e.KeptEnv, func(k *fsm.KeptEnv) { k.Variables = resealSpec(k.Spec()).EnvSet })
+
 	e.Projects = mapSlice(e.Projects, func(p *exportedProject) { // these are sealed like those of a service
 		p.Settings.Previews.BasicAuth = resealSpec(fsm.Spec{Name: fsm.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}).BasicAuth
 	})
+
 	e.Certificates = mapSlice(e.Certificates, func(c *fsm.Certificate) {
 		purpose := certificates.CertificatePurpose(c.Names)
 		c.Pair.Key, c.Fallback.Key = reseal(purpose, c.Pair.Key), reseal(purpose, c.Fallback.Key)
 	})
+
 	e.Registries = mapSlice(e.Registries, func(r *fsm.Registry) { r.Secret = reseal(imageservice.RegistryPurpose(r.Host), r.Secret) })
 	e.Targets = mapSlice(e.Targets, func(t *fsm.NotifyTarget) {
 		*t, _ = status.MapTargetSecrets(nil, *t, func(_ []byte, purpose, sealed string) (string, error) { return reseal(purpose, sealed), nil })
 	})
+
 	e.ACME.Key = reseal(certificates.AccountPurpose(e.ACME.Directory), e.ACME.Key)
 	e.DNS.Token = reseal(cloudflare.TokenPurpose(e.DNS), e.DNS.Token)
 	return e, errors.Join(errs...)

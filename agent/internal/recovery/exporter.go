@@ -48,6 +48,7 @@ func (s *Service) Run(ctx context.Context) error {
 			neverTried := v.Export.Index+tried == 0
 			return v.StoresExports() && (hasNewRequest || neverTried) && views.IsLeader()
 		})
+
 		cancel()
 		v := views.Committed()
 		if ctx.Err() != nil || !v.StoresExports() || !views.IsLeader() {
@@ -58,6 +59,7 @@ func (s *Service) Run(ctx context.Context) error {
 			s.exportAndReport(ctx, v, e, &deletedAt)
 		}
 	}
+
 	return nil
 }
 
@@ -77,6 +79,7 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 	ctx, stop := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
 	defer func() { cancel(); <-watched }()
+
 	go func() {
 		defer close(watched)
 		_ = s.Member.Views.WaitFor(ctx, func(now *fsm.State) bool { // or until the attempt has ended
@@ -84,11 +87,13 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 		})
 		stop(errExportObsolete)
 	}()
+
 	report := fsm.ReportExport{Node: s.Member.Views.Self, Repository: v.BackupRepository.ID, Index: v.Applied, At: s.Member.Clock.Now(), Digest: e.digest()}
 	repository, err := s.Storage.OpenRepository(ctx, *v.BackupRepository)
 	if err == nil {
 		err = s.storeExport(ctx, repository, v.Export, e, &report)
 	}
+
 	if parent.Err() != nil || context.Cause(ctx) == errExportObsolete {
 		return
 	}
@@ -98,6 +103,7 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 	} else {
 		s.Logger.Info("stored the export", "id", report.ID)
 	}
+
 	_ = s.commit(parent, report) // if it is lost, the next pass stores the export again
 	if report.ID != "" && time.Since(*deletedAt) >= refreshInterval && !s.Member.Views.Committed().IsOpeningBackup() {
 		*deletedAt = time.Now()
@@ -117,31 +123,37 @@ func (s *Service) storeExport(ctx context.Context, repository restic.Repository,
 	if err != nil {
 		return err
 	}
+
 	var previous export
 	exports := exportsOf(inventory.Streams, e.Cluster)
 	if len(exports) > 0 {
 		previous, _ = readExport(ctx, repository, exports[0].ID) // without it, everything is stored again
 		previous.dropMissingAttachments(inventory.Streams)
 	}
+
 	snapshot := restic.Stream{At: time.UnixMilli(report.At)}
 	incomplete := s.attach(ctx, repository, &e, previous.Attachments, snapshot)
 	sameSnapshot := func(a, b attachment) bool { return a.Snapshot == b.Snapshot }
 	if incomplete != nil && report.Digest == last.Digest && previous.Cluster != "" && maps.EqualFunc(e.Attachments, previous.Attachments, sameSnapshot) {
 		return incomplete // a retry that has gained nothing
 	}
+
 	key := make([]byte, keySize)
 	rand.Read(key)
 	if e, err = e.resealed(s.Member.Auth.ClusterKey(), key); err != nil {
 		return err
 	}
+
 	e.Key, snapshot.Tags = key, []string{fmt.Sprintf("%s=%d", indexTag, report.Index)}
 	for _, a := range e.Attachments {
 		snapshot.Tags = append(snapshot.Tags, attachmentTag+"="+a.Snapshot)
 	}
+
 	id, err := repository.StoreStream(ctx, exportFile, e.Cluster, snapshot, func(w io.Writer) error { return json.NewEncoder(w).Encode(e) })
 	if err == nil {
 		report.ID = id
 	}
+
 	return cmp.Or(err, incomplete)
 }
 
@@ -153,6 +165,7 @@ func (s *Service) attach(ctx context.Context, repository restic.Repository, e *e
 		if !found {
 			a, found = stored[key]
 		}
+
 		if !found {
 			var write func(io.Writer) error
 			var err error
@@ -164,8 +177,10 @@ func (s *Service) attach(ctx context.Context, repository restic.Repository, e *e
 				return
 			}
 		}
+
 		e.Attachments[key] = a
 	}
+
 	for _, sv := range e.Services {
 		for _, b := range sv.Spec.Bundles {
 			add(b.Digest, fmt.Sprintf("%s of service %s", b.Target, sv.Spec.Name), func() (attachment, func(io.Writer) error, error) {
@@ -174,12 +189,14 @@ func (s *Service) attach(ctx context.Context, repository restic.Repository, e *e
 			})
 		}
 	}
+
 	for _, image := range e.Images {
 		add(image.Key, "image "+image.Name, func() (attachment, func(io.Writer) error, error) {
 			about, write, err := s.ImageService.Locate(ctx, image.Key)
 			return attachment{Layers: about.Layers, Platform: about.Platform, Size: about.Size}, write, err
 		})
 	}
+
 	return failure
 }
 

@@ -20,6 +20,7 @@ func lossesOf(v *fsm.State, now int64) (losses []api.Loss) {
 			losses = append(losses, loss)
 		}
 	}
+
 	age := func(at int64) string { return api.FormatAge(time.Duration(max(0, now-at)) * time.Millisecond) }
 	const exported = "specs, secrets, images and settings"
 	e := exportOf(v)
@@ -39,6 +40,7 @@ func lossesOf(v *fsm.State, now int64) (losses []api.Loss) {
 	case v.Export.Failure.Count > 0:
 		add("", exported, "possibly some: %s", v.Export.Failure.Reason)
 	}
+
 	for _, volume := range e.Volumes {
 		key := v.BackupKey(volume.Key)
 		b, _ := v.BackupRecord(key)
@@ -56,6 +58,7 @@ func lossesOf(v *fsm.State, now int64) (losses []api.Loss) {
 			add(volume.Project, "volume "+volume.name(), "all data: it has no key 'backup'")
 		}
 	}
+
 	for _, s := range e.Services {
 		for _, volume := range s.Spec.Volumes {
 			if scope := cmp.Or(volume.Scope, v.ScopeOf(volume)); scope == "" || scope == fsm.ScopeNode {
@@ -66,6 +69,7 @@ func lossesOf(v *fsm.State, now int64) (losses []api.Loss) {
 			add(s.Spec.Project, "host path "+m.Source, "all files")
 		}
 	}
+
 	add("", "users' credentials, previews, logs", "all: a restore never has them")
 	return losses
 }

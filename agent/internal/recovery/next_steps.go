@@ -23,6 +23,7 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 		return append(steps, api.NextStep{What: "Destroy these machines when you are done. The services hold real credentials: " +
 			"one that you start can send mail, charge cards and write to whatever the original can."})
 	}
+
 	if p.exported.IsZero() || p.stale {
 		steps = append(steps, api.NextStep{What: "The repository has no current export, so apply each project's file. To store one from now on:",
 			Commands: []string{"orchctl backup init " + shellQuote(p.request.Access.Repository) + " --export"}})
@@ -33,6 +34,7 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 	if len(p.omitted) > 0 {
 		steps = append(steps, api.NextStep{What: "Repeat the command without -p for the other projects: " + strings.Join(p.omitted, ", ") + "."})
 	}
+
 	steps = slices.Concat(steps, p.continuations(), p.reminders)
 	if hosts := p.hosts(); len(hosts) > 0 {
 		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records of %s to the new nodes (%s; behind NAT, their public addresses).",
@@ -40,9 +42,11 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 	} else {
 		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records that led to the old nodes to the new ones (%s).", strings.Join(addrs, ", "))})
 	}
+
 	if grants := p.grants(); len(grants) > 0 {
 		steps = append(steps, api.NextStep{What: "The old credentials do not open this cluster. Grant access to those of these users who still need it:", Commands: grants})
 	}
+
 	return append(steps, api.NextStep{
 		What: fmt.Sprintf("The backups of cluster %s never expire. Weeks from now, when every project and dump is back and this cluster has its own, this deletes all of them:", p.Cluster),
 		Commands: []string{
@@ -61,19 +65,23 @@ func (p *restorePlan) continuations() (steps []api.NextStep) {
 			return
 		}
 		seen[name] = true
+
 		sv, _ := p.after.Service(name)
 		for _, s := range p.Services {
 			if _, needed := sv.Spec.DependsOn[s.Spec.Name]; needed {
 				add(s.Spec.Name)
 			}
 		}
+
 		what := fmt.Sprintf("Service %s is stopped, because %s. %sTo continue:",
 			name, strings.Join(h.reasons, ", and "), h.hint.note)
 		steps = append(steps, api.NextStep{What: what, Commands: h.commands(name)})
 	}
+
 	for _, s := range p.Services {
 		add(s.Spec.Name)
 	}
+
 	return steps
 }
 

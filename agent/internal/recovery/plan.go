@@ -65,27 +65,33 @@ func (p *restorePlan) make() error {
 	p.report = api.ClusterRestoreReport{Cluster: p.Cluster, Exported: p.exported, At: p.exported, Settings: []string{}, Warnings: []string{}}
 	p.allServices = p.Services
 	p.addNewerVolumes()
+
 	if err := p.selectProject(); err != nil {
 		return err
 	}
+
 	p.planProjects()
 	p.planKeptEnv()
+
 	volumes := p.expectVolumes()
 	p.planServices()
 	p.planVolumes(volumes)
 	p.planStarts()
 	p.planImageNames()
 	p.planSettings()
+
 	for _, project := range p.projects {
 		p.report.Projects = append(p.report.Projects, *project)
 	}
 	slices.SortFunc(p.report.Projects, func(a, b api.RestoredProject) int { return cmp.Compare(a.Name, b.Name) })
+
 	if p.damage != nil {
 		p.warn("a newer backup or export may be missing: %v", p.damage)
 	}
 	if p.exported.IsZero() && !p.request.Rehearse {
 		p.warn("without an export, nothing shows whether the old cluster still runs: make sure that it does not")
 	}
+
 	steps := len(p.prepare) + len(p.services) + len(p.restores) + len(p.settings) + len(p.verify) + len(p.start) + len(p.names) + len(p.targets)
 	p.report.Unchanged = steps == 0 && p.before.BackupRepository != nil && p.before.RepositoryReadOnly() == p.request.Rehearse
 	return nil
@@ -157,17 +163,21 @@ func (p *restorePlan) selectProject() error {
 	if chosen == "" {
 		return nil
 	}
+
 	var known []string
 	for _, project := range p.Projects {
 		known = append(known, project.Name)
 	}
+
 	for _, v := range p.Volumes {
 		known = append(known, v.Project)
 	}
+
 	known = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(known))), func(name string) bool { return name == "" })
 	if !slices.Contains(known, chosen) {
 		return fmt.Errorf("-p %.80q: the backups of cluster %s name no such project; they name: %s", chosen, p.Cluster, cmp.Or(strings.Join(known, ", "), "none"))
 	}
+
 	p.omitted = slices.DeleteFunc(known, func(name string) bool { _, exists := p.before.Project(name); return exists || name == chosen })
 	p.keepProjects(func(name string) bool { return name == chosen })
 	return nil
@@ -199,6 +209,7 @@ func (p *restorePlan) planProjects() {
 			p.prepare = append(p.prepare, c)
 		}
 	}
+
 	p.keepProjects(func(name string) bool { return !refused[name] })
 }
 
@@ -207,6 +218,7 @@ func (p *restorePlan) planServices() {
 	p.Services = slices.DeleteFunc(slices.Clone(p.Services), func(s exportedService) bool {
 		name, project := s.Spec.Name, p.project(s.Spec.Project)
 		current, exists := p.before.Service(name)
+
 		var err error
 		switch {
 		case !exists && s.Spec.Project != "" && slices.ContainsFunc(p.before.ProjectServices(s.Spec.Project), func(sv fsm.Service) bool { return sv.Spec.NameInFile() == s.Spec.NameInFile() }):
@@ -230,15 +242,18 @@ func (p *restorePlan) planServices() {
 			p.lose(project.Name, "service "+name, err)
 			return true
 		}
+
 		needsStoredImage := exists && current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage())
 		if !exists || needsStoredImage {
 			p.services = append(p.services, s)
 		}
+
 		isAsRestored := exists && current.Stopped && current.Newest().Number == 1 // a later revision is the user's
 		if !exists || isAsRestored {
 			p.checkContent(s)
 			p.checkUpdate(s)
 		}
+
 		return false
 	})
 }
@@ -278,11 +293,13 @@ func (p *restorePlan) checkContent(s exportedService) {
 				s.Spec.Image, image.Platform)
 		}
 	}
+
 	for _, b := range s.Spec.Bundles {
 		if _, stored := p.Attachments[b.Digest]; !stored {
 			p.holdPending(name, "%s is not in the repository: apply the service's file again", b.Target)
 		}
 	}
+
 	for _, m := range s.Spec.Mounts {
 		if m.Writable {
 			p.holdForUser(name, "the host path %s has no backup: provide it on the nodes", m.Source)
@@ -290,6 +307,7 @@ func (p *restorePlan) checkContent(s exportedService) {
 			p.problem(s.Spec.Project, "the host path %s has no backup: service %s needs it on the nodes", m.Source, name)
 		}
 	}
+
 	for _, v := range s.Spec.Volumes {
 		switch recorded := slices.ContainsFunc(p.Volumes, func(other exportedVolume) bool { return other.name() == v.Name }); {
 		case recorded || v.Scope == fsm.ScopeCluster || v.Scope == fsm.ScopeReplica:
@@ -299,6 +317,7 @@ func (p *restorePlan) checkContent(s exportedService) {
 			p.holdForUser(name, "volume %s had a directory on each node, and would start empty", v.Name)
 		}
 	}
+
 	if !slices.ContainsFunc(p.before.Nodes, s.Spec.MatchesNode) {
 		var labels []string
 		for key, value := range s.Spec.Nodes {
@@ -342,6 +361,7 @@ func (p *restorePlan) planStarts() {
 			delete(p.holds, name)
 		}
 	}
+
 	for grown := true; grown; {
 		grown = false
 		for _, s := range p.Services {
@@ -352,6 +372,7 @@ func (p *restorePlan) planStarts() {
 			}
 		}
 	}
+
 	for _, s := range p.Services {
 		sv, _ := p.after.Service(s.Spec.Name)
 		if h := p.holds[sv.Name]; h != nil {
@@ -392,17 +413,20 @@ func (p *restorePlan) planImageNames() {
 			Key: key, Name: name, Project: project, By: p.by, Restored: p.before.AtLevel() >= fsm.DeploymentLevel,
 		})
 	}
+
 	for _, image := range p.Images {
 		stored, ok := p.Attachments[image.Key]
 		if !ok || !p.runsHere(stored) {
 			continue
 		}
+
 		used := slices.ContainsFunc(p.Services, func(s exportedService) bool { return s.storedImage() == image.Key })
 		for _, name := range image.Pushed {
 			if _, taken := p.before.PushedImage(name); !taken && (used || p.request.Project == "") {
 				keepName(image.Key, name, "")
 			}
 		}
+
 		for _, n := range image.ProjectNames {
 			restored := slices.ContainsFunc(p.Projects, func(project exportedProject) bool { return project.Name == n.Project })
 			if _, taken := p.before.ProjectImage(n.Project, n.Name); restored && !taken {

@@ -14,10 +14,12 @@ func (p *restorePlan) planKeptEnv() {
 		if !slices.ContainsFunc(p.Projects, isOwner) {
 			continue
 		}
+
 		missing, err := p.after.MissingKeptEnv(saved)
 		if len(missing.Variables) == 0 {
 			continue
 		}
+
 		what := "the variables " + strings.Join(missing.Names(), ", ") + " of the absent service " + saved.Service
 		if err == nil {
 			err = p.addKeptEnv(missing)

@@ -22,27 +22,33 @@ func (p *restorePlan) planSettings() {
 		}
 		*step, p.report.Settings = append(*step, c), append(p.report.Settings, what)
 	}
+
 	p.exports = p.beginsExports()
 	if p.exports {
 		p.report.Settings = append(p.report.Settings, "exports to this repository")
 	}
+
 	for _, r := range p.Registries {
 		_, exists := v.Registry(r.Host)
 		add(&p.prepare, !exists, "the login at "+r.Host, fsm.PutRegistry{Host: r.Host, User: r.User, Secret: r.Secret, By: p.by})
 	}
+
 	for _, c := range p.Certificates {
 		current, _ := v.Certificate(c.Names...)
 		wanted := current.Pair.Key == "" && p.needsCertificate(c)
 		add(&p.settings, wanted, "the certificate for "+strings.Join(c.Names, " "), fsm.RestoreCertificate{Certificate: c, By: p.by})
 	}
+
 	add(&p.settings, real && p.DNS.Token != "" && v.DNS.Login.Token == "", "the DNS login", fsm.SetDNSLogin{Login: p.DNS, By: p.by})
 	add(&p.settings, real && p.ACME.Directory != "" && v.ACME.Directory == "", "the ACME account", fsm.SetACME{ACME: p.ACME, By: p.by})
+
 	hosts := slices.DeleteFunc(slices.Clone(p.PublicAPI.Hosts), func(host string) bool { // those of the old machines
 		_, err := netip.ParseAddrPort(host)
 		return err == nil || !real
 	})
 	add(&p.settings, p.PublicAPI.Enabled && !v.PublicAPI.Enabled, "the API on port 443", fsm.SetPublicAPI{Enabled: true, Hosts: hosts, By: p.by})
 	add(&p.settings, p.WireGuard && v.WireGuard.Mode == "", "WireGuard", fsm.SetWireGuard{Mode: fsm.WireGuardOn, By: p.by})
+
 	for _, t := range p.Targets {
 		exists := slices.ContainsFunc(v.Notifications.Targets, func(other fsm.NotifyTarget) bool { return other.Name == t.Name })
 		add(&p.targets, real && !exists, "the notification target "+t.Name,

@@ -67,6 +67,7 @@ func (p *restorePlan) addNewerVolumes() {
 			p.stale = true
 			p.warn("the export is older than the backups, so later changes of the specs are missing")
 		}
+
 		i := slices.IndexFunc(p.Volumes, func(v exportedVolume) bool { return v.matchesKey(b) })
 		switch {
 		case !b.At.After(p.exported):
@@ -103,20 +104,25 @@ func (p *restorePlan) expectVolumes() map[string]exportedVolume {
 			p.lose(v.Project, "volume "+v.Key, "another project of this cluster has that name")
 			continue
 		}
+
 		volumes[v.Key] = v
+
 		// A record without a project would keep apply from asking whose data these are.
 		if _, recorded := p.before.Volume(v.Key); recorded || p.hasUnknownOwner(v) {
 			continue
 		}
+
 		hasFiles := len(backups) > 0 && !backups[0].Dump
 		if !hasFiles && p.beginsEmpty(v.name()) {
 			continue
 		}
+
 		c := fsm.ExpectVolume{Key: v.Key, Project: v.Project, By: p.by}
 		if p.try(c) == nil {
 			p.prepare = append(p.prepare, c)
 		}
 	}
+
 	return volumes
 }
 
@@ -131,12 +137,14 @@ func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
 			}
 		}
 	}
+
 	var unfilled []exportedVolume
 	for _, first := range p.Volumes {
 		var group []exportedVolume
 		for _, r := range append(p.after.VolumeGroup(first.Key), fsm.VolumeRecord{Key: first.Key}) {
 			v, wanted := volumes[r.Key]
 			delete(volumes, r.Key)
+
 			current, _ := p.before.Volume(r.Key)
 			backups := p.backupsOf(v)
 			switch {
@@ -150,10 +158,12 @@ func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
 				unfilled = append(unfilled, v)
 			}
 		}
+
 		if len(group) > 0 {
 			p.restoreGroup(group, load)
 		}
 	}
+
 	for _, v := range unfilled { // last, because they have to join the others of their group
 		p.leaveUnfilled(v, load)
 	}
@@ -165,8 +175,10 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 	if len(backups) == 0 {
 		return
 	}
+
 	b := backups[0]
 	p.noteBackup(v, b)
+
 	record, _ := p.before.Volume(v.Key)
 	last, known := p.before.LastRestore(v.Key)
 	var hint dumpHint
@@ -177,9 +189,11 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 			return
 		}
 	}
+
 	if hint.command != "" {
 		commands = []string{hint.command}
 	}
+
 	what := fmt.Sprintf("Volume %s was left as it is. %sIf it lacks the data of %s:",
 		b.Key, hint.note, b.At.UTC().Format(time.RFC3339))
 	step := api.NextStep{What: what, Commands: commands}
@@ -229,12 +243,14 @@ func (p *restorePlan) restoreGroup(group []exportedVolume, load map[string]int64
 	for _, b := range backups {
 		c.Volumes = append(c.Volumes, fsm.RestoredVolume{Key: b.Key, From: restoreSource(b)})
 	}
+
 	var err error
 	if active, ok := p.before.RestoreOf(group[0].Key); ok { // an interrupted command has begun it
 		c.Node = active.Node
 	} else {
 		c.Node, err = p.placeVolumes(c.Volumes, load)
 	}
+
 	for i, v := range group {
 		if err != nil {
 			p.problem(v.Project, "volume %s has no node yet: %v", v.Key, err)
@@ -243,9 +259,11 @@ func (p *restorePlan) restoreGroup(group []exportedVolume, load map[string]int64
 			}
 			continue
 		}
+
 		if !together && !p.exported.IsZero() {
 			p.problem(v.Project, "volume %s has no backup from the same moment as the others that its service mounts", v.Key)
 		}
+
 		project := p.project(v.Project)
 		project.Volumes = append(project.Volumes, v.Key)
 		p.noteRestoredBackup(v, backups[i])
@@ -261,6 +279,7 @@ func (p *restorePlan) chooseBackups(group []exportedVolume) (chosen []restic.Sna
 	for _, v := range group {
 		lists = append(lists, p.backupsOf(v))
 	}
+
 	for _, candidate := range lists[0] {
 		chosen = nil
 		for _, list := range lists {
@@ -272,10 +291,12 @@ func (p *restorePlan) chooseBackups(group []exportedVolume) (chosen []restic.Sna
 			return chosen, true
 		}
 	}
+
 	chosen = nil
 	for _, list := range lists {
 		chosen = append(chosen, list[0])
 	}
+
 	return chosen, len(group) == 1
 }
 
@@ -324,6 +345,7 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	} else if slices.ContainsFunc(p.backups, func(b restic.Snapshot) bool { return b.Key == v.Key || b.Key == v.name() }) {
 		reason += fmt.Sprintf(" of this cluster ('orchctl volume backups %s' lists others)", v.Key)
 	}
+
 	_, _, declared := p.after.BackupOwner(v.Key)
 	hasData := func(r fsm.VolumeRecord) bool { return r.Name() == v.name() && r.Node != "" } // another replica
 	switch {
@@ -337,11 +359,13 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 		p.problem(v.Project, "%s, and starts empty", reason)
 		return
 	}
+
 	var abandon []string
 	if !p.beginsEmpty(v.name()) {
 		node, _ := p.placeVolumes([]fsm.RestoredVolume{{Key: v.Key}}, load) // the command reports why there is none
 		abandon = []string{fmt.Sprintf("%s volume move %s %s --abandon-data", command, v.Key, cmp.Or(node, "NODE"))}
 	}
+
 	for _, s := range users {
 		h := p.holdForUser(s.Spec.Name, "%s", reason)
 		h.first, abandon = append(h.first, abandon...), nil

@@ -36,11 +36,13 @@ func (s *Service) RestoreCluster(ctx context.Context, request api.ClusterRestore
 		}
 		defer s.restoring.Release(1)
 	}
+
 	repository, sealed, err := s.Storage.OpenForRestore(ctx, request.Access)
 	p := &restorePlan{request: request, by: by}
 	if err == nil {
 		p.source, err = s.loadSource(ctx, repository, request)
 	}
+
 	begin := fsm.SetClusterRestore{Restore: fsm.ClusterRestore{Repository: sealed.ID, Cluster: p.Cluster, Rehearsal: request.Rehearse}, By: by}
 	if err == nil {
 		machine, _ := s.ImageService.Machine(ctx, nil) // the process engine has no platform, and another says so when it loads an image
@@ -55,20 +57,24 @@ func (s *Service) RestoreCluster(ctx context.Context, request api.ClusterRestore
 	if err != nil {
 		return report, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
+
 	var addrs []string
 	for _, n := range s.Member.Peers.Reports(ctx, p.before) {
 		addrs = append(addrs, n.Public...)
 	}
 	p.report.Next = p.nextSteps(slices.Compact(slices.Sorted(slices.Values(addrs))), sealed.Location)
+
 	if request.Dry || p.report.Unchanged {
 		return p.report, nil
 	}
+
 	set := fsm.SetBackupRepository{Repository: sealed, By: by}
 	if current := p.before.BackupRepository; current != nil {
 		set.Replaces = *current
 	}
 	set.Repository.Export = set.Replaces.Export || p.exports
 	p.prepare = append([]fsm.Command{begin, set}, p.prepare...)
+
 	r := &restorer{Service: s, restorePlan: p, repository: repository, progress: progress, failed: map[string]bool{}}
 	err = r.run(ctx)
 	return p.report, err
@@ -90,27 +96,33 @@ type restorer struct {
 func (r *restorer) run(ctx context.Context) error {
 	r.Logger.Info("restoring a cluster", "cluster", r.Cluster, "rehearsal", r.request.Rehearse, "by", r.by)
 	r.progress("restoring the projects")
+
 	for _, c := range r.prepare {
 		if err := r.commit(ctx, c); err != nil {
 			return err
 		}
 	}
+
 	for _, s := range r.services {
 		r.step(ctx, "restoring service "+s.Spec.Name, []string{s.Spec.Name}, func() error { return r.restoreService(ctx, s) })
 	}
+
 	r.restoreVolumes(ctx)
 	complete := len(r.report.Failures) == 0
 	r.commitAll(ctx, "restoring the settings", r.settings)
+
 	for _, from := range r.verify {
 		if r.step(ctx, "verifying "+from.Describe(), nil, func() error { return r.Storage.VerifyBackup(ctx, from.Key, from.Backup) }) {
 			r.report.Verified = append(r.report.Verified, from.Key)
 		}
 	}
+
 	for _, name := range r.start {
 		if !r.failed[name] && r.commitAll(ctx, "starting service "+name, []fsm.Command{fsm.StopService{Service: name, IfPending: true, By: r.by}}) {
 			r.report.Started = append(r.report.Started, name)
 		}
 	}
+
 	for _, name := range r.names {
 		r.step(ctx, "restoring image "+name.Name, nil, func() error {
 			if err := r.importImage(ctx, name.Key, name.Name); err != nil {
@@ -119,10 +131,12 @@ func (r *restorer) run(ctx context.Context) error {
 			return r.commit(ctx, name)
 		})
 	}
+
 	r.commitAll(ctx, "turning on notifications", r.targets)
 	if ctx.Err() != nil || !complete || r.request.Rehearse {
 		return ctx.Err()
 	}
+
 	r.report.Ended = true
 	return r.commit(ctx, fsm.SetClusterRestore{By: r.by})
 }
@@ -220,6 +234,7 @@ func (r *restorer) restoreVolume(ctx context.Context, c fsm.BeginRestore, keys [
 	filled := func(v *fsm.State) bool {
 		return !slices.ContainsFunc(keys, func(key string) bool { record, _ := v.Volume(key); return record.Node == "" })
 	}
+
 	v := views.Committed()
 	if active, ok := v.RestoreOf(keys[0]); ok {
 		c.Request = active.Request
@@ -229,6 +244,7 @@ func (r *restorer) restoreVolume(ctx context.Context, c fsm.BeginRestore, keys [
 			return err
 		}
 	}
+
 	var failure error
 	err := views.WaitFor(ctx, func(v *fsm.State) bool {
 		last, _ := v.LastRestore(keys[0])
@@ -237,6 +253,7 @@ func (r *restorer) restoreVolume(ctx context.Context, c fsm.BeginRestore, keys [
 		}
 		return failure != nil || filled(v)
 	})
+
 	return errors.Join(err, failure)
 }
 

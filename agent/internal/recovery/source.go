@@ -43,13 +43,16 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 	if err != nil {
 		return src, err
 	}
+
 	v := s.Member.Views.Committed()
 	cluster, err := chooseCluster(inventory, v.ClusterID, cmp.Or(request.Cluster, v.ClusterRestore.Cluster))
 	if err != nil {
 		return src, errors.Join(err, inventory.Damage)
 	}
+
 	tooNew := func(at time.Time) bool { return !request.At.IsZero() && at.After(request.At) }
 	src = source{backups: slices.DeleteFunc(inventory.Backups, func(b restic.Snapshot) bool { return tooNew(b.At) }), damage: inventory.Damage}
+
 	exports := exportsOf(inventory.Streams, cluster)
 	var newest export
 	i := slices.IndexFunc(exports, func(e restic.Stream) bool { return !tooNew(e.At) })
@@ -61,9 +64,11 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 		if src.Level > v.AtLevel() {
 			return src, fmt.Errorf("the export has state level %d, and this cluster has %d: install a newer release of orch", src.Level, v.AtLevel())
 		}
+
 		if i > 0 { // it has the current addresses; if it is damaged, the earlier ones have to do
 			newest, _ = readExport(ctx, repository, exports[0].ID)
 		}
+
 		src.exported = exports[i].At.UTC()
 		src.dropMissingAttachments(inventory.Streams)
 		if src.export, err = src.resealed(src.Key, s.Member.Auth.ClusterKey()); err != nil {
@@ -77,9 +82,11 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 			return src, fmt.Errorf("cluster %s has stored nothing up to that time", cluster)
 		}
 	}
+
 	if request.Rehearse {
 		return src, nil
 	}
+
 	return src, checkClusterGone(ctx, cluster, newest.Nodes, src.Nodes)
 }
 
@@ -101,6 +108,7 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 			newest[cluster] = at
 		}
 	}
+
 	projects := map[string][]string{}
 	for _, b := range inventory.Backups {
 		note(b.Cluster, b.At)
@@ -108,11 +116,13 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 			projects[b.Cluster] = append(projects[b.Cluster], b.Project)
 		}
 	}
+
 	for _, s := range inventory.Streams {
 		for _, cluster := range s.Values("cluster") {
 			note(cluster, s.At)
 		}
 	}
+
 	var matches []string
 	var list string
 	for _, cluster := range slices.SortedFunc(maps.Keys(newest), func(a, b string) int { return newest[b].Compare(newest[a]) }) {
@@ -121,6 +131,7 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 			matches = append(matches, cluster)
 		}
 	}
+
 	switch {
 	case len(matches) == 1:
 		return matches[0], nil
@@ -129,6 +140,7 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 	case list == "" || strings.HasPrefix(own, prefix):
 		return "", errors.New("this command restores another cluster, and found no backup of one; for a volume of this cluster, run 'orchctl volume restore'")
 	}
+
 	return "", fmt.Errorf("--cluster %.80q: the repository has only backups of%s", prefix, list)
 }
 

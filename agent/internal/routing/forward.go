@@ -29,11 +29,13 @@ func (f *Forwarder) DialPort(ctx context.Context, v *fsm.State, row fsm.Containe
 	if err == nil && int(own.Port()) == declared && !own.Addr().IsLoopback() && own.Addr().String() != node.Addr {
 		return f.Peers.ClientAt(node.APIAddr).DialContainer(ctx, api.ContainerPort{Service: row.Service, Number: row.Number, Generation: row.Generation, Port: port})
 	}
+
 	// Any other port at its address would be the machine's.
 	if port != declared {
 		return nil, fmt.Errorf("%w: %s/%d has no address of its own, as with rootless Docker or the process engine: only its port %d can be forwarded, not %d",
 			api.ErrBadRequest, row.Service, row.Number, declared, port)
 	}
+
 	addr, _ := DialAddr(v, row, f.Self)
 	conn, err := f.Dial(ctx, net.Dialer{}, "tcp", addr)
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -41,5 +43,6 @@ func (f *Forwarder) DialPort(ctx context.Context, v *fsm.State, row fsm.Containe
 	} else if err != nil {
 		return nil, fmt.Errorf("%w from %s: %w", api.ErrUnreachable, addr, err)
 	}
+
 	return conn.(*net.TCPConn), nil
 }

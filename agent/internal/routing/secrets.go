@@ -39,6 +39,7 @@ func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) 
 	if !bytes.Equal(clusterKey, r.clusterKey) {
 		previous = nil
 	}
+
 	r.clusterKey, r.services = clusterKey, map[string]serviceSecrets{}
 	for i := range v.Services {
 		s := &v.Services[i]
@@ -53,6 +54,7 @@ func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) 
 		if !s.Spec.Sticky && len(sealed) == 0 {
 			continue
 		}
+
 		secrets, known := previous[s.Name]
 		if !known || !maps.Equal(secrets.sealed, sealed) {
 			secrets = serviceSecrets{sealed, r.unsealHashes(sealedFor, sealed), r.stickyKeys(s.Name), nil}
@@ -62,6 +64,7 @@ func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) 
 		}
 		r.services[s.Name] = secrets
 		t.Services[i].BasicAuth, t.Services[i].LoginKey = secrets.hashes, secrets.loginKey
+
 		if s.Spec.Sticky {
 			t.Services[i].StickyKeys = secrets.stickyKeys
 		}

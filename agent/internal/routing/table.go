@@ -36,36 +36,45 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
 			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s),
 		}
+
 		if r := s.Spec.RateLimit; r != nil {
 			p.RateLimit = proxy.RateLimit{Requests: r.Requests, Per: r.Period()}
 		}
+
 		for _, c := range v.Rows(s.Name) {
 			draining := c.Desired != fsm.Running && c.Observed == fsm.Running
 			if !draining && !(v.InRotation(c) && s.IsReady(c)) {
 				continue
 			}
+
 			c.LocalAddr = restarts.localAddr(c)
 			addr, direct := DialAddr(v, c, self)
 			if addr == "" {
 				continue
 			}
+
 			row := proxy.Row{Number: c.Number, Generation: c.Generation, Node: c.Node, Addr: addr, Direct: direct, Draining: draining}
 			row.Fallback = c.Node != self && v.Degraded(c) // this node is up, whatever the others believe
 			row.Build = c.Build
+
 			own := s.SpecOf(c)
 			p.HealthTimeout = max(p.HealthTimeout, time.Duration(own.Health.Timeout))
 			row.HTTP2 = own.Protocol == fsm.HTTP2
+
 			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {
 				row.HealthPath, row.HealthHost = healthPath(own), own.Health.Host
 				row.Unasked = row.HealthPath == ""
 			}
+
 			p.Rows = append(p.Rows, row)
 		}
+
 		p.CountBuilds = sampling.CountsBuilds(v, s)
 		addReadiness(&p, v, s)
 		addPreview(&p, v, s)
 		t.Services = append(t.Services, p)
 	}
+
 	return t
 }
 
@@ -132,10 +141,12 @@ func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 			if owners[own] != s.Name {
 				continue
 			}
+
 			unescaped := own.Path
 			if unescaped != "/" && strings.HasSuffix(r, "/") {
 				unescaped += "/" // matches what is below the path, not the path itself
 			}
+
 			for _, form := range [...]string{r, unescaped, (&url.URL{Path: unescaped}).EscapedPath()} {
 				if form = own.Host + form; !slices.Contains(routes[first:], form) {
 					routes = append(routes, form)
@@ -143,6 +154,7 @@ func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 			}
 		}
 	}
+
 	return routes
 }
 

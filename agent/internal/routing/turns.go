@@ -50,11 +50,14 @@ func NewTurnSource(node string, now time.Time, propose func(context.Context, fsm
 func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	if t.unreported != nil {
 		return 0, t.unreported.record(r)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
+
 	c := fsm.TakeTurns{
 		Service: r.Service, Node: t.node, Epoch: t.epoch.Load(), Seq: r.Seq, Count: uint64(r.Count), Served: r.Served, Busy: r.Busy,
 		Worked: r.Worked,
@@ -62,6 +65,7 @@ func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	if t.view().AtLevel() >= 10 { // at lower levels, late requests count as served now
 		c.Ago = uint32(r.Ago / time.Second)
 	}
+
 	result, err := t.propose(ctx, c)
 	if errors.Is(err, fsm.ErrStale) {
 		// The system clock went back across a restart, so an earlier run has a higher epoch.
@@ -73,10 +77,12 @@ func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	if err != nil {
 		return 0, err
 	}
+
 	from, ok := result.(uint64)
 	if !ok {
 		return 0, fmt.Errorf("take turns: expected a turn from the leader, got %T", result)
 	}
+
 	return from, nil
 }
 

@@ -29,22 +29,27 @@ type Updater struct {
 func (u *Updater) Run(ctx context.Context) error {
 	changed, unsubscribe := u.Views.Subscribe()
 	defer unsubscribe()
+
 	secrets := routingSecrets{log: u.Logger}
 	for {
 		v, canServe := u.Views.ServingView()
 		next := Table(v, u.Views.Self, u.Restarts)
 		secrets.addTo(&next, v, u.ClusterKey())
 		next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
+
 		for i, s := range v.Services {
 			next.Services[i].Inside = u.Discovery.Address(s.Inside)
 			next.Services[i].Replicas = u.replicaTargets(v, s, next.Services[i].Expected)
 		}
+
 		if !canServe {
 			next.Away = true
 			next.Services = nil
 		}
+
 		u.Proxy.SetTable(next)
 		u.Predecessor.SetTable(next)
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -71,7 +76,9 @@ func (u *Updater) replicaTargets(v *fsm.State, sv fsm.Service, expected bool) (o
 				r.IP = a.Addr()
 			}
 		}
+
 		out = append(out, r)
 	}
+
 	return out
 }

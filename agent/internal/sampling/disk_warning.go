@@ -97,12 +97,14 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 	c.history = slices.DeleteFunc(c.history, func(m diskMeasurement) bool {
 		return now.At.Sub(m.At) > diskRateWindow || m.At.After(now.At)
 	})
+
 	dataDisk, _ := c.readDisk(c.DataDir) // a disk that cannot be read is reported by those who use it
 	volumeDisk, err := c.readDisk(c.VolumeDir)
 	disks := map[string]diskUsage{c.DataDir: dataDisk}
 	if err == nil && volumeDisk.device != dataDisk.device {
 		disks[c.VolumeDir] = volumeDisk
 	}
+
 	var filling []string
 	for _, dir := range slices.Sorted(maps.Keys(disks)) {
 		d := disks[dir]
@@ -114,16 +116,19 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 			warnings = append(warnings, c.inodeWarnings(dir, d.inodes)...)
 		}
 	}
+
 	isRecent := func(m diskMeasurement) bool { return m.Volumes != nil && now.At.Sub(m.At) < volumeSizeInterval }
 	if len(filling)+len(warnings) > len(c.Warnings()) || !slices.ContainsFunc(c.history, isRecent) {
 		now.Volumes = measureVolumes(ctx, c.VolumeDir)
 	}
+
 	c.history = append(c.history, now)
 	for _, dir := range filling {
 		d, volumes := disks[dir], ""
 		if d.device == volumeDisk.device {
 			volumes = c.grownVolumes()
 		}
+
 		warnings = append(warnings, api.ResourceWarning{
 			Code: "disk-filling", Subject: dir,
 			Reason: fmt.Sprintf(
@@ -133,6 +138,7 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 			Advice: "free some space or enlarge the disk; see 'orchctl volume ls', and 'docker system df' on that node",
 		})
 	}
+
 	return warnings
 }
 
@@ -175,6 +181,7 @@ func (c *DiskChecker) grownVolumes() string {
 	if len(measured) < 2 {
 		return ""
 	}
+
 	first, last := measured[0].Volumes, measured[len(measured)-1].Volumes
 	growth := func(name string) int64 { return last[name] - first[name] }
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(last)), func(name string) bool {
@@ -183,11 +190,13 @@ func (c *DiskChecker) grownVolumes() string {
 	if len(names) == 0 {
 		return "; no volume has grown"
 	}
+
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(growth(b), growth(a)) })
 	names = names[:min(len(names), maxNamedVolumes)]
 	for i, name := range names {
 		names[i] = fmt.Sprintf("%s by %s", name, units.BytesSize(float64(growth(name))))
 	}
+
 	return "; volumes grew: " + strings.Join(names, ", ")
 }
 

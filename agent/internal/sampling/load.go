@@ -68,6 +68,7 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 			if !services[row.Service] || row.Observed != fsm.Running {
 				continue
 			}
+
 			name := worker.Name(l.ClusterID(), row)
 			timeoutCtx, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
 			sum, err := l.Engine.CPUTime(timeoutCtx, name)
@@ -78,12 +79,14 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 				}
 				continue
 			}
+
 			current[name] = sum
 			if before, known := used[name]; known && sum > before {
 				l.Proxy.AddLoad(row.Service, 0, uint64((sum-before)/time.Millisecond))
 				current[name] = before + (sum - before).Truncate(time.Millisecond)
 			}
 		}
+
 		used = current
 		switch {
 		case ctx.Err() != nil:
@@ -92,6 +95,7 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 		case errs == nil && failing:
 			l.Logger.Info("container CPU usage is available again")
 		}
+
 		failing = errs != nil
 	})
 }
@@ -101,6 +105,7 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
 	changed, unsubscribe := l.Views.Store.Subscribe()
 	defer unsubscribe()
+
 	var last time.Time
 	for {
 		services := map[string]bool{}
@@ -109,6 +114,7 @@ func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Durat
 				services[sv.Name] = true
 			}
 		}
+
 		if len(services) == 0 {
 			last = time.Time{}
 			select {
@@ -118,10 +124,12 @@ func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Durat
 			}
 			continue
 		}
+
 		now, span := time.Now(), time.Duration(0)
 		if !last.IsZero() {
 			span = now.Sub(last)
 		}
+
 		last = now
 		f(services, span)
 		if !sleep.For(ctx, interval) {

@@ -63,6 +63,7 @@ func (c *MemoryChecker) Run(ctx context.Context) error {
 func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
 	ctx, cancel := context.WithTimeout(ctx, memoryCheckInterval)
 	defer cancel()
+
 	v := c.View().WithoutPreviews()
 	usage := c.Resources().Containers
 	before := c.high
@@ -76,6 +77,7 @@ func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarni
 		if threshold == 0 || row.Observed != fsm.Running || knownToBeLow {
 			continue
 		}
+
 		high, wasHigh := before[name]
 		if bytes, err := c.AnonymousMemory(ctx, name); err == nil { // otherwise the last result holds
 			high.Bytes = bytes
@@ -83,14 +85,17 @@ func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarni
 		if float64(high.Bytes) <= threshold {
 			continue
 		}
+
 		if !wasHigh {
 			high.Since = time.Now()
 		}
+
 		c.high[name] = high
 		isListed := slices.ContainsFunc(warnings, func(w api.ResourceWarning) bool { return w.Service == sv.Name })
 		if time.Since(high.Since) < memoryWarningAfter || isListed {
 			continue
 		}
+
 		warnings = append(warnings, api.ResourceWarning{
 			Code: "memory", Subject: sv.Name, Service: sv.Name,
 			Reason: fmt.Sprintf("container %s/%d on %s has been close to its memory limit for %s: it uses %s of %s",
@@ -100,5 +105,6 @@ func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarni
 				"or look for a leak with 'orchctl stats %s --since 24h'", sv.Name),
 		})
 	}
+
 	return warnings
 }

@@ -97,11 +97,13 @@ func (r *ResponseReporter) Sample(ctx context.Context) error {
 func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due bool) map[rolloutKey]windowStart {
 	v := r.views.View()
 	counts := sync.OnceValue(r.counts)
+
 	next := map[rolloutKey]windowStart{}
 	for sv := range v.AwakeServices {
 		if !CountsBuilds(v, sv) {
 			continue
 		}
+
 		key, rows := rolloutKey{sv.Name, sv.Newest().Number}, v.Rows(sv.Name)
 		if start, ok := open[key]; ok {
 			w := start.windowUntil(sv, counts())
@@ -110,13 +112,16 @@ func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due b
 				next[key] = start
 				continue
 			}
+
 			select {
 			case r.windows <- w:
 			default:
 			}
 		}
+
 		next[key] = windowStart{time.Now(), rows, counts()}
 	}
+
 	return next
 }
 
@@ -133,9 +138,11 @@ func (r *ResponseReporter) Report(ctx context.Context) error {
 		case w := <-r.windows:
 			windows = append(windows, w)
 		}
+
 		for range len(r.windows) {
 			windows = append(windows, <-r.windows)
 		}
+
 		lost := r.lostNodes(ctx, windows)
 		for _, w := range windows {
 			sv, _ := r.views.View().Service(w.service)
@@ -145,6 +152,7 @@ func (r *ResponseReporter) Report(ctx context.Context) error {
 			}
 			totals[w.rolloutKey] = total.Add(fsm.CompareWindow(sumResponses(w.updated, lost), sumResponses(w.old, lost)))
 		}
+
 		r.proposeTotals(ctx, totals)
 		if len(totals) > 0 {
 			retry = time.After(responseInterval)
@@ -180,11 +188,14 @@ func (r *ResponseReporter) lostNodes(ctx context.Context, windows []responseWind
 			}
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, nodePingTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var pings errgroup.Group
 	pings.SetLimit(maxNodePings)
+
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		pings.Go(func() error {
 			if n, _ := r.views.View().Node(id); n.Status != fsm.NodeDead && r.ping(ctx, id) == nil {
@@ -195,6 +206,7 @@ func (r *ResponseReporter) lostNodes(ctx context.Context, windows []responseWind
 			return nil
 		})
 	}
+
 	_ = pings.Wait() // none returns an error
 	return lost
 }

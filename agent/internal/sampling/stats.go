@@ -55,6 +55,7 @@ func NewStats(c StatsConfig) *Stats {
 		}
 		return names
 	})
+
 	resources := &stats.ResourceSampler{Dir: c.DataDir, Running: running, Open: c.OpenUsage, Logger: c.Logger}
 	responses, replicas := c.Proxy.ResponseReader(), perView(m.Views.View, countReplicas)
 	tcp := perView(m.Views.View, tcpServices)
@@ -70,6 +71,7 @@ func NewStats(c StatsConfig) *Stats {
 		if !in.Stale { // a node that starts replays restarts that it has already counted
 			in.Restarts = restarts.count(m.Views.View())
 		}
+
 		for _, r := range responses() {
 			in.Responses = append(in.Responses, stats.Responses{
 				Container: stats.Container{Service: r.Service, Number: r.Number},
@@ -77,8 +79,10 @@ func NewStats(c StatsConfig) *Stats {
 				Abandoned: r.Abandoned, ExcusedErrors: r.ExcusedErrors, FailedMillis: r.FailedMillis,
 			})
 		}
+
 		return in
 	})
+
 	files := &stats.Files{
 		Recorder: recorder, Dir: filepath.Join(c.DataDir, datadir.StatsDir), MaxSize: c.MaxSize, Logger: c.Logger,
 		Services: func() (map[string]int64, bool) {
@@ -89,6 +93,7 @@ func NewStats(c StatsConfig) *Stats {
 			return added, current
 		},
 	}
+
 	return &Stats{
 		Recorder: recorder, Resources: resources, Files: files, view: m.Views.View, proxy: c.Proxy,
 		Source: api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client},
@@ -124,16 +129,19 @@ func measureRequests(
 		if counts.Requests == 0 && !succeeded {
 			continue
 		}
+
 		m.Requests[sv.Name] = counts.RecentRequests
 		m.SinceRollout[sv.Name] = r.RecentCounts(sv.Name, sv.Newest().Ended/1000+1)
 		if succeeded {
 			continue
 		}
+
 		if everSucceeded { // clients also give up the long polls of a service that works
 			counts.Abandoned.Since = max(counts.Abandoned.Since, now.Add(-age).Unix())
 		}
 		m.Unanswered[sv.Name] = counts.Abandoned
 	}
+
 	return m
 }
 

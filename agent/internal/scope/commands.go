@@ -88,6 +88,7 @@ func (a Access) CheckCommand(c fsm.Command) error {
 			return nil
 		}
 	}
+
 	return forbidden("a user who is scoped to %s may not make this change", a.projects)
 }
 

@@ -23,18 +23,22 @@ func (a Access) CheckSpec(spec fsm.Spec) error {
 	if len(spec.Mounts) > 0 {
 		return forbidden("service %s mounts the host path %s, which needs an unscoped user: use a volume", spec.Name, spec.Mounts[0].Source)
 	}
+
 	project, _ := a.View.Project(spec.Project)
 	if err := cmp.Or(CheckImageName(spec.Image), checkHosts(project, spec), checkPorts(project, spec), a.checkVolumes(spec)); err != nil {
 		return err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
 		if _, exists := a.full.Service(name); exists && !a.HasService(name) {
 			return fmt.Errorf("depends_on: %w", a.CheckService(name))
 		}
 	}
+
 	if a.blockedFromOutside(spec) {
 		return a.errTaken(spec)
 	}
+
 	return nil
 }
 
@@ -52,6 +56,7 @@ func (a Access) blockedFromOutside(spec fsm.Spec) bool {
 func (a Access) errTaken(spec fsm.Spec) error {
 	bare := fsm.Spec{Name: spec.Name, Project: spec.Project, Private: true}
 	bare.Separated.Services = spec.Separated.Services
+
 	taken := ""
 	try := func(part fsm.Spec, format string, value any) {
 		if taken == "" && a.blockedFromOutside(part) {
@@ -59,11 +64,13 @@ func (a Access) errTaken(spec fsm.Spec) error {
 		}
 	}
 	try(bare, "the name %s", spec.Name)
+
 	for _, port := range append([]fsm.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
 		part := bare
 		part.Ports = []fsm.PublishedPort{port}
 		try(part, "port %d", port.Public)
 	}
+
 	for _, host := range spec.Hosts {
 		part := bare
 		part.Private = false
@@ -71,6 +78,7 @@ func (a Access) errTaken(spec fsm.Spec) error {
 		part.Routes = spec.Routes
 		try(part, "host %s", host)
 	}
+
 	return fmt.Errorf("%w: %s is in use outside project %s: use another, or ask an unscoped user for the plan, which names the owner",
 		fsm.ErrProjectConflict, cmp.Or(taken, "a volume or a replica's name of service "+spec.Name), spec.Project)
 }
@@ -79,6 +87,7 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 	if project.IsPreview() {
 		return nil // the state machine limits its hosts, for every user
 	}
+
 	if spec.Public() && len(spec.Hosts) == 0 {
 		key := "hosts"
 		if spec.Source.Compose {
@@ -87,6 +96,7 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 		return forbidden("service %s would serve every host: set %s to one that project %s may use (%s), or make the service private",
 			spec.Name, key, project.Name, listOrNone(project.Settings.Hosts))
 	}
+
 	redirected := filter(slices.Sorted(maps.Keys(spec.Redirect)), func(from string) bool { return !strings.HasPrefix(from, "/") })
 	hosts := slices.Concat(spec.Hosts, redirected)
 	for _, host := range hosts {
@@ -95,6 +105,7 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 				spec.Name, host, project.Name, listOrNone(project.Settings.Hosts), project.Settings.AllowHostsCommand(project.Name, hosts))
 		}
 	}
+
 	return nil
 }
 

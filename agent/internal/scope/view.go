@@ -28,6 +28,7 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 		Services:  filter(v.Services, func(sv fsm.Service) bool { return a.covers(sv.Spec.Project) }),
 		Separated: filter(v.Separated, func(p fsm.SeparatedProject) bool { return a.covers(p.Project) }),
 	}
+
 	view := a.View
 	for _, p := range v.Projects {
 		if a.covers(p.Name) {
@@ -36,6 +37,7 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 			view.Projects = append(view.Projects, fsm.Project{Name: p.Name, Isolated: p.Isolated, Settings: fsm.ProjectSettings{Previews: p.Settings.Previews}})
 		}
 	}
+
 	view.KeptEnv = filter(v.KeptEnv, func(k fsm.KeptEnv) bool { return a.covers(k.Project) })
 	view.EnvUndos = filter(v.EnvUndos, func(u fsm.EnvUndo) bool { return a.covers(u.Project) })
 	view.Containers = filter(v.Containers, func(c fsm.Container) bool { return a.HasService(c.Service) })

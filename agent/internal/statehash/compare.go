@@ -81,10 +81,12 @@ func (c comparison) impairments() (out []api.Impairment) {
 				"and rejoin the others as excluded nodes " + manualSection,
 		}}
 	}
+
 	for _, node := range nodes {
 		if slices.Contains(majority, node) {
 			continue
 		}
+
 		out = append(out, api.Impairment{
 			What: impairmentKind, Subject: node,
 			Reason: fmt.Sprintf("the state of %s differs from that of %s at log index %d",
@@ -93,5 +95,6 @@ func (c comparison) impairments() (out []api.Impairment) {
 				"and rejoin with the command that the reset prints %s", node, manualSection),
 		})
 	}
+
 	return out
 }

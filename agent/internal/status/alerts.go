@@ -61,14 +61,17 @@ func judgeRequests(
 		late = append(late, recent.Slow)
 		abandoned = append(abandoned, recent.Abandoned)
 	}
+
 	sum.Failed = sumProblems(failed)
 	sum.Slow = sumProblems(late)
 	sum.Abandoned = sumProblems(abandoned)
+
 	share := func(p stats.RecentProblems) float64 { return float64(p.Count) / float64(max(sum.Requests, p.Count, 1)) }
 	describe := func(p stats.RecentProblems, what string) string {
 		return fmt.Sprintf("%.3g%% of its requests %s in the last 2 minutes (%d of %d)",
 			100*share(p), what, p.Count, sum.Requests)
 	}
+
 	alert := func(p stats.RecentProblems, reason, flag string) *api.RequestAlert {
 		minutes := (max(0, now/1000-p.Since)/600 + 2) * 10
 		return &api.RequestAlert{
@@ -76,6 +79,7 @@ func judgeRequests(
 			Advice: fmt.Sprintf("see 'orchctl requests %s %s --since %dm'", sv.Name, flag, minutes),
 		}
 	}
+
 	switch limit := sv.Spec.Alert.ErrorShare(); {
 	case limit == 0:
 	case sum.Failed.Count >= minFailures && share(sum.Failed) >= limit:
@@ -85,9 +89,11 @@ func judgeRequests(
 			sum.Abandoned.Count)
 		failing = alert(sum.Abandoned, reason, "--slow")
 	}
+
 	if limit := sv.Spec.Alert.MaxP95(); limit > 0 && share(sum.Slow) > stats.SlowShare {
 		slow = alert(sum.Slow, describe(sum.Slow, "took over "+fsm.FormatDuration(limit)), "--slow")
 	}
+
 	return failing, slow
 }
 
@@ -136,6 +142,7 @@ func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64
 			if a == nil {
 				return
 			}
+
 			p := notify.Problem{
 				Key: state + ":" + sv.Name, Advice: a.Advice, DeployedAt: changeBefore(v, sv, a.Since, now).at,
 			}
@@ -147,16 +154,19 @@ func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64
 			p.Summary = fmt.Sprintf("service %s is %s %s: %s", sv.Name, state, when, a.Reason)
 			out = append(out, p)
 		}
+
 		failing, slow := requestAlerts(v, sv, nodes, now)
 		stillFailing, stillSlow := alertsSinceRollout(sv, nodes, now)
 		add("failing", failing, stillFailing)
 		add("slow", slow, stillSlow)
 	}
+
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
 		for _, w := range nodes[node].Warnings {
 			key := fmt.Sprintf("%s:%s@%s", w.Code, w.Subject, node)
 			out = append(out, notify.Problem{Key: key, Node: node, Summary: w.Reason, Advice: w.Advice})
 		}
 	}
+
 	return out
 }

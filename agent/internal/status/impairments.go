@@ -141,12 +141,14 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 			Meaning: "node failures are detected later than usual; start the missing node, and check that port 7482 is open for TCP and UDP",
 		})
 	}
+
 	if reason, since := sr.Worker.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "engine", Reason: reason, Since: since,
 			Meaning: "running containers keep serving; none is started or stopped on this node until the engine responds (systemctl status docker)",
 		})
 	}
+
 	if reason, since := sr.Images.LowDiskSpace(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "disk", Reason: reason, Since: since,
@@ -156,17 +158,20 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 				"Images of old revisions are removed automatically, and a rollback fetches them again",
 		})
 	}
+
 	out = append(out, sr.Network.Firewall.Impairments()...)
 	out = append(out, network.ImpairedDiscovery(sr.Network.Discovery, sr.Views.View())...)
 	if sr.Backups == nil {
 		return out
 	}
+
 	if reason, since := sr.Backups.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "snapshot files", Reason: reason, Since: since,
 			Meaning: "the cluster works, but its state is not backed up; fix the destination of --snapshot-to",
 		})
 	}
+
 	return out
 }
 

@@ -25,12 +25,14 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 					Meaning: fmt.Sprintf("this is shown until a run succeeds; see 'orchctl job logs %s', and try again with 'orchctl job run %[1]s'", name),
 				})
 			}
+
 			run, active := j.ActiveRun()
 			node, _ := v.Node(run.Node)
 			due, scheduled := time.UnixMilli(j.Next), j.Next != 0 && (active || !sv.Spec.Jobs[j.Name].Suspend)
 			if active {
 				due = time.UnixMilli(run.At)
 			}
+
 			switch {
 			case run.Status == fsm.JobRunning && node.Status == fsm.NodeDead:
 				out = append(out, api.Impairment{
@@ -49,6 +51,7 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -62,14 +65,17 @@ func pendingJobs(v *fsm.State) (out []control.Pending) {
 					Reason: fmt.Sprintf("it is %s on %s, which is draining; wait for it before you shut the node down", run.Status, n.ID),
 					Cause:  fsm.Cause{Code: "finish-job", Service: sv.Name, Job: j.Name, Node: n.ID}})
 			}
+
 			if j.Request == "" || !sv.JobWanted(j.Name) {
 				continue
 			}
+
 			if obstacle := control.JobObstacle(v, sv, j.Name); obstacle != "" {
 				out = append(out, control.Pending{What: "run job " + sv.Name + "/" + j.Name, Reason: obstacle,
 					Cause: fsm.Cause{Code: "run-job", Service: sv.Name, Job: j.Name}})
 			}
 		}
 	}
+
 	return out
 }

@@ -41,6 +41,7 @@ func (m Metrics) Collect(c chan<- prometheus.Metric) {
 		}
 		c <- metric
 	}
+
 	status := m.Status()
 	v := m.View()
 	now := m.Now()
@@ -51,6 +52,7 @@ func (m Metrics) Collect(c chan<- prometheus.Metric) {
 		gauge(healthyDesc, float64(s.Healthy), s.Name)
 		gauge(desiredDesc, float64(s.Desired), s.Name)
 	}
+
 	seen := map[[2]string]bool{} // a duplicate would fail the whole scrape
 	for _, i := range status.Impaired {
 		if labels := [2]string{i.What, i.Subject}; !seen[labels] {
@@ -58,6 +60,7 @@ func (m Metrics) Collect(c chan<- prometheus.Metric) {
 			gauge(impairedDesc, 1, labels[:]...)
 		}
 	}
+
 	for _, key := range v.BackupKeys() {
 		for _, stage := range v.BackupStages(key, now) {
 			if stage.Last != 0 {

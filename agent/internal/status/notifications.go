@@ -92,15 +92,18 @@ func (s *Notifications) PrepareTarget(v *fsm.State, r api.NotifyRequest) (c fsm.
 		return c, "", fmt.Errorf("%w: notifications need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
 			fsm.ErrLevel, fsm.NotifyLevel, v.AtLevel())
 	}
+
 	for _, t := range v.Notifications.Targets {
 		if other, err := s.unseal(t); err == nil && other.URL == plain.URL {
 			return c, "", fmt.Errorf("%w: notification target %s has this URL: to change it, first run 'orchctl notify rm %[2]s'", fsm.ErrExists, t.Name)
 		}
 	}
+
 	t, err := MapTargetSecrets(s.member.Auth.ClusterKey(), plain, pki.SealText)
 	if err != nil {
 		return c, "", fmt.Errorf("encrypt the URL: %w", err)
 	}
+
 	return fsm.AddNotifyTarget{Name: t.Name, Format: t.Format, URL: t.URL, SigningSecret: t.SigningSecret}, plain.SigningSecret, nil
 }
 
@@ -129,6 +132,7 @@ func (s *Notifications) NodeProblems() api.NodeProblems {
 func (s *Notifications) queryOtherNodes(ctx context.Context, v *fsm.State) map[string]api.NodeProblems {
 	ctx, cancel := context.WithTimeout(ctx, nodeProblemsTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := map[string]api.NodeProblems{}
@@ -136,6 +140,7 @@ func (s *Notifications) queryOtherNodes(ctx context.Context, v *fsm.State) map[s
 		if o.ID == s.self || o.Status == fsm.NodeLeft {
 			continue
 		}
+
 		wg.Go(func() {
 			// Another node may have taken the address of a dead one.
 			if p, err := s.member.Peers.ClientAt(o.APIAddr).NodeProblems(ctx); err == nil && p.Node == o.ID {
@@ -146,6 +151,7 @@ func (s *Notifications) queryOtherNodes(ctx context.Context, v *fsm.State) map[s
 		})
 	}
 	wg.Wait()
+
 	return out
 }
 

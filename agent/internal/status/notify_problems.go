@@ -20,9 +20,11 @@ func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64)
 		p.Expected = i.Expected
 		seen.Problems = append(seen.Problems, p)
 	}
+
 	for _, i := range api.ExpiringBundles(v, time.UnixMilli(now)) {
 		seen.Problems = append(seen.Problems, problemOf(i))
 	}
+
 	seen.Problems = slices.Concat(seen.Problems, unhealthyServices(v, now), failingBackups(v, now), differentStates(nodes))
 	for _, o := range v.Nodes {
 		report, responded := nodes[o.ID]
@@ -36,6 +38,7 @@ func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64)
 		}
 		seen.Problems = append(seen.Problems, problemsOfNode(v, o.ID, report.Impaired)...)
 	}
+
 	expectReboot(v, seen.Problems)
 	return seen
 }

@@ -31,6 +31,7 @@ func plannedChange(v *fsm.State, sv fsm.Service, s api.ServiceStatus, now int64)
 	if h.Rollback.InProgress() && isRollbackOverdue(time.UnixMilli(h.Latest().At), now) {
 		return ""
 	}
+
 	inRollback := slices.Contains(h.Rollback.Running, sv.Name)
 	if inRollback && s.State == api.StateStopped {
 		return api.PlannedRollback
@@ -38,14 +39,17 @@ func plannedChange(v *fsm.State, sv fsm.Service, s api.ServiceStatus, now int64)
 	if s.State != api.StateUpdating || s.Healthy >= max(1, s.Desired) {
 		return ""
 	}
+
 	rows := v.Rows(sv.Name)
 	if sv.Spec.RunOnce && len(rows) > 0 {
 		return api.PlannedRun
 	}
+
 	interrupted := slices.ContainsFunc(rows, func(row fsm.Container) bool { return isInterrupted(v, row) })
 	if interrupted || !isStarting(v, sv, now) {
 		return ""
 	}
+
 	newest := sv.Newest()
 	rolling := newest.Outcome == fsm.Rolling
 	followsFailure := s.Rollout != nil && s.Rollout.Outcome == fsm.Failed // a stopped service has no rollout
@@ -59,6 +63,7 @@ func plannedChange(v *fsm.State, sv fsm.Service, s api.ServiceStatus, now int64)
 	case rolling && len(sv.Revisions) > 1:
 		return api.PlannedUpdate
 	}
+
 	return api.PlannedStart
 }
 

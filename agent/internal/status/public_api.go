@@ -16,6 +16,7 @@ func (sr *Reporter) publicAPIAddrs() (addrs []netip.AddrPort) {
 	if !bound.IsValid() || !sr.Views.View().PublicAPI.Enabled {
 		return nil
 	}
+
 	hosts := append(slices.Clone(sr.PublicAddrs), bound.Addr().String())
 	if bound.Addr().IsUnspecified() && !slices.ContainsFunc(sr.PublicAddrs, isPublicIP) {
 		interfaces, _ := net.InterfaceAddrs() // without them, 'api public' asks for --host
@@ -25,11 +26,13 @@ func (sr *Reporter) publicAPIAddrs() (addrs []netip.AddrPort) {
 			}
 		}
 	}
+
 	for _, host := range hosts {
 		if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() {
 			addrs = append(addrs, netip.AddrPortFrom(ip.Unmap(), bound.Port()))
 		}
 	}
+
 	return addrs
 }
 
@@ -65,12 +68,14 @@ func publicAPIStatus(v *fsm.State, reports map[string]api.Report) api.PublicAPIS
 			}
 		}
 	}
+
 	if s.Addrs = v.PublicAPI.Hosts; len(s.Addrs) == 0 {
 		if s.Private = len(public) == 0 && len(private) > 0; s.Private {
 			public = private
 		}
 		s.Addrs = slices.Compact(slices.Sorted(slices.Values(public)))
 	}
+
 	return s
 }
 

@@ -28,18 +28,22 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		if obstacle != "" && s.State != api.StateCrashing {
 			s.State, s.Cause = api.StateUnplaced, obstacle
 		}
+
 		s.Planned = plannedChange(v, sv, *s, now)
 		shouldRun := !sv.Stopped && !sv.Removing && s.Desired != 0
 		if !shouldRun || s.Healthy+s.Degraded > 0 {
 			continue
 		}
+
 		isDownAsPlanned := obstacle == "" && (sv.Spec.RunOnce || isStarting(v, sv, now))
 		if isDownAsPlanned {
 			continue
 		}
+
 		if rows == nil {
 			rows = api.RowsAt(v, now)
 		}
+
 		cause, _ := v.DependencyWait(sv)
 		if j := slices.IndexFunc(rows, func(r api.Row) bool { return r.Service == sv.Name }); j >= 0 {
 			cause = rows[j].Reason
@@ -50,13 +54,16 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		if s.State == api.StateUpdating {
 			s.State, s.Cause = api.StateUnhealthy, cause
 		}
+
 		if s.Preview {
 			continue
 		}
+
 		down = append(down, api.Impairment{What: api.ServiceDownImpairment, Subject: sv.Name,
 			Reason:  fmt.Sprintf("%s has no healthy container: %s", sv.Name, cause),
 			Meaning: fmt.Sprintf("see 'orchctl describe %s'; if it should not run, use 'orchctl stop %[1]s'", sv.Name)})
 	}
+
 	return services, down
 }
 

@@ -103,22 +103,27 @@ func (sr *Reporter) Report() api.Report {
 	}
 	r.LastTerm, r.LastIndex = sr.Views.Raft.LastEntry()
 	r.Boot = sr.Machine.Boot()
+
 	since := sr.Views.Raft.LeaderlessSince()
 	r.NoLeader = !since.IsZero() && time.Since(since) >= cluster.RelayAfter // longer than an election
 	if since.IsZero() {
 		r.Leader, _ = sr.Views.Raft.Leader()
 	}
+
 	r.TrustIndex, _, _ = sr.Auth.SyncStatus()
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
 	r.StateHashes = sr.stateHashes()
+
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
 	r.ServingIndex = index
+
 	for _, l := range loads {
 		r.InFlight = append(r.InFlight, api.Load{Service: l.Service, Number: l.Number, Generation: l.Generation, InFlight: l.InFlight})
 	}
+
 	return r
 }
 
@@ -138,15 +143,18 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 		measured[id] = r.Measurements
 		hashes[id] = r.StateHashes
 	}
+
 	for i, sv := range v.Services {
 		services[i].Failing, services[i].Slow = requestAlerts(v, sv, measured, now)
 	}
+
 	s := api.Status{
 		ClusterID: sr.Identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
 		TurnMode: sr.turnMode(), Services: services, Nodes: sr.nodeInfos(v, leader, reports),
 		Votes:   cluster.CountVotes(voters, unhealthy),
 		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
+
 	s.Impaired = append(s.Impaired, sr.raftImpairments(leader, voters, unhealthy)...)
 	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
 	s.Impaired = append(s.Impaired, down...)
@@ -156,9 +164,11 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
 	s.CodedNotes = append(warningNotes(measured), sr.notes(v, reports)...)
 	s.Notes = fsm.NoteMessages(s.CodedNotes)
+
 	if v.ClusterRestore.Rehearsal {
 		s.RehearsalOf = v.ClusterRestore.Cluster
 	}
+
 	return s
 }
 
@@ -191,19 +201,23 @@ func (sr *Reporter) pendingActions(ctx context.Context, v *fsm.State, now int64,
 	if _, waits, _ := sr.Keyring.RotationProgress(ctx).Plan(v); waits != "" {
 		list = append(list, control.Pending{What: "rotate keys", Reason: waits, Cause: fsm.Cause{Code: "rotate-keys"}})
 	}
+
 	if sr.Backups != nil {
 		if what, in, ok := sr.Backups.Next(); ok {
 			list = append(list, control.Pending{What: what, Reason: "it is scheduled", DueMS: in.Milliseconds(),
 				Cause: fsm.Cause{Code: "write-snapshot"}})
 		}
 	}
+
 	if !hasLeader {
 		list = control.MarkLeaderless(list)
 	}
+
 	out := make([]api.Pending, len(list))
 	for i, p := range list {
 		out[i] = api.Pending{What: p.What, Reason: p.Reason, DueInMS: p.DueMS, Cause: p.Cause}
 	}
+
 	return out
 }
 
@@ -234,9 +248,11 @@ func (sr *Reporter) nodeInfos(v *fsm.State, leader string, reports map[string]ap
 			}
 		}
 	}
+
 	if leader != "" {
 		role[leader] = "leader"
 	}
+
 	out := make([]api.NodeInfo, len(v.Nodes))
 	for i, o := range v.Nodes {
 		out[i] = api.NodeInfo{
@@ -245,18 +261,22 @@ func (sr *Reporter) nodeInfos(v *fsm.State, leader string, reports map[string]ap
 		}
 		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
 		out[i].PortsDeferred = reports[o.ID].PortsDeferred
+
 		if addr := reports[o.ID].BindAddr; addr != o.Addr {
 			out[i].BindAddr = addr
 		}
+
 		if o.Drained() {
 			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, sr.Clock.Now())
 			out[i].Remaining = control.DrainRemainder(v, o)
 			out[i].Drained = out[i].Remaining == ""
 		}
+
 		if out[i].Role == "" {
 			out[i].Role = "nonvoter"
 		}
 	}
+
 	return out
 }
 

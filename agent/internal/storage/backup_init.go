@@ -68,25 +68,30 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 			err = fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 		}
 	}()
+
 	v := s.views.Committed()
 	if v.BackupRepository != nil {
 		p.Replaces = *v.BackupRepository
 	}
+
 	repository, passwords, err := s.requestedRepository(request, v.BackupRepository)
 	if err != nil {
 		return p, err
 	}
+
 	mustExist := v.BackupRepository != nil && !request.Replace
 	if request.NoCreate && !mustExist { // before the checks, which create the directory
 		if _, err := openWithAny(ctx, &repository, passwords); errors.Is(err, restic.ErrNoRepository) {
 			return api.PreparedRepository{Repository: fsm.BackupRepository{Location: repository.Location.Address}, Missing: true}, nil
 		}
 	}
+
 	if v.RepositoryReadOnly() && repository.Location.Address == p.Replaces.Location {
 		mustExist = true // new credentials; the check would write a file there
 	} else if err := s.checkBeforeInit(ctx, repository.Location); err != nil {
 		return p, err
 	}
+
 	id, err := openWithAny(ctx, &repository, passwords)
 	switch {
 	case errors.Is(err, restic.ErrPassword) && request.Password == "":
@@ -103,9 +108,11 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 		}
 		p.Created = true
 	}
+
 	if p.Repository, err = s.sealRepository(repository, id); err != nil {
 		return p, err
 	}
+
 	// The generated password opens a first repository only if an earlier attempt has created it.
 	isNew := p.Created || (v.BackupRepository == nil && request.Password == "")
 	alreadyExports := id == p.Replaces.ID && p.Replaces.Export
@@ -116,11 +123,13 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 	if request.Password == "" && (p.Repository.Password != p.Replaces.Password || p.Replaces.PasswordPending) {
 		p.Repository.PasswordPending, p.Password = true, repository.Password
 	}
+
 	nodes := s.checkNodes(ctx, api.RepositoryCheck{Repository: p.Repository})
 	p.Notes = s.repositoryNotes(repository.Location, nodes)
 	if id == v.ClusterRestore.Repository {
 		p.Notes = append(p.Notes, "nothing is stored there in a rehearsal, or until 'orchctl backup restore' has ended")
 	}
+
 	return p, nodeFailures(nodes)
 }
 
@@ -130,6 +139,7 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 	if err != nil {
 		return r, nil, err
 	}
+
 	var current restic.Repository
 	if sealed != nil {
 		if current, err = s.unsealRepository(sealed); err != nil {
@@ -137,12 +147,15 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 		}
 		passwords = []string{current.Password}
 	}
+
 	r = s.repositoryAt(location)
 	r.Credentials = restic.Credentials{AccessKeyID: request.AccessKeyID, SecretAccessKey: request.SecretAccessKey}
+
 	same := location.Address == current.Location.Address
 	if same && location.Region == "" {
 		r.Location.Region = current.Location.Region
 	}
+
 	hasS3Credentials := request.AccessKeyID != "" || request.InstanceRole
 	newLocationWithoutKey := !same && request.SSHKey == ""
 	switch {
@@ -162,15 +175,18 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 	default:
 		return r, nil, errors.New("a bucket needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --credentials-file or --instance-role")
 	}
+
 	if request.Password != "" {
 		// restic ignores the byte order mark of a password file, which earlier releases kept.
 		return r, slices.Compact([]string{strings.TrimPrefix(request.Password, "\ufeff"), request.Password}), nil
 	}
+
 	// It is derived, so that it cannot be lost between creating the repository and committing it.
 	generated, err := hkdf.Key(sha256.New, s.clusterKey(), nil, "orch backup password", 20)
 	if password := hex.EncodeToString(generated); password != current.Password {
 		passwords = append(passwords, password)
 	}
+
 	return r, passwords, err
 }
 
@@ -252,22 +268,26 @@ func nodeFailures(nodes []api.RepositoryNode) error {
 func (s *backupService) checkNodes(ctx context.Context, check api.RepositoryCheck) []api.RepositoryNode {
 	ctx, cancel := context.WithTimeout(ctx, nodeCheckTimeout+volumeRequestTimeout)
 	defer cancel()
+
 	var results []api.RepositoryNode
 	for _, n := range s.views.Committed().Nodes {
 		if n.Status != fsm.NodeLeft {
 			results = append(results, api.RepositoryNode{Node: n.ID, Down: n.Status == fsm.NodeDead})
 		}
 	}
+
 	var checks sync.WaitGroup
 	for i, n := range results {
 		if n.Down {
 			continue
 		}
+
 		checks.Go(func() {
 			if n.Node == s.Store.Node {
 				results[i] = s.checkHere(ctx, check)
 				return
 			}
+
 			peer, err := s.peers.Client(n.Node)
 			if err == nil {
 				results[i], err = peer.CheckRepository(ctx, check)
@@ -278,6 +298,7 @@ func (s *backupService) checkNodes(ctx context.Context, check api.RepositoryChec
 		})
 	}
 	checks.Wait()
+
 	return results
 }
 
@@ -304,6 +325,7 @@ func (s *backupService) checkAccess(ctx context.Context, check api.RepositoryChe
 		return context.Cause(ctx)
 	}
 	defer s.queries.Release(1)
+
 	isRestoreSource := check.Repository.ID != "" && check.Repository.ID == s.views.Committed().ClusterRestore.Repository
 	readOnly := check.ReadOnly || isRestoreSource
 	if l := (restic.Location{Address: check.Repository.Location}); l.IsDirectory() && !readOnly {
@@ -311,13 +333,16 @@ func (s *backupService) checkAccess(ctx context.Context, check api.RepositoryChe
 			return err
 		}
 	}
+
 	if check.Repository.ID == "" {
 		return nil
 	}
+
 	repository, err := s.unsealRepository(&check.Repository)
 	if err != nil {
 		return err
 	}
+
 	return s.checkRepositoryID(ctx, repository, check.Repository.ID)
 }
 

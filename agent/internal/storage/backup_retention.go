@@ -47,12 +47,15 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 	if _, _, declared := u.views.Committed().BackupOwner(key); !declared || newestID == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errRepositoryTimeout)
 	defer cancel()
+
 	inventory, err := u.listIn(ctx, repository, key)
 	if err != nil {
 		return err
 	}
+
 	u.reportDeletedCheckpoints(ctx, key, inventory)
 	expired, err := u.currentlyExpired(ctx, key, inventory, newestID)
 	if err != nil {
@@ -61,22 +64,27 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 	if err := repository.Forget(ctx, expired); err != nil {
 		return err
 	}
+
 	u.mu.Lock()
 	u.hasGarbage = u.hasGarbage || len(expired) > 0
+
 	previous := u.prunedAt
 	due := u.hasGarbage && time.Since(previous) >= pruneInterval && !u.views.Committed().IsOpeningBackup()
 	if due {
 		u.hasGarbage, u.prunedAt = false, time.Now()
 	}
 	u.mu.Unlock()
+
 	if !due {
 		return inventory.Damage
 	}
+
 	if err = pruneUntilNeeded(ctx, u.views, repository.Prune); err != nil {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		u.hasGarbage, u.prunedAt = true, previous
 	}
+
 	return cmp.Or(inventory.Damage, err)
 }
 
@@ -158,6 +166,7 @@ func isReportedOrOlder(v *fsm.State, key string, s restic.Snapshot) bool {
 func (u *backupUploader) freeSpace(ctx context.Context, repository restic.Repository) (deleted bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errRepositoryTimeout)
 	defer cancel()
+
 	var damage, failure error
 	for _, key := range u.views.Committed().BackupKeys() {
 		inventory, err := u.listIn(ctx, repository, key)
@@ -175,11 +184,14 @@ func (u *backupUploader) freeSpace(ctx context.Context, repository restic.Reposi
 				deleted = true
 			}
 		}
+
 		damage, failure = cmp.Or(damage, inventory.Damage), cmp.Or(failure, err)
 	}
+
 	if err := PruneUntilOpened(ctx, u.views, repository.PruneFull); err != nil {
 		return deleted, cmp.Or(damage, failure, err)
 	}
+
 	return deleted, failure
 }
 
@@ -190,6 +202,7 @@ func (u *backupUploader) storeOrFreeSpace(ctx context.Context, repository restic
 	if !errors.Is(err, restic.ErrFull) {
 		return snapshot, stored, err
 	}
+
 	deleted, obstacle := u.freeSpace(ctx, repository)
 	// The first time, there may have been data to prune. Later, another attempt would only fill the disk.
 	if deleted || up.failures == 0 {
@@ -203,5 +216,6 @@ func (u *backupUploader) storeOrFreeSpace(ctx context.Context, repository restic
 		err = fmt.Errorf("%w: give it more space, or apply a lower backup.keep; then run 'orchctl volume backup %s'",
 			err, id.key)
 	}
+
 	return snapshot, stored, err
 }

@@ -24,6 +24,7 @@ func ImpairedBackups(v *fsm.State, now int64) (out []api.Impairment) {
 	if v.Export.ReadBack.Damage.Count > 0 {
 		out = append(out, describeDamage(v, fsm.ExportKey))
 	}
+
 	for _, key := range v.BackupKeys() {
 		for _, stage := range v.BackupStages(key, now) {
 			if stage.Overdue {
@@ -31,6 +32,7 @@ func ImpairedBackups(v *fsm.State, now int64) (out []api.Impairment) {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -53,6 +55,7 @@ func describeOverdue(v *fsm.State, key string, stage fsm.BackupStage, now int64)
 		noun, obstacle = "successful verification", control.VerificationObstacle(v, key)
 		advice = fmt.Sprintf("its backups may be unusable; fix the cause or backup.verify, and try again with 'orchctl volume verify %s'", key)
 	}
+
 	reason := fmt.Sprintf("volume %s has no %s", key, noun)
 	if stage.Last != 0 {
 		reason = fmt.Sprintf("the last %s of volume %s is %s old", noun, key, api.FormatAge(time.Duration(now-stage.Last)*time.Millisecond))
@@ -63,6 +66,7 @@ func describeOverdue(v *fsm.State, key string, stage fsm.BackupStage, now int64)
 	if obstacle != "" {
 		reason += "; the next attempt waits: " + obstacle
 	}
+
 	return api.Impairment{What: "backup", Subject: key + "/" + stage.Name, Reason: reason, Meaning: advice}
 }
 

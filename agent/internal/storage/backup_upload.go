@@ -89,6 +89,7 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 	if v.BackupRepository == nil {
 		return nil
 	}
+
 	free := maxUploads
 	freeForCheckpoints := maxUploads
 	busy := map[string]bool{}
@@ -101,6 +102,7 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 			if id.checkpoint != 0 {
 				freeForCheckpoints--
 			}
+
 			if record, _ := v.BackupRecord(id.key); up.held != 0 && record.IsDamaged(u.Store.Node, up.heldSlot) {
 				cause = cmp.Or(cause, errUploadDamaged)
 			}
@@ -114,9 +116,11 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 			delete(u.uploads, id) // neither new credentials nor a user waits for the retry
 		}
 	}
+
 	if v.RepositoryReadOnly() {
 		return nil
 	}
+
 	mayStart := func(id uploadID) bool {
 		up := u.uploads[id]
 		if up == nil {
@@ -125,6 +129,7 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 		isRunning := up.cancel != nil
 		return !isRunning && !now.Before(up.retryAt)
 	}
+
 	for _, id := range dueCheckpoints(v, u.Store.Node) {
 		// A volume's first upload chooses its series, so no other runs beside it.
 		record, _ := v.BackupRecord(id.key)
@@ -136,16 +141,20 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (ids []uploadID) {
 			busy[id.key] = true
 		}
 	}
+
 	due := slices.DeleteFunc(slices.Clone(v.Backups), func(b fsm.BackupRecord) bool {
 		hasNewCopy := b.Standby.Node == u.Store.Node && !b.Standby.Missing && b.AwaitsUpload()
 		damaged := b.IsDamaged(u.Store.Node, b.Standby.Slot)
 		return !hasNewCopy || damaged || busy[b.Key] || !mayStart(uploadID{key: b.Key})
 	})
+
 	lastAttempt := func(b fsm.BackupRecord) int64 { return max(b.History.Newest.At, b.History.Failure.At) }
 	slices.SortStableFunc(due, func(a, b fsm.BackupRecord) int { return cmp.Compare(lastAttempt(a), lastAttempt(b)) })
+
 	for _, b := range due[:min(max(free, 0), len(due))] {
 		ids = append(ids, uploadID{key: b.Key})
 	}
+
 	return ids
 }
 
@@ -165,6 +174,7 @@ func (up *upload) interruption(v *fsm.State, id uploadID, now time.Time) error {
 	record, _ := v.BackupRecord(id.key)
 	_, c := findCheckpoint(v, id.checkpoint)
 	repository.PasswordPending = up.repository.PasswordPending
+
 	recordGone := id.checkpoint == 0 && record.Key == ""
 	checkpointGone := c.ID != id.checkpoint || c.Canceled
 	switch {
@@ -180,6 +190,7 @@ func (up *upload) interruption(v *fsm.State, id uploadID, now time.Time) error {
 	case now.Sub(up.supersededAt) >= backoff.Doubled(firstUploadGrace, up.interruptions, maxUploadGrace):
 		return errUploadTooSlow
 	}
+
 	return nil
 }
 
@@ -190,6 +201,7 @@ func (u *backupUploader) start(ctx context.Context, v *fsm.State, id uploadID) {
 	record, _ := v.BackupRecord(key)
 	up := cmp.Or(u.uploads[id], &upload{})
 	up.began = record.Standby.ID
+
 	uploading, cancel := context.WithCancelCause(ctx)
 	up.repository = repository
 	up.cancel = cancel
@@ -213,8 +225,10 @@ func (u *backupUploader) start(ctx context.Context, v *fsm.State, id uploadID) {
 				Key: key, Node: u.Store.Node, Repository: repository.ID, Error: err.Error(), Failures: record.History.Failure.Count + 1,
 			})
 		}
+
 		u.mu.Lock()
 		defer u.mu.Unlock()
+
 		if err == nil {
 			delete(u.uploads, id)
 			return
@@ -222,6 +236,7 @@ func (u *backupUploader) start(ctx context.Context, v *fsm.State, id uploadID) {
 		if errors.Is(err, errUploadTooSlow) {
 			up.interruptions++
 		}
+
 		wait := backoff.Doubled(firstRetry, up.failures, maxUploadRetry)
 		up.cancel = nil
 		up.failures++
@@ -234,10 +249,12 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 	if err != nil {
 		return err
 	}
+
 	// This comes first, so that a repository that is unreachable never holds up a standby copy.
 	if err := u.checkRepositoryID(ctx, repository, sealed.ID); err != nil {
 		return err
 	}
+
 	snapshot, stored, err := u.storeOrFreeSpace(ctx, repository, id, up)
 	if err != nil {
 		return err
@@ -245,8 +262,10 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 	if id.checkpoint != 0 {
 		return u.reportCheckpoint(ctx, id, snapshot)
 	}
+
 	key := id.key
 	u.log.Info("stored a backup", "volume", key, "id", snapshot.ID)
+
 	report := fsm.ReportBackup{Key: key, Node: u.Store.Node, Repository: sealed.ID, Series: snapshot.Series,
 		Stored: stored}
 	err = u.reportStored(ctx, report, func(v *fsm.State) bool {
@@ -257,6 +276,7 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 		!u.applyRetention(ctx, repository, sealed.ID, key, snapshot.ID) {
 		return err
 	}
+
 	// Deleting needs an exclusive lock, which a volume never gets if each of its backups ends during
 	// that of a larger one. So the backup that ends last deletes for the others.
 	for _, b := range u.views.Committed().Backups {
@@ -264,6 +284,7 @@ func (u *backupUploader) backUp(ctx context.Context, id uploadID, sealed fsm.Bac
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -275,21 +296,25 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 		return restic.Snapshot{}, fsm.StoredBackup{}, err
 	}
 	defer release()
+
 	v, key := u.views.Committed(), id.key
 	_, checkpoint := findCheckpoint(v, id.checkpoint)
 	record, _ := v.BackupRecord(key)
 	if record.IsDamaged(u.Store.Node, standby.Slot) {
 		return restic.Snapshot{}, fsm.StoredBackup{}, errUploadDamaged
 	}
+
 	s := restic.Snapshot{
 		Key: key, Cluster: v.ClusterID, Series: cmp.Or(record.History.Series, standby.ID), Copy: standby.ID,
 		At: time.UnixMilli(standby.At), Bytes: standby.Bytes, Dump: standby.Dump,
 		Checkpoint: id.checkpoint, BeforeRestore: checkpoint.BeforeRestore,
 	}
 	s.Project, s.NameInFile = volumeOrigin(v, key)
+
 	if s.ID, err = repository.Backup(ctx, dir, s); err != nil {
 		return s, fsm.StoredBackup{}, err
 	}
+
 	stored := fsm.StoredBackup{ID: s.ID, Copy: s.Copy, At: standby.At}
 	if warning := restic.RestoreWarning(ctx, dir); warning != "" {
 		u.log.Warn("a backup has files that restic does not restore as they are", "volume", key, "reason", warning)
@@ -297,6 +322,7 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 			stored.Warning = fsm.ShortenReason(warning, 0)
 		}
 	}
+
 	return s, stored, nil
 }
 
@@ -310,6 +336,7 @@ func (u *backupUploader) hold(id uploadID, up *upload) (dir string, c fsm.Standb
 			up.heldSlot = standby.Slot
 		}
 	}
+
 	if id.checkpoint == 0 {
 		held, err := u.holdStandby(id.key)
 		if err != nil {
@@ -318,12 +345,14 @@ func (u *backupUploader) hold(id uploadID, up *upload) (dir string, c fsm.Standb
 		setHeld(held.copy)
 		return held.Dir(), held.copy, func() { setHeld(fsm.StandbyCopy{}); held.Release() }, nil
 	}
+
 	v := u.views.Committed()
 	_, checkpoint := findCheckpoint(v, id.checkpoint)
 	volume, listed := checkpoint.Volume(id.key)
 	if !listed {
 		return "", c, nil, errUploadObsolete
 	}
+
 	slot, err := u.Store.ReadStandby(v.ClusterID, id.key, volume.Copy)
 	if errors.Is(err, volumes.ErrMissing) {
 		err = errCheckpointLost
@@ -331,6 +360,7 @@ func (u *backupUploader) hold(id uploadID, up *upload) (dir string, c fsm.Standb
 	if err != nil {
 		return "", c, nil, err
 	}
+
 	setHeld(volume.Copy) // it stays set, so that all attempts share one grace period
 	return slot.Dir(), volume.Copy, slot.Release, nil
 }

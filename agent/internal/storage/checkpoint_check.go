@@ -51,16 +51,19 @@ func (nv *Volumes) reportDeletedCheckpoints(ctx context.Context, key string, inv
 func (nv *Volumes) reportIfDeleted(ctx context.Context, id uint64) (key string, err error) {
 	ctx, cancel := withRepositoryTimeout(ctx)
 	defer cancel()
+
 	v := nv.views.Committed()
 	h, c := findCheckpoint(v, id)
 	repository, err := nv.unsealRepository(v.BackupRepository)
 	if err != nil {
 		return "", err
 	}
+
 	present, err := repository.SnapshotIDs(ctx)
 	if err != nil {
 		return "", nv.explainRestic(err)
 	}
+
 	i := slices.IndexFunc(c.Volumes, func(volume fsm.CheckpointVolume) bool {
 		isIt := func(snapshot string) bool { return strings.HasPrefix(snapshot, volume.Backup) }
 		return volume.Backup != "" && !slices.ContainsFunc(present, isIt)
@@ -68,15 +71,19 @@ func (nv *Volumes) reportIfDeleted(ctx context.Context, id uint64) (key string, 
 	if i < 0 {
 		return "", nil
 	}
+
 	if err := nv.checkRepositoryID(ctx, repository, c.Repository); err != nil { // such as after a wrong mount
 		return "", err
 	}
+
 	key = c.Volumes[i].Key
 	nv.log.Warn("a checkpoint was deleted from the repository", "volume", key, "checkpoint", id)
+
 	if v.AtLevel() >= fsm.IntegrityLevel {
 		// The report is the node's, not the caller's. If it is lost, the next check makes another.
 		lose := fsm.LoseCheckpoint{Project: h.Project, ID: id, Key: key, Node: nv.Store.Node}
 		_ = nv.propose(context.Background(), lose)
 	}
+
 	return key, nil
 }

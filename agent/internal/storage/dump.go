@@ -50,6 +50,7 @@ func (b backupCommands) dump(ctx context.Context, row fsm.Container, sv fsm.Serv
 	if err != nil {
 		return err
 	}
+
 	redact, stalls := b.redactor(sv), &stallDetector{to: stdout}
 	out, stderr := &dumpOutput{to: stalls}, &outputTail{}
 	code, err := b.engine.Attach(ctx, worker.Name(b.clusterID(), row), engine.Session{Command: spec.ExpandSecrets(command), Out: out, Err: stderr})
@@ -68,6 +69,7 @@ func (b backupCommands) dump(ctx context.Context, row fsm.Container, sv fsm.Serv
 	case stalls.mayBeCutOff():
 		return fmt.Errorf("%s may be incomplete: its end was stored at less than 1 MB/s, and Docker drops output that waits; check the network and the target's disk", what)
 	}
+
 	return nil
 }
 

@@ -92,6 +92,7 @@ func neededLeases(v *fsm.State, self string) map[string]leaseTerms {
 func (lr *LeaseRenewer) Run(ctx context.Context) error {
 	changed, unsubscribe := lr.views.Subscribe()
 	defer unsubscribe()
+
 	var renewed map[string]leaseTerms
 	var due <-chan time.Time
 	for isDue := len(lr.watchdog.Leases()) > 0; ; {
@@ -101,10 +102,12 @@ func (lr *LeaseRenewer) Run(ctx context.Context) error {
 			for _, terms := range needed {
 				wait = min(wait, terms.delay/renewalsPerDelay)
 			}
+
 			err := lr.renew(ctx, max(wait, cluster.CatchUpTimeout))
 			if ctx.Err() != nil {
 				return nil
 			}
+
 			lr.recordResult(err)
 			renewed, due = needed, nil
 			switch {
@@ -114,6 +117,7 @@ func (lr *LeaseRenewer) Run(ctx context.Context) error {
 				due = time.After(max(wait, leaseRetryInterval))
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -143,15 +147,18 @@ func (lr *LeaseRenewer) renew(ctx context.Context, timeout time.Duration) error 
 	sent := watchdog.Now()
 	catchUp, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	if lr.peers.WaitCaughtUp(catchUp) != nil { // it fails only by timing out
 		return errors.New("no contact with a leader that has a quorum")
 	}
+
 	v := lr.views.Committed()
 	leases, needed := lr.watchdog.Leases(), neededLeases(v, lr.self)
 	maps.DeleteFunc(leases, func(key string, l watchdog.Lease) bool {
 		_, isNeeded := needed[key]
 		return !isNeeded && (enforcedDelay(v, key) == 0 || lr.isUnused(ctx, l))
 	})
+
 	for key, terms := range needed {
 		if terms.lost {
 			return errors.New("the leader considers this node dead")
@@ -161,6 +168,7 @@ func (lr *LeaseRenewer) renew(ctx context.Context, timeout time.Duration) error 
 	if err := lr.watchdog.SetLeases(ctx, leases); err != nil {
 		return err
 	}
+
 	lr.granted()
 	return lr.confirm(ctx, v, needed)
 }

@@ -48,8 +48,10 @@ func (nv *Volumes) receiveMoves(ctx context.Context) error {
 func runReceivers[T any](ctx context.Context, views *cluster.Views, receive func(context.Context, T), incoming func(*fsm.State) map[uint64]T) error {
 	changed, unsubscribe := views.Subscribe()
 	defer unsubscribe()
+
 	var receivers sync.WaitGroup
 	defer receivers.Wait()
+
 	active := map[uint64]context.CancelFunc{}
 	for {
 		wanted := incoming(views.Committed())
@@ -59,6 +61,7 @@ func runReceivers[T any](ctx context.Context, views *cluster.Views, receive func
 				delete(active, id)
 			}
 		}
+
 		for id, transfer := range wanted {
 			if active[id] == nil {
 				receiveCtx, cancel := context.WithCancel(ctx)
@@ -66,6 +69,7 @@ func runReceivers[T any](ctx context.Context, views *cluster.Views, receive func
 				receivers.Go(func() { receive(receiveCtx, transfer) })
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -90,11 +94,13 @@ func (nv *Volumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
 	if err := nv.Store.Stage(m.Incoming()); err != nil {
 		return err
 	}
+
 	for round := 1; m.Phase == fsm.MoveCopying; round++ {
 		began := time.Now()
 		if _, err := nv.copyRound(ctx, m, liveRound); err != nil {
 			return err
 		}
+
 		if time.Since(began) < shortRound || round == maxLiveRounds {
 			if err := nv.proposeUntilDecided(ctx, fsm.ReportMove{ID: m.ID, Node: nv.Store.Node, Copied: true}); err != nil {
 				return err
@@ -102,9 +108,11 @@ func (nv *Volumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
 			break
 		}
 	}
+
 	if err := nv.views.WaitFor(ctx, func(v *fsm.State) bool { return v.MoveIdle(m.ID) }); err != nil {
 		return err
 	}
+
 	copied, err := nv.copyRound(ctx, m, finalRound)
 	if err != nil {
 		return err
@@ -112,6 +120,7 @@ func (nv *Volumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
 	if err := nv.Store.Sync(m.Incoming()); err != nil {
 		return err
 	}
+
 	return nv.proposeUntilDecided(ctx, fsm.FinishMove{ID: m.ID, Node: nv.Store.Node, Copied: copied})
 }
 
@@ -128,6 +137,7 @@ func (nv *Volumes) copyRound(ctx context.Context, m fsm.VolumeMove, kind roundKi
 	final := kind == finalRound
 	var progress atomic.Pointer[volumecopy.Stats]
 	defer nv.reportProgress(ctx, m, &progress)()
+
 	for _, r := range nv.views.Committed().MoveOf(m.ID) {
 		stream, err := nv.openCopy(ctx, r, final)
 		if errors.Is(err, fsm.ErrNoSuchVolume) { // no container has run on it yet
@@ -136,6 +146,7 @@ func (nv *Volumes) copyRound(ctx context.Context, m fsm.VolumeMove, kind roundKi
 		if err != nil {
 			return nil, fmt.Errorf("node %s: %w", r.Node, err)
 		}
+
 		staged := nv.Store.Staged(m.Incoming(), r.Key)
 		stats, err := nv.copier.Receive(ctx, stream, staged, volumecopy.ReceiveOptions{
 			StateDir: staged + ".state", Final: final, MinFree: nv.Store.Reserve(),
@@ -144,10 +155,12 @@ func (nv *Volumes) copyRound(ctx context.Context, m fsm.VolumeMove, kind roundKi
 		if err != nil {
 			return nil, fmt.Errorf("copy %s: %w", r.Key, err)
 		}
+
 		nv.log.Info("volume copied", "volume", r.Key, "from", r.Node, "final", final, "files", stats.Files, "bytes", stats.Bytes,
 			"sent", stats.SentBytes)
 		copied = append(copied, r.Key)
 	}
+
 	return copied, nil
 }
 
@@ -219,21 +232,26 @@ func (nv *Volumes) checkCopy(ctx context.Context, target string, c api.CopyReque
 		return fmt.Errorf("%w: data written on %s may not work on %s: if the data are portable, use 'orchctl volume export' and 'orchctl volume import'",
 			fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
 	}
+
 	// This node's own state has to show the phase, because its worker acts on that.
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
+
 	if nv.views.WaitFor(wait, func(v *fsm.State) bool { return len(v.MoveOf(c.Move)) > 0 && (!c.Final || v.MoveIdle(c.Move)) }) != nil {
 		return fmt.Errorf("%w: this node has not seen that phase of move %d yet", fsm.ErrVolumeConflict, c.Move)
 	}
+
 	v := nv.views.Committed()
 	r, _ := v.Volume(c.Key)
 	if r.Node != nv.Store.Node || r.Move.ID != c.Move || r.Move.To != target {
 		return fmt.Errorf("%w: %q does not move from %s to %s", api.ErrForbidden, c.Key, nv.Store.Node, target)
 	}
+
 	inUse := nv.Worker.OneOffUses(c.Key) // would fail the last round, after the service was stopped
 	if c.Final {
 		inUse = nv.Worker.VolumeInUse(ctx, c.Key)
 	}
+
 	if inUse != nil {
 		return inUse
 	}
@@ -243,5 +261,6 @@ func (nv *Volumes) checkCopy(ctx context.Context, target string, c api.CopyReque
 	if _, err := os.Stat(nv.Store.Path(c.Key)); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: %s has no directory yet", fsm.ErrNoSuchVolume, c.Key)
 	}
+
 	return nil
 }

@@ -72,14 +72,17 @@ func (nv *Volumes) readBack(ctx context.Context, order readBackOrder) (id string
 	if sealed == nil {
 		return "", errNoRepository
 	}
+
 	repository, err := nv.OpenRepository(ctx, *sealed)
 	if err != nil {
 		return "", err
 	}
+
 	read := repository.ReadBack
 	if order.key == fsm.ExportKey {
 		read = repository.ReadBackStream
 	}
+
 	wanted := func() string { return cmp.Or(order.Suspect, nv.views.Committed().NewestBackup(order.key)) }
 	for range maxExpiredReads {
 		id = wanted()
@@ -88,6 +91,7 @@ func (nv *Volumes) readBack(ctx context.Context, order readBackOrder) (id string
 			break
 		}
 	}
+
 	return id, err
 }
 
@@ -126,6 +130,7 @@ func ReadBackNotes(v *fsm.State, now int64) (notes []fsm.CodedNote) {
 		if !scheduled || late <= readBackAllowance || state.Damage.Count > 0 || !v.CanReadBack(key) {
 			continue
 		}
+
 		note := fsm.CodedNote{Code: "read-back-late"}
 		note.Message = fmt.Sprintf("%s should have been read back %s ago", nameBackup(key), api.FormatAge(late))
 		if state.Run.ID != 0 {
@@ -133,11 +138,14 @@ func ReadBackNotes(v *fsm.State, now int64) (notes []fsm.CodedNote) {
 		} else if state.Unread.Count > 0 {
 			note.Message += "; the last attempt failed: " + state.Unread.Reason
 		}
+
 		if key != fsm.ExportKey {
 			note.Subjects = []fsm.Cause{{Volume: key}}
 		}
+
 		notes = append(notes, note)
 	}
+
 	return notes
 }
 

@@ -26,10 +26,12 @@ func (nv *Volumes) OpenRepository(ctx context.Context, sealed fsm.BackupReposito
 func (nv *Volumes) OpenForRestore(ctx context.Context, request api.BackupInitRequest) (repository restic.Repository, sealed fsm.BackupRepository, err error) {
 	s, current := nv.backups, nv.views.Committed().BackupRepository
 	request.Replace = true // only the ID tells whether it is another
+
 	repository, passwords, err := s.requestedRepository(request, current)
 	if err != nil {
 		return repository, sealed, err
 	}
+
 	repository.ReadOnly = true
 	address := repository.Location.Address
 	switch id, err := openWithAny(ctx, &repository, passwords); {
@@ -45,6 +47,7 @@ func (nv *Volumes) OpenForRestore(ctx context.Context, request api.BackupInitReq
 			return repository, sealed, err
 		}
 	}
+
 	return repository, sealed, nodeFailures(s.checkNodes(ctx, api.RepositoryCheck{Repository: sealed, ReadOnly: true}))
 }
 

@@ -60,10 +60,12 @@ func (nv *Volumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) erro
 		} else if err != nil {
 			return err
 		}
+
 		if err := nv.proposeUntilDecided(ctx, report); err != nil {
 			return err
 		}
 	}
+
 	err := nv.views.WaitFor(ctx, func(v *fsm.State) bool {
 		now, _ := v.ActiveRestore(r.ID)
 		return v.RestoreIdle(now)
@@ -71,11 +73,13 @@ func (nv *Volumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) erro
 	if err != nil {
 		return err
 	}
+
 	for _, key := range r.Keys() { // an earlier process may have staged them, on a disk that is gone
 		if _, err := os.Stat(nv.Store.Staged(r.Incoming(), key)); err != nil {
 			return fmt.Errorf("the restored data of %s have disappeared: %w", key, err)
 		}
 	}
+
 	return nv.proposeUntilDecided(ctx, fsm.FinishRestore{ID: r.ID, Node: nv.Store.Node})
 }
 
@@ -106,6 +110,7 @@ func (nv *Volumes) stageRestore(ctx context.Context, r fsm.VolumeRestore) error 
 	if err := nv.Store.Stage(r.Incoming()); err != nil {
 		return err
 	}
+
 	var damage []string
 	for _, volume := range r.Volumes {
 		err := nv.fetchSource(ctx, volume.From, nv.Store.Staged(r.Incoming(), volume.Key))
@@ -115,9 +120,11 @@ func (nv *Volumes) stageRestore(ctx context.Context, r fsm.VolumeRestore) error 
 			return err
 		}
 	}
+
 	if err := nv.Store.Sync(r.Incoming()); err != nil || len(damage) == 0 {
 		return err
 	}
+
 	return damageError(strings.Join(damage, "; "))
 }
 
@@ -178,6 +185,7 @@ func (nv *Volumes) writeFiles(ctx context.Context, from fsm.RestoreSource, paths
 		}
 		return nv.explainRestic(err)
 	}
+
 	switch {
 	case from.Backup != "":
 		repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
@@ -191,10 +199,12 @@ func (nv *Volumes) writeFiles(ctx context.Context, from fsm.RestoreSource, paths
 			return explain(nv.exportChecked(ctx, held, forRestore, paths, w))
 		})
 	}
+
 	peer, err := nv.peers.Client(from.Node)
 	if err != nil {
 		return fmt.Errorf("node %s: %w", from.Node, err)
 	}
+
 	return peer.ExportStandbyFiles(ctx, from.Key, from.Copy, paths, w)
 }
 
@@ -225,6 +235,7 @@ func (nv *Volumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreS
 	if err != nil {
 		return fsm.RestoreSource{}, err
 	}
+
 	v, backups := nv.views.Committed(), slices.Concat(inventory.Backups, inventory.Checkpoints)
 	if id == "" {
 		backups, err = defaultBackups(v, inventory.Backups)
@@ -235,14 +246,17 @@ func (nv *Volumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreS
 	if err != nil {
 		return fsm.RestoreSource{}, errors.Join(err, inventory.Damage)
 	}
+
 	s, err := restic.Select(backups, id)
 	if errors.Is(err, restic.ErrNoBackup) {
 		err = errors.Join(fmt.Errorf("%w: %w", api.ErrBadRequest, err), inventory.Damage)
 	}
+
 	from := fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}
 	if v.AtLevel() >= fsm.ProjectLevel {
 		from.Project, from.NameInFile = s.Project, s.NameInFile
 	}
+
 	return from, err
 }
 

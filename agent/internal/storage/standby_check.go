@@ -62,6 +62,7 @@ func (nv *Volumes) checkStandby(ctx context.Context, v *fsm.State, b fsm.BackupR
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		if damage.Found() {
 			report := nv.logDamage(b.Key, slot, damage)
 			end.Damage = cmp.Or(end.Damage, report.Reason)
@@ -69,6 +70,7 @@ func (nv *Volumes) checkStandby(ctx context.Context, v *fsm.State, b fsm.BackupR
 				return err
 			}
 		}
+
 		now, _ := nv.views.Committed().BackupRecord(b.Key)
 		switch {
 		case errors.Is(err, volumes.ErrMissing) && slot == now.Standby.Slot:
@@ -79,9 +81,11 @@ func (nv *Volumes) checkStandby(ctx context.Context, v *fsm.State, b fsm.BackupR
 			end.Error = fsm.ShortenReason(reason, 0)
 		}
 	}
+
 	if err := nv.proposeUntilDecided(ctx, end); err != nil {
 		return err
 	}
+
 	// Otherwise the next pass could find the check still due.
 	return nv.waitAtMost(ctx, volumeRequestTimeout, func(v *fsm.State) bool {
 		now, _ := v.BackupRecord(b.Key)
@@ -102,6 +106,7 @@ func (nv *Volumes) checkSlot(ctx context.Context, cluster string, b fsm.BackupRe
 	if err != nil {
 		return volumecopy.Damage{}, err
 	}
+
 	slot.Release()
 	return checkedCopy(slot).Check(ctx, volumecopy.CheckOptions{
 		MinFree: nv.Store.Reserve(),

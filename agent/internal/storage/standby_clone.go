@@ -33,6 +33,7 @@ func (nv *Volumes) cloneStandby(ctx context.Context, key, dir string) (fsm.Stand
 func (nv *Volumes) unpack(ctx context.Context, dir string, export func(context.Context, io.Writer) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	r, w := io.Pipe()
 	var damage error
 	var exporter sync.WaitGroup
@@ -46,6 +47,7 @@ func (nv *Volumes) unpack(ctx context.Context, dir string, export func(context.C
 		}
 		w.CloseWithError(err)
 	})
+
 	_, err := nv.copier.Import(ctx, r, dir, nv.Store.Reserve())
 	if err == nil { // the export may fail after the archive's end marker
 		_, err = io.Copy(io.Discard, r)
@@ -53,7 +55,9 @@ func (nv *Volumes) unpack(ctx context.Context, dir string, export func(context.C
 	if err != nil {
 		cancel(err)
 	}
+
 	r.Close()
 	exporter.Wait()
+
 	return cmp.Or(context.Cause(ctx), damage) // the cause is the first error of either side
 }

@@ -24,10 +24,12 @@ func (nv *Volumes) openStandbyRound(ctx context.Context, target string, c api.Co
 	if err != nil {
 		return nil, err
 	}
+
 	key := cmp.Or(run.Of, c.Key)
 	return func(ctx context.Context, stream io.ReadWriteCloser) {
 		ctx, stop := nv.whileStandbyRuns(ctx, run.ID)
 		defer stop()
+
 		switch {
 		case run.Method == fsm.StandbyDump:
 			nv.abortStandby(ctx, run.ID, nv.sendDump(ctx, run.ID, key, stream))
@@ -45,9 +47,11 @@ func (nv *Volumes) openStandbyRound(ctx context.Context, target string, c api.Co
 func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.CopyRequest) (run fsm.StandbyRun, err error) {
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
+
 	if c.Final && nv.views.WaitFor(wait, func(v *fsm.State) bool { return isReadyForLastRound(v, c.Move) }) != nil {
 		return run, fmt.Errorf("%w: this node has not seen the freeze of copy %d yet", fsm.ErrVolumeConflict, c.Move)
 	}
+
 	v := nv.views.Committed()
 	b, _ := v.BackupRecord(c.Key)
 	_, checkpoint, awaited := v.AwaitingCheckpoint(c.Key)
@@ -69,10 +73,12 @@ func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.C
 	if err != nil {
 		return run, err
 	}
+
 	r, _ := v.Volume(b.SourceKey())
 	if err := nv.Store.Open(v, r); err != nil {
 		return run, fmt.Errorf("%w: %w", fsm.ErrVolumeConflict, err)
 	}
+
 	return run, nil
 }
 
@@ -106,18 +112,22 @@ func (l *lastRounds) join(ctx context.Context, id uint64, key string, stream io.
 	if l.waiting[id] == nil {
 		l.waiting[id] = &lastRound{map[string]io.ReadWriteCloser{}, make(chan struct{})}
 	}
+
 	round := l.waiting[id]
 	round.streams[key] = stream
+
 	complete := len(round.streams) == volumes
 	if complete {
 		delete(l.waiting, id)
 	}
 	l.mu.Unlock()
+
 	if complete {
 		defer close(round.done)
 		send(round.streams)
 		return
 	}
+
 	select {
 	case <-round.done:
 	case <-ctx.Done():

@@ -146,9 +146,11 @@ func (t *standbyTarget) fillSlots(ctx context.Context, cluster string) error {
 		defer slot.Release()
 		t.slots = append(t.slots, slot)
 	}
+
 	if err := t.prepareRepairs(ctx); err != nil {
 		return err
 	}
+
 	fill := t.copyVolumes
 	if t.run.Method == fsm.StandbyDump {
 		fill = t.copyDump
@@ -156,11 +158,13 @@ func (t *standbyTarget) fillSlots(ctx context.Context, cluster string) error {
 	if err := fill(ctx); err != nil {
 		return err
 	}
+
 	for _, slot := range t.slots {
 		if err := slot.Complete(t.run.ID); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -213,6 +217,7 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 				return err
 			}
 		}
+
 		took := time.Since(began)
 		stoppedImproving := round > 1 && took > previous*3/4
 		if took < shortRound || stoppedImproving { // another round would not shorten the freeze
@@ -220,20 +225,24 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 		}
 		previous = took
 	}
+
 	if err := t.proposeUntilDecided(ctx, fsm.ReportStandby{ID: t.run.ID, Node: t.Store.Node, Copied: true}); err != nil {
 		return err
 	}
 	if err := t.views.WaitFor(ctx, func(v *fsm.State) bool { return isReadyForLastRound(v, t.run.ID) }); err != nil {
 		return err
 	}
+
 	// The source reads all volumes in one freeze, which must not include the sync of any of them.
 	g, roundCtx := errgroup.WithContext(ctx)
 	for i := range t.records {
 		g.Go(func() error { return t.copyVolume(roundCtx, i, finalRound) })
 	}
+
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
 	_, err := t.awaitConfirmation(ctx)
 	return err
 }
@@ -277,6 +286,7 @@ func (t *standbyTarget) copyVolume(ctx context.Context, i int, kind roundKind) e
 	if err != nil {
 		return err
 	}
+
 	final := kind == finalRound
 	dir, state := t.directories(i)
 	stats, err := t.copier.Receive(ctx, stream, dir, volumecopy.ReceiveOptions{
@@ -287,6 +297,7 @@ func (t *standbyTarget) copyVolume(ctx context.Context, i int, kind roundKind) e
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", key, err)
 	}
+
 	t.setProgress(i, stats.Bytes)
 	t.log.Debug("standby round copied", "volume", key, "from", t.run.From, "final", final, "files", stats.Files, "sent", stats.SentBytes)
 	return nil
@@ -299,6 +310,7 @@ func (t *standbyTarget) copyDump(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(slot.StateDir()), os.RemoveAll(slot.Dir())); err != nil {
 		return err
 	}
+
 	// A dump has no rounds: liveRound means only that this is not a final one.
 	stream, err := t.open(ctx, t.records[0].Key, liveRound)
 	if err != nil {
@@ -306,16 +318,20 @@ func (t *standbyTarget) copyDump(ctx context.Context) error {
 	}
 	defer stream.Close()
 	defer context.AfterFunc(ctx, func() { stream.Close() })()
+
 	size, err := checkedCopy(slot).StoreStream(stream, fsm.DumpFile, t.Store.Reserve(),
 		func(bytes int64) { t.setProgress(0, bytes) })
 	if err != nil {
 		return fmt.Errorf("store the dump: %w", err)
 	}
+
 	// The source closes the stream after it has committed the result.
 	wait, cancel := context.WithTimeout(ctx, openCopyTimeout)
 	defer cancel()
+
 	if run, err := t.awaitConfirmation(wait); err != nil || run.Bytes != size {
 		return fmt.Errorf("the dump from %s was cut off after %d bytes", t.run.From, size)
 	}
+
 	return nil
 }

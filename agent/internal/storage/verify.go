@@ -35,10 +35,12 @@ func (nv *Volumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 	if i < 0 || err != nil { // the container of a killed orchd may still be writing
 		return err
 	}
+
 	key, run := v.Backups[i].Key, v.Backups[i].Verification.Run
 	runCtx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	defer func() { cancel(); <-ended }()
+
 	go func() {
 		defer close(ended)
 		defer cancel()
@@ -47,6 +49,7 @@ func (nv *Volumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 			return v.Applied >= run.ID && r.Verification.Run.ID != run.ID
 		})
 	}()
+
 	end := fsm.EndVerification{Key: key, Run: run.ID, Node: run.Node}
 	nv.log.Info("verifying backup", "volume", key)
 	end.Reason, err = nv.verify(runCtx, v, key, run, scratch)
@@ -55,11 +58,13 @@ func (nv *Volumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 		end.Canceled, end.Reason = errors.Is(err, errBackupExpired), fsm.ShortenReason(err.Error(), 0)
 		end.Code = fsm.CauseCodeOf(err)
 	}
+
 	err = nv.removeScratch(ctx, scratch)
 	if runCtx.Err() == nil {
 		nv.log.Info("verification of backup ended", "volume", key, "passed", end.Passed, "reason", end.Reason)
 		_ = nv.proposeUntilDecided(runCtx, end) // fails only if the run is no longer wanted
 	}
+
 	<-ended // or the next pass could find the run unfinished
 	return err
 }
@@ -75,6 +80,7 @@ func (nv *Volumes) removeScratch(ctx context.Context, dir string) error {
 func (nv *Volumes) verify(ctx context.Context, v *fsm.State, key string, run fsm.VerificationRun, scratch string) (string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, fsm.VerifyTimeout, errVerifyTimeout)
 	defer cancel()
+
 	sv, declared, _ := v.BackupOwner(key)
 	revision := sv.RunRevision(fsm.JobRun{Revision: run.Revision})
 	if !revision.Spec.Verifies(key) { // the service no longer keeps that revision
@@ -84,6 +90,7 @@ func (nv *Volumes) verify(ctx context.Context, v *fsm.State, key string, run fsm
 		<-ctx.Done() // the leader cancels the run
 		return "", context.Cause(ctx)
 	}
+
 	volume, _ := revision.Spec.Volume(declared.Name)
 	dir := filepath.Join(scratch, key)
 	what, err := nv.restoreScratch(ctx, key, run.Backup, dir)
@@ -93,6 +100,7 @@ func (nv *Volumes) verify(ctx context.Context, v *fsm.State, key string, run fsm
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+
 	return what, err
 }
 
@@ -101,6 +109,7 @@ func (nv *Volumes) restoreScratch(ctx context.Context, key, backup, dir string) 
 	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
 		return "", err
 	}
+
 	var at time.Time
 	var dump bool
 	if backup == "" {
@@ -119,12 +128,14 @@ func (nv *Volumes) restoreScratch(ctx context.Context, key, backup, dir string) 
 			err = errBackupExpired
 		}
 	}
+
 	if err == nil && dump { // the service's user needs the file, and room to load it; the parent keeps others out
 		err = errors.Join(os.Chmod(dir, 0o777), os.Chmod(filepath.Join(dir, fsm.DumpFile), 0o644))
 	}
 	if err != nil {
 		return "", fmt.Errorf("restore %s: %w", what, err)
 	}
+
 	return what + " of " + at.UTC().Format(time.RFC3339), nil
 }
 

@@ -35,9 +35,11 @@ func ImpairedVolumes(v *fsm.State) (out []api.Impairment) {
 		default:
 			continue
 		}
+
 		if v.MayRestore(r.Key) {
 			remedy += fmt.Sprintf(", or run 'orchctl volume restore %s'", r.Key)
 		}
+
 		target := "NODE"
 		if r.Node != "" {
 			target = cmp.Or(control.NodeForEmptyReplica(v, r), target)
@@ -46,6 +48,7 @@ func ImpairedVolumes(v *fsm.State) (out []api.Impairment) {
 			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s %s --abandon-data'",
 			remedy, r.Key, target)})
 	}
+
 	return out
 }
 
@@ -55,6 +58,7 @@ func VolumeNotes(v *fsm.State) (notes []fsm.CodedNote) {
 		if sv.Removing || len(v.Rows(sv.Name)) == 0 {
 			continue
 		}
+
 		for _, volume := range sv.Spec.Volumes {
 			if note := api.UnscopedWarning(v, sv.Spec, volume); note != "" {
 				notes = append(notes, fsm.CodedNote{Code: "volume-without-scope",
@@ -63,10 +67,12 @@ func VolumeNotes(v *fsm.State) (notes []fsm.CodedNote) {
 			}
 		}
 	}
+
 	for _, r := range v.Volumes {
 		if r.State != fsm.VolumeReady || r.Moving() {
 			continue
 		}
+
 		others := slices.DeleteFunc(v.DataLocations(r.Key), func(node string) bool { return v.SameLocation(r.Node, node) })
 		for _, dir := range v.DirectoriesOf(r.Key) {
 			// Nobody must be told to delete the only copy of the last writes.
@@ -78,6 +84,7 @@ func VolumeNotes(v *fsm.State) (notes []fsm.CodedNote) {
 						"which keeps them in .previous when it returns", r.Key, dir.Node)})
 			}
 		}
+
 		if len(others) > 0 {
 			notes = append(notes, fsm.CodedNote{Code: "unused-data", Subjects: []fsm.Cause{{Volume: r.Key}},
 				Message: fmt.Sprintf("volume %s is on %s; data under its name on %s are not used: "+
@@ -85,5 +92,6 @@ func VolumeNotes(v *fsm.State) (notes []fsm.CodedNote) {
 					r.Key, r.Node, strings.Join(others, ", "))})
 		}
 	}
+
 	return notes
 }

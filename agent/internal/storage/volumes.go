@@ -136,27 +136,33 @@ func (nv *Volumes) Run(ctx context.Context) error {
 	if nv.views.WaitFor(ctx, tracked) != nil || nv.peers.WaitCaughtUp(ctx) != nil {
 		return nil
 	}
+
 	probed := map[string]time.Time{}
 	var g errgroup.Group
 	g.Go(func() error { return nv.runPeriodically(ctx, "reconcile volumes", nv.reconcile) })
+
 	g.Go(func() error {
 		return nv.runPeriodically(ctx, "test for a shared volume directory", func(ctx context.Context, v *fsm.State) error {
 			return nv.probeSharing(ctx, v, probed)
 		})
 	})
+
 	g.Go(func() error {
 		return nv.runPeriodically(ctx, "delete old copies of volumes", func(_ context.Context, v *fsm.State) error {
 			return nv.Store.Sweep(v, time.Now())
 		})
 	})
+
 	g.Go(func() error { return nv.countPeriodically(ctx) })
 	g.Go(func() error { return nv.receiveMoves(ctx) })
 	g.Go(func() error { return nv.receiveRestores(ctx) })
 	g.Go(func() error { return nv.receiveStandbys(ctx) })
 	g.Go(func() error { return nv.runPeriodically(ctx, "check a standby copy", nv.checkDueStandby) })
+
 	g.Go(func() error {
 		return nv.runPeriodically(ctx, "check a standby copy on request", nv.checkRequestedStandby)
 	})
+
 	g.Go(func() error { return nv.runPeriodically(ctx, "delete the data of a verification", nv.verifyBackups) })
 	g.Go(func() error { return nv.storeBackups(ctx) })
 	g.Go(func() error { return nv.readBackups(ctx) })
@@ -168,17 +174,21 @@ func (nv *Volumes) Run(ctx context.Context) error {
 func (nv *Volumes) runPeriodically(ctx context.Context, what string, pass func(context.Context, *fsm.State) error) error {
 	changed, unsubscribe := nv.views.Subscribe()
 	defer unsubscribe()
+
 	tick := time.NewTicker(volumeInterval)
 	defer tick.Stop()
+
 	for failing := false; ; {
 		err := pass(ctx, nv.views.Committed())
 		if err != nil && !failing && ctx.Err() == nil {
 			nv.log.Warn("failed to "+what+"; retrying", "reason", err)
 		}
+
 		failing = err != nil
 		if !sleep.For(ctx, volumePassGap) {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -214,15 +224,18 @@ func (nv *Volumes) probeSharing(ctx context.Context, v *fsm.State, probed map[st
 			return err
 		}
 	}
+
 	var errs []error
 	for _, other := range v.Nodes {
 		if other.ID == self.ID || other.Status != fsm.NodeAlive || time.Since(probed[other.ID]) < shareProbeInterval {
 			continue
 		}
+
 		recorded := slices.Contains(self.SharedWith(), other.ID)
 		if theirs, _ := nv.Store.ReadNonce(other.ID); theirs == "" && !recorded {
 			continue
 		}
+
 		shared, err := nv.sharesWith(ctx, other.ID)
 		if err == nil && shared != recorded {
 			err = nv.propose(ctx, fsm.ShareVolumes{Node: self.ID, With: other.ID, Shared: shared})
@@ -233,6 +246,7 @@ func (nv *Volumes) probeSharing(ctx context.Context, v *fsm.State, probed map[st
 		}
 		probed[other.ID] = time.Now()
 	}
+
 	return errors.Join(errs...)
 }
 

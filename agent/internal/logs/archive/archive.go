@@ -142,15 +142,18 @@ func (a *Archive) Keep(ctx context.Context, c Container, read func(context.Conte
 	done := make(chan struct{})
 	a.mu.Lock()
 	a.registerLocked(c.Service)
+
 	admitted := a.cfg.Keep > 0 && len(a.pending) < maxPending && a.copyCtx.Err() == nil
 	if admitted {
 		a.pending[&c] = done
 	}
 	a.mu.Unlock()
+
 	if !admitted {
 		a.recordMissing(c.Service, time.Now())
 		return
 	}
+
 	opened := make(chan struct{})
 	go func() {
 		a.copyLog(c, read, sync.OnceFunc(func() { close(opened) }))
@@ -160,6 +163,7 @@ func (a *Archive) Keep(ctx context.Context, c Container, read func(context.Conte
 		a.edits.Add(1)
 		close(done)
 	}()
+
 	select {
 	case <-opened:
 	case <-done:

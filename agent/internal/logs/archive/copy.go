@@ -50,16 +50,19 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 func (a *Archive) copyLog(c Container, read func(context.Context, io.Writer) error, opened func()) {
 	ctx, cancel := context.WithTimeout(a.copyCtx, copyTimeout)
 	defer cancel()
+
 	l := &logCopy{archive: a, ctx: ctx, file: File{Container: c}}
 	lines := &Splitter{Timed: a.cfg.Timed, Each: l.add}
 	err := read(ctx, writerFunc(func(p []byte) (int, error) {
 		opened()
 		return lines.Write(p)
 	}))
+
 	err = errors.Join(cmp.Or(err, ctx.Err()), lines.Flush())
 	if l.text.Len() > 0 {
 		l.store()
 	}
+
 	if l.isLarge {
 		<-a.largeCopy
 	}
@@ -79,8 +82,10 @@ func (l *logCopy) add(stamp, text []byte) error {
 		l.text.Write(stamp)
 		l.text.WriteByte(' ')
 	}
+
 	l.text.Write(text)
 	l.text.WriteByte('\n')
+
 	// Standard output and standard error may be slightly out of order.
 	if l.file.First.IsZero() || first.Before(l.file.First) {
 		l.file.First, l.start = first, cmp.Or(l.start, first)
@@ -88,14 +93,17 @@ func (l *logCopy) add(stamp, text []byte) error {
 	if last.After(l.file.Last) {
 		l.file.Last = last
 	}
+
 	if l.storedSize += StoredSize(text); l.storedSize > smallLog && !l.isLarge {
 		if err := l.waitForTurn(); err != nil {
 			return err
 		}
 	}
+
 	if int64(l.text.Len()) >= min(maxFileText, l.archive.cfg.MaxSize/8) {
 		l.store()
 	}
+
 	return nil
 }
 
@@ -134,17 +142,21 @@ func (a *Archive) writeFile(f File, text []byte, write func(path string, content
 		}
 		a.failing = err != nil
 	}()
+
 	var content bytes.Buffer
 	compressor := gzip.NewWriter(&content)
 	compressor.Write(text) // writing to a buffer does not fail
 	compressor.Close()
+
 	dir := filepath.Join(a.cfg.Dir, f.Service.dir())
 	if _, err := os.Stat(filepath.Join(dir, serviceFile)); err != nil { // a user may have deleted the directory
 		delete(a.saved, f.Service.dir())
 	}
+
 	if err := a.saveService(f.Service.dir()); err != nil {
 		return err
 	}
+
 	size := sizeOnDisk(int64(content.Len()))
 	if a.used < 0 || a.used+size > a.sizeLimit(a.used) {
 		a.pruneLocked(size)
@@ -152,6 +164,7 @@ func (a *Archive) writeFile(f File, text []byte, write func(path string, content
 	if a.used+size > a.sizeLimit(a.used) {
 		return errDiskShort
 	}
+
 	a.used += size
 	return write(filepath.Join(dir, f.name()), content.Bytes())
 }

@@ -118,12 +118,14 @@ func (a *Archive) Read(f File, w io.Writer) error {
 		return err
 	}
 	defer file.Close()
+
 	a.diskMu.Lock() // so that the size is not from the middle of an Append
 	info, err := file.Stat()
 	a.diskMu.Unlock()
 	if err != nil {
 		return err
 	}
+
 	text, err := gzip.NewReader(io.LimitReader(file, info.Size()))
 	if err == nil {
 		_, err = io.Copy(w, text)
@@ -131,5 +133,6 @@ func (a *Archive) Read(f File, w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", file.Name(), err)
 	}
+
 	return nil
 }

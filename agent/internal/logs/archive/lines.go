@@ -47,6 +47,7 @@ func (s *Splitter) Write(p []byte) (int, error) {
 			}
 			return n, nil
 		}
+
 		line := p[:end]
 		if len(s.rest) > 0 {
 			line = append(s.rest, line...)

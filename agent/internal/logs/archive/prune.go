@@ -71,6 +71,7 @@ func (a *Archive) pruneLocked(incoming int64) {
 			a.used += f.size
 		}
 	}
+
 	if limit := a.sizeLimit(a.used); a.used+incoming > limit {
 		for a.used > 0 && a.used+incoming > limit-limit/20 { // a little more, so that not every write needs a pass
 			s := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.size, b.size) })
@@ -89,6 +90,7 @@ func (a *Archive) deleteExpired(sv Service) (left []sizedFile) {
 	for _, path := range interrupted {
 		os.Remove(path) // the next pass tries again
 	}
+
 	files, err := a.Files(sv) // a search reports the error
 	for _, f := range files {
 		switch info, err := os.Stat(a.path(f)); {
@@ -99,10 +101,12 @@ func (a *Archive) deleteExpired(sv Service) (left []sizedFile) {
 			left = append(left, sizedFile{f, sizeOnDisk(info.Size())})
 		}
 	}
+
 	// For a while, a search for a removed service is still told that its logs have expired.
 	if _, exists, _ := a.cfg.Owner(sv); !exists && len(files) == 0 && err == nil && time.Since(sv.MissingUntil) > 2*a.cfg.Keep {
 		a.dropService(sv)
 	}
+
 	return left
 }
 

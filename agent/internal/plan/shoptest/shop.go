@@ -33,25 +33,30 @@ func New(t *testing.T, specs ...fsm.Spec) Shop {
 		specs = append(specs, Spec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}),
 			Spec("web", "web:1"))
 	}
+
 	s := Shop{fsm.NewStore(), t}
 	s.Do(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel},
 		fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}},
 		fsm.PutNode{Node: fsm.Node{ID: "n2", RaftAddr: "r2", APIAddr: "a2"}},
 		fsm.SetBackupRepository{Repository: fsm.BackupRepository{ID: "r", Location: "/backups", Password: "p"}})
+
 	for i, spec := range specs {
 		s.Do(fsm.PutService{Spec: spec, Deployment: &fsm.DeploymentRequest{ID: "first", Command: fsm.CommandApply}},
 			fsm.Place{Service: spec.Name, Number: 1, Node: "n1", Port: 8000 + i})
 	}
+
 	report := fsm.ReportVolumes{Node: "n1", Seen: s.View().Applied}
 	for _, r := range s.View().Volumes {
 		report.Directories = append(report.Directories, fsm.FoundDirectory{Key: r.Key, Epoch: r.Epoch})
 	}
+
 	s.Do(report)
 	for _, spec := range specs {
 		s.Do(fsm.Observe{Node: "n1", Service: spec.Name, Number: 1, Generation: 1, Phase: fsm.Running})
 		s.Do(fsm.SetStatus{Row: s.View().Rows(spec.Name)[0].Row(), Status: true})
 		s.Succeed(spec.Name)
 	}
+
 	return s
 }
 
