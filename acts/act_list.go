@@ -20,11 +20,13 @@ func (s *Service) listActs(w http.ResponseWriter, r *http.Request) {
 		s.handleError(w, r, err)
 		return
 	}
+
 	name, n, version, err := s.lookUpCategory(r)
 	if err != nil {
 		s.writeResult(w, r, 0, "category", name, err)
 		return
 	}
+
 	start, end, err := parseRange(q, n)
 	switch {
 	case err != nil:
@@ -58,6 +60,7 @@ func (s *Service) serveActsPage(w http.ResponseWriter, r *http.Request, p pageRe
 			return
 		}
 	}
+
 	list, err := s.readPageActs(r.Context(), p) // at least as new as p.version
 	if err != nil {
 		s.handleError(w, r, err)
@@ -66,6 +69,7 @@ func (s *Service) serveActsPage(w http.ResponseWriter, r *http.Request, p pageRe
 	if s.servePageFromMemory(w, r, key, list, p.images) {
 		return
 	}
+
 	err = s.streamPage(r.Context(), w, list, p.images)
 	switch {
 	case err == nil:
@@ -86,11 +90,13 @@ func (s *Service) servePageFromMemory(w http.ResponseWriter, r *http.Request, ke
 	if n > maxCachedPageSize {
 		return false
 	}
+
 	release, ok := s.reserveMemory(n)
 	if !ok {
 		return false
 	}
 	defer release()
+
 	body, complete, err := s.renderPage(r.Context(), list, max(n, maxInMemory), images)
 	switch {
 	case errors.Is(err, errBufferFull):
@@ -101,6 +107,7 @@ func (s *Service) servePageFromMemory(w http.ResponseWriter, r *http.Request, ke
 	case complete: // do not cache a page with a missing photo, which may become readable again
 		s.photos.cache.put(key, body, nil)
 	}
+
 	w.Write(body)
 	return true
 }
@@ -141,6 +148,7 @@ func (s *Service) streamPage(ctx context.Context, w http.ResponseWriter, list []
 		textBytes += int64(len(a.Username) + len(a.Caption))
 		long, longest = long+a.longFieldsSize(), max(longest, a.longFieldsSize())
 	}
+
 	var spooled []*io.SectionReader
 	buffer := &spool{}
 	if textBytes > maxInMemory {
@@ -154,11 +162,13 @@ func (s *Service) streamPage(ctx context.Context, w http.ResponseWriter, list []
 		}
 	}
 	defer buffer.Close()
+
 	if n := buffer.n + min(long, max(longest, longTextBatchSize)); n > maxInMemory {
 		if err := buffer.reserveDisk(s.responseDiskBudget, maxSpooledResponses, n); err != nil {
 			return err
 		}
 	}
+
 	_, err := s.writeActList(ctx, w, list, spooled, images)
 	return err
 }
@@ -176,9 +186,11 @@ func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 		}
 		ends[i] = x.n
 	}
+
 	if err := x.flush(); err != nil {
 		return nil, err
 	}
+
 	x.buf = nil
 	sections, begin := make([]*io.SectionReader, len(list)), int64(0)
 	for i, end := range ends {
@@ -190,6 +202,7 @@ func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 		}
 		begin = end
 	}
+
 	return sections, nil
 }
 
@@ -201,13 +214,16 @@ func (s *Service) writeActList(
 ) (complete bool, err error) {
 	out := bufio.NewWriterSize(dst, listBufferSize)
 	out.WriteByte('[')
+
 	first := true
 	complete = true
 	if spooled == nil {
 		spooled = make([]*io.SectionReader, len(list))
 	}
+
 	longTexts, next := &spool{}, 0 // longTexts holds the long texts of the acts before next
 	defer func() { longTexts.Close() }()
+
 	for i, a := range list {
 		if a.LongText > 0 && i >= next {
 			x, end, err := s.spoolLongTexts(ctx, list, i, spooled)
@@ -217,12 +233,14 @@ func (s *Service) writeActList(
 			longTexts.Close()
 			longTexts, next = x, end
 		}
+
 		wrote, err := s.writeAct(ctx, out, a, spooled[i], images, first)
 		if err != nil {
 			return false, fmt.Errorf("act %d: %w", a.ID, err)
 		}
 		first, complete = first && !wrote, complete && wrote
 	}
+
 	out.WriteString("]\n")
 	return complete, out.Flush()
 }
@@ -240,16 +258,20 @@ func (s *Service) writeAct(
 		if err != nil {
 			return false, err
 		}
+
 		if reader != nil {
 			defer reader.Close()
 		}
 	}
+
 	if spooled == nil {
 		if a.LongText > 0 {
 			return false, nil // the act was deleted before its texts were read
 		}
+
 		x := &spool{dir: s.spoolDir}
 		defer x.Close()
+
 		if err := writeActFields(x, a); err != nil {
 			return false, err
 		}
@@ -257,24 +279,29 @@ func (s *Service) writeAct(
 			return false, err
 		}
 	}
+
 	if !first {
 		out.WriteByte(',')
 	}
+
 	if _, err = io.Copy(out, spooled); err != nil { // uses the buffer of out
 		return true, err
 	}
 	if !images {
 		return true, out.WriteByte('}')
 	}
+
 	if a.Withheld != "" {
 		fmt.Fprintf(out, `,"imgWithheld":%q`, a.Withheld)
 	}
+
 	out.WriteString(`,"imgB64":"`)
 	if reader == nil {
 		writeBase64(out, data)
 	} else {
 		buffer := copyBuffers.Get().(*[]byte)
 		defer copyBuffers.Put(buffer)
+
 		e := base64.NewEncoder(base64.StdEncoding, out)
 		n, err := io.CopyBuffer(e, struct{ io.Reader }{reader}, *buffer) // hide WriteTo, which would allocate 1 MiB
 		if err == nil && n < a.Photo.Size {
@@ -285,6 +312,7 @@ func (s *Service) writeAct(
 		}
 		e.Close()
 	}
+
 	_, err = out.WriteString(`"}`)
 	return true, err
 }
@@ -326,13 +354,16 @@ func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spoo
 		if a.LongText == 0 {
 			continue
 		}
+
 		n += a.longFieldsSize()
 		if n > longTextBatchSize && len(photos) > 0 {
 			break
 		}
+
 		photos = append(photos, a.Photo.Key)
 		indexByPhoto[a.Photo.Key] = next
 	}
+
 	begins, ends := map[int]int64{}, map[int]int64{}
 	x, err = s.buildSpool(ctx, func(x *spool) error {
 		return s.store.visitTexts(ctx, photos, func(photo, username, caption string) error {
@@ -349,12 +380,14 @@ func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spoo
 	if err != nil {
 		return nil, 0, err
 	}
+
 	for i, end := range ends {
 		if spooled[i], err = x.section(begins[i], end); err != nil {
 			x.Close()
 			return nil, 0, err
 		}
 	}
+
 	return x, next, nil
 }
 

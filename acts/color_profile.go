@@ -30,6 +30,7 @@ func readColorProfile(data []byte) (profile []byte) {
 			profile = b[2:]
 		}
 	})
+
 	visitChunks(data, func(kind string, data []byte) {
 		switch kind {
 		case "ICCP":
@@ -40,11 +41,13 @@ func readColorProfile(data []byte) (profile []byte) {
 			}
 		}
 	})
+
 	const space, headerSize = 16, 128 // bytes
 	if len(profile) <= headerSize || len(profile) > maxProfileSize || string(profile[space:space+4]) != "RGB " ||
 		bytes.Contains(profile, []byte("sRGB")) {
 		return nil
 	}
+
 	return profile
 }
 
@@ -81,5 +84,6 @@ func embedColorProfile(encoded, profile []byte) []byte {
 		binary.BigEndian.PutUint32(b, uint32(len(b)-8))
 		b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b[4:]))
 	}
+
 	return bytes.Join([][]byte{encoded[:at], b, encoded[at:]}, nil)
 }

@@ -50,6 +50,7 @@ func pngBytesPerPixel(data []byte) int64 {
 	if len(data) <= pngInterlaceOffset {
 		return 2 * 8
 	}
+
 	cost := int64(4) // red, green, blue and alpha
 	switch {
 	case data[pngColorTypeOffset] == palette:
@@ -57,11 +58,13 @@ func pngBytesPerPixel(data []byte) int64 {
 	case data[pngColorTypeOffset] == grey && !bytes.Contains(data, []byte("tRNS")):
 		cost = 1
 	}
+
 	if data[pngDepthOffset] == 16 {
 		cost *= 2
 	}
 	if data[pngInterlaceOffset] != 0 {
 		cost *= 2 // the passes, in addition to the full image
 	}
+
 	return cost
 }

@@ -13,11 +13,13 @@ func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
 	if !bytes.HasPrefix(data, []byte{0xff, 0xd8}) {
 		return
 	}
+
 	for b := data[2:]; ; {
 		i := bytes.IndexByte(b, 0xff)
 		if i < 0 || len(b) < i+2 {
 			return
 		}
+
 		marker := b[i+1]
 		b = b[i+2:]
 		for marker == 0xff && len(b) > 0 { // padding
@@ -29,10 +31,12 @@ func visitJPEGSegments(data []byte, visit func(marker byte, body []byte)) {
 		if marker == 0xd9 || marker == 0xda || len(b) < 2 { // end of image, or start of scan
 			return
 		}
+
 		n := int(binary.BigEndian.Uint16(b))
 		if n < 2 || n > len(b) {
 			return
 		}
+
 		visit(marker, b[2:n])
 		b = b[n:]
 	}
@@ -47,11 +51,13 @@ func readOrientation(data []byte) (o int) {
 			o = x
 		}
 	}
+
 	visitJPEGSegments(data, func(marker byte, body []byte) {
 		if tiff, ok := bytes.CutPrefix(body, []byte("Exif\x00\x00")); ok && marker == 0xe1 {
 			parse(tiff)
 		}
 	})
+
 	visitChunks(data, func(kind string, data []byte) {
 		switch kind {
 		case "eXIf":
@@ -60,6 +66,7 @@ func readOrientation(data []byte) (o int) {
 			parse(bytes.TrimPrefix(data, []byte("Exif\x00\x00")))
 		}
 	})
+
 	return o
 }
 
@@ -77,6 +84,7 @@ func visitChunks(data []byte, visit func(kind string, data []byte)) {
 			b = b[headerSize+n+sum:]
 		}
 	}
+
 	if len(data) > webp && string(data[headerSize:webp]) == "WEBP" {
 		for b := data[webp:]; len(b) >= headerSize; {
 			n := uint64(binary.LittleEndian.Uint32(b[4:]))
@@ -94,14 +102,17 @@ func tiffOrientation(tiff []byte) (o int) {
 	if len(tiff) < 8 {
 		return 0
 	}
+
 	var order binary.ByteOrder = binary.BigEndian
 	if tiff[0] == 'I' {
 		order = binary.LittleEndian
 	}
+
 	at := uint64(order.Uint32(tiff[4:]))
 	if at+2 > uint64(len(tiff)) {
 		return 0
 	}
+
 	const entry = 12
 	entries := tiff[at+2:]
 	for range order.Uint16(tiff[at:]) {
@@ -113,6 +124,7 @@ func tiffOrientation(tiff []byte) (o int) {
 		}
 		entries = entries[entry:]
 	}
+
 	return o
 }
 
@@ -160,5 +172,6 @@ func (i orientedImage) At(x, y int) color.Color {
 	case 8:
 		x, y = w-y, x
 	}
+
 	return i.Image.At(b.Min.X+x, b.Min.Y+y)
 }

@@ -42,12 +42,14 @@ func (s *Service) parseFeedQuery(r *http.Request) (query feedQuery, err error) {
 	if err != nil {
 		return query, err
 	}
+
 	query.limit = defaultFeedLimit
 	if text := q.Get("limit"); text != "" {
 		if query.limit, err = strconv.ParseInt(text, 10, 64); err != nil || query.limit < 1 || query.limit > maxFeedLimit {
 			return query, badRequest("limit: expected a number from 1 to %d, got %.40q", maxFeedLimit, text)
 		}
 	}
+
 	for field, x := range map[string]struct {
 		in nameTable
 		to *string
@@ -60,6 +62,7 @@ func (s *Service) parseFeedQuery(r *http.Request) (query feedQuery, err error) {
 			return query, err
 		}
 	}
+
 	query.before, err = parseFeedCursor(q.Get("before"))
 	query.viewer = s.optionalUser(r)
 	return query, err
@@ -72,8 +75,10 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 		s.handleError(w, r, err)
 		return
 	}
+
 	limit := int(query.limit)
 	query.limit++ // fetch one more to see whether another page follows
+
 	x, err := s.buildSpool(r.Context(), func(x *spool) error {
 		io.WriteString(x, `{"acts":[`)
 		var last feedCursor
@@ -82,10 +87,12 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 			if x.items == limit || tooLong {
 				return errPageFull
 			}
+
 			x.items++
 			if x.items > 1 {
 				io.WriteString(x, ",")
 			}
+
 			last = a.feedCursor
 			return writeFeedAct(x, a, query.viewer)
 		})
@@ -95,8 +102,10 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 		case err == nil:
 			_, err = io.WriteString(x, "]}")
 		}
+
 		return err
 	})
+
 	s.sendSpool(w, r, x, err)
 }
 
@@ -153,21 +162,25 @@ func (s *Service) setCaption(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
+
 	owner, err := s.requireUser(r)
 	if err != nil {
 		s.handleError(w, r, err)
 		return
 	}
+
 	body, release, err := s.readBody(w, r)
 	if err != nil {
 		s.handleError(w, r, err)
 		return
 	}
 	defer release()
+
 	caption, err := parseCaption(body)
 	if err == nil {
 		err = mapOwnerError(mapActNotFound(s.store.setCaption(r.Context(), id, owner, caption), id))
 	}
+
 	s.writeResult(w, r, http.StatusOK, "caption", "", err)
 }
 

@@ -53,9 +53,11 @@ func describeNonImage(b []byte) string {
 	if len(b) >= 12 && string(b[4:8]) == "ftyp" { // ISO/IEC 14496-12, 4.3
 		brand = string(b[8:12])
 	}
+
 	hasPrefix := func(prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(x string) bool { return bytes.HasPrefix(b, []byte(x)) })
 	}
+
 	switch {
 	case len(b) == 0:
 		return "the file is empty; " + advice
@@ -70,6 +72,7 @@ func describeNonImage(b []byte) string {
 	case hasPrefix("II*\x00", "MM\x00*"):
 		return "the file is a TIFF or a raw photo, which browsers cannot display; save it as a JPEG"
 	}
+
 	return "the file is not an image; " + advice
 }
 
@@ -79,15 +82,18 @@ func (s *Service) serveImage(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
+
 	width, err := requestedWidth(r)
 	if err != nil {
 		s.handleError(w, r, err)
 		return
 	}
+
 	p, err := s.store.photo(r.Context(), id)
 	if err == nil {
 		p, err = s.sanitizedPhoto(r.Context(), id, p)
 	}
+
 	tag, isThumbnail := p.etag(), width > 0 && p.Type != ""
 	if isThumbnail {
 		tag += "-" + strconv.Itoa(width)
@@ -101,6 +107,7 @@ func (s *Service) serveImage(w http.ResponseWriter, r *http.Request) {
 	default:
 		err = s.serveOriginal(w, r, p, tag)
 	}
+
 	var thumbErr thumbnailError
 	switch {
 	case errors.Is(err, errNotFound):

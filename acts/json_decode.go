@@ -52,12 +52,14 @@ func parseObject(body []byte, want string, unknown unknownFields, known ...strin
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[string]jsontext.Value{}
 	for k := d.PeekKind(); k != '}' && k != 0; k = d.PeekKind() {
 		t, err := d.ReadToken()
 		if err != nil {
 			return nil, jsonSyntaxError(err, want)
 		}
+
 		name := t.String()
 		isKnown := slices.Contains(known, name)
 		switch {
@@ -66,14 +68,17 @@ func parseObject(body []byte, want string, unknown unknownFields, known ...strin
 		case found[name] != nil:
 			return nil, badRequest("%s: duplicate field; send it only once", name)
 		}
+
 		value, err := readJSONValue(d, body, want)
 		if err != nil {
 			return nil, err
 		}
+
 		if isKnown {
 			found[name] = value
 		}
 	}
+
 	return found, closeJSON(d, want)
 }
 

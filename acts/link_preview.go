@@ -24,6 +24,7 @@ func (s *Service) servePreview(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
+
 	page := s.assets["index.html"]
 	a, err := s.store.actSummary(r.Context(), id, previewTextLength+1)
 	w.Header().Set("Content-Type", page.contentType)
@@ -45,12 +46,15 @@ func previewHead(a act, origin string) string {
 	if origin == "null" {
 		origin = "" // fall back to relative URLs
 	}
+
 	title := "A good deed, seen by " + truncateText(a.Username, previewTitleLength)
 	text := truncateText(strings.Join(strings.Fields(a.Caption), " "), previewTextLength)
 	text = cmp.Or(text, title)
+
 	address := fmt.Sprintf("%s/acts/%d", origin, a.ID)
 	var b strings.Builder
 	fmt.Fprintf(&b, "<title>%s · SelfieLessActs</title>\n", html.EscapeString(truncateText(text, previewTitleLength)))
+
 	meta := func(key, name, content string) {
 		fmt.Fprintf(&b, "<meta %s=\"%s\" content=\"%s\">\n", key, name, html.EscapeString(content))
 	}
@@ -60,10 +64,12 @@ func previewHead(a act, origin string) string {
 	meta("property", "og:title", title)
 	meta("property", "og:description", text)
 	meta("property", "og:url", address)
+
 	if a.Photo.Type != "" {
 		meta("property", "og:image", fmt.Sprintf("%s/api/v1/acts/%d/image?w=%d", origin, a.ID, previewWidth))
 		meta("name", "twitter:card", "summary_large_image")
 	}
+
 	return b.String()
 }
 

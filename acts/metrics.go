@@ -51,6 +51,7 @@ func newMetrics() *metrics {
 			Help:      "Photos processed for a thumbnail, including those that produced none.",
 		}),
 	}
+
 	m.registry.MustRegister(m.requests, m.duration, m.inFlight, m.thumbnails, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
@@ -65,6 +66,7 @@ func (m *metrics) instrument(route string, w http.ResponseWriter, r *http.Reques
 	default:
 		method = "other"
 	}
+
 	begin, sw := time.Now(), &statusWriter{ResponseWriter: w, status: http.StatusOK, writeTimeout: m.writeTimeout}
 	sw.extendDeadline()
 	m.inFlight.Inc()
@@ -77,6 +79,7 @@ func (m *metrics) instrument(route string, w http.ResponseWriter, r *http.Reques
 			panic(e)
 		}
 	}()
+
 	f(sw)
 }
 

@@ -30,6 +30,7 @@ func loadAssets() map[string]staticAsset {
 	if err != nil {
 		panic(err) // unreachable: the build fails without the directory
 	}
+
 	types := map[string]string{
 		".js":    "text/javascript; charset=utf-8",
 		".css":   "text/css; charset=utf-8",
@@ -38,18 +39,22 @@ func loadAssets() map[string]staticAsset {
 		".woff2": "font/woff2",
 		".txt":   "text/plain; charset=utf-8",
 	}
+
 	for _, f := range files {
 		b, err := fs.ReadFile(pageFiles, "page/"+f.Name())
 		if err != nil {
 			panic(err)
 		}
+
 		t := types[path.Ext(f.Name())]
 		if t == "" {
 			t = mime.TypeByExtension(path.Ext(f.Name()))
 		}
+
 		sum := sha256.Sum256(b)
 		assets[f.Name()] = staticAsset{b, t, `"` + hex.EncodeToString(sum[:8]) + `"`}
 	}
+
 	return assets
 }
 

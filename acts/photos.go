@@ -82,6 +82,7 @@ func openPhotos(ctx context.Context, location, databaseID string) (*photoStore, 
 	case u.Scheme != "file" && u.Scheme != "s3":
 		return nil, fmt.Errorf("--photos %q: %s", location, form)
 	}
+
 	if u.Scheme == "file" {
 		p.dir = filepath.Join(u.Path, databaseID)
 		if p.blobs, err = objects.OpenDirectory(p.dir); err == nil {
@@ -96,6 +97,7 @@ func openPhotos(ctx context.Context, location, databaseID string) (*photoStore, 
 	if err != nil {
 		return nil, fmt.Errorf("--photos %q: %w", location, err)
 	}
+
 	return p, nil
 }
 
@@ -140,6 +142,7 @@ func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSe
 	if e, ok := p.cache.get(x.Key); ok {
 		return e.body, nil, nil
 	}
+
 	reader, size, err := p.blobs.Open(ctx, x.Key)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, errNotFound
@@ -147,6 +150,7 @@ func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSe
 	if err != nil {
 		return nil, nil, fmt.Errorf("read photo: %w", err)
 	}
+
 	if size < x.Size { // otherwise the truncated photo would look complete
 		reader.Close()
 		return nil, nil, fmt.Errorf("read photo: got %d of %d bytes: %w", size, x.Size, io.ErrUnexpectedEOF)
@@ -155,10 +159,12 @@ func (p *photoStore) get(ctx context.Context, x photo) (data []byte, r io.ReadSe
 		return nil, reader, nil
 	}
 	defer reader.Close()
+
 	b := make([]byte, x.Size)
 	if _, err := io.ReadFull(reader, b); err != nil {
 		return nil, nil, fmt.Errorf("read photo: %w", err)
 	}
+
 	p.cache.put(x.Key, b, nil)
 	return b, nil, nil
 }
@@ -224,10 +230,12 @@ func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace ti
 		if len(batch) == 0 {
 			return nil
 		}
+
 		referenced, err := s.referencedPhotos(ctx, batch)
 		if err != nil {
 			return err
 		}
+
 		for _, key := range batch {
 			if referenced[key] {
 				continue
@@ -237,9 +245,11 @@ func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace ti
 			}
 			removed++
 		}
+
 		batch = batch[:0]
 		return nil
 	}
+
 	for o, err := range p.blobs.List(ctx, "") {
 		if err != nil {
 			return removed, fmt.Errorf("list photos: %w", err)
@@ -247,12 +257,14 @@ func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace ti
 		if now.Sub(o.At) < grace || !photoKeyRE.MatchString(o.Key) {
 			continue
 		}
+
 		if batch = append(batch, o.Key); len(batch) == sweepBatch {
 			if err := flush(); err != nil {
 				return removed, err
 			}
 		}
 	}
+
 	return removed, flush()
 }
 

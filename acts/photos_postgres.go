@@ -63,11 +63,13 @@ func (s *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[
 				yield(objects.Object{}, err)
 				return
 			}
+
 			for _, x := range page {
 				if !yield(x, nil) {
 					return
 				}
 			}
+
 			if len(page) < photoListPageSize {
 				return
 			}

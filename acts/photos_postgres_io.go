@@ -51,6 +51,7 @@ func (w *pieceWriter) Write(p []byte) (n int, err error) {
 			n += pieceSize
 			continue
 		}
+
 		more := min(len(p)-n, pieceSize-len(w.pending))
 		w.pending = append(w.pending, p[n:n+more]...)
 		n += more
@@ -61,6 +62,7 @@ func (w *pieceWriter) Write(p []byte) (n int, err error) {
 			w.pending = w.pending[:0]
 		}
 	}
+
 	return n, nil
 }
 
@@ -89,17 +91,21 @@ func (w *pieceWriter) Close() error {
 		return err
 	}
 	defer w.tx.Rollback()
+
 	if w.err != nil {
 		return w.err
 	}
+
 	if len(w.pending) > 0 {
 		if err := w.storePiece(w.pending); err != nil {
 			return err
 		}
 	}
+
 	if _, err := w.tx.ExecContext(w.ctx, "INSERT INTO photos VALUES ($1, $2)", w.key, w.size); err != nil {
 		return err
 	}
+
 	return w.tx.Commit()
 }
 

@@ -37,21 +37,25 @@ type postgresStore struct {
 // poolConfig parses a DSN. The driver's errors are dropped because they may show the password.
 func poolConfig(dsn string) (*pgxpool.Config, error) {
 	errDSN := errors.New("invalid database DSN in --database-file or $ACTS_DATABASE: expected postgres://USER:PASSWORD@HOST/NAME")
+
 	// pgxpool does not distinguish its own default from a size set in the DSN.
 	connConfig, err := pgconn.ParseConfig(dsn)
 	if err != nil {
 		return nil, errDSN
 	}
+
 	size := int64(defaultPoolSize)
 	if text, ok := connConfig.RuntimeParams["pool_max_conns"]; ok {
 		if size, err = strconv.ParseInt(text, 10, 32); err != nil || size < minPoolSize {
 			return nil, fmt.Errorf("pool_max_conns=%q in the database's DSN: expected a number of at least %d", text, minPoolSize)
 		}
 	}
+
 	cfg, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
 		return nil, errDSN
 	}
+
 	cfg.MaxConns = int32(size)
 	return cfg, nil
 }
@@ -73,14 +77,18 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &postgresStore{}
 	configureFailover(&cfg.ConnConfig.Config, &s.sockets)
+
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("open database %s on %s: %w", cfg.ConnConfig.Database, cfg.ConnConfig.Host, err)
 	}
+
 	s.pool = pool
 	s.db, s.placeholder = sql.OpenDB(validatingConnector{stdlib.GetPoolConnector(pool)}), "$"
+
 	// database/sql never returns its connections to the pgx pool, so a request that waited in the
 	// pgx pool would wait forever. Make requests queue in database/sql instead, and leave one
 	// connection for the health check.
@@ -89,16 +97,19 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
 	s.isForeignKeyError = func(err error) bool { return hasSQLState(err, "23503") } // foreign_key_violation
 	s.isTooLongError = func(err error) bool { return hasSQLState(err, "54000") }    // program_limit_exceeded
+
 	s.isDefiniteFailure = func(err error) bool {
 		// Nothing was sent, or the server reported a rollback.
 		var pgErr *pgconn.PgError
 		var connectErr *pgconn.ConnectError
 		return errors.As(err, &connectErr) || (errors.As(err, &pgErr) && pgErr.SeverityUnlocalized == "ERROR")
 	}
+
 	if err := s.migrateLocked(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("database %s on %s: %w", cfg.ConnConfig.Database, cfg.ConnConfig.Host, err)
 	}
+
 	return s, nil
 }
 
@@ -129,11 +140,13 @@ func (s *postgresStore) migrateLocked(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		var locked bool
 		err = tx.QueryRow(ctx, "SELECT pg_try_advisory_xact_lock($1)", migrationLock).Scan(&locked)
 		if err == nil && locked {
 			err = s.migrate(ctx, goose.DialectPostgres, "postgres")
 		}
+
 		rollbackErr := tx.Rollback(context.WithoutCancel(ctx))
 		if err == nil {
 			err = rollbackErr
@@ -141,6 +154,7 @@ func (s *postgresStore) migrateLocked(ctx context.Context) error {
 		if err != nil || locked {
 			return err
 		}
+
 		select {
 		case <-time.After(migrationInterval):
 		case <-ctx.Done():

@@ -50,10 +50,12 @@ func configureFailover(cfg *pgconn.Config, sockets *socketSet) {
 	if cfg.ValidateConnect == nil {
 		cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
+
 	dial, keepOpen := cfg.DialFunc, cfg.OnPgError
 	cfg.OnPgError = func(c *pgconn.PgConn, err *pgconn.PgError) bool {
 		return err.Code != readOnlyTransaction && keepOpen(c, err)
 	}
+
 	cfg.OnNotice = noteCanceledCommit
 	cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, max(postgresDialTimeout, cfg.ConnectTimeout))

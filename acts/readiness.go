@@ -49,11 +49,13 @@ func openWhenAvailable(ctx context.Context, c Config, l net.Listener) (*Service,
 	if c.Database == "" {
 		return openService(ctx, c)
 	}
+
 	stop, err := serveWhileOpening(l)
 	if err != nil {
 		return nil, err
 	}
 	defer stop()
+
 	for logged := ""; ; {
 		s, err := openService(ctx, c)
 		if !isDatabaseOutage(err) || ctx.Err() != nil {
@@ -63,6 +65,7 @@ func openWhenAvailable(ctx context.Context, c Config, l net.Listener) (*Service,
 			logged = err.Error()
 			c.Logger.Warn("waiting for the database", "reason", err)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, err

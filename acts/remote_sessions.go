@@ -62,20 +62,24 @@ func (u *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Reque
 		return
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode == http.StatusNotFound {
 		writeError(w, http.StatusNotImplemented, "session: the users service does not support sessions; continue without signing in")
 		return
 	}
+
 	for _, c := range resp.Cookies() {
 		if c.Name == sessionCookie {
 			setSessionCookie(w, r, c.Value)
 		}
 	}
+
 	for _, field := range []string{"Content-Type", "Retry-After"} {
 		if v := resp.Header.Get(field); v != "" {
 			w.Header().Set(field, v)
 		}
 	}
+
 	w.WriteHeader(resp.StatusCode)
 	io.Copy(w, io.LimitReader(resp.Body, usersDrainLimit)) // fails only if the client has disconnected
 }

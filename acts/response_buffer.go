@@ -45,6 +45,7 @@ func (s *Service) bufferResponse(body []byte) (content io.ReadSeeker, done func(
 	if release, ok := s.reserveMemory(int64(len(body))); ok {
 		return bytes.NewReader(body), release, nil
 	}
+
 	n := int64(len(body))
 	if !s.responseDiskBudget.TryAcquire(n) {
 		return nil, nil, errSpoolFull
@@ -54,10 +55,12 @@ func (s *Service) bufferResponse(body []byte) (content io.ReadSeeker, done func(
 			s.responseDiskBudget.Release(n)
 		}
 	}()
+
 	f, err := os.CreateTemp(s.spoolDir, "answer-*")
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errStorage, err)
 	}
+
 	os.Remove(f.Name()) // the file exists until it is closed
 	_, err = diskWriter{f}.Write(body)
 	if err == nil {
@@ -67,6 +70,7 @@ func (s *Service) bufferResponse(body []byte) (content io.ReadSeeker, done func(
 		f.Close()
 		return nil, nil, err
 	}
+
 	return f, func() { f.Close(); s.responseDiskBudget.Release(n) }, nil
 }
 

@@ -51,6 +51,7 @@ func (m *mux) match(r *http.Request) (route, bool) {
 		if len(x.segments) != len(parts) {
 			continue
 		}
+
 		n := 0
 		for k, s := range x.segments {
 			if s == parts[k] {
@@ -60,13 +61,16 @@ func (m *mux) match(r *http.Request) (route, bool) {
 				break
 			}
 		}
+
 		if n > literals {
 			best, literals = &m.routes[i], n
 		}
 	}
+
 	if best == nil {
 		return route{}, false
 	}
+
 	for k, s := range best.segments {
 		if isPathParameter(s) {
 			value, err := url.PathUnescape(parts[k])
@@ -76,6 +80,7 @@ func (m *mux) match(r *http.Request) (route, bool) {
 			r.SetPathValue(strings.Trim(s, "{}"), value)
 		}
 	}
+
 	return *best, true
 }
 
@@ -88,23 +93,28 @@ func (s *Service) newMux(mode string) *mux {
 	m.handle("POST", "/api/v1/_crash", s.handleCrash)
 	m.handle("GET", "/api/v1/_count", s.getRequestCount)
 	m.handle("DELETE", "/api/v1/_count", s.resetRequestCount)
+
 	if mode != ServeActs {
 		m.handle("POST", "/api/v1/users", s.addUser)
 		m.handle("GET", "/api/v1/users", s.listUsers)
 		m.handle("DELETE", "/api/v1/users/{username}", s.removeUser)
 	}
+
 	paths := []string{"/api/v1/sessions"}
 	if mode != ServeActs {
 		paths = append(paths, usersSessionsPath)
 	}
+
 	for _, path := range paths {
 		m.handle("GET", path, s.getSession)
 		m.handle("POST", path, s.signIn)
 		m.handle("DELETE", path, s.signOut)
 	}
+
 	if mode == ServeUsers {
 		return m
 	}
+
 	s.addPageRoutes(m)
 	m.handle("GET", "/api/openapi.yaml", s.serveOpenAPI)
 	m.handle("GET", "/api/v1/categories", s.listCategories)
@@ -206,24 +216,29 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, matched route
 		s.notFound(w, r)
 		return
 	}
+
 	method := r.Method
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
+
 	if f, ok := matched.methods[method]; ok {
 		if s.database.unavailable() && isCountedPath(r.URL.Path) {
 			writeDatabaseUnavailable(w)
 			return
 		}
+
 		for _, field := range matched.parameters() {
 			if value := r.PathValue(field); !isStorable(value) { // no stored name can match it
 				writeError(w, http.StatusBadRequest, "%s: there is no %.80q; choose one that exists", field, value)
 				return
 			}
 		}
+
 		f(w, r)
 		return
 	}
+
 	allowed := slices.Sorted(maps.Keys(matched.methods))
 	list := strings.Join(allowed, ", ")
 	if r.Method == http.MethodOptions {
@@ -232,6 +247,7 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, matched route
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
+
 	w.Header().Set("Allow", list)
 	writeError(w, http.StatusMethodNotAllowed, "method %s is not allowed for %s; allowed: %s", r.Method, r.URL.Path, list)
 }

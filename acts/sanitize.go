@@ -48,19 +48,23 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 	if e, ok := s.photos.cache.get(p.verdictKey()); ok {
 		return p, e.err
 	}
+
 	select {
 	case s.imageSlot <- struct{}{}: // the whole photo is loaded, as for a thumbnail
 		defer func() { <-s.imageSlot }()
 	case <-ctx.Done():
 		return p, context.Cause(ctx)
 	}
+
 	if e, ok := s.photos.cache.get(p.verdictKey()); ok { // checked while this request waited
 		return p, e.err
 	}
+
 	p, err := s.store.photo(ctx, id) // another request may have replaced it
 	if err != nil || p.Sanitized {
 		return p, err
 	}
+
 	stripped, err := s.photos.readAll(ctx, p)
 	if err != nil {
 		return p, err
@@ -69,20 +73,24 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 		stripped = bytes.Clone(stripped) // the cache shares it, and stripMetadata works in place
 	}
 	stripped, _ = stripMetadata(stripped, p.Type)
+
 	clean, err := gps.Remove(stripped, maxUnpacked)
 	if err != nil {
 		s.photos.cache.put(p.verdictKey(), nil, withheldError{err})
 		return p, withheldError{err}
 	}
+
 	updated := p
 	updated.Size, updated.Sanitized = int64(len(clean)), true
 	if updated.Size != p.Size || !bytes.Equal(clean, stripped) {
 		return s.replacePhoto(ctx, id, p.Key, updated, clean)
 	}
+
 	s.photos.cache.put(p.verdictKey(), nil, nil)
 	if err := s.store.setPhoto(ctx, id, p.Key, updated); err != nil {
 		s.log.Warn("failed to mark photo as sanitized; it will be checked again", "reason", err)
 	}
+
 	return updated, nil
 }
 

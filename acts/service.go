@@ -67,9 +67,11 @@ func (c Config) Validate() error {
 	if _, _, err := net.SplitHostPort(c.Metrics); c.Metrics != "" && err != nil {
 		bad("--metrics %q: expected HOST:PORT or :PORT", c.Metrics)
 	}
+
 	if info, err := os.Stat(c.Data); err != nil || !info.IsDir() {
 		bad("--data %q: expected an existing, writable directory", c.Data)
 	}
+
 	switch c.Serve {
 	case ServeAll, ServeUsers:
 		if c.UsersURL != "" {
@@ -82,6 +84,7 @@ func (c Config) Validate() error {
 	default:
 		bad("--serve %q: expected all, users or acts", c.Serve)
 	}
+
 	if c.Photos == PhotosInDatabase && c.Database == "" {
 		bad("--photos %s: SQLite cannot store photos; remove the flag to store them in the data directory, or use PostgreSQL (--database-file)", c.Photos)
 	}
@@ -91,6 +94,7 @@ func (c Config) Validate() error {
 	if u, err := url.Parse(c.Origin); c.Origin != "" && (err != nil || !isHTTPURL(u) || u.Scheme+"://"+u.Host != c.Origin) {
 		bad("--origin %q: expected http://HOST[:PORT] without a path", c.Origin)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -200,20 +204,24 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 			err = errors.Join(err, s.Close())
 		}
 	}()
+
 	s.spoolDir = filepath.Join(c.Data, "uploads")
 	if err := os.MkdirAll(s.spoolDir, 0o700); err != nil {
 		return nil, fmt.Errorf("--data %q: %w", c.Data, err)
 	}
+
 	if c.Database != "" {
 		db, err := openPostgres(ctx, c.Database)
 		if err != nil {
 			return nil, err
 		}
+
 		s.store = db
 		counter, err := openPostgresCounter(ctx, db)
 		if err != nil {
 			return nil, err
 		}
+
 		s.counter = counter
 		s.database = newDatabaseMonitor(db, c.Logger)
 		s.stall.limit, s.diskStall.limit = maxDatabasePause, maxDatabasePause
@@ -221,10 +229,12 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 		if err := checkDataFileSystem(c.Data, c.Logger); err != nil {
 			return nil, err
 		}
+
 		db, err := openSQLite(ctx, c.Data)
 		if err != nil {
 			return nil, err
 		}
+
 		s.store = db
 		s.stall.limit = stuckAfter
 		counter, err := openFileCounter(filepath.Join(c.Data, "count"))
@@ -233,17 +243,21 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 		}
 		s.counter = counter
 	}
+
 	if s.photos, err = openConfiguredPhotos(ctx, c, s.store); err != nil {
 		return nil, err
 	}
+
 	s.users = localUsers{s.store}
 	if c.UsersURL != "" {
 		s.users = newRemoteUsers(c.UsersURL)
 	}
+
 	s.dataDirs = []string{c.Data}
 	if s.photos.dir != "" {
 		s.dataDirs = append(s.dataDirs, s.photos.dir)
 	}
+
 	s.mux = s.newMux(c.serveMode())
 	return s, nil
 }
@@ -269,10 +283,12 @@ func Run(ctx context.Context, c Config) error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
+
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
+
 	s, err := openWhenAvailable(ctx, c, l)
 	if err != nil {
 		return errors.Join(err, l.Close())
@@ -282,12 +298,14 @@ func Run(ctx context.Context, c Config) error {
 			s.log.Error("failed to close cleanly", "reason", err)
 		}
 	}()
+
 	var metricsListener net.Listener
 	if c.Metrics != "" {
 		if metricsListener, err = net.Listen("tcp", c.Metrics); err != nil {
 			return errors.Join(fmt.Errorf("--metrics: %w", err), l.Close())
 		}
 	}
+
 	c.Logger.Info("acts is listening", "addr", l.Addr().String(), "data", c.Data, "what", c.Serve)
 	return s.run(ctx, l, metricsListener)
 }
@@ -320,25 +338,32 @@ func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 0, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // client errors; recoverPanic logs panics
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(l) }()
+
 	select {
 	case err := <-done:
 		return fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
 	}
+
 	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.shutdownGrace)
 	defer cancel()
+
 	err := server.Shutdown(waitCtx)
 	if err != nil {
 		s.log.Warn("aborting in-flight requests", "after", s.shutdownGrace.String(), "reason", err)
 		server.Close() // also cancels their contexts
 	}
+
 	<-done
 	waitCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
+
 	if err := s.inFlight.Acquire(waitCtx, maxInFlight); err != nil { // the database and counter will be closed while they still run
 		s.log.Warn("aborted requests are still running", "after", abortTimeout.String())
 	}
+
 	return nil
 }

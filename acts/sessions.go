@@ -114,6 +114,7 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer release()
+
 	u, err := parseUser(body)
 	if err == nil && s.isCrossOrigin(r) {
 		err = newRequestError(http.StatusForbidden, "Origin: %.80q is a different site; sign in on this site's own page",
@@ -127,6 +128,7 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 		remote.forwardSessionRequest(w, r, "", body)
 		return
 	}
+
 	key := newSessionKey()
 	wait, err := s.attemptSignIn(r, u, key)
 	switch {

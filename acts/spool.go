@@ -172,20 +172,24 @@ func (s *Service) serveList(w http.ResponseWriter, r *http.Request, brackets str
 		return
 	}
 	defer x.Close()
+
 	if x.items == 0 {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
+
 	if x.file != nil {
 		if err := x.reserveDisk(s.listDiskBudget, maxSpooledLists, x.n); err != nil {
 			s.handleError(w, r, err)
 			return
 		}
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	io.WriteString(w, brackets[:1])
 	if _, err := x.WriteTo(w); err != nil { // the response has started, so abort it
 		panic(http.ErrAbortHandler)
 	}
+
 	io.WriteString(w, brackets[1:]+"\n")
 }

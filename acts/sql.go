@@ -160,6 +160,7 @@ func (s *sqlStore) removeCategory(ctx context.Context, name, owner string, limit
 		if err = requireRowAffected(r, err, errNotFound); err != nil {
 			return err
 		}
+
 		if owner != "" {
 			var others bool
 			if err := tx.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM acts WHERE category = ?1 AND username <> ?2)"), name, owner).Scan(&others); err != nil {
@@ -169,12 +170,15 @@ func (s *sqlStore) removeCategory(ctx context.Context, name, owner string, limit
 				return errNotOwner
 			}
 		}
+
 		if photos, err = scanStrings(tx.QueryContext(ctx, s.rebind("SELECT photo FROM acts WHERE category = ?1 LIMIT ?2"), name, limit)); err != nil {
 			return err
 		}
+
 		r, err = tx.ExecContext(ctx, s.rebind("DELETE FROM categories WHERE name = ?1"), name)
 		return requireRowAffected(r, err, errNotFound)
 	})
+
 	return photos, err
 }
 
@@ -281,23 +285,27 @@ func (s *sqlStore) addAct(ctx context.Context, a act, knownUser bool) (field str
 				return errNotFound
 			}
 		}
+
 		r, err := tx.ExecContext(ctx, s.rebind("UPDATE categories SET acts = acts + 1, version = ?2 WHERE name = ?1"),
 			a.Category, newVersion())
 		if err = requireRowAffected(r, err, errNotFound); err != nil {
 			field = "categoryName"
 			return err
 		}
+
 		r, err = tx.ExecContext(ctx, s.rebind(`INSERT INTO acts (id, username, category, at, timestamp, caption, photo, photo_type, photo_size, photo_bare)
 			VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (id) DO NOTHING`),
 			a.ID, a.Username, a.Category, a.At.Unix(), a.Timestamp, a.Caption, a.Photo.Key, a.Photo.Type, a.Photo.Size, a.Photo.Sanitized)
 		if err = requireRowAffected(r, err, errExists); err != nil {
 			field = "actId"
 		}
+
 		return err
 	})
 	if err != nil && s.isForeignKeyError(err) {
 		return "categoryName", errNotFound
 	}
+
 	return field, err
 }
 

@@ -98,10 +98,12 @@ func (s *sqlStore) vote(ctx context.Context, id int64, username string, change v
 	if change == withdrawVote {
 		statement, delta = "DELETE FROM votes WHERE act = ?1 AND username = ?2", -1
 	}
+
 	err = s.writeTx(ctx, func(tx *sql.Tx) error {
 		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil { // also serializes the votes for this act
 			return err
 		}
+
 		r, err := tx.ExecContext(ctx, s.rebind(statement), id, username)
 		if err != nil && s.isTooLongError(err) {
 			return errTooLong
@@ -111,7 +113,9 @@ func (s *sqlStore) vote(ctx context.Context, id int64, username string, change v
 		} else if err != nil {
 			return err
 		}
+
 		return mapNoRows(tx.QueryRowContext(ctx, s.rebind("UPDATE acts SET upvotes = upvotes + ?2 WHERE id = ?1 RETURNING upvotes"), id, delta).Scan(&upvotes))
 	})
+
 	return upvotes, err
 }

@@ -38,6 +38,7 @@ func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Durat
 				return err
 			}
 		}
+
 		var password string
 		err := tx.QueryRowContext(ctx, s.rebind("SELECT password FROM users WHERE name = ?1"), a.username).Scan(&password)
 		if errors.Is(err, sql.ErrNoRows) {
@@ -46,20 +47,24 @@ func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Durat
 		if valid = err == nil && equalHashes(password, a.password); !valid {
 			return err
 		}
+
 		// Reset the failures of the name. For the address, undo only this attempt.
 		if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE key = ?1"), a.limits[0].key); err != nil {
 			return err
 		}
+
 		for _, l := range a.limits[1:] {
 			if _, err := tx.ExecContext(ctx, s.rebind("UPDATE attempts SET failed = failed - 1 WHERE key = ?1"), l.key); err != nil {
 				return err
 			}
 		}
+
 		return s.insertSession(ctx, tx, a.session, a.username, a.at, a.until)
 	})
 	if err == nil && wait == 0 && !valid {
 		err = errBadCredentials
 	}
+
 	return wait, err
 }
 

@@ -54,23 +54,28 @@ func openSQLite(ctx context.Context, dir string) (_ *sqliteStore, err error) {
 	if s.db, err = openSQLitePool(sqliteDSN(dir, busyTimeout)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
+
 	s.db.SetMaxOpenConns(maxReaders)
 	s.db.SetMaxIdleConns(maxReaders)
 	if s.pinger, err = openSQLitePool(sqliteDSN(dir, pingBusyTimeout)); err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
+
 	s.pinger.SetMaxOpenConns(1)
 	s.placeholder = "?"
 	s.begin = func(ctx context.Context) (*sql.Tx, error) { return s.db.BeginTx(ctx, nil) }
 	s.isForeignKeyError = func(error) bool { return false } // there are no concurrent writers
 	s.isTooLongError = func(error) bool { return false }    // SQLite has no such limit
+
 	s.isDefiniteFailure = func(err error) bool {
 		var sqliteErr *sqlite.Error
 		return errors.As(err, &sqliteErr) && sqliteErr.Code()&0xff == sqlite3.SQLITE_FULL
 	}
+
 	if err := s.migrateLocked(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+
 	return s, nil
 }
 

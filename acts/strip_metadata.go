@@ -75,10 +75,12 @@ func (s *metadataStripper) stripJPEG() (complete bool) {
 		for len(s.rest()) > 1 && s.rest()[1] == 0xff {  // and padding
 			s.skip(1)
 		}
+
 		b := s.rest()
 		if len(b) < 2 || b[0] != 0xff {
 			return false
 		}
+
 		marker := b[1]
 		if marker == 0xd9 {
 			s.keep(2)
@@ -91,6 +93,7 @@ func (s *metadataStripper) stripJPEG() (complete bool) {
 		if len(b) < 4 || int(binary.BigEndian.Uint16(b[2:])) < 2 {
 			return false
 		}
+
 		s.stripJPEGSegment(marker, 2+int(binary.BigEndian.Uint16(b[2:])))
 		if marker == 0xda {
 			s.keep(scanLength(s.rest()))
@@ -104,6 +107,7 @@ func (s *metadataStripper) stripJPEGSegment(marker byte, n int) {
 	const jfif, icc, adobe = "JFIF\x00", "ICC_PROFILE\x00", "Adobe"
 	body := s.rest()[4:min(n, len(s.rest()))]
 	has := func(m byte, name string) bool { return marker == m && bytes.HasPrefix(body, []byte(name)) }
+
 	const jfifSize = 18 // size of a JFIF segment without a thumbnail
 	switch {
 	case has(0xe0, jfif) && n > jfifSize && len(body) >= jfifSize-4:
@@ -150,6 +154,7 @@ const pngKeptChunks = "tRNS gAMA cHRM sRGB iCCP cICP mDCV cLLI sBIT bKGD hIST pH
 func (s *metadataStripper) stripPNG() (complete bool) {
 	const signature, chunkOverhead = 8, 12
 	s.keep(signature)
+
 	for len(s.rest()) >= chunkOverhead {
 		b := s.rest()
 		n, kind := int64(binary.BigEndian.Uint32(b))+chunkOverhead, string(b[4:8])
@@ -170,6 +175,7 @@ func (s *metadataStripper) stripPNG() (complete bool) {
 			s.skip(length)
 		}
 	}
+
 	return false
 }
 
@@ -180,11 +186,13 @@ func (s *metadataStripper) stripWebP() (complete bool) {
 		s.keep(headerSize)
 		return false
 	}
+
 	length := binary.LittleEndian.Uint32(s.in[4:])
 	end := int(min(int64(length)+8, int64(len(s.in))))
 	complete = int64(end) == int64(length)+8
 	s.in = s.in[:max(end, headerSize)]
 	s.keep(headerSize)
+
 	flags, exifFlag := -1, byte(0)
 	for len(s.rest()) >= 8 {
 		b := s.rest()
@@ -205,6 +213,7 @@ func (s *metadataStripper) stripWebP() (complete bool) {
 			s.skip(n)
 		}
 	}
+
 	if flags >= 0 && flags < len(s.out) {
 		s.out[flags] = s.out[flags]&^(flagExif|flagXMP) | exifFlag
 	}
@@ -219,6 +228,7 @@ func (s *metadataStripper) stripGIF() (complete bool) {
 		s.keep(headerSize)
 		return false
 	}
+
 	s.keep(headerSize + gifColorTableSize(s.in[10]))
 	for len(s.rest()) > 1 {
 		switch b := s.rest(); b[0] {
@@ -242,6 +252,7 @@ func (s *metadataStripper) stripGIF() (complete bool) {
 			return false
 		}
 	}
+
 	complete = len(s.rest()) == 1 && s.rest()[0] == ';'
 	s.keep(1)
 	return complete

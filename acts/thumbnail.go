@@ -67,19 +67,23 @@ func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte,
 	if e, ok := s.photos.cache.get(key); ok {
 		return e.body, e.err
 	}
+
 	select {
 	case s.imageSlot <- struct{}{}:
 		defer func() { <-s.imageSlot }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	if e, ok := s.photos.cache.get(key); ok { // made while this request waited
 		return e.body, e.err
 	}
+
 	data, err := s.photos.readAll(ctx, p)
 	if err != nil {
 		return nil, err
 	}
+
 	s.metrics.thumbnails.Inc()
 	body, err := makeThumbnail(data, width)
 	if errors.Is(err, errUndecodable) {
@@ -90,6 +94,7 @@ func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte,
 	if thumbErr := thumbnailError(""); err == nil || errors.As(err, &thumbErr) {
 		s.photos.cache.put(key, body, err)
 	}
+
 	return body, err
 }
 
@@ -99,12 +104,14 @@ func makeThumbnail(data []byte, width int) ([]byte, error) {
 	if err != nil || c.Width < 1 || c.Height < 1 {
 		return nil, errUndecodable
 	}
+
 	orientation := readOrientation(data)
 	bounds := orientedBounds(image.Rect(0, 0, c.Width, c.Height), orientation)
 	if bounds.Dx() <= width && !needsRotation(format, orientation) {
 		return nil, nil
 	}
 	width = min(width, bounds.Dx())
+
 	var from image.Image
 	switch {
 	case format == "jpeg":
@@ -117,10 +124,12 @@ func makeThumbnail(data []byte, width int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	size, err := thumbnailSize(bounds, width, 0)
 	if err != nil {
 		return nil, err
 	}
+
 	return renderThumbnail(applyOrientation(from, orientation), size, data)
 }
 
@@ -134,6 +143,7 @@ func decodeScaledJPEG(data []byte, bounds image.Rectangle, width int) (image.Ima
 	if countJPEGScans(data) > maxScans {
 		return nil, errTooManyScans
 	}
+
 	const fullScale = 8 // samples per side of a full-size block
 	for n := (width*fullScale + bounds.Dx() - 1) / bounds.Dx(); n > 0; n-- {
 		cost, err := scaled.Cost(data, n)
@@ -143,12 +153,14 @@ func decodeScaledJPEG(data []byte, bounds image.Rectangle, width int) (image.Ima
 		if _, err := thumbnailSize(bounds, width, cost); err != nil {
 			continue
 		}
+
 		m, err := scaled.JPEG(data, n)
 		if err != nil {
 			return nil, errUndecodable
 		}
 		return m, nil
 	}
+
 	return nil, errTooManyPixels
 }
 
@@ -175,27 +187,33 @@ func thumbnailFromFullDecode(data []byte, c image.Config, format string, width i
 	if _, err := thumbnailSize(orientedBounds(image.Rect(0, 0, c.Width, c.Height), orientation), width, cost); err != nil {
 		return nil, err
 	}
+
 	from, _, err := image.Decode(bytes.NewReader(data))
 	if err != nil {
 		return nil, errUndecodable
 	}
+
 	b := orientedBounds(from.Bounds(), orientation) // the first frame of a GIF may be smaller than its header says
 	if b.Dx() <= width && !needsRotation(format, orientation) {
 		return nil, nil
 	}
+
 	size, err := thumbnailSize(b, width, cost)
 	if err != nil {
 		return nil, err
 	}
+
 	if format == "webp" {
 		expandVideoRange(from)
 	}
+
 	if factor := b.Dx() / width; factor > 1 {
 		reducedCost := 4 * int64(b.Dx()/factor+1) * int64(b.Dy()/factor+1)
 		if _, err := thumbnailSize(b, width, cost+reducedCost); err == nil {
 			from = averageBlocks(from, factor)
 		}
 	}
+
 	return renderThumbnail(applyOrientation(from, orientation), size, data)
 }
 

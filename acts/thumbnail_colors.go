@@ -51,6 +51,7 @@ func applyGamma(m *image.RGBA, original []byte) {
 	if gamma == 0 || overridden || math.Abs(gamma*2.2-1) < 0.05 { // browsers treat 1/2.2 as sRGB
 		return
 	}
+
 	table := lookupTable(func(v float64) float64 {
 		linear := math.Pow(v/255, 1/gamma)
 		if linear <= 0.0031308 {
@@ -58,6 +59,7 @@ func applyGamma(m *image.RGBA, original []byte) {
 		}
 		return 255 * (1.055*math.Pow(linear, 1/2.4) - 0.055)
 	})
+
 	for i := 0; i < len(m.Pix); i += 4 {
 		alpha := int(m.Pix[i+3]) // the colours are premultiplied by it
 		for k := i; k < i+3 && alpha > 0; k++ {
@@ -82,13 +84,16 @@ func averageBlocks(m image.Image, factor int) image.Image {
 			}
 			sum[4]++
 		}
+
 		if (y+1)%factor != 0 && y+1 < b.Dy() {
 			continue
 		}
+
 		for x, s := range sums {
 			out.SetRGBA(x, y/factor, color.RGBA{byte(s[0] / s[4]), byte(s[1] / s[4]), byte(s[2] / s[4]), byte(s[3] / s[4])})
 		}
 		clear(sums)
 	}
+
 	return out
 }

@@ -53,6 +53,7 @@ func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte,
 	if r.ContentLength > s.maxBody {
 		return nil, nil, rejectUnreadBody(w, r, bodyTooLarge(s.maxBody))
 	}
+
 	reader := &minRateReader{
 		r:     http.MaxBytesReader(w, r.Body, s.maxBody),
 		c:     http.NewResponseController(w),
@@ -69,10 +70,12 @@ func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte,
 			reader.c.SetReadDeadline(time.Now())
 		}
 	}()
+
 	if r.ContentLength >= 0 && r.ContentLength <= maxInMemory {
 		b, err := io.ReadAll(reader)
 		return b, func() {}, mapBodyError(err)
 	}
+
 	body, err = s.spoolBody(reader)
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 		discardBody(w, r)
@@ -80,11 +83,13 @@ func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte,
 	if err != nil {
 		return nil, nil, mapBodyError(err)
 	}
+
 	cost := int64(len(body)) * decodingCost
 	if err := s.decodeBudget.Acquire(r.Context(), cost); err != nil {
 		unix.Munmap(body)
 		return nil, nil, err
 	}
+
 	return body, func() {
 		unix.Munmap(body)
 		s.decodeBudget.Release(cost)
@@ -98,9 +103,11 @@ func (s *Service) spoolBody(from io.Reader) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w", errStorage, err)
 	}
 	defer f.Close()
+
 	os.Remove(f.Name()) // the file exists while it is open or mapped
 	buffer := copyBuffers.Get().(*[]byte)
 	defer copyBuffers.Put(buffer)
+
 	n, err := io.CopyBuffer(diskWriter{f}, from, *buffer)
 	if err != nil {
 		return nil, err
@@ -108,10 +115,12 @@ func (s *Service) spoolBody(from io.Reader) ([]byte, error) {
 	if n == 0 {
 		return nil, badRequest("body: empty; expected JSON")
 	}
+
 	b, err := unix.Mmap(int(f.Fd()), 0, int(n), unix.PROT_READ, unix.MAP_PRIVATE)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errStorage, err)
 	}
+
 	return b, nil
 }
 
@@ -195,6 +204,7 @@ func (s *Service) addAct(w http.ResponseWriter, r *http.Request) {
 func (s *Service) storeAct(w http.ResponseWriter, r *http.Request, a act, body []byte) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
+
 	err := s.resolveActNames(ctx, &a, cmp.Or(s.origin, requestOrigin(r)))
 	if err == nil {
 		err = s.authorizeUser(r, a.Username)
@@ -203,15 +213,18 @@ func (s *Service) storeAct(w http.ResponseWriter, r *http.Request, a act, body [
 		s.handleError(w, r, err)
 		return
 	}
+
 	a.Photo.Key = newPhotoKey()
 	if err := s.photos.put(ctx, a.Photo.Key, a.Photo.Type, body); err != nil {
 		s.writeInternalError(w, r, err)
 		return
 	}
+
 	field, err := s.store.addAct(ctx, a, s.users.isRemote())
 	if err != nil && !errors.Is(err, errOutcomeUnknown) { // definitely rejected; if the outcome is unknown, leave the photo to the sweeper
 		s.photos.remove(ctx, s.log, a.Photo.Key)
 	}
+
 	value := map[string]string{"username": a.Username, "categoryName": a.Category, "actId": fmt.Sprint(a.ID)}[field]
 	s.writeResult(w, r, http.StatusCreated, field, value, err)
 }

@@ -126,16 +126,19 @@ var errInvalidUserList = errors.New("response is not a list of usernames")
 func (u *remoteUsers) userExists(ctx context.Context, name, origin string) (known bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, usersTimeout)
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.url, nil)
 	if err != nil {
 		return false, err
 	}
+
 	req.Header.Set("Origin", origin)
 	resp, err := u.http.Do(req)
 	if err != nil {
 		return false, err
 	}
 	defer resp.Body.Close()
+
 	switch resp.StatusCode {
 	case http.StatusNoContent:
 		return false, nil
@@ -144,6 +147,7 @@ func (u *remoteUsers) userExists(ctx context.Context, name, origin string) (know
 		io.CopyN(io.Discard, resp.Body, usersDrainLimit) // if more is left, the connection is closed
 		return known, err
 	}
+
 	return false, fmt.Errorf("%w: status %d", errInvalidUserList, resp.StatusCode)
 }
 
@@ -154,6 +158,7 @@ func listContains(r *bufio.Reader, name string) (bool, error) {
 	if err == nil && c != '[' {
 		err = errInvalidUserList
 	}
+
 	for first := true; err == nil; first = false {
 		if c, err = nextNonSpace(r); err != nil {
 			return false, err
@@ -164,6 +169,7 @@ func listContains(r *bufio.Reader, name string) (bool, error) {
 		if c != '"' {
 			return false, errInvalidUserList
 		}
+
 		if same, err := readStringEquals(r, name); err != nil || same {
 			return same, err
 		}
@@ -174,6 +180,7 @@ func listContains(r *bufio.Reader, name string) (bool, error) {
 			err = errInvalidUserList
 		}
 	}
+
 	return false, err
 }
 
@@ -205,10 +212,12 @@ func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 			rest, same = bytes.CutPrefix(rest, part)
 		}
 	}
+
 	for {
 		if _, err := r.Peek(1); err != nil {
 			return false, wrapEOF(err)
 		}
+
 		b, _ := r.Peek(r.Buffered())
 		n := bytes.IndexByte(b, '"')
 		if n < 0 {
@@ -218,8 +227,10 @@ func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 			n = i
 		}
 		consume(b[:n])
+
 		ends, escapes := n < len(b) && b[n] == '"', n < len(b) && b[n] == '\\'
 		r.Discard(min(n+1, len(b)))
+
 		switch {
 		case ends:
 			return same && len(rest) == 0, nil
@@ -239,6 +250,7 @@ func readEscape(r *bufio.Reader) (rune, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	if c != 'u' {
 		i := strings.IndexByte(`"\/bfnrt`, c)
 		if i < 0 {
@@ -246,6 +258,7 @@ func readEscape(r *bufio.Reader) (rune, error) {
 		}
 		return rune("\"\\/\b\f\n\r\t"[i]), nil
 	}
+
 	first, err := readUTF16Unit(r)
 	if err != nil || !utf16.IsSurrogate(first) {
 		return first, err
@@ -253,6 +266,7 @@ func readEscape(r *bufio.Reader) (rune, error) {
 	if next, err := r.Peek(2); err != nil || string(next) != `\u` {
 		return utf8.RuneError, nil // an unpaired surrogate, decoded as other decoders do
 	}
+
 	r.Discard(2)
 	second, err := readUTF16Unit(r)
 	return utf16.DecodeRune(first, second), err

@@ -135,6 +135,7 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	if err != nil {
 		return a, nil, err
 	}
+
 	id := fields["actId"]
 	if id == nil {
 		return a, nil, badRequest("actId: missing; expected a non-negative integer")
@@ -142,6 +143,7 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	if a.ID, err = strconv.ParseInt(integerText(id), 10, 64); err != nil || a.ID < 0 {
 		return a, nil, badRequest("actId: expected a non-negative 64-bit integer, got %s", integerText(id))
 	}
+
 	const date = "a date as DD-MM-YYYY:SS-MM-HH"
 	for _, f := range []struct {
 		name, want string
@@ -156,6 +158,7 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 			return a, nil, err
 		}
 	}
+
 	if fields["upvotes"] != nil {
 		return a, nil, badRequest("upvotes: must not be set; a new act starts with no votes")
 	}
@@ -165,6 +168,7 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	if photo, err = readPhoto(fields["imgB64"], maxPhoto); err != nil {
 		return a, nil, err
 	}
+
 	a.Photo.Type, a.Photo.Size = imageType(photo), int64(len(photo))
 	return a, photo, nil
 }
@@ -194,6 +198,7 @@ func decodePhoto(text []byte, limit int64) ([]byte, error) {
 		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is about %d bytes; the limit is %d bytes (%d MiB)",
 			n, limit, limit>>20)
 	}
+
 	photo := make([]byte, strictBase64.DecodedLen(len(text)))
 	n, err := strictBase64.Decode(photo, text)
 	if err != nil {
@@ -205,6 +210,7 @@ func decodePhoto(text []byte, limit int64) ([]byte, error) {
 		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is %d bytes; the limit is %d bytes (%d MiB)",
 			n, limit, limit>>20)
 	}
+
 	return photo[:n], nil
 }
 

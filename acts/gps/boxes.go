@@ -71,6 +71,7 @@ func (e *eraser) eraseBoxes(file, parent []byte, depth int) {
 		e.unchecked = true
 		return
 	}
+
 	erased := false
 	for x := range boxes(parent) {
 		switch kind := string(x.kind); {
@@ -86,6 +87,7 @@ func (e *eraser) eraseBoxes(file, parent []byte, depth int) {
 			e.unchecked = true
 		}
 	}
+
 	// JPEG XL can rebuild the JPEG that it was made from, including the rest of its metadata.
 	if x, ok := findBox(parent, "jbrd"); ok && erased {
 		e.free(x)

@@ -42,11 +42,13 @@ func (e *eraser) metadataItems(iinf []byte) map[uint64]string {
 	items := map[uint64]string{}
 	list := fieldReader{rest: iinf}
 	list.nextID(list.version() > 0)
+
 	for entry := range boxes(list.rest) {
 		r := fieldReader{rest: entry.body}
 		version := r.version()
 		id := r.nextID(version > 2)
 		r.next(2) // protection
+
 		kind := string(section(r.rest, 0, 4))
 		if version < 2 { // has a content type instead
 			kind = "mime"
@@ -59,6 +61,7 @@ func (e *eraser) metadataItems(iinf []byte) map[uint64]string {
 			break
 		}
 	}
+
 	return items
 }
 
@@ -74,6 +77,7 @@ func (e *eraser) eraseItems(items map[uint64]string, iloc, file, idat []byte) {
 	if version == 0 {
 		indexSize = 0
 	}
+
 	for n := r.nextID(version > 1); n > 0 && !r.truncated; n-- {
 		kind, private := items[r.nextID(version > 1)]
 		source := file
@@ -86,6 +90,7 @@ func (e *eraser) eraseItems(items map[uint64]string, iloc, file, idat []byte) {
 				e.unchecked = true
 			}
 		}
+
 		r.next(2) // data reference
 		base, content := r.next(baseSize), emptyItems[kind]
 		for extents := r.next(2); extents > 0 && e.spend(1); extents-- {
@@ -97,6 +102,7 @@ func (e *eraser) eraseItems(items map[uint64]string, iloc, file, idat []byte) {
 			if !private {
 				continue
 			}
+
 			if length == 0 { // up to the end
 				length = uint64(len(source))
 			}

@@ -99,6 +99,7 @@ func containsGPSDirectory(b []byte, order byteOrder) bool {
 		if big {
 			size = 20
 		}
+
 		entry := func(tag, kind uint16, count uint32) []byte {
 			start := order.AppendUint16(order.AppendUint16(nil, tag), kind)
 			if big {
@@ -106,6 +107,7 @@ func containsGPSDirectory(b []byte, order byteOrder) bool {
 			}
 			return order.AppendUint32(start, count)
 		}
+
 		// valueAt returns the last field of the entry at i, or nil if it does not begin with start.
 		valueAt := func(i int, start []byte) []byte {
 			if i < 0 || i+size > len(b) || !bytes.HasPrefix(b[i:], start) {
@@ -113,6 +115,7 @@ func containsGPSDirectory(b []byte, order byteOrder) bool {
 			}
 			return b[i+len(start) : i+size]
 		}
+
 		for _, kind := range []uint16{rational, signedRational} {
 			for _, tag := range []uint16{latitudeTag, destinationLatitudeTag} {
 				hemisphere := entry(tag-1, ascii, 2)
@@ -129,5 +132,6 @@ func containsGPSDirectory(b []byte, order byteOrder) bool {
 			}
 		}
 	}
+
 	return false
 }

@@ -136,6 +136,7 @@ func (t tiff) eraseDirectory(offset uint64, depth int) uint64 {
 				t.eraseChain(t.number(child), depth+1)
 			}
 		}
+
 		if slices.Contains(privateTags, tag) {
 			if t.spend(len(value)) {
 				t.inspect(value, slices.Contains(searchableTags, tag))
@@ -145,17 +146,21 @@ func (t tiff) eraseDirectory(offset uint64, depth int) uint64 {
 			kept += copy(entries[kept:], entry)
 		}
 	}
+
 	if kept == len(entries) {
 		return nextOffset
 	}
+
 	rest := entries[kept : len(entries)+len(next)]
 	clear(rest[copy(rest, next):])
+
 	n := kept / t.entrySize()
 	if t.countSize == 2 {
 		t.order.PutUint16(count, uint16(n))
 	} else {
 		t.order.PutUint64(count, uint64(n))
 	}
+
 	return nextOffset
 }
 

@@ -46,6 +46,7 @@ func (s *searcher) search(b []byte, depth int) error {
 	case hasPrefix(b, "%PDF-"):
 		return s.searchPDF(b, depth)
 	}
+
 	return s.searchDataURLs(b, depth)
 }
 
@@ -66,6 +67,7 @@ func (s *searcher) searchZIP(b []byte, depth int) error {
 	if bytes.Count(b, []byte("PK\x01\x02"))*partCost > s.unpackBudget { // checked before the directory is loaded into memory
 		return ErrUnchecked
 	}
+
 	archive, _ := zip.NewReader(bytes.NewReader(b), int64(len(b)))
 	if archive == nil { // no central directory, but a repair tool could still extract the files
 		if method := section(b, 8, 2); len(method) == 2 && method[0] == byte(zip.Deflate) {
@@ -73,23 +75,27 @@ func (s *searcher) searchZIP(b []byte, depth int) error {
 		}
 		return nil
 	}
+
 	unread := uint64(len(b)) // parts that overlap would be read again and again
 	for _, f := range archive.File {
 		const encrypted = 1
 		if f.Flags&encrypted != 0 || f.CompressedSize64 > unread {
 			return ErrUnchecked
 		}
+
 		unread -= f.CompressedSize64
 		r, err := f.Open()
 		if err != nil {
 			return ErrUnchecked
 		}
+
 		err = s.searchPart(r, depth)
 		r.Close()
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -31,6 +31,7 @@ func (d *jpegDecoder) readHuffmanTables(b []byte) error {
 func (h *huffmanTable) build(counts, values []byte) bool {
 	*h = huffmanTable{}
 	copy(h.values[:], values)
+
 	code, index := int32(0), int32(0)
 	for i, count := range counts {
 		n := int32(count)
@@ -38,9 +39,11 @@ func (h *huffmanTable) build(counts, values []byte) bool {
 		if n == 0 {
 			h.maxCode[i] = -1
 		}
+
 		if code+n > 1<<(i+1) {
 			return false
 		}
+
 		for range n {
 			if i < 8 {
 				from := code << (7 - i)
@@ -52,6 +55,7 @@ func (h *huffmanTable) build(counts, values []byte) bool {
 		}
 		code <<= 1
 	}
+
 	return true
 }
 

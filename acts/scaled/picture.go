@@ -41,6 +41,7 @@ func (d *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat boo
 		}
 		return
 	}
+
 	var columns [64]float32
 	for y := range n { // transform the columns first
 		scale := d.scale[y*n : y*n+n]
@@ -50,6 +51,7 @@ func (d *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat boo
 			}
 		}
 	}
+
 	for y := range n {
 		row := columns[y*n : y*n+n]
 		for x := range n {
@@ -77,9 +79,11 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 	if !d.scanned {
 		return nil, ErrFormat
 	}
+
 	if d.progressive {
 		d.finishProgressive()
 	}
+
 	p := &Picture{
 		components: d.components,
 		n:          d.n,
@@ -87,6 +91,7 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 		v:          d.v,
 		bounds:     image.Rect(0, 0, ceilDiv(d.width*d.n, blockSide), ceilDiv(d.height*d.n, blockSide)),
 	}
+
 	switch len(d.components) {
 	case 3: // same rules as image/jpeg
 		namedRGB := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'
@@ -98,6 +103,7 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 		}
 		p.ycbcr = d.adobe != 0
 	}
+
 	return p, nil
 }
 
@@ -120,17 +126,21 @@ func (p *Picture) rgba(x, y int) color.RGBA {
 	if !(image.Point{X: x, Y: y}).In(p.bounds) {
 		return color.RGBA{}
 	}
+
 	var s [maxComponents]byte
 	for i := range p.components {
 		c := &p.components[i]
 		s[i] = c.plane[y*int(c.v)/p.v*c.stride*p.n+x*int(c.h)/p.h]
 	}
+
 	if len(p.components) == 1 {
 		return color.RGBA{s[0], s[0], s[0], 255}
 	}
+
 	if p.ycbcr {
 		s[0], s[1], s[2] = color.YCbCrToRGB(s[0], s[1], s[2])
 	}
+
 	if len(p.components) == maxComponents { // Adobe stores CMYK inverted
 		for i := range 3 {
 			if p.ycbcr {
@@ -139,5 +149,6 @@ func (p *Picture) rgba(x, y int) color.RGBA {
 			s[i] = byte(int(s[i]) * int(s[3]) / 255)
 		}
 	}
+
 	return color.RGBA{s[0], s[1], s[2], 255}
 }

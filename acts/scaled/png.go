@@ -65,11 +65,13 @@ func PNG(data []byte, side int) (*image.RGBA, error) {
 	if len(data) < signature {
 		return nil, ErrFormat
 	}
+
 	c := &chunkReader{b: data[signature:]}
 	kind, b, err := c.next()
 	if err != nil || kind != "IHDR" || len(b) != headerSize {
 		return nil, ErrFormat
 	}
+
 	d := &pngDecoder{width: int(binary.BigEndian.Uint32(b)), height: int(binary.BigEndian.Uint32(b[4:])), depth: int(b[8]), kind: int(b[9])}
 	if b[12] != 0 {
 		return nil, ErrUnsupported
@@ -77,13 +79,16 @@ func PNG(data []byte, side int) (*image.RGBA, error) {
 	if !d.valid() {
 		return nil, ErrFormat
 	}
+
 	for i := range d.palette {
 		d.palette[i] = [4]byte{0, 0, 0, 255}
 	}
+
 	for {
 		if kind, b, err = c.next(); err != nil {
 			return nil, err
 		}
+
 		switch {
 		case kind == "IDAT":
 			c.data = b
@@ -135,6 +140,7 @@ func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 		return nil, ErrFormat
 	}
 	defer z.Close()
+
 	bits := d.depth * map[int]int{pngGrey: 1, pngPalette: 1, pngColour: 3, pngGreyAlpha: 2, pngAlpha: 4}[d.kind]
 	row, above := make([]byte, 1+ceilDiv(d.width*bits, 8)), make([]byte, 1+ceilDiv(d.width*bits, 8))
 	m := image.NewRGBA(image.Rect(0, 0, ceilDiv(d.width, side), ceilDiv(d.height, side)))
@@ -143,6 +149,7 @@ func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 		if _, err := io.ReadFull(z, row); err != nil || !unfilter(row, above, max(1, bits/8)) {
 			return nil, ErrFormat
 		}
+
 		for x := range d.width {
 			p := d.pixel(row[1:], x)
 			alpha, s := uint64(p[3]), sums[x/side*4:]
@@ -151,6 +158,7 @@ func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 			s[2] += uint64(p[2]) * alpha
 			s[3] += 255 * alpha
 		}
+
 		if high := y%side + 1; high == side || y == d.height-1 {
 			for i, sum := range sums {
 				wide := min(side, d.width-i/4*side)
@@ -158,11 +166,14 @@ func (d *pngDecoder) decodeRows(from io.Reader, side int) (*image.RGBA, error) {
 			}
 			clear(sums)
 		}
+
 		row, above = above, row
 	}
+
 	if _, err := io.ReadFull(z, row[:1]); err != io.EOF { // reaching EOF verifies the checksum
 		return nil, ErrFormat
 	}
+
 	return m, nil
 }
 
@@ -200,6 +211,7 @@ func unfilter(row, above []byte, n int) bool {
 	default:
 		return false
 	}
+
 	return true
 }
 
@@ -228,6 +240,7 @@ func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 		grey := byte(int(v) * 255 / (1<<d.depth - 1))
 		return [4]byte{grey, grey, grey, d.alpha([]byte{0, v})}
 	}
+
 	sampleSize := d.depth / 8
 	at := func(samples int) []byte { return row[x*samples*sampleSize : (x+1)*samples*sampleSize] }
 	switch d.kind {
@@ -243,6 +256,7 @@ func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 		b := at(3)
 		return [4]byte{b[0], b[sampleSize], b[2*sampleSize], d.alpha(b)}
 	}
+
 	b := at(4)
 	return [4]byte{b[0], b[sampleSize], b[2*sampleSize], b[3*sampleSize]}
 }

@@ -58,27 +58,32 @@ func (d *jpegDecoder) nextSegment() (marker byte, body []byte, err error) {
 		for i < len(d.b) && d.b[i] != 0xff {
 			i++
 		}
+
 		for i < len(d.b) && d.b[i] == 0xff {
 			i++
 		}
 		if i >= len(d.b) {
 			return 0, nil, ErrFormat
 		}
+
 		marker, d.b = d.b[i], d.b[i+1:]
 		standalone := marker == 1 || (0xd0 <= marker && marker <= 0xd8) // a marker without a body
 		if marker == 0 || standalone {
 			continue
 		}
+
 		if marker == 0xd9 {
 			return marker, nil, nil
 		}
 		if len(d.b) < 2 {
 			return 0, nil, ErrFormat
 		}
+
 		n := int(binary.BigEndian.Uint16(d.b))
 		if n < 2 || n > len(d.b) {
 			return 0, nil, ErrFormat
 		}
+
 		body, d.b = d.b[2:n], d.b[n:]
 		return marker, body, nil
 	}
@@ -95,10 +100,12 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 	if n := b[5]; n != 1 && n != 3 && n != maxComponents {
 		return ErrUnsupported
 	}
+
 	d.height, d.width = int(binary.BigEndian.Uint16(b[1:])), int(binary.BigEndian.Uint16(b[3:]))
 	if d.height == 0 || d.width == 0 {
 		return ErrUnsupported
 	}
+
 	for b = b[6:]; len(b) > 0; b = b[3:] {
 		c := component{id: b[0], h: b[1] >> 4, v: b[1] & 15, table: b[2]}
 		if !validSamplingFactor(c.h) || !validSamplingFactor(c.v) || c.table > 3 {
@@ -107,12 +114,14 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 		d.h, d.v = max(d.h, int(c.h)), max(d.v, int(c.v))
 		d.components = append(d.components, c)
 	}
+
 	if len(d.components) == 1 { // a single component is never interleaved, whatever its sampling factors
 		d.components[0].h = 1
 		d.components[0].v = 1
 		d.h = 1
 		d.v = 1
 	}
+
 	across, down := ceilDiv(d.width, blockSide*d.h), ceilDiv(d.height, blockSide*d.v)
 	for i := range d.components {
 		c := &d.components[i]
@@ -120,6 +129,7 @@ func (d *jpegDecoder) readFrameHeader(b []byte) error {
 		c.blocksWide = ceilDiv(ceilDiv(d.width*int(c.h), d.h), blockSide)
 		c.blocksHigh = ceilDiv(ceilDiv(d.height*int(c.v), d.v), blockSide)
 	}
+
 	return nil
 }
 
@@ -228,6 +238,7 @@ func (d *jpegDecoder) processSegment(marker byte, body []byte) error {
 			return ErrUnsupported
 		}
 	}
+
 	return nil
 }
 

@@ -33,10 +33,12 @@ func (d *jpegDecoder) readScan(b []byte) error {
 	if len(d.components) == 0 || len(b) < 1 {
 		return ErrFormat
 	}
+
 	count := int(b[0])
 	if count < 1 || count > maxComponents || len(b) != 4+2*count {
 		return ErrFormat
 	}
+
 	s := &scanDecoder{jpegDecoder: d, r: bitReader{b: d.b}}
 	units := 0
 	for i := range count {
@@ -45,14 +47,17 @@ func (d *jpegDecoder) readScan(b []byte) error {
 		if c == nil || tables>>4 > 3 || tables&15 > 3 {
 			return ErrFormat
 		}
+
 		for _, p := range s.scanComponents {
 			if p.component == c {
 				return ErrFormat
 			}
 		}
+
 		units += int(c.h) * int(c.v)
 		s.scanComponents = append(s.scanComponents, &scanComponent{component: c, dc: &d.codes[0][tables>>4], ac: &d.codes[1][tables&15]})
 	}
+
 	b = b[1+2*count:]
 	s.to = 63
 	if d.progressive {
@@ -64,13 +69,16 @@ func (d *jpegDecoder) readScan(b []byte) error {
 			return ErrFormat
 		}
 	}
+
 	if len(s.scanComponents) > 1 && units > 10 {
 		return ErrFormat
 	}
+
 	s.corner = cornerIndexes(d.n)
 	if err := s.read(); err != nil {
 		return err
 	}
+
 	d.b = d.b[min(s.r.at, len(d.b)):]
 	return nil
 }
@@ -137,11 +145,13 @@ func (s *scanDecoder) read() error {
 			s.r.at++
 		}
 	}
+
 	singleComponent := len(s.scanComponents) == 1
 	across, down := s.scanComponents[0].blocksWide, s.scanComponents[0].blocksHigh
 	if !singleComponent {
 		across, down = ceilDiv(s.width, blockSide*s.h), ceilDiv(s.height, blockSide*s.v)
 	}
+
 	for unit := range across * down {
 		if s.restartInterval > 0 && unit > 0 && unit%s.restartInterval == 0 {
 			if !s.r.restart() {
@@ -152,6 +162,7 @@ func (s *scanDecoder) read() error {
 				p.lastDC = 0
 			}
 		}
+
 		x, y := unit%across, unit/across
 		for _, p := range s.scanComponents {
 			h, v := int(p.h), int(p.v)
@@ -164,10 +175,12 @@ func (s *scanDecoder) read() error {
 				}
 			}
 		}
+
 		if s.r.overrun() {
 			return ErrFormat
 		}
 	}
+
 	return nil
 }
 
@@ -190,6 +203,7 @@ func (s *scanDecoder) readBlock(p *scanComponent, at int) bool {
 	case s.prevShift == 0:
 		return s.readFirstAC(p, at)
 	}
+
 	return s.refineAC(p, at)
 }
 
@@ -199,17 +213,20 @@ func (s *scanDecoder) readBaselineBlock(p *scanComponent, at int) bool {
 	if !ok || size > 16 {
 		return false
 	}
+
 	p.lastDC += s.r.readSigned(int(size))
 	quant := &s.quant[p.table]
 	b := s.block[:s.n*s.n]
 	clear(b)
 	b[0] = p.lastDC * quant[0]
+
 	flat := true
 	for k := 1; k < 64; k++ {
 		x, ok := s.r.readSymbol(p.ac)
 		if !ok {
 			return false
 		}
+
 		if x&15 == 0 {
 			if x != 0xf0 {
 				break
@@ -217,14 +234,17 @@ func (s *scanDecoder) readBaselineBlock(p *scanComponent, at int) bool {
 			k += 15
 			continue
 		}
+
 		if k += int(x >> 4); k > 63 { // tolerated, as in image/jpeg
 			break
 		}
+
 		value := s.r.readSigned(int(x & 15))
 		if to := s.corner[k]; to >= 0 {
 			b[to], flat = value*quant[k], false
 		}
 	}
+
 	s.idct.transform(b, p.plane, at, p.stride, flat)
 	return true
 }
@@ -235,11 +255,13 @@ func (s *scanDecoder) readFirstAC(p *scanComponent, at int) bool {
 		s.eobRun--
 		return true
 	}
+
 	for k := s.from; k <= s.to; k++ {
 		x, ok := s.r.readSymbol(p.ac)
 		if !ok {
 			return false
 		}
+
 		if x&15 == 0 {
 			if x != 0xf0 {
 				s.eobRun = 1<<(x>>4) - 1 + s.r.readBits(int(x>>4))
@@ -248,11 +270,13 @@ func (s *scanDecoder) readFirstAC(p *scanComponent, at int) bool {
 			k += 15
 			continue
 		}
+
 		if k += int(x >> 4); k > s.to {
 			break
 		}
 		s.setCoefficient(p, at, k, s.r.readSigned(int(x&15))<<s.shift)
 	}
+
 	return true
 }
 
@@ -273,6 +297,7 @@ func (s *scanDecoder) refineAC(p *scanComponent, at int) bool {
 			if !ok || x&15 > 1 {
 				return false
 			}
+
 			var value int32
 			if x&15 == 1 {
 				value = (s.r.readBits(1)*2 - 1) << s.shift
@@ -280,18 +305,22 @@ func (s *scanDecoder) refineAC(p *scanComponent, at int) bool {
 				s.eobRun = 1<<(x>>4) + s.r.readBits(int(x>>4))
 				break
 			}
+
 			if k = s.refineNonZero(p, at, k, int(x>>4)); k > s.to {
 				return value == 0
 			}
+
 			if value != 0 {
 				s.setCoefficient(p, at, k, value)
 			}
 		}
 	}
+
 	if s.eobRun > 0 {
 		s.eobRun--
 		s.refineNonZero(p, at, k, 64)
 	}
+
 	return true
 }
 
@@ -311,9 +340,11 @@ func (s *scanDecoder) refineNonZero(p *scanComponent, at, k, zeros int) int {
 			}
 			continue
 		}
+
 		if s.r.readBits(1) == 0 {
 			continue
 		}
+
 		if to := s.corner[k]; to >= 0 {
 			w := &p.coefficients[at*s.n*s.n+int(to)]
 			if *w >= 0 {
@@ -323,6 +354,7 @@ func (s *scanDecoder) refineNonZero(p *scanComponent, at, k, zeros int) int {
 			}
 		}
 	}
+
 	return k
 }
 
@@ -339,6 +371,7 @@ func (d *jpegDecoder) finishProgressive() {
 				quant[to] = d.quant[c.table][k]
 			}
 		}
+
 		for at := range c.stride * c.rows {
 			var acBits int32
 			for k, x := range c.coefficients[at*len(b) : (at+1)*len(b)] {
@@ -349,6 +382,7 @@ func (d *jpegDecoder) finishProgressive() {
 			}
 			d.idct.transform(b, c.plane, at, c.stride, acBits == 0)
 		}
+
 		c.coefficients, c.nonZero = nil, nil
 	}
 }
