@@ -39,6 +39,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 		}
 		return value
 	}
+
 	cfg := acts.Config{Logger: slog.New(slog.NewJSONHandler(stderr, nil))}
 	var databaseFile, maxPhoto string
 	root := &cobra.Command{
@@ -56,22 +57,27 @@ configuration files or the instance role.`,
 			if err := loadSecret(&cfg.Database, env("ACTS_DATABASE"), databaseFile); err != nil {
 				return err
 			}
+
 			n, err := strconv.Atoi(maxPhoto)
 			if err != nil {
 				return fmt.Errorf("--max-photo %q: expected a whole number of MiB, such as %d", maxPhoto, acts.DefaultMaxPhoto)
 			}
+
 			cfg.MaxPhoto = n
 			return acts.Run(cmd.Context(), cfg)
 		},
 	}
+
 	strict, err := envBool(env, "ACTS_STRICT_IMAGES")
 	if err != nil {
 		return err
 	}
+
 	accounts, err := envBool(env, "ACTS_ACCOUNTS")
 	if err != nil {
 		return err
 	}
+
 	f := root.Flags()
 	f.StringVar(&cfg.Listen, "listen", envOr("ACTS_LISTEN", ":8000"), "address to listen on ($ACTS_LISTEN)")
 	f.StringVar(&cfg.Metrics, "metrics", envOr("ACTS_METRICS", ""),
@@ -86,6 +92,7 @@ configuration files or the instance role.`,
 		"look up users in the users service at this base URL instead of serving them here ($ACTS_USERS_URL)")
 	f.StringVar(&cfg.Origin, "origin", envOr("ACTS_ORIGIN", ""),
 		"public address of this service, sent to the users service; derived from each request by default ($ACTS_ORIGIN)")
+
 	f.BoolVar(&cfg.Strict, "strict-images", strict, "reject uploads that are not JPEG, PNG, GIF or WebP ($ACTS_STRICT_IMAGES=true)")
 	f.BoolVar(&cfg.Accounts, "accounts", accounts,
 		"require sign-in to post, vote and delete, and let users delete only their own data ($ACTS_ACCOUNTS=true)")

@@ -59,10 +59,12 @@ any node. Data that acts has stored on the nodes' disks is not migrated.`,
 			log := slog.New(slog.DiscardHandler)
 			deployer := &actsDeployer{settings: s, node: newLocalNode(s, log), log: log}
 			defer deployer.node.Close()
+
 			var err error
 			if deployer.bucket, err = aws.OpenBucket(cmd.Context(), s.Notices); err != nil {
 				return err
 			}
+
 			file, acmeServer, err := deployer.readSpec(cmd.Context())
 			if errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("%s has no %s: set the module variable acts to true and run 'tofu apply'", s.Notices, actsFile)
@@ -70,6 +72,7 @@ any node. Data that acts has stored on the nodes' disks is not migrated.`,
 			if err != nil {
 				return err
 			}
+
 			output, err := deployer.adopt(cmd.Context(), file, acmeServer)
 			fmt.Fprint(stdout, output)
 			return err
@@ -100,6 +103,7 @@ func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	if err != nil || local.Cluster == "" || local.Leader != local.Node {
 		return 2 * pollInterval, nil // only the leader deploys; auto-join reports why there is none
 	}
+
 	file, acmeServer, err := d.readSpec(ctx)
 	if errors.Is(err, fs.ErrNotExist) {
 		return idleInterval, nil
@@ -107,6 +111,7 @@ func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return pollInterval, err
 	}
+
 	applied, err := d.bucket.ReadObject(ctx, actsAppliedFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return pollInterval, err
@@ -114,11 +119,13 @@ func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	if string(applied) == specDigest(file, acmeServer) {
 		return idleInterval, nil
 	}
+
 	if len(applied) == 0 {
 		if local.Services > 0 {
 			d.logOnce(slog.LevelInfo, "not deploying acts because the cluster already has services; run 'orchaws acts' to deploy it")
 			return idleInterval, nil
 		}
+
 		// Auto-join never abandons a cluster that has a service, so wait until this cluster is
 		// final.
 		if record, err := autojoin.Newest(ctx, d.bucket, 1); err != nil || record.Cluster != local.Cluster || !record.Settled {
@@ -128,9 +135,11 @@ func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 			return pollInterval, err
 		}
 	}
+
 	if _, err := d.adopt(ctx, file, acmeServer); err != nil {
 		return 2 * pollInterval, err
 	}
+
 	d.logOnce(slog.LevelInfo, "acts is deployed")
 	return idleInterval, nil
 }
@@ -169,15 +178,18 @@ func (d *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer st
 func (d *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
+
 	var spec struct{ Image string }
 	if err := yaml.Unmarshal(file, &spec); err != nil || spec.Image == "" {
 		return "", fmt.Errorf("%s in %s is not a valid service spec: run 'tofu apply' to recreate it", actsFile, d.Notices)
 	}
+
 	dir, err := os.MkdirTemp("", "orchaws") // mode 0700
 	if err != nil {
 		return "", err
 	}
 	defer os.RemoveAll(dir)
+
 	// buildx writes to Docker's configuration directory, and the unit hides the home directories.
 	// If the build fails, the image may still exist here or in a registry.
 	buildErr := runCommand(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, d.Acts)
@@ -185,6 +197,7 @@ func (d *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		return "", err
 	}
+
 	output, err = d.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
 	if err != nil {
 		return output, errors.Join(buildErr, err)
@@ -192,6 +205,7 @@ func (d *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string
 	if acmeServer == "" {
 		return output, nil
 	}
+
 	certOutput, err := d.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // configuring the ACME server implies accepting its terms
 	return output + certOutput, err
 }

@@ -58,6 +58,7 @@ func (b *backupSetup) run(ctx context.Context) error {
 func (b *backupSetup) reconcile(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, backupInitTimeout)
 	defer cancel()
+
 	local, err := b.node.Look(ctx)
 	if err != nil || local.Cluster == "" || local.Leader != local.Node {
 		return 2 * pollInterval, nil // auto-join reports why there is no leader
@@ -65,6 +66,7 @@ func (b *backupSetup) reconcile(ctx context.Context) (time.Duration, error) {
 	if local.Cluster == b.finished {
 		return idleInterval, nil
 	}
+
 	url, err := b.bucket.ReadObject(ctx, backupRepositoryFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return idleInterval, nil
@@ -72,10 +74,12 @@ func (b *backupSetup) reconcile(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return pollInterval, err
 	}
+
 	// Until then there may be a second cluster, and two runs of 'restic init' can damage a repository.
 	if record, err := autojoin.Newest(ctx, b.bucket, 1); err != nil || record.Cluster != local.Cluster || !record.Settled {
 		return pollInterval, err
 	}
+
 	status, err := b.node.RepositoryStatus(ctx)
 	if errors.Is(err, fsm.ErrLevel) { // the upgrade is not finished
 		return idleInterval, nil
@@ -86,6 +90,7 @@ func (b *backupSetup) reconcile(ctx context.Context) (time.Duration, error) {
 	if err == nil {
 		b.finished = local.Cluster
 	}
+
 	return idleInterval, err
 }
 

@@ -24,12 +24,15 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLead
 	if !c.hasSecondary.Load() { // avoid polling orchd twice a second for nothing
 		return nil, false, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	r, err := c.Report(ctx)
 	if err != nil || r.Leader != r.Node || r.Node == "" {
 		return nil, false, nil
 	}
+
 	nodes, err := c.Client.Nodes(ctx)
 	for _, n := range nodes {
 		if n.Status != fsm.NodeLeft {
@@ -42,6 +45,7 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLead
 			})
 		}
 	}
+
 	return out, err == nil && len(out) > 0, err
 }
 
@@ -103,6 +107,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 		lookupErr   error
 		lastError   string
 	)
+
 	for {
 		if time.Since(lastLookup) >= secondaryLookupInterval {
 			if id := nodeID(ctx, n); id != "" {
@@ -110,6 +115,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 				secondaries, lookupErr = lookUpSecondaryAddresses(ctx, instances, id, secondaries)
 			}
 		}
+
 		err := ensureAllNAT(ctx, secondaries)
 		if ctx.Err() != nil {
 			return nil
@@ -117,6 +123,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 		if err == nil {
 			a.hasSecondary.Store(len(secondaries) > 0)
 		}
+
 		text := ""
 		if err = errors.Join(lookupErr, err); err != nil {
 			text = err.Error()
@@ -124,6 +131,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 		if err != nil && text != lastError {
 			log.Warn("failed to set up the secondary private address; an Elastic IP may not work on this node, and containers may not reach the internet", "reason", err)
 		}
+
 		lastError = text
 		select {
 		case <-ctx.Done():

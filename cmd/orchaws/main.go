@@ -58,6 +58,7 @@ that do not serve requests. It also sets up the backup repository that deploy/aw
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return runAutoJoin(cmd.Context(), s, stderr) },
 	}
+
 	root.CompletionOptions.DisableDefaultCmd = true
 	f := root.PersistentFlags()
 	f.StringVar(&s.File, "config", s.File, "read settings from this YAML file, such as notices: s3://…")
@@ -67,6 +68,7 @@ that do not serve requests. It also sets up the backup repository that deploy/aw
 	f.StringVar(&s.Socket, "socket", s.Socket, "path of orchd's socket")
 	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "path of orchd's data directory")
 	f.StringVar(&s.Acts, "acts", "", "directory to build the acts image from (default ../lib/orch/acts, relative to this binary)")
+
 	f.DurationVar(&s.Patience, "patience", s.Patience,
 		"how long to wait for another node to create the cluster before assuming that it has failed")
 	root.AddCommand(restoreCmd(s, stdout), actsCmd(s, stdout), manual.Command("8"))
@@ -86,20 +88,25 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	instances, err := aws.OpenInstances(ctx, s.region)
 	if err != nil {
 		return err
 	}
+
 	node := newLocalNode(s, log)
 	defer node.Close()
+
 	systemd.Ready("starting")
 	defer systemd.Stopping()
+
 	controller := autojoin.New(autojoin.Config{
 		Interval: min(pollInterval, s.Patience/4),
 		Patience: s.Patience,
 		Logger:   log,
 		Say:      systemd.Status,
 	}, bucket, node, node, ec2Cloud{instances})
+
 	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return controller.Run(ctx) })

@@ -37,25 +37,30 @@ func ensureSourceNAT(ctx context.Context, primary string) error {
 	if err != nil {
 		return fmt.Errorf("list the NAT rules: %w: %s", err, strings.TrimSpace(string(listing)))
 	}
+
 	rules := strings.Split(string(listing), "\n")
 	ours := slices.IndexFunc(rules, func(rule string) bool { return strings.Contains(rule, "--comment "+natComment+" ") })
 	masquerades := func(rule string) bool { return strings.Contains(rule, "-j MASQUERADE") }
 	if ours >= 0 && !slices.ContainsFunc(rules[:ours], masquerades) {
 		return nil
 	}
+
 	device, err := interfaceWithAddress(primary)
 	if err != nil {
 		return err
 	}
+
 	rule := []string{
 		"POSTROUTING", "-o", device, "-m", "addrtype", "!", "--src-type", "LOCAL", "-m", "comment", "--comment", natComment,
 		"-j", "SNAT", "--to-source", primary,
 	}
+
 	if ours >= 0 { // Docker inserts its rule at the top when it starts or creates a network
 		if err := natCommand(ctx, "-D", rule); err != nil {
 			return err
 		}
 	}
+
 	return natCommand(ctx, "-I", rule)
 }
 

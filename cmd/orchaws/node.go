@@ -44,19 +44,23 @@ const (
 func (n *localNode) Look(ctx context.Context) (status autojoin.NodeStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	r, err := n.Report(ctx)
 	if err != nil {
 		return status, err
 	}
+
 	s, err := n.Status(ctx)
 	status = autojoin.NodeStatus{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
 	if err != nil || s.ClusterID == "" {
 		return status, err
 	}
+
 	token, err := n.JoinToken(ctx)
 	if err != nil {
 		return status, err
 	}
+
 	_, port, err := net.SplitHostPort(token.Addr) // the API port is the same on all nodes
 	for _, x := range s.Nodes {
 		if x.Status != fsm.NodeLeft {
@@ -67,6 +71,7 @@ func (n *localNode) Look(ctx context.Context) (status autojoin.NodeStatus, err e
 			})
 		}
 	}
+
 	return status, err
 }
 
@@ -123,21 +128,26 @@ func (n *localNode) Join(ctx context.Context, addr, token string) error {
 func probeNode(ctx context.Context, addr, token string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	t, err := pki.ParseToken(token)
 	if err != nil {
 		return err
 	}
+
 	key, err := pki.NewKey()
 	if err != nil {
 		return err
 	}
+
 	tls, err := pki.JoinTLSConfig(key, t.CA, time.Now)
 	if err != nil {
 		return err
 	}
+
 	c, err := pki.NewConns().Dial(ctx, addr, tls)
 	if err != nil {
 		return err
 	}
+
 	return c.Close()
 }

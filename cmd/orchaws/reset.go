@@ -54,21 +54,25 @@ func moveClusterDataAside(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	to, err := os.MkdirTemp(dir, "left-")
 	if err != nil {
 		return "", err
 	}
+
 	names := []string{"node.json"}
 	for _, e := range entries {
 		if e.Name() != names[0] && !keptOnReset(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
+
 	for _, name := range names {
 		if err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", err
 		}
 	}
+
 	return to, nil
 }
 

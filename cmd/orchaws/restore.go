@@ -34,6 +34,7 @@ lost. It is safe to repeat the command until it succeeds.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			r := restorer{settings: s, out: stdout, node: newLocalNode(s, slog.New(slog.DiscardHandler))}
 			defer r.node.Close()
+
 			return r.run(cmd.Context(), empty, func(prompt string) error {
 				if yes {
 					return nil
@@ -47,6 +48,7 @@ lost. It is safe to repeat the command until it succeeds.`,
 			})
 		},
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&empty, "empty", false, "create an empty cluster instead of restoring a snapshot")
 	return cmd
@@ -63,18 +65,22 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 	if r.bucket, err = aws.OpenBucket(ctx, r.settings.Notices); err != nil {
 		return err
 	}
+
 	local, err := r.node.Look(ctx)
 	if err != nil {
 		return err
 	}
+
 	newest, err := autojoin.Newest(ctx, r.bucket, 1)
 	if err != nil {
 		return err
 	}
+
 	old, err := autojoin.ReadRecord(ctx, r.bucket, newest.Restores)
 	if err != nil {
 		return err
 	}
+
 	if resuming := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Maker == local.Node); !resuming {
 		if local.Cluster != "" {
 			return fmt.Errorf("this node is already in cluster %s: run 'orchctl snapshot restore FILE' to restore into it", local.Cluster)
@@ -85,15 +91,18 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 		if err := confirm(fmt.Sprintf("No node of cluster %s responds. Are the disks of all its nodes lost, and should this node create a new cluster?", old.Cluster)); err != nil {
 			return err
 		}
+
 		if err := autojoin.Claim(ctx, r.bucket, newest, local.Node, old.Number); errors.Is(err, fs.ErrExist) {
 			return errors.New("another node is creating a cluster right now: run this command again in a minute")
 		} else if err != nil {
 			return err
 		}
 	}
+
 	if err := r.waitForLeader(ctx); err != nil || empty {
 		return err
 	}
+
 	return r.restoreSnapshot(ctx, old)
 }
 
@@ -108,11 +117,13 @@ func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (a
 		if record.Cluster == "" {
 			continue
 		}
+
 		for _, p := range record.Nodes {
 			if probeNode(ctx, p.Addr, record.Token) == nil {
 				return record, fmt.Errorf("cluster %s is not lost: node %s at %s still responds; on that node, run 'orchctl status' to see what is missing, or 'orchctl recover' to rebuild the cluster from the remaining nodes", record.Cluster, p.ID, p.Addr)
 			}
 		}
+
 		if empty {
 			return record, nil
 		}
@@ -120,6 +131,7 @@ func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (a
 			return record, err
 		}
 	}
+
 	return autojoin.Record{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
 }
 
@@ -174,24 +186,29 @@ func (r *restorer) restoreSnapshot(ctx context.Context, old autojoin.Record) err
 	if err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp("", "orchaws") // mode 0700
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	text, err := r.fetchSnapshot(ctx, name)
 	if err != nil {
 		return err
 	}
+
 	file, key := filepath.Join(dir, name), filepath.Join(dir, "cluster.key")
 	if err := errors.Join(os.WriteFile(file, text, 0o600), os.WriteFile(key, []byte(old.Key), 0o600)); err != nil {
 		return err
 	}
+
 	cmd := exec.CommandContext(ctx, "orchctl", "--addr", r.settings.Socket, "snapshot", "restore", file, "--cluster-key", key, "--yes")
 	cmd.Stdout, cmd.Stderr = r.out, r.out
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("orchctl snapshot restore: %w: fix the reported problem, then run this command again", err)
 	}
+
 	return nil
 }
 

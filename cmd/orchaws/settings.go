@@ -44,14 +44,18 @@ func (s *settings) loadAndValidate(explicit bool) error {
 	if err != nil && (explicit || !errors.Is(err, fs.ErrNotExist)) {
 		return fmt.Errorf("--config: %w", err)
 	}
+
 	var file settings
 	d := yaml.NewDecoder(bytes.NewReader(b))
 	d.KnownFields(true)
+
 	if err := d.Decode(&file); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("--config %s: %w", s.File, err)
 	}
+
 	s.Notices = cmp.Or(s.Notices, file.Notices)
 	s.Snapshots = cmp.Or(s.Snapshots, file.Snapshots)
+
 	if s.Acts == "" {
 		executable, err := os.Executable()
 		if err != nil {
@@ -59,9 +63,11 @@ func (s *settings) loadAndValidate(explicit bool) error {
 		}
 		s.Acts = filepath.Join(filepath.Dir(executable), "../lib/orch/acts")
 	}
+
 	if s.Notices == "" {
 		return errNoNotices
 	}
+
 	var errs []error
 	if s.region, err = aws.CheckBucket(s.Notices); err != nil {
 		errs = append(errs, fmt.Errorf("--notices %w", err))
@@ -73,5 +79,6 @@ func (s *settings) loadAndValidate(explicit bool) error {
 		errs = append(errs,
 			fmt.Errorf("--patience %s: must be at least %s, which a slow node may need to create a cluster", s.Patience, minPatience))
 	}
+
 	return errors.Join(errs...)
 }

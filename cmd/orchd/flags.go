@@ -20,6 +20,7 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 		"IP address for peers and published container ports, or auto for the address of the default route's interface")
 	f.StringVar(&cfg.AdvertiseAddr, "advertise-addr", "", "IP address at which other nodes reach ADDR through 1:1 NAT (default ADDR)")
 	f.StringVar(&cfg.ProxyAddr, "proxy-addr", "", "Public address of the proxy (default ADDR:80)")
+
 	f.BoolVar(&cfg.ListenAll, "listen-all", false,
 		"Serve HTTP and HTTPS on all addresses, IPv4 and IPv6; published ports stay on the host of --proxy-addr")
 	f.StringVar(&cfg.APIAddr, "api-addr", "", "API address (default ADDR:7480)")
@@ -30,6 +31,7 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f.StringVar(&cfg.SocketGroup, "socket-group", cfg.SocketGroup,
 		"Group whose members may use the socket as admins, if it exists ('' for none)")
 	f.StringVar(&cfg.Engine, "engine", cfg.Engine, "Container engine: docker, or process to run without Docker")
+
 	f.StringToStringVar(&cfg.ProcessImages, "process-image", nil,
 		"IMAGE=PATH: executable that the process engine runs for an image (repeatable)")
 	f.BoolVar(&cfg.AllowMetadata, "allow-metadata", false,
@@ -37,6 +39,7 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f.StringVar(&cfg.ProjectSubnets, "project-subnets", "",
 		"IPv4 ranges, separated by commas, from which each isolated project gets a /24 (default 172.16.0.0/16,10.216.0.0/14)")
 	f.StringSliceVar(&cfg.AllowMounts, "allow-mount", nil, "Host directory or file that services may list under mounts (repeatable)")
+
 	f.StringVar(&cfg.Registries, "registries", cfg.Registries,
 		"Registry access: auto to resolve and pull images, or off to never contact a registry")
 	f.StringVar(&cfg.Firewall, "firewall", cfg.Firewall,
@@ -46,10 +49,12 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f.StringVar(&cfg.SnapshotTo, "snapshot-to", "", "Where the leader saves periodic snapshots: a directory, or s3://BUCKET?region=REGION")
 	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", cfg.SnapshotEvery, "Interval between periodic snapshots")
 	f.IntVar(&cfg.SnapshotKeep, "snapshot-keep", cfg.SnapshotKeep, "Number of periodic snapshots to keep")
+
 	daysVar := func(d *fsm.Duration, name, usage string) {
 		f.TextVar(d, name, *d, usage)
 		f.Lookup(name).DefValue = fsm.FormatDuration(time.Duration(*d))
 	}
+
 	daysVar(&cfg.LogsKeep, "logs-keep", "Keep the output of removed containers for this `duration` (0 for none)")
 	f.StringVar((*string)(&cfg.StatsMaxSize), "stats-max-size", string(cfg.StatsMaxSize),
 		"Maximum `size` of the statistics of 30 days on this node, at least 1m")
@@ -76,6 +81,7 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 		"Accept the client's address in a PROXY protocol header (version 1 or 2) from these addresses and CIDR ranges")
 	f.StringVar(&r.RedirectHTTP, "redirect-http", r.RedirectHTTP,
 		"When to redirect HTTP to HTTPS: auto (hosts with a cluster certificate), always (also those of --tls-cert) or off")
+
 	f.IntVar(&r.AccessLog, "access-log", r.AccessLog, "Log one in this many requests (1 for all, 0 for none)")
 	f.IntVar(&r.MaxConns, "max-connections", r.MaxConns, "Maximum number of client connections to this node")
 	f.IntVar(&r.MaxInFlight, "max-in-flight", r.MaxInFlight,
@@ -86,6 +92,7 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 	f.IntVar(&r.MaxTarget, "max-target", r.MaxTarget, "Maximum length of a request's target (path and query), in bytes")
 	f.IntVar(&r.MinBodyRate, "min-body-rate", r.MinBodyRate,
 		"Minimum rate of a request body in bytes per second, enforced after --min-body-after")
+
 	f.DurationVar(&r.Hold, "hold", r.Hold, "How long a request waits for a container if none is available or all are at capacity")
 	f.DurationVar(&r.PlannedHold, "planned-hold", r.PlannedHold,
 		"How long a request or connection waits for a container that is being replaced, moved or woken as planned")

@@ -62,6 +62,7 @@ func printUsage(cmd *cobra.Command) error {
 	if cmd.HasExample() {
 		fmt.Fprintf(&text, "\nExamples:\n%s\n", cmd.Example)
 	}
+
 	if cmd.HasAvailableSubCommands() {
 		text.WriteString("\nCommands:\n")
 		for _, sub := range cmd.Commands() {
@@ -70,12 +71,15 @@ func printUsage(cmd *cobra.Command) error {
 			}
 		}
 	}
+
 	forEachFlagGroup(cmd, func(title string, flags *pflag.FlagSet) {
 		fmt.Fprintf(&text, "\n%s:\n%s", title, flags.FlagUsagesWrapped(usageWidth))
 	})
+
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&text, "\nUse \"%s [command] --help\" for more information about a command.\n", cmd.CommandPath())
 	}
+
 	_, err := io.WriteString(cmd.OutOrStderr(), text.String())
 	return err
 }

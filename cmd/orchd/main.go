@@ -50,6 +50,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	cfg := agent.Default()
 	cfg.Version = version
+
 	var level, format string
 	root := &cobra.Command{
 		Use:   "orchd",
@@ -63,14 +64,17 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			handover.WaitForParent()
 			ready, spawned := handover.Spawned()
 			if cfg.Relieve && !spawned { // the new process must be a child of the service manager
 				return handover.Spawn(cmd.Context())
 			}
+
 			if !cmd.Flags().Changed("node-id") { // the host name may have changed
 				cfg.NodeID = cmp.Or(datadir.StoredNodeID(cfg.DataDir), cfg.NodeID)
 			}
+
 			cfg.Logger = log
 			cfg.Started = ready
 			cfg.Watchdog = watchdogConfig(format)
@@ -82,6 +86,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			return agent.Run(cmd.Context(), cfg.Complete())
 		},
 	}
+
 	addNodeFlags(root, &cfg)
 	addProxyFlags(root, &cfg.Requests)
 	root.Flags().StringVar(&level, "log-level", "info", "Minimum log level: debug, info, warn or error")
@@ -91,10 +96,12 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout),
 		resetAliasCommand(&cfg, stdout))
 	root.AddCommand(watchdogCommand(stderr))
+
 	root.AddCommand(volumeHelperCommand(), restoreHelperCommand(), manCommand(), &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, version) },
 	})
+
 	root.SetUsageFunc(printUsage)
 	return root
 }
@@ -124,6 +131,7 @@ orchd must not be running. The node's identity is read from the data directory. 
 			if !cmd.Flags().Changed("node-id") {
 				cfg.NodeID = "" // use the ID stored in the data directory
 			}
+
 			node, n, err := agent.Purge(cmd.Context(), cfg.Complete())
 			if err != nil {
 				return err
@@ -133,6 +141,7 @@ orchd must not be running. The node's identity is read from the data directory. 
 					"nothing was removed: %s is not the data directory of a cluster member (select another with --data-dir)\n", cfg.DataDir)
 				return nil
 			}
+
 			noun := "containers"
 			if n == 1 {
 				noun = "container"

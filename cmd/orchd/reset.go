@@ -24,18 +24,22 @@ no leader.`,
 			if !cmd.Flags().Changed("node-id") {
 				cfg.NodeID = "" // use the ID stored in the data directory
 			}
+
 			backupDir, peerAddr, err := agent.ResetState(cmd.Context(), cfg.Complete())
 			if err != nil {
 				return err
 			}
+
 			host, _, err := net.SplitHostPort(peerAddr)
 			if err != nil {
 				return err
 			}
+
 			fmt.Fprintf(stdout, `moved the cluster state to %s
 Start orchd, then rejoin the cluster with a new join token from another node:
   ssh %s orchctl token rotate -q | orchctl join %s
 `, backupDir, host, peerAddr)
+
 			return nil
 		},
 	}

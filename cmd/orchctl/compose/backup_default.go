@@ -20,6 +20,7 @@ func (cr *converter) readDefaultBackup() {
 	if !given || isOff(value) || n.Encode(value) != nil {
 		return
 	}
+
 	cr.assignLines(&n, "x-orch", "backup")
 	for _, key := range []string{"dump", "verify", "service"} {
 		if n.Kind == yaml.MappingNode && mappingValue(&n, key) != nil {
@@ -27,16 +28,19 @@ func (cr *converter) readDefaultBackup() {
 			return
 		}
 	}
+
 	probe := newSpecDraft(n.Line)
 	probe.set(n.Line, "probe", "name")
 	probe.set(n.Line, placeholderImage, "image")
 	probe.set(n.Line, []fsm.Volume{{Name: "data", Target: "/data"}}, "volumes")
 	addMappingKey(mappingValue(probe.root, "volumes").Content[0], "backup", &n)
+
 	spec, faults := specfile.ParseDocument(cr.file, probe.root)
 	for _, f := range faults {
 		f.Text = strings.Replace(f.Text, "volumes[0]", "x-orch", 1)
 		cr.errs = append(cr.errs, f)
 	}
+
 	if len(faults) == 0 {
 		cr.defaultBackup = spec.Volumes[0].Backup
 	}
@@ -48,6 +52,7 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 	if cr.defaultBackup == nil || isOff(b.keys["backup"]) || volume.Decode(&v) != nil { // the spec parser reports the last
 		return
 	}
+
 	hasDirectoryOnEachNode := v.Scope == fsm.ScopeNode || (v.IfLost == fsm.IfLostBegin && !v.BeginsEmpty())
 	switch {
 	case hasDirectoryOnEachNode:
@@ -56,10 +61,12 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 		cr.addNote("the project's default backup does not apply to an external volume: give it its own 'x-orch: {backup: {}}'", b.at[:2]...)
 		return
 	}
+
 	cr.defaultBackupUsed = true
 	var defaults yaml.Node
 	_ = defaults.Encode(cr.defaultBackup) // it was decoded from YAML
 	cr.assignLines(&defaults, "x-orch", "backup")
+
 	backup := specDraft{volume}.parent(defaults.Line, []string{"backup", ""})
 	for i := 0; i+1 < len(defaults.Content); i += 2 {
 		if key := defaults.Content[i].Value; mappingValue(backup, key) == nil && (key != "quiesce" || mappingValue(backup, "dump") == nil) {

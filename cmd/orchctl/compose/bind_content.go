@@ -106,6 +106,7 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) || isFile(dir) {
 		return dirContent{missing: true}
 	}
+
 	const headerSize = 1024 // of a tar entry, with its padding
 	entries, size := 0, int64(0)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
@@ -120,10 +121,12 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 		case slices.ContainsFunc(except, func(sub string) bool { return isInside(file, sub) }):
 			return nil
 		}
+
 		info, err := e.Info()
 		if err != nil {
 			return err
 		}
+
 		entries++
 		if e.Type().IsRegular() {
 			size += info.Size()
@@ -131,15 +134,19 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 				return err
 			}
 		}
+
 		if c.stateFile == "" && !slices.ContainsFunc(strings.Split(name, "/"), dependencyDirRE.MatchString) && isStateFile(file) {
 			c.stateFile = e.Name()
 		}
+
 		c.tooLarge = entries >= bundles.MaxEntries || size+int64(entries)*headerSize > bundles.MaxSize
 		if c.tooLarge {
 			return fs.SkipAll
 		}
+
 		return nil
 	})
+
 	c.unreadable = err != nil
 	c.occupied = entries > 0 || c.unreadable
 	return c

@@ -18,21 +18,25 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 		dir.as = asVolume
 		return
 	}
+
 	dir.content = scanDirectory(dir.path, cr.volumesIn(dir))
 	running := cr.runsWithVolume(dir.volume)
 	if !running && dir.chosen == "" && dir.assetBuilder() == "" {
 		cr.leaveOutCode(dir)
 	}
+
 	first := slices.IndexFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
 	if first < 0 {
 		return
 	}
+
 	at := dir.uses[first].at
 	as, reason := cr.kindOf(dir, running)
 	if problem := cr.directoryProblem(dir, as, running); problem != "" {
 		cr.addError(problem, at...)
 		return
 	}
+
 	listed := LocalDirectory{dir.name, dir.path, cr.volumesIn(dir), dir.volume, cr.place(at...)}
 	if dir.as = as; as == asCopy {
 		for _, u := range dir.uses {
@@ -45,9 +49,11 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 		}
 		return
 	}
+
 	if dir.content.occupied {
 		cr.binds.Imports = append(cr.binds.Imports, listed)
 	}
+
 	const toCopy = "If containers only read it, append ':ro', or set 'x-orch: {as: copy}' in the long form of the mount"
 	switch {
 	case dir.chosen != "":
@@ -99,6 +105,7 @@ func (cr *converter) kindOf(dir *plannedDir, running bool) (as, reason string) {
 	case dir.isPassedOn() && !dir.hasPurpose(purposeConfig): // one service may write files for another
 		return asVolume, ""
 	}
+
 	return asCopy, ""
 }
 
@@ -166,11 +173,13 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 	if !isRoot && (!dir.content.occupied || dir.content.stateFile != "" || dir.content.unreadable) {
 		return
 	}
+
 	for _, u := range dir.uses {
 		purpose := purposeOf(dir.path, u.target)
 		mayBeCode := isRoot || (purpose != purposeData && purpose != purposeConfig)
 		u.inImage = u.files == nil && mayBeCode && cr.isInImage(u.service, dir.path, u.target)
 	}
+
 	// Other services may serve what a program writes to a subdirectory, such as its assets.
 	shared := !isRoot && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
 	for _, u := range dir.uses {
@@ -218,12 +227,14 @@ func (cr *converter) directoryProblem(dir *plannedDir, as string, running bool) 
 	case as == asCopy || running || dir.chosen != "":
 		return ""
 	}
+
 	for _, p := range slices.Sorted(maps.Keys(cr.binds.dirs)) {
 		if parent := cr.binds.dirs[p]; isInside(p, dir.path) && cr.runsWithVolume(parent.volume) {
 			return fmt.Sprintf("%s is part of %s, which is already a volume, and cannot be mounted on its own: mount %[2]s instead. For a separate volume that hides this part, %s",
 				dir.name, parent.name, toVolume)
 		}
 	}
+
 	return ""
 }
 

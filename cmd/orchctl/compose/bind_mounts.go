@@ -52,6 +52,7 @@ func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolu
 			return
 		}
 	}
+
 	switch _, local := cr.localName(source); {
 	case isEngineSocket(source):
 		cr.addError(socketRefusal(s), at...)
@@ -124,8 +125,10 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			cr.addError(fmt.Sprintf("cannot send %s: %v", dir.name, err), u.at...)
 			return
 		}
+
 		m.bundles = append(m.bundles, fsm.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
 		cr.noteUnsealedFiles(dir, u.at)
+
 		switch {
 		case u.readOnly || dir.chosen != "":
 		case dir.hasPurpose(purposeConfig): // as a volume, it would no longer get local changes
@@ -134,6 +137,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			cr.explain(writableCopyNote+". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount", u.at...)
 		}
 	}
+
 	for _, p := range cr.volumesIn(dir) {
 		rel, _ := relativeTo(dir.path, p)
 		target := path.Join(u.target, rel)
@@ -176,10 +180,12 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 	keepsForm := !cr.upgraded() || (runsWithFile && cr.keepsEarlierDefaults(s.Name))
 	chosen := v.Extensions["x-orch"]
 	file, problem := cr.readSmallFile(v.Source, target)
+
 	hasVariables := cr.isEnvFile(v.Source) || cr.isEnvFile(target)
 	if hasVariables {
 		m.toSeal[target] = at
 	}
+
 	switch {
 	case !isFile(v.Source):
 		cr.addError(problem+": create it; if it is meant to be a directory, set 'x-orch: {as: volume}' in the long form of the mount", at...)
@@ -205,6 +211,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 			cr.addError(describePackError(v.Source, err), at...)
 			return
 		}
+
 		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
 			cr.explain(writableCopyNote, at...)
@@ -240,6 +247,7 @@ func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeCo
 	if !v.ReadOnly || !cr.keepsEarlierDefaults(s.Name) || hasBundleAt(running, containerPath(v.Target)) || isFile(v.Source) {
 		return nil
 	}
+
 	err := filepath.WalkDir(v.Source, func(p string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return nil
@@ -254,6 +262,7 @@ func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeCo
 	if err != nil {
 		return nil
 	}
+
 	return files
 }
 
@@ -266,12 +275,14 @@ func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
 				largest = i
 			}
 		}
+
 		f, mode := m.files[largest], fs.FileMode(0o444)
 		if f.Mode != "" {
 			mode = f.Mode.Perm()
 		} else if f.Executable {
 			mode = 0o555
 		}
+
 		content, _ := f.Bytes() // FileOf has encoded it
 		archive, err := bundles.PackFile(content, mode)
 		if err != nil {
@@ -280,6 +291,7 @@ func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
 		if f.Secret {
 			cr.addNote(tooLargeToSeal(f), at...)
 		}
+
 		m.files = slices.Delete(m.files, largest, largest+1)
 		m.bundles = append(m.bundles, fsm.Bundle{Target: f.Target, Digest: cr.addBundle(archive)})
 	}

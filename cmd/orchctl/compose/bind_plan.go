@@ -97,6 +97,7 @@ func (cr *converter) planBinds() (volumes []string) {
 		dir, _ = filepath.Abs(dir) // load has reported an error
 		cr.findRelativePaths(n, dir)
 	}
+
 	for _, s := range cr.servicesInOrder() {
 		for i, v := range s.Volumes {
 			if v.Type == types.VolumeTypeBind && !isDriveLetter(v) {
@@ -104,6 +105,7 @@ func (cr *converter) planBinds() (volumes []string) {
 			}
 		}
 	}
+
 	for _, p := range slices.Backward(slices.Sorted(maps.Keys(cr.binds.dirs))) { // subdirectories first
 		dir := cr.binds.dirs[p]
 		cr.decideDirectory(dir)
@@ -111,6 +113,7 @@ func (cr *converter) planBinds() (volumes []string) {
 			volumes = append(volumes, dir.volume)
 		}
 	}
+
 	slices.Reverse(cr.binds.Imports)
 	cr.binds.Volumes = volumes
 	return volumes
@@ -155,26 +158,32 @@ func (cr *converter) addBindUse(s types.ServiceConfig, v types.ServiceVolumeConf
 	source, target := filepath.Clean(v.Source), containerPath(v.Target)
 	name, local := cr.localName(source)
 	chosen, running := cr.chosenKind(v, at), cr.runsWithVolume(directoryVolume(name))
+
 	var isDirectory bool
 	if info, err := os.Stat(source); err == nil {
 		isDirectory = info.IsDir()
 	} else {
 		isDirectory = chosen == asVolume || !looksLikeFile(source, target)
 	}
+
 	earlier := cr.earlierFiles(s, v)
 	if isEngineSocket(source) {
 		return
 	}
+
 	belongsToHost := !local && chosen == "" && earlier == nil
 	if !running && (!isDirectory || belongsToHost) {
 		return
 	}
+
 	dir := cr.plannedDirAt(source, name)
 	if chosen != "" && dir.chosen != "" && chosen != dir.chosen {
 		cr.addError(fmt.Sprintf("another mount of %s has 'as: %s': give both the same value", name, dir.chosen), append(at, "x-orch")...)
 	}
+
 	dir.chosen = cmp.Or(dir.chosen, chosen)
 	dir.uses = append(dir.uses, &bindUse{service: s, at: at, target: target, readOnly: v.ReadOnly, files: earlier})
+
 	// A subdirectory remains a volume of its own after the mount that made it one is removed.
 	spec, _ := cr.runningSpec(s.Name)
 	for _, volume := range spec.Volumes {

@@ -67,14 +67,17 @@ func (cr *converter) addBuild(s types.ServiceConfig, waiting []string) {
 		}
 		b.Recipe.Options = append(b.Recipe.Options, BuildOption{"additional_contexts", "--build-context", name + "=" + context})
 	}
+
 	for _, name := range append([]string{b.Image}, b.Tags...) {
 		if _, err := reference.ParseNormalizedNamed(name); (err != nil || strings.Contains(name, "@")) && (!b.Optional || name != b.Image) {
 			cr.addError(fmt.Sprintf("cannot name the built image %q: expected NAME or NAME:TAG, with a name in lower case", name), at...)
 		}
 	}
+
 	if b.NoSource = cr.missingSource(s); b.NoSource != "" && !b.Optional && !cr.input.NoBuild {
 		cr.addError(b.NoSource, at...)
 	}
+
 	i := slices.IndexFunc(cr.builds, func(other Build) bool { return SameImage(other.Image, b.Image) })
 	switch {
 	case i < 0:
@@ -125,6 +128,7 @@ func (cr *converter) missingSource(s types.ServiceConfig) string {
 			return fmt.Sprintf("%s does not exist: run apply in a checkout of the sources, or set image: to a published image", dockerfilePath(b))
 		}
 	}
+
 	for _, ref := range b.Secrets {
 		secret := cr.project.Secrets[ref.Source]
 		if _, set := cr.project.Environment[secret.Environment]; secret.Environment != "" && !set {
@@ -134,6 +138,7 @@ func (cr *converter) missingSource(s types.ServiceConfig) string {
 			return fmt.Sprintf("secret %s needs the file %q, which does not exist", ref.Source, secret.File)
 		}
 	}
+
 	return ""
 }
 
@@ -148,6 +153,7 @@ func (cr *converter) buildRecipe(s types.ServiceConfig) Recipe {
 	if s.Platform != "" {
 		r.Platforms = []string{s.Platform}
 	}
+
 	add := func(key, flag string, values ...string) {
 		for _, value := range values {
 			if value != "" {
@@ -155,11 +161,13 @@ func (cr *converter) buildRecipe(s types.ServiceConfig) Recipe {
 			}
 		}
 	}
+
 	if b.DockerfileInline != "" {
 		add("dockerfile_inline", "--file", "-")
 	} else {
 		add("dockerfile", "--file", dockerfilePath(b))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(b.Args)) {
 		switch value := b.Args[name]; {
 		case value == nil: // the Dockerfile's default applies
@@ -170,6 +178,7 @@ func (cr *converter) buildRecipe(s types.ServiceConfig) Recipe {
 			r.Env = append(r.Env, name+"="+*value)
 		}
 	}
+
 	for i, ref := range b.Secrets {
 		secret, id := cr.project.Secrets[ref.Source], "id="+cmp.Or(ref.Target, ref.Source)
 		if secret.Environment == "" {
@@ -180,28 +189,34 @@ func (cr *converter) buildRecipe(s types.ServiceConfig) Recipe {
 		add("secrets", "--secret", csvField(id)+",env="+variable)
 		r.Env = append(r.Env, variable+"="+cr.project.Environment[secret.Environment])
 	}
+
 	for _, key := range slices.SortedFunc(slices.Values(b.SSH), func(a, b types.SSHKey) int { return cmp.Compare(a.ID, b.ID) }) {
 		add("ssh", "--ssh", strings.TrimSuffix(key.ID+"="+key.Path, "="))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(b.Labels)) {
 		add("labels", "--label", name+"="+b.Labels[name])
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(b.Ulimits)) {
 		u := b.Ulimits[name]
 		add("ulimits", "--ulimit", fmt.Sprintf("%s=%d:%d", name, cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard)))
 	}
+
 	add("target", "--target", b.Target)
 	add("network", "--network", b.Network)
 	add("extra_hosts", "--add-host", slices.Sorted(slices.Values(b.ExtraHosts.AsList(":")))...)
 	add("cache_from", "--cache-from", b.CacheFrom...)
 	add("cache_to", "--cache-to", b.CacheTo...)
 	add("entitlements", "--allow", b.Entitlements...)
+
 	if b.Privileged {
 		add("privileged", "--allow", "security.insecure")
 	}
 	if b.ShmSize > 0 {
 		add("shm_size", "--shm-size", strconv.FormatInt(int64(b.ShmSize), 10))
 	}
+
 	r.Fresh = freshOptions(b)
 	cr.noteAttestations(s)
 	return r

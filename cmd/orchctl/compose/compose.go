@@ -164,29 +164,35 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	if len(in.Files) == 0 {
 		return Project{}, errors.New("no Compose file was given")
 	}
+
 	r := &converter{file: in.Files[0].Name, input: in, noted: map[string]bool{}, faultyLines: map[int]bool{}}
 	if !r.load(ctx) {
 		return Project{}, r.reportErrors()
 	}
+
 	r.setCluster(readCluster)
 	loadErrors := len(r.errs)
 	skipped, skippedNames := r.skippedServices()
 	r.omitServicesWithoutReplicas()
 	r.dropPortsOfRunOnce()
+
 	out := Project{Name: r.project.Name, Skipped: skipped, SkippedNames: skippedNames, OwnVolumes: r.readVolumes()}
 	out.ExternalVolumes = r.externalVolumes()
 	out.Dir, out.Origins = r.project.WorkingDir, map[string]Origin{}
 	r.planNetworking()
+
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
 			out.Origins[spec.Name] = originOf(s)
 		}
 	}
+
 	out.Anonymous, out.UnaskedPort80 = r.anonymous, r.unaskedPort80
 	out.Binds = r.binds.Binds
 	out.Builds = r.builds
 	r.checkProjectKeys()
+
 	if len(out.Specs) == 0 && len(r.errs) == 0 {
 		text := "all services belong to inactive profiles: select one with --profile or COMPOSE_PROFILES"
 		if len(skipped) == 0 {
@@ -194,12 +200,14 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 		}
 		r.addError(text, "services")
 	}
+
 	if len(r.errs) > 0 {
 		r.dropErrors(loadErrors, r.faultyLines)
 		r.adviseOnTraefikRules(r.addError)
 		r.warnOfTraefikMiddlewares(r.addError)
 		return Project{}, r.reportErrors()
 	}
+
 	r.adviseOnTraefikRules(r.explain)
 	r.warnOfTraefikMiddlewares(r.addNote)
 	out.Notes, out.Warnings = r.reportNotes()
@@ -233,6 +241,7 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 	names := slices.SortedFunc(maps.Keys(cr.project.Services), func(a, b string) int {
 		return cmp.Or(cmp.Compare(cr.lines.lineOf("services", a), cr.lines.lineOf("services", b)), cmp.Compare(a, b))
 	})
+
 	seen := map[string]bool{}
 	var visit func(name string)
 	visit = func(name string) {
@@ -240,6 +249,7 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 		if seen[name] || !ok {
 			return
 		}
+
 		seen[name] = true
 		needs := s.GetDependencies()
 		slices.Sort(needs)
@@ -248,14 +258,17 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 		}
 		out = append(out, s)
 	}
+
 	for _, n := range cr.network {
 		if servesRoot(n.running) && !n.root && (!n.routed() || n.declares("hosts")) { // it frees port 80 before another takes it
 			visit(n.Name)
 		}
 	}
+
 	for _, name := range names {
 		visit(name)
 	}
+
 	return out
 }
 

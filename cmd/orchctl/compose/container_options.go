@@ -21,6 +21,7 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 	if s.Init != nil && *s.Init { // without it, the server runs a Compose service with no init
 		d.set(at("init"), true, "init")
 	}
+
 	// Docker accepts some values that a spec does not. A service works without them.
 	setIfValid := func(probe fsm.Spec, value any, key ...string) {
 		if fault, invalid := firstFault(probe); invalid {
@@ -29,6 +30,7 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 		}
 		d.set(at(key...), value, key...)
 	}
+
 	if s.Hostname != "" {
 		setIfValid(fsm.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
 	}
@@ -36,6 +38,7 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 		size := fsm.Size(strconv.FormatInt(int64(s.ShmSize), 10))
 		setIfValid(fsm.Spec{ShmSize: size}, size, "shm_size")
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {
 		if given := s.Ulimits[name]; given != nil {
 			limit := fsm.Ulimit{Soft: int64(cmp.Or(given.Single, given.Soft)), Hard: int64(cmp.Or(given.Single, given.Hard))}

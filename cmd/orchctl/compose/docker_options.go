@@ -30,12 +30,14 @@ func (cr *converter) convertDockerOptions(s types.ServiceConfig, d specDraft, at
 			d.set(at(key), value, key)
 		}
 	}
+
 	var hosts []string
 	for _, name := range slices.Sorted(maps.Keys(s.ExtraHosts)) {
 		for _, address := range s.ExtraHosts[name] {
 			hosts = append(hosts, name+":"+address)
 		}
 	}
+
 	search := slices.DeleteFunc(slices.Clone(s.DNSSearch), func(domain string) bool { return domain == "" || domain == "." })
 	set("extra_hosts", len(hosts) > 0, hosts)
 	set("dns_search", len(search) > 0, search)
@@ -56,6 +58,7 @@ func (cr *converter) convertSecurityOptions(s types.ServiceConfig, d specDraft, 
 		if end := strings.IndexAny(option, ":="); end >= 0 {
 			name, value = option[:end], option[end+1:]
 		}
+
 		key := []string{"services", s.Name, "security_opt", strconv.Itoa(i)}
 		disablesProfile := value == "unconfined" && (name == "seccomp" || name == "apparmor")
 		switch {
@@ -73,6 +76,7 @@ func (cr *converter) convertSecurityOptions(s types.ServiceConfig, d specDraft, 
 			cr.addError("containers run with the engine's default security profiles, which protect the node; "+overrideAdvice, key...)
 		}
 	}
+
 	if allowSetuid && !earlier {
 		d.set(at("security_opt"), true, "allow_setuid")
 	}

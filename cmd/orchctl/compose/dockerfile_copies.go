@@ -45,6 +45,7 @@ func contextCopies(build *types.BuildConfig) []imageCopy {
 		}
 		text = string(readStart(file, maxDockerfileSize))
 	}
+
 	stage, stages := &buildStage{workdir: "/", variables: map[string]string{}}, map[string]*buildStage{}
 	globals, count := stage.variables, 0
 	for line := range strings.Lines(continuationRE.ReplaceAllString(commentRE.ReplaceAllString(text, ""), " ")) {
@@ -52,6 +53,7 @@ func contextCopies(build *types.BuildConfig) []imageCopy {
 		if len(words) < 2 {
 			continue
 		}
+
 		switch instruction, args := strings.ToUpper(words[0]), words[1:]; instruction {
 		case "FROM":
 			if build.Target != "" && stages[strings.ToLower(build.Target)] != nil {
@@ -81,6 +83,7 @@ func contextCopies(build *types.BuildConfig) []imageCopy {
 			stage.copy(args, build.Context, stages)
 		}
 	}
+
 	return stage.copies
 }
 
@@ -131,22 +134,27 @@ func (b *buildStage) copy(args []string, context string, stages map[string]*buil
 			from = strings.ToLower(name)
 		}
 	}
+
 	var list []string
 	if json.Unmarshal([]byte(strings.Join(args, " ")), &list) == nil {
 		args = list
 	}
+
 	fromOtherImage := from != "" && stages[from] == nil
 	if len(args) < 2 || fromOtherImage {
 		return
 	}
+
 	last := b.expand(args[len(args)-1])
 	dest := b.resolve(last)
 	intoDirectory := strings.HasSuffix(last, "/") || dest == b.workdir
+
 	add := func(source, target string) {
 		if len(b.copies) < maxImageCopies {
 			b.copies = append(b.copies, imageCopy{source, target})
 		}
 	}
+
 	addPath := func(source string) {
 		if intoDirectory && isFile(source) {
 			add(source, path.Join(dest, filepath.Base(source)))
@@ -154,6 +162,7 @@ func (b *buildStage) copy(args []string, context string, stages map[string]*buil
 			add(source, dest)
 		}
 	}
+
 	for _, arg := range args[:len(args)-1] {
 		source := path.Join("/", b.expand(arg))
 		if from == "" {
@@ -163,6 +172,7 @@ func (b *buildStage) copy(args []string, context string, stages map[string]*buil
 			}
 			continue
 		}
+
 		for _, c := range stages[from].copies {
 			if rest, ok := relativeTo(source, c.target); ok && rest != "." {
 				add(c.source, path.Join(dest, rest))

@@ -26,9 +26,11 @@ func (cr *converter) resolveEnvironment() {
 		if cr.input.Preview {
 			s.EnvFiles = cr.previewEnvFiles(s)
 		}
+
 		for i := range s.EnvFiles {
 			cr.readServiceEnvFile(s, i, values)
 		}
+
 		s.Environment = values.ToMappingWithEquals().OverrideBy(s.Environment)
 		for variable, value := range s.Environment {
 			if passed, ok := projectEnv[variable]; ok && value != nil && *value == passed && v.isFromFile(variable) {
@@ -37,6 +39,7 @@ func (cr *converter) resolveEnvironment() {
 		}
 		cr.project.Services[name] = s
 	}
+
 	for _, config := range cr.project.Configs {
 		if config.Environment != "" && v.isFromFile(config.Environment) {
 			v.fromFiles[config.Content] = true
@@ -50,6 +53,7 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 	if _, err := os.Stat(envFile.Path); os.IsNotExist(err) && !bool(envFile.Required) {
 		return
 	}
+
 	content, err := readTextFile(envFile.Path)
 	if err == nil && envFile.Format != "" && envFile.Format != "raw" {
 		err = fmt.Errorf("format: expected raw or none, got %q", envFile.Format)
@@ -62,27 +66,34 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 				return
 			}
 		}
+
 		if at := []string{"services", s.Name, "env_file", strconv.Itoa(i)}; !cr.faultyLines[cr.lines.lineOf(at...)] {
 			cr.addError(err.Error()+": create it, or set required: false", at...)
 		}
+
 		return
 	}
+
 	var used []string
 	fromProject := v.trackLookups(cr.project.Environment.Resolve, &used)
 	lookup := func(name string) (string, bool) {
 		if value, ok := fromProject(name); ok {
 			return value, true
 		}
+
 		if value := s.Environment[name]; value != nil {
 			if cr.fromEnvFile(*value) {
 				used = append(used, *value)
 			}
 			return *value, true
 		}
+
 		return "", false
 	}
+
 	before := values.Clone()
 	cr.errs = append(cr.errs, parseEnvFile(File{envFile.Path, content}, envFile.Format, values, lookup, v.expansion)...)
+
 	isProjectFile := slices.ContainsFunc(v.files, func(file string) bool { return samePath(file, envFile.Path) })
 	for name, value := range values {
 		if value != before[name] && (isProjectFile || containsAny(value, used)) {
@@ -98,6 +109,7 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 	if expansion.Fault != "" { // that was reported
 		return nil
 	}
+
 	content := normalizeText(f.Content)
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
@@ -105,10 +117,12 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 			return specfile.Error{{File: f.Name, Line: i + 1, Text: notUTF8Fault}}
 		}
 	}
+
 	if format == "raw" {
 		parseRawEnvFile(lines, values, lookup)
 		return nil
 	}
+
 	err := dotenv.ParseWithFormat(bytes.NewReader(content), f.Name, values, expansion.LimitEnvFile(lookup, values), "")
 	if expansion.Fault != "" {
 		return specfile.Error{{File: f.Name, Text: expansion.Fault}}
@@ -116,6 +130,7 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 	if err == nil {
 		return nil
 	}
+
 	line, text := describeEnvFileError(strings.TrimPrefix(err.Error(), "failed to read "+f.Name+": "), lines)
 	return specfile.Error{{File: f.Name, Line: line, Text: text}}
 }
@@ -130,28 +145,34 @@ func ParseEnvFile(f File) (map[string]string, error) {
 		line := 1 + strings.Count(content[:offset], "\n")
 		faults = specfile.Error{{File: f.Name, Line: line, Text: "expected NAME=VALUE" + advice}}
 	}
+
 	values := types.Mapping{}
 	lookup := func(name string) (string, bool) {
 		value, isSet := values[name]
 		if isSet || faults != nil {
 			return value, true
 		}
+
 		useRE := regexp.MustCompile(fmt.Sprintf(`(?m)\$%s\b|\$\{%[1]s(\}|:?\?)|^[ \t]*(export[ \t]+)?%[1]s[ \t\r]*$`,
 			regexp.QuoteMeta(strings.ToValidUTF8(name, ""))))
 		if at := useRE.FindStringIndex(content); at != nil {
 			refuse(at[0], "; put a value with $ in single quotes, unless it means a variable above")
 		}
+
 		return "", faults != nil // the parser would print the name of a missing one
 	}
+
 	invalid := parseEnvFile(f, "", values, lookup, &specfile.Expansion{})
 	if _, unnamed := values[""]; unnamed {
 		refuse(max(0, strings.Index("\n"+content, "\n=")), ", got no name")
 	}
+
 	if faults != nil {
 		return nil, faults
 	} else if invalid != nil {
 		return nil, invalid
 	}
+
 	return values, nil
 }
 
@@ -187,20 +208,24 @@ func describeEnvFileError(text string, lines []string) (line int, cause string) 
 	lineWith := func(part string) int {
 		return 1 + slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, part) })
 	}
+
 	if m := unterminatedRE.FindStringSubmatch(text); m != nil { // the parser names the last line
 		return lineWith(m[1]), "the quote that starts this value is not closed"
 	}
 	if m := requiredVariableRE.FindStringSubmatch(text); m != nil {
 		return lineWith("${" + m[1]), m[0]
 	}
+
 	m := lineRE.FindStringSubmatch(text)
 	if m == nil {
 		return 1 + slices.IndexFunc(lines, func(l string) bool { return strings.Contains(variableExpressionRE.ReplaceAllString(l, ""), "${") }),
 			"invalid variable reference: write ${NAME}, or put the value in single quotes"
 	}
+
 	line, _ = strconv.Atoi(m[1])
 	if i := slices.IndexFunc(lines, isCodeFence); i >= 0 {
 		return i + 1, fenceFault
 	}
+
 	return line, "expected NAME=VALUE with a name of letters, digits and underscores, or a comment that starts with #"
 }

@@ -45,14 +45,17 @@ func (cr *converter) envFileValues(service string) []string {
 		if n = resolveAlias(n); seen[n] {
 			return
 		}
+
 		seen[n] = true
 		for _, m := range variableRE.FindAllStringSubmatch(n.Value, -1) {
 			values = append(values, cr.variables.lookedUp[m[1]]...)
 		}
+
 		for _, c := range n.Content {
 			visit(c)
 		}
 	}
+
 	// If the service's definition is not found, these are all services.
 	definitions, _ := cr.lines.find([]string{"services", service})
 	for _, d := range definitions {
@@ -60,6 +63,7 @@ func (cr *converter) envFileValues(service string) []string {
 			visit(n)
 		}
 	}
+
 	slices.Sort(values)
 	return slices.Compact(values)
 }
@@ -84,6 +88,7 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 	if len(v.files) == 0 {
 		v.files = splitList(in.Env["COMPOSE_ENV_FILES"], ",")
 	}
+
 	if disabled := in.Env["COMPOSE_DISABLE_ENV_FILE"]; len(v.files) == 0 && !in.Preview && disabled != "1" && !strings.EqualFold(disabled, "true") {
 		if own := filepath.Join(dir, ".env"); isFile(own) {
 			v.files = append(v.files, own)
@@ -92,6 +97,7 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 			v.files = append(v.files, near)
 		}
 	}
+
 	for _, file := range v.files {
 		content, err := readTextFile(file)
 		if err != nil {
@@ -101,6 +107,7 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 		faults = append(faults,
 			parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve, v.expansion)...)
 	}
+
 	maps.Copy(v.all, in.Env)
 	return v, faults
 }
@@ -175,12 +182,14 @@ func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir st
 	if len(files) == 0 {
 		files = []string{filepath.Join(includedDir, ".env")}
 	}
+
 	values := types.Mapping{}
 	for _, file := range slices.DeleteFunc(files, func(file string) bool { return !isFile(file) }) {
 		content, err := readTextFile(file)
 		if err != nil {
 			cr.addLoadError(entry.Line, err.Error())
 		}
+
 		lookup := v.expansion.LimitEnvFile(v.all.Resolve, values)
 		// The parser stops at the same fault, and reports it.
 		_ = dotenv.ParseWithFormat(bytes.NewReader(content), file, values, lookup, "")
@@ -188,5 +197,6 @@ func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir st
 			cr.errs = specfile.Error{{File: file, Text: v.expansion.Fault}}
 		}
 	}
+
 	return v.all.Clone().Merge(values)
 }

@@ -42,11 +42,13 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 			cr.noteValuelessVariables(at)
 			continue
 		}
+
 		value, key := *s.Environment[name], "env"
 		_, wasSealed := running.SecretEnv[name]
 		previous, wasClear := running.Env[name]
 		secret := isSecretName(name) || cr.madeFrom(value, own) || cr.containsPassword(value)
 		runsUnsealed := wasClear && previous == value
+
 		mayStayUnsealed := cr.keepsEarlierDefaults(s.Name) || !isSecretName(name)
 		switch {
 		case secret && runsUnsealed && mayStayUnsealed:

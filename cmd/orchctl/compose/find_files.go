@@ -29,9 +29,11 @@ func (in *Input) FindFiles() error {
 	var v variables
 	var faults specfile.Error
 	captureWarnings(func() { v, faults = readVariables(*in, ".") }) // ReadFiles reports the warnings
+
 	if faults != nil {
 		return faults
 	}
+
 	names := splitList(v.all["COMPOSE_FILE"], cmp.Or(v.all["COMPOSE_PATH_SEPARATOR"], string(os.PathListSeparator)))
 	origin := "COMPOSE_FILE: "
 	if len(names) == 0 {
@@ -39,6 +41,7 @@ func (in *Input) FindFiles() error {
 			return ErrNoFile
 		}
 	}
+
 	for _, name := range names {
 		content, err := readTextFile(name)
 		if err != nil {
@@ -46,6 +49,7 @@ func (in *Input) FindFiles() error {
 		}
 		in.Files = append(in.Files, File{name, content})
 	}
+
 	return nil
 }
 

@@ -47,6 +47,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		d.set(line, minStartTimeout.String(), "health", "start_timeout")
 		d.set(line, healthSilence.String(), "health", "silence")
 	}
+
 	portCheck := mappingValue(mappingValue(d.root, "health"), "type")
 	switch {
 	case h == nil && (earlier || !awaited):
@@ -71,13 +72,16 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		d.set(line, fsm.HealthCommand, "health", "type")
 		d.set(line, command, "health", "command")
 	}
+
 	unhealthyAfter := cr.convertHealthTiming(s.Name, h, d)
 	if earlier {
 		return
 	}
+
 	if portCheck != nil && portCheck.Value != fsm.HealthNone {
 		d.set(line, portCheck.Value, "health", "fallback")
 	}
+
 	switch {
 	case !awaited:
 		d.set(line, min(max(unhealthyAfter, minIgnoreAfter), maxIgnoreAfter).String(), "health", "ignore_after")
@@ -96,6 +100,7 @@ func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig
 	if cr.keepsEarlierDefaults(name) {
 		leastStart = earlierMinStartTimeout
 	}
+
 	limits := fsm.Spec{Health: fsm.Health{Type: fsm.HealthCommand}}.WithDefaults().HealthLimitsAt(level)
 	interval := durationOr(h.Interval, defaultHealthInterval)
 	timeout := durationOr(h.Timeout, defaultHealthTimeout)
@@ -106,9 +111,11 @@ func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig
 	if !cr.upgraded() && (retries > uint64(limits.Failures) || timeout > limits.Timeout || interval > limits.Interval) {
 		cr.addNote("retries, timeout or interval is lowered: "+applyAfterUpgrade, "services", name, "healthcheck")
 	}
+
 	seconds := durationOr(h.StartPeriod, 0).Seconds() + float64(retries)*interval.Seconds() // a Duration could overflow
 	unhealthyAfter := time.Duration(min(seconds, limits.StartTimeout.Seconds())*1000) * time.Millisecond
 	lineOf := func(key string) int { return cr.lines.lineOf("services", name, "healthcheck", key) }
+
 	// The leader checks once a second at most, and no command can start in less than 50 ms.
 	d.set(lineOf("interval"), min(max(interval, time.Second), limits.Interval).String(), "health", "interval")
 	d.set(lineOf("timeout"), min(max(timeout, 50*time.Millisecond), limits.Timeout).String(), "health", "timeout")

@@ -29,6 +29,7 @@ func (cr *converter) substitute(text string, lookup template.Mapping) (string, e
 	if !strings.Contains(text, "$") {
 		return text, nil
 	}
+
 	var used, missing []string
 	expansion := cr.variables.expansion
 	for {
@@ -39,6 +40,7 @@ func (cr *converter) substitute(text string, lookup template.Mapping) (string, e
 			}
 			return tracked(name)
 		})
+
 		var required *template.MissingRequiredError
 		switch {
 		case expansion.Fault != "":
@@ -53,8 +55,10 @@ func (cr *converter) substitute(text string, lookup template.Mapping) (string, e
 			cr.addLoadError(line, at+": invalid variable reference: write ${NAME}, or $$ for a dollar sign")
 			return placeholderValue, nil
 		}
+
 		missing = append(missing, required.Variable)
 		cr.markUses(text)
+
 		if !cr.variables.missing[required.Variable] {
 			cr.variables.missing[required.Variable] = true
 			requiredUse := regexp.MustCompile(`\$\{` + regexp.QuoteMeta(required.Variable) + `:?\?`)
@@ -106,6 +110,7 @@ func (cr *converter) noteUnsetVariables(warnings []string) {
 	if len(names) == 0 {
 		return
 	}
+
 	firstUse := map[string]int{}
 	cr.lines.walkAll(func(n *yaml.Node, _ []string) {
 		for _, m := range variableRE.FindAllStringSubmatch(n.Value, -1) {
@@ -114,6 +119,7 @@ func (cr *converter) noteUnsetVariables(warnings []string) {
 	})
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(firstUse[a], firstUse[b]), cmp.Compare(a, b)) })
 	names = slices.Compact(names)
+
 	text := "variable " + names[0] + " is not set: using an empty string"
 	if len(names) > 1 {
 		text = "variables " + joinLimited(names, maxListedVariables) + " are not set: using empty strings"

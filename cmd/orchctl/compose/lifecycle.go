@@ -29,6 +29,7 @@ func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 	if hasCount {
 		p.retries, err = strconv.ParseUint(count, 10, 31)
 	}
+
 	expected := "no, always, unless-stopped, on-failure or on-failure:N"
 	value := s.Restart
 	if s.Deploy != nil && s.Deploy.RestartPolicy != nil {
@@ -42,6 +43,7 @@ func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 			p.retries = min(*policy.MaxAttempts, math.MaxInt32)
 		}
 	}
+
 	switch name {
 	case "", "no", "none", "false":
 		p.name = fsm.RestartNo
@@ -53,6 +55,7 @@ func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 	if (p.name == "" || err != nil) && !cr.keepsEarlierDefaults(s.Name) {
 		cr.addError(fmt.Sprintf("expected %s, got %q", expected, value), p.at...)
 	}
+
 	return p
 }
 
@@ -138,11 +141,14 @@ func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy,
 		cr.addError("this service runs once, which requires a cluster that has finished its upgrade: run "+finishUpgrade, "services", s.Name)
 		return
 	}
+
 	line := cr.lines.lineOf("services", s.Name)
 	d.set(line, true, "run_once")
+
 	for _, key := range []string{"command", "interval", "timeout", "failures", "fallback", "ignore_after"} {
 		removeMappingKey(d.parent(line, []string{"health", key}), key)
 	}
+
 	d.set(line, fsm.HealthNone, "health", "type")
 	line = cr.lines.lineOf(policy.at...)
 	switch {
@@ -152,6 +158,7 @@ func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy,
 	default:
 		d.set(line, fsm.RestartOnFailure, "restart")
 	}
+
 	if policy.name == fsm.RestartAlways {
 		cr.explain("the service runs once, so it is restarted only after a failure", policy.at...)
 	}
@@ -176,6 +183,7 @@ func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
 			cr.addNoteOnce("services are applied in this order, but do not wait for each other; apply the file again after "+finishUpgrade, at[:3]...)
 			continue
 		}
+
 		switch {
 		case dependency.Required:
 		case cr.hasOptionalDependencies():

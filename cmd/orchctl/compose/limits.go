@@ -44,15 +44,18 @@ func (p Project) Limits() string {
 		}
 	}
 	add(func(s fsm.Spec) bool { return s.Resources.Pids == defaultPids }, fmt.Sprintf("%d processes in a container (pids_limit)", defaultPids))
+
 	add(func(s fsm.Spec) bool {
 		return s.HealthType() != fsm.HealthNone && time.Duration(s.Health.StartTimeout) == minStartTimeout
 	}, fmt.Sprintf("%.0f minutes to become healthy (healthcheck.start_period)", minStartTimeout.Minutes()))
+
 	add(func(s fsm.Spec) bool { return s.Protocol != fsm.TCP && time.Duration(s.Timeout) == responseTimeout }, "an hour to begin an HTTP response")
 	for _, s := range p.Specs {
 		if s.Resources.MemoryMiB == earlierMemoryMiB && s.Resources.Pids == earlierPids {
 			earlier = append(earlier, s.Name)
 		}
 	}
+
 	if len(earlier) > 0 {
 		limits = append(limits, fmt.Sprintf("for %s, the defaults of an earlier release, such as %d MiB of memory (x-orch: {resources: …})",
 			strings.Join(earlier, ", "), earlierMemoryMiB))
@@ -60,6 +63,7 @@ func (p Project) Limits() string {
 	if len(limits) == 0 {
 		return ""
 	}
+
 	return "Limits that the file does not set: " + strings.Join(limits, "; ") + "."
 }
 
@@ -70,14 +74,17 @@ func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	if s.Deploy != nil {
 		deploy = *s.Deploy
 	}
+
 	limits := types.Resource{}
 	if deploy.Resources.Limits != nil {
 		limits = *deploy.Resources.Limits
 	}
+
 	line := func(keys ...string) int { return cr.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
 	replicas := line("deploy", "replicas")
 	d.set(replicas, s.GetScale(), "scale", "min")
 	d.set(replicas, s.GetScale(), "scale", "max")
+
 	named := fsm.Resources{
 		MemoryMiB: toMiB(cmp.Or(max(0, limits.MemoryBytes), max(0, s.MemLimit))),
 		CPUs:      max(0, float64(cmp.Or(limits.NanoCPUs.Value(), s.CPUS))),
@@ -94,9 +101,11 @@ func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 		d.set(line(), responseTimeout.String(), "timeout")
 		d.set(line(), true, "expose_internal") // /api/v1/_ means nothing special to the application
 	}
+
 	named.CPUs = math.Round(named.CPUs*1000) / 1000
 	d.set(line("deploy", "resources", "limits"), named, "resources")
 	cr.convertUpdateOrder(s, d)
+
 	if u := deploy.UpdateConfig; u != nil && u.Parallelism != nil && *u.Parallelism > 0 {
 		d.set(line("deploy", "update_config", "parallelism"), *u.Parallelism, "rollout", "parallel")
 	}
@@ -108,6 +117,7 @@ func withDockerDefaults(r fsm.Resources, s types.ServiceConfig, unlimitedPids bo
 	if r.CPUs == 0 && s.CPUQuota > 0 {
 		r.CPUs = float64(s.CPUQuota) / float64(cmp.Or(max(0, s.CPUPeriod), defaultCPUPeriod))
 	}
+
 	switch {
 	case r.MemoryMiB == 0:
 	case s.MemSwapLimit < 0:
@@ -117,9 +127,11 @@ func withDockerDefaults(r fsm.Resources, s types.ServiceConfig, unlimitedPids bo
 	default: // memswap_limit is the sum of memory and swap
 		r.SwapMiB = max(0, toMiB(s.MemSwapLimit)-r.MemoryMiB)
 	}
+
 	if r.Pids == 0 && unlimitedPids {
 		r.Pids = maxPids
 	}
+
 	r.MemoryMiB, r.CPUs = cmp.Or(r.MemoryMiB, fsm.Unlimited), cmp.Or(r.CPUs, fsm.Unlimited)
 	r.Pids = min(max(cmp.Or(r.Pids, defaultPids), minPids), maxPids)
 	return r
@@ -137,16 +149,19 @@ func (cr *converter) omitServicesWithoutReplicas() {
 	if !slices.ContainsFunc(cr.project.ServiceNames(), func(name string) bool { return !omitted(name) }) {
 		return // nothing would be left, so let the conversion report the number
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(cr.project.Services)) {
 		if !omitted(name) {
 			continue
 		}
+
 		text := "skipped: it has 0 replicas"
 		if spec, running := cr.runningSpec(name); running {
 			text += ", but its containers keep running until 'orchctl stop " + spec.Name + "'"
 		}
 		cr.addNote(text, "services", name)
 		delete(cr.project.Services, name)
+
 		for _, other := range cr.project.Services {
 			delete(other.DependsOn, name)
 		}

@@ -113,6 +113,7 @@ func mergeLists(lists []*yaml.Node, key string) (items []*yaml.Node) {
 			}
 		}
 	}
+
 	return items
 }
 
@@ -163,12 +164,14 @@ func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
 	if index, ok := l.indexes[n]; ok {
 		return index
 	}
+
 	index := keyIndex{entries: map[string]keyPosition{}}
 	add := func(name string, key, value *yaml.Node) {
 		if _, seen := index.entries[name]; !seen {
 			index.entries[name] = keyPosition{key, value}
 		}
 	}
+
 	for i, c := range n.Content {
 		switch {
 		case n.Kind == yaml.SequenceNode && c.Kind == yaml.ScalarNode: // KEY=value, or a short form that starts with the key
@@ -184,6 +187,7 @@ func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
 			index.merged = append(index.merged, c)
 		}
 	}
+
 	l.indexes[n] = index
 	return index
 }

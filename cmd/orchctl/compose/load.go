@@ -27,15 +27,19 @@ func (cr *converter) load(ctx context.Context) bool {
 	if err != nil {
 		cr.errs = append(cr.errs, specfile.Fault{File: dir, Text: err.Error()})
 	}
+
 	warnings := captureWarnings(func() {
 		var faults specfile.Error
 		cr.variables, faults = readVariables(cr.input, filepath.Dir(cr.file))
 		cr.errs = append(cr.errs, faults...)
 		cr.readSources()
+
 		if len(cr.errs) > 0 {
 			return
 		}
+
 		cr.checkUnknownKeys()
+
 		// The parser stops at the first fault, so each faulty key is disabled for the next round.
 		for range maxParseRounds {
 			*cr.variables.expansion = specfile.Expansion{}
@@ -48,15 +52,18 @@ func (cr *converter) load(ctx context.Context) bool {
 			cr.resolveEnvironment()
 		}
 	})
+
 	if cr.project == nil || cr.variables.expansion.Fault != "" {
 		return false
 	}
+
 	for _, name := range cr.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
 		if n := len(cr.project.Services[name].Environment); n > specfile.MaxEntries {
 			cr.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, specfile.MaxEntries), "services", name)
 			return false
 		}
 	}
+
 	cr.noteUnsetVariables(warnings)
 	return true
 }
@@ -68,6 +75,7 @@ func (cr *converter) parse(ctx context.Context, dir string) (project *types.Proj
 			project, err = nil, fmt.Errorf("the Compose parser cannot read this file: %v", panicValue)
 		}
 	}()
+
 	env := cr.variables.all
 	details := types.ConfigDetails{WorkingDir: dir, Environment: env.Clone()}
 	for _, s := range cr.lines.sources[:len(cr.input.Files)] {
@@ -77,6 +85,7 @@ func (cr *converter) parse(ctx context.Context, dir string) (project *types.Proj
 		}
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: s.name, Content: content})
 	}
+
 	return loader.LoadWithContext(ctx, details, func(o *loader.Options) {
 		name := cmp.Or(cr.input.ProjectName, env["COMPOSE_PROJECT_NAME"])
 		o.SetProjectName(cmp.Or(name, projectName(dir)), name != "")

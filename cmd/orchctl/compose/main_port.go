@@ -46,18 +46,22 @@ func (n *serviceNetwork) mainMapping() *portMapping {
 		notTLS,
 		func(*portMapping) bool { return true },
 	}
+
 	if n.earlier {
 		isPlainHTTP := func(m *portMapping) bool { return (notTLS(m) && m.asksFor(httpPort)) || m.isChanceHTTPPort() }
 		preferences = []func(*portMapping) bool{isPlainHTTP, notTLS}
 	}
+
 	for _, prefers := range preferences {
 		if i := slices.IndexFunc(n.mappings, prefers); i >= 0 {
 			return n.mappings[i]
 		}
 	}
+
 	if n.earlier && len(n.mappings) == 1 { // only 443, which earlier releases refused
 		return n.mappings[0]
 	}
+
 	return nil
 }
 
@@ -160,16 +164,19 @@ func (cr *converter) inferEarlierPort(n *serviceNetwork) (port int, protocol str
 			return port, ""
 		}
 	}
+
 	re := regexp.MustCompile(`(?:([A-Za-z][A-Za-z0-9+.-]*)://(?:[^/\s@"']*@)?|[^\w.-]|^)` + regexp.QuoteMeta(n.Name) + `:(\d{2,5})\b`)
 	for _, other := range cr.project.ServiceNames() {
 		if other == n.Name {
 			continue
 		}
+
 		for _, text := range cr.referenceTexts(cr.project.Services[other]) {
 			m := re.FindStringSubmatch(text)
 			if m == nil {
 				continue
 			}
+
 			port, _ = strconv.Atoi(m[2])
 			switch {
 			case m[1] == "":
@@ -180,5 +187,6 @@ func (cr *converter) inferEarlierPort(n *serviceNetwork) (port int, protocol str
 			return port, fsm.TCP
 		}
 	}
+
 	return wellKnownPort(n.Image), ""
 }

@@ -22,6 +22,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 			cr.addError("a volume name of one letter is read as a Windows drive: use a longer name", at...)
 			continue
 		}
+
 		switch v.Type {
 		case types.VolumeTypeVolume:
 			if _, misplaced := v.Extensions["x-orch"]; misplaced {
@@ -37,6 +38,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 			cr.addError("mount type "+v.Type+" is not supported: put its content in the image or in a volume", at...)
 		}
 	}
+
 	for i, c := range s.Configs {
 		from := types.FileObjectConfig(cr.project.Configs[c.Source])
 		at := []string{"services", s.Name, "configs", strconv.Itoa(i)}
@@ -47,6 +49,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 			}
 		}
 	}
+
 	for i, c := range s.Secrets {
 		from := types.FileObjectConfig(cr.project.Secrets[c.Source])
 		f, ok := cr.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services",
@@ -54,11 +57,13 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		if path.IsAbs(c.Target) {
 			f.Target = containerPath(c.Target)
 		}
+
 		f.Secret = true
 		if ok {
 			m.files = append(m.files, f)
 		}
 	}
+
 	cr.sealFiles(s, &m)
 	cr.moveFilesToBundles(&m, "services", s.Name)
 	m.setIn(d, line("volumes"))
@@ -81,10 +86,12 @@ func (cr *converter) convertFileObject(from types.FileObjectConfig, target strin
 	case from.Environment != "" && from.Content == "":
 		problem = "variable " + from.Environment + " is not set"
 	}
+
 	if problem != "" {
 		cr.addError(problem, at...)
 		return fsm.File{}, false
 	}
+
 	f := fsm.FileOf(containerPath(target), content)
 	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, cr.fileMode(ref, at...)
 	return f, true

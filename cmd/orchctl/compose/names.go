@@ -73,12 +73,14 @@ func (cr *converter) planNames() {
 func (cr *converter) collectNames(n *serviceNetwork, claim func(name string, c nameClaim)) {
 	claim(n.Name, nameClaim{service: n, at: n.at()})
 	claim(n.ContainerName, nameClaim{service: n, at: n.at("container_name")})
+
 	if _, err := netip.ParseAddr(n.Hostname); err != nil && n.Hostname != "" && n.Hostname != "localhost" {
 		claim(n.Hostname, nameClaim{service: n, at: n.at("hostname")})
 		if n.DomainName != "" {
 			claim(n.Hostname+"."+n.DomainName, nameClaim{service: n, at: n.at("domainname")})
 		}
 	}
+
 	for _, network := range slices.Sorted(maps.Keys(n.Networks)) {
 		if settings := n.Networks[network]; settings != nil {
 			for _, alias := range settings.Aliases {
@@ -86,10 +88,12 @@ func (cr *converter) collectNames(n *serviceNetwork, claim func(name string, c n
 			}
 		}
 	}
+
 	for i, link := range n.Links {
 		service, alias, _ := strings.Cut(link, ":")
 		claim(alias, nameClaim{cr.network.find(service), n.at("links", strconv.Itoa(i)), true})
 	}
+
 	for i, link := range n.ExternalLinks {
 		container, alias, _ := strings.Cut(link, ":")
 		at := n.at("external_links", strconv.Itoa(i))
@@ -102,6 +106,7 @@ func (cr *converter) collectNames(n *serviceNetwork, claim func(name string, c n
 			cr.addNote("this name resolves only if the cluster has a service with it", at...)
 		}
 	}
+
 	for number := 1; n.ContainerName == "" && number <= min(n.GetScale(), maxCheckedReplicas); number++ {
 		name := strings.ToLower(fmt.Sprintf("%s-%s-%d", cr.project.Name, n.Name, number))
 		switch {
@@ -121,15 +126,18 @@ func declaredNames(s types.ServiceConfig, specName string) []string {
 	if s.Hostname != "" && s.DomainName != "" {
 		names = append(names, s.Hostname+"."+s.DomainName)
 	}
+
 	for _, settings := range s.Networks {
 		if settings != nil {
 			names = append(names, settings.Aliases...)
 		}
 	}
+
 	aliases, _ := extensionOf(s)["aliases"].([]any)
 	for _, alias := range aliases {
 		names = append(names, fmt.Sprint(alias))
 	}
+
 	for i := range names {
 		names[i] = strings.ToLower(names[i])
 	}
@@ -146,20 +154,24 @@ func (cr *converter) assignName(name string, claims []nameClaim, owner *serviceN
 	if owner == nil { // the name of a service in the file takes precedence over aliases
 		owner = claims[max(0, slices.IndexFunc(claims, func(c nameClaim) bool { return strings.EqualFold(c.service.Name, name) }))].service
 	}
+
 	used := slices.ContainsFunc(claims, func(c nameClaim) bool { return c.needed }) ||
 		slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool { // a container resolves its own hostname itself
 			return o.references.words[name] && !strings.EqualFold(o.Hostname, name) && !strings.EqualFold(o.Hostname+"."+o.DomainName, name)
 		})
+
 	ownName, first := strings.EqualFold(owner.Name, name), nameClaim{at: owner.at()}
 	if i := slices.IndexFunc(claims, func(c nameClaim) bool { return c.service == owner }); i >= 0 {
 		first = claims[i]
 	}
+
 	for _, c := range claims {
 		if c.service != owner && used {
 			cr.refuseIfNew(c.service, fmt.Sprintf("the name %s can lead to only one service, and is also given by %s; give each its own name",
 				name, cr.place(first.at...)), c.at...)
 		}
 	}
+
 	switch {
 	case name == owner.name, len(claims) > 1 && !ownName:
 	case !validSpec(fsm.Spec{Aliases: []string{name}}):

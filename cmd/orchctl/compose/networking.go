@@ -75,17 +75,21 @@ func (cr *converter) planNetworking() {
 		n.running, _ = cr.runningSpec(s.Name)
 		cr.network = append(cr.network, n)
 	}
+
 	slices.SortFunc(cr.network, func(a, b *serviceNetwork) int {
 		return cmp.Or(cmp.Compare(cr.lines.lineOf(a.at()...), cr.lines.lineOf(b.at()...)), cmp.Compare(a.Name, b.Name))
 	})
+
 	cr.planNames()
 	cr.checkNetworks()
+
 	for _, n := range cr.network {
 		for _, other := range cr.network {
 			if other != n {
 				n.incoming = append(n.incoming, other.references.addressesOf(n.hostNames()...)...)
 			}
 		}
+
 		cr.noteUDP(n)
 		cr.readMappings(n)
 		cr.chooseMainPort(n)
@@ -93,6 +97,7 @@ func (cr *converter) planNetworking() {
 			cr.adaptToPreview(n)
 		}
 	}
+
 	cr.assignPublicPorts()
 	for _, n := range cr.network {
 		cr.notePlainTCP(n)
@@ -118,15 +123,18 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) strin
 	if n.protocol != fsm.HTTP {
 		d.set(line, n.protocol, "protocol")
 	}
+
 	checkType := fsm.HealthNone
 	if n.surelyListens() {
 		checkType = fsm.HealthTCP
 	}
 	d.set(line, checkType, "health", "type")
+
 	publicPort, ports := cr.splitPublicPorts(n)
 	if len(ports) > 0 {
 		d.set(line, ports, "ports")
 	}
+
 	switch {
 	case publicPort != 0:
 		d.set(line, publicPort, "public_port")
@@ -134,6 +142,7 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) strin
 	case !n.root && !n.routed() && !n.declares("public_port"):
 		d.set(line, true, "private")
 	}
+
 	return n.describe(ports)
 }
 
@@ -145,6 +154,7 @@ func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports 
 		if m.loopback {
 			p.Address = fsm.LoopbackAddress
 		}
+
 		isMainTCPPort := m == n.main && !m.loopback && n.protocol == fsm.TCP
 		inContainerRange := firstContainerPort <= m.public && m.public <= fsm.MaxPort
 		switch {
@@ -159,6 +169,7 @@ func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports 
 			cr.addError(fmt.Sprintf("the cluster can publish port %d only after 'orchctl upgrade --finish'", m.public), m.at...)
 		}
 	}
+
 	return publicPort, ports
 }
 
@@ -169,6 +180,7 @@ func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
 	if port, given := n.extension["public_port"].(int); given {
 		public = append(public, port)
 	}
+
 	for _, p := range ports {
 		if p.Address == "" {
 			public = append(public, p.Public)
@@ -176,6 +188,7 @@ func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
 			loopback = append(loopback, p.Public)
 		}
 	}
+
 	switch {
 	case n.routed():
 		parts = append(parts, "HTTP on the hosts and routes in x-orch")
@@ -185,6 +198,7 @@ func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
 	if len(public) > 0 {
 		parts = append(parts, "on "+formatPorts(public)+" of every node")
 	}
+
 	if len(loopback) > 0 {
 		parts = append(parts, "on "+formatPorts(loopback)+" of every node's 127.0.0.1")
 	}
@@ -194,10 +208,12 @@ func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
 	if len(parts) == 0 {
 		parts = append(parts, "private")
 	}
+
 	inside := "reachable by name"
 	if n.name != n.Name {
 		inside += "; its name in the cluster is " + n.name
 	}
+
 	return strings.Join(append(parts, inside), ", ")
 }
 

@@ -39,10 +39,12 @@ func (cr *converter) checkNetwork(n *serviceNetwork, name string) {
 		cr.explain(fmt.Sprintf("an external network connects no projects: if either is isolated, a service that this project calls needs 'x-orch: {shared_with: [%s]}', "+
 			"and one of this file needs the name of the project that calls it there", cr.project.Name), "networks", name)
 	}
+
 	settings := n.Networks[name]
 	if settings == nil {
 		return
 	}
+
 	for _, static := range [][2]string{{"ipv4_address", settings.Ipv4Address}, {"ipv6_address", settings.Ipv6Address}} {
 		key, ip := static[0], strings.ToLower(static[1])
 		if user := slices.IndexFunc(cr.network, func(o *serviceNetwork) bool { return o.references.words[ip] }); user >= 0 {

@@ -42,20 +42,24 @@ func ReadOutline(env map[string]string) Outline {
 	if len(in.Files) == 0 && !errors.Is(fault, ErrNoFile) && env["COMPOSE_FILE"] != "" {
 		in.Files = []File{{Name: env["COMPOSE_FILE"]}}
 	}
+
 	isCompose, err := in.IsCompose()
 	onlySpecFiles := !isCompose && err == nil && fault == nil
 	if len(in.Files) == 0 || onlySpecFiles {
 		return Outline{}
 	}
+
 	cr := &converter{file: in.Files[0].Name, input: in, faultyLines: map[int]bool{}}
 	captureWarnings(func() {
 		cr.variables, cr.errs = readVariables(in, filepath.Dir(cr.file))
 		cr.readSources()
 	})
+
 	o := Outline{File: cr.file, Services: map[string]string{}, Volumes: map[string]string{}, External: map[string]bool{}, Fault: fault}
 	if len(cr.errs) > 0 {
 		o.Fault = cr.reportErrors()
 	}
+
 	cr.outlineProject(&o)
 	cr.outlineServices(&o)
 	cr.outlineVolumes(&o)
@@ -115,6 +119,7 @@ func (cr *converter) outlineServices(o *Outline) {
 	specName := func(service string) string {
 		return cmp.Or(cr.textAt("services", service, "x-orch", "name"), defaultServiceName(service))
 	}
+
 	for _, service := range services {
 		aliases := []string{cr.textAt("services", service, "container_name"), cr.textAt("services", service, "hostname")}
 		for _, network := range cr.keysAt("services", service, "networks") {
@@ -124,15 +129,18 @@ func (cr *converter) outlineServices(o *Outline) {
 				}
 			}
 		}
+
 		for _, alias := range aliases {
 			o.Services[strings.ToLower(alias)] = specName(service)
 		}
 		projects[cmp.Or(cr.textAt("services", service, "x-orch", "project"), o.Project)] = true
 	}
+
 	for _, service := range services { // these take precedence over aliases
 		o.Services[strings.ToLower(service)], o.Services[specName(service)] = specName(service), specName(service)
 	}
 	delete(o.Services, "")
+
 	for project := range projects {
 		if len(projects) == 1 {
 			o.Project = project

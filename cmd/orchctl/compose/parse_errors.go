@@ -42,10 +42,12 @@ func (cr *converter) recordParseError(err error) (again bool) {
 	if m := filePrefixRE.FindStringSubmatch(text); m != nil {
 		file, text = m[1], text[len(m[0]):]
 	}
+
 	text = decodingErrorRE.ReplaceAllString(text, "services.$1$2:$3")
 	if strings.HasPrefix(text, "healthcheck.test must start") && cr.rejectHealthTests() {
 		return true
 	}
+
 	at := cr.errorPath(text)
 	if m := unknownKeysRE.FindStringSubmatch(text); m != nil {
 		for key := range strings.SplitSeq(m[1], "', '") {
@@ -53,18 +55,22 @@ func (cr *converter) recordParseError(err error) (again bool) {
 		}
 		return again
 	}
+
 	if strings.HasSuffix(text, " false schema") {
 		return cr.rejectKey(at, "unknown key")
 	}
+
 	if len(at) == 0 {
 		if len(cr.errs) == 0 { // otherwise it may follow from a disabled key
 			cr.errs = append(cr.errs, cr.lines.syntaxFault(file, text))
 		}
 		return false
 	}
+
 	if !strings.Contains(text, at[0]) && !serviceErrorRE.MatchString(text) {
 		text = dottedPath(at) + ": " + text
 	}
+
 	noImage := strings.Contains(text, "has neither an image nor a build")
 	if !cr.followsFromFault(at, noImage) {
 		cr.addLoadError(cr.lines.lineOf(at...), text)
@@ -72,6 +78,7 @@ func (cr *converter) recordParseError(err error) (again bool) {
 	if noImage {
 		return cr.addPlaceholderImage(at)
 	}
+
 	return len(at) > 2 && cr.disableKey(at[:3])
 }
 
@@ -107,6 +114,7 @@ func (cr *converter) errorPath(text string) []string {
 		}
 		return at
 	}
+
 	if path := keyPathRE.FindString(text); path != "" {
 		at := strings.FieldsFunc(path, func(r rune) bool { return strings.ContainsRune(".[]", r) })
 		for end := len(at); end > 2; end-- { // a name may contain dots
@@ -117,11 +125,13 @@ func (cr *converter) errorPath(text string) []string {
 		}
 		return at
 	}
+
 	if key, _, ok := strings.Cut(text, " must be "); ok {
 		if _, depth := cr.lines.find([]string{key}); depth == 1 {
 			return []string{key}
 		}
 	}
+
 	return cr.findInvalidItem(text)
 }
 
@@ -270,6 +280,7 @@ func (cr *converter) checkUnknownKeys() {
 				if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || strings.HasPrefix(key.Value, "x-") || slices.Contains(known, key.Value) {
 					continue
 				}
+
 				text := "unknown key"
 				if slices.Contains(specKeys, key.Value) {
 					text = "this is an orch spec key: move it under x-orch:"

@@ -32,6 +32,7 @@ func (a portAssigner) assignRoot() {
 			candidates = append(candidates, n)
 		}
 	}
+
 	claim, asked := a.claims[httpPort]
 	holder := slices.IndexFunc(candidates, func(n *serviceNetwork) bool { return servesRoot(n.running) })
 	switch {

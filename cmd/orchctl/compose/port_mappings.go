@@ -64,9 +64,11 @@ func (cr *converter) readMappings(n *serviceNetwork) {
 			reported[dottedPath(at)] = true
 			cr.refuseIfNew(n, problem, at...)
 		}
+
 		if m == nil {
 			continue
 		}
+
 		m.at = at
 		switch same := slices.IndexFunc(n.mappings, func(o *portMapping) bool { return o.first == m.first && o.last == m.last && o.target == m.target }); {
 		case same >= 0: // for example on both 0.0.0.0 and ::
@@ -78,6 +80,7 @@ func (cr *converter) readMappings(n *serviceNetwork) {
 			n.mappings = append(n.mappings, m)
 		}
 	}
+
 	if !n.earlier && !n.routed() && len(n.mappings) > 0 && cr.onlyInternal(n) {
 		cr.addNote("not published, as with Compose, because all networks of the service are internal", n.at("ports")...)
 		n.mappings = nil
@@ -89,16 +92,19 @@ func parseMapping(p types.ServicePortConfig) (m *portMapping, problem string) {
 	if protocol := strings.ToUpper(p.Protocol); protocol != "" && protocol != "TCP" {
 		return nil, "the nodes publish only TCP, not " + protocol + ": remove this entry if the service works without it, or run the service outside the cluster"
 	}
+
 	m = &portMapping{target: int(p.Target)}
 	first, last, _ := strings.Cut(cmp.Or(p.Published, "0"), "-")
 	var firstErr, lastErr error
 	m.first, firstErr = strconv.Atoi(first)
 	m.last, lastErr = strconv.Atoi(cmp.Or(last, first))
+
 	validRange := firstErr == nil && lastErr == nil && m.first <= m.last && m.last <= maxPortNumber
 	validTarget := 1 <= m.target && m.target <= maxPortNumber
 	if !validRange || !validTarget {
 		return nil, fmt.Sprintf("expected ports from 1 to %d, got %s:%d", maxPortNumber, cmp.Or(p.Published, "0"), p.Target)
 	}
+
 	ip, err := netip.ParseAddr(strings.Trim(cmp.Or(p.HostIP, "0.0.0.0"), "[]"))
 	switch {
 	case err == nil && ip.IsLoopback():
@@ -108,6 +114,7 @@ func parseMapping(p types.ServicePortConfig) (m *portMapping, problem string) {
 		return m, fmt.Sprintf("a port is published on every node, and cannot be limited to the address %s: "+
 			"remove the address and restrict access with a firewall, or use 127.0.0.1", p.HostIP)
 	}
+
 	return m, ""
 }
 

@@ -85,11 +85,13 @@ func (n *serviceNetwork) inferProtocol() string {
 			bare = true
 		}
 	}
+
 	for name, value := range n.Environment {
 		if value != nil && otherProtocolRE.MatchString(name) && strings.HasSuffix(":"+*value, ":"+strconv.Itoa(port)) {
 			other = true
 		}
 	}
+
 	switch {
 	case other || tcpPorts[port] || slices.Contains(tlsPorts, port) || slices.Contains(grpcPorts, port):
 		return fsm.TCP
@@ -102,6 +104,7 @@ func (n *serviceNetwork) inferProtocol() string {
 	case slices.Contains(usualHTTPPorts, port) && (published || port == 80 || !bare):
 		return fsm.HTTP
 	}
+
 	return fsm.TCP
 }
 

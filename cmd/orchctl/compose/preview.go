@@ -35,6 +35,7 @@ func (cr *converter) adaptToPreview(n *serviceNetwork) {
 	if n.declares("project") {
 		cr.addError("a preview is one project: remove this key, and name the parent with -p", n.at("x-orch", "project")...)
 	}
+
 	// The hosts are replaced, so their variables need not be set.
 	hosts, _ := n.extension["hosts"].([]any)
 	for i := range hosts {
@@ -42,6 +43,7 @@ func (cr *converter) adaptToPreview(n *serviceNetwork) {
 			hosts[i] = strings.Join(append(splitList(host, "."), "unset.invalid"), ".")
 		}
 	}
+
 	usesOtherProtocol := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port && !slices.Contains(plainHTTPSchemes, a.scheme) })
 	switch {
 	case n.routed() || n.main == nil || n.main.loopback:

@@ -32,6 +32,7 @@ type portAssigner struct {
 func (cr *converter) assignPublicPorts() {
 	a := portAssigner{cr, map[int]portClaim{}}
 	a.assignRoot()
+
 	var optional, chance []func() // these get what is left
 	for _, n := range cr.network {
 		if port, given := n.extension["public_port"].(int); given {
@@ -40,6 +41,7 @@ func (cr *converter) assignPublicPorts() {
 		if n.extension["private"] == true && len(n.mappings) > 0 && !n.declares("ports") {
 			a.addNote("not published, because x-orch has private: true; to leave only port 80, set routes: [] instead", n.at("ports")...)
 		}
+
 		for _, m := range n.mappings {
 			switch {
 			case !n.publishes(m):
@@ -52,6 +54,7 @@ func (cr *converter) assignPublicPorts() {
 			}
 		}
 	}
+
 	for _, assign := range slices.Concat(optional, chance) {
 		assign()
 	}
@@ -170,11 +173,13 @@ func (a portAssigner) assignAny(n *serviceNetwork, m *portMapping) {
 	if m == n.main && n.running.PublicPort != 0 && (n.earlier || m.allows(n.running.PublicPort)) {
 		candidates = append(candidates, n.running.PublicPort)
 	}
+
 	for _, p := range n.running.Ports {
 		if p.Container == m.target && m.allows(p.Public) {
 			candidates = append(candidates, p.Public)
 		}
 	}
+
 	first, last := m.first, m.last
 	if m.first == 0 {
 		first, last = firstSparePort, lastSparePort
@@ -182,9 +187,11 @@ func (a portAssigner) assignAny(n *serviceNetwork, m *portMapping) {
 	if m.target != sshPort && (m.first == 0 || !a.upgraded()) {
 		candidates = append(candidates, m.target)
 	}
+
 	for port := first; port <= last; port++ {
 		candidates = append(candidates, port)
 	}
+
 	for _, port := range candidates {
 		keptByOther := slices.ContainsFunc(a.network, func(o *serviceNetwork) bool { return o != n && o.runsOn(port) })
 		if port != httpPort && port != httpsPort && !keptByOther && a.owner(port) == "" {
@@ -193,5 +200,6 @@ func (a portAssigner) assignAny(n *serviceNetwork, m *portMapping) {
 			return
 		}
 	}
+
 	a.refuseIfNew(n, fmt.Sprintf("none of the ports %d to %d is free: choose another host port", first, last), m.at...)
 }

@@ -47,13 +47,16 @@ func parseReferences(texts []string) references {
 		for _, word := range wordRE.FindAllString(text, -1) {
 			r.words[word] = true
 		}
+
 		for _, word := range ipv6RE.FindAllString(text, -1) {
 			r.words[word] = true
 		}
+
 		for _, m := range tlsListenerRE.FindAllStringSubmatch(text, -1) {
 			port, _ := strconv.Atoi(m[1])
 			r.tlsListeners = append(r.tlsListeners, port)
 		}
+
 		for _, m := range addressRE.FindAllStringSubmatch(text, -1) {
 			port, _ := strconv.Atoi(m[4])
 			isPassword := m[5] != "" // as in user:1234@tcp(host)
@@ -62,6 +65,7 @@ func parseReferences(texts []string) references {
 			}
 		}
 	}
+
 	return r
 }
 
@@ -91,6 +95,7 @@ func (cr *converter) referenceTexts(s types.ServiceConfig) (out []string) {
 			out = append(out, *v)
 		}
 	}
+
 	out = append(append(out, s.Command...), s.Entrypoint...)
 	for _, v := range s.Volumes {
 		if v.Type == types.VolumeTypeBind {
@@ -98,6 +103,7 @@ func (cr *converter) referenceTexts(s types.ServiceConfig) (out []string) {
 			out = append(out, string(content))
 		}
 	}
+
 	for _, c := range s.Configs {
 		from := cr.project.Configs[c.Source]
 		if from.File != "" {
@@ -106,6 +112,7 @@ func (cr *converter) referenceTexts(s types.ServiceConfig) (out []string) {
 		}
 		out = append(out, from.Content)
 	}
+
 	return out
 }
 
@@ -123,6 +130,7 @@ func (cr *converter) readSmallDirectory(dir string) (texts []string) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil
 	}
+
 	entries := 0
 	_ = filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error { // the conversion of mounts reports errors
 		entries++
@@ -134,7 +142,9 @@ func (cr *converter) readSmallDirectory(dir string) (texts []string) {
 			content, _, _ := specfile.ReadInclude(cr.file, name)
 			texts = append(texts, string(content))
 		}
+
 		return nil
 	})
+
 	return texts
 }

@@ -62,6 +62,7 @@ func (cr *converter) reportNotes() (all, warnings []string) {
 		others      []string
 		explanatory bool
 	}
+
 	var groups []*group
 	byText, seen := map[string]*group{}, map[specfile.Fault]bool{}
 	for _, n := range cr.notes {
@@ -77,8 +78,10 @@ func (cr *converter) reportNotes() (all, warnings []string) {
 		default:
 			g.others = append(g.others, fmt.Sprintf("%s in %s:%d", strings.TrimPrefix(n.key, "services."), f.File, f.Line))
 		}
+
 		seen[f] = true
 	}
+
 	for _, g := range groups {
 		if len(g.others) > 0 {
 			g.first.Text += " (also " + joinLimited(g.others, maxListedPlaces) + ")"
@@ -88,6 +91,7 @@ func (cr *converter) reportNotes() (all, warnings []string) {
 			warnings = append(warnings, g.first.String())
 		}
 	}
+
 	return all, warnings
 }
 

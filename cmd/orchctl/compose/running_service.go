@@ -22,23 +22,28 @@ func runningSpans(command, running []string) (spans [][]span, ok bool) {
 	if len(command) != len(running) {
 		return nil, false
 	}
+
 	spans = make([][]span, len(command))
 	for i, arg := range command {
 		if arg == running[i] {
 			continue
 		}
+
 		parts := generatedReferenceRE.Split(running[i], -1)
 		for j, part := range parts {
 			parts[j] = regexp.QuoteMeta(part)
 		}
+
 		re, err := regexp.Compile(`(?s)^` + strings.Join(parts, `(.+?)`) + `$`)
 		if err != nil || !re.MatchString(arg) {
 			return nil, false
 		}
+
 		for m := range slices.Chunk(re.FindStringSubmatchIndex(arg)[2:], 2) {
 			spans[i] = append(spans[i], span{m[0], m[1]})
 		}
 	}
+
 	return spans, true
 }
 
@@ -76,12 +81,14 @@ func (n *serviceNetwork) keepRunningPort() {
 	if n.running.Name == "" {
 		return
 	}
+
 	candidates := [][]address{n.incoming, nil}
 	hasPort := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port != 0 })
 	if !hasPort && n.main == nil && n.listensAsBefore() {
 		port := n.running.ContainerPort
 		candidates = append(candidates, []address{{port: port}}, []address{{scheme: "http", port: port}})
 	}
+
 	for _, incoming := range candidates {
 		guess := *n
 		guess.incoming = incoming

@@ -22,12 +22,15 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 			d.set(at(key), args, key)
 		}
 	}
+
 	if s.WorkingDir != "" {
 		d.set(at("working_dir"), containerPath(s.WorkingDir), "working_dir")
 	}
+
 	cr.convertContainerOptions(s, d, at)
 	cr.convertDockerOptions(s, d, at)
 	cr.convertTmpfs(s, d)
+
 	if s.StopSignal != "" {
 		signal := strings.ToUpper(s.StopSignal)
 		if _, err := strconv.Atoi(signal); err != nil && !strings.HasPrefix(signal, "SIG") {
@@ -38,14 +41,17 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 		}
 		d.set(at("stop_signal"), signal, "stop_signal")
 	}
+
 	if grace := durationOr(s.StopGracePeriod, 0); grace != 0 {
 		if grace > maxGrace {
 			cr.addNote("lowered to the maximum of "+maxGrace.String(), "services", s.Name, "stop_grace_period")
 		}
 		d.set(at("stop_grace_period"), min(grace, maxGrace).String(), "grace")
 	}
+
 	d.set(at("read_only"), s.ReadOnly, "read_only")
 	d.set(at("cap_drop"), cr.effectiveCapabilities(s), "capabilities")
+
 	for _, name := range slices.Sorted(maps.Keys(s.Labels)) {
 		if fault, invalid := firstFault(fsm.Spec{Labels: map[string]string{name: ""}}); invalid {
 			cr.addNote("ignored: expected "+fault.Want, "services", s.Name, "labels", name)
@@ -82,6 +88,7 @@ func (cr *converter) effectiveCapabilities(s types.ServiceConfig) []string {
 			caps = slices.DeleteFunc(caps, func(k string) bool { return k == c })
 		}
 	}
+
 	for i, c := range s.CapAdd {
 		c = fsm.NormalCapability(c)
 		switch at := []string{"services", s.Name, "cap_add", strconv.Itoa(i)}; {
@@ -93,5 +100,6 @@ func (cr *converter) effectiveCapabilities(s types.ServiceConfig) []string {
 			caps = append(caps, c)
 		}
 	}
+
 	return caps
 }

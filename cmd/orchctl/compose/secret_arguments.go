@@ -54,6 +54,7 @@ func (cr *converter) secretValues() []string {
 	if cr.secrets != nil {
 		return cr.secrets
 	}
+
 	found := map[string]bool{}
 	for _, s := range cr.project.Services {
 		for name, value := range s.Environment {
@@ -68,13 +69,16 @@ func (cr *converter) secretValues() []string {
 			}
 		}
 	}
+
 	for _, secret := range cr.project.Secrets {
 		found[secret.Content] = true
 	}
+
 	for name, s := range cr.project.Services { // sealing these would hide nothing
 		delete(found, name)
 		delete(found, imageBaseName(s.Image))
 	}
+
 	cr.secrets = slices.DeleteFunc(slices.AppendSeq([]string{}, maps.Keys(found)), settingRE.MatchString)
 	return cr.secrets
 }
@@ -97,12 +101,14 @@ func findValues(text string, values []string) (spans []span) {
 	inWord := func(i int) bool {
 		return i >= 0 && i < len(text) && (unicode.IsLetter(rune(text[i])) || unicode.IsDigit(rune(text[i])))
 	}
+
 	for _, value := range values {
 		for from := 0; value != ""; {
 			i := strings.Index(text[from:], value)
 			if i < 0 {
 				break
 			}
+
 			start, end := from+i, from+i+len(value)
 			afterShortOption := start >= 2 && text[start-2] == '-'
 			isWholeWord := (!inWord(start-1) || afterShortOption) && !inWord(end)
@@ -112,6 +118,7 @@ func findValues(text string, values []string) (spans []span) {
 			from = end
 		}
 	}
+
 	return spans
 }
 
@@ -121,6 +128,7 @@ func (cr *converter) findSecrets(command, envFileValues []string) [][]span {
 	for _, re := range passwordOptionREs {
 		values = append(values, capturedValues(re, strings.Join(command, " "))...)
 	}
+
 	spans := make([][]span, len(command))
 	for i, arg := range command {
 		spans[i] = findValues(arg, values)
@@ -134,6 +142,7 @@ func (cr *converter) findSecrets(command, envFileValues []string) [][]span {
 			spans[i] = append(spans[i], findEnvFileValues(arg, envFileValues)...)
 		}
 	}
+
 	return spans
 }
 
@@ -168,6 +177,7 @@ func (d specDraft) commands(running fsm.Spec) []draftCommand {
 		{[]string{"health", "command"}, "healthcheck", running.Health.Command},
 		{[]string{"before"}, "x-orch", running.Before},
 	}
+
 	jobs := mappingValue(d.root, "jobs")
 	for i := 0; jobs != nil && jobs.Kind == yaml.MappingNode && i < len(jobs.Content); i += 2 {
 		name := jobs.Content[i].Value
@@ -175,12 +185,14 @@ func (d specDraft) commands(running fsm.Spec) []draftCommand {
 	}
 	commands = append(commands, draftCommand{[]string{"ready", "command"}, "x-orch", nil},
 		draftCommand{[]string{"rollout", "check", "command"}, "x-orch", nil})
+
 	volumes := mappingValue(d.root, "volumes")
 	for i := 0; volumes != nil && volumes.Kind == yaml.SequenceNode && i < len(volumes.Content); i++ {
 		for _, key := range []string{"dump", "verify"} {
 			commands = append(commands, draftCommand{[]string{"volumes", strconv.Itoa(i), "backup", key}, "volumes", nil})
 		}
 	}
+
 	return commands
 }
 
@@ -197,6 +209,7 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 		if keepRunningSpans(spans, command, c.running) {
 			cr.addNoteOnce(staysUnsealed, "services", s.Name, c.key)
 		}
+
 		switch {
 		case len(slices.Concat(spans...)) == 0:
 		case !cr.upgraded():
@@ -206,13 +219,16 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 		default:
 			sealing = true
 		}
+
 		commands, secrets = append(commands, nodes), append(secrets, spans)
 	}
+
 	declared := mappingValue(d.root, "secrets")
 	isMalformed := declared != nil && declared.Kind != yaml.MappingNode // it is reported as a type error
 	if !sealing || isMalformed {
 		return
 	}
+
 	for i, nodes := range commands {
 		for j, n := range nodes {
 			d.sealSpans(n, secrets[i][j])
@@ -243,6 +259,7 @@ func (d specDraft) sealSpans(arg *yaml.Node, spans []span) {
 	if arg.Decode(&text) != nil {
 		return
 	}
+
 	secrets := d.parent(arg.Line, []string{"secrets", ""})
 	for _, m := range secretReferenceRE.FindAllStringSubmatchIndex(text, -1) {
 		reference, name := span{m[0], m[1]}, text[m[2]:m[3]]
@@ -252,6 +269,7 @@ func (d specDraft) sealSpans(arg *yaml.Node, spans []span) {
 		}
 		spans = slices.DeleteFunc(spans, func(s span) bool { return s.start < reference.end && reference.start < s.end })
 	}
+
 	var out strings.Builder
 	done := 0
 	for _, merged := range mergeSpans(spans) {
@@ -260,6 +278,7 @@ func (d specDraft) sealSpans(arg *yaml.Node, spans []span) {
 		out.WriteString(text[done:merged.start] + "${secret:" + name + "}")
 		done = merged.end
 	}
+
 	if len(spans) > 0 {
 		arg.SetString(out.String() + text[done:])
 	}

@@ -25,6 +25,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertRuntime(s, d, at)
 	cr.convertEnvironment(s, d)
 	cr.convertMounts(s, d)
+
 	cr.convertScaleAndLimits(s, d)
 	exposure = cr.convertNetworking(s, d)
 	cr.convertHealthCheck(s, d)
@@ -35,20 +36,24 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertBackups(s, d)
 	cr.sealExtensionEnv(s, d)
 	cr.sealArguments(s, d)
+
 	spec, fileErr := specfile.ParseDocument(cr.file, d.root)
 	cr.addSpecErrors(s.Name, fileErr, before)
 	if len(cr.errs) > before {
 		return spec, "", false
 	}
+
 	spec.Source.Compose, spec.Source.DefaultBackup = true, cr.generatedVolumeBackup(spec)
 	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.DeploymentLevel {
 		guessed := !cr.keepsEarlierDefaults(s.Name) && mappingValue(extension, "health") == nil
 		spec.Source.Marks = fsm.SpecMarks{Compose: true, GuessedCheck: guessed}
 	}
+
 	cr.anonymousVolumes(s, spec, extension)
 	if spec.RunOnce {
 		exposure = "runs once"
 	}
+
 	return spec, s.Name + ": " + exposure, true
 }
 

@@ -108,6 +108,7 @@ func readDockerIgnore(build *types.BuildConfig) *patternmatcher.PatternMatcher {
 func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceMounts) {
 	build := cr.buildOf(u.service)
 	matcher, copies := readDockerIgnore(build), contextCopies(build)
+
 	var sent, missing []string
 	cr.walkMount(dir, u, func(name string, e fs.DirEntry) error {
 		file, target := filepath.Join(dir.path, name), path.Join(u.target, name)
@@ -116,6 +117,7 @@ func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceM
 			inContext, _ := relativeTo(build.Context, file)
 			ignored, _ = matcher.MatchesOrParentMatches(inContext)
 		}
+
 		secret := cr.isEnvFile(file) || keyFileRE.MatchString(e.Name())
 		switch {
 		case e.IsDir() && (disposableRE.MatchString(e.Name()) || e.Name()[0] == '.'):
@@ -127,6 +129,7 @@ func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceM
 		case !ignored && (!secret || isCopied(copies, file, target)):
 			return nil
 		}
+
 		if (secret || settingsFileRE.MatchString(e.Name())) && !cr.keepsEarlierDefaults(u.service.Name) && len(sent) < maxSuppliedFiles {
 			if f, problem := cr.readSmallFile(file, target); problem == "" {
 				f.Secret = true
@@ -134,9 +137,11 @@ func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceM
 				return nil
 			}
 		}
+
 		missing = append(missing, name)
 		return nil
 	})
+
 	if len(sent) > 0 {
 		cr.explain("sent as read-only files, because the image is built without them: "+joinLimited(sent, maxListedFiles), u.at...)
 	}

@@ -65,11 +65,13 @@ func (cr *converter) addSource(f File) *source {
 	if n := len(cr.lines.sources); n > 0 {
 		s.offset = cr.lines.sources[n-1].offset + cr.lines.sources[n-1].lines
 	}
+
 	cr.lines.sources = append(cr.lines.sources, s)
 	if len(f.Content) > specfile.MaxSize {
 		cr.errs = append(cr.errs, specfile.Fault{File: f.Name, Text: fmt.Sprintf("the file is longer than %d bytes: split it", specfile.MaxSize)})
 		return s
 	}
+
 	documents, err := parseDocuments(s.content)
 	if line, text := specfile.FindTextFault(s.content, documents, err); line > 0 {
 		cr.addLoadError(s.offset+line, text)
@@ -79,6 +81,7 @@ func (cr *converter) addSource(f File) *source {
 		cr.errs = append(cr.errs, cr.lines.syntaxFault(f.Name, strings.TrimPrefix(err.Error(), "yaml: ")))
 		return s
 	}
+
 	for _, document := range documents {
 		walk(document, nil, func(n *yaml.Node, _ []string) { n.Line += s.offset })
 		if faults := specfile.CheckEntries(cr.file, document); faults != nil {
@@ -90,6 +93,7 @@ func (cr *converter) addSource(f File) *source {
 			return s
 		}
 	}
+
 	s.documents = documents
 	return s
 }
@@ -140,15 +144,18 @@ func (cr *converter) addToProject(s *source, dir string) {
 			if entry.Kind == yaml.MappingNode {
 				paths = listItems(cr.lines.child(entry, "path"))
 			}
+
 			includedDir := ""
 			if own := cr.lines.child(entry, "project_directory"); own != nil {
 				includedDir = joinPath(dir, cr.variables.expand(own.Value))
 			}
+
 			for _, path := range paths {
 				included, isNew := cr.readReferencedFile(path, dir)
 				if included == nil {
 					continue
 				}
+
 				includedDir = cmp.Or(includedDir, filepath.Dir(included.name))
 				outer, inner := cr.variables.all, cr.withIncludedVariables(entry, dir, includedDir)
 				if isNew {
@@ -158,8 +165,10 @@ func (cr *converter) addToProject(s *source, dir string) {
 				}
 			}
 		}
+
 		cr.lines.roots, cr.lines.directories[document] = append(cr.lines.roots, document), dir
 	}
+
 	cr.indexExtends(s, dir)
 }
 
@@ -179,18 +188,21 @@ func (cr *converter) indexBase(service *yaml.Node, s *source, dir string) {
 	if extends == nil || cr.lines.bases[extends] != nil {
 		return
 	}
+
 	name := extends
 	if extends.Kind == yaml.MappingNode {
 		if name = cr.lines.child(extends, "service"); name == nil {
 			return
 		}
 	}
+
 	if file := cr.lines.child(extends, "file"); file != nil {
 		if s, _ = cr.readReferencedFile(file, dir); s == nil {
 			return
 		}
 		dir = filepath.Dir(s.name)
 	}
+
 	for _, document := range s.documents {
 		if base := cr.lines.child(cr.lines.child(document, "services"), cr.variables.expand(name.Value)); base != nil {
 			cr.lines.bases[extends], cr.lines.directories[base] = base, dir

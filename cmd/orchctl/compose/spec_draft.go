@@ -58,6 +58,7 @@ func (d specDraft) applyExtension(extension *yaml.Node) {
 			d.set(startTimeout.Line, startTimeout.Value, "health", "start_timeout")
 		}
 	}
+
 	for i := 0; i+1 < len(extension.Content); i += 2 {
 		key, value := extension.Content[i].Value, extension.Content[i+1]
 		existing := mappingValue(d.root, key)
@@ -66,12 +67,15 @@ func (d specDraft) applyExtension(extension *yaml.Node) {
 			addMappingKey(d.root, key, value)
 			continue
 		}
+
 		for j := 0; j+1 < len(value.Content); j += 2 {
 			removeMappingKey(existing, value.Content[j].Value)
 			existing.Content = append(existing.Content, value.Content[j], value.Content[j+1])
 		}
 	}
+
 	d.removeStartFirst()
+
 	// A variable is in either env or secret_env, and x-orch decides which.
 	for _, pair := range [][2]string{{"env", "secret_env"}, {"secret_env", "env"}} {
 		declared, other := mappingValue(extension, pair[0]), mappingValue(d.root, pair[1])

@@ -20,12 +20,14 @@ func (cr *converter) convertTmpfs(s types.ServiceConfig, d specDraft) {
 		if dir = containerPath(dir); !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
 		}
+
 		if earlier {
 			if options != "" {
 				cr.addNote("each tmpfs mount has 64 MiB, and its options are "+cr.ignoredAsBefore("tmpfs_options"), at...)
 			}
 			return
 		}
+
 		options = cmp.Or(options, "rw") // Docker adds noexec, nosuid and nodev unless they are overridden
 		if fault, invalid := firstFault(fsm.Spec{Tmpfs: []string{"/a"}, TmpfsOptions: map[string]string{"/a": options}}); invalid {
 			cr.addError("expected "+fault.Want+", got "+fault.Value, at...)
@@ -33,15 +35,18 @@ func (cr *converter) convertTmpfs(s types.ServiceConfig, d specDraft) {
 		}
 		d.set(line, options, "tmpfs_options", dir)
 	}
+
 	for _, t := range s.Tmpfs {
 		dir, options, _ := strings.Cut(t, ":")
 		add(dir, options, "services", s.Name, "tmpfs")
 	}
+
 	for i, v := range s.Volumes {
 		if v.Type == types.VolumeTypeTmpfs {
 			add(v.Target, tmpfsOptions(v), "services", s.Name, "volumes", strconv.Itoa(i))
 		}
 	}
+
 	if len(dirs) > 0 {
 		d.set(line, dirs, "tmpfs")
 	}

@@ -69,11 +69,13 @@ func traefikAdvice(s types.ServiceConfig, routers []traefikRouter) string {
 	if len(routers) == 0 {
 		return ""
 	}
+
 	const unread = "the cluster does not read Traefik's labels: "
 	first := slices.IndexFunc(routers, func(r traefikRouter) bool { return len(r.hosts) > 0 })
 	if first < 0 {
 		return unread + "replace the rules of " + s.Name + " with hosts, routes and allow in its x-orch"
 	}
+
 	port := routers[first].port // all hosts of a service lead to one port
 	var hosts, uncovered []string
 	for _, r := range routers {
@@ -87,10 +89,12 @@ func traefikAdvice(s types.ServiceConfig, routers []traefikRouter) string {
 			}
 		}
 	}
+
 	advice := unread + hostsAdvice(s, hosts, port)
 	if len(uncovered) > 0 {
 		advice += ". That does not replace " + joinLimited(uncovered, maxListedPlaces)
 	}
+
 	return advice
 }
 
@@ -99,6 +103,7 @@ func hostsAdvice(s types.ServiceConfig, hosts []string, labelPort uint64) string
 	keys := []string{"hosts: [" + strings.Join(hosts, ", ") + "]"}
 	port := cmp.Or(labelPort, onlyExposedPort(s))
 	declaredPort, declaresPort := extensionOf(s)["container_port"]
+
 	var portAdvice string
 	switch {
 	case declaresPort:
@@ -110,9 +115,11 @@ func hostsAdvice(s types.ServiceConfig, hosts []string, labelPort uint64) string
 	default: // Traefik takes the port from the image, which the cluster does not
 		portAdvice = ", and set container_port there to the port that the application listens on"
 	}
+
 	if _, hasExtension := s.Extensions["x-orch"]; hasExtension {
 		return "add '" + strings.Join(keys, "' and '") + "' to its x-orch" + portAdvice
 	}
+
 	return "write 'x-orch: {" + strings.Join(keys, ", ") + "}' instead" + portAdvice
 }
 
@@ -137,17 +144,20 @@ func traefikRouters(written types.Labels) (routers []traefikRouter) {
 	if labels["traefik.enable"] == "false" {
 		return nil
 	}
+
 	ports := traefikPorts(labels)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		m := traefikRouterRE.FindStringSubmatch(key)
 		if m == nil || slices.ContainsFunc(routers, func(r traefikRouter) bool { return r.name == m[1] }) {
 			continue
 		}
+
 		prefix := strings.TrimSuffix(key, m[2])
 		service, provider, _ := strings.Cut(labels[prefix+"service"], "@")
 		if !slices.Contains([]string{"", "docker", "swarm"}, provider) {
 			continue // such as Traefik's dashboard, api@internal
 		}
+
 		routers = append(routers, traefikRouter{
 			name:           m[1],
 			hosts:          parseHostRule(labels[prefix+"rule"]),
@@ -155,6 +165,7 @@ func traefikRouters(written types.Labels) (routers []traefikRouter) {
 			hasMiddlewares: labels[prefix+"middlewares"] != "",
 		})
 	}
+
 	return routers
 }
 

@@ -70,6 +70,7 @@ func (cr *converter) checkUnsupportedKeys(s types.ServiceConfig) {
 		if f.Anonymous || value.IsZero() || slices.Contains(defaultValues[key], fmt.Sprint(value)) {
 			continue
 		}
+
 		if text, ok := ignoredKeys[key]; ok {
 			cr.addNote(text, "services", s.Name, key)
 		}
@@ -77,13 +78,16 @@ func (cr *converter) checkUnsupportedKeys(s types.ServiceConfig) {
 			cr.addError(text, "services", s.Name, key)
 		}
 	}
+
 	if s.Logging != nil && !slices.Contains([]string{"", "json-file", "local"}, s.Logging.Driver) {
 		cr.explain("ignored: 'orchctl logs' shows container output, up to 30 MB per container", "services", s.Name, "logging")
 	}
+
 	// A Linux platform needs no note: each node runs the image for its own architecture.
 	if system, _, _ := strings.Cut(s.Platform, "/"); system == "windows" || system == "wasi" {
 		cr.addError("the nodes run only Linux containers, not "+s.Platform+": use a Linux image", "services", s.Name, "platform")
 	}
+
 	cr.checkDeploy(s)
 }
 
@@ -92,6 +96,7 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	if s.Deploy == nil {
 		return
 	}
+
 	d, at := *s.Deploy, []string{"services", s.Name, "deploy"}
 	noteIf := func(condition bool, key, text string) {
 		if condition {
@@ -101,15 +106,18 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	noteIf(d.Mode == "global", "mode", "one container runs, as with 'docker compose up'; for one on each node, set replicas to the number of nodes")
 	noteIf(d.EndpointMode != "", "endpoint_mode", "ignored: each node's proxy balances the requests")
 	noteIf(len(d.Labels) > 0, "labels", "ignored: containers get the service's labels:, not those under deploy:")
+
 	// Every node is both a manager and a worker, so it meets any constraint on its role.
 	constrained := slices.ContainsFunc(d.Placement.Constraints, func(c string) bool { return !strings.HasPrefix(c, "node.role") })
 	noteIf(constrained || len(d.Placement.Preferences) > 0 || d.Placement.MaxReplicas > 0, "placement",
 		"ignored: containers are spread across all nodes; to choose nodes by label, set x-orch: {nodes: {KEY: VALUE}}")
 	noteIf(d.RollbackConfig != nil, "rollback_config", "ignored: a revision that does not become healthy is rolled back automatically")
+
 	if u := d.UpdateConfig; u != nil {
 		noteIf(u.Delay != 0 || u.FailureAction != "" || u.Monitor != 0 || u.MaxFailureRatio != 0 || u.Order != "", "update_config",
 			"only parallelism is supported: a new container is healthy before an old one stops, unless the plan says stop-first, and an unhealthy revision is rolled back")
 	}
+
 	if reservations := d.Resources.Reservations; reservations != nil {
 		noteIf(true, "resources", "reservations are ignored: only limits are supported")
 		if len(reservations.Devices)+len(reservations.GenericResources) > 0 {

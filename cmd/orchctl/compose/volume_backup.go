@@ -44,9 +44,11 @@ func (cr *converter) declareVolumeBackup(key, name string) {
 			}
 		}
 	}
+
 	volume := cr.project.Volumes[key]
 	b := &declaredBackup{at: []string{"volumes", key, "x-orch"}, external: bool(volume.External)}
 	b.keys, _ = volume.Extensions["x-orch"].(map[string]any)
+
 	if len(users) == 0 {
 		cr.noteUnusedBackup(b)
 	} else if earlier := cr.backups[name]; earlier == nil || earlier.keys["backup"] == nil {
@@ -116,14 +118,17 @@ func (cr *converter) convertBackups(s types.ServiceConfig, d specDraft) {
 		if volume.Kind != yaml.MappingNode || name == nil || mappingValue(volume, "backup") != nil {
 			continue
 		}
+
 		b := cmp.Or(cr.backups[name.Value], &declaredBackup{})
 		b.mounted = true
+
 		if b.service != "" && b.service != s.Name {
 			if b.keys["if_lost"] == fsm.IfLostRestore { // it belongs with the backup
 				removeMappingKey(volume, "if_lost")
 			}
 			continue
 		}
+
 		for _, key := range backupKeys {
 			var n yaml.Node
 			if b.keys[key] == nil || isOff(b.keys[key]) || mappingValue(volume, key) != nil || n.Encode(b.keys[key]) != nil {
@@ -135,6 +140,7 @@ func (cr *converter) convertBackups(s types.ServiceConfig, d specDraft) {
 			}
 			addMappingKey(volume, key, &n)
 		}
+
 		cr.addDefaultBackup(volume, b)
 	}
 }

@@ -41,6 +41,7 @@ func (cr *converter) readVolumes() (owned []string) {
 	var shared []string
 	cr.volumes, cr.backups = map[string]fsm.Volume{}, map[string]*declaredBackup{}
 	cr.readDefaultBackup()
+
 	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
 		declared := cr.project.Volumes[key]
 		// The parser prefixes the project name, which changes if the directory is renamed.
@@ -54,10 +55,12 @@ func (cr *converter) readVolumes() (owned []string) {
 		} else {
 			shared = append(shared, name)
 		}
+
 		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
 		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
 		cr.declareVolumeBackup(key, name)
 	}
+
 	owned = slices.DeleteFunc(owned, func(name string) bool { return slices.Contains(shared, name) })
 	owned = append(owned, cr.planBinds()...)
 	cr.declareMountBackups()
@@ -97,6 +100,7 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 	if !isMap && extension != nil {
 		cr.addError(fmt.Sprintf("expected keys and values such as {scope: node}, got %v", extension), "volumes", volume, "x-orch")
 	}
+
 	options := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value, allowed := fmt.Sprint(keys[key]), volumeKeys[key]
@@ -112,10 +116,12 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 			options[key] = value
 		}
 	}
+
 	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && scope != fsm.ScopeReplica && (scope == fsm.ScopeNode) != (ifLost == fsm.IfLostBegin) {
 		cr.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
 		return nil
 	}
+
 	return options
 }
 
@@ -129,14 +135,17 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 	} else if hasOtherDriver || len(declared.DriverOpts) > 0 {
 		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
+
 	if bool(declared.External) && !cr.input.TakeOver {
 		cr.explain("the volume starts empty unless the cluster has it: data in the Docker volume of this name is not copied; use 'orchctl volume import'", "volumes", v.Source)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {
 		cr.addError("subpath is not supported: use a separate volume", at...)
 	}
+
 	volume := cr.volumes[v.Source]
 	volume.Target = containerPath(v.Target)
+
 	running, _ := cr.runningSpec(s.Name)
 	i := slices.IndexFunc(running.Volumes, func(r fsm.Volume) bool { return r.Target == volume.Target })
 	runsWithoutOptions := i >= 0 && !running.Volumes[i].ReadOnly && !running.Volumes[i].NoCopy
@@ -149,6 +158,7 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 	case v.ReadOnly:
 		cr.addNote("read-only is ignored for a service from an earlier release; to enforce it, delete the service and apply again", at...)
 	}
+
 	return volume
 }
 
@@ -159,17 +169,21 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(extension, "volumes") != nil {
 			continue
 		}
+
 		at, target := []string{"services", s.Name, "volumes", strconv.Itoa(i)}, containerPath(v.Target)
 		if cr.masksSourceCode(s.Name, target) {
 			continue
 		}
+
 		volume := fsm.Volume{Name: AnonymousVolumeName(spec.Name, target), Target: target}
 		kept := spec
 		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
+
 		if spec.Scale.Max > 1 || kept.Validate() != nil {
 			cr.addNote(AnonymousLost, at...)
 			continue
 		}
+
 		volume.Backup = spec.Source.DefaultBackup
 		cr.anonymous = append(cr.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: cr.place(at...)})
 	}

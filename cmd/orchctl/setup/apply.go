@@ -21,11 +21,13 @@ var installScript string
 func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	c := Cluster{Routes: map[string]Route{}, WireGuard: p.wireGuard, Public: p.public}
 	r.noteDownServices()
+
 	for _, m := range p.upgrade {
 		if err := r.upgrade(ctx, m); err != nil {
 			return c, err
 		}
 	}
+
 	if err := forEach(r.machines, func(m *machine) error { return r.prepare(ctx, m) }); err != nil {
 		return c, err
 	}
@@ -35,21 +37,26 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	if err := r.formCluster(ctx, p); err != nil {
 		return c, err
 	}
+
 	first := r.machines[0]
 	if err := first.query(ctx, &c.Status, "status"); err != nil {
 		return c, err
 	}
+
 	for _, m := range r.machines {
 		c.Routes[m.peerIP()+apiPort] = Route{m.target, m.bindIP() + apiPort}
 	}
+
 	// The login comes before the last check, because the user needs it to repair a cluster.
 	r.progress(first, "logging in")
+
 	err := r.cfg.Login(ctx, c, func(user string) ([]byte, error) {
 		return first.orchctl(ctx, nil, "grant", user, "--role", "admin", "--out", "-")
 	})
 	if err != nil {
 		return c, fmt.Errorf("log in: %w", err)
 	}
+
 	return c, forEach(r.machines, func(m *machine) error { return r.waitUntilHealthy(ctx, m, r.release.version) })
 }
 
@@ -108,34 +115,41 @@ func (r *runner) prepare(ctx context.Context, m *machine) error {
 			return err
 		}
 	}
+
 	if m.isMember() {
 		return nil
 	}
+
 	if m.uploadRestic {
 		binary := r.restic[m.platform().arch]
 		if err := r.step(ctx, m, "installing "+resticPath, bytes.NewReader(binary), installResticScript, checksum(binary)); err != nil {
 			return err
 		}
 	}
+
 	if err := r.configureDeferral(ctx, m); err != nil {
 		return err
 	}
+
 	if len(m.newOptions) > 0 {
 		if err := r.writeOptions(ctx, m); err != nil {
 			return err
 		}
 	}
+
 	if m.installed != r.release.version {
 		if err := r.installPackage(ctx, m); err != nil {
 			return err
 		}
 	}
+
 	if err := r.checkDeferral(ctx, m); err != nil {
 		return err
 	}
 	if err := r.serveAllAddresses(ctx, m); err != nil {
 		return err
 	}
+
 	// An orchd from an earlier attempt may still have other flags or another host name.
 	return r.step(ctx, m, "starting orchd", nil,
 		"systemctl -q enable --now docker; docker version >/dev/null && systemctl -q enable orchd && systemctl restart orchd")
@@ -157,6 +171,7 @@ func (r *runner) formCluster(ctx context.Context, p plan) error {
 			return err
 		}
 	}
+
 	// Before the joins, so that no request reaches a new node in plain text.
 	if p.wireGuard {
 		what := "turning on WireGuard"
@@ -167,19 +182,23 @@ func (r *runner) formCluster(ctx context.Context, p plan) error {
 			return err
 		}
 	}
+
 	for _, m := range p.add {
 		if m == first {
 			continue
 		}
+
 		token, err := first.joinToken(ctx)
 		if err != nil {
 			return err
 		}
+
 		err = r.step(ctx, m, "joining the cluster", strings.NewReader(token), orchctlScript, "join", first.peerIP()+apiPort, timeout)
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -210,6 +229,7 @@ func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version strin
 		case attempt == 0:
 			r.progress(m, "waiting until it is healthy")
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)

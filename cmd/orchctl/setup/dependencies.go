@@ -22,13 +22,16 @@ func (r *runner) findDependencies(ctx context.Context, m *machine, wireGuard boo
 	if m.format == "" || m.unprivileged {
 		return
 	}
+
 	if wireGuard && m.wireGuardSupport == "installable" {
 		m.packages = []string{"wireguard-go"}
 	}
+
 	hasDependencies := m.docker && isUsableRestic(m.restic) && len(m.wanted) == 0
 	if len(m.packages) == 0 && (m.isMember() || hasDependencies) {
 		return
 	}
+
 	r.progress(m, "reading the package lists; this waits for running updates")
 	args := slices.Concat([]string{m.format, "docker-cli", "restic"}, enginePackages[m.format], m.wanted)
 	out, err := m.run(ctx, nil, packageManagerScript+`list_available "$@"`, args...)
@@ -60,11 +63,13 @@ func (m *machine) choosePackages(versions map[string][]string) {
 			m.packages = append(m.packages, names[i])
 		}
 	}
+
 	for _, name := range m.wanted {
 		if available(name) {
 			m.packages = append(m.packages, name)
 		}
 	}
+
 	switch {
 	case isUsableRestic(m.restic):
 	case m.localRestic:
@@ -82,14 +87,17 @@ func (r *runner) downloadDependencies(ctx context.Context) {
 		if len(m.packages) == 0 {
 			return nil
 		}
+
 		names := strings.Join(m.packages, " ")
 		r.progress(m, "downloading "+names)
 		_, err := m.run(ctx, nil, packageManagerScript+`download_packages "$@"`, append([]string{m.format}, m.packages...)...)
 		if err != nil && !strings.Contains(err.Error(), "dpkg --configure -a") { // install.sh runs that
 			m.reportPackageError(err, "packages cannot be downloaded, or conflict with installed ones: check the network, and run "+m.installCommand(names))
 		}
+
 		return nil
 	})
+
 	r.restic = map[string][]byte{}
 	for _, m := range r.machines {
 		arch := m.platform().arch

@@ -24,6 +24,7 @@ func (m *machine) checkFirewall() {
 			firewalld = append(firewalld, fmt.Sprintf("--add-port=%d/tcp", port))
 		}
 	}
+
 	const blocks = "%s blocks HTTP or HTTPS: run %s, or allow only some clients (docs/install.md#host-firewalls)"
 	if len(ufw) > 0 {
 		m.report(blocks, "ufw", m.asRoot(ufw...))
@@ -43,6 +44,7 @@ func (m *machine) ufwCommand(port int) string {
 		if rule == nil || strings.Contains(rule[1], "(v6)") {
 			continue
 		}
+
 		to := rule[1]
 		allows := rule[2] == "ALLOW" || rule[2] == "LIMIT"
 		everyone := rule[3] == "Anywhere"
@@ -57,9 +59,11 @@ func (m *machine) ufwCommand(port int) string {
 			return fmt.Sprintf("ufw allow %d/tcp", port)
 		}
 	}
+
 	if len(m.ufw) == 0 || slices.ContainsFunc(m.ufw, func(line string) bool { return strings.HasPrefix(line, "Default: allow") }) {
 		return ""
 	}
+
 	return fmt.Sprintf("ufw allow %d/tcp", port)
 }
 

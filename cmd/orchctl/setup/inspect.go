@@ -98,10 +98,12 @@ func parseFacts(text string) (facts, error) {
 		modulesMissing: one("modules_missing"),
 		plainOptions:   plainOptionsRE.MatchString(one("options")) && one("own_unit") == "",
 	}
+
 	seconds, err := strconv.ParseInt(one("time"), 10, 64)
 	if err != nil {
 		return f, fmt.Errorf("read the clock: %w", err)
 	}
+
 	f.time = time.Unix(seconds, 0)
 	for _, line := range all["disk"] {
 		var d disk
@@ -110,6 +112,7 @@ func parseFacts(text string) (facts, error) {
 		}
 		f.disks = append(f.disks, d)
 	}
+
 	for _, line := range all["listener"] {
 		protocol, rest, _ := strings.Cut(line, " ")
 		addr, process, _ := strings.Cut(rest, " ")
@@ -117,21 +120,26 @@ func parseFacts(text string) (facts, error) {
 			f.listeners = append(f.listeners, listener{addr[:i], addr[i+1:] + "/" + protocol, process})
 		}
 	}
+
 	var identity, beforeReset struct {
 		ClusterID string `json:"cluster_id"`
 		NodeID    string `json:"node_id"`
 	}
+
 	var tunnel struct{ Mode string }
 	_ = json.Unmarshal([]byte(one("identity_before_reset")), &beforeReset) // orchd ignores a damaged one too
+
 	for key, into := range map[string]any{"identity": &identity, "status": &f.status, "tunnel": &tunnel} {
 		if err := json.Unmarshal([]byte(cmp.Or(one(key), "null")), into); err != nil {
 			return f, fmt.Errorf("read the node's %s: %w", key, err)
 		}
 	}
+
 	f.clusterID, f.storedID = identity.ClusterID, cmp.Or(identity.NodeID, beforeReset.NodeID)
 	if f.status != nil {
 		f.clusterID = cmp.Or(f.status.ClusterID, f.clusterID)
 	}
+
 	f.wireGuardOn = tunnel.Mode != "" && tunnel.Mode != "off"
 	return f, nil
 }

@@ -50,6 +50,7 @@ func findRelease(dir string) (release, error) {
 	if err != nil {
 		return r, fmt.Errorf("--packages: %w: %s", err, advice)
 	}
+
 	for _, entry := range entries {
 		version, p := parsePackageName(entry.Name())
 		if version == "" {
@@ -60,8 +61,10 @@ func findRelease(dir string) (release, error) {
 		}
 		r.version, r.files[p] = version, filepath.Join(dir, entry.Name())
 	}
+
 	if r.version == "" {
 		return r, fmt.Errorf("--packages %q: found no .deb or .rpm of orch: %s", dir, advice)
 	}
+
 	return r, nil
 }

@@ -49,11 +49,13 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 			p.upgrade = append(p.upgrade, m)
 		}
 	}
+
 	enabledAutomatically := cfg.WireGuard == "auto" && p.public && len(p.add) > 0
 	p.wireGuard = first.wireGuardOn || cfg.WireGuard == "on" || enabledAutomatically
 	if first.wireGuardOn && cfg.WireGuard == "off" {
 		first.report("its cluster uses WireGuard: leave out --wireguard off, or run 'orchctl wireguard off' first")
 	}
+
 	for i, m := range machines {
 		m.checkSystem(r)
 		m.checkDisks()
@@ -61,6 +63,7 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 		m.checkMembership(first)
 		m.checkUnique(machines[:i])
 	}
+
 	return p
 }
 
@@ -101,16 +104,19 @@ func (m *machine) checkSystem(r release) {
 	case r.files[p] == "":
 		m.report("there is no .%s package for %s: build it with 'make package'", p.format, p.arch)
 	}
+
 	if slices.Equal(m.missing, []string{"ip", "ss"}) && m.format != "" { // the others are part of every system with systemd
 		m.report("ip and ss are missing: run %s", m.installCommand(map[string]string{"deb": "iproute2", "rpm": "iproute"}[m.format]))
 	} else if len(m.missing) > 0 {
 		m.report("required programs are missing: %s", strings.Join(m.missing, ", "))
 	}
+
 	if m.modulesMissing != "" && !m.isMember() {
 		m.report("the kernel lacks xt_addrtype, which Docker and orchd need: run %s; "+
 			"if that version is gone, update the kernel and reboot first",
 			m.asRoot("dnf -y install kernel-modules-extra-"+m.modulesMissing))
 	}
+
 	if m.newer {
 		m.report("orch %s is installed, which is newer than %s: use the newer packages", m.installed, r.version)
 	}
@@ -144,21 +150,25 @@ func (m *machine) checkNetwork(wireGuard bool) {
 	if wireGuard && m.wireGuardSupport == "" && !m.unprivileged {
 		m.report("WireGuard needs its kernel module, or /dev/net/tun and wireguard-go: on a trusted network, pass --wireguard off")
 	}
+
 	for _, flag := range []string{"--api-addr", "--raft-addr", "--gossip-addr", "--socket", "--data-dir"} {
 		if m.option(flag) != "" {
 			m.report("/etc/default/orchd sets %s, which setup does not support: manage this node by hand (docs/install.md)", flag)
 		}
 	}
+
 	mayBeMember := m.unprivileged && m.installed != "" // the facts that would show it are missing
 	if m.isMember() || mayBeMember {
 		return
 	}
+
 	ports := append(clusterPorts(wireGuard), "7483/tcp")
 	if addr := m.option("--proxy-addr"); addr == "" || addr == m.defaultIP+":80" {
 		ports = append(ports, "80/tcp", "443/tcp")
 		m.checkFirewall()
 		m.chooseDeferral()
 	}
+
 	for _, port := range ports {
 		switch process, used := m.portUser(port); {
 		case !used || m.isOrchd(process):

@@ -62,10 +62,12 @@ func (m *machine) listen(ctx context.Context, ports []string) (stop func() []byt
 	cmd, script := m.command(ctx, listenScript, append([]string{m.bindIP()}, ports...)...)
 	var stderr output
 	cmd.Stderr = &stderr
+
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -73,9 +75,11 @@ func (m *machine) listen(ctx context.Context, ports []string) (stop func() []byt
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	// Killing ssh does not end the output, because the shared connection holds the pipe too.
 	context.AfterFunc(ctx, func() { stdout.Close() })
 	io.Copy(stdin, script) // a failure also ends the output
+
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if lines.Text() == "orch-setup-ready" {
 			return func() []byte {
@@ -87,6 +91,7 @@ func (m *machine) listen(ctx context.Context, ports []string) (stop func() []byt
 			}, nil
 		}
 	}
+
 	stdin.Close()
 	return nil, sshError(cmp.Or(cmd.Wait(), io.ErrUnexpectedEOF), &stderr)
 }
@@ -104,6 +109,7 @@ func checkPorts(ctx context.Context, machines []*machine, wireGuard bool) {
 		}
 		ports[m], stops = test, append(stops, stop)
 	}
+
 	var mu sync.Mutex
 	var passed []string
 	forEach(machines, func(from *machine) error {
@@ -113,18 +119,23 @@ func checkPorts(ctx context.Context, machines []*machine, wireGuard bool) {
 				probes = append(probes, probeName(from, to, port))
 			}
 		}
+
 		out, err := from.run(ctx, nil, probeScript, probes...)
 		if err != nil {
 			from.report("cannot test the other machines' ports: %v", err)
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
+
 		passed = append(passed, strings.Fields(string(out))...)
 		return nil
 	})
+
 	for _, stop := range stops {
 		passed = append(passed, strings.Fields(string(stop()))...)
 	}
+
 	for to, list := range ports {
 		to.reportClosedPorts(machines, list, passed)
 	}

@@ -64,21 +64,25 @@ func (c Config) validate() error {
 	if len(c.Targets) == 0 {
 		errs = append(errs, errors.New("name at least one machine"))
 	}
+
 	for _, target := range c.Targets {
 		errs = append(errs, checkTarget(target))
 	}
+
 	if !slices.Contains([]string{"auto", "on", "off"}, c.WireGuard) {
 		errs = append(errs, fmt.Errorf("--wireguard %q: expected auto, on or off", c.WireGuard))
 	}
 	if c.Wait <= 0 {
 		errs = append(errs, fmt.Errorf("--wait %s: expected a positive duration, such as 2m", c.Wait))
 	}
+
 	for host, ip := range c.NodeAddrs {
 		named := slices.ContainsFunc(c.Targets, func(t string) bool { return t == host || hostOf(t) == host })
 		if a, err := netip.ParseAddr(ip); err != nil || !a.Is4() || !a.IsGlobalUnicast() || !named {
 			errs = append(errs, fmt.Errorf("--node-addr %q: expected HOST=IP with one of the named machines and its IPv4 address", host+"="+ip))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -97,29 +101,35 @@ func Run(ctx context.Context, cfg Config) (Cluster, error) {
 	if cfg.Packages == "" {
 		cfg.Packages = defaultPackages()
 	}
+
 	packages, err := findRelease(cfg.Packages)
 	if err := errors.Join(cfg.validate(), err); err != nil {
 		return Cluster{}, err
 	}
+
 	sockets, err := os.MkdirTemp("/tmp", "orch-ssh-") // $TMPDIR on macOS is too long for a socket's path
 	if err != nil {
 		return Cluster{}, err
 	}
 	defer os.RemoveAll(sockets)
+
 	r := &runner{cfg: cfg, release: packages}
 	for i, target := range cfg.Targets {
 		m := &machine{target: target, controlPath: filepath.Join(sockets, strconv.Itoa(i))}
 		defer m.disconnect()
 		r.machines = append(r.machines, m)
 	}
+
 	p, err := r.check(ctx)
 	if err != nil {
 		return Cluster{}, err
 	}
+
 	c, err := r.apply(ctx, p)
 	if err != nil {
 		return c, fmt.Errorf("%w\nSetup has stopped. Run the same command again to continue", err)
 	}
+
 	return c, nil
 }
 
@@ -133,6 +143,7 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 		}
 	}
 	forEach(connected, func(m *machine) error { m.inspect(ctx, r.release.version); return nil })
+
 	p := makePlan(r.machines, r.release, r.cfg)
 	for _, m := range connected {
 		foreign := m.isMember() && m.clusterID != r.machines[0].clusterID
@@ -142,25 +153,31 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 			peers = append(peers, m)
 		}
 	}
+
 	if len(peers) > 1 {
 		checkPorts(ctx, peers, p.wireGuard)
 	}
+
 	forEach(connected, func(m *machine) error { r.findDependencies(ctx, m, p.wireGuard); return nil })
 	if !slices.ContainsFunc(r.machines, func(m *machine) bool { return len(m.problems) > 0 }) {
 		r.downloadDependencies(ctx)
 	}
+
 	if ctx.Err() != nil {
 		return p, fmt.Errorf("nothing was changed: %v", context.Cause(ctx))
 	}
+
 	var problems strings.Builder
 	for _, m := range r.machines {
 		for _, problem := range m.problems {
 			fmt.Fprintf(&problems, "\n  %s: %s", m.target, problem)
 		}
 	}
+
 	if problems.Len() > 0 {
 		return p, fmt.Errorf("nothing was changed, because of these problems:%s", &problems)
 	}
+
 	return p, nil
 }
 

@@ -89,14 +89,17 @@ func (m *machine) command(ctx context.Context, script string, args ...string) (*
 func (m *machine) run(ctx context.Context, input io.Reader, script string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, scriptTimeout)
 	defer cancel()
+
 	cmd, stdin := m.command(ctx, script, args...)
 	if input != nil {
 		stdin = io.MultiReader(stdin, input)
 	}
+
 	var stdout, stderr output
 	cmd.Stdin = stdin
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
+
 	err := cmd.Run()
 	_, result, started := bytes.Cut(stdout.data, []byte(outputMarker+"\n"))
 	failedWithoutOutput := err != nil && len(stdout.data) == 0
@@ -108,9 +111,11 @@ func (m *machine) run(ctx context.Context, input io.Reader, script string, args 
 	case started || exitCode(err) == exitSSHFailed || failedWithoutOutput:
 		return nil, sshError(err, &stderr)
 	}
+
 	if user := otherUserRE.FindSubmatch(stdout.data); user != nil {
 		return nil, fmt.Errorf("the machine refuses this user: name it as %s", targetUserRE.ReplaceAllString(m.target, "${1}"+string(user[1])+"@"))
 	}
+
 	stdout.Write(stderr.data)
 	return nil, fmt.Errorf("this user cannot run commands: %s", stdout.lastLines())
 }

@@ -24,6 +24,7 @@ func (r Route) Dial(ctx context.Context, config *tls.Config) (*tls.Conn, error) 
 	if err := checkTarget(r.Target); err != nil {
 		return nil, err
 	}
+
 	lifetime, stop := context.WithCancel(context.WithoutCancel(ctx))
 	local, remote := net.Pipe()
 	var stderr output
@@ -39,12 +40,14 @@ func (r Route) Dial(ctx context.Context, config *tls.Config) (*tls.Conn, error) 
 		stop()
 		return nil, err
 	}
+
 	go func() {
 		if _, err := io.Copy(stdin, remote); err == nil { // the caller has closed the connection
 			stdout.Close() // a shared ssh connection would keep it open
 			stop()
 		}
 	}()
+
 	exited := make(chan struct{})
 	go func() {
 		defer close(exited)
@@ -67,5 +70,6 @@ func (r Route) Dial(ctx context.Context, config *tls.Config) (*tls.Conn, error) 
 		}
 		return nil, &net.OpError{Op: "dial", Net: "ssh", Err: fmt.Errorf("%s: %w", r.Target, err)}
 	}
+
 	return conn, nil
 }

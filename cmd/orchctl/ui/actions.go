@@ -149,6 +149,7 @@ func newPreview(ctx context.Context, s state, request actionRequest) (*preview, 
 func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.Timeout)
 	defer cancel()
+
 	var request actionRequest
 	var p *preview
 	err := readJSON(w, r, &request)
@@ -162,6 +163,7 @@ func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	p.Command = s.commandLine(p.args)
 	p.ID = s.previews.add(p)
 	writeJSON(w, http.StatusOK, p)
@@ -173,6 +175,7 @@ func (s *Server) runAction(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	p, ok := s.previews.take(body.ID)
 	if !ok {
 		writeError(w, errorf("stale", "this preview has been used or has expired: check the events, and open the action again if you need it"))
@@ -182,9 +185,11 @@ func (s *Server) runAction(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	// Closing the tab does not take back a confirmation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), s.cfg.Timeout)
 	defer cancel()
+
 	if err := s.sendOnce(ctx, p); err != nil {
 		writeError(w, err)
 		return

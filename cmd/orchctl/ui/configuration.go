@@ -44,21 +44,25 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	for i := range spec.Files {
 		spec.Files[i].Content, spec.Files[i].Encoding = credentials.Hidden, ""
 	}
+
 	if spec.Page != "" {
 		spec.Page = credentials.Hidden
 	}
 	if spec.Hostname == spec.NameInFile() { // every Compose service gets that
 		spec.Hostname = ""
 	}
+
 	var root, defaults yaml.Node
 	if err := errors.Join(root.Encode(spec), defaults.Encode(fsm.Spec{Name: spec.Name}.WithDefaults())); err != nil {
 		return nil, errorf("internal", "cannot show the spec of %s: %v", spec.Name, err)
 	}
+
 	defaultLines := map[string][]string{}
 	for pair := range slices.Chunk(defaults.Content, 2) {
 		defaultLines[pair[0].Value] = formatLines(pair[1])
 	}
 	delete(defaultLines, "resources")
+
 	for pair := range slices.Chunk(root.Content, 2) {
 		key := pair[0].Value
 		if slices.Contains(internalKeys, key) {
@@ -68,6 +72,7 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 			settings = append(settings, setting{key, formatBundles(spec.Bundles)})
 			continue
 		}
+
 		lines := slices.DeleteFunc(formatSetting(key, pair[1]), func(line string) bool {
 			return slices.Contains(defaultLines[key], line)
 		})
@@ -75,6 +80,7 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 			settings = append(settings, setting{key, lines})
 		}
 	}
+
 	return settings, nil
 }
 
@@ -128,6 +134,7 @@ func formatLines(n *yaml.Node) (lines []string) {
 	default:
 		lines = []string{credentials.Hide(n.Value)}
 	}
+
 	return lines
 }
 

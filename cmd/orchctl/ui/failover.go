@@ -94,8 +94,10 @@ func (m *monitor) failOver(ctx context.Context) {
 	if before.rank() == rankGood {
 		return
 	}
+
 	search, endSearch := context.WithTimeout(ctx, candidateTimeout)
 	defer endSearch()
+
 	results, started := make(chan pollResult), 0
 	for _, addr := range m.candidates(before) {
 		if n, err := m.newNode(ctx, addr); err == nil { // polls report expired credentials
@@ -103,6 +105,7 @@ func (m *monitor) failOver(ctx context.Context) {
 			go func() { results <- m.fetchOverview(search, n) }()
 		}
 	}
+
 	for range started {
 		result := <-results
 		unused := result.node
@@ -118,6 +121,7 @@ func (m *monitor) failOver(ctx context.Context) {
 				endSearch()
 			}
 		})
+
 		unused.close()
 	}
 }

@@ -36,6 +36,7 @@ func parseLogSearch(v url.Values, queries []api.LogQuery, tail int) (api.LogSear
 			q.Sources = append(q.Sources, source.Service)
 		}
 	}
+
 	zone, err := time.LoadLocation(v.Get("zone"))
 	if err != nil && v.Get("since")+v.Get("until") != "" {
 		return q, errorf("bad_request", "unknown time zone %.80q: check the browser's settings", v.Get("zone"))
@@ -45,10 +46,12 @@ func parseLogSearch(v url.Values, queries []api.LogQuery, tail int) (api.LogSear
 	if q.Since, q.Until, err = (cli.TimeRange{Since: v.Get("since"), Until: v.Get("until")}).Parse(time.Now().In(zone)); err != nil {
 		return q, errorf("bad_request", "%s", fieldNames.Replace(err.Error()))
 	}
+
 	q.Follow = q.Until.IsZero()
 	if err := q.Validate(); err != nil {
 		return q, errorf("bad_request", "%s", strings.TrimPrefix(err.Error(), api.ErrBadRequest.Error()+": "))
 	}
+
 	return q, nil
 }
 
@@ -80,6 +83,7 @@ func (f *logSearcher) run(ctx context.Context, m *monitor) (supported bool) {
 			reported = err.Error()
 			f.out.notify(ctx, "", "", reported)
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(logRetryInterval):
@@ -100,9 +104,11 @@ func (f *logSearcher) copyStream(ctx context.Context, s state) error {
 		}
 		return nil
 	})
+
 	if resumed {
 		q.Tail = api.MaxLogTail // the page holds fewer
 	}
+
 	return s.node.client.SearchLogs(ctx, q, func(e api.LogEntry) error {
 		if resumed {
 			resumed = false

@@ -44,19 +44,23 @@ func parseLogRequest(v url.Values, o api.Overview) (search api.LogSearch, querie
 	if selectsNothing || len(services) > maxLogServices {
 		return search, nil, errorf("bad_request", "cannot follow the logs of %d services: choose 1 to %d", len(services), maxLogServices)
 	}
+
 	number, err := strconv.Atoi(cmp.Or(v.Get("number"), "0"))
 	if err != nil || number < 0 {
 		return search, nil, errorf("bad_request", "invalid number %.80q: expected the number of a container", v.Get("number"))
 	}
+
 	tail, err := strconv.Atoi(cmp.Or(v.Get("tail"), "100"))
 	if err != nil || tail < 1 || tail > api.MaxLogTail {
 		return search, nil, errorf("bad_request", "invalid tail %.80q: expected 1 to %d", v.Get("tail"), api.MaxLogTail)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(o.Services)) {
 		if !v.Has("service") && o.Services[name].Project == project && len(services) < maxLogServices {
 			services = append(services, name)
 		}
 	}
+
 	for _, service := range services {
 		queries = append(queries, api.LogQuery{Service: service, Number: number, Tail: min(tail, maxLogTail), Follow: true, Times: true})
 	}
@@ -73,14 +77,17 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+
 	ctx, cancel := context.WithCancel(r.Context())
 	var followers sync.WaitGroup
 	defer followers.Wait()
 	defer cancel()
+
 	followers.Go(func() {
 		s.monitor.waitFor(ctx, func(s state) bool { return s.denial != nil })
 		cancel()
 	})
+
 	entries := make(chan logEntry, logQueue)
 	followers.Go(func() {
 		if (&logSearcher{query: search, out: entries}).run(ctx, s.monitor) {
@@ -92,6 +99,7 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 			followers.Go(func() { f.run(ctx, s.monitor) })
 		}
 	})
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	encoder, response := json.NewEncoder(w), http.NewResponseController(w)
 	for len(entries) > 0 || response.Flush() == nil {
@@ -137,8 +145,10 @@ func (f *logFollower) copyStream(ctx context.Context, s state) error {
 	if resumed {
 		q.Tail = maxLogTail
 	}
+
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(s.node.client.Logs(ctx, q, w)) }()
+
 	lines := bufio.NewReaderSize(r, maxLogLine)
 	for {
 		text, err := lines.ReadSlice('\n')
@@ -151,10 +161,12 @@ func (f *logFollower) copyStream(ctx context.Context, s state) error {
 		default:
 			return err // the next stream has the rest of a partial line
 		}
+
 		if resumed {
 			resumed = false
 			f.notify(ctx, "the log was interrupted, and continues through node "+s.overview.Node)
 		}
+
 		switch line := logline.Parse(string(text)); {
 		case line.Service == "":
 			f.notify(ctx, line.Line)

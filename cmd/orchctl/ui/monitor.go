@@ -165,12 +165,14 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 			end.Local().Format(time.DateTime), m.cfg.User, m.cfg.Role)
 		return r
 	}
+
 	r.overview, r.err = n.client.Overview(ctx)
 	if o := &r.overview; o.Services == nil { // an older node does not name the caller either
 		o.User = m.cfg.User
 		o.Role = m.cfg.Role
 		o.Services = map[string]api.ServiceSettings{}
 	}
+
 	got, want := r.overview.Status.ClusterID, m.current().overview.Status.ClusterID
 	switch {
 	case r.err != nil:
@@ -179,6 +181,7 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 	case want != "" && got != want:
 		r.err = errorf("foreign", "node %s is now in another cluster: run 'orchctl ui' again to see that one", r.overview.Node)
 	}
+
 	return r
 }
 

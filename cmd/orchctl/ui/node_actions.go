@@ -27,6 +27,7 @@ func (p *preview) planDrain(ctx context.Context, s state) error {
 	if err := s.checkNodeExists(id); err != nil {
 		return err
 	}
+
 	const measureSizes = false
 	volumes, err := s.node.client.Volumes(ctx, measureSizes)
 	if errors.Is(err, fsm.ErrLevel) {
@@ -34,12 +35,14 @@ func (p *preview) planDrain(ctx context.Context, s state) error {
 	} else if err != nil {
 		return err
 	}
+
 	containers := 0
 	for _, row := range s.overview.Containers {
 		if row.Node == id && row.Port != 0 { // finished ones have no port
 			containers++
 		}
 	}
+
 	p.Title, p.args = "Drain "+id, []string{"node", "drain", id}
 	p.effect("Node %s stays in the cluster, and gets no new containers until you undrain it.", id)
 	if containers > 0 {
@@ -49,11 +52,13 @@ func (p *preview) planDrain(ctx context.Context, s state) error {
 	if !slices.ContainsFunc(s.overview.Status.Nodes, func(n api.NodeInfo) bool { return n.ID != id && n.Status == fsm.NodeAlive }) {
 		p.warn("No other node can take its containers.")
 	}
+
 	for _, v := range volumes {
 		if v.Node == id {
 			p.describeDrainedVolume(v)
 		}
 	}
+
 	p.send = func(ctx context.Context, c *api.Client) error { return c.DrainNode(ctx, id, drainDeadline) }
 	p.accepted = fmt.Sprintf("Node %s is draining.", id)
 	return nil

@@ -65,9 +65,11 @@ func readTraffic(ctx context.Context, s state, r *http.Request) (api.StatsHistor
 	histories := make([]api.StatsHistory, len(services))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelHistories)
+
 	for i, service := range services {
 		query := r.URL.Query()
 		query.Set("service", service.Name)
+
 		group.Go(func() error {
 			body, err := s.node.client.Get(ctx, "/v1/stats/history?"+query.Encode())
 			if errors.Is(err, fsm.ErrNoSuchService) {
@@ -79,6 +81,7 @@ func readTraffic(ctx context.Context, s state, r *http.Request) (api.StatsHistor
 			return json.Unmarshal(body, &histories[i])
 		})
 	}
+
 	err := group.Wait()
 	return sumTraffic(histories), err
 }
@@ -87,6 +90,7 @@ func readTraffic(ctx context.Context, s state, r *http.Request) (api.StatsHistor
 func sumTraffic(histories []api.StatsHistory) api.StatsHistory {
 	sum := api.StatsHistory{Points: []api.StatsPoint{}}
 	histories = slices.DeleteFunc(histories, func(h api.StatsHistory) bool { return len(h.Points) == 0 })
+
 	byTime := map[int64][]api.StatsPoint{}
 	for _, h := range histories {
 		sum.StepMS = h.StepMS
@@ -95,6 +99,7 @@ func sumTraffic(histories []api.StatsHistory) api.StatsHistory {
 				sum.Missing = append(sum.Missing, node)
 			}
 		}
+
 		for _, point := range h.Points {
 			at := point.At.Unix()
 			byTime[at] = append(byTime[at], point)
@@ -103,6 +108,7 @@ func sumTraffic(histories []api.StatsHistory) api.StatsHistory {
 			}
 		}
 	}
+
 	return sum
 }
 

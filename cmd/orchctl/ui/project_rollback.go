@@ -42,6 +42,7 @@ func (p *preview) planDataRollback(ctx context.Context, s state) error {
 	if err != nil {
 		return err
 	}
+
 	var volumes []string
 	extent := "its data"
 	for _, d := range list {
@@ -50,9 +51,11 @@ func (p *preview) planDataRollback(ctx context.Context, s state) error {
 			extent = "part of its data"
 		}
 	}
+
 	p.Title = fmt.Sprintf("Roll %s back to deployment %d with %s", project, number, extent)
 	p.args = []string{"rollback", "-p", project, "--with-data"}
 	p.needsProjectName = true
+
 	plan, err := p.planProjectRollback(ctx, s, (*api.Client).RollBackData, volumes)
 	if err != nil {
 		return err
@@ -61,10 +64,12 @@ func (p *preview) planDataRollback(ctx context.Context, s state) error {
 		p.Title = "End the unfinished rollback of " + project
 		p.Label = "End the rollback"
 	}
+
 	if c := plan.Checkpoint; c != nil && c.Status == fsm.CheckpointUploading {
 		return errorf("bad_request", "checkpoint %s is still being uploaded: check again in a moment, "+
 			"or see 'orchctl backup status'", c.Name)
 	}
+
 	return nil
 }
 
@@ -74,6 +79,7 @@ func (p *preview) planProjectRollback(ctx context.Context, s state, rollBack rol
 	if project == "" || number == 0 {
 		return plan, errorf("bad_request", "expected a project, and the number of one of its deployments")
 	}
+
 	dryRun := api.ProjectRollbackRequest{To: number, Volumes: volumes, Dry: true}
 	if plan, err = rollBack(s.node.client, ctx, project, dryRun); err != nil {
 		return plan, err
@@ -82,11 +88,13 @@ func (p *preview) planProjectRollback(ctx context.Context, s state, rollBack rol
 		return plan, errorf("stale", "nothing would change: project %s has deployment %d, or is returning to it",
 			project, number)
 	}
+
 	p.describeProjectRollback(plan)
 	p.args = append(p.args, "--to", strconv.FormatUint(number, 10))
 	for _, name := range volumes {
 		p.args = append(p.args, "--volume", name)
 	}
+
 	p.send = withProjectLock(project, p.commitRollback(rollBack, dryRun, plan))
 	return plan, nil
 }
@@ -97,6 +105,7 @@ func (p *preview) commitRollback(rollBack rollbackFunc, dryRun api.ProjectRollba
 	request := dryRun
 	request.Dry = false
 	request.Base = confirmed.Base // the cluster refuses it if another deployment has come since
+
 	return func(ctx context.Context, c *api.Client) error {
 		if confirmed.Cancels { // once the other rollback has replaced data, the same request restores them
 			now, err := rollBack(c, ctx, project, dryRun)
@@ -107,12 +116,14 @@ func (p *preview) commitRollback(rollBack rollbackFunc, dryRun api.ProjectRollba
 				return errorf("stale", "nothing was changed: it is too late to cancel; check again to undo instead")
 			}
 		}
+
 		plan, err := rollBack(c, ctx, project, request)
 		p.rollback = &startedRollback{deployment.NumberToFollow(plan), plan.Cancels, deployment.Gaps(plan)}
 		p.accepted = fmt.Sprintf("Project %s is rolling back to deployment %d.", project, plan.To)
 		if plan.Cancels {
 			p.accepted = fmt.Sprintf("The rollback of %s is ending.", project)
 		}
+
 		return err
 	}
 }

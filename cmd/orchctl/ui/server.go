@@ -63,9 +63,11 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	var monitoring sync.WaitGroup
 	defer monitoring.Wait()
 	defer cancel()
+
 	if err := s.monitor.connect(ctx); err != nil {
 		return err
 	}
+
 	monitoring.Go(func() { s.monitor.run(ctx) })
 	server := &http.Server{
 		Handler: guard(s.routes()), BaseContext: func(net.Listener) context.Context { return ctx },
@@ -73,10 +75,12 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	}
 	context.AfterFunc(ctx, func() { server.Close() })
 	ready()
+
 	err := server.Serve(s.listener)
 	if ctx.Err() == nil {
 		return fmt.Errorf("serve the dashboard: %w", err)
 	}
+
 	return nil
 }
 
@@ -115,6 +119,7 @@ func guard(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Cache-Control", "no-store")
+
 		host, origin := (&url.URL{Host: r.Host}).Hostname(), r.Header.Get("Origin")
 		switch {
 		case host != "127.0.0.1" && host != "localhost":

@@ -35,6 +35,7 @@ func (p *preview) planScale(_ context.Context, s state) error {
 	if p.request.Count == nil {
 		return errorf("bad_request", "count is missing: expected %d to %d, or 0 for autoscaling", sv.Min, sv.Max)
 	}
+
 	count := *p.request.Count
 	switch {
 	case count == 0:
@@ -55,6 +56,7 @@ func (p *preview) planScale(_ context.Context, s state) error {
 		p.effect("The number stays at %d until you return the service to autoscaling.", count)
 		p.accepted = fmt.Sprintf("Service %s is set to %s.", sv.Name, cli.Plural(count, "container"))
 	}
+
 	p.warnIfStopped(sv)
 	p.send = func(ctx context.Context, c *api.Client) error { return c.Scale(ctx, sv.Name, count) }
 	return nil
@@ -85,8 +87,10 @@ func (p *preview) planRestart(_ context.Context, s state) error {
 			p.warnOfPause(sv.Name)
 		}
 	}
+
 	p.effect("The service keeps its image, even if the tag now points to another.")
 	p.Title, p.args = "Restart "+sv.Name, []string{"restart", sv.Name}
+
 	p.send = func(ctx context.Context, c *api.Client) error {
 		r, err := c.RestartService(ctx, sv.Name, "restart by hand")
 		if r.Note != "" {
@@ -94,6 +98,7 @@ func (p *preview) planRestart(_ context.Context, s state) error {
 		}
 		return err
 	}
+
 	p.accepted = fmt.Sprintf("Service %s is restarting.", sv.Name)
 	return nil
 }
@@ -103,6 +108,7 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	if err != nil {
 		return err
 	}
+
 	plan, err := s.node.client.PlanRollback(ctx, sv.Name, p.request.Revision)
 	if errors.Is(err, api.ErrNoRoute) {
 		plan.To = p.request.Revision
@@ -110,6 +116,7 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	} else if err != nil {
 		return err
 	}
+
 	credentials.HideInChanges(plan.Changes)
 	target := "the previous good revision"
 	p.args = []string{"rollback", sv.Name}
@@ -118,11 +125,14 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	}
 	p.Title = fmt.Sprintf("Roll %s back to %s", sv.Name, target)
 	p.revision = plan.Left
+
 	for _, change := range plan.Changes {
 		p.Changes = append(p.Changes, serviceChange{Change: change})
 	}
+
 	p.effect("A rolling update returns to the spec and image of %s.", target)
 	p.effect("The data in volumes and your spec file stay as they are.")
+
 	if plan.StopsFirst && !sv.RunOnce {
 		p.warnOfPause(sv.Name)
 	}
@@ -132,11 +142,13 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	if plan.Update != nil && plan.Update.ImageWarning != "" {
 		p.warn("Note that %s.", plan.Update.ImageWarning)
 	}
+
 	p.warnIfStopped(sv)
 	p.send = func(ctx context.Context, c *api.Client) error {
 		_, err := c.RollBack(ctx, sv.Name, plan.To, "by hand")
 		return err
 	}
+
 	p.accepted = fmt.Sprintf("Service %s is rolling back to %s.", sv.Name, target)
 	return nil
 }
@@ -171,6 +183,7 @@ func (p *preview) planJobRun(ctx context.Context, s state) error {
 	if err != nil {
 		return err
 	}
+
 	jobs, err := s.node.client.Jobs(ctx, sv.Name)
 	switch {
 	case err != nil:
@@ -180,13 +193,16 @@ func (p *preview) planJobRun(ctx context.Context, s state) error {
 	case sv.Stopped:
 		return errorf("bad_request", "service %s is stopped and runs no jobs: start it first", sv.Name)
 	}
+
 	name := sv.Name + "/" + p.request.Job
 	p.Title, p.args = "Run "+name+" now", []string{"job", "run", name}
 	p.effect("The job runs once, in a new container with the image of %s. Its schedule does not change.", sv.Name)
+
 	p.send = func(ctx context.Context, c *api.Client) error {
 		_, err := c.RunJob(ctx, sv.Name, p.request.Job)
 		return err
 	}
+
 	p.accepted = fmt.Sprintf("A run of %s was requested.", name)
 	return nil
 }

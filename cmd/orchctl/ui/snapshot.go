@@ -65,9 +65,11 @@ func (s state) snapshot() snapshot {
 		out.Error = toAPIError(s.denial)
 		return out
 	}
+
 	if s.age() > staleAfter {
 		out.Stale, out.Error = true, toAPIError(s.staleReason())
 	}
+
 	out.Actions, out.Data = allowedActions(o), &snapshotData{Overview: o}
 	switch {
 	case s.statsErr != nil:
@@ -75,5 +77,6 @@ func (s state) snapshot() snapshot {
 	case s.received.Sub(s.statsReceived) <= maxStatsAge:
 		out.Data.Stats = s.stats
 	}
+
 	return out
 }

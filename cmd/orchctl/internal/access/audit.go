@@ -33,6 +33,7 @@ code is 1 if the entries of a node are missing.`,
 			if q.Since, q.Until, err = times.Parse(time.Now()); err != nil || q.Validate() != nil {
 				return cmp.Or(err, q.Validate())
 			}
+
 			return a.WithClient(cmd, func(_ context.Context, c *api.Client) (err error) {
 				p := auditPrinter{Session: a.Session, table: tabwriter.NewWriter(a.Stdout, 0, 0, 3, ' ', 0)}
 				if err = c.Audit(cmd.Context(), q, p.print); errors.Is(err, api.ErrNoRoute) {
@@ -42,6 +43,7 @@ code is 1 if the entries of a node are missing.`,
 			})
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&times.Since, "since", "", "Show entries from this time on: a duration (10m, 2d), a date, a time, or both")
 	f.StringVar(&times.Until, "until", "", "Show entries before this time")
@@ -67,13 +69,16 @@ func (p *auditPrinter) print(e api.AuditEntry) error {
 		p.notes = append(p.notes, message)
 		return nil
 	}
+
 	p.entries++
 	if p.Output == "json" {
 		return p.PrintJSONLine(e)
 	}
+
 	if p.entries == 1 {
 		fmt.Fprintln(p.table, "TIME\tUSER\tFROM\tNODE\tPROJECT\tRESULT\tACTION")
 	}
+
 	_, err := cli.Fprintf(p.table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cli.FormatTime(e.At), cli.OrDash(e.User), e.From, e.Node, cli.OrDash(e.Project), e.Outcome(),
 		strings.Join(strings.Fields(e.Action+" "+e.Subject+" "+e.Detail), " "))
 	return err

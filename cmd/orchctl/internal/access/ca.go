@@ -33,14 +33,17 @@ func (a Commands) rotateCA(ctx context.Context, c *api.Client) error {
 	if b := a.Connector.ActiveBundle; b != nil && b.InVariable() {
 		return fmt.Errorf("a rotation would lock you out, because your new certificate cannot be stored in %s: unset it, and log in with 'orchctl login' first", b.Source())
 	}
+
 	before, err := c.Trust(ctx)
 	if err != nil {
 		return err
 	}
+
 	r, err := c.RotateCA(ctx)
 	if err != nil {
 		return err
 	}
+
 	var own, renewed string
 	if b := a.Connector.ActiveBundle; b != nil {
 		if err := b.StoreRenewedCertificate(r); err != nil {
@@ -49,9 +52,11 @@ func (a Commands) rotateCA(ctx context.Context, c *api.Client) error {
 		}
 		own, renewed = b.Name, fmt.Sprintf(" Context %s has a certificate from the new CA.", b.Context)
 	}
+
 	if !r.Begun {
 		return fmt.Errorf("a CA rotation is already in progress: run 'orchctl trust' to see what it is waiting for.%s", renewed)
 	}
+
 	return a.PrintResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s",
 		renewed, newBundlesAdvice(before.People, own))
 }

@@ -42,19 +42,23 @@ func (a Commands) Context() *cobra.Command {
 			if current, err := connection.CurrentContext(); !remove && err == nil && current == args[0] {
 				return a.PrintUnchanged(map[string]string{"context": current}, "%s is the current context", current)
 			}
+
 			if !remove {
 				if err := connection.SetCurrentContext(args[0]); err != nil {
 					return err
 				}
 				return a.PrintResult(map[string]string{"context": args[0]}, "switched to context %s", args[0])
 			}
+
 			if err := connection.RemoveContext(args[0]); err != nil {
 				return err
 			}
+
 			return a.PrintResult(map[string]string{"removed": args[0]},
 				"removed context %s from this machine; use 'orchctl revoke' to revoke its access everywhere", args[0])
 		},
 	}
+
 	cmd.Flags().BoolVar(&remove, "remove", false, "Remove the context and its key")
 	return cmd
 }
@@ -64,10 +68,12 @@ func (a Commands) listContexts() error {
 	if err != nil {
 		return err
 	}
+
 	names, err := connection.ContextNames()
 	if err != nil {
 		return err
 	}
+
 	list := []contextInfo{}
 	for _, name := range names {
 		b, err := connection.LoadContext(name)
@@ -76,6 +82,7 @@ func (a Commands) listContexts() error {
 		}
 		list = append(list, contextInfo{name, b.ClusterID, b.Name, b.Role, b.Until, name == current})
 	}
+
 	return a.Print(list, func(w io.Writer) {
 		fmt.Fprintln(w, "CONTEXT\tCLUSTER\tUSER\tROLE\tEXPIRES\tCURRENT")
 		for _, c := range list {
@@ -85,6 +92,7 @@ func (a Commands) listContexts() error {
 			}
 			cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", c.Name, c.ClusterID, c.Person, c.Role, c.Until.Local().Format(time.DateTime), mark)
 		}
+
 		if len(list) == 0 {
 			fmt.Fprintln(w, "(no contexts: create one with 'orchctl login BUNDLE')")
 		}

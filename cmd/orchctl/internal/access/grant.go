@@ -52,6 +52,7 @@ With --line, the bundle is printed as one line, for the variable $ORCH_BUNDLE.`,
 			"  orchctl grant ci-pr --role deploy --previews-of shop-staging --line | gh secret set ORCH_BUNDLE",
 		RunE: func(cmd *cobra.Command, args []string) error { return a.grant(cmd, args[0], o) },
 	}
+
 	cmd.Flags().StringVar(&o.role, "role", "", "Role to grant: read, deploy or admin")
 	cmd.Flags().StringArrayVarP(&o.projects, "project", "p", nil, "Limit the user to this isolated project (repeatable)")
 	cmd.Flags().StringVar(&o.out, "out", "", "File to write, or - for stdout (default NAME.bundle)")
@@ -68,43 +69,53 @@ func (a Commands) grant(cmd *cobra.Command, name string, o grantOptions) error {
 	if project, _ := a.ExplicitProject(); project != "" && len(o.projects)+len(o.previewsOf) == 0 {
 		return fmt.Errorf("this would grant the whole cluster, although project %s is selected: add --project %[1]s, or unset $%s", project, cli.ProjectVariable)
 	}
+
 	for _, project := range slices.Concat(o.projects, o.previewsOf) { // an unset variable must not grant the whole cluster
 		if err := fsm.ValidateProject(project, fsm.ProjectSettings{}); err != nil {
 			return err
 		}
 	}
+
 	for _, project := range o.previewsOf {
 		o.projects = append(o.projects, fsm.PreviewsPrefix+project)
 	}
+
 	out, scope := cmp.Or(o.out, name+".bundle"), fsm.NewUserScope(o.projects...)
 	if _, err := os.Lstat(out); err == nil && out != "-" && !o.line {
 		return fmt.Errorf("--out %q: the file already exists: move it, or choose another name", out)
 	}
+
 	key, err := pki.NewKey()
 	if err != nil {
 		return err
 	}
+
 	request, err := pki.NewCSR(key)
 	if err != nil {
 		return err
 	}
+
 	return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 		if scope != "" {
 			if _, err := c.Projects(ctx); errors.Is(err, api.ErrNoRoute) {
 				return fmt.Errorf("this release of orchd cannot limit a user to %s: upgrade all nodes first", scope)
 			}
 		}
+
 		g, err := c.Grant(ctx, api.GrantRequest{Name: name, Role: fsm.Role(o.role), Request: request, TTLMS: o.ttl.Milliseconds(), Projects: scope})
 		if err != nil {
 			return err
 		}
+
 		content, err := a.encodeBundle(g, key, o.line)
 		if err != nil {
 			return err
 		}
+
 		if scope != "" && g.Role != fsm.RoleRead {
 			a.warnOfUnlistedHosts(ctx, c, g.Name, scope)
 		}
+
 		if out == "-" || o.line {
 			_, err := a.Stdout.Write(append(content, '\n'))
 			return err
@@ -112,10 +123,12 @@ func (a Commands) grant(cmd *cobra.Command, name string, o grantOptions) error {
 		if err := atomicfile.WriteFile(out, append(content, '\n')); err != nil {
 			return fmt.Errorf("--out %q: %w", out, err)
 		}
+
 		result, role := map[string]any{"name": g.Name, "role": g.Role, "file": out}, string(g.Role)
 		if scope != "" {
 			result["projects"], role = scope, role+" in "+scope.String()
 		}
+
 		return a.PrintResult(result, "Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",
 			g.Name, role, g.Until.Local().Format(time.DateTime), out, g.Name, filepath.Base(out))
 	})
@@ -146,6 +159,7 @@ func (a Commands) encodeBundle(g api.Granted, key *ecdsa.PrivateKey, line bool) 
 	if b.Key, err = pki.EncodeKey(key); err != nil {
 		return nil, err
 	}
+
 	if g.Public != nil {
 		b.PublicAddrs = g.Public.Addrs
 		for _, warning := range publicAPIWarnings(*g.Public) {
@@ -154,9 +168,11 @@ func (a Commands) encodeBundle(g api.Granted, key *ecdsa.PrivateKey, line bool) 
 	} else if line {
 		fmt.Fprintln(a.Stderr, "Note: this bundle needs the nodes' API port. For port 443, run 'orchctl api public on', and then grant it again.")
 	}
+
 	if !line {
 		return json.MarshalIndent(b, "", "  ")
 	}
+
 	content, err = json.Marshal(b)
 	return base64.StdEncoding.AppendEncode(nil, content), err
 }

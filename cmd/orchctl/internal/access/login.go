@@ -23,16 +23,19 @@ func (a Commands) Login() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			b, err := connection.DecodeBundle(string(content))
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
+
 			if name == "" {
 				name = b.Name + "." + b.ClusterID[:min(6, len(b.ClusterID))]
 			}
 			if !pki.ValidName(name) || name == connection.CurrentFile {
 				return fmt.Errorf("--name %q: use lower-case letters, digits, dots, dashes and underscores", name)
 			}
+
 			b.Context = name
 			if _, err := b.Client(b.Addrs[0]); err != nil {
 				return err
@@ -40,11 +43,13 @@ func (a Commands) Login() *cobra.Command {
 			if err := b.SaveAsCurrent(); err != nil {
 				return fmt.Errorf("store the context: %w", err)
 			}
+
 			return a.PrintResult(map[string]string{"context": name, "cluster_id": b.ClusterID},
 				"Logged in to cluster %s as %s with role %s, valid until %s.\nThe current context is now %s. The bundle has been stored, so delete the file.",
 				b.ClusterID, b.Name, b.Role, b.Until.Local().Format(time.DateTime), name)
 		},
 	}
+
 	cmd.Flags().StringVar(&name, "name", "", "Name of the context (default NAME.CLUSTER)")
 	return cmd
 }

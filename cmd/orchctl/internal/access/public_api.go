@@ -34,6 +34,7 @@ Bundles that are granted afterwards have the nodes' public addresses, or those o
 			if hosts != nil && !slices.Contains(args, "on") {
 				return errors.New("--host applies only to 'orchctl api public on'")
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				s, err := c.PublicAPI(ctx)
 				switch {
@@ -45,14 +46,17 @@ Bundles that are granted afterwards have the nodes' public addresses, or those o
 					result, text := describePublicAPI(s)
 					return a.PrintResult(result, "%s", text)
 				}
+
 				want := fsm.PublicAPI{Enabled: args[0] == "on", Hosts: s.Hosts}
 				if hosts != nil {
 					want.Hosts = withHTTPSPort(hosts)
 				}
+
 				return a.setPublicAPI(ctx, c, want, want.Enabled == s.Enabled && slices.Equal(want.Hosts, s.Hosts))
 			})
 		},
 	}
+
 	public.Flags().StringArrayVar(&hosts, "host", nil, "HOST[:PORT] at which users reach the nodes (repeatable), or '' for the nodes' own addresses")
 	return cli.ParentCommand("api", "Choose where users reach the API (public)", public)
 }
@@ -76,6 +80,7 @@ func (a Commands) setPublicAPI(ctx context.Context, c *api.Client, want fsm.Publ
 	if !want.Enabled { // this connection may be about to close
 		return a.printPublicAPI(unchanged, api.PublicAPIStatus{PublicAPI: want})
 	}
+
 	last := "no node has responded"
 	for progress := await.NewProgress(a.Session); ; progress.Show(last) {
 		switch s, err := c.PublicAPI(ctx); {
@@ -87,6 +92,7 @@ func (a Commands) setPublicAPI(ctx context.Context, c *api.Client, want fsm.Publ
 		default:
 			last = strings.Join(publicAPIWarnings(s), "; ")
 		}
+
 		if await.Sleep(ctx, publicAPIPoll) != nil {
 			return fmt.Errorf("stopped waiting, but the setting is on: %s", last)
 		}

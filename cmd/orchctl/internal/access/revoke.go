@@ -27,9 +27,11 @@ func (a Commands) revoke(ctx context.Context, c *api.Client, args []string) erro
 	if err != nil {
 		return err
 	}
+
 	granted := validGrantsOf(name, trust.People, time.Now())
 	err = a.PrintResult(map[string]any{"revoked": name, "unconfirmed": o.Unconfirmed, "granted": granted},
 		"revoked access for %s%s", name, DescribeUnconfirmed(o))
+
 	if trustErr != nil {
 		fmt.Fprintf(a.Stderr, "warning: could not list the users that %s granted; to see them, run:\n"+
 			"    orchctl trust\n", name)
@@ -38,15 +40,18 @@ func (a Commands) revoke(ctx context.Context, c *api.Client, args []string) erro
 		fmt.Fprintf(a.Stderr, "warning: %s may have copies of these bundles, which still work; "+
 			"revoke them, or grant them again:\n", name)
 	}
+
 	for _, u := range granted {
 		fmt.Fprintf(a.Stderr, "    orchctl revoke %s  # %s, granted by %s\n", u.Name, u.Role, u.By)
 	}
+
 	if slices.ContainsFunc(trust.People, func(u api.UserInfo) bool {
 		return u.Name == name && u.Role == fsm.RoleAdmin && u.Projects == ""
 	}) {
 		fmt.Fprintf(a.Stderr, "warning: as an admin, %s may have read the join token; replace it:\n"+
 			"    orchctl token rotate\n", name)
 	}
+
 	return err
 }
 

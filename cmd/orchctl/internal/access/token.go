@@ -16,11 +16,13 @@ func (a Commands) Token() *cobra.Command {
 	var quiet bool
 	var ttl time.Duration
 	var uses int
+
 	print := func(t api.JoinToken) error {
 		problem := tokenProblem(t.Uses, t.Expires)
 		if quiet && problem != "" {
 			return fmt.Errorf("the token is no longer valid: %s; create a new one with 'orchctl token rotate'", problem)
 		}
+
 		if quiet {
 			_, err := fmt.Fprintln(a.Stdout, t.Token)
 			return err
@@ -30,6 +32,7 @@ func (a Commands) Token() *cobra.Command {
 		}
 		return a.PrintResult(t, "%s", JoinInstructions(t))
 	}
+
 	show := &cobra.Command{
 		Use: "show", Short: "Show the join token and the command to add a node", Args: cobra.NoArgs,
 		Example: "  orchctl token show\n  orchctl token show -q > token",
@@ -41,6 +44,7 @@ func (a Commands) Token() *cobra.Command {
 			return print(t)
 		}),
 	}
+
 	rotate := &cobra.Command{
 		Use: "rotate", Short: "Create a new join token and invalidate the old one", Args: cobra.NoArgs,
 		Example: "  orchctl token rotate\n  orchctl token rotate --ttl 1h --uses 1",
@@ -52,13 +56,16 @@ func (a Commands) Token() *cobra.Command {
 			return print(t)
 		}),
 	}
+
 	rotate.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "How long the token is valid (at most 30d)")
 	rotate.Flags().IntVar(&uses, "uses", 16, "Number of nodes that can join with the token")
+
 	cmd := &cobra.Command{Use: "token", Short: "Manage the join token", Example: "  orchctl token show"}
 	for _, c := range []*cobra.Command{show, rotate} {
 		c.Flags().BoolVarP(&quiet, "quiet", "q", false, "Print only the token")
 		cmd.AddCommand(c)
 	}
+
 	return cmd
 }
 

@@ -31,6 +31,7 @@ func (a Commands) Trust() *cobra.Command {
 func trustTable(w io.Writer, t api.Trust) {
 	cli.Fprintf(w, "Certificate\tnode %s, expires at %s; renews automatically at %s\n",
 		t.Node.Node, cli.FormatTime(t.Node.Until), cli.FormatTime(t.Node.Renew))
+
 	for _, a := range t.Authorities {
 		role := "trusted only"
 		if a.Signs {
@@ -38,6 +39,7 @@ func trustTable(w io.Writer, t api.Trust) {
 		}
 		cli.Fprintf(w, "CA\t%.12s (%s), expires at %s\n", a.Digest, role, cli.FormatTime(a.Until))
 	}
+
 	for i, g := range t.Gossip {
 		role := "decryption only"
 		if i == 0 {
@@ -45,14 +47,17 @@ func trustTable(w io.Writer, t api.Trust) {
 		}
 		cli.Fprintf(w, "Gossip key\t%.8s (%s), since %s\n", g.ID, role, cli.FormatTime(g.Since))
 	}
+
 	if problem := tokenProblem(t.Token.Uses, t.Token.Expires); problem != "" {
 		cli.Fprintf(w, "Join token\tno longer valid: %s\n", problem)
 	} else {
 		cli.Fprintf(w, "Join token\tadmits %s until %s\n", cli.Plural(t.Token.Uses, "node"), cli.FormatTime(t.Token.Expires))
 	}
+
 	if t.Pending != "" {
 		cli.Fprintf(w, "Pending\t%s\n", t.Pending)
 	}
+
 	if len(t.People) > 0 {
 		fmt.Fprintln(w, "\nUSER\tROLE\tEXPIRES\tGRANTED BY\tPROJECTS")
 	}
@@ -60,6 +65,7 @@ func trustTable(w io.Writer, t api.Trust) {
 		projects := cmp.Or(strings.Join(p.Projects.Projects(), ","), "(all)")
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", p.Name, p.Role, cli.FormatTime(p.Until), p.By, projects)
 	}
+
 	if len(t.Revoked) > 0 {
 		fmt.Fprintln(w, "\nREVOKED\tSINCE (UNTIL THE NEXT CA ROTATION)")
 	}

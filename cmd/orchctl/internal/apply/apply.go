@@ -18,11 +18,13 @@ func (a *applier) apply(c change) error {
 	if err != nil {
 		return err
 	}
+
 	if len(a.projects.toIsolate) > 0 {
 		if err = a.createProjects(); err == nil {
 			_, err = a.planSpecs(c.specs) // so far, the cluster has checked them as those of an open project
 		}
 	}
+
 	// While services move into a project, their names must still lead to the former one.
 	adopts := len(a.projects.adoptedFrom) > 0
 	if err == nil && !adopts {
@@ -34,6 +36,7 @@ func (a *applier) apply(c change) error {
 	if err == nil {
 		err = a.target().fillVolumes(c)
 	}
+
 	for _, i := range deletionsFirst(c.plans) {
 		if err == nil && !c.plans[i].Idle() {
 			err = a.applyPlan(c.specs, c.plans, i)
@@ -51,6 +54,7 @@ func (a *applier) apply(c change) error {
 	if err != nil && a.atomic && (a.ctx.Err() != nil || errors.Is(err, fsm.ErrStale)) {
 		return err // a start could come after the leader's rollback
 	}
+
 	return errors.Join(err, a.startLateServices(c.plans))
 }
 
@@ -59,12 +63,15 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	if err := a.confirmLocks(); err != nil {
 		return err
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	p, done := &plans[i], "service %s applied"
 	if len(plans) == 1 {
 		done += "; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'"
 	}
+
 	ctx = a.withDeployment(ctx, p.Service)
 	if p.Dropped {
 		done = "service %s is draining"
@@ -83,10 +90,12 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	if err != nil {
 		return fmt.Errorf("service %s: %w", p.Service, err)
 	}
+
 	p.Applied = true
 	if a.Output != "json" && (p.Dropped || !a.waits()) { // the wait reports the others
 		printLine(a.Stdout, done, p.Service)
 	}
+
 	return nil
 }
 

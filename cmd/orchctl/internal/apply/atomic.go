@@ -59,38 +59,46 @@ func (a *applier) rollBack(project string, plans []Result, failure error) error 
 	_, lockErr := withAnyNode(a, func(c *api.Client, ctx context.Context) (struct{}, error) {
 		return struct{}{}, c.LockProject(ctx, project, a.locks.id, true)
 	})
+
 	notRolledBack := func(cause error) error {
 		return fmt.Errorf("%w\n--atomic could not roll back project %s: %w", failure, project, cause)
 	}
+
 	leftToCluster := func(cause error) error {
 		return fmt.Errorf("%w\norchctl could not finish the rollback: %w\n%s", failure, cause,
 			a.atomicOutlook(project, plans))
 	}
+
 	if errors.Is(lockErr, await.ErrTimedOut) {
 		return leftToCluster(lockErr)
 	}
+
 	d, err := a.latestDeployment(project)
 	if err != nil {
 		return leftToCluster(err)
 	}
+
 	if !a.isOwnDeployment(d, plans) {
 		if !slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }) {
 			return failure
 		}
 		return notRolledBack(fmt.Errorf("another command has changed it; see 'orchctl history -p %s'", project))
 	}
+
 	if d.RollbackType() == fsm.RollbackAfterFailure {
 		return a.followLeaderRollback(project, d)
 	}
 	if lockErr != nil {
 		return leftToCluster(lockErr)
 	}
+
 	p, err := a.requestRollback(project, api.ProjectRollbackRequest{Base: d.Number, Why: "rolled back by --atomic"})
 	if err != nil && (mayHaveSucceeded(err) || errors.Is(err, api.ErrNoLeader)) {
 		return leftToCluster(err)
 	} else if err != nil {
 		return notRolledBack(err)
 	}
+
 	return errors.Join(failure, a.followRollback(p))
 }
 

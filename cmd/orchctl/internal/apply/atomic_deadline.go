@@ -22,22 +22,27 @@ func (a *applier) renewDeadline(c change) (hadDeadline bool, err error) {
 	if len(a.deployments) != 1 || a.target().isDisposable() {
 		return false, nil
 	}
+
 	own := a.deployments[0]
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	d, err := fetchLatestDeployment(ctx, a.client, own.project)
 	if err != nil && a.atomic { // a plain apply also works where no deployments are recorded
 		return false, err
 	}
+
 	hadDeadline = !d.Deadline.IsZero()
 	if !isRepeatOf(d, c.plans) || (!hadDeadline && !a.atomic) {
 		return hadDeadline, nil
 	}
+
 	a.repeated = d.Number
 	err = a.client.SetDeadline(ctx, own.project, api.DeadlineRequest{Base: d.Number, Wait: own.request.Wait})
 	if err != nil && !predatesDeployments(err) {
 		return hadDeadline, fmt.Errorf("renew the deadline of deployment %d: %w", d.Number, err)
 	}
+
 	return hadDeadline, nil
 }
 
@@ -105,6 +110,7 @@ func (a *applier) explainEarlyEnd(specs []fsm.Spec, plans []Result, err error) e
 func (a *applier) atomicOutlook(project string, plans []Result) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), outlookTimeout)
 	defer cancel()
+
 	history := fmt.Sprintf("see 'orchctl history -p %s'", project)
 	d, err := fetchLatestDeployment(ctx, a.client, project)
 	switch {
@@ -119,10 +125,12 @@ func (a *applier) atomicOutlook(project string, plans []Result) string {
 	case !d.Deadline.IsZero():
 		return describeDeadline(d) + "; " + history
 	}
+
 	if owners, err := a.client.Owners(ctx); err == nil && owners.Level < fsm.IntegrityLevel {
 		return fmt.Sprintf("--atomic ends with orchctl in a cluster below level %d: if a service fails, the others "+
 			"stay on the new version; repeat the command, or run 'orchctl rollback -p %s'", fsm.IntegrityLevel, project)
 	}
+
 	return fmt.Sprintf("--atomic will not roll back deployment %d, even if it fails: %s", d.Number, history)
 }
 

@@ -29,6 +29,7 @@ func (a *applier) build(file specFile, specs []fsm.Spec) (draftPlans, error) {
 	if err != nil {
 		return draftPlans{}, err
 	}
+
 	plans, err := a.planSpecs(specs)
 	if err == nil {
 		plans, err = a.target().beforeBuild(specs, plans)
@@ -36,6 +37,7 @@ func (a *applier) build(file specFile, specs []fsm.Spec) (draftPlans, error) {
 	if err != nil || a.dry {
 		return draftPlans{plans, builds}, err
 	}
+
 	if len(builds) > 0 {
 		if err = a.buildAndPush(builds, specs); err == nil {
 			err = a.target().afterBuild()
@@ -47,6 +49,7 @@ func (a *applier) build(file specFile, specs []fsm.Spec) (draftPlans, error) {
 	if err == nil {
 		plans, err = a.pushMissing(specs, plans)
 	}
+
 	return draftPlans{plans: plans}, err
 }
 
@@ -80,11 +83,13 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 		case b.Optional && (a.noBuild || b.NoSource != "" || a.canPull(specs[user], a.options(specs, user))):
 			continue
 		}
+
 		for i := range specs {
 			if buildMakes(b, specs[i].Image) {
 				specs[i].Pull = fsm.PullNever
 			}
 		}
+
 		if !a.noBuild {
 			chosen = slices.Insert(chosen, 0, b)
 			for _, image := range b.Needs {
@@ -92,6 +97,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 			}
 		}
 	}
+
 	return chosen, nil
 }
 
@@ -124,20 +130,24 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 	if err != nil {
 		return err
 	}
+
 	builder, err := docker.FindBuilder(ctx, platform)
 	if err != nil {
 		return fmt.Errorf("%s: %w", builds[0].At, err)
 	}
+
 	for _, b := range builds {
 		err = errors.Join(err, builder.Check(b))
 	}
 	if err != nil {
 		return err
 	}
+
 	progress := a.Stdout
 	if a.Output == "json" {
 		progress = a.Stderr
 	}
+
 	merged := mergeEqualBuilds(builds)
 	for i := range merged {
 		fmt.Fprintf(progress, "building image %s\n", merged[i].Image)
@@ -147,6 +157,7 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 			return fmt.Errorf("%s: %w; nothing was changed in the cluster", b.At, err)
 		}
 	}
+
 	pushed, sent := map[string]string{}, int64(0) // the names in the cluster, by the local ones
 	for _, spec := range specs {
 		local := a.target().builtName(spec)
@@ -159,10 +170,12 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 		}
 		pushed[local], sent = spec.Image, sent+result.Sent
 	}
+
 	if sent > 0 { // otherwise the plan says all: whether the image has changed
 		names := slices.Compact(slices.Sorted(maps.Values(pushed)))
 		fmt.Fprintf(progress, "pushed image %s (%s)\n", strings.Join(names, ", "), units.HumanSize(float64(sent)))
 	}
+
 	return nil
 }
 
@@ -199,6 +212,7 @@ func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error
 		if !canPush || !a.canConfirm() {
 			continue // the plan of a missing image explains what to do
 		}
+
 		question := fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?",
 			specs[i].Image)
 		if err := a.askToConfirm(question); err != nil {
@@ -209,8 +223,10 @@ func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error
 		}
 		uploaded = true
 	}
+
 	if !uploaded {
 		return plans, nil
 	}
+
 	return a.planSpecs(specs)
 }

@@ -35,6 +35,7 @@ func (a *applier) check(file specFile, specs []fsm.Spec) (imageVolumes, error) {
 	if err != nil {
 		return imageVolumes{}, err
 	}
+
 	return a.keepImageVolumes(specs)
 }
 
@@ -61,13 +62,16 @@ func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) err
 	if len(paths) == 0 {
 		return nil
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	const onlyThisNode = false
 	allowed, err := a.client.AllowedMounts(ctx, onlyThisNode)
 	if err != nil {
 		return fmt.Errorf("%s: find the nodes that allow %s with --allow-mount: %w", paths[0].At, paths[0].Mount.Source, err)
 	}
+
 	var refusals []error
 	for _, p := range paths {
 		nodes := slices.DeleteFunc(slices.Sorted(maps.Keys(allowed)), func(node string) bool { return !slices.Contains(allowed[node], p.Mount.Source) })
@@ -80,6 +84,7 @@ func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) err
 				p.At, strings.Join(nodes, ", "), p.Mount.Source)
 		}
 	}
+
 	return errors.Join(refusals...)
 }
 
@@ -96,12 +101,15 @@ func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []f
 	if len(copies) == 0 {
 		return nil
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	owners, err := a.client.Owners(ctx)
 	if err != nil {
 		return err
 	}
+
 	var refusals []error
 	for _, dir := range copies {
 		project := specs[0].Project
@@ -110,6 +118,7 @@ func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []f
 				dir.At, dir.Name, name))
 		}
 	}
+
 	return errors.Join(refusals...)
 }
 
@@ -122,10 +131,12 @@ func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
 		if a.dataFrom != "" || len(specs[i].Volumes) == 0 || !a.hasTerminal() {
 			continue
 		}
+
 		err := a.tryPlan(specs, i)
 		if !errors.Is(err, fsm.ErrVolumeAmbiguous) {
 			continue
 		}
+
 		fmt.Fprintf(a.Stderr, "service %s: %v\nKeep the data of which node? ", specs[i].Name, err)
 		resume := a.pauseRenewals()
 		line, _ := bufio.NewReader(a.promptInput()).ReadString('\n')
@@ -134,6 +145,7 @@ func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
 			return errors.New("nothing was done")
 		}
 	}
+
 	return checkScopes(specs)
 }
 

@@ -98,6 +98,7 @@ func (a *applier) printCheckpoint(d *deployment) {
 			parts = append(parts, "it may not reach the repository: "+fsm.PlainText(d.checkpoint.Failure))
 		}
 	}
+
 	for _, v := range d.checkpoint.Skipped {
 		if d.migrates && !a.getsCheckpoint(d) {
 			parts = append(parts, fmt.Sprintf("none for %s before the migration (%s)", v.Name, v.Reason))
@@ -106,6 +107,7 @@ func (a *applier) printCheckpoint(d *deployment) {
 	if len(parts) > 0 {
 		printLine(a.Stdout, "checkpoint: %s", strings.Join(parts, "; "))
 	}
+
 	a.warnOfCheckpoint(a.Stdout, d)
 }
 
@@ -118,6 +120,7 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 		if err := a.confirmLocks(); err != nil { // it would replace the checkpoint of another apply
 			return err
 		}
+
 		err := a.takeCheckpoint(d, a.checkpointRequest(d, specs))
 		switch {
 		case a.ctx.Err() != nil:
@@ -128,15 +131,18 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 			fmt.Fprintf(a.Stderr, "warning: project %s is updated without a checkpoint: %v\n", d.project, err)
 		}
 	}
+
 	return nil
 }
 
 func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	for _, volume := range d.checkpoint.Volumes { // a slow pause since the plan must not leave one out
 		request.Modes[volume] = fsm.CheckpointRequired
 	}
+
 	begun, err := a.client.BeginCheckpoint(ctx, d.project, request)
 	lacks := func(volume string) bool { return !slices.Contains(begun.Volumes, volume) }
 	if err != nil {
@@ -144,9 +150,11 @@ func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) e
 	} else if slices.ContainsFunc(d.checkpoint.Volumes, lacks) {
 		return errors.New("its volumes have changed")
 	}
+
 	fetch := func(c *api.Client, ctx context.Context) (api.CheckpointInfo, error) {
 		return c.Checkpoint(ctx, d.project, begun.ID)
 	}
+
 	// The leader cancels it after --checkpoint-timeout. This limit is for a cluster that has none.
 	limit := a.checkpointTimeout + a.Timeout
 	var last api.CheckpointInfo
@@ -165,5 +173,6 @@ func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) e
 		return fmt.Errorf("it was not copied within --checkpoint-timeout %s: %s",
 			fsm.FormatDuration(a.checkpointTimeout), cmp.Or(last.Reason, "see 'orchctl status'"))
 	}
+
 	return err
 }

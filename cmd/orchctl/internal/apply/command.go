@@ -113,17 +113,20 @@ func Command(session *cli.Session) *cobra.Command {
 			if err := o.check(cmd); err != nil {
 				return err
 			}
+
 			a, input, err := o.newApplier(cmd, session)
 			if err != nil {
 				return err
 			}
 			defer a.disconnect()
+
 			if o.rehearseOnly || o.rehearseFirst {
 				return a.runRehearsal(input)
 			}
 			return a.run(input)
 		},
 	}
+
 	f := cmd.Flags()
 	f.BoolVarP(&o.yes, "yes", "y", false, "Do not prompt for confirmation")
 	f.BoolVar(&o.dry, "dry-run", false, "Show the plan without applying it")
@@ -135,6 +138,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.noCheckpoint, "no-checkpoint", false, "Take no checkpoint, even of a volume that requires one")
 	f.DurationVar(&o.checkpointTimeout, "checkpoint-timeout", defaultCheckpointTimeout,
 		"How long to wait for a checkpoint's copy")
+
 	f.StringVar(&o.why, "why", "", "Reason to record in the history")
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
@@ -146,6 +150,7 @@ func Command(session *cli.Session) *cobra.Command {
 		"Rename a service or volume to PROJECT-NAME if another project uses its name")
 	f.BoolVar(&o.clash.adopt, "adopt", false,
 		"Take over another project's services and volumes that have the names in this file")
+
 	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
 	f.StringToStringVar(&o.useVolumes, "use-volume", nil, "After a restore of backups that name no project, choose the volume for a name in the file, as `NAME=VOLUME`")
 	f.BoolVar(&o.share, "share", false,
@@ -157,9 +162,11 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.rehearseFirst, "rehearse-first", false, "Rehearse, and deploy the same images if that succeeds")
 	f.BoolVar(&o.keep, "keep", false, "Leave the rehearsal running for an hour")
 	f.BoolVar(&o.takeOver, "take-over", false, "Move the application from Docker Compose on this machine (implies --wait 30m)")
+
 	for _, other := range notWithTakeOver {
 		cmd.MarkFlagsMutuallyExclusive("take-over", other)
 	}
+
 	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")
 	cmd.MarkFlagsMutuallyExclusive("rehearse", "rehearse-first", "dry-run")
 	return cmd
@@ -184,6 +191,7 @@ func (o applyFlags) check(cmd *cobra.Command) error {
 		return fmt.Errorf("--checkpoint-timeout %s: expected a duration such as 2m; --no-checkpoint takes none",
 			fsm.FormatDuration(o.checkpointTimeout))
 	}
+
 	return nil
 }
 

@@ -33,9 +33,11 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 	parent := cmd.Context()
 	a := &applier{Session: session, ctx: parent, client: c, locks: &projectLocks{id: rand.Text()}}
 	a.lockTimeout = timeout
+
 	err := a.waitForLocks([]string{project})
 	release := a.holdLocks()
 	cmd.SetContext(a.ctx)
+
 	confirm := func(cmd *cobra.Command, yes bool, question string) error {
 		resume := a.pauseRenewals()
 		err := session.Confirm(cmd, yes, question)
@@ -45,9 +47,11 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 		}
 		return a.confirmLocks()
 	}
+
 	unlock := func(err error) error {
 		defer cmd.SetContext(parent)
 		return release(err)
 	}
+
 	return ProjectLock{Client: a.client, Confirm: confirm, Unlock: unlock}, err
 }

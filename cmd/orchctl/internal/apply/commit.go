@@ -22,24 +22,30 @@ func (a *applier) readCommit(in compose.Input) (commit, subject string) {
 	if !a.recordsCommit {
 		return "", ""
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	git := func(args ...string) (string, error) {
 		cmd := exec.CommandContext(ctx, "git", args...)
 		cmd.Dir = filepath.Dir(in.Files[0].Name)
 		out, err := cmd.Output()
 		return strings.TrimSpace(string(out)), err
 	}
+
 	head, err := git("-c", "log.showSignature=false", "log", "-1", "--format=%h %s")
 	if err != nil {
 		return commitOfCI()
 	}
+
 	commit, subject, _ = strings.Cut(head, " ")
+
 	// An untracked file reaches an image or a mounted directory like any other.
 	changes, err := git("--no-optional-locks", "status", "--porcelain", "--untracked-files=normal")
 	if err != nil || changes != "" {
 		commit += fsm.DirtySuffix
 	}
+
 	return commit, shortenSubject(subject)
 }
 

@@ -51,10 +51,12 @@ const (
 func (a *applier) printReport(detail reportDetail) {
 	r := a.report
 	a.report = composeReport{}
+
 	checksNotes := detail == withNotes && len(r.lines) > 0
 	if checksNotes {
 		a.readShownNotes(r.project)
 	}
+
 	lines := slices.DeleteFunc(r.lines, func(line string) bool {
 		if slices.Contains(r.warnings, line) {
 			return false
@@ -62,11 +64,13 @@ func (a *applier) printReport(detail reportDetail) {
 		isNewNote := checksNotes && a.notes.add(positionRE.ReplaceAllString(line, ""))
 		return !isNewNote
 	})
+
 	newFiles := checksNotes && a.notes.add(directoryRE.ReplaceAllString(r.files, ""))
 	hasNotes := newFiles || len(lines) > len(r.warnings)
 	if hasNotes {
 		printLine(a.Stderr, "Compose project %s, read from %s:", r.project, r.files)
 	}
+
 	for _, line := range lines {
 		if text, indented := strings.CutPrefix(line, "  "); indented {
 			printLine(a.Stderr, "  %s", text)
@@ -74,6 +78,7 @@ func (a *applier) printReport(detail reportDetail) {
 			printLine(a.Stderr, "%s", text)
 		}
 	}
+
 	if hasNotes {
 		fmt.Fprintln(a.Stderr)
 	}

@@ -33,25 +33,31 @@ func (a *applier) showPlans(plans []Result) error {
 		for _, d := range a.deployments {
 			a.readShownNotes(d.project)
 		}
+
 		if err := a.printPlans(plans); err != nil {
 			return err
 		}
+
 		for _, d := range a.deployments {
 			a.printCheckpoint(d)
 		}
+
 		for _, p := range plans { // below all plans, where they are seen at the prompt
 			if len(p.NotInFile) > 0 {
 				printLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
 					strings.Join(p.NotInFile, ", "))
 			}
+
 			for _, warning := range slices.Concat(p.BackupLosses, p.OtherWriters) {
 				printLine(a.Stdout, "warning: %s", warning)
 			}
+
 			for _, use := range p.SharedUses {
 				printLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -59,11 +59,13 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 	if err = a.offerIsolation(file); err != nil {
 		return file, nil, err
 	}
+
 	convertAgain := func() {
 		if file, err = a.parseForCluster(in); err == nil {
 			specs, err = a.nameSpecs(file, neverPrompt)
 		}
 	}
+
 	adoptedByFlag := a.clash.adopt
 	specs, err = a.nameSpecs(file, promptIfPossible)
 	if err == nil && a.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
@@ -76,6 +78,7 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 	if err == nil {
 		specs, err = orderByDependencies(specs)
 	}
+
 	return file, specs, err
 }
 
@@ -115,6 +118,7 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 	if err != nil {
 		return compose.Cluster{}, err
 	}
+
 	// Older nodes do not report a level, and 0 would mean the newest.
 	cluster := compose.Cluster{Level: max(owners.Level, 1), Running: map[string]fsm.Spec{},
 		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS}
@@ -122,6 +126,7 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 		if _, exists := owners.Services[named.Name]; !exists {
 			continue
 		}
+
 		spec, err := c.Spec(ctx, named.Name, 0)
 		switch {
 		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
@@ -132,6 +137,7 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 			cluster.Running[services[i].Name] = spec
 		}
 	}
+
 	return cluster, nil
 }
 
@@ -148,22 +154,26 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		readCluster(nil)
 		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
+
 	running := 0
 	p, err := compose.ReadFiles(a.ctx, in, func(specs []fsm.Spec) compose.Cluster {
 		cluster := readCluster(specs)
 		running = len(cluster.Running)
 		return cluster
 	})
+
 	if project := a.scopedProject(); project != "" && project != in.ProjectName {
 		in.ProjectName = project
 		return a.parseSpecFiles(in, readCluster)
 	}
+
 	if override := in.UnreadOverrideFile(); override != "" && !a.reported {
 		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
 	}
 	if err != nil {
 		return specFile{}, err
 	}
+
 	if in.Preview { // it is exposed in another way
 		p.Chosen = nil
 	}
@@ -173,9 +183,11 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
 		a.printReport(withNotes)
 	}
+
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
+
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
 		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80,
 		dir: p.Dir, origins: p.Origins}, nil
@@ -187,10 +199,12 @@ func parseNativeFiles(files []compose.File, project string) (all specFile, err e
 	if project != "" {
 		err = fsm.ValidateProject(project, fsm.ProjectSettings{})
 	}
+
 	definedIn := map[string]string{}
 	for _, f := range files {
 		specs, fileErr := specfile.Parse(f.Name, f.Content)
 		err = errors.Join(err, fileErr)
+
 		for i, spec := range specs {
 			if project != "" && spec.Project == "" {
 				specs[i].Project, all.projectGiven = project, true
@@ -198,12 +212,15 @@ func parseNativeFiles(files []compose.File, project string) (all specFile, err e
 				err = errors.Join(err, fmt.Errorf("%s: service %s has 'project: %s', but the command is for project %s: remove that line, or apply with '-p %[3]s'",
 					f.Name, spec.Name, spec.Project, project))
 			}
+
 			if first, ok := definedIn[spec.Name]; ok {
 				err = errors.Join(err, fmt.Errorf("%s: service %s is also defined in %s: only Compose files are merged", f.Name, spec.Name, first))
 			}
 			definedIn[spec.Name] = f.Name
 		}
+
 		all.specs = append(all.specs, specs...)
 	}
+
 	return all, err
 }

@@ -19,11 +19,13 @@ func orderByDependencies(specs []fsm.Spec) (ordered []fsm.Spec, err error) {
 		if done[i] {
 			return nil
 		}
+
 		spec := specs[i]
 		if first := slices.Index(path, spec.Name); first >= 0 {
 			return fmt.Errorf("service %s: depends_on: dependency cycle %s -> %[1]s: remove one of these dependencies",
 				spec.Name, strings.Join(path[first:], " -> "))
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
 			if j := slices.IndexFunc(specs, func(s fsm.Spec) bool { return s.Name == name }); j >= 0 {
 				if err := visit(j, append(path, spec.Name)); err != nil {
@@ -31,14 +33,17 @@ func orderByDependencies(specs []fsm.Spec) (ordered []fsm.Spec, err error) {
 				}
 			}
 		}
+
 		done[i], ordered = true, append(ordered, spec)
 		return nil
 	}
+
 	for i := range specs {
 		if err := visit(i, nil); err != nil {
 			return nil, err
 		}
 	}
+
 	return ordered, nil
 }
 

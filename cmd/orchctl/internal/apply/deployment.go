@@ -25,9 +25,11 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply,
 		Why: a.why, ImagesFrom: a.imagesFrom, ImagesCommit: a.promotion.commit, Atomic: a.atomic}
 	request.Commit, request.Subject = a.readCommit(in)
+
 	if a.atomic {
 		request.Wait = fsm.Duration(a.waitLimit)
 	}
+
 	for i, spec := range specs {
 		required := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool {
 			return v.Backup != nil && v.Backup.Checkpoint == fsm.CheckpointRequired
@@ -37,9 +39,11 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 				spec.Volumes[required].Name, spec.Name))
 		}
 	}
+
 	for _, project := range projectsOf(specs) {
 		d := &deployment{project: project, request: request}
 		a.deployments = append(a.deployments, d)
+
 		var changes, newImage bool
 		for _, i := range deletionsFirst(plans) {
 			p := plans[i]
@@ -50,12 +54,15 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 			if owner != project {
 				continue
 			}
+
 			if !p.Idle() {
 				d.request.Remaining = append(d.request.Remaining, p.Service)
 			}
+
 			changes = changes || !p.Idle() || p.StartPending
 			d.migrates, newImage = d.migrates || p.Migrates, newImage || p.NewImageOnVolume
 		}
+
 		d.request.Migrates = d.migrates || newImage
 		if changes && d.request.Migrates && !a.target().isDisposable() {
 			if err := a.planCheckpoint(d, specs); err != nil {
@@ -63,6 +70,7 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -40,26 +40,32 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 	if len(specs) == 0 || !specs[0].Source.Compose {
 		return iv, nil
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	if iv.owners, err = a.readOwners(ctx); err != nil || iv.owners.Level < fsm.ComposeLevel {
 		return iv, err
 	}
+
 	for i, spec := range specs {
 		_, deployed := iv.owners.Services[spec.Name]
 		hasEarlierDefaults := deployed && iv.owners.DefaultsLevels[spec.Name] < fsm.ComposeLevel
 		if spec.Scale.Max > 1 || hasEarlierDefaults {
 			continue
 		}
+
 		s := imageVolumeService{index: i, spec: &specs[i], nameInFile: spec.NameInFile(), fileCount: len(spec.Volumes)}
 		if len(iv.owners.Mounts[spec.Name]) > 0 && deployed {
 			if s.running, err = a.client.Spec(ctx, spec.Name, 0); err != nil && !errors.Is(err, fsm.ErrNoSuchService) {
 				return iv, fmt.Errorf("service %s: %w", spec.Name, err)
 			}
 		}
+
 		s.keep(func(v fsm.Volume) bool { v.Backup = nil; return v == imageVolume(v.Name, v.Target) })
 		iv.services = append(iv.services, s)
 	}
+
 	return iv, nil
 }
 
@@ -116,18 +122,22 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Sp
 		if p.ImageVolumes == nil && s.keep(func(fsm.Volume) bool { return true }) {
 			changed = true
 		}
+
 		for _, target := range s.newTargets(p) {
 			if slices.Contains(file.binds.SourceTargets, compose.SourceTarget{Service: s.nameInFile, Path: target}) {
 				continue // a volume would keep the code of the first build
 			}
+
 			generated := compose.AnonymousVolumeName(s.nameInFile, target)
 			name, err := a.nameImageVolume(iv.owners, generated, s.spec.Project)
 			if err != nil {
 				return nil, err
 			}
+
 			s.add(imageVolume(name, target), generated)
 			a.ownVolumes = append(a.ownVolumes, name)
 			changed = true
+
 			note := fmt.Sprintf("service %s: the image's VOLUME %s is kept in volume %s", s.spec.Name, target, name)
 			if slices.ContainsFunc(file.builds, func(b compose.Build) bool { return buildMakes(b, s.spec.Image) }) {
 				note += "; as under Compose, a new build does not update the files in it"
@@ -135,9 +145,11 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Sp
 			fmt.Fprintln(a.Stderr, note)
 		}
 	}
+
 	if !changed {
 		return plans, nil
 	}
+
 	return a.planSpecs(specs)
 }
 
@@ -152,9 +164,11 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 		}
 		return a.nameImageVolume(owners, generated, project)
 	}
+
 	if len(r.clashes) == 0 {
 		return name, r.err
 	}
+
 	r.adoptErr = r.checkAdoptable()
 	if a.clash == (clashChoice{}) {
 		question := describeClashes(r.namedSpecs, owners)
@@ -166,6 +180,7 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 			return "", err
 		}
 	}
+
 	if clash := r.clashes[0]; a.clash.adopt {
 		if r.adoptErr != nil {
 			return "", r.adoptErr
@@ -174,5 +189,6 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 		a.projects.adoptedFrom = append(a.projects.adoptedFrom, clash.owners...)
 		return clash.nameInCluster, nil
 	}
+
 	return name, nil
 }

@@ -38,13 +38,16 @@ func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) err
 			services = append(services, spec.NameInFile())
 		}
 	}
+
 	if slices.Contains(projectsOf(specs), a.imagesFrom) {
 		return errors.New("that is the project being applied: name the one to deploy to with -p")
 	} else if len(services) == 0 {
 		return errors.New("no service in the file has build:, so there is no image to take: apply without the flag")
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	source, err := a.client.RunningImages(ctx, a.imagesFrom, services)
 	if errors.Is(err, api.ErrForbidden) { // the node's message would advise -p
 		return fmt.Errorf("%w: you need both projects in your scope: ask an admin for a grant with "+
@@ -52,6 +55,7 @@ func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) err
 	} else if err != nil {
 		return err
 	}
+
 	a.promotion = promotion{keys: map[string]string{}, commit: source.Commit}
 	inFile := slices.Clone(specs)
 	for i, spec := range inFile {
@@ -62,6 +66,7 @@ func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) err
 				images = append(images, image)
 			}
 		}
+
 		switch images = slices.Compact(images); {
 		case len(images) == 0:
 		case len(images) > 1:
@@ -74,5 +79,6 @@ func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) err
 			specs[i].Pull, a.promotion.keys[spec.Image] = fsm.PullNever, images[0]
 		}
 	}
+
 	return nil
 }

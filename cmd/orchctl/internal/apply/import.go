@@ -29,6 +29,7 @@ func (a *applier) offerImports(dirs []compose.LocalDirectory, specs []fsm.Spec, 
 	if len(dirs) == 0 {
 		return nil, nil
 	}
+
 	existing, err := a.listVolumes()
 	if err != nil {
 		return nil, err
@@ -39,6 +40,7 @@ func (a *applier) offerImports(dirs []compose.LocalDirectory, specs []fsm.Spec, 
 	if wanted, err := a.chooseImport(dirs); err != nil || !wanted {
 		return nil, err
 	}
+
 	for _, p := range plans {
 		for i, v := range p.Volumes {
 			if j := slices.IndexFunc(dirs, func(dir compose.LocalDirectory) bool { return dir.Volume == v.Name }); j >= 0 {
@@ -46,6 +48,7 @@ func (a *applier) offerImports(dirs []compose.LocalDirectory, specs []fsm.Spec, 
 			}
 		}
 	}
+
 	return dirs, nil
 }
 
@@ -60,20 +63,24 @@ func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []fsm.S
 	if len(dirs) == 0 {
 		return nil
 	}
+
 	existing, err := a.listVolumes()
 	if err != nil {
 		return err
 	}
+
 	nodes := map[string]string{}
 	for _, v := range existing {
 		if v.Recorded {
 			nodes[v.Name] = v.Node
 		}
 	}
+
 	for _, dir := range dirs {
 		if err := a.reserveVolume(specs, dir.Volume); err != nil {
 			return fmt.Errorf("%s: reserve volume %s: %w", dir.At, dir.Volume, err)
 		}
+
 		node, err := a.importDirectory(dir, nodeOfGroup(specs, dir.Volume, nodes))
 		if errors.Is(err, fs.ErrPermission) {
 			return fmt.Errorf("%s: %w: import it as root with 'sudo tar -C %q -c . | orchctl volume import %s', and apply again",
@@ -82,9 +89,11 @@ func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []fsm.S
 		if err != nil {
 			return fmt.Errorf("%s: import %s into volume %s: %w", dir.At, dir.Name, dir.Volume, err)
 		}
+
 		nodes[dir.Volume] = node
 		fmt.Fprintf(a.Stderr, "imported %s into volume %s on %s\n", dir.Name, dir.Volume, node)
 	}
+
 	return nil
 }
 
@@ -128,6 +137,7 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	for _, dir := range dirs {
 		fmt.Fprintf(&list, "%s: %s has files, and its volume %s is new\n", dir.At, dir.Name, dir.Volume)
 	}
+
 	const choices = "--import-data copies the files (stop the programs that write them first), and --start-empty starts without them"
 	switch {
 	case a.startEmpty:
@@ -140,13 +150,16 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	case a.yes || !a.hasTerminal():
 		return false, fmt.Errorf("%sno service was changed: %s\n%s", &list, choices, takeOverAdvice)
 	}
+
 	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
 	defer a.pauseRenewals()()
+
 	var answer string
 	fmt.Fscanln(a.promptInput(), &answer) // no answer cancels
 	if answer = strings.ToLower(answer); answer != "import" && answer != "empty" {
 		return false, errors.New("no service was changed")
 	}
+
 	return answer == "import", nil
 }
 
@@ -175,9 +188,11 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 	options := api.ImportOptions{Node: node}
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	if _, err := a.client.ImportVolume(ctx, dir.Volume, options, nil); err != nil {
 		return "", err
 	}
+
 	r, w := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
@@ -185,6 +200,7 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 		w.CloseWithError(err)
 		written <- err
 	}()
+
 	plan, err := a.client.ImportVolume(a.ctx, dir.Volume, options, r)
 	r.Close()
 	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
@@ -193,6 +209,7 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 	if err != nil {
 		return "", err
 	}
+
 	return plan.Node, await.Imported(a.ctx, a.Session, a.client, plan, importReadyTimeout)
 }
 
@@ -205,6 +222,7 @@ func writeDirectory(w io.Writer, dir string, except []string) error {
 		if err != nil || e.Type()&(fs.ModeSocket|fs.ModeDevice) != 0 {
 			return err
 		}
+
 		file := filepath.Join(dir, name)
 		if err := writeArchiveEntry(archive, file, name, e); err != nil {
 			return err
@@ -217,6 +235,7 @@ func writeDirectory(w io.Writer, dir string, except []string) error {
 	if err != nil {
 		return err
 	}
+
 	return archive.Close()
 }
 
@@ -229,25 +248,30 @@ func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry) er
 	if err != nil {
 		return err
 	}
+
 	header, err := tar.FileInfoHeader(info, link)
 	if err != nil {
 		return err
 	}
+
 	header.Name = name
 	if err := archive.WriteHeader(header); err != nil || !e.Type().IsRegular() {
 		return err
 	}
+
 	f, err := os.Open(file)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	n, err := io.Copy(archive, f)
 	hasGrown := errors.Is(err, tar.ErrWriteTooLong)
 	hasShrunk := err == nil && n != header.Size
 	if hasGrown || hasShrunk {
 		return fmt.Errorf("%s changed while it was read: stop the program that writes it", file)
 	}
+
 	return err
 }
 

@@ -25,21 +25,26 @@ func (a *applier) printLive(watches []*await.Rollout) {
 	if len(watches) == 0 || a.Output == "json" || a.target().isDisposable() { // a preview prints its own URL
 		return
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	status, _ := a.client.Status(ctx)
 	certificates, _ := a.client.Certificates(ctx)
 	for _, s := range status.Services {
 		if !slices.ContainsFunc(watches, func(w *await.Rollout) bool { return w.Service == s.Name }) {
 			continue
 		}
+
 		isEarlier := func(w *await.Rollout) bool {
 			return w.Service == s.Name && !w.Finished() // it may have completed
 		}
+
 		list := LiveAddresses(s, status.Nodes, certificates.Certificates)
 		if more := len(list) - maxLiveAddresses; more > 0 {
 			list = append(list[:maxLiveAddresses], fmt.Sprintf("and %d more", more))
 		}
+
 		if len(list) > 0 {
 			cli.Fprintf(a.Stdout, "service %s is live at %s\n", s.Name, strings.Join(list, ", "))
 		} else if !slices.ContainsFunc(watches, isEarlier) { // a worker may not listen on its port
@@ -59,6 +64,7 @@ func LiveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api
 		_, port, _ := net.SplitHostPort(nodes[alive].ProxyAddr) // its host may stand for all addresses
 		hosts = []string{strings.TrimSuffix(net.JoinHostPort(nodes[alive].Addr, cmp.Or(port, "80")), ":80")}
 	}
+
 	for _, host := range hosts {
 		scheme := "http://"
 		if slices.ContainsFunc(certificates, func(c api.CertificateInfo) bool {
@@ -66,14 +72,17 @@ func LiveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api
 		}) {
 			scheme = "https://"
 		}
+
 		for _, route := range s.Routes {
 			if !s.Inside {
 				list = append(list, scheme+host+strings.TrimSuffix(route, "/"))
 			}
 		}
 	}
+
 	for _, p := range s.Ports {
 		list = append(list, fmt.Sprintf("port %d of %s", p.Public, cmp.Or(p.Address, "every node")))
 	}
+
 	return list
 }

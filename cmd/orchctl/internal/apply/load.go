@@ -37,6 +37,7 @@ func (f *fileFlags) register(cmd *cobra.Command) {
 func (f fileFlags) load(cmd *cobra.Command) (compose.Input, error) {
 	in := f.input
 	in.Env = selection.Environment()
+
 	for _, file := range f.files {
 		name, content, err := readSpecSource(file, cmd.InOrStdin())
 		if err != nil {
@@ -44,6 +45,7 @@ func (f fileFlags) load(cmd *cobra.Command) (compose.Input, error) {
 		}
 		in.Files = append(in.Files, compose.File{Name: name, Content: content})
 	}
+
 	if len(f.files) == 0 {
 		if err := in.FindFiles(); errors.Is(err, compose.ErrNoFile) {
 			return in, cli.WithUsage(cmd, fmt.Errorf("%w: name a file with -f", err))
@@ -51,12 +53,14 @@ func (f fileFlags) load(cmd *cobra.Command) (compose.Input, error) {
 			return in, err
 		}
 	}
+
 	isCompose, err := in.IsCompose()
 	for _, flag := range composeOnlyFlags {
 		if err == nil && !isCompose && cmd.Flags().Changed(flag) {
 			err = fmt.Errorf("--%s only applies to Compose files, and %s is an orch spec file", flag, in.Files[0].Name)
 		}
 	}
+
 	return in, err
 }
 

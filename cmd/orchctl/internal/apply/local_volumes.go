@@ -42,6 +42,7 @@ func (a *applier) checkUnfinishedTakeOver(plans []Result) error {
 	if a.takeOver || len(filled) == 0 {
 		return nil
 	}
+
 	existing, err := a.listVolumes()
 	i := slices.IndexFunc(existing, func(v api.VolumeInfo) bool {
 		return v.TakeOver.IsUnfinished() && slices.Contains(filled, v.Name)
@@ -49,6 +50,7 @@ func (a *applier) checkUnfinishedTakeOver(plans []Result) error {
 	if i < 0 {
 		return err
 	}
+
 	return fmt.Errorf("volume %s is from an unfinished take-over of project %s, and lacks what Compose has "+
 		"written since: finish that with 'orchctl apply --take-over', or delete the copy with 'orchctl volume rm %[1]s'"+
 		"\nif Compose no longer has the data, first save them with 'orchctl volume export %[1]s', and import them afterwards",
@@ -61,6 +63,7 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 	inDocker := sync.OnceValue(func() []string { return docker.VolumeNames(a.ctx) })
 	needsNoConsent := a.yes || (!a.hasTerminal() && !changesRunningService(plans))
 	goesOn := !a.dry && needsNoConsent
+
 	// A scoped user can import only into a volume that the project already has.
 	afterApply := goesOn || a.projects.userIsScoped()
 	var warned []string
@@ -70,10 +73,12 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 			if !isNew || !spec.Source.Compose || slices.Contains(warned, v.Name) {
 				continue
 			}
+
 			source := findDockerVolume(inDocker(), file, spec, v.Name)
 			if source == "" {
 				continue
 			}
+
 			existing, _ := a.listVolumes() // a volume whose data is lost has no node either
 			if !slices.ContainsFunc(existing, func(e api.VolumeInfo) bool { return e.Matches(v.Name) }) {
 				fmt.Fprintf(a.Stderr, "warning: volume %s starts empty, although the local Docker has volume %s\n%s",
@@ -82,6 +87,7 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 			}
 		}
 	}
+
 	return len(warned) > 0
 }
 

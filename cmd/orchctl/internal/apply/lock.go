@@ -60,6 +60,7 @@ func (a *applier) holdLocks() (unlock func(error) error) {
 		a.locks.keepRenewed(ctx, cancel)
 		a.locks.release(ctx)
 	}()
+
 	a.ctx = ctx
 	return func(err error) error {
 		hidesCause := err != nil && !errors.Is(err, errLockLost)
@@ -111,13 +112,16 @@ func (a *applier) waitForLocks(projects []string) error {
 		default:
 			a.client = a.Reconnect(a.ctx, a.client)
 		}
+
 		if !time.Now().Before(deadline) {
 			return fmt.Errorf("nothing was done within --lock-timeout %s: %w", fsm.FormatDuration(a.lockTimeout), err)
 		}
+
 		if time.Since(reported) >= lockReportInterval {
 			fmt.Fprintln(a.Stderr, "waiting:", err)
 			reported = time.Now()
 		}
+
 		a.locks.release(a.ctx) // holding some while waiting for others could deadlock
 		if await.Sleep(a.ctx, lockRetryInterval) != nil {
 			return fmt.Errorf("the wait was interrupted, and nothing was done: %w", err)

@@ -19,10 +19,12 @@ type clashChoice struct{ separate, adopt bool }
 func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	owners, err := a.readOwners(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	file.volumeChoices = a.useVolumes
 	named := resolveNames(file, owners, a.clash.adopt)
 	if named.err == nil && len(named.undecided) > 0 {
@@ -35,6 +37,7 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) 
 	if named.err != nil {
 		return nil, named.err
 	}
+
 	if len(named.clashes) > 0 && !a.clash.separate && !a.clash.adopt {
 		question := describeClashes(named, owners)
 		if mode == neverPrompt || !a.canPrompt() {
@@ -45,27 +48,33 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) 
 		}
 		named = resolveNames(file, owners, a.clash.adopt)
 	}
+
 	if a.clash.adopt && named.adoptErr != nil {
 		return nil, named.adoptErr
 	}
+
 	if a.clash.separate {
 		if err := checkSeparable(named, owners); err != nil {
 			return nil, err
 		}
 	}
+
 	for i, spec := range named.specs {
 		if first := slices.IndexFunc(named.specs, func(s fsm.Spec) bool { return s.Name == spec.Name }); first < i {
 			return nil, fmt.Errorf("services %s and %s would both be called %s in the cluster: rename one of them",
 				file.specs[first].Name, file.specs[i].Name, spec.Name)
 		}
 	}
+
 	lines := named.notes
 	if !a.target().isDisposable() { // all names of a preview differ, and it adopts nothing
 		lines = slices.Concat(lines, describeNames(file, named, owners, a.clash.adopt))
 	}
+
 	for _, line := range lines {
 		fmt.Fprintln(a.Stderr, line)
 	}
+
 	a.ownVolumes, a.projects.adoptedFrom = named.own, named.formerOwners(owners, a.clash.adopt)
 	return named.specs, nil
 }
@@ -138,33 +147,39 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 	var separate []string
 	separatedBefore := map[string]bool{}
 	text.WriteString("this file uses names that are taken:\n")
+
 	for _, c := range named.clashes {
 		fmt.Fprintf(&text, "  %s %s belongs to %s\n", c.kind, c.nameInCluster, c.ownerText())
 		separate = append(separate, c.kind+" "+c.separatedName)
 		if _, restored := owners.Restored[c.separatedName]; restored && c.kind == kindVolume {
 			separate[len(separate)-1] += " with its restored data"
 		}
+
 		for project, names := range owners.Separated {
 			if namesOfKind(names, c.kind)[c.nameInFile] != "" && project != c.project {
 				separatedBefore[project] = true
 			}
 		}
 	}
+
 	if err := checkSeparable(named, owners); err != nil {
 		fmt.Fprintf(&text, "--separate (a different application): %v\n", err)
 	} else {
 		fmt.Fprintf(&text, "--separate (a different application): creates %s. Its containers keep using the names in the file\n",
 			strings.Join(separate, ", "))
 	}
+
 	if named.adoptErr != nil {
 		fmt.Fprintf(&text, "--adopt (the same application under a new name): %v\n", named.adoptErr)
 	} else {
 		text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
 	}
+
 	if projects := slices.Sorted(maps.Keys(separatedBefore)); len(projects) > 0 {
 		fmt.Fprintf(&text, "if this is project %s, choose neither: pass -p %s, or write 'name: %[2]s' at the top of a Compose file, 'project: %[2]s' in others\n",
 			strings.Join(projects, " or "), projects[0])
 	}
+
 	return text.String()
 }
 
@@ -178,6 +193,7 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 			return fmt.Errorf("separating projects requires state level %d: run 'orchctl upgrade' to see what is missing and 'orchctl upgrade --finish' to raise the level, or rename %s %s in the file",
 				fsm.VolumeLevel, c.kind, c.nameInFile)
 		}
+
 		// Volumes in native spec files keep their names, so two databases would share one
 		// directory.
 		for _, spec := range named.specs {
@@ -189,6 +205,7 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -199,23 +216,27 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 			lines = append(lines, line)
 		}
 	}
+
 	for i, spec := range named.specs {
 		_, isolated := owners.Isolated[spec.Project]
 		known := owners.Separated[spec.Project] // all names of an isolated project differ, so only new ones are listed
 		if nameInFile := file.specs[i].Name; nameInFile != spec.Name && (!isolated || known.Services[nameInFile] == "") {
 			add("service %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Name)
 		}
+
 		for _, nameInFile := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
 			if !isolated || known.Volumes[nameInFile] == "" {
 				add("volume %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Separated.Volumes[nameInFile])
 			}
 		}
 	}
+
 	for _, c := range named.clashes {
 		if adopt {
 			add("adopting %s %s from %s", c.kind, c.nameInCluster, c.ownerText())
 			continue
 		}
+
 		for _, other := range slices.Sorted(maps.Keys(owners.Services)) {
 			inFile := slices.ContainsFunc(named.specs, func(s fsm.Spec) bool { return s.Name == other })
 			if c.kind == kindService && owners.Services[other] == c.project && !inFile {
@@ -224,5 +245,6 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 			}
 		}
 	}
+
 	return lines
 }

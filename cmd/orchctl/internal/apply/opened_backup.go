@@ -41,6 +41,7 @@ func OpenBackup(ctx context.Context, session *cli.Session, c *api.Client,
 	if errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrUnknown) {
 		return opened, err // a refusal
 	}
+
 	if err == nil {
 		o.Begun(opened)
 		err = t.runOpened(opened)
@@ -53,6 +54,7 @@ func OpenBackup(ctx context.Context, session *cli.Session, c *api.Client,
 	if err == nil {
 		return opened, nil
 	}
+
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
@@ -64,11 +66,13 @@ func OpenBackup(ctx context.Context, session *cli.Session, c *api.Client,
 func (t *closedCopy) runOpened(opened api.OpenedBackup) error {
 	t.startRenewals()
 	defer t.endRenewals()
+
 	var services []rehearsedService
 	for _, s := range opened.Services {
 		services = append(services,
 			rehearsedService{RehearsedService: api.RehearsedService{Service: s.Service}, nameInFile: s.Name})
 	}
+
 	err := t.awaitRestore(opened)
 	if err == nil {
 		if err = t.runServices(services); err != nil {
@@ -80,6 +84,7 @@ func (t *closedCopy) runOpened(opened api.OpenedBackup) error {
 	if err != nil && t.renewalCtx.Err() != nil {
 		return context.Cause(t.renewalCtx)
 	}
+
 	return err
 }
 

@@ -51,8 +51,10 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 	if err != nil {
 		return nil, nil, err
 	}
+
 	addNotes(plans, specs, file, draft.unbuilt)
 	a.addOutsideServices(file, specs, plans)
+
 	if a.prune {
 		deletions, err := a.planDeletions(specs, file.skipped)
 		if err == nil {
@@ -63,14 +65,17 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 		}
 		plans = append(plans, deletions...)
 	}
+
 	if !a.showsAll() && allIdle(plans) {
 		a.printReport(warningsOnly)
 	} else {
 		a.printReport(withNotes)
 	}
+
 	if err := a.planBackupsTogether(specs, plans); err != nil {
 		return nil, nil, err
 	}
+
 	imports, err := a.checkData(file, specs, plans)
 	return plans, imports, err
 }
@@ -91,12 +96,14 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 		}
 		plans[i].Plan = p
 	}
+
 	involvesSeveralServices := len(specs) > 1 || (len(specs) == 1 && len(specs[0].DependsOn) > 0)
 	if involvesSeveralServices {
 		ctx, cancel := a.requestContext()
 		defer cancel()
 		return plans, a.client.CheckTogether(ctx, specs)
 	}
+
 	return plans, nil
 }
 
@@ -138,12 +145,14 @@ func (a *applier) planBackupsTogether(specs []fsm.Spec, plans []Result) error {
 	if len(plans) < 2 || first < 0 {
 		return nil
 	}
+
 	var removed []string
 	for i, p := range plans {
 		plans[i].BackupLosses = nil
 		if p.Dropped {
 			removed = append(removed, p.Service)
 		}
+
 		for j, v := range p.Volumes {
 			declares := func(s fsm.Spec) bool { x, _ := s.Volume(v.Name); return x.Backup != nil }
 			if !declares(specs[i]) && slices.ContainsFunc(specs, declares) {
@@ -151,8 +160,10 @@ func (a *applier) planBackupsTogether(specs []fsm.Spec, plans []Result) error {
 			}
 		}
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	losses, err := a.client.BackupLosses(ctx, specs, removed)
 	plans[first].BackupLosses = losses
 	return err

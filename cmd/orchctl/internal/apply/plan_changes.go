@@ -26,6 +26,7 @@ func displayChanges(changes []api.Change) []api.Change {
 			movesHere := c.From == "" && x.To == ""
 			return x.Key == other+name && (movesThere || movesHere)
 		})
+
 		switch {
 		case top == "separated":
 			kind, name, _ := strings.Cut(name, ".")
@@ -44,14 +45,18 @@ func displayChanges(changes []api.Change) []api.Change {
 		case moves:
 			c.From, c.To = "(plain value)", "(secret value)"
 		}
+
 		if from, to := displayValue(c.Key, c.From), displayValue(c.Key, c.To); from != to {
 			c.From, c.To = from, to
 		}
+
 		shown = append(shown, c)
 	}
+
 	if len(shown) == 0 {
 		return internal
 	}
+
 	return shown
 }
 
@@ -61,11 +66,13 @@ func displayValue(key, value string) string {
 	if !strings.HasPrefix(value, "[") || json.Unmarshal([]byte(value), &list) != nil {
 		return cli.DisplayValue(value)
 	}
+
 	words, separator := make([]string, len(list)), ", "
 	commands := []string{"command", "entrypoint", "before", "dump", "verify"}
 	if slices.Contains(commands, key[strings.LastIndex(key, ".")+1:]) {
 		separator = " "
 	}
+
 	for i, item := range list {
 		words[i] = fmt.Sprint(item)
 		if object, ok := item.(map[string]any); ok {
@@ -78,6 +85,7 @@ func displayValue(key, value string) string {
 			words[i] = strconv.Quote(words[i])
 		}
 	}
+
 	return cmp.Or(strings.Join(words, separator), "(empty)")
 }
 
@@ -90,9 +98,11 @@ func splitVolumeChanges(changes []api.Change) []api.Change {
 		json.Unmarshal([]byte(cmp.Or(changes[at].To, "[]")), &to.Volumes) != nil {
 		return changes
 	}
+
 	before, after := volumeKeys(from, to), volumeKeys(to, from)
 	all := maps.Clone(before)
 	maps.Copy(all, after)
+
 	var split []api.Change
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if before[key] != after[key] {
@@ -102,6 +112,7 @@ func splitVolumeChanges(changes []api.Change) []api.Change {
 	if len(split) == 0 {
 		split = []api.Change{{Key: "volumes", From: "(old order)", To: "(new order)"}}
 	}
+
 	return slices.Concat(changes[:at], split, changes[at+1:])
 }
 
@@ -116,17 +127,20 @@ func volumeKeys(spec, other fsm.Spec) map[string]string {
 			keys[prefix+key] = strings.Trim(string(value), `"`)
 		}
 	}
+
 	for _, v := range spec.Volumes {
 		key := "volumes." + v.Name
 		if _, inBoth := other.Volume(v.Name); !inBoth {
 			keys[key] = v.Target
 			continue
 		}
+
 		add(key+".", v)
 		if v.Backup != nil {
 			keys[key+".backup"] = "on"
 			add(key+".backup.", v.Backup)
 		}
 	}
+
 	return keys
 }

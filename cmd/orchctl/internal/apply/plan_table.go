@@ -36,6 +36,7 @@ func (a *applier) printPlans(plans []Result) error {
 			unchanged = append(unchanged, p.Service)
 		}
 	}
+
 	merge := len(unchanged) > 1 && len(plans) > maxIdleLines
 	return a.Print(nil, func(w io.Writer) {
 		for i, p := range plans {
@@ -73,19 +74,23 @@ func (p planPrinter) print() {
 	default:
 		printLine(p.w, "service %s: revision %d becomes %d%s", p.Service, p.Base, p.Revision, p.effect())
 	}
+
 	p.printChanges()
 	if p.UnaskedPort80 {
 		p.detail("port 80", "opened on every node, although the file does not ask for it; "+
 			"to keep it closed, set x-orch: {routes: []}")
 	}
+
 	p.printNotes()
 	if p.ImageUnchecked {
 		p.detail("warning", "the node could not check for a new image, so the service keeps the one that it has")
 	}
+
 	p.detail("warning", p.ImageWarning)
 	p.printVolumes()
 	p.printConsequences()
 	p.detail("warning", slices.Concat(p.PlacementWarnings, p.AccessWarnings)...)
+
 	// The table of a new service says the same for each container.
 	wantsTable := p.all && (p.Base != 0 || !p.several)
 	if len(p.Rows) > 0 && (wantsTable || p.movesContainers()) {
@@ -125,11 +130,14 @@ func (p planPrinter) printIdle() {
 		state = "the spec is unchanged, but the node could not check for a new image"
 	}
 	printLine(p.w, "service %s: %s (revision %d)", p.Service, state, p.Base)
+
 	if p.Stopped {
 		p.detail("note", "the service is stopped; 'orchctl start "+p.Service+"' starts it")
 	}
+
 	p.printNotes()
 	p.detail("warning", p.PlacementWarnings...)
+
 	for _, v := range p.Volumes {
 		if v.Warning {
 			p.detail("warning", "volume "+v.Name+": "+v.Note)
@@ -179,6 +187,7 @@ func (p planPrinter) printChanges() {
 		}
 		p.detail(cli.DisplayName(c.Key), cmp.Or(c.From, none)+" -> "+cmp.Or(c.To, none))
 	}
+
 	isNew := p.Base == 0
 	keepsImage := !p.changes("image", "image (moved)") // otherwise the changes above show it
 	if p.Build != "" {
@@ -231,15 +240,18 @@ func (p planPrinter) printConsequences() {
 	if p.AvoidPause != "" {
 		p.once("note", "to avoid the pause: "+p.AvoidPause)
 	}
+
 	if p.Stopped {
 		p.detail("note", "the service is stopped; it runs this revision after 'orchctl start "+p.Service+"'")
 	}
+
 	if p.Before != nil {
 		if p.Before.Note != "" {
 			p.detail("note", "the before command "+p.Before.Note)
 		}
 		p.detail("warning", p.Before.Warning)
 	}
+
 	for _, m := range p.PortMoves {
 		label, effect := "note", "it moves to another port while the service keeps serving"
 		if m.Pause {
@@ -248,6 +260,7 @@ func (p planPrinter) printConsequences() {
 		}
 		p.detail(label, fmt.Sprintf("container %s/%d has port %d; %s", m.Service, m.Number, m.Port, effect))
 	}
+
 	for _, s := range p.StaleAliases {
 		p.detail("warning", fmt.Sprintf("in running containers, %s may still lead to service %s; afterwards, "+
 			"run 'orchctl restart' for those that use it: %s", s.Alias, s.Previous, strings.Join(s.Services, ", ")))
@@ -259,6 +272,7 @@ func (p planPrinter) printContainers() {
 	var table strings.Builder
 	columns := tabwriter.NewWriter(&table, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(columns, "CONTAINER\tNODE\tPORT\tACTION\t")
+
 	reasons := []string{"REASON"}
 	for _, r := range p.Rows {
 		port := fmt.Sprint(r.Port)
@@ -269,8 +283,10 @@ func (p planPrinter) printContainers() {
 			p.Service, r.Number, cli.OrDash(r.Node), port, cli.DisplayAction(r.Action))
 		reasons = append(reasons, string(cli.Sprintf("%s", r.Reason)))
 	}
+
 	columns.Flush()
 	fmt.Fprintln(p.w)
+
 	for i, cells := range strings.Split(table.String(), "\n")[:len(reasons)] {
 		fmt.Fprintln(p.w, wrap(cells, reasons[i], strings.Repeat(" ", min(len(cells), lineWidth/2))))
 	}

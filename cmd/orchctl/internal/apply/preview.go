@@ -66,28 +66,34 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 			if t.ttl <= 0 {
 				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", fsm.FormatDuration(t.ttl))
 			}
+
 			progress := *session
 			progress.Stdout, progress.Output = session.Stderr, "table"
 			preview.Name, o.startEmpty = args[0], !o.importData
 			o.source.input.Preview, o.source.input.DeclinePort80 = true, true
+
 			a, input, err := o.newApplier(cmd, &progress)
 			if err != nil {
 				return err
 			}
+
 			t.applier, a.otherTarget = a, t
 			t.files = o.source.files
 			if err := t.runPreview(input); err != nil {
 				return err
 			}
+
 			if preview.main == "" {
 				preview.URL = ""
 				if session.Output != "json" {
 					return nil
 				}
 			}
+
 			return session.PrintResult(preview.PreviewInfo, "%s", preview.URL)
 		},
 	}
+
 	f := cmd.Flags()
 	o.source.register(cmd)
 	AddLockFlag(cmd, &o.lockTimeout)
@@ -106,31 +112,37 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 func (a *previewTarget) runPreview(in compose.Input) (err error) {
 	p := &a.preview
 	defer a.disconnect()
+
 	if err := a.connect(); err != nil {
 		return err
 	}
 	if p.Parent, err = a.chooseParent(in); err != nil {
 		return err
 	}
+
 	p.Name = selection.PreviewName(a.Stderr, p.Parent, p.Name)
 	if err := a.planPreview(); err != nil { // the file needs the URL
 		return err
 	}
+
 	in.Env[publicURLVariable] = p.URL
 	in.Env[publicHostVariable] = p.host("")
 	in.ProjectName = ""
 	if isCompose, _ := in.IsCompose(); isCompose { // load has returned the error
 		in.ProjectName = p.Project
 	}
+
 	a.projectChosen = true
 	unlock, err := a.lock(in)
 	defer func() { err = unlock(err) }()
+
 	if err != nil {
 		return err
 	}
 	if err := a.addServiceURLs(in); err != nil {
 		return err
 	}
+
 	if err := a.checkPreviewFile(in); err != nil {
 		return err
 	}
@@ -138,6 +150,7 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 		fmt.Fprintf(a.Stderr, "preview %s would be created as project %s\n", p.Name, p.Project)
 		return nil
 	}
+
 	if a.dry {
 		err = a.planPreview()
 	} else {
@@ -146,6 +159,7 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 	if err != nil {
 		return err
 	}
+
 	a.created = p.New
 	if err = a.applyInput(in); err == nil && !a.dry {
 		err = a.renewPreview()
@@ -153,6 +167,7 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 	if err != nil && !a.lostLock(err) {
 		return errors.Join(err, a.cleanUpPreview())
 	}
+
 	return err
 }
 
@@ -186,11 +201,13 @@ func (a *previewTarget) checkPreviewFile(in compose.Input) error {
 			fmt.Fprintf(a.Stderr, "%s was not read, because it may have the parent's settings: pass '--env-file %[1]s', or a file for previews\n", path)
 		}
 	}
+
 	file, err := a.parseForCluster(in)
 	a.printReport(withNotes)
 	if err != nil {
 		return err
 	}
+
 	p := &a.preview
 	for _, dir := range file.binds.Imports {
 		if a.startEmpty && !a.withData {
@@ -227,16 +244,19 @@ func (a *previewTarget) wakePreview() error {
 func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	return selection.PreviewParent(ctx, a.Session, a.client, func() string {
 		if isCompose, _ := in.IsCompose(); !isCompose {
 			file, _ := parseNativeFiles(in.Files, "") // convert reports the faults
 			return cmp.Or(projectsOf(file.specs)...)
 		}
+
 		env := maps.Clone(in.Env) // as apply does, this reads COMPOSE_PROJECT_NAME from .env
 		env["COMPOSE_ENV_FILES"] = cmp.Or(strings.Join(in.EnvFiles, ","), env["COMPOSE_ENV_FILES"])
 		if len(a.files) > 0 {
 			env["COMPOSE_FILE"], env["COMPOSE_PATH_SEPARATOR"] = strings.Join(a.files, "\n"), "\n"
 		}
+
 		outline := compose.ReadOutline(env)
 		if slices.Contains(a.files, "-") {
 			return ""
@@ -313,6 +333,7 @@ func (a *previewTarget) checkPreviewServices(specs []fsm.Spec, status api.Status
 		if i < 0 {
 			return "", fmt.Errorf("service %s has been removed", name)
 		}
+
 		switch s := status.Services[i]; {
 		case s.State == api.StateStopped && name == a.preview.main:
 			return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, spec.Project)
@@ -326,6 +347,7 @@ func (a *previewTarget) checkPreviewServices(specs []fsm.Spec, status api.Status
 			return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", name, s.State, s.Cause), ": "), nil
 		}
 	}
+
 	return "", nil
 }
 

@@ -24,6 +24,7 @@ func (a *previewTarget) fillVolumes(c change) error {
 	if err := a.projectTarget.fillVolumes(c); err != nil || !a.withData {
 		return err
 	}
+
 	var request api.PreviewDataRequest
 	for _, spec := range c.specs {
 		request.Services = append(request.Services, fsm.Spec{Name: spec.Name, Volumes: spec.Volumes, Nodes: spec.Nodes})
@@ -33,6 +34,7 @@ func (a *previewTarget) fillVolumes(c change) error {
 			}
 		}
 	}
+
 	onInterrupt := interruptKeepsProject
 	if a.created {
 		onInterrupt = interruptRemovesProject
@@ -40,6 +42,7 @@ func (a *previewTarget) fillVolumes(c change) error {
 	if err := a.copyParentData(a.preview.PreviewInfo, request, onInterrupt); err != nil {
 		return err
 	}
+
 	return a.putPreview() // it may have fallen asleep during a long copy
 }
 
@@ -75,6 +78,7 @@ func (a *applier) awaitPreviewData(to api.PreviewInfo, response api.PreviewDataR
 	fetch := func(c *api.Client, ctx context.Context) (api.PreviewDataProgress, error) {
 		return c.PreviewDataProgress(ctx, to.Project, response.After)
 	}
+
 	return await.Poll(a.ctx, a.Session, a.client, max(a.waitLimit, minCopyWait), fetch, func(p api.PreviewDataProgress) (string, error) {
 		if p.Error != "" {
 			return "", errors.New(p.Error + "; run the command again to copy what is missing")
@@ -82,6 +86,7 @@ func (a *applier) awaitPreviewData(to api.PreviewInfo, response api.PreviewDataR
 		if p.Pending != "" {
 			return p.Pending, nil
 		}
+
 		for _, key := range response.Copying {
 			if p.Volumes[key] == "" {
 				return "", fmt.Errorf("volume %s was removed meanwhile", key)
@@ -89,6 +94,7 @@ func (a *applier) awaitPreviewData(to api.PreviewInfo, response api.PreviewDataR
 			fmt.Fprintf(a.Stderr, "copied the data of project %s into volume %s on %s\n", to.Parent, key,
 				p.Volumes[key])
 		}
+
 		return "", nil
 	})
 }

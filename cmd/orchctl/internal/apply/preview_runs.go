@@ -20,10 +20,12 @@ func (a *applier) restarts(service string) bool {
 func (a *previewTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	status, err := a.client.Status(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("look for failed services: %w", err)
 	}
+
 	for _, p := range plans {
 		failed := slices.ContainsFunc(status.Services, func(s api.ServiceStatus) bool {
 			return s.Name == p.Service && s.State == api.StateFailed
@@ -34,9 +36,11 @@ func (a *previewTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result,
 			fmt.Fprintf(a.Stderr, "service %s has failed, so the plan tries it again\n", p.Service)
 		}
 	}
+
 	if len(a.retried) == 0 {
 		return plans, nil
 	}
+
 	return a.planSpecs(specs)
 }
 
@@ -52,10 +56,12 @@ func lostSeedWarnings(specs []fsm.Spec, plans []Result) (warnings []string) {
 			seeded[name] = seeded[name] || seeded[s.Name] || hasRun(s)
 		}
 	}
+
 	for i, s := range specs {
 		needsServer := slices.ContainsFunc(specs, func(o fsm.Spec) bool {
 			return !o.RunOnce && s.DependsOn[o.Name] != ""
 		})
+
 		mayBeSeededDatabase := compose.IsStatefulImage(s.Image) && anyRun
 		isStore := mayBeSeededDatabase || (seeded[s.Name] && !needsServer)
 		inMemory := slices.DeleteFunc(slices.Clone(s.Tmpfs), scratchDirectoryRE.MatchString)
@@ -63,10 +69,12 @@ func lostSeedWarnings(specs []fsm.Spec, plans []Result) (warnings []string) {
 		if s.RunOnce || !isStore || keepsData {
 			continue
 		}
+
 		dir := slices.Concat(inMemory, plans[i].ImageVolumes, []string{"/ITS/DATA/DIRECTORY"})[0]
 		warnings = append(warnings, fmt.Sprintf("service %s loses the data in %s when the preview sleeps, and waking "+
 			"repeats no one-time service or before command: if one of them seeds it, mount a volume there, with "+
 			"'volumes: [{name: %[1]s-data, target: %[2]s}]' (Compose: '%[1]s-data:%[2]s')", s.NameInFile(), dir))
 	}
+
 	return warnings
 }

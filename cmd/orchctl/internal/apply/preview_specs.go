@@ -38,26 +38,32 @@ func (r *previewRewriter) rewrite(file *specFile) (err error) {
 	if err := r.chooseMain(); err != nil {
 		return err
 	}
+
 	for i := range file.specs {
 		s := &file.specs[i]
 		if s.Project != "" && s.Project != r.Parent && s.Project != r.Project {
 			err = errors.Join(err, fmt.Errorf("service %s has 'project: %s', but the preview is of project %s: remove that line, or pass '-p %[2]s'", s.Name, s.Project, r.Parent))
 		}
+
 		for _, m := range s.Mounts {
 			err = errors.Join(err, fmt.Errorf("service %s: a preview cannot mount %s of a node, which it would share with its parent: %s", s.Name, m.Source, hostPathAlternative(m)))
 		}
+
 		s.Project = r.Project
 		r.rewriteHosts(s)
 		r.leaveOutKeys(s)
 		r.limitResources(s)
 	}
+
 	r.setVariables(file.specs)
 	for i := range file.anonymous {
 		leaveOutBackup(&file.anonymous[i].Volume)
 	}
+
 	for _, name := range file.externalVolumes {
 		r.notes = append(r.notes, fmt.Sprintf("volume %s is external, but a preview gets its own", name))
 	}
+
 	// Every volume is the preview's own, and is deleted with it.
 	file.externalVolumes, file.binds.Volumes, file.projectGiven = nil, nil, true
 	return err
@@ -68,6 +74,7 @@ func (r *previewRewriter) rewrite(file *specFile) (err error) {
 func (r *previewRewriter) setVariables(specs []fsm.Spec) {
 	scheme, _, _ := strings.Cut(r.URL, "://")
 	r.serviceURLs = map[string]string{}
+
 	variables := map[string]string{publicURLVariable: r.URL, publicHostVariable: r.host("")}
 	web := slices.DeleteFunc(slices.Clone(specs), func(s fsm.Spec) bool { return len(s.Hosts) == 0 })
 	for _, s := range web {
@@ -79,6 +86,7 @@ func (r *previewRewriter) setVariables(specs []fsm.Spec) {
 			maps.Copy(variables, r.serviceURLs)
 		}
 	}
+
 	for i := range specs {
 		specs[i].Env = maps.Collect(maps.All(specs[i].Env))
 		for name, value := range variables {
@@ -163,13 +171,16 @@ func (r *previewRewriter) chooseMain() error {
 		for _, host := range routeHosts(s) {
 			labels = min(labels, strings.Count(host, "."))
 		}
+
 		for _, other := range sites {
 			if _, depends := other.DependsOn[s.Name]; depends {
 				dependents++
 			}
 		}
+
 		return []int{labels, dependents}
 	}
+
 	switch {
 	case r.main != "" && !slices.ContainsFunc(sites, func(s fsm.Spec) bool { return s.Name == r.main }):
 		return fmt.Errorf("--web %s: expected a service of the file that has its own host or publishes an HTTP port", r.main)
@@ -178,6 +189,7 @@ func (r *previewRewriter) chooseMain() error {
 	case r.main == "":
 		r.main = slices.MinFunc(sites, func(a, b fsm.Spec) int { return slices.Compare(rank(a), rank(b)) }).Name
 	}
+
 	return nil
 }
 
@@ -205,9 +217,11 @@ func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
 		}
 		r.notef(s, "served on %s", strings.Join(s.Hosts, ", "))
 	}
+
 	if len(s.Hosts) > 0 && r.isParentHost(s.Health.Host) {
 		s.Health.Host = s.Hosts[0]
 	}
+
 	for _, from := range slices.Sorted(maps.Keys(s.Redirect)) {
 		to, err := url.Parse(s.Redirect[from])
 		leadsToParent := err == nil && r.isParentHost(to.Host)
@@ -216,6 +230,7 @@ func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
 			delete(s.Redirect, from)
 		}
 	}
+
 	for _, values := range []map[string]string{s.Env, s.SecretEnv, s.Headers} {
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			if words := strings.FieldsFunc(values[name], func(c rune) bool { return strings.ContainsRune(" ,;:/=\"'[]", c) }); slices.ContainsFunc(words, r.isParentHost) {
@@ -233,22 +248,26 @@ func (r *previewRewriter) leaveOutKeys(s *fsm.Spec) {
 			keys = append(keys, key)
 		}
 	}
+
 	leaveOut(s.PublicPort != 0 || len(s.Ports) > 0, "published ports")
 	leaveOut(len(s.Jobs) > 0, "jobs")
 	leaveOut(len(s.SharedWith) > 0, "shared_with")
 	s.Private = s.Private || s.PublicPort != 0
 	s.PublicPort, s.Ports, s.Jobs, s.SharedWith, s.Source.DefaultBackup = 0, nil, nil, nil, nil
+
 	for i, v := range s.Volumes {
 		leaveOut(v.Backup != nil, "backups")
 		leaveOut(v.IfLost == fsm.IfLostRestore, "if_lost: restore")
 		leaveOutBackup(&s.Volumes[i])
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
 		if !slices.ContainsFunc(r.original, func(other fsm.Spec) bool { return other.Name == name }) { // it would mean the parent's
 			leaveOut(true, "depends_on "+name+", which is not in the file")
 			delete(s.DependsOn, name)
 		}
 	}
+
 	if len(keys) > 0 {
 		r.notef(s, "left out: %s", strings.Join(keys, "; "))
 	}
@@ -265,6 +284,7 @@ func (r *previewRewriter) limitResources(s *fsm.Spec) {
 	if s.Scale.Min > 1 {
 		r.notef(s, "one container instead of %d", s.Scale.Min)
 	}
+
 	s.Scale.Min, s.Scale.Max, s.Source.DefaultScale = 1, 1, false
 	for i, v := range s.Volumes { // with an explicit scale, a spec's volume would get a directory on each node
 		declaresScope := func(other fsm.Spec) bool { same, _ := other.Volume(v.Name); return same.Scope != "" }
@@ -272,6 +292,7 @@ func (r *previewRewriter) limitResources(s *fsm.Spec) {
 			s.Volumes[i].Scope = fsm.ScopeCluster
 		}
 	}
+
 	limits := &s.Resources
 	if limits.MemoryMiB > fsm.MaxPreviewMemoryMiB {
 		r.notef(s, "%d MiB of memory instead of %d", fsm.MaxPreviewMemoryMiB, limits.MemoryMiB)

@@ -49,11 +49,13 @@ func (a *applier) withLocalNames(builds imageBuilds, i int, specs []fsm.Spec) co
 			names = append(names, local)
 		}
 	}
+
 	if needsPlain || len(names) == 0 {
 		b.Tags = slices.Concat(b.Tags, names)
 	} else {
 		b.Image, b.Tags = names[0], names[1:]
 	}
+
 	return b
 }
 

@@ -66,16 +66,19 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 			r.inFile[kindVolume+v.Name] = true
 		}
 	}
+
 	for _, spec := range file.specs {
 		nameInFile := spec.Name
 		spec.Name = r.serviceName(spec)
 		spec.Volumes = slices.Concat(spec.Volumes, r.anonymousVolumes(nameInFile, spec))
 		r.specs = append(r.specs, r.renameVolumes(spec))
 	}
+
 	for i, spec := range r.specs {
 		r.specs[i].Separated = spec.Separated.With(fsm.Separated{Services: r.services[spec.Project]})
 		r.specs[i].DependsOn = renameDependencies(spec.DependsOn, r.services[spec.Project])
 	}
+
 	r.adoptErr = r.checkAdoptable()
 	return r.namedSpecs
 }
@@ -84,14 +87,17 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 	if r.isIsolated(spec.Project) {
 		return r.isolatedServiceName(spec)
 	}
+
 	separated := r.services[spec.Project]
 	nameInFile, name := spec.Name, cmp.Or(separated[spec.Name], spec.Name)
+
 	// The output of 'orchctl get' already has the cluster's names.
 	for _, key := range slices.Sorted(maps.Keys(spec.Separated.Services)) {
 		if spec.Separated.Services[key] == spec.Name {
 			nameInFile, name = key, spec.Name
 		}
 	}
+
 	owners := r.ownersOf(kindService, name)
 	// A native spec file may add 'project:' to a service that had none.
 	addsProject := r.file.mayAddProject(spec) && slices.Equal(owners, []string{""})
@@ -99,11 +105,13 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || addsProject) {
 		return name
 	}
+
 	resolved := r.resolveClash(nameClash{kind: kindService, nameInFile: nameInFile, nameInCluster: name, project: spec.Project,
 		owners: owners})
 	if resolved != name {
 		separated[nameInFile] = resolved
 	}
+
 	return resolved
 }
 
@@ -118,6 +126,7 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 			r.checkKeptName(spec, v.Name)
 			continue
 		}
+
 		if r.volumes[key] == "" {
 			r.volumes[key] = r.volumeName(v.Name, spec.Project)
 			r.own = append(r.own, r.volumes[key])
@@ -127,6 +136,7 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 			spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{v.Name: name}})
 		}
 	}
+
 	return spec
 }
 
@@ -180,16 +190,19 @@ func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
 	if projects := r.owners.Volumes[name]; len(projects) > 0 && kind == kindVolume {
 		return projects
 	}
+
 	for _, project := range slices.Sorted(maps.Keys(r.owners.Separated)) {
 		if hasValue(namesOfKind(r.owners.Separated[project], kind), name) {
 			owners = append(owners, project)
 		}
 	}
+
 	for _, project := range slices.Sorted(maps.Keys(r.owners.Isolated)) {
 		if kind == kindVolume && slices.Contains(r.owners.Isolated[project], name) && !slices.Contains(owners, project) {
 			owners = append(owners, project)
 		}
 	}
+
 	return owners
 }
 

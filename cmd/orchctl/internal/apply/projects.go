@@ -96,21 +96,25 @@ func (a *applier) readOnlyProjectsOf(specs []fsm.Spec, more ...string) {
 func (a *applier) offerIsolation(file specFile) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	owners, err := a.client.Owners(ctx)
 	a.projects.recorded, a.projects.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
 	if err != nil {
 		return err
 	}
+
 	seesOtherProjects := len(a.projects.list) > 0 && !a.projects.userIsScoped()
 	if !a.projects.recorded || a.clash.adopt || !seesOtherProjects {
 		return nil
 	}
+
 	for _, project := range projectsOf(file.specs) {
 		// Isolating it would copy the services that only get a project, without their data.
 		isRunning := slices.ContainsFunc(file.specs, func(s fsm.Spec) bool {
 			owner, exists := owners.Services[s.Name]
 			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
 		})
+
 		exists := slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project })
 		switch {
 		case a.target().isDisposable() || a.isIsolated(project) || exists:
@@ -124,6 +128,7 @@ func (a *applier) offerIsolation(file specFile) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -164,8 +169,10 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 	if !a.projects.recorded {
 		return nil
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	for _, project := range projectsOf(specs) {
 		names := slices.Clone(file.skippedNames[project])
 		for _, spec := range specs {
@@ -173,6 +180,7 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 				names = append(names, spec.OwnNames()...)
 			}
 		}
+
 		fits := min(len(names), fsm.MaxProjectNames) // a service that is applied defines its names anyway
 		p, err := a.client.DefineNames(ctx, project, api.ProjectNames{Names: names[:fits], Complete: a.prune && fits == len(names),
 			Deletable: a.deletableVolumes(file, specs, project)})
@@ -184,6 +192,7 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 				project, strings.Join(p.OutsideNames, ", "))
 		}
 	}
+
 	return nil
 }
 

@@ -28,14 +28,17 @@ func (a *applier) planDeletions(specs []fsm.Spec, skipped []string) (plans []Res
 	inFile := namesInFile(specs, skipped)
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	status, err := a.client.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range cli.ServiceNames(status) {
 		if slices.Contains(inFile, name) {
 			continue
 		}
+
 		spec, err := a.client.Spec(ctx, name, 0)
 		switch {
 		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
@@ -46,5 +49,6 @@ func (a *applier) planDeletions(specs []fsm.Spec, skipped []string) (plans []Res
 			plans = append(plans, Result{Plan: plan, Dropped: true, nameInFile: spec.NameInFile()})
 		}
 	}
+
 	return plans, nil
 }

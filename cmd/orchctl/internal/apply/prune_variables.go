@@ -23,14 +23,17 @@ func (a *applier) addPrunedVariables(specs []fsm.Spec, plans, deletions []Result
 	if len(deletions) == 0 {
 		return nil
 	}
+
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	all, err := selection.ReadVariables(ctx, a.client)
 	for _, old := range all {
 		i := slices.IndexFunc(deletions, func(p Result) bool { return p.Service == old.Service })
 		if i < 0 || old.Absent {
 			continue
 		}
+
 		pruned := &PrunedVariables{Names: old.Names, Kept: old.Kept}
 		for j, spec := range specs {
 			if plans[j].Base == 0 && lacksVariables(all, spec, old.Names) {
@@ -39,8 +42,10 @@ func (a *applier) addPrunedVariables(specs []fsm.Spec, plans, deletions []Result
 				pruned.CopyCommands = append(pruned.CopyCommands, command)
 			}
 		}
+
 		deletions[i].Variables = pruned
 	}
+
 	return err
 }
 

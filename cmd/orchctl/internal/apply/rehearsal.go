@@ -66,8 +66,10 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
 		return errors.New("a rehearsal copies one project, which all services must be in: set project, or pass -p")
 	}
+
 	ctx, cancel := t.requestContext()
 	defer cancel()
+
 	name := newCopyName("rehearsal")
 	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
 	switch {
@@ -79,6 +81,7 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	case err != nil:
 		return err
 	}
+
 	t.info = info
 	t.readOnlyProjectsOf(specs, info.Project)
 	t.startRenewals()
@@ -106,14 +109,17 @@ func (t *rehearsalTarget) deploy(c change) error {
 	if len(c.imports) > 0 {
 		return errors.New("a rehearsal cannot import local directories: apply once without a rehearsal")
 	}
+
 	if t.imagesFrom != "" { // there was no build
 		if err := t.create(c.specs); err != nil {
 			return err
 		}
 	}
+
 	if !t.rehearseFirst {
 		t.yes, t.deployments[0].checkpoint = true, api.CheckpointPlan{}
 	}
+
 	err := cmp.Or(t.confirm(c.plans), uncheckedImagesError(c.plans))
 	if err == nil && !allIdle(c.plans) {
 		err = t.rehearse(c)
@@ -124,6 +130,7 @@ func (t *rehearsalTarget) deploy(c change) error {
 	if err != nil || !t.rehearseFirst {
 		return t.printOutcome(c.plans, err)
 	}
+
 	return t.deployConfirmed(c, func() {
 		if !t.keep { // the project has the images now, and may need the memory
 			t.release(0)

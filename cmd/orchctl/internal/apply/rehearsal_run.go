@@ -32,6 +32,7 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	if t.Output == "json" {
 		out = t.Stderr
 	}
+
 	fmt.Fprintf(t.Stderr, "rehearsing on a copy of the data, in project %s\n", t.info.Project)
 	var services []rehearsedService
 	var err error
@@ -44,6 +45,7 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	if err != nil {
 		return fmt.Errorf("%w\nnothing was rehearsed, and project %s was not changed", err, t.info.Parent)
 	}
+
 	t.hasServices = true
 	err = t.runServices(services)
 	t.printMigrationTimes(out, services)
@@ -57,10 +59,12 @@ func (t *rehearsalTarget) rehearse(c change) error {
 		return fmt.Errorf("%w\nthe rehearsal could not run, and project %s was not changed",
 			context.Cause(t.renewalCtx), t.info.Parent)
 	}
+
 	advice := "a rehearsal has no network, so a service that needs an outside database or API fails there"
 	if !t.keep {
 		advice += "\nto look at its logs and data, run it with --keep"
 	}
+
 	return fmt.Errorf("%w\nthe rehearsal has failed, and project %s was not changed\n%s", err, t.info.Parent, advice)
 }
 
@@ -82,10 +86,12 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 	if err := uploadBundles(t.renewalCtx, t.client, c.file.binds.Bundles, c.specs); err != nil {
 		return nil, err
 	}
+
 	specs, err := t.specsAfter(c)
 	if err != nil {
 		return nil, err
 	}
+
 	changes := map[string]bool{}
 	for _, spec := range specs {
 		o, changed := api.ApplyOptions{KeepImage: true}, false
@@ -93,6 +99,7 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 			o, changed = t.options(c.specs, i), !c.plans[i].Idle()
 			o.Digest = c.plans[i].Digest
 		}
+
 		ctx, cancel := t.requestContext()
 		added, err := t.client.RehearseService(ctx, t.info.Project, spec, o)
 		cancel()
@@ -102,10 +109,12 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 		if added.Service == "" {
 			continue
 		}
+
 		changed = changed || slices.ContainsFunc(added.DependsOn, func(name string) bool { return changes[name] })
 		changes[added.Service] = changed
 		services = append(services, rehearsedService{added, spec.NameInFile(), spec.RunOnce, !changed})
 	}
+
 	return services, nil
 }
 
@@ -113,10 +122,12 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 func (t *rehearsalTarget) specsAfter(c change) ([]fsm.Spec, error) {
 	ctx, cancel := t.requestContext()
 	defer cancel()
+
 	cluster, err := t.client.Overview(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	specs := slices.Clone(c.specs)
 	for _, name := range slices.Sorted(maps.Keys(cluster.Services)) {
 		planned := slices.ContainsFunc(c.plans, func(p Result) bool { return p.Service == name })
@@ -128,6 +139,7 @@ func (t *rehearsalTarget) specsAfter(c change) ([]fsm.Spec, error) {
 			specs = append(specs, spec)
 		}
 	}
+
 	return orderByDependencies(specs)
 }
 
@@ -136,6 +148,7 @@ func (t *rehearsalTarget) specsAfter(c change) ([]fsm.Spec, error) {
 func (t *closedCopy) runServices(services []rehearsedService) error {
 	session, limit := *t.Session, cmp.Or(t.waitLimit, defaultRehearsalWait)
 	session.Stdout = io.Discard // scripts look there for the end of the real rollouts
+
 	awaitStatus := func(check func(rehearsedService, api.ServiceStatus) (string, error)) error {
 		fetch := (*api.Client).Status
 		return await.Poll(t.renewalCtx, &session, t.client, limit, fetch, func(all api.Status) (string, error) {
@@ -148,9 +161,11 @@ func (t *closedCopy) runServices(services []rehearsedService) error {
 					return pending, err
 				}
 			}
+
 			return "", nil
 		})
 	}
+
 	var running, changed []rehearsedService
 	for _, s := range services {
 		if s.isRunning {
@@ -162,6 +177,7 @@ func (t *closedCopy) runServices(services []rehearsedService) error {
 	if err := t.start(running); err != nil {
 		return err
 	}
+
 	err := awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
 		inTrouble := v.State == api.StateCrashing || v.State == api.StateFailed || v.Blocked != ""
 		if !s.isRunning || v.Healthy > 0 || v.Completed || inTrouble { // it may need one of the others
@@ -175,6 +191,7 @@ func (t *closedCopy) runServices(services []rehearsedService) error {
 	if err != nil {
 		return err
 	}
+
 	var rollouts []*await.Rollout
 	for _, s := range services {
 		rollouts = append(rollouts, &await.Rollout{Service: s.Service, Revision: 1, Temporary: !t.keep})
@@ -182,6 +199,7 @@ func (t *closedCopy) runServices(services []rehearsedService) error {
 	if err := await.Revisions(t.renewalCtx, &session, t.client, rollouts, limit); err != nil {
 		return err
 	}
+
 	return awaitStatus(func(s rehearsedService, v api.ServiceStatus) (string, error) {
 		// A migration may have broken one whose rollout had finished.
 		isDown := v.Healthy == 0 && !v.Completed
@@ -209,10 +227,12 @@ func (t *closedCopy) start(services []rehearsedService) error {
 func (t *rehearsalTarget) printMigrationTimes(w io.Writer, services []rehearsedService) {
 	ctx, cancel := t.requestContext()
 	defer cancel()
+
 	var lines bytes.Buffer
 	if err := t.client.Events(ctx, false, 0, &lines); err != nil {
 		return // the result of the rehearsal stands
 	}
+
 	times := map[[2]string]time.Time{} // by service and kind
 	for line := range bytes.Lines(lines.Bytes()) {
 		var e api.Event
@@ -220,6 +240,7 @@ func (t *rehearsalTarget) printMigrationTimes(w io.Writer, services []rehearsedS
 			times[[2]string{e.Service, e.Kind}] = e.At
 		}
 	}
+
 	for _, s := range services {
 		show := func(what, beginKind string, endKinds ...string) {
 			began := times[[2]string{s.Service, beginKind}]
@@ -231,6 +252,7 @@ func (t *rehearsalTarget) printMigrationTimes(w io.Writer, services []rehearsedS
 			}
 		}
 		show("the before command of", "task-begun", "task-ended")
+
 		if s.runOnce {
 			show("the one-time service", "placed", "completed", "died")
 		} else {

@@ -31,19 +31,23 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.S
 	if o.owners, err = c.Owners(ctx); err != nil || len(specs) == 0 {
 		return err
 	}
+
 	inFile, projects := namesInFile(specs, skipped), projectsOf(specs)
 	for _, name := range slices.Sorted(maps.Keys(o.owners.Services)) {
 		hasLeft := slices.Contains(projects, o.owners.Services[name]) && !slices.Contains(inFile, name)
 		if hasLeft {
 			o.notInFile = append(o.notInFile, name)
 		}
+
 		matters := func(volume string) bool {
 			return hasLeft || slices.ContainsFunc(specs, func(s fsm.Spec) bool { _, ok := s.Volume(volume); return ok })
 		}
+
 		applied := slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Name == name })
 		if !slices.ContainsFunc(o.owners.Mounts[name], matters) {
 			continue
 		}
+
 		if spec, err := c.Spec(ctx, name, 0); err == nil && applied {
 			o.current[name] = fsm.Service{Spec: spec}
 		} else if err == nil {
@@ -52,6 +56,7 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.S
 			return fmt.Errorf("service %s: %w", name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -60,14 +65,17 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.S
 func (a *applier) checkRenames(file specFile, specs []fsm.Spec) (err error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
+
 	o := &a.outside
 	if err = o.read(ctx, a.client, specs, file.skipped); err != nil {
 		return err
 	}
+
 	var directories []string
 	for _, name := range file.binds.Volumes {
 		directories = append(directories, volumeInCluster(specs, name))
 	}
+
 	for _, spec := range specs {
 		for _, other := range o.specs {
 			warning := secondWriterWarning(o.current[spec.Name], spec, other, directories)
@@ -84,6 +92,7 @@ func (a *applier) checkRenames(file specFile, specs []fsm.Spec) (err error) {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -92,11 +101,13 @@ func CheckRollback(ctx context.Context, c *api.Client, p api.RollbackPlan, warni
 	if !slices.ContainsFunc(p.Changes, func(c api.Change) bool { return c.Key == "volumes" }) {
 		return nil
 	}
+
 	var o outsideServices
 	spec, err := c.Spec(ctx, p.Service, p.To)
 	if err == nil {
 		err = o.read(ctx, c, []fsm.Spec{spec}, nil)
 	}
+
 	for _, other := range o.specs {
 		switch warning := secondWriterWarning(o.current[spec.Name], spec, other, nil); {
 		case warning != "" && sameProgram(spec, other, spec.Pull == fsm.PullNever):
@@ -106,6 +117,7 @@ func CheckRollback(ctx context.Context, c *api.Client, p api.RollbackPlan, warni
 			fmt.Fprintln(warnings, "warning:", warning)
 		}
 	}
+
 	return err
 }
 

@@ -32,11 +32,13 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 		}
 		return ""
 	}
+
 	inFile := func(name string) bool { return r.inFile[kindVolume+name] || r.file.ownsVolume(name) }
 	unowned := func(name string) bool {
 		_, restored := r.owners.Restored[name]
 		return restored && len(r.ownersOf(kindVolume, name)) == 0
 	}
+
 	c := restoredChoice{project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.isIsolated(project)}
 	mustSeparate := c.isolated || len(plainOwners) > 0
 	for attempt := 0; c.separatedName == ""; attempt++ { // as in resolveClash
@@ -51,7 +53,9 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 			c.separatedName, c.hasSeparated = name, unowned(name)
 		}
 	}
+
 	plainIsAvailable := len(plainOwners) == 0 && (c.hasPlain || !c.isolated)
+
 	// Unless a case below returns such a choice, the usual naming rules decide it.
 	isLeftToNaming := chosen == c.separatedName || (chosen == nameInFile && !c.isolated)
 	isRestored := c.hasPlain || c.hasSeparated
@@ -68,11 +72,13 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 	case c.isolated && c.hasSeparated:
 		return ""
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(r.owners.Restored)) {
 		if strings.HasSuffix(name, "-"+nameInFile) && name != c.separatedName && unowned(name) && !inFile(name) {
 			c.rivals = append(c.rivals, name)
 		}
 	}
+
 	r.undecided = append(r.undecided, c)
 	return nameInFile
 }
@@ -98,6 +104,7 @@ func (a *applier) chooseRestored(choices []restoredChoice, mode promptMode) erro
 	if a.useVolumes == nil {
 		a.useVolumes = map[string]string{}
 	}
+
 	var unanswered strings.Builder
 	for _, c := range choices {
 		isChosenByFlag := c.hasSeparated && a.clash.separate // --separate chooses only a volume that was restored
@@ -105,6 +112,7 @@ func (a *applier) chooseRestored(choices []restoredChoice, mode promptMode) erro
 			a.useVolumes[c.nameInFile] = c.separatedName
 			continue
 		}
+
 		question, err := a.describeRestored(c)
 		switch {
 		case err != nil:
@@ -125,9 +133,11 @@ func (a *applier) chooseRestored(choices []restoredChoice, mode promptMode) erro
 			a.useVolumes[c.nameInFile] = answer
 		}
 	}
+
 	if unanswered.Len() > 0 {
 		return fmt.Errorf("%sno service was changed: choose with --use-volume", &unanswered)
 	}
+
 	return nil
 }
 
@@ -141,6 +151,7 @@ func (a *applier) describeRestored(c restoredChoice) (string, error) {
 	if len(c.rivals) > 0 {
 		plain += fmt.Sprintf(", which is right if this project was the first to use that name; also restored: %s", strings.Join(c.rivals, ", "))
 	}
+
 	if c.hasSeparated {
 		separated = "uses the restored volume " + c.separatedName + ", which is right if this project was separated or isolated; so does --separate"
 	} else if stored, err := a.hasBackups(c.separatedName); err != nil {
@@ -150,6 +161,7 @@ func (a *applier) describeRestored(c restoredChoice) (string, error) {
 	} else if len(c.rivals) == 0 && !c.isolated {
 		return "", nil
 	}
+
 	return fmt.Sprintf("the restored backups do not name their project: which volume is %[1]s of project %[2]s?\n  --use-volume %[1]s=%[1]s %[3]s\n  --use-volume %[1]s=%[4]s %[5]s\n",
 		c.nameInFile, c.project, plain, c.separatedName, separated), nil
 }

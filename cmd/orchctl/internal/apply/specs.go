@@ -31,9 +31,11 @@ func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []fsm.
 		}
 		input.Files = append(input.Files, compose.File{Name: spec.Name, Content: content})
 	}
+
 	if o.Quiet {
 		session.Stdout = io.Discard
 	}
+
 	a := &applier{Session: &session, ctx: ctx, client: c, settings: settings{
 		yes:               true,
 		projectChosen:     true,
@@ -44,6 +46,7 @@ func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []fsm.
 	if err := a.readProjects(); err != nil {
 		return err
 	}
+
 	return a.run(input)
 }
 

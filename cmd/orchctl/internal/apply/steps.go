@@ -90,17 +90,21 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 	defer a.printReport(withNotes) // if a step fails before plan has printed it
+
 	if err := a.checkAtomic(specs); err != nil {
 		return err
 	}
+
 	volumes, err := a.check(file, specs)
 	if err != nil {
 		return err
 	}
+
 	a.readOnlyProjectsOf(specs)
 	if a.takeOver {
 		return a.takeOverFrom(input, change{file: file, specs: specs}, volumes)
 	}
+
 	var draft draftPlans
 	if a.imagesFrom != "" {
 		draft, err = a.promote(file, specs)
@@ -110,6 +114,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
+
 	plans, imports, err := a.plan(file, specs, volumes, draft)
 	if err == nil {
 		err = a.planDeployments(input, specs, plans)
@@ -120,6 +125,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
+
 	a.warnOfUnlistedHosts(specs)
 	return a.target().deploy(change{file, specs, plans, imports})
 }

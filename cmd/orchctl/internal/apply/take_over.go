@@ -37,9 +37,11 @@ type takeOverTarget struct {
 func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolumes) (err error) {
 	t := &takeOverTarget{projectTarget: projectTarget{a}}
 	a.otherTarget = t
+
 	directories := c.file.binds.Imports
 	c.file.binds.Imports, a.startEmpty = nil, true // checkData has nothing to ask
 	defer func() { err = t.explainEarlierStop(err, c.specs) }()
+
 	if err := t.findContainers(c, volumes.owners); err != nil {
 		return err
 	}
@@ -52,6 +54,7 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	if err := t.confirmMove(c.plans); err != nil || a.dry {
 		return a.printOutcome(c.plans, err)
 	}
+
 	draft, err := t.provideImages(c.specs)
 	if err == nil {
 		c.plans, _, err = a.plan(c.file, c.specs, volumes, draft)
@@ -62,6 +65,7 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	if err != nil {
 		return err
 	}
+
 	c.plans[0].TakeOver = t.movePlan
 	a.warnOfUnlistedHosts(c.specs)
 	return t.deploy(c)
@@ -112,6 +116,7 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 	if t.builds, err = t.chooseBuilds(c.file.builds, c.specs); err != nil {
 		return nil, err
 	}
+
 	declared := map[int][]string{}
 	for i, spec := range c.specs {
 		_, exists := volumes.owners.Services[spec.Name]
@@ -121,6 +126,7 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 			defer func() { c.specs[i].Pull = spec.Pull }()
 		}
 	}
+
 	useOldImages := func() {
 		for i, paths := range declared {
 			p := &plans[i]
@@ -133,18 +139,22 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 			}))
 		}
 	}
+
 	if plans, err = t.planSpecs(c.specs); err != nil {
 		return nil, err
 	}
+
 	useOldImages()
 	if plans, err = t.addImageVolumes(volumes, c.file, c.specs, plans); err != nil {
 		return nil, err
 	}
+
 	useOldImages()
 	draft := draftPlans{plans: plans}
 	if !hasValue(volumes.owners.Services, c.specs[0].Project) { // a repeat that only finishes step 5 builds nothing
 		draft.unbuilt = t.builds
 	}
+
 	plans, _, err = t.plan(c.file, c.specs, imageVolumes{}, draft)
 	return plans, err
 }
@@ -167,6 +177,7 @@ func (t *takeOverTarget) describeFile(c change, directories []compose.LocalDirec
 	for _, dir := range directories {
 		file.Directories[volumeInCluster(c.specs, dir.Volume)] = dir
 	}
+
 	inDocker := docker.VolumeNames(t.ctx)
 	for _, spec := range c.specs {
 		s := takeover.Service{Origin: c.file.origins[spec.NameInFile()], Spec: spec,
@@ -176,14 +187,17 @@ func (t *takeOverTarget) describeFile(c change, directories []compose.LocalDirec
 				s.SourceTargets = append(s.SourceTargets, target.Path)
 			}
 		}
+
 		file.Services = append(file.Services, s)
 		spec.Project = t.move.ComposeProject()
+
 		for _, v := range spec.Volumes {
 			if name := findDockerVolume(inDocker, c.file, spec, v.Name); name != "" {
 				file.DockerVolumes[v.Name] = name
 			}
 		}
 	}
+
 	return file
 }
 
@@ -218,9 +232,11 @@ func (t *takeOverTarget) confirmMove(plans []Result) error {
 			}
 		}
 	}
+
 	if err := t.showPlans(plans); err != nil {
 		return err
 	}
+
 	for _, line := range t.move.Describe() {
 		if text, indented := strings.CutPrefix(line, "  "); indented {
 			printLine(t.progress(), "  %s", text)
@@ -228,12 +244,15 @@ func (t *takeOverTarget) confirmMove(plans []Result) error {
 			printLine(t.progress(), "%s", text)
 		}
 	}
+
 	if t.dry && t.move.HasStopped() { // after a kill, this is where the user finds it
 		fmt.Fprintln(t.progress(), t.move.WayBack(t.movePlan.OnlyApplies))
 	}
+
 	if t.dry {
 		return nil
 	}
+
 	return t.askToConfirm("Take over? The application is down until its services have started in the cluster.")
 }
 
@@ -271,8 +290,10 @@ func (t *takeOverTarget) moveData(specs []fsm.Spec) error {
 	if err := t.checkBeforeStop(specs); err != nil {
 		return fmt.Errorf("%v\nnothing was stopped", err)
 	}
+
 	fmt.Fprintln(t.progress(), "step 3 of 5: stopping the old containers")
 	t.stopping = true
+
 	err := t.move.Stop(t.ctx)
 	if err == nil {
 		fmt.Fprintln(t.progress(), "step 4 of 5: importing the data")
@@ -288,10 +309,12 @@ func (t *takeOverTarget) moveData(specs []fsm.Spec) error {
 		return fmt.Errorf("%w\nthe old containers stay stopped, because another command may run the services\n%s",
 			err, t.move.WayBack(hasServices))
 	}
+
 	if restartErr := t.move.Restart(t.ctx); restartErr != nil {
 		const hasServices = false
 		return fmt.Errorf("%v\nnot all old containers could start again: %v\n%s", err, restartErr, t.move.WayBack(hasServices))
 	}
+
 	return fmt.Errorf("%v\nthe old containers were started again, and no service was applied: "+
 		"repeat the command, which imports everything again", err)
 }
@@ -312,16 +335,19 @@ func (t *takeOverTarget) deploy(c change) error {
 	if err == nil {
 		err = t.move.CheckStopped(t.ctx)
 	}
+
 	const hasServices = true
 	if err != nil {
 		return fmt.Errorf("%w\nthe take-over does not go back by itself, because the new containers may have taken "+
 			"writes: repeat the command to finish it, or deploy a fix with 'orchctl apply'\n%s",
 			err, t.move.WayBack(hasServices))
 	}
+
 	printLine(t.progress(), "project %s has moved; its old containers are stopped, and keep their data", c.specs[0].Project)
 	if change := t.move.DNSChange(); change != "" {
 		printLine(t.progress(), "%s", change)
 	}
+
 	fmt.Fprintln(t.progress(), t.move.WayBack(hasServices))
 	return nil
 }

@@ -22,18 +22,22 @@ func (t *takeOverTarget) checkImageNames(project string) error {
 	if t.isIsolated(project) {
 		return nil
 	}
+
 	ctx, cancel := t.requestContext()
 	defer cancel()
+
 	const withSizes = false
 	inCluster, err := t.client.Images(api.WithProjects(ctx, nil), withSizes)
 	if err != nil {
 		return err
 	}
+
 	for _, image := range t.movePlan.Images {
 		key, err := t.keyOf(image)
 		if err != nil {
 			return err
 		}
+
 		for _, other := range inCluster {
 			hasName := other.Name == image.Name && len(other.ProjectNames) == 0 && !isPinned(image)
 			if hasName && other.Key != key && len(other.Services) > 0 {
@@ -42,10 +46,12 @@ func (t *takeOverTarget) checkImageNames(project string) error {
 			}
 		}
 	}
+
 	if slices.ContainsFunc(t.movePlan.Images, func(image takeover.Image) bool { return !isPinned(image) }) {
 		t.movePlan.Warnings = append(t.movePlan.Warnings, fmt.Sprintf("other projects that later use a pushed name get "+
 			"this server's version too; to avoid that, run 'orchctl project create %s' first", project))
 	}
+
 	return nil
 }
 
@@ -82,9 +88,11 @@ func (t *takeOverTarget) provideImages(specs []fsm.Spec) (draft draftPlans, err 
 	if err != nil {
 		return draft, err
 	}
+
 	if i := slices.IndexFunc(draft.plans, func(p Result) bool { return p.Missing }); i >= 0 {
 		return draft, fmt.Errorf("service %s: %s\nnothing was stopped", specs[i].Name, draft.plans[i].Note)
 	}
+
 	return draft, t.waitForImages()
 }
 
@@ -130,12 +138,14 @@ func (t *takeOverTarget) waitForImages() error {
 		const withSizes = false
 		return c.Images(api.WithProjects(ctx, nil), withSizes)
 	}
+
 	return await.Poll(t.ctx, t.Session, t.client, t.waitLimit, fetch, func(images []api.ImageInfo) (string, error) {
 		for _, key := range t.pushed {
 			i := slices.IndexFunc(images, func(image api.ImageInfo) bool { return image.Key == key })
 			if i < 0 {
 				return "the node does not list all images yet", nil
 			}
+
 			for _, c := range images[i].Nodes {
 				isLive := func(n api.NodeInfo) bool { return n.ID == c.Node && n.Status == fsm.NodeAlive }
 				switch {
@@ -147,6 +157,7 @@ func (t *takeOverTarget) waitForImages() error {
 				}
 			}
 		}
+
 		return "", nil
 	})
 }

@@ -92,13 +92,16 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 	if err := a.takeCheckpoints(c.specs); err != nil {
 		return a.printOutcome(c.plans, err)
 	}
+
 	hadDeadline, err := a.renewDeadline(c)
 	if err != nil {
 		return a.printOutcome(c.plans, err)
 	}
+
 	a.deploying = true
 	err = a.printOutcome(c.plans, a.apply(c))
 	applied()
+
 	if hadDeadline && !a.atomic {
 		a.noteDeadline(c.specs[0].Project)
 	}
@@ -108,5 +111,6 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 	if err == nil && a.atomic {
 		return a.clearDeadline(c)
 	}
+
 	return a.handleFailure(c.specs, c.plans, err)
 }

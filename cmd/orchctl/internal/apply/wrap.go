@@ -37,6 +37,7 @@ func wrap(prefix, text, indent string) string {
 			if i == 0 {
 				next = strings.Join(words, " ")
 			}
+
 			if gap != "" && width(line+gap+next) > lineWidth {
 				out += line + "\n"
 				line = indent
@@ -49,5 +50,6 @@ func wrap(prefix, text, indent string) string {
 			}
 		}
 	}
+
 	return out + line
 }

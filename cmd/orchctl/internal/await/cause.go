@@ -40,19 +40,23 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 	s watchedService) (reason string) {
 	ctx, cancel := context.WithTimeout(ctx, session.Timeout)
 	defer cancel()
+
 	for _, row := range s.rows {
 		if !runsRevision(row, r) || w.history[0].Revision != r.Revision {
 			continue
 		}
+
 		if row.State == api.StateCrashing {
 			w.cause.crashed = row
 		}
+
 		if row.Code == fsm.CauseHostRejected && !w.cause.hostShown {
 			w.cause.hostShown = true
 			spec, _ := c.Spec(ctx, w.Service, r.Revision)
 			showHostAdvice(session, row, spec.Health.Host, s.status.Hosts)
 		}
 	}
+
 	q := api.LogQuery{Service: w.Service, Tail: causeLines, Redact: true}
 	switch {
 	case w.cause.shown, s.cluster.Status.Upgrade.Level < fsm.ProjectLevel: // an older node ignores Redact
@@ -73,6 +77,7 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 			w.showOutput(session, fmt.Sprintf("%s/%d | ", l.Service, l.Number), l.Text)
 		}
 	}
+
 	return r.Reason
 }
 

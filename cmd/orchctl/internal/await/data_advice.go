@@ -18,6 +18,7 @@ func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, er
 		if err == nil || project == "" {
 			continue
 		}
+
 		_ = Poll(ctx, session, c, session.Timeout,
 			func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
 				list, err := c.Deployments(ctx, project)
@@ -33,5 +34,6 @@ func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, er
 				return "", nil
 			})
 	}
+
 	return err
 }

@@ -29,9 +29,11 @@ func (w *drainWatch) check(o api.Overview) (pending string, err error) {
 	if i < 0 {
 		return "", fmt.Errorf("node %s is no longer in the cluster", w.node)
 	}
+
 	n, votes := o.Status.Nodes[i], o.Status.Votes
 	reported := n.Drained || n.Remaining != ""
 	w.seen = w.seen || reported
+
 	needsVote := n.Role != "nonvoter" && n.Status != fsm.NodeDead && votes.MayLose < 1
 	switch {
 	case o.Status.Leader == "": // this view may be old
@@ -52,6 +54,7 @@ func (w *drainWatch) check(o api.Overview) (pending string, err error) {
 	case needsVote:
 		return fmt.Sprintf("node %s is drained, but the cluster needs its vote until the other nodes are back", n.ID), nil
 	}
+
 	return w.unhealthyAfterMove(o.Containers), nil
 }
 

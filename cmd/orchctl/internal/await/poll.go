@@ -63,6 +63,7 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 	ctx, cancel := context.WithDeadline(parent, deadline)
 	defer cancel()
 	defer func() { c.Close() }()
+
 	pending, responding := "the node has not responded", true
 	start := time.Now()
 	for {
@@ -83,6 +84,7 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 			}
 			c = session.Reconnect(ctx, c)
 		}
+
 		responding = err == nil
 		select {
 		case <-time.After(min(PollInterval+time.Since(start)/20, maxPollInterval)):

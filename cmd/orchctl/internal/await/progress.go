@@ -103,6 +103,7 @@ func (p *Progress) update(lines []progressLine) {
 		p.draw(lines)
 		return
 	}
+
 	elapsed := time.Since(p.start)
 	for _, l := range lines {
 		// A crash loop returns to the states that it has had, so each is printed only the first time.
@@ -115,6 +116,7 @@ func (p *Progress) update(lines []progressLine) {
 			p.quietAt = time.Now()
 		}
 	}
+
 	if time.Since(p.quietAt) >= progressRepeat && len(lines) > 0 {
 		fmt.Fprintf(p.out, "%s (%s): %s\n", lines[0].subject, formatElapsed(elapsed), cli.OneLine(lines[0].text))
 		p.quietAt = time.Now()

@@ -20,6 +20,7 @@ func ProjectRollback(ctx context.Context, session *cli.Session, c *api.Client, p
 			return fmt.Errorf("service %s: %w", name, err)
 		}
 	}
+
 	var rollouts []*Rollout
 	err := Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
 		for _, name := range slices.Sorted(maps.Keys(o.Services)) {
@@ -30,15 +31,18 @@ func ProjectRollback(ctx context.Context, session *cli.Session, c *api.Client, p
 			} else {
 				rollout.crashes = crashWatch{}
 			}
+
 			if s.Project == p.Project && !s.Stopped && !s.Removing && !s.RunOnce {
 				rollouts = append(rollouts, rollout)
 			}
 		}
+
 		return "", nil
 	})
 	if err != nil {
 		return err
 	}
+
 	return Revisions(ctx, session, c, rollouts, limit)
 }
 

@@ -43,6 +43,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 	if len(watches) == 0 {
 		return nil
 	}
+
 	fetch := func(c *api.Client, ctx context.Context) (api.Overview, error) {
 		o, err := c.Overview(ctx)
 		// Dependencies come first and are read last, so that their own failure is the one reported.
@@ -54,10 +55,13 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 				err = nil
 			}
 		}
+
 		return o, err
 	}
+
 	progress, session := newProgressInPlace(session)
 	defer progress.erase()
+
 	pending := []progressLine{{text: "the node has not responded"}}
 	err := pollQuietly(ctx, session, c, time.Now().Add(limit), limit, fetch, func(o api.Overview) (string, error) {
 		var unfinished []*Rollout
@@ -72,17 +76,20 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 				pending = append(pending, progressLine{"service " + w.Service, text, w.state})
 			}
 		}
+
 		progress.update(pending)
 		watches = unfinished
 		if len(pending) == 0 {
 			return "", nil
 		}
+
 		return pending[0].text, nil
 	})
 	if errors.Is(err, ErrTimedOut) && watches[0].crashes != nil && pending[0].state.trouble == api.StateCrashing {
 		return fmt.Errorf("service %s is still crashing after --wait %s (%s); see 'orchctl logs %[1]s --previous'",
 			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
 	}
+
 	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 &&
 		watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
 		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
@@ -96,6 +103,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		}
 		return errors.New(reason + "; the rolling update continues, and 'orchctl status' shows its progress")
 	}
+
 	return err
 }
 
@@ -105,15 +113,18 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	if err := s.checkIntent(wantRunning); err != nil || len(w.history) == 0 {
 		return "", fmt.Errorf("revision %d was not rolled out: %w", w.Revision, cmp.Or(err, errRemovedMeanwhile))
 	}
+
 	if w.Revived {
 		w.Revision = min(w.Revision, w.history[0].Revision)
 	}
+
 	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
 	if i < 0 && w.history[0].Revision > w.Revision {
 		return "", fmt.Errorf("revision %d was replaced by revision %d", w.Revision, w.history[0].Revision)
 	} else if i < 0 {
 		return fmt.Sprintf("this node does not have revision %d of %s yet", w.Revision, w.Service), nil
 	}
+
 	r := w.history[i]
 	down := s.status.Desired > 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Status })
 	if w.crashes != nil && w.crashes.isCrashing(s) {
@@ -122,6 +133,7 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	if r.Outcome != fsm.Good || down {
 		r.Reason = w.showCause(ctx, session, c, r, s)
 	}
+
 	switch {
 	case r.Blocked:
 		return "", fmt.Errorf("revision %d is %s", r.Revision, r.Waiting)
@@ -134,6 +146,7 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	case r.Outcome == fsm.Good && w.Earlier && !w.rolling:
 		return "", nil // the plan has said that nothing changes
 	}
+
 	w.finished = r.Outcome == fsm.Good && !r.Completed
 	return "", w.reportOutcome(session, r)
 }
@@ -166,6 +179,7 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 		out = io.Discard
 	}
 	printResponses(out, service, r.Responses)
+
 	switch {
 	case r.Outcome != fsm.Good:
 		outcome := string(r.Outcome)
@@ -182,6 +196,7 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 	default:
 		fmt.Fprintf(out, "service %s: the rollout of revision %d finished\n", service, r.Revision)
 	}
+
 	return nil
 }
 

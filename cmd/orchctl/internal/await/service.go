@@ -85,6 +85,7 @@ func (s watchedService) progressWithState() (string, progressState) {
 	if i >= 0 { // whichever container it is, and whatever it is doing between two crashes
 		return describeRow(s.rows[i]), progressState{trouble: api.StateCrashing}
 	}
+
 	i = slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted })
 	if i >= 0 {
 		row := s.rows[i]
@@ -93,6 +94,7 @@ func (s watchedService) progressWithState() (string, progressState) {
 		}
 		return describeRow(row), progressState{trouble: row.State, code: row.Code}
 	}
+
 	for _, p := range s.cluster.Status.Pending {
 		obstacle := countsRE.ReplaceAllString(p.Reason, "")
 		switch {
@@ -107,14 +109,17 @@ func (s watchedService) progressWithState() (string, progressState) {
 			return p.What + ": " + p.Reason, progressState{code: p.Code, obstacle: withoutMeasures(obstacle)}
 		}
 	}
+
 	for _, i := range s.cluster.Status.Impaired {
 		if i.Subject == s.name {
 			return i.Reason, progressState{obstacle: i.What}
 		}
 	}
+
 	if len(s.rows) == 0 {
 		return s.name + " has no container yet; 'orchctl status' shows why", progressState{trouble: api.StatePending}
 	}
+
 	return fmt.Sprintf("%s has %d of %d containers healthy", s.name, s.status.Healthy,
 		max(s.status.Desired, s.status.Healthy)), progressState{}
 }
@@ -141,6 +146,7 @@ func describeRow(row api.Row) string {
 	if row.Node != "" {
 		where = " on " + row.Node
 	}
+
 	phase := string(row.Phase)
 	reason := countdownRE.ReplaceAllString(row.Reason, "")
 	switch {
@@ -154,5 +160,6 @@ func describeRow(row api.Row) string {
 			reason = cmp.Or(row.LastRestart.Reason, reason)
 		}
 	}
+
 	return strings.TrimSuffix(fmt.Sprintf("%s/%d%s is %s: %s", row.Service, row.Number, where, phase, reason), ": ")
 }

@@ -81,6 +81,7 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	if err := s.checkIntent(wantRunning); err != nil {
 		return "", err
 	}
+
 	scheduled, crashing := 0, 0
 	for _, row := range s.rows {
 		if row.Status && row.Phase == fsm.Running {
@@ -91,20 +92,24 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 			}
 			pending = fmt.Sprintf("%s/%d must stay healthy for %s", s.name, row.Number, StartSteady)
 		}
+
 		if row.Port == 0 {
 			continue
 		}
+
 		w.generations[row.Number] = min(row.Generation, cmp.Or(w.generations[row.Number], row.Generation))
 		scheduled++
 		if row.Generation-w.generations[row.Number] >= maxStartRestarts {
 			crashing++
 		}
 	}
+
 	failed := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Phase == api.PhaseFailed })
 	impaired := s.cluster.Status.Impaired
 	if s.status.Blocked != "" { // a preview has no impairments, and an older node has only those
 		impaired = []api.Impairment{{What: "dependency", Subject: s.name, Reason: s.name + " is " + s.status.Blocked}}
 	}
+
 	blocked := slices.IndexFunc(impaired, func(i api.Impairment) bool { return i.What == "dependency" && i.Subject == s.name })
 	switch {
 	case pending != "":
@@ -121,6 +126,7 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	case failed >= 0:
 		return "", fmt.Errorf("it has failed: %s", s.rows[failed].Reason)
 	}
+
 	w.completed = true
 	return "", nil
 }

@@ -68,6 +68,7 @@ func checkpointNote(list api.VolumeBackups, b api.BackupInfo) string {
 	if b.SetAside {
 		remarks = append(remarks, "set aside by a rollback")
 	}
+
 	c, inHistory := list.InHistory[b.Checkpoint]
 	coverage := fsm.CheckpointCoverage{Missing: c.MissingVolumes, Databases: c.MissingDatabases}
 	switch {
@@ -79,8 +80,10 @@ func checkpointNote(list api.VolumeBackups, b api.BackupInfo) string {
 	case c.Status == fsm.CheckpointUploading:
 		remarks = append(remarks, "still uploading")
 	}
+
 	if len(remarks) == 0 {
 		return "checkpoint " + b.Checkpoint
 	}
+
 	return fmt.Sprintf("checkpoint %s (%s)", b.Checkpoint, strings.Join(remarks, "; "))
 }

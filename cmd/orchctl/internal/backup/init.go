@@ -53,15 +53,18 @@ func (a Commands) backupInitCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			request.Replace = replace
 			if cmd.Flags().Changed("export") {
 				request.Export = &export
 			}
+
 			run := func() error {
 				return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
 					return a.initBackups(ctx, c, request)
 				})
 			}
+
 			request.NoCreate = access.passwordFile != "" && !yes && cli.StdinIsTerminal(cmd)
 			var question string
 			switch err := run(); {
@@ -72,13 +75,16 @@ func (a Commands) backupInitCommand() *cobra.Command {
 			default:
 				return err
 			}
+
 			if err := a.AskConfirmation(cmd, question); err != nil {
 				return err
 			}
+
 			request.NoCreate = false
 			return run()
 		},
 	}
+
 	access.add(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&replace, "replace", false, "Replace the cluster's repository with this one; no backup is copied or deleted")
@@ -126,6 +132,7 @@ func (a Commands) readBackupSecrets(
 	if passwordFile == "-" && credentialsFile == "-" {
 		return errors.New("only one of --password-file and --credentials-file can read stdin")
 	}
+
 	if passwordFile != "" {
 		if request.Password, err = cli.PromptSecret(passwordFile, stdin, a.Stderr, "Password"); err != nil {
 			return fmt.Errorf("--password-file: %w", err)
@@ -137,6 +144,7 @@ func (a Commands) readBackupSecrets(
 			return fmt.Errorf("--password-file %s: it has zero bytes, as in UTF-16: save it as UTF-8", passwordFile)
 		}
 	}
+
 	lookup := os.Getenv
 	switch {
 	case credentialsFile != "":
@@ -150,9 +158,11 @@ func (a Commands) readBackupSecrets(
 	case location.IsDirectory() || location.IsSFTP() || request.InstanceRole:
 		return nil
 	}
+
 	if lookup("AWS_SESSION_TOKEN") != "" {
 		return errors.New("AWS_SESSION_TOKEN is set, so the credentials will expire: use the access key of an IAM user, or --instance-role")
 	}
+
 	request.AccessKeyID, request.SecretAccessKey = lookup("AWS_ACCESS_KEY_ID"), lookup("AWS_SECRET_ACCESS_KEY")
 	return nil
 }
@@ -201,10 +211,12 @@ func (a Commands) initBackups(ctx context.Context, c *api.Client, request api.Ba
 	if result.Missing {
 		return errRepositoryMissing
 	}
+
 	var text strings.Builder
 	if result.Created {
 		fmt.Fprintf(&text, "created a repository in %s\n", result.Repository)
 	}
+
 	fmt.Fprintf(&text, "the cluster stores its backups in %s\n", result.Repository)
 	if result.Export {
 		text.WriteString("it also gets the specs, images and settings, so its password opens the services' secrets\n")
@@ -213,11 +225,13 @@ func (a Commands) initBackups(ctx context.Context, c *api.Client, request api.Ba
 	} else {
 		text.WriteString("it gets only volumes; with --export it also gets the specs, images and settings, and its password then opens the services' secrets\n")
 	}
+
 	if result.Password != "" {
 		fmt.Fprintf(&text, "\nPassword: %s\n\nKeep it outside the cluster. It is not shown again, and without it nobody can read the backups.\n", result.Password)
 	} else if result.Created && request.Password == "" {
 		text.WriteString("it has the same password as the previous repository\n")
 	}
+
 	// The password counts as printed only if the write succeeded.
 	if a.Output == "json" {
 		err = a.Print(result, nil)
@@ -230,14 +244,18 @@ func (a Commands) initBackups(ctx context.Context, c *api.Client, request api.Ba
 	if err != nil {
 		return err
 	}
+
 	for _, note := range result.Notes {
 		fmt.Fprintln(a.Stderr, "warning:", note)
 	}
+
 	if result.Password == "" {
 		return nil
 	}
+
 	if err := c.ConfirmBackupPassword(ctx); err != nil {
 		fmt.Fprintln(a.Stderr, "warning: repeating this command may print the password again:", err)
 	}
+
 	return nil
 }

@@ -45,32 +45,39 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 	if err != nil {
 		return err
 	}
+
 	result := backupNowResult{Volumes: []api.BackupProgress{}}
 	if result.Export, err = c.RequestExport(ctx); err != nil {
 		return err
 	}
+
 	var failures []error
 	requests := map[string]api.BackupRequest{}
 	volumes := slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool {
 		return a.Project.HidesVolume(v.Name)
 	})
+
 	for _, v := range volumes {
 		// A second request would pause the containers again, but it also ends the delay after a failure.
 		if _, requested := requests[v.Name]; requested && v.Error == "" {
 			continue
 		}
+
 		request, err := c.BackUpVolume(ctx, v.Name)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("back up volume %s: %w", v.Name, err))
 			continue
 		}
+
 		for _, key := range append(request.With, v.Name) {
 			requests[key] = request
 		}
 	}
+
 	if wait == 0 {
 		return errors.Join(append(failures, a.PrintResult(result, "%d backups were requested; watch them with 'orchctl backup status'", len(requests)))...)
 	}
+
 	deadline := time.Now().Add(wait)
 	for _, v := range volumes {
 		if request, ok := requests[v.Name]; ok && cmd.Context().Err() == nil {
@@ -82,15 +89,19 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 			}
 		}
 	}
+
 	if result.Export != nil {
 		failures = append(failures, a.awaitExport(cmd, c, result.Export, deadline, wait))
 	}
+
 	if cli.IsInterrupted(cmd.Context()) {
 		return errors.Join(append(failures,
 			errors.New("interrupted; the backups that were requested go on: see 'orchctl backup status'"))...)
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
+
 	status, err = c.RepositoryStatus(ctx)
 	result.Losses = a.visibleLosses(status.Losses)
 	return errors.Join(append(failures, err, a.Print(result, func(w io.Writer) {
@@ -111,6 +122,7 @@ func (a invocation) awaitExport(
 		if status == nil {
 			return "", errors.New("exports were turned off")
 		}
+
 		*result = *status
 		if status.Pending {
 			return "the leader is storing the export", nil
@@ -120,10 +132,12 @@ func (a invocation) awaitExport(
 		}
 		return "", nil
 	}
+
 	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, (*api.Client).Export, progress)
 	if err != nil {
 		return fmt.Errorf("store the export: %w", err)
 	}
+
 	return nil
 }
 

@@ -36,26 +36,31 @@ the copy need the role admin. Ctrl-C removes a copy that is not healthy yet.`,
 		Example: "  orchctl backup open --at '2026-03-01 14:00'\n  orchctl backup open db --from cp-4711 --keep 4h",
 		Args:    cobra.ArbitraryArgs,
 	}
+
 	cmd.Flags().StringVar(&f.from, "from", "", "Open the backup or checkpoint with this `ID`")
 	cmd.Flags().StringVar(&f.at, "at", "", "Open each volume's newest backup up to this `TIME`, such as 14:00 or 2h")
 	cmd.Flags().DurationVar(&f.keep, "keep", time.Hour, "How long the copy stays once it is healthy, at most 24h")
+
 	rule := selection.Rule{Args: selection.AllArgs, Whole: true, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, services []string) error {
 		request, err := f.request(cmd, services)
 		if err != nil {
 			return err
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			project, err := a.projectOf(ctx, c, services)
 			if err != nil {
 				return err
 			}
+
 			// The copy is another project than the one that was chosen.
 			opened, err := apply.OpenBackup(api.WithProjects(cmd.Context(), nil), a.Session, c,
 				apply.OpenBackupOptions{Project: project, Request: request, Keep: f.keep, Begun: a.describeOpening})
 			if err != nil {
 				return err
 			}
+
 			opened.After = 0 // it is only for the wait
 			return a.Print(opened, func(w io.Writer) { describeOpened(w, opened) })
 		})
@@ -74,6 +79,7 @@ func (f openFlags) request(cmd *cobra.Command, services []string) (r api.OpenBac
 	case f.keep < time.Second || f.keep > api.MaxOpenedBackupTTL:
 		return r, fmt.Errorf("--keep %s: expected 1s to 24h", fsm.FormatDuration(f.keep))
 	}
+
 	now := time.Now()
 	at, err := cli.ParseTime(f.at, now)
 	if err != nil {
@@ -82,6 +88,7 @@ func (f openFlags) request(cmd *cobra.Command, services []string) (r api.OpenBac
 	if at.After(now) {
 		return r, fmt.Errorf("--at %.80q is in the future: expected a time up to %s", f.at, cli.FormatTime(now))
 	}
+
 	return api.OpenBackupRequest{Services: services, From: f.from, At: at}, nil
 }
 

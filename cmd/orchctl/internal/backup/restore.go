@@ -57,12 +57,14 @@ func (a Commands) backupRestoreCommand() *cobra.Command {
 			if request.Access, err = a.repositoryRequest(cmd, args[0], access); err != nil {
 				return err
 			}
+
 			request.Project, _ = a.ExplicitProject()
 			return a.WithSlowClient(cmd, restorePlanWait, func(ctx context.Context, c *api.Client) error {
 				return a.restoreCluster(ctx, cmd, c, request, o)
 			})
 		},
 	}
+
 	access.add(cmd)
 	f := cmd.Flags()
 	f.StringVar(&request.Cluster, "cluster", "", "ID of the cluster to restore, if the repository has several")
@@ -84,6 +86,7 @@ func (a Commands) restoreCluster(
 	if a.Output == "json" && !cli.IsTerminal(a.Stderr) { // a script may parse both streams together
 		progress = func(string) {}
 	}
+
 	request.Dry = true
 	report, err := c.RestoreCluster(ctx, request, progress)
 	if err != nil {
@@ -92,6 +95,7 @@ func (a Commands) restoreCluster(
 	if o.dry {
 		return a.Print(report, func(w io.Writer) { describeRestorePlan(w, report) })
 	}
+
 	if a.Output != "json" {
 		err = a.Print(nil, func(w io.Writer) { describeRestorePlan(w, report) })
 	} else if !o.yes {
@@ -101,6 +105,7 @@ func (a Commands) restoreCluster(
 		if err := a.Confirm(cmd, o.yes, "\nRestore this?"); err != nil {
 			return err
 		}
+
 		request.Dry = false
 		request.Cluster = report.Cluster
 		request.At = report.At
@@ -109,14 +114,17 @@ func (a Commands) restoreCluster(
 			err = errors.New("interrupted")
 		}
 	}
+
 	if err != nil && o.at != "" { // it may be relative
 		return fmt.Errorf("%w\nthe restore has not ended: repeat the command with --at %s, which continues it", err, request.At.Format(time.RFC3339))
 	} else if err != nil {
 		return fmt.Errorf("%w\nthe restore has not ended: repeat the command, which continues it", err)
 	}
+
 	if len(report.Failures) > 0 {
 		return errors.Join(a.Print(report, func(io.Writer) {}), restoreFailure(report, request.Rehearse))
 	}
+
 	unhealthy := a.waitForRestored(cmd, c, report, o.wait)
 	return errors.Join(a.Print(report, func(w io.Writer) { describeRestoreResult(w, report, request.Rehearse) }), unhealthy)
 }
@@ -141,6 +149,7 @@ func (a Commands) waitForRestored(
 	if wait == 0 || len(report.Started) == 0 || len(report.Stopped) > 0 {
 		return nil
 	}
+
 	progress := func(s api.Status) (pending string, err error) {
 		for _, sv := range s.Services {
 			switch text := fmt.Sprintf("service %s is %s: %s", sv.Name, sv.State, sv.Cause); {
@@ -151,12 +160,15 @@ func (a Commands) waitForRestored(
 				pending = cmp.Or(pending, text)
 			}
 		}
+
 		return pending, nil
 	}
+
 	err := await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Status, progress)
 	if err != nil {
 		return fmt.Errorf("the restore has ended, but not every service is healthy; see 'orchctl status': %w", err)
 	}
+
 	return nil
 }
 
@@ -166,10 +178,12 @@ func describeRestorePlan(w io.Writer, report api.ClusterRestoreReport) {
 	} else {
 		fmt.Fprintf(w, "Cluster %s, with its specs and settings of %s.\n", cli.OneLine(report.Cluster), timeAndAge(report.Exported))
 	}
+
 	fmt.Fprintln(w, "\nPROJECT\tSERVICES\tVOLUMES\tOLDEST DATA")
 	for _, p := range report.Projects {
 		cli.Fprintf(w, "%s\t%d\t%d\t%s\n", cli.OrDash(p.Name), len(p.Services), len(p.Volumes), timeAndAge(p.Data))
 	}
+
 	for _, p := range report.Projects {
 		lines := p.Problems
 		if len(p.Kept) > 0 {
@@ -178,13 +192,16 @@ func describeRestorePlan(w io.Writer, report api.ClusterRestoreReport) {
 		if len(lines) > 0 {
 			fmt.Fprintf(w, "\n%s:\n", cmp.Or(cli.OneLine(p.Name), "Without a project"))
 		}
+
 		for _, line := range lines {
 			fmt.Fprintf(w, "  %s\n", cli.OneLine(line))
 		}
 	}
+
 	if len(report.Settings) > 0 {
 		fmt.Fprintf(w, "\nSettings: %s\n", cli.OneLine(strings.Join(report.Settings, ", ")))
 	}
+
 	for _, warning := range report.Warnings {
 		fmt.Fprintf(w, "\nwarning: %s\n", cli.OneLine(warning))
 	}
@@ -202,6 +219,7 @@ func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehears
 	for _, p := range report.Projects {
 		volumes += len(p.Volumes)
 	}
+
 	switch {
 	case report.Unchanged:
 		fmt.Fprintln(w, "\nNothing was changed: the cluster has all that this command can restore.")
@@ -211,9 +229,11 @@ func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehears
 	default:
 		fmt.Fprintf(w, "\nThe restore has ended. This run has restored %s and started %s.\n", cli.Plural(volumes, "volume"), cli.Plural(len(report.Started), "service"))
 	}
+
 	if len(report.Started) > 0 && len(report.Stopped) > 0 {
 		fmt.Fprintln(w, "It has not waited for them, because they may need a service that is stopped: see 'orchctl status'.")
 	}
+
 	fmt.Fprintln(w, "\nLeft to do:")
 	for i, step := range report.Next {
 		fmt.Fprintf(w, "%d. %s\n", i+1, cli.OneLine(step.What))
@@ -221,6 +241,7 @@ func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehears
 			fmt.Fprintf(w, "     %s\n", strings.ReplaceAll(fsm.PlainText(command), "\n", " "))
 		}
 	}
+
 	var missing []string
 	if len(report.Lost) > 0 {
 		missing = append(missing, "cannot return: "+strings.Join(report.Lost, ", "))

@@ -29,6 +29,7 @@ The command fails if a node that is up cannot open the repository, if the last e
 last standby copy, backup, verification or pruning has failed, or if one is overdue or damaged.`,
 		Example: "  orchctl backup status\n  orchctl backup status -o json | jq '.nodes[], .volumes[] | select(.error)'",
 	}
+
 	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
 		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
 			status, err := c.RepositoryStatus(ctx)
@@ -38,27 +39,34 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 			if err != nil {
 				return err
 			}
+
 			volumes, err := c.Volumes(ctx, cli.WithoutSizes)
 			if err != nil {
 				return err
 			}
+
 			status.Volumes = slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool {
 				return a.Project.HidesVolume(v.Name)
 			})
+
 			status.Losses = a.visibleLosses(status.Losses)
 			status.Projects = a.visibleCheckpoints(status.Projects)
 			addStageErrors(status.Volumes, volumes)
+
 			if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
 				return err
 			}
+
 			for _, v := range status.Volumes {
 				Warn(a.Stderr, v.Name, v.Warning)
 				Warn(a.Stderr, v.Name, v.CopyCheck.Warning)
 				Warn(a.Stderr, v.Name, v.BackupCheck.Warning)
 			}
+
 			if e := status.Export; e != nil && e.Check.Warning != "" {
 				fmt.Fprintf(a.Stderr, "warning: the export: %s\n", e.Check.Warning)
 			}
+
 			return repositoryError(status)
 		})
 	})
@@ -105,12 +113,14 @@ func repositoryError(status api.RepositoryStatus) error {
 			problems = append(problems, fmt.Sprintf("node %s cannot use the repository: %s", n.Node, n.Error))
 		}
 	}
+
 	if status.Export != nil && status.Export.Error != "" {
 		problems = append(problems, "the export: "+status.Export.Error)
 	}
 	if status.Export != nil && status.Export.Check.Damage != "" {
 		problems = append(problems, "the export: "+status.Export.Check.Damage)
 	}
+
 	for _, v := range status.Volumes {
 		if v.Error != "" {
 			problems = append(problems, fmt.Sprintf("volume %s: %s", v.Name, v.Error))
@@ -118,12 +128,14 @@ func repositoryError(status api.RepositoryStatus) error {
 			problems = append(problems, fmt.Sprintf("volume %s (checked again after its next backup, or 'orchctl volume backup %[1]s'): %s", v.Name, v.PruneError))
 		}
 	}
+
 	switch len(problems) {
 	case 0:
 		return nil
 	case 1:
 		return errors.New(problems[0])
 	}
+
 	return fmt.Errorf("%s, among them: %s", cli.Plural(len(problems), "error"), problems[0])
 }
 
@@ -134,15 +146,18 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 			checkpointTable(w, status.Projects)
 		}()
 	}
+
 	if status.Repository == "" {
 		fmt.Fprintln(w, noRepositoryHint)
 		checkTable(w, status)
 		return
 	}
+
 	cli.Fprintf(w, "Repository: %s\n", status.Repository)
 	if status.PasswordPending {
 		cli.Fprintf(w, "Its password may never have been printed: run 'orchctl backup init %s'\n", status.Repository)
 	}
+
 	if status.ReadOnly {
 		fmt.Fprintln(w, "Nothing is stored there in a rehearsal, or until 'orchctl backup restore' has ended.")
 	} else if e := status.Export; e != nil {
@@ -150,6 +165,7 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 	}
 	defer lossTable(w, status.Losses)
 	defer checkTable(w, status)
+
 	fmt.Fprintln(w, "\nNODE\tRESTIC\tSTATUS")
 	for _, n := range status.Nodes {
 		state := cmp.Or(n.Error, "ok")
@@ -158,10 +174,12 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\n", n.Node, cli.OrDash(n.Restic), state)
 	}
+
 	if len(status.Volumes) == 0 {
 		fmt.Fprintln(w, "\nno volume has the key 'backup' in its spec")
 		return
 	}
+
 	fmt.Fprintln(w, "\nVOLUME\tNEWEST\tTIME\tSTATUS")
 	for _, v := range status.Volumes {
 		state := "ok"
@@ -177,6 +195,7 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 		case v.Newest == "":
 			state = "waiting for the first standby copy"
 		}
+
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, cli.OrDash(v.Newest), cli.FormatTime(v.Time), state)
 	}
 }

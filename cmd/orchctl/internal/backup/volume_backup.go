@@ -37,6 +37,7 @@ scope replica means all its replicas. Ctrl-C only stops the waiting.`,
 		Example: "  orchctl volume backup db-data\n  orchctl volume backup etcd-data.2 --wait 0",
 	}
 	await.AddFlag(cmd, &wait, 6*time.Hour, "the copy and the backup are complete")
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -72,6 +73,7 @@ func (a invocation) awaitBackup(
 	fetch := func(c *api.Client, ctx context.Context) ([]api.BackupProgress, error) {
 		return c.BackupProgress(ctx, name, req.After)
 	}
+
 	progress := func(list []api.BackupProgress) (pending string, err error) {
 		results = list
 		for _, p := range list {
@@ -82,19 +84,24 @@ func (a invocation) awaitBackup(
 			if p.Error != "" {
 				return "", errors.New(prefix + p.Error)
 			}
+
 			if p.Pending != "" && pending == "" {
 				pending = prefix + p.Pending
 			}
 		}
+
 		return pending, nil
 	}
+
 	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, progress)
 	if err != nil {
 		return nil, fmt.Errorf("back up volume %s: %w", name, err)
 	}
+
 	for _, p := range results {
 		Warn(a.Stderr, p.Name, p.Warning)
 	}
+
 	return results, nil
 }
 
@@ -122,6 +129,7 @@ list includes the backups that another cluster or a removed volume has stored un
 the volume need not exist.`,
 		Example: "  orchctl volume backups db-data\n  orchctl volume backups db-data -o json | jq -r '.backups[0].id'",
 	}
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error {
@@ -132,10 +140,12 @@ the volume need not exist.`,
 			if err := a.Print(list, func(w io.Writer) { backupTable(w, list) }); err != nil {
 				return err
 			}
+
 			Warn(a.Stderr, list.Volume, list.Warning)
 			for _, damage := range list.Damage {
 				Warn(a.Stderr, list.Volume, damage)
 			}
+
 			switch {
 			case list.Error != "":
 				return fmt.Errorf("cannot list the backups in %s: %s", list.Repository, list.Error)
@@ -144,6 +154,7 @@ the volume need not exist.`,
 			case len(list.Backups)+len(list.Checkpoints) == 0:
 				fmt.Fprintf(a.Stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
 			}
+
 			return nil
 		})
 	})
@@ -158,16 +169,20 @@ func backupTable(w io.Writer, list api.VolumeBackups) {
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", id, cli.FormatTime(at), units.HumanDuration(time.Since(at)), units.BytesSize(float64(size)), contents, note)
 	}
+
 	if s := list.Standby; s != nil {
 		row("standby", s.Time, s.Size, s.Dump, "on node "+s.Node)
 	}
+
 	all := slices.Concat(list.Backups, list.Checkpoints)
 	slices.SortStableFunc(all, func(a, b api.BackupInfo) int { return b.Time.Compare(a.Time) })
+
 	for _, b := range all {
 		var note []string
 		if b.Checkpoint != "" {
 			note = append(note, checkpointNote(list, b))
 		}
+
 		if b.Cluster != list.Cluster {
 			note = append(note, "from cluster "+b.Cluster)
 		} else if !b.Current {

@@ -60,11 +60,13 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 			if account.EABHMACKey, err = readEABKey(eabKeyFile, cmd.InOrStdin()); err != nil {
 				return err
 			}
+
 			if ca != "" {
 				if account.Roots, err = readCertFile(ca); err != nil {
 					return fmt.Errorf("--ca: %w", err)
 				}
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
 					unchanged, err := c.RunChange(ctx, c.DisableACME)
@@ -74,6 +76,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 					return a.PrintState(unchanged, map[string]string{"acme": "off"},
 						"ACME is disabled; existing certificates stay valid until they expire")
 				}
+
 				var i api.ACMEInfo
 				var unchanged bool
 				set := func() (err error) {
@@ -83,6 +86,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 					})
 					return err
 				}
+
 				err := set()
 				if err == nil && !agree {
 					if _, file := cmd.InOrStdin().(*os.File); file && !cli.StdinIsTerminal(cmd) && i.Terms != "" {
@@ -97,10 +101,12 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				if err != nil {
 					return err
 				}
+
 				return a.PrintState(unchanged, i, "%s will issue a certificate for every host of a service; see 'orchctl cert list'", i.Directory)
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&mail, "mail", "", "Contact email address for the ACME account")
 	cmd.Flags().StringVar(&ca, "ca", "", "File with the CA certificate of a private ACME server")
 	cmd.Flags().StringVar(&eabKeyID, "eab-kid", "", "Key ID for external account binding")
@@ -131,6 +137,7 @@ func readEABKey(file string, stdin io.Reader) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("--eab-key-file: %w; expected a file that contains the HMAC key", err)
 	}
+
 	return string(key), nil
 }
 
@@ -161,6 +168,7 @@ func certTable(w io.Writer, list api.CertificateList) {
 	default:
 		fmt.Fprintln(w, "NAMES\tSTATE\tISSUER\tEXPIRES\tNEXT ORDER\tREASON")
 	}
+
 	for _, i := range list.Certificates {
 		state := i.State
 		if state == "ended" { // the API's value for an expired certificate
@@ -172,6 +180,7 @@ func certTable(w io.Writer, list api.CertificateList) {
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
 			strings.Join(i.Names, ", "), state, cli.OrDash(i.Issuer), cli.FormatTime(i.Until), cli.FormatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
 	}
+
 	switch {
 	case list.ACME == nil:
 		fmt.Fprintln(w, "\nACME is disabled: run 'orchctl cert auto letsencrypt' to issue certificates automatically.")
@@ -207,15 +216,18 @@ replace a certificate that lists the name itself.`,
 				}
 				files = append(files, b)
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.PutCertificate(ctx, files...)
 				if err != nil {
 					return err
 				}
+
 				except := ""
 				if len(i.Overridden) > 0 {
 					except = ", except that " + describeOverrides(i)
 				}
+
 				return a.PrintResult(i, "every node serves the certificate for %s until %s%s",
 					strings.Join(i.Names, ", "), cli.FormatTime(i.Until), except)
 			})

@@ -71,12 +71,14 @@ node or container failed. Otherwise it is 1.`,
 		Example:   "  orchctl chaos\n  orchctl chaos leader\n  orchctl chaos crash --service acts/2 --yes",
 		ValidArgs: []string{string(api.LeaderKilled), string(api.ContainerCrashed), string(api.ContainerPaused)},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&opts.service, "service", "", "Target SERVICE or SERVICE/NUMBER (default: the first that can tolerate the fault)")
 	f.DurationVar(&opts.pause, "pause", 5*time.Second, "How long to freeze the container")
 	f.DurationVar(&opts.within, "within", time.Minute, "Maximum time to wait for recovery")
 	f.IntVar(&opts.rate, "rate", 20, "Requests per second across all nodes (0 to send none)")
 	f.BoolVarP(&opts.yes, "yes", "y", false, "Do not prompt for confirmation")
+
 	rule := selection.Rule{Flag: "service", Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if err := opts.parseArgs(args); err != nil {
@@ -99,9 +101,11 @@ func (c *chaosOptions) parseArgs(args []string) error {
 		}
 		c.faults = append(c.faults, f)
 	}
+
 	if len(args) == 0 {
 		c.faults = api.Faults
 	}
+
 	if name, number, ok := strings.Cut(c.service, "/"); ok {
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || name == "" {
@@ -109,6 +113,7 @@ func (c *chaosOptions) parseArgs(args []string) error {
 		}
 		c.service, c.number = name, n
 	}
+
 	switch {
 	case c.pause < time.Millisecond || c.pause > api.MaxPause*time.Millisecond:
 		return fmt.Errorf("--pause %s: must be between 1ms and %s", fsm.FormatDuration(c.pause), fsm.FormatDuration(time.Duration(api.MaxPause)*time.Millisecond))
@@ -117,6 +122,7 @@ func (c *chaosOptions) parseArgs(args []string) error {
 	case c.rate < 0 || c.rate > maxProbeRate:
 		return fmt.Errorf("--rate %d: must be between 0 and %d", c.rate, maxProbeRate)
 	}
+
 	return nil
 }
 
@@ -144,15 +150,18 @@ func (a invocation) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOption
 		if err != nil {
 			return fmt.Errorf("nothing was done: %w", err)
 		}
+
 		plan = append(plan, "  "+describeFault(t, opts.pause))
 		o.Try = false
 		o.Service = t.Service
 		o.Number = t.Number
 		requests = append(requests, o)
 	}
+
 	if err := a.Confirm(cmd, opts.yes, "These faults will be injected:\n"+strings.Join(plan, "\n")+"\nContinue?"); err != nil {
 		return err
 	}
+
 	var results []chaosResult
 	for _, o := range requests {
 		result, err := injectFault(cmd.Context(), c, opts, o)
@@ -164,12 +173,14 @@ func (a invocation) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOption
 		}
 		results = append(results, result)
 	}
+
 	if err := a.Print(results, func(w io.Writer) { chaosTable(w, results) }); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(results, func(c chaosResult) bool { return c.Broken != "" }) {
 		return errors.New("the cluster did not meet all its guarantees")
 	}
+
 	return nil
 }
 
@@ -206,11 +217,13 @@ type chaosResult struct {
 func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.ChaosRequest) (result chaosResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	dryRun := o
 	dryRun.Try = true
 	if result.ChaosTarget, err = waitForTarget(ctx, c, dryRun, opts.within); err != nil { // wait for recovery from the previous fault
 		return result, err
 	}
+
 	probes, err := startProber(ctx, c, result.ChaosTarget, opts.rate)
 	if err != nil {
 		return result, err
@@ -219,28 +232,34 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 		cancel()
 		probes.stop()
 	}()
+
 	if err := await.Sleep(ctx, probeMargin); err != nil {
 		return result, err
 	}
+
 	w, err := newRecoveryWatcher(ctx, c, result.ChaosTarget, probes.isServing)
 	if err != nil {
 		return result, err
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		_, err := c.Chaos(ctx, o)
 		done <- err
 	}()
+
 	if err := w.waitForRecovery(ctx, done, opts.within+time.Duration(o.PauseMS)*time.Millisecond); err != nil {
 		return result, err
 	}
 	if err := await.Sleep(ctx, probeMargin); err != nil {
 		return result, err
 	}
+
 	result.Noticed = w.secondsUntil(w.noticed)
 	result.NewLeader = w.secondsUntil(w.elected)
 	result.Healthy = w.secondsUntil(w.healthy)
 	probes.stop()
+
 	unexpected := probes.summarize(&result, w)
 	switch {
 	case w.healthy.IsZero():
@@ -248,6 +267,7 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	case unexpected > 0:
 		result.Broken = cli.Plural(unexpected, "request") + " failed outside the faulted node or container"
 	}
+
 	return result, nil
 }
 
@@ -272,6 +292,7 @@ func chaosTable(w io.Writer, results []chaosResult) {
 		}
 		return fmt.Sprintf("%.2f s", s)
 	}
+
 	fmt.Fprintln(w, "FAULT\tTARGET\tREQUESTS\tFAILED\tDETECTED\tNEW LEADER\tRECOVERED\tRESULT")
 	for _, c := range results {
 		target := c.Node
@@ -281,6 +302,7 @@ func chaosTable(w io.Writer, results []chaosResult) {
 		cli.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n",
 			c.Fault, target, c.Requests, c.Failed, seconds(c.Noticed), seconds(c.NewLeader), seconds(c.Healthy), cmp.Or(c.Broken, "passed"))
 	}
+
 	for _, c := range results {
 		for _, cause := range slices.Sorted(maps.Keys(c.Causes)) {
 			cli.Fprintf(w, "%s: %s failed %s\n", c.Fault, cli.Plural(c.Causes[cause], "request"), describeCause(cause))

@@ -42,11 +42,13 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 	if t.Path == "" || rate == 0 { // there is nothing to send requests to
 		return p, nil
 	}
+
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
+
 	for _, n := range nodes {
 		client := newProbeClient(n.ProxyAddr)
 		if cause := sendProbe(ctx, client, t); cause != "" {
@@ -54,11 +56,13 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0",
 				n.ID, n.ProxyAddr, describeCause(cause))
 		}
+
 		p.clients[n.ID] = client
 		p.wg.Go(func() {
 			p.probeNode(ctx, probing, n.ID, client, t, time.Duration(len(nodes))*time.Second/time.Duration(rate))
 		})
 	}
+
 	return p, nil
 }
 
@@ -119,15 +123,18 @@ func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cau
 	if host == "" {
 		host = "orch.invalid" // the service accepts any host
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+host+t.Path, nil)
 	if err != nil {
 		return err.Error()
 	}
+
 	resp, err := client.Do(req)
 	if err == nil {
 		defer resp.Body.Close()
 		_, err = io.Copy(io.Discard, resp.Body)
 	}
+
 	var ne net.Error
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -141,6 +148,7 @@ func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cau
 	case resp.StatusCode == http.StatusBadGateway, resp.StatusCode == http.StatusServiceUnavailable, resp.StatusCode == http.StatusGatewayTimeout:
 		return "answer " + resp.Status
 	}
+
 	return ""
 }
 
@@ -167,14 +175,17 @@ func describeCause(cause string) string {
 func (p *prober) summarize(result *chaosResult, w *recoveryWatcher) (unexpected int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	result.Causes = map[string]int{}
 	for _, x := range p.results {
 		result.Requests++
 		if x.cause == "" {
 			continue
 		}
+
 		result.Failed++
 		result.Causes[fmt.Sprintf("by %s: %s", x.node, x.cause)]++
+
 		expected := x.node == result.Node && !x.start.After(w.healthy)
 		if result.Fault != api.LeaderKilled {
 			expected = !x.start.After(w.noticed)
@@ -183,5 +194,6 @@ func (p *prober) summarize(result *chaosResult, w *recoveryWatcher) (unexpected 
 			unexpected++
 		}
 	}
+
 	return unexpected
 }

@@ -36,10 +36,12 @@ func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, i
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	w.knownProblems = cli.StatusProblems(s)
 	w.term = r.LastTerm
 	if t.From != "" {
@@ -48,6 +50,7 @@ func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, i
 	if w.before, err = w.targetRow(ctx); err != nil {
 		return nil, err
 	}
+
 	w.start = time.Now()
 	return w, nil
 }
@@ -58,6 +61,7 @@ func (w *recoveryWatcher) waitForRecovery(ctx context.Context, done <-chan error
 	deadline := time.After(within)
 	tick := time.NewTicker(recoveryPollInterval)
 	defer tick.Stop()
+
 	injected := false
 	for {
 		select {
@@ -75,6 +79,7 @@ func (w *recoveryWatcher) waitForRecovery(ctx context.Context, done <-chan error
 			return nil
 		case <-tick.C:
 		}
+
 		check := w.checkContainer
 		if w.target.Fault == api.LeaderKilled {
 			check = w.checkLeader
@@ -97,6 +102,7 @@ func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err 
 		if err != nil {
 			return false, err
 		}
+
 		elected := r.LastTerm > w.term && r.Leader != ""
 		if w.noticed.IsZero() && (r.Leader != w.target.Node || elected) {
 			w.noticed = time.Now()
@@ -104,15 +110,19 @@ func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err 
 		if elected {
 			w.elected = time.Now()
 		}
+
 		return false, nil
 	}
+
 	s, err := w.c.Status(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	rejoined := slices.ContainsFunc(s.Nodes, func(n api.NodeInfo) bool {
 		return n.ID == w.target.Node && n.Status == fsm.NodeAlive && n.Level > 0
 	})
+
 	return rejoined && !slices.ContainsFunc(cli.StatusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
 }
 

@@ -56,9 +56,11 @@ func (t *EventTable) Print(e api.Event) error {
 		t.widen(header)
 		lines = append(lines, header)
 	}
+
 	cells := t.cells(e)
 	t.widen(cells)
 	lines = append(lines, cells)
+
 	var text strings.Builder
 	for _, cells := range lines {
 		line := ""
@@ -67,6 +69,7 @@ func (t *EventTable) Print(e api.Event) error {
 		}
 		fmt.Fprintln(&text, strings.TrimRight(line+cells[len(t.widths)], " "))
 	}
+
 	_, err := io.WriteString(t.w, text.String())
 	return err
 }
@@ -98,6 +101,7 @@ func FoldEvents(events []api.Event) []api.Event {
 		service, node string
 		number        int
 	}
+
 	events = slices.Clone(events)
 	series := map[subject][]*api.Event{}
 	for i := range events {
@@ -110,11 +114,14 @@ func FoldEvents(events []api.Event) []api.Event {
 			foldSeries(s)
 			delete(series, key)
 		}
+
 		series[key] = append(series[key], e)
 	}
+
 	for _, s := range series {
 		foldSeries(s)
 	}
+
 	return slices.DeleteFunc(events, func(e api.Event) bool { return e == api.Event{} })
 }
 
@@ -138,6 +145,7 @@ func foldSeries(s []*api.Event) {
 		least = minCycles
 		foldCrashLoop(s)
 	}
+
 	isRecovery := func(e *api.Event) bool { return e.Kind == "healthy" || e.Kind == "ready" }
 	for last := 0; len(s) > 0; s = s[last+1:] {
 		count := 0
@@ -166,9 +174,11 @@ func foldCrashLoop(s []*api.Event) {
 			crashes = append(crashes, i)
 		}
 	}
+
 	if restarts < minCycles {
 		return
 	}
+
 	s = s[crashes[0] : crashes[len(crashes)-1]+1]
 	last, since := s[len(s)-1], s[0].At.Local().Format(time.DateTime)
 	cause := fsm.WithoutBackOff(last.Reason)

@@ -23,24 +23,29 @@ func FindLocalNode(ctx context.Context) (*api.Client, string) {
 		found, _ := filepath.Glob(filepath.Join(dir, "node*", "orchd.sock")) // sorted
 		paths = append(paths, found...)
 	}
+
 	slow := ""
 	for _, path := range paths {
 		if _, err := os.Stat(path); err != nil {
 			continue
 		}
+
 		c := api.NewClient(path, nil)
 		err := CheckHealth(ctx, c)
 		if err == nil {
 			return c, path
 		}
+
 		c.Close()
 		if slow == "" && errors.Is(err, context.DeadlineExceeded) {
 			slow = path
 		}
 	}
+
 	if slow != "" {
 		return api.NewClient(slow, nil), slow
 	}
+
 	return nil, ""
 }
 

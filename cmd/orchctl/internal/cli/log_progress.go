@@ -36,6 +36,7 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 	if p.positions == nil {
 		p.positions, p.notices = map[[2]string]logPosition{}, map[api.LogEntry]bool{}
 	}
+
 	if p.Following {
 		q.Tail = 0
 		since := p.newest.Add(-resumeOverlap)
@@ -43,6 +44,7 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 			q.Since = since
 		}
 	}
+
 	shown, shownUntil := maps.Clone(p.positions), p.newest
 	return q, func(e api.LogEntry) error {
 		e.At = e.At.UTC() // notices are compared with ==
@@ -60,10 +62,12 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 			shown[key] = logPosition{last.at, last.count - 1}
 			return nil
 		}
+
 		err := show(e)
 		if err == nil {
 			p.remember(key, e)
 		}
+
 		return err
 	}
 }

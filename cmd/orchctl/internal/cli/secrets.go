@@ -38,14 +38,17 @@ func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, label strin
 	fmt.Fprintf(stderr, "%s (input is hidden): ", label)
 	quiet := old
 	quiet.Lflag &^= unix.ECHO
+
 	if err := unix.IoctlSetTermios(int(in.Fd()), SetTermios, &quiet); err != nil {
 		return "", err
 	}
 	defer unix.IoctlSetTermios(int(in.Fd()), SetTermios, &old)
 	defer fmt.Fprintln(stderr)
+
 	b := make([]byte, maxSecretSize)
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, os.Interrupt)
 	defer stop()
+
 	n, err := PromptInput(ctx, in).Read(b) // a terminal returns one line per read
 	if ctx.Err() != nil {
 		return "", errors.New("interrupted; nothing was done")
@@ -53,6 +56,7 @@ func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, label strin
 	if err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}
+
 	return strings.TrimSpace(string(b[:n])), nil
 }
 

@@ -49,6 +49,7 @@ func ContainerTable(w io.Writer, rows []api.Row, wide TableWidth) {
 		header += "STATUS\tTURN\tGENERATION\tPHASE\tIMAGE\t"
 	}
 	fmt.Fprintln(w, header+"REASON")
+
 	for _, r := range rows {
 		port, restarts := strconv.Itoa(r.Port), strconv.Itoa(r.Restarts)
 		if r.Port == 0 { // it has finished, or waits for a dependency
@@ -57,6 +58,7 @@ func ContainerTable(w io.Writer, rows []api.Row, wide TableWidth) {
 		if r.RestartsUnknown {
 			restarts = "-"
 		}
+
 		cells := []any{fmt.Sprintf("%s/%d", r.Service, r.Number), r.State, restarts, Age(r.Started), cmp.Or(r.Node, "-"), port}
 		if wide {
 			cells = append(cells, healthCheckCell(r), r.Turn, r.Generation, r.Phase, r.Image)
@@ -66,6 +68,7 @@ func ContainerTable(w io.Writer, rows []api.Row, wide TableWidth) {
 		}
 		writeRow(w, append(cells, r.Reason)...)
 	}
+
 	if len(rows) == 0 {
 		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE', or start a stopped one with 'orchctl start SERVICE')")
 	}
@@ -90,10 +93,12 @@ func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 		header += "DESIRED\tHEALTHY\tMIN-MAX\tTURN\tREQUESTS\tHOSTS\tPORTS\tREASON\t"
 	}
 	fmt.Fprintln(w, header+"CAUSE")
+
 	for _, v := range services {
 		if !wide {
 			v.Image = withShortDigest(v.Image)
 		}
+
 		cells := []any{v.Name, cmp.Or(v.Project, "-"), ServiceState(v, ","), fmt.Sprintf("%d/%d", v.Ready, v.Desired),
 			cmp.Or(v.Image, "-"), firstOf(Addresses(v), 2), Age(v.Created)}
 		if wide {
@@ -104,6 +109,7 @@ func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 			cells = append(cells, v.Desired, healthy, fmt.Sprintf("%d-%d", v.Min, v.Max), v.Turn, v.RequestsInWindow,
 				firstOf(hostsOf(v), len(v.Hosts)+1), firstOf(publishedPorts(v), len(v.Ports)), v.ScaleReason)
 		}
+
 		causes := cmp.Or(v.Cause, FailedRollout(v))
 		for _, a := range RequestAlerts(v) {
 			causes += "; " + a.Reason

@@ -53,6 +53,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if text = resolveDay(text, now); text == "" {
 		return time.Time{}, nil
 	}
+
 	days, rest := 0, text
 	if m := daysRE.FindStringSubmatch(text); m != nil {
 		days, _ = strconv.Atoi(m[1])
@@ -61,12 +62,14 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		}
 		rest = "0s" + m[3]
 	}
+
 	if ago, err := time.ParseDuration(rest); err == nil && ago >= 0 {
 		if ago == 0 && days == 0 {
 			return time.Time{}, nil
 		}
 		return now.Add(-ago).Add(-time.Duration(days) * 24 * time.Hour), nil
 	}
+
 	if !strings.Contains(text[:min(len(text), 5)], "-") {
 		text = now.Format(time.DateOnly) + "T" + text
 	}
@@ -76,5 +79,6 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
+
 	return time.Time{}, errors.New("expected a positive duration (10m, 2d), a date (2026-03-01, yesterday), a time of today (14:30) or both ('2026-03-01 14:30')")
 }

@@ -33,24 +33,29 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 				if p.Refused != "" {
 					return fmt.Errorf("node %s (term %d, index %d): %s", p.Node, p.Holds.Term, p.Holds.Index, p.Refused)
 				}
+
 				if a.Output == "table" || !yes {
 					if err := a.Print(p, func(w io.Writer) { recoveryTable(w, p) }); err != nil {
 						return err
 					}
 				}
+
 				if err := a.Confirm(cmd, yes, "Recover the cluster from this node?"); err != nil {
 					return err
 				}
+
 				p, err = c.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
 				if err != nil {
 					return err
 				}
+
 				return a.PrintResult(p,
 					"\nRecovered cluster %s with node %s as the leader. Add nodes until there are three again. To get the join command, run:\n\n  orchctl token rotate",
 					p.ClusterID, p.Node)
 			})
 		},
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	return cmd
 }

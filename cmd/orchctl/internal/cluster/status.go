@@ -33,6 +33,7 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 			if requests && !check {
 				return errors.New("--requests needs --check: run 'orchctl status --check --requests'")
 			}
+
 			var s api.Status
 			err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
 				s, err = c.Status(ctx)
@@ -44,9 +45,11 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 			case err != nil:
 				return err
 			}
+
 			if !check {
 				return a.Print(s, func(w io.Writer) { statusTable(w, s, a.Wide) })
 			}
+
 			problems, alerts := cli.StatusProblems(s), cli.RequestAlerts(s.Services...)
 			var failure error
 			if len(problems) > 0 {
@@ -54,6 +57,7 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 			} else if requests && len(alerts) > 0 {
 				failure = errors.New("requests are failing or slow; run 'orchctl status' for advice")
 			}
+
 			err = a.Print(s, func(w io.Writer) {
 				for _, f := range problems {
 					cli.Fprintf(w, "%s\n", f)
@@ -68,9 +72,11 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 			if err == nil && failure != nil {
 				err = cli.ExitError{Code: exitImpaired, Err: failure}
 			}
+
 			return err
 		},
 	}
+
 	cmd.Flags().BoolVar(&check, "check", false, "Print only the problems, and exit with 0 (healthy), 1 (impaired) or 2 (unreachable)")
 	cmd.Flags().BoolVar(&requests, "requests", false, "With --check, also exit with 1 if a service is failing or slow")
 	return cmd
@@ -87,6 +93,7 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 		fmt.Fprintln(w, "This node is not in a cluster yet: create one with 'orchctl init', or join one with 'orchctl join ADDR'.")
 		return
 	}
+
 	cli.Fprintf(w, "%s\n\n", healthSentence(s))
 	for _, i := range s.Impaired {
 		since := ""
@@ -99,23 +106,29 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 		}
 		cli.Fprintf(w, "%s\t%s%s: %s\n\t%s\n", label, cli.DisplayName(i.What), since, cli.OneLine(i.Reason), i.Meaning)
 	}
+
 	alerts := cli.RequestAlerts(s.Services...)
 	for _, a := range alerts {
 		cli.Fprintf(w, "%s\t%s\n\t%s\n", strings.ToUpper(a.State), a.Summary(), cli.OneLine(a.Advice))
 	}
+
 	for _, note := range s.Notes {
 		cli.Fprintf(w, "NOTE\t%s\n", note)
 	}
+
 	printUpgradeSteps(w, s.Upgrade)
 	if len(s.Impaired) > 0 || len(alerts) > 0 || len(s.Notes) > 0 {
 		fmt.Fprintln(w)
 	}
+
 	cli.ServiceTable(w, s.Services, wide)
 	fmt.Fprintln(w)
 	node.Table(w, s.Nodes)
+
 	if len(s.Pending) > 0 {
 		fmt.Fprintln(w, "\nNEXT ACTION\tDUE IN\tREASON")
 	}
+
 	for _, p := range s.Pending {
 		in := "-" // not scheduled for a specific time
 		if p.DueInMS > 0 {
@@ -123,14 +136,17 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\n", p.What, in, cli.OneLine(p.Reason))
 	}
+
 	cli.Fprintf(w, "\nCluster\t%s\n", s.ClusterID)
 	if s.WireGuard != "" {
 		cli.Fprintf(w, "WireGuard\t%s\n", s.WireGuard)
 	}
+
 	cli.Fprintf(w, "Turns\t%s\n", s.TurnMode)
 	if s.Votes.All > 0 {
 		cli.Fprintf(w, "Quorum\t%s\n", describeQuorum(s))
 	}
+
 	cli.Fprintf(w, "Leader\t%s (term %d, commit index %d)\n", cmp.Or(s.Leader, "none"), s.Term, s.CommitIndex)
 }
 
@@ -151,10 +167,12 @@ func healthSentence(s api.Status) string {
 	if isImpaired("excluded", "") {
 		return "This node is excluded from the cluster, and shows its last known state: follow the advice below."
 	}
+
 	if s.Leader == "" {
 		return "The cluster has no leader: requests are served, but nothing is rescheduled or scaled until quorum is restored; " +
 			"start or repair the missing nodes."
 	}
+
 	var problems, updating []string
 	advice := ""
 	for _, n := range s.Nodes { // a scoped user gets no impairments of nodes
@@ -162,6 +180,7 @@ func healthSentence(s api.Status) string {
 			problems = append(problems, "node "+n.ID+" is down")
 		}
 	}
+
 	for _, i := range s.Impaired {
 		if !cli.NeedsAttention(i) || isExplainedByService(i, s.Services) {
 			continue
@@ -173,6 +192,7 @@ func healthSentence(s api.Status) string {
 			problems = append(problems, strings.TrimSpace(cli.DisplayName(i.What)+" "+i.Subject)+" has a problem")
 		}
 	}
+
 	for _, v := range s.Services {
 		problem := ""
 		switch {
@@ -190,20 +210,24 @@ func healthSentence(s api.Status) string {
 		case v.State == api.StateUpdating:
 			updating = append(updating, v.Name+" is updating")
 		}
+
 		if problem != "" {
 			problems, advice = append(problems, problem), cmp.Or(advice, fmt.Sprintf("run 'orchctl describe %s'", v.Name))
 		}
 	}
+
 	switch {
 	case len(problems) > 0:
 		return fmt.Sprintf("The cluster needs attention (%s): %s.", firstThree(problems), cmp.Or(advice, "tell an administrator"))
 	case len(updating) > 0:
 		return fmt.Sprintf("Nothing has failed, and %s: watch it with 'orchctl ps'.", firstThree(updating))
 	}
+
 	advice = "there is nothing to do"
 	if len(s.Notes) > 0 || len(s.Impaired) > 0 {
 		advice = "see the notes below"
 	}
+
 	return fmt.Sprintf("The cluster is healthy (%s): %s.", describeSize(s), advice)
 }
 

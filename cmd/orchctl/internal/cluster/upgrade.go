@@ -33,6 +33,7 @@ After that, nodes with the previous release can no longer take part.`,
 			case s.Upgrade.Level == 0:
 				return errors.New("this node runs an older release without upgrade support: install the new release on it, or connect to an upgraded node with --addr")
 			}
+
 			if finish {
 				u, err := c.FinishUpgrade(ctx)
 				if err != nil {
@@ -44,12 +45,14 @@ After that, nodes with the previous release can no longer take part.`,
 				}
 				return a.PrintResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
 			}
+
 			return a.Print(struct {
 				api.Upgrade
 				Nodes []api.NodeInfo `json:"nodes"`
 			}{s.Upgrade, s.Nodes}, func(w io.Writer) { upgradeTable(w, s) })
 		}),
 	}
+
 	cmd.Flags().BoolVar(&finish, "finish", false, "Enable the features that all nodes now support")
 	return cmd
 }

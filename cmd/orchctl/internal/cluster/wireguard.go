@@ -47,6 +47,7 @@ func (a Commands) WireGuard() *cobra.Command {
 				if use == "on" && !cmd.Flags().Changed("timeout") {
 					a.Timeout = wireGuardWait
 				}
+
 				return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 					s, err := run(ctx, c)
 					if err != nil {
@@ -57,6 +58,7 @@ func (a Commands) WireGuard() *cobra.Command {
 			},
 		}
 	}
+
 	return cli.ParentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
 		subcommand("on", "Turn the tunnel on, and wait until every node uses it", a.turnWireGuardOn),
 		subcommand("off", "Send requests between nodes unencrypted", func(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
@@ -85,10 +87,12 @@ func (a Commands) turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuard
 	if err != nil {
 		return last, err
 	}
+
 	for progress := await.NewProgress(a.Session); ; progress.Show(last.String()) {
 		if await.Sleep(ctx, wireGuardPoll) != nil {
 			return last, fmt.Errorf("stopped waiting, but the nodes keep trying. %s", last)
 		}
+
 		switch s, err := readWireGuardStatus(ctx, c); {
 		case err == nil && s.Mode == fsm.WireGuardOn && len(s.Problems) == 0:
 			s.unchanged = unchanged

@@ -34,6 +34,7 @@ func (a *Connector) Connect(ctx context.Context) (*api.Client, error) {
 	if a.Context != "" || strings.Contains(a.Addr, "/") {
 		a.BundleText = ""
 	}
+
 	// An exported socket must not turn the user of a bundle into the admin of another cluster.
 	if addr := os.Getenv("ORCH_ADDR"); a.Addr == "" && (a.BundleText == "" || !strings.Contains(addr, "/")) {
 		a.Addr = addr
@@ -41,6 +42,7 @@ func (a *Connector) Connect(ctx context.Context) (*api.Client, error) {
 	if a.Context == "" && a.BundleText == "" {
 		a.Context = os.Getenv("ORCH_CONTEXT")
 	}
+
 	switch {
 	case strings.Contains(a.Addr, "/"):
 		return api.NewClient(a.Addr, nil), nil
@@ -61,12 +63,14 @@ func (a *Connector) Connect(ctx context.Context) (*api.Client, error) {
 		}
 		return a.clientForBundle(ctx, b)
 	}
+
 	if c, _ := cli.FindLocalNode(ctx); c != nil {
 		return c, nil
 	}
 	if name, err := CurrentContext(); err == nil && name != "" {
 		return a.ClientForContext(ctx, name)
 	}
+
 	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, install a cluster with 'orchctl setup USER@HOST', or log in to a remote cluster with 'orchctl login BUNDLE' or $ORCH_BUNDLE, which is empty")
 }
 
@@ -92,20 +96,24 @@ func (b *Bundle) findNode(ctx context.Context) (*api.Client, error) {
 	if len(b.PublicAddrs) > 0 && len(b.SSH) == 0 {
 		return b.findPublicNode(ctx)
 	}
+
 	var last error
 	for i, addr := range b.Addrs {
 		c, err := b.Client(addr)
 		if err != nil {
 			return nil, err
 		}
+
 		if last = b.checkHealth(ctx, c); last == nil {
 			if i > 0 && len(b.SSH) > 0 {
 				b.preferAddr(addr)
 			}
 			return c, nil
 		}
+
 		c.Close()
 	}
+
 	return nil, fmt.Errorf("no node of %s is reachable: %w\n%s", b.Source(), last, b.movedAdvice())
 }
 
@@ -186,6 +194,7 @@ func (b *Bundle) Client(addr string) (*api.Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: log in again with 'orchctl login BUNDLE'", b.Source(), err)
 	}
+
 	if end := creds.Cert.NotAfter; time.Now().After(end) {
 		if route, ok := b.SSH[addr]; ok {
 			return nil, fmt.Errorf("context %q: the certificate expired at %s: renew it with 'orchctl setup %s'",
@@ -194,13 +203,16 @@ func (b *Bundle) Client(addr string) (*api.Client, error) {
 		return nil, fmt.Errorf("%s: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')",
 			b.Source(), end.Format(time.DateTime), b.Name, b.Role)
 	}
+
 	var live pki.Live
 	live.Set(creds)
+
 	config, idle := live.Client("", nil), time.Second
 	config.NextProtos = []string{api.PublicProtocol} // the API port ignores it
 	if len(b.SSH) > 0 {
 		idle = sshIdleTimeout
 	}
+
 	return api.NewClient(addr, &http.Transport{IdleConnTimeout: idle, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		c, err := b.dial(ctx, addr, config)
 		if errors.Is(err, pki.ErrUntrusted) {
@@ -210,6 +222,7 @@ func (b *Bundle) Client(addr string) (*api.Client, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		b.dropOldCAs(creds, c.ConnectionState().PeerCertificates[0])
 		return c, nil
 	}}), nil

@@ -53,27 +53,33 @@ func LoadContext(name string) (*Bundle, error) {
 	if name == "" {
 		return nil, errors.New("remote access requires credentials: log in with 'orchctl login BUNDLE' (an admin creates the bundle with 'orchctl grant NAME --role ROLE'), or run orchctl on the node itself")
 	}
+
 	dir, err := contextsDir()
 	if err != nil {
 		return nil, err
 	}
+
 	path := filepath.Join(dir, name+".json")
 	if !pki.ValidName(name) {
 		return nil, fmt.Errorf("context %q: use lower-case letters, digits, dots, dashes and underscores", name)
 	}
+
 	if err := pki.CheckPrivate(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("context %q not found: run 'orchctl context' to list contexts", name)
 	} else if err != nil {
 		return nil, err
 	}
+
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := ReadBundle(b)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	out.Context = name
 	return out, nil
 }

@@ -72,19 +72,23 @@ func dialByProxy(ctx context.Context, proxy *url.URL, addr string, config *tls.C
 			err = &net.OpError{Op: "dial", Err: fmt.Errorf("through $HTTPS_PROXY %s: %w", proxy.Host, err)}
 		}
 	}()
+
 	port, ok := map[string]string{"http": "80", "https": "443"}[proxy.Scheme]
 	if !ok {
 		return nil, fmt.Errorf("unsupported scheme %q: expected http or https", proxy.Scheme)
 	}
+
 	raw, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), port)))
 	if err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
+
 	tunnel := raw
 	if proxy.Scheme == "https" {
 		tunnel = tls.Client(raw, &tls.Config{ServerName: proxy.Hostname()})
 	}
+
 	conn := tls.Client(tunnel, config)
 	if err = requestTunnel(tunnel, addr, proxy.User); err == nil {
 		err = conn.HandshakeContext(ctx)
@@ -93,6 +97,7 @@ func dialByProxy(ctx context.Context, proxy *url.URL, addr string, config *tls.C
 		raw.Close()
 		return nil, cmp.Or(ctx.Err(), err)
 	}
+
 	return conn, nil
 }
 

@@ -52,6 +52,7 @@ func (b *Bundle) findPublicNode(ctx context.Context) (*api.Client, error) {
 func (b *Bundle) firstHealthy(ctx context.Context, addrs []string) (*api.Client, []error, error) {
 	ctx, cancel := context.WithTimeout(ctx, publicTimeout)
 	defer cancel()
+
 	var clients []*api.Client
 	for _, addr := range addrs {
 		c, err := b.Client(addr)
@@ -60,6 +61,7 @@ func (b *Bundle) firstHealthy(ctx context.Context, addrs []string) (*api.Client,
 		}
 		clients = append(clients, c)
 	}
+
 	failures, done := make([]error, len(clients)), make(chan int, len(clients))
 	for started, failed := 0, 0; failed < len(clients); {
 		var next <-chan time.Time
@@ -67,6 +69,7 @@ func (b *Bundle) firstHealthy(ctx context.Context, addrs []string) (*api.Client,
 			go func() { failures[i] = clients[i].Healthy(ctx); done <- i }()
 			started, next = started+1, time.After(nextAddrDelay)
 		}
+
 		select {
 		case <-next:
 		case i := <-done:
@@ -76,5 +79,6 @@ func (b *Bundle) firstHealthy(ctx context.Context, addrs []string) (*api.Client,
 			failed++
 		}
 	}
+
 	return nil, failures, nil
 }

@@ -68,21 +68,25 @@ func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command
 	var user string
 	var revision uint64
 	cmd.Args = cobra.MinimumNArgs(2)
+
 	f := cmd.Flags()
 	f.BoolVarP(&input, "stdin", "i", false, "Keep stdin open")
 	f.BoolVarP(&tty, "tty", "t", false, "Allocate a pseudo-TTY")
 	f.BoolVarP(&noTTY, "no-tty", "T", false, "Pass stdin on without a pseudo-TTY, like -i")
 	f.StringVarP(&user, "user", "u", "", "Run as this `USER[:GROUP]`, by name or ID")
+
 	if oneOff {
 		f.Bool("rm", false, "Accepted for scripts; the container is always removed")
 		f.Uint64Var(&revision, "revision", 0, "Use the image and environment of revision `N`")
 	}
+
 	f.BoolP("yes", "y", false, "Accepted for scripts; this command never prompts")
 	for _, name := range []string{"no-tty", "user", "rm", "revision", "yes"} {
 		if flag := f.Lookup(name); flag != nil {
 			flag.Value = flagBeforeCommand{flag.Value, f}
 		}
 	}
+
 	rule := selection.Rule{Args: 1, Changes: true, PassesOutput: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if tty && noTTY {
@@ -91,6 +95,7 @@ func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command
 		if f.Changed("revision") && revision == 0 {
 			return errors.New("--revision: expected a number from 'orchctl history SERVICE', got 0")
 		}
+
 		input = input || noTTY
 		o := api.ExecRequest{Service: args[0], Command: args[1:], User: user, Terminal: tty, Own: oneOff,
 			Revision: revision}
@@ -101,15 +106,18 @@ func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command
 			}
 			o.Service, o.Number = name, n
 		}
+
 		c, err := a.Connect(cmd.Context())
 		if err != nil {
 			return err
 		}
 		defer c.Close()
+
 		streams := api.ExecStreams{Out: a.Stdout, Err: a.Stderr}
 		if input {
 			streams.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
 		}
+
 		if tty {
 			if !input || !cli.StdinIsTerminal(cmd) {
 				return errors.New("-t requires -i and a terminal: use -it from a terminal, or omit -t")
@@ -120,6 +128,7 @@ func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command
 			}
 			defer restore()
 		}
+
 		code, err := c.Exec(cmd.Context(), o, streams)
 		if err != nil && cmd.Context().Err() != nil {
 			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
@@ -130,6 +139,7 @@ func (a Commands) withExec(cmd *cobra.Command, target execTarget) *cobra.Command
 		if err == nil && code != 0 {
 			return cli.ExitError{Code: code, Err: fmt.Errorf("%s exited with code %d", o.Command[0], code)}
 		}
+
 		return err
 	})
 }
@@ -212,6 +222,7 @@ func attachTerminal(ctx context.Context, o *api.ExecRequest, streams *api.ExecSt
 	if err != nil {
 		return nil, fmt.Errorf("set the terminal to raw mode: %w", err)
 	}
+
 	size := func() api.ExecSize {
 		w, h, err := term.GetSize(fd)
 		if err != nil {
@@ -219,10 +230,12 @@ func attachTerminal(ctx context.Context, o *api.ExecRequest, streams *api.ExecSt
 		}
 		return api.ExecSize{Width: uint(w), Height: uint(h)}
 	}
+
 	o.Size = size()
 	ctx, cancel := context.WithCancel(ctx)
 	changed, resized := make(chan os.Signal, 1), make(chan api.ExecSize)
 	signal.Notify(changed, syscall.SIGWINCH)
+
 	go func() {
 		for {
 			select {
@@ -236,6 +249,7 @@ func attachTerminal(ctx context.Context, o *api.ExecRequest, streams *api.ExecSt
 			}
 		}
 	}()
+
 	streams.Resized = resized
 	return func() {
 		signal.Stop(changed)

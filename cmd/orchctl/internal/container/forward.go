@@ -40,31 +40,37 @@ LOCAL defaults to PORT, and 0 chooses a free port. Each connection goes to conta
 else to the first one that is ready. Every user of this machine can connect to the local port.`,
 		Example: "  orchctl forward db 5432\n  orchctl forward db/2 15432:5432",
 	}
+
 	rule := selection.Rule{Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		f, err := parseForward(args[0], args[1])
 		if err != nil {
 			return err
 		}
+
 		listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: f.local})
 		if err != nil {
 			return fmt.Errorf("cannot open local port %d: %w; choose another, or any free one with 'orchctl forward %s 0:%d'", f.local, err, args[0], f.port)
 		}
 		defer listener.Close()
+
 		c, err := a.Connect(cmd.Context())
 		if err != nil {
 			return err
 		}
 		defer c.Close()
+
 		trial, err := a.dialForward(cmd.Context(), c, f)
 		if err != nil {
 			return err
 		}
+
 		trial.Close()
 		result := map[string]any{"address": listener.Addr().String(), "service": f.service, "port": f.port}
 		if err := a.PrintResult(result, "forwarding %s to port %d of %s; stop with Ctrl-C", listener.Addr(), f.port, args[0]); err != nil {
 			return err
 		}
+
 		return a.serveForward(cmd.Context(), c, listener, f)
 	})
 }
@@ -124,15 +130,18 @@ func (a invocation) serveForward(
 	context.AfterFunc(ctx, func() { listener.Close() })
 	var client atomic.Pointer[api.Client]
 	client.Store(first)
+
 	var output sync.Mutex
 	var tasks sync.WaitGroup
 	tasks.Go(func() { stop(a.watchAccess(ctx, &client)) })
+
 	for ctx.Err() == nil {
 		conn, err := listener.AcceptTCP()
 		if err != nil {
 			stop(err)
 			break
 		}
+
 		tasks.Go(func() {
 			defer conn.Close()
 			c := client.Load()
@@ -150,10 +159,12 @@ func (a invocation) serveForward(
 		})
 	}
 	tasks.Wait()
+
 	client.Load().Close()
 	if interrupt.Err() != nil {
 		return nil
 	}
+
 	return context.Cause(ctx)
 }
 

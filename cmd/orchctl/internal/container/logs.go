@@ -42,6 +42,7 @@ It shows the last 100 lines of each replica, or with --since, --until or --grep 
   orchctl logs web --since '2026-03-01 14:00' --until '2026-03-01 14:30'
   orchctl logs web --previous    # why did it die?`,
 	}
+
 	f := cmd.Flags()
 	f.BoolVarP(&search.Follow, "follow", "f", false, "Follow log output, including containers that start later")
 	f.StringVar(&o.Since, "since", "", "Only show lines since this `time`: 10m, 2d, yesterday, 2026-03-01, 14:30, or a date with a time")
@@ -52,6 +53,7 @@ It shows the last 100 lines of each replica, or with --since, --until or --grep 
 	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "Show the time of each line")
 	f.IntVar(&o.number, "number", 0, "Only show the container with this number (default all)")
 	f.BoolVar(&o.previous, "previous", false, "Show the last output and exit reason of crashed containers")
+
 	rule := selection.Rule{Args: selection.AllArgs, Whole: true, Removed: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		search.Sources = args
@@ -82,6 +84,7 @@ func (o logOptions) complete(search *api.LogSearch, hasTail bool) (err error) {
 	if search.Since, search.Until, err = o.Parse(time.Now()); err != nil {
 		return err
 	}
+
 	isFiltered := !search.Since.IsZero() || !search.Until.IsZero() || search.Grep != ""
 	switch {
 	case o.previous && (search.Follow || isFiltered || o.timestamps):
@@ -93,9 +96,11 @@ func (o logOptions) complete(search *api.LogSearch, hasTail bool) (err error) {
 	case isFiltered && !hasTail:
 		search.Tail = 0
 	}
+
 	if o.number == 0 {
 		return nil
 	}
+
 	suffix := "/" + strconv.Itoa(o.number)
 	for i, source := range search.Sources {
 		if !strings.Contains(source, "/") {
@@ -104,6 +109,7 @@ func (o logOptions) complete(search *api.LogSearch, hasTail bool) (err error) {
 			return fmt.Errorf("--number %d contradicts %s: leave one of them out", o.number, source)
 		}
 	}
+
 	return nil
 }
 
@@ -124,9 +130,11 @@ func (a invocation) showLogs(cmd *cobra.Command, c *api.Client, search api.LogSe
 			fmt.Fprintln(a.Stderr, "warning: removed containers are left out until the cluster's upgrade is finished; see 'orchctl upgrade'")
 		}
 	}
+
 	if a.AbsentService != nil {
 		return a.AbsentService
 	}
+
 	return a.showCurrentLogs(cmd, c, search, o)
 }
 
@@ -135,9 +143,11 @@ func (a invocation) searchLogs(ctx context.Context, c *api.Client, search api.Lo
 	if a.Project.Strict || len(search.Sources) == 0 || a.AbsentService != nil {
 		search.Project = a.Project.Name
 	}
+
 	if err := search.Validate(); err != nil {
 		return err
 	}
+
 	var failures []error
 	show := func(e api.LogEntry) (err error) {
 		switch {
@@ -151,11 +161,14 @@ func (a invocation) searchLogs(ctx context.Context, c *api.Client, search api.Lo
 		case e.Notice != api.LogRevision && e.Line != "":
 			fmt.Fprintln(a.Stderr, "warning:", fsm.PlainText(e.Line))
 		}
+
 		return err
 	}
+
 	if search.Follow {
 		return a.followSearch(ctx, c, search, show)
 	}
+
 	err := c.SearchLogs(ctx, search, show)
 	return errors.Join(append(failures, err)...)
 }

@@ -28,6 +28,7 @@ func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search ap
 	if err != nil {
 		return err
 	}
+
 	var queries []api.LogQuery
 	for _, source := range slices.Concat(stages...) {
 		service, replica, _ := strings.Cut(source, "/")
@@ -39,11 +40,14 @@ func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search ap
 		} else if replica != "" && q.Number == 0 && !q.Before {
 			return fmt.Errorf("%s: expected a container such as %s/1; for a job, run 'orchctl job logs %[1]s'", source, service)
 		}
+
 		queries = append(queries, q)
 	}
+
 	if search.Follow {
 		return a.followLogs(cmd.Context(), c, queries)
 	}
+
 	for _, q := range queries {
 		if o.previous {
 			err = a.showCrashLogs(cmd.Context(), c, q)
@@ -55,6 +59,7 @@ func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search ap
 		}
 		errs = errors.Join(errs, err)
 	}
+
 	return errs
 }
 

@@ -44,6 +44,7 @@ func (a invocation) followSearch(
 			failedAt = time.Now()
 			fmt.Fprintf(a.Stderr, "warning: lost the connection to %s; the log continues where it stopped once a node responds\n", c.Addr())
 		}
+
 		if await.Sleep(ctx, time.Second) == nil {
 			c = a.Reconnect(ctx, c)
 		}

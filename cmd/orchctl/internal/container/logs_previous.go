@@ -16,23 +16,28 @@ import (
 func (a invocation) showCrashLogs(ctx context.Context, c *api.Client, q api.LogQuery) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
+
 	crashLogs, err := c.CrashLogs(ctx, q)
 	if err != nil {
 		return err
 	}
+
 	if !slices.ContainsFunc(crashLogs, func(l api.CrashLog) bool { return l.Number != 0 }) { // a deleted service may still have some
 		if err := checkContainerExists(ctx, c, q); err != nil {
 			return err
 		}
 	}
+
 	if a.Output == "json" {
 		err = a.Print(crashLogs, nil)
 	} else {
 		printCrashLogs(a.Stdout, q, crashLogs)
 	}
+
 	if i := slices.IndexFunc(crashLogs, func(l api.CrashLog) bool { return l.Number == 0 }); i >= 0 {
 		return fmt.Errorf("the crash logs are incomplete: node %s did not send its own", crashLogs[i].Node)
 	}
+
 	return err
 }
 

@@ -38,6 +38,7 @@ func (a Commands) PS() *cobra.Command {
   IMAGE        the image that it runs`,
 		Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 	}
+
 	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			rows, err := c.PSAll(ctx)
@@ -47,6 +48,7 @@ func (a Commands) PS() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			rows = slices.DeleteFunc(rows, func(r api.Row) bool { return a.Project.HidesService(r.Service) })
 			images, _ := c.Images(ctx, cli.WithoutSizes) // older nodes do not have this route
 			if a.Project.Strict {
@@ -56,6 +58,7 @@ func (a Commands) PS() *cobra.Command {
 					})
 				})
 			}
+
 			return a.Print(rows, func(w io.Writer) {
 				cli.ContainerTable(w, rows, cli.TableWidth(a.Wide))
 				printMissingImages(w, images)

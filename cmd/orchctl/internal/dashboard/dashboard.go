@@ -47,21 +47,25 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 			if port < 0 || port > 65535 {
 				return fmt.Errorf("--port %d: expected 1 to 65535, or 0 for any free port", port)
 			}
+
 			ctx := cmd.Context()
 			cfg, err := a.Config(ctx)
 			if err != nil {
 				return err
 			}
+
 			listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
 			if err != nil {
 				return fmt.Errorf("%w: choose another port with --port", err)
 			}
 			defer listener.Close()
+
 			server := ui.New(cfg, listener)
 			printLink := func() {
 				link := server.NewLink()
 				a.PrintResult(map[string]string{"url": link}, "Dashboard: %s", link)
 			}
+
 			return server.Run(ctx, func() {
 				printLink()
 				fmt.Fprintln(a.Stderr, "The link works once. Press Enter for a new link, or Ctrl-C to stop.")
@@ -72,6 +76,7 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&noOpen, "no-open", false, "Only print the link")
 	cmd.Flags().IntVar(&port, "port", 0, "Port on 127.0.0.1 (default: any free port)")
 	return cmd
@@ -83,6 +88,7 @@ func (a Commands) Config(ctx context.Context) (ui.Config, error) {
 	if err != nil {
 		return ui.Config{}, err
 	}
+
 	c.Close()
 	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()},
 		Context: a.Connector.Context, ByAddr: a.Connector.Addr != ""}
@@ -90,15 +96,18 @@ func (a Commands) Config(ctx context.Context) (ui.Config, error) {
 		cfg.Addrs = append(cfg.Addrs, b.Addrs...)
 		cfg.Connect = b.Client
 		cfg.Remote = true
+
 		// The API ports may be closed to this user.
 		if public, _ := connection.ResolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) {
 			cfg.Addrs, cfg.Remote = append(cfg.Addrs[:1], public...), false
 		}
+
 		cfg.User = b.Name
 		cfg.Role = b.Role
 		cfg.Expires = b.Until
 		return cfg, nil
 	}
+
 	cfg.Addrs, cfg.Role = append(cfg.Addrs, devSockets(c.Addr())...), fsm.RoleAdmin
 	cfg.Connect = func(socket string) (*api.Client, error) { return api.NewClient(socket, nil), nil }
 	return cfg, nil

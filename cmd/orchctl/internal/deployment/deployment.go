@@ -34,6 +34,7 @@ func (a Commands) bindWithProjectAdvice(cmd *cobra.Command, rule selection.Rule,
 		if len(args) != 1 || !errors.Is(err, fsm.ErrNoSuchService) {
 			return err
 		}
+
 		var projects []api.ProjectInfo
 		a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			projects, _ = c.Projects(ctx) // only the advice needs them
@@ -45,6 +46,7 @@ func (a Commands) bindWithProjectAdvice(cmd *cobra.Command, rule selection.Rule,
 		}
 		return err
 	}
+
 	return cmd
 }
 

@@ -29,16 +29,19 @@ With SERVICE, list its revisions and their outcomes.`,
 		Args:    cobra.MaximumNArgs(1),
 		Example: "  orchctl history\n  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 	}
+
 	rule := selection.Rule{Args: 1, Whole: true}
 	return a.bindWithProjectAdvice(cmd, rule, func(a invocation, args []string) error {
 		if len(args) == 0 {
 			return a.WithClient(cmd, a.projectHistory)
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			list, err := c.History(ctx, args[0])
 			if err != nil {
 				return err
 			}
+
 			return a.Print(list, func(w io.Writer) {
 				fmt.Fprintln(w, "REVISION\tAT\tIMAGE\tOUTCOME\tBY\tWHY\tREASON")
 				for i, r := range list {
@@ -52,6 +55,7 @@ With SERVICE, list its revisions and their outcomes.`,
 					cli.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n",
 						r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
 				}
+
 				responsesTable(w, list)
 			})
 		})

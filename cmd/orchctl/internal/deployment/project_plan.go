@@ -25,34 +25,42 @@ func PlanLines(p api.ProjectRollbackPlan) (lines []PlanLine) {
 	effect := func(format string, args ...any) {
 		lines = append(lines, PlanLine{Text: fmt.Sprintf(format, args...)})
 	}
+
 	warn := func(format string, args ...any) {
 		lines = append(lines, PlanLine{Text: fmt.Sprintf(format, args...), Warning: true})
 	}
+
 	forEach := func(names []string, add func(string, ...any), format string) {
 		for _, name := range names {
 			add(format, name)
 		}
 	}
+
 	if p.Cancels {
 		effect("project %s: the unfinished rollback ends, and services start on the same data", p.Project)
 		return lines
 	}
+
 	effect("project %s returns to deployment %d", p.Project, p.To)
 	if p.Outcome == fsm.Failed {
 		warn("deployment %d had failed, so its services may not work", p.To)
 	}
+
 	for _, service := range p.Services {
 		lines = append(lines, PlanLine{Service: &service})
 	}
+
 	added := slices.DeleteFunc(slices.Clone(p.Stop), func(name string) bool { return slices.Contains(p.Readded, name) })
 	forEach(added, effect, "service %s stops, because it was added since")
 	forEach(p.Readded, effect, "service %s stops until the next apply, because it was removed and added again since")
 	forEach(p.Absent, effect, "service %s stays absent, because it was removed since")
 	forEach(p.Start, effect, "service %s starts again")
 	forEach(p.Upgraded, warn, "service %s: its image may have changed the format of the files in its volume")
+
 	if p.DataWarning != "" {
 		warn("%s", p.DataWarning)
 	}
+
 	if c := p.Checkpoint; c != nil {
 		for _, name := range p.Volumes {
 			effect("volume %s returns to checkpoint %s from %s ago", name, c.Name, api.FormatAge(time.Duration(c.Age)))
@@ -61,6 +69,7 @@ func PlanLines(p api.ProjectRollbackPlan) (lines []PlanLine) {
 		forEach(p.MissingVolumes, warn, "volume %s is not restored, and keeps its present data")
 		effect("The project stops, and the writes since then are set aside in a checkpoint for 30 days.")
 	}
+
 	return lines
 }
 

@@ -36,21 +36,25 @@ func (r projectRollback) run(ctx context.Context, c *api.Client) error {
 	if err := r.resolveVolumes(ctx); err != nil {
 		return err
 	}
+
 	// A refusal or a repeat does not wait for the lock, which a killed command may have left behind.
 	p, err := r.plan()
 	if err != nil {
 		return err
 	}
+
 	nothingToCommit := r.withData && p.Idle
 	if nothingToCommit {
 		return r.followDataRollback(p)
 	}
+
 	if p, err = r.confirmAndCommit(); err != nil {
 		return err
 	}
 	if r.withData {
 		return r.followDataRollback(p)
 	}
+
 	return r.followCodeRollback(p)
 }
 
@@ -102,9 +106,11 @@ func (r projectRollback) send(request api.ProjectRollbackRequest) (api.ProjectRo
 func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
 	lock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
 	defer func() { err = lock.Unlock(err) }()
+
 	if err != nil {
 		return p, err
 	}
+
 	r.client = lock.Client
 	p, err = r.plan()
 	for _, warning := range p.Warnings {
@@ -113,11 +119,13 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 	if err != nil || p.Idle {
 		return p, err
 	}
+
 	screen := cli.Session{Stdout: r.Stderr} // scripts read the result from stdout
 	_ = screen.Print(nil, func(w io.Writer) { printProjectRollback(w, p) })
 	if err := lock.Confirm(r.cmd, r.yes, "Roll back?"); err != nil {
 		return p, err
 	}
+
 	if err := r.waitUntilStored(p.Checkpoint); errors.Is(err, await.ErrTimedOut) {
 		return p, fmt.Errorf("nothing was done, because checkpoint %s was not stored within --wait %s: "+
 			"see 'orchctl backup status'", p.Checkpoint.Name, fsm.FormatDuration(r.wait))
@@ -126,6 +134,7 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 	} else if err != nil {
 		return p, fmt.Errorf("nothing was done: %w", err)
 	}
+
 	return r.commit(p)
 }
 
@@ -181,6 +190,7 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	if err != nil {
 		return fmt.Errorf("%w%s", err, undoAdvice(d))
 	}
+
 	var result string
 	switch {
 	case d.EndedEarly() && d.To == p.To:
@@ -192,16 +202,19 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 	default:
 		result = restoredResult(p)
 	}
+
 	advice := undoAdvice(d)
 	if d.Open != "" && !d.EndedEarly() {
 		advice = fmt.Sprintf("\n'%s' gives you a copy of the data that were set aside%s", d.Open, advice)
 	}
+
 	succeededEarlier := unchanged && d.Outcome == fsm.Good
 	if !succeededEarlier {
 		if err := r.waitForServices(p, d); err != nil {
 			return fmt.Errorf("%s, but %w%s", result, err, advice)
 		}
 	}
+
 	return r.PrintState(unchanged, d, "%s%s", result, advice)
 }
 
@@ -259,17 +272,20 @@ func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.Dep
 		}
 		return list, err
 	}
+
 	unchanged = p.Idle
 	check := func(list []api.DeploymentInfo) (pending string, err error) {
 		if len(list) == 0 || list[0].Number < number {
 			return fmt.Sprintf("this node does not have deployment %d yet", number), nil
 		}
+
 		latest := list[0]
 		if latest.Number > number {
 			d.Undo = "" // it would also undo that one
 			return "", fmt.Errorf("deployment %d has replaced the rollback: see 'orchctl history -p %s'",
 				latest.Number, p.Project)
 		}
+
 		d = latest
 		if d.InProgress() {
 			unchanged = false
@@ -277,6 +293,7 @@ func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.Dep
 		}
 		return "", nil
 	}
+
 	err = await.Poll(r.cmd.Context(), r.Session, r.client, r.wait, fetch, check)
 	return d, unchanged, err
 }

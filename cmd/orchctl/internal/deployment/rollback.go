@@ -46,6 +46,7 @@ services that still run an image that it leaves.`,
 		Example: "  orchctl rollback\n  orchctl rollback -p shop --with-data --to 7\n" +
 			"  orchctl rollback acts --to 3\n  orchctl rollback web worker",
 	}
+
 	f := cmd.Flags()
 	f.Uint64Var(&r.To, "to", 0,
 		"Deployment, or revision of SERVICE, to return to (default: the latest good one that differs)")
@@ -56,6 +57,7 @@ services that still run an image that it leaves.`,
 	apply.AddLockFlag(cmd, &r.lockTimeout)
 	await.AddFlag(cmd, &r.wait, 0, "the rollback has finished")
 	cmd.SetFlagErrorFunc(explainRollbackTarget)
+
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return a.bindWithProjectAdvice(cmd, rule, func(a invocation, args []string) error {
 		switch {
@@ -76,6 +78,7 @@ services that still run an image that it leaves.`,
 		case r.withData:
 			r.wait = cmp.Or(r.wait, dataRollbackWait)
 		}
+
 		r.invocation, r.cmd = a, cmd
 		return a.WithClient(cmd, r.run)
 	})
@@ -105,6 +108,7 @@ func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to u
 		} else if err != nil {
 			return err
 		}
+
 		plans[name] = p
 		ask = ask || p.NeedsConfirmation
 		err = screen.Print(nil, func(w io.Writer) { apply.RollbackTable(w, p) })
@@ -115,9 +119,11 @@ func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to u
 	} else if err != nil || !ask || yes || !cli.StdinIsTerminal(cmd) {
 		return plans, err
 	}
+
 	if err := a.AskConfirmation(cmd, "Volumes or secrets change. Roll back?"); err != nil {
 		return nil, err
 	}
+
 	return plans, a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		now, err := c.PlanRollback(ctx, name, plans[name].To)
 		if err == nil && now.Left != plans[name].Left {
@@ -134,6 +140,7 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 	if err != nil {
 		return err
 	}
+
 	var rollouts []*await.Rollout
 	err = a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		r, err := c.RollBack(ctx, name, cmp.Or(plans[name].To, to), why)
@@ -142,11 +149,14 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 		} else if err != nil {
 			return err
 		}
+
 		if r.Warning != "" && r.Warning != plans[name].Warning {
 			fmt.Fprintln(a.Stderr, "warning:", r.Warning)
 		}
+
 		rollouts = append(rollouts, &await.Rollout{Service: r.Service, Revision: r.Left + 1})
 		err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, HistoryAdvice(r.Service, wait))
+
 		switch image, others, lookupErr := servicesOnLeftImage(ctx, c, r, services); {
 		case len(others) > 0:
 			fmt.Fprintf(a.Stderr, "note: %s leaves the image %s, which its project still runs in %s; to roll that back too, run 'orchctl rollback %s'\n",
@@ -154,8 +164,10 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 		case lookupErr != nil && !errors.Is(lookupErr, api.ErrNoRoute):
 			fmt.Fprintf(a.Stderr, "warning: could not check which other services run the image of %s: %v\n", r.Service, lookupErr)
 		}
+
 		return err
 	})
+
 	return errors.Join(err, WaitForRollouts(a.Invocation, cmd, rollouts, wait))
 }
 
@@ -167,11 +179,13 @@ func servicesOnLeftImage(ctx context.Context, c *api.Client, r api.RolledBack, e
 	if err != nil || project == "" {
 		return "", nil, err
 	}
+
 	history, historyErr := c.History(ctx, r.Service)
 	images, err := c.Images(ctx, cli.WithoutSizes)
 	if err = cmp.Or(historyErr, err); err != nil {
 		return "", nil, err
 	}
+
 	// Each build of a tag has its own key. An image that was never looked up only has its name.
 	identify := func(service string, revision uint64, name string) string {
 		if i := slices.IndexFunc(images, func(i api.ImageInfo) bool {
@@ -181,14 +195,17 @@ func servicesOnLeftImage(ctx context.Context, c *api.Client, r api.RolledBack, e
 		}
 		return name
 	}
+
 	names := map[uint64]string{}
 	for _, revision := range history {
 		names[revision.Revision] = revision.Image
 	}
+
 	left := identify(r.Service, r.Left, names[r.Left])
 	if left == identify(r.Service, r.To, names[r.To]) {
 		return "", nil, nil
 	}
+
 	for name, s := range o.Services {
 		if s.Project == project && !s.Removing && !slices.Contains(except, name) && identify(name, s.Revision, s.Image) == left {
 			others = append(others, name)

@@ -47,6 +47,7 @@ func ConfigOf(s fsm.Spec) map[string][]string {
 		delete(s.Env, name)
 		delete(s.SecretEnv, name)
 	}
+
 	config := map[string][]string{"secret_env": slices.Sorted(maps.Keys(s.SecretEnv)),
 		"env_set": slices.Sorted(maps.Keys(s.EnvSet)), "jobs": slices.Sorted(maps.Keys(s.Jobs))}
 	add := func(key, value string) {
@@ -54,39 +55,48 @@ func ConfigOf(s fsm.Spec) map[string][]string {
 			config[key] = append(config[key], value)
 		}
 	}
+
 	for key, pairs := range map[string]map[string]string{"env": s.Env, "depends_on": s.DependsOn, "nodes": s.Nodes} {
 		for _, name := range slices.Sorted(maps.Keys(pairs)) {
 			add(key, name+"="+pairs[name])
 		}
 	}
+
 	for i, value := range config["env"] {
 		config["env"][i] = credentials.Hide(value)
 	}
+
 	add("command", credentials.HideInCommand(slices.Concat(s.Entrypoint, s.Command)))
 	add("before", credentials.HideInCommand(s.Before))
+
 	check := s.Health.Command
 	if s.HealthType() == fsm.HealthHTTP {
 		check = []string{s.Health.Path}
 	}
 	add("health", credentials.HideInCommand(append([]string{s.HealthType()}, check...)))
+
 	for _, v := range s.Volumes {
 		add("volumes", v.Name+":"+v.Target)
 	}
+
 	for _, m := range s.Mounts {
 		add("mounts", m.Source+":"+m.Target)
 	}
+
 	if s.Resources.MemoryMiB > 0 {
 		add("resources", fmt.Sprintf("memory_mib=%d", s.Resources.MemoryMiB))
 	}
 	if s.Resources.CPUs > 0 {
 		add("resources", fmt.Sprintf("cpus=%g", s.Resources.CPUs))
 	}
+
 	alerts := map[string]string{"errors": string(s.Alert.Errors), "memory": string(s.Alert.Memory), "p95": s.Alert.P95}
 	for _, name := range slices.Sorted(maps.Keys(alerts)) {
 		if alerts[name] != "" {
 			add("alert", name+"="+alerts[name])
 		}
 	}
+
 	maps.DeleteFunc(config, func(_ string, values []string) bool { return len(values) == 0 })
 	return config
 }
@@ -116,29 +126,35 @@ func (d Service) Write(w io.Writer, wide bool) {
 		headline += ": " + cli.OneLine(cause)
 	}
 	fmt.Fprintln(w, headline)
+
 	for _, a := range cli.RequestAlerts(d.ServiceStatus) {
 		fmt.Fprintf(w, "%s\n  %s\n", a.Summary(), cli.OneLine(a.Advice))
 	}
+
 	for _, e := range slices.Backward(d.Events) {
 		if e.Kind == fsm.EventOOMKilled { // the state does not show it, and later events may push it off the screen
 			fmt.Fprintf(w, "warning: %s ago on %s: %s\n", cli.Age(e.At), cli.OneLine(e.Node), cli.OneLine(e.Reason))
 			break
 		}
 	}
+
 	crashFirst := d.State == api.StateCrashing || d.State == api.StateFailed
 	if crashFirst {
 		d.writeLastCrash(w)
 	}
+
 	d.writeConfig(w)
 	if len(d.Containers) > 0 {
 		d.writeContainers(w, cli.TableWidth(wide))
 	}
+
 	d.writeRevisions(w)
 	if events := cli.FoldEvents(d.Events); len(events) > 0 {
 		fmt.Fprintln(w)
 		latest := events[max(0, len(events)-maxEvents):]
 		cli.NewEventTable(w, cli.Narrow).PrintFolded(latest) // the tabwriter's Flush reports errors
 	}
+
 	if !crashFirst {
 		d.writeLastCrash(w)
 	}
@@ -149,6 +165,7 @@ func (d Service) writeConfig(w io.Writer) {
 	if d.Min != d.Max {
 		replicas += fmt.Sprintf(" (%d to %d; %s)", d.Min, d.Max, d.ScaleReason)
 	}
+
 	fmt.Fprintln(w)
 	for _, line := range [][2]string{{"project", d.Project}, {"image", d.Image},
 		{"address", strings.Join(cli.Addresses(d.ServiceStatus), ", ")}, {"replicas", replicas}} {
@@ -156,6 +173,7 @@ func (d Service) writeConfig(w io.Writer) {
 			cli.Fprintf(w, "%s:\t%s\n", line[0], cli.OneLine(line[1]))
 		}
 	}
+
 	shortened := false
 	for _, key := range slices.Sorted(maps.Keys(d.Config)) {
 		values := d.Config[key]
@@ -167,11 +185,13 @@ func (d Service) writeConfig(w io.Writer) {
 			}
 			items = append(items, cli.OneLine(value))
 		}
+
 		if more := len(values) - maxItems; more > 0 {
 			items, shortened = append(items, fmt.Sprintf("and %d more", more)), true
 		}
 		cli.Fprintf(w, "%s:\t%s\n", key, strings.Join(items, ", "))
 	}
+
 	if d.Config == nil {
 		fmt.Fprintln(w, "(the other settings need the deploy role)")
 	} else if shortened {
@@ -206,9 +226,11 @@ func (d Service) writeRevisions(w io.Writer) {
 			}
 			changes = append(changes, text)
 		}
+
 		if more := len(r.Changes) - maxItems; more > 0 {
 			changes = append(changes, fmt.Sprintf("and %d more", more))
 		}
+
 		change := cmp.Or(strings.Join(changes, ", "), r.Why, "image "+r.Image)
 		if r.From != 0 {
 			change = fmt.Sprintf("rollback to revision %d", r.From)

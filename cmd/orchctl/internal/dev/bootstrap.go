@@ -22,10 +22,12 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 			return 0, err
 		}
 	}
+
 	excluded, err := d.excludedNodes(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	var unjoined []int
 	for n := 1; n <= d.nodes; n++ {
 		if !d.isMember(n) {
@@ -34,6 +36,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 			first = n
 		}
 	}
+
 	if first == 0 {
 		if len(excluded) > 0 {
 			return 0, fmt.Errorf("every node in %s was excluded by a cluster recovery: run '%s', then '%s' to start over",
@@ -44,6 +47,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 		}
 		first, unjoined = 1, unjoined[1:]
 	}
+
 	for _, n := range excluded {
 		if err := d.resetExcludedNode(ctx, n, first, image); err != nil {
 			return 0, err
@@ -53,6 +57,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 	if len(unjoined) == 0 {
 		return first, nil
 	}
+
 	var token api.JoinToken
 	err = d.withNode(ctx, first, func(ctx context.Context, c *api.Client) (err error) {
 		token, err = c.NewJoinToken(ctx, 5*time.Minute, len(unjoined))
@@ -61,6 +66,7 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 	if err != nil {
 		return 0, err
 	}
+
 	var joining errgroup.Group
 	for _, n := range unjoined {
 		joining.Go(func() error {
@@ -74,5 +80,6 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 			return err
 		})
 	}
+
 	return first, joining.Wait()
 }

@@ -88,10 +88,12 @@ func (d *devCluster) lockDir() (*os.File, error) {
 	if err := pki.CheckOwner(d.dir); err != nil {
 		return nil, err
 	}
+
 	d.engine = d.readSetting(engineFile)
 	if len(list) > 0 && d.engine != engineDocker && d.engine != engineProcess {
 		return nil, fmt.Errorf("--dir %q: the directory contains other files: choose an empty or new directory", d.dir)
 	}
+
 	f, err := os.Open(d.dir)
 	if err != nil {
 		return nil, err
@@ -100,6 +102,7 @@ func (d *devCluster) lockDir() (*os.File, error) {
 		f.Close()
 		return nil, fmt.Errorf("another command is using the cluster in %s: try again when it has finished", d.dir)
 	}
+
 	for n := 1; n <= maxDevNodes; n++ {
 		if _, err := os.Stat(d.nodeDir(n)); err == nil {
 			d.nodes = n
@@ -109,6 +112,7 @@ func (d *devCluster) lockDir() (*os.File, error) {
 		d.engine = ""
 		return f, nil
 	}
+
 	d.network, d.port = cmp.Or(d.readSetting(networkFile), defaultDevNetwork), d.readSetting(portFile)
 	d.findProcesses()
 	return f, nil

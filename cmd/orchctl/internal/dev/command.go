@@ -17,6 +17,7 @@ import (
 func Command(s *cli.Session) *cobra.Command {
 	var dir string
 	var opts devOptions
+
 	// withCluster locates the development cluster and calls f with it.
 	withCluster := func(f func(*devCluster) error) error {
 		exe, err := os.Executable()
@@ -29,6 +30,7 @@ func Command(s *cli.Session) *cobra.Command {
 		}
 		return f(&devCluster{Session: s, devLayout: layout})
 	}
+
 	up := &cobra.Command{
 		Use: "up", Short: "Start a local cluster with the sample application", Args: cobra.NoArgs,
 		Long: `Start a local cluster with the sample application, acts, and suggest what to try.
@@ -48,18 +50,21 @@ Neither root nor Docker is required.`,
 			})
 		},
 	}
+
 	f := up.Flags()
 	f.IntVar(&opts.nodes, "nodes", 3, "Number of nodes, 1 to 9 (an existing cluster never shrinks)")
 	f.StringVar(&opts.engine, "engine", "", "Container engine: docker, or process for plain processes (default docker, if available)")
 	f.StringVar(&opts.network, "network", "", "Prefix of the nodes' addresses, such as 127.0.5 (default 127.0.0, or the next free one)")
 	up.RegisterFlagCompletionFunc("engine",
 		cobra.FixedCompletions([]string{engineDocker, engineProcess}, cobra.ShellCompDirectiveNoFileComp))
+
 	down := &cobra.Command{
 		Use: "down", Short: "Stop the local cluster and delete all its data", Args: cobra.NoArgs, Example: "  orchctl dev down",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withCluster(func(d *devCluster) error { return d.down(cmd.Context()) })
 		},
 	}
+
 	cmd := &cobra.Command{Use: "dev", Short: "Run a local development cluster", Example: "  orchctl dev up\n  orchctl dev down"}
 	cmd.PersistentFlags().StringVar(&dir, "dir", "",
 		"Directory of the cluster (default $XDG_STATE_HOME/orch-dev or ~/.local/state/orch-dev; run/ in a clone)")

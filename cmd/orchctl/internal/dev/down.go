@@ -27,18 +27,22 @@ func (d *devCluster) down(ctx context.Context) error {
 		return d.PrintResult(map[string]bool{"removed": false}, "There is no cluster in %s.", displayPath(d.dir))
 	}
 	defer lock.Close()
+
 	for n := 1; n <= d.nodes; n++ {
 		if err := d.stopNode(ctx, n); err != nil {
 			return err
 		}
 	}
+
 	withRetryAdvice := func(err error) error {
 		return fmt.Errorf("%w; %s was kept so that you can retry '%s'", err, d.dir, d.downCommand)
 	}
+
 	var purging errgroup.Group
 	for n := 1; n <= d.nodes; n++ {
 		purging.Go(func() error { return d.purgeContainers(ctx, n) })
 	}
+
 	if err := purging.Wait(); err != nil {
 		return withRetryAdvice(err)
 	}
@@ -48,6 +52,7 @@ func (d *devCluster) down(ctx context.Context) error {
 	if err := removeContainerFiles(ctx, d.dir); err != nil {
 		return withRetryAdvice(err)
 	}
+
 	return d.PrintResult(map[string]bool{"removed": true}, "Stopped and removed the cluster in %s.", displayPath(d.dir))
 }
 
@@ -57,13 +62,16 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+
 	identities, err := filepath.Glob(filepath.Join(data, "left-*", "node.json"))
 	if err != nil {
 		return err
 	}
+
 	if d.isMember(n) {
 		identities = append(identities, filepath.Join(data, "node.json"))
 	}
+
 	for _, identity := range identities {
 		var output []byte
 		err := retryFor(ctx, processExitTimeout, func() (err error) { // a node that was just killed may still hold the lock on its directory
@@ -76,6 +84,7 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 			return fmt.Errorf("cannot remove the containers of node n%d: %s", n, strings.TrimSpace(string(output)))
 		}
 	}
+
 	return nil
 }
 

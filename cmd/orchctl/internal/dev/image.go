@@ -25,21 +25,25 @@ func (d *devCluster) actsSpec() (fsm.Spec, error) {
 	if err != nil {
 		return fsm.Spec{}, err
 	}
+
 	specs, err := specfile.Parse(d.spec, content)
 	if err != nil {
 		return fsm.Spec{}, err
 	}
+
 	s := specs[0]
 	s.ExposeInternal, s.DebugHeaders = true, true
 	if d.engine != engineDocker {
 		return s, nil
 	}
+
 	if uid := os.Geteuid(); uid != 0 { // without root, orchd cannot chown a volume to another user
 		s.User = fmt.Sprintf("%d:%d", uid, os.Getegid())
 	}
 	if d.build != "" {
 		s.Image, err = d.imageName()
 	}
+
 	return s, err
 }
 
@@ -67,11 +71,13 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 		d.engine = engineProcess
 		return nil
 	}
+
 	e, err := engine.NewDocker("")
 	if err != nil {
 		return err
 	}
 	defer e.Close()
+
 	err = e.Ping(ctx)
 	switch {
 	case err == nil:
@@ -86,6 +92,7 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 	default:
 		d.engine = engineProcess
 	}
+
 	return nil
 }
 
@@ -94,11 +101,13 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 	if d.engine != engineDocker {
 		return nil
 	}
+
 	e, err := engine.NewDocker("")
 	if err != nil {
 		return err
 	}
 	defer e.Close()
+
 	if has, err := e.HasImage(ctx, name); has || err != nil {
 		return err
 	}
@@ -108,10 +117,12 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 	if err := d.writeSetting(imageFile, strings.TrimSpace(d.readSetting(imageFile)+"\n"+name)); err != nil {
 		return err
 	}
+
 	cmd := exec.CommandContext(ctx, "docker", "build", "-q", "-t", name, d.build)
 	if os.Getenv("DOCKER_HOST") == "" { // use the same engine as orchd, regardless of 'docker context use'
 		cmd.Env = append(os.Environ(), "DOCKER_HOST=unix:///var/run/docker.sock")
 	}
+
 	output, err := cmd.CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
 		return fmt.Errorf("building the acts image requires the docker command: install it, or use --engine process")
@@ -119,5 +130,6 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("build the acts image: %w: %s", err, strings.TrimSpace(string(output)))
 	}
+
 	return nil
 }

@@ -31,6 +31,7 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 	top := filepath.Dir(bin)
 	layout := devLayout{orchd: filepath.Join(bin, "orchd"), acts: filepath.Join(bin, "acts"),
 		spec: filepath.Join(top, "deploy", "acts.yaml"), dir: filepath.Join(top, "run"), ctl: exe}
+
 	clone := true
 	if _, err := os.Stat(layout.spec); errors.Is(err, fs.ErrNotExist) {
 		clone = false
@@ -40,22 +41,26 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 			return layout, err
 		}
 	}
+
 	for _, path := range []string{layout.orchd, layout.acts, layout.spec} {
 		if _, err := os.Stat(path); err != nil {
 			return layout, fmt.Errorf("%w: orchctl needs this file; install all of orch from its package or with 'make install', or run 'make up' in a clone",
 				err)
 		}
 	}
+
 	cwd, err := os.Getwd()
 	if err != nil {
 		return layout, err
 	}
+
 	atTop := clone && cli.SameFile(cwd, top)
 	if found, err := exec.LookPath("orchctl"); err == nil && cli.SameFile(found, exe) {
 		layout.ctl = "orchctl"
 	} else if atTop {
 		layout.ctl = filepath.Join("bin", filepath.Base(exe))
 	}
+
 	layout.upCommand, layout.downCommand = layout.ctl+" dev up", layout.ctl+" dev down"
 	switch {
 	case dir != "":
@@ -64,5 +69,6 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 	case atTop:
 		layout.dir, layout.upCommand, layout.downCommand = "run", "make up", "make down"
 	}
+
 	return layout, nil
 }

@@ -72,6 +72,7 @@ func (d *devCluster) chooseAddresses(ctx context.Context, opts devOptions) error
 			return err
 		}
 	}
+
 	return d.choosePort()
 }
 

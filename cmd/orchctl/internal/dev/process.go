@@ -25,15 +25,18 @@ func (d *devCluster) startNode(n int, image string) error {
 	if err := os.MkdirAll(d.dataDir(n), 0o700); err != nil {
 		return err
 	}
+
 	log, err := os.OpenFile(d.logPath(n), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
+
 	absDir, err := filepath.Abs(d.dir)
 	if err != nil {
 		return err
 	}
+
 	cmd := exec.Command(d.orchd, "--node-id=n"+strconv.Itoa(n), "--data-dir="+filepath.Join(absDir, "node"+strconv.Itoa(n), "data"),
 		"--volume-dir="+filepath.Join(absDir, "volumes"), "--addr="+d.ip(n), "--proxy-addr="+d.ip(n)+":"+d.port,
 		"--metrics-addr="+d.ip(n)+":7483",
@@ -44,13 +47,16 @@ func (d *devCluster) startNode(n int, image string) error {
 	cmd.Stderr = log
 	cmd.Env = append(os.Environ(), handover.AllowReexec(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start node n%d: %w", n, err)
 	}
+
 	d.pids[n], d.started[n] = cmd.Process.Pid, true
 	if err := os.WriteFile(filepath.Join(d.nodeDir(n), "pid"), []byte(strconv.Itoa(d.pids[n])+"\n"), 0o600); err != nil {
 		return err
 	}
+
 	return cmd.Process.Release()
 }
 
@@ -121,6 +127,7 @@ func (d *devCluster) stopNode(ctx context.Context, n int) error {
 	if d.pids[n] == 0 {
 		return nil
 	}
+
 	proc, err := unix.PidfdOpen(d.pids[n], 0)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
@@ -129,15 +136,18 @@ func (d *devCluster) stopNode(ctx context.Context, n int) error {
 		return fmt.Errorf("stop node n%d: %w", n, err)
 	}
 	defer unix.Close(proc)
+
 	if !d.isRunning(n) { // the PID was reused by another process
 		return nil
 	}
+
 	exited := func() error {
 		if gone, err := unix.Poll([]unix.PollFd{{Fd: int32(proc), Events: unix.POLLIN}}, 0); gone == 0 || err != nil {
 			return fmt.Errorf("node n%d (process %d) did not exit", n, d.pids[n])
 		}
 		return nil
 	}
+
 	for _, s := range []struct {
 		signal unix.Signal
 		within time.Duration
@@ -149,5 +159,6 @@ func (d *devCluster) stopNode(ctx context.Context, n int) error {
 			return err
 		}
 	}
+
 	return err
 }

@@ -76,6 +76,7 @@ func (d *devCluster) restartIfRemoved(ctx context.Context, n int, image string) 
 func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image string) error {
 	d.printNote(fmt.Sprintf("The cluster was recovered without node n%d, which now rejoins as a new node. Its old data is set aside in %s.",
 		n, d.dataDir(n)))
+
 	err := d.withNode(ctx, first, func(ctx context.Context, c *api.Client) error {
 		_, err := c.RemoveNode(ctx, "n"+strconv.Itoa(n), false)
 		return err
@@ -83,12 +84,14 @@ func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image 
 	if err != nil && !errors.Is(err, fsm.ErrNoSuchNode) {
 		return err
 	}
+
 	if err := d.stopNode(ctx, n); err != nil {
 		return err
 	}
 	if err := d.startNode(n, image); err != nil {
 		return err
 	}
+
 	err = retryFor(ctx, d.Timeout, func() error {
 		if d.isRunning(n) {
 			return fmt.Errorf("node n%d did not leave the old cluster: see %s", n, d.logPath(n))
@@ -98,8 +101,10 @@ func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image 
 	if err != nil {
 		return err
 	}
+
 	if err := d.startNode(n, image); err != nil {
 		return err
 	}
+
 	return d.waitForAPI(ctx, n)
 }

@@ -41,6 +41,7 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 	if err != nil {
 		return err
 	}
+
 	nodes, urls := make([]devNode, d.nodes), ""
 	for i := range nodes {
 		socket, err := filepath.Abs(d.socketPath(i + 1))
@@ -50,28 +51,35 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 		nodes[i] = devNode{fmt.Sprintf("n%d", i+1), d.url(i + 1), socket, d.pids[i+1]}
 		urls += " " + nodes[i].URL
 	}
+
 	if d.Output == "json" {
 		return d.Print(nodes, nil)
 	}
+
 	fmt.Fprintf(d.Stdout, "Cluster is up: first responses after %.1f s.\n\n", elapsed.Seconds())
 	if err := d.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows, cli.Narrow) }); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(d.Stdout,
 		"\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
+
 	url := strings.TrimSuffix(d.url(1), "/")
 	if !d.isDefaultCluster(ctx) { // use the last node, which survives the suggestions below
 		d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, "point orchctl at this cluster")
 	}
+
 	d.printSuggestion(d.ctl+" ui", "watch the cluster in your browser")
 	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see X-Orch-Container change with each response")
 	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
 		"autoscale to three containers with 50 requests in two minutes")
 	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
+
 	if d.nodes > 1 {
 		d.printSuggestion("kill -9 $(cat "+filepath.Join(d.nodeDir(1), "pid")+"); "+d.ctl+" status",
 			"kill a node (the leader, if it is n1); '"+d.upCommand+"' restarts it")
 	}
+
 	d.printSuggestion(d.downCommand, "remove the cluster")
 	return nil
 }

@@ -23,14 +23,17 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := opts.validate(); err != nil {
 		return err
 	}
+
 	lock, err := d.createAndLockDir()
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	if err := d.prepare(ctx, opts); err != nil {
 		return err
 	}
+
 	acts, err := d.actsSpec()
 	if err != nil {
 		return err
@@ -41,6 +44,7 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := d.startNodes(ctx, acts.Image); err != nil {
 		return err
 	}
+
 	first, err := d.formCluster(ctx, acts.Image)
 	if err != nil {
 		return err
@@ -48,6 +52,7 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := d.waitForSharedVolumes(ctx, first); err != nil {
 		return err
 	}
+
 	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error {
 		return apply.Quietly(ctx, *d.Session, c, acts)
 	})
@@ -58,11 +63,13 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err != nil {
 		return err
 	}
+
 	for n := 1; n <= d.nodes; n++ {
 		if err := d.waitUntilServing(ctx, n); err != nil {
 			return err
 		}
 	}
+
 	return d.printSummary(ctx, first, time.Since(start))
 }
 
@@ -80,11 +87,13 @@ func (d *devCluster) startNodes(ctx context.Context, image string) error {
 			return err
 		}
 	}
+
 	for _, n := range members {
 		if err := d.restartIfRemoved(ctx, n, image); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -122,12 +131,14 @@ func (d *devCluster) prepare(ctx context.Context, opts devOptions) error {
 	if err := d.chooseAddresses(ctx, opts); err != nil {
 		return err
 	}
+
 	if d.engine == engineProcess && opts.engine == "" {
 		d.printNote("Docker is not available to this user, so containers run as plain processes (--engine process).")
 	}
 	if d.port != "80" {
 		d.printNote("Port 80 is unavailable (in use, or not permitted), so the nodes listen on " + d.port + " instead.")
 	}
+
 	return errors.Join(d.writeSetting(networkFile, d.network), d.writeSetting(portFile, d.port))
 }
 

@@ -54,6 +54,7 @@ func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exi
 	case err != nil:
 		return fmt.Errorf("%s: %w: see %s", timeoutMessage, err, d.logPath(n))
 	}
+
 	return nil
 }
 
@@ -105,16 +106,19 @@ func (d *devCluster) waitUntilServing(ctx context.Context, n int) error {
 	if d.routesTaken {
 		url += "-/alive"
 	}
+
 	err := d.waitForNode(ctx, n, url+" did not respond with 200", "exited", func() error {
 		q, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
 			return err
 		}
+
 		r, err := direct.Do(q)
 		if err != nil {
 			return err
 		}
 		defer r.Body.Close()
+
 		if r.StatusCode != http.StatusOK {
 			return errors.New(r.Status)
 		}
@@ -123,6 +127,7 @@ func (d *devCluster) waitUntilServing(ctx context.Context, n int) error {
 	if err != nil {
 		d.printDiagnostics(ctx, n)
 	}
+
 	return err
 }
 

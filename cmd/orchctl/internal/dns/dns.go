@@ -54,11 +54,13 @@ A node's records are removed while it is down or drained, and restored when it s
 			if err != nil { // without the file name, in case the user passed the token itself
 				return fmt.Errorf("--token-file: %w", cmp.Or(errors.Unwrap(err), err))
 			}
+
 			login.Token = strings.TrimPrefix(token, "\ufeff")
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.DNSLogin(ctx, login); err != nil {
 					return err
 				}
+
 				s, err := c.DNS(ctx)
 				if wait > 0 {
 					progress := func(now api.DNSStatus) (string, error) {
@@ -72,10 +74,12 @@ A node's records are removed while it is down or drained, and restored when it s
 				if err != nil {
 					return err
 				}
+
 				return a.printDNSStatus(s)
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&file, "token-file", "", "File with the API token (- for stdin)")
 	cmd.Flags().StringSliceVar(&login.Zones, "zone", nil, "Use only this zone of the token (repeatable)")
 	cmd.Flags().StringVar(&login.URL, "api-url", "", "URL of a gateway or test server to use instead of Cloudflare's API")
@@ -100,6 +104,7 @@ func (a Commands) printDNSStatus(s api.DNSStatus) error {
 	if s.Provider == "" {
 		return a.PrintResult(s, "not logged in to a DNS provider: run 'orchctl dns login cloudflare'")
 	}
+
 	err := a.Print(s, func(w io.Writer) {
 		cli.Fprintf(w, "Logged in to %s for %s.\n\n", s.Provider, strings.Join(s.Zones, ", "))
 		switch {
@@ -111,6 +116,7 @@ func (a Commands) printDNSStatus(s api.DNSStatus) error {
 		default:
 			fmt.Fprintln(w, "NAME\tADDRESS\tNODE\tPROXIED\tTTL\tSTATUS")
 		}
+
 		for _, r := range s.Records {
 			ttl := "auto"
 			if r.TTL > 1 {
@@ -118,16 +124,20 @@ func (a Commands) printDNSStatus(s api.DNSStatus) error {
 			}
 			cli.Fprintf(w, "%s\t%s\t%s\t%t\t%s\t%s\n", r.Name, r.Addr, r.Node, r.Proxied, ttl, r.Status)
 		}
+
 		for _, addr := range slices.Sorted(maps.Keys(s.Assigned)) {
 			cli.Fprintf(w, "note: %s is assigned to %s\n", addr, s.Assigned[addr])
 		}
+
 		if len(s.Unlisted) > 0 {
 			cli.Fprintf(w, "note: no managed record points to %s; for a node behind NAT, run 'orchctl dns address NODE IP'\n", strings.Join(s.Unlisted, ", "))
 		}
 	})
+
 	if s.Problem != "" {
 		return errors.New("the leader cannot update the records, and keeps trying: " + s.Problem)
 	}
+
 	return err
 }
 

@@ -33,19 +33,23 @@ func FindBuilder(ctx context.Context, platform string) (Builder, error) {
 	if _, err := exec.LookPath("docker"); err != nil {
 		return Builder{}, errors.New("building needs the docker command, which is not in $PATH: install Docker, or push the image from another machine with 'orchctl push' and apply with --no-build")
 	}
+
 	local, err := localPlatform(ctx)
 	if err != nil {
 		return Builder{}, fmt.Errorf("building needs a Docker Engine: %w", err)
 	}
+
 	b := Builder{platform: platform, passPlatform: platform != "" && (!samePlatform(platform, local) || os.Getenv("DOCKER_DEFAULT_PLATFORM") != "")}
 	if platform == "" {
 		b.platform = local
 	}
+
 	// Docker before version 23 has BuildKit built in but off, and later ones need the buildx plugin.
 	settings := []string{"1", ""}
 	if os.Getenv("DOCKER_BUILDKIT") == "0" {
 		settings = []string{"0"}
 	}
+
 	for _, buildKit := range settings {
 		// An attestation has the time of the build, so it would give unchanged sources a new image ID.
 		b.env = append(os.Environ(), "DOCKER_BUILDKIT="+buildKit, "BUILDX_NO_DEFAULT_ATTESTATIONS=1")
@@ -58,6 +62,7 @@ func FindBuilder(ctx context.Context, platform string) (Builder, error) {
 		}
 		err = helpErr
 	}
+
 	return b, fmt.Errorf("'docker build --help' failed: %w: %s", err, strings.TrimSpace(b.help))
 }
 
@@ -126,16 +131,19 @@ func (d Builder) arguments(b compose.Build, fresh bool) []string {
 	for _, name := range append([]string{b.Image}, b.Tags...) {
 		args = append(args, "--tag="+name)
 	}
+
 	options := b.Recipe.Options
 	if fresh {
 		options = slices.Concat(options, b.Recipe.Fresh)
 	}
+
 	for _, o := range options {
 		if slices.Contains(cacheFlags, o.Flag) && !d.supportsCache(o) {
 			continue
 		}
 		args = append(args, o.Flag+"="+o.Value)
 	}
+
 	// With --cache-from, the legacy builder reuses only the layers of the images named there.
 	if !d.buildKit && slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--cache-from=") }) {
 		args = slices.Insert(args, 1, "--cache-from="+b.Image)
@@ -149,6 +157,7 @@ func (d Builder) arguments(b compose.Build, fresh bool) []string {
 	if d.passPlatform {
 		args = append(args, "--platform="+d.platform)
 	}
+
 	return append(args, "--", b.Recipe.Context)
 }
 
@@ -164,6 +173,7 @@ func (d Builder) Build(ctx context.Context, b compose.Build, fresh bool, stdout,
 	cmd.Stderr = stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = buildStopDelay
+
 	err := cmd.Run()
 	switch {
 	case err == nil:

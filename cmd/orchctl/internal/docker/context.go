@@ -25,9 +25,11 @@ func dockerContextHost(dir, name string) (string, error) {
 		}
 		name = config.CurrentContext
 	}
+
 	if name == "" || name == "default" {
 		return "", nil
 	}
+
 	var meta struct {
 		Endpoints map[string]struct{ Host string }
 	}
@@ -35,6 +37,7 @@ func dockerContextHost(dir, name string) (string, error) {
 	if err := readJSON(file, &meta); err != nil {
 		return "", err
 	}
+
 	host := meta.Endpoints["docker"].Host
 	switch {
 	case host == "":
@@ -43,6 +46,7 @@ func dockerContextHost(dir, name string) (string, error) {
 		return "", fmt.Errorf("docker context %q uses SSH (%s), which is not supported: run orchctl on that host, or set $DOCKER_HOST to a socket forwarded by ssh",
 			name, host)
 	}
+
 	return host, nil
 }
 

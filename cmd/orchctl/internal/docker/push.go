@@ -70,6 +70,7 @@ func Push(ctx context.Context, session *cli.Session, c *api.Client, local string
 		return PushResult{}, err
 	}
 	defer d.Close()
+
 	o := api.ImageOffer{Name: as.Name, Project: as.Project, Key: image.Fingerprint, Layers: image.Layers, Platform: image.Platform, Size: image.Size}
 	out := PushResult{Image: as.Name, Project: as.Project, Key: o.Key}
 	for attempt := 1; ; attempt++ {
@@ -83,6 +84,7 @@ func Push(ctx context.Context, session *cli.Session, c *api.Client, local string
 		if err == nil || errors.As(err, new(*api.Error)) || ctx.Err() != nil || attempt == maxPushAttempts {
 			return out, err
 		}
+
 		fmt.Fprintf(session.Stderr, "%v; resuming the upload\n", err)
 		await.Sleep(ctx, pushRetryDelay) // the next attempt reports an interruption
 	}
@@ -95,11 +97,13 @@ func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *eng
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
+
 	archive, err := d.Save(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	defer archive.Close()
+
 	done := 0
 	return images.Unpack(archive, dir, o.Layers, func(layer, file string, size int64) error {
 		defer os.Remove(file)
@@ -107,21 +111,26 @@ func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *eng
 		if !wanted {
 			return nil
 		}
+
 		f, err := os.Open(file)
 		if err != nil {
 			return err
 		}
 		defer f.Close()
+
 		if _, err := f.Seek(from, io.SeekStart); err != nil {
 			return err
 		}
+
 		done++
 		bar := &progressBar{out: session.Stderr, show: cli.IsTerminal(session.Stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from,
 			total: size}
 		defer bar.clear()
+
 		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
 			return err
 		}
+
 		*sent += size - from
 		return nil
 	})

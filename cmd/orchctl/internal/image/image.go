@@ -31,14 +31,17 @@ func (a Commands) Images() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			list, err := c.Images(ctx, cli.WithSizes)
 			if err != nil {
 				return err
 			}
+
 			list = slices.DeleteFunc(list, func(i api.ImageInfo) bool { return project != "" && !slices.Contains(i.Projects, project) })
 			return a.Print(list, func(w io.Writer) { imagesTable(w, list) })
 		}),
 	}
+
 	cmd.AddCommand(a.imagesPruneCommand())
 	return cmd
 }
@@ -49,12 +52,14 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 	if hasProjects {
 		fmt.Fprint(w, "\tPUSHED FOR")
 	}
+
 	fmt.Fprintln(w)
 	for _, i := range list {
 		size := "-"
 		if i.Size > 0 {
 			size = units.HumanSize(float64(i.Size))
 		}
+
 		var nodes []string
 		for _, n := range i.Nodes {
 			switch {
@@ -64,9 +69,11 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 				nodes = append(nodes, fmt.Sprintf("not %s (%s)", n.Node, reasonOrUnknown(n.Reason)))
 			}
 		}
+
 		_, digits, _ := strings.Cut(i.Key, ":")
 		revisions := cli.OrDash(strings.Join(i.Services, ", "))
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s", i.Name, digits[:min(12, len(digits))], size, revisions, strings.Join(nodes, ", "))
+
 		if hasProjects {
 			var projects []string
 			for _, n := range i.ProjectNames {
@@ -75,6 +82,7 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 			slices.Sort(projects)
 			cli.Fprintf(w, "\t%s", cmp.Or(strings.Join(slices.Compact(projects), ", "), "-"))
 		}
+
 		fmt.Fprintln(w)
 	}
 }
@@ -90,14 +98,17 @@ func (a Commands) imagesPruneCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			list, err := c.PruneProjectImages(ctx, project, dry)
 			if err != nil {
 				return err
 			}
+
 			outcome := "removed"
 			if dry {
 				outcome = "would be removed"
 			}
+
 			return a.Print(list, func(w io.Writer) {
 				for _, i := range list {
 					cli.Fprintf(w, "%s\t%s\n", i.Name, outcome)
@@ -108,6 +119,7 @@ func (a Commands) imagesPruneCommand() *cobra.Command {
 			})
 		}),
 	}
+
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "List the images without removing them")
 	return cmd
 }

@@ -40,8 +40,10 @@ it does so in the whole cluster.`,
 				if err != nil {
 					return err
 				}
+
 				start := time.Now()
 				as := fsm.ProjectImageName{Name: args[0]}
+
 				pushed := args[0]
 				if project.Isolated {
 					fmt.Fprintf(a.Stderr, "project %s (%s)\n", project.Name, project.Origin)
@@ -49,6 +51,7 @@ it does so in the whole cluster.`,
 				} else if project.Strict {
 					fmt.Fprintf(a.Stderr, "project %s is open, so %s gets this image in the whole cluster\n", project.Name, args[0])
 				}
+
 				if !project.Isolated {
 					list, err := c.Images(ctx, cli.WithoutSizes)
 					if err != nil {
@@ -56,19 +59,23 @@ it does so in the whole cluster.`,
 					}
 					fmt.Fprint(a.Stderr, ownImageNote(list, args[0]))
 				}
+
 				sent, err := docker.Push(cmd.Context(), a.Session, c, args[0], as)
 				if err != nil {
 					return err
 				}
+
 				nodes, err := a.waitForImage(cmd.Context(), c, sent.Key, wait)
 				if err != nil {
 					return err
 				}
+
 				return a.PrintResult(sent, "%s is on %s after %s; uploaded %s",
 					pushed, cli.Plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
 			})
 		},
 	}
+
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "How long to wait until every node has the image")
 	return cmd
 }
@@ -95,11 +102,13 @@ func ownImageNote(list []api.ImageInfo, name string) string {
 func (a Commands) waitForImage(ctx context.Context, c *api.Client, key string, limit time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	for progress := await.NewProgress(a.Session); ; {
 		list, err := c.Images(ctx, cli.WithoutSizes)
 		if errors.As(err, new(*api.Error)) {
 			return 0, err
 		}
+
 		i := slices.IndexFunc(list, func(i api.ImageInfo) bool { return i.Key == key })
 		var missing []string
 		has, failed := 0, 0
@@ -116,6 +125,7 @@ func (a Commands) waitForImage(ctx context.Context, c *api.Client, key string, l
 					}
 				}
 			}
+
 			if len(missing) == 0 && err == nil {
 				return has, nil
 			}
@@ -124,6 +134,7 @@ func (a Commands) waitForImage(ctx context.Context, c *api.Client, key string, l
 					cli.Plural(has, "node"), strings.Join(missing, "; "))
 			}
 		}
+
 		progress.Show(cmp.Or(strings.Join(missing, "; "), "the node has not listed the image"))
 		if await.Sleep(ctx, imagePollInterval) != nil {
 			if cli.IsInterrupted(ctx) {

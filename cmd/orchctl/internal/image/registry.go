@@ -44,6 +44,7 @@ For Amazon ECR it uses the machine's IAM role.`,
 			if user == "" {
 				return errors.New("--user is required, for example -u deploy")
 			}
+
 			password, err := cli.PromptSecret(file, cmd.InOrStdin(), a.Stderr, "Password")
 			if err != nil {
 				return fmt.Errorf("--password-file: %w", err)
@@ -51,6 +52,7 @@ For Amazon ECR it uses the machine's IAM role.`,
 			if password == "" {
 				return errors.New("the password is empty: pass it on stdin or with --password-file")
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.PutRegistry(ctx, args[0], user, password); err != nil {
 					return err
@@ -60,6 +62,7 @@ For Amazon ECR it uses the machine's IAM role.`,
 			})
 		},
 	}
+
 	cmd.Flags().StringVarP(&user, "user", "u", "", "User name")
 	cmd.Flags().StringVar(&file, "password-file", "", "File with the password (- for stdin)")
 	return cmd

@@ -51,6 +51,7 @@ password. Later commands also connect through ssh, so no other port has to be op
 			return a.printSetupResult(cmd.Context(), c)
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&cfg.Packages, "packages", "", "Directory with the packages (default: that of orchctl if it has some, or else dist)")
 	f.StringVar(&cfg.WireGuard, "wireguard", "auto", "Encrypt requests between nodes: on, off, or auto if their addresses are public")
@@ -72,14 +73,17 @@ func (a Commands) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	case len(c.Status.Nodes) > 1:
 		text += "Requests between nodes are not encrypted. If others share their private network, run 'orchctl wireguard on'.\n"
 	}
+
 	text += "\nNext:\n\n"
 	if exe, err := os.Executable(); err == nil {
 		text += aliasHint(exe)
 	}
+
 	local, _ := cli.FindLocalNode(ctx)
 	if local != nil {
 		local.Close()
 	}
+
 	if a.Connector.BundleText != "" {
 		text += "  unset " + connection.BundleVariable + "   # it overrides the context\n"
 	}
@@ -89,6 +93,7 @@ func (a Commands) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	if !c.Status.Upgrade.Finished() {
 		text += "  orchctl upgrade                 # show what remains of the upgrade\n"
 	}
+
 	text += `  orchctl apply                   # run the Compose file in the current directory
   orchctl cert auto letsencrypt   # turn on HTTPS, once your DNS names point to the machines
   orchctl ui                      # open the dashboard`

@@ -27,29 +27,36 @@ func (a Commands) loginThroughSSH(ctx context.Context, c setup.Cluster, grant fu
 		name := newUserName()
 		b = &connection.Bundle{Name: name, Context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]setup.Route{}}
 	}
+
 	maps.DeleteFunc(b.SSH, func(addr string, _ setup.Route) bool { // ssh takes long to give up on an old address
 		host, _, _ := net.SplitHostPort(addr)
 		return !slices.ContainsFunc(c.Status.Nodes, func(n api.NodeInfo) bool { return n.Addr == host })
 	})
+
 	maps.Copy(b.SSH, c.Routes)
 	b.Addrs = slices.Sorted(maps.Keys(b.SSH))
 	if time.Until(b.Until) > renewLoginWithin && a.useContext(ctx, b) == nil {
 		return nil
 	}
+
 	content, err := grant(b.Name)
 	if err != nil {
 		return err
 	}
+
 	granted, err := connection.ReadBundle(content)
 	if err != nil {
 		return err
 	}
+
 	granted.Context = b.Context
 	granted.Addrs = b.Addrs
 	granted.SSH = b.SSH
+
 	if err := a.useContext(ctx, granted); err != nil {
 		return fmt.Errorf("%w (sshd must have AllowTcpForwarding on)", err)
 	}
+
 	return nil
 }
 

@@ -122,12 +122,14 @@ only if the run succeeds. A job that is already running is not started again.`,
 		Example: "  orchctl job run shop/backup\n  orchctl job run shop/backup --wait 0",
 	}
 	await.AddFlag(cmd, &wait, time.Hour, "the run has ended")
+
 	rule := selection.Rule{Kind: selection.Jobs, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		service, job, err := parseJobName(args[0])
 		if err != nil {
 			return err
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			request, err := c.RunJob(ctx, service, job)
 			if err != nil {
@@ -136,6 +138,7 @@ only if the run succeeds. A job that is already running is not started again.`,
 			if wait == 0 {
 				return a.PrintResult(request, "a run of job %s is requested; watch it with 'orchctl job logs -f %[1]s'", args[0])
 			}
+
 			run, err := a.waitForRun(cmd, c, service, job, request.Request, wait)
 			if err != nil {
 				return fmt.Errorf("job %s has not finished: %w", args[0], err)
@@ -166,11 +169,14 @@ func (a invocation) waitForRun(
 		case i < 0:
 			return "it has not started; 'orchctl status' shows why", nil
 		}
+
 		if run = j.Runs[i]; run.Status.Active() {
 			return "it is " + describeRun(run), nil
 		}
+
 		return "", nil
 	})
+
 	return run, err
 }
 
@@ -182,11 +188,13 @@ func (a Commands) jobLogsCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "Follow the output of the current run until it ends")
 	cmd.Flags().IntVar(&q.Tail, "tail", 100, "Number of lines to show from the end of each run (0 for all that are kept)")
+
 	rule := selection.Rule{Kind: selection.Jobs, Args: 1}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) (err error) {
 		if q.Service, q.Job, err = parseJobName(args[0]); err != nil {
 			return err
 		}
+
 		return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
 			j, err := a.fetchJob(cmd.Context(), c, q)
 			if err != nil {
@@ -195,12 +203,14 @@ func (a Commands) jobLogsCommand() *cobra.Command {
 			if len(j.Runs) == 0 {
 				fmt.Fprintf(a.Stderr, "job %s has not run yet\n", args[0])
 			}
+
 			var errs []error
 			for _, run := range j.Runs {
 				if err := a.printRunOutput(cmd.Context(), c, q, j, run); err != nil {
 					errs = append(errs, fmt.Errorf("output of the run of %s on %s: %w", formatJobTime(j, run.Started), run.Node, err))
 				}
 			}
+
 			return errors.Join(errs...)
 		})
 	})
@@ -237,11 +247,13 @@ func (a invocation) printRunOutput(
 	q.Run = run.ID
 	q.Follow = q.Follow && run.Status.Active()
 	q.Times = a.Output == "json"
+
 	if !q.Follow {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, a.Timeout)
 		defer cancel()
 	}
+
 	out := a.Stdout
 	if q.Times {
 		out = &cli.LineWriter{Each: func(line []byte) error {
@@ -251,9 +263,11 @@ func (a invocation) printRunOutput(
 	} else {
 		fmt.Fprintf(out, "--- run of %s %s, %s\n", formatJobTime(j, run.Started), j.Timezone, describeRun(run))
 	}
+
 	err := c.JobLogs(ctx, q, out)
 	if err == nil && !q.Follow {
 		return ctx.Err() // a stream that is cut off ends without an error
 	}
+
 	return err
 }

@@ -36,11 +36,13 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 			if deadline < time.Millisecond {
 				return fmt.Errorf("--deadline %s: expected a duration of at least 1ms, such as 10m", fsm.FormatDuration(deadline))
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				drain := c.DrainNode
 				if abandon {
 					drain = c.DrainNodeAbandoningData
 				}
+
 				var before []api.Row
 				var err error
 				if wait > 0 {
@@ -55,6 +57,7 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 				if wait > 0 {
 					return a.waitForDrain(cmd.Context(), c, args[0], before, wait)
 				}
+
 				result := map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}
 				notes := drainNotes(ctx, c, args[0], result)
 				return a.PrintResult(result,
@@ -63,6 +66,7 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 			})
 		},
 	}
+
 	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline,
 		"After this time, move the remaining containers without waiting for replacements; volumes are still copied")
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)

@@ -31,6 +31,7 @@ if the new ones are copies of them. In a script or through ssh, redirect stdin f
 			if token != "" && file != "" {
 				return errors.New("--token and --token-file cannot be used together")
 			}
+
 			// A member needs no prompt. A piped token is still sent, so that a script on a clone is refused.
 			wouldPrompt := token == "" && file == "" && cli.StdinIsTerminal(cmd)
 			skipPrompt := wouldPrompt && a.isMember(cmd)
@@ -41,6 +42,7 @@ if the new ones are copies of them. In a script or through ssh, redirect stdin f
 				}
 				token = text
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Join(ctx, args[0], token)
 				if err != nil {
@@ -51,11 +53,13 @@ if the new ones are copies of them. In a script or through ssh, redirect stdin f
 						"A leader declares missing nodes dead, and 'if_lost: restore' then replaces their volumes with older copies.",
 						args[0], strings.Join(adm.Missing, ", "))
 				}
+
 				return a.PrintResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
 					adm.ClusterID, cli.Plural(len(adm.Nodes), "node"))
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&token, "token", "", "Join token (visible to other users of this machine while the command runs)")
 	cmd.Flags().StringVar(&file, "token-file", "", "File with the join token (- for stdin)")
 	return cmd

@@ -31,6 +31,7 @@ containers of every service are first spread across the values of the zone label
 					return fmt.Errorf("invalid label %q: use %s=VALUE to set it, or %s- to remove it", arg, arg, arg)
 				}
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
 					return c.LabelNode(ctx, args[0], l)
@@ -38,10 +39,12 @@ containers of every service are first spread across the values of the zone label
 				if err != nil {
 					return err
 				}
+
 				message := "updated the labels of node %s; see 'orchctl node ls'"
 				if unchanged {
 					message = "the labels of node %s are as requested"
 				}
+
 				return a.PrintState(unchanged, map[string]string{"labelled": args[0]}, message, args[0])
 			})
 		},

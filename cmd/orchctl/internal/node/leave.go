@@ -19,14 +19,17 @@ func (a Commands) Leave() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			if abandon {
 				if err := c.DrainNodeAbandoningData(ctx, self.Node, defaultDrainDeadline); err != nil {
 					return err
 				}
 			}
+
 			if err := c.Leave(ctx); err != nil {
 				return err
 			}
+
 			result := map[string]any{"leaving": true}
 			notes := drainNotes(ctx, c, self.Node, result)
 			return a.PrintResult(result,
@@ -34,6 +37,7 @@ func (a Commands) Leave() *cobra.Command {
 				notes)
 		}),
 	}
+
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)
 	return cmd
 }

@@ -50,6 +50,7 @@ to watch it again, or stop it with --cancel.`,
 			request.RebootRequest = fsm.RebootRequest{
 				ID: rand.Text(), Nodes: args, DeadlineMS: deadline.Milliseconds(), TrafficDelayMS: trafficDelay.Milliseconds(),
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				last, err := c.RebootProgress(ctx)
 				switch {
@@ -68,10 +69,12 @@ to watch it again, or stop it with --cancel.`,
 						return err
 					}
 				}
+
 				return a.watchReboot(cmd.Context(), c, request.ID, last.Index, wait)
 			})
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.BoolVar(&request.All, "all", false, "Reboot every node, the leader last")
 	flags.BoolVar(&request.Dry, "dry-run", false, "Only show the plan")
@@ -111,13 +114,16 @@ func (a Commands) beginReboot(
 ) error {
 	preview := request
 	preview.Dry = true
+
 	steps, err := c.Reboot(ctx, preview)
 	if err != nil {
 		return err
 	}
+
 	if request.Dry || a.Output != "json" {
 		err = a.Print(steps, func(w io.Writer) { printRebootPlan(w, steps) })
 	}
+
 	request.All, request.Nodes = false, nil // exactly those that the user has seen
 	for _, step := range steps {
 		if len(step.Risks) > 0 && !request.Force {
@@ -131,8 +137,10 @@ func (a Commands) beginReboot(
 	if err := a.Confirm(cmd, yes, fmt.Sprintf("Reboot %s?", cli.Plural(len(steps), "machine"))); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // the prompt may have outlasted the first
 	defer cancel()
+
 	_, err = c.Reboot(ctx, request)
 	return err
 }
@@ -146,13 +154,16 @@ func printRebootPlan(w io.Writer, steps []api.RebootStep) {
 		if len(step.Stops) > 0 {
 			cli.Fprintf(w, "   stops %s; the other replicas go on\n", strings.Join(step.Stops, ", "))
 		}
+
 		for _, pause := range step.Pauses {
 			cli.Fprintf(w, "   pauses %s\n", pause)
 		}
+
 		for _, risk := range step.Risks {
 			cli.Fprintf(w, "   warning: %s\n", risk)
 		}
 	}
+
 	if slices.ContainsFunc(steps, func(step api.RebootStep) bool { return len(step.Moves)+len(step.Pauses) > 0 }) {
 		fmt.Fprintln(w, "note: containers keep only the volumes in 'orchctl volume ls'; one that moves loses any other VOLUME of its image")
 	}
@@ -163,6 +174,7 @@ func (a Commands) watchReboot(ctx context.Context, c *api.Client, id string, ind
 	if wait == 0 {
 		return a.PrintResult(map[string]string{"id": id}, "the reboot is in progress; 'orchctl status' shows how far it is")
 	}
+
 	var last fsm.RollingReboot
 	err := await.Poll(ctx, a.Session, c, wait, (*api.Client).RebootProgress, func(r fsm.RollingReboot) (string, error) {
 		switch last = r; {
@@ -176,6 +188,7 @@ func (a Commands) watchReboot(ctx context.Context, c *api.Client, id string, ind
 		case r.Active():
 			return strings.TrimSuffix(fmt.Sprintf("%s (%d of %d) is %s: %s", r.Node(), r.Done+1, len(r.Nodes), r.Phase, r.Reason), ": "), nil
 		}
+
 		return "", nil
 	})
 	if err != nil && last.ID == id && last.Active() {
@@ -184,6 +197,7 @@ func (a Commands) watchReboot(ctx context.Context, c *api.Client, id string, ind
 	if err != nil {
 		return err
 	}
+
 	return a.PrintResult(map[string]any{"id": id, "rebooted": last.Nodes}, "rebooted %s", strings.Join(last.Nodes, ", "))
 }
 

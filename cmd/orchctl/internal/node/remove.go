@@ -36,6 +36,7 @@ running, pass --force, then run 'orchctl token rotate', so that it cannot join a
 				args[0], access.DescribeUnconfirmed(o), lostVolumeWarnings(ctx, c))
 		}),
 	}
+
 	cmd.Flags().BoolVar(&force, "force", false, "Remove the node even if it is alive; its in-flight requests fail")
 	return cmd
 }

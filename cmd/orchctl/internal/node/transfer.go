@@ -23,6 +23,7 @@ func (a Commands) Transfer() *cobra.Command {
 			if len(args) == 1 {
 				to = args[0]
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				before, err := c.Status(ctx)
 				if err != nil {
@@ -31,6 +32,7 @@ func (a Commands) Transfer() *cobra.Command {
 				if err := c.Transfer(ctx, to); err != nil {
 					return err
 				}
+
 				s, err := waitForNewLeader(ctx, c, before.Leader, to)
 				if err != nil {
 					return err
@@ -49,17 +51,20 @@ func (a Commands) Transfer() *cobra.Command {
 func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, newLeaderTimeout)
 	defer cancel()
+
 	isExpected := func(leader string) bool {
 		if to != "" {
 			return leader == to
 		}
 		return leader != "" && leader != before
 	}
+
 	for {
 		s, err := c.Status(ctx)
 		if err == nil && isExpected(s.Leader) {
 			return s, nil
 		}
+
 		if await.Sleep(ctx, newLeaderPollInterval) != nil {
 			if cli.IsInterrupted(ctx) {
 				return s, errors.New("the wait was interrupted; leadership was transferred: see 'orchctl status'")

@@ -51,11 +51,13 @@ func (a Commands) notifyAddCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				added, err := c.AddNotifyTarget(ctx, api.NotifyRequest{URL: address, Name: name, Format: fsm.NotifyFormat(format)})
 				if err != nil {
 					return err
 				}
+
 				return a.Print(added, func(w io.Writer) {
 					cli.Fprintf(w, "added target %s with format %s; try it with 'orchctl notify test %[1]s'\n", added.Name, added.Format)
 					if added.SigningSecret != "" {
@@ -65,6 +67,7 @@ func (a Commands) notifyAddCommand() *cobra.Command {
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&name, "name", "", "Name of the target (default: its format)")
 	cmd.Flags().StringVar(&format, "format", "", "Format: json, slack, discord, ntfy or heartbeat (default: detected from the URL)")
 	cmd.Flags().StringVar(&file, "url-file", "", "File with the URL (- for stdin)")
@@ -141,6 +144,7 @@ func (a Commands) notifyTestCommand() *cobra.Command {
 						names = append(names, t.Name)
 					}
 				}
+
 				return a.testNotifyTargets(ctx, c, names)
 			})
 		},
@@ -151,15 +155,18 @@ func (a Commands) testNotifyTargets(ctx context.Context, c *api.Client, names []
 	if len(names) == 0 {
 		return errors.New("there are no notification targets: add one with 'orchctl notify add URL'")
 	}
+
 	results, errs := make([]api.NotifyTestResult, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() { results[i], errs[i] = c.TestNotifyTarget(ctx, name) })
 	}
 	wg.Wait()
+
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+
 	err := a.Print(results, func(w io.Writer) {
 		for _, r := range results {
 			if r.Error == "" {
@@ -172,5 +179,6 @@ func (a Commands) testNotifyTargets(ctx context.Context, c *api.Client, names []
 	if err == nil && slices.ContainsFunc(results, func(r api.NotifyTestResult) bool { return r.Error != "" }) {
 		err = errors.New("a test message was not delivered: fix the target, or remove it and add its correct URL")
 	}
+
 	return err
 }

@@ -72,16 +72,19 @@ func (p *installation) turnArchiveOn(wait time.Duration) error {
 	if err := inOrder(p.connectArchive, func() error { return p.startService(archiveService) }); err != nil {
 		return err
 	}
+
 	unchanged := !before[archiveService].Stopped &&
 		before[archiveService].Revision == p.overview.Services[archiveService].Revision
 	if list, err := p.backupsOf(archiveVolume); err == nil && list.Repository == "" {
 		fmt.Fprintln(p.Stderr, "warning: the cluster has no backup repository, so the archive is lost with its "+
 			"machines; run 'orchctl backup init REPOSITORY'")
 	}
+
 	if wait == 0 {
 		return p.PrintState(unchanged, map[string]string{"archive": "starting"},
 			"The archive is starting or running; watch it with 'orchctl postgres status'.")
 	}
+
 	var status archiveStatus
 	progress := await.NewProgress(p.Session)
 	if err := p.retry("the archive is not current", wait, func() error {
@@ -96,6 +99,7 @@ func (p *installation) turnArchiveOn(wait time.Duration) error {
 	}); err != nil {
 		return err
 	}
+
 	return p.PrintState(unchanged, map[string]string{"archive": "on"},
 		"The archive is on. Any time since %s can be restored.", formatTime(status.Ranges[len(status.Ranges)-1].From))
 }
@@ -159,12 +163,14 @@ func (p *installation) turnArchiveOff() error {
 	if err := p.requireCurrentImage("the archive"); err != nil {
 		return err
 	}
+
 	existed := p.exists(archiveService)
 	if existed {
 		if err := p.change((*api.Client).Delete, archiveService); err != nil {
 			return err
 		}
 	}
+
 	// PostgreSQL cannot drop a slot that is in use.
 	pending := func(o api.Overview) (string, error) {
 		if o.Services[archiveService].Removing {
@@ -175,14 +181,17 @@ func (p *installation) turnArchiveOff() error {
 	if err := await.Poll(p.ctx, p.Session, p.client, readyWait, (*api.Client).Overview, pending); err != nil {
 		return err
 	}
+
 	if err := p.setSlotAndHint("off", dumpHint, archiveHint); err != nil {
 		return err
 	}
+
 	text := "The archive is off."
 	if existed {
 		text += " Its volume and its backups stay, and can still be restored from; " +
 			"'orchctl volume rm postgres-archive' deletes the volume."
 	}
+
 	return p.PrintState(!existed, map[string]string{"archive": "off"}, "%s", text)
 }
 
@@ -193,6 +202,7 @@ func (p *installation) openArchive(image imageFlag) error {
 	} else if p.exists(archiveService) {
 		return nil
 	}
+
 	volumes, err := requestWith(p, (*api.Client).Volumes, false)
 	if err != nil {
 		return err
@@ -201,16 +211,20 @@ func (p *installation) openArchive(image imageFlag) error {
 		return errors.New("--at needs an archive, which 'orchctl postgres archive on' starts. Omit it to load a dump, " +
 			"or if the repository has an archive, run 'orchctl volume restore postgres-archive' first")
 	}
+
 	if image == "" {
 		p.image = cmp.Or(p.specs[dbService].Image, p.specs[etcdService].Image)
 	}
+
 	if err := p.chooseImage(image); err != nil {
 		return err
 	}
+
 	spec, err := p.archiveSpec(p.image)
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintln(p.Stderr, "Creating the service postgres-archive to read its volume. It archives nothing until "+
 		"'orchctl postgres archive on', and 'orchctl postgres archive off' removes it.")
 	return p.applyQuietly(readyWait, spec)

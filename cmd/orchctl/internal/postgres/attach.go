@@ -30,10 +30,12 @@ func (o *createOptions) checkAttach(p *installation, currentURL string) (r api.E
 	case o.project == "":
 		return r, errors.New("--attach needs the project of the services: add --project NAME")
 	}
+
 	services, err := o.chooseServices(p)
 	if err != nil {
 		return r, err
 	}
+
 	r = attachRequest(o.name, *o.driver, currentURL, services...)
 	if currentURL != "" {
 		r.Replaces = []string{currentURL}
@@ -41,6 +43,7 @@ func (o *createOptions) checkAttach(p *installation, currentURL string) (r api.E
 			r.Replaces = append(r.Replaces, driver(other).url(currentURL))
 		}
 	}
+
 	r.Dry = true
 	_, err = requestWith(p, (*api.Client).ChangeEnv, r)
 	return r, err
@@ -78,27 +81,32 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 	if err != nil {
 		return nil, fmt.Errorf("the attached services keep the old URL: %w; repeat the command", err)
 	}
+
 	var rollouts []*await.Rollout
 	for _, v := range variables {
 		if v.Attachment.Database != database {
 			continue
 		}
+
 		if v.Unconfirmed {
 			errs = errors.Join(errs, fmt.Errorf("%s does not get the new URL, because the scoped user %s attached it; "+
 				"if it may use this database, run 'orchctl postgres create %s --project %s --attach --service %[1]s'",
 				v.Service, v.Attachment.ScopedBy, database, v.Project))
 			continue
 		}
+
 		request := attachRequest(database, driver(v.Attachment.Driver), imageURL, v.Service)
 		request.Why = "new password of database " + database
 		if v.Kept { // also if the service is removed meanwhile
 			request.Project = v.Project
 		}
+
 		changes, err := requestWith(p, (*api.Client).ChangeEnv, request)
 		if err != nil && !errors.Is(err, fsm.ErrNoSuchService) { // one that is being removed needs no URL
 			errs = errors.Join(errs,
 				fmt.Errorf("%s may still have the old URL: %w; repeat the command", v.Service, err))
 		}
+
 		for _, change := range changes {
 			services = append(services, change.Service)
 			if !change.NextStart {
@@ -106,6 +114,7 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 			}
 		}
 	}
+
 	for _, r := range rollouts {
 		err := await.Revisions(p.ctx, p.progressSession(), p.client, []*await.Rollout{r}, attachedUpdateWait)
 		if err != nil {
@@ -113,6 +122,7 @@ func (p *installation) updateAttached(database, imageURL string) (services []str
 				fmt.Errorf("%w\n%s keeps the new URL, because the old one no longer works", err, r.Service))
 		}
 	}
+
 	return services, errs
 }
 

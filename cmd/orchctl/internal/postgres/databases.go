@@ -75,6 +75,7 @@ $ORCH_PROJECT does not count.`,
 			return c.open(cmd, needPrimary, o.create)
 		},
 	}
+
 	o.driver = addDriverFlag(cmd)
 	cmd.Flags().StringSliceVar(&o.extensions, "extension", nil,
 		"Install the extension `NAME`, such as vector; may be repeated")
@@ -88,39 +89,47 @@ func (o *createOptions) create(p *installation) error {
 	if err := p.checkAlias(); err != nil {
 		return err
 	}
+
 	if len(o.extensions) > 0 {
 		if err := p.requireCurrentImage("--extension"); err != nil {
 			return err
 		}
 	}
+
 	url, err := p.imageURL(o.name)
 	if err != nil && !errors.As(err, new(programError)) { // the program fails if the database is new
 		return err
 	}
+
 	checked, err := o.checkAttach(p, url)
 	if err != nil {
 		return err
 	}
+
 	created, err := p.databases("create the database "+o.name, append([]string{"create", o.name}, o.extensions...)...)
 	if err != nil {
 		return err
 	}
+
 	if slices.Contains(o.extensions, "vector") {
 		p.warnOfOldPgvector()
 	}
 	if o.name != "app" {
 		url = created
 	}
+
 	if db := p.specs[dbService]; o.project != "" && !slices.Contains(db.SharedWith, o.project) {
 		db.SharedWith = append(db.SharedWith, o.project)
 		if err := p.applyQuietly(0, db); err != nil {
 			return err
 		}
 	}
+
 	p.dumpSoon(allDumps)
 	if err := p.printURL(o.name, *o.driver, url); err != nil || !o.attach {
 		return err
 	}
+
 	change := attachRequest(o.name, *o.driver, url, checked.Services...)
 	change.Replaces, change.Why = checked.Replaces, "attach database "+o.name
 	return o.env.Run(p.cmd, p.progressSession(), p.client, change)
@@ -132,6 +141,7 @@ func (p *installation) checkAlias() error {
 	if err != nil {
 		return err
 	}
+
 	_, isTaken := p.overview.Services[dbAlias]
 	for _, project := range projects {
 		if project.Name == ownProject && project.Isolated {
@@ -141,10 +151,12 @@ func (p *installation) checkAlias() error {
 			return s.Name != dbService && slices.Contains(s.Aliases, dbAlias)
 		})
 	}
+
 	if isTaken || !slices.Contains(p.specs[dbService].Aliases, dbAlias) {
 		return errors.New("the name orch-postgres must be an alias of db, and of nothing else; " +
 			"run 'orchctl postgres update', or rename the other service")
 	}
+
 	return nil
 }
 
@@ -175,17 +187,21 @@ func (p *installation) list() error {
 	if tooOld != nil {
 		return tooOld
 	}
+
 	var list []databaseInfo
 	if err := p.outputJSON(p.onPrimary("databases", "list", "--json"), &list); err != nil {
 		return err
 	}
+
 	attached, absent, err := p.attached()
 	if err != nil {
 		return err
 	}
+
 	for i, d := range list {
 		list[i].Attached = append([]string{}, attached[d.Name]...)
 	}
+
 	return p.Print(list, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tOWNER\tSIZE\tCONNECTIONS\tATTACHED")
 		for _, d := range list {
@@ -200,12 +216,14 @@ func (c *commands) urlCommand() *cobra.Command {
 		Use: "url [NAME]", Short: "Print the URL of a database, with its password; the default is app",
 		Example: "  orchctl postgres url shop --driver node", Args: cobra.MaximumNArgs(1),
 	}
+
 	d := addDriverFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, n := "app", needServices
 		if len(args) > 0 && args[0] != name {
 			name, n = args[0], needPrimary
 		}
+
 		return c.open(cmd, n, func(p *installation) error {
 			url, err := p.imageURL(name)
 			if err != nil {
@@ -214,6 +232,7 @@ func (c *commands) urlCommand() *cobra.Command {
 			return p.printURL(name, *d, url)
 		})
 	}
+
 	return cmd
 }
 
@@ -223,6 +242,7 @@ func (c *commands) passwordCommand() *cobra.Command {
 		Long:    "Change the password of a database, print the new URL, and give it to the attached services.",
 		Example: "  orchctl postgres password shop", Args: cobra.ExactArgs(1),
 	}
+
 	d := addDriverFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
@@ -230,12 +250,14 @@ func (c *commands) passwordCommand() *cobra.Command {
 			return errors.New("the password of app is the secret APP_PASSWORD of db; " +
 				"change it in the output of 'orchctl get db', and apply that")
 		}
+
 		return c.open(cmd, needPrimary, func(p *installation) error {
 			p.progress = p.Stderr // scripts read the URL
 			url, err := p.databases("change the password of "+name, "password", name)
 			if err != nil {
 				return err
 			}
+
 			printErr := p.printURL(name, *d, url)
 			p.dumpSoon(allDumps)
 			services, err := p.updateAttached(name, url)
@@ -243,9 +265,11 @@ func (c *commands) passwordCommand() *cobra.Command {
 				fmt.Fprintln(c.Stderr,
 					"Open connections continue. New ones need this URL, so give it to the application now.")
 			}
+
 			return errors.Join(printErr, err)
 		})
 	}
+
 	return cmd
 }
 
@@ -259,6 +283,7 @@ func (c *commands) dropCommand() *cobra.Command {
 			if !yes && !cli.StdinIsTerminal(cmd) {
 				return fmt.Errorf("drop deletes the database %s with all its data; confirm that with --yes", name)
 			}
+
 			return c.open(cmd, needPrimary, func(p *installation) error {
 				attached, absent, err := p.attached()
 				if err != nil {
@@ -268,19 +293,23 @@ func (c *commands) dropCommand() *cobra.Command {
 					fmt.Fprintf(c.Stderr, "warning: the database %s is attached to %s; "+
 						"'orchctl env unset DATABASE_URL -p PROJECT' removes its URL\n", name, strings.Join(services, ", "))
 				}
+
 				if err := c.Confirm(cmd, yes, "Delete the database "+name+" with all its data?"); err != nil {
 					return err
 				}
 				if _, err := p.databases("drop the database "+name, "drop", name); err != nil {
 					return err
 				}
+
 				if len(p.specs[dbService].SharedWith) > 0 {
 					fmt.Fprintln(c.Stderr, "The shared_with of db is unchanged; a project may use another database.")
 				}
+
 				return c.Print(map[string]string{"dropped": name}, func(io.Writer) {}) // the program has said so
 			})
 		},
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	return cmd
 }
@@ -298,6 +327,7 @@ func (p *installation) printActsSpec() error {
 	if err != nil {
 		return err
 	}
+
 	file, err := files.ReadFile("acts.yaml")
 	if p.scriptDir != "" {
 		file, err = os.ReadFile(filepath.Join(p.scriptDir, "../acts/acts.yaml"))
@@ -305,13 +335,16 @@ func (p *installation) printActsSpec() error {
 	if err != nil {
 		return err
 	}
+
 	spec, err := actsSpec(file, url)
 	if err != nil {
 		return err
 	}
+
 	text, err := specfile.Marshal(spec)
 	if err != nil {
 		return err
 	}
+
 	return p.PrintResult(spec, "%s", strings.TrimSpace(string(text)))
 }

@@ -61,20 +61,25 @@ func (p *installation) buildImage() error {
 	if err != nil && !errors.Is(err, api.ErrNoRoute) {
 		return err
 	}
+
 	builder, err := docker.FindBuilder(p.ctx, platform)
 	if err != nil {
 		return fmt.Errorf("cannot build the image here, so pass one with --image: %w", err)
 	}
+
 	dir, err := os.MkdirTemp("", "orchctl-postgres-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
+
 	p.image = "orch-postgres:" + time.Now().UTC().Format("20060102-150405")
 	fmt.Fprintf(p.progress, "Building %s from Debian 13. This takes a few minutes.\n", p.image)
+
 	build := compose.Build{Image: p.image, Recipe: compose.Recipe{Context: filepath.Join(dir, "image"),
 		Options: []compose.BuildOption{{Flag: "--no-cache", Value: "true"}, {Flag: "--network", Value: "host"}}}}
 	if err := builder.Build(p.ctx, build, docker.BypassCache, p.progress, p.Stderr); err != nil {
@@ -83,6 +88,7 @@ func (p *installation) buildImage() error {
 	if _, err := docker.Push(p.ctx, p.Session, p.client, p.image, fsm.ProjectImageName{Name: p.image}); err != nil {
 		return fmt.Errorf("push %s: %w; to try again, add '--image %[1]s'", p.image, err)
 	}
+
 	return nil
 }
 
@@ -92,12 +98,14 @@ func (p *installation) checkImage() error {
 	if p.exists(archiveService) {
 		check[2] += " && archive --help >/dev/null"
 	}
+
 	if runsLocally(p.ctx, p.image) {
 		args := append([]string{"run", "--rm", "--network=none", "--log-driver=none", p.image}, check...)
 		run := exec.CommandContext(p.ctx, "docker", args...)
 		run.Stderr = p.Stderr
 		return run.Run()
 	}
+
 	spec := fsm.Spec{Name: "orch-postgres-image-check", Image: p.image, Command: check, RunOnce: true, Private: true}
 	fmt.Fprintf(p.progress, "Checking the image in the temporary service %s.\n", spec.Name)
 	defer func() {
@@ -107,6 +115,7 @@ func (p *installation) checkImage() error {
 			fmt.Fprintf(p.Stderr, "warning: the service %s was not removed: %v\n", spec.Name, err)
 		}
 	}()
+
 	return apply.Specs(p.ctx, *p.Session, p.client, []fsm.Spec{spec}, apply.Options{Wait: readyWait, Quiet: true})
 }
 

@@ -39,9 +39,11 @@ It needs three nodes. Without --image, Docker builds the image on this machine, 
 			if err := inOrder(p.waitForDatabase, p.reconnectArchive); err != nil {
 				return err
 			}
+
 			return c.PrintResult(map[string]string{"image": p.specs[dbService].Image}, startedText)
 		}),
 	}
+
 	image.addTo(cmd)
 	return cmd
 }
@@ -65,6 +67,7 @@ a time. Your changes to the specs are kept.`,
 			return c.PrintResult(map[string]string{"image": p.image}, "The database now runs %s.", p.image)
 		}),
 	}
+
 	image.addTo(cmd)
 	return cmd
 }
@@ -87,12 +90,15 @@ func (p *installation) createServices(image imageFlag, names ...string) error {
 	if alive < 3 {
 		return fmt.Errorf("the database needs three nodes, but %d are alive; see 'orchctl node ls'", alive)
 	}
+
 	certificate, err := p.chooseImageAndCertificate(image)
 	if err != nil {
 		return err
 	}
+
 	passwords := map[string][]string{
 		dbService: {"PATRONI_SUPERUSER_PASSWORD", replicationPassword, "PATRONI_RESTAPI_PASSWORD", "APP_PASSWORD"}}
+
 	var specs []fsm.Spec
 	for _, name := range names {
 		if !p.exists(name) {
@@ -100,6 +106,7 @@ func (p *installation) createServices(image imageFlag, names ...string) error {
 			specs = append(specs, newSpec(name, p.image, certificate, passwords[name]...))
 		}
 	}
+
 	return p.applyQuietly(0, specs...) // the plan would take db for a renamed etcd, whose image it has
 }
 
@@ -115,16 +122,19 @@ func (p *installation) chooseImageAndCertificate(image imageFlag) (map[string]st
 		}
 		return newCertificate()
 	}
+
 	out, err := p.output(inNewContainer(other, "printenv", "TLS_KEY", "TLS_CERT"))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the certificate of %s: %w", other, err)
 	}
+
 	if other == etcdService { // its image may be too old for a new db
 		_, err = p.output(inNewContainer(other, "test", "-x", "/usr/bin/databases"))
 	}
 	if image == "" && err == nil {
 		p.image = cmp.Or(p.image, p.specs[other].Image)
 	}
+
 	key, certificate, _ := strings.Cut(out, "\n")
 	return map[string]string{"TLS_KEY": key, "TLS_CERT": certificate}, p.chooseImage(image)
 }
@@ -134,20 +144,24 @@ func (p *installation) updateServices(image imageFlag, names ...string) error {
 	if err := p.chooseImage(image); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		spec, exists := p.specs[name]
 		if !exists {
 			continue
 		}
+
 		spec.Image = p.image
 		if name == dbService {
 			spec = updateDBSpec(spec)
 		}
+
 		fmt.Fprintf(p.progress, "Updating the service %s.\n", name)
 		if err := p.applyQuietly(updateWait, spec); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

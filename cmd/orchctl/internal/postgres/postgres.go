@@ -97,6 +97,7 @@ func (c *commands) open(cmd *cobra.Command, n need, f func(*installation) error)
 		return err
 	}
 	defer func() { p.client.Close() }()
+
 	err = p.findServices()
 	if err == nil && n >= needServices && (!p.exists(dbService) || !p.exists(etcdService)) {
 		err = errors.New("the database is not set up; run 'orchctl postgres start'")
@@ -107,6 +108,7 @@ func (c *commands) open(cmd *cobra.Command, n need, f func(*installation) error)
 	if err == nil {
 		err = f(p)
 	}
+
 	return cli.ExplainInterrupt(p.ctx, err,
 		"interrupted: the current step may still finish, but the cluster does not take the command's later steps")
 }
@@ -139,6 +141,7 @@ func (p *installation) findServices() (err error) {
 		return fmt.Errorf("the database belongs to the whole cluster, and user %s is limited to projects; "+
 			"ask an admin to run '%s'", p.overview.User, p.cmd.CommandPath())
 	}
+
 	p.specs = map[string]fsm.Spec{}
 	for _, name := range []string{dbService, etcdService, archiveService} {
 		settings, exists := p.overview.Services[name]
@@ -146,6 +149,7 @@ func (p *installation) findServices() (err error) {
 		if !exists || (name == archiveService && isRemovedOrForeign) {
 			continue
 		}
+
 		spec, err := request(p, func(c *api.Client, ctx context.Context) (fsm.Spec, error) {
 			return c.Spec(ctx, name, 0)
 		})
@@ -157,6 +161,7 @@ func (p *installation) findServices() (err error) {
 		}
 		p.specs[name] = spec
 	}
+
 	return nil
 }
 
@@ -196,10 +201,12 @@ func (p *installation) findPrimary() error {
 	}); err != nil {
 		return err
 	}
+
 	if _, err := p.output(p.onPrimary("test", "-d", "/databases")); err != nil {
 		return fmt.Errorf("the primary db/%d does not respond, or is not updated yet; see 'orchctl ps db': %w",
 			p.primary, err)
 	}
+
 	return nil
 }
 

@@ -88,11 +88,14 @@ func (c *commands) psqlCommand() *cobra.Command {
 		if !p.cmd.Flags().Changed("database") {
 			return inService(dbService, append([]string{"member", "psql", role}, args...)...), nil
 		}
+
 		if err = p.findPrimary(); err == nil && !superuser {
 			role, err = p.ownerOf(database)
 		}
+
 		return p.onPrimary(append([]string{"env", "PGDATABASE=" + database, "PGUSER=" + role, "psql"}, args...)...), err
 	})
+
 	cmd.Flags().BoolVar(&superuser, "superuser", false, "Log in as postgres, instead of the database's owner")
 	cmd.Flags().StringVar(&database, "database", "app", "Connect to the database `NAME`")
 	return cmd
@@ -124,6 +127,7 @@ func (c *commands) passThrough(cmd *cobra.Command,
 	cmd.Long = cmd.Short + ".\n\nThe flags of orchctl must come first. All other arguments, or those after --, go to " +
 		cmd.Name() + ".\norchctl exits with its exit code."
 	cmd.DisableFlagParsing = true
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		own, args := splitArguments(cmd, args)
 		if err := cmd.Flags().Parse(own); err != nil {
@@ -132,9 +136,11 @@ func (c *commands) passThrough(cmd *cobra.Command,
 		if c.scriptDir == "" && slices.Equal(args, []string{"--help"}) {
 			return cmd.Help()
 		}
+
 		if len(args) > 0 && args[0] == "--" {
 			args = args[1:]
 		}
+
 		return c.open(cmd, needServices, func(p *installation) error {
 			r, err := program(p, args)
 			if err != nil {
@@ -147,6 +153,7 @@ func (c *commands) passThrough(cmd *cobra.Command,
 			return err
 		})
 	}
+
 	return cmd
 }
 

@@ -48,12 +48,14 @@ Without flags, it loads the newest dump of the lost members. --at uses the archi
 			if err != nil {
 				return err
 			}
+
 			return c.open(cmd, needCluster, func(p *installation) error {
 				r.installation = p
 				return inOrder(r.chooseSource, r.startMembers, r.waitForMembers, r.findPrimary, r.loadAll)
 			})
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&r.from, "from", "", "Load the dump with this `ID` from 'orchctl volume backups postgres-databases'")
 	f.StringVar(&r.at, "at", "", "Load what was committed by this `TIME`, or with latest all that the archive has")
@@ -165,6 +167,7 @@ func (r *recovery) mentionArchive(dumped time.Time) {
 			command = "'orchctl volume restore postgres-archive', and then " + command
 		}
 	}
+
 	if newest.After(dumped) {
 		fmt.Fprintf(r.Stderr, "warning: the archive has newer data, until %s. To recover that instead, "+
 			"press Ctrl-C and run %s.\n", formatTime(newest), command)
@@ -179,12 +182,14 @@ func (r *recovery) startMembers() error {
 		}
 		return r.createServices(r.imageFlag, service)
 	}
+
 	lacksDumpVolume := r.exists(dbService) && !r.hasAllDumps()
 	if r.imageFlag != "" || lacksDumpVolume {
 		if err := r.updateServices(r.imageFlag, etcdService, dbService, archiveService); err != nil {
 			return err
 		}
 	}
+
 	if err := ensureRunning(etcdService); err != nil {
 		return err
 	}
@@ -196,6 +201,7 @@ func (r *recovery) startMembers() error {
 	}); err != nil {
 		return err
 	}
+
 	return ensureRunning(dbService)
 }
 
@@ -206,6 +212,7 @@ func (r *recovery) loadAll() error {
 	if r.connectToApp() == nil {
 		_, err = r.output(inService(dbService, "member", "recovery", "del"))
 	}
+
 	err = errors.Join(err, r.resumeArchive(), r.restartCallers())
 	if loadErr != nil {
 		again := "--from " + r.from
@@ -215,6 +222,7 @@ func (r *recovery) loadAll() error {
 		return errors.Join(loadErr, err, errors.New("not all databases are recovered; "+
 			"when the cause is fixed, run: orchctl postgres recover "+again))
 	}
+
 	r.dumpSoon(allDumps)
 	r.dumpSoon(appDumps)
 	if err != nil {
@@ -223,6 +231,7 @@ func (r *recovery) loadAll() error {
 	if r.at != "" {
 		return r.PrintResult(map[string]string{"at": r.dumpID}, "All databases are recovered, as of %s.", r.dumpID)
 	}
+
 	return r.PrintResult(map[string]string{"from": r.from}, "All databases of the backup are recovered.")
 }
 
@@ -241,17 +250,20 @@ func (r *recovery) restartCallers() error {
 		deployment := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandRestart, Why: why}
 		return c.Restart(api.WithDeployment(ctx, deployment), name, why)
 	}
+
 	for deadline := time.Now().Add(restartWait); ; {
 		callers, err := r.callers()
 		if err != nil {
 			return err
 		}
+
 		pending := false
 		for _, s := range callers {
 			failed := s.State == api.StateFailed || s.State == api.StateCrashing || s.State == api.StateUnhealthy
 			if s.State == api.StateUpdating {
 				pending = true
 			}
+
 			if failed && !restarted[s.Name] {
 				restarted[s.Name], pending = true, true
 				fmt.Fprintf(r.progress, "Restarting the service %s.\n", s.Name)
@@ -260,14 +272,17 @@ func (r *recovery) restartCallers() error {
 				}
 			}
 		}
+
 		if pending && time.Now().Before(deadline) && await.Sleep(r.ctx, retryInterval) == nil {
 			continue
 		}
+
 		for _, s := range callers {
 			if s.State != api.StateHealthy && s.State != api.StateCompleted && s.State != api.StateSleeping {
 				fmt.Fprintf(r.progress, "The service %s is %s; see 'orchctl ls'.\n", s.Name, s.State)
 			}
 		}
+
 		return context.Cause(r.ctx) // after Ctrl-C, some may still need their restart
 	}
 }

@@ -29,6 +29,7 @@ func (c *commands) backupCommand() *cobra.Command {
 			if every <= 0 {
 				return errors.New("backup: expected --every DURATION, such as 1h")
 			}
+
 			return c.open(cmd, needServices, func(p *installation) error {
 				all, found := p.specs[dbService].Volume(allDumps)
 				if !found {
@@ -36,16 +37,19 @@ func (c *commands) backupCommand() *cobra.Command {
 				} else if all.Backup == nil {
 					return errors.New("the volume postgres-databases has no backup in the spec of db; add one")
 				}
+
 				unchanged := all.Backup.Every == fsm.Duration(every)
 				all.Backup.Every = fsm.Duration(every)
 				if err := p.applyQuietly(0, p.specs[dbService]); err != nil {
 					return err
 				}
+
 				return c.PrintState(unchanged, map[string]any{"every": all.Backup.Every},
 					"All databases are dumped every %s.", fsm.FormatDuration(every))
 			})
 		},
 	}
+
 	cmd.Flags().DurationVar(&every, "every", 0, "Time between two dumps, such as 1h")
 	return cmd
 }
@@ -122,9 +126,11 @@ With --as, it stays in use, and the restored one gets that name.
 			} else if o.database == "" {
 				return c.open(cmd, needServices, o.restoreApp)
 			}
+
 			return c.open(cmd, needPrimary, o.restore)
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&o.database, "database", "", "Restore the database `NAME`")
 	f.StringVar(&o.from, "from", "", "Load the dump with this `ID` from 'orchctl volume backups postgres-databases'")
@@ -160,6 +166,7 @@ func (o *restoreOptions) restore(p *installation) (err error) {
 			return err
 		}
 	}
+
 	source := p.dumpOf(allDumps, o.from)
 	if o.file != nil {
 		source = func(ctx context.Context, w io.Writer) error {
@@ -174,18 +181,22 @@ func (o *restoreOptions) restore(p *installation) (err error) {
 		fmt.Fprintf(p.progress, "Restoring %s as it was at %s.\n", o.database, o.at)
 		source = p.replay(o.at, o.database)
 	}
+
 	args := []string{"restore", o.database, o.from + o.at}
 	if o.as != "" {
 		args = append(args, o.as)
 	}
+
 	if err := o.confirm(p); err != nil {
 		return err
 	}
+
 	if err := p.load(source, args...); err != nil && p.ctx.Err() != nil {
 		return errors.New("interrupted; a database is replaced whole or not at all, and 'orchctl postgres ls' shows which")
 	} else if err != nil {
 		return err
 	}
+
 	return o.report(p)
 }
 
@@ -228,18 +239,22 @@ func (p *installation) replay(args ...string) dumpSource {
 func (p *installation) load(source dumpSource, args ...string) error {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
+
 	r, w := io.Pipe()
 	defer r.Close()
+
 	written := make(chan error, 1)
 	go func() {
 		written <- source(ctx, w)
 		w.Close()
 	}()
+
 	// The program keeps other commands waiting, so it starts only once there is something to load.
 	dump := bufio.NewReader(r)
 	if _, err := dump.Peek(1); err != nil {
 		return cmp.Or(<-written, errors.New("the dump is empty"))
 	}
+
 	// cat reads the rest, so that the source does not end with an error.
 	command := append([]string{"sh", "-c", `databases "$@" && cat >/dev/null`, "sh"}, args...)
 	err := p.stream(ctx, "load the dump", p.onPrimary(command...), dump, p.progress)

@@ -62,6 +62,7 @@ func newCertificate() (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: dbAlias}, DNSNames: []string{"*.etcd.orch", "*.db.orch", "db.orch", "db"},
 		// This machine's clock may be ahead of the nodes'.
@@ -69,11 +70,13 @@ func newCertificate() (map[string]string, error) {
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
+
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	keyBytes, keyErr := x509.MarshalPKCS8PrivateKey(key)
 	encode := func(kind string, der []byte) string {
 		return base64.StdEncoding.EncodeToString(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
+
 	env := map[string]string{"TLS_KEY": encode("PRIVATE KEY", keyBytes), "TLS_CERT": encode("CERTIFICATE", certificate)}
 	return env, cmp.Or(err, keyErr)
 }

@@ -54,11 +54,13 @@ func (p *installation) printStatus() error {
 	if err != nil {
 		return err
 	}
+
 	for _, v := range volumes {
 		if stage := v.Protection.Copy; v.Matches(allDumps) && stage != nil && stage.AgeSeconds != nil {
 			s.LastDump = time.Now().Add(-time.Duration(*stage.AgeSeconds) * time.Second).UTC().Truncate(time.Second)
 		}
 	}
+
 	s.Archive.On = p.isArchiving()
 	if p.exists(archiveService) {
 		if err := p.outputJSON(p.inArchive("status"), &s.Archive.archiveStatus); err != nil {
@@ -69,6 +71,7 @@ func (p *installation) printStatus() error {
 			s.Archive.Problem = cmp.Or(s.Archive.Problem, "it is not up to date yet")
 		}
 	}
+
 	err = p.readMembers(&s)
 	return errors.Join(p.Print(s, s.table), err)
 }
@@ -81,10 +84,12 @@ func (p *installation) readMembers(s *status) (err error) {
 		p.primary = rows[i].Number
 		err = p.outputJSON(p.onPrimary("psql", "-d", "postgres", "-XAtc", standbysQuery), &standbys)
 	}
+
 	for _, row := range rows {
 		if row.Service != dbService {
 			continue
 		}
+
 		m := standbys[fmt.Sprintf("db-%d", row.Number)]
 		m.Name = fmt.Sprintf("db/%d", row.Number)
 		m.Node = row.Node
@@ -93,8 +98,10 @@ func (p *installation) readMembers(s *status) (err error) {
 		if row.Number == p.primary {
 			m.Role, s.Primary = "primary", m.Name
 		}
+
 		s.Members = append(s.Members, m)
 	}
+
 	return err
 }
 
@@ -107,22 +114,27 @@ func (s status) table(w io.Writer) {
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", m.Name, cli.OrDash(m.Node), m.State, m.Role, lag)
 	}
+
 	if s.Primary == "" {
 		fmt.Fprintln(w, "\nThere is no primary; see 'orchctl logs db'.")
 	}
+
 	if s.LastDump.IsZero() {
 		fmt.Fprintln(w, "\nLast dump\tnone yet")
 	} else {
 		cli.Fprintf(w, "\nLast dump\t%s (%s ago)\n", formatTime(s.LastDump), cli.Age(s.LastDump))
 	}
+
 	if s.Archive.On {
 		cli.Fprintf(w, "Archive\ton, %s\n", units.BytesSize(float64(s.Archive.Bytes)))
 	} else {
 		fmt.Fprintln(w, "Archive\toff; to restore later times, run 'orchctl postgres archive on'")
 	}
+
 	if s.Archive.On && s.Archive.Problem != "" {
 		cli.Fprintf(w, "Problem\t%s\n", s.Archive.Problem)
 	}
+
 	for _, r := range s.Archive.Ranges {
 		cli.Fprintf(w, "Can restore\t%s to %s\n", formatTime(r.From), formatTime(r.Until))
 	}

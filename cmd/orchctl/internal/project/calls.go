@@ -32,15 +32,18 @@ started. Requests to public hosts and published ports are not calls.`,
 			if err != nil {
 				return err
 			}
+
 			project, err := selection.Explicit(ctx, a.Session, c)
 			if err != nil {
 				return err
 			}
+
 			if project != "" {
 				all.Calls = slices.DeleteFunc(all.Calls, func(c api.Call) bool {
 					return c.CallerProject != project && c.CalleeProject != project
 				})
 			}
+
 			return a.Print(all, func(w io.Writer) {
 				callsTable(w, all.Calls)
 				cli.Fprintf(w, "\n%s\n", describeCallCoverage(all))

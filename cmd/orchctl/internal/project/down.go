@@ -51,14 +51,17 @@ It also keeps each volume that no apply has recorded as the project's own.
 The variables of 'orchctl env set' stay for the next apply, unless you pass --volumes.`,
 		Example: "  orchctl down\n  orchctl down -p shop-staging --volumes --yes",
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes, data and variables")
 	await.AddFlag(cmd, &wait, 5*time.Minute, "a service or a volume is gone")
+
 	rule := selection.Rule{Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {
 		if volumes && wait == 0 {
 			return errors.New("--volumes has to wait until the services are gone: omit --wait 0")
 		}
+
 		var plan downPlan
 		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
 			if plan, err = a.planDown(ctx, c, volumes); err != nil || len(plan.Services) == 0 {
@@ -68,6 +71,7 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 		}); err != nil {
 			return err
 		}
+
 		plan.list(a.Stderr)
 		if len(plan.Services)+len(plan.Volumes)+len(plan.Variables) == 0 {
 			return a.PrintUnchanged(plan, "project %s has nothing to remove", plan.Project)
@@ -75,6 +79,7 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 		if err := a.Confirm(cmd, yes, plan.question()); err != nil {
 			return err
 		}
+
 		return cli.ExplainInterrupt(cmd.Context(), a.runDown(cmd, plan, wait),
 			"only the removals that have begun go on; repeat the command for the other services and volumes")
 	})
@@ -86,6 +91,7 @@ func (a *invocation) planDown(ctx context.Context, c *api.Client, volumes bool) 
 	if a.Project.PreviewOf != "" {
 		return plan, errIsPreview(a.Project.ProjectInfo)
 	}
+
 	owners, err := c.Owners(ctx)
 	if err != nil {
 		return plan, err
@@ -93,25 +99,31 @@ func (a *invocation) planDown(ctx context.Context, c *api.Client, volumes bool) 
 	if owners.Level < fsm.ProjectLevel {
 		return plan, errors.New("down needs the records of projects: upgrade all nodes and run 'orchctl upgrade --finish', or use 'orchctl service rm SERVICE…'")
 	}
+
 	// The node has caught up for that request, and may now know a service that was applied through another.
 	if err := a.Project.Reload(ctx, c); err != nil {
 		return plan, err
 	}
+
 	for _, s := range a.Project.Services {
 		plan.Services = append(plan.Services, s.Name)
 	}
+
 	variables, err := selection.ProjectVariables(ctx, c, a.Project.ProjectInfo)
 	if err != nil {
 		return plan, err
 	}
+
 	plan.dropsKeptEnv = volumes && owners.Level >= fsm.IntegrityLevel
 	plan.addVariables(variables)
+
 	if !volumes {
 		for _, v := range a.Project.Volumes {
 			plan.Kept = append(plan.Kept, selection.KeptVolume{Name: v.Name, Reason: "--volumes was not given"})
 		}
 		return plan, nil
 	}
+
 	o, err := c.Overview(ctx)
 	if err != nil {
 		return plan, err
@@ -119,6 +131,7 @@ func (a *invocation) planDown(ctx context.Context, c *api.Client, volumes bool) 
 	if o.Role != fsm.RoleAdmin {
 		return plan, fmt.Errorf("%w: --volumes needs the role admin, and %s has the role %s; nothing was done", api.ErrForbidden, o.User, o.Role)
 	}
+
 	plan.Volumes, plan.Kept = a.Project.SplitVolumes(owners.Mounts)
 	return plan, nil
 }
@@ -127,15 +140,19 @@ func (p downPlan) list(w io.Writer) {
 	for _, name := range p.Services {
 		fmt.Fprintf(w, "  remove service %s\n", name)
 	}
+
 	for _, name := range p.Volumes {
 		fmt.Fprintf(w, "  delete volume %s and its data\n", name)
 	}
+
 	for _, v := range p.Kept {
 		fmt.Fprintf(w, "  keep volume %s: %s\n", v.Name, v.Reason)
 	}
+
 	for _, v := range p.KeptVariables {
 		fmt.Fprintf(w, "  keep %s: --volumes was not given\n", v)
 	}
+
 	for _, v := range p.Variables {
 		if v.Kept {
 			fmt.Fprintf(w, "  delete %s\n", v)
@@ -164,6 +181,7 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	deployment.GroupChanges(cmd, fsm.CommandDown, "")
 	stages := a.Project.Stages()
 	slices.Reverse(stages)
+
 	err := selection.UntilFailure(stages, "removed", func(services []string) error {
 		err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 			if err := c.Delete(ctx, name); !errors.Is(err, fsm.ErrNoSuchService) {
@@ -182,9 +200,11 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	if err != nil {
 		return err
 	}
+
 	if wait == 0 {
 		return a.PrintResult(plan, "the services of project %s are being removed; watch them with 'orchctl ps -p %[1]s'", plan.Project)
 	}
+
 	for _, name := range plan.Volumes {
 		err = errors.Join(err, a.deleteVolume(cmd, name, wait))
 	}
@@ -194,10 +214,12 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	if err != nil {
 		return err
 	}
+
 	removed := cli.Plural(len(plan.Services), "service") + " and " + cli.Plural(len(plan.Volumes), "volume")
 	if len(plan.Variables) > 0 {
 		removed += ", and deleted " + countVariables(plan.Variables)
 	}
+
 	return a.PrintResult(plan, "project %s: removed %s", plan.Project, removed)
 }
 

@@ -43,6 +43,7 @@ func (a Commands) isolateProjectCommand() *cobra.Command {
 				if dry {
 					return a.Print(plan, func(w io.Writer) { printIsolationPlan(w, plan) })
 				}
+
 				if !plan.Unchanged {
 					// There is no point in asking if the node is going to refuse.
 					willBeRefused := len(plan.Shared) > 0 && !share
@@ -55,6 +56,7 @@ func (a Commands) isolateProjectCommand() *cobra.Command {
 						return err
 					}
 				}
+
 				moving := unmovedServices(plan.Project)
 				if wait == 0 && len(moving) > 0 {
 					return a.PrintState(plan.Unchanged, plan, "the containers of project %s are moving to its network; watch them with 'orchctl status'", name)
@@ -62,10 +64,12 @@ func (a Commands) isolateProjectCommand() *cobra.Command {
 				if err := a.waitForIsolation(cmd.Context(), c, name, moving, cmp.Or(wait, a.Timeout)); err != nil {
 					return err
 				}
+
 				return a.PrintState(plan.Unchanged && len(moving) == 0, plan, "project %s is isolated", name)
 			})
 		},
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "Show the plan without isolating the project")
 	cmd.Flags().BoolVar(&share, "share", false, "Keep the volumes and hosts that the project shares with others")
@@ -90,6 +94,7 @@ func printIsolationPlan(w io.Writer, plan api.IsolationPlan) {
 		cli.Fprintf(w, "Project %s is isolated already.\n", plan.Project.Name)
 		return
 	}
+
 	if len(plan.Cut.Calls) == 0 {
 		fmt.Fprintln(w, "No known call would be cut.")
 	} else {
@@ -97,16 +102,20 @@ func printIsolationPlan(w io.Writer, plan api.IsolationPlan) {
 		callsTable(w, plan.Cut.Calls)
 		fmt.Fprintln(w)
 	}
+
 	fmt.Fprintln(w, describeCallCoverage(plan.Cut))
 	if len(plan.Public) > 0 {
 		fmt.Fprintln(w, "\nThese stay open to everybody, other projects included:")
 	}
+
 	for _, service := range slices.Sorted(maps.Keys(plan.Public)) {
 		cli.Fprintf(w, "  %s\t%s\n", service, strings.Join(plan.Public[service], ", "))
 	}
+
 	if len(unmovedServices(plan.Project)) > 0 {
 		fmt.Fprintln(w, "\nThese containers are replaced:")
 	}
+
 	for _, s := range unmovedServices(plan.Project) {
 		how := "each once a stand-in is healthy"
 		if s.StopsFirst {
@@ -114,9 +123,11 @@ func printIsolationPlan(w io.Writer, plan api.IsolationPlan) {
 		}
 		cli.Fprintf(w, "  %s\t%s\t%s\n", s.Name, cli.Plural(s.Unmoved, "container"), how)
 	}
+
 	for _, shared := range plan.Shared {
 		cli.Fprintf(w, "warning: %s; isolation does not end that, and needs --share\n", shared)
 	}
+
 	for _, warning := range plan.Warnings {
 		cli.Fprintf(w, "warning: %s\n", warning)
 	}
@@ -134,12 +145,14 @@ func (a Commands) waitForIsolation(
 		projects []api.ProjectInfo
 		rows     []api.Row
 	}
+
 	fetch := func(c *api.Client, ctx context.Context) (p progress, err error) {
 		if p.projects, err = c.Projects(ctx); err == nil {
 			p.rows, err = c.PS(ctx)
 		}
 		return p, err
 	}
+
 	return await.Poll(ctx, a.Session, c, limit, fetch, func(p progress) (string, error) {
 		i := slices.IndexFunc(p.projects, func(p api.ProjectInfo) bool { return p.Name == name })
 		switch {
@@ -148,14 +161,17 @@ func (a Commands) waitForIsolation(
 		case !p.projects[i].Isolated:
 			return "the node has not applied the change yet", nil
 		}
+
 		if left := unmovedServices(p.projects[i]); len(left) > 0 {
 			return fmt.Sprintf("%s of %s to move; 'orchctl status' says why", cli.Plural(left[0].Unmoved, "container"), left[0].Name), nil
 		}
+
 		for _, row := range p.rows {
 			if !row.Status && row.Phase != fsm.Draining && slices.ContainsFunc(moved, func(s api.ProjectService) bool { return s.Name == row.Service }) {
 				return fmt.Sprintf("%s/%d to become healthy", row.Service, row.Number), nil
 			}
 		}
+
 		return "", nil
 	})
 }

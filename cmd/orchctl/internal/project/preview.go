@@ -67,11 +67,13 @@ gone. The command also succeeds if it is gone already. NAME may be the branch th
 			if err := selection.CheckPreviewName(args[0]); err != nil {
 				return err
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				parent, err := selection.PreviewParent(ctx, a.Session, c, selection.ProjectOfDirectory)
 				if err != nil {
 					return err
 				}
+
 				name := selection.PreviewName(a.Stderr, parent, args[0])
 				result := map[string]string{"removed": name, "parent": parent}
 				if exists, err := findPreview(ctx, c, parent, name, args[0]); err != nil {
@@ -79,6 +81,7 @@ gone. The command also succeeds if it is gone already. NAME may be the branch th
 				} else if !exists {
 					return a.PrintUnchanged(result, "project %s has no preview %s", parent, name)
 				}
+
 				preview, err := readProject(ctx, c, fsm.PreviewProject(parent, name))
 				if err == nil {
 					_, err = a.listDeletedVariables(ctx, c, preview)
@@ -86,6 +89,7 @@ gone. The command also succeeds if it is gone already. NAME may be the branch th
 				if err != nil {
 					return err
 				}
+
 				if err := a.Confirm(cmd, yes, fmt.Sprintf("Remove preview %s of project %s, and delete its data?", name, parent)); err != nil {
 					return err
 				}
@@ -95,10 +99,12 @@ gone. The command also succeeds if it is gone already. NAME may be the branch th
 				if wait == 0 {
 					return a.PrintResult(result, "preview %s is being removed; watch it with 'orchctl preview ls'", name)
 				}
+
 				return a.PrintResult(result, "preview %s of project %s is removed", name, parent)
 			})
 		},
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	await.AddFlag(cmd, &wait, 5*time.Minute, "the preview is gone")
 	return cmd

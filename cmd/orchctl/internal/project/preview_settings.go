@@ -44,6 +44,7 @@ func (a Commands) readPreviewSettings(cmd *cobra.Command, f previewFlags) (fsm.P
 	s.Domain = fsm.NormalHost(strings.TrimSpace(s.Domain))
 	s.Allow = []string{}
 	s.BasicAuth = map[string]string{}
+
 	var users []string
 	for _, entry := range f.auth {
 		address, _, _ := strings.Cut(entry, "/")
@@ -57,16 +58,19 @@ func (a Commands) readPreviewSettings(cmd *cobra.Command, f previewFlags) (fsm.P
 			users = append(users, entry)
 		}
 	}
+
 	switch {
 	case len(users) == 0 && f.passwordFile == "":
 		return s, nil
 	case len(users) != 1:
 		return s, fmt.Errorf("--preview-auth: expected one user for the password, got %d", len(users))
 	}
+
 	password, err := cli.PromptSecret(f.passwordFile, cmd.InOrStdin(), a.Stderr, "Password of "+users[0])
 	if err == nil && password == "" {
 		err = errors.New("it is empty: pass it on stdin or with --password-file")
 	}
+
 	var hash []byte
 	if err == nil {
 		hash, err = bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
@@ -74,6 +78,7 @@ func (a Commands) readPreviewSettings(cmd *cobra.Command, f previewFlags) (fsm.P
 	if err != nil {
 		return s, fmt.Errorf("--preview-auth: the password of %s: %w", users[0], err)
 	}
+
 	s.BasicAuth[users[0]] = string(hash)
 	return s, nil
 }
@@ -85,6 +90,7 @@ func printPreviewSettings(w io.Writer, list []api.ProjectInfo) {
 		if s.IsZero() {
 			continue
 		}
+
 		parts := []string{"domain " + cmp.Or(s.Domain, "not set"), fmt.Sprintf("at most %d", cmp.Or(s.Max, fsm.DefaultMaxPreviews)),
 			"sleep after " + fsm.FormatDuration(s.IdleLimit())}
 		if auth := slices.Concat(s.Allow, slices.Sorted(maps.Keys(s.BasicAuth))); len(auth) > 0 {

@@ -49,6 +49,7 @@ func projectsTable(w io.Writer, list []api.ProjectInfo, wide bool) {
 		header += "\tADDRESSES\tCONTAINER PORTS\tSPECS\tSTATE"
 	}
 	fmt.Fprintln(w, header)
+
 	for _, p := range list {
 		mode := "open"
 		if p.Isolated {
@@ -57,6 +58,7 @@ func projectsTable(w io.Writer, list []api.ProjectInfo, wide bool) {
 		if len(unmovedServices(p)) > 0 {
 			mode = "isolating"
 		}
+
 		if p.PreviewOf != "" {
 			mode = selection.PreviewKind(p) + " of " + p.PreviewOf
 		}
@@ -66,20 +68,25 @@ func projectsTable(w io.Writer, list []api.ProjectInfo, wide bool) {
 		if p.LowPriority {
 			mode += ", low priority"
 		}
+
 		ports := make([]string, len(p.Ports))
 		for i, port := range p.Ports {
 			ports[i] = strconv.Itoa(port)
 		}
 		cli.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s", p.Name, mode, len(p.Services), len(p.Volumes),
 			cli.OrDash(strings.Join(p.Hosts, ",")), cli.OrDash(strings.Join(ports, ",")))
+
 		if wide {
 			fmt.Fprint(w, usageCells(p.Usage, p.Share))
 		}
+
 		fmt.Fprintln(w)
 	}
+
 	if len(list) == 0 {
 		fmt.Fprintln(w, "(no projects: create one with 'orchctl project create NAME')")
 	}
+
 	printPreviewSettings(w, list)
 }
 
@@ -122,9 +129,11 @@ func (a Commands) readSettings(cmd *cobra.Command, f projectFlags) (s fsm.Projec
 			return s, fmt.Errorf("--max-share %q: expected a whole percentage from 1%% to 100%%", f.maxShare)
 		}
 	}
+
 	for _, host := range f.hosts {
 		s.Hosts = append(s.Hosts, fsm.NormalHost(strings.TrimSpace(host)))
 	}
+
 	for _, text := range f.ports {
 		port, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil {
@@ -132,6 +141,7 @@ func (a Commands) readSettings(cmd *cobra.Command, f projectFlags) (s fsm.Projec
 		}
 		s.Ports = append(s.Ports, port)
 	}
+
 	slices.Sort(s.Hosts)
 	slices.Sort(s.Ports)
 	s.Hosts, s.Ports = slices.Compact(s.Hosts), slices.Compact(s.Ports)
@@ -152,6 +162,7 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
 					return c.CreateProject(ctx, api.NewProject{Name: args[0], ProjectSettings: settings})
@@ -164,6 +175,7 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 			})
 		},
 	}
+
 	flags.register(cmd)
 	return cmd
 }
@@ -181,6 +193,7 @@ that are running keep their hosts and ports.`,
 			if err != nil {
 				return err
 			}
+
 			change := api.ProjectChange{Previews: selection.PreviewChange(settings.Previews, cmd.Flags().Changed)}
 			if cmd.Flags().Changed("host") {
 				change.Hosts = &settings.Hosts
@@ -188,6 +201,7 @@ that are running keep their hosts and ports.`,
 			if cmd.Flags().Changed("port") {
 				change.Ports = &settings.Ports
 			}
+
 			if cmd.Flags().Changed("call-all") {
 				change.CallAll = &settings.CallAll
 			}
@@ -197,9 +211,11 @@ that are running keep their hosts and ports.`,
 			if cmd.Flags().Changed("low-priority") {
 				change.LowPriority = &settings.LowPriority
 			}
+
 			if change == (api.ProjectChange{}) {
 				return fmt.Errorf("nothing to set for project %s: pass a flag such as --host, --port, --call-all or --preview-domain", args[0])
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
 					return c.SetProject(ctx, args[0], change)
@@ -211,6 +227,7 @@ that are running keep their hosts and ports.`,
 			})
 		},
 	}
+
 	flags.register(cmd)
 	return cmd
 }
@@ -238,15 +255,19 @@ func (a Commands) removeProject(ctx context.Context, cmd *cobra.Command, c *api.
 	if err != nil {
 		return err
 	}
+
 	variables, err := a.confirmProjectVariables(ctx, cmd, c, name)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // the prompt does not count
 	defer cancel()
+
 	if err := c.RemoveProject(ctx, name); err != nil {
 		return err
 	}
+
 	result := map[string]any{"removed": name}
 	if len(revoked) > 0 {
 		result["revoked"] = revoked
@@ -254,6 +275,7 @@ func (a Commands) removeProject(ctx context.Context, cmd *cobra.Command, c *api.
 	if len(variables) > 0 {
 		result["variables"] = variables
 	}
+
 	return a.PrintResult(result, "project %s is removed%s", name, effects)
 }
 
@@ -263,10 +285,12 @@ func removalEffects(ctx context.Context, c *api.Client, name string) (text strin
 	if err != nil {
 		return "", nil, err
 	}
+
 	unowned, err := servicesWithoutProject(ctx, c)
 	if err != nil {
 		return "", nil, err
 	}
+
 	isDropped := func(entry string) bool { return strings.TrimPrefix(entry, fsm.PreviewsPrefix) == name }
 	for _, p := range append(projects, api.ProjectInfo{Services: unowned}) {
 		if p.Name == name && p.PreviewOf != "" {
@@ -278,6 +302,7 @@ func removalEffects(ctx context.Context, c *api.Client, name string) (text strin
 			}
 		}
 	}
+
 	trust, err := c.Trust(ctx)
 	for _, user := range trust.People {
 		switch kept := slices.DeleteFunc(user.Projects.Projects(), isDropped); {
@@ -288,6 +313,7 @@ func removalEffects(ctx context.Context, c *api.Client, name string) (text strin
 			text += fmt.Sprintf("\n  user %s keeps only %s", user.Name, fsm.NewUserScope(kept...))
 		}
 	}
+
 	return text, revoked, err
 }
 

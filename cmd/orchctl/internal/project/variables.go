@@ -81,10 +81,12 @@ func (a Commands) confirmProjectVariables(
 	if err != nil || willBeRefused {
 		return nil, err
 	}
+
 	all, err := selection.ProjectVariables(ctx, c, p)
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}
+
 	question := fmt.Sprintf("Remove project %s, and delete %s? This cannot be undone.", name, countVariables(all))
 	yes, _ := cmd.Flags().GetBool("yes")
 	if !yes && !cli.StdinIsTerminal(cmd) { // scripts from when 'down' deleted them pass no --yes
@@ -93,8 +95,10 @@ func (a Commands) confirmProjectVariables(
 		}
 		return all, nil
 	}
+
 	for _, v := range all {
 		fmt.Fprintf(a.Stderr, "  delete %s\n", v)
 	}
+
 	return all, a.Confirm(cmd, yes, question)
 }

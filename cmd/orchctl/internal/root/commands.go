@@ -33,6 +33,7 @@ import (
 func (a *app) addCommands(root *cobra.Command) {
 	// Scripts may pass --yes to any command. One that prompts defines the flag itself, which hides this one.
 	root.PersistentFlags().BoolP("yes", "y", false, "Accepted for scripts by every command, even one that never prompts")
+
 	addGroup := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
 		for _, cmd := range commands {
@@ -42,6 +43,7 @@ func (a *app) addCommands(root *cobra.Command) {
 			root.AddCommand(cmd)
 		}
 	}
+
 	s := &a.Session
 	services := service.Commands{Session: s}
 	deployments := deployment.Commands{Session: s}

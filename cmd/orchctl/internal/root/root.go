@@ -66,6 +66,7 @@ func (a *app) rootCommand() *cobra.Command {
 		},
 	}
 	root.SetFlagErrorFunc(cli.WithUsage)
+
 	f := root.PersistentFlags()
 	f.StringVar(&a.connector.Addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
 	f.StringVar(&a.connector.Context, "context", "", "Context to use (see 'orchctl context')")
@@ -75,6 +76,7 @@ func (a *app) rootCommand() *cobra.Command {
 	f.StringVarP(&a.Output, "output", "o", "table", "Output format: table, wide or json")
 	f.DurationVar(&a.Timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
+
 	a.addCommands(root)
 	cli.AcceptDays(root)
 	return root

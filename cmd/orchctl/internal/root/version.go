@@ -15,6 +15,7 @@ func (a *app) versionCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": a.version}
 			c, err := a.Connect(cmd.Context())
+
 			// Unless the user has chosen a node, there need not be one.
 			chosen := a.connector.Addr != "" || a.connector.Context != "" || a.connector.BundleText != ""
 			if err != nil && chosen {
@@ -24,6 +25,7 @@ func (a *app) versionCommand() *cobra.Command {
 				defer c.Close()
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 				defer cancel()
+
 				r, err := c.Report(ctx)
 				if err != nil && chosen {
 					return err
@@ -32,6 +34,7 @@ func (a *app) versionCommand() *cobra.Command {
 					v["orchd"], v["node"] = r.Version, r.Node
 				}
 			}
+
 			return a.Print(v, func(w io.Writer) {
 				fmt.Fprintf(w, "orchctl %s\n", v["orchctl"])
 				if v["node"] != "" {

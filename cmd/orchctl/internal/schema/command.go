@@ -33,14 +33,17 @@ it after each ---:
 			if len(args) > 0 {
 				kind = args[0]
 			}
+
 			generate, known := generators[kind]
 			if !known {
 				return fmt.Errorf("unknown schema %q: expected spec or compose", kind)
 			}
+
 			s, err := generate()
 			if err != nil {
 				return fmt.Errorf("generate the %s schema: %w", kind, err)
 			}
+
 			encoder := json.NewEncoder(cmd.OutOrStdout())
 			encoder.SetIndent("", "  ")
 			return encoder.Encode(s)

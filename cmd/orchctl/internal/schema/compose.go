@@ -114,13 +114,16 @@ func allowVariables(s *jsonschema.Schema) {
 	if s == nil {
 		return
 	}
+
 	children := slices.Concat(s.AllOf, s.AnyOf, s.OneOf, []*jsonschema.Schema{s.Items, s.AdditionalProperties})
 	for _, named := range []map[string]*jsonschema.Schema{s.Defs, s.Properties, s.PatternProperties} {
 		children = slices.AppendSeq(children, maps.Values(named))
 	}
+
 	for _, child := range children {
 		allowVariables(child)
 	}
+
 	if s.Pattern != "" {
 		s.Pattern += "|" + variablePattern
 	}

@@ -58,6 +58,7 @@ func scalarSchema(t reflect.Type, path string) *jsonschema.Schema {
 	case t.Kind() == reflect.Int, t.Kind() == reflect.Int64:
 		return typeOrString("integer", numberPattern, "an integer")
 	}
+
 	return anyScalar()
 }
 

@@ -69,6 +69,7 @@ func adaptToYAML(s *jsonschema.Schema, t reflect.Type, path string) {
 	default:
 		*s = *scalarSchema(t, path)
 	}
+
 	if slices.Contains(keysWithoutNull, path) {
 		s.Types = slices.DeleteFunc(s.Types, func(name string) bool { return name == "null" })
 	}

@@ -34,6 +34,7 @@ func choose(ctx context.Context, session cli.Session, rule Rule) (Invocation, *a
 	if err == nil {
 		lookup, cancel := context.WithTimeout(ctx, session.Timeout)
 		defer cancel()
+
 		a.Project, err = Choose(lookup, &session, c)
 		if rule.Absent == InFile {
 			err = a.Project.allowBeforeFirstApply(err)
@@ -43,6 +44,7 @@ func choose(ctx context.Context, session cli.Session, rule Rule) (Invocation, *a
 			c = nil
 		}
 	}
+
 	a.connectErr = err
 	session.Connect = func(context.Context) (*api.Client, error) {
 		if err == nil {
@@ -50,6 +52,7 @@ func choose(ctx context.Context, session cli.Session, rule Rule) (Invocation, *a
 		}
 		return c, err
 	}
+
 	return a, c
 }
 

@@ -44,6 +44,7 @@ func (p Project) Service(name string) (Target, error) {
 	case defined || own.Name != "":
 		return p.outside("service", name, own.Name, owner)
 	}
+
 	return Target{Name: name}, nil
 }
 
@@ -68,6 +69,7 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 	inFile := cmp.Or(p.File.Volumes[name], strings.ReplaceAll(name, "_", "-"))
 	// In an isolated project, a name of the file is never another of its volumes' name in the cluster.
 	getsPrefix := p.Isolated && p.File.Volumes[name] != "" && !p.File.External[inFile]
+
 	var own string
 	for _, v := range p.Volumes {
 		switch {
@@ -77,6 +79,7 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 			own = v.Name
 		}
 	}
+
 	owner, _ := p.find(func(other api.ProjectInfo) bool { return hasVolume(other, name) })
 	defined := p.File.Volumes[name] != "" || p.File.Fault != nil
 	switch {
@@ -87,10 +90,12 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 	case p.File.External[inFile]:
 		return Target{Name: name}, nil
 	}
+
 	mayMeanOtherVolume := defined && (owner.Name != "" || p.Isolated)
 	if own != "" || mayMeanOtherVolume {
 		return p.outside("volume", name, own, owner)
 	}
+
 	return Target{Name: name}, nil
 }
 
@@ -106,13 +111,16 @@ func (p Project) absentVolume(ctx context.Context, c *api.Client, name string) (
 		return Target{}, fmt.Errorf("project %s has no volume %s, which could mean %[2]s or %s in the cluster: run this in the directory of its Compose file, or pass -p '' and one of these names",
 			p.Name, name, prefixed)
 	}
+
 	if owner, taken := p.find(func(other api.ProjectInfo) bool { return hasVolume(other, name) }); taken {
 		return Target{}, fmt.Errorf("volume %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)
 	}
+
 	list, err := c.Volumes(ctx, cli.WithoutSizes)
 	if slices.ContainsFunc(list, func(v api.VolumeInfo) bool { return v.Matches(name) && (!p.Isolated || len(v.Users) > 0) }) {
 		err = fmt.Errorf("volume %s does not belong to project %s (%s): to use it, pass -p ''", name, p.Name, p.Origin)
 	}
+
 	return p.inside(name), err
 }
 
@@ -141,15 +149,18 @@ func (p Project) outside(kind, name, own string, owner api.ProjectInfo) (Target,
 	case !p.Exists && owner.Name == "":
 		return Target{Name: name}, nil
 	}
+
 	meaning := fmt.Sprintf("the cluster's %s %s", kind, name)
 	if owner.Name != "" {
 		meaning = fmt.Sprintf("%s %s of project %s", kind, name, owner.Name)
 	}
+
 	for _, project := range []api.ProjectInfo{p.ProjectInfo, owner} {
 		if project.Isolated {
 			return Target{}, fmt.Errorf("%s, and project %s is isolated: if you mean %s, pass -p %s", reason, project.Name, meaning, cmp.Or(owner.Name, "''"))
 		}
 	}
+
 	inCopy := slices.ContainsFunc(owner.Services, func(s api.ProjectService) bool { return p.ownService(s.NameInFile).Name != "" })
 	return Target{Name: name, InCopy: inCopy, Warning: fmt.Sprintf("%s; using %s (choose the project with -p)", reason, meaning)}, nil
 }

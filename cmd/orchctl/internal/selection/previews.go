@@ -42,10 +42,12 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofF
 	if name, _ := session.ExplicitProject(); name != "" {
 		return name, nil
 	}
+
 	o, err := c.Overview(api.WithProjects(ctx, []string{}))
 	if err != nil {
 		return "", err
 	}
+
 	parents := slices.DeleteFunc(o.Projects.Projects(), func(name string) bool { return !strings.HasPrefix(name, fsm.PreviewsPrefix) })
 	if len(parents) == 0 {
 		parents = o.Projects.Projects()
@@ -56,6 +58,7 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofF
 	if name := ofFile(); name != "" {
 		return name, nil
 	}
+
 	return "", errors.New("cannot tell which project the preview is of: name it with -p PROJECT")
 }
 

@@ -59,6 +59,7 @@ func Bind[I ~struct{ Invocation }](cmd *cobra.Command, session *cli.Session, rul
 		if name, given := session.ExplicitProject(); name == "" && !rule.needsProject(cmd, args, given) {
 			return handler(I{Invocation{Session: session}}, args)
 		}
+
 		a, c := choose(cmd.Context(), *session, rule)
 		if a.connectErr != nil {
 			if cmd.Context().Err() != nil {
@@ -67,16 +68,20 @@ func Bind[I ~struct{ Invocation }](cmd *cobra.Command, session *cli.Session, rul
 			return cmp.Or(handler(I{a}, args), a.connectErr) // it reports invalid arguments first, and cannot connect
 		}
 		defer c.Close()
+
 		args, err := a.translateNames(cmd, c, rule, args)
 		if err != nil {
 			return err
 		}
+
 		cmd.SetContext(api.WithProjects(cmd.Context(), a.projectsToRead(cmd, rule, args)))
 		return handler(I{a}, args)
 	}
+
 	if rule.Args > 0 && rule.Kind != Jobs {
 		rule.addCompletion(cmd, session)
 	}
+
 	return cmd
 }
 
@@ -89,10 +94,12 @@ func (a Invocation) projectsToRead(cmd *cobra.Command, rule Rule, args []string)
 	case a.Project.Strict || rule.meansWholeProject(cmd, args):
 		return []string{a.Project.Name}
 	}
+
 	names := args[:min(len(args), rule.Args)]
 	if flag := cmd.Flags().Lookup(rule.Flag); flag != nil && flag.Changed {
 		names = slices.Concat(names, strings.Split(strings.Trim(flag.Value.String(), "[]"), ","))
 	}
+
 	for _, arg := range names {
 		name, _, _ := strings.Cut(arg, "/")
 		owner, found := a.Project.find(func(p api.ProjectInfo) bool { return hasService(p, name) })
@@ -101,6 +108,7 @@ func (a Invocation) projectsToRead(cmd *cobra.Command, rule Rule, args []string)
 		}
 		projects = append(projects, owner.Name)
 	}
+
 	return slices.Compact(slices.Sorted(slices.Values(projects)))
 }
 
@@ -114,6 +122,7 @@ func (r Rule) addCompletion(cmd *cobra.Command, session *cli.Session) {
 			return nodes(cmd, nil, prefix)
 		})
 	}
+
 	cmd.ValidArgsFunction = func(
 		cmd *cobra.Command, args []string, prefix string,
 	) ([]string, cobra.ShellCompDirective) {
@@ -133,6 +142,7 @@ func (r Rule) addCompletion(cmd *cobra.Command, session *cli.Session) {
 		case r.Kind == Volumes && !hasNodeFlag:
 			return nodes(cmd, nil, prefix)
 		}
+
 		return cli.WithPrefix(r.NextArg, prefix), cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -173,6 +183,7 @@ func (r Rule) getsNames(cmd *cobra.Command, args []string) bool {
 func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule, args []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
+
 	// A script that captures both streams together would take a notice for a part of the result.
 	quiet := (rule.PassesOutput || a.Output == "json") && isOnePipe(a.Stdout, a.Stderr)
 	inside := a.Project.Strict
@@ -187,12 +198,15 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 			a.AbsentService = errors.Join(a.AbsentService, nameErr)
 			return arg
 		}
+
 		if t.Warning != "" && (!quiet || t.InCopy) {
 			fmt.Fprintln(a.Stderr, "warning:", t.Warning)
 		}
+
 		inside, err = inside || t.Inside, errors.Join(err, nameErr)
 		return t.Name + suffix
 	}
+
 	var out []string
 	for i, arg := range args {
 		if i >= rule.Args {
@@ -201,6 +215,7 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 			out = append(out, name)
 		}
 	}
+
 	if flag := cmd.Flags().Lookup(rule.Flag); flag != nil && flag.Value.String() != "" {
 		if list, isList := flag.Value.(pflag.SliceValue); isList {
 			var names []string
@@ -212,12 +227,14 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 			flag.Value.Set(translate(flag.Value.String())) // a string flag accepts every value
 		}
 	}
+
 	if rule.meansWholeProject(cmd, args) {
 		inside, err = true, cli.WithUsage(cmd, a.Project.requireFor(ctx, c, rule))
 	}
 	if err == nil && inside && rule.Changes && !quiet {
 		fmt.Fprintf(a.Stderr, "project %s (%s)\n", a.Project.Name, a.Project.Origin)
 	}
+
 	return out, err
 }
 

@@ -43,6 +43,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	if given && name == "" {
 		return Project{}, nil
 	}
+
 	p := Project{Strict: given, File: compose.ReadOutline(Environment())}
 	var err error
 	p.all, err = c.ProjectMembers(ctx, cmp.Or(name, p.File.Project))
@@ -60,6 +61,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	default:
 		name, p.Origin = p.File.Project, "from "+p.File.File
 	}
+
 	if p.ProjectInfo, p.Exists = p.find(func(other api.ProjectInfo) bool { return other.Name == name }); !p.Exists {
 		p.Name = name
 	}
@@ -69,9 +71,11 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	if p.File.Project != name {
 		p.File = compose.Outline{} // it describes another project
 	}
+
 	if p.Strict {
 		return p, p.Require()
 	}
+
 	return p, nil
 }
 

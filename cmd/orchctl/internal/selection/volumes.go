@@ -26,6 +26,7 @@ func (p Project) SplitVolumes(mounts map[string][]string) (deleted []string, kep
 			}
 		}
 	}
+
 	for _, v := range p.Volumes {
 		if reason := p.reasonToKeep(v, mounts); reason != "" {
 			kept = append(kept, KeptVolume{v.Name, reason})
@@ -33,9 +34,11 @@ func (p Project) SplitVolumes(mounts map[string][]string) (deleted []string, kep
 			deleted = append(deleted, v.Name)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(borrowed)) {
 		kept = append(kept, KeptVolume{name, "it does not belong to this project"})
 	}
+
 	return deleted, kept
 }
 

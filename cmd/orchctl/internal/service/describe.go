@@ -29,6 +29,7 @@ Secrets are shown only by name, and what looks like a credential in other settin
 The command, environment, volumes and limits need the deploy role.`,
 		Args: cobra.ExactArgs(1), Example: "  orchctl describe web\n  orchctl describe web -o json | jq -r .last_crash.text",
 	}
+
 	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			service, _, _ := strings.Cut(args[0], "/") // as the tables name its containers
@@ -47,22 +48,27 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	if err != nil {
 		return d, err
 	}
+
 	i := slices.IndexFunc(s.Services, func(v api.ServiceStatus) bool { return v.Name == name })
 	if i < 0 {
 		return d, fmt.Errorf("%w: %q; run 'orchctl ls' to list services", fsm.ErrNoSuchService, name)
 	}
+
 	a.warnIfStale(s)
 	d.ServiceStatus, d.Events = s.Services[i], []api.Event{}
 	if d.Containers, err = c.PSAll(ctx); err != nil {
 		return d, err
 	}
+
 	d.Containers = slices.DeleteFunc(d.Containers, func(r api.Row) bool { return r.Service != name })
 	if d.Revisions, err = c.History(ctx, name); err != nil {
 		return d, err
 	}
+
 	for _, r := range d.Revisions {
 		credentials.HideInChanges(r.Changes)
 	}
+
 	if user == nil || user.Role != fsm.RoleRead { // the refusal would be in the audit log
 		if spec, err := c.Spec(ctx, name, 0); err == nil {
 			if spec.EnvSet, err = envSetNames(ctx, c, name); err != nil {
@@ -73,6 +79,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 			return d, err
 		}
 	}
+
 	// An earlier service of that name may have been another project's.
 	err = a.readEvents(ctx, c, &eventQuery{service: name, since: d.Created}, func(e api.Event, _ []byte) error {
 		d.Events = append(d.Events, e)
@@ -81,6 +88,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	if err != nil {
 		return d, err
 	}
+
 	// This asks every node, and one that is down must not hide the rest.
 	d.SetCrashLogs(c.CrashLogs(ctx, api.LogQuery{Service: name, Tail: describe.CrashLines, Redact: true}))
 	return d, nil

@@ -45,6 +45,7 @@ KEY without a value reads it from a prompt or from stdin, which keeps it out of 
   orchctl env set STRIPE_KEY --service web,worker
   orchctl env set --from prod.env --all`,
 	}
+
 	cmd.Flags().StringVar(&file, "from", "", "Read variables from a `FILE` in the format of .env (- for stdin)")
 	return a.bindEnvChange(cmd, selection.InFile, func(args []string, req *api.EnvRequest) (err error) {
 		req.Set, err = readVariables(cmd, a.Stderr, args, file)
@@ -206,6 +207,7 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 	if e.project, err = e.findProject(ctx, c); err != nil {
 		return err
 	}
+
 	if e.project != "" {
 		lock, lockErr := apply.Lock(e.cmd, e.Session, c, e.project, e.lockTimeout)
 		defer func() { err = lock.Unlock(err) }()
@@ -214,12 +216,15 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 		}
 		c = lock.Client
 	}
+
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
+
 	result, err := send(ctx, c)
 	if err != nil {
 		return err
 	}
+
 	rollouts, err := e.report(result)
 	if err != nil || e.wait == 0 {
 		return err
@@ -227,6 +232,7 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 	if err = await.Revisions(e.cmd.Context(), e.Session, c, rollouts, e.wait); err != nil {
 		return errors.Join(err, e.valuesAfterFailure(c, result.changes))
 	}
+
 	return nil
 }
 
@@ -242,6 +248,7 @@ func (e *envChange) report(result envResult) (rollouts []*await.Rollout, err err
 		} else if names != "" && len(e.request.Unset) > 0 {
 			fmt.Fprintf(e.Stderr, "note: service %s: the file still sets %s\n", change.Service, names)
 		}
+
 		if !change.NextStart {
 			rollouts = append(rollouts,
 				&await.Rollout{Service: change.Service, Revision: change.Revision, Earlier: !change.Changed})
@@ -251,14 +258,17 @@ func (e *envChange) report(result envResult) (rollouts []*await.Rollout, err err
 			fmt.Fprintf(e.Stderr, "note: service %s gets the change when it next starts\n", change.Service)
 		}
 	}
+
 	state, names := result.verb, strings.Join(result.names, ", ")
 	if unchanged {
 		state = "already " + state
 	}
+
 	advice := ""
 	if !unchanged && len(rollouts) > 0 {
 		advice = deployment.HistoryAdvice(rollouts[0].Service, e.wait)
 	}
+
 	return rollouts, e.PrintState(unchanged, map[string]any{"services": result.changes}, "%s %s in %s%s",
 		names, state, strings.Join(services, ", "), advice)
 }
@@ -280,6 +290,7 @@ func (e *envChange) sendRequest(ctx context.Context, c *api.Client) (result envR
 func (e *envChange) valuesAfterFailure(c *api.Client, changes []api.EnvChange) error {
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
+
 	var returned, kept, lines []string
 	for _, change := range changes {
 		switch history, err := c.History(ctx, change.Service); {
@@ -290,6 +301,7 @@ func (e *envChange) valuesAfterFailure(c *api.Client, changes []api.EnvChange) e
 			returned = append(returned, change.Service)
 		}
 	}
+
 	if len(returned) > 0 {
 		lines = append(lines, "the earlier values return in "+strings.Join(returned, ", "))
 	}
@@ -299,6 +311,7 @@ func (e *envChange) valuesAfterFailure(c *api.Client, changes []api.EnvChange) e
 	if len(lines) == 0 {
 		return nil
 	}
+
 	return errors.New(strings.Join(lines, "; "))
 }
 
@@ -309,6 +322,7 @@ func (a Commands) envList() *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().StringSliceVar(&services, "service", nil, "List only those of these services")
+
 	rule := selection.Rule{Flag: "service", Absent: selection.WithVariables}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -321,6 +335,7 @@ func (a Commands) envList() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			list = slices.DeleteFunc(list, func(v api.EnvVariable) bool { return !a.listsVariable(v, services) })
 			return a.Print(list, func(w io.Writer) { printVariables(w, list) })
 		})
@@ -346,6 +361,7 @@ func printVariables(w io.Writer, list []api.EnvVariable) {
 		fmt.Fprintln(w, "no variable was set with 'orchctl env set'; 'orchctl describe SERVICE' lists those of the file")
 		return
 	}
+
 	var lines []api.EnvVariable
 	for _, v := range list {
 		if v.Absent {
@@ -358,6 +374,7 @@ func printVariables(w io.Writer, list []api.EnvVariable) {
 			lines = append(lines, v)
 		}
 	}
+
 	fmt.Fprintln(w, "NAME\tSERVICES\tSET BY\tSET AT")
 	for _, v := range lines {
 		if a := v.Attachment; a.Database != "" {

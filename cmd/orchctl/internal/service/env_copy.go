@@ -22,6 +22,7 @@ FROM may have been removed. TO need not exist yet, if the directory's Compose fi
 	}
 	e := newEnvChange(cmd)
 	e.addWaits(cmd)
+
 	rule := selection.Rule{Args: 2, Changes: true, Absent: selection.InFile}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if len(args) < 2 || args[0] == args[1] {
@@ -40,6 +41,7 @@ func (e *envChange) sendCopy(ctx context.Context, c *api.Client) (envResult, err
 	if err != nil {
 		return envResult{}, err
 	}
+
 	namesOf := func(service string) []string {
 		for _, v := range all {
 			isMeant := !v.Absent || v.Project == e.request.Project
@@ -49,13 +51,16 @@ func (e *envChange) sendCopy(ctx context.Context, c *api.Client) (envResult, err
 		}
 		return nil
 	}
+
 	result := envResult{verb: "set", names: namesOf(e.request.From)}
 	if e.request.Why == "" {
 		e.request.Why = "copy from " + e.request.From
 	}
+
 	if result.changes, err = c.ChangeEnv(ctx, e.request); err != nil {
 		return result, err
 	}
+
 	for _, change := range result.changes {
 		for _, name := range namesOf(change.Service) {
 			if change.Changed && slices.Contains(result.names, name) {
@@ -63,5 +68,6 @@ func (e *envChange) sendCopy(ctx context.Context, c *api.Client) (envResult, err
 			}
 		}
 	}
+
 	return result, nil
 }

@@ -34,6 +34,7 @@ func readVariables(cmd *cobra.Command, stderr io.Writer, args []string, file str
 	} else if len(args) == 0 {
 		return nil, cli.WithUsage(cmd, errors.New("expected KEY=VALUE, KEY or --from FILE"))
 	}
+
 	for i, arg := range args {
 		name, value, hasValue := strings.Cut(arg, "=")
 		if !hasValue {
@@ -47,11 +48,13 @@ func readVariables(cmd *cobra.Command, stderr io.Writer, args []string, file str
 				return nil, err
 			}
 		}
+
 		if !utf8.ValidString(name + value) { // JSON would replace those bytes
 			return nil, fmt.Errorf("variable %.80q: expected text in UTF-8; encode other data, such as in base64", name)
 		}
 		values[name] = value
 	}
+
 	return values, nil
 }
 

@@ -31,14 +31,17 @@ The cluster keeps 1,000 to 2,000 events. The table folds repeats, such as a cras
 line with the time of the latest. -o wide and -o json show every event.`,
 		Example: "  orchctl events -f\n  orchctl events web --since 2h\n  orchctl events -p shop --since 2026-03-01",
 	}
+
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")
 	cmd.Flags().StringVar(&since, "since", "", "Only show events since this `TIME` (5m, 2d, a date or a time), or after this index")
+
 	rule := selection.Rule{Args: 1, Removed: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		q, err := parseEventQuery(args, since)
 		if err != nil {
 			return cli.WithUsage(cmd, err)
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			table := cli.NewEventTable(a.Stdout, cli.TableWidth(a.Wide))
 			print := func(e api.Event, line []byte) (err error) {
@@ -48,6 +51,7 @@ line with the time of the latest. -o wide and -o json show every event.`,
 				_, err = fmt.Fprintf(a.Stdout, "%s\n", line)
 				return err
 			}
+
 			err := a.printPastEvents(ctx, c, &q, table, follow, print)
 			if err == nil && follow {
 				q.follow = true // only now, because the past events are read to their end first
@@ -59,6 +63,7 @@ line with the time of the latest. -o wide and -o json show every event.`,
 			case err != nil || !follow:
 				return err
 			}
+
 			return errors.New("the node has ended the stream, probably because orchd is stopping: run the command again")
 		})
 	})
@@ -99,6 +104,7 @@ func (a invocation) readEvents(
 		if err := json.Unmarshal(line, &e); err != nil {
 			return fmt.Errorf("event %q: %w", line, err)
 		}
+
 		q.after = e.Index
 		isSelected := e.Service == cmp.Or(q.service, e.Service)
 		if a.AbsentService != nil { // the project no longer knows the service's name in the cluster
@@ -110,9 +116,11 @@ func (a invocation) readEvents(
 		}
 		return each(e, line)
 	}})
+
 	if q.follow {
 		return err
 	}
+
 	return cmp.Or(err, context.Cause(ctx)) // a stream that was cut short ends without an error
 }
 
@@ -133,8 +141,10 @@ func (a invocation) printPastEvents(ctx context.Context, c *api.Client, q *event
 	if err == nil && a.Output != "json" {
 		return table.PrintFolded(events)
 	}
+
 	for i := 0; err == nil && i < len(events); i++ {
 		err = print(events[i], lines[i])
 	}
+
 	return err
 }

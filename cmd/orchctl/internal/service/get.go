@@ -26,6 +26,7 @@ but another cluster needs the plain values.`,
 		Example: "  orchctl get acts > acts.yaml\n  orchctl get acts --revision 3 | orchctl apply -f -",
 	}
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "Print this revision (see 'orchctl history')")
+
 	rule := selection.Rule{Args: selection.AllArgs}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, services []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -39,28 +40,34 @@ but another cluster needs the plain values.`,
 				}
 				services = slices.DeleteFunc(cli.ServiceNames(s), a.Project.HidesService)
 			}
+
 			for i, name := range services {
 				spec, err := c.Spec(ctx, name, revision)
 				if err != nil {
 					return err
 				}
+
 				if a.Output == "json" {
 					if err := json.NewEncoder(a.Stdout).Encode(spec); err != nil {
 						return err
 					}
 					continue
 				}
+
 				text, err := specfile.Marshal(spec)
 				if err != nil {
 					return err
 				}
+
 				if i > 0 {
 					fmt.Fprintln(a.Stdout, "---")
 				}
+
 				if _, err := a.Stdout.Write(text); err != nil {
 					return err
 				}
 			}
+
 			return nil
 		})
 	})

@@ -53,6 +53,7 @@ func (a Commands) List() *cobra.Command {
   REASON     why it has this number of replicas`,
 		Example: "  orchctl ls\n  orchctl ls -o json | jq '.[].name'",
 	}
+
 	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			s, err := c.Status(ctx)
@@ -62,11 +63,13 @@ func (a Commands) List() *cobra.Command {
 			if s.ClusterID == "" {
 				return fmt.Errorf("%w; create one with 'orchctl init', or join one with 'orchctl join ADDR'", api.ErrNotMember)
 			}
+
 			a.warnIfStale(s)
 			services := append([]api.ServiceStatus{}, s.Services...) // [] rather than null in JSON
 			services = slices.DeleteFunc(services, func(v api.ServiceStatus) bool {
 				return a.Project.HidesService(v.Name)
 			})
+
 			return a.Print(services, func(w io.Writer) {
 				cli.ServiceTable(w, services, a.Wide)
 				if len(services) == 0 {

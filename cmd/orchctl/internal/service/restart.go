@@ -35,8 +35,10 @@ Without SERVICE, the whole project is restarted, each service after those that i
 --wait defaults to 10m. Services that are stopped, run once or have completed are skipped.`,
 		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m\n  orchctl restart -p shop-staging",
 	}
+
 	cmd.Flags().StringVar(&why, "why", "", "Reason to record in the history")
 	await.AddFlag(cmd, &wait, 0, "all containers have been replaced")
+
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		stages, err := a.StagesOf(cmd, args, "Restart")
@@ -49,6 +51,7 @@ Without SERVICE, the whole project is restarted, each service after those that i
 		if err != nil {
 			return err
 		}
+
 		deployment.GroupChanges(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
 		return selection.UntilFailure(stages, "restarted", func(services []string) error {
 			return a.restartServices(cmd, services, cmp.Or(why, "restart by hand"), wait)
@@ -65,6 +68,7 @@ func (a invocation) onlyRunning(cmd *cobra.Command, stages [][]string) (running 
 	}); err != nil {
 		return nil, err
 	}
+
 	for _, services := range stages {
 		services = slices.DeleteFunc(services, func(name string) bool {
 			completed := slices.ContainsFunc(o.Status.Services, func(s api.ServiceStatus) bool { return s.Name == name && s.Completed })
@@ -78,13 +82,16 @@ func (a invocation) onlyRunning(cmd *cobra.Command, stages [][]string) (running 
 			}
 			return true
 		})
+
 		if len(services) > 0 {
 			running = append(running, services)
 		}
 	}
+
 	if len(running) == 0 {
 		return nil, fmt.Errorf("project %s has no running service: start it with 'orchctl start -p %[1]s'", a.Project.Name)
 	}
+
 	return running, nil
 }
 
@@ -98,6 +105,7 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		if r.Note != "" {
 			fmt.Fprintln(a.Stderr, "note:", r.Note)
 		}
+
 		err = a.PrintResult(map[string]string{"restarted": name}, "restarting the containers of %s one at a time%s",
 			name, deployment.HistoryAdvice(name, wait))
 		if err != nil || wait == 0 {
@@ -106,8 +114,10 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		if r.Revision == 0 {
 			return fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", name)
 		}
+
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
 	})
+
 	return errors.Join(err, deployment.WaitForRollouts(a.Invocation, cmd, rollouts, wait))
 }

@@ -39,6 +39,7 @@ On a terminal, the command asks for confirmation unless you pass --yes. Without 
 such as in a script, it does not ask.`,
 		Example: "  orchctl delete acts\n  orchctl delete web db --yes",
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
@@ -50,6 +51,7 @@ such as in a script, it does not ask.`,
 		}); err != nil {
 			return err
 		}
+
 		if cli.StdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
 			question := fmt.Sprintf("Remove service %s and all its containers?", args[0])
 			if len(args) > 1 {
@@ -59,6 +61,7 @@ such as in a script, it does not ask.`,
 				return err
 			}
 		}
+
 		deployment.GroupChanges(cmd, fsm.CommandRemove, "")
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			var errs []error
@@ -72,6 +75,7 @@ such as in a script, it does not ask.`,
 				}
 				errs = append(errs, err)
 			}
+
 			return errors.Join(errs...)
 		})
 	})
@@ -98,6 +102,7 @@ func (a Commands) Scale() *cobra.Command {
 		Use: "scale SERVICE N|auto", Short: "Set the number of replicas, or return to autoscaling", Args: cobra.ExactArgs(2),
 		Example: "  orchctl scale acts 5\n  orchctl scale acts auto",
 	}
+
 	rule := selection.Rule{Args: 1, Changes: true, NextArg: []string{"auto"}}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		count := 0
@@ -109,6 +114,7 @@ func (a Commands) Scale() *cobra.Command {
 			}
 			count = n
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.Scale(ctx, args[0], count) })
 			if err != nil {

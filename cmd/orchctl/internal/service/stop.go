@@ -27,6 +27,7 @@ Without SERVICE, the whole project is stopped, each service before those that it
 		Example: "  orchctl stop db\n  orchctl stop db --wait 0\n  orchctl stop -p shop-staging",
 	}
 	await.AddFlag(cmd, &wait, 5*time.Minute, "all containers have stopped")
+
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		stages, err := a.StagesOf(cmd, args, "Stop")
@@ -83,12 +84,14 @@ that it depends on. A service that has completed does not run again.`,
 		Example: "  orchctl start db\n  orchctl start db --wait 20m\n  orchctl start -p shop-staging",
 	}
 	await.AddFlag(cmd, &wait, 5*time.Minute, "one container has stayed healthy for "+await.StartSteady.String())
+
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		stages, err := a.StagesOf(cmd, args, "")
 		if len(stages) > 0 {
 			a.warnOfRehearsal(cmd)
 		}
+
 		for i, services := range stages { // after a failure, depends_on holds back those that need the service
 			if cmd.Context().Err() != nil {
 				return errors.Join(err, fmt.Errorf("interrupted before all services were started; not started: %s",
@@ -96,6 +99,7 @@ that it depends on. A service that has completed does not run again.`,
 			}
 			err = errors.Join(err, a.startServices(cmd, services, wait))
 		}
+
 		return err
 	})
 }

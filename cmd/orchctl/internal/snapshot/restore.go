@@ -51,20 +51,24 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				const allowStale = false
 				var archive bytes.Buffer
 				if err := c.Archive(ctx, allowStale, &archive); err != nil {
 					return err
 				}
+
 				_, current, err := backup.Read(&archive)
 				if err != nil {
 					return err
 				}
+
 				v, leftOut := backup.LastGood(v)
 				if v, err = decryptSecrets(a.withoutPreviews(v), current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
+
 				projects, err := planProjectRestore(v, current)
 				if err == nil {
 					err = apply.CheckRestoredRenames(v, current)
@@ -72,45 +76,56 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+
 				saved := withEffectiveScale(v)
 				v = withCurrentSettings(saved, current)
+
 				plan, err := restorePlan(ctx, c, v, current, leftOut)
 				if err != nil {
 					return err
 				}
+
 				plan, skipped, err := withoutMissingBundles(ctx, c, v, plan)
 				if err != nil {
 					return err
 				}
+
 				volumes := planVolumeRestore(v, current, abandon)
 				if err := a.printRestorePlan(m, current.ClusterID, plan, projects, volumes); err != nil {
 					return err
 				}
+
 				a.warnOfBackupChanges(saved, v, current, plan)
 				a.warnOfTakeovers(v, current)
 				a.warnOfMissingTargets(v, current)
 				a.warnOfMissingDNSLogin(v, current)
 				a.warnOfReplacedVariables(v, current, plan)
+
 				variables := a.planKeptEnv(v, current)
 				if len(skipped) > 0 && !yes {
 					fmt.Fprintln(a.Stderr, "warning:", missingBundlesError(skipped))
 				}
+
 				if err := a.Confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}
+
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // restart the timeout after the prompt
 				defer cancel()
+
 				if err := projects.restore(ctx, c); err != nil {
 					return err
 				}
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
 				}
+
 				return errors.Join(restoreKeptEnv(ctx, c, variables), a.restoreServices(ctx, c, v, current, plan),
 					missingBundlesError(skipped))
 			})
 		},
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().StringVar(&keyFile, "cluster-key", "", "Path to the original cluster's cluster.key, to decrypt secrets (- for stdin)")
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "Let volumes start empty if no node has their data")
@@ -124,9 +139,11 @@ func (a Commands) printRestorePlan(
 		projects.describe(a.Stderr)
 		volumes.describe(a.Stderr)
 	}
+
 	return a.Print(plan, func(w io.Writer) {
 		cli.Fprintf(w, "Restoring the snapshot of cluster %s, taken at %s, into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n",
 			m.ClusterID, m.TakenAt.Local().Format(time.DateTime), cluster)
+
 		for _, p := range plan {
 			p.Do = cli.DisplayAction(p.Do)
 			if p.Stopped {
@@ -134,6 +151,7 @@ func (a Commands) printRestorePlan(
 			}
 			cli.Fprintf(w, "%s\t%s\t%s\n", p.Service, p.Do, p.Image)
 		}
+
 		for _, p := range plan {
 			if p.LeftOut != nil {
 				cli.Fprintf(w, "\nService %s %s.\n", p.Service, p.LeftOut)
@@ -142,6 +160,7 @@ func (a Commands) printRestorePlan(
 				cli.Fprintf(w, "The snapshot has no images: push that of revision %d as %s first.\n", p.LeftOut.Good, p.Image)
 			}
 		}
+
 		projects.describe(w)
 		volumes.describe(w)
 	})
@@ -163,10 +182,12 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 			fmt.Errorf("%s: encrypted by cluster %s, so cluster %s cannot decrypt it: pass the original cluster's key with --cluster-key FILE ('cluster.key' in the data directory of any of its nodes), or apply the services from their original spec files instead",
 				strings.Join(names, ", "), from.ClusterID, to)
 	}
+
 	key, err := readClusterKey(keyFile, stdin)
 	if err != nil {
 		return nil, fmt.Errorf("--cluster-key: %w", err)
 	}
+
 	out := *from
 	if out.Projects, err = decryptPreviewAuth(from, key); err != nil {
 		return nil, err
@@ -174,6 +195,7 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 	if out.KeptEnv, err = decryptKeptEnv(from, key); err != nil {
 		return nil, err
 	}
+
 	out.Services = slices.Clone(from.Services)
 	for i, s := range out.Services {
 		out.Services[i].Spec, err = s.Spec.MapSecrets(func(at, name, value string) (string, error) {
@@ -190,6 +212,7 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 			return nil, err
 		}
 	}
+
 	return &out, nil
 }
 
@@ -245,6 +268,7 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State,
 		if s.Removing {
 			continue
 		}
+
 		old, exists := to.Service(s.Name)
 		p := restoreStep{Service: s.Name, Do: "add", Image: s.Spec.Image, Stopped: s.Stopped}
 		if update, ok := leftOut[s.Name]; ok {
@@ -252,6 +276,7 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State,
 			p.image = chooseImage(s, old, update)
 			p.Stopped = s.Stopped || update.Awaits != ""
 		}
+
 		if exists {
 			p.Do = "change"
 			same, err := sameSpec(ctx, c, old.Spec, s.Spec)
@@ -263,12 +288,14 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State,
 				p.Do = "nothing"
 			}
 		}
+
 		if to.AwaitsDependency(old) { // its update would start once an earlier migration has completed
 			plan = slices.Insert(plan, 0, p)
 		} else {
 			plan = append(plan, p)
 		}
 	}
+
 	return plan, nil
 }
 
@@ -288,6 +315,7 @@ func (a Commands) restoreServices(ctx context.Context, c *api.Client, from, to *
 		if p.Do == "nothing" {
 			continue
 		}
+
 		s, _ := from.Service(p.Service)
 		old, _ := to.Service(p.Service)
 		if to.AtLevel() >= fsm.DeploymentLevel {
@@ -298,9 +326,11 @@ func (a Commands) restoreServices(ctx context.Context, c *api.Client, from, to *
 		}
 		done++
 	}
+
 	if a.Output == "json" {
 		return nil // the plan has already been printed
 	}
+
 	return a.PrintResult(nil, "\n%s restored; watch with 'orchctl ps'", cli.Plural(done, "service"))
 }
 

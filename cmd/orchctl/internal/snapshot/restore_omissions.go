@@ -15,14 +15,17 @@ import (
 func (a Commands) withoutPreviews(from *fsm.State) *fsm.State {
 	out := *from
 	out.Projects = slices.DeleteFunc(slices.Clone(from.Projects), fsm.Project.IsPreview)
+
 	out.Services = slices.DeleteFunc(slices.Clone(from.Services), func(sv fsm.Service) bool {
 		return from.IsPreview(sv.Spec.Project)
 	})
+
 	out.KeptEnv = from.WithoutPreviews().KeptEnv
 	out.Volumes = slices.DeleteFunc(slices.Clone(from.Volumes), func(r fsm.VolumeRecord) bool {
 		owner, _ := from.VolumeOwner(r.Name())
 		return from.IsPreview(owner)
 	})
+
 	var names []string
 	for _, p := range from.Projects {
 		if p.IsPreview() {
@@ -32,6 +35,7 @@ func (a Commands) withoutPreviews(from *fsm.State) *fsm.State {
 	if len(names) > 0 {
 		fmt.Fprintf(a.Stderr, "previews are not restored: %s; create them again with 'orchctl preview up'\n", strings.Join(names, ", "))
 	}
+
 	return &out
 }
 
@@ -53,6 +57,7 @@ func withoutMissingBundles(
 			}
 		}
 	}
+
 	return slices.DeleteFunc(plan, func(step restoreStep) bool {
 		return slices.Contains(skipped, step.Service)
 	}), skipped, nil

@@ -30,13 +30,16 @@ func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 		}
 		return projectRestore{}, nil
 	}
+
 	if i := slices.IndexFunc(from.Projects, func(p fsm.Project) bool { return to.IsPreview(p.Name) }); i >= 0 {
 		return projectRestore{}, fmt.Errorf("project %s of the snapshot is a preview in this cluster: remove that with 'orchctl preview rm' first", from.Projects[i].Name)
 	}
+
 	for _, sv := range from.Services {
 		if sv.Removing {
 			continue
 		}
+
 		old, exists := to.Service(sv.Name)
 		isolated := slices.ContainsFunc([]string{sv.Spec.Project, old.Spec.Project}, func(p string) bool { return from.IsIsolated(p) || to.IsIsolated(p) })
 		if exists && old.Spec.Project != sv.Spec.Project && isolated {
@@ -46,6 +49,7 @@ func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 		if err := to.CheckConflicts(fsm.PutService{Spec: sv.Spec, Shadowed: true}); errors.Is(err, fsm.ErrProjectConflict) { // a reserved name
 			return projectRestore{}, err
 		}
+
 		for _, use := range newSharedUses(from, to, sv.Spec) {
 			if use.NeedsShare || from.IsIsolated(sv.Spec.Project) || from.IsIsolated(use.Project) {
 				return projectRestore{}, fmt.Errorf("service %s: %s in this cluster but not in the snapshot, and isolated projects share nothing by accident: restore into another cluster, or apply the service's file instead",
@@ -53,6 +57,7 @@ func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 			}
 		}
 	}
+
 	return projectRestore{from.Projects, to}, nil
 }
 
@@ -107,6 +112,7 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 		} else if p.Isolated && !now.Isolated {
 			err = c.IsolateProject(ctx, p.Name, true)
 		}
+
 		names := api.ProjectNames{Names: p.Names, Deletable: map[string]bool{}}
 		if !exists { // otherwise, a volume may have become external since
 			for _, volume := range p.DeletableVolumes {
@@ -129,5 +135,6 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 			return fmt.Errorf("project %s: %w", p.Name, err)
 		}
 	}
+
 	return nil
 }

@@ -61,6 +61,7 @@ func (a Commands) warnOfReplacedVariables(from, to *fsm.State, plan []restoreSte
 				replaced[name] = true
 			}
 		}
+
 		current, _ := to.Service(step.Service)
 		for name, v := range current.Spec.EnvSet {
 			if !current.Removing && saved.Spec.EnvSet[name].Value != v.Value {

@@ -16,6 +16,7 @@ func volumesWithData(from *fsm.State) []fsm.VolumeRecord {
 	if from.AtLevel() >= fsm.VolumeLevel {
 		return slices.DeleteFunc(slices.Clone(from.Volumes), func(r fsm.VolumeRecord) bool { return r.State == fsm.VolumeNew })
 	}
+
 	// An older state has no records. These are the volumes that get one when they are applied.
 	var found []fsm.VolumeRecord
 	perNode := map[string]bool{}
@@ -30,6 +31,7 @@ func volumesWithData(from *fsm.State) []fsm.VolumeRecord {
 			}
 		}
 	}
+
 	return slices.DeleteFunc(found, func(r fsm.VolumeRecord) bool { return perNode[r.Key] })
 }
 
@@ -53,11 +55,13 @@ func (v volumeRestore) describe(w io.Writer) {
 	if len(v.volumes) == 0 {
 		return
 	}
+
 	var names []string
 	for _, r := range v.volumes {
 		names = append(names, r.Key)
 	}
 	fmt.Fprintf(w, "\nThese volumes had data, which the snapshot does not contain: %s\n", strings.Join(names, ", "))
+
 	switch {
 	case v.abandon:
 		fmt.Fprintln(w, "With --abandon-data, each starts empty unless a node has its directory.")

@@ -41,6 +41,7 @@ func (a Commands) snapshotSaveCommand() *cobra.Command {
 			if err := c.Archive(ctx, stale, &b); err != nil {
 				return err
 			}
+
 			m, _, err := backup.Read(bytes.NewReader(b.Bytes()))
 			if err != nil {
 				return fmt.Errorf("the node sent a damaged snapshot: %w", err)
@@ -48,10 +49,12 @@ func (a Commands) snapshotSaveCommand() *cobra.Command {
 			if err := writeNewFile(args[0], b.Bytes()); err != nil {
 				return err
 			}
+
 			return a.PrintResult(m, "%s: cluster %s, term %d, index %d, %d bytes; view it with 'orchctl snapshot inspect %s'",
 				args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
 		}),
 	}
+
 	cmd.Flags().BoolVar(&stale, "stale", false, "Save this node's possibly stale state, even if there is no leader")
 	return cmd
 }
@@ -62,6 +65,7 @@ func writeNewFile(path string, content []byte) (err error) {
 	if _, err := os.Lstat(path); err == nil {
 		return fmt.Errorf("%s already exists: choose another name, or remove it first", path)
 	}
+
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp") // 0600
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -72,16 +76,19 @@ func writeNewFile(path string, content []byte) (err error) {
 			err = fmt.Errorf("write %s: %w", path, err)
 		}
 	}()
+
 	_, err = f.Write(content)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
+
 	if err = os.Link(f.Name(), path); err != nil { // unlike a rename, a link fails if the file exists
 		return err
 	}
 	if err = os.Remove(f.Name()); err != nil {
 		return err
 	}
+
 	return durable.SyncDir(filepath.Dir(path))
 }
 
@@ -137,6 +144,7 @@ func (a Commands) snapshotInspectCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			c := summarizeSnapshot(m, v)
 			return a.Print(c, func(w io.Writer) {
 				cli.Fprintf(w, "Cluster\t%s\n", m.ClusterID)

@@ -30,10 +30,12 @@ func writeChart(w io.Writer, p api.StatsPeriod, withUsage bool) {
 		memory.add(float64(u.PeakMemoryBytes), u.PeakMemoryBytes > 0)
 		limit = max(limit, u.MemoryLimitBytes)
 	}
+
 	fmt.Fprintln(w)
 	rates.write(w, "requests", 0, fmt.Sprintf("%.2f/s", slices.Max(rates)))
 	failures.write(w, "failures", 0, fmt.Sprintf("%.0f per %s", slices.Max(failures), stepName(p)))
 	p95.write(w, "p95", 0, formatPercentile(slices.Max(p95)))
+
 	if withUsage {
 		cpu.write(w, "CPU", 0, fmt.Sprintf("%.2f cores", slices.Max(cpu)))
 		peak := binarySize(uint64(max(0, slices.Max(memory)))) + " in one container"
@@ -42,10 +44,12 @@ func writeChart(w io.Writer, p api.StatsPeriod, withUsage bool) {
 		}
 		memory.write(w, "memory", float64(limit), peak)
 	}
+
 	span, layout := p.Until.Sub(p.Since), "15:04"
 	if span >= 24*time.Hour {
 		layout = "Jan 02 15:04"
 	}
+
 	label := func(t time.Time) string { return t.Local().Format(layout) }
 	left := (chartColumns - len(layout)) / 2
 	axis := fmt.Sprintf("%-*s%s%*s", left, label(p.Since), label(p.Since.Add(span/2)),
@@ -69,6 +73,7 @@ func (l *chartLine) add(figure float64, measured bool) {
 func (l chartLine) write(w io.Writer, name string, limit float64, peak string) {
 	blocks := []rune("_▁▂▃▄▅▆▇█")
 	top := max(limit, slices.Max(l))
+
 	columns := make([]rune, chartColumns)
 	for i := range columns {
 		from := i * len(l) / chartColumns
@@ -83,6 +88,7 @@ func (l chartLine) write(w io.Writer, name string, limit float64, peak string) {
 			columns[i] = blocks[int(math.Ceil(figure/top*float64(len(blocks)-1)))]
 		}
 	}
+
 	peak = "max " + peak
 	if slices.Max(l) == noFigure {
 		peak = "-"

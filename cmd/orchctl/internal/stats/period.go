@@ -25,29 +25,35 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 	} else if q.Since.IsZero() {
 		return fmt.Errorf("invalid --since %.80q: expected the start of the period, such as 12h or 30d", period.Since)
 	}
+
 	if a.Project.Strict {
 		q.Project = a.Project.Name
 	}
+
 	return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 		p, err := c.StatsPeriod(ctx, q)
 		if err != nil {
 			return explainOlderNode("--since", err)
 		}
+
 		if now.Sub(q.Since) > stats.Retention {
 			fmt.Fprintln(a.Stderr, "warning: statistics are kept for 30 days; starting at", cli.FormatTime(p.Since))
 		}
+
 		return a.Print(p, func(w io.Writer) {
 			writeTotals(w, p, service == "")
 			if len(p.Services) > 0 && len(p.Points) > 0 {
 				writeChart(w, p, service != "")
 				writeWorstSteps(w, p, a.requestsCommand(service))
 			}
+
 			fmt.Fprintf(w, "\nfrom %s to %s; percentiles are estimates, and CPU and MEMORY in the tables are means\n",
 				cli.FormatTime(p.Since), cli.FormatTime(p.Until))
 			if len(p.Services) > 1 {
 				fmt.Fprintln(w, "the chart adds up all services, so a busy one can hide a slow one: "+
 					"name a service to see its own")
 			}
+
 			for _, m := range p.Missing {
 				cli.Fprintf(w, "the share of %s is missing or incomplete: %s\n", m.Node, m.Reason)
 			}
@@ -100,6 +106,7 @@ func writeWorstSteps(w io.Writer, p api.StatsPeriod, command string) {
 	if len(points) == 0 {
 		return
 	}
+
 	write := func(at time.Time, what, figure, flag string) {
 		const layout = "2006-01-02T15:04Z07:00" // the zone tells apart the hours that a change of the clocks repeats
 		at, end := at.Local(), at.Local().Add(time.Duration(p.StepMS)*time.Millisecond)
@@ -108,15 +115,18 @@ func writeWorstSteps(w io.Writer, p api.StatsPeriod, command string) {
 			cli.Fprintf(w, "  %s %s --since %s --until %s\n", command, flag, at.Format(layout), end.Format(layout))
 		}
 	}
+
 	worst := slices.MaxFunc(points, func(a, b api.StatsPoint) int {
 		return cmp.Compare(a.Traffic.Errors, b.Traffic.Errors)
 	})
 	if t := worst.Traffic; t.Errors > 0 {
 		write(worst.At, "most failures", fmt.Sprintf("%d of %d requests", t.Errors, t.Requests), "--failed")
 	}
+
 	worst = slices.MaxFunc(points, func(a, b api.StatsPoint) int {
 		return cmp.Compare(a.Traffic.P95MS, b.Traffic.P95MS)
 	})
+
 	if ms := worst.Traffic.P95MS; ms > 1000 {
 		write(worst.At, "highest p95", formatPercentile(ms), "--slow")
 	} else if ms > 0 { // such requests are not recorded

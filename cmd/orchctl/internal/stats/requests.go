@@ -25,6 +25,7 @@ func (a Commands) Requests() *cobra.Command {
 	var period cli.TimeRange
 	var each bool
 	var tail int
+
 	cmd := &cobra.Command{
 		Use: "requests [SERVICE…]", Short: "Show the requests that failed or were slow",
 		Long: `Show the requests that failed, or whose response header took over a second or longer than
@@ -38,6 +39,7 @@ stands for COUNT similar requests.`,
   orchctl requests -p shop --slow --since 12h
   orchctl requests web --failed --each --since 03:10 --until 03:15`,
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&period.Since, "since", "",
 		"Show requests since this `time`: 10m, 2d, yesterday, 14:30 (default 1h before the end)")
@@ -46,6 +48,7 @@ stands for COUNT similar requests.`,
 	f.BoolVar(&q.Slow, "slow", false, "Only show slow requests")
 	f.BoolVar(&each, "each", false, "List the latest requests instead of groups")
 	f.IntVarP(&tail, "tail", "n", 100, "Number of requests to list; implies --each")
+
 	rule := selection.Rule{Args: selection.AllArgs, Removed: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) (err error) {
 		now := time.Now()
@@ -60,10 +63,12 @@ stands for COUNT similar requests.`,
 		case period.Since == "":
 			q.Since = slices.MinFunc([]time.Time{cmp.Or(q.Until, now), now}, time.Time.Compare).Add(-time.Hour)
 		}
+
 		q.Services = args
 		if each || f.Changed("tail") {
 			q.Each = tail
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return a.showRequests(ctx, c, q) })
 	})
 }
@@ -79,9 +84,11 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 			return err
 		}
 	}
+
 	if a.Project.Strict || len(q.Services) == 0 || a.AbsentService != nil {
 		q.Project = a.Project.Name
 	}
+
 	r, err := c.Requests(ctx, q)
 	if errors.Is(err, fsm.ErrNoSuchService) {
 		return cmp.Or(a.AbsentService, err)
@@ -92,6 +99,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 	if err != nil {
 		return explainOlderNode("'orchctl requests'", err)
 	}
+
 	err = a.Print(r, func(w io.Writer) {
 		switch {
 		case r.Count == 0:
@@ -102,6 +110,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 			writeRequestGroups(w, r.Groups)
 		}
 	})
+
 	for _, e := range r.Notices {
 		if e.Notice == api.LogIncomplete {
 			err = errors.Join(err, fmt.Errorf("the requests are incomplete: %s", cli.OneLine(e.Line)))
@@ -109,6 +118,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 			fmt.Fprintln(a.Stderr, "warning:", cli.OneLine(e.Line))
 		}
 	}
+
 	return err
 }
 
@@ -151,10 +161,12 @@ func writeRequests(w io.Writer, report api.RequestReport) {
 		if r.Number > 0 {
 			container = fmt.Sprintf("%s/%d", r.Service, r.Number)
 		}
+
 		revision := "-"
 		if r.Revision > 0 {
 			revision = fmt.Sprint(r.Revision)
 		}
+
 		duration := formatMS(r.DurationMS)
 		if r.WorstMS > r.DurationMS {
 			duration += ".." + formatMS(r.WorstMS)
@@ -163,6 +175,7 @@ func writeRequests(w io.Writer, report api.RequestReport) {
 			cli.OrDash(r.Method), cli.OrDash(r.Host), r.Path, r.Status, duration, r.Count)
 		shown += r.Count
 	}
+
 	if shown < report.Count {
 		fmt.Fprintf(w, "(the latest %d of %d requests: see more with --tail or --until)\n", shown, report.Count)
 	}

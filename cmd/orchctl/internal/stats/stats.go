@@ -40,6 +40,7 @@ func (a Commands) Stats() *cobra.Command {
 	var q api.StatsQuery
 	var follow bool
 	var period cli.TimeRange
+
 	cmd := &cobra.Command{
 		Use: "stats [SERVICE]", Short: "Show requests, errors, latency, CPU and memory", Args: cobra.MaximumNArgs(1), SuggestFor: []string{"top"},
 		Long: `Show requests, errors, latency, CPU and memory for each service and node, or for one service
@@ -61,17 +62,21 @@ worst hour if it began more than two days ago.`,
 		Example: "  orchctl stats\n  orchctl stats acts --follow\n  orchctl stats acts --since 12h\n" +
 			"  orchctl stats --window 5m -o json | jq .cluster.traffic",
 	}
+
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Refresh every second, with a default window of 5s")
 	cmd.Flags().DurationVar(&q.Window, "window", time.Minute, "Count the requests of this period, up to 5m")
 	cmd.Flags().StringVar(&period.Since, "since", "", "Show the period since this `time`: 12h, 30d, yesterday, 14:30")
 	cmd.Flags().StringVar(&period.Until, "until", "", "End the period at this `time`; a date includes that day")
+
 	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
 		if q.Window < time.Second || q.Window > stats.FineRange || q.Window%time.Second != 0 {
 			return fmt.Errorf("invalid --window %s: expected whole seconds from 1s to %s", fsm.FormatDuration(q.Window), fsm.FormatDuration(stats.FineRange))
 		}
+
 		if len(args) > 0 {
 			q.Service = args[0]
 		}
+
 		switch {
 		case period.Since != "" && (follow || cmd.Flags().Changed("window")):
 			return errors.New("--since shows a past period, so it cannot be combined with --follow or --window")
@@ -80,16 +85,20 @@ worst hour if it began more than two days ago.`,
 		case period.Until != "":
 			return errors.New("--until needs --since, which is the start of the period")
 		}
+
 		if follow && !cmd.Flags().Changed("window") {
 			q.Window = followStatsWindow
 		}
+
 		if follow {
 			return a.followStats(cmd, q)
 		}
+
 		s, err := a.fetchStats(cmd, q)
 		if err != nil {
 			return err
 		}
+
 		return a.printStats(s, q)
 	})
 }
@@ -114,8 +123,10 @@ func (a invocation) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 	if cli.IsTerminal(a.Stdout) {
 		separator = clearScreen
 	}
+
 	tick := time.NewTicker(statsRefreshInterval)
 	defer tick.Stop()
+
 	for first := true; ; first = false {
 		s, err := a.fetchStats(cmd, q)
 		_, refused := errors.AsType[*api.Error](err)
@@ -135,6 +146,7 @@ func (a invocation) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 		if err != nil {
 			return err
 		}
+
 		select {
 		case <-cmd.Context().Done():
 			return nil
@@ -149,9 +161,11 @@ func (a invocation) printStats(s api.Stats, q api.StatsQuery) error {
 		for _, sv := range s.Services {
 			cli.Fprintf(w, "%s\t%d/%d\t%s\t%s\n", sv.Name, sv.Replicas.Healthy, sv.Replicas.Desired, trafficCells(sv.Traffic), usageCells(sv.Usage))
 		}
+
 		if len(s.Services) == 0 {
 			fmt.Fprintln(w, noServices)
 		}
+
 		if q.Service == "" {
 			writeNodes(w, s.Nodes)
 		} else {
@@ -160,6 +174,7 @@ func (a invocation) printStats(s api.Stats, q api.StatsQuery) error {
 				cli.Fprintf(w, "%s/%d\t%s\t%.1f\t%s\n", c.Service, c.Number, cli.OrDash(c.Node), c.RequestRate, usageCells(c.Usage))
 			}
 		}
+
 		cli.Fprintf(w, "\nrequests of the %s before %s\n", fsm.FormatDuration(q.Window), s.At.Local().Format(time.TimeOnly))
 		for _, m := range s.Missing {
 			cli.Fprintf(w, "%s is not included: %s\n", m.Node, m.Reason)

@@ -147,6 +147,7 @@ func findProject(all []container, name string, isAppDirectory func(string) bool)
 			elsewhere = dir
 		}
 	}
+
 	switch names := slices.Sorted(maps.Keys(here)); {
 	case here[name]:
 		return name, nil
@@ -159,6 +160,7 @@ func findProject(all []container, name string, isAppDirectory func(string) bool)
 		return "", fmt.Errorf("the Compose project %s was started in %s: run --take-over there, "+
 			"or make that path a link to this directory if it has moved", name, elsewhere)
 	}
+
 	return "", fmt.Errorf("the local Docker has no container of Compose project %s: run --take-over on the old "+
 		"server, in the application's directory, after 'docker compose up'", name)
 }

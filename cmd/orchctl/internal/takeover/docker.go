@@ -85,10 +85,12 @@ func listContainers(ctx context.Context) (all []container, err error) {
 		if out, err = runDocker(ctx, "ps", "--all", "--quiet", "--no-trunc"); err != nil {
 			return nil, err
 		}
+
 		known := idsOf(all)
 		ids := slices.DeleteFunc(strings.Fields(string(out)), func(id string) bool {
 			return slices.Contains(known, id)
 		})
+
 		var found []container
 		found, err = inspectContainers(ctx, ids)
 		all = append(all, found...)
@@ -96,6 +98,7 @@ func listContainers(ctx context.Context) (all []container, err error) {
 			break
 		}
 	}
+
 	slices.SortFunc(all, compareNames)
 	return all, err
 }
@@ -107,6 +110,7 @@ func findContainersDir(ctx context.Context, c container) (string, error) {
 		DockerRootDir   string
 		SecurityOptions []string
 	}
+
 	out, err := runDocker(ctx, "info", "--format", "{{json .}}")
 	if err == nil {
 		err = json.Unmarshal(out, &info)
@@ -118,6 +122,7 @@ func findContainersDir(ctx context.Context, c container) (string, error) {
 		return "", errors.New("this Docker is rootless or has userns-remap, so files would arrive with other owners: " +
 			"copy the data with 'docker cp' and 'orchctl volume import', and apply without --take-over")
 	}
+
 	dir := filepath.Join(info.DockerRootDir, "containers")
 	_, err = os.Stat(filepath.Join(dir, c.ID))
 	if errors.Is(err, fs.ErrPermission) {
@@ -126,5 +131,6 @@ func findContainersDir(ctx context.Context, c container) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("the Docker Engine is on another machine: run --take-over there: %w", err)
 	}
+
 	return dir, nil
 }

@@ -37,6 +37,7 @@ func measure(ctx context.Context, dir string, except []string) (size int64, err 
 	if _, err := os.ReadDir(dir); err != nil {
 		return 0, err
 	}
+
 	linked := map[uint64]bool{}
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		var info fs.FileInfo
@@ -54,15 +55,18 @@ func measure(ctx context.Context, dir string, except []string) (size int64, err 
 		case slices.Contains(except, path):
 			return fs.SkipDir
 		}
+
 		if stat := info.Sys().(*syscall.Stat_t); stat.Nlink > 1 && !e.IsDir() {
 			if linked[stat.Ino] {
 				return nil
 			}
 			linked[stat.Ino] = true
 		}
+
 		size += max(1, (info.Size()+blockSize-1)/blockSize) * blockSize
 		return context.Cause(ctx)
 	})
+
 	return size, err
 }
 
@@ -88,6 +92,7 @@ func writeArchive(ctx context.Context, w io.Writer, dir string, except []string)
 	if len(except) == 0 {
 		return export(ctx, w, dir)
 	}
+
 	return pipe(func(w io.Writer) error { return export(ctx, w, dir) }, func(r io.Reader) error {
 		in, out := tar.NewReader(r), tar.NewWriter(w)
 		for {
@@ -98,10 +103,12 @@ func writeArchive(ctx context.Context, w io.Writer, dir string, except []string)
 			if err != nil {
 				return err
 			}
+
 			path := filepath.Join(dir, header.Name)
 			if slices.ContainsFunc(except, func(sub string) bool { return isBelow(path, sub) }) {
 				continue
 			}
+
 			header.Format = tar.FormatPAX
 			if err := out.WriteHeader(header); err != nil {
 				return err

@@ -116,13 +116,16 @@ func (m *Move) Import(ctx context.Context) error {
 		}
 		cli.Fprintf(m.config.Out, "  copied %s to volume %s on %s\n", im.Source, im.Volume, im.Node)
 	}
+
 	for _, upload := range uploads {
 		if err := await.Imported(ctx, m.config.Session, m.config.Client, upload, importReadyTimeout); err != nil {
 			return err
 		}
 	}
+
 	if err := m.measureUnimported(ctx, m.plan); err != nil { // some programs write only when they stop
 		return err
 	}
+
 	return m.CheckStopped(ctx)
 }

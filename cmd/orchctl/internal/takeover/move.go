@@ -50,10 +50,12 @@ func Find(ctx context.Context, c Config) (*Move, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f.composeProject, err = findProject(all, c.Project, func(dir string) bool { return cli.SameFile(dir, c.Dir) })
 	if err != nil {
 		return nil, err
 	}
+
 	f.old, f.others = splitProject(all, f.composeProject)
 	if m.containersDir, err = findContainersDir(ctx, f.old[0]); err != nil {
 		return nil, err
@@ -61,20 +63,24 @@ func Find(ctx context.Context, c Config) (*Move, error) {
 	if f.old, err = inspectContainers(ctx, idsOf(f.old), "--size"); err != nil {
 		return nil, err
 	}
+
 	var ids []string
 	for _, old := range f.old {
 		ids = append(ids, old.Image)
 	}
+
 	images, _ := inspect[dockerImage](ctx, "image", ids) // the plan refuses to do without one that it needs
 	for _, image := range images {
 		f.images[image.ID] = image
 	}
+
 	if m.recordPath, err = recordPath(f.composeProject); err == nil {
 		f.earlier, err = readRecord(m.recordPath)
 	}
 	if err == nil {
 		err = m.readNodes(ctx) // WayBack needs the local node, even without a plan
 	}
+
 	return m, err
 }
 
@@ -99,6 +105,7 @@ func (m *Move) ImageVolumes(service string) []string {
 func (m *Move) Plan(ctx context.Context, file File) (*Plan, error) {
 	f := &m.facts
 	f.File = file
+
 	for volume, dir := range f.Directories {
 		dir.Path = resolvePath(dir.Path)
 		for i, sub := range dir.Except {
@@ -106,6 +113,7 @@ func (m *Move) Plan(ctx context.Context, file File) (*Plan, error) {
 		}
 		f.Directories[volume] = dir
 	}
+
 	err := cmp.Or(m.readCluster(ctx), m.readDockerVolumes(ctx))
 	if err == nil && !f.applied {
 		err = m.measureSources(ctx, newPlan(*f))
@@ -113,6 +121,7 @@ func (m *Move) Plan(ctx context.Context, file File) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m.plan = newPlan(*f)
 	return m.plan, m.plan.err()
 }

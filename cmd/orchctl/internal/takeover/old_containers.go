@@ -67,9 +67,11 @@ func (m *Move) Stop(ctx context.Context) error {
 		states[c.ID] = f.earlier.stateOf(c)
 	}
 	f.earlier = states
+
 	if err := states.write(m.recordPath); err != nil {
 		return fmt.Errorf("record which containers run: %w", err)
 	}
+
 	// Docker would go on with an interrupted command, and stop a container after Restart has seen it running.
 	uninterrupted := context.WithoutCancel(ctx)
 	_, err := runDocker(uninterrupted, append([]string{"update", "--restart=" + noRestart}, idsOf(f.old)...)...)
@@ -86,6 +88,7 @@ func (m *Move) Stop(ctx context.Context) error {
 	if err = cmp.Or(err, m.Recheck(ctx)); err != nil {
 		return err
 	}
+
 	for _, c := range f.old {
 		if states[c.ID].Running && c.State.ExitCode == killedExitCode {
 			cli.Fprintf(m.config.Out, "  warning: Docker killed %s, which did not stop within its stop_grace_period\n", c.Name)
@@ -93,6 +96,7 @@ func (m *Move) Stop(ctx context.Context) error {
 		// Docker renames the file with the policy into place, which a power cut could undo.
 		err = errors.Join(err, syncDirectory(filepath.Join(m.containersDir, c.ID)))
 	}
+
 	return err
 }
 

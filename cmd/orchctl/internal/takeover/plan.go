@@ -100,21 +100,26 @@ func (p *Plan) err() error { return errors.Join(p.refusals...) }
 func newPlan(f facts) *Plan {
 	p := &Plan{OnlyApplies: f.applied, Stops: planStops(f)}
 	p.planImports(f)
+
 	for _, s := range f.Services {
 		p.planImage(f, s)
 	}
+
 	if f.applied {
 		p.refusals, p.Warnings = nil, nil // they concern steps that are over
 		p.checkResumable(f)
 		p.checkOtherContainers(f)
 		return p
 	}
+
 	p.checkTargets(f)
 	p.checkReplicas(f)
 	p.checkOtherContainers(f)
+
 	for _, c := range f.old {
 		p.checkContainer(f, c)
 	}
+
 	p.checkCertificates(f)
 	return p
 }
@@ -142,6 +147,7 @@ func planStops(f facts) [][]Stop {
 			}
 		}
 	}
+
 	byDepth := map[int][]Stop{}
 	for _, c := range f.old {
 		s, _ := f.serviceOf(c)
@@ -149,10 +155,12 @@ func planStops(f facts) [][]Stop {
 		stop := Stop{Container: c.Name, Restart: cmp.Or(s.Restart, state.Restart), WasRunning: state.Running, id: c.ID}
 		byDepth[depth[c.service()]] = append(byDepth[depth[c.service()]], stop)
 	}
+
 	var stages [][]Stop
 	for _, d := range slices.Sorted(maps.Keys(byDepth)) {
 		stages = append(stages, byDepth[d])
 	}
+
 	return stages
 }
 
@@ -160,11 +168,13 @@ func (p *Plan) planImage(f facts, s Service) {
 	if s.IsBuilt {
 		return
 	}
+
 	name := s.Spec.Image
 	containers := f.containersOf(s.Name)
 	if len(containers) == 0 {
 		p.warn("service %s has no old container, so the nodes may have to pull %s during the downtime", s.Name, name)
 	}
+
 	for _, c := range containers {
 		isRenamed := !s.HasBuild && c.Config.Image != c.Image && !compose.SameImage(c.Config.Image, name)
 		i := slices.IndexFunc(p.Images, func(image Image) bool { return image.Name == name })
@@ -209,6 +219,7 @@ func (p *Plan) whyNotResumable(f facts) string {
 			return fmt.Sprintf("no take-over has stopped container %s", c.Name)
 		}
 	}
+
 	for _, im := range p.Imports {
 		mark := f.takeOverOf(im.Volume)
 		if mark.Project != f.project {
@@ -218,6 +229,7 @@ func (p *Plan) whyNotResumable(f facts) string {
 			return "the old containers have run since their data were imported"
 		}
 	}
+
 	return ""
 }
 

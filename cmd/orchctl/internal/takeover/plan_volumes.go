@@ -35,6 +35,7 @@ func (p *Plan) planImports(f facts) {
 			}
 		}
 	}
+
 	for _, s := range f.Services {
 		for _, v := range s.Spec.Volumes {
 			if !isImportable(v) || p.ImportOf(v.Name) != nil {
@@ -47,6 +48,7 @@ func (p *Plan) planImports(f facts) {
 			}
 		}
 	}
+
 	for i, im := range p.Imports {
 		for _, sub := range f.Directories[im.Volume].Except {
 			if isBelow(sub, im.Path) && p.importsPath(sub) {
@@ -125,12 +127,15 @@ func (p *Plan) checkMount(f facts, c container, m mount) {
 	if p.importsPath(m.Source) {
 		return
 	}
+
 	if m.Type == bindMount && m.RW {
 		p.warn("%s, which container %s can write to, %s", m.Source, c.Name, fateOfBind(s.Spec, m.Destination))
 	}
+
 	if m.Type != volumeMount {
 		return
 	}
+
 	isInCode := slices.ContainsFunc(s.SourceTargets, func(target string) bool { return isBelow(m.Destination, target) })
 	switch {
 	case m.isAnonymous() && isInCode:
@@ -140,6 +145,7 @@ func (p *Plan) checkMount(f facts, c container, m mount) {
 		p.warn("%s is left out, with the proxy that the cluster replaces", m)
 		return
 	}
+
 	p.unimported = append(p.unimported, m)
 	const problem = "nothing would import %s, which container %s mounts: "
 	switch {

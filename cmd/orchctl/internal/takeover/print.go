@@ -18,32 +18,40 @@ func (m *Move) Describe() (lines []string) {
 		add("Compose project %s is stopped, and its data are imported: it only remains to apply the file", f.composeProject)
 		return lines
 	}
+
 	add("take-over of Compose project %s, which deletes nothing:", f.composeProject)
 	for _, s := range f.Services {
 		if s.IsBuilt {
 			add("  build %s for service %s", s.Spec.Image, s.Name)
 		}
 	}
+
 	for _, image := range p.Images {
 		add("  push %s as the old containers have it (%.12s)", image.Name, strings.TrimPrefix(image.ID, "sha256:"))
 	}
+
 	for _, s := range slices.Concat(p.Stops...) {
 		add("  stop %s, and turn its restart policy off", s.Container)
 	}
+
 	for _, im := range p.Imports {
 		add("  import %s, %s, into volume %s", im.Source, formatSize(im.Size), strings.TrimSuffix(im.Volume+" on "+im.Node, " on "))
 	}
+
 	if f.localNode.PortsDeferred {
 		add("  give ports 80 and 443 to node %s", f.localNode.ID)
 	}
+
 	add("  apply the file, and wait for the services")
 	if len(p.Images) > 0 {
 		add("note: a pushed name no longer follows its registry; to update it later, change the tag, " +
 			"or set 'pull_policy: always'")
 	}
+
 	for _, warning := range p.Warnings {
 		add("warning: %s", warning)
 	}
+
 	add("First disable whatever would run Compose again: a systemd unit, cron, Watchtower or CI.")
 	return lines
 }
@@ -77,16 +85,20 @@ func (m *Move) WayBack(hasServices bool) string {
 	if m.facts.localNode.ID != "" && slices.ContainsFunc(m.facts.old, container.publishesWebPort) {
 		lines = append(lines, api.DeferPortsCommand)
 	}
+
 	for _, args := range plan.policyCommands() {
 		lines = append(lines, "docker "+strings.Join(args, " "))
 	}
+
 	stages := plan.startOrder()
 	for _, names := range stages {
 		lines = append(lines, "docker start "+strings.Join(names, " "))
 	}
+
 	if len(stages) == 0 { // the user had stopped them all
 		lines = append(lines, "docker compose -p "+fsm.CommandArgument(m.facts.composeProject, "PROJECT")+" start")
 	}
+
 	return heading + "\n    " + strings.Join(lines, " &&\n    ")
 }
 

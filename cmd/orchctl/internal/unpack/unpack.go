@@ -34,24 +34,30 @@ func Into(dir string, names []string, download func(io.Writer) error) (err error
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}
+
 	u := unpacker{temporary: map[string]string{}, isDir: map[string]bool{".": true}}
 	if u.root, err = os.OpenRoot(dir); err != nil {
 		return err
 	}
 	defer u.root.Close()
+
 	if err := u.checkFree(names); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		u.temporary[name] = ".orch-restore-" + rand.Text()
 		defer func() { err = errors.Join(err, u.root.RemoveAll(u.temporary[name])) }()
 	}
+
 	r, w := io.Pipe()
 	defer r.Close()
+
 	go func() { w.CloseWithError(download(w)) }()
 	if err := u.readArchive(r); err != nil {
 		return err
 	}
+
 	return u.finish(names)
 }
 
@@ -97,6 +103,7 @@ func (u *unpacker) writeEntry(h *tar.Header, content io.Reader) (err error) {
 	if h.Name, err = u.stagedPath(h.Name); err != nil {
 		return err
 	}
+
 	switch h.Typeflag {
 	case tar.TypeDir:
 		u.isDir[h.Name], u.dirs = true, append(u.dirs, h)
@@ -121,6 +128,7 @@ func (u *unpacker) writeEntry(h *tar.Header, content io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
+
 	return u.setMetadata(h)
 }
 
@@ -145,21 +153,26 @@ func (u *unpacker) finish(names []string) error {
 			return fmt.Errorf("%q is not a file, a directory or a symbolic link", name)
 		}
 	}
+
 	if err := u.checkFree(names); err != nil { // the download may have taken long
 		return err
 	}
+
 	for _, h := range slices.Backward(u.dirs) {
 		if err := u.setMetadata(h); err != nil {
 			return err
 		}
 	}
+
 	if err := durable.SyncFileSystem(u.root.Name()); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		if err := u.root.Rename(u.temporary[name], name); err != nil {
 			return err
 		}
 	}
+
 	return durable.SyncDir(u.root.Name())
 }

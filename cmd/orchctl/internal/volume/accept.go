@@ -27,6 +27,7 @@ to use it instead, run 'orchctl volume restore'.`,
 		Example: "  orchctl volume accept db-data",
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -34,6 +35,7 @@ to use it instead, run 'orchctl volume restore'.`,
 			if err != nil {
 				return err
 			}
+
 			v, listed := await.FindVolume(list, args[0])
 			switch {
 			case !listed:
@@ -45,15 +47,18 @@ to use it instead, run 'orchctl volume restore'.`,
 				return fmt.Errorf("volume %s did not go back in time, so there is nothing to accept (%s)",
 					v.Name, v.Message)
 			}
+
 			cli.Fprintf(a.Stderr, "Volume %s: %s.\n", v.Name, v.Message)
 			if v.Protection.Copy != nil {
 				fmt.Fprintln(a.Stderr, "Its standby copy may have newer data, and will be replaced.")
 			}
+
 			if !yes {
 				if err := a.AskConfirmation(cmd, "Serve the older data, and give up the later writes?"); err != nil {
 					return err
 				}
 			}
+
 			return a.acceptVolume(cmd.Context(), c, v)
 		})
 	})
@@ -62,9 +67,11 @@ to use it instead, run 'orchctl volume restore'.`,
 func (a invocation) acceptVolume(ctx context.Context, c *api.Client, old api.VolumeInfo) error {
 	request, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
+
 	if err := c.AcceptVolume(request, old.Name, old.Epoch); err != nil {
 		return err
 	}
+
 	var v api.VolumeInfo
 	err := await.Volumes(ctx, a.Session, c, acceptWait, func(list []api.VolumeInfo) (string, error) {
 		var listed bool
@@ -79,8 +86,10 @@ func (a invocation) acceptVolume(ctx context.Context, c *api.Client, old api.Vol
 	if err != nil {
 		return fmt.Errorf("volume %s is not ready: %w", old.Name, err)
 	}
+
 	if v.Epoch == old.Epoch {
 		return a.PrintUnchanged(v, "the newer directory of volume %s is back on %s", v.Name, v.Node)
 	}
+
 	return a.PrintResult(v, "volume %s is ready on %s", v.Name, v.Node)
 }

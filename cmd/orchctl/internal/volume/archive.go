@@ -27,15 +27,18 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 	}
 	cmd.Flags().StringVar(&node, "node", "", "Export this node's directory, if several nodes have one")
 	cmd.Flags().BoolVar(&live, "live", false, "Export while containers use the volume (the copy may be inconsistent)")
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name := args[0]
 		if cli.IsTerminal(a.Stdout) {
 			return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume export %s > %[1]s.tar'", name)
 		}
+
 		if live {
 			fmt.Fprintln(a.Stderr, "warning: with --live, files may change while they are read, so the copy may be inconsistent")
 		}
+
 		return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
 			out := &countingWriter{w: a.Stdout}
 			err := c.ExportVolume(cmd.Context(), name, node, live, out)
@@ -72,9 +75,11 @@ apply. The archive replaces the whole content, but only after it has been fully 
 content is kept for a day. --timeout does not apply to the upload.`,
 		Example: "  orchctl volume import db-data < db-data.tar\n  tar -C /srv/uploads -c . | orchctl volume import uploads --node n2 --yes",
 	}
+
 	cmd.Flags().StringVar(&options.Node, "node", "", "Import to this node instead of the volume's current node")
 	cmd.Flags().BoolVarP(&options.Replace, "yes", "y", false, "Replace the volume's existing data")
 	await.AddFlag(cmd, &wait, time.Minute, "the volume is ready, after the upload")
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name := args[0]
@@ -82,10 +87,12 @@ content is kept for a day. --timeout does not apply to the upload.`,
 			return fmt.Errorf("standard input is a terminal: redirect a tar archive to it, as in 'orchctl volume import %s < %[1]s.tar'",
 				name)
 		}
+
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			if _, err := c.ImportVolume(ctx, name, options, nil); err != nil {
 				return err
 			}
+
 			plan, err := c.ImportVolume(cmd.Context(), name, options, cmd.InOrStdin())
 			if err != nil && !errors.As(err, new(*api.Error)) {
 				return fmt.Errorf("the import was interrupted; 'orchctl events' shows volume-imported if it completed: %w", err)

@@ -35,9 +35,11 @@ or as a new volume if there is none. Use it when the data is lost, or to choose 
 directories.`,
 		Example: "  orchctl volume move db-data n2\n  orchctl volume move etcd-data.2 n4 --wait 0\n  orchctl volume move db-data n3 --abandon-data",
 	}
+
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "Discard the volume's data and use whatever NODE has")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before abandoning data")
 	await.AddFlag(cmd, &wait, 6*time.Hour, "the volume is ready on NODE")
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name, req := args[0], api.MoveRequest{To: args[1]}
@@ -45,10 +47,12 @@ directories.`,
 			if abandon {
 				return a.abandonVolume(ctx, cmd, c, name, req, yes, wait)
 			}
+
 			plan, err := c.MoveVolume(ctx, name, req)
 			if err != nil {
 				return err
 			}
+
 			a.describeMove(plan)
 			if wait == 0 && plan.Copies {
 				return a.PrintResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'",
@@ -83,12 +87,15 @@ func (a invocation) abandonVolume(
 	if err != nil {
 		return err
 	}
+
 	a.describeAbandon(plan)
 	if err := a.Confirm(cmd, yes, fmt.Sprintf("Abandon the data of %s?", name)); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
+
 	req.Epoch = &plan.Volume.Epoch
 	if plan, err = c.AbandonVolume(ctx, name, req); err != nil {
 		return err
@@ -96,6 +103,7 @@ func (a invocation) abandonVolume(
 	if wait == 0 {
 		return a.PrintResult(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
 	}
+
 	return a.waitForMove(cmd, c, moveWatch{plan: plan, names: []string{name}, abandoned: true}, wait)
 }
 
@@ -110,11 +118,13 @@ func (a invocation) describeAbandon(plan api.MovePlan) {
 	default:
 		fmt.Fprintf(a.Stderr, "This discards the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
 	}
+
 	if plan.TargetHasData {
 		fmt.Fprintf(a.Stderr, "%s has a directory of that name: the volume will use its content.\n", plan.To)
 	} else {
 		fmt.Fprintf(a.Stderr, "%s has no data under that name: the volume starts empty.\n", plan.To)
 	}
+
 	if len(plan.Pauses) > 0 {
 		fmt.Fprintf(a.Stderr, "Affected services: %s.\n", strings.Join(plan.Pauses, ", "))
 	}
@@ -150,6 +160,7 @@ func (m moveWatch) check(list []api.VolumeInfo) (pending string, err error) {
 			pending = v.Message
 		}
 	}
+
 	return pending, nil
 }
 
@@ -159,6 +170,7 @@ func (a invocation) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWat
 	if wait == 0 { // nothing is copied, so the move is already complete
 		wait = a.Timeout
 	}
+
 	err := await.Volumes(cmd.Context(), a.Session, c, wait, func(list []api.VolumeInfo) (string, error) {
 		last, _ = await.FindVolume(list, name)
 		return watch.check(list)

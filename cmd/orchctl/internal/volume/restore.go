@@ -42,6 +42,7 @@ func (a Commands) volumeRestoreCommand() *cobra.Command {
 	var wait time.Duration
 	var paths []string
 	var to string
+
 	cmd := &cobra.Command{
 		Use: "restore NAME", Short: "Restore a volume from its standby copy or from a backup", Args: cobra.ExactArgs(1),
 		Long: `Restore a volume from its standby copy, or from the newest backup if there is no usable copy. The
@@ -61,6 +62,7 @@ nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.
   orchctl volume restore uploads --path 2026/logo.png --to recovered
   orchctl volume restore db --stdout | orchctl exec -i db -- psql`,
 	}
+
 	cmd.Flags().StringVar(&req.From, "from", "",
 		"Restore the backup or checkpoint with this `ID` from 'orchctl volume backups', or \"standby\"")
 	cmd.Flags().StringVar(&req.As, "as", "", "Restore into a new volume with this `name`, and leave the volume as it is")
@@ -75,9 +77,11 @@ nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.
 	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "node")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "from")
 	cmd.MarkFlagsRequiredTogether("path", "to")
+
 	for _, other := range []string{"cancel", "stdout", "as", "node"} {
 		cmd.MarkFlagsMutuallyExclusive("path", other)
 	}
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Flag: "as"}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -103,37 +107,46 @@ func (a invocation) restoreVolume(
 		// A script's unset variable must not replace the volume, or choose other data.
 		return errors.New("--as and --from must not be empty: give a value, or omit the flag")
 	}
+
 	send := func(req api.RestoreRequest) (api.RestorePlan, error) {
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout+restoreRequestTimeout)
 		defer cancel()
 		return c.RestoreVolume(ctx, name, req)
 	}
+
 	dry := req
 	dry.Dry = true
+
 	shown, err := send(dry)
 	if err != nil {
 		return err
 	}
+
 	a.describeRestore(shown)
 	a.warnOfNewerDamage(cmd.Context(), c, req.From, shown.Volumes[0].From)
+
 	target := cmp.Or(req.As, name)
 	if err := a.Confirm(cmd, yes || len(shown.Replaces)+len(shown.Pauses) == 0, fmt.Sprintf("Replace the data of %s?", target)); err != nil {
 		return err
 	}
+
 	// Naming the source keeps a backup that is stored meanwhile from changing the plan.
 	req.From, req.Confirmed = cmp.Or(shown.Volumes[0].From.Backup, api.FromStandby), &shown
+
 	plan, err := send(req)
 	if err != nil && !errors.As(err, new(*api.Error)) {
 		return fmt.Errorf("%w; the restore of %s may have begun, and then continues: see 'orchctl status'", err, target)
 	} else if err != nil {
 		return err
 	}
+
 	if wait == 0 {
 		return a.PrintResult(restoreResult{plan, false}, "volume %s is being restored on %s; watch it with 'orchctl status'", target, plan.Node)
 	}
 	if err := a.waitForVolumeRestore(cmd, c, plan, wait); err != nil {
 		return fmt.Errorf("restore volume %s: %w", target, err)
 	}
+
 	return a.PrintResult(restoreResult{plan, true}, "volume %s was restored and is ready on %s", target, plan.Node)
 }
 
@@ -160,6 +173,7 @@ func (a invocation) describeRestore(plan api.RestorePlan) {
 			fmt.Fprintf(a.Stderr, "That is a dump: the volume will have the one file %q.\n", fsm.DumpFile)
 		}
 	}
+
 	for _, v := range plan.Replaces {
 		kept := "for a day"
 		if v.NodeDown {
@@ -167,9 +181,11 @@ func (a invocation) describeRestore(plan api.RestorePlan) {
 		}
 		fmt.Fprintf(a.Stderr, "It replaces the data of %s on %s. They are kept %s, in .previous in that node's volume directory.\n", v.Name, v.Node, kept)
 	}
+
 	if len(plan.Pauses) > 0 {
 		fmt.Fprintf(a.Stderr, "Services that restart: %s.\n", strings.Join(plan.Pauses, ", "))
 	}
+
 	for _, warning := range plan.Warnings {
 		fmt.Fprintln(a.Stderr, "warning:", warning)
 	}
@@ -196,27 +212,34 @@ func (a invocation) waitForVolumeRestore(
 			damage = list[i].Damage
 			return "", nil
 		}
+
 		return list[i].Progress(), nil
 	}
+
 	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, a.restoresWithStalls(plan), progress)
 	if err != nil {
 		return err
 	}
+
 	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) {
 		return c.Volumes(ctx, cli.WithoutSizes)
 	}
+
 	listed := map[string]bool{}
 	volumeProgress := func(list []api.VolumeInfo) (string, error) {
 		return checkRestored(plan, list, listed)
 	}
+
 	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, volumeProgress)
 	if err == nil {
 		err = a.waitForRestoredServices(cmd.Context(), c, plan, deadline)
 	}
+
 	if damage != "" {
 		return errors.Join(err, fmt.Errorf("the data were restored, but %s; "+
 			"get good files from a backup of the original volume, with --from ID --path PATH --to DIRECTORY", damage))
 	}
+
 	return err
 }
 
@@ -308,12 +331,15 @@ func (a invocation) writeDump(ctx context.Context, c *api.Client, name, from str
 	if cli.IsTerminal(a.Stdout) {
 		return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume restore %s --stdout > %[1]s.dump'", name)
 	}
+
 	planning, cancel := context.WithTimeout(ctx, a.Timeout+restoreRequestTimeout)
 	defer cancel()
+
 	plan, err := c.PlanDump(planning, name, from)
 	if err != nil {
 		return err
 	}
+
 	source := a.announceSource(ctx, c, "Writing the dump in", from, plan)
 	out := &countingWriter{w: a.Stdout}
 	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
@@ -323,6 +349,7 @@ func (a invocation) writeDump(ctx context.Context, c *api.Client, name, from str
 	if err != nil && out.written > 0 {
 		return fmt.Errorf("the dump is incomplete, do not use it: %w", err)
 	}
+
 	return adviseOnDamage(err)
 }
 

@@ -37,6 +37,7 @@ if there is one, and that command runs on it. Without a repository, it runs on t
 All of this also happens by itself: backup.verify daily, and by default the rest weekly.`,
 		Example: "  orchctl volume verify db-data\n  orchctl volume verify db-data --wait 0",
 	}
+
 	await.AddFlag(cmd, &wait, fsm.VerifyTimeout, "the verification has ended")
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
@@ -50,9 +51,11 @@ All of this also happens by itself: backup.verify daily, and by default the rest
 				return a.PrintResult(verifyResult{name, false},
 					"volume %s will be verified; watch it with 'orchctl backup status'", name)
 			}
+
 			fetch := func(c *api.Client, ctx context.Context) ([]api.VerificationInfo, error) {
 				return c.Verifications(ctx, name)
 			}
+
 			var last []api.VerificationInfo
 			progress := func(list []api.VerificationInfo) (string, error) {
 				last = list
@@ -63,6 +66,7 @@ All of this also happens by itself: backup.verify daily, and by default the rest
 			if err != nil {
 				return fmt.Errorf("verify volume %s: %w", name, err)
 			}
+
 			return a.PrintResult(verifyResult{name, true}, "volume %s passed its verification", name)
 		})
 	})

@@ -51,6 +51,7 @@ If a volume has a backup, COPY and BACKUP show the age of the data in its last s
 newest backup, and VERIFIED shows when a verification last passed.`,
 		Example: "  orchctl volume ls\n  orchctl volume ls -o json | jq '.[] | select(.status != \"ready\")'",
 	}
+
 	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			list, err := c.Volumes(ctx, cli.WithSizes)
@@ -103,15 +104,18 @@ func (a Commands) volumeRemoveCommand() *cobra.Command {
 	var yes bool
 	var node string
 	var wait time.Duration
+
 	cmd := &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Delete an unused volume and its data", Args: cobra.ExactArgs(1),
 		Long: `Delete a volume that no service uses, with all its replicas and its directories on all nodes.
 This cannot be undone. With --node, only that node's directory is deleted, if it is not in use.`,
 		Example: "  orchctl volume rm db-data\n  orchctl volume rm db-data.3 --yes\n  orchctl volume rm cache --node n2",
 	}
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().StringVar(&node, "node", "", "Delete only this node's directory")
 	await.AddFlag(cmd, &wait, time.Minute, "all live nodes have deleted the volume")
+
 	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name := args[0]
@@ -121,8 +125,10 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 					return err
 				}
 			}
+
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 			defer cancel()
+
 			removed, err := c.RemoveVolume(ctx, name, node, false)
 			if err != nil {
 				return err
@@ -175,6 +181,7 @@ func WaitForRemoval(cmd *cobra.Command, session *cli.Session, c *api.Client, nam
 	if wait == 0 {
 		return session.PrintResult(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
 	}
+
 	var left []api.VolumeInfo
 	err := await.Volumes(cmd.Context(), session, c, wait, func(list []api.VolumeInfo) (string, error) {
 		left = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
@@ -188,6 +195,7 @@ func WaitForRemoval(cmd *cobra.Command, session *cli.Session, c *api.Client, nam
 	if err != nil {
 		return fmt.Errorf("volume %s has not been removed yet: %w", name, err)
 	}
+
 	result := volumeRemoval{name, nodesOf(left)}
 	return session.Print(result, func(w io.Writer) {
 		cli.Fprintf(w, "volume %s was removed\n", name)
