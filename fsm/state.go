@@ -1,11 +1,3 @@
-// Package fsm is the replicated state machine of a cluster. The state holds the container table,
-// turns, services, nodes, and whatever the control loops must remember.
-//
-// The package defines the meaning of every command. Apply is a pure function of the state and the
-// command: it uses no clock, randomness, I/O or map order, so equal logs yield identical snapshots
-// on every node. A published *State is immutable, and readers may keep it indefinitely.
-//
-// The package does not depend on Raft, Docker or the network.
 package fsm
 
 // Phase is a container's lifecycle phase. Within a generation, phases only move forward; a relaunch

@@ -1,34 +1,3 @@
-// Package proxy is a node's data plane: a reverse proxy and load balancer. For each request it uses
-// the replicated turn to pick a row (a container), claims a slot on it, forwards the request, and
-// releases the slot.
-//
-// It owns the leased turns, the upstream pool and the request counts. It guarantees that a request
-// never waits for the leader unless its service uses exact turns, that a row gets no new request
-// once a table without it has been set, and that a row responds to a request at most once. A
-// request is only resent to the same row on a new connection, after the row closed an idle one
-// without responding.
-//
-// There are two request paths, which share requestState. The native path (clientConn) forwards to
-// rows that use HTTP/1.1, whatever the client uses. The net/http path (httpExchange) forwards to
-// rows that use HTTP/2.
-//
-// A request passes through these files:
-//
-//  1. accept.go and client_conn.go serve a connection with one goroutine. HTTP/2 goes through
-//     net/http (http2.go) and then follows the same steps.
-//  2. request.go and header.go parse the header, and reject what two servers might read differently.
-//  3. route_match.go selects the service by host and then by longest route. access.go checks its rules.
-//  4. turns.go or turns_exact.go takes a turn, which selects the row.
-//  5. upstream.go claims a slot on it, or on the next row if it is draining, has just failed or is
-//     full (throttle.go). Otherwise the request waits (wait_queue.go, planned_hold.go).
-//  6. forward.go sends the request, and body_pump.go or splice.go its body.
-//  7. After a failure, retry.go decides whether to try another row, and local_response.go which
-//     error the client gets.
-//  8. response.go parses the response, and response_write.go writes it. stats.go and access_log.go
-//     record the request.
-//
-// The package imports no other package of this project and knows nothing about Raft, Docker or
-// gossip.
 package proxy
 
 import (

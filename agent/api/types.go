@@ -1,9 +1,3 @@
-// Package api is the HTTP API of a node, used by orchctl and by other nodes. It defines the JSON
-// that scripts rely on, maps errors to codes and back, and forwards writes to the leader.
-//
-// A write is forwarded at most once, every error has the same format and says what to do next, and
-// every body and wait has a limit. The work itself is done by the Backend, and the planning by
-// package plan.
 package api
 
 import (

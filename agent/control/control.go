@@ -1,15 +1,3 @@
-// Package control implements the leader's control loops. They check the health of every container,
-// restart, scale, schedule and drain containers, and maintain the node list and the Raft
-// configuration.
-//
-// A leadership term is one function call: it waits for a barrier, starts the loops, and returns
-// when all of them have returned. A leader keeps no memory across terms, so anything that must
-// survive one is stored in the replicated state. Planning is separate from execution: plans are
-// pure functions of a view, observations and the time, and the loops propose what the plans return.
-// Correctness relies on a full pass at every interval. Notifications only start a pass early.
-//
-// The package owns no cluster state and never calls a container engine. It acts only by proposing
-// commands and by changing the Raft configuration.
 package control
 
 import (

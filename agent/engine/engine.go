@@ -1,10 +1,3 @@
-// Package engine runs containers on one host, with the Docker Engine or, where there is none, as
-// plain processes. Both implementations pass the same contract tests.
-//
-// Operations are idempotent: Run adopts an existing container, and Kill and Stop succeed if the
-// container no longer exists. Every method is safe for concurrent use, returns when its context is
-// done, and has its own timeout where the engine could hang. The package never decides what should
-// run and never restarts a container.
 package engine
 
 import (

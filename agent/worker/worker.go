@@ -1,21 +1,3 @@
-// Package worker reconciles this node's containers with the rows assigned to it. The rows are the
-// only instruction: the leader never calls a node to start or stop anything. The worker owns every
-// container that has this cluster's and this node's labels, and reports their state with Observe
-// commands.
-//
-// It guarantees the following:
-//   - Each row has at most one operation at a time, and a slow one delays no other row.
-//   - An exited generation is never restarted, unless there is no leader to replace it.
-//   - Nothing is reported as stopped while the engine is unavailable.
-//   - Containers outlive the daemon and are adopted by their labels.
-//   - Containers without a row are stopped. At startup this happens before Ready.
-//
-// Correctness relies on a full pass at every interval. Engine events and state changes only start a
-// pass early, which may list only the services that have changed.
-//
-// The worker never chooses a node, port or number, never creates a new generation, and never runs
-// health checks. It touches only containers that have both labels, except for a stale container of
-// this cluster that holds a name that one of its rows needs.
 package worker
 
 import (

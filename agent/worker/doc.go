@@ -1,0 +1,32 @@
+// Package worker reconciles this node's containers with the rows assigned to it. The rows are the
+// only instruction: the leader never calls a node to start or stop anything. The worker owns every
+// container that has this cluster's and this node's labels, and reports their state with Observe
+// commands.
+//
+// It guarantees the following:
+//   - Each row has at most one operation at a time, and a slow one delays no other row.
+//   - An exited generation is never restarted, unless there is no leader to replace it.
+//   - Nothing is reported as stopped while the engine is unavailable.
+//   - Containers outlive the daemon and are adopted by their labels.
+//   - Containers without a row are stopped. At startup this happens before Ready.
+//
+// Correctness relies on a full pass at every interval. Engine events and state changes only start a
+// pass early, which may list only the services that have changed.
+//
+// The worker never chooses a node, port or number, never creates a new generation, and never runs
+// health checks. It touches only containers that have both labels, except for a stale container of
+// this cluster that holds a name that one of its rows needs.
+//
+// A pass goes through these files:
+//
+//  1. worker.go runs the loop that starts it.
+//  2. listing.go lists the containers, and labels.go groups them by row.
+//  3. reconcile.go compares them with the rows. row_state.go has what is remembered between passes.
+//  4. plan.go decides what each row needs, in a pure function.
+//  5. execute.go runs that action in the background, and reports the result.
+//  6. To start a container, start.go resolves its image and runs the spec that spec.go builds.
+//     volume_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
+//
+// Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
+// one_off.go for one-off commands, and spare.go for containers that are created in advance.
+package worker
