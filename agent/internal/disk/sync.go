@@ -14,7 +14,7 @@ import (
 // SyncDir syncs the entries of a directory, but not the files that they name.
 func SyncDir(path string) error {
 	err := SyncDirStrict(path)
-	if errors.Is(err, unix.EINVAL) && isSyncError(err) {
+	if errors.Is(err, unix.EINVAL) {
 		return nil // some network file systems cannot sync a directory
 	}
 	return err
@@ -29,12 +29,6 @@ func SyncDirStrict(path string) error {
 	defer dir.Close()
 
 	return dir.Sync()
-}
-
-// isSyncError reports whether err comes from syncing a file, as opposed to opening it.
-func isSyncError(err error) bool {
-	pathErr, ok := errors.AsType[*fs.PathError](err)
-	return ok && pathErr.Op == "sync"
 }
 
 // SyncFileSystem syncs the file system that holds the directory at path. If this process may not open or

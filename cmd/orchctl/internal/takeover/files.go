@@ -119,12 +119,3 @@ func writeArchive(ctx context.Context, w io.Writer, dir string, except []string)
 		}
 	})
 }
-
-func syncDirectory(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
-}

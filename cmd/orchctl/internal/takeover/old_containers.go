@@ -11,6 +11,7 @@ import (
 
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/durable"
 )
 
 const (
@@ -94,7 +95,7 @@ func (m *Move) Stop(ctx context.Context) error {
 			cli.Fprintf(m.config.Out, "  warning: Docker killed %s, which did not stop within its stop_grace_period\n", c.Name)
 		}
 		// Docker renames the file with the policy into place, which a power cut could undo.
-		err = errors.Join(err, syncDirectory(filepath.Join(m.containersDir, c.ID)))
+		err = errors.Join(err, durable.SyncDir(filepath.Join(m.containersDir, c.ID)))
 	}
 
 	return err
