@@ -32,7 +32,8 @@ const (
 type promises struct {
 	bootedAt    map[string]int64 // when each node last rebooted
 	dueTimes    map[string]bool
-	faulty      bool             // a node or a container has failed, which excuses an outage
+	faulty      bool             // the cluster has not recovered from a fault yet, which excuses an outage
+	hadFault    bool             // stays set, and excuses only the damage that outlasts a recovery
 	stoppedAt   map[string]int64 // the last time that each service was stopped or being removed
 	awaited     map[string]bool  // the services whose last container a planned change has stopped
 	turns       map[fsm.TakeTurns]uint64
@@ -116,7 +117,8 @@ func (m *clusterModel) checkVerdict(service string, outcome fsm.Outcome, reason 
 	m.stats.checks[promiseVerdict]++
 	sv, _ := before.Service(service)
 	works := !isBadImage(sv.Spec.Image) || sv.Spec.RunOnce && !strings.HasPrefix(sv.Spec.Image, "crash")
-	mayFail := isBadRevision(sv.Newest()) || m.promises.faulty || !m.isObtainable(sv.Spec.Image)
+	disturbed := m.promises.faulty || m.hasRunFailedByFault(sv)
+	mayFail := isBadRevision(sv.Newest()) || disturbed || !m.isObtainable(sv.Spec.Image)
 	if outcome == fsm.Good && !works || outcome == fsm.Failed && !mayFail {
 		m.fail(promiseVerdict, "%s of %s is %s: %s", sv.Spec.Image, service, outcome, reason)
 	}
@@ -184,7 +186,7 @@ func (m *clusterModel) checkDrained(stopped fsm.Row, before *fsm.State) {
 	}
 }
 
-// checkServing applies until the first fault of a history.
+// checkServing applies unless the cluster is recovering from a fault.
 func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.State) {
 	if m.promises.faulty || sv.Spec.RunOnce {
 		return

@@ -124,7 +124,7 @@ func (m *clusterModel) goBackInTime(volume, wayOut string, noise uint64) {
 	older.count.wentBack = true
 	m.wait(3*time.Minute, 0)
 	newer := *n.storage.directories[key]
-	m.promises.faulty = true
+	m.noteFault()
 	n.bootWith(key, older)
 	m.wait(3*time.Minute, noise)
 	n.powerOff() // for longer than an automatic restore waits

@@ -210,7 +210,8 @@ func (m *clusterModel) checkLastCopies(leaving *modelNode) {
 	h := m.s.History(modelProject)
 	for _, c := range h.Checkpoints {
 		onlyThere := func(v fsm.CheckpointVolume) bool { return v.Copy.Node == leaving.id && v.Backup == "" }
-		if !m.promises.faulty && !c.Canceled && slices.ContainsFunc(c.Volumes, onlyThere) {
+		excused := m.promises.faulty || m.isCheckpointFailedByFault(c)
+		if !excused && !c.Canceled && slices.ContainsFunc(c.Volumes, onlyThere) {
 			m.fail(promiseLastCopy, "%s leaves before it has uploaded checkpoint %d", leaving.id, c.ID)
 		}
 	}

@@ -149,7 +149,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		"half restored", "rollback given up", "stale rollback plan", "upload decided after a checkpoint",
 		"update with one wait", "env set", "env cp", "env rollback", "variables return with their service",
 		"removal by down", "removal by service rm", "action waits for an image", "leader undoes half an apply",
-		"leader undoes a failed apply"}
+		"leader undoes a failed apply", "recovery from a fault"}
 	for _, way := range []string{"with code", "with data", "with part of the data", "to a renamed volume",
 		"past a removed service", "past a service added again", "after a node has left", "after a prune"} {
 		paths = append(paths, "way back "+way)

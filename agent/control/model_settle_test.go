@@ -49,8 +49,8 @@ func (m *clusterModel) settle() {
 	if m.checkSettled() {
 		return
 	}
-	m.promises.faulty = true // abandoning data and undoing drains are not the subject here
-	for range 4 {            // each repair may have to wait for the one before
+	for range 4 { // each repair may have to wait for the one before
+		m.noteFault() // abandoning data and undoing drains are not the subject here
 		m.repair()
 		if m.waitUntilQuiet(); m.checkSettled() {
 			return
@@ -222,8 +222,8 @@ func (m *clusterModel) hasCause(sv fsm.Service) bool {
 }
 
 func (m *clusterModel) hasCauseBesideImage(sv fsm.Service) bool {
-	failed := sv.Task.Failed() && sv.Task.Build == sv.Newest().TaskID() || slices.ContainsFunc(sv.Finished, func(f fsm.FinishedContainer) bool { return f.Failed })
-	if p, _ := m.s.Project(sv.Spec.Project); p.Preview.Sleep.NoRoom != "" || isBadRevision(sv.Newest()) || failed && m.promises.faulty || m.hasDrainedNode() {
+	p, _ := m.s.Project(sv.Spec.Project)
+	if p.Preview.Sleep.NoRoom != "" || isBadRevision(sv.Newest()) || m.hasRunFailedByFault(sv) || m.hasDrainedNode() {
 		return true
 	}
 	for name := range sv.Spec.DependsOn {

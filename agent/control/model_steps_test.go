@@ -124,8 +124,8 @@ func (m *clusterModel) runStep(line string) {
 			}
 			args[i] = m.nodeInRole(args[i])
 		}
-		m.promises.faulty = m.promises.faulty || k.fault
 		if k.fault {
+			m.noteFault()
 			m.countInPhase("fault")
 		}
 		k.run(m, args)

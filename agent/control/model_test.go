@@ -8,6 +8,7 @@ package control
 //	worker, storage, backups         what a node does
 //	checks, updates, data            the promises
 //	rollbacks, settle                more promises
+//	recovery                         for how long a fault excuses an outage
 //	images, variables                their steps and promises
 //	releases, way_back, fork         what each deployment ran, and whether a rollback returns to that
 //	generator, search                making, running and shrinking histories
@@ -202,6 +203,8 @@ func (m *clusterModel) runRound() {
 			m.runLoop(at)
 		}
 	}
+
+	m.noteRecovery()
 }
 
 // maintainLeader ends the term of a leader without a quorum, and elects the next one.

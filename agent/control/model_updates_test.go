@@ -6,8 +6,8 @@ import (
 	"orch/fsm"
 )
 
-// checkCapacity applies to services that get stand-ins, until the first fault of a history. A reboot and the
-// deadline of a drain may stop a container without one.
+// checkCapacity applies to services that get stand-ins, unless the cluster is recovering from a fault.
+// A reboot and the deadline of a drain may stop a container without one.
 func (m *clusterModel) checkCapacity(sv fsm.Service, c fsm.Command, before *fsm.State) {
 	was, is := before.Rotation(sv.Name), m.s.Rotation(sv.Name)
 	if len(is) >= len(was) || m.promises.faulty || sv.Spec.RunOnce {
