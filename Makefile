@@ -107,7 +107,7 @@ lab-down: ## Remove those machines, but keep their image (docker images orch-mac
 	@$(GO) run ./scripts/machines/lab down
 
 ##@ Tests
-.PHONY: test gate test-all test-slow ci-prepare gotestsum
+.PHONY: test gate test-all test-slow with-summary ci-prepare gotestsum
 
 # It runs targets one after the other, and ends with the time and CPU time of each.
 STAGES = go run ./scripts/stages
@@ -127,6 +127,11 @@ test-slow: ## Run the slow tier: lint, the race detector, and the tests that nee
 		echo "Skipping $$machines: they need root, a Docker Engine and mmdebstrap."; machines=; \
 	fi; \
 	$(STAGES) -beside 'lint check-api check-macos' build test-race test-programs test-e2e $$machines
+
+with-summary: REPORTS = $(CURDIR)/artifacts/reports/$(or $(STAGE),$(error name a target, as in STAGE=test-e2e))
+with-summary: gotestsum ## Run one target, and list its skipped and its slowest tests (STAGE=test-e2e)
+	@mkdir -p '$(REPORTS)' && rm -f '$(REPORTS)'/*.json*
+	@ORCH_TEST_REPORTS='$(REPORTS)' $(STAGES) $(STAGE)
 
 # Installing is bound by the network and the disk, so the compiler runs meanwhile.
 ci-prepare:
@@ -167,9 +172,9 @@ test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling a
 .PHONY: gate-race gate-model gate-engine gate-acts gate-e2e
 
 # The packages in which many goroutines share memory, the slowest first.
-CONCURRENT_PACKAGES := proxy agent/control agent/consensus agent/worker agent/cluster agent/membership agent/api \
-	agent/auth agent/engine agent/handover agent/images agent/volumecopy agent/watchdog \
-	agent/internal/logs agent/internal/network agent/internal/routing agent/internal/storage
+CONCURRENT_PACKAGES := agent/control proxy agent agent/volumecopy agent/consensus agent/api agent/worker \
+	agent/auth agent/cluster agent/engine agent/handover agent/images agent/membership agent/watchdog \
+	agent/internal/logs agent/internal/network agent/internal/routing agent/internal/storage cmd/orchctl/ui
 
 gate-race: ## Run the fast tests of the concurrent packages with the race detector
 	$(GO_TEST_RACE) $(PARALLEL) -short $(CONCURRENT_PACKAGES:%=./%)

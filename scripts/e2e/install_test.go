@@ -165,11 +165,15 @@ func TestInstalledFilesWork(t *testing.T) {
 // The .rpm next to the .deb in $PACKAGE installs and upgrades with rpm, and leaves only data behind
 // when it is removed. Its dependencies use Fedora's package names.
 func TestInstalledByRPM(t *testing.T) {
+	if os.Getenv("PACKAGE") == "" {
+		testutil.NotApplicable(t, "belongs to make test-installed")
+	}
+
 	runParallel(t)
 	arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(os.Getenv("PACKAGE")), "orch-*."+arch+".rpm"))
-	if err != nil || os.Getenv("PACKAGE") == "" || len(files) != 1 {
-		testutil.NotApplicable(t, "PACKAGE is not set to a .deb with an .rpm next to it: run make package")
+	if err != nil || len(files) != 1 {
+		t.Fatalf("found %q next to PACKAGE (%v), want one .rpm: run make package", files, err)
 	}
 	if _, err := exec.LookPath("rpm"); err != nil || os.Getuid() != 0 {
 		testutil.Missing(t, "needs root and rpm (apt-get install rpm)")

@@ -20,19 +20,42 @@ var productionPaths = []string{
 func isTestOrDoc(path string) bool {
 	return strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, ".md") ||
 		strings.HasSuffix(path, ".tftest.hcl") || strings.Contains(path, "/testdata/") ||
-		strings.HasPrefix(path, "agent/internal/fixture/")
+		strings.HasPrefix(path, "agent/internal/fixture/") || strings.HasPrefix(path, "agent/internal/plan/shoptest/")
 }
 
 // digestCode identifies the production code in the working tree, whether it is committed or not.
 func digestCode() (string, error) {
-	list := []string{"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"}
-	out, err := exec.Command("git", append(list, productionPaths...)...).Output()
+	paths, err := listFiles(productionPaths)
 	if err != nil {
-		return "", fmt.Errorf("list the production code, which must be a git clone: %w", err)
+		return "", err
 	}
+	return digestFiles("", slices.DeleteFunc(paths, isTestOrDoc))
+}
+
+// digestInputs extends the digest of the code by the inputs of a proof.
+func digestInputs(code string, inputs []string) (string, error) {
+	if len(inputs) == 0 {
+		return code, nil
+	}
+
+	paths, err := listFiles(inputs)
+	if err != nil {
+		return "", err
+	}
+	return digestFiles(code, paths)
+}
+
+// listFiles returns the files that match git's pathspecs, unless git ignores them.
+func listFiles(pathspecs []string) ([]string, error) {
+	list := []string{"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"}
+	out, err := exec.Command("git", append(list, pathspecs...)...).Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the code, which must be a git clone: %w", err)
+	}
+
 	paths := strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })
 	slices.Sort(paths) // git lists untracked files first
-	return digestFiles("", slices.DeleteFunc(slices.Compact(paths), isTestOrDoc))
+	return slices.Compact(paths), nil
 }
 
 // digestFiles extends the digest base by the names, contents and executable bits of the files that exist.

@@ -31,7 +31,7 @@ type proof struct {
 	env         []string
 	usesPackage bool // a test finds it with testutil.ProofPackage
 	needs       []requirement
-	inputs      []string // files that do not ship, but whose change makes a result out of date
+	inputs      []string // pathspecs of files that do not ship, but whose change makes a result out of date
 }
 
 // proofs begin with the parts of `make test-all`, which cover the most in the least time.
@@ -44,18 +44,24 @@ func partsOfTestAll() []proof {
 	lab := []requirement{root, docker, program("mmdebstrap")}
 	const keepPackage = "--assume-old=package" // the runner builds it once for all proofs
 
-	return []proof{
+	parts := []proof{
 		{name: "lint", command: []string{"make", "lint"}},
 		{name: "api", command: []string{"make", "check-api"}},
 		{name: "macos", command: []string{"make", "check-macos"}},
 		{name: "fast", command: []string{"make", "test"}, needs: nodes},
 		{name: "race", command: []string{"make", "test-race"}, needs: []requirement{root, program("gcc")}},
-		{name: "programs", command: []string{"make", "test-programs"}, needs: lab},
-		{name: "e2e", command: []string{"make", "test-e2e"}, needs: lab},
+		{name: "programs", command: []string{"make", "with-summary", "STAGE=test-programs"}, needs: lab},
+		{name: "e2e", command: []string{"make", "with-summary", "STAGE=test-e2e"}, needs: lab},
 		{name: "machines", command: []string{"make", "test-machines", keepPackage}, usesPackage: true, needs: lab},
 		{name: "installed", command: []string{"make", "test-installed"}, usesPackage: true,
 			needs: []requirement{root, docker, program("rpm")}},
 	}
+
+	// Only these proofs run most slow tests, so a changed test must run again.
+	for i := range parts {
+		parts[i].inputs = []string{"*.go", "*testdata*", "scripts"}
+	}
+	return parts
 }
 
 // scenarios are ordered by their expected duration, shortest first.

@@ -183,7 +183,9 @@ func TestEveryStageOfTheSlowTierIsAProof(t *testing.T) {
 	}
 
 	for _, stage := range regexp.MustCompile(`\b(lint|(test|check)-[\w-]+)`).FindAllString(string(recipe[1]), -1) {
-		runsStage := func(p proof) bool { return slices.Contains(p.command, stage) }
+		runsStage := func(p proof) bool {
+			return slices.Contains(p.command, stage) || slices.Contains(p.command, "STAGE="+stage)
+		}
 		if !slices.ContainsFunc(proofs(), runsStage) {
 			t.Errorf("no proof runs make %s; add it to partsOfTestAll", stage)
 		}

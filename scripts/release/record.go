@@ -45,7 +45,7 @@ type row struct {
 // loadRow returns a proof with its recorded result, unless this run ignores that result.
 func loadRow(p proof, code string, o options) (r row, err error) {
 	r = row{proof: p, recorded: o.cases+o.profile+o.cuts == "" && !(o.direct && p.reusesLab)}
-	if r.digest, err = digestFiles(code, p.inputs); err != nil {
+	if r.digest, err = digestInputs(code, p.inputs); err != nil {
 		return r, err
 	}
 	if r.recorded && !o.direct {

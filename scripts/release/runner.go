@@ -87,7 +87,7 @@ func (r *runner) checkUnchanged(row row) error {
 	if err != nil {
 		return err
 	}
-	digest, err := digestFiles(code, row.inputs)
+	digest, err := digestInputs(code, row.inputs)
 	if err == nil && digest != row.digest {
 		return errCodeChanged
 	}

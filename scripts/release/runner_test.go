@@ -66,6 +66,21 @@ func TestResultIsKeptUntilProductionCodeChanges(t *testing.T) {
 	expect("other tutorial")
 }
 
+func TestPartOfTestAllRunsAgainAfterItsTestsChange(t *testing.T) {
+	part := script("part", "true")
+	part.inputs = partsOfTestAll()[0].inputs
+	c := newCheckout(t, part)
+	c.run().expect("part", "part: passed")
+
+	for _, path := range []string{"agent/a_test.go", "fsm/testdata/log", "scripts/machines/image"} {
+		c.write(path, "changed")
+		c.run().expect("part", "part: passed")
+	}
+
+	c.write("docs/aws.md", "changed")
+	c.run().expect("", "part: passed")
+}
+
 func TestChangeDuringRunIsNotRecorded(t *testing.T) {
 	c := newCheckout(t, script("editor", "echo a >>$PASSED; echo changed >agent/node.go"), script("next", "true"))
 	if r := c.run().expect("editor", "editor: not run", "next: not run"); !errors.Is(r.err, errCodeChanged) {
