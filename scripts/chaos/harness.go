@@ -68,8 +68,15 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, 
 }
 
 func (h *Harness) build(ctx context.Context, args ...string) error {
-	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", h.dir}, args...)...)
-	cmd.Dir, cmd.Env = h.root, testutil.StaticBuildEnv()
+	goroot, err := linkGoRoot(ctx, h.dir)
+	if err != nil {
+		return err
+	}
+
+	args = append([]string{"build", "-ldflags", "-s -w", "-o", h.dir}, args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(goroot, "bin/go"), args...)
+	cmd.Dir = h.root
+	cmd.Env = append(testutil.StaticBuildEnv(), "GOROOT="+goroot)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
 	}

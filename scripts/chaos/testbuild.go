@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -39,19 +40,35 @@ func init() {
 }
 `
 
-// writeOverlay writes the patched files to dir and returns the path of the file for go build
-// -overlay.
-func writeOverlay(ctx context.Context, root, dir string) (string, error) {
+// linkGoRoot returns a symbolic link in dir to Go's own files. A toolchain that Go has downloaded is in the
+// module cache, and an overlay may not name a path there.
+func linkGoRoot(ctx context.Context, dir string) (string, error) {
 	goroot, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
 		return "", fmt.Errorf("go env GOROOT: %w", err)
+	}
+
+	link := filepath.Join(dir, "goroot")
+	err = os.Symlink(strings.TrimSpace(string(goroot)), link)
+	if errors.Is(err, os.ErrExist) {
+		return link, nil
+	}
+	return link, err
+}
+
+// writeOverlay writes the patched files to dir and returns the path of the file for go build
+// -overlay.
+func writeOverlay(ctx context.Context, root, dir string) (string, error) {
+	goroot, err := linkGoRoot(ctx, dir)
+	if err != nil {
+		return "", err
 	}
 	if root, err = filepath.Abs(root); err != nil {
 		return "", err
 	}
 	files := map[string]string{}
 	for path, changes := range map[string]map[string]string{
-		filepath.Join(strings.TrimSpace(string(goroot)), "src/time/time.go"): {
+		filepath.Join(goroot, "src/time/time.go"): {
 			"\nimport (": "\nimport (\n\"sync/atomic\"",
 			"func Now() Time {\n\tsec, nsec, mono := runtimeNow()": adjustableClock + "func Now() Time {\nsec, nsec, mono := runtimeNow()\nsec += added.Load()",
 		},
