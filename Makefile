@@ -33,6 +33,9 @@ GO_DIRS  := acts agent cmd deploy fsm proxy scripts
 
 LAST_RELEASE = $(shell sed -n 's/^var releases = .*"\(.*\)"}$$/\1/p' scripts/apicheck/main.go)
 
+# The Go release that we test and publish with.
+TOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
+
 HOST_ARCH = $(shell go env GOHOSTARCH)
 HOST_DEB  = $$(ls "$$PWD"/dist/orch_*_$(HOST_ARCH).deb)
 
@@ -239,7 +242,8 @@ test-installed: ## Test installing the .deb and .rpm in dist/; run `make package
 .PHONY: release-check release-status release-runner
 
 # scripts/release/proofs.go lists the proofs. With go run, the runner would not get the signals that make gets.
-RELEASE = exec bin/release -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)' -cuts '$(CUTS)'
+RELEASE = GOTOOLCHAIN=$(TOOLCHAIN) exec bin/release \
+	-case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)' -cuts '$(CUTS)'
 
 release-runner:
 	@$(GO) build -o bin/release ./scripts/release
@@ -299,7 +303,7 @@ test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testin
 .PHONY: check-vulnerabilities fuzz simulate-faults soak
 
 check-vulnerabilities: ## Run govulncheck on the programs that ship; it downloads Go's vulnerability database
-	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/...
+	@GOTOOLCHAIN=$(TOOLCHAIN) scripts/check-vulnerabilities $(ARGS)
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 

@@ -201,7 +201,7 @@ func (d *databaseScenario) checkAccess() {
 	}
 }
 
-// loseDatabasePrimary is the case that runs with every change. To save time, the machine stays down.
+// loseDatabasePrimary is the case that `make test-machines` runs. To save time, the machine stays down.
 func (s *scenario) loseDatabasePrimary() {
 	s.t.Helper()
 	d, stop := s.startDatabase()

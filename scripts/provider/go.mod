@@ -2,7 +2,7 @@ module orch/scripts/provider
 
 go 1.26.0
 
-toolchain go1.26.8
+toolchain go1.26.12
 
 require (
 	github.com/hashicorp/terraform-plugin-go v0.31.0
