@@ -132,7 +132,7 @@ test-slow: ## Run the slow tier: lint, the race detector, and the tests that nee
 	$(STAGES) -beside 'lint check-api check-macos' build test-race test-programs test-e2e $$machines
 
 with-summary: REPORTS = $(CURDIR)/artifacts/reports/$(or $(STAGE),$(error name a target, as in STAGE=test-e2e))
-with-summary: gotestsum ## Run one target, and list its skipped and its slowest tests (STAGE=test-e2e)
+with-summary: $(if $(STAGE),gotestsum) ## Run one target, and list its skipped and its slowest tests (STAGE=test-e2e)
 	@mkdir -p '$(REPORTS)' && rm -f '$(REPORTS)'/*.json*
 	@ORCH_TEST_REPORTS='$(REPORTS)' $(STAGES) $(STAGE)
 
@@ -192,7 +192,7 @@ gate-engine: ## Test the engine's contract on Docker and on processes
 gate-acts: ## Visit acts in a browser
 	$(GO_TEST) -count=1 $(call named,acts,TestPageFirstVisit)
 
-GUARANTEE_TESTS = $(or $(shell grep -F '| `scripts/e2e` |' docs/architecture.md | grep -oE '\bTest\w+'), \
+GUARANTEE_TESTS = $(or $(shell grep -F '| `scripts/e2e` |' docs/architecture.md | cut -d '|' -f 4 | grep -oE '\w+'), \
 	$(error docs/architecture.md has no table of end-to-end tests))
 
 gate-e2e: ## Run the end-to-end tests of the guarantees in docs/architecture.md, and one of the dashboard
