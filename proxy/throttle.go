@@ -180,18 +180,3 @@ func (q *waitQueue) throttled() bool {
 	at := q.throttledAt.Load()
 	return at != nil && time.Since(*at) < throttleCooldown
 }
-
-// extendHold restarts a request's hold time while rows are throttled and the client is still
-// connected. The request then waits in the proxy as long as it would have waited in a container.
-func (rs *requestState) extendHold() bool {
-	if rs.service.throttledRows() == 0 {
-		return false
-	}
-	if rs.client != nil {
-		if closed, reset := rs.client.peerState(); closed || reset {
-			return false
-		}
-	}
-	rs.holdDeadline = time.Time{}
-	return rs.holdRemaining() > 0
-}

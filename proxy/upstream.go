@@ -107,67 +107,6 @@ func (u *upstream) readmit(now time.Time) {
 // checks, so that the leader's verdict reaches the table first.
 const ejectionTime = 2 * time.Second
 
-// pick claims the row at index turn mod n, or else the next eligible one. Rows on the node to avoid
-// come after the others, and fallback rows after those. An ejected row is only used if no other is
-// left, so that the last row in rotation is never given up. If another row is merely full, pick
-// returns nil so that the caller waits for it.
-func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
-	if len(s.rows) == 0 {
-		return nil
-	}
-	n := uint64(len(s.rows) - s.fallbacks)
-	if u := s.rows[turn%n]; len(tried) == 0 && u.claim() {
-		return u
-	}
-	for _, rows := range [...][]*upstream{s.rows[:n], s.rows[n:]} {
-		if u, full := claimNext(rows, turn, tried, avoid); u != nil || full {
-			return u
-		}
-	}
-	return s.pickEjected(turn, tried)
-}
-
-// claimNext claims the first of rows, counted from turn, that has not been tried and is not
-// ejected. If there is none, full reports whether one of them only lacks capacity.
-func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (claimed *upstream, full bool) {
-	n, now := uint64(len(rows)), time.Now()
-	for _, avoided := range [...]bool{false, true} {
-		for i := range n {
-			u := rows[(turn+i)%n]
-			if contains(tried, u) || avoided != (avoid != "" && u.Node == avoid) {
-				continue
-			}
-			u.readmit(now)
-			if u.claim() {
-				return u, false
-			}
-			full = full || u.state.Load()&(stateDrained|stateEjected) == 0
-		}
-	}
-	return nil, full
-}
-
-// pickEjected claims an untried row even if it is ejected.
-func (s *service) pickEjected(turn uint64, tried []*upstream) *upstream {
-	n := uint64(len(s.rows))
-	for i := range n {
-		u := s.rows[(turn+i)%n]
-		if !contains(tried, u) && u.claimEjected() {
-			return u
-		}
-	}
-	return nil
-}
-
-func contains(list []*upstream, u *upstream) bool {
-	for _, x := range list {
-		if x == u {
-			return true
-		}
-	}
-	return false
-}
-
 // sharedProbe holds the result of this proxy's last health check of a row. Requests that fail
 // together share one check, which starts after all of them have failed.
 type sharedProbe struct {
