@@ -15,7 +15,10 @@ const (
 	registryCheckInterval = 24 * time.Hour
 )
 
-const removedOutside = "the image was removed outside orch"
+const (
+	removedOutside  = "the image was removed outside orch"
+	removedForSpace = "removed to free disk space"
+)
 
 // Check reports whether the engine has an image now, and corrects this node's report. It fetches nothing.
 func (s *Store) Check(ctx context.Context, key string) (bool, error) {
@@ -76,11 +79,20 @@ func (s *Store) reportMissing(ctx context.Context, v *fsm.State, image fsm.KeptI
 	switch {
 	case isOlderLevel && image.FromRegistry(): // that level would refuse a rollback, although the registry has it
 	case image.On(s.cfg.Node).Has:
-		report.Removed, report.Reason = !isOlderLevel, removedOutside
+		report.Removed, report.Reason = !isOlderLevel, s.removalReason(image)
 		s.proposeReport(ctx, report)
 	case len(image.Copies) == 0: // the nodes that had it left at an older level
 		s.proposeReport(ctx, report)
 	}
+}
+
+// removalReason says why an image is gone that the state still lists on this node. The report of freeDiskSpace
+// may be under way, lost, or not yet in this node's view.
+func (s *Store) removalReason(image fsm.KeptImage) string {
+	if freed, _ := s.freedCopies.Load(image.Key); freed == image.On(s.cfg.Node) {
+		return removedForSpace
+	}
+	return removedOutside
 }
 
 // CheckRegistry reports to the cluster whether this node could pull an image that it does not have, and returns that.

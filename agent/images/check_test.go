@@ -99,3 +99,41 @@ func TestNewerLocalBuildDoesNotServeARollback(t *testing.T) {
 	mustPropose(t, c, fsm.RollBack{Service: "shop", Left: 2, To: 1})
 	wantAccepted("1:a", false)
 }
+
+// laggingViews is a follower that has not applied the latest commands.
+type laggingViews struct {
+	Views
+	state *fsm.State
+}
+
+func (l laggingViews) View() *fsm.State { return l.state }
+
+func TestCheckKeepsTheReasonOfARemovalForDiskSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := removingEngine{fakeBackend: &fakeBackend{images: map[string]LocalImage{}}}
+		s, c, _ := newIdleStore(t, e)
+		wantReason := func(view *fsm.State, want string) {
+			t.Helper()
+			s.views = laggingViews{c, view}
+			has, err := s.Check(t.Context(), registryDigest)
+			if got := c.recordedCopy(registryDigest); has || err != nil || got.Reason != want {
+				t.Errorf("Check = %t, %v, state = %+v; want the reason %q", has, err, got, want)
+			}
+		}
+
+		name := s.localName(registryDigest)
+		present := fsm.HaveImage{Node: "n1", Key: registryDigest, Has: true}
+		e.addImage(name, LocalImage{ID: "old"})
+		mustPropose(t, c, fsm.PutService{Spec: putNextRevision.Spec, Digest: registryDigest})
+		mustPropose(t, c, present)
+		mustPropose(t, c, fsm.PutService{Spec: putNextRevision.Spec, Digest: "sha256:d17e"})
+
+		before := c.View()
+		s.freeDiskSpace(t.Context(), before, []string{name}, "the disk is full")
+		wantReason(before, removedForSpace)
+
+		time.Sleep(time.Minute)
+		mustPropose(t, c, present) // the image has come back, and then a user has removed it
+		wantReason(c.View(), removedOutside)
+	})
+}

@@ -50,6 +50,12 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 		}
 	}
 
+	for key := range s.freedCopies.Range {
+		if _, kept := v.Image(key.(string)); !kept {
+			s.freedCopies.Delete(key)
+		}
+	}
+
 	for _, name := range names {
 		since, known := s.unused[name]
 		_, ofPreview := s.previewTags.Load(name)
@@ -146,11 +152,14 @@ func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string,
 		}
 
 		tried[key] = true
+		image, _ := v.Image(key)
+		s.freedCopies.Store(key, image.On(s.cfg.Node)) // first, because Check may notice the removal at once
 		if _, deleted := s.removeImage(ctx, s.localName(key), lowDisk); deleted {
-			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: "removed to free disk space",
+			s.proposeReport(ctx, fsm.HaveImage{Node: s.cfg.Node, Key: key, Reason: removedForSpace,
 				Removed: v.AtLevel() >= fsm.IntegrityLevel})
 			return
 		}
+		s.freedCopies.Delete(key)
 	}
 }
 

@@ -157,6 +157,8 @@ type Store struct {
 	previewTags sync.Map
 	// loadingUploads has the keys of the uploads that the engine is loading, by their temporary tags.
 	loadingUploads sync.Map
+	// freedCopies has the fsm.ImageCopy that the state had for each image when freeDiskSpace removed it, by key.
+	freedCopies sync.Map
 
 	// Used only by Run: since when each tag has been unreferenced, and when garbage was last
 	// collected.
