@@ -40,6 +40,7 @@ type outcomeCounts struct {
 	long          [longBuckets]atomic.Uint32
 	failed, slow  atomic.Uint32
 	abandoned     atomic.Uint32
+	longPolls     atomic.Uint32
 	excusedErrors atomic.Uint32
 	failedMillis  atomic.Uint32
 	// lastSuccess is the time of the last response header that was no failure, in registry milliseconds, or 0.
@@ -51,6 +52,7 @@ type requestOutcome struct {
 	latency      time.Duration
 	failed, slow bool
 	abandoned    bool
+	longPoll     bool
 	excused      bool
 }
 
@@ -72,6 +74,9 @@ func (c *outcomeCounts) add(o requestOutcome) {
 	}
 	if o.abandoned {
 		c.abandoned.Add(1)
+	}
+	if o.longPoll {
+		c.longPolls.Add(1)
 	}
 	if o.excused {
 		c.excusedErrors.Add(1)
@@ -131,11 +136,29 @@ func (rs *requestState) mayStaySilent() bool {
 	return rs.wantsEvents()
 }
 
+// judgeLateResponse tells a response that its client has waited for from a response that came after the client
+// had left. Over HTTP/1.1, the proxy still forwards the latter, because the client may only have half-closed.
+func (rs *requestState) judgeLateResponse() (longPoll, abandoned bool) {
+	sent, complete := rs.bodyEndedAt()
+	if !complete || rs.mayStaySilent() {
+		return false, false
+	}
+
+	responded := rs.start.Add(rs.headerTime + rs.upload.waited())
+	if left := rs.clientLeftAt(); left.Before(responded) {
+		return false, left.Sub(sent) >= rs.proxy.cfg.abandonAfter
+	}
+	return true, false
+}
+
 // outcome judges an HTTP request that has ended after took.
 func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome {
 	o := requestOutcome{latency: rs.headerTime, failed: failed}
 	switch {
 	case rs.servedBy != nil:
+		if !failed && o.latency >= rs.proxy.cfg.abandonAfter {
+			o.longPoll, o.abandoned = rs.judgeLateResponse()
+		}
 	case rs.gaveUp:
 		left := rs.clientLeftAt()
 		o.latency = max(0, left.Sub(rs.start)-rs.upload.waited())
@@ -153,6 +176,7 @@ func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome 
 
 	if rs.firstStart && !rs.holdDeadline.IsZero() {
 		o.excused = failed && rs.servedBy == nil
+		o.abandoned = false
 		return o
 	}
 
@@ -175,6 +199,9 @@ func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, meth
 
 	o := rs.outcome(failed, took)
 	o.excused = o.excused || (failed && !raisesAlert(code))
+	if n := len(rs.tried); n > 0 && (failed || o.abandoned) {
+		c = &rs.tried[n-1].stats.outcomes // also if the row never responded, so that an alert can name it
+	}
 	c.add(o)
 
 	slow := o.slow || o.latency > recordAfter

@@ -62,7 +62,11 @@ func TestWhichAbortedRequestsAreAbandoned(t *testing.T) {
 					resp.Body.Close()
 					t.Fatalf("status = %d, want no response", resp.StatusCode)
 				}
-				if got := o.counts(t); got.Abandoned != c.want || got.Slow != c.want || got.Errors != 0 {
+				got := o.counts(t)
+				if got.Abandoned > 0 && got.Number != 1 {
+					t.Errorf("responses = %+v, want them counted for the row that hangs", got)
+				}
+				if got.Abandoned != c.want || got.Slow != c.want || got.Errors != 0 {
 					t.Errorf("responses = %+v, want %d abandoned and slow, and no error", got, c.want)
 				}
 				if got := o.proxy.SinceLastSuccess(); len(got) != 0 {
@@ -106,6 +110,37 @@ func TestWaitOfAnAbandonedRequestBeginsAfterItsBody(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLateResponseIsALongPollOnlyIfItsClientWaited(t *testing.T) {
+	for name, c := range map[string]struct {
+		responded, closed   time.Duration
+		failed, firstStart  bool
+		longPoll, abandoned bool
+	}{
+		"quick":                {responded: 9 * time.Second},
+		"waited":               {responded: 30 * time.Second, longPoll: true},
+		"left during the body": {responded: 30 * time.Second, closed: 40 * time.Second, longPoll: true},
+		"left before":          {responded: 13 * time.Second, closed: 10 * time.Second, abandoned: true},
+		"half-closed at once":  {responded: 13 * time.Second, closed: time.Second},
+		"counted as failed":    {responded: 13 * time.Second, closed: 10 * time.Second, failed: true},
+		"first start":          {responded: 13 * time.Second, closed: 10 * time.Second, firstStart: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			rs := requestState{
+				proxy: &Proxy{cfg: Default()}, service: newThreeRowService(), client: &clientConn{},
+				start: time.Now(), servedBy: &upstream{}, headerTime: c.responded,
+				firstStart: c.firstStart, holdDeadline: time.Now(),
+			}
+			rs.proxy.clients.start = rs.start
+			rs.client.closedAt.Store(c.closed.Milliseconds())
+			time.Sleep(time.Minute)
+
+			if got := rs.outcome(c.failed, time.Minute); got.longPoll != c.longPoll || got.abandoned != c.abandoned {
+				t.Errorf("%s: outcome = %+v, want %+v", name, got, c)
+			}
+		})
+	}
 }
 
 func TestOpenStreamIsASuccess(t *testing.T) {

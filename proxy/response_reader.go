@@ -6,7 +6,7 @@ import (
 )
 
 // RowResponses counts the responses of one row. Number is 0 for the proxy's own responses, and
-// Service is empty if no service matched.
+// Service is empty if no service matched. A failed or abandoned request counts for the last row that was tried.
 type RowResponses struct {
 	Service string
 	Number  int
@@ -19,6 +19,8 @@ type RowResponses struct {
 	Slow uint32 // requests that took longer than Service.SlowAfter
 	// Abandoned counts the requests whose clients gave up, 10 s or more after the end of their body.
 	Abandoned uint32
+	// LongPolls counts the requests whose clients waited as long, and got a response that was no failure.
+	LongPolls uint32
 	// ExcusedErrors counts those of Errors that raise no alert: statuses other than 500, 502, 503 and 504,
 	// and requests that found no row during Service.FirstStart.
 	ExcusedErrors uint32
@@ -63,12 +65,12 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 
 			now.Errors, now.Slow = c.failed.Load(), c.slow.Load()
 			now.Abandoned, now.ExcusedErrors = c.abandoned.Load(), c.excusedErrors.Load()
-			now.FailedMillis = c.failedMillis.Load()
+			now.FailedMillis, now.LongPolls = c.failedMillis.Load(), c.longPolls.Load()
 
 			added := RowResponses{
 				Service: k.service, Number: k.number, Errors: now.Errors - before.Errors, Slow: now.Slow - before.Slow,
 				Abandoned: now.Abandoned - before.Abandoned, ExcusedErrors: now.ExcusedErrors - before.ExcusedErrors,
-				FailedMillis: now.FailedMillis - before.FailedMillis,
+				FailedMillis: now.FailedMillis - before.FailedMillis, LongPolls: now.LongPolls - before.LongPolls,
 			}
 			for i, n := range now.Latency {
 				added.Latency[i] = n - before.Latency[i]

@@ -16,12 +16,12 @@ func TestResponseReaderReturnsEachResponseOnce(t *testing.T) {
 	for _, code := range []int{200, 499, 500, 599} {
 		row.outcomes.add(requestOutcome{latency: time.Millisecond, failed: code >= 500})
 	}
-	row.outcomes.add(requestOutcome{latency: 12 * time.Second, slow: true})
+	row.outcomes.add(requestOutcome{latency: 12 * time.Second, slow: true, longPoll: true})
 	p.unrouted.outcomes.add(requestOutcome{latency: time.Hour})
 	want := []RowResponses{
 		{Latency: [timeBuckets]uint32{16: 1}, Long: [longBuckets]uint32{20: 1}},
 		{
-			Service: "web", Number: 2, Errors: 2, FailedMillis: 2, Slow: 1,
+			Service: "web", Number: 2, Errors: 2, FailedMillis: 2, Slow: 1, LongPolls: 1,
 			Latency: [timeBuckets]uint32{3: 4, 16: 1}, Long: [longBuckets]uint32{5: 1},
 		},
 	}
