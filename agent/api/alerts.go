@@ -28,6 +28,10 @@ type Measurements struct {
 	Unanswered map[string]stats.RecentProblems `json:"unanswered,omitempty"`
 	// SinceRollout has the part of Requests that came after the end of each service's latest rollout.
 	SinceRollout map[string]stats.RecentCounts `json:"since_rollout,omitempty"`
+	// Outcomes and OutcomesSinceRollout have the services with requests that failed or waited long, by container.
+	// They are absent from an older node.
+	Outcomes             map[string]stats.RecentOutcomes `json:"outcomes,omitempty"`
+	OutcomesSinceRollout map[string]stats.RecentOutcomes `json:"outcomes_since_rollout,omitempty"`
 }
 
 // ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.

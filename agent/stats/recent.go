@@ -111,9 +111,11 @@ func (s *series) trackOnsets(second int64, sample *Sample, errorShare float64) {
 	}
 
 	failedAfter := time.Duration(sample.failedMillis) * time.Millisecond / time.Duration(max(added.Failed.Count, 1))
-	track(&s.failed, cmp.Or(errorShare, fallbackErrorShare), added.Failed.Count, window.Failed.Count, failedAfter)
+	abandonedAfter := sample.latencyOfSlowest(sample.abandoned)
+	errorShare = cmp.Or(errorShare, fallbackErrorShare)
+	track(&s.failed, errorShare, added.Failed.Count, window.Failed.Count, failedAfter)
 	track(&s.slow, SlowShare, added.Slow.Count, window.Slow.Count, sample.latencyOfSlowest(sample.Slow))
-	track(&s.abandoned, 0, added.Abandoned.Count, window.Abandoned.Count, sample.latencyOfSlowest(sample.abandoned))
+	track(&s.abandoned, errorShare, added.Abandoned.Count, window.Abandoned.Count, abandonedAfter)
 }
 
 // latencyOfSlowest returns how long the n slowest requests took at least, or 0 if that is below MaxLatency.

@@ -34,6 +34,8 @@ type Responses struct {
 	Slow    uint32
 	// Abandoned counts the requests whose clients gave up after a long wait.
 	Abandoned uint32
+	// LongPolls counts the requests whose clients waited as long, and got a response that was no failure.
+	LongPolls uint32
 	// ExcusedErrors counts those of Errors that raise no alert.
 	ExcusedErrors uint32
 	// FailedMillis is the sum of the latencies of the other errors.
@@ -199,6 +201,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	}
 
 	r.node.add(r.end-1, node)
+	r.recordOutcomes(in.Responses)
 }
 
 // Report returns the figures that this node has in memory.

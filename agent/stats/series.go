@@ -47,6 +47,7 @@ type series struct {
 	// The series has the figures from the second began on. Those before saved have been taken for the files.
 	began, saved            int64
 	failed, slow, abandoned onset
+	outcomes                []timedOutcomes // within AlertWindow, oldest first
 }
 
 func newSeries(began int64) *series {

@@ -34,6 +34,9 @@ func TestMeasurementsTellHangsFromLongPolls(t *testing.T) {
 	if _, ok := m.Requests["streams"]; !ok || len(m.Requests) != 3 {
 		t.Errorf("requests = %+v, want all services but idle", m.Requests)
 	}
+	if m.Outcomes["polls"].Abandoned.Count != 120 || m.OutcomesSinceRollout["polls"].Abandoned.Count != 10 {
+		t.Errorf("outcomes = %+v and %+v, want 120 and 10 abandoned", m.Outcomes, m.OutcomesSinceRollout)
+	}
 	if got := m.SinceRollout["hangs"]; got.Requests != 10 {
 		t.Errorf("since the rollout = %+v, want 10 requests", got)
 	}

@@ -75,7 +75,7 @@ func NewStats(c StatsConfig) *Stats {
 		for _, r := range responses() {
 			in.Responses = append(in.Responses, stats.Responses{
 				Container: stats.Container{Service: r.Service, Number: r.Number},
-				Errors:    r.Errors, Latency: r.Latency, Long: r.Long, Slow: r.Slow,
+				Errors:    r.Errors, Latency: r.Latency, Long: r.Long, Slow: r.Slow, LongPolls: r.LongPolls,
 				Abandoned: r.Abandoned, ExcusedErrors: r.ExcusedErrors, FailedMillis: r.FailedMillis,
 			})
 		}
@@ -121,6 +121,9 @@ func measureRequests(
 		Requests:     map[string]stats.RecentRequests{},
 		Unanswered:   map[string]stats.RecentProblems{},
 		SinceRollout: map[string]stats.RecentCounts{},
+
+		Outcomes:             map[string]stats.RecentOutcomes{},
+		OutcomesSinceRollout: map[string]stats.RecentOutcomes{},
 	}
 	for _, sv := range v.Services {
 		counts := r.RecentCounts(sv.Name, 0)
@@ -130,8 +133,13 @@ func measureRequests(
 			continue
 		}
 
+		afterRollout := sv.Newest().Ended/1000 + 1
 		m.Requests[sv.Name] = counts.RecentRequests
-		m.SinceRollout[sv.Name] = r.RecentCounts(sv.Name, sv.Newest().Ended/1000+1)
+		m.SinceRollout[sv.Name] = r.RecentCounts(sv.Name, afterRollout)
+		if outcomes := r.RecentOutcomes(sv.Name, 0); len(outcomes.Containers) > 0 {
+			m.Outcomes[sv.Name] = outcomes
+			m.OutcomesSinceRollout[sv.Name] = r.RecentOutcomes(sv.Name, afterRollout)
+		}
 		if succeeded {
 			continue
 		}

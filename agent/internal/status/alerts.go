@@ -26,8 +26,9 @@ func requestAlerts(
 	if sv.Stopped || sv.Removing || sv.Spec.Protocol == fsm.TCP || v.IsPreview(sv.Spec.Project) {
 		return nil, nil
 	}
-	failing, slow = judgeRequests(sv, nodes, now, func(m api.Measurements) stats.RecentCounts {
-		return stats.RecentCounts{RecentRequests: m.Requests[sv.Name], Abandoned: m.Unanswered[sv.Name]}
+	failing, slow = judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
+		counts := stats.RecentCounts{RecentRequests: m.Requests[sv.Name], Abandoned: m.Unanswered[sv.Name]}
+		return nodeRequests{counts, m.Outcomes[sv.Name]}
 	})
 	for _, a := range []*api.RequestAlert{failing, slow} {
 		if a != nil {
@@ -45,26 +46,37 @@ func alertsSinceRollout(
 	if r := sv.Newest(); r.Outcome != fsm.Good || now-r.Ended < judgeRolloutAfter.Milliseconds() {
 		return nil, nil
 	}
-	return judgeRequests(sv, nodes, now, func(m api.Measurements) stats.RecentCounts { return m.SinceRollout[sv.Name] })
+	return judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
+		return nodeRequests{m.SinceRollout[sv.Name], m.OutcomesSinceRollout[sv.Name]}
+	})
+}
+
+// nodeRequests is one node's share of the requests of a service.
+type nodeRequests struct {
+	stats.RecentCounts
+	outcomes stats.RecentOutcomes
 }
 
 // judgeRequests is the one rule for failing and slow. counts selects a node's share of the requests.
 func judgeRequests(
-	sv fsm.Service, nodes map[string]api.Measurements, now int64, counts func(api.Measurements) stats.RecentCounts,
+	sv fsm.Service, nodes map[string]api.Measurements, now int64, counts func(api.Measurements) nodeRequests,
 ) (failing, slow *api.RequestAlert) {
 	var sum stats.RecentCounts
 	var failed, late, abandoned []stats.RecentProblems
+	var outcomes []stats.RecentOutcomes
 	for _, node := range nodes {
 		recent := counts(node)
 		sum.Requests += recent.Requests
 		failed = append(failed, recent.Failed)
 		late = append(late, recent.Slow)
 		abandoned = append(abandoned, recent.Abandoned)
+		outcomes = append(outcomes, recent.outcomes)
 	}
 
 	sum.Failed = sumProblems(failed)
 	sum.Slow = sumProblems(late)
 	sum.Abandoned = sumProblems(abandoned)
+	unserved := sumUnserved(sum.Failed, outcomes)
 
 	share := func(p stats.RecentProblems) float64 { return float64(p.Count) / float64(max(sum.Requests, p.Count, 1)) }
 	describe := func(p stats.RecentProblems, what string) string {
@@ -82,9 +94,10 @@ func judgeRequests(
 
 	switch limit := sv.Spec.Alert.ErrorShare(); {
 	case limit == 0:
-	case sum.Failed.Count >= minFailures && share(sum.Failed) >= limit:
-		failing = alert(sum.Failed, describe(sum.Failed, "failed"), "--failed")
-	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes):
+	case unserved.Count >= minFailures && share(unserved.RecentProblems) >= limit:
+		reason := describe(unserved.RecentProblems, unserved.what) + unserved.describeContainer(sv)
+		failing = alert(unserved.RecentProblems, reason, unserved.flag)
+	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes): // older nodes report no outcomes
 		reason := fmt.Sprintf("no request succeeded in the last 2 minutes, and clients gave up %d after 10s or more",
 			sum.Abandoned.Count)
 		failing = alert(sum.Abandoned, reason, "--slow")
