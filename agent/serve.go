@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"orch/agent/api"
@@ -129,11 +130,13 @@ func (n *Node) serveHTTPS(ctx context.Context) error {
 
 func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
 	metrics := status.Metrics{Status: func() api.Status { return n.status.Status(ctx) }, View: n.member.Views.View, Now: n.member.Clock.Now}
-	if err := n.cfg.Registry.Register(metrics); err != nil {
-		l.Close()
-		return fmt.Errorf("register metrics: %w", err)
+	for _, collector := range []prometheus.Collector{metrics, n.stats} {
+		if err := n.cfg.Registry.Register(collector); err != nil {
+			l.Close()
+			return fmt.Errorf("register metrics: %w", err)
+		}
+		defer n.cfg.Registry.Unregister(collector)
 	}
-	defer n.cfg.Registry.Unregister(metrics)
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))

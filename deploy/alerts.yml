@@ -46,6 +46,18 @@ groups:
         annotations:
           summary: "{{ $labels.service }} fails {{ $value | humanizePercentage }} of its requests. Run 'orchctl logs {{ $labels.service }}'."
 
+      # Clients also leave long polls that work, so each that a container answers excuses one that was abandoned.
+      - alert: ClientsGiveUp
+        expr: |
+          (sum by (job, service) (clamp_min(
+            sum by (job, service, number) (orch_proxy_long_waits{outcome="abandoned"})
+            - sum by (job, service, number) (orch_proxy_long_waits{outcome="answered"}), 0)) >= 10)
+          / (120 * sum by (job, service) (rate(orch_proxy_requests_total[5m]))) >= 0.1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients give up waiting for {{ $labels.service }}. Run 'orchctl status'."
+
       - alert: NodeDead
         expr: max by (job, subject) (orch_impaired{what="node"})
         for: 1m

@@ -65,6 +65,30 @@ tests:
           - exp_labels: {job: orch, severity: warning, service: web}
             exp_annotations: {summary: "web fails 10% of its requests. Run 'orchctl logs web'."}
 
+  - name: a container that hangs raises an alert, and long polls that work raise none
+    interval: 1m
+    input_series:
+      - {series: 'orch_proxy_requests_total{job="orch", service="web"}', values: 0+60x9}
+      - {series: 'orch_proxy_requests_total{job="orch", service="chat"}', values: 0+60x9}
+      - series: 'orch_proxy_long_waits{job="orch", service="web", number="1", outcome="abandoned"}'
+        values: 30+0x9
+      - series: 'orch_proxy_long_waits{job="orch", service="web", number="1", outcome="answered"}'
+        values: 0+0x9
+      - series: 'orch_proxy_long_waits{job="orch", service="web", number="2", outcome="abandoned"}'
+        values: 0+0x9
+      - series: 'orch_proxy_long_waits{job="orch", service="web", number="2", outcome="answered"}'
+        values: 60+0x9
+      - series: 'orch_proxy_long_waits{job="orch", service="chat", number="1", outcome="abandoned"}'
+        values: 30+0x9
+      - series: 'orch_proxy_long_waits{job="orch", service="chat", number="1", outcome="answered"}'
+        values: 60+0x9
+    alert_rule_test:
+      - alertname: ClientsGiveUp
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {job: orch, severity: warning, service: web}
+            exp_annotations: {summary: "Clients give up waiting for web. Run 'orchctl status'."}
+
   - name: one alert for each problem, until it ends
     interval: 1m
     input_series:
