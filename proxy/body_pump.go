@@ -148,7 +148,7 @@ func (p *bodyPump) run() {
 		if !p.responded { // now wait for the response
 			p.c.bufs.state.restartResponseDeadline()
 			p.c.setTimeout(p.c.bufs.state.service.Timeout)
-			p.c.startProbing()
+			p.c.awaitHeader()
 		}
 		return
 	}

@@ -67,8 +67,15 @@ func (p *Proxy) pruneBuildStats(r *routingTable) {
 	})
 }
 
-// countResponse notes the end of the current attempt's wait, and counts it unless it has been counted.
+// countResponse is called when u has sent its response header.
 func (rs *requestState) countResponse(u *upstream, code int) {
+	failed := raisesAlert(code)
+	rs.recordAttempt(u, failed)
+	rs.countAttempt(u, code)
+}
+
+// countAttempt notes the end of the current attempt's wait, and counts it unless it has been counted.
+func (rs *requestState) countAttempt(u *upstream, code int) {
 	uploading := rs.upload.waited()
 	rs.headerTime = time.Since(rs.start) - uploading
 	if !raisesAlert(code) {
@@ -102,6 +109,6 @@ func (rs *requestState) countFailure(u *upstream, err error) {
 		return
 	}
 	if code := responseFor(err).status; code == http.StatusBadGateway || code == http.StatusGatewayTimeout {
-		rs.countResponse(u, code)
+		rs.countAttempt(u, code)
 	}
 }

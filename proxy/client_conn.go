@@ -37,6 +37,7 @@ type clientConn struct {
 	preface         []byte          // bytes already read from an HTTP/2 connection
 	onReadable      func(fd uintptr) bool
 	tlsReadBuf      []byte // read buffer for TLS connections
+	headerWait      headerWait
 
 	connTimer
 	registryEntry // position in connRegistry

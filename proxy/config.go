@@ -60,11 +60,14 @@ type Config struct {
 	GoneAfter time.Duration
 	// abandonAfter is how long a client must have waited for RowResponses.Abandoned to count it.
 	abandonAfter time.Duration
+	// lateAfter is how long a request waits for its response header before it counts as late.
+	lateAfter time.Duration
 	// MaxConns limits this node's client connections.
 	// The default is 20,000, which is 200 MiB at 10 KiB per idle connection.
 	MaxConns int
 	// MaxInFlight limits this node's in-flight requests per row; further requests are queued. The
-	// default is 1,024; beyond that, a single-CPU container only responds more slowly.
+	// default is 1,024; beyond that, a single-CPU container only responds more slowly. Upgraded
+	// connections and event streams do not count.
 	MaxInFlight int
 	// MaxQueue limits the requests per service that wait for a row with spare capacity, and
 	// separately those that wait for an Expected service. The default is 1,024.
@@ -147,6 +150,7 @@ func (c Config) withDefaults() Config {
 	duration(&c.QuietTimeout, 10*time.Minute)
 	duration(&c.GoneAfter, 10*time.Second)
 	duration(&c.abandonAfter, 9800*time.Millisecond) // a client's timeout of 10 s starts before its request arrives
+	duration(&c.lateAfter, 100*time.Millisecond)
 	number(&c.MinBodyRate, 256)
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)
@@ -164,6 +168,9 @@ func (c Config) withDefaults() Config {
 
 // Default returns a Config with all defaults filled in.
 func Default() Config { return Config{}.withDefaults() }
+
+// halfOfConns limits a kind of long-lived connection, so that it leaves room for other requests.
+func (c *Config) halfOfConns() int64 { return int64(c.MaxConns+1) / 2 }
 
 // trusts reports whether peer is a trusted proxy.
 func (c *Config) trusts(peer netip.Addr) bool { return anyContains(c.TrustedProxies, peer) }

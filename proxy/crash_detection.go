@@ -33,13 +33,11 @@ func (rs *requestState) afterServerError(ctx context.Context, code int, u *upstr
 // detectCrash reports whether a 5xx response from u is due to a crash, meaning that a health check
 // started after the response fails too. In that case it ejects u and notifies the leader.
 func (rs *requestState) detectCrash(ctx context.Context, code int, u *upstream) bool {
-	path, host := rs.service.healthEndpoint(u)
+	path, _ := rs.service.healthEndpoint(u)
 	if code < 500 || path == "" {
 		return false
 	}
-	if u.health.check(func() bool {
-		return rs.proxy.probeHealth(ctx, u, path, host, cmp.Or(rs.service.HealthTimeout, defaultHealthTimeout))
-	}) || ctx.Err() != nil {
+	if u.health.check(func() bool { return rs.proxy.probeHealth(ctx, rs.service, u) }) || ctx.Err() != nil {
 		return false
 	}
 	rs.reportFailure(u, errors.New("responded with "+http.StatusText(code)+" and failed its health check"))
@@ -62,22 +60,18 @@ func (s *service) healthEndpoint(u *upstream) (path, host string) {
 // of its own. The service's timeout comes first, because a slow row is not a failed one.
 const defaultHealthTimeout = 300 * time.Millisecond
 
-func (p *Proxy) probeHealth(ctx context.Context, u *upstream, path, host string, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) bool {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.HealthTimeout, defaultHealthTimeout))
 	defer cancel()
 
+	path, host := s.healthEndpoint(u)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+u.Addr+path, nil)
 	if err != nil {
 		return false
 	}
 	req.Host = host
 
-	transport := p.transport
-	if u.HTTP2 {
-		transport = p.h2cTransport
-	}
-
-	resp, err := transport.RoundTrip(req)
+	resp, err := p.transportFor(s, u).RoundTrip(req)
 	if err != nil {
 		return errors.Is(err, errNodeResources) // a local failure says nothing about the row
 	}

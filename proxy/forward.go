@@ -43,6 +43,7 @@ func (c *clientConn) serveRequest(kind requestKind) {
 	}
 
 	bufs.req.stripLen = encodedPrefixLen(bufs.req.target, state.stripLen)
+	bufs.req.singleUse = state.service.NoKeepAlive
 	bufs.out = bufs.req.append(bufs.out[:0], &c.peer)
 
 	var pump *bodyPump
@@ -172,7 +173,10 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 
 		reused := !rc.fresh
 		c.attachUpstream(rc)
+		c.headerWait.begin(u)
 		result, noResponse := c.forward(u, rc, pump)
+		c.headerWait.end()
+
 		if !isNetworkUnreachable(result.err) {
 			sent = max(sent, result.sent)
 			result.sent = sent
@@ -194,7 +198,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 
 // releaseConn returns an upstream connection to the idle pool, or closes it.
 func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
-	if !c.attachUpstream(nil) || !keep {
+	if !c.attachUpstream(nil) || !keep || c.bufs.req.singleUse {
 		rc.Close()
 		return
 	}
@@ -220,7 +224,7 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 	var err error
 	if pump == nil {
 		c.setTimeout(bufs.state.responseTimeout())
-		c.startProbing()
+		c.awaitHeader()
 		n, err = rc.roundTrip(bufs.out, bufs.respIn)
 	} else if !rc.fresh && !rc.isClean() {
 		err = errStaleConn
@@ -251,6 +255,12 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 
 	result = c.handleResponse(u, rc, pump)
 	return result, false
+}
+
+// awaitHeader is called when the row has the whole request, or is about to.
+func (c *clientConn) awaitHeader() {
+	c.startProbing()
+	c.headerWait.markSent(c.proxy.clients.elapsedMillis())
 }
 
 // sendHeader sends the header of a request whose body is streamed.

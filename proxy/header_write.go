@@ -131,9 +131,12 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 		b = appendLength(b, r.length)
 	}
 
-	if r.wantsUpgrade() {
+	switch {
+	case r.wantsUpgrade():
 		b = r.appendUpgrade(b)
-	} else if r.trailers {
+	case r.singleUse: // without TE, because Puma and gunicorn do not find "close" in a list
+		b = append(b, "Connection: close\r\n"...)
+	case r.trailers:
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
 	}
 

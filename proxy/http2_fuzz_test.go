@@ -38,6 +38,7 @@ func FuzzHTTP2Translation(f *testing.F) {
 			return
 		}
 		bufs := newRequestBuffers(&p.limits)
+		bufs.state = e.state
 		bufs.translateRequest(in, &e.peer)
 		out := append(bufs.out, make([]byte, max(length, 0))...)
 		if length < 0 {

@@ -50,6 +50,7 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 		r.Add("Trailer", strings.Join(announced, ","))
 	}
 
+	r.singleUse = b.state.service.NoKeepAlive
 	b.out = r.append(b.out[:0], peer)
 	r.trailers = true // every HTTP/2 client can receive them
 }

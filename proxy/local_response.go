@@ -71,6 +71,11 @@ var (
 	errBodyTruncated     = &localResponse{status: http.StatusBadRequest, message: "the request body is incomplete"}
 )
 
+var errTooManyStreams = &localResponse{
+	status: http.StatusServiceUnavailable, limit: limitStreams,
+	message: "this node has too many open streams for the service; try again in a moment",
+}
+
 // errClientGone means that the client disconnected, so no response can be sent.
 var errClientGone = errors.New("the client disconnected")
 

@@ -21,6 +21,7 @@ type proxyMetrics struct {
 
 	requests, seconds, turns, lease, inFlight, waiting, throttled               *prometheus.Desc
 	retried, ejectedDesc, limitHitsDesc, open, acceptedDesc, limitDesc, dropped *prometheus.Desc
+	passedOver, skipped                                                         *prometheus.Desc
 }
 
 func newMetrics(p *Proxy) *proxyMetrics {
@@ -37,7 +38,11 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		inFlight: d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
 		waiting:  d("waiting", "Number of requests waiting for a container to start or to have spare capacity.", "service"),
 		throttled: d("throttled",
-			"Number of containers with reduced concurrency because their health check is slow under load.", "service"),
+			"Number of containers with reduced concurrency because they are overloaded.", "service"),
+		passedOver: d("passed_over_total",
+			"Total requests that passed over the container whose turn it was, by reason: busy or failing.",
+			"service", "reason"),
+		skipped:       d("skipped", "Number of containers that this node skips because they fail their requests.", "service"),
 		retried:       d("retries_total", "Total request retries, on another container or on a new connection to the same one."),
 		ejectedDesc:   d("ejections_total", "Total times this node temporarily ejected a container after a failure."),
 		limitHitsDesc: d("limits_total", "Total requests and connections rejected, by the limit they hit.", "limit"),
@@ -52,7 +57,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 func (m *proxyMetrics) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc,
-		m.limitHitsDesc, m.open, m.acceptedDesc, m.limitDesc, m.dropped,
+		m.limitHitsDesc, m.open, m.acceptedDesc, m.limitDesc, m.dropped, m.passedOver, m.skipped,
 	} {
 		c <- d
 	}
@@ -104,6 +109,9 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 	for name, s := range p.routing.Load().services {
 		gauge(m.waiting, float64(s.queue.waiting.Load()+s.queue.planned.Load()), name)
 		gauge(m.throttled, float64(s.throttledRows()), name)
+		gauge(m.skipped, float64(s.countRows((*upstream).isSkipped)), name)
+		count(m.passedOver, s.balancer.passedBusy.Load(), name, "busy")
+		count(m.passedOver, s.balancer.passedFailing.Load(), name, "failing")
 	}
 	p.mu.Unlock()
 
@@ -165,13 +173,14 @@ const (
 	limitRate
 	limitEncoders
 	limitPlannedHold
+	limitStreams
 	numLimits
 )
 
 var limitNames = [numLimits]string{
 	"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time",
 	"idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries", "allow", "basic_auth",
-	"password_queue", "rate_limit", "compress", "planned_hold",
+	"password_queue", "rate_limit", "compress", "planned_hold", "streams",
 }
 
 // countLimit records that a limit was hit.
@@ -188,6 +197,6 @@ func (c *Config) limitValues() map[string]float64 {
 		"head": float64(c.MaxHead), "fields": float64(c.MaxFields), "target": float64(c.MaxTarget), "body_rate": float64(c.MinBodyRate),
 		"head_time": c.HeadTimeout.Seconds(), "body_time": c.BodyTimeout.Seconds(), "idle_time": c.IdleTimeout.Seconds(),
 		"quiet_time": c.QuietTimeout.Seconds(), "gone_time": c.GoneAfter.Seconds(), "body_rate_after": c.MinBodyAfter.Seconds(), "dial_time": c.DialTimeout.Seconds(), "hold": c.Hold.Seconds(), "drain_time": c.DrainTimeout.Seconds(),
-		"planned_hold": c.PlannedHold.Seconds(),
+		"planned_hold": c.PlannedHold.Seconds(), "streams": float64(c.halfOfConns()),
 	}
 }

@@ -173,6 +173,14 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			}
 		}
 
+		hasEvents := resp.ContentLength < 0 && isEventStream(resp.Header.Get("Content-Type"))
+		if hasEvents || resp.StatusCode == http.StatusSwitchingProtocols {
+			if err := e.state.beginStream(); err != nil {
+				resp.Body.Close()
+				return nil, err
+			}
+		}
+
 		e.state.servedBy = u
 		return resp, nil
 	}
@@ -209,14 +217,7 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 		}
 	}
 
-	transport := e.proxy.transport
-	if u.HTTP2 {
-		transport = e.proxy.h2cTransport
-	} else if !isIdempotent(r.Method) || e.state.delivered {
-		transport = e.proxy.recentTransport
-	}
-
-	resp, err := transport.RoundTrip(out)
+	resp, err := e.roundTrip(out, u)
 	timer.stop()
 	if e.body != nil && err == nil {
 		e.body.markResponded()
@@ -251,6 +252,37 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	}
 
 	return resp, sentMaybe, nil
+}
+
+// roundTrip sends r to u and waits for the response header.
+func (e *httpExchange) roundTrip(r *http.Request, u *upstream) (*http.Response, error) {
+	transport := e.proxy.transportFor(e.state.service, u)
+	if transport == e.proxy.transport && (!isIdempotent(r.Method) || e.state.delivered) {
+		transport = e.proxy.recentTransport
+	}
+
+	wait := &headerWait{}
+	wait.begin(u)
+	defer wait.end()
+
+	clients := &e.proxy.clients
+	clients.headerWaits.Store(wait, nil)
+	defer clients.headerWaits.Delete(wait)
+
+	trace := &httptrace.ClientTrace{
+		WroteRequest: func(httptrace.WroteRequestInfo) { wait.markSent(clients.elapsedMillis()) },
+	}
+	return transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+}
+
+func (p *Proxy) transportFor(s *service, u *upstream) *http.Transport {
+	switch {
+	case u.HTTP2:
+		return p.h2cTransport
+	case s.NoKeepAlive:
+		return p.freshTransport
+	}
+	return p.transport
 }
 
 // modifyResponse applies the service's header rules, restores a stripped prefix in Location, and

@@ -24,6 +24,7 @@ type Proxy struct {
 	dialer          net.Dialer
 	transport       *http.Transport
 	recentTransport *http.Transport // reuses only connections that are assumed to be open
+	freshTransport  *http.Transport // reuses no connections
 	h2cTransport    *http.Transport // for rows that use HTTP/2
 	metrics         *proxyMetrics
 	clients         connRegistry
@@ -83,6 +84,8 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	p.retryBudget.tokens.Store(minRetriesPerSecond * retryBurstSeconds)
 	p.recentTransport = p.transport.Clone()
 	p.recentTransport.IdleConnTimeout = safeIdleMillis * time.Millisecond
+	p.freshTransport = p.transport.Clone()
+	p.freshTransport.DisableKeepAlives = true
 
 	p.grpcCfg = cfg
 	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.QuietTimeout, 0

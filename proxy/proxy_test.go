@@ -134,6 +134,7 @@ func (via requestPath) startProxy(t testing.TB, name string, source *turnCounter
 func startProxyWith(t testing.TB, cfg Config, source *turnCounter, table Table, before ...func(*Proxy)) *testProxy {
 	t.Helper()
 	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 2*time.Second)
+	cfg.lateAfter = cmp.Or(cfg.lateAfter, time.Hour) // a busy machine must not change the order of rows
 	p := &testProxy{suspected: &suspectRecorder{}}
 	p.Proxy = New(cfg, nodeTurns{source, cfg.Node}, p.suspected)
 	for _, f := range before {

@@ -18,6 +18,7 @@ type request struct {
 	// maxForwards is the value of Max-Forwards if it applies to the method, and otherwise -1.
 	maxForwards int64
 	stripLen    int  // bytes of target to strip before forwarding
+	singleUse   bool // the connection to the row carries no further request
 	http2       bool // translated from HTTP/2
 }
 

@@ -21,10 +21,13 @@ type requestState struct {
 	plannedSince     time.Time  // start of the wait for an Expected service; zero if there was none
 	plannedQueue     *waitQueue // set while it has a place among those who wait for one
 	responseDeadline time.Time  // when the response must have started; zero means no limit
+	waitedUntil      time.Time  // end of the last wait for a row; zero if there was none
 	turn             uint64
 	source           Source      // "" until a turn has been taken
 	upstream         *upstream   // the currently claimed row
 	servedBy         *upstream   // the row that responded
+	trialOf          *upstream   // the skipped row whose trial request this is
+	isStream         bool        // see beginStream
 	tried            []*upstream // each row is tried at most once
 	delivered        bool        // a container received the request but did not respond
 	avoidNode        string      // node of the last row that failed
@@ -132,11 +135,19 @@ func (rs *requestState) refresh() {
 
 // releaseUpstream releases the request's claim on its row.
 func (rs *requestState) releaseUpstream() {
-	if u := rs.upstream; u != nil {
-		rs.upstream = nil
-		u.release()
-		rs.service.queue.notifyRelease()
+	u := rs.upstream
+	if u == nil {
+		return
 	}
+
+	rs.upstream = nil
+	if rs.isStream {
+		rs.endStream(u)
+		return
+	}
+
+	u.release()
+	rs.service.queue.wakeFirst()
 }
 
 func (rs *requestState) reportFailure(u *upstream, err error) {

@@ -22,11 +22,15 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		}
 	}
 
+	c.headerWait.end()
 	if resp.code == 101 {
 		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.protocol, bufs.req.protocol) || !resp.connUpgrade {
 			return c.abortAttempt(rc, pump, errBadResponse)
 		}
 		bufs.state.countResponse(u, resp.code)
+		if err := bufs.state.beginStream(); err != nil {
+			return c.abortAttempt(rc, pump, err)
+		}
 		return c.tunnel(rc)
 	}
 
@@ -48,6 +52,12 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		if retry {
 			c.discardConn(rc)
 			return attemptResult{retry: true}
+		}
+	}
+
+	if declared < 0 && isEventStream(resp.get("Content-Type")) {
+		if err := bufs.state.beginStream(); err != nil {
+			return c.abortAttempt(rc, pump, err)
 		}
 	}
 

@@ -26,6 +26,11 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 		return nil
 	}
 
+	if s == sentMaybe && rs.isRowFailure(err) {
+		const failed = true
+		rs.recordAttempt(u, failed)
+	}
+
 	rs.countFailure(u, err)
 	rs.releaseUpstream()
 	if !isUpstreamFault(err) {

@@ -28,14 +28,17 @@ type service struct {
 	// fallbacks is the number of rows at the end that get no turns. It is 0 if there are no other
 	// rows.
 	fallbacks int
-	targets   *targetSet
-	replicas  []*replica
+	// peers has the rows that get turns, by build. It is nil if they keep their strict order.
+	peers    map[uint64][]*upstream
+	targets  *targetSet
+	replicas []*replica
 	// startingUntil is when closed ports begin to count as closed; see Unchecked.
 	startingUntil time.Time
 
 	turnMode    turnMode
 	turns       *turnAllocator
 	queue       *waitQueue
+	balancer    *balancer
 	headerLines []byte    // Headers in wire format
 	localStats  *rowStats // responses that the proxy generated itself
 	// localHeaderLines are the Headers for those responses, in wire format.
@@ -123,6 +126,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		u := p.upstreams[k]
 		if u == nil {
 			u = &upstream{Row: r, service: s.Name, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
+			u.late.Store(new(atomic.Int64))
 			svc.slowStart(u)
 			p.upstreams[k] = u
 		}
@@ -136,7 +140,12 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 			continue
 		}
 
-		u.idle.open()
+		if s.NoKeepAlive {
+			u.idle.close()
+		} else {
+			u.idle.open()
+		}
+
 		u.restore()
 		if r.Fallback { // not u.Fallback, which is from the first table that had the row
 			fallbacks = append(fallbacks, u)
@@ -150,9 +159,11 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	}
 	svc.rows = append(svc.rows, fallbacks...)
 
-	svc.notePauseEnd(p.routing.Load().services[s.Name], p.cfg.PlannedHold)
+	previous := p.routing.Load().services[s.Name]
+	p.setUpBalancing(svc, previous)
+	svc.notePauseEnd(previous, p.cfg.PlannedHold)
 	svc.sticky = newStickyCookies(svc)
-	svc.setAccessRules(p.routing.Load().services[s.Name])
+	svc.setAccessRules(previous)
 	return svc
 }
 
@@ -248,6 +259,7 @@ func sameService(a, b Service) bool {
 		a.CountBuilds == b.CountBuilds,
 		a.SlowAfter == b.SlowAfter,
 		a.FirstStart == b.FirstStart,
+		a.NoKeepAlive == b.NoKeepAlive,
 		a.Compress == b.Compress,
 		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal),
 		slices.Equal(a.Allow, b.Allow),

@@ -2,10 +2,64 @@ package proxy
 
 import (
 	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // This file chooses the row for a request. If none can be claimed, row_wait.go waits for one.
+
+// balancer is the state of a service's balancing that outlives its tables.
+type balancer struct {
+	mu            sync.Mutex    // guards the rows' skipState
+	buildTurn     atomic.Uint64 // see nextPeer
+	streams       atomic.Int64  // open streams on all rows
+	passedBusy    atomic.Uint64 // requests that passed over a busy row
+	passedFailing atomic.Uint64
+}
+
+// setUpBalancing groups the rows of s that are compared with each other. previous may be nil.
+func (p *Proxy) setUpBalancing(s, previous *service) {
+	s.balancer = &balancer{}
+	known := map[*upstream]bool{}
+	if previous != nil {
+		s.balancer = previous.balancer
+		for _, u := range previous.rowsWithTurns() {
+			known[u] = true
+		}
+	}
+
+	if s.turnMode == leasedTurns && !s.TCP {
+		s.peers = map[uint64][]*upstream{}
+		for _, u := range s.rowsWithTurns() {
+			s.peers[u.Build] = append(s.peers[u.Build], u)
+		}
+	}
+
+	for _, peers := range s.peers {
+		if slices.ContainsFunc(peers, func(u *upstream) bool { return !known[u] }) {
+			forgetLateRequests(peers)
+		}
+	}
+
+	s.balancer.mu.Lock()
+	defer s.balancer.mu.Unlock()
+	p.updateSkips(s)
+}
+
+func (s *service) rowsWithTurns() []*upstream { return s.rows[:len(s.rows)-s.fallbacks] }
+
+func (s *service) hasCapacity() bool { return slices.ContainsFunc(s.rows, (*upstream).hasCapacity) }
+
+func (s *service) countRows(matches func(*upstream) bool) (n int) {
+	for _, u := range s.rows {
+		if matches(u) {
+			n++
+		}
+	}
+	return n
+}
 
 // tryClaim takes the request's turn if it has none yet, and tries to claim a row.
 func (rs *requestState) tryClaim(ctx context.Context) bool {
@@ -24,13 +78,82 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 
 	if rs.source == "" {
 		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.turnMode)
+		rs.upstream = rs.claimBalanced(ctx)
 	}
-	if rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode); rs.upstream == nil {
+	if rs.upstream == nil {
+		rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode)
+	}
+	if rs.upstream == nil {
 		return false
 	}
 
 	rs.beginAttempt()
 	return true
+}
+
+// claimBalanced deals with a new turn whose row is busy or skipped. It returns nil to leave the choice to pick.
+func (rs *requestState) claimBalanced(ctx context.Context) *upstream {
+	s := rs.service
+	rows := s.rowsWithTurns()
+	u := rows[rs.turn%uint64(len(rows))]
+	skipped := u.isSkipped()
+	if !skipped && u.lateRequests() == 0 {
+		return nil
+	}
+
+	peers := s.peers[u.Build]
+	if len(peers) < 2 || len(rs.tried) > 0 {
+		return nil
+	}
+
+	maxLate := maxLateRequests(peers)
+	switch {
+	case skipped && s.balancer.claimTrial(u):
+		rs.trialOf = u
+		return u
+	case skipped:
+		s.balancer.passedFailing.Add(1)
+	case u.lateRequests() > maxLate:
+		s.balancer.passedBusy.Add(1)
+	default:
+		return nil
+	}
+
+	return rs.claimPeer(ctx, peers, maxLate)
+}
+
+// claimPeer takes further turns until it has claimed one of peers that is not busy. Simply choosing
+// the next row would double that row's load.
+func (rs *requestState) claimPeer(ctx context.Context, peers []*upstream, maxLate int64) *upstream {
+	isEligible := func(u *upstream) bool { return u.lateRequests() <= maxLate && u.hasCapacity() }
+	first := slices.IndexFunc(peers, isEligible)
+	if first < 0 {
+		return nil
+	}
+
+	for range peers {
+		if u := rs.nextPeer(ctx, peers); isEligible(u) && u.claim() {
+			return u
+		}
+	}
+
+	if u := peers[first]; u.claim() { // other requests have taken its turns
+		return u
+	}
+
+	return nil
+}
+
+// nextPeer takes the next turn among peers. During an update that turn is local, because using up the
+// turns of another build would hide that build's faults.
+func (rs *requestState) nextPeer(ctx context.Context, peers []*upstream) *upstream {
+	s := rs.service
+	if len(s.peers) > 1 {
+		return peers[s.balancer.buildTurn.Add(1)%uint64(len(peers))]
+	}
+
+	rs.turn, rs.source = s.turns.take(ctx, leasedTurns)
+	return peers[rs.turn%uint64(len(peers))]
 }
 
 // tryClaimEjected claims an ejected row after the others have been full for the whole hold time.
@@ -39,7 +162,7 @@ func (rs *requestState) tryClaimEjected() bool {
 	if rs.source == "" {
 		return false
 	}
-	if rs.upstream = rs.service.pickEjected(rs.turn, rs.tried); rs.upstream == nil {
+	if rs.upstream = rs.service.pickDespite(stateEjected, rs.turn, rs.tried); rs.upstream == nil {
 		return false
 	}
 	rs.beginAttempt()
@@ -66,7 +189,7 @@ func (rs *requestState) hasUntried() bool {
 }
 
 // pick claims the row at index turn mod n, or else the next eligible one. Rows on the node to avoid
-// come after the others, and fallback rows after those. An ejected row is only used if no other is
+// come after the others, and fallback rows after those. An ejected or skipped row is only used if no other is
 // left, so that the last row in rotation is never given up. If another row is merely full, pick
 // returns nil so that the caller waits for it.
 func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
@@ -82,11 +205,11 @@ func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
 			return u
 		}
 	}
-	return s.pickEjected(turn, tried)
+	return s.pickDespite(stateEjected|stateSkipped, turn, tried)
 }
 
-// claimNext claims the first of rows, counted from turn, that has not been tried and is not
-// ejected. If there is none, full reports whether one of them only lacks capacity.
+// claimNext claims the first of rows, counted from turn, that has not been tried and is
+// available. If there is none, full reports whether one of them only lacks capacity.
 func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (claimed *upstream, full bool) {
 	n, now := uint64(len(rows)), time.Now()
 	for _, avoided := range [...]bool{false, true} {
@@ -99,18 +222,18 @@ func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (
 			if u.claim() {
 				return u, false
 			}
-			full = full || u.state.Load()&(stateDrained|stateEjected) == 0
+			full = full || u.isAvailable()
 		}
 	}
 	return nil, full
 }
 
-// pickEjected claims an untried row even if it is ejected.
-func (s *service) pickEjected(turn uint64, tried []*upstream) *upstream {
+// pickDespite claims an untried row even if its state has one of flags.
+func (s *service) pickDespite(flags, turn uint64, tried []*upstream) *upstream {
 	n := uint64(len(s.rows))
 	for i := range n {
 		u := s.rows[(turn+i)%n]
-		if !contains(tried, u) && u.claimEjected() {
+		if !contains(tried, u) && u.claimDespite(flags) {
 			return u
 		}
 	}

@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"math"
 	"time"
 )
 
@@ -36,70 +35,138 @@ func (rs *requestState) claimRow(ctx context.Context) error {
 		rs.refresh()
 	}
 
-	for {
-		if rs.tryClaim(ctx) {
+	for rs.upstream == nil && !rs.tryClaim(ctx) {
+		if err := rs.waitForRow(ctx); err != nil {
+			return err
+		}
+		rs.waitedUntil = time.Now()
+	}
+
+	return nil
+}
+
+// waitForRow waits until it has claimed a row, or another claim may succeed.
+func (rs *requestState) waitForRow(ctx context.Context) error {
+	r := rs.proxy.routing.Load()
+	if r != rs.routing { // the claim failed on an outdated table
+		rs.refresh()
+		return nil
+	}
+
+	if rs.hasUntried() {
+		return rs.waitForCapacity(ctx)
+	}
+
+	if err := rs.checkPreviewWait(); err != nil {
+		return err
+	}
+	if rs.service.Expected {
+		return rs.waitForExpected(ctx)
+	}
+
+	if !rs.waitForNewTable(ctx, r) {
+		return cmp.Or[error](rs.lastErr, errNoUpstream)
+	}
+
+	rs.refresh()
+	return nil
+}
+
+// waitForCapacity waits until it has claimed a row, or the service is Expected.
+func (rs *requestState) waitForCapacity(ctx context.Context) error {
+	q := rs.service.queue
+	afterPause := rs.plannedRemaining() > 0
+	w := q.join(afterPause)
+	if w == nil {
+		if rs.tryClaimEjected() {
 			return nil
 		}
+		return errQueueFull
+	}
 
-		r := rs.proxy.routing.Load()
-		if r != rs.routing { // the claim failed on an outdated table
-			rs.refresh()
-			continue
+	err := rs.waitInQueue(ctx, q, w)
+
+	served := rs.upstream != nil
+	q.leave(w, served)
+	if rs.service.hasCapacity() {
+		q.wakeFirst()
+	}
+
+	return err
+}
+
+// waitInQueue tries to claim a row whenever there may be capacity. A request that has waited as
+// planned keeps the rest of that time.
+func (rs *requestState) waitInQueue(ctx context.Context, q *waitQueue, w *waiter) error {
+	limit := rs.holdRemaining()
+	if w.afterPause {
+		limit = max(rs.plannedRemaining(), rs.proxy.cfg.Hold)
+		defer rs.excludeWait(time.Now())
+	}
+
+	hold := time.NewTimer(limit)
+	defer hold.Stop()
+	poll := time.NewTicker(q.pollInterval())
+	defer poll.Stop()
+
+	woken := false
+	for !rs.isWaitFutile(q, w) {
+		rs.refresh()
+		if rs.tryClaim(ctx) || (rs.service.Expected && !rs.hasUntried()) {
+			return nil
+		}
+		if woken && rs.service.hasCapacity() {
+			q.wakeNext(w)
 		}
 
-		if rs.hasUntried() {
-			err := rs.waitForCapacity(ctx)
-			if err == nil && rs.upstream == nil {
-				continue
-			}
-
-			// Check this before the last claim. Otherwise a throttle that ends in between would
-			// fail the request.
-			extended := err == errBusy && ctx.Err() == nil && rs.extendHold()
-			if err != nil && ctx.Err() == nil && rs.tryClaimEjected() {
+		woken = false
+		select {
+		case <-w.wakeup:
+			woken = true
+		case <-rs.routing.changed:
+		case <-poll.C:
+		case <-w.dropped:
+			return errQueueFull
+		case <-ctx.Done():
+			return errBusy
+		case <-hold.C:
+			// Read this before the last claim. Otherwise a throttle that ends in between would fail the request.
+			throttled := rs.service.throttledRows() > 0
+			if rs.tryClaimEjected() || (throttled && w.afterPause) { // the latter goes on as an ordinary waiter
 				return nil
 			}
-			if extended {
-				continue
+			if !throttled || !rs.restartHold() {
+				return errBusy
 			}
-			return err
+			hold.Reset(rs.holdRemaining())
 		}
-
-		if err := rs.checkPreviewWait(); err != nil {
-			return err
-		}
-
-		if rs.service.Expected {
-			if err := rs.waitForExpected(ctx); err != nil {
-				return err
-			}
-			continue
-		}
-
-		if !rs.waitForNewTable(ctx, r) {
-			return cmp.Or[error](rs.lastErr, errNoUpstream)
-		}
-		rs.refresh()
 	}
+
+	return errBusy
 }
 
-// waitForCapacity waits until it has claimed a row, or the service is Expected. A request that has
-// waited as planned keeps its place and the rest of that time, because all of those arrive at once.
-func (rs *requestState) waitForCapacity(ctx context.Context) error {
-	done := func() bool {
-		rs.refresh()
-		return rs.tryClaim(ctx) || (rs.service.Expected && !rs.hasUntried())
+// isWaitFutile reports whether a request that has waited beyond Hold has lost its client, or its chance of a row.
+func (rs *requestState) isWaitFutile(q *waitQueue, w *waiter) bool {
+	if w.afterPause || !q.throttled() {
+		return false
 	}
-	q, left := rs.service.queue, rs.plannedRemaining()
-	if left <= 0 {
-		return q.wait(ctx, rs.holdRemaining(), rs.tableChanged, done)
+	if q.isStarved(w) {
+		return true
 	}
-	defer rs.excludeWait(time.Now())
-	return q.waitAmong(ctx, math.MaxInt64, max(left, rs.proxy.cfg.Hold), rs.tableChanged, done)
+	if rs.client == nil || time.Since(w.arrived) < rs.proxy.cfg.Hold { // a half-closed client looks the same
+		return false
+	}
+
+	closed, reset := rs.client.peerState()
+	return closed || reset
 }
 
-// tableChanged returns a channel that is closed when the current table is replaced.
-func (rs *requestState) tableChanged() <-chan struct{} { return rs.proxy.routing.Load().changed }
+// restartHold lets a request wait in the proxy for as long as it would have waited in a container
+// that is not throttled. It returns false once the service's timeout has passed.
+func (rs *requestState) restartHold() bool {
+	rs.holdDeadline = time.Time{}
+	return rs.holdRemaining() > 0
+}
 
 // waitForUntried reports whether there is an untried row, waiting for one until the hold deadline.
 func (rs *requestState) waitForUntried(ctx context.Context) bool {
@@ -139,21 +206,6 @@ func (rs *requestState) holdRemaining() time.Duration {
 	return time.Until(rs.holdDeadline)
 }
 
-// extendHold restarts a request's hold time while rows are throttled and the client is still
-// connected. The request then waits in the proxy as long as it would have waited in a container.
-func (rs *requestState) extendHold() bool {
-	if rs.service.throttledRows() == 0 {
-		return false
-	}
-	if rs.client != nil {
-		if closed, reset := rs.client.peerState(); closed || reset {
-			return false
-		}
-	}
-	rs.holdDeadline = time.Time{}
-	return rs.holdRemaining() > 0
-}
-
 // While a service is Expected, its requests and new connections wait for up to PlannedHold instead
 // of Hold. They claim no row meanwhile, so drains do not wait for them, and their bodies stay unread.
 
@@ -182,8 +234,7 @@ func (rs *requestState) waitAsPlanned(ctx context.Context, interval time.Duratio
 	if rs.plannedQueue == nil {
 		rs.plannedQueue = rs.service.queue
 		ofService, ofNode := rs.plannedQueue.planned.Add(1), rs.proxy.plannedWaiters.Add(1)
-		// Half of the node's connections are left for the services that serve.
-		if rs.plannedSince.IsZero() && (ofService > rs.plannedQueue.capacity || ofNode > int64(rs.proxy.cfg.MaxConns+1)/2) {
+		if rs.plannedSince.IsZero() && (ofService > rs.plannedQueue.capacity || ofNode > rs.proxy.cfg.halfOfConns()) {
 			return errPlannedQueueFull
 		}
 	}

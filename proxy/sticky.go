@@ -23,7 +23,7 @@ func newStickyCookies(s *service) *stickyCookies {
 		return nil
 	}
 	c := &stickyCookies{name: "orch-" + s.Name, rows: map[string]*upstream{}, values: map[int]string{}}
-	for _, u := range s.rows[:len(s.rows)-s.fallbacks] {
+	for _, u := range s.rowsWithTurns() {
 		for i, key := range s.StickyKeys {
 			mac := hmac.New(sha256.New, key)
 			fmt.Fprintf(mac, "%s/%d", s.Name, u.Number)
@@ -63,7 +63,7 @@ func (rs *requestState) stickyRow() *upstream {
 		return nil
 	}
 	u.readmit(time.Now())
-	if u.state.Load()&(stateDrained|stateEjected) != 0 {
+	if !u.isAvailable() {
 		return nil
 	}
 	return u

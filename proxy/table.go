@@ -41,7 +41,7 @@ type Service struct {
 	Rows          []Row         // in rotation order, including draining rows
 	HealthPath    string        // empty if there is no HTTP health check
 	HealthHost    string        // Host header for health checks; empty means the row's address
-	HealthTimeout time.Duration // timeout of one health check; 0 means defaultHealthTimeout
+	HealthTimeout time.Duration // timeout of one health check; 0 means defaultHealthTimeout, and no throttling
 	StripPrefix   bool          // remove the route's prefix before forwarding
 	TCP           bool          `json:",omitzero"` // proxy connections as plain TCP
 	// Inside is the service discovery address of the service on this host. All ports of that
@@ -87,6 +87,9 @@ type Service struct {
 	SlowAfter time.Duration `json:",omitzero"`
 	// FirstStart is true during the first rollout. A request that has to wait for a row then raises no alert.
 	FirstStart bool `json:",omitzero"`
+
+	// NoKeepAlive gives each request a new connection to its row.
+	NoKeepAlive bool `json:",omitzero"`
 
 	// Compress compresses text responses for clients that accept zstd or gzip.
 	Compress bool `json:",omitzero"`

@@ -9,7 +9,7 @@ import (
 
 // An overloaded container responds late to everything: to clients that have already left, and to
 // the leader, which concludes that it is hung. So when requests pile up on a row, the proxy probes
-// its health endpoint and lowers its concurrency limit while the probe is slow. The other requests
+// it (load_probe.go) and lowers its concurrency limit while the probe is slow. The other requests
 // wait in the proxy. Request latency would not work as the signal, because some requests are meant
 // to take long.
 
@@ -20,9 +20,16 @@ const (
 	// throttleProbeInterval is the minimum time between probes of a row: a third of the default
 	// health.timeout.
 	throttleProbeInterval = 250 * time.Millisecond
+	// A missing page may cost as much as a real one. While it has to queue, it is requested only
+	// once in probeCostFactor times its baseline, or in maxProbePause.
+	probeCostFactor = 20
+	maxProbePause   = 2 * time.Second
+	// lateThreshold is like backlogThreshold for late requests, but triggers a probe only once in
+	// throttleCooldown. The clients of a slow row give up before it has a larger backlog.
+	lateThreshold = 4
 	// backlogThreshold is how many requests above a row's known sustained load trigger a probe.
 	backlogThreshold = 16
-	// fastProbeRatio is the fraction of health.timeout below which a probe is assumed not to have
+	// fastProbeRatio is the fraction of the allowed delay below which a probe is assumed not to have
 	// queued.
 	fastProbeRatio = 0.02
 	// minCapacity is the lowest concurrency limit of a throttled row, chosen so that it never sits
@@ -39,8 +46,10 @@ type throttleState struct {
 	probing   atomic.Bool
 	responses uint64  // the row's response count at the last check
 	sustained uint64  // requests in flight while the probe was on time
-	margin    float64 // best observed fraction of the timeout that a probe left unused
-	probedAt  time.Time
+	margin    float64 // best observed fraction of the allowed delay that a probe left unused
+	baseline  probeBaseline
+	probedAt  time.Time     // zero before the first probe
+	pause     time.Duration // from probedAt to the next probe
 	logged    bool
 	neededAt  time.Time // when the row was last slow or nearly full
 }
@@ -53,7 +62,7 @@ func (t *throttleState) isBacklogged(inFlight, responses uint64) bool {
 	return inFlight >= t.sustained+backlogThreshold && inFlight > since
 }
 
-// nextCapacity returns a row's new concurrency limit after a probe that took ratio of its timeout.
+// nextCapacity returns a row's new concurrency limit after a probe that used ratio of the allowed delay.
 func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio float64, now time.Time) uint64 {
 	if ratio >= 1 {
 		t.sustained, t.neededAt = 0, now
@@ -70,7 +79,7 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 	}
 
 	t.neededAt = now
-	base := max(capacity, inFlight) // cheap long-lived requests, such as WebSockets, should not use up capacity
+	base := max(capacity, inFlight) // cheap long-lived requests, such as long polls, should not use up capacity
 	left := (1 - ratio) / t.margin
 	switch {
 	case ratio < fastProbeRatio:
@@ -88,6 +97,11 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 // checkThrottles probes the rows that are backlogged or throttled.
 func (p *Proxy) checkThrottles(ctx context.Context, probes *sync.WaitGroup) {
 	for _, s := range p.routing.Load().services {
+		if s.throttledRows() > 0 {
+			now := time.Now()
+			s.queue.throttledAt.Store(&now)
+		}
+
 		for _, u := range s.rows {
 			if t := &u.throttle; !t.probing.Load() && s.needsProbe(u) {
 				t.probing.Store(true)
@@ -103,80 +117,137 @@ func (p *Proxy) checkThrottles(ctx context.Context, probes *sync.WaitGroup) {
 // needsProbe reports whether to probe a row now. A row that cannot be probed gets its full
 // capacity.
 func (s *service) needsProbe(u *upstream) bool {
-	if !s.canThrottle(u) {
+	if !s.canThrottle() {
 		u.setCapacity(u.limit)
 		return false
 	}
-	backlogged := u.throttle.isBacklogged(uint64(u.inFlight()), u.stats.count())
-	return (backlogged || u.throttled()) && time.Since(u.throttle.probedAt) >= throttleProbeInterval
+
+	if !u.isAvailable() && s.queue.waiting.Load() > 0 { // it returns to the same queue as a new row
+		s.slowStart(u)
+	}
+
+	t := &u.throttle
+	if t.isBacklogged(u.claimedSlots(), u.stats.count()) || u.throttled() {
+		return time.Since(t.probedAt) >= t.pause
+	}
+
+	late := uint64(u.lateRequests())
+	if t.probedAt.IsZero() {
+		return late > 0 // for the baseline, which a row that is idle or always fast does not need
+	}
+
+	return late >= 2*t.sustained+lateThreshold && time.Since(t.probedAt) >= throttleCooldown
 }
 
-// adjustThrottle probes a row and sets its capacity from the probe's latency. It ignores the
-// probe's result, because only the leader judges health.
+// adjustThrottle probes a row and sets its capacity from the probe's latency.
 func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	t := &u.throttle
-	inFlight := uint64(u.inFlight())
-	unthrottled := !u.throttled()
-	if unthrottled { // cap it during the probe, or it could have many seconds of work queued by the time it proves slow
+	inFlight := u.claimedSlots()
+	before := u.capacity()
+	unthrottled := before == u.limit
+
+	// Cap it during the probe, or it could have many seconds of work queued by the time it proves slow.
+	hasQuickCheck := s.hasHTTPCheck(u) && t.baseline.fastest < maxQueueDelay
+	if unthrottled && hasQuickCheck && inFlight >= backlogThreshold {
 		u.setCapacity(min(u.limit, inFlight+max(backlogThreshold, inFlight/4)))
 	}
 
-	path, host := s.healthEndpoint(u)
-	t.probedAt = time.Now()
-	p.probeHealth(ctx, u, path, host, s.HealthTimeout)
-
-	now, previous := time.Now(), u.capacity()
-	ratio := float64(now.Sub(t.probedAt)) / float64(s.HealthTimeout)
-	capacity := t.nextCapacity(previous, u.limit, inFlight, ratio, now)
-	if unthrottled && ratio < 1 && (ratio < fastProbeRatio || s.queue.waiting.Load() == 0) {
-		capacity = u.limit
+	result, slow := p.awaitProbe(ctx, s, u)
+	switch {
+	case result.answered && slow && before <= minCapacity:
+		t.baseline.recordSlowAtMinimum(result.took)
+	case result.answered:
+		t.baseline.record(result.took)
 	}
+
+	baseline := t.baseline.get()
+	ratio := 1.0
+	if !slow {
+		ratio = float64(max(result.took-baseline, 0)) / float64(max(s.probeDeadline(u, baseline)-baseline, 1))
+		capacity := t.nextCapacity(u.capacity(), u.limit, inFlight, ratio, time.Now())
+		if unthrottled && (ratio < fastProbeRatio || s.queue.waiting.Load() == 0) {
+			capacity = u.limit
+		}
+		p.applyCapacity(s, u, capacity)
+	}
+
+	t.pause = throttleProbeInterval
+	if u.throttled() && ratio >= fastProbeRatio && !s.hasHTTPCheck(u) {
+		t.pause = max(t.pause, min(probeCostFactor*baseline, maxProbePause))
+	}
+}
+
+// awaitProbe probes a row. Once the probe is slow, it halves the row's capacity every maxQueueDelay.
+func (p *Proxy) awaitProbe(ctx context.Context, s *service, u *upstream) (result probeResult, slow bool) {
+	t := &u.throttle
+	halve := func() {
+		slow = true
+		p.applyCapacity(s, u, t.nextCapacity(u.capacity(), u.limit, u.claimedSlots(), 1, time.Now()))
+	}
+
+	deadline := time.NewTimer(s.probeDeadline(u, t.baseline.get()))
+	defer deadline.Stop()
+
+	var burstDeadline <-chan time.Time
+	if t.probedAt.IsZero() && u.claimedSlots() >= backlogThreshold {
+		burstDeadline = time.After(assumedBaseline + maxQueueDelay)
+	}
+
+	t.probedAt = time.Now()
+	results := make(chan probeResult, 1)
+	go func() { results <- p.probeLoad(ctx, s, u) }()
+
+	for {
+		select {
+		case <-burstDeadline:
+			if u.stats.count() > t.responses { // otherwise every response may take that long
+				deadline.Reset(0)
+			}
+		case <-deadline.C:
+			halve()
+			deadline.Reset(maxQueueDelay)
+		case result = <-results:
+			if result.backlogFull && !slow {
+				halve()
+			}
+			return result, slow
+		}
+	}
+}
+
+// applyCapacity sets a row's capacity, and logs the start and the end of its throttling.
+func (p *Proxy) applyCapacity(s *service, u *upstream, capacity uint64) {
 	if capacity < u.limit {
+		now := time.Now()
 		s.queue.throttledAt.Store(&now)
 	}
 
+	previous := u.capacity()
 	u.setCapacity(capacity)
-	for range min(int64(capacity)-int64(previous), s.queue.waiting.Load()) {
-		s.queue.notifyRelease()
-	}
+	s.queue.wakeFirst()
 
+	t := &u.throttle
 	switch {
 	case capacity < previous && !t.logged:
 		t.logged = true
 		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number,
-			"reason", "requests are piling up and the health check is slow")
+			"reason", "requests are piling up inside it")
 	case capacity == u.limit && t.logged:
 		t.logged = false
 		p.cfg.Logger.Info("container no longer throttled", "service", s.Name, "number", u.Number)
 	}
 }
 
-// canThrottle reports whether the row has a health check that can reveal overload.
-func (s *service) canThrottle(u *upstream) bool {
-	path, _ := s.healthEndpoint(u)
-	return path != "" && s.HealthTimeout > 0 && !s.TCP
-}
+// canThrottle reports whether the service's rows can be probed.
+func (s *service) canThrottle() bool { return s.HealthTimeout > 0 && !s.TCP }
 
-func (s *service) throttledRows() (n int) {
-	for _, u := range s.rows {
-		if u.throttled() {
-			n++
-		}
-	}
-	return n
-}
+func (s *service) throttledRows() int { return s.countRows((*upstream).throttled) }
 
 // slowStart gives a new row minimal capacity if other rows are throttled. Otherwise all waiting
 // requests would hit it at once.
 func (s *service) slowStart(u *upstream) {
-	if s.queue.throttled() && s.canThrottle(u) {
+	if s.queue.throttled() && s.canThrottle() {
 		u.throttle.neededAt = time.Now()
 		u.setCapacity(min(u.limit, minCapacity))
 	}
-}
-
-// throttled reports whether one of the service's rows is throttled or was recently.
-func (q *waitQueue) throttled() bool {
-	at := q.throttledAt.Load()
-	return at != nil && time.Since(*at) < throttleCooldown
 }

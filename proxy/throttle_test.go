@@ -162,8 +162,9 @@ func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
 		t.Errorf("capacity = %d, want %d", capacity, minCapacity)
 	}
 	wantStatus(t, s.send(t), http.StatusOK)
-	s.change(func(sv *Service) { sv.HealthPath = "" })
-	testutil.WaitFor(t, "rows without a health check are unthrottled", func() bool { return s.service().throttledRows() == 0 })
+	s.change(func(sv *Service) { sv.HealthTimeout = 0 })
+	s.unblock()
+	testutil.WaitFor(t, "rows that cannot be probed are unthrottled", func() bool { return s.service().throttledRows() == 0 })
 }
 
 func TestBacklogIsCappedDuringProbe(t *testing.T) {

@@ -267,6 +267,8 @@ type connRegistry struct {
 	wakeup    chan struct{} // signals that a client arrived while idle; capacity 1
 	shards    [16]registryShard
 	next      atomic.Uint32
+	// headerWaits has a *headerWait for each request of the net/http path, which has no clientConn.
+	headerWaits sync.Map
 }
 
 type registryShard struct {
@@ -301,6 +303,8 @@ func (s *registryShard) add(c *clientConn) {
 }
 
 func (r *connRegistry) remove(c *clientConn) {
+	c.headerWait.end() // in case of a panic
+
 	c.shard.mu.Lock()
 	defer c.shard.mu.Unlock()
 	delete(c.shard.clients, c)
@@ -365,16 +369,29 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 			p.expireIdle(now - upstreamIdleTimeout.Milliseconds())
 		}
 
+		r.checkClients(now, p.cfg.lateAfter)
 		if now >= nextThrottleCheck {
 			nextThrottleCheck = now + throttleCheckInterval.Milliseconds()
 			p.checkThrottles(ctx, &probes)
 		}
 
-		r.each(func(c *clientConn) { c.checkTimeouts(now) })
 		if d := r.nextSweepInterval(); d != interval {
 			interval = d
 			tick.Reset(d)
 		}
+	}
+}
+
+// checkClients enforces the timeouts, and counts the requests that have become late.
+func (r *connRegistry) checkClients(now int64, lateAfter time.Duration) {
+	cutoff := now - lateAfter.Milliseconds()
+	r.each(func(c *clientConn) {
+		c.checkTimeouts(now)
+		c.headerWait.countIfLate(cutoff)
+	})
+
+	for w := range r.headerWaits.Range {
+		w.(*headerWait).countIfLate(cutoff)
 	}
 }
 

@@ -31,9 +31,14 @@ type upstream struct {
 	// exchanges has the requests of the net/http path, if the service has a readiness check.
 	exchanges sync.Map
 
+	late    atomic.Pointer[atomic.Int64] // see headerWait
+	history attemptHistory
+	skip    skipState
+	streams atomic.Int64 // see beginStream
+
 	_ [64]byte // state is written by every request, so it has its own cache line
-	// state holds the number of in-flight requests, with stateDrained and stateEjected in the high
-	// bits. Either flag exceeds every limit, so a claim is one comparison and one compare-and-swap.
+	// state holds the number of claimed slots, with stateDrained, stateEjected and stateSkipped in the high
+	// bits. Each flag exceeds every limit, so a claim is one comparison and one compare-and-swap.
 	// A failed claim must not change state, because that could make another claim fail.
 	state atomic.Uint64
 	_     [64]byte
@@ -44,27 +49,18 @@ type upstream struct {
 const (
 	stateDrained = 1 << 63
 	stateEjected = 1 << 62
-	inFlightMask = stateEjected - 1
+	stateSkipped = 1 << 61
+	slotsMask    = stateSkipped - 1
 )
 
-// claim reserves a slot for a request, unless the row is draining, ejected or full.
-func (u *upstream) claim() bool {
-	for {
-		state := u.state.Load()
-		if state >= u.capacity() {
-			return false
-		}
-		if u.state.CompareAndSwap(state, state+1) {
-			return true
-		}
-	}
-}
+// claim reserves a slot for a request, unless the row is unavailable or full.
+func (u *upstream) claim() bool { return u.claimDespite(0) }
 
-// claimEjected is like claim, but ignores an ejection.
-func (u *upstream) claimEjected() bool {
+// claimDespite is like claim, but ignores the given flags of state.
+func (u *upstream) claimDespite(flags uint64) bool {
 	for {
 		state := u.state.Load()
-		if state&^stateEjected >= u.capacity() {
+		if state&^flags >= u.capacity() {
 			return false
 		}
 		if u.state.CompareAndSwap(state, state+1) {
@@ -88,7 +84,18 @@ func (u *upstream) drain() { u.state.Or(stateDrained) }
 // It is never called for a row that the table marks as draining.
 func (u *upstream) restore() { u.state.And(^uint64(stateDrained)) }
 
-func (u *upstream) inFlight() int { return int(u.state.Load() & inFlightMask) }
+// isAvailable reports whether the row is neither draining, ejected nor skipped.
+func (u *upstream) isAvailable() bool { return u.state.Load() <= slotsMask }
+
+func (u *upstream) isSkipped() bool { return u.state.Load()&stateSkipped != 0 }
+
+// hasCapacity reports whether a claim would succeed.
+func (u *upstream) hasCapacity() bool { return u.state.Load() < u.capacity() }
+
+func (u *upstream) claimedSlots() uint64 { return u.state.Load() & slotsMask }
+
+// inFlight counts requests and streams.
+func (u *upstream) inFlight() int { return int(u.claimedSlots()) + int(u.streams.Load()) }
 
 // eject takes the row out of rotation for ejectionTime. It returns false if it was already ejected.
 func (u *upstream) eject(now time.Time) bool {

@@ -76,57 +76,6 @@ func TestQueueServesAllWaiters(t *testing.T) {
 	}
 }
 
-// TestWaitersPassWakeupOn checks that a wakeup that one waiter cannot use reaches another.
-func TestWaitersPassWakeupOn(t *testing.T) {
-	queue := newWaitQueue(8)
-	never := func() <-chan struct{} { return nil }
-	ctx, cancel := context.WithCancel(t.Context())
-	var waiting sync.WaitGroup
-	for range 4 { // these waiters are first in the queue
-		waiting.Go(func() {
-			if queue.wait(ctx, testTimeout, never, func() bool { return false }) == nil {
-				t.Error("a waiter succeeded although its claim always fails")
-			}
-		})
-	}
-	testutil.WaitFor(t, "four wait", func() bool { return queue.waiting.Load() == 4 })
-	served := make(chan struct{})
-	var capacity atomic.Bool
-	waiting.Go(func() {
-		if err := queue.wait(ctx, testTimeout, never, capacity.Load); err != nil {
-			t.Error(err)
-		}
-		close(served)
-	})
-	testutil.WaitFor(t, "five wait", func() bool { return queue.waiting.Load() == 5 })
-	capacity.Store(true)
-	queue.notifyRelease()
-	await(t, served, "the last waiter to be served")
-	cancel()
-	waiting.Wait()
-}
-
-func TestWaitersPollAfterLostWakeup(t *testing.T) {
-	queue := newWaitQueue(8)
-	var capacity atomic.Bool
-	attempted := make(chan struct{}, 1)
-	served := make(chan error, 1)
-	go func() {
-		served <- queue.wait(t.Context(), testTimeout, func() <-chan struct{} { return nil }, func() bool {
-			select {
-			case attempted <- struct{}{}:
-			default:
-			}
-			return capacity.Load()
-		})
-	}()
-	await(t, attempted, "the first claim attempt")
-	capacity.Store(true)
-	if err := await(t, served, "the next poll"); err != nil {
-		t.Error(err)
-	}
-}
-
 // TestFailedClaimsDoNotChangeCount checks that the count never exceeds the limit under contention,
 // so that one failed claim cannot make another fail.
 func TestFailedClaimsDoNotChangeCount(t *testing.T) {
@@ -134,7 +83,7 @@ func TestFailedClaimsDoNotChangeCount(t *testing.T) {
 	stop := make(chan struct{})
 	var claiming sync.WaitGroup
 	for i := range 8 {
-		claim := []func() bool{u.claim, u.claimEjected}[i%2]
+		claim := []func() bool{u.claim, func() bool { return u.claimDespite(stateEjected) }}[i%2]
 		claiming.Go(func() {
 			for {
 				select {

@@ -41,7 +41,8 @@ type LoadSampler struct {
 	Logger *slog.Logger
 }
 
-// SampleInFlight adds up the time that requests are in flight.
+// SampleInFlight adds up the time that requests are in flight. Queued requests count too, or throttling
+// would hide the demand.
 func (l *LoadSampler) SampleInFlight(ctx context.Context) error {
 	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, func(s fsm.Scale) bool { return s.InFlight > 0 }, func(services map[string]bool, span time.Duration) {
 		_, rows := l.Predecessor.MergeLoads(0, l.Proxy.InFlight())
@@ -51,7 +52,8 @@ func (l *LoadSampler) SampleInFlight(ctx context.Context) error {
 				sum[r.Service] += r.InFlight
 			}
 		}
-		for service, n := range sum {
+		for service := range services {
+			n := sum[service] + l.Proxy.Queued(service)
 			l.Proxy.AddLoad(service, uint64(time.Duration(n)*span/time.Millisecond), 0)
 		}
 	})

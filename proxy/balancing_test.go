@@ -1,0 +1,231 @@
+package proxy
+
+import (
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+)
+
+const pageTime = 50 * time.Millisecond
+
+// withPath is an application whose pages take pageTime, except for one path.
+func withPath(special string, work time.Duration, status int) application {
+	return func(container int, path string) (time.Duration, int) {
+		if path == special {
+			return work, status
+		}
+		return everyPageTakes(pageTime)(container, path)
+	}
+}
+
+var (
+	working = everyPageTakes(pageTime)
+	failing = withPath("/", 0, http.StatusInternalServerError)
+	hanging = withPath("/", time.Hour, http.StatusOK)
+)
+
+// wantEqualShares checks that every count is within a fraction of their mean.
+func wantEqualShares(t *testing.T, counts []int, tolerance float64) {
+	t.Helper()
+
+	mean := 0.0
+	for _, n := range counts {
+		mean += float64(n) / float64(len(counts))
+	}
+
+	t.Log("DBG", counts)
+	if deviation := max(float64(slices.Max(counts))-mean, mean-float64(slices.Min(counts))); deviation > tolerance*mean {
+		t.Errorf("requests per container = %v, want them within %.0f%% of the mean", counts, 100*tolerance)
+	}
+}
+
+func TestQuickRequestsAvoidSlowRequests(t *testing.T) {
+	withSite(t, 3, func(t *testing.T, s *virtualSite) {
+		s.add(6, 2, withPath("/report", 3*time.Second, http.StatusOK))
+
+		pages := s.mixedLoad(66, time.Minute, "/report", 0.02)
+
+		t.Log("DBG", pages.quantile(.95), pages.quantile(.98), pages.quantile(.99), s.received(loadProbePath))
+		if p95 := pages.quantile(0.95); p95 > time.Second || pages.failedShare() > 0 {
+			t.Errorf("p95 = %v, and %.3f failed; want at most 1s, and none", p95, pages.failedShare())
+		}
+	})
+}
+
+func TestSlowContainerGetsFewerRequests(t *testing.T) {
+	withSite(t, 3, func(t *testing.T, s *virtualSite) {
+		s.add(1, 4, everyPageTakes(time.Second))
+		s.add(3, 4, working)
+
+		pages := s.load(40, time.Minute)
+
+		if p99 := pages.quantile(0.99); p99 > 2*time.Second || s.hasLogged("container skipped") {
+			t.Errorf("p99 = %v, want at most 2s, and no container skipped", p99)
+		}
+		wantEqualShares(t, s.received("/")[1:], 0.05)
+	})
+}
+
+func TestBadContainerIsSkippedAndReported(t *testing.T) {
+	for name, bad := range map[string]application{"fails": failing, "hangs": hanging} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, 3, func(t *testing.T, s *virtualSite) {
+				s.service.HealthPath = "/health"
+				s.add(1, asynchronous, bad)
+				s.add(3, 4, working)
+
+				s.load(20, 10*time.Second)
+				pages := s.load(20, 45*time.Second)
+				if rows := s.failingRows(); len(rows) > 0 {
+					t.Errorf("failing rows = %v within a minute, want none", rows)
+				}
+
+				s.load(20, 80*time.Second)
+				if rows, want := s.failingRows(), slices.Repeat([]FailingRow{{"web", 1, 1}}, 3); !slices.Equal(rows, want) {
+					t.Errorf("failing rows = %v, want %v", rows, want)
+				}
+				t.Log("DBG", pages.failedShare())
+				if failed := pages.failedShare(); failed > 0.03 {
+					t.Errorf("%.3f of the requests failed, want at most 0.03", failed)
+				}
+				wantEqualShares(t, s.received("/")[1:], 0.05)
+			})
+		})
+	}
+}
+
+func TestTrialsBackOffUntilOneSucceeds(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		began := time.Now()
+		s.add(1, 4, func(container int, path string) (time.Duration, int) {
+			if time.Since(began) < 200*time.Second {
+				return failing(container, path)
+			}
+			return working(container, path)
+		})
+		s.add(1, 4, working)
+
+		var failedAt []int // in tens of seconds
+		for time.Since(began) < 260*time.Second {
+			if s.get(0, "/").status != http.StatusOK {
+				failedAt = append(failedAt, int(time.Since(began)/(10*time.Second)))
+			}
+			s.pass(200 * time.Millisecond)
+		}
+
+		if want := []int{0, 0, 0, 0, 0, 1, 3, 7, 13, 19}; !slices.Equal(failedAt, want) {
+			t.Errorf("failures at %v, want %v", failedAt, want)
+		}
+		if rows := s.failingRows(); len(rows) > 0 {
+			t.Errorf("failing rows = %v after a success, want none", rows)
+		}
+
+		s.burst(10, "/again")
+		wantEqualShares(t, s.received("/again"), 0)
+	})
+}
+
+func TestSkippedContainerIsNotReportedWithoutTrials(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.add(1, 4, failing)
+		s.add(1, 4, working)
+
+		s.load(10, 5*time.Second)
+		s.pass(2 * reportAfter)
+
+		if rows := s.failingRows(); len(rows) > 0 || !s.hasLogged("container skipped") {
+			t.Errorf("failing rows = %v, want the container only skipped", rows)
+		}
+	})
+}
+
+func TestAtMostHalfAreSkipped(t *testing.T) {
+	for bad, want := range map[int]int{2: 2, 3: 0, 4: 0} {
+		withSite(t, 1, func(t *testing.T, s *virtualSite) {
+			s.add(bad, 4, failing)
+			s.add(4-bad, 4, working)
+
+			s.load(5, 90*time.Second)
+
+			if rows := s.failingRows(); len(rows) != want {
+				t.Errorf("%d of 4 containers fail: failing rows = %v, want %d", bad, rows, want)
+			}
+		})
+	}
+}
+
+func TestSkippingEndsWhenTheOthersLeave(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.add(1, 4, failing)
+		s.add(1, 4, working)
+		s.load(5, 90*time.Second)
+
+		s.service.Rows = s.service.Rows[:1]
+		s.setTables()
+
+		if rows, status := s.failingRows(), s.get(0, "/other").status; len(rows) > 0 || status != http.StatusOK {
+			t.Errorf("failing rows = %v and status = %d, want none and 200", rows, status)
+		}
+	})
+}
+
+// rollout.max_errors can only judge a build that keeps its share, even while an old container is passed over.
+func TestBadBuildStaysVisible(t *testing.T) {
+	for name, bad := range map[string]application{"fails": failing, "hangs": hanging} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, 1, func(t *testing.T, s *virtualSite) {
+				s.service.CountBuilds, s.service.Timeout = true, 5*time.Second
+				s.add(1, 4, working)
+				s.add(1, 4, everyPageTakes(time.Second))
+				s.addBuild(2, 2, asynchronous, bad)
+
+				failed := s.load(20, 30*time.Second).failedShare()
+
+				if math.Abs(failed-0.5) > 0.01 {
+					t.Errorf("%.2f of the requests failed, want the new build's half", failed)
+				}
+				for _, b := range s.nodes[0].BuildResponses() {
+					if allFailed := b.Failures == b.Requests; allFailed != (b.Build == 2) {
+						t.Errorf("responses = %+v, want only build 2 to fail", b)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestExactTurnsPassOverNothing(t *testing.T) {
+	withSite(t, 3, func(t *testing.T, s *virtualSite) {
+		s.service.Mode = string(Exact)
+		s.add(1, asynchronous, failing)
+		s.add(1, asynchronous, hanging)
+		s.add(2, asynchronous, working)
+
+		s.load(20, 30*time.Second).served()
+
+		if counts := s.received("/"); slices.Max(counts)-slices.Min(counts) > 1 {
+			t.Errorf("requests per container = %v, want a strict order", counts)
+		}
+	})
+}
+
+func TestStickyClientLeavesOnlyAFailingContainer(t *testing.T) {
+	for want, app := range map[string]application{"1": everyPageTakes(time.Second), "2": failing} {
+		withSite(t, 1, func(t *testing.T, s *virtualSite) {
+			s.service.StickyKeys = [][]byte{[]byte("key")}
+			s.add(1, asynchronous, app)
+			s.add(1, asynchronous, working)
+
+			r := httptest.NewRequest(http.MethodGet, "/", nil)
+			r.Header.Set("Cookie", s.get(0, "/login").header.Get("Set-Cookie"))
+			s.load(20, 5*time.Second)
+
+			if got := s.send(0, r).header.Get("Container"); got != want {
+				t.Errorf("container = %s, want %s", got, want)
+			}
+		})
+	}
+}

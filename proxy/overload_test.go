@@ -1,0 +1,111 @@
+package proxy
+
+import (
+	"net/http"
+	"testing"
+	"time"
+)
+
+func TestOverloadedServiceKeepsServing(t *testing.T) {
+	for name, c := range map[string]struct {
+		healthPath    string
+		healthTimeout time.Duration
+		workers       int
+		work          time.Duration
+		factor        float64
+		wantShare     float64 // of the capacity
+		wantMedian    time.Duration
+	}{
+		"no HTTP check":                  {"", time.Second, 4, 100 * time.Millisecond, 1.5, 0.85, 2 * time.Second},
+		"command with a long timeout":    {"", 30 * time.Second, 4, 200 * time.Millisecond, 1.5, 0.8, 2 * time.Second},
+		"HTTP check":                     {"/health", 750 * time.Millisecond, 4, 200 * time.Millisecond, 1.5, 0.9, 2 * time.Second},
+		"HTTP check with a long timeout": {"/health", 30 * time.Second, 4, 200 * time.Millisecond, 1.5, 0.9, 2 * time.Second},
+		"one slow worker":                {"", time.Second, 1, 500 * time.Millisecond, 1.5, 0.5, 10 * time.Second},
+		"ten times the capacity":         {"", time.Second, 2, 200 * time.Millisecond, 10, 0.7, 10 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, 3, func(t *testing.T, s *virtualSite) {
+				s.service.HealthPath, s.service.HealthTimeout = c.healthPath, c.healthTimeout
+				s.add(2, c.workers, everyPageTakes(c.work))
+				capacity := 2 * float64(c.workers) / c.work.Seconds()
+
+				s.load(capacity/2, 5*time.Second)
+				onset := s.load(c.factor*capacity, 30*time.Second)
+				peak := s.load(c.factor*capacity, 30*time.Second)
+				s.load(c.factor*capacity, 10*time.Second)
+				s.load(capacity/2, 10*time.Second)
+				after := s.load(capacity/2, 20*time.Second)
+
+				share := float64(peak.served()) / 30 / capacity
+				t.Logf("DBG onset %.2f peak %.2f median %v q05 %v after %v %v probes %v", float64(onset.served())/30/capacity, share, peak.quantile(0.5), peak.quantile(0.05), after.failedShare(), after.quantile(0.95), s.received(loadProbePath, "/health"))
+				if median := peak.quantile(0.5); share < c.wantShare || median > c.wantMedian {
+					t.Errorf("served %.2f of the capacity with a median of %v, want %.2f and %v",
+						share, median, c.wantShare, c.wantMedian)
+				}
+				if failed := after.failedShare(); failed > 0 {
+					t.Errorf("%.2f of the requests failed after the peak, want none", failed)
+				}
+				if rows := s.failingRows(); len(rows) > 0 {
+					t.Errorf("failing rows = %v, want none", rows)
+				}
+			})
+		})
+	}
+}
+
+// The first probe waits behind the burst, so its time must not pass for normal.
+func TestOverloadThatBeginsWithABurst(t *testing.T) {
+	withSite(t, 3, func(t *testing.T, s *virtualSite) {
+		s.add(1, 4, everyPageTakes(100*time.Millisecond))
+
+		s.burst(500, "/")
+		s.load(60, 20*time.Second)
+		later := s.load(60, 20*time.Second)
+		s.load(60, 10*time.Second)
+
+		t.Log("DBG", later.served(), later.quantile(0.5))
+		if served := later.served(); served < 600 {
+			t.Errorf("served %d of a possible 800 requests, want at least 600", served)
+		}
+	})
+}
+
+func TestThrottleEndsIfEveryPathHasBecomeSlower(t *testing.T) {
+	withSite(t, 3, func(t *testing.T, s *virtualSite) {
+		slowFrom := time.Now().Add(10 * time.Second)
+		s.add(1, asynchronous, func(int, string) (time.Duration, int) {
+			if time.Now().Before(slowFrom) {
+				return 200 * time.Millisecond, http.StatusOK
+			}
+			return 2 * time.Second, http.StatusOK
+		})
+
+		first := s.load(30, time.Minute)
+		later := s.load(30, 10*time.Second)
+
+		t.Log("DBG", first.failedShare())
+		if slowest := later.quantile(1); slowest != 2*time.Second {
+			t.Errorf("the slowest request took %v, want no wait in the proxy", slowest)
+		}
+	})
+}
+
+func TestIdleAndFastServicesAreNotProbed(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.add(1, 4, withPath("/poll", time.Hour, http.StatusOK))
+		s.service.Timeout, s.patience = 0, time.Hour
+		s.setTables()
+
+		s.load(20, 10*time.Second)
+		s.pass(time.Minute)
+		if probes := s.received(loadProbePath)[0]; probes != 0 {
+			t.Errorf("%d probes, want none", probes)
+		}
+
+		s.burst(1, "/poll")
+		s.pass(5 * time.Minute)
+		if probes := s.received(loadProbePath)[0]; probes != 1 {
+			t.Errorf("%d probes during a long poll, want one for the baseline", probes)
+		}
+	})
+}
