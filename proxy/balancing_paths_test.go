@@ -107,7 +107,8 @@ func TestNoKeepAliveGivesEachRequestAConnection(t *testing.T) {
 			c.proxy.SetTable(Table{Services: []Service{changed}})
 			for range 3 {
 				if resp, toldToClose := c.get(t, "/"); toldToClose != "true" || resp.Close {
-					t.Errorf("close = %s for the container and %t for the client, want true and false", toldToClose, resp.Close)
+					t.Errorf("close = %s for the container and %t for the client, want true and false",
+						toldToClose, resp.Close)
 				}
 			}
 

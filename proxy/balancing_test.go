@@ -36,7 +36,6 @@ func wantEqualShares(t *testing.T, counts []int, tolerance float64) {
 		mean += float64(n) / float64(len(counts))
 	}
 
-	t.Log("DBG", counts)
 	if deviation := max(float64(slices.Max(counts))-mean, mean-float64(slices.Min(counts))); deviation > tolerance*mean {
 		t.Errorf("requests per container = %v, want them within %.0f%% of the mean", counts, 100*tolerance)
 	}
@@ -48,7 +47,6 @@ func TestQuickRequestsAvoidSlowRequests(t *testing.T) {
 
 		pages := s.mixedLoad(66, time.Minute, "/report", 0.02)
 
-		t.Log("DBG", pages.quantile(.95), pages.quantile(.98), pages.quantile(.99), s.received(loadProbePath))
 		if p95 := pages.quantile(0.95); p95 > time.Second || pages.failedShare() > 0 {
 			t.Errorf("p95 = %v, and %.3f failed; want at most 1s, and none", p95, pages.failedShare())
 		}
@@ -87,7 +85,6 @@ func TestBadContainerIsSkippedAndReported(t *testing.T) {
 				if rows, want := s.failingRows(), slices.Repeat([]FailingRow{{"web", 1, 1}}, 3); !slices.Equal(rows, want) {
 					t.Errorf("failing rows = %v, want %v", rows, want)
 				}
-				t.Log("DBG", pages.failedShare())
 				if failed := pages.failedShare(); failed > 0.03 {
 					t.Errorf("%.3f of the requests failed, want at most 0.03", failed)
 				}
@@ -221,11 +218,32 @@ func TestStickyClientLeavesOnlyAFailingContainer(t *testing.T) {
 
 			r := httptest.NewRequest(http.MethodGet, "/", nil)
 			r.Header.Set("Cookie", s.get(0, "/login").header.Get("Set-Cookie"))
-			s.load(20, 5*time.Second)
+			s.load(20, minTrialInterval+5*time.Second)
 
 			if got := s.send(0, r).header.Get("Container"); got != want {
 				t.Errorf("container = %s, want %s", got, want)
 			}
 		})
 	}
+}
+
+func TestOneClientsBrokenPageMovesNoSession(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.service.StickyKeys = [][]byte{[]byte("key")}
+		s.add(2, 4, withPath("/broken", 0, http.StatusInternalServerError))
+		cookie := s.get(0, "/login").header.Get("Set-Cookie")
+		s.load(10, time.Second)
+
+		for _, path := range append(slices.Repeat([]string{"/broken"}, 2*failuresToSkip), "/") {
+			r := httptest.NewRequest(http.MethodGet, path, nil)
+			r.Header.Set("Cookie", cookie)
+			if got := s.send(0, r).header.Get("Container"); got != "1" {
+				t.Fatalf("%s went to container %s, want 1", path, got)
+			}
+		}
+
+		if !s.hasLogged("container no longer skipped") {
+			t.Error("the page that works did not end the skipping")
+		}
+	})
 }

@@ -72,6 +72,10 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 	failed := raisesAlert(code)
 	rs.recordAttempt(u, failed)
 	rs.countAttempt(u, code)
+
+	if rs.client != nil && rs.headerTime >= rs.proxy.cfg.abandonAfter {
+		rs.client.notePeerState(rs.proxy.clients.now.Load()) // by now, the sweep looks only once a second
+	}
 }
 
 // countAttempt notes the end of the current attempt's wait, and counts it unless it has been counted.

@@ -11,12 +11,16 @@ import (
 
 // errCrashed replaces the response of a crashed container for a browser, which then shows the
 // waiting page and reloads it.
-var errCrashed = &localResponse{status: http.StatusServiceUnavailable, message: "the container has crashed; try again in a moment"}
+var errCrashed = &localResponse{
+	status: http.StatusServiceUnavailable, message: "the container has crashed; try again in a moment",
+}
 
 // afterServerError decides what follows a 5xx response from u. If u has crashed and the request
 // changes nothing, another row is tried. If there is none, a browser gets errCrashed. With
 // neither a retry nor an error, the client gets the response.
-func (rs *requestState) afterServerError(ctx context.Context, code int, u *upstream, replayable, browser bool) (retry bool, err error) {
+func (rs *requestState) afterServerError(
+	ctx context.Context, code int, u *upstream, replayable, browser bool,
+) (retry bool, err error) {
 	if !rs.detectCrash(ctx, code, u) {
 		return false, nil
 	}

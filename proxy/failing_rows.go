@@ -121,11 +121,19 @@ func (rs *requestState) isRowFailure(err error) bool {
 	if isNetworkUnreachable(err) || rs.isUploadStalled() {
 		return false
 	}
-	if !errors.Is(err, errClientGone) {
-		status := responseFor(err).status
-		return status == http.StatusBadGateway || status == http.StatusGatewayTimeout
+
+	switch responseFor(err).status {
+	case http.StatusBadGateway:
+		return true
+	case http.StatusGatewayTimeout:
+		return time.Since(rs.waitedUntil) >= minPatience // the queue may have used up its time
 	}
 
+	return errors.Is(err, errClientGone) && rs.wasClientPatient()
+}
+
+// wasClientPatient reports whether a client that has left gave its row minPatience to respond.
+func (rs *requestState) wasClientPatient() bool {
 	sent, complete := rs.bodyEndedAt()
 	if !complete || rs.mayStaySilent() {
 		return false
@@ -201,8 +209,23 @@ func (p *Proxy) stopSkipping(s *service, u *upstream) {
 	p.cfg.Logger.Info("container no longer skipped", "service", u.service, "number", u.Number, "reason", reason)
 }
 
-// claimTrial claims a skipped row if its trial request is due.
-func (b *balancer) claimTrial(u *upstream) bool {
+func (b *balancer) hasFailedTrial(u *upstream) bool {
+	if !u.isSkipped() {
+		return false
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return u.skip.failedTrials > 0
+}
+
+// claimTrial claims u if it is skipped and its trial request is due.
+func (rs *requestState) claimTrial(u *upstream) bool {
+	if !u.isSkipped() {
+		return false
+	}
+
+	b := rs.service.balancer
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -213,5 +236,6 @@ func (b *balancer) claimTrial(u *upstream) bool {
 
 	u.skip.trialInterval = min(2*u.skip.trialInterval, maxTrialInterval)
 	u.skip.nextTrial = now.Add(u.skip.trialInterval)
+	rs.trialOf = u
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -129,4 +130,29 @@ func TestAlternatingClientBlamesNoContainer(t *testing.T) {
 			wantEqualShares(t, s.received("/", "/broken"), 0.15)
 		})
 	}
+}
+
+func TestVaryingResponseTimesAreNoOverload(t *testing.T) {
+	withHealthySite(t, func(t *testing.T, s *virtualSite) {
+		var requests atomic.Int64
+		s.service.HealthTimeout = 30 * time.Second
+		s.add(2, asynchronous, func(int, string) (time.Duration, int) {
+			return time.Duration(600+requests.Add(1)*337%1000) * time.Millisecond, http.StatusOK
+		})
+
+		s.load(40, time.Minute)
+	})
+}
+
+func TestApplicationMayIgnoreUnknownPaths(t *testing.T) {
+	withHealthySite(t, func(t *testing.T, s *virtualSite) {
+		s.add(1, asynchronous, func(container int, path string) (time.Duration, int) {
+			if path == loadProbePath {
+				return time.Hour, http.StatusNotFound
+			}
+			return everyPageTakes(3*time.Second)(container, path)
+		})
+
+		s.load(30, time.Minute)
+	})
 }

@@ -20,8 +20,11 @@ const (
 	maxProbeTime = 15 * time.Second
 	// maxQueueDelay is how much longer than its baseline a probe may take.
 	maxQueueDelay = 500 * time.Millisecond
-	// assumedBaseline applies if a burst has left no chance to measure one.
-	assumedBaseline = time.Second
+	// maxVariation limits the further time that is allowed to a path which is slow even without a backlog.
+	maxVariation = 1500 * time.Millisecond
+	// hopelessProbeTime is the time from which a probe is slow whatever its baseline, if the row is losing
+	// requests. A baseline is too high if its probe waited for a burst, or for the application to load.
+	hopelessProbeTime = 6 * time.Second
 
 	// The baseline rises after this many slow probes at minCapacity, which must span throttleCooldown.
 	probesToRaiseBaseline = 3
@@ -29,8 +32,9 @@ const (
 
 // probeResult is the outcome of a load probe. Its status does not matter, because only the leader judges health.
 type probeResult struct {
-	took     time.Duration
-	answered bool
+	took time.Duration
+	// measured is set unless the connection failed, in which case took says nothing about the queue.
+	measured bool
 	// backlogFull is set if the row did not accept the connection in time.
 	backlogFull bool
 }
@@ -60,7 +64,7 @@ func (p *Proxy) probeLoad(ctx context.Context, s *service, u *upstream) probeRes
 	resp, err := transport.RoundTrip(req)
 	took := time.Since(began)
 	if err != nil {
-		return probeResult{took: took, backlogFull: errors.Is(err, errDialTimeout)}
+		return probeResult{took: took, measured: ctx.Err() != nil, backlogFull: errors.Is(err, errDialTimeout)}
 	}
 	defer resp.Body.Close()
 
@@ -68,7 +72,7 @@ func (p *Proxy) probeLoad(ctx context.Context, s *service, u *upstream) probeRes
 	defer time.AfterFunc(throttleCheckInterval, cancel).Stop()
 	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes))
 
-	return probeResult{took: took, answered: true}
+	return probeResult{took: took, measured: true}
 }
 
 // firstHost returns a host name that the service serves, or "". Applications reject or report other names.
@@ -87,16 +91,26 @@ func (s *service) hasHTTPCheck(u *upstream) bool {
 }
 
 // probeDeadline returns the time from which a probe is slow. A health check must also pass its own timeout.
-func (s *service) probeDeadline(u *upstream, baseline time.Duration) time.Duration {
+func (s *service) probeDeadline(u *upstream) time.Duration {
+	deadline := u.throttle.baseline.normal() + maxQueueDelay
 	if s.hasHTTPCheck(u) {
-		return min(baseline+maxQueueDelay, s.HealthTimeout)
+		return min(deadline, s.HealthTimeout)
 	}
-	return baseline + maxQueueDelay
+	return deadline
+}
+
+// delayRatio returns how much of the allowed delay a probe has used that was not slow.
+func (s *service) delayRatio(u *upstream, took time.Duration) float64 {
+	deadline := s.probeDeadline(u)
+	from := max(u.throttle.baseline.get(), deadline-maxQueueDelay)
+	return float64(max(took-from, 0)) / float64(max(deadline-from, 1))
 }
 
 // probeBaseline is how long a row's probe takes without a backlog.
 type probeBaseline struct {
-	fastest time.Duration // 0 until a probe has been answered
+	fastest time.Duration // 0 until a probe has been measured
+	// fastestEver is never raised, because a raised baseline may include a queue.
+	fastestEver time.Duration
 
 	// These describe the current run of probes that were slow even at minCapacity.
 	slowProbes  int
@@ -107,9 +121,18 @@ type probeBaseline struct {
 // get returns the baseline. Until there is one, no probe exceeds it.
 func (b *probeBaseline) get() time.Duration { return cmp.Or(b.fastest, maxProbeTime) }
 
-// record notes a probe that was answered.
+// normal returns how long a probe may take without having queued. The time of a slow path varies, so
+// together with maxQueueDelay it may take three times its baseline.
+func (b *probeBaseline) normal() time.Duration {
+	variation := max(2*b.fastestEver-maxQueueDelay, 0)
+	return b.get() + min(variation, maxVariation)
+}
+
+// record notes the time of a probe.
 func (b *probeBaseline) record(took time.Duration) {
-	*b = probeBaseline{fastest: min(b.get(), max(took, time.Nanosecond))}
+	b.fastest = min(b.get(), max(took, time.Nanosecond))
+	b.fastestEver = min(cmp.Or(b.fastestEver, maxProbeTime), b.fastest)
+	b.slowProbes = 0
 }
 
 // recordSlowAtMinimum is record for a probe that throttling could not speed up. If that lasts, the
@@ -123,6 +146,7 @@ func (b *probeBaseline) recordSlowAtMinimum(took time.Duration) {
 	b.slowFastest = min(b.slowFastest, took)
 
 	if b.slowProbes >= probesToRaiseBaseline && time.Since(b.slowSince) >= throttleCooldown {
-		*b = probeBaseline{fastest: b.slowFastest}
+		b.fastest = b.slowFastest
+		b.slowProbes = 0
 	}
 }

@@ -42,7 +42,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		passedOver: d("passed_over_total",
 			"Total requests that passed over the container whose turn it was, by reason: busy or failing.",
 			"service", "reason"),
-		skipped:       d("skipped", "Number of containers that this node skips because they fail their requests.", "service"),
+		skipped:       d("skipped", "Number of failing containers that this node skips.", "service"),
 		retried:       d("retries_total", "Total request retries, on another container or on a new connection to the same one."),
 		ejectedDesc:   d("ejections_total", "Total times this node temporarily ejected a container after a failure."),
 		limitHitsDesc: d("limits_total", "Total requests and connections rejected, by the limit they hit.", "limit"),

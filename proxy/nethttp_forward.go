@@ -261,6 +261,10 @@ func (e *httpExchange) roundTrip(r *http.Request, u *upstream) (*http.Response, 
 		transport = e.proxy.recentTransport
 	}
 
+	if e.state.isGRPC() && e.state.mayStaySilent() { // an idle watch would keep its row busy for ever
+		return transport.RoundTrip(r)
+	}
+
 	wait := &headerWait{}
 	wait.begin(u)
 	defer wait.end()

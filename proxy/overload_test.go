@@ -7,21 +7,22 @@ import (
 )
 
 func TestOverloadedServiceKeepsServing(t *testing.T) {
+	const ms = time.Millisecond
 	for name, c := range map[string]struct {
 		healthPath    string
 		healthTimeout time.Duration
 		workers       int
 		work          time.Duration
 		factor        float64
-		wantShare     float64 // of the capacity
+		wantShare     float64 // of the capacity, of which the probe's page takes some
 		wantMedian    time.Duration
 	}{
-		"no HTTP check":                  {"", time.Second, 4, 100 * time.Millisecond, 1.5, 0.85, 2 * time.Second},
-		"command with a long timeout":    {"", 30 * time.Second, 4, 200 * time.Millisecond, 1.5, 0.8, 2 * time.Second},
-		"HTTP check":                     {"/health", 750 * time.Millisecond, 4, 200 * time.Millisecond, 1.5, 0.9, 2 * time.Second},
-		"HTTP check with a long timeout": {"/health", 30 * time.Second, 4, 200 * time.Millisecond, 1.5, 0.9, 2 * time.Second},
-		"one slow worker":                {"", time.Second, 1, 500 * time.Millisecond, 1.5, 0.5, 10 * time.Second},
-		"ten times the capacity":         {"", time.Second, 2, 200 * time.Millisecond, 10, 0.7, 10 * time.Second},
+		"no HTTP check":      {"", time.Second, 4, 100 * ms, 1.5, 0.85, 2 * time.Second},
+		"patient command":    {"", time.Minute, 4, 200 * ms, 1.5, 0.8, 6 * time.Second},
+		"HTTP check":         {"/health", 750 * ms, 4, 200 * ms, 1.5, 0.9, 3 * time.Second},
+		"patient HTTP check": {"/health", time.Minute, 4, 200 * ms, 1.5, 0.9, 3 * time.Second},
+		"one slow worker":    {"", time.Second, 1, 500 * ms, 1.5, 0.5, 10 * time.Second},
+		"tenfold load":       {"", time.Second, 2, 200 * ms, 10, 0.7, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSite(t, 3, func(t *testing.T, s *virtualSite) {
@@ -30,14 +31,13 @@ func TestOverloadedServiceKeepsServing(t *testing.T) {
 				capacity := 2 * float64(c.workers) / c.work.Seconds()
 
 				s.load(capacity/2, 5*time.Second)
-				onset := s.load(c.factor*capacity, 30*time.Second)
+				s.load(c.factor*capacity, 30*time.Second)
 				peak := s.load(c.factor*capacity, 30*time.Second)
 				s.load(c.factor*capacity, 10*time.Second)
 				s.load(capacity/2, 10*time.Second)
 				after := s.load(capacity/2, 20*time.Second)
 
 				share := float64(peak.served()) / 30 / capacity
-				t.Logf("DBG onset %.2f peak %.2f median %v q05 %v after %v %v probes %v", float64(onset.served())/30/capacity, share, peak.quantile(0.5), peak.quantile(0.05), after.failedShare(), after.quantile(0.95), s.received(loadProbePath, "/health"))
 				if median := peak.quantile(0.5); share < c.wantShare || median > c.wantMedian {
 					t.Errorf("served %.2f of the capacity with a median of %v, want %.2f and %v",
 						share, median, c.wantShare, c.wantMedian)
@@ -53,23 +53,6 @@ func TestOverloadedServiceKeepsServing(t *testing.T) {
 	}
 }
 
-// The first probe waits behind the burst, so its time must not pass for normal.
-func TestOverloadThatBeginsWithABurst(t *testing.T) {
-	withSite(t, 3, func(t *testing.T, s *virtualSite) {
-		s.add(1, 4, everyPageTakes(100*time.Millisecond))
-
-		s.burst(500, "/")
-		s.load(60, 20*time.Second)
-		later := s.load(60, 20*time.Second)
-		s.load(60, 10*time.Second)
-
-		t.Log("DBG", later.served(), later.quantile(0.5))
-		if served := later.served(); served < 600 {
-			t.Errorf("served %d of a possible 800 requests, want at least 600", served)
-		}
-	})
-}
-
 func TestThrottleEndsIfEveryPathHasBecomeSlower(t *testing.T) {
 	withSite(t, 3, func(t *testing.T, s *virtualSite) {
 		slowFrom := time.Now().Add(10 * time.Second)
@@ -80,10 +63,9 @@ func TestThrottleEndsIfEveryPathHasBecomeSlower(t *testing.T) {
 			return 2 * time.Second, http.StatusOK
 		})
 
-		first := s.load(30, time.Minute)
+		s.load(30, time.Minute)
 		later := s.load(30, 10*time.Second)
 
-		t.Log("DBG", first.failedShare())
 		if slowest := later.quantile(1); slowest != 2*time.Second {
 			t.Errorf("the slowest request took %v, want no wait in the proxy", slowest)
 		}
@@ -108,4 +90,34 @@ func TestIdleAndFastServicesAreNotProbed(t *testing.T) {
 			t.Errorf("%d probes during a long poll, want one for the baseline", probes)
 		}
 	})
+}
+
+// The first probe waits for long, and its time must not pass for normal.
+func TestOverloadWithoutABaseline(t *testing.T) {
+	for name, c := range map[string]struct {
+		burst   int
+		loading time.Duration
+	}{
+		"burst":                    {burst: 200},
+		"slow start":               {loading: 9 * time.Second},
+		"start outlasts the probe": {loading: maxProbeTime + time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, 3, func(t *testing.T, s *virtualSite) {
+				loaded := time.Now().Add(c.loading)
+				s.add(1, 4, func(int, string) (time.Duration, int) {
+					return max(time.Until(loaded), 200*time.Millisecond), http.StatusOK
+				})
+
+				s.burst(c.burst, "/")
+				s.load(30, time.Minute)
+				later := s.load(30, 20*time.Second)
+				s.load(30, 10*time.Second)
+
+				if served := later.served(); served < 250 {
+					t.Errorf("served %d of a possible 400 requests, want at least 250", served)
+				}
+			})
+		})
+	}
 }

@@ -29,6 +29,7 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 	if s == sentMaybe && rs.isRowFailure(err) {
 		const failed = true
 		rs.recordAttempt(u, failed)
+		u.throttle.lost.Add(1)
 	}
 
 	rs.countFailure(u, err)

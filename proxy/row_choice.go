@@ -68,8 +68,8 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 	}
 
 	if u := rs.stickyRow(); u != nil {
-		if !u.claim() { // wait for a full row, because another one lacks the session
-			return false
+		if !rs.claimTrial(u) && !u.claimDespite(stateSkipped) {
+			return false // wait for a full row, because another one lacks the session
 		}
 		rs.upstream = u
 		rs.beginAttempt()
@@ -108,8 +108,7 @@ func (rs *requestState) claimBalanced(ctx context.Context) *upstream {
 
 	maxLate := maxLateRequests(peers)
 	switch {
-	case skipped && s.balancer.claimTrial(u):
-		rs.trialOf = u
+	case rs.claimTrial(u):
 		return u
 	case skipped:
 		s.balancer.passedFailing.Add(1)

@@ -53,7 +53,8 @@ func findCookie(cookies, name string) string {
 	return ""
 }
 
-// stickyRow returns the row that the request's cookie names, unless it is draining or has failed.
+// stickyRow returns the row that the request's cookie names, unless it is draining or has failed. Being
+// skipped is not enough, because one client that reloads a broken page would end all sessions of its row.
 func (rs *requestState) stickyRow() *upstream {
 	if rs.service.sticky == nil {
 		return nil
@@ -63,7 +64,7 @@ func (rs *requestState) stickyRow() *upstream {
 		return nil
 	}
 	u.readmit(time.Now())
-	if !u.isAvailable() {
+	if u.state.Load()&(stateDrained|stateEjected) != 0 || rs.service.balancer.hasFailedTrial(u) {
 		return nil
 	}
 	return u

@@ -44,15 +44,18 @@ const (
 // is set, and otherwise by the sweep.
 type throttleState struct {
 	probing   atomic.Bool
-	responses uint64  // the row's response count at the last check
-	sustained uint64  // requests in flight while the probe was on time
-	margin    float64 // best observed fraction of the allowed delay that a probe left unused
+	lost      atomic.Int64 // requests that got no response since the last probe began
+	responses uint64       // the row's response count at the last check
+	sustained uint64       // requests in flight while the probe was on time
+	margin    float64      // best observed fraction of the allowed delay that a probe left unused
 	baseline  probeBaseline
 	probedAt  time.Time     // zero before the first probe
 	pause     time.Duration // from probedAt to the next probe
 	logged    bool
 	neededAt  time.Time // when the row was last slow or nearly full
 }
+
+func (t *throttleState) isLosingRequests() bool { return t.lost.Load() >= failuresToSkip }
 
 // isBacklogged reports whether the row has more requests in flight than it is known to sustain, and
 // more than it completed since the last check.
@@ -136,7 +139,8 @@ func (s *service) needsProbe(u *upstream) bool {
 		return late > 0 // for the baseline, which a row that is idle or always fast does not need
 	}
 
-	return late >= 2*t.sustained+lateThreshold && time.Since(t.probedAt) >= throttleCooldown
+	isSuspect := late >= 2*t.sustained+lateThreshold || t.isLosingRequests()
+	return isSuspect && time.Since(t.probedAt) >= throttleCooldown
 }
 
 // adjustThrottle probes a row and sets its capacity from the probe's latency.
@@ -154,16 +158,15 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 
 	result, slow := p.awaitProbe(ctx, s, u)
 	switch {
-	case result.answered && slow && before <= minCapacity:
+	case result.measured && slow && before <= minCapacity:
 		t.baseline.recordSlowAtMinimum(result.took)
-	case result.answered:
+	case result.measured:
 		t.baseline.record(result.took)
 	}
 
-	baseline := t.baseline.get()
 	ratio := 1.0
 	if !slow {
-		ratio = float64(max(result.took-baseline, 0)) / float64(max(s.probeDeadline(u, baseline)-baseline, 1))
+		ratio = s.delayRatio(u, result.took)
 		capacity := t.nextCapacity(u.capacity(), u.limit, inFlight, ratio, time.Now())
 		if unthrottled && (ratio < fastProbeRatio || s.queue.waiting.Load() == 0) {
 			capacity = u.limit
@@ -173,7 +176,7 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 
 	t.pause = throttleProbeInterval
 	if u.throttled() && ratio >= fastProbeRatio && !s.hasHTTPCheck(u) {
-		t.pause = max(t.pause, min(probeCostFactor*baseline, maxProbePause))
+		t.pause = max(t.pause, min(probeCostFactor*t.baseline.get(), maxProbePause))
 	}
 }
 
@@ -185,23 +188,23 @@ func (p *Proxy) awaitProbe(ctx context.Context, s *service, u *upstream) (result
 		p.applyCapacity(s, u, t.nextCapacity(u.capacity(), u.limit, u.claimedSlots(), 1, time.Now()))
 	}
 
-	deadline := time.NewTimer(s.probeDeadline(u, t.baseline.get()))
+	deadline := time.NewTimer(s.probeDeadline(u))
 	defer deadline.Stop()
+	hopeless := time.NewTimer(hopelessProbeTime)
+	defer hopeless.Stop()
 
-	var burstDeadline <-chan time.Time
-	if t.probedAt.IsZero() && u.claimedSlots() >= backlogThreshold {
-		burstDeadline = time.After(assumedBaseline + maxQueueDelay)
-	}
-
+	t.lost.Store(0)
 	t.probedAt = time.Now()
 	results := make(chan probeResult, 1)
 	go func() { results <- p.probeLoad(ctx, s, u) }()
 
 	for {
 		select {
-		case <-burstDeadline:
-			if u.stats.count() > t.responses { // otherwise every response may take that long
+		case <-hopeless.C:
+			if t.isLosingRequests() {
 				deadline.Reset(0)
+			} else {
+				hopeless.Reset(maxQueueDelay)
 			}
 		case <-deadline.C:
 			halve()

@@ -164,7 +164,7 @@ func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
 	wantStatus(t, s.send(t), http.StatusOK)
 	s.change(func(sv *Service) { sv.HealthTimeout = 0 })
 	s.unblock()
-	testutil.WaitFor(t, "rows that cannot be probed are unthrottled", func() bool { return s.service().throttledRows() == 0 })
+	testutil.WaitFor(t, "the rows are unthrottled", func() bool { return s.service().throttledRows() == 0 })
 }
 
 func TestBacklogIsCappedDuringProbe(t *testing.T) {

@@ -217,11 +217,7 @@ func (c *clientConn) probeSockets(silentSince, now int64) {
 	waited := now - silentSince
 	c.nextProbe = now + min(max(waited/8, minProbeInterval.Milliseconds()), maxProbeInterval.Milliseconds())
 
-	closed, reset := c.peerState()
-	if closed {
-		c.closedAt.CompareAndSwap(0, now)
-	}
-
+	closed, reset := c.notePeerState(now)
 	gone := reset || (closed && waited >= c.proxy.cfg.GoneAfter.Milliseconds())
 	if !gone && waited < ackTimeout.Milliseconds() {
 		return
@@ -248,6 +244,15 @@ func (c *clientConn) startProbing() { c.silentSince.Store(max(1, c.proxy.clients
 func (c *clientConn) peerState() (closed, reset bool) {
 	info, _ := tcpInfo(c.sock)
 	return info.State == unix.BPF_TCP_CLOSE_WAIT, info.State == unix.BPF_TCP_CLOSE
+}
+
+// notePeerState is like peerState, and records when the client was first found to have closed its side.
+func (c *clientConn) notePeerState(now int64) (closed, reset bool) {
+	closed, reset = c.peerState()
+	if closed {
+		c.closedAt.CompareAndSwap(0, now)
+	}
+	return closed, reset
 }
 
 // interrupt wakes the connection's goroutine from a read on the client connection.
