@@ -202,7 +202,7 @@ func TestArrivalsMatchMeanRateAndBurstShare(t *testing.T) {
 	const end = 10_000 * time.Second
 	perSecond := map[int]int{}
 	visits := 0
-	for at := p.next(); at < end; at = p.next() {
+	for at := p.Next(); at < end; at = p.Next() {
 		visits++
 		perSecond[int(at/time.Second)]++
 	}

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"orch/scripts/load/arrivals"
 )
 
 // cleanupTimeout limits the deletion of the dataset, even after an interrupt.
@@ -58,6 +60,12 @@ func cleanUp(ctx context.Context, c Config, data *dataset, v *visitor) error {
 	return data.remove(ctx, v)
 }
 
+func newArrivalProcess(c Config) *arrivals.Process {
+	return arrivals.New(arrivals.Config{
+		Seed: c.Seed, Rate: c.Rate, Burst: c.Burst, BurstLength: c.BurstLength, BurstInterval: c.BurstInterval,
+	})
+}
+
 // runVisits starts each visit on schedule, whether or not earlier ones have finished, up to
 // c.Concurrency at a time.
 func runVisits(ctx context.Context, c Config, data *dataset, v *visitor) error {
@@ -68,7 +76,7 @@ func runVisits(ctx context.Context, c Config, data *dataset, v *visitor) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	start := time.Now()
-	for sleepUntil(ctx, start, p.next()) && v.remaining.Load() > 0 {
+	for arrivals.SleepUntil(ctx, start, p.Next()) && v.remaining.Load() > 0 {
 		visitRand, favorite := rand.New(rand.NewPCG(c.Seed, r.Uint64())), favorites.Uint64()
 		select {
 		case slots <- struct{}{}:
