@@ -36,6 +36,21 @@ func Build(ctx context.Context, root, dir string) (*Binaries, error) {
 	return b, b.buildImage(ctx, root)
 }
 
+// ExtractCommit writes the files of a commit of the working directory's repository into dir, for Build.
+// It leaves their archive beside dir.
+func ExtractCommit(ctx context.Context, commit, dir string) error {
+	for _, args := range [][]string{
+		{"git", "archive", "-o", dir + ".tar", "--prefix", filepath.Base(dir) + "/", commit},
+		{"tar", "-C", filepath.Dir(dir), "-xf", dir + ".tar"},
+	} {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+		}
+	}
+	return nil
+}
+
 // WithRaceDetector returns the same binaries, but with an orchd that is built with the race detector.
 func (b *Binaries) WithRaceDetector(ctx context.Context, root string) (*Binaries, error) {
 	race := *b

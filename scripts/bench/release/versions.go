@@ -28,7 +28,7 @@ func buildVersion(ctx context.Context, commit string) (v *version, err error) {
 	}
 	if commit != workingTree {
 		v.source = filepath.Join(v.dir, "source")
-		err = extractCommit(ctx, commit, v.source)
+		err = testcluster.ExtractCommit(ctx, commit, v.source)
 	}
 	if err == nil {
 		v.binaries, err = testcluster.Build(ctx, v.source, v.dir)
@@ -37,14 +37,6 @@ func buildVersion(ctx context.Context, commit string) (v *version, err error) {
 		return nil, errors.Join(err, os.RemoveAll(v.dir))
 	}
 	return v, nil
-}
-
-func extractCommit(ctx context.Context, commit, dir string) error {
-	if _, err := output(ctx, ".", "git", "archive", "-o", dir+".tar", "--prefix", filepath.Base(dir)+"/", commit); err != nil {
-		return err
-	}
-	_, err := output(ctx, filepath.Dir(dir), "tar", "-xf", dir+".tar")
-	return err
 }
 
 func (v *version) remove() {
