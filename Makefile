@@ -305,6 +305,10 @@ test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testin
 check-vulnerabilities: ## Run govulncheck on the programs that ship; it downloads Go's vulnerability database
 	@GOTOOLCHAIN=$(TOOLCHAIN) scripts/check-vulnerabilities $(ARGS)
 
+.PHONY: lint-traffic-apps
+lint-traffic-apps: ## Lint the Python, Ruby, PHP and JavaScript of bench-traffic; needs Docker and mmdebstrap
+	@scripts/bench/traffic/lint
+
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 
 fuzz: ## Try new cases: property tests (CASES=10000), then fuzz targets
@@ -374,6 +378,12 @@ bench-checkpoints: ## Measure what a checkpoint of 1 GiB adds to an apply, and a
 
 bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (ARGS='-loads small -rounds 5')
 	@$(GO) run ./scripts/bench/proxy $(ARGS)
+
+.PHONY: bench-traffic
+bench-traffic: ## Compare real servers under bad traffic with the last release and HAProxy (CASE= SERVER= PROXY=)
+	@$(GO) build -o bin/bench-traffic ./scripts/bench/traffic
+	@exec bin/bench-traffic -against '$(or $(AGAINST),$(LAST_RELEASE))' \
+		-case '$(CASE)' -server '$(SERVER)' -proxy '$(PROXY)' $(ARGS)
 
 bench-stats: ## Measure the disk, memory and query time of 30 days of statistics for 80 busy services
 	$(GO_TEST) -run '^$$' -bench MonthOfStatistics -benchtime 5x ./agent/stats

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"orch/scripts/load/arrivals"
+	"orch/scripts/testcluster"
+)
+
+// injectFault gives the first container one of the faults of allServers. A replacement does not inherit it.
+func injectFault(fault string) action {
+	return func(ctx context.Context, t *trial) error {
+		id, err := testcluster.ContainerID(ctx, t.rows[0])
+		if err != nil {
+			return err
+		}
+
+		_, err = testcluster.Docker(ctx, "exec", id, "touch", "/tmp/"+fault)
+		return err
+	}
+}
+
+// openWebSockets opens idle WebSockets, and stops at the first that is refused.
+func openWebSockets(count int) action {
+	return func(ctx context.Context, t *trial) error {
+		options := &websocket.DialOptions{HTTPClient: t.client, Host: t.host()}
+		opened := 0
+		for ; opened < count; opened++ {
+			conn, _, err := websocket.Dial(ctx, t.nodeURL(opened)+"/socket", options)
+			if err != nil {
+				break
+			}
+			context.AfterFunc(ctx, func() { conn.CloseNow() })
+		}
+
+		t.addNote("%d of %d sockets opened", opened, count)
+		return nil
+	}
+}
+
+// A slow upload sends 50 kB a second.
+const (
+	uploadChunk = 5000
+	uploadPause = 100 * time.Millisecond
+)
+
+// uploadSlowly sends concurrent uploads that each last for length.
+func uploadSlowly(count int, length time.Duration) action {
+	return func(ctx context.Context, t *trial) error {
+		client := &http.Client{Transport: t.client.Transport, Timeout: length + clientTimeout}
+		size := int64(length/uploadPause) * uploadChunk
+
+		var succeeded atomic.Int64
+		var uploads sync.WaitGroup
+		for node := range count {
+			uploads.Go(func() {
+				upload := request{node: node, method: http.MethodPost, body: slowBody{ctx}, size: size}
+				if t.send(ctx, client, upload) == nil {
+					succeeded.Add(1)
+				}
+			})
+		}
+		uploads.Wait()
+
+		t.addNote("%d of %d uploads succeeded", succeeded.Load(), count)
+		return nil
+	}
+}
+
+// slowBody is an endless stream of zeros at the rate of a slow upload.
+type slowBody struct{ ctx context.Context }
+
+func (b slowBody) Read(p []byte) (int, error) {
+	size := min(len(p), uploadChunk)
+	arrivals.SleepUntil(b.ctx, time.Now(), uploadPause*time.Duration(size)/uploadChunk)
+	clear(p[:size])
+	return size, b.ctx.Err()
+}

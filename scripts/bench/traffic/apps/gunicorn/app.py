@@ -1,0 +1,26 @@
+"""The benchmark's application for gunicorn. servers.go describes what it does."""
+
+import time
+from os.path import exists
+from wsgiref.types import StartResponse, WSGIEnvironment
+
+
+def serve_page(seconds: float) -> str:
+    if exists("/tmp/failing"):
+        return "500 Internal Server Error"
+    if exists("/tmp/hanging"):
+        time.sleep(3600)
+
+    time.sleep(seconds * 10 if exists("/tmp/slow") else seconds)
+    return "200 OK"
+
+
+def app(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
+    environ["wsgi.input"].read()
+
+    status = "200 OK" if environ["PATH_INFO"] == "/health" else "404 Not Found"
+    if environ["PATH_INFO"] == "/page":
+        status = serve_page(int(environ["QUERY_STRING"]) / 1000)
+
+    start_response(status, [("Content-Length", "4")])
+    return [b"done"]

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/scripts/testcluster"
+)
+
+const (
+	nodeCount    = 3
+	setupTimeout = 5 * time.Minute
+	// With more deployments at once, containers on a small machine miss their start timeout.
+	maxDeployments = 4
+	// Trials have the same schedule. Without an offset, all would need the CPU at the same moments.
+	trialOffset = 73 * time.Millisecond
+)
+
+// batch runs trials side by side, on a new cluster for each proxy. All trials finish each step before any
+// starts the next, so that starting and removing containers disturbs no measurement.
+type batch struct {
+	dir    string
+	image  string
+	trials []*trial
+
+	clusters  map[string]*testcluster.Cluster // by proxy
+	stopFuncs []func()
+}
+
+// run measures the trials, and removes everything that it has started.
+func (b *batch) run(ctx context.Context) (err error) {
+	defer func() { err = errors.Join(err, b.tearDown()) }()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	if err := b.setUp(ctx); err != nil {
+		return err
+	}
+	err = b.forEachTrial(len(b.trials), func(t *trial) error {
+		if t.before == nil {
+			return nil
+		}
+		return t.before(ctx, t)
+	})
+	if err != nil {
+		return err
+	}
+
+	start := time.Now()
+	return b.forEachTrial(len(b.trials), func(t *trial) error {
+		return t.measure(ctx, start.Add(time.Duration(slices.Index(b.trials, t))*trialOffset))
+	})
+}
+
+func (b *batch) setUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+
+	if err := b.startClusters(ctx); err != nil {
+		return err
+	}
+	if err := b.forEachTrial(maxDeployments, func(t *trial) error { return t.deploy(ctx, b.image) }); err != nil {
+		return err
+	}
+	if err := b.forEachTrial(len(b.trials), func(t *trial) error { return t.waitHealthy(ctx) }); err != nil {
+		return err
+	}
+
+	// Containers outlive their nodes. So HAProxy gets the same containers, and nothing checks or replaces them.
+	if cluster := b.clusters[haproxy]; cluster != nil {
+		for _, node := range cluster.Nodes {
+			node.Kill()
+		}
+	}
+	for _, t := range b.trials {
+		if err := b.connectProxies(ctx, t); err != nil {
+			return err
+		}
+	}
+
+	return b.forEachTrial(len(b.trials), func(t *trial) error { return t.warmUp(ctx) })
+}
+
+func (b *batch) startClusters(ctx context.Context) error {
+	b.clusters = map[string]*testcluster.Cluster{}
+	for _, t := range b.trials {
+		if b.clusters[t.proxy.name] == nil {
+			dir, err := os.MkdirTemp(b.dir, "")
+			if err != nil {
+				return err
+			}
+			b.clusters[t.proxy.name] = testcluster.New(t.proxy.binaries, dir, nodeCount)
+		}
+		t.cluster = b.clusters[t.proxy.name]
+	}
+
+	var group errgroup.Group
+	for _, cluster := range b.clusters {
+		for _, node := range cluster.Nodes {
+			node.ExtraArgs = []string{"--profile=cloud"}
+		}
+		group.Go(func() error { return cluster.Up(ctx, "") })
+	}
+	return group.Wait()
+}
+
+// connectProxies gives a trial the URL of its proxy on each node.
+func (b *batch) connectProxies(ctx context.Context, t *trial) (err error) {
+	for _, node := range t.cluster.Nodes {
+		url := node.URL("")
+		if t.proxy.name == haproxy {
+			if url, err = b.startHAProxy(ctx, t, node); err != nil {
+				return err
+			}
+		}
+		t.urls = append(t.urls, url)
+	}
+	return nil
+}
+
+func (b *batch) forEachTrial(concurrency int, step func(*trial) error) error {
+	var group errgroup.Group
+	group.SetLimit(concurrency)
+	for _, t := range b.trials {
+		group.Go(func() error {
+			if err := step(t); err != nil {
+				return fmt.Errorf("%s behind %s: %w", t.service(), t.proxy.name, err)
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
+func (b *batch) tearDown() error {
+	for _, stop := range b.stopFuncs {
+		stop()
+	}
+
+	var group errgroup.Group
+	for _, cluster := range b.clusters {
+		group.Go(cluster.Down)
+	}
+	return group.Wait()
+}

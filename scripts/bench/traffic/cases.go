@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// benchCase is a service, its traffic, and what goes wrong meanwhile.
+type benchCase struct {
+	name    string
+	servers []string
+
+	replicas    int
+	workers     int // of each container
+	serverFlags string
+	check       healthCheck
+	reuse       connectionReuse
+	haproxy     []string // lines that tune HAProxy for this case
+
+	phases        []phase
+	method        string        // GET if empty
+	work          time.Duration // how long a request occupies a worker
+	slowShare     float64       // of the requests take slowWork instead, and are not scored
+	firstNodeOnly bool
+
+	before action // ends before the traffic starts
+	during action // runs beside the traffic
+}
+
+// action does something to a running trial. Its context lasts until the traffic has ended.
+// An error means that the benchmark is broken; a proxy's failure belongs in the trial's notes.
+type action func(context.Context, *trial) error
+
+// phase is a period with a constant mean rate of requests per second.
+type phase struct {
+	kind   phaseKind
+	rate   float64
+	length time.Duration
+}
+
+type phaseKind int
+
+const (
+	unscored phaseKind = iota
+	scored             // every case has exactly one
+	recovery           // measures the time until the service is normal
+)
+
+const slowWork = 3 * time.Second
+
+var allCases = []benchCase{
+	{
+		name: "slow-requests", servers: allServers, replicas: 6, workers: 2, check: pathCheck,
+		work: 50 * time.Millisecond, slowShare: 0.02,
+		phases: []phase{{scored, 66, 50 * time.Second}},
+	},
+	badContainerCase("failing", pathCheck, "retry-on conn-failure empty-response 500"),
+	// Workers that hang would fail an HTTP check, but the container must pass its check.
+	badContainerCase("hanging", noCheck, "timeout server 5s", "retry-on conn-failure empty-response response-timeout"),
+	badContainerCase("slow", pathCheck),
+	overloadCase("overload-no-check", noCheck),
+	overloadCase("overload-curl", curlCheck),
+	overloadCase("overload-path", pathCheck),
+	{
+		// The limits are those of a node, so the sockets and the pages must meet on one.
+		name: "websockets", servers: []string{"node"}, replicas: 1, workers: 4, firstNodeOnly: true,
+		work: 50 * time.Millisecond, before: openWebSockets(1024),
+		phases: []phase{{scored, 10, 20 * time.Second}},
+	},
+	halfLoadCase("half-load-reuse", alwaysReuse),
+	halfLoadCase("half-load-close", neverReuse),
+	recyclingCase("recycling-reuse", alwaysReuse),
+	recyclingCase("recycling-close", neverReuse),
+	uploadsCase("uploads-sync", ""),
+	uploadsCase("uploads-threads", "--threads 4"),
+}
+
+// badContainerCase gives one of four containers a fault, and the proxy 10 s to notice it.
+func badContainerCase(fault string, check healthCheck, haproxy ...string) benchCase {
+	return benchCase{
+		name: "one-" + fault, servers: allServers, replicas: 4, workers: 4, check: check, haproxy: haproxy,
+		work: 100 * time.Millisecond, before: injectFault(fault),
+		phases: []phase{{unscored, 40, 10 * time.Second}, {scored, 40, 35 * time.Second}},
+	}
+}
+
+// overloadCase sends 1.5 times the capacity, and then half of it. Scoring starts once the wait in an
+// unlimited queue would exceed the client's timeout.
+func overloadCase(name string, check healthCheck) benchCase {
+	return benchCase{
+		name: name, servers: allServers, replicas: 2, workers: 4, check: check, work: 200 * time.Millisecond,
+		haproxy: []string{"default-server maxconn 2", "timeout queue 500ms"},
+		phases: []phase{
+			{unscored, 60, 25 * time.Second}, {scored, 60, 25 * time.Second}, {recovery, 20, 25 * time.Second},
+		},
+	}
+}
+
+// halfLoadCase shows that Puma's threads stay with kept connections, while new connections starve.
+func halfLoadCase(name string, reuse connectionReuse) benchCase {
+	return benchCase{
+		name: name, servers: []string{"puma"}, replicas: 2, workers: 3, reuse: reuse, work: 50 * time.Millisecond,
+		phases: []phase{{scored, 60, 25 * time.Second}},
+	}
+}
+
+// recyclingCase sends POSTs, which no proxy may retry, to workers that drop their connections as they restart.
+func recyclingCase(name string, reuse connectionReuse) benchCase {
+	return benchCase{
+		name: name, servers: []string{"gunicorn"}, replicas: 2, workers: 2, reuse: reuse,
+		serverFlags: "--threads 4 --max-requests 50 --max-requests-jitter 10",
+		method:      http.MethodPost, work: 30 * time.Millisecond,
+		phases: []phase{{scored, 25, 30 * time.Second}},
+	}
+}
+
+// uploadsCase scores pages beside as many slow uploads as there are workers.
+func uploadsCase(name, serverFlags string) benchCase {
+	return benchCase{
+		name: name, servers: []string{"gunicorn"}, replicas: 1, workers: 3, serverFlags: serverFlags,
+		work: 50 * time.Millisecond, during: uploadSlowly(3, 25*time.Second),
+		phases: []phase{{scored, 5, 25 * time.Second}},
+	}
+}
+
+// capacity returns how many requests per second the workers can serve.
+func (c benchCase) capacity() float64 {
+	return float64(c.replicas*c.workers) / c.work.Seconds()
+}

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"orch/scripts/testcluster"
+)
+
+const (
+	// A request suffers if it fails, or takes longer than this.
+	latencyLimit = time.Second
+	// A second is normal if at most this share of its requests suffer.
+	normalShare = 0.1
+	// A service has recovered only if it ends the run with this much normal time.
+	minNormalTime = 5 * time.Second
+
+	// never is the latency of a failed request, and the recovery time of a service that did not recover.
+	never = time.Duration(math.MaxInt64)
+)
+
+// score describes the requests that were sent in the scored phase.
+type score struct {
+	sent, failed, suffered int
+
+	median     time.Duration // of the served requests
+	p99        time.Duration // of all requests, so that failing quickly does not improve it
+	lag        time.Duration // the 99th percentile
+	throughput float64       // successful responses per second in the phase, whenever they were requested
+}
+
+func (s sample) suffered() bool { return !s.served || s.took > latencyLimit }
+
+// window is a period since the start of the traffic.
+type window struct{ from, to time.Duration }
+
+func (w window) contains(at time.Duration) bool { return w.from <= at && at < w.to }
+
+// findPhase returns the period of the first phase of a kind.
+func findPhase(phases []phase, kind phaseKind) (window, bool) {
+	var start time.Duration
+	for _, p := range phases {
+		if p.kind == kind {
+			return window{start, start + p.length}, true
+		}
+		start += p.length
+	}
+	return window{}, false
+}
+
+func scoreSamples(samples []sample, w window) score {
+	var result score
+	var latencies, lags []time.Duration
+	completed := 0
+	for _, s := range samples {
+		if s.served && w.contains(s.at+s.took) {
+			completed++
+		}
+		if s.slow || !w.contains(s.at) {
+			continue
+		}
+
+		result.sent++
+		lags = append(lags, s.lag)
+		if s.suffered() {
+			result.suffered++
+		}
+		if s.served {
+			latencies = append(latencies, s.took)
+		}
+	}
+
+	result.failed = result.sent - len(latencies)
+	result.median = percentile(latencies, 50)
+	result.p99 = percentile(append(latencies, slices.Repeat([]time.Duration{never}, result.failed)...), 99)
+	result.lag = percentile(lags, 99)
+	result.throughput = float64(completed) / (w.to - w.from).Seconds()
+	return result
+}
+
+// percentile uses the nearest rank.
+func percentile(values []time.Duration, percent int) time.Duration {
+	if len(values) == 0 {
+		return never
+	}
+	return slices.Sorted(slices.Values(values))[(len(values)*percent-1)/100]
+}
+
+// timeUntilNormal returns how far into w the last second ends that is not normal.
+func timeUntilNormal(samples []sample, w window) time.Duration {
+	normalFrom := w.from
+	for at := w.from; at < w.to; at += time.Second {
+		second := scoreSamples(samples, window{at, at + time.Second})
+		if float64(second.suffered) > normalShare*float64(second.sent) {
+			normalFrom = at + time.Second
+		}
+	}
+
+	if w.to-normalFrom < minNormalTime {
+		return never
+	}
+	return normalFrom - w.from
+}
+
+type containerChanges struct {
+	started  int // includes stand-ins that were removed again
+	replaced int // of the first containers
+}
+
+// countChanges compares successive lists of a service's containers.
+func countChanges(history [][]testcluster.Row) containerChanges {
+	changes := containerChanges{replaced: countMissing(history[0], history[len(history)-1])}
+	for i := 1; i < len(history); i++ {
+		changes.started += countMissing(history[i], history[i-1])
+	}
+	return changes
+}
+
+// countMissing returns how many containers of rows are not in others.
+func countMissing(rows, others []testcluster.Row) (missing int) {
+	for _, r := range rows {
+		isSame := func(other testcluster.Row) bool { return other.Addr == r.Addr && other.Generation == r.Generation }
+		if !slices.ContainsFunc(others, isSame) {
+			missing++
+		}
+	}
+	return missing
+}

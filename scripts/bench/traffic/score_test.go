@@ -1,0 +1,90 @@
+package main
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"orch/scripts/testcluster"
+)
+
+func TestScoreCountsQuickRequestsOfItsPhase(t *testing.T) {
+	const s = time.Second
+	period, _ := findPhase([]phase{{unscored, 1, 10 * s}, {scored, 1, 10 * s}}, scored)
+	samples := []sample{
+		{at: 1 * s},
+		{at: 9 * s, took: 2 * s, served: true}, // counts only for the throughput
+		{at: 10 * s, took: s / 10, served: true},
+		{at: 11 * s, took: s, served: true, lag: s / 5},
+		{at: 12 * s, took: 3 * s, served: true, slow: true}, // counts only for the throughput
+		{at: 13 * s, took: s / 100},
+		{at: 19 * s, took: 2 * s, served: true}, // ends too late for the throughput
+		{at: 20 * s},
+	}
+
+	want := score{sent: 4, failed: 1, suffered: 2, median: s, p99: never, lag: s / 5, throughput: 0.4}
+	if got := scoreSamples(samples, period); got != want {
+		t.Errorf("score = %+v, want %+v", got, want)
+	}
+}
+
+func TestCollapsedServiceHasNoMedian(t *testing.T) {
+	want := score{sent: 1, failed: 1, suffered: 1, median: never, p99: never}
+	if got := scoreSamples([]sample{{took: clientTimeout}}, window{0, time.Minute}); got != want {
+		t.Errorf("score = %+v, want %+v", got, want)
+	}
+}
+
+func TestTimeUntilNormal(t *testing.T) {
+	for name, c := range map[string]struct {
+		failures map[int]int // of the 20 requests in each second
+		want     time.Duration
+	}{
+		"only at the peak": {map[int]int{9: 20}, 0},
+		"backlog":          {map[int]int{10: 20, 11: 3}, 2 * time.Second},
+		"stray failure":    {map[int]int{10: 20, 28: 1}, time.Second},
+		"relapse":          {map[int]int{10: 20, 21: 20}, 12 * time.Second},
+		"near the end":     {map[int]int{25: 20}, never},
+	} {
+		var samples []sample
+		for i := range 30 * 20 {
+			samples = append(samples, sample{at: time.Duration(i) * time.Second / 20, served: i%20 >= c.failures[i/20]})
+		}
+
+		if got := timeUntilNormal(samples, window{10 * time.Second, 30 * time.Second}); got != c.want {
+			t.Errorf("%s: normal after %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestStandInsCountAsStartedButNotAsReplaced(t *testing.T) {
+	first := testcluster.Row{Addr: "a", Generation: 1}
+	relaunched := testcluster.Row{Addr: "a", Generation: 2}
+	standIn := testcluster.Row{Addr: "b", Generation: 1}
+
+	got := countChanges([][]testcluster.Row{{first}, {first, standIn}, {first}, {first, standIn}, {relaunched}})
+	want := containerChanges{started: 3, replaced: 1}
+	if got != want {
+		t.Errorf("changes = %+v, want %+v", got, want)
+	}
+}
+
+func TestSchedulesAreRepeatableAndKeepTheirRates(t *testing.T) {
+	for _, c := range allCases {
+		samples := schedule(c, 1)
+		if !slices.Equal(samples, schedule(c, 1)) || slices.Equal(samples, schedule(c, 2)) {
+			t.Errorf("%s: the seed does not determine the schedule", c.name)
+		}
+		if _, ok := findPhase(c.phases, scored); !ok {
+			t.Errorf("%s has no scored phase", c.name)
+		}
+
+		want := 0.0
+		for _, p := range c.phases {
+			want += p.rate * p.length.Seconds()
+		}
+		if got := float64(len(samples)); got < 0.8*want || got > 1.2*want {
+			t.Errorf("%s: %.0f requests, want about %.0f", c.name, got, want)
+		}
+	}
+}

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/scripts/testcluster"
+)
+
+const pollInterval = time.Second
+
+// trial is one case on one server behind one proxy: a line of the table. It has its own containers.
+type trial struct {
+	benchCase
+	server string
+	proxy  *contender
+	client *http.Client
+
+	cluster *testcluster.Cluster
+	rows    []testcluster.Row // before the traffic
+	urls    []string          // of the proxy on each node
+
+	samples []sample
+	changes containerChanges
+	notes   []string
+}
+
+func newTrial(c benchCase, server string, proxy *contender, seed uint64) *trial {
+	client := &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: maxIdleConnections}}
+	return &trial{benchCase: c, server: server, proxy: proxy, client: client, samples: schedule(c, seed)}
+}
+
+func (t *trial) service() string { return t.name + "-" + t.server }
+func (t *trial) host() string    { return t.service() + ".test" }
+
+func (t *trial) nodeURL(node int) string {
+	if t.firstNodeOnly {
+		return t.urls[0]
+	}
+	return t.urls[node%len(t.urls)]
+}
+
+func (t *trial) addNote(format string, args ...any) {
+	t.notes = append(t.notes, fmt.Sprintf(format, args...))
+}
+
+// deploy applies the trial's Compose project.
+func (t *trial) deploy(ctx context.Context, image string) error {
+	dir := filepath.Join(t.cluster.Dir, t.service())
+	if err := t.writeProject(dir, image); err != nil {
+		return err
+	}
+
+	_, err := t.cluster.Nodes[0].Ctl(ctx, "apply", "--yes", "--wait", setupTimeout.String(),
+		"-f", filepath.Join(dir, "compose.yaml"), "-f", filepath.Join(dir, "compose.override.yaml"))
+	return err
+}
+
+func (t *trial) currentRows(ctx context.Context) ([]testcluster.Row, error) {
+	rows, err := t.cluster.Nodes[0].PS(ctx)
+	return slices.DeleteFunc(rows, func(r testcluster.Row) bool { return r.Service != t.service() }), err
+}
+
+// waitHealthy waits until the service has exactly its replicas, all healthy, and records them.
+func (t *trial) waitHealthy(ctx context.Context) error {
+	isUnhealthy := func(r testcluster.Row) bool { return !r.Status || r.Phase != "running" }
+	return testcluster.Poll(ctx, pollInterval, func() (err error) {
+		if t.rows, err = t.currentRows(ctx); err != nil {
+			return err
+		}
+		if len(t.rows) != t.replicas || slices.ContainsFunc(t.rows, isUnhealthy) {
+			return fmt.Errorf("expected %d healthy containers, got %+v", t.replicas, t.rows)
+		}
+		return nil
+	})
+}
+
+// warmUp waits until each node has served as many requests in a row as there are containers.
+func (t *trial) warmUp(ctx context.Context) error {
+	return testcluster.Poll(ctx, pollInterval, func() error {
+		for i := range nodeCount * t.replicas {
+			if err := t.send(ctx, t.client, request{node: i}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// measure sends the traffic, runs the case's action, and watches the containers meanwhile.
+func (t *trial) measure(ctx context.Context, start time.Time) error {
+	defer t.client.CloseIdleConnections()
+
+	group, ctx := errgroup.WithContext(ctx)
+	trafficEnded := make(chan struct{})
+	group.Go(func() error {
+		defer close(trafficEnded)
+		return t.sendTraffic(ctx, start)
+	})
+
+	if t.during != nil {
+		group.Go(func() error { return t.during(ctx, t) })
+	}
+	if t.proxy.name != haproxy {
+		group.Go(func() error { return t.watchContainers(ctx, trafficEnded) })
+	}
+	return group.Wait()
+}
+
+// watchContainers counts the changes of the containers until stop is closed. Only the last query must succeed.
+func (t *trial) watchContainers(ctx context.Context, stop <-chan struct{}) error {
+	history := [][]testcluster.Row{t.rows}
+	for {
+		rows, err := t.currentRows(ctx)
+		if err == nil {
+			history = append(history, rows)
+		}
+
+		select {
+		case <-time.After(pollInterval):
+		case <-stop:
+			t.changes = countChanges(history)
+			return err
+		}
+	}
+}
