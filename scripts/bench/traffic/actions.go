@@ -21,7 +21,7 @@ func injectFault(fault string) action {
 			return err
 		}
 
-		_, err = testcluster.Docker(ctx, "exec", id, "touch", "/tmp/"+fault)
+		_, err = testcluster.Docker(ctx, "exec", id, "touch", "/dev/shm/"+fault)
 		return err
 	}
 }

@@ -16,6 +16,8 @@ import (
 const (
 	nodeCount    = 3
 	setupTimeout = 5 * time.Minute
+	// A request costs about 3 ms of CPU time from the client to the server, so this leaves half a core idle.
+	ratePerCore = 180
 	// With more deployments at once, containers on a small machine miss their start timeout.
 	maxDeployments = 4
 	// Trials have the same schedule. Without an offset, all would need the CPU at the same moments.
@@ -31,6 +33,23 @@ type batch struct {
 
 	clusters  map[string]*testcluster.Cluster // by proxy
 	stopFuncs []func()
+}
+
+// splitTrials groups consecutive trials so that their peak rates add up to at most maxRate.
+// A trial that exceeds it runs alone.
+func splitTrials(trials []*trial, maxRate float64) (groups [][]*trial) {
+	rate := 0.0
+	for _, t := range trials {
+		if len(groups) == 0 || rate+t.peakRate() > maxRate {
+			groups = append(groups, nil)
+			rate = 0
+		}
+
+		last := len(groups) - 1
+		groups[last] = append(groups[last], t)
+		rate += t.peakRate()
+	}
+	return groups
 }
 
 // run measures the trials, and removes everything that it has started.

@@ -124,6 +124,13 @@ func uploadsCase(name, serverFlags string) benchCase {
 	}
 }
 
+func (c benchCase) peakRate() (rate float64) {
+	for _, p := range c.phases {
+		rate = max(rate, p.rate)
+	}
+	return rate
+}
+
 // capacity returns how many requests per second the workers can serve.
 func (c benchCase) capacity() float64 {
 	return float64(c.replicas*c.workers) / c.work.Seconds()

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,9 +25,9 @@ const sourceDir = "scripts/bench/traffic"
 type config struct {
 	cases, servers, proxies []string
 
-	release  string
-	seed     uint64
-	parallel int
+	release string
+	seed    uint64
+	maxRate float64
 }
 
 func main() {
@@ -72,7 +73,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 
 	var measured []*trial
 	start := time.Now()
-	for chunk := range slices.Chunk(trials, cfg.parallel) {
+	for _, chunk := range splitTrials(trials, cfg.maxRate) {
 		fmt.Fprintf(os.Stderr, "%s: measuring lines %d to %d of %d, from %s\n", time.Since(start).Round(time.Second),
 			len(measured)+1, len(measured)+len(chunk), len(trials), chunk[0].name)
 		b := &batch{dir: dir, image: image, trials: chunk}
@@ -97,14 +98,12 @@ func parseFlags(args []string) (config, error) {
 	addSelectionFlag(f, "proxy", &cfg.proxies)
 	f.StringVar(&cfg.release, "against", "", "use this commit as the release")
 	f.Uint64Var(&cfg.seed, "seed", 1, "generate the requests from this seed")
-	f.IntVar(&cfg.parallel, "parallel", 12, "measure this many lines of the table at once")
+	f.Float64Var(&cfg.maxRate, "max-rate", ratePerCore*float64(runtime.NumCPU()),
+		"measure lines side by side up to this many requests per second in all; 0 for one at a time")
 	if err := f.Parse(args); err != nil {
 		return config{}, err
 	}
 
-	if cfg.parallel < 1 {
-		return config{}, fmt.Errorf("-parallel %d: expected at least 1", cfg.parallel)
-	}
 	if cfg.release == "" && slices.Contains(cfg.proxies, lastRelease) {
 		return config{}, errors.New("-against: expected a commit, such as the last release")
 	}

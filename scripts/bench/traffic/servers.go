@@ -10,7 +10,7 @@ import (
 
 // allServers are the Compose projects in apps/, which all have the same application. /page?N occupies a
 // worker for N milliseconds, /health returns 200, and other paths return 404; each of them waits for a
-// worker. The files /tmp/failing, /tmp/hanging and /tmp/slow make /page return 500, hang, or take ten
+// worker. The files "failing", "hanging" and "slow" in /dev/shm make /page return 500, hang, or take ten
 // times as long.
 var allServers = []string{"gunicorn", "puma", "php", "node"}
 

@@ -6,12 +6,12 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 
 def serve_page(seconds: float) -> str:
-    if exists("/tmp/failing"):
+    if exists("/dev/shm/failing"):
         return "500 Internal Server Error"
-    if exists("/tmp/hanging"):
+    if exists("/dev/shm/hanging"):
         time.sleep(3600)
 
-    time.sleep(seconds * 10 if exists("/tmp/slow") else seconds)
+    time.sleep(seconds * 10 if exists("/dev/shm/slow") else seconds)
     return "200 OK"
 
 

@@ -23,10 +23,10 @@ const server = createServer((request, response) => {
 
   if (path !== "/page") {
     usePool(0, () => respond(path === "/health" ? 200 : 404));
-  } else if (existsSync("/tmp/failing")) {
+  } else if (existsSync("/dev/shm/failing")) {
     respond(500);
-  } else if (!existsSync("/tmp/hanging")) {
-    usePool(Number(query) * (existsSync("/tmp/slow") ? 10 : 1), () => respond(200));
+  } else if (!existsSync("/dev/shm/hanging")) {
+    usePool(Number(query) * (existsSync("/dev/shm/slow") ? 10 : 1), () => respond(200));
   }
 });
 

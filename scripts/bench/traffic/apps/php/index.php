@@ -5,14 +5,14 @@
 declare(strict_types=1);
 
 $servePage = function (int $milliseconds): int {
-    if (file_exists('/tmp/failing')) {
+    if (file_exists('/dev/shm/failing')) {
         return 500;
     }
-    if (file_exists('/tmp/hanging')) {
+    if (file_exists('/dev/shm/hanging')) {
         sleep(3600);
     }
 
-    usleep($milliseconds * (file_exists('/tmp/slow') ? 10_000 : 1_000));
+    usleep($milliseconds * (file_exists('/dev/shm/slow') ? 10_000 : 1_000));
     return 200;
 };
 

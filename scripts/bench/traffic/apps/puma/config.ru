@@ -3,10 +3,10 @@
 # The benchmark's application for Puma. servers.go describes what it does.
 
 serve_page = lambda do |seconds|
-  return 500 if File.exist?('/tmp/failing')
+  return 500 if File.exist?('/dev/shm/failing')
 
-  sleep 3600 if File.exist?('/tmp/hanging')
-  sleep(File.exist?('/tmp/slow') ? seconds * 10 : seconds)
+  sleep 3600 if File.exist?('/dev/shm/hanging')
+  sleep(File.exist?('/dev/shm/slow') ? seconds * 10 : seconds)
   200
 end
 
