@@ -10,7 +10,7 @@ import (
 )
 
 // maxLag is how late the client may send before a line warns that the machine was too busy.
-const maxLag = 50 * time.Millisecond
+const maxLag = 20 * time.Millisecond
 
 const legend = `
 FAILED: no 200 within 10 s. OVER 1S and P99 include those requests, and MEDIAN does not.

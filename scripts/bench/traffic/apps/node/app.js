@@ -18,7 +18,7 @@ const usePool = (milliseconds, done) => {
 
 const server = createServer((request, response) => {
   const [path, query] = String(request.url).split("?");
-  /** @type {(status: number) => void} */
+  /** @type {(status: number) => unknown} */
   const respond = (status) => response.writeHead(status, { "Content-Length": 4 }).end("done");
 
   if (path !== "/page") {
