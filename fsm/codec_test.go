@@ -241,6 +241,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-18-cluster-restore"] = clusterRestoreSnapshot()
 	snapshots["snapshot-level-18-apply-lock"] = applyLockSnapshot()
 	snapshots["snapshot-level-20-atomic"] = atomicSnapshot()
+	snapshots["snapshot-level-21-failing"] = failingSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()
 	set := map[string]bool{}

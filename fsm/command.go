@@ -99,8 +99,9 @@ const (
 	KindStopReboot    Kind = 192
 
 	// Readiness uses 155 to 159.
-	KindSetReadiness Kind = 155
-	KindReportTrial  Kind = 156
+	KindSetReadiness  Kind = 155
+	KindReportTrial   Kind = 156
+	KindReportFailing Kind = 157
 
 	// Standby copies use 100 to 109.
 	KindRequestStandby Kind = 100
@@ -306,8 +307,9 @@ var formats = [256]commandFormat{
 	KindClaimJob:    formatOf[ClaimJob](1, allowedInRollback),
 	KindEndJob:      formatOf[EndJob](1, allowedInRollback),
 
-	KindSetReadiness: formatOf[SetReadiness](1, allowedInRollback),
-	KindReportTrial:  formatOf[ReportTrial](1, allowedInRollback),
+	KindSetReadiness:  formatOf[SetReadiness](1, allowedInRollback),
+	KindReportTrial:   formatOf[ReportTrial](1, allowedInRollback),
+	KindReportFailing: formatOf[ReportFailing](1, allowedInRollback),
 
 	KindRequestStandby: formatOf[RequestStandby](1, allowedInRollback),
 	KindBeginStandby:   formatOf[BeginStandby](1, allowedInRollback),

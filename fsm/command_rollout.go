@@ -18,6 +18,8 @@ type Renew struct {
 
 	// Port replaces the row's port at the restart, unless it is 0.
 	Port int `json:"port,omitempty" level:"13"`
+	// Failing means that the row is replaced because it fails requests. The service records the time.
+	Failing bool `json:"failing,omitempty" level:"21"`
 }
 
 // RollBack creates a new revision from revision To. Left must be the service's newest revision.
@@ -297,6 +299,14 @@ func (rw Renew) apply(d *draft) (any, error) {
 
 	if err := d.reserveNextPort(r, rw.Node, rw.Port); err != nil {
 		return nil, err
+	}
+
+	if rw.Failing {
+		s, err := d.editService(r.Service)
+		if err != nil {
+			return nil, err
+		}
+		s.FailingReplacedAt = d.Stamp
 	}
 
 	r.Desired = Draining

@@ -311,6 +311,7 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 	r.UnreadyReason = ""
 	r.Checked = false
 	r.TrialFailure = ""
+	r.FailingOn = ""
 }
 
 func (o BackOff) apply(d *draft) (any, error) {

@@ -43,6 +43,7 @@ func (s Spec) containerConfig() Spec {
 	s.Allow = nil
 	s.BasicAuth = nil
 	s.RateLimit = nil
+	s.KeepAlive = nil
 
 	// Checks and alerts.
 	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command, Port: s.Health.Port}

@@ -22,7 +22,7 @@ const EventOOMKilled = "oom-killed"
 func IsHealthEvent(kind string) bool {
 	switch kind {
 	case "died", "back-off", "relaunched", "port-taken", "healthy", "unhealthy", "silent", "ready", "unready",
-		EventOOMKilled:
+		EventOOMKilled, EventFailing, eventFailingEnded:
 		return true
 	}
 	return false

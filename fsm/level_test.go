@@ -192,6 +192,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofReadBacks := readBackSamples()[name]; ofReadBacks {
 			want.level, want.key = 20, key
 		}
+		if _, ofResilience := resilienceSamples()[name]; ofResilience {
+			want.level, want.key = 21, key
+		}
 		if _, hasCode := causeSamples()[name]; hasCode {
 			want.level, want.key = 19, "code"
 		}

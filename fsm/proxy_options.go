@@ -19,6 +19,8 @@ const (
 	minBcryptCost = 4
 	// maxBcryptCost is Caddy's default. Each step doubles the CPU time that a wrong password takes.
 	maxBcryptCost = 14
+
+	tcpConflict = "has no effect on a TCP service: remove it, or set 'protocol: http' if the service speaks plain HTTP"
 )
 
 var (
@@ -38,7 +40,10 @@ type RateLimit struct {
 // Period returns Per, or its default.
 func (r RateLimit) Period() time.Duration { return cmp.Or(time.Duration(r.Per), time.Second) }
 
-// checkProxyOptions validates compress, sticky, allow, basic_auth and rate_limit.
+// ReusesConnections returns KeepAlive, or its default.
+func (s Spec) ReusesConnections() bool { return s.KeepAlive == nil || *s.KeepAlive }
+
+// checkProxyOptions validates compress, sticky, allow, basic_auth, rate_limit and keep_alive.
 func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want string)) {
 	if problem := s.externalHTTPProblem(); problem != "" {
 		check(!s.Compress, "compress", "", problem)
@@ -46,6 +51,14 @@ func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want 
 		check(s.BasicAuth == nil, "basic_auth", "", problem)
 		check(s.RateLimit == nil, "rate_limit", "", problem)
 	}
+
+	if !s.ReusesConnections() {
+		check(!s.RunOnce, "keep_alive", "", runOnceConflict)
+		check(s.Protocol != TCP, "keep_alive", "", tcpConflict)
+		check(s.Protocol != HTTP2, "keep_alive", "",
+			"cannot be false with 'protocol: http2', whose requests share a connection: remove one of them")
+	}
+
 	if s.Allow != nil {
 		s.checkAllow(check)
 	}
@@ -65,7 +78,7 @@ func (s Spec) externalHTTPProblem() string {
 	case s.RunOnce:
 		return runOnceConflict
 	case s.Protocol == TCP:
-		return "has no effect on a TCP service: remove it, or set 'protocol: http' if the service speaks plain HTTP"
+		return tcpConflict
 	case s.Private && !slices.ContainsFunc(s.Ports, func(p PublishedPort) bool { return p.Container == s.ContainerPort }):
 		return "has no effect on a private service, because it applies only to requests from outside: remove it, or make the service public"
 	}

@@ -129,6 +129,9 @@ type Spec struct {
 	BasicAuth map[string]string `json:"basic_auth,omitempty" yaml:"basic_auth,omitempty" level:"15"`
 	RateLimit *RateLimit        `json:"rate_limit,omitempty" yaml:"rate_limit,omitempty" level:"15"`
 
+	// KeepAlive set to false gives each request and each check a new connection to the container.
+	KeepAlive *bool `json:"keep_alive,omitempty" yaml:"keep_alive,omitempty" level:"21"`
+
 	// Alert says when the service is reported as failing, slow or short of memory.
 	Alert AlertRules `json:"alert,omitzero" yaml:"alert,omitempty" level:"19"`
 

@@ -179,6 +179,8 @@ type Service struct {
 	ResponseReports []ResponseReport `json:"response_reports,omitempty" level:"15"`
 	// Size is what it counts for in Usage.
 	Size ServiceSize `json:"size,omitzero" level:"19"`
+	// FailingReplacedAt is the time (ms) at which a row was last replaced because it failed requests.
+	FailingReplacedAt int64 `json:"failing_replaced_at,omitempty" level:"21"`
 }
 
 // Unfit is a node that could not run a build of a service.
@@ -333,6 +335,9 @@ type Container struct {
 	// TrialFailure is how this generation first failed a check that is on trial.
 	PassedChecksOf uint64 `json:"passed_checks_of,omitempty" level:"19"`
 	TrialFailure   string `json:"trial_failure,omitempty" level:"19"`
+
+	// FailingOn is the node that has reported that this generation fails its requests; see ReportFailing.
+	FailingOn string `json:"failing_on,omitempty" level:"21"`
 }
 
 // Restarts counts the relaunches of a row after a crash or a failed health check.

@@ -70,6 +70,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ReportResponses:
 		return requireSelf(c.Node)
+	case fsm.ReportFailing:
+		return requireSelf(c.Node)
 	case fsm.ReportWireGuard:
 		return requireSelf(c.Node)
 	case fsm.UsePreview:

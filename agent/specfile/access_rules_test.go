@@ -75,6 +75,8 @@ func TestInvalidProxyOptionsAreExplainedWithoutSecrets(t *testing.T) {
 		{"private: true\ncompress: true", "compress: has no effect on a private"},
 		{"private: true\nallow: [10.0.0.1]", "allow: has no effect"},
 		{"private: true\nports: [{public: 81, container: 22}]\nrate_limit: {requests: 1}", "rate_limit: has no effect"},
+		{"protocol: tcp\nkeep_alive: false", "keep_alive: has no effect on a TCP"},
+		{"protocol: http2\nkeep_alive: false", "keep_alive: cannot be false with 'protocol: http2'"},
 		{"protocol: tcp\nsticky: true", "sticky: has no effect on a TCP"},
 		{"protocol: tcp\npublic_port: 81\nbasic_auth: {bob: $2y$05$REST}", "basic_auth: has no effect on a TCP"},
 	} {

@@ -70,3 +70,18 @@ func TestAlertIsReadFromTheExtension(t *testing.T) {
 		}
 	}
 }
+
+func TestKeepAliveChangesNoContainer(t *testing.T) {
+	p, err := convertWithExtension(t, "keep_alive: false", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	without, err := convertWithExtension(t, "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if s := findSpec(t, p, "web"); s.ReusesConnections() || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+		t.Errorf("spec = %+v, want the same containers without keep-alive", s)
+	}
+}

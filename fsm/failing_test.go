@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"errors"
+	"testing"
+)
+
+// resilienceSamples all need ResilienceLevel.
+func resilienceSamples() map[string]Command {
+	row := Row{Service: "web", Number: 2, Generation: 3, Seen: 42}
+	return map[string]Command{
+		"05-put-service-level-21-keep-alive": PutService{Spec: Spec{Name: "web", Image: "web", KeepAlive: new(false)}},
+		"20-renew-level-21-failing":          Renew{Row: row, Node: "n1", Build: 1, Failing: true},
+		"157-report-failing":                 ReportFailing{Row: row, Node: "n1", Failing: true},
+	}
+}
+
+func failingSnapshot() *State {
+	spec := Spec{Name: "web", KeepAlive: new(false)}
+	web := Service{Name: "web", Spec: spec, FailingReplacedAt: 1_700_000_000_000,
+		Revisions: []Revision{{Number: 1, Build: 1, Spec: spec}}}
+	row := Container{Service: "web", Number: 1, Generation: 1, Node: "n1", Port: 8000, Build: 1, Status: true,
+		Desired: Running, Observed: Running, FailingOn: "n1"}
+	return &State{Level: ResilienceLevel, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
+		Services: []Service{web}, Containers: []Container{row}}
+}
+
+func TestFailingMarkBelongsToItsFirstReporter(t *testing.T) {
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetLevel{Level: ResilienceLevel, Seen: s.Applied})
+	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
+	s = mustApply(t, s, ReportFailing{Row: actsRow(t, s, 1).Row(), Node: "n2", Failing: true})
+	row := actsRow(t, s, 1)
+	if e := s.Events[len(s.Events)-1]; !row.IsFailing() || e.Kind != EventFailing || e.Number != 1 {
+		t.Fatalf("row = %+v, event = %+v, want both to be failing", row, e)
+	}
+
+	for _, failing := range []bool{true, false} {
+		c := ReportFailing{Row: row.Row(), Node: "n1", Failing: failing}
+		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, ErrStale) {
+			t.Errorf("%+v: %v, want ErrStale", c, err)
+		}
+	}
+
+	for _, c := range []Command{
+		ReportFailing{Row: row.Row(), Node: "n2"},
+		Relaunch{Row: row.Row(), Node: row.Node, Port: row.Port},
+		Drain{Row: row.Row()},
+	} {
+		if actsRow(t, mustApply(t, s, c), 1).IsFailing() {
+			t.Errorf("the row is still failing after %T", c)
+		}
+	}
+}
