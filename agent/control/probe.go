@@ -122,6 +122,7 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		return err
 	}
 	req.Host = s.Health.Host
+	req.Close = !s.ReusesConnections()
 
 	transport := p.http
 	if s.Protocol == fsm.HTTP2 {

@@ -34,7 +34,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
-			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s),
+			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), NoKeepAlive: !s.Spec.ReusesConnections(),
 		}
 
 		if r := s.Spec.RateLimit; r != nil {
