@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,9 +22,11 @@ func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duratio
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	if err := conn.SetReadDeadline(time.Now().Add(min(tcpMinOpenTime, timeout/2))); err != nil {
-		return err
+		return cmp.Or(ctx.Err(), err)
 	}
+
 	n, err := conn.Read(make([]byte, 1))
 	if n > 0 || isTimeout(err) {
 		return nil
@@ -31,5 +34,5 @@ func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duratio
 	if errors.Is(err, io.EOF) {
 		return &Unhealthy{Reason: "connection closed immediately"}
 	}
-	return err
+	return cmp.Or(ctx.Err(), err) // the probe closes its own connection when ctx ends
 }
