@@ -79,6 +79,7 @@ type Node struct {
 	https        *certificates.Listener
 	certificates *certificates.Service
 	suspects     *probes.SuspectReporter
+	failing      probes.FailingReporter
 	sampler      *sampling.LoadSampler
 	stats        *sampling.Stats
 	requestLog   *logs.RequestLog
@@ -213,6 +214,10 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.https = &certificates.Listener{Addr: cfg.Requests.clusterTLSAddr(), Sockets: cfg.Sockets, Views: m.Views, Proxy: n.proxy, Logger: n.log}
 	n.failover = network.NewDNSFailover(cfg.DNSName, cfg.DNSServer, cfg.DNSKey, m.Views, m.Peers, n.log)
 	n.responses = sampling.NewResponseReporter(m, n.proxy, n.log)
+	n.failing = probes.FailingReporter{
+		Self: cfg.NodeID, View: m.Views.View, FailingRows: n.proxy.FailingRows, Propose: m.Proposer.Propose,
+		Logger: n.log,
+	}
 
 	n.stats = sampling.NewStats(sampling.StatsConfig{
 		DataDir: cfg.DataDir, VolumeDir: cfg.VolumeDir, MaxSize: cmp.Or(cfg.StatsMaxSize, defaultStatsMaxSize).Bytes(),

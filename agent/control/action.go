@@ -45,6 +45,9 @@ func (t *leaderTerm) propose(ctx context.Context, a Action) (resolved bool, err 
 	case err == nil:
 		t.recordCommit()
 		t.metrics.actions.WithLabelValues(name, "done").Inc()
+		if renew, ok := a.Command.(fsm.Renew); ok && renew.Failing {
+			t.metrics.failingReplaced.Inc()
+		}
 		t.cfg.Logger.Debug("action committed", "command", name, "reason", a.Reason)
 		return true, nil
 	case isRefusal(err):

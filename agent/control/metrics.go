@@ -8,6 +8,8 @@ type metrics struct {
 	failed  prometheus.Counter
 	probes  *prometheus.CounterVec
 	actions *prometheus.CounterVec
+
+	failingReplaced prometheus.Counter
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -20,9 +22,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Help: "Number of container health checks, by verdict."}, []string{"verdict"}),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "orch_control_actions_total",
 			Help: "Number of commands proposed by the leader's control loops, by outcome."}, []string{"command", "outcome"}),
+		failingReplaced: prometheus.NewCounter(prometheus.CounterOpts{Name: "orch_control_failing_replaced_total",
+			Help: "Number of containers replaced because they failed requests while passing their health check."}),
 	}
 	if r != nil {
-		r.MustRegister(m.leading, m.failed, m.probes, m.actions)
+		r.MustRegister(m.leading, m.failed, m.probes, m.actions, m.failingReplaced)
 	}
 	return m
 }

@@ -111,6 +111,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 		return upcomingUnresponsive(sv, row, now), true
 	case v.Degraded(row):
 		return upcomingReplacement(v, sv, row, now), true
+	case row.Status && row.IsFailing():
+		return upcomingFailing(v, sv, row, now)
 	case row.Status:
 		return Pending{}, false
 	case isDown(n.Status) && awaitsNodeReason(v, sv, row) != "":

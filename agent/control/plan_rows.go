@@ -20,7 +20,7 @@ func planRolloutAndRows(v *fsm.State, now int64) []Action {
 // First a stand-in is placed and becomes healthy. Then the row drains, stops and restarts. When all
 // rows are done, the stand-in is removed as the row with the highest port.
 func planRows(v *fsm.State, now int64) []Action {
-	var plan []Action
+	plan := planLostMarks(v)
 	p, rebalance := newScheduler(v), nextRebalance(v, now)
 	for _, sv := range v.Services {
 		if sv.Asleep && len(v.Rows(sv.Name)) == 0 {
@@ -30,6 +30,8 @@ func planRows(v *fsm.State, now int64) []Action {
 		if s.paused {
 			continue // until its volume has moved, or its node has rebooted
 		}
+
+		s.addFailingRow(v, now)
 		placements, _ := s.planPlacements(p)
 		plan = append(plan, placements...)
 		plan = append(plan, s.planDrainStops(v, now)...)
@@ -164,7 +166,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		}
 
 		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build,
-			Deadline: deadline, Reason: reason, Port: port}, reason})
+			Deadline: deadline, Reason: reason, Port: port, Failing: row.Number == s.failingNumber}, reason})
 	}
 
 	return plan
@@ -206,6 +208,9 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 	reason = fmt.Sprintf("revision %d", s.service.Newest().Number)
 	if mustChangeNetwork(v, s.service, row) {
 		reason = "moving to the network of project " + s.service.Spec.Project
+	}
+	if row.Number == s.failingNumber {
+		reason = row.FailingReason()
 	}
 
 	switch {

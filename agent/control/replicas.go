@@ -19,6 +19,8 @@ type replicaSet struct {
 	// outdated are the kept rows that must be replaced, in the order of replacement. They have an
 	// older build, are on a node that is drained or has been dead for too long, or are being moved.
 	outdated []fsm.Container
+	// failingNumber is the row that is outdated only because it fails requests, or 0; see addFailingRow.
+	failingNumber int
 	// blocked are the kept rows that have to move but that no node can take. They get no stand-in,
 	// because it would stay forever.
 	blocked []fsm.Container

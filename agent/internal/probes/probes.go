@@ -1,5 +1,5 @@
-// Package probes carries health checks between nodes: the leader's requests to check a container, and
-// the proxy's hints that one has failed.
+// Package probes carries health checks between nodes: the leader's requests to check a container, the
+// proxy's hints that one has failed, and its reports of containers that pass their checks but fail requests.
 package probes
 
 import (

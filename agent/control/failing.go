@@ -1,0 +1,77 @@
+package control
+
+import (
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+// A row that passes its health check but fails requests is marked by a node (fsm.ReportFailing), and
+// replaced as in an update.
+
+// failingReplaceInterval is the shortest time between two such replacements in a service. It limits the
+// harm if a new container is no cure.
+const failingReplaceInterval = 10 * time.Minute
+
+// failingReplaceDelay returns how long (ms) a service must wait before it replaces another failing row.
+func failingReplaceDelay(sv fsm.Service, now int64) int64 {
+	if sv.FailingReplacedAt == 0 {
+		return 0
+	}
+	return max(0, sv.FailingReplacedAt+failingReplaceInterval.Milliseconds()-now)
+}
+
+// addFailingRow adds at most one failing row to the outdated rows. It comes last, so that it delays no
+// update or move.
+func (s *replicaSet) addFailingRow(v *fsm.State, now int64) {
+	i := slices.IndexFunc(s.kept, func(row fsm.Container) bool { return s.mayReplaceFailing(v, row) })
+	if i < 0 || failingReplaceDelay(s.service, now) > 0 {
+		return
+	}
+
+	s.failingNumber = s.kept[i].Number
+	s.outdated = append(s.outdated, s.kept[i])
+}
+
+// mayReplaceFailing reports whether a row is failing, can have a stand-in, and is left to no other rule.
+func (s *replicaSet) mayReplaceFailing(v *fsm.State, row fsm.Container) bool {
+	if !row.IsFailing() || s.stopFirst {
+		return false
+	}
+	if !row.Status || row.Silent != 0 || v.Degraded(row) {
+		return false
+	}
+
+	newest := s.service.Newest()
+	isRolledOut := row.Build == newest.Build && newest.Outcome != fsm.Rolling
+	return isRolledOut && !s.isBlocked(row) && !slices.Contains(s.outdated, row)
+}
+
+// planLostMarks removes the marks of nodes that are down, and so cannot do that themselves.
+func planLostMarks(v *fsm.State) (plan []Action) {
+	for _, row := range v.Containers {
+		if !row.IsFailing() {
+			continue
+		}
+		if n, known := v.Node(row.FailingOn); !known || isDown(n.Status) {
+			plan = append(plan, Action{fsm.ReportFailing{Row: row.Row(), Node: row.FailingOn}, "its reporter is down"})
+		}
+	}
+	return plan
+}
+
+// upcomingFailing describes when a failing row will be replaced, if it will.
+func upcomingFailing(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) (Pending, bool) {
+	s := replicaSetDuringTask(v, sv, optionalMoves{}, now)
+	if !s.mayReplaceFailing(v, row) {
+		return Pending{}, false
+	}
+
+	if delay := failingReplaceDelay(sv, now); delay > 0 {
+		reason := "it fails requests; a service replaces one such container in " +
+			fsm.FormatDuration(failingReplaceInterval)
+		return pendingRow("replace", row, "", reason, delay), true
+	}
+	return pendingRow("replace", row, "", "it fails requests; waiting for a healthy stand-in", noDueTime), true
+}
