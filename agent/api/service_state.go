@@ -16,7 +16,7 @@ type State string
 const (
 	StateHealthy   State = "healthy"
 	StateCrashing  State = "crashing"  // restarted after a crash or a failed health check, and not stable yet
-	StateUnhealthy State = "unhealthy" // fails a check; for a service, also a container on a dead node
+	StateUnhealthy State = "unhealthy" // fails a check or requests; for a service, also a container on a dead node
 	StateUnplaced  State = "unplaced"  // no node can take a container
 	StateStopped   State = "stopped"
 	StateCompleted State = "completed"
@@ -59,7 +59,7 @@ func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 		return StateStopping
 	case isCrashing(sv, c, now):
 		return StateCrashing
-	case c.Silent != 0:
+	case c.Silent != 0, c.IsFailing():
 		return StateUnhealthy
 	case c.Observed == fsm.Running && sv.SpecOf(c).RunOnce:
 		return StateRunning
@@ -113,6 +113,8 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	case r.State == StateCrashing && c.Status:
 		r.Reason = cmp.Or(r.LastRestart.Reason, fmt.Sprintf("restarted %d times in a row", c.Failures))
 		r.Code = fsm.CauseOther
+	case r.State == StateUnhealthy && c.IsFailing() && c.Status && c.Silent == 0:
+		r.Reason, r.Code = c.FailingReason(), fsm.CauseOther
 	case r.State == StateUnknown:
 		n, _ := v.Node(c.Node)
 		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
@@ -154,6 +156,9 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 		return StateCrashing, causeOf(i)
 	}
 	if i := find(StateUnhealthy, StateDegraded, StateUnknown); i >= 0 && (s.Healthy < s.Desired || rows[i].Silent != 0) {
+		return StateUnhealthy, causeOf(i)
+	}
+	if i := slices.IndexFunc(rows, fsm.Container.IsFailing); i >= 0 {
 		return StateUnhealthy, causeOf(i)
 	}
 	if i := slices.IndexFunc(rows, func(c fsm.Container) bool { return c.UnreadyReason != "" }); i >= 0 && s.Ready == 0 && s.Healthy > 0 {

@@ -147,3 +147,13 @@ func TestCauseNamesTheAwaitedDependency(t *testing.T) {
 	c.apply(fsm.PutService{Spec: fsm.Spec{Name: "app", Image: "app:1", Private: true, DependsOn: map[string]string{"db": fsm.ConditionHealthy}}.WithDefaults()})
 	c.expect(0, StateUpdating, "waiting for db to be healthy", StateHealthy, 0)
 }
+
+func TestFailingContainerIsNamed(t *testing.T) {
+	c := newOneContainer(t, fsm.ResilienceLevel)
+	c.apply(fsm.ReportFailing{Row: c.row(), Node: "n2", Failing: true})
+	const cause = "web/1: passes its health check, but fails the requests from node n2"
+	c.expect(0, StateUnhealthy, cause, StateUnhealthy, 0)
+
+	c.apply(fsm.ReportFailing{Row: c.row(), Node: "n2"})
+	c.expect(0, StateHealthy, "", StateHealthy, 0)
+}

@@ -107,6 +107,11 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 		return typeProblem, Problem{Key: "oom:" + e.Service, Summary: "service " + e.Service + " on " + e.Node + ": ",
 			Advice: fmt.Sprintf("repeats are not reported; check its memory limit in 'orchctl describe %s', "+
 				"and the node's memory in 'orchctl stats': a higher limit makes a full node worse", e.Service)}
+	case e.Kind == fsm.EventFailing: // with the key of its impairment, which may be too short to be observed
+		name := fmt.Sprintf("%s/%d", e.Service, e.Number)
+		return typeProblem, Problem{Key: "service:" + name, Summary: "container " + name + " on " + e.Node + " ",
+			Advice: fmt.Sprintf("requests skip it; see 'orchctl status' for whether it is replaced, "+
+				"and 'orchctl logs %s'", e.Service)}
 	case e.Kind == "standby-failed" && cause.Code != fsm.CauseCopyInterrupted:
 		return typeProblem, FailedBackup(cause.Volume, fsm.StageCopy, "")
 	case e.Kind == "standby-damaged":

@@ -104,3 +104,11 @@ func TestDamagedFilesAreNotifiedAtOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestFailingContainerIsNotifiedEvenIfReplacedAtOnce(t *testing.T) {
+	withCluster(t, func(c *testCluster) {
+		c.commit(fsm.Note{What: fsm.EventFailing, Service: "shop", Number: 2, Node: "n1"})
+		c.advance(time.Minute)
+		c.expect("ops", "problem service:shop/2", "resolved service:shop/2")
+	})
+}

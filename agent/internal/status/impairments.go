@@ -19,7 +19,7 @@ func clusterImpairments(v *fsm.State, now int64) []api.Impairment {
 	v = v.WithoutPreviews()
 	return slices.Concat(deadNodes(v), ImpairedRoutes(v), missingImages(v), api.LifecycleImpairments(v), impairedJobs(v, time.Now()),
 		storage.ImpairedVolumes(v), certificates.Impairments(v, time.Now()), storage.ImpairedBackups(v, now), api.ReadinessImpairments(v),
-		impairedRollbacks(v, now), impairedNotifyTargets(v))
+		impairedRollbacks(v, now), impairedNotifyTargets(v), failingContainers(v))
 }
 
 // raftImpairments returns the impairments of Raft on this node. voters and unhealthy
@@ -77,6 +77,26 @@ func containersOfDeadNode(v *fsm.State, node string) string {
 		return "containers still run there, but cannot reach other services, so requests prefer the other nodes"
 	}
 	return "its containers are replaced on other nodes, or wait for their data"
+}
+
+// failingContainers reports the containers that pass their health checks but fail requests.
+func failingContainers(v *fsm.State) (out []api.Impairment) {
+	for _, row := range v.Containers {
+		if !row.IsFailing() {
+			continue
+		}
+
+		meaning := fmt.Sprintf("requests skip it until it recovers or is replaced; see 'orchctl logs %s'", row.Service)
+		if sv, _ := v.Service(row.Service); v.StopsFirst(sv.Spec) {
+			meaning = fmt.Sprintf("requests skip it, but it is not replaced, because it can have no stand-in; "+
+				"see 'orchctl logs %s', then run 'orchctl restart %[1]s'", row.Service)
+		}
+
+		name := fmt.Sprintf("%s/%d", row.Service, row.Number)
+		out = append(out, api.Impairment{What: "service", Subject: name, Meaning: meaning,
+			Reason: fmt.Sprintf("%s on %s %s", name, row.Node, row.FailingReason())})
+	}
+	return out
 }
 
 // missingImages reports the nodes that cannot get an image that they need.

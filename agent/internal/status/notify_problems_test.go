@@ -74,3 +74,11 @@ func TestInterruptedCopyIsExpectedUntilOverdue(t *testing.T) {
 		}
 	}
 }
+
+// The key is that of the notification for the event, which thus stays open.
+func TestFailingContainerIsAProblem(t *testing.T) {
+	v := &fsm.State{Containers: []fsm.Container{{Service: "shop", Number: 2, Desired: fsm.Running, FailingOn: "n1"}}}
+	if got := observeProblems(v, nil, 0).Problems; len(got) != 1 || got[0].Key != "service:shop/2" {
+		t.Errorf("problems = %+v, want service:shop/2", got)
+	}
+}
