@@ -233,6 +233,8 @@ type Report struct {
 	StateHashes []StateHash `json:"state_hashes,omitempty"`
 	// Measurements are absent from an older node.
 	Measurements Measurements `json:"measurements,omitzero"`
+	// SinceSuccess is how long ago each recently used row last served one of its requests, by service and number.
+	SinceSuccess map[string]map[int]time.Duration `json:"since_success_ns,omitempty"`
 }
 
 // Load is the number of requests a node has in flight on a row.

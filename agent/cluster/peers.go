@@ -231,6 +231,7 @@ func (p *Peers) FetchReports(ctx context.Context, v *fsm.State) map[string]api.R
 func (p *Peers) Report(ctx context.Context, id string) (control.Report, error) {
 	r, err := p.fetchReport(ctx, id)
 	out := control.Report{Applied: r.AppliedIndex, Serving: r.ServingIndex, Fenced: r.Fenced, NoLeader: r.NoLeader, Trust: r.TrustIndex}
+	out.SinceSuccess = r.SinceSuccess
 	for _, l := range r.InFlight {
 		out.Loads = append(out.Loads, control.Load(l))
 	}

@@ -56,6 +56,9 @@ type Report struct {
 	NoLeader bool   // it has no leader contact, which a new leader may not have noticed yet
 	Trust    uint64 // Trust.Index of the keys in use
 	Loads    []Load
+	// SinceSuccess is how long ago each row last served one of its requests, by service and number. It need
+	// not go back further than SuccessWindow.
+	SinceSuccess map[string]map[int]time.Duration
 }
 
 // Peers queries other nodes.

@@ -37,6 +37,8 @@ type fakeCluster struct {
 	changes       []string // Raft membership changes so far
 	stopped       map[rowKey]time.Time
 	exec          func(row fsm.Container) (ExecResult, error) // runs a health command; if nil, it succeeds
+
+	sinceSuccess func() time.Duration // what node c reports about acts/1; if nil, nothing
 }
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
@@ -139,6 +141,9 @@ func (c *fakeCluster) Report(_ context.Context, id string) (Report, error) {
 	}
 	at := c.store.View().Applied - c.lag[id]
 	r := Report{Applied: at, Serving: at, Fenced: c.fenced[id], NoLeader: c.noLeader[id]}
+	if c.sinceSuccess != nil && id == "c" {
+		r.SinceSuccess = map[string]map[int]time.Duration{"acts": {1: c.sinceSuccess()}}
+	}
 	for k, n := range c.inFlight[id] {
 		r.Loads = append(r.Loads, Load{k.service, k.number, k.generation, n})
 	}

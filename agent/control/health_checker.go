@@ -24,6 +24,7 @@ type healthChecker struct {
 	tasks              sync.WaitGroup
 	defaultPaths       defaultPathBuilds
 	passing            passingBuilds
+	successes          successPoller
 }
 
 // probeResult is the result of a probe or, if isOpinion is set, the owning node's second opinion.
@@ -100,6 +101,7 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 	if now.Sub(h.roundStart) >= h.cfg.Interval {
 		h.roundStart = now
 		h.round++
+		h.pollSuccesses(ctx, v, now)
 	}
 
 	releaseHeldFailures(h.watches, now)
@@ -251,6 +253,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
 	}
 	r.err = h.ignoreBrokenCheck(w, sv, r.err)
+	r.err = h.excuseOverload(w, sv, r.err, now)
 
 	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)

@@ -65,6 +65,8 @@ type rowWatch struct {
 	// ignored is the last failure of a check that is ignored; see ignoreBrokenCheck.
 	ignored         string
 	ignoredRecorded bool
+	// firstTimeout is when its current series of timeouts began, or zero; see excuseOverload.
+	firstTimeout time.Time
 }
 
 // recordProbe records the result of a probe. nextRound is the start of the next round, and local is

@@ -116,6 +116,7 @@ func (sr *Reporter) Report() api.Report {
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
 	r.StateHashes = sr.stateHashes()
+	r.SinceSuccess = sr.Proxy.RecentSuccesses(control.SuccessWindow)
 
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
 	r.ServingIndex = index

@@ -1,0 +1,101 @@
+package control
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+// serveEvery makes acts/1 serve a request at each interval.
+func (c *fakeCluster) serveEvery(interval time.Duration) {
+	start := time.Now()
+	c.locked(func() { c.sinceSuccess = func() time.Duration { return time.Since(start) % interval } })
+}
+
+func (c *fakeCluster) stopServing() {
+	last := time.Now()
+	c.locked(func() { c.sinceSuccess = func() time.Duration { return time.Since(last) } })
+}
+
+// failFirstRow makes the HTTP check of acts/1 time out, and its health command have a result.
+func (c *fakeCluster) failFirstRow(result ExecResult) {
+	c.net.container(rowAddr(mustRow(c.t, c, 1))).setFaults(false, true)
+	c.locked(func() {
+		c.exec = func(row fsm.Container) (ExecResult, error) {
+			if row.Number == 1 && row.Generation == 1 {
+				return result, nil
+			}
+			return ExecResult{}, nil
+		}
+	})
+}
+
+func overloadSpec(command ...string) fsm.Spec {
+	s := testSpec(2)
+	s.Health.Silence = fsm.Duration(20 * time.Second)
+	s.Health.Failures = 3
+	s.Health.Command = command
+	return s
+}
+
+func firstRowReplaced(v *fsm.State) bool { return v.Containers[0].Generation > 1 }
+
+func TestOverloadedContainerIsLeftAloneUntilItHangs(t *testing.T) {
+	for name, tt := range map[string]struct {
+		spec   fsm.Spec
+		result ExecResult
+	}{
+		"http":            {overloadSpec(), ExecResult{}},
+		"command":         {overloadSpec("curl"), ExecResult{Late: true}},
+		"curl -m":         {overloadSpec("curl"), ExecResult{Code: 28}},
+		"curl -m or exit": {overloadSpec("sh"), ExecResult{Code: 1, Output: "curl: (28) Operation timed out"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRolledOutService(t, tt.spec, func(c *fakeCluster, elect func(string)) {
+				before := c.View().Containers
+				unchanged := func(v *fsm.State) bool { return slices.Equal(v.Containers, before) }
+				c.serveEvery(300 * time.Millisecond)
+				c.failFirstRow(tt.result)
+				c.holdsFor(time.Minute, "no row changes", unchanged)
+
+				elect("b")
+				c.holdsFor(time.Minute, "no row changes under a new leader", unchanged)
+				c.serveEvery(8 * time.Second)
+				c.holdsFor(time.Minute, "no row changes between slow responses", unchanged)
+
+				c.stopServing()
+				c.waitUntil(time.Minute, "it is replaced", firstRowReplaced)
+			})
+		})
+	}
+}
+
+func TestSlowResponseEndsUnresponsiveStatus(t *testing.T) {
+	withRolledOutService(t, overloadSpec(), func(c *fakeCluster, _ func(string)) {
+		unchanged := c.sameGenerations(c.generations())
+		c.serveEvery(8 * time.Second)
+		c.failFirstRow(ExecResult{})
+
+		c.waitUntil(8*time.Second, "it gets a stand-in", func(v *fsm.State) bool { return len(v.Containers) == 3 })
+		c.waitUntil(10*time.Second, "the stand-in is removed", unchanged)
+		c.holdsFor(time.Minute, "it is not replaced", unchanged)
+	})
+}
+
+func TestEarlierRequestsDoNotExcuseAHungContainer(t *testing.T) {
+	withRolledOutService(t, overloadSpec(), func(c *fakeCluster, _ func(string)) {
+		c.stopServing()
+		c.failFirstRow(ExecResult{})
+		c.waitUntil(25*time.Second, "it is replaced after health.silence", firstRowReplaced)
+	})
+}
+
+func TestRequestsDoNotExcuseAFailedCheck(t *testing.T) {
+	withRolledOutService(t, overloadSpec("curl"), func(c *fakeCluster, _ func(string)) {
+		c.serveEvery(time.Millisecond)
+		c.failFirstRow(ExecResult{Code: 22})
+		c.waitUntil(time.Minute, "it is replaced", firstRowReplaced)
+	})
+}
