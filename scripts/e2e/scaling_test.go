@@ -38,6 +38,10 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 			waitUntilServing(t, c)
 			load := burstWithClusterTurns(t, ctx, c, mode.total, mode.maxLocal)
 			slack := mode.slack(int(load.Local.Load()))
+			for _, n := range c.Nodes { // a busy machine also makes requests late
+				slack += int(metricValue(t, n, `orch_proxy_passed_over_total\{reason="busy",service="acts"\}`))
+			}
+
 			shares := load.Shares()
 			if len(shares) != 5 {
 				t.Fatalf("%d containers got requests, want 5: %v", len(shares), shares)
