@@ -121,3 +121,18 @@ func TestOverloadWithoutABaseline(t *testing.T) {
 		})
 	}
 }
+
+func TestMostlyHungContainerHasNoRecentSuccess(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.add(1, asynchronous, hanging)
+		s.get(0, "/style.css")
+		if ages := s.nodes[0].RecentSuccesses(time.Minute); len(ages["web"]) != 1 {
+			t.Errorf("successes = %v, want one of the container", ages)
+		}
+
+		s.mixedLoad(5, 30*time.Second, "/style.css", 0.2)
+		if ages := s.nodes[0].RecentSuccesses(time.Minute); len(ages["web"]) != 0 {
+			t.Errorf("successes = %v while all pages hang, want none", ages)
+		}
+	})
+}

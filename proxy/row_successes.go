@@ -3,6 +3,7 @@ package proxy
 import "time"
 
 // RecentSuccesses is SinceLastSuccess by service and row number, for the rows with a success within limit.
+// It leaves out a row that fails most of its requests, such as an nginx that still serves files for a hung backend.
 func (p *Proxy) RecentSuccesses(limit time.Duration) map[string]map[int]time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -20,5 +21,12 @@ func (p *Proxy) RecentSuccesses(limit time.Duration) map[string]map[int]time.Dur
 		}
 		ages[k.service][k.number] = max(0, age)
 	}
+
+	for k, u := range p.upstreams {
+		if attempts, failures := u.history.count(); failures > attempts/2 {
+			delete(ages[k.service], k.number)
+		}
+	}
+
 	return ages
 }

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -25,13 +26,25 @@ func failingReplaceDelay(sv fsm.Service, now int64) int64 {
 // addFailingRow adds at most one failing row to the outdated rows. It comes last, so that it delays no
 // update or move.
 func (s *replicaSet) addFailingRow(v *fsm.State, now int64) {
-	i := slices.IndexFunc(s.kept, func(row fsm.Container) bool { return s.mayReplaceFailing(v, row) })
-	if i < 0 || failingReplaceDelay(s.service, now) > 0 {
+	var failing []fsm.Container
+	for _, row := range s.kept {
+		if s.mayReplaceFailing(v, row) {
+			failing = append(failing, row)
+		}
+	}
+	if len(failing) == 0 || failingReplaceDelay(s.service, now) > 0 {
 		return
 	}
 
-	s.failingNumber = s.kept[i].Number
-	s.outdated = append(s.outdated, s.kept[i])
+	// A row that a replacement has not cured must not use up every interval.
+	row := slices.MinFunc(failing, func(a, b fsm.Container) int { return cmp.Compare(a.Generation, b.Generation) })
+	s.failingNumber = row.Number
+	s.outdated = append(s.outdated, row)
+}
+
+// keepsOnlyFailingRows reports whether scaling down would leave no row that works.
+func (s replicaSet) keepsOnlyFailingRows() bool {
+	return len(s.kept) > 0 && !slices.ContainsFunc(s.kept, func(row fsm.Container) bool { return !row.IsFailing() })
 }
 
 // mayReplaceFailing reports whether a row is failing, can have a stand-in, and is left to no other rule.

@@ -123,3 +123,33 @@ func TestFailingRowsBlockNoChange(t *testing.T) {
 		})
 	}
 }
+
+// failAgain marks acts/1 once more after its replacement, so that it has to wait for the next.
+func (c *fakeCluster) failAgain(rows int) {
+	c.markFailing(1, "a")
+	c.waitUntil(time.Minute, "acts/1 is replaced", func(v *fsm.State) bool {
+		return firstRowReplaced(v) && len(v.Containers) == rows && healthyRows(rows)(v)
+	})
+	c.markFailing(1, "a")
+}
+
+func TestIncurableRowDoesNotStarveAnother(t *testing.T) {
+	withRolledOutService(t, testSpec(4), func(c *fakeCluster, _ func(string)) {
+		c.failAgain(4)
+		c.markFailing(3, "a")
+
+		c.waitUntil(11*time.Minute, "acts/3 is replaced", func(*fsm.State) bool { return c.generations()[3] == 2 })
+	})
+}
+
+func TestScalingDownKeepsARowThatWorks(t *testing.T) {
+	withRolledOutService(t, testSpec(2), func(c *fakeCluster, _ func(string)) {
+		c.failAgain(2)
+		s := testSpec(1)
+		s.Scale.Max = 1
+		c.mustPropose(fsm.PutService{Spec: s})
+
+		c.holdsFor(time.Minute, "acts/2 serves", func(v *fsm.State) bool { return len(v.Rotation("acts")) == 2 })
+		c.waitUntil(10*time.Minute, "only a new acts/1 is left", c.sameGenerations(map[int]uint64{1: 3}))
+	})
+}

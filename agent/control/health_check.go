@@ -113,12 +113,7 @@ func (result ExecResult) failure(name string, timeout time.Duration) error {
 	if output := lastLines(result.Output); output != "" {
 		reason += ": " + output
 	}
-
-	unhealthy := &Unhealthy{Reason: reason, Silent: result.Late, responded: !result.Late}
-	if result.isCurlTimeout() {
-		unhealthy.Code = causeCurlTimeout
-	}
-	return unhealthy
+	return &Unhealthy{Reason: reason, Silent: result.Late, responded: !result.Late}
 }
 
 // lastLines joins as many whole lines from the end of a command's output as fit into a reason.

@@ -237,8 +237,9 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 
 	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
-	sv, _ := h.views.View().Service(r.key.service)
-	if r.err != nil && (h.overlapsPause(w.row, w.last) || waitsForNeighbor(h.views.View(), w.row, r.err, h.cfg.Now())) {
+	v := h.views.View()
+	sv, _ := v.Service(r.key.service)
+	if r.err != nil && (h.overlapsPause(w.row, w.last) || waitsForNeighbor(v, w.row, r.err, h.cfg.Now())) {
 		w.next = next
 		return
 	}
@@ -253,7 +254,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
 	}
 	r.err = h.ignoreBrokenCheck(w, sv, r.err)
-	r.err = h.excuseOverload(w, sv, r.err, now)
+	r.err = h.excuseOverload(v, w, sv, r.err, now)
 
 	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)

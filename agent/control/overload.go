@@ -3,7 +3,6 @@ package control
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,16 +14,6 @@ import (
 
 // SuccessWindow is the longest time for which a served request excuses the timeouts of a health check.
 const SuccessWindow = 30 * time.Second
-
-// causeCurlTimeout marks a health command that has failed at curl's own time limit. It is never stored.
-const causeCurlTimeout fsm.CauseCode = "curl-timeout"
-
-const exitCurlTimeout = 28
-
-// isCurlTimeout also looks at the output, because the usual '|| exit 1' hides curl's exit code.
-func (result ExecResult) isCurlTimeout() bool {
-	return result.Code == exitCurlTimeout || strings.Contains(result.Output, "curl: (28)")
-}
 
 // successPoller fetches the nodes' reports in the background, so that a slow node delays no health check.
 type successPoller struct {
@@ -80,10 +69,10 @@ func (h *healthChecker) hasTimeouts() bool {
 
 // excuseOverload returns the result of a health check, or nil if it timed out while the container served
 // requests. Requests from before the first timeout do not count, so a hung container gains no time.
-func (h *healthChecker) excuseOverload(w *rowWatch, sv fsm.Service, err error, now time.Time) error {
+func (h *healthChecker) excuseOverload(v *fsm.State, w *rowWatch, sv fsm.Service, err error, now time.Time) error {
 	unhealthy, failed := errors.AsType[*Unhealthy](err)
-	timedOut := failed && (unhealthy.Silent || unhealthy.Code == causeCurlTimeout)
-	if !timedOut || !w.state.WasHealthy || w.nodeDown {
+	timedOut := failed && unhealthy.Silent
+	if !timedOut || !mayExcuseTimeouts(v, sv, w) {
 		w.firstTimeout = time.Time{}
 		return err
 	}
@@ -91,9 +80,19 @@ func (h *healthChecker) excuseOverload(w *rowWatch, sv fsm.Service, err error, n
 		w.firstTimeout = now
 	}
 
-	served := h.successes.lastSuccess(w.row)
-	if served.After(w.firstTimeout) && now.Sub(served) < min(SuccessWindow, sv.SpecOf(w.row).SilentFor()) {
+	if served := h.successes.lastSuccess(w.row); served.After(w.lastServed) { // a busy node may miss a poll
+		w.lastServed = served
+	}
+	if w.lastServed.After(w.firstTimeout) && now.Sub(w.lastServed) < min(SuccessWindow, sv.SpecOf(w.row).SilentFor()) {
 		return nil
 	}
 	return err
+}
+
+// mayExcuseTimeouts leaves out a version on trial, which must pass its checks, and a replica, whose kill fences it.
+func mayExcuseTimeouts(v *fsm.State, sv fsm.Service, w *rowWatch) bool {
+	if !w.state.WasHealthy || w.nodeDown {
+		return false
+	}
+	return sv.BuildWasGood(w.row.Build) && !v.Replicated(sv.SpecOf(w.row))
 }

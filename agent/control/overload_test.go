@@ -47,10 +47,8 @@ func TestOverloadedContainerIsLeftAloneUntilItHangs(t *testing.T) {
 		spec   fsm.Spec
 		result ExecResult
 	}{
-		"http":            {overloadSpec(), ExecResult{}},
-		"command":         {overloadSpec("curl"), ExecResult{Late: true}},
-		"curl -m":         {overloadSpec("curl"), ExecResult{Code: 28}},
-		"curl -m or exit": {overloadSpec("sh"), ExecResult{Code: 1, Output: "curl: (28) Operation timed out"}},
+		"http":    {overloadSpec(), ExecResult{}},
+		"command": {overloadSpec("curl"), ExecResult{Late: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRolledOutService(t, tt.spec, func(c *fakeCluster, elect func(string)) {
@@ -97,5 +95,24 @@ func TestRequestsDoNotExcuseAFailedCheck(t *testing.T) {
 		c.serveEvery(time.Millisecond)
 		c.failFirstRow(ExecResult{Code: 22})
 		c.waitUntil(time.Minute, "it is replaced", firstRowReplaced)
+	})
+}
+
+func TestRequestsDoNotExcuseAVersionOnTrial(t *testing.T) {
+	s := overloadSpec()
+	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
+		s.Image = "acts:2"
+		c.mustPropose(fsm.PutService{Spec: s})
+		v := c.View()
+
+		w := &rowWatch{row: mustRow(c.t, c, 1), state: probeState{WasHealthy: true}}
+		if !mayExcuseTimeouts(v, v.Services[0], w) {
+			c.t.Error("the timeouts of the good version cannot be excused")
+		}
+
+		w.row.Build = v.Services[0].Newest().Build
+		if mayExcuseTimeouts(v, v.Services[0], w) {
+			c.t.Error("the timeouts of the new version can be excused")
+		}
 	})
 }

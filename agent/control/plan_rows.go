@@ -263,6 +263,9 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 	if trustsStandIn(v, s.service, now) { // without the stand-in, the rows would have to become steady
 		cover += s.countUnchecked(now)
 	}
+	if s.keepsOnlyFailingRows() {
+		cover = max(cover, 1)
+	}
 
 	surplusStandIns := len(s.standIns) - s.wantedStandIns()
 	surplusHealthy := countHealthy(s.extra) - cover

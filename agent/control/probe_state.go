@@ -67,6 +67,7 @@ type rowWatch struct {
 	ignoredRecorded bool
 	// firstTimeout is when its current series of timeouts began, or zero; see excuseOverload.
 	firstTimeout time.Time
+	lastServed   time.Time // its last request that is known to have succeeded
 }
 
 // recordProbe records the result of a probe. nextRound is the start of the next round, and local is

@@ -39,7 +39,8 @@ func (rp *repairPlanner) hasResponsiveRow(sv fsm.Service) bool {
 	responsive, known := rp.responsive[sv.Name]
 	if !known {
 		responsive = slices.ContainsFunc(rp.v.Rows(sv.Name), func(row fsm.Container) bool {
-			return row.Status && row.Desired == fsm.Running && row.Silent == 0 && !isUnresponsive(row, sv, rp.probes[rowKeyOf(row)], rp.now)
+			serves := row.Status && row.Desired == fsm.Running && !row.IsFailing()
+			return serves && row.Silent == 0 && !isUnresponsive(row, sv, rp.probes[rowKeyOf(row)], rp.now)
 		})
 		rp.responsive[sv.Name] = responsive
 	}

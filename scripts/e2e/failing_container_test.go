@@ -37,8 +37,8 @@ func TestOnlyAFailingContainerIsReplaced(t *testing.T) {
 	c.must(c.getStatus("http://"+stalled.Addr+"/stall", http.StatusOK, 1))
 
 	c.waitTime = 5 * time.Minute // a node skips a container for a minute before it reports it
+	c.awaitOutput("fails the requests from node "+follower.ID, "events")
 	c.awaitOutput("stand-in no longer needed", "events")
-	t.Log(c.expectOutput("fails the requests from node "+follower.ID, "events"))
 	if failed := len(load.Failures()); failed == 0 || failed > 30 {
 		t.Errorf("%d requests failed, want only the first few and the trial requests", failed)
 	}

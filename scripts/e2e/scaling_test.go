@@ -36,12 +36,8 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 			c := newCluster(t, ctx, c.Cluster) // an error must fail the subtest
 			c.applyFile("acts", actsSpec(5, 5)+"turn: "+mode.turn+"\n")
 			waitUntilServing(t, c)
-			load := burstWithClusterTurns(t, ctx, c, mode.total, mode.maxLocal)
-			slack := mode.slack(int(load.Local.Load()))
-			for _, n := range c.Nodes { // a busy machine also makes requests late
-				slack += int(metricValue(t, n, `orch_proxy_passed_over_total\{reason="busy",service="acts"\}`))
-			}
-
+			load, passedOver := burstWithClusterTurns(t, ctx, c, mode.total, mode.maxLocal)
+			slack := mode.slack(int(load.Local.Load())) + passedOver
 			shares := load.Shares()
 			if len(shares) != 5 {
 				t.Fatalf("%d containers got requests, want 5: %v", len(shares), shares)
@@ -57,24 +53,34 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 
 // burstWithClusterTurns sends a burst in which most turns are cluster-wide. If other load
 // starves the leader, nodes fall back to local turns, which say nothing about fairness, so the
-// burst is repeated.
+// burst is repeated. So it is if that load makes many requests late.
 func burstWithClusterTurns(
 	t *testing.T, ctx context.Context, c *cluster, total, maxLocal int,
-) *testcluster.Load {
+) (load *testcluster.Load, passedOver int) {
 	t.Helper()
 	for ctx.Err() == nil {
-		load := new(testcluster.Load)
+		before := countPassedOver(t, c)
+		load = new(testcluster.Load)
 		load.Burst(ctx, c.Nodes, "/api/v1/categories", total)
 		if f := load.Failures(); len(f) > 0 {
 			t.Fatalf("%d failed: %v", len(f), f[0])
 		}
-		if int(load.Local.Load()) <= maxLocal {
-			return load
+
+		passedOver = countPassedOver(t, c) - before
+		if int(load.Local.Load()) <= maxLocal && passedOver <= total/20 {
+			return load, passedOver
 		}
-		t.Logf("%d turns were local", load.Local.Load())
+		t.Logf("%d turns were local, and %d passed over a busy container", load.Local.Load(), passedOver)
 	}
-	t.Fatal("too many local turns in every burst")
-	return nil
+	t.Fatal("too many local turns or busy containers in every burst")
+	return nil, 0
+}
+
+func countPassedOver(t *testing.T, c *cluster) (sum int) {
+	for _, n := range c.Nodes {
+		sum += int(metricValue(t, n, `orch_proxy_passed_over_total\{reason="busy",service="acts"\}`))
+	}
+	return sum
 }
 
 // With the original project's formula, a burst of 20 requests gives two containers and 65 give

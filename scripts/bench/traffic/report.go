@@ -15,6 +15,7 @@ const maxLag = 20 * time.Millisecond
 const legend = `
 FAILED: no 200 within 10 s. OVER 1S and P99 include those requests, and MEDIAN does not.
 CAPACITY: the share of it that was served at the peak. NORMAL: the time from the end of the peak.
+The first 10 s of a bad container and the first 25 s of an overload are not scored.
 STARTED and REPLACED count containers. HAProxy is tuned for each case, and retries a GET that gets 500 or hangs.
 `
 
