@@ -247,3 +247,25 @@ func TestOneClientsBrokenPageMovesNoSession(t *testing.T) {
 		}
 	})
 }
+
+func TestClientsThatGiveUpCountAgainstTheBuild(t *testing.T) {
+	for patience, wantVerdict := range map[time.Duration]bool{time.Second: false, 10 * time.Second: true} {
+		withSite(t, 3, func(t *testing.T, s *virtualSite) {
+			s.service.CountBuilds, s.patience = true, patience
+			s.add(2, 4, working)
+			s.addBuild(2, 1, asynchronous, everyPageTakes(time.Hour)) // so it is also throttled
+
+			s.load(10, 30*time.Second)
+
+			var failures uint64
+			for _, p := range s.nodes {
+				for _, b := range p.BuildResponses() {
+					failures += b.Failures
+				}
+			}
+			if verdict := failures >= 20; verdict != wantVerdict {
+				t.Errorf("clients that wait for %v: %d failures, want at least 20: %t", patience, failures, wantVerdict)
+			}
+		})
+	}
+}

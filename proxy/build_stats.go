@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"maps"
 	"net/http"
 	"sync"
@@ -108,11 +109,36 @@ func (rs *requestState) countAttempt(u *upstream, code int) {
 
 // countFailure counts an attempt that got no response, unless the client, this node or the network
 // is at fault.
-func (rs *requestState) countFailure(u *upstream, err error) {
+func (rs *requestState) countFailure(u *upstream, err error, sent sendState) {
 	if isNetworkUnreachable(err) || rs.isUploadStalled() {
 		return
 	}
-	if code := responseFor(err).status; code == http.StatusBadGateway || code == http.StatusGatewayTimeout {
-		rs.countAttempt(u, code)
+
+	code := responseFor(err).status
+	if errors.Is(err, errClientGone) && rs.wasClientPatient() {
+		code = http.StatusGatewayTimeout
 	}
+	if code != http.StatusBadGateway && code != http.StatusGatewayTimeout {
+		return
+	}
+
+	rs.countAttempt(u, code)
+
+	queueUsedItsTime := code == http.StatusGatewayTimeout && time.Since(rs.waitedUntil) < minPatience
+	if sent == sentMaybe && !queueUsedItsTime {
+		const failed = true
+		rs.recordAttempt(u, failed)
+		u.throttle.lost.Add(1)
+	}
+}
+
+// wasClientPatient reports whether a client that has left gave its row minPatience to respond.
+func (rs *requestState) wasClientPatient() bool {
+	sent, complete := rs.bodyEndedAt()
+	if !complete || rs.mayStaySilent() {
+		return false
+	}
+
+	left := rs.clientLeftAt()
+	return left.Sub(sent) >= minPatience && left.Sub(rs.waitedUntil) >= minPatience
 }

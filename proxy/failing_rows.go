@@ -1,9 +1,7 @@
 package proxy
 
 import (
-	"errors"
 	"math/bits"
-	"net/http"
 	"sync/atomic"
 	"time"
 )
@@ -114,33 +112,6 @@ func (rs *requestState) recordAttempt(u *upstream, failed bool) {
 		u.skip.failedTrials++
 	}
 	rs.proxy.updateSkips(s)
-}
-
-// isRowFailure reports whether the row is to blame for a request that it received and did not answer.
-func (rs *requestState) isRowFailure(err error) bool {
-	if isNetworkUnreachable(err) || rs.isUploadStalled() {
-		return false
-	}
-
-	switch responseFor(err).status {
-	case http.StatusBadGateway:
-		return true
-	case http.StatusGatewayTimeout:
-		return time.Since(rs.waitedUntil) >= minPatience // the queue may have used up its time
-	}
-
-	return errors.Is(err, errClientGone) && rs.wasClientPatient()
-}
-
-// wasClientPatient reports whether a client that has left gave its row minPatience to respond.
-func (rs *requestState) wasClientPatient() bool {
-	sent, complete := rs.bodyEndedAt()
-	if !complete || rs.mayStaySilent() {
-		return false
-	}
-
-	left := rs.clientLeftAt()
-	return left.Sub(sent) >= minPatience && left.Sub(rs.waitedUntil) >= minPatience
 }
 
 // updateSkips skips the rows of s that fail alone, and no others. s.balancer.mu must be held.

@@ -26,13 +26,7 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 		return nil
 	}
 
-	if s == sentMaybe && rs.isRowFailure(err) {
-		const failed = true
-		rs.recordAttempt(u, failed)
-		u.throttle.lost.Add(1)
-	}
-
-	rs.countFailure(u, err)
+	rs.countFailure(u, err, s)
 	rs.releaseUpstream()
 	if !isUpstreamFault(err) {
 		return err

@@ -113,7 +113,12 @@ func (result ExecResult) failure(name string, timeout time.Duration) error {
 	if output := lastLines(result.Output); output != "" {
 		reason += ": " + output
 	}
-	return &Unhealthy{Reason: reason, Silent: result.Late, responded: !result.Late}
+
+	unhealthy := &Unhealthy{Reason: reason, Silent: result.Late, responded: !result.Late}
+	if result.isCurlTimeout() {
+		unhealthy.Code = causeCurlTimeout
+	}
+	return unhealthy
 }
 
 // lastLines joins as many whole lines from the end of a command's output as fit into a reason.
