@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,16 @@ import (
 
 // SuccessWindow is the longest time for which a served request excuses the timeouts of a health check.
 const SuccessWindow = 30 * time.Second
+
+// causeCurlTimeout marks a health command that has failed at curl's own time limit. It is never stored.
+const causeCurlTimeout fsm.CauseCode = "curl-timeout"
+
+const exitCurlTimeout = 28
+
+// isCurlTimeout also looks at the output, because the usual '|| exit 1' hides curl's exit code.
+func (result ExecResult) isCurlTimeout() bool {
+	return result.Code == exitCurlTimeout || strings.Contains(result.Output, "curl: (28)")
+}
 
 // successPoller fetches the nodes' reports in the background, so that a slow node delays no health check.
 type successPoller struct {
@@ -71,7 +82,7 @@ func (h *healthChecker) hasTimeouts() bool {
 // requests. Requests from before the first timeout do not count, so a hung container gains no time.
 func (h *healthChecker) excuseOverload(v *fsm.State, w *rowWatch, sv fsm.Service, err error, now time.Time) error {
 	unhealthy, failed := errors.AsType[*Unhealthy](err)
-	timedOut := failed && unhealthy.Silent
+	timedOut := failed && (unhealthy.Silent || unhealthy.Code == causeCurlTimeout)
 	if !timedOut || !mayExcuseTimeouts(v, sv, w) {
 		w.firstTimeout = time.Time{}
 		return err

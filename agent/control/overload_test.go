@@ -47,8 +47,10 @@ func TestOverloadedContainerIsLeftAloneUntilItHangs(t *testing.T) {
 		spec   fsm.Spec
 		result ExecResult
 	}{
-		"http":    {overloadSpec(), ExecResult{}},
-		"command": {overloadSpec("curl"), ExecResult{Late: true}},
+		"http":            {overloadSpec(), ExecResult{}},
+		"command":         {overloadSpec("curl"), ExecResult{Late: true}},
+		"curl -m":         {overloadSpec("curl"), ExecResult{Code: 28}},
+		"curl -m or exit": {overloadSpec("sh"), ExecResult{Code: 1, Output: "curl: (28) Operation timed out"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRolledOutService(t, tt.spec, func(c *fakeCluster, elect func(string)) {
