@@ -52,13 +52,13 @@ const slowWork = 3 * time.Second
 var allCases = []benchCase{
 	{
 		name: "slow-requests", servers: allServers, replicas: 6, workers: 2, check: pathCheck,
-		work: 50 * time.Millisecond, slowShare: 0.02,
+		work: 50 * time.Millisecond, slowShare: 0.02, haproxy: []string{"default-server maxconn 1"},
 		phases: []phase{{scored, 66, 50 * time.Second}},
 	},
 	badContainerCase("failing", pathCheck, "retry-on conn-failure empty-response 500"),
 	// Workers that hang would fail an HTTP check, but the container must pass its check.
 	badContainerCase("hanging", noCheck, "timeout server 5s", "retry-on conn-failure empty-response response-timeout"),
-	badContainerCase("slow", pathCheck),
+	badContainerCase("slow", pathCheck, "default-server maxconn 1"),
 	overloadCase("overload-no-check", noCheck),
 	overloadCase("overload-curl", curlCheck),
 	overloadCase("overload-path", pathCheck),
