@@ -84,7 +84,7 @@ func changesHealthChecks(from, to Spec) bool {
 // beginTrial is called before next becomes the newest revision of sv. It returns its trial, or nil if
 // it needs none.
 func (d *draft) beginTrial(sv Service, next Revision) *CheckTrial {
-	isHealthy := func(row Container) bool { return row.Build == next.Build && row.Status }
+	isHealthy := func(row Container) bool { return row.Build == next.Build && row.IsHealthy() }
 	if d.AtLevel() < DeploymentLevel || next.Spec.RunOnce {
 		return nil
 	}

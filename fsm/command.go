@@ -99,9 +99,12 @@ const (
 	KindStopReboot    Kind = 192
 
 	// Readiness uses 155 to 159.
-	KindSetReadiness  Kind = 155
-	KindReportTrial   Kind = 156
-	KindReportFailing Kind = 157
+	KindSetReadiness     Kind = 155
+	KindReportTrial      Kind = 156
+	KindReportFailing    Kind = 157
+	KindMarkUnhealthy    Kind = 158
+	KindRestartUnhealthy Kind = 159
+	KindRecordReach      Kind = 164
 
 	// Standby copies use 100 to 109.
 	KindRequestStandby Kind = 100
@@ -307,9 +310,12 @@ var formats = [256]commandFormat{
 	KindClaimJob:    formatOf[ClaimJob](1, allowedInRollback),
 	KindEndJob:      formatOf[EndJob](1, allowedInRollback),
 
-	KindSetReadiness:  formatOf[SetReadiness](1, allowedInRollback),
-	KindReportTrial:   formatOf[ReportTrial](1, allowedInRollback),
-	KindReportFailing: formatOf[ReportFailing](1, allowedInRollback),
+	KindSetReadiness:     formatOf[SetReadiness](1, allowedInRollback),
+	KindReportTrial:      formatOf[ReportTrial](1, allowedInRollback),
+	KindReportFailing:    formatOf[ReportFailing](1, allowedInRollback),
+	KindMarkUnhealthy:    formatOf[MarkUnhealthy](1, allowedInRollback),
+	KindRestartUnhealthy: formatOf[RestartUnhealthy](1, allowedInRollback),
+	KindRecordReach:      formatOf[RecordReach](1, allowedInRollback),
 
 	KindRequestStandby: formatOf[RequestStandby](1, allowedInRollback),
 	KindBeginStandby:   formatOf[BeginStandby](1, allowedInRollback),

@@ -312,6 +312,7 @@ func (rw Renew) apply(d *draft) (any, error) {
 	r.Desired = Draining
 	r.DrainDeadline = rw.Deadline
 	r.NextNode = rw.Node
+	r.Recovering = false
 	d.setReason(r, "", rw.Reason)
 	d.addEvent("renewing", r.Service, r.Number, r.Node, rw.Reason)
 	return nil, nil
@@ -328,6 +329,10 @@ func (d *draft) handleRowStopped(r *Container) {
 	sv, ok := d.Service(r.Service)
 	if r.NextNode == "" || !ok || sv.Removing || sv.Stopped {
 		d.removeRow(*r)
+		return
+	}
+	if r.Recovering {
+		d.finishUnhealthyRestart(sv, r)
 		return
 	}
 

@@ -196,26 +196,30 @@ func (s SetStatus) apply(d *draft) (any, error) {
 
 	d.setReason(r, s.Code, s.Reason)
 	kind, was := "unhealthy", r.Silent
+	endsMark := r.IsUnhealthy() && !s.Silent
 	switch {
 	case !s.Silent:
 		r.Silent = 0
+		r.UnhealthySince = 0
 	case was == 0:
 		r.Silent, kind = d.Stamp, "silent"
 	}
-	if r.Status == s.Status && (was == 0) == (r.Silent == 0) {
+	if r.Status == s.Status && (was == 0) == (r.Silent == 0) && !endsMark {
 		return nil, nil
 	}
 
 	if d.AtLevel() >= ProjectLevel && (s.Status || r.Status) {
 		r.WasHealthy = true
 	}
-	if r.Status != s.Status {
+	passes := s.Status && !s.Silent
+	if r.Status != s.Status || (passes && d.AtLevel() >= ResilienceLevel) { // UpSince needs the time of a recovery
 		d.setHealthy(r, s.Status)
 	}
 	r.Proven = r.Proven || s.Status
 
-	if s.Status && !s.Silent {
+	if passes {
 		kind = "healthy"
+		r.Recovering = r.Recovering && r.Desired != Running
 	}
 	d.addRowEvent(kind, r, s.Code, s.Reason)
 	return nil, nil
@@ -274,6 +278,8 @@ func (d *draft) countRestart(r *Container, reason string) {
 	if d.AtLevel() < ProjectLevel || n.Status.gone() || r.PortTaken || !launched {
 		return
 	}
+
+	clean := d.AtLevel() >= ResilienceLevel && r.Observed == Stopped && r.ExitedCleanly()
 	if d.Stamp-r.Restarts.At >= CrashLoopGap {
 		r.Restarts.Series = 0
 	}
@@ -283,6 +289,10 @@ func (d *draft) countRestart(r *Container, reason string) {
 		At:     d.Stamp,
 		Reason: d.truncateReason(reason),
 		Series: r.Restarts.Series + 1,
+		Clean:  clean,
+	}
+	if clean {
+		r.Restarts.Series = 0
 	}
 }
 
@@ -312,6 +322,8 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 	r.Checked = false
 	r.TrialFailure = ""
 	r.FailingOn = ""
+	r.UnhealthySince = 0
+	r.Recovering = false
 }
 
 func (o BackOff) apply(d *draft) (any, error) {

@@ -129,7 +129,7 @@ func (s *State) meetsCondition(service, condition string) bool {
 			continue
 		}
 		started = started || row.hasStarted()
-		if s.InRotation(row) {
+		if s.InRotation(row) && row.IsHealthy() {
 			healthy++
 		}
 	}

@@ -65,6 +65,11 @@ func (s *State) ExpectsRow(sv Service, row Container) bool {
 		return (row.Paused || row.NextNode != "") && (row.Proven || sv.wasGoodAt(s.Stamp))
 	}
 
+	if row.Recovering && !row.IsUnhealthy() {
+		isLate := s.Stamp-row.Since >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds()
+		return row.Observed != Stopped && !isLate
+	}
+
 	restarted := row.Proven && row.Generation > 1
 	replaced := restarted || sv.wasGoodAt(row.Began)
 	if !replaced || sv.IsReady(row) {

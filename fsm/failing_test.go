@@ -12,15 +12,19 @@ func resilienceSamples() map[string]Command {
 		"05-put-service-level-21-keep-alive": PutService{Spec: Spec{Name: "web", Image: "web", KeepAlive: new(false)}},
 		"20-renew-level-21-failing":          Renew{Row: row, Node: "n1", Build: 1, Failing: true},
 		"157-report-failing":                 ReportFailing{Row: row, Node: "n1", Failing: true},
+		"158-mark-unhealthy":                 MarkUnhealthy{Row: row, InRotation: true, Reason: "returned 503"},
+		"159-restart-unhealthy":              RestartUnhealthy{Row: row, Deadline: 1_700_000_000_000, Reason: "503"},
+		"164-record-reach":                   RecordReach{Row: row, Reach: ReachHTTP},
 	}
 }
 
 func failingSnapshot() *State {
 	spec := Spec{Name: "web", KeepAlive: new(false)}
-	web := Service{Name: "web", Spec: spec, FailingReplacedAt: 1_700_000_000_000,
-		Revisions: []Revision{{Number: 1, Build: 1, Spec: spec}}}
+	web := Service{Name: "web", Spec: spec, FailingReplacedAt: 1_700_000_000_000, UnhealthyRestartAt: 1_700_000_000_000,
+		Revisions: []Revision{{Number: 1, Build: 1, Spec: spec, Reach: ReachPort}}}
 	row := Container{Service: "web", Number: 1, Generation: 1, Node: "n1", Port: 8000, Build: 1, Status: true,
-		Desired: Running, Observed: Running, FailingOn: "n1"}
+		Desired: Running, Observed: Running, FailingOn: "n1", UnhealthySince: 1_700_000_000_000, Recovering: true,
+		Restarts: Restarts{Count: 1, Clean: true}}
 	return &State{Level: ResilienceLevel, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
 		Services: []Service{web}, Containers: []Container{row}}
 }

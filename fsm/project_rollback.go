@@ -120,7 +120,7 @@ func (s *State) hasCodeOf(sv Service, target Revision) bool {
 func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {
 	newest := sv.Newest()
 	_, oneWriter := s.RequiredVolume(sv.Spec)
-	isHealthy := func(row Container) bool { return row.Build == newest.Build && row.Status }
+	isHealthy := func(row Container) bool { return row.Build == newest.Build && row.IsHealthy() }
 	succeeded := sv.BuildWasGood(newest.Build) || slices.ContainsFunc(s.rows(sv.Name), isHealthy)
 	return oneWriter && succeeded && !sv.IsOneTime() && !sameImage(newest, target)
 }

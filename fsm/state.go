@@ -181,6 +181,8 @@ type Service struct {
 	Size ServiceSize `json:"size,omitzero" level:"19"`
 	// FailingReplacedAt is the time (ms) at which a row was last replaced because it failed requests.
 	FailingReplacedAt int64 `json:"failing_replaced_at,omitempty" level:"21"`
+	// UnhealthyRestartAt is the time (ms) of the last RestartUnhealthy.
+	UnhealthyRestartAt int64 `json:"unhealthy_restart_at,omitempty" level:"21"`
 }
 
 // Unfit is a node that could not run a build of a service.
@@ -239,6 +241,8 @@ type Revision struct {
 	TookKeptEnv bool `json:"took_kept_env,omitempty" level:"20"`
 	// DataRestored is set by a rollback with data. The earlier revisions may not fit those data.
 	DataRestored bool `json:"data_restored,omitempty" level:"19"`
+	// Reach is what a container of its build was seen to do; see Service.ReachOf.
+	Reach Reach `json:"reach,omitempty" level:"21"`
 }
 
 // Bucket holds the request statistics of one second.
@@ -266,7 +270,7 @@ type Container struct {
 	Generation uint64 `json:"generation"`
 	Node       string `json:"node"`
 	Port       int    `json:"port"`
-	// Status is true while the container passes its health check.
+	// Status is true while the container passes its health check, or serves because no other does.
 	Status bool `json:"status"`
 	// Desired is running, draining or stopped. The leader sets it.
 	Desired Phase `json:"desired"`
@@ -338,6 +342,11 @@ type Container struct {
 
 	// FailingOn is the node that has reported that this generation fails its requests; see ReportFailing.
 	FailingOn string `json:"failing_on,omitempty" level:"21"`
+	// UnhealthySince is the time (ms) since which this generation fails its health check although it answers,
+	// or 0. Status then only says whether it is in rotation; see MarkUnhealthy.
+	UnhealthySince int64 `json:"unhealthy_since,omitempty" level:"21"`
+	// Recovering is true from RestartUnhealthy until the next generation passes its health check or ends.
+	Recovering bool `json:"recovering,omitempty" level:"21"`
 }
 
 // Restarts counts the relaunches of a row after a crash or a failed health check.
@@ -347,6 +356,8 @@ type Restarts struct {
 	Reason string `json:"reason,omitempty"` // of the latest
 	// Series counts the latest restarts that each came within CrashLoopGap of the one before.
 	Series int `json:"series,omitempty"`
+	// Clean is true if the latest followed a clean exit, which ends a series.
+	Clean bool `json:"clean,omitempty" level:"21"`
 }
 
 // CrashLoopGap (ms) is the longest time between two restarts of one crash loop.

@@ -17,7 +17,7 @@ func (r Row) withReadiness(v *fsm.State, c fsm.Container) Row {
 	ready := sv.IsReady(c)
 	r.Ready = &ready
 	switch {
-	case !c.Status || c.Desired != fsm.Running || c.Silent != 0: // the reason says more than readiness
+	case !c.PassesCheck(): // the reason says more than readiness
 	case ready:
 		r.Reason = "ready"
 	default:

@@ -57,6 +57,8 @@ func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 		return StateUnknown
 	case c.Desired != fsm.Running:
 		return StateStopping
+	case c.IsUnhealthy() && c.Observed == fsm.Running:
+		return StateUnhealthy
 	case isCrashing(sv, c, now):
 		return StateCrashing
 	case c.Silent != 0, c.IsFailing():
@@ -113,7 +115,7 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	case r.State == StateCrashing && c.Status:
 		r.Reason = cmp.Or(r.LastRestart.Reason, fmt.Sprintf("restarted %d times in a row", c.Failures))
 		r.Code = fsm.CauseOther
-	case r.State == StateUnhealthy && c.IsFailing() && c.Status && c.Silent == 0:
+	case r.State == StateUnhealthy && c.IsFailing() && c.PassesCheck():
 		r.Reason, r.Code = c.FailingReason(), fsm.CauseOther
 	case r.State == StateUnknown:
 		n, _ := v.Node(c.Node)

@@ -260,6 +260,8 @@ type ProbeResult struct {
 	Reason  string        `json:"reason"`
 	Code    fsm.CauseCode `json:"code,omitempty"`
 	Silent  bool          `json:"silent,omitempty"` // the check timed out
+	// Refused means that the connection was refused or closed, so the container did not answer.
+	Refused bool `json:"refused,omitempty"`
 }
 
 // Admission is the response to a joining node.
@@ -299,7 +301,7 @@ func rowOf(v *fsm.State, c fsm.Container, now int64) Row {
 	n, _ := v.Node(c.Node)
 	r := Row{
 		Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
-		Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
+		Status: c.IsHealthy(), Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
 		Code: c.Cause().Code,
 	}.withReadiness(v, c).withState(v, c, now)
 	if r.Degraded = v.Degraded(c); r.Degraded {
@@ -320,7 +322,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 	out := make([]ServiceStatus, 0, len(v.Services))
 	for _, s := range v.Services {
 		window := time.Duration(s.Spec.Scale.Window).Milliseconds()
-		rotation := v.Rotation(s.Name)
+		rotation := slices.DeleteFunc(v.Rotation(s.Name), fsm.Container.IsUnhealthy)
 		serving := len(rotation)
 		healthy := len(slices.DeleteFunc(rotation, v.Degraded))
 		out = append(out, ServiceStatus{

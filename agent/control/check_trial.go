@@ -93,7 +93,7 @@ func planTrials(v *fsm.State, seen map[checkKey]checkState) (plan []Action) {
 		switch {
 		case result.passes >= trialPasses, result.passed && report.Readiness:
 			plan = append(plan, Action{report, "the new check has passed"})
-		case (result.failed || result.timeouts > 0) && t.row.Status && t.row.TrialFailure == "":
+		case (result.failed || result.timeouts > 0) && t.row.IsHealthy() && t.row.TrialFailure == "":
 			report.Failure = result.reason
 			plan = append(plan, Action{report, report.Failure})
 		}
@@ -117,7 +117,7 @@ type checkFailure struct {
 // firstCheckFailure returns the failure of a new check that has the earliest deadline, if there is one.
 func (s replicaSet) firstCheckFailure(v *fsm.State) (first checkFailure, found bool) {
 	sv, newest := s.service, s.service.Newest()
-	healthy := slices.DeleteFunc(runningRowsOfNewestBuild(v, sv), func(row fsm.Container) bool { return !row.Status })
+	healthy := slices.DeleteFunc(runningRowsOfNewestBuild(v, sv), func(row fsm.Container) bool { return !row.IsHealthy() })
 
 	var failures []checkFailure
 	for _, row := range healthy {

@@ -114,6 +114,9 @@ type Config struct {
 	// Exec runs a command in a container on this node until it exits or ctx is done. An error means
 	// that the command could not be run.
 	Exec func(ctx context.Context, row fsm.Container, command []string) (ExecResult, error)
+	// ListensOnLoopback reports whether a container on this node is known to listen on a port only at its
+	// own loopback address. It may be nil.
+	ListensOnLoopback func(ctx context.Context, row fsm.Container, port int) bool
 	// Unseal decrypts the secrets of a spec, to hide them in a container's response to a probe.
 	Unseal func(fsm.Spec) (fsm.Spec, error)
 	// ObserveReboot queries all nodes. If it is nil, a rolling reboot does not advance.

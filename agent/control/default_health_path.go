@@ -34,3 +34,17 @@ func (p defaultPathBuilds) interpret(sv fsm.Service, row fsm.Container, err erro
 	}
 	return err
 }
+
+// noteDefaultPath keeps a 500 from counting as a crash if the container does not have the default path. An
+// ordinary application may respond with 500 to every path while its database is away.
+func (w *rowWatch) noteDefaultPath(err error) {
+	unhealthy, failed := errors.AsType[*Unhealthy](err)
+	if !failed {
+		return
+	}
+
+	w.lacksDefaultPath = w.lacksDefaultPath || unhealthy.defaultPathMissing
+	if unhealthy.Code == causeCrash && w.lacksDefaultPath {
+		unhealthy.Code = ""
+	}
+}

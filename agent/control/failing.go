@@ -52,7 +52,7 @@ func (s *replicaSet) mayReplaceFailing(v *fsm.State, row fsm.Container) bool {
 	if !row.IsFailing() || s.stopFirst {
 		return false
 	}
-	if !row.Status || row.Silent != 0 || v.Degraded(row) {
+	if !row.PassesCheck() || v.Degraded(row) {
 		return false
 	}
 

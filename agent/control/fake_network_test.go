@@ -21,6 +21,8 @@ type fakeNetwork struct {
 	blackholed  map[string]bool // addresses that accept the leader's connections but never respond
 	probes      map[string]int  // requests to health APIs, by address
 	unknownHost string          // the containers respond with 404 for it
+	// application, if set, responds for every container.
+	application func(c *fakeContainer, w http.ResponseWriter, r *http.Request)
 }
 
 // Values of health.host that the containers treat specially.
@@ -69,12 +71,13 @@ func (n *fakeNetwork) dialLocal(ctx context.Context, network, addr string) (net.
 
 // fakeContainer is one HTTP server.
 type fakeContainer struct {
-	n      *fakeNetwork
-	addr   string
-	conns  chan net.Conn
-	server *http.Server
-	closed chan struct{}
-	done   chan struct{}
+	n       *fakeNetwork
+	addr    string
+	conns   chan net.Conn
+	server  *http.Server
+	closed  chan struct{}
+	done    chan struct{}
+	started time.Time
 
 	mu             sync.Mutex
 	broken         bool // responds with 500
@@ -86,6 +89,7 @@ type fakeContainer struct {
 func (n *fakeNetwork) start(addr string) *fakeContainer {
 	n.stop(addr)
 	c := &fakeContainer{n: n, addr: addr, conns: make(chan net.Conn), closed: make(chan struct{}), done: make(chan struct{})}
+	c.started = time.Now()
 	c.server = &http.Server{Handler: c}
 	n.locked(func() { n.containers[addr] = c })
 	go func() {
@@ -182,7 +186,12 @@ func (c *fakeContainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.n.mu.Lock()
 	c.n.probes[c.addr]++
 	isUnknownHost := r.Host == c.n.unknownHost
+	application := c.n.application
 	c.n.mu.Unlock()
+	if application != nil {
+		application(c, w, r)
+		return
+	}
 	if r.Host == slowHost {
 		select {
 		case <-r.Context().Done():

@@ -144,7 +144,7 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 	err := c.peers.ProbeFrom(ctx, row.Node, row)
 	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok {
 		return &Unhealthy{Reason: unhealthy.Reason, Code: unhealthy.Code, Silent: unhealthy.Silent,
-			responded: !unhealthy.Silent}
+			Refused: unhealthy.Refused, responded: !unhealthy.Silent && !unhealthy.Refused}
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)

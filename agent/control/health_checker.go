@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,10 +30,12 @@ type healthChecker struct {
 
 // probeResult is the result of a probe or, if isOpinion is set, the owning node's second opinion.
 type probeResult struct {
-	key       rowKey
-	err       error
-	owner     ownerOpinion
-	isOpinion bool
+	key         rowKey
+	err         error
+	owner       ownerOpinion
+	isOpinion   bool
+	began       int64 // cluster time, ms
+	unreachable error // see checkReach
 }
 
 func newHealthChecker(t *leaderTerm) *healthChecker {
@@ -102,6 +105,7 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 		h.roundStart = now
 		h.round++
 		h.pollSuccesses(ctx, v, now)
+		h.startSideProbes(ctx, v, now)
 	}
 
 	releaseHeldFailures(h.watches, now)
@@ -109,7 +113,7 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 
 	clusterNow := h.cfg.Now()
 	plan := planHealth(v, h.observations(), clusterNow, h.cfg.Jitter())
-	if err := h.proposeAll(ctx, plan); err != nil {
+	if err := h.proposeAll(ctx, append(plan, h.planReach(v)...)); err != nil {
 		return 0, err
 	}
 
@@ -143,7 +147,8 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
 		}
 		w.row = row
-		w.state.WasHealthy = w.state.WasHealthy || row.Status || row.Silent != 0 || hasClosedPort(row)
+		isMarked := row.Silent != 0 || row.IsUnhealthy() || hasClosedPort(row)
+		w.state.WasHealthy = w.state.WasHealthy || row.Status || isMarked
 	}
 
 	for k := range h.watches {
@@ -165,7 +170,7 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 		mayAskOwner := w.state.NeedsOpinion && !w.state.Held && w.state.Owner == ownerNotAsked
 		switch {
 		case !ok:
-		case mayAskOwner && failureConfirmed(row, sv, w.state, h.cfg.Now()):
+		case mayAskOwner && failureConfirmed(row, sv, w.state, h.cfg.Now()) && !failsButAnswers(v, sv, row, w.state):
 			h.spawn(v, w, func(row fsm.Container, sv fsm.Service) probeResult {
 				return probeResult{key: rowKeyOf(row), owner: h.secondOpinion(ctx, v, row, sv), isOpinion: true}
 			})
@@ -174,7 +179,10 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 			w.round = h.round
 			w.last = now
 			h.spawn(v, w, func(row fsm.Container, sv fsm.Service) probeResult {
-				return probeResult{key: rowKeyOf(row), err: h.checkHealth(ctx, v, row, sv)}
+				r := probeResult{key: rowKeyOf(row), began: h.cfg.Now()}
+				r.err = h.checkHealth(ctx, v, row, sv)
+				r.unreachable = h.checkReach(ctx, v, row, sv, r.err)
+				return r
 			})
 		}
 	}
@@ -249,16 +257,23 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 
 	w.unavailable = false
-	mayBeAnother := w.row.Node == h.cfg.Node && h.cfg.Reconciled != nil && !h.cfg.Reconciled()
-	if r.err != nil || !mayBeAnother { // its success would make every later 404 of this build a failure
-		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
+	if h.skipRateLimited(v, w, sv, r.err, now) {
+		return
 	}
-	r.err = h.ignoreBrokenCheck(w, sv, r.err)
-	r.err = h.excuseOverload(v, w, sv, r.err, now)
 
-	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
+	var excused bool
+	excused, r.err = h.interpretResult(v, w, sv, r, now)
+
+	old := w.state
+	starting := !old.WasHealthy && w.row.Since+startLimit(v, w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
+	w.state.Excused = excused
+	w.state.continueStreak(old, r.began, h.cfg.Now())
+
 	h.scheduleNextProbe(w, sv, now, starting)
+	if w.row.IsUnhealthy() {
+		h.probeReplicasBy(v, w, next)
+	}
 	if w.state.WasHealthy && !w.state.Healthy && !w.state.Responded {
 		h.probeAllBy(next)
 	}
@@ -279,6 +294,25 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 }
 
+// interpretResult returns the result that counts for a probe, and whether a success is only assumed.
+func (h *healthChecker) interpretResult(v *fsm.State, w *rowWatch, sv fsm.Service, r probeResult,
+	now time.Time) (excused bool, err error) {
+	w.noteDefaultPath(r.err)
+	mayBeAnother := w.row.Node == h.cfg.Node && h.cfg.Reconciled != nil && !h.cfg.Reconciled()
+	if r.err != nil || !mayBeAnother { // its success would make every later 404 of this build a failure
+		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
+	}
+
+	err = h.ignoreBrokenCheck(w, sv, r.err)
+	err = h.excuseOverload(v, w, sv, err, now)
+	if isRateLimited(err) && healsGently(v, sv, w.row) {
+		err = nil // a new container may share its limit with the others, and has shown that it is up
+	}
+
+	err = cmp.Or(err, r.unreachable)
+	return err == nil && (r.err != nil || w.nodeDown), err
+}
+
 // handleSuspect makes a row due for a probe, at most once per fastProbeInterval.
 func (h *healthChecker) handleSuspect(k rowKey) {
 	w := h.watches[k]
@@ -294,7 +328,10 @@ func (h *healthChecker) handleSuspect(k rowKey) {
 func (h *healthChecker) observations() map[rowKey]probeState {
 	out := make(map[rowKey]probeState, len(h.watches))
 	for k, w := range h.watches {
-		out[k] = w.state
+		o := w.state
+		o.Serving = w.serving.latest()
+		o.OnLoopback = w.loopback.latest()
+		out[k] = o
 	}
 	return out
 }
@@ -335,7 +372,7 @@ func (h *healthChecker) recordFirstRound(ctx context.Context) error {
 		return nil
 	}
 	for _, w := range h.watches {
-		if !w.state.Probed {
+		if !w.state.Probed && w.rateLimit.delay == 0 {
 			return nil
 		}
 	}

@@ -42,7 +42,7 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 		w.ignored = err.Error()
 		return nil
 	}
-	if mustPass {
+	if mustPass || hasUnhealthyRow(h.views.View(), sv) { // a mark shows that an earlier leader saw it pass
 		return err
 	}
 	if !w.row.Status && h.cfg.Now()-w.row.Since < after.Milliseconds() { // Since restarts with Status

@@ -109,6 +109,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 			max(0, row.DrainDeadline-now)), true
 	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
 		return upcomingUnresponsive(sv, row, now), true
+	case row.IsUnhealthy() && !isDown(n.Status) && row.Observed == fsm.Running:
+		return upcomingUnhealthy(v, sv, row, now), true
 	case v.Degraded(row):
 		return upcomingReplacement(v, sv, row, now), true
 	case row.Status && row.IsFailing():

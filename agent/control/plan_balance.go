@@ -55,7 +55,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 
 		stays := s.staysDuringRebalance(v)
 		for _, row := range s.kept {
-			steady := row.Status && !row.Paused && now-row.Since >= fsm.StableAfter
+			steady := row.IsHealthy() && !row.Paused && now-row.Since >= fsm.StableAfter
 			if !steady && !isRestartedByCopy(v, row, now) {
 				return rebalanceMove{}
 			}

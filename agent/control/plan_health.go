@@ -31,7 +31,7 @@ func restartDelay(failures int, jitter float64) time.Duration {
 // planHealth turns probe results into status changes and restarts. Rows that this term has not
 // probed are left alone, unless their node reports that they have exited.
 func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jitter float64) []Action {
-	rp := repairPlanner{v: v, probes: observations, responsive: map[string]bool{},
+	rp := repairPlanner{v: v, probes: observations, responsive: map[string]bool{}, restarting: map[string]bool{},
 		healthyNodes: map[buildKey]map[string]bool{}, replicaSets: map[string]replicaSet{}, now: now, jitter: jitter}
 	for _, row := range v.Containers {
 		sv, ok := v.Service(row.Service)
@@ -71,6 +71,7 @@ type repairPlanner struct {
 	responsive   map[string]bool
 	healthyNodes map[buildKey]map[string]bool
 	replicaSets  map[string]replicaSet // cache, by service
+	restarting   map[string]bool       // the services in which this plan restarts an unhealthy row
 	now          int64
 	jitter       float64
 	plan         []Action
@@ -144,17 +145,19 @@ func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeState, leaving bool) {
 	switch {
 	case o.Probed && o.Healthy:
-		if !row.Status || row.Silent != 0 {
+		if !row.PassesCheck() {
 			rp.markHealthy(row)
 		}
 		return
 	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
-	case rejectsHost(row, sv, o, rp.now) && rp.v.AtLevel() >= fsm.DeploymentLevel: // no code is stored below it
-		rp.markUnhealthy(row, fsm.CauseHostRejected, startFailureReason(row, sv.SpecOf(row), o))
+	case rp.isUnhealthy(row, sv, o):
+		rp.planUnhealthy(row, sv, o)
 		return
-	case isSlowToStart(row, sv, o, rp.now):
-		rp.markUnhealthy(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
+	case failsFirstChecks(row, sv, o, rp.now):
+		rp.showStartFailure(row, sv, o)
+		return
+	case o.Code == causeUnreachable && sv.BuildWasGood(row.Build): // see requiredReach
 		return
 	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return
@@ -164,8 +167,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	switch previous := fsm.WithoutBackOff(row.Reason); {
 	case o.WasHealthy:
 	case row.RetryAt <= row.Since:
-		reason = fmt.Sprintf("not healthy within %s of starting: %s",
-			fsm.FormatDuration(startTimeout(sv, row)), startFailureReason(row, sv.SpecOf(row), o))
+		reason = startTimeoutReason(row, sv, o)
 	case previous != row.Reason: // keep the reason that the backoff has recorded
 		reason = previous
 	}
@@ -186,66 +188,6 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	default:
 		rp.restart(row, fsm.CauseOther, reason)
 	}
-}
-
-// A start deadline of minutes would hide a failing check for that long, so the failure becomes the
-// row's reason after slowStartAfter.
-const slowStartAfter = 30 * time.Second
-
-// isSlowToStart reports whether the failing check of a starting row has yet to be shown.
-func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	age, limit := time.Duration(now-row.Since)*time.Millisecond, startTimeout(sv, row)
-	isSlow := failsFirstChecks(row, sv, o, now) && limit > crashLoopLimit && age >= slowStartAfter
-	if !isSlow {
-		return false
-	}
-	alreadyShown := row.Cause().Code == fsm.CauseSlowStart || row.Code == fsm.CauseHostRejected
-	return !alreadyShown
-}
-
-// rejectsHost is like isSlowToStart for a failure that waiting is unlikely to fix, and so is shown at once.
-func rejectsHost(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	return o.Code == fsm.CauseHostRejected && row.Code != fsm.CauseHostRejected && failsFirstChecks(row, sv, o, now)
-}
-
-// failsFirstChecks reports whether a row has been checked, has never passed, and still has time to.
-func failsFirstChecks(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	neverPassed := o.Probed && !o.WasHealthy && !row.Status
-	inBackoff := row.RetryAt > row.Since
-	return neverPassed && !inBackoff && now-row.Since < startTimeout(sv, row).Milliseconds()
-}
-
-// startFailureReason describes the health check, its result, and the spec key that may be wrong.
-func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
-	check := "TCP connection"
-	switch s.HealthType() {
-	case fsm.HealthCommand, fsm.HealthImage:
-		return o.Reason
-	case fsm.HealthGRPC:
-		check = "gRPC health check"
-	case fsm.HealthHTTP:
-		check = "GET " + withoutQuery(s.Health.Path)
-		if o.Code == fsm.CauseHostRejected {
-			return o.Reason + "; set health.host to a name that the application accepts"
-		}
-		if o.Responded {
-			return o.Reason + "; is health.path correct?"
-		}
-	}
-
-	if o.Responded {
-		return o.Reason
-	}
-	if s.HealthPort() != s.ContainerPort {
-		return fmt.Sprintf("%s: %s; does it listen on health.port %d?", check, o.Reason, s.HealthPort())
-	}
-
-	reason := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
-	if s.Protocol == fsm.HTTP2 {
-		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"
-	}
-
-	return fsm.WithExposedPort(reason, row)
 }
 
 // planLaunching handles a row that its node has not reported as running yet. A node that takes too

@@ -212,7 +212,9 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 			return failedCheckReason(sv, row, now), true
 		case keepsExitingAtStart(sv.Spec, row, now):
 			return withRowReason(v, fmt.Sprintf("%s/%d on %s keeps crashing: ", row.Service, row.Number, row.Node), row), true
-		case row.Proven && row.Failures > 0:
+		case staysOnLoopback(sv, row, now):
+			return withRowReason(v, fmt.Sprintf("%s/%d on %s: ", row.Service, row.Number, row.Node), row), true
+		case row.Proven && row.Failures > 0 && !row.ExitedCleanly():
 			crashes += row.Failures
 			if !row.Status && row.Since >= last.Since {
 				last = row

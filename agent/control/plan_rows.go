@@ -277,7 +277,7 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 	for _, row := range s.extra {
 		standIn := standIns[row.Number]
 		neededAsStandIn := standIn && surplusStandIns <= 0
-		neededAsCover := row.Status && surplusHealthy <= 0 && !s.singleWriter
+		neededAsCover := row.Status && surplusHealthy <= 0 && cover > 0 && !s.singleWriter
 		if row.NextNode != "" || neededAsStandIn || neededAsCover || !s.readyCover.allows(row) {
 			continue
 		}
@@ -290,7 +290,7 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 		if standIn {
 			surplusStandIns--
 		}
-		if row.Status {
+		if row.IsHealthy() {
 			surplusHealthy--
 		}
 

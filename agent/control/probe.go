@@ -23,8 +23,12 @@ type Unhealthy struct {
 	Code   fsm.CauseCode
 	// Silent is true if the check timed out, so the container may only be busy.
 	Silent bool
+	// Refused is true if the connection was refused, or closed without a response.
+	Refused bool
 	// responded is true if the container itself reported that it is unhealthy.
 	responded bool
+	// status is that of the response to an HTTP check by this node, or 0.
+	status int
 	// dialFailed is true if no connection was made, so the network may be at fault.
 	dialFailed bool
 	// defaultPathMissing is true if the spec sets no health path and the default one returned 404.
@@ -108,10 +112,11 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	case err == nil, errors.As(err, &unhealthy):
 		return err
 	case errors.As(err, &dial):
-		return &Unhealthy{Reason: shortReason(err, min(timeout, dialTimeout)), dialFailed: true, Silent: isTimeout(err)}
+		timeout = min(timeout, dialTimeout)
 	}
 
-	return &Unhealthy{Reason: shortReason(err, timeout), Silent: isTimeout(err)}
+	silent := isTimeout(err)
+	return &Unhealthy{Reason: shortReason(err, timeout), Silent: silent, Refused: !silent, dialFailed: dial != nil}
 }
 
 // probeHTTP runs an HTTP health check. Only a 2xx status is healthy, and redirects are not
@@ -141,7 +146,7 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		if s.Health.Host != "" { // every role may read a reason, but not a spec
 			host = "the Host in health.host"
 		}
-		return &Unhealthy{Code: fsm.CauseHostRejected, responded: true,
+		return &Unhealthy{Code: fsm.CauseHostRejected, responded: true, status: resp.StatusCode,
 			Reason: fmt.Sprintf("GET %s returned %d for %s", withoutQuery(s.Health.Path), resp.StatusCode, host)}
 	}
 
@@ -149,12 +154,36 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 		return &Unhealthy{
 			Reason: fmt.Sprintf("GET %s returned %d", withoutQuery(s.Health.Path), resp.StatusCode), responded: true,
 			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.UsesDefaultHealthCheck(),
+			Code:               causeOfResponse(resp, s.Health.Path), status: resp.StatusCode,
 		}
 	}
 
 	// The status decides. The body is read only so that the connection can be reused.
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxHealthBody))
 	return nil
+}
+
+// The codes of failed checks that only the leader decides by.
+const (
+	causeCrash         fsm.CauseCode = "crash" // acts' own report, after which it is relaunched at once
+	causeRateLimited   fsm.CauseCode = "rate-limited"
+	causeHTTPSRedirect fsm.CauseCode = "https-redirect"
+	causeUnreachable   fsm.CauseCode = "unreachable" // see checkReach
+)
+
+// causeOfResponse returns the code of an HTTP check that got a bad status, or "".
+func causeOfResponse(resp *http.Response, path string) fsm.CauseCode {
+	reportsCrashes := path == "/api/v1/_health" || path == "/api/v1/_live"
+
+	switch {
+	case resp.StatusCode == http.StatusInternalServerError && reportsCrashes:
+		return causeCrash
+	case resp.StatusCode == http.StatusTooManyRequests:
+		return causeRateLimited
+	case resp.StatusCode/100 == 3 && strings.HasPrefix(resp.Header.Get("Location"), "https://"):
+		return causeHTTPSRedirect
+	}
+	return ""
 }
 
 // withoutQuery returns the path of a check for a reason, which every role may read. A query may hold a token.

@@ -6,22 +6,59 @@ import (
 	"orch/fsm"
 )
 
-// slowCommandInterval is the longest time between the health commands of a starting container.
-const slowCommandInterval = 5 * time.Second
+// slowProbeInterval is the longest time between the checks of a container that starts, or serves while unhealthy.
+const slowProbeInterval = 5 * time.Second
 
 // scheduleNextProbe sets the time of a row's next probe if that is not the next round. The spec's
 // interval applies only to healthy containers. New, unresponsive and out-of-rotation containers are
 // probed every round, so that limits counted in rounds do not depend on the interval.
 func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
-	clusterNow := h.cfg.Now()
+	s := sv.SpecOf(w.row)
+	age := time.Duration(h.cfg.Now()-w.row.Since) * time.Millisecond
+	interval := max(time.Duration(s.Health.Interval), h.cfg.Interval)
+	if starting && !w.state.Healthy {
+		w.next = now.Add(max(w.next.Sub(now), startProbeDelay(s, w.state, age, interval), w.rateLimit.delayAt(now)))
+		return
+	}
+
 	switch {
-	case starting && !w.state.Healthy && checksOnOwner(sv.SpecOf(w.row)):
-		// A start may take minutes, and the command competes with it for the CPU.
-		age := time.Duration(clusterNow-w.row.Since) * time.Millisecond
-		w.next = now.Add(min(max(fastCommandInterval, age/20), slowCommandInterval))
-	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, clusterNow-w.row.Since < sv.Spec.SteadyFor().Milliseconds():
-	default:
-		w.next = w.next.Add(max(0, time.Duration(sv.SpecOf(w.row).Health.Interval)-h.cfg.Interval))
+	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, age < sv.Spec.SteadyFor():
+		return
+	case w.state.Healthy:
+		interval = max(interval, w.rateLimit.delayAt(now))
+	case w.state.Failures == s.Health.Failures: // the next check shows whether it fails alone
+		return
+	case w.row.IsUnhealthy():
+		interval = min(interval, slowProbeInterval)
+	}
+	w.next = w.next.Add(max(0, interval-h.cfg.Interval))
+}
+
+// startProbeDelay returns the least time between the checks of a starting container. It grows with its age,
+// so that a start is noticed at most a small part of its duration late.
+func startProbeDelay(s fsm.Spec, o probeState, age, interval time.Duration) time.Duration {
+	if checksOnOwner(s) { // a command competes with the start for the CPU
+		return min(max(fastCommandInterval, age/20), slowProbeInterval)
+	}
+
+	delay := min(age/20, interval, slowProbeInterval)
+	if o.Responded { // the application does work for each check, and may count it against a rate limit
+		delay = max(delay, min(age/4, time.Second))
+	}
+	return delay
+}
+
+// probeReplicasBy makes the replicas of an unhealthy row due by next if their status differs from its last result.
+// That shows whether it fails alone, and ends a shared failure for all of them together.
+func (h *healthChecker) probeReplicasBy(v *fsm.State, w *rowWatch, next time.Time) {
+	for _, row := range v.Rows(w.row.Service) {
+		other := h.watches[rowKeyOf(row)]
+		if other == nil || other.rateLimit.isExceeded || !other.next.After(next) {
+			continue
+		}
+		if row.IsHealthy() != w.state.Healthy {
+			other.next = next
+		}
 	}
 }
 

@@ -46,6 +46,16 @@ type probeState struct {
 	// MassFailure is true if that is because most rows are failing.
 	NeedsOpinion, MassFailure bool
 	Owner                     ownerOpinion
+
+	// Excused is true if the row counts as healthy although its own check has not passed.
+	Excused bool
+	// StreakSince is when (ms) the first of the consecutive passes or failures ended. CheckedAt is when the
+	// latest began. If that is later, the result is known to have held between the two.
+	StreakSince, CheckedAt int64
+	// Serving says whether a row that fails its check responds to other requests.
+	Serving servingState
+	// OnLoopback is true if a starting container listens only on its own loopback address.
+	OnLoopback bool
 }
 
 // rowWatch tracks the health checks of one generation.
@@ -68,6 +78,13 @@ type rowWatch struct {
 	// firstTimeout is when its current series of timeouts began, or zero; see excuseOverload.
 	firstTimeout time.Time
 	lastServed   time.Time // its last request that is known to have succeeded
+	// lacksDefaultPath is true once the default health path has returned 404, so the container is not acts.
+	lacksDefaultPath bool
+	rateLimit        rateLimit
+
+	serving  sideProbe[servingState]
+	loopback sideProbe[bool]
+	reach    sideProbe[fsm.Reach]
 }
 
 // recordProbe records the result of a probe. nextRound is the start of the next round, and local is
@@ -101,6 +118,15 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 	}
 
 	return w.state.WasHealthy && w.state.Failures == 1
+}
+
+// continueStreak completes the state after a probe that began and ended at the given times (ms).
+func (o *probeState) continueStreak(old probeState, began, ended int64) {
+	o.CheckedAt = began
+	o.StreakSince = ended
+	if old.Probed && old.Healthy == o.Healthy && old.Excused == o.Excused {
+		o.StreakSince = old.StreakSince
+	}
 }
 
 // releaseHeldFailures ends the holds that have expired. If most previously healthy rows fail in a

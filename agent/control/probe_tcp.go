@@ -32,7 +32,7 @@ func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duratio
 		return nil
 	}
 	if errors.Is(err, io.EOF) {
-		return &Unhealthy{Reason: "connection closed immediately"}
+		return &Unhealthy{Reason: "connection closed immediately", Refused: true}
 	}
 	return cmp.Or(ctx.Err(), err) // the probe closes its own connection when ctx ends
 }

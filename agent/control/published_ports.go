@@ -19,7 +19,7 @@ func mustChangePort(v *fsm.State, sv fsm.Service, row fsm.Container, portOwners 
 // during the rollout.
 func mayRenewUnchanged(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return !sv.Spec.RunOnce && row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build
+	return !sv.Spec.RunOnce && row.IsHealthy() && !isDown(n.Status) && row.Build == sv.Newest().Build
 }
 
 // portForRenewal returns the port on which a row restarts on node, or 0 if it keeps its port, and

@@ -35,6 +35,8 @@ type replicaSet struct {
 	renewing, unproven, starting int
 	// unresponsive counts the kept rows whose health checks time out. They get stand-ins too.
 	unresponsive int
+	// triesFreshRow is true if kept rows have been unhealthy for a while. They share one stand-in.
+	triesFreshRow bool
 	// notServing counts the kept rows that are not serving, for whatever reason. Healthy extra rows
 	// cover for them. givenUp counts those that are not expected to recover soon.
 	notServing, givenUp int
@@ -156,8 +158,13 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 	})
 
 	for _, row := range s.kept {
-		if !row.Status || row.Silent != 0 || row.Desired != fsm.Running {
+		if !row.PassesCheck() {
 			s.notServing++
+		}
+
+		s.triesFreshRow = s.triesFreshRow || needsStandIn(row, now)
+		if row.NextNode != "" && row.Recovering { // it would be back before a stand-in
+			continue
 		}
 		if row.NextNode != "" {
 			s.renewing++
@@ -288,13 +295,16 @@ func (s replicaSet) wantedStandIns() int {
 	if replacing > 0 {
 		n += min(limit, s.givenUp)
 	}
+	if s.triesFreshRow {
+		n = max(n, 1)
+	}
 	return n
 }
 
 // isSteady reports whether a row is healthy and either its build is known to be good or the row
 // passes rollout.check and has been up for long enough to show that.
 func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
-	if !row.Status {
+	if !row.IsHealthy() {
 		return false
 	}
 	if sv.BuildWasGood(row.Build) {
@@ -303,11 +313,11 @@ func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
 	return sv.PassesRolloutCheck(row) && now-row.Since >= sv.Spec.SteadyFor().Milliseconds()
 }
 
-// countHealthy counts the serving rows. Draining rows get no requests and do not count.
+// countHealthy counts the healthy rows. Draining rows get no requests and do not count.
 func countHealthy(rows []fsm.Container) int {
 	n := 0
 	for _, row := range rows {
-		if row.Status && row.Desired == fsm.Running {
+		if row.IsHealthy() && row.Desired == fsm.Running {
 			n++
 		}
 	}

@@ -78,7 +78,7 @@ func (rp *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
 	}
 	nodes := map[string]bool{}
 	for _, o := range rp.v.Rows(b.service) {
-		if o.Build == b.number && o.Status && o.Failures == 0 && rp.now-o.Since >= fsm.StableAfter {
+		if o.Build == b.number && o.IsHealthy() && o.Failures == 0 && rp.now-o.Since >= fsm.StableAfter {
 			nodes[o.Node] = true
 		}
 	}

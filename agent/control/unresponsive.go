@@ -23,9 +23,15 @@ func isUnresponsive(row fsm.Container, sv fsm.Service, o probeState, now int64) 
 // health.silence.
 func (rp *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, reason string) {
 	if limit := sv.SpecOf(row).SilentFor(); row.Silent != 0 && rp.now-row.Silent >= limit.Milliseconds() {
-		rp.restart(row, fsm.CauseOther, fmt.Sprintf("unresponsive for %s: %s", fsm.FormatDuration(limit), reason))
+		reason = fmt.Sprintf("unresponsive for %s: %s", fsm.FormatDuration(limit), reason)
+		if healsGently(rp.v, sv, row) && len(sv.SpecOf(row).Volumes) > 0 { // it may still have something to save
+			rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: rp.now, Reason: reason}, reason)
+		} else {
+			rp.restart(row, fsm.CauseOther, reason)
+		}
 		return
 	}
+
 	serves := row.Status && !rp.hasResponsiveRow(sv)
 	if row.Silent == 0 || row.Status != serves {
 		reason = "busy or hung: " + reason

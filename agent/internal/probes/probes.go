@@ -90,7 +90,8 @@ func (p *Service) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, err
 	}
 	if unhealthy, ok := errors.AsType[*control.Unhealthy](err); ok {
 		code := cmp.Or(unhealthy.Code, fsm.CauseOther)
-		return api.ProbeResult{Reason: unhealthy.Reason, Code: code, Silent: unhealthy.Silent}, nil
+		return api.ProbeResult{Reason: unhealthy.Reason, Code: code,
+			Silent: unhealthy.Silent, Refused: unhealthy.Refused}, nil
 	}
 	return api.ProbeResult{Healthy: err == nil}, err
 }

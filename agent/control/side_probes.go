@@ -1,0 +1,141 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"orch/fsm"
+)
+
+// A side probe finds out something about a container that its health check does not show. It runs in the
+// background, so that it delays no health check.
+
+const (
+	sideProbeInterval = 5 * time.Second
+	servingTimeout    = 2 * time.Second
+	// unknownPath is a page that no application has. The proxy's load probe uses it too.
+	unknownPath = "/orch-load-probe"
+)
+
+// sideProbe holds the latest result of one kind of side probe of a row. Assigning the zero value forgets it.
+type sideProbe[T any] struct {
+	next time.Time
+	// shared is all that a running probe writes to.
+	shared *sideProbeResult
+}
+
+type sideProbeResult struct {
+	busy  atomic.Bool
+	value atomic.Value
+}
+
+// latest returns the zero value until there is a result.
+func (p *sideProbe[T]) latest() (result T) {
+	if p.shared != nil {
+		result, _ = p.shared.value.Load().(T)
+	}
+	return result
+}
+
+// startIfDue runs probe, unless the last run has not ended or began less than its interval ago.
+func (p *sideProbe[T]) startIfDue(tasks *sync.WaitGroup, now time.Time, interval time.Duration, probe func() T) {
+	if p.shared == nil {
+		p.shared = &sideProbeResult{}
+	}
+
+	shared := p.shared
+	if now.Before(p.next) || !shared.busy.CompareAndSwap(false, true) {
+		return
+	}
+
+	p.next = now.Add(interval)
+	tasks.Go(func() {
+		defer shared.busy.Store(false)
+		shared.value.Store(probe())
+	})
+}
+
+func (h *healthChecker) startSideProbes(ctx context.Context, v *fsm.State, now time.Time) {
+	for _, w := range h.watches {
+		if !w.state.Probed || w.nodeDown {
+			continue
+		}
+
+		if w.state.Healthy {
+			w.serving = sideProbe[servingState]{}
+			h.startReachProbe(ctx, v, w, now)
+			continue
+		}
+
+		h.startServingProbe(ctx, v, w, now)
+		h.startLoopbackProbe(ctx, v, w, now)
+	}
+}
+
+// servingState says whether a container that fails its health check responds to other requests.
+type servingState int
+
+const (
+	servingUnknown servingState = iota
+	servesSomething
+	servesNothing
+)
+
+func (h *healthChecker) startServingProbe(ctx context.Context, v *fsm.State, w *rowWatch, now time.Time) {
+	row := w.row
+	sv, _ := v.Service(row.Service)
+	startsNormally := !w.state.WasHealthy && !hasUnhealthyRow(v, sv)
+	if startsNormally || !healsGently(v, sv, row) || w.rateLimit.isExceeded {
+		return
+	}
+
+	w.serving.startIfDue(&h.tasks, now, sideProbeInterval, func() servingState {
+		if h.servesRequests(ctx, h.cfg.DialAddr(v, row), sv.SpecOf(row)) {
+			return servesSomething
+		}
+		return servesNothing
+	})
+}
+
+// servesRequests reports whether a container responds to some request without a server error. With plain TCP,
+// only an open port can be seen.
+func (c *Control) servesRequests(ctx context.Context, addr string, s fsm.Spec) bool {
+	if s.Protocol == fsm.TCP {
+		return c.prober.probeOpenPort(ctx, addr) == nil
+	}
+
+	for _, path := range []string{unknownPath, "/"} { // either may need the database
+		if status, err := c.prober.probePage(ctx, addr, s, path, servingTimeout); err == nil && status < 500 {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *prober) probeOpenPort(ctx context.Context, addr string) error {
+	return p.probe(ctx, addr, fsm.Spec{Health: fsm.Health{Type: fsm.HealthTCP}}, servingTimeout)
+}
+
+// probePage requests a page on a new connection. It returns the status, which is 200 for any success, or an
+// *Unhealthy if there is no response.
+func (p *prober) probePage(ctx context.Context, addr string, s fsm.Spec, path string,
+	timeout time.Duration) (status int, err error) {
+	s.KeepAlive = new(false)
+	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: path, Host: s.Health.Host}
+	if s.Health.Host == "" && len(s.Hosts) > 0 { // applications reject or report other names
+		s.Health.Host = strings.Replace(s.Hosts[0], "*", "www", 1)
+	}
+
+	err = p.probe(ctx, addr, s, timeout)
+	if err == nil {
+		return 200, nil
+	}
+	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok && unhealthy.status != 0 {
+		return unhealthy.status, nil
+	}
+	return 0, err
+}

@@ -1,0 +1,103 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// This file explains why a new container has not passed its health check.
+
+// A start deadline of minutes would hide a failing check for that long, so the failure becomes the
+// row's reason after slowStartAfter.
+const slowStartAfter = 30 * time.Second
+
+// showStartFailure records why a starting row fails its check, once that is worth showing.
+func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o probeState) {
+	shown := row.Cause().Code
+	if code := lastingStartFailure(o); code != "" && rp.v.AtLevel() >= fsm.DeploymentLevel { // which stores codes
+		if code != shown {
+			rp.markUnhealthy(row, code, startFailureReason(row, sv.SpecOf(row), o))
+		}
+		return
+	}
+
+	isSlow := startTimeout(sv, row) > crashLoopLimit && rp.now-row.Since >= slowStartAfter.Milliseconds()
+	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == causeHTTPSRedirect
+	if (isSlow && !isExplained) || shown == fsm.CauseLoopback {
+		rp.markUnhealthy(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
+	}
+}
+
+// lastingStartFailure returns the code of a failure that waiting is unlikely to fix, or "".
+func lastingStartFailure(o probeState) fsm.CauseCode {
+	switch {
+	case o.OnLoopback:
+		return fsm.CauseLoopback
+	case o.Code == fsm.CauseHostRejected, o.Code == causeHTTPSRedirect:
+		return o.Code
+	}
+	return ""
+}
+
+// failsFirstChecks reports whether a row has been checked, has never passed, and still has time to.
+func failsFirstChecks(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
+	neverPassed := o.Probed && !o.WasHealthy && !row.Status
+	inBackoff := row.RetryAt > row.Since
+	return neverPassed && !inBackoff && now-row.Since < startTimeout(sv, row).Milliseconds()
+}
+
+// startFailureReason describes the health check, its result, and the spec key that may be wrong.
+func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
+	switch {
+	case o.OnLoopback:
+		return loopbackReason(s)
+	case o.Code == causeUnreachable:
+		return fsm.WithExposedPort(o.Reason+"; does it listen there, on 0.0.0.0?", row)
+	case o.Code == causeHTTPSRedirect:
+		return o.Reason + ", a redirect to HTTPS; exempt health.path from that redirect, because checks use plain HTTP"
+	case o.Code == causeRateLimited:
+		return o.Reason + "; exempt health.path from the application's rate limit"
+	}
+
+	check := "TCP connection"
+	switch s.HealthType() {
+	case fsm.HealthCommand, fsm.HealthImage:
+		return o.Reason
+	case fsm.HealthGRPC:
+		check = "gRPC health check"
+	case fsm.HealthHTTP:
+		check = "GET " + withoutQuery(s.Health.Path)
+		if o.Code == fsm.CauseHostRejected {
+			return o.Reason + "; set health.host to a name that the application accepts"
+		}
+		if o.Responded {
+			return o.Reason + "; is health.path correct?"
+		}
+	}
+
+	if o.Responded {
+		return o.Reason
+	}
+	if s.HealthPort() != s.ContainerPort {
+		return fmt.Sprintf("%s: %s; does it listen on health.port %d?", check, o.Reason, s.HealthPort())
+	}
+
+	reason := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
+	if s.Protocol == fsm.HTTP2 {
+		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"
+	}
+
+	return fsm.WithExposedPort(reason, row)
+}
+
+// startTimeoutReason is the reason for restarting a container that has never been healthy.
+func startTimeoutReason(row fsm.Container, sv fsm.Service, o probeState) string {
+	reason := "not healthy within " + fsm.FormatDuration(startTimeout(sv, row)) + " of starting"
+	if lastingStartFailure(o) == "" && o.Code != causeRateLimited {
+		reason += " (raise health.start_timeout if it needs longer)"
+	}
+	return reason + ": " + startFailureReason(row, sv.SpecOf(row), o)
+}

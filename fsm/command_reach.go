@@ -1,0 +1,38 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// RecordReach records, for the build of a row, how far a request has got. Later containers must do as well.
+type RecordReach struct {
+	Row   Row   `json:"row" level:"21"`
+	Reach Reach `json:"reach"`
+}
+
+// Kind implements Command.
+func (RecordReach) Kind() Kind { return KindRecordReach }
+
+func (c RecordReach) apply(d *draft) (any, error) {
+	if c.Reach != ReachPort && c.Reach != ReachHTTP {
+		return nil, fmt.Errorf("%w: invalid reach %d", ErrOutOfRange, c.Reach)
+	}
+
+	row, err := d.editRow(c.Row)
+	if err != nil {
+		return nil, err
+	}
+	s, err := d.editService(row.Service)
+	if err != nil {
+		return nil, err
+	}
+
+	s.Revisions = slices.Clone(s.Revisions)
+	for i := range s.Revisions {
+		if r := &s.Revisions[i]; r.Build == row.Build {
+			r.Reach = max(r.Reach, c.Reach)
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,54 @@
+package fsm
+
+import "slices"
+
+// IsUnhealthy reports whether a row is marked by MarkUnhealthy.
+func (c Container) IsUnhealthy() bool { return c.UnhealthySince != 0 }
+
+// IsHealthy is Status, except for a row that is in rotation although it is marked as unhealthy.
+func (c Container) IsHealthy() bool { return c.Status && !c.IsUnhealthy() }
+
+// PassesCheck is IsHealthy for a row that should run, and whose checks do not time out either.
+func (c Container) PassesCheck() bool { return c.IsHealthy() && c.Silent == 0 && c.Desired == Running }
+
+// ExitedCleanly reports whether a row's only recent failure is that a container ended with exit code 0, as queue
+// workers do on purpose. It is false once containers end before they are stable.
+func (c Container) ExitedCleanly() bool {
+	if c.Observed == Stopped {
+		return c.Code == CauseExitZero && c.WasHealthy && c.Failures == 0
+	}
+	return c.Restarts.Clean && c.Failures == 1 && c.RetryAt <= c.Since
+}
+
+// FailsTogether reports whether a service is served by unhealthy containers, because none passes its check.
+func (s *State) FailsTogether(service string) bool {
+	rows := s.rows(service)
+	servesUnhealthy := slices.ContainsFunc(rows, func(c Container) bool { return c.IsUnhealthy() && s.InRotation(c) })
+	return servesUnhealthy && !slices.ContainsFunc(rows, Container.PassesCheck)
+}
+
+// PossibleDependencies returns the servers that a service may need: those in its depends_on, and the others of
+// its project that do not depend on it.
+func (s *State) PossibleDependencies(sv Service) []Service {
+	return filter(s.Services, func(other Service) bool {
+		_, declared := sv.Spec.DependsOn[other.Name]
+		sameProject := sv.Spec.Project != "" && other.Spec.Project == sv.Spec.Project
+		if other.Name == sv.Name || !(declared || sameProject) {
+			return false
+		}
+		if other.Removing || other.Spec.RunOnce || other.Completed() {
+			return false
+		}
+		return s.dependencyPath(other.Name, sv.Name, map[string]bool{}) == nil
+	})
+}
+
+// UpSince returns since when (ms) a service has had a container that passes its checks, or false if it has none.
+func (s *State) UpSince(sv Service) (since int64, up bool) {
+	for _, c := range s.rows(sv.Name) {
+		if c.PassesCheck() && sv.IsReady(c) && (!up || c.Since < since) {
+			since, up = c.Since, true
+		}
+	}
+	return since, up
+}
