@@ -34,18 +34,81 @@ func (rs *requestState) afterServerError(
 	return false, nil
 }
 
-// detectCrash reports whether a 5xx response from u is due to a crash, meaning that a health check
-// started after the response fails too. In that case it ejects u and notifies the leader.
+// healthResult is the outcome of this proxy's health check of a row.
+type healthResult int
+
+const (
+	healthUnknown healthResult = iota
+	healthPassed
+	healthFailed // a bad status or a timeout, whose cause may be outside the container
+	healthCrashed
+)
+
+const (
+	// checkPause is how long 5xx responses go out unchecked after checks have shown nothing about one row.
+	checkPause = 5 * time.Second
+	// maxComparedRows limits the other rows that are checked for one response.
+	maxComparedRows = 2
+)
+
+// detectCrash reports whether a 5xx response is the fault of u: a health check that starts after the
+// response shows a crash, or fails while that of another row passes. It then ejects u and notifies the leader.
 func (rs *requestState) detectCrash(ctx context.Context, code int, u *upstream) bool {
-	path, _ := rs.service.healthEndpoint(u)
-	if code < 500 || path == "" {
+	if code < 500 || !rs.service.isWorthChecking(u) {
 		return false
 	}
-	if u.health.check(func() bool { return rs.proxy.probeHealth(ctx, rs.service, u) }) || ctx.Err() != nil {
+
+	result := rs.checkHealth(ctx, u)
+	isAtFault := result == healthCrashed || (result == healthFailed && rs.anotherRowPasses(ctx, u))
+	if result == healthPassed || ctx.Err() != nil {
 		return false
 	}
+	if !isAtFault {
+		rs.service.balancer.checksPausedUntil.Store(time.Now().Add(checkPause).UnixNano())
+		return false
+	}
+
 	rs.reportFailure(u, errors.New("responded with "+http.StatusText(code)+" and failed its health check"))
 	return true
+}
+
+// isWorthChecking reports whether a health check, which delays the response, could show that u is at fault.
+func (s *service) isWorthChecking(u *upstream) bool {
+	path, _ := s.healthEndpoint(u)
+	if path == "" || s.FailsTogether {
+		return false
+	}
+	if reportsCrashes(path) {
+		return true
+	}
+	return len(s.rows) > 1 && time.Now().UnixNano() >= s.balancer.checksPausedUntil.Load()
+}
+
+// reportsCrashes reports whether a health path is one of acts, where status 500 means a crash.
+func reportsCrashes(path string) bool {
+	return path == defaultHealthPath || path == internalPrefix+"live"
+}
+
+func (rs *requestState) anotherRowPasses(ctx context.Context, u *upstream) bool {
+	compared := 0
+	for _, other := range rs.service.rows {
+		if other == u || !other.isAvailable() || !rs.service.hasHTTPCheck(other) {
+			continue
+		}
+		if rs.checkHealth(ctx, other) == healthPassed {
+			return true
+		}
+
+		compared++
+		if compared == maxComparedRows {
+			break
+		}
+	}
+	return false
+}
+
+func (rs *requestState) checkHealth(ctx context.Context, u *upstream) healthResult {
+	return u.health.check(func() healthResult { return rs.proxy.probeHealth(ctx, rs.service, u) })
 }
 
 // healthEndpoint returns the path and Host header of a row's health check. path is empty if it has
@@ -64,29 +127,42 @@ func (s *service) healthEndpoint(u *upstream) (path, host string) {
 // of its own. The service's timeout comes first, because a slow row is not a failed one.
 const defaultHealthTimeout = 300 * time.Millisecond
 
-func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) bool {
+func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) healthResult {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.HealthTimeout, defaultHealthTimeout))
 	defer cancel()
 
 	path, host := s.healthEndpoint(u)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+u.Addr+path, nil)
 	if err != nil {
-		return false
+		return healthUnknown
 	}
 	req.Host = host
 
 	resp, err := p.transportFor(s, u).RoundTrip(req)
-	if err != nil {
-		return errors.Is(err, errNodeResources) // a local failure says nothing about the row
+	switch {
+	case errors.Is(err, errNodeResources), errors.Is(err, context.Canceled): // this says nothing about the row
+		return healthUnknown
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errDialTimeout):
+		return healthFailed
+	case err != nil:
+		return healthCrashed
 	}
 	defer resp.Body.Close()
 
 	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection can be reused
-	if resp.StatusCode == http.StatusNotFound {
-		return path == defaultHealthPath
-	}
+	return healthOfStatus(resp.StatusCode, path)
+}
 
-	return resp.StatusCode >= 200 && resp.StatusCode <= 299
+func healthOfStatus(status int, path string) healthResult {
+	switch {
+	case status >= 200 && status <= 299, status == http.StatusNotFound && path == defaultHealthPath:
+		return healthPassed
+	case status == http.StatusTooManyRequests:
+		return healthUnknown
+	case status == http.StatusInternalServerError && reportsCrashes(path):
+		return healthCrashed
+	}
+	return healthFailed
 }
 
 // defaultHealthPath is probed if the spec names no path. Most containers do not serve it, so a 404

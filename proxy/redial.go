@@ -36,7 +36,7 @@ func (rs *requestState) isNotListening(ctx context.Context) bool {
 		return false
 	}
 
-	return !u.health.check(func() bool {
+	return !u.port.check(func() bool {
 		if u.listens.Load() {
 			return true
 		}

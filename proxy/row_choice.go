@@ -12,11 +12,12 @@ import (
 
 // balancer is the state of a service's balancing that outlives its tables.
 type balancer struct {
-	mu            sync.Mutex    // guards the rows' skipState
-	buildTurn     atomic.Uint64 // see nextPeer
-	streams       atomic.Int64  // open streams on all rows
-	passedBusy    atomic.Uint64 // requests that passed over a busy row
-	passedFailing atomic.Uint64
+	mu                sync.Mutex    // guards the rows' skipState
+	buildTurn         atomic.Uint64 // see nextPeer
+	streams           atomic.Int64  // open streams on all rows
+	passedBusy        atomic.Uint64 // requests that passed over a busy row
+	passedFailing     atomic.Uint64
+	checksPausedUntil atomic.Int64 // Unix nanoseconds; see detectCrash
 }
 
 // setUpBalancing groups the rows of s that are compared with each other. previous may be nil.

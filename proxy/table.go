@@ -78,6 +78,9 @@ type Service struct {
 	// was Expected, a refused connection then waits too.
 	Unchecked bool `json:",omitzero"`
 
+	// FailsTogether is true while no row passes its health check, so that a 5xx says nothing about its row.
+	FailsTogether bool `json:",omitzero"`
+
 	Preview Preview `json:",omitzero"`
 
 	// CountBuilds turns on the counts that Proxy.BuildResponses returns.

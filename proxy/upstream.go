@@ -23,7 +23,8 @@ type upstream struct {
 	stats   *rowStats
 	build   atomic.Pointer[buildStats] // nil unless the service has CountBuilds
 	idle    idlePool
-	health  sharedProbe
+	health  sharedProbe[healthResult]
+	port    sharedProbe[bool]
 	listens atomic.Bool // see isNotListening
 	// withheld is the amount by which throttling reduces limit.
 	withheld atomic.Uint64
@@ -114,22 +115,22 @@ func (u *upstream) readmit(now time.Time) {
 // checks, so that the leader's verdict reaches the table first.
 const ejectionTime = 2 * time.Second
 
-// sharedProbe holds the result of this proxy's last health check of a row. Requests that fail
+// sharedProbe holds the result of this proxy's last check of a row. Requests that fail
 // together share one check, which starts after all of them have failed.
-type sharedProbe struct {
+type sharedProbe[T any] struct {
 	mu        sync.Mutex
 	startedAt time.Time
-	healthy   bool
+	result    T
 }
 
-// check reports whether the row is healthy, based on a probe that started no earlier than the call.
-func (p *sharedProbe) check(probe func() bool) bool {
+// check returns the result of a probe that started no earlier than the call.
+func (p *sharedProbe[T]) check(probe func() T) T {
 	start := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.startedAt.Before(start) {
 		p.startedAt = time.Now()
-		p.healthy = probe()
+		p.result = probe()
 	}
-	return p.healthy
+	return p.result
 }
