@@ -19,9 +19,9 @@ func (c RecordReach) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: invalid reach %d", ErrOutOfRange, c.Reach)
 	}
 
-	row, err := d.editRow(c.Row)
-	if err != nil {
-		return nil, err
+	row, ok := d.Container(c.Row.Service, c.Row.Number)
+	if !ok || row.Generation != c.Row.Generation || row.Index > c.Row.Seen {
+		return nil, fmt.Errorf("%w: %s/%d has changed", ErrStale, c.Row.Service, c.Row.Number)
 	}
 	s, err := d.editService(row.Service)
 	if err != nil {

@@ -322,8 +322,8 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 	r.Checked = false
 	r.TrialFailure = ""
 	r.FailingOn = ""
+	r.Recovering = r.IsUnhealthy()
 	r.UnhealthySince = 0
-	r.Recovering = false
 }
 
 func (o BackOff) apply(d *draft) (any, error) {

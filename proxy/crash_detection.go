@@ -108,6 +108,7 @@ func (rs *requestState) anotherRowPasses(ctx context.Context, u *upstream) bool 
 }
 
 func (rs *requestState) checkHealth(ctx context.Context, u *upstream) healthResult {
+	ctx = context.WithoutCancel(ctx) // other requests share the result
 	return u.health.check(func() healthResult { return rs.proxy.probeHealth(ctx, rs.service, u) })
 }
 
@@ -140,7 +141,7 @@ func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) health
 
 	resp, err := p.transportFor(s, u).RoundTrip(req)
 	switch {
-	case errors.Is(err, errNodeResources), errors.Is(err, context.Canceled): // this says nothing about the row
+	case errors.Is(err, errNodeResources): // a local failure says nothing about the row
 		return healthUnknown
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errDialTimeout):
 		return healthFailed

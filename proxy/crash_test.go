@@ -94,6 +94,9 @@ func testSlowHealthCheckIsNotACrash(t *testing.T, via requestPath) {
 			}
 			w.WriteHeader(http.StatusInternalServerError)
 		}))
+		passing := startBackend(t, 2, func(http.ResponseWriter, *http.Request) {})
+		passing.Fallback = true
+		table.Services[0].Rows = append(table.Services[0].Rows, passing)
 		table.Services[0].HealthTimeout = limit
 		p.SetTable(table)
 		if resp, _ := doRequest(t, "POST", p.url+"/api/v1/photos", "x"); resp.StatusCode != http.StatusInternalServerError {
@@ -243,4 +246,31 @@ func TestWebSocketWorksDuringShutdown(t *testing.T) {
 func nextReadError(ctx context.Context, c *websocket.Conn) error {
 	_, _, err := c.Read(ctx)
 	return err
+}
+
+func TestSharedFailureEjectsAndRepeatsNothing(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
+		for _, rows := range []int{1, 3} {
+			var requests atomic.Int64
+			var list []Row
+			for i := range rows {
+				list = append(list, startBackend(t, i+1, func(w http.ResponseWriter, r *http.Request) {
+					if r.URL.Path != "/health" {
+						requests.Add(1)
+					}
+					http.Error(w, "no database", http.StatusInternalServerError)
+				}))
+			}
+			p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
+
+			for range 6 {
+				if _, body := doRequest(t, "GET", p.url+"/orders", ""); body != "no database\n" {
+					t.Errorf("%d rows: body = %q, want the application's", rows, body)
+				}
+			}
+			if sent, blamed := requests.Load(), p.suspected.count(); sent != 6 || blamed != 0 {
+				t.Errorf("%d rows: %d requests were sent and %d rows blamed, want 6 and 0", rows, sent, blamed)
+			}
+		}
+	})
 }

@@ -116,8 +116,9 @@ func TestWrongSecretOfAReadinessCheckIsRolledBack(t *testing.T) {
 func TestNewHealthCheckRepairsContainersThatFailTheOldOne(t *testing.T) {
 	withReadyCluster(t, specWithImage("acts:1", withHost("old.test")), func(c *readyCluster) {
 		c.net.locked(func() { c.net.unknownHost = "old.test" })
-		c.waitUntil(5*time.Second, "none is ready", readyRowsAre())
-		c.holdsFor(5*time.Minute, "none is ready", readyRowsAre())
+		noneIsHealthy := func(v *fsm.State) bool { return countHealthy(v.Containers) == 0 }
+		c.waitUntil(5*time.Second, "none is healthy", noneIsHealthy)
+		c.holdsFor(5*time.Minute, "none is healthy", noneIsHealthy)
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", withHost("new.test"))})
 		c.waitUntil(10*time.Second, "revision 2 is good", revisionIs(2, fsm.Good))
 	})

@@ -93,10 +93,6 @@ func TestWrittenChecksAndExitsReplaceAtOnce(t *testing.T) {
 		"check in x-orch":    {func(s *fsm.Spec) { s.Health.Silence = 0 }, closePort},
 		"failures in x-orch": {func(s *fsm.Spec) { s.Health.Failures = 2 }, closePort},
 		"spec file":          {func(s *fsm.Spec) { s.ReadOnly = nil }, closePort},
-		"healthcheck": {func(s *fsm.Spec) { s.Health.Type, s.Health.Fallback = fsm.HealthImage, fsm.HealthTCP },
-			func(c *fakeCluster, _ fsm.Container) {
-				setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1}, nil })
-			}},
 		"exit": {func(*fsm.Spec) {}, func(c *fakeCluster, row fsm.Container) {
 			closePort(c, row)
 			c.waitUntil(3*time.Second, "out of rotation", healthyRows(0))
@@ -222,4 +218,13 @@ func TestMarksOutrankTheValuesOfASpec(t *testing.T) {
 			t.Errorf("%s: marks = %+v, want %+v", name, got, tc.want)
 		}
 	}
+}
+
+func TestFailedHealthcheckIsNotTreatedAsItsGuessedFallback(t *testing.T) {
+	spec := composeSpec("acts")
+	spec.Health.Type, spec.Health.Fallback = fsm.HealthImage, fsm.HealthTCP
+	withRolledOutService(t, spec, func(c *fakeCluster, _ func(string)) {
+		c.failChecks(503, currentContainers())
+		c.waitUntil(30*time.Second, "replaced", firstRowReplaced)
+	})
 }

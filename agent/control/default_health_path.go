@@ -40,6 +40,7 @@ func (p defaultPathBuilds) interpret(sv fsm.Service, row fsm.Container, err erro
 func (w *rowWatch) noteDefaultPath(err error) {
 	unhealthy, failed := errors.AsType[*Unhealthy](err)
 	if !failed {
+		w.lacksDefaultPath = false
 		return
 	}
 

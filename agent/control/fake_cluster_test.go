@@ -352,3 +352,10 @@ func testSpec(n int) fsm.Spec {
 	s.Scale.Min = n
 	return s
 }
+
+// crashingSpec is testSpec with the health path of acts, on which a 500 is a crash.
+func crashingSpec(n int) fsm.Spec {
+	s := testSpec(n)
+	s.Image, s.Health.Path = "photos", "/api/v1/_health"
+	return s
+}

@@ -75,7 +75,7 @@ func (h *healthChecker) waitForNextPass(ctx context.Context, changed <-chan stru
 			h.handleSuspect(k)
 		case r := <-h.results:
 			w, othersWait := h.watches[r.key], h.inFlight == maxProbes
-			wasHealthy := w != nil && w.state.Healthy
+			wasHealthy := w != nil && w.state.Healthy && !w.row.IsUnhealthy()
 			h.handleResult(r)
 			if wasHealthy && w.state.Healthy && !othersWait && !w.next.Before(h.roundStart.Add(h.cfg.Interval)) {
 				continue
@@ -139,7 +139,7 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 		live[k] = true
 		w := h.watches[k]
 		if w == nil {
-			w = &rowWatch{next: now}
+			w = &rowWatch{next: now, lacksDefaultPath: row.IsUnhealthy()} // the last leader saw no crash in it
 			h.watches[k] = w
 		}
 
@@ -274,7 +274,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 	if w.row.IsUnhealthy() {
 		h.probeReplicasBy(v, w, next)
 	}
-	if w.state.WasHealthy && !w.state.Healthy && !w.state.Responded {
+	if w.state.WasHealthy && !w.state.Healthy && !w.state.Responded && !w.row.IsUnhealthy() {
 		h.probeAllBy(next)
 	}
 

@@ -71,10 +71,12 @@ func TestSuspectIsProbedImmediately(t *testing.T) {
 		c.holdsFor(10*time.Second+300*time.Millisecond, "quiet", healthyRows(3))
 		c.net.container(rowAddr(r)).setFaults(true, false)
 		ctl.Suspect("acts", 1, r.Generation)
-		c.waitUntil(50*time.Millisecond, "out of rotation at once", healthyRows(2))
+		c.waitUntil(50*time.Millisecond, "marked at once", func(v *fsm.State) bool {
+			return v.Containers[0].IsUnhealthy()
+		})
 		ctl.Suspect("acts", 99, 1)
 		ctl.Suspect("acts", 1, 77) // neither exists
-		c.waitUntil(time.Second, "healthy again", healthyRows(3))
+		c.waitUntil(aloneLimit+3*time.Second, "healthy again", allPass(3))
 	})
 }
 
@@ -113,7 +115,7 @@ func TestUnhealthyOnlyAfterConsecutiveFailures(t *testing.T) {
 		defer c.startDefaultWorkers("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
-		s := testSpec(1)
+		s := crashingSpec(1)
 		s.Health.Failures = 3
 		c.mustPropose(fsm.PutService{Spec: s})
 		c.waitUntil(time.Second, "healthy", healthyRows(1))
@@ -226,7 +228,7 @@ func TestCrashLoopBacksOffExponentially(t *testing.T) {
 		defer stopWorker()
 		_, stop := c.startLeader("a")
 		defer stop()
-		c.mustPropose(fsm.PutService{Spec: testSpec(3)})
+		c.mustPropose(fsm.PutService{Spec: crashingSpec(3)})
 		c.waitUntil(time.Second, "healthy", healthyRows(3))
 		bad = true
 		c.net.stop("a:8001")
@@ -289,7 +291,8 @@ func TestStartTimeoutExcludesEngineDelay(t *testing.T) {
 			if took < engine+5*time.Second || took > engine+6100*time.Millisecond {
 				t.Errorf("restarted after %s, want 5s after the container started", took)
 			}
-			if !strings.Contains(c.dump(), "not healthy within 5s of starting: GET /wrong returned 500") {
+			want := "within 5s of starting (raise health.start_timeout if it needs longer): GET /wrong returned 500"
+			if !strings.Contains(c.dump(), want) {
 				t.Error(c.dump())
 			}
 		})

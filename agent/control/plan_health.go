@@ -100,7 +100,7 @@ func (rp *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 // they respond.
 func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeState, status fsm.NodeStatus) {
 	if row.Observed == fsm.Running && status != fsm.NodeLeft && !hasStaleVolume(rp.v, row) {
-		if o.Probed && o.Healthy && !row.Status {
+		if o.Probed && o.Healthy && !row.IsHealthy() {
 			rp.markHealthy(row)
 		}
 		if !o.Probed || o.Healthy || o.Held || o.Failures < sv.SpecOf(row).Health.Failures {
@@ -145,7 +145,7 @@ func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeState, leaving bool) {
 	switch {
 	case o.Probed && o.Healthy:
-		if !row.PassesCheck() {
+		if !row.PassesCheck() && hasRecovered(row, o) {
 			rp.markHealthy(row)
 		}
 		return

@@ -21,14 +21,19 @@ func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.
 		return
 	}
 
+	isMarked := w.row.IsUnhealthy()
 	switch {
-	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, age < sv.Spec.SteadyFor():
+	case starting, !w.row.Status, w.row.Silent != 0, isMarked && w.state.Healthy:
+		return
+	case isMarked && w.state.TimedOut: // each check that is abandoned may block a worker
+		interval = max(interval, slowProbeInterval)
+	case w.state.TimedOut, age < sv.Spec.SteadyFor():
 		return
 	case w.state.Healthy:
 		interval = max(interval, w.rateLimit.delayAt(now))
 	case w.state.Failures == s.Health.Failures: // the next check shows whether it fails alone
 		return
-	case w.row.IsUnhealthy():
+	case isMarked:
 		interval = min(interval, slowProbeInterval)
 	}
 	w.next = w.next.Add(max(0, interval-h.cfg.Interval))
@@ -66,7 +71,7 @@ func (h *healthChecker) probeReplicasBy(v *fsm.State, w *rowWatch, next time.Tim
 // results of the others show whether the container or the leader is at fault.
 func (h *healthChecker) probeAllBy(next time.Time) {
 	for _, w := range h.watches {
-		if w.next.After(next) {
+		if w.next.After(next) && !w.rateLimit.isExceeded {
 			w.next = next
 		}
 	}

@@ -111,6 +111,9 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 		w.state.TimedOut = unhealthy.Silent
 		w.state.Responded = unhealthy.responded
 	}
+	if w.row.IsUnhealthy() && old.Responded && !w.state.Responded { // those failures do not count towards a kill
+		w.state.Failures = 1
+	}
 
 	w.next = nextRound
 	if starting {
@@ -127,6 +130,10 @@ func (o *probeState) continueStreak(old probeState, began, ended int64) {
 	if old.Probed && old.Healthy == o.Healthy && old.Excused == o.Excused {
 		o.StreakSince = old.StreakSince
 	}
+}
+
+func (o probeState) streakLength() time.Duration {
+	return time.Duration(o.CheckedAt-o.StreakSince) * time.Millisecond
 }
 
 // releaseHeldFailures ends the holds that have expired. If most previously healthy rows fail in a

@@ -54,6 +54,10 @@ func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) f
 
 	good, ok := sv.LastGood()
 	own := sv.RevisionOf(row)
+	if sv.BuildWasGood(row.Build) {
+		good, ok = own, true
+	}
+
 	required := min(wantedReach(own), knownReach(sv, good))
 	if !ok || required <= checkedReach(own.Spec) {
 		return 0

@@ -72,6 +72,16 @@ func TestOpenPortGetsNoRequestsUntilItResponds(t *testing.T) {
 		c.holdsFor(loadTime, "the new one is loading", onlyFirstBuildServes)
 		c.waitUntil(time.Minute, "rolled out", func(v *fsm.State) bool { return v.Services[0].BuildWasGood(2) })
 	})
+
+	withOneNode(t, func(c *fakeCluster) {
+		c.deploy(guessedWebSpec("web:1"))
+		c.failChecks(frozen, everyContainer)
+
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 2})
+		c.holdsFor(time.Minute, "a second container of the same version is loading", healthyRows(1))
+		c.passChecks()
+		c.waitUntil(time.Minute, "both serve", healthyRows(2))
+	})
 }
 
 func TestUpdateThatListensOnLocalhostIsRolledBack(t *testing.T) {

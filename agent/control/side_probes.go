@@ -16,6 +16,7 @@ import (
 
 const (
 	sideProbeInterval = 5 * time.Second
+	servingInterval   = 30 * time.Second // for a container that was seen to serve
 	servingTimeout    = 2 * time.Second
 	// unknownPath is a page that no application has. The proxy's load probe uses it too.
 	unknownPath = "/orch-load-probe"
@@ -93,7 +94,12 @@ func (h *healthChecker) startServingProbe(ctx context.Context, v *fsm.State, w *
 		return
 	}
 
-	w.serving.startIfDue(&h.tasks, now, sideProbeInterval, func() servingState {
+	interval := sideProbeInterval
+	if w.serving.latest() == servesSomething {
+		interval = servingInterval
+	}
+
+	w.serving.startIfDue(&h.tasks, now, interval, func() servingState {
 		if h.servesRequests(ctx, h.cfg.DialAddr(v, row), sv.SpecOf(row)) {
 			return servesSomething
 		}

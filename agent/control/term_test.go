@@ -174,7 +174,7 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 		defer stopA()
 		_, stopB := c.startLeader("b")
 		defer stopB()
-		c.mustPropose(fsm.PutService{Spec: testSpec(3)})
+		c.mustPropose(fsm.PutService{Spec: crashingSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
 		old := c.View()
 		stale := planHealth(old, map[rowKey]probeState{{"acts", 1, 1}: {Probed: true, WasHealthy: true,

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -22,6 +23,8 @@ const (
 	sharedFailureInterval = 5 * time.Minute
 	// warmUpTime is how long a container that starts during a shared failure fails before it serves all the same.
 	warmUpTime = 5 * time.Second
+	// recoveryTime is how long an unhealthy container must pass to be healthy again.
+	recoveryTime = 3 * time.Second
 )
 
 // healsGently reports whether the rules of this file apply to a row. A version on trial must pass its checks,
@@ -66,9 +69,16 @@ func (rp *repairPlanner) isUnhealthy(row fsm.Container, sv fsm.Service, o probeS
 		return row.IsUnhealthy() || failureConfirmed(row, sv, o, rp.now)
 	}
 
-	// Otherwise each restart during a shared failure would leave one container fewer for the pages that work.
-	isUp := o.Serving == servesSomething && o.CheckedAt-o.StreakSince >= warmUpTime.Milliseconds()
-	return isUp && hasUnhealthyRow(rp.v, sv) && rp.compareReplicas(row, o) == nonePasses
+	// A new container joins a shared failure, or each restart would leave one fewer for the pages that work.
+	if !hasUnhealthyRow(rp.v, sv) || rp.compareReplicas(row, sv, o) != nonePasses {
+		return false
+	}
+	if o.Serving == servesSomething && o.streakLength() >= warmUpTime {
+		return true
+	}
+
+	hasWaited := o.streakLength() >= noStandInLimit || failureConfirmed(row, sv, o, rp.now)
+	return hasWaited && len(rp.v.Rotation(sv.Name)) == 0
 }
 
 // replicaResult says how the other containers of a service do while one fails.
@@ -81,16 +91,18 @@ const (
 	anotherPasses
 )
 
-func (rp *repairPlanner) compareReplicas(row fsm.Container, failing probeState) replicaResult {
+func (rp *repairPlanner) compareReplicas(row fsm.Container, sv fsm.Service, failing probeState) replicaResult {
+	failingSince := cmp.Or(row.UnhealthySince, failing.StreakSince)
+
 	result := nonePasses
 	for _, other := range rp.v.Rows(row.Service) {
-		if other.Number == row.Number || !other.PassesCheck() {
+		if other.Number == row.Number || !rp.canTakeOver(sv, other) {
 			continue
 		}
 
 		o := rp.probes[rowKeyOf(other)]
 		passes := o.Healthy && !o.Excused
-		if passes && o.CheckedAt > failing.StreakSince && failing.CheckedAt > o.StreakSince {
+		if passes && o.CheckedAt > failingSince && failing.CheckedAt > o.StreakSince {
 			return anotherPasses
 		}
 		if passes || !o.Probed {
@@ -100,9 +112,22 @@ func (rp *repairPlanner) compareReplicas(row fsm.Container, failing probeState) 
 	return result
 }
 
+// canTakeOver reports whether a row can be trusted with the requests of others. A standby becomes ready only
+// when they are gone, so readiness is not awaited for ever.
+func (rp *repairPlanner) canTakeOver(sv fsm.Service, row fsm.Container) bool {
+	isStandby := rp.now-row.Since >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds()
+	return row.PassesCheck() && isSteady(sv, row, rp.now) && (sv.IsReady(row) || isStandby)
+}
+
+// hasRecovered reports whether a row that passes its check counts as healthy. If one success removed the
+// mark, a container in which only some workers are broken would never be restarted.
+func hasRecovered(row fsm.Container, o probeState) bool {
+	return !row.IsUnhealthy() || row.Silent != 0 || o.Excused || o.streakLength() >= recoveryTime
+}
+
 // planUnhealthy keeps a row in rotation unless another passes, and restarts it when its time is up.
 func (rp *repairPlanner) planUnhealthy(row fsm.Container, sv fsm.Service, o probeState) {
-	others := rp.compareReplicas(row, o)
+	others := rp.compareReplicas(row, sv, o)
 	inRotation := others == nonePasses || (others == anotherMayPass && row.Status)
 	if !row.IsUnhealthy() || row.Status != inRotation || row.Silent != 0 {
 		rp.add(fsm.MarkUnhealthy{Row: row.Row(), InRotation: inRotation, Reason: o.Reason}, o.Reason)
@@ -110,7 +135,7 @@ func (rp *repairPlanner) planUnhealthy(row fsm.Container, sv fsm.Service, o prob
 	}
 
 	due := unhealthyRestartTime(rp.v, sv, row)
-	if o.TimedOut { // it may be busy with a long request
+	if o.TimedOut || o.Code == causeCurlTimeout { // it may be busy with a long request
 		due = max(due, row.UnhealthySince+sv.SpecOf(row).SilentFor().Milliseconds())
 	}
 	if o.CheckedAt < due || (inRotation && !rp.maySpare(row, sv, o)) {

@@ -141,7 +141,7 @@ func TestSharedFailureStopsNothing(t *testing.T) {
 				}
 
 				c.passChecks()
-				c.holdsFor(10*time.Second, "all serve while they recover", firstGenerationsServe(n))
+				c.holdsFor(20*time.Second, "all serve while they recover", firstGenerationsServe(n))
 				c.waitUntil(time.Second, "the stand-in has gone", allPass(n))
 				c.wantRestarts(0)
 			})
@@ -250,9 +250,7 @@ func TestContainerWithoutAStandInWaitsForItsDependency(t *testing.T) {
 }
 
 func TestCrashOfEveryContainerIsRelaunchedAtOnce(t *testing.T) {
-	s := webSpec(3)
-	s.Image, s.Health.Path = "photos", "/api/v1/_health"
-	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
+	withRolledOutService(t, crashingSpec(3), func(c *fakeCluster, _ func(string)) {
 		c.failChecks(500, currentContainers())
 		c.waitUntil(1100*time.Millisecond, "all are relaunched", c.sameGenerations(map[int]uint64{1: 2, 2: 2, 3: 2}))
 	})
@@ -261,9 +259,12 @@ func TestCrashOfEveryContainerIsRelaunchedAtOnce(t *testing.T) {
 func TestErrorFromAMissingDefaultPathIsNoCrash(t *testing.T) {
 	s := webSpec(2)
 	s.Health.Path = "/api/v1/_health"
-	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
+	withRolledOutService(t, s, func(c *fakeCluster, elect func(string)) {
 		c.failChecks(500, everyContainer)
 		c.holdsFor(time.Minute, "both serve", firstGenerationsServe(2))
+
+		elect("b")
+		c.holdsFor(time.Minute, "both serve under a new leader", firstGenerationsServe(2))
 	})
 }
 
@@ -314,5 +315,38 @@ func TestChecksOfAStartingContainerSlowDown(t *testing.T) {
 		if n := checks.Load(); n > 90 {
 			c.t.Errorf("%d checks in the first minute, want at most 90", n)
 		}
+	})
+}
+
+func TestContainerThatFailsEveryOtherCheckIsRestarted(t *testing.T) {
+	withRolledOutService(t, webSpec(2), func(c *fakeCluster, _ func(string)) {
+		broken := c.net.container(rowAddr(mustRow(c.t, c, 1)))
+		c.failChecks(503, func(container *fakeContainer) bool {
+			return container == broken && time.Now().Unix()%2 == 0
+		})
+
+		c.waitUntil(20*time.Second, "it is restarted", firstRowReplaced)
+	})
+}
+
+func TestOnlyContainerServesAgainEvenIfEveryProbeFails(t *testing.T) {
+	withRolledOutService(t, stopFirstWebSpec(), func(c *fakeCluster, _ func(string)) {
+		c.respondWith(func(*fakeContainer, string) int { return 500 })
+		c.waitUntil(time.Minute, "it is restarted", firstRowReplaced)
+		c.waitUntil(time.Minute, "it serves", healthyRows(1))
+
+		c.holdsFor(4*time.Minute, "it serves", healthyRows(1))
+		c.wantRestarts(1)
+	})
+}
+
+func TestVersionOnTrialTakesNoContainerOutOfRotation(t *testing.T) {
+	s := webSpec(2)
+	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
+		c.failChecks(503, currentContainers())
+		s.Image, s.Rollout.Steady = "acts:2", fsm.Duration(20*time.Second)
+		c.mustPropose(fsm.PutService{Spec: s})
+
+		c.holdsFor(20*time.Second, "the old ones serve", firstGenerationsServe(2))
 	})
 }

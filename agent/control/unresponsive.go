@@ -32,7 +32,7 @@ func (rp *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, rea
 		return
 	}
 
-	serves := row.Status && !rp.hasResponsiveRow(sv)
+	serves := row.Status && !rp.hasResponsiveRow(sv) && !rp.unhealthyRowServesBetter(row)
 	if row.Silent == 0 || row.Status != serves {
 		reason = "busy or hung: " + reason
 		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true,
@@ -45,12 +45,21 @@ func (rp *repairPlanner) hasResponsiveRow(sv fsm.Service) bool {
 	responsive, known := rp.responsive[sv.Name]
 	if !known {
 		responsive = slices.ContainsFunc(rp.v.Rows(sv.Name), func(row fsm.Container) bool {
-			serves := row.Status && row.Desired == fsm.Running && !row.IsFailing()
-			return serves && row.Silent == 0 && !isUnresponsive(row, sv, rp.probes[rowKeyOf(row)], rp.now)
+			return row.PassesCheck() && !row.IsFailing() && !isUnresponsive(row, sv, rp.probes[rowKeyOf(row)], rp.now)
 		})
 		rp.responsive[sv.Name] = responsive
 	}
 	return responsive
+}
+
+// unhealthyRowServesBetter reports whether a row is known to answer nothing, while an unhealthy one does answer.
+func (rp *repairPlanner) unhealthyRowServesBetter(row fsm.Container) bool {
+	if rp.probes[rowKeyOf(row)].Serving != servesNothing {
+		return false
+	}
+	return slices.ContainsFunc(rp.v.Rotation(row.Service), func(other fsm.Container) bool {
+		return other.IsUnhealthy() && rp.probes[rowKeyOf(other)].Responded
+	})
 }
 
 // upcomingUnresponsive describes when an unresponsive container will be replaced.
