@@ -98,6 +98,15 @@ func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec
 	return docker.CreateSpare
 }
 
+// imagePinner returns nil for processes, which have no images.
+func imagePinner(eng containerEngine) func(context.Context, string, string, map[string]string) error {
+	docker, ok := eng.(*engine.Docker)
+	if !ok {
+		return nil
+	}
+	return docker.PinImage
+}
+
 // removeProjectNetworks does nothing for processes, which use the host's network.
 func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, node string) error {
 	if docker, ok := eng.(*engine.Docker); ok {

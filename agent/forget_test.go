@@ -32,6 +32,7 @@ var keptFields = map[string]string{
 	"archive.Archive.services":    "kept logs",
 	"archive.Archive.saved":       "kept logs",
 	"worker.Worker.exits":         "for exitEventRetention",
+	"worker.pinTracker.ended":     "for pinRetry",
 	"worker.Worker.witness":       "for exitEventRetention",
 }
 

@@ -155,6 +155,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
+		PinImage: imagePinner(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,

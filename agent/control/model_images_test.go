@@ -31,6 +31,7 @@ var errNoImage = errors.New("no node has the image")
 // modelImages are a node's images, by name. The node follows the rules of agent/images.
 type modelImages struct {
 	engine map[string]bool
+	pins   map[modelPin]bool
 	// unnoticed are those that were removed since the daemon last looked.
 	unnoticed    map[string]bool
 	fetchedSince map[string]int64
@@ -39,7 +40,10 @@ type modelImages struct {
 }
 
 func newModelImages() modelImages {
-	return modelImages{engine: map[string]bool{}, unnoticed: map[string]bool{}, fetchedSince: map[string]int64{}}
+	return modelImages{
+		engine: map[string]bool{}, pins: map[modelPin]bool{},
+		unnoticed: map[string]bool{}, fetchedSince: map[string]int64{},
+	}
 }
 
 func isBuiltImage(image string) bool { return strings.Contains(image, builtMark) }
@@ -57,6 +61,9 @@ func resolved(put fsm.PutService) fsm.PutService {
 func (n *modelNode) prune() {
 	maps.DeleteFunc(n.images.engine, func(image string, _ bool) bool {
 		if slices.ContainsFunc(n.containers, func(c *modelContainer) bool { return !c.exited && c.spec.Image == image }) {
+			return false
+		}
+		if n.isPinned(image) {
 			return false
 		}
 		n.images.unnoticed[image] = true

@@ -254,6 +254,7 @@ func (m *clusterModel) cutOff(n *modelNode, _ []string) {
 func (m *clusterModel) wipe(n *modelNode, _ []string) {
 	n.powerOff()
 	n.containers, n.storage = nil, newModelStorage()
+	clear(n.images.pins)
 	n.prune()
 	for _, r := range m.s.Volumes {
 		if r.Node == n.id && r.State == fsm.VolumeNew { // the cluster has not learned of the first write

@@ -183,6 +183,7 @@ func (n *modelNode) pass() {
 		n.report(fsm.ReportMemory{Node: n.id, MemoryMiB: 4096})
 	}
 	n.imagesPass()
+	n.pinImages()
 	n.storagePass()
 	n.runCommands()
 	n.removeOrphans(first)

@@ -28,5 +28,6 @@
 //     volume_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
 //
 // Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
-// one_off.go for one-off commands, and spare.go for containers that are created in advance.
+// one_off.go for one-off commands, spare.go for containers that are created in advance, and
+// image_pins.go for containers that keep an image from being pruned.
 package worker

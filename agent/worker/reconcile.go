@@ -33,6 +33,8 @@ type passSnapshot struct {
 	// stopping are the before commands that are within their grace period.
 	stopping []taskKey
 	causes   map[string]exitCause
+	// awaitsPin has the services whose containers must not stop yet.
+	awaitsPin map[string]bool
 }
 
 // pass lists the containers, compares them with the rows, and starts the necessary operations. It
@@ -47,6 +49,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	}
 
 	list, spares := withoutSpares(list)
+	list, pins := withoutPins(list)
 	w.sweepFiles(ctx, list, busy)
 
 	stopping := w.stoppingTasks(list)
@@ -67,6 +70,8 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
+	snap.awaitsPin = w.reconcilePins(ctx, snap, pins)
 
 	wait := time.Until(w.lastListing.expires)
 	settled := true
@@ -211,6 +216,10 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 
 	if snap.now.Before(state.notBefore) {
 		return state.notBefore, a.verb != verbReap
+	}
+
+	if a.verb == verbStop && snap.awaitsPin[k.service] {
+		return time.Time{}, true // the pin's creation triggers the next pass
 	}
 
 	exceedsStartLimit := a.run && w.starts >= maxStarts

@@ -89,6 +89,8 @@ type Config struct {
 	// Spare creates a container with the given name for a later Run of s. It is nil for engines
 	// that do not benefit from this.
 	Spare func(ctx context.Context, name string, s Spec) error
+	// PinImage creates a container that only keeps an image in use. It may be nil, and otherwise needs Image.
+	PinImage func(ctx context.Context, name, imageID string, labels map[string]string) error
 	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
 	Pauser   Pauser
 	Watchdog Watchdog
@@ -126,6 +128,7 @@ type Worker struct {
 	ops          sync.WaitGroup
 	engineHealth engineHealth
 	spares       spareTracker
+	pins         pinTracker
 	sweeper      volumeSweeper
 	witness      exitWitness
 	gate         volumeGate
@@ -159,6 +162,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 		wakeup: make(chan struct{}, 1), reconciled: make(chan struct{}),
 		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
 	}
+	w.pins = newPinTracker()
 	w.spares.due, w.oomKills = map[string]spareDue{}, map[oomSource]int{}
 	w.metrics = newMetrics(w)
 	return w

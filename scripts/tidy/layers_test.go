@@ -42,11 +42,12 @@ func (f goFile) isTestOrFixture() bool { return f.test || slices.Contains(fixtur
 
 // lowInternal maps the internal packages that lie below the public ones to what they may import.
 var lowInternal = map[string][]string{
-	"agent/internal/backoff": nil,
-	"agent/internal/disk":    nil,
-	"agent/internal/plan":    {"fsm"},
-	"agent/internal/scope":   {"fsm"},
-	"agent/internal/sleep":   nil,
+	"agent/internal/backoff":  nil,
+	"agent/internal/disk":     nil,
+	"agent/internal/imagepin": {"fsm"},
+	"agent/internal/plan":     {"fsm"},
+	"agent/internal/scope":    {"fsm"},
+	"agent/internal/sleep":    nil,
 }
 
 // extraImports are the exceptions for leaf packages.

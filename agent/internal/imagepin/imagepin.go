@@ -1,0 +1,64 @@
+// Package imagepin decides which images a node protects from 'docker image prune -a' while a stop-first service has
+// no container that uses them. A pin is a container that is created and never started. The package does no I/O, so
+// that the worker and the model of the control plane follow the same rule.
+package imagepin
+
+import (
+	"slices"
+
+	"orch/fsm"
+)
+
+// ToCreate returns a revision for each image that a row's node pins before it stops the row's container.
+// A repair gets no pin, because that would delay it, and the exited container keeps its image in use.
+func ToCreate(v *fsm.State, row fsm.Container) []fsm.Revision {
+	sv, _ := v.Service(row.Service)
+	awaitsUpdate := sv.Newest().Outcome == fsm.Rolling && row.Build != sv.Newest().Build
+	restartsAfterStop := row.NextNode != "" || row.Paused
+	if !awaitsUpdate && !restartsAfterStop {
+		return nil
+	}
+
+	return slices.DeleteFunc(ToKeep(v, row.Service), func(r fsm.Revision) bool {
+		image, _ := v.Image(r.ImageKey())
+		return !image.On(row.Node).Has
+	})
+}
+
+// ToKeep returns a revision for each image whose pins stay: what a service runs, is updated to, or would be rolled
+// back to. It returns none once the rollout has ended and all containers run again, on whichever node.
+func ToKeep(v *fsm.State, service string) (revisions []fsm.Revision) {
+	sv, exists := v.Service(service)
+	if !exists || !staysRunning(sv) || !v.StopsFirst(sv.Spec) {
+		return nil
+	}
+
+	rows := v.Rows(service)
+	isRolling := sv.Newest().Outcome == fsm.Rolling
+	if !isRolling && !slices.ContainsFunc(rows, isInterrupted) {
+		return nil
+	}
+
+	add := func(r fsm.Revision) {
+		hasSameImage := func(other fsm.Revision) bool { return other.ImageKey() == r.ImageKey() }
+		if !slices.ContainsFunc(revisions, hasSameImage) {
+			revisions = append(revisions, r)
+		}
+	}
+
+	add(sv.Newest())
+	for _, row := range rows {
+		add(sv.RevisionOf(row))
+	}
+	if good, found := sv.LastGood(); found && isRolling {
+		add(good)
+	}
+
+	return revisions
+}
+
+func staysRunning(sv fsm.Service) bool { return !sv.Stopped && !sv.Removing && !sv.Spec.RunOnce }
+
+func isInterrupted(row fsm.Container) bool {
+	return row.Desired != fsm.Running || row.Observed != fsm.Running
+}
