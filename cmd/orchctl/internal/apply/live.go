@@ -18,7 +18,7 @@ const maxLiveAddresses = 3
 
 // printLive says where the services that were rolled out are reached. The apply has succeeded even if it cannot.
 func (a *applier) printLive(watches []*await.Rollout) {
-	watches = slices.DeleteFunc(watches, func(w *await.Rollout) bool {
+	watches = slices.DeleteFunc(slices.Clone(watches), func(w *await.Rollout) bool {
 		endsTakeOver := a.takeOver && w.Earlier // the interrupted command did not print it
 		return !w.Finished() && !endsTakeOver
 	})

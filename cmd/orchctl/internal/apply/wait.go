@@ -23,6 +23,7 @@ func (a *applier) wait(specs []fsm.Spec, plans []Result) error {
 	}
 	if err == nil {
 		a.printLive(watches)
+		a.warnOfFailedRequests(watches)
 	}
 	return err
 }

@@ -38,6 +38,16 @@ type Rollout struct {
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
 
+// Responses compares the revision with the version that it replaced. It is zero unless the rollout has Finished.
+func (w *Rollout) Responses() api.RolloutResponses {
+	for _, r := range w.history {
+		if w.finished && r.Revision == w.Revision {
+			return r.Responses
+		}
+	}
+	return api.RolloutResponses{}
+}
+
 // Revisions waits until every revision is rolled out. It fails as soon as one cannot be.
 func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
 	if len(watches) == 0 {
