@@ -114,8 +114,8 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	noteIf(d.RollbackConfig != nil, "rollback_config", "ignored: a revision that does not become healthy is rolled back automatically")
 
 	if u := d.UpdateConfig; u != nil {
-		noteIf(u.Delay != 0 || u.FailureAction != "" || u.Monitor != 0 || u.MaxFailureRatio != 0 || u.Order != "", "update_config",
-			"only parallelism is supported: a new container is healthy before an old one stops, unless the plan says stop-first, and an unhealthy revision is rolled back")
+		noteIf(u.Delay != 0 || u.FailureAction != "" || u.Monitor != 0 || u.MaxFailureRatio != 0, "update_config",
+			"only parallelism and order are supported: an unhealthy revision is rolled back")
 	}
 
 	if reservations := d.Resources.Reservations; reservations != nil {

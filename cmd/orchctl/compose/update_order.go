@@ -10,14 +10,59 @@ import (
 // out instead.
 const startFirst = "start-first"
 
-// convertUpdateOrder makes a well-known stateful image stop before its replacement starts. Otherwise
-// its clients would be split between two containers with different data. A service that already runs
-// such an image keeps its order.
+const startFirstCost = "the old and the new container run together in each update"
+
+// convertUpdateOrder sets rollout.order from deploy.update_config.order, or else from the image.
 func (cr *converter) convertUpdateOrder(s types.ServiceConfig, d specDraft) {
-	running, _ := cr.runningSpec(s.Name)
-	if cr.upgraded() && statefulImages.has(s.Image) && (running.Rollout.Order == fsm.StopFirst || !statefulImages.has(running.Image)) {
+	at := []string{"services", s.Name, "deploy", "update_config", "order"}
+	order := writtenUpdateOrder(s)
+	if !cr.upgraded() {
+		if order == fsm.StopFirst {
+			cr.addNote("ignored: "+applyAfterUpgrade, at...)
+		}
+		return
+	}
+
+	if order == fsm.StopFirst {
+		d.set(cr.lines.lineOf(at...), fsm.StopFirst, "rollout", "order")
+		cr.explain("each container stops before its replacement starts, so a single container pauses in each update, "+
+			"and a broken version is down until it is rolled back", at...)
+		return
+	}
+
+	if order == startFirst {
+		hasMounts := len(s.Volumes) > 0
+		if !hasMounts {
+			cr.explain(startFirstCost, at...)
+			return
+		}
+		if !statefulImages.has(s.Image) {
+			cr.explain(startFirstCost+", unless a volume requires stop-first", at...)
+			return
+		}
+		cr.addNote("ignored: two containers of this image could damage the data in its volumes", at...)
+	}
+
+	if cr.stopsFirstForImage(s) {
 		d.set(cr.lines.lineOf("services", s.Name, "image"), fsm.StopFirst, "rollout", "order")
 	}
+}
+
+// writtenUpdateOrder returns deploy.update_config.order, or "" if x-orch overrides it.
+func writtenUpdateOrder(s types.ServiceConfig) string {
+	rollout, _ := extensionOf(s)["rollout"].(map[string]any)
+	if _, overridden := rollout["order"]; overridden || s.Deploy == nil || s.Deploy.UpdateConfig == nil {
+		return ""
+	}
+	return s.Deploy.UpdateConfig.Order
+}
+
+// stopsFirstForImage reports whether a service has a well-known stateful image, whose clients would otherwise be split
+// between two containers with different data. A service that already runs such an image keeps its order.
+func (cr *converter) stopsFirstForImage(s types.ServiceConfig) bool {
+	running, _ := cr.runningSpec(s.Name)
+	keepsStartFirst := statefulImages.has(running.Image) && running.Rollout.Order != fsm.StopFirst
+	return statefulImages.has(s.Image) && !keepsStartFirst
 }
 
 // removeStartFirst removes rollout.order if x-orch has set it to startFirst.

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -27,6 +28,35 @@ func TestNewStatefulServicesStopFirst(t *testing.T) {
 	} {
 		if got := mustConvertServices(t, c.cluster, "a: {"+c.service+"}").Specs[0].Rollout.Order; got != c.want {
 			t.Errorf("%s with %+v: order = %q, want %q", c.service, c.cluster.Running["a"].Rollout, got, c.want)
+		}
+	}
+}
+
+func TestWrittenUpdateOrder(t *testing.T) {
+	for _, c := range []struct {
+		written, keys string
+		level         int
+		want, note    string
+	}{
+		{fsm.StopFirst, "image: shop", 0, fsm.StopFirst, "a single container pauses"},
+		{fsm.StopFirst, "image: shop, x-orch: {rollout: {steady: 1s}}", 0, fsm.StopFirst, "a single container pauses"},
+		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 0, "", ""},
+		{fsm.StopFirst, "image: shop", 10, "", applyAfterUpgrade},
+		{startFirst, "image: redis", 0, "", "run together"},
+		{startFirst, "image: shop, x-orch: {rollout: {order: stop-first}}", 0, fsm.StopFirst, ""},
+		{startFirst, "image: shop, volumes: ['/srv/data:/data']", 0, "", "unless a volume requires"},
+		{startFirst, "image: redis, volumes: ['/srv/data:/data']", 0, fsm.StopFirst, "could damage the data"},
+	} {
+		service := "a: {" + c.keys + ", deploy: {update_config: {order: " + c.written + "}}}"
+		p := mustConvertServices(t, Cluster{Level: c.level}, service)
+
+		if got := p.Specs[0].Rollout.Order; got != c.want {
+			t.Errorf("%s: order = %q, want %q", service, got, c.want)
+		}
+
+		notes := strings.Join(p.Notes, "\n")
+		if !strings.Contains(notes, c.note) || strings.Contains(notes, "update_config") != (c.note != "") {
+			t.Errorf("%s: notes = %q, want %q", service, notes, c.note)
 		}
 	}
 }
