@@ -23,12 +23,58 @@ const (
 func requestAlerts(
 	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
 ) (failing, slow *api.RequestAlert) {
+	failing, slow = alertsOfWindow(v, sv, nodes, now)
+	if failing == nil && slow == nil {
+		return nil, nil
+	}
+
+	stillFailing, stillSlow := judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
+		if _, reported := m.SinceRollout[sv.Name]; !reported { // an older node cannot tell
+			return requestsOfWindow(m, sv.Name)
+		}
+		return requestsSinceRollout(m, sv.Name)
+	})
+	if failing != nil && stillFailing == nil && wasReplacedAfter(sv, failing.Since, now) {
+		failing = nil
+	}
+	if slow != nil && stillSlow == nil && wasReplacedAfter(sv, slow.Since, now) {
+		slow = nil
+	}
+
+	return failing, slow
+}
+
+// wasReplacedAfter reports whether a rollout that began after a problem has replaced all containers, so recently that
+// the window still has their requests.
+func wasReplacedAfter(sv fsm.Service, onset time.Time, now int64) bool {
+	replaces := false
+	for i, r := range sv.Revisions {
+		if i == 0 || revisionChange(r).isBefore(onset) {
+			continue
+		}
+
+		replaces = replaces || r.Build != sv.Revisions[i-1].Build
+		if r.Outcome != fsm.Good {
+			continue // a later revision may finish the rollout of its build
+		}
+		if replaces && now-r.Ended <= stats.AlertWindow.Milliseconds() {
+			return true
+		}
+		replaces = false
+	}
+
+	return false
+}
+
+// alertsOfWindow judges all requests of stats.AlertWindow, including those of containers that are gone.
+func alertsOfWindow(
+	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
+) (failing, slow *api.RequestAlert) {
 	if sv.Stopped || sv.Removing || sv.Spec.Protocol == fsm.TCP || v.IsPreview(sv.Spec.Project) {
 		return nil, nil
 	}
 	failing, slow = judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
-		counts := stats.RecentCounts{RecentRequests: m.Requests[sv.Name], Abandoned: m.Unanswered[sv.Name]}
-		return nodeRequests{counts, m.Outcomes[sv.Name]}
+		return requestsOfWindow(m, sv.Name)
 	})
 	for _, a := range []*api.RequestAlert{failing, slow} {
 		if a != nil {
@@ -47,7 +93,7 @@ func alertsSinceRollout(
 		return nil, nil
 	}
 	return judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
-		return nodeRequests{m.SinceRollout[sv.Name], m.OutcomesSinceRollout[sv.Name]}
+		return requestsSinceRollout(m, sv.Name)
 	})
 }
 
@@ -55,6 +101,15 @@ func alertsSinceRollout(
 type nodeRequests struct {
 	stats.RecentCounts
 	outcomes stats.RecentOutcomes
+}
+
+func requestsOfWindow(m api.Measurements, service string) nodeRequests {
+	counts := stats.RecentCounts{RecentRequests: m.Requests[service], Abandoned: m.Unanswered[service]}
+	return nodeRequests{counts, m.Outcomes[service]}
+}
+
+func requestsSinceRollout(m api.Measurements, service string) nodeRequests {
+	return nodeRequests{m.SinceRollout[service], m.OutcomesSinceRollout[service]}
 }
 
 // judgeRequests is the one rule for failing and slow. counts selects a node's share of the requests.
@@ -151,13 +206,15 @@ func warningNotes(nodes map[string]api.Measurements) (notes []fsm.CodedNote) {
 // measuredProblems returns the failing and slow services, and the nodes' warnings, for notifications.
 func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64) (out []notify.Problem) {
 	for _, sv := range v.Services {
-		add := func(state string, a, sinceRollout *api.RequestAlert) {
+		add := func(state string, a, current, sinceRollout *api.RequestAlert) {
 			if a == nil {
 				return
 			}
 
 			p := notify.Problem{
 				Key: state + ":" + sv.Name, Advice: a.Advice, DeployedAt: changeBefore(v, sv, a.Since, now).at,
+				// It is resolved only after the window, because a quiet service needs that long to fail again.
+				Expected: current == nil,
 			}
 			when := "since " + a.Since.Format("15:04 MST")
 			if latest := latestRollout(v, sv); sinceRollout != nil && !latest.isBefore(a.Since) {
@@ -168,10 +225,15 @@ func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64
 			out = append(out, p)
 		}
 
-		failing, slow := requestAlerts(v, sv, nodes, now)
+		failing, slow := alertsOfWindow(v, sv, nodes, now)
+		if failing == nil && slow == nil {
+			continue
+		}
+
+		failingNow, slowNow := requestAlerts(v, sv, nodes, now)
 		stillFailing, stillSlow := alertsSinceRollout(sv, nodes, now)
-		add("failing", failing, stillFailing)
-		add("slow", slow, stillSlow)
+		add("failing", failing, failingNow, stillFailing)
+		add("slow", slow, slowNow, stillSlow)
 	}
 
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {

@@ -200,3 +200,50 @@ func TestSingleFailureOnAnotherNodeIsNotTheOnset(t *testing.T) {
 		t.Errorf("failing = %+v, want it since %v", failing, alertTime)
 	}
 }
+
+func TestRequestsOfReplacedContainersRaiseNoAlert(t *testing.T) {
+	type revisions = []fsm.Revision
+	revision := func(build uint64, age time.Duration, outcome fsm.Outcome) fsm.Revision {
+		return fsm.Revision{Build: build, At: alertTimeMinus(age), Ended: alertTimeMinus(age / 2), Outcome: outcome}
+	}
+	since := func(requests, bad uint64) map[string]stats.RecentCounts {
+		return map[string]stats.RecentCounts{"web": {RecentRequests: measuredWeb(requests, bad, bad, 0).Requests["web"]}}
+	}
+	fix := revision(2, time.Minute, fsm.Good)
+	unfinished := revision(2, time.Minute, fsm.Replaced)
+	scaling := revision(2, time.Second, fsm.Good)
+
+	for name, x := range map[string]struct {
+		revisions    revisions
+		onset        time.Duration
+		sinceRollout map[string]stats.RecentCounts
+		want         bool
+	}{
+		"fixed":              {revisions{fix}, time.Hour, since(50, 1), false},
+		"no request yet":     {revisions{fix}, time.Hour, since(0, 0), false},
+		"fixed, then scaled": {revisions{fix, scaling}, time.Hour, since(0, 0), false},
+		"scaled meanwhile":   {revisions{unfinished, scaling}, time.Hour, since(0, 0), false},
+		"the fix fails too":  {revisions{fix}, time.Hour, since(10, 10), true},
+		"began with it":      {revisions{fix}, 50 * time.Second, since(0, 0), true},
+		"still rolling":      {revisions{revision(2, time.Minute, fsm.Rolling)}, time.Hour, since(0, 0), true},
+		"same containers":    {revisions{revision(1, time.Minute, fsm.Good)}, time.Hour, since(0, 0), true},
+		"replaced long ago":  {revisions{revision(2, 10*time.Minute, fsm.Good), scaling}, time.Hour, since(0, 0), true},
+		"an older node":      {revisions{fix}, time.Hour, nil, true},
+	} {
+		web := fsm.Service{Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}}
+		web.Revisions = append(revisions{revision(1, 2*time.Hour, fsm.Good)}, x.revisions...)
+		v := &fsm.State{Services: []fsm.Service{web}}
+
+		m := measuredWeb(100, 50, 50, x.onset)
+		m.SinceRollout = x.sinceRollout
+		nodes := map[string]api.Measurements{"n1": m, "idle": {}}
+
+		failing, slow := requestAlerts(v, web, nodes, alertTime.UnixMilli())
+		if (failing != nil) != x.want || (slow != nil) != x.want {
+			t.Errorf("%s: failing = %+v, slow = %+v, want alerts: %t", name, failing, slow, x.want)
+		}
+		if p := measuredProblems(v, nodes, alertTime.UnixMilli())[0]; p.Expected == x.want {
+			t.Errorf("%s: problem = %+v, want it notified: %t", name, p, x.want)
+		}
+	}
+}
