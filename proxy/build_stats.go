@@ -101,7 +101,7 @@ func (rs *requestState) countAttempt(u *upstream, code int) {
 	c := s.byNode[u.Node]
 	c.Requests++
 	c.Latency += latency
-	if code >= http.StatusInternalServerError {
+	if code >= http.StatusInternalServerError || rs.hasClientGivenUp() {
 		c.Failures++
 	}
 	s.byNode[u.Node] = c
@@ -130,6 +130,11 @@ func (rs *requestState) countFailure(u *upstream, err error, sent sendState) {
 		rs.recordAttempt(u, failed)
 		u.throttle.lost.Add(1)
 	}
+}
+
+// hasClientGivenUp reports whether a patient client has left. Over HTTP/1.1, its request can still get a response.
+func (rs *requestState) hasClientGivenUp() bool {
+	return rs.client != nil && rs.client.closedAt.Load() != 0 && rs.wasClientPatient()
 }
 
 // wasClientPatient reports whether a client that has left gave its row minPatience to respond.

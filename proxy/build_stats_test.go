@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 )
 
 func TestBuildResponsesCountEveryAttempt(t *testing.T) {
@@ -46,4 +47,23 @@ func TestBuildResponsesCountEveryAttempt(t *testing.T) {
 			t.Errorf("without CountBuilds: %+v, want nothing", left)
 		}
 	})
+}
+
+func TestResponseAfterItsClientGaveUpCountsAgainstTheBuild(t *testing.T) {
+	const stillWaiting = 0
+	for leftAfter, want := range map[time.Duration]uint64{stillWaiting: 0, time.Second: 0, 6 * time.Second: 1} {
+		start := time.Now().Add(-8 * time.Second)
+		rs := requestState{proxy: &Proxy{cfg: Default()}, client: &clientConn{}, start: start, attemptStart: start}
+		rs.proxy.clients.start = start
+		rs.client.closedAt.Store(leftAfter.Milliseconds())
+
+		counts := &buildStats{byNode: map[string]BuildResponses{}}
+		u := &upstream{stats: &rowStats{}}
+		u.build.Store(counts)
+		rs.countAttempt(u, http.StatusOK)
+
+		if got := counts.byNode[u.Node]; got.Requests != 1 || got.Failures != want {
+			t.Errorf("client left after %v: counts = %+v, want %d of 1 failed", leftAfter, got, want)
+		}
+	}
 }
