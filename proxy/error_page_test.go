@@ -70,11 +70,12 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
 		{"browser, 500 without a crash", "text/html,*/*", true, 500, own},
 	} {
 		only := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
-			if !c.healthy || r.URL.Path != "/health" {
+			if !c.healthy || r.URL.Path != defaultHealthPath {
 				http.Error(w, own, http.StatusInternalServerError)
 			}
 		})
 		table := actsTable(1, only)
+		table.Services[0].HealthPath = defaultHealthPath
 		table.Services[0].HealthTimeout = testTimeout
 		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: via.netHTTP}, &turnCounter{}, table)
 		r, err := http.NewRequestWithContext(t.Context(), "GET", p.url+"/", nil)

@@ -12,12 +12,17 @@ import (
 // withThreeNodes runs test on three nodes with n healthy containers. Node a is the leader.
 func withThreeNodes(t *testing.T, n int, test func(c *fakeCluster, ctl *Control)) {
 	t.Helper()
+	withSpecOnThreeNodes(t, testSpec(1), n, test)
+}
+
+func withSpecOnThreeNodes(t *testing.T, s fsm.Spec, n int, test func(c *fakeCluster, ctl *Control)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
 		defer c.startDefaultWorkers("a", "b", "c")()
 		ctl, stop := c.startLeader("a")
 		defer stop()
-		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
+		c.mustPropose(fsm.PutService{Spec: s})
 		c.mustPropose(fsm.ManualScale{Service: "acts", Count: n})
 		c.waitUntil(2*time.Second, "all containers healthy", healthyRows(n))
 		test(c, ctl)
@@ -50,7 +55,7 @@ func TestServiceStarts(t *testing.T) {
 }
 
 func TestUnhealthyContainerIsRestarted(t *testing.T) {
-	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
+	withSpecOnThreeNodes(t, crashingSpec(1), 3, func(c *fakeCluster, _ *Control) {
 		before := mustRow(t, c, 2)
 		c.net.container(rowAddr(before)).setFaults(true, false)
 		out := c.waitUntil(1100*time.Millisecond, "out of rotation", healthyRows(2))
@@ -59,24 +64,22 @@ func TestUnhealthyContainerIsRestarted(t *testing.T) {
 		if after.Port != before.Port || after.Node != before.Node || after.Generation != 2 {
 			t.Errorf("before %+v\nafter %+v", before, after)
 		}
-		if !strings.Contains(c.dump(), "relaunched acts/2 b: port 8001 generation 2: GET /health returned 500") {
+		if !strings.Contains(c.dump(), "relaunched acts/2 b: port 8001 generation 2: GET /api/v1/_health returned 500") {
 			t.Errorf("out after %s; the event does not name the reason:\n%s", out, c.dump())
 		}
 	})
 }
 
 func TestSuspectIsProbedImmediately(t *testing.T) {
-	withThreeNodes(t, 3, func(c *fakeCluster, ctl *Control) {
+	withSpecOnThreeNodes(t, crashingSpec(1), 3, func(c *fakeCluster, ctl *Control) {
 		r := mustRow(t, c, 1)
 		c.holdsFor(10*time.Second+300*time.Millisecond, "quiet", healthyRows(3))
 		c.net.container(rowAddr(r)).setFaults(true, false)
 		ctl.Suspect("acts", 1, r.Generation)
-		c.waitUntil(50*time.Millisecond, "marked at once", func(v *fsm.State) bool {
-			return v.Containers[0].IsUnhealthy()
-		})
+		c.waitUntil(50*time.Millisecond, "out of rotation at once", healthyRows(2))
 		ctl.Suspect("acts", 99, 1)
 		ctl.Suspect("acts", 1, 77) // neither exists
-		c.waitUntil(aloneLimit+3*time.Second, "healthy again", allPass(3))
+		c.waitUntil(time.Second, "healthy again", healthyRows(3))
 	})
 }
 
@@ -126,7 +129,7 @@ func TestUnhealthyOnlyAfterConsecutiveFailures(t *testing.T) {
 }
 
 func TestRestartNeedsOwnerConfirmationAfterDialFailure(t *testing.T) {
-	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
+	withSpecOnThreeNodes(t, crashingSpec(1), 3, func(c *fakeCluster, _ *Control) {
 		r := mustRow(t, c, 2)
 		if r.Node != "b" {
 			t.Fatalf("acts/2 is on %s", r.Node)

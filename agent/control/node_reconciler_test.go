@@ -57,7 +57,7 @@ func TestContainersOfLostNodeAreRescheduled(t *testing.T) {
 
 // Only the daemon is lost, and its containers keep serving.
 func TestContainersKeepServingWhenDaemonDies(t *testing.T) {
-	withThreeNodes(t, 6, func(c *fakeCluster, _ *Control) {
+	withSpecOnThreeNodes(t, crashingSpec(1), 6, func(c *fakeCluster, _ *Control) {
 		gens := c.generations()
 		c.locked(func() { c.gossip["b"], c.apiDown["b"] = "dead", true })
 		c.waitUntil(1500*time.Millisecond, "dead", nodeHasStatus("b", fsm.NodeDead))

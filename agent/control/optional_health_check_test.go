@@ -53,7 +53,9 @@ func TestFallbackReplacesMissingHealthCommand(t *testing.T) {
 				deployWithCheck(c, "acts:1", tc.health, func(fsm.Container) (ExecResult, error) { return tc.result, tc.err })
 				c.waitUntil(5*time.Second, "healthy", healthyRows(2))
 				c.net.container("b:8001").setFaults(true, false)
-				c.waitUntil(5*time.Second, "the fallback finds a failure", func(v *fsm.State) bool { return v.RowsOn("b")[0].Generation > 1 })
+				c.waitUntil(2*aloneLimit, "the fallback finds a failure", func(v *fsm.State) bool {
+					return v.RowsOn("b")[0].Generation > 1
+				})
 			})
 		})
 	}

@@ -17,7 +17,7 @@ func TestNewLeaderProbesImmediately(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
 		defer c.startDefaultWorkers("a", "b", "c")()
 		_, stop := c.startLeader("a")
-		c.mustPropose(fsm.PutService{Spec: testSpec(3)})
+		c.mustPropose(fsm.PutService{Spec: crashingSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
 		stop()
 		r := mustRow(t, c, 3)
