@@ -42,6 +42,7 @@ type CrashLog struct {
 type crashedContainer struct {
 	container Container
 	died      bool // it exited on its own, as far as is known
+	stopped   bool // it gets its stop signal, so an exit code of its own is no crash
 	killed    time.Time
 	log       CrashLog
 }
@@ -57,7 +58,10 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 		died: hasExited(c) && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
 	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,
 		Node: w.cfg.Node, Ended: crashed.killed}
-	if !crashed.died {
+	if !crashed.died && stopsAsUnhealthy(row) {
+		crashed.stopped = true
+		crashed.log.How = row.Restarts.Reason
+	} else if !crashed.died {
 		if row == nil || row.Desired != fsm.Running || !isNewer(versionOfRow(row), versionOf(c)) {
 			return nil
 		}
@@ -80,6 +84,11 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 	return crashed
 }
 
+// stopsAsUnhealthy reports whether a row drains or stops because of RestartUnhealthy.
+func stopsAsUnhealthy(row *fsm.Container) bool {
+	return row != nil && row.Recovering && row.NextNode != ""
+}
+
 // lastBytes returns the lines that have the last n bytes of text. It cuts only a line that exceeds the
 // engine's limit.
 func lastBytes(text string, n int) string {
@@ -97,7 +106,7 @@ func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, cra
 	exit := w.exits[crashed.container.ID]
 	w.mu.Unlock()
 
-	if !crashed.died && exit.exitedBefore(crashed.killed) {
+	if !crashed.died && !crashed.stopped && exit.exitedBefore(crashed.killed) {
 		crashed.container, crashed.died = w.witness.withKillHint(exit.applyTo(crashed.container)), true
 	}
 

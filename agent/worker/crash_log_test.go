@@ -221,3 +221,44 @@ func countDiedEvents(h *testNode, reason string) (n int) {
 	}
 	return n
 }
+
+func TestUnhealthyContainerKeepsItsLog(t *testing.T) {
+	dir := t.TempDir()
+	withTestNode(t, func(h *testNode) {
+		h.crashLogDir = dir
+		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
+		h.place(1, "n1", 8000)
+		h.start()
+		h.advance(soon)
+		h.engine.locked(func() { h.engine.find(h.containerName(1)).log = "pool exhausted\n" })
+
+		h.apply(fsm.RestartUnhealthy{Row: h.row(1).Row(), Reason: "unhealthy for 5s"})
+		h.apply(fsm.Stop{Row: h.row(1).Row(), Reason: "drained"})
+		h.advance(time.Minute)
+
+		logs, err := h.w.CrashLogs("acts", 1, 0)
+		if err != nil || len(logs) != 1 || logs[0].Text != "pool exhausted\n" || logs[0].How != "unhealthy for 5s" {
+			t.Errorf("crash logs = %+v, %v; want the output and the reason of the restart", logs, err)
+		}
+		if n := countDiedEvents(h, "generation 1: exit code 0"); n != 0 {
+			t.Errorf("got %d events for a crash, want none", n)
+		}
+	})
+}
+
+func TestExitCodeZeroHasItsOwnCause(t *testing.T) {
+	for exitCode, want := range []fsm.CauseCode{fsm.CauseExitZero, fsm.CauseOther} {
+		withTestNode(t, func(h *testNode) {
+			h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
+			h.place(1, "n1", 8000)
+			h.start()
+			h.advance(soon)
+
+			h.engine.crash(h.containerName(1), exitCode, "")
+			h.advance(soon)
+			if got := h.row(1).Code; got != want {
+				t.Errorf("cause of exit code %d = %q, want %q", exitCode, got, want)
+			}
+		})
+	}
+}

@@ -223,6 +223,12 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 
 	for _, c := range a.stop {
 		logOnce("stopping container", c)
+		if stopsAsUnhealthy(row) { // the engine removes the log with the container
+			if l := w.captureCrashLog(ctx, k, row, c); l != nil {
+				crashed = append(crashed, l)
+			}
+		}
+
 		if err := w.stop(ctx, c, grace); err != nil {
 			return crashed, err
 		}

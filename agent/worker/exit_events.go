@@ -74,6 +74,9 @@ func causeOfExit(c Container) fsm.CauseCode {
 	if c.Reason == fsm.ReasonOutOfMemory {
 		return fsm.CauseOutOfMemory
 	}
+	if hasExitCode(c) && c.ExitCode == 0 {
+		return fsm.CauseExitZero
+	}
 	return fsm.CauseOther
 }
 

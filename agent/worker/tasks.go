@@ -208,6 +208,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			end.Code = causeOfExit(found[0])
 			if err := w.syncTaskVolumes(found[0], sv.TaskRevision().Spec); err != nil && end.Good {
 				end.Good, end.Reason = false, fsm.ShortenReason(err.Error(), 0)
+				end.Code = fsm.CauseOther
 			}
 			return true, nil
 		case len(found) == 0 && started:
