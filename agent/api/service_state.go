@@ -59,6 +59,8 @@ func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 		return StateStopping
 	case c.IsUnhealthy() && c.Observed == fsm.Running:
 		return StateUnhealthy
+	case c.Observed == fsm.Stopped && c.ExitedCleanly():
+		return StateStarting
 	case isCrashing(sv, c, now):
 		return StateCrashing
 	case c.Silent != 0, c.IsFailing():
@@ -76,6 +78,9 @@ func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 	return StateStarting
 }
 
+// stopsAsUnhealthy reports whether a row drains or stops because of RestartUnhealthy.
+func stopsAsUnhealthy(c fsm.Container) bool { return c.Recovering && c.NextNode != "" }
+
 // isPastStart stands in for WasHealthy below level 18. Proven alone is also true while a row starts on another node.
 func isPastStart(sv fsm.Service, c fsm.Container, now int64) bool {
 	timeout := time.Duration(sv.SpecOf(c).Health.StartTimeout).Milliseconds()
@@ -88,7 +93,7 @@ const crashLoopRestarts = 3
 // isCrashing is true throughout a crash loop, also while the container runs between two crashes.
 func isCrashing(sv fsm.Service, c fsm.Container, now int64) bool {
 	switch {
-	case c.PortTaken:
+	case c.PortTaken, c.ExitedCleanly():
 		return false
 	case c.Observed == fsm.Stopped || c.RetryAt > c.Since:
 		return true
@@ -117,6 +122,8 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 		r.Code = fsm.CauseOther
 	case r.State == StateUnhealthy && c.IsFailing() && c.PassesCheck():
 		r.Reason, r.Code = c.FailingReason(), fsm.CauseOther
+	case stopsAsUnhealthy(c) && r.State == StateStopping:
+		r.Reason, r.Code = r.LastRestart.Reason, fsm.CauseOther
 	case r.State == StateUnknown:
 		n, _ := v.Node(c.Node)
 		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
@@ -158,6 +165,9 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 		return StateCrashing, causeOf(i)
 	}
 	if i := find(StateUnhealthy, StateDegraded, StateUnknown); i >= 0 && (s.Healthy < s.Desired || rows[i].Silent != 0) {
+		return StateUnhealthy, causeOf(i)
+	}
+	if i := slices.IndexFunc(rows, stopsAsUnhealthy); i >= 0 && s.Healthy < s.Desired {
 		return StateUnhealthy, causeOf(i)
 	}
 	if i := slices.IndexFunc(rows, fsm.Container.IsFailing); i >= 0 {

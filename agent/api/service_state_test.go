@@ -157,3 +157,36 @@ func TestFailingContainerIsNamed(t *testing.T) {
 	c.apply(fsm.ReportFailing{Row: c.row(), Node: "n2"})
 	c.expect(0, StateHealthy, "", StateHealthy, 0)
 }
+
+func TestCleanExitIsACrashOnlyIfItRepeatsAtOnce(t *testing.T) {
+	c := newOneContainer(t, fsm.ResilienceLevel)
+	exit := func() {
+		c.apply(fsm.Observe{Node: "n1", Service: "web", Number: 1, Generation: c.row().Generation,
+			Phase: fsm.Stopped, Reason: "exit code 0", Code: fsm.CauseExitZero})
+	}
+
+	for restarts := range 4 {
+		c.v.Stamp += c.v.Services[0].Spec.StableFor()
+		exit()
+		c.expect(0, StateUpdating, "", StateStarting, restarts)
+
+		c.apply(fsm.Relaunch{Row: c.row(), Node: "n1", Port: 8000, Failures: 1})
+		c.expect(0, StateUpdating, "", StatePending, restarts+1)
+
+		c.becomeHealthy()
+		c.expect(0, StateHealthy, "", StateHealthy, restarts+1)
+	}
+
+	exit()
+	c.expect(0, StateCrashing, "web/1: exit code 0", StateCrashing, 4)
+}
+
+func TestRestartOfUnhealthyContainerIsNoUpdate(t *testing.T) {
+	c := newOneContainer(t, fsm.ResilienceLevel)
+	c.apply(fsm.MarkUnhealthy{Row: c.row(), InRotation: true, Reason: "GET / returned 503"})
+	c.expect(0, StateUnhealthy, "web/1: GET / returned 503", StateUnhealthy, 0)
+
+	c.apply(fsm.RestartUnhealthy{Row: c.row(), Reason: "unhealthy for 30s"})
+	c.apply(fsm.Stop{Row: c.row(), Reason: "drained"})
+	c.expect(0, StateUnhealthy, "web/1: unhealthy for 30s", StateStopping, 1)
+}

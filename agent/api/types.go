@@ -323,13 +323,14 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 	for _, s := range v.Services {
 		window := time.Duration(s.Spec.Scale.Window).Milliseconds()
 		rotation := slices.DeleteFunc(v.Rotation(s.Name), fsm.Container.IsUnhealthy)
+		ready := slices.DeleteFunc(v.ReadyRows(s), fsm.Container.IsUnhealthy)
 		serving := len(rotation)
 		healthy := len(slices.DeleteFunc(rotation, v.Degraded))
 		out = append(out, ServiceStatus{
 			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
 			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: timeOf(s.Added),
-			Ready: len(slices.DeleteFunc(v.ReadyRows(s), v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
+			Ready: len(slices.DeleteFunc(ready, v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
 		}.withLifecycle(v, s).withState(v, s, now))
 	}
 	return out

@@ -44,13 +44,18 @@ func (c safetyCheck) checkStable() error {
 		rows := slices.DeleteFunc(c.state.Rows(sv.Name), func(row fsm.Container) bool {
 			return row.StandIn && row.Desired != fsm.Running // it stops after its update has finished
 		})
-		if healthy, wanted := len(c.state.Rotation(sv.Name)), max(sv.Decision.Desired, len(rows)); healthy < wanted {
+		if healthy, wanted := len(c.healthyRows(sv)), max(sv.Decision.Desired, len(rows)); healthy < wanted {
 			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'",
 				api.ErrUnsafeFault, sv.Name, healthy, wanted, sv.Name)
 		}
 	}
 
 	return nil
+}
+
+// healthyRows returns a service's rotation, without the rows that serve although they fail their checks.
+func (c safetyCheck) healthyRows(sv fsm.Service) []fsm.Container {
+	return slices.DeleteFunc(c.state.Rotation(sv.Name), fsm.Container.IsUnhealthy)
 }
 
 // checkLeaderLoss returns an error if the cluster cannot tolerate losing its leader.
@@ -68,7 +73,7 @@ func (c safetyCheck) checkContainerLoss(sv fsm.Service) error {
 		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)",
 			api.ErrUnsafeFault, sv.Name, volume)
 	}
-	if len(c.state.Rotation(sv.Name)) < 2 {
+	if len(c.healthyRows(sv)) < 2 {
 		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)",
 			api.ErrUnsafeFault, sv.Name, sv.Name)
 	}
@@ -91,7 +96,7 @@ func (c safetyCheck) chooseContainer(req api.ChaosRequest) (fsm.Container, error
 			continue
 		}
 
-		for _, row := range c.state.Rotation(sv.Name) {
+		for _, row := range c.healthyRows(sv) {
 			if req.Number == 0 || row.Number == req.Number {
 				return row, nil
 			}

@@ -28,6 +28,9 @@ func TestUnsafeFaultsAreRejected(t *testing.T) {
 		"upgraded":        {func(b *safetyCheck) { b.upgrade.To = b.upgrade.Level + 1 }, crash, "orchctl upgrade"},
 		"rolled out":      {func(b *safetyCheck) { b.state.Services[0].Revisions[0].Outcome = fsm.Rolling }, crash, "rolled out"},
 		"one is down":     {func(b *safetyCheck) { b.state.Containers[0].Status = false }, crash, "2 healthy containers of 3"},
+		"serves while unhealthy": {func(b *safetyCheck) {
+			b.state.Containers[0].UnhealthySince = 1
+		}, crash, "2 healthy containers of 3"},
 		"stand-in stops": {func(b *safetyCheck) {
 			b.state.Containers = append(b.state.Containers, fsm.Container{
 				Service: b.state.Services[0].Name, Number: 4, Node: "n1", StandIn: true, Desired: fsm.Draining})

@@ -80,7 +80,7 @@ func latestRollout(v *fsm.State, sv fsm.Service) change {
 // Otherwise it returns 0.
 func crashingRolloutAt(v *fsm.State, sv fsm.Service) int64 {
 	r := sv.Newest()
-	crashed := func(row fsm.Container) bool { return row.Restarts.At > r.Ended }
+	crashed := func(row fsm.Container) bool { return row.Restarts.At > r.Ended && !row.Restarts.Clean }
 	if r.Outcome == fsm.Good && slices.ContainsFunc(v.Rows(sv.Name), crashed) {
 		return r.At
 	}

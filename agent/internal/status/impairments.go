@@ -19,7 +19,7 @@ func clusterImpairments(v *fsm.State, now int64) []api.Impairment {
 	v = v.WithoutPreviews()
 	return slices.Concat(deadNodes(v), ImpairedRoutes(v), missingImages(v), api.LifecycleImpairments(v), impairedJobs(v, time.Now()),
 		storage.ImpairedVolumes(v), certificates.Impairments(v, time.Now()), storage.ImpairedBackups(v, now), api.ReadinessImpairments(v),
-		impairedRollbacks(v, now), impairedNotifyTargets(v), failingContainers(v))
+		impairedRollbacks(v, now), impairedNotifyTargets(v), failingContainers(v), sharedFailures(v))
 }
 
 // raftImpairments returns the impairments of Raft on this node. voters and unhealthy
@@ -82,7 +82,7 @@ func containersOfDeadNode(v *fsm.State, node string) string {
 // failingContainers reports the containers that pass their health checks but fail requests.
 func failingContainers(v *fsm.State) (out []api.Impairment) {
 	for _, row := range v.Containers {
-		if !row.IsFailing() {
+		if !row.IsFailing() || row.IsUnhealthy() {
 			continue
 		}
 

@@ -52,6 +52,12 @@ func expectReboot(v *fsm.State, problems []notify.Problem) {
 	for _, row := range v.RowsOn(v.Reboot.Node()) {
 		keys["containers:"+row.Service] = true
 	}
+
+	isOnNode := func(sv fsm.Service) bool { return keys["containers:"+sv.Name] }
+	for _, sv := range v.Services {
+		keys[sharedFailureKey(sv.Name)] = slices.ContainsFunc(v.PossibleDependencies(sv), isOnNode)
+	}
+
 	for i, p := range problems {
 		problems[i].Expected = p.Expected || keys[p.Key]
 	}
@@ -108,12 +114,19 @@ func unhealthyServices(v *fsm.State, now int64) (out []notify.Problem) {
 		if s.Healthy >= s.Desired || sv.Stopped || sv.Removing || sv.Spec.RunOnce {
 			continue
 		}
+
+		// An update may replace one container after another for many minutes.
+		isUpdating := sv.Newest().Outcome == fsm.Rolling && sv.Newest().Number > 1
+		lacksOne := s.Healthy > 0 && s.Healthy == s.Desired-1
+		restarting := slices.DeleteFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
+			return !restartsCleanly(sv, row, now)
+		})
+
 		out = append(out, notify.Problem{
 			Key: "containers:" + s.Name, Summary: fmt.Sprintf("service %s: %d of %d containers are healthy", s.Name, s.Healthy, s.Desired),
 			Advice:     fmt.Sprintf("see 'orchctl ps %s' and 'orchctl logs %[1]s'", s.Name),
 			DeployedAt: crashingRolloutAt(v, sv),
-			// An update may replace one container after another for many minutes.
-			Expected: sv.Newest().Outcome == fsm.Rolling && sv.Newest().Number > 1 && s.Healthy > 0 && s.Healthy == s.Desired-1,
+			Expected:   (isUpdating && lacksOne) || s.Healthy+len(restarting) >= s.Desired,
 		})
 	}
 	return out

@@ -76,8 +76,12 @@ func isInterrupted(v *fsm.State, row fsm.Container) bool {
 	if row.Status || row.Desired != fsm.Running {
 		return false
 	}
+	if row.Failures > 0 && !row.ExitedCleanly() {
+		return true
+	}
+
 	// The row itself does not record that it has left a failed node.
-	return row.Failures > 0 || slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
+	return slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
 		isOfRow := e.Service == row.Service && e.Number == row.Number
 		return isOfRow && e.At >= row.Began && e.Cause().Code == fsm.CauseNodeFault
 	})

@@ -17,7 +17,7 @@ func (sr *Reporter) UnplacedRows(v *fsm.State) map[string]fsm.Container {
 }
 
 // describeServices returns the services of a status, and an impairment for each that should run and
-// has no healthy container. Notifications report those through unhealthyServices instead.
+// has no container that serves. Notifications report those through unhealthyServices instead.
 func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, down []api.Impairment) {
 	services, unplaced := api.Services(v, now), control.UnplacedRows(v, now)
 	var rows []api.Row
@@ -31,7 +31,7 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 
 		s.Planned = plannedChange(v, sv, *s, now)
 		shouldRun := !sv.Stopped && !sv.Removing && s.Desired != 0
-		if !shouldRun || s.Healthy+s.Degraded > 0 {
+		if !shouldRun || s.Healthy+s.Degraded > 0 || v.FailsTogether(sv.Name) {
 			continue
 		}
 
@@ -84,6 +84,16 @@ func isStarting(v *fsm.State, sv fsm.Service, now int64) bool {
 		if row.Desired != fsm.Running {
 			return recent(row.DrainDeadline)
 		}
+		if restartsCleanly(sv, row, now) {
+			return true
+		}
 		return row.Failures == 0 && row.Observed != fsm.Stopped && recent(row.Began)
 	})
+}
+
+// restartsCleanly reports whether a row is between a clean exit and its next passed health check, and is not late.
+func restartsCleanly(sv fsm.Service, row fsm.Container, now int64) bool {
+	isStarting := row.Observed == fsm.Stopped || !(row.WasHealthy || row.IsUnhealthy())
+	isLate := now-row.Since >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds()
+	return row.ExitedCleanly() && isStarting && !isLate
 }

@@ -67,6 +67,10 @@ function testPlannedPause() {
     { web: { planned: 'volume' }, want: 'Service web is paused while a volume is copied.,info,paused,info,0' },
     { web: { planned: 'update', failing: { advice: '' } }, want: 'Service web is failing.,warn,failing,warn,1' },
     { web: { state: 'unhealthy' }, want: 'Service web is down.,bad,unhealthy,bad,1' },
+    {
+      web: { state: 'unhealthy' }, impaired: [{ what: 'service', subject: 'web/health' }],
+      want: 'Service web is running but unhealthy.,bad,unhealthy,bad,1',
+    },
     { web: { planned: 'rollback', state: 'stopped' }, impaired: [{ ...rollback, expected: true }], want: rollingBack },
     { web: { planned: 'rollback', rollout: { outcome: 'failed' }, failing: {} }, want: rollingBack },
     {

@@ -135,6 +135,10 @@ export const projectProblems = (cluster, project, services) => [
 /** @param {Status['impaired'][number]} impairment @param {string} service */
 const concerns = ({ what, subject = '' }, service) => OF_SERVICE.includes(what) && subject.split('/')[0] === service;
 
+/** Such a service has no healthy container, but is not down. @param {Cluster} cluster @param {Service} service */
+const failsTogether = ({ status }, { name }) =>
+  status.impaired.some((i) => i.what === 'service' && i.subject === `${name}/health`);
+
 /** A preview never makes the cluster impaired. @param {Cluster} cluster @param {Service} service */
 const isPreview = (cluster, { name }) => Boolean(cluster.services?.[name]?.preview);
 
@@ -195,7 +199,8 @@ export function summary(cluster) {
   const { leader, nodes, services, impaired } = cluster.status;
   if (!leader) return ['The cluster has no leader: requests are served, but nothing can change.', 'bad'];
   const counted = services.filter((s) => !isPreview(cluster, s));
-  const down = counted.filter(isDown).map((s) => s.name);
+  const unhealthy = counted.filter((s) => failsTogether(cluster, s)).map((s) => s.name);
+  const down = counted.filter((s) => isDown(s) && !failsTogether(cluster, s)).map((s) => s.name);
   const degraded = counted.filter((s) => s.healthy > 0 && lacksContainers(s)).map((s) => s.name);
   const overdue = impaired.filter((i) => i.what === ROLLBACK && !i.expected).map((i) => i.subject ?? '');
   const dead = nodes.filter((n) => n.status === 'dead').map((n) => n.id);
@@ -203,9 +208,10 @@ export function summary(cluster) {
     clause(counted.filter((s) => alerts(s)[state] && !down.includes(s.name)).map((s) => s.name), 'service', state);
   const clauses = [
     clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers'),
+    clause(unhealthy, 'service', 'running but unhealthy'),
     clause(overdue, 'project', 'still being rolled back'), inState('failing'), inState('slow'),
   ].filter(Boolean);
-  if (clauses.length) return [sentence(clauses), down.length || overdue.length ? 'bad' : 'warn'];
+  if (clauses.length) return [sentence(clauses), down.length || unhealthy.length || overdue.length ? 'bad' : 'warn'];
   const planned = plannedClauses(cluster, counted);
   const count = problems(cluster).filter((p) => p.tone !== 'info').length;
   const attention = `${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention`;

@@ -68,6 +68,7 @@ interface RequestReport { count: number; groups: RequestGroup[]; notices: { noti
 
 interface ClusterEvent {
   index: number; at: string; kind: string; service: string; number: number; node: string; reason: string; by?: string;
+  code?: string;
 }
 interface Change { service?: string; key: string; from: string; to: string }
 interface Revision {

@@ -12,7 +12,8 @@ const RECENT = 5;
 export const loadEvents = () => load('events');
 
 /** @param {ClusterEvent} event @returns {Tone} */
-function tone({ kind }) {
+function tone({ kind, code }) {
+  if (kind === 'died' && code === 'exit-zero') return 'idle'; // if it repeats at once, a back-off follows
   if (/failed|failing$|died|killed|dead|missing|timed-out|unhealthy|lost/.test(kind)) return 'bad';
   if (/suspect|back-off|unready|silent|rolled-back|port-taken|abandoned/.test(kind)) return 'warn';
   if (/healthy|ready|alive|passed|recovered|restored|completed|rolled-out/.test(kind)) return 'good';
