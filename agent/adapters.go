@@ -107,6 +107,18 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 	return docker.PinImage
 }
 
+// loopbackDetector returns nil for processes, which use the host's network.
+func loopbackDetector(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, int) bool {
+	docker, ok := eng.(*engine.Docker)
+	if !ok {
+		return nil
+	}
+
+	return func(ctx context.Context, row fsm.Container, port int) bool {
+		return docker.ListensOnLoopback(ctx, worker.Name(clusterID(), row), port)
+	}
+}
+
 // removeProjectNetworks does nothing for processes, which use the host's network.
 func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, node string) error {
 	if docker, ok := eng.(*engine.Docker); ok {
