@@ -100,6 +100,7 @@ func (p *Progress) Show(pending string) {
 
 func (p *Progress) update(lines []progressLine) {
 	if p.size != nil {
+		p.printStartFailures(lines)
 		p.draw(lines)
 		return
 	}
@@ -120,6 +121,22 @@ func (p *Progress) update(lines []progressLine) {
 	if time.Since(p.quietAt) >= progressRepeat && len(lines) > 0 {
 		fmt.Fprintf(p.out, "%s (%s): %s\n", lines[0].subject, formatElapsed(elapsed), cli.OneLine(lines[0].text))
 		p.quietAt = time.Now()
+	}
+}
+
+// printStartFailures prints each reason why a container does not start once in full. Its hint comes last, where
+// draw would cut it off.
+func (p *Progress) printStartFailures(lines []progressLine) {
+	for _, l := range lines {
+		key := progressLine{subject: l.subject, state: l.state}
+		failsToStart := l.state.trouble == api.StateStarting || l.state.trouble == api.StateCrashing
+		if !failsToStart || p.logged[key] || l.state.code == fsm.CauseHostRejected { // see showHostAdvice
+			continue
+		}
+
+		p.erase()
+		fmt.Fprintf(p.out, "%s: %s\n", l.subject, cli.OneLine(l.text))
+		p.logged[key] = true
 	}
 }
 

@@ -86,7 +86,10 @@ func (s watchedService) progressWithState() (string, progressState) {
 		return describeRow(s.rows[i]), progressState{trouble: api.StateCrashing}
 	}
 
-	i = slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted })
+	i = slices.IndexFunc(s.rows, func(row api.Row) bool { return row.State == api.StateStarting && hasCause(row) })
+	if i < 0 {
+		i = slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted })
+	}
 	if i >= 0 {
 		row := s.rows[i]
 		if isStarting(row) || row.State == api.StateStopping || row.State == api.StateStopped {
@@ -131,7 +134,7 @@ func isStarting(row api.Row) bool {
 }
 
 func hasCause(row api.Row) bool {
-	return row.Code != "" && row.Code != fsm.CauseOther && row.Code != fsm.CauseRequested
+	return !slices.Contains([]fsm.CauseCode{"", fsm.CauseOther, fsm.CauseRequested, fsm.CauseExitZero}, row.Code)
 }
 
 // These remove the parts of a reason whose change is worth no line: the counts with which that of a rollout begins,

@@ -102,7 +102,7 @@ func FoldEvents(events []api.Event) []api.Event {
 		number        int
 	}
 
-	events = slices.Clone(events)
+	events = withoutRestartSteps(events)
 	series := map[subject][]*api.Event{}
 	for i := range events {
 		e := &events[i]
@@ -125,6 +125,30 @@ func FoldEvents(events []api.Event) []api.Event {
 	return slices.DeleteFunc(events, func(e api.Event) bool { return e == api.Event{} })
 }
 
+// withoutRestartSteps returns a copy of events in which a finished restart of an unhealthy container is only
+// its last event, which has the reason.
+func withoutRestartSteps(events []api.Event) (kept []api.Event) {
+	type container struct {
+		service string
+		number  int
+	}
+
+	nextKind := map[container]string{}
+	for _, e := range slices.Backward(events) {
+		key := container{e.Service, e.Number}
+		isStep := e.Kind == "renewing" || e.Kind == "stopping" || e.Kind == "stopped"
+		if isStep && nextKind[key] == "relaunched" {
+			continue
+		}
+
+		nextKind[key] = e.Kind
+		kept = append(kept, e)
+	}
+
+	slices.Reverse(kept)
+	return kept
+}
+
 func repeats(previous, e api.Event) bool {
 	isHealth := func(e api.Event) bool {
 		nodeAtFault := e.Kind == "relaunched" && e.Code.OrParsed(e.Kind, e.Reason) == fsm.CauseNodeFault
@@ -144,9 +168,9 @@ func foldSeries(s []*api.Event) {
 	if fsm.IsHealthEvent(s[0].Kind) {
 		least = minCycles
 		foldCrashLoop(s)
+		foldCleanExits(s)
 	}
 
-	isRecovery := func(e *api.Event) bool { return e.Kind == "healthy" || e.Kind == "ready" }
 	for last := 0; len(s) > 0; s = s[last+1:] {
 		count := 0
 		for i := 0; i < len(s) && (s[i].Kind == s[0].Kind || isRecovery(s[i])); i++ {
@@ -166,6 +190,10 @@ func foldCrashLoop(s []*api.Event) {
 	var crashes []int
 	restarts := 0
 	for i, e := range s {
+		if isCleanExit(s, i) {
+			continue
+		}
+
 		isRestart := e.Kind == "relaunched" && (i == 0 || s[i-1].Kind != "port-taken")
 		if isRestart {
 			restarts++
@@ -188,6 +216,43 @@ func foldCrashLoop(s []*api.Event) {
 	last.Kind, last.Reason = "crash-loop", fmt.Sprintf("%d restarts since %s; last cause: %s", restarts, since, cause)
 	clearEvents(s[:len(s)-1])
 }
+
+// foldCleanExits folds each run of clean exits, if it has enough restarts.
+func foldCleanExits(s []*api.Event) {
+	for i := 0; i < len(s); i++ {
+		if !isCleanExit(s, i) {
+			continue
+		}
+
+		first := i
+		last, restarts := i, 0
+		for ; i < len(s) && (isCleanExit(s, i) || isRecovery(s[i])); i++ {
+			if s[i].Kind == "relaunched" {
+				last, restarts = i, restarts+1
+			}
+		}
+
+		if restarts >= minCycles {
+			since := s[first].At.Local().Format(time.DateTime)
+			s[last].Reason = fmt.Sprintf("exit code 0 (%d times since %s)", restarts, since)
+			clearEvents(s[first:last])
+		}
+	}
+}
+
+// isCleanExit reports whether s[i] is an exit with code 0, or the restart after it. A back-off between the two
+// shows that the container keeps ending before it is stable, which is a failure.
+func isCleanExit(s []*api.Event, i int) bool {
+	if s[i].Code != fsm.CauseExitZero {
+		return false
+	}
+	if s[i].Kind == "died" {
+		return i+1 == len(s) || s[i+1].Kind != "back-off"
+	}
+	return s[i].Kind == "relaunched" && (i == 0 || s[i-1].Kind != "back-off")
+}
+
+func isRecovery(e *api.Event) bool { return e.Kind == "healthy" || e.Kind == "ready" }
 
 func clearEvents(s []*api.Event) {
 	for _, e := range s {

@@ -115,16 +115,28 @@ func TestEventTableFoldsRepeats(t *testing.T) {
 func TestFoldingKeepsCrashesAndTheirCauses(t *testing.T) {
 	const crash, move = "died=oom,relaunched=port 1 generation 2: oom,healthy=,", "relaunched=port 1 generation 2: node n1 is down,healthy=,"
 	const flap = "unready=503,ready=,"
+	const clean = "died=zero,relaunched=port 1: zero,healthy=,"
+	const early = "died=zero,back-off=zero,relaunched=port 1: zero,"
+	const stop = "renewing=503,stopping=,stopped=,"
+	const repair = "unhealthy=503," + stop + "relaunched=port 1: 503,"
 	for events, want := range map[string]string{
 		flap + crash + flap + flap:      flap + crash + flap + flap,
 		crash + flap + flap + flap:      crash + "unready=503 (3 times since T),ready=,",
 		strings.Repeat(crash, 3) + flap: "crash-loop=3 restarts since T; last cause: oom,healthy=," + flap,
 		strings.Repeat(move, 3):         strings.Repeat(move, 3),
+
+		strings.Repeat(clean, 3) + crash: "relaunched=exit code 0 (3 times since T),healthy=," + crash,
+		strings.Repeat(early, 3):         "crash-loop=3 restarts since T; last cause: zero,",
+		strings.Repeat(repair, 3):        "unhealthy=503,crash-loop=3 restarts since T; last cause: 503,",
+		stop + "renewed=,":               stop + "renewed=,",
 	} {
 		var list []api.Event
 		for event := range strings.SplitSeq(strings.TrimSuffix(events, ","), ",") {
 			kind, reason, _ := strings.Cut(event, "=")
 			list = append(list, api.Event{Kind: kind, Service: "web", Number: 1, Reason: reason})
+			if strings.HasSuffix(reason, "zero") {
+				list[len(list)-1].Code = fsm.CauseExitZero
+			}
 		}
 		got := ""
 		for _, e := range FoldEvents(list) {
