@@ -28,9 +28,10 @@ const (
 	CauseBackOff     CauseCode = "back-off"    // only from TextOfState; a row has RetryAt
 	CauseFallback    CauseCode = "fallback"    // the check that failed is health.fallback
 	// CauseHostRejected marks a health check that gets what applications respond to an unknown Host.
-	CauseHostRejected CauseCode = "host-rejected"
-	CauseLoopback     CauseCode = "loopback"  // the container listens only on its own loopback address
-	CauseExitZero     CauseCode = "exit-zero" // the container has exited with code 0
+	CauseHostRejected  CauseCode = "host-rejected"
+	CauseLoopback      CauseCode = "loopback"       // the container listens only on its own loopback address
+	CauseHTTPSRedirect CauseCode = "https-redirect" // the health check is redirected to HTTPS
+	CauseExitZero      CauseCode = "exit-zero"      // the container has exited with code 0
 
 	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
 	CauseTooFewRequests  CauseCode = "too-few-requests" // a rollout succeeded without a verdict on its responses

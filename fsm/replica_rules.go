@@ -154,7 +154,7 @@ func (s *State) ReplicaDown(sv Service, number int) string {
 		return fmt.Sprintf("is on node %s (%s)", n.ID, n.Status)
 	case row.Desired != Running:
 		return "is stopping"
-	case !row.Status || row.Silent != 0:
+	case !row.IsHealthy() || row.Silent != 0:
 		return "is not healthy"
 	}
 

@@ -343,7 +343,7 @@ type Container struct {
 	// FailingOn is the node that has reported that this generation fails its requests; see ReportFailing.
 	FailingOn string `json:"failing_on,omitempty" level:"21"`
 	// UnhealthySince is the time (ms) since which this generation fails its health check although it answers,
-	// or 0. Status then only says whether it is in rotation; see MarkUnhealthy.
+	// or 0. Status then only means that it is in rotation; see MarkUnhealthy.
 	UnhealthySince int64 `json:"unhealthy_since,omitempty" level:"21"`
 	// Recovering is true while RestartUnhealthy stops it, and until the generation after an unhealthy one has
 	// passed its health check.

@@ -106,6 +106,9 @@ func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probe
 		if !o.Probed || o.Healthy || o.Held || o.Failures < sv.SpecOf(row).Health.Failures {
 			return
 		}
+		if rp.servesOnLostNode(row, sv, o) {
+			return
+		}
 	}
 
 	if reason := awaitsNodeReason(rp.v, sv, row); reason != "" {

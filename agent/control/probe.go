@@ -163,12 +163,11 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	return nil
 }
 
-// The codes of failed checks that only the leader decides by.
+// The codes of failed checks that only the leader decides by. They are never stored.
 const (
-	causeCrash         fsm.CauseCode = "crash" // acts' own report, after which it is relaunched at once
-	causeRateLimited   fsm.CauseCode = "rate-limited"
-	causeHTTPSRedirect fsm.CauseCode = "https-redirect"
-	causeUnreachable   fsm.CauseCode = "unreachable" // see checkReach
+	causeCrash       fsm.CauseCode = "crash" // acts' own report, after which it is relaunched at once
+	causeRateLimited fsm.CauseCode = "rate-limited"
+	causeUnreachable fsm.CauseCode = "unreachable" // see checkReach
 )
 
 // causeOfResponse returns the code of an HTTP check that got a bad status, or "".
@@ -181,7 +180,7 @@ func causeOfResponse(resp *http.Response, path string) fsm.CauseCode {
 	case resp.StatusCode == http.StatusTooManyRequests:
 		return causeRateLimited
 	case resp.StatusCode/100 == 3 && strings.HasPrefix(resp.Header.Get("Location"), "https://"):
-		return causeHTTPSRedirect
+		return fsm.CauseHTTPSRedirect
 	}
 	return ""
 }

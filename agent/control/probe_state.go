@@ -52,7 +52,7 @@ type probeState struct {
 	// StreakSince is when (ms) the first of the consecutive passes or failures ended. CheckedAt is when the
 	// latest began. If that is later, the result is known to have held between the two.
 	StreakSince, CheckedAt int64
-	// Serving says whether a row that fails its check responds to other requests.
+	// Serving is known only for a row that fails its check.
 	Serving servingState
 	// OnLoopback is true if a starting container listens only on its own loopback address.
 	OnLoopback bool

@@ -77,7 +77,7 @@ func (h *healthChecker) startSideProbes(ctx context.Context, v *fsm.State, now t
 	}
 }
 
-// servingState says whether a container that fails its health check responds to other requests.
+// servingState is how a container that fails its health check responds to other requests.
 type servingState int
 
 const (

@@ -25,7 +25,7 @@ func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o p
 	}
 
 	isSlow := startTimeout(sv, row) > crashLoopLimit && rp.now-row.Since >= slowStartAfter.Milliseconds()
-	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == causeHTTPSRedirect
+	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == fsm.CauseHTTPSRedirect
 	if (isSlow && !isExplained) || shown == fsm.CauseLoopback {
 		rp.markUnhealthy(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
 	}
@@ -36,7 +36,7 @@ func lastingStartFailure(o probeState) fsm.CauseCode {
 	switch {
 	case o.OnLoopback:
 		return fsm.CauseLoopback
-	case o.Code == fsm.CauseHostRejected, o.Code == causeHTTPSRedirect:
+	case o.Code == fsm.CauseHostRejected, o.Code == fsm.CauseHTTPSRedirect:
 		return o.Code
 	}
 	return ""
@@ -56,7 +56,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 		return loopbackReason(s)
 	case o.Code == causeUnreachable:
 		return fsm.WithExposedPort(o.Reason+"; does it listen there, on 0.0.0.0?", row)
-	case o.Code == causeHTTPSRedirect:
+	case o.Code == fsm.CauseHTTPSRedirect:
 		return o.Reason + ", a redirect to HTTPS; exempt health.path from that redirect, because checks use plain HTTP"
 	case o.Code == causeRateLimited:
 		return o.Reason + "; exempt health.path from the application's rate limit"

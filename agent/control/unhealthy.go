@@ -149,6 +149,15 @@ func (rp *repairPlanner) planUnhealthy(row fsm.Container, sv fsm.Service, o prob
 		reason)
 }
 
+// servesOnLostNode reports whether a row of a shared failure stays although its orchd is dead. That may be
+// the cause of its failure, which its stand-in shows by passing.
+func (rp *repairPlanner) servesOnLostNode(row fsm.Container, sv fsm.Service, o probeState) bool {
+	if !row.Status || !row.IsUnhealthy() || !failsButAnswers(rp.v, sv, row, o) {
+		return false
+	}
+	return o.Responded && rp.compareReplicas(row, sv, o) != anotherPasses && mayHaveStandIn(rp.v, sv)
+}
+
 // maySpare reports whether a row may be restarted while no container passes. Rows take turns, and the last
 // one that answers stays for as long as a fresh one does not.
 func (rp *repairPlanner) maySpare(row fsm.Container, sv fsm.Service, o probeState) bool {

@@ -350,3 +350,18 @@ func TestVersionOnTrialTakesNoContainerOutOfRotation(t *testing.T) {
 		c.holdsFor(20*time.Second, "the old ones serve", firstGenerationsServe(2))
 	})
 }
+
+func TestSharedFailureOutlastsADeadDaemon(t *testing.T) {
+	withRolledOutService(t, webSpec(1), func(c *fakeCluster, elect func(string)) {
+		isOld := currentContainers()
+		c.failChecks(503, everyContainer)
+		c.holdsFor(2*time.Second, "it serves", firstGenerationsServe(1))
+
+		c.locked(func() { c.gossip["a"], c.apiDown["a"] = "dead", true })
+		elect("b")
+		c.holdsFor(time.Minute, "it serves without its orchd", firstGenerationsServe(1))
+
+		c.failChecks(503, isOld)
+		c.waitUntil(15*time.Second, "it moves once its stand-in passes", firstRowReplaced)
+	})
+}
