@@ -306,6 +306,10 @@ func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 	r := c.Row()
 	r.Seen = maybeStale(t, r.Seen)
 	r.Generation += uint64(oneOf(t, 0, 0, 0, 0, 0, 0, 0, 1))
+	if s.AtLevel() >= ResilienceLevel && c.Observed == Running && drawUniform(t, 3) == 0 {
+		return drawHealthCommand(t, s, r)
+	}
+
 	observe := func(of ...Phase) func() Command {
 		return func() Command {
 			return Observe{

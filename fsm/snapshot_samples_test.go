@@ -21,7 +21,7 @@ func level12Snapshots() map[string]*State {
 		"snapshot-level-18-restarts": {Level: 18, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
 			Services: []Service{{Name: "web", Spec: Spec{Name: "web"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: Spec{Name: "web"}, Outcome: Good}}}},
 			Containers: []Container{{Service: "web", Number: 1, Generation: 3, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
-				WasHealthy: true, Restarts: Restarts{2, 5000, "exit code 1", 2}}}},
+				WasHealthy: true, Restarts: Restarts{Count: 2, At: 5000, Reason: "exit code 1", Series: 2}}}},
 		"snapshot-node-memory":        {Level: 12, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive, MemoryMiB: 3900}}},
 		"snapshot-reserved-addresses": {Level: 12, Applied: 9, Inside: 1, ReservedAddresses: []ReservedAddress{{Service: "users", Number: 1}}},
 	}
