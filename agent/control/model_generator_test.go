@@ -39,6 +39,10 @@ var phasesAfter = map[string]string{
 	"deploy":         "begincheckpoint beginstandby freezestandby finishstandby putservice begintask endtask",
 	"rollback-data": "begindatarollback stopservice advancedatarollback beginstandby freezestandby finishstandby " +
 		"reportcheckpoint beginrestore freezerestore finishrestore",
+
+	"lose-dependency": "markunhealthy place",
+	"break":           "markunhealthy place restartunhealthy stop",
+	"report-failing":  "place renew stop",
 }
 
 // historyGenerator uses a different part of the verbs, services and options for each seed. Those that
@@ -237,7 +241,7 @@ func (g *historyGenerator) addDisturbance() {
 }
 
 func (g *historyGenerator) addVerb(verb string, words ...string) {
-	kinds := stepKinds()
+	kinds := allStepKinds()
 	g.addStep(kinds[slices.IndexFunc(kinds, func(k stepKind) bool { return k.verb == verb })], words...)
 }
 

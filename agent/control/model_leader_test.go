@@ -82,6 +82,7 @@ func (m *clusterModel) runLoop(i int) {
 	if name == "standby" {
 		m.checkSchedule(actions)
 	}
+	m.checkSharedFailure(actions)
 	for _, a := range actions {
 		if m.loops[i].plan == nil || leader.confirmsImages(v, a.Command) {
 			m.checkSuccessors(a.Command)
@@ -107,8 +108,9 @@ func (m *clusterModel) probe(from *modelNode, row fsm.Container) error {
 		return &Unhealthy{Reason: "timed out", Silent: true}
 	case isBadImage(c.spec.Image):
 		return &Unhealthy{Reason: "status 500", responded: true}
+	default:
+		return m.probeApplication(c)
 	}
-	return nil
 }
 
 func (l *modelLeader) healthPass(v *fsm.State, now int64) []Action {
@@ -128,7 +130,11 @@ func (l *modelLeader) healthPass(v *fsm.State, now int64) []Action {
 			continue
 		}
 		w.round = h.round
+		old := w.state
 		w.recordProbe(err, at, at, false, row.Node == l.node.id)
+		w.state.Excused = err == nil && w.nodeDown
+		w.state.continueStreak(old, now, now)
+		l.probeServing(w, err)
 		l.m.busy = l.m.busy || err != nil && w.state.Failures <= maxProbeTimeouts
 	}
 	releaseHeldFailures(h.watches, at.Add(failureHold))

@@ -25,7 +25,7 @@ func (m *clusterModel) noteRecovery() {
 // hasRecovered looks at the machines as well as the state, which may not show a fault yet.
 // A command that is still on its way may be a reaction to a fault.
 func (m *clusterModel) hasRecovered() bool {
-	if m.leader == nil || len(m.pending) > 0 {
+	if m.leader == nil || len(m.pending) > 0 || m.hasDependencyOutage() {
 		return false
 	}
 

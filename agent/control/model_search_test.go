@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// fixedSeeds is the number of generated histories in TestModelKeepsItsPromises.
+	// fixedSeeds is the number of seeds in TestModelKeepsItsPromises.
 	fixedSeeds = 50
 	// fixedForkEvery is their modelStats.forkEvery.
 	fixedForkEvery = 24
@@ -75,7 +75,7 @@ func (h history) shrink(promise string) history {
 		}
 		for i := range h {
 			words, required := strings.Fields(h[i]), 2
-			for _, k := range stepKinds() {
+			for _, k := range allStepKinds() {
 				if k.verb == words[0] {
 					required = 1 + len(k.arguments)
 				}
@@ -117,10 +117,10 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		{"apply db", "wait 20s", "deploy db", "wait 8s", "rollback-data newest", "until finishrestore",
 			"until advancedatarollback", "rollback-data undo"},
 	}
+	fixed := len(histories)
 	for seed := range uint64(fixedSeeds) {
-		histories = append(histories, generateHistory(seed))
+		histories = append(histories, historiesOf(seed)...)
 	}
-	fixed := len(histories) - fixedSeeds
 	for i, h := range histories {
 		if i == fixed { // the seeds must reach the paths by themselves
 			clear(stats.paths)
@@ -140,7 +140,8 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseStopped,
 		promiseSide, promiseSetAside, promiseUndo, promiseCheckpoint, promiseSchedule, promiseRollback, promiseQuiet,
 		promiseHealthy, promiseFailover, promiseFinished, promiseCapacity, promiseSteady, promiseWayAccepted,
-		promiseWayCode, promiseWayData, promiseSuccessor, promiseLastCopy, promiseVariables, promiseAtomic} {
+		promiseWayCode, promiseWayData, promiseSuccessor, promiseLastCopy, promiseVariables, promiseAtomic,
+		promiseSharedFailure, promiseRepaired} {
 		if stats.checks[promise] == 0 {
 			t.Errorf("no history has tested %q", promise)
 		}
@@ -215,16 +216,17 @@ func TestModelOnNewSeeds(t *testing.T) {
 	t.Logf("first seed: %d", first)
 	stats, began, seed, reported := newModelStats(), time.Now(), first, map[string]bool{}
 	for ; seed == first || time.Since(began).Minutes() < minutes; seed++ {
-		h := generateHistory(seed)
-		if _, broken := h.run(stats); reported[broken.promise] {
-			t.Errorf("seed %d breaks %q too: %.200s", seed, broken.promise, broken.detail)
-		} else if broken.promise != "" {
-			reported[broken.promise] = true
-			h.report(t, fmt.Sprintf("'make simulate-faults MINUTES=0 SEED=%d'", seed), broken.promise)
+		for _, h := range historiesOf(seed) {
+			if _, broken := h.run(stats); reported[broken.promise] {
+				t.Errorf("seed %d breaks %q too: %.200s", seed, broken.promise, broken.detail)
+			} else if broken.promise != "" {
+				reported[broken.promise] = true
+				h.report(t, fmt.Sprintf("'make simulate-faults MINUTES=0 SEED=%d'", seed), broken.promise)
+			}
 		}
 	}
 	t.Logf("reached: %v", stats.paths)
-	t.Logf("%d histories, %d steps, %.0f steps a second", seed-first, stats.steps, float64(stats.steps)/time.Since(began).Seconds())
+	t.Logf("%d seeds, %d steps, %.0f steps a second", seed-first, stats.steps, float64(stats.steps)/time.Since(began).Seconds())
 }
 
 // TestModelReplaysPastFailures runs the shrunk steps of each fault that was fixed.

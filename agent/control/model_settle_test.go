@@ -38,9 +38,12 @@ func (m *clusterModel) settle() {
 			c.hung = false
 		}
 	}
+	m.restoreDependencies()
+	m.awaitRepairs()
 	if lost >= 0 {
 		m.checkWithoutOneNode()
 		m.recoverNodes(nil)
+		m.awaitRepairs() // there may have been no leader without that node
 	}
 	m.awaitRollback()
 	m.waitUntilQuiet()

@@ -113,7 +113,7 @@ func (m *clusterModel) runStep(line string) {
 		return
 	}
 	var verbs []string
-	for _, k := range stepKinds() {
+	for _, k := range allStepKinds() {
 		if verbs = append(verbs, k.verb); k.verb != verb {
 			continue
 		}

@@ -9,7 +9,7 @@ package control
 //	checks, updates, data            the promises
 //	rollbacks, settle                more promises
 //	recovery                         for how long a fault excuses an outage
-//	images, variables                their steps and promises
+//	images, variables, health        their steps and promises
 //	releases, way_back, fork         what each deployment ran, and whether a rollback returns to that
 //	generator, search                making, running and shrinking histories
 
@@ -63,6 +63,8 @@ type clusterModel struct {
 
 	deployment *modelDeployment // the latest
 
+	outages map[string]dependencyOutage // by service
+
 	repository  modelRepository
 	checkpoints modelRepository
 	rollbacks   rollbackHistory
@@ -106,6 +108,7 @@ func newClusterModel(stats *modelStats) *clusterModel {
 	m.rollbacks = newRollbackHistory()
 	m.releases = map[uint64]*modelRelease{}
 	m.variables = newVariableHistory()
+	m.outages = map[string]dependencyOutage{}
 	m.triedWays = map[string]bool{}
 	setup := []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel,
 		Authority: &fsm.Authority{Digest: "ca", Cert: []byte{1}, Key: []byte{1}}, Gossip: &fsm.GossipKey{ID: "gossip", Key: []byte{1}}}}

@@ -159,6 +159,7 @@ func (m *clusterModel) checkCodeOf(w modelWay, services []fsm.Service) {
 // runOnFork holds the fork to every other promise too.
 func (m *clusterModel) runOnFork(w modelWay) {
 	f := m.fork()
+	clear(f.outages)
 	defer func() {
 		m.stats.steps += f.stats.steps
 		switch p := recover().(type) {
@@ -187,6 +188,7 @@ func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 		}
 		for _, c := range n.containers {
 			c.hung = false
+			c.broken = false
 		}
 	}
 	isShown := func() bool {

@@ -60,6 +60,7 @@ type modelContainer struct {
 
 	startedAt, exitsAt, orphanSince int64 // exitsAt is 0 while it keeps running
 	exited, stopped, hung           bool  // stopped means by a signal
+	broken                          bool  // it fails its health check, and only a restart cures that
 	failure                         string
 }
 

@@ -1,0 +1,104 @@
+package control
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+	"orch/scripts/testutil"
+)
+
+// historiesOf returns the history of a seed. Every fourth seed has a second history, about health checks.
+func historiesOf(seed uint64) []history {
+	if seed%4 != 1 {
+		return []history{generateHistory(seed)}
+	}
+	return []history{generateHistory(seed), generateHealthHistory(seed)}
+}
+
+// generateHealthHistory makes dependencies fail and containers break, and puts other steps into each phase.
+func generateHealthHistory(seed uint64) history {
+	g := &historyGenerator{Rand: rand.New(rand.NewPCG(seed, 1))}
+	g.noise = pick(g, 0, 0.5, 1)
+	g.services = strings.Fields(pick(g, "web", "web", "web", "db", "files", "web db", "db worker", "web etcd"))
+	g.volumes = []string{"db"}
+	if slices.Contains(g.services, "files") {
+		g.volumes = []string{"files"}
+	}
+
+	g.chances = map[string]float64{"stop-first": pick(g, 0, 0, 0.5)}
+	for _, option := range rareOptions {
+		g.chances[option] = 0
+	}
+	for _, service := range g.services {
+		g.addVerb("apply", service)
+	}
+	g.addWait("wait", "20s")
+
+	g.chances["crash"] = 0.1
+	g.chances["unhealthy"] = 0.1
+	for range 1 + g.IntN(3) {
+		g.addHealthFault(pick(g, "lose-dependency", "lose-dependency", "break"))
+		g.addWait("wait", "200ms", "2s", "8s", "40s", "70s", "340s")
+		g.steps = append(g.steps, "restore-dependencies", "recover")
+		g.addWait("wait", "1s", "3s", "20s")
+	}
+
+	g.addHealthFault(pick(g, "break", "break", "report-failing"))
+	return g.steps
+}
+
+func (g *historyGenerator) addHealthFault(verb string) {
+	g.addVerb(verb)
+	for range g.IntN(4) {
+		if phases := strings.Fields(phasesAfter[verb]); len(phases) > 0 && g.IntN(2) == 0 {
+			g.addWait(pick(g, "until", "hold"), phases...)
+		} else {
+			g.addWait("wait", "200ms", "2s", "8s", "20s", "31s")
+		}
+
+		verb = pick(g, "elect", "elect", "apply", "apply", "rollback", "restart", "scale", "drain", "undrain", "move",
+			"backup", "reboot", "deploy", "rollback-project", "rollback-data", "kill-daemon", "power-off", "cut-off",
+			"slow-down", "crash", "hang", "break", "lose-dependency", "report-failing")
+		g.addVerb(verb)
+	}
+}
+
+// The promises must allow for any mix of faults, so only this test shows that a simple repair is quick.
+func TestModelRestartsUnhealthyContainersOnTime(t *testing.T) {
+	testutil.WithoutRace(t)
+	for _, c := range []struct {
+		service, steps string
+		restarts       int
+	}{
+		{"web", "lose-dependency web staggered, wait 3s, restore-dependencies, wait 20s", 0},
+		{"web", "lose-dependency web frozen, wait 140s, elect, wait 140s", 0},
+		{"web", "lose-dependency web, wait 170s, elect, wait 170s", 1},
+		{"web single", "lose-dependency web blocks-start, wait 340s", 0},
+		{"db", "lose-dependency db, wait 300s", 1},
+		{"db", "lose-dependency db, wait 380s", 2},
+		{"web", "break web first, wait 20s", 1},
+		{"web", "break web all, wait 40s", 2},
+		{"db", "break db all, wait 20s, elect, wait 25s", 1},
+		{"web", "report-failing web n2, wait 20s", 1},
+	} {
+		t.Run(c.steps, func(t *testing.T) {
+			m := newClusterModel(newModelStats())
+			for step := range strings.SplitSeq("apply "+c.service+", wait 20s, "+c.steps, ", ") {
+				m.runStep(step)
+			}
+
+			restarts := 0
+			for _, e := range m.log {
+				if kind := e.command.Kind(); kind == fsm.KindRestartUnhealthy || kind == fsm.KindRenew {
+					restarts++
+				}
+			}
+			if restarts != c.restarts {
+				t.Errorf("restarts = %d, want %d\n%s", restarts, c.restarts, m.describe(30))
+			}
+		})
+	}
+}
