@@ -299,6 +299,11 @@ func (d *draft) countRestart(r *Container, reason string) {
 // startGeneration starts the next generation of a row, keeping its build.
 func (d *draft) startGeneration(r *Container, node string, code CauseCode, reason string) {
 	d.noteCheckEnded(r)
+
+	// A service with one row would otherwise forget a shared failure.
+	stoppedAsPlanned := r.Desired != Running
+	r.Recovering = r.IsUnhealthy() || (r.Recovering && stoppedAsPlanned)
+
 	r.Generation++
 	r.Since = d.Stamp
 	r.Desired = Running

@@ -85,6 +85,5 @@ func (d *draft) finishUnhealthyRestart(sv Service, r *Container) {
 	d.setHealthy(r, false)
 	d.startGeneration(r, r.Node, CauseOther, r.Restarts.Reason)
 	r.Failures++
-	r.Recovering = true
 	d.addRowEvent("relaunched", r, CauseOther, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }

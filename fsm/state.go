@@ -345,8 +345,8 @@ type Container struct {
 	// UnhealthySince is the time (ms) since which this generation fails its health check although it answers,
 	// or 0. Status then only means that it is in rotation; see MarkUnhealthy.
 	UnhealthySince int64 `json:"unhealthy_since,omitempty" level:"21"`
-	// Recovering is true while RestartUnhealthy stops it, and until the generation after an unhealthy one has
-	// passed its health check.
+	// Recovering is true from RestartUnhealthy until the next generation passes its health check or ends.
+	// Any other restart of an unhealthy row sets it too, and it outlasts a pause.
 	Recovering bool `json:"recovering,omitempty" level:"21"`
 }
 

@@ -102,3 +102,18 @@ func TestModelRestartsUnhealthyContainersOnTime(t *testing.T) {
 		})
 	}
 }
+
+func TestModelServesAgainAfterARestartInASharedFailure(t *testing.T) {
+	for _, restart := range []string{"move db n2", "backup db", "drain owner 5m", "crash db owner"} {
+		m := newClusterModel(newModelStats())
+		steps := history{"apply db quiesce-stop", "wait 20s", "lose-dependency db", "wait 8s", restart, "wait 25s"}
+		for _, step := range steps {
+			m.runStep(step)
+		}
+
+		rows := m.s.Rotation(clusterName(modelProject, "db"))
+		if len(rows) != 1 {
+			t.Errorf("after %q, %d containers serve, want 1\n%s", restart, len(rows), m.describe(20))
+		}
+	}
+}
