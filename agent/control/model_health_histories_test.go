@@ -117,3 +117,20 @@ func TestModelServesAgainAfterARestartInASharedFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestModelPlacesOneStandInDuringALongSharedFailure(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	for _, step := range []string{"apply web", "wait 20s", "lose-dependency web", "wait 1000s"} {
+		m.runStep(step)
+	}
+
+	standIns := 0
+	for _, e := range m.log {
+		if place, ok := e.command.(fsm.Place); ok && place.StandIn {
+			standIns++
+		}
+	}
+	if standIns != 1 {
+		t.Errorf("stand-ins = %d, want 1\n%s", standIns, m.describe(30))
+	}
+}

@@ -194,7 +194,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 	}
 
 	for _, row := range s.extra {
-		if row.NextNode == "" && !needsReplacement(row) && !s.stopFirst {
+		isRenewing := row.NextNode != "" && !row.Recovering
+		if !isRenewing && !needsReplacement(row) && !s.stopFirst {
 			s.standIns = append(s.standIns, row)
 		}
 	}
