@@ -356,7 +356,6 @@ func (d *draft) handleRowStopped(r *Container) {
 	r.Proven = false
 	r.Failures = 0
 	r.Restarts = Restarts{}
-	r.UnhealthySince = 0
 
 	reason := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {

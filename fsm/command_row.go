@@ -327,7 +327,6 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 	r.Checked = false
 	r.TrialFailure = ""
 	r.FailingOn = ""
-	r.Recovering = r.IsUnhealthy()
 	r.UnhealthySince = 0
 }
 

@@ -65,9 +65,9 @@ func (s *State) ExpectsRow(sv Service, row Container) bool {
 		return (row.Paused || row.NextNode != "") && (row.Proven || sv.wasGoodAt(s.Stamp))
 	}
 
-	if row.Recovering && !row.IsUnhealthy() {
-		isLate := s.Stamp-row.Since >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds()
-		return row.Observed != Stopped && !isLate
+	isRecovering := row.Recovering && !row.IsUnhealthy() && row.Observed != Stopped
+	if isRecovering && s.Stamp-row.Since < time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() {
+		return true
 	}
 
 	restarted := row.Proven && row.Generation > 1
