@@ -77,6 +77,7 @@ func TestRequestAllocatesNothing(t *testing.T) {
 		"GET":        "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n",
 		"small POST": "POST /api/v1/acts HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length: 4\r\n\r\n\r\n\r\n",
 		"pipelined":  "GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /b HTTP/1.1\r\nHost: h\r\n\r\n",
+		"asset":      "GET /assets/App.JS HTTP/1.1\r\nHost: h\r\n\r\n",
 	} {
 		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(t, 1), fixedResponseRow(t, 2), fixedResponseRow(t, 3)))
 		roundTrip := requestRepeater(t, p, request)

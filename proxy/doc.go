@@ -23,7 +23,7 @@
 //     failing (failing_rows.go) or full (throttle.go). Otherwise the request waits (row_wait.go).
 //  6. forward.go sends the request, and body_pump.go or splice.go its body.
 //  7. After a failure, retry.go decides whether to try another row, and local_response.go which
-//     error the client gets.
+//     error the client gets. During an update, assets.go looks for a missing static file on the other build.
 //  8. response.go parses the response, and response_write.go writes it. stats.go and access_log.go
 //     record the request.
 //

@@ -134,6 +134,7 @@ func (c *clientConn) forwardWithRetries(pump *bodyPump) (code int, err error) {
 			return result.code, nil
 		}
 
+		u = state.upstream // another build may have taken over; see retryMissingAsset
 		if result.retry {
 			state.prepareRetry(u, errUnreachable)
 			continue

@@ -159,6 +159,9 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			continue
 		}
 
+		resp = e.retryMissingAsset(r, resp)
+		u = e.state.upstream
+
 		e.state.countResponse(u, resp.StatusCode)
 		if resp.StatusCode >= 500 {
 			browser := acceptsHTML(r.Method, []byte(r.Header.Get("Accept")))

@@ -30,6 +30,7 @@ type requestState struct {
 	isStream         bool        // see beginStream
 	tried            []*upstream // each row is tried at most once
 	delivered        bool        // a container received the request but did not respond
+	retriedAsset     bool        // it was also sent to another build; see assetRetry
 	avoidNode        string      // node of the last row that failed
 	lastErr          error       // error for the client if no other row is left
 	counts           bool        // it counts for autoscaling, once it is admitted

@@ -50,6 +50,14 @@ func (re *response) hasNoBody(method string) bool {
 	return method == "HEAD" || statusForbidsBody(re.code) || re.length == 0
 }
 
+// bodyLength returns the length of the body that follows the header, or a negative number if it is unknown.
+func (re *response) bodyLength(method string) int64 {
+	if re.hasNoBody(method) {
+		return 0
+	}
+	return re.length
+}
+
 func isHTTP1Version(s string) bool { return s == "HTTP/1.1" || s == "HTTP/1.0" }
 
 func statusForbidsBody(code int) bool { return code < 200 || code == 204 || code == 304 }

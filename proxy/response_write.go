@@ -34,14 +34,12 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		return c.tunnel(rc)
 	}
 
-	noBody := resp.hasNoBody(bufs.req.method)
-	declared := resp.length
-	if noBody {
-		declared = 0
+	if err := bufs.checkBufferedLength(); err != nil {
+		return c.abortAttempt(rc, pump, err)
 	}
-	if declared >= 0 && int64(bufs.respW-bufs.respR) > declared {
-		return c.abortAttempt(rc, pump, errBadResponse) // more data than the header declared
-	}
+
+	rc = c.retryMissingAsset(rc)
+	u = bufs.state.upstream
 
 	bufs.state.countResponse(u, resp.code)
 	if resp.code >= 500 {
@@ -55,7 +53,8 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		}
 	}
 
-	if declared < 0 && isEventStream(resp.get("Content-Type")) {
+	noBody := resp.hasNoBody(bufs.req.method)
+	if !noBody && resp.length < 0 && isEventStream(resp.get("Content-Type")) {
 		if err := bufs.state.beginStream(); err != nil {
 			return c.abortAttempt(rc, pump, err)
 		}
@@ -74,6 +73,15 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 	}
 
 	return c.writeResponse(rc, pump, e, noBody)
+}
+
+// checkBufferedLength fails if the row has sent more data than its response header declared.
+func (b *requestBuffers) checkBufferedLength() error {
+	declared := b.resp.bodyLength(b.req.method)
+	if declared >= 0 && int64(b.respW-b.respR) > declared {
+		return errBadResponse
+	}
+	return nil
 }
 
 // writeInterim writes a 1xx response to the client.

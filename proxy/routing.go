@@ -28,6 +28,8 @@ type service struct {
 	// fallbacks is the number of rows at the end that get no turns. It is 0 if there are no other
 	// rows.
 	fallbacks int
+	// mixedBuilds is true if rows has more than one build.
+	mixedBuilds bool
 	// peers has the rows that get turns, by build. It is nil if they keep their strict order.
 	peers    map[uint64][]*upstream
 	targets  *targetSet
@@ -158,6 +160,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		svc.fallbacks = len(fallbacks)
 	}
 	svc.rows = append(svc.rows, fallbacks...)
+	svc.mixedBuilds = hasMixedBuilds(svc.rows)
 
 	previous := p.routing.Load().services[s.Name]
 	p.setUpBalancing(svc, previous)

@@ -71,11 +71,11 @@ func (rs *requestState) stickyRow() *upstream {
 }
 
 // appendStickyCookie appends the response fields that bind the client to the claimed row, unless it
-// is bound to it already.
+// is bound to it already. The search for a static file on another build moves no client.
 func (rs *requestState) appendStickyCookie(b []byte) []byte {
 	c := rs.service.sticky
 	value := c.values[rs.upstream.Number]
-	if value == "" || value == rs.cookie {
+	if value == "" || value == rs.cookie || rs.retriedAsset {
 		return b
 	}
 	b = append(append(b, "Set-Cookie: "...), c.name...)

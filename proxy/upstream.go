@@ -36,6 +36,8 @@ type upstream struct {
 	history attemptHistory
 	skip    skipState
 	streams atomic.Int64 // see beginStream
+	// assetTurn spreads the requests for files that this row lacks over the rows of other builds.
+	assetTurn atomic.Uint64
 
 	_ [64]byte // state is written by every request, so it has its own cache line
 	// state holds the number of claimed slots, with stateDrained, stateEjected and stateSkipped in the high

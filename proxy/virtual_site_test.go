@@ -29,6 +29,8 @@ type virtualSite struct {
 	random  *rand.Rand
 	// patience is the time after which visitors give up.
 	patience time.Duration
+	// contentType, if set, returns the type of a container's response.
+	contentType func(container int, path string) string
 
 	mu         sync.Mutex
 	containers []*virtualContainer
@@ -146,7 +148,11 @@ func (s *virtualSite) serve(conn net.Conn, number int) {
 		s.pass(work)
 		<-c.workers
 
-		fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nContent-Length: 0\r\nContainer: %d\r\n\r\n", status, number)
+		header := fmt.Sprintf("HTTP/1.1 %d X\r\nContent-Length: 0\r\nContainer: %d\r\n", status, number)
+		if s.contentType != nil {
+			header += "Content-Type: " + s.contentType(number, r.URL.Path) + "\r\n"
+		}
+		io.WriteString(conn, header+"\r\n")
 	}
 }
 

@@ -1,0 +1,156 @@
+package proxy
+
+import (
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Frameworks put a hash into the names of their static files, so during an update each build lacks the assets
+// of the other build's pages. This file decides when such a request is tried on the other build, and
+// assets_forward.go sends it. The first response stays unread meanwhile, so that the client can still get it.
+
+// maxAssetWait limits the wait for the other build's response header, including the time to connect.
+const maxAssetWait = 2 * time.Second
+
+type assetKind int
+
+const (
+	notAnAsset assetKind = iota
+	scriptOrStyle
+	otherAsset // HTML can be the right response, as for a wiki's page about a picture
+)
+
+// assetKindOf leaves out extensions that are also common in APIs and pages, such as .json and .html.
+func assetKindOf(requestPath string) assetKind {
+	switch strings.ToLower(path.Ext(requestPath)) {
+	case ".js", ".mjs", ".css", ".wasm":
+		return scriptOrStyle
+	case ".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif", ".ico",
+		".woff", ".woff2", ".ttf", ".otf", ".eot",
+		".mp3", ".mp4", ".ogg", ".wav", ".webm", ".map", ".webmanifest":
+		return otherAsset
+	}
+	return notAnAsset
+}
+
+// lacksAsset reports whether a response shows that its build does not have a static file.
+// The server of a single-page application responds to every unknown path with its page.
+func lacksAsset(requestPath string, code int, header headerLookup) bool {
+	kind := assetKindOf(requestPath)
+	if code == http.StatusNotFound {
+		return kind != notAnAsset
+	}
+	return code == http.StatusOK && kind == scriptOrStyle && isHTML(header)
+}
+
+// hasAsset reports whether the other build's response should replace the first.
+func hasAsset(code int, header headerLookup) bool {
+	switch code {
+	case http.StatusOK, http.StatusPartialContent:
+		return !isHTML(header)
+	case http.StatusNotModified:
+		return true
+	}
+	return false
+}
+
+func isHTML(header headerLookup) bool {
+	mediaType, _, _ := strings.Cut(header.get("Content-Type"), ";")
+	return strings.EqualFold(strings.TrimSpace(mediaType), "text/html")
+}
+
+func hasMixedBuilds(rows []*upstream) bool {
+	return slices.ContainsFunc(rows, func(u *upstream) bool { return u.Build != rows[0].Build })
+}
+
+func (s *service) hasOtherBuild(build uint64) bool {
+	return s.mixedBuilds || (len(s.rows) > 0 && s.rows[0].Build != build)
+}
+
+// assetRetry is an attempt on another build. It holds a slot on row until accept or abandon is called.
+// Only the response that the client gets is counted, and a failed retry is not held against row.
+type assetRetry struct {
+	state    *requestState
+	row      *upstream
+	began    time.Time
+	deadline time.Time
+}
+
+// beginAssetRetry is called with the claimed row's response to a request without a body.
+// It returns nil if the client should get that response at once.
+func (rs *requestState) beginAssetRetry(code int, header headerLookup) *assetRetry {
+	s := rs.latestService() // the page may come from a node that learned of the new build earlier
+	if s == nil || !s.hasOtherBuild(rs.upstream.Build) {
+		return nil
+	}
+	if rs.retriedAsset || !isSafeMethod(rs.method) || !lacksAsset(rs.path, code, header) {
+		return nil
+	}
+
+	row := rs.claimOtherBuild(s)
+	if row == nil {
+		return nil
+	}
+	rs.retriedAsset = true
+	rs.proxy.metrics.retries.Add(1)
+
+	now := time.Now()
+	deadline := now.Add(maxAssetWait)
+	if !rs.responseDeadline.IsZero() && rs.responseDeadline.Before(deadline) {
+		deadline = rs.responseDeadline
+	}
+
+	return &assetRetry{state: rs, row: row, began: now, deadline: deadline}
+}
+
+// latestService returns the request's service in the latest table, or nil if it has been removed.
+func (rs *requestState) latestService() *service {
+	if r := rs.proxy.routing.Load(); r != rs.routing {
+		return r.services[rs.service.Name]
+	}
+	return rs.service
+}
+
+// claimOtherBuild does not wait for a full row, because the request holds a slot for which others may be waiting.
+func (rs *requestState) claimOtherBuild(s *service) *upstream {
+	first := rs.upstream
+	isUnsuitable := func(u *upstream) bool { return u.Build == first.Build || u.HTTP2 != first.HTTP2 }
+	withTurns := s.rowsWithTurns()
+
+	for _, rows := range [...][]*upstream{withTurns, s.rows[len(withTurns):]} {
+		candidates := slices.DeleteFunc(slices.Clone(rows), isUnsuitable)
+		if u, _ := claimNext(candidates, first.assetTurn.Add(1), rs.tried, ""); u != nil {
+			return u
+		}
+	}
+
+	return nil
+}
+
+// accept moves the request to the row that has the file.
+func (a *assetRetry) accept() {
+	rs := a.state
+	const failed = false
+	rs.recordAttempt(rs.upstream, failed) // this may have been the first row's trial request
+	rs.releaseUpstream()
+
+	rs.upstream = a.row
+	rs.tried = append(rs.tried, a.row)
+	if !rs.attemptStart.IsZero() {
+		rs.attemptStart = a.began
+	}
+}
+
+// abandon leaves the request on its first row, whose build is not charged for the wait.
+func (a *assetRetry) abandon() {
+	rs := a.state
+	a.row.release()
+	rs.service.queue.wakeFirst()
+
+	if !rs.attemptStart.IsZero() {
+		rs.attemptStart = rs.attemptStart.Add(time.Since(a.began))
+	}
+}
