@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +26,28 @@ func injectFault(fault string) action {
 		_, err = testcluster.Docker(ctx, "exec", id, "touch", "/dev/shm/"+fault)
 		return err
 	}
+}
+
+// updateService replaces all containers by changing a variable.
+func updateService(ctx context.Context, t *trial) error {
+	t.version++
+	if err := t.writeOverride(); err != nil {
+		return err
+	}
+
+	arrivals.SleepUntil(ctx, t.start, leadTime)
+	if err := t.apply(ctx); err != nil {
+		fmt.Fprintf(os.Stderr, "%s behind %s: %v\n", t.service(), t.proxy.name, err)
+		t.addNote("the update failed")
+		return ctx.Err()
+	}
+
+	ended := time.Since(t.start)
+	t.addNote("updated in %s", formatDuration(ended-leadTime, "-"))
+	if period, _ := findPhase(t.phases, scored); !period.contains(ended) {
+		t.addNote("the traffic ended first")
+	}
+	return nil
 }
 
 // openWebSockets opens idle WebSockets, and stops at the first that is refused.

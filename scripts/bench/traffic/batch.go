@@ -18,6 +18,8 @@ const (
 	setupTimeout = 5 * time.Minute
 	// A request costs about 3 ms of CPU time from the client to the server, so this leaves half a core idle.
 	ratePerCore = 180
+	// PostgreSQL starts a process for each connection, so a request of an outage counts as several.
+	outageWeight = 3
 	// With more deployments at once, containers on a small machine miss their start timeout.
 	maxDeployments = 4
 	// Trials have the same schedule. Without an offset, all would need the CPU at the same moments.
@@ -35,21 +37,28 @@ type batch struct {
 	stopFuncs []func()
 }
 
-// splitTrials groups consecutive trials so that their peak rates add up to at most maxRate.
+// splitTrials groups consecutive trials of one kind so that their weighted rates add up to at most maxRate.
 // A trial that exceeds it runs alone.
 func splitTrials(trials []*trial, maxRate float64) (groups [][]*trial) {
 	rate := 0.0
-	for _, t := range trials {
-		if len(groups) == 0 || rate+t.peakRate() > maxRate {
+	for i, t := range trials {
+		if i == 0 || t.kind != trials[i-1].kind || rate+t.weightedRate() > maxRate {
 			groups = append(groups, nil)
 			rate = 0
 		}
 
 		last := len(groups) - 1
 		groups[last] = append(groups[last], t)
-		rate += t.peakRate()
+		rate += t.weightedRate()
 	}
 	return groups
+}
+
+func (t *trial) weightedRate() float64 {
+	if t.kind == databaseOutage {
+		return outageWeight * t.peakRate()
+	}
+	return t.peakRate()
 }
 
 // run measures the trials, and removes everything that it has started.

@@ -2,24 +2,26 @@ package main
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
 // benchCase is a service, its traffic, and what goes wrong meanwhile.
 type benchCase struct {
 	name    string
+	kind    caseKind
 	servers []string
 
 	replicas    int
 	workers     int // of each container
 	serverFlags string
+	hasVolume   bool
 	check       healthCheck
 	reuse       connectionReuse
 	haproxy     []string // lines that tune HAProxy for this case
 
 	phases        []phase
-	method        string        // GET if empty
+	postShare     float64       // of the requests are POSTs
+	databaseShare float64       // of the requests need the database
 	work          time.Duration // how long a request occupies a worker
 	slowShare     float64       // of the requests take slowWork instead, and are not scored
 	firstNodeOnly bool
@@ -27,6 +29,15 @@ type benchCase struct {
 	before action // ends before the traffic starts
 	during action // runs beside the traffic
 }
+
+// caseKind says what disturbs the service. Cases of different kinds never run side by side.
+type caseKind int
+
+const (
+	badTraffic caseKind = iota
+	rollingUpdate
+	databaseOutage
+)
 
 // action does something to a running trial. Its context lasts until the traffic has ended.
 // An error means that the benchmark is broken; a proxy's failure belongs in the trial's notes.
@@ -47,7 +58,13 @@ const (
 	recovery           // measures the time until the service is normal
 )
 
-const slowWork = 3 * time.Second
+const (
+	slowWork = 3 * time.Second
+	// leadTime is how long the traffic runs before an update or an outage.
+	leadTime = 3 * time.Second
+	// connectTimeout limits Django's wait for its database. By default it has no limit, so all its threads can hang.
+	connectTimeout = "--env PGCONNECT_TIMEOUT=2"
+)
 
 var allCases = []benchCase{
 	{
@@ -74,6 +91,18 @@ var allCases = []benchCase{
 	recyclingCase("recycling-close", neverReuse),
 	uploadsCase("uploads-sync", ""),
 	uploadsCase("uploads-threads", "--threads 4"),
+	{
+		name: "update", kind: rollingUpdate, servers: allServers, replicas: 3, workers: 8, reuse: alwaysReuse,
+		work: 100 * time.Millisecond, postShare: 0.5, during: updateService,
+		phases: []phase{{scored, 25, time.Minute}},
+	},
+	outageCase("db-away-2s", stopDatabase, 2*time.Second, ""),
+	outageCase("db-away-60s", stopDatabase, time.Minute, ""),
+	withVolume(outageCase("db-away-volume", stopDatabase, time.Minute, "")),
+	outageCase("db-away-timeout", stopDatabase, time.Minute, connectTimeout),
+	// A longer freeze would fill PostgreSQL's listen queue, and orch would then find it unresponsive.
+	outageCase("db-frozen-40s", freezeDatabase, 40*time.Second, ""),
+	outageCase("db-frozen-timeout", freezeDatabase, 40*time.Second, connectTimeout),
 }
 
 // badContainerCase gives one of four containers a fault, and the proxy 10 s to notice it.
@@ -110,7 +139,7 @@ func recyclingCase(name string, reuse connectionReuse) benchCase {
 	return benchCase{
 		name: name, servers: []string{"gunicorn"}, replicas: 2, workers: 2, reuse: reuse,
 		serverFlags: "--threads 4 --max-requests 50 --max-requests-jitter 10",
-		method:      http.MethodPost, work: 30 * time.Millisecond,
+		postShare:   1, work: 30 * time.Millisecond,
 		phases: []phase{{scored, 25, 30 * time.Second}},
 	}
 }
@@ -122,6 +151,28 @@ func uploadsCase(name, serverFlags string) benchCase {
 		work: 50 * time.Millisecond, during: uploadSlowly(3, 25*time.Second),
 		phases: []phase{{scored, 5, 25 * time.Second}},
 	}
+}
+
+// outageCase interrupts the database of an application whose check needs it, and most of whose pages do not.
+func outageCase(name string, fault databaseFault, length time.Duration, serverFlags string) benchCase {
+	return benchCase{
+		name: name, kind: databaseOutage, servers: []string{django}, replicas: 3, workers: 16, check: pathCheck,
+		serverFlags: serverFlags, work: 50 * time.Millisecond, postShare: 0.2, databaseShare: 0.2,
+		during: interruptDatabase(fault, length),
+		phases: []phase{{scored, 20, leadTime + length + recoveryTime}},
+	}
+}
+
+// withVolume runs a case on a single container with a volume, which can have no stand-in.
+func withVolume(c benchCase) benchCase {
+	c.replicas = 1
+	c.hasVolume = true
+	return c
+}
+
+// runsBehind reports whether a proxy takes part. HAProxy neither updates nor replaces containers.
+func (c benchCase) runsBehind(proxy string) bool {
+	return proxy != haproxy || c.kind == badTraffic
 }
 
 func (c benchCase) peakRate() (rate float64) {

@@ -19,13 +19,15 @@ const (
 	postBody           = "item=1&count=2"
 )
 
-// request is a request for /page.
+// request is a request for /page, or for /orders if it needs the database.
 type request struct {
 	node   int
 	method string
 	work   time.Duration
 	body   io.Reader
 	size   int64 // of the body
+
+	needsDatabase bool
 }
 
 // sample is a scheduled request and its outcome.
@@ -33,6 +35,9 @@ type sample struct {
 	at   time.Duration // since the start of the traffic
 	node int
 	slow bool // it asks for slowWork
+
+	post          bool
+	needsDatabase bool
 
 	lag    time.Duration // by which the client was late
 	took   time.Duration // since at, so that a late client hides no waiting
@@ -42,6 +47,7 @@ type sample struct {
 // schedule returns the requests of a case. They depend only on the seed, so every proxy gets the same.
 func schedule(c benchCase, seed uint64) []sample {
 	random := rand.New(rand.NewPCG(seed, 0))
+	mix := rand.New(rand.NewPCG(seed, 1))
 
 	var samples []sample
 	var start time.Duration
@@ -49,7 +55,10 @@ func schedule(c benchCase, seed uint64) []sample {
 		times := arrivals.New(arrivals.Config{Seed: random.Uint64(), Rate: p.rate})
 		for at := times.Next(); at < p.length; at = times.Next() {
 			slow := random.Float64() < c.slowShare
-			samples = append(samples, sample{at: start + at, node: random.IntN(nodeCount), slow: slow})
+			samples = append(samples, sample{
+				at: start + at, node: random.IntN(nodeCount), slow: slow,
+				post: mix.Float64() < c.postShare, needsDatabase: mix.Float64() < c.databaseShare,
+			})
 		}
 		start += p.length
 	}
@@ -65,11 +74,12 @@ func (t *trial) sendTraffic(ctx context.Context, start time.Time) error {
 			break
 		}
 
-		r := request{node: s.node, method: t.method, work: t.work}
+		r := request{node: s.node, work: t.work, needsDatabase: s.needsDatabase}
 		if s.slow {
 			r.work = slowWork
 		}
-		if t.method == http.MethodPost {
+		if s.post {
+			r.method = http.MethodPost
 			r.body, r.size = strings.NewReader(postBody), int64(len(postBody))
 		}
 
@@ -86,7 +96,12 @@ func (t *trial) sendTraffic(ctx context.Context, start time.Time) error {
 
 // send returns nil if the request gets a complete response with status 200.
 func (t *trial) send(ctx context.Context, client *http.Client, r request) error {
-	url := fmt.Sprintf("%s/page?%d", t.nodeURL(r.node), r.work.Milliseconds())
+	path := "/page"
+	if r.needsDatabase {
+		path = "/orders"
+	}
+
+	url := fmt.Sprintf("%s%s?%d", t.nodeURL(r.node), path, r.work.Milliseconds())
 	req, err := http.NewRequestWithContext(ctx, r.method, url, nil)
 	if err != nil {
 		return err

@@ -1,6 +1,6 @@
-// Command traffic runs real application servers on three nodes, with slow requests, bad containers and
-// overload. It compares the working tree with the last release and with an HAProxy on each node, prints
-// one table, and has no pass or fail. The cases are in cases.go. Run it from the top of the repository.
+// Command traffic runs real application servers on three nodes, with slow requests, bad containers, overload,
+// updates and database outages. It compares the working tree with the last release and with an HAProxy on each
+// node, prints tables, and has no pass or fail. The cases are in cases.go. Run it from the top of the repository.
 package main
 
 import (
@@ -47,7 +47,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	proxies, trials := planTrials(cfg)
 	if len(trials) == 0 {
-		return fmt.Errorf("none of the cases %v runs on %v: leave out SERVER", cfg.cases, cfg.servers)
+		return fmt.Errorf("none of the cases %v runs on %v behind %v: leave out SERVER or PROXY",
+			cfg.cases, cfg.servers, cfg.proxies)
 	}
 
 	image, err := buildImage(ctx)
@@ -78,16 +79,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			len(measured)+1, len(measured)+len(chunk), len(trials), chunk[0].name)
 		b := &batch{dir: dir, image: image, trials: chunk}
 		if err := b.run(ctx); err != nil {
-			return errors.Join(err, printTable(out, measured))
+			return errors.Join(err, printTables(out, measured))
 		}
 		measured = append(measured, chunk...)
 	}
 
-	return printTable(out, measured)
+	return printTables(out, measured)
 }
 
 func parseFlags(args []string) (config, error) {
-	cfg := config{servers: allServers, proxies: allProxies}
+	cfg := config{servers: append(slices.Clone(allServers), django), proxies: allProxies}
 	for _, c := range allCases {
 		cfg.cases = append(cfg.cases, c.name)
 	}
@@ -143,7 +144,9 @@ func planTrials(cfg config) (proxies []*contender, trials []*trial) {
 				continue
 			}
 			for _, proxy := range proxies {
-				trials = append(trials, newTrial(c, server, proxy, cfg.seed))
+				if c.runsBehind(proxy.name) {
+					trials = append(trials, newTrial(c, server, proxy, cfg.seed))
+				}
 			}
 		}
 	}

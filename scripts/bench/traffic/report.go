@@ -12,32 +12,55 @@ import (
 // maxLag is how late the client may send before a line warns that the machine was too busy.
 const maxLag = 20 * time.Millisecond
 
-const legend = `
+const trafficLegend = `
 FAILED: no 200 within 10 s. OVER 1S and P99 include those requests, and MEDIAN does not.
 CAPACITY: the share of it that was served at the peak. NORMAL: the time from the end of the peak.
 The first 10 s of a bad container and the first 25 s of an overload are not scored.
 STARTED and REPLACED count containers. HAProxy is tuned for each case, and retries a GET that gets 500 or hangs.
 `
 
-func printTable(out io.Writer, trials []*trial) error {
-	if len(trials) == 0 {
-		return nil
-	}
+const updateLegend = `
+FAILED: no 200 within 10 s. STARTED and REPLACED count containers. All servers have orch's default check and keep-alive.
+`
 
+const outageLegend = `
+OUTAGE: from the fault until PostgreSQL accepts a login. LAST FAILURE: from then until a client last sees a failure.
+FAILED: no 200 within 10 s, for pages that need no database and for pages that do.
+STARTED and REPLACED count Django's containers. It has a connect timeout, of 2 s, only in the cases named so.
+`
+
+// tables has the table of each kind of case, without the columns that all share.
+var tables = []struct {
+	kind   caseKind
+	header string
+	cells  func(*trial) []string
+	legend string
+}{
+	{badTraffic, "SENT\tFAILED\tOVER 1S\tMEDIAN\tP99\tCAPACITY\tNORMAL", (*trial).trafficCells, trafficLegend},
+	{rollingUpdate, "FAILED GETS\tFAILED POSTS\tP99", (*trial).updateCells, updateLegend},
+	{databaseOutage, "OUTAGE\tFAILED, NO DB\tFAILED, DB\tLAST FAILURE", (*trial).outageCells, outageLegend},
+}
+
+func printTables(out io.Writer, trials []*trial) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "CASE\tSERVER\tPROXY\tSENT\tFAILED\tOVER 1S\tMEDIAN\tP99\t"+
-		"CAPACITY\tNORMAL\tSTARTED\tREPLACED\tNOTES")
-	for _, t := range trials {
-		fmt.Fprintln(w, strings.Join(t.tableCells(), "\t"))
-	}
+	for _, table := range tables {
+		lines := slices.DeleteFunc(slices.Clone(trials), func(t *trial) bool { return t.kind != table.kind })
+		if len(lines) == 0 {
+			continue
+		}
 
-	fmt.Fprint(w, legend)
+		fmt.Fprintf(w, "CASE\tSERVER\tPROXY\t%s\tSTARTED\tREPLACED\tNOTES\n", table.header)
+		for _, t := range lines {
+			cells := slices.Concat([]string{t.name, t.server, t.proxy.name}, table.cells(t), t.lastCells())
+			fmt.Fprintln(w, strings.Join(cells, "\t"))
+		}
+		fmt.Fprintln(w, table.legend)
+	}
 	return w.Flush()
 }
 
-func (t *trial) tableCells() []string {
-	period, _ := findPhase(t.phases, scored)
-	s := scoreSamples(t.samples, period)
+func (t *trial) trafficCells() []string {
+	s := t.score()
 	share := func(count int) string { return fmt.Sprintf("%.1f%%", 100*float64(count)/float64(s.sent)) }
 
 	capacity, normal := "-", "-"
@@ -46,6 +69,37 @@ func (t *trial) tableCells() []string {
 		normal = formatDuration(timeUntilNormal(t.samples, after), fmt.Sprint(">", after.to-after.from-minNormalTime))
 	}
 
+	return []string{
+		fmt.Sprint(s.sent), share(s.failed), share(s.suffered),
+		formatDuration(s.median, "-"), formatDuration(s.p99, "failed"), capacity, normal,
+	}
+}
+
+func (t *trial) updateCells() []string {
+	return []string{
+		t.formatFailures(func(s sample) bool { return !s.post }),
+		t.formatFailures(func(s sample) bool { return s.post }),
+		formatDuration(t.score().p99, "failed"),
+	}
+}
+
+func (t *trial) outageCells() []string {
+	period, _ := findPhase(t.phases, scored)
+	return []string{
+		formatDuration(t.outage.to-t.outage.from, "-"),
+		t.formatFailures(func(s sample) bool { return !s.needsDatabase }),
+		t.formatFailures(func(s sample) bool { return s.needsDatabase }),
+		formatDuration(timeUntilLastFailure(t.samples, window{t.outage.to, period.to}), "not recovered"),
+	}
+}
+
+func (t *trial) formatFailures(selected func(sample) bool) string {
+	failed, sent := countFailures(t.samples, selected)
+	return fmt.Sprintf("%d of %d", failed, sent)
+}
+
+// lastCells returns the cells that end a line of every table.
+func (t *trial) lastCells() []string {
 	started, replaced := "-", "-"
 	if t.proxy.name != haproxy {
 		started, replaced = fmt.Sprint(t.changes.started), fmt.Sprint(t.changes.replaced)
@@ -55,15 +109,16 @@ func (t *trial) tableCells() []string {
 	if t.wantsNewConnections() {
 		notes = append(notes, t.proxy.newConnectionsNote())
 	}
-	if s.lag > maxLag {
+	if s := t.score(); s.lag > maxLag {
 		notes = append(notes, "busy machine: the client lagged "+formatDuration(s.lag, "-"))
 	}
 
-	return []string{
-		t.name, t.server, t.proxy.name, fmt.Sprint(s.sent), share(s.failed), share(s.suffered),
-		formatDuration(s.median, "-"), formatDuration(s.p99, "failed"),
-		capacity, normal, started, replaced, strings.Join(notes, "; "),
-	}
+	return []string{started, replaced, strings.Join(notes, "; ")}
+}
+
+func (t *trial) score() score {
+	period, _ := findPhase(t.phases, scored)
+	return scoreSamples(t.samples, period)
 }
 
 func (c *contender) newConnectionsNote() string {

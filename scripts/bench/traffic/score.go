@@ -103,6 +103,36 @@ func timeUntilNormal(samples []sample, w window) time.Duration {
 	return normalFrom - w.from
 }
 
+// countFailures returns how many of the selected requests failed, and how many there were.
+func countFailures(samples []sample, selected func(sample) bool) (failed, sent int) {
+	for _, s := range samples {
+		if !selected(s) {
+			continue
+		}
+
+		sent++
+		if !s.served {
+			failed++
+		}
+	}
+	return failed, sent
+}
+
+// timeUntilLastFailure returns how far into w a client last saw a failure, or 0 if all failures came before w.
+func timeUntilLastFailure(samples []sample, w window) time.Duration {
+	last := w.from
+	for _, s := range samples {
+		if !s.served {
+			last = max(last, s.at+s.took)
+		}
+	}
+
+	if w.to-last < minNormalTime {
+		return never
+	}
+	return last - w.from
+}
+
 type containerChanges struct {
 	started  int // includes stand-ins that were removed again
 	replaced int // of the first containers

@@ -57,6 +57,23 @@ func TestTimeUntilNormal(t *testing.T) {
 	}
 }
 
+func TestTimeUntilLastFailure(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		samples []sample
+		want    time.Duration
+	}{
+		"only in the outage": {[]sample{{at: 9 * s}, {at: 12 * s, served: true}}, 0},
+		"after the return":   {[]sample{{at: 9 * s}, {at: 12 * s}}, 2 * s},
+		"late timeout":       {[]sample{{at: 9 * s, took: 10 * s}, {at: 12 * s}}, 9 * s},
+		"near the end":       {[]sample{{at: 26 * s}}, never},
+	} {
+		if got := timeUntilLastFailure(c.samples, window{10 * s, 30 * s}); got != c.want {
+			t.Errorf("%s: last failure after %s, want %s", name, got, c.want)
+		}
+	}
+}
+
 func TestStandInsCountAsStartedButNotAsReplaced(t *testing.T) {
 	first := testcluster.Row{Addr: "a", Generation: 1}
 	relaunched := testcluster.Row{Addr: "a", Generation: 2}

@@ -2,13 +2,12 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 )
 
-// allServers are the Compose projects in apps/, which all have the same application. /page?N occupies a
+// allServers are the Compose projects in apps/ that have the same application. /page?N occupies a
 // worker for N milliseconds, /health returns 200, and other paths return 404; each of them waits for a
 // worker. The files "failing", "hanging" and "slow" in /dev/shm make /page return 500, hang, or take ten
 // times as long.
@@ -39,29 +38,36 @@ func (t *trial) wantsNewConnections() bool {
 	return t.reuse == neverReuse
 }
 
-// writeProject copies the server's Compose project to dir, and adds the settings of the case.
-func (t *trial) writeProject(dir, image string) error {
-	if err := os.CopyFS(dir, os.DirFS(filepath.Join(sourceDir, "apps", t.server))); err != nil {
+func (t *trial) projectPath(file string) string {
+	return filepath.Join(t.cluster.Dir, t.service(), file)
+}
+
+// writeProject copies the server's Compose project, and adds the settings of the case.
+func (t *trial) writeProject(image string) error {
+	if err := os.CopyFS(t.projectPath("."), os.DirFS(filepath.Join(sourceDir, "apps", t.server))); err != nil {
 		return err
 	}
 
+	env := fmt.Appendf(nil, "IMAGE=%s\nWORKERS=%d\nSERVER_FLAGS=%q\n", image, t.workers, t.serverFlags)
+	if err := os.WriteFile(t.projectPath(".env"), env, 0o600); err != nil {
+		return err
+	}
+	return t.writeOverride()
+}
+
+func (t *trial) writeOverride() error {
 	override, err := json.Marshal(t.composeOverride())
 	if err != nil {
 		return err
 	}
-	env := fmt.Appendf(nil, "IMAGE=%s\nWORKERS=%d\nSERVER_FLAGS=%q\n", image, t.workers, t.serverFlags)
-
-	return errors.Join(
-		os.WriteFile(filepath.Join(dir, "compose.override.yaml"), override, 0o600),
-		os.WriteFile(filepath.Join(dir, ".env"), env, 0o600),
-	)
+	return os.WriteFile(t.projectPath("compose.override.yaml"), override, 0o600)
 }
 
 type object = map[string]any
 
 func (t *trial) composeOverride() object {
 	orch := object{"name": t.service(), "hosts": []string{t.host()}, "rollout": object{"steady": "1s"}}
-	web := object{"deploy": object{"replicas": t.replicas}, "x-orch": orch}
+	web := object{"deploy": object{"replicas": t.replicas}, "environment": object{"VERSION": t.version}, "x-orch": orch}
 
 	switch t.check {
 	case curlCheck:
@@ -75,5 +81,17 @@ func (t *trial) composeOverride() object {
 		orch["keep_alive"] = false
 	}
 
-	return object{"services": object{"web": web}}
+	// The trials share a cluster, so each needs its own names.
+	services := object{"web": web}
+	volumes := object{}
+	if t.server == django {
+		services["db"] = object{"x-orch": object{"name": t.databaseService()}}
+		volumes["data"] = object{"name": t.databaseService()}
+	}
+	if t.hasVolume {
+		web["volumes"] = []string{"uploads:/uploads"}
+		volumes["uploads"] = object{"name": t.service()}
+	}
+
+	return object{"services": services, "volumes": volumes}
 }

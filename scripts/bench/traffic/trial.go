@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -25,7 +24,10 @@ type trial struct {
 	cluster *testcluster.Cluster
 	rows    []testcluster.Row // before the traffic
 	urls    []string          // of the proxy on each node
+	version int               // of the service; an update raises it
 
+	start   time.Time // of the traffic
+	outage  window    // of the database
 	samples []sample
 	changes containerChanges
 	notes   []string
@@ -52,26 +54,28 @@ func (t *trial) addNote(format string, args ...any) {
 
 // deploy applies the trial's Compose project.
 func (t *trial) deploy(ctx context.Context, image string) error {
-	dir := filepath.Join(t.cluster.Dir, t.service())
-	if err := t.writeProject(dir, image); err != nil {
+	if err := t.writeProject(image); err != nil {
 		return err
 	}
+	return t.apply(ctx)
+}
 
+func (t *trial) apply(ctx context.Context) error {
 	_, err := t.cluster.Nodes[0].Ctl(ctx, "apply", "--yes", "--wait", setupTimeout.String(),
-		"-f", filepath.Join(dir, "compose.yaml"), "-f", filepath.Join(dir, "compose.override.yaml"))
+		"-f", t.projectPath("compose.yaml"), "-f", t.projectPath("compose.override.yaml"))
 	return err
 }
 
-func (t *trial) currentRows(ctx context.Context) ([]testcluster.Row, error) {
+func (t *trial) currentRows(ctx context.Context, service string) ([]testcluster.Row, error) {
 	rows, err := t.cluster.Nodes[0].PS(ctx)
-	return slices.DeleteFunc(rows, func(r testcluster.Row) bool { return r.Service != t.service() }), err
+	return slices.DeleteFunc(rows, func(r testcluster.Row) bool { return r.Service != service }), err
 }
 
 // waitHealthy waits until the service has exactly its replicas, all healthy, and records them.
 func (t *trial) waitHealthy(ctx context.Context) error {
 	isUnhealthy := func(r testcluster.Row) bool { return !r.Status || r.Phase != "running" }
 	return testcluster.Poll(ctx, pollInterval, func() (err error) {
-		if t.rows, err = t.currentRows(ctx); err != nil {
+		if t.rows, err = t.currentRows(ctx, t.service()); err != nil {
 			return err
 		}
 		if len(t.rows) != t.replicas || slices.ContainsFunc(t.rows, isUnhealthy) {
@@ -85,7 +89,7 @@ func (t *trial) waitHealthy(ctx context.Context) error {
 func (t *trial) warmUp(ctx context.Context) error {
 	return testcluster.Poll(ctx, pollInterval, func() error {
 		for i := range nodeCount * t.replicas {
-			if err := t.send(ctx, t.client, request{node: i}); err != nil {
+			if err := t.send(ctx, t.client, request{node: i, needsDatabase: t.server == django}); err != nil {
 				return err
 			}
 		}
@@ -96,6 +100,7 @@ func (t *trial) warmUp(ctx context.Context) error {
 // measure sends the traffic, runs the case's action, and watches the containers meanwhile.
 func (t *trial) measure(ctx context.Context, start time.Time) error {
 	defer t.client.CloseIdleConnections()
+	t.start = start
 
 	group, ctx := errgroup.WithContext(ctx)
 	trafficEnded := make(chan struct{})
@@ -117,7 +122,7 @@ func (t *trial) measure(ctx context.Context, start time.Time) error {
 func (t *trial) watchContainers(ctx context.Context, stop <-chan struct{}) error {
 	history := [][]testcluster.Row{t.rows}
 	for {
-		rows, err := t.currentRows(ctx)
+		rows, err := t.currentRows(ctx, t.service())
 		if err == nil {
 			history = append(history, rows)
 		}
