@@ -75,7 +75,7 @@ func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) 
 	if err := l.startCloud(ctx, root, deb, n); err != nil {
 		return nil, err
 	}
-	if err := l.startContainer(ctx, l.Client, clientHost, nil, []string{"--init"}, "sleep", "infinity"); err != nil {
+	if err := l.startClient(ctx); err != nil {
 		return nil, err
 	}
 	for range n {
@@ -84,6 +84,13 @@ func Up(ctx context.Context, name, root, deb string, n int) (l *Lab, err error) 
 		}
 	}
 	return l, nil
+}
+
+// startClient starts the client, which queries the lab's DNS server directly, as the machines do. Since the fix of
+// CVE-2024-29018, Docker's embedded resolver may forward no query from an internal network, even to a server in it.
+func (l *Lab) startClient(ctx context.Context) error {
+	script := "echo nameserver " + l.addr(cloudHost) + " >/etc/resolv.conf && exec sleep infinity"
+	return l.startContainer(ctx, l.Client, clientHost, nil, []string{"--init"}, "sh", "-c", script)
 }
 
 // createNetwork creates a Docker network on a subnet that is unused on this machine.
