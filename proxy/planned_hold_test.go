@@ -307,3 +307,36 @@ func TestFewSYNsAreHeldForAPause(t *testing.T) {
 		}
 	})
 }
+
+func TestConnectionsStopWaitingForAServiceThatStaysDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(Config{}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+		setRows := func(rows ...Row) {
+			table := actsTable(1, rows...)
+			table.Services[0].TCP = true
+			p.SetTable(table)
+		}
+		wantWait := func(when string, want time.Duration) {
+			rs := requestState{proxy: p, service: p.routing.Load().services["acts"], listenerService: "acts"}
+			rs.refresh()
+
+			began := time.Now()
+			if err := rs.claimUpstream(t.Context()); err != errNoUpstream || time.Since(began) != want {
+				t.Errorf("%s: got %v after %s, want no container after %s", when, err, time.Since(began), want)
+			}
+		}
+
+		for range 2 {
+			setRows()
+			wantWait("before its first start", p.cfg.Hold)
+		}
+
+		for range 2 {
+			setRows(Row{Number: 1, Generation: 1, Addr: "127.0.0.1:1"})
+			setRows()
+			wantWait("just after a crash", p.cfg.Hold)
+			setRows()
+			wantWait("later", 0)
+		}
+	})
+}

@@ -36,6 +36,8 @@ type service struct {
 	replicas []*replica
 	// startingUntil is when closed ports begin to count as closed; see Unchecked.
 	startingUntil time.Time
+	// downSince is when it lost its last row, unless it has one or one is Expected.
+	downSince time.Time
 
 	turnMode    turnMode
 	turns       *turnAllocator
@@ -165,6 +167,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	previous := p.routing.Load().services[s.Name]
 	p.setUpBalancing(svc, previous)
 	svc.notePauseEnd(previous, p.cfg.PlannedHold)
+	svc.noteOutage(previous)
 	svc.sticky = newStickyCookies(svc)
 	svc.setAccessRules(previous)
 	return svc
