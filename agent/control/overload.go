@@ -85,10 +85,14 @@ func (h *healthChecker) excuseOverload(v *fsm.State, w *rowWatch, sv fsm.Service
 	timedOut := failed && (unhealthy.Silent || unhealthy.Code == causeCurlTimeout)
 	if !timedOut || !mayExcuseTimeouts(v, sv, w) {
 		w.firstTimeout = time.Time{}
+		w.stuck = sideProbe[bool]{}
 		return err
 	}
 	if w.firstTimeout.IsZero() {
 		w.firstTimeout = now
+	}
+	if w.stuck.latest() {
+		return err
 	}
 
 	if served := h.successes.lastSuccess(w.row); served.After(w.lastServed) { // a busy node may miss a poll
@@ -106,4 +110,23 @@ func mayExcuseTimeouts(v *fsm.State, sv fsm.Service, w *rowWatch) bool {
 		return false
 	}
 	return sv.BuildWasGood(w.row.Build) && !v.Replicated(sv.SpecOf(w.row))
+}
+
+// startStuckProbe finds out whether an HTTP check that times out would pass if it had more time. If it would not,
+// while other pages respond at once, it waits for something else than a worker, such as a frozen database.
+func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *rowWatch, now time.Time) {
+	if w.firstTimeout.IsZero() || w.lastServed.Before(w.firstTimeout) {
+		return
+	}
+
+	sv, _ := v.Service(w.row.Service)
+	s, addr := sv.SpecOf(w.row), h.cfg.DialAddr(v, w.row)
+	if s.HealthType() != fsm.HealthHTTP || checksOnOwner(s) || !healsGently(v, sv, w.row) {
+		return
+	}
+
+	w.stuck.startIfDue(&h.tasks, now, SuccessWindow, func() bool {
+		err := ignoreMissingDefaultPath(h.prober.probe(ctx, addr, s, SuccessWindow))
+		return err != nil && !isRateLimited(err) && h.prober.probeServing(ctx, addr, s) == servesSomething
+	})
 }

@@ -118,3 +118,17 @@ func TestRequestsDoNotExcuseAVersionOnTrial(t *testing.T) {
 		}
 	})
 }
+
+func TestRequestsExcuseOnlyACheckThatPassesInTheEnd(t *testing.T) {
+	withRolledOutService(t, webSpec(1), func(c *fakeCluster, _ func(string)) {
+		c.serveEvery(300 * time.Millisecond)
+		c.failChecks(200, func(*fakeContainer) bool {
+			<-time.After(5 * time.Second)
+			return true
+		})
+		c.holdsFor(2*time.Minute, "it is only overloaded", allPass(1))
+
+		c.failChecks(frozen, everyContainer)
+		c.waitUntil(2*time.Minute, "its database is frozen", func(v *fsm.State) bool { return v.FailsTogether("acts") })
+	})
+}

@@ -83,6 +83,7 @@ type rowWatch struct {
 	rateLimit        rateLimit
 
 	serving  sideProbe[servingState]
+	stuck    sideProbe[bool]
 	loopback sideProbe[bool]
 	reach    sideProbe[fsm.Reach]
 }

@@ -66,6 +66,7 @@ func (h *healthChecker) startSideProbes(ctx context.Context, v *fsm.State, now t
 			continue
 		}
 
+		h.startStuckProbe(ctx, v, w, now)
 		if w.state.Healthy {
 			w.serving = sideProbe[servingState]{}
 			h.startReachProbe(ctx, v, w, now)
@@ -83,6 +84,7 @@ type servingState int
 const (
 	servingUnknown servingState = iota
 	servesSomething
+	servesErrors // only 5xx
 	servesNothing
 )
 
@@ -100,26 +102,31 @@ func (h *healthChecker) startServingProbe(ctx context.Context, v *fsm.State, w *
 	}
 
 	w.serving.startIfDue(&h.tasks, now, interval, func() servingState {
-		if h.servesRequests(ctx, h.cfg.DialAddr(v, row), sv.SpecOf(row)) {
-			return servesSomething
-		}
-		return servesNothing
+		return h.prober.probeServing(ctx, h.cfg.DialAddr(v, row), sv.SpecOf(row))
 	})
 }
 
-// servesRequests reports whether a container responds to some request without a server error. With plain TCP,
-// only an open port can be seen.
-func (c *Control) servesRequests(ctx context.Context, addr string, s fsm.Spec) bool {
+// probeServing tries two pages, because either may need the database. With plain TCP, only an open port can be seen.
+func (p *prober) probeServing(ctx context.Context, addr string, s fsm.Spec) servingState {
 	if s.Protocol == fsm.TCP {
-		return c.prober.probeOpenPort(ctx, addr) == nil
+		if p.probeOpenPort(ctx, addr) != nil {
+			return servesNothing
+		}
+		return servesSomething
 	}
 
-	for _, path := range []string{unknownPath, "/"} { // either may need the database
-		if status, err := c.prober.probePage(ctx, addr, s, path, servingTimeout); err == nil && status < 500 {
-			return true
+	state := servesNothing
+	for _, path := range []string{unknownPath, "/"} {
+		status, err := p.probePage(ctx, addr, s, path, servingTimeout)
+		if err != nil {
+			continue
 		}
+		if status < 500 {
+			return servesSomething
+		}
+		state = servesErrors
 	}
-	return false
+	return state
 }
 
 func (p *prober) probeOpenPort(ctx context.Context, addr string) error {

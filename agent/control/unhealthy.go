@@ -78,7 +78,8 @@ func (rp *repairPlanner) isUnhealthy(row fsm.Container, sv fsm.Service, o probeS
 	}
 
 	hasWaited := o.streakLength() >= noStandInLimit || failureConfirmed(row, sv, o, rp.now)
-	return hasWaited && len(rp.v.Rotation(sv.Name)) == 0
+	listens := o.Serving == servesSomething || o.Serving == servesErrors
+	return hasWaited && listens && len(rp.v.Rotation(sv.Name)) == 0
 }
 
 // replicaResult says how the other containers of a service do while one fails.
