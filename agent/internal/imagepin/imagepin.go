@@ -10,7 +10,7 @@ import (
 )
 
 // ToCreate returns a revision for each image that a row's node pins before it stops the row's container.
-// A repair gets no pin, because that would delay it, and the exited container keeps its image in use.
+// A crash gets no pin, because that would delay it, and the exited container keeps its image in use.
 func ToCreate(v *fsm.State, row fsm.Container) []fsm.Revision {
 	sv, _ := v.Service(row.Service)
 	awaitsUpdate := sv.Newest().Outcome == fsm.Rolling && row.Build != sv.Newest().Build

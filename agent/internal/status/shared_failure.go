@@ -94,7 +94,7 @@ func foldSharedFailures(v *fsm.State, problems []notify.Problem, now int64) []no
 
 		alert := alerts[sharedFailureKey(sv.Name)]
 		endedRecently := alert.Count > 0 && now-alert.ClearSince < requestAlertWindow.Milliseconds()
-		explainsRequests := failsNow || alert.Firing || endedRecently
+		explainsRequests := failsNow || (alert.Firing && alert.ClearSince == 0) || endedRecently
 		follows["failing:"+sv.Name] = explainsRequests
 		follows["slow:"+sv.Name] = explainsRequests
 

@@ -1,6 +1,8 @@
 package compose
 
 import (
+	"slices"
+
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm"
@@ -31,12 +33,11 @@ func (cr *converter) convertUpdateOrder(s types.ServiceConfig, d specDraft) {
 	}
 
 	if order == startFirst {
-		hasMounts := len(s.Volumes) > 0
-		if !hasMounts {
+		if !slices.ContainsFunc(s.Volumes, mayHoldData) {
 			cr.explain(startFirstCost, at...)
 			return
 		}
-		if !statefulImages.has(s.Image) {
+		if !cr.stopsFirstForImage(s) {
 			cr.explain(startFirstCost+", unless a volume requires stop-first", at...)
 			return
 		}
@@ -46,6 +47,10 @@ func (cr *converter) convertUpdateOrder(s types.ServiceConfig, d specDraft) {
 	if cr.stopsFirstForImage(s) {
 		d.set(cr.lines.lineOf("services", s.Name, "image"), fsm.StopFirst, "rollout", "order")
 	}
+}
+
+func mayHoldData(v types.ServiceVolumeConfig) bool {
+	return !v.ReadOnly && v.Type != types.VolumeTypeTmpfs
 }
 
 // writtenUpdateOrder returns deploy.update_config.order, or "" if x-orch overrides it.

@@ -42,6 +42,7 @@ func TestWrittenUpdateOrder(t *testing.T) {
 		{fsm.StopFirst, "image: shop, x-orch: {rollout: {steady: 1s}}", 0, fsm.StopFirst, "a single container pauses"},
 		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 0, "", ""},
 		{fsm.StopFirst, "image: shop", 10, "", applyAfterUpgrade},
+		{startFirst, "image: redis, volumes: ['/srv/conf:/conf:ro']", 0, "", "run together"},
 		{startFirst, "image: redis", 0, "", "run together"},
 		{startFirst, "image: shop, x-orch: {rollout: {order: stop-first}}", 0, fsm.StopFirst, ""},
 		{startFirst, "image: shop, volumes: ['/srv/data:/data']", 0, "", "unless a volume requires"},

@@ -63,13 +63,13 @@ func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
 		"to keep it, mount a named volume at its data directory; %s", spec.Image, p.Note), "; ")
 }
 
-// noteStopFirst says that a new service is replaced stop-first because of its image. The plan of an
+// noteStopFirst says that a new service is replaced stop-first, which its image may imply. The plan of an
 // update shows that for each container.
 func noteStopFirst(p *api.Plan, spec fsm.Spec) {
 	if !spec.Source.Compose || spec.Rollout.Order != fsm.StopFirst {
 		return
 	}
-	note := "replaced stop-first, with a short pause, because its image keeps data"
+	note := "replaced stop-first, with a short pause, so that two containers never run together"
 	if len(spec.Volumes) == 0 { // a volume usually requires that order anyway
 		note += " (to undo that, set x-orch: {rollout: {order: start-first}})"
 	}
