@@ -27,11 +27,12 @@ type browser struct {
 	consoleErrors []string // including exceptions, failed requests and CSP violations
 }
 
-func startBrowser(t *testing.T) *browser {
+func startBrowser(t *testing.T, options ...chromedp.ExecAllocatorOption) *browser {
 	t.Helper()
 	program, env := testutil.Browser(t)
-	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(program), chromedp.Env(env), chromedp.NoSandbox)...)
+	options = append(chromedp.DefaultExecAllocatorOptions[:], options...)
+	options = append(options, chromedp.ExecPath(program), chromedp.Env(env), chromedp.NoSandbox)
+	ctx, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(stop)
 	ctx, end := chromedp.NewContext(ctx)
 	t.Cleanup(func() {
