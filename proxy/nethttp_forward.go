@@ -205,7 +205,7 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	url.Host = u.Addr
 	out.URL = &url
 
-	if e.body != nil {
+	if e.body != nil && !e.state.retriedAsset { // the first attempt has used up an asset request's empty body
 		out.Body = e.body.forAttempt(u.HTTP2) // the reverse proxy's wrapper would not survive a failed attempt
 		e.body.sentAt = time.Now()
 		e.body.timer = timer
