@@ -1,10 +1,15 @@
 package apply_test
 
 import (
+	"encoding/json"
+	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"orch/agent/api"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
 )
@@ -52,4 +57,59 @@ func TestWaitWarnsOfAVersionThatFailsMostRequests(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWaitComparesVersionsThatNeverServedTogether(t *testing.T) {
+	const warning = "warning: the new version of acts failed 4 of 4 requests"
+	const comparison = warning + ", and the old one 0 of 4\n" +
+		"    to return to the old version, run 'orchctl rollback acts'\n"
+
+	for name, c := range map[string]struct{ seconds, want string }{
+		"most fail":                {"oo|ooo--xxx", comparison},
+		"a gap of under a second":  {"oo|ooooxx", comparison},
+		"only the gap fails":       {"oo|ooo----xo", ""},
+		"an outage of both":        {"xx|xxx--xxx", ""},
+		"the old one was crashing": {"--|-----xxx", warning + "\n"},
+		"the old one was idle":     {"..|...--xxx", warning + "\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := clitest.ServeActs(t)
+			if err := os.Symlink("run/node1/orchd.sock", "n1.sock"); err != nil {
+				t.Fatal(err)
+			}
+			clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+				newest := clitest.NewestOf(l, "acts")
+				if newest.Outcome == fsm.Rolling {
+					clitest.Propose(t, l, fsm.EndRollout{Service: "acts", Revision: 2, Outcome: fsm.Good})
+				}
+
+				applied := time.UnixMilli(newest.At)
+				response, ok := map[string]any{
+					"/v1/stats/history": statsAround(applied, c.seconds),
+					"/v1/ps":            []api.Row{{Service: "acts", Started: applied.Add(4 * time.Second)}},
+				}[r.URL.Path]
+				return ok && json.NewEncoder(w).Encode(response) == nil
+			})
+
+			stderr := clitest.WarningsOf(t, "apply -f two.yaml --yes --wait 30s")
+			if !strings.HasSuffix(stderr, c.want) || (c.want == "" && strings.Contains(stderr, "new version")) {
+				t.Errorf("standard error = %q, want the warning %q", stderr, c.want)
+			}
+		})
+	}
+}
+
+// statsAround returns a point for each character: | is the apply, o has two successes, x two failures, - two failures
+// without a healthy container, and a dot has no figures.
+func statsAround(applied time.Time, seconds string) (h api.StatsHistory) {
+	figures := map[rune]api.Figures{
+		'o': {Traffic: &api.Traffic{Requests: 2}, Replicas: &api.Replicas{Healthy: 1}},
+		'x': {Traffic: &api.Traffic{Requests: 2, Errors: 2}, Replicas: &api.Replicas{Healthy: 1}},
+		'-': {Traffic: &api.Traffic{Requests: 2, Errors: 2}, Replicas: &api.Replicas{}},
+	}
+	for i, second := range seconds {
+		at := applied.Add(time.Duration(i-strings.Index(seconds, "|")) * time.Second)
+		h.Points = append(h.Points, api.StatsPoint{At: at, Figures: figures[second]})
+	}
+	return h
 }

@@ -38,14 +38,23 @@ type Rollout struct {
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
 
-// Responses compares the revision with the version that it replaced. It is zero unless the rollout has Finished.
-func (w *Rollout) Responses() api.RolloutResponses {
-	for _, r := range w.history {
-		if w.finished && r.Revision == w.Revision {
-			return r.Responses
+// FinishedUpdate returns the revision, if its rollout has Finished and was an update from another build.
+func (w *Rollout) FinishedUpdate() (api.RevisionInfo, bool) {
+	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
+	if !w.finished || i < 0 {
+		return api.RevisionInfo{}, false
+	}
+
+	for _, earlier := range w.history[i+1:] {
+		if earlier.Build != w.history[i].Build {
+			return w.history[i], true
+		}
+		if earlier.Outcome == fsm.Good {
+			break // the build was already rolled out
 		}
 	}
-	return api.RolloutResponses{}
+
+	return api.RevisionInfo{}, false
 }
 
 // Revisions waits until every revision is rolled out. It fails as soon as one cannot be.
