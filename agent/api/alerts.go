@@ -26,7 +26,7 @@ type Measurements struct {
 	Warnings []ResourceWarning               `json:"warnings,omitempty"`
 	// Unanswered has those of Requests of which none succeeded, with the requests that clients gave up.
 	Unanswered map[string]stats.RecentProblems `json:"unanswered,omitempty"`
-	// SinceRollout has the part of Requests that came after the end of each service's latest rollout.
+	// SinceRollout has the part of Requests that came after the end of each service's latest good rollout.
 	SinceRollout map[string]stats.RecentCounts `json:"since_rollout,omitempty"`
 	// Outcomes and OutcomesSinceRollout have the services with requests that failed or waited long, by container.
 	// They are absent from an older node.

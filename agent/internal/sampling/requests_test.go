@@ -17,8 +17,15 @@ func TestMeasurementsTellHangsFromLongPolls(t *testing.T) {
 		in.Services[name] = stats.Replicas{Healthy: 1, Desired: 1}
 		in.Responses = append(in.Responses,
 			stats.Responses{Container: stats.Container{Service: name}, Latency: stats.Histogram{16: 1}, Abandoned: 1})
-		rollout := fsm.Revision{Ended: start.Add(289 * time.Second).UnixMilli()}
-		v.Services = append(v.Services, fsm.Service{Name: name, Revisions: []fsm.Revision{rollout}})
+		revisions := []fsm.Revision{
+			{Outcome: fsm.Good, Ended: start.Add(289 * time.Second).UnixMilli()},
+			{Outcome: fsm.Replaced, Ended: start.Add(295 * time.Second).UnixMilli()},
+			{Outcome: fsm.Rolling},
+		}
+		if name == "polls" {
+			revisions = revisions[:1]
+		}
+		v.Services = append(v.Services, fsm.Service{Name: name, Revisions: revisions})
 	}
 	r := stats.NewRecorder("n1", func() int64 { return now.UnixMilli() }, func() stats.Reading { return in })
 	for range 300 {
@@ -38,6 +45,6 @@ func TestMeasurementsTellHangsFromLongPolls(t *testing.T) {
 		t.Errorf("outcomes = %+v and %+v, want 120 and 10 abandoned", m.Outcomes, m.OutcomesSinceRollout)
 	}
 	if got := m.SinceRollout["hangs"]; got.Requests != 10 {
-		t.Errorf("since the rollout = %+v, want 10 requests", got)
+		t.Errorf("since the last good rollout = %+v, want 10 requests", got)
 	}
 }

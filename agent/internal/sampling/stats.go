@@ -133,7 +133,7 @@ func measureRequests(
 			continue
 		}
 
-		afterRollout := sv.Newest().Ended/1000 + 1
+		afterRollout := lastGoodRolloutEnd(sv)/1000 + 1
 		m.Requests[sv.Name] = counts.RecentRequests
 		m.SinceRollout[sv.Name] = r.RecentCounts(sv.Name, afterRollout)
 		if outcomes := r.RecentOutcomes(sv.Name, 0); len(outcomes.Containers) > 0 {
@@ -151,6 +151,16 @@ func measureRequests(
 	}
 
 	return m
+}
+
+// lastGoodRolloutEnd returns milliseconds, or 0. A rollout with another outcome may have replaced no container.
+func lastGoodRolloutEnd(sv fsm.Service) int64 {
+	for _, r := range slices.Backward(sv.Revisions) {
+		if r.Outcome == fsm.Good {
+			return r.Ended
+		}
+	}
+	return 0
 }
 
 func errorShares(v *fsm.State) map[string]float64 {
