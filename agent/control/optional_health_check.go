@@ -42,7 +42,7 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 		w.ignored = err.Error()
 		return nil
 	}
-	if mustPass || hasUnhealthyRow(h.views.View(), sv) { // a mark shows that an earlier leader saw it pass
+	if mustPass || passedUnderEarlierLeader(h.views.View(), sv, w.row) {
 		return err
 	}
 	if !w.row.Status && h.cfg.Now()-w.row.Since < after.Milliseconds() { // Since restarts with Status
@@ -51,6 +51,14 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 
 	w.ignored = err.Error()
 	return nil
+}
+
+// passedUnderEarlierLeader reports whether the state shows that the optional command of a row works: only a check
+// that is in force marks rows as unhealthy, or makes one healthy before health.ignore_after.
+func passedUnderEarlierLeader(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
+	healthyAfter := time.Duration(row.Since-max(row.Began, row.Restarts.At)) * time.Millisecond
+	passedEarly := row.Status && healthyAfter < time.Duration(sv.SpecOf(row).Health.IgnoreAfter)
+	return hasUnhealthyRow(v, sv) || (passedEarly && healsGently(v, sv, row))
 }
 
 // recordIgnoredChecks commits an event, once per term, for each container whose check is ignored.

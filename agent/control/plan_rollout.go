@@ -330,6 +330,10 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	isNextDeadline := func(left int64) bool { return left > 0 && (p.DueMS == noDueTime || left < p.DueMS) }
 	for _, row := range v.Rows(sv.Name) {
 		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
+		if staysOnLoopback(sv, row, now+left) {
+			left = row.Since + loopbackLimit.Milliseconds() - now
+		}
+
 		unproven := row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven
 		if unproven && isNextDeadline(left) {
 			reason := fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, unhealthyReason(row))

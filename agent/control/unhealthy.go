@@ -208,6 +208,11 @@ func sharedFailureRestartTime(v *fsm.State, sv fsm.Service, row fsm.Container) i
 	// The wait starts again when a dependency returns, because the container has to notice that.
 	from := row.UnhealthySince
 	for _, other := range v.PossibleDependencies(sv) {
+		_, declared := sv.Spec.DependsOn[other.Name]
+		if !declared && other.Spec.Public() && v.FailsTogether(other.Name) { // more likely a caller than the cause
+			continue
+		}
+
 		since, up := v.UpSince(other)
 		if !up {
 			return latest

@@ -365,3 +365,26 @@ func TestSharedFailureOutlastsADeadDaemon(t *testing.T) {
 		c.waitUntil(15*time.Second, "it moves once its stand-in passes", firstRowReplaced)
 	})
 }
+
+func TestNewLeaderDoesNotIgnoreAHealthcheckThatHasPassed(t *testing.T) {
+	withRolledOutService(t, withHealthcheck(webSpec(1)), func(c *fakeCluster, elect func(string)) {
+		c.failChecks(503, currentContainers())
+		elect("b")
+		c.waitUntil(time.Minute, "it is restarted", firstRowReplaced)
+	})
+}
+
+func TestDatabaseDoesNotWaitForTheSiteThatItBreaks(t *testing.T) {
+	db := fsm.Service{Name: "db", Spec: stopFirstWebSpec()}
+	db.Spec.Project = "shop"
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "a"}},
+		Services: []fsm.Service{db, {Name: "web", Spec: fsm.Spec{Project: "shop"}}}}
+	for _, sv := range v.Services {
+		v.Containers = append(v.Containers, fsm.Container{Service: sv.Name, Node: "a", Desired: fsm.Running,
+			Status: true, WasHealthy: true, UnhealthySince: 1000})
+	}
+
+	if got := unhealthyRestartTime(v, db, v.Containers[0]); got != 31_000 {
+		t.Errorf("restart at %d ms, want 30 s after its failure", got)
+	}
+}

@@ -38,10 +38,12 @@ func listensOnLoopback(processDir string, port int) bool {
 	if err != nil {
 		return false
 	}
+	//lint:ignore SA1019 netlink would have to enter the network namespace of the container.
 	ipv4, err := proc.NetTCP()
 	if err != nil {
 		return false
 	}
+	//lint:ignore SA1019 netlink would have to enter the network namespace of the container.
 	ipv6, err := proc.NetTCP6()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a kernel may have no IPv6
 		return false
