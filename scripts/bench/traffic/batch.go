@@ -19,7 +19,9 @@ const (
 	// A request costs about 3 ms of CPU time from the client to the server, so this leaves half a core idle.
 	ratePerCore = 180
 	// PostgreSQL starts a process for each connection, so a request of an outage counts as several.
-	outageWeight = 3
+	outageWeight = 6
+	// An update starts containers during its traffic.
+	updateWeight = 3
 	// With more deployments at once, containers on a small machine miss their start timeout.
 	maxDeployments = 4
 	// Trials have the same schedule. Without an offset, all would need the CPU at the same moments.
@@ -57,6 +59,9 @@ func splitTrials(trials []*trial, maxRate float64) (groups [][]*trial) {
 func (t *trial) weightedRate() float64 {
 	if t.kind == databaseOutage {
 		return outageWeight * t.peakRate()
+	}
+	if t.kind == rollingUpdate {
+		return updateWeight * t.peakRate()
 	}
 	return t.peakRate()
 }
