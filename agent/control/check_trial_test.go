@@ -213,7 +213,12 @@ func TestIgnoredHealthCommandDoesNotFailATrial(t *testing.T) {
 	withReadyCluster(t, specWithImage("acts:1", optional), func(c *readyCluster) {
 		c.stopLeader()
 		c.passIf(func(fsm.Container) bool { return false })
+		for _, row := range c.View().Containers { // otherwise the rows would show that the command has passed
+			c.mustPropose(fsm.Relaunch{Row: row.Row(), Node: row.Node, Port: row.Port})
+		}
 		c.lead("a")
+		c.waitUntil(10*time.Second, "the command is ignored", allPass(3))
+
 		longer := func(s *fsm.Spec) { s.Health.Timeout *= 2 }
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", optional, longer)})
 		c.waitUndisturbed(10*time.Second, "revision 2 is good", revisionIs(2, fsm.Good))
