@@ -314,14 +314,14 @@ func TestConnectionsStopWaitingForAServiceThatStaysDown(t *testing.T) {
 		setRows := func(rows ...Row) {
 			table := actsTable(1, rows...)
 			table.Services[0].TCP = true
+			table.Services[0].Port = 5432
 			p.SetTable(table)
 		}
+		byName := destination{service: "acts", inside: netip.MustParseAddrPort("127.0.0.2:5432")}
 		wantWait := func(when string, want time.Duration) {
-			rs := requestState{proxy: p, service: p.routing.Load().services["acts"], listenerService: "acts"}
-			rs.refresh()
-
 			began := time.Now()
-			if err := rs.claimUpstream(t.Context()); err != errNoUpstream || time.Since(began) != want {
+			rs := requestState{proxy: p}
+			if _, err := rs.connectTarget(t.Context(), byName); err == nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %s, want no container after %s", when, err, time.Since(began), want)
 			}
 		}

@@ -133,6 +133,24 @@ func (tc *targetConn) close() {
 	tc.slots.release()
 }
 
+// noteOutage sets downSince. previous may be nil.
+func (s *service) noteOutage(previous *service) {
+	if previous == nil || len(s.rows) > 0 || s.Expected {
+		return
+	}
+
+	s.downSince = previous.downSince
+	if len(previous.rows) > 0 || previous.Expected {
+		s.downSince = time.Now()
+	}
+}
+
+// staysDown reports whether a service has been down for too long to wait for it. Each connection
+// that waits for a database blocks a worker of its caller, until the pages that need no database fail too.
+func (s *service) staysDown(hold time.Duration) bool {
+	return !s.downSince.IsZero() && time.Since(s.downSince) >= hold
+}
+
 // connectTarget connects to a container for d. It waits up to Hold for one that can be reached, and
 // on the declared port also for one that listens. While the service is Expected, it waits for that
 // on every port. It returns neither a connection nor an error if the rotation serves d.
@@ -157,6 +175,9 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 		tc, err := rs.proxy.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
 		if err == nil {
 			return tc, nil
+		}
+		if err != errBusy && s.staysDown(rs.proxy.cfg.Hold) {
+			return nil, err
 		}
 
 		policy := failIfClosed

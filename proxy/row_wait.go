@@ -64,30 +64,12 @@ func (rs *requestState) waitForRow(ctx context.Context) error {
 		return rs.waitForExpected(ctx)
 	}
 
-	if rs.service.refusesConnections(rs.proxy.cfg.Hold) || !rs.waitForNewTable(ctx, r) {
+	if !rs.waitForNewTable(ctx, r) {
 		return cmp.Or[error](rs.lastErr, errNoUpstream)
 	}
 
 	rs.refresh()
 	return nil
-}
-
-// noteOutage sets downSince. previous may be nil.
-func (s *service) noteOutage(previous *service) {
-	if previous == nil || len(s.rows) > 0 || s.Expected {
-		return
-	}
-
-	s.downSince = previous.downSince
-	if len(previous.rows) > 0 || previous.Expected {
-		s.downSince = time.Now()
-	}
-}
-
-// refusesConnections reports whether a TCP service has been down for too long to wait for it. Each connection
-// that waits for a database blocks a worker of its caller, until the pages that need no database fail too.
-func (s *service) refusesConnections(hold time.Duration) bool {
-	return s.TCP && !s.downSince.IsZero() && time.Since(s.downSince) >= hold
 }
 
 // waitForCapacity waits until it has claimed a row, or the service is Expected.
