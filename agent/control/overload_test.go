@@ -1,6 +1,7 @@
 package control
 
 import (
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -122,13 +123,26 @@ func TestRequestsDoNotExcuseAVersionOnTrial(t *testing.T) {
 func TestRequestsExcuseOnlyACheckThatPassesInTheEnd(t *testing.T) {
 	withRolledOutService(t, webSpec(1), func(c *fakeCluster, _ func(string)) {
 		c.serveEvery(300 * time.Millisecond)
-		c.failChecks(200, func(*fakeContainer) bool {
-			<-time.After(5 * time.Second)
-			return true
-		})
+		c.delayChecks(5 * time.Second)
 		c.holdsFor(2*time.Minute, "it is only overloaded", allPass(1))
 
 		c.failChecks(frozen, everyContainer)
 		c.waitUntil(2*time.Minute, "its database is frozen", func(v *fsm.State) bool { return v.FailsTogether("acts") })
+	})
+}
+
+// delayChecks makes health checks wait in a queue that other pages skip, as with PHP behind nginx.
+func (c *fakeCluster) delayChecks(delay time.Duration) {
+	c.net.locked(func() {
+		c.net.application = func(_ *fakeContainer, _ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/health" {
+				return
+			}
+
+			select {
+			case <-r.Context().Done():
+			case <-time.After(delay):
+			}
+		}
 	})
 }
