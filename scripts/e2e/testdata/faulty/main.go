@@ -1,5 +1,6 @@
 // Command faulty is a server that a request can make faulty. After /fail, it responds with 500 to all but its
-// health check. After /stall, only its health check hangs. /reused responds with 409 on a reused connection.
+// health check. After /stall, its health check takes 3 s, as in an overload.
+// /reused responds with 409 on a reused connection.
 package main
 
 import (
@@ -8,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"sync/atomic"
+	"time"
 )
 
 type usedKey struct{}
@@ -17,8 +19,13 @@ func main() {
 	http.HandleFunc("/fail", func(http.ResponseWriter, *http.Request) { failing.Store(true) })
 	http.HandleFunc("/stall", func(http.ResponseWriter, *http.Request) { stalled.Store(true) })
 	http.HandleFunc("/health", func(_ http.ResponseWriter, r *http.Request) {
-		if stalled.Load() {
-			<-r.Context().Done()
+		if !stalled.Load() {
+			return
+		}
+
+		select {
+		case <-r.Context().Done():
+		case <-time.After(3 * time.Second):
 		}
 	})
 	http.HandleFunc("/reused", func(w http.ResponseWriter, r *http.Request) {
