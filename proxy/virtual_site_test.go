@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -61,6 +62,12 @@ type virtualContainer struct {
 }
 
 func withSite(t *testing.T, nodes int, test func(*testing.T, *virtualSite)) {
+	// The timers of a bubble share one context of the race detector, which aborts if two threads
+	// use it at once; see https://github.com/golang/go/issues/78156.
+	if raceDetector {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	}
+
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s := &virtualSite{ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), patience: 10 * time.Second}
