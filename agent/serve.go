@@ -95,6 +95,8 @@ func (n *Node) serveRequests(ctx context.Context) error {
 		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.NotReadyReason())
 	}
 
+	n.routes.Update() // the worker may have seen the state before the routing table has
+
 	if n.deferral.Active() {
 		n.log.Info("leaving the HTTP and HTTPS ports to Docker until 'orchctl apply --take-over'")
 		n.status.Serving.Store(true)

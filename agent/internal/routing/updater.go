@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"sync"
 
 	"orch/agent/cluster"
 	"orch/agent/discovery"
@@ -22,6 +23,9 @@ type Updater struct {
 	ClusterKey   func() []byte
 	Certificates func(*fsm.State) *proxy.TLSMaterial
 	Logger       *slog.Logger
+
+	mu      sync.Mutex // so that an older table never replaces a newer one
+	secrets routingSecrets
 }
 
 // Run passes each new routing table to the proxy and to the predecessor's, until ctx is
@@ -30,25 +34,8 @@ func (u *Updater) Run(ctx context.Context) error {
 	changed, unsubscribe := u.Views.Subscribe()
 	defer unsubscribe()
 
-	secrets := routingSecrets{log: u.Logger}
 	for {
-		v, canServe := u.Views.ServingView()
-		next := Table(v, u.Views.Self, u.Restarts)
-		secrets.addTo(&next, v, u.ClusterKey())
-		next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
-
-		for i, s := range v.Services {
-			next.Services[i].Inside = u.Discovery.Address(s.Inside)
-			next.Services[i].Replicas = u.replicaTargets(v, s, next.Services[i].Expected)
-		}
-
-		if !canServe {
-			next.Away = true
-			next.Services = nil
-		}
-
-		u.Proxy.SetTable(next)
-		u.Predecessor.SetTable(next)
+		u.Update()
 
 		select {
 		case <-ctx.Done():
@@ -56,6 +43,31 @@ func (u *Updater) Run(ctx context.Context) error {
 		case <-changed:
 		}
 	}
+}
+
+// Update passes the table of the current state to the proxies.
+func (u *Updater) Update() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	v, canServe := u.Views.ServingView()
+	next := Table(v, u.Views.Self, u.Restarts)
+	u.secrets.log = u.Logger
+	u.secrets.addTo(&next, v, u.ClusterKey())
+	next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
+
+	for i, s := range v.Services {
+		next.Services[i].Inside = u.Discovery.Address(s.Inside)
+		next.Services[i].Replicas = u.replicaTargets(v, s, next.Services[i].Expected)
+	}
+
+	if !canServe {
+		next.Away = true
+		next.Services = nil
+	}
+
+	u.Proxy.SetTable(next)
+	u.Predecessor.SetTable(next)
 }
 
 // replicaTargets returns where the addresses of a service's replicas lead. expected is that of the
