@@ -14,7 +14,7 @@ volumes:
   - name: users
     target: /data
     scope: cluster
-scale: {min: 1, max: 10}
+scale: {min: 1, max: 10, requests_per_container: 20}
 resources: {memory_mib: 256, cpus: 1, pids: 256}
 rollout: {max_errors: 5%}
 ---
@@ -33,6 +33,6 @@ volumes:
   - name: acts
     target: /data
     scope: cluster
-scale: {min: 1, max: 10}
+scale: {min: 1, max: 10, requests_per_container: 20}
 resources: {memory_mib: 256, cpus: 1, pids: 256}
 rollout: {max_errors: 5%}

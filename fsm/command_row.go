@@ -14,6 +14,8 @@ type Place struct {
 	Port    int    `json:"port"`
 	Reason  string `json:"reason,omitempty"`
 	StandIn bool   `json:"stand_in,omitempty"`
+	// Build is that of the last good revision, to place it instead of the newest, or 0.
+	Build uint64 `json:"build,omitempty" level:"21"`
 }
 
 // Row identifies a row, and the version of it that a command is based on.
@@ -149,9 +151,9 @@ func (p Place) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: service %s has been stopped", ErrStale, s.Name)
 	}
 
-	revision, ok := d.RevisionToPlace(s)
-	if !ok {
-		return nil, fmt.Errorf("%w: service %s is waiting for its before command or a dependency", ErrStale, s.Name)
+	revision, err := p.revision(d, s)
+	if err != nil {
+		return nil, err
 	}
 	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: volume %s would have two writers", ErrVolumeConflict, volume)
@@ -183,6 +185,24 @@ func (p Place) apply(d *draft) (any, error) {
 	d.Containers = slices.Insert(slices.Clone(d.Containers), i, row)
 	d.addEvent("placed", p.Service, p.Number, p.Node, fmt.Sprintf("port %d: %s", p.Port, p.Reason))
 	return nil, nil
+}
+
+// revision returns what the new row runs.
+func (p Place) revision(d *draft, s Service) (Revision, error) {
+	if p.Build != 0 {
+		good, _ := s.LastGood()
+		if good.Build != p.Build || d.AwaitsTask(s) {
+			return Revision{}, fmt.Errorf("%w: service %s has another revision", ErrStale, s.Name)
+		}
+		return good, nil
+	}
+
+	revision, ok := d.RevisionToPlace(s)
+	if !ok {
+		return Revision{}, fmt.Errorf("%w: service %s is waiting for its before command or a dependency",
+			ErrStale, s.Name)
+	}
+	return revision, nil
 }
 
 func (s SetStatus) apply(d *draft) (any, error) {

@@ -15,11 +15,14 @@ func resilienceSamples() map[string]Command {
 		"158-mark-unhealthy":                 MarkUnhealthy{Row: row, InRotation: true, Reason: "returned 503"},
 		"159-restart-unhealthy":              RestartUnhealthy{Row: row, Deadline: 1_700_000_000_000, Reason: "503"},
 		"164-record-reach":                   RecordReach{Row: row, Reach: ReachHTTP},
+
+		"05-put-service-level-21-workers": PutService{Spec: Spec{Name: "web", Image: "web", Scale: Scale{Workers: 4}}},
+		"09-place-level-21-build":         Place{Service: "web", Number: 2, Node: "n1", Port: 8001, Build: 1},
 	}
 }
 
 func failingSnapshot() *State {
-	spec := Spec{Name: "web", KeepAlive: new(false)}
+	spec := Spec{Name: "web", KeepAlive: new(false), Scale: Scale{Workers: 4}}
 	web := Service{Name: "web", Spec: spec, FailingReplacedAt: 1_700_000_000_000, UnhealthyRestartAt: 1_700_000_000_000,
 		Revisions: []Revision{{Number: 1, Build: 1, Spec: spec, Reach: ReachPort}}}
 	row := Container{Service: "web", Number: 1, Generation: 1, Node: "n1", Port: 8000, Build: 1, Status: true,

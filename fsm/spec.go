@@ -247,10 +247,12 @@ type Scale struct {
 	InFlight int `json:"in_flight,omitempty" yaml:"in_flight,omitempty" level:"9"`
 	// CPU is the target CPU usage per container, in percent of its limit.
 	CPU int `json:"cpu,omitempty" yaml:"cpu,omitempty" level:"9"`
+	// Workers is how many requests a container serves at once.
+	Workers int `json:"workers,omitempty" yaml:"workers,omitempty" level:"21"`
 }
 
 // byLoad reports whether autoscaling uses concurrency or CPU rather than a request count.
-func (s Scale) byLoad() bool { return s.InFlight != 0 || s.CPU != 0 }
+func (s Scale) byLoad() bool { return s.Workers != 0 || s.InFlight != 0 || s.CPU != 0 }
 
 // AllRequests in Scale.Count counts every request and connection, not only those under /api/.
 const AllRequests = "all"
@@ -308,7 +310,11 @@ func (s Spec) WithDefaults() Spec {
 		setDefault(&s.Scale.RequestsPerContainer, 20)
 	}
 
+	if s.Scale.Workers != 0 {
+		setDefault(&s.Scale.Cooldown, Duration(5*time.Minute))
+	}
 	setDefault(&s.Scale.Cooldown, Duration(2*time.Minute))
+
 	setDefault(&s.Resources.MemoryMiB, 256)
 	setDefault(&s.Resources.CPUs, 1)
 	setDefault(&s.Resources.Pids, 256)

@@ -105,3 +105,15 @@ func TestReasonPrefixesAreAsReleased(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkersExcludeInFlight(t *testing.T) {
+	spec := Spec{Name: "web", Image: "web", Scale: Scale{Workers: 4, CPU: 50}}.WithDefaults()
+	if err := spec.Validate(); err != nil {
+		t.Fatal(err)
+	}
+
+	spec.Scale.InFlight = 3
+	if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "beside scale.workers") {
+		t.Errorf("error = %v, want one that names both keys", err)
+	}
+}

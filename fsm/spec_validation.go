@@ -80,6 +80,9 @@ func (s Spec) Validate() error {
 		checkRange("scale.requests_per_container", int64(s.Scale.RequestsPerContainer), 1, 1e9, "")
 	}
 
+	checkRange("scale.workers", int64(s.Scale.Workers), 0, 1e6, "; 0 disables it")
+	check(s.Scale.Workers == 0 || s.Scale.InFlight == 0, "scale.in_flight", fmt.Sprint(s.Scale.InFlight),
+		"no value beside scale.workers, because both measure concurrent requests; remove one of them")
 	checkRange("scale.in_flight", int64(s.Scale.InFlight), 0, 1e6, "; 0 disables it")
 	checkRange("scale.cpu", int64(s.Scale.CPU), 0, 100, " percent of resources.cpus; 0 disables it")
 	check(s.Scale.Count == "" || s.Scale.Count == AllRequests, "scale.count", fmt.Sprintf("%q", s.Scale.Count),

@@ -115,6 +115,8 @@ type VolumeDirectory struct {
 type SpecSource struct {
 	DefaultScale bool // the file sets neither scale.max nor a scale.min above 1
 	Compose      bool // it is a Docker Compose file
+	// DefaultTarget is set if the file has a range of replicas, but no target for autoscaling.
+	DefaultTarget bool
 	// DataFrom is the user's choice for PutService.DataFrom.
 	DataFrom string
 	// DefaultBackup is the backup of the volumes that the client adds under generated names.

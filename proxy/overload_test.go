@@ -136,3 +136,20 @@ func TestMostlyHungContainerHasNoRecentSuccess(t *testing.T) {
 		}
 	})
 }
+
+func TestQueueingIsReportedWhileItLasts(t *testing.T) {
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.add(2, 4, everyPageTakes(200*time.Millisecond))
+
+		for _, step := range []struct {
+			rate float64
+			want bool
+		}{{20, false}, {60, true}, {20, false}} {
+			s.load(step.rate, time.Minute)
+
+			if got := s.nodes[0].QueueingTimes()["web"]; (got >= 30*time.Second) != step.want {
+				t.Errorf("at %v requests a second, queueing for %v; want it to last: %v", step.rate, got, step.want)
+			}
+		}
+	})
+}

@@ -29,3 +29,12 @@ func (rs *requestState) endStream(u *upstream) {
 	rs.service.balancer.streams.Add(-1)
 	u.streams.Add(-1)
 }
+
+// Streams returns how many of a service's requests in flight on this node are upgrades or event streams.
+func (p *Proxy) Streams(service string) int {
+	s := p.routing.Load().services[service]
+	if s == nil {
+		return 0
+	}
+	return int(s.balancer.streams.Load())
+}

@@ -100,6 +100,7 @@ func (t *throttleState) nextCapacity(capacity, limit, inFlight uint64, ratio flo
 // checkThrottles probes the rows that are backlogged or throttled.
 func (p *Proxy) checkThrottles(ctx context.Context, probes *sync.WaitGroup) {
 	for _, s := range p.routing.Load().services {
+		s.queue.recordQueueing()
 		if s.throttledRows() > 0 {
 			now := time.Now()
 			s.queue.throttledAt.Store(&now)

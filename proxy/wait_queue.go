@@ -13,6 +13,8 @@ const (
 	newestFirstAfter = time.Second
 	// maxPassedTime is how long a request waits while newer requests pass it.
 	maxPassedTime = 30 * time.Second
+	// queueingEndsAfter is how long a queue must be empty for a period of queueing to end.
+	queueingEndsAfter = 5 * time.Second
 
 	// Waiters also poll every queuePollInterval, for capacity that no release announces. The interval
 	// grows by that amount for every waitersPerPollStep waiters, because one of them is enough to find it.
@@ -30,6 +32,8 @@ type waitQueue struct {
 	mu           sync.Mutex
 	waiters      list.List // of *waiter, oldest first
 	newestServed time.Time // the latest arrival of a waiter that has got a row
+	// queueingFrom and queueingUntil are the latest period in which the queue was seen to have waiters.
+	queueingFrom, queueingUntil time.Time
 }
 
 // waiter is a request's place in a waitQueue.
@@ -170,4 +174,41 @@ func (p *Proxy) Queued(service string) int {
 		return 0
 	}
 	return int(s.queue.waiting.Load())
+}
+
+// recordQueueing begins or extends a period of queueing if requests wait now.
+func (q *waitQueue) recordQueueing() {
+	if q.waiting.Load() == 0 {
+		return
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	now := time.Now()
+	if now.Sub(q.queueingUntil) >= queueingEndsAfter {
+		q.queueingFrom = now
+	}
+	q.queueingUntil = now
+}
+
+func (q *waitQueue) queueingTime() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if time.Since(q.queueingUntil) >= queueingEndsAfter {
+		return 0
+	}
+	return q.queueingUntil.Sub(q.queueingFrom)
+}
+
+// QueueingTimes returns the services whose requests keep waiting in this node, and for how long they have.
+func (p *Proxy) QueueingTimes() map[string]time.Duration {
+	times := map[string]time.Duration{}
+	for name, s := range p.routing.Load().services {
+		if d := s.queue.queueingTime(); d > 0 {
+			times[name] = d
+		}
+	}
+	return times
 }

@@ -32,6 +32,8 @@ type Measurements struct {
 	// They are absent from an older node.
 	Outcomes             map[string]stats.RecentOutcomes `json:"outcomes,omitempty"`
 	OutcomesSinceRollout map[string]stats.RecentOutcomes `json:"outcomes_since_rollout,omitempty"`
+	// Queueing has the services whose requests keep waiting in the node, and for how long they have.
+	Queueing map[string]time.Duration `json:"queueing_ns,omitempty"`
 }
 
 // ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.

@@ -158,6 +158,9 @@ func encodeSource(q url.Values, spec fsm.Spec) {
 	if spec.Source.DefaultScale && spec.Scale.Max == plan.DefaultMax(spec) {
 		q.Set("default_scale", "1")
 	}
+	if spec.Source.DefaultTarget {
+		q.Set("default_target", "1")
+	}
 	if spec.Source.Compose {
 		q.Set("compose", "1")
 	}
@@ -173,8 +176,15 @@ func encodeSource(q url.Values, spec fsm.Spec) {
 }
 
 func decodeSource(q url.Values) fsm.SpecSource {
-	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from"),
-		Marks: fsm.SpecMarks{Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1"}}
+	return fsm.SpecSource{
+		DefaultScale:  q.Get("default_scale") == "1",
+		DefaultTarget: q.Get("default_target") == "1",
+		Compose:       q.Get("compose") == "1",
+		DataFrom:      q.Get("data_from"),
+		Marks: fsm.SpecMarks{
+			Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1",
+		},
+	}
 }
 
 // reasonFieldRE matches the names of the fields that may quote a container. Others, such as the

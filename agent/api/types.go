@@ -114,6 +114,8 @@ type ServiceStatus struct {
 	Turn             uint64 `json:"turn"`
 	RequestsInWindow uint64 `json:"requests_in_window"`
 	ScaleReason      string `json:"scale_reason"`
+	// Scaling explains Desired in one sentence. It is absent for a fixed count, and from an older node.
+	Scaling string `json:"scaling,omitempty"`
 	// Degraded counts responsive containers on dead nodes. They are not included in Healthy.
 	Degraded int `json:"degraded,omitempty"`
 	// Completed is set if its containers have exited with code 0. Desired does not count them.

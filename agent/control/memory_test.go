@@ -146,7 +146,7 @@ func TestContainersWithoutLimitsArePlacedAndScaled(t *testing.T) {
 	m.wantNodes("web", "b b b c c c")
 	m.run(time.Minute, m.checkUnchanged())
 	spec := fsm.Spec{Scale: fsm.Scale{CPU: 50}, Resources: fsm.Resources{CPUs: fsm.Unlimited}}.WithDefaults()
-	if got := scaleMetrics(spec)[0].perContainer; got != 15_000 {
-		t.Errorf("CPU time per container and window = %d ms, want half of one CPU for 30 s", got)
+	if got := scaleMetrics(spec)[0].target; got != "0.5" {
+		t.Errorf("target = %s CPUs, want half of one", got)
 	}
 }

@@ -106,7 +106,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 			max(0, row.DrainDeadline-now)), true
 	case row.Desired == fsm.Draining:
 		return pendingRow("stop", row, "", row.Reason+"; sooner if no requests are in flight",
-			max(0, row.DrainDeadline-now)), true
+			max(0, drainDeadline(v, row)-now)), true
 	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
 		return upcomingUnresponsive(sv, row, now), true
 	case row.IsUnhealthy() && !isDown(n.Status) && row.Observed == fsm.Running:

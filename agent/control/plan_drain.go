@@ -16,7 +16,19 @@ func (t *leaderTerm) drainLoop(ctx context.Context) error {
 		if !anyRowStopping(v) {
 			return t.cfg.Interval, nil
 		}
-		return drainInterval, t.proposeAll(ctx, planDrain(v, t.collectReports(ctx, v), t.cfg.Now()))
+
+		err := t.proposeAll(ctx, planDrain(v, t.collectReports(ctx, v), t.cfg.Now()))
+		if onlyExtendedDrains(v, t.cfg.Now()) {
+			return t.cfg.Interval, err
+		}
+		return drainInterval, err
+	})
+}
+
+// onlyExtendedDrains reports whether all rows that should stop are in the extension of drainDeadline.
+func onlyExtendedDrains(v *fsm.State, now int64) bool {
+	return !slices.ContainsFunc(v.Containers, func(row fsm.Container) bool {
+		return row.Desired != fsm.Running && (now < row.DrainDeadline || now >= drainDeadline(v, row))
 	})
 }
 
@@ -83,7 +95,7 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 
 		n, _ := v.Node(row.Node)
 		blocker := drainBlocker(v, row, reports, busy)
-		free, expired := blocker == "", now >= row.DrainDeadline
+		free, expired := blocker == "", now >= drainDeadline(v, row)
 		stop := func(stopReason, reason string) {
 			plan = append(plan, Action{fsm.Stop{Row: row.Row(), Reason: stopReason}, reason})
 		}

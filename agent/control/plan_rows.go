@@ -49,6 +49,10 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 		return nil, unplaced
 	}
 
+	if lastGood := s.planLastGoodPlacements(p); len(lastGood) > 0 {
+		return lastGood, unplaced
+	}
+
 	for i, number := range s.freeNumbers() {
 		if blocked != "" {
 			return nil, fsm.Container{Number: number, Reason: blocked}

@@ -77,7 +77,7 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), fsm.FormatDuration(time.Duration(sc.Cooldown)))
 		}
 		d.Reason = fmt.Sprintf("%s in %s%s, %s per container",
-			metric.formatWithUnit(now), fsm.FormatDuration(time.Duration(sc.Window)), peakNote, metric.format(metric.perContainer))
+			metric.formatWithUnit(now), fsm.FormatDuration(time.Duration(sc.Window)), peakNote, metric.target)
 	}
 
 	if sc.Min == sc.Max {

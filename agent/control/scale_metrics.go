@@ -9,13 +9,18 @@ import (
 	"orch/fsm"
 )
 
-// scaleMetric is one input to autoscaling. It asks for one container, plus one more for every
-// perContainer of its sum over the window.
+// headroomFactor is how many standard deviations of random arrivals scale.workers keeps spare workers for.
+const headroomFactor = 1.5
+
+// scaleMetric is one input to autoscaling. Its functions take the sum of value over the window.
 type scaleMetric struct {
-	value        func(fsm.Bucket) uint64
-	perContainer uint64
-	unit         string
-	format       func(sum uint64) string
+	value  func(fsm.Bucket) uint64
+	needs  func(sum uint64) uint64 // containers, whatever scale.min and scale.max are
+	format func(sum uint64) string
+	unit   string
+	target string // of one container
+	// countsOnlyAPI is true if requests outside /api/ do not count.
+	countsOnlyAPI bool
 }
 
 // scaleMetrics returns the autoscaling metrics of a service. The one that asks for the most
@@ -23,25 +28,62 @@ type scaleMetric struct {
 func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 	sc := sp.Scale
 	window := float64(time.Duration(sc.Window).Milliseconds())
+	busy := func(b fsm.Bucket) uint64 { return b.Busy }
 	mean := func(sum uint64) string {
 		return strconv.FormatFloat(math.Round(float64(sum)/window*100)/100, 'f', -1, 64)
 	}
 
-	defaultsToRequests := sc.InFlight == 0 && sc.CPU == 0
+	defaultsToRequests := sc.Workers == 0 && sc.InFlight == 0 && sc.CPU == 0
 	if sc.RequestsPerContainer > 0 || defaultsToRequests {
-		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Count }, uint64(max(1, sc.RequestsPerContainer)), "requests",
-			func(sum uint64) string { return strconv.FormatUint(sum, 10) }})
+		requests := scaleMetric{
+			value:  func(b fsm.Bucket) uint64 { return b.Count },
+			format: func(sum uint64) string { return strconv.FormatUint(sum, 10) },
+			unit:   "requests", countsOnlyAPI: sc.Count != fsm.AllRequests,
+		}
+		all = append(all, requests.withTarget(float64(sc.RequestsPerContainer)))
 	}
+
+	if sc.Workers > 0 {
+		all = append(all, scaleMetric{
+			value: busy, format: mean, unit: "concurrent requests", target: workerCount(sc.Workers),
+			needs: func(sum uint64) uint64 { return containersForLoad(float64(sum)/window, sc.Workers) },
+		})
+	}
+
 	if sc.InFlight > 0 {
-		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Busy }, uint64(float64(sc.InFlight) * window),
-			"concurrent requests", mean})
+		inFlight := scaleMetric{value: busy, format: mean, unit: "concurrent requests"}
+		all = append(all, inFlight.withTarget(float64(sc.InFlight)*window))
 	}
+
 	if sc.CPU > 0 {
-		each := float64(sc.CPU) / 100 * sp.Resources.ScalingCPUs() * window
-		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Worked }, uint64(max(1, each)), "CPUs in use", mean})
+		cpu := scaleMetric{value: func(b fsm.Bucket) uint64 { return b.Worked }, format: mean, unit: "CPUs in use"}
+		all = append(all, cpu.withTarget(float64(sc.CPU)/100*sp.Resources.ScalingCPUs()*window))
 	}
 
 	return all
+}
+
+// withTarget gives a metric the original orchestrator's formula: one container, and one more for every
+// perContainer of its sum.
+func (m scaleMetric) withTarget(perContainer float64) scaleMetric {
+	each := uint64(max(1, perContainer))
+	m.needs = func(sum uint64) uint64 { return sum/each + 1 }
+	m.target = m.format(each)
+	return m
+}
+
+// containersForLoad returns the containers for a mean of load concurrent requests. Their number varies by
+// the square root of that mean, so a small service needs a larger share of spare workers than a large one.
+func containersForLoad(load float64, workers int) uint64 {
+	needed := load + headroomFactor*math.Sqrt(load)
+	return max(1, uint64(math.Ceil(needed/float64(workers))))
+}
+
+func workerCount(n int) string {
+	if n == 1 {
+		return "1 worker"
+	}
+	return strconv.Itoa(n) + " workers"
 }
 
 // formatWithUnit formats a window sum as, for example, "1 request" or "0.5 CPUs in use".
@@ -55,10 +97,9 @@ func (m scaleMetric) formatWithUnit(sum uint64) string {
 
 var singularUnit = strings.NewReplacer("requests", "request", "CPUs", "CPU")
 
-// desiredReplicas returns the replica count for a window sum, using the original orchestrator's
-// formula.
+// desiredReplicas returns the replica count for a window sum, within scale.min and scale.max.
 func (m scaleMetric) desiredReplicas(sc fsm.Scale, sum uint64) int {
-	return int(min(max(sum/m.perContainer+1, uint64(max(0, sc.Min))), uint64(max(0, sc.Max))))
+	return int(min(max(m.needs(sum), uint64(max(0, sc.Min))), uint64(max(0, sc.Max))))
 }
 
 // windowSum returns the sum over the window that ends at second.

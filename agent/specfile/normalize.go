@@ -1,8 +1,10 @@
 package specfile
 
 import (
-	"orch/fsm"
+	"cmp"
 	"slices"
+
+	"orch/fsm"
 )
 
 // Normalize converts a spec as users write it to the form stored in the state, with defaults filled
@@ -39,5 +41,13 @@ func sourceOf(spec fsm.Spec) fsm.SpecSource {
 	if len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1 {
 		source.DefaultScale = true
 	}
+
+	scale := spec.Scale
+	namesRange := scale.Min != scale.Max
+	namesTarget := cmp.Or(scale.Workers, scale.InFlight, scale.CPU, scale.RequestsPerContainer) != 0
+	if namesRange && !namesTarget {
+		source.DefaultTarget = true
+	}
+
 	return source
 }

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -256,15 +255,8 @@ func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *cluster,
 // reason.
 func loadUntilScaledUp(t *testing.T, ctx context.Context, c *cluster, n int, path, reason string) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(ctx)
-	var clients sync.WaitGroup
-	for i := range n {
-		clients.Go(func() {
-			for ctx.Err() == nil {
-				getWithHost(c, ctx, c.Nodes[i%len(c.Nodes)], "", path) // the response is irrelevant
-			}
-		})
-	}
+	defer c.keepRequesting(ctx, n, path)()
+
 	if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
 		out, err := c.Nodes[1].Ctl(ctx, "events")
 		if err == nil && !strings.Contains(out, reason) {
@@ -274,8 +266,6 @@ func loadUntilScaledUp(t *testing.T, ctx context.Context, c *cluster, n int, pat
 	}); err != nil {
 		t.Errorf("scaling for %s while requesting %s: %v", reason, path, err)
 	}
-	cancel()
-	clients.Wait()
 }
 
 // checkGitPushAndClone pushes through one node and clones through another.

@@ -22,7 +22,7 @@ func avoidPause(after *fsm.State, spec fsm.Spec, rows int) string {
 	case min(rows, spec.Scale.Max) > 1:
 		return "set " + key("rollout: {parallel: 1}")
 	case spec.HasScope(fsm.ScopeReplica):
-		return "run several replicas, with " + key("scale: {min: 2}")
+		return "run several replicas, with " + key("scale: {min: 2, max: 2}")
 	case !required && spec.Source.Compose:
 		return "if two containers may run at once, set " + key("rollout: {order: start-first}")
 	case !required:

@@ -44,30 +44,44 @@ type LoadSampler struct {
 // SampleInFlight adds up the time that requests are in flight. Queued requests count too, or throttling
 // would hide the demand.
 func (l *LoadSampler) SampleInFlight(ctx context.Context) error {
-	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, func(s fsm.Scale) bool { return s.InFlight > 0 }, func(services map[string]bool, span time.Duration) {
-		_, rows := l.Predecessor.MergeLoads(0, l.Proxy.InFlight())
-		sum := map[string]int{}
-		for _, r := range rows {
-			if services[r.Service] {
-				sum[r.Service] += r.InFlight
+	wants := func(s fsm.Scale) bool { return s.InFlight > 0 || s.Workers > 0 }
+	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, wants, func(services scaledServices, span time.Duration) {
+		_, earlier := l.Predecessor.MergeLoads(0, nil)
+		ofPredecessor := sumByService(earlier)
+		own := sumByService(l.Proxy.InFlight())
+
+		for service, scale := range services {
+			n := own[service] + ofPredecessor[service]
+			if scale.Workers > 0 { // streams do not count, and little else stays with a predecessor
+				n = max(0, own[service]-l.Proxy.Streams(service))
 			}
-		}
-		for service := range services {
-			n := sum[service] + l.Proxy.Queued(service)
+
+			n += l.Proxy.Queued(service)
 			l.Proxy.AddLoad(service, uint64(time.Duration(n)*span/time.Millisecond), 0)
 		}
 	})
 }
 
-// SampleCPU adds up the CPU time of this node's containers.
+func sumByService(rows []proxy.RowLoad) map[string]int {
+	sum := map[string]int{}
+	for _, r := range rows {
+		sum[r.Service] += r.InFlight
+	}
+	return sum
+}
+
+// SampleCPU adds up the CPU time of this node's containers. It ignores a container until that has been healthy,
+// or each start would ask for the next.
 func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 	used := map[string]time.Duration{} // by container name
 	failing := false
-	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services map[string]bool, _ time.Duration) {
+	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services scaledServices, _ time.Duration) {
 		current := map[string]time.Duration{}
 		var errs error
 		for _, row := range l.Views.Committed().RowsOn(l.Self) {
-			if !services[row.Service] || row.Observed != fsm.Running {
+			_, scalesByCPU := services[row.Service]
+			hasStarted := row.Observed == fsm.Running && (row.Status || row.WasHealthy)
+			if !scalesByCPU || !hasStarted {
 				continue
 			}
 
@@ -102,18 +116,21 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 	})
 }
 
+// scaledServices are the services that autoscale on one metric, by name.
+type scaledServices map[string]fsm.Scale
+
 // sampleWhileNeeded calls f at each interval while a service autoscales on this metric, and sleeps
 // otherwise. span is the time since the last call, or 0 after a sleep.
-func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
+func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services scaledServices, span time.Duration)) error {
 	changed, unsubscribe := l.Views.Store.Subscribe()
 	defer unsubscribe()
 
 	var last time.Time
 	for {
-		services := map[string]bool{}
+		services := scaledServices{}
 		for _, sv := range l.Views.Committed().Services {
 			if wants(sv.Spec.Scale) {
-				services[sv.Name] = true
+				services[sv.Name] = sv.Spec.Scale
 			}
 		}
 

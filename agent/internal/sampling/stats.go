@@ -111,6 +111,7 @@ func NewStats(c StatsConfig) *Stats {
 func (s *Stats) Measure() api.Measurements {
 	m := measureRequests(s.view(), s.Recorder, s.proxy.SinceLastSuccess(), time.UnixMilli(s.Source.Now()))
 	m.Warnings = slices.Concat(s.Memory.Warnings(), s.Disk.Warnings())
+	m.Queueing = s.proxy.QueueingTimes()
 	return m
 }
 

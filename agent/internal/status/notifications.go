@@ -48,6 +48,7 @@ func (s *Notifications) observe(ctx context.Context, v *fsm.State) notify.Observ
 	v, now := s.member.Views.View(), s.member.Clock.Now()
 	seen := observeProblems(v, nodes, now)
 	seen.Problems = append(seen.Problems, measuredProblems(v, measured, now)...)
+	seen.Problems = append(seen.Problems, overloadProblems(v, measured, now)...)
 	seen.Problems = foldSharedFailures(v, seen.Problems, now)
 	return seen
 }

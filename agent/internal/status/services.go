@@ -25,6 +25,7 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		s, obstacle := &services[i], unplaced[sv.Name].Reason
 		// ScaleReason uses the current request count, not that of the last decision.
 		s.ScaleReason = cmp.Or(obstacle, api.LifecycleReason(v, sv), control.ScaleReason(sv, now))
+		s.Scaling = control.ExplainScale(v, sv, now)
 		if obstacle != "" && s.State != api.StateCrashing {
 			s.State, s.Cause = api.StateUnplaced, obstacle
 		}

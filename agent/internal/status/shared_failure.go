@@ -8,11 +8,9 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/notify"
+	"orch/agent/stats"
 	"orch/fsm"
 )
-
-// requestAlertWindow is for how long a failed request counts towards an alert.
-const requestAlertWindow = 2 * time.Minute
 
 func sharedFailureSubject(service string) string { return service + "/health" }
 
@@ -93,9 +91,10 @@ func foldSharedFailures(v *fsm.State, problems []notify.Problem, now int64) []no
 		follows["service:"+sv.Name+"/ready"] = failsNow
 
 		alert := alerts[sharedFailureKey(sv.Name)]
-		endedRecently := alert.Count > 0 && now-alert.ClearSince < requestAlertWindow.Milliseconds()
+		endedRecently := alert.Count > 0 && now-alert.ClearSince < stats.AlertWindow.Milliseconds()
 		explainsRequests := failsNow || (alert.Firing && alert.ClearSince == 0) || endedRecently
 		follows["failing:"+sv.Name] = explainsRequests
+		follows["overloaded:"+sv.Name] = explainsRequests
 		follows["slow:"+sv.Name] = explainsRequests
 
 		if alert.Firing && !failsNow && awaitsRecovery(v, sv) { // as while its only container restarts

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/notify"
+	"orch/agent/stats"
 	"orch/fsm"
 )
 
@@ -59,8 +60,8 @@ func TestSharedFailureIsOneNotification(t *testing.T) {
 
 	v = projectOf("web")
 	v.Notifications.Alerts = []fsm.Alert{{Key: key, Count: 1, ClearSince: 1}}
-	wantNotified(t, v, failing, requestAlertWindow.Milliseconds())
-	wantNotified(t, v, failing, requestAlertWindow.Milliseconds()+1, "failing:web")
+	wantNotified(t, v, failing, stats.AlertWindow.Milliseconds())
+	wantNotified(t, v, failing, stats.AlertWindow.Milliseconds()+1, "failing:web")
 }
 
 func TestSharedFailureNamesItsCauseAndEffect(t *testing.T) {

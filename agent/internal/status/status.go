@@ -163,7 +163,7 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, statehash.Impairments(hashes)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
-	s.CodedNotes = append(warningNotes(measured), sr.notes(v, reports)...)
+	s.CodedNotes = slices.Concat(overloadNotes(v, measured, now), warningNotes(measured), sr.notes(v, reports))
 	s.Notes = fsm.NoteMessages(s.CodedNotes)
 
 	if v.ClusterRestore.Rehearsal {

@@ -185,6 +185,7 @@ services:
 		TmpfsOptions: map[string]string{"/run": "rw"},
 	}.WithDefaults()
 	want.Restart = fsm.RestartOnFailure
+	want.Source.DefaultTarget = true
 	got := findSpec(t, p, "web")
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("web is\n%+v, want\n%+v", got, want)

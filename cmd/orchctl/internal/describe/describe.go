@@ -162,13 +162,16 @@ func (d Service) Write(w io.Writer, wide bool) {
 
 func (d Service) writeConfig(w io.Writer) {
 	replicas := fmt.Sprint(d.Desired)
-	if d.Min != d.Max {
+	if d.Scaling != "" {
+		replicas += fmt.Sprintf(" (%d to %d)", d.Min, d.Max)
+	} else if d.Min != d.Max {
 		replicas += fmt.Sprintf(" (%d to %d; %s)", d.Min, d.Max, d.ScaleReason)
 	}
 
 	fmt.Fprintln(w)
 	for _, line := range [][2]string{{"project", d.Project}, {"image", d.Image},
-		{"address", strings.Join(cli.Addresses(d.ServiceStatus), ", ")}, {"replicas", replicas}} {
+		{"address", strings.Join(cli.Addresses(d.ServiceStatus), ", ")}, {"replicas", replicas},
+		{"scaling", d.Scaling}} {
 		if line[1] != "" {
 			cli.Fprintf(w, "%s:\t%s\n", line[0], cli.OneLine(line[1]))
 		}
