@@ -113,7 +113,7 @@ func mayExcuseTimeouts(v *fsm.State, sv fsm.Service, w *rowWatch) bool {
 }
 
 // startStuckProbe finds out whether an HTTP check that times out would pass if it had more time. If it would not,
-// while other pages respond at once, it waits for something else than a worker, such as a frozen database.
+// while the home page responds at once, it waits for something else than a worker, such as a frozen database.
 func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *rowWatch, now time.Time) {
 	if w.firstTimeout.IsZero() || w.lastServed.Before(w.firstTimeout) {
 		return
@@ -127,6 +127,12 @@ func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *ro
 
 	w.stuck.startIfDue(&h.tasks, now, SuccessWindow, func() bool {
 		err := ignoreMissingDefaultPath(h.prober.probe(ctx, addr, s, SuccessWindow))
-		return err != nil && !isRateLimited(err) && h.prober.probeServing(ctx, addr, s) == servesSomething
+		if err == nil || isRateLimited(err) {
+			return false
+		}
+
+		// A missing page would not do, because nginx answers that itself while its backend is overloaded.
+		status, err := h.prober.probePage(ctx, addr, s, "/", servingTimeout)
+		return err == nil && status < 500
 	})
 }
