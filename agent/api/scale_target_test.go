@@ -5,10 +5,14 @@ import (
 	"testing"
 
 	"orch/agent/specfile"
+	"orch/fsm"
 )
 
 func TestRangeWithoutTargetIsNoted(t *testing.T) {
-	_, client := startLeader(t)
+	n, client := startLeader(t)
+	if _, err := n.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: n.View().Applied}); err != nil {
+		t.Fatal(err)
+	}
 
 	for scale, want := range map[string]string{
 		"{min: 2, max: 10}":                    "every 20 requests under /api/ in 2m",

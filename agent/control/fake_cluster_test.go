@@ -42,11 +42,15 @@ type fakeCluster struct {
 }
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
+	return newFakeClusterAt(t, fsm.NewestLevel, nodes...)
+}
+
+func newFakeClusterAt(t *testing.T, level int, nodes ...string) *fakeCluster {
 	c := &fakeCluster{
 		t: t, store: fsm.NewStore(), net: newFakeNetwork(), gossip: map[string]string{}, apiDown: map[string]bool{},
 		inFlight: map[string]map[rowKey]int{}, lag: map[string]uint64{}, voters: map[string]Voter{}, fenced: map[string]bool{}, heartbeatLost: map[string]bool{}, noLeader: map[string]bool{}, failChange: map[string]bool{}, stopped: map[rowKey]time.Time{},
 	}
-	c.mustPropose(fsm.InitCluster{ClusterID: "test", Level: fsm.NewestLevel})
+	c.mustPropose(fsm.InitCluster{ClusterID: "test", Level: level})
 	for _, id := range nodes {
 		c.join(id)
 		c.voters[id] = Voter{id, "raft-" + id, true}

@@ -32,10 +32,15 @@ func isAutoscaledAway(sv fsm.Service, row fsm.Container) bool {
 	return isRemoved && autoscales && scaledLast
 }
 
-// isStopAwaited reports whether a draining row holds up its node, its volume, or the growth of its service.
+// isStopAwaited reports whether a draining row holds up a change of its node, volume, network or port, or the
+// growth of its service.
 func isStopAwaited(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	if n.Leaving() || isDown(n.Status) || v.RowFrozen(row) || v.StopsFirst(sv.Spec) {
+		return true
+	}
+
+	if row.OnDefaultNetwork || hasStaleVolume(v, row) || v.PortOwner(row.Port) != "" {
 		return true
 	}
 

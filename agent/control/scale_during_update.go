@@ -57,7 +57,8 @@ func (s replicaSet) lastGoodToAdd(v *fsm.State) (fsm.Revision, bool) {
 
 	serves := false
 	for _, row := range v.Rows(sv.Name) {
-		if row.Build == newest && row.Proven {
+		hasServed := row.Proven && (sv.Spec.Ready == nil || row.Ready)
+		if row.Build == newest && hasServed {
 			return fsm.Revision{}, false
 		}
 		serves = serves || (row.Build == good.Build && v.InRotation(row))

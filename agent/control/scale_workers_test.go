@@ -90,8 +90,7 @@ func TestScalingDuringBrokenUpdate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newFakeCluster(t, "a")
-				c.mustPropose(fsm.SetLevel{Level: x.level, Seen: c.View().Applied})
+				c := newFakeClusterAt(t, x.level, "a")
 				defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"acts:2"}})()
 				_, stop := c.startLeader("a")
 				defer stop()

@@ -54,19 +54,20 @@ configs:
       usleep(200000);
 `
 
-func TestWorkersScaleServicesThatAreCalledByName(t *testing.T) {
+func TestAutoscalingOfAPHPSite(t *testing.T) {
 	built := applicationsImage(t, "nginx-light", "php8.2-fpm", "php8.2-cli")
 	runParallel(t)
-	compose := strings.ReplaceAll(phpSiteCompose, "IMAGE", built())
+	image := built()
 
 	c, ctx := startCluster(t, 3, "")
-	c.applyFile("compose", compose)
+	c.applyFile("compose", strings.ReplaceAll(phpSiteCompose, "IMAGE", image))
+	c.checkStartUpCPUAddsNoContainer(image)
 	c.awaitHealthy("front", 1)
 
 	stop := c.keepRequesting(ctx, 10, "/fpm")
 	c.awaitHealthy("fpm", 2)
 	c.awaitOutput("but scale.max is 2.", "describe", "fpm")
-	c.awaitOutput("write 'scale: {min: 1, max: 4, workers: 2}'", "status")
+	c.awaitOutput("write 'max: 4' in its scale", "status")
 	stop()
 
 	events, err := http.Get(c.Nodes[0].URL("/pages?events"))
@@ -109,21 +110,17 @@ func (c *cluster) keepRequesting(ctx context.Context, clients int, path string) 
 const slowStartSpec = `name: slow
 image: IMAGE
 command: [sh, -c, "timeout 8 sh -c 'while :; do :; done'; exec php -S 0.0.0.0:8000"]
+private: true
 health: {start_timeout: 2m}
 resources: {cpus: unlimited}
 scale: {max: 3, cpu: 10, window: 2s}
 `
 
-func TestStartUpCPUAddsNoContainer(t *testing.T) {
-	built := applicationsImage(t, "nginx-light", "php8.2-fpm", "php8.2-cli")
-	runParallel(t)
-	spec := strings.ReplaceAll(slowStartSpec, "IMAGE", built())
-
-	c, _ := startCluster(t, 1, "")
-	c.applyFile("slow", spec)
+func (c *cluster) checkStartUpCPUAddsNoContainer(image string) {
+	c.applyFile("slow", strings.ReplaceAll(slowStartSpec, "IMAGE", image))
 	c.awaitHealthy("slow", 1)
 
 	if events := c.ctl("events"); strings.Contains(events, "slow/2") {
-		t.Errorf("a second container was placed:\n%s", events)
+		c.t.Errorf("a second container was placed:\n%s", events)
 	}
 }

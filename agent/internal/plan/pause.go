@@ -38,7 +38,7 @@ func avoidPause(after *fsm.State, spec fsm.Spec, rows int) string {
 
 	advice := fmt.Sprintf("if two containers may write to %s at once (never a database's files), "+
 		"set %s on the service, and %s on any volume that has no scope",
-		strings.Join(volumes, " and "), key("scale: {max: 2}"), key("scope: cluster"))
+		strings.Join(volumes, " and "), key("scale: {max: 2, cpu: 60}"), key("scope: cluster"))
 	if spec.Rollout.Order == fsm.StopFirst {
 		advice += ", and remove rollout.order"
 	}

@@ -18,7 +18,7 @@ func TestPlanNamesTheKeysThatAvoidThePause(t *testing.T) {
 			func(s *fsm.Spec) { s.Rollout.Order, s.Source.Compose = fsm.StopFirst, true }, func(s *fsm.Spec) { s.Rollout.Order = "" }},
 		{"rollout: {parallel: 1}", 2,
 			func(s *fsm.Spec) { s.Rollout.Order, s.Rollout.Parallel, s.Scale.Max = fsm.StopFirst, 2, 2 }, func(s *fsm.Spec) { s.Rollout.Parallel = 1 }},
-		{"write to media at once (never a database's files), set scale: {max: 2} on the service, and scope: cluster", 1,
+		{"write to media at once (never a database's files), set scale: {max: 2, cpu: 60} on the service, and scope: cluster", 1,
 			func(s *fsm.Spec) {
 				s.Volumes = []fsm.Volume{{Name: "media", Target: "/media", Scope: fsm.ScopeCluster}}
 			}, func(s *fsm.Spec) { s.Scale.Max = 2 }},

@@ -20,7 +20,7 @@ func scaleTargetNote(spec fsm.Spec, p Plan) string {
 	}
 
 	return fmt.Sprintf("scale has no target, so it adds a container for every %d %s in %s; "+
-		"write 'scale: {min: %d, max: %d, workers: N}', where N is how many requests a container serves at once "+
-		"(docs/scaling.md)",
+		"write 'scale: {min: %d, max: %d, workers: N}', where N is how many requests a container serves at once, "+
+		"or choose another target from docs/scaling.md",
 		scale.RequestsPerContainer, counted, fsm.FormatDuration(time.Duration(scale.Window)), scale.Min, scale.Max)
 }

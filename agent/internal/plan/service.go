@@ -142,7 +142,8 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest = max(highest, c.Number)
-		if c.StandIn && c.Desired != fsm.Running { // that of the last update, which is only left to stop
+		isSurplus := c.StandIn || (c.Desired == fsm.Draining && c.NextNode == "" && !c.Paused)
+		if isSurplus && c.Desired != fsm.Running { // it is only left to stop
 			continue
 		}
 

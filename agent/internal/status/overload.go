@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -57,11 +58,14 @@ func overloadSymptom(sv fsm.Service, nodes map[string]api.Measurements, now int6
 
 	// Requests that are not throttled, such as PHP-FPM's connections, wait in the containers.
 	workers := sv.Spec.Scale.Workers * sv.Decision.Desired
-	if workers > 0 && staysAbove(sv, workers, now) {
-		return fmt.Sprintf("it has more requests than workers (%d)", workers), true
+	if workers == 0 || !staysAbove(sv, workers, now) {
+		return "", false
 	}
 
-	return "", false
+	if sv.Spec.Protocol == fsm.TCP {
+		return fmt.Sprintf("it has more open connections than workers (%d)", workers), true
+	}
+	return fmt.Sprintf("it has more requests than workers (%d)", workers), true
 }
 
 // staysAbove reports whether a service had more than limit concurrent requests throughout overloadedAfter.
@@ -88,30 +92,45 @@ func overloadCause(v *fsm.State, sv fsm.Service) (cause, advice string) {
 		cause = fmt.Sprintf("only %d of its %d containers serve", serving, desired)
 		return cause, fmt.Sprintf("see 'orchctl ps %s'", sv.Name)
 	}
-	if volume, has := v.RequiredVolume(sv.Spec); has && scale.Min == scale.Max {
-		return "its containers depend on volume " + volume, "give it more workers or a higher resources.cpus"
+	if sv.Manual != 0 {
+		cause = fmt.Sprintf("it was scaled to %d by hand", sv.Manual)
+		return cause, fmt.Sprintf("run 'orchctl scale %s auto'; its scale.max is %d", sv.Name, scale.Max)
 	}
-
-	switch {
-	case scale.Min == scale.Max:
-		return fmt.Sprintf("its number of containers is fixed at %d", desired), adviseScale(scale, 2*scale.Max)
-	case desired >= scale.Max:
-		return fmt.Sprintf("it has reached its scale.max of %d", scale.Max), adviseScale(scale, 2*scale.Max)
-	case sv.Manual != 0:
-		return fmt.Sprintf("it was scaled to %d by hand", sv.Manual), fmt.Sprintf("run 'orchctl scale %s auto'", sv.Name)
-	case v.ScaleLimiter()(sv, desired+1) <= desired:
+	if v.ScaleLimiter()(sv, desired+1) <= desired {
 		return "its project's share or the cluster's addresses allow no more containers", "scale other services down"
 	}
 
-	scale.Workers = 0 // if it is set, it is too high
-	return fmt.Sprintf("its scaling target asks for no more containers than %d", desired), adviseScale(scale, scale.Max)
+	if desired < scale.Max {
+		cause = fmt.Sprintf("its scaling target asks for no more containers than %d", desired)
+		if scale.Workers > 0 || scale.InFlight > 0 {
+			return cause, "lower that target to how many requests a container serves at once"
+		}
+		return cause, "write 'workers: N' in its scale" + workersMeaning
+	}
+
+	cause = fmt.Sprintf("it has reached its scale.max of %d", scale.Max)
+	if scale.Min == scale.Max {
+		cause = fmt.Sprintf("its number of containers is fixed at %d", desired)
+	}
+	return cause, adviseHigherMax(v, sv.Spec)
 }
 
-// adviseScale returns the line to write.
-func adviseScale(scale fsm.Scale, newMax int) string {
-	const format = "unless it waits for a database, write 'scale: {min: %d, max: %d, workers: %v}'"
-	if scale.Workers > 0 {
-		return fmt.Sprintf(format, scale.Min, newMax, scale.Workers)
+const (
+	workersMeaning  = ", where N is how many requests a container serves at once"
+	highestScaleMax = 500
+)
+
+// adviseHigherMax names only the keys to change, so that the others stay.
+func adviseHigherMax(v *fsm.State, spec fsm.Spec) string {
+	scale := spec.Scale
+	mayBeFixedOnPurpose := scale.Min == scale.Max && (len(spec.Volumes) > 0 || v.StopsFirst(spec))
+	if mayBeFixedOnPurpose || scale.Max >= highestScaleMax {
+		return "give each container more workers or a higher resources.cpus"
 	}
-	return fmt.Sprintf(format, scale.Min, newMax, "N") + ", where N is how many requests a container serves at once"
+
+	advice := fmt.Sprintf("unless it waits for a database, write 'max: %d'", min(2*scale.Max, highestScaleMax))
+	if cmp.Or(scale.Workers, scale.InFlight, scale.CPU) == 0 {
+		return advice + " and 'workers: N' in its scale" + workersMeaning
+	}
+	return advice + " in its scale"
 }

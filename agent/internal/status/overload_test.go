@@ -26,8 +26,10 @@ func queueingFor(d time.Duration) map[string]api.Measurements {
 }
 
 func TestOverloadNamesItsCauseAndTheLineToWrite(t *testing.T) {
-	byHand := scaledWeb(fsm.Scale{Min: 1, Max: 9})
+	byHand := scaledWeb(fsm.Scale{Min: 1, Max: 3})
 	byHand.Services[0].Manual = 3
+	stopsFirst := scaledWeb(fsm.Scale{Min: 3, Max: 3})
+	stopsFirst.Services[0].Spec.Rollout.Order = fsm.StopFirst
 	starting := scaledWeb(fsm.Scale{Min: 1, Max: 3})
 	starting.Containers[2].Status = false
 
@@ -35,9 +37,10 @@ func TestOverloadNamesItsCauseAndTheLineToWrite(t *testing.T) {
 		state  *fsm.State
 		advice string
 	}{
-		"scale.max of 3":   {scaledWeb(fsm.Scale{Min: 2, Max: 3, Workers: 4}), "{min: 2, max: 6, workers: 4}"},
-		"fixed at 3":       {scaledWeb(fsm.Scale{Min: 3, Max: 3}), "{min: 3, max: 6, workers: N}"},
-		"asks for no more": {scaledWeb(fsm.Scale{Min: 2, Max: 9, CPU: 50}), "{min: 2, max: 9, workers: N}"},
+		"scale.max of 3":   {scaledWeb(fsm.Scale{Min: 2, Max: 3, InFlight: 4}), "write 'max: 6' in"},
+		"fixed at 3":       {scaledWeb(fsm.Scale{Min: 3, Max: 3}), "'max: 6' and 'workers: N'"},
+		"asks for no more": {scaledWeb(fsm.Scale{Min: 2, Max: 9, CPU: 50}), "write 'workers: N'"},
+		"is fixed":         {stopsFirst, "more workers"},
 		"by hand":          {byHand, "orchctl scale web auto"},
 		"only 2 of its 3":  {starting, "orchctl ps web"},
 	} {
