@@ -19,7 +19,11 @@ type benchCase struct {
 	reuse       connectionReuse
 	haproxy     []string // lines that tune HAProxy for this case
 
+	policy        scalingPolicy
+	requestTarget int // of the original rule
+
 	phases        []phase
+	source        string        // of the phases, if they replay a trace
 	postShare     float64       // of the requests are POSTs
 	databaseShare float64       // of the requests need the database
 	work          time.Duration // how long a request occupies a worker
@@ -37,6 +41,7 @@ const (
 	badTraffic caseKind = iota
 	rollingUpdate
 	databaseOutage
+	autoscaling
 )
 
 // action does something to a running trial. Its context lasts until the traffic has ended.
@@ -54,7 +59,7 @@ type phaseKind int
 
 const (
 	unscored phaseKind = iota
-	scored             // every case has exactly one
+	scored             // every case has one, or several in a row
 	recovery           // measures the time until the service is normal
 )
 
@@ -103,6 +108,9 @@ var allCases = []benchCase{
 	// A longer freeze would fill PostgreSQL's listen queue, and orch would then find it unresponsive.
 	outageCase("db-frozen-40s", freezeDatabase, 40*time.Second, ""),
 	outageCase("db-frozen-timeout", freezeDatabase, 40*time.Second, connectTimeout),
+	riseCase(byWorkers),
+	riseCase(originalRule),
+	riseCase(fixedCount),
 }
 
 // badContainerCase gives one of four containers a fault, and the proxy 10 s to notice it.
@@ -172,6 +180,9 @@ func withVolume(c benchCase) benchCase {
 
 // runsBehind reports whether a proxy takes part. HAProxy neither updates nor replaces containers.
 func (c benchCase) runsBehind(proxy string) bool {
+	if c.kind == autoscaling { // these cases compare policies
+		return proxy == workingTree
+	}
 	return proxy != haproxy || c.kind == badTraffic
 }
 

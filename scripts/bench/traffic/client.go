@@ -52,6 +52,11 @@ func schedule(c benchCase, seed uint64) []sample {
 	var samples []sample
 	var start time.Duration
 	for _, p := range c.phases {
+		if p.rate == 0 {
+			start += p.length
+			continue
+		}
+
 		times := arrivals.New(arrivals.Config{Seed: random.Uint64(), Rate: p.rate})
 		for at := times.Next(); at < p.length; at = times.Next() {
 			slow := random.Float64() < c.slowShare

@@ -1,6 +1,8 @@
 // Command traffic runs real application servers on three nodes, with slow requests, bad containers, overload,
 // updates and database outages. It compares the working tree with the last release and with an HAProxy on each
 // node, prints tables, and has no pass or fail. The cases are in cases.go. Run it from the top of the repository.
+//
+// It also compares scaling policies, in a tenfold rise (scaling.go) and on recorded traffic (trace.go).
 package main
 
 import (
@@ -25,6 +27,7 @@ const sourceDir = "scripts/bench/traffic"
 type config struct {
 	cases, servers, proxies []string
 
+	traces  []trace // replace the cases
 	release string
 	seed    uint64
 	maxRate float64
@@ -101,10 +104,19 @@ func parseFlags(args []string) (config, error) {
 	f.Uint64Var(&cfg.seed, "seed", 1, "generate the requests from this seed")
 	f.Float64Var(&cfg.maxRate, "max-rate", ratePerCore*float64(runtime.NumCPU()),
 		"measure lines side by side up to this many requests per second in all; 0 for one at a time")
+	f.Func("trace", "instead of the cases, replay `FILE:FROM-TO`: these minutes of a file of requests per second; "+
+		"may be repeated", func(value string) error {
+		tr, err := readTrace(value)
+		cfg.traces = append(cfg.traces, tr)
+		return err
+	})
 	if err := f.Parse(args); err != nil {
 		return config{}, err
 	}
 
+	if len(cfg.traces) > 0 {
+		cfg.proxies = []string{workingTree}
+	}
 	if cfg.release == "" && slices.Contains(cfg.proxies, lastRelease) {
 		return config{}, errors.New("-against: expected a commit, such as the last release")
 	}
@@ -130,17 +142,19 @@ func addSelectionFlag(f *flag.FlagSet, flagName string, names *[]string) {
 	})
 }
 
-// planTrials returns the selected proxies, and the trials in the order of the table.
+// planTrials returns the proxies that take part, and the trials in the order of the table.
 func planTrials(cfg config) (proxies []*contender, trials []*trial) {
+	cases := selectCases(cfg)
 	for _, name := range allProxies {
-		if slices.Contains(cfg.proxies, name) {
+		hasCase := slices.ContainsFunc(cases, func(c benchCase) bool { return c.runsBehind(name) })
+		if hasCase && slices.Contains(cfg.proxies, name) {
 			proxies = append(proxies, &contender{name: name})
 		}
 	}
 
-	for _, c := range allCases {
+	for _, c := range cases {
 		for _, server := range c.servers {
-			if !slices.Contains(cfg.cases, c.name) || !slices.Contains(cfg.servers, server) {
+			if !slices.Contains(cfg.servers, server) {
 				continue
 			}
 			for _, proxy := range proxies {
@@ -151,6 +165,14 @@ func planTrials(cfg config) (proxies []*contender, trials []*trial) {
 		}
 	}
 	return proxies, trials
+}
+
+func selectCases(cfg config) []benchCase {
+	if len(cfg.traces) > 0 {
+		return traceCases(cfg.traces, cfg.seed)
+	}
+	isExcluded := func(c benchCase) bool { return !slices.Contains(cfg.cases, c.name) }
+	return slices.DeleteFunc(slices.Clone(allCases), isExcluded)
 }
 
 // buildImage returns the name of the servers' image, which is kept for the next run.

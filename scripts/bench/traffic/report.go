@@ -29,6 +29,12 @@ FAILED: no 200 within 10 s, for pages that need no database and for pages that d
 STARTED and REPLACED count Django's containers. It has a connect timeout, of 2 s, only in the cases named so.
 `
 
+const scalingLegend = `
+FAILED: no 200 within 10 s. OVER 1S and LATE include those requests. LATE: took over 0.5 s longer than its work.
+CONTAINERS and CONTAINER-SECONDS include those that start or drain. The first 2 minutes of traffic are not scored.
+For a trace, requests_per_container and replicas are the cheapest with at most 0.5% late in a model of its requests.
+`
+
 // tables has the table of each kind of case, without the columns that all share.
 var tables = []struct {
 	kind   caseKind
@@ -39,6 +45,10 @@ var tables = []struct {
 	{badTraffic, "SENT\tFAILED\tOVER 1S\tMEDIAN\tP99\tCAPACITY\tNORMAL", (*trial).trafficCells, trafficLegend},
 	{rollingUpdate, "FAILED GETS\tFAILED POSTS\tP99", (*trial).updateCells, updateLegend},
 	{databaseOutage, "OUTAGE\tFAILED, NO DB\tFAILED, DB\tLAST FAILURE", (*trial).outageCells, outageLegend},
+	{
+		autoscaling, "POLICY\tSENT\tFAILED\tOVER 1S\tLATE\tCONTAINERS\tCONTAINER-SECONDS",
+		(*trial).scalingCells, scalingLegend,
+	},
 }
 
 func printTables(out io.Writer, trials []*trial) error {
@@ -93,6 +103,20 @@ func (t *trial) outageCells() []string {
 	}
 }
 
+func (t *trial) scalingCells() []string {
+	s := t.score()
+	share := func(count int) string { return fmt.Sprintf("%.2f%%", 100*float64(count)/float64(s.sent)) }
+
+	period, _ := findPhase(t.phases, scored)
+	late := countLate(t.samples, period, t.work)
+	usage := sumContainers(t.counts, period)
+
+	return []string{
+		t.describePolicy(), fmt.Sprint(s.sent), share(s.failed), share(s.suffered), share(late),
+		fmt.Sprintf("%d to %d", usage.fewest, usage.most), fmt.Sprintf("%.0f", usage.seconds),
+	}
+}
+
 func (t *trial) formatFailures(selected func(sample) bool) string {
 	failed, sent := countFailures(t.samples, selected)
 	return fmt.Sprintf("%d of %d", failed, sent)
@@ -106,6 +130,9 @@ func (t *trial) lastCells() []string {
 	}
 
 	notes := slices.Clone(t.notes)
+	if t.source != "" {
+		notes = append(notes, t.source)
+	}
 	if t.wantsNewConnections() {
 		notes = append(notes, t.proxy.newConnectionsNote())
 	}

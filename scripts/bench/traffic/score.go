@@ -11,6 +11,8 @@ import (
 const (
 	// A request suffers if it fails, or takes longer than this.
 	latencyLimit = time.Second
+	// A request is late if it fails, or takes this much longer than its work.
+	delayLimit = 500 * time.Millisecond
 	// A second is normal if at most this share of its requests suffer.
 	normalShare = 0.1
 	// A service has recovered only if it ends the run with this much normal time.
@@ -37,16 +39,19 @@ type window struct{ from, to time.Duration }
 
 func (w window) contains(at time.Duration) bool { return w.from <= at && at < w.to }
 
-// findPhase returns the period of the first phase of a kind.
-func findPhase(phases []phase, kind phaseKind) (window, bool) {
+// findPhase returns the period from the first phase of a kind to the end of the last.
+func findPhase(phases []phase, kind phaseKind) (period window, found bool) {
 	var start time.Duration
 	for _, p := range phases {
 		if p.kind == kind {
-			return window{start, start + p.length}, true
+			if !found {
+				period.from = start
+			}
+			period.to, found = start+p.length, true
 		}
 		start += p.length
 	}
-	return window{}, false
+	return period, found
 }
 
 func scoreSamples(samples []sample, w window) score {
@@ -156,4 +161,42 @@ func countMissing(rows, others []testcluster.Row) (missing int) {
 		}
 	}
 	return missing
+}
+
+// countLate returns how many requests of w failed, or lost more than delayLimit beyond their work.
+func countLate(samples []sample, w window, work time.Duration) (late int) {
+	for _, s := range samples {
+		if w.contains(s.at) && (!s.served || s.took-work > delayLimit) {
+			late++
+		}
+	}
+	return late
+}
+
+// containerCount is the number of containers from a time on, including those that start or drain.
+type containerCount struct {
+	at    time.Duration
+	count int
+}
+
+type containerUsage struct {
+	seconds      float64
+	fewest, most int
+}
+
+// sumContainers adds up the counts within w. Each lasts until the next.
+func sumContainers(counts []containerCount, w window) containerUsage {
+	usage := containerUsage{fewest: math.MaxInt}
+	for i, c := range counts {
+		end := w.to
+		if i+1 < len(counts) {
+			end = min(end, counts[i+1].at)
+		}
+
+		if length := end - max(c.at, w.from); length > 0 {
+			usage.seconds += float64(c.count) * length.Seconds()
+			usage.fewest, usage.most = min(usage.fewest, c.count), max(usage.most, c.count)
+		}
+	}
+	return usage
 }

@@ -105,3 +105,23 @@ func TestSchedulesAreRepeatableAndKeepTheirRates(t *testing.T) {
 		}
 	}
 }
+
+func TestScalingIsScoredWithinItsPhase(t *testing.T) {
+	const s = time.Second
+	period := window{10 * s, 20 * s}
+
+	samples := []sample{
+		{at: 9 * s},
+		{at: 10 * s},
+		{at: 11 * s, took: s + delayLimit, served: true},
+		{at: 12 * s, took: 2 * s, served: true},
+	}
+	if got := countLate(samples, period, s); got != 2 {
+		t.Errorf("%d late requests, want 2", got)
+	}
+
+	counts := []containerCount{{0, 9}, {5 * s, 2}, {14 * s, 5}, {21 * s, 1}}
+	if got, want := sumContainers(counts, period), (containerUsage{4*2 + 6*5, 2, 5}); got != want {
+		t.Errorf("usage = %+v, want %+v", got, want)
+	}
+}

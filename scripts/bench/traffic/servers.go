@@ -81,6 +81,12 @@ func (t *trial) composeOverride() object {
 		orch["keep_alive"] = false
 	}
 
+	if t.kind == autoscaling {
+		delete(web, "deploy")
+		orch["scale"] = t.scaleKeys()
+		web["environment"] = object{"LOADING_SECONDS": loadingTime.Seconds()}
+	}
+
 	// The trials share a cluster, so each needs its own names.
 	services := object{"web": web}
 	volumes := object{}

@@ -30,6 +30,7 @@ type trial struct {
 	outage  window    // of the database
 	samples []sample
 	changes containerChanges
+	counts  []containerCount
 	notes   []string
 }
 
@@ -121,10 +122,12 @@ func (t *trial) measure(ctx context.Context, start time.Time) error {
 // watchContainers counts the changes of the containers until stop is closed. Only the last query must succeed.
 func (t *trial) watchContainers(ctx context.Context, stop <-chan struct{}) error {
 	history := [][]testcluster.Row{t.rows}
+	t.counts = []containerCount{{0, len(t.rows)}}
 	for {
 		rows, err := t.currentRows(ctx, t.service())
 		if err == nil {
 			history = append(history, rows)
+			t.counts = append(t.counts, containerCount{time.Since(t.start), len(rows)})
 		}
 
 		select {

@@ -1,8 +1,11 @@
 """The benchmark's application for gunicorn. servers.go describes what it does."""
 
 import time
+from os import getenv
 from os.path import exists
 from wsgiref.types import StartResponse, WSGIEnvironment
+
+time.sleep(float(getenv("LOADING_SECONDS", "0")))
 
 
 def serve_page(seconds: float) -> str:
