@@ -17,6 +17,8 @@ type Figures struct {
 	Replicas *Replicas `json:"replicas,omitempty"`
 	// Restarts counts the containers that crashed or failed their health check.
 	Restarts uint64 `json:"restarts,omitempty"`
+	// InFlight is the mean number of requests and TCP connections that were in flight or queued.
+	InFlight *float64 `json:"in_flight,omitempty"`
 }
 
 // Traffic describes completed requests and TCP connections. Each belongs to the node whose proxy

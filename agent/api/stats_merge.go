@@ -16,6 +16,8 @@ type sampleSum struct {
 	usage                   stats.Usage
 	peakMemory, memoryLimit float32
 	restarts                uint64
+	inFlight                float64
+	lacksInFlight           bool // an older release has served some of the requests
 	// Every node counts all replicas, so these come from the one that saw the most of the period.
 	replicas       *Replicas
 	replicaSeconds uint16
@@ -38,6 +40,10 @@ func (t *sampleSum) add(samples ...stats.Sample) {
 		requests += s.Requests()
 		failures += uint64(s.Errors)
 		t.restarts += uint64(s.Restarts)
+		t.inFlight += float64(s.InFlightSeconds) / float64(max(1, seconds))
+		if s.Requests() > 0 && !s.HasInFlight {
+			t.lacksInFlight = true
+		}
 		if s.HasReplicas && s.Seconds > t.replicaSeconds {
 			t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds
 		}
@@ -73,6 +79,9 @@ func (t *sampleSum) figures(replicas *Replicas) Figures {
 			RequestRate: roundFigure(t.traffic.RequestRate), ErrorRate: roundFigure(t.traffic.ErrorRate),
 			P50MS: ms(0.5), P95MS: ms(0.95), P99MS: ms(0.99),
 		}
+	}
+	if t.nodes > 0 && !t.lacksInFlight {
+		f.InFlight = new(roundFigure(t.inFlight))
 	}
 	return f
 }

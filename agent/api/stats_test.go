@@ -79,7 +79,7 @@ func TestStatsAreMergedAcrossNodes(t *testing.T) {
 		const usage = `"usage":{"cpu":0.5,"memory_bytes":64}`
 		const serviceUsage = `"usage":{"cpu":0.5,"memory_bytes":64,"peak_memory_bytes":64}`
 		const rest = `"request_rate":10,"error_rate":1,"p50_ms":0.8156,"p95_ms":100.6633,"p99_ms":127.5068},` +
-			serviceUsage + `,"replicas":{"healthy":1,"desired":2}}]`
+			serviceUsage + `,"replicas":{"healthy":1,"desired":2},"in_flight":0}]`
 		s, err := c.Stats(t.Context(), StatsQuery{Service: "web"})
 		if err != nil || len(s.Nodes) != 2 {
 			t.Fatalf("stats = %+v, %v; want two nodes", s, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 	"strconv"
 )
 
@@ -26,8 +27,10 @@ const (
 	columnErrors
 	columnConnections
 	columnLatency
-	columnLong = columnLatency + len(Histogram{})
-	columns    = columnLong + len(LongHistogram{})
+	columnLong        = columnLatency + len(Histogram{})
+	columnHasInFlight = columnLong + len(LongHistogram{})
+	columnInFlight    = columnHasInFlight + 1
+	columns           = columnInFlight + 1
 )
 
 const checksumLength = 8
@@ -43,6 +46,9 @@ func appendLine(b []byte, s timedSample) []byte {
 	}
 	if s.HasReplicas {
 		n[columnHasReplicas] = 1
+	}
+	if s.HasInFlight {
+		n[columnHasInFlight], n[columnInFlight] = 1, uint64(s.InFlightSeconds)
 	}
 
 	for i := 0; s.Latency != nil && i < len(s.Latency); i++ {
@@ -95,16 +101,17 @@ func parseLine(line []byte) (timedSample, bool) {
 		PeakMemory: float32(n[columnPeakMemory]), MemoryLimit: float32(n[columnMemoryLimit]),
 		Replicas: Replicas{int32(n[columnHealthy]), int32(n[columnDesired])}, HasReplicas: n[columnHasReplicas] == 1,
 		Restarts: uint32(n[columnRestarts]), Errors: uint32(n[columnErrors]), Connections: uint32(n[columnConnections]),
+		InFlightSeconds: float32(n[columnInFlight]), HasInFlight: n[columnHasInFlight] == 1,
 	}
 
-	if used > columnLatency {
+	if slices.Max(n[columnLatency:columnLong]) > 0 {
 		s.Latency = &Histogram{}
 		for i := range s.Latency {
 			s.Latency[i] = uint32(n[columnLatency+i])
 		}
 	}
 
-	if used > columnLong {
+	if slices.Max(n[columnLong:columnHasInFlight]) > 0 {
 		s.Long = &LongHistogram{}
 		for i := range s.Long {
 			s.Long[i] = uint32(n[columnLong+i])

@@ -25,10 +25,22 @@ func TestLineFormatIsStableAndAllowsFurtherColumns(t *testing.T) {
 	if got, want := string(appendLine(nil, fullSample)), string(withChecksum([]byte(numbers)))+"\n"; got != want {
 		t.Errorf("line = %q, want %q", got, want)
 	}
-	for _, further := range []string{"", " 8 9"} {
+	for _, further := range []string{"", " 0 0 8 9"} {
 		if got, ok := parseLine(withChecksum([]byte(numbers + further))); !ok || !reflect.DeepEqual(got, fullSample) {
 			t.Errorf("with %q: sample = %+v, %v; want %+v", further, got, ok, fullSample)
 		}
+	}
+}
+
+func TestLineEndsWithRequestsInFlight(t *testing.T) {
+	want := timedSample{day, Sample{Seconds: 60, InFlightSeconds: 90, HasInFlight: true}}
+	line := withChecksum([]byte(" 86400 60" + strings.Repeat(" 0", 50) + " 1 90"))
+
+	if got := bytes.TrimSpace(appendLine(nil, want)); !bytes.Equal(got, line) {
+		t.Errorf("line = %q, want %q", got, line)
+	}
+	if got, ok := parseLine(line); !ok || got != want {
+		t.Errorf("sample = %+v, %v; want %+v", got, ok, want)
 	}
 }
 
@@ -48,6 +60,7 @@ func FuzzParseLine(f *testing.F) {
 				t.Errorf("%q has the time %d", line, s.at)
 			}
 			s.Usage, s.PeakMemory, s.MemoryLimit, s.Replicas = Usage{}, 0, 0, Replicas{} // these may be out of range
+			s.InFlightSeconds = 0
 			again, ok := parseLine(bytes.TrimSpace(appendLine(nil, s)))
 			if !ok || again.at != s.at || again.Requests() != s.Requests() || again.Errors != s.Errors {
 				t.Errorf("%q is %+v, but after saving %+v, %v", line, s, again, ok)

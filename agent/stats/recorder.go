@@ -59,6 +59,8 @@ type Reading struct {
 	MemoryLimits map[Container]float32
 	// ErrorShares has the share of failed requests from which each service is failing.
 	ErrorShares map[string]float64
+	// InFlight has the requests that are in flight or queued at this moment, by service.
+	InFlight map[string]int
 }
 
 // Report is one node's response to a Query.
@@ -175,6 +177,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	}
 
 	usage := in.byService()
+	inFlight := 0
 	for name, replicas := range in.Services {
 		node.Replicas.Healthy += replicas.Healthy
 		node.Replicas.Desired += replicas.Desired
@@ -191,6 +194,9 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		s.HasReplicas = !in.Stale
 		s.Restarts = in.Restarts[name]
 		node.Restarts += s.Restarts
+		s.setInFlight(in.InFlight[name])
+		inFlight += in.InFlight[name]
+
 		// Time without a container here counts as zero, or one that moves would count on both nodes.
 		if u, runsHere := usage[name]; !runsHere || u != (Usage{}) {
 			s.Usage, s.usageSeconds = u, seconds
@@ -200,6 +206,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		r.services[name].add(r.end-1, s)
 	}
 
+	node.setInFlight(inFlight)
 	r.node.add(r.end-1, node)
 	r.recordOutcomes(in.Responses)
 }

@@ -63,6 +63,21 @@ func TestHistoryCoversTheLastDay(t *testing.T) {
 	wantRequests(t, r.history(6*time.Minute), 180, 180, 180, 180, 180, 30)
 }
 
+func TestRequestsInFlightAddUpOverTime(t *testing.T) {
+	r := newTestRecorder()
+	r.advance(30)
+	r.in.InFlight = map[string]int{"web": 4}
+	r.second += 2 // a late sample stands for the seconds that it missed
+	r.advance(28)
+
+	for _, service := range []string{"web", ""} {
+		got := r.Report(Query{Service: service, From: r.second - 60, Step: 60, Points: 1}).Points[0]
+		if got.InFlightSeconds != 4*30 || !got.HasInFlight {
+			t.Errorf("minute of %q = %+v, want 120 seconds in flight", service, got)
+		}
+	}
+}
+
 func TestGapsAreNotZeros(t *testing.T) {
 	r := newTestRecorder()
 	r.advance(1)

@@ -145,6 +145,17 @@ type Sample struct {
 	// PeakMemory is the most that one container used, and MemoryLimit the highest limit of one, in bytes.
 	PeakMemory  float32 `json:"peak_memory,omitempty"`
 	MemoryLimit float32 `json:"memory_limit,omitempty"`
+
+	// InFlightSeconds adds up the requests that were in flight or queued in each second.
+	InFlightSeconds float32 `json:"in_flight_seconds,omitempty"`
+	// HasInFlight tells a measured zero from the sample of an older release. It is not set while idle.
+	HasInFlight bool `json:"has_in_flight,omitempty"`
+}
+
+// setInFlight must be called after the requests and seconds are set.
+func (s *Sample) setInFlight(count int) {
+	s.InFlightSeconds = float32(count) * float32(s.Seconds)
+	s.HasInFlight = count > 0 || s.Requests() > 0 // keeps the lines of an idle service short
 }
 
 // Requests returns the number of requests and TCP connections.
@@ -175,6 +186,8 @@ func (s *Sample) addCounts(other Sample) {
 	s.excusedErrors += other.excusedErrors
 	s.failedMillis += other.failedMillis
 	s.Restarts += other.Restarts
+	s.InFlightSeconds += other.InFlightSeconds
+	s.HasInFlight = s.HasInFlight || other.HasInFlight
 	s.PeakMemory, s.MemoryLimit = max(s.PeakMemory, other.PeakMemory), max(s.MemoryLimit, other.MemoryLimit)
 }
 

@@ -68,6 +68,7 @@ func NewStats(c StatsConfig) *Stats {
 			Services: replicas(), TCP: tcp(), Stale: !isCurrent(),
 			Resources: resources.Latest(), MemoryLimits: limits(), ErrorShares: shares(),
 		}
+		in.InFlight = countInFlight(c.Proxy, m.Views.View())
 		if !in.Stale { // a node that starts replays restarts that it has already counted
 			in.Restarts = restarts.count(m.Views.View())
 		}
@@ -105,6 +106,18 @@ func NewStats(c StatsConfig) *Stats {
 			Self: self, DataDir: c.DataDir, VolumeDir: c.VolumeDir, File: filepath.Join(files.Dir, "disks.json"),
 		},
 	}
+}
+
+// countInFlight counts as autoscaling does: with the queued requests, and for scale.workers without streams.
+func countInFlight(p *proxy.Proxy, v *fsm.State) map[string]int {
+	counts := sumByService(p.InFlight())
+	for sv := range v.AwakeServices {
+		if sv.Spec.Scale.Workers > 0 {
+			counts[sv.Name] = max(0, counts[sv.Name]-p.Streams(sv.Name))
+		}
+		counts[sv.Name] += p.Queued(sv.Name)
+	}
+	return counts
 }
 
 // Measure returns this node's warnings, and its share of what decides whether a service is failing or slow.
