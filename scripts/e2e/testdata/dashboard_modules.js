@@ -2,6 +2,7 @@
 // Run by TestDashboardModules, which fails on any error in the console.
 import { chartView, plot } from '../../../cmd/orchctl/ui/static/chart.js';
 import { clusterMap } from '../../../cmd/orchctl/ui/static/cluster_map.js';
+import { containerTable } from '../../../cmd/orchctl/ui/static/container_table.js';
 import { h, render } from '../../../cmd/orchctl/ui/static/dom.js';
 import { percentile } from '../../../cmd/orchctl/ui/static/format.js';
 import {
@@ -14,6 +15,7 @@ import { period, periodControls } from '../../../cmd/orchctl/ui/static/period.js
 import { requestTable } from '../../../cmd/orchctl/ui/static/requests.js';
 import { migrationProtection } from '../../../cmd/orchctl/ui/static/project_volumes.js';
 import { rollbackStatus } from '../../../cmd/orchctl/ui/static/rollback_progress.js';
+import { loadChart } from '../../../cmd/orchctl/ui/static/scaling.js';
 
 /** @param {string} what @param {unknown} got @param {unknown} want */
 function expect(what, got, want) {
@@ -38,6 +40,41 @@ function testChartLeavesGaps() {
   render(document.body, [plot(CHARTS.cores, points).svg]);
   expect('line', document.querySelector('.line')?.getAttribute('d'), 'M0.00 100.0L25.00 0.0M100.00 50.0');
   expect('dots', document.querySelector('.isolated')?.getAttribute('d'), 'M100.00 50.0h.01');
+}
+
+/** @param {string} selector */
+const textsOf = (selector) => [...document.querySelectorAll(selector)].map((e) => e.textContent).join();
+
+function testLoadAndContainersHaveTheirOwnAxes() {
+  const service = /** @type {Service} */ ({ min: 1, max: 3, scaling: 'The reason.' });
+  const points = [
+    { at: '2026-03-01T12:00', in_flight: 0, replicas: { healthy: 1, desired: 1 } },
+    { at: '2026-03-01T12:05', in_flight: 100, replicas: { healthy: 3, desired: 3 } },
+  ];
+  render(document.body, [chartView(loadChart(service, { workers: 40 }), points, [])]);
+  expect('axes', textsOf('.gridline span'), '0,0,50,2,100,4');
+  expect('load', document.querySelector('.info .line')?.getAttribute('d'), 'M0.00 100.0L100.00 0.0');
+  expect('containers', document.querySelector('.good .line')?.getAttribute('d'), 'M0.00 75.0H100.00V25.0');
+  expect('decision', textsOf('.chart footer'), 'The reason.');
+}
+
+function testLoadFollowsTheTarget() {
+  for (const { max, scale, want } of [
+    { max: 1, scale: { requests_per_container: 20 }, want: 'requests in flight' },
+    { max: 3, scale: { requests_per_container: 20 }, want: 'requests' },
+    { max: 3, scale: { cpu: 70 }, want: 'cores used' },
+    { max: 3, scale: { cpu: 70, workers: 4 }, want: 'requests in flight' },
+  ]) {
+    expect('load', loadChart(/** @type {Service} */ ({ min: 1, max }), scale).series[0].label, want);
+  }
+}
+
+function testSharesAreOfTheWholeService() {
+  /** @type {any[]} */
+  const containers = [['web', 6], ['web', 2], ['web', 0], ['api', 5], ['idle', 0]].map(([service, rate], number) =>
+    ({ service, number, request_rate: rate, node: 'n1', phase: 'running', reason: '' }));
+  render(document.body, containerTable(/** @type {Cluster} */ ({ stats: { containers } }), containers.slice(1)));
+  expect('shares', textsOf('[data-label=Share]'), '25%,0%,100%,–');
 }
 
 function testHealthSummary() {
@@ -226,6 +263,9 @@ async function testLogsAreSortedAndBounded() {
 
 testUpdateKeepsFocusAndSelection();
 testChartLeavesGaps();
+testLoadAndContainersHaveTheirOwnAxes();
+testLoadFollowsTheTarget();
+testSharesAreOfTheWholeService();
 testHealthSummary();
 testPlannedPause();
 testPreviewsAreNoProblem();

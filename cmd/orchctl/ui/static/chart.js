@@ -12,6 +12,8 @@ import { clock, dateTime } from './format.js';
  * @property {(value?: number) => string} format
  * @property {number} floor the lowest top of the axis, so that noise near zero stays flat
  * @property {'count' | 'bytes'} [unit]
+ * @property {Chart} [right] is drawn in the same box, with its axis on the right
+ * @property {Child} [note]
  */
 
 const TICK_MINUTES = [1, 5, 15, 30, 60, 120, 360, 720, 1440, 2880];
@@ -128,8 +130,9 @@ function cursorHandlers(title, count) {
 
 /** @param {Chart} chart @param {Point[]} points at least two @param {Marker[]} markers @param {Figures} [now] the current figures */
 export function chartView(chart, points, markers, now) {
-  const { title, series, format } = chart;
+  const { title, series, format, right, note } = chart;
   const { top, svg } = plot(chart, points);
+  const overlay = right && plot(right, points);
   const start = Date.parse(points[0].at);
   const end = Date.parse(points[points.length - 1].at);
   const position = (/** @type {number} */ at) => ({ left: `${Math.min(100, (100 * (at - start)) / (end - start))}%` });
@@ -137,16 +140,22 @@ export function chartView(chart, points, markers, now) {
   const at = Date.parse(point.at);
   const visible = markers.filter((m) => m.at >= start && m.at < end + (end - start) / (points.length - 1));
   const near = visible.filter((m) => Math.abs(m.at - at) <= (end - start) / 50).slice(0, MAX_MARKER_NOTES);
-  const values = series.map((s) => h('span.key', { class: s.style }, s.label, h('b', {}, format(s.value(point)))));
-  return h('section.card.chart', {},
+  const values = (right ? [chart, right] : [chart]).flatMap((axis) =>
+    axis.series.map((s) => h('span.key', { class: s.style }, s.label, h('b', {}, axis.format(s.value(point))))));
+  const isEmpty = points.every((p) => series[0].value(p) == null && right?.series[0].value(p) == null);
+  return h('section.card.chart', { class: right && 'two-axes' },
     h('header', {}, h('h3', {}, title), h('div.legend', {}, values)),
     h('div.plot', { tabindex: 0, role: 'group', 'aria-label': `${title} over time; use the arrow keys`, ...cursorHandlers(title, points.length) },
-      [0, 0.5, 1].map((share) => h('div.gridline', { style: { bottom: `${share * 100}%` } }, h('span', {}, format(top * share)))),
+      [0, 0.5, 1].map((share) => h('div.gridline', { style: { bottom: `${share * 100}%` } },
+        h('span', { class: right && `toned ${series[0].style}` }, format(top * share)),
+        overlay && h('span.right.toned', { class: right.series[0].style }, right.format(overlay.top * share)))),
       ticks(start, end).map((time) => h('span.tick', { style: position(time) }, tickLabel(time))),
       visible.map((m) => h('div.marker', { class: m.kind, style: position(m.at) })),
       svg,
-      points.every((p) => series[0].value(p) == null) && h('p.no-data', {}, 'No data in this period'),
+      overlay?.svg,
+      isEmpty && h('p.no-data', {}, 'No data in this period'),
       cursor && h('div.cursor', { style: position(at) }, cursor.title === title &&
         h('div.tooltip', { class: cursor.x > 0.5 && 'left', role: 'status' },
-          h('b', {}, dateTime(at)), values, near.map((m) => h('p', {}, m.text))))));
+          h('b', {}, dateTime(at)), values, near.map((m) => h('p', {}, m.text))))),
+    note && h('footer', {}, h('p', {}, note)));
 }

@@ -8,9 +8,16 @@ import { href } from './router.js';
 /** @param {{service: string, number: number}} container */
 const name = ({ service, number }) => `${service}/${number}`;
 
+/** @param {number | undefined} requests of a container @param {number | undefined} total of its service */
+const share = (requests, total) => (requests != null && total ? percent(requests / total) : NONE);
+
 /** @param {Cluster} cluster @param {Container[]} containers */
 export function containerTable(cluster, containers) {
   const figures = new Map(cluster.stats?.containers.map((c) => [name(c), c]));
+  /** @type {Map<string, number>} */
+  const totals = new Map();
+  for (const c of figures.values()) totals.set(c.service, (totals.get(c.service) ?? 0) + c.request_rate);
+
   return table(containers, name, [
     ['Container', (c) => [link('services', c.service), `/${c.number}`]],
     ['State', (c) => badge(...containerState(c))],
@@ -19,6 +26,7 @@ export function containerTable(cluster, containers) {
     ['Image', (c) => h('span.clip', { title: c.image }, c.image), 'mono optional'],
     ['Restarts', (c) => c.restarts ?? NONE, 'num optional'],
     ['Requests', (c) => rate(figures.get(name(c))?.request_rate), 'num'],
+    ['Share', (c) => share(figures.get(name(c))?.request_rate, totals.get(c.service)), 'num'],
     ['CPU', (c) => percent(figures.get(name(c))?.usage?.cpu), 'num'],
     ['Memory', (c) => bytes(figures.get(name(c))?.usage?.memory_bytes), 'num'],
     ['Reason', (c) => prose(c.reason), 'text muted'],

@@ -72,7 +72,7 @@ export function loadHistory(subject) {
 }
 
 /**
- * Averages the rates over the same window as the current figures: single seconds are mostly noise.
+ * Averages the rates and the load over the window of the current figures: single seconds are mostly noise.
  * Percentiles cannot be averaged, and stay as they are.
  * @param {StatsHistory} history
  * @returns {Point[]}
@@ -81,9 +81,14 @@ export function chartPoints({ points, step_ms: step }) {
   const width = Math.ceil(RATE_WINDOW_MS / step);
   return points.map((point, i) => {
     if (!point.traffic) return point;
-    const recent = points.slice(Math.max(0, i + 1 - width), i + 1).flatMap((p) => p.traffic ?? []);
+    const nearby = points.slice(Math.max(0, i + 1 - width), i + 1);
+    const loads = nearby.flatMap((p) => p.in_flight ?? []);
+    const inFlight = point.in_flight == null ? undefined : loads.reduce((sum, n) => sum + n) / loads.length;
+
+    const recent = nearby.flatMap((p) => p.traffic ?? []);
     const mean = (/** @type {'request_rate' | 'error_rate'} */ key) => recent.reduce((sum, t) => sum + t[key], 0) / recent.length;
-    return { ...point, traffic: { ...point.traffic, request_rate: mean('request_rate'), error_rate: mean('error_rate') } };
+    const traffic = { ...point.traffic, request_rate: mean('request_rate'), error_rate: mean('error_rate') };
+    return { ...point, traffic, in_flight: inFlight };
   });
 }
 
@@ -101,18 +106,19 @@ export const missingNote = (missing) =>
 
 /**
  * @param {Record<string, string>} subject
- * @param {string[]} names of CHARTS
+ * @param {(string | import('./chart.js').Chart)[]} wanted charts, or names of CHARTS
  * @param {Figures} [now]
  * @param {import('./chart.js').Marker[]} [markers]
  */
-export function historySection(subject, names, now, markers) {
+export function historySection(subject, wanted, now, markers) {
   if (!hasHistory(subject)) return null;
   const history = loadHistory(subject);
   const points = history.value ? chartPoints(history.value) : [];
   const { error } = period();
   // Only the history of a service has the largest container, and not that of an older node.
   const hasPeak = Boolean(subject.service) && points.some((p) => p.usage?.peak_memory_bytes);
-  const charts = names.map((name) => CHARTS[name === 'memory' && hasPeak ? 'peakMemory' : name]);
+  const byName = (/** @type {string} */ name) => CHARTS[name === 'memory' && hasPeak ? 'peakMemory' : name];
+  const charts = wanted.map((chart) => (typeof chart === 'string' ? byName(chart) : chart));
   return h('section.history', { 'aria-label': 'History' },
     h('div.spread', {}, periodControls(),
       markers && h('div.legend', {}, h('span.marker-key.deploy', {}, 'deploy'),

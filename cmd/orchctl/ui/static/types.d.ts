@@ -30,11 +30,13 @@ interface Service {
   /** An older node sends neither. */
   state?: string; cause?: string;
   failing?: RequestAlert; slow?: RequestAlert; planned?: string;
+  /** The autoscaler's decision in a sentence. It is absent for a fixed count. */
+  scaling?: string;
 }
 interface RequestAlert { since: string; reason: string; advice: string }
 interface ServiceSettings {
   stopped?: boolean; removing?: boolean; manual?: number; revision: number; image: string; project?: string; preview?: boolean;
-  scale: { window?: string; requests_per_container?: number; in_flight?: number; cpu?: number };
+  scale: { window?: string; requests_per_container?: number; workers?: number; in_flight?: number; cpu?: number };
 }
 interface Container {
   service: string; number: number; node: string; addr: string; status: boolean; turn: number; generation: number;
@@ -52,6 +54,7 @@ interface Usage {
 }
 interface Figures {
   traffic?: Traffic; usage?: Usage; replicas?: { healthy: number; desired: number }; restarts?: number;
+  in_flight?: number;
 }
 interface NodeStats extends Figures { id: string; capacity?: Usage; targets?: Record<string, number> }
 interface MissingNode { node: string; reason: string }

@@ -13,7 +13,7 @@ import { historySection } from '../history.js';
 import { requestsCard } from '../requests.js';
 import { load } from '../resources.js';
 import { href } from '../router.js';
-import { scalingCard } from '../scaling.js';
+import { loadChart, scalingCard } from '../scaling.js';
 import { loadEvents, recentEvents } from './events.js';
 import { addresses } from './services.js';
 
@@ -89,6 +89,7 @@ export function servicePage(cluster, name) {
   const facts = [addresses(service), settings?.image, settings && `revision ${settings.revision}`];
   const project = settings?.project && [' · project ', link('projects', settings.project)];
   const none = noContainers(service, settings);
+  const charts = ['requests', 'errors', 'latency', loadChart(service, settings?.scale), 'cpu', 'memory'];
   const acceptsChanges = !settings?.removing && !(settings?.stopped && service.planned);
   return [
     pageHeader([name, badge(...serviceState(cluster, service))], [facts.filter(Boolean).join(' · '), project],
@@ -97,7 +98,7 @@ export function servicePage(cluster, name) {
         serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
     problem && [card('', '', problemList([problem])), crashCard(name)],
     service.rollout?.outcome === 'rolling' && notice('info', `Revision ${service.rollout.revision} is being rolled out.`),
-    historySection({ service: name }, ['requests', 'errors', 'latency', 'containers', 'cpu', 'memory'],
+    historySection({ service: name }, charts,
       cluster.stats?.services.find((s) => s.name === name), markers(name, revisions)),
     card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`), containers.length ? containerTable(cluster, containers) : none),
     requestsCard(cluster, name),
