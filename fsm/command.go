@@ -147,7 +147,10 @@ const (
 	// Leases of volumes use 140 to 144.
 	KindConfirmLease Kind = 140
 
-	// Notifications use 160 to 169.
+	// Batches of turns use 165 and 166.
+	KindTakeTurnBatch Kind = 165
+
+	// Notifications use 160 to 163.
 	KindAddNotifyTarget    Kind = 160
 	KindRemoveNotifyTarget Kind = 161
 	KindUpdateAlerts       Kind = 162
@@ -262,6 +265,8 @@ var formats = [256]commandFormat{
 	KindEndTask:     formatOf[EndTask](1, allowedInRollback),
 	KindStopService: formatOf[StopService](1, conditionalInRollback), // as one of its steps
 	KindTimeOutTask: formatOf[TimeOutTask](1, allowedInRollback),
+
+	KindTakeTurnBatch: formatOf[TakeTurnBatch](1, allowedInRollback),
 
 	KindReportResponses: formatOf[ReportResponses](1, allowedInRollback),
 

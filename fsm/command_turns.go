@@ -32,6 +32,62 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, t.Node)
 	}
 
+	d.Services = slices.Clone(d.Services)
+	d.Leases = slices.Clone(d.Leases)
+	return d.issueTurns(t)
+}
+
+// TakeTurnBatch is a TakeTurns for each of several services. Its result is a []TurnGrant, in the order
+// of the entries. Each entry is refused or recognized as a repeat on its own, so it may be repeated in
+// another batch.
+type TakeTurnBatch struct {
+	Node    string      `json:"node" level:"21"`
+	Epoch   uint64      `json:"epoch"`
+	Entries []TurnEntry `json:"entries"`
+}
+
+// TurnEntry is one service's part of a TakeTurnBatch. Its fields are those of TakeTurns.
+type TurnEntry struct {
+	Service string `json:"service"`
+	Seq     uint64 `json:"seq"`
+	Count   uint32 `json:"count,omitempty"`
+	Served  uint64 `json:"served,omitempty"`
+	Busy    uint64 `json:"busy,omitempty"`
+	Worked  uint64 `json:"worked,omitempty"`
+	Ago     uint32 `json:"ago,omitempty"`
+}
+
+// TurnGrant is the result of a TurnEntry.
+type TurnGrant struct {
+	From    uint64 `json:"from"`              // the first turn
+	Refused bool   `json:"refused,omitempty"` // the service does not exist, or the entry is stale
+}
+
+func (TakeTurnBatch) Kind() Kind { return KindTakeTurnBatch }
+
+func (b TakeTurnBatch) apply(d *draft) (any, error) {
+	if _, ok := d.Node(b.Node); !ok {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, b.Node)
+	}
+
+	d.Services = slices.Clone(d.Services)
+	d.Leases = slices.Clone(d.Leases)
+
+	grants := make([]TurnGrant, len(b.Entries))
+	for i, e := range b.Entries {
+		from, err := d.issueTurns(TakeTurns{
+			Service: e.Service, Node: b.Node, Epoch: b.Epoch, Seq: e.Seq, Count: uint64(e.Count),
+			Served: e.Served, Busy: e.Busy, Worked: e.Worked, Ago: e.Ago,
+		})
+		grants[i] = TurnGrant{From: from, Refused: err != nil}
+	}
+
+	return grants, nil
+}
+
+// issueTurns returns the first turn. It writes to d.Services and d.Leases, which the caller must have
+// copied. It changes nothing if it returns an error.
+func (d *draft) issueTurns(t TakeTurns) (uint64, error) {
 	i, held := slices.BinarySearchFunc(d.Leases, t, func(l Lease, t TakeTurns) int {
 		return cmp.Or(cmp.Compare(l.Service, t.Service), cmp.Compare(l.Node, t.Node))
 	})
@@ -39,23 +95,23 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 		last := d.Leases[i]
 		switch order := cmp.Or(cmp.Compare(t.Epoch, last.Epoch), cmp.Compare(t.Seq, last.Seq)); {
 		case order < 0:
-			return nil, fmt.Errorf("%w: turns for %s were taken at epoch %d seq %d; this is epoch %d seq %d",
+			return 0, fmt.Errorf("%w: turns for %s were taken at epoch %d seq %d; this is epoch %d seq %d",
 				ErrStale, t.Node, last.Epoch, last.Seq, t.Epoch, t.Seq)
 		case order == 0 && t.Count != last.Count:
-			return nil, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d",
+			return 0, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d",
 				ErrStale, t.Epoch, t.Seq, t.Node, last.Count, t.Count)
 		case order == 0:
 			return last.From, nil
 		}
 	}
 
-	s, err := d.editService(t.Service)
-	if err != nil {
-		return nil, err
+	k, ok := findService(d.Services, t.Service)
+	if !ok {
+		return 0, fmt.Errorf("%w: %q", ErrNoSuchService, t.Service)
 	}
+	s := &d.Services[k]
 
 	lease := Lease{Service: t.Service, Node: t.Node, Epoch: t.Epoch, Seq: t.Seq, From: s.Turn, Count: t.Count}
-	d.Leases = slices.Clone(d.Leases)
 	if held {
 		d.Leases[i] = lease
 	} else {

@@ -18,6 +18,11 @@ func resilienceSamples() map[string]Command {
 
 		"05-put-service-level-21-workers": PutService{Spec: Spec{Name: "web", Image: "web", Scale: Scale{Workers: 4}}},
 		"09-place-level-21-build":         Place{Service: "web", Number: 2, Node: "n1", Port: 8001, Build: 1},
+
+		"165-take-turn-batch": TakeTurnBatch{Node: "n1", Epoch: 7, Entries: []TurnEntry{
+			{Service: "acts", Seq: 12, Count: 300, Served: 38, Busy: 4100, Worked: 730, Ago: 2},
+			{Service: "web", Seq: 13, Served: 1},
+		}},
 	}
 }
 

@@ -219,6 +219,8 @@ func TestProposalAuthorization(t *testing.T) {
 		"another's row":               {fsm.Observe{Node: "n1"}, false},
 		"its turns":                   {fsm.TakeTurns{Node: "n2"}, true},
 		"another's turns":             {fsm.TakeTurns{Node: "n1"}, false},
+		"its batch of turns":          {fsm.TakeTurnBatch{Node: "n2"}, true},
+		"another's batch of turns":    {fsm.TakeTurnBatch{Node: "n1"}, false},
 		"turns without a node":        {fsm.TakeTurns{}, false},
 		"its record":                  {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k2"}}, true},
 		"its record with another key": {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k9"}}, false},

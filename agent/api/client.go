@@ -275,12 +275,19 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 	if err := checkMayForward(ctx); err != nil {
 		return nil, err
 	}
+
 	var out proposeResponse
-	err = c.callRaw(ctx, http.MethodPost, "/v1/propose", data, &out)
-	if err != nil || out.Turn == nil {
+	if err := c.callRaw(ctx, http.MethodPost, "/v1/propose", data, &out); err != nil {
 		return nil, ClassifyForwardError(err)
 	}
-	return *out.Turn, nil
+
+	switch {
+	case out.Turn != nil:
+		return *out.Turn, nil
+	case out.Grants != nil:
+		return out.Grants, nil
+	}
+	return nil, nil
 }
 
 // ClassifyForwardError classifies a network error from a request to the leader. A failed dial

@@ -54,6 +54,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.TakeTurns:
 		return requireSelf(c.Node)
+	case fsm.TakeTurnBatch:
+		return requireSelf(c.Node)
 	case fsm.HaveImage:
 		return requireSelf(c.Node)
 	case fsm.EndTask:

@@ -249,9 +249,10 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 	s.proposeAndReply(w, r, fsm.ManualScale{Service: name, Count: body.Count, By: s.callerName(r)})
 }
 
-// proposeResponse is the result of a command. Only TakeTurns has one: the first turn.
+// proposeResponse is the result of a command. Only TakeTurns and TakeTurnBatch have one.
 type proposeResponse struct {
-	Turn *uint64 `json:"turn,omitempty"`
+	Turn   *uint64         `json:"turn,omitempty"`
+	Grants []fsm.TurnGrant `json:"grants,omitempty"`
 }
 
 // propose handles a forwarded command on the leader. It never forwards it again.
@@ -282,8 +283,11 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 	}
 
 	var out proposeResponse
-	if turn, ok := result.(uint64); ok {
-		out.Turn = &turn
+	switch result := result.(type) {
+	case uint64:
+		out.Turn = &result
+	case []fsm.TurnGrant:
+		out.Grants = result
 	}
 
 	setChangedHeader(ctx)

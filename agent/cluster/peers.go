@@ -126,11 +126,12 @@ func (p *Peers) forwardProposal(ctx context.Context, c fsm.Command) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	turn, err := leader.Propose(ctx, c)
-	if _, takes := c.(fsm.TakeTurns); !takes || err != nil {
+	result, err := leader.Propose(ctx, c)
+	takesTurns := c.Kind() == fsm.KindTakeTurns || c.Kind() == fsm.KindTakeTurnBatch
+	if err != nil || !takesTurns {
 		return nil, err
 	}
-	return turn, nil
+	return result, nil
 }
 
 // leaderApplied returns the index that the leader has applied.
