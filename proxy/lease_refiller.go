@@ -5,6 +5,14 @@ import (
 	"time"
 )
 
+// How long before the end of a second usage is reported. Requests are counted by the second of the
+// leader's clock, so a report keeps its distance from that boundary. A batch is the only report of its
+// second, and is sent late, because autoscaling decides when the second has ended.
+const (
+	reportLead      = reportInterval / 2
+	batchReportLead = 150 * time.Millisecond
+)
+
 // leaseRefiller acquires a service's turns and reports its usage, one command at a time.
 type leaseRefiller struct {
 	*turnAllocator
@@ -17,7 +25,7 @@ type leaseRefiller struct {
 // runRefiller runs until ctx is done or the service is removed, and then sends a final report.
 func (t *turnAllocator) runRefiller(ctx context.Context) {
 	refiller := &leaseRefiller{turnAllocator: t, size: 1, last: time.Now()}
-	report := time.NewTimer(untilNextReport())
+	report := time.NewTimer(t.untilNextReport())
 	defer report.Stop()
 
 	for {
@@ -34,15 +42,18 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 		case <-t.wakeup:
 		case <-ticks:
 			due = true
-			report.Reset(untilNextReport())
+			report.Reset(t.untilNextReport())
 		}
 
 		stopping := ctx.Err() != nil || t.stopped()
-		req := TakeRequest{Service: t.name}
+		req := TakeRequest{Service: t.name, Batched: t.batched.Load()}
 		var waiting []chan uint64
 		if !stopping {
 			waiting = t.takeWaiters()
-			req.Count = len(waiting) + refiller.nextLeaseSize(time.Now())
+			req.Count = len(waiting)
+			if t.wantsLease(due && req.Batched) {
+				req.Count += refiller.nextLeaseSize(time.Now(), req.Batched)
+			}
 		}
 
 		mustReport := due && t.hasUnreported()
@@ -65,10 +76,13 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 	}
 }
 
-// untilNextReport is the same for all services, so that they wake an idle node only once. They report in
-// the middle of a second, because requests are counted by the second of the leader's clock.
-func untilNextReport() time.Duration {
-	return reportInterval - (time.Duration(time.Now().UnixNano())+reportInterval/2)%reportInterval
+// untilNextReport is the same for all services, so that they share a batch, and wake an idle node only once.
+func (t *turnAllocator) untilNextReport() time.Duration {
+	lead := reportLead
+	if t.batched.Load() {
+		lead = batchReportLead
+	}
+	return reportInterval - (time.Duration(time.Now().UnixNano())+lead)%reportInterval
 }
 
 // nextSample returns the usage for the next command. Commands other than periodic reports carry a
@@ -102,24 +116,48 @@ func (t *turnAllocator) stopped() bool {
 	}
 }
 
-// nextLeaseSize returns how many turns to request now, which is 0 while there is a spare lease.
-// Otherwise it is enough for leaseSpan at the rate since the previous lease: at most four times
-// that lease, at least half of it, and no fewer than the waiting requests.
-func (l *leaseRefiller) nextLeaseSize(now time.Time) int {
-	if !l.needsLease.Swap(false) {
-		return 0
+// wantsLease reports whether to request a lease now, which is when the last one is half spent. A
+// periodic batch requests it earlier, so that steady traffic needs no other command.
+func (t *turnAllocator) wantsLease(inPeriodicBatch bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	requested := t.needsLease.Swap(false)
+	current := t.current.Load()
+	switch {
+	case t.spare.Load() != nil:
+		return false
+	case current.end == 0:
+		return requested
+	case inPeriodicBatch:
+		return true
 	}
-	r, next := l.current.Load(), l.spare.Load()
-	hasSpare := next != nil && next != r
-	if hasSpare || (r.end > 0 && r.next.Load() <= r.half) {
-		return 0 // the demand came from the previous lease
-	}
+	return requested && current.next.Load() > current.half // or else the demand came from the previous lease
+}
+
+// nextLeaseSize returns enough turns for the span of a lease, at the rate since the previous lease. That
+// is at least half of that lease, and no fewer than the waiting requests.
+func (l *leaseRefiller) nextLeaseSize(now time.Time, batched bool) int {
 	spent := l.spent(Leased) + l.spent(Local)
-	estimate := float64(spent-l.spentAtLast) * float64(leaseSpan) / float64(max(now.Sub(l.last), time.Millisecond))
-	l.size = min(max(estimate, l.size/2, float64(l.leaseWaiters.Load()), 1), l.size*4+float64(l.leaseWaiters.Load()), maxLease)
+	used := float64(spent - l.spentAtLast)
+	elapsed := now.Sub(l.last)
+	waiters := float64(l.leaseWaiters.Load())
 	l.spentAtLast, l.last = spent, now
-	l.leaseSize.Store(int64(l.size))
-	return int(l.size)
+
+	discardable := 0
+	if batched {
+		// A burst of a few milliseconds says little about the rate.
+		estimate := used * float64(longLeaseSpan) / float64(max(elapsed, reportInterval))
+		l.size = min(max(estimate, l.size/2, waiters, minLongLease), maxLongLease)
+		discardable = int(l.roundSize.Load())
+	} else {
+		estimate := used * float64(leaseSpan) / float64(max(elapsed, time.Millisecond))
+		l.size = min(max(estimate, l.size/2, waiters, 1), l.size*4+waiters, maxLease)
+	}
+
+	count := int(l.size) + discardable
+	l.leaseSize.Store(int64(count))
+	return count
 }
 
 // propose retries one request until it succeeds. Repeats count only once, so usage is neither lost
@@ -169,8 +207,11 @@ func (t *turnAllocator) distribute(from uint64, count int, waiting []chan uint64
 		from += uint64(len(waiting))
 		r := &turnLease{end: from + n, half: from + n/2}
 		r.next.Store(from)
-		t.issued.Add(n)
+
+		t.mu.Lock()
+		t.issued += n
 		t.spare.Store(r)
+		t.mu.Unlock()
 	}
 	t.localSince.Store(0)
 	t.wakeWaiters()

@@ -61,8 +61,7 @@ func (p *Proxy) SetTable(t Table) {
 	defer p.mu.Unlock()
 
 	old := p.routing.Load()
-	if old != nil && old.table.Away == t.Away && old.table.Names == t.Names &&
-		slices.EqualFunc(old.table.Services, t.Services, sameService) {
+	if old != nil && sameTable(old.table, t) {
 		old.index.Store(t.Index)
 		p.pruneUpstreams()
 		return
@@ -77,6 +76,8 @@ func (p *Proxy) SetTable(t Table) {
 	keep := map[rowKey]bool{}
 	for _, s := range t.Services {
 		svc := p.buildService(s, keep)
+		svc.turns.batched.Store(t.BatchTurns && svc.turnMode == leasedTurns)
+		svc.turns.roundSize.Store(uint64(len(svc.rowsWithTurns())))
 		next.services[s.Name] = svc
 		if s.Inside.IsValid() {
 			next.byAddr[s.Inside] = addressOwner{service: s.Name}
@@ -229,6 +230,12 @@ func (p *Proxy) tableRowCount() int {
 		n += len(s.Rows)
 	}
 	return n
+}
+
+// sameTable compares everything but the index.
+func sameTable(a, b Table) bool {
+	return a.Away == b.Away && a.BatchTurns == b.BatchTurns && a.Names == b.Names &&
+		slices.EqualFunc(a.Services, b.Services, sameService)
 }
 
 // sameService compares every field of Service, in the order of their declaration.

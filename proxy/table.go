@@ -125,6 +125,8 @@ type Table struct {
 	Index    uint64
 	Services []Service
 	Away     bool // this node should get no new clients
+	// BatchTurns is true if the cluster accepts TakeRequest.Batched. Leases are then long.
+	BatchTurns bool `json:",omitempty"`
 	// Names holds the TLS material, or nil if there is none. Changes are detected by comparing
 	// pointers.
 	Names *TLSMaterial `json:"-"` // contains private keys
@@ -140,6 +142,8 @@ type TakeRequest struct {
 	Worked  uint64        // milliseconds of CPU time
 	Ago     time.Duration // age of Served, Busy and Worked, if they had to wait for a leader
 	Seq     uint64
+	// Batched lets the request wait briefly, to share a command with those of other services.
+	Batched bool
 }
 
 // Turns allocates turns from the replicated counter.

@@ -10,9 +10,16 @@ import (
 
 // Limits on turn allocation.
 const (
-	// leaseSpan is how long a lease should last: one command per 50 ms of requests.
+	// longLeaseSpan is how long a lease should last with batches. It outlasts a slow disk or an election.
+	longLeaseSpan = 30 * time.Second
+	// minLongLease covers a burst after a quiet time. It is a prime, so that the first leases of the
+	// nodes begin on different rows.
+	minLongLease = 127
+	// maxLongLease is 30 s at 140,000 req/s.
+	maxLongLease = 1 << 22
+	// leaseSpan is how long a lease should last without batches: one command per 50 ms of requests.
 	leaseSpan = 50 * time.Millisecond
-	// maxLease limits the turns in a lease: 50 ms at 80,000 req/s.
+	// maxLease limits the turns in such a lease: 50 ms at 80,000 req/s.
 	maxLease = 4096
 	// leaseWaitTimeout is how long requests wait for a pending lease; a command takes 1 to 20 ms.
 	// After one such timeout, the node uses local turns until the lease arrives.
@@ -54,19 +61,20 @@ func (l *turnLease) remaining() uint64 { return l.end - min(l.next.Load(), l.end
 
 // turnAllocator hands out one service's turns on this node.
 //
-// Load stays even because every node spends consecutive turns, whether leased or local. A row only
-// deviates from its exact share at the boundaries of a range. A lease is therefore always spent
-// completely, and at most two are held.
+// Load stays even because every node spends consecutive turns, whether leased or local. A row can only
+// deviate from its share at the boundaries of a range. With batches it does not, because the node
+// discards turns there until its round continues. At most two leases are held.
 type turnAllocator struct {
 	name   string
 	source Turns
 	seq    *atomic.Uint64 // sequence number of the last command; continues if the service is recreated
 
+	batched   atomic.Bool   // Table.BatchTurns, unless the service has exact turns
+	roundSize atomic.Uint64 // the number of rows that get turns
+
 	current    atomic.Pointer[turnLease]
 	spare      atomic.Pointer[turnLease]
 	local      atomic.Uint64 // the next local turn; starts at a per-node offset
-	first      uint64        // that offset
-	issued     atomic.Uint64 // total turns in all leases
 	exactCount atomic.Uint64 // exact turns handed out
 	// localSince is when the node fell back to local turns because a command failed or took too
 	// long, in Unix nanoseconds. It is 0 in normal operation.
@@ -74,8 +82,7 @@ type turnAllocator struct {
 	served     atomic.Uint64 // requests counted but not yet reported
 	busy       atomic.Uint64 // also not yet reported; see AddLoad
 	worked     atomic.Uint64
-	// needsLease is set when a lease is half spent or missing. Only then is another one requested,
-	// because every unspent turn is one that some row misses.
+	// needsLease is set when a lease is half spent or missing.
 	needsLease   atomic.Bool
 	leaseWaiters atomic.Int64 // requests waiting for a lease
 	leaseSize    atomic.Int64 // size of the last lease
@@ -87,6 +94,9 @@ type turnAllocator struct {
 	mu          sync.Mutex
 	commandDone chan struct{} // closed and replaced when a command completes
 	waiting     []chan uint64 // requests waiting for exact turns
+	issued      uint64        // total turns in all leases, without discarded ones
+	localUnused uint64        // the offset of local, plus the discarded local turns
+	rangeEnd    uint64        // the end of the current lease, or of the local turns after it; 0 before any turn
 }
 
 func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turnAllocator {
@@ -94,9 +104,9 @@ func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turn
 	h.Write([]byte(node + "\x00" + name))
 	t := &turnAllocator{
 		name: name, source: source, seq: seq, wakeup: make(chan struct{}, 1), quit: make(chan struct{}),
-		commandDone: make(chan struct{}), first: h.Sum64() >> 16,
+		commandDone: make(chan struct{}), localUnused: h.Sum64() >> 16,
 	}
-	t.local.Store(t.first)
+	t.local.Store(t.localUnused)
 	t.current.Store(&turnLease{})
 	return t
 }
@@ -163,7 +173,7 @@ func (t *turnAllocator) waitForLease(ctx context.Context) (uint64, Source) {
 	}
 
 	t.requestLease()
-	return t.local.Add(1) - 1, Local
+	return t.takeLocal()
 }
 
 func (t *turnAllocator) fallBackToLocal() { t.localSince.CompareAndSwap(0, time.Now().UnixNano()) }
@@ -174,32 +184,82 @@ func (t *turnAllocator) requestLease() {
 	}
 }
 
-// spend takes a leased turn without waiting, locking or allocating.
+// spend takes a leased turn without waiting or allocating. It locks only at the end of a lease.
 func (t *turnAllocator) spend() (uint64, bool) {
+	if turn, ok := t.spendCurrent(); ok {
+		return turn, true
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.spendCurrentOrSpare()
+}
+
+func (t *turnAllocator) spendCurrent() (uint64, bool) {
+	r := t.current.Load()
+	turn := r.next.Add(1) - 1
+	if turn >= r.end {
+		return 0, false
+	}
+
+	if turn == r.half {
+		t.requestLease()
+	}
+	return turn, true
+}
+
+// spendCurrentOrSpare makes the spare lease the current one if that is spent. t.mu must be held.
+func (t *turnAllocator) spendCurrentOrSpare() (uint64, bool) {
 	for {
-		r := t.current.Load()
-		turn := r.next.Add(1) - 1
-		if turn < r.end {
-			if turn == r.half {
-				t.requestLease()
-			}
+		if turn, ok := t.spendCurrent(); ok {
 			return turn, true
 		}
-		next := t.spare.Load()
-		if next == nil {
+
+		spare := t.spare.Load()
+		if spare == nil {
 			return 0, false
 		}
-		if t.current.CompareAndSwap(r, next) {
-			t.spare.CompareAndSwap(next, nil)
+
+		if discard := t.turnsToDiscard(spare.next.Load()); discard < spare.remaining() {
+			spare.half = max(spare.half, spare.next.Add(discard))
+			t.issued -= discard
 		}
+		t.rangeEnd = spare.end
+		t.current.Store(spare)
+		t.spare.Store(nil)
 	}
 }
 
-// unspent returns the number of leased turns that have not been spent.
+// takeLocal returns a local turn, unless a lease has just arrived.
+func (t *turnAllocator) takeLocal() (uint64, Source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if turn, ok := t.spendCurrentOrSpare(); ok {
+		return turn, Leased
+	}
+
+	discard := t.turnsToDiscard(t.local.Load())
+	t.localUnused += discard
+	t.rangeEnd = t.local.Add(discard + 1)
+	return t.rangeEnd - 1, Local
+}
+
+// turnsToDiscard returns how many turns of a new range come before the row that is next in this node's
+// round. t.mu must be held.
+func (t *turnAllocator) turnsToDiscard(from uint64) uint64 {
+	rows := t.roundSize.Load()
+	if !t.batched.Load() || rows == 0 || t.rangeEnd == 0 {
+		return 0
+	}
+	return (t.rangeEnd%rows + rows - from%rows) % rows
+}
+
+// unspent returns the number of leased turns that have not been spent. t.mu must be held.
 func (t *turnAllocator) unspent() uint64 {
 	r, next := t.current.Load(), t.spare.Load()
 	n := r.remaining()
-	if next != nil && next != r {
+	if next != nil {
 		n += next.remaining()
 	}
 	return n
@@ -207,14 +267,16 @@ func (t *turnAllocator) unspent() uint64 {
 
 // spent returns how many turns from a source have been given to requests.
 func (t *turnAllocator) spent(s Source) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
 	switch s {
 	case Leased:
-		issued := t.issued.Load()
-		return issued - min(t.unspent(), issued)
+		return t.issued - min(t.unspent(), t.issued)
 	case Exact:
 		return t.exactCount.Load()
 	}
-	return t.local.Load() - t.first
+	return t.local.Load() - t.localUnused
 }
 
 func (t *turnAllocator) wakeRefiller() {

@@ -9,7 +9,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// Requests through three nodes are spread evenly over the containers: within ±7 with leased turns
+// Requests through three nodes are spread evenly over the containers: within ±3 with leased turns
 // and ±1 with exact turns.
 func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 	runParallel(t)
@@ -28,9 +28,9 @@ func TestRoundRobinSpreadsRequestsEvenly(t *testing.T) {
 		// Exact is first, so that no leased turns are left over. If a turn is delayed by more than a second,
 		// the node uses a local turn and skips the delayed one. Both may affect the same container.
 		{"exact", 3_000, 24, func(local int) int { return 1 + 2*local }},
-		// A busy machine often delays a lease by the 100 ms after which nodes use local turns. No leased turn
-		// is skipped, and each node's local turns are consecutive.
-		{"leased", 12_000, 3_000, func(local int) int { return 7 + min(local, len(c.Nodes)) }},
+		// A busy machine often delays a lease by the 100 ms after which nodes use local turns. Each node
+		// continues its round through those too.
+		{"leased", 12_000, 3_000, func(int) int { return len(c.Nodes) }},
 	} {
 		t.Run(mode.turn, func(t *testing.T) {
 			c := newCluster(t, ctx, c.Cluster) // an error must fail the subtest

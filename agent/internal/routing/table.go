@@ -23,6 +23,7 @@ import (
 func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 	owners := v.RouteOwners()
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
+	t.BatchTurns = v.AtLevel() >= fsm.ResilienceLevel
 	for _, s := range v.Services {
 		p := proxy.Service{
 			Name: s.Name, Routes: ownedRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host,

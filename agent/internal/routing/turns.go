@@ -14,7 +14,7 @@ import (
 	"orch/proxy"
 )
 
-// takeTimeout bounds one TakeTurns command, and allows for elections in the lan profile. The proxy
+// takeTimeout bounds one command, and allows for elections in the lan profile. The proxy
 // falls back to local turns long before that.
 const takeTimeout = 2 * time.Second
 
@@ -26,6 +26,10 @@ type TurnSource struct {
 	// epoch distinguishes this run of the daemon from the previous one, so that a restarted
 	// sequence number is not mistaken for a duplicate.
 	epoch atomic.Uint64
+
+	batchMu   sync.Mutex
+	openBatch *turnBatch    // still takes entries, or is nil; guarded by batchMu
+	batchSlot chan struct{} // full while a batch is in flight
 
 	mu         sync.RWMutex        // read-locked while a command is in flight
 	unreported *unreportedRequests // nil until a handover; guarded by mu
@@ -41,7 +45,7 @@ type unreportedRequests struct {
 
 // NewTurnSource uses now as the epoch of this run.
 func NewTurnSource(node string, now time.Time, propose func(context.Context, fsm.Command) (any, error), view func() *fsm.State) *TurnSource {
-	t := &TurnSource{node: node, propose: propose, view: view}
+	t := &TurnSource{node: node, propose: propose, view: view, batchSlot: make(chan struct{}, 1)}
 	t.epoch.Store(uint64(now.UnixNano()))
 	return t
 }
@@ -53,6 +57,9 @@ func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 
 	if t.unreported != nil {
 		return 0, t.unreported.record(r)
+	}
+	if r.Batched {
+		return t.takeInBatch(ctx, r)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
@@ -68,11 +75,7 @@ func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 
 	result, err := t.propose(ctx, c)
 	if errors.Is(err, fsm.ErrStale) {
-		// The system clock went back across a restart, so an earlier run has a higher epoch.
-		// Continue after that one.
-		if l, ok := t.view().Lease(r.Service, t.node); ok && l.Epoch > c.Epoch {
-			t.epoch.CompareAndSwap(c.Epoch, l.Epoch+1)
-		}
+		t.skipEarlierEpoch(r.Service, c.Epoch)
 	}
 	if err != nil {
 		return 0, err
@@ -84,6 +87,14 @@ func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	}
 
 	return from, nil
+}
+
+// skipEarlierEpoch is called after a refusal. If the system clock went back across a restart, an earlier
+// run has a higher epoch, and this run continues after it.
+func (t *TurnSource) skipEarlierEpoch(service string, refused uint64) {
+	if l, ok := t.view().Lease(service, t.node); ok && l.Epoch > refused {
+		t.epoch.CompareAndSwap(refused, l.Epoch+1)
+	}
 }
 
 // HandOver stops proposing. The successor gets the remaining request counts through

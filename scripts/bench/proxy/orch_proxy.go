@@ -71,6 +71,6 @@ func runProxy(ctx context.Context, o options) error {
 	}
 	c := &fakeLeader{}
 	p := proxy.New(proxy.Config{Node: "n1", NetHTTP: o.nethttp}, c, c)
-	p.SetTable(proxy.Table{Index: 1, Services: []proxy.Service{s}})
+	p.SetTable(proxy.Table{Index: 1, BatchTurns: true, Services: []proxy.Service{s}})
 	return p.Run(ctx, l, secure)
 }
