@@ -268,6 +268,7 @@ func sameService(a, b Service) bool {
 		slices.Equal(a.Replicas, b.Replicas),
 		a.Expected == b.Expected,
 		a.Unchecked == b.Unchecked,
+		a.FailsTogether == b.FailsTogether,
 		a.Preview == b.Preview,
 		a.CountBuilds == b.CountBuilds,
 		a.SlowAfter == b.SlowAfter,
