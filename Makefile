@@ -343,7 +343,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 bench: ## Benchmark the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
 
-bench-release: ## Compare repairs, turns, idle cost and photo reads with the last release (AGAINST=dff53afc,de7fde66)
+bench-release: ## Compare repairs, turns, idle cost, light traffic and photo reads with the last release (AGAINST=dff53afc,de7fde66)
 	@$(GO) run ./scripts/bench/release -against '$(or $(AGAINST),$(LAST_RELEASE))' $(ARGS)
 
 bench-repair: build image ## Measure repair times and idle cost on three local nodes (ARGS='-profile cloud -runs 0')

@@ -13,7 +13,8 @@ import (
 
 // Load sends GET requests through nodes and records the results.
 type Load struct {
-	NewConnections bool // open a new connection for each request
+	NewConnections bool   // open a new connection for each request
+	Host           string // the Host header, if it is not the address of the node
 	OK             atomic.Int64
 	Local          atomic.Int64 // successful requests that used a node-local turn
 	longest        atomic.Int64 // highest latency in ns
@@ -63,6 +64,7 @@ func (l *Load) sendRequest(ctx context.Context, n *Node, path string) string {
 	if err != nil {
 		return err.Error()
 	}
+	req.Host = l.Host
 	req.Close = l.NewConnections
 	start := time.Now()
 	resp, err := n.cluster.HTTP.Do(req)

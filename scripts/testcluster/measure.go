@@ -35,6 +35,15 @@ func (n *Node) MemoryMiB() (resident, anonymous float64) {
 	return resident / 1024, anonymous / 1024
 }
 
+// WrittenBytes returns how much orchd has written to disks, without the file system's journal.
+func (n *Node) WrittenBytes() (written uint64) {
+	counters, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Pid()))
+	for line := range strings.Lines(string(counters)) {
+		fmt.Sscanf(line, "write_bytes: %d", &written)
+	}
+	return written
+}
+
 // WaitForRow waits until the node has a row with the service and number of old that matches. It polls
 // often enough to measure the time until then.
 func (n *Node) WaitForRow(ctx context.Context, old Row, matches func(Row) bool) error {

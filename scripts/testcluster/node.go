@@ -74,12 +74,13 @@ type Row struct {
 
 // Status is the part of `orchctl status -o json` that tests read.
 type Status struct {
-	ClusterID string `json:"cluster_id"`
-	Leader    string `json:"leader"`
-	Term      uint64 `json:"term"`
-	Quorum    bool   `json:"quorum"`
-	TurnMode  string `json:"turn_mode"`
-	Services  []struct {
+	ClusterID   string `json:"cluster_id"`
+	Leader      string `json:"leader"`
+	Term        uint64 `json:"term"`
+	CommitIndex uint64 `json:"commit_index"`
+	Quorum      bool   `json:"quorum"`
+	TurnMode    string `json:"turn_mode"`
+	Services    []struct {
 		Name             string `json:"name"`
 		Desired          int    `json:"desired"`
 		Healthy          int    `json:"healthy"`

@@ -22,8 +22,21 @@ scale: {min: %d, max: 10}
 	settleTime = 11 * time.Second
 )
 
+// workload is what a cluster runs.
+type workload struct {
+	spec       string
+	containers int
+	flags      []string // of orchd
+}
+
+func actsWorkload(containers int) workload {
+	return workload{spec: fmt.Sprintf(actsSpec, containers), containers: containers}
+}
+
 // withClusters calls measure with a stable cluster of three nodes for each version.
-func withClusters(ctx context.Context, versions []*version, containers int, measure func([]*testcluster.Cluster) error) (err error) {
+func withClusters(
+	ctx context.Context, versions []*version, w workload, measure func([]*testcluster.Cluster) error,
+) (err error) {
 	var clusters []*testcluster.Cluster
 	for _, v := range versions {
 		if v.binaries.Engine != "docker" {
@@ -35,7 +48,7 @@ func withClusters(ctx context.Context, versions []*version, containers int, meas
 		}
 		c := testcluster.New(v.binaries, dir, 3)
 		defer func() { err = errors.Join(err, c.Down()) }()
-		if err := startActs(ctx, c, containers); err != nil {
+		if err := w.start(ctx, c); err != nil {
 			return fmt.Errorf("%s: %w", v.name, err)
 		}
 		clusters = append(clusters, c)
@@ -46,17 +59,22 @@ func withClusters(ctx context.Context, versions []*version, containers int, meas
 	return measure(clusters)
 }
 
-func startActs(ctx context.Context, c *testcluster.Cluster, containers int) error {
+func (w workload) start(ctx context.Context, c *testcluster.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	spec, err := c.WriteSpec("acts", fmt.Sprintf(actsSpec, containers))
+
+	for _, n := range c.Nodes {
+		n.ExtraArgs = w.flags
+	}
+
+	spec, err := c.WriteSpec("acts", w.spec)
 	if err != nil {
 		return err
 	}
 	if err := c.Up(ctx, spec); err != nil {
 		return err
 	}
-	_, err = c.Nodes[0].WaitHealthy(ctx, containers)
+	_, err = c.Nodes[0].WaitHealthy(ctx, w.containers)
 	return err
 }
 
@@ -72,7 +90,7 @@ func pause(ctx context.Context, d time.Duration) error {
 // measureRepair kills every container three times. By the next kill of the same one, its failure is forgotten.
 func measureRepair(ctx context.Context, versions []*version, r *results) error {
 	const containers = 6
-	return withClusters(ctx, versions, containers, func(clusters []*testcluster.Cluster) error {
+	return withClusters(ctx, versions, actsWorkload(containers), func(clusters []*testcluster.Cluster) error {
 		for round := range 3 * containers {
 			for i, c := range clusters {
 				rows, err := c.Nodes[0].WaitHealthy(ctx, containers)
@@ -93,7 +111,7 @@ func measureRepair(ctx context.Context, versions []*version, r *results) error {
 // measureIdle measures the leaders of all versions over the same minutes, with ten containers each.
 func measureIdle(ctx context.Context, versions []*version, r *results) error {
 	const window = 30 * time.Second
-	return withClusters(ctx, versions, 10, func(clusters []*testcluster.Cluster) (err error) {
+	return withClusters(ctx, versions, actsWorkload(10), func(clusters []*testcluster.Cluster) (err error) {
 		leaders, before := make([]*testcluster.Node, len(clusters)), make([]time.Duration, len(clusters))
 		for range 5 {
 			for i, c := range clusters {

@@ -29,12 +29,13 @@ func main() {
 // parts are the measurements, by the names that -parts takes.
 var parts = map[string]func(context.Context, []*version, *results) error{
 	"turns": measureTurns, "photos": measurePhotos, "repair": measureRepair, "idle": measureIdle,
+	"light": measureLightTraffic,
 }
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	f := flag.NewFlagSet("bench-release", flag.ContinueOnError)
 	against := f.String("against", "", "commits to compare with, separated by commas; the ratio is to the first")
-	selected := f.String("parts", "turns,photos,repair,idle", "what to measure")
+	selected := f.String("parts", "turns,photos,repair,idle,light", "what to measure")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -44,7 +45,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	names := strings.Split(*selected, ",")
 	for _, name := range names {
 		if parts[name] == nil {
-			return fmt.Errorf("-parts %q: expected turns, photos, repair or idle", name)
+			return fmt.Errorf("-parts %q: expected turns, photos, repair, idle or light", name)
 		}
 	}
 	var versions []*version

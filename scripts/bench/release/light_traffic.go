@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"orch/scripts/testcluster"
+)
+
+const (
+	lightServices = 10
+	lightWarmUp   = 3 * time.Second
+	lightWindow   = 20 * time.Second
+)
+
+// clusterCost is what a cluster has used so far.
+type clusterCost struct {
+	at       time.Time
+	commands uint64
+	written  uint64        // bytes, by the first node
+	cpu      time.Duration // of all nodes
+}
+
+func readCost(ctx context.Context, c *testcluster.Cluster) (clusterCost, error) {
+	status, err := c.Nodes[0].Status(ctx)
+	cost := clusterCost{at: time.Now(), commands: status.CommitIndex, written: c.Nodes[0].WrittenBytes()}
+	for _, n := range c.Nodes {
+		cost.cpu += n.CPUTime()
+	}
+	return cost, err
+}
+
+// measureLightTraffic sends a few requests a second to each of ten services. The versions take turns.
+func measureLightTraffic(ctx context.Context, versions []*version, r *results) error {
+	traffic := testcluster.NewLightTraffic(lightServices)
+	services := workload{spec: traffic.Spec(), containers: 2 * lightServices, flags: []string{"--profile=cloud"}}
+	send := func(c *testcluster.Cluster, d time.Duration) (clusterCost, error) {
+		sending, cancel := context.WithTimeout(ctx, d)
+		defer cancel()
+
+		traffic.Run(sending, c.Nodes)
+		return readCost(ctx, c)
+	}
+
+	return withClusters(ctx, versions, services, func(clusters []*testcluster.Cluster) error {
+		for range 3 {
+			for i, c := range clusters {
+				before, err := send(c, lightWarmUp)
+				if err != nil {
+					return err
+				}
+
+				after, err := send(c, lightWindow)
+				if err := errors.Join(err, traffic.Err()); err != nil {
+					return err
+				}
+
+				r.addCost(versions[i], before, after)
+			}
+		}
+		return nil
+	})
+}
+
+func (r *results) addCost(v *version, before, after clusterCost) {
+	elapsed := after.at.Sub(before.at)
+	days := elapsed.Hours() / 24
+
+	r.add("light traffic, commands a second", v, float64(after.commands-before.commands)/elapsed.Seconds())
+	r.add("light traffic, GB a day written by one node", v, float64(after.written-before.written)/1e9/days)
+	r.add("light traffic, % of a core for three nodes", v, 100*(after.cpu-before.cpu).Seconds()/elapsed.Seconds())
+}
