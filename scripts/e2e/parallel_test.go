@@ -41,6 +41,7 @@ type aloneReason string
 const (
 	needsHostFirewall aloneReason = "it changes or inspects this machine's firewall"
 	isBenchmark       aloneReason = "it measures time"
+	needsAllCores     aloneReason = "its nodes would starve those of other tests"
 )
 
 // runAlone runs a test before the parallel ones.

@@ -117,7 +117,7 @@ func (c *Cluster) Down() error {
 	var purging sync.WaitGroup
 	errs := make([]error, len(c.Nodes))
 	for i, n := range c.Nodes {
-		purging.Go(func() { errs[i] = n.purge() })
+		purging.Go(func() { errs[i] = n.Purge() })
 	}
 	purging.Wait()
 	for _, n := range c.Nodes {
@@ -129,8 +129,8 @@ func (c *Cluster) Down() error {
 	return errors.Join(errs...)
 }
 
-// purge removes a node's resources, including those from clusters that it has left.
-func (n *Node) purge() error {
+// Purge removes a node's resources, including those from clusters that it has left.
+func (n *Node) Purge() error {
 	data := filepath.Join(n.Dir, "data")
 	oldDirs, err := filepath.Glob(filepath.Join(data, "left-*"))
 	for _, dir := range append(oldDirs, data) {
