@@ -17,7 +17,7 @@ type Row struct {
 	Addr       string        `json:"addr"` // node address:port
 	Port       int           `json:"port"`
 	Status     bool          `json:"status"`
-	Turn       int           `json:"turn"` // 1 for the row that gets the next request
+	Turn       int           `json:"turn"` // 1 for the row of the next turn that no node has taken
 	Generation uint64        `json:"generation"`
 	Phase      fsm.Phase     `json:"phase"`
 	Image      string        `json:"image"`

@@ -24,8 +24,8 @@ type Timings struct {
 	TrailingLogs      uint64        // commands retained after a snapshot, so that a follower can catch up from the log
 }
 
-// commandRate is the number of commands per second in a busy three-node cluster: each node's turns
-// and request counts about every 50 ms, plus the leader's own commands.
+// commandRate is the number of commands per second in a busy three-node cluster: without batches, each
+// node's turns and request counts about every 50 ms, plus the leader's own commands.
 const commandRate = 200
 
 // trailingWindow is how long a node can be offline and still catch up from the log. After that it

@@ -32,7 +32,7 @@ func (a Commands) PS() *cobra.Command {
 
   STATUS       True if it passes its health check and False if not; Degraded if it passes
                but its node is dead
-  TURN         1 for the container that gets the service's next request, otherwise 0
+  TURN         1 for the container of the next turn that no node has taken, otherwise 0
   GENERATION   increases each time the container is replaced under the same number
   PHASE        pending, starting, running, draining, stopped, completed or failed
   IMAGE        the image that it runs`,
