@@ -19,6 +19,8 @@ type Target struct {
 	Inside bool
 	// Warning is set if the user may have meant something else.
 	Warning string
+	// outside is set if the name looks like one of the directory's project, but leads out of it.
+	outside *outsideName
 	// InCopy is set if the name leads to what looks like another copy of the chosen project.
 	InCopy bool
 	// Absent is set if the service does not exist, and the command's rule accepts that.
@@ -155,14 +157,20 @@ func (p Project) outside(kind, name, own string, owner api.ProjectInfo) (Target,
 		meaning = fmt.Sprintf("%s %s of project %s", kind, name, owner.Name)
 	}
 
+	outside := &outsideName{reason: reason, meaning: meaning, owner: owner.Name}
 	for _, project := range []api.ProjectInfo{p.ProjectInfo, owner} {
 		if project.Isolated {
-			return Target{}, fmt.Errorf("%s, and project %s is isolated: if you mean %s, pass -p %s", reason, project.Name, meaning, cmp.Or(owner.Name, "''"))
+			return Target{}, outside.refusal("project " + project.Name + " is isolated")
 		}
 	}
 
+	if owner.Name == "" && own == "" && p.File.Fault == nil {
+		outside = nil // the file's own service, which was applied before it had a project
+	}
+
 	inCopy := slices.ContainsFunc(owner.Services, func(s api.ProjectService) bool { return p.ownService(s.NameInFile).Name != "" })
-	return Target{Name: name, InCopy: inCopy, Warning: fmt.Sprintf("%s; using %s (choose the project with -p)", reason, meaning)}, nil
+	warning := fmt.Sprintf("%s; using %s (choose the project with -p)", reason, meaning)
+	return Target{Name: name, InCopy: inCopy, Warning: warning, outside: outside}, nil
 }
 
 // Complete returns what to offer for a service or a volume, given the names in the cluster.

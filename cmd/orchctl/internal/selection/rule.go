@@ -40,8 +40,10 @@ type Rule struct {
 	NextArg []string
 	// Whole is set if the command means the whole project when it gets no name.
 	Whole bool
-	// Changes is set if it may change something, and so prints its project.
+	// Changes is set if it may change something, and so prints its project, and asks before it leaves that.
 	Changes bool
+	// Destroys reports whether, with its flags, it deletes or replaces data, variables or a service. Nil means never.
+	Destroys func() bool
 	// PassesOutput is set if its output is that of a container's program.
 	PassesOutput bool
 	// Removed is set if a name may be that of a service which the project no longer has.
@@ -187,6 +189,7 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 	// A script that captures both streams together would take a notice for a part of the result.
 	quiet := (rule.PassesOutput || a.Output == "json") && isOnePipe(a.Stdout, a.Stderr)
 	inside := a.Project.Strict
+	var outside []string
 	var err error
 	translate := func(arg string) string {
 		t, suffix, nameErr := a.Project.resolve(ctx, c, rule.Kind, arg)
@@ -197,6 +200,14 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 		if nameErr != nil && rule.Removed && a.Project.Exists {
 			a.AbsentService = errors.Join(a.AbsentService, nameErr)
 			return arg
+		}
+
+		if refusal := rule.checkTarget(t); refusal != nil {
+			err = errors.Join(err, refusal)
+			return arg
+		}
+		if t.outside != nil {
+			outside = append(outside, t.outside.meaning)
 		}
 
 		if t.Warning != "" && (!quiet || t.InCopy) {
@@ -217,25 +228,36 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 	}
 
 	if flag := cmd.Flags().Lookup(rule.Flag); flag != nil && flag.Value.String() != "" {
-		if list, isList := flag.Value.(pflag.SliceValue); isList {
-			var names []string
-			for _, name := range list.GetSlice() {
-				names = append(names, translate(name))
-			}
-			list.Replace(names) // a list of strings accepts every value
-		} else {
-			flag.Value.Set(translate(flag.Value.String())) // a string flag accepts every value
-		}
+		translateFlag(flag, translate)
 	}
 
 	if rule.meansWholeProject(cmd, args) {
 		inside, err = true, cli.WithUsage(cmd, a.Project.requireFor(ctx, c, rule))
 	}
-	if err == nil && inside && rule.Changes && !quiet {
+	if err != nil || !rule.Changes || quiet {
+		return out, err
+	}
+
+	if inside {
 		fmt.Fprintf(a.Stderr, "project %s (%s)\n", a.Project.Name, a.Project.Origin)
 	}
 
-	return out, err
+	return out, a.confirmOutside(cmd, outside)
+}
+
+// translateFlag replaces each name in the value of a flag.
+func translateFlag(flag *pflag.Flag, translate func(string) string) {
+	list, isList := flag.Value.(pflag.SliceValue)
+	if !isList {
+		flag.Value.Set(translate(flag.Value.String())) // a string flag accepts every value
+		return
+	}
+
+	var names []string
+	for _, name := range list.GetSlice() {
+		names = append(names, translate(name))
+	}
+	list.Replace(names) // a list of strings accepts every value
 }
 
 // resolve resolves the name in SERVICE/NUMBER, SERVICE/JOB or VOLUME.REPLICA, and returns the rest.

@@ -144,7 +144,9 @@ func (a Commands) bindEnvChange(
 ) *cobra.Command {
 	e := newEnvChange(cmd)
 	e.Add(cmd)
-	rule := selection.Rule{Flag: "service", Changes: true, Whole: true, Absent: selection.InFile}
+	rule := selection.Rule{
+		Flag: "service", Changes: true, Destroys: selection.Always, Whole: true, Absent: selection.InFile,
+	}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if err := e.chooseServices(a, absent); err != nil {
 			return err

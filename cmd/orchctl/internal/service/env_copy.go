@@ -23,7 +23,7 @@ FROM may have been removed. TO need not exist yet, if the directory's Compose fi
 	e := newEnvChange(cmd)
 	e.addWaits(cmd)
 
-	rule := selection.Rule{Args: 2, Changes: true, Absent: selection.InFile}
+	rule := selection.Rule{Args: 2, Changes: true, Destroys: selection.Always, Absent: selection.InFile}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if len(args) < 2 || args[0] == args[1] {
 			return fmt.Errorf("FROM and TO are both service %s: name two services", args[0])

@@ -41,7 +41,7 @@ such as in a script, it does not ask.`,
 	}
 
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
-	rule := selection.Rule{Args: selection.AllArgs, Changes: true}
+	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Destroys: selection.Always}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			if err := WarnOfLostBackups(ctx, a.Stderr, c, args...); err != nil {

@@ -28,7 +28,7 @@ to use it instead, run 'orchctl volume restore'.`,
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 
-	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Destroys: selection.Always}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			list, err := c.Volumes(ctx, cli.WithoutSizes)

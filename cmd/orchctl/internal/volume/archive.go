@@ -80,7 +80,7 @@ content is kept for a day. --timeout does not apply to the upload.`,
 	cmd.Flags().BoolVarP(&options.Replace, "yes", "y", false, "Replace the volume's existing data")
 	await.AddFlag(cmd, &wait, time.Minute, "the volume is ready, after the upload")
 
-	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Destroys: selection.Always}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name := args[0]
 		if cli.StdinIsTerminal(cmd) {

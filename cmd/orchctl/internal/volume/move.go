@@ -40,7 +40,7 @@ directories.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before abandoning data")
 	await.AddFlag(cmd, &wait, 6*time.Hour, "the volume is ready on NODE")
 
-	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Destroys: func() bool { return abandon }}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name, req := args[0], api.MoveRequest{To: args[1]}
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {

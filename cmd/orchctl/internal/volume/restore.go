@@ -82,7 +82,8 @@ nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.
 		cmd.MarkFlagsMutuallyExclusive("path", other)
 	}
 
-	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Flag: "as"}
+	replacesVolume := func() bool { return !cancel && !stdout && len(paths) == 0 && req.As == "" }
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Destroys: replacesVolume, Flag: "as"}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			switch {

@@ -116,7 +116,7 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 	cmd.Flags().StringVar(&node, "node", "", "Delete only this node's directory")
 	await.AddFlag(cmd, &wait, time.Minute, "all live nodes have deleted the volume")
 
-	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true, Destroys: selection.Always}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		name := args[0]
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
