@@ -44,6 +44,8 @@ func (a Commands) Down() *cobra.Command {
 asks for confirmation, and returns when they are gone. The project is that of -p, or else of the
 Compose file that apply would read here.
 
+No rollback returns to a deployment from before 'down'. To keep that way back, use 'stop' or 'restart'.
+
 --volumes also deletes the project's volumes and their data, and needs the role admin. It keeps
 external volumes, those made from directories, those that another project mounts, and all backups.
 It also keeps each volume that no apply has recorded as the project's own.
@@ -67,6 +69,7 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 			if plan, err = a.planDown(ctx, c, volumes); err != nil || len(plan.Services) == 0 {
 				return err
 			}
+			deployment.WarnOfLostWayBack(ctx, a.Stderr, c, plan.Services)
 			return service.WarnOfLostBackups(ctx, a.Stderr, c, plan.Services...)
 		}); err != nil {
 			return err

@@ -47,6 +47,7 @@ such as in a script, it does not ask.`,
 			if err := WarnOfLostBackups(ctx, a.Stderr, c, args...); err != nil {
 				return err
 			}
+			deployment.WarnOfLostWayBack(ctx, a.Stderr, c, args)
 			return a.reportVariables(ctx, c, args)
 		}); err != nil {
 			return err

@@ -1,0 +1,39 @@
+package deployment
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// WarnOfLostWayBack names each project that has a way back, and is about to lose one of the services. It ignores
+// errors, because a cluster of an earlier release has no deployments, and must still be able to remove a service.
+func WarnOfLostWayBack(ctx context.Context, stderr io.Writer, c *api.Client, services []string) {
+	owners, _ := c.Owners(ctx)
+	var projects []string
+	for _, name := range services {
+		if project := owners.Services[name]; project != "" && !slices.Contains(projects, project) {
+			projects = append(projects, project)
+		}
+	}
+
+	for _, project := range projects {
+		if list, _ := c.Deployments(ctx, project); slices.ContainsFunc(list, hasWayBack) {
+			fmt.Fprintf(stderr, "warning: this ends the way back of project %s for the removed services: no rollback "+
+				"returns them to an earlier deployment, even after you apply them again; to keep it, "+
+				"use 'orchctl stop' or 'orchctl restart' instead\n", project)
+		}
+	}
+}
+
+// hasWayBack includes the current deployment, to which a rollback of the next one would return.
+func hasWayBack(d api.DeploymentInfo) bool {
+	if d.WayBack == nil {
+		return false
+	}
+	return d.WayBack.Data || (d.WayBack.Code && d.Outcome == fsm.Good)
+}
