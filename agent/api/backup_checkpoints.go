@@ -9,7 +9,7 @@ import (
 
 func (s *Server) listNextCheckpoints(w http.ResponseWriter, r *http.Request) {
 	s.backend.Proposer.CatchUp(r.Context())
-	writeJSON(w, http.StatusOK, plan.NextCheckpoints(s.wholeView(), s.view().Projects))
+	writeJSON(w, http.StatusOK, plan.NextCheckpoints(s.wholeView(), s.ownProjects()))
 }
 
 // NextCheckpoints returns RepositoryStatus.Projects. Unlike the rest of that status, a scoped user may read it.

@@ -164,7 +164,7 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if len(list.Checkpoints) > 0 {
-		list.InHistory = plan.ListedCheckpoints(s.wholeView(), v.Projects, key, s.now())
+		list.InHistory = plan.ListedCheckpoints(s.wholeView(), s.ownProjects(), key, s.now())
 	}
 
 	writeJSON(w, http.StatusOK, list)

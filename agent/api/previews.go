@@ -23,6 +23,15 @@ func (s *Server) wholeView() *fsm.State {
 	return s.view()
 }
 
+// ownProjects returns the projects that the caller may see in wholeView. The caller's own view also has the
+// parents of their previews.
+func (s *Server) ownProjects() []fsm.Project {
+	if s.scope != nil {
+		return s.scope.access().Projects()
+	}
+	return s.view().Projects
+}
+
 func (s *Server) listPreviews(w http.ResponseWriter, r *http.Request) {
 	v := s.view()
 	now := s.backend.Status.Report().Now
