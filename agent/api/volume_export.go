@@ -142,7 +142,10 @@ func (g exportGuard) checkStart(ctx context.Context) error {
 		return fmt.Errorf("%w: volume %s is in use by %s: run 'orchctl stop %[3]s' first, or add --live for a copy that may be inconsistent",
 			fsm.ErrVolumeConflict, g.key, user)
 	}
-	if record, ok := g.start.Volume(g.key); ok && g.start.SameLocation(record.Node, g.disk.Node) {
+
+	// A directory that went back in time cannot be opened, but may have the only data that are left.
+	record, ok := g.start.Volume(g.key)
+	if ok && !record.Outdated && g.start.SameLocation(record.Node, g.disk.Node) {
 		if record.State == fsm.VolumeNew && len(g.start.DirectoriesOf(g.key)) == 0 {
 			return fmt.Errorf("%w: volume %s has not been created yet, so it has no data to export", fsm.ErrVolumeConflict, g.key)
 		}

@@ -1,6 +1,7 @@
 package volume_test
 
 import (
+	"strings"
 	"testing"
 
 	"orch/cmd/orchctl/internal/clitest"
@@ -29,6 +30,11 @@ func TestVolumeAcceptServesOlderData(t *testing.T) {
 	}
 	clitest.WantOutput(t, "volume ls", "went back in time on n2: its directory is from 2", "2100-01-01T00:00:00Z")
 	clitest.WantRejected(t, "volume move data n3", "orchctl volume accept data")
+	archive, warnings, err := clitest.RunWithStreams(t, "volume export data --live")
+	if err != nil || !strings.Contains(archive, "origin") || !strings.Contains(warnings, "went back in time") {
+		t.Errorf("export: %d bytes, stderr %q, error %v; want the data and a warning", len(archive), warnings, err)
+	}
+
 	_, err = c.WithInput([]byte("n\n"), "volume accept data")
 	clitest.WantError(t, err, "nothing was done")
 

@@ -39,9 +39,18 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 			fmt.Fprintln(a.Stderr, "warning: with --live, files may change while they are read, so the copy may be inconsistent")
 		}
 
-		return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			list, err := c.Volumes(ctx, cli.WithoutSizes)
+			if err != nil {
+				return err
+			}
+			if v, _ := await.FindVolume(list, name); v.Outdated {
+				cli.Fprintf(a.Stderr, "warning: the archive may lack the newest data of volume %s: %s\n",
+					name, v.Message)
+			}
+
 			out := &countingWriter{w: a.Stdout}
-			err := c.ExportVolume(cmd.Context(), name, node, live, out)
+			err = c.ExportVolume(cmd.Context(), name, node, live, out)
 			if err == nil {
 				err = durable.SyncOutput(a.Stdout)
 			}
