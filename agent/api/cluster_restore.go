@@ -95,6 +95,8 @@ type ExportStatus struct {
 	Error   string `json:"error,omitempty"`
 
 	Check CheckStatus `json:"check,omitzero"`
+	// Checking is true until a read-back has shown whether the damage in Check still holds.
+	Checking bool `json:"checking,omitempty"`
 }
 
 func exportStatus(v *fsm.State) *ExportStatus {
@@ -103,10 +105,17 @@ func exportStatus(v *fsm.State) *ExportStatus {
 	}
 	status := &ExportStatus{ID: v.Export.ID, Pending: v.Export.Pending(), Error: v.Export.Failure.Reason}
 	status.Check = backupCheckStatus(v, fsm.ExportKey)
+	status.Checking = awaitsReadBack(v.Export)
 	if status.ID != "" {
 		status.Time = time.UnixMilli(v.Export.At).UTC()
 	}
 	return status
+}
+
+func awaitsReadBack(e fsm.ExportRecord) bool {
+	isSuspected := e.ReadBack.Suspect != "" && e.ReadBack.Unread.Count == 0
+	isReplaced := e.ReadBack.Damage.Count > 0 && e.Requested > e.ReadBack.Ended
+	return isSuspected || isReplaced
 }
 
 func (s *Server) getExport(w http.ResponseWriter, r *http.Request) {

@@ -34,6 +34,8 @@ type BackupProgress struct {
 	Backup string `json:"backup,omitempty"`
 	// Warning names the files of that backup that restic does not restore as they are.
 	Warning string `json:"warning,omitempty"`
+	// Damage is what is known or suspected of the volume's backups. The new one may share it.
+	Damage string `json:"damage,omitempty"`
 	// Pending says what is going on, and Error what has failed. Both are empty after a success.
 	Pending string `json:"pending,omitempty"`
 	Error   string `json:"error,omitempty"`
@@ -118,6 +120,7 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 		p.Error = fmt.Sprintf("the standby copy on %s is good, but %v", p.Copy.Node, errReadOnlyRepository)
 	case p.Copy.ID != 0 && b.History.Newest.Copy > after:
 		p.Backup, p.Warning = b.History.Newest.ID, b.History.Newest.Warning
+		p.Damage = backupCheckStatus(v, key).Damage
 	case p.Copy.ID != 0 && b.IsDamaged(p.Copy.Node, p.Copy.Slot):
 		if b.NeedsRepairCopy() && b.FailedID == 0 && obstacle == nil {
 			p.Pending = b.UnrepairedDamage() + "; waiting for a new copy"

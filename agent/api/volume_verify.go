@@ -166,7 +166,7 @@ func backupCheckStatus(v *fsm.State, key string) CheckStatus {
 	if state.Damage.Count > 0 {
 		status.Damage = damageWithAdvice(state)
 	} else if state.Suspect != "" {
-		status.Damage = fmt.Sprintf("a restore met damage in snapshot %.8s, which will be read again", state.Suspect)
+		status.Damage = fmt.Sprintf("snapshot %.8s seems damaged or deleted, and will be read again", state.Suspect)
 	}
 	return status
 }

@@ -65,7 +65,9 @@ func nextReadBack(v *fsm.State, key string) int64 {
 
 	due, scheduled := v.ReadBackDue(key)
 	switch {
-	case state.Requested, key == fsm.ExportKey && replacedDamagedExport(v.Export):
+	case key == fsm.ExportKey && v.StoresExports() && v.Export.Pending():
+		return readBackNever // 'backup now' would take the result for that of its own export
+	case state.Requested, replacedNewDamage(v, key), key == fsm.ExportKey && replacedDamagedExport(v.Export):
 		return readBackAtOnce
 	case !scheduled && state.Suspect == "":
 		return readBackNever
@@ -78,6 +80,21 @@ func nextReadBack(v *fsm.State, key string) int64 {
 	}
 
 	return due
+}
+
+// replacedNewDamage reports whether a key has a new backup since damage was first found, as it soon has after a
+// deletion. If that one is damaged too, later ones wait for the retry.
+func replacedNewDamage(v *fsm.State, key string) bool {
+	state := v.ReadBack(key)
+	if state.Damage.Count != 1 || state.Unread.Count > 0 {
+		return false
+	}
+	if key == fsm.ExportKey {
+		return v.Export.Index > state.Ended && v.Export.Failure.Count == 0
+	}
+
+	b, _ := v.BackupRecord(key)
+	return b.History.Newest.Copy > state.Ended
 }
 
 // replacedDamagedExport reports whether 'backup now' has stored an export since damage was found. There

@@ -160,3 +160,47 @@ func TestDamagedExportIsReadAgainAfterARequestedOne(t *testing.T) {
 		t.Errorf("reads = %v and %v, want one, after the export was stored", early, later)
 	}
 }
+
+func TestDamagedExportIsNotReadWhileAUserWaitsForAnother(t *testing.T) {
+	m := newReadBackModel(t, fsm.Backup{})
+	m.s.BackupRepository.Export = true
+	m.s.Export = fsm.ExportRecord{ID: "old", ReadBack: fsm.ReadBack{Damage: fsm.BackupFailure{At: m.now, Count: 2}}}
+	m.tryApply(fsm.RequestExport{By: "alice"})
+	if hours := m.hoursOfReads(5, fsm.ReadBackDamaged)[fsm.ExportKey]; len(hours) > 0 {
+		t.Errorf("the old export was read in hours %v, want never", hours)
+	}
+}
+
+func TestOnlyTheFirstBackupAfterDamageIsReadAtOnce(t *testing.T) {
+	m := newReadBackModel(t, fsm.Backup{ReadBack: "off"})
+	m.tryApply(fsm.RequestVerification{Key: "a"})
+	m.hoursOfReads(1, fsm.ReadBackDamaged)
+
+	for i, want := range []int{1, 0} {
+		stored := fsm.StoredBackup{ID: "new", Copy: m.s.Applied}
+		m.tryApply(fsm.ReportBackup{Key: "a", Node: "n1", Repository: "r", Series: 1, Stored: stored})
+		if hours := m.hoursOfReads(3, fsm.ReadBackDamaged)["a"]; len(hours) != want {
+			t.Errorf("backup %d was read in hours %v, want %d reads", i+1, hours, want)
+		}
+	}
+}
+
+func TestDeletedBackupStartsOneCopy(t *testing.T) {
+	m := newReadBackModel(t, fsm.Backup{})
+	volume, _ := m.s.Volume("a")
+	m.s.Backups[0].Standby.Epoch = volume.Epoch
+	isDue := func() bool { return standbyDueAt(m.s, "a", m.record("a").Standby.Node) <= m.now }
+
+	m.tryApply(fsm.ReportBackup{Key: "a", Node: "n1", Repository: "r", Error: "deleted", Failures: 1})
+	m.tryApply(fsm.RequestVerification{Key: "a"})
+	_, run := m.planReads()
+	m.tryApply(fsm.EndReadBack{Key: "a", Run: run.ID, Node: run.Node, Result: fsm.ReadBackDamaged})
+	if !isDue() {
+		t.Error("no copy is due, although the backup is deleted")
+	}
+
+	m.s.Backups[0].Standby.ID++
+	if isDue() {
+		t.Error("another copy is due, although one waits for its upload")
+	}
+}

@@ -184,7 +184,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	switch {
 	case b.CopyFailure.Count > 0:
 		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
-	case targetLacksCopy || methodChanged || epochChanged || b.NeedsRepairCopy():
+	case targetLacksCopy || methodChanged || epochChanged || b.NeedsRepairCopy(), hasDeletedBackup(b):
 		return last.At
 	case last.ScheduledID != 0:
 		return last.ScheduledAt + every.Milliseconds()
@@ -192,6 +192,12 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 
 	// However long a freeze takes, the service gets half of the interval to run.
 	return last.At + max(every.Milliseconds(), last.FreezeMS+every.Milliseconds()/2)
+}
+
+// hasDeletedBackup reports whether a read-back has recorded a backup as failed after it was stored. Each copy is
+// stored only once, so that takes a new copy. Damage alone does not: a new backup would share it.
+func hasDeletedBackup(b fsm.BackupRecord) bool {
+	return b.History.ReadBack.Damage.Count > 0 && b.History.Failure.Count > 0 && !b.AwaitsUpload()
 }
 
 // advanceStandby aborts a copy that cannot succeed, and starts its freeze once the target is ready.

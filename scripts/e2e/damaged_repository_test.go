@@ -104,7 +104,8 @@ func TestDamagedRepositoryIsNoticedAndRepaired(t *testing.T) {
 	c.expectRejected("ciphertext verification failed", restoreNewest()...)
 	c.expectRejected("(now damaged)", "backup", "status")
 	c.awaitOutput("the backup of volume db failed its verification", "status")
-	c.ctl("backup", "now")
+	c.expectRejected("is damaged", "backup", "now")
+	c.expectRejected("is damaged", "volume", "backup", "db")
 	c.expectRejected("is damaged", "volume", "verify", "db")
 
 	packs, err := filepath.Glob(repository + "/data/*/" + strings.Repeat("?", 64))

@@ -50,6 +50,10 @@ func (nv *Volumes) runReadBack(ctx context.Context, order readBackOrder) {
 	if err != nil {
 		end.Reason = fsm.ShortenReason(err.Error(), 0)
 	}
+	if end.Result == fsm.ReadBackGone {
+		end.Result = nv.handleMissing(ctx, order.key, id, end.Reason)
+	}
+
 	nv.log.Info("read-back ended", "of", order.key, "result", end.Result, "reason", end.Reason)
 	_ = nv.proposeUntilDecided(ctx, end) // fails only if the run is no longer wanted
 }

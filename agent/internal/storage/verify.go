@@ -127,6 +127,9 @@ func (nv *Volumes) restoreScratch(ctx context.Context, key, backup, dir string) 
 		if err != nil && nv.hasExpired(ctx, key, backup) {
 			err = errBackupExpired
 		}
+		if errors.Is(err, restic.ErrNoBackup) || restic.SuggestsDamage(err) {
+			nv.suspectOnce(ctx, key, backup)
+		}
 	}
 
 	if err == nil && dump { // the service's user needs the file, and room to load it; the parent keeps others out

@@ -29,7 +29,9 @@ func (a Commands) backupNowCommand() *cobra.Command {
 		Use: "now", Short: "Back up all volumes and the cluster's export, and wait", Args: cobra.NoArgs,
 		Long: `Back up every volume that has the key 'backup', and store an export of the projects, specs and
 settings. The command fails if one of these does, and ends with what the loss of all machines
-would still cost. With -p, it leaves out the volumes of other projects. Ctrl-C only stops the waiting.`,
+would still cost. With -p, it leaves out the volumes of other projects. Ctrl-C only stops the waiting.
+
+Where damage is known, the command reads the new backup back, and fails unless it is whole.`,
 		Example: "  orchctl backup now",
 	}
 	await.AddFlag(cmd, &wait, 6*time.Hour, "everything is stored")
@@ -51,12 +53,60 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 		return err
 	}
 
-	var failures []error
-	requests := map[string]api.BackupRequest{}
 	volumes := slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool {
 		return a.Project.HidesVolume(v.Name)
 	})
 
+	requests, failures := requestBackups(ctx, c, volumes)
+	if wait == 0 {
+		return errors.Join(append(failures, a.PrintResult(result, "%d backups were requested; watch them with 'orchctl backup status'", len(requests)))...)
+	}
+
+	deadline := time.Now().Add(wait)
+	for _, v := range volumes {
+		if request, ok := requests[v.Name]; ok && cmd.Context().Err() == nil {
+			progress, err := a.awaitBackup(cmd, c, v.Name, request, deadline, wait)
+			if err != nil {
+				failures = append(failures, err)
+			} else {
+				result.Volumes = append(result.Volumes, progress...)
+			}
+		}
+	}
+
+	exported := false
+	if result.Export != nil {
+		err := a.awaitExport(cmd, c, result.Export, deadline, wait)
+		exported = err == nil
+		failures = append(failures, err)
+	}
+
+	if cli.IsInterrupted(cmd.Context()) {
+		return errors.Join(append(failures,
+			errors.New("interrupted; the backups that were requested go on: see 'orchctl backup status'"))...)
+	}
+
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
+	defer cancel()
+
+	status, err = c.RepositoryStatus(ctx)
+	result.Losses = a.visibleLosses(status.Losses)
+	return errors.Join(append(failures, err, a.Print(result, func(w io.Writer) {
+		for _, p := range result.Volumes {
+			describeNewBackup(w, p)
+		}
+		if exported {
+			cli.Fprintf(w, "the export is stored as %s\n", result.Export.ID)
+		}
+		lossTable(w, result.Losses)
+	}))...)
+}
+
+// requestBackups returns the accepted requests by volume.
+func requestBackups(
+	ctx context.Context, c *api.Client, volumes []api.RepositoryVolume,
+) (requests map[string]api.BackupRequest, failures []error) {
+	requests = map[string]api.BackupRequest{}
 	for _, v := range volumes {
 		// A second request would pause the containers again, but it also ends the delay after a failure.
 		if _, requested := requests[v.Name]; requested && v.Error == "" {
@@ -74,45 +124,7 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 		}
 	}
 
-	if wait == 0 {
-		return errors.Join(append(failures, a.PrintResult(result, "%d backups were requested; watch them with 'orchctl backup status'", len(requests)))...)
-	}
-
-	deadline := time.Now().Add(wait)
-	for _, v := range volumes {
-		if request, ok := requests[v.Name]; ok && cmd.Context().Err() == nil {
-			progress, err := a.awaitBackup(cmd, c, v.Name, request, deadline, wait)
-			if err != nil {
-				failures = append(failures, err)
-			} else {
-				result.Volumes = append(result.Volumes, progress...)
-			}
-		}
-	}
-
-	if result.Export != nil {
-		failures = append(failures, a.awaitExport(cmd, c, result.Export, deadline, wait))
-	}
-
-	if cli.IsInterrupted(cmd.Context()) {
-		return errors.Join(append(failures,
-			errors.New("interrupted; the backups that were requested go on: see 'orchctl backup status'"))...)
-	}
-
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
-	defer cancel()
-
-	status, err = c.RepositoryStatus(ctx)
-	result.Losses = a.visibleLosses(status.Losses)
-	return errors.Join(append(failures, err, a.Print(result, func(w io.Writer) {
-		for _, p := range result.Volumes {
-			describeNewBackup(w, p)
-		}
-		if e := result.Export; e != nil && !e.Pending && e.Error == "" {
-			cli.Fprintf(w, "the export is stored as %s\n", e.ID)
-		}
-		lossTable(w, result.Losses)
-	}))...)
+	return requests, failures
 }
 
 func (a invocation) awaitExport(
@@ -129,6 +141,13 @@ func (a invocation) awaitExport(
 		}
 		if status.Error != "" {
 			return "", errors.New(status.Error)
+		}
+
+		if status.Checking {
+			return "reading the export back, because an earlier one was damaged", nil
+		}
+		if status.Check.Damage != "" {
+			return "", errors.New(status.Check.Damage)
 		}
 		return "", nil
 	}

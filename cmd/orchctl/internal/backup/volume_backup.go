@@ -33,7 +33,9 @@ func (a Commands) VolumeBackup() *cobra.Command {
 		Use: "backup NAME", Short: "Back up a volume now", Args: cobra.ExactArgs(1),
 		Long: `Make a new standby copy of a volume that has 'backup' in its spec, and store it in the backup
 repository if the cluster has one. The command fails if either step does. The name of a volume of
-scope replica means all its replicas. Ctrl-C only stops the waiting.`,
+scope replica means all its replicas. Ctrl-C only stops the waiting.
+
+If its backups are known to be damaged, the command verifies the new one, and fails unless it is whole.`,
 		Example: "  orchctl volume backup db-data\n  orchctl volume backup etcd-data.2 --wait 0",
 	}
 	await.AddFlag(cmd, &wait, 6*time.Hour, "the copy and the backup are complete")
@@ -98,11 +100,34 @@ func (a invocation) awaitBackup(
 		return nil, fmt.Errorf("back up volume %s: %w", name, err)
 	}
 
-	for _, p := range results {
+	for i, p := range results {
 		Warn(a.Stderr, p.Name, p.Warning)
+		if p.Damage == "" {
+			continue
+		}
+
+		if err := a.verifyNewBackup(cmd.Context(), c, p.Name, deadline, wait); err != nil {
+			return nil, fmt.Errorf("verify the new backup of volume %s after earlier damage: %w", p.Name, err)
+		}
+		results[i].Damage = ""
 	}
 
 	return results, nil
+}
+
+// verifyNewBackup is needed after damage, because restic does not store again what its index already lists.
+func (a invocation) verifyNewBackup(
+	ctx context.Context, c *api.Client, name string, deadline time.Time, wait time.Duration,
+) error {
+	requesting, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+
+	requested, err := c.VerifyVolume(requesting, name)
+	if err != nil {
+		return err
+	}
+
+	return await.Verified(ctx, a.Session, c, name, requested, deadline, wait)
 }
 
 func describeNewBackup(w io.Writer, p api.BackupProgress) {

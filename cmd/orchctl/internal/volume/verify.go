@@ -1,12 +1,8 @@
 package volume
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,17 +48,7 @@ All of this also happens by itself: backup.verify daily, and by default the rest
 					"volume %s will be verified; watch it with 'orchctl backup status'", name)
 			}
 
-			fetch := func(c *api.Client, ctx context.Context) ([]api.VerificationInfo, error) {
-				return c.Verifications(ctx, name)
-			}
-
-			var last []api.VerificationInfo
-			progress := func(list []api.VerificationInfo) (string, error) {
-				last = list
-				return checkVerifications(requested, list)
-			}
-			err = await.Poll(cmd.Context(), a.Session, c, wait, fetch, progress)
-			warnOfSkippedChecks(a.Stderr, slices.Concat(requested, last))
+			err = await.Verified(cmd.Context(), a.Session, c, name, requested, time.Now().Add(wait), wait)
 			if err != nil {
 				return fmt.Errorf("verify volume %s: %w", name, err)
 			}
@@ -70,38 +56,6 @@ All of this also happens by itself: backup.verify daily, and by default the rest
 			return a.PrintResult(verifyResult{name, true}, "volume %s passed its verification", name)
 		})
 	})
-}
-
-// warnOfSkippedChecks prints the first warning of each volume.
-func warnOfSkippedChecks(stderr io.Writer, list []api.VerificationInfo) {
-	warned := map[string]bool{}
-	for _, info := range list {
-		if info.Warning != "" && !warned[info.Volume] {
-			fmt.Fprintf(stderr, "warning: volume %s: %s\n", info.Volume, info.Warning)
-			warned[info.Volume] = true
-		}
-	}
-}
-
-// checkVerifications returns the failures, or else what is still pending. Only a verification that
-// began after the request counts.
-func checkVerifications(requested, list []api.VerificationInfo) (pending string, err error) {
-	for _, request := range requested {
-		i := slices.IndexFunc(list, func(info api.VerificationInfo) bool { return info.Volume == request.Volume })
-		switch {
-		case i < 0:
-			return "", fmt.Errorf("%s was removed meanwhile", request.Volume)
-		case list[i].Ended <= request.Index && list[i].Node != "":
-			pending = fmt.Sprintf("%s is being verified on %s", request.Volume, list[i].Node)
-		case list[i].Ended <= request.Index:
-			pending = cmp.Or(pending, fmt.Sprintf("the verification of %s has not started; 'orchctl status' shows why", request.Volume))
-		case list[i].Failure != "" && len(requested) == 1:
-			err = errors.New(list[i].Failure)
-		case list[i].Failure != "":
-			err = errors.Join(err, fmt.Errorf("%s: %s", request.Volume, list[i].Failure))
-		}
-	}
-	return pending, err
 }
 
 // protectionColumns returns the cells COPY, BACKUP and VERIFIED of `volume ls`, each ending in a tab.
