@@ -47,13 +47,14 @@ func TestDeletedBackupsAreReportedAndStoredAgain(t *testing.T) {
 			c.expectRejected("(now damaged)", "backup", "status")
 
 			c.waitTime = 4 * volumeWait
-			for _, key := range []string{"db", "tested", "the export"} {
+			for _, key := range []string{volume, "the export"} {
 				c.awaitOutput(key+": no such backup", "events", "-o", "wide")
 				c.awaitOutput(key+": snapshot ", "events", "-o", "wide") // its replacement was read back
 			}
 
-			c.ctl("volume", "verify", "tested")
-			c.ctl("backup", "status")
+			c.awaitSuccess("passed", "volume", "verify", "tested")
+			c.awaitSuccess("LAST FOUND WHOLE", "backup", "status")
+			c.ctl("volume", "verify", "db")
 		})
 	}
 }

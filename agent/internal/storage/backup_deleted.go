@@ -29,6 +29,13 @@ func (nv *Volumes) handleMissing(ctx context.Context, key, id, reason string) fs
 	v = nv.views.Committed()
 	if v.NewestBackup(key) == id && isMaintained(v, key) && !isBeingReplaced(v, key) {
 		_ = nv.proposeUntilDecided(ctx, nv.deletionReport(v, key, reason)) // fails only if it is no longer wanted
+		return fsm.ReadBackDamaged
+	}
+
+	// The deletion was reported when it was first found. This replacement may have begun before the run, together
+	// with that of another volume, so no read of it would end the damage.
+	if v.ReadBack(key).Run.Suspect != "" {
+		return fsm.ReadBackGone
 	}
 
 	return fsm.ReadBackDamaged
