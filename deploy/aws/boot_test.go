@@ -63,7 +63,7 @@ func TestFirstBoot(t *testing.T) {
 	}{
 		"from the bucket":      {"s3://orch-notices-1/orch.deb", right, "apt-get install -y awscli\naws s3 --region eu-west-1 cp --only-show-errors s3://orch-notices-1/orch.deb /tmp/PACKAGE\napt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
 		"from a presigned URL": {web.URL + "/orch_0.1%2Babc_arm64.deb?X-Amz-Expires=60&X-Amz-Signature=$1", right, "apt-get install -y /tmp/PACKAGE\nsystemctl enable --now orchaws.service\n"},
-		"wrong checksum":       {web.URL + "/orch_0.1%2Babc_arm64.deb", strings.Repeat("0", 64), "apt-get install -y ca-certificates curl docker.io restic\n"},
+		"wrong checksum":       {web.URL + "/orch_0.1%2Babc_arm64.deb", strings.Repeat("0", 64), "apt-get install -y ca-certificates curl docker-cli docker.io restic\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root, bin := t.TempDir(), t.TempDir()

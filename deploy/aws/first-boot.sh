@@ -20,16 +20,14 @@ apt="apt-get -qq -o Acquire::Retries=10 -o DPkg::Lock::Timeout=600"
 for try in $(seq 30); do # Debian's own timers may hold the lists
   $apt update && break || sleep 5
 done
-$apt install -y ca-certificates curl docker.io restic
+$apt install -y ca-certificates curl docker-cli docker.io restic
 package=$(mktemp -d)/orch.deb
 url='${package_url}'
 case $url in
 s3://*)
   $apt install -y awscli
-  # Debian 12's awscli does not read AWS_ENDPOINT_URL_S3 by itself.
-  s3="aws s3 --region ${region} $${AWS_ENDPOINT_URL_S3:+--endpoint-url $AWS_ENDPOINT_URL_S3}"
   for try in $(seq 60); do # a new role takes some time to work
-    $s3 cp --only-show-errors "$url" "$package" && break || sleep 5
+    aws s3 --region ${region} cp --only-show-errors "$url" "$package" && break || sleep 5
   done
   ;;
 *)
@@ -39,5 +37,6 @@ esac
 echo "${package_sha256}  $package" | sha256sum -c --quiet
 chmod 755 "$(dirname "$package")" # apt reads it as another user
 $apt install -y "$package"
+rm "$package" # /tmp is in memory
 systemctl enable --now orchaws.service
 sync -f etc # cloud-init does not run this again after a power cut

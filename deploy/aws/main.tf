@@ -43,7 +43,7 @@ data "aws_ami" "debian" {
   most_recent = true
   filter {
     name   = "name"
-    values = ["debian-12-${local.arch}-*"]
+    values = ["debian-13-${local.arch}-*"]
   }
 }
 

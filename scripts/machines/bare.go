@@ -83,7 +83,8 @@ func (l *Lab) prepareBare(ctx context.Context, client, m *Machine, keepDocker bo
 	}
 	script := "iptables -A INPUT -s " + l.addr(clientHost) + " -p tcp -m multiport ! --dports 22,80,443 -j DROP"
 	if !keepDocker {
-		script += " && systemctl stop docker.socket docker && dpkg --remove docker.io && rm -f /run/docker.sock"
+		script += " && systemctl stop docker.socket docker && rm -f /run/docker.sock" +
+			" && dpkg --remove docker.io docker-cli"
 	}
 	if _, err := m.Exec(ctx, script); err != nil {
 		return err
