@@ -55,7 +55,7 @@ help-all: ## List all targets, with the release check and the benchmarks
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build
-.PHONY: build image install package clean
+.PHONY: build image install require-linux package clean
 
 build: $(BINARIES) ## Build the static binaries into bin/
 
@@ -80,7 +80,13 @@ image: bin/acts ## Build the image acts:latest, if Docker is available
 install: build ## Install binaries, man pages and systemd units (DESTDIR, PREFIX)
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
 
-package: build $(OUT)/orchaws ## Build .deb, .rpm and orchctl, all in dist/ (ARCHS, MAC_ARCHS)
+# The check comes before the binaries, which do not compile elsewhere.
+require-linux:
+	@test "$$(uname -s)" = Linux || { \
+		echo "make package needs Linux, but this is $$(uname -s): run it in a Linux container or virtual machine," \
+			"or download the packages of a release" >&2; exit 1; }
+
+package: require-linux build $(OUT)/orchaws ## Build .deb, .rpm and orchctl, all in dist/ (ARCHS, MAC_ARCHS)
 	@CGO_ENABLED=0 scripts/package
 
 clean: ## Remove all build output

@@ -40,7 +40,8 @@ data "aws_servicequotas_service_quota" "vcpus" {
 
           aws service-quotas request-service-quota-increase --region ${var.region} --service-code ec2 --quota-code L-1216C47A --desired-value ${local.vcpus}
 
-        Or choose a size with one vCPU, such as c6g.medium. check_vcpu_quota = false skips this check.
+        On a paid plan, you can instead choose a size with one vCPU, such as ${local.arch == "arm64" ? "c6g.medium" : "c7a.medium"}. The Free plan refuses those.
+        check_vcpu_quota = false skips this check.
       END
     }
   }

@@ -53,7 +53,7 @@ variable "name" {
 variable "size" {
   type        = string
   default     = "t4g.small"
-  description = "EC2 instance type. t4g.micro is the smallest usable one."
+  description = "EC2 instance type. t4g.micro is the smallest usable one. Images that exist only for x86 need a type such as t3.small."
 }
 
 variable "check_vcpu_quota" {
