@@ -92,7 +92,7 @@ func (s setupLab) installAcrossCut() {
 	s.run("client", setup, "has 3 nodes", "encrypted with WireGuard", "orchctl apply")
 	s.run("client", setup+" >/tmp/out 2>&1; ! grep -E 'installing|joining|reloading' /tmp/out")
 	s.run("client", "orchctl context | wc -l", "2")
-	s.run("n2", "curl -fsS http://127.0.0.1/-/alive; cat /etc/default/orchd", "--listen-all")
+	s.run("n2", "curl -fsS http://127.0.0.1/-/alive; cat /etc/default/orchd", "--profile cloud --listen-all")
 }
 
 func (s setupLab) deploy() {
@@ -149,7 +149,8 @@ func (s setupLab) addFourthMachine() {
 	s.run("client", "XDG_CONFIG_HOME=/other orchctl status --check", "healthy: 1 node")
 	// This is how a run leaves the machine if it is interrupted before the join.
 	s.run("client", "scp /dist/*.deb n4:/orch.deb; ssh n4 'dpkg --purge orch && dpkg -i /orch.deb'")
-	s.run("client", "orchctl setup root@n4 root@n1", "has 4 nodes", "encrypted with WireGuard")
+	s.run("n4", "rm -f /etc/default/orchd")
+	s.run("client", "orchctl setup root@n4 root@n1", "has 4 nodes", "encrypted with WireGuard", "--profile cloud")
 }
 
 func (s setupLab) upgrade() {

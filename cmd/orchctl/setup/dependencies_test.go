@@ -30,8 +30,9 @@ func TestInstallsOnEachDistribution(t *testing.T) {
 				t.Errorf("installed %q, want %q", got, c.installed)
 			}
 			m.inspect(t.Context(), "2")
-			if !m.docker || !strings.HasPrefix(m.restic, c.restic) || m.options != listenAllFlag || m.bindIP() != "10.0.0.1" {
-				t.Errorf("facts = %+v, want Docker, restic %s, %s and the route's source address", m.facts, c.restic, listenAllFlag)
+			const options = "--profile cloud --listen-all"
+			if !m.docker || !strings.HasPrefix(m.restic, c.restic) || m.options != options || m.bindIP() != "10.0.0.1" {
+				t.Errorf("facts = %+v, want Docker, restic %s, %s and the route's source address", m.facts, c.restic, options)
 			}
 		})
 	}
@@ -51,6 +52,8 @@ func TestChecksPrintTheFix(t *testing.T) {
 		{"Debian 13", files{"usr/local/bin/restic": "echo restic 0.9.6"}, "'sudo /usr/local/bin/restic self-update'"},
 		{"Debian 13", files{"sockets": `tcp LISTEN 0 511 0.0.0.0:80 0.0.0.0:* users:(("nginx",pid=7,fd=5))`}, "'sudo systemctl disable --now nginx'"},
 		{"Debian 13", files{"var/lib/orchd/full": ""}, "/var/lib/orchd has 100 MiB free"},
+		{"Debian 13", files{"var/lib/containerd/full": ""}, "/var/lib/containerd has 100 MiB free, and needs 2048"},
+		{"Debian 13", files{"etc/containerd/config.toml": "root = '$ROOT/srv/c'", "srv/full": ""}, "/srv has 100 MiB"},
 		{"Debian 13", files{"var/cache/full": ""}, "/var/cache has 100 MiB free"},
 		{"Debian 13", files{"etc/docker/daemon.json": `{"data-root": "$ROOT/srv/docker"}`, "srv/full": ""}, "/srv has 100 MiB free, and needs 2048"},
 		{"Rocky 9", files{"zone-public": zoneDefault}, "--add-port=80/tcp --add-port=443/tcp && sudo firewall-cmd --reload'"},

@@ -32,6 +32,7 @@ type machine struct {
 	uploadRestic bool
 	deferPorts   bool // the new node has to leave ports 80 and 443 to Docker
 	problems     []string
+	warnings     []string // unlike problems, they do not stop the run
 }
 
 // facts is the output of inspect.sh.
@@ -41,8 +42,9 @@ type facts struct {
 	modulesMissing                      string   // the kernel's release, if it lacks the modules of iptables
 	time                                time.Time
 	disks                               []disk
-	installed                           string // version of the package
-	newer                               bool   // than the one to install
+	uncheckedDisks                      []string // the directories for which df has failed
+	installed                           string   // version of the package
+	newer                               bool     // than the one to install
 	docker                              bool
 	wanted                              []string // packages that Docker or orchd need, and that are not installed
 	restic                              string   // version
@@ -57,6 +59,7 @@ type facts struct {
 	wireGuardSupport                    string   // ready, installable or empty
 	wireGuardOn                         bool
 	options                             string // ORCHD_OPTS
+	arguments                           string // of the running orchd
 	plainOptions                        bool   // setup can add to them without losing any
 	portsDeferred                       bool
 	clusterID                           string
@@ -95,6 +98,8 @@ func parseFacts(text string) (facts, error) {
 		services: all["service"], wanted: all["wanted"], restic: one("restic"), localRestic: one("local_restic") != "",
 		ufw: all["ufw"], zone: one("zone"), zonePorts: all["zone_ports"], defaultInterface: one("interface"),
 		portsDeferred:  one("ports_deferred") != "",
+		uncheckedDisks: all["unchecked_disk"],
+		arguments:      one("arguments"),
 		modulesMissing: one("modules_missing"),
 		plainOptions:   plainOptionsRE.MatchString(one("options")) && one("own_unit") == "",
 	}
@@ -148,6 +153,10 @@ func (m *machine) report(format string, args ...any) {
 	m.problems = append(m.problems, fmt.Sprintf(format, args...))
 }
 
+func (m *machine) warn(format string, args ...any) {
+	m.warnings = append(m.warnings, fmt.Sprintf(format, args...))
+}
+
 // asRoot returns commands as the user has to type them on the machine, in quotes.
 func (m *machine) asRoot(commands ...string) string {
 	if m.sudo {
@@ -187,8 +196,11 @@ func (m *machine) inspect(ctx context.Context, version string) {
 }
 
 // option returns the value that one of orchd's flags has, or will have, on the machine.
-func (m *machine) option(flag string) (value string) {
-	words := append(strings.Fields(m.options), m.newOptions...)
+func (m *machine) option(flag string) string {
+	return flagValue(append(strings.Fields(m.options), m.newOptions...), flag)
+}
+
+func flagValue(words []string, flag string) (value string) {
 	for i, word := range words {
 		if v, ok := strings.CutPrefix(word, flag+"="); ok {
 			value = v

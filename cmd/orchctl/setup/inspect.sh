@@ -12,10 +12,15 @@ echo "time=$(date +%s)"
 disk() {
 	local dir=$2
 	until [ -e "$dir" ]; do dir=$(dirname "$dir"); done
-	df -Pm "$dir" | awk -v use="$1" 'NR == 2 {print "disk=" use, $4, $6}'
+	df -Pk "$dir" | awk -v use="$1" -v dir="$dir" '
+		NR == 2 && $4 ~ /^[0-9]+$/ {printf "disk=%s %.0f %s\n", use, int($4 / 1024), $6; found = 1}
+		END {if (!found) print "unchecked_disk=" dir}'
 }
 data_root=$(sed -n 's/.*"data-root" *: *"\([^"]*\)".*/\1/p' /etc/docker/daemon.json)
 disk images "${data_root:-/var/lib/docker}"
+# Docker 29 keeps images in containerd's directory.
+containerd_root=$(sed -n "s/^root *= *[\"']\([^\"']*\).*/\1/p" /etc/containerd/config.toml)
+disk images "${containerd_root:-/var/lib/containerd}"
 disk state /var/lib/orchd
 disk packages /var/cache/orch-setup
 disk programs /usr/bin
@@ -75,6 +80,8 @@ elif (: <>/dev/net/tun); then
 fi
 
 echo "options=$(sed -n 's/^\s*ORCHD_OPTS\s*=\s*//p' /etc/default/orchd | tail -n 1)"
+pid=$(systemctl show --value -p MainPID orchd)
+echo "arguments=$(tr '\0\n' '  ' <"/proc/${pid:-0}/cmdline")"
 unit=$(sed 's/\s*$//' /etc/systemd/system/orchd.service{,.d/*.conf})
 grep -qE '^\s*(Environment=.*ORCHD_OPTS|EnvironmentFile=$|ExecStart=)' <<<"$unit" && echo own_unit=yes
 sed -n 's/^\s*EnvironmentFile=-\?//p' <<<"$unit" | xargs -rd '\n' sed -n 's/^\s*ORCHD_OPTS.*/own_unit=yes/p'

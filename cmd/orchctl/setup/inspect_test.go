@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,5 +32,15 @@ func TestNodeIDIsTheOneThatOrchdTakes(t *testing.T) {
 				t.Errorf("isMember = %t, want that only with a node.json", m.isMember())
 			}
 		})
+	}
+}
+
+func TestFailedDiskCheckIsReported(t *testing.T) {
+	s := newStandIn(t, "Debian 13", files{"broken-df": ""})
+	r, err := s.check()
+	s.must(err)
+
+	if got := r.machines[0].warnings; len(got) != 1 || !strings.Contains(got[0], "df -Pk") {
+		t.Errorf("warnings = %q, want one that names the command", got)
 	}
 }

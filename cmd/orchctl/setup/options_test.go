@@ -6,7 +6,7 @@ import (
 )
 
 func TestNewNodeServesAllAddresses(t *testing.T) {
-	const path, private = "etc/default/orchd", "--addr 192.168.0.1 --proxy-addr 10.0.0.1:80"
+	const path, private = "etc/default/orchd", "--addr 192.168.0.1 --proxy-addr 10.0.0.1:80 --profile cloud"
 	const dropIn = "etc/systemd/system/orchd.service.d/a.conf"
 	for name, c := range map[string]struct {
 		files          files
@@ -15,14 +15,15 @@ func TestNewNodeServesAllAddresses(t *testing.T) {
 		"own flags":       {files{path: " ORCHD_OPTS='--profile cloud'\r\n"}, "", "--profile cloud --listen-all"},
 		"private network": {nil, "192.168.0.1", private + " --listen-all"},
 		"interrupted":     {files{path: `ORCHD_OPTS="` + private + `"`}, "192.168.0.1", private + " --listen-all"},
-		"older package":   {files: files{"old-release": ""}},
-		"turned off":      {files: files{path: "ORCHD_OPTS=--listen-all=false"}},
-		"own address":     {files: files{path: `ORCHD_OPTS="--addr 192.168.0.1"`}},
+		"older package":   {files{"old-release": ""}, "", "--profile cloud"},
+		"turned off":      {files: files{path: "ORCHD_OPTS=--listen-all=false --profile lan"}},
+		"own address":     {files: files{path: `ORCHD_OPTS="--addr 192.168.0.1 --profile lan"`}},
 		"two lines":       {files: files{path: "ORCHD_OPTS=\"--profile cloud \\\n--log-level debug\""}},
 		"drop-in":         {files: files{dropIn: "[Service]\nEnvironment=ORCHD_OPTS=--profile=cloud"}},
 		"own file":        {files: files{dropIn: "EnvironmentFile=-$ROOT/etc/own\r\n", "etc/own": "ORCHD_OPTS=--profile=cloud"}},
 		"other variables": {files{dropIn: "EnvironmentFile=$ROOT/etc/own", "etc/own": "AWS_REGION=a"}, "192.168.0.1", private + " --listen-all"},
-		"port in use":     {files: files{"sockets": `tcp LISTEN 0 511 [::1]:443 [::]:* users:(("nginx",pid=7,fd=5))`}},
+		"port in use": {files: files{"sockets": `tcp LISTEN 0 511 [::1]:443 [::]:* users:(("nginx",pid=7,fd=5))`},
+			want: "--profile cloud"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStandIn(t, "Debian 12", c.files)

@@ -56,6 +56,11 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 		first.report("its cluster uses WireGuard: leave out --wireguard off, or run 'orchctl wireguard off' first")
 	}
 
+	profile := clusterProfile(first, p.add)
+	for _, m := range p.add {
+		m.chooseProfile(profile)
+	}
+
 	for i, m := range machines {
 		m.checkSystem(r)
 		m.checkDisks()
@@ -126,6 +131,10 @@ func (m *machine) checkSystem(r release) {
 }
 
 func (m *machine) checkDisks() {
+	if dirs := slices.Compact(slices.Sorted(slices.Values(m.uncheckedDisks))); len(dirs) > 0 {
+		m.warn("the free space was not checked, because 'df -Pk %s' fails", strings.Join(dirs, " "))
+	}
+
 	reported := map[string]bool{}
 	for _, d := range m.disks {
 		need := int64(minFreeMiB)

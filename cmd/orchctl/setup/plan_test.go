@@ -111,7 +111,8 @@ func TestPlanChoosesAddressAndWireGuard(t *testing.T) {
 	} {
 		m := newMachine(t, 1, c.facts)
 		p := makePlan([]*machine{m}, testRelease, Config{WireGuard: c.flag, NodeAddrs: map[string]string{"n1": c.addr}})
-		if p.wireGuard != c.wireGuard || strings.Join(m.newOptions, " ") != c.options || len(m.problems) > 0 {
+		want := strings.Fields(c.options + " --profile cloud")
+		if p.wireGuard != c.wireGuard || !slices.Equal(m.newOptions, want) || len(m.problems) > 0 {
 			t.Errorf("%+v: got WireGuard %t, options %q, problems %q", c, p.wireGuard, m.newOptions, m.problems)
 		}
 	}

@@ -146,6 +146,10 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 
 	p := makePlan(r.machines, r.release, r.cfg)
 	for _, m := range connected {
+		for _, warning := range m.warnings {
+			r.progress(m, "warning: "+warning)
+		}
+
 		foreign := m.isMember() && m.clusterID != r.machines[0].clusterID
 		duplicate := slices.ContainsFunc(peers, func(other *machine) bool { return other.bindIP() == m.bindIP() })
 		canTestPorts := m.inspected && len(m.missing) == 0 && m.bindIP() != ""
