@@ -126,7 +126,9 @@ func findContainersDir(ctx context.Context, c container) (string, error) {
 	dir := filepath.Join(info.DockerRootDir, "containers")
 	_, err = os.Stat(filepath.Join(dir, c.ID))
 	if errors.Is(err, fs.ErrPermission) {
-		return "", fmt.Errorf("--take-over reads the volumes in %s: run it as root, or with 'sudo -E'", info.DockerRootDir)
+		return "", fmt.Errorf("--take-over reads the volumes in %s: run it as root, or with '%s'; "+
+			"add the variables that the Compose file takes from your shell",
+			info.DockerRootDir, sudoCommand(os.Environ()))
 	}
 	if err != nil {
 		return "", fmt.Errorf("the Docker Engine is on another machine: run --take-over there: %w", err)
