@@ -92,7 +92,7 @@ func Push(ctx context.Context, session *cli.Session, c *api.Client, local string
 
 // sendLayers exports the image and uploads the wanted layers, each from its resume offset.
 func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *engine.Docker, id string, o api.ImageOffer, offsets map[string]int64, sent *int64) ([]byte, error) {
-	dir, err := os.MkdirTemp("", "orchctl-push-")
+	dir, err := createLayerDir()
 	if err != nil {
 		return nil, err
 	}
