@@ -42,6 +42,7 @@ type Docker struct {
 	// rootless engines run containers in a separate network, so their bridge addresses are not
 	// reachable from this host.
 	rootless bool
+	desktop  bool // the engine is that of Docker Desktop
 	selinux  bool // the engine confines containers with SELinux
 	// iptablesBackend is false if the engine names another firewall backend, such as nftables.
 	iptablesBackend bool
@@ -96,6 +97,13 @@ func (d *Docker) Close() error {
 	return d.api().Close()
 }
 
+// IsDesktop reports whether Ping has found Docker Desktop, whose bridge addresses this machine cannot reach.
+func (d *Docker) IsDesktop() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.desktop
+}
+
 // Ping checks that the engine responds, and negotiates the API version. The client library ignores
 // errors in its own negotiation and would continue with a version that an older engine rejects. It
 // also never raises its version, so an engine whose version has changed gets a new client. After a
@@ -130,6 +138,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	defer d.mu.Unlock()
 
 	d.apiVersion, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
+	d.desktop = strings.HasPrefix(info.OperatingSystem, "Docker Desktop")
 	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
 	d.iptablesBackend = info.FirewallBackend == nil || strings.HasPrefix(info.FirewallBackend.Driver, "iptables")
 	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)

@@ -69,6 +69,9 @@ func (d *devCluster) imageName() (string, error) {
 func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 	if d.engine == engineProcess || requested == engineProcess {
 		d.engine = engineProcess
+		if requested == "" {
+			d.explainProcesses("This cluster was created without Docker")
+		}
 		return nil
 	}
 
@@ -80,6 +83,8 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 
 	err = e.Ping(ctx)
 	switch {
+	case err == nil && e.IsDesktop():
+		return d.avoidDesktop(requested)
 	case err == nil:
 		d.engine = engineDocker
 	case ctx.Err() != nil:
@@ -91,9 +96,30 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 			err)
 	default:
 		d.engine = engineProcess
+		d.explainProcesses("Docker is not available to this user")
 	}
 
 	return nil
+}
+
+// avoidDesktop selects processes, because no container of Docker Desktop would pass its health check.
+func (d *devCluster) avoidDesktop(requested string) error {
+	const reason = "Docker Desktop's container addresses cannot be reached from here"
+	if d.engine == engineDocker {
+		return fmt.Errorf("the cluster in %s uses Docker, but %s: remove it with '%s', and start again",
+			d.dir, reason, d.downCommand)
+	}
+	if requested == engineDocker {
+		return fmt.Errorf("--engine docker: %s: install Docker Engine on this system, or use --engine process", reason)
+	}
+
+	d.engine = engineProcess
+	d.explainProcesses(reason)
+	return nil
+}
+
+func (d *devCluster) explainProcesses(reason string) {
+	d.printNote(reason + ", so containers run as plain processes (--engine process).")
 }
 
 // ensureImage builds the acts image if the engine does not have it.

@@ -132,9 +132,6 @@ func (d *devCluster) prepare(ctx context.Context, opts devOptions) error {
 		return err
 	}
 
-	if d.engine == engineProcess && opts.engine == "" {
-		d.printNote("Docker is not available to this user, so containers run as plain processes (--engine process).")
-	}
 	if d.port != "80" {
 		d.printNote("Port 80 is unavailable (in use, or not permitted), so the nodes listen on " + d.port + " instead.")
 	}
