@@ -168,6 +168,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
 		ObserveReboot: n.reboots.Observe, Reconciled: n.worker.Ready, HasImage: n.images.HasImage,
+		PeerDelay:         m.Timings.PeerDelay,
 		ListensOnLoopback: loopbackDetector(eng, m.Identity.ClusterID),
 		DialAddr: func(v *fsm.State, row fsm.Container) string {
 			addr, _ := routing.DialAddr(v, row, cfg.NodeID)

@@ -34,6 +34,8 @@ type StatsSource struct {
 	Now   func() int64 // cluster time in ms
 	Local func(stats.Query) stats.Report
 	Peer  func(id string) (*Client, error)
+	// PeerDelay is added to the timeout of a query to another node.
+	PeerDelay time.Duration
 }
 
 var statsRoutes = []route{
@@ -202,7 +204,7 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 		timeout *= statsFileFactor
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout+c.PeerDelay)
 	defer cancel()
 
 	err = peer.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)

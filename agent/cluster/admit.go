@@ -69,7 +69,7 @@ func (a *Admitter) explainAddrInUse(ctx context.Context, joiner fsm.Node, err er
 	if !errors.Is(err, fsm.ErrAddrInUse) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
+	ctx, cancel := a.peers.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
 	for _, o := range a.views.Committed().AddressConflicts(joiner) {
 		if _, unreachable := a.peers.fetchReport(ctx, o.ID); unreachable == nil {

@@ -106,7 +106,7 @@ func (l *Leaver) checkWithPeers(ctx context.Context) peerVerdict {
 // queryPeers returns the highest verdict of the peers, or verdictNone if any peer treats this node as a member.
 // expectsLeave is whether this node's own state says that it is leaving or gone.
 func (l *Leaver) queryPeers(ctx context.Context, expectsLeave bool) peerVerdict {
-	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	ctx, cancel := l.peers.WithTimeout(ctx, checkInterval)
 	defer cancel()
 
 	verdict := verdictNone

@@ -154,6 +154,8 @@ func (m *Member) OpenLog() (err error) {
 		return err
 	}
 
+	m.Peers.delay = m.Timings.PeerDelay
+
 	layer, err := m.Auth.ListenRaft(m.cfg.RaftAddr, m.Rejections.HandshakeReporter("raft"))
 	if err != nil {
 		return err

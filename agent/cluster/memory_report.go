@@ -39,7 +39,7 @@ func (m *Member) ReportMemory(ctx context.Context) error {
 		wake, retry := changed, (<-chan time.Time)(nil)
 		v := m.Views.Committed()
 		if self, member := v.Node(m.cfg.NodeID); member && v.AtLevel() >= fsm.MemoryLevel && self.MemoryMiB != total {
-			timeoutCtx, cancel := context.WithTimeout(ctx, checkInterval)
+			timeoutCtx, cancel := m.Peers.WithTimeout(ctx, checkInterval)
 			if _, err := m.Proposer.Propose(timeoutCtx, fsm.ReportMemory{Node: self.ID, MemoryMiB: total}); err != nil {
 				m.log.Debug("memory not reported; retrying", "reason", err)
 			}

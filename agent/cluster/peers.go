@@ -24,6 +24,7 @@ type Peers struct {
 	clock       *Clock
 	localReport func() api.Report // this node's own report
 	transport   *http.Transport
+	delay       time.Duration // the profile's PeerDelay
 
 	mu      sync.Mutex
 	clients map[string]*api.Client // by API address
@@ -42,13 +43,18 @@ func newPeers(v *Views, keys *auth.Manager, c *Clock, localReport func() api.Rep
 	return p
 }
 
+// WithTimeout bounds calls to other nodes. timeout is for one network, and is extended as the profile requires.
+func (p *Peers) WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, timeout+p.delay)
+}
+
 // dial opens a TLS connection to the node that has this address in the state.
 func (p *Peers) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	node, timeout := nodeAt(p.views.KnownNodes(), addr), peerDialTimeout
 	if node == p.views.Self {
 		timeout = selfDialTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := p.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := p.auth.Dial(ctx, addr, node)
 	if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
@@ -197,7 +203,7 @@ const reportTimeout = 300 * time.Millisecond
 
 // Reports returns the reports of the nodes that respond within reportTimeout.
 func (p *Peers) Reports(ctx context.Context, v *fsm.State) map[string]api.Report {
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	ctx, cancel := p.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	return p.FetchReports(ctx, v)
 }

@@ -16,7 +16,7 @@ const propagationTimeout = time.Second
 // waitForAllNodes waits until this node's state meets the condition and every reachable node has
 // caught up, so that a credential that is returned afterwards works on all nodes.
 func (p *Proposer) waitForAllNodes(ctx context.Context, condition func(*fsm.State) bool) {
-	timeoutCtx, cancel := context.WithTimeout(ctx, propagationTimeout)
+	timeoutCtx, cancel := p.peers.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	if p.views.WaitFor(timeoutCtx, condition) == nil {
 		p.Unconfirmed(timeoutCtx)
@@ -26,7 +26,7 @@ func (p *Proposer) waitForAllNodes(ctx context.Context, condition func(*fsm.Stat
 // Unconfirmed returns the nodes, including this one, that are unreachable or have not applied the
 // leader's latest entry within propagationTimeout.
 func (p *Proposer) Unconfirmed(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
+	ctx, cancel := p.peers.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 
 	goal, err := p.peers.leaderApplied(ctx)

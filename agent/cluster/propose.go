@@ -135,7 +135,7 @@ func (p *Proposer) CatchUp(ctx context.Context) {
 	if p.views.IsLeader() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, CatchUpTimeout)
+	ctx, cancel := p.peers.WithTimeout(ctx, CatchUpTimeout)
 	defer cancel()
 	if err := p.peers.WaitCaughtUp(ctx); err != nil {
 		p.log.Info("a command was committed, but this node has not applied it yet", "reason", err)

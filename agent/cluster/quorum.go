@@ -26,7 +26,7 @@ const voterCheckTimeout = time.Second
 
 // checkVoters calls UnhealthyVoters with fresh reports.
 func (q *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, unhealthy map[string]string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
+	ctx, cancel := q.peers.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
 	return q.UnhealthyVoters(v, q.peers.FetchReports(ctx, v))
 }

@@ -82,7 +82,7 @@ func (r *Recoverer) logPosition() api.LogPosition {
 // as lost. If one responds that this node is out of the cluster, its ID is returned.
 func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) (rejectedBy string) {
 	var mu sync.Mutex
-	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	ctx, cancel := r.peers.WithTimeout(ctx, checkInterval)
 	defer cancel()
 
 	var wg sync.WaitGroup

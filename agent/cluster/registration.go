@@ -77,7 +77,7 @@ func (r *registration) currentRecord() (fsm.Node, bool) {
 // proposeUpdate proposes the new record. A leader that has the old address cannot reach this node,
 // so if no leader is known it tries each of the other nodes.
 func (r *registration) proposeUpdate(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	ctx, cancel := r.peers.WithTimeout(ctx, checkInterval)
 	defer cancel()
 	c := fsm.PutNode{Node: r.desiredRecord()}
 	if id, _ := r.views.Raft.Leader(); id != "" {

@@ -36,6 +36,8 @@ const (
 	relayInterval = 250 * time.Millisecond
 	// relayTimeout bounds one fetch.
 	relayTimeout = time.Second
+	// firstFetchTimeout is for a stopped node, whose profile is unknown. It allows for a new connection in any.
+	firstFetchTimeout = 2 * time.Second
 )
 
 // stateRelay fetches the leader's state while the log does not deliver it.
@@ -88,10 +90,11 @@ func (r *stateRelay) leaderCandidates(old *relayedState) []fsm.Node {
 }
 
 // fetchLeaderState tries the nodes in turn. Only a leader that has a quorum returns its state.
-func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, clientAt func(addr string) *api.Client) (*relayedState, error) {
+func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, timeout time.Duration,
+	clientAt func(addr string) *api.Client) (*relayedState, error) {
 	failed := errors.New("no leader returned its state")
 	for _, o := range nodes {
-		timeoutCtx, cancel := context.WithTimeout(ctx, relayTimeout)
+		timeoutCtx, cancel := context.WithTimeout(ctx, timeout)
 		v, err := clientAt(o.APIAddr).Table(timeoutCtx)
 		cancel()
 		switch {
@@ -107,7 +110,8 @@ func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, cli
 // refresh fetches the state from the current leader.
 func (r *stateRelay) refresh(ctx context.Context) {
 	old, epoch := r.views.relayed.Load(), r.views.identity.Epoch()
-	current, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(), r.peers.ClientAt)
+	current, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(),
+		relayTimeout+r.peers.delay, r.peers.ClientAt)
 	if err != nil {
 		if old != nil && old.leader != "" {
 			r.views.relayed.CompareAndSwap(old, &relayedState{"", old.view}) // the state stays valid, but its source is no longer the leader
@@ -135,7 +139,8 @@ func waitForLeaderState(ctx context.Context, keys *auth.Manager, self string, no
 		return keys.DialRaft(ctx, addr, "") // without a state, the node at an address is unknown
 	}}
 	for {
-		current, err := fetchLeaderState(ctx, others, cluster, func(addr string) *api.Client { return api.NewClient(addr, transport) })
+		current, err := fetchLeaderState(ctx, others, cluster, firstFetchTimeout,
+			func(addr string) *api.Client { return api.NewClient(addr, transport) })
 		if err == nil {
 			return current, nil
 		}

@@ -23,7 +23,7 @@ func (k *Keyring) RotationProgress(ctx context.Context) control.Keys {
 	if len(v.Trust.Authorities) < 2 && len(v.Trust.Gossip) < 2 {
 		return progress
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	ctx, cancel := k.peers.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for id, r := range k.peers.FetchReports(ctx, v) {
 		progress.Followed[id] = r.TrustIndex
@@ -98,7 +98,7 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 // waitForKeyRollout waits, for at most propagationTimeout, until every reachable node uses the keys
 // of a Trust.Index.
 func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
+	ctx, cancel := k.peers.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	for {
 		behind := false

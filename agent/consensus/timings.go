@@ -18,6 +18,8 @@ type Timings struct {
 	// Stable is how long a new member must keep up without interruption before it becomes a voter.
 	// It spans several elections, so that a flapping node cannot block writes.
 	Stable time.Duration
+	// PeerDelay is added to the short timeouts of API calls between nodes, which assume a round trip of a few ms.
+	PeerDelay time.Duration
 
 	SnapshotInterval  time.Duration // how often SnapshotThreshold is checked
 	SnapshotThreshold uint64        // number of new commands that triggers a snapshot
@@ -79,6 +81,9 @@ func Profile(name string) (Timings, error) {
 		t.RPC = 10 * time.Second
 		t.Stall = 5 * time.Second
 		t.Stable = 10 * time.Second
+
+		// A call on a new connection takes three round trips, and may need a retransmission.
+		t.PeerDelay = 2 * time.Second
 	default:
 		return Timings{}, fmt.Errorf("unknown profile %q: expected \"lan\", \"cloud\" or \"wan\"", name)
 	}

@@ -131,6 +131,7 @@ type Config struct {
 	GossipKey func() (fsm.GossipKey, error)
 	Issuer    Issuer        // if nil, no certificates are ordered
 	Stable    time.Duration // how long a member must be healthy before it becomes a voter
+	PeerDelay time.Duration // added to the timeout for the report of another node
 	Logger    *slog.Logger
 	Registry  prometheus.Registerer // may be nil
 }

@@ -77,7 +77,7 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 		r.progress[m.ID] = progress
 
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+			ctx, cancel := context.WithTimeout(ctx, reportTimeout+r.cfg.PeerDelay)
 			defer cancel()
 
 			report, err := r.peers.Report(ctx, m.ID)

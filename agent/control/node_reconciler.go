@@ -85,7 +85,7 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 		}
 
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+			ctx, cancel := context.WithTimeout(ctx, reportTimeout+r.cfg.PeerDelay)
 			defer cancel()
 			_, err := r.peers.Report(ctx, n.ID)
 			s.APIResponds = err == nil

@@ -49,7 +49,7 @@ func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[strin
 		}
 
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+			ctx, cancel := context.WithTimeout(ctx, reportTimeout+t.cfg.PeerDelay)
 			defer cancel()
 			r, err := t.peers.Report(ctx, n.ID)
 			if err != nil {

@@ -58,7 +58,7 @@ func (s *SuspectReporter) Run(ctx context.Context) error {
 				continue
 			}
 			if leader, err := s.peers.LeaderClient(); err == nil {
-				ctx, cancel := context.WithTimeout(ctx, suspectTimeout)
+				ctx, cancel := s.peers.WithTimeout(ctx, suspectTimeout)
 				leader.Suspect(ctx, ref) // only a hint, so errors are ignored
 				cancel()
 			}

@@ -97,7 +97,9 @@ func NewStats(c StatsConfig) *Stats {
 
 	return &Stats{
 		Recorder: recorder, Resources: resources, Files: files, view: m.Views.View, proxy: c.Proxy,
-		Source: api.StatsSource{Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client},
+		Source: api.StatsSource{
+			Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client, PeerDelay: m.Timings.PeerDelay,
+		},
 		Memory: &MemoryChecker{
 			Self: self, ClusterID: m.Identity.ClusterID, View: m.Views.View, Resources: resources.Latest,
 			AnonymousMemory: c.AnonymousMemory, File: filepath.Join(files.Dir, "memory.json"),
