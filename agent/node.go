@@ -270,6 +270,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Measure:     n.stats.Measure,
 		Hasher:      n.hasher,
 		Deferral:    n.deferral,
+		Locator:     m.Locator,
 		BindAddr:    cfg.Addr,
 	}
 

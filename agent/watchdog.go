@@ -103,5 +103,8 @@ func (n *Node) prepareWorker(ctx context.Context) error {
 	if err := n.watchdog.ThawOverdue(ctx); err != nil {
 		return err
 	}
-	return n.volumes.WaitCaughtUp(ctx)
+	if err := n.volumes.WaitCaughtUp(ctx); err != nil {
+		return err
+	}
+	return n.member.WaitRegistered(ctx)
 }

@@ -13,6 +13,8 @@ type LocateRequest struct {
 	APIAddr string `json:"api_addr"` // of the caller
 	// Confirmed is set while an admin's 'orchctl join' runs on the caller.
 	Confirmed bool `json:"confirmed,omitempty"`
+	// Clone is set if the caller stays out of the cluster, because it has met its original.
+	Clone bool `json:"clone,omitempty"`
 }
 
 // Location describes the process that has responded to a LocateRequest.

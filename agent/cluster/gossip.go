@@ -2,16 +2,19 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"orch/agent/auth"
 	"orch/agent/control"
 	"orch/agent/datadir"
+	"orch/agent/internal/sleep"
 	"orch/agent/membership"
 	"orch/fsm"
 )
@@ -23,14 +26,48 @@ type Gossip struct {
 	views    *Views
 	auth     *auth.Manager
 	log      *slog.Logger
-	list     atomic.Pointer[membership.List] // nil until the node is in a cluster
+	list     atomic.Pointer[membership.List] // nil until the node is in a cluster, and on a clone
+
+	recordIfClone func() bool
 }
 
-// Run waits until the node is in a cluster, and then gossips until ctx is done.
+// Run waits until the node is in a cluster, and then gossips until ctx is done. A clone stays silent.
 func (g *Gossip) Run(ctx context.Context) error {
 	if !g.identity.WaitJoined(ctx) {
 		return nil
 	}
+
+	for g.waitForIdentity(ctx, func(id datadir.Identity) bool { return !id.Clone }) {
+		err := g.runUntilClone(ctx)
+		if errors.Is(err, membership.ErrDuplicate) && g.recordIfClone() {
+			err = nil
+		}
+		if err != nil {
+			return err
+		}
+		g.list.Store(nil)
+	}
+	return nil
+}
+
+// waitForIdentity returns false if ctx is done before the identity meets the condition.
+func (g *Gossip) waitForIdentity(ctx context.Context, condition func(datadir.Identity) bool) bool {
+	for ctx.Err() == nil && !condition(g.identity.Get()) {
+		sleep.For(ctx, checkInterval)
+	}
+	return ctx.Err() == nil
+}
+
+// runUntilClone gossips until ctx is done, or the Locator has found this process to be a clone.
+func (g *Gossip) runUntilClone(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		g.waitForIdentity(ctx, func(id datadir.Identity) bool { return id.Clone })
+		cancel()
+	})
+	defer watching.Wait()
+	defer cancel()
 
 	timings, err := membership.Profile(g.cfg.Profile)
 	if err != nil {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -14,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/consensus"
+	"orch/agent/datadir"
 	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
@@ -42,6 +44,7 @@ type Locator struct {
 	allowCandidate func(bool)
 	barrier        func(context.Context) error
 	commit         func(context.Context, fsm.Command) (any, error)
+	identity       *datadir.IdentityStore
 	log            *slog.Logger
 
 	overrides   map[string]string    // only Run uses it
@@ -54,6 +57,7 @@ type Locator struct {
 	candidates     map[string]time.Time // API addresses that the state lacks, and when each expires
 	responding     []string             // the addresses that responded in the last search
 	confirmedUntil time.Time
+	clones         map[string]cloneSighting // by node ID
 }
 
 // localView is what a node knows without asking the others.
@@ -89,6 +93,8 @@ func (l *Locator) pass(ctx context.Context) error {
 		l.allowCandidate(false)
 	}
 
+	l.rememberAddress(v)
+
 	requested := l.searchRequested.Swap(false)
 	if v.isSettled() && len(l.overrides) == 0 && !requested {
 		l.absentSince = nil
@@ -108,6 +114,13 @@ func (l *Locator) pass(ctx context.Context) error {
 	}
 
 	s, err := l.search(ctx, v)
+	if duplicate, ok := errors.AsType[*duplicateError](err); ok && duplicate.isOriginal {
+		l.recordIfClone()
+	}
+	if l.identity.Get().Clone {
+		l.noteClone(v.self.ID, v.self.APIAddr)
+		err = cloneRefusal(v.self.ID)
+	}
 	if err != nil {
 		l.setOverrides(nil)
 		l.allowCandidate(false)
@@ -165,6 +178,7 @@ func (l *Locator) setOverrides(next map[string]string) {
 
 // search queries the recorded addresses and the candidates concurrently.
 func (l *Locator) search(ctx context.Context, v localView) (searchResult, error) {
+	request := api.LocateRequest{APIAddr: v.self.APIAddr, Clone: l.identity.Get().Clone}
 	responses := map[string]api.Location{}
 	var mu sync.Mutex
 	var queries sync.WaitGroup
@@ -174,7 +188,7 @@ func (l *Locator) search(ctx context.Context, v localView) (searchResult, error)
 		}
 
 		queries.Go(func() {
-			location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr})
+			location, err := l.query(ctx, addr, request)
 			if err != nil {
 				return
 			}
@@ -205,7 +219,15 @@ func (l *Locator) Locate(caller string, req api.LocateRequest) (api.Location, er
 	if err != nil {
 		return api.Location{}, err
 	}
-	if recorded, _ := v.recorded(caller); recorded.APIAddr != req.APIAddr {
+
+	// A refusal hides a clone from nodes of any release. Behind NAT, the caller may be this process.
+	if l.identity.Get().Clone && req.APIAddr != v.self.APIAddr {
+		return api.Location{}, cloneRefusal(v.self.ID)
+	}
+
+	if req.Clone {
+		l.noteClone(caller, req.APIAddr)
+	} else if recorded, _ := v.recorded(caller); recorded.APIAddr != req.APIAddr {
 		l.addCandidates(req.APIAddr)
 		l.searchRequested.Store(true)
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -34,6 +35,10 @@ func (j *Joiner) rejoin(ctx context.Context, addr string) (api.Admission, error)
 // introduce makes this node and the one at addr known to each other, and returns the IDs of the nodes that are
 // still missing. If the others are a quorum, it waits until their addresses are recorded.
 func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) {
+	if err := l.admitClone(ctx); err != nil {
+		return nil, err
+	}
+
 	other, err := l.findMemberAt(ctx, addr)
 	if err != nil {
 		return nil, err
@@ -85,6 +90,8 @@ func (l *Locator) findMemberAt(ctx context.Context, addr string) (fsm.Node, erro
 
 	location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr})
 	switch {
+	case errors.Is(err, api.ErrBadRequest):
+		return fsm.Node{}, fmt.Errorf("%s: %w", addr, err)
 	case err != nil:
 		return fsm.Node{}, fmt.Errorf("%w, and no member of it responds at %s (%v): give the present address of one; "+
 			"to move this node to another cluster, run 'orchctl leave' first", api.ErrMember, addr, err)

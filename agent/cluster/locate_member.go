@@ -25,6 +25,7 @@ func (m *Member) newLocator() *Locator {
 		},
 		allowCandidate: func(allowed bool) { m.Views.Raft.AllowMovedCandidate(allowed) },
 		log:            m.log, candidates: map[string]time.Time{},
+		identity: m.Identity, clones: map[string]cloneSighting{},
 	}
 }
 

@@ -76,8 +76,8 @@ func (v localView) identify(responses map[string]api.Location) (map[string]api.L
 	}
 
 	if own := claims[v.self.ID]; len(own) > 1 && found[v.self.ID].Node != v.self {
-		return nil, fmt.Errorf("node %s also runs at %s: one of the machines is a clone; switch it off",
-			v.self.ID, own[1].Node.APIAddr)
+		_, isOriginal := found[v.self.ID]
+		return nil, &duplicateError{id: v.self.ID, addr: own[1].Node.APIAddr, isOriginal: isOriginal}
 	}
 
 	return found, nil

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/consensus"
+	"orch/agent/datadir"
 	"orch/fsm"
 )
 
@@ -65,6 +66,9 @@ func (n *locatorNetwork) commit(_ context.Context, c fsm.Command) (result any, e
 func (n *locatorNetwork) start(id string, host int) *Locator {
 	self := nodeAtHost(id, host)
 	l := &Locator{commit: n.commit, log: slog.New(slog.DiscardHandler), candidates: map[string]time.Time{}}
+	l.clones = map[string]cloneSighting{}
+	l.identity = datadir.NewIdentityStore(&datadir.Dir{Path: n.t.TempDir()}, nil)
+	l.identity.Restore(datadir.Identity{ClusterID: "ours", NodeID: id})
 	l.barrier = context.Context.Err
 	l.override = func(addrs map[string]string) { n.locked(func() { n.overrides[host] = addrs }) }
 	l.allowCandidate = func(allowed bool) { n.locked(func() { n.mayCampaign[host] = allowed }) }

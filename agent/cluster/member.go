@@ -145,6 +145,7 @@ func newMember(nodeCtx context.Context, dir *datadir.Dir, store *fsm.Store, cfg 
 
 	m.Locator = m.newLocator()
 	m.Joiner.locator = m.Locator
+	gossip.recordIfClone = m.Locator.recordIfClone
 	return m
 }
 

@@ -106,8 +106,12 @@ func (p *Peers) Client(id string) (*api.Client, error) {
 	return p.ClientAt(n.APIAddr), nil
 }
 
-// LeaderClient returns a client for the leader. It fails if this node is the leader.
+// LeaderClient returns a client for the leader. It fails if this node is the leader, or a clone.
 func (p *Peers) LeaderClient() (*api.Client, error) {
+	if p.views.identity.Get().Clone {
+		return nil, cloneRefusal(p.views.Self)
+	}
+
 	id := p.views.Leader()
 	if id == "" {
 		return nil, fmt.Errorf("%w is known to node %s", api.ErrNoLeader, p.views.Self)

@@ -14,6 +14,15 @@ func (m *Member) IsRegistered(v *fsm.State) bool {
 	return recorded.APIAddr == m.cfg.nodeRecord("").APIAddr
 }
 
+// WaitRegistered waits while the state has another address for this node. This process may be a clone until then,
+// and would report the original's containers as lost.
+func (m *Member) WaitRegistered(ctx context.Context) error {
+	return m.Views.WaitFor(ctx, func(v *fsm.State) bool {
+		recorded, ok := v.Node(m.cfg.NodeID)
+		return !ok || recorded.Status == fsm.NodeLeft || m.IsRegistered(v)
+	})
+}
+
 // runAndReclaim is run, repeated whenever the record is that of a clone which is down. An original that
 // returns finds its own address in its saved state, and learns of the clone's only later.
 func (r *registration) runAndReclaim(ctx context.Context) error {

@@ -33,7 +33,7 @@ func (r *registration) run(ctx context.Context) error {
 
 	var logged error
 	for {
-		if old, ok := r.currentRecord(); ok {
+		if old, ok := r.currentRecord(); ok && !r.views.identity.Get().Clone {
 			if !r.isOutdated(old) {
 				return nil
 			}

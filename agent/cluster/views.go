@@ -155,5 +155,5 @@ func (vs *Views) LeaderLost() bool {
 func (vs *Views) Unavailable() bool {
 	self, _ := vs.View().Node(vs.Self)
 	isMember := vs.identity.ClusterID() != "" && !vs.identity.Excluded.Load() && self.Status != fsm.NodeLeft
-	return !isMember || self.LeaveRequested() || self.Rebooting
+	return !isMember || self.LeaveRequested() || self.Rebooting || vs.identity.Get().Clone
 }

@@ -37,6 +37,10 @@ type Identity struct {
 	// Recovering is the epoch of a recovery that this node has started, or 0. It takes effect only
 	// if Raft's files show that the recovery was completed.
 	Recovering uint64 `json:"recovering,omitempty"`
+	// RegisteredAddr is the API address at which this directory last ran as the cluster's node.
+	RegisteredAddr string `json:"registered_addr,omitempty"`
+	// Clone is set once this directory has run at another address while the node was alive. 'orchctl join' clears it.
+	Clone bool `json:"clone,omitempty"`
 }
 
 // Dir is a node's data directory, locked against a second daemon.

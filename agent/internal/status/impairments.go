@@ -30,6 +30,9 @@ func (sr *Reporter) raftImpairments(leader string, voters []string, unhealthy ma
 		out = append(out, api.Impairment{What: i.What, Reason: i.Reason, Since: i.Since, Meaning: consensusAdvice(i.What)})
 	}
 	explained := leader != "" && raft.Fenced // the loop above has reported the cause
+	if sr.Identity.Get().Clone {             // no leader calls it
+		return out
+	}
 	if since := raft.Leaderless; !since.IsZero() && sr.Identity.ClusterID() != "" && !sr.Identity.Excluded.Load() && !explained {
 		out = append(out, impairedLeadership(since, leader, voters, unhealthy)...)
 	}
@@ -38,7 +41,8 @@ func (sr *Reporter) raftImpairments(leader string, voters []string, unhealthy ma
 
 // nodeImpairments returns the other impairments that only this node's status shows.
 func (sr *Reporter) nodeImpairments(v *fsm.State) []api.Impairment {
-	return slices.Concat(sr.Auth.Impairments(v, time.Now()), sr.impairedComponents(), sr.HTTPS.Impairments())
+	return slices.Concat(sr.Auth.Impairments(v, time.Now()), sr.impairedComponents(), sr.HTTPS.Impairments(),
+		sr.Locator.Impairments())
 }
 
 // reportedImpairments returns the impairments of this node that every node's status shows.

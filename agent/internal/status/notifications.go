@@ -33,7 +33,9 @@ func NewNotifications(m *cluster.Member, status *Reporter, dataDir string, log *
 	s := &Notifications{self: m.Views.Self, member: m, status: status}
 	s.Notifier = notify.New(notify.Config{
 		Node: s.self, Now: m.Clock.Now, Propose: m.Proposer.Propose, Peers: s.peers, EventReason: api.EventReason, Unseal: s.unseal,
-		Leader:  func() (string, bool) { return m.Views.Leader(), !m.Identity.Excluded.Load() },
+		Leader: func() (string, bool) {
+			return m.Views.Leader(), !m.Identity.Excluded.Load() && !m.Identity.Get().Clone
+		},
 		Fenced:  func() bool { return m.Views.Raft.Status().Fenced },
 		Observe: s.observe, OutageFile: filepath.Join(dataDir, datadir.OutageFile), Logger: log,
 	}, m.Views)

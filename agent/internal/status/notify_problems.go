@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/cluster"
 	"orch/agent/internal/statehash"
 	"orch/agent/notify"
 	"orch/fsm"
@@ -77,7 +78,7 @@ func problemsOfNode(v *fsm.State, node string, impaired []api.Impairment) (out [
 		switch i.What {
 		case "restarted", "slow disk": // these are already resolved, or do not affect service
 			continue
-		case "CA": // every node reports the same
+		case "CA", cluster.CloneImpairment: // every node reports the same
 			out = append(out, p)
 			continue
 		case "gossip":

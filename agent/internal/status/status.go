@@ -44,6 +44,7 @@ type Reporter struct {
 	Auth        *auth.Manager
 	Clock       *cluster.Clock
 	Gossip      *cluster.Gossip
+	Locator     *cluster.Locator
 	Network     *network.Network
 	Deferral    *network.PortDeferral
 	Volumes     *storage.Volumes
@@ -74,6 +75,8 @@ func (sr *Reporter) Ready() error {
 		return errors.New("not in a cluster yet: run 'orchctl init' or 'orchctl join ADDR'")
 	case sr.Identity.Excluded.Load():
 		return errors.New("the cluster continues without this node: 'orchctl status' shows what to do")
+	case sr.Identity.Get().Clone:
+		return errors.New("this is a clone, and stays out of the cluster: 'orchctl status' shows what to do")
 	case sr.Stopping.Load():
 		return errors.New("stopping")
 	case !sr.Worker.Ready():

@@ -25,7 +25,8 @@ to resume it.
 
 On a node that is already a member, join takes no token, and tells it the new address of another
 member. That is needed if most machines have new IP addresses. Switch the old machines off first
-if the new ones are copies of them. In a script or through ssh, redirect stdin from /dev/null.`,
+if the new ones are copies of them. A copy that has run beside its original stays out until you run
+join on it. In a script or through ssh, redirect stdin from /dev/null.`,
 		Example: "  orchctl join 10.0.0.1:7480 --token orch1-...\n  ssh 10.0.0.1 orchctl token show -q | orchctl join 10.0.0.1:7480",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if token != "" && file != "" {
