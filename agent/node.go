@@ -187,6 +187,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node = cfg.NodeID
 	proxyConfig.Logger = n.log
+	proxyConfig.ClusterTime = func() time.Time { return time.UnixMilli(m.Clock.Now()) }
 	proxyConfig.Registry = cfg.Registry
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
 	n.publicAPI = m.Auth.PublicAPI()

@@ -65,6 +65,8 @@ type Config struct {
 	// MaxConns limits this node's client connections.
 	// The default is 20,000, which is 200 MiB at 10 KiB per idle connection.
 	MaxConns int
+	// ClusterTime returns the time by which requests are counted, if that is not the system's.
+	ClusterTime func() time.Time
 	// MaxInFlight limits this node's in-flight requests per row; further requests are queued. The
 	// default is 1,024; beyond that, a single-CPU container only responds more slowly. Upgraded
 	// connections and event streams do not count.

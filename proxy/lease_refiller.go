@@ -82,7 +82,7 @@ func (t *turnAllocator) untilNextReport() time.Duration {
 	if t.batched.Load() {
 		lead = batchReportLead
 	}
-	return reportInterval - (time.Duration(time.Now().UnixNano())+lead)%reportInterval
+	return reportInterval - (time.Duration(t.clusterTime().UnixNano())+lead)%reportInterval
 }
 
 // nextSample returns the usage for the next command. Commands other than periodic reports carry a

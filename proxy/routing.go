@@ -290,6 +290,9 @@ func (p *Proxy) turnsOf(service string) *turnAllocator {
 	t := p.turns[service]
 	if t == nil {
 		t = newTurnAllocator(service, p.cfg.Node, p.source, &p.turnSeq)
+		if p.cfg.ClusterTime != nil {
+			t.clusterTime = p.cfg.ClusterTime
+		}
 		p.turns[service] = t
 		p.queues[service] = newWaitQueue(p.cfg.MaxQueue)
 		if p.startRefiller != nil {

@@ -69,6 +69,8 @@ type turnAllocator struct {
 	source Turns
 	seq    *atomic.Uint64 // sequence number of the last command; continues if the service is recreated
 
+	clusterTime func() time.Time
+
 	batched   atomic.Bool   // Table.BatchTurns, unless the service has exact turns
 	roundSize atomic.Uint64 // the number of rows that get turns
 
@@ -104,7 +106,7 @@ func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turn
 	h.Write([]byte(node + "\x00" + name))
 	t := &turnAllocator{
 		name: name, source: source, seq: seq, wakeup: make(chan struct{}, 1), quit: make(chan struct{}),
-		commandDone: make(chan struct{}), localUnused: h.Sum64() >> 16,
+		commandDone: make(chan struct{}), localUnused: h.Sum64() >> 16, clusterTime: time.Now,
 	}
 	t.local.Store(t.localUnused)
 	t.current.Store(&turnLease{})

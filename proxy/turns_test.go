@@ -75,3 +75,12 @@ func TestConcurrentRequestsGetEqualShares(t *testing.T) {
 		}
 	}
 }
+
+func TestBatchIsTimedByTheClusterClock(t *testing.T) {
+	p := New(Config{ClusterTime: func() time.Time { return time.UnixMilli(7_300) }}, blockedTurns{}, &suspectRecorder{})
+	p.SetTable(Table{BatchTurns: true, Services: []Service{{Name: "web", Mode: string(Leased)}}})
+
+	if got, want := p.turns["web"].untilNextReport(), 700*time.Millisecond-batchReportLead; got != want {
+		t.Errorf("next report in %v, want %v", got, want)
+	}
+}

@@ -21,6 +21,7 @@ const (
 // entry sends it.
 type turnBatch struct {
 	entries []fsm.TurnEntry
+	sampled []time.Time   // when the counts of each entry were taken
 	done    chan struct{} // closed when the fields below are set
 
 	grants    []fsm.TurnGrant
@@ -73,8 +74,9 @@ func (t *TurnSource) addToBatch(r proxy.TakeRequest) (batch *turnBatch, position
 	batch = t.openBatch
 	batch.entries = append(batch.entries, fsm.TurnEntry{
 		Service: r.Service, Seq: r.Seq, Count: uint32(r.Count),
-		Served: r.Served, Busy: r.Busy, Worked: r.Worked, Ago: uint32(r.Ago / time.Second),
+		Served: r.Served, Busy: r.Busy, Worked: r.Worked,
 	})
+	batch.sampled = append(batch.sampled, time.Now().Add(-r.Ago))
 	return batch, len(batch.entries) - 1
 }
 
@@ -95,6 +97,10 @@ func (t *TurnSource) sendBatch(ctx context.Context, batch *turnBatch) ([]fsm.Tur
 
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+
+	for i, at := range batch.sampled {
+		batch.entries[i].Ago = uint32(time.Since(at) / time.Second)
 	}
 	return t.proposeBatch(ctx, batch.entries)
 }
