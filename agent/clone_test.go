@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -20,15 +21,7 @@ func TestCloneWaitsForJoinAcrossRestarts(t *testing.T) {
 	waitForAddresses(nodes)
 	member, original := nodes[0], nodes[2]
 
-	original.stop()
-	copied := testutil.TempDir(t) + "/data"
-	if out, err := exec.Command("cp", "-a", original.cfg.DataDir, copied).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	original.start()
-	original.waitFor("it is ready", original.checkReady)
-
-	clone := startNode(t, "n3", nextLoopback(), func(c *Config) { c.DataDir = copied })
+	clone := startClone(t, original)
 	waitForReport := func(observer *testNode) {
 		observer.waitFor("status names both addresses", func(ctx context.Context) error {
 			s, err := observer.Status(ctx)
@@ -58,4 +51,46 @@ func TestCloneWaitsForJoinAcrossRestarts(t *testing.T) {
 	}
 	waitForAddresses([]*testNode{member, nodes[1], clone})
 	clone.waitFor("it is ready", clone.checkReady)
+}
+
+func TestClusterIsRecoveredFromAClone(t *testing.T) {
+	testutil.SlowTier(t)
+	testutil.ChangesRaftAddress(t)
+	t.Parallel()
+	nodes := startCluster(t, "n1", "n2", "n3")
+	waitForAddresses(nodes)
+
+	clone := startClone(t, nodes[2])
+	clone.waitFor("it has met its original", func(context.Context) error {
+		if !clone.node.member.Identity.Get().Clone {
+			return errors.New("it is not marked as a clone")
+		}
+		return nil
+	})
+	for _, n := range nodes {
+		n.stop()
+	}
+
+	clone.waitFor("it recovers the cluster", func(ctx context.Context) error {
+		p, err := clone.Recovery(ctx)
+		if err != nil {
+			return err
+		}
+		_, err = clone.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
+		return err
+	})
+	clone.waitFor("it is ready", clone.checkReady)
+}
+
+// startClone runs a copy of a node's data directory beside the node.
+func startClone(t *testing.T, original *testNode) *testNode {
+	original.stop()
+	copied := testutil.TempDir(t) + "/data"
+	if out, err := exec.Command("cp", "-a", original.cfg.DataDir, copied).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	original.start()
+	original.waitFor("it is ready", original.checkReady)
+
+	return startNode(t, original.cfg.NodeID, nextLoopback(), func(c *Config) { c.DataDir = copied })
 }

@@ -21,6 +21,9 @@ func TestCloneStaysOutUntilJoin(t *testing.T) {
 		}
 
 		n.locked(func() { delete(n.locators, "10.0.0.3:7480") })
+		if _, err := clone.introduce(t.Context(), "10.0.0.99:7480"); err == nil {
+			t.Error("join with a mistyped address succeeded")
+		}
 		n.wantRecorded(1, 2, 3)
 		n.locked(func() { n.leader = "" })
 		n.wantCandidate(13, false)

@@ -35,12 +35,12 @@ func (j *Joiner) rejoin(ctx context.Context, addr string) (api.Admission, error)
 // introduce makes this node and the one at addr known to each other, and returns the IDs of the nodes that are
 // still missing. If the others are a quorum, it waits until their addresses are recorded.
 func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) {
-	if err := l.admitClone(ctx); err != nil {
+	other, err := l.findMemberAt(ctx, addr)
+	if err != nil {
 		return nil, err
 	}
 
-	other, err := l.findMemberAt(ctx, addr)
-	if err != nil {
+	if err := l.admitClone(ctx); err != nil {
 		return nil, err
 	}
 
@@ -88,7 +88,7 @@ func (l *Locator) findMemberAt(ctx context.Context, addr string) (fsm.Node, erro
 		return fsm.Node{}, err
 	}
 
-	location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr})
+	location, err := l.query(ctx, addr, api.LocateRequest{APIAddr: v.self.APIAddr, Clone: l.identity.Get().Clone})
 	switch {
 	case errors.Is(err, api.ErrBadRequest):
 		return fsm.Node{}, fmt.Errorf("%s: %w", addr, err)

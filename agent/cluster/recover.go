@@ -264,6 +264,8 @@ func (r *Recoverer) detachContext(ctx context.Context) (context.Context, context
 // commitEpoch records that Raft's files belong to this recovery. That holds even if node.json
 // cannot be written, and the next start detects it.
 func (r *Recoverer) commitEpoch(epoch uint64) {
+	r.identity.UpdateInMemory(func(id *datadir.Identity) { id.Clone = false }) // it is the cluster now; saved below
+
 	if err := r.identity.SetEpoch(epoch); err != nil {
 		r.log.Error("failed to record the recovery in "+datadir.IdentityFile+"; retrying every second", "reason", err)
 		r.identity.UpdateInMemory(func(id *datadir.Identity) { id.Epoch = epoch }) // Recovering stays set for retrySaveEpoch
