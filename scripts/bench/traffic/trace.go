@@ -93,6 +93,9 @@ func replayPhases(counts []int, from, to int) (phases []phase, factor float64, e
 	return phases, tracePeakRate * traceStep.Seconds() / peak, nil
 }
 
+// peakReplicas serve tracePeakRate at 80% of their capacity.
+const peakReplicas = 10
+
 // traceCases returns a case for each trace and policy. Few workers and long requests keep the rate low,
 // so that a small machine can run them side by side.
 func traceCases(traces []trace, seed uint64) (cases []benchCase) {
@@ -109,7 +112,7 @@ func traceCases(traces []trace, seed uint64) (cases []benchCase) {
 			c := base
 			c.name, c.policy = fmt.Sprintf("trace%d-%s", i+1, policy), policy
 			if policy == fixedCount {
-				c.replicas = count
+				c.replicas = peakReplicas
 			} else {
 				c.before, c.during = holdReplicas(count), resumeAutoscaling
 			}
