@@ -25,7 +25,7 @@ func TestRangeWithoutTargetIsNoted(t *testing.T) {
 		"{max: 5, cpu: 50}":                    "",
 		"{max: 5, requests_per_container: 20}": "",
 	} {
-		specs, err := specfile.Parse("web.yaml", []byte("name: web\nimage: web\nscale: "+scale))
+		specs, err := specfile.Parse("web.yaml", []byte("name: web\nimage: web\nprivate: true\nscale: "+scale))
 		if err != nil {
 			t.Fatal(err)
 		}
