@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"time"
 
 	"orch/fsm"
@@ -15,21 +16,31 @@ const maxScaleDownDrain = 10 * time.Minute
 func drainDeadline(v *fsm.State, row fsm.Container) int64 {
 	sv, _ := v.Service(row.Service)
 	extension := min(time.Duration(sv.Spec.Timeout), maxScaleDownDrain) - time.Duration(sv.Spec.Drain)
-	if extension <= 0 || !isAutoscaledAway(sv, row) || isStopAwaited(v, sv, row) {
+	if extension <= 0 || !followsAutoscaling(sv, row) || isStopAwaited(v, sv, row) {
 		return row.DrainDeadline
 	}
 	return row.DrainDeadline + extension.Milliseconds()
 }
 
-// isAutoscaledAway reports whether a row is being removed, and autoscaling is the last thing that has changed
-// its service.
-func isAutoscaledAway(sv fsm.Service, row fsm.Container) bool {
-	isRemoved := row.Desired == fsm.Draining && row.NextNode == "" && !row.Paused
+// followsAutoscaling reports whether a row is being removed or moved, and autoscaling is the last thing that has
+// changed its service. Moves count, because scaling down often leaves the nodes to be rebalanced.
+func followsAutoscaling(sv fsm.Service, row fsm.Container) bool {
+	leavesNode := row.Desired == fsm.Draining && row.NextNode != row.Node && !row.Paused
 	autoscales := sv.Spec.Scale.Min < sv.Spec.Scale.Max && sv.Manual == 0 && !sv.Stopped && !sv.Removing
+	return leavesNode && autoscales && hasScaledSinceUpdate(sv)
+}
 
-	newest := sv.Newest()
-	scaledLast := newest.Outcome != fsm.Rolling && sv.Decision.At > max(newest.Ended, row.Began)
-	return isRemoved && autoscales && scaledLast
+// hasScaledSinceUpdate ignores revisions that replace no container, such as one with another target.
+func hasScaledSinceUpdate(sv fsm.Service) bool {
+	for _, r := range slices.Backward(sv.Revisions) {
+		if r.Build != sv.Newest().Build {
+			return false
+		}
+		if r.Outcome == fsm.Good && sv.Decision.At > r.Ended {
+			return true
+		}
+	}
+	return false
 }
 
 // isStopAwaited reports whether a draining row holds up a change of its node, volume, network or port, or the
@@ -54,6 +65,5 @@ func isStopAwaited(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 		}
 	}
 
-	hasScaledUp := sv.Decision.Desired > remaining
-	return hasScaledUp || remaining >= sv.Spec.Scale.Max // an update has lowered scale.max
+	return sv.Decision.Desired > remaining
 }

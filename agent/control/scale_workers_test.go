@@ -160,3 +160,22 @@ func TestScalingDownWaitsForALongRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestNewTargetAndRebalancingWaitForLongRequests(t *testing.T) {
+	withRolledOutService(t, workersSpec(), func(c *fakeCluster, _ func(string)) {
+		c.reportConcurrency(6, 30*time.Second)
+		c.locked(func() { c.inFlight["b"] = map[rowKey]int{{"acts", 1, 1}: 1, {"acts", 3, 1}: 1} })
+
+		spec := workersSpec()
+		spec.Scale.Workers = 50
+		c.mustPropose(fsm.PutService{Spec: spec})
+		time.Sleep(5 * time.Second)
+
+		move := fsm.Renew{Row: mustRow(c.t, c, 1).Row(), Node: "c", Build: 1, Deadline: nowMillis() + 30_000}
+		c.mustPropose(move)
+
+		c.holdsFor(5*time.Minute, "both requests go on", func(*fsm.State) bool {
+			return mustRow(c.t, c, 1).Desired == fsm.Draining && mustRow(c.t, c, 3).Desired == fsm.Draining
+		})
+	})
+}
