@@ -32,7 +32,7 @@ STARTED and REPLACED count Django's containers. It has a connect timeout, of 2 s
 const scalingLegend = `
 FAILED: no 200 within 10 s. OVER 1S and LATE include those requests. LATE: took over 0.5 s longer than its work.
 CONTAINERS and CONTAINER-SECONDS include those that start or drain. The first 2 minutes of traffic are not scored.
-For a trace, requests_per_container and replicas are the cheapest with at most 0.5% late in a model of its requests.
+For a trace, requests_per_container is the cheapest with at most 0.5% late in a model of its requests.
 `
 
 // tables has the table of each kind of case, without the columns that all share.
