@@ -28,6 +28,7 @@ func TestNineNodesUnderLightTraffic(t *testing.T) {
 	c.waitTime, c.pollInterval = 2*time.Minute, time.Second
 	c.deploy()
 	c.checkCommandRate()
+	c.awaitCounts() // a killed node loses the counts that it has not reported yet
 
 	leader, err := c.Leader(c.ctx)
 	c.must(err)
@@ -82,6 +83,11 @@ func (c nineNodes) underTraffic(name string, nodes []*testcluster.Node, step fun
 
 	c.t.Logf("%s: %s", name, time.Since(start).Round(time.Second))
 	c.must(c.traffic.Err())
+	c.awaitCounts()
+}
+
+func (c nineNodes) awaitCounts() {
+	c.t.Helper()
 	c.await("every request is counted once", func() error {
 		status, err := c.via.Status(c.ctx)
 		for i, s := range status.Services {
