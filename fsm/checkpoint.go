@@ -26,6 +26,9 @@ type Checkpoint struct {
 	BeforeRestore bool               `json:"before_restore,omitempty"`
 	Volumes       []CheckpointVolume `json:"volumes"` // by Key
 	Canceled      bool               `json:"canceled,omitempty"`
+	// BeforeMigration and BeforeNewImage are Migrated and NewImage of its deployment, which may leave the history first.
+	BeforeMigration bool `json:"before_migration,omitempty" level:"21"`
+	BeforeNewImage  bool `json:"before_new_image,omitempty" level:"21"`
 	// Failure counts its copies and uploads that have failed, and says why it was canceled or lost.
 	Failure BackupFailure `json:"failure,omitzero"`
 }

@@ -100,16 +100,16 @@ func (d *draft) beginCheckpoint(project string, c Checkpoint, volumes []string, 
 	})
 
 	h := d.editHistory(project)
+	d.recordCheckpointPurposes(h)
 	kept := filter(h.Checkpoints, func(old Checkpoint) bool {
 		return !old.Canceled && d.CheckpointStatus(*h, old.ID, d.Stamp) != CheckpointExpired
 	})
 
 	sameKind := func(old Checkpoint) bool { return old.BeforeRestore == c.BeforeRestore }
 	if len(filter(kept, sameKind)) >= maxCheckpoints {
-		protected := h.protected()
+		protected := d.protectedCheckpoints(*h)
 		oldest := slices.IndexFunc(kept, func(old Checkpoint) bool {
-			return sameKind(old) &&
-				!slices.ContainsFunc(protected, func(p Deployment) bool { return p.NextCheckpoint == old.ID })
+			return sameKind(old) && !slices.Contains(protected, old.ID)
 		})
 		kept = slices.Delete(kept, oldest, oldest+1)
 	}

@@ -154,7 +154,7 @@ func (d *draft) beginRestoring(h ProjectHistory) {
 	saved := h.Rollback.Index // the command that began the phase also began the checkpoint
 	d.editLatest(h.Project).Request.Checkpoint = saved
 	d.editDeployment(h.Project, h.Latest().Undo).markCheckpointFit()
-	d.editHistory(h.Project).linkCheckpoint(saved, len(h.Deployments)-1)
+	d.linkCheckpoint(d.editHistory(h.Project), saved, len(h.Deployments)-1)
 	d.setRollbackPhase(h.Project, RollbackRestoring)
 }
 

@@ -70,6 +70,8 @@ type Deployment struct {
 	// another image has started on a volume.
 	Migrated bool `json:"migrated,omitempty"`
 	NewImage bool `json:"new_image,omitempty"`
+	// OtherImage is set once any service has started another image, which may migrate as it starts.
+	OtherImage bool `json:"other_image,omitempty" level:"21"`
 	// MigratedBy are the services whose migrations have started, and MigratedAt is the timestamp (ms) of the first.
 	MigratedBy []string `json:"migrated_by,omitempty" level:"20"`
 	MigratedAt int64    `json:"migrated_at,omitempty" level:"20"`
@@ -77,6 +79,8 @@ type Deployment struct {
 	// HasFittingCheckpoint. They are stored here because the deployments in between may be dropped.
 	NextCheckpoint uint64 `json:"next_checkpoint,omitempty"`
 	MigratedNext   bool   `json:"migrated_next,omitempty"`
+	// ImageBeforeCheckpoint is set if another image was deployed between it and NextCheckpoint.
+	ImageBeforeCheckpoint bool `json:"image_before_checkpoint,omitempty" level:"21"`
 	// NextMigration is a timestamp (ms) just before the first migration after it started, or 0.
 	NextMigration int64 `json:"next_migration,omitempty" level:"19"`
 }
@@ -194,32 +198,6 @@ func (d Deployment) isSuccessful() bool {
 // IsOneTime reports whether the service runs to completion, as a migration does.
 func (sv Service) IsOneTime() bool {
 	return sv.Spec.RunOnce || (sv.Spec.MayComplete() && len(sv.Finished) > 0)
-}
-
-// sameImage reports whether two revisions run one image, as far as that is known.
-func sameImage(a, b Revision) bool {
-	if a.ImageKey() != "" && a.ImageKey() == b.ImageKey() {
-		return true
-	}
-	return a.Spec.Image == b.Spec.Image && !a.Retagged(b.Spec, Image{b.ImageID, b.Fingerprint, b.Digest})
-}
-
-// BringsNewImage reports whether the newest revision of a service runs an image on data that another
-// image has written.
-func (s *State) BringsNewImage(sv Service) bool {
-	newest := sv.Newest()
-	isRollback := newest.From != 0
-	if isRollback || newest.Outcome == Good {
-		return false
-	}
-	good, hasRun := sv.LastGood()
-	if hasRun && sameImage(good, newest) {
-		return false
-	}
-	return slices.ContainsFunc(sv.Spec.Volumes, func(v Volume) bool {
-		_, had := good.Spec.Volume(v.Name)
-		return s.ScopeOf(v) != ScopeNode && (had || len(s.VolumeUsers(v.Name)) > 1)
-	})
 }
 
 // checkHistories checks that the histories are sorted and bounded, and that an unfinished rollback is the

@@ -109,7 +109,8 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 	if c, _ := h.Checkpoint(r.Checkpoint); r.Checkpoint != 0 && (!c.IsCopied() || c.ID < last.Index) {
 		r.Checkpoint, r.NoCheckpoint = 0, true
 	}
-	h.linkCheckpoint(r.Checkpoint, len(h.Deployments))
+	d.linkCheckpoint(h, r.Checkpoint, len(h.Deployments))
+	d.recordCheckpointPurposes(h)
 
 	next := Deployment{Number: last.Number + 1, Index: d.index, At: d.Stamp, By: d.by, Request: r, To: to}
 	next.AfterFailure = r.Command != CommandApply && last.leavesFailedData()
@@ -134,10 +135,17 @@ func (d Deployment) leavesFailedData() bool {
 }
 
 // linkCheckpoint makes a checkpoint the next one of those among the first n deployments that have none.
-func (h *ProjectHistory) linkCheckpoint(id uint64, n int) {
+func (d *draft) linkCheckpoint(h *ProjectHistory, id uint64, n int) {
+	c, taken := h.Checkpoint(id)
 	for i := range h.Deployments[:n] {
-		if old := &h.Deployments[i]; old.checkpointFit() == awaitsCheckpoint {
-			old.NextCheckpoint = id
+		old := &h.Deployments[i]
+		if old.checkpointFit() != awaitsCheckpoint {
+			continue
+		}
+
+		old.NextCheckpoint = id
+		if taken && d.AtLevel() >= ResilienceLevel {
+			old.ImageBeforeCheckpoint = d.deployedOtherImage(h.Project, *old, c.At)
 		}
 	}
 }
@@ -279,10 +287,18 @@ func (d *draft) recordContainerStart(row Container) {
 	if len(d.Histories) == 0 {
 		return
 	}
+
 	sv, _ := d.Service(row.Service)
 	if row.Build != sv.Newest().Build || sv.Newest().Outcome == Good {
 		return
 	}
+
+	if d.AtLevel() >= ResilienceLevel && d.BringsOtherImage(sv) {
+		d.editDeployments(sv.Spec.Project, func(deployment *Deployment) {
+			deployment.OtherImage = deployment.OtherImage || deployment.rollsOut(sv)
+		})
+	}
+
 	switch {
 	case sv.IsOneTime():
 		d.recordMigration(sv, row.Began) // the container has started before this report

@@ -19,7 +19,7 @@ type DeploymentRequest struct {
 	// Atomic is set if it is undone after a failure. With Wait, the leader does that if the client is gone.
 	Atomic bool     `json:"atomic,omitempty"`
 	Wait   Duration `json:"wait,omitempty" level:"20"`
-	// Migrates is set if the command runs a migration, or starts another image on a volume.
+	// Migrates is set if the command runs a migration, or starts another image on data that get a checkpoint.
 	Migrates bool `json:"migrates,omitempty" level:"20"`
 	// ImagesFrom is the project whose images it deploys, and ImagesCommit the commit that those were built from.
 	ImagesFrom   string `json:"images_from,omitempty"`

@@ -54,3 +54,41 @@ func (h *ProjectHistory) dropOldestDeployment(spared ...uint64) {
 	oldest := slices.IndexFunc(h.Deployments, func(old Deployment) bool { return !slices.Contains(spared, old.Number) })
 	h.Deployments = slices.Delete(h.Deployments, oldest, oldest+1)
 }
+
+// recordCheckpointPurposes copies to each checkpoint what its deployment has done, before either is dropped.
+func (d *draft) recordCheckpointPurposes(h *ProjectHistory) {
+	if d.AtLevel() < ResilienceLevel {
+		return
+	}
+
+	for _, deployment := range h.Deployments {
+		i := slices.IndexFunc(h.Checkpoints, func(c Checkpoint) bool { return c.ID == deployment.Request.Checkpoint })
+		if i >= 0 {
+			h.Checkpoints[i].BeforeMigration = deployment.Migrated
+			h.Checkpoints[i].BeforeNewImage = deployment.NewImage
+		}
+	}
+}
+
+// protectedCheckpoints returns the IDs of the checkpoints that later ones do not push out. Every new image takes a
+// checkpoint, so the rarer and riskier changes keep their newest.
+func (s *State) protectedCheckpoints(h ProjectHistory) []uint64 {
+	var beforeMigration, beforeNewImage uint64
+	for _, c := range h.Checkpoints {
+		if !s.CheckpointStatus(h, c.ID, s.Stamp).Usable() {
+			continue
+		}
+		if c.BeforeMigration {
+			beforeMigration = c.ID
+		}
+		if c.BeforeNewImage {
+			beforeNewImage = c.ID
+		}
+	}
+
+	ids := []uint64{beforeMigration, beforeNewImage}
+	for _, deployment := range h.protected() {
+		ids = append(ids, deployment.NextCheckpoint)
+	}
+	return ids
+}

@@ -33,8 +33,12 @@ func failingSnapshot() *State {
 	row := Container{Service: "web", Number: 1, Generation: 1, Node: "n1", Port: 8000, Build: 1, Status: true,
 		Desired: Running, Observed: Running, FailingOn: "n1", UnhealthySince: 1_700_000_000_000, Recovering: true,
 		Restarts: Restarts{Count: 1, Clean: true}}
+	history := ProjectHistory{Project: "shop",
+		Deployments: []Deployment{{Number: 1, OtherImage: true, NextCheckpoint: 5, ImageBeforeCheckpoint: true}},
+		Checkpoints: []Checkpoint{{ID: 5, BeforeMigration: true, BeforeNewImage: true}}}
 	return &State{Level: ResilienceLevel, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
-		Services: []Service{web}, Containers: []Container{row}}
+		Services: []Service{web}, Containers: []Container{row},
+		Projects: []Project{{Name: "shop"}}, Histories: []ProjectHistory{history}}
 }
 
 func TestFailingMarkBelongsToItsFirstReporter(t *testing.T) {

@@ -13,6 +13,8 @@ type WayBack struct {
 	// DataErr is why no rollback can restore the deployment's data, or nil. Data is what one would restore.
 	DataErr error
 	Data    CheckpointCoverage
+	// AfterNewImage is set if those data were copied only after another image had been deployed.
+	AfterNewImage bool
 	// Absent are the deployment's services that were removed since, and Readded those that were then added again.
 	// A rollback with data leaves the former absent, and stops the latter.
 	Absent, Readded []string
@@ -39,6 +41,7 @@ func (s *State) WayBack(project string, to Deployment, now int64) (w WayBack) {
 	if next.Phase == RollbackStarting {
 		w.Data = CheckpointCoverage{} // it cancels a rollback, so all data stay as they are
 	}
+	w.AfterNewImage = to.ImageBeforeCheckpoint && len(w.Data.Volumes) > 0
 
 	for _, entry := range to.Services {
 		if !s.hasService(project, entry.Name) {

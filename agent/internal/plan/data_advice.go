@@ -83,10 +83,18 @@ func dataChangeSince(v *fsm.State, h fsm.ProjectHistory, base fsm.Deployment) (c
 			change = fmt.Sprintf("deployment %d started a new image on a volume", d.Number)
 		}
 	}
+
 	restored := slices.ContainsFunc(since, fsm.Deployment.RestoresData)
 	if base.NextMigration != 0 && !restored { // its deployment has left the history
 		return "a later deployment ran a migration"
 	}
+
+	// Most images change no data, so they count only where there is a checkpoint to offer.
+	i := slices.IndexFunc(since, func(d fsm.Deployment) bool { return d.OtherImage })
+	if change == "" && i >= 0 && base.NextCheckpoint != 0 {
+		return fmt.Sprintf("deployment %d started a new image that may have migrated", since[i].Number)
+	}
+
 	return change
 }
 
@@ -144,7 +152,10 @@ func dataOffer(v *fsm.State, project string, to fsm.Deployment, w fsm.WayBack, n
 // besideGaps puts what an offer does not restore first, where a shortened notification cannot lose it.
 func besideGaps(w fsm.WayBack, offer string) string {
 	if gaps := dataGaps(w); gaps != "" {
-		return gaps + ", " + offer
+		offer = gaps + ", " + offer
+	}
+	if w.AfterNewImage {
+		offer = "although " + lateCheckpoint + ", " + offer
 	}
 	return offer
 }

@@ -27,6 +27,10 @@ type DeploymentInfo struct {
 	Dropped   []string          `json:"dropped,omitempty"`
 	Outcome   fsm.Outcome       `json:"outcome"`
 	Reason    string            `json:"reason,omitempty"`
+	// Changes say in a few words what is new in Revisions, as far as they are kept: "web 1.2 -> 1.3".
+	Changes []string `json:"changes,omitempty"`
+	// RolledBackBy is the deployment that has rolled it back, unless that was undone.
+	RolledBackBy uint64 `json:"rolled_back_by,omitempty"`
 	// To is the deployment that it returned to, as a rollback or after a failure with --atomic.
 	To       uint64 `json:"to,omitempty"`
 	Migrated bool   `json:"migrated"`
@@ -78,6 +82,7 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 			ImagesFrom: oneLine(d.Request.ImagesFrom), ImagesCommit: oneLine(d.Request.ImagesCommit),
 			Notes: d.Request.Notes, Subject: oneLine(d.Request.Subject),
 			CheckpointLacks: checkpointLacks(v, h, d), WayBack: describeWayBack(v, h, d, now),
+			Changes: deploymentChanges(v, project, d), RolledBackBy: rolledBackBy(v, h, d),
 		}
 		if d.IsRemoval() { // the rollouts that went on meanwhile are not its own
 			info.Outcome, info.Migrated = fsm.Good, false

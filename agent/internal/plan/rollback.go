@@ -110,6 +110,7 @@ func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan
 	p.AccessWarnings = bypassWarnings(next.Spec)
 	p.Migrates = false
 	p.NewImageOnVolume = false
+	p.NewImage = false
 	p.SetNotes(Notes(v, next.Spec, p, nil))
 
 	if sv.Newest().Retagged(next.Spec, image) { // "rebuilt" or "new digest" would be wrong

@@ -59,6 +59,8 @@ type Plan struct {
 	// image will start on existing data. Either calls for a checkpoint.
 	Migrates         bool `json:"migrates,omitempty"`
 	NewImageOnVolume bool `json:"new_image_on_volume,omitempty"`
+	// NewImage is set if another image will start, with or without a volume. That calls for a checkpoint too.
+	NewImage bool `json:"new_image,omitempty"`
 	// PortMoves are the containers of other services that have a port which the spec publishes.
 	PortMoves []PlanPortMove `json:"port_moves,omitempty"`
 	// StaleAliases are the new aliases that running containers still resolve to another service.
@@ -101,6 +103,7 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	runsOneTimeService := next.IsOneTime() && len(next.FinishedContainers()) == 0
 	p.Migrates = p.runsBefore() || runsOneTimeService
 	p.NewImageOnVolume = updated.BringsNewImage(next)
+	p.NewImage = updated.BringsOtherImage(next)
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
 	p.AccessWarnings = bypassWarnings(spec)

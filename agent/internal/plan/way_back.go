@@ -8,9 +8,11 @@ import (
 	"orch/fsm"
 )
 
+const lateCheckpoint = "the checkpoint was taken after another image was deployed"
+
 // WayBackInfo is an fsm.WayBack for clients.
 type WayBackInfo struct {
-	// Summary says all of the following in a few words.
+	// Summary says all of the following in a few words. Any details follow a colon.
 	Summary string `json:"summary"`
 	// Code is set if a rollback without data is accepted, and Current if that would change nothing.
 	Code       bool   `json:"code"`
@@ -22,6 +24,10 @@ type WayBackInfo struct {
 	DataCommand string   `json:"data_command,omitempty"`
 	Checkpoint  string   `json:"checkpoint,omitempty"`
 	Volumes     []string `json:"volumes,omitempty"`
+	// AfterNewImage is set if Checkpoint was taken after another image was deployed, which may have migrated.
+	AfterNewImage bool `json:"after_new_image,omitempty"`
+	// Undo is set if the deployment was rolled back, so that returning to it undoes that rollback.
+	Undo bool `json:"undo,omitempty"`
 	// Partial is set if that leaves out MissingVolumes or Databases. ExcludedVolumes have checkpoint: off.
 	Partial         bool     `json:"partial,omitempty"`
 	MissingVolumes  []string `json:"missing_volumes,omitempty"`
@@ -39,9 +45,10 @@ func describeWayBack(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now 
 		Removed: slices.Concat(w.Absent, w.Readded),
 	}
 	info.Current = info.Code && w.Steps.Idle()
+	info.Undo = rolledBackBy(v, h, to) != 0
 
 	if !info.Data {
-		info.Summary = info.summaryWithoutData(w, dataChangeSince(v, h, to) != "")
+		info.Summary = info.summaryWithoutData(v, h, to, w)
 		return info
 	}
 
@@ -51,6 +58,7 @@ func describeWayBack(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now 
 	}
 
 	info.Volumes = w.Data.Volumes
+	info.AfterNewImage = w.AfterNewImage
 	info.Partial = !w.Data.IsWhole()
 	info.MissingVolumes = w.Data.Missing
 	info.Databases = w.Data.Databases
@@ -60,31 +68,57 @@ func describeWayBack(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now 
 }
 
 // summaryWithoutData says why the data cannot return only where a user would want them to.
-func (info WayBackInfo) summaryWithoutData(w fsm.WayBack, dataChanged bool) string {
+func (info WayBackInfo) summaryWithoutData(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, w fsm.WayBack) string {
 	hasData := len(w.Data.Volumes) > 0 || !w.Data.IsWhole()
 	switch {
 	case !info.Code:
 		return "none: " + info.CodeReason
-	case dataChanged && hasData:
+	case hasData && dataChangeSince(v, h, to) != "":
 		return "code only: " + info.DataReason
-	case info.Current:
+	case info.Current && to.Number == h.Current().Number:
 		return "current"
+	case info.Current:
+		return "same code"
 	}
 	return "code"
 }
 
 func (info WayBackInfo) summaryWithData(w fsm.WayBack) string {
-	summary := "code and data"
-	if info.Partial {
-		summary = "code and part of the data"
+	data := "data"
+	var details []string
+	if info.AfterNewImage {
+		data = "later data"
+		details = append(details, lateCheckpoint)
 	}
-	if !info.Code {
-		summary += ", only together"
+	if info.Partial {
+		data = "part of the data"
 	}
 	if gaps := dataGaps(w); gaps != "" {
-		summary += ": " + gaps
+		details = append(details, gaps)
 	}
-	return summary
+
+	summary := "code and " + data
+	if !info.Code {
+		summary = "only with " + data
+	}
+	if len(details) == 0 {
+		return summary
+	}
+
+	return summary + ": " + strings.Join(details, "; ")
+}
+
+// rolledBackBy returns the rollback that has taken a deployment back. It is 0 if there is none, or if it was undone.
+func rolledBackBy(v *fsm.State, h fsm.ProjectHistory, d fsm.Deployment) uint64 {
+	by := v.RolledBackBy(h.Project, d)
+	undoes := func(later fsm.Deployment) bool {
+		returnsBeforeIt := later.To >= d.Number && later.To < by
+		return later.Number > by && returnsBeforeIt && !later.EndedEarly()
+	}
+	if d.IsRemoval() || slices.ContainsFunc(h.Deployments, undoes) {
+		return 0
+	}
+	return by
 }
 
 // dataGaps lists what a rollback with data does not bring back, or returns "".

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,12 +22,15 @@ func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
 	defer cancel()
 	request := a.checkpointRequest(d, specs)
 	request.Dry = true
+	d.backedUp = slices.Collect(maps.Keys(request.Modes))
+
 	d.checkpoint, err = a.client.BeginCheckpoint(ctx, d.project, request)
 	if errors.Is(err, fsm.ErrNoSuchProject) || predatesDeployments(err) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("plan the checkpoint of project %s: %w", d.project, err)
 	}
+
 	d.request.NoCheckpoint = len(d.checkpoint.Volumes)+len(d.checkpoint.Skipped) > 0 // until it has been taken
 	for _, v := range d.checkpoint.Skipped {
 		if v.Required && !a.noCheckpoint {
@@ -70,8 +74,10 @@ func (a *applier) getsCheckpoint(d *deployment) bool {
 // warnOfCheckpoint says what a checkpoint does not restore, and which of its pauses may be long.
 func (a *applier) warnOfCheckpoint(w io.Writer, d *deployment) {
 	if !a.getsCheckpoint(d) {
+		a.warnOfUnprotectedImage(w, d)
 		return
 	}
+
 	p := d.checkpoint
 	missing := strings.Join(p.NotRestored(), ", ")
 	if len(p.Skipped) > 0 {
@@ -83,6 +89,20 @@ func (a *applier) warnOfCheckpoint(w io.Writer, d *deployment) {
 		if pause, slow := p.SlowPauses[volume]; slow {
 			printLine(w, "warning: the checkpoint pauses the containers of volume %s, which last took %s; "+
 				"--no-checkpoint deploys without one", volume, time.Duration(pause).Round(100*time.Millisecond))
+		}
+	}
+}
+
+// warnOfUnprotectedImage names the volumes that have a backup, but get no checkpoint before a new image.
+func (a *applier) warnOfUnprotectedImage(w io.Writer, d *deployment) {
+	if d.migrates || a.noCheckpoint {
+		return // printCheckpoint says so, or the user has asked for it
+	}
+
+	for _, v := range d.checkpoint.Skipped {
+		if slices.Contains(d.backedUp, v.Name) {
+			printLine(w, "warning: volume %s gets no checkpoint before a new image, which may migrate its data; %s",
+				v.Name, v.Reason)
 		}
 	}
 }

@@ -18,6 +18,8 @@ type deployment struct {
 	request    fsm.DeploymentRequest
 	checkpoint api.CheckpointPlan // the zero value if it needs none
 	migrates   bool
+	// backedUp has the volumes with a backup in the file, whose user expects a checkpoint.
+	backedUp []string
 }
 
 // planDeployments sets a.deployments, with the checkpoints that they need.
@@ -44,7 +46,7 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 		d := &deployment{project: project, request: request}
 		a.deployments = append(a.deployments, d)
 
-		var changes, newImage bool
+		var changes, newImage, newImageOnVolume bool
 		for _, i := range deletionsFirst(plans) {
 			p := plans[i]
 			owner := specs[0].Project // a dropped service has no spec
@@ -60,15 +62,20 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 			}
 
 			changes = changes || !p.Idle() || p.StartPending
-			d.migrates, newImage = d.migrates || p.Migrates, newImage || p.NewImageOnVolume
+			d.migrates = d.migrates || p.Migrates
+			newImage = newImage || p.NewImage
+			newImageOnVolume = newImageOnVolume || p.NewImageOnVolume
 		}
 
-		d.request.Migrates = d.migrates || newImage
+		d.request.Migrates = d.migrates || newImageOnVolume || newImage
 		if changes && d.request.Migrates && !a.target().isDisposable() {
 			if err := a.planCheckpoint(d, specs); err != nil {
 				return err
 			}
 		}
+
+		// Without a checkpoint, a new image alone is no reason to give a repeated apply its own deployment.
+		d.request.Migrates = d.migrates || newImageOnVolume || a.getsCheckpoint(d)
 	}
 
 	return nil
