@@ -34,6 +34,8 @@ type DeploymentInfo struct {
 	// To is the deployment that it returned to, as a rollback or after a failure with --atomic.
 	To       uint64 `json:"to,omitempty"`
 	Migrated bool   `json:"migrated"`
+	// NewImage is set once it has started another image, which may have migrated by itself.
+	NewImage bool `json:"new_image,omitempty"`
 	// Checkpoint has the data from before it. NoCheckpoint is set if it needed one and has none.
 	Checkpoint   *CheckpointInfo `json:"checkpoint,omitempty"`
 	NoCheckpoint bool            `json:"no_checkpoint,omitempty"`
@@ -87,6 +89,7 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 		if d.IsRemoval() { // the rollouts that went on meanwhile are not its own
 			info.Outcome, info.Migrated = fsm.Good, false
 		}
+		info.NewImage = (d.NewImage || d.OtherImage) && !d.IsRemoval()
 		info.NoCheckpoint = d.Request.NoCheckpoint || (info.Migrated && info.Checkpoint == nil)
 
 		for _, s := range d.Services {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 
@@ -18,7 +19,7 @@ func TestPartialCheckpointIsAWarning(t *testing.T) {
   {name: cache, target: /b, scope: cluster, backup: {checkpoint: 'off'}}]}`
 	c := clitest.ServeRelease(t, ", backup: {}")
 	clitest.WriteTestFile(t, "logs.yaml", logs)
-	clitest.MustRun(t, "apply", "-f", "logs.yaml")
+	clitest.MustRun(t, "apply", "-f", "logs.yaml", "--no-checkpoint")
 	c.Start("logs", 1, "n1")
 	c.EndRollouts(fsm.Good, "logs")
 	clitest.WriteTestFile(t, "logs.yaml", strings.Replace(logs, "logs:1", "logs:2", 1))
@@ -30,7 +31,7 @@ func TestPartialCheckpointIsAWarning(t *testing.T) {
 	}
 }
 
-func TestSlowPauseBeforeAMigrationIsAWarning(t *testing.T) {
+func TestSlowPauseIsAWarning(t *testing.T) {
 	c := clitest.ServeRelease(t, ", backup: {}")
 	c.Commit(fsm.BeginStandby{Key: "data", Seen: c.View().Applied, To: "n2"})
 	b, _ := c.View().BackupRecord("data")
@@ -40,6 +41,43 @@ func TestSlowPauseBeforeAMigrationIsAWarning(t *testing.T) {
 		fsm.ConfirmStandby{ID: id, Node: "n1", PausedMS: 2500},
 		fsm.FinishStandby{ID: id, Node: "n2", Bytes: []int64{1}})
 	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "checkpoint: data, before", "took 2.5s", "--no-checkpoint")
+
+	writeWorkerRelease(t, ", backup: {}")
+	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "warning: volume data gets no checkpoint", "checkpoint: required")
+}
+
+// writeWorkerRelease changes only the image of a service that has no volume and no before command.
+func writeWorkerRelease(t *testing.T, backup string) {
+	clitest.WriteRelease(t, 1, backup, "")
+	file, err := os.ReadFile("shop.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	withoutWeb, _, _ := strings.Cut(string(file), "---\n{name: web")
+	clitest.WriteTestFile(t, "shop.yaml", strings.Replace(withoutWeb, "app:1", "app:2", 1))
+}
+
+func TestNewImageWithoutAVolumeTakesACheckpoint(t *testing.T) {
+	c := clitest.ServeRelease(t, ", backup: {}")
+	writeWorkerRelease(t, ", backup: {}")
+
+	result := c.RunInBackground("apply -f shop.yaml --yes")
+	checkpoint := c.WaitForCheckpoint()
+	c.CopyForCheckpoint()
+
+	if out, err := result(); err != nil || c.LatestDeployment().Request.Checkpoint != checkpoint.ID {
+		t.Errorf("error = %v, deployment = %+v, want checkpoint %d:\n%s", err, c.LatestDeployment(), checkpoint.ID, out)
+	}
+}
+
+func TestNewImageWithoutBackupsSaysNothingOfCheckpoints(t *testing.T) {
+	clitest.ServeRelease(t, "")
+	writeWorkerRelease(t, "")
+
+	if out := clitest.MustRun(t, "apply", "-f", "shop.yaml", "--yes"); strings.Contains(out, "checkpoint") {
+		t.Errorf("the plan mentions a checkpoint:\n%s", out)
+	}
 }
 
 func TestFileThatAddsABackupGetsItsCheckpoint(t *testing.T) {

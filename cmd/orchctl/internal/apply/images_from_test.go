@@ -106,7 +106,7 @@ func TestImagesFromDeploysWhatTheSourceRuns(t *testing.T) {
 	s.wantLive("app", "1:aaa")
 	s.finish("live-web", "live-worker")
 	clitest.WantOutput(t, promote, "nothing changes")
-	clitest.WantOutput(t, "history -p live", "apply, images from staging@c0ffee1 live-web,live-worker")
+	clitest.WantOutput(t, "history -p live -o wide", "apply, images from staging@c0ffee1 live-web,live-worker")
 
 	s.release("c0ffee2", "1:bbb")
 	before := s.View().Applied

@@ -23,7 +23,8 @@ func (a Commands) History() *cobra.Command {
 service rm did. A service that one removed or stopped has a minus sign.
 
 WAY BACK says what 'orchctl rollback --to NUMBER' can return to: that deployment's code, or with
---with-data also its data. CHECKPOINT has the data from before the deployment.
+--with-data also its data. CHECKPOINT has the data from before the deployment. Below the table
+follow what each one changed, and whatever did not fit a cell.
 
 With SERVICE, list its revisions and their outcomes.`,
 		Args:    cobra.MaximumNArgs(1),
@@ -43,7 +44,8 @@ With SERVICE, list its revisions and their outcomes.`,
 			}
 
 			return a.Print(list, func(w io.Writer) {
-				fmt.Fprintln(w, "REVISION\tAT\tIMAGE\tOUTCOME\tBY\tWHY\tREASON")
+				table := historyTable{noun: "revision", wide: a.Wide,
+					headers: []string{"REVISION", "AT", "IMAGE", "OUTCOME", "BY", "WHY", "REASON"}}
 				for i, r := range list {
 					// An automatic rollback repeats the next line's reason, which would widen every line.
 					if i+1 < len(list) && r.Why != "" && r.Why == list[i+1].Reason {
@@ -52,10 +54,11 @@ With SERVICE, list its revisions and their outcomes.`,
 					if r.Lost {
 						r.Reason = strings.TrimPrefix(r.Reason+"; no node has its image any more", "; ")
 					}
-					cli.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n",
-						r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
+					table.add(cli.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s",
+						r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason))
 				}
 
+				table.print(w)
 				responsesTable(w, list)
 			})
 		})

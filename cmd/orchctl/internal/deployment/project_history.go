@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,9 +13,6 @@ import (
 	"orch/fsm"
 )
 
-// longCellRE matches a reason or subject that the table of deployments shortens, unless it is wide.
-var longCellRE = regexp.MustCompile(`(?s)^(.{31}).{2,}`)
-
 func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
 	list, err := c.Deployments(ctx, a.Project.Name)
 	if err != nil {
@@ -24,25 +20,42 @@ func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
 	}
 
 	return a.Print(list, func(w io.Writer) {
-		fmt.Fprintln(w, "NUMBER\tWHEN\tBY\tWHAT\tSERVICES\tOUTCOME\tMIGRATED\tCHECKPOINT\tWAY BACK")
+		table := historyTable{noun: "deployment", wide: a.Wide, headers: []string{
+			"NUMBER", "WHEN", "BY", "WHAT", "SERVICES", "OUTCOME", "MIGRATED", "CHECKPOINT", "WAY BACK"}}
 		for _, d := range list {
-			cli.Fprintf(w, "%s\n", deploymentRow(d, a.Wide))
+			table.add(deploymentRow(d, a.Wide), deploymentDetails(d)...)
 		}
+		table.print(w)
 
-		if len(list) == 0 {
-			return
-		}
-
-		for _, note := range []string{list[0].Reason, list[0].Progress} {
-			if note != "" {
-				cli.Fprintf(w, "\ndeployment %d: %s\n", list[0].Number, note)
-			}
-		}
-
-		if list[0].DataAdvice != "" {
-			cli.Fprintf(w, "\n%s\n", list[0].DataAdvice)
+		if len(list) > 0 && list[0].DataAdvice != "" {
+			fmt.Fprintln(w)
+			cli.PrintLine(w, "%s", list[0].DataAdvice)
 		}
 	})
+}
+
+// deploymentDetails returns what the history says about a deployment below its table.
+func deploymentDetails(d api.DeploymentInfo) []string {
+	details := []string{strings.Join(d.Changes, ", "), d.Reason, d.Progress}
+	if d.RolledBackBy != 0 {
+		details = append(details, fmt.Sprintf("rolled back by deployment %d", d.RolledBackBy))
+	}
+	if d.CheckpointLacks != "" {
+		details = append(details, "its checkpoint lacks "+d.CheckpointLacks)
+	}
+	if d.WayBack != nil && d.WayBack.Summary != wayBackCell(d) {
+		details = append(details, "way back: "+d.WayBack.Summary)
+	}
+
+	return slices.DeleteFunc(details, func(text string) bool { return text == "" })
+}
+
+func wayBackCell(d api.DeploymentInfo) string {
+	if d.WayBack == nil {
+		return "unknown" // the node is too old to say
+	}
+	brief, _, _ := strings.Cut(d.WayBack.Summary, ": ")
+	return brief
 }
 
 func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
@@ -53,15 +66,13 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 
 	services := strings.Join(changed, ",")
 	why := strings.TrimSpace(d.Commit + " " + d.Why)
-	subject := d.Subject
-	when := cli.FormatTime(d.At)
-	if !wide {
-		when = cli.Age(d.At) + " ago"
-		why = longCellRE.ReplaceAllString(why, "$1…")
-		subject = longCellRE.ReplaceAllString(subject, "$1…")
+	if d.Subject != "" {
+		why += " (" + d.Subject + ")"
 	}
-	if subject != "" {
-		why += " (" + subject + ")"
+
+	when := cli.Age(d.At) + " ago"
+	if wide {
+		when = cli.FormatTime(d.At)
 	}
 
 	what := d.Command
@@ -82,6 +93,8 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	migrated := "no"
 	if d.Migrated {
 		migrated = "yes"
+	} else if d.NewImage && d.Checkpoint != nil {
+		migrated = "maybe"
 	}
 
 	checkpoint := "-"
@@ -92,14 +105,9 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	}
 
 	if d.CheckpointLacks != "" {
-		checkpoint += " (lacks " + d.CheckpointLacks + ")"
-	}
-
-	wayBack := "unknown" // the node is too old to say
-	if d.WayBack != nil {
-		wayBack = d.WayBack.Summary
+		checkpoint += " partial"
 	}
 
 	return cli.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", d.Number, when, cli.OrDash(d.By),
-		strings.TrimSuffix(what+": "+why, ": "), cli.OrDash(services), outcome, migrated, checkpoint, wayBack)
+		strings.TrimSuffix(what+": "+why, ": "), cli.OrDash(services), outcome, migrated, checkpoint, wayBackCell(d))
 }

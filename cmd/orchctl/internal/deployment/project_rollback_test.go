@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"unicode/utf8"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/clitest"
@@ -120,7 +121,8 @@ func observeWaits(t *testing.T, phase fsm.Phase, services ...string) (waitForPol
 func TestProjectHistory(t *testing.T) {
 	c := serveDeployedShop(t)
 	name := fsm.CheckpointName(c.history().Checkpoints[0].ID)
-	clitest.WantOutput(t, "history -p shop", "alice apply: 4f1c4f1 a reason that is too lo… db,web good no "+name+" uploading")
+	clitest.WantOutput(t, "history -p shop", "alice apply: 4f1c4f1 a reason", "… db,web good no "+name+" uploading",
+		"deployment 2: db 1 -> 2, web added; what: apply: 4f1c4f1 a reason that is too long for the table")
 	c.storeCheckpoint()
 	clitest.WantOutput(t, "history -p shop -o wide", "for the table db,web good no "+name+" current 1 ",
 		"db good no - code and data")
@@ -133,12 +135,29 @@ func TestProjectHistory(t *testing.T) {
 	}
 }
 
+func TestHistoriesFitATerminal(t *testing.T) {
+	serveDeployedShop(t).storeCheckpoint()
+	why := strings.Repeat("größer ", 20) + "end"
+	clitest.MustRun(t, "restart", "db", "web")
+	clitest.MustRun(t, "rollback", "-p", "shop", "--to", "1", "--yes", "--why", why)
+	clitest.MustRun(t, "restart", "db", "--why", why)
+
+	for _, command := range []string{"history -p shop", "history db"} {
+		clitest.WantOutput(t, command, why, "…")
+		for line := range strings.SplitSeq(clitest.MustRun(t, strings.Fields(command)...), "\n") {
+			if utf8.RuneCountInString(line) > 120 {
+				t.Errorf("%s prints a line of over 120 columns: %s", command, line)
+			}
+		}
+	}
+}
+
 func TestRemovalIsOneLineInTheHistory(t *testing.T) {
 	for command, line := range map[string]string{"down -p shop --yes": "down", "service rm db web": "service rm"} {
 		t.Run(line, func(t *testing.T) {
 			serveDeployedShop(t).storeCheckpoint()
 			clitest.MustRun(t, strings.Fields(command)...)
-			clitest.WantOutput(t, "history -p shop", line+" -db,-web good no - none: it only removed services 2 ",
+			clitest.WantOutput(t, "history -p shop", line+" -db,-web good no - none 2 ", "none: it only removed services",
 				"none: service db was removed since")
 			clitest.WantRejected(t, "rollback -p shop --to 3 --yes", "because it is a '"+line+"'")
 			clitest.WantRejected(t, rollbackWithData, "no service would run", "orchctl volume restore db-data --from cp-")
