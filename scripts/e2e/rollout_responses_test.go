@@ -32,7 +32,7 @@ func TestFailedRequestsRollBackUpdate(t *testing.T) {
 	}
 	waitForHistory := func(pattern string) (out string) {
 		err := testcluster.Poll(stepContext(t, ctx, 2*time.Minute), 200*time.Millisecond, func() (err error) {
-			if out, err = n.Ctl(ctx, "history", "web"); err == nil && !regexp.MustCompile(pattern).MatchString(out) {
+			if out, err = n.Ctl(ctx, "history", "web", "-o", "wide"); err == nil && !regexp.MustCompile(pattern).MatchString(out) {
 				err = fmt.Errorf("the history does not match %q:\n%s", pattern, out)
 			}
 			return err
