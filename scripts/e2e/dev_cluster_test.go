@@ -32,6 +32,7 @@ type devCluster struct {
 	env      []string
 	stateDir string // the cluster's state
 	urls     []string
+	user     *syscall.Credential // runs the commands; nil for the user of the test
 }
 
 // newClone creates the parts of a checkout that `make up` needs, with built binaries.
@@ -85,6 +86,7 @@ func (c *devCluster) run(command []string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Env = c.workDir, c.env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c.user}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
