@@ -185,11 +185,12 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 	for _, u := range dir.uses {
 		u.inImage = u.inImage && (u.readOnly || !shared)
 		if u.inImage {
-			text := "left out: the image is built with this source code"
+			cr.addNote("left out: the image is built with this source code", u.at...)
 			if !u.readOnly {
-				text += ". What the program writes there is lost at each update; to keep a directory such as uploads or media, mount it on its own"
+				const text = "what the program writes there is lost at each update; " +
+					"to keep a directory such as uploads or media, mount it on its own"
+				cr.addLostWrite(u.service.Name, LostWrite{Source: dir.name, Target: u.target, Text: text})
 			}
-			cr.addNote(text, u.at...)
 			cr.refuseDatabase(dir, u)
 		}
 	}

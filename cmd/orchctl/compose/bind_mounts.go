@@ -40,9 +40,6 @@ func (m serviceMounts) setIn(d specDraft, line int) {
 	set("mounts", len(m.host), m.host)
 }
 
-// writableCopyNote is the note on a directory or file that is mounted without :ro.
-const writableCopyNote = "each container gets its own copy, and what it changes there is lost when it is replaced"
-
 // convertBindMount converts a bind mount according to the plan.
 func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, m *serviceMounts, at []string) {
 	source, target := filepath.Clean(v.Source), containerPath(v.Target)
@@ -129,12 +126,8 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 		m.bundles = append(m.bundles, fsm.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
 		cr.noteUnsealedFiles(dir, u.at)
 
-		switch {
-		case u.readOnly || dir.chosen != "":
-		case dir.hasPurpose(purposeConfig): // as a volume, it would no longer get local changes
-			cr.explain(writableCopyNote, u.at...)
-		default:
-			cr.explain(writableCopyNote+". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount", u.at...)
+		if !u.readOnly && dir.chosen == "" {
+			cr.warnOfWritableCopy(dir, u)
 		}
 	}
 
@@ -214,7 +207,8 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 
 		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
-			cr.explain(writableCopyNote, at...)
+			name, _ := cr.localName(filepath.Clean(v.Source))
+			cr.addLostWrite(s.Name, LostWrite{Source: name, Target: target, Text: writableCopyNote, Unlikely: true})
 		}
 		if hasVariables && chosen == nil {
 			cr.addNote(tooLargeToSeal(file), at...)

@@ -33,6 +33,8 @@ type Binds struct {
 	HostPaths []HostPath
 	// SourceTargets are the mounts that are left out, because the image has their source code.
 	SourceTargets []SourceTarget
+	// LostWrites are the writable mounts that keep nothing.
+	LostWrites []LostWrite
 }
 
 // SourceTarget is a path in the containers of a service, which has the name of its spec.

@@ -21,6 +21,9 @@ type Cluster struct {
 	// readable.
 	Running map[string]fsm.Spec
 
+	// Volumes names the volumes that services use, or have used.
+	Volumes []string
+
 	// RootOwner is the service that serves all hosts and paths on port 80, and PortOwners has the
 	// service of each published port. Both may name the file's own services.
 	RootOwner  string

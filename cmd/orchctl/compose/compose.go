@@ -211,6 +211,10 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	r.adviseOnTraefikRules(r.explain)
 	r.warnOfTraefikMiddlewares(r.addNote)
 	out.Notes, out.Warnings = r.reportNotes()
+	for _, l := range out.Binds.LostWrites {
+		out.Notes = append(out.Notes, l.String())
+	}
+
 	return out, nil
 }
 

@@ -136,8 +136,11 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
 
-	if bool(declared.External) && !cr.input.TakeOver {
-		cr.explain("the volume starts empty unless the cluster has it: data in the Docker volume of this name is not copied; use 'orchctl volume import'", "volumes", v.Source)
+	name := cr.volumes[v.Source].Name
+	exists := cr.runsWithVolume(name) || slices.Contains(cr.cluster.Volumes, name)
+	if bool(declared.External) && !cr.input.TakeOver && !exists { // an import would replace its data
+		cr.explain("the volume starts empty unless the cluster has it: data in the Docker volume of this name is not "+
+			"copied; if it has not been imported yet, use 'orchctl volume import'", "volumes", v.Source)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {
 		cr.addError("subpath is not supported: use a separate volume", at...)
@@ -180,7 +183,7 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
 
 		if spec.Scale.Max > 1 || kept.Validate() != nil {
-			cr.addNote(AnonymousLost, at...)
+			cr.addLostWrite(s.Name, LostWrite{Target: target, Text: AnonymousLost})
 			continue
 		}
 

@@ -59,7 +59,7 @@ services:
 	if want := []string{"db-data-1-418ade", "db-data-1-f65009"}; !slices.Equal(names, want) {
 		t.Errorf("names = %v, want %v", names, want)
 	}
-	if len(p.Notes) != 1 || !strings.Contains(p.Notes[0], ":4: services.web.volumes[0]: the volume has no name") {
+	if len(p.Notes) != 1 || !strings.Contains(p.Notes[0], "/cache in web: the volume has no name") {
 		t.Errorf("notes = %q, want one about web's volume", p.Notes)
 	}
 }

@@ -80,8 +80,9 @@ func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) err
 			refusals = append(refusals, fmt.Errorf("%s: no node allows mounting %s: start orchd with '--allow-mount %[2]s' on the nodes that have it, or %s",
 				p.At, p.Mount.Source, hostPathAlternative(p.Mount)))
 		case len(nodes) > 1 && p.Mount.Writable:
-			fmt.Fprintf(a.Stderr, "%s: each of %s has its own %s, and its data does not move with a container: for data, use a volume\n",
-				p.At, strings.Join(nodes, ", "), p.Mount.Source)
+			a.warnOfData("each of %s has its own %s, and its data does not move with a container; "+
+				"for data, set 'x-orch: {as: volume}' in the long form of the mount",
+				strings.Join(nodes, ", "), p.Mount.Source)
 		}
 	}
 
@@ -90,9 +91,10 @@ func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) err
 
 func hostPathAlternative(m fsm.Mount) string {
 	if m.Writable {
-		return "use a relative path or a named volume, which the cluster stores"
+		return "set 'x-orch: {as: volume}' in the long form of the mount, so that the cluster stores its data"
 	}
-	return "use a relative path, whose content is sent from this machine"
+	return "set 'x-orch: {as: copy}' in the long form of the mount to send its content from this machine " +
+		"('as: volume' if it has data)"
 }
 
 // checkEarlierVolumes refuses to send a directory whose volume is left from a deleted service. The

@@ -34,7 +34,14 @@ func newComposeReport(p *compose.Project, files []compose.File) composeReport {
 	if limits := p.Limits(); limits != "" {
 		r.lines = append(r.lines, limits)
 	}
-	r.lines = append(r.lines, p.Notes...)
+
+	for _, note := range p.Notes {
+		endsPlan := slices.ContainsFunc(p.Binds.LostWrites, func(l compose.LostWrite) bool { return l.String() == note })
+		if !endsPlan {
+			r.lines = append(r.lines, note)
+		}
+	}
+
 	return r
 }
 

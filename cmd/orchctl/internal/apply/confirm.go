@@ -15,6 +15,8 @@ func (a *applier) confirm(plans []Result) error {
 	if err := a.showPlans(plans); err != nil {
 		return err
 	}
+	a.printDataWarnings()
+
 	shares := !a.share && a.hasTerminal() &&
 		slices.ContainsFunc(plans, func(p Result) bool { return len(p.SharedUses)+len(p.OtherWriters) > 0 })
 	needsConsent := changesRunningService(plans) || shares
@@ -24,40 +26,44 @@ func (a *applier) confirm(plans []Result) error {
 	return a.askToConfirm("Apply these changes?")
 }
 
+// showPlans prints the plans, except for their warnings of lost data, which it leaves to printDataWarnings.
 func (a *applier) showPlans(plans []Result) error {
 	if a.Output == "json" {
 		for _, d := range a.deployments {
 			a.warnOfCheckpoint(a.Stderr, d)
 		}
-	} else {
-		for _, d := range a.deployments {
-			a.readShownNotes(d.project)
+		a.warnOfLostWrites(plans)
+		return nil
+	}
+
+	for _, d := range a.deployments {
+		a.readShownNotes(d.project)
+	}
+
+	if err := a.printPlans(plans); err != nil {
+		return err
+	}
+
+	for _, p := range plans { // below all plans, where they are seen at the prompt
+		if len(p.NotInFile) > 0 {
+			printLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
+				strings.Join(p.NotInFile, ", "))
 		}
 
-		if err := a.printPlans(plans); err != nil {
-			return err
+		for _, use := range p.SharedUses {
+			printLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
 		}
 
-		for _, d := range a.deployments {
-			a.printCheckpoint(d)
-		}
-
-		for _, p := range plans { // below all plans, where they are seen at the prompt
-			if len(p.NotInFile) > 0 {
-				printLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
-					strings.Join(p.NotInFile, ", "))
-			}
-
-			for _, warning := range slices.Concat(p.BackupLosses, p.OtherWriters) {
-				printLine(a.Stdout, "warning: %s", warning)
-			}
-
-			for _, use := range p.SharedUses {
-				printLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
-			}
+		for _, warning := range slices.Concat(p.dataRisks(), p.BackupLosses, p.OtherWriters) {
+			a.warnOfData("%s", warning)
 		}
 	}
 
+	for _, d := range a.deployments {
+		a.printCheckpoint(d)
+	}
+
+	a.warnOfLostWrites(plans)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"orch/agent/api"
@@ -121,7 +122,8 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 
 	// Older nodes do not report a level, and 0 would mean the newest.
 	cluster := compose.Cluster{Level: max(owners.Level, 1), Running: map[string]fsm.Spec{},
-		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS}
+		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS,
+		Volumes: slices.Collect(maps.Keys(owners.Volumes))}
 	for i, named := range resolveNames(specFile{specs: services}, owners, adopt).specs {
 		if _, exists := owners.Services[named.Name]; !exists {
 			continue

@@ -1,13 +1,18 @@
 package apply_test
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"orch/agent/api"
@@ -182,4 +187,72 @@ tar -C data -c . | docker run --rm -i -v $0_db_data:/v $0 tar -C /v -x`)
 	})
 	clitest.MustRun(t, "apply")
 	wantImportedFile(c, "db")
+}
+
+// everyBundle is a store to which nothing has to be uploaded.
+type everyBundle struct{ api.BundleStore }
+
+func (everyBundle) FetchBundle(context.Context, string, bool) (bool, error) { return true, nil }
+
+// serveWithBundles returns a cluster that accepts copies of files.
+func serveWithBundles(t *testing.T) *clitest.VolumeCluster {
+	c := clitest.NewVolumeCluster(t)
+	socket, err := net.Listen("unix", "bundles.sock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("ORCH_ADDR", "./bundles.sock")
+
+	backend := c.Backend()
+	backend.Proposer, backend.Bundles = c, everyBundle{}
+	admin := api.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Role: fsm.RoleAdmin} })
+	var running sync.WaitGroup
+	running.Go(func() { api.New(backend, slog.New(slog.DiscardHandler), admin).Run(t.Context(), socket) })
+	t.Cleanup(running.Wait)
+	return c
+}
+
+func TestPlanEndsWithLostWritesByPath(t *testing.T) {
+	c := serveWithBundles(t)
+	if err := os.Mkdir("site", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	clitest.WriteTestFile(t, "site/index.php", "x")
+	clitest.WriteTestFile(t, "app.conf", "x")
+	write := func(wiki, cache int) {
+		clitest.WriteTestFile(t, "compose.yaml", fmt.Sprintf(`name: shop
+services:
+  wiki: {image: 'wiki:%d', volumes: ['./site:/srv', './app.conf:/app.conf']}
+  cache: {image: 'cache:%d'}`, wiki, cache))
+	}
+	lastParagraph := func(out string) string { return out[strings.LastIndex(out, "\n\n")+2:] }
+	const site, conf = "warning: ./site (/srv in wiki): each container", "warning: ./app.conf (/app.conf in wiki)"
+
+	write(1, 1)
+	out := clitest.MustRun(t, "apply", "--dry-run")
+	clitest.WantText(t, lastParagraph(out), site, conf)
+	if strings.Contains(out, "volumes[") || strings.Contains(lastParagraph(out), "is new") {
+		t.Errorf("want the warnings only at the end:\n%s", out)
+	}
+
+	stdout, stderr, err := clitest.RunWithStreams(t, "apply -o json")
+	if err != nil || !json.Valid([]byte(stdout)) {
+		t.Fatalf("output = %q, %v; want JSON", stdout, err)
+	}
+	clitest.WantText(t, stderr, site, conf)
+
+	write(1, 2)
+	if out := clitest.MustRun(t, "apply", "--yes"); strings.Contains(out, "warning") {
+		t.Errorf("a plan that keeps the container warns:\n%s", out)
+	}
+
+	c.Start("wiki", 1, "n1")
+	write(2, 2)
+	fmt.Fprintln(clitest.OpenPseudoTerminal(t), "n")
+	out, err = clitest.Run(t, "apply")
+	clitest.WantError(t, err, "nothing was done")
+	clitest.WantText(t, lastParagraph(out), site, "of the mount Apply these changes?")
+	if strings.Contains(out, conf) {
+		t.Errorf("the warning about configuration is repeated:\n%s", out)
+	}
 }

@@ -142,7 +142,7 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Sp
 			if slices.ContainsFunc(file.builds, func(b compose.Build) bool { return buildMakes(b, s.spec.Image) }) {
 				note += "; as under Compose, a new build does not update the files in it"
 			}
-			fmt.Fprintln(a.Stderr, note)
+			printLine(a.Stderr, "%s", note)
 		}
 	}
 

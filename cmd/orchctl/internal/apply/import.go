@@ -124,8 +124,7 @@ func (a *applier) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec
 		case i < 0:
 			pending = append(pending, dir)
 		case len(existing[i].Users) == 0:
-			fmt.Fprintf(a.Stderr, "%s: volume %s already exists, so %s is not imported; 'orchctl volume import' replaces its data\n",
-				dir.At, dir.Volume, dir.Name)
+			printLine(a.Stderr, "%s: volume %s already exists, so %s is not imported", dir.At, dir.Volume, dir.Name)
 		}
 	}
 	return pending
@@ -135,10 +134,11 @@ func (a *applier) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec
 func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	var list strings.Builder
 	for _, dir := range dirs {
-		fmt.Fprintf(&list, "%s: %s has files, and its volume %s is new\n", dir.At, dir.Name, dir.Volume)
+		printLine(&list, "%s: %s has files, and its volume %s is new", dir.At, dir.Name, dir.Volume)
 	}
 
-	const choices = "--import-data copies the files (stop the programs that write them first), and --start-empty starts without them"
+	const choices = "--import-data copies the files (stop the programs that write them first),\n" +
+		"and --start-empty starts without them"
 	switch {
 	case a.startEmpty:
 		return false, nil
@@ -151,7 +151,8 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 		return false, fmt.Errorf("%sno service was changed: %s\n%s", &list, choices, takeOverAdvice)
 	}
 
-	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
+	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first),\n"+
+		"or empty to start without them; anything else cancels: ", &list)
 	defer a.pauseRenewals()()
 
 	var answer string

@@ -1,7 +1,9 @@
 package apply_test
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"orch/cmd/orchctl/internal/clitest"
@@ -23,5 +25,16 @@ func TestDeclinedApplyImportsNothing(t *testing.T) {
 	clitest.WantOutput(t, "apply --import-data --yes", "new, with the files of ./data", "imported ./data")
 	if v := c.View().Volumes[0]; c.ReadFile(v.Node, v.Key, "PG_VERSION") != "17" {
 		t.Errorf("volume %+v lacks the directory's file", v)
+	}
+}
+
+func TestNoImportIsAdvisedForAVolumeInUse(t *testing.T) {
+	clitest.NewVolumeCluster(t)
+	listDockerVolumes(t, "")
+	clitest.WriteTestFile(t, "compose.yaml", fmt.Sprintf(dockerVolumeFile, "shop", "{external: true}"))
+	clitest.WantOutput(t, "apply", "volume import")
+
+	if out := clitest.MustRun(t, "apply", "--dry-run"); strings.Contains(out, "volume import") {
+		t.Errorf("the advice would replace live data:\n%s", out)
 	}
 }

@@ -81,8 +81,9 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 
 			existing, _ := a.listVolumes() // a volume whose data is lost has no node either
 			if !slices.ContainsFunc(existing, func(e api.VolumeInfo) bool { return e.Matches(v.Name) }) {
-				fmt.Fprintf(a.Stderr, "warning: volume %s starts empty, although the local Docker has volume %s\n%s",
-					v.Name, source, importAdvice(specs, source, v.Name, afterApply))
+				a.warnOfData("%s: volume %s starts empty, although the local Docker has volume %s",
+					v.Target, v.Name, source)
+				a.dataWarnings.WriteString(importAdvice(specs, source, v.Name, afterApply))
 				warned = append(warned, v.Name)
 			}
 		}

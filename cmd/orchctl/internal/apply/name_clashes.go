@@ -72,7 +72,7 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) 
 	}
 
 	for _, line := range lines {
-		fmt.Fprintln(a.Stderr, line)
+		printLine(a.Stderr, "%s", line)
 	}
 
 	a.ownVolumes, a.projects.adoptedFrom = named.own, named.formerOwners(owners, a.clash.adopt)
@@ -217,16 +217,24 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 		}
 	}
 
+	addName := func(kind, project, nameInFile, name string) {
+		if _, isolated := owners.Isolated[project]; isolated && name == project+"-"+nameInFile {
+			add("the services and volumes of project %s are called %[1]s-NAME in the cluster", project)
+			return
+		}
+		add("%s %s of project %s is called %s in the cluster", kind, nameInFile, project, name)
+	}
+
 	for i, spec := range named.specs {
 		_, isolated := owners.Isolated[spec.Project]
 		known := owners.Separated[spec.Project] // all names of an isolated project differ, so only new ones are listed
 		if nameInFile := file.specs[i].Name; nameInFile != spec.Name && (!isolated || known.Services[nameInFile] == "") {
-			add("service %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Name)
+			addName("service", spec.Project, nameInFile, spec.Name)
 		}
 
 		for _, nameInFile := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
 			if !isolated || known.Volumes[nameInFile] == "" {
-				add("volume %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Separated.Volumes[nameInFile])
+				addName("volume", spec.Project, nameInFile, spec.Separated.Volumes[nameInFile])
 			}
 		}
 	}

@@ -156,7 +156,7 @@ func TestAnonymousVolumes(t *testing.T) {
 		clitest.WriteTestFile(t, "a.yaml", plain)
 		clitest.MustRun(t, "apply", "-f", "a.yaml")
 		clitest.WriteTestFile(t, "a.yaml", anonymous)
-		if out := clitest.MustRun(t, "apply", "-f", "a.yaml"); !strings.Contains(out, "a.yaml:2: services.old.volumes[0]: the volume has no name") {
+		if out := clitest.MustRun(t, "apply", "-f", "a.yaml"); !strings.Contains(out, "/data in old: the volume has no name") {
 			t.Errorf("level %d: no note about old's volume:\n%s", level, out)
 		}
 		old, _ := l.View().Service("old")

@@ -35,7 +35,9 @@ type Result struct {
 
 	nameInFile     string   // of a service that is dropped
 	reminders      []string // the parts of Note that are printed once
+	dataNotes      []string // the parts of Note that end the plan
 	createdStopped bool     // the service is, or may be, waiting for startLateServices
+	lostWrites     []compose.LostWrite
 }
 
 // plan completes the draft with what only the client knows, and with the deletions of --prune. It also

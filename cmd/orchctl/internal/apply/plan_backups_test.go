@@ -50,3 +50,25 @@ func TestDefaultBackupCoversTheVolumesOfAnImage(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanDescribesACommonBackupOnce(t *testing.T) {
+	c := clitest.NewVolumeCluster(t)
+	const file = `name: shop
+services:
+  web: {image: x, volumes: ['data:/data', 'media:/media']}
+  cron: {image: x, volumes: ['data:/data']}
+volumes: {data: , media: }
+`
+	clitest.WriteTestFile(t, "compose.yaml", file)
+	clitest.MustRun(t, "apply")
+	c.Start("web", 1, "n1")
+
+	clitest.WriteTestFile(t, "compose.yaml", file+"x-orch: {backup: {}}")
+	out := clitest.MustRun(t, "apply", "--dry-run")
+	for text, want := range map[string]int{"backup: data, media:": 1, "copied every": 1, "volume:": 0, "CONTAINER": 0} {
+		if got := strings.Count(out, text); got != want {
+			t.Errorf("%q occurs %d times, want %d:\n%s", text, got, want, out)
+		}
+	}
+	clitest.WantOutput(t, "apply --dry-run --verbose", "volume: media at /media")
+}

@@ -60,6 +60,17 @@ func displayChanges(changes []api.Change) []api.Change {
 	return shown
 }
 
+// describeFileChange says what happens to the copy of a file or directory, whose content a plan never shows.
+func describeFileChange(c api.Change, target string) string {
+	switch {
+	case c.From == "":
+		return "containers get a copy at " + target
+	case c.To == "":
+		return "the copy at " + target + " is removed"
+	}
+	return "the copy at " + target + " has new content or permissions"
+}
+
 // displayValue writes a JSON list as words, and an object in it as docker's --mount does.
 func displayValue(key, value string) string {
 	var list []any

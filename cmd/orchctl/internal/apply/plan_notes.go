@@ -18,14 +18,19 @@ func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuil
 			if note.Code == "env-set" || note.Code == "shared-with" {
 				plans[i].reminders = append(plans[i].reminders, note.Message)
 			}
+			if note.Code == "image-volume" {
+				plans[i].dataNotes = append(plans[i].dataNotes, note.Message)
+			}
 		}
+
+		plans[i].addLostWrites(file, spec)
 		plans[i].CodedNotes = nil // they would lack what is added to Note
 		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
 		if len(spec.Volumes) > 0 && compose.IsStatefulImage(spec.Image) { // a second container would damage its data
 			plans[i].AvoidPause = ""
 		}
 		if p := &plans[i].Plan; p.Base == 0 && !spec.RunOnce && compose.IsStatefulImage(spec.Image) { // a new database
-			noteUnreadDatabaseImage(p, spec)
+			noteUnreadDatabaseImage(&plans[i], spec)
 			noteStopFirst(p, spec)
 		}
 	}
@@ -50,7 +55,7 @@ func describeBuilds(plans []Result, specs []fsm.Spec, chosen imageBuilds, all []
 
 // noteUnreadDatabaseImage warns of a new database without a volume. Its VOLUME would have been
 // reported or kept if the image could be read.
-func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
+func noteUnreadDatabaseImage(p *Result, spec fsm.Spec) {
 	holdsData := func(target string) bool {
 		return !strings.Contains(target, "initdb") && !strings.HasPrefix(target, "/etc/")
 	}
@@ -59,8 +64,12 @@ func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
 		slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return holdsData(m.Target) }) {
 		return
 	}
-	p.Note = strings.TrimSuffix(fmt.Sprintf("the service has no volume, and %s could not be read to find its VOLUME, so its data is lost when it moves to another node: "+
-		"to keep it, mount a named volume at its data directory; %s", spec.Image, p.Note), "; ")
+
+	note := fmt.Sprintf("the service has no volume, and %s could not be read to find its VOLUME, "+
+		"so its data is lost when it moves to another node: "+
+		"to keep it, mount a named volume at its data directory", spec.Image)
+	p.Note = strings.TrimSuffix(note+"; "+p.Note, "; ")
+	p.dataNotes = append(p.dataNotes, note)
 }
 
 // noteStopFirst says that a new service is replaced stop-first, which its image may imply. The plan of an

@@ -23,14 +23,21 @@ type planPrinter struct {
 	// all is set by --dry-run and --verbose. several is set if the file has other services.
 	all, several bool
 	promotes     bool // set by --images-from
+	// shared is nil if each service has all lines about its volumes, as with --verbose.
+	shared *sharedVolumeLines
 }
 
 // printPlans prints the plan of each service. In a large project, unchanged ones without a remark share a line.
 func (a *applier) printPlans(plans []Result) error {
+	var shared *sharedVolumeLines
+	if len(plans) > 1 && !a.verbose {
+		shared = &sharedVolumeLines{backups: map[string][]string{}}
+	}
+
 	texts, unchanged := make([]strings.Builder, len(plans)), []string{}
 	for i, p := range plans {
 		planPrinter{Result: p, w: &texts[i], notes: &a.notes, all: a.showsAll(), several: len(plans) > 1,
-			promotes: a.imagesFrom != ""}.print()
+			promotes: a.imagesFrom != "", shared: shared}.print()
 		hasRemark := strings.Count(texts[i].String(), "\n") != 1 || p.Build != "" || p.ImageUnchecked
 		if p.Idle() && !p.Dropped && !hasRemark {
 			unchanged = append(unchanged, p.Service)
@@ -47,13 +54,21 @@ func (a *applier) printPlans(plans []Result) error {
 		if merge {
 			printLine(w, "nothing changes in %d services: %s", len(unchanged), strings.Join(unchanged, ", "))
 		}
+		if shared != nil {
+			shared.printBackups(w)
+		}
 	})
 }
 
 // RollbackTable prints the plan of a rollback in the form of an apply's.
 func RollbackTable(w io.Writer, p api.RollbackPlan) {
 	fromOlderNode := &api.Plan{Service: p.Service, Base: p.Left, Revision: p.Left + 1, Changes: p.Changes}
-	planPrinter{Result: Result{Plan: *cmp.Or(p.Update, fromOlderNode)}, w: w, notes: &shownNotes{}}.print()
+	update := Result{Plan: *cmp.Or(p.Update, fromOlderNode)}
+	planPrinter{Result: update, w: w, notes: &shownNotes{}}.print()
+
+	for _, risk := range update.dataRisks() {
+		printLine(w, "warning: %s", risk)
+	}
 	if p.Warning != "" {
 		printLine(w, "warning: service %s: %s", p.Service, p.Warning)
 	}
@@ -91,8 +106,8 @@ func (p planPrinter) print() {
 	p.printConsequences()
 	p.detail("warning", slices.Concat(p.PlacementWarnings, p.AccessWarnings)...)
 
-	// The table of a new service says the same for each container.
-	wantsTable := p.all && (p.Base != 0 || !p.several)
+	// The table of a new service, or of one that keeps its containers, says no more than the heading.
+	wantsTable := p.all && (!p.several || (p.Base != 0 && p.startsContainer()))
 	if len(p.Rows) > 0 && (wantsTable || p.movesContainers()) {
 		p.printContainers()
 	}
@@ -109,9 +124,19 @@ func (p planPrinter) detail(label string, texts ...string) {
 
 // once is like detail for a note that is not repeated, unless the plan changes one of the keys that it is about.
 func (p planPrinter) once(label, text string, about ...string) {
-	if text != "" && (p.notes.add(p.Service+": "+text) || p.Base == 0 || p.changes(about...)) {
+	if p.showsNote(text, about...) {
 		p.detail(label, text)
 	}
+}
+
+// showsNote records a note of once, and reports whether to print it.
+func (p planPrinter) showsNote(text string, about ...string) bool {
+	return text != "" && (p.notes.add(p.Service+": "+text) || p.Base == 0 || p.changes(about...))
+}
+
+// startsContainer reports whether the plan creates or replaces a container.
+func (r Result) startsContainer() bool {
+	return slices.ContainsFunc(r.Rows, func(row api.PlanRow) bool { return row.Action != "keep" })
 }
 
 // changes reports whether the plan changes one of the top-level keys.
@@ -139,9 +164,6 @@ func (p planPrinter) printIdle() {
 	p.detail("warning", p.PlacementWarnings...)
 
 	for _, v := range p.Volumes {
-		if v.Warning {
-			p.detail("warning", "volume "+v.Name+": "+v.Note)
-		}
 		volume, backup := volumeNotes(v)
 		p.notes.keep(p.Service + ": " + volume)
 		p.notes.keep(p.Service + ": " + backup)
@@ -175,6 +197,11 @@ func (p planPrinter) movesContainers() bool {
 
 func (p planPrinter) printChanges() {
 	for _, c := range displayChanges(p.Changes) {
+		if target, isFile := strings.CutPrefix(c.Key, "files."); isFile {
+			p.detail(cli.DisplayName(c.Key), describeFileChange(c, target))
+			continue
+		}
+
 		none := "(none)"
 		if c.Key == "hosts" {
 			none = "(any host)"
@@ -200,34 +227,14 @@ func (p planPrinter) printChanges() {
 // printNotes prints the plan's Note. Except for its reminders, it is about this change or asks for action.
 func (p planPrinter) printNotes() {
 	rest := p.Note + "; "
+	for _, note := range p.dataNotes {
+		rest = strings.Replace(rest, note+"; ", "", 1)
+	}
 	for _, reminder := range p.reminders {
 		rest = strings.Replace(rest, reminder+"; ", "", 1)
 		p.once("note", reminder, "env", "secret_env", "shared_with")
 	}
 	p.detail("note", strings.TrimSuffix(rest, "; "))
-}
-
-func (p planPrinter) printVolumes() {
-	for _, v := range p.Volumes {
-		volume, backup := volumeNotes(v)
-		if v.Warning {
-			p.detail("warning", volume)
-		} else {
-			p.once("volume", volume, "volumes")
-		}
-		p.once("backup", backup, "volumes")
-	}
-}
-
-func volumeNotes(v api.PlanVolume) (volume, backup string) {
-	volume = v.Name + " at " + v.Target
-	if v.Scope != "" {
-		volume += ", scope " + v.Scope
-	}
-	if v.Backup != "" {
-		backup = v.Name + ": " + v.Backup
-	}
-	return volume + ": " + v.Note, backup
 }
 
 // printConsequences prints what happens during the update, also to other services.

@@ -29,6 +29,8 @@ func TestChangesAreShownInWords(t *testing.T) {
 		"volumes.a.backup.dump: (none) -> pg_dump shop": {change("volumes",
 			`[{"name":"a","backup":{}}]`, `[{"name":"a","backup":{"dump":["pg_dump","shop"]}}]`)},
 		"name of volume pgdata in the cluster: (none) -> shop-pgdata": {separated},
+		"files./sql: the copy at /sql has new content or permissions": {
+			change("files./sql", "(old value)", "(new value)")},
 		"secret_env.A: (plain value) -> (secret value)": {
 			change("env.A", "(old value)", ""), change("secret_env.A", "", "(new value)")},
 		"env.A: (secret value) -> (plain value)": {

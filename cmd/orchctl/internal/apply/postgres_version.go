@@ -40,7 +40,7 @@ func (a *applier) warnOfPostgresVersions(specs []fsm.Spec, plans []Result) {
 		ctx, cancel := a.requestContext()
 		running, _ := a.client.Spec(ctx, spec.Name, 0) // without it, there is no warning
 		cancel()
-		fmt.Fprint(a.Stderr, postgresVersionWarning(running, spec))
+		fmt.Fprint(&a.dataWarnings, postgresVersionWarning(running, spec))
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
 
@@ -171,8 +170,6 @@ func (r *nameResolver) anonymousVolumes(nameInFile string, spec fsm.Spec) (kept 
 		case !deployed && r.owners.Level >= fsm.VolumeLevel:
 			kept = append(kept, a.Volume)
 			r.notes = append(r.notes, fmt.Sprintf("%s: kept as a volume, so a new image does not update %s; remove the line if there is no data to keep", a.At, a.Volume.Target))
-		default:
-			r.notes = append(r.notes, a.At+": "+compose.AnonymousLost)
 		}
 	}
 	return kept

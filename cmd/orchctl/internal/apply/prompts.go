@@ -31,8 +31,10 @@ const (
 	neverPrompt
 )
 
-// askToConfirm returns an error unless the user agrees, or has done so in advance.
+// askToConfirm returns an error unless the user agrees, or has done so in advance. The warnings of lost data
+// come just above the question.
 func (a *applier) askToConfirm(question string) error {
+	a.printDataWarnings()
 	if a.yes {
 		return nil
 	}

@@ -4,6 +4,7 @@
 package apply
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -49,6 +50,8 @@ type applier struct {
 	// report is held back until the plans show whether anything changes.
 	report composeReport
 	notes  shownNotes
+	// dataWarnings has the lines that end the plan; see warnOfData.
+	dataWarnings bytes.Buffer
 	// ownVolumes are the volumes, by their names in the cluster, that no other project may have.
 	ownVolumes []string
 	projects   projectState
@@ -89,6 +92,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
+	defer a.printDataWarnings()    // if the command ends without a question
 	defer a.printReport(withNotes) // if a step fails before plan has printed it
 
 	if err := a.checkAtomic(specs); err != nil {
