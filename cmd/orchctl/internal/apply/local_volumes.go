@@ -15,6 +15,7 @@ import (
 // checkData warns of data that the services could not read or would start without. It returns the local
 // directories to import.
 func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
+	a.noteLocalEdits(file.binds.Imports, specs, plans)
 	a.warnOfPostgresVersions(specs, plans)
 	if err := a.checkUnfinishedTakeOver(plans); err != nil {
 		return nil, err

@@ -1,0 +1,177 @@
+package apply
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// The search for an edit reads at most this many entries in all, and of one directory.
+const (
+	maxSearchedEntries     = 2000
+	maxEntriesPerDirectory = 500
+)
+
+var plainWordRE = regexp.MustCompile(`^[\w./-]+$`)
+
+// noteLocalEdits says that an edit in a directory that has become a volume has no effect, and how to copy it in.
+func (a *applier) noteLocalEdits(dirs []compose.LocalDirectory, specs []fsm.Spec, plans []Result) {
+	if len(dirs) == 0 || a.target().isDisposable() {
+		return
+	}
+
+	since := a.lastApplyTime(specs[0].Project)
+	for _, dir := range dirs {
+		volume := volumeInCluster(specs, dir.Volume)
+		if !hasDataInUse(plans, volume) {
+			continue
+		}
+
+		edited, complete := findEdit(dir, since)
+		if edited != "" {
+			printLine(a.Stderr, "note: %s/%s has changed, but is not sent, because %[1]s is a volume", dir.Name, edited)
+		} else if !complete && allIdle(plans) {
+			printLine(a.Stderr, "note: %s is a volume, so changes to its local files are not sent", dir.Name)
+			edited = "FILE"
+		} else {
+			continue
+		}
+
+		fmt.Fprint(a.Stderr, a.copyAdvice(specs, volume, dir, edited))
+	}
+}
+
+// hasDataInUse reports whether an existing service mounts a volume that has data.
+func hasDataInUse(plans []Result, volume string) bool {
+	for _, p := range plans {
+		for _, v := range p.Volumes {
+			if p.Base != 0 && v.Name == volume && v.HasData {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// lastApplyTime returns when a file last changed a project, or the zero time if the cluster cannot say.
+func (a *applier) lastApplyTime(project string) (last time.Time) {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+
+	deployments, _ := a.client.Deployments(ctx, project)
+	for _, d := range deployments {
+		if d.Command == fsm.CommandApply && d.At.After(last) {
+			last = d.At
+		}
+	}
+
+	return last
+}
+
+// findEdit returns the text file that was modified last, if that was after since, and whether it has seen all files.
+// It searches breadth-first, because configuration is usually near the top.
+func findEdit(dir compose.LocalDirectory, since time.Time) (edited string, complete bool) {
+	if since.IsZero() {
+		return "", false
+	}
+
+	complete = true
+	queue := []string{"."}
+	for seen := 0; len(queue) > 0 && seen < maxSearchedEntries; queue = queue[1:] {
+		entries := firstEntries(filepath.Join(dir.Path, queue[0]))
+		seen += len(entries)
+		complete = complete && len(entries) < maxEntriesPerDirectory
+
+		for _, e := range entries {
+			name := path.Join(queue[0], e.Name())
+			file := filepath.Join(dir.Path, name)
+			if e.Name() == ".git" || slices.Contains(dir.Except, file) {
+				continue
+			}
+
+			if e.IsDir() {
+				queue = append(queue, name)
+			} else if e.Mode().IsRegular() && e.ModTime().After(since) && isTextFile(file) {
+				edited, since = name, e.ModTime()
+			}
+		}
+	}
+
+	return edited, complete && len(queue) == 0
+}
+
+// firstEntries returns nothing for a directory that the user cannot read, and so has not edited.
+func firstEntries(dir string) []fs.FileInfo {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+
+	entries, _ := f.Readdir(maxEntriesPerDirectory)
+	return entries
+}
+
+// isTextFile keeps the advice from copying a local database over the one in use.
+func isTextFile(file string) bool {
+	f, err := os.Open(file)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+
+	start, _ := io.ReadAll(io.LimitReader(f, 512))
+	return len(start) > 0 && !bytes.Contains(start, []byte{0})
+}
+
+// copyAdvice returns the lines that say how a file of dir gets into its volume.
+func (a *applier) copyAdvice(specs []fsm.Spec, volume string, dir compose.LocalDirectory, name string) string {
+	for _, spec := range specs {
+		v, mounted := spec.Volume(volume)
+		if !mounted || v.ReadOnly || spec.RunOnce {
+			continue
+		}
+
+		command := []string{"orchctl exec -i -p", spec.Project}
+		if a.connectionFlags != nil {
+			command = append(command, a.connectionFlags()...)
+		}
+		command = append(command, spec.NameInFile(), "-- tee", quotePath(path.Join(v.Target, name)),
+			"<", quotePath(shortPath(filepath.Join(dir.Path, name))), "> /dev/null")
+		return "  To replace the file in the volume:\n    " + strings.Join(command, " ") + "\n"
+	}
+
+	return "  To copy a file in with 'orchctl exec', a running service has to mount it without ':ro'.\n"
+}
+
+// shortPath makes a path relative if it is below the working directory.
+func shortPath(file string) string {
+	dir, err := os.Getwd()
+	if err != nil {
+		return file
+	}
+	return strings.TrimPrefix(file, dir+"/")
+}
+
+// quotePath returns a path as one word of a shell command, or a placeholder if it cannot be printed.
+func quotePath(file string) string {
+	if plainWordRE.MatchString(file) {
+		return file
+	}
+	if fsm.PlainText(file) != file || strings.ContainsFunc(file, unicode.IsControl) {
+		return "FILE"
+	}
+	return "'" + strings.ReplaceAll(file, "'", `'\''`) + "'"
+}
