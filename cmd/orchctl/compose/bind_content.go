@@ -98,7 +98,10 @@ type dirContent struct {
 	tooLarge   bool   // for a bundle
 	unreadable bool   // in whole or in part
 	stateFile  string // the name of a file that shows data
+	sqliteFile string // without a stateFile, the name of a file that has SQLite's header
 }
+
+func (c dirContent) hasData() bool { return c.stateFile != "" || c.sqliteFile != "" }
 
 // scanDirectory examines a directory without the subdirectories in except. It stops as soon as the
 // directory is known to be too large or unreadable.
@@ -135,8 +138,12 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 			}
 		}
 
-		if c.stateFile == "" && !slices.ContainsFunc(strings.Split(name, "/"), dependencyDirRE.MatchString) && isStateFile(file) {
-			c.stateFile = e.Name()
+		if c.stateFile == "" && !slices.ContainsFunc(strings.Split(name, "/"), dependencyDirRE.MatchString) {
+			if isStateFile(file) {
+				c.stateFile = e.Name()
+			} else if c.sqliteFile == "" && isSQLite(file) {
+				c.sqliteFile = e.Name()
+			}
 		}
 
 		c.tooLarge = entries >= bundles.MaxEntries || size+int64(entries)*headerSize > bundles.MaxSize

@@ -60,7 +60,7 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 		if running && cr.isProjectRoot(dir) {
 			cr.addNote(dir.name+" is a volume, so changes to the code in it are not sent, and a new image does not replace it", at...)
 		}
-	case running && dir.content.occupied && dir.content.stateFile == "" && !dir.hasPurpose(purposeData):
+	case running && dir.content.occupied && !dir.content.hasData() && !dir.hasPurpose(purposeData):
 		cr.addNote(fmt.Sprintf("%s is already a volume, so its local files are not sent. To send them instead, set 'x-orch: {as: copy}' in the long form of the mount",
 			dir.name), at...)
 	case running:
@@ -92,6 +92,8 @@ func (cr *converter) kindOf(dir *plannedDir, running bool) (as, reason string) {
 		return asCopy, ""
 	case c.stateFile != "" && writable:
 		return asVolume, "it has data (" + c.stateFile + ")"
+	case c.sqliteFile != "" && writable && !isCode:
+		return asVolume, "it has data (" + c.sqliteFile + ")"
 	case c.unreadable:
 		return asVolume, "it has files of another user"
 	case c.tooLarge:

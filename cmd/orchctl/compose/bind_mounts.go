@@ -195,9 +195,10 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 			"set 'x-orch: {as: copy}' in the long form of the mount", at...)
 	case !cr.upgraded():
 		cr.addError(needsUpgrade, at...)
-	case !v.ReadOnly && chosen == nil && isStateFile(v.Source):
-		cr.addError(fmt.Sprintf("%s holds data, and changes to a single file are lost with the container: move it into a directory and mount that, or append ':ro' if it is only read",
-			filepath.Base(v.Source)), at...)
+	case !v.ReadOnly && chosen == nil && cr.refusesDataFile(s.Name, v.Source, target):
+		cr.addError(fmt.Sprintf("%s holds data, and changes to a single file are lost with the container: "+
+			"move it into a directory and mount that (%s), or append ':ro' if it is only read",
+			filepath.Base(v.Source), recreateAdvice), at...)
 	default:
 		archive, err := bundles.Pack(v.Source, nil)
 		if err != nil {
@@ -207,8 +208,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 
 		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
-			name, _ := cr.localName(filepath.Clean(v.Source))
-			cr.addLostWrite(s.Name, LostWrite{Source: name, Target: target, Text: writableCopyNote, Unlikely: true})
+			cr.warnOfWritableFile(s.Name, v.Source, target)
 		}
 		if hasVariables && chosen == nil {
 			cr.addNote(tooLargeToSeal(file), at...)

@@ -1,6 +1,9 @@
 package compose
 
-import "fmt"
+import (
+	"fmt"
+	"path/filepath"
+)
 
 // writableCopyNote is the note on a directory or file that is mounted without :ro.
 const writableCopyNote = "each container gets its own copy, and what it changes there is lost when it is replaced"
@@ -37,7 +40,19 @@ func (cr *converter) warnOfWritableCopy(dir *plannedDir, u *bindUse) {
 	l := LostWrite{Source: dir.name, Target: u.target, Text: writableCopyNote}
 	l.Unlikely = configTargetRE.MatchString(u.target)
 	if !l.Unlikely { // as a volume, configuration would no longer get local changes
-		l.Text += ". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount"
+		l.Text += ". If it is only read, append ':ro'; " +
+			"to keep changes, set 'x-orch: {as: volume}' in the long form of the mount"
 	}
 	cr.addLostWrite(u.service.Name, l)
+}
+
+// warnOfWritableFile records that the copy of a single file keeps no writes.
+func (cr *converter) warnOfWritableFile(service, file, target string) {
+	name, _ := cr.localName(filepath.Clean(file))
+	if isSQLite(file) {
+		cr.warnOfDatabase(service, name, target)
+		return
+	}
+
+	cr.addLostWrite(service, LostWrite{Source: name, Target: target, Text: writableCopyNote, Unlikely: true})
 }

@@ -3,7 +3,6 @@ package compose
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -26,21 +25,10 @@ var (
 	disposableRE = regexp.MustCompile(`(?i)^(logs?|te?mp|cache|dist|build|out|obj|env)$|\.(log|py[cod]|pid|swp|bak|example|sample|dist)$|~$`)
 	// settingsFileRE matches the files that configure a program, and are often kept out of its image.
 	settingsFileRE = regexp.MustCompile(`(?i)(settings|config|secrets?|credentials|database|local)[\w.-]*\.(py|php|rb|[cm]?js|ts|exs|json|ya?ml|toml|ini|properties)$`)
-	sqliteNameRE   = regexp.MustCompile(`(?i)\.(db3?|s3db)$`)
-	embeddedDBRE   = regexp.MustCompile(`(?i)\.(sqlite\d?|duckdb|bolt|mv\.db)$`)
 )
 
 // maxListedFiles limits the files that one message names.
 const maxListedFiles = 5
-
-// isEmbeddedDatabase reports whether a file is the database of a program without a database server.
-// Many other formats use the extension .db, so those files need SQLite's header.
-func isEmbeddedDatabase(file string) bool {
-	if embeddedDBRE.MatchString(file) {
-		return true
-	}
-	return sqliteNameRE.MatchString(file) && bytes.Equal(readStart(file, 16), []byte("SQLite format 3\x00"))
-}
 
 // walkMount calls visit for what a container sees through a mount, with names relative to the
 // directory. It leaves out dependencies, tooling and whatever it cannot read.
@@ -68,27 +56,6 @@ func (cr *converter) hasMountAt(s types.ServiceConfig, target string) bool {
 		return containerPath(v.Target) == target && !(anonymous && cr.masksSourceCode(s.Name, target))
 	}) || slices.ContainsFunc(s.Configs, func(c types.ServiceConfigObjConfig) bool { return containerPath(cmp.Or(c.Target, c.Source)) == target }) ||
 		slices.ContainsFunc(s.Secrets, func(c types.ServiceSecretConfig) bool { return path.Clean(c.Target) == target })
-}
-
-// refuseDatabase reports an error if a container could write to a database through a mount that
-// keeps nothing.
-func (cr *converter) refuseDatabase(dir *plannedDir, u *bindUse) {
-	if u.readOnly || dir.chosen != "" {
-		return
-	}
-	cr.walkMount(dir, u, func(name string, e fs.DirEntry) error {
-		if e.IsDir() || !isEmbeddedDatabase(filepath.Join(dir.path, name)) {
-			return nil
-		}
-		keep := "move it to a directory of its own and mount that"
-		if sub := path.Dir(name); sub != "." {
-			keep = fmt.Sprintf("also mount '%s/%s:%s'", dir.name, sub, path.Join(u.target, sub))
-		}
-		cr.addError(fmt.Sprintf("%s/%s is a database, and what is written to it would be lost at the next update. To keep it, %s, "+
-			"or set 'x-orch: {as: volume}' in the long form of this mount, after which code changes are not sent. "+
-			"If it is not written, append ':ro'; to accept the loss, set 'x-orch: {as: copy}'", dir.name, name, keep), u.at...)
-		return fs.SkipAll
-	})
 }
 
 // readDockerIgnore returns the patterns that a build excludes from its context, or nil.
