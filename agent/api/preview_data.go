@@ -225,7 +225,7 @@ func previewDataProgress(v *fsm.State, project string, after uint64) PreviewData
 		case b.Run.ID != 0:
 			p.Pending = "volume " + b.Run.Of + ": " + describeStandbyRun(b.Run)
 		case r.AwaitsCopy() && p.Pending == "":
-			p.Pending = "volume " + r.Copy.Of + ": waiting for other copies, and for the parent to run for a while after them"
+			p.Pending = "volume " + r.Copy.Of + ": its copy starts when others have ended, and the parent has run for a while"
 		}
 	}
 

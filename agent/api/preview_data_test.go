@@ -69,7 +69,7 @@ func TestPreviewDataRoutes(t *testing.T) {
 	expect("POST", "staging-a/data", "staging-a-db", `"copying":["staging-a-db"]`)
 	expect("POST", "staging-a/data", "staging-a-db", `"copying":["staging-a-db"]`)
 	expect("GET", "staging-a/data?after=1000", "", "has not seen the request")
-	expect("GET", "staging-a/data", "", `"pending":"volume staging-db: waiting`)
+	expect("GET", "staging-a/data", "", `"pending":"volume staging-db: its copy starts`)
 	commit(fsm.BeginPreviewCopy{Key: "staging-a-db"})
 	commit(fsm.AbortStandby{ID: n.View().Applied, Reason: "disk full"})
 	expect("GET", "staging-a/data", "", `{"error":"disk full"}`)

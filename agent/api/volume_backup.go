@@ -140,11 +140,12 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 	case b.Run.ID > after:
 		p.Pending = describeStandbyRun(b.Run)
 	case b.Run.ID != 0:
-		p.Pending = "waiting for an earlier copy: " + describeStandbyRun(b.Run)
+		p.Pending = "this backup starts when the copy that was already running has ended (" +
+			describeStandbyRun(b.Run) + ")"
 	case obstacle != nil:
 		p.Error = obstacle.Error()
 	default:
-		p.Pending = "waiting for a node to copy to, or for other copies to finish"
+		p.Pending = "this backup starts when a node is free to receive its copy"
 	}
 
 	return p
