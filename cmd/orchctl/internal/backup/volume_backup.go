@@ -177,12 +177,21 @@ the volume need not exist.`,
 			case list.Repository == "":
 				fmt.Fprintln(a.Stderr, noRepositoryHint)
 			case len(list.Backups)+len(list.Checkpoints) == 0:
-				fmt.Fprintf(a.Stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
+				fmt.Fprintln(a.Stderr, a.explainEmptyList(list))
 			}
 
 			return nil
 		})
 	})
+}
+
+func (a invocation) explainEmptyList(list api.VolumeBackups) string {
+	if similar := a.Project.GeneratedVolumes(list.Volume); len(similar) > 0 {
+		return fmt.Sprintf("nothing is stored under the name %s; did you mean volume %s?",
+			list.Volume, strings.Join(similar, " or "))
+	}
+	return fmt.Sprintf("%s has no backup of %s; a replica's volume needs its number, as in db.2",
+		list.Repository, list.Volume)
 }
 
 func backupTable(w io.Writer, list api.VolumeBackups) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -66,7 +67,24 @@ func (p Project) ownService(name string) api.ProjectService {
 	return api.ProjectService{}
 }
 
-// Volume returns the volume that a name means.
+// generatedSuffixRE matches the hash in the name of a volume for a directory, an anonymous mount or an image's VOLUME.
+var generatedSuffixRE = regexp.MustCompile(`-[0-9a-f]{6}$`)
+
+// GeneratedVolumes returns the project's volumes whose names are this name with a hash, as for a directory.
+func (p Project) GeneratedVolumes(name string) (names []string) {
+	isGenerated := func(volume string) bool {
+		return volume != name && generatedSuffixRE.ReplaceAllString(volume, "") == name
+	}
+	for _, v := range p.Volumes {
+		if isGenerated(v.Name) || isGenerated(v.NameInFile) {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// Volume returns the volume that a name means. A name that the file does not list still means the project's volume
+// if no other has it, or if it was generated for a mount that is in use.
 func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target, error) {
 	inFile := cmp.Or(p.File.Volumes[name], strings.ReplaceAll(name, "_", "-"))
 	// In an isolated project, a name of the file is never another of its volumes' name in the cluster.
@@ -91,6 +109,20 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 		return p.absentVolume(ctx, c, inFile)
 	case p.File.External[inFile]:
 		return Target{Name: name}, nil
+	}
+
+	if own != "" {
+		volumes, err := c.Volumes(ctx, cli.WithoutSizes)
+		if err != nil {
+			return Target{}, err
+		}
+
+		isOthersName := owner.Name != "" ||
+			slices.ContainsFunc(volumes, func(v api.VolumeInfo) bool { return v.Matches(name) })
+		isMounted := slices.ContainsFunc(volumes, func(v api.VolumeInfo) bool { return v.Matches(own) && len(v.Users) > 0 })
+		if !isOthersName || (isMounted && generatedSuffixRE.MatchString(name)) {
+			return p.inside(own), nil
+		}
 	}
 
 	mayMeanOtherVolume := defined && (owner.Name != "" || p.Isolated)

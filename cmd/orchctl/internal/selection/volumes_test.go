@@ -1,6 +1,9 @@
 package selection_test
 
 import (
+	"fmt"
+	"regexp"
+	"strings"
 	"testing"
 
 	"orch/cmd/orchctl/internal/clitest"
@@ -18,5 +21,29 @@ func TestVolumeNameThatBeginsLikeItsProject(t *testing.T) {
 			clitest.WantRejected(t, "volume rm -p shop --yes "+name, `"`+want+`"`)
 		}
 		clitest.MustRun(t, "apply", "--yes")
+	}
+}
+
+func TestPrintedVolumeNamesAreAccepted(t *testing.T) {
+	c := clitest.NewVolumeCluster(t)
+	const services = "\nservices: {%s: {image: pg, volumes: ['./files:/a', '/cache']}}\n"
+	clitest.WriteTestFile(t, "compose.yaml", "name: blog"+fmt.Sprintf(services, "blog")) // it takes the plain name
+	clitest.MustRun(t, "apply", "--yes")
+
+	c.Commit(fsm.PutProject{Name: "shop", Isolated: true})
+	clitest.WriteTestFile(t, "compose.yaml", "name: shop"+fmt.Sprintf(services, "store"))
+	out, notes, err := clitest.RunWithStreams(t, "apply --yes")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, pattern := range []string{`files-[0-9a-f]{6}`, `store-cache-[0-9a-f]{6}`} {
+		name := regexp.MustCompile(pattern).FindString(out + notes)
+		if name == "" {
+			t.Fatalf("apply has printed no %s:\n%s%s", pattern, out, notes)
+		}
+		for _, args := range []string{name, "shop-" + name, name + " -p shop", "shop-" + name + " -p shop"} {
+			clitest.WantText(t, clitest.MustRun(t, strings.Fields("volume backups -o json "+args)...), `"shop-`+name)
+		}
 	}
 }
