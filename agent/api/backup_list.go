@@ -67,10 +67,21 @@ type RepositoryStatus struct {
 	ReadOnly bool `json:"read_only,omitempty"`
 	// Export is nil if the repository gets no exports.
 	Export *ExportStatus `json:"export,omitempty"`
-	// Losses are what the loss of all machines would cost now.
+	// Losses are what the loss of all machines would cost now. If there are HostNodes, the first is everything,
+	// and the others are the cost if the repository survives.
 	Losses []Loss `json:"losses,omitempty"`
 	// Projects say which checkpoint each project's next migration would get.
 	Projects []NextCheckpoint `json:"projects,omitempty"`
+}
+
+// HostNodes returns the nodes whose own machine is known to hold the repository.
+func (s RepositoryStatus) HostNodes() (names []string) {
+	for _, n := range s.Nodes {
+		if n.Local {
+			names = append(names, n.Node)
+		}
+	}
+	return names
 }
 
 // RepositoryVolume is the state of one volume's backups.
@@ -112,6 +123,10 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 
 	if s.backend.Exports != nil {
 		status.Losses = s.backend.Exports.Losses(v)
+	}
+	if hosts := status.HostNodes(); len(hosts) > 0 {
+		everything := Loss{What: "everything", Lost: "all: the repository is on " + strings.Join(hosts, ", ")}
+		status.Losses = slices.Insert(status.Losses, 0, everything)
 	}
 
 	for _, key := range v.BackupKeys() {

@@ -74,6 +74,8 @@ type RepositoryNode struct {
 	Down   bool   `json:"down,omitempty"`
 	Restic string `json:"restic,omitempty"` // its version
 	Error  string `json:"error,omitempty"`
+	// Local is set if the repository is known to be on this node's machine. An older node never sets it.
+	Local bool `json:"local,omitempty"`
 }
 
 // BackupAccess is what the backup routes need from their node.

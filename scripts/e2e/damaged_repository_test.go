@@ -117,9 +117,9 @@ func TestDamagedRepositoryIsNoticedAndRepaired(t *testing.T) {
 	c.awaitOutput("the export failed its verification", "status")
 
 	c.repairRepository(repository, repairCommands(t))
-	c.awaitSuccess("LAST FOUND WHOLE", "backup", "status")
+	c.awaitSuccess("LAST FOUND WHOLE", "backup", "status", "-o", "wide")
 	whole := regexp.MustCompile(`volume db +\w+ ago +\w+ ago\nvolume dumped .* ago\nthe export +- +\w+ ago\n`)
-	if out := c.ctl("backup", "status"); !whole.MatchString(out) {
+	if out := c.ctl("backup", "status", "-o", "wide"); !whole.MatchString(out) {
 		t.Errorf("backup status = %s\nwant when everything was found whole", out)
 	}
 	c.ctl(restoreNewest()...)

@@ -53,7 +53,7 @@ func TestDeletedBackupsAreReportedAndStoredAgain(t *testing.T) {
 			}
 
 			c.awaitSuccess("passed", "volume", "verify", "tested")
-			c.awaitSuccess("LAST FOUND WHOLE", "backup", "status")
+			c.awaitSuccess("LAST FOUND WHOLE", "backup", "status", "-o", "wide")
 			c.ctl("volume", "verify", "db")
 		})
 	}

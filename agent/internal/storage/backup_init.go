@@ -311,6 +311,10 @@ func (s *backupService) checkHere(ctx context.Context, check api.RepositoryCheck
 		result.Restic = version.String()
 		err = s.checkAccess(ctx, check)
 	}
+	if ctx.Err() == nil { // a mount that does not respond would block
+		result.Local = isOnThisMachine(restic.Location{Address: check.Repository.Location})
+	}
+
 	switch {
 	case errors.Is(err, restic.ErrNotShared):
 		result.Error = fmt.Sprintf("%s with node %s; mount the same file system, such as an NFS export, there on every node, or use an S3 bucket", err, s.views.Leader())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -32,27 +33,62 @@ func (a invocation) visibleCheckpoints(list []api.NextCheckpoint) []api.NextChec
 	})
 }
 
+// CheckpointLimits says what even a whole checkpoint does not cover.
+const CheckpointLimits = "No checkpoint covers host mounts, volumes with scope: node, or databases outside the project."
+
 func checkpointTable(w io.Writer, list []api.NextCheckpoint) {
-	fmt.Fprintln(w, "The next migration would get:\nPROJECT\tCHECKPOINT\tNOTE")
+	t := table{header: []string{"PROJECT", "CHECKPOINT", "NOTE"}}
 	for _, c := range list {
 		var notes []string
 		if c.Failure != "" {
 			notes = append(notes, c.Failure)
 		}
-		if missing := c.NotRestored(); len(missing) > 0 {
-			notes = append(notes, "lacks "+strings.Join(missing, ", "))
+		if gaps := CheckpointGaps(c); len(gaps) > 0 {
+			notes = append(notes, "lacks "+strings.Join(gaps, ", "))
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\n", c.Project, checkpointExtent(c), cli.OrDash(strings.Join(notes, "; ")))
+		t.rows = append(t.rows, []string{c.Project, checkpointExtent(c), cli.OrDash(strings.Join(notes, "; "))})
 	}
+
+	fmt.Fprintln(w, "The next new image or migration would get:")
+	t.write(w)
+	fmt.Fprintln(w, "\n"+CheckpointLimits)
+}
+
+// CheckpointGaps describes the data that the checkpoint before a new image would lack, with each reason once.
+func CheckpointGaps(c api.NextCheckpoint) (gaps []string) {
+	if len(c.Databases) > 0 {
+		gaps = append(gaps, nameAll("database", c.Databases)+" (attached: see 'orchctl postgres restore')")
+	}
+
+	var volumes groupedNames
+	for _, skipped := range c.Skipped {
+		volumes.add(skipped.Name, skipped.Reason)
+	}
+	for _, name := range c.Off {
+		volumes.add(name, "it has checkpoint: off")
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.SlowPauses)) {
+		volumes.add(name, "its pause is slow, so it needs 'checkpoint: required' unless a migration is declared")
+	}
+
+	for _, group := range volumes {
+		reason := group.text
+		if len(group.names) > 1 {
+			reason = "for each, " + reason
+		}
+		gaps = append(gaps, nameAll("volume", group.names)+" ("+reason+")")
+	}
+
+	return gaps
 }
 
 func checkpointExtent(c api.NextCheckpoint) string {
 	switch {
-	case len(c.Volumes) == 0 && len(c.NotRestored()) == 0:
+	case len(c.Volumes) == 0 && len(CheckpointGaps(c)) == 0:
 		return "none needed"
 	case len(c.Volumes) == 0:
 		return "none"
-	case len(c.Skipped) > 0:
+	case len(c.Skipped) > 0 || len(c.SlowPauses) > 0:
 		return "partial"
 	case c.Failure != "":
 		return "may fail"

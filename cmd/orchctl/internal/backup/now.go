@@ -90,7 +90,8 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 	defer cancel()
 
 	status, err = c.RepositoryStatus(ctx)
-	result.Losses = a.visibleLosses(status.Losses)
+	status.Losses = a.visibleLosses(status.Losses)
+	result.Losses = status.Losses
 	return errors.Join(append(failures, err, a.Print(result, func(w io.Writer) {
 		for _, p := range result.Volumes {
 			describeNewBackup(w, p)
@@ -98,7 +99,13 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 		if exported {
 			cli.Fprintf(w, "the export is stored as %s\n", result.Export.ID)
 		}
-		lossTable(w, result.Losses)
+
+		lossTable(w, status)
+		if hosts := status.HostNodes(); len(hosts) > 0 {
+			fmt.Fprintln(w)
+			printWrapped(w, localRepositoryWarning(hosts))
+			printWrapped(w, moveRepositoryAdvice)
+		}
 	}))...)
 }
 
@@ -162,13 +169,4 @@ func (a invocation) awaitExport(
 
 func (a invocation) visibleLosses(losses []api.Loss) []api.Loss {
 	return slices.DeleteFunc(losses, func(l api.Loss) bool { return a.Project.Strict && l.Project != "" && l.Project != a.Project.Name })
-}
-
-func lossTable(w io.Writer, losses []api.Loss) {
-	if len(losses) > 0 {
-		fmt.Fprintln(w, "\nThe loss of all machines would now cost:\nPROJECT\tWHAT\tLOST")
-	}
-	for _, l := range losses {
-		cli.Fprintf(w, "%s\t%s\t%s\n", cli.OrDash(l.Project), l.What, l.Lost)
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,9 +20,11 @@ const noRepositoryHint = "the cluster has no backup repository; run 'orchctl bac
 func (a Commands) backupStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the newest backups, and what the loss of all machines would cost", Args: cobra.NoArgs,
-		Long: `Show the backup repository, whether each node can open it now, each volume's newest backup, when
-each standby copy, backup and the export was last found whole, what the loss of all machines would
-cost now, and whether each project's next migration would get a whole checkpoint.
+		Long: `Say whether the backups work, and show each volume's newest backup, what the loss of all machines
+would cost now, and which checkpoint each project's next new image or migration would get.
+
+-o wide adds each node's version of restic, and when each standby copy, backup and the export was
+last found whole.
 
 The command fails if a node that is up cannot open the repository, if the last export or a volume's
 last standby copy, backup, verification or pruning has failed, or if one is overdue or damaged.`,
@@ -53,7 +54,8 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 			status.Projects = a.visibleCheckpoints(status.Projects)
 			addStageErrors(status.Volumes, volumes)
 
-			if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
+			report := statusReport{RepositoryStatus: status, wide: a.Wide, undeclared: a.withoutBackup(volumes, status)}
+			if err := a.Print(status, report.write); err != nil {
 				return err
 			}
 
@@ -70,6 +72,20 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 			return repositoryError(status)
 		})
 	})
+}
+
+// withoutBackup returns the names of the mounted volumes that could have the key 'backup', but lack it.
+func (a invocation) withoutBackup(volumes []api.VolumeInfo, status api.RepositoryStatus) (names []string) {
+	for _, v := range volumes {
+		declared := slices.ContainsFunc(status.Volumes, func(b api.RepositoryVolume) bool { return v.Matches(b.Name) })
+		inUse := v.Recorded && len(v.Users) > 0
+		inPreview := len(status.Projects) > 0 && v.Project != "" &&
+			!slices.ContainsFunc(status.Projects, func(c api.NextCheckpoint) bool { return c.Project == v.Project })
+		if inUse && !declared && !inPreview && !a.Project.HidesVolume(v.Name) {
+			names = append(names, v.Name)
+		}
+	}
+	return names
 }
 
 // Warn prints a warning about a volume's backups, unless it is empty.
@@ -137,94 +153,4 @@ func repositoryError(status api.RepositoryStatus) error {
 	}
 
 	return fmt.Errorf("%s, among them: %s", cli.Plural(len(problems), "error"), problems[0])
-}
-
-func repositoryTables(w io.Writer, status api.RepositoryStatus) {
-	if len(status.Projects) > 0 {
-		defer func() {
-			fmt.Fprintln(w)
-			checkpointTable(w, status.Projects)
-		}()
-	}
-
-	if status.Repository == "" {
-		fmt.Fprintln(w, noRepositoryHint)
-		checkTable(w, status)
-		return
-	}
-
-	cli.Fprintf(w, "Repository: %s\n", status.Repository)
-	if status.PasswordPending {
-		cli.Fprintf(w, "Its password may never have been printed: run 'orchctl backup init %s'\n", status.Repository)
-	}
-
-	if status.ReadOnly {
-		fmt.Fprintln(w, "Nothing is stored there in a rehearsal, or until 'orchctl backup restore' has ended.")
-	} else if e := status.Export; e != nil {
-		cli.Fprintf(w, "Export: %s\n", strings.TrimSuffix(fmt.Sprintf("%s; %s", timeAndAge(e.Time), e.Error), "; "))
-	}
-	defer lossTable(w, status.Losses)
-	defer checkTable(w, status)
-
-	fmt.Fprintln(w, "\nNODE\tRESTIC\tSTATUS")
-	for _, n := range status.Nodes {
-		state := cmp.Or(n.Error, "ok")
-		if n.Down {
-			state = "node is down"
-		}
-		cli.Fprintf(w, "%s\t%s\t%s\n", n.Node, cli.OrDash(n.Restic), state)
-	}
-
-	if len(status.Volumes) == 0 {
-		fmt.Fprintln(w, "\nno volume has the key 'backup' in its spec")
-		return
-	}
-
-	fmt.Fprintln(w, "\nVOLUME\tNEWEST\tTIME\tSTATUS")
-	for _, v := range status.Volumes {
-		state := "ok"
-		switch {
-		case v.Error != "":
-			state = "backup failed: " + v.Error
-		case v.PruneError != "":
-			state = "pruning failed: " + v.PruneError
-		case status.ReadOnly:
-			state = "not stored"
-		case v.Pending:
-			state = "storing the standby copy"
-		case v.Newest == "":
-			state = "waiting for the first standby copy"
-		}
-
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, cli.OrDash(v.Newest), cli.FormatTime(v.Time), state)
-	}
-}
-
-// checkTable shows when each standby copy, each backup and the export was last found whole.
-func checkTable(w io.Writer, status api.RepositoryStatus) {
-	if len(status.Volumes) == 0 && status.Export == nil {
-		return
-	}
-	fmt.Fprintln(w, "\nLAST FOUND WHOLE\tSTANDBY COPY\tBACKUP")
-	for _, v := range status.Volumes {
-		backup := "-"
-		if status.Repository != "" {
-			backup = describeCheck(v.BackupCheck)
-		}
-		cli.Fprintf(w, "volume %s\t%s\t%s\n", v.Name, describeCheck(v.CopyCheck), backup)
-	}
-	if status.Export != nil {
-		cli.Fprintf(w, "the export\t-\t%s\n", describeCheck(status.Export.Check))
-	}
-}
-
-func describeCheck(check api.CheckStatus) string {
-	text := "never"
-	if !check.Whole.IsZero() {
-		text = cli.Age(check.Whole) + " ago"
-	}
-	if check.Damage != "" {
-		text += " (now damaged)"
-	}
-	return text
 }
