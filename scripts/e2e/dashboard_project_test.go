@@ -114,7 +114,7 @@ func (d projectDashboard) readProjects() {
 	d.openProject("shop")
 	b.waitFor("location.hash += '?range=1h'")
 	b.waitForText("a[href='http://web.test']", "web.test")
-	b.waitForText("main", "The next migration is protected")
+	b.waitForText("main", "is protected by a checkpoint. No checkpoint covers host mounts")
 	b.waitForText("main", "Newest backup")
 	b.waitForText("[data-deployment='1'] .way-back", "code and data")
 	b.waitFor("document.querySelector('.chart').querySelectorAll('.marker.deploy').length === 2")
@@ -135,6 +135,8 @@ func (d projectDashboard) rollBackCode() {
 	d.wantNotes("web", "before", "migrated")
 	b.press("\r") // the focus is on Close
 	b.waitFor("!document.querySelector('dialog')")
+	b.waitForText("[data-deployment='2'] .badge", "rolled back by 3")
+	b.waitForText("[data-deployment='2'] [data-action=project-rollback]", "Undo the rollback")
 }
 
 func (d projectDashboard) setAndUnsetVariable() {
@@ -191,4 +193,14 @@ func (d projectDashboard) rollBackData() {
 	b.waitForText("dialog", "undoes this rollback")
 	b.waitForText("[data-deployment='6']", "Rollback to 1 with data")
 	d.wantNotes("web", "before")
+
+	b.activate("dialog [data-close]")
+	b.waitFor("!document.querySelector('dialog')")
+	setAside := d.deployments()[0].Checkpoint.Name
+	b.waitForText("[data-deployment='5'] .way-back", setAside)
+	b.waitForText("[data-deployment='5'] [data-action=data-rollback]", "Undo")
+	b.expectFitsPhone()
+	b.activate("[data-deployment='5'] [data-action=data-rollback]")
+	b.waitForText("dialog", "Undo the rollback: return shop to deployment 5 with its data")
+	b.waitForText("dialog", setAside)
 }

@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/apply"
+	"orch/cmd/orchctl/internal/backup"
 	"orch/fsm"
 )
 
@@ -42,7 +43,8 @@ func readAddresses(ctx context.Context, s state, r *http.Request) (list []string
 // nextCheckpoint adds the reasons of 'orchctl backup status'.
 type nextCheckpoint struct {
 	api.NextCheckpoint
-	Lacks []string `json:"lacks,omitempty"`
+	Lacks  []string `json:"lacks,omitempty"`
+	Limits string   `json:"limits"`
 }
 
 // readNextCheckpoint returns nil for a project that gets no checkpoints, such as a preview.
@@ -53,15 +55,36 @@ func readNextCheckpoint(ctx context.Context, s state, r *http.Request) (*nextChe
 	}
 	for _, c := range list {
 		if c.Project == r.PathValue("name") {
-			return &nextCheckpoint{c, c.NotRestored()}, nil
+			return &nextCheckpoint{c, backup.CheckpointGaps(c), backup.CheckpointLimits}, nil
 		}
 	}
 	return nil, err
 }
 
-// readTraffic adds up the requests and errors of a project's services. It takes the query of /v1/stats/history.
+// entryServices returns the services at which requests enter a project: those with routes, else those with published
+// ports, else all. The calls that they make to the others are part of the same requests. projects.js has the same rule.
+func entryServices(services []api.ServiceStatus) []api.ServiceStatus {
+	var routed, published []api.ServiceStatus
+	for _, s := range services {
+		if !s.Inside {
+			routed = append(routed, s)
+		} else if len(s.Ports) > 0 {
+			published = append(published, s)
+		}
+	}
+
+	if len(routed) > 0 {
+		return routed
+	}
+	if len(published) > 0 {
+		return published
+	}
+	return services
+}
+
+// readTraffic adds up the requests and errors of a project's entry services. It takes the query of /v1/stats/history.
 func readTraffic(ctx context.Context, s state, r *http.Request) (api.StatsHistory, error) {
-	services := s.projectServices(r.PathValue("name"))
+	services := entryServices(s.projectServices(r.PathValue("name")))
 	histories := make([]api.StatsHistory, len(services))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelHistories)

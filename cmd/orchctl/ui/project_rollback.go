@@ -23,8 +23,35 @@ type startedRollback struct {
 	Gaps       string `json:"gaps,omitempty"`    // what it does not bring back
 }
 
+// readWayBack returns the way back to the requested deployment. It is empty if the node does not send one.
+func (p *preview) readWayBack(ctx context.Context, s state) (api.WayBackInfo, error) {
+	if p.request.Project == "" || p.request.Deployment == 0 {
+		return api.WayBackInfo{}, errorf("bad_request", "expected a project, and the number of one of its deployments")
+	}
+
+	list, err := s.node.client.Deployments(ctx, p.request.Project)
+	for _, d := range list {
+		if d.Number == p.request.Deployment && d.WayBack != nil {
+			return *d.WayBack, nil
+		}
+	}
+	return api.WayBackInfo{}, err
+}
+
+func (p *preview) rollbackTitle(way api.WayBackInfo) string {
+	if way.Undo {
+		return fmt.Sprintf("Undo the rollback: return %s to deployment %d", p.request.Project, p.request.Deployment)
+	}
+	return fmt.Sprintf("Roll %s back to deployment %d", p.request.Project, p.request.Deployment)
+}
+
 func (p *preview) planCodeRollback(ctx context.Context, s state) error {
-	p.Title = fmt.Sprintf("Roll %s back to deployment %d", p.request.Project, p.request.Deployment)
+	way, err := p.readWayBack(ctx, s)
+	if err != nil {
+		return err
+	}
+
+	p.Title = p.rollbackTitle(way)
 	p.args = []string{"rollback", "-p", p.request.Project}
 	plan, err := p.planProjectRollback(ctx, s, (*api.Client).RollBackProject, nil)
 	for _, service := range plan.Services {
@@ -37,22 +64,20 @@ func (p *preview) planCodeRollback(ctx context.Context, s state) error {
 }
 
 func (p *preview) planDataRollback(ctx context.Context, s state) error {
-	project, number := p.request.Project, p.request.Deployment
-	list, err := s.node.client.Deployments(ctx, project)
+	way, err := p.readWayBack(ctx, s)
 	if err != nil {
 		return err
 	}
 
 	var volumes []string
 	extent := "its data"
-	for _, d := range list {
-		if d.Number == number && d.WayBack != nil && d.WayBack.Partial {
-			volumes = d.WayBack.Volumes // the cluster restores a part only by name
-			extent = "part of its data"
-		}
+	if way.Partial {
+		volumes = way.Volumes // the cluster restores a part only by name
+		extent = "part of its data"
 	}
 
-	p.Title = fmt.Sprintf("Roll %s back to deployment %d with %s", project, number, extent)
+	project := p.request.Project
+	p.Title = p.rollbackTitle(way) + " with " + extent
 	p.args = []string{"rollback", "-p", project, "--with-data"}
 	p.needsProjectName = true
 
@@ -76,10 +101,6 @@ func (p *preview) planDataRollback(ctx context.Context, s state) error {
 func (p *preview) planProjectRollback(ctx context.Context, s state, rollBack rollbackFunc,
 	volumes []string) (plan api.ProjectRollbackPlan, err error) {
 	project, number := p.request.Project, p.request.Deployment
-	if project == "" || number == 0 {
-		return plan, errorf("bad_request", "expected a project, and the number of one of its deployments")
-	}
-
 	dryRun := api.ProjectRollbackRequest{To: number, Volumes: volumes, Dry: true}
 	if plan, err = rollBack(s.node.client, ctx, project, dryRun); err != nil {
 		return plan, err

@@ -45,6 +45,8 @@ func TestProjectRollbackRunsOnlyItsPlan(t *testing.T) {
 		c.expect(`"rollback":{"deployment":4}`, "POST /api/run", c.confirmation(rollBackShop))
 		c.wantCartImage("cart:1")
 		c.expect("nothing would change", "POST /api/preview", rollBackShop)
+		c.expect("Undo the rollback: return shop to deployment 3", "POST /api/preview",
+			`{"action":"project-rollback","project":"shop","deployment":3}`)
 	})
 }
 
@@ -119,6 +121,19 @@ func TestTrafficIsSummedByTime(t *testing.T) {
 	}
 	if got := points[0].Traffic; got.RequestRate != 6 || got.ErrorRate != 2 {
 		t.Errorf("traffic = %+v, want 6 requests and 2 errors", got)
+	}
+}
+
+func TestRequestsCountWhereTheyEnterAProject(t *testing.T) {
+	services := []api.ServiceStatus{
+		{Name: "routed"},
+		{Name: "published", Inside: true, Ports: []fsm.PublishedPort{{Public: 9000}}},
+		{Name: "private", Inside: true},
+	}
+	for i, want := range services {
+		if got := entryServices(services[i:]); len(got) != 1 || got[0].Name != want.Name {
+			t.Errorf("entry services = %+v, want only %s", got, want.Name)
+		}
 	}
 }
 

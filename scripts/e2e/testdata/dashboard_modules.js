@@ -3,6 +3,7 @@
 import { chartView, plot } from '../../../cmd/orchctl/ui/static/chart.js';
 import { clusterMap } from '../../../cmd/orchctl/ui/static/cluster_map.js';
 import { containerTable } from '../../../cmd/orchctl/ui/static/container_table.js';
+import { deploymentList } from '../../../cmd/orchctl/ui/static/deployments.js';
 import { h, render } from '../../../cmd/orchctl/ui/static/dom.js';
 import { percentile } from '../../../cmd/orchctl/ui/static/format.js';
 import {
@@ -14,6 +15,7 @@ import { foldEvents } from '../../../cmd/orchctl/ui/static/pages/events.js';
 import { period, periodControls } from '../../../cmd/orchctl/ui/static/period.js';
 import { requestTable } from '../../../cmd/orchctl/ui/static/requests.js';
 import { migrationProtection } from '../../../cmd/orchctl/ui/static/project_volumes.js';
+import { totalTraffic } from '../../../cmd/orchctl/ui/static/projects.js';
 import { rollbackStatus } from '../../../cmd/orchctl/ui/static/rollback_progress.js';
 import { loadChart } from '../../../cmd/orchctl/ui/static/scaling.js';
 
@@ -243,12 +245,35 @@ function testOnlyAWholeRollbackIsASuccess() {
 
 function testOnlyAWholeCheckpointProtects() {
   const tone = (/** @type {Partial<NextCheckpoint>} */ checkpoint) =>
-    migrationProtection({ whole: false, volumes: ['data'], ...checkpoint })?.[0];
+    migrationProtection({ whole: false, volumes: ['data'], limits: '', ...checkpoint })?.[0];
   expect('whole', tone({ whole: true }), 'good');
   expect('partial', tone({ lacks: ['volume rows'] }), 'warn');
   expect('failing', tone({ failure: 'the repository is full' }), 'warn');
   expect('turned off', tone({ whole: true, volumes: [], lacks: ['volume data'] }), 'warn');
   expect('no data', tone({ whole: true, volumes: null }), undefined);
+  expect('slow', tone({ whole: true, slow_pauses: { data: '3s' } }), 'warn');
+  expect('partly slow', tone({ whole: true, volumes: ['data', 'rows'], slow_pauses: { data: '3s' } }), 'warn');
+}
+
+function testRolledBackDeploymentNamesOnlyTheCheckpointThatItRestores() {
+  render(document.body, deploymentList('shop', [{
+    number: 2, at: '2026-01-01T00:00:00Z', by: '', command: 'apply', why: '', revisions: { web: 2 }, migrated: false,
+    outcome: 'good', rolled_back_by: 3, dropped: ['old'],
+    changes: ['web 1.0 -> 2.0'], checkpoint: { name: 'cp-10', status: 'stored' },
+    way_back: { summary: 'code and data', code: true, data: true, undo: true, checkpoint: 'cp-20' },
+  }]));
+  expect('badges', textsOf('.badge'), 'rolled back by 3');
+  expect('checkpoints', textsOf('li').match(/cp-\d+/g)?.join(), 'cp-20');
+  expect('shows the change', textsOf('li').includes('web 1.0 -> 2.0, old (removed'), true);
+}
+
+function testRequestsCountWhereTheyEnterAProject() {
+  const services = /** @type {Service[]} */ ([
+    { name: 'routed' }, { name: 'published', inside: true, ports: [{}] }, { name: 'private', inside: true },
+  ]);
+  const figures = services.map(({ name }, i) => ({ name, traffic: { request_rate: 10 ** i, error_rate: 0 } }));
+  const cluster = /** @type {Cluster} */ ({ stats: { services: figures } });
+  expect('rates', services.map((_, i) => totalTraffic(cluster, services.slice(i))?.request_rate).join(), '1,10,100');
 }
 
 async function testLogsAreSortedAndBounded() {
@@ -278,5 +303,7 @@ testCrashLoopIsFolded();
 await testMapShowsWholeNames();
 testOnlyAWholeRollbackIsASuccess();
 testOnlyAWholeCheckpointProtects();
+testRolledBackDeploymentNamesOnlyTheCheckpointThatItRestores();
+testRequestsCountWhereTheyEnterAProject();
 await testLogsAreSortedAndBounded();
 document.title = 'finished';

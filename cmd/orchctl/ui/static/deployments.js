@@ -27,23 +27,35 @@ export function deploymentTitle({ command, to, volumes, subject, why }) {
 /** @param {Child[]} parts those that are empty are left out */
 const dotted = (parts) => parts.filter(Boolean).map((part, i) => [i > 0 && ' · ', part]);
 
-/** @param {Deployment} deployment */
+/**
+ * Says what is wrong with the checkpoint from before a deployment. Its name is in the row whose button restores it.
+ * @param {Deployment} deployment
+ */
 function checkpointNote({ checkpoint, no_checkpoint: missing, checkpoint_lacks: lacks }) {
   if (!checkpoint) return missing && h('span.toned.warn', {}, 'no checkpoint before it');
-  return [`checkpoint ${checkpoint.name}`, checkpoint.status !== 'stored' && ` (${checkpoint.status})`,
-    lacks && h('span.toned.warn', {}, ` lacks ${lacks}`)];
+  if (lacks) return h('span.toned.warn', {}, `the checkpoint before it lacks ${lacks}`);
+  return checkpoint.status !== 'stored' && `checkpoint before it: ${checkpoint.status}`;
 }
 
 /** @param {Deployment} deployment */
-const changedServices = ({ revisions, dropped = [] }) =>
-  [...Object.keys(revisions), ...dropped.map((name) => `${name} (removed or stopped)`)].join(', ');
+function changedServices({ changes = [], revisions, dropped = [] }) {
+  const described = Object.keys(revisions).map((name) => changes.find((text) => text.startsWith(`${name} `)) ?? name);
+  return [...described, ...dropped.map((name) => `${name} (removed or stopped)`)].join(', ');
+}
+
+/** @param {Deployment} deployment */
+function outcomeBadges({ number, outcome, rolled_back_by: by }) {
+  const result = badge(outcome, OUTCOMES[outcome] ?? 'idle');
+  if (!by) return result;
+  return [outcome !== 'good' && result, badge(by === number ? 'rolled back' : `rolled back by ${by}`, 'warn')];
+}
 
 /** @param {Deployment} d */
 function description(d) {
   const title = deploymentTitle(d);
   const returnedAfterFailure = Boolean(d.to) && d.command !== 'rollback';
   return h('div', {},
-    h('div.tools', {}, h('strong', {}, title), badge(d.outcome, OUTCOMES[d.outcome] ?? 'idle'),
+    h('div.tools', {}, h('strong', {}, title), outcomeBadges(d),
       returnedAfterFailure && h('span.tag', {}, `returned to ${d.to}`),
       d.migrated && h('span.tag', {}, 'ran a migration')),
     detail(dotted([
@@ -57,10 +69,12 @@ function description(d) {
 }
 
 /** @param {WayBack} way */
-function dataLabel({ code, current, partial, volumes }) {
+function dataLabel({ code, current, partial, volumes, undo }) {
   if (!volumes?.length) return 'End the rollback'; // an unfinished one, which has replaced no data
+  const data = partial ? 'part of the data' : 'data';
   const isBesideCodeButton = code && !current;
-  return `${isBesideCodeButton ? 'With' : 'Roll back with'} ${partial ? 'part of the data' : 'data'}`;
+  if (undo) return `${isBesideCodeButton || partial ? 'Undo' : 'Undo the rollback'} with ${data}`;
+  return `${isBesideCodeButton ? 'With' : 'Roll back with'} ${data}`;
 }
 
 /** @param {WayBack} [way] */
@@ -68,7 +82,9 @@ function wayBackText(way) {
   if (!way) return prose("An older node does not show the way back: see 'orchctl upgrade'.");
   const lacksRole = way.data && mayRun('project-rollback') && !mayRun('data-rollback');
   return [
-    (!way.current || way.data) && h('span.muted', {}, 'Way back: '), way.summary,
+    (!way.current || way.data) && h('span.muted', {}, 'Way back: '),
+    h('span', { class: way.after_new_image && !way.undo && 'toned warn' }, way.summary),
+    detail(way.checkpoint && `Data from checkpoint ${way.checkpoint}`),
     detail(lacksRole && 'A rollback with data needs the admin role.'),
   ];
 }
@@ -78,19 +94,21 @@ function wayBack(project, d, all) {
   const { number: deployment, way_back: way } = d;
   const offersCode = !way || (way.code && !way.current); // an older node says it only in the plan
   const isLastEnv = d === all.find(({ command }) => command === 'env');
+  const verb = way?.undo ? 'Undo the rollback' : 'Roll back';
+  const codeLabel = way?.undo ? verb : 'Roll back to this';
   return [
     h('div.way-back', {}, wayBackText(way),
       detail(way?.current && d !== all[0] && 'Its code runs now.'),
       detail(way && isLastEnv && prose("Only 'orchctl env rollback' undoes variables."))),
-    h('div.tools', { role: 'group', 'aria-label': `Roll back to deployment ${deployment}` },
-      offersCode && actionButton('Roll back to this', { action: 'project-rollback', project, deployment }, 'Roll back'),
+    h('div.tools', { role: 'group', 'aria-label': `Return to deployment ${deployment}` },
+      offersCode && actionButton(codeLabel, { action: 'project-rollback', project, deployment }, verb),
       way?.data &&
-        actionButton(dataLabel(way), { action: 'data-rollback', project, deployment }, 'Roll back with data')),
+        actionButton(dataLabel(way), { action: 'data-rollback', project, deployment }, `${verb} with data`)),
   ];
 }
 
 /** @param {string} project @param {Deployment[]} list newest first */
-function deploymentList(project, list) {
+export function deploymentList(project, list) {
   const showsAll = param('history') === 'all';
   const shown = showsAll ? list : list.slice(0, RECENT);
   const onclick = () => setParams({ history: showsAll ? '' : 'all' });

@@ -7,12 +7,16 @@ import { projectPath } from './projects.js';
 import { load } from './resources.js';
 
 /** @param {NextCheckpoint} checkpoint @returns {[Tone, string] | undefined} nothing if there are no data */
-export function migrationProtection({ whole, volumes, failure, lacks = [] }) {
+export function migrationProtection({ whole, volumes, failure, lacks = [], limits, slow_pauses: slow = {} }) {
+  const next = 'next new image or migration';
   const gaps = lacks.length > 0 ? ` A rollback could not restore ${lacks.join(', ')}.` : '';
-  if (!volumes?.length) return gaps ? ['warn', `The next migration is not protected.${gaps}`] : undefined;
-  if (failure) return ['warn', `The checkpoint for the next migration may fail: ${failure}.${gaps}`];
-  if (!whole) return ['warn', `The next migration is only partly protected.${gaps}`];
-  return ['good', `The next migration is protected by a checkpoint.${gaps}`];
+  if (!volumes?.length) return gaps ? ['warn', `The ${next} is not protected.${gaps}`] : undefined;
+  if (failure) return ['warn', `The checkpoint for the ${next} may fail: ${failure}.${gaps}`];
+
+  const isSlow = (/** @type {string} */ name) => Object.hasOwn(slow, name);
+  if (volumes.every(isSlow)) return ['warn', `The next new image is not protected.${gaps}`];
+  if (!whole || volumes.some(isSlow)) return ['warn', `The ${next} is only partly protected.${gaps} ${limits}`];
+  return ['good', `The ${next} is protected by a checkpoint.${gaps} ${limits}`];
 }
 
 /** @param {Volume} volume */

@@ -27,9 +27,19 @@ export function worstState(cluster, services) {
   return states[0] ?? ['no services', 'idle'];
 }
 
+/**
+ * Returns the services at which requests enter a project, like entryServices in project_reads.go.
+ * @param {Service[]} services
+ */
+export function entryServices(services) {
+  const routed = services.filter((s) => !s.inside);
+  const published = services.filter((s) => s.ports?.length);
+  return [routed, published].find((list) => list.length > 0) ?? services;
+}
+
 /** @param {Cluster} cluster @param {Service[]} services @returns {Traffic | undefined} */
 export function totalTraffic(cluster, services) {
-  const names = new Set(services.map((s) => s.name));
+  const names = new Set(entryServices(services).map((s) => s.name));
   const measured = (cluster.stats?.services ?? []).filter((s) => names.has(s.name)).flatMap((s) => s.traffic ?? []);
   if (measured.length === 0) return undefined;
   return {

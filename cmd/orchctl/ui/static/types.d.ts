@@ -83,10 +83,11 @@ interface Deployment {
   revisions: Record<string, number>; dropped?: string[]; outcome: string; reason?: string; migrated: boolean;
   checkpoint?: { name: string; status: string }; no_checkpoint?: boolean; progress?: string; data_advice?: string;
   subject?: string; checkpoint_lacks?: string; volumes?: string[]; undo?: string; open?: string;
-  way_back?: WayBack;
+  way_back?: WayBack; rolled_back_by?: number; changes?: string[];
 }
 interface WayBack {
   summary: string; code: boolean; current?: boolean; data: boolean; partial?: boolean; volumes?: string[];
+  checkpoint?: string; undo?: boolean; after_new_image?: boolean;
 }
 interface Project {
   name: string; services: { name: string }[]; volumes: { name: string }[];
@@ -100,7 +101,10 @@ interface Variable {
   name: string; service: string; by: string; at: string; project?: string; absent?: boolean;
   attachment?: { database: string };
 }
-interface NextCheckpoint { whole: boolean; volumes: string[] | null; failure?: string; lacks?: string[] }
+interface NextCheckpoint {
+  whole: boolean; volumes: string[] | null; failure?: string; lacks?: string[]; limits: string;
+  slow_pauses?: Record<string, string>;
+}
 interface CrashLog { number: number; generation: number; node: string; ended: string; how: string; text: string }
 interface Setting { key: string; lines: string[] }
 interface LogLine { at?: string; service?: string; number?: number; before?: boolean; job?: string; notice?: boolean; kind?: string; line: string }

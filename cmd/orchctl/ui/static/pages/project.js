@@ -7,7 +7,7 @@ import { h } from '../dom.js';
 import { projectProblems } from '../health.js';
 import { historySection } from '../history.js';
 import { volumesCard } from '../project_volumes.js';
-import { loadDeployments, projectPath, projectServices, totalTraffic, worstState } from '../projects.js';
+import { entryServices, loadDeployments, projectPath, projectServices, totalTraffic, worstState } from '../projects.js';
 import { load } from '../resources.js';
 import { href } from '../router.js';
 import { variablesCard } from '../variables.js';
@@ -73,12 +73,14 @@ function projectView(cluster, project, all) {
 
   const services = projectServices(cluster, name);
   const problems = projectProblems(cluster, name, services);
+  const counted = entryServices(services).map((s) => s.name);
   const now = { traffic: totalTraffic(cluster, services) };
   return [
     pageHeader([name, badge(...worstState(cluster, services))], subtitle(project),
       h('a.button', { href: href('logs', '', { project: name }) }, 'Logs')),
     problems.length > 0 && card('', '', problemList(problems)),
     services.length > 0 && historySection({ project: name }, ['requests', 'errors'], now, markers(cluster, name)),
+    counted.length < services.length && detail(`The charts count the requests to ${counted.join(', ')}.`),
     card('Services', '', services.length
       ? serviceTable(cluster, services)
       : empty('No services', "Deploy them from the project's directory:", `orchctl apply -p ${name}`)),
