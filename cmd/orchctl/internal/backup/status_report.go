@@ -103,8 +103,11 @@ func (r statusReport) gaps() (gaps []string) {
 		gaps = append(gaps, "none is stored yet of "+nameAll("volume", unstored))
 	}
 
-	if r.Export == nil || r.Export.ID == "" {
-		gaps = append(gaps, "no export of the specs and settings is stored")
+	if r.Export == nil {
+		gaps = append(gaps, fmt.Sprintf("no export of the specs and settings is stored without "+
+			"'orchctl backup init %s --export'", fsm.CommandArgument(r.Repository, "REPOSITORY")))
+	} else if r.Export.ID == "" {
+		gaps = append(gaps, "the first export of the specs and settings is not stored yet")
 	}
 
 	return gaps
