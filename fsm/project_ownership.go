@@ -163,7 +163,12 @@ func (d *draft) reserveVolumes(p PutService) {
 	d.recordSeparated(p.Spec)
 	record, _ := d.editProject(p.Spec.Project) // it exists
 	for _, v := range p.Spec.Volumes {
-		if _, owned := d.VolumeOwner(v.Name); !owned && (p.Shadowed || len(d.DataLocations(v.Name)) == 0 || d.claimsRestored(p, v.Name)) {
+		if _, owned := d.VolumeOwner(v.Name); owned {
+			continue
+		}
+
+		hasOwnData := p.Shadowed || d.claimsRestored(p, v.Name) || d.isTakenOverBy(p.Spec.Project, v.Name)
+		if hasOwnData || len(d.DataLocations(v.Name)) == 0 {
 			record.KeptVolumes = append(slices.Clip(record.KeptVolumes), v.Name)
 		}
 	}

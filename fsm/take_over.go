@@ -23,3 +23,13 @@ func (t TakeOver) Validate() error {
 	}
 	return nil
 }
+
+// isTakenOverBy reports whether the take-over of a project has imported a volume that no service has mounted yet.
+func (s *State) isTakenOverBy(project, volume string) bool {
+	if s.AtLevel() < ResilienceLevel {
+		return false
+	}
+
+	record, _ := s.Volume(volume)
+	return record.TakeOver.IsUnfinished() && record.TakeOver.Project == project
+}
