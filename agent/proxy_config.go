@@ -208,7 +208,8 @@ func (c *ProxyConfig) checkPorts(httpAddr string, open func(addr string) (net.Li
 func (c *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
 	l, err := open(httpAddr)
 	if err != nil {
-		return nil, fmt.Errorf("--proxy-addr: %w; stop what uses it, or choose another address", err)
+		return nil, fmt.Errorf("--proxy-addr: %w; stop what uses it, or choose another address; "+
+			"'docker ps' or 'ss -ltnp' shows what that is", err)
 	}
 	if c.TLSCert == "" {
 		return []net.Listener{l}, nil

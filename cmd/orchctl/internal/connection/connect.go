@@ -71,6 +71,10 @@ func (a *Connector) Connect(ctx context.Context) (*api.Client, error) {
 		return a.ClientForContext(ctx, name)
 	}
 
+	if cause := whyStopped(ctx, "sh"); cause != "" {
+		return nil, fmt.Errorf("no orchd is running here: %s", cause)
+	}
+
 	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, install a cluster with 'orchctl setup USER@HOST', or log in to a remote cluster with 'orchctl login BUNDLE' or $ORCH_BUNDLE, which is empty")
 }
 
@@ -114,7 +118,7 @@ func (b *Bundle) findNode(ctx context.Context) (*api.Client, error) {
 		c.Close()
 	}
 
-	return nil, fmt.Errorf("no node of %s is reachable: %w\n%s", b.Source(), last, b.movedAdvice())
+	return nil, fmt.Errorf("no node of %s is reachable: %w\n%s", b.Source(), last, b.unreachableAdvice(ctx, last))
 }
 
 // movedAdvice says how to reach a cluster whose nodes have other addresses than those in the bundle.

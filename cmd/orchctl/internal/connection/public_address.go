@@ -44,7 +44,8 @@ func (b *Bundle) findPublicNode(ctx context.Context) (*api.Client, error) {
 		return c, err
 	}
 	return nil, fmt.Errorf("no node of %s is reachable; check that 'orchctl api public' is on, and that no firewall or proxy is in the way:\n%w\n%s",
-		b.Source(), errors.Join(append([]error{lookupErr}, failures[:len(public)]...)...), b.movedAdvice())
+		b.Source(), errors.Join(append([]error{lookupErr}, failures[:len(public)]...)...),
+		b.unreachableAdvice(ctx, errors.Join(failures...)))
 }
 
 // firstHealthy returns a client for the first address that responds, or else the failure of each. The
