@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"orch/agent/cluster"
@@ -117,6 +118,17 @@ func loopbackDetector(eng containerEngine, clusterID func() string) func(context
 	return func(ctx context.Context, row fsm.Container, port int) bool {
 		return docker.ListensOnLoopback(ctx, worker.Name(clusterID(), row), port)
 	}
+}
+
+// isConfined reports whether the engine is Docker's snap, and dir is outside the directories that the snap can mount.
+func isConfined(eng containerEngine, dir string) bool {
+	const snapData = "/snap/docker/" // below /var, which may be a link to another disk
+	docker, ok := eng.(*engine.Docker)
+	if !ok || !strings.Contains(docker.Root(), snapData) {
+		return false
+	}
+
+	return !strings.Contains(dir, snapData) && !strings.HasPrefix(dir, "/home/")
 }
 
 // removeProjectNetworks does nothing for processes, which use the host's network.

@@ -273,6 +273,8 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Deferral:    n.deferral,
 		Locator:     m.Locator,
 		BindAddr:    cfg.Addr,
+
+		EngineConfined: func() bool { return isConfined(eng, cfg.VolumeDir) },
 	}
 
 	n.notifications = status.NewNotifications(m, n.status, cfg.DataDir, n.log)

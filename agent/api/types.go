@@ -66,6 +66,8 @@ type NodeInfo struct {
 	BindAddr string `json:"bind_addr,omitempty"`
 	// PortsDeferred is set while it leaves its HTTP and HTTPS ports to Docker; see Client.OpenPorts.
 	PortsDeferred bool `json:"ports_deferred,omitempty"`
+	// EngineConfined is set if its Docker is a snap, which cannot mount the node's volumes and files.
+	EngineConfined bool `json:"engine_confined,omitempty"`
 }
 
 // Status is the state of the cluster as seen by one node.
@@ -228,9 +230,10 @@ type Report struct {
 	WireGuard []Impairment `json:"wireguard,omitempty"`
 	// Notes are its own lines for Status.Notes.
 	Notes []string `json:"notes,omitempty"`
-	// BindAddr and PortsDeferred are those of its NodeInfo.
-	BindAddr      string `json:"bind_addr,omitempty"`
-	PortsDeferred bool   `json:"ports_deferred,omitempty"`
+	// BindAddr, PortsDeferred and EngineConfined are those of its NodeInfo.
+	BindAddr       string `json:"bind_addr,omitempty"`
+	PortsDeferred  bool   `json:"ports_deferred,omitempty"`
+	EngineConfined bool   `json:"engine_confined,omitempty"`
 	// StateHashes are the newest hashes of its state, oldest first.
 	StateHashes []StateHash `json:"state_hashes,omitempty"`
 	// Measurements are absent from an older node.

@@ -58,8 +58,9 @@ type Reporter struct {
 	Backups     *backup.Schedule  // nil without --snapshot-to
 	Failover    *failover.Updater // nil without --dns-name
 
-	DNSProvider func() []api.Impairment // may be nil
-	Measure     func() api.Measurements
+	DNSProvider    func() []api.Impairment // may be nil
+	Measure        func() api.Measurements
+	EngineConfined func() bool // may be nil
 
 	Serving  atomic.Bool // the public port is open, or deferred
 	Stopping atomic.Bool
@@ -118,6 +119,7 @@ func (sr *Reporter) Report() api.Report {
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
+	r.EngineConfined = sr.EngineConfined != nil && sr.EngineConfined()
 	r.StateHashes = sr.stateHashes()
 	r.SinceSuccess = sr.Proxy.RecentSuccesses(control.SuccessWindow)
 
@@ -193,6 +195,10 @@ func (sr *Reporter) notes(v *fsm.State, reports map[string]api.Report) []fsm.Cod
 		if reports[n.ID].PortsDeferred {
 			notes = append(notes, network.DeferredPortsNote(n.ID))
 		}
+		if reports[n.ID].EngineConfined {
+			notes = append(notes, fsm.CodedNote{Code: "engine-confined", Subjects: []fsm.Cause{{Node: n.ID}},
+				Message: n.ID + " has Docker as a snap, which cannot mount volumes or files (docs/install.md#the-docker-snap)"})
+		}
 	}
 	return notes
 }
@@ -265,6 +271,7 @@ func (sr *Reporter) nodeInfos(v *fsm.State, leader string, reports map[string]ap
 		}
 		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
 		out[i].PortsDeferred = reports[o.ID].PortsDeferred
+		out[i].EngineConfined = reports[o.ID].EngineConfined
 
 		if addr := reports[o.ID].BindAddr; addr != o.Addr {
 			out[i].BindAddr = addr

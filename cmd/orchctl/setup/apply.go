@@ -45,6 +45,9 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 
 	for _, m := range r.machines {
 		c.Routes[m.peerIP()+apiPort] = Route{m.target, m.bindIP() + apiPort}
+		if m.runsCompose || m.deferPorts {
+			c.ComposeTargets = append(c.ComposeTargets, m.target)
+		}
 	}
 
 	// The login comes before the last check, because the user needs it to repair a cluster.

@@ -19,7 +19,7 @@ func (m *machine) chooseDeferral() {
 	m.deferPorts = slices.ContainsFunc(m.listeners, func(l listener) bool {
 		return l.isDockerWebPort() && m.isOnNodeAddress(l)
 	})
-	if m.deferPorts && !m.docker {
+	if m.deferPorts && !m.docker && !m.dockerSnap {
 		m.report("Docker publishes port 80 or 443, but its docker command or /var/run/docker.sock is missing, " +
 			"and setup will not install a second Docker: link the command into /usr/local/bin")
 	}

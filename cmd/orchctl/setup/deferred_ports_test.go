@@ -68,3 +68,10 @@ func TestDockerExcusesOnlyItsOwnWebPorts(t *testing.T) {
 		}
 	}
 }
+
+func TestDockerSnapIsRefused(t *testing.T) {
+	s := newStandIn(t, "Debian 12", files{"etc/systemd/system/multi-user.target.wants/snap.docker.dockerd.service": ""})
+	if _, err := s.check(); !strings.Contains(fmt.Sprint(err), "installed as a snap") {
+		t.Errorf("error = %v, want a refusal of the snap", err)
+	}
+}

@@ -46,6 +46,7 @@ type facts struct {
 	installed                           string   // version of the package
 	newer                               bool     // than the one to install
 	docker                              bool
+	dockerSnap, runsCompose             bool
 	wanted                              []string // packages that Docker or orchd need, and that are not installed
 	restic                              string   // version
 	localRestic                         bool     // resticPath exists
@@ -98,6 +99,8 @@ func parseFacts(text string) (facts, error) {
 		services: all["service"], wanted: all["wanted"], restic: one("restic"), localRestic: one("local_restic") != "",
 		ufw: all["ufw"], zone: one("zone"), zonePorts: all["zone_ports"], defaultInterface: one("interface"),
 		portsDeferred:  one("ports_deferred") != "",
+		dockerSnap:     one("docker_snap") != "",
+		runsCompose:    one("compose") != "",
 		uncheckedDisks: all["unchecked_disk"],
 		arguments:      one("arguments"),
 		modulesMissing: one("modules_missing"),

@@ -42,6 +42,11 @@ fi
 echo "installed=$installed"
 printf '%s\n' "$installed" "$1" | sort -CV || echo newer=yes
 { has dockerd || [ -S /var/run/docker.sock ] && has docker; } && echo docker=yes
+# The snap's docker command is not in every PATH, so its unit counts too.
+[ -e /etc/systemd/system/multi-user.target.wants/snap.docker.dockerd.service ] && echo docker_snap=yes
+# A request would start a stopped Docker through its socket unit.
+grep -qx dockerd /proc/[0-9]*/comm &&
+	[[ $(timeout 10 docker info --format '{{.DockerRootDir}}') == */snap/docker/* ]] && echo docker_snap=yes
 has iptables || echo wanted=iptables
 [ -s /etc/ssl/certs/ca-certificates.crt ] || [ -d /etc/pki/tls ] || echo wanted=ca-certificates
 grep -q Y /sys/module/apparmor/parameters/enabled && ! has apparmor_parser && echo wanted=apparmor
@@ -58,6 +63,8 @@ ss -Hlntup | awk '{split($7, process, "\""); print "listener=" $1, $5, process[2
 # Without its userland proxy, Docker needs no listener for a published port.
 systemctl -q is-active docker && timeout 10 docker ps --format '{{.Ports}}' | tr ' ' '\n' |
 	sed -En 's#^([0-9.]+:(80|443))(-[0-9]+)?->.*/tcp,?$#listener=tcp \1 dockerd#p'
+systemctl -q is-active docker &&
+	echo "compose=$(timeout 10 docker ps -q --filter label=com.docker.compose.oneoff=False | sed -n 1p)"
 [ -e /var/lib/orchd/defer-ports ] && echo ports_deferred=yes
 systemctl list-units --plain --no-legend --type service --state running | awk '{print "service=" $1}'
 

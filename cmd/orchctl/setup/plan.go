@@ -63,6 +63,7 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 
 	for i, m := range machines {
 		m.checkSystem(r)
+		m.checkDockerSnap()
 		m.checkDisks()
 		m.checkNetwork(p.wireGuard)
 		m.checkMembership(first)
@@ -127,6 +128,21 @@ func (m *machine) checkSystem(r release) {
 	}
 	if m.clockOffset > maxClockOffset {
 		m.report("the clock differs from this computer's by %s: run %s", m.clockOffset.Round(time.Second), m.asRoot("timedatectl set-ntp true"))
+	}
+}
+
+// checkDockerSnap only warns of a member, which must still get its upgrades.
+func (m *machine) checkDockerSnap() {
+	const problem = "Docker is installed as a snap, which cannot mount orch's volumes and files: " +
+		"use another machine, or replace the snap (docs/install.md#the-docker-snap)"
+	if !m.dockerSnap {
+		return
+	}
+
+	if m.isMember() {
+		m.warn(problem)
+	} else {
+		m.report(problem)
 	}
 }
 

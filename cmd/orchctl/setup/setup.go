@@ -43,6 +43,8 @@ type Cluster struct {
 	Routes    map[string]Route // by the API address that the node announces
 	WireGuard bool
 	Public    bool // some nodes reach each other at public addresses
+	// ComposeTargets are the machines on which Docker Compose runs an application.
+	ComposeTargets []string
 }
 
 func hostOf(target string) string {

@@ -94,11 +94,22 @@ func (a Commands) printSetupResult(ctx context.Context, c setup.Cluster) error {
 		text += "  orchctl upgrade                 # show what remains of the upgrade\n"
 	}
 
-	text += `  orchctl apply                   # run the Compose file in the current directory
-  orchctl cert auto letsencrypt   # turn on HTTPS, once your DNS names point to the machines
+	text += applyHint(c.ComposeTargets)
+	text += `  orchctl cert auto letsencrypt   # turn on HTTPS, once your DNS names point to the machines
   orchctl ui                      # open the dashboard`
 	return a.PrintResult(map[string]any{"cluster_id": b.ClusterID, "context": b.Context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
 		"%s", text)
+}
+
+// applyHint returns the line with the first deployment. Where Compose runs, a plain apply would start without its data.
+func applyHint(composeTargets []string) string {
+	if len(composeTargets) == 0 {
+		return "  orchctl apply                   # run the Compose file in the current directory\n"
+	}
+
+	return "  orchctl apply --take-over       # move a Compose application with its data (docs/move-from-compose.md);\n" +
+		"                                  # run it in the application's directory on " +
+		strings.Join(composeTargets, " or ") + "\n"
 }
 
 // aliasHint returns a line that makes the name orchctl run exe, or "" if it does so already. In a
