@@ -24,6 +24,8 @@ type takeOverTarget struct {
 	move     *takeover.Move
 	movePlan *takeover.Plan
 	builds   imageBuilds
+	// blockers are the reasons against the move. They are reported together, after the plan.
+	blockers []error
 	// pushed has the keys of the images that the nodes must have before anything stops.
 	pushed []string
 	// moveErr is the complete error of step 3 or 4. applying is set from step 5 on.
@@ -42,16 +44,25 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	c.file.binds.Imports, a.startEmpty = nil, true // checkData has nothing to ask
 	defer func() { err = t.explainEarlierStop(err, c.specs) }()
 
+	if !a.dry {
+		fmt.Fprintln(t.progress(), "step 1 of 5: planning the move")
+	}
+
 	if err := t.findContainers(c, volumes.owners); err != nil {
 		return err
 	}
-	if c.plans, err = t.planServices(c, volumes); err != nil {
+
+	c.plans, err = t.planServices(c, volumes)
+	t.block(err)
+	if err := t.planMove(c, directories); err != nil {
+		return fmt.Errorf("%w\nnothing was stopped or changed", errors.Join(append(t.blockers, err)...))
+	}
+
+	err = t.confirmMove(c.plans)
+	if c.plans == nil { // the cluster has refused the file
 		return err
 	}
-	if err := t.planMove(c, directories); err != nil {
-		return fmt.Errorf("%w\nnothing was stopped or changed", err)
-	}
-	if err := t.confirmMove(c.plans); err != nil || a.dry {
+	if err != nil || a.dry {
 		return a.printOutcome(c.plans, err)
 	}
 
@@ -80,7 +91,7 @@ func (t *takeOverTarget) explainEarlierStop(err error, specs []fsm.Spec) error {
 		return err
 	}
 	return fmt.Errorf("%w\nthe old containers are still stopped from an earlier take-over\n%s",
-		err, t.move.WayBack(t.hasServices(specs[0].Project)))
+		err, t.move.WayBack(t.ctx, t.hasServices(specs[0].Project)))
 }
 
 func (t *takeOverTarget) progress() io.Writer {
@@ -104,9 +115,6 @@ func (t *takeOverTarget) findContainers(c change, owners api.Owners) (err error)
 		Project: project, Dir: c.file.dir, Applied: hasValue(owners.Services, project),
 		ConnectionFlags: t.connectionFlags(),
 	})
-	if err == nil && !t.projects.userIsScoped() {
-		err = t.move.CheckRole(t.ctx)
-	}
 	return err
 }
 
@@ -174,6 +182,7 @@ func storesPath(spec fsm.Spec, target string) bool {
 
 func (t *takeOverTarget) describeFile(c change, directories []compose.LocalDirectory) takeover.File {
 	file := takeover.File{Directories: map[string]compose.LocalDirectory{}, DockerVolumes: map[string]string{}}
+	file.LacksImageVolumes = c.plans == nil
 	for _, dir := range directories {
 		file.Directories[volumeInCluster(c.specs, dir.Volume)] = dir
 	}
@@ -185,6 +194,12 @@ func (t *takeOverTarget) describeFile(c change, directories []compose.LocalDirec
 		for _, target := range c.file.binds.SourceTargets {
 			if target.Service == spec.NameInFile() {
 				s.SourceTargets = append(s.SourceTargets, target.Path)
+			}
+		}
+
+		for _, lost := range c.file.binds.LostWrites {
+			if lost.Service == spec.NameInFile() && c.plans != nil {
+				s.WarnedTargets = append(s.WarnedTargets, lost.Target)
 			}
 		}
 
@@ -201,29 +216,17 @@ func (t *takeOverTarget) describeFile(c change, directories []compose.LocalDirec
 	return file
 }
 
-func (t *takeOverTarget) planMove(c change, directories []compose.LocalDirectory) (err error) {
-	t.movePlan, err = t.move.Plan(t.ctx, t.describeFile(c, directories))
-	if err != nil || t.movePlan.OnlyApplies {
-		return err
-	}
-	if err := t.checkImageNames(c.specs[0].Project); err != nil {
-		return err
-	}
-	if t.projects.userIsScoped() { // the volumes are outside the scope until they are reserved
-		t.movePlan.Warnings = append(t.movePlan.Warnings,
-			"your role and the free space are checked after the build, before anything stops")
-		return nil
-	}
-	return t.chooseNodes(c.specs)
-}
-
 func (t *takeOverTarget) chooseNodes(specs []fsm.Spec) error {
 	return t.move.ChooseNodes(t.ctx, func(volume string, nodes map[string]string) string {
 		return nodeOfGroup(specs, volume, nodes)
 	})
 }
 
-func (t *takeOverTarget) confirmMove(plans []Result) error {
+func (t *takeOverTarget) showServices(plans []Result) error {
+	if len(plans) == 0 {
+		return nil
+	}
+
 	plans[0].TakeOver = t.movePlan
 	for _, p := range plans {
 		for i, v := range p.Volumes {
@@ -233,7 +236,12 @@ func (t *takeOverTarget) confirmMove(plans []Result) error {
 		}
 	}
 
-	if err := t.showPlans(plans); err != nil {
+	return t.showPlans(plans)
+}
+
+func (t *takeOverTarget) confirmMove(plans []Result) error {
+	t.printReport(withNotes)
+	if err := t.showServices(plans); err != nil {
 		return err
 	}
 
@@ -245,8 +253,17 @@ func (t *takeOverTarget) confirmMove(plans []Result) error {
 		}
 	}
 
+	for _, loss := range t.movePlan.Losses() {
+		t.warnOfData("%s", loss)
+	}
+	t.printDataWarnings()
+
+	if len(t.blockers) > 0 {
+		return describeBlockers(t.blockers)
+	}
+
 	if t.dry && t.move.HasStopped() { // after a kill, this is where the user finds it
-		fmt.Fprintln(t.progress(), t.move.WayBack(t.movePlan.OnlyApplies))
+		fmt.Fprintln(t.progress(), t.move.WayBack(t.ctx, t.movePlan.OnlyApplies))
 	}
 
 	if t.dry {
@@ -307,12 +324,12 @@ func (t *takeOverTarget) moveData(specs []fsm.Spec) error {
 	}
 	if hasServices := t.hasServices(specs[0].Project); hasServices || t.lostLock(err) {
 		return fmt.Errorf("%w\nthe old containers stay stopped, because another command may run the services\n%s",
-			err, t.move.WayBack(hasServices))
+			err, t.move.WayBack(t.ctx, hasServices))
 	}
 
 	if restartErr := t.move.Restart(t.ctx); restartErr != nil {
 		const hasServices = false
-		return fmt.Errorf("%v\nnot all old containers could start again: %v\n%s", err, restartErr, t.move.WayBack(hasServices))
+		return fmt.Errorf("%v\nnot all old containers could start again: %v\n%s", err, restartErr, t.move.WayBack(t.ctx, hasServices))
 	}
 
 	return fmt.Errorf("%v\nthe old containers were started again, and no service was applied: "+
@@ -340,14 +357,17 @@ func (t *takeOverTarget) deploy(c change) error {
 	if err != nil {
 		return fmt.Errorf("%w\nthe take-over does not go back by itself, because the new containers may have taken "+
 			"writes: repeat the command to finish it, or deploy a fix with 'orchctl apply'\n%s",
-			err, t.move.WayBack(hasServices))
+			err, t.move.WayBack(t.ctx, hasServices))
 	}
 
 	printLine(t.progress(), "project %s has moved; its old containers are stopped, and keep their data", c.specs[0].Project)
+	if len(t.movePlan.Imports) > 0 {
+		printLine(t.progress(), "Jobs that back up the old directories or volumes now copy stale data: see docs/backups.md.")
+	}
 	if change := t.move.DNSChange(); change != "" {
 		printLine(t.progress(), "%s", change)
 	}
 
-	fmt.Fprintln(t.progress(), t.move.WayBack(hasServices))
+	fmt.Fprintln(t.progress(), t.move.WayBack(t.ctx, hasServices))
 	return nil
 }

@@ -48,8 +48,8 @@ func (t *takeOverTarget) checkImageNames(project string) error {
 	}
 
 	if slices.ContainsFunc(t.movePlan.Images, func(image takeover.Image) bool { return !isPinned(image) }) {
-		t.movePlan.Warnings = append(t.movePlan.Warnings, fmt.Sprintf("other projects that later use a pushed name get "+
-			"this server's version too; to avoid that, run 'orchctl project create %s' first", project))
+		t.movePlan.Warn("other projects that later use a pushed name get "+
+			"this server's version too; to avoid that, run 'orchctl project create %s' first", project)
 	}
 
 	return nil

@@ -15,6 +15,8 @@ const (
 	serviceLabel   = "com.docker.compose.service"
 	oneOffLabel    = "com.docker.compose.oneoff"
 	directoryLabel = "com.docker.compose.project.working_dir" // absent before Compose 1.25
+	filesLabel     = "com.docker.compose.project.config_files"
+	envFilesLabel  = "com.docker.compose.project.environment_file"
 )
 
 const (
@@ -36,17 +38,24 @@ type container struct {
 	SizeRw   int64
 	Mounts   []mount
 	State    struct {
-		Running   bool // also if it is paused or restarting
-		ExitCode  int
-		StartedAt time.Time
-		Health    struct{ Status string }
+		Running    bool // also if it is paused or restarting
+		Restarting bool
+		ExitCode   int
+		Error      string // of a failed start
+		StartedAt  time.Time
+		FinishedAt time.Time
+		Health     struct{ Status string }
 	}
 	Config struct {
 		Image  string
 		Env    []string
 		Labels map[string]string
 	}
+	NetworkSettings struct {
+		Networks map[string]struct{ Aliases []string }
+	}
 	HostConfig struct {
+		NetworkMode   string
 		PortBindings  map[string][]struct{ HostPort string }
 		RestartPolicy struct {
 			Name              string
@@ -105,6 +114,37 @@ func (c container) restartPolicy() string {
 		return fmt.Sprintf("%s:%d", p.Name, p.MaximumRetryCount)
 	}
 	return p.Name
+}
+
+// returnsAtBoot reports whether Docker would start a stopped container again when Docker itself starts.
+func (c container) returnsAtBoot() bool {
+	if c.State.Running || c.State.StartedAt.IsZero() {
+		return false
+	}
+
+	switch c.HostConfig.RestartPolicy.Name {
+	case "always":
+		return true
+	case "on-failure":
+		return c.State.ExitCode != 0
+	case "unless-stopped":
+		return c.State.Error != "" // it could not start, so no user has stopped it
+	}
+
+	return false
+}
+
+// stopCommand returns the command after which the container stays stopped.
+func (c container) stopCommand() string {
+	update, stop := "docker update --restart=no "+c.Name, "docker stop "+c.Name
+	if !c.State.Running {
+		return update
+	}
+	if policy := c.restartPolicy(); policy == noRestart || policy == "unless-stopped" {
+		return stop
+	}
+
+	return update + " && " + stop
 }
 
 // publishes reports whether the container has a TCP port of the host while it runs.

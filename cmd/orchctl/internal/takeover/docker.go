@@ -19,8 +19,9 @@ const maxListAttempts = 5
 
 // dockerImage and dockerVolume are parts of the output of 'docker inspect'.
 type dockerImage struct {
-	ID     string
-	Config struct {
+	ID           string
+	Architecture string
+	Config       struct {
 		Env     []string
 		Volumes map[string]struct{}
 	}

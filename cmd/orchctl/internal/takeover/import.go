@@ -42,20 +42,29 @@ func (m *Move) CheckRole(ctx context.Context) error {
 func (m *Move) ChooseNodes(ctx context.Context, requiredNode func(string, map[string]string) string) error {
 	nodes := m.facts.boundVolumes()
 	needed := map[string]int64{}
+	var errs []error
 	for i, im := range m.plan.Imports {
 		accepted, err := m.tryImport(ctx, im.Volume, requiredNode(im.Volume, nodes))
-		if err != nil {
-			return fmt.Errorf("import %s into volume %s: %w", im.Source, im.Volume, err)
+		if err != nil && m.facts.hasOtherData(im.Volume) {
+			continue // the plan has that refusal
 		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("import %s into volume %s: %w", im.Source, im.Volume, err))
+			continue
+		}
+
 		node := accepted.Node
 		m.plan.Imports[i].Node, nodes[im.Volume] = node, node
-		needed[node] += im.Size
-		if needed[node] > accepted.Room {
-			return fmt.Errorf("%s does not fit: the move needs %s on node %s, which has room for %s: %s",
-				im.Source, formatSize(needed[node]), node, formatSize(accepted.Room), m.spaceAdvice(node))
+		total := needed[node] + im.Size
+		if total > accepted.Room {
+			errs = append(errs, fmt.Errorf("%s does not fit: the move needs %s on node %s, which has room for %s: %s",
+				im.Source, formatSize(total), node, formatSize(accepted.Room), m.spaceAdvice(node)))
+			continue
 		}
+		needed[node] = total
 	}
-	return nil
+
+	return errors.Join(errs...)
 }
 
 // spaceAdvice names the copies of an earlier run, which take space until their replacements are complete.
@@ -123,9 +132,6 @@ func (m *Move) Import(ctx context.Context) error {
 		}
 	}
 
-	if err := m.measureUnimported(ctx, m.plan); err != nil { // some programs write only when they stop
-		return err
-	}
-
+	m.measureUnimported(ctx, m.plan) // some programs write only when they stop
 	return m.CheckStopped(ctx)
 }

@@ -11,9 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
+	"os"
 	"path"
 	"slices"
+	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
@@ -52,6 +55,10 @@ func Find(ctx context.Context, c Config) (*Move, error) {
 	}
 
 	f.composeProject, err = findProject(all, c.Project, func(dir string) bool { return cli.SameFile(dir, c.Dir) })
+	if err != nil && c.Applied {
+		return nil, fmt.Errorf("%w\nthe cluster already runs project %s; the way back without the old containers is "+
+			"'orchctl down -p %[2]s', and then 'docker compose up -d' (docs/move-from-compose.md#the-way-back)", err, c.Project)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +87,7 @@ func Find(ctx context.Context, c Config) (*Move, error) {
 	if err == nil {
 		err = m.readNodes(ctx) // WayBack needs the local node, even without a plan
 	}
+	f.proxy = f.findProxy()
 
 	return m, err
 }
@@ -101,7 +109,7 @@ func (m *Move) ImageVolumes(service string) []string {
 	return paths
 }
 
-// Plan returns the plan, or all reasons against the move. It changes nothing.
+// Plan returns the plan, even if that has refusals. It changes nothing.
 func (m *Move) Plan(ctx context.Context, file File) (*Plan, error) {
 	f := &m.facts
 	f.File = file
@@ -114,16 +122,32 @@ func (m *Move) Plan(ctx context.Context, file File) (*Plan, error) {
 		f.Directories[volume] = dir
 	}
 
-	err := cmp.Or(m.readCluster(ctx), m.readDockerVolumes(ctx))
-	if err == nil && !f.applied {
-		err = m.measureSources(ctx, newPlan(*f))
-	}
-	if err != nil {
+	if err := cmp.Or(m.readCluster(ctx), m.readDockerVolumes(ctx)); err != nil {
 		return nil, err
+	}
+	if !f.applied {
+		m.readServer()
+		m.measureSources(ctx, newPlan(*f))
 	}
 
 	m.plan = newPlan(*f)
-	return m.plan, m.plan.err()
+	return m.plan, context.Cause(ctx)
+}
+
+// readServer reads the facts that neither Docker nor the cluster has.
+func (m *Move) readServer() {
+	f := &m.facts
+	f.attached = m.findAttached()
+	f.bootUnits = findBootUnits("/etc/systemd/system", m.config.Dir, f.proxy.Config.Labels[directoryLabel])
+	f.busyPorts = f.findBusyPorts()
+
+	for _, c := range f.old {
+		for _, mounted := range c.Mounts {
+			if _, err := os.Stat(mounted.Source); mounted.Type == bindMount && errors.Is(err, fs.ErrNotExist) {
+				f.missingPaths = append(f.missingPaths, mounted.Source)
+			}
+		}
+	}
 }
 
 func (m *Move) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -151,11 +175,13 @@ func (m *Move) readCluster(ctx context.Context) error {
 	ctx, cancel := m.requestContext(api.WithProjects(ctx, nil)) // no certificate belongs to the project yet
 	defer cancel()
 	f, client := &m.facts, m.config.Client
-	if f.localNode.PortsDeferred {
-		if err := client.MayOpenPorts(ctx, f.localNode.ID); err != nil {
-			return fmt.Errorf("give ports 80 and 443 to node %s: %w", f.localNode.ID, err)
-		}
+
+	platform, err := client.ImagePlatform(ctx)
+	if err != nil {
+		return fmt.Errorf("get the platform of the nodes: %w", err)
 	}
+	_, f.architecture, _ = strings.Cut(platform, "/")
+
 	list, err := client.Certificates(ctx)
 	if err != nil && !errors.Is(err, api.ErrForbidden) {
 		return err
@@ -184,22 +210,41 @@ func (m *Move) readDockerVolumes(ctx context.Context) error {
 }
 
 // measureSources measures what a first plan, which had no sizes, imports or leaves behind.
-func (m *Move) measureSources(ctx context.Context, draft *Plan) (err error) {
-	m.facts.sizes = map[string]int64{}
+func (m *Move) measureSources(ctx context.Context, draft *Plan) {
+	m.facts.sizes, m.facts.unreadable = map[string]int64{}, map[string]error{}
 	for _, im := range draft.Imports {
-		if m.facts.sizes[im.Path], err = measure(ctx, im.Path, im.except); err != nil {
-			return cmp.Or(draft.err(), fmt.Errorf("%s is not readable: %w", im.Source, err))
-		}
+		m.measurePath(ctx, im.Path, im.except)
 	}
-	return m.measureUnimported(ctx, draft)
+	m.measureUnimported(ctx, draft)
 }
 
-func (m *Move) measureUnimported(ctx context.Context, p *Plan) (err error) {
+func (m *Move) measureUnimported(ctx context.Context, p *Plan) {
 	for _, volume := range p.unimported {
-		if m.facts.sizes[volume.Source], err = measure(ctx, volume.Source, nil); err != nil {
-			return cmp.Or(p.err(), fmt.Errorf("%s is not readable: %w", volume, err))
-		}
+		m.measurePath(ctx, volume.Source, nil)
 	}
+}
+
+func (m *Move) measurePath(ctx context.Context, path string, except []string) {
+	size, err := measure(ctx, path, except)
+	if err != nil {
+		m.facts.unreadable[path] = err
+	}
+	m.facts.sizes[path] = size
+}
+
+// CheckPortsRole returns an error unless the user may call OpenPorts.
+func (m *Move) CheckPortsRole(ctx context.Context) error {
+	node := m.facts.localNode
+	if !node.PortsDeferred {
+		return nil
+	}
+
+	ctx, cancel := m.requestContext(api.WithProjects(ctx, nil))
+	defer cancel()
+	if err := m.config.Client.MayOpenPorts(ctx, node.ID); err != nil {
+		return fmt.Errorf("give ports 80 and 443 to node %s: %w", node.ID, err)
+	}
+
 	return nil
 }
 

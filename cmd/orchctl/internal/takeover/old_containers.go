@@ -33,6 +33,7 @@ func (m *Move) Recheck(ctx context.Context) error {
 			m.facts.composeProject)
 	}
 	m.facts.old, m.facts.others = old, others
+	m.facts.attached = m.findAttached()
 	plan := newPlan(m.facts)
 	m.plan.Stops = plan.Stops
 	return plan.err()
@@ -65,7 +66,9 @@ func (m *Move) Stop(ctx context.Context) error {
 	f := &m.facts
 	states := record{}
 	for _, c := range f.old {
-		states[c.ID] = f.earlier.stateOf(c)
+		state := f.earlier.stateOf(c)
+		state.PortsDeferred = state.PortsDeferred || f.localNode.PortsDeferred
+		states[c.ID] = state
 	}
 	f.earlier = states
 

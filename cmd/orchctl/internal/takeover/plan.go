@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -26,6 +27,8 @@ type Service struct {
 	HasBuild, IsBuilt bool
 	// SourceTargets are the mounts that are left out, because the image has their source code.
 	SourceTargets []string
+	// WarnedTargets are the mounts of whose lost writes the service's own plan warns.
+	WarnedTargets []string
 }
 
 // File is the converted Compose file.
@@ -35,6 +38,8 @@ type File struct {
 	// containers take precedence, but a service may have no container.
 	Directories   map[string]compose.LocalDirectory
 	DockerVolumes map[string]string
+	// LacksImageVolumes is set if the cluster has refused the specs before they got the VOLUMEs of their images.
+	LacksImageVolumes bool
 }
 
 // facts are all that a plan depends on.
@@ -47,11 +52,18 @@ type facts struct {
 	images        map[string]dockerImage  // by ID
 	dockerVolumes map[string]dockerVolume // by name
 	sizes         map[string]int64        // by path; see measure
+	unreadable    map[string]error        // by path
+	missingPaths  []string                // the sources of bind mounts that no longer exist
+	busyPorts     []int                   // the needed ports that a program other than Docker has
+	attached      []composeProcess
+	bootUnits     []string  // the enabled systemd units that run Compose for the project or its proxy
+	proxy         container // zero unless a container outside the project serves ports 80 and 443, or did so last
 
 	applied      bool // the cluster has a service of the project
 	volumes      []api.VolumeInfo
 	certificates []api.CertificateInfo
 	nodes        []api.NodeInfo
+	architecture string       // of the nodes
 	localNode    api.NodeInfo // zero unless this server is a node
 }
 
@@ -65,7 +77,9 @@ type Plan struct {
 	Imports  []Import `json:"imports"`
 	Warnings []string `json:"warnings"`
 
-	refusals []error
+	// cautions and losses are the Warnings to print. Losses concern data.
+	cautions, losses []string
+	refusals         []error
 	// unimported are the volumes that can be left behind only if they are empty.
 	unimported []mount
 }
@@ -84,15 +98,38 @@ type Image struct {
 	ID   string `json:"id"`
 }
 
-func (p *Plan) warn(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(p.Warnings, text) {
-		p.Warnings = append(p.Warnings, text)
+// addWarning reports whether the warning is new.
+func (p *Plan) addWarning(text string) bool {
+	if slices.Contains(p.Warnings, text) {
+		return false
+	}
+
+	p.Warnings = append(p.Warnings, text)
+	return true
+}
+
+// Warn adds a warning that does not concern data.
+func (p *Plan) Warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); p.addWarning(text) {
+		p.cautions = append(p.cautions, text)
 	}
 }
 
-func (p *Plan) refuse(format string, args ...any) {
-	p.refusals = append(p.refusals, fmt.Errorf(format, args...))
+func (p *Plan) warnOfLoss(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); p.addWarning(text) {
+		p.losses = append(p.losses, text)
+	}
 }
+
+// Losses returns the warnings of lost data, which Move.Describe leaves out.
+func (p *Plan) Losses() []string { return p.losses }
+
+func (p *Plan) refuse(format string, args ...any) {
+	p.refusals = append(p.refusals, errors.New(string(cli.Sprintf(format, args...))))
+}
+
+// Refusals returns all reasons against the move. An indented line in one of them is a command.
+func (p *Plan) Refusals() []error { return p.refusals }
 
 func (p *Plan) err() error { return errors.Join(p.refusals...) }
 
@@ -112,14 +149,21 @@ func newPlan(f facts) *Plan {
 		return p
 	}
 
+	p.checkNodes(f)
+	p.checkCompose(f)
+	p.checkReadable(f)
+	p.checkBusyPorts(f)
 	p.checkTargets(f)
 	p.checkReplicas(f)
 	p.checkOtherContainers(f)
 
 	for _, c := range f.old {
 		p.checkContainer(f, c)
+		p.checkRestartable(f, c)
+		p.checkOutsideNames(f, c)
 	}
 
+	p.checkRoutes(f)
 	p.checkCertificates(f)
 	return p
 }
@@ -172,7 +216,7 @@ func (p *Plan) planImage(f facts, s Service) {
 	name := s.Spec.Image
 	containers := f.containersOf(s.Name)
 	if len(containers) == 0 {
-		p.warn("service %s has no old container, so the nodes may have to pull %s during the downtime", s.Name, name)
+		p.Warn("service %s has no old container, so the nodes may have to pull %s during the downtime", s.Name, name)
 	}
 
 	for _, c := range containers {
@@ -233,28 +277,25 @@ func (p *Plan) whyNotResumable(f facts) string {
 	return ""
 }
 
-// neededPorts returns the ports that the cluster will open on this server.
-func (f facts) neededPorts() (ports []int) {
-	if f.localNode.ID == "" {
-		return nil
-	}
-	if f.localNode.PortsDeferred {
-		ports = []int{80, 443}
-	}
-	for _, s := range f.Services {
-		if s.Spec.PublicPort != 0 {
-			ports = append(ports, s.Spec.PublicPort)
-		}
-		for _, port := range s.Spec.Ports {
-			ports = append(ports, port.Public)
+// checkNodes refuses nodes that could not run the application.
+func (p *Plan) checkNodes(f facts) {
+	for _, n := range f.nodes {
+		if n.EngineConfined {
+			p.refuse("node %s has Docker as a snap, which cannot mount orch's volumes and files: "+
+				"move to other machines (docs/install.md#the-docker-snap)", n.ID)
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(ports)))
+
+	for _, image := range p.Images {
+		if built := f.images[image.ID].Architecture; built != "" && built != f.architecture {
+			p.refuse("image %s is built for %s, but the nodes are %s: move to %[2]s machines",
+				image.Name, built, f.architecture)
+		}
+	}
 }
 
 // checkOtherContainers names those that the take-over does not stop, but that have its data or ports.
 func (p *Plan) checkOtherContainers(f facts) {
-	ports := f.neededPorts()
 	for _, c := range f.others {
 		if c.project() == f.composeProject {
 			if c.State.Running {
@@ -262,11 +303,8 @@ func (p *Plan) checkOtherContainers(f facts) {
 			}
 			continue
 		}
-		for _, port := range ports {
-			if c.State.Running && c.publishes(port) && !c.belongsToNode() { // a node moves its own containers
-				p.refuse("%s holds port %d, which the move needs: stop it, or give it another port", c, port)
-			}
-		}
+
+		p.checkHeldPorts(f, c)
 		for _, m := range c.Mounts {
 			p.checkSharedMount(c, m)
 		}
@@ -277,18 +315,35 @@ func (p *Plan) checkOtherContainers(f facts) {
 func (p *Plan) checkContainer(f facts, c container) {
 	s, inFile := f.serviceOf(c)
 	if !inFile {
-		p.warn("container %s stops, and nothing replaces it: service %s is not in the file, or its profile is inactive",
+		p.Warn("container %s stops, and nothing replaces it: service %s is not in the file, or its profile is inactive",
 			c.Name, c.service())
 	} else if names := changedVariables(c, f.images[c.Image], s.Spec); len(names) > 0 {
-		p.warn("service %s: these variables differ from those of container %s: %s",
+		p.Warn("service %s: these variables differ from those of container %s: %s",
 			s.Name, c.Name, strings.Join(names, ", "))
 	}
+
+	isFailing := c.State.Restarting || (c.State.Running && c.State.Health.Status == "unhealthy")
+	if inFile && isFailing {
+		p.Warn("container %s is failing under Compose, and the take-over fails if its replacement does too: "+
+			"see 'docker logs %[1]s'", c.Name)
+	}
+
 	if c.SizeRw >= largeLayer {
-		p.warn("container %s has written %s outside its volumes, which is left out: see 'docker diff %[1]s'",
+		p.warnOfLoss("container %s has written %s outside its volumes, which is left out: see 'docker diff %[1]s'",
 			c.Name, formatSize(c.SizeRw))
 	}
 	for _, m := range c.Mounts {
 		p.checkMount(f, c, m)
+	}
+}
+
+// checkRestartable refuses to stop a container that could not start again, or only without its files.
+func (p *Plan) checkRestartable(f facts, c container) {
+	for _, m := range c.Mounts {
+		if f.earlier.stateOf(c).Running && slices.Contains(f.missingPaths, m.Source) {
+			p.refuse("there would be no way back, because container %s mounts %s, which no longer exists: "+
+				"run 'docker compose up -d' first", c.Name, m.Source)
+		}
 	}
 }
 
@@ -330,7 +385,7 @@ func (p *Plan) checkCertificates(f facts) {
 		})
 	})
 	if len(hosts) > 0 {
-		p.warn("the cluster has no certificate yet for %s, so HTTPS fails until it gets one; "+
+		p.Warn("the cluster has no certificate yet for %s, so HTTPS fails until it gets one; "+
 			"to avoid that, upload the present one with 'orchctl cert put CERT.pem KEY.pem'", strings.Join(hosts, ", "))
 	}
 }

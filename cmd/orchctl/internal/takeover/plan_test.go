@@ -3,6 +3,7 @@ package takeover
 import (
 	"encoding/json"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +43,21 @@ func shop() facts {
 		dockerVolumes: map[string]dockerVolume{"extra": {Driver: "local"},
 			"shop_db": {Name: "shop_db", Driver: "local", Mountpoint: "/v/db"}},
 		sizes: map[string]int64{"/v/db": blockSize, "/v/extra": blockSize},
+	}
+}
+
+func behindProxy(change func(*container)) func(*facts) {
+	return func(f *facts) {
+		f.localNode = api.NodeInfo{ID: "n1", PortsDeferred: true}
+		f.others = []container{onPort443(running("edge", "nginx"))}
+		change(&f.others[0])
+	}
+}
+
+func stopWith(policy string) func(*container) {
+	return func(c *container) {
+		c.State.Running, c.State.FinishedAt = false, time.UnixMilli(2000)
+		c.HostConfig.RestartPolicy.Name = policy
 	}
 }
 
@@ -117,6 +133,32 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 			f.others = []container{onPort443(running("edge", "traefik"))}
 			f.localNode = api.NodeInfo{ID: "n1", PortsDeferred: true}
 		}, "project edge holds port 443", ""},
+		{"proxy that must stay stopped", behindProxy(func(*container) {}),
+			"docker update --restart=no edge_nginx_1 && docker stop edge_nginx_1", ""},
+		{"stopped proxy that returns", behindProxy(stopWith("always")), "at the next boot", ""},
+		{"proxy that returns to an open port", func(f *facts) {
+			behindProxy(stopWith("always"))(f)
+			f.localNode.PortsDeferred = false
+		}, "at the next boot", ""},
+		{"stopped proxy that stays so", behindProxy(stopWith("unless-stopped")), "", ""},
+		{"site without hosts", func(f *facts) { f.proxy = running("edge", "nginx") }, "", "no service has hosts"},
+		{"port of a program", func(f *facts) { f.busyPorts = []int{443} }, "a program on this server holds port 443", ""},
+		{"snap", func(f *facts) { f.nodes = []api.NodeInfo{{ID: "n2", EngineConfined: true}} }, "n2 has Docker as a snap", ""},
+		{"other architecture", func(f *facts) {
+			f.architecture, f.images["sha256:1"] = "arm64", dockerImage{ID: "sha256:1", Architecture: "amd64"}
+		}, "built for amd64, but the nodes are arm64: move to amd64", ""},
+		{"attached unit", func(f *facts) { f.attached = []composeProcess{{unit: "shop.service", command: "up"}} },
+			"/run/systemd/system/shop.service.d/take-over.conf", ""},
+		{"moved file", func(f *facts) {
+			f.old[1].Mounts, f.missingPaths = []mount{{Type: bindMount, Source: "/app.db"}}, []string{"/app.db"}
+		}, "mounts /app.db, which no longer exists", ""},
+		{"failing container", func(f *facts) { f.old[1].State.Restarting = true }, "", "is failing under Compose"},
+		{"database of another project", func(f *facts) {
+			f.others = []container{running("shared", "pg")}
+			json.Unmarshal([]byte(`{"back": {"Aliases": ["pg"]}}`), &f.others[0].NetworkSettings.Networks)
+			json.Unmarshal([]byte(`{"back": {"Aliases": ["web"]}}`), &f.old[1].NetworkSettings.Networks)
+			f.Services[1].Spec.SecretEnv = map[string]string{"URL": "postgres://shop@pg:5432"}
+		}, "", "URL names container shared_pg_1"},
 		{"port elsewhere", func(f *facts) { f.others = []container{onPort443(running("edge", "traefik"))} }, "", ""},
 		{"one-off container", func(f *facts) { f.others = []container{running("shop", "web")} }, "still runs", ""},
 		{"edited image", func(f *facts) { f.Services[0].Spec.Image = "db:2" }, "the file has db:2", ""},
@@ -175,8 +217,57 @@ func TestWayBackAfterKillStartsOnlyWhatRan(t *testing.T) {
 		"docker update --restart=always shop_caddy_1 shop_web_1", "docker update --restart=on-failure:3 shop_db_1",
 		"docker start shop_db_1", "docker start shop_web_1", "docker start shop_caddy_1"}, " &&\n    ")
 	m := &Move{facts: f, config: Config{ConnectionFlags: []string{"--context", "prod"}}}
-	if got := m.WayBack(true); !strings.HasSuffix(got, want) {
+	if got := m.describeWayBack(idsOf(f.old), true); !strings.HasSuffix(got, want) {
 		t.Errorf("way back = %s\nwant%s", got, want)
+	}
+}
+
+func TestWayBackReturnsPorts(t *testing.T) {
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	f := shop()
+	behindProxy(stopWith(noRestart))(&f)
+	f.earlier = record{"shopweb": {PortsDeferred: true}}
+	wayBack := func() string {
+		f.proxy = f.findProxy()
+		return (&Move{facts: f}).describeWayBack(idsOf(f.old), true)
+	}
+
+	want := api.DeferPortsCommand + " &&\n    docker update --restart=always edge_nginx_1 &&\n    docker start edge_nginx_1"
+	if got := wayBack(); !strings.HasSuffix(got, want) {
+		t.Errorf("way back = %s\nwant it to end with %s", got, want)
+	}
+
+	path, _ := recordPath("edge")
+	if err := (record{"edgenginx": {StartedAt: f.others[0].State.StartedAt}}).write(path); err != nil {
+		t.Fatal(err)
+	}
+	if got := wayBack(); strings.Contains(got, "nginx") || !strings.Contains(got, api.DeferPortsCommand) {
+		t.Errorf("way back = %s\nwant it to free the ports, and to start no container of a project that has moved", got)
+	}
+}
+
+func TestWayBackCreatesRemovedContainers(t *testing.T) {
+	m := &Move{facts: shop()}
+	m.facts.old[0].Config.Labels[filesLabel] = "/srv/a.yaml,/srv/b c.yaml"
+
+	const want = ":\n    docker compose -p shop -f '/srv/a.yaml' -f '/srv/b c.yaml' up -d"
+	if got := m.describeWayBack([]string{"shopdb"}, false); !strings.HasSuffix(got, want) {
+		t.Errorf("way back = %s\nwant%s", got, want)
+	}
+}
+
+func TestPortOfAnotherProgramIsBusy(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+
+	f := shop()
+	f.localNode = api.NodeInfo{ID: "n1", Addr: "127.0.0.1"}
+	f.Services[1].Spec.PublicPort = l.Addr().(*net.TCPAddr).Port
+	if busy := f.findBusyPorts(); len(busy) != 1 {
+		t.Errorf("busy ports = %v, want that of %s", busy, l.Addr())
 	}
 }
 

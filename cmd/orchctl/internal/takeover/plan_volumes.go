@@ -1,6 +1,8 @@
 package takeover
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 
 	"orch/agent/api"
@@ -96,16 +98,27 @@ func (f facts) hasUnfinishedCopy(volume string) bool {
 	return mark.IsUnfinished() && mark.Project == f.project
 }
 
+// hasOtherData reports whether a volume of the cluster has data that are not just a copy from an earlier run.
+func (f facts) hasOtherData(volume string) bool {
+	hasData := slices.ContainsFunc(f.volumes, func(v api.VolumeInfo) bool {
+		return v.Matches(volume) && v.Status != api.VolumeNotCreated
+	})
+	return hasData && !f.hasUnfinishedCopy(volume)
+}
+
 // checkTargets refuses to replace data that may exist nowhere else. The cluster checks that again at the import.
 func (p *Plan) checkTargets(f facts) {
 	for _, im := range p.Imports {
-		hasData := slices.ContainsFunc(f.volumes, func(v api.VolumeInfo) bool {
-			return v.Matches(im.Volume) && v.Status != api.VolumeNotCreated
-		})
-		if hasData && !f.hasUnfinishedCopy(im.Volume) {
+		if f.hasOtherData(im.Volume) {
 			p.refuse("volume %s already has data in the cluster, which %s would replace: if you do not need them, "+
 				"run 'orchctl volume rm %[1]s'; otherwise give the volume another name in the file", im.Volume, im.Source)
 		}
+	}
+}
+
+func (p *Plan) checkReadable(f facts) {
+	for _, path := range slices.Sorted(maps.Keys(f.unreadable)) {
+		p.refuse("%s is not readable: %v", path, f.unreadable[path])
 	}
 }
 
@@ -129,20 +142,25 @@ func (p *Plan) checkMount(f facts, c container, m mount) {
 	}
 
 	if m.Type == bindMount && m.RW {
-		p.warn("%s, which container %s can write to, %s", m.Source, c.Name, fateOfBind(s.Spec, m.Destination))
+		text := fmt.Sprintf("%s, which container %s can write to, %s", m.Source, c.Name, fateOfBind(s.Spec, m.Destination))
+		if slices.Contains(s.WarnedTargets, m.Destination) {
+			p.addWarning(text)
+		} else {
+			p.warnOfLoss("%s", text)
+		}
 	}
 
-	if m.Type != volumeMount {
+	if m.Type != volumeMount || (m.isAnonymous() && f.LacksImageVolumes) {
 		return
 	}
 
 	isInCode := slices.ContainsFunc(s.SourceTargets, func(target string) bool { return isBelow(m.Destination, target) })
 	switch {
 	case m.isAnonymous() && isInCode:
-		p.warn("%s of container %s is left out, with the source code around it", m, c.Name)
+		p.warnOfLoss("%s of container %s is left out, with the source code around it", m, c.Name)
 		return
 	case !inFile && f.belongsToReplacedProxy(m):
-		p.warn("%s is left out, with the proxy that the cluster replaces", m)
+		p.warnOfLoss("%s is left out, with the proxy that the cluster replaces", m)
 		return
 	}
 
@@ -150,7 +168,7 @@ func (p *Plan) checkMount(f facts, c container, m mount) {
 	const problem = "nothing would import %s, which container %s mounts: "
 	switch {
 	case f.sizes[m.Source] == 0 && f.dockerVolumes[m.Name].isPlain():
-		p.warn("%s of container %s is empty, and is left out", m, c.Name)
+		p.Warn("%s of container %s is empty, and is left out", m, c.Name)
 	case inFile:
 		p.refuse(problem+"give service %s a volume of scope cluster at %s", m, c.Name, s.Name, m.Destination)
 	default:
@@ -198,12 +216,13 @@ func (f facts) belongsToReplacedProxy(volume mount) bool {
 func (p *Plan) checkSharedMount(c container, m mount) {
 	for _, im := range p.Imports {
 		uses := m.Source == im.Path || isBelow(m.Source, im.Path)
-		writes := m.RW && c.State.Running
+		writes := m.RW && (c.State.Running || c.returnsAtBoot())
 		switch {
 		case uses && writes:
-			p.refuse("%s also uses %s, and its writes would be lost: stop it first", c, im.Source)
+			p.refuse("%s also uses %s, and its writes would be lost: stop it for good first:\n  %s",
+				c, im.Source, c.stopCommand())
 		case uses, writes && isBelow(im.Path, m.Source):
-			p.warn("%s also has access to %s, and keeps the old data", c, im.Source)
+			p.warnOfLoss("%s also has access to %s, and keeps the old data", c, im.Source)
 		}
 	}
 }

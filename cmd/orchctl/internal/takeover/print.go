@@ -2,15 +2,11 @@ package takeover
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
-
-	"orch/agent/api"
-	"orch/fsm"
 )
 
-// Describe returns the lines of the plan.
+// Describe returns the lines of the plan, without its losses and refusals.
 func (m *Move) Describe() (lines []string) {
 	f, p := m.facts, m.plan
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
@@ -20,19 +16,23 @@ func (m *Move) Describe() (lines []string) {
 	}
 
 	add("take-over of Compose project %s, which deletes nothing:", f.composeProject)
-	for _, s := range f.Services {
-		if s.IsBuilt {
-			add("  build %s for service %s", s.Spec.Image, s.Name)
-		}
+	if built := f.builtServices(); len(built) > 0 {
+		add("  build %s", strings.Join(built, ", "))
 	}
 
+	var images []string
 	for _, image := range p.Images {
-		add("  push %s as the old containers have it (%.12s)", image.Name, strings.TrimPrefix(image.ID, "sha256:"))
+		images = append(images, image.Name)
+	}
+	if len(images) > 0 {
+		add("  push the running versions of %s; these tags then no longer follow a registry", strings.Join(images, ", "))
 	}
 
+	var containers []string
 	for _, s := range slices.Concat(p.Stops...) {
-		add("  stop %s, and turn its restart policy off", s.Container)
+		containers = append(containers, s.Container)
 	}
+	add("  stop %s, with the restart policy turned off", strings.Join(containers, ", "))
 
 	for _, im := range p.Imports {
 		add("  import %s, %s, into volume %s", im.Source, formatSize(im.Size), strings.TrimSuffix(im.Volume+" on "+im.Node, " on "))
@@ -43,17 +43,22 @@ func (m *Move) Describe() (lines []string) {
 	}
 
 	add("  apply the file, and wait for the services")
-	if len(p.Images) > 0 {
-		add("note: a pushed name no longer follows its registry; to update it later, change the tag, " +
-			"or set 'pull_policy: always'")
-	}
+	add("First disable whatever would run Compose again: a systemd unit, cron, Watchtower or CI.")
 
-	for _, warning := range p.Warnings {
+	for _, warning := range p.cautions {
 		add("warning: %s", warning)
 	}
 
-	add("First disable whatever would run Compose again: a systemd unit, cron, Watchtower or CI.")
 	return lines
+}
+
+func (f facts) builtServices() (names []string) {
+	for _, s := range f.Services {
+		if s.IsBuilt {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 // DNSChange says how clients get to the cluster. It is "" if this server is a node, so that they already do.
@@ -70,64 +75,4 @@ func (m *Move) DNSChange() string {
 		names = strings.Join(hosts, ", ")
 	}
 	return fmt.Sprintf("Now point the DNS records of %s at the public addresses of %s.", names, strings.Join(nodes, ", "))
-}
-
-// WayBack returns the commands that return to Compose, below a heading. hasServices reports whether the cluster may
-// have got a part of the application since Find. Each command runs only if the one before it has succeeded.
-func (m *Move) WayBack(hasServices bool) string {
-	const heading = "To return to Compose, with the data as they were when it stopped:"
-	plan := Plan{Stops: planStops(m.facts)} // the run may have failed before it had a plan
-	var lines []string
-	if hasServices || m.facts.applied {
-		down := "orchctl down -p " + m.facts.project + " --yes"
-		lines = append(lines, strings.Join(append([]string{down}, m.config.ConnectionFlags...), " "))
-	}
-	if m.facts.localNode.ID != "" && slices.ContainsFunc(m.facts.old, container.publishesWebPort) {
-		lines = append(lines, api.DeferPortsCommand)
-	}
-
-	for _, args := range plan.policyCommands() {
-		lines = append(lines, "docker "+strings.Join(args, " "))
-	}
-
-	stages := plan.startOrder()
-	for _, names := range stages {
-		lines = append(lines, "docker start "+strings.Join(names, " "))
-	}
-
-	if len(stages) == 0 { // the user had stopped them all
-		lines = append(lines, "docker compose -p "+fsm.CommandArgument(m.facts.composeProject, "PROJECT")+" start")
-	}
-
-	return heading + "\n    " + strings.Join(lines, " &&\n    ")
-}
-
-// policyCommands returns the arguments of the docker commands that restore the restart policies.
-func (p *Plan) policyCommands() (commands [][]string) {
-	byPolicy := map[string][]string{}
-	for _, s := range slices.Concat(p.Stops...) {
-		byPolicy[s.Restart] = append(byPolicy[s.Restart], s.Container)
-	}
-	delete(byPolicy, noRestart)
-	for _, policy := range slices.Sorted(maps.Keys(byPolicy)) {
-		flag := "--restart=" + fsm.CommandArgument(policy, "POLICY")
-		commands = append(commands, append([]string{"update", flag}, byPolicy[policy]...))
-	}
-	return commands
-}
-
-// startOrder returns the containers that were running, in stages. A completed migration does not run again.
-func (p *Plan) startOrder() (stages [][]string) {
-	for _, stage := range slices.Backward(p.Stops) {
-		var names []string
-		for _, s := range stage {
-			if s.WasRunning {
-				names = append(names, s.Container)
-			}
-		}
-		if len(names) > 0 {
-			stages = append(stages, names)
-		}
-	}
-	return stages
 }

@@ -21,12 +21,14 @@ type earlierState struct {
 	Running   bool      `json:"running"`
 	StartedAt time.Time `json:"started_at"`
 	Restart   string    `json:"restart"`
+	// PortsDeferred is set if the node on this server left ports 80 and 443 to Docker until the take-over.
+	PortsDeferred bool `json:"ports_deferred,omitempty"`
 }
 
 // stateOf returns the state of a container before any take-over.
 func (r record) stateOf(c container) earlierState {
-	state := earlierState{c.State.Running, c.State.StartedAt, c.restartPolicy()}
 	earlier, recorded := r[c.ID]
+	state := earlierState{c.State.Running, c.State.StartedAt, c.restartPolicy(), earlier.PortsDeferred}
 	if recorded && state.Restart == noRestart {
 		state.Restart = earlier.Restart
 	}
@@ -34,6 +36,18 @@ func (r record) stateOf(c container) earlierState {
 		state.Running = true
 	}
 	return state
+}
+
+// wasTakenOver reports whether a take-over of the container's own project has stopped it.
+func wasTakenOver(c container) bool {
+	path, err := recordPath(c.project())
+	if err != nil {
+		return false
+	}
+
+	r, _ := readRecord(path) // that project's take-over reports a damaged record
+	earlier, recorded := r[c.ID]
+	return recorded && earlier.StartedAt.Equal(c.State.StartedAt)
 }
 
 func recordPath(project string) (string, error) {
