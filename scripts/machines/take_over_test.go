@@ -28,6 +28,7 @@ type takeOverScenario struct {
 	oldHost       string
 	oldContainers string // their IDs
 	visitor       *visitor
+	secondAddr    string // at which the application must respond too, or ""
 }
 
 // TestTakeOver moves applications from real Docker Compose to orch and back, while a visitor writes to them.
@@ -61,6 +62,8 @@ func TestTakeOver(t *testing.T) {
 			s.expectWritesUntil(stoppedAt)
 		})
 	}
+
+	t.Run("shared-proxy", func(t *testing.T) { moveFromSharedProxy(t, deb) })
 }
 
 // shopOnSameServer makes a node of the server on which the shop has ports 80 and 8000.
@@ -72,6 +75,7 @@ func shopOnSameServer(t *testing.T, deb string) *takeOverScenario {
 docker build -q --network host --build-arg BASE=$(../../postgres-image) -t $0 -f base.Dockerfile .`, image)
 	s.startCompose("scripts/machines/testdata/orders", image, "mv take-over.yaml compose.yaml")
 	s.visitor = newVisitor(s.Machines[0].IP + ":80")
+	s.secondAddr = s.Machines[0].IP + ":8000"
 	s.startWriting(s.visitor.placeOrder)
 
 	s.expectUndisturbed(func() {
@@ -142,8 +146,8 @@ func (s *takeOverScenario) waitForWrites() {
 		if len(writes) < want {
 			return fmt.Errorf("%d writes are acknowledged, want %d", len(writes), want)
 		}
-		if s.oldHost == "n1" {
-			return newVisitor(s.Machines[0].IP+":8000").readBack(ctx, writes[len(writes)-1:])
+		if s.secondAddr != "" {
+			return newVisitor(s.secondAddr).readBack(ctx, writes[len(writes)-1:])
 		}
 		return nil
 	}))

@@ -19,6 +19,7 @@ import (
 // visitor uses an application from the Docker host, which is none of the machines.
 type visitor struct {
 	client *http.Client
+	host   string
 	nonce  string // of its WordPress session
 
 	mu      sync.Mutex
@@ -48,7 +49,8 @@ func newVisitor(addrs ...string) *visitor {
 	}
 	cookies, _ := cookiejar.New(nil) // it cannot fail
 	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true}
-	return &visitor{client: &http.Client{Transport: transport, Jar: cookies, Timeout: 2 * time.Minute}}
+	client := &http.Client{Transport: transport, Jar: cookies, Timeout: 2 * time.Minute}
+	return &visitor{client: client, host: "app.example.com"}
 }
 
 // request sends a GET, or a POST if there is a body. headers are pairs of name and value.
@@ -57,7 +59,7 @@ func (v *visitor) request(ctx context.Context, path, body string, headers ...str
 	if body != "" {
 		method = http.MethodPost
 	}
-	request, err := http.NewRequestWithContext(ctx, method, "http://app.example.com"+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+v.host+path, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,2 @@
+FROM programs
+COPY write /www/cgi-bin/
