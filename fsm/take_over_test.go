@@ -15,6 +15,10 @@ func TestExternalVolumeBelongsToProjectThatTookItOver(t *testing.T) {
 		s = mustApply(t, s, PutNode{Node: Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
 		s = mustApply(t, s, PutProject{Name: "staging", Isolated: true})
 		s = mustApply(t, s, ImportVolume{Key: "extra", Node: "n1", Incoming: "i", TakeOver: TakeOver{Project: c.importer}})
+
+		imported, _ := s.Volume("extra")
+		found := []FoundDirectory{{Key: "extra", Epoch: imported.Epoch}}
+		s = mustApply(t, s, ReportVolumes{Node: "n1", Seen: s.Applied, Directories: found})
 		s = mustApply(t, s, PutService{Spec: mounting(isolatedSpec("staging", "db"), "extra"), Share: true})
 
 		if record, _ := s.Volume("extra"); record.Project != c.want {
