@@ -40,6 +40,10 @@ func revisionChange(from, to fsm.Revision) string {
 		if end := strings.IndexAny(key, ".["); end >= 0 {
 			key = key[:end]
 		}
+		if key == "env_set" {
+			key = "variables"
+		}
+
 		if key != "image" && !slices.Contains(keys, key) {
 			keys = append(keys, key)
 		}

@@ -46,7 +46,7 @@ func TestHistorySaysWhatChangedAndWhatWasRolledBack(t *testing.T) {
 	wantHistory("3: code, by 4, undo true; 2: same code, by 0, undo false")
 }
 
-func TestRollbackOfANewImageOffersItsCheckpoint(t *testing.T) {
+func TestRollbackOfNewImageOffersItsCheckpoint(t *testing.T) {
 	s := newShop(t)
 	s.release(2) // without a checkpoint
 

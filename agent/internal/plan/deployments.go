@@ -65,6 +65,14 @@ func (d DeploymentInfo) EndedEarly() bool { return d.record().EndedEarly() }
 // InProgress reports whether it is an unfinished rollback with data.
 func (d DeploymentInfo) InProgress() bool { return d.Progress != "" }
 
+// HasWayBack includes the current deployment, to which a rollback of the next one would return.
+func (d DeploymentInfo) HasWayBack() bool {
+	if d.WayBack == nil {
+		return false
+	}
+	return d.WayBack.Data || (d.WayBack.Code && d.Outcome == fsm.Good)
+}
+
 // record returns the fields that the methods above need, so that clients decide as the state machine does.
 func (d DeploymentInfo) record() fsm.Deployment {
 	request := fsm.DeploymentRequest{Command: d.Command}
@@ -89,6 +97,10 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 		if d.IsRemoval() { // the rollouts that went on meanwhile are not its own
 			info.Outcome, info.Migrated = fsm.Good, false
 		}
+		if d.Request.Command == fsm.CommandEnv {
+			info.RolledBackBy = 0 // variables outlast a rollback
+		}
+
 		info.NewImage = (d.NewImage || d.OtherImage) && !d.IsRemoval()
 		info.NoCheckpoint = d.Request.NoCheckpoint || (info.Migrated && info.Checkpoint == nil)
 

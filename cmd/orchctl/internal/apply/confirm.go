@@ -28,6 +28,8 @@ func (a *applier) confirm(plans []Result) error {
 
 // showPlans prints the plans, except for their warnings of lost data, which it leaves to printDataWarnings.
 func (a *applier) showPlans(plans []Result) error {
+	a.warnOfPrunedWayBack(plans)
+
 	if a.Output == "json" {
 		for _, d := range a.deployments {
 			a.warnOfCheckpoint(a.Stderr, d)

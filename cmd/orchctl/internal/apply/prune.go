@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
@@ -51,4 +52,27 @@ func (a *applier) planDeletions(specs []fsm.Spec, skipped []string) (plans []Res
 	}
 
 	return plans, nil
+}
+
+// warnOfPrunedWayBack says that no rollback brings back what --prune deletes.
+func (a *applier) warnOfPrunedWayBack(plans []Result) {
+	var pruned []string
+	for _, p := range plans {
+		if p.Dropped {
+			pruned = append(pruned, p.Service)
+		}
+	}
+	if len(pruned) == 0 || len(a.deployments) == 0 || a.target().isDisposable() {
+		return
+	}
+
+	ctx, cancel := a.requestContext()
+	defer cancel()
+
+	// --prune takes one project. A cluster of an earlier release has no deployments, and so nothing to lose.
+	list, _ := a.client.Deployments(ctx, a.deployments[0].project)
+	if slices.ContainsFunc(list, api.DeploymentInfo.HasWayBack) {
+		a.warnOfData("deleting %s ends the way back to each deployment that has it, except for a rollback with data; "+
+			"to keep it, apply without --prune", strings.Join(pruned, ", "))
+	}
 }

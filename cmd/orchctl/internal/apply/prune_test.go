@@ -36,6 +36,13 @@ func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 	}
 }
 
+func TestPruneWarnsOfTheWayBack(t *testing.T) {
+	clitest.ServeRelease(t, "")
+	writeWorkerRelease(t, "")
+
+	clitest.WantOutput(t, "apply -f shop.yaml --prune --dry-run", "warning: deleting web ends the way back")
+}
+
 func TestPruneKeepsSkippedServices(t *testing.T) {
 	l := clitest.ServeActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {

@@ -103,8 +103,8 @@ func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c 
 		lossTable(w, status)
 		if hosts := status.HostNodes(); len(hosts) > 0 {
 			fmt.Fprintln(w)
-			printWrapped(w, localRepositoryWarning(hosts))
-			printWrapped(w, moveRepositoryAdvice)
+			cli.PrintLine(w, "%s", localRepositoryWarning(hosts))
+			cli.PrintLine(w, "%s", moveRepositoryAdvice)
 		}
 	}))...)
 }

@@ -21,7 +21,7 @@ type statusReport struct {
 
 func (r statusReport) write(w io.Writer) {
 	for _, line := range r.verdict() {
-		printWrapped(w, line)
+		cli.PrintLine(w, "%s", line)
 	}
 
 	if r.Repository != "" {
@@ -125,7 +125,7 @@ func (r statusReport) hasDamage() bool {
 func (r statusReport) writeRepository(w io.Writer) {
 	cli.Fprintf(w, "\nRepository: %s\n", r.Repository)
 	if e := r.Export; e != nil && !r.ReadOnly {
-		printWrapped(w, strings.TrimSuffix(fmt.Sprintf("Export: %s; %s", timeAndAge(e.Time), e.Error), "; "))
+		cli.PrintLine(w, "%s", strings.TrimSuffix(fmt.Sprintf("Export: %s; %s", timeAndAge(e.Time), e.Error), "; "))
 	}
 }
 

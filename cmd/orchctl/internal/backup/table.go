@@ -12,18 +12,13 @@ import (
 )
 
 const (
-	lineWidth = 120
 	columnGap = 3
 	// maxCellWidth limits all columns but the last. Every volume's name fits.
 	maxCellWidth = 40
 )
 
-var (
-	// wordRE matches a word, or a text in quotes, which users copy as a whole.
-	wordRE = regexp.MustCompile(`(?:\B'[^']*'|\S)+`)
-	// summaryRE matches the few words before a reason, such as "backup failed: ".
-	summaryRE = regexp.MustCompile(`^[\w ]{1,20}: `)
-)
+// summaryRE matches the few words before a reason, such as "backup failed: ".
+var summaryRE = regexp.MustCompile(`^[\w ]{1,20}: `)
 
 // table has free text in its last column. Each row takes one line, and what does not fit goes below the table.
 type table struct {
@@ -34,7 +29,7 @@ type table struct {
 
 func (t table) write(w io.Writer) {
 	last := len(t.header) - 1
-	room := lineWidth
+	room := cli.LineWidth
 	for column := range last {
 		room -= t.columnWidth(column) + columnGap
 	}
@@ -58,7 +53,7 @@ func (t table) write(w io.Writer) {
 		fmt.Fprintln(w)
 	}
 	for _, d := range details {
-		printWrapped(w, strings.Join(d.names, ", ")+": "+d.text)
+		cli.PrintLine(w, "%s", strings.Join(d.names, ", ")+": "+d.text)
 	}
 }
 
@@ -75,23 +70,6 @@ func shorten(cell string) string {
 		return cell
 	}
 	return fmt.Sprintf("%.*s…", maxCellWidth-1, cell)
-}
-
-// printWrapped continues a long text on indented lines. Only a single word or command can exceed lineWidth.
-func printWrapped(w io.Writer, text string) {
-	var line string
-	for i, word := range wordRE.FindAllString(string(cli.Sprintf("%s", text)), -1) {
-		switch {
-		case i == 0:
-			line = word
-		case utf8.RuneCountInString(line+" "+word) > lineWidth:
-			fmt.Fprintln(w, line)
-			line = "  " + word
-		default:
-			line += " " + word
-		}
-	}
-	fmt.Fprintln(w, line)
 }
 
 // groupedNames collects the names that share a text, so that each text is printed once.

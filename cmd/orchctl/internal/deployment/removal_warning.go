@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"orch/agent/api"
-	"orch/fsm"
 )
 
 // WarnOfLostWayBack names each project that has a way back, and is about to lose one of the services. It ignores
@@ -22,18 +21,10 @@ func WarnOfLostWayBack(ctx context.Context, stderr io.Writer, c *api.Client, ser
 	}
 
 	for _, project := range projects {
-		if list, _ := c.Deployments(ctx, project); slices.ContainsFunc(list, hasWayBack) {
+		if list, _ := c.Deployments(ctx, project); slices.ContainsFunc(list, api.DeploymentInfo.HasWayBack) {
 			fmt.Fprintf(stderr, "warning: this ends the way back of project %s for the removed services: no rollback "+
 				"returns them to an earlier deployment, even after you apply them again; to keep it, "+
 				"use 'orchctl stop' or 'orchctl restart' instead\n", project)
 		}
 	}
-}
-
-// hasWayBack includes the current deployment, to which a rollback of the next one would return.
-func hasWayBack(d api.DeploymentInfo) bool {
-	if d.WayBack == nil {
-		return false
-	}
-	return d.WayBack.Data || (d.WayBack.Code && d.Outcome == fsm.Good)
 }
