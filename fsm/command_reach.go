@@ -30,8 +30,9 @@ func (c RecordReach) apply(d *draft) (any, error) {
 
 	s.Revisions = slices.Clone(s.Revisions)
 	for i := range s.Revisions {
-		if r := &s.Revisions[i]; r.Build == row.Build {
-			r.Reach = max(r.Reach, c.Reach)
+		if r := &s.Revisions[i]; r.Build == row.Build && r.Reach < c.Reach {
+			r.Reach = c.Reach
+			d.Changed = d.index
 		}
 	}
 	return nil, nil
