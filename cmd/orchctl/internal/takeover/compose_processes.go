@@ -1,8 +1,10 @@
 package takeover
 
 import (
+	"bytes"
 	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -54,14 +56,21 @@ func (p *Plan) checkCompose(f facts) {
 }
 
 func (m *Move) findAttached() []composeProcess {
-	return findAttached("/proc", m.facts.composeProject, m.config.Dir)
+	return findAttached("/proc", m.facts.composeProject, m.config.Dir, startsCompose)
+}
+
+// startsCompose reports whether a unit itself runs Compose. One that runs other programs too, such as sshd or a CI
+// runner, must not be stopped.
+func startsCompose(unit string) bool {
+	out, _ := exec.Command("systemctl", "show", "--property=ExecStart", "--", unit).Output() // a failure shows nothing
+	return bytes.Contains(out, []byte("compose "))
 }
 
 // findAttached returns the attached Compose commands of a project.
-func findAttached(procDir, project, appDir string) (found []composeProcess) {
+func findAttached(procDir, project, appDir string, isOwnUnit func(string) bool) (found []composeProcess) {
 	dirs, _ := filepath.Glob(filepath.Join(procDir, "[0-9]*")) // the pattern is valid
 	for _, dir := range dirs {
-		process, ok := readAttached(dir)
+		process, ok := readAttached(dir, isOwnUnit)
 		if !ok {
 			continue
 		}
@@ -79,12 +88,10 @@ var (
 	composeProgramRE = regexp.MustCompile(
 		`^([^\x00]*python[\d.]*\x00(-\w+\x00)*)?([^\x00]*/)?docker-compose[\w-]*\x00`)
 	unitRE = regexp.MustCompile(`(?m):/system\.slice/(?:.*/)?([^/\n]+\.service)$`)
-	// sharedUnitRE matches the units that run other programs too, and so must not be disabled.
-	sharedUnitRE = regexp.MustCompile(`^(sshd?|crond?|atd|supervisord?|rc-local|cloud-final|docker|containerd)[.@]`)
 )
 
 // readAttached reads the directory of a process, and reports whether that is an attached Compose command.
-func readAttached(dir string) (composeProcess, bool) {
+func readAttached(dir string, isOwnUnit func(string) bool) (composeProcess, bool) {
 	read := func(name string) string {
 		content, _ := os.ReadFile(filepath.Join(dir, name)) // the process may have ended
 		return string(content)
@@ -99,7 +106,7 @@ func readAttached(dir string) (composeProcess, bool) {
 	env := variablesOf(strings.Split(read("environ"), "\x00"))
 	process, detaches := parseCompose(strings.Split(line[len(program):], "\x00"), env)
 	process.pid = filepath.Base(dir)
-	if match := unitRE.FindStringSubmatch(read("cgroup")); match != nil && !sharedUnitRE.MatchString(match[1]) {
+	if match := unitRE.FindStringSubmatch(read("cgroup")); match != nil && isOwnUnit(match[1]) {
 		process.unit = match[1]
 	}
 	if !filepath.IsAbs(process.dir) {

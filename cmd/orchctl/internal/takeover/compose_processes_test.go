@@ -40,7 +40,7 @@ func TestFindAttached(t *testing.T) {
 		}
 
 		got := ""
-		for _, process := range findAttached(proc, "shop", app) {
+		for _, process := range findAttached(proc, "shop", app, func(unit string) bool { return unit != "ssh.service" }) {
 			got += process.command + " " + process.unit
 		}
 		if got != c.want {

@@ -116,7 +116,7 @@ func (f facts) findProxy() container {
 
 	var last container
 	for _, c := range f.others {
-		if !c.publishesWebPort() || c.belongsToNode() {
+		if !c.publishesWebPort() || c.belongsToNode() || c.isOneOff() {
 			continue
 		}
 		if c.State.Running {
@@ -127,7 +127,8 @@ func (f facts) findProxy() container {
 		}
 	}
 
-	if wasTakenOver(last) {
+	nodeAlwaysHadPorts := !f.localNode.PortsDeferred && !anyTookWebPorts()
+	if nodeAlwaysHadPorts || wasTakenOver(last) {
 		return container{}
 	}
 	return last

@@ -250,7 +250,7 @@ func TestWayBackCreatesRemovedContainers(t *testing.T) {
 	m := &Move{facts: shop()}
 	m.facts.old[0].Config.Labels[filesLabel] = "/srv/a.yaml,/srv/b c.yaml"
 
-	const want = ":\n    docker compose -p shop -f '/srv/a.yaml' -f '/srv/b c.yaml' up -d"
+	const want = ":\n    docker compose -p shop --project-directory '/srv/shop' -f '/srv/a.yaml' -f '/srv/b c.yaml' up -d"
 	if got := m.describeWayBack([]string{"shopdb"}, false); !strings.HasSuffix(got, want) {
 		t.Errorf("way back = %s\nwant%s", got, want)
 	}

@@ -50,6 +50,26 @@ func wasTakenOver(c container) bool {
 	return recorded && earlier.StartedAt.Equal(c.State.StartedAt)
 }
 
+// anyTookWebPorts reports whether the take-over of any project has given ports 80 and 443 to the node.
+func anyTookWebPorts() bool {
+	pattern, err := recordPath("*")
+	if err != nil {
+		return false
+	}
+
+	paths, _ := filepath.Glob(pattern)
+	for _, path := range paths {
+		r, _ := readRecord(path) // that project's take-over reports a damaged record
+		for _, earlier := range r {
+			if earlier.PortsDeferred {
+				return true
+			}
+		}
+	}
+
+	return false
+}
+
 func recordPath(project string) (string, error) {
 	dir, err := cli.StateDir()
 	return filepath.Join(dir, "orch-take-over", filepath.Base(project)+".json"), err

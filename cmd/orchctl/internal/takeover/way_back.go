@@ -34,8 +34,7 @@ func (m *Move) describeWayBack(existingIDs []string, hasServices bool) string {
 	}
 
 	hadWebPorts := f.localNode.ID != "" && slices.ContainsFunc(f.old, container.publishesWebPort)
-	tookWebPorts := slices.ContainsFunc(f.old, func(c container) bool { return f.earlier[c.ID].PortsDeferred })
-	if hadWebPorts || (tookWebPorts && f.proxy.ID == "") {
+	if hadWebPorts {
 		commands = append(commands, api.DeferPortsCommand)
 	}
 
@@ -48,6 +47,11 @@ func (m *Move) describeWayBack(existingIDs []string, hasServices bool) string {
 	}
 
 	text := formatCommands(heading, commands)
+	tookWebPorts := slices.ContainsFunc(f.old, func(c container) bool { return f.earlier[c.ID].PortsDeferred })
+	if tookWebPorts && !hadWebPorts && f.proxy.ID == "" {
+		heading = "Once every project has returned, free ports 80 and 443, and then start the proxy that had them:"
+		return text + "\n" + formatCommands(heading, []string{api.DeferPortsCommand})
+	}
 	if f.proxy.ID == "" || f.proxy.State.Running {
 		return text
 	}
@@ -76,6 +80,7 @@ func (f facts) upCommand() string {
 		}
 	}
 
+	addFiles("--project-directory", directoryLabel)
 	addFiles("-f", filesLabel)
 	addFiles("--env-file", envFilesLabel)
 	return command + " up -d"
