@@ -84,7 +84,7 @@ func (p Project) GeneratedVolumes(name string) (names []string) {
 }
 
 // Volume returns the volume that a name means. A name that the file does not list still means the project's volume
-// if no other has it, or if it was generated for a mount that is in use.
+// if no other has it, or if it was generated for a mount that is in use, and the other is out of reach.
 func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target, error) {
 	inFile := cmp.Or(p.File.Volumes[name], strings.ReplaceAll(name, "_", "-"))
 	// In an isolated project, a name of the file is never another of its volumes' name in the cluster.
@@ -120,7 +120,9 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 		isOthersName := owner.Name != "" ||
 			slices.ContainsFunc(volumes, func(v api.VolumeInfo) bool { return v.Matches(name) })
 		isMounted := slices.ContainsFunc(volumes, func(v api.VolumeInfo) bool { return v.Matches(own) && len(v.Users) > 0 })
-		if !isOthersName || (isMounted && generatedSuffixRE.MatchString(name)) {
+		isGenerated := isMounted && generatedSuffixRE.MatchString(name)
+		isolated := p.Isolated || owner.Isolated // between open projects, scripts rely on the name in the cluster
+		if !isOthersName || (isGenerated && isolated) {
 			return p.inside(own), nil
 		}
 	}
