@@ -47,6 +47,8 @@ type SkippedVolume struct {
 	Name     string `json:"name"`
 	Reason   string `json:"reason"` // what it needs
 	Required bool   `json:"required,omitempty"`
+	// HasBackup is set if it has a backup, now or in the file, so that its user expects a checkpoint.
+	HasBackup bool `json:"has_backup,omitempty"`
 }
 
 // CheckpointInfo describes a checkpoint.

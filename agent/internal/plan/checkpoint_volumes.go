@@ -41,7 +41,7 @@ func CheckpointBefore(v *fsm.State, project string, release Release) CheckpointP
 			continue
 		}
 		if obstacle := cmp.Or(c.obstacle(name), c.downtimeObstacle(name)); obstacle != "" {
-			p.Skipped = append(p.Skipped, SkippedVolume{name, obstacle, c.isRequired(name)})
+			p.Skipped = append(p.Skipped, SkippedVolume{name, obstacle, c.isRequired(name), c.hasBackup(name)})
 			continue
 		}
 
@@ -153,6 +153,11 @@ func (c checkpointChoice) mode(volume string) string {
 		return current.Backup.Checkpoint
 	}
 	return mode
+}
+
+func (c checkpointChoice) hasBackup(volume string) bool {
+	owner, _, _ := c.v.BackupOwner(volume)
+	return owner.Spec.Project == c.project || c.Methods[volume] != ""
 }
 
 func (c checkpointChoice) isRequired(volume string) bool {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -93,7 +94,7 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 
 	p.Applied = true
 	if a.Output != "json" && (p.Dropped || !a.waits()) { // the wait reports the others
-		printLine(a.Stdout, done, p.Service)
+		cli.PrintLine(a.Stdout, done, p.Service)
 	}
 
 	return nil

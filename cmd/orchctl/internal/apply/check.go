@@ -20,7 +20,7 @@ func (a *applier) check(file specFile, specs []fsm.Spec) (imageVolumes, error) {
 	if a.prune {
 		err = checkOneProject(specs)
 	}
-	if err == nil {
+	if err == nil && !a.takeOver { // a take-over shows its plan first
 		err = a.checkHostPaths(file.binds.HostPaths, specs)
 	}
 	if err == nil {

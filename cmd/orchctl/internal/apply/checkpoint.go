@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -22,7 +22,6 @@ func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
 	defer cancel()
 	request := a.checkpointRequest(d, specs)
 	request.Dry = true
-	d.backedUp = slices.Collect(maps.Keys(request.Modes))
 
 	d.checkpoint, err = a.client.BeginCheckpoint(ctx, d.project, request)
 	if errors.Is(err, fsm.ErrNoSuchProject) || predatesDeployments(err) {
@@ -31,7 +30,10 @@ func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
 		return fmt.Errorf("plan the checkpoint of project %s: %w", d.project, err)
 	}
 
-	d.request.NoCheckpoint = len(d.checkpoint.Volumes)+len(d.checkpoint.Skipped) > 0 // until it has been taken
+	// It counts as missing until it has been taken. A new image alone needs none of a volume without a backup.
+	isMissed := func(v api.SkippedVolume) bool { return v.HasBackup || d.changesData() }
+	d.request.NoCheckpoint = len(d.checkpoint.Volumes) > 0 || slices.ContainsFunc(d.checkpoint.Skipped, isMissed)
+
 	for _, v := range d.checkpoint.Skipped {
 		if v.Required && !a.noCheckpoint {
 			return requiredCheckpointError(fmt.Errorf("volume %s can have no checkpoint: %s", v.Name, v.Reason))
@@ -81,13 +83,13 @@ func (a *applier) warnOfCheckpoint(w io.Writer, d *deployment) {
 	p := d.checkpoint
 	missing := strings.Join(p.NotRestored(), ", ")
 	if len(p.Skipped) > 0 {
-		printLine(w, "warning: the checkpoint of project %s is partial: it does not restore %s", d.project, missing)
+		cli.PrintLine(w, "warning: the checkpoint of project %s is partial: it does not restore %s", d.project, missing)
 	} else if len(p.Databases) > 0 {
-		printLine(w, "warning: the checkpoint of project %s does not restore %s", d.project, missing)
+		cli.PrintLine(w, "warning: the checkpoint of project %s does not restore %s", d.project, missing)
 	}
 	for _, volume := range p.Volumes {
 		if pause, slow := p.SlowPauses[volume]; slow {
-			printLine(w, "warning: the checkpoint pauses the containers of volume %s, which last took %s; "+
+			cli.PrintLine(w, "warning: the checkpoint pauses the containers of volume %s, which last took %s; "+
 				"--no-checkpoint deploys without one", volume, time.Duration(pause).Round(100*time.Millisecond))
 		}
 	}
@@ -100,8 +102,8 @@ func (a *applier) warnOfUnprotectedImage(w io.Writer, d *deployment) {
 	}
 
 	for _, v := range d.checkpoint.Skipped {
-		if slices.Contains(d.backedUp, v.Name) {
-			printLine(w, "warning: volume %s gets no checkpoint before a new image, which may migrate its data; %s",
+		if v.HasBackup {
+			cli.PrintLine(w, "warning: volume %s gets no checkpoint before a new image, which may migrate its data; %s",
 				v.Name, v.Reason)
 		}
 	}
@@ -125,7 +127,7 @@ func (a *applier) printCheckpoint(d *deployment) {
 		}
 	}
 	if len(parts) > 0 {
-		printLine(a.Stdout, "checkpoint: %s", strings.Join(parts, "; "))
+		cli.PrintLine(a.Stdout, "checkpoint: %s", strings.Join(parts, "; "))
 	}
 
 	a.warnOfCheckpoint(a.Stdout, d)

@@ -44,6 +44,9 @@ func TestSlowPauseIsAWarning(t *testing.T) {
 
 	writeWorkerRelease(t, ", backup: {}")
 	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "warning: volume data gets no checkpoint", "checkpoint: required")
+
+	clitest.WriteTestFile(t, "worker.yaml", "{name: worker, project: shop, image: 'app:2', private: true}")
+	clitest.WantOutput(t, "apply -f worker.yaml --dry-run", "warning: volume data gets no checkpoint")
 }
 
 // writeWorkerRelease changes only the image of a service that has no volume and no before command.
@@ -72,11 +75,14 @@ func TestNewImageWithoutAVolumeTakesACheckpoint(t *testing.T) {
 }
 
 func TestNewImageWithoutBackupsSaysNothingOfCheckpoints(t *testing.T) {
-	clitest.ServeRelease(t, "")
+	c := clitest.ServeRelease(t, "")
 	writeWorkerRelease(t, "")
 
 	if out := clitest.MustRun(t, "apply", "-f", "shop.yaml", "--yes"); strings.Contains(out, "checkpoint") {
 		t.Errorf("the plan mentions a checkpoint:\n%s", out)
+	}
+	if c.LatestDeployment().Request.NoCheckpoint {
+		t.Error("the history says that a checkpoint is missing")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // composeReport says how a Compose file was converted.
@@ -75,14 +76,14 @@ func (a *applier) printReport(detail reportDetail) {
 	newFiles := checksNotes && a.notes.add(directoryRE.ReplaceAllString(r.files, ""))
 	hasNotes := newFiles || len(lines) > len(r.warnings)
 	if hasNotes {
-		printLine(a.Stderr, "Compose project %s, read from %s:", r.project, r.files)
+		cli.PrintLine(a.Stderr, "Compose project %s, read from %s:", r.project, r.files)
 	}
 
 	for _, line := range lines {
 		if text, indented := strings.CutPrefix(line, "  "); indented {
-			printLine(a.Stderr, "  %s", text)
+			cli.PrintLine(a.Stderr, "  %s", text)
 		} else {
-			printLine(a.Stderr, "%s", text)
+			cli.PrintLine(a.Stderr, "%s", text)
 		}
 	}
 

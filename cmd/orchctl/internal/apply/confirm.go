@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -48,12 +49,12 @@ func (a *applier) showPlans(plans []Result) error {
 
 	for _, p := range plans { // below all plans, where they are seen at the prompt
 		if len(p.NotInFile) > 0 {
-			printLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
+			cli.PrintLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
 				strings.Join(p.NotInFile, ", "))
 		}
 
 		for _, use := range p.SharedUses {
-			printLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
+			cli.PrintLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
 		}
 
 		for _, warning := range slices.Concat(p.dataRisks(), p.BackupLosses, p.OtherWriters) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -14,7 +15,7 @@ import (
 
 // warnOfData adds a warning to the end of the plan.
 func (a *applier) warnOfData(format string, args ...any) {
-	printLine(&a.dataWarnings, "warning: "+format, args...)
+	cli.PrintLine(&a.dataWarnings, "warning: "+format, args...)
 }
 
 // printDataWarnings prints the warnings that have been held back.

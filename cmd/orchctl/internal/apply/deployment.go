@@ -15,12 +15,14 @@ import (
 type deployment struct {
 	project string
 	// request has in Remaining the services that are yet to be changed.
-	request    fsm.DeploymentRequest
-	checkpoint api.CheckpointPlan // the zero value if it needs none
-	migrates   bool
-	// backedUp has the volumes with a backup in the file, whose user expects a checkpoint.
-	backedUp []string
+	request          fsm.DeploymentRequest
+	checkpoint       api.CheckpointPlan // the zero value if it needs none
+	migrates         bool
+	newImageOnVolume bool
 }
+
+// changesData reports whether the deployment is likely to change the format of data, and not just able to.
+func (d *deployment) changesData() bool { return d.migrates || d.newImageOnVolume }
 
 // planDeployments sets a.deployments, with the checkpoints that they need.
 func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
@@ -46,7 +48,7 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 		d := &deployment{project: project, request: request}
 		a.deployments = append(a.deployments, d)
 
-		var changes, newImage, newImageOnVolume bool
+		var changes, newImage bool
 		for _, i := range deletionsFirst(plans) {
 			p := plans[i]
 			owner := specs[0].Project // a dropped service has no spec
@@ -64,10 +66,10 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 			changes = changes || !p.Idle() || p.StartPending
 			d.migrates = d.migrates || p.Migrates
 			newImage = newImage || p.NewImage
-			newImageOnVolume = newImageOnVolume || p.NewImageOnVolume
+			d.newImageOnVolume = d.newImageOnVolume || p.NewImageOnVolume
 		}
 
-		d.request.Migrates = d.migrates || newImageOnVolume || newImage
+		d.request.Migrates = d.changesData() || newImage
 		if changes && d.request.Migrates && !a.target().isDisposable() {
 			if err := a.planCheckpoint(d, specs); err != nil {
 				return err
@@ -75,7 +77,7 @@ func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Re
 		}
 
 		// Without a checkpoint, a new image alone is no reason to give a repeated apply its own deployment.
-		d.request.Migrates = d.migrates || newImageOnVolume || a.getsCheckpoint(d)
+		d.request.Migrates = d.changesData() || a.getsCheckpoint(d)
 	}
 
 	return nil

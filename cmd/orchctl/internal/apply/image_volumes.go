@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -142,7 +143,7 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Sp
 			if slices.ContainsFunc(file.builds, func(b compose.Build) bool { return buildMakes(b, s.spec.Image) }) {
 				note += "; as under Compose, a new build does not update the files in it"
 			}
-			printLine(a.Stderr, "%s", note)
+			cli.PrintLine(a.Stderr, "%s", note)
 		}
 	}
 

@@ -124,7 +124,7 @@ func (a *applier) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec
 		case i < 0:
 			pending = append(pending, dir)
 		case len(existing[i].Users) == 0:
-			printLine(a.Stderr, "%s: volume %s already exists, so %s is not imported", dir.At, dir.Volume, dir.Name)
+			cli.PrintLine(a.Stderr, "%s: volume %s already exists, so %s is not imported", dir.At, dir.Volume, dir.Name)
 		}
 	}
 	return pending
@@ -134,7 +134,7 @@ func (a *applier) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec
 func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 	var list strings.Builder
 	for _, dir := range dirs {
-		printLine(&list, "%s: %s has files, and its volume %s is new", dir.At, dir.Name, dir.Volume)
+		cli.PrintLine(&list, "%s: %s has files, and its volume %s is new", dir.At, dir.Name, dir.Volume)
 	}
 
 	const choices = "--import-data copies the files (stop the programs that write them first),\n" +

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -41,9 +42,9 @@ func (a *applier) noteLocalEdits(dirs []compose.LocalDirectory, specs []fsm.Spec
 
 		edited, complete := findEdit(dir, since)
 		if edited != "" {
-			printLine(a.Stderr, "note: %s/%s has changed, but is not sent, because %[1]s is a volume", dir.Name, edited)
+			cli.PrintLine(a.Stderr, "note: %s/%s has changed, but is not sent, because %[1]s is a volume", dir.Name, edited)
 		} else if !complete && allIdle(plans) {
-			printLine(a.Stderr, "note: %s is a volume, so changes to its local files are not sent", dir.Name)
+			cli.PrintLine(a.Stderr, "note: %s is a volume, so changes to its local files are not sent", dir.Name)
 			edited = "FILE"
 		} else {
 			continue
@@ -150,7 +151,7 @@ func (a *applier) copyAdvice(specs []fsm.Spec, volume string, dir compose.LocalD
 		}
 		command = append(command, spec.NameInFile(), "-- tee", quotePath(path.Join(v.Target, name)),
 			"<", quotePath(shortPath(filepath.Join(dir.Path, name))), "> /dev/null")
-		return "  To replace the file in the volume:\n    " + strings.Join(command, " ") + "\n"
+		return "  If that is your edit, overwrite the file in the volume:\n    " + strings.Join(command, " ") + "\n"
 	}
 
 	return "  To copy a file in with 'orchctl exec', a running service has to mount it without ':ro'.\n"

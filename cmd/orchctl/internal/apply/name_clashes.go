@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -72,7 +73,7 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) 
 	}
 
 	for _, line := range lines {
-		printLine(a.Stderr, "%s", line)
+		cli.PrintLine(a.Stderr, "%s", line)
 	}
 
 	a.ownVolumes, a.projects.adoptedFrom = named.own, named.formerOwners(owners, a.clash.adopt)

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -96,7 +97,7 @@ func (a *applier) warnOfUnlistedHosts(specs []fsm.Spec) {
 			}
 		}
 		if command := p.AllowHostsCommand(p.Name, hosts); command != "" && len(p.Hosts) > 0 && p.Isolated && p.PreviewOf == "" {
-			printLine(a.Stderr, "warning: scoped users of project %s cannot apply this file until you allow its hosts:",
+			cli.PrintLine(a.Stderr, "warning: scoped users of project %s cannot apply this file until you allow its hosts:",
 				p.Name)
 			fmt.Fprintln(a.Stderr, "   ", command) // it is copied, so it stays whole
 		}

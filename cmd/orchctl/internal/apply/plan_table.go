@@ -52,7 +52,7 @@ func (a *applier) printPlans(plans []Result) error {
 			}
 		}
 		if merge {
-			printLine(w, "nothing changes in %d services: %s", len(unchanged), strings.Join(unchanged, ", "))
+			cli.PrintLine(w, "nothing changes in %d services: %s", len(unchanged), strings.Join(unchanged, ", "))
 		}
 		if shared != nil {
 			shared.printBackups(w)
@@ -67,27 +67,27 @@ func RollbackTable(w io.Writer, p api.RollbackPlan) {
 	planPrinter{Result: update, w: w, notes: &shownNotes{}}.print()
 
 	for _, risk := range update.dataRisks() {
-		printLine(w, "warning: %s", risk)
+		cli.PrintLine(w, "warning: %s", risk)
 	}
 	if p.Warning != "" {
-		printLine(w, "warning: service %s: %s", p.Service, p.Warning)
+		cli.PrintLine(w, "warning: service %s: %s", p.Service, p.Warning)
 	}
 }
 
 func (p planPrinter) print() {
 	switch {
 	case p.Dropped:
-		printLine(p.w, "service %s is no longer in the file: it will be drained and removed; its volumes are kept",
+		cli.PrintLine(p.w, "service %s is no longer in the file: it will be drained and removed; its volumes are kept",
 			p.Service)
 		p.printPrunedVariables()
 		return
 	case p.Base == 0:
-		printLine(p.w, "service %s is new: %s", p.Service, cli.Plural(len(p.Rows), "container"))
+		cli.PrintLine(p.w, "service %s is new: %s", p.Service, cli.Plural(len(p.Rows), "container"))
 	case p.Idle():
 		p.printIdle()
 		return
 	default:
-		printLine(p.w, "service %s: revision %d becomes %d%s", p.Service, p.Base, p.Revision, p.effect())
+		cli.PrintLine(p.w, "service %s: revision %d becomes %d%s", p.Service, p.Base, p.Revision, p.effect())
 	}
 
 	p.printChanges()
@@ -117,7 +117,7 @@ func (p planPrinter) print() {
 func (p planPrinter) detail(label string, texts ...string) {
 	for _, text := range texts {
 		if text != "" {
-			printLine(p.w, "  %s: %s", label, text)
+			cli.PrintLine(p.w, "  %s: %s", label, text)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (p planPrinter) printIdle() {
 	} else if p.ImageUnchecked {
 		state = "the spec is unchanged, but the node could not check for a new image"
 	}
-	printLine(p.w, "service %s: %s (revision %d)", p.Service, state, p.Base)
+	cli.PrintLine(p.w, "service %s: %s (revision %d)", p.Service, state, p.Base)
 
 	if p.Stopped {
 		p.detail("note", "the service is stopped; 'orchctl start "+p.Service+"' starts it")
@@ -295,6 +295,6 @@ func (p planPrinter) printContainers() {
 	fmt.Fprintln(p.w)
 
 	for i, cells := range strings.Split(table.String(), "\n")[:len(reasons)] {
-		fmt.Fprintln(p.w, wrap(cells, reasons[i], strings.Repeat(" ", min(len(cells), lineWidth/2))))
+		fmt.Fprintln(p.w, cli.Wrap(cells, reasons[i], strings.Repeat(" ", min(len(cells), cli.LineWidth/2))))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func printedPlan(p api.Plan, notes *shownNotes, all bool) string {
@@ -53,8 +54,8 @@ func TestPlanFitsTheWidth(t *testing.T) {
 			Rows:    []api.PlanRow{{Number: 1, Action: "renew", Reason: words + " " + long}}}
 		got := printedPlan(p, &shownNotes{}, true)
 		for line := range strings.SplitSeq(got, "\n") {
-			if utf8.RuneCountInString(line) > lineWidth {
-				t.Fatalf("a line is longer than %d columns:\n%s", lineWidth, got)
+			if utf8.RuneCountInString(line) > cli.LineWidth {
+				t.Fatalf("a line is longer than %d columns:\n%s", cli.LineWidth, got)
 			}
 		}
 		for _, whole := range []string{command, yaml, "its data is on n1"} {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // sharedVolumeLines keeps the plans of a file from repeating what they say about volumes.
@@ -53,7 +54,7 @@ func (p planPrinter) onlyChangesBackups() bool {
 func (s *sharedVolumeLines) printBackups(w io.Writer) {
 	for _, text := range slices.Sorted(maps.Keys(s.backups)) {
 		volumes := slices.Compact(slices.Sorted(slices.Values(s.backups[text])))
-		printLine(w, "backup: %s: %s", strings.Join(volumes, ", "), text)
+		cli.PrintLine(w, "backup: %s: %s", strings.Join(volumes, ", "), text)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
@@ -119,7 +120,7 @@ func (a *applier) offerIsolation(file specFile) error {
 		switch {
 		case a.target().isDisposable() || a.isIsolated(project) || exists:
 		case isRunning || !a.canPrompt():
-			printLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
+			cli.PrintLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
 				"to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later",
 				project)
 		default:

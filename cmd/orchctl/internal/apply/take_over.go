@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/docker"
 	"orch/cmd/orchctl/internal/takeover"
 	"orch/fsm"
@@ -53,7 +54,7 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	}
 
 	c.plans, err = t.planServices(c, volumes)
-	t.block(err)
+	t.block(a.checkHostPaths(c.file.binds.HostPaths, c.specs), err)
 	if err := t.planMove(c, directories); err != nil {
 		return fmt.Errorf("%w\nnothing was stopped or changed", errors.Join(append(t.blockers, err)...))
 	}
@@ -69,6 +70,7 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	draft, err := t.provideImages(c.specs)
 	if err == nil {
 		c.plans, _, err = a.plan(c.file, c.specs, volumes, draft)
+		a.dataWarnings.Reset() // the first plan has shown them
 	}
 	if err == nil {
 		err = a.planDeployments(input, c.specs, c.plans)
@@ -247,9 +249,9 @@ func (t *takeOverTarget) confirmMove(plans []Result) error {
 
 	for _, line := range t.move.Describe() {
 		if text, indented := strings.CutPrefix(line, "  "); indented {
-			printLine(t.progress(), "  %s", text)
+			cli.PrintLine(t.progress(), "  %s", text)
 		} else {
-			printLine(t.progress(), "%s", text)
+			cli.PrintLine(t.progress(), "%s", text)
 		}
 	}
 
@@ -360,12 +362,12 @@ func (t *takeOverTarget) deploy(c change) error {
 			err, t.move.WayBack(t.ctx, hasServices))
 	}
 
-	printLine(t.progress(), "project %s has moved; its old containers are stopped, and keep their data", c.specs[0].Project)
+	cli.PrintLine(t.progress(), "project %s has moved; its old containers are stopped, and keep their data", c.specs[0].Project)
 	if len(t.movePlan.Imports) > 0 {
-		printLine(t.progress(), "Jobs that back up the old directories or volumes now copy stale data: see docs/backups.md.")
+		cli.PrintLine(t.progress(), "Jobs that back up the old directories or volumes now copy stale data: see docs/backups.md.")
 	}
 	if change := t.move.DNSChange(); change != "" {
-		printLine(t.progress(), "%s", change)
+		cli.PrintLine(t.progress(), "%s", change)
 	}
 
 	fmt.Fprintln(t.progress(), t.move.WayBack(t.ctx, hasServices))

@@ -95,7 +95,7 @@ func describeBlockers(blockers []error) error {
 			if strings.HasPrefix(line, " ") {
 				lines = append(lines, indent+line)
 			} else {
-				lines = append(lines, wrap(prefix, line, indent))
+				lines = append(lines, cli.Wrap(prefix, line, indent))
 			}
 			prefix = indent
 		}
