@@ -25,6 +25,8 @@ const (
 	maxEntriesPerDirectory = 500
 )
 
+const maxListedEdits = 5
+
 var plainWordRE = regexp.MustCompile(`^[\w./-]+$`)
 
 // noteLocalEdits says that an edit in a directory that has become a volume has no effect, and how to copy it in.
@@ -40,17 +42,24 @@ func (a *applier) noteLocalEdits(dirs []compose.LocalDirectory, specs []fsm.Spec
 			continue
 		}
 
-		edited, complete := findEdit(dir, since)
-		if edited != "" {
-			cli.PrintLine(a.Stderr, "note: %s/%s has changed, but is not sent, because %[1]s is a volume", dir.Name, edited)
-		} else if !complete && allIdle(plans) {
-			cli.PrintLine(a.Stderr, "note: %s is a volume, so changes to its local files are not sent", dir.Name)
-			edited = "FILE"
-		} else {
+		edited, complete := findEdits(dir, since)
+		if len(edited) == 0 && (complete || !allIdle(plans)) {
 			continue
 		}
 
-		fmt.Fprint(a.Stderr, a.copyAdvice(specs, volume, dir, edited))
+		example := "FILE"
+		switch len(edited) {
+		case 0:
+			cli.PrintLine(a.Stderr, "note: %s is a volume, so changes to its local files are not sent", dir.Name)
+		case 1:
+			example = edited[0]
+			cli.PrintLine(a.Stderr, "note: %s/%s has changed, but is not sent, because %[1]s is a volume", dir.Name, example)
+		default:
+			cli.PrintLine(a.Stderr, "note: %d files in %s have changed, but are not sent, because it is a volume; "+
+				"they include %s", len(edited), dir.Name, strings.Join(edited[:min(len(edited), maxListedEdits)], ", "))
+		}
+
+		fmt.Fprint(a.Stderr, a.copyAdvice(specs, volume, dir, example))
 	}
 }
 
@@ -81,11 +90,11 @@ func (a *applier) lastApplyTime(project string) (last time.Time) {
 	return last
 }
 
-// findEdit returns the text file that was modified last, if that was after since, and whether it has seen all files.
+// findEdits returns the text files that were modified after since, and whether it has seen all files.
 // It searches breadth-first, because configuration is usually near the top.
-func findEdit(dir compose.LocalDirectory, since time.Time) (edited string, complete bool) {
+func findEdits(dir compose.LocalDirectory, since time.Time) (edited []string, complete bool) {
 	if since.IsZero() {
-		return "", false
+		return nil, false
 	}
 
 	complete = true
@@ -105,11 +114,12 @@ func findEdit(dir compose.LocalDirectory, since time.Time) (edited string, compl
 			if e.IsDir() {
 				queue = append(queue, name)
 			} else if e.Mode().IsRegular() && e.ModTime().After(since) && isTextFile(file) {
-				edited, since = name, e.ModTime()
+				edited = append(edited, name)
 			}
 		}
 	}
 
+	slices.Sort(edited)
 	return edited, complete && len(queue) == 0
 }
 
@@ -149,9 +159,16 @@ func (a *applier) copyAdvice(specs []fsm.Spec, volume string, dir compose.LocalD
 		if a.connectionFlags != nil {
 			command = append(command, a.connectionFlags()...)
 		}
-		command = append(command, spec.NameInFile(), "-- tee", quotePath(path.Join(v.Target, name)),
-			"<", quotePath(shortPath(filepath.Join(dir.Path, name))), "> /dev/null")
-		return "  If that is your edit, overwrite the file in the volume:\n    " + strings.Join(command, " ") + "\n"
+		inService := strings.Join(append(command, spec.NameInFile(), "--"), " ")
+		target := path.Join(v.Target, name)
+		source := shortPath(filepath.Join(dir.Path, name))
+
+		advice := "  If that is your edit, overwrite the file in the volume:\n"
+		if path.Dir(name) != "." {
+			advice += fmt.Sprintf("    %s mkdir -p %s < /dev/null\n", inService, quotePath(path.Dir(target)))
+		}
+
+		return advice + fmt.Sprintf("    %s tee %s < %s > /dev/null\n", inService, quotePath(target), quotePath(source))
 	}
 
 	return "  To copy a file in with 'orchctl exec', a running service has to mount it without ':ro'.\n"

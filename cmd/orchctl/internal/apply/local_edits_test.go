@@ -43,4 +43,10 @@ services:
 	write("config/my site.conf", "new", after)
 	clitest.WantOutput(t, "apply", "./config/my site.conf has changed",
 		"web -- tee '/config/my site.conf' < 'config/my site.conf'")
+
+	write("config/sub/new.conf", "new", after)
+	clitest.WantOutput(t, "apply", "2 files in ./config have changed", "my site.conf, sub/new.conf")
+
+	write("config/my site.conf", "old", before)
+	clitest.WantOutput(t, "apply", "web -- mkdir -p /config/sub", "web -- tee /config/sub/new.conf")
 }
