@@ -47,6 +47,7 @@ func TestTakeOver(t *testing.T) {
 	runParallel(t)
 	a := startOldApplication(t, composeV2(t), 1)
 	a.checkPlan()
+	a.checkRefusedMounts()
 	a.interrupt("step 4", "ps", func(p *os.Process) { p.Signal(os.Interrupt) }, "were started again")
 	a.expectOld(oldRunning)
 	_, err := a.project.run(a.ctx, a.orchctl("apply", "--yes")...) // it would start on the outdated copies
@@ -226,6 +227,19 @@ func (a *oldApplication) checkPlan() {
 			a.t.Fatalf("the cluster has %s, want no volume or image", list)
 		}
 	}
+}
+
+// checkRefusedMounts expects the whole plan, although two mounts cannot move.
+func (a *oldApplication) checkRefusedMounts() {
+	override := fmt.Appendf(nil, "services: {web: {volumes: ['./repo.fossil:/repo', '%s:/host']}}", a.t.TempDir())
+	a.must(os.WriteFile(filepath.Join(a.project.dir, "mounts.yaml"), override, 0o600))
+	a.must(os.WriteFile(filepath.Join(a.project.dir, "repo.fossil"), []byte("SQLite format 3\x00"), 0o600))
+
+	out, err := a.project.run(a.ctx, a.takeOver("-f", "compose.yaml", "-f", "mounts.yaml", "--yes")...)
+
+	a.expectIn(fmt.Sprint(out, err), "import Docker volume", "repo.fossil holds data", "no node allows mounting")
+	a.expectOld(oldRunning)
+	a.expectNoServices()
 }
 
 // interrupt calls disturb when a take-over has printed step and then calls a docker command. The take-over must fail.

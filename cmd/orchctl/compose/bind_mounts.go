@@ -196,7 +196,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 	case !cr.upgraded():
 		cr.addError(needsUpgrade, at...)
 	case !v.ReadOnly && chosen == nil && cr.refusesDataFile(s.Name, v.Source, target):
-		cr.addError(fmt.Sprintf("%s holds data, and changes to a single file are lost with the container: "+
+		cr.refuseMount(fmt.Sprintf("%s holds data, and changes to a single file are lost with the container: "+
 			"move it into a directory and mount that (%s), or append ':ro' if it is only read",
 			filepath.Base(v.Source), recreateAdvice), at...)
 	default:

@@ -35,6 +35,8 @@ type Binds struct {
 	SourceTargets []SourceTarget
 	// LostWrites are the writable mounts that keep nothing.
 	LostWrites []LostWrite
+	// Refusals are the reasons why the specs must not be applied; see Input.ListRefusals.
+	Refusals []error
 }
 
 // SourceTarget is a path in the containers of a service, which has the name of its spec.

@@ -97,6 +97,8 @@ type Input struct {
 	Preview bool
 	// TakeOver is set if the caller imports the data of Docker's volumes.
 	TakeOver bool
+	// ListRefusals puts the errors about mounted databases into Binds.Refusals, so that the caller can show a plan first.
+	ListRefusals bool
 
 	workingDir string // set by FindFiles; its .env file is read as well
 }

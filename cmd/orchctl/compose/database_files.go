@@ -68,12 +68,22 @@ func (cr *converter) refuseDatabase(dir *plannedDir, u *bindUse) {
 		if sub := path.Dir(name); sub != "." {
 			keep = fmt.Sprintf("also mount '%s/%s:%s'", dir.name, sub, path.Join(u.target, sub))
 		}
-		cr.addError(fmt.Sprintf("%s/%s is a database, and what is written to it would be lost at the next update. "+
+		cr.refuseMount(fmt.Sprintf("%s/%s is a database, and what is written to it would be lost at the next update. "+
 			"To keep it, %s, or set 'x-orch: {as: volume}' in the long form of this mount, "+
 			"after which code changes are not sent. If it is not written, append ':ro'; "+
 			"to accept the loss, set 'x-orch: {as: copy}'", dir.name, name, keep), u.at...)
 		return fs.SkipAll
 	})
+}
+
+// refuseMount reports a mount that would lose data. The rest of the file can still be converted.
+func (cr *converter) refuseMount(text string, at ...string) {
+	if !cr.input.ListRefusals {
+		cr.addError(text, at...)
+		return
+	}
+
+	cr.binds.Refusals = append(cr.binds.Refusals, fmt.Errorf("%s: %s", cr.place(at...), text))
 }
 
 // warnOfDatabase records that the only current version of a database is in a running container.

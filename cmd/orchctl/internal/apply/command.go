@@ -69,6 +69,7 @@ func (o applyFlags) newApplier(cmd *cobra.Command, session *cli.Session) (*appli
 	a.connectionFlags = func() []string { return connectionFlagsOf(cmd) }
 	source := o.source
 	source.input.TakeOver = o.takeOver
+	source.input.ListRefusals = o.takeOver
 	source.input.ProjectName, a.projectChosen = session.ExplicitProject()
 	if o.imagesFrom != "" { // each service with build gets 'pull: never', and needs no sources
 		source.input.Build, source.input.NoBuild = true, true

@@ -54,6 +54,7 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 	}
 
 	c.plans, err = t.planServices(c, volumes)
+	t.block(c.file.binds.Refusals...)
 	t.block(a.checkHostPaths(c.file.binds.HostPaths, c.specs), err)
 	if err := t.planMove(c, directories); err != nil {
 		return fmt.Errorf("%w\nnothing was stopped or changed", errors.Join(append(t.blockers, err)...))
