@@ -192,6 +192,11 @@ func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) s
 		parts = append(parts, fmt.Sprintf("checkpoint %s has the data of %s %s %s ago, and '%s' gives you a copy to read",
 			info.Name, strings.Join(info.Volumes, ", "), origin, FormatAge(time.Duration(info.Age)),
 			readingCommand(v, h.Project, c)))
+
+		if c.ID == to.NextCheckpoint {
+			parts = append(parts, fmt.Sprintf("if the earlier code needs them back, run 'orchctl down', then "+
+				"'orchctl volume restore VOLUME --from %s' for each volume, before you apply it", info.Name))
+		}
 	}
 
 	return strings.Join(parts, "; ")

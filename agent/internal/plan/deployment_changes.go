@@ -20,13 +20,22 @@ func deploymentChanges(v *fsm.State, project string, d fsm.Deployment) (changes 
 		change := ""
 		if entry.Rollout == 1 {
 			change = "added"
+			if i == 0 { // after a 'down', this is the only record of the version
+				_, version := splitImage(sv.Revisions[0].Spec.Image)
+				change = "added (tag " + version + ")"
+			}
 		} else if i > 0 && sv.Revisions[i-1].Number == entry.Rollout-1 {
 			change = revisionChange(sv.Revisions[i-1], sv.Revisions[i])
 		}
 
-		if change != "" {
-			changes = append(changes, oneLine(entry.Name+" "+change))
+		if change == "" {
+			continue
 		}
+
+		if entry.Revision != entry.Rollout {
+			change += " (undone after a failure)"
+		}
+		changes = append(changes, oneLine(entry.Name+" "+change))
 	}
 
 	return changes

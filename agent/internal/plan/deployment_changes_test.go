@@ -44,6 +44,9 @@ func TestHistorySaysWhatChangedAndWhatWasRolledBack(t *testing.T) {
 	s.Do(fsm.RollBackProject{Project: "shop", To: 2, Base: 3})
 	s.Succeed("web")
 	wantHistory("3: code, by 4, undo true; 2: same code, by 0, undo false")
+
+	s.FailMigration(0)
+	s.wantInText(fmt.Sprint(Deployments(s.View(), "shop", s.present())[0].Changes), "(undone after a failure)")
 }
 
 func TestRollbackOfNewImageOffersItsCheckpoint(t *testing.T) {

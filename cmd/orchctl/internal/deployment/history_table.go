@@ -14,13 +14,18 @@ import (
 // columnGap is narrower than in other tables, because a project's history has nine columns.
 const columnGap = 2
 
+// minorWidth is how far a minor column is shortened before any other.
+const minorWidth = 10
+
 // historyTable fits a terminal, unless it is wide. What does not fit a cell follows below the table.
 type historyTable struct {
 	headers []string
 	// noun is what the first column numbers.
 	noun string
-	rows []historyRow
-	wide bool
+	// minor are the headers of the columns that are shortened first.
+	minor []string
+	rows  []historyRow
+	wide  bool
 }
 
 type historyRow struct {
@@ -54,7 +59,7 @@ func (t *historyTable) print(w io.Writer) {
 	}
 }
 
-// fittingWidths narrows the widest column until all fit a line.
+// fittingWidths narrows the minor columns, and then the widest, until all fit a line.
 func (t *historyTable) fittingWidths() []int {
 	widths := make([]int, len(t.headers))
 	total := columnGap * (len(widths) - 1)
@@ -64,6 +69,13 @@ func (t *historyTable) fittingWidths() []int {
 			widths[i] = max(widths[i], utf8.RuneCountInString(row.cells[i]))
 		}
 		total += widths[i]
+	}
+
+	for _, header := range t.minor {
+		i := slices.Index(t.headers, header)
+		cut := max(0, min(total-cli.LineWidth, widths[i]-minorWidth))
+		widths[i] -= cut
+		total -= cut
 	}
 
 	for ; total > cli.LineWidth; total-- {

@@ -20,7 +20,7 @@ func (a invocation) projectHistory(ctx context.Context, c *api.Client) error {
 	}
 
 	return a.Print(list, func(w io.Writer) {
-		table := historyTable{noun: "deployment", wide: a.Wide, headers: []string{
+		table := historyTable{noun: "deployment", wide: a.Wide, minor: []string{"SERVICES"}, headers: []string{
 			"NUMBER", "WHEN", "BY", "WHAT", "SERVICES", "OUTCOME", "MIGRATED", "CHECKPOINT", "WAY BACK"}}
 		for _, d := range list {
 			table.add(deploymentRow(d, a.Wide), deploymentDetails(d)...)

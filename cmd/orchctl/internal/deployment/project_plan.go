@@ -79,7 +79,7 @@ func printProjectRollback(w io.Writer, p api.ProjectRollbackPlan) {
 		case line.Service != nil:
 			apply.RollbackTable(w, *line.Service)
 		case line.Warning:
-			cli.Fprintf(w, "warning: %s\n", line.Text)
+			cli.PrintLine(w, "warning: %s", line.Text)
 		default:
 			cli.Fprintf(w, "%s\n", line.Text)
 		}

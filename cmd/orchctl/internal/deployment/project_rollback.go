@@ -114,7 +114,7 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 	r.client = lock.Client
 	p, err = r.plan()
 	for _, warning := range p.Warnings {
-		cli.Fprintf(r.Stderr, "warning: %s\n", warning)
+		cli.PrintLine(r.Stderr, "warning: %s", warning)
 	}
 	if err != nil || p.Idle {
 		return p, err

@@ -122,7 +122,7 @@ func TestProjectHistory(t *testing.T) {
 	c := serveDeployedShop(t)
 	name := fsm.CheckpointName(c.history().Checkpoints[0].ID)
 	clitest.WantOutput(t, "history -p shop", "alice apply: 4f1c4f1 a reason", "… db,web good no "+name+" uploading",
-		"deployment 2: db 1 -> 2, web added; what: apply: 4f1c4f1 a reason that is too long for the table")
+		"deployment 2: db 1 -> 2, web added (tag 1); what: apply: 4f1c4f1 a reason that is too long for the table")
 	c.storeCheckpoint()
 	clitest.WantOutput(t, "history -p shop -o wide", "for the table db,web good no "+name+" current 1 ",
 		"db good no - code and data")
