@@ -44,6 +44,9 @@ services:
 	clitest.WantOutput(t, "apply", "./config/my site.conf has changed",
 		"web -- tee '/config/my site.conf' < 'config/my site.conf'")
 
+	if err := os.Mkdir("config/sub", 0o700); err != nil {
+		t.Fatal(err)
+	}
 	write("config/sub/new.conf", "new", after)
 	clitest.WantOutput(t, "apply", "2 files in ./config have changed", "my site.conf, sub/new.conf")
 
