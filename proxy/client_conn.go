@@ -34,6 +34,7 @@ type clientConn struct {
 	finalResponse   []byte          // if not nil, written last, followed by a lingering close
 	bodyLeft        bool            // the client is still sending a request body that will not be read
 	sawHTTP1        bool            // the client has sent an HTTP/1.x request
+	idleExtended    bool            // data have arrived just as the wait for this request timed out
 	preface         []byte          // bytes already read from an HTTP/2 connection
 	onReadable      func(fd uintptr) bool
 	tlsReadBuf      []byte // read buffer for TLS connections
@@ -365,6 +366,7 @@ func (c *clientConn) serveStreaming() {
 
 // enterIdle starts waiting for the next request.
 func (c *clientConn) enterIdle() {
+	c.idleExtended = false
 	c.phase = phaseIdle
 	c.setTimeout(c.proxy.cfg.IdleTimeout)
 	c.scheduleRecheck()
@@ -388,9 +390,11 @@ func (c *clientConn) handleInterrupt() {
 		}
 	}
 
+	timedOutAgain := timedOut && c.idleExtended // the data were only empty lines
 	switch {
-	case c.ctx.Err() == nil && c.hasPendingInput():
+	case !timedOutAgain && c.ctx.Err() == nil && c.hasPendingInput():
 		if timedOut {
+			c.idleExtended = true
 			c.clearTimeout()
 			c.setTimeout(c.proxy.cfg.HeadTimeout)
 		}
