@@ -49,15 +49,24 @@ func checksum(b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(b[:2], castagnoli), castagnoli, b[6:])
 }
 
+// VerifyChecksum returns ErrCorrupt if an encoded command is damaged. It costs far less than Decode.
+func VerifyChecksum(b []byte) error {
+	if len(b) < headerLen || len(b) > MaxCommand {
+		return fmt.Errorf("%w: %d bytes long", ErrCorrupt, len(b))
+	}
+	if got, want := binary.BigEndian.Uint32(b[2:]), checksum(b); got != want {
+		return fmt.Errorf("%w: checksum is %08x, expected %08x", ErrCorrupt, got, want)
+	}
+	return nil
+}
+
 // Decode reads what Encode wrote. It never panics; any other bytes give
 // ErrCorrupt or ErrUnknownCommand.
 func Decode(b []byte) (stamp int64, c Command, err error) {
-	if len(b) < headerLen || len(b) > MaxCommand {
-		return 0, nil, fmt.Errorf("%w: %d bytes long", ErrCorrupt, len(b))
+	if err := VerifyChecksum(b); err != nil {
+		return 0, nil, err
 	}
-	if got, want := binary.BigEndian.Uint32(b[2:]), checksum(b); got != want {
-		return 0, nil, fmt.Errorf("%w: checksum is %08x, expected %08x", ErrCorrupt, got, want)
-	}
+
 	f := formats[b[0]]
 	if f.decode == nil || b[1] > f.version {
 		return 0, nil, fmt.Errorf("%w: kind %d version %d", ErrUnknownCommand, b[0], b[1])

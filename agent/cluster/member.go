@@ -169,7 +169,7 @@ func (m *Member) OpenLog() (err error) {
 	machine := &stateMachine{Store: m.Views.Store, clock: m.Clock, observer: m.cfg.Observer}
 	raft, err := consensus.Open(consensus.Config{
 		ID: m.cfg.NodeID, Addr: m.cfg.RaftAddr, Layer: layer, Dir: m.cfg.DataDir, Timings: m.Timings,
-		Logger: m.cfg.Logger, Registry: m.cfg.Registry,
+		Logger: m.cfg.Logger, Registry: m.cfg.Registry, VerifyCommand: fsm.VerifyChecksum,
 	}, machine)
 	if err != nil {
 		layer.Close() // the error of Open is the one that matters

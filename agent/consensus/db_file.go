@@ -99,7 +99,7 @@ func openDB(dir string) (*raftboltdb.BoltStore, error) {
 // describes the damage. It writes nothing. Opening a damaged file for writing would modify it and
 // could crash the process: bbolt panics on its own goroutines, and reading a page beyond the end of
 // a truncated file causes a memory fault.
-func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
+func verifyDB(dir string, snap *raft.SnapshotMeta, verifyCommand func([]byte) error) (live int64, err error) {
 	path := filepath.Join(dir, dbFile)
 	info, err := os.Stat(path)
 	if err != nil {
@@ -136,7 +136,7 @@ func verifyDB(dir string, snap *raft.SnapshotMeta) (live int64, err error) {
 			return err
 		}
 
-		live, err = verifyLog(path, logs, term, snap)
+		live, err = verifyLog(path, logs, term, snap, verifyCommand)
 		return err
 	})
 
@@ -159,9 +159,11 @@ func verifyConf(path string, conf *bbolt.Bucket) (term uint64, err error) {
 	return term, err
 }
 
-// verifyLog decodes every entry. After the latest snapshot, the log must have no gaps and terms
-// must not decrease. Before it, a follower that received a snapshot may have a gap.
-func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.SnapshotMeta) (live int64, err error) {
+// verifyLog decodes every entry. After the latest snapshot, the log must have no gaps or damaged commands,
+// and terms must not decrease. Before it, a follower that received a snapshot may have a gap.
+func verifyLog(
+	path string, logs *bbolt.Bucket, term uint64, snap *raft.SnapshotMeta, verifyCommand func([]byte) error,
+) (live int64, err error) {
 	var floor uint64 // the last index that the snapshot covers
 	if snap != nil {
 		floor = snap.Index
@@ -191,6 +193,12 @@ func verifyLog(path string, logs *bbolt.Bucket, term uint64, snap *raft.Snapshot
 			return 0, corruptError(path, "entries are missing: found entry %d of term %d, expected entry %d", index, l.Term, next)
 		}
 		next, lastTerm = index+1, l.Term
+
+		if l.Type == raft.LogCommand && verifyCommand != nil {
+			if err := verifyCommand(l.Data); err != nil {
+				return 0, corruptError(path, "entry %d: %v", index, err)
+			}
+		}
 	}
 
 	return live, nil

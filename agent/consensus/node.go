@@ -53,6 +53,9 @@ type Config struct {
 	StallLimit time.Duration
 	Logger     *slog.Logger
 	Registry   prometheus.Registerer // nil disables metrics
+	// VerifyCommand, if set, lets Open find a damaged command before the node votes or serves.
+	// Raft itself replays the log only once a leader has reached the node.
+	VerifyCommand func(command []byte) error
 
 	wrapDisk func(diskStore) diskStore // lets tests inject disk faults
 }
@@ -179,7 +182,7 @@ func (n *Node) openDataDir() error {
 		return err
 	}
 
-	live, err := verifyDB(n.cfg.Dir, snap)
+	live, err := verifyDB(n.cfg.Dir, snap, n.cfg.VerifyCommand)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func syscallFault(name, calls, injection string) Fault {
 // Faults that corrupt or lose stored data.
 var (
 	// This changes every command that names the image, including the newest.
-	logDamaged = corruptionFault("a byte of the log is corrupted on disk", "the log in /var/lib/orchd",
+	logDamaged = corruptionFault("a byte of the log is corrupted on disk", "raft.db",
 		"for at in $(grep -abo acts:latest raft.db | cut -d: -f1); do printf X | dd of=raft.db bs=1 seek=$at conv=notrunc status=none; done")
 	// A bbolt file starts with two meta pages, with the transaction ID at byte 64 and the root page
 	// at byte 32.

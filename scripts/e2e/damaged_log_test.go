@@ -13,7 +13,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// A byte of the Raft log is corrupted on disk. The node exits and names the data directory and the
+// A byte of the Raft log is corrupted on disk. The node does not start, and names the file and the
 // command to run. After the reset it resyncs from the other nodes and keeps its container.
 func TestDamagedLogIsReportedAndReset(t *testing.T) {
 	runParallel(t)
@@ -43,20 +43,11 @@ func TestDamagedLogIsReportedAndReset(t *testing.T) {
 	if err := os.WriteFile(log, bytes.ReplaceAll(b, []byte("ACTS_DATA"), []byte("ACTS_DATE")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := victim.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
-		t.Fatal(err)
+	if err := victim.Start(ctx); !errors.Is(err, testcluster.ErrExited) {
+		t.Fatalf("start with a damaged log: error = %v, want orchd to exit before it serves", err)
 	}
-	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
-		if victim.Running() {
-			return errors.New("orchd is still running with a damaged log")
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if output := victim.Log(3); !strings.Contains(output, data) || !strings.Contains(output, "orchd reset") {
-		t.Errorf("the log does not name the data directory and the reset command:\n%s", output)
+	if output := victim.Log(3); !strings.Contains(output, log) || !strings.Contains(output, "orchd reset") {
+		t.Errorf("the log does not name the file and the reset command:\n%s", output)
 	}
 	if out, err := reset(); err != nil || !strings.Contains(out, "orchctl join "+leader.IP+":7480") {
 		t.Fatalf("%v: %s", err, out)
