@@ -193,9 +193,15 @@ func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) s
 			info.Name, strings.Join(info.Volumes, ", "), origin, FormatAge(time.Duration(info.Age)),
 			readingCommand(v, h.Project, c)))
 
-		if c.ID == to.NextCheckpoint {
-			parts = append(parts, fmt.Sprintf("if the earlier code needs them back, run 'orchctl down', then "+
-				"'orchctl volume restore VOLUME --from %s' for each volume, before you apply it", info.Name))
+		if c.ID != to.NextCheckpoint {
+			continue
+		}
+
+		// Other obstacles may pass, and 'down' would end the way back for good.
+		if _, err := v.DataRollbackSteps(h.Project, to); err != nil {
+			parts = append(parts, fmt.Sprintf("if the earlier code needs them back, run 'orchctl backup now', "+
+				"'orchctl down -p %[1]s', and 'orchctl volume restore VOLUME -p %[1]s --from %[2]s' for each volume, "+
+				"before you apply it", h.Project, info.Name))
 		}
 	}
 
