@@ -43,8 +43,9 @@ func (p *Plan) checkCompose(f facts) {
 		}
 
 		p.refuse("process %s is an attached 'compose %s', which ends when the containers stop, and whatever has started "+
-			"it may then delete or restart them: end it, and run 'docker compose up -d'; for a systemd unit, "+
-			"first add a drop-in with an empty ExecStop= and KillSignal=SIGKILL", process.pid, process.command)
+			"it may then delete or restart them: if 'systemctl status %[1]s' shows a unit of this application, "+
+			"give that a drop-in with an empty ExecStop= and KillSignal=SIGKILL, and stop and disable it; "+
+			"otherwise end the process, and run 'docker compose up -d'", process.pid, process.command)
 	}
 
 	for _, unit := range f.bootUnits {
@@ -56,13 +57,15 @@ func (p *Plan) checkCompose(f facts) {
 }
 
 func (m *Move) findAttached() []composeProcess {
-	return findAttached("/proc", m.facts.composeProject, m.config.Dir, startsCompose)
+	return findAttached("/proc", m.facts.composeProject, m.config.Dir, runsCompose)
 }
 
-// startsCompose reports whether a unit itself runs Compose. One that runs other programs too, such as sshd or a CI
+// runsCompose reports whether a unit itself runs Compose. One that runs other programs too, such as sshd or a CI
 // runner, must not be stopped.
-func startsCompose(unit string) bool {
-	out, _ := exec.Command("systemctl", "show", "--property=ExecStart", "--", unit).Output() // a failure shows nothing
+func runsCompose(unit string) bool {
+	const commands = "--property=ExecStart,ExecStop,ExecStopPost" // a script may start what 'compose down' stops
+
+	out, _ := exec.Command("systemctl", "show", commands, "--", unit).Output() // a failure shows nothing
 	return bytes.Contains(out, []byte("compose "))
 }
 
@@ -146,11 +149,11 @@ func parseCompose(args []string, env map[string]string) (process composeProcess,
 }
 
 var (
-	startsComposeRE = regexp.MustCompile(`(?m)^\s*ExecStart.*compose\b.* (up|start)\b`)
+	runsComposeRE = regexp.MustCompile(`(?m)^\s*Exec(Start|Stop).*compose\b.* (up|start|down|stop)\b`)
 	pathRE          = regexp.MustCompile(`/[^\s"';]+`)
 )
 
-// findBootUnits returns the enabled services that start Compose, and name one of appDirs or a file in it.
+// findBootUnits returns the enabled services that run Compose, and name one of appDirs or a file in it.
 func findBootUnits(unitDir string, appDirs ...string) (units []string) {
 	namesApp := func(path string) bool {
 		if ext := filepath.Ext(path); ext == ".yml" || ext == ".yaml" {
@@ -166,7 +169,7 @@ func findBootUnits(unitDir string, appDirs ...string) (units []string) {
 		_, instance, _ := strings.Cut(strings.TrimSuffix(unit, ".service"), "@")
 		text := strings.ReplaceAll(string(content), "%i", instance)
 
-		if startsComposeRE.MatchString(text) && slices.ContainsFunc(pathRE.FindAllString(text, -1), namesApp) {
+		if runsComposeRE.MatchString(text) && slices.ContainsFunc(pathRE.FindAllString(text, -1), namesApp) {
 			units = append(units, unit)
 		}
 	}

@@ -58,8 +58,10 @@ func TestFindBootUnits(t *testing.T) {
 	writeFile(t, wants+"app@blog.service", template)
 	writeFile(t, wants+"other.service", "WorkingDirectory="+dir+"/shop\nExecStart=/usr/bin/sync\n")
 	writeFile(t, wants+"shop.service", "ExecStart=docker-compose -f "+dir+"/shop/compose.yaml up -d\n")
+	writeFile(t, wants+"wrapped.service",
+		"WorkingDirectory="+dir+"/shop\nExecStart=/srv/start.sh\nExecStop=docker compose down\n")
 
-	want := []string{"app@shop.service", "shop.service"}
+	want := []string{"app@shop.service", "shop.service", "wrapped.service"}
 	if got := findBootUnits(dir, dir+"/shop", ""); !slices.Equal(got, want) {
 		t.Errorf("units = %q, want %q", got, want)
 	}

@@ -128,7 +128,8 @@ func (f facts) findProxy() container {
 	}
 
 	nodeAlwaysHadPorts := !f.localNode.PortsDeferred && !anyTookWebPorts()
-	if nodeAlwaysHadPorts || wasTakenOver(last) {
+	sharesNetwork := len(last.namesOfPeers(f.old)) > 0 // then somebody may have moved the ports by hand
+	if (nodeAlwaysHadPorts && !sharesNetwork) || wasTakenOver(last) {
 		return container{}
 	}
 	return last
