@@ -2,10 +2,13 @@ package proxy
 
 import (
 	"context"
+	"io"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // TestTimeoutFiresAfterIdleSweep checks that the first client wakes an idle sweep, so that its
@@ -56,4 +59,41 @@ func TestSweepSlowsDownWithoutClients(t *testing.T) {
 			r.remove(c)
 		}
 	})
+}
+
+func TestPendingInputExtendsIdleTimeoutOnce(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	client, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	conn, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	p := startWithConfig(t, Config{}, actsTable(1))
+	c := &clientConn{proxy: p.Proxy, ctx: t.Context(), conn: conn, sock: rawSocket(conn)}
+	c.enterIdle()
+
+	if _, err := io.WriteString(client, "\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	testutil.WaitFor(t, "the empty line arrives", c.hasPendingInput)
+
+	for i, wantClosing := range []bool{false, true} {
+		c.deadline.Store(overdue)
+		c.handleInterrupt()
+		if c.closing != wantClosing {
+			t.Errorf("after timeout %d: closing = %t, want %t", i+1, c.closing, wantClosing)
+		}
+	}
 }
