@@ -150,7 +150,7 @@ func parseCompose(args []string, env map[string]string) (process composeProcess,
 
 var (
 	runsComposeRE = regexp.MustCompile(`(?m)^\s*Exec(Start|Stop).*compose\b.* (up|start|down|stop)\b`)
-	pathRE          = regexp.MustCompile(`/[^\s"';]+`)
+	pathRE        = regexp.MustCompile(`/[^\s"';]+`)
 )
 
 // findBootUnits returns the enabled services that run Compose, and name one of appDirs or a file in it.

@@ -128,7 +128,7 @@ func (f facts) findProxy() container {
 	}
 
 	nodeAlwaysHadPorts := !f.localNode.PortsDeferred && !anyTookWebPorts()
-	sharesNetwork := len(last.namesOfPeers(f.old)) > 0 // then somebody may have moved the ports by hand
+	sharesNetwork := len(last.namesOfPeers(f.old)) > 0 // then a user may have moved the ports by hand
 	if (nodeAlwaysHadPorts && !sharesNetwork) || wasTakenOver(last) {
 		return container{}
 	}
