@@ -160,7 +160,8 @@ func TestRemovalIsOneLineInTheHistory(t *testing.T) {
 			clitest.WantOutput(t, "history -p shop", line+" -db,-web good no - none 2 ", "none: it only removed services",
 				"none: service db was removed since")
 			clitest.WantRejected(t, "rollback -p shop --to 3 --yes", "because it is a '"+line+"'")
-			clitest.WantRejected(t, rollbackWithData, "no service would run", "orchctl volume restore db-data --from cp-")
+			clitest.WantRejected(t, rollbackWithData, "no service would run", "orchctl volume restore db-data --from cp-",
+				"'orchctl down -p shop', and 'orchctl volume restore VOLUME -p shop --from cp-")
 		})
 	}
 }
