@@ -42,10 +42,10 @@ func (p *Plan) checkCompose(f facts) {
 			continue
 		}
 
-		p.refuse("process %s is an attached 'compose %s', which ends when the containers stop, and whatever has started "+
-			"it may then delete or restart them: if 'systemctl status %[1]s' shows a unit of this application, "+
-			"give that a drop-in with an empty ExecStop= and KillSignal=SIGKILL, and stop and disable it; "+
-			"otherwise end the process, and run 'docker compose up -d'", process.pid, process.command)
+		p.refuse("process %[2]s is an attached 'compose %[3]s', which ends when the containers stop, and whatever has "+
+			"started it may then delete or restart them: if 'systemctl status %[2]s' shows no unit of this application, "+
+			"end the process, and run 'docker compose up -d'; otherwise stop that unit with this drop-in:"+
+			safeStopCommands, "UNIT.service", process.pid, process.command)
 	}
 
 	for _, unit := range f.bootUnits {

@@ -149,6 +149,8 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 		}, "built for amd64, but the nodes are arm64: move to amd64", ""},
 		{"attached unit", func(f *facts) { f.attached = []composeProcess{{unit: "shop.service", command: "up"}} },
 			"/run/systemd/system/shop.service.d/take-over.conf", ""},
+		{"attached process", func(f *facts) { f.attached = []composeProcess{{pid: "7", command: "up"}} },
+			"\n  systemctl daemon-reload && systemctl stop UNIT.service", ""},
 		{"moved file", func(f *facts) {
 			f.old[1].Mounts, f.missingPaths = []mount{{Type: bindMount, Source: "/app.db"}}, []string{"/app.db"}
 		}, "mounts /app.db, which no longer exists", ""},
