@@ -63,7 +63,9 @@ func openLog(t *testing.T, dir string, store *fsm.Store) *consensus.Node {
 		t.Fatal(err)
 	}
 	timings.SnapshotThreshold, timings.SnapshotInterval, timings.TrailingLogs = 6, 5*time.Millisecond, 2
-	n, err := consensus.Open(consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: timings}, store)
+
+	cfg := consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: timings, VerifyCommand: fsm.VerifyChecksum}
+	n, err := consensus.Open(cfg, store)
 	if err != nil {
 		t.Fatal(err)
 	}
