@@ -161,7 +161,7 @@ func TestRemovalIsOneLineInTheHistory(t *testing.T) {
 				"none: service db was removed since")
 			clitest.WantRejected(t, "rollback -p shop --to 3 --yes", "because it is a '"+line+"'")
 			clitest.WantRejected(t, rollbackWithData, "no service would run", "orchctl volume restore db-data --from cp-",
-				"'orchctl down -p shop', and 'orchctl volume restore VOLUME -p shop --from cp-")
+				"'orchctl down -p shop', and 'orchctl volume restore VOLUME -p shop --from cp-", "a last resort")
 		})
 	}
 }
