@@ -70,7 +70,7 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 	}
 
 	d.printSuggestion(d.ctl+" ui", "watch the cluster in your browser")
-	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see X-Orch-Container change with each response")
+	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see in X-Orch-Container which container responds")
 	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
 		"autoscale to three containers with 50 requests in two minutes")
 	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
