@@ -26,8 +26,9 @@ old one is drained and replaced. A revision that does not become healthy is roll
 automatically. A service whose volume allows only one writer is stopped first, and the plan
 shows when requests have to wait for that.
 
-Before a migration or a new image on a volume, apply takes a checkpoint of the volumes that have
-a backup. Only 'orchctl rollback --with-data' returns to it; --atomic restores no data.
+Before a migration or a new image for any service, apply takes a checkpoint of the project's
+volumes that have a backup. Only 'orchctl rollback --with-data' returns to it; --atomic restores
+no data.
 
 --rehearse runs the migrations and the new version on a copy of the project's volumes, where
 they can reach nothing else, and changes nothing. --rehearse-first then deploys them.
