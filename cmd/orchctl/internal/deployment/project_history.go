@@ -93,7 +93,7 @@ func deploymentRow(d api.DeploymentInfo, wide bool) cli.Cells {
 	migrated := "no"
 	if d.Migrated {
 		migrated = "yes"
-	} else if d.NewImage && d.Checkpoint != nil {
+	} else if d.NewImage {
 		migrated = "maybe"
 	}
 

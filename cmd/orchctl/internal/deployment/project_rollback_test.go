@@ -135,6 +135,18 @@ func TestProjectHistory(t *testing.T) {
 	}
 }
 
+func TestNewImageMayHaveMigratedWithoutCheckpoint(t *testing.T) {
+	c := serveDeployedShop(t)
+
+	web := clitest.NewestOf(c.FakeLeader, "web").Spec
+	web.Image = "web:2"
+	c.Commit(fsm.PutService{Spec: web, Deployment: &fsm.DeploymentRequest{ID: "c", Command: fsm.CommandApply}})
+	c.Start("web", 1, "n2")
+	c.endRollouts(fsm.Good, "web")
+
+	clitest.WantOutput(t, "history -p shop", "web good maybe - current", "db good no - ")
+}
+
 func TestHistoriesFitATerminal(t *testing.T) {
 	serveDeployedShop(t).storeCheckpoint()
 	why := strings.Repeat("größer ", 20) + "end"
