@@ -298,6 +298,13 @@ func TestPostgresStatusShowsProblems(t *testing.T) {
 	clitest.WantText(t, out, "There is no primary", "a gap", "on, 2KiB", "2026-03-01T09:00:00Z to 2026-03-02T09:00:00Z")
 }
 
+func TestPostgresArchiveSetsTheSlotOnThePrimary(t *testing.T) {
+	c := servePostgres(t, "etcd", "db")
+
+	clitest.MustRun(t, "postgres", "archive", "off")
+	clitest.WantText(t, c.commands(), "db/2 member slot off")
+}
+
 func TestPostgresArchiveOffReturnsTheHint(t *testing.T) {
 	c := servePostgres(t, "etcd", "archive")
 	c.install("db", func(spec string) string { return strings.Replace(spec, "--from {id}", "--at latest", 1) })
