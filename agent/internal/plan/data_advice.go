@@ -199,9 +199,10 @@ func readingAdvice(v *fsm.State, h fsm.ProjectHistory, number uint64, now Now) s
 
 		// Other obstacles may pass, and 'down' would end the way back for good.
 		if _, err := v.DataRollbackSteps(h.Project, to); err != nil {
-			parts = append(parts, fmt.Sprintf("if the earlier code needs them back, run 'orchctl backup now', "+
-				"'orchctl down -p %[1]s', and 'orchctl volume restore VOLUME -p %[1]s --from %[2]s' for each volume, "+
-				"before you apply it; that is a last resort, because no rollback can undo a 'down'", h.Project, info.Name))
+			parts = append(parts, fmt.Sprintf("if the obstacle cannot be removed and the earlier code needs the data, "+
+				"run 'orchctl backup now', 'orchctl down -p %[1]s', and "+
+				"'orchctl volume restore VOLUME -p %[1]s --from %[2]s' for each volume, then apply the earlier file; "+
+				"that is a last resort, because no rollback can undo a 'down'", h.Project, info.Name))
 		}
 	}
 

@@ -150,7 +150,7 @@ func (p *installation) reconnectArchive() error {
 
 // setSlotAndHint turns the archive's slot on or off, and then gives db the restore_hint that goes with that.
 func (p *installation) setSlotAndHint(state, hint string, oldHints ...string) error {
-	// The program asks its member's own server, which on a standby may be down.
+	// 'member slot on' queries the local PostgreSQL, which may be down on a standby.
 	if _, err := p.output(p.onPrimary("member", "slot", state)); err != nil {
 		return fmt.Errorf("turn the archive's replication slot %s: %w", state, err)
 	}

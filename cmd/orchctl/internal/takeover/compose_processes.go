@@ -44,7 +44,8 @@ func (p *Plan) checkCompose(f facts) {
 
 		p.refuse("process %[2]s is an attached 'compose %[3]s', which ends when the containers stop, and whatever has "+
 			"started it may then delete or restart them: if 'systemctl status %[2]s' shows no unit of this application, "+
-			"end the process, and run 'docker compose up -d'; otherwise stop that unit with this drop-in:"+
+			"end the process, and run 'docker compose up -d'; otherwise stop that unit with this drop-in, "+
+			"with its name in place of UNIT:"+
 			safeStopCommands, "UNIT.service", process.pid, process.command)
 	}
 
