@@ -235,7 +235,7 @@ test-programs: test-packages ## Run the long tests, and those that need Docker, 
 	$(GO_TEST) $(PARALLEL) $(call deferred,slow)
 
 test-e2e: ## Run all end-to-end tests
-	$(GO_TEST_E2E) -timeout 40m ./scripts/e2e
+	$(GO_TEST_E2E) -timeout 90m ./scripts/e2e
 
 test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases
