@@ -109,3 +109,13 @@ func TestCheckpointOnAnOlderNode(t *testing.T) {
 	})
 	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "checkpoint: data, before the first change")
 }
+
+func TestSkippedCheckpointIsAWarningOnAnOlderNode(t *testing.T) {
+	clitest.ServeRelease(t, ", backup: {}")
+	writeWorkerRelease(t, ", backup: {}")
+
+	const withoutHasBackup = `{"skipped": [{"name": "data", "reason": "its node is down"}]}`
+	clitest.InterceptRequests(t, clitest.RespondAt("/v1/projects/shop/checkpoints", withoutHasBackup))
+
+	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "warning: volume data gets no checkpoint", "its node is down")
+}

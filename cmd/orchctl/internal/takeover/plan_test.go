@@ -248,6 +248,25 @@ func TestWayBackReturnsPorts(t *testing.T) {
 	}
 }
 
+func TestStoppedProxyOnASharedNetworkCounts(t *testing.T) {
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	f := shop()
+	behindProxy(stopWith(noRestart))(&f)
+	f.localNode.PortsDeferred = false
+
+	if got := f.findProxy(); got.ID != "" {
+		t.Errorf("proxy = %s, want none without a shared network", got.Name)
+	}
+
+	edge := map[string]struct{ Aliases []string }{"edge": {}}
+	f.others[0].NetworkSettings.Networks = edge
+	f.old[1].NetworkSettings.Networks = edge
+
+	if got := f.findProxy(); got.Name != "edge_nginx_1" {
+		t.Errorf("proxy = %q, want edge_nginx_1", got.Name)
+	}
+}
+
 func TestWayBackCreatesRemovedContainers(t *testing.T) {
 	m := &Move{facts: shop()}
 	m.facts.old[0].Config.Labels[filesLabel] = "/srv/a.yaml,/srv/b c.yaml"
