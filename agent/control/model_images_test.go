@@ -190,10 +190,26 @@ func (m *clusterModel) checkSuccessors(command fsm.Command) {
 		next, returns := m.releases[m.s.History(modelProject).Latest().To].services[c.Service]
 		for _, row := range m.s.Rows(c.Service) {
 			if returns && !next.removed && !next.spec.RunOnce {
-				m.checkSuccessor(row, next.spec.Image, row.Node)
+				m.checkSuccessor(row, next.spec.Image, m.nodeAfterRollback(row, next.spec))
 			}
 		}
 	}
+}
+
+// nodeAfterRollback returns the node on which a row's successor can start. A rollback does not wait for the image
+// on a node that is recorded as dead, even if that has just returned. For a service without data, another node will do.
+func (m *clusterModel) nodeAfterRollback(row fsm.Container, next fsm.Spec) string {
+	owner, _ := m.s.Node(row.Node)
+	if owner.Status != fsm.NodeDead || hasData(m.s, next) {
+		return row.Node
+	}
+
+	for _, n := range m.s.Nodes {
+		if isEligible(next, n) && m.node(n.ID).images.engine[next.Image] {
+			return n.ID
+		}
+	}
+	return row.Node
 }
 
 // checkSuccessor applies to a container that serves, and to a node that the leader can ask.
