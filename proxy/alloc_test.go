@@ -109,7 +109,7 @@ func TestPickAllocatesNothing(t *testing.T) {
 	s.rows[1].drain()
 	if n := allocsPerRun(100_000, func() {
 		turn, _ := s.turns.spend()
-		s.pick(turn, nil, "").release()
+		s.pick(turn, nil, "", unlimited).release()
 	}); n > 0.01 {
 		t.Errorf("%v allocations per pick, want none", n)
 	}

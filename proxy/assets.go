@@ -36,6 +36,11 @@ func assetKindOf(requestPath string) assetKind {
 	return notAnAsset
 }
 
+// isStaticFile judges by the method and the extension, so a page that is named like a file counts as one.
+func (rs *requestState) isStaticFile() bool {
+	return isSafeMethod(rs.method) && assetKindOf(rs.path) != notAnAsset
+}
+
 // lacksAsset reports whether a response shows that its build does not have a static file.
 // The server of a single-page application responds to every unknown path with its page.
 func lacksAsset(requestPath string, code int, header headerLookup) bool {
@@ -122,7 +127,7 @@ func (rs *requestState) claimOtherBuild(s *service) *upstream {
 
 	for _, rows := range [...][]*upstream{withTurns, s.rows[len(withTurns):]} {
 		candidates := slices.DeleteFunc(slices.Clone(rows), isUnsuitable)
-		if u, _ := claimNext(candidates, first.assetTurn.Add(1), rs.tried, ""); u != nil {
+		if u, _ := claimNext(candidates, first.assetTurn.Add(1), rs.tried, "", unlimited); u != nil {
 			return u
 		}
 	}

@@ -173,20 +173,3 @@ func TestWebSocketsFreeTheirSlots(t *testing.T) {
 		}
 	})
 }
-
-func TestLoadProbeAsksForAHostOfTheService(t *testing.T) {
-	probes := make(chan string, 1)
-	table := untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
-		probes <- fmt.Sprintln(r.Method, r.Host, r.URL, r.Close)
-	}))
-	table.Services[0].HealthPath = ""
-	table.Services[0].Routes = []string{"/api", "shop.example/"}
-	p := startWithConfig(t, Config{DialTimeout: testTimeout}, table)
-
-	s := p.routing.Load().services["acts"]
-	p.probeLoad(t.Context(), s, s.rows[0])
-
-	if got, want := await(t, probes, "the probe"), "GET shop.example /orch-load-probe true\n"; got != want {
-		t.Errorf("probe = %q, want %q", got, want)
-	}
-}

@@ -253,7 +253,7 @@ func TestClientsThatGiveUpCountAgainstTheBuild(t *testing.T) {
 		withSite(t, 3, func(t *testing.T, s *virtualSite) {
 			s.service.CountBuilds, s.patience = true, patience
 			s.add(2, 4, working)
-			s.addBuild(2, 1, asynchronous, everyPageTakes(time.Hour)) // so it is also throttled
+			s.addBuild(2, 1, asynchronous, everyPageTakes(time.Hour))
 
 			s.load(10, 30*time.Second)
 

@@ -73,6 +73,7 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 	failed := raisesAlert(code)
 	rs.recordAttempt(u, failed)
 	rs.countAttempt(u, code)
+	rs.releaseLimitAtHeader()
 
 	if rs.client != nil && rs.headerTime >= rs.proxy.cfg.abandonAfter {
 		rs.client.notePeerState(rs.proxy.clients.now.Load()) // by now, the sweep looks only once a second
@@ -128,7 +129,6 @@ func (rs *requestState) countFailure(u *upstream, err error, sent sendState) {
 	if sent == sentMaybe && !queueUsedItsTime {
 		const failed = true
 		rs.recordAttempt(u, failed)
-		u.throttle.lost.Add(1)
 	}
 }
 

@@ -124,6 +124,11 @@ func (s *service) healthEndpoint(u *upstream) (path, host string) {
 	return s.HealthPath, s.HealthHost
 }
 
+func (s *service) hasHTTPCheck(u *upstream) bool {
+	path, _ := s.healthEndpoint(u)
+	return path != ""
+}
+
 // defaultHealthTimeout limits the health check after a 5xx response if the service sets no timeout
 // of its own. The service's timeout comes first, because a slow row is not a failed one.
 const defaultHealthTimeout = 300 * time.Millisecond

@@ -14,6 +14,8 @@ const (
 	failuresToSkip = 5
 	// maxPeerFailures is the share of failures on the other rows from which the cause counts as shared.
 	maxPeerFailures = 0.1
+	// maxExtraFailures is the difference in the share of failures from which a row gets no requests of another.
+	maxExtraFailures = 0.1
 	// minPatience is how long a client must have waited for its leaving to count as a failure.
 	minPatience = 5 * time.Second
 
@@ -77,6 +79,15 @@ func (h *attemptHistory) count() (attempts, failures int) {
 	return bits.Len64(results) - 1, bits.OnesCount64(results) - 1
 }
 
+func (h *attemptHistory) failureShare() float64 {
+	attempts, failures := h.count()
+	return float64(failures) / float64(max(attempts, 1))
+}
+
+func (u *upstream) failsMoreThan(other *upstream) bool {
+	return u.history.failureShare() >= other.history.failureShare()+maxExtraFailures
+}
+
 func (h *attemptHistory) keepsFailing() bool {
 	const newest = 1<<failuresToSkip - 1
 	results := h.bits.Load()
@@ -93,8 +104,21 @@ type skipState struct {
 	exemptUntil time.Time
 }
 
+// isInconclusive reports whether serving the request would not show that u works. A server whose
+// application is broken often still serves its files.
+func (rs *requestState) isInconclusive(u *upstream) bool {
+	return u.pageFailed.Load() && rs.isStaticFile()
+}
+
 // recordAttempt notes whether u served the request, and decides again which rows are skipped.
 func (rs *requestState) recordAttempt(u *upstream, failed bool) {
+	if !failed && rs.isInconclusive(u) {
+		return
+	}
+	if failed != u.pageFailed.Load() && !rs.isStaticFile() {
+		u.pageFailed.Store(failed)
+	}
+
 	u.history.add(failed)
 	if !failed && !u.isSkipped() {
 		return
@@ -192,7 +216,7 @@ func (b *balancer) hasFailedTrial(u *upstream) bool {
 
 // claimTrial claims u if it is skipped and its trial request is due.
 func (rs *requestState) claimTrial(u *upstream) bool {
-	if !u.isSkipped() {
+	if !u.isSkipped() || rs.isInconclusive(u) {
 		return false
 	}
 
@@ -201,7 +225,7 @@ func (rs *requestState) claimTrial(u *upstream) bool {
 	defer b.mu.Unlock()
 
 	now := time.Now()
-	if now.Before(u.skip.nextTrial) || !u.claimDespite(stateSkipped|stateEjected) {
+	if now.Before(u.skip.nextTrial) || !u.claimDespite(stateSkipped|stateEjected, rs.maxInFlight()) {
 		return false
 	}
 

@@ -14,7 +14,7 @@ func TestFallbackRowIsPickedOnlyWhenNoOtherCanBe(t *testing.T) {
 	want := func(number int, when string, turn uint64, tried ...*upstream) {
 		t.Helper()
 		got := 0
-		if u := s.pick(turn, tried, ""); u != nil {
+		if u := s.pick(turn, tried, "", unlimited); u != nil {
 			got = u.Number
 		}
 		if got != number {

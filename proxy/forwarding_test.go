@@ -366,7 +366,7 @@ func BenchmarkPick(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			turn, _ := s.turns.spend()
-			s.pick(turn, nil, "").release()
+			s.pick(turn, nil, "", unlimited).release()
 		}
 	})
 }

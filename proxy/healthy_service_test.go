@@ -2,15 +2,15 @@ package proxy
 
 import (
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// withHealthySite runs traffic with and without an HTTP check, and checks that no container is throttled or reported.
+// withHealthySite runs traffic with and without an HTTP check, and checks that no container is limited or reported.
 func withHealthySite(t *testing.T, traffic func(*testing.T, *virtualSite)) {
 	for name, healthPath := range map[string]string{"no check": "", "HTTP check": "/health"} {
 		t.Run(name, func(t *testing.T) {
@@ -18,8 +18,10 @@ func withHealthySite(t *testing.T, traffic func(*testing.T, *virtualSite)) {
 				s.service.HealthPath = healthPath
 				traffic(t, s)
 
-				if s.hasLogged("container throttled") {
-					t.Error("a container was throttled")
+				for _, p := range s.nodes {
+					if queueing := p.QueueingTimes(); len(queueing) > 0 {
+						t.Errorf("queueing = %v, want no wait in the proxy", queueing)
+					}
 				}
 				if rows := s.failingRows(); len(rows) > 0 {
 					t.Errorf("failing rows = %v, want none", rows)
@@ -63,22 +65,6 @@ func TestSlowAsynchronousServerIsLeftAlone(t *testing.T) {
 			t.Errorf("the slowest request took %v, want no wait in the proxy", slowest)
 		}
 		wantEqualShares(t, s.received("/"), 0.05)
-	})
-}
-
-func TestSlowNotFoundPageIsNoOverload(t *testing.T) {
-	withHealthySite(t, func(t *testing.T, s *virtualSite) {
-		s.add(2, asynchronous, func(container int, path string) (time.Duration, int) {
-			if path == loadProbePath {
-				return time.Second, http.StatusNotFound
-			}
-			return withPath("/poll", 8*time.Second, http.StatusOK)(container, path)
-		})
-
-		s.burst(200, "/poll")
-		s.mixedLoad(40, 30*time.Second, "/poll", 0.5)
-
-		wantEqualShares(t, s.received("/"), 0.15)
 	})
 }
 
@@ -132,27 +118,17 @@ func TestAlternatingClientBlamesNoContainer(t *testing.T) {
 	}
 }
 
-func TestVaryingResponseTimesAreNoOverload(t *testing.T) {
+func TestContainersGetOnlyTheClientsRequests(t *testing.T) {
 	withHealthySite(t, func(t *testing.T, s *virtualSite) {
-		var requests atomic.Int64
-		s.service.HealthTimeout = 30 * time.Second
-		s.add(2, asynchronous, func(int, string) (time.Duration, int) {
-			return time.Duration(600+requests.Add(1)*337%1000) * time.Millisecond, http.StatusOK
-		})
+		s.add(1, 4, everyPageTakes(200*time.Millisecond))
 
-		s.load(40, time.Minute)
-	})
-}
+		pages := s.load(30, 30*time.Second)
+		pages.served()
 
-func TestApplicationMayIgnoreUnknownPaths(t *testing.T) {
-	withHealthySite(t, func(t *testing.T, s *virtualSite) {
-		s.add(1, asynchronous, func(container int, path string) (time.Duration, int) {
-			if path == loadProbePath {
-				return time.Hour, http.StatusNotFound
-			}
-			return everyPageTakes(3*time.Second)(container, path)
-		})
-
-		s.load(30, time.Minute)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if got, want := s.containers[0].paths, map[string]int{"/": len(pages.all)}; !maps.Equal(got, want) {
+			t.Errorf("requests in an overload = %v, want %v", got, want)
+		}
 	})
 }

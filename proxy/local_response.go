@@ -76,6 +76,9 @@ var errTooManyStreams = &localResponse{
 	message: "this node has too many open streams for the service; try again in a moment",
 }
 
+// errQueuedClientClosed is for a client that may only have closed its sending side.
+var errQueuedClientClosed = &localResponse{status: errBusy.status, message: errBusy.message, limit: limitClientGone}
+
 // errClientGone means that the client disconnected, so no response can be sent.
 var errClientGone = errors.New("the client disconnected")
 

@@ -38,7 +38,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		inFlight: d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
 		waiting:  d("waiting", "Number of requests waiting for a container to start or to have spare capacity.", "service"),
 		throttled: d("throttled",
-			"Number of containers with reduced concurrency because they are overloaded.", "service"),
+			"Deprecated: always 0, because no container is throttled. See orch_proxy_waiting.", "service"),
 		passedOver: d("passed_over_total",
 			"Total requests that passed over the container whose turn it was, by reason: busy or failing.",
 			"service", "reason"),
@@ -108,7 +108,7 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 
 	for name, s := range p.routing.Load().services {
 		gauge(m.waiting, float64(s.queue.waiting.Load()+s.queue.planned.Load()), name)
-		gauge(m.throttled, float64(s.throttledRows()), name)
+		gauge(m.throttled, 0, name)
 		gauge(m.skipped, float64(s.countRows((*upstream).isSkipped)), name)
 		count(m.passedOver, s.balancer.passedBusy.Load(), name, "busy")
 		count(m.passedOver, s.balancer.passedFailing.Load(), name, "failing")

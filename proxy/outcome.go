@@ -107,7 +107,7 @@ func raisesAlert(code int) bool {
 // noteLocalResponse records the client's part in a response that the proxy generates.
 func (rs *requestState) noteLocalResponse(r *localResponse) {
 	impatient := r == errGRPCDeadline && time.Since(rs.start) < minGRPCDeadline
-	rs.gaveUp = r == errClientClosedRequest || r == errWaiterClosed || impatient
+	rs.gaveUp = r == errClientClosedRequest || r.limit == limitClientGone || impatient
 	rs.clientAtFault = rs.gaveUp || r.blamesClient() || (r != errCrashed && rs.isUploadStalled())
 }
 

@@ -16,7 +16,7 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	pick := func(want int, name string, tried ...*upstream) *upstream {
 		t.Helper()
 		got := 0
-		u := s.pick(0, tried, "")
+		u := s.pick(0, tried, "", unlimited)
 		if u != nil {
 			got = u.Number
 		}

@@ -194,7 +194,7 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 func (p *Proxy) tryTargets(ctx context.Context, s *service, port int) (*targetConn, error) {
 	var failure error
 	for _, t := range s.targets.candidates() {
-		if !t.slots.claim() {
+		if !t.slots.claim(unlimited) {
 			failure = errBusy
 			continue
 		}

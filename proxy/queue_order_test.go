@@ -35,16 +35,25 @@ func withFullService(t *testing.T, cfg Config, test func(*testing.T, *fullServic
 	})
 }
 
-// throttle keeps the second row throttled for the rest of the test.
-func (s *fullService) throttle() {
-	s.rows[1].setCapacity(1)
-	until := time.Now().Add(time.Hour)
-	s.queue.throttledAt.Store(&until)
+// limit gives the service a MaxInFlight.
+func (s *fullService) limit() { s.MaxInFlight = 100 }
+
+// giveUpAfter starts a request whose client leaves the queue after d, and lets that time pass.
+func (s *fullService) giveUpAfter(d time.Duration) {
+	ctx, cancel := context.WithTimeout(s.ctx, d)
+	defer cancel()
+	s.newRequest().claimUpstream(ctx)
+}
+
+func (s *fullService) newRequest() *requestState {
+	return &requestState{
+		proxy: s.proxy, routing: s.proxy.routing.Load(), service: s.service, path: "/", start: time.Now(),
+	}
 }
 
 // enqueue starts a request that has to wait, and lets a millisecond pass.
 func (s *fullService) enqueue(name string, edits ...func(*requestState)) {
-	rs := &requestState{proxy: s.proxy, routing: s.proxy.routing.Load(), service: s.service, path: "/"}
+	rs := s.newRequest()
 	for _, edit := range edits {
 		edit(rs)
 	}
@@ -84,68 +93,78 @@ func (s *fullService) wantResults(t *testing.T, want ...string) {
 
 func afterPlannedPause(rs *requestState) { rs.plannedSince = time.Now() }
 
-func TestNewestGoesFirstOnceTheOldestHasWaited(t *testing.T) {
+func hasTriedFirstRow(rs *requestState) { rs.tried = []*upstream{rs.service.rows[0]} }
+
+func TestQueueKeepsItsOrderWhileClientsWait(t *testing.T) {
+	withFullService(t, Config{MaxQueue: 2}, func(t *testing.T, s *fullService) {
+		s.limit()
+		s.giveUpAfter(minGiveUpTime - time.Millisecond)
+		s.enqueue("a")
+		s.enqueue("b")
+		s.enqueue("c")
+
+		s.freeSlots(1)
+		time.Sleep(time.Minute)
+		s.enqueue("d")
+		s.freeSlots(2)
+
+		s.wantResults(t, "c refused", "a", "b", "d")
+	})
+}
+
+func TestNewestGoesFirstForAsLongAsAClientHasWaitedInVain(t *testing.T) {
 	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
-		s.throttle()
+		s.limit()
+		s.giveUpAfter(3 * time.Second)
 		for _, name := range []string{"a", "b", "c", "d"} {
 			s.enqueue(name)
 		}
 
-		s.freeSlots(1)
-		time.Sleep(newestFirstAfter)
-		s.freeSlots(3)
+		time.Sleep(2900 * time.Millisecond)
+		s.freeSlots(2)
+		time.Sleep(100 * time.Millisecond)
+		s.freeSlots(2)
 
-		s.wantResults(t, "a", "d", "c", "b")
+		s.wantResults(t, "d", "c", "a", "b")
 	})
 }
 
-func TestQueueKeepsItsOrderWithoutAThrottle(t *testing.T) {
+func TestPatientClientGoesBeforeTheNewest(t *testing.T) {
+	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
+		s.limit()
+		s.enqueue("patient")
+		time.Sleep(3 * time.Second)
+		s.enqueue("a")
+		s.giveUpAfter(3 * time.Second)
+		s.enqueue("b")
+
+		s.freeSlots(3)
+
+		s.wantResults(t, "patient", "b", "a")
+	})
+}
+
+func TestQueueKeepsItsOrderWithoutALimit(t *testing.T) {
 	withFullService(t, Config{MaxQueue: 2}, func(t *testing.T, s *fullService) {
+		s.giveUpAfter(minGiveUpTime)
 		s.enqueue("a")
 		s.enqueue("b")
-		time.Sleep(newestFirstAfter)
 		s.enqueue("c")
 
 		if n := s.proxy.Queued("acts"); n != 2 {
 			t.Errorf("Queued = %d, want 2", n)
 		}
 
-		s.freeSlots(2)
-		s.wantResults(t, "c refused", "a", "b")
-	})
-}
-
-func TestOldestIsRefusedOnlyAfterItWasPassed(t *testing.T) {
-	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
-		s.throttle()
-		s.enqueue("a")
-		time.Sleep(2 * maxPassedTime)
-
-		s.enqueue("b")
 		s.freeSlots(1)
-		time.Sleep(maxPassedTime - time.Second)
-		s.wantResults(t, "b")
-
-		time.Sleep(2 * time.Second)
-		s.wantResults(t, "b", "a refused")
-	})
-}
-
-func TestFullQueueOfAThrottledServiceDropsItsOldest(t *testing.T) {
-	withFullService(t, Config{MaxQueue: 2}, func(t *testing.T, s *fullService) {
-		s.throttle()
-		for _, name := range []string{"a", "b", "c"} {
-			s.enqueue(name)
-		}
-
-		s.freeSlots(2)
-		s.wantResults(t, "a refused", "b", "c")
+		time.Sleep(s.proxy.cfg.Hold)
+		s.wantResults(t, "c refused", "a", "b refused")
 	})
 }
 
 func TestBurstAfterAPlannedPauseKeepsItsOrder(t *testing.T) {
 	withFullService(t, Config{MaxQueue: 1}, func(t *testing.T, s *fullService) {
-		s.throttle()
+		s.limit()
+		s.giveUpAfter(time.Minute)
 		s.enqueue("a", afterPlannedPause)
 		s.enqueue("b", afterPlannedPause)
 		time.Sleep(40 * time.Second)
@@ -156,10 +175,40 @@ func TestBurstAfterAPlannedPauseKeepsItsOrder(t *testing.T) {
 	})
 }
 
+func TestLimitedRequestWaitsOnlyForHoldOnceTheRowsHaveLeft(t *testing.T) {
+	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
+		s.limit()
+		s.enqueue("a")
+		time.Sleep(time.Minute)
+
+		s.proxy.SetTable(untimedTable())
+		time.Sleep(s.proxy.cfg.Hold - time.Millisecond)
+		s.wantResults(t)
+
+		time.Sleep(time.Millisecond)
+		s.wantResults(t, "a refused")
+	})
+}
+
+func TestWakeupIsPassedOnWhileTheNewestGoesFirst(t *testing.T) {
+	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
+		s.limit()
+		s.enqueue("patient", hasTriedFirstRow)
+		time.Sleep(3 * time.Second)
+		s.giveUpAfter(3 * time.Second)
+		s.enqueue("a")
+		s.enqueue("b")
+		s.enqueue("newest", hasTriedFirstRow)
+
+		s.freeSlots(1)
+		s.wantResults(t, "b")
+	})
+}
+
 func TestWaitersPassWakeupOn(t *testing.T) {
 	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
 		for range 4 {
-			s.enqueue("has tried the first row", func(rs *requestState) { rs.tried = []*upstream{s.rows[0]} })
+			s.enqueue("has tried the first row", hasTriedFirstRow)
 		}
 		s.enqueue("last")
 

@@ -101,7 +101,7 @@ func (p *Proxy) dialReplica(ctx context.Context, d destination, r *replica) (*ta
 	if r.Generation == 0 {
 		return nil, errNoUpstream
 	}
-	if !r.slots.claim() {
+	if !r.slots.claim(unlimited) {
 		return nil, errBusy
 	}
 	stream, err := p.dialTarget(ctx, d.service, r.Target, d.port)

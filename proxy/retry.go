@@ -27,6 +27,7 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 	}
 
 	rs.countFailure(u, err, s)
+	rs.noteFailedAttempt(err)
 	rs.releaseUpstream()
 	if !isUpstreamFault(err) {
 		return err

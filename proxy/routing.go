@@ -132,7 +132,6 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		if u == nil {
 			u = &upstream{Row: r, service: s.Name, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
 			u.late.Store(new(atomic.Int64))
-			svc.slowStart(u)
 			p.upstreams[k] = u
 		}
 
@@ -274,6 +273,7 @@ func sameService(a, b Service) bool {
 		a.SlowAfter == b.SlowAfter,
 		a.FirstStart == b.FirstStart,
 		a.NoKeepAlive == b.NoKeepAlive,
+		a.MaxInFlight == b.MaxInFlight,
 		a.Compress == b.Compress,
 		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal),
 		slices.Equal(a.Allow, b.Allow),

@@ -51,7 +51,10 @@ func (p *Proxy) setUpBalancing(s, previous *service) {
 
 func (s *service) rowsWithTurns() []*upstream { return s.rows[:len(s.rows)-s.fallbacks] }
 
-func (s *service) hasCapacity() bool { return slices.ContainsFunc(s.rows, (*upstream).hasCapacity) }
+// hasCapacity reports whether a request that counts for MaxInFlight could claim a row.
+func (s *service) hasCapacity() bool {
+	return slices.ContainsFunc(s.rows, func(u *upstream) bool { return u.hasCapacity(uint64(s.MaxInFlight)) })
+}
 
 func (s *service) countRows(matches func(*upstream) bool) (n int) {
 	for _, u := range s.rows {
@@ -69,7 +72,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 	}
 
 	if u := rs.stickyRow(); u != nil {
-		if !rs.claimTrial(u) && !u.claimDespite(stateSkipped) {
+		if !rs.claimTrial(u) && !u.claimDespite(stateSkipped, rs.maxInFlight()) {
 			return false // wait for a full row, because another one lacks the session
 		}
 		rs.upstream = u
@@ -82,7 +85,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 		rs.upstream = rs.claimBalanced(ctx)
 	}
 	if rs.upstream == nil {
-		rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode)
+		rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode, rs.maxInFlight())
 	}
 	if rs.upstream == nil {
 		return false
@@ -113,31 +116,39 @@ func (rs *requestState) claimBalanced(ctx context.Context) *upstream {
 		return u
 	case skipped:
 		s.balancer.passedFailing.Add(1)
-	case u.lateRequests() > maxLate:
-		s.balancer.passedBusy.Add(1)
-	default:
+		return rs.claimPeer(ctx, u, maxLate)
+	case u.lateRequests() <= maxLate:
 		return nil
 	}
 
-	return rs.claimPeer(ctx, peers, maxLate)
+	peer := rs.claimPeer(ctx, u, maxLate)
+	if peer != nil {
+		s.balancer.passedBusy.Add(1)
+	}
+	return peer
 }
 
-// claimPeer takes further turns until it has claimed one of peers that is not busy. Simply choosing
-// the next row would double that row's load.
-func (rs *requestState) claimPeer(ctx context.Context, peers []*upstream, maxLate int64) *upstream {
-	isEligible := func(u *upstream) bool { return u.lateRequests() <= maxLate && u.hasCapacity() }
+// claimPeer takes further turns until it has claimed a peer of passed that is not busy. Simply choosing
+// the next row would double that row's load. A row that fails quickly is never busy, so failures count too.
+func (rs *requestState) claimPeer(ctx context.Context, passed *upstream, maxLate int64) *upstream {
+	peers := rs.service.peers[passed.Build]
+	limit := rs.maxInFlight()
+	isEligible := func(u *upstream) bool {
+		return u.lateRequests() <= maxLate && u.hasCapacity(limit) && !u.failsMoreThan(passed)
+	}
+
 	first := slices.IndexFunc(peers, isEligible)
 	if first < 0 {
 		return nil
 	}
 
 	for range peers {
-		if u := rs.nextPeer(ctx, peers); isEligible(u) && u.claim() {
+		if u := rs.nextPeer(ctx, peers); isEligible(u) && u.claim(limit) {
 			return u
 		}
 	}
 
-	if u := peers[first]; u.claim() { // other requests have taken its turns
+	if u := peers[first]; u.claim(limit) { // other requests have taken its turns
 		return u
 	}
 
@@ -162,9 +173,12 @@ func (rs *requestState) tryClaimEjected() bool {
 	if rs.source == "" {
 		return false
 	}
-	if rs.upstream = rs.service.pickDespite(stateEjected, rs.turn, rs.tried); rs.upstream == nil {
+
+	rs.upstream = rs.service.pickDespite(stateEjected, rs.turn, rs.tried, rs.maxInFlight())
+	if rs.upstream == nil {
 		return false
 	}
+
 	rs.beginAttempt()
 	return true
 }
@@ -172,6 +186,7 @@ func (rs *requestState) tryClaimEjected() bool {
 // beginAttempt is called when a row has been claimed.
 func (rs *requestState) beginAttempt() {
 	rs.tried = append(rs.tried, rs.upstream)
+	rs.limited = rs.maxInFlight() != unlimited
 	if rs.service.CountBuilds {
 		rs.attemptStart = time.Now()
 	}
@@ -192,25 +207,27 @@ func (rs *requestState) hasUntried() bool {
 // come after the others, and fallback rows after those. An ejected or skipped row is only used if no other is
 // left, so that the last row in rotation is never given up. If another row is merely full, pick
 // returns nil so that the caller waits for it.
-func (s *service) pick(turn uint64, tried []*upstream, avoid string) *upstream {
+func (s *service) pick(turn uint64, tried []*upstream, avoid string, maxInFlight uint64) *upstream {
 	if len(s.rows) == 0 {
 		return nil
 	}
 	n := uint64(len(s.rows) - s.fallbacks)
-	if u := s.rows[turn%n]; len(tried) == 0 && u.claim() {
+	if u := s.rows[turn%n]; len(tried) == 0 && u.claim(maxInFlight) {
 		return u
 	}
 	for _, rows := range [...][]*upstream{s.rows[:n], s.rows[n:]} {
-		if u, full := claimNext(rows, turn, tried, avoid); u != nil || full {
+		if u, full := claimNext(rows, turn, tried, avoid, maxInFlight); u != nil || full {
 			return u
 		}
 	}
-	return s.pickDespite(stateEjected|stateSkipped, turn, tried)
+	return s.pickDespite(stateEjected|stateSkipped, turn, tried, maxInFlight)
 }
 
 // claimNext claims the first of rows, counted from turn, that has not been tried and is
 // available. If there is none, full reports whether one of them only lacks capacity.
-func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (claimed *upstream, full bool) {
+func claimNext(
+	rows []*upstream, turn uint64, tried []*upstream, avoid string, maxInFlight uint64,
+) (claimed *upstream, full bool) {
 	n, now := uint64(len(rows)), time.Now()
 	for _, avoided := range [...]bool{false, true} {
 		for i := range n {
@@ -219,7 +236,7 @@ func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (
 				continue
 			}
 			u.readmit(now)
-			if u.claim() {
+			if u.claim(maxInFlight) {
 				return u, false
 			}
 			full = full || u.isAvailable()
@@ -229,11 +246,11 @@ func claimNext(rows []*upstream, turn uint64, tried []*upstream, avoid string) (
 }
 
 // pickDespite claims an untried row even if its state has one of flags.
-func (s *service) pickDespite(flags, turn uint64, tried []*upstream) *upstream {
+func (s *service) pickDespite(flags, turn uint64, tried []*upstream, maxInFlight uint64) *upstream {
 	n := uint64(len(s.rows))
 	for i := range n {
 		u := s.rows[(turn+i)%n]
-		if !contains(tried, u) && u.claimDespite(flags) {
+		if !contains(tried, u) && u.claimDespite(flags, maxInFlight) {
 			return u
 		}
 	}

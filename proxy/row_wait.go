@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"math"
 	"time"
 )
 
@@ -72,22 +73,28 @@ func (rs *requestState) waitForRow(ctx context.Context) error {
 	return nil
 }
 
-// waitForCapacity waits until it has claimed a row, or the service is Expected.
+// waitForCapacity waits until it has claimed a row, or there is none left to wait for.
 func (rs *requestState) waitForCapacity(ctx context.Context) error {
 	q := rs.service.queue
 	afterPause := rs.plannedRemaining() > 0
-	w := q.join(afterPause)
-	if w == nil {
+	w := &waiter{afterPause: afterPause, limited: rs.maxInFlight() != unlimited}
+	if !q.join(w) {
 		if rs.tryClaimEjected() {
 			return nil
 		}
 		return errQueueFull
 	}
 
-	err := rs.waitInQueue(ctx, q, w)
+	if afterPause {
+		defer rs.excludeWait(time.Now())
+	}
 
-	served := rs.upstream != nil
-	q.leave(w, served)
+	err := rs.waitInQueue(ctx, q, w)
+	if err != nil && w.limited {
+		rs.noteGiveUp()
+	}
+
+	q.leave(w)
 	if rs.service.hasCapacity() {
 		q.wakeFirst()
 	}
@@ -95,25 +102,26 @@ func (rs *requestState) waitForCapacity(ctx context.Context) error {
 	return err
 }
 
-// waitInQueue tries to claim a row whenever there may be capacity. A request that has waited as
-// planned keeps the rest of that time.
+// waitInQueue tries to claim a row whenever there may be capacity.
 func (rs *requestState) waitInQueue(ctx context.Context, q *waitQueue, w *waiter) error {
-	limit := rs.holdRemaining()
-	if w.afterPause {
-		limit = max(rs.plannedRemaining(), rs.proxy.cfg.Hold)
-		defer rs.excludeWait(time.Now())
-	}
-
-	hold := time.NewTimer(limit)
-	defer hold.Stop()
+	timeout := time.NewTimer(rs.maxQueueTime(w))
+	defer timeout.Stop()
 	poll := time.NewTicker(q.pollInterval())
 	defer poll.Stop()
 
-	woken := false
-	for !rs.isWaitFutile(q, w) {
+	for woken := false; ; {
+		if w.limited {
+			if err := rs.checkQueuedClient(); err != nil {
+				return err
+			}
+		}
+
 		rs.refresh()
-		if rs.tryClaim(ctx) || (rs.service.Expected && !rs.hasUntried()) {
+		if rs.tryClaim(ctx) {
 			return nil
+		}
+		if !rs.hasUntried() && (rs.service.Expected || w.limited) {
+			return nil // the rows have left, and waitForRow decides how long to wait for another
 		}
 		if woken && rs.service.hasCapacity() {
 			q.wakeNext(w)
@@ -125,47 +133,37 @@ func (rs *requestState) waitInQueue(ctx context.Context, q *waitQueue, w *waiter
 			woken = true
 		case <-rs.routing.changed:
 		case <-poll.C:
-		case <-w.dropped:
-			return errQueueFull
 		case <-ctx.Done():
+			if w.limited {
+				return errClientGone
+			}
 			return errBusy
-		case <-hold.C:
-			// Read this before the last claim. Otherwise a throttle that ends in between would fail the request.
-			throttled := rs.service.throttledRows() > 0
-			if rs.tryClaimEjected() || (throttled && w.afterPause) { // the latter goes on as an ordinary waiter
+		case <-timeout.C:
+			if rs.tryClaimEjected() {
 				return nil
 			}
-			if !throttled || !rs.restartHold() {
-				return errBusy
-			}
-			hold.Reset(rs.holdRemaining())
+			return errBusy
 		}
 	}
-
-	return errBusy
 }
 
-// isWaitFutile reports whether a request that has waited beyond Hold has lost its client, or its chance of a row.
-func (rs *requestState) isWaitFutile(q *waitQueue, w *waiter) bool {
-	if w.afterPause || !q.throttled() {
-		return false
-	}
-	if q.isStarved(w) {
-		return true
-	}
-	if rs.client == nil || time.Since(w.arrived) < rs.proxy.cfg.Hold { // a half-closed client looks the same
-		return false
+// maxQueueTime lets a limited request wait as long as it would have waited in a container. A request
+// that has waited as planned keeps the rest of that time.
+func (rs *requestState) maxQueueTime(w *waiter) time.Duration {
+	var limit time.Duration
+	switch {
+	case !w.limited:
+		limit = rs.holdRemaining()
+	case rs.responseDeadline.IsZero():
+		limit = math.MaxInt64
+	default:
+		limit = time.Until(rs.responseDeadline)
 	}
 
-	closed, reset := rs.client.peerState()
-	return closed || reset
-}
-
-// restartHold lets a request wait in the proxy for as long as it would have waited in a container
-// that is not throttled. It returns false once the service's timeout has passed.
-func (rs *requestState) restartHold() bool {
-	rs.holdDeadline = time.Time{}
-	return rs.holdRemaining() > 0
+	if w.afterPause {
+		return max(limit, rs.plannedRemaining(), rs.proxy.cfg.Hold)
+	}
+	return limit
 }
 
 // waitForUntried reports whether there is an untried row, waiting for one until the hold deadline.

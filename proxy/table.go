@@ -41,7 +41,7 @@ type Service struct {
 	Rows          []Row         // in rotation order, including draining rows
 	HealthPath    string        // empty if there is no HTTP health check
 	HealthHost    string        // Host header for health checks; empty means the row's address
-	HealthTimeout time.Duration // timeout of one health check; 0 means defaultHealthTimeout, and no throttling
+	HealthTimeout time.Duration // timeout of one health check; 0 means defaultHealthTimeout
 	StripPrefix   bool          // remove the route's prefix before forwarding
 	TCP           bool          `json:",omitzero"` // proxy connections as plain TCP
 	// Inside is the service discovery address of the service on this host. All ports of that
@@ -93,6 +93,10 @@ type Service struct {
 
 	// NoKeepAlive gives each request a new connection to its row.
 	NoKeepAlive bool `json:",omitzero"`
+
+	// MaxInFlight, if set, is how many requests this node sends to one row at a time. A request counts until
+	// its response header arrives, and one for a static file never. The others wait for up to Timeout.
+	MaxInFlight int `json:",omitzero"`
 
 	// Compress compresses text responses for clients that accept zstd or gzip.
 	Compress bool `json:",omitzero"`

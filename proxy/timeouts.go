@@ -348,12 +348,9 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
 
-	var probes sync.WaitGroup
-	defer probes.Wait()
-
 	interval := sweepInterval
 	responses := p.upstreamResponseCount()
-	var nextMaintenance, nextThrottleCheck int64
+	var nextMaintenance int64
 	for {
 		select {
 		case <-ctx.Done():
@@ -370,15 +367,12 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 			total := p.upstreamResponseCount()
 			p.retryBudget.refill(total - responses)
 			responses = total - min(total, p.forgetRemoved())
+			p.recordQueueing()
 			p.pipes.trim(now)
 			p.expireIdle(now - upstreamIdleTimeout.Milliseconds())
 		}
 
 		r.checkClients(now, p.cfg.lateAfter)
-		if now >= nextThrottleCheck {
-			nextThrottleCheck = now + throttleCheckInterval.Milliseconds()
-			p.checkThrottles(ctx, &probes)
-		}
 
 		if d := r.nextSweepInterval(); d != interval {
 			interval = d

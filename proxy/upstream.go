@@ -19,29 +19,28 @@ type rowKey struct {
 type upstream struct {
 	Row
 	service string
-	limit   uint64 // maximum requests in flight
+	limit   uint64 // Config.MaxInFlight
 	stats   *rowStats
 	build   atomic.Pointer[buildStats] // nil unless the service has CountBuilds
 	idle    idlePool
 	health  sharedProbe[healthResult]
 	port    sharedProbe[bool]
 	listens atomic.Bool // see isNotListening
-	// withheld is the amount by which throttling reduces limit.
-	withheld atomic.Uint64
-	throttle throttleState
 	// exchanges has the requests of the net/http path, if the service has a readiness check.
 	exchanges sync.Map
 
 	late    atomic.Pointer[atomic.Int64] // see headerWait
 	history attemptHistory
-	skip    skipState
-	streams atomic.Int64 // see beginStream
+	// pageFailed is set while the latest request for anything but a static file has failed.
+	pageFailed atomic.Bool
+	skip       skipState
+	streams    atomic.Int64 // see beginStream
 	// assetTurn spreads the requests for files that this row lacks over the rows of other builds.
 	assetTurn atomic.Uint64
 
 	_ [64]byte // state is written by every request, so it has its own cache line
-	// state holds the number of claimed slots, with stateDrained, stateEjected and stateSkipped in the high
-	// bits. Each flag exceeds every limit, so a claim is one comparison and one compare-and-swap.
+	// state holds the number of claimed slots in its low bits, then the number of those that count for
+	// Service.MaxInFlight, and then stateDrained, stateEjected and stateSkipped. A claim is one compare-and-swap.
 	// A failed claim must not change state, because that could make another claim fail.
 	state atomic.Uint64
 	_     [64]byte
@@ -53,31 +52,41 @@ const (
 	stateDrained = 1 << 63
 	stateEjected = 1 << 62
 	stateSkipped = 1 << 61
-	slotsMask    = stateSkipped - 1
+	oneLimited   = 1 << 30
+	countsMask   = stateSkipped - 1
+	slotsMask    = oneLimited - 1
 )
 
-// claim reserves a slot for a request, unless the row is unavailable or full.
-func (u *upstream) claim() bool { return u.claimDespite(0) }
+// claim reserves a slot for a request, unless the row is unavailable or full. Unless maxInFlight is
+// unlimited, the request also counts for that limit, until releaseLimited is called.
+func (u *upstream) claim(maxInFlight uint64) bool { return u.claimDespite(0, maxInFlight) }
 
 // claimDespite is like claim, but ignores the given flags of state.
-func (u *upstream) claimDespite(flags uint64) bool {
+func (u *upstream) claimDespite(flags, maxInFlight uint64) bool {
+	added := uint64(1)
+	if maxInFlight != unlimited {
+		added += oneLimited
+	}
+
 	for {
 		state := u.state.Load()
-		if state&^flags >= u.capacity() {
+		if !u.admits(state&^flags, maxInFlight) {
 			return false
 		}
-		if u.state.CompareAndSwap(state, state+1) {
+		if u.state.CompareAndSwap(state, state+added) {
 			return true
 		}
 	}
 }
 
-// capacity returns how many requests may currently be in flight.
-func (u *upstream) capacity() uint64 { return u.limit - u.withheld.Load() }
+func (u *upstream) admits(state, maxInFlight uint64) bool {
+	if state > countsMask || state&slotsMask >= u.limit {
+		return false
+	}
+	return maxInFlight == unlimited || state/oneLimited < maxInFlight
+}
 
-func (u *upstream) setCapacity(n uint64) { u.withheld.Store(u.limit - n) }
-
-func (u *upstream) throttled() bool { return u.withheld.Load() > 0 }
+func (u *upstream) releaseLimited() { u.state.Add(^uint64(oneLimited - 1)) }
 
 func (u *upstream) release() { u.state.Add(^uint64(0)) }
 
@@ -88,12 +97,12 @@ func (u *upstream) drain() { u.state.Or(stateDrained) }
 func (u *upstream) restore() { u.state.And(^uint64(stateDrained)) }
 
 // isAvailable reports whether the row is neither draining, ejected nor skipped.
-func (u *upstream) isAvailable() bool { return u.state.Load() <= slotsMask }
+func (u *upstream) isAvailable() bool { return u.state.Load() <= countsMask }
 
 func (u *upstream) isSkipped() bool { return u.state.Load()&stateSkipped != 0 }
 
 // hasCapacity reports whether a claim would succeed.
-func (u *upstream) hasCapacity() bool { return u.state.Load() < u.capacity() }
+func (u *upstream) hasCapacity(maxInFlight uint64) bool { return u.admits(u.state.Load(), maxInFlight) }
 
 func (u *upstream) claimedSlots() uint64 { return u.state.Load() & slotsMask }
 

@@ -41,7 +41,7 @@ type virtualSite struct {
 // application returns how long a request occupies a worker of a container, and its status.
 type application func(container int, path string) (time.Duration, int)
 
-// everyPageTakes has an immediate health check, and takes d for all other paths, including the load probe's.
+// everyPageTakes has an immediate health check, and takes d for all other paths.
 func everyPageTakes(d time.Duration) application {
 	return func(_ int, path string) (time.Duration, int) {
 		if path == "/health" {

@@ -8,12 +8,11 @@ import (
 )
 
 const (
-	// newestFirstAfter is how long the oldest request of a throttled service waits before the newest
-	// goes first. In order of arrival, an overloaded service would only serve clients that have left.
-	newestFirstAfter = time.Second
-	// maxPassedTime is how long a request waits while newer requests pass it.
-	maxPassedTime = 30 * time.Second
-	// queueingEndsAfter is how long a queue must be empty for a period of queueing to end.
+	// minGiveUpTime is how long a client must have waited for its leaving to change the queue's order.
+	minGiveUpTime = time.Second
+	// minReportedWait is the wait from which a service counts as queueing. Shorter waits are normal with a limit.
+	minReportedWait = time.Second
+	// queueingEndsAfter is how long no request must wait that long for a period of queueing to end.
 	queueingEndsAfter = 5 * time.Second
 
 	// Waiters also poll every queuePollInterval, for capacity that no release announces. The interval
@@ -22,17 +21,18 @@ const (
 	waitersPerPollStep = 64
 )
 
-// waitQueue orders a service's requests while all of its rows are full.
+// waitQueue orders a service's requests while all of its rows are full. They go in order of arrival until
+// clients give up. Then each would get a row just before its client leaves, so the newest goes first.
 type waitQueue struct {
-	capacity    int64        // maximum number of waiters
-	waiting     atomic.Int64 // the length of waiters
-	planned     atomic.Int64 // waiters for an Expected service, which has no rows
-	throttledAt atomic.Pointer[time.Time]
+	capacity int64        // maximum number of waiters
+	waiting  atomic.Int64 // the length of waiters
+	planned  atomic.Int64 // waiters for an Expected service, which has no rows
 
-	mu           sync.Mutex
-	waiters      list.List // of *waiter, oldest first
-	newestServed time.Time // the latest arrival of a waiter that has got a row
-	// queueingFrom and queueingUntil are the latest period in which the queue was seen to have waiters.
+	mu       sync.Mutex
+	waiters  list.List     // of *waiter, oldest first
+	gaveUpAt time.Time     // when a client last gave up
+	patience time.Duration // how long that client had waited
+	// queueingFrom and queueingUntil are the latest period in which requests waited for minReportedWait.
 	queueingFrom, queueingUntil time.Time
 }
 
@@ -41,75 +41,61 @@ type waiter struct {
 	// afterPause is set if the request has waited for a planned pause. All such requests arrive at
 	// once, so they are neither refused nor passed.
 	afterPause bool
-	arrived    time.Time
-	passedAt   time.Time     // when a newer request was first seen to have passed it
-	wakeup     chan struct{} // a row may have capacity
-	dropped    chan struct{} // closed when a newer request takes its place
-	element    *list.Element
+	limited    bool // it counts for Service.MaxInFlight
+
+	arrived time.Time
+	wakeup  chan struct{} // a row may have capacity
+	element *list.Element
 }
 
 func newWaitQueue(capacity int) *waitQueue { return &waitQueue{capacity: int64(capacity)} }
 
-// throttled reports whether one of the service's rows is throttled or was recently.
-func (q *waitQueue) throttled() bool {
-	at := q.throttledAt.Load()
-	return at != nil && time.Since(*at) < throttleCooldown
-}
-
-// join adds a waiter, which must leave again. It returns nil if the queue is full.
-func (q *waitQueue) join(afterPause bool) *waiter {
+// join adds a waiter, which must leave again. It returns false if the queue is full.
+func (q *waitQueue) join(w *waiter) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	isFull := !afterPause && q.waiting.Load() >= q.capacity
-	if isFull && !q.dropOldest() {
-		return nil
-	}
-
-	w := &waiter{
-		afterPause: afterPause, arrived: time.Now(), wakeup: make(chan struct{}, 1), dropped: make(chan struct{}),
-	}
-	w.element = q.waiters.PushBack(w)
-	q.waiting.Store(int64(q.waiters.Len()))
-	return w
-}
-
-// oldestToPass returns the oldest waiter if newer requests may go before it, or nil. q.mu must be held.
-func (q *waitQueue) oldestToPass() *waiter {
-	if q.waiters.Len() == 0 || !q.throttled() {
-		return nil
-	}
-	if oldest := q.waiters.Front().Value.(*waiter); !oldest.afterPause {
-		return oldest
-	}
-	return nil
-}
-
-func (q *waitQueue) dropOldest() bool {
-	oldest := q.oldestToPass()
-	if oldest == nil {
+	if !w.afterPause && q.waiting.Load() >= q.capacity {
 		return false
 	}
 
-	q.waiters.Remove(oldest.element)
-	close(oldest.dropped)
+	w.arrived = time.Now()
+	w.wakeup = make(chan struct{}, 1)
+	w.element = q.waiters.PushBack(w)
+	q.waiting.Add(1)
 	return true
 }
 
-func (q *waitQueue) isNewestFirst() bool {
-	oldest := q.oldestToPass()
-	return oldest != nil && time.Since(oldest.arrived) >= newestFirstAfter
-}
-
-func (q *waitQueue) leave(w *waiter, served bool) {
+func (q *waitQueue) leave(w *waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	q.waiters.Remove(w.element) // does nothing if it was dropped
-	q.waiting.Store(int64(q.waiters.Len()))
-	if served && w.arrived.After(q.newestServed) {
-		q.newestServed = w.arrived
+	q.waiters.Remove(w.element)
+	q.waiting.Add(-1)
+}
+
+// noteGiveUp lets the newest waiter go first for as long as a client has waited in vain.
+func (q *waitQueue) noteGiveUp(waited time.Duration) {
+	if waited < minGiveUpTime {
+		return
 	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	q.gaveUpAt = time.Now()
+	q.patience = waited
+}
+
+// mayBePassed reports whether e is a waiter that newer requests go before. Whoever has waited twice as
+// long as the client that gave up is patient, and would otherwise never get a row. q.mu must be held.
+func (q *waitQueue) mayBePassed(e *list.Element) bool {
+	if e == nil || time.Since(q.gaveUpAt) >= q.patience {
+		return false
+	}
+
+	w := e.Value.(*waiter)
+	return w.limited && !w.afterPause && time.Since(w.arrived) < 2*q.patience
 }
 
 // wakeFirst offers free capacity to the waiter that goes first.
@@ -120,12 +106,7 @@ func (q *waitQueue) wakeFirst() {
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-
-	if q.isNewestFirst() {
-		wakeWaiter(q.waiters.Back())
-	} else {
-		wakeWaiter(q.waiters.Front())
-	}
+	q.wakeOrPass(q.waiters.Front())
 }
 
 // wakeNext passes on capacity that w cannot use, because it is sticky or has tried that row.
@@ -133,11 +114,19 @@ func (q *waitQueue) wakeNext(w *waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	if q.isNewestFirst() {
-		wakeWaiter(w.element.Prev())
-	} else {
-		wakeWaiter(w.element.Next())
+	if !q.mayBePassed(w.element) {
+		q.wakeOrPass(w.element.Next())
+	} else if older := w.element.Prev(); q.mayBePassed(older) {
+		wakeWaiter(older)
 	}
+}
+
+// wakeOrPass wakes e, or the newest waiter if that goes before it.
+func (q *waitQueue) wakeOrPass(e *list.Element) {
+	if q.mayBePassed(e) {
+		e = q.waiters.Back()
+	}
+	wakeWaiter(e)
 }
 
 func wakeWaiter(e *list.Element) {
@@ -149,18 +138,6 @@ func wakeWaiter(e *list.Element) {
 	case e.Value.(*waiter).wakeup <- struct{}{}:
 	default: // it is awake, and wakes another waiter if it leaves capacity unused
 	}
-}
-
-// isStarved reports whether newer requests have been passing w for maxPassedTime.
-func (q *waitQueue) isStarved(w *waiter) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-
-	if w.passedAt.IsZero() && q.newestServed.After(w.arrived) {
-		w.passedAt = time.Now()
-	}
-
-	return !w.passedAt.IsZero() && time.Since(w.passedAt) >= maxPassedTime
 }
 
 func (q *waitQueue) pollInterval() time.Duration {
@@ -176,16 +153,23 @@ func (p *Proxy) Queued(service string) int {
 	return int(s.queue.waiting.Load())
 }
 
-// recordQueueing begins or extends a period of queueing if requests wait now.
-func (q *waitQueue) recordQueueing() {
-	if q.waiting.Load() == 0 {
-		return
+func (p *Proxy) recordQueueing() {
+	for _, s := range p.routing.Load().services {
+		s.queue.recordQueueing()
 	}
+}
 
+// recordQueueing begins or extends a period of queueing if a request has waited for minReportedWait.
+func (q *waitQueue) recordQueueing() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	now := time.Now()
+	oldest := q.waiters.Front()
+	if oldest == nil || now.Sub(oldest.Value.(*waiter).arrived) < minReportedWait {
+		return
+	}
+
 	if now.Sub(q.queueingUntil) >= queueingEndsAfter {
 		q.queueingFrom = now
 	}

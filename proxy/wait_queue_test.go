@@ -83,14 +83,14 @@ func TestFailedClaimsDoNotChangeCount(t *testing.T) {
 	stop := make(chan struct{})
 	var claiming sync.WaitGroup
 	for i := range 8 {
-		claim := []func() bool{u.claim, func() bool { return u.claimDespite(stateEjected) }}[i%2]
+		ignored := []uint64{0, stateEjected}[i%2]
 		claiming.Go(func() {
 			for {
 				select {
 				case <-stop:
 					return
 				default:
-					if claim() {
+					if u.claimDespite(ignored, unlimited) {
 						u.release()
 					}
 				}

@@ -41,7 +41,7 @@ type LoadSampler struct {
 	Logger *slog.Logger
 }
 
-// SampleInFlight adds up the time that requests are in flight. Queued requests count too, or throttling
+// SampleInFlight adds up the time that requests are in flight. Queued requests count too, or a limit
 // would hide the demand.
 func (l *LoadSampler) SampleInFlight(ctx context.Context) error {
 	wants := func(s fsm.Scale) bool { return s.InFlight > 0 || s.Workers > 0 }
