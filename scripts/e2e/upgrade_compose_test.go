@@ -131,8 +131,12 @@ func TestUpgradeFromFifthRelease(t *testing.T) {
 	testUpgradeWithHistory(t, fifthRelease, 19)
 }
 
+func TestUpgradeFromSixthRelease(t *testing.T) {
+	testUpgradeWithHistory(t, sixthRelease, 20)
+}
+
 func TestUpgradeFromLastRelease(t *testing.T) {
-	testUpgradeWithHistory(t, lastRelease, 20)
+	testUpgradeWithHistory(t, lastRelease, 21)
 }
 
 // Nodes of a release and of this code keep one history, and each can roll back what the other has deployed.

@@ -20,7 +20,8 @@ const (
 	thirdRelease  = "dff53afc"
 	fourthRelease = "de7fde66"
 	fifthRelease  = "06819e3a"
-	lastRelease   = "3315cd66"
+	sixthRelease  = "3315cd66"
+	lastRelease   = "79387f95"
 )
 
 // Nodes of the first release and this one share a log and send each other snapshots. New features
