@@ -44,6 +44,7 @@ func (s Spec) containerConfig() Spec {
 	s.BasicAuth = nil
 	s.RateLimit = nil
 	s.KeepAlive = nil
+	s.MaxInFlight = 0
 
 	// Checks and alerts.
 	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command, Port: s.Health.Port}

@@ -15,6 +15,8 @@ const (
 	maxBasicAuthUsers = 100
 	maxRateRequests   = 1_000_000
 	maxRatePeriod     = 24 * time.Hour
+	// highestMaxInFlight is also the highest value of orchd's --max-in-flight.
+	highestMaxInFlight = 1_000_000
 
 	minBcryptCost = 4
 	// maxBcryptCost is Caddy's default. Each step doubles the CPU time that a wrong password takes.
@@ -43,7 +45,7 @@ func (r RateLimit) Period() time.Duration { return cmp.Or(time.Duration(r.Per), 
 // ReusesConnections returns KeepAlive, or its default.
 func (s Spec) ReusesConnections() bool { return s.KeepAlive == nil || *s.KeepAlive }
 
-// checkProxyOptions validates compress, sticky, allow, basic_auth, rate_limit and keep_alive.
+// checkProxyOptions validates compress, sticky, allow, basic_auth, rate_limit, keep_alive and max_in_flight.
 func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want string)) {
 	if problem := s.externalHTTPProblem(); problem != "" {
 		check(!s.Compress, "compress", "", problem)
@@ -59,6 +61,9 @@ func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want 
 			"cannot be false with 'protocol: http2', whose requests share a connection: remove one of them")
 	}
 
+	if s.MaxInFlight != 0 {
+		s.checkMaxInFlight(check)
+	}
 	if s.Allow != nil {
 		s.checkAllow(check)
 	}
@@ -69,6 +74,20 @@ func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want 
 		check(r.Requests >= 1 && r.Requests <= maxRateRequests, "rate_limit.requests", r.Requests, fmt.Sprintf("1 to %d", maxRateRequests))
 		check(r.Period() >= time.Millisecond && r.Period() <= maxRatePeriod, "rate_limit.per", FormatDuration(r.Period()), "1ms to 24h")
 	}
+}
+
+// checkMaxInFlight accepts a private service, because the limit also applies to calls by name.
+func (s Spec) checkMaxInFlight(check func(ok bool, key string, value any, want string)) {
+	const key = "max_in_flight"
+	if s.RunOnce {
+		check(false, key, "", runOnceConflict)
+		return
+	}
+
+	check(s.Protocol != TCP, key, "",
+		tcpConflict+" (in a Compose file, under x-orch, because an internal service is TCP without it)")
+	check(s.MaxInFlight >= 1 && s.MaxInFlight <= highestMaxInFlight, key, s.MaxInFlight,
+		fmt.Sprintf("1 to %d requests from each node to one container; omit it for no limit", highestMaxInFlight))
 }
 
 // externalHTTPProblem says why the service gets no HTTP requests from outside, or returns "". A

@@ -256,6 +256,7 @@ func samples() map[string]Command {
 	maps.Copy(all, restoreOriginSamples())
 	maps.Copy(all, keptEnvSamples())
 	maps.Copy(all, resilienceSamples())
+	maps.Copy(all, maxInFlightSamples())
 	maps.Copy(all, standbyCheckSamples())
 	maps.Copy(all, checkpointSamples())
 	all["210-put-preview-level-19-rehearsal"] = rehearsalSample

@@ -26,6 +26,10 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 		}
 	}
 
+	if _, isTopLevel := known["max_in_flight"]; isTopLevel && key == "in_flight" {
+		return "write 'max_in_flight: N' to limit requests, or 'scale: {in_flight: N}' to add containers", ""
+	}
+
 	all := slices.Sorted(maps.Keys(known))
 	suggestion, distance := Closest(key, all)
 	if placement, ok := misplacedKeyHint(key); ok {

@@ -85,7 +85,8 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 	f.IntVar(&r.AccessLog, "access-log", r.AccessLog, "Log one in this many requests (1 for all, 0 for none)")
 	f.IntVar(&r.MaxConns, "max-connections", r.MaxConns, "Maximum number of client connections to this node")
 	f.IntVar(&r.MaxInFlight, "max-in-flight", r.MaxInFlight,
-		"Maximum number of concurrent requests from this node to one container; further requests are queued")
+		"Maximum number of concurrent requests from this node to one container; further requests are queued. "+
+			"A service's max_in_flight can set a lower limit")
 	f.IntVar(&r.MaxQueue, "max-queue", r.MaxQueue, "Maximum number of queued requests per service")
 	f.IntVar(&r.MaxHead, "max-head", r.MaxHead, "Maximum size of a request's header, in bytes")
 	f.IntVar(&r.MaxFields, "max-fields", r.MaxFields, "Maximum number of header fields in a request")

@@ -85,3 +85,29 @@ func TestKeepAliveChangesNoContainer(t *testing.T) {
 		t.Errorf("spec = %+v, want the same containers without keep-alive", s)
 	}
 }
+
+func TestMaxInFlightOfAnInternalServiceNeedsHTTP(t *testing.T) {
+	convert := func(keys string) (Project, error) {
+		content := "services:\n  api: {image: api, expose: [8000], x-orch: {" + keys + "}}\n"
+		file := writeProject(t, map[string]string{"compose.yaml": content})
+		return readFor(t.Context(), file, []byte(content), nil, Cluster{})
+	}
+
+	p, err := convert("max_in_flight: 8")
+	if got := fmt.Sprint(err, p.Notes); err == nil || !strings.Contains(got, "set 'protocol: http'") {
+		t.Errorf("error and notes = %s, want a refusal that names the protocol", got)
+	}
+
+	limited, err := convert("protocol: http, max_in_flight: 8")
+	if err != nil {
+		t.Fatal(err)
+	}
+	without, err := convert("protocol: http")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if s := findSpec(t, limited, "api"); s.MaxInFlight != 8 || !fsm.SameContainers(s, findSpec(t, without, "api")) {
+		t.Errorf("spec = %+v, want the same containers with a limit of 8", s)
+	}
+}

@@ -90,6 +90,10 @@ func ConfigOf(s fsm.Spec) map[string][]string {
 		add("resources", fmt.Sprintf("cpus=%g", s.Resources.CPUs))
 	}
 
+	if s.MaxInFlight > 0 {
+		add("max_in_flight", fmt.Sprint(s.MaxInFlight))
+	}
+
 	alerts := map[string]string{"errors": string(s.Alert.Errors), "memory": string(s.Alert.Memory), "p95": s.Alert.P95}
 	for _, name := range slices.Sorted(maps.Keys(alerts)) {
 		if alerts[name] != "" {

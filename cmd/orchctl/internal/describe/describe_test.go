@@ -29,3 +29,11 @@ func TestConfigHasTheAlertsThatAreSet(t *testing.T) {
 		}
 	}
 }
+
+func TestConfigHasMaxInFlightIfItIsSet(t *testing.T) {
+	for limit, want := range map[int]string{0: "", 8: "8"} {
+		if got := strings.Join(ConfigOf(fsm.Spec{MaxInFlight: limit})["max_in_flight"], " "); got != want {
+			t.Errorf("max_in_flight = %q, want %q", got, want)
+		}
+	}
+}
