@@ -36,7 +36,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
 			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), NoKeepAlive: !s.Spec.ReusesConnections(),
-			FailsTogether: v.FailsTogether(s.Name),
+			FailsTogether: v.FailsTogether(s.Name), MaxInFlight: s.Spec.MaxInFlight,
 		}
 
 		if r := s.Spec.RateLimit; r != nil {
