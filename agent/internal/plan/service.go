@@ -225,6 +225,7 @@ func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fs
 		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)),
 		fsm.NewNotes("keep-alive", nil, keepAliveNote(spec, p)),
 		fsm.NewNotes("scale-target", nil, scaleTargetNote(spec, p)),
+		fsm.NewNotes("max-in-flight", nil, maxInFlightNote(v, spec, p)),
 		fsm.NewNotes("env-kept", nil, keptEnvNote(v, spec)),
 		fsm.NewNotes("env-set", nil, envSetNote(spec)), imageNotes)
 	if p.StartPending {
