@@ -85,7 +85,7 @@ func (s Spec) checkMaxInFlight(check func(ok bool, key string, value any, want s
 	}
 
 	check(s.Protocol != TCP, key, "",
-		tcpConflict+" (in a Compose file, under x-orch, because an internal service is TCP without it)")
+		tcpConflict+" (in a Compose file, under x-orch; without it, an internal service is often taken for TCP)")
 	check(s.MaxInFlight >= 1 && s.MaxInFlight <= highestMaxInFlight, key, s.MaxInFlight,
 		fmt.Sprintf("1 to %d requests from each node to one container; omit it for no limit", highestMaxInFlight))
 }

@@ -88,7 +88,7 @@ func TestKeepAliveChangesNoContainer(t *testing.T) {
 
 func TestMaxInFlightOfAnInternalServiceNeedsHTTP(t *testing.T) {
 	convert := func(keys string) (Project, error) {
-		content := "services:\n  api: {image: api, expose: [8000], x-orch: {" + keys + "}}\n"
+		content := "services:\n  api: {image: api, expose: [7100], x-orch: {" + keys + "}}\n"
 		file := writeProject(t, map[string]string{"compose.yaml": content})
 		return readFor(t.Context(), file, []byte(content), nil, Cluster{})
 	}
