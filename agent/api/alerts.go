@@ -14,7 +14,8 @@ type RequestAlert struct {
 	Requests uint64 `json:"requests"`
 	// Since is when it began.
 	Since time.Time `json:"since"`
-	// Reason has the share, and Advice the deployment before it and the next command. Neither has a path.
+	// Reason has the share, and Advice the deployment before it and the next command. If clients give up, they
+	// also have the possible causes and what to write. Neither has a path.
 	Reason string `json:"reason"`
 	Advice string `json:"advice"`
 }
@@ -32,7 +33,8 @@ type Measurements struct {
 	// They are absent from an older node.
 	Outcomes             map[string]stats.RecentOutcomes `json:"outcomes,omitempty"`
 	OutcomesSinceRollout map[string]stats.RecentOutcomes `json:"outcomes_since_rollout,omitempty"`
-	// Queueing has the services whose requests keep waiting in the node, and for how long they have.
+	// Queueing has the services whose requests keep waiting in the node, and for how long they have. They
+	// wait there for the service's max_in_flight or the node's --max-in-flight; otherwise in the containers.
 	Queueing map[string]time.Duration `json:"queueing_ns,omitempty"`
 }
 

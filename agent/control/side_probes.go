@@ -18,7 +18,7 @@ const (
 	sideProbeInterval = 5 * time.Second
 	servingInterval   = 30 * time.Second // for a container that was seen to serve
 	servingTimeout    = 2 * time.Second
-	// unknownPath is a page that no application has. The proxy's load probe uses it too.
+	// unknownPath is a page that no application has. Its name stays, because users may filter it from their logs.
 	unknownPath = "/orch-load-probe"
 )
 

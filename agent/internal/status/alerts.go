@@ -28,7 +28,7 @@ func requestAlerts(
 		return nil, nil
 	}
 
-	stillFailing, stillSlow := judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
+	stillFailing, stillSlow := judgeRequests(v, sv, nodes, now, func(m api.Measurements) nodeRequests {
 		if _, reported := m.SinceRollout[sv.Name]; !reported { // an older node cannot tell
 			return requestsOfWindow(m, sv.Name)
 		}
@@ -73,7 +73,7 @@ func alertsOfWindow(
 	if sv.Stopped || sv.Removing || sv.Spec.Protocol == fsm.TCP || v.IsPreview(sv.Spec.Project) {
 		return nil, nil
 	}
-	failing, slow = judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
+	failing, slow = judgeRequests(v, sv, nodes, now, func(m api.Measurements) nodeRequests {
 		return requestsOfWindow(m, sv.Name)
 	})
 	for _, a := range []*api.RequestAlert{failing, slow} {
@@ -87,12 +87,12 @@ func alertsOfWindow(
 // alertsSinceRollout judges only the requests after the latest rollout, so that a fix or a rollback is not
 // charged with the failures before it.
 func alertsSinceRollout(
-	sv fsm.Service, nodes map[string]api.Measurements, now int64,
+	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
 ) (failing, slow *api.RequestAlert) {
 	if r := sv.Newest(); r.Outcome != fsm.Good || now-r.Ended < judgeRolloutAfter.Milliseconds() {
 		return nil, nil
 	}
-	return judgeRequests(sv, nodes, now, func(m api.Measurements) nodeRequests {
+	return judgeRequests(v, sv, nodes, now, func(m api.Measurements) nodeRequests {
 		return requestsSinceRollout(m, sv.Name)
 	})
 }
@@ -114,7 +114,8 @@ func requestsSinceRollout(m api.Measurements, service string) nodeRequests {
 
 // judgeRequests is the one rule for failing and slow. counts selects a node's share of the requests.
 func judgeRequests(
-	sv fsm.Service, nodes map[string]api.Measurements, now int64, counts func(api.Measurements) nodeRequests,
+	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
+	counts func(api.Measurements) nodeRequests,
 ) (failing, slow *api.RequestAlert) {
 	var sum stats.RecentCounts
 	var failed, late, abandoned []stats.RecentProblems
@@ -150,12 +151,17 @@ func judgeRequests(
 	switch limit := sv.Spec.Alert.ErrorShare(); {
 	case limit == 0:
 	case unserved.Count >= minFailures && share(unserved.RecentProblems) >= limit:
-		reason := describe(unserved.RecentProblems, unserved.what) + unserved.describeContainer(sv)
+		container := unserved.describeContainer(sv)
+		reason := describe(unserved.RecentProblems, unserved.what) + container
 		failing = alert(unserved.RecentProblems, reason, unserved.flag)
+		if unserved.mostlyGivenUp && container == "" { // an overload does not single out a container
+			explainGivingUp(v, sv, failing)
+		}
 	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes): // older nodes report no outcomes
 		reason := fmt.Sprintf("no request succeeded in the last 2 minutes, and clients gave up %d after 10s or more",
 			sum.Abandoned.Count)
 		failing = alert(sum.Abandoned, reason, "--slow")
+		explainGivingUp(v, sv, failing)
 	}
 
 	if limit := sv.Spec.Alert.MaxP95(); limit > 0 && share(sum.Slow) > stats.SlowShare {
@@ -231,7 +237,7 @@ func measuredProblems(v *fsm.State, nodes map[string]api.Measurements, now int64
 		}
 
 		failingNow, slowNow := requestAlerts(v, sv, nodes, now)
-		stillFailing, stillSlow := alertsSinceRollout(sv, nodes, now)
+		stillFailing, stillSlow := alertsSinceRollout(v, sv, nodes, now)
 		add("failing", failing, failingNow, stillFailing)
 		add("slow", slow, slowNow, stillSlow)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/internal/plan"
 	"orch/agent/notify"
 	"orch/fsm"
 )
@@ -14,7 +15,8 @@ import (
 // overloadedAfter is how long requests must keep waiting before it is reported. Autoscaling ends a shorter overload.
 const overloadedAfter = 30 * time.Second
 
-// overload is a service whose requests keep waiting, and why it gets no more containers.
+// overload is a service whose requests keep waiting, and why it gets no more containers. From outside, too many
+// requests and a slow dependency look alike, so no text states either as a fact.
 type overload struct{ service, summary, advice string }
 
 func overloadNotes(v *fsm.State, nodes map[string]api.Measurements, now int64) (notes []fsm.CodedNote) {
@@ -42,11 +44,44 @@ func findOverloads(v *fsm.State, nodes map[string]api.Measurements, now int64) (
 			continue
 		}
 
-		cause, advice := overloadCause(v, sv)
-		summary := fmt.Sprintf("service %s is overloaded: %s, and %s", sv.Name, symptom, cause)
-		out = append(out, overload{sv.Name, summary, advice})
+		obstacle, advice := overloadAdvice(v, sv)
+		summary := fmt.Sprintf("service %s may be overloaded: %s, and %s", sv.Name, symptom, obstacle)
+		out = append(out, overload{sv.Name, summary, waitingCauses(sv.Spec) + "; " + advice})
 	}
 	return out
+}
+
+// explainGivingUp adds the possible causes and their remedies to an alert about clients that give up.
+func explainGivingUp(v *fsm.State, sv fsm.Service, alert *api.RequestAlert) {
+	if len(v.Rotation(sv.Name)) == 0 {
+		return // they wait for a container, which is reported separately
+	}
+
+	obstacle, advice := overloadAdvice(v, sv)
+	alert.Reason += "; " + waitingCauses(sv.Spec)
+	alert.Advice += fmt.Sprintf("; %s (%s)", advice, obstacle)
+}
+
+// waitingCauses names the possible reasons for which the requests of a service wait.
+func waitingCauses(spec fsm.Spec) string {
+	if spec.MaxInFlight == 0 {
+		return "it may wait for a slow dependency, or get too many requests"
+	}
+	return fmt.Sprintf("it may wait for a slow dependency, get too many requests, or need a max_in_flight above %d",
+		spec.MaxInFlight)
+}
+
+// overloadAdvice says why a service has no more containers, and what to do if it gets too many requests.
+func overloadAdvice(v *fsm.State, sv fsm.Service) (obstacle, advice string) {
+	obstacle, advice = scalingObstacle(v, sv)
+	if limit := plan.MaxInFlightAdvice(sv.Spec); limit != "" {
+		advice = limit + ", and " + advice
+		if v.AtLevel() < fsm.ExplicitSettingsLevel {
+			advice = "run 'orchctl upgrade --finish', then " + advice
+		}
+	}
+
+	return obstacle, "for too many requests, " + advice
 }
 
 func overloadSymptom(sv fsm.Service, nodes map[string]api.Measurements, now int64) (symptom string, overloaded bool) {
@@ -56,7 +91,7 @@ func overloadSymptom(sv fsm.Service, nodes map[string]api.Measurements, now int6
 		}
 	}
 
-	// Requests that are not throttled, such as PHP-FPM's connections, wait in the containers.
+	// Without max_in_flight, requests wait in the containers, as PHP-FPM's connections always do.
 	workers := sv.Spec.Scale.Workers * sv.Decision.Desired
 	if workers == 0 || !staysAbove(sv, workers, now) {
 		return "", false
@@ -85,8 +120,8 @@ func staysAbove(sv fsm.Service, limit int, now int64) bool {
 	return slices.Min(busy[:]) > time.Duration(limit)*part
 }
 
-// overloadCause says why an overloaded service has no more containers, and what to do.
-func overloadCause(v *fsm.State, sv fsm.Service) (cause, advice string) {
+// scalingObstacle says why a service has no more containers, and how it gets more capacity.
+func scalingObstacle(v *fsm.State, sv fsm.Service) (cause, advice string) {
 	scale, desired := sv.Spec.Scale, sv.Decision.Desired
 	if serving := len(v.Rotation(sv.Name)); serving < desired {
 		cause = fmt.Sprintf("only %d of its %d containers serve", serving, desired)
@@ -94,7 +129,7 @@ func overloadCause(v *fsm.State, sv fsm.Service) (cause, advice string) {
 	}
 	if sv.Manual != 0 {
 		cause = fmt.Sprintf("it was scaled to %d by hand", sv.Manual)
-		return cause, fmt.Sprintf("run 'orchctl scale %s auto'; its scale.max is %d", sv.Name, scale.Max)
+		return cause, fmt.Sprintf("run 'orchctl scale %s auto', which allows up to %d", sv.Name, scale.Max)
 	}
 	if v.ScaleLimiter()(sv, desired+1) <= desired {
 		return "its project's share or the cluster's addresses allow no more containers", "scale other services down"
@@ -103,9 +138,9 @@ func overloadCause(v *fsm.State, sv fsm.Service) (cause, advice string) {
 	if desired < scale.Max {
 		cause = fmt.Sprintf("its scaling target asks for no more containers than %d", desired)
 		if scale.Workers > 0 || scale.InFlight > 0 {
-			return cause, "lower that target to how many requests a container serves at once"
+			return cause, "lower its scaling target to how many requests a container serves at once"
 		}
-		return cause, "write 'workers: N' in its scale" + workersMeaning
+		return cause, "write 'workers: W' in its scale" + workersMeaning
 	}
 
 	cause = fmt.Sprintf("it has reached its scale.max of %d", scale.Max)
@@ -116,7 +151,7 @@ func overloadCause(v *fsm.State, sv fsm.Service) (cause, advice string) {
 }
 
 const (
-	workersMeaning  = ", where N is how many requests a container serves at once"
+	workersMeaning  = ", where W is how many requests a container serves at once"
 	highestScaleMax = 500
 )
 
@@ -128,9 +163,9 @@ func adviseHigherMax(v *fsm.State, spec fsm.Spec) string {
 		return "give each container more workers or a higher resources.cpus"
 	}
 
-	advice := fmt.Sprintf("unless it waits for a database, write 'max: %d'", min(2*scale.Max, highestScaleMax))
+	advice := fmt.Sprintf("write 'max: %d'", min(2*scale.Max, highestScaleMax))
 	if cmp.Or(scale.Workers, scale.InFlight, scale.CPU) == 0 {
-		return advice + " and 'workers: N' in its scale" + workersMeaning
+		return advice + " and 'workers: W' in its scale" + workersMeaning
 	}
 	return advice + " in its scale"
 }

@@ -1,18 +1,23 @@
 package status
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/notify"
+	"orch/agent/stats"
 	"orch/fsm"
 )
 
 // scaledWeb returns a state in which three containers of web serve.
 func scaledWeb(scale fsm.Scale) *fsm.State {
 	web := fsm.Service{Name: "web", Spec: fsm.Spec{Scale: scale}, Decision: fsm.Decision{Desired: 3}}
-	v := &fsm.State{Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}}, Services: []fsm.Service{web}}
+	v := &fsm.State{
+		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}}, Services: []fsm.Service{web},
+	}
 	for number := 1; number <= 3; number++ {
 		v.Containers = append(v.Containers, fsm.Container{
 			Service: "web", Number: number, Node: "n1", Status: true, Desired: fsm.Running, Observed: fsm.Running,
@@ -38,8 +43,8 @@ func TestOverloadNamesItsCauseAndTheLineToWrite(t *testing.T) {
 		advice string
 	}{
 		"scale.max of 3":   {scaledWeb(fsm.Scale{Min: 2, Max: 3, InFlight: 4}), "write 'max: 6' in"},
-		"fixed at 3":       {scaledWeb(fsm.Scale{Min: 3, Max: 3}), "'max: 6' and 'workers: N'"},
-		"asks for no more": {scaledWeb(fsm.Scale{Min: 2, Max: 9, CPU: 50}), "write 'workers: N'"},
+		"fixed at 3":       {scaledWeb(fsm.Scale{Min: 3, Max: 3}), "'max: 6' and 'workers: W'"},
+		"asks for no more": {scaledWeb(fsm.Scale{Min: 2, Max: 9, CPU: 50}), "write 'workers: W'"},
 		"is fixed":         {stopsFirst, "more workers"},
 		"by hand":          {byHand, "orchctl scale web auto"},
 		"only 2 of its 3":  {starting, "orchctl ps web"},
@@ -68,6 +73,71 @@ func TestMoreRequestsThanWorkersIsAnOverloadIfItLasts(t *testing.T) {
 
 		if notes := overloadNotes(v, nil, 100_000); len(notes) != x.want {
 			t.Errorf("%d requests for %ds: notes = %v, want %d", x.requests, x.seconds, notes, x.want)
+		}
+	}
+}
+
+// givingUp returns the measurements of clients that give up on all three containers of web.
+func givingUp() map[string]api.Measurements {
+	each := stats.ContainerOutcomes{Abandoned: 20}
+	return map[string]api.Measurements{"n1": measuredOutcomes(outcomesByNumber{1: each, 2: each, 3: each})}
+}
+
+func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
+	withWorkers := fsm.Scale{Min: 2, Max: 3, Workers: 4}
+	limited := scaledWeb(withWorkers)
+	limited.Services[0].Spec.MaxInFlight = 5
+	upgrading := scaledWeb(withWorkers)
+	upgrading.Level = fsm.ExplicitSettingsLevel - 1
+
+	for name, x := range map[string]struct {
+		state *fsm.State
+		want  string
+	}{
+		"workers":    {scaledWeb(withWorkers), "for too many requests, write 'max_in_flight: 8'"},
+		"no workers": {scaledWeb(fsm.Scale{Min: 2, Max: 3}), "where N is twice the requests that a container serves"},
+		"limited":    {limited, "need a max_in_flight above 5"},
+		"upgrading":  {upgrading, "run 'orchctl upgrade --finish', then write 'max_in_flight: 8'"},
+	} {
+		problems := slices.Concat(measuredProblems(x.state, givingUp(), alertTime.UnixMilli()),
+			overloadProblems(x.state, queueingFor(time.Minute), 0))
+		if len(problems) != 2 {
+			t.Fatalf("%s: problems = %+v, want a failing and an overloaded service", name, problems)
+		}
+
+		for _, p := range problems {
+			text := p.Summary + "; " + p.Advice
+			for _, want := range []string{"slow dependency", "get too many", "scale.max of 3", "'max: 6'", x.want} {
+				if !strings.Contains(text, want) {
+					t.Errorf("%s: %s = %q, want %q in it", name, p.Key, text, want)
+				}
+			}
+			if x.state == limited && strings.Contains(text, "write 'max_in_flight") {
+				t.Errorf("%s: %s = %q, want no advice to add the key", name, p.Key, text)
+			}
+		}
+	}
+}
+
+func TestLimitIsNotAdvisedWhereItCannotHelp(t *testing.T) {
+	scale := fsm.Scale{Min: 2, Max: 3, Workers: 4}
+	tcp := scaledWeb(scale)
+	tcp.Services[0].Spec.Protocol = fsm.TCP
+	down := scaledWeb(scale)
+	down.Containers = nil
+	alertFor := func(containers outcomesByNumber) []notify.Problem {
+		nodes := map[string]api.Measurements{"n1": measuredOutcomes(containers)}
+		return measuredProblems(scaledWeb(scale), nodes, alertTime.UnixMilli())
+	}
+
+	for name, problems := range map[string][]notify.Problem{
+		"TCP":                 overloadProblems(tcp, queueingFor(time.Minute), 0),
+		"no container":        measuredProblems(down, givingUp(), alertTime.UnixMilli()),
+		"one container hangs": alertFor(outcomesByNumber{3: {Abandoned: 30}}),
+		"mostly errors":       alertFor(outcomesByNumber{1: {Failed: 20}, 2: {Failed: 20, Abandoned: 5}}),
+	} {
+		if len(problems) != 1 || strings.Contains(problems[0].Advice, "max_in_flight") {
+			t.Errorf("%s: problems = %+v, want one without max_in_flight", name, problems)
 		}
 	}
 }

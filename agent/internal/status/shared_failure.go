@@ -84,7 +84,13 @@ func foldSharedFailures(v *fsm.State, problems []notify.Problem, now int64) []no
 		alerts[a.Key] = a
 	}
 
+	advice := map[string]string{}
+	for _, p := range problems {
+		advice[p.Key] = p.Advice
+	}
+
 	follows := map[string]bool{}
+	foldedAdvice := map[string]string{}
 	for _, sv := range v.Services {
 		failsNow := v.FailsTogether(sv.Name)
 		follows["containers:"+sv.Name] = failsNow
@@ -97,6 +103,9 @@ func foldSharedFailures(v *fsm.State, problems []notify.Problem, now int64) []no
 		follows["overloaded:"+sv.Name] = explainsRequests
 		follows["slow:"+sv.Name] = explainsRequests
 
+		// Too many requests make all checks fail too, so the one message needs the advice about the requests.
+		foldedAdvice[sharedFailureKey(sv.Name)] = cmp.Or(advice["overloaded:"+sv.Name], advice["failing:"+sv.Name])
+
 		if alert.Firing && !failsNow && awaitsRecovery(v, sv) { // as while its only container restarts
 			problems = append(problems, notify.Problem{Key: alert.Key, Expected: true})
 		}
@@ -104,6 +113,9 @@ func foldSharedFailures(v *fsm.State, problems []notify.Problem, now int64) []no
 
 	for i, p := range problems {
 		problems[i].Expected = p.Expected || follows[p.Key]
+		if folded := foldedAdvice[p.Key]; folded != "" && p.Advice != "" {
+			problems[i].Advice += "; " + folded
+		}
 	}
 	return problems
 }

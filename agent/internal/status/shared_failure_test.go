@@ -64,6 +64,26 @@ func TestSharedFailureIsOneNotification(t *testing.T) {
 	wantNotified(t, v, failing, stats.AlertWindow.Milliseconds()+1, "failing:web")
 }
 
+func TestSharedFailureKeepsTheAdviceForAnOverload(t *testing.T) {
+	now := alertTime.UnixMilli()
+	v := projectOf("web")
+	v.Services[0].Spec.Scale.Workers = 4
+	v.Containers[0].UnhealthySince = 1
+	observed := observeProblems(v, map[string]api.NodeProblems{"n1": {}}, now).Problems
+
+	problems := foldSharedFailures(v, slices.Concat(observed, measuredProblems(v, givingUp(), now)), now)
+	notified := slices.DeleteFunc(problems, func(p notify.Problem) bool { return p.Expected })
+	if len(notified) != 1 {
+		t.Fatalf("notified problems = %+v, want one", notified)
+	}
+
+	for _, want := range []string{"check what they depend on", "for too many requests, write 'max_in_flight: 8'"} {
+		if got := notified[0].Advice; !strings.Contains(got, want) {
+			t.Errorf("advice = %q, want %q in it", got, want)
+		}
+	}
+}
+
 func TestSharedFailureNamesItsCauseAndEffect(t *testing.T) {
 	v := projectOf("admin", "db", "web")
 	wantReason := func(want string) {

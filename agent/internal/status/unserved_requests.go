@@ -16,6 +16,8 @@ type unservedRequests struct {
 	byContainer map[int]uint64
 	what        string // what happened to them
 	flag        string // of 'orchctl requests', to list most of them
+
+	mostlyGivenUp bool // more were given up than failed
 }
 
 // sumUnserved adds the abandoned requests of all nodes to the failed requests.
@@ -48,7 +50,8 @@ func sumUnserved(failed stats.RecentProblems, nodes []stats.RecentOutcomes) unse
 	if failed.Count > 0 {
 		u.what = "failed or " + u.what
 	}
-	if givenUp > failed.Count {
+	u.mostlyGivenUp = givenUp > failed.Count
+	if u.mostlyGivenUp {
 		u.Since, u.flag = sumProblems(abandoned).Since, "--slow"
 	}
 	return u
