@@ -87,8 +87,8 @@ func (q *waitQueue) noteGiveUp(waited time.Duration) {
 	q.patience = waited
 }
 
-// mayBePassed reports whether e is a waiter that newer requests go before. Whoever has waited twice as
-// long as the client that gave up is patient, and would otherwise never get a row. q.mu must be held.
+// mayBePassed reports whether e is a waiter that newer requests go before. A client that has waited twice as
+// long as the one that gave up is patient, and would otherwise never get a row. q.mu must be held.
 func (q *waitQueue) mayBePassed(e *list.Element) bool {
 	if e == nil || time.Since(q.gaveUpAt) >= q.patience {
 		return false
