@@ -1,6 +1,12 @@
 package stats
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
+
+// minTimeoutLatency is the mean latency from which a container's failures of one second count as timeouts.
+const minTimeoutLatency = 5 * time.Second
 
 // ContainerOutcomes counts the requests of one container that failed or waited long, as in Responses.
 type ContainerOutcomes struct {
@@ -20,12 +26,15 @@ type RecentOutcomes struct {
 	Containers map[int]ContainerOutcomes `json:"containers,omitempty"`
 	// Abandoned is the sum for all containers.
 	Abandoned RecentProblems `json:"abandoned,omitzero"`
+	// TimedOut is how many of the failures came after a long wait.
+	TimedOut uint64 `json:"timed_out,omitempty"`
 }
 
 type timedOutcomes struct {
-	second int64
-	number int
-	counts ContainerOutcomes
+	second   int64
+	number   int
+	counts   ContainerOutcomes
+	timedOut uint64
 }
 
 // RecentOutcomes returns a service's counts by container, leaving out the seconds before from.
@@ -43,6 +52,7 @@ func (r *Recorder) RecentOutcomes(service string, from int64) RecentOutcomes {
 		if o.second >= max(from, r.end-windowSeconds) {
 			sum.Containers[o.number] = sum.Containers[o.number].Plus(o.counts)
 			sum.Abandoned.add(s.abandoned.second, uint32(o.counts.Abandoned))
+			sum.TimedOut += o.timedOut
 		}
 	}
 	return sum
@@ -62,8 +72,13 @@ func (r *Recorder) recordOutcomes(responses []Responses) {
 			continue
 		}
 
+		outcomes := timedOutcomes{second: r.end - 1, number: c.Number, counts: counts}
+		if time.Duration(c.FailedMillis)*time.Millisecond >= time.Duration(failed)*minTimeoutLatency {
+			outcomes.timedOut = counts.Failed
+		}
+
 		if sample := s.seconds.sum(r.end-1, r.end); !sample.stopped() {
-			s.outcomes = append(s.outcomes, timedOutcomes{r.end - 1, c.Number, counts})
+			s.outcomes = append(s.outcomes, outcomes)
 		}
 	}
 }

@@ -30,3 +30,16 @@ func TestRecentOutcomesCoverTheWindowByContainer(t *testing.T) {
 		t.Errorf("outcomes two minutes after a stop = %+v, want none", kept)
 	}
 }
+
+func TestOnlyFailuresAfterALongWaitAreTimeouts(t *testing.T) {
+	r := newTestRecorder()
+	r.in.Responses = []Responses{
+		{Container: Container{"web", 1}, Latency: Histogram{4: 10}, Errors: 3, FailedMillis: 3 * 200},
+		{Container: Container{"web", 2}, Latency: Histogram{4: 10}, Errors: 2, FailedMillis: 2 * 30_000},
+	}
+	r.advance(600)
+
+	if got := r.RecentOutcomes("web", 0).TimedOut; got != 2*120 {
+		t.Errorf("timeouts = %d, want the 240 of the second container", got)
+	}
+}

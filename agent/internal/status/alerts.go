@@ -154,14 +154,14 @@ func judgeRequests(
 		container := unserved.describeContainer(sv)
 		reason := describe(unserved.RecentProblems, unserved.what) + container
 		failing = alert(unserved.RecentProblems, reason, unserved.flag)
-		if unserved.mostlyGivenUp && container == "" { // an overload does not single out a container
-			explainGivingUp(v, sv, failing)
+		if unserved.mostlyWaited && container == "" { // an overload does not single out a container
+			explainWaiting(v, sv, failing)
 		}
 	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes): // older nodes report no outcomes
 		reason := fmt.Sprintf("no request succeeded in the last 2 minutes, and clients gave up %d after 10s or more",
 			sum.Abandoned.Count)
 		failing = alert(sum.Abandoned, reason, "--slow")
-		explainGivingUp(v, sv, failing)
+		explainWaiting(v, sv, failing)
 	}
 
 	if limit := sv.Spec.Alert.MaxP95(); limit > 0 && share(sum.Slow) > stats.SlowShare {

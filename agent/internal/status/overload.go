@@ -51,8 +51,8 @@ func findOverloads(v *fsm.State, nodes map[string]api.Measurements, now int64) (
 	return out
 }
 
-// explainGivingUp adds the possible causes and their remedies to an alert about clients that give up.
-func explainGivingUp(v *fsm.State, sv fsm.Service, alert *api.RequestAlert) {
+// explainWaiting adds the possible causes and their remedies to an alert about requests that wait in vain.
+func explainWaiting(v *fsm.State, sv fsm.Service, alert *api.RequestAlert) {
 	if len(v.Rotation(sv.Name)) == 0 {
 		return // they wait for a container, which is reported separately
 	}

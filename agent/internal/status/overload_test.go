@@ -119,6 +119,22 @@ func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
 	}
 }
 
+// Browsers wait longer than a spec's timeout, so they see an overload as 504.
+func TestTimeoutsGetTheAdviceForAnOverload(t *testing.T) {
+	each := stats.ContainerOutcomes{Failed: 20}
+	m := measuredOutcomes(outcomesByNumber{1: each, 2: each, 3: each})
+	outcomes := m.Outcomes["web"]
+	outcomes.TimedOut = 40
+	m.Outcomes["web"] = outcomes
+
+	v := scaledWeb(fsm.Scale{Min: 2, Max: 3, Workers: 4})
+	problems := measuredProblems(v, map[string]api.Measurements{"n1": m}, alertTime.UnixMilli())
+
+	if len(problems) != 1 || !strings.Contains(problems[0].Advice, "write 'max_in_flight: 8'") {
+		t.Errorf("problems = %+v, want one that advises max_in_flight", problems)
+	}
+}
+
 func TestLimitIsNotAdvisedWhereItCannotHelp(t *testing.T) {
 	scale := fsm.Scale{Min: 2, Max: 3, Workers: 4}
 	tcp := scaledWeb(scale)

@@ -17,7 +17,7 @@ type unservedRequests struct {
 	what        string // what happened to them
 	flag        string // of 'orchctl requests', to list most of them
 
-	mostlyGivenUp bool // more were given up than failed
+	mostlyWaited bool // most were given up, or timed out
 }
 
 // sumUnserved adds the abandoned requests of all nodes to the failed requests.
@@ -27,8 +27,10 @@ type unservedRequests struct {
 func sumUnserved(failed stats.RecentProblems, nodes []stats.RecentOutcomes) unservedRequests {
 	containers := map[int]stats.ContainerOutcomes{}
 	var abandoned []stats.RecentProblems
+	var timedOut uint64
 	for _, node := range nodes {
 		abandoned = append(abandoned, node.Abandoned)
+		timedOut += node.TimedOut
 		for number, c := range node.Containers {
 			containers[number] = containers[number].Plus(c)
 		}
@@ -41,6 +43,8 @@ func sumUnserved(failed stats.RecentProblems, nodes []stats.RecentOutcomes) unse
 		u.byContainer[number] = c.Failed + unexcused
 		givenUp += unexcused
 	}
+
+	u.mostlyWaited = givenUp+timedOut > (givenUp+failed.Count)/2
 	if givenUp == 0 {
 		return u
 	}
@@ -50,8 +54,7 @@ func sumUnserved(failed stats.RecentProblems, nodes []stats.RecentOutcomes) unse
 	if failed.Count > 0 {
 		u.what = "failed or " + u.what
 	}
-	u.mostlyGivenUp = givenUp > failed.Count
-	if u.mostlyGivenUp {
+	if givenUp > failed.Count {
 		u.Since, u.flag = sumProblems(abandoned).Since, "--slow"
 	}
 	return u
