@@ -144,8 +144,7 @@ func simWholePage(filePath string) simVisit {
 		var files sync.WaitGroup
 		var missing atomic.Bool
 		for range 5 {
-			client := c.sim.newClient(c.random.Uint64())
-			client.node = c.node
+			client := c.fork()
 			files.Go(func() {
 				if !simGet(filePath, deadline-c.sim.now())(client) {
 					missing.Store(true)

@@ -175,6 +175,13 @@ func (s *simulation) newClient(seed uint64) *simClient {
 	return &simClient{sim: s, node: random.Int(), random: random}
 }
 
+// fork returns a client of the same node, for requests that run beside those of c.
+func (c *simClient) fork() *simClient {
+	client := c.sim.newClient(c.random.Uint64())
+	client.node = c.node
+	return client
+}
+
 // simSeedHeader carries the seed of a request to its container.
 const simSeedHeader = "Seed"
 

@@ -263,6 +263,11 @@ var faultyServiceCases = []harmCase{{
 	},
 	controlFails: map[string]percentRange{"pages": {40, 60}},
 }, {
+	// The same container serves two pictures for each page, which count as its successes.
+	name:         "broken container that serves files without extensions",
+	scenario:     simOneFailsAmongPictures(2, simSeconds(0, 120)),
+	controlFails: map[string]percentRange{"pages": {49, 51}},
+}, {
 	// One popular path fails on both containers, and neither could serve the pages alone.
 	name: "broken path",
 	scenario: func(s *simulation) {
