@@ -156,3 +156,8 @@ func simWholePage(filePath string) simVisit {
 		return !missing.Load()
 	}
 }
+
+// simResizer resizes five pictures a second, and leaves /page to another handler.
+func simResizer(pages simHandler) simHandler {
+	return simTakes(400*time.Millisecond).withWorkers(2).withPath("/corrupt.jpg", simFails).withPath("/page", pages)
+}

@@ -268,6 +268,35 @@ var faultyServiceCases = []harmCase{{
 	scenario:     simOneFailsAmongPictures(2, simSeconds(0, 120)),
 	controlFails: map[string]percentRange{"pages": {49, 51}},
 }, {
+	// With ten such pictures for each page, the container fails less than a tenth of its requests.
+	name:         "broken container that serves many files without extensions",
+	scenario:     simOneFailsAmongPictures(10, simSeconds(0, 30)),
+	controlFails: map[string]percentRange{"pages": {49, 51}},
+}, {
+	// Two containers that resize pictures are both needed. A few pictures are corrupt, and a single page fails.
+	name: "picture service with one failed page",
+	scenario: func(s *simulation) {
+		s.deploy("web", simResizer(simFails), simResizer(simFails))
+		s.at(time.Second, func() { simPage(s.newClient(1)) })
+		s.arrive("pictures", 7.3, simSeconds(0, 110), func(c *simClient) bool {
+			if c.random.Float64() < 0.04 {
+				return simGet("/corrupt.jpg", simPatience)(c)
+			}
+			return simGet("/photo.jpg", simPatience)(c)
+		})
+	},
+	controlFails: map[string]percentRange{"pictures": {2, 6}},
+}, {
+	// One of two such containers fails its pages for 10 s. When it is well again, only pictures are requested.
+	name: "picture service that has recovered",
+	scenario: func(s *simulation) {
+		pages := simTakes(10 * time.Millisecond)
+		s.deploy("web", simResizer(pages.during(simSeconds(10, 20), simFails)), simResizer(pages))
+		s.arrive("pages", 8, simSeconds(0, 20), simPage)
+		s.arrive("pictures", 7, simSeconds(0, 100), simGet("/photo.jpg", simPatience))
+	},
+	controlFails: map[string]percentRange{"pages": {15, 35}},
+}, {
 	// One popular path fails on both containers, and neither could serve the pages alone.
 	name: "broken path",
 	scenario: func(s *simulation) {
