@@ -23,14 +23,27 @@ const (
 	otherAsset // HTML can be the right response, as for a wiki's page about a picture
 )
 
-// assetKindOf leaves out extensions that are also common in APIs and pages, such as .json and .html.
-func assetKindOf(requestPath string) assetKind {
-	switch strings.ToLower(path.Ext(requestPath)) {
-	case ".js", ".mjs", ".css", ".wasm":
-		return scriptOrStyle
-	case ".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif", ".ico",
+// These leave out extensions that are also common in APIs and pages, such as .json and .html.
+var (
+	scriptOrStyleExtensions = []string{".js", ".mjs", ".css", ".wasm"}
+	otherAssetExtensions    = []string{
+		".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif", ".ico",
 		".woff", ".woff2", ".ttf", ".otf", ".eot",
-		".mp3", ".mp4", ".ogg", ".wav", ".webm", ".map", ".webmanifest":
+		".mp3", ".mp4", ".ogg", ".wav", ".webm", ".map", ".webmanifest",
+	}
+)
+
+// assetKindOf runs for every request, so it must not allocate.
+func assetKindOf(requestPath string) assetKind {
+	extension := path.Ext(requestPath)
+	matches := func(known string) bool { return equalFold(extension, known) }
+
+	switch {
+	case extension == "":
+		return notAnAsset
+	case slices.ContainsFunc(scriptOrStyleExtensions, matches):
+		return scriptOrStyle
+	case slices.ContainsFunc(otherAssetExtensions, matches):
 		return otherAsset
 	}
 	return notAnAsset

@@ -16,7 +16,7 @@ type Config struct {
 	Node     string
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // nil disables metrics
-	// Hold is how long a request waits for a row when none is in rotation or all are full. The
+	// Hold is how long a request waits for a row when none is in rotation or all are at MaxInFlight. The
 	// default is 2 s; replacing a container takes about 1 s.
 	Hold time.Duration
 	// PlannedHold replaces Hold, if it is longer, while a service is Expected. The default is 60 s,

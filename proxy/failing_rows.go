@@ -8,14 +8,15 @@ import (
 
 // A container can pass its health check and still fail every request. Each node skips such a row, for
 // as long as the other rows of its build show that the requests are not the cause.
+//
+// A server whose application is broken often still serves its static files. So files and pages are judged
+// apart, and a skipped row keeps its turns for the kind of request that it serves.
 
 const (
 	// failuresToSkip is the number of consecutive failures after which a row is skipped.
 	failuresToSkip = 5
 	// maxPeerFailures is the share of failures on the other rows from which the cause counts as shared.
 	maxPeerFailures = 0.1
-	// maxExtraFailures is the difference in the share of failures from which a row gets no requests of another.
-	maxExtraFailures = 0.1
 	// minPatience is how long a client must have waited for its leaving to count as a failure.
 	minPatience = 5 * time.Second
 
@@ -27,6 +28,22 @@ const (
 	reportAfter    = time.Minute
 	trialsToReport = 2
 )
+
+// contentKind tells static files from all other requests.
+type contentKind int
+
+const (
+	pageRequest contentKind = iota
+	fileRequest
+	contentKinds
+)
+
+func (rs *requestState) contentKind() contentKind {
+	if rs.isStaticFile() {
+		return fileRequest
+	}
+	return pageRequest
+}
 
 // FailingRow is a row that fails this node's requests while the other rows of its build serve them.
 type FailingRow struct {
@@ -84,8 +101,9 @@ func (h *attemptHistory) failureShare() float64 {
 	return float64(failures) / float64(max(attempts, 1))
 }
 
-func (u *upstream) failsMoreThan(other *upstream) bool {
-	return u.history.failureShare() >= other.history.failureShare()+maxExtraFailures
+// failsMoreThan has no tolerance, because one broken page among many other requests makes a small share.
+func (u *upstream) failsMoreThan(other *upstream, kind contentKind) bool {
+	return u.byKind[kind].failureShare() > other.byKind[kind].failureShare()
 }
 
 func (h *attemptHistory) keepsFailing() bool {
@@ -104,22 +122,23 @@ type skipState struct {
 	exemptUntil time.Time
 }
 
-// isInconclusive reports whether serving the request would not show that u works. A server whose
-// application is broken often still serves its files.
-func (rs *requestState) isInconclusive(u *upstream) bool {
-	return u.pageFailed.Load() && rs.isStaticFile()
+func (s *skipState) noteTrial(failed bool) {
+	if failed {
+		s.failedTrials++
+		return
+	}
+	s.nextTrial = time.Now() // the other kind of request may need a trial too
+}
+
+// skips reports whether u is skipped, and fails requests like this one.
+func (rs *requestState) skips(u *upstream) bool {
+	return u.isSkipped() && u.byKind[rs.contentKind()].keepsFailing()
 }
 
 // recordAttempt notes whether u served the request, and decides again which rows are skipped.
 func (rs *requestState) recordAttempt(u *upstream, failed bool) {
-	if !failed && rs.isInconclusive(u) {
-		return
-	}
-	if failed != u.pageFailed.Load() && !rs.isStaticFile() {
-		u.pageFailed.Store(failed)
-	}
-
 	u.history.add(failed)
+	u.byKind[rs.contentKind()].add(failed)
 	if !failed && !u.isSkipped() {
 		return
 	}
@@ -132,8 +151,8 @@ func (rs *requestState) recordAttempt(u *upstream, failed bool) {
 	s.balancer.mu.Lock()
 	defer s.balancer.mu.Unlock()
 
-	if failed && rs.trialOf == u {
-		u.skip.failedTrials++
+	if rs.trialOf == u {
+		u.skip.noteTrial(failed)
 	}
 	rs.proxy.updateSkips(s)
 }
@@ -142,7 +161,8 @@ func (rs *requestState) recordAttempt(u *upstream, failed bool) {
 func (p *Proxy) updateSkips(s *service) {
 	var failing []*upstream
 	for _, peers := range s.peers {
-		failing = append(failing, failingAlone(peers)...)
+		failing = append(failing, failingAlone(peers, pageRequest)...)
+		failing = append(failing, failingAlone(peers, fileRequest)...)
 	}
 
 	for _, u := range s.rows {
@@ -155,16 +175,16 @@ func (p *Proxy) updateSkips(s *service) {
 }
 
 // failingAlone returns the rows that keep failing, unless they are over half of peers or the others fail too.
-func failingAlone(peers []*upstream) []*upstream {
+func failingAlone(peers []*upstream, kind contentKind) []*upstream {
 	var failing []*upstream
 	var peerAttempts, peerFailures int
 	for _, u := range peers {
-		if u.history.keepsFailing() {
+		if u.byKind[kind].keepsFailing() {
 			failing = append(failing, u)
 			continue
 		}
 
-		attempts, failures := u.history.count()
+		attempts, failures := u.byKind[kind].count()
 		peerAttempts += attempts
 		peerFailures += failures
 	}
@@ -194,7 +214,7 @@ func (p *Proxy) stopSkipping(s *service, u *upstream) {
 	}
 
 	reason := "it has served a request"
-	if u.history.keepsFailing() {
+	if u.byKind[pageRequest].keepsFailing() || u.byKind[fileRequest].keepsFailing() {
 		reason = "too few other containers do better"
 		u.skip.exemptUntil = time.Now().Add(minTrialInterval)
 	}
@@ -214,9 +234,9 @@ func (b *balancer) hasFailedTrial(u *upstream) bool {
 	return u.skip.failedTrials > 0
 }
 
-// claimTrial claims u if it is skipped and its trial request is due.
+// claimTrial claims u if the request skips it and its trial request is due.
 func (rs *requestState) claimTrial(u *upstream) bool {
-	if !u.isSkipped() || rs.isInconclusive(u) {
+	if !rs.skips(u) {
 		return false
 	}
 

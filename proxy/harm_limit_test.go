@@ -57,6 +57,17 @@ var waitingCases = []limitCase{{
 		s.arrive("pages", 1.4*simCapacity, simSeconds(5, 10), simPage)
 	},
 }, {
+	// Visitors leave their long polls before and during such a peak.
+	name: "short peak beside abandoned polls",
+	scenario: func(s *simulation) {
+		s.deploy("web", simFourWorkers().withPolls())
+		for i := range 6 {
+			s.at(time.Duration(i)*time.Second, func() { simGet("/poll", 24*time.Second)(s.newClient(uint64(i))) })
+		}
+		s.arrive("pages", 0.6*simCapacity, simSeconds(24, 55), simPage)
+		s.arrive("pages", 1.4*simCapacity, simSeconds(27, 32), simPage)
+	},
+}, {
 	// In such a peak, a page that has waited does not wait again for each of its files.
 	name: "whole pages in a peak",
 	scenario: func(s *simulation) {
@@ -91,6 +102,20 @@ var waitingCases = []limitCase{{
 		wantQuantile(t, "pages", got["pages"], 1, time.Second)
 	},
 }}
+
+// Two of three containers are broken, which is too many to skip them.
+func TestLimitDoesNotPassTheExcessToBrokenContainers(t *testing.T) {
+	c := limitCase{scenario: func(s *simulation) {
+		s.deploy("web", simFails, simFails, simTakes(time.Second).withWorkers(4))
+		s.arrive("jobs", 40, simSeconds(0, 20), simJob)
+	}}
+	broken := harmCase{scenario: c.scenario, controlFails: map[string]percentRange{"jobs": {66, 67}}}
+	control := broken.runControl(t)
+
+	for _, cluster := range simClusters {
+		wantNoHarm(t, cluster, simulate(t, cluster, c.runWithLimit), control)
+	}
+}
 
 func TestLimitKeepsAnOverloadedServiceServing(t *testing.T) {
 	for _, c := range overloadCases {

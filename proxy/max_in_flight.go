@@ -24,7 +24,7 @@ func (rs *requestState) maxInFlight() uint64 {
 
 // releaseLimitAtHeader stops counting the request when its response header arrives. A download needs no worker.
 func (rs *requestState) releaseLimitAtHeader() {
-	if !rs.limited {
+	if !rs.holdsLimit {
 		return
 	}
 
@@ -34,7 +34,7 @@ func (rs *requestState) releaseLimitAtHeader() {
 		}
 	}
 
-	rs.limited = false
+	rs.holdsLimit = false
 	rs.upstream.releaseLimited()
 	rs.service.queue.wakeFirst()
 }
@@ -42,7 +42,7 @@ func (rs *requestState) releaseLimitAtHeader() {
 // noteFailedAttempt tells the queue if err ended a limited request's wait for its response header.
 // A timeout counts after a wait in the queue, or patient clients would all get a row at the last moment.
 func (rs *requestState) noteFailedAttempt(err error) {
-	if !rs.limited {
+	if !rs.holdsLimit {
 		return
 	}
 

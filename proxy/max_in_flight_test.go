@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -104,7 +105,7 @@ func (s *limitedSite) isNewestFirst() bool {
 	q := s.proxy.routing.Load().services["acts"].queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.patience >= minGiveUpTime
+	return q.gaveUpAfter >= minGiveUpTime
 }
 
 func TestLimitedRequestsWaitInOrderBeyondHold(t *testing.T) {
@@ -148,6 +149,34 @@ func TestFilesAndDownloadsDoNotCountForTheLimit(t *testing.T) {
 		if loads := s.proxy.InFlight(); len(loads) != 1 || loads[0].InFlight != 6 {
 			t.Errorf("in flight = %+v, want a drain to wait for 6 requests", loads)
 		}
+	})
+}
+
+// Over HTTP/2, the uploads that wait share a connection with the upload that they wait for.
+func TestWaitingUploadsDoNotBlockTheirConnection(t *testing.T) {
+	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
+		t.Parallel()
+		const uploads, size = 6, 2 * http2StreamWindow
+
+		release := make(chan struct{})
+		table := untimedTable(pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+			<-release
+			io.Copy(io.Discard, r.Body)
+		}))
+		table.Services[0].MaxInFlight = 1
+		table.Services[0].MaxBody = size
+		c := pp.start(t, Config{}, table)
+		c.get(t, alivePath) // opens the connection
+
+		for range uploads {
+			c.sendInBackground(t, "/upload", bytes.NewReader(make([]byte, size)))
+		}
+		testutil.WaitFor(t, "all but one wait", func() bool { return c.proxy.Queued("acts") == uploads-1 })
+		close(release)
+
+		testutil.WaitFor(t, "all are served", func() bool {
+			return c.firstRow().stats.codes[http.StatusOK-100].Load() == uploads
+		})
 	})
 }
 
@@ -221,6 +250,7 @@ func TestClientThatGivesUpChangesTheOrder(t *testing.T) {
 			ctx, giveUp := context.WithCancel(t.Context())
 			s.request(ctx, t, "GET", "/first")
 			s.wantReceived(t, "/first")
+			s.enqueue(t.Context(), t, "GET", "/second")
 			awaitSweep(t, s.proxy.Proxy, minGiveUpTime)
 			giveUp()
 

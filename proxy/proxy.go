@@ -246,6 +246,14 @@ const upstreamPingTimeout = 15 * time.Second
 
 var errDraining = errors.New("the node is shutting down")
 
+// A request that waits for a row does not read its body. If such requests could fill the flow control window of
+// their HTTP/2 connection, the uploads that they wait for would never finish. So it has room for all of its streams.
+const (
+	maxHTTP2Streams   = 250
+	http2StreamWindow = 1 << 20
+	http2ConnWindow   = maxHTTP2Streams * http2StreamWindow
+)
+
 // newHTTPServer returns the server for HTTP/2 clients.
 func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
 	protocols := new(http.Protocols)
@@ -254,6 +262,11 @@ func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
 		Protocols: protocols, ConnContext: withTrackedConn,
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams:          maxHTTP2Streams,
+			MaxReceiveBufferPerStream:     http2StreamWindow,
+			MaxReceiveBufferPerConnection: http2ConnWindow,
+		},
 		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeadTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHead,
 		ErrorLog:    slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return abortCtx },

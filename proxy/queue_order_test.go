@@ -120,12 +120,32 @@ func TestNewestGoesFirstForAsLongAsAClientHasWaitedInVain(t *testing.T) {
 			s.enqueue(name)
 		}
 
-		time.Sleep(2900 * time.Millisecond)
+		s.giveUpAfter(time.Second) // this does not shorten the time
+		time.Sleep(1900 * time.Millisecond)
 		s.freeSlots(2)
 		time.Sleep(100 * time.Millisecond)
 		s.freeSlots(2)
 
 		s.wantResults(t, "d", "c", "a", "b")
+	})
+}
+
+func TestClientThatGivesUpCountsOnlyUpToTheLongestWait(t *testing.T) {
+	withFullService(t, Config{}, func(t *testing.T, s *fullService) {
+		s.limit()
+		s.queue.noteGiveUp(time.Minute)
+		for _, name := range []string{"a", "b", "c", "d"} {
+			s.enqueue(name)
+		}
+		s.freeSlots(1)
+
+		time.Sleep(2 * time.Second)
+		s.queue.noteGiveUp(time.Minute)
+		s.freeSlots(1)
+		time.Sleep(3 * time.Second)
+		s.freeSlots(2)
+
+		s.wantResults(t, "a", "d", "b", "c")
 	})
 }
 

@@ -27,7 +27,7 @@ type requestState struct {
 	upstream         *upstream   // the currently claimed row
 	servedBy         *upstream   // the row that responded
 	trialOf          *upstream   // the skipped row whose trial request this is
-	limited          bool        // it counts for the MaxInFlight of upstream
+	holdsLimit       bool        // it counts for the MaxInFlight of upstream
 	isStream         bool        // see beginStream
 	tried            []*upstream // each row is tried at most once
 	delivered        bool        // a container received the request but did not respond
@@ -109,7 +109,7 @@ func (rs *requestState) responseTimeout() time.Duration {
 	if rs.responseDeadline.IsZero() {
 		return rs.service.Timeout
 	}
-	if len(rs.tried) < 2 && rs.holdDeadline.IsZero() && !rs.limited {
+	if len(rs.tried) < 2 && rs.holdDeadline.IsZero() && !rs.holdsLimit {
 		return rs.service.Timeout // no earlier attempt or wait has used any of it
 	}
 	return max(time.Until(rs.responseDeadline), time.Millisecond)
@@ -148,8 +148,8 @@ func (rs *requestState) releaseUpstream() {
 		return
 	}
 
-	if rs.limited {
-		rs.limited = false
+	if rs.holdsLimit {
+		rs.holdsLimit = false
 		u.releaseLimited()
 	}
 

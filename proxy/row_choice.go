@@ -85,7 +85,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 		rs.upstream = rs.claimBalanced(ctx)
 	}
 	if rs.upstream == nil {
-		rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode, rs.maxInFlight())
+		rs.upstream = rs.service.pick(rs.turn, rs.excludedRows(), rs.avoidNode, rs.maxInFlight())
 	}
 	if rs.upstream == nil {
 		return false
@@ -95,13 +95,34 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 	return true
 }
 
+// excludedRows returns the rows that the request has tried. Before its first attempt, a limited request excludes
+// those that fail more than its own instead. A row that fails quickly is never full, so it would get all the excess.
+func (rs *requestState) excludedRows() []*upstream {
+	if len(rs.tried) > 0 || rs.maxInFlight() == unlimited {
+		return rs.tried
+	}
+
+	rows := rs.service.rowsWithTurns()
+	own := rows[rs.turn%uint64(len(rows))]
+	if !own.isAvailable() {
+		return nil
+	}
+
+	var excluded []*upstream
+	for _, u := range rows {
+		if u.failsMoreThan(own, pageRequest) {
+			excluded = append(excluded, u)
+		}
+	}
+	return excluded
+}
+
 // claimBalanced deals with a new turn whose row is busy or skipped. It returns nil to leave the choice to pick.
 func (rs *requestState) claimBalanced(ctx context.Context) *upstream {
 	s := rs.service
 	rows := s.rowsWithTurns()
 	u := rows[rs.turn%uint64(len(rows))]
-	skipped := u.isSkipped()
-	if !skipped && u.lateRequests() == 0 {
+	if !u.isSkipped() && u.lateRequests() == 0 {
 		return nil
 	}
 
@@ -110,31 +131,35 @@ func (rs *requestState) claimBalanced(ctx context.Context) *upstream {
 		return nil
 	}
 
-	maxLate := maxLateRequests(peers)
-	switch {
-	case rs.claimTrial(u):
+	if rs.claimTrial(u) {
 		return u
-	case skipped:
-		s.balancer.passedFailing.Add(1)
-		return rs.claimPeer(ctx, u, maxLate)
-	case u.lateRequests() <= maxLate:
-		return nil
 	}
 
-	peer := rs.claimPeer(ctx, u, maxLate)
-	if peer != nil {
-		s.balancer.passedBusy.Add(1)
+	maxLate := maxLateRequests(peers)
+	if rs.skips(u) {
+		s.balancer.passedFailing.Add(1)
+		return rs.claimPeer(ctx, u, maxLate)
 	}
-	return peer
+	if u.lateRequests() > maxLate {
+		if peer := rs.claimPeer(ctx, u, maxLate); peer != nil {
+			s.balancer.passedBusy.Add(1)
+			return peer
+		}
+	}
+
+	if u.claimDespite(stateSkipped, rs.maxInFlight()) {
+		return u
+	}
+	return nil
 }
 
 // claimPeer takes further turns until it has claimed a peer of passed that is not busy. Simply choosing
 // the next row would double that row's load. A row that fails quickly is never busy, so failures count too.
 func (rs *requestState) claimPeer(ctx context.Context, passed *upstream, maxLate int64) *upstream {
 	peers := rs.service.peers[passed.Build]
-	limit := rs.maxInFlight()
+	limit, kind := rs.maxInFlight(), rs.contentKind()
 	isEligible := func(u *upstream) bool {
-		return u.lateRequests() <= maxLate && u.hasCapacity(limit) && !u.failsMoreThan(passed)
+		return u.lateRequests() <= maxLate && u.hasCapacity(limit) && !u.failsMoreThan(passed, kind)
 	}
 
 	first := slices.IndexFunc(peers, isEligible)
@@ -186,7 +211,7 @@ func (rs *requestState) tryClaimEjected() bool {
 // beginAttempt is called when a row has been claimed.
 func (rs *requestState) beginAttempt() {
 	rs.tried = append(rs.tried, rs.upstream)
-	rs.limited = rs.maxInFlight() != unlimited
+	rs.holdsLimit = rs.maxInFlight() != unlimited
 	if rs.service.CountBuilds {
 		rs.attemptStart = time.Now()
 	}

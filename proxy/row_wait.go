@@ -139,7 +139,7 @@ func (rs *requestState) waitInQueue(ctx context.Context, q *waitQueue, w *waiter
 			}
 			return errBusy
 		case <-timeout.C:
-			if rs.tryClaimEjected() {
+			if !w.limited && rs.tryClaimEjected() { // a limited request has no time left for a response
 				return nil
 			}
 			return errBusy

@@ -30,11 +30,10 @@ type upstream struct {
 	exchanges sync.Map
 
 	late    atomic.Pointer[atomic.Int64] // see headerWait
-	history attemptHistory
-	// pageFailed is set while the latest request for anything but a static file has failed.
-	pageFailed atomic.Bool
-	skip       skipState
-	streams    atomic.Int64 // see beginStream
+	history attemptHistory               // of all requests
+	byKind  [contentKinds]attemptHistory
+	skip    skipState
+	streams atomic.Int64 // see beginStream
 	// assetTurn spreads the requests for files that this row lacks over the rows of other builds.
 	assetTurn atomic.Uint64
 

@@ -28,10 +28,11 @@ type waitQueue struct {
 	waiting  atomic.Int64 // the length of waiters
 	planned  atomic.Int64 // waiters for an Expected service, which has no rows
 
-	mu       sync.Mutex
-	waiters  list.List     // of *waiter, oldest first
-	gaveUpAt time.Time     // when a client last gave up
-	patience time.Duration // how long that client had waited
+	mu      sync.Mutex
+	waiters list.List // of *waiter, oldest first
+	// newestFirstUntil was set by a client that gave up, and gaveUpAfter is how long that client had waited.
+	newestFirstUntil time.Time
+	gaveUpAfter      time.Duration
 	// queueingFrom and queueingUntil are the latest period in which requests waited for minReportedWait.
 	queueingFrom, queueingUntil time.Time
 }
@@ -74,28 +75,38 @@ func (q *waitQueue) leave(w *waiter) {
 	q.waiting.Add(-1)
 }
 
-// noteGiveUp lets the newest waiter go first for as long as a client has waited in vain.
+// noteGiveUp lets the newest waiter go first for as long as a client has waited in vain. That counts only up to
+// the longest wait in the queue, or one abandoned long poll would bury the clients of a later short peak.
 func (q *waitQueue) noteGiveUp(waited time.Duration) {
-	if waited < minGiveUpTime {
-		return
-	}
-
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	q.gaveUpAt = time.Now()
-	q.patience = waited
+	waited = min(waited, q.longestWait())
+	until := time.Now().Add(waited)
+	if waited >= minGiveUpTime && until.After(q.newestFirstUntil) {
+		q.newestFirstUntil = until
+		q.gaveUpAfter = waited
+	}
+}
+
+// longestWait returns 0 if the queue is empty. q.mu must be held.
+func (q *waitQueue) longestWait() time.Duration {
+	oldest := q.waiters.Front()
+	if oldest == nil {
+		return 0
+	}
+	return time.Since(oldest.Value.(*waiter).arrived)
 }
 
 // mayBePassed reports whether e is a waiter that newer requests go before. A client that has waited twice as
 // long as the one that gave up is patient, and would otherwise never get a row. q.mu must be held.
 func (q *waitQueue) mayBePassed(e *list.Element) bool {
-	if e == nil || time.Since(q.gaveUpAt) >= q.patience {
+	if e == nil || !time.Now().Before(q.newestFirstUntil) {
 		return false
 	}
 
 	w := e.Value.(*waiter)
-	return w.limited && !w.afterPause && time.Since(w.arrived) < 2*q.patience
+	return w.limited && !w.afterPause && time.Since(w.arrived) < 2*q.gaveUpAfter
 }
 
 // wakeFirst offers free capacity to the waiter that goes first.
@@ -164,12 +175,11 @@ func (q *waitQueue) recordQueueing() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	now := time.Now()
-	oldest := q.waiters.Front()
-	if oldest == nil || now.Sub(oldest.Value.(*waiter).arrived) < minReportedWait {
+	if q.longestWait() < minReportedWait {
 		return
 	}
 
+	now := time.Now()
 	if now.Sub(q.queueingUntil) >= queueingEndsAfter {
 		q.queueingFrom = now
 	}

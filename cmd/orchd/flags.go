@@ -94,7 +94,8 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 	f.IntVar(&r.MinBodyRate, "min-body-rate", r.MinBodyRate,
 		"Minimum rate of a request body in bytes per second, enforced after --min-body-after")
 
-	f.DurationVar(&r.Hold, "hold", r.Hold, "How long a request waits for a container if none is available or all are at capacity")
+	f.DurationVar(&r.Hold, "hold", r.Hold,
+		"How long a request waits for a container if none is available or all are at --max-in-flight")
 	f.DurationVar(&r.PlannedHold, "planned-hold", r.PlannedHold,
 		"How long a request or connection waits for a container that is being replaced, moved or woken as planned")
 	f.DurationVar(&r.DialTimeout, "dial-timeout", r.DialTimeout, "Timeout for connecting to a container")

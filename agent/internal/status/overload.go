@@ -67,7 +67,7 @@ func waitingCauses(spec fsm.Spec) string {
 	if spec.MaxInFlight == 0 {
 		return "it may wait for a slow dependency, or get too many requests"
 	}
-	return fmt.Sprintf("it may wait for a slow dependency, get too many requests, or need a max_in_flight above %d",
+	return fmt.Sprintf("it may wait for a slow dependency, get too many requests, or need another max_in_flight than %d",
 		spec.MaxInFlight)
 }
 
