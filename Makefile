@@ -387,9 +387,9 @@ bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (A
 	@$(GO) run ./scripts/bench/proxy $(ARGS)
 
 .PHONY: bench-traffic
-bench-traffic: ## Compare real servers under bad traffic with the last release and HAProxy (CASE= SERVER= PROXY=)
+bench-traffic: ## Compare real servers under bad traffic with nginx and HAProxy (CASE= SERVER= PROXY= AGAINST=)
 	@$(GO) build -o bin/bench-traffic ./scripts/bench/traffic
-	@exec bin/bench-traffic -against '$(or $(AGAINST),$(LAST_RELEASE))' \
+	@exec bin/bench-traffic -against '$(AGAINST)' \
 		-case '$(CASE)' -server '$(SERVER)' -proxy '$(PROXY)' $(ARGS)
 
 bench-stats: ## Measure the disk, memory and query time of 30 days of statistics for 80 busy services

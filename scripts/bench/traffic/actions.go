@@ -15,15 +15,18 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// injectFault gives the first container one of the faults of allServers. A replacement does not inherit it.
-func injectFault(fault string) action {
+// injectFault gives the first container one of the faults of its server. A replacement does not inherit it.
+func injectFault(fault string) action { return runInContainer("touch /dev/shm/" + fault) }
+
+// runInContainer runs a shell script in the first container.
+func runInContainer(script string) action {
 	return func(ctx context.Context, t *trial) error {
 		id, err := testcluster.ContainerID(ctx, t.rows[0])
 		if err != nil {
 			return err
 		}
 
-		_, err = testcluster.Docker(ctx, "exec", id, "touch", "/dev/shm/"+fault)
+		_, err = testcluster.Docker(ctx, "exec", id, "sh", "-c", script)
 		return err
 	}
 }
@@ -37,7 +40,7 @@ func updateService(ctx context.Context, t *trial) error {
 
 	arrivals.SleepUntil(ctx, t.start, leadTime)
 	if err := t.apply(ctx); err != nil {
-		fmt.Fprintf(os.Stderr, "%s behind %s: %v\n", t.service(), t.proxy.name, err)
+		fmt.Fprintf(os.Stderr, "%s on %s behind %s: %v\n", t.name, t.server, t.proxy.name, err)
 		t.addNote("the update failed")
 		return ctx.Err()
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -16,26 +15,28 @@ import (
 const (
 	nodeCount    = 3
 	setupTimeout = 5 * time.Minute
-	// A request costs about 3 ms of CPU time from the client to the server, so this leaves half a core idle.
-	ratePerCore = 180
+	// A request costs about 3 ms of CPU time from the client to the server, so this leaves 40% of each core idle.
+	ratePerCore = 200
 	// PostgreSQL starts a process for each connection, so a request of an outage counts as several.
 	outageWeight = 6
 	// An update starts containers during its traffic.
 	updateWeight = 3
+	// A page of WordPress costs about 30 ms, and two in seven of its requests are pages.
+	wordPressWeight = 3
 	// With more deployments at once, containers on a small machine miss their start timeout.
 	maxDeployments = 4
 	// Trials have the same schedule. Without an offset, all would need the CPU at the same moments.
 	trialOffset = 73 * time.Millisecond
 )
 
-// batch runs trials side by side, on a new cluster for each proxy. All trials finish each step before any
-// starts the next, so that starting and removing containers disturbs no measurement.
+// batch runs trials side by side, on a new cluster for each orch and one for the peers. All trials finish each step
+// before any starts the next, so that starting and removing containers disturbs no measurement.
 type batch struct {
 	dir    string
-	image  string
+	images map[string]string // by server
 	trials []*trial
 
-	clusters  map[string]*testcluster.Cluster // by proxy
+	clusters  map[string]*testcluster.Cluster // by clusterName
 	stopFuncs []func()
 }
 
@@ -57,11 +58,15 @@ func splitTrials(trials []*trial, maxRate float64) (groups [][]*trial) {
 }
 
 func (t *trial) weightedRate() float64 {
-	if t.kind == databaseOutage {
+	switch {
+	case t.kind == databaseOutage:
 		return outageWeight * t.peakRate()
-	}
-	if t.kind == rollingUpdate {
+	case t.kind == rollingUpdate:
 		return updateWeight * t.peakRate()
+	case t.kind == wholeVisits:
+		return requestsPerVisit * t.peakRate()
+	case t.server == wordPress:
+		return wordPressWeight * t.peakRate()
 	}
 	return t.peakRate()
 }
@@ -87,7 +92,7 @@ func (b *batch) run(ctx context.Context) (err error) {
 
 	start := time.Now()
 	return b.forEachTrial(len(b.trials), func(t *trial) error {
-		return t.measure(ctx, start.Add(time.Duration(slices.Index(b.trials, t))*trialOffset))
+		return t.measure(ctx, start.Add(time.Duration(t.index)*trialOffset))
 	})
 }
 
@@ -98,15 +103,15 @@ func (b *batch) setUp(ctx context.Context) error {
 	if err := b.startClusters(ctx); err != nil {
 		return err
 	}
-	if err := b.forEachTrial(maxDeployments, func(t *trial) error { return t.deploy(ctx, b.image) }); err != nil {
+	if err := b.forEachTrial(maxDeployments, func(t *trial) error { return t.deploy(ctx, b.images[t.server]) }); err != nil {
 		return err
 	}
 	if err := b.forEachTrial(len(b.trials), func(t *trial) error { return t.waitHealthy(ctx) }); err != nil {
 		return err
 	}
 
-	// Containers outlive their nodes. So HAProxy gets the same containers, and nothing checks or replaces them.
-	if cluster := b.clusters[haproxy]; cluster != nil {
+	// Containers outlive their nodes. So a peer gets the same containers, and nothing checks or replaces them.
+	if cluster := b.clusters[peersCluster]; cluster != nil {
 		for _, node := range cluster.Nodes {
 			node.Kill()
 		}
@@ -122,15 +127,17 @@ func (b *batch) setUp(ctx context.Context) error {
 
 func (b *batch) startClusters(ctx context.Context) error {
 	b.clusters = map[string]*testcluster.Cluster{}
-	for _, t := range b.trials {
-		if b.clusters[t.proxy.name] == nil {
+	for i, t := range b.trials {
+		t.index = i
+		name := t.proxy.clusterName()
+		if b.clusters[name] == nil {
 			dir, err := os.MkdirTemp(b.dir, "")
 			if err != nil {
 				return err
 			}
-			b.clusters[t.proxy.name] = testcluster.New(t.proxy.binaries, dir, nodeCount)
+			b.clusters[name] = testcluster.New(t.proxy.binaries, dir, nodeCount)
 		}
-		t.cluster = b.clusters[t.proxy.name]
+		t.cluster = b.clusters[name]
 	}
 
 	var group errgroup.Group
@@ -143,12 +150,16 @@ func (b *batch) startClusters(ctx context.Context) error {
 	return group.Wait()
 }
 
-// connectProxies gives a trial the URL of its proxy on each node.
+// connectProxies gives a trial the URL of its proxy on each node that gets its traffic.
 func (b *batch) connectProxies(ctx context.Context, t *trial) (err error) {
 	for _, node := range t.cluster.Nodes {
+		if t.oneNodeOnly && node.ID != t.rows[0].Node {
+			continue
+		}
+
 		url := node.URL("")
-		if t.proxy.name == haproxy {
-			if url, err = b.startHAProxy(ctx, t, node); err != nil {
+		if isPeer(t.proxy.name) {
+			if url, err = b.startPeer(ctx, t, node); err != nil {
 				return err
 			}
 		}
@@ -163,7 +174,7 @@ func (b *batch) forEachTrial(concurrency int, step func(*trial) error) error {
 	for _, t := range b.trials {
 		group.Go(func() error {
 			if err := step(t); err != nil {
-				return fmt.Errorf("%s behind %s: %w", t.service(), t.proxy.name, err)
+				return fmt.Errorf("%s on %s behind %s: %w", t.name, t.server, t.proxy.name, err)
 			}
 			return nil
 		})

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -17,7 +18,9 @@ type benchCase struct {
 	hasVolume   bool
 	check       healthCheck
 	reuse       connectionReuse
+	maxInFlight int
 	haproxy     []string // lines that tune HAProxy for this case
+	skipped     []string // proxies for which the case would repeat another, or mean nothing
 
 	policy        scalingPolicy
 	requestTarget int // of the original rule
@@ -25,10 +28,11 @@ type benchCase struct {
 	phases        []phase
 	source        string        // of the phases, if they replay a trace
 	postShare     float64       // of the requests are POSTs
+	fileShare     float64       // of the requests are for a static file
 	databaseShare float64       // of the requests need the database
 	work          time.Duration // how long a request occupies a worker
 	slowShare     float64       // of the requests take slowWork instead, and are not scored
-	firstNodeOnly bool
+	oneNodeOnly   bool          // all requests go to the node of the first container
 
 	before action // ends before the traffic starts
 	during action // runs beside the traffic
@@ -39,6 +43,8 @@ type caseKind int
 
 const (
 	badTraffic caseKind = iota
+	wholeVisits
+	slowDependency
 	rollingUpdate
 	databaseOutage
 	autoscaling
@@ -65,12 +71,18 @@ const (
 
 const (
 	slowWork = 3 * time.Second
+	// overloadOnset is not scored. By its end, the wait in an unlimited queue exceeds the client's timeout.
+	overloadOnset = 30 * time.Second
 	// leadTime is how long the traffic runs before an update or an outage.
 	leadTime = 3 * time.Second
 	// connectTimeout limits Django's wait for its database. By default it has no limit, so all its threads can hang.
 	connectTimeout = "--env PGCONNECT_TIMEOUT=2"
 )
 
+// checkServers run the overloads that test the health rules: a server that is reached directly, and one behind nginx.
+var checkServers = []string{"gunicorn", "php"}
+
+// allCases are ordered so that neighbours, which run side by side, take about equally long.
 var allCases = []benchCase{
 	{
 		name: "slow-requests", servers: allServers, replicas: 6, workers: 2, check: pathCheck,
@@ -81,21 +93,32 @@ var allCases = []benchCase{
 	// Workers that hang would fail an HTTP check, but the container must pass its check.
 	badContainerCase("hanging", noCheck, "timeout server 5s", "retry-on conn-failure empty-response response-timeout"),
 	badContainerCase("slow", pathCheck, "default-server maxconn 1"),
-	overloadCase("overload-no-check", noCheck),
-	overloadCase("overload-curl", curlCheck),
-	overloadCase("overload-path", pathCheck),
 	{
 		// The limits are those of a node, so the sockets and the pages must meet on one.
-		name: "websockets", servers: []string{"node"}, replicas: 1, workers: 4, firstNodeOnly: true,
+		name: "websockets", servers: []string{"node"}, replicas: 1, workers: 4, oneNodeOnly: true,
 		work: 50 * time.Millisecond, before: openWebSockets(1024),
-		phases: []phase{{scored, 10, 20 * time.Second}},
+		skipped: []string{nginx}, // by default, it forwards no WebSockets
+		phases:  []phase{{scored, 10, 20 * time.Second}},
 	},
+	uploadsCase("uploads-sync", ""),
+	uploadsCase("uploads-threads", "--threads 4"),
 	halfLoadCase("half-load-reuse", alwaysReuse),
 	halfLoadCase("half-load-close", neverReuse),
 	recyclingCase("recycling-reuse", alwaysReuse),
 	recyclingCase("recycling-close", neverReuse),
-	uploadsCase("uploads-sync", ""),
-	uploadsCase("uploads-threads", "--threads 4"),
+	peakCase(),
+	withLimit(peakCase()),
+	overloadCase("overload-no-check", allServers, noCheck),
+	withLimit(overloadCase("overload-no-check", allServers, noCheck)),
+	overloadCase("overload-curl", checkServers, curlCheck),
+	withLimit(overloadCase("overload-curl", checkServers, curlCheck)),
+	overloadCase("overload-path", checkServers, pathCheck),
+	withLimit(overloadCase("overload-path", checkServers, pathCheck)),
+	visitsCase(),
+	withLimit(visitsCase()),
+	slowDependencyCase("slow-api", frontend, 10, 10, injectFault("slow")),
+	slowDependencyCase("slow-plugin", wordPress, 2, 5, injectFault("slow")),
+	callsItselfCase(),
 	{
 		name: "update", kind: rollingUpdate, servers: allServers, replicas: 3, workers: 8, reuse: alwaysReuse,
 		work: 100 * time.Millisecond, postShare: 0.5, during: updateService,
@@ -108,8 +131,9 @@ var allCases = []benchCase{
 	// A longer freeze would fill PostgreSQL's listen queue, and orch would then find it unresponsive.
 	outageCase("db-frozen-40s", freezeDatabase, 40*time.Second, ""),
 	outageCase("db-frozen-timeout", freezeDatabase, 40*time.Second, connectTimeout),
-	riseCase(byWorkers),
+	withLimit(riseCase(byWorkers)),
 	riseCase(originalRule),
+	riseCase(byWorkers),
 	riseCase(fixedCount),
 }
 
@@ -122,16 +146,34 @@ func badContainerCase(fault string, check healthCheck, haproxy ...string) benchC
 	}
 }
 
-// overloadCase sends 1.5 times the capacity, and then half of it. Scoring starts once the wait in an
-// unlimited queue would exceed the client's timeout.
-func overloadCase(name string, check healthCheck) benchCase {
-	return benchCase{
-		name: name, servers: allServers, replicas: 2, workers: 4, check: check, work: 200 * time.Millisecond,
-		haproxy: []string{"default-server maxconn 2", "timeout queue 500ms"},
-		phases: []phase{
-			{unscored, 60, 25 * time.Second}, {scored, 60, 25 * time.Second}, {recovery, 20, 25 * time.Second},
-		},
+// overloadCase sends 1.5 times the capacity, and then half of it. With a limit of twice the workers, three nodes
+// keep six requests in a container for each worker, so the median is at least six times the work.
+func overloadCase(name string, servers []string, check healthCheck) benchCase {
+	c := benchCase{
+		name: name, servers: servers, replicas: 2, workers: 2, check: check, work: 100 * time.Millisecond,
+		haproxy: []string{"default-server maxconn 1", "timeout queue 500ms"},
+		phases:  []phase{{unscored, 60, overloadOnset}, {scored, 60, 30 * time.Second}, {recovery, 20, 25 * time.Second}},
 	}
+	if check != noCheck {
+		c.skipped = []string{nginx, haproxy} // they do not run orch's checks
+		c.phases[1].length = time.Minute     // to outlast three checks and health.silence
+	}
+	return c
+}
+
+// peakCase interrupts half of the capacity with twice the capacity for 5 s. Every client can be served in time.
+func peakCase() benchCase {
+	c := overloadCase("peak-5s", []string{"gunicorn"}, noCheck)
+	c.phases = []phase{{unscored, 20, 5 * time.Second}, {scored, 80, 5 * time.Second}, {scored, 20, 15 * time.Second}}
+	return c
+}
+
+// withLimit repeats a case with the max_in_flight that orch suggests.
+func withLimit(c benchCase) benchCase {
+	c.name += "-limit"
+	c.maxInFlight = 2 * c.workers
+	c.skipped = []string{lastRelease, nginx, haproxy}
+	return c
 }
 
 // halfLoadCase shows that Puma's threads stay with kept connections, while new connections starve.
@@ -178,12 +220,21 @@ func withVolume(c benchCase) benchCase {
 	return c
 }
 
-// runsBehind reports whether a proxy takes part. HAProxy neither updates nor replaces containers.
+// runsBehind reports whether a proxy takes part.
 func (c benchCase) runsBehind(proxy string) bool {
-	if c.kind == autoscaling { // these cases compare policies
-		return proxy == workingTree
+	if slices.Contains(c.skipped, proxy) {
+		return false
 	}
-	return proxy != haproxy || c.kind == badTraffic
+
+	switch c.kind {
+	case autoscaling: // these cases compare policies
+		return proxy == workingTree
+	case rollingUpdate, databaseOutage: // a peer neither updates nor replaces containers
+		return !isPeer(proxy)
+	}
+
+	// nginx never reuses a connection, so its line stands beside orch's default.
+	return proxy != nginx || c.reuse != neverReuse
 }
 
 func (c benchCase) peakRate() (rate float64) {

@@ -19,7 +19,7 @@ const (
 	postBody           = "item=1&count=2"
 )
 
-// request is a request for /page, or for /orders if it needs the database.
+// request is a request for /page, for a static file, or for /orders if it needs the database.
 type request struct {
 	node   int
 	method string
@@ -27,27 +27,49 @@ type request struct {
 	body   io.Reader
 	size   int64 // of the body
 
+	file          bool
 	needsDatabase bool
 }
 
-// sample is a scheduled request and its outcome.
+// withForm turns the request into a POST.
+func (r request) withForm() request {
+	r.method = http.MethodPost
+	r.body, r.size = strings.NewReader(postBody), int64(len(postBody))
+	return r
+}
+
+func (r request) target() string {
+	switch {
+	case r.file:
+		return "/static/style.css"
+	case r.needsDatabase:
+		return fmt.Sprint("/orders?", r.work.Milliseconds())
+	}
+	return fmt.Sprint("/page?", r.work.Milliseconds())
+}
+
+// sample is a scheduled request or visit, and its outcome.
 type sample struct {
 	at   time.Duration // since the start of the traffic
 	node int
 	slow bool // it asks for slowWork
 
 	post          bool
+	file          bool
 	needsDatabase bool
 
 	lag    time.Duration // by which the client was late
 	took   time.Duration // since at, so that a late client hides no waiting
 	served bool
+
+	slowestStep time.Duration // of a visit, with its lag
 }
 
 // schedule returns the requests of a case. They depend only on the seed, so every proxy gets the same.
 func schedule(c benchCase, seed uint64) []sample {
 	random := rand.New(rand.NewPCG(seed, 0))
 	mix := rand.New(rand.NewPCG(seed, 1))
+	files := rand.New(rand.NewPCG(seed, 2))
 
 	var samples []sample
 	var start time.Duration
@@ -63,6 +85,7 @@ func schedule(c benchCase, seed uint64) []sample {
 			samples = append(samples, sample{
 				at: start + at, node: random.IntN(nodeCount), slow: slow,
 				post: mix.Float64() < c.postShare, needsDatabase: mix.Float64() < c.databaseShare,
+				file: files.Float64() < c.fileShare,
 			})
 		}
 		start += p.length
@@ -79,18 +102,9 @@ func (t *trial) sendTraffic(ctx context.Context, start time.Time) error {
 			break
 		}
 
-		r := request{node: s.node, work: t.work, needsDatabase: s.needsDatabase}
-		if s.slow {
-			r.work = slowWork
-		}
-		if s.post {
-			r.method = http.MethodPost
-			r.body, r.size = strings.NewReader(postBody), int64(len(postBody))
-		}
-
 		requests.Go(func() {
 			s.lag = time.Since(start) - s.at
-			s.served = t.send(ctx, t.client, r) == nil
+			s.served = t.sendSample(ctx, s) == nil
 			s.took = time.Since(start) - s.at
 		})
 	}
@@ -99,14 +113,26 @@ func (t *trial) sendTraffic(ctx context.Context, start time.Time) error {
 	return ctx.Err()
 }
 
-// send returns nil if the request gets a complete response with status 200.
-func (t *trial) send(ctx context.Context, client *http.Client, r request) error {
-	path := "/page"
-	if r.needsDatabase {
-		path = "/orders"
+func (t *trial) sendSample(ctx context.Context, s *sample) error {
+	if t.kind == wholeVisits {
+		slowestStep, err := t.visit(ctx, s.node)
+		s.slowestStep = s.lag + slowestStep
+		return err
 	}
 
-	url := fmt.Sprintf("%s%s?%d", t.nodeURL(r.node), path, r.work.Milliseconds())
+	r := request{node: s.node, work: t.work, file: s.file, needsDatabase: s.needsDatabase}
+	if s.slow {
+		r.work = slowWork
+	}
+	if s.post {
+		r = r.withForm()
+	}
+	return t.send(ctx, t.client, r)
+}
+
+// send returns nil if the request gets a complete response with status 200.
+func (t *trial) send(ctx context.Context, client *http.Client, r request) error {
+	url := t.nodeURL(r.node) + r.target()
 	req, err := http.NewRequestWithContext(ctx, r.method, url, nil)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
-// Command traffic runs real application servers on three nodes, with slow requests, bad containers, overload,
-// updates and database outages. It compares the working tree with the last release and with an HAProxy on each
-// node, prints tables, and has no pass or fail. The cases are in cases.go. Run it from the top of the repository.
+// Command traffic runs real application servers on three nodes, with slow requests, bad containers, overload, slow
+// dependencies, updates and database outages. It compares the working tree with an nginx and an HAProxy on each node,
+// and on request with a release. It prints tables, and has no pass or fail. The cases are in cases.go. Run it from
+// the top of the repository.
 //
 // It also compares scaling policies, in a tenfold rise (scaling.go) and on recorded traffic (trace.go).
 package main
@@ -31,6 +32,8 @@ type config struct {
 	release string
 	seed    uint64
 	maxRate float64
+
+	peersOnAllServers bool
 }
 
 func main() {
@@ -54,7 +57,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			cfg.cases, cfg.servers, cfg.proxies)
 	}
 
-	image, err := buildImage(ctx)
+	images, err := buildImages(ctx, trials)
 	if err != nil {
 		return err
 	}
@@ -80,7 +83,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	for _, chunk := range splitTrials(trials, cfg.maxRate) {
 		fmt.Fprintf(os.Stderr, "%s: measuring lines %d to %d of %d, from %s\n", time.Since(start).Round(time.Second),
 			len(measured)+1, len(measured)+len(chunk), len(trials), chunk[0].name)
-		b := &batch{dir: dir, image: image, trials: chunk}
+		b := &batch{dir: dir, images: images, trials: chunk}
 		if err := b.run(ctx); err != nil {
 			return errors.Join(err, printTables(out, measured))
 		}
@@ -91,7 +94,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func parseFlags(args []string) (config, error) {
-	cfg := config{servers: append(slices.Clone(allServers), django), proxies: allProxies}
+	cfg := config{servers: append(slices.Clone(allServers), django, frontend, wordPress), proxies: allProxies}
 	for _, c := range allCases {
 		cfg.cases = append(cfg.cases, c.name)
 	}
@@ -100,7 +103,9 @@ func parseFlags(args []string) (config, error) {
 	addSelectionFlag(f, "case", &cfg.cases)
 	addSelectionFlag(f, "server", &cfg.servers)
 	addSelectionFlag(f, "proxy", &cfg.proxies)
-	f.StringVar(&cfg.release, "against", "", "use this commit as the release")
+	f.StringVar(&cfg.release, "against", "", "also measure this commit, as the proxy \"release\"")
+	f.BoolVar(&cfg.peersOnAllServers, "peers-on-all-servers", false,
+		"measure nginx and HAProxy on every selected server of a case, not only on the first")
 	f.Uint64Var(&cfg.seed, "seed", 1, "generate the requests from this seed")
 	f.Float64Var(&cfg.maxRate, "max-rate", ratePerCore*float64(runtime.NumCPU()),
 		"measure lines side by side up to this many requests per second in all; 0 for one at a time")
@@ -117,7 +122,10 @@ func parseFlags(args []string) (config, error) {
 	if len(cfg.traces) > 0 {
 		cfg.proxies = []string{workingTree}
 	}
-	if cfg.release == "" && slices.Contains(cfg.proxies, lastRelease) {
+	if cfg.release == "" {
+		cfg.proxies = slices.DeleteFunc(slices.Clone(cfg.proxies), func(name string) bool { return name == lastRelease })
+	}
+	if len(cfg.proxies) == 0 {
 		return config{}, errors.New("-against: expected a commit, such as the last release")
 	}
 	return cfg, nil
@@ -153,12 +161,12 @@ func planTrials(cfg config) (proxies []*contender, trials []*trial) {
 	}
 
 	for _, c := range cases {
-		for _, server := range c.servers {
-			if !slices.Contains(cfg.servers, server) {
-				continue
-			}
+		isExcluded := func(server string) bool { return !slices.Contains(cfg.servers, server) }
+		for i, server := range slices.DeleteFunc(slices.Clone(c.servers), isExcluded) {
+			// Measuring the peers on every server would add about 8 minutes.
+			includesPeers := i == 0 || cfg.peersOnAllServers
 			for _, proxy := range proxies {
-				if c.runsBehind(proxy.name) {
+				if c.runsBehind(proxy.name) && (includesPeers || !isPeer(proxy.name)) {
 					trials = append(trials, newTrial(c, server, proxy, cfg.seed))
 				}
 			}
@@ -175,15 +183,27 @@ func selectCases(cfg config) []benchCase {
 	return slices.DeleteFunc(slices.Clone(allCases), isExcluded)
 }
 
-// buildImage returns the name of the servers' image, which is kept for the next run.
-func buildImage(ctx context.Context) (string, error) {
-	fmt.Fprintln(os.Stderr, "preparing the image, which takes minutes the first time")
+// buildImages returns the name of the image of each server that takes part. The images are kept for the next run.
+func buildImages(ctx context.Context, trials []*trial) (map[string]string, error) {
+	fmt.Fprintln(os.Stderr, "preparing the images, which takes minutes the first time")
 
-	cmd := exec.CommandContext(ctx, filepath.Join(sourceDir, "image"))
-	cmd.Stderr = os.Stderr
-	name, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("build the servers' image: %w", err)
+	images := map[string]string{}
+	for _, t := range trials {
+		if images[t.server] != "" {
+			continue
+		}
+
+		cmd := exec.CommandContext(ctx, filepath.Join(sourceDir, "image"))
+		if t.server == wordPress {
+			cmd = exec.CommandContext(ctx, "scripts/machines/wordpress-image")
+		}
+		cmd.Stderr = os.Stderr
+
+		name, err := cmd.Output()
+		if err != nil {
+			return nil, fmt.Errorf("build the image of %s: %w", t.server, err)
+		}
+		images[t.server] = strings.TrimSpace(string(name))
 	}
-	return strings.TrimSpace(string(name)), nil
+	return images, nil
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,16 +14,28 @@ import (
 const (
 	workingTree = "tree"
 	lastRelease = "release"
+	nginx       = "nginx"
 	haproxy     = "haproxy"
 )
 
-var allProxies = []string{workingTree, lastRelease, haproxy}
+var allProxies = []string{workingTree, lastRelease, nginx, haproxy}
 
 // contender is a proxy under test.
 type contender struct {
 	name            string
-	binaries        *testcluster.Binaries // for HAProxy, the orch that starts the containers
+	binaries        *testcluster.Binaries // for a peer, the orch that starts the containers
 	hasKeepAliveKey bool
+}
+
+// peersCluster has the containers of all peers. They can share it, because its nodes are killed before the traffic.
+const peersCluster = "peers"
+
+// clusterName names the cluster that has the proxy's containers.
+func (c *contender) clusterName() string {
+	if isPeer(c.name) {
+		return peersCluster
+	}
+	return c.name
 }
 
 // build builds the contender's orch in dir. The caller closes the binaries if there are any.
@@ -40,9 +51,9 @@ func (c *contender) build(ctx context.Context, dir, release string) (err error) 
 		if err := testcluster.ExtractCommit(ctx, release, source); err != nil {
 			return err
 		}
-	case haproxy:
-		if _, err := exec.LookPath("haproxy"); err != nil {
-			return errors.New("haproxy is missing: apt install haproxy, or pass PROXY=tree,release")
+	case nginx, haproxy:
+		if _, err := exec.LookPath(c.name); err != nil {
+			return fmt.Errorf("%[1]s is missing: apt install %[1]s, or pass PROXY=tree", c.name)
 		}
 	}
 	if c.binaries, err = testcluster.Build(ctx, source, dir); err != nil {

@@ -14,9 +14,21 @@ const maxLag = 20 * time.Millisecond
 
 const trafficLegend = `
 FAILED: no 200 within 10 s. OVER 1S and P99 include those requests, and MEDIAN does not.
-CAPACITY: the share of it that was served at the peak. NORMAL: the time from the end of the peak.
-The first 10 s of a bad container and the first 25 s of an overload are not scored.
-STARTED and REPLACED count containers. HAProxy is tuned for each case, and retries a GET that gets 500 or hangs.
+CAPACITY: the share of it that was served in the scored part of an overload. NORMAL: the time from the overload's end.
+The first 10 s of a bad container and the first 30 s of an overload are not scored. peak-5s scores 15 s more.
+STARTED and REPLACED count containers, and include restarts.
+nginx has its defaults. HAProxy is tuned for each case, and retries a GET that gets 500 or hangs.
+`
+
+const visitsLegend = `
+A visit loads a page and its three files, and then sends a POST. The first 30 s are not scored.
+COMPLETED: both steps succeeded, each within 10 s. GOOD: each within 3 s. The workers suffice for 67% of the visits.
+MEDIAN: of the slower step of the completed visits.
+`
+
+const dependencyLegend = `
+FAILED: no 200 within 10 s, in the 45 s from the start of the fault. The servers have workers to spare.
+FILE P99 includes the failed requests, and PAGE MEDIAN does not.
 `
 
 const updateLegend = `
@@ -31,7 +43,7 @@ STARTED and REPLACED count Django's containers. It has a connect timeout, of 2 s
 
 const scalingLegend = `
 FAILED: no 200 within 10 s. OVER 1S and LATE include those requests. LATE: took over 0.5 s longer than its work.
-CONTAINERS and CONTAINER-SECONDS include those that start or drain. The first 2 minutes of traffic are not scored.
+CONTAINERS and CONTAINER-SECONDS include those that start or drain. The traffic before a rise or a trace is not scored.
 For a trace, requests_per_container is the cheapest with at most 0.5% late in a model of its requests.
 `
 
@@ -43,6 +55,11 @@ var tables = []struct {
 	legend string
 }{
 	{badTraffic, "SENT\tFAILED\tOVER 1S\tMEDIAN\tP99\tCAPACITY\tNORMAL", (*trial).trafficCells, trafficLegend},
+	{wholeVisits, "VISITS\tCOMPLETED\tGOOD\tMEDIAN", (*trial).visitCells, visitsLegend},
+	{
+		slowDependency, "FAILED PAGES\tFAILED FILES\tPAGE MEDIAN\tFILE P99",
+		(*trial).dependencyCells, dependencyLegend,
+	},
 	{rollingUpdate, "FAILED GETS\tFAILED POSTS\tP99", (*trial).updateCells, updateLegend},
 	{databaseOutage, "OUTAGE\tFAILED, NO DB\tFAILED, DB\tLAST FAILURE", (*trial).outageCells, outageLegend},
 	{
@@ -85,6 +102,29 @@ func (t *trial) trafficCells() []string {
 	}
 }
 
+func (t *trial) visitCells() []string {
+	period, _ := findPhase(t.phases, scored)
+	s := scoreVisits(t.samples, period)
+	share := func(count int) string { return fmt.Sprintf("%.1f%%", 100*float64(count)/float64(s.begun)) }
+
+	return []string{fmt.Sprint(s.begun), share(s.completed), share(s.good), formatDuration(s.median, "-")}
+}
+
+func (t *trial) dependencyCells() []string {
+	period, _ := findPhase(t.phases, scored)
+	pages := scoreSamples(selectSamples(t.samples, func(s sample) bool { return !s.file }), period)
+	files := scoreSamples(selectSamples(t.samples, func(s sample) bool { return s.file }), period)
+
+	failedFiles, fileP99 := "-", "-"
+	if files.sent > 0 {
+		failedFiles = fmt.Sprintf("%d of %d", files.failed, files.sent)
+		fileP99 = formatDuration(files.p99, "failed")
+	}
+
+	failedPages := fmt.Sprintf("%d of %d", pages.failed, pages.sent)
+	return []string{failedPages, failedFiles, formatDuration(pages.median, "-"), fileP99}
+}
+
 func (t *trial) updateCells() []string {
 	return []string{
 		t.formatFailures(func(s sample) bool { return !s.post }),
@@ -125,7 +165,7 @@ func (t *trial) formatFailures(selected func(sample) bool) string {
 // lastCells returns the cells that end a line of every table.
 func (t *trial) lastCells() []string {
 	started, replaced := "-", "-"
-	if t.proxy.name != haproxy {
+	if !isPeer(t.proxy.name) {
 		started, replaced = fmt.Sprint(t.changes.started), fmt.Sprint(t.changes.replaced)
 	}
 
@@ -133,7 +173,13 @@ func (t *trial) lastCells() []string {
 	if t.source != "" {
 		notes = append(notes, t.source)
 	}
-	if t.wantsNewConnections() {
+	if t.maxInFlight > 0 {
+		notes = append(notes, fmt.Sprint("max_in_flight: ", t.maxInFlight))
+	}
+	if t.kind == badTraffic && t.unhealthy > 0 {
+		notes = append(notes, fmt.Sprintf("%d of %d containers became unhealthy", t.unhealthy, t.replicas))
+	}
+	if t.wantsNewConnections() && t.proxy.name != nginx {
 		notes = append(notes, t.proxy.newConnectionsNote())
 	}
 	if s := t.score(); s.lag > maxLag {

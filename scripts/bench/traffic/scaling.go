@@ -17,6 +17,8 @@ const (
 	// originalWindow is the default window of the original rule, and its cooldown.
 	// That much traffic precedes the scored phase.
 	originalWindow = 2 * time.Minute
+	// shortLead precedes a rise under scale.workers, which needs no full window.
+	shortLead = 30 * time.Second
 	// riseTarget is 70% of the requests that a container of the rise can serve in originalWindow.
 	riseTarget = 3360
 )
@@ -33,15 +35,23 @@ const (
 var allPolicies = []scalingPolicy{byWorkers, originalRule, fixedCount}
 
 // riseCase raises the traffic tenfold at once, to what five containers can just serve.
+// Two rises run side by side. Their leads differ, so that containers start while the other rise is still quiet.
 func riseCase(policy scalingPolicy) benchCase {
 	c := benchCase{
 		name: "rise-" + string(policy), kind: autoscaling, servers: []string{"gunicorn"}, check: pathCheck,
 		replicas: minReplicas, workers: 4, work: 100 * time.Millisecond, policy: policy, requestTarget: riseTarget,
-		phases: []phase{{unscored, 20, originalWindow}, {scored, 200, 150 * time.Second}},
 	}
-	if policy == fixedCount {
+
+	lead := shortLead
+	switch policy {
+	case originalRule:
+		lead = originalWindow
+	case fixedCount:
+		lead = 2 * shortLead
 		c.replicas = 6
 	}
+
+	c.phases = []phase{{unscored, 20, lead}, {scored, 200, 150 * time.Second}}
 	return c
 }
 

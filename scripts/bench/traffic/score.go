@@ -108,6 +108,11 @@ func timeUntilNormal(samples []sample, w window) time.Duration {
 	return normalFrom - w.from
 }
 
+// selectSamples returns the samples for which selected is true.
+func selectSamples(samples []sample, selected func(sample) bool) []sample {
+	return slices.DeleteFunc(slices.Clone(samples), func(s sample) bool { return !selected(s) })
+}
+
 // countFailures returns how many of the selected requests failed, and how many there were.
 func countFailures(samples []sample, selected func(sample) bool) (failed, sent int) {
 	for _, s := range samples {
@@ -140,7 +145,7 @@ func timeUntilLastFailure(samples []sample, w window) time.Duration {
 
 type containerChanges struct {
 	started  int // includes stand-ins that were removed again
-	replaced int // of the first containers
+	replaced int // of the first containers; includes restarts
 }
 
 // countChanges compares successive lists of a service's containers.
@@ -150,6 +155,12 @@ func countChanges(history [][]testcluster.Row) containerChanges {
 		changes.started += countMissing(history[i], history[i-1])
 	}
 	return changes
+}
+
+// countUnhealthy returns how many containers of the first list are out of rotation in any list.
+func countUnhealthy(history [][]testcluster.Row) int {
+	unhealthy := slices.DeleteFunc(slices.Concat(history...), func(r testcluster.Row) bool { return r.Status })
+	return len(history[0]) - countMissing(history[0], unhealthy)
 }
 
 // countMissing returns how many containers of rows are not in others.

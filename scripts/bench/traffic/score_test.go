@@ -86,6 +86,37 @@ func TestStandInsCountAsStartedButNotAsReplaced(t *testing.T) {
 	}
 }
 
+func TestEachUnhealthyContainerCountsOnce(t *testing.T) {
+	healthy := testcluster.Row{Addr: "a", Status: true}
+	unhealthy := testcluster.Row{Addr: "a"}
+	other := testcluster.Row{Addr: "b", Status: true}
+	starting := testcluster.Row{Addr: "c"}
+
+	history := [][]testcluster.Row{{healthy, other}, {unhealthy, other}, {unhealthy, other, starting}, {healthy, other}}
+	if got := countUnhealthy(history); got != 1 {
+		t.Errorf("%d unhealthy containers, want 1", got)
+	}
+}
+
+func TestPagesAndFilesAreScoredApart(t *testing.T) {
+	const s = time.Second
+	pages := []sample{{at: s}, {at: calmTime}, {at: calmTime, took: 2 * s, served: true}}
+	file := sample{at: calmTime, took: s / 100, served: true, file: true}
+
+	for _, c := range []struct {
+		samples []sample
+		want    []string
+	}{
+		{pages, []string{"1 of 2", "-", "2s", "-"}},
+		{append(pages, file), []string{"1 of 2", "0 of 1", "2s", "10ms"}},
+	} {
+		tr := trial{benchCase: callsItselfCase(), samples: c.samples}
+		if got := tr.dependencyCells(); !slices.Equal(got, c.want) {
+			t.Errorf("cells = %q, want %q", got, c.want)
+		}
+	}
+}
+
 func TestSchedulesAreRepeatableAndKeepTheirRates(t *testing.T) {
 	for _, c := range allCases {
 		samples := schedule(c, 1)

@@ -10,7 +10,7 @@ import (
 // allServers are the Compose projects in apps/ that have the same application. /page?N occupies a
 // worker for N milliseconds, /health returns 200, and other paths return 404; each of them waits for a
 // worker. The files "failing", "hanging" and "slow" in /dev/shm make /page return 500, hang, or take ten
-// times as long.
+// times as long. gunicorn's workers also serve the file /static/style.css.
 var allServers = []string{"gunicorn", "puma", "php", "node"}
 
 type healthCheck int
@@ -79,6 +79,10 @@ func (t *trial) composeOverride() object {
 	}
 	if t.wantsNewConnections() && t.proxy.hasKeepAliveKey {
 		orch["keep_alive"] = false
+	}
+
+	if t.maxInFlight > 0 {
+		orch["max_in_flight"] = t.maxInFlight
 	}
 
 	if t.kind == autoscaling {

@@ -21,17 +21,19 @@ type trial struct {
 	proxy  *contender
 	client *http.Client
 
+	index   int // in its batch
 	cluster *testcluster.Cluster
 	rows    []testcluster.Row // before the traffic
 	urls    []string          // of the proxy on each node
 	version int               // of the service; an update raises it
 
-	start   time.Time // of the traffic
-	outage  window    // of the database
-	samples []sample
-	changes containerChanges
-	counts  []containerCount
-	notes   []string
+	start     time.Time // of the traffic
+	outage    window    // of the database
+	samples   []sample
+	changes   containerChanges
+	unhealthy int // of the first containers, at any time
+	counts    []containerCount
+	notes     []string
 }
 
 func newTrial(c benchCase, server string, proxy *contender, seed uint64) *trial {
@@ -39,15 +41,12 @@ func newTrial(c benchCase, server string, proxy *contender, seed uint64) *trial 
 	return &trial{benchCase: c, server: server, proxy: proxy, client: client, samples: schedule(c, seed)}
 }
 
-func (t *trial) service() string { return t.name + "-" + t.server }
-func (t *trial) host() string    { return t.service() + ".test" }
+// service returns a name that is unique in the batch. With the name of the case, it could be too long for orch.
+func (t *trial) service() string { return fmt.Sprint(t.server, "-", t.index) }
 
-func (t *trial) nodeURL(node int) string {
-	if t.firstNodeOnly {
-		return t.urls[0]
-	}
-	return t.urls[node%len(t.urls)]
-}
+func (t *trial) host() string { return t.service() + ".test" }
+
+func (t *trial) nodeURL(node int) string { return t.urls[node%len(t.urls)] }
 
 func (t *trial) addNote(format string, args ...any) {
 	t.notes = append(t.notes, fmt.Sprintf(format, args...))
@@ -113,7 +112,7 @@ func (t *trial) measure(ctx context.Context, start time.Time) error {
 	if t.during != nil {
 		group.Go(func() error { return t.during(ctx, t) })
 	}
-	if t.proxy.name != haproxy {
+	if !isPeer(t.proxy.name) {
 		group.Go(func() error { return t.watchContainers(ctx, trafficEnded) })
 	}
 	return group.Wait()
@@ -134,6 +133,7 @@ func (t *trial) watchContainers(ctx context.Context, stop <-chan struct{}) error
 		case <-time.After(pollInterval):
 		case <-stop:
 			t.changes = countChanges(history)
+			t.unhealthy = countUnhealthy(history)
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ def serve_page(seconds: float) -> str:
 def app(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
     environ["wsgi.input"].read()
 
-    status = "200 OK" if environ["PATH_INFO"] == "/health" else "404 Not Found"
+    status = "200 OK" if environ["PATH_INFO"] in ("/health", "/static/style.css") else "404 Not Found"
     if environ["PATH_INFO"] == "/page":
         status = serve_page(int(environ["QUERY_STRING"]) / 1000)
 
