@@ -44,8 +44,8 @@ mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volu
 	}
 	// The clients send 3,600 requests per window, in the middle of the range for five containers.
 	autoscaling = &fixture{specReplacements: []string{"requests_per_container: 1000000", "requests_per_container: 800, window: 30s"}}
-	// With this limit, two cores can send ten times as many requests as the containers can handle.
-	// It then serves so few requests that it needs a limit, like any server with few workers.
+	// With so little CPU, two cores can send ten times as many requests as the containers can handle.
+	// Like any server with few workers, they then need max_in_flight.
 	cpuLimited = &fixture{specReplacements: []string{
 		"debug_headers:", "resources: {cpus: 0.01}\nmax_in_flight: 8\nhealth: {start_timeout: 1m}\ndebug_headers:",
 	}}
