@@ -88,7 +88,7 @@ func misplacedKeyHint(key string) (string, bool) {
 	spec := reflect.TypeFor[fsm.Spec]()
 	top := yamlKeys(spec)
 	if _, ok := top[key]; ok {
-		return fmt.Sprintf("%q belongs at the top level, next to name:", key), true
+		return fmt.Sprintf("%q belongs at the top level, next to name: (in a Compose file, directly under x-orch)", key), true
 	}
 	for _, group := range slices.Sorted(maps.Keys(top)) {
 		t := spec.Field(top[group]).Type

@@ -67,7 +67,7 @@ func waitingCauses(spec fsm.Spec) string {
 	if spec.MaxInFlight == 0 {
 		return "it may wait for a slow dependency, or get too many requests"
 	}
-	return fmt.Sprintf("it may wait for a slow dependency, get too many requests, or need another max_in_flight than %d",
+	return fmt.Sprintf("it may wait for a slow dependency, get too many requests, or have the wrong max_in_flight (%d)",
 		spec.MaxInFlight)
 }
 

@@ -96,7 +96,7 @@ func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
 	}{
 		"workers":    {scaledWeb(withWorkers), "for too many requests, write 'max_in_flight: 8'"},
 		"no workers": {scaledWeb(fsm.Scale{Min: 2, Max: 3}), "where N is twice the requests that a container serves"},
-		"limited":    {limited, "need another max_in_flight than 5"},
+		"limited":    {limited, "have the wrong max_in_flight (5)"},
 		"upgrading":  {upgrading, "run 'orchctl upgrade --finish', then write 'max_in_flight: 8'"},
 	} {
 		problems := slices.Concat(measuredProblems(x.state, givingUp(), alertTime.UnixMilli()),
