@@ -203,7 +203,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
-		proxyConfig.IsClosedPeer = n.network.IsClosed
+		proxyConfig.IsClosedPeer, proxyConfig.TrustsCall = n.network.IsClosed, n.network.TrustsCall
 	}
 
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)

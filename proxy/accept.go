@@ -54,6 +54,7 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, to des
 		if int(p.metrics.conns.Add(1)) > p.cfg.MaxConns {
 			p.metrics.conns.Add(-1)
 			p.metrics.countLimit(limitConns)
+			p.recordRefusal(errTooManyConns, RecordedRequest{Service: to.service})
 			rejectConn(conn)
 			return
 		}

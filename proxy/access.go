@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 )
 
 var errNotAllowed = &localResponse{
@@ -37,7 +36,7 @@ func (s *service) setAccessRules(old *service) {
 func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEditor, target string) (err error) {
 	s := rs.service
 	if s.sticky != nil || len(s.LoginKey) > 0 {
-		rs.secure = peer.scheme == "https" || (peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https"))
+		rs.secure = peer.scheme == "https" || (peer.isTrustedProxy() && equalFold(h.get("X-Forwarded-Proto"), "https"))
 	}
 
 	rs.inside = peer.inside
@@ -45,7 +44,7 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 
 	if rs.inside || !s.restricted {
 		err = rs.matchRedirect(target)
-	} else if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {
+	} else if err := rs.checkAccess(ctx, peer.clientAddr(h), h, target); err != nil {
 		return err // not counted, so that rejected clients cannot cause scaling
 	}
 
@@ -110,32 +109,6 @@ func (s *service) answersPreflight(h headerLookup) bool {
 func (s *service) allows(client netip.Addr) bool {
 	client = client.WithZone("")
 	return len(s.Allow) == 0 || slices.ContainsFunc(s.Allow, func(p netip.Prefix) bool { return p.Contains(client) })
-}
-
-// clientAddr returns the last address in the chain of proxies that is not a trusted one. Entries
-// before it come from the client itself. The result is invalid if that entry is not an address.
-func (p *Proxy) clientAddr(peer *peerInfo, h headerLookup) netip.Addr {
-	addr := peer.addr
-	if !peer.trusted {
-		return addr
-	}
-	for chain := h.get("X-Forwarded-For"); chain != "" && p.cfg.trusts(addr); {
-		comma := strings.LastIndexByte(chain, ',')
-		addr, chain = parseForwardedAddr(strings.TrimSpace(chain[comma+1:])), chain[:max(comma, 0)]
-	}
-	return addr
-}
-
-func parseForwardedAddr(s string) netip.Addr {
-	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
-		s = s[1 : len(s)-1]
-	}
-	addr, err := netip.ParseAddr(s)
-	if err != nil {
-		withPort, _ := netip.ParseAddrPort(s) // some load balancers add the port
-		addr = withPort.Addr()
-	}
-	return addr.Unmap()
 }
 
 // clientKey identifies a client: an IPv4 address, or the /64 that an IPv6 host can choose from.

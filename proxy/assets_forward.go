@@ -56,7 +56,7 @@ func (b *requestBuffers) swapResponse(other *requestBuffers) {
 func (c *clientConn) dropResponse(rc *upstreamConn, bufs *requestBuffers) {
 	resp := &bufs.resp
 	complete := resp.bodyLength(c.bufs.req.method) == int64(bufs.respW-bufs.respR)
-	if !complete || !resp.reusable() || c.bufs.req.singleUse {
+	if !complete || !resp.reusable() || rc.singleUse || c.bufs.req.singleUse {
 		rc.Close()
 		return
 	}
@@ -117,10 +117,11 @@ func (c *clientConn) exchangeHeaders(rc *upstreamConn) (err error) {
 			return err
 		}
 		if bufs.resp.code == http.StatusSwitchingProtocols {
-			return errBadResponse
+			return errResponseUpgrade
 		}
 		if bufs.resp.code >= http.StatusOK {
-			return bufs.checkBufferedLength()
+			bufs.dropExcess()
+			return nil
 		}
 	}
 }

@@ -13,16 +13,15 @@ import (
 // has read the whole body, and both directions may stream. A nil bodyPump means that any body was
 // sent together with the header.
 type bodyPump struct {
-	c         *clientConn
-	rc        *upstreamConn
-	startedAt time.Time
-	total     int64
-	maxBody   int64
-	done      chan struct{} // nil until it is started
-	err       error         // set before done is closed
-	stopping  atomic.Bool
-	consumed  atomic.Bool // the whole body has been read
-	clock     uploadClock
+	c        *clientConn
+	rc       *upstreamConn
+	total    int64
+	maxBody  int64
+	done     chan struct{} // nil until it is started
+	err      error         // set before done is closed
+	stopping atomic.Bool
+	consumed atomic.Bool // the whole body has been read
+	clock    uploadClock
 
 	mu        sync.Mutex
 	responded bool // the row has started to respond, so the response's timeouts apply
@@ -46,21 +45,36 @@ func (p *bodyPump) fullyRead() bool { return p == nil || p.consumed.Load() }
 
 func (p *bodyPump) start(rc *upstreamConn) {
 	p.rc = rc
-	p.startedAt = time.Now()
 	p.done = make(chan struct{})
-	p.setTimeout(p.c.proxy.cfg.BodyTimeout)
+	p.awaitClient()
 	go p.run()
 }
 
-// setTimeout sets the connection's timeout to d. Once the row has started to respond, it does
-// nothing and returns false.
-func (p *bodyPump) setTimeout(d time.Duration) bool {
+// awaitClient starts the timeout for more of the body, unless the row has started to respond.
+func (p *bodyPump) awaitClient() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.responded {
-		p.c.setTimeout(d)
+		p.c.silentSince.Store(0)
+		p.c.setTimeout(p.c.clientLimits().BodyTimeout)
 	}
-	return !p.responded
+}
+
+// awaitRow starts the timeout for the row to read, unless it has started to respond. A row may do its work before
+// it reads, so it gets as long as for a response.
+func (p *bodyPump) awaitRow() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.responded {
+		p.c.setTimeout(max(p.c.proxy.cfg.BodyTimeout, p.c.bufs.state.service.Timeout))
+		p.c.startProbing()
+	}
+}
+
+func (p *bodyPump) hasResponse() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.responded
 }
 
 // markResponded stops the pump from changing the connection's timeout.
@@ -220,9 +234,12 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 		if err := p.recordProgress(n); err != nil {
 			return err
 		}
+
+		p.awaitRow()
 		if err := s.drainTo(p.rc.raw); err != nil {
 			return err
 		}
+		p.awaitClient()
 	}
 
 	return nil
@@ -325,8 +342,14 @@ func (p *bodyPump) send(b []byte, end bodyEnd) error {
 	if err := p.recordProgress(len(b)); err != nil {
 		return err
 	}
-	_, err := p.rc.Write(b)
-	return err
+
+	p.awaitRow()
+	if _, err := p.rc.Write(b); err != nil {
+		return err
+	}
+
+	p.awaitClient()
+	return nil
 }
 
 // readBuffered reads the data that arrived with the header first, and then from the connection.
@@ -374,18 +397,15 @@ func (p *bodyPump) readError(err error) error {
 	return nil
 }
 
-// recordProgress restarts the body timeout and enforces the minimum body rate. Neither applies once
-// the row has started to respond.
+// recordProgress enforces the minimum body rate, until the row has started to respond.
 func (p *bodyPump) recordProgress(n int) error {
 	if !p.c.bufs.req.chunked {
 		p.total += int64(n)
 	}
-	if !p.setTimeout(p.c.proxy.cfg.BodyTimeout) {
-		return nil
-	}
-	if d := time.Since(p.startedAt); d > p.c.proxy.cfg.MinBodyAfter &&
-		p.total < int64(d/time.Second)*int64(p.c.proxy.cfg.MinBodyRate) && !p.consumed.Load() {
-		return errBodyTimeout
+
+	tooSlow := p.c.clientLimits().isTooSlow(p.total, p.clock.waited())
+	if tooSlow && !p.consumed.Load() && !p.hasResponse() {
+		return errBodyTooSlow
 	}
 	return nil
 }

@@ -11,16 +11,31 @@ type chunkReader struct {
 	trailerLen int   // bytes of the trailer section so far
 	digits     int
 	trailers   []byte // trailer lines to forward, including line endings
+	// lenient accepts spaces after a size, bare LF line endings and invalid trailers. It is only for responses.
+	lenient   bool
+	malformed bool // the body has needed that
 }
 
 func (c *chunkReader) done() bool { return c.state == chunksDone }
 
 func (c *chunkReader) reset() { *c = chunkReader{trailers: c.trailers[:0]} }
 
+func (c *chunkReader) resetForResponse() {
+	c.reset()
+	c.lenient = true
+}
+
+// tolerate reports whether a defect that leaves the end of the body unambiguous may be ignored.
+func (c *chunkReader) tolerate() bool {
+	c.malformed = c.lenient
+	return c.lenient
+}
+
 type chunkState uint8
 
 const (
 	inSize chunkState = iota
+	afterSize
 	inExtension
 	inQuoted
 	inEscape
@@ -62,23 +77,13 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 				return nil, i, false, nil
 			}
 
-			if c.trailerLen += end + 1; end < 1 || b[i+end-1] != '\r' || c.trailerLen > maxTrailer {
-				return nil, i, false, errChunk
-			}
-
-			line := b[i : i+end-1]
-			i += end + 1
-			if len(line) == 0 {
-				c.state = chunksDone
-				return nil, i, true, nil
-			}
-
-			allowed, err := trailerAllowed(line)
-			if err != nil {
+			if err := c.addTrailer(b[i : i+end+1]); err != nil {
 				return nil, i, false, err
 			}
-			if allowed {
-				c.trailers = append(append(c.trailers, line...), "\r\n"...)
+
+			i += end + 1
+			if c.done() {
+				return nil, i, true, nil
 			}
 		default:
 			if err := c.step(b[i]); err != nil {
@@ -93,11 +98,44 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 	return nil, consumed, false, nil
 }
 
+// addTrailer consumes one line of the trailer section, with its line ending.
+func (c *chunkReader) addTrailer(line []byte) error {
+	c.trailerLen += len(line)
+	if c.trailerLen > maxTrailer {
+		return errChunk
+	}
+	if !bytes.HasSuffix(line, []byte("\r\n")) && !c.tolerate() {
+		return errChunk
+	}
+
+	line = withoutLineEnding(line)
+	if len(line) == 0 {
+		c.state = chunksDone
+		return nil
+	}
+
+	allowed, err := trailerAllowed(line)
+	if err != nil && !c.tolerate() {
+		return err
+	}
+	if allowed {
+		c.trailers = append(append(c.trailers, line...), "\r\n"...)
+	}
+	return nil
+}
+
 // step consumes one framing byte between the data of two chunks.
 func (c *chunkReader) step(x byte) error {
 	c.lineLen++
 	if c.lineLen > maxChunkLine {
 		return errChunk
+	}
+
+	isBareLF := x == '\n' && c.state != sizeLF && c.state != dataLF
+	if isBareLF && c.tolerate() {
+		if err := c.step('\r'); err != nil {
+			return err
+		}
 	}
 
 	switch c.state {
@@ -114,15 +152,9 @@ func (c *chunkReader) step(x byte) error {
 		if c.digits == 0 {
 			return errChunk
 		}
-
-		switch x {
-		case '\r':
-			c.state = sizeLF
-		case ';':
-			c.state = inExtension
-		default:
-			return errChunk
-		}
+		return c.endSize(x)
+	case afterSize:
+		return c.endSize(x)
 	case inExtension, inQuoted, inEscape:
 		return c.skipExtension(x)
 	case sizeLF:
@@ -152,6 +184,21 @@ func (c *chunkReader) step(x byte) error {
 		c.state, c.lineLen = inSize, 0
 	}
 
+	return nil
+}
+
+// endSize consumes a byte after the digits of a chunk's size.
+func (c *chunkReader) endSize(x byte) error {
+	switch {
+	case x == '\r':
+		c.state = sizeLF
+	case x == ';':
+		c.state = inExtension
+	case (x == ' ' || x == '\t') && c.tolerate():
+		c.state = afterSize
+	default:
+		return errChunk
+	}
 	return nil
 }
 

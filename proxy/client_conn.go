@@ -88,6 +88,8 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	if c.serveTCP(r.services[to.service], to, peer) {
 		return
 	}
+
+	c.peer.trustedCaller = c.peer.inside && p.cfg.TrustsCall != nil && p.cfg.TrustsCall(peerIP, to.service)
 	if isTLS && !c.handshake(secure, http2) {
 		return
 	}
@@ -287,7 +289,7 @@ func (c *clientConn) serveBuffered() bool {
 			bufs.scan = next
 			if c.phase != phaseHeader {
 				c.phase = phaseHeader
-				c.setTimeout(c.proxy.cfg.HeadTimeout)
+				c.setTimeout(c.clientLimits().HeadTimeout)
 			}
 			c.scheduleRecheck()
 			return false
@@ -406,6 +408,8 @@ func (c *clientConn) handleInterrupt() {
 		c.lastWrite = true // later data then gets a FIN rather than a reset
 	}
 }
+
+func (c *clientConn) clientLimits() *Config { return c.proxy.limitsFor(&c.peer) }
 
 // hasPendingInput reports whether data or EOF is waiting to be read from the client.
 func (c *clientConn) hasPendingInput() bool { return c.sock != nil && !nothingToRead(c.sock) }

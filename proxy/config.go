@@ -25,8 +25,8 @@ type Config struct {
 	// UsePreview is called for each admitted request to a preview that is not a call by name, and end
 	// when the request is over. Neither may block. It may be nil.
 	UsePreview func(project string) (end func())
-	// RecordRequest is called for each request to a service that failed or was slow. It must not block,
-	// and may be nil.
+	// RecordRequest is called for each request that failed or was slow, or that the proxy refused or cut.
+	// It must not block, and may be nil.
 	RecordRequest func(RecordedRequest)
 	// DrainTimeout is how long in-flight requests may continue after Run's context is done. The
 	// default is 8 s, so that a node stops within 10 s.
@@ -83,7 +83,7 @@ type Config struct {
 	// send.
 	MaxTarget int
 	// TrustedProxies lists the peers that may set X-Forwarded-* and Forwarded. Those headers are
-	// replaced for all other peers.
+	// replaced for all other peers, but see TrustsCall.
 	TrustedProxies []netip.Prefix
 	// ProxyProtocolFrom lists the peers that may announce a client's address in a PROXY protocol
 	// header. With NetHTTP, it does not apply to the public HTTP port.
@@ -104,18 +104,21 @@ type Config struct {
 	// AdmitCall reports whether a local peer may connect to a service's address. If so, closed is called
 	// when the connection has ended; until then, conn may be shut down. If it is nil, all may.
 	AdmitCall func(conn *net.TCPConn, peer netip.Addr, service string) (closed func(), ok bool)
+	// TrustsCall reports whether an admitted caller's forwarding headers reach a service unchanged. If it is
+	// nil, they never do.
+	TrustsCall func(peer netip.Addr, service string) bool
 	// Diverter takes some connections of the TLS port. It may be nil.
 	Diverter Diverter
 	// Dial connects to a row, with the settings of d. If it is nil, d is used directly.
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }
 
-// Fixed limits for upstream connections. The first three are also the defaults of MaxHead,
-// MaxFields and MaxTarget.
+// The defaults of MaxHead, MaxFields and MaxTarget, and the fixed limits for upstream connections.
 const (
-	maxHeaderBytes      = 64 << 10 // size of a response header
-	maxHeaderFields     = 128      // fields in a response header
+	maxHeaderBytes      = 64 << 10 // size of a request or response header
+	maxHeaderFields     = 128      // fields in a request header
 	maxTargetBytes      = 16 << 10 // size of a request target
+	maxResponseFields   = 1024
 	upstreamIdleTimeout = 30 * time.Second
 	// continueTimeout is how long the net/http path waits for a row's 100 Continue before it sends
 	// the body anyway, as in http.DefaultTransport. The native path leaves that to the client.
@@ -171,11 +174,25 @@ func (c Config) withDefaults() Config {
 // Default returns a Config with all defaults filled in.
 func Default() Config { return Config{}.withDefaults() }
 
+// noTimeout is a timeout that never expires.
+const noTimeout = 100 * 365 * 24 * time.Hour
+
+// limitsFor returns the settings whose HeadTimeout, BodyTimeout and MinBodyRate apply to a client. Those limits
+// keep strangers from occupying containers. A caller by name is no stranger, and may be as slow as its own client.
+func (p *Proxy) limitsFor(peer *peerInfo) *Config {
+	if peer.inside {
+		return &p.callCfg
+	}
+	return &p.cfg
+}
+
+// isTooSlow reports whether a client has sent too little of its body in the time that it was waited for.
+func (c *Config) isTooSlow(bytes int64, waited time.Duration) bool {
+	return waited > c.MinBodyAfter && bytes < int64(waited/time.Second)*int64(c.MinBodyRate)
+}
+
 // halfOfConns limits a kind of long-lived connection, so that it leaves room for other requests.
 func (c *Config) halfOfConns() int64 { return int64(c.MaxConns+1) / 2 }
-
-// trusts reports whether peer is a trusted proxy.
-func (c *Config) trusts(peer netip.Addr) bool { return anyContains(c.TrustedProxies, peer) }
 
 func anyContains(prefixes []netip.Prefix, peer netip.Addr) bool {
 	for _, p := range prefixes {

@@ -13,6 +13,7 @@ import (
 // waiting page and reloads it.
 var errCrashed = &localResponse{
 	status: http.StatusServiceUnavailable, message: "the container has crashed; try again in a moment",
+	reason: "the container responded with an error, and then failed its health check",
 }
 
 // afterServerError decides what follows a 5xx response from u. If u has crashed and the request

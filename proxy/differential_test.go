@@ -154,7 +154,7 @@ func compareResponse(b []byte) *comparison {
 	v := &comparison{in: b}
 	var end int
 	var a response
-	if end, _, v.nativeErr = scanHeader(b, 0); v.nativeErr == nil && end == 0 {
+	if end, _ = scanResponseHeader(b, 0); end == 0 {
 		v.nativeErr = errIncompleteHeader
 	}
 	if v.nativeErr == nil {

@@ -56,6 +56,18 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 	return false
 }
 
+// leavesUploadUnread reports whether net/http will reset the request's HTTP/2 stream. It leaves out gRPC, whose
+// servers often end a call before their clients do.
+func (e *httpExchange) leavesUploadUnread() bool {
+	if e.in.ProtoMajor == 1 || e.in.ContentLength == 0 || isGRPCRequest(e.in) {
+		return false
+	}
+	if e.body != nil {
+		return !e.body.complete.Load()
+	}
+	return !e.bodyForwarded
+}
+
 // delayStreamReset sends the response ahead of the reset that ends an unread upload. RFC 9113, 8.1
 // allows both at once, but curl 7.88 then drops the response.
 func (e *httpExchange) delayStreamReset() {

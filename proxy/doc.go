@@ -21,11 +21,11 @@
 //  4. turns.go or turns_exact.go takes a turn, which selects the row.
 //  5. row_choice.go claims a slot on it, or on another row if it is draining, busy (late_requests.go),
 //     failing (failing_rows.go) or full (max_in_flight.go). Otherwise the request waits (row_wait.go).
-//  6. forward.go sends the request, and body_pump.go or splice.go its body.
+//  6. forward.go sends the request with its forwarding_headers.go, and body_pump.go or splice.go its body.
 //  7. After a failure, retry.go decides whether to try another row, and local_response.go which
 //     error the client gets. During an update, assets.go looks for a missing static file on the other build.
-//  8. response.go parses the response, and response_write.go writes it. stats.go and access_log.go
-//     record the request.
+//  8. response.go parses the response, response_repair.go repairs a malformed one, and response_write.go
+//     writes it. stats.go and access_log.go record the request, and reasons.go says why it was refused or cut.
 //
 // The package imports no other package of this project and knows nothing about Raft, Docker or
 // gossip.

@@ -43,7 +43,7 @@ func (c *clientConn) serveRequest(kind requestKind) {
 	}
 
 	bufs.req.stripLen = encodedPrefixLen(bufs.req.target, state.stripLen)
-	bufs.req.singleUse = state.service.NoKeepAlive
+	bufs.req.singleUse = state.needsOwnConn()
 	bufs.out = bufs.req.append(bufs.out[:0], &c.peer)
 
 	var pump *bodyPump
@@ -105,7 +105,7 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 		return
 	}
 
-	c.setTimeout(c.proxy.cfg.BodyTimeout)
+	c.setTimeout(c.clientLimits().BodyTimeout)
 	if c.write(r.append(c.bufs.respOut[:0], &c.bufs.req, thenKeepOpen)) != nil {
 		c.closing = true
 	}
@@ -199,7 +199,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 
 // releaseConn returns an upstream connection to the idle pool, or closes it.
 func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
-	if !c.attachUpstream(nil) || !keep || c.bufs.req.singleUse {
+	if !c.attachUpstream(nil) || !keep || rc.singleUse || c.bufs.req.singleUse {
 		rc.Close()
 		return
 	}

@@ -176,11 +176,14 @@ func testHeaders(t *testing.T, via requestPath) {
 	if h.Get("X-Forwarded-For") != "127.0.0.1" || h.Get("X-Forwarded-Proto") != "http" || h.Get("X-Kept") != "1" {
 		t.Errorf("forwarded headers = %v, want the proxy's own values and X-Kept", h)
 	}
+	if got := h.Values("X-Real-Ip"); len(got) != 1 || got[0] != "127.0.0.1" {
+		t.Errorf("X-Real-IP = %q, want only the client's address", got)
+	}
 	if got := h.Get("Forwarded"); got != `for=127.0.0.1;host="acts.example";proto=http` {
 		t.Errorf("Forwarded: %s", got)
 	}
 	for _, gone := range []string{
-		"X-Mine", "Keep-Alive", "Upgrade", "Http2-Settings", "X-Real-Ip", "X-Forwarded-Port", "X_forwarded_for",
+		"X-Mine", "Keep-Alive", "Upgrade", "Http2-Settings", "Via", "X-Forwarded-Port", "X_forwarded_for",
 		"X-Original-Url", "Proxy", "X-Orch-Node",
 	} {
 		if h.Get(gone) != "" {

@@ -40,24 +40,25 @@ func classifyField(b []byte) fieldID {
 		return fieldProxyInfo
 	}
 
-	if i := bytes.IndexByte(b, '_'); i >= 0 && len(b) <= maxKnownFieldLen {
-		var dashed [maxKnownFieldLen]byte
-		copy(dashed[:], b)
-		for ; i < len(b); i++ {
-			if b[i] == '_' {
-				dashed[i] = '-'
-			}
-		}
+	if bytes.IndexByte(b, '_') < 0 {
+		return fieldOther
+	}
 
-		if lookupField(dashed[:len(b)]) != fieldOther || isProxyInfoField(dashed[:len(b)]) {
-			return fieldAlias
+	var buf [maxKnownFieldLen]byte
+	dashed := buf[:copy(buf[:], b)] // of a longer name, only the prefix X-Forwarded- can match
+	for i, c := range dashed {
+		if c == '_' {
+			dashed[i] = '-'
 		}
 	}
 
+	if lookupField(dashed) != fieldOther || isProxyInfoField(dashed) {
+		return fieldAlias
+	}
 	return fieldOther
 }
 
-const maxKnownFieldLen = 32 // at least the length of the longest known field name
+const maxKnownFieldLen = 32 // more than the length of the longest known field name
 
 // isProxyInfoField reports whether b names a field in which proxies report the original client or
 // request. That includes everything that starts with X-Forwarded-.

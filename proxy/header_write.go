@@ -3,54 +3,10 @@ package proxy
 import (
 	"cmp"
 	"math/rand/v2"
-	"net/netip"
 	"strconv"
 )
 
 // Outgoing headers are always rebuilt from the parsed form.
-
-// peerInfo holds the client details that are the same for all requests on a connection.
-type peerInfo struct {
-	addr      netip.Addr
-	ip        string
-	forwarded string // for=…
-	scheme    string
-	trusted   bool
-	inside    bool // it connected to a service discovery address
-}
-
-func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {
-	// A zone means nothing to a container. It stays for the trust check, where it matches no prefix,
-	// because any link can have the same link-local address.
-	addr := peer.WithZone("")
-	info := peerInfo{addr: addr, ip: addr.String(), forwarded: forwardedFor(addr), scheme: "http", trusted: p.cfg.trusts(peer)}
-	if secure {
-		info.scheme = "https"
-	}
-	return info
-}
-
-// forwardedFor returns the for= parameter of Forwarded (RFC 7239). IPv6 addresses are quoted.
-func forwardedFor(peer netip.Addr) string {
-	switch {
-	case !peer.IsValid():
-		return "for=unknown"
-	case peer.Is4():
-		return "for=" + peer.String()
-	}
-	return `for="[` + peer.String() + `]"`
-}
-
-// appendForwarded appends the host and proto parameters of Forwarded (RFC 7239).
-func appendForwarded[T []byte | string](b []byte, host T, scheme string) []byte {
-	if len(host) > 0 {
-		b = append(b, `;host="`...)
-		b = append(b, host...)
-		b = append(b, '"')
-	}
-	b = append(b, ";proto="...)
-	return append(b, scheme...)
-}
 
 // requestIDLen is the length of a generated request ID. 64 random bits are enough to find a
 // request.
@@ -94,24 +50,18 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 		switch {
 		case f.drop:
 		case f.id == fieldOther, f.id == fieldDate, f.id == fieldMaxForwards && !r.usesMaxForwards(),
-			(f.id == fieldForwarded || f.id == fieldProxyInfo) && peer.trusted,
 			f.id == fieldTrailer && r.chunked,
 			f.id == fieldExpect && !r.hasNoBody() && r.minor == 1:
 			b = f.append(b)
 		}
 	}
 
-	b = r.appendForwarded(b, peer)
+	b = r.appendForwarding(b, peer)
 	if r.stripLen > 0 {
 		b = appendField(b, forwardedPrefixHeader, r.target[:r.stripLen])
 	}
 
-	if r.http2 {
-		b = append(b, "Via: 2.0"...)
-	} else {
-		b = append(append(b, "Via: 1."...), '0'+r.minor)
-	}
-	b = append(b, " orchd\r\nX-Request-Id: "...)
+	b = append(b, "X-Request-Id: "...)
 	if r.id == nil {
 		r.id = appendRequestID(r.idBuf[:0])
 	}
@@ -140,48 +90,6 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
 	}
 
-	return append(b, "\r\n"...)
-}
-
-// appendForwarded appends the X-Forwarded-* and Forwarded fields. The peer's own values are kept
-// only if it is trusted.
-func (r *request) appendForwarded(b []byte, peer *peerInfo) []byte {
-	proto, host := false, false
-	b = append(b, "X-Forwarded-For: "...)
-	if peer.trusted {
-		for i := range r.fields {
-			if f := &r.fields[i]; f.id == fieldForwardedFor && !f.drop && len(f.value) > 0 {
-				b = append(b, f.value...)
-				b = append(b, ", "...)
-			}
-		}
-	}
-	b = append(b, peer.ip...)
-	b = append(b, "\r\n"...)
-
-	if peer.trusted {
-		for i := range r.fields {
-			switch f := &r.fields[i]; {
-			case f.id == fieldForwardedProto && !proto:
-				proto, b = true, f.append(b)
-			case f.id == fieldForwardedHost && !host:
-				host, b = true, f.append(b)
-			}
-		}
-	}
-
-	if !proto {
-		b = append(b, "X-Forwarded-Proto: "...)
-		b = append(b, peer.scheme...)
-		b = append(b, "\r\n"...)
-	}
-	if !host && len(r.host) > 0 {
-		b = appendField(b, "X-Forwarded-Host", r.host)
-	}
-
-	b = append(b, "Forwarded: "...)
-	b = append(b, peer.forwarded...)
-	b = appendForwarded(b, r.host, peer.scheme)
 	return append(b, "\r\n"...)
 }
 

@@ -15,7 +15,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e := &httpExchange{proxy: p, in: r, out: responseRecorder{ResponseWriter: w}}
 	e.identifyPeer()
 	if r.ProtoMajor > 1 {
-		e.out.writeTimeout = p.cfg.BodyTimeout
+		e.out.writeTimeout = p.limitsFor(&e.peer).BodyTimeout
 		defer e.out.extendDeadline() // buffered output is written after the handler returns
 	}
 
@@ -25,16 +25,24 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 
+	e.respond()
+	if e.leavesUploadUnread() {
+		e.delayStreamReset()
+	}
+}
+
+// respond serves and records the request.
+func (e *httpExchange) respond() {
 	defer func() {
+		if e.out.stalled.Load() {
+			e.state.reason = cutByBodyTime
+		}
 		e.state.releaseUpstream()
-		p.recordRequest(&e.state, e.out.status, r.Method, r.RequestURI, e.peer.ip, e.id)
+		e.proxy.recordRequest(&e.state, e.out.status, e.in.Method, e.in.RequestURI, e.peer.ip, e.id)
 	}()
 
 	if err := e.serve(); err != nil {
 		e.writeError(&e.out, err)
-		if r.ProtoMajor > 1 && e.out.status == http.StatusRequestEntityTooLarge {
-			e.delayStreamReset()
-		}
 	}
 }
 
@@ -48,6 +56,8 @@ type httpExchange struct {
 	id    string       // X-Request-Id, once the request has been sent
 	body  *requestBody // nil if there is no body or it must not be read
 	out   responseRecorder
+	// bodyForwarded means that the native path has read the whole request body.
+	bodyForwarded bool
 }
 
 func (e *httpExchange) identifyPeer() {

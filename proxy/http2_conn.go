@@ -89,7 +89,7 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	socket := tracked.Conn
 	defer context.AfterFunc(c.ctx, func() { socket.Close() })()
 
-	gathered := newGatheredConn(socket, c.proxy.cfg.BodyTimeout)
+	gathered := newGatheredConn(socket, c.clientLimits().BodyTimeout)
 	c.replaceSocket(tracked, gathered)
 	if http2.serve(c.ctx, conn, tracked.closed) {
 		gathered.awaitFlushed()

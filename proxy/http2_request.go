@@ -50,7 +50,7 @@ func (b *requestBuffers) translateRequest(in *http.Request, peer *peerInfo) {
 		r.Add("Trailer", strings.Join(announced, ","))
 	}
 
-	r.singleUse = b.state.service.NoKeepAlive
+	r.singleUse = b.state.needsOwnConn()
 	b.out = r.append(b.out[:0], peer)
 	r.trailers = true // every HTTP/2 client can receive them
 }
@@ -65,16 +65,7 @@ func originForm(in *http.Request) string {
 	if allInClass(unsafeBytes(target), isTarget) {
 		return target
 	}
-	const digits = "0123456789ABCDEF"
-	var b []byte
-	for _, c := range []byte(target) {
-		if byteClasses[c]&isTarget == 0 {
-			b = append(b, '%', digits[c>>4], digits[c&15])
-		} else {
-			b = append(b, c)
-		}
-	}
-	return string(b)
+	return string(escapeTarget(unsafeBytes(target)))
 }
 
 func forwardsTrailer(name string) bool {

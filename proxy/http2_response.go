@@ -25,12 +25,11 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder
 		}
 	}
 
-	c.countResponseTimeout(result.err)
+	c.noteResponseError(result.err)
 	bufs.state.servedBy = bufs.state.upstream
 
 	delimited := noBody || !resp.endsAtEOF()
-	reusable := result.err == nil && resp.reusable() && delimited
-	keep := reusable && bufs.respR == bufs.respW && pump.fullyRead()
+	keep := result.err == nil && delimited && bufs.endedCleanly() && pump.fullyRead()
 	if pump.stop(rc) != nil || pump.aborted() {
 		keep = false
 	}

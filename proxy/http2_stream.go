@@ -45,6 +45,7 @@ func (e *httpExchange) forwardStream(out streamWriter) (err error) {
 	c.proxy = p
 	c.ctx = e.in.Context()
 	c.conn = s
+	c.peer = e.peer
 	c.bufs = bufs
 	c.detached.Store(true) // net/http drains the connection
 
@@ -65,6 +66,7 @@ func (e *httpExchange) forwardStream(out streamWriter) (err error) {
 		defer func() { e.state = bufs.state }() // also after a panic, so that the right row is released
 		e.out.status, err = c.forwardWithRetries(pump)
 	}()
+	e.bodyForwarded = pump.fullyRead()
 
 	bufs.stream, bufs.state = nil, requestState{}
 	c.releaseBuffers()

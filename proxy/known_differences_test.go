@@ -56,7 +56,8 @@ var knownDifferences = []knownDifference{
 	{kindRequest, "chunked encoding in HTTP/1.0", nativeRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
 	{kindRequest, "Content-Length with more than 18 digits", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
 	{kindRequest, "version other than 1.0 and 1.1", nativeRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByNative(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
-	{kindRequest, "invalid bytes in the target", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*(#|[^\x00-\x7f])`), nil},
+	{kindRequest, "fragment in the target", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*#`), nil},
+	{kindRequest, "non-ASCII bytes in the query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
 	{kindRequest, "target with another scheme", nativeRejects, "GET ftp://h/" + requestTail, rejectedByNative(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
 	{kindRequest, "absolute target with a query and no path", nativeRejects, "GET http://h?x" + requestTail, rejectedByNative(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
 	{kindRequest, "absolute target that disagrees with Host", nativeRejects, "GET http://other/" + requestTail, rejectedByNative(errHost, `^\S+ (?i:http)://`), nil},
@@ -82,19 +83,13 @@ var knownDifferences = []knownDifference{
 	{kindChunkedBody, "space in a trailer name", nativeRejects, "0\r\nX : y\r\n\r\n", rejectedByNative(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
 	{kindChunkedBody, "obsolete line folding in a trailer", nativeRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByNative(errChunk, `\n[ \t]`), nil},
 
-	{kindResponse, "bare LF line ending in a response", nativeRejects, "HTTP/1.1 200 OK\nContent-Length: 0\n\n", rejectedByNative(errLineEnding), nil},
-	{kindResponse, "obsolete line folding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", rejectedByNative(errBadResponse, `\n[ \t]`), nil},
-	{kindResponse, "space in a header name", nativeRejects, "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", rejectedByNative(errBadResponse, `\n[^\n: ]+ [^\n:]*:`), nil},
-	{kindResponse, "both Content-Length and Transfer-Encoding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
-	{kindResponse, "chunked encoding in an HTTP/1.0 response", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
-	{kindResponse, "body in a 1xx or 204 response", nativeRejects, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] (1..|204)`, `(?i)\n(content-length|transfer-encoding):`), nil},
-	{kindResponse, "response version other than 1.0 and 1.1", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/([^1]\.|1\.[^01])`), nil},
-	{kindResponse, "invalid status code", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] *[0+-]`), nil},
-	{kindResponse, "extra spaces before the status code", nativeRejects, "HTTP/1.1  200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01]  `), nil},
-	{kindResponse, "control characters in the reason phrase", nativeRejects, "HTTP/1.1 200 O\x00K\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] [0-9]+ [^\n]*[\x00-\x08\x0b-\x1f\x7f][^\n]`), nil},
-	{kindResponse, "response Content-Length with more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{kindResponse, "framing header listed in Connection", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:`), nil},
-	{kindResponse, "more than 64 Connection options in a response", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
+	{kindResponse, "both Content-Length and Transfer-Encoding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(nil, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "chunked encoding in an HTTP/1.0 response", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(nil, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "response version other than 1.0 and 1.1", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(nil, `^HTTP/([^1]\.|1\.[^01])`), nil},
+	{kindResponse, "invalid status code", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(nil, `^HTTP/1\.[01] *[0+-]`), nil},
+	{kindResponse, "response Content-Length with more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(nil, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindResponse, "framing header listed in Connection", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(nil, `(?i)\nconnection:`), nil},
+	{kindResponse, "more than 64 Connection options in a response", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(nil, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
 	{kindResponse, "equal response Content-Length values spelled differently", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
 	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(native, reference *parsedMessage) {
 		if native.host == "" {
@@ -102,13 +97,16 @@ var knownDifferences = []knownDifference{
 		}
 	}},
 	{kindExchange, "escaping of the forwarded target", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
+	{kindExchange, "non-ASCII bytes in the forwarded query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
 	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(native, reference *parsedMessage) {
 		for _, r := range []*parsedMessage{native, reference} {
 			r.host, r.fields = strings.ToLower(r.host), strings.ToLower(r.fields)
 		}
 	}},
 	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
-	{kindResponse, "too many response header fields", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields+1) + "\r\n", rejectedByNative(errBadResponse, `(?:\n[^\n]*){129}`), nil},
+	{kindResponse, "too many response header fields", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxResponseFields+1) + "\r\n", rejectedByNative(errResponseTooLarge), nil},
+	{kindResponse, "malformed framing header", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByNative(errResponseFraming, `(?i)content-length|transfer-encoding`), nil},
+	{kindResponse, "malformed header line", netHTTPRejects, "HTTP/1.1 200 OK\r\nX: a\x01\r\nno colon\r\n\r\n", rejectedByNetHTTP(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\r[^\n]|\n[ \t]|\n[^:\r\n]+\r?\n|\n:|\n[^:\n]*[^-!#$%&'*+.^_\x60|~0-9A-Za-z:\n][^:\n]*:|^HTTP/1\.[01] +\t`), nil},
 }
 
 // rejectedByNative matches input that contains every pattern, that net/http accepts, and that the
@@ -141,6 +139,11 @@ func normalizeEscapes(native, reference *parsedMessage) {
 	if url, err := url.ParseRequestURI(native.target); err == nil {
 		native.target = url.RequestURI()
 	}
+}
+
+// normalizeNonASCII escapes the query of net/http's target, which keeps it as it is.
+func normalizeNonASCII(_, reference *parsedMessage) {
+	reference.target = string(escapeTarget([]byte(reference.target)))
 }
 
 // TestKnownDifferencesAreDocumented checks that docs/reference/http.md explains exactly the listed

@@ -17,6 +17,7 @@ func (c *clientConn) rejectMalformed(err error) {
 	c.proxy.metrics.countLimit(r.limit)
 	c.proxy.unrouted.record(r.status, 0)
 	c.proxy.unrouted.outcomes.add(requestOutcome{failed: r.status >= 500 && !r.blamesClient()})
+	c.proxy.recordRefusal(r, c.describeMalformed())
 	c.finalResponse = r.append(nil, nil, thenClose)
 }
 

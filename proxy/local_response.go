@@ -14,6 +14,7 @@ import (
 type localResponse struct {
 	status  int
 	message string
+	reason  string    // for the operator, if neither limit nor message explains it; see operatorReason
 	limit   limitKind // the limit that the request hit, if any
 	// text, if set, is a plain-text body that replaces the JSON error. location is the redirect
 	// target.
@@ -31,14 +32,8 @@ var (
 	errPlannedHold       = &localResponse{status: http.StatusServiceUnavailable, message: "the container is still starting; try again in a moment", limit: limitPlannedHold}
 	errPlannedQueueFull  = &localResponse{status: http.StatusServiceUnavailable, message: "the container is starting and the queue is full; try again in a moment", limit: limitQueue}
 	errWaiterClosed      = &localResponse{status: http.StatusServiceUnavailable, message: errPlannedHold.message, limit: limitClientGone}
-	errNodeResources     = &localResponse{status: http.StatusServiceUnavailable, message: "this node is out of resources for connections to containers; try again in a moment"}
-	errTooManyConns      = &localResponse{status: http.StatusServiceUnavailable, message: "this node has too many connections; try again in a moment"}
-	errNoService         = &localResponse{status: http.StatusNotFound, message: "no service has a route for this path"}
-	errNoHost            = &localResponse{status: http.StatusNotFound, message: "no service is configured for this host name; an operator can add it to a service's hosts"}
-	errInternalPath      = &localResponse{status: http.StatusForbidden, message: "this path is internal to the service and not available on the public port"}
+	errTooManyConns      = &localResponse{status: http.StatusServiceUnavailable, message: "this node has too many connections; try again in a moment", limit: limitConns}
 	errConnectionHeader  = &localResponse{status: http.StatusBadRequest, message: "the Connection header lists a header that must not be dropped"}
-	errUnreachable       = &localResponse{status: http.StatusBadGateway, message: "no container could be reached"}
-	errUpstreamClosed    = &localResponse{status: http.StatusBadGateway, message: "the container closed the connection before responding; the request may have been processed"}
 	errBadResponse       = &localResponse{status: http.StatusBadGateway, message: "the container sent an invalid HTTP response"}
 	errResponseTimeout   = &localResponse{status: http.StatusGatewayTimeout, message: "the container took too long to respond", limit: limitResponseTime}
 	errHeaderTimeout     = &localResponse{status: http.StatusRequestTimeout, message: "timed out reading the request header", limit: limitHeaderTime}
@@ -48,7 +43,6 @@ var (
 	errTooManyOptions    = &localResponse{status: http.StatusBadRequest, message: "the Connection header lists too many options"}
 	errTargetTooLong     = &localResponse{status: http.StatusRequestURITooLong, message: "the request target is too long", limit: limitTarget}
 	errVersion           = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "unsupported HTTP version: expected HTTP/1.1 or HTTP/1.0"}
-	errHTTP2Required     = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "this service requires HTTP/2, as for gRPC; connect over HTTPS or use HTTP/2 with prior knowledge"}
 	errStreamReset       = &localResponse{status: http.StatusBadGateway, message: "the container reset the stream"}
 	errGRPCDeadline      = &localResponse{status: http.StatusGatewayTimeout, message: "the container canceled the request because its deadline expired"}
 	errResponseTruncated = &localResponse{status: http.StatusBadGateway, message: "the container closed the connection in the middle of its response"}
@@ -69,6 +63,48 @@ var (
 	errTransferEncoding  = &localResponse{status: http.StatusBadRequest, message: "unsupported Transfer-Encoding: expected a single chunked, and only in HTTP/1.1"}
 	errChunk             = &localResponse{status: http.StatusBadRequest, message: "the chunked body is malformed"}
 	errBodyTruncated     = &localResponse{status: http.StatusBadRequest, message: "the request body is incomplete"}
+)
+
+var (
+	errNodeResources = &localResponse{
+		status:  http.StatusServiceUnavailable,
+		message: "this node is out of resources for connections to containers; try again in a moment",
+		reason:  "the node is out of file descriptors or ports (ulimit -n)",
+	}
+	errNoService = &localResponse{
+		status:  http.StatusNotFound,
+		message: "no service has a route for this path",
+		reason:  "no service has this path (routes)",
+	}
+	errNoHost = &localResponse{
+		status:  http.StatusNotFound,
+		message: "no service is configured for this host name; an operator can add it to a service's hosts",
+		reason:  "no service has this host name (hosts)",
+	}
+	errInternalPath = &localResponse{
+		status:  http.StatusForbidden,
+		message: "this path is internal to the service and not available on the public port",
+		reason:  "paths that start with " + internalPrefix + " are internal (expose_internal)",
+	}
+	errUnreachable = &localResponse{
+		status:  http.StatusBadGateway,
+		message: "no container could be reached",
+		reason:  "no container accepted the connection (container_port, --dial-timeout)",
+	}
+	errUpstreamClosed = &localResponse{
+		status:  http.StatusBadGateway,
+		message: "the container closed the connection before responding; the request may have been processed",
+		reason:  "the container closed the connection without a response; unless it crashed, try keep_alive: false",
+	}
+	errBodyTooSlow = &localResponse{
+		status: errBodyTimeout.status, message: errBodyTimeout.message, limit: limitBodyTime,
+		reason: "the client's upload was too slow (--min-body-rate)",
+	}
+	errHTTP2Required = &localResponse{
+		status:  http.StatusHTTPVersionNotSupported,
+		message: "this service requires HTTP/2, as for gRPC; connect over HTTPS or use HTTP/2 with prior knowledge",
+		reason:  "the client uses HTTP/1, but the service has protocol: http2",
+	}
 )
 
 var errTooManyStreams = &localResponse{

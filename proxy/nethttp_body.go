@@ -17,6 +17,7 @@ type responseRecorder struct {
 	writeTimeout time.Duration // 0 means that only the connection's timeouts apply
 	headerOnly   bool          // the response has no body, like a gRPC error, so its header must not be flushed separately
 	onContinue   func()        // called after 100 Continue has been sent; may be nil
+	stalled      atomic.Bool   // a write has reached writeTimeout
 	encoder      *encoder      // nil unless the body is compressed
 }
 
@@ -35,6 +36,14 @@ func (rr *responseRecorder) extendDeadline() {
 	}
 }
 
+// endWrite removes the deadline of a write that began at start.
+func (rr *responseRecorder) endWrite(start time.Time) {
+	if time.Since(start) >= rr.writeTimeout {
+		rr.stalled.Store(true)
+	}
+	rr.setDeadline(time.Time{})
+}
+
 func (rr *responseRecorder) setDeadline(t time.Time) {
 	http.NewResponseController(rr.ResponseWriter).SetWriteDeadline(t) // fails only on a closed stream
 }
@@ -42,8 +51,8 @@ func (rr *responseRecorder) setDeadline(t time.Time) {
 // Write implements http.ResponseWriter.
 func (rr *responseRecorder) Write(b []byte) (int, error) {
 	if rr.writeTimeout > 0 {
+		defer rr.endWrite(time.Now())
 		rr.extendDeadline()
-		defer rr.setDeadline(time.Time{})
 	}
 	if rr.encoder != nil {
 		return rr.encoder.Write(b)
@@ -57,8 +66,8 @@ func (rr *responseRecorder) FlushError() error {
 		return nil
 	}
 	if rr.writeTimeout > 0 {
+		defer rr.endWrite(time.Now())
 		rr.extendDeadline()
-		defer rr.setDeadline(time.Time{})
 	}
 	if rr.encoder != nil {
 		if err := rr.encoder.Flush(); err != nil {
@@ -86,10 +95,10 @@ func (rr *responseRecorder) Unwrap() http.ResponseWriter { return rr.ResponseWri
 type requestBody struct {
 	io.ReadCloser
 	cfg             *Config
-	start           time.Time
 	total           int64
 	setDeadline     func(time.Time) error // sets the read deadline; nil means that only the connection's timeouts apply
 	timer           *responseTimer        // timer of the current attempt
+	rowTimeout      time.Duration         // the row's time to accept more of the body
 	responseTimeout time.Duration         // the row's time to respond after the end of the body
 	remaining       int64                 // negative if the length is unknown
 	expectContinue  bool                  // the client is waiting for 100 Continue
@@ -156,6 +165,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	b.clock.beginRead()
 	n, err := b.readWithTimeout(p)
 	b.clock.endRead(int64(n))
+	b.timer.reset(b.rowTimeout)
 
 	b.remaining -= int64(n)
 	if (b.remaining == 0 && n > 0) || err == io.EOF {
@@ -192,9 +202,8 @@ func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 	}
 
 	b.total += int64(n)
-	if d := time.Since(b.start); err == nil && !b.responded.Load() && d > b.cfg.MinBodyAfter &&
-		b.total < int64(d/time.Second)*int64(b.cfg.MinBodyRate) {
-		err = errBodyTimeout
+	if err == nil && !b.responded.Load() && b.cfg.isTooSlow(b.total, b.clock.waited()) {
+		err = errBodyTooSlow
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = errBodyTimeout
@@ -278,10 +287,11 @@ type idleTimeoutBody struct {
 	io.ReadCloser
 	timeout time.Duration
 	timer   *time.Timer
+	onError func(error) // called if the body ends early
 }
 
-func newIdleTimeoutBody(b io.ReadCloser, timeout time.Duration, onExpire func()) *idleTimeoutBody {
-	q := &idleTimeoutBody{b, timeout, time.AfterFunc(timeout, onExpire)}
+func newIdleTimeoutBody(b io.ReadCloser, timeout time.Duration, onExpire func(), onError func(error)) *idleTimeoutBody {
+	q := &idleTimeoutBody{b, timeout, time.AfterFunc(timeout, onExpire), onError}
 	q.timer.Stop()
 	return q
 }
@@ -289,7 +299,12 @@ func newIdleTimeoutBody(b io.ReadCloser, timeout time.Duration, onExpire func())
 func (b *idleTimeoutBody) Read(p []byte) (int, error) {
 	b.timer.Reset(b.timeout)
 	defer b.timer.Stop()
-	return b.ReadCloser.Read(p)
+
+	n, err := b.ReadCloser.Read(p)
+	if err != nil && err != io.EOF {
+		b.onError(err)
+	}
+	return n, err
 }
 
 // withOnClose wraps b so that done is called once when it is closed. An upgraded connection stays

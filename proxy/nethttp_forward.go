@@ -1,9 +1,9 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -29,12 +29,16 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		}
 
 		e.body = &requestBody{
-			ReadCloser: limited, cfg: &e.proxy.cfg, remaining: r.ContentLength, start: time.Now(),
+			ReadCloser: limited, cfg: e.proxy.limitsFor(&e.peer), remaining: r.ContentLength,
 			expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}),
 			done: make(chan struct{}),
 		}
 		e.state.upload = &e.body.clock
+		e.body.rowTimeout = max(e.proxy.cfg.BodyTimeout, e.state.service.Timeout)
 		if isGRPCCall {
+			e.body.rowTimeout = max(e.proxy.cfg.QuietTimeout, e.state.service.Timeout)
+		}
+		if isGRPCCall && !e.peer.inside {
 			e.body.cfg = &e.proxy.grpcCfg
 		}
 		if r.ProtoMajor > 1 {
@@ -67,8 +71,7 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 	}
 }
 
-// rewrite prepares the upstream request and sets its forwarding headers. A trusted peer's values
-// take precedence.
+// rewrite prepares the upstream request.
 func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme, r.Out.Host = "http", r.In.Host
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // keep what net/url cannot parse; the container may understand it
@@ -83,41 +86,13 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // after any values from the client
 	}
 
-	trusted := e.peer.trusted
 	for name := range r.Out.Header {
 		switch classifyField([]byte(name)) {
 		case fieldKeepAlive, fieldHopByHop, fieldAlias, fieldOrch:
 			delete(r.Out.Header, name)
-		case fieldProxyInfo:
-			if !trusted {
-				delete(r.Out.Header, name)
-			}
 		}
 	}
-
-	if trusted {
-		for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "Forwarded"} {
-			r.Out.Header[name] = r.In.Header[name]
-		}
-	} else {
-		r.Out.Header.Del("Forwarded")
-	}
-
-	host, proto := r.Out.Header.Get("X-Forwarded-Host"), r.Out.Header.Get("X-Forwarded-Proto")
-	r.SetXForwarded()
-	if strings.Contains(r.In.RemoteAddr, "%") { // without the zone; such a peer is never trusted
-		r.Out.Header.Set("X-Forwarded-For", e.peer.ip)
-	}
-
-	if host != "" {
-		r.Out.Header.Set("X-Forwarded-Host", host)
-	} else if r.In.Host == "" {
-		r.Out.Header.Del("X-Forwarded-Host")
-	}
-	if proto != "" {
-		r.Out.Header.Set("X-Forwarded-Proto", proto)
-	}
-	r.Out.Header.Add("Forwarded", e.peer.forwarded+string(appendForwarded(nil, r.In.Host, e.peer.scheme)))
+	e.setForwarding(r.Out.Header)
 
 	for _, v := range r.In.Header.Values("X-Request-Id") {
 		if validRequestID(v) {
@@ -128,7 +103,6 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 		e.id = string(appendRequestID(nil))
 	}
 	r.Out.Header.Set("X-Request-Id", e.id)
-	r.Out.Header.Add("Via", fmt.Sprintf("%d.%d orchd", r.In.ProtoMajor, r.In.ProtoMinor))
 
 	if n, applies := maxForwards(r.In); applies {
 		r.Out.Header.Set("Max-Forwards", strconv.FormatInt(n-1, 10))
@@ -240,10 +214,7 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	}
 
 	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
-		resp.Body = newIdleTimeoutBody(resp.Body, e.proxy.cfg.QuietTimeout, func() {
-			e.proxy.metrics.countLimit(limitQuietTime)
-			cancel(errResponseTimeout)
-		})
+		resp.Body = e.watchResponseBody(ctx, cancel, resp.Body)
 	} else if e.state.service.Readiness {
 		conn := resp.Body
 		context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
@@ -257,9 +228,27 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	return resp, sentMaybe, nil
 }
 
+// watchResponseBody ends a response whose row falls silent, and records why a response has ended early.
+func (e *httpExchange) watchResponseBody(
+	attempt context.Context, cancel context.CancelCauseFunc, body io.ReadCloser,
+) io.ReadCloser {
+	onSilence := func() {
+		e.proxy.metrics.countLimit(limitQuietTime)
+		cancel(errResponseTimeout)
+	}
+	onError := func(err error) {
+		err = cmp.Or(context.Cause(attempt), streamResetError(e.in, err), err)
+		e.state.noteCutResponse(e.in.Context(), err)
+	}
+	return newIdleTimeoutBody(body, e.proxy.cfg.QuietTimeout, onSilence, onError)
+}
+
 // roundTrip sends r to u and waits for the response header.
 func (e *httpExchange) roundTrip(r *http.Request, u *upstream) (*http.Response, error) {
 	transport := e.proxy.transportFor(e.state.service, u)
+	if transport == e.proxy.transport && e.state.needsOwnConn() {
+		transport = e.proxy.freshTransport
+	}
 	if transport == e.proxy.transport && (!isIdempotent(r.Method) || e.state.delivered) {
 		transport = e.proxy.recentTransport
 	}
@@ -296,7 +285,7 @@ func (p *Proxy) transportFor(s *service, u *upstream) *http.Transport {
 // applies debug headers, sticky sessions and compression if they are enabled.
 func (e *httpExchange) modifyResponse(resp *http.Response) error {
 	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), e.in.Header.Get("Upgrade")) {
-		return errBadResponse // the reverse proxy also rejects this, but leaves the container's connection open
+		return errResponseUpgrade // the reverse proxy also rejects this, but leaves the container's connection open
 	}
 
 	e.out.headerOnly = resp.ContentLength == 0

@@ -21,7 +21,7 @@ func forEachProtocolPair(t *testing.T, test func(*testing.T, protocolPair)) {
 	t.Run("http2 container", func(t *testing.T) { test(t, protocolPair{secure: true, clientHTTP2: true, rowHTTP2: true}) })
 }
 
-func (pp protocolPair) startRow(t *testing.T, number int, f http.HandlerFunc) Row {
+func (pp protocolPair) startRow(t testing.TB, number int, f http.HandlerFunc) Row {
 	s := httptest.NewUnstartedServer(f)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(!pp.rowHTTP2)
@@ -38,7 +38,7 @@ type optionClient struct {
 	transport *http.Transport
 }
 
-func (pp protocolPair) start(t *testing.T, cfg Config, table Table) *optionClient {
+func (pp protocolPair) start(t testing.TB, cfg Config, table Table) *optionClient {
 	t.Helper()
 	cfg.DialTimeout = testTimeout
 	p := requestPath{cfg.NetHTTP}.startWithConfig(t, cfg, table)

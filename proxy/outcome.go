@@ -20,10 +20,10 @@ const (
 	minGRPCDeadline = 500 * time.Millisecond
 )
 
-// RecordedRequest is a request that failed or was slow. Its strings are valid only during the call
-// that receives it.
+// RecordedRequest is a request that failed or was slow, or that the proxy refused or cut. Its strings,
+// except Reason, are valid only during the call that receives it.
 type RecordedRequest struct {
-	Service string
+	Service string // empty if none matched
 	// Number and Build are those of the last row that was tried, or 0 if there was none.
 	Number int
 	Build  uint64
@@ -32,6 +32,8 @@ type RecordedRequest struct {
 	Status               int
 	Latency              time.Duration // to the response header, without the wait for the client's body
 	Failed, Slow         bool
+	// Reason names the rule or the setting if the error is the proxy's own, or the response ended early.
+	Reason string
 }
 
 // outcomeCounts counts requests as their users experience them. The counts may wrap around.
@@ -106,6 +108,7 @@ func raisesAlert(code int) bool {
 
 // noteLocalResponse records the client's part in a response that the proxy generates.
 func (rs *requestState) noteLocalResponse(r *localResponse) {
+	rs.reason = r.operatorReason()
 	impatient := r == errGRPCDeadline && time.Since(rs.start) < minGRPCDeadline
 	rs.gaveUp = r == errClientClosedRequest || r.limit == limitClientGone || impatient
 	rs.clientAtFault = rs.gaveUp || r.blamesClient() || (r != errCrashed && rs.isUploadStalled())
@@ -185,40 +188,47 @@ func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome 
 	return o
 }
 
-// recordOutcome counts a request that has ended after took, and passes it on if it failed or was slow.
+// recordOutcome counts a request that has ended after took, and passes it on if an operator may look for it.
 func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, method, target string, took time.Duration) {
 	s, failed := rs.service, code >= http.StatusInternalServerError && !rs.clientAtFault
-	if s == nil || s.TCP {
+	r := RecordedRequest{Method: method, Host: rs.host, Target: target, Status: code, Reason: rs.reason}
+
+	switch {
+	case s == nil || s.TCP:
 		c.add(requestOutcome{latency: took, failed: failed})
-		return
-	}
-	if method == methodTCP && rs.method == "" { // a connection to another port says nothing about the requests
+	case method == methodTCP && rs.method == "": // a connection to another port says nothing about the requests
 		c.add(requestOutcome{})
+	default:
+		o := rs.outcome(failed, took)
+		o.excused = o.excused || (failed && !raisesAlert(code))
+		if n := len(rs.tried); n > 0 && (failed || o.abandoned) {
+			c = &rs.tried[n-1].stats.outcomes // also if the row never responded, so that an alert can name it
+		}
+		c.add(o)
+
+		r.Latency = o.latency
+		r.Failed = failed
+		r.Slow = o.slow || o.latency > recordAfter
+	}
+
+	refusedOrCut := r.Reason != "" && !rs.gaveUp
+	if r.Failed || r.Slow || refusedOrCut {
+		rs.passOnRecord(r)
+	}
+}
+
+// passOnRecord completes a record with its service and row, and calls Config.RecordRequest.
+func (rs *requestState) passOnRecord(r RecordedRequest) {
+	record := rs.proxy.cfg.RecordRequest
+	if record == nil || (rs.service != nil && rs.service.Preview.Asleep) {
 		return
 	}
 
-	o := rs.outcome(failed, took)
-	o.excused = o.excused || (failed && !raisesAlert(code))
-	if n := len(rs.tried); n > 0 && (failed || o.abandoned) {
-		c = &rs.tried[n-1].stats.outcomes // also if the row never responded, so that an alert can name it
-	}
-	c.add(o)
-
-	slow := o.slow || o.latency > recordAfter
-	if !failed && !slow {
-		return
-	}
-	if p.cfg.RecordRequest == nil || s.Preview.Asleep {
-		return
-	}
-
-	r := RecordedRequest{
-		Service: s.Name, Method: method, Host: rs.host, Target: target,
-		Status: code, Latency: o.latency, Failed: failed, Slow: slow,
+	if rs.service != nil {
+		r.Service = rs.service.Name
 	}
 	if n := len(rs.tried); n > 0 {
 		r.Number, r.Build = rs.tried[n-1].Number, rs.tried[n-1].Build
 	}
-
-	p.cfg.RecordRequest(r)
+	record(r)
 }

@@ -64,7 +64,7 @@ func (o outcomeTest) wantRecord(t *testing.T, method, target string, status int,
 	got := await(t, o.recorded, "the record")
 	want := RecordedRequest{
 		Service: "acts", Number: 1, Build: 7, Method: method, Host: strings.TrimPrefix(o.url, "http://"),
-		Target: target, Status: status, Failed: failed, Latency: got.Latency, Slow: got.Slow,
+		Target: target, Status: status, Failed: failed, Latency: got.Latency, Slow: got.Slow, Reason: got.Reason,
 	}
 	if got != want || got.Latency <= 0 {
 		t.Errorf("record = %+v, want %+v with a latency", got, want)

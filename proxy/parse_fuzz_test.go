@@ -163,13 +163,16 @@ func FuzzResponseHeader(f *testing.F) {
 	for _, c := range badResponses {
 		f.Add([]byte(c.sent))
 	}
+	for _, c := range repairedResponses {
+		f.Add([]byte(c.sent))
+	}
 	for _, c := range responseFields {
 		f.Add([]byte(okLine + c.reply + "Content-Length: 2\r\n\r\nok"))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		compareResponse(b).requireExplained(t, kindResponse)
-		end, _, err := scanHeader(b, 0)
-		if err != nil || end == 0 {
+		end, _ := scanResponseHeader(b, 0)
+		if end == 0 {
 			return
 		}
 		var a response

@@ -34,7 +34,7 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 	}
 	if err != nil {
 		c.resetConn()
-		p.metrics.countLimit(responseFor(err).limit)
+		state.noteConnectionLimit(responseFor(err))
 		p.recordRequest(state, responseFor(err).status, methodTCP, "", c.peer.ip, "")
 		return true
 	}

@@ -35,7 +35,7 @@ func localTarget(node string) Target {
 }
 
 // addListener makes p serve the listener that wrap returns for addr, and returns its address.
-func addListener(t *testing.T, p *testProxy, addr string, wrap func(net.Listener) net.Listener) string {
+func addListener(t testing.TB, p *testProxy, addr string, wrap func(net.Listener) net.Listener) string {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
 	if err != nil {

@@ -21,7 +21,10 @@ const browserWakeWait = 3 * time.Second
 var errWaking = &localResponse{status: http.StatusServiceUnavailable, message: "the preview is starting; try again in a moment",
 	customPage: renderErrorPage("Starting this preview", "The page will reload automatically when it’s ready.", iconClock, autoRefresh)}
 
-var errNoPreviewRoute = &localResponse{status: errNoService.status, message: errNoService.message, fields: "X-Robots-Tag: noindex\r\n"}
+var errNoPreviewRoute = &localResponse{
+	status: errNoService.status, message: errNoService.message, reason: errNoService.reason,
+	fields: "X-Robots-Tag: noindex\r\n",
+}
 
 var errNoCrawling = &localResponse{status: http.StatusOK, text: "User-agent: *\nDisallow: /\n"}
 

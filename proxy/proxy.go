@@ -18,6 +18,7 @@ import (
 type Proxy struct {
 	cfg             Config
 	grpcCfg         Config       // cfg for gRPC calls, whose requests may be idle as long as responses
+	callCfg         Config       // cfg for calls by name, which have no limits on slow clients
 	limits          headerLimits // for request headers
 	source          Turns
 	suspects        Suspects
@@ -90,10 +91,16 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	p.grpcCfg = cfg
 	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.QuietTimeout, 0
 
+	p.callCfg = cfg
+	p.callCfg.HeadTimeout = noTimeout
+	p.callCfg.BodyTimeout = noTimeout
+	p.callCfg.MinBodyRate = 0
+
 	p.h2cTransport = p.transport.Clone()
+	p.h2cTransport.DialContext = p.connectHTTP2
 	p.h2cTransport.Protocols = new(http.Protocols)
 	p.h2cTransport.Protocols.SetUnencryptedHTTP2(true)
-	p.h2cTransport.HTTP2 = &http.HTTP2Config{SendPingTimeout: upstreamPingTimeout, PingTimeout: upstreamPingTimeout}
+	p.h2cTransport.HTTP2 = &http.HTTP2Config{SendPingTimeout: upstreamPingInterval, PingTimeout: http2AckTimeout}
 
 	p.limits = headerLimits{cfg.MaxHead, cfg.MaxFields, cfg.MaxTarget}
 	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
@@ -239,10 +246,6 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	p.clients.abortAll()
 	return g.Wait()
 }
-
-// upstreamPingTimeout is both how long an HTTP/2 upstream connection may be idle before it is
-// pinged, and how long the ping may take. That one connection carries all requests to the row.
-const upstreamPingTimeout = 15 * time.Second
 
 var errDraining = errors.New("the node is shutting down")
 

@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"bytes"
+	"slices"
+	"unicode/utf8"
 	"unsafe"
 )
 
@@ -66,8 +68,14 @@ func (r *request) parseRequestLine(line []byte) error {
 	if len(target) > r.limits.target {
 		return errTargetTooLong
 	}
-	if len(target) == 0 || !allInClass(target, isTarget) {
+	if len(target) == 0 {
 		return errTarget
+	}
+	if !allInClass(target, isTarget) {
+		if slices.ContainsFunc(target, isForbiddenInTarget) {
+			return errTarget
+		}
+		target = escapeTarget(target) // curl, PHP and Java send UTF-8 as it is
 	}
 
 	r.method, r.target = unsafeString(line[:i]), target
@@ -76,6 +84,22 @@ func (r *request) parseRequestLine(line []byte) error {
 	}
 
 	return nil
+}
+
+// isForbiddenInTarget reports whether servers may disagree on what a byte in a request target means.
+func isForbiddenInTarget(c byte) bool { return c < utf8.RuneSelf && byteClasses[c]&isTarget == 0 }
+
+// escapeTarget percent-encodes the bytes that HTTP/1.1 forbids in a request target.
+func escapeTarget(target []byte) (escaped []byte) {
+	const digits = "0123456789ABCDEF"
+	for _, c := range target {
+		if byteClasses[c]&isTarget == 0 {
+			escaped = append(escaped, '%', digits[c>>4], digits[c&15])
+		} else {
+			escaped = append(escaped, c)
+		}
+	}
+	return escaped
 }
 
 // validate checks the target and fields together, and extracts the host, path and request ID.

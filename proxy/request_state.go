@@ -45,6 +45,7 @@ type requestState struct {
 
 	headerTime    time.Duration // from start to the response header of servedBy, without the wait for the client
 	clientAtFault bool          // the proxy's own response is no failure of the service
+	reason        string        // why the proxy has refused the request or cut its response
 	gaveUp        bool          // the client stopped waiting before there was a response
 	firstStart    bool          // the service had FirstStart when the request arrived
 	upload        *uploadClock  // nil unless the body is streamed
@@ -102,6 +103,10 @@ func (rs *requestState) findService(r *routingTable) *service {
 	}
 	return r.match(rs.host, rs.path)
 }
+
+// needsOwnConn reports whether the connection to the row must end with this request. Many servers send a body
+// after HEAD, which may come late and be taken for the next response.
+func (rs *requestState) needsOwnConn() bool { return rs.service.NoKeepAlive || rs.method == "HEAD" }
 
 // responseTimeout returns how long the current row has to start its response, or 0 for no limit.
 // All attempts and waits of a request share one deadline.

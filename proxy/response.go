@@ -10,39 +10,86 @@ type response struct {
 	compressed bool // the proxy compresses the body, so length does not apply to the client
 }
 
-// parse parses a complete response header. Any defect makes the response unusable.
+var responseLimits = headerLimits{size: maxHeaderBytes, fields: maxResponseFields}
+
+// parse parses a complete response header, and repairs it if necessary.
 func (re *response) parse(b []byte) error {
+	err := re.parseStrictly(b)
+	if err == nil {
+		return nil
+	}
+
+	repaired, err := repairResponseHeader(b)
+	if err != nil {
+		return err
+	}
+	if err := re.parseStrictly(repaired); err != nil {
+		return err
+	}
+
+	re.connClose = true
+	return nil
+}
+
+func (re *response) parseStrictly(b []byte) error {
+	re.limits = &responseLimits
 	re.reset()
 	*re = response{header: re.header}
 
 	end := bytes.IndexByte(b, '\n')
-	line, rest := b[:end-1], b[end+1:]
+	if end < 1 || b[end-1] != '\r' {
+		return errResponseStatus
+	}
+	if err := re.parseStatusLine(b[:end-1]); err != nil {
+		return err
+	}
+
+	if err := re.parseFields(b[end+1:]); err != nil {
+		return asResponseError(err)
+	}
+	if err := re.finishParse(); err != nil {
+		return asResponseError(err)
+	}
+
+	// Some servers send the body that such a response announces, and it may come late.
+	if statusForbidsBody(re.code) && (re.chunked || re.length > 0) {
+		re.connClose = true
+	}
+	return nil
+}
+
+func (re *response) parseStatusLine(line []byte) error {
 	if len(line) < 12 || !isHTTP1Version(unsafeString(line[:8])) {
-		return errBadResponse
+		return errResponseStatus
 	}
 	if line[8] != ' ' || (len(line) > 12 && line[12] != ' ') { // the spaces around the status code
-		return errBadResponse
+		return errResponseStatus
 	}
 
 	re.minor = line[7] - '0'
 	code, ok := parseDecimal(line[9:12])
 	if !ok || code < 100 || !validFieldValue(line) {
-		return errBadResponse
+		return errResponseStatus
 	}
 
 	re.code = int(code)
 	if len(line) > 13 {
 		re.reason = line[13:]
 	}
-
-	if re.parseFields(rest) != nil || re.finishParse() != nil {
-		return errBadResponse
-	}
-	if (re.code < 200 || re.code == 204) && (re.chunked || re.length > 0) {
-		return errBadResponse // RFC 9110, 8.6 and RFC 9112, 6.1
-	}
-
 	return nil
+}
+
+// asResponseError translates an error of the header parser, which speaks of requests.
+func asResponseError(err error) error {
+	switch err {
+	case errTooManyFields:
+		return errResponseTooLarge
+	case errBothLengths:
+		return errResponseTwoEnds
+	case errConnectionHeader, errTooManyOptions:
+		return errResponseConnField
+	}
+	return errResponseFraming
 }
 
 // hasNoBody reports whether the response to the given method has no body (RFC 9112, 6.3).

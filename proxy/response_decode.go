@@ -28,7 +28,7 @@ func (b *requestBuffers) negotiateCompression() *encoder {
 // waits for the upstream, but not at the end.
 func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) error {
 	bufs := c.bufs
-	bufs.responseChunks.reset()
+	bufs.responseChunks.resetForResponse()
 
 	to, left := io.Writer(w), bufs.resp.length
 	if e != nil {
@@ -76,12 +76,12 @@ func (b *requestBuffers) decodeBuffered(w io.Writer, left *int64) (done bool, er
 		data, n := b.respIn[b.respR:b.respW], b.respW-b.respR
 		if b.resp.chunked {
 			if data, n, done, err = b.responseChunks.next(data); err != nil {
-				return false, errBadResponse
+				return false, errResponseChunk
 			}
 		} else if b.resp.length >= 0 {
-			if *left -= int64(n); *left < 0 {
-				return false, errBadResponse
-			}
+			n = int(min(int64(n), *left)) // any excess stays in the buffer, so the connection is not reused
+			data = data[:n]
+			*left -= int64(n)
 			done = *left == 0
 		}
 

@@ -25,7 +25,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 	c.headerWait.end()
 	if resp.code == 101 {
 		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.protocol, bufs.req.protocol) || !resp.connUpgrade {
-			return c.abortAttempt(rc, pump, errBadResponse)
+			return c.abortAttempt(rc, pump, errResponseUpgrade)
 		}
 		bufs.state.countResponse(u, resp.code)
 		if err := bufs.state.beginStream(); err != nil {
@@ -34,10 +34,7 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		return c.tunnel(rc)
 	}
 
-	if err := bufs.checkBufferedLength(); err != nil {
-		return c.abortAttempt(rc, pump, err)
-	}
-
+	bufs.dropExcess()
 	rc = c.retryMissingAsset(rc)
 	u = bufs.state.upstream
 
@@ -75,15 +72,6 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 	return c.writeResponse(rc, pump, e, noBody)
 }
 
-// checkBufferedLength fails if the row has sent more data than its response header declared.
-func (b *requestBuffers) checkBufferedLength() error {
-	declared := b.resp.bodyLength(b.req.method)
-	if declared >= 0 && int64(b.respW-b.respR) > declared {
-		return errBadResponse
-	}
-	return nil
-}
-
 // writeInterim writes a 1xx response to the client.
 func (c *clientConn) writeInterim() error {
 	bufs := c.bufs
@@ -103,46 +91,6 @@ func (c *clientConn) abortAttempt(rc *upstreamConn, pump *bodyPump, err error) a
 	return attemptResult{err: err, sent: sentMaybe}
 }
 
-// readResponseHeader reads and parses the next response header.
-func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
-	bufs := c.bufs
-	scan := 0
-	for {
-		end, next, err := scanHeader(bufs.respIn[bufs.respR:bufs.respW], scan)
-		switch {
-		case err != nil, end > maxHeaderBytes, end == 0 && bufs.respW-bufs.respR > maxHeaderBytes:
-			return errBadResponse
-		case end > 0:
-			err = bufs.resp.parse(bufs.respIn[bufs.respR : bufs.respR+end])
-			bufs.respR += end
-			return err
-		}
-
-		scan = next
-		c.makeReadSpace()
-
-		n, err := rc.Read(bufs.respIn[bufs.respW:])
-		if err != nil {
-			return c.upstreamError(err)
-		}
-		bufs.respW += n
-	}
-}
-
-// makeReadSpace compacts or grows the response buffer so that more can be read into it.
-func (c *clientConn) makeReadSpace() {
-	bufs := c.bufs
-	if bufs.respR > 0 {
-		bufs.respW = copy(bufs.respIn, bufs.respIn[bufs.respR:bufs.respW])
-		bufs.respR = 0
-	}
-	if bufs.respW == len(bufs.respIn) {
-		grown := make([]byte, 2*len(bufs.respIn))
-		copy(grown, bufs.respIn)
-		bufs.respIn = grown
-	}
-}
-
 // writeResponse writes a final response to the client, compressed by e unless that is nil.
 func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder, noBody bool) attemptResult {
 	bufs := c.bufs
@@ -156,7 +104,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		after = thenClose
 	}
 	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, after)
-	keep := resp.reusable()
+	keep := true
 
 	c.awaitClient()
 	switch {
@@ -167,11 +115,11 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		if result.err = c.copyDecoded(rc, chunkWriter{c}, e); result.err == nil {
 			result.err = c.endChunks()
 		}
-		keep = keep && !resp.endsAtEOF()
+		keep = !resp.endsAtEOF()
 	case resp.chunked:
-		bufs.responseChunks.reset()
-		if c.decodeChunks() != nil || bufs.hasDataAfterLastChunk() {
-			return c.abortAttempt(rc, pump, errBadResponse) // nothing has been written to the client yet
+		bufs.responseChunks.resetForResponse()
+		if err := c.decodeChunks(); err != nil {
+			return c.abortAttempt(rc, pump, err) // nothing has been written to the client yet
 		}
 		result.err = c.copyChunked(rc)
 	case resp.length >= 0:
@@ -182,7 +130,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		keep = false
 	}
 
-	c.countResponseTimeout(result.err)
+	c.noteResponseError(result.err)
 	bufs.state.servedBy = bufs.state.upstream
 	c.truncated = result.err != nil && closeEndsBody
 
@@ -199,26 +147,32 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		c.finalResponse = []byte{} // closing with unread input would drop the response in transit
 	}
 
-	c.releaseConn(rc, keep && result.err == nil && bufs.respR == bufs.respW)
+	c.releaseConn(rc, keep && result.err == nil && bufs.endedCleanly())
 	return result
 }
 
-// hasDataAfterLastChunk reports whether the row has sent more than its chunked response.
-func (b *requestBuffers) hasDataAfterLastChunk() bool {
-	return b.responseChunks.done() && b.respR < b.respW
+// endedCleanly reports whether the row has sent a well-formed response and nothing else, so that its connection
+// can carry another request.
+func (b *requestBuffers) endedCleanly() bool {
+	malformedChunks := b.resp.chunked && b.responseChunks.malformed
+	return b.resp.reusable() && b.respR == b.respW && !malformedChunks
 }
 
 // clientMaySendMore reports whether the client expects to send another request, or has begun to.
 func (b *requestBuffers) clientMaySendMore() bool { return b.req.keepAlive() || b.r < b.w }
 
-// countResponseTimeout counts the limit, if any, that aborted a response.
-func (c *clientConn) countResponseTimeout(err error) {
+// noteResponseError counts the limit, if any, that has ended a response early, and records the reason.
+func (c *clientConn) noteResponseError(err error) {
 	switch {
+	case err == nil:
+		return
 	case errors.Is(err, errResponseTimeout):
 		c.proxy.metrics.countLimit(limitQuietTime)
 	case errors.Is(err, errClientGone) && c.timedOut():
 		c.proxy.metrics.countLimit(limitBodyTime)
+		err = errClientStalled
 	}
+	c.bufs.state.noteCutResponse(c.ctx, err)
 }
 
 // flush writes the buffered output to the client.
@@ -243,7 +197,7 @@ func (c *clientConn) awaitUpstream() {
 // awaitClient starts the timeout for the client to read pending output.
 func (c *clientConn) awaitClient() {
 	c.silentSince.Store(writingToClient)
-	c.setTimeout(c.proxy.cfg.BodyTimeout)
+	c.setTimeout(c.clientLimits().BodyTimeout)
 }
 
 // readMore reads from the upstream into the response buffer.
@@ -286,9 +240,12 @@ func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 		if err := c.readMore(rc); err != nil {
 			return c.upstreamError(err)
 		}
-		if left -= int64(bufs.respW); left < 0 {
-			return errBadResponse
+		if int64(bufs.respW) > left {
+			bufs.respW = int(left)
+			rc.singleUse = true
 		}
+
+		left -= int64(bufs.respW)
 		if c.write(bufs.respIn[:bufs.respW]) != nil {
 			return errClientGone
 		}
@@ -370,7 +327,7 @@ func (c *clientConn) decodeChunks() error {
 	for bufs.respR < bufs.respW {
 		data, n, _, err := bufs.responseChunks.next(bufs.respIn[bufs.respR:bufs.respW])
 		if err != nil {
-			return errBadResponse
+			return errResponseChunk
 		}
 		if len(data) > 0 {
 			c.appendBodyData(data)

@@ -82,7 +82,7 @@ func (c *scriptedConn) expectEOF() bool {
 
 // scriptedRow returns a row that calls serve for each connection, in a goroutine that the test's
 // cleanup waits for.
-func scriptedRow(t *testing.T, number int, serve func(*scriptedConn)) Row {
+func scriptedRow(t testing.TB, number int, serve func(*scriptedConn)) Row {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -92,7 +92,7 @@ func scriptedRow(t *testing.T, number int, serve func(*scriptedConn)) Row {
 }
 
 // scriptedRowOn is like scriptedRow, with the given listener.
-func scriptedRowOn(t *testing.T, l net.Listener, number int, serve func(*scriptedConn)) Row {
+func scriptedRowOn(t testing.TB, l net.Listener, number int, serve func(*scriptedConn)) Row {
 	t.Helper()
 	var serving sync.WaitGroup
 	serving.Go(func() {
@@ -120,7 +120,7 @@ func startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
 	return requestPath{}.startWithConfig(t, cfg, table)
 }
 
-func (via requestPath) startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
+func (via requestPath) startWithConfig(t testing.TB, cfg Config, table Table) *testProxy {
 	t.Helper()
 	cfg.Node, cfg.NetHTTP = "n1", via.netHTTP
 	return startProxyWith(t, cfg, &turnCounter{}, table)

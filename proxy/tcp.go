@@ -21,6 +21,7 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 
 	if !to.isHTTP(s) && !to.inside.IsValid() && !s.allows(c.peer.addr) {
 		c.proxy.metrics.countLimit(limitAllow)
+		c.proxy.recordRefusal(errNotAllowed, RecordedRequest{Service: s.Name, Method: methodTCP})
 		c.resetConn()
 		return true
 	}
@@ -64,7 +65,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	rc, err := c.dialAnyUpstream(state)
 	if err != nil {
 		code, state.clientAtFault = responseFor(err).status, responseFor(err).blamesClient()
-		p.metrics.countLimit(responseFor(err).limit)
+		state.noteConnectionLimit(responseFor(err))
 		c.resetConn()
 		return
 	}
@@ -74,6 +75,14 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	state.servedBy = state.upstream
 	c.attachUpstream(rc) // so that a shutdown aborts both connections
 	c.copyBothWays(rc)
+}
+
+// noteConnectionLimit counts the limit, if any, for which a TCP connection is reset, and records it as the reason.
+func (rs *requestState) noteConnectionLimit(r *localResponse) {
+	rs.proxy.metrics.countLimit(r.limit)
+	if r.limit != noLimit && r.limit != limitClientGone {
+		rs.reason = r.operatorReason()
+	}
 }
 
 // dialAnyUpstream connects to a row, trying each in turn.

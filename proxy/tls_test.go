@@ -22,14 +22,14 @@ import (
 )
 
 // writeCertFiles writes a certificate with the given serial number, and its key.
-func writeCertFiles(t *testing.T, dir string, serial int64) (cert, key string) {
+func writeCertFiles(t testing.TB, dir string, serial int64) (cert, key string) {
 	t.Helper()
 	return writeCertFilesFor(t, dir, serial, time.Hour, "h")
 }
 
 // writeCertFilesFor is like writeCertFiles, with the given names and remaining lifetime, which may
 // be negative.
-func writeCertFilesFor(t *testing.T, dir string, serial int64, lifetime time.Duration, names ...string) (cert, key string) {
+func writeCertFilesFor(t testing.TB, dir string, serial int64, lifetime time.Duration, names ...string) (cert, key string) {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -98,6 +98,8 @@ func (u *upstream) restore() { u.state.And(^uint64(stateDrained)) }
 // isAvailable reports whether the row is neither draining, ejected nor skipped.
 func (u *upstream) isAvailable() bool { return u.state.Load() <= countsMask }
 
+func (u *upstream) isDraining() bool { return u.state.Load()&stateDrained != 0 }
+
 func (u *upstream) isSkipped() bool { return u.state.Load()&stateSkipped != 0 }
 
 // hasCapacity reports whether a claim would succeed.

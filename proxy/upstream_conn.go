@@ -22,6 +22,7 @@ type upstreamConn struct {
 	idleSince   int64       // in registry milliseconds
 	expiresAt   int64       // when the row may close it, in registry milliseconds; 0 if unknown
 	fresh       bool        // it has not carried a response yet
+	singleUse   bool        // the row has sent something malformed, or has asked to close it
 	unreachable atomic.Bool // sent data did not reach the row's host
 
 	// State of the current round trip.

@@ -8,7 +8,7 @@ func TestWireVersions(t *testing.T) {
 	const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 	const chunks = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	const closed, kept = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: keep-alive\r\n\r\nok"
-	noHost := "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nForwarded: for=127.0.0.1;proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
+	noHost := "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Real-IP: 127.0.0.1\r\nForwarded: for=127.0.0.1;proto=http\r\n" + generatedID
 	runWireCases(t, []wireCase{
 		{name: "HTTP/1.0", sent: old + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
 		{name: "HTTP/1.0 with keep-alive", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: kept},
@@ -24,7 +24,7 @@ func TestWireVersions(t *testing.T) {
 
 		{name: "HTTP/1.1 with close", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Close\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
 		{name: "HTTP/1.1 with close among others", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\nConnection: x,\tclose\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
-		{name: "a HEAD with close", sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", row: []upstreamStep{{expect: "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", reply: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n", closesClient: true},
+		{name: "a HEAD with close", sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", row: []upstreamStep{{expect: "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: close\r\n\r\n", reply: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n", closesClient: true, closesUpstream: true},
 	})
 }
 

@@ -26,10 +26,11 @@ var requestFields = []forwardedCase{
 	{"X-Real-IP and similar", "X-Real-IP: 6.6.6.6\r\nX-Client-IP: 6.6.6.6\r\nTrue-Client-IP: 6.6.6.6\r\nCF-Connecting-IP: 6.6.6.6\r\nFastly-Client-IP: 6.6.6.6\r\nX-Cluster-Client-IP: 6.6.6.6\r\n", "{proxy}"},
 	{"original URL fields", "X-Original-URL: /api/v1/_crash\r\nX-Rewrite-URL: /api/v1/_crash\r\n", "{proxy}"},
 	{"underscores", "X_Forwarded_For: 6.6.6.6\r\nX-Real_IP: 6.6.6.6\r\nContent_Length: 5\r\nTransfer_Encoding: chunked\r\nX_Y: 1\r\n", "X_Y: 1\r\n{proxy}"},
+	{"underscores in a long name", "X_Forwarded_Client_Certificate_Chain: forged\r\n", "{proxy}"},
 	{"Proxy", "Proxy: http://evil/\r\n", "{proxy}"},
 	{"names with a similar prefix", "X-Forwarded: 1\r\nX-Real-IPs: 1\r\nX-Forward: 1\r\n", "X-Forwarded: 1\r\nX-Real-IPs: 1\r\nX-Forward: 1\r\n{proxy}"},
 	{"X-Orch fields", "X-Orch-Node: n9\r\nX-Orch-Container: acts/9\r\nX-Orch-Turn: 9\r\n", "{proxy}"},
-	{"Via is appended to", "Via: 1.0 a\r\n", "Via: 1.0 a\r\n{proxy}"},
+	{"Via is only passed on", "Via: 1.0 a\r\n", "Via: 1.0 a\r\n{proxy}"},
 	// Request IDs.
 	{"an ID", "X-Request-Id: 4bf9/2f-a.b_c:d=e+f\r\n", proxyFieldsWithID("4bf9/2f-a.b_c:d=e+f")},
 	{"an empty ID", "X-Request-Id: \r\n", "{proxy}"},
@@ -63,8 +64,8 @@ func TestWireTrusted(t *testing.T) {
 		return func(c *Config, _ *Service) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix(prefix)} }
 	}
 	const claimed = "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.2, 192.0.2.3\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nX-Forwarded-Port: 443\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n"
-	const added = "X-Forwarded-Port: 443\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n" +
-		"X-Forwarded-For: 192.0.2.1, 192.0.2.2, 192.0.2.3, 127.0.0.1\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
+	const added = "X-Forwarded-Proto: https\r\nX-Forwarded-Host: acts.example\r\nX-Forwarded-Port: 443\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n" +
+		"X-Forwarded-For: 192.0.2.1, 192.0.2.2, 192.0.2.3, 127.0.0.1\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\n" + generatedID
 	trustLoopback := func(c *Config, s *Service) { trust("127.0.0.0/8")(c, s) }
 	runWireCases(t, []wireCase{
 		{name: "trusted", configure: trustLoopback, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + claimed + "\r\n", row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n" + added + "\r\n", reply: emptyResponse}}, want: emptyResponse},

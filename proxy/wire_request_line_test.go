@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net"
 	"strings"
 	"testing"
 )
@@ -31,7 +32,7 @@ var badRequestLines = []badRequest{
 	// Targets.
 	{"a space in the target", "GET /a b" + requestTail, 400, errTarget},
 	{"a fragment", "GET /#a" + requestTail, 400, errTarget},
-	{"a target that is not ASCII", "GET /\xc3\xa9" + requestTail, 400, errTarget},
+	{"UTF-8 and a control byte in the target", "GET /\xc3\xa9\x7f" + requestTail, 400, errTarget},
 	{"a target without a slash", "GET x" + requestTail, 400, errTarget},
 	{"an escape without digits", "GET /%zz" + requestTail, 400, errTarget},
 	{"an escape cut off", "GET /%4" + requestTail, 400, errTarget},
@@ -87,7 +88,12 @@ func TestWireRequestLine(t *testing.T) {
 }
 
 func proxyFieldsForHost(host string) string {
-	return "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: " + host + "\r\nForwarded: for=127.0.0.1;host=\"" + host + "\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
+	port := ""
+	if _, number, err := net.SplitHostPort(host); err == nil {
+		port = "X-Forwarded-Port: " + number + "\r\n"
+	}
+	return "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: " + host + "\r\n" + port +
+		"X-Real-IP: 127.0.0.1\r\nForwarded: for=127.0.0.1;host=\"" + host + "\";proto=http\r\n" + generatedID
 }
 
 // goodRequestLines lists valid requests and their forwarded form.
@@ -98,6 +104,8 @@ var goodRequestLines = []forwardedCase{
 	{"a target with a port", "GET http://h:80/ HTTP/1.1\r\nHost: h:80\r\n\r\n", "GET / HTTP/1.1\r\nHost: h:80\r\n" + proxyFieldsForHost("h:80") + "\r\n"},
 	{"escapes and odd bytes", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n\r\n", "GET /%41/{}|^`<>\"\\?a=%zz&b HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
 	{"empty and dot segments", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n\r\n", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
+	{"UTF-8", "GET /\xc3\xa9?q=\xc3\xa9%20 HTTP/1.1\r\nHost: h\r\n\r\n", "GET /%C3%A9?q=%C3%A9%20 HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
+	{"an address without a port", "GET / HTTP/1.1\r\nHost: [2001:db8::1]\r\n\r\n", "GET / HTTP/1.1\r\nHost: [2001:db8::1]\r\n" + proxyFieldsForHost("[2001:db8::1]") + "\r\n"},
 	{"an extension method", "brew /pot HTTP/1.1\r\nHost: h\r\n\r\n", "brew /pot HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
 	{"an address", "GET / HTTP/1.1\r\nhost: [2001:db8::1]:8080\r\n\r\n", "GET / HTTP/1.1\r\nHost: [2001:db8::1]:8080\r\n" + proxyFieldsForHost("[2001:db8::1]:8080") + "\r\n"},
 	{"Host is the last field", "GET / HTTP/1.1\r\nX: 1\r\nHost:h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: 1\r\n{proxy}\r\n"},

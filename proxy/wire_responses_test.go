@@ -5,7 +5,11 @@ import (
 	"testing"
 )
 
-const okLine = "HTTP/1.1 200 OK\r\n"
+const (
+	okLine        = "HTTP/1.1 200 OK\r\n"
+	headRequest   = "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n"
+	forwardedHead = "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: close\r\n\r\n"
+)
 
 // badResponses must never reach a client.
 var badResponses = []rejectedCase{
@@ -20,13 +24,14 @@ var badResponses = []rejectedCase{
 	{"chunked twice", okLine + "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
 	{"identity", okLine + "Transfer-Encoding: identity\r\nContent-Length: 2\r\n\r\nok"},
 	{"chunked in HTTP/1.0", "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
-	{"a folded line", okLine + "X: a\r\n b\r\nContent-Length: 2\r\n\r\nok"},
-	{"a NUL", okLine + "X: a\x00b\r\nContent-Length: 2\r\n\r\nok"},
-	{"a bare CR", okLine + "X: a\rSet-Cookie: b\r\nContent-Length: 2\r\n\r\nok"},
-	{"a bare LF after the status", "HTTP/1.1 200 OK\nContent-Length: 2\r\n\r\nok"},
-	{"a bare LF after a field", okLine + "X: a\nContent-Length: 2\r\n\r\nok"},
-	{"a bare LF for the empty line", okLine + "Content-Length: 2\r\n\nok"},
 	{"a space before the colon", okLine + "Content-Length : 2\r\n\r\nok"},
+	{"a folded length", okLine + "Content-Length:\r\n 2\r\n\r\nok"},
+	{"a length that continues another field", okLine + "X: a\r\n Content-Length: 2\r\n\r\nok"},
+	{"a length after a bare CR", okLine + "X: a\rContent-Length: 2\r\n\r\nok"},
+	{"both lengths, with bare LF", "HTTP/1.1 200 OK\nContent-Length: 5\nTransfer-Encoding: chunked\n\n0\r\n\r\n"},
+	{"a size with a space inside", okLine + "Transfer-Encoding: chunked\r\n\r\n0 2\r\nok\r\n0\r\n\r\n"},
+	{"a 100 with a body", "HTTP/1.1 100 Continue\r\nContent-Length: 2\r\n\r\nok"},
+	{"an HTTP/2 frame", "\x00\x00\x00\x04\x00\x00\x00\x00\x00"},
 	{"no colon", okLine + "Content-Length\r\n\r\nok"},
 	{"Connection: content-length", okLine + "Connection: content-length\r\nContent-Length: 2\r\n\r\nok"},
 	{"Connection: transfer-encoding", okLine + "Connection: close, transfer-encoding\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
@@ -37,31 +42,19 @@ var badResponses = []rejectedCase{
 	{"a status of two digits", "HTTP/1.1 99 X\r\nContent-Length: 2\r\n\r\nok"},
 	{"a status below 100", "HTTP/1.1 099 X\r\nContent-Length: 2\r\n\r\nok"},
 	{"a status below 100 before another", "HTTP/1.1 099 X\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"},
-	{"a NUL in the reason", "HTTP/1.1 200 O\x00K\r\nContent-Length: 2\r\n\r\nok"},
 	{"a header above 64 KiB", okLine + "X: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n"},
-	{"more than 128 fields", okLine + strings.Repeat("X: y\r\n", maxHeaderFields) + "Content-Length: 0\r\n\r\n"},
+	{"more than 1,024 fields", okLine + strings.Repeat("X: y\r\n", maxResponseFields) + "Content-Length: 0\r\n\r\n"},
 	{"an unrequested 101", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello"},
-	{"a 103 with a length", "HTTP/1.1 103 Early Hints\r\nContent-Length: 2\r\n\r\nok"},
-	{"a 204 with a length", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\nhello"},
-	{"a 204 with chunks", "HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
-	{"a 204 with a body", "HTTP/1.1 204 No Content\r\n\r\nhello"},
-	{"a 304 with a body", "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\nhello"},
-	{"bytes after its end", okLine + "Content-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\nX-Second: 1\r\n\r\n"},
-	{"bytes after the end of one without body", okLine + "Content-Length: 0\r\n\r\nHTTP/1.1 200 OK\r\nX-Second: 1\r\n\r\n"},
-	{"bytes after the last chunk", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\nHTTP/1.1 200 OK\r\nX-Second: 1\r\n\r\n"},
 	// Malformed chunks that arrive before anything has been written to the client.
 	{"no size", okLine + "Transfer-Encoding: chunked\r\n\r\n\r\nok\r\n0\r\n\r\n"},
 	{"a size that is not a number", okLine + "Transfer-Encoding: chunked\r\n\r\nzz\r\nok\r\n0\r\n\r\n"},
 	{"a size with 0x", okLine + "Transfer-Encoding: chunked\r\n\r\n0x2\r\nok\r\n0\r\n\r\n"},
-	{"a size with a space", okLine + "Transfer-Encoding: chunked\r\n\r\n2 \r\nok\r\n0\r\n\r\n"},
 	{"a negative size", okLine + "Transfer-Encoding: chunked\r\n\r\n-2\r\nok\r\n0\r\n\r\n"},
 	{"a size above 2^64", okLine + "Transfer-Encoding: chunked\r\n\r\n10000000000000002\r\nok\r\n0\r\n\r\n"},
-	{"a bare LF after the size", okLine + "Transfer-Encoding: chunked\r\n\r\n2\nok\r\n0\r\n\r\n"},
 	{"an unterminated quoted extension", okLine + "Transfer-Encoding: chunked\r\n\r\n2;a=\"b\r\nok\r\n0\r\n\r\n"},
 	{"a control byte in an extension", okLine + "Transfer-Encoding: chunked\r\n\r\n2;a\x01\r\nok\r\n0\r\n\r\n"},
 	{"nothing after a chunk", okLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nok0\r\n\r\n"},
 	{"a bad second chunk", okLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\nzz\r\n0\r\n\r\n"},
-	{"a bad trailer", okLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX : a\r\n\r\n"},
 }
 
 // TestWireBadResponses checks that an ambiguous or unsolicited response is discarded along with its
@@ -74,17 +67,11 @@ func TestWireBadResponses(t *testing.T) {
 	const upgrade = "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	const upgraded = "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	for _, c := range []struct{ name, sent, forwarded, reply string }{
-		{"a body to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Content-Length: 5\r\n\r\nhello"},
-		{"chunks to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
 		{"an upgrade to something else", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n"},
 		{"an upgrade to nothing", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"},
 		{"an upgrade that Connection does not list", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
 	} {
-		got := errorResponse(502, errBadResponse, "")
-		if strings.HasPrefix(c.sent, "HEAD") {
-			got = withoutBody(got)
-		}
-		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.forwarded, reply: c.reply}}, want: got, closesUpstream: true})
+		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.forwarded, reply: c.reply}}, want: errorResponse(502, errBadResponse, ""), closesUpstream: true})
 	}
 	runWireCases(t, append(cases,
 		wireCase{name: "nothing at all", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, hangup: true}}, want: errorResponse(502, errUpstreamClosed, "")},
@@ -97,7 +84,6 @@ func TestWireBadResponses(t *testing.T) {
 // TestWireResponses checks that valid responses are forwarded in the form that the client's version
 // and request allow.
 func TestWireResponses(t *testing.T) {
-	const headRequest, forwardedHead = "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
 	const te, forwardedTE = "GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: TE\r\nTE: trailers\r\n\r\n"
 	const chunks = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	const framing = "Content-Length: 5\r\nTransfer-Encoding: chunked\r\nHost: i\r\nConnection: close\r\nSet-Cookie: a\r\nLocation: /\r\nX-Orch-Turn: 9\r\nTrailer: X\r\nCache-Control: no-store\r\n"
@@ -112,13 +98,13 @@ func TestWireResponses(t *testing.T) {
 		{name: "an HTTP/1.0 row with keep-alive", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok"}}, want: ok("")},
 		{name: "a row that closes", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok("Connection: close\r\n")}}, want: ok(""), closesUpstream: true},
 
-		{name: "HEAD with a length", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"},
-		{name: "HEAD with chunked", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: chunks}}, want: "HTTP/1.1 200 OK\r\n\r\n"},
-		{name: "HEAD with neither", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\n\r\n"},
+		{name: "HEAD with a length", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", closesUpstream: true},
+		{name: "HEAD with chunked", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: chunks}}, want: "HTTP/1.1 200 OK\r\n\r\n", closesUpstream: true},
+		{name: "HEAD with neither", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\n\r\n", closesUpstream: true},
 		{name: "204", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\n\r\n"}}, want: "HTTP/1.1 204 No Content\r\n\r\n"},
 		{name: "204 with a length of 0", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"}}, want: "HTTP/1.1 204 No Content\r\n\r\n"},
 		{name: "304", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 304 Not Modified\r\nETag: \"a\"\r\n\r\n"}}, want: "HTTP/1.1 304 Not Modified\r\nETag: \"a\"\r\n\r\n"},
-		{name: "304 with the length that 200 would have", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"},
+		{name: "304 with the length that 200 would have", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n", closesUpstream: true},
 		{name: "103", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: x\r\nX: 1\r\n\r\n" + ok("")}}, want: "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n" + ok("")},
 		{name: "102 and 103", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok("")}}, want: "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok("")},
 		{name: "an unexpected 100", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 100 Continue\r\n\r\n" + ok("")}}, want: ok("")},
@@ -134,7 +120,7 @@ func TestWireResponses(t *testing.T) {
 		{name: "a chunk cut off", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "5\r\nok", hangup: true}}, want: chunks + "2\r\nok\r\n", closesClient: true},
 		{name: "a length cut off", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", hangup: true}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", closesClient: true},
 		{name: "a bad chunk after a good one", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n", lateReply: "zz\r\n"}}, want: chunks + "2\r\nok\r\n", closesClient: true, closesUpstream: true},
-		{name: "more than the length, late", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", lateReply: "later"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", closesClient: true, closesUpstream: true},
+		{name: "more than the length, late", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", lateReply: "later"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nok", rest: "lat", closesUpstream: true},
 		// Data after a delivered response must not be used as the next response.
 		{name: "an unsolicited response", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok(""), lateReply: "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nanother"}}, want: ok(""), closesUpstream: true},
 		{name: "a body of a 204, late", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\n\r\n", lateReply: "hello"}}, want: "HTTP/1.1 204 No Content\r\n\r\n", closesUpstream: true},

@@ -27,6 +27,7 @@ type wireCase struct {
 	sent           string // sent in one write
 	row            []upstreamStep
 	want           string
+	rest           string // follows want, after the row's late reply
 	closesClient   bool
 	closesUpstream bool
 	more           []clientStep
@@ -52,7 +53,7 @@ const (
 	forwardedGet    = "GET / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n" // getRequest as the row receives it
 	emptyResponse   = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
-	proxyFields = "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\nVia: 1.1 orchd\r\n" + generatedID
+	proxyFields = "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h\r\nX-Real-IP: 127.0.0.1\r\nForwarded: for=127.0.0.1;host=\"h\";proto=http\r\n" + generatedID
 	generatedID = "X-Request-Id: ################\r\n"
 )
 
@@ -89,11 +90,6 @@ func runWireCases(t *testing.T, cases []wireCase) {
 func (w wireCase) run(t *testing.T) {
 	probe := upstreamStep{expect: "GET /honest HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", reply: "HTTP/1.1 204 No Content\r\n\r\n", newConn: w.closesUpstream}
 	steps := slices.Clone(w.row)
-	if first, _, _ := strings.Cut(w.sent, "\r\n"); strings.HasSuffix(first, "HTTP/1.0") {
-		for i := range steps { // Via carries the client's version
-			steps[i].expect = strings.Replace(strings.ReplaceAll(steps[i].expect, "{proxy}", proxyFields), "Via: 1.1", "Via: 1.0", 1)
-		}
-	}
 	row := startWireRow(t, append(steps, probe))
 	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n1", Addr: row.l.Addr().String(), Direct: true})
 	table.Services[0].DebugHeaders, table.Services[0].HealthPath, table.Services[0].Timeout = false, "", wireTimeout
@@ -110,6 +106,7 @@ func (w wireCase) run(t *testing.T) {
 		expectBytes(t, c, l.want)
 	}
 	close(row.delivered)
+	expectBytes(t, c, w.rest)
 	if w.closesClient {
 		expectEnd(t, c)
 		c = dialWire(t, p)
@@ -292,7 +289,8 @@ func readExpected(c net.Conn, want string) (got []byte, ok bool) {
 	return b[:n], true
 }
 
-// sendLate sends unsolicited data and waits until the proxy's side has acknowledged it.
+// sendLate sends unsolicited data and waits until the proxy's side has acknowledged it, or has reset
+// the connection.
 func (r *wireRow) sendLate(c *net.TCPConn, late string) {
 	defer close(r.late)
 	<-r.delivered
@@ -303,6 +301,9 @@ func (r *wireRow) sendLate(c *net.TCPConn, late string) {
 		return
 	}
 	for end, left := time.Now().Add(wireTimeout), 1; left > 0; {
+		if info, _ := tcpInfo(raw); info.State == unix.BPF_TCP_CLOSE {
+			return
+		}
 		raw.Control(func(fd uintptr) { left, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 		if err != nil || time.Now().After(end) {
 			r.fault("%d late bytes were not acknowledged: %v", left, err)

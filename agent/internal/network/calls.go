@@ -115,6 +115,24 @@ func (n *Network) AdmitCall(conn *net.TCPConn, peer netip.Addr, service string) 
 	return func() { g.log.close(call) }, true
 }
 
+// TrustsCall reports whether a caller may set forwarding headers; see proxy.Config. A call into or out of an
+// isolated project may not, because those projects need not trust each other.
+func (n *Network) TrustsCall(peer netip.Addr, service string) bool {
+	v := n.views.View()
+	if !v.HasIsolatedProject() {
+		return true
+	}
+
+	to, exists := v.Service(service)
+	from, allowed, _ := n.calls.decide(peer, service)
+	if !exists || !allowed {
+		return false
+	}
+
+	crossesIsolation := v.IsIsolated(from.project) || v.IsIsolated(to.Spec.Project)
+	return from.project == to.Spec.Project || !crossesIsolation
+}
+
 func (g *callGuard) recordRefusal(addr netip.Addr, from caller, identified bool, callee string) {
 	g.withCaller(addr, from, identified, func(from caller) { g.log.refuse(from, callee) })
 }

@@ -1,0 +1,113 @@
+package proxy
+
+import "bytes"
+
+// Browsers and other proxies accept many malformed responses, so applications send them unnoticed. The proxy
+// accepts one if its end is unambiguous. That is safe, because the client gets a rewritten header and framing,
+// and the connection to the row carries no further request.
+
+// scanResponseHeader is like scanHeader, but a line may also end in a bare LF.
+func scanResponseHeader(b []byte, from int) (end, next int) {
+	for {
+		i := bytes.IndexByte(b[from:], '\n')
+		if i < 0 {
+			return 0, from
+		}
+		if i == 0 || (i == 1 && b[from] == '\r') { // an empty line
+			return from + i + 1, 0
+		}
+		from += i + 1
+	}
+}
+
+// checkResponseStart rejects another protocol by its first bytes, because it may never send an empty line.
+func checkResponseStart(b []byte) error {
+	const prefix = "HTTP/"
+	if n := min(len(b), len(prefix)); string(b[:n]) == prefix[:n] {
+		return nil
+	}
+	if b[0] == 0 { // the length of a short frame, such as SETTINGS
+		return errResponseHTTP2
+	}
+	return errResponseNotHTTP
+}
+
+// repairResponseHeader rewrites a complete header as RFC 9112 asks of a proxy, and leaves out the lines that are
+// no fields. It does not repair a field that frames the body, because its meaning would be a guess.
+func repairResponseHeader(header []byte) ([]byte, error) {
+	statusLine, fields, _ := bytes.Cut(header, []byte("\n"))
+	version, status, _ := bytes.Cut(withoutLineEnding(statusLine), []byte(" "))
+
+	out := append(bytes.Clone(version), ' ')
+	out = append(out, replaceControls(trimOWS(status))...)
+	out = append(out, "\r\n"...)
+
+	for _, field := range splitFoldedFields(fields) {
+		name, value, hasColon := bytes.Cut(field, []byte(":"))
+		name = trimOWS(name)
+		repaired := append(bytes.Clone(name), ':')
+		repaired = append(repaired, replaceControls(value)...)
+
+		if !bytes.Equal(repaired, field) && mentionsFraming(field) {
+			return nil, errResponseFraming
+		}
+		if hasColon && len(name) > 0 && allInClass(name, isToken) {
+			out = append(out, repaired...)
+			out = append(out, "\r\n"...)
+		}
+	}
+
+	return append(out, "\r\n"...), nil
+}
+
+// splitFoldedFields returns each field with its continuation lines, and without its last line ending.
+func splitFoldedFields(b []byte) (fields [][]byte) {
+	start := 0
+	end := 0
+	for line := range bytes.Lines(b) {
+		end += len(line)
+		if end < len(b) && (b[end] == ' ' || b[end] == '\t') {
+			continue
+		}
+
+		fields = append(fields, withoutLineEnding(b[start:end]))
+		start = end
+	}
+	return fields
+}
+
+func withoutLineEnding(line []byte) []byte {
+	return bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
+}
+
+// replaceControls returns a copy of b with a space for each control byte (RFC 9110, 5.5).
+func replaceControls(b []byte) []byte {
+	out := bytes.Clone(b)
+	for i, c := range out {
+		if isForbiddenControl(c) {
+			out[i] = ' '
+		}
+	}
+	return out
+}
+
+// mentionsFraming reports whether a malformed field may have been meant as Content-Length or Transfer-Encoding.
+func mentionsFraming(field []byte) bool {
+	lines := bytes.FieldsFunc(field, func(r rune) bool { return r == '\r' || r == '\n' })
+	for _, line := range lines {
+		name, _, _ := bytes.Cut(replaceControls(line), []byte(":"))
+		if name = trimOWS(name); equalFold(name, "content-length") || equalFold(name, "transfer-encoding") {
+			return true
+		}
+	}
+	return false
+}
+
+// dropExcess discards what the row has sent beyond the end of a response of known length.
+func (b *requestBuffers) dropExcess() {
+	declared := b.resp.bodyLength(b.req.method)
+	if declared >= 0 && int64(b.respW-b.respR) > declared {
+		b.respW = b.respR + int(declared)
+		b.resp.connClose = true
+	}
+}
