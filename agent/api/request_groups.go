@@ -7,10 +7,53 @@ import (
 	"slices"
 )
 
-// maxRequestGroups limits the paths that one response tells apart.
+// maxRequestGroups limits the paths that one response tells apart, among refusals and among other requests.
 const maxRequestGroups = 5000
 
-// requestGroups has keys with only the service, method, path and status.
+// requestSummary groups refusals apart from the other requests.
+type requestSummary struct{ refusals, others requestGroups }
+
+func newRequestSummary() requestSummary { return requestSummary{requestGroups{}, requestGroups{}} }
+
+func (s requestSummary) add(r RecordedRequest) {
+	if r.IsRefusal() {
+		s.refusals.add(r)
+	} else {
+		s.others.add(r)
+	}
+}
+
+func (s requestSummary) sorted() []RequestGroup {
+	return append(s.others.sorted(), s.refusals.sorted()...)
+}
+
+// latestRequests keeps the last requests that were added, up to limit.
+type latestRequests struct {
+	limit            int
+	refusals, others []RecordedRequest
+}
+
+func (l *latestRequests) add(r RecordedRequest) {
+	if r.IsRefusal() {
+		l.refusals = lastRequests(append(l.refusals, r), l.limit)
+	} else {
+		l.others = lastRequests(append(l.others, r), l.limit)
+	}
+}
+
+// sorted returns the oldest first. Refusals get half of the limit, and whatever the others leave.
+func (l *latestRequests) sorted() []RecordedRequest {
+	refusals := lastRequests(l.refusals, max(l.limit/2, l.limit-len(l.others)))
+	others := lastRequests(l.others, l.limit-len(refusals))
+
+	out := append(append([]RecordedRequest{}, others...), refusals...)
+	slices.SortStableFunc(out, func(a, b RecordedRequest) int { return a.At.Compare(b.At) })
+	return out
+}
+
+func lastRequests(list []RecordedRequest, n int) []RecordedRequest { return list[max(0, len(list)-n):] }
+
+// requestGroups has keys with only the service, method, path, status and reason.
 type requestGroups map[RequestGroup]*requestGroup
 
 type requestGroup struct {
@@ -20,7 +63,7 @@ type requestGroup struct {
 }
 
 func (groups requestGroups) add(r RecordedRequest) {
-	key := RequestGroup{Service: r.Service, Method: r.Method, Path: r.Path, Status: r.Status}
+	key := RequestGroup{Service: r.Service, Method: r.Method, Path: r.Path, Status: r.Status, Reason: r.Reason}
 	if groups[key] == nil && len(groups) >= maxRequestGroups {
 		key.Method, key.Path = "", OtherPaths
 	}
@@ -49,7 +92,7 @@ func (groups requestGroups) sorted() []RequestGroup {
 	}
 	slices.SortFunc(out, func(a, b RequestGroup) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Path, b.Path),
-			cmp.Compare(a.Method, b.Method), a.Status-b.Status)
+			cmp.Compare(a.Method, b.Method), a.Status-b.Status, cmp.Compare(a.Reason, b.Reason))
 	})
 	return out
 }

@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// RequestQuery selects requests that failed or were slow. With neither Failed nor Slow it selects both.
+// RequestQuery selects recorded requests. With neither Failed nor Slow it selects all, also the refused and cut ones.
 type RequestQuery struct {
 	Services     []string // empty for all
 	Project      string
@@ -21,8 +21,8 @@ type RequestQuery struct {
 	Each int
 }
 
-// RecordedRequest is a request that failed, or whose response header took over a second or longer than
-// alert.p95. Its JSON is also what a node stores.
+// RecordedRequest is a request that failed, that orch refused or cut, or whose response header took over a
+// second or longer than alert.p95. Its JSON is also what a node stores.
 type RecordedRequest struct {
 	At      time.Time `json:"at,omitzero"` // when it ended
 	Service string    `json:"service,omitempty"`
@@ -38,6 +38,8 @@ type RecordedRequest struct {
 	DurationMS float64 `json:"duration_ms"` // to the response header
 	Failed     bool    `json:"failed,omitempty"`
 	Slow       bool    `json:"slow,omitempty"`
+	// Reason names the rule or the setting if the error is orch's own, or the response ended early.
+	Reason string `json:"reason,omitempty"`
 	// Count is above 1 in a flood, when it stands for similar requests. WorstMS is then the longest of them.
 	Count   uint64  `json:"count"`
 	WorstMS float64 `json:"worst_ms,omitempty"`
@@ -46,7 +48,14 @@ type RecordedRequest struct {
 // OtherPaths is the path of the requests that were too diverse to be told apart.
 const OtherPaths = "(other paths)"
 
-// RequestGroup sums up the recorded requests of a service that have one method, path and status.
+// NoService is the service of the requests that matched no route.
+const NoService = "(no service)"
+
+// IsRefusal reports whether the request is recorded only for its Reason. Any stranger can cause such requests,
+// so they never displace the others.
+func (r RecordedRequest) IsRefusal() bool { return !r.Failed && !r.Slow }
+
+// RequestGroup sums up the recorded requests of a service that have one method, path, status and reason.
 type RequestGroup struct {
 	Service  string    `json:"service"`
 	Method   string    `json:"method"`
@@ -56,20 +65,22 @@ type RequestGroup struct {
 	MedianMS float64   `json:"median_ms"`
 	WorstMS  float64   `json:"worst_ms"`
 	Last     time.Time `json:"last"`
+	Reason   string    `json:"reason,omitempty"`
 }
 
 // RequestReport is the response to a RequestQuery.
 type RequestReport struct {
 	// Count is the number of all selected requests.
 	Count uint64 `json:"count"`
-	// Groups has the most frequent first, and Requests the oldest. Each decides which one is filled.
+	// Groups has the most frequent first, with the refusals after the others, and Requests the oldest. Each decides
+	// which one is filled.
 	Groups   []RequestGroup    `json:"groups"`
 	Requests []RecordedRequest `json:"requests"`
 	// Notices say what has expired, or could not be read.
 	Notices []LogEntry `json:"notices"`
 }
 
-// Requests returns the failed and slow requests of all nodes.
+// Requests returns the recorded requests of all nodes.
 func (c *Client) Requests(ctx context.Context, q RequestQuery) (r RequestReport, err error) {
 	v := url.Values{"service": q.Services, "project": {q.Project}, "each": {strconv.Itoa(q.Each)}}
 	setTime(v, "since", q.Since)
@@ -124,7 +135,10 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	out, groups := RequestReport{Requests: []RecordedRequest{}, Notices: []LogEntry{}}, requestGroups{}
+	out := RequestReport{Notices: []LogEntry{}}
+	groups := newRequestSummary()
+	latest := latestRequests{limit: each}
+
 	err = s.searchLogsInScope(r.Context(), q, func(e LogEntry) error {
 		var request RecordedRequest
 		if e.Notice != "" {
@@ -146,12 +160,12 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 		if each == 0 {
 			groups.add(request)
 		} else {
-			out.Requests = append(out.Requests[max(0, len(out.Requests)+1-each):], request)
+			latest.add(request)
 		}
 
 		return nil
 	})
 
-	out.Groups = groups.sorted()
+	out.Groups, out.Requests = groups.sorted(), latest.sorted()
 	reply(w, out, err)
 }

@@ -60,9 +60,9 @@ func TestRequestsAreGroupedOrListed(t *testing.T) {
 		r.Groups[i].Last = r.Groups[i].Last.UTC()
 	}
 	want := []RequestGroup{
-		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC()},
-		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC()},
-		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC()},
+		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC(), ""},
+		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC(), ""},
+		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC(), ""},
 	}
 	if err != nil || !slices.Equal(r.Groups, want) || len(r.Requests) != 0 || len(r.Notices) != 1 {
 		t.Errorf("report = %+v, %v; want a notice and %+v", r, err, want)
@@ -123,5 +123,25 @@ func TestInvalidRequestQueries(t *testing.T) {
 	_, err := new(storedRequests).client(older, requestReader).Requests(t.Context(), RequestQuery{})
 	if !errors.Is(err, fsm.ErrLevel) {
 		t.Errorf("before the upgrade is finished: %v, want %v", err, fsm.ErrLevel)
+	}
+}
+
+func TestRefusalsDisplaceNoFailure(t *testing.T) {
+	stored := &storedRequests{requests: []RecordedRequest{{Path: "/pay", Status: 500, Failed: true, Count: 1}}}
+	for i := range maxRequestGroups + 10 {
+		refusal := RecordedRequest{Path: "/" + strconv.Itoa(i), Status: 429, Reason: "rate_limit", Count: 100}
+		stored.requests = append(stored.requests, refusal)
+	}
+	stored.requests = append(stored.requests, RecordedRequest{Path: "/report", Status: 200, Slow: true, Count: 1})
+	c := stored.client(startTwoProjects(t), requestReader)
+
+	r, err := c.Requests(t.Context(), RequestQuery{})
+	if err != nil || r.Groups[0].Path != "/pay" || r.Groups[1].Path != "/report" || r.Groups[2].Reason != "rate_limit" {
+		t.Errorf("first groups = %+v, %v; want the failed and the slow request before the refusals", r.Groups[:3], err)
+	}
+
+	r, err = c.Requests(t.Context(), RequestQuery{Each: 10})
+	if err != nil || len(r.Requests) != 10 || r.Requests[0].Path != "/pay" || r.Requests[9].Path != "/report" {
+		t.Errorf("requests = %+v, %v; want the latest refusals between the failed and the slow request", r.Requests, err)
 	}
 }

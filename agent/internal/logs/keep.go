@@ -37,6 +37,8 @@ type Config struct {
 	Saved func(ctx context.Context, service string, number int, o engine.Output, w io.Writer) error
 	// DeleteSaved deletes that and the crash logs of a removed service.
 	DeleteSaved func(service string)
+	// Expendable, if set, selects the files that give way first.
+	Expendable func(archive.File) bool
 	// Peer returns the client of another node.
 	Peer func(id string) (*api.Client, error)
 	// Requests has the recorded requests, which a search may select instead.
@@ -55,7 +57,7 @@ type History struct {
 func NewHistory(cfg Config) *History {
 	return &History{cfg, archive.Open(archive.Config{
 		Dir: cfg.Dir, Keep: cfg.Keep, MinSize: cfg.MinSize, MaxSize: cfg.MaxSize, Timed: cfg.Timed,
-		Dropped: cfg.DeleteSaved, Logger: cfg.Logger,
+		Dropped: cfg.DeleteSaved, Expendable: cfg.Expendable, Logger: cfg.Logger,
 		OwnersChanged: func() uint64 { return cfg.View().Changed },
 		Owner:         func(sv archive.Service) (archive.Service, bool, bool) { return currentOwner(cfg.View(), sv) },
 	})}
@@ -105,6 +107,9 @@ func describeContainer(v *fsm.State, c engine.Container) (archive.Container, boo
 
 // currentOwner implements archive.Config.Owner.
 func currentOwner(v *fsm.State, sv archive.Service) (_ archive.Service, exists, drop bool) {
+	if sv.Name == api.NoService {
+		return sv, true, false // it has no project, so no scoped user can read its requests
+	}
 	if current, ok := v.Service(sv.Name); ok && current.Added == sv.Added {
 		project, _ := v.Project(current.Spec.Project)
 		sv.Project, sv.ProjectCreated = current.Spec.Project, project.Created

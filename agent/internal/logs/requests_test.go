@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/internal/logs/archive"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -101,5 +102,65 @@ func TestRequestsThatCannotBeStoredAreReported(t *testing.T) {
 	l.Record(failedOrder)
 	if found, notices := searchRequests(t, history); len(found) != 0 || notices == 0 {
 		t.Errorf("found %+v and %d notices, want only a notice", found, notices)
+	}
+}
+
+func rateLimited(i int) proxy.RecordedRequest {
+	target := "/" + string(rune('g'+i%20)) + "/" + string(rune('g'+i/20%20))
+	return proxy.RecordedRequest{Service: "shop", Method: "GET", Target: target, Status: 429, Reason: "rate_limit"}
+}
+
+func TestFloodOfRefusalsDisplacesNothing(t *testing.T) {
+	l, history := openRequestLog(t.TempDir())
+	const flood = 20_000
+	for i := range flood {
+		l.Record(rateLimited(i))
+	}
+	l.Record(failedOrder)
+	l.Record(failedOrder)
+	l.Record(proxy.RecordedRequest{Service: "shop", Target: "/upload", Status: 413, Reason: "max_body"})
+
+	found, _ := searchRequests(t, history)
+	records, counts := map[string]int{}, map[string]uint64{}
+	for _, r := range found {
+		records[r.Path]++
+		counts[r.Reason] += r.Count
+	}
+
+	if records["/orders/:id"] != 2 || records["/upload"] != 1 {
+		t.Errorf("records by path = %v, want each failure and the other refusal with its path", records)
+	}
+	if counts["rate_limit"] != flood || len(found) != maxRefusalRecords+4 {
+		t.Errorf("%d records count %v, want %d that count all", len(found), counts, maxRefusalRecords+4)
+	}
+}
+
+func TestRefusalsGiveWayOnTheDisk(t *testing.T) {
+	l, _ := openRequestLog(t.TempDir())
+	owner := archive.Service{Name: "shop"}
+	refusals := l.fileFor(owner, api.RecordedRequest{Reason: "rate_limit"})
+	failures := l.fileFor(owner, api.RecordedRequest{Reason: "timeout", Failed: true})
+
+	if expendable := l.files.cfg.Expendable; !expendable(refusals) || expendable(failures) {
+		t.Errorf("want only the file %s to be expendable, not %s", refusals.Replica, failures.Replica)
+	}
+}
+
+func TestRequestsWithoutServiceAreHiddenFromScopedUsers(t *testing.T) {
+	l, history := openRequestLog(t.TempDir())
+	l.Record(proxy.RecordedRequest{Method: "GET", Host: "typo.example", Target: "/", Status: 404, Reason: "hosts"})
+
+	if found, _ := searchRequests(t, history); len(found) != 1 || found[0].Service != api.NoService {
+		t.Errorf("found %+v, want one request of %s", found, api.NoService)
+	}
+	if found, _ := searchRequests(t, history, "a", "b"); len(found) != 0 {
+		t.Errorf("a scoped user found %+v", found)
+	}
+}
+
+func BenchmarkRecordRefusal(b *testing.B) {
+	l, _ := openRequestLog(b.TempDir())
+	for i := 0; b.Loop(); i++ {
+		l.Record(rateLimited(i))
 	}
 }

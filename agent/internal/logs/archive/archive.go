@@ -44,7 +44,9 @@ type Config struct {
 	OwnersChanged func() uint64
 	// Dropped is called with the name of a service whose logs are deleted with its project.
 	Dropped func(service string)
-	Logger  *slog.Logger
+	// Expendable, if set, selects the files that are deleted before any other when room is needed.
+	Expendable func(File) bool
+	Logger     *slog.Logger
 
 	diskSpace func(dir string) (free, total int64) // replaced in tests
 }

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,19 +54,24 @@ func (a *Archive) prune() {
 	a.pruneLocked(0)
 }
 
-// pruneLocked deletes the files that have expired, and makes room for a new one. It takes from the service
-// that has the most, so that a noisy one only shortens its own history.
+// pruneLocked deletes the files that have expired, and makes room for a new one.
 func (a *Archive) pruneLocked(incoming int64) {
-	var shares []*share
+	expendable, others := map[string]*share{}, map[string]*share{} // by the name of the service
 	services := a.knownServices()
-	slices.SortFunc(services, func(a, b Service) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Added, b.Added)) })
+	slices.SortFunc(services, func(a, b Service) int { return cmp.Compare(a.Added, b.Added) })
+
 	a.used = 0
-	for i, sv := range services {
-		if i == 0 || sv.Name != services[i-1].Name {
-			shares = append(shares, &share{})
-		}
-		s := shares[len(shares)-1]
+	for _, sv := range services {
 		for _, f := range a.deleteExpired(sv) {
+			shares := others
+			if a.cfg.Expendable != nil && a.cfg.Expendable(f.File) {
+				shares = expendable
+			}
+			if shares[sv.Name] == nil {
+				shares[sv.Name] = &share{}
+			}
+
+			s := shares[sv.Name]
 			s.files = append(s.files, f)
 			s.size += f.size
 			a.used += f.size
@@ -73,14 +79,28 @@ func (a *Archive) pruneLocked(incoming int64) {
 	}
 
 	if limit := a.sizeLimit(a.used); a.used+incoming > limit {
-		for a.used > 0 && a.used+incoming > limit-limit/20 { // a little more, so that not every write needs a pass
-			s := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.size, b.size) })
-			oldest := s.files[0]
-			a.deleteFile(oldest.File)
-			s.files = s.files[1:]
-			s.size -= oldest.size
-			a.used -= oldest.size
+		target := limit - limit/20 - incoming // a little more, so that not every write needs a pass
+		a.shrinkTo(target, expendable)
+		a.shrinkTo(target, others)
+	}
+}
+
+// shrinkTo deletes files until all take at most target bytes, or the shares are empty. It takes from the service
+// that has the most, so that a noisy one only shortens its own history.
+func (a *Archive) shrinkTo(target int64, shares map[string]*share) {
+	names := slices.Sorted(maps.Keys(shares))
+	for a.used > target && len(names) > 0 {
+		largest := slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(shares[a].size, shares[b].size) })
+		s := shares[largest]
+		if s.size == 0 {
+			return
 		}
+
+		oldest := s.files[0]
+		a.deleteFile(oldest.File)
+		s.files = s.files[1:]
+		s.size -= oldest.size
+		a.used -= oldest.size
 	}
 }
 

@@ -27,11 +27,13 @@ func (a Commands) Requests() *cobra.Command {
 	var tail int
 
 	cmd := &cobra.Command{
-		Use: "requests [SERVICE…]", Short: "Show the requests that failed or were slow",
+		Use: "requests [SERVICE…]", Short: "Show the requests that failed, were slow or were refused",
 		Long: `Show the requests that failed, or whose response header took over a second or longer than
-alert.p95, grouped by path. Nodes keep them as long as logs, for 7 days by default.
+alert.p95, grouped by path. Those that orch itself refused or cut follow. If an error is orch's own,
+REASON names the rule or the setting. Nodes keep the requests as long as logs, for 7 days by default.
 
-Without a name it shows the whole project, or all services if no project is chosen.
+Without a name it shows the whole project. If no project is chosen, it shows all services, and the
+requests that matched no route.
 
 Paths have no query, and :id in place of numbers, IDs and tokens. In a flood, one line of --each
 stands for COUNT similar requests.`,
@@ -44,7 +46,7 @@ stands for COUNT similar requests.`,
 	f.StringVar(&period.Since, "since", "",
 		"Show requests since this `time`: 10m, 2d, yesterday, 14:30 (default 1h before the end)")
 	f.StringVar(&period.Until, "until", "", "Only show requests before this `time`; a date includes that day")
-	f.BoolVar(&q.Failed, "failed", false, "Only show requests that failed")
+	f.BoolVar(&q.Failed, "failed", false, "Only show requests that failed with a 5xx status")
 	f.BoolVar(&q.Slow, "slow", false, "Only show slow requests")
 	f.BoolVar(&each, "each", false, "List the latest requests instead of groups")
 	f.IntVarP(&tail, "tail", "n", 100, "Number of requests to list; implies --each")
@@ -57,7 +59,7 @@ stands for COUNT similar requests.`,
 		case err != nil:
 			return err
 		case q.Failed && q.Slow:
-			return errors.New("--failed cannot be combined with --slow: leave both out to see both kinds")
+			return errors.New("--failed cannot be combined with --slow: leave both out to see all kinds")
 		case tail < 1 || tail > api.MaxLogTail:
 			return fmt.Errorf("invalid --tail %d: expected 1 to %d", tail, api.MaxLogTail)
 		case period.Since == "":
@@ -123,7 +125,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 }
 
 func noRequests(q api.RequestQuery) string {
-	kind := "failed or slow"
+	kind := "failed, slow or refused"
 	if q.Failed {
 		kind = "failed"
 	} else if q.Slow {
@@ -142,24 +144,44 @@ func noRequests(q api.RequestQuery) string {
 	return text
 }
 
-func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
-	fmt.Fprintln(w, "SERVICE\tCOUNT\tMEDIAN\tWORST\tLAST\tSTATUS\tMETHOD\tPATH")
-	for _, g := range groups[:min(len(groups), maxGroupRows)] {
-		cli.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%d\t%s\t%s\n", g.Service, g.Count, formatMS(g.MedianMS),
-			formatMS(g.WorstMS), cli.FormatTime(g.Last), g.Status, cli.OrDash(g.Method), g.Path)
+// reasonColumn is the last column of a table. It is left out unless a row has a reason.
+type reasonColumn struct{ shown bool }
+
+func (c reasonColumn) cell(text string) string {
+	if !c.shown {
+		return ""
 	}
+	return "\t" + cli.OrDash(cli.OneLine(text))
+}
+
+func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
+	rows := groups[:min(len(groups), maxGroupRows)]
+	reasons := reasonColumn{slices.ContainsFunc(rows, func(g api.RequestGroup) bool { return g.Reason != "" })}
+
+	fmt.Fprintln(w, "SERVICE\tCOUNT\tMEDIAN\tWORST\tLAST\tSTATUS\tMETHOD\tPATH"+reasons.cell("REASON"))
+	for _, g := range rows {
+		cli.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%d\t%s\t%s", g.Service, g.Count, formatMS(g.MedianMS),
+			formatMS(g.WorstMS), cli.FormatTime(g.Last), g.Status, cli.OrDash(g.Method), cli.OrDash(g.Path))
+		fmt.Fprintln(w, reasons.cell(g.Reason))
+	}
+
 	if more := len(groups) - maxGroupRows; more > 0 {
 		fmt.Fprintf(w, "(%s: -o json has all)\n", cli.Plural(more, "more group"))
 	}
 }
 
 func writeRequests(w io.Writer, report api.RequestReport) {
-	fmt.Fprintln(w, "TIME\tCONTAINER\tREVISION\tMETHOD\tHOST\tPATH\tSTATUS\tDURATION\tCOUNT")
+	hasReason := func(r api.RecordedRequest) bool { return r.Reason != "" }
+	reasons := reasonColumn{slices.ContainsFunc(report.Requests, hasReason)}
+
+	fmt.Fprintln(w, "TIME\tCONTAINER\tREVISION\tMETHOD\tHOST\tPATH\tSTATUS\tDURATION\tCOUNT"+reasons.cell("REASON"))
 	var shown uint64
 	for _, r := range report.Requests {
 		container := r.Service + "/-"
 		if r.Number > 0 {
 			container = fmt.Sprintf("%s/%d", r.Service, r.Number)
+		} else if r.Service == api.NoService {
+			container = r.Service
 		}
 
 		revision := "-"
@@ -171,8 +193,9 @@ func writeRequests(w io.Writer, report api.RequestReport) {
 		if r.WorstMS > r.DurationMS {
 			duration += ".." + formatMS(r.WorstMS)
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\n", cli.FormatTime(r.At), container, revision,
-			cli.OrDash(r.Method), cli.OrDash(r.Host), r.Path, r.Status, duration, r.Count)
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d", cli.FormatTime(r.At), container, revision,
+			cli.OrDash(r.Method), cli.OrDash(r.Host), cli.OrDash(r.Path), r.Status, duration, r.Count)
+		fmt.Fprintln(w, reasons.cell(r.Reason))
 		shown += r.Count
 	}
 

@@ -102,3 +102,27 @@ func TestPeriodsAndRequestsNeedANewerNode(t *testing.T) {
 	clitest.WantRejected(t, "requests web", "needs an upgraded cluster")
 	clitest.WantRejected(t, "stats --since 1h", "needs an upgraded cluster")
 }
+
+func TestRequestsShowTheirReason(t *testing.T) {
+	clitest.ServeShop(t)
+	const reason = "the request body is too large (max_body)"
+	serveReports(t, map[string]any{"/v1/requests": api.RequestReport{
+		Count: 2,
+		Groups: []api.RequestGroup{
+			{Service: "web", Method: "GET", Path: "/", Status: 500, Count: 1},
+			{Service: "web", Method: "PUT", Path: "/photo", Status: 413, Count: 1, Reason: reason},
+		},
+		Requests: []api.RecordedRequest{{Service: api.NoService, Status: 413, Count: 2, Reason: reason}},
+	}})
+
+	for args, want := range map[string][]string{
+		"":       {"PATH REASON", "500 GET / -", "413 PUT /photo " + reason},
+		"--each": {"COUNT REASON", "(no service) - - - - 413", "2 " + reason},
+	} {
+		out, _, err := clitest.RunWithStreams(t, "requests web "+args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		clitest.WantText(t, out, want...)
+	}
+}
