@@ -163,7 +163,11 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 	case canReplaceUnstopped(v, sv, row):
 		return pendingRow("replace", row, "", "unless node "+n.ID+" comes back first", replacementDue(n)-now)
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
-		return pendingRow("keep", row, " on "+n.ID, "its data is on that node: start orchd there", noDueTime)
+		reason := "its data is on that node: start orchd there"
+		if len(n.SharedWith()) > 0 { // other nodes have the data too
+			reason = "it may still write to its volume, so it must stop before it is replaced: start orchd on that node"
+		}
+		return pendingRow("keep", row, " on "+n.ID, reason, noDueTime)
 	}
 	return pendingRow("keep", row, " on "+n.ID,
 		"it must stop before its replacement starts (rollout.order): start orchd on that node", noDueTime)

@@ -177,6 +177,14 @@ func TestDeadDaemonKeepsContainersThatMustNotRunTwice(t *testing.T) {
 	}
 }
 
+func TestDegradedContainerOnSharedStorageStaysBecauseItMayWrite(t *testing.T) {
+	m := newPlanModel(t, dataSpec("db", fsm.ScopeCluster, 2, "data"))
+	m.tryApply(fsm.ShareVolumes{Node: "a", With: "b", Shared: true})
+	m.setStatus("a", fsm.NodeDead)
+	m.run(3*replaceAfter, m.checkUnchanged())
+	m.wantUpcoming("keep db/1 on a", "it may still write to its volume")
+}
+
 func TestDegradedContainerStaysWhileItsReplacementFails(t *testing.T) {
 	m := newPlanModel(t, dataSpec("web", "", 1))
 	m.fails = func(row fsm.Container) bool { return row.Node != "a" }
