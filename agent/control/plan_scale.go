@@ -34,9 +34,15 @@ func planScale(v *fsm.State, now int64) []Action {
 		if allowed := limit(sv, d.Desired); allowed < d.Desired {
 			d.Desired, d.Reason = allowed, "limited by the project's share or the cluster's addresses; "+d.Reason
 		}
-		if d.Desired != sv.Decision.Desired {
-			plan = append(plan, Action{fsm.Decide{Service: sv.Name, Seen: sv.Index, Decision: d}, d.Reason})
+
+		before := sv.Decision.Desired
+		if d.Desired == before {
+			continue
 		}
+		if before > 0 && d.Desired > 0 { // not a start or a stop; the event has the counts only in its reason
+			d.Reason = fmt.Sprintf("from %d to %s: %s", before, containerCount(d.Desired), d.Reason)
+		}
+		plan = append(plan, Action{fsm.Decide{Service: sv.Name, Seen: sv.Index, Decision: d}, d.Reason})
 	}
 	return limitActions(plan)
 }

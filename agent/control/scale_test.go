@@ -63,6 +63,10 @@ func TestScaleJumpsToDesiredCount(t *testing.T) {
 		var seq uint64
 		c.reportRequests(&seq, 1_000_000)
 		c.waitUntil(2*time.Second, "the maximum", healthyRows(10))
+		const want = "from 1 to 10 containers: 1000000 requests in 2m, 20 per container"
+		if !slices.ContainsFunc(c.View().Events, func(e fsm.Event) bool { return e.Kind == "scaled" && e.Reason == want }) {
+			t.Errorf("events = %+v, want one that it scaled %s", c.View().Events, want)
+		}
 		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 4})
 		c.waitUntil(time.Second, "manual scaling is immediate, highest ports first", func(v *fsm.State) bool {
 			rows := v.Rows("acts")

@@ -11,7 +11,7 @@ var displayNames = map[string]string{
 	"cluster-made":       "cluster-created",
 	"forgotten":          "removed",
 	"image-came":         "image-fetched",
-	"polled":             "health-checked",
+	"polled":             "leader-elected",
 	"registry-forgotten": "registry-logout",
 	"registry-known":     "registry-login",
 	"renewed":            "replaced",

@@ -7,7 +7,7 @@ const NAMES = new Map([
   ['cluster-made', 'cluster-created'],
   ['forgotten', 'removed'],
   ['image-came', 'image-fetched'],
-  ['polled', 'health-checked'],
+  ['polled', 'leader-elected'],
   ['registry-forgotten', 'registry-logout'],
   ['registry-known', 'registry-login'],
   ['renewed', 'replaced'],

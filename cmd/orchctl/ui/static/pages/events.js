@@ -17,7 +17,7 @@ function tone({ kind, code }) {
   if (/failed|failing$|died|killed|dead|missing|timed-out|unhealthy|lost/.test(kind)) return 'bad';
   if (/suspect|back-off|unready|silent|rolled-back|port-taken|abandoned/.test(kind)) return 'warn';
   if (/healthy|ready|alive|passed|recovered|restored|completed|rolled-out/.test(kind)) return 'good';
-  return /^(service|scale|node|leader)/.test(kind) ? 'info' : 'idle';
+  return /^(service|scale|node|leader)/.test(displayName(kind)) ? 'info' : 'idle';
 }
 
 /**
