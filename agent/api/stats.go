@@ -91,6 +91,8 @@ type ContainerStats struct {
 	// RequestRate is the requests per second from all nodes, over the last few seconds.
 	RequestRate float64 `json:"request_rate"`
 	Usage       *Usage  `json:"usage,omitempty"`
+	// RecentRequests counts the requests from all nodes in the last two minutes. An older node adds none.
+	RecentRequests uint64 `json:"recent_requests,omitempty"`
 }
 
 // MissingNode is a node whose figures are not included.

@@ -173,6 +173,7 @@ func addContainers(containers map[stats.Container]*ContainerStats, r stats.Repor
 		if c.Node == r.Node {
 			c.Usage = usageOf(reported.Usage)
 		}
+		c.RecentRequests += reported.Requests
 		if reported.Rate > 0 {
 			c.RequestRate = roundFigure(c.RequestRate + reported.Rate)
 			targets[c.Node] = roundFigure(targets[c.Node] + reported.Rate)

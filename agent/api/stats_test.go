@@ -85,7 +85,7 @@ func TestStatsAreMergedAcrossNodes(t *testing.T) {
 			t.Fatalf("stats = %+v, %v; want two nodes", s, err)
 		}
 		wantJSON(s.Services, `[{"name":"web","traffic":{"requests":50,"errors":5,`+rest)
-		wantJSON(s.Containers, `[{"service":"web","number":1,"node":"n2","request_rate":10,`+usage+`}]`)
+		wantJSON(s.Containers, `[{"service":"web","number":1,"node":"n2","request_rate":10,`+usage+`,"recent_requests":100}]`)
 		wantJSON(s.Cluster.Usage, `{"cpu":2,"memory_bytes":200,"disk_bytes":14}`)
 		wantJSON(s.Nodes[0].Targets, `{"n2":9}`)
 		wantJSON(s.Missing, `[]`)

@@ -85,6 +85,8 @@ type ContainerReport struct {
 	Container
 	Rate  float64 `json:"rate,omitempty"`
 	Usage Usage   `json:"usage,omitzero"`
+	// Requests is how many the node has sent to it within AlertWindow.
+	Requests uint64 `json:"requests,omitempty"`
 }
 
 // Recorder takes a sample every second, and responds to queries.
@@ -209,6 +211,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 	node.setInFlight(inFlight)
 	r.node.add(r.end-1, node)
 	r.recordOutcomes(in.Responses)
+	r.recordRequests(in.Responses)
 }
 
 // Report returns the figures that this node has in memory.
@@ -260,8 +263,16 @@ func (r *Recorder) containerReports() (out []ContainerReport) {
 			requests[c.Container] += c.Latency.Count()
 		}
 	}
+
+	inWindow := r.requestsInWindow()
+	for c := range inWindow {
+		if _, listed := requests[c]; !listed {
+			requests[c] = 0
+		}
+	}
+
 	for c, n := range requests {
-		out = append(out, ContainerReport{c, float64(n) / max(1, seconds), r.resources.Containers[c]})
+		out = append(out, ContainerReport{c, float64(n) / max(1, seconds), r.resources.Containers[c], inWindow[c]})
 	}
 	return out
 }

@@ -122,7 +122,7 @@ func TestCurrentFiguresIncludeAnOverdueSample(t *testing.T) {
 	r.second++
 	got := r.Report(Query{Current: true, From: r.second - 60, Step: 60})
 	wantRequests(t, []Sample{got.Points[0], got.Services["web"]}, 190, 190)
-	if want := []ContainerReport{{web1, 5, usage}}; !slices.Equal(got.Containers, want) || got.Services["web"].Usage != usage {
+	if want := []ContainerReport{{web1, 5, usage, 313}}; !slices.Equal(got.Containers, want) || got.Services["web"].Usage != usage {
 		t.Errorf("report = %+v, want containers %v and their usage", got, want)
 	}
 }

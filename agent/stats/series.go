@@ -48,6 +48,7 @@ type series struct {
 	began, saved            int64
 	failed, slow, abandoned onset
 	outcomes                []timedOutcomes // within AlertWindow, oldest first
+	requests                []timedRequests // likewise
 }
 
 func newSeries(began int64) *series {
