@@ -22,7 +22,7 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 {{range $sv := .Status.Services}}{{with .Failing}}<p class="bad">{{$sv.Name}} is failing {{template "alert" .}}</p>
 {{end}}{{with .Slow}}<p class="bad">{{$sv.Name}} is slow {{template "alert" .}}</p>
 {{end}}{{end}}<h2>Containers</h2><table><tr><th>Container<th>Node<th>Port<th>Status<th>Turn<th>Generation<th>Phase<th>Image<th>Reason</tr>
-{{range .Rows}}<tr><td>{{.Service}}/{{.Number}}<td>{{.Node}}<td>{{.Port}}<td>{{if .Status}}True{{else}}<span class="bad">False</span>{{end}}<td>{{.Turn}}<td>{{.Generation}}<td>{{.Phase}}<td>{{.Image}}<td>{{.Reason}}</tr>{{else}}<tr><td colspan="9">No containers. Deploy a service with "orchctl apply -f FILE"</tr>{{end}}</table>
+{{range .Rows}}<tr><td>{{.Service}}/{{.Number}}<td>{{.Node}}<td>{{.Port}}<td>{{if .Status}}True{{else}}<span class="bad">False</span>{{end}}<td>{{if .ExactTurn}}{{.Turn}}{{else}}-{{end}}<td>{{.Generation}}<td>{{.Phase}}<td>{{.Image}}<td>{{.Reason}}</tr>{{else}}<tr><td colspan="9">No containers. Deploy a service with "orchctl apply -f FILE"</tr>{{end}}</table>
 {{with .Status.Pending}}<h2>Pending actions</h2><table><tr><th>Action<th>Due in<th>Reason</tr>
 {{range .}}<tr><td>{{.What}}<td>{{.DueInMS}} ms<td>{{.Reason}}</tr>{{end}}</table>
 {{end}}<h2>Services</h2><table><tr><th>Service<th>Desired<th>Healthy<th>Range<th>Turn<th>Requests<th>Hosts<th>Reason</tr>

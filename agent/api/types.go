@@ -35,6 +35,8 @@ type Row struct {
 	// Restarts counts its crashes and failed health checks. A deploy or a planned move resets it.
 	Restarts    int     `json:"restarts"`
 	LastRestart Restart `json:"last_restart,omitzero"`
+	// ExactTurn is set if its service has 'turn: exact'. Only then does Turn mark the row of the next request.
+	ExactTurn bool `json:"exact_turn,omitempty"`
 	// RestartsUnknown is set by the client for a node that does not count them.
 	RestartsUnknown bool `json:"-"`
 }
@@ -287,13 +289,17 @@ func Rows(v *fsm.State) []Row { return RowsAt(v, v.Stamp) }
 func RowsAt(v *fsm.State, now int64) []Row {
 	rows := make([]Row, 0, len(v.Containers))
 	next := make(map[string]int, len(v.Services)) // the number of the container whose turn it is
+	exact := make(map[string]bool, len(v.Services))
 	for _, sv := range v.Services {
+		exact[sv.Name] = sv.Spec.Turn == "exact"
 		if c, ok := v.TurnRow(sv.Name); ok {
 			next[sv.Name] = c.Number
 		}
 	}
+
 	for _, c := range v.Containers {
 		r := rowOf(v, c, now)
+		r.ExactTurn = exact[c.Service]
 		if next[c.Service] == c.Number {
 			r.Turn = 1
 		}

@@ -61,7 +61,7 @@ func ContainerTable(w io.Writer, rows []api.Row, wide TableWidth) {
 
 		cells := []any{fmt.Sprintf("%s/%d", r.Service, r.Number), r.State, restarts, Age(r.Started), cmp.Or(r.Node, "-"), port}
 		if wide {
-			cells = append(cells, healthCheckCell(r), r.Turn, r.Generation, r.Phase, r.Image)
+			cells = append(cells, healthCheckCell(r), turnCell(r), r.Generation, r.Phase, r.Image)
 		}
 		if !r.LastRestart.At.IsZero() && r.State == api.StateHealthy && r.Reason == "" {
 			r.Reason = fmt.Sprintf("restarted %s ago: %s", Age(r.LastRestart.At), r.LastRestart.Reason)
@@ -84,6 +84,14 @@ func healthCheckCell(r api.Row) string {
 		return "True"
 	}
 	return "False"
+}
+
+// turnCell marks no row of a service with leased turns, because each node is at its own position in its lease.
+func turnCell(r api.Row) string {
+	if !r.ExactTurn {
+		return "-"
+	}
+	return strconv.Itoa(r.Turn)
 }
 
 // ServiceTable writes the table of 'orchctl ls'.

@@ -71,6 +71,18 @@ func TestTablesOfAnOlderNode(t *testing.T) {
 		"web/1 healthy - - n1 8000", "web/2 crashing - - n2 8001 exited; relaunches so far: 3, next in 4s")
 }
 
+func TestContainerTableMarksOnlyAnExactTurn(t *testing.T) {
+	var table strings.Builder
+	ContainerTable(&table, []api.Row{
+		{Service: "exact", Number: 1, ExactTurn: true},
+		{Service: "exact", Number: 2, ExactTurn: true, Turn: 1},
+		{Service: "leased", Number: 1, Turn: 1},
+	}, Wide)
+
+	wantLines(t, table.String(), "CONTAINER STATE RESTARTS AGE NODE PORT STATUS TURN GENERATION PHASE IMAGE REASON",
+		"exact/1 0 - - - - 0 0", "exact/2 0 - - - - 1 0", "leased/1 0 - - - - - 0")
+}
+
 func TestEventTableFoldsRepeats(t *testing.T) {
 	var events []api.Event
 	add := func(kind, service, reason string) {

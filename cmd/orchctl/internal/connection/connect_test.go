@@ -11,7 +11,7 @@ import (
 	"orch/cmd/orchctl/internal/clitest"
 )
 
-const psResponse = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"generation":2,"phase":"pending","image":"acts:1","reason":"exit code 1"}]`
+const psResponse = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"exact_turn":true,"generation":2,"phase":"pending","image":"acts:1","reason":"exit code 1"}]`
 
 func TestLocalNodeIsFoundPastStaleSocket(t *testing.T) {
 	t.Chdir(t.TempDir())

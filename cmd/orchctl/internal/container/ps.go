@@ -32,7 +32,8 @@ func (a Commands) PS() *cobra.Command {
 
   STATUS       True if it passes its health check and False if not; Degraded if it passes
                but its node is dead
-  TURN         1 for the container of the next turn that no node has taken, otherwise 0
+  TURN         with 'turn: exact', 1 for the container that gets the next request and 0 for
+               the others; "-" with leased turns, because each node then has its own next one
   GENERATION   increases each time the container is replaced under the same number
   PHASE        pending, starting, running, draining, stopped, completed or failed
   IMAGE        the image that it runs`,
