@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -41,25 +44,22 @@ func followReadme(t *testing.T, dev *devCluster) {
 	shell.runNext() // sends the requests
 	before := shell.waitForContainers(0)
 
-	turns := regexp.MustCompile(`acts/\d+`).FindAllString(shell.runNext(), -1)
-	containers := slices.Compact(slices.Sorted(slices.Values(turns)))
-	if len(turns) != 6 || len(containers) != 3 || !slices.Equal(turns[:3], turns[3:]) {
-		t.Errorf("responses came from %v, want two equal rounds of three containers", turns)
-	}
+	shell.repeatNext("the turn goes round, and the marked container answers", turnGoesRound)
 
 	shell.runNext() // crashes a container
 	if after := shell.waitForContainers(1); !slices.Equal(after, before) {
 		t.Errorf("ports after the crash = %v, want %v", after, before)
 	}
 
-	shell.runNext() // kills n1
+	stopRequests := requestUntilStopped(t, dev.urls[1:])
+	if out := shell.runNext(); !strings.Contains(out, "acts/") {
+		t.Errorf("response just after n1 was killed = %q, want one from a container", out)
+	}
 	shell.repeatNext("n1 is dead, and another node leads", func(out string) bool {
 		return regexp.MustCompile(`(?m)^n1 .*dead`).MatchString(out) &&
 			regexp.MustCompile(`(?m)^n[23] .*leader`).MatchString(out)
 	})
-	if out := shell.runNext(); !strings.Contains(out, "acts/") {
-		t.Errorf("response without n1 = %q, want one from a container", out)
-	}
+	stopRequests()
 
 	if len(shell.commands) > 0 {
 		t.Errorf("the README has commands that this test does not run: %q", shell.commands)
@@ -69,7 +69,61 @@ func followReadme(t *testing.T, dev *devCluster) {
 	dev.checkDownLeavesNothing()
 }
 
-// readmeCommands returns the indented lines under "Run it", without their comments.
+var (
+	// markedContainer matches a line of `orchctl ps -o wide` with TURN 1.
+	markedContainer    = regexp.MustCompile(`(?m)^(acts/\d+) .* True +1 `)
+	answeringContainer = regexp.MustCompile(`X-Orch-Container: (acts/\d+)`)
+)
+
+// turnGoesRound reports whether each of three tables marks another container, which then answers.
+func turnGoesRound(out string) bool {
+	var answered []string
+	for _, step := range strings.Split(out, "CONTAINER ")[1:] {
+		marked, answer := markedContainer.FindAllStringSubmatch(step, -1), answeringContainer.FindStringSubmatch(step)
+		if len(marked) != 1 || answer == nil || marked[0][1] != answer[1] {
+			return false
+		}
+		answered = append(answered, answer[1])
+	}
+
+	slices.Sort(answered)
+	return slices.Equal(answered, []string{"acts/1", "acts/2", "acts/3"})
+}
+
+// requestUntilStopped keeps sending requests to each URL. The test fails if one of them does. They are few, because
+// each counts for autoscaling.
+func requestUntilStopped(t *testing.T, urls []string) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
+
+	var senders sync.WaitGroup
+	for _, url := range urls {
+		senders.Go(func() {
+			for ticks := time.Tick(250 * time.Millisecond); ctx.Err() == nil; <-ticks {
+				resp, err := client.Get(url + "api/v1/categories")
+				if err != nil {
+					t.Errorf("a request failed: %v", err)
+					return
+				}
+				resp.Body.Close()
+
+				if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNoContent {
+					t.Errorf("%s responded with %s, want a success", url, resp.Status)
+				}
+			}
+		})
+	}
+
+	stop = func() {
+		cancel()
+		senders.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// readmeCommands returns the indented lines under "Run it", without their comments. What follows a pause of 5 s is a
+// command of its own, so that the test can repeat it.
 func readmeCommands(t *testing.T) []string {
 	t.Helper()
 	readme, err := os.ReadFile("../../README.md")
@@ -78,6 +132,7 @@ func readmeCommands(t *testing.T) []string {
 	}
 	_, section, _ := strings.Cut(string(readme), "\n## Run it\n")
 	section, _, _ = strings.Cut(section, "\n## ")
+	section = strings.ReplaceAll(section, "; sleep 5;", "\n    sleep 5;")
 
 	var commands []string
 	for _, line := range regexp.MustCompile(`(?m)^    [^#\n]+`).FindAllString(section, -1) {

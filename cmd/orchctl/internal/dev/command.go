@@ -38,7 +38,9 @@ func Command(s *cli.Session) *cobra.Command {
 Each node is an orchd process on its own loopback address, so it does not interfere with
 anything else on this machine. Running nodes are left alone and stopped nodes restart with
 their data, so you can run this command again after a reboot or after killing a node.
-Neither root nor Docker is required.`,
+Neither root nor Docker is required.
+
+acts runs with 'turn: exact', so 'orchctl ps -o wide' shows which container answers next.`,
 		Example: "  orchctl dev up\n  orchctl dev up --nodes 5 --engine process",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withCluster(func(d *devCluster) error {

@@ -33,6 +33,7 @@ func (d *devCluster) actsSpec() (fsm.Spec, error) {
 
 	s := specs[0]
 	s.ExposeInternal, s.DebugHeaders = true, true
+	s.Turn = "exact" // one can watch it move, and a commit for each request costs little on one machine
 	if d.engine != engineDocker {
 		return s, nil
 	}

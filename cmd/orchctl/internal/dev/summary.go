@@ -73,6 +73,8 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see in X-Orch-Container which container responds")
 	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
 		"autoscale to three containers with 50 requests in two minutes")
+	d.printSuggestion("curl -s -o /dev/null "+url+"/api/v1/categories; "+d.ctl+" ps -o wide",
+		"then see TURN move to the next container with each request")
 	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
 
 	if d.nodes > 1 {
