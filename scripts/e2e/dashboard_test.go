@@ -23,6 +23,7 @@ const dashboardSpec = `name: shop
 image: %s
 env: {BANNER: "` + dashboardMarkup + `\n"}
 scale: {min: 1, max: 3}
+turn: exact
 volumes: [{name: orders, target: /data, scope: cluster, backup: {every: 24h}}]
 jobs: {report: {schedule: '30 2 29 2 *', command: [/migrate, report]}}
 ` + fastRollout
@@ -47,6 +48,7 @@ func TestDashboard(t *testing.T) {
 		b.expectNoErrors(step[1] == "login")
 	}
 	visitDashboardPages(b, "#injected, [data-action]")
+	expectCoreBeforeCharts(b)
 	b.waitFor("location.hash = '#/services/shop'")
 	b.waitForText("main", "The rest needs the deploy role")
 	searchDashboardLogs(b)
@@ -89,6 +91,7 @@ func TestDashboard(t *testing.T) {
 	})
 	leader.Kill()
 	b.waitFor("document.querySelector('body[data-state=live] [data-leader]').dataset.leader !== %q", leader.ID)
+	b.waitForText("main", "leader-elected")
 	confirmAction(b, "#/services/shop", "stop", "orchctl stop shop", "is stopping")
 	b.waitForText("[data-action=start]", "Start")
 
@@ -99,6 +102,33 @@ func TestDashboard(t *testing.T) {
 	}
 	b.waitForText("body[data-state=stale] main", "shop")
 	b.expectNoErrors(true)
+}
+
+// expectCoreBeforeCharts checks that a laptop's first screen has the map, the table with its turn and the window of
+// requests, in that order, and that the charts follow.
+func expectCoreBeforeCharts(b *browser) {
+	b.t.Helper()
+	const box = "document.querySelector(%q).getBoundingClientRect()"
+	b.do(chromedp.EmulateViewport(1366, 900))
+
+	for _, page := range []struct {
+		route, chart string
+		core         []string
+	}{
+		{"#/", ".sparkline", []string{".map:has(.chip.next)", "table:has(.tag.next)", ".steps"}},
+		{"#/services/shop", ".chart", []string{"table:has(.tag.next)", ".steps"}},
+	} {
+		b.waitFor("location.hash = %q", page.route)
+		for i, part := range page.core {
+			b.waitFor(box+".bottom + scrollY <= 900", part)
+			b.waitFor(box+".bottom <= "+box+".top", part, page.chart)
+			if i > 0 {
+				b.waitFor(box+".top <= "+box+".top", page.core[i-1], part)
+			}
+		}
+	}
+
+	b.expectFitsPhone()
 }
 
 // awaitLeaderOnMap asks the cluster each time, because a busy machine can cause an election.

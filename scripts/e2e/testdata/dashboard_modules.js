@@ -73,10 +73,21 @@ function testLoadFollowsTheTarget() {
 
 function testSharesAreOfTheWholeService() {
   /** @type {any[]} */
-  const containers = [['web', 6], ['web', 2], ['web', 0], ['api', 5], ['idle', 0]].map(([service, rate], number) =>
-    ({ service, number, request_rate: rate, node: 'n1', phase: 'running', reason: '' }));
+  const containers = [['web', 6], ['web', 2], ['web', 0], ['api', 5], ['idle', 0]].map(([service, count], number) =>
+    ({ service, number, recent_requests: count || undefined, request_rate: 1, node: 'n1', phase: 'running' }));
   render(document.body, containerTable(/** @type {Cluster} */ ({ stats: { containers } }), containers.slice(1)));
-  expect('shares', textsOf('[data-label=Share]'), '25%,0%,100%,–');
+  expect('shares', textsOf('[data-label^=Share]'), '25%,0%,100%,–');
+}
+
+function testOnlyAnExactTurnIsMarked() {
+  for (const { exact, want } of [{ exact: true, want: 'web/2|next in turn|–,next' }, { exact: false, want: '||' }]) {
+    const containers = [0, 1].map((turn) =>
+      ({ service: 'web', number: turn + 1, node: 'n1', phase: 'running', turn, exact_turn: exact }));
+    /** @type {any} */
+    const cluster = { status: { nodes: [{ id: 'n1', status: 'alive' }] }, containers };
+    render(document.body, [clusterMap(cluster), containerTable(cluster, cluster.containers)]);
+    expect(`marks with exact_turn ${exact}`, ['.chip.next span', '.key.next', 'td.turn'].map(textsOf).join('|'), want);
+  }
 }
 
 function testHealthSummary() {
@@ -89,6 +100,8 @@ function testHealthSummary() {
     { status: { impaired: [{ what: 'slow disk' }] }, want: 'good' },
     { status: { impaired: [{ what: 'job' }] }, want: 'warn' },
     { status: { nodes: [{ id: 'n2', status: 'dead' }] }, want: 'warn' },
+    { status: { votes: { all: 3, able: 3 } }, want: 'good' },
+    { status: { votes: { all: 3, able: 2 } }, want: 'warn' },
     { status: { services: [{ ...web, healthy: 1 }] }, want: 'warn' },
     { status: { services: [{ ...web, healthy: 0 }] }, want: 'bad' },
     { status: { leader: '' }, want: 'bad' },
@@ -291,6 +304,7 @@ testChartLeavesGaps();
 testLoadAndContainersHaveTheirOwnAxes();
 testLoadFollowsTheTarget();
 testSharesAreOfTheWholeService();
+testOnlyAnExactTurnIsMarked();
 testHealthSummary();
 testPlannedPause();
 testPreviewsAreNoProblem();

@@ -4,7 +4,7 @@
 import { badge, card, detail, link } from './components.js';
 import { h } from './dom.js';
 import { plural, rate } from './format.js';
-import { containerState, nodeState } from './health.js';
+import { containerState, isNext, nodeState } from './health.js';
 import { icon } from './icons.js';
 import { href } from './router.js';
 
@@ -38,7 +38,7 @@ function chip(container, named, perSecond) {
   const [state, tone] = containerState(container);
   const props = {
     key: name, href: href('services', container.service), title: [name, state, container.reason].filter(Boolean).join(' · '),
-    class: named && container.turn && perSecond ? `${tone} next` : tone,
+    class: named && isNext(container) ? `${tone} next` : tone,
     tabindex: -1, // the node's page has the same links, without a thousand tab stops here
   };
   if (!named) return h('a.square', props);
@@ -64,7 +64,7 @@ export function clusterMap({ status, containers, stats }) {
   const busiest = new Set([...between].sort((a, b) => b.rate - a.rate).slice(0, MAX_FLOWS));
   const legend = h('div.legend', {},
     h('span.key.good', {}, 'healthy'), h('span.key.info', {}, 'starting'), h('span.key.warn', {}, 'not ready'), h('span.key.bad', {}, 'unhealthy'),
-    named && h('span.key.next', {}, 'next in turn'));
+    named && containers.some(isNext) && h('span.key.next', {}, 'next in turn'));
   return card('Cluster', legend, h('div.map', {},
     h('div.clients', {}, icon('clients'), h('strong', {}, 'Clients'), detail(rate(stats?.cluster.traffic?.request_rate))),
     rows.map(({ node, figures, own }) =>

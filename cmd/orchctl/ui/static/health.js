@@ -81,6 +81,12 @@ export function containerState({ state, phase, status, degraded, ready, code }) 
   return ready === false ? ['not ready', 'warn'] : ['healthy', 'good'];
 }
 
+/**
+ * Only an exact turn says which container gets the next request. With leases, each node has its own next one.
+ * @param {Container} container
+ */
+export const isNext = ({ turn, exact_turn: exact }) => Boolean(exact && turn);
+
 /** @param {NodeInfo} node @returns {State} */
 export function nodeState({ status, drained, applied_index: appliedIndex }) {
   // Without a leader, nobody records that a node has died.
@@ -207,7 +213,8 @@ export function summary(cluster) {
   const inState = (/** @type {'failing' | 'slow'} */ state) =>
     clause(counted.filter((s) => alerts(s)[state] && !down.includes(s.name)).map((s) => s.name), 'service', state);
   const clauses = [
-    clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers'),
+    clause(dead, 'node', 'down') || voterClause(cluster.status),
+    clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers'),
     clause(unhealthy, 'service', 'running but unhealthy'),
     clause(overdue, 'project', 'still being rolled back'), inState('failing'), inState('slow'),
   ].filter(Boolean);
@@ -240,6 +247,16 @@ function plannedClauses(cluster, services) {
     clause(pausedFor('volume'), 'service', 'paused while a volume is copied'),
     clause(pausedFor('start'), 'service', 'starting'),
   ].filter(Boolean);
+}
+
+/**
+ * A voter is unavailable for some seconds before its node is declared dead.
+ * @param {Partial<Status>} status
+ */
+function voterClause({ votes }) {
+  if (!votes || votes.able === votes.all) return '';
+  const unavailable = votes.all - votes.able;
+  return `${unavailable} of ${plural(votes.all, 'voter')} ${unavailable === 1 ? 'is' : 'are'} unavailable`;
 }
 
 /** @param {string[]} clauses */

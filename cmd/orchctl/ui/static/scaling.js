@@ -60,6 +60,10 @@ function thresholds({ min, max, requests_in_window: requests }, target) {
 }
 
 /** @param {Service} service @param {ServiceSettings} [settings] */
+export const scalesOnRequests = ({ min, max }, settings) =>
+  min < max && Boolean(settings?.scale.requests_per_container);
+
+/** @param {Service} service @param {ServiceSettings} [settings] */
 export function scalingCard(service, settings) {
   const { window = '', requests_per_container: target = 0, cpu, workers, in_flight: inFlight } = settings?.scale ?? {};
   const fixed = service.min === service.max;

@@ -41,7 +41,7 @@ interface ServiceSettings {
 interface Container {
   service: string; number: number; node: string; addr: string; status: boolean; turn: number; generation: number;
   phase: string; image: string; reason: string; code?: string; degraded?: boolean; ready?: boolean;
-  state?: string; restarts?: number;
+  state?: string; restarts?: number; exact_turn?: boolean;
 }
 interface NodeInfo {
   id: string; addr: string; role: string; status: string; version: string; applied_index: number;
@@ -60,7 +60,7 @@ interface NodeStats extends Figures { id: string; capacity?: Usage; targets?: Re
 interface MissingNode { node: string; reason: string }
 interface Stats {
   at: string; cluster: Figures; services: (Figures & { name: string })[]; nodes: NodeStats[]; missing: MissingNode[] | null;
-  containers: { service: string; number: number; request_rate: number; usage?: Usage }[];
+  containers: { service: string; number: number; request_rate: number; recent_requests?: number; usage?: Usage }[];
 }
 interface Point extends Figures { at: string; nodes?: number }
 interface StatsHistory { step_ms: number; points: Point[]; missing: MissingNode[] | null }

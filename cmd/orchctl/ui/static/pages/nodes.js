@@ -64,8 +64,8 @@ export function nodePage(cluster, id) {
   const containers = cluster.containers.filter((c) => c.node === id);
   return [
     pageHeader([id, badges(node)], node.addr, drainButton(node)),
-    historySection({ node: id }, ['cores', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.nodes.find((n) => n.id === id)),
     card('Containers', '', containers.length ? containerTable(cluster, containers) : h('p.body.muted', {}, 'This node runs no containers.')),
+    historySection({ node: id }, ['cores', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.nodes.find((n) => n.id === id)),
     h('div.columns', {}, recentEvents({ node: id }), card('Machine', '', nodeSummary(cluster, node))),
   ];
 }

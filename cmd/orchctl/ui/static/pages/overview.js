@@ -1,13 +1,15 @@
 // @ts-check
 import { plot } from '../chart.js';
 import { clusterMap } from '../cluster_map.js';
-import { card, detail, noServices, notice, problemList, prose } from '../components.js';
+import { card, detail, link, noServices, notice, problemList, prose } from '../components.js';
+import { containerTable } from '../container_table.js';
 import { h } from '../dom.js';
 import { capitalize, duration, percent, percentile, rate } from '../format.js';
 import { describeQuorum, errorShare, plannedRollbacks, problems, summary } from '../health.js';
 import { CHARTS, chartPoints, hasHistory, loadHistory, missingNote } from '../history.js';
 import { icon } from '../icons.js';
 import { href } from '../router.js';
+import { scalingCard } from '../scaling.js';
 import { lastChange, recentEvents } from './events.js';
 import { byProject, serviceTable } from './services.js';
 
@@ -31,6 +33,24 @@ function headlineFigures({ stats, status }) {
     figure('Errors', percent(errorShare(traffic)), CHARTS.errors),
     figure('Latency, p95', percentile(traffic?.p95_ms), CHARTS.latency),
     figure('Healthy containers', [total('healthy'), h('small', {}, ` of ${total('desired')}`)], CHARTS.containers));
+}
+
+/**
+ * Shows the containers and the scaling of the only service, or else of the first with an exact turn.
+ * @param {Cluster} cluster
+ */
+function featuredService(cluster) {
+  const { services } = cluster.status;
+  const name = services.length === 1 ? services[0].name : cluster.containers.find((c) => c.exact_turn)?.service;
+  const service = services.find((s) => s.name === name);
+  const containers = cluster.containers.filter((c) => c.service === name);
+  if (!service || containers.length === 0) return null;
+
+  return h('div.columns', {},
+    card(h('span', {}, 'Containers of ', link('services', service.name)),
+      h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`),
+      containerTable(cluster, containers, ['Image', 'Requests', 'CPU', 'Memory', 'Reason'])),
+    scalingCard(service, cluster.services[service.name]));
 }
 
 /** @param {Status} status */
@@ -58,6 +78,8 @@ export function overviewPage(cluster) {
       h('p.muted', {}, status.leader && `Leader ${status.leader} · `, status.votes.all > 0 && describeQuorum(status)),
       lastChange())),
     found.length > 0 && card('', '', problemList(found)),
+    clusterMap(cluster),
+    featuredService(cluster),
     headlineFigures(cluster),
     cluster.stats_error && notice('info', `There are no figures: ${cluster.stats_error}`),
     missingNote(cluster.stats?.missing),
@@ -68,6 +90,5 @@ export function overviewPage(cluster) {
         card('What happens next', '', nextActions(status)),
         notes.length > 0 && card('Notes', '', problemList(notes))),
       recentEvents({})),
-    clusterMap(cluster),
   ];
 }

@@ -13,7 +13,7 @@ import { historySection } from '../history.js';
 import { requestsCard } from '../requests.js';
 import { load } from '../resources.js';
 import { href } from '../router.js';
-import { loadChart, scalingCard } from '../scaling.js';
+import { loadChart, scalesOnRequests, scalingCard } from '../scaling.js';
 import { loadEvents, recentEvents } from './events.js';
 import { addresses } from './services.js';
 
@@ -90,6 +90,8 @@ export function servicePage(cluster, name) {
   const project = settings?.project && [' · project ', link('projects', settings.project)];
   const none = noContainers(service, settings);
   const charts = ['requests', 'errors', 'latency', loadChart(service, settings?.scale), 'cpu', 'memory'];
+  const hasOneImage = containers.every((c) => c.image === settings?.image); // the header names it
+  const hasWindow = scalesOnRequests(service, settings);
   const acceptsChanges = !settings?.removing && !(settings?.stopped && service.planned);
   return [
     pageHeader([name, badge(...serviceState(cluster, service))], [facts.filter(Boolean).join(' · '), project],
@@ -98,14 +100,16 @@ export function servicePage(cluster, name) {
         serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
     problem && [card('', '', problemList([problem])), crashCard(name)],
     service.rollout?.outcome === 'rolling' && notice('info', `Revision ${service.rollout.revision} is being rolled out.`),
+    card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`),
+      containers.length ? containerTable(cluster, containers, hasOneImage ? ['Image'] : []) : none),
+    hasWindow && scalingCard(service, settings),
     historySection({ service: name }, charts,
       cluster.stats?.services.find((s) => s.name === name), markers(name, revisions)),
-    card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`), containers.length ? containerTable(cluster, containers) : none),
     requestsCard(cluster, name),
     !problem && crashCard(name),
     deploymentsCard(cluster, settings?.project),
     h('div.columns', {},
       h('div.stack', {}, configurationCard(service, settings), card('Revisions', '', loaded(history, () => revisionList(name, revisions)))),
-      h('div.stack', {}, recentEvents({ service: name }), scalingCard(service, settings))),
+      h('div.stack', {}, recentEvents({ service: name }), !hasWindow && scalingCard(service, settings))),
   ];
 }
