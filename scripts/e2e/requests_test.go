@@ -89,6 +89,37 @@ func TestFailedRequestsAreKept(t *testing.T) {
 	})
 }
 
+// What one node refuses, another lists with the setting, and the service does not count as failing.
+func TestRefusalsAreListedWithTheirReasons(t *testing.T) {
+	runParallel(t)
+	c := newVolumeCluster(t, 2, testdataImage(t, "status"))
+	path, err := c.WriteSpec("web", fmt.Sprintf(`{name: web, image: %s, env: {STATUS: 200}, hosts: [shop.test],
+  routes: [/health, /api], health: {path: /health, failures: 10}, scale: {max: 1}}`, c.image))
+	c.must(err)
+	c.ctl("apply", "-p", "shop", "-f", path, "--yes", "--wait", "1m")
+
+	other := c.Nodes[1]
+	c.await("the shop is served", func() error { return c.getFromShop(other, "/health", http.StatusOK) })
+	c.must(c.getFromShop(other, "/api/v1/_elastic", http.StatusForbidden))
+	c.must(c.getFromShop(other, "/api/"+strings.Repeat("x", 20<<10), http.StatusRequestURITooLong))
+	c.must(c.getFromShop(other, "/typo", http.StatusNotFound))
+
+	hasRefusal := func(r api.RequestReport, service, setting string) bool {
+		return slices.ContainsFunc(r.Groups, func(g api.RequestGroup) bool {
+			return g.Service == service && strings.Contains(g.Reason, setting)
+		})
+	}
+	awaitJSON(c, "requests -p shop", "the project has its refusal", func(r api.RequestReport) bool {
+		return hasRefusal(r, "web", "expose_internal") && !hasRefusal(r, api.NoService, "")
+	})
+	awaitJSON(c, "requests --project=", "the cluster has all refusals", func(r api.RequestReport) bool {
+		// The node may have refused the long request before it had read its Host.
+		isTooLong := hasRefusal(r, "web", "--max-target") || hasRefusal(r, api.NoService, "--max-target")
+		return isTooLong && hasRefusal(r, api.NoService, "routes")
+	})
+	c.ctl("status", "--check", "--requests")
+}
+
 func (c *cluster) getFromShop(n *testcluster.Node, path string, want int) error {
 	req, err := http.NewRequestWithContext(c.ctx, http.MethodGet, n.URL(path), nil)
 	if err != nil {

@@ -226,6 +226,10 @@ function testRequestTable() {
   expect('rows', document.querySelectorAll('tbody tr').length, 20);
   expect('path', document.querySelector('td')?.textContent, 'GET /<b>');
   expect('notice', document.querySelector('.notice')?.textContent, notices[0].line);
+
+  const reason = 'the request body is too large (max_body)';
+  render(document.body, requestTable({ count: 1, groups: [{ ...group, status: 413, reason }], notices: [] }));
+  expect('reason', document.querySelector('td .detail')?.textContent, reason);
 }
 
 function testCrashLoopIsFolded() {
