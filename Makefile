@@ -23,6 +23,10 @@ else
 TEST_COMMAND = go test
 endif
 
+# Without this, go test leaves out the slow tier. It holds for every target, so that none can lose a test;
+# those of the fast tier pass -short.
+override export ORCH_TEST_SLOW := 1
+
 # By default, every binary that is built with the race detector sleeps for a second when it exits.
 export GORACE ?= atexit_sleep_ms=0
 
@@ -78,7 +82,7 @@ image: bin/acts ## Build the image acts:latest, if Docker is available
 	fi
 
 install: build ## Install binaries, man pages and systemd units (DESTDIR, PREFIX)
-	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
+	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install '$(OUT)'
 
 # The check comes before the binaries, which do not compile elsewhere.
 require-linux:

@@ -28,7 +28,7 @@ type testService struct {
 var service testService
 
 func TestMain(m *testing.M) {
-	flag.Parse() // for testing.Short
+	flag.Parse() // for testutil.RunsSlowTier
 	clean, err := buildTestService()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "engine test:", err)
@@ -67,7 +67,7 @@ func buildTestService() (clean func(), err error) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test service: %w\n%s", err, out)
 	}
-	if testing.Short() {
+	if !testutil.RunsSlowTier() {
 		return clean, nil
 	}
 	if exec.Command("docker", "version").Run() != nil {

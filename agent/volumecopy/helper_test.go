@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	testutil.FixPropertyCases()
 	if strings.Contains(strings.Join(os.Args, " "), "-test.fuzz") {
 		os.Exit(m.Run()) // the fuzzing engine leaves a goroutine
 	}

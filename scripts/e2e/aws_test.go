@@ -52,6 +52,7 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://"+testutil.ReserveAddr()) // a closed port
 	a.cluster = newCluster(t, ctx, testcluster.New(binariesFor(t), testutil.TempDir(t), 0))
 	cleanUpCluster(t, a.cluster)
+	requireCompiler(t)
 	a.orchaws = buildOnce(t, "orchaws", func() (string, error) {
 		binary := filepath.Join(binaries.Dir, "orchaws")
 		return binary, runBuild("../..", "env", "CGO_ENABLED=1", "go", "build", "-race", "-o", binary, "./cmd/orchaws")

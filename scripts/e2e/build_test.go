@@ -50,9 +50,18 @@ func useRaceDetector(t *testing.T) {
 	if os.Getenv("ORCH_TEST_RACE") == "off" {
 		return
 	}
+	requireCompiler(t)
 	raceTests.add(t)
 	binariesFor(t) // builds them before the test sets its deadlines
 	limitHeavyTests(t)
+}
+
+// requireCompiler ends a test that cannot build a program with the race detector.
+func requireCompiler(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("gcc"); err != nil && os.Getenv("CC") == "" {
+		testutil.Missing(t, "the race detector needs a C compiler: apt install gcc")
+	}
 }
 
 // reportDataRace fails the test if a program's log has a report of the race detector.

@@ -17,7 +17,7 @@ import (
 	"orch/scripts/testutil"
 )
 
-// installInto clones the repository and runs `make install` into a directory, with the binaries
+// installInto runs `make install` into a directory, with the binaries
 // that are already built. If $PACKAGE names a .deb, it unpacks that instead.
 func installInto(t *testing.T, into string) {
 	t.Helper()
@@ -27,20 +27,10 @@ func installInto(t *testing.T, into string) {
 		}
 		return
 	}
-	source, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	clone := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "git", "clone", "-q", "--depth", "1", "file://"+source, clone).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if err := os.Symlink(binaries.Dir, filepath.Join(clone, "bin")); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), "make", "-s", "-o", "bin/orchd", "-o", "bin/orchctl", "-o", "bin/acts", "install",
-		"DESTDIR="+into, "PREFIX=/usr")
-	cmd.Dir = clone
+
+	cmd := exec.CommandContext(t.Context(), "make", "-s", "--assume-old=build", "install",
+		"OUT="+binaries.Dir, "DESTDIR="+into, "PREFIX=/usr")
+	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -1,13 +1,18 @@
 // Package e2e tests the real binaries together: orchd, orchctl and acts run as processes,
-// containers run on a real Docker Engine, and requests go through port 80.
+// containers run on a real Docker Engine, and requests go through port 80. All of its tests belong
+// to the slow tier.
 package e2e
 
 import (
+	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +26,46 @@ var binaries *testcluster.Binaries
 
 func TestMain(m *testing.M) {
 	testutil.ExecBrowserIfRequested()
-	os.Exit(runTests(m))
+	flag.Parse()
+
+	switch {
+	case flag.Lookup("test.list").Value.String() != "":
+		os.Exit(m.Run())
+	case testutil.RunsSlowTier():
+		os.Exit(runTests(m))
+	default:
+		os.Exit(skipTests())
+	}
+}
+
+// skipTests does for the whole package what testutil.SlowTier does for one test, and builds nothing.
+// It must not call m.Run, or go test would cache this result and reuse it for the slow tier.
+func skipTests() int {
+	if named := namedTests(); len(named) > 0 && !testing.Short() {
+		for _, name := range named {
+			fmt.Printf("%s: not run, because it belongs to the slow tier: %s\n", name, testutil.HowToRunSlowTier)
+		}
+		return 1
+	}
+
+	fmt.Printf("The end-to-end tests run with %s=1 and without -short, or with make test-e2e.\n", testutil.SlowVariable)
+	fmt.Println("testing: warning: no tests to run") // go test then adds [no tests to run] to its result
+	return 0
+}
+
+// namedTests returns the tests that -run selects. A pattern for another package, with ./..., selects none.
+func namedTests() []string {
+	pattern := flag.Lookup("test.run").Value.String()
+	if pattern == "" {
+		return nil
+	}
+
+	withoutSubtests := regexp.MustCompile(`/[^|)]*`).ReplaceAllString(pattern, "")
+	list, err := exec.Command(os.Args[0], "-test.list="+cmp.Or(withoutSubtests, ".")).Output()
+	if err != nil {
+		return []string{pattern} // it may select a test
+	}
+	return strings.Fields(string(list))
 }
 
 func runTests(m *testing.M) int {
@@ -52,6 +96,25 @@ func runTests(m *testing.M) int {
 	defer binaries.Close()
 	defer removeBaseImages()
 	return m.Run()
+}
+
+func TestNamedTestFailsOutsideSlowTier(t *testing.T) {
+	const advice = "TestUpAndDown: not run, because it belongs to the slow tier: put ORCH_TEST_SLOW=1"
+	for args, fails := range map[string]bool{
+		"":                                       false,
+		"-test.run=TestOfAnotherPackage":         false,
+		"-test.run=UpAndDown -test.short":        false,
+		"-test.run=UpAndDown":                    true,
+		"-test.run=NoSuchTest/a|TestUpAndDown/b": true,
+	} {
+		child := exec.CommandContext(t.Context(), os.Args[0], strings.Fields(args)...)
+		child.Env = append(os.Environ(), testutil.SlowVariable+"=")
+		out, err := child.CombinedOutput()
+
+		if (err != nil) != fails || strings.Contains(string(out), advice) != fails {
+			t.Errorf("%q: %v\n%swant a failure with advice: %t", args, err, out, fails)
+		}
+	}
 }
 
 // actsSpec returns a spec of acts with the given scale limits; callers may append lines. A new

@@ -156,10 +156,7 @@ END`
 // acts as docs/aws.md describes, and that the cluster survives a machine being lost, replaced,
 // upgraded, rebooted or disconnected.
 func TestMachines(t *testing.T) {
-	deb := os.Getenv("PACKAGE")
-	if deb == "" {
-		testutil.NotApplicable(t, "PACKAGE is not set to a .deb: run make package")
-	}
+	deb := testutil.MachinesPackage(t)
 	s := newScenario(t, deb)
 	s.logProgress("three machines are booting")
 	s.waitForCluster()

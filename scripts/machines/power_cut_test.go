@@ -25,9 +25,7 @@ for dir in $dirs; do echo unsynced in $dir >$dir/unsynced; done`
 )
 
 func TestPowerCutLosesOnlyUnsyncedWrites(t *testing.T) {
-	if os.Getenv("PACKAGE") == "" {
-		testutil.NotApplicable(t, "belongs to make test-machines")
-	}
+	testutil.MachinesPackage(t)
 	ctx, cancel := context.WithTimeout(testutil.InterruptibleContext(t), 15*time.Minute)
 	t.Cleanup(cancel)
 	image, err := ensureImage(ctx, "../..")

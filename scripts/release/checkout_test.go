@@ -33,7 +33,9 @@ func newCheckout(t *testing.T, proofs ...proof) *checkout {
 		"agent/node.go":         "package agent\n",
 		"sample/sample_test.go": c.read("testdata/sample_test.go"),
 		"testutil/proof.go":     c.read("../testutil/proof.go"),
+		"testutil/tiers.go":     c.read("../testutil/tiers.go"),
 	}
+	t.Setenv(testutil.SlowVariable, "") // the runner must set it
 	t.Chdir(t.TempDir())
 	for path, content := range files {
 		c.write(path, content)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // outputDelay limits the wait for the output of a process that a proof has left behind.
@@ -21,7 +23,7 @@ func (r *runner) execute(args, env []string, log io.Writer) error {
 	reader, writer := io.Pipe()
 	cmd := exec.Command(args[0], args[1:]...)
 	// With CI=true, a test fails instead of skipping itself when it lacks a program or a commit.
-	cmd.Env = slices.Concat(os.Environ(), env, []string{"CI=true"})
+	cmd.Env = slices.Concat(os.Environ(), env, []string{"CI=true", testutil.SlowVariable + "=1"})
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = writer, writer, outputDelay
 	// The go command does not forward signals, so they go to a process group.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

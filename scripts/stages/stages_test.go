@@ -3,16 +3,23 @@ package main
 import (
 	"bytes"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // runStages runs targets of a Makefile in a directory of their own. Their output goes to the file log.
 func runStages(t *testing.T, makefile string, stages, beside []string) (results []result, output string) {
 	t.Helper()
+	if _, err := exec.LookPath("make"); err != nil {
+		testutil.Missing(t, "make is missing: apt install make")
+	}
+
 	t.Chdir(t.TempDir())
 	t.Setenv("MAKEFLAGS", "")
 	writeFile(t, "Makefile", ".PHONY: a b c\n"+makefile)

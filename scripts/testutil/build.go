@@ -11,9 +11,9 @@ import (
 )
 
 // StaticBuildEnv returns the environment for a go command that compiles with the same flags as the
-// Makefile, so that it reuses the build cache.
+// Makefile, so that it reuses the build cache. It does not ask Git, which refuses the checkout of another user.
 func StaticBuildEnv() []string {
-	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath")
+	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false")
 }
 
 // buildTool builds a third-party command into a directory, which must be outside this module.

@@ -22,7 +22,7 @@ func TestStaticBuildEnvMatchesMakefile(t *testing.T) {
 	}
 	t.Setenv("GOFLAGS", "-mod=mod")
 	env := StaticBuildEnv()
-	if got, want := env[len(env)-2:], []string{"CGO_ENABLED=0", "GOFLAGS=-mod=mod -trimpath"}; !slices.Equal(got, want) {
+	if got, want := env[len(env)-2:], []string{"CGO_ENABLED=0", "GOFLAGS=-mod=mod -trimpath -buildvcs=false"}; !slices.Equal(got, want) {
 		t.Errorf("environment ends with %q, want %q", got, want)
 	}
 }

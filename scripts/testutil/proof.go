@@ -23,7 +23,21 @@ func ProofPackage(t testing.TB) string {
 	t.Helper()
 	deb := os.Getenv(ProofPackageVariable)
 	if deb == "" {
-		t.Skip("belongs to make release-check")
+		const reason = "belongs to make release-check; make help-all lists the target of each proof"
+		failIfNamed(t, reason)
+		t.Skip(reason)
+	}
+	return deb
+}
+
+// MachinesPackage returns the path of the .deb for a test of `make test-machines`, and skips it in other runs.
+func MachinesPackage(t testing.TB) string {
+	t.Helper()
+	deb := os.Getenv("PACKAGE")
+	if deb == "" || !RunsSlowTier() {
+		const reason = "belongs to make test-machines"
+		failIfNamed(t, reason+", which sets "+SlowVariable+"=1, and PACKAGE to a .deb")
+		t.Skip(reason)
 	}
 	return deb
 }

@@ -2,6 +2,7 @@ package testutil
 
 import (
 	"errors"
+	"flag"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -9,6 +10,12 @@ import (
 	"strings"
 	"testing"
 )
+
+// SlowVariable asks for the slow tier when it is 1. The Makefile sets it for all of its targets.
+const SlowVariable = "ORCH_TEST_SLOW"
+
+// HowToRunSlowTier is the advice for a test that was named, but is left out.
+const HowToRunSlowTier = "put " + SlowVariable + "=1 before the command to run it, or add -short to skip it"
 
 // deferredVariable names the directory in which the Makefile finds the tests that a run left to a
 // later one. Each is an empty file: RUN/PACKAGE DIRECTORY/TEST.
@@ -23,13 +30,31 @@ const (
 	slowWithoutRace = "slow"
 )
 
+// RunsSlowTier reports whether this run includes the slow tier. The flags must have been parsed.
+func RunsSlowTier() bool { return os.Getenv(SlowVariable) == "1" && !testing.Short() }
+
 // SlowTier says that a test starts an outside program, such as Docker, restic or iptables, or takes
-// many seconds. A test or a helper calls it before it looks for the program. With -short, the test is
-// skipped and left to `make test-programs`.
+// many seconds. A test or a helper calls it before it looks for the program. In the fast tier, the test
+// is skipped and left to `make test-programs`, but it fails if the command line names it.
 func SlowTier(t testing.TB) {
 	t.Helper()
-	if testing.Short() {
-		deferTest(t, slowWithRace, "belongs to the slow tier")
+	if RunsSlowTier() {
+		return
+	}
+
+	const reason = "belongs to the slow tier"
+	failIfNamed(t, reason+": "+HowToRunSlowTier)
+	deferTest(t, slowWithRace, reason+", which runs with "+SlowVariable+"=1 and without -short")
+}
+
+// failIfNamed fails a test that is about to be skipped although -run or -bench has selected it. Without -v,
+// go test would print only "ok". With -short, the user has asked for the skip.
+func failIfNamed(t testing.TB, advice string) {
+	t.Helper()
+	_, isBenchmark := t.(*testing.B)
+	isNamed := isBenchmark || flag.Lookup("test.run").Value.String() != ""
+	if isNamed && !testing.Short() {
+		t.Fatal("not run, because it " + advice)
 	}
 }
 
@@ -41,7 +66,7 @@ func WithoutRace(t testing.TB) {
 		return
 	}
 	const reason = "runs without the race detector"
-	if testing.Short() {
+	if !RunsSlowTier() {
 		t.Skip(reason) // `make test-packages` runs it, or leaves it to the slow tier
 	}
 	deferTest(t, slowWithoutRace, reason)

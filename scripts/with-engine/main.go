@@ -3,7 +3,8 @@
 //	go run ./scripts/with-engine -debian testing -store containerd go test -count=1 ./agent/engine
 //
 // The command finds the engine in DOCKER_HOST, and further engines that it starts through
-// package testutil are of the same kind. It needs root, and leaves this machine's engine and firewall alone.
+// package testutil are of the same kind. Its tests include the slow tier.
+// It needs root, and leaves this machine's engine and firewall alone.
 package main
 
 import (
@@ -60,7 +61,8 @@ func run(kind testutil.EngineKind, suite string, command []string) (err error) {
 	fmt.Fprintf(os.Stderr, "with-engine: %s at %s\n", info, e.Host)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host, testutil.EngineVariable+"="+string(kind))
+	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host, testutil.EngineVariable+"="+string(kind),
+		testutil.SlowVariable+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return cmd.Run()
 }

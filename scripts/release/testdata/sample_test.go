@@ -26,6 +26,7 @@ func failWhileBroken(t *testing.T) {
 }
 
 func TestPackage(t *testing.T) {
+	testutil.SlowTier(t)
 	if _, err := os.Stat(testutil.ProofPackage(t)); err != nil {
 		t.Fatal(err)
 	}
