@@ -70,7 +70,7 @@ func TestAddressRulesTellReservedFromUnreserved(t *testing.T) {
 		for want, bodies := range [][]string{c.accepted, c.rejected} {
 			for _, body := range bodies {
 				sample := &fstest.MapFile{Data: []byte(addressSample(body))}
-				files, err := readTree(fstest.MapFS{"scripts/e2e/a_test.go": sample, "agent/a.go": sample})
+				files, err := readTree(fstest.MapFS{"scripts/e2e/a_test.go": sample, "agent/a.go": sample}, nil)
 				if err != nil {
 					t.Fatal(err)
 				}

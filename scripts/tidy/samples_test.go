@@ -2,6 +2,7 @@ package tidy
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -26,7 +27,7 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		files map[string]string
 		want  []string // path:line of each finding
 	}{
-		{"top level", map[string]string{"lib/x.txt": "", ".gitignore": "/run/\n", "run/x": "", "docs/x": ""}, []string{"lib:0"}},
+		{"top level", map[string]string{"lib/x.txt": "", "docs/x": ""}, []string{"lib:0"}},
 		{"layers", map[string]string{
 			"fsm/a.go":                   "package fsm\n\nimport _ \"orch/proxy\"\n",
 			"agent/control/a.go":         "package control\n\nimport (\n\t_ \"orch/agent/engine\"\n\t_ \"orch/fsm\"\n)\n",
@@ -224,7 +225,7 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			for name, text := range c.files {
 				sample[name] = &fstest.MapFile{Data: []byte(text)}
 			}
-			files, err := readTree(sample)
+			files, err := readTree(sample, slices.Collect(maps.Keys(sample)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -250,5 +251,27 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		if !covered[r.name] {
 			t.Errorf("rule %q has no sample that breaks it", r.name)
 		}
+	}
+}
+
+func TestOnlyTrackedFilesAndNewWorkAreRead(t *testing.T) {
+	sample := fstest.MapFS{}
+	for _, name := range []string{
+		".ci/run", "README.md", "agent/new.txt", "lib/tracked.txt",
+		".idea/workspace.xml", "agent/.vscode/settings.json", "bin/orchd", "lib/other.txt", "myapp/main.go", "notes.md",
+	} {
+		sample[name] = &fstest.MapFile{}
+	}
+
+	files, err := readTree(sample, []string{"lib/tracked.txt"})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if want := []string{".ci/run", "README.md", "agent/new.txt", "lib/tracked.txt"}; !slices.Equal(files.paths, want) {
+		t.Errorf("files = %q, want %q", files.paths, want)
+	}
+	if want := []string{".ci", "agent", "lib"}; !slices.Equal(files.topDirs, want) {
+		t.Errorf("top-level directories = %q, want %q", files.topDirs, want)
 	}
 }

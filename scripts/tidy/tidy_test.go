@@ -74,7 +74,7 @@ func TestTidy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := readTree(os.DirFS(top))
+	files, err := readTree(os.DirFS(top), trackedFiles(top))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,10 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os"
+	"os/exec"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,8 +19,7 @@ import (
 // module is the prefix of our own import paths.
 const module = "orch"
 
-// sourceTree is a repository as the rules see it, sorted by path. It omits the top-level
-// directories in .gitignore.
+// sourceTree is a repository as the rules see it, sorted by path.
 type sourceTree struct {
 	topDirs []string
 	paths   []string // of all files
@@ -41,26 +43,37 @@ type goFile struct {
 	names map[string]string // local name of each import → its path
 }
 
-func readTree(top fs.FS) (*sourceTree, error) {
-	t := &sourceTree{}
-	ignored := ignoredAtTop(top)
-	err := fs.WalkDir(top, ".", func(p string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case p == ".":
-			return nil
-		case d.IsDir() && (p == ".git" || slices.Contains(ignored, p)):
-			return fs.SkipDir
-		case d.IsDir():
-			if !strings.Contains(p, "/") {
-				t.topDirs = append(t.topDirs, p)
-			}
-			return nil
-		case !d.Type().IsRegular() || p == ".git": // in a git worktree, .git is a file
-			return nil
+// topLevelFiles are read even if Git cannot say that they are tracked.
+var topLevelFiles = []string{
+	".dockerignore", ".gitignore", "CHANGELOG.md", "LICENSE", "Makefile", "README.md", "go.mod", "go.sum",
+}
+
+// readTree reads the tracked files, and those that may be new work. It leaves out what an editor or a user
+// has put beside them.
+func readTree(top fs.FS, tracked []string) (*sourceTree, error) {
+	isTracked := map[string]bool{}
+	for _, file := range tracked {
+		for p := file; p != "."; p = path.Dir(p) {
+			isTracked[p] = true
 		}
-		return t.read(top, p)
+	}
+
+	t := &sourceTree{}
+	err := fs.WalkDir(top, ".", func(p string, d fs.DirEntry, err error) error {
+		if err != nil || p == "." {
+			return err
+		}
+
+		isOurs := isTracked[p] || mayBeSource(p)
+		switch {
+		case d.IsDir() && !isOurs:
+			return fs.SkipDir
+		case d.IsDir() && path.Dir(p) == ".":
+			t.topDirs = append(t.topDirs, p)
+		case d.Type().IsRegular() && isOurs:
+			return t.read(top, p)
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read the repository: %w", err)
@@ -68,17 +81,24 @@ func readTree(top fs.FS) (*sourceTree, error) {
 	return t, nil
 }
 
-// ignoredAtTop returns the directories that .gitignore lists as /name/.
-func ignoredAtTop(top fs.FS) []string {
-	b, _ := fs.ReadFile(top, ".gitignore")
-	var names []string
-	for line := range strings.Lines(string(b)) {
-		line = strings.TrimSpace(line)
-		if strings.HasPrefix(line, "/") && strings.HasSuffix(line, "/") {
-			names = append(names, strings.Trim(line, "/"))
-		}
+// mayBeSource reports whether a path is a known one at the top, or lies in a known directory and is not hidden.
+func mayBeSource(p string) bool {
+	first, _, _ := strings.Cut(p, "/")
+	isKnown := slices.Contains(topLevelDirs, first) || slices.Contains(topLevelFiles, first)
+	return isKnown && !strings.Contains(p, "/.")
+}
+
+// trackedFiles returns nothing for a source archive, even within another repository, or if Git fails or is missing.
+func trackedFiles(top string) []string {
+	if _, err := os.Stat(filepath.Join(top, ".git")); err != nil {
+		return nil
 	}
-	return names
+
+	list, err := exec.Command("git", "-C", top, "ls-files", "-z").Output()
+	if err != nil {
+		return nil
+	}
+	return strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 })
 }
 
 func (t *sourceTree) read(top fs.FS, p string) error {
