@@ -1,7 +1,7 @@
 # `make help` lists the usual targets, and `make help-all` every one.
 
 # Variables that you can set on the command line.
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION ?= $(shell test -e .git && git describe --tags --always --dirty 2>/dev/null || echo dev)
 OUT     ?= bin
 PREFIX  ?= /usr/local
 NODES   ?= 3
@@ -14,6 +14,11 @@ GO           := CGO_ENABLED=0 go
 GO_TEST       = CGO_ENABLED=0 $(TEST_COMMAND) -vet=off
 GO_TEST_RACE  = CGO_ENABLED=1 $(TEST_COMMAND) -vet=off -race
 LDFLAGS      := -s -w -X main.version=$(VERSION)
+
+# A source archive may lie within another Git repository, whose commit must not get into the binaries.
+ifeq ($(wildcard .git),)
+GOFLAGS += -buildvcs=false
+endif
 
 # CI keeps a report of each run in this directory, for its list of the slowest tests.
 ifdef ORCH_TEST_REPORTS
@@ -90,7 +95,8 @@ require-linux:
 		echo "make package needs Linux, but this is $$(uname -s): run it in a Linux container or virtual machine," \
 			"or download the packages of a release" >&2; exit 1; }
 
-package: require-linux build $(OUT)/orchaws ## Build .deb, .rpm and orchctl, all in dist/ (ARCHS, MAC_ARCHS)
+package: export GOTOOLCHAIN = $(TOOLCHAIN)
+package: require-linux build $(OUT)/orchaws ## Build .deb, .rpm and orchctl, all in dist/ (ARCHS, MAC_ARCHS, VERSION)
 	@CGO_ENABLED=0 scripts/package
 
 clean: ## Remove all build output
