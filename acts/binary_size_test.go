@@ -4,6 +4,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // maxImageSize is the size limit of the container image in bytes. The image is FROM scratch and
@@ -13,10 +15,18 @@ const maxImageSize = 25 << 20
 // TestImageIsSmall builds the binary as it is built for the image.
 func TestImageIsSmall(t *testing.T) {
 	t.Parallel()
-	if out, err := exec.Command("make", "-s", "-C", "..", "bin/acts").CombinedOutput(); err != nil {
+	if _, err := exec.LookPath("make"); err != nil {
+		testutil.Missing(t, "make is missing: apt install make")
+	}
+
+	dir := t.TempDir() // bin may belong to another user
+	cmd := exec.Command("make", "-s", "-C", "..", "OUT="+dir, "BINARIES="+dir+"/acts", "build")
+	cmd.Env = testutil.StaticBuildEnv()
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("make bin/acts: %v\n%s", err, out)
 	}
-	info, err := os.Stat("../bin/acts")
+
+	info, err := os.Stat(dir + "/acts")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,10 @@ import (
 	"orch/scripts/testutil"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testutil.FixPropertyCases()
+	goleak.VerifyTestMain(m)
+}
 
 // turnCounter is an in-process turn counter that stands in for the cluster.
 type turnCounter struct {

@@ -88,23 +88,26 @@ type passage struct {
 	text string
 }
 
+// sourceRoots leave out what an editor or a user has put beside the project's files.
+var sourceRoots = []string{
+	".", ".ci", ".github", "CHANGELOG.md", "Makefile", "README.md",
+	"acts", "agent", "cmd", "deploy", "docs", "fsm", "proxy", "scripts",
+}
+
 // repositoryPassages leaves out tests and their data, which may quote wrong commands on purpose.
 func repositoryPassages(t *testing.T) (passages []passage) {
 	top := os.DirFS("../..")
-	ignored, err := fs.ReadFile(top, ".gitignore")
-	if err != nil {
-		t.Fatal(err)
-	}
 	packages := map[string]map[string][]byte{}
-	err = fs.WalkDir(top, ".", func(file string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(top, ".", func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		isIgnored := slices.Contains(strings.Fields(string(ignored)), "/"+file+"/")
-		if d.IsDir() && (isIgnored || file == ".git" || d.Name() == "testdata") {
+		first, _, _ := strings.Cut(file, "/")
+		isSource := slices.Contains(sourceRoots, first) && !strings.Contains(file, "/.")
+		if d.IsDir() && (!isSource || d.Name() == "testdata") {
 			return fs.SkipDir
 		}
-		if !d.Type().IsRegular() || strings.HasSuffix(file, "_test.go") {
+		if !isSource || !d.Type().IsRegular() || strings.HasSuffix(file, "_test.go") {
 			return nil
 		}
 		data, err := fs.ReadFile(top, file)

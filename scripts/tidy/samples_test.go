@@ -194,6 +194,11 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"scripts/testutil/dns.go":   inFunction("tb.Skip()"),
 			"scripts/testutil/skips.go": inFunction("t.Skip()"),
 		}, []string{"fsm/a_test.go:3", "fsm/a_test.go:4", "fsm/a_test.go:5", "scripts/testutil/dns.go:3"}},
+		{"fixed cases of properties", map[string]string{
+			"fsm/a_test.go":      "package fsm\nimport \"pgregory.net/rapid\"\n",
+			"proxy/a_test.go":    "package proxy\nimport \"pgregory.net/rapid\"\n",
+			"proxy/main_test.go": "package proxy\nfunc TestMain() { testutil.FixPropertyCases() }\n",
+		}, []string{"fsm/a_test.go:2"}},
 		{"one level per release", map[string]string{
 			"fsm/level.go": "package fsm\n\nconst NewestLevel = 5\n",
 			"CHANGELOG.md": "## Unreleased (level 4)\n## Second release (commit b, 2026-02-01, levels 2 to 3)\n",

@@ -51,6 +51,7 @@ func rules() []rule {
 		{"pure state", checkPureFSM},
 		{"one level per release", checkOneLevelPerRelease},
 		{"no silent skips", checkSkips},
+		{"fixed cases of properties", checkPropertyCases},
 		{"no sleeps in tests", checkTestSleeps},
 		{"no speed in assertions", checkTestTimeLimits},
 		{"no fixed addresses in tests", checkFixedAddresses},

@@ -15,9 +15,13 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testutil.FixPropertyCases()
+	goleak.VerifyTestMain(m)
+}
 
 // newTestApplier returns an applier that prints nothing. It is connected to server, if there is one.
 func newTestApplier(t *testing.T, server *httptest.Server) *applier {
