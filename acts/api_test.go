@@ -81,6 +81,11 @@ var rareStatuses = []string{
 	"DELETE /api/v1/users/{username} 401", "DELETE /api/v1/users/{username} 403", "DELETE /api/v1/categories/{category} 401",
 	"DELETE /api/v1/categories/{category} 403",
 	"POST /api/v1/categories 401", "GET /api/v1/acts/{actId}/image 403",
+	"POST /api/v1/users 429", "POST /api/v1/categories 429", "POST /api/v1/acts 429", "POST /api/v1/acts/upvote 429",
+	"PUT /api/v1/feed/{actId}/caption 429", "PUT /api/v1/feed/{actId}/vote 429", "DELETE /api/v1/feed/{actId}/vote 429",
+	"DELETE /api/v1/users/{username} 501", "PUT /api/v1/users/{username}/password 408",
+	"PUT /api/v1/users/{username}/password 413", "PUT /api/v1/users/{username}/password 415",
+	"PUT /api/v1/users/{username}/password 429", "PUT /api/v1/users/{username}/password 503",
 	"GET /api/v1/_health 500", "POST /api/v1/_crash 200", "GET /api/openapi.yaml 200",
 	"GET /api/v1/_live 200", "GET /api/v1/_live 500", "GET /api/v1/_ready 200", "GET /api/v1/_ready 503",
 }

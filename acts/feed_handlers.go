@@ -178,6 +178,9 @@ func (s *Service) setCaption(w http.ResponseWriter, r *http.Request) {
 
 	caption, err := parseCaption(body)
 	if err == nil {
+		err = s.limitWrite(r, owner, editLimit)
+	}
+	if err == nil {
 		err = mapOwnerError(mapActNotFound(s.store.setCaption(r.Context(), id, owner, caption), id))
 	}
 
@@ -205,11 +208,18 @@ func (s *Service) vote(w http.ResponseWriter, r *http.Request, change voteChange
 	voter, err := s.requireUser(r)
 	var upvotes int64
 	if err == nil {
-		upvotes, err = s.store.vote(r.Context(), id, voter, change)
+		upvotes, err = s.castVote(r, id, voter, change)
 	}
 	if err != nil {
 		s.writeResult(w, r, 0, "username", voter, mapActNotFound(err, id))
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]int64{"upvotes": upvotes})
+}
+
+func (s *Service) castVote(r *http.Request, id int64, voter string, change voteChange) (upvotes int64, err error) {
+	if err := s.limitWrite(r, voter, editLimit); err != nil {
+		return 0, err
+	}
+	return s.store.vote(r.Context(), id, voter, change)
 }

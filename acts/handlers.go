@@ -1,6 +1,7 @@
 package acts
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,6 +34,12 @@ func setRetryAfter(w http.ResponseWriter) { w.Header().Set("Retry-After", "1") }
 
 // handleError sends the response for a requestError or an internal error.
 func (s *Service) handleError(w http.ResponseWriter, r *http.Request, err error) {
+	if limit, ok := errors.AsType[*limitError](err); ok {
+		w.Header().Set("Retry-After", strconv.Itoa(limit.seconds()))
+		writeError(w, http.StatusTooManyRequests, "%s", limit)
+		return
+	}
+
 	var reqErr *requestError
 	switch {
 	case errors.As(err, &reqErr):
@@ -71,9 +78,12 @@ func (s *Service) writeInternalError(w http.ResponseWriter, r *http.Request, err
 // writeResult sends the result of a change: status on success, or 400 naming field if the object
 // already exists or is not found.
 func (s *Service) writeResult(w http.ResponseWriter, r *http.Request, status int, field, value string, err error) {
+	var similar *similarNameError
 	switch {
 	case err == nil:
 		writeEmptyJSON(w, status)
+	case errors.As(err, &similar):
+		writeError(w, http.StatusBadRequest, "%s: %s; choose a different one", field, similar)
 	case errors.Is(err, errExists):
 		writeError(w, http.StatusBadRequest, "%s: %.80q exists already; choose a different one", field, value)
 	case errors.Is(err, errNotFound):
@@ -114,7 +124,7 @@ func (s *Service) addUser(w http.ResponseWriter, r *http.Request) {
 	defer release() // the name is in memory until the user is stored
 	u, err := parseUser(body)
 	if err == nil {
-		err = s.signUp(r.Context(), u)
+		err = s.signUp(r, u)
 	}
 	if err == nil {
 		s.startSession(w, r, u.Username)
@@ -122,23 +132,48 @@ func (s *Service) addUser(w http.ResponseWriter, r *http.Request) {
 	s.writeResult(w, r, http.StatusCreated, "username", u.Username, err)
 }
 
-// signUp creates a user. It rejects a name that is Unicode-equivalent to an existing one. With
-// accounts, it also rejects the name of a deleted user whose acts still exist.
-func (s *Service) signUp(ctx context.Context, u user) error {
-	name, err := s.store.resolveName(ctx, usersTable, u.Username)
+// signUp creates a user. With accounts, the name must not exist in any case, not even as that of a
+// deleted user whose acts remain.
+func (s *Service) signUp(r *http.Request, u user) error {
+	ctx := r.Context()
+	if err := s.checkNewUsername(ctx, u.Username); err != nil {
+		return err
+	}
+	if err := s.limitWrite(r, "", signUpLimit); err != nil {
+		return err
+	}
+
+	stored, err := s.hasher.encode(ctx, s.store, u.Password)
 	if err != nil {
 		return err
 	}
-	taken := name != u.Username
-	if s.accounts && !taken {
-		if taken, err = s.store.hasActsByUser(ctx, u.Username); err != nil {
-			return err
-		}
+	if !s.accounts {
+		return s.store.addUser(ctx, u.Username, stored)
 	}
-	if taken {
-		return errExists
+
+	if err := s.store.rejectAuthorName(ctx, u.Username); err != nil {
+		return err
 	}
-	return s.store.addUser(ctx, u.Username, u.Password)
+	return s.store.addDistinctUser(ctx, u.Username, stored)
+}
+
+// checkNewUsername makes the checks that cost little. It rejects a name that is too long, exists, or
+// is Unicode-equivalent to an existing one.
+func (s *Service) checkNewUsername(ctx context.Context, name string) error {
+	if err := s.checkNameLength("username", name); err != nil {
+		return err
+	}
+
+	existing, err := s.store.resolveName(ctx, usersTable, name)
+	if err != nil {
+		return err
+	}
+
+	_, err = s.store.storedPassword(ctx, existing)
+	if errors.Is(err, errNotFound) {
+		return nil
+	}
+	return cmp.Or(err, errExists)
 }
 
 func (s *Service) listUsers(w http.ResponseWriter, r *http.Request) {
@@ -153,9 +188,32 @@ func (s *Service) removeUser(w http.ResponseWriter, r *http.Request) {
 		err = s.authorizeUser(r, name)
 	}
 	if err == nil {
-		err = s.store.removeUser(r.Context(), name)
+		err = s.deleteAccount(r, name)
 	}
 	s.writeResult(w, r, http.StatusOK, "username", name, err)
+}
+
+// deleteAccount deletes a user, and with ?acts=delete also the user's acts.
+func (s *Service) deleteAccount(r *http.Request, name string) error {
+	choice := r.URL.Query().Get("acts")
+	if choice == "" {
+		return s.store.removeUser(r.Context(), name)
+	}
+	if choice != "delete" {
+		return badRequest("acts: expected delete, got %.40q; omit it to keep the user's acts", choice)
+	}
+	if s.usersOnly {
+		return newRequestError(http.StatusNotImplemented,
+			"acts: the acts are in a separate service; delete them there, and then the user without ?acts=delete")
+	}
+
+	photos, err := s.store.removeUserAndActs(r.Context(), name)
+	if err != nil {
+		return err
+	}
+
+	s.photos.remove(r.Context(), s.log, photos[:min(len(photos), maxInlineDeletes)]...)
+	return nil
 }
 
 func (s *Service) listCategories(w http.ResponseWriter, r *http.Request) {
@@ -175,10 +233,7 @@ func (s *Service) addCategory(w http.ResponseWriter, r *http.Request) {
 	defer release() // as in addUser
 	name, err := parseCategory(body)
 	if err == nil {
-		_, err = s.requiredOwner(r)
-	}
-	if err == nil {
-		err = s.createCategory(r.Context(), name)
+		err = s.createCategory(r, name)
 	}
 	s.writeResult(w, r, http.StatusCreated, "category", name, err)
 }
@@ -203,16 +258,32 @@ func (s *Service) removeCategory(w http.ResponseWriter, r *http.Request) {
 	s.writeResult(w, r, http.StatusOK, "category", name, err)
 }
 
-// createCategory creates a category, unless the name is Unicode-equivalent to an existing one.
-func (s *Service) createCategory(ctx context.Context, name string) error {
-	existing, err := s.store.resolveName(ctx, categoriesTable, name)
-	switch {
-	case err != nil:
+// createCategory creates a category, unless the name is Unicode-equivalent to an existing one. With
+// accounts, it must not exist in another case either.
+func (s *Service) createCategory(r *http.Request, name string) error {
+	owner, err := s.requiredOwner(r)
+	if err != nil {
 		return err
-	case existing != name:
+	}
+	if err := s.checkNameLength("category", name); err != nil {
+		return err
+	}
+
+	existing, err := s.store.resolveName(r.Context(), categoriesTable, name)
+	if err != nil {
+		return err
+	}
+	if existing != name {
 		return errExists
 	}
-	return s.store.addCategory(ctx, name)
+	if !s.accounts {
+		return s.store.addCategory(r.Context(), name)
+	}
+
+	if err := s.limitWrite(r, owner, categoryLimit); err != nil {
+		return err
+	}
+	return s.store.addDistinctCategory(r.Context(), name)
 }
 
 // lookUpCategory returns the stored name, size and version of the category in the request path.
@@ -268,7 +339,7 @@ func (s *Service) upvote(w http.ResponseWriter, r *http.Request) {
 	case voter == "":
 		err = s.store.upvote(r.Context(), id)
 	default: // one vote per user
-		_, err = s.store.vote(r.Context(), id, voter, addVote)
+		_, err = s.castVote(r, id, voter, addVote)
 	}
 	s.writeResult(w, r, http.StatusOK, "actId", strconv.FormatInt(id, 10), err)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+	"golang.org/x/crypto/bcrypt"
 
 	"orch/scripts/testutil"
 )
@@ -42,6 +43,7 @@ func newTestService(t testing.TB, c Config) *Service {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.hasher.cost = bcrypt.MinCost // the tests that start a process use the real cost
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)

@@ -26,6 +26,7 @@ paths:
         "503": {$ref: '#/components/responses/Later'}
     post:
       summary: Sign up
+      description: With --accounts, a new name has at most 100 characters, and must differ from all others by more than case. 503 can mean that too many passwords are being hashed.
       requestBody: {required: true, content: {application/json: {schema: {$ref: '#/components/schemas/User'}}}}
       responses:
         "201": {$ref: '#/components/responses/Done'}
@@ -33,16 +34,36 @@ paths:
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
+        "429": {$ref: '#/components/responses/Limited'}
         "503": {$ref: '#/components/responses/Later'}
   /api/v1/users/{username}:
     parameters: [{name: username, in: path, required: true, schema: {type: string}}]
     delete:
-      summary: Delete a user; the user's acts are kept
+      summary: Delete a user
+      parameters:
+        - {name: acts, in: query, description: "delete also deletes the user's acts, which are otherwise kept", schema: {type: string, enum: [delete]}}
       responses:
         "200": {$ref: '#/components/responses/Done'}
         "400": {$ref: '#/components/responses/Wrong'}
         "401": {$ref: '#/components/responses/SignIn'}
         "403": {$ref: '#/components/responses/Others'}
+        "501": {description: 'A separate users service cannot delete acts; nothing was deleted', content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
+  /api/v1/users/{username}/password:
+    parameters: [{name: username, in: path, required: true, schema: {type: string}}]
+    put:
+      summary: Change your own password, and end your other sessions
+      description: A wrong password counts as a failed sign-in.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [password, newPassword], additionalProperties: false, properties: {password: {$ref: '#/components/schemas/User/properties/password'}, newPassword: {$ref: '#/components/schemas/User/properties/password'}}}}}}
+      responses:
+        "200": {$ref: '#/components/responses/Done'}
+        "400": {$ref: '#/components/responses/Wrong'}
+        "401": {$ref: '#/components/responses/SignIn'}
+        "403": {$ref: '#/components/responses/Others'}
+        "408": {$ref: '#/components/responses/Slow'}
+        "413": {$ref: '#/components/responses/TooMuch'}
+        "415": {$ref: '#/components/responses/NoJSON'}
+        "429": {description: Too many failed attempts or edits; Retry-After says when to try again, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
+        "503": {$ref: '#/components/responses/Later'}
   /api/v1/categories:
     get:
       summary: List the categories and their numbers of acts
@@ -52,7 +73,7 @@ paths:
         "503": {$ref: '#/components/responses/Later'}
     post:
       summary: Add a category
-      description: The name can be any string except "." and "..", which browsers cannot use in a URL.
+      description: The name can be any string except "." and "..", which browsers cannot use in a URL. With --accounts, the rules for new usernames apply too.
       requestBody: {required: true, content: {application/json: {schema: {type: array, minItems: 1, maxItems: 1, items: {type: string, minLength: 1, not: {enum: ['.', '..']}}}}}}
       responses:
         "201": {$ref: '#/components/responses/Done'}
@@ -61,6 +82,7 @@ paths:
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
+        "429": {$ref: '#/components/responses/Limited'}
         "503": {$ref: '#/components/responses/Later'}
   /api/v1/categories/{category}:
     parameters: [{$ref: '#/components/parameters/Category'}]
@@ -106,6 +128,7 @@ paths:
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
+        "429": {$ref: '#/components/responses/Limited'}
         "503": {$ref: '#/components/responses/Later'}
   /api/v1/acts/upvote:
     post:
@@ -118,6 +141,7 @@ paths:
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
+        "429": {$ref: '#/components/responses/Limited'}
         "503": {$ref: '#/components/responses/Later'}
   /api/v1/acts/count:
     get:
@@ -227,6 +251,7 @@ paths:
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
+        "429": {$ref: '#/components/responses/Limited'}
         "503": {$ref: '#/components/responses/Later'}
   /api/v1/feed/{actId}/vote:
     parameters: [{$ref: '#/components/parameters/ActId'}]
@@ -237,6 +262,7 @@ paths:
         "400": {$ref: '#/components/responses/Wrong'}
         "401": {$ref: '#/components/responses/SignIn'}
         "404": {$ref: '#/components/responses/NoAct'}
+        "429": {$ref: '#/components/responses/Limited'}
     delete:
       summary: Withdraw your vote
       responses:
@@ -244,6 +270,7 @@ paths:
         "400": {$ref: '#/components/responses/Wrong'}
         "401": {$ref: '#/components/responses/SignIn'}
         "404": {$ref: '#/components/responses/NoAct'}
+        "429": {$ref: '#/components/responses/Limited'}
   /api/v1/_health:
     get:
       summary: Check that this container can read and write its database and has disk space for photos; responds within 500 ms
@@ -297,6 +324,7 @@ components:
     Votes: {description: The current number of votes, content: {application/json: {schema: {type: object, required: [upvotes], properties: {upvotes: {type: integer, format: int64, minimum: 0}}}}}}
     Slow: {description: The body arrived too slowly, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
     NoJSON: {description: The Content-Type is not supported, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
+    Limited: {description: 'With --accounts, too many such writes by this user or from this address; Retry-After says when to try again', content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
     Later: {description: Temporarily unavailable; Retry-After says when to try again, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
   schemas:
     User:

@@ -187,8 +187,8 @@ func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 	return b, nil
 }
 
-// maxInlineDeletes is how many photos a request to delete a category removes. The sweeper removes
-// the rest.
+// maxInlineDeletes is how many photos a request to delete a category or a user removes. The
+// sweeper removes the rest.
 const maxInlineDeletes = 200
 
 // etag returns the photo's ETag, which changes whenever its content does.

@@ -98,6 +98,7 @@ func (s *Service) newMux(mode string) *mux {
 		m.handle("POST", "/api/v1/users", s.addUser)
 		m.handle("GET", "/api/v1/users", s.listUsers)
 		m.handle("DELETE", "/api/v1/users/{username}", s.removeUser)
+		m.handle("PUT", "/api/v1/users/{username}/password", s.putPassword)
 	}
 
 	paths := []string{"/api/v1/sessions"}

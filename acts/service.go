@@ -141,6 +141,7 @@ type Service struct {
 	counter   counter
 	photos    *photoStore
 	users     userDirectory
+	hasher    *passwordHasher
 	origin    string // public address; empty to derive it from each request
 	strict    bool
 	accounts  bool   // only the owner may change a user's data
@@ -152,6 +153,7 @@ type Service struct {
 
 	bodyIdleTimeout    time.Duration
 	maxFirstSweepDelay time.Duration
+	conversionInterval time.Duration
 	shutdownGrace      time.Duration
 
 	inFlight       *semaphore.Weighted // one unit per request being served
@@ -191,6 +193,8 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 		metrics:            newMetrics(),
 		bodyIdleTimeout:    bodyIdleTimeout,
 		maxFirstSweepDelay: maxFirstSweepDelay,
+		conversionInterval: conversionInterval,
+		hasher:             newPasswordHasher(),
 		shutdownGrace:      shutdownTimeout,
 		inFlight:           semaphore.NewWeighted(maxInFlight),
 		spoolSlots:         semaphore.NewWeighted(maxConcurrentSpools),
@@ -316,6 +320,7 @@ func (s *Service) run(ctx context.Context, l, metricsListener net.Listener) erro
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.runSweeper(ctx) })
+	g.Go(func() error { return s.runPasswordConversion(ctx) })
 	g.Go(func() error { return s.database.run(background) })
 	if metricsListener != nil {
 		g.Go(func() error { return s.metrics.serve(background, metricsListener) })

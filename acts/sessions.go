@@ -6,10 +6,8 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"math"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -130,16 +128,12 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 
 	key := newSessionKey()
-	wait, err := s.attemptSignIn(r, u, key)
+	err = s.attemptSignIn(r, u, key)
 	switch {
 	case errors.Is(err, errBadCredentials):
 		writeError(w, http.StatusForbidden, "username, password: incorrect username or password")
 	case err != nil:
 		s.handleError(w, r, err)
-	case wait > 0:
-		seconds := int(math.Ceil(wait.Seconds()))
-		w.Header().Set("Retry-After", strconv.Itoa(seconds))
-		writeError(w, http.StatusTooManyRequests, "username: too many failed sign-in attempts; try again in %d seconds", seconds)
 	default:
 		setSessionCookie(w, r, key)
 		writeEmptyJSON(w, http.StatusCreated)
@@ -147,24 +141,22 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 }
 
 // attemptSignIn checks the credentials and starts a session with the given key.
-func (s *Service) attemptSignIn(r *http.Request, u user, key string) (wait time.Duration, err error) {
+func (s *Service) attemptSignIn(r *http.Request, u user, key string) error {
 	name, err := s.store.resolveName(r.Context(), usersTable, u.Username)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	limits := []attemptLimit{{hashKey("name " + name), maxAttemptsPerName, attemptWindow}}
-	if !s.usersOnly { // otherwise every request comes from the address of the acts service
-		limits = append(limits, attemptLimit{hashKey("address " + clientAddress(r)), maxAttemptsPerAddress, attemptWindow})
-	}
-	now := time.Now()
-	return s.store.signIn(r.Context(), signInAttempt{
-		username: name,
-		password: u.Password,
-		limits:   limits,
-		session:  hashKey(key),
-		at:       now,
-		until:    now.Add(sessionLifetime),
+
+	return s.withPassword(r, user{name, u.Password}, func(a signInAttempt) (time.Duration, error) {
+		a.session = hashKey(key)
+		a.until = a.at.Add(sessionLifetime)
+		return s.store.signIn(r.Context(), a)
 	})
+}
+
+// signInLimit returns the limit on failed sign-ins with a name.
+func signInLimit(username string) attemptLimit {
+	return attemptLimit{hashKey("name " + username), maxAttemptsPerName, attemptWindow}
 }
 
 // clientAddress returns the client's address as reported by the proxies in front of this service. A

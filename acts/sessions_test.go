@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -41,10 +40,10 @@ func testStoreSessions(t *testing.T, s store) {
 func testStoreSignIns(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
-	try := func(ctx context.Context, password, session string, at time.Time) (time.Duration, error) {
+	try := func(ctx context.Context, matched, session string, at time.Time) (time.Duration, error) {
 		return s.signIn(ctx, signInAttempt{
 			username: "ann",
-			password: password,
+			matched:  matched,
 			session:  session,
 			at:       at,
 			until:    at.Add(time.Hour),
@@ -55,7 +54,7 @@ func testStoreSignIns(t *testing.T, s store) {
 	var wg sync.WaitGroup
 	for range 12 {
 		wg.Go(func() {
-			switch wait, err := try(ctx, strings.Repeat("0", 40), "x", now); {
+			switch wait, err := try(ctx, "", "x", now); {
 			case errors.Is(err, errBadCredentials):
 				wrong.Add(1)
 			case err == nil && wait == time.Minute:
@@ -74,7 +73,7 @@ func testStoreSignIns(t *testing.T, s store) {
 	}
 	later := now.Add(time.Minute)
 	for i := range 8 { // successes do not count toward the limits
-		if wait, err := try(ctx, strings.ToLower(testPassword), fmt.Sprint(i), later); wait != 0 || err != nil {
+		if wait, err := try(ctx, testPassword, fmt.Sprint(i), later); wait != 0 || err != nil {
 			t.Errorf("sign-in after the window: wait %v, error %v; want neither", wait, err)
 		}
 	}

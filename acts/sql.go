@@ -42,8 +42,14 @@ func (s *sqlStore) migrate(ctx context.Context, dialect goose.Dialect, dir strin
 	if err != nil {
 		return fmt.Errorf("read migrations: %w", err)
 	}
-	if _, err := p.Up(ctx); err != nil {
+
+	applied, err := p.Up(ctx)
+	if err != nil {
 		return fmt.Errorf("migrate the database: %w", err)
+	}
+
+	if isNew := len(applied) == len(p.ListSources()); isNew { // so no older acts uses it
+		return s.exec(ctx, nil, "UPDATE password_storage SET hashed = TRUE, remnants = FALSE")
 	}
 	return nil
 }
@@ -99,16 +105,17 @@ func (s *sqlStore) exec(ctx context.Context, errNoRow error, statement string, a
 	return requireRowAffected(r, err, errNoRow)
 }
 
+const (
+	insertUser     = "INSERT INTO users VALUES (?1, ?2) ON CONFLICT DO NOTHING"
+	insertCategory = "INSERT INTO categories (name, version) VALUES (?1, ?2) ON CONFLICT DO NOTHING"
+)
+
 func (s *sqlStore) addUser(ctx context.Context, name, password string) error {
-	return s.exec(ctx, errExists, "INSERT INTO users VALUES (?1, ?2) ON CONFLICT DO NOTHING", name, password)
+	return s.exec(ctx, errExists, insertUser, name, password)
 }
 
 func (s *sqlStore) removeUser(ctx context.Context, name string) error {
 	return s.exec(ctx, errNotFound, "DELETE FROM users WHERE name = ?1", name)
-}
-
-func (s *sqlStore) hasActsByUser(ctx context.Context, username string) (found bool, err error) {
-	return found, s.db.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM acts WHERE substr(username, 1, 64) = substr(CAST(?1 AS TEXT), 1, 64) AND username = ?1)"), username).Scan(&found)
 }
 
 func (s *sqlStore) databaseID(ctx context.Context) (id string, err error) {
@@ -150,7 +157,7 @@ func scanStrings(rows *sql.Rows, err error) (all []string, _ error) {
 }
 
 func (s *sqlStore) addCategory(ctx context.Context, name string) error {
-	return s.exec(ctx, errExists, "INSERT INTO categories (name, version) VALUES (?1, ?2) ON CONFLICT DO NOTHING", name, newVersion())
+	return s.exec(ctx, errExists, insertCategory, name, newVersion())
 }
 
 func (s *sqlStore) removeCategory(ctx context.Context, name, owner string, limit int) (photos []string, err error) {

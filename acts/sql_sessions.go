@@ -5,47 +5,39 @@ import (
 	"database/sql"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 )
 
 // errBadCredentials means that the password is wrong or the user does not exist.
 var errBadCredentials = errors.New("incorrect username or password")
 
-// signInAttempt is one attempt to sign in.
+// signInAttempt is one attempt to use a password, which has been checked but not yet counted.
 type signInAttempt struct {
-	username, password string
-	limits             []attemptLimit // always in the same order, to avoid deadlocks
-	session            string         // hash of the session key to store on success
-	at, until          time.Time
+	username  string
+	matched   string         // the stored password if the client's matched it, and otherwise empty
+	limits    []attemptLimit // that of the name first
+	session   string         // hash of the session key
+	at, until time.Time
 }
 
-// attemptLimit limits the failed sign-ins for one key within a time window.
-type attemptLimit struct {
-	key         string
-	maxFailures int64
-	window      time.Duration
-}
-
-// signIn counts the attempt as failed before it checks the password, so that concurrent attempts
-// cannot exceed the limits. It returns errBadCredentials, or a non-zero wait if a limit was
-// reached.
 func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Duration, err error) {
-	valid := false
-	err = s.writeTx(ctx, func(tx *sql.Tx) error {
-		for _, l := range a.limits {
-			if wait, err = s.recordFailure(ctx, tx, l, a.at); err != nil || wait > 0 {
-				return err
-			}
-		}
-
-		var password string
-		err := tx.QueryRowContext(ctx, s.rebind("SELECT password FROM users WHERE name = ?1"), a.username).Scan(&password)
-		if errors.Is(err, sql.ErrNoRows) {
-			return nil
-		}
-		if valid = err == nil && equalHashes(password, a.password); !valid {
+	return s.attemptTx(ctx, a, func(tx *sql.Tx) error {
+		// This locks the user's row, so that a concurrent change of the password ends the new session too.
+		if err := s.swapPassword(ctx, tx, a.username, a.matched, a.matched); err != nil {
 			return err
+		}
+		return s.insertSession(ctx, tx, a.session, a.username, a.at, a.until)
+	})
+}
+
+// attemptTx counts an attempt, and runs onSuccess if its password matched. Otherwise it returns
+// errBadCredentials, or a non-zero wait if a limit was reached.
+func (s *sqlStore) attemptTx(
+	ctx context.Context, a signInAttempt, onSuccess func(*sql.Tx) error,
+) (wait time.Duration, err error) {
+	wait, err = s.limitedTx(ctx, a.limits, a.at, func(tx *sql.Tx) error {
+		if a.matched == "" {
+			return nil // commit the failure
 		}
 
 		// Reset the failures of the name. For the address, undo only this attempt.
@@ -59,28 +51,13 @@ func (s *sqlStore) signIn(ctx context.Context, a signInAttempt) (wait time.Durat
 			}
 		}
 
-		return s.insertSession(ctx, tx, a.session, a.username, a.at, a.until)
+		return onSuccess(tx)
 	})
-	if err == nil && wait == 0 && !valid {
+	if err == nil && wait == 0 && a.matched == "" {
 		err = errBadCredentials
 	}
 
 	return wait, err
-}
-
-// recordFailure counts one failure for a key. If that exceeds the limit, it returns how long the
-// key stays blocked.
-func (s *sqlStore) recordFailure(ctx context.Context, tx *sql.Tx, l attemptLimit, now time.Time) (wait time.Duration, err error) {
-	if _, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE until <= ?1"), now.Unix()); err != nil {
-		return 0, err
-	}
-	var failed, until int64
-	err = tx.QueryRowContext(ctx, s.rebind(`INSERT INTO attempts VALUES (?1, 1, ?2)
-		ON CONFLICT (key) DO UPDATE SET failed = attempts.failed + 1 RETURNING failed, until`), l.key, now.Add(l.window).Unix()).Scan(&failed, &until)
-	if err != nil || failed <= l.maxFailures {
-		return 0, err
-	}
-	return time.Unix(until, 0).Sub(now), nil
 }
 
 func (s *sqlStore) insertSession(ctx context.Context, tx *sql.Tx, hash, username string, now, until time.Time) error {
@@ -124,7 +101,3 @@ func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (
 	}
 	return name, nil
 }
-
-// equalHashes compares hex hashes, ignoring case. It does not run in constant time, because
-// sign-ins are rate-limited.
-func equalHashes(a, b string) bool { return strings.EqualFold(a, b) }

@@ -62,8 +62,15 @@ type store interface {
 	// name.
 	databaseID(ctx context.Context) (string, error)
 
+	// addUser takes the password in its stored form.
 	addUser(ctx context.Context, name, password string) error
+	// addDistinctUser is like addUser, but returns a similarNameError if the name exists in another case.
+	addDistinctUser(ctx context.Context, name, password string) error
 	removeUser(ctx context.Context, name string) error
+	// removeUserAndActs deletes a user with the user's acts, and returns their photo keys.
+	removeUserAndActs(ctx context.Context, name string) (photos []string, err error)
+	// removeActsByUser deletes only the acts. The user need not exist.
+	removeActsByUser(ctx context.Context, name string) (photos []string, err error)
 	// visitUsers calls visit for each username in byte order. It holds a connection, and with some
 	// databases only one name at a time, so visit must not wait for a client.
 	visitUsers(ctx context.Context, visit func(name string) error) error
@@ -73,15 +80,40 @@ type store interface {
 	resolveName(ctx context.Context, in nameTable, name string) (string, error)
 	// hasActsByUser reports whether any act has this username.
 	hasActsByUser(ctx context.Context, username string) (bool, error)
+	// rejectAuthorName returns errExists or a similarNameError if an act has this username in any case.
+	rejectAuthorName(ctx context.Context, username string) error
 
-	// signIn starts a session. Otherwise it returns errBadCredentials, or how long to wait before
-	// the next attempt.
+	storedPassword(ctx context.Context, username string) (string, error)
+	// changePassword is like signIn, but stores a new password and ends all sessions except a.session.
+	changePassword(ctx context.Context, a signInAttempt, stored string) (wait time.Duration, err error)
+	// resetPassword stores a new password, ends all of the user's sessions, and forgets failed sign-ins.
+	resetPassword(ctx context.Context, username, stored string) error
+
+	// hashesPasswords reports whether the database is new, or startHashing has been called.
+	hashesPasswords(ctx context.Context) (bool, error)
+	startHashing(ctx context.Context) error
+	// nextUnhashedUser returns the first user after the given name whose password is not hashed.
+	nextUnhashedUser(ctx context.Context, after string) (user, error)
+	// convertPassword replaces a stored password with its hash, or returns errPasswordChanged.
+	convertPassword(ctx context.Context, u user, hash string) error
+	// eraseRemnants removes the unhashed passwords from the database's free space, if it may have any.
+	eraseRemnants(ctx context.Context) error
+
+	// countAttempt counts an attempt. If that exceeds a limit, it returns how long to wait.
+	countAttempt(ctx context.Context, limits []attemptLimit, now time.Time) (wait time.Duration, err error)
+	// blockedFor returns how long to wait before the next attempt, without counting one.
+	blockedFor(ctx context.Context, limits []attemptLimit, now time.Time) (wait time.Duration, err error)
+
+	// signIn starts a session. Otherwise it returns errBadCredentials, errPasswordChanged, or how
+	// long to wait before the next attempt.
 	signIn(ctx context.Context, a signInAttempt) (wait time.Duration, err error)
 	addSession(ctx context.Context, hash, username string, now, until time.Time) error
 	sessionUser(ctx context.Context, hash string, now time.Time) (username string, err error)
 	removeSession(ctx context.Context, hash string) error
 
 	addCategory(ctx context.Context, name string) error
+	// addDistinctCategory is to addCategory what addDistinctUser is to addUser.
+	addDistinctCategory(ctx context.Context, name string) error
 	// removeCategory deletes a category with its acts, and returns up to limit of their photo keys.
 	// If owner is set and another user has an act in the category, it returns errNotOwner.
 	removeCategory(ctx context.Context, name, owner string, limit int) (photos []string, err error)

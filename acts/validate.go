@@ -47,11 +47,17 @@ func parseUser(body []byte) (u user, err error) {
 	if u.Username, err = parseName(fields["username"], "username"); err != nil {
 		return u, err
 	}
-	const want = "the SHA-1 of the password as 40 hex digits"
-	if u.Password, err = parseString(fields["password"], "password", want); err == nil && !sha1RE.MatchString(u.Password) {
-		err = badRequest("password: not a SHA-1 hash (%d bytes); expected %s", len(u.Password), want)
-	}
+	u.Password, err = parsePassword(fields["password"], "password")
 	return u, err
+}
+
+func parsePassword(v jsontext.Value, field string) (string, error) {
+	const want = "the SHA-1 of the password as 40 hex digits"
+	password, err := parseString(v, field, want)
+	if err == nil && !sha1RE.MatchString(password) {
+		err = badRequest("%s: not a SHA-1 hash (%d bytes); expected %s", field, len(password), want)
+	}
+	return password, err
 }
 
 // parseName parses a user or category name, which must be usable as a URL path segment.

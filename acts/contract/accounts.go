@@ -70,6 +70,28 @@ func testSessions(c *client) {
 	c.runSteps([]step{{"POST", path, credentials(name, password), 429, "try again"}})
 }
 
+// testPasswordChange checks that a change needs the user's session and password, and ends the
+// other sessions.
+func testPasswordChange(c *client) {
+	name, next := c.createUser("changing"), strings.Repeat("C", 40)
+	path := "/api/v1/users/" + url.PathEscape(name) + "/password"
+	change := func(from, to string) string { return toJSON(map[string]string{"password": from, "newPassword": to}) }
+	here, elsewhere := c.signIn(name), c.signIn(name)
+
+	c.expectAs(nil, "PUT", path, change(password, next), 401, "sign in")
+	c.expectAs(c.signIn(c.createUser("other")), "PUT", path, change(password, next), 403, "another user")
+	c.expectAs(here, "PUT", path, change(next, next), 403, "not your current password")
+	c.expectAs(here, "PUT", path, change(password, "short"), 400, "newPassword")
+	c.expectAs(elsewhere, "GET", "/api/v1/sessions", "", 200, toJSON(name))
+
+	c.expectAs(here, "PUT", path, change(password, next), 200, "{}")
+	c.expectAs(here, "GET", "/api/v1/sessions", "", 200, toJSON(name))
+	c.expectAs(elsewhere, "GET", "/api/v1/sessions", "", 200, `{"accounts":`)
+	for sent, status := range map[string]int{password: 403, next: 201, strings.ToLower(next): 201} {
+		c.expectAs(nil, "POST", "/api/v1/sessions", toJSON(map[string]string{"username": name, "password": sent}), status, "")
+	}
+}
+
 // feedAct is an act as it appears in the feed.
 type feedAct struct {
 	listedAct

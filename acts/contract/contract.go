@@ -53,6 +53,7 @@ func Run(t *testing.T, base string, o Options) {
 		{"cascades", testCascades},
 		{"images", testImages},
 		{"sessions", testSessions},
+		{"password change", testPasswordChange},
 		{"feed", testFeed},
 		{"owners", testOwners},
 		{"methods", testMethods},

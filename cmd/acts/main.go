@@ -78,17 +78,23 @@ configuration files or the instance role.`,
 		return err
 	}
 
-	f := root.Flags()
+	root.CompletionOptions.DisableDefaultCmd = true
+	root.AddCommand(newAdminCommand(func() (acts.Config, error) {
+		err := loadSecret(&cfg.Database, env("ACTS_DATABASE"), databaseFile)
+		return cfg, err
+	}))
+
+	f, shared := root.Flags(), root.PersistentFlags() // 'acts admin' has the shared ones too
 	f.StringVar(&cfg.Listen, "listen", envOr("ACTS_LISTEN", ":8000"), "address to listen on ($ACTS_LISTEN)")
 	f.StringVar(&cfg.Metrics, "metrics", envOr("ACTS_METRICS", ""),
 		"address to serve Prometheus metrics on; disabled by default ($ACTS_METRICS)")
-	f.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"), "data directory, shared by all processes on a host ($ACTS_DATA)")
-	f.StringVar(&databaseFile, "database-file", envOr("ACTS_DATABASE_FILE", ""),
+	shared.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"), "data directory, shared by all processes on a host ($ACTS_DATA)")
+	shared.StringVar(&databaseFile, "database-file", envOr("ACTS_DATABASE_FILE", ""),
 		"read the PostgreSQL DSN from this file; the default is SQLite in the data directory ($ACTS_DATABASE_FILE)")
-	f.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""), "where to store photos: file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, "+acts.PhotosInDatabase+"; the default is in the data directory ($ACTS_PHOTOS)")
-	f.StringVar(&cfg.Serve, "serve", envOr("ACTS_SERVE", ""),
+	shared.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""), "where to store photos: file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, "+acts.PhotosInDatabase+"; the default is in the data directory ($ACTS_PHOTOS)")
+	shared.StringVar(&cfg.Serve, "serve", envOr("ACTS_SERVE", ""),
 		"APIs to serve: all, users or acts; the default is all, or acts with --users-url ($ACTS_SERVE)")
-	f.StringVar(&cfg.UsersURL, "users-url", envOr("ACTS_USERS_URL", ""),
+	shared.StringVar(&cfg.UsersURL, "users-url", envOr("ACTS_USERS_URL", ""),
 		"look up users in the users service at this base URL instead of serving them here ($ACTS_USERS_URL)")
 	f.StringVar(&cfg.Origin, "origin", envOr("ACTS_ORIGIN", ""),
 		"public address of this service, sent to the users service; derived from each request by default ($ACTS_ORIGIN)")

@@ -25,6 +25,8 @@ import (
 const (
 	rowInterval   = 200 * time.Millisecond
 	photoInterval = 2 * time.Second
+	// authorCount users take turns to upload, because acts limits the uploads of each.
+	authorCount = 20
 	// clientTimeout is far above the bounds, so that a connection that orch fails to close shows as a gap.
 	clientTimeout = 90 * time.Second
 	// waitingPage is in the page that browsers get while no container is ready.
@@ -69,12 +71,16 @@ func (l *ackLog) longestGap(start time.Time) (longest time.Duration) {
 type databaseClient struct {
 	url          *url.URL
 	http         *http.Client
-	author       string // the name of the user and of the category in acts
-	session      string // the cookie of acts
+	category     string
+	authors      []actsAuthor
+	uploads      atomic.Int64
 	lastNumber   atomic.Int64
 	rows, photos ackLog
 	waitingPages atomic.Int64
 }
+
+// actsAuthor is a user of acts, with the cookie of a session.
+type actsAuthor struct{ name, session string }
 
 // connect reaches the primary through the port that a machine publishes.
 func (c *databaseClient) connect(ctx context.Context, ip string) (*pgx.Conn, error) {
@@ -85,7 +91,7 @@ func (c *databaseClient) connect(ctx context.Context, ip string) (*pgx.Conn, err
 	return pgx.Connect(ctx, address.String())
 }
 
-func (c *databaseClient) request(ctx context.Context, ip, method, path string, body any) (*http.Response, []byte, error) {
+func (c *databaseClient) request(ctx context.Context, ip, session, method, path string, body any) (*http.Response, []byte, error) {
 	var text []byte
 	if body != nil {
 		var err error
@@ -98,7 +104,7 @@ func (c *databaseClient) request(ctx context.Context, ip, method, path string, b
 		return nil, nil, err
 	}
 	req.Host = machines.Domain
-	req.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"text/html,*/*"}, "Cookie": {c.session}}
+	req.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"text/html,*/*"}, "Cookie": {session}}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, nil, err
@@ -108,8 +114,8 @@ func (c *databaseClient) request(ctx context.Context, ip, method, path string, b
 	return resp, text, err
 }
 
-func (c *databaseClient) create(ctx context.Context, ip, path string, body any) (*http.Response, error) {
-	resp, text, err := c.request(ctx, ip, http.MethodPost, path, body)
+func (c *databaseClient) create(ctx context.Context, ip, session, path string, body any) (*http.Response, error) {
+	resp, text, err := c.request(ctx, ip, session, http.MethodPost, path, body)
 	if err == nil && resp.StatusCode != http.StatusCreated {
 		err = fmt.Errorf("POST %s: %s: %s", path, resp.Status, text)
 	}
@@ -126,23 +132,30 @@ func (c *databaseClient) createTable(ctx context.Context, ip string) error {
 	return err
 }
 
-// prepare creates the table, the user and the category. Their names are new in each run.
+// prepare creates the table, the users and the category. Their names are new in each run.
 func (c *databaseClient) prepare(ctx context.Context, ip string) error {
 	if err := c.createTable(ctx, ip); err != nil {
 		return err
 	}
 	c.lastNumber.Store(time.Now().UnixMilli())
-	c.author = fmt.Sprint("writer", c.lastNumber.Load())
-	login := map[string]string{"username": c.author, "password": strings.Repeat("ab", 20)}
-	if _, err := c.create(ctx, ip, "/api/v1/users", login); err != nil {
-		return err
+	c.category = fmt.Sprint("writer", c.lastNumber.Load())
+
+	c.authors = nil
+	for i := range authorCount {
+		name := fmt.Sprint(c.category, "-", i)
+		login := map[string]string{"username": name, "password": strings.Repeat("ab", 20)}
+		if _, err := c.create(ctx, ip, "", "/api/v1/users", login); err != nil {
+			return err
+		}
+		resp, err := c.create(ctx, ip, "", "/api/v1/sessions", login)
+		if err != nil {
+			return err
+		}
+		session, _, _ := strings.Cut(resp.Header.Get("Set-Cookie"), ";")
+		c.authors = append(c.authors, actsAuthor{name, session})
 	}
-	resp, err := c.create(ctx, ip, "/api/v1/sessions", login)
-	if err != nil {
-		return err
-	}
-	c.session, _, _ = strings.Cut(resp.Header.Get("Set-Cookie"), ";")
-	_, err = c.create(ctx, ip, "/api/v1/categories", []string{c.author})
+
+	_, err := c.create(ctx, ip, c.authors[0].session, "/api/v1/categories", []string{c.category})
 	return err
 }
 
@@ -199,8 +212,9 @@ func numberedPhoto(number int64) []byte {
 
 func (c *databaseClient) uploadPhoto(ctx context.Context, ip string) {
 	number := c.lastNumber.Add(1)
-	_, err := c.create(ctx, ip, "/api/v1/acts", map[string]any{
-		"actId": number, "username": c.author, "categoryName": c.author, "caption": "a numbered photo",
+	author := c.authors[c.uploads.Add(1)%authorCount]
+	_, err := c.create(ctx, ip, author.session, "/api/v1/acts", map[string]any{
+		"actId": number, "username": author.name, "categoryName": c.category, "caption": "a numbered photo",
 		"timestamp": time.Now().UTC().Format("02-01-2006:05-04-15"), "imgB64": numberedPhoto(number),
 	})
 	if err == nil {
@@ -209,7 +223,7 @@ func (c *databaseClient) uploadPhoto(ctx context.Context, ip string) {
 }
 
 func (c *databaseClient) loadPage(ctx context.Context, ip string) {
-	resp, page, err := c.request(ctx, ip, http.MethodGet, "/", nil)
+	resp, page, err := c.request(ctx, ip, "", http.MethodGet, "/", nil)
 	if err == nil && resp.StatusCode == http.StatusServiceUnavailable && bytes.Contains(page, []byte(waitingPage)) {
 		c.waitingPages.Add(1)
 	}
@@ -233,7 +247,7 @@ func (c *databaseClient) lostRows(ctx context.Context, ip string) (lost []int64,
 // lostPhotos returns the numbers of the photos acknowledged since start that acts does not serve unchanged.
 func (c *databaseClient) lostPhotos(ctx context.Context, ip string, start time.Time) (lost []int64, err error) {
 	for _, a := range c.photos.since(start) {
-		resp, photo, err := c.request(ctx, ip, http.MethodGet, fmt.Sprintf("/api/v1/acts/%d/image", a.number), nil)
+		resp, photo, err := c.request(ctx, ip, "", http.MethodGet, fmt.Sprintf("/api/v1/acts/%d/image", a.number), nil)
 		switch {
 		case err != nil:
 			return nil, err
