@@ -120,7 +120,7 @@ func TestPageDeletesTheAccount(t *testing.T) {
 	if got := evaluate[string](v, users); got != "ann,eve" {
 		t.Errorf("users: %s", got)
 	}
-	v.do("confirm", chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
+	v.do("confirm", chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-other")))
 	v.waitFor("message shown", "document.querySelector('#toast').textContent === 'Your account has been deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
 	if got := evaluate[string](v, users); got != "ann" {
 		t.Errorf("users: %s", got)

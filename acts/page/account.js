@@ -1,12 +1,13 @@
 // The signed-in user and the account dialog. The session is in a cookie that scripts cannot read.
 import * as api from "./api.js";
 import { sha1 } from "./sha1.js";
-import { $, confirm, open, showToast } from "./ui.js";
+import { $, choose, confirm, open, showToast } from "./ui.js";
 import { userURL } from "./address.js";
 
 export const me = { name: "", accounts: false }; // accounts: only owners may change their data
 
 let notifyChange = () => {};
+let notifyPhotosRemoved = () => {};
 let pendingAction = null; // the action to resume after signing in
 
 // The last username that was used in this browser, to prefill the form.
@@ -20,6 +21,7 @@ const accountHint = "Your username appears next to the photos you share.";
 const minPassword = 8; // characters; only the page can check this, because the API gets a hash
 
 export function onAccountChange(f) { notifyChange = f; }
+export function onPhotosRemoved(f) { notifyPhotosRemoved = f; }
 
 let sessionPromise; // reset after a failure, so that the next call retries
 
@@ -82,7 +84,7 @@ async function setUser(name) {
 function errorText(e, name) {
   if (api.isUsernameTaken(e)) return `The name ${name} is taken. If it’s yours, sign in instead.`;
   if (e.status === 403) return "Incorrect username or password.";
-  if (e.status === 429) return `Too many attempts. Please wait ${e.retryAfter > 90 ? `${Math.ceil(e.retryAfter / 60)} minutes` : "a minute"}.`;
+  if (e.status === 429 && !signingUp) return `Too many attempts. Please wait ${e.retryAfter > 90 ? `${Math.ceil(e.retryAfter / 60)} minutes` : "a minute"}.`;
   return e.message;
 }
 
@@ -132,17 +134,114 @@ async function signOut(text) {
   }
 }
 
-$("account-remove").addEventListener("click", async () => {
-  if (!await confirm("Delete your account?", "You won’t be able to sign in again. Your photos will stay online unless you delete them first.", "Delete account")) return;
+$("password-open").addEventListener("click", () => {
+  $("password-user").value = me.name; // for password managers
+  $("password-error").textContent = "";
+  open($("password-change"));
+});
+$("password-change").addEventListener("close", () => { if (!$("password-change").open) $("password-form").reset(); });
+
+/**
+ * Returns the ID of the first wrong field of the password form and a message, if there is one.
+ * @returns {[string, string] | undefined}
+ */
+function findPasswordProblem() {
+  const password = $("password-new").value;
+  if (!$("password-current").value) return ["password-current", "Enter your current password."];
+  if ([...password].length < minPassword) return ["password-new", `Choose a password with at least ${minPassword} characters.`];
+  if ($("password-repeat").value !== password) return ["password-repeat", "The two new passwords differ."];
+}
+
+$("password-form").addEventListener("submit", async (e) => {
+  e.preventDefault();
+  const [field, problem] = findPasswordProblem() ?? [];
+  $("password-error").textContent = problem ?? "";
+  if (field) {
+    $(field).focus();
+    return;
+  }
+
+  $("password-send").disabled = true;
   try {
-    await api.removeUser(me.name);
+    await api.changePassword(me.name, sha1($("password-current").value), sha1($("password-new").value));
+    $("password-change").close();
+    $("account").close();
+    showToast("Your password has been changed.");
   } catch (err) {
-    if (!api.isNotFound(err)) {
-      $("signed-error").textContent = err.message;
+    showPasswordError(err);
+  } finally {
+    $("password-send").disabled = false;
+  }
+});
+
+/** @param {Error & {status?: number}} err */
+function showPasswordError(err) {
+  if (err.status === 401) {
+    $("password-change").close();
+    me.name = "";
+    signingUp = false;
+    openAccount("You’ve been signed out. Please sign in again.");
+    return;
+  }
+  $("password-error").textContent = err.status === 429 ? "Too many attempts. Please wait a few minutes." : err.message;
+  $("password-current").focus();
+}
+
+const hasPhotos = async () => (await api.feed({ user: me.name }, undefined, 1)).acts.length > 0;
+
+/**
+ * Asks whether to delete the account, and what should become of its photos.
+ * @returns {Promise<"cancel" | "account" | "everything">}
+ */
+async function chooseWhatToDelete() {
+  const title = "Delete your account?";
+  const warning = "You won’t be able to sign in again.";
+  if (!await hasPhotos()) return await confirm(title, warning, "Delete account") ? "account" : "cancel";
+
+  const labels = { no: "Cancel", other: "Delete account only", yes: "Delete account and photos" };
+  const choice = await choose(title, `${warning} Photos that you leave stay online under your name, and you can’t delete them later.`, labels);
+  return { no: "cancel", other: "account", yes: "everything" }[choice];
+}
+
+// removeEverything deletes the account and its photos. A separate users service cannot delete
+// photos, so then they are deleted one by one first.
+async function removeEverything() {
+  try {
+    return await api.removeUserAndActs(me.name);
+  } catch (err) {
+    if (err.status !== 501) throw err;
+  }
+
+  let before;
+  do {
+    const page = await api.feed({ user: me.name }, before, 100);
+    for (const a of page.acts) await api.removeAct(a.actId).catch(ignoreNotFound);
+    before = page.next;
+  } while (before);
+  await api.removeUser(me.name);
+}
+
+/** @param {Error} err */
+function ignoreNotFound(err) { if (!api.isNotFound(err)) throw err; }
+
+$("account-remove").addEventListener("click", async () => {
+  try {
+    const choice = await chooseWhatToDelete();
+    if (choice === "cancel") return;
+
+    if (choice === "account") {
+      await api.removeUser(me.name).catch(ignoreNotFound);
+      await signOut("Your account has been deleted.");
       return;
     }
+
+    await removeEverything().catch(ignoreNotFound);
+    const photosRemain = await hasPhotos(); // an older container ignores ?acts=delete
+    await signOut(photosRemain ? "Your account has been deleted, but not its photos. Please ask this site’s operator." : "Your account and photos have been deleted.");
+    notifyPhotosRemoved();
+  } catch (err) {
+    $("signed-error").textContent = err.message;
   }
-  await signOut("Your account has been deleted.");
 });
 
 draw();

@@ -17,7 +17,8 @@ export class RequestError extends Error {
  * @returns {string}
  */
 function toSentence(message) {
-  const text = message.replace(/^\w+: (?=the |there |this |you |["“])/, "");
+  const text = message.replace(/^\w+: (?=the |there |this |you |["“])/, "")
+    .replace(/try again in (\d{3,}) seconds$/, (_, seconds) => `try again in ${Math.ceil(seconds / 60)} minutes`);
   return text.replace(/^(?!\w+:)[a-z]/, (first) => first.toUpperCase()) + (text.endsWith(".") ? "" : ".");
 }
 
@@ -74,6 +75,9 @@ const text = (body) => (typeof body === "string" ? body : JSON.stringify(body));
 const hadNoEffect = (response) => response.status === 503 || (response.status === 500 && /^this container has crashed/.test(parseJSON(response.text)?.error?.message ?? "this container has crashed"));
 const isTransientFailure = (response) => response.status === 0 || response.status >= 500 || response.status === 429;
 
+// isLongLimit reports whether the service has imposed a limit that lasts too long to wait for.
+const isLongLimit = (response) => response.status === 429 && Number(response.header("Retry-After")) * 1000 > maxRetryAfter && parseJSON(response.text)?.error !== undefined;
+
 function parseResponse(text) {
   if (text === "") return null;
   const value = parseJSON(text);
@@ -90,7 +94,7 @@ export async function request(method, path, { body, idempotent = method === "GET
   try {
     for (let n = 0; ; n++) {
       const response = await sender(method, path, body);
-      if (!isTransientFailure(response) || response.status === finalStatus) {
+      if (!isTransientFailure(response) || response.status === finalStatus || isLongLimit(response)) {
         if (response.status < 400) return parseResponse(response.text);
         if (outcomeUnknown && alreadyDone?.(response)) return null;
         throw new RequestError(response.status, parseJSON(response.text)?.error?.message ?? `The request failed (error ${response.status}).`, response.header("Retry-After"));
@@ -145,6 +149,8 @@ export const signIn = (username, password) => request("POST", "/api/v1/sessions"
 export const signOut = () => request("DELETE", "/api/v1/sessions", { idempotent: true });
 export const addUser = (username, password) => request("POST", "/api/v1/users", { body: { username, password }, idempotent: true, alreadyDone: alreadyExists });
 export const removeUser = async (name) => request("DELETE", `/api/v1/users/${pathSegment(name)}`, { idempotent: true, alreadyDone: notFound });
+export const removeUserAndActs = async (name) => request("DELETE", `/api/v1/users/${pathSegment(name)}?acts=delete`, { idempotent: true, alreadyDone: notFound, finalStatus: 501 });
+export const changePassword = async (name, password, newPassword) => request("PUT", `/api/v1/users/${pathSegment(name)}/password`, { body: { password, newPassword }, finalStatus: 429 });
 
 // After an attempt with an unknown outcome, these errors mean that it succeeded. The service keeps
 // the wording of both phrases (see writeError in handlers.go).

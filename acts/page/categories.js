@@ -9,8 +9,11 @@ let sizes = {}; // name → number of acts
 export const names = () => Object.keys(sizes).sort((a, b) => a.localeCompare(b, "en") || (a < b ? -1 : 1));
 export const size = (name) => (Object.hasOwn(sizes, name) ? sizes[name] : undefined);
 
-// largestCategory returns the category with the most photos.
-export const largestCategory = () => names().sort((a, b) => sizes[b] - sizes[a])[0];
+// The navigation lists the categories with the most photos first. In alphabetical order, a few
+// names such as "!!" would push all others out of view.
+const namesBySize = () => names().sort((a, b) => sizes[b] - sizes[a]);
+
+export const largestCategory = () => namesBySize()[0];
 
 const normalize = (name) => name.normalize("NFC").trim().replace(/\s+/g, " ");
 
@@ -35,7 +38,7 @@ export async function loadCategories() { sizes = await api.categories(); }
 export function drawCategories(current) {
   const focused = $("categories").contains(document.activeElement) ? document.activeElement.getAttribute("href") : undefined;
   const link = (href, name, isCurrent) => createElement("li", {}, createElement("a", { href, "aria-current": isCurrent ? "page" : null, class: "truncate", dir: "auto" }, name));
-  $("categories").replaceChildren(link("/", "Newest", current === ""), ...names().map((n) => link(categoryURL(n), displayName(n), n === current)));
+  $("categories").replaceChildren(link("/", "Newest", current === ""), ...namesBySize().map((n) => link(categoryURL(n), displayName(n), n === current)));
   const links = [...$("categories").querySelectorAll("a")];
   links.find((a) => a.getAttribute("href") === focused)?.focus();
   const now = links.find((a) => a.hasAttribute("aria-current"));

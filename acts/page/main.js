@@ -1,5 +1,5 @@
 // The page's entry point. It shows whatever the URL identifies.
-import { loadSession, me, onAccountChange } from "./account.js";
+import { loadSession, me, onAccountChange, onPhotosRemoved } from "./account.js";
 import { categoryURL, currentRoute, navigate, onNavigate } from "./address.js";
 import * as api from "./api.js";
 import { displayName, drawCategories, largestCategory, loadCategories, mayRemove, removeCategory, size } from "./categories.js";
@@ -81,6 +81,12 @@ onAccountChange((signed) => {
   drawHeading();
   photo.draw();
   if (signed) feed.refresh().then(drawHeading);
+});
+
+onPhotosRemoved(() => {
+  feed.clearSavedLists();
+  showRoute(false);
+  refreshCategories();
 });
 
 onSent(async (act) => {

@@ -2,7 +2,7 @@
 // is kept until it is shared or discarded.
 import { me, requireSignIn } from "./account.js";
 import * as api from "./api.js";
-import { displayName, names, resolveCategory } from "./categories.js";
+import { displayName, loadCategories, names, resolveCategory } from "./categories.js";
 import { draft } from "./draft.js";
 import { read } from "./picture.js";
 import { formatTimestamp } from "./time.js";
@@ -202,12 +202,28 @@ $("post-form").addEventListener("submit", async (e) => {
   requireSignIn("You need an account to share. Your username will appear next to your photo.", () => send(category));
 });
 
+/**
+ * Creates a category and returns its name. Another user may just have created it, even in another case.
+ * @param {string} name
+ * @returns {Promise<string>}
+ */
+async function createCategory(name) {
+  try {
+    await api.addCategory(name);
+    return name;
+  } catch (e) {
+    if (!api.isAlreadyExists(e)) throw e;
+    await loadCategories();
+    return resolveCategory(name);
+  }
+}
+
 async function send(category) {
   setBusy(true);
   progress(0);
   const now = new Date();
   try {
-    if (!names().includes(category)) await api.addCategory(category).catch((e) => { if (!api.isAlreadyExists(e)) throw e; });
+    if (!names().includes(category)) category = await createCategory(category);
     const act = await uploadAct({ actId: now.getTime(), username: me.name, timestamp: formatTimestamp(now), caption: draft.caption.trim(), categoryName: category, imgB64: draft.photo.slice(draft.photo.indexOf(",") + 1) });
     setBusy(false);
     clear();
