@@ -20,7 +20,7 @@ import (
 
 // Containers on three nodes share only a PostgreSQL server. A photo that is uploaded through one
 // node can be read through every node and from every container, even after the first container's
-// node is lost.
+// node is lost. 'acts admin' finds the database through the container's secret.
 func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	runParallel(t)
 	if binaries.Engine != "docker" {
@@ -73,6 +73,9 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 	readPhotoFromAll(t, ctx, c, survivors, photo)
+
+	c.on(survivors[0]).expectOutput(`Deleted the user "ann" and 1 act.`,
+		"exec", "acts", "--", "/acts", "admin", "remove-user", "ann", "--delete-acts")
 }
 
 func mustPost(t *testing.T, ctx context.Context, c *cluster, path, body string) {
