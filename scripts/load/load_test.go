@@ -74,7 +74,8 @@ func get[T any](t *testing.T, url string) (status int, value T) {
 func TestVisitsReadVoteAndPost(t *testing.T) {
 	base := startActs(t)
 	var out bytes.Buffer
-	err := run(t.Context(), []string{"-addr", base, "-rate", "200", "-requests", "600", "-for", "60s", "-keep", "-photo", "2000"}, &out)
+	err := run(t.Context(), []string{"-addr", base, "-users", "3", "-rate", "200", "-requests", "600",
+		"-for", "60s", "-keep", "-photo", "2000"}, &out)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, &out)
 	}
@@ -90,7 +91,8 @@ func TestVisitsReadVoteAndPost(t *testing.T) {
 
 func TestRunDeletesItsData(t *testing.T) {
 	base := startActs(t)
-	if err := run(t.Context(), []string{"-addr", base, "-rate", "200", "-requests", "150"}, io.Discard); err != nil {
+	args := []string{"-addr", base, "-users", "3", "-rate", "200", "-requests", "150"}
+	if err := run(t.Context(), args, io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	if status, names := get[[]string](t, base+"/api/v1/users"); status != http.StatusNoContent {
@@ -105,11 +107,13 @@ func TestRunStopsAfterDuration(t *testing.T) {
 	base := startActs(t)
 	start := time.Now()
 	// The request limit would take hours to reach, so only -for can stop the run.
-	if err := run(t.Context(), []string{"-addr", base, "-rate", "50", "-for", "1s", "-requests", "10000000"}, io.Discard); err != nil {
+	// It must also leave time to hash the user's password on a busy machine.
+	args := []string{"-addr", base, "-users", "1", "-rate", "10", "-for", "5s", "-requests", "10000000"}
+	if err := run(t.Context(), args, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(start); took < time.Second {
-		t.Errorf("the run stopped after %s, want at least 1s", took)
+	if took := time.Since(start); took < 5*time.Second {
+		t.Errorf("the run stopped after %s, want at least 5s", took)
 	}
 }
 
