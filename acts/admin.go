@@ -45,7 +45,7 @@ func openExistingStore(ctx context.Context, c Config) (store, error) {
 	}
 
 	if _, err := os.Stat(filepath.Join(c.Data, "acts.db")); err != nil {
-		return nil, fmt.Errorf("--data %q has no database; pass the service's --data or --database-file: %w", c.Data, err)
+		return nil, fmt.Errorf("--data %q has no database; pass the service's own flags: %w", c.Data, err)
 	}
 	return openSQLite(ctx, c.Data)
 }

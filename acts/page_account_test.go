@@ -19,7 +19,8 @@ func TestPageChangesThePassword(t *testing.T) {
 	v.do("open", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#password-open")))
 	submit := func(current, next, again string) {
 		v.do("submit", chromedp.SetValue(chromedp.CSS("#password-current"), current),
-			chromedp.SetValue(chromedp.CSS("#password-new"), next), chromedp.SetValue(chromedp.CSS("#password-repeat"), again),
+			chromedp.SetValue(chromedp.CSS("#password-new"), next),
+			chromedp.SetValue(chromedp.CSS("#password-repeat"), again),
 			chromedp.Click(chromedp.CSS("#password-send")))
 	}
 
@@ -54,14 +55,16 @@ func startTwoServices(t *testing.T) string {
 
 func TestPageDeletesTheAccountWithItsPhotos(t *testing.T) {
 	ctx := startBrowser(t)
-	for name, base := range map[string]string{"one-service": startService(t, t.TempDir()).URL, "two-services": startTwoServices(t)} {
+	sites := map[string]string{"one-service": startService(t, t.TempDir()).URL, "two-services": startTwoServices(t)}
+	for name, base := range sites {
 		seedUserAndCategory(t, base)
 		v := openTab(t, ctx, name, 1000, 800, false)
 		v.do("open", chromedp.Navigate(base))
 		v.waitFor("open", listShows(0))
 		v.signUp("eve")
 		for id, author := range []string{"eve", "ann", "eve"} {
-			sessionClient{url: base}.expect(t, "POST", "/api/v1/acts", actJSON(id, map[string]any{"username": author}), "", 201, "{}")
+			body := actJSON(id, map[string]any{"username": author})
+			sessionClient{url: base}.expect(t, "POST", "/api/v1/acts", body, "", 201, "{}")
 		}
 		v.do("reload", chromedp.Reload())
 		v.waitFor("listed", listShows(3)+" && "+textIs("#account-open", "eve"))
@@ -127,7 +130,8 @@ func TestPageRecoversFromAFileThatFailsToLoad(t *testing.T) {
 		failures.Store(1)
 		brokenPath.Store("/assets/" + file)
 		v.do("open", chromedp.Navigate(base))
-		v.waitFor("recovered from "+file, listShows(0)+" && "+styled+" && sessionStorage.getItem('acts.reloads') === '0'")
+		v.waitFor("recovered from "+file,
+			listShows(0)+" && "+styled+" && sessionStorage.getItem('acts.reloads') === '0'")
 	}
 
 	failures.Store(100)

@@ -201,12 +201,14 @@ func (bt *browserTab) auditDialogs(file string) {
 	bt.audit("confirm")
 	bt.do("account", chromedp.Click(chromedp.CSS("#confirm-no")), close, chromedp.Click(chromedp.CSS("#account-open")))
 	bt.audit("account")
-	bt.do("change the password", chromedp.Click(chromedp.CSS("#password-open")), chromedp.Click(chromedp.CSS("#password-send")))
+	bt.do("change the password", chromedp.Click(chromedp.CSS("#password-open")),
+		chromedp.Click(chromedp.CSS("#password-send")))
 	bt.audit("password")
 	bt.do("delete the account", close, chromedp.Click(chromedp.CSS("#account-remove")))
 	bt.waitFor("choices shown", "document.querySelector('#confirm').open")
 	bt.audit("delete-account")
-	bt.do("a category", chromedp.Click(chromedp.CSS("#confirm-no")), close, chromedp.Click(chromedp.CSS("#categories li:nth-child(2) a")))
+	bt.do("a category", chromedp.Click(chromedp.CSS("#confirm-no")), close,
+		chromedp.Click(chromedp.CSS("#categories li:nth-child(2) a")))
 	bt.waitFor("listed", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(7))
 	bt.audit("category")
 }

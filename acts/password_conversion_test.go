@@ -130,10 +130,11 @@ func testPasswordsAcrossUpdate(t *testing.T, c Config, release string) {
 	old.addUser(t, "before")
 	one, other := newTestService(t, c), newTestService(t, c)
 	url := startServer(t, one).URL
+	visitor := sessionClient{url: url}
 
 	old.restart(t)
 	old.addUser(t, "during")
-	sessionClient{url: url}.expect(t, "POST", "/api/v1/users", credentials("new", sentPassword("new")), "", 201, "{}")
+	visitor.expect(t, "POST", "/api/v1/users", credentials("new", sentPassword("new")), "", 201, "{}")
 	names := []string{"before", "during", "new"}
 	for _, name := range names {
 		expectSignIn(t, url, name, sentPassword(name), 201)
@@ -151,7 +152,7 @@ func testPasswordsAcrossUpdate(t *testing.T, c Config, release string) {
 	}
 	wg.Wait()
 
-	sessionClient{url: url}.expect(t, "POST", "/api/v1/users", credentials("after", sentPassword("after")), "", 201, "{}")
+	visitor.expect(t, "POST", "/api/v1/users", credentials("after", sentPassword("after")), "", 201, "{}")
 	for _, name := range append(names, "after") {
 		expectSignIn(t, url, name, sentPassword(name), 201)
 		expectSignIn(t, url, name, sentPassword("wrong"), 403)
@@ -199,6 +200,28 @@ func TestConversionWaitsAndErasesOldValues(t *testing.T) {
 			t.Errorf("%d passwords are readable after the conversion", n)
 		}
 	})
+}
+
+func TestErasingIsRepeatedAfterALongRead(t *testing.T) {
+	c := Config{Data: t.TempDir()}
+	old := startOlderActs(t, c, "dbf9595")
+	old.addUser(t, "0")
+	s := newTestService(t, c)
+
+	reader, err := old.db.QueryContext(t.Context(), "SELECT name FROM users") // as a backup would
+	if err != nil || !reader.Next() {
+		t.Fatalf("start reading: %v", err)
+	}
+	if _, err := s.convertPasswords(t.Context()); err == nil {
+		t.Error("the conversion succeeded, although a reader keeps the old value in the log")
+	}
+	reader.Close()
+
+	_, err = s.convertPasswords(t.Context())
+	expectError(t, "the next conversion", err, nil)
+	if n := countReadablePasswords(t, c.Data, 1); n > 0 {
+		t.Error("the password is readable after the next conversion")
+	}
 }
 
 // countReadablePasswords searches the database's files for the passwords of the users 0 to users-1.

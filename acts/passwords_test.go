@@ -24,7 +24,8 @@ func credentials(name, password string) string {
 
 func expectSignIn(t *testing.T, url, name, password string, want int) {
 	t.Helper()
-	if status, response, _ := doRequest(t, url, "POST", "/api/v1/sessions", credentials(name, password)); status != want {
+	status, response, _ := doRequest(t, url, "POST", "/api/v1/sessions", credentials(name, password))
+	if status != want {
 		t.Errorf("sign in as %s with %s: %d %s, want %d", name, password, status, response, want)
 	}
 }
@@ -88,11 +89,12 @@ func testConcurrentGuesses(t *testing.T, c Config) {
 	url := startServer(t, newTestService(t, c)).URL
 	signUp(t, url, "ann")
 
+	guess := credentials("ann", sentPassword("wrong"))
 	var answered atomic.Int64
 	var wg sync.WaitGroup
 	for range 4 * maxAttemptsPerName {
 		wg.Go(func() {
-			status, response, _ := doRequest(t, url, "POST", "/api/v1/sessions", credentials("ann", sentPassword("wrong")))
+			status, response, _ := doRequest(t, url, "POST", "/api/v1/sessions", guess)
 			if status == 403 {
 				answered.Add(1)
 			} else if status != 429 {
@@ -114,7 +116,8 @@ func testStalePassword(t *testing.T, c Config) {
 	expectError(t, "add", s.store.addUser(ctx, "ann", testPassword), nil)
 	expectError(t, "reset", s.store.resetPassword(ctx, "ann", "new"), nil)
 
-	a := signInAttempt{username: "ann", matched: testPassword, limits: []attemptLimit{signInLimit("ann")}, at: time.Now()}
+	limits := []attemptLimit{signInLimit("ann")}
+	a := signInAttempt{username: "ann", matched: testPassword, limits: limits, at: time.Now()}
 	_, err := s.store.signIn(ctx, a)
 	expectError(t, "sign in", err, errPasswordChanged)
 	_, err = s.store.changePassword(ctx, a, "changed")

@@ -27,7 +27,8 @@ func useUpLimit(t *testing.T, s *Service, l writeLimit, username string) {
 	}
 
 	const statement = "INSERT INTO attempts VALUES (?1, ?2, ?3) ON CONFLICT (key) DO UPDATE SET failed = ?2"
-	expectError(t, "use up "+l.what, db.exec(t.Context(), nil, statement, key, allowed-1, time.Now().Add(l.window).Unix()), nil)
+	until := time.Now().Add(l.window).Unix()
+	expectError(t, "use up "+l.what, db.exec(t.Context(), nil, statement, key, allowed-1, until), nil)
 }
 
 // testWriteLimits checks each kind of write, and that one user's limit does not affect another.
@@ -68,7 +69,8 @@ func testWriteLimits(t *testing.T, c Config) {
 	expectSignIn(t, url, "carla", testPassword, 201)
 
 	limits := []attemptLimit{{hashKey(signUpLimit.what + " from 127.0.0.1"), signUpLimit.perAddress, signUpLimit.window}}
-	if wait, err := s.store.countAttempt(t.Context(), limits, time.Now().Add(signUpLimit.window)); wait != 0 || err != nil {
+	later := time.Now().Add(signUpLimit.window)
+	if wait, err := s.store.countAttempt(t.Context(), limits, later); wait != 0 || err != nil {
 		t.Errorf("after the window: wait %v, %v; want neither", wait, err)
 	}
 }
@@ -126,7 +128,8 @@ func testDistinctNames(t *testing.T, c Config) {
 	var wg sync.WaitGroup
 	for _, name := range []string{"dan", "Dan", "dAn", "daN", "DAn", "DaN", "dAN", "DAN"} {
 		wg.Go(func() {
-			if status, _, _ := doRequest(t, url, "POST", "/api/v1/users", credentials(name, testPassword)); status == 201 {
+			status, _, _ := doRequest(t, url, "POST", "/api/v1/users", credentials(name, testPassword))
+			if status == 201 {
 				created.Add(1)
 			}
 		})
@@ -137,6 +140,6 @@ func testDistinctNames(t *testing.T, c Config) {
 	}
 
 	ann.expect(t, "POST", "/api/v1/acts", actJSON(1, map[string]any{"categoryName": "carla"}), "", 201, "{}")
-	ann.expect(t, "DELETE", "/api/v1/users/ann", "", "", 200, "{}")
-	ann.expect(t, "POST", "/api/v1/users", credentials("Ann", testPassword), "", 400, "exists already") // her act remains
+	ann.expect(t, "DELETE", "/api/v1/users/ann", "", "", 200, "{}") // her act remains
+	ann.expect(t, "POST", "/api/v1/users", credentials("Ann", testPassword), "", 400, "exists already")
 }

@@ -88,7 +88,8 @@ func testPasswordChange(c *client) {
 	c.expectAs(here, "GET", "/api/v1/sessions", "", 200, toJSON(name))
 	c.expectAs(elsewhere, "GET", "/api/v1/sessions", "", 200, `{"accounts":`)
 	for sent, status := range map[string]int{password: 403, next: 201, strings.ToLower(next): 201} {
-		c.expectAs(nil, "POST", "/api/v1/sessions", toJSON(map[string]string{"username": name, "password": sent}), status, "")
+		body := toJSON(map[string]string{"username": name, "password": sent})
+		c.expectAs(nil, "POST", "/api/v1/sessions", body, status, "")
 	}
 }
 

@@ -53,7 +53,8 @@ you must repeat any flags that it was started with. All containers see a change 
 		command("remove-act ID", "Delete an act and its photo; the ID ends the photo's URL", removeAct),
 		user,
 		command("remove-category NAME", "Delete a category and all acts in it", removeCategory),
-		command("reset-password NAME", "Give a user a random password, print it, and end the user's sessions", resetPassword),
+		command("reset-password NAME", "Print a new random password for a user, and end the user's sessions",
+			resetPassword),
 	)
 	return admin
 }

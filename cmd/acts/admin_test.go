@@ -54,8 +54,8 @@ func addActsByAnn(t *testing.T, usersURL, actsURL string) {
 	mustCreate(t, usersURL+"/api/v1/users", `{"username":"ann","password":"`+strings.Repeat("a", 40)+`"}`)
 	mustCreate(t, actsURL+"/api/v1/categories", `["green"]`)
 	for id := 1; id <= 3; id++ {
-		mustCreate(t, actsURL+"/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"28-02-2019:05-04-03",
-			"caption":"","categoryName":"green","imgB64":"aGVsbG8="}`, id))
+		mustCreate(t, actsURL+"/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann",
+			"timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":"aGVsbG8="}`, id))
 	}
 }
 

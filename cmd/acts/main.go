@@ -88,10 +88,13 @@ configuration files or the instance role.`,
 	f.StringVar(&cfg.Listen, "listen", envOr("ACTS_LISTEN", ":8000"), "address to listen on ($ACTS_LISTEN)")
 	f.StringVar(&cfg.Metrics, "metrics", envOr("ACTS_METRICS", ""),
 		"address to serve Prometheus metrics on; disabled by default ($ACTS_METRICS)")
-	shared.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"), "data directory, shared by all processes on a host ($ACTS_DATA)")
+	shared.StringVar(&cfg.Data, "data", envOr("ACTS_DATA", "/data"),
+		"data directory, shared by all processes on a host ($ACTS_DATA)")
 	shared.StringVar(&databaseFile, "database-file", envOr("ACTS_DATABASE_FILE", ""),
 		"read the PostgreSQL DSN from this file; the default is SQLite in the data directory ($ACTS_DATABASE_FILE)")
-	shared.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""), "where to store photos: file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, "+acts.PhotosInDatabase+"; the default is in the data directory ($ACTS_PHOTOS)")
+	shared.StringVar(&cfg.Photos, "photos", envOr("ACTS_PHOTOS", ""),
+		"where to store photos: file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, "+acts.PhotosInDatabase+
+			"; the default is in the data directory ($ACTS_PHOTOS)")
 	shared.StringVar(&cfg.Serve, "serve", envOr("ACTS_SERVE", ""),
 		"APIs to serve: all, users or acts; the default is all, or acts with --users-url ($ACTS_SERVE)")
 	shared.StringVar(&cfg.UsersURL, "users-url", envOr("ACTS_USERS_URL", ""),

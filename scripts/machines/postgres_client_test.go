@@ -91,7 +91,9 @@ func (c *databaseClient) connect(ctx context.Context, ip string) (*pgx.Conn, err
 	return pgx.Connect(ctx, address.String())
 }
 
-func (c *databaseClient) request(ctx context.Context, ip, session, method, path string, body any) (*http.Response, []byte, error) {
+func (c *databaseClient) request(
+	ctx context.Context, ip, session, method, path string, body any,
+) (*http.Response, []byte, error) {
 	var text []byte
 	if body != nil {
 		var err error
