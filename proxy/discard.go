@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 )
@@ -65,7 +66,19 @@ func (e *httpExchange) leavesUploadUnread() bool {
 	if e.body != nil {
 		return !e.body.complete.Load()
 	}
-	return !e.bodyForwarded
+	return !e.bodyRead
+}
+
+// discardSmallUpload reads the body of a refused HTTP/2 request, such as a form, so that its stream needs no reset.
+func (e *httpExchange) discardSmallUpload() {
+	const maxSize = 64 << 10
+	if !e.leavesUploadUnread() || e.in.ContentLength < 0 || e.in.ContentLength > maxSize {
+		return
+	}
+
+	http.NewResponseController(&e.out).SetReadDeadline(time.Now().Add(streamResetDelay)) // fails as the read will
+	_, err := io.Copy(io.Discard, e.in.Body)
+	e.bodyRead = err == nil
 }
 
 // delayStreamReset sends the response ahead of the reset that ends an unread upload. RFC 9113, 8.1

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net/http"
@@ -89,6 +90,7 @@ func (c *clientConn) admit() error {
 // writeError writes the response for err. closeAfter means that the connection must be closed.
 func (c *clientConn) writeError(err error, closeAfter bool) {
 	c.bufs.state.noteLocalResponse(responseFor(err))
+	c.bufs.state.noteShutdown(c.ctx)
 	if errors.Is(err, errClientGone) {
 		c.closing = true
 		return
@@ -216,7 +218,7 @@ func (c *clientConn) discardConn(rc *upstreamConn) {
 }
 
 // forward sends the request and handles the response on rc. noResponse means that the row sent
-// nothing at all.
+// nothing for this request.
 func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (result attemptResult, noResponse bool) {
 	bufs := c.bufs
 	bufs.respR, bufs.respW = 0, 0
@@ -235,6 +237,10 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 	}
 
 	bufs.respW = n
+	if err == nil && !rc.fresh && checkResponseStart(bytes.TrimLeft(bufs.respIn[:n], "\r\n")) != nil {
+		err = errResponseLeftover // it belongs to the previous response, so this request may still be resent
+	}
+
 	if err != nil {
 		if rc.unreachable.Load() {
 			err = errAckTimeout

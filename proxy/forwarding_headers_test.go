@@ -19,6 +19,8 @@ import (
 var forwardingRE = regexp.MustCompile(`^(X_FORWARDED_.+|FORWARDED|X_(REAL|CLIENT|CLUSTER_CLIENT)_IP|` +
 	`(TRUE_CLIENT|CF_CONNECTING|FASTLY_CLIENT)_IP|X_(ORIGINAL|REWRITE)_URL|PROXY|VIA)$`)
 
+var punctuationRE = regexp.MustCompile(`[^A-Za-z0-9]`)
+
 // echoForwarding responds with the forwarding headers and trailers of a request, as CGI variables.
 func echoForwarding(w http.ResponseWriter, r *http.Request) {
 	r.Body.Read(make([]byte, 1)) // trailers follow the body
@@ -27,7 +29,7 @@ func echoForwarding(w http.ResponseWriter, r *http.Request) {
 	seen := map[string]string{}
 	for _, header := range []http.Header{r.Header, r.Trailer} {
 		for name, values := range header {
-			variable := strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+			variable := strings.ToUpper(punctuationRE.ReplaceAllString(name, "_"))
 			if forwardingRE.MatchString(variable) {
 				seen[variable] += strings.Join(values, " | ")
 			}
@@ -176,7 +178,7 @@ func FuzzForgedForwarding(f *testing.F) {
 	for _, name := range []string{
 		"X-Forwarded-For", "x-forwarded-proto", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-User", "Forwarded",
 		"X-Real-IP", "X_Real_IP", "X-Forwarded_For", "CF-Connecting-IP", "X-Original-URL", "Proxy",
-		"X_Forwarded_Client_Certificate_Chain",
+		"X_Forwarded_Client_Certificate_Chain", "X.Forwarded.User", "X-Real+IP",
 	} {
 		f.Add(name, "", "")
 		f.Add(name, "X-Forwarded-For", "X-Client-IP")

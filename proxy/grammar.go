@@ -8,10 +8,11 @@ import (
 // Byte classes. They allow only what RFC 9110 and RFC 9112 allow.
 
 const (
-	isToken  = 1 << iota // methods and field names (RFC 9110, 5.6.2)
-	isTarget             // request targets: visible ASCII, except what no URI contains
-	isHost               // Host: reg-name, IP-literal and port (RFC 3986, 3.2.2)
-	isID                 // client-supplied request IDs
+	isToken     = 1 << iota // methods and field names (RFC 9110, 5.6.2)
+	isTarget                // request targets: visible ASCII, except what no URI contains
+	isHost                  // Host: reg-name, IP-literal and port (RFC 3986, 3.2.2)
+	isID                    // client-supplied request IDs
+	isPlainName             // field names that no server confuses with another
 )
 
 var byteClasses = func() (t [256]byte) {
@@ -25,6 +26,7 @@ var byteClasses = func() (t [256]byte) {
 	set(isTarget, alnum+"!$%&'()*+,-./:;=?@_~[]|^`{}\"<>\\")
 	set(isHost, alnum+"-._~!$&'()*+,;=:[]%")
 	set(isID, alnum+"-._:=+/")
+	set(isPlainName, alnum+"-")
 	return t
 }()
 

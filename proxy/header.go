@@ -30,8 +30,8 @@ const (
 )
 
 // classifyField returns the ID of a field name. Servers that turn fields into environment variables
-// treat underscores like dashes, so an underscore spelling of a known field is an alias and must
-// not be forwarded.
+// treat underscores, and some all punctuation, like dashes. Such a spelling of a known field is an
+// alias and must not be forwarded.
 func classifyField(b []byte) fieldID {
 	if n := lookupField(b); n != fieldOther {
 		return n
@@ -40,14 +40,14 @@ func classifyField(b []byte) fieldID {
 		return fieldProxyInfo
 	}
 
-	if bytes.IndexByte(b, '_') < 0 {
+	if allInClass(b, isPlainName) {
 		return fieldOther
 	}
 
 	var buf [maxKnownFieldLen]byte
 	dashed := buf[:copy(buf[:], b)] // of a longer name, only the prefix X-Forwarded- can match
 	for i, c := range dashed {
-		if c == '_' {
+		if byteClasses[c]&isPlainName == 0 {
 			dashed[i] = '-'
 		}
 	}

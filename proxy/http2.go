@@ -35,13 +35,14 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (e *httpExchange) respond() {
 	defer func() {
 		if e.out.stalled.Load() {
-			e.state.reason = cutByBodyTime
+			e.state.reason = cutPrefix + reasonBodyTime
 		}
 		e.state.releaseUpstream()
 		e.proxy.recordRequest(&e.state, e.out.status, e.in.Method, e.in.RequestURI, e.peer.ip, e.id)
 	}()
 
 	if err := e.serve(); err != nil {
+		e.discardSmallUpload()
 		e.writeError(&e.out, err)
 	}
 }
@@ -56,8 +57,8 @@ type httpExchange struct {
 	id    string       // X-Request-Id, once the request has been sent
 	body  *requestBody // nil if there is no body or it must not be read
 	out   responseRecorder
-	// bodyForwarded means that the native path has read the whole request body.
-	bodyForwarded bool
+	// bodyRead means that the whole request body has been read, though not through body.
+	bodyRead bool
 }
 
 func (e *httpExchange) identifyPeer() {

@@ -25,14 +25,15 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder
 		}
 	}
 
-	c.noteResponseError(result.err)
 	bufs.state.servedBy = bufs.state.upstream
 
 	delimited := noBody || !resp.endsAtEOF()
 	keep := result.err == nil && delimited && bufs.endedCleanly() && pump.fullyRead()
-	if pump.stop(rc) != nil || pump.aborted() {
+	uploadErr := pump.stop(rc)
+	if uploadErr != nil || pump.aborted() {
 		keep = false
 	}
+	c.noteResponseError(result.err, uploadErr)
 
 	c.releaseConn(rc, keep)
 	return result

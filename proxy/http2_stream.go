@@ -66,7 +66,7 @@ func (e *httpExchange) forwardStream(out streamWriter) (err error) {
 		defer func() { e.state = bufs.state }() // also after a panic, so that the right row is released
 		e.out.status, err = c.forwardWithRetries(pump)
 	}()
-	e.bodyForwarded = pump.fullyRead()
+	e.bodyRead = pump.fullyRead()
 
 	bufs.stream, bufs.state = nil, requestState{}
 	c.releaseBuffers()

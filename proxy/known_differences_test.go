@@ -106,6 +106,8 @@ var knownDifferences = []knownDifference{
 	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
 	{kindResponse, "too many response header fields", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxResponseFields+1) + "\r\n", rejectedByNative(errResponseTooLarge), nil},
 	{kindResponse, "malformed framing header", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByNative(errResponseFraming, `(?i)content-length|transfer-encoding`), nil},
+	{kindResponse, "malformed status line", netHTTPRejects, "HTTP/1.1 200OK\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] [ \t]*[0-9]{3}[^ 0-9]`), nil},
+	{kindResponse, "invalid framing without a body", netHTTPRejects, "HTTP/1.1 204 No Content\r\nContent-Length: -1\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] +(1..|204|304)`, `(?i)content-length|transfer-encoding`), nil},
 	{kindResponse, "malformed header line", netHTTPRejects, "HTTP/1.1 200 OK\r\nX: a\x01\r\nno colon\r\n\r\n", rejectedByNetHTTP(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\r[^\n]|\n[ \t]|\n[^:\r\n]+\r?\n|\n:|\n[^:\n]*[^-!#$%&'*+.^_\x60|~0-9A-Za-z:\n][^:\n]*:|^HTTP/1\.[01] +\t`), nil},
 }
 

@@ -188,6 +188,7 @@ func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
 	r := responseFor(err)
 	e.proxy.metrics.countLimit(r.limit)
 	e.state.noteLocalResponse(r)
+	e.state.noteShutdown(e.in.Context())
 
 	if isGRPCRequest(e.in) {
 		e.out.writeGRPCError(r)

@@ -34,7 +34,7 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 	}
 	if err != nil {
 		c.resetConn()
-		state.noteConnectionLimit(responseFor(err))
+		state.noteRefusedConnection(responseFor(err))
 		p.recordRequest(state, responseFor(err).status, methodTCP, "", c.peer.ip, "")
 		return true
 	}
@@ -76,6 +76,7 @@ func (p *Proxy) RelayToContainer(ctx context.Context, to ContainerPort, accept f
 	defer p.metrics.conns.Add(-1)
 	if int(p.metrics.conns.Add(1)) > p.cfg.MaxConns {
 		p.metrics.countLimit(limitConns)
+		p.recordRefusal(errTooManyConns, RecordedRequest{Service: to.Service, Method: methodTCP})
 		return errTooManyConns
 	}
 

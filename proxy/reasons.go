@@ -48,9 +48,10 @@ func (r *localResponse) operatorReason() string {
 var (
 	errResponseNotHTTP   = badResponse("the response is not HTTP; for TLS or another protocol, set protocol: tcp")
 	errResponseHTTP2     = badResponse("the container responded in HTTP/2, as for gRPC; set protocol: http2")
+	errResponseLeftover  = badResponse("the container sent more than its previous response; try keep_alive: false")
 	errResponseStatus    = badResponse("the response's status line is not that of HTTP/1.0 or HTTP/1.1")
 	errResponseTooLarge  = badResponse("the response header has more than 64 KiB or 1,024 fields")
-	errResponseFraming   = badResponse("the response's Content-Length or Transfer-Encoding is invalid or repeated")
+	errResponseFraming   = badResponse("the response's Content-Length, Transfer-Encoding or Trailer is invalid or repeated")
 	errResponseTwoEnds   = badResponse("the response has both Content-Length and Transfer-Encoding")
 	errResponseConnField = badResponse("the response's Connection lists an essential header, or over 64 options")
 	errResponseChunk     = badResponse("the response has a malformed chunk")
@@ -62,37 +63,71 @@ func badResponse(reason string) *localResponse {
 	return &localResponse{status: errBadResponse.status, message: errBadResponse.message, reason: reason}
 }
 
-// The reasons why a response ended early.
+// The reasons why a row's response did not come, or ended early.
 const (
-	cutByShutdown  = "response cut: the node's orchd stopped or was replaced"
-	cutByQuietTime = "response cut: the container sent nothing for too long (--quiet-timeout)"
-	cutByBodyTime  = "response cut: the client read nothing for too long (--body-timeout)"
-	cutByReadiness = "response cut: the container was no longer ready (ready, drain)"
-	cutByDrain     = "response cut: the container was stopped before it had finished (drain)"
-	cutByContainer = "response cut: the container closed the connection"
+	reasonShutdown    = "the node's orchd stopped or was replaced"
+	reasonQuietTime   = "the container sent nothing for too long (--quiet-timeout)"
+	reasonBodyTime    = "the client read nothing for too long (--body-timeout)"
+	reasonUnready     = "the container was no longer ready (ready, drain)"
+	reasonMachineLost = "the container's machine stopped responding"
+	reasonDrain       = "the container was stopped before it had finished (drain)"
+	reasonClosed      = "the container closed the connection"
+	// cutPrefix begins the reason of a response that had begun.
+	cutPrefix = "response cut: "
 )
+
+// closedWithoutResponse returns the response to a request whose connection to its row has ended with err.
+func closedWithoutResponse(err error) *localResponse {
+	r := *errUpstreamClosed
+	switch {
+	case isNetworkUnreachable(err):
+		r.reason = reasonMachineLost
+	case isClosedAsUnready(err):
+		r.reason = reasonUnready
+	}
+	return &r
+}
+
+// isClosedAsUnready reports whether the proxy itself has ended an attempt; see closeUnready.
+func isClosedAsUnready(err error) bool {
+	return errors.Is(err, errUnready) || errors.Is(err, net.ErrClosed)
+}
+
+// noteShutdown corrects the reason of a request that a shutdown has ended, which looks like a timeout.
+func (rs *requestState) noteShutdown(ctx context.Context) {
+	if errors.Is(context.Cause(ctx), errDraining) {
+		rs.reason = reasonShutdown
+	}
+}
 
 // noteCutResponse records why a response that has begun ended with err. A client that leaves is no reason.
 func (rs *requestState) noteCutResponse(ctx context.Context, err error) {
+	if reason := rs.cutReason(ctx, err); reason != "" {
+		rs.reason = cutPrefix + reason
+	}
+}
+
+func (rs *requestState) cutReason(ctx context.Context, err error) string {
 	var local *localResponse
 	switch {
 	case errors.Is(context.Cause(ctx), errDraining):
-		rs.reason = cutByShutdown
+		return reasonShutdown
 	case errors.Is(err, errClientStalled):
-		rs.reason = cutByBodyTime
-	case errors.Is(err, errClientGone), ctx.Err() != nil:
-		rs.reason = ""
+		return reasonBodyTime
+	case errors.Is(err, errClientGone), errors.Is(err, errBodyTruncated), ctx.Err() != nil:
+		return ""
 	case errors.Is(err, errResponseTimeout):
-		rs.reason = cutByQuietTime
+		return reasonQuietTime
 	case errors.As(err, &local):
-		rs.reason = "response cut: " + local.operatorReason()
-	case errors.Is(err, errUnready), errors.Is(err, net.ErrClosed): // see disconnectFrom
-		rs.reason = cutByReadiness
+		return local.operatorReason()
+	case isNetworkUnreachable(err):
+		return reasonMachineLost
+	case isClosedAsUnready(err):
+		return reasonUnready
 	case rs.upstream != nil && rs.upstream.isDraining():
-		rs.reason = cutByDrain
-	default:
-		rs.reason = cutByContainer
+		return reasonDrain
 	}
+	return reasonClosed
 }
 
 // errClientStalled means that a client has stopped reading its response.

@@ -219,3 +219,36 @@ func TestRefusedConnectionsHaveAReason(t *testing.T) {
 	dialProxy(t, p)
 	wantReason(t, recorded, http.StatusServiceUnavailable, "(--max-connections)")
 }
+
+func TestShutdownIsNotBlamedOnTheContainer(t *testing.T) {
+	arrived := make(chan struct{})
+	table := untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+		close(arrived)
+		<-r.Context().Done()
+	}))
+	cfg := Config{DrainTimeout: time.Millisecond}
+	recorded := recordsOf(&cfg)
+	p := startWithConfig(t, cfg, table)
+
+	dialProxy(t, p).send(getRequest)
+	await(t, arrived, "the request")
+	awaitStop(t, p)
+	wantReason(t, recorded, http.StatusGatewayTimeout, "orchd stopped")
+}
+
+func TestUploadThatCutsItsResponseNamesItsLimit(t *testing.T) {
+	table := untimedTable(scriptedRow(t, 1, func(c *scriptedConn) {
+		c.readHeader()
+		c.send(chunkedHeader + "2\r\nok\r\n")
+		io.Copy(io.Discard, c)
+	}))
+	table.Services[0].MaxBody = 4
+	var cfg Config
+	recorded := recordsOf(&cfg)
+
+	c := dialProxy(t, startWithConfig(t, cfg, table))
+	c.send("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
+	c.readHeader()
+	c.send("5\r\nhello\r\n")
+	wantReason(t, recorded, http.StatusOK, "response cut: the request body is too large (max_body)")
+}

@@ -1,6 +1,10 @@
 package proxy
 
-import "bytes"
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+)
 
 // Browsers and other proxies accept many malformed responses, so applications send them unnoticed. The proxy
 // accepts one if its end is unambiguous. That is safe, because the client gets a rewritten header and framing,
@@ -33,16 +37,16 @@ func checkResponseStart(b []byte) error {
 }
 
 // repairResponseHeader rewrites a complete header as RFC 9112 asks of a proxy, and leaves out the lines that are
-// no fields. It does not repair a field that frames the body, because its meaning would be a guess.
+// no fields. It does not repair a field that frames a body, because its meaning would be a guess.
 func repairResponseHeader(header []byte) ([]byte, error) {
 	statusLine, fields, _ := bytes.Cut(header, []byte("\n"))
-	version, status, _ := bytes.Cut(withoutLineEnding(statusLine), []byte(" "))
-
-	out := append(bytes.Clone(version), ' ')
-	out = append(out, replaceControls(trimOWS(status))...)
-	out = append(out, "\r\n"...)
+	out, code := repairStatusLine(withoutLineEnding(statusLine))
 
 	for _, field := range splitFoldedFields(fields) {
+		if statusForbidsBody(code) && mentionsFraming(field) {
+			continue
+		}
+
 		name, value, hasColon := bytes.Cut(field, []byte(":"))
 		name = trimOWS(name)
 		repaired := append(bytes.Clone(name), ':')
@@ -58,6 +62,17 @@ func repairResponseHeader(header []byte) ([]byte, error) {
 	}
 
 	return append(out, "\r\n"...), nil
+}
+
+// repairStatusLine returns the line with single spaces around its status code, and with its line ending.
+func repairStatusLine(line []byte) (repaired []byte, code int) {
+	version, rest, _ := bytes.Cut(line, []byte(" "))
+	rest = trimOWS(rest)
+	reason := bytes.TrimLeft(rest, "0123456789")
+	digits := rest[:len(rest)-len(reason)]
+
+	code, _ = strconv.Atoi(string(digits)) // the parser rejects what is no status code
+	return fmt.Appendf(nil, "%s %s %s\r\n", version, digits, replaceControls(trimOWS(reason))), code
 }
 
 // splitFoldedFields returns each field with its continuation lines, and without its last line ending.

@@ -34,6 +34,7 @@ var repairedResponses = []forwardedCase{
 	{"a bare LF after a field", okWith("X: a\n"), okWith("X: a\r\n")},
 	{"a bare LF for the empty line", okLine + "Content-Length: 2\r\n\nok", okWith("")},
 	{"spaces before the status", "HTTP/1.1   200 OK\r\nContent-Length: 2\r\n\r\nok", okWith("")},
+	{"no space before the reason", "HTTP/1.1 200OK\r\nContent-Length: 2\r\n\r\nok", okWith("")},
 	{"a NUL in the reason", "HTTP/1.1 204 No\x00Content\r\n\r\n", noContent},
 	{"empty lines before it", "\r\n\n" + okWith(""), okWith("")},
 	{"a 103 with a length", "HTTP/1.1 103 Early Hints\r\nContent-Length: 2\r\n\r\n" + okWith(""), "HTTP/1.1 103 Early Hints\r\n\r\n" + okWith("")},
@@ -41,6 +42,7 @@ var repairedResponses = []forwardedCase{
 	{"a 204 with a length", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", noContent},
 	{"a 204 with a length and a body", "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\nhello", noContent},
 	{"a 204 with chunks", "HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", noContent},
+	{"a 204 with invalid framing", "HTTP/1.1 204 No Content\r\nContent-Length: -1\r\nTransfer-Encoding: chunked\r\n\r\n", noContent},
 	{"a 204 with a body", noContent + "hello", noContent},
 	{"a 304 with a body", "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\nhello", "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n"},
 	{"a newline after its end", okWith("") + "\n", okWith("")},
@@ -103,6 +105,16 @@ func TestRepairedResponsesForEveryClient(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestLateBodyDoesNotFailTheNextRequest has a body that nothing announces, and that arrives after the next request.
+func TestLateBodyDoesNotFailTheNextRequest(t *testing.T) {
+	const lateBody = `{"deleted":true}`
+	first := upstreamStep{expect: forwardedGet, reply: noContent}
+	runWireCases(t, []wireCase{{
+		name: "GET", sent: getRequest, want: noContent, more: []clientStep{{getRequest, okWith("")}},
+		row: []upstreamStep{first, {expect: forwardedGet, reply: lateBody}, {expect: forwardedGet, reply: okWith(""), newConn: true}},
+	}})
 }
 
 // poisoningRow sends a chosen reply to /first. If that was not exactly one valid response, it answers the next

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net"
 	"os"
 )
 
@@ -130,7 +131,6 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		keep = false
 	}
 
-	c.noteResponseError(result.err)
 	bufs.state.servedBy = bufs.state.upstream
 	c.truncated = result.err != nil && closeEndsBody
 
@@ -138,9 +138,11 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder,
 		keep = false
 		c.finalResponse, c.bodyLeft = []byte{}, true // the request body is unread, so linger to make sure that the client gets the response
 	}
-	if pump.stop(rc) != nil || pump.aborted() {
+	uploadErr := pump.stop(rc)
+	if uploadErr != nil || pump.aborted() {
 		keep = false
 	}
+	c.noteResponseError(result.err, uploadErr)
 
 	c.closing = c.closing || after == thenClose
 	if after == thenClose && result.err == nil && c.finalResponse == nil && bufs.clientMaySendMore() {
@@ -162,10 +164,12 @@ func (b *requestBuffers) endedCleanly() bool {
 func (b *requestBuffers) clientMaySendMore() bool { return b.req.keepAlive() || b.r < b.w }
 
 // noteResponseError counts the limit, if any, that has ended a response early, and records the reason.
-func (c *clientConn) noteResponseError(err error) {
+func (c *clientConn) noteResponseError(err, uploadErr error) {
 	switch {
 	case err == nil:
 		return
+	case errors.Is(err, net.ErrClosed) && uploadErr != nil: // the pump has closed the connection
+		err = uploadErr
 	case errors.Is(err, errResponseTimeout):
 		c.proxy.metrics.countLimit(limitQuietTime)
 	case errors.Is(err, errClientGone) && c.timedOut():

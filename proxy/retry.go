@@ -36,7 +36,7 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 	rs.reportFailure(u, err)
 	clientErr := err
 	if s == sentMaybe {
-		clientErr = errUpstreamClosed
+		clientErr = closedWithoutResponse(err)
 	}
 
 	if !mayRetry(rs.method, s, replayable) {

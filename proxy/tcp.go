@@ -65,7 +65,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	rc, err := c.dialAnyUpstream(state)
 	if err != nil {
 		code, state.clientAtFault = responseFor(err).status, responseFor(err).blamesClient()
-		state.noteConnectionLimit(responseFor(err))
+		state.noteRefusedConnection(responseFor(err))
 		c.resetConn()
 		return
 	}
@@ -77,10 +77,10 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	c.copyBothWays(rc)
 }
 
-// noteConnectionLimit counts the limit, if any, for which a TCP connection is reset, and records it as the reason.
-func (rs *requestState) noteConnectionLimit(r *localResponse) {
+// noteRefusedConnection records why a TCP connection is reset, unless its client has left.
+func (rs *requestState) noteRefusedConnection(r *localResponse) {
 	rs.proxy.metrics.countLimit(r.limit)
-	if r.limit != noLimit && r.limit != limitClientGone {
+	if r != errClientClosedRequest && r.limit != limitClientGone {
 		rs.reason = r.operatorReason()
 	}
 }

@@ -27,6 +27,7 @@ var requestFields = []forwardedCase{
 	{"original URL fields", "X-Original-URL: /api/v1/_crash\r\nX-Rewrite-URL: /api/v1/_crash\r\n", "{proxy}"},
 	{"underscores", "X_Forwarded_For: 6.6.6.6\r\nX-Real_IP: 6.6.6.6\r\nContent_Length: 5\r\nTransfer_Encoding: chunked\r\nX_Y: 1\r\n", "X_Y: 1\r\n{proxy}"},
 	{"underscores in a long name", "X_Forwarded_Client_Certificate_Chain: forged\r\n", "{proxy}"},
+	{"other punctuation", "X.Forwarded.User: root\r\nX.Y: 1\r\n", "X.Y: 1\r\n{proxy}"},
 	{"Proxy", "Proxy: http://evil/\r\n", "{proxy}"},
 	{"names with a similar prefix", "X-Forwarded: 1\r\nX-Real-IPs: 1\r\nX-Forward: 1\r\n", "X-Forwarded: 1\r\nX-Real-IPs: 1\r\nX-Forward: 1\r\n{proxy}"},
 	{"X-Orch fields", "X-Orch-Node: n9\r\nX-Orch-Container: acts/9\r\nX-Orch-Turn: 9\r\n", "{proxy}"},
