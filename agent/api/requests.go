@@ -48,11 +48,11 @@ type RecordedRequest struct {
 // OtherPaths is the path of the requests that were too diverse to be told apart.
 const OtherPaths = "(other paths)"
 
-// NoService is the service of the requests that matched no route.
-const NoService = "(no service)"
+// NoService is the service of the requests that matched no route. No service can have this name.
+const NoService = "no_service"
 
-// IsRefusal reports whether the request is recorded only for its Reason. Any stranger can cause such requests,
-// so they never displace the others.
+// IsRefusal reports whether the request is recorded only for its Reason: it was refused, or its response
+// was cut. Any stranger can cause such requests, so they never displace the others.
 func (r RecordedRequest) IsRefusal() bool { return !r.Failed && !r.Slow }
 
 // RequestGroup sums up the recorded requests of a service that have one method, path, status and reason.

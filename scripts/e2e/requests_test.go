@@ -117,6 +117,9 @@ func TestRefusalsAreListedWithTheirReasons(t *testing.T) {
 		isTooLong := hasRefusal(r, "web", "--max-target") || hasRefusal(r, api.NoService, "--max-target")
 		return isTooLong && hasRefusal(r, api.NoService, "routes")
 	})
+	awaitJSON(c, "requests --project= no_service", "they can be named", func(r api.RequestReport) bool {
+		return hasRefusal(r, api.NoService, "routes") && !hasRefusal(r, "web", "")
+	})
 	c.ctl("status", "--check", "--requests")
 }
 

@@ -65,14 +65,13 @@ func foldSegment(segment string) string {
 
 // isName reports whether a segment consists of words, such as order-history, v2 or helloworld.Greeter.
 func isName(segment string) bool {
-	words := strings.FieldsFunc(segment, func(r rune) bool { return r == '-' || r == '_' || r == '.' })
 	if utf8.RuneCountInString(segment) > maxName || countRunes(segment, unicode.IsDigit) > 1 {
 		return false
 	}
 	if len(segment) >= 16 && strings.ToLower(segment) != segment && !camelCaseRE.MatchString(segment) {
 		return false
 	}
-	for _, word := range words {
+	for word := range strings.FieldsFuncSeq(segment, func(r rune) bool { return r == '-' || r == '_' || r == '.' }) {
 		if !isWord(word) {
 			return false
 		}

@@ -130,7 +130,7 @@ func (s *clusterSearch) checkSources(known []string) error {
 		name, replica, _ := strings.Cut(source, "/")
 		i := slices.IndexFunc(v.Services, only.selectsService(v))
 		switch {
-		case slices.Contains(known, source):
+		case slices.Contains(known, source), s.Requests && source == api.NoService:
 		case i < 0:
 			return fmt.Errorf("%w: %q, and no node has kept %s of %s", fsm.ErrNoSuchService, name, s.subject(), source)
 		case isJob(replica) && !slices.Contains(slices.Collect(maps.Keys(v.Services[i].Spec.Jobs)), replica):

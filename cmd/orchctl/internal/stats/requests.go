@@ -32,8 +32,8 @@ func (a Commands) Requests() *cobra.Command {
 alert.p95, grouped by path. Those that orch itself refused or cut follow. If an error is orch's own,
 REASON names the rule or the setting. Nodes keep the requests as long as logs, for 7 days by default.
 
-Without a name it shows the whole project. If no project is chosen, it shows all services, and the
-requests that matched no route.
+Without a name it shows the whole project. If no project is chosen, as with -p '', it shows all
+services, and under no_service the requests that matched no route.
 
 Paths have no query, and :id in place of numbers, IDs and tokens. In a flood, one line of --each
 stands for COUNT similar requests.`,
@@ -154,8 +154,18 @@ func (c reasonColumn) cell(text string) string {
 	return "\t" + cli.OrDash(cli.OneLine(text))
 }
 
+// shownGroups returns the first groups, and as many later ones that have a reason, because refusals come last.
+func shownGroups(groups []api.RequestGroup) (rows []api.RequestGroup) {
+	for i, g := range groups {
+		if i < maxGroupRows || (g.Reason != "" && len(rows) < 2*maxGroupRows) {
+			rows = append(rows, g)
+		}
+	}
+	return rows
+}
+
 func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
-	rows := groups[:min(len(groups), maxGroupRows)]
+	rows := shownGroups(groups)
 	reasons := reasonColumn{slices.ContainsFunc(rows, func(g api.RequestGroup) bool { return g.Reason != "" })}
 
 	fmt.Fprintln(w, "SERVICE\tCOUNT\tMEDIAN\tWORST\tLAST\tSTATUS\tMETHOD\tPATH"+reasons.cell("REASON"))
@@ -165,7 +175,7 @@ func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
 		fmt.Fprintln(w, reasons.cell(g.Reason))
 	}
 
-	if more := len(groups) - maxGroupRows; more > 0 {
+	if more := len(groups) - len(rows); more > 0 {
 		fmt.Fprintf(w, "(%s: -o json has all)\n", cli.Plural(more, "more group"))
 	}
 }

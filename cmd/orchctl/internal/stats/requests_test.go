@@ -117,7 +117,7 @@ func TestRequestsShowTheirReason(t *testing.T) {
 
 	for args, want := range map[string][]string{
 		"":       {"PATH REASON", "500 GET / -", "413 PUT /photo " + reason},
-		"--each": {"COUNT REASON", "(no service) - - - - 413", "2 " + reason},
+		"--each": {"COUNT REASON", "no_service - - - - 413", "2 " + reason},
 	} {
 		out, _, err := clitest.RunWithStreams(t, "requests web "+args)
 		if err != nil {

@@ -5,6 +5,7 @@ import { h } from '../dom.js';
 import { NONE, bytes, percent, percentile, plural, rate } from '../format.js';
 import { errorShare, serviceState } from '../health.js';
 import { missingNote } from '../history.js';
+import { unroutedCard } from '../requests.js';
 import { param, setParams, textFilter } from '../router.js';
 
 /**
@@ -79,5 +80,6 @@ export function servicesPage(cluster) {
     pageHeader('Services', `${plural(all.length, 'service')} with ${plural(cluster.containers.length, 'container')}.`, filterBox('Filter services')),
     shown.length ? projectCards(cluster, shown) : card('', '', all.length ? noMatch() : noServices()),
     missingNote(cluster.stats?.missing),
+    unroutedCard(cluster),
   ];
 }
