@@ -103,6 +103,10 @@ type Config struct {
 	Relieve bool   // relieve: take over from the running orchd of this node
 	Started func() // called after systemd was notified of the start; may be nil
 
+	// RequestRestart is called before Run returns if the node has stopped in order to leave as the only member. Its
+	// user is about to join another cluster, so the node should be run again. It may be nil.
+	RequestRestart func()
+
 	Logger   *slog.Logger
 	Registry *prometheus.Registry
 

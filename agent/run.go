@@ -103,9 +103,26 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 		return errors.Join(err, eng.Close(), dir.Close(), n.successor.Finish(ctx))
 	}
 	if errors.Is(context.Cause(n.ctx), cluster.ErrLeft) {
-		return errors.Join(err, n.cleanUpAfterLeave(dir, eng))
+		return errors.Join(err, n.finishLeave(dir, eng))
 	}
 	return err
+}
+
+// finishLeave runs once the node has stopped in order to leave its cluster.
+func (n *Node) finishLeave(dir *datadir.Dir, eng containerEngine) error {
+	asOnlyMember, obstacle := n.member.Leaver.ConfirmLeave()
+	if asOnlyMember && n.cfg.RequestRestart != nil {
+		for _, socket := range n.cfg.Sockets { // the next run in this process opens its own
+			socket.Close()
+		}
+		n.cfg.RequestRestart()
+	}
+	if obstacle != nil {
+		n.log.Warn("staying in the cluster, which has changed since the request to leave", "reason", obstacle)
+		return nil
+	}
+
+	return n.cleanUpAfterLeave(dir, eng)
 }
 
 func (n *Node) clusterConfig() cluster.Config {

@@ -64,9 +64,10 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first; "+
 			"to tell it the new address of another member, leave out the token", api.ErrMember, id)
 	}
-	if host, _, err := net.SplitHostPort(addr); err != nil || net.ParseIP(host) == nil {
-		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480",
-			api.ErrBadRequest, addr)
+
+	member, err := j.memberAddr(addr)
+	if err != nil {
+		return api.Admission{}, err
 	}
 
 	t, err := pki.ParseToken(token)
@@ -78,9 +79,9 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 			api.ErrMember, j.cfg.DataDir))
 	}
 
-	a, err := j.waitForAdmission(ctx, addr, t)
+	a, err := j.waitForAdmission(ctx, member.String(), t)
 	if err != nil {
-		return api.Admission{}, fmt.Errorf("join: %w", err)
+		return api.Admission{}, fmt.Errorf("join: %w", j.explainNoResponse(member, err))
 	}
 
 	return a.Admission, j.waitUntilVoter(ctx, a.ClusterID)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"orch/agent/api"
@@ -32,6 +33,8 @@ type Leaver struct {
 	log       *slog.Logger
 	stopNode  context.CancelCauseFunc // stops this node after it has left
 	wasMember bool                    // the local state has listed this node; used by WaitUntilRemoved only
+
+	asOnlyMember atomic.Bool // this node is stopping in order to end its cluster
 }
 
 // WaitUntilRemoved waits until this node has left the cluster or was removed, and then stops it.
@@ -151,7 +154,7 @@ func hasNodeWithStatus(nodes []api.NodeInfo, id string, matches func(fsm.NodeSta
 }
 
 // Leave starts moving this node's containers away. When they are gone, the node leaves the cluster
-// and its daemon stops.
+// and its daemon stops. The only member of an empty cluster stops at once.
 func (l *Leaver) Leave(ctx context.Context, by string) error {
 	// After a restart, the state does not list this node until the leader has confirmed the log.
 	if _, listed := l.views.Committed().Node(l.cfg.NodeID); !listed && l.identity.ClusterID() != "" {
@@ -164,6 +167,10 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 	self, ok := v.Node(l.cfg.NodeID)
 	if !ok {
 		return fmt.Errorf("%w", api.ErrNotMember)
+	}
+
+	if isOnlyMember(v, self.ID) {
+		return l.leaveAsOnlyMember(ctx)
 	}
 
 	others := 0

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"time"
 
 	"orch/agent/api"
@@ -15,15 +13,12 @@ import (
 
 // rejoin is Join on a member: it tells this node that another is at addr.
 func (j *Joiner) rejoin(ctx context.Context, addr string) (api.Admission, error) {
-	if net.ParseIP(addr) != nil {
-		_, port, _ := net.SplitHostPort(j.cfg.APIAddr) // this node listens on it
-		addr = net.JoinHostPort(addr, port)
+	member, err := j.memberAddr(addr)
+	if err != nil {
+		return api.Admission{}, err
 	}
-	if _, err := netip.ParseAddrPort(addr); err != nil {
-		return api.Admission{}, fmt.Errorf("%w: address %q: expected the IP or IP:PORT of another member, such as 10.0.0.1:7480",
-			api.ErrBadRequest, addr)
-	}
-	missing, err := j.locator.introduce(ctx, addr)
+
+	missing, err := j.locator.introduce(ctx, member.String())
 	if err == nil && len(missing) == 0 {
 		err = j.waitUntilVoter(ctx, j.identity.ClusterID())
 	}

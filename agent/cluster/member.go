@@ -91,6 +91,12 @@ func Load(nodeCtx context.Context, dir *datadir.Dir, cfg Config) (*Member, error
 		return nil, err
 	}
 
+	if !joined {
+		if err := dir.FinishSetAside(); err != nil {
+			return nil, err
+		}
+	}
+
 	m := newMember(nodeCtx, dir, fsm.NewStore(), cfg)
 	if joined {
 		if err := m.Auth.Load(id); err != nil {

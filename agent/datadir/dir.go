@@ -184,7 +184,39 @@ func (d *Dir) SetAside(clusterID string) (string, error) {
 	if err := os.RemoveAll(filepath.Join(d.Path, FilesDir)); err != nil && !errors.Is(err, fs.ErrPermission) {
 		return "", fmt.Errorf("remove the config files of old containers: %w", err)
 	}
-	return d.moveAside(clusterID, clusterFiles)
+
+	to, err := d.createSetAside(clusterID)
+	if err != nil {
+		return "", err
+	}
+	if err := atomicfile.WriteFile(filepath.Join(to, incompleteFile), nil); err != nil {
+		return "", fmt.Errorf("move the cluster's data aside: %w", err)
+	}
+
+	return to, d.completeSetAside(to)
+}
+
+// incompleteFile is in the subdirectory of SetAside until all files have been moved.
+const incompleteFile = "incomplete"
+
+// FinishSetAside completes a SetAside that was interrupted, because the rest of the old cluster's files would prevent
+// a join. The node must not be in a cluster.
+func (d *Dir) FinishSetAside() error {
+	last := lastSetAside(d.Path)
+	if last == "" || isMissing(last, incompleteFile) || isMissing(last, IdentityFile) {
+		return nil
+	}
+	return d.completeSetAside(last)
+}
+
+func (d *Dir) completeSetAside(to string) error {
+	if err := d.moveAside(to, clusterFiles); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Remove(filepath.Join(to, incompleteFile)), disk.SyncDir(to)); err != nil {
+		return fmt.Errorf("move the cluster's data aside: %w", err)
+	}
+	return nil
 }
 
 // SetAsideForRejoin is SetAside for a node that will join the same cluster again. It keeps the node
@@ -194,7 +226,13 @@ func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 		return name == keyFile || name == CrashLogDir || name == BundlesDir || name == AuditDir || name == LogsDir ||
 			name == StatsDir || name == RequestsDir
 	}
-	return d.moveAside(clusterID, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
+
+	to, err := d.createSetAside(clusterID)
+	if err != nil {
+		return "", err
+	}
+
+	return to, d.moveAside(to, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
 }
 
 // clusterFiles are the files that belong to a cluster. The identity comes first, so that an
@@ -206,19 +244,23 @@ var clusterFiles = append([]string{
 
 const setAsidePrefix = "left-"
 
-func (d *Dir) moveAside(clusterID string, names []string) (string, error) {
+func (d *Dir) createSetAside(clusterID string) (string, error) {
 	to, err := os.MkdirTemp(d.Path, setAsidePrefix+clusterID[:min(8, len(clusterID))]+"-")
 	if err != nil {
 		return "", fmt.Errorf("move the cluster's data aside: %w", err)
 	}
+	return to, nil
+}
+
+func (d *Dir) moveAside(to string, names []string) error {
 	for _, name := range names {
 		err := os.Rename(filepath.Join(d.Path, name), filepath.Join(to, name))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return "", fmt.Errorf("move the cluster's data aside: %w", err)
+			return fmt.Errorf("move the cluster's data aside: %w", err)
 		}
 	}
 	if err := errors.Join(disk.SyncDir(to), disk.SyncDir(d.Path)); err != nil {
-		return "", fmt.Errorf("move the cluster's data aside: %w", err)
+		return fmt.Errorf("move the cluster's data aside: %w", err)
 	}
-	return to, nil
+	return nil
 }

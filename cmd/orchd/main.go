@@ -79,11 +79,9 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			cfg.Started = ready
 			cfg.Watchdog = watchdogConfig(format)
 			cfg.AllowReboot = os.Getenv("ORCHD_ALLOW_REBOOT") == "yes"
-			cfg.Registry = prometheus.NewRegistry()
-			cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 			cfg.Sockets = systemd.InheritedSockets()
 			proxy.Tune()
-			return agent.Run(cmd.Context(), cfg.Complete())
+			return runNode(cmd.Context(), cfg.Complete())
 		},
 	}
 
@@ -104,6 +102,23 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 
 	root.SetUsageFunc(printUsage)
 	return root
+}
+
+// runNode runs the node, and runs it again if it asks for that. Under systemd the process exits instead, because
+// systemd restarts it and has its public sockets.
+func runNode(ctx context.Context, cfg agent.Config) error {
+	for {
+		restart := false
+		cfg.RequestRestart = func() { restart = !systemd.Supervised() }
+		cfg.Registry = prometheus.NewRegistry()
+		cfg.Registry.MustRegister(collectors.NewGoCollector(),
+			collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+
+		if err := agent.Run(ctx, cfg); err != nil || !restart || ctx.Err() != nil {
+			return err
+		}
+		cfg.Relieve, cfg.Sockets = false, nil // they were for the first run
+	}
 }
 
 func checkEngineCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {

@@ -17,7 +17,7 @@ func (a Commands) Join() *cobra.Command {
 	var token, file string
 	cmd := &cobra.Command{
 		Use: "join ADDR", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
-		Long: `Join this node to an existing cluster. ADDR is the IP:PORT of a member's API.
+		Long: `Join this node to an existing cluster. ADDR is the IP of a member, or the IP:PORT of its API.
 
 The join token is read from --token, --token-file or stdin. To get it, run 'orchctl token show'
 on a member; 'orchctl init' also prints it. If a join is interrupted, run the command again
