@@ -77,6 +77,10 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 			continue // empty document
 		}
 
+		if root := doc.Content[0]; isKubernetesObject(root) {
+			return nil, append(faults, Fault{file, root.Line, kubernetesFault})
+		}
+
 		line, text := FindTextFault(nil, doc.Content, nil) // before ParseDocument removes what is invalid
 		spec, invalid := ParseDocument(file, doc.Content[0])
 		if line > 0 && len(invalid) > 0 {

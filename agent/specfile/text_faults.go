@@ -23,6 +23,15 @@ var (
 // typed or saved, or 0. The YAML parser would name another line or cause, or accept it as a value.
 // documents and parseErr are the parser's result for content.
 func FindTextFault(content []byte, documents []*yaml.Node, parseErr error) (line int, text string) {
+	if len(documents) > 0 && isKubernetesObject(documents[0]) {
+		return documents[0].Line, kubernetesFault
+	}
+	if parseErr != nil {
+		if line, text := findFlowVariable(content); line > 0 {
+			return line, text
+		}
+	}
+
 	if parseErr != nil || len(documents) == 0 || documents[0].Kind != yaml.MappingNode {
 		for i, l := range strings.Split(string(content), "\n") {
 			if text := lineFault(l, parseErr); text != "" {
@@ -34,6 +43,13 @@ func FindTextFault(content []byte, documents []*yaml.Node, parseErr error) (line
 		return line, noBreakSpaceFault
 	}
 	return 0, ""
+}
+
+const kubernetesFault = "this is a Kubernetes manifest, which orch does not read: " +
+	"apply a Compose file, or a spec that starts with name: and image:"
+
+func isKubernetesObject(document *yaml.Node) bool {
+	return mappingValue(document, "apiVersion") != nil && mappingValue(document, "kind") != nil
 }
 
 func lineFault(line string, parseErr error) string {
