@@ -60,7 +60,10 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	}
 
 	if ok, err := p.HasImage(ctx, s.Image); err != nil || !ok {
-		return Container{}, errors.Join(err, fmt.Errorf("%w: no executable is configured for %s", ErrNoImage, s.Image))
+		return Container{}, errors.Join(err, specError{
+			reason: "this node runs without Docker (--engine process), and has no program for image " + s.Image,
+			err:    fmt.Errorf("%w: no executable is configured for %s", ErrNoImage, s.Image),
+		})
 	}
 
 	cmd, err := p.buildCommand(s)

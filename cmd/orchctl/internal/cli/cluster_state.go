@@ -6,6 +6,10 @@ import (
 	"orch/agent/api"
 )
 
+// ErrNoCluster is the error of a command that lists what a cluster has, on a node that is in none.
+var ErrNoCluster = fmt.Errorf("%w; create one with 'orchctl init', or join one with 'orchctl join ADDR'",
+	api.ErrNotMember)
+
 // StatusProblems returns one line for each problem in s.
 func StatusProblems(s api.Status) (out []string) {
 	if s.ClusterID == "" {

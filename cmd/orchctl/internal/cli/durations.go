@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,7 +38,14 @@ func (v daysValue) Set(text string) error {
 	if d.UnmarshalText([]byte(text)) == nil {
 		text = time.Duration(d).String()
 	}
-	return v.Value.Set(text)
+	if v.Value.Set(text) == nil {
+		return nil
+	}
+
+	if _, err := strconv.ParseUint(text, 10, 32); err == nil {
+		return fmt.Errorf("expected a duration with a unit, such as %ss or %[1]sm", text)
+	}
+	return errors.New("expected a duration such as 30s, 5m or 2h")
 }
 
 // DisplayValue shortens a value that is a serialized duration, such as 744h0m0s, and leaves others alone.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 // Session holds the streams, the global flags and the connection that all commands share.
@@ -46,6 +47,15 @@ func WithUsage(cmd *cobra.Command, err error) error {
 		return nil
 	}
 	return fmt.Errorf("%w\nUsage: %s", err, cmd.UseLine())
+}
+
+// SuggestDescribe rejects the arguments of a command about the whole cluster, which probably name a service.
+func SuggestDescribe(_ *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	return fmt.Errorf("unexpected argument %q: for one service, run 'orchctl describe %s'",
+		args[0], fsm.CommandArgument(args[0], "SERVICE"))
 }
 
 // ParentCommand returns a command that only holds subcommands.

@@ -22,7 +22,7 @@ import (
 func (a Commands) Status() *cobra.Command {
 	var check, requests bool
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show whether the cluster is healthy, and what to do", Args: cobra.NoArgs,
+		Use: "status", Short: "Show whether the cluster is healthy, and what to do", Args: cli.SuggestDescribe,
 		Long: `Show whether the cluster is healthy, then its problems, services, nodes, pending actions and leader.
 
 With --check, print only the problems, one per line. The exit code is 0 if there are none,

@@ -43,6 +43,9 @@ func (a Commands) PS() *cobra.Command {
 	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
 		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			rows, err := c.PSAll(ctx)
+			if err == nil && len(rows) == 0 && isOutsideCluster(ctx, c) {
+				return cli.ErrNoCluster
+			}
 			if err == nil && len(args) > 0 {
 				rows, err = service.Rows(ctx, c, rows, args[0])
 			}
@@ -66,6 +69,12 @@ func (a Commands) PS() *cobra.Command {
 			})
 		})
 	})
+}
+
+// isOutsideCluster reports whether the node says that it is in no cluster.
+func isOutsideCluster(ctx context.Context, c *api.Client) bool {
+	status, err := c.Status(ctx)
+	return err == nil && status.ClusterID == ""
 }
 
 // printMissingImages lists the images that containers may be waiting for.

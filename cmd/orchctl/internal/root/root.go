@@ -31,7 +31,10 @@ func Run(ctx context.Context, version string, args []string, stdout, stderr io.W
 		return cli.ExplainInterrupt(ctx, err,
 			"orchctl takes no further step; any change that it had already requested may still take effect")
 	}
-	return err
+	if err != nil {
+		return explainUnknownCommand(root, args, err)
+	}
+	return nil
 }
 
 // Command returns the whole tree, for one execution.
@@ -65,7 +68,7 @@ func (a *app) rootCommand() *cobra.Command {
 			return cli.WithUsage(cmd, cmd.ValidateRequiredFlags())
 		},
 	}
-	root.SetFlagErrorFunc(cli.WithUsage)
+	root.SetFlagErrorFunc(explainFlagError)
 
 	f := root.PersistentFlags()
 	f.StringVar(&a.connector.Addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")

@@ -30,7 +30,7 @@ func Rows(ctx context.Context, c *api.Client, rows []api.Row, service string) ([
 // List returns 'orchctl ls'.
 func (a Commands) List() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "ls", Short: "List services", Args: cobra.NoArgs, SuggestFor: []string{"services", "list"},
+		Use: "ls", Short: "List services", Args: cli.SuggestDescribe, SuggestFor: []string{"services", "list"},
 		Long: `List services.
 
   STATE      healthy, updating, crashing, unhealthy, unplaced, stopped or removing;
@@ -61,7 +61,7 @@ func (a Commands) List() *cobra.Command {
 				return err
 			}
 			if s.ClusterID == "" {
-				return fmt.Errorf("%w; create one with 'orchctl init', or join one with 'orchctl join ADDR'", api.ErrNotMember)
+				return cli.ErrNoCluster
 			}
 
 			a.warnIfStale(s)

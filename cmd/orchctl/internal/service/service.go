@@ -100,7 +100,7 @@ func (a invocation) reportVariables(ctx context.Context, c *api.Client, services
 // Scale returns 'orchctl scale'.
 func (a Commands) Scale() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "scale SERVICE N|auto", Short: "Set the number of replicas, or return to autoscaling", Args: cobra.ExactArgs(2),
+		Use: "scale SERVICE N|auto", Short: "Set the number of replicas, or return to autoscaling", Args: checkScaleArgs,
 		Example: "  orchctl scale acts 5\n  orchctl scale acts auto",
 	}
 
@@ -128,6 +128,18 @@ func (a Commands) Scale() *cobra.Command {
 			return a.PrintState(unchanged, result, "service %s is set to %s", args[0], cli.Plural(count, "replica"))
 		})
 	})
+}
+
+// checkScaleArgs recognizes SERVICE=N, which is how Compose and Swarm scale.
+func checkScaleArgs(cmd *cobra.Command, args []string) error {
+	for _, arg := range args {
+		if service, count, found := strings.Cut(arg, "="); found {
+			return fmt.Errorf("unexpected argument %q: write one service and its number with a space, "+
+				"as in 'orchctl scale %s %s'",
+				arg, fsm.CommandArgument(service, "SERVICE"), fsm.CommandArgument(count, "N"))
+		}
+	}
+	return cobra.ExactArgs(2)(cmd, args)
 }
 
 // WarnOfLostBackups prints which backups end when services are removed.
