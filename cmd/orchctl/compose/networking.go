@@ -214,7 +214,19 @@ func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
 		inside += "; its name in the cluster is " + n.name
 	}
 
-	return strings.Join(append(parts, inside), ", ")
+	line := strings.Join(append(parts, inside), ", ")
+	if n.mayServeGRPC() {
+		line += fmt.Sprintf("; container port %d is taken for HTTP/1.1: for gRPC, set x-orch: {protocol: http2}", n.port)
+	}
+
+	return line
+}
+
+// mayServeGRPC reports whether a published main port is proxied as HTTP/1.1 although nothing in the file says so.
+// gRPC then fails while the container is healthy. Port 80 is hardly ever used for it.
+func (n *serviceNetwork) mayServeGRPC() bool {
+	isPublished := n.main != nil && (n.main.public != 0 || n.root)
+	return isPublished && n.protocol == fsm.HTTP && !n.declares("protocol") && n.port != httpPort
 }
 
 // formatPorts returns a text such as "ports 80, 7000-7002".

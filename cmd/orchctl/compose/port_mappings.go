@@ -58,8 +58,13 @@ func (m *portMapping) isChanceHTTPPort() bool {
 func (cr *converter) readMappings(n *serviceNetwork) {
 	reported := map[string]bool{} // a range is reported once
 	for i, entry := range cr.portEntries(n.ServiceConfig) {
-		m, problem := parseMapping(n.Ports[i])
 		at := n.at("ports", strconv.Itoa(entry))
+		if isHTTP3(n.Ports[i], n.Ports) {
+			cr.addNote("UDP is not published, so clients use HTTP/2 or HTTP/1.1 over TCP instead of HTTP/3", at...)
+			continue
+		}
+
+		m, problem := parseMapping(n.Ports[i])
 		if problem != "" && !reported[dottedPath(at)] {
 			reported[dottedPath(at)] = true
 			cr.refuseIfNew(n, problem, at...)
@@ -85,6 +90,20 @@ func (cr *converter) readMappings(n *serviceNetwork) {
 		cr.addNote("not published, as with Compose, because all networks of the service are internal", n.at("ports")...)
 		n.mappings = nil
 	}
+}
+
+// isHTTP3 reports whether p is UDP on port 443 of the host or the container, and the service publishes the same ports
+// for TCP. Clients fall back to those.
+func isHTTP3(p types.ServicePortConfig, all []types.ServicePortConfig) bool {
+	isHTTPSPort := p.Target == httpsPort || p.Published == strconv.Itoa(httpsPort)
+	if !strings.EqualFold(p.Protocol, "udp") || !isHTTPSPort {
+		return false
+	}
+
+	return slices.ContainsFunc(all, func(other types.ServicePortConfig) bool {
+		isTCP := strings.EqualFold(cmp.Or(other.Protocol, "tcp"), "tcp")
+		return isTCP && other.Published == p.Published && other.Target == p.Target
+	})
 }
 
 // parseMapping returns a mapping, a problem, or both if earlier releases ignored the problem.
