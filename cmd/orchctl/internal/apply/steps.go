@@ -104,6 +104,7 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 
+	a.warnOfDockerResolver(file, specs)
 	a.readOnlyProjectsOf(specs)
 	if a.takeOver {
 		return a.takeOverFrom(input, change{file: file, specs: specs}, volumes)

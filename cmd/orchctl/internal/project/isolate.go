@@ -3,6 +3,7 @@ package project
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -37,6 +38,10 @@ func (a Commands) isolateProjectCommand() *cobra.Command {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				name := args[0]
 				plan, err := c.PlanIsolation(ctx, name)
+				if errors.Is(err, fsm.ErrNoSuchProject) {
+					return fmt.Errorf("%w. Before its first apply, isolate a project with 'orchctl project create %s'",
+						err, fsm.CommandArgument(name, "NAME"))
+				}
 				if err != nil {
 					return err
 				}
