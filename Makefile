@@ -333,7 +333,7 @@ fuzz: ## Try new cases: property tests (CASES=10000), then fuzz targets
 	@for package in $$(go list ./...); do \
 		for target in $$($(GO_TEST) -list '^Fuzz' $$package | grep ^Fuzz); do \
 			echo "$$package $$target"; \
-			$(GO_TEST) -run '^$$' -fuzz "^$$target$$" -fuzztime 20s $$package || exit 1; \
+			$(GO_TEST) -run '^$$' -fuzz "^$$target$$" -fuzztime 20s -fuzzminimizetime 1s $$package || exit 1; \
 		done; \
 	done
 

@@ -210,7 +210,7 @@ func FuzzResponseIsolation(f *testing.F) {
 	row := &poisoningRow{}
 	table := untimedTable(scriptedRow(f, 1, row.serve))
 	table.Services[0].HealthPath = ""
-	p := startProxyWith(f, Config{Node: "n1", DialTimeout: testTimeout}, &turnCounter{}, table)
+	p := startProxyWith(f, Config{Node: "n1", DialTimeout: testTimeout, Hold: time.Millisecond}, &turnCounter{}, table)
 
 	f.Fuzz(func(t *testing.T, reply []byte, head bool) {
 		if len(reply) > responseBufferSize/2 || paddedLengthRE.Match(reply) {
