@@ -1,5 +1,5 @@
-# acts, the photo service, as applied by `make up`. Omitted keys take their
-# defaults; docs/services.md lists them all.
+# acts, the photo service, which `make up` applies with `turn: exact`.
+# Omitted keys take their defaults; docs/services.md lists them all.
 name: acts
 image: acts:latest
 user: "10001:10001"
