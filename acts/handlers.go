@@ -196,11 +196,12 @@ func (s *Service) removeUser(w http.ResponseWriter, r *http.Request) {
 // deleteAccount deletes a user, and with ?acts=delete also the user's acts.
 func (s *Service) deleteAccount(r *http.Request, name string) error {
 	choice := r.URL.Query().Get("acts")
-	if choice == "" {
-		return s.store.removeUser(r.Context(), name)
+	isUnknown := choice != "" && choice != "delete"
+	if isUnknown && s.accounts { // the original API ignores it
+		return badRequest("acts: expected delete, got %.40q; omit it to keep the user's acts", choice)
 	}
 	if choice != "delete" {
-		return badRequest("acts: expected delete, got %.40q; omit it to keep the user's acts", choice)
+		return s.store.removeUser(r.Context(), name)
 	}
 	if s.usersOnly {
 		return newRequestError(http.StatusNotImplemented,

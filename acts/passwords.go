@@ -31,6 +31,9 @@ type passwordHasher struct {
 	cost    int
 	pending *semaphore.Weighted
 	running *semaphore.Weighted
+	// alwaysWait lifts maxPendingHashes and maxHashWait, because the original API never refuses a
+	// sign-up for load. A request then waits until its client leaves, as it does for the database.
+	alwaysWait bool
 }
 
 func newPasswordHasher() *passwordHasher {
@@ -43,6 +46,10 @@ func newPasswordHasher() *passwordHasher {
 
 // run calls f when it is this caller's turn, or returns errHasherBusy.
 func (h *passwordHasher) run(ctx context.Context, f func() error) error {
+	if h.alwaysWait {
+		return h.runInTurn(ctx, f)
+	}
+
 	if !h.pending.TryAcquire(1) {
 		return errHasherBusy
 	}
@@ -50,6 +57,10 @@ func (h *passwordHasher) run(ctx context.Context, f func() error) error {
 
 	ctx, cancel := context.WithTimeoutCause(ctx, maxHashWait, errHasherBusy)
 	defer cancel()
+	return h.runInTurn(ctx, f)
+}
+
+func (h *passwordHasher) runInTurn(ctx context.Context, f func() error) error {
 	if err := h.running.Acquire(ctx, 1); err != nil {
 		return context.Cause(ctx)
 	}

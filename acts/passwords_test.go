@@ -160,6 +160,25 @@ func TestHasherBoundsItsQueueAndWait(t *testing.T) {
 	})
 }
 
+func TestHasherWaitsUntilClientLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newPasswordHasher()
+		h.alwaysWait = true
+		slowHash := func() error { return sleep(t.Context(), maxHashWait) }
+
+		var wg sync.WaitGroup
+		for range maxPendingHashes + 10 {
+			wg.Go(func() { expectError(t, "in a long queue", h.run(t.Context(), slowHash), nil) })
+		}
+		synctest.Wait()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		expectError(t, "after the client has left", h.run(ctx, slowHash), context.DeadlineExceeded)
+		wg.Wait()
+	})
+}
+
 // TestBusyHasherAffectsOnlyPasswords also checks that a 503 is not counted as a failed sign-in.
 func TestBusyHasherAffectsOnlyPasswords(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir(), Accounts: true})

@@ -203,6 +203,7 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 		responseDiskBudget: semaphore.NewWeighted(maxSpooledResponses),
 		listDiskBudget:     semaphore.NewWeighted(maxSpooledLists),
 	}
+	s.hasher.alwaysWait = !c.Accounts
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())

@@ -81,12 +81,16 @@ func TestOriginalAPIHasNoLimitsOrNameRules(t *testing.T) {
 	for _, l := range []writeLimit{signUpLimit, categoryLimit, uploadLimit} {
 		useUpLimit(t, s, l, "")
 	}
+	s.hasher.pending.TryAcquire(maxPendingHashes)
 
 	for i, name := range []string{"ann", "Ann", strings.Repeat("a", maxNameLength+1)} {
 		client.expect(t, "POST", "/api/v1/users", credentials(name, testPassword), "", 201, "{}")
 		client.expect(t, "POST", "/api/v1/categories", toJSON([]string{name}), "", 201, "{}")
 		client.expect(t, "POST", "/api/v1/acts", actJSON(i, map[string]any{"categoryName": name}), "", 201, "{}")
 	}
+
+	client.expect(t, "DELETE", "/api/v1/users/ann?acts=remove", "", "", 200, "{}")
+	client.expect(t, "GET", "/api/v1/acts/count", "", "", 200, "[3]")
 }
 
 func TestClientNetwork(t *testing.T) {
