@@ -62,7 +62,7 @@ paths:
         "408": {$ref: '#/components/responses/Slow'}
         "413": {$ref: '#/components/responses/TooMuch'}
         "415": {$ref: '#/components/responses/NoJSON'}
-        "429": {description: Too many failed attempts or edits; Retry-After says when to try again, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
+        "429": {description: Too many attempts; Retry-After says when to try again, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
         "503": {$ref: '#/components/responses/Later'}
   /api/v1/categories:
     get:

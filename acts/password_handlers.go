@@ -12,7 +12,10 @@ import (
 // cannot exceed the limits, because commit reveals the outcome only within them.
 func (s *Service) withPassword(r *http.Request, u user, commit func(signInAttempt) (time.Duration, error)) error {
 	a := signInAttempt{username: u.Username, limits: []attemptLimit{signInLimit(u.Username)}, at: time.Now()}
-	if !s.usersOnly { // otherwise every sign-in comes from the address of the acts service
+	limit := passwordLimit
+	if s.usersOnly { // every sign-in comes from the address of the acts service
+		limit.perAddress = 0
+	} else {
 		key := hashKey("address " + clientAddress(r))
 		a.limits = append(a.limits, attemptLimit{key, maxAttemptsPerAddress, attemptWindow})
 	}
@@ -21,6 +24,10 @@ func (s *Service) withPassword(r *http.Request, u user, commit func(signInAttemp
 		if wait, err := s.store.blockedFor(r.Context(), a.limits, a.at); err != nil || wait > 0 {
 			return wait, err
 		}
+		if err := s.limitWrite(r, u.Username, limit); err != nil {
+			return 0, err
+		}
+
 		if a.matched, err = s.matchPassword(r.Context(), u); err != nil {
 			return 0, err
 		}
@@ -88,16 +95,13 @@ func (s *Service) changePassword(w http.ResponseWriter, r *http.Request) error {
 	if name != owner {
 		return errForbidden
 	}
-	if err := s.limitWrite(r, owner, editLimit); err != nil {
-		return err
-	}
-
-	stored, err := s.hasher.encode(r.Context(), s.store, next)
-	if err != nil {
-		return err
-	}
 
 	return s.withPassword(r, user{name, current}, func(a signInAttempt) (time.Duration, error) {
+		stored, err := s.hasher.encode(r.Context(), s.store, next)
+		if err != nil {
+			return 0, err
+		}
+
 		a.session = hashKey(s.sessionKey(r))
 		return s.store.changePassword(r.Context(), a, stored)
 	})

@@ -46,6 +46,7 @@ func runAccountTests(t *testing.T, newConfig func(t *testing.T) Config) {
 		"concurrent guesses":   testConcurrentGuesses,
 		"stale password":       testStalePassword,
 		"write limits":         testWriteLimits,
+		"password limit":       testPasswordLimit,
 		"distinct names":       testDistinctNames,
 		"delete with acts":     testDeleteUserWithActs,
 		"admin removes":        testAdminRemoves,

@@ -63,7 +63,8 @@ func (s *sqlStore) changePassword(ctx context.Context, a signInAttempt, stored s
 func (s *sqlStore) resetPassword(ctx context.Context, username, stored string) error {
 	return s.writeTx(ctx, func(tx *sql.Tx) error {
 		// The tables are locked in the same order as by a sign-in.
-		_, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE key = ?1"), signInLimit(username).key)
+		_, err := tx.ExecContext(ctx, s.rebind("DELETE FROM attempts WHERE key IN (?1, ?2)"),
+			signInLimit(username).key, passwordLimit.userKey(username))
 		if err != nil {
 			return err
 		}

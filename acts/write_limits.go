@@ -12,7 +12,7 @@ import (
 type writeLimit struct {
 	what       string
 	perUser    int64 // 0 if the write needs no session
-	perAddress int64 // much higher, because a whole school may share one address
+	perAddress int64 // much higher, because a whole school may share one address; 0 if it is unknown
 	window     time.Duration
 }
 
@@ -21,7 +21,11 @@ var (
 	categoryLimit = writeLimit{"new categories", 30, 300, time.Hour}
 	uploadLimit   = writeLimit{"new acts", 100, 2000, 10 * time.Minute}
 	editLimit     = writeLimit{"votes and edits", 600, 12000, 10 * time.Minute}
+	// passwordLimit counts right passwords too, so that one user cannot keep the hasher busy.
+	passwordLimit = writeLimit{"sign-ins", 30, 500, attemptWindow}
 )
+
+func (l writeLimit) userKey(username string) string { return hashKey(l.what + " by " + username) }
 
 // limitError is sent to the client as 429.
 type limitError struct {
@@ -44,9 +48,11 @@ func (s *Service) limitWrite(r *http.Request, username string, l writeLimit) err
 
 	var limits []attemptLimit
 	if l.perUser > 0 {
-		limits = append(limits, attemptLimit{hashKey(l.what + " by " + username), l.perUser, l.window})
+		limits = append(limits, attemptLimit{l.userKey(username), l.perUser, l.window})
 	}
-	limits = append(limits, attemptLimit{hashKey(l.what + " from " + clientNetwork(r)), l.perAddress, l.window})
+	if l.perAddress > 0 {
+		limits = append(limits, attemptLimit{hashKey(l.what + " from " + clientNetwork(r)), l.perAddress, l.window})
+	}
 
 	wait, err := s.store.countAttempt(r.Context(), limits, time.Now())
 	if err != nil || wait == 0 {

@@ -13,7 +13,7 @@ import (
 // useUpLimit leaves one write of those that a user, or else an address, may make.
 func useUpLimit(t *testing.T, s *Service, l writeLimit, username string) {
 	t.Helper()
-	key, allowed := hashKey(l.what+" by "+username), l.perUser
+	key, allowed := l.userKey(username), l.perUser
 	if username == "" {
 		key, allowed = hashKey(l.what+" from 127.0.0.1"), l.perAddress
 	}
@@ -72,6 +72,41 @@ func testWriteLimits(t *testing.T, c Config) {
 	later := time.Now().Add(signUpLimit.window)
 	if wait, err := s.store.countAttempt(t.Context(), limits, later); wait != 0 || err != nil {
 		t.Errorf("after the window: wait %v, %v; want neither", wait, err)
+	}
+}
+
+// testPasswordLimit checks that right passwords are limited too, before they reach the hasher.
+func testPasswordLimit(t *testing.T, c Config) {
+	s := newTestService(t, c)
+	url := startServer(t, s).URL
+	ann := signUp(t, url, "ann")
+	signUp(t, url, "bob")
+
+	for range passwordLimit.perUser {
+		expectSignIn(t, url, "ann", testPassword, 201)
+	}
+
+	s.hasher.pending.TryAcquire(maxPendingHashes) // a request that needs a hash now gets 503
+	change := toJSON(map[string]string{"password": testPassword, "newPassword": testPassword})
+	expectSignIn(t, url, "ann", testPassword, 429)
+	ann.expect(t, "PUT", "/api/v1/users/ann/password", change, "", 429, "too many sign-ins")
+	s.hasher.pending.Release(maxPendingHashes)
+	expectSignIn(t, url, "bob", testPassword, 201)
+
+	expectError(t, "reset", s.store.resetPassword(t.Context(), "ann", testPassword), nil)
+	useUpLimit(t, s, passwordLimit, "")
+	expectSignIn(t, url, "ann", testPassword, 201)
+	expectSignIn(t, url, "bob", testPassword, 429)
+}
+
+func TestUsersServiceDoesNotLimitSignInsByAddress(t *testing.T) {
+	s := newTestService(t, Config{Data: t.TempDir(), Serve: ServeUsers, Accounts: true})
+	url := startServer(t, s).URL
+	signUp(t, url, "ann")
+
+	useUpLimit(t, s, passwordLimit, "")
+	for range 2 {
+		expectSignIn(t, url, "ann", testPassword, 201)
 	}
 }
 
