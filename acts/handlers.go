@@ -218,8 +218,13 @@ func (s *Service) deleteAccount(r *http.Request, name string) error {
 }
 
 func (s *Service) listCategories(w http.ResponseWriter, r *http.Request) {
+	order := byName
+	if r.URL.Query().Get("order") == "oldest" { // the original API ignores other values
+		order = oldestFirst
+	}
+
 	s.serveList(w, r, "{}", func(out *spool) error {
-		return s.store.visitCategories(r.Context(), func(name string, acts int64) error {
+		return s.store.visitCategories(r.Context(), order, func(name string, acts int64) error {
 			return out.writeItem(name, ":"+strconv.FormatInt(acts, 10))
 		})
 	})

@@ -67,6 +67,8 @@ paths:
   /api/v1/categories:
     get:
       summary: List the categories and their numbers of acts
+      parameters:
+        - {name: order, in: query, description: "oldest lists them in the order of their creation, instead of by name", schema: {type: string, enum: [oldest]}}
       responses:
         "200": {description: A map from category name to number of acts, content: {application/json: {schema: {type: object, additionalProperties: {type: integer, format: int64}}}}}
         "204": {description: The list is empty}

@@ -95,16 +95,17 @@ func TestPageExplainsALimit(t *testing.T) {
 		"document.querySelector('#account-error').textContent)")
 }
 
-func TestPageListsLargeCategoriesFirst(t *testing.T) {
+func TestPageListsOldCategoriesFirst(t *testing.T) {
 	v, s := openSignedInTab(t, "navigation")
-	expectAddAct(t, s.store, newTestAct(1, "green", 1), "", nil)
-	for i := range 12 {
-		expectError(t, "category", s.store.addCategory(t.Context(), fmt.Sprint("!! buy now ", i)), nil)
+	for i, name := range []string{"!! buy now", "1", `"quoted\`, "__proto__"} {
+		expectError(t, "category", s.store.addCategory(t.Context(), name), nil)
+		expectAddAct(t, s.store, newTestAct(int64(i), name, 1), "", nil)
 	}
 
 	v.do("reload", chromedp.Reload())
-	v.waitFor("green is first",
-		"document.querySelectorAll('#categories li').length === 14 && "+textIs("#categories li:nth-child(2)", "green"))
+	v.waitFor("in the order of creation",
+		"[...document.querySelectorAll('#categories a')].map(a => a.textContent).join('|') === "+
+			toJSON(`Newest|green|!! buy now|1|"quoted\|__proto__`))
 }
 
 func TestPageRecoversFromAFileThatFailsToLoad(t *testing.T) {

@@ -47,6 +47,7 @@ func runAccountTests(t *testing.T, newConfig func(t *testing.T) Config) {
 		"stale password":       testStalePassword,
 		"write limits":         testWriteLimits,
 		"password limit":       testPasswordLimit,
+		"category order":       testCategoryOrder,
 		"distinct names":       testDistinctNames,
 		"delete with acts":     testDeleteUserWithActs,
 		"admin removes":        testAdminRemoves,

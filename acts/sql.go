@@ -107,7 +107,8 @@ func (s *sqlStore) exec(ctx context.Context, errNoRow error, statement string, a
 
 const (
 	insertUser     = "INSERT INTO users VALUES (?1, ?2) ON CONFLICT DO NOTHING"
-	insertCategory = "INSERT INTO categories (name, version) VALUES (?1, ?2) ON CONFLICT DO NOTHING"
+	insertCategory = `INSERT INTO categories (name, version, ordinal)
+		VALUES (?1, ?2, (SELECT coalesce(max(ordinal), 0) + 1 FROM categories)) ON CONFLICT DO NOTHING`
 )
 
 func (s *sqlStore) addUser(ctx context.Context, name, password string) error {
@@ -189,8 +190,16 @@ func (s *sqlStore) removeCategory(ctx context.Context, name, owner string, limit
 	return photos, err
 }
 
-func (s *sqlStore) visitCategories(ctx context.Context, visit func(string, int64) error) error {
-	rows, err := s.db.QueryContext(ctx, "SELECT name, acts FROM categories ORDER BY name")
+// categoryOrder is an ORDER BY clause for the categories.
+type categoryOrder string
+
+const (
+	byName      categoryOrder = "name"
+	oldestFirst categoryOrder = "ordinal, acts DESC, name" // an older acts has recorded no order
+)
+
+func (s *sqlStore) visitCategories(ctx context.Context, order categoryOrder, visit func(string, int64) error) error {
+	rows, err := s.db.QueryContext(ctx, "SELECT name, acts FROM categories ORDER BY "+string(order))
 	return forEachRow(rows, err, func() error {
 		var name string
 		var n int64

@@ -117,8 +117,8 @@ type store interface {
 	// removeCategory deletes a category with its acts, and returns up to limit of their photo keys.
 	// If owner is set and another user has an act in the category, it returns errNotOwner.
 	removeCategory(ctx context.Context, name, owner string, limit int) (photos []string, err error)
-	// visitCategories is like visitUsers, and also passes each category's number of acts.
-	visitCategories(ctx context.Context, visit func(name string, acts int64) error) error
+	// visitCategories is like visitUsers, but in the given order, and passes each category's number of acts.
+	visitCategories(ctx context.Context, order categoryOrder, visit func(name string, acts int64) error) error
 	// categorySize returns the number of acts in a category, and a version that changes whenever
 	// the result of newestActs would.
 	categorySize(ctx context.Context, category string) (n, version int64, err error)

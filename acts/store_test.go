@@ -261,7 +261,7 @@ func testStoreCategories(t *testing.T, s store) {
 	expectAddAct(t, s, newTestAct(2, "green", 1), "", nil)
 	expectAddAct(t, s, newTestAct(3, "Green", 1), "", nil)
 	all := map[string]int64{}
-	err := s.visitCategories(ctx, func(name string, acts int64) error { all[name] = acts; return nil })
+	err := s.visitCategories(ctx, byName, func(name string, acts int64) error { all[name] = acts; return nil })
 	if err != nil || len(all) != 2 || all["green"] != 2 || all["Green"] != 1 {
 		t.Errorf("categories %v, %v", all, err)
 	}

@@ -110,6 +110,17 @@ func TestUsersServiceDoesNotLimitSignInsByAddress(t *testing.T) {
 	}
 }
 
+func testCategoryOrder(t *testing.T, c Config) {
+	ann := signUp(t, startServer(t, newTestService(t, c)).URL, "ann")
+	for _, name := range []string{"green", "buy", "1"} {
+		ann.expect(t, "POST", "/api/v1/categories", toJSON([]string{name}), "", 201, "{}")
+	}
+	ann.expect(t, "POST", "/api/v1/acts", actJSON(1, map[string]any{"categoryName": "buy"}), "", 201, "{}")
+
+	ann.expect(t, "GET", "/api/v1/categories?order=oldest", "", "", 200, `{"green":0,"buy":1,"1":0}`)
+	ann.expect(t, "GET", "/api/v1/categories", "", "", 200, `{"1":0,"buy":1,"green":0}`)
+}
+
 func TestOriginalAPIHasNoLimitsOrNameRules(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	client := sessionClient{url: startServer(t, s).URL}

@@ -88,14 +88,14 @@ function parseResponse(text) {
 // request sends a request, and retries it if it is idempotent or had no effect. After an attempt
 // with an unknown outcome, alreadyDone(response) can turn an error into success. finalStatus is a
 // status that is normally retried, but is final for this request.
-export async function request(method, path, { body, idempotent = method === "GET", alreadyDone, finalStatus, sender = send } = {}) {
+export async function request(method, path, { body, idempotent = method === "GET", alreadyDone, finalStatus, sender = send, parse = parseResponse } = {}) {
   let outcomeUnknown = false;
   let reported = false;
   try {
     for (let n = 0; ; n++) {
       const response = await sender(method, path, body);
       if (!isTransientFailure(response) || response.status === finalStatus || isLongLimit(response)) {
-        if (response.status < 400) return parseResponse(response.text);
+        if (response.status < 400) return parse(response.text);
         if (outcomeUnknown && alreadyDone?.(response)) return null;
         throw new RequestError(response.status, parseJSON(response.text)?.error?.message ?? `The request failed (error ${response.status}).`, response.header("Retry-After"));
       }
@@ -132,7 +132,19 @@ function pathSegment(name) {
 
 const query = (o) => new URLSearchParams(Object.entries(o).filter(([, v]) => v !== undefined));
 
-export const categories = async () => (await request("GET", "/api/v1/categories")) ?? {};
+/**
+ * Returns the number of acts by category, in the order of the response. An object would move names
+ * such as "1" to the front, so the order comes from the text, in which every string is a name.
+ * @param {string} text
+ * @returns {Map<string, number>}
+ */
+function parseCategories(text) {
+  const sizes = parseResponse(text);
+  const names = (text.match(/"(?:[^"\\]|\\.)*"/gs) ?? []).map((quoted) => JSON.parse(quoted));
+  return new Map(names.map((name) => [name, sizes[name]]));
+}
+
+export const categories = () => request("GET", "/api/v1/categories?order=oldest", { parse: parseCategories });
 export const addCategory = (name) => request("POST", "/api/v1/categories", { body: [name], idempotent: true, alreadyDone: alreadyExists });
 export const removeCategory = async (name) => request("DELETE", `/api/v1/categories/${pathSegment(name)}`, { idempotent: true, alreadyDone: notFound });
 

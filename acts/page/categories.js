@@ -4,16 +4,14 @@ import { categoryURL } from "./address.js";
 import * as api from "./api.js";
 import { $, confirm, createElement, showToast } from "./ui.js";
 
-let sizes = {}; // name → number of acts
+// The navigation lists the oldest category first, so that a visitor cannot push the others out of
+// view with new names, accounts or photos.
+let sizes = new Map(); // name → number of acts, in that order
 
-export const names = () => Object.keys(sizes).sort((a, b) => a.localeCompare(b, "en") || (a < b ? -1 : 1));
-export const size = (name) => (Object.hasOwn(sizes, name) ? sizes[name] : undefined);
+export const names = () => [...sizes.keys()].sort((a, b) => a.localeCompare(b, "en") || (a < b ? -1 : 1));
+export const size = (name) => sizes.get(name);
 
-// The navigation lists the categories with the most photos first. In alphabetical order, a few
-// names such as "!!" would push all others out of view.
-const namesBySize = () => names().sort((a, b) => sizes[b] - sizes[a]);
-
-export const largestCategory = () => namesBySize()[0];
+export const largestCategory = () => names().sort((a, b) => size(b) - size(a))[0];
 
 const normalize = (name) => name.normalize("NFC").trim().replace(/\s+/g, " ");
 
@@ -38,7 +36,7 @@ export async function loadCategories() { sizes = await api.categories(); }
 export function drawCategories(current) {
   const focused = $("categories").contains(document.activeElement) ? document.activeElement.getAttribute("href") : undefined;
   const link = (href, name, isCurrent) => createElement("li", {}, createElement("a", { href, "aria-current": isCurrent ? "page" : null, class: "truncate", dir: "auto" }, name));
-  $("categories").replaceChildren(link("/", "Newest", current === ""), ...namesBySize().map((n) => link(categoryURL(n), displayName(n), n === current)));
+  $("categories").replaceChildren(link("/", "Newest", current === ""), ...[...sizes.keys()].map((n) => link(categoryURL(n), displayName(n), n === current)));
   const links = [...$("categories").querySelectorAll("a")];
   links.find((a) => a.getAttribute("href") === focused)?.focus();
   const now = links.find((a) => a.hasAttribute("aria-current"));
