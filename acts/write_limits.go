@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 )
 
@@ -61,10 +62,13 @@ func (s *Service) limitWrite(r *http.Request, username string, l writeLimit) err
 	return &limitError{"there have been too many " + l.what + " from you or your network", wait}
 }
 
-// clientNetwork is like clientAddress, but returns the /64 of an IPv6 client, which can use any
-// address in it.
+// clientNetwork is like clientAddress, but leaves out what a client can choose: the host part of an
+// IPv6 address, and the start of X-Forwarded-For. Behind a load balancer, that header ends with the
+// addresses of the client and of the load balancer.
 func clientNetwork(r *http.Request) string {
-	text := clientAddress(r)
+	hops := strings.Split(clientAddress(r), ",")
+	text := strings.TrimSpace(hops[max(0, len(hops)-2)])
+
 	addr, err := netip.ParseAddr(text)
 	if err != nil || addr.Unmap().Is4() {
 		return text

@@ -141,10 +141,11 @@ func TestOriginalAPIHasNoLimitsOrNameRules(t *testing.T) {
 
 func TestClientNetwork(t *testing.T) {
 	for forwarded, want := range map[string]string{
-		"":                      "192.0.2.1", // the address of httptest's requests
-		"198.51.100.7":          "198.51.100.7",
-		"2001:db8:1:2:3:4:5:6":  "2001:db8:1:2::/64",
-		"198.51.100.7, 1.2.3.4": "198.51.100.7, 1.2.3.4",
+		"":                             "192.0.2.1", // the address of httptest's requests
+		"198.51.100.7":                 "198.51.100.7",
+		"2001:db8:1:2:3:4:5:6":         "2001:db8:1:2::/64",
+		"198.51.100.7, 1.2.3.4":        "198.51.100.7",
+		"forged, 2001:db8::7, 1.2.3.4": "2001:db8::/64",
 	} {
 		r := httptest.NewRequest("POST", "/", nil)
 		r.Header.Set("X-Forwarded-For", forwarded)
