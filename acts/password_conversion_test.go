@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pressly/goose/v3"
+	"golang.org/x/sys/unix"
 
 	"orch/scripts/testutil"
 )
@@ -221,6 +222,22 @@ func TestErasingIsRepeatedAfterALongRead(t *testing.T) {
 	expectError(t, "the next conversion", err, nil)
 	if n := countReadablePasswords(t, c.Data, 1); n > 0 {
 		t.Error("the password is readable after the next conversion")
+	}
+}
+
+func TestErasingNeedsFreeSpace(t *testing.T) {
+	c := Config{Data: t.TempDir()}
+	startOlderActs(t, c, "dbf9595").addUser(t, "0")
+	s := newTestService(t, c)
+
+	// The file becomes as large as the disk, but the added part takes no space.
+	var disk unix.Statfs_t
+	expectError(t, "statfs", unix.Statfs(c.Data, &disk), nil)
+	expectError(t, "extend", os.Truncate(filepath.Join(c.Data, "acts.db"), int64(disk.Blocks)*int64(disk.Bsize)), nil)
+
+	n, err := s.convertPasswords(t.Context())
+	if n != 1 || err == nil || !strings.Contains(err.Error(), "bytes left") {
+		t.Errorf("converted %d, %v; want 1 and an error about the free space", n, err)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -30,6 +32,10 @@ func (s *sqliteStore) eraseRemnants(ctx context.Context) error {
 		return nil
 	}
 
+	if err := checkSpaceForVacuum(s.dir); err != nil {
+		return fmt.Errorf("rebuild acts.db: %w", err)
+	}
+
 	db, err := openSQLitePool(sqliteDSN(s.dir, eraseBusyTimeout))
 	if err != nil {
 		return err
@@ -47,6 +53,16 @@ func (s *sqliteStore) eraseRemnants(ctx context.Context) error {
 	}
 
 	return errors.Join(vacuumErr, s.exec(ctx, nil, "UPDATE password_storage SET remnants = FALSE"))
+}
+
+// checkSpaceForVacuum requires space for two copies of the database, a temporary one and one in the
+// log, and for a photo. With less, the rebuild would fail the health checks of all containers.
+func checkSpaceForVacuum(dir string) error {
+	info, err := os.Stat(filepath.Join(dir, "acts.db"))
+	if err != nil {
+		return err
+	}
+	return checkFreeSpace(dir, 2*info.Size()+maxPhotoLimit<<20)
 }
 
 // vacuum rebuilds the database. Its temporary copy goes into dir, because a container's /tmp is small.
