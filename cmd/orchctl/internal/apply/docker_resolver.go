@@ -25,6 +25,9 @@ const dockerResolver = "127.0.0.11"
 // dockerResolverRE matches the address, but not as a part of a longer address or name.
 var dockerResolverRE = regexp.MustCompile(`(?:^|[^\d.])127\.0\.0\.11(?:$|[^\d.]|\.(?:$|\W))`)
 
+// commentRE matches the comment in a line of a configuration file. nginx ends its statements with a semicolon.
+var commentRE = regexp.MustCompile(`(?:^\s*;|(?:^|\s)(?:#|//)).*`)
+
 // Limits of the search, because a mount may hold any amount of data.
 const (
 	maxResolverFileSize = 1 << 20
@@ -154,9 +157,7 @@ func (s *resolverSearch) addFile(target string, r io.Reader) {
 	}
 
 	for i, line := range strings.Split(string(content), "\n") {
-		line = strings.TrimSpace(line)
-		isComment := strings.HasPrefix(line, "#") || strings.HasPrefix(line, "//") || strings.HasPrefix(line, ";")
-		if !isComment && dockerResolverRE.MatchString(line) {
+		if dockerResolverRE.MatchString(commentRE.ReplaceAllString(line, "")) {
 			s.places = append(s.places, fmt.Sprintf("%s:%d", target, i+1))
 			return
 		}
