@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -33,7 +34,13 @@ func applicationsImage(t *testing.T, packages ...string) (wait func() string) {
 	}
 	args := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"",
 		"--dpkgopt=force-unsafe-io",
-		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
+		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*"}
+	if slices.Contains(packages, "redmine-sqlite") {
+		// Redmine's installer looks for this directory to choose its database, and never ends without it.
+		args = append(args, "--dpkgopt=path-include=/usr/share/doc/redmine-sqlite")
+	}
+	args = append(args, "bookworm")
+
 	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(args, " "))))
 	file := filepath.Join(testutil.TempDir(t), "apps.tar")
 	var build errgroup.Group

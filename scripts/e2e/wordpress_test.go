@@ -20,6 +20,10 @@ import (
 	"orch/scripts/testutil"
 )
 
+var wordPressPackages = []string{
+	"wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "mariadb-server",
+}
+
 // TestWordPress runs Debian's WordPress and MariaDB twice, from the same Compose file, on three
 // nodes with separate volume directories. Each site keeps its post and its upload when the node of
 // a database is drained.
@@ -28,7 +32,7 @@ func TestWordPress(t *testing.T) {
 		testutil.NotApplicable(t, "takes several minutes: run make test-wordpress")
 	}
 	runParallel(t)
-	image := applicationsImage(t, "wordpress", "wordpress-theme-twentytwentythree", "apache2", "libapache2-mod-php", "mariadb-server")()
+	image := applicationsImage(t, wordPressPackages...)()
 	c := newVolumeCluster(t, 3, image)
 	// The second site publishes a port that a container of the first one has by then.
 	sites := []*wordPressSite{startWordPress(c, "blog", "8080"), startWordPress(c, "shop", "8001", "--separate")}

@@ -81,6 +81,8 @@ func scenarios() []proof {
 			env: []string{"TAKE_OVER=1"}, needs: append([]requirement{program("docker-compose")}, lab...)},
 		{name: "wordpress", dir: e2e, tests: []string{"TestWordPress"}, timeout: "40m",
 			env: []string{"WORDPRESS=1"}, needs: nodes},
+		{name: "parity", dir: e2e, tests: []string{"TestParity"}, timeout: "60m",
+			env: []string{"PARITY=1"}, needs: lab, inputs: []string{"docs/reference/move-from-compose.md"}},
 		{name: "miniflux", dir: e2e, tests: []string{"TestMinifluxUpgradeIsRolledBack"}, timeout: "40m",
 			env: []string{"MINIFLUX=1"}, needs: append([]requirement{program("restic")}, lab...)},
 		{name: "requests", dir: machines, tests: []string{"TestFailingRequests"}, timeout: "25m",
