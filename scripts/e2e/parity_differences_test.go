@@ -136,6 +136,7 @@ func TestOnlyListedDifferencesFromComposeAreAllowed(t *testing.T) {
 	response := func(status int, subject, value string) []observation {
 		return []observation{{step: "GET /", status: status, facts: map[fact]string{{subject: subject}: value}}}
 	}
+	const unused = "did not happen"
 	underCompose := response(200, "Vary", "Cookie")
 	allowed := []difference{{application: "Django", subject: "Vary", compose: "Cookie", orch: "Cookie, …"}}
 
@@ -145,11 +146,11 @@ func TestOnlyListedDifferencesFromComposeAreAllowed(t *testing.T) {
 		want        []string // a part of each problem
 	}{
 		"listed":            {"Django", response(200, "Vary", "Cookie, Origin"), nil},
-		"no difference":     {"Django", underCompose, []string{"did not happen"}},
-		"other value":       {"Django", response(200, "Vary", "Origin"), []string{`"Origin" under orch`, "did not happen"}},
-		"other status":      {"Django", response(502, "Vary", "Cookie, Origin"), []string{`"502"`, "did not happen"}},
-		"other header":      {"Django", response(200, "Via", "orch"), []string{"Vary is", "Via is", "did not happen"}},
-		"other application": {"Redmine", response(200, "Vary", "Cookie, Origin"), []string{"Redmine", "did not happen"}},
+		"no difference":     {"Django", underCompose, []string{unused}},
+		"other value":       {"Django", response(200, "Vary", "Origin"), []string{`"Origin" under orch`, unused}},
+		"other status":      {"Django", response(502, "Vary", "Cookie, Origin"), []string{`"502"`, unused}},
+		"other header":      {"Django", response(200, "Via", "orch"), []string{"Vary is", "Via is", unused}},
+		"other application": {"Redmine", response(200, "Vary", "Cookie, Origin"), []string{"Redmine", unused}},
 	} {
 		got := checkDifferences(findDifferences(test.application, underCompose, test.underOrch), allowed)
 		if !slices.EqualFunc(got, test.want, strings.Contains) {

@@ -188,8 +188,11 @@ func writeSiteCertificate(t *testing.T, dir string) *x509.CertPool {
 func (r *parityRun) startUnderCompose(compose string) {
 	r.t.Helper()
 	r.visitor.name = r.app.name + " under Compose"
-	r.reservePorts(r.visitor.ip)
 	r.logCommand = []string{compose, "logs", "--no-color"}
+
+	// Without an address, Docker would publish the ports to this machine's network too.
+	r.reservePorts(r.visitor.ip)
+	r.env = append(r.env, "WEB_PORT="+r.visitor.webAddr, "TLS_PORT="+r.visitor.tlsAddr)
 
 	r.t.Cleanup(func() {
 		if _, err := r.run(context.Background(), compose, "down", "--volumes", "--timeout", "0"); err != nil {
@@ -202,20 +205,21 @@ func (r *parityRun) startUnderCompose(compose string) {
 func (r *parityRun) startUnderOrch(n *testcluster.Node) {
 	r.t.Helper()
 	r.visitor.name = r.app.name + " under orch"
-	r.reservePorts(n.IP)
 	orchctl := filepath.Join(binaries.Dir, "orchctl")
 	r.logCommand = []string{orchctl, "--addr", n.Socket, "logs", "--tail", "all"}
 
+	web, tls := r.reservePorts(n.IP)
+	r.env = append(r.env, "WEB_PORT="+web, "TLS_PORT="+tls)
 	r.mustRun(orchctl, "--addr", n.Socket, "apply", "--yes", "--wait", "10m")
 }
 
 // reservePorts chooses the ports that the project publishes, and sends the visitor to them.
-func (r *parityRun) reservePorts(host string) {
-	web := strconv.Itoa(testutil.ReservePort())
-	tls := strconv.Itoa(testutil.ReservePort())
-	r.env = append(r.env, "WEB_PORT="+web, "TLS_PORT="+tls)
+func (r *parityRun) reservePorts(host string) (web, tls string) {
+	web = strconv.Itoa(testutil.ReservePort())
+	tls = strconv.Itoa(testutil.ReservePort())
 	r.visitor.webAddr = net.JoinHostPort(host, web)
 	r.visitor.tlsAddr = net.JoinHostPort(host, tls)
+	return web, tls
 }
 
 func (r *parityRun) mustRun(command ...string) string {

@@ -58,7 +58,9 @@ func visitRedmine(v *visitor) {
 		return form
 	}
 
-	v.post(http.StatusFound, site+"/login", withToken("/login", url.Values{"username": {"admin"}, "password": {"admin"}}))
+	v.post(http.StatusFound, site+"/login", withToken("/login", url.Values{
+		"username": {"admin"}, "password": {"admin"},
+	}))
 	v.post(http.StatusFound, site+"/my/password", withToken("/my/password", url.Values{
 		"password": {"admin"}, "new_password": {visitorPassword}, "new_password_confirmation": {visitorPassword},
 	}))
@@ -102,7 +104,7 @@ func visitDjango(v *visitor) {
 		v.getClientView(origin + "/api/client")
 		v.getStatic(origin + "/static/admin/css/base.css")
 		v.head(origin + "/api/notes")
-		v.send(http.StatusNoContent, http.MethodDelete, origin+"/api/notes/1", "")
+		v.send(http.StatusNoContent, http.MethodDelete, origin+"/api/notes/1", "").compareBody()
 	}
 	v.send(http.StatusNotFound, http.MethodGet, site+"/missing", "")
 }

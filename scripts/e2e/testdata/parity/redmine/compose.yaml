@@ -13,9 +13,9 @@ services:
       REDMINE_INSTANCE: default
     volumes:
       - ./config.ru:/srv/config.ru:ro
-      - database:/var/lib/dbconfig-common/sqlite3/redmine
-      - files:/var/lib/redmine/default/files
+      - redmine_db:/var/lib/dbconfig-common/sqlite3/redmine
+      - redmine_files:/var/lib/redmine/default/files
 
 volumes:
-  database:
-  files:
+  redmine_db:
+  redmine_files:
