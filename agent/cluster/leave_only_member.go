@@ -95,7 +95,8 @@ func describeContents(v *fsm.State) (contents []string) {
 	}
 
 	if v.BackupRepository != nil {
-		contents = append(contents, "the backup repository "+v.BackupRepository.Location)
+		location := v.BackupRepository.Location
+		contents = append(contents, "the backup repository "+location+" (nobody can open it without its password)")
 	}
 
 	return contents
