@@ -323,7 +323,10 @@ test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testin
 check-vulnerabilities: ## Run govulncheck on the programs that ship; it downloads Go's vulnerability database
 	@GOTOOLCHAIN=$(TOOLCHAIN) scripts/check-vulnerabilities $(ARGS)
 
-.PHONY: lint-traffic-apps
+.PHONY: lint-parity-apps lint-traffic-apps
+lint-parity-apps: ## Lint the Python, Ruby and PHP of test-parity; needs Docker and mmdebstrap
+	@scripts/e2e/testdata/parity/lint
+
 lint-traffic-apps: ## Lint the Python, Ruby, PHP and JavaScript of bench-traffic; needs Docker and mmdebstrap
 	@scripts/bench/traffic/lint
 
