@@ -36,9 +36,7 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 
 		select {
 		case <-ctx.Done():
-			due = true
 		case <-t.quit:
-			due = true
 		case <-t.wakeup:
 		case <-ticks:
 			due = true
@@ -56,7 +54,7 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 			}
 		}
 
-		mustReport := due && t.hasUnreported()
+		mustReport := (due || stopping) && t.hasUnreported()
 		if req.Count > 0 || mustReport || len(refiller.backlog) > 0 {
 			req.Seq = t.seq.Add(1)
 			refiller.propose(ctx, req, refiller.nextSample(due, stopping), waiting)
