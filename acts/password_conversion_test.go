@@ -233,7 +233,9 @@ func TestErasingNeedsFreeSpace(t *testing.T) {
 	// The file becomes as large as the disk, but the added part takes no space.
 	var disk unix.Statfs_t
 	expectError(t, "statfs", unix.Statfs(c.Data, &disk), nil)
-	expectError(t, "extend", os.Truncate(filepath.Join(c.Data, "acts.db"), int64(disk.Blocks)*int64(disk.Bsize)), nil)
+	if err := os.Truncate(filepath.Join(c.Data, "acts.db"), int64(disk.Blocks)*int64(disk.Bsize)); err != nil {
+		testutil.NotApplicable(t, "the file system allows no file of its own size: %v", err)
+	}
 
 	n, err := s.convertPasswords(t.Context())
 	if n != 1 || err == nil || !strings.Contains(err.Error(), "bytes left") {

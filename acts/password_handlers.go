@@ -16,7 +16,7 @@ func (s *Service) withPassword(r *http.Request, u user, commit func(signInAttemp
 	if s.usersOnly { // every sign-in comes from the address of the acts service
 		limit.perAddress = 0
 	} else {
-		key := hashKey("address " + clientAddress(r))
+		key := hashKey("address " + clientNetwork(r))
 		a.limits = append(a.limits, attemptLimit{key, maxAttemptsPerAddress, attemptWindow})
 	}
 

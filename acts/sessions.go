@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -157,16 +156,6 @@ func (s *Service) attemptSignIn(r *http.Request, u user, key string) error {
 // signInLimit returns the limit on failed sign-ins with a name.
 func signInLimit(username string) attemptLimit {
 	return attemptLimit{hashKey("name " + username), maxAttemptsPerName, attemptWindow}
-}
-
-// clientAddress returns the client's address as reported by the proxies in front of this service. A
-// client that forges it is still subject to the limit per name.
-func clientAddress(r *http.Request) string {
-	if forwarded := r.Header.Get("X-Forwarded-For"); forwarded != "" {
-		return forwarded
-	}
-	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	return host
 }
 
 // startSession signs in a newly created user. The sign-up succeeds even if this fails.

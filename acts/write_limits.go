@@ -1,8 +1,10 @@
 package acts
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -62,11 +64,12 @@ func (s *Service) limitWrite(r *http.Request, username string, l writeLimit) err
 	return &limitError{"there have been too many " + l.what + " from you or your network", wait}
 }
 
-// clientNetwork is like clientAddress, but leaves out what a client can choose: the host part of an
-// IPv6 address, and the start of X-Forwarded-For. Behind a load balancer, that header ends with the
-// addresses of the client and of the load balancer.
+// clientNetwork returns the client's address as the proxies report it, without what a client can
+// choose: the host part of an IPv6 address, and the start of X-Forwarded-For. Behind a load balancer,
+// that header ends with the addresses of the client and of the load balancer.
 func clientNetwork(r *http.Request) string {
-	hops := strings.Split(clientAddress(r), ",")
+	peer, _, _ := net.SplitHostPort(r.RemoteAddr)
+	hops := strings.Split(cmp.Or(r.Header.Get("X-Forwarded-For"), peer), ",")
 	text := strings.TrimSpace(hops[max(0, len(hops)-2)])
 
 	addr, err := netip.ParseAddr(text)
