@@ -53,7 +53,7 @@ func (l *latestRequests) sorted() []RecordedRequest {
 
 func lastRequests(list []RecordedRequest, n int) []RecordedRequest { return list[max(0, len(list)-n):] }
 
-// requestGroups has keys with only the service, method, path, status and reason.
+// requestGroups has keys with only the service, method, path, status, reason and Refusal.
 type requestGroups map[RequestGroup]*requestGroup
 
 type requestGroup struct {
@@ -64,6 +64,7 @@ type requestGroup struct {
 
 func (groups requestGroups) add(r RecordedRequest) {
 	key := RequestGroup{Service: r.Service, Method: r.Method, Path: r.Path, Status: r.Status, Reason: r.Reason}
+	key.Refusal = r.IsRefusal()
 	if groups[key] == nil && len(groups) >= maxRequestGroups {
 		key.Method, key.Path = "", OtherPaths
 	}

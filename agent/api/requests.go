@@ -66,6 +66,7 @@ type RequestGroup struct {
 	WorstMS  float64   `json:"worst_ms"`
 	Last     time.Time `json:"last"`
 	Reason   string    `json:"reason,omitempty"`
+	Refusal  bool      `json:"refusal,omitempty"` // see RecordedRequest.IsRefusal
 }
 
 // RequestReport is the response to a RequestQuery.

@@ -60,9 +60,9 @@ func TestRequestsAreGroupedOrListed(t *testing.T) {
 		r.Groups[i].Last = r.Groups[i].Last.UTC()
 	}
 	want := []RequestGroup{
-		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC(), ""},
-		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC(), ""},
-		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC(), ""},
+		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC(), "", false},
+		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC(), "", false},
+		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC(), "", false},
 	}
 	if err != nil || !slices.Equal(r.Groups, want) || len(r.Requests) != 0 || len(r.Notices) != 1 {
 		t.Errorf("report = %+v, %v; want a notice and %+v", r, err, want)
@@ -136,7 +136,7 @@ func TestRefusalsDisplaceNoFailure(t *testing.T) {
 	c := stored.client(startTwoProjects(t), requestReader)
 
 	r, err := c.Requests(t.Context(), RequestQuery{})
-	if err != nil || r.Groups[0].Path != "/pay" || r.Groups[1].Path != "/report" || r.Groups[2].Reason != "rate_limit" {
+	if err != nil || r.Groups[0].Path != "/pay" || r.Groups[1].Path != "/report" || !r.Groups[2].Refusal {
 		t.Errorf("first groups = %+v, %v; want the failed and the slow request before the refusals", r.Groups[:3], err)
 	}
 

@@ -154,10 +154,10 @@ func (c reasonColumn) cell(text string) string {
 	return "\t" + cli.OrDash(cli.OneLine(text))
 }
 
-// shownGroups returns the first groups, and as many later ones that have a reason, because refusals come last.
+// shownGroups returns the first groups, and as many refusals after them, because refusals come last.
 func shownGroups(groups []api.RequestGroup) (rows []api.RequestGroup) {
 	for i, g := range groups {
-		if i < maxGroupRows || (g.Reason != "" && len(rows) < 2*maxGroupRows) {
+		if i < maxGroupRows || (g.Refusal && len(rows) < 2*maxGroupRows) {
 			rows = append(rows, g)
 		}
 	}

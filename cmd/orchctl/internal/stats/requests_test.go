@@ -126,3 +126,18 @@ func TestRequestsShowTheirReason(t *testing.T) {
 		clitest.WantText(t, out, want...)
 	}
 }
+
+func TestRefusalsAreShownDuringAnOutage(t *testing.T) {
+	clitest.ServeShop(t)
+	failures := slices.Repeat([]api.RequestGroup{{Status: 503, Reason: "no healthy container"}}, 150)
+	refusals := slices.Repeat([]api.RequestGroup{{Status: 413, Reason: "too large", Refusal: true}}, 150)
+	serveReports(t, map[string]any{"/v1/requests": api.RequestReport{Count: 300, Groups: append(failures, refusals...)}})
+
+	out, _, err := clitest.RunWithStreams(t, "requests web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.Count(out, "no healthy container") != 50 || strings.Count(out, "too large") != 50 {
+		t.Errorf("output = %s, want 50 failures and 50 refusals", out)
+	}
+}

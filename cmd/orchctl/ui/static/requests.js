@@ -15,8 +15,8 @@ const NO_SERVICE = 'no_service';
 
 /** @param {RequestReport} report */
 export function requestTable({ count, groups, notices }) {
-  // Refusals come last, so groups with a reason get rows of their own.
-  const rows = groups.filter((g, i) => i < MAX_GROUPS || g.reason).slice(0, 2 * MAX_GROUPS);
+  // Refusals come last, so they get rows of their own.
+  const rows = groups.filter((g, i) => i < MAX_GROUPS || g.refusal).slice(0, 2 * MAX_GROUPS);
 
   return [
     rows.length === 0 ? h('p.body.muted', {}, 'None were recorded in this period.')
