@@ -26,7 +26,7 @@ const dockerResolver = "127.0.0.11"
 var dockerResolverRE = regexp.MustCompile(`(?:^|[^\d.])127\.0\.0\.11(?:$|[^\d.]|\.(?:$|\W))`)
 
 // commentRE matches the comment in a line of a configuration file. nginx ends its statements with a semicolon.
-var commentRE = regexp.MustCompile(`(?:^\s*;|(?:^|\s)(?:#|//)).*`)
+var commentRE = regexp.MustCompile(`(?:^\s*;|(?:^|[\s;])(?:#|//)).*`)
 
 // Limits of the search, because a mount may hold any amount of data.
 const (

@@ -19,7 +19,7 @@ func writeResolverProject(t *testing.T, keys string) {
 	clitest.WriteTestFile(t, "conf/sites/default.conf.template", conf)
 	clitest.WriteTestFile(t, "large.conf", strings.Repeat("# a comment\n", 10_000)+conf)
 	clitest.WriteTestFile(t, "other.conf", "# resolver 127.0.0.11;\nresolver 127.0.0.110 127.0.0.1;\n"+
-		"resolver 10.0.0.2; # was 127.0.0.11\n")
+		"resolver 10.0.0.2; # was 127.0.0.11\nresolver 10.0.0.3;# was 127.0.0.11\n")
 	clitest.WriteTestFile(t, "web.env", "DNS_TOKEN=hunter2@127.0.0.11:53\n")
 	clitest.WriteTestFile(t, "compose.yaml", "name: shop\nservices:\n  web: {image: app:1, "+keys+"}\n"+
 		"configs: {inline: {content: 'nameserver dns 127.0.0.11:53'}}\nsecrets: {dns: {file: web.env}}\n")
