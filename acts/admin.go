@@ -133,7 +133,7 @@ func (a *Admin) RemoveUserAndActs(ctx context.Context, name string) (removedUser
 		return false, 0, err
 	}
 	if !removedUser && len(photos) == 0 {
-		return false, 0, fmt.Errorf("this service has no user %q, and no acts with that name", name)
+		return false, 0, fmt.Errorf("this service has no user %q, and no acts with that name; names are case-sensitive", name)
 	}
 
 	a.photos.remove(ctx, a.log, photos...)

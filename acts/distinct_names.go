@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/text/cases"
@@ -22,15 +24,26 @@ func (s *Service) checkNameLength(field, name string) error {
 	return nil
 }
 
-// similarNameError means that a new name differs from an existing one only by case.
+// similarNameError means that a new name differs from an existing one only by what foldName removes.
 type similarNameError struct{ existing string }
 
 func (e *similarNameError) Error() string {
-	return fmt.Sprintf("%.80q exists already, and names must differ by more than case", e.existing)
+	return fmt.Sprintf("%.80q exists already, and names must differ by more than case or spacing", e.existing)
 }
 
-// foldName returns the same string for names that differ only by case or Unicode normalization.
-func foldName(name string) string { return norm.NFD.String(cases.Fold().String(norm.NFD.String(name))) }
+// foldName returns the same string for names that differ only by case, Unicode normalization,
+// invisible characters or the amount of white space.
+func foldName(name string) string {
+	visible := strings.Map(func(r rune) rune {
+		if unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector) {
+			return -1
+		}
+		return r
+	}, name)
+
+	words := strings.Join(strings.Fields(visible), " ")
+	return norm.NFD.String(cases.Fold().String(norm.NFD.String(words)))
+}
 
 type querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
@@ -41,10 +54,10 @@ type querier interface {
 func (s *sqlStore) rejectSimilar(ctx context.Context, q querier, table, column, name string) error {
 	// Both databases agree on the case of ASCII only, so all other names are compared here.
 	query := fmt.Sprintf(`SELECT DISTINCT %[2]s FROM %[1]s
-		WHERE lower(%[2]s) = ?1 OR length(%[2]s) <> octet_length(%[2]s)`, table, column)
+		WHERE lower(%[2]s) IN (?1, ?2) OR length(%[2]s) <> octet_length(%[2]s)`, table, column)
 	folded := foldName(name)
 
-	rows, err := q.QueryContext(ctx, s.rebind(query), folded)
+	rows, err := q.QueryContext(ctx, s.rebind(query), folded, strings.ToLower(name))
 	return forEachRow(rows, err, func() error {
 		var existing string
 		if err := rows.Scan(&existing); err != nil {

@@ -26,7 +26,7 @@ paths:
         "503": {$ref: '#/components/responses/Later'}
     post:
       summary: Sign up
-      description: With --accounts, a new name has at most 100 characters, and must differ from all others by more than case, and 503 can mean that too many passwords are being hashed.
+      description: With --accounts, a new name has at most 100 characters, and must differ from all others by more than case or spacing, and 503 can mean that too many passwords are being hashed.
       requestBody: {required: true, content: {application/json: {schema: {$ref: '#/components/schemas/User'}}}}
       responses:
         "201": {$ref: '#/components/responses/Done'}

@@ -95,6 +95,17 @@ func TestPageExplainsALimit(t *testing.T) {
 		"document.querySelector('#account-error').textContent)")
 }
 
+func TestPageSpellsATakenNameAsItsOwnerDoes(t *testing.T) {
+	ctx := startBrowser(t)
+	base := startServer(t, newTestService(t, Config{Data: t.TempDir(), Accounts: true})).URL
+	signUp(t, base, "Carla")
+
+	v := openTab(t, ctx, "taken", 1000, 800, false)
+	v.do("open", chromedp.Navigate(base), chromedp.Click(chromedp.CSS("#account-new")))
+	v.submitSignUp("carla")
+	v.waitFor("explained", textIs("#account-error", "The name Carla is taken. If it’s yours, sign in instead."))
+}
+
 func TestPageListsOldCategoriesFirst(t *testing.T) {
 	v, s := openSignedInTab(t, "navigation")
 	for i, name := range []string{"!! buy now", "1", `"quoted\`, "__proto__"} {
@@ -103,9 +114,9 @@ func TestPageListsOldCategoriesFirst(t *testing.T) {
 	}
 
 	v.do("reload", chromedp.Reload())
-	v.waitFor("in the order of creation",
+	v.waitFor("in the order of creation, with the empty one last",
 		"[...document.querySelectorAll('#categories a')].map(a => a.textContent).join('|') === "+
-			toJSON(`Newest|green|!! buy now|1|"quoted\|__proto__`))
+			toJSON(`Newest|!! buy now|1|"quoted\|__proto__|green`))
 }
 
 func TestPageRecoversFromAFileThatFailsToLoad(t *testing.T) {

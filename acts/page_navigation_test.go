@@ -79,14 +79,14 @@ func TestPageDistinguishesSimilarNames(t *testing.T) {
 	v := openTab(t, ctx, "similar-names", 1000, 800, false)
 	v.do("open", chromedp.Navigate(base))
 	v.waitFor("listed", listShows(4)+" && document.querySelectorAll('#categories li').length === 6")
-	if got := evaluate[string](v, "[...document.querySelectorAll('#categories a')].map(a => a.textContent).join('|')"); got != "Newest|green|Tea time|Tea time␣|tea time|שכנים" {
+	if got := evaluate[string](v, "[...document.querySelectorAll('#categories a')].map(a => a.textContent).join('|')"); got != "Newest|Tea time|Tea time␣|tea time|שכנים|green" {
 		t.Errorf("categories = %s", got)
 	}
 	if got := evaluate[string](v, "getComputedStyle(document.querySelector('[data-act=\"3\"] .caption')).direction"); got != "rtl" {
 		t.Errorf("direction of Hebrew text = %s, want rtl", got)
 	}
 	for i, caption := range []string{"one", "two", "three"} {
-		v.do("a category", chromedp.Click(chromedp.CSS(fmt.Sprintf("#categories li:nth-child(%d) a", 3+i))))
+		v.do("a category", chromedp.Click(chromedp.CSS(fmt.Sprintf("#categories li:nth-child(%d) a", 2+i))))
 		v.waitFor(caption, listShows(1)+fmt.Sprintf(" && document.querySelector('#acts .caption').textContent === %s", toJSON(caption)))
 	}
 	if got := evaluate[[]string](v, "import('/assets/categories.js').then(({ resolveCategory }) => ['Tea  Time', 'Tea time ', ' GREEN', 'new'].map(resolveCategory))"); fmt.Sprintf("%q", got) != `["tea time" "Tea time " "green" "new"]` {

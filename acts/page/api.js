@@ -175,3 +175,5 @@ export const isAlreadyExists = (e) => e instanceof RequestError && alreadyExists
 export const isNotFound = (e) => e instanceof RequestError && notFound({ status: e.status, text: e.detail });
 export const isActIdTaken = (e) => e instanceof RequestError && e.status === 400 && /actId.*exists already/.test(e.detail);
 export const isUsernameTaken = (e) => e instanceof RequestError && e.status === 400 && /username.*exists already/.test(e.detail);
+/** @param {RequestError} e @returns {string | undefined} */
+export const similarName = (e) => /"(.*)" exists already, and names must differ/.exec(e.detail)?.[1];

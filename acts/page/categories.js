@@ -34,9 +34,11 @@ export async function loadCategories() { sizes = await api.categories(); }
 // drawCategories draws the category links. current is the selected category, or "" for the newest
 // acts.
 export function drawCategories(current) {
+  // Empty categories come last, because removing a spammer's photos leaves them behind.
+  const ordered = [...sizes.keys()].sort((a, b) => Number(size(a) === 0) - Number(size(b) === 0));
   const focused = $("categories").contains(document.activeElement) ? document.activeElement.getAttribute("href") : undefined;
   const link = (href, name, isCurrent) => createElement("li", {}, createElement("a", { href, "aria-current": isCurrent ? "page" : null, class: "truncate", dir: "auto" }, name));
-  $("categories").replaceChildren(link("/", "Newest", current === ""), ...[...sizes.keys()].map((n) => link(categoryURL(n), displayName(n), n === current)));
+  $("categories").replaceChildren(link("/", "Newest", current === ""), ...ordered.map((n) => link(categoryURL(n), displayName(n), n === current)));
   const links = [...$("categories").querySelectorAll("a")];
   links.find((a) => a.getAttribute("href") === focused)?.focus();
   const now = links.find((a) => a.hasAttribute("aria-current"));
