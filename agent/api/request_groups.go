@@ -53,7 +53,7 @@ func (l *latestRequests) sorted() []RecordedRequest {
 
 func lastRequests(list []RecordedRequest, n int) []RecordedRequest { return list[max(0, len(list)-n):] }
 
-// requestGroups has keys with only the service, method, path, status, reason and Refusal.
+// requestGroups has keys without the counts and times.
 type requestGroups map[RequestGroup]*requestGroup
 
 type requestGroup struct {
@@ -65,8 +65,12 @@ type requestGroup struct {
 func (groups requestGroups) add(r RecordedRequest) {
 	key := RequestGroup{Service: r.Service, Method: r.Method, Path: r.Path, Status: r.Status, Reason: r.Reason}
 	key.Refusal = r.IsRefusal()
+	if r.Service == NoService {
+		key.Host = r.Host
+	}
 	if groups[key] == nil && len(groups) >= maxRequestGroups {
-		key.Method, key.Path = "", OtherPaths
+		key.Method, key.Host = "", ""
+		key.Path = OtherPaths
 	}
 	if groups[key] == nil {
 		groups[key] = &requestGroup{key, map[float64]uint64{}}
@@ -93,7 +97,8 @@ func (groups requestGroups) sorted() []RequestGroup {
 	}
 	slices.SortFunc(out, func(a, b RequestGroup) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Path, b.Path),
-			cmp.Compare(a.Method, b.Method), a.Status-b.Status, cmp.Compare(a.Reason, b.Reason))
+			cmp.Compare(a.Method, b.Method), a.Status-b.Status, cmp.Compare(a.Reason, b.Reason),
+			cmp.Compare(a.Host, b.Host))
 	})
 	return out
 }

@@ -67,6 +67,7 @@ type RequestGroup struct {
 	Last     time.Time `json:"last"`
 	Reason   string    `json:"reason,omitempty"`
 	Refusal  bool      `json:"refusal,omitempty"` // see RecordedRequest.IsRefusal
+	Host     string    `json:"host,omitempty"`    // only of NoService, whose requests have often named a wrong one
 }
 
 // RequestReport is the response to a RequestQuery.

@@ -60,9 +60,9 @@ func TestRequestsAreGroupedOrListed(t *testing.T) {
 		r.Groups[i].Last = r.Groups[i].Last.UTC()
 	}
 	want := []RequestGroup{
-		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC(), "", false},
-		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC(), "", false},
-		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC(), "", false},
+		{"web", "GET", "/orders/:id", 500, 12, 40, 90, time.Unix(3, 0).UTC(), "", false, ""},
+		{"web", "GET", "/orders/:id", 504, 2, 29999, 29999, time.Unix(4, 0).UTC(), "", false, ""},
+		{"web", "GET", misleading, 200, 1, 1230, 1234, time.Unix(0, 0).UTC(), "", false, ""},
 	}
 	if err != nil || !slices.Equal(r.Groups, want) || len(r.Requests) != 0 || len(r.Notices) != 1 {
 		t.Errorf("report = %+v, %v; want a notice and %+v", r, err, want)
@@ -143,5 +143,18 @@ func TestRefusalsDisplaceNoFailure(t *testing.T) {
 	r, err = c.Requests(t.Context(), RequestQuery{Each: 10})
 	if err != nil || len(r.Requests) != 10 || r.Requests[0].Path != "/pay" || r.Requests[9].Path != "/report" {
 		t.Errorf("requests = %+v, %v; want the latest refusals between the failed and the slow request", r.Requests, err)
+	}
+}
+
+func TestOnlyRequestsOfNoServiceAreGroupedByHost(t *testing.T) {
+	for service, want := range map[string]int{NoService: 2, "web": 1} {
+		groups := requestGroups{}
+		for _, host := range []string{"a.example", "b.example"} {
+			groups.add(RecordedRequest{Service: service, Host: host, Path: "/", Status: 404, Count: 1})
+		}
+
+		if got := groups.sorted(); len(got) != want {
+			t.Errorf("groups of %s = %+v, want %d", service, got, want)
+		}
 	}
 }

@@ -171,7 +171,7 @@ func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
 	fmt.Fprintln(w, "SERVICE\tCOUNT\tMEDIAN\tWORST\tLAST\tSTATUS\tMETHOD\tPATH"+reasons.cell("REASON"))
 	for _, g := range rows {
 		cli.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%d\t%s\t%s", g.Service, g.Count, formatMS(g.MedianMS),
-			formatMS(g.WorstMS), cli.FormatTime(g.Last), g.Status, cli.OrDash(g.Method), cli.OrDash(g.Path))
+			formatMS(g.WorstMS), cli.FormatTime(g.Last), g.Status, cli.OrDash(g.Method), cli.OrDash(g.Host+g.Path))
 		fmt.Fprintln(w, reasons.cell(g.Reason))
 	}
 

@@ -20,8 +20,8 @@ export function requestTable({ count, groups, notices }) {
 
   return [
     rows.length === 0 ? h('p.body.muted', {}, 'None were recorded in this period.')
-      : table(rows, (g) => `${g.method} ${g.path} ${g.status} ${g.reason} ${g.last}`, [
-        ['Request', (g) => [h('span.mono', {}, `${g.method} ${g.path}`), detail(g.reason)], 'path'],
+      : table(rows, (g) => `${g.method} ${g.host} ${g.path} ${g.status} ${g.reason} ${g.last}`, [
+        ['Request', (g) => [h('span.mono', {}, `${g.method} ${g.host ?? ''}${g.path}`), detail(g.reason)], 'path'],
         ['Status', (g) => h('span', { class: g.status >= 500 && 'toned bad' }, g.status), 'num'],
         ['Count', (g) => number(g.count), 'num'],
         ['Median', (g) => latency(g.median_ms), 'num'],

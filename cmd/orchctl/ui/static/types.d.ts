@@ -66,7 +66,7 @@ interface Point extends Figures { at: string; nodes?: number }
 interface StatsHistory { step_ms: number; points: Point[]; missing: MissingNode[] | null }
 interface RequestGroup {
   method: string; path: string; status: number; count: number; median_ms: number; worst_ms: number; last: string;
-  reason?: string; refusal?: boolean;
+  reason?: string; refusal?: boolean; host?: string;
 }
 interface RequestReport { count: number; groups: RequestGroup[]; notices: { notice: string; line: string }[] }
 
