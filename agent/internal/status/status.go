@@ -231,12 +231,12 @@ func (sr *Reporter) pendingActions(ctx context.Context, v *fsm.State, now int64,
 	return out
 }
 
-// turnMode returns "leased" or "exact", as the services request, or "local" if the proxy takes any
-// service's turns without the cluster.
+// turnMode returns "local" if the proxy takes any service's turns without the cluster, "exact" if any
+// service has an exact turn, and otherwise "leased".
 func (sr *Reporter) turnMode() string {
 	mode := "leased"
 	for _, m := range sr.Proxy.Status() {
-		if string(m.Source) != mode {
+		if string(m.Source) != "leased" {
 			mode = string(m.Source)
 		}
 		if mode == "local" {
