@@ -65,9 +65,11 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 		"\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
 
 	url := strings.TrimSuffix(d.url(1), "/")
-	if !d.isDefaultCluster(ctx) { // use the last node, which survives the suggestions below
-		d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, "point orchctl at this cluster")
+	purpose := "point orchctl at this cluster"
+	if d.isDefaultCluster(ctx) {
+		purpose = "use orchctl from other directories too"
 	}
+	d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, purpose) // the last node survives the suggestions below
 
 	d.printSuggestion(d.ctl+" ui", "watch the cluster in your browser")
 	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see in X-Orch-Container which container responds")

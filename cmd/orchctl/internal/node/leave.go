@@ -52,8 +52,8 @@ repository. That ends the cluster, and the node can then join another.`,
 			result := map[string]any{"leaving": true}
 			notes := drainNotes(ctx, c, self.Node, result)
 			return a.PrintResult(result,
-				"this node is draining and will leave the cluster; 'orchctl node ls' on another node shows it as left when it is done%s",
-				notes)
+				"this node is draining and will leave the cluster, after which its orchd stops; "+
+					"'orchctl node ls' on another node shows it as left when it is done%s", notes)
 		}),
 	}
 
