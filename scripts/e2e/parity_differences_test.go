@@ -119,8 +119,10 @@ func readAllowedDifferences(t *testing.T) (rows []difference) {
 			t.Fatalf("%s: want an application, a subject, two values and a reason in %s", differencesPage, line)
 		}
 
-		row := difference{subject: cells[1], compose: cells[2]}
-		row.orch, row.sometimes = strings.CutPrefix(cells[3], "sometimes ")
+		compose, sometimesUnderCompose := strings.CutPrefix(cells[2], "sometimes ")
+		orch, sometimesUnderOrch := strings.CutPrefix(cells[3], "sometimes ")
+		row := difference{subject: cells[1], compose: compose, orch: orch}
+		row.sometimes = sometimesUnderCompose || sometimesUnderOrch
 		for row.application = range strings.SplitSeq(cells[0], ", ") {
 			rows = append(rows, row)
 		}

@@ -101,6 +101,9 @@ func TestParity(t *testing.T) {
 		run.visit()
 	}
 
+	for _, run := range slices.Concat(underCompose, underOrch) {
+		run.beginIdleMinute()
+	}
 	idle, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
 	<-idle.Done()
@@ -140,6 +143,8 @@ type parityRun struct {
 	ctx        context.Context
 	visitor    *visitor
 	logCommand []string // takes the name of a service
+
+	errorsBeforeIdle map[string]int // by service
 }
 
 func newParityRun(t *testing.T, app parityApplication, image, visitorIP string) *parityRun {
@@ -265,8 +270,27 @@ var (
 	logNoise = regexp.MustCompile(`\w{3} \w{3} +\d+ [\d:.]+ \d{4}|\b[\da-f-]{12,}\b|\d+([ .:,/#-]+\d+)*`)
 )
 
-// observations returns those of the visit, and one for each service's log. Every start of a
-// container counts, but an error counts once, however often it was logged.
+// loggedErrors returns the lines of a log that look like errors, without what varies between runs.
+func loggedErrors(log string) (lines []string) {
+	for _, line := range errorLine.FindAllString(log, -1) {
+		// Rails logs the parameters of a form, whose random token may happen to spell "fail".
+		if !strings.Contains(line, "Parameters: {") {
+			lines = append(lines, logNoise.ReplaceAllString(strings.TrimSpace(line), "#"))
+		}
+	}
+	return lines
+}
+
+func (r *parityRun) beginIdleMinute() {
+	r.t.Helper()
+	r.errorsBeforeIdle = map[string]int{}
+	for service := range r.app.started {
+		r.errorsBeforeIdle[service] = len(loggedErrors(r.log(service)))
+	}
+}
+
+// observations returns those of the visit, and one for each service's log. Every start of a container
+// counts. An error counts once, however often it was logged, but errors that go on while idle count again.
 func (r *parityRun) observations() []observation {
 	r.t.Helper()
 	all := r.visitor.observations
@@ -275,10 +299,14 @@ func (r *parityRun) observations() []observation {
 		starts := strings.Count(log, r.app.started[service])
 		facts := map[fact]string{{subject: "starts of " + service}: strconv.Itoa(starts)}
 
-		for _, line := range errorLine.FindAllString(log, -1) {
-			line = logNoise.ReplaceAllString(strings.TrimSpace(line), "#")
+		lines := loggedErrors(log)
+		for _, line := range lines {
 			facts[fact{subject: "log of " + service, line: line}] = line
 		}
+		if len(lines) > r.errorsBeforeIdle[service] {
+			facts[fact{subject: "log of " + service + " while idle"}] = "more errors"
+		}
+
 		all = append(all, observation{step: "after an idle minute", facts: facts})
 	}
 	return all
