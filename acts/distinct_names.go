@@ -28,7 +28,7 @@ func (s *Service) checkNameLength(field, name string) error {
 type similarNameError struct{ existing string }
 
 func (e *similarNameError) Error() string {
-	return fmt.Sprintf("%.80q exists already, and names must differ by more than case or spacing", e.existing)
+	return fmt.Sprintf("%.100q exists already, and names must differ by more than case or spacing", e.existing)
 }
 
 // foldName returns the same string for names that differ only by case, Unicode normalization,
@@ -50,11 +50,12 @@ type querier interface {
 }
 
 // rejectSimilar returns errExists if a column contains name, or a similarNameError if it contains
-// name in another case.
+// a name that foldName makes the same.
 func (s *sqlStore) rejectSimilar(ctx context.Context, q querier, table, column, name string) error {
-	// Both databases agree on the case of ASCII only, so all other names are compared here.
+	// Both databases agree on the case of ASCII only, so other names, and oddly spaced ones, are compared here.
 	query := fmt.Sprintf(`SELECT DISTINCT %[2]s FROM %[1]s
-		WHERE lower(%[2]s) IN (?1, ?2) OR length(%[2]s) <> octet_length(%[2]s)`, table, column)
+		WHERE lower(%[2]s) IN (?1, ?2) OR length(%[2]s) <> octet_length(%[2]s)
+		OR %[2]s <> trim(replace(%[2]s, '  ', ' '))`, table, column)
 	folded := foldName(name)
 
 	rows, err := q.QueryContext(ctx, s.rebind(query), folded, strings.ToLower(name))
@@ -78,7 +79,7 @@ func (s *sqlStore) rejectAuthorName(ctx context.Context, username string) error 
 	return s.rejectSimilar(ctx, s.db, "acts", "username", username)
 }
 
-// insertDistinct runs a statement that inserts name and value, unless the table has that name in any case.
+// insertDistinct runs a statement that inserts name and value, unless the table has that name or a similar one.
 func (s *sqlStore) insertDistinct(ctx context.Context, table nameTable, statement, name string, value any) error {
 	return s.writeTx(ctx, func(tx *sql.Tx) error {
 		// Locking this one row makes concurrent insertions see each other.

@@ -98,12 +98,12 @@ func TestPageExplainsALimit(t *testing.T) {
 func TestPageSpellsATakenNameAsItsOwnerDoes(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startServer(t, newTestService(t, Config{Data: t.TempDir(), Accounts: true})).URL
-	signUp(t, base, "Carla")
+	signUp(t, base, `Carla "C"`)
 
 	v := openTab(t, ctx, "taken", 1000, 800, false)
 	v.do("open", chromedp.Navigate(base), chromedp.Click(chromedp.CSS("#account-new")))
-	v.submitSignUp("carla")
-	v.waitFor("explained", textIs("#account-error", "The name Carla is taken. If it’s yours, sign in instead."))
+	v.submitSignUp(`carla "c"`)
+	v.waitFor("explained", textIs("#account-error", `The name Carla "C" is taken. If it’s yours, sign in instead.`))
 }
 
 func TestPageListsOldCategoriesFirst(t *testing.T) {

@@ -64,7 +64,7 @@ type store interface {
 
 	// addUser takes the password in its stored form.
 	addUser(ctx context.Context, name, password string) error
-	// addDistinctUser is like addUser, but returns a similarNameError if the name exists in another case.
+	// addDistinctUser is like addUser, but returns a similarNameError if a similar name exists.
 	addDistinctUser(ctx context.Context, name, password string) error
 	removeUser(ctx context.Context, name string) error
 	// removeUserAndActs deletes a user with the user's acts, and returns their photo keys.
@@ -80,7 +80,7 @@ type store interface {
 	resolveName(ctx context.Context, in nameTable, name string) (string, error)
 	// hasActsByUser reports whether any act has this username.
 	hasActsByUser(ctx context.Context, username string) (bool, error)
-	// rejectAuthorName returns errExists or a similarNameError if an act has this username in any case.
+	// rejectAuthorName returns errExists or a similarNameError if an act has this username or a similar one.
 	rejectAuthorName(ctx context.Context, username string) error
 
 	storedPassword(ctx context.Context, username string) (string, error)

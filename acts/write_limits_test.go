@@ -162,7 +162,7 @@ func testDistinctNames(t *testing.T, c Config) {
 
 	for existing, similar := range map[string]string{
 		"carla": "Carla", "Émile": "e\u0301mile", "STRASSE": "straße", "Maße": "masse", "ΟΔΟΣ": "οδος",
-		"hal": " hal ", "gus": "gus\u200b", "eve lee": "eve\u00a0 lee", "Fay ": "fay ",
+		"hal": " hal ", "gus": "gus\u200b", "eve lee": "eve\u00a0 lee", "Fay ": "fay", "ida  may": "ida may",
 	} {
 		expectError(t, "user", s.store.addUser(t.Context(), existing, testPassword), nil) // as an older acts does
 		expectError(t, "category", s.store.addCategory(t.Context(), existing), nil)

@@ -175,5 +175,17 @@ export const isAlreadyExists = (e) => e instanceof RequestError && alreadyExists
 export const isNotFound = (e) => e instanceof RequestError && notFound({ status: e.status, text: e.detail });
 export const isActIdTaken = (e) => e instanceof RequestError && e.status === 400 && /actId.*exists already/.test(e.detail);
 export const isUsernameTaken = (e) => e instanceof RequestError && e.status === 400 && /username.*exists already/.test(e.detail);
-/** @param {RequestError} e @returns {string | undefined} */
-export const similarName = (e) => /"(.*)" exists already, and names must differ/.exec(e.detail)?.[1];
+
+/**
+ * Returns the existing name that a refused one resembles, if the error gives it.
+ * @param {RequestError} e
+ * @returns {string | null}
+ */
+export function similarName(e) {
+  const quoted = /(".*") exists already, and names must differ/.exec(e.detail)?.[1];
+  try {
+    return JSON.parse(quoted ?? "null");
+  } catch {
+    return null; // Go has a few escapes that JSON lacks
+  }
+}
