@@ -56,6 +56,7 @@ const NoService = "no_service"
 func (r RecordedRequest) IsRefusal() bool { return !r.Failed && !r.Slow }
 
 // RequestGroup sums up the recorded requests of a service that have one method, path, status and reason.
+// Refusals have groups of their own, and those of NoService are also divided by host.
 type RequestGroup struct {
 	Service  string    `json:"service"`
 	Method   string    `json:"method"`

@@ -26,6 +26,7 @@ type parityApplication struct {
 	packages []string          // of the image in ${IMAGE}
 	sources  []string          // directories that together form the project
 	started  map[string]string // what each service logs once it has started
+	probed   []string          // services that log orch's probe after their start
 	visit    func(*visitor)
 }
 
@@ -42,6 +43,7 @@ var parityApplications = []parityApplication{
 		packages: []string{"redmine", "redmine-sqlite", "puma"},
 		sources:  []string{"testdata/parity/redmine"},
 		started:  map[string]string{"redmine": "Use Ctrl-C to stop"},
+		probed:   []string{"redmine"},
 		visit:    visitRedmine,
 	},
 	{
@@ -51,7 +53,8 @@ var parityApplications = []parityApplication{
 		started: map[string]string{
 			"nginx": "start worker processes", "web": "Booting worker", "worker": " ready.", "redis": "Ready to accept",
 		},
-		visit: visitDjango,
+		probed: []string{"web"},
+		visit:  visitDjango,
 	},
 }
 
@@ -99,6 +102,10 @@ func TestParity(t *testing.T) {
 	for _, run := range underOrch {
 		run.startUnderOrch(c.via)
 		run.visit()
+
+		for _, service := range run.app.probed {
+			run.awaitLog(service, "/orch-load-probe") // it must not count as an error while idle
+		}
 	}
 
 	for _, run := range slices.Concat(underCompose, underOrch) {
@@ -250,18 +257,23 @@ func (r *parityRun) log(service string) string {
 func (r *parityRun) visit() {
 	r.t.Helper()
 	for service, line := range r.app.started {
-		err := testcluster.Poll(stepContext(r.t, r.ctx, 2*time.Minute), time.Second, func() error {
-			if log := r.log(service); !strings.Contains(log, line) {
-				return fmt.Errorf("%s has not logged %q:\n%s", service, line, log)
-			}
-			return nil
-		})
-		if err != nil {
-			r.t.Fatalf("%s: %v", r.visitor.name, err)
-		}
+		r.awaitLog(service, line)
 	}
 
 	r.app.visit(r.visitor)
+}
+
+func (r *parityRun) awaitLog(service, line string) {
+	r.t.Helper()
+	err := testcluster.Poll(stepContext(r.t, r.ctx, 2*time.Minute), time.Second, func() error {
+		if log := r.log(service); !strings.Contains(log, line) {
+			return fmt.Errorf("%s has not logged %q:\n%s", service, line, log)
+		}
+		return nil
+	})
+	if err != nil {
+		r.t.Fatalf("%s: %v", r.visitor.name, err)
+	}
 }
 
 var (
