@@ -216,7 +216,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 
 	d.setReason(r, s.Code, s.Reason)
 	kind, was := "unhealthy", r.Silent
-	endsMark := r.IsUnhealthy() && !s.Silent
+	endsMark := r.isMarkedUnhealthy() && !s.Silent
 	switch {
 	case !s.Silent:
 		r.Silent = 0
@@ -322,7 +322,7 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 
 	// A service with one row would otherwise forget a shared failure.
 	stoppedAsPlanned := r.Desired != Running
-	r.Recovering = r.IsUnhealthy() || (r.Recovering && stoppedAsPlanned)
+	r.Recovering = r.isMarkedUnhealthy() || (r.Recovering && stoppedAsPlanned)
 
 	r.Generation++
 	r.Since = d.Stamp

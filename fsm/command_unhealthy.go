@@ -27,7 +27,7 @@ func (m MarkUnhealthy) apply(d *draft) (any, error) {
 		return nil, err
 	}
 
-	if !r.IsUnhealthy() {
+	if !r.isMarkedUnhealthy() {
 		r.UnhealthySince = d.Stamp
 		r.WasHealthy = r.WasHealthy || r.Status
 		d.addRowEvent("unhealthy", r, CauseOther, m.Reason)

@@ -160,3 +160,8 @@ const Begin = IfLostBegin
 
 // Deprecated: Use [Node.LeaveRequested].
 func (n Node) ToldToLeave() bool { return n.LeaveRequested() }
+
+// IsUnhealthy reports whether a row is marked by MarkUnhealthy.
+//
+// Deprecated: Use [Container.Health].
+func (c Container) IsUnhealthy() bool { return c.isMarkedUnhealthy() }

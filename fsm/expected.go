@@ -65,7 +65,7 @@ func (s *State) ExpectsRow(sv Service, row Container) bool {
 		return (row.Paused || row.NextNode != "") && (row.Proven || sv.wasGoodAt(s.Stamp))
 	}
 
-	isRecovering := row.Recovering && !row.IsUnhealthy() && row.Observed != Stopped
+	isRecovering := row.Recovering && !row.isMarkedUnhealthy() && row.Observed != Stopped
 	if isRecovering && s.Stamp-row.Since < time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() {
 		return true
 	}

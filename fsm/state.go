@@ -270,7 +270,8 @@ type Container struct {
 	Generation uint64 `json:"generation"`
 	Node       string `json:"node"`
 	Port       int    `json:"port"`
-	// Status is true while the container passes its health check, or serves because no other does.
+	// Status is true while the container is in rotation: it passes its health check, or serves because no
+	// other does. See Health for its state.
 	Status bool `json:"status"`
 	// Desired is running, draining or stopped. The leader sets it.
 	Desired Phase `json:"desired"`

@@ -2,15 +2,6 @@ package fsm
 
 import "slices"
 
-// IsUnhealthy reports whether a row is marked by MarkUnhealthy.
-func (c Container) IsUnhealthy() bool { return c.UnhealthySince != 0 }
-
-// IsHealthy is Status, except for a row that is in rotation although it is marked as unhealthy.
-func (c Container) IsHealthy() bool { return c.Status && !c.IsUnhealthy() }
-
-// PassesCheck is IsHealthy for a row that should run, and whose checks do not time out either.
-func (c Container) PassesCheck() bool { return c.IsHealthy() && c.Silent == 0 && c.Desired == Running }
-
 // ExitedCleanly reports whether a row's only recent failure is that a container ended with exit code 0, as queue
 // workers do on purpose. It is false once containers end before they are stable.
 func (c Container) ExitedCleanly() bool {
@@ -23,7 +14,7 @@ func (c Container) ExitedCleanly() bool {
 // FailsTogether reports whether a service is served by unhealthy containers, because none passes its check.
 func (s *State) FailsTogether(service string) bool {
 	rows := s.rows(service)
-	servesUnhealthy := slices.ContainsFunc(rows, func(c Container) bool { return c.IsUnhealthy() && s.InRotation(c) })
+	servesUnhealthy := slices.ContainsFunc(rows, func(c Container) bool { return c.isMarkedUnhealthy() && s.InRotation(c) })
 	return servesUnhealthy && !slices.ContainsFunc(rows, Container.PassesCheck)
 }
 

@@ -68,7 +68,7 @@ func TestUnhealthyMarkOutlastsOnlyTimeouts(t *testing.T) {
 		{SetStatus{Row: row.Row(), Status: true, Silent: true}, true},
 		{Relaunch{Row: row.Row(), Node: row.Node, Port: row.Port}, false},
 	} {
-		if got := actsRow(t, mustApply(t, s, c.command), 1).IsUnhealthy(); got != c.want {
+		if got := actsRow(t, mustApply(t, s, c.command), 1).isMarkedUnhealthy(); got != c.want {
 			t.Errorf("IsUnhealthy after %#v = %t, want %t", c.command, got, c.want)
 		}
 	}
@@ -110,7 +110,7 @@ func TestUnhealthyRestartDrainsAndKeepsBuildAndNode(t *testing.T) {
 	if row.Restarts.Count != 1 || row.Failures != 1 || row.Reason != "returned 503" {
 		t.Errorf("row = %+v, want one counted restart with its reason", row)
 	}
-	if !row.Recovering || row.IsUnhealthy() {
+	if !row.Recovering || row.isMarkedUnhealthy() {
 		t.Errorf("row = %+v, want it to be recovering, without the mark", row)
 	}
 

@@ -73,7 +73,7 @@ func (s *State) Rotation(service string) []Container {
 	return filter(s.rows(service), s.InRotation)
 }
 
-// InRotation reports whether a row may get requests: it is healthy, should be running, and its node
+// InRotation reports whether a row may get requests: Status says so, it should be running, and its node
 // has not left. A dead daemon does not take rows out of rotation, because containers outlive it and
 // Status shows whether they respond. See also Degraded.
 func (s *State) InRotation(c Container) bool {

@@ -48,7 +48,10 @@ type Restart struct {
 
 // containerState returns the state of a row at cluster time now (ms).
 func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) State {
-	switch n, _ := v.Node(c.Node); {
+	n, _ := v.Node(c.Node)
+	health := c.Health()
+
+	switch {
 	case v.Degraded(c):
 		return StateDegraded
 	case c.Desired != fsm.Running && c.Observed == fsm.Stopped:
@@ -57,19 +60,19 @@ func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 		return StateUnknown
 	case c.Desired != fsm.Running:
 		return StateStopping
-	case c.IsUnhealthy() && c.Observed == fsm.Running:
+	case health == fsm.RowFailingCheck:
 		return StateUnhealthy
 	case c.Observed == fsm.Stopped && c.ExitedCleanly():
 		return StateStarting
 	case isCrashing(sv, c, now):
 		return StateCrashing
-	case c.Silent != 0, c.IsFailing():
+	case health == fsm.RowUnresponsive, health == fsm.RowFailingRequests:
 		return StateUnhealthy
 	case c.Observed == fsm.Running && sv.SpecOf(c).RunOnce:
 		return StateRunning
-	case c.Status:
+	case health == fsm.RowHealthy:
 		return StateHealthy
-	case c.WasHealthy, v.AtLevel() < fsm.ProjectLevel && isPastStart(sv, c, now):
+	case health != fsm.RowStarting, v.AtLevel() < fsm.ProjectLevel && isPastStart(sv, c, now):
 		return StateUnhealthy
 	case c.Observed == fsm.Pending:
 		return StatePending
@@ -95,7 +98,7 @@ func isCrashing(sv fsm.Service, c fsm.Container, now int64) bool {
 	switch {
 	case c.PortTaken, c.ExitedCleanly():
 		return false
-	case c.Observed == fsm.Stopped || c.RetryAt > c.Since:
+	case c.Observed == fsm.Stopped, c.Health() == fsm.RowBackingOff:
 		return true
 	case c.Restarts.At != 0 && c.Restarts.At < c.Began: // it has moved off a dead node since
 		return false
@@ -120,7 +123,7 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	case r.State == StateCrashing && c.Status:
 		r.Reason = cmp.Or(r.LastRestart.Reason, fmt.Sprintf("restarted %d times in a row", c.Failures))
 		r.Code = fsm.CauseOther
-	case r.State == StateUnhealthy && c.IsFailing() && c.PassesCheck():
+	case r.State == StateUnhealthy && c.Health() == fsm.RowFailingRequests:
 		r.Reason, r.Code = c.FailingReason(), fsm.CauseOther
 	case stopsAsUnhealthy(c) && r.State == StateStopping:
 		r.Reason, r.Code = r.LastRestart.Reason, fsm.CauseOther
@@ -209,3 +212,5 @@ func timeOf(stamp int64) time.Time {
 	}
 	return time.UnixMilli(stamp).UTC()
 }
+
+func isNotHealthy(c fsm.Container) bool { return !c.IsHealthy() }

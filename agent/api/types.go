@@ -333,8 +333,8 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 	out := make([]ServiceStatus, 0, len(v.Services))
 	for _, s := range v.Services {
 		window := time.Duration(s.Spec.Scale.Window).Milliseconds()
-		rotation := slices.DeleteFunc(v.Rotation(s.Name), fsm.Container.IsUnhealthy)
-		ready := slices.DeleteFunc(v.ReadyRows(s), fsm.Container.IsUnhealthy)
+		rotation := slices.DeleteFunc(v.Rotation(s.Name), isNotHealthy)
+		ready := slices.DeleteFunc(v.ReadyRows(s), isNotHealthy)
 		serving := len(rotation)
 		healthy := len(slices.DeleteFunc(rotation, v.Degraded))
 		out = append(out, ServiceStatus{

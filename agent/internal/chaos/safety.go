@@ -55,7 +55,7 @@ func (c safetyCheck) checkStable() error {
 
 // healthyRows returns a service's rotation, without the rows that serve although they fail their checks.
 func (c safetyCheck) healthyRows(sv fsm.Service) []fsm.Container {
-	return slices.DeleteFunc(c.state.Rotation(sv.Name), fsm.Container.IsUnhealthy)
+	return slices.DeleteFunc(c.state.Rotation(sv.Name), func(row fsm.Container) bool { return !row.IsHealthy() })
 }
 
 // checkLeaderLoss returns an error if the cluster cannot tolerate losing its leader.

@@ -86,7 +86,7 @@ func containersOfDeadNode(v *fsm.State, node string) string {
 // failingContainers reports the containers that pass their health checks but fail requests.
 func failingContainers(v *fsm.State) (out []api.Impairment) {
 	for _, row := range v.Containers {
-		if !row.IsFailing() || row.IsUnhealthy() {
+		if !row.IsFailing() || row.Health() == fsm.RowFailingCheck {
 			continue
 		}
 

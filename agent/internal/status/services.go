@@ -94,7 +94,7 @@ func isStarting(v *fsm.State, sv fsm.Service, now int64) bool {
 
 // restartsCleanly reports whether a row is between a clean exit and its next passed health check, and is not late.
 func restartsCleanly(sv fsm.Service, row fsm.Container, now int64) bool {
-	isStarting := row.Observed == fsm.Stopped || !(row.WasHealthy || row.IsUnhealthy())
+	isStarting := row.Observed == fsm.Stopped || row.Health() == fsm.RowStarting
 	isLate := now-row.Since >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds()
 	return row.ExitedCleanly() && isStarting && !isLate
 }

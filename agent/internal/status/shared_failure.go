@@ -27,7 +27,7 @@ func sharedFailures(v *fsm.State) (out []api.Impairment) {
 }
 
 func describeSharedFailure(v *fsm.State, sv fsm.Service) api.Impairment {
-	rows := slices.DeleteFunc(v.Rotation(sv.Name), func(row fsm.Container) bool { return !row.IsUnhealthy() })
+	rows := slices.DeleteFunc(v.Rotation(sv.Name), fsm.Container.IsHealthy)
 	first := slices.MinFunc(rows, func(a, b fsm.Container) int {
 		return cmp.Compare(a.UnhealthySince, b.UnhealthySince)
 	})
