@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -73,7 +74,7 @@ func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Cont
 	err := c.checkHealth(ctx, v, passed, sv)
 	// Some failures are tolerated, but only as long as the check has never passed.
 	unhealthy, failed := errors.AsType[*Unhealthy](err)
-	if failed && (unhealthy.defaultPathMissing || hasOptionalHealthCommand(s)) {
+	if failed && (unhealthy.defaultPathMissing || health.HasOptionalCommand(s)) {
 		if failedBefore, _ := isCheckFailure(c.checkHealth(ctx, v, row, sv)); failedBefore {
 			err = nil
 		}

@@ -3,6 +3,7 @@ package control
 import (
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -17,35 +18,7 @@ func marksOf(r fsm.Revision) fsm.SpecMarks {
 	}
 	s := r.Spec
 	compose := s.Project != "" && s.ReadOnly != nil && (s.Init != nil || s.DefaultsLevel == 0)
-	guessed := compose && time.Duration(s.Health.Silence) == guessedCheckDelay
+	// Converted checks have this health.silence, which a check in x-orch does not inherit.
+	guessed := compose && time.Duration(s.Health.Silence) == health.ClosedPortLimit
 	return fsm.SpecMarks{Compose: compose, GuessedCheck: guessed}
-}
-
-// guessedCheckDelay is how long a container may fail a guessed check before it is replaced. It is the
-// health.silence of converted checks, which a check in x-orch does not inherit.
-const guessedCheckDelay = 5 * time.Minute
-
-// failsGuessedCheck reports whether a container that was healthy refuses connections on a port that
-// is checked although its Compose file does not ask for that. Programs close their port for a
-// while when they reload.
-func failsGuessedCheck(row fsm.Container, sv fsm.Service, o probeState) bool {
-	s := sv.SpecOf(row)
-	if !o.WasHealthy || o.TimedOut || !marksOf(sv.RevisionOf(row)).GuessedCheck {
-		return false
-	}
-	return (s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1) || o.Code == fsm.CauseFallback
-}
-
-// hasClosedPort reports whether a row is out of rotation because of planClosedPort.
-func hasClosedPort(row fsm.Container) bool { return row.Cause().Code == fsm.CauseClosedPort }
-
-// planClosedPort takes a container that fails a guessed check out of rotation, and replaces it after
-// guessedCheckDelay. It gets no stand-in, which would serve without its state.
-func (rp *repairPlanner) planClosedPort(row fsm.Container, reason string) {
-	switch {
-	case !row.Status && rp.now-row.Since >= guessedCheckDelay.Milliseconds():
-		rp.restart(row, fsm.CauseOther, "no connection accepted for "+fsm.FormatDuration(guessedCheckDelay)+": "+reason)
-	case row.Status || !hasClosedPort(row):
-		rp.markUnhealthy(row, fsm.CauseClosedPort, "stopped accepting connections: "+reason)
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -42,7 +43,7 @@ func (m *planModel) join(id string) {
 func (m *planModel) run(d time.Duration, checks ...func()) {
 	for range d / time.Second {
 		m.now += 1000
-		observations, reports := map[rowKey]probeState{}, map[string]Report{}
+		observations, reports := map[rowKey]health.History{}, map[string]Report{}
 		for _, row := range m.s.Containers {
 			observed := fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number,
 				Generation: row.Generation, Phase: fsm.Running}
@@ -52,7 +53,7 @@ func (m *planModel) run(d time.Duration, checks ...func()) {
 			if m.isUp(row.Node) {
 				m.tryApply(observed)
 			}
-			observations[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+			observations[rowKeyOf(row)] = health.History{Verdict: health.Pass, WasHealthy: true}
 		}
 		for _, n := range m.s.Nodes {
 			reports[n.ID] = Report{Serving: m.s.Applied}

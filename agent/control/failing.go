@@ -3,25 +3,13 @@ package control
 import (
 	"cmp"
 	"slices"
-	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
 // A row that passes its health check but fails requests is marked by a node (fsm.ReportFailing), and
 // replaced as in an update.
-
-// failingReplaceInterval is the shortest time between two such replacements in a service. It limits the
-// harm if a new container is no cure.
-const failingReplaceInterval = 10 * time.Minute
-
-// failingReplaceDelay returns how long (ms) a service must wait before it replaces another failing row.
-func failingReplaceDelay(sv fsm.Service, now int64) int64 {
-	if sv.FailingReplacedAt == 0 {
-		return 0
-	}
-	return max(0, sv.FailingReplacedAt+failingReplaceInterval.Milliseconds()-now)
-}
 
 // addFailingRow adds at most one failing row to the outdated rows. It comes last, so that it delays no
 // update or move.
@@ -32,7 +20,7 @@ func (s *replicaSet) addFailingRow(v *fsm.State, now int64) {
 			failing = append(failing, row)
 		}
 	}
-	if len(failing) == 0 || failingReplaceDelay(s.service, now) > 0 {
+	if len(failing) == 0 || timeUntilRestart(v, s.service, failing[0], now) > 0 {
 		return
 	}
 
@@ -49,10 +37,10 @@ func (s replicaSet) keepsOnlyFailingRows() bool {
 
 // mayReplaceFailing reports whether a row is failing, can have a stand-in, and is left to no other rule.
 func (s *replicaSet) mayReplaceFailing(v *fsm.State, row fsm.Container) bool {
-	if !row.IsFailing() || s.stopFirst {
+	if row.Health() != fsm.RowFailingRequests || row.Desired != fsm.Running {
 		return false
 	}
-	if !row.PassesCheck() || v.Degraded(row) {
+	if s.stopFirst || v.Degraded(row) {
 		return false
 	}
 
@@ -81,9 +69,9 @@ func upcomingFailing(v *fsm.State, sv fsm.Service, row fsm.Container, now int64)
 		return Pending{}, false
 	}
 
-	if delay := failingReplaceDelay(sv, now); delay > 0 {
+	if delay := timeUntilRestart(v, sv, row, now); delay > 0 {
 		reason := "it fails requests; a service replaces one such container in " +
-			fsm.FormatDuration(failingReplaceInterval)
+			fsm.FormatDuration(health.FailingReplaceInterval)
 		return pendingRow("replace", row, "", reason, delay), true
 	}
 	return pendingRow("replace", row, "", "it fails requests; waiting for a healthy stand-in", noDueTime), true

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -114,11 +115,8 @@ func (result ExecResult) failure(name string, timeout time.Duration) error {
 		reason += ": " + output
 	}
 
-	unhealthy := &Unhealthy{Reason: reason, Silent: result.Late, responded: !result.Late}
-	if result.isCurlTimeout() {
-		unhealthy.Code = causeCurlTimeout
-	}
-	return unhealthy
+	return &Unhealthy{Reason: reason, Code: health.CauseOfExit(result.Code, result.Output),
+		Silent: result.Late, responded: !result.Late}
 }
 
 // lastLines joins as many whole lines from the end of a command's output as fit into a reason.

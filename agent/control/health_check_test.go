@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -235,17 +236,20 @@ func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 		{"the same had it", 4, 4, false},
 		{"a newer one has it", 5, 4, true},
 	} {
-		p := defaultPathBuilds{}
+		h := newHealthChecker(&leaderTerm{Control: &Control{}})
+		record := func(sv fsm.Service, build uint64, err error) health.Verdict {
+			check := health.Check{View: &fsm.State{}, Service: sv, Row: fsm.Container{Build: build}, Result: resultOf(err)}
+			return h.recordCheck(&rowWatch{}, check, time.Now())
+		}
+
 		if tc.build > 0 {
-			if err := p.interpret(sv, fsm.Container{Build: tc.build}, nil); err != nil {
-				t.Error(err)
-			}
+			record(sv, tc.build, nil)
 		}
-		if err := p.interpret(sv, fsm.Container{Build: tc.row}, missing); (err == nil) != tc.healthy {
-			t.Errorf("%s: %v", tc.name, err)
+		if got := record(sv, tc.row, missing); (got == health.Pass) != tc.healthy {
+			t.Errorf("%s: verdict = %q", tc.name, got)
 		}
-		if err := p.interpret(fsm.Service{Name: "web", Added: 7, Spec: unnamed}, fsm.Container{Build: tc.row}, missing); err != nil {
-			t.Errorf("%s, after the service was recreated: %v", tc.name, err)
+		if got := record(fsm.Service{Name: "web", Added: 7, Spec: unnamed}, tc.row, missing); got != health.Pass {
+			t.Errorf("%s, after the service was recreated: verdict = %q", tc.name, got)
 		}
 	}
 	s := unnamed

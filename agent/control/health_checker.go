@@ -3,12 +3,12 @@ package control
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -23,8 +23,7 @@ type healthChecker struct {
 	roundStart         time.Time // start of the current round
 	firstRoundRecorded bool      // the "polled" event of this term has been committed
 	tasks              sync.WaitGroup
-	defaultPaths       defaultPathBuilds
-	passing            passingBuilds
+	passedBuilds       map[serviceKey]health.PassedBuilds
 	successes          successPoller
 }
 
@@ -32,7 +31,7 @@ type healthChecker struct {
 type probeResult struct {
 	key         rowKey
 	err         error
-	owner       ownerOpinion
+	owner       health.Opinion
 	isOpinion   bool
 	began       int64 // cluster time, ms
 	unreachable error // see checkReach
@@ -40,7 +39,7 @@ type probeResult struct {
 
 func newHealthChecker(t *leaderTerm) *healthChecker {
 	return &healthChecker{leaderTerm: t, watches: map[rowKey]*rowWatch{}, results: make(chan probeResult, maxProbes),
-		defaultPaths: defaultPathBuilds{}, passing: passingBuilds{}}
+		passedBuilds: map[serviceKey]health.PassedBuilds{}}
 }
 
 func (h *healthChecker) run(ctx context.Context) error {
@@ -75,9 +74,9 @@ func (h *healthChecker) waitForNextPass(ctx context.Context, changed <-chan stru
 			h.handleSuspect(k)
 		case r := <-h.results:
 			w, othersWait := h.watches[r.key], h.inFlight == maxProbes
-			wasHealthy := w != nil && w.state.Healthy && !w.row.IsUnhealthy()
+			wasHealthy := w != nil && w.history.Passes() && !health.HasFailedCheck(w.row)
 			h.handleResult(r)
-			if wasHealthy && w.state.Healthy && !othersWait && !w.next.Before(h.roundStart.Add(h.cfg.Interval)) {
+			if wasHealthy && w.history.Passes() && !othersWait && !w.next.Before(h.roundStart.Add(h.cfg.Interval)) {
 				continue
 			}
 		}
@@ -104,7 +103,7 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 	if now.Sub(h.roundStart) >= h.cfg.Interval {
 		h.roundStart = now
 		h.round++
-		h.pollSuccesses(ctx, v, now)
+		h.pollSuccesses(ctx, v)
 		h.startSideProbes(ctx, v, now)
 	}
 
@@ -127,37 +126,6 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 	return h.nextWakeup(v, time.Now(), h.cfg.Now()), nil
 }
 
-// syncWatches starts watching new generations immediately and drops the watches of old ones.
-func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
-	live := make(map[rowKey]bool, len(v.Containers))
-	for _, row := range v.Containers {
-		if row.Observed != fsm.Running || row.Desired != fsm.Running {
-			continue
-		}
-
-		k := rowKeyOf(row)
-		live[k] = true
-		w := h.watches[k]
-		if w == nil {
-			w = &rowWatch{next: now, lacksDefaultPath: row.IsUnhealthy()} // the last leader saw no crash in it
-			h.watches[k] = w
-		}
-
-		if n, _ := v.Node(row.Node); isDown(n.Status) != w.nodeDown {
-			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
-		}
-		w.row = row
-		isMarked := row.Silent != 0 || row.IsUnhealthy() || hasClosedPort(row)
-		w.state.WasHealthy = w.state.WasHealthy || row.Status || isMarked
-	}
-
-	for k := range h.watches {
-		if !live[k] {
-			delete(h.watches, k)
-		}
-	}
-}
-
 // startProbes starts the probes that are due and the second opinions that a decision depends on.
 func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.Time) {
 	for _, row := range h.probeOrder(v) {
@@ -167,10 +135,10 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 		}
 
 		sv, ok := v.Service(row.Service)
-		mayAskOwner := w.state.NeedsOpinion && !w.state.Held && w.state.Owner == ownerNotAsked
 		switch {
 		case !ok:
-		case mayAskOwner && failureConfirmed(row, sv, w.state, h.cfg.Now()) && !failsButAnswers(v, sv, row, w.state):
+			continue
+		case h.awaitsOpinion(v, sv, w):
 			h.spawn(v, w, func(row fsm.Container, sv fsm.Service) probeResult {
 				return probeResult{key: rowKeyOf(row), owner: h.secondOpinion(ctx, v, row, sv), isOpinion: true}
 			})
@@ -212,23 +180,8 @@ func (h *healthChecker) spawn(v *fsm.State, w *rowWatch, run func(fsm.Container,
 	})
 }
 
-// secondOpinion asks the owning node to probe a row. The leader probes its own rows again itself.
-func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) ownerOpinion {
-	var err error
-	if row.Node == h.cfg.Node {
-		err = ignoreMissingDefaultPath(h.checkHealth(ctx, v, row, sv))
-	} else {
-		err = h.probeFromOwner(ctx, row, sv)
-	}
-	switch {
-	case err == nil:
-		return ownerDisagrees
-	case errors.Is(err, errProbeUnavailable):
-		return ownerUnreachable
-	}
-	return ownerAgrees
-}
-
+// handleResult adds the result of a probe to its row's history, and schedules the next one. The next pass plans
+// what follows from it.
 func (h *healthChecker) handleResult(r probeResult) {
 	h.inFlight--
 	w := h.watches[r.key]
@@ -238,79 +191,78 @@ func (h *healthChecker) handleResult(r probeResult) {
 
 	w.busy = false
 	if r.isOpinion {
-		w.state.Owner = r.owner
-		h.cfg.Logger.Info("received second opinion on failed health check", "service", r.key.service, "number", r.key.number,
-			"owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
+		h.recordOpinion(w, r.owner)
 		return
 	}
 
-	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
-	v := h.views.View()
-	sv, _ := v.Service(r.key.service)
-	if r.err != nil && (h.overlapsPause(w.row, w.last) || waitsForNeighbor(v, w.row, r.err, h.cfg.Now())) {
-		w.next = next
-		return
-	}
-	if errors.Is(r.err, errProbeUnavailable) {
-		h.handleProbeUnavailable(w, r.err, next)
-		return
-	}
+	now, before := time.Now(), w.history
+	check := h.describeCheck(h.views.View(), w, r)
+	verdict := h.recordCheck(w, check, now)
 
-	w.unavailable = false
-	if h.skipRateLimited(v, w, sv, r.err, now) {
-		return
-	}
+	h.reportCheck(w, check, verdict, before)
+	h.scheduleAfterCheck(w, check, verdict, before, now)
+}
 
-	var excused bool
-	excused, r.err = h.interpretResult(v, w, sv, r, now)
+// describeCheck collects what the classification of a probe's result depends on.
+func (h *healthChecker) describeCheck(v *fsm.State, w *rowWatch, r probeResult) health.Check {
+	sv, _ := v.Service(w.row.Service)
+	isLocal := w.row.Node == h.cfg.Node
 
-	old := w.state
-	starting := !old.WasHealthy && w.row.Since+startLimit(v, w.row) > h.cfg.Now()
-	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
-	w.state.Excused = excused
-	w.state.continueStreak(old, r.began, h.cfg.Now())
-
-	h.scheduleNextProbe(w, sv, now, starting)
-	if w.row.IsUnhealthy() {
-		h.probeReplicasBy(v, w, next)
-	}
-	if w.state.WasHealthy && !w.state.Healthy && !w.state.Responded && !w.row.IsUnhealthy() {
-		h.probeAllBy(next)
-	}
-
-	verdict := "healthy"
-	if r.err != nil {
-		verdict = "failing"
-	}
-	h.metrics.probes.WithLabelValues(verdict).Inc()
-
-	if changed {
-		h.cfg.Logger.Info("health check result changed", "service", r.key.service, "number", r.key.number,
-			"owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
-	}
-
-	if w.reprobe {
-		w.next = now
+	return health.Check{
+		View: v, Service: sv, Row: w.row,
+		Result: resultOf(r.err), Unreachable: r.unreachable, Began: r.began, Ended: h.cfg.Now(),
+		IsLocal:      isLocal,
+		IsGuessed:    marksOf(sv.RevisionOf(w.row)).GuessedCheck,
+		MayBeAnother: isLocal && h.cfg.Reconciled != nil && !h.cfg.Reconciled(),
+		LastServed:   max(w.lastServed, h.successes.lastSuccess(w.row)), // a busy node may miss a poll
+		IsStuck:      w.stuck.latest(),
 	}
 }
 
-// interpretResult returns the result that counts for a probe, and whether a success is only assumed.
-func (h *healthChecker) interpretResult(v *fsm.State, w *rowWatch, sv fsm.Service, r probeResult,
-	now time.Time) (excused bool, err error) {
-	w.noteDefaultPath(r.err)
-	mayBeAnother := w.row.Node == h.cfg.Node && h.cfg.Reconciled != nil && !h.cfg.Reconciled()
-	if r.err != nil || !mayBeAnother { // its success would make every later 404 of this build a failure
-		r.err = h.defaultPaths.interpret(sv, w.row, r.err)
+// recordCheck classifies a check, and adds it to the row's history.
+func (h *healthChecker) recordCheck(w *rowWatch, check health.Check, now time.Time) health.Verdict {
+	service := serviceKey{check.Service.Name, check.Service.Added}
+	builds := h.passedBuilds[service]
+	verdict := w.history.Record(check, &builds)
+	if verdict == health.Unknown {
+		return verdict
 	}
 
-	err = h.ignoreBrokenCheck(w, sv, r.err)
-	err = h.excuseOverload(v, w, sv, err, now)
-	if isRateLimited(err) && healsGently(v, sv, w.row) {
-		err = nil // a new container may share its limit with the others, and has shown that it is up
+	h.passedBuilds[service] = builds
+	w.lastServed = check.LastServed
+	w.lastFailure = cmp.Or(check.Result.Reason, w.lastFailure)
+	if w.history.FirstTimeout == 0 {
+		w.stuck = sideProbe[bool]{}
+	}
+	w.holdFailure(now)
+	return verdict
+}
+
+// reportCheck counts a check, and logs it if it differs from the one before.
+func (h *healthChecker) reportCheck(w *rowWatch, check health.Check, verdict health.Verdict, before health.History) {
+	wasUnavailable := w.unavailable
+	w.unavailable = check.Result.Outcome == health.NotRun && !check.OverlapsPause()
+	if w.unavailable {
+		h.metrics.probes.WithLabelValues("unasked").Inc()
+	}
+	if w.unavailable && !wasUnavailable {
+		h.cfg.Logger.Warn("failed to run health check", "service", w.row.Service, "number", w.row.Number,
+			"owner", w.row.Node, "reason", check.Result.Reason)
+	}
+	if verdict == health.Unknown {
+		return
 	}
 
-	err = cmp.Or(err, r.unreachable)
-	return err == nil && (r.err != nil || w.nodeDown), err
+	label := "healthy"
+	if w.history.Fails() {
+		label = "failing"
+	}
+	h.metrics.probes.WithLabelValues(label).Inc()
+
+	if before.WasHealthy && before.Fails() != w.history.Fails() {
+		h.cfg.Logger.Info("health check result changed", "service", w.row.Service, "number", w.row.Number,
+			"owner", w.row.Node, "verdict", label, "reason", w.history.Reason)
+	}
 }
 
 // handleSuspect makes a row due for a probe, at most once per fastProbeInterval.
@@ -325,13 +277,10 @@ func (h *healthChecker) handleSuspect(k rowKey) {
 	}
 }
 
-func (h *healthChecker) observations() map[rowKey]probeState {
-	out := make(map[rowKey]probeState, len(h.watches))
+func (h *healthChecker) observations() map[rowKey]health.History {
+	out := make(map[rowKey]health.History, len(h.watches))
 	for k, w := range h.watches {
-		o := w.state
-		o.Serving = w.serving.latest()
-		o.OnLoopback = w.loopback.latest()
-		out[k] = o
+		out[k] = w.observation()
 	}
 	return out
 }
@@ -350,7 +299,7 @@ func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, clusterNow int64
 		if !w.busy && h.inFlight < maxProbes {
 			soonest(w.next)
 		}
-		if w.state.Held {
+		if w.history.Doubt.Held {
 			soonest(w.heldUntil)
 		}
 	}
@@ -372,7 +321,7 @@ func (h *healthChecker) recordFirstRound(ctx context.Context) error {
 		return nil
 	}
 	for _, w := range h.watches {
-		if !w.state.Probed && w.rateLimit.delay == 0 {
+		if w.history.Verdict == health.Unknown && w.rateLimit.delay == 0 {
 			return nil
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -86,7 +87,7 @@ func TestSuspectIsProbedImmediately(t *testing.T) {
 func TestRowSuspectedDuringProbeIsProbedAgain(t *testing.T) {
 	h := newHealthChecker(&leaderTerm{Control: New(Config{Node: "a", Now: nowMillis}, newFakeCluster(t), nil, nil, nil, nil)})
 	k := rowKey{"acts", 1, 1}
-	w := &rowWatch{busy: true, last: time.Now(), next: time.Now().Add(time.Hour), state: probeState{WasHealthy: true}}
+	w := &rowWatch{busy: true, last: time.Now(), next: time.Now().Add(time.Hour), history: health.History{WasHealthy: true}}
 	h.watches[k], h.inFlight, h.roundStart = w, 1, time.Now()
 	h.handleSuspect(k)
 	h.handleResult(probeResult{key: k})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -40,10 +41,10 @@ func TestProbeNamesARejectedHost(t *testing.T) {
 func TestRejectedHostIsRecordedAtOnceAndOnlyOnce(t *testing.T) {
 	spec := fsm.Spec{Name: "web", Health: fsm.Health{StartTimeout: fsm.Duration(5 * time.Minute)}}.WithDefaults()
 	sv := fsm.Service{Name: "web", Spec: spec}
-	o := probeState{Probed: true, Responded: true, Code: fsm.CauseHostRejected, Reason: "GET / returned 400 for Host a"}
+	o := health.History{Verdict: health.Failed, Code: fsm.CauseHostRejected, Reason: "GET / returned 400 for Host a"}
 	plan := func(level int, row fsm.Container, age time.Duration) []Action {
-		rp := repairPlanner{v: &fsm.State{Level: level}, now: age.Milliseconds()}
-		rp.planRunning(row, sv, o, false)
+		rp := newRepairPlanner(&fsm.State{Level: level}, map[rowKey]health.History{rowKeyOf(row): o}, age.Milliseconds())
+		rp.planRunning(row, sv)
 		return rp.plan
 	}
 	actions := plan(fsm.DeploymentLevel, fsm.Container{}, 0)

@@ -90,6 +90,7 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 	if err := fsm.Check(m.s); err != nil {
 		m.fail(promiseInvariants, "after %s: %v", commandName(c), err)
 	}
+	m.checkRowHealth(c)
 	m.followDeployments(source, c, before)
 	m.followData(source, c, before)
 	m.followReleases(c, before)

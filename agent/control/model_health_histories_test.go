@@ -83,6 +83,8 @@ func TestModelRestartsUnhealthyContainersOnTime(t *testing.T) {
 		{"web", "break web all, wait 40s", 2},
 		{"db", "break db all, wait 20s, elect, wait 25s", 1},
 		{"web", "report-failing web n2, wait 20s", 1},
+		{"web", "afflict web overloaded, wait 340s", 0},
+		{"web", "afflict web rate-limited, wait 170s, elect, wait 170s", 0},
 	} {
 		t.Run(c.steps, func(t *testing.T) {
 			m := newClusterModel(newModelStats())
@@ -92,8 +94,13 @@ func TestModelRestartsUnhealthyContainersOnTime(t *testing.T) {
 
 			restarts := 0
 			for _, e := range m.log {
-				if kind := e.command.Kind(); kind == fsm.KindRestartUnhealthy || kind == fsm.KindRenew {
+				switch command := e.command.(type) {
+				case fsm.RestartUnhealthy, fsm.Renew:
 					restarts++
+				case fsm.Relaunch:
+					if command.Row.Number == 1 { // a stand-in may be unable to start
+						t.Errorf("the first container was killed: %s", command.Reason)
+					}
 				}
 			}
 			if restarts != c.restarts {

@@ -1,11 +1,11 @@
 package control
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -19,16 +19,11 @@ const (
 const (
 	sharedFailureWait = 300_000
 	noStandInWait     = 30_000
-	// repairLimit allows for one such wait, a backoff, and the restarts of the other containers.
-	repairLimit = sharedFailureWait + 120_000
+	// repairMargin is how long after its time in the table a container may still run: for an election, the
+	// checks and a drain.
+	repairMargin = 40_000
 	// maxNoticeDelay is how late a container may notice that its dependency has left or returned.
 	maxNoticeDelay = 2000
-)
-
-var (
-	errDependencyDown   = &Unhealthy{Reason: "status 503", responded: true}
-	errDependencyFrozen = &Unhealthy{Reason: "timed out", Silent: true}
-	errBrokenContainer  = &Unhealthy{Reason: "status 500", responded: true}
 )
 
 // dependencyOutage is the latest failure of something that all containers of a service query in their check.
@@ -54,6 +49,8 @@ func allStepKinds() []stepKind {
 		{verb: "restore-dependencies", run: func(m *clusterModel, _ []string) { m.restoreDependencies() }},
 		{verb: "break", arguments: [][]string{serviceArgument, {"first", "last", "all"}}, fault: true,
 			run: onService((*clusterModel).breakContainers)},
+		{verb: "afflict", arguments: [][]string{serviceArgument, {string(overloaded), string(rateLimited)}}, fault: true,
+			run: onService((*clusterModel).afflictContainers)},
 		{verb: "report-failing", arguments: [][]string{serviceArgument, nodeArgument},
 			run: onService((*clusterModel).reportFailing)},
 	}...)
@@ -72,7 +69,7 @@ func (m *clusterModel) loseDependency(sv fsm.Service, options []string) {
 		staggered:   slices.Contains(options, "staggered"),
 		blocksStart: slices.Contains(options, "blocks-start"),
 	}
-	if last.began != 0 && slices.ContainsFunc(m.s.Rows(sv.Name), fsm.Container.IsUnhealthy) {
+	if last.began != 0 && slices.ContainsFunc(m.s.Rows(sv.Name), health.HasFailedCheck) {
 		next.countsFrom = last.countsFrom
 	}
 	m.outages[sv.Name] = next
@@ -113,6 +110,15 @@ func (m *clusterModel) breakContainers(sv fsm.Service, args []string) {
 	}
 }
 
+// afflictContainers gives the current containers a condition that only their health check minds.
+func (m *clusterModel) afflictContainers(sv fsm.Service, args []string) {
+	for _, row := range m.s.Rows(sv.Name) {
+		if c := m.node(row.Node).containerOf(row); c != nil {
+			c.affliction = condition(args[0])
+		}
+	}
+}
+
 // reportFailing is not a fault, so the replacement must keep the promises of an update.
 func (m *clusterModel) reportFailing(sv fsm.Service, args []string) {
 	n := m.node(args[0])
@@ -121,48 +127,18 @@ func (m *clusterModel) reportFailing(sv fsm.Service, args []string) {
 	}
 }
 
-// probeApplication is the health check of a reachable container with a working image.
-func (m *clusterModel) probeApplication(c *modelContainer) error {
-	if c.broken {
-		return errBrokenContainer
-	}
+// checkRowHealth rejects the combinations of fields that have a state, but that no history should lead to.
+func (m *clusterModel) checkRowHealth(c fsm.Command) {
+	for _, row := range m.s.Containers {
+		state := row.Health()
+		hasRun := row.Observed == fsm.Running || row.Observed == fsm.Stopped
+		isEarly := !hasRun && state != fsm.RowStarting && state != fsm.RowBackingOff
+		isUnresponsiveFromStart := state == fsm.RowUnresponsive && !row.WasHealthy && !health.HasFailedCheck(row)
 
-	o := m.outages[c.spec.Name]
-	noticed := m.now
-	if o.staggered && c.startedAt < o.began {
-		noticed -= int64(c.row.Number%3) * maxNoticeDelay / 2
+		if isEarly || isUnresponsiveFromStart {
+			m.fail(promiseInvariants, "after %s, a row is %q: %+v", commandName(c), state, row)
+		}
 	}
-
-	hasBegun := o.began != 0 && noticed >= o.began
-	hasEnded := o.ended != 0 && noticed >= o.ended
-	switch {
-	case !hasBegun || hasEnded:
-		return nil
-	case o.blocksStart && c.startedAt > o.began:
-		return &Unhealthy{Reason: "connection refused", dialFailed: true}
-	case o.frozen && c.spec.Protocol != fsm.TCP:
-		return errDependencyFrozen
-	}
-	return errDependencyDown
-}
-
-func isDependencyError(err error) bool {
-	return errors.Is(err, errDependencyDown) || errors.Is(err, errDependencyFrozen)
-}
-
-// probeServing stands for startServingProbe. checkErr is the result of the row's health check.
-func (l *modelLeader) probeServing(w *rowWatch, checkErr error) {
-	w.serving = sideProbe[servingState]{}
-	if checkErr == nil {
-		return
-	}
-
-	result := servesNothing
-	if isDependencyError(checkErr) || errors.Is(checkErr, errBrokenContainer) {
-		result = servesSomething
-	}
-	w.serving.shared = &sideProbeResult{}
-	w.serving.shared.value.Store(result)
 }
 
 // checkSharedFailure checks a plan when it is made, because the faults may change while its commands are delayed.
@@ -196,13 +172,14 @@ func (m *clusterModel) lacksOnlyDependency(row fsm.Container) bool {
 	}
 
 	n, _ := m.s.Node(row.Node)
-	hasServed := row.Status || row.IsUnhealthy()
+	hasServed := row.Status || health.HasFailedCheck(row)
 	if !hasServed || row.Desired != fsm.Running || isDown(n.Status) {
 		return false
 	}
 
-	wasFoundDead := row.Observed != fsm.Running || row.RetryAt > row.Since
-	return !wasFoundDead && isDependencyError(m.probe(m.leader.node, row))
+	wasFoundDead := row.Observed != fsm.Running || row.Health() == fsm.RowBackingOff
+	condition := m.conditionOf(m.leader.node, row)
+	return !wasFoundDead && (condition == dependencyDown || condition == dependencyFrozen)
 }
 
 // checkSpared checks a command that changes such a row.
@@ -277,26 +254,48 @@ func countServing(v *fsm.State, sv fsm.Service) (count int) {
 	return count
 }
 
-// awaitRepairs waits until no broken container runs on a node that the leader can reach.
+// awaitRepairs waits until no broken container runs on a node that the leader can reach. Each has the time
+// that the table gives for its case.
 func (m *clusterModel) awaitRepairs() {
-	deadline := m.now + repairLimit
-	for {
+	// The restart of one container can postpone those of the others.
+	for turns := len(m.s.Containers) + 1; ; turns-- {
 		n, c := m.findBrokenContainer()
 		if c == nil {
 			return
 		}
 
 		m.stats.checks[promiseRepaired]++
-		if m.now < deadline {
-			m.wait(20*time.Second, 0)
-			continue
-		}
+		m.waitWhileBroken(n, c, m.now+repairMargin) // until the leader has found its case
+		due := m.restartTime(c)
+		m.waitWhileBroken(n, c, due+repairMargin)
 
-		if n.hasLeader() {
-			m.fail(promiseRepaired, "%s is still broken %d s after the other faults have ended", c, repairLimit/1000)
+		switch {
+		case !n.runsBroken(c):
+			continue
+		case !n.hasLeader():
+			return
+		case m.restartTime(c) <= due || turns <= 0:
+			m.fail(promiseRepaired, "%s is still broken, %d s after its time in the table", c, (m.now-due)/1000)
 		}
-		return
 	}
+}
+
+func (m *clusterModel) waitWhileBroken(n *modelNode, c *modelContainer, until int64) {
+	for m.now < until && n.runsBroken(c) {
+		m.wait(time.Duration(min(20_000, until-m.now))*time.Millisecond, 0)
+	}
+}
+
+func (n *modelNode) runsBroken(c *modelContainer) bool {
+	return slices.Contains(n.containers, c) && c.broken && !c.exited
+}
+
+// restartTime returns when (ms) the table restarts a container, or the time of its row's last change if it does not.
+func (m *clusterModel) restartTime(c *modelContainer) int64 {
+	row, _ := m.s.Container(c.row.Service, c.row.Number)
+	sv, _ := m.s.Service(row.Service)
+	at, _ := newRepairPlanner(m.s, nil, m.now).policy.RestartTime(sv, row)
+	return max(at, row.Since)
 }
 
 func (m *clusterModel) findBrokenContainer() (*modelNode, *modelContainer) {

@@ -57,7 +57,7 @@ func (m *clusterModel) isLoop(source string) bool {
 }
 
 func newModelLeader(m *clusterModel, n *modelNode) *modelLeader {
-	term := &leaderTerm{Control: &Control{}}
+	term := &leaderTerm{Control: &Control{cfg: Config{Node: n.id, Now: func() int64 { return m.now }}}}
 	l := &modelLeader{m: m, node: n, since: m.now, health: newHealthChecker(term)}
 	for _, loop := range m.loops {
 		plan := func(v *fsm.State, now int64) []Action { return loop.observe(l, v, now) }
@@ -90,66 +90,6 @@ func (m *clusterModel) runLoop(i int) {
 		}
 	}
 	m.propose(name, commands...)
-}
-
-// probe is the health check of a row, as seen from a node.
-func (m *clusterModel) probe(from *modelNode, row fsm.Container) error {
-	owner := m.node(row.Node)
-	if !owner.powered || owner != from && (owner.cutOff || from.cutOff) {
-		return &Unhealthy{Reason: "no route to host", dialFailed: true}
-	}
-	switch c := owner.containerOf(row); {
-	case c == nil || c.exited:
-		return &Unhealthy{Reason: "connection refused", dialFailed: true}
-	case m.now < c.startedAt+startupTime:
-		m.busy = true
-		return &Unhealthy{Reason: "connection refused", dialFailed: true}
-	case c.hung || owner.isFrozen(c.keys()):
-		return &Unhealthy{Reason: "timed out", Silent: true}
-	case isBadImage(c.spec.Image):
-		return &Unhealthy{Reason: "status 500", responded: true}
-	default:
-		return m.probeApplication(c)
-	}
-}
-
-func (l *modelLeader) healthPass(v *fsm.State, now int64) []Action {
-	h, at := l.health, time.UnixMilli(now)
-	h.syncWatches(v, at)
-	h.round++
-	for _, row := range v.Containers {
-		w := h.watches[rowKeyOf(row)]
-		if w == nil {
-			continue
-		}
-		var err error
-		if !specOf(v, row).RunOnce {
-			err = l.m.probe(l.node, row)
-		}
-		if n, _ := v.Node(row.Node); err != nil && !isDown(n.Status) && v.PausedSince(row, now) {
-			continue
-		}
-		w.round = h.round
-		old := w.state
-		w.recordProbe(err, at, at, false, row.Node == l.node.id)
-		w.state.Excused = err == nil && w.nodeDown
-		w.state.continueStreak(old, now, now)
-		l.probeServing(w, err)
-		l.m.busy = l.m.busy || err != nil && w.state.Failures <= maxProbeTimeouts
-	}
-	releaseHeldFailures(h.watches, at.Add(failureHold))
-	for _, w := range h.watches {
-		switch owner := l.m.node(w.row.Node); {
-		case !w.state.NeedsOpinion:
-		case !l.getsAnswer(owner):
-			w.state.Owner = ownerUnreachable
-		case l.m.probe(owner, w.row) == nil:
-			w.state.Owner = ownerDisagrees
-		default:
-			w.state.Owner = ownerAgrees
-		}
-	}
-	return planHealth(v, h.observations(), now, 0)
 }
 
 func (l *modelLeader) readinessPass(v *fsm.State, _ int64) []Action {

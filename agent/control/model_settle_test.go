@@ -35,7 +35,7 @@ func (m *clusterModel) settle() {
 			m.recoverNode(n)
 		}
 		for _, c := range n.containers {
-			c.hung = false
+			c.hung, c.affliction = false, ""
 		}
 	}
 	m.restoreDependencies()

@@ -58,9 +58,10 @@ type modelContainer struct {
 	mounts  []modelMount
 	seen    uint64 // the index of its node's view at its start
 
-	startedAt, exitsAt, orphanSince int64 // exitsAt is 0 while it keeps running
-	exited, stopped, hung           bool  // stopped means by a signal
-	broken                          bool  // it fails its health check, and only a restart cures that
+	startedAt, exitsAt, orphanSince int64     // exitsAt is 0 while it keeps running
+	exited, stopped, hung           bool      // stopped means by a signal
+	broken                          bool      // it fails its health check, and only a restart cures that
+	affliction                      condition // empty if it has none
 	failure                         string
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -108,13 +109,20 @@ func TestRequestsDoNotExcuseAVersionOnTrial(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: s})
 		v := c.View()
 
-		w := &rowWatch{row: mustRow(c.t, c, 1), state: probeState{WasHealthy: true}}
-		if !mayExcuseTimeouts(v, v.Services[0], w) {
+		isExcused := func(row fsm.Container) bool {
+			history := health.History{WasHealthy: true, FirstTimeout: nowMillis() - 2}
+			check := health.Check{View: v, Service: v.Services[0], Row: row, Ended: nowMillis(),
+				Result: health.Result{Outcome: health.TimedOut}, LastServed: nowMillis() - 1}
+			return history.Record(check, &health.PassedBuilds{}) == health.Excused
+		}
+
+		row := mustRow(c.t, c, 1)
+		if !isExcused(row) {
 			c.t.Error("the timeouts of the good version cannot be excused")
 		}
 
-		w.row.Build = v.Services[0].Newest().Build
-		if mayExcuseTimeouts(v, v.Services[0], w) {
+		row.Build = v.Services[0].Newest().Build
+		if isExcused(row) {
 			c.t.Error("the timeouts of the new version can be excused")
 		}
 	})

@@ -107,13 +107,11 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case row.Desired == fsm.Draining:
 		return pendingRow("stop", row, "", row.Reason+"; sooner if no requests are in flight",
 			max(0, drainDeadline(v, row)-now)), true
-	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
-		return upcomingUnresponsive(sv, row, now), true
-	case row.IsUnhealthy() && !isDown(n.Status) && row.Observed == fsm.Running:
-		return upcomingUnhealthy(v, sv, row, now), true
+	case !isDown(n.Status) && isAwaitingRestart(row):
+		return upcomingRestart(v, sv, row, now), true
 	case v.Degraded(row):
 		return upcomingReplacement(v, sv, row, now), true
-	case row.Status && row.IsFailing():
+	case row.Health() == fsm.RowFailingRequests:
 		return upcomingFailing(v, sv, row, now)
 	case row.Status:
 		return Pending{}, false
@@ -122,11 +120,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case isDown(n.Status):
 		return pendingRow("relaunch", row, "",
 			"node "+row.Node+" is "+string(n.Status)+"; the container moves to a live node", noDueTime), true
-	case row.RetryAt > max(row.Since, now):
+	case row.Health() == fsm.RowBackingOff && now < row.RetryAt:
 		return pendingRow("relaunch", row, "", row.Reason, row.RetryAt-now), true
-	case row.Observed == fsm.Running && hasClosedPort(row):
-		return pendingRow("replace", row, "", row.Reason+"; unless it accepts them again by then",
-			max(0, row.Since+guessedCheckDelay.Milliseconds()-now)), true
 	case row.Observed == fsm.Running:
 		if left := row.Since + startLimit(v, row) - now; left > 0 {
 			return pendingRow("relaunch", row, "", "unless it passes its health check first", left), true

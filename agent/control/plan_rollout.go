@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -125,7 +126,7 @@ func (s replicaSet) rolledOut(v *fsm.State, now int64) bool {
 	sv, trusted := s.service, trustsStandIn(v, s.service, now)
 	for _, row := range s.kept {
 		vouchedFor := trusted && sv.PassesRolloutCheck(row) && sv.IsReady(row)
-		passed := vouchedFor || isSteady(sv, row, now)
+		passed := vouchedFor || health.IsSteady(sv, row, now)
 		if row.Build != sv.Newest().Build || row.Desired != fsm.Running || !passed {
 			return false
 		}
@@ -148,7 +149,7 @@ func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 			return false
 		}
 		isRunningStandIn := row.StandIn && row.Desired == fsm.Running
-		steady = steady || (isRunningStandIn && isSteady(sv, row, now))
+		steady = steady || (isRunningStandIn && health.IsSteady(sv, row, now))
 	}
 	return steady
 }
@@ -158,7 +159,7 @@ func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 func needsSecondWait(s fsm.Spec) bool {
 	check := s.HealthType()
 	// Only the nodes know whether the image has a HEALTHCHECK, or the program of an optional command.
-	if check == fsm.HealthImage || hasOptionalHealthCommand(s) {
+	if check == fsm.HealthImage || health.HasOptionalCommand(s) {
 		check = cmp.Or(s.Health.Fallback, fsm.HealthNone)
 	}
 	return check == fsm.HealthNone || s.Rollout.Steady != 0 || s.Rollout.MaxErrors != "" || s.HasScope(fsm.ScopeReplica)

@@ -275,11 +275,3 @@ func freezeLimit(v *fsm.State, run fsm.StandbyRun) time.Duration {
 	}
 	return stop + finalStallTimeout
 }
-
-// overlapsPause reports whether a failed check may only mean that the container was paused for a
-// standby copy.
-func (c *Control) overlapsPause(row fsm.Container, began time.Time) bool {
-	v := c.views.View()
-	n, _ := v.Node(row.Node)
-	return !isDown(n.Status) && v.PausedSince(row, c.cfg.Now()-time.Since(began).Milliseconds())
-}

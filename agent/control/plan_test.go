@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -130,19 +131,27 @@ func (rs *randomState) randomObserve() {
 	}
 }
 
-func (rs *randomState) randomProbeStates() map[rowKey]probeState {
-	observations := map[rowKey]probeState{}
+func (rs *randomState) randomProbeStates() map[rowKey]health.History {
+	observations := map[rowKey]health.History{}
 	for _, r := range rs.s.Containers {
 		if r.Observed != fsm.Running {
 			continue
 		}
 		b := rapid.IntRange(0, 1<<11-1).Draw(rs.t, "observation")
-		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, WasHealthy: r.Status || b&16 != 0,
-			NeedsOpinion: b&32 != 0, MassFailure: b&32 != 0 && b&64 != 0, Held: b&896 == 0, TimedOut: b&1024 != 0}
-		if o.NeedsOpinion {
-			o.Owner = ownerOpinion(rapid.IntRange(0, 3).Draw(rs.t, "owner"))
+		o := health.History{Verdict: health.Refused, WasHealthy: r.Status || b&16 != 0}
+		switch {
+		case b&7 == 0:
+			o.Verdict = health.Unknown
+		case b&8 != 0:
+			o.Verdict = health.Pass
+		case b&1024 != 0:
+			o.Verdict = health.Timeout
 		}
-		if !o.Healthy && o.Probed {
+		o.Doubt = health.Doubt{NeedsOpinion: b&32 != 0, MassFailure: b&32 != 0 && b&64 != 0, Held: b&896 == 0}
+		if o.Doubt.NeedsOpinion {
+			o.Doubt.Owner = health.Opinion(rapid.IntRange(0, 3).Draw(rs.t, "owner"))
+		}
+		if o.Fails() {
 			o.Failures, o.Reason = rapid.IntRange(1, 3).Draw(rs.t, "in a row"), "500"
 		}
 		observations[rowKeyOf(r)] = o
@@ -270,14 +279,14 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 					_ = w.apply(fsm.PutService{Spec: sv.Spec})
 				}
 			}
-			observations := map[rowKey]probeState{}
+			observations := map[rowKey]health.History{}
 			for _, r := range w.s.Containers {
 				phase := fsm.Running
 				if r.Desired == fsm.Stopped {
 					phase = fsm.Stopped
 				}
 				_ = w.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-				observations[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+				observations[rowKeyOf(r)] = health.History{Verdict: health.Pass, WasHealthy: true}
 			}
 			all := map[string]Report{"a": {Serving: w.index}, "b": {Serving: w.index}, "c": {Serving: w.index}}
 			for _, plan := range []func() []Action{
@@ -304,8 +313,8 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 // Checks the command that planHealth plans for one row, by probe state.
 func TestPlanHealth(t *testing.T) {
 	const now = int64(1_000_000)
-	failing := probeState{Probed: true, WasHealthy: true, Failures: 1, Reason: "500"}
-	with := func(f func(*probeState)) probeState {
+	failing := health.History{Verdict: health.Refused, WasHealthy: true, Failures: 1, Reason: "500"}
+	with := func(f func(*health.History)) health.History {
 		o := failing
 		f(&o)
 		return o
@@ -320,22 +329,24 @@ func TestPlanHealth(t *testing.T) {
 	for name, tc := range map[string]struct {
 		row  fsm.Container
 		node fsm.NodeStatus
-		seen probeState
+		seen health.History
 		want string
 	}{
-		"fails":                         {row(same), fsm.NodeAlive, failing, "relaunch"},
-		"held":                          {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Held = true }), ""},
-		"healthy":                       {row(same), fsm.NodeAlive, probeState{Probed: true, Healthy: true, WasHealthy: true}, ""},
-		"healthy again":                 {row(func(r *fsm.Container) { r.Status = false }), fsm.NodeAlive, probeState{Probed: true, Healthy: true, WasHealthy: true}, "setstatus"},
-		"not asked yet":                 {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion = true }), ""},
-		"owner agrees":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerAgrees }), "relaunch"},
-		"owner disagrees":               {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerDisagrees }), ""},
-		"owner unreachable":             {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerUnreachable }), "setstatus"},
-		"owner unreachable, most fail":  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.MassFailure, o.Owner = true, true, ownerUnreachable }), ""},
-		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerUnreachable }), "relaunch"},
-		"owner dead, healthy":           {row(same), fsm.NodeDead, probeState{Probed: true, Healthy: true, WasHealthy: true}, ""},
-		"owner dead, not probed":        {row(same), fsm.NodeDead, probeState{}, ""},
-		"owner removed, healthy":        {row(same), fsm.NodeLeft, probeState{Probed: true, Healthy: true, WasHealthy: true}, "relaunch"},
+		"fails":             {row(same), fsm.NodeAlive, failing, "relaunch"},
+		"held":              {row(same), fsm.NodeAlive, with(func(o *health.History) { o.Doubt.Held = true }), ""},
+		"healthy":           {row(same), fsm.NodeAlive, health.History{Verdict: health.Pass, WasHealthy: true}, ""},
+		"healthy again":     {row(func(r *fsm.Container) { r.Status = false }), fsm.NodeAlive, health.History{Verdict: health.Pass, WasHealthy: true}, "setstatus"},
+		"not asked yet":     {row(same), fsm.NodeAlive, with(func(o *health.History) { o.Doubt.NeedsOpinion = true }), ""},
+		"owner agrees":      {row(same), fsm.NodeAlive, with(func(o *health.History) { o.Doubt.NeedsOpinion, o.Doubt.Owner = true, health.OwnerAgrees }), "relaunch"},
+		"owner disagrees":   {row(same), fsm.NodeAlive, with(func(o *health.History) { o.Doubt.NeedsOpinion, o.Doubt.Owner = true, health.OwnerDisagrees }), ""},
+		"owner unreachable": {row(same), fsm.NodeAlive, with(func(o *health.History) { o.Doubt.NeedsOpinion, o.Doubt.Owner = true, health.OwnerUnreachable }), "setstatus"},
+		"owner unreachable, most fail": {row(same), fsm.NodeAlive, with(func(o *health.History) {
+			o.Doubt.NeedsOpinion, o.Doubt.MassFailure, o.Doubt.Owner = true, true, health.OwnerUnreachable
+		}), ""},
+		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *health.History) { o.Doubt.NeedsOpinion, o.Doubt.Owner = true, health.OwnerUnreachable }), "relaunch"},
+		"owner dead, healthy":           {row(same), fsm.NodeDead, health.History{Verdict: health.Pass, WasHealthy: true}, ""},
+		"owner dead, not probed":        {row(same), fsm.NodeDead, health.History{}, ""},
+		"owner removed, healthy":        {row(same), fsm.NodeLeft, health.History{Verdict: health.Pass, WasHealthy: true}, "relaunch"},
 		"owner leaves":                  {row(same), fsm.NodeDraining, failing, "setstatus"},
 		"keeps crashing":                {row(func(r *fsm.Container) { r.Status, r.Failures = false, 2 }), fsm.NodeAlive, failing, "backoff"},
 		"keeps crashing, in rotation":   {row(func(r *fsm.Container) { r.Failures, r.Since = 2, now-5000 }), fsm.NodeAlive, failing, "setstatus"},
@@ -343,13 +354,13 @@ func TestPlanHealth(t *testing.T) {
 		"waits":                         {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now+1 }), fsm.NodeAlive, failing, ""},
 		"has waited":                    {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now }), fsm.NodeAlive, failing, "relaunch"},
 		"has waited for another reason": {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now-70_000 }), fsm.NodeAlive, failing, "backoff"},
-		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *probeState) { o.WasHealthy = false }), ""},
-		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *probeState) { o.WasHealthy = false }), "relaunch"},
-		"not launched yet":              {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, probeState{}, ""},
-		"not launched for too long":     {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, probeState{}, "relaunch"},
+		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *health.History) { o.WasHealthy = false }), ""},
+		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *health.History) { o.WasHealthy = false }), "relaunch"},
+		"not launched yet":              {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, health.History{}, ""},
+		"not launched for too long":     {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, health.History{}, "relaunch"},
 		"engine is down": {row(func(r *fsm.Container) {
 			r.Status, r.Observed, r.Since, r.Reason = false, fsm.Pending, now-5_000, fsm.ReasonNoEngine+"refused"
-		}), fsm.NodeAlive, probeState{}, "relaunch"},
+		}), fsm.NodeAlive, health.History{}, "relaunch"},
 		"drains": {row(func(r *fsm.Container) { r.Desired = fsm.Draining }), fsm.NodeAlive, failing, ""},
 	} {
 		v := &fsm.State{
@@ -358,7 +369,7 @@ func TestPlanHealth(t *testing.T) {
 			Containers: []fsm.Container{tc.row},
 		}
 		got := ""
-		for _, a := range planHealth(v, map[rowKey]probeState{{"acts", 1, 4}: tc.seen}, now, 0) {
+		for _, a := range planHealth(v, map[rowKey]health.History{{"acts", 1, 4}: tc.seen}, now, 0) {
 			got += commandName(a.Command)
 		}
 		if got != tc.want {
@@ -367,23 +378,18 @@ func TestPlanHealth(t *testing.T) {
 	}
 }
 
-func TestRestartDelay(t *testing.T) {
-	for failures, want := range map[int]time.Duration{-1: 0, 0: 0, 1: time.Second, 2: 2 * time.Second,
-		6: 32 * time.Second, 7: time.Minute, 1000: time.Minute} {
-		if got := restartDelay(failures, 0); got != want {
-			t.Errorf("%d failures: %s, want %s", failures, got, want)
-		}
-		if got := restartDelay(failures, 1); got != want*3/4 {
-			t.Errorf("%d failures, full jitter: %s", failures, got)
-		}
+func passIf(passes bool) health.Verdict {
+	if passes {
+		return health.Pass
 	}
+	return health.Refused
 }
 
 func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 	s := fsm.Spec{Name: "web", Image: "nginx"}.WithDefaults()
 	row := fsm.Container{Reason: fsm.ReasonExposedPort + "80"}
-	for want, o := range map[string]probeState{
-		"GET /api/v1/_health returned 404; is health.path correct?":                                      {Reason: "GET /api/v1/_health returned 404", Responded: true},
+	for want, o := range map[string]health.History{
+		"GET /api/v1/_health returned 404; is health.path correct?":                                      {Reason: "GET /api/v1/_health returned 404", Verdict: health.Failed},
 		"GET /api/v1/_health: refused; does it listen on container_port 8000? the image exposes port 80": {Reason: "refused"},
 	} {
 		if got := startFailureReason(row, s, o); got != want {
@@ -391,7 +397,7 @@ func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 		}
 	}
 	s.Protocol = fsm.HTTP2
-	if got := startFailureReason(fsm.Container{}, s, probeState{Reason: "refused"}); got != "gRPC health check: refused; does it listen on container_port 8000, and serve HTTP/2 there without TLS?" {
+	if got := startFailureReason(fsm.Container{}, s, health.History{Reason: "refused"}); got != "gRPC health check: refused; does it listen on container_port 8000, and serve HTTP/2 there without TLS?" {
 		t.Error(got)
 	}
 }

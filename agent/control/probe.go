@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -38,6 +39,26 @@ type Unhealthy struct {
 }
 
 func (u *Unhealthy) Error() string { return u.Reason }
+
+// resultOf converts what checkHealth returns.
+func resultOf(err error) health.Result {
+	if err == nil {
+		return health.Result{Outcome: health.Succeeded}
+	}
+	u, failed := errors.AsType[*Unhealthy](err)
+	if !failed {
+		return health.Result{Outcome: health.NotRun, Reason: err.Error()}
+	}
+
+	result := health.Result{Outcome: health.NoConnection, Code: u.Code, Reason: u.Reason,
+		DialFailed: u.dialFailed, LacksDefaultPath: u.defaultPathMissing}
+	if u.Silent {
+		result.Outcome = health.TimedOut
+	} else if u.responded {
+		result.Outcome = health.BadResponse
+	}
+	return result
+}
 
 // prober runs health checks over the network. It reuses HTTP/1 connections, so that a probe per
 // second does not cost a connection per second.
@@ -105,7 +126,11 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	default:
 		err = p.probeTCP(ctx, addr, timeout)
 	}
+	return asUnhealthy(err, timeout)
+}
 
+// asUnhealthy turns the error of a connection into an *Unhealthy.
+func asUnhealthy(err error, timeout time.Duration) error {
 	var unhealthy *Unhealthy
 	var dial *dialError
 	switch {
@@ -140,22 +165,8 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	}
 	defer resp.Body.Close()
 
-	switch resp.StatusCode {
-	case http.StatusBadRequest, http.StatusForbidden, http.StatusMisdirectedRequest:
-		host := "Host " + addr
-		if s.Health.Host != "" { // every role may read a reason, but not a spec
-			host = "the Host in health.host"
-		}
-		return &Unhealthy{Code: fsm.CauseHostRejected, responded: true, status: resp.StatusCode,
-			Reason: fmt.Sprintf("GET %s returned %d for %s", withoutQuery(s.Health.Path), resp.StatusCode, host)}
-	}
-
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
-		return &Unhealthy{
-			Reason: fmt.Sprintf("GET %s returned %d", withoutQuery(s.Health.Path), resp.StatusCode), responded: true,
-			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.UsesDefaultHealthCheck(),
-			Code:               causeOfResponse(resp, s.Health.Path), status: resp.StatusCode,
-		}
+		return statusFailure(s, addr, resp.StatusCode, resp.Header.Get("Location"))
 	}
 
 	// The status decides. The body is read only so that the connection can be reused.
@@ -163,26 +174,24 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	return nil
 }
 
-// The codes of failed checks that only the leader decides by. They are never stored.
-const (
-	causeCrash       fsm.CauseCode = "crash" // acts' own report, after which it is relaunched at once
-	causeRateLimited fsm.CauseCode = "rate-limited"
-	causeUnreachable fsm.CauseCode = "unreachable" // see checkReach
-)
-
-// causeOfResponse returns the code of an HTTP check that got a bad status, or "".
-func causeOfResponse(resp *http.Response, path string) fsm.CauseCode {
-	reportsCrashes := path == "/api/v1/_health" || path == "/api/v1/_live"
+// statusFailure describes a bad status of the HTTP check of a spec. location is the response's header.
+func statusFailure(s fsm.Spec, addr string, status int, location string) *Unhealthy {
+	failure := &Unhealthy{
+		Reason: fmt.Sprintf("GET %s returned %d", withoutQuery(s.Health.Path), status),
+		Code:   health.CauseOfStatus(status, s.Health.Path, location),
+		status: status, responded: true,
+		defaultPathMissing: status == http.StatusNotFound && s.UsesDefaultHealthCheck(),
+	}
 
 	switch {
-	case resp.StatusCode == http.StatusInternalServerError && reportsCrashes:
-		return causeCrash
-	case resp.StatusCode == http.StatusTooManyRequests:
-		return causeRateLimited
-	case resp.StatusCode/100 == 3 && strings.HasPrefix(resp.Header.Get("Location"), "https://"):
-		return fsm.CauseHTTPSRedirect
+	case failure.Code != fsm.CauseHostRejected:
+		return failure
+	case s.Health.Host == "":
+		failure.Reason += " for Host " + addr
+	default: // every role may read a reason, but not a spec
+		failure.Reason += " for the Host in health.host"
 	}
-	return ""
+	return failure
 }
 
 // withoutQuery returns the path of a check for a reason, which every role may read. A query may hold a token.

@@ -3,11 +3,42 @@ package control
 import (
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
 // slowProbeInterval is the longest time between the checks of a container that starts, or serves while unhealthy.
 const slowProbeInterval = 5 * time.Second
+
+// scheduleAfterCheck sets when a row is checked next, and the others whose results would explain its failure.
+func (h *healthChecker) scheduleAfterCheck(w *rowWatch, check health.Check, verdict health.Verdict,
+	before health.History, now time.Time) {
+	nextRound := h.roundStart.Add(h.cfg.Interval)
+	w.next = nextRound
+	if check.Result.Outcome == health.NotRun {
+		return
+	}
+
+	h.slowAfterRateLimit(w, check.Service, check.Result, now)
+	if verdict == health.Unknown {
+		return
+	}
+
+	w.next = nextRound
+	starting := !before.WasHealthy && w.row.Since+startLimit(check.View, w.row) > check.Ended
+	h.scheduleNextProbe(w, check.Service, now, starting)
+
+	gotNoResponse := w.history.WasHealthy && w.history.Fails() && !w.history.Responded()
+	if health.HasFailedCheck(w.row) {
+		h.probeReplicasBy(check.View, w, nextRound)
+	} else if gotNoResponse {
+		h.probeAllBy(nextRound)
+	}
+
+	if w.reprobe {
+		w.next = now
+	}
+}
 
 // scheduleNextProbe sets the time of a row's next probe if that is not the next round. The spec's
 // interval applies only to healthy containers. New, unresponsive and out-of-rotation containers are
@@ -16,24 +47,25 @@ func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.
 	s := sv.SpecOf(w.row)
 	age := time.Duration(h.cfg.Now()-w.row.Since) * time.Millisecond
 	interval := max(time.Duration(s.Health.Interval), h.cfg.Interval)
-	if starting && !w.state.Healthy {
-		w.next = now.Add(max(w.next.Sub(now), startProbeDelay(s, w.state, age, interval), w.rateLimit.delayAt(now)))
+	if starting && w.history.Fails() {
+		w.next = now.Add(max(startProbeDelay(s, w.history, age, interval), w.rateLimit.delayAt(now)))
 		return
 	}
 
-	isMarked := w.row.IsUnhealthy()
+	state := w.row.Health()
+	failsCheck := state == fsm.RowFailingCheck
 	switch {
-	case starting, !w.row.Status, w.row.Silent != 0, isMarked && w.state.Healthy:
+	case starting, !w.row.Status, state == fsm.RowUnresponsive, failsCheck && w.history.Passes():
 		return
-	case isMarked && w.state.TimedOut: // each check that is abandoned may block a worker
+	case failsCheck && w.history.Verdict == health.Timeout: // each check that is abandoned may block a worker
 		interval = max(interval, slowProbeInterval)
-	case w.state.TimedOut, age < sv.Spec.SteadyFor():
+	case w.history.Verdict == health.Timeout, age < sv.Spec.SteadyFor():
 		return
-	case w.state.Healthy:
+	case w.history.Passes():
 		interval = max(interval, w.rateLimit.delayAt(now))
-	case w.state.Failures == s.Health.Failures: // the next check shows whether it fails alone
+	case w.history.Failures == s.Health.Failures: // the next check shows whether it fails alone
 		return
-	case isMarked:
+	case failsCheck:
 		interval = min(interval, slowProbeInterval)
 	}
 	w.next = w.next.Add(max(0, interval-h.cfg.Interval))
@@ -41,13 +73,14 @@ func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.
 
 // startProbeDelay returns the least time between the checks of a starting container. It grows with its age,
 // so that a start is noticed at most a small part of its duration late.
-func startProbeDelay(s fsm.Spec, o probeState, age, interval time.Duration) time.Duration {
+func startProbeDelay(s fsm.Spec, o health.History, age, interval time.Duration) time.Duration {
 	if checksOnOwner(s) { // a command competes with the start for the CPU
 		return min(max(fastCommandInterval, age/20), slowProbeInterval)
 	}
 
-	delay := min(age/20, interval, slowProbeInterval)
-	if o.Responded { // the application does work for each check, and may count it against a rate limit
+	shortest := min(fastProbeInterval, firstProbeInterval+time.Duration(o.Failures-1)*time.Millisecond)
+	delay := max(shortest, min(age/20, interval, slowProbeInterval))
+	if o.Responded() { // the application does work for each check, and may count it against a rate limit
 		delay = max(delay, min(age/4, time.Second))
 	}
 	return delay
@@ -61,7 +94,7 @@ func (h *healthChecker) probeReplicasBy(v *fsm.State, w *rowWatch, next time.Tim
 		if other == nil || other.rateLimit.isExceeded || !other.next.After(next) {
 			continue
 		}
-		if row.IsHealthy() != w.state.Healthy {
+		if row.IsHealthy() != w.history.Passes() {
 			other.next = next
 		}
 	}
@@ -75,15 +108,4 @@ func (h *healthChecker) probeAllBy(next time.Time) {
 			w.next = next
 		}
 	}
-}
-
-// handleProbeUnavailable handles a probe that could not be run. The row's status does not change.
-func (h *healthChecker) handleProbeUnavailable(w *rowWatch, err error, next time.Time) {
-	w.next = next
-	h.metrics.probes.WithLabelValues("unasked").Inc()
-	if !w.unavailable {
-		h.cfg.Logger.Warn("failed to run health check", "service", w.row.Service, "number", w.row.Number,
-			"owner", w.row.Node, "reason", err)
-	}
-	w.unavailable = true
 }

@@ -1,9 +1,9 @@
 package control
 
 import (
-	"errors"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -30,18 +30,14 @@ func (l rateLimit) delayAt(now time.Time) time.Duration {
 	return l.delay
 }
 
-func isRateLimited(err error) bool {
-	unhealthy, failed := errors.AsType[*Unhealthy](err)
-	return failed && unhealthy.Code == causeRateLimited
-}
+func isRateLimited(err error) bool { return resultOf(err).Code == health.CauseRateLimited }
 
-// skipRateLimited slows a row's checks after a 429, and reports whether that counts as no result. A container
-// that has never been healthy needs a result, and so does one that was unresponsive.
-func (h *healthChecker) skipRateLimited(v *fsm.State, w *rowWatch, sv fsm.Service, err error, now time.Time) bool {
+// slowAfterRateLimit delays a row's next checks if the result is a 429.
+func (h *healthChecker) slowAfterRateLimit(w *rowWatch, sv fsm.Service, result health.Result, now time.Time) {
 	limit := &w.rateLimit
-	limit.isExceeded = isRateLimited(err)
+	limit.isExceeded = result.Code == health.CauseRateLimited
 	if !limit.isExceeded {
-		return false
+		return
 	}
 
 	if limit.delayAt(now) == 0 {
@@ -51,7 +47,5 @@ func (h *healthChecker) skipRateLimited(v *fsm.State, w *rowWatch, sv fsm.Servic
 	limit.delay = min(max(2*limit.delayAt(now), minRateLimitDelay), maxRateLimitDelay)
 	limit.until = now.Add(rateLimitMemory)
 
-	s := sv.SpecOf(w.row)
-	w.next = now.Add(max(limit.delay, time.Duration(s.Health.Interval)))
-	return w.state.WasHealthy && w.row.Silent == 0 && !v.Replicated(s)
+	w.next = now.Add(max(limit.delay, time.Duration(sv.SpecOf(w.row).Health.Interval)))
 }

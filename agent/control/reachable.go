@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -47,7 +48,7 @@ func knownReach(sv fsm.Service, r fsm.Revision) fsm.Reach {
 
 // requiredReach returns what a row has yet to show beyond its health check, or 0.
 func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) fsm.Reach {
-	hasServed := row.Status || row.WasHealthy || row.IsUnhealthy()
+	hasServed := row.Status || row.WasHealthy || health.HasFailedCheck(row)
 	if hasServed || v.AtLevel() < fsm.ResilienceLevel {
 		return 0
 	}
@@ -64,13 +65,13 @@ func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) f
 	}
 
 	// A good build may always have needed longer than its start timeout to open its port.
-	if sv.BuildWasGood(row.Build) && now-row.Since >= startTimeout(sv, row).Milliseconds() {
+	if sv.BuildWasGood(row.Build) && now-row.Since >= health.StartTimeout(sv, row).Milliseconds() {
 		return 0
 	}
 	return required
 }
 
-// checkReach returns an *Unhealthy if a new container, whose health check had the given result, is not reachable.
+// checkReach returns an error if a new container, whose health check had the given result, is not reachable.
 func (c *Control) checkReach(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service, result error) error {
 	required := requiredReach(v, sv, row, c.cfg.Now())
 	if required == 0 {
@@ -78,7 +79,7 @@ func (c *Control) checkReach(ctx context.Context, v *fsm.State, row fsm.Containe
 	}
 
 	s := sv.SpecOf(row)
-	if result != nil && !hasOptionalHealthCommand(s) { // the failure of an optional command may be ignored
+	if result != nil && !health.HasOptionalCommand(s) { // the failure of an optional command may be ignored
 		return nil
 	}
 
@@ -87,8 +88,7 @@ func (c *Control) checkReach(ctx context.Context, v *fsm.State, row fsm.Containe
 		return nil
 	}
 
-	reason := fmt.Sprintf("container_port %d does not answer: %v", s.ContainerPort, err)
-	return &Unhealthy{Reason: reason, Code: causeUnreachable}
+	return fmt.Errorf("container_port %d does not answer: %w", s.ContainerPort, err)
 }
 
 func (p *prober) probeReach(ctx context.Context, addr string, s fsm.Spec, reach fsm.Reach) error {
@@ -114,7 +114,7 @@ func (h *healthChecker) startReachProbe(ctx context.Context, v *fsm.State, w *ro
 	}
 
 	addr, s := h.cfg.DialAddr(v, w.row), revision.Spec
-	age := time.Duration(h.cfg.Now()-w.state.StreakSince) * time.Millisecond
+	age := time.Duration(h.cfg.Now()-w.history.StreakSince) * time.Millisecond
 	w.reach.startIfDue(&h.tasks, now, age/4, func() fsm.Reach {
 		reach := wanted
 		for reach > 0 && h.prober.probeReach(ctx, addr, s, reach) != nil {

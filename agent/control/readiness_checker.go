@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -136,8 +137,8 @@ func (r *readinessChecker) handleResult(result checkResult) {
 	r.inFlight--
 	result.watch.busy = false
 	v := r.views.View()
-	excused := result.err != nil &&
-		(v.PausedSince(result.row, result.startedAt) || waitsForNeighbor(v, result.row, result.err, r.cfg.Now()))
+	waits := health.WaitsForNeighbor(v, result.row, resultOf(result.err), r.cfg.Now())
+	excused := result.err != nil && (waits || v.PausedSince(result.row, result.startedAt))
 	if !excused {
 		result.watch.record(result.err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -241,9 +242,9 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 			}
 		}
 		health := func() []Action {
-			observations := map[rowKey]probeState{}
+			observations := map[rowKey]health.History{}
 			for _, r := range w.s.Containers {
-				observations[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+				observations[rowKeyOf(r)] = health.History{Verdict: health.Pass, WasHealthy: true}
 			}
 			return planHealth(w.s, observations, w.now, 0)
 		}

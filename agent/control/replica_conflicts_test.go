@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -111,7 +112,7 @@ func TestDrainAvoidsTheNodeOfAScaledDownReplica(t *testing.T) {
 func TestStartFailureNamesHealthPort(t *testing.T) {
 	s := fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP, Health: fsm.Health{Port: 8008}}.WithDefaults()
 	const want = "TCP connection: refused; does it listen on health.port 8008?"
-	if got := startFailureReason(fsm.Container{}, s, probeState{Reason: "refused"}); got != want {
+	if got := startFailureReason(fsm.Container{}, s, health.History{Reason: "refused"}); got != want {
 		t.Errorf("reason = %q, want %q", got, want)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -74,9 +75,9 @@ func (m *replicaModel) tick() {
 	m.now += 1000
 	m.runNodes()
 	m.write()
-	observations, reports := map[rowKey]probeState{}, map[string]Report{}
+	observations, reports := map[rowKey]health.History{}, map[string]Report{}
 	for _, row := range m.s.Containers {
-		observations[rowKeyOf(row)] = probeState{Probed: true, Healthy: m.isUp(row.Node), WasHealthy: true, Failures: 3}
+		observations[rowKeyOf(row)] = health.History{Verdict: passIf(m.isUp(row.Node)), WasHealthy: true, Failures: 3}
 		if ready, checked := row.Status && row.Number == m.primary, row.Status && m.passes(row); (ready != row.Ready || checked != row.Checked) && !m.lagging() {
 			m.tryApply(fsm.SetReadiness{Row: row.Row(), Ready: ready, Checked: checked})
 		}

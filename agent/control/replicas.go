@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -154,7 +155,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 	}
 
 	s.proven = slices.ContainsFunc(rows, func(row fsm.Container) bool {
-		return row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)
+		return row.Build == newest && row.Desired == fsm.Running && health.IsSteady(sv, row, now)
 	})
 
 	for _, row := range s.kept {
@@ -162,7 +163,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 			s.notServing++
 		}
 
-		s.triesFreshRow = s.triesFreshRow || needsStandIn(row, now)
+		s.triesFreshRow = s.triesFreshRow || health.NeedsStandIn(row, now)
 		if row.NextNode != "" && row.Recovering { // it would be back before a stand-in
 			continue
 		}
@@ -176,7 +177,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		}
 		if needsReplacement(row) {
 			s.outdated = append(s.outdated, row)
-		} else if row.Silent != 0 {
+		} else if row.Health() == fsm.RowUnresponsive {
 			s.unresponsive++
 		}
 		if !row.Status && !needsReplacement(row) && !s.mayRecover(row, now) {
@@ -300,18 +301,6 @@ func (s replicaSet) wantedStandIns() int {
 		n = max(n, 1)
 	}
 	return n
-}
-
-// isSteady reports whether a row is healthy and either its build is known to be good or the row
-// passes rollout.check and has been up for long enough to show that.
-func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
-	if !row.IsHealthy() {
-		return false
-	}
-	if sv.BuildWasGood(row.Build) {
-		return true
-	}
-	return sv.PassesRolloutCheck(row) && now-row.Since >= sv.Spec.SteadyFor().Milliseconds()
 }
 
 // countHealthy counts the healthy rows. Draining rows get no requests and do not count.

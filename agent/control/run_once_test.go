@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -47,12 +48,12 @@ func (c *lifecycleCluster) advance(d time.Duration) {
 	checked := &fsm.State{}
 	for range d / time.Second {
 		c.now += 1000
-		observations, reports := map[rowKey]probeState{}, map[string]Report{}
+		observations, reports := map[rowKey]health.History{}, map[string]Report{}
 		for _, r := range c.s.Containers {
 			n, _ := c.s.Node(r.Node)
 			switch report := observationOf(r, fsm.Running); {
 			case isDown(n.Status):
-				observations[rowKeyOf(r)] = probeState{Probed: true, WasHealthy: true, Failures: 10}
+				observations[rowKeyOf(r)] = health.History{Verdict: health.Refused, WasHealthy: true, Failures: 10}
 			case r.Observed == fsm.Stopped:
 			case r.Desired == fsm.Stopped:
 				c.apply(observationOf(r, fsm.Stopped))
@@ -61,7 +62,9 @@ func (c *lifecycleCluster) advance(d time.Duration) {
 					c.starts[r.Image]++
 				}
 				c.apply(report)
-				observations[rowKeyOf(r)] = probeState{Probed: !c.unhealthy[r.Service], Healthy: true}
+				if !c.unhealthy[r.Service] {
+					observations[rowKeyOf(r)] = health.History{Verdict: health.Pass}
+				}
 			}
 		}
 		for _, n := range c.s.Nodes {
@@ -202,7 +205,7 @@ func TestRunOnLostNodeIsNotDoubled(t *testing.T) {
 		t.Errorf("reason = %q, want it to explain the wait", row.Reason)
 	}
 	c.apply(fsm.SetNodeStatus{ID: node, Seen: c.s.Applied, Status: fsm.NodeAlive})
-	outdatedProbe := map[rowKey]probeState{rowKeyOf(c.s.Containers[0]): {Probed: true, WasHealthy: true, Failures: 10}}
+	outdatedProbe := map[rowKey]health.History{rowKeyOf(c.s.Containers[0]): {Verdict: health.Refused, WasHealthy: true, Failures: 10}}
 	if plan := planHealth(c.s, outdatedProbe, c.now, 0); len(plan) != 0 {
 		t.Errorf("plan after the node has returned = %+v, want no action", plan)
 	}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -85,12 +86,10 @@ func (h *healthChecker) samplePass(v *fsm.State, now int64, unresponsive bool) [
 	h.syncWatches(v, at)
 	for _, w := range h.watches {
 		w.next = at.Add(h.cfg.Interval)
-		w.state = probeState{Probed: true, Healthy: !unresponsive, WasHealthy: true}
+		w.history = health.History{Verdict: health.Pass, WasHealthy: true}
 		if unresponsive {
-			w.state.Failures = maxProbeTimeouts
-			w.state.TimedOut = true
-			w.state.Held = true
-			w.state.Owner = ownerAgrees
+			w.history.Verdict, w.history.Failures = health.Timeout, health.MaxTimeouts
+			w.history.Doubt = health.Doubt{Held: true, Owner: health.OwnerAgrees}
 		}
 	}
 	releaseHeldFailures(h.watches, at)

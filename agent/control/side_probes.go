@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -62,13 +63,13 @@ func (p *sideProbe[T]) startIfDue(tasks *sync.WaitGroup, now time.Time, interval
 
 func (h *healthChecker) startSideProbes(ctx context.Context, v *fsm.State, now time.Time) {
 	for _, w := range h.watches {
-		if !w.state.Probed || w.nodeDown {
+		if w.history.Verdict == health.Unknown || w.nodeDown {
 			continue
 		}
 
 		h.startStuckProbe(ctx, v, w, now)
-		if w.state.Healthy {
-			w.serving = sideProbe[servingState]{}
+		if w.history.Passes() {
+			w.serving = sideProbe[health.Serving]{}
 			h.startReachProbe(ctx, v, w, now)
 			continue
 		}
@@ -78,53 +79,43 @@ func (h *healthChecker) startSideProbes(ctx context.Context, v *fsm.State, now t
 	}
 }
 
-// servingState is how a container that fails its health check responds to other requests.
-type servingState int
-
-const (
-	servingUnknown servingState = iota
-	servesSomething
-	servesErrors // only 5xx
-	servesNothing
-)
-
 func (h *healthChecker) startServingProbe(ctx context.Context, v *fsm.State, w *rowWatch, now time.Time) {
 	row := w.row
 	sv, _ := v.Service(row.Service)
-	startsNormally := !w.state.WasHealthy && !hasUnhealthyRow(v, sv)
-	if startsNormally || !healsGently(v, sv, row) || w.rateLimit.isExceeded {
+	startsNormally := !w.history.WasHealthy && !health.HasFailingRow(v, sv)
+	if startsNormally || !health.MayFailOpen(v, sv, row) || w.rateLimit.isExceeded {
 		return
 	}
 
 	interval := sideProbeInterval
-	if w.serving.latest() == servesSomething {
+	if w.serving.latest() == health.ServesSomething {
 		interval = servingInterval
 	}
 
-	w.serving.startIfDue(&h.tasks, now, interval, func() servingState {
+	w.serving.startIfDue(&h.tasks, now, interval, func() health.Serving {
 		return h.prober.probeServing(ctx, h.cfg.DialAddr(v, row), sv.SpecOf(row))
 	})
 }
 
 // probeServing tries two pages, because either may need the database. With plain TCP, only an open port can be seen.
-func (p *prober) probeServing(ctx context.Context, addr string, s fsm.Spec) servingState {
+func (p *prober) probeServing(ctx context.Context, addr string, s fsm.Spec) health.Serving {
 	if s.Protocol == fsm.TCP {
 		if p.probeOpenPort(ctx, addr) != nil {
-			return servesNothing
+			return health.ServesNothing
 		}
-		return servesSomething
+		return health.ServesSomething
 	}
 
-	state := servesNothing
+	state := health.ServesNothing
 	for _, path := range []string{unknownPath, "/"} {
 		status, err := p.probePage(ctx, addr, s, path, servingTimeout)
 		if err != nil {
 			continue
 		}
 		if status < 500 {
-			return servesSomething
+			return health.ServesSomething
 		}
-		state = servesErrors
+		state = health.ServesErrors
 	}
 	return state
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -15,24 +16,24 @@ import (
 const slowStartAfter = 30 * time.Second
 
 // showStartFailure records why a starting row fails its check, once that is worth showing.
-func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o probeState) {
+func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o health.History) {
 	shown := row.Cause().Code
 	if code := lastingStartFailure(o); code != "" && rp.v.AtLevel() >= fsm.DeploymentLevel { // which stores codes
 		if code != shown {
-			rp.markUnhealthy(row, code, startFailureReason(row, sv.SpecOf(row), o))
+			rp.takeOutOfRotation(row, code, startFailureReason(row, sv.SpecOf(row), o))
 		}
 		return
 	}
 
-	isSlow := startTimeout(sv, row) > crashLoopLimit && rp.now-row.Since >= slowStartAfter.Milliseconds()
+	isSlow := health.StartTimeout(sv, row) > crashLoopLimit && rp.now-row.Since >= slowStartAfter.Milliseconds()
 	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == fsm.CauseHTTPSRedirect
 	if (isSlow && !isExplained) || shown == fsm.CauseLoopback {
-		rp.markUnhealthy(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
+		rp.takeOutOfRotation(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
 	}
 }
 
 // lastingStartFailure returns the code of a failure that waiting is unlikely to fix, or "".
-func lastingStartFailure(o probeState) fsm.CauseCode {
+func lastingStartFailure(o health.History) fsm.CauseCode {
 	switch {
 	case o.OnLoopback:
 		return fsm.CauseLoopback
@@ -42,23 +43,16 @@ func lastingStartFailure(o probeState) fsm.CauseCode {
 	return ""
 }
 
-// failsFirstChecks reports whether a row has been checked, has never passed, and still has time to.
-func failsFirstChecks(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	neverPassed := o.Probed && !o.WasHealthy && !row.Status
-	inBackoff := row.RetryAt > row.Since
-	return neverPassed && !inBackoff && now-row.Since < startTimeout(sv, row).Milliseconds()
-}
-
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
-func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
+func startFailureReason(row fsm.Container, s fsm.Spec, o health.History) string {
 	switch {
 	case o.OnLoopback:
 		return loopbackReason(s)
-	case o.Code == causeUnreachable:
+	case o.Code == health.CauseUnreachable:
 		return fsm.WithExposedPort(o.Reason+"; does it listen there, on 0.0.0.0?", row)
 	case o.Code == fsm.CauseHTTPSRedirect:
 		return o.Reason + ", a redirect to HTTPS; exempt health.path from that redirect, because checks use plain HTTP"
-	case o.Code == causeRateLimited:
+	case o.Code == health.CauseRateLimited:
 		return o.Reason + "; exempt health.path from the application's rate limit"
 	}
 
@@ -73,12 +67,12 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 		if o.Code == fsm.CauseHostRejected {
 			return o.Reason + "; set health.host to a name that the application accepts"
 		}
-		if o.Responded {
+		if o.Responded() {
 			return o.Reason + "; is health.path correct?"
 		}
 	}
 
-	if o.Responded {
+	if o.Responded() {
 		return o.Reason
 	}
 	if s.HealthPort() != s.ContainerPort {
@@ -94,9 +88,9 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 }
 
 // startTimeoutReason is the reason for restarting a container that has never been healthy.
-func startTimeoutReason(row fsm.Container, sv fsm.Service, o probeState) string {
-	reason := "not healthy within " + fsm.FormatDuration(startTimeout(sv, row)) + " of starting"
-	if lastingStartFailure(o) == "" && o.Code != causeRateLimited {
+func startTimeoutReason(row fsm.Container, sv fsm.Service, o health.History) string {
+	reason := "not healthy within " + fsm.FormatDuration(health.StartTimeout(sv, row)) + " of starting"
+	if lastingStartFailure(o) == "" && o.Code != health.CauseRateLimited {
 		reason += " (raise health.start_timeout if it needs longer)"
 	}
 	return reason + ": " + startFailureReason(row, sv.SpecOf(row), o)

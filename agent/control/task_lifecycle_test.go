@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -62,14 +63,14 @@ func (c *beforeCluster) endTask(end fsm.EndTask) {
 func (c *beforeCluster) run(d time.Duration) {
 	for range d / time.Second {
 		c.now += 1000
-		observations, reports := map[rowKey]probeState{}, map[string]Report{}
+		observations, reports := map[rowKey]health.History{}, map[string]Report{}
 		for _, r := range c.s.Containers {
 			phase := fsm.Running
 			if r.Desired == fsm.Stopped {
 				phase = fsm.Stopped
 			}
 			c.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-			observations[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+			observations[rowKeyOf(r)] = health.History{Verdict: health.Pass, WasHealthy: true}
 		}
 		for _, n := range c.s.Nodes {
 			reports[n.ID] = Report{Serving: c.s.Applied}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -177,7 +178,7 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: crashingSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
 		old := c.View()
-		stale := planHealth(old, map[rowKey]probeState{{"acts", 1, 1}: {Probed: true, WasHealthy: true,
+		stale := planHealth(old, map[rowKey]health.History{{"acts", 1, 1}: {Verdict: health.Refused, WasHealthy: true,
 			Failures: 1, Reason: "500"}}, nowMillis(), 0)
 		if len(stale) != 1 {
 			t.Fatalf("plan: %+v", stale)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -235,7 +236,7 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 		Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}},
 		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true,
+	observations := map[rowKey]health.History{rowKeyOf(row): {Verdict: health.Failed, Failures: 9,
 		Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
 	plan := func(row fsm.Container) []Action {
 		v.Containers = []fsm.Container{row, healthy}

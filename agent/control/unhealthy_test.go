@@ -10,6 +10,9 @@ import (
 	"orch/fsm"
 )
 
+// aloneLimit is how long a container may fail while another passes.
+const aloneLimit = 5 * time.Second
+
 // frozen is the status of a page that never responds.
 const frozen = 0
 
@@ -243,7 +246,7 @@ func TestContainerWithoutAStandInWaitsForItsDependency(t *testing.T) {
 		v := &fsm.State{Services: []fsm.Service{web, {Name: "db", Spec: tt.other}},
 			Containers: []fsm.Container{row, db}}
 
-		if got := unhealthyRestartTime(v, web, row) / second; got != tt.want {
+		if got := timeUntilRestart(v, web, row, 0) / second; got != tt.want {
 			t.Errorf("other service is %s: restart at %d s, want %d s", name, got, tt.want)
 		}
 	}
@@ -384,7 +387,7 @@ func TestDatabaseDoesNotWaitForTheSiteThatItBreaks(t *testing.T) {
 			Status: true, WasHealthy: true, UnhealthySince: 1000})
 	}
 
-	if got := unhealthyRestartTime(v, db, v.Containers[0]); got != 31_000 {
+	if got := timeUntilRestart(v, db, v.Containers[0], 0); got != 31_000 {
 		t.Errorf("restart at %d ms, want 30 s after its failure", got)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -57,8 +58,8 @@ func TestUnresponsiveRowIsRestartedBelowLevel3(t *testing.T) {
 		Proven: true, Desired: fsm.Running, Observed: fsm.Running}
 	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}},
 		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
-	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true,
-		Failures: maxProbeTimeouts, Reason: "timeout"}}
+	observations := map[rowKey]health.History{rowKeyOf(row): {Verdict: health.Timeout, WasHealthy: true,
+		Failures: health.MaxTimeouts, Reason: "timeout"}}
 	for level, want := range map[int]string{2: "relaunch", 3: "setstatus"} {
 		v.Level = level
 		if plan := planHealth(v, observations, 1, 0); len(plan) != 1 || commandName(plan[0].Command) != want {
@@ -85,8 +86,8 @@ func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 		Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
 	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}},
 		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
-	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true,
-		Failures: maxProbeTimeouts, Reason: "timeout"}}
+	observations := map[rowKey]health.History{rowKeyOf(row): {Verdict: health.Timeout, WasHealthy: true,
+		Failures: health.MaxTimeouts, Reason: "timeout"}}
 	plan := planHealth(v, observations, 1500, 0)
 	if c, ok := plan[0].Command.(fsm.SetStatus); !ok || c.Status || !c.Silent {
 		t.Fatalf("out of rotation first: %+v", plan)

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/agent/internal/health"
 	"orch/fsm"
 )
 
@@ -96,9 +97,9 @@ func (m *volumeModel) step() {
 	m.now += 1000
 	m.runNodes()
 	m.write()
-	observations, reports := map[rowKey]probeState{}, map[string]Report{}
+	observations, reports := map[rowKey]health.History{}, map[string]Report{}
 	for _, row := range m.s.Containers {
-		observations[rowKeyOf(row)] = probeState{Probed: true, Healthy: m.isUp(row.Node), WasHealthy: true, Failures: 3}
+		observations[rowKeyOf(row)] = health.History{Verdict: passIf(m.isUp(row.Node)), WasHealthy: true, Failures: 3}
 	}
 	for _, id := range dataNodes {
 		reports[id] = Report{Serving: m.s.Applied}

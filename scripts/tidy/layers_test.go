@@ -44,6 +44,7 @@ func (f goFile) isTestOrFixture() bool { return f.test || slices.Contains(fixtur
 var lowInternal = map[string][]string{
 	"agent/internal/backoff":  nil,
 	"agent/internal/disk":     nil,
+	"agent/internal/health":   {"fsm", "agent/internal/backoff"},
 	"agent/internal/imagepin": {"fsm"},
 	"agent/internal/plan":     {"fsm"},
 	"agent/internal/scope":    {"fsm"},
