@@ -108,15 +108,16 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 	return docker.PinImage
 }
 
-// loopbackDetector returns nil for processes, which use the host's network.
-func loopbackDetector(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, int) bool {
+// listenerDetector returns nil for processes, which use the host's network.
+func listenerDetector(eng containerEngine, clusterID func() string,
+	listens func(*engine.Docker, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {
 	docker, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
 	}
 
 	return func(ctx context.Context, row fsm.Container, port int) bool {
-		return docker.ListensOnLoopback(ctx, worker.Name(clusterID(), row), port)
+		return listens(docker, ctx, worker.Name(clusterID(), row), port)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/control"
 	"orch/agent/datadir"
+	"orch/agent/engine"
 	"orch/agent/failover"
 	"orch/agent/handover"
 	"orch/agent/internal/audit"
@@ -169,7 +170,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
 		ObserveReboot: n.reboots.Observe, Reconciled: n.worker.Ready, HasImage: n.images.HasImage,
 		PeerDelay:         m.Timings.PeerDelay,
-		ListensOnLoopback: loopbackDetector(eng, m.Identity.ClusterID),
+		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnLoopback),
+		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnNetwork),
 		DialAddr: func(v *fsm.State, row fsm.Container) string {
 			addr, _ := routing.DialAddr(v, row, cfg.NodeID)
 			return addr

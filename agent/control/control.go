@@ -117,6 +117,8 @@ type Config struct {
 	// ListensOnLoopback reports whether a container on this node is known to listen on a port only at its
 	// own loopback address. It may be nil.
 	ListensOnLoopback func(ctx context.Context, row fsm.Container, port int) bool
+	// ListensOnNetwork reports whether it is known to listen there at another address. It may be nil.
+	ListensOnNetwork func(ctx context.Context, row fsm.Container, port int) bool
 	// Unseal decrypts the secrets of a spec, to hide them in a container's response to a probe.
 	Unseal func(fsm.Spec) (fsm.Spec, error)
 	// ObserveReboot queries all nodes. If it is nil, a rolling reboot does not advance.

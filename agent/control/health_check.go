@@ -54,7 +54,7 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 			return nil
 		}
 
-		err := c.probePort(ctx, v, row, s, c.probeTimeout(s))
+		err := c.probeHealthPort(ctx, v, row, sv, s)
 		if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) {
 			unhealthy.Code, unhealthy.Reason = fsm.CauseFallback, "health.fallback: "+unhealthy.Reason
 		}
@@ -64,7 +64,7 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 		return c.probeFromOwner(ctx, row, sv)
 	}
 
-	return c.probePort(ctx, v, row, s, c.probeTimeout(s))
+	return c.probeHealthPort(ctx, v, row, sv, s)
 }
 
 // checksOnOwner reports whether only a container's own node can run its health check.

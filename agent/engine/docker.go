@@ -24,6 +24,7 @@ type Docker struct {
 	spares spareSet
 
 	addresses addressCache
+	processes sync.Map // container name to *mainProcess
 
 	execLocks nameLocks // keeps new commands out of a container that is being paused
 	ownExecs  sync.Map  // the IDs of the commands in progress
