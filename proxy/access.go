@@ -41,6 +41,7 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 
 	rs.inside = peer.inside
 	rs.header = h
+	rs.peer = peer
 
 	if rs.inside || !s.restricted {
 		err = rs.matchRedirect(target)

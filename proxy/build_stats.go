@@ -74,6 +74,7 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 	rs.recordAttempt(u, failed)
 	rs.countAttempt(u, code)
 	rs.releaseLimitAtHeader()
+	rs.sampleOrigin(code)
 
 	if rs.client != nil && rs.headerTime >= rs.proxy.cfg.abandonAfter {
 		rs.client.notePeerState(rs.proxy.clients.now.Load()) // by now, the sweep looks only once a second

@@ -50,6 +50,7 @@ type requestState struct {
 	firstStart    bool          // the service had FirstStart when the request arrived
 	upload        *uploadClock  // nil unless the body is streamed
 	header        headerLookup  // nil until admit
+	peer          *peerInfo     // nil until admit
 }
 
 // begin resets the state and finds the service, or returns the response that rejects the request.

@@ -43,6 +43,7 @@ type service struct {
 	turns       *turnAllocator
 	queue       *waitQueue
 	balancer    *balancer
+	origin      *originSample
 	headerLines []byte    // Headers in wire format
 	localStats  *rowStats // responses that the proxy generated itself
 	// localHeaderLines are the Headers for those responses, in wire format.
@@ -168,6 +169,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	p.setUpBalancing(svc, previous)
 	svc.notePauseEnd(previous, p.cfg.PlannedHold)
 	svc.noteOutage(previous)
+	svc.keepOrigin(previous)
 	svc.sticky = newStickyCookies(svc)
 	svc.setAccessRules(previous)
 	return svc

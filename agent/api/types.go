@@ -242,6 +242,8 @@ type Report struct {
 	Measurements Measurements `json:"measurements,omitzero"`
 	// SinceSuccess is how long ago each recently used row last served one of its requests, by service and number.
 	SinceSuccess map[string]map[int]time.Duration `json:"since_success_ns,omitempty"`
+	// Origins has the services that have responded to one of its requests; see proxy.Proxy.Origins.
+	Origins map[string]string `json:"origins,omitempty"`
 }
 
 // Load is the number of requests a node has in flight on a row.

@@ -122,6 +122,7 @@ func (sr *Reporter) Report() api.Report {
 	r.EngineConfined = sr.EngineConfined != nil && sr.EngineConfined()
 	r.StateHashes = sr.stateHashes()
 	r.SinceSuccess = sr.Proxy.RecentSuccesses(control.SuccessWindow)
+	r.Origins = sr.Proxy.Origins()
 
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
 	r.ServingIndex = index
