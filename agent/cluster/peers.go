@@ -243,6 +243,7 @@ func (p *Peers) Report(ctx context.Context, id string) (control.Report, error) {
 	r, err := p.fetchReport(ctx, id)
 	out := control.Report{Applied: r.AppliedIndex, Serving: r.ServingIndex, Fenced: r.Fenced, NoLeader: r.NoLeader, Trust: r.TrustIndex}
 	out.SinceSuccess = r.SinceSuccess
+	out.Origins = r.Origins
 	for _, l := range r.InFlight {
 		out.Loads = append(out.Loads, control.Load(l))
 	}

@@ -59,6 +59,9 @@ type Report struct {
 	// SinceSuccess is how long ago each row last served one of its requests, by service and number. It need
 	// not go back further than SuccessWindow.
 	SinceSuccess map[string]map[int]time.Duration
+	// Origins has the services that have responded to one of its requests. A value is the scheme and Host of a
+	// request that succeeded, such as "https://shop.example", or empty.
+	Origins map[string]string
 }
 
 // Peers queries other nodes.

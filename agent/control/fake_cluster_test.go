@@ -39,6 +39,7 @@ type fakeCluster struct {
 	exec          func(row fsm.Container) (ExecResult, error) // runs a health command; if nil, it succeeds
 
 	sinceSuccess func() time.Duration // what node c reports about acts/1; if nil, nothing
+	origins      map[string]string    // what every node reports
 }
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
@@ -144,7 +145,7 @@ func (c *fakeCluster) Report(_ context.Context, id string) (Report, error) {
 		return Report{}, errAPIDown
 	}
 	at := c.store.View().Applied - c.lag[id]
-	r := Report{Applied: at, Serving: at, Fenced: c.fenced[id], NoLeader: c.noLeader[id]}
+	r := Report{Applied: at, Serving: at, Fenced: c.fenced[id], NoLeader: c.noLeader[id], Origins: c.origins}
 	if c.sinceSuccess != nil && id == "c" {
 		r.SinceSuccess = map[string]map[int]time.Duration{"acts": {1: c.sinceSuccess()}}
 	}

@@ -25,6 +25,7 @@ type healthChecker struct {
 	tasks              sync.WaitGroup
 	passedBuilds       map[serviceKey]health.PassedBuilds
 	successes          successPoller
+	origins            originCache
 }
 
 // probeResult is the result of a probe or, if isOpinion is set, the owning node's second opinion.

@@ -100,7 +100,7 @@ func TestGuessedCheckConnectsOnlyUntilItHasPassed(t *testing.T) {
 				addr := rowAddr(mustRow(c.t, c.fakeCluster, 1))
 				c.net.stop(addr)
 				c.waitUntil(3*time.Second, "the closed port is noticed", func(v *fsm.State) bool {
-					return hasClosedPort(v.Containers[0])
+					return v.Containers[0].Health() == fsm.RowPortClosed
 				})
 
 				c.net.start(addr)

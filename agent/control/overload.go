@@ -75,8 +75,9 @@ func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *ro
 	}
 
 	sv, _ := v.Service(w.row.Service)
-	s, addr := sv.SpecOf(w.row), h.cfg.DialAddr(v, w.row)
-	if s.HealthType() != fsm.HealthHTTP || checksOnOwner(s) || !health.MayFailOpen(v, sv, w.row) {
+	row := w.row
+	s, addr := sv.SpecOf(row), h.cfg.DialAddr(v, row)
+	if s.HealthType() != fsm.HealthHTTP || checksOnOwner(s) || !health.MayFailOpen(v, sv, row) {
 		return
 	}
 
@@ -87,7 +88,7 @@ func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *ro
 		}
 
 		// A missing page would not do, because nginx answers that itself while its backend is overloaded.
-		status, err := h.prober.probePage(ctx, addr, s, "/", servingTimeout)
-		return err == nil && status < 500
+		status, err := h.prober.probePage(ctx, h.pageTarget(ctx, v, row), "/", servingTimeout)
+		return err == nil && status < 500 && status != statusClosed
 	})
 }

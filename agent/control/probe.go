@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -110,6 +111,12 @@ func (p *prober) close() { p.http.CloseIdleConnections() }
 // probe runs the spec's health check against addr once. If that is not a network check, it tries a
 // TCP connection instead. It returns nil or an *Unhealthy.
 func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout time.Duration) error {
+	return p.probeWithHeader(ctx, addr, s, nil, timeout)
+}
+
+// probeWithHeader is like probe, but adds header to the request of an HTTP check.
+func (p *prober) probeWithHeader(ctx context.Context, addr string, s fsm.Spec, header http.Header,
+	timeout time.Duration) error {
 	if addr == "" {
 		return &Unhealthy{Reason: "no address to probe", dialFailed: true}
 	}
@@ -120,7 +127,7 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	var err error
 	switch s.HealthType() {
 	case fsm.HealthHTTP:
-		err = p.probeHTTP(ctx, addr, s)
+		err = p.probeHTTP(ctx, addr, s, header)
 	case fsm.HealthGRPC:
 		err = p.probeGRPC(ctx, addr)
 	default:
@@ -146,11 +153,12 @@ func asUnhealthy(err error, timeout time.Duration) error {
 
 // probeHTTP runs an HTTP health check. Only a 2xx status is healthy, and redirects are not
 // followed.
-func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
+func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec, header http.Header) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+s.Health.Path, nil)
 	if err != nil {
 		return err
 	}
+	maps.Copy(req.Header, header)
 	req.Host = s.Health.Host
 	req.Close = !s.ReusesConnections()
 

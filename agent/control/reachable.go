@@ -15,6 +15,13 @@ import (
 // firstResponseTimeout is long, because an abandoned request stays in the queue of a server that is loading.
 const firstResponseTimeout = 15 * time.Second
 
+const (
+	// reachProbeWindow is how long after its first passed check a container may be probed for its reach.
+	reachProbeWindow = time.Minute
+	// maxReachInterval is the longest time between the attempts to learn its reach in other ways.
+	maxReachInterval = 30 * time.Second
+)
+
 // wantedReach returns what a container of a revision should do before it gets requests.
 func wantedReach(r fsm.Revision) fsm.Reach {
 	s := r.Spec
@@ -46,8 +53,9 @@ func knownReach(sv fsm.Service, r fsm.Revision) fsm.Reach {
 	return max(checkedReach(r.Spec), sv.ReachOf(r.Build))
 }
 
-// requiredReach returns what a row has yet to show beyond its health check, or 0.
-func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) fsm.Reach {
+// requiredReach returns what a row has yet to show beyond its health check, or 0. seen is how far the
+// requests of visitors have got, which may not be recorded yet.
+func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, seen fsm.Reach, now int64) fsm.Reach {
 	hasServed := row.Status || row.WasHealthy || health.HasFailedCheck(row)
 	if hasServed || v.AtLevel() < fsm.ResilienceLevel {
 		return 0
@@ -59,7 +67,7 @@ func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) f
 		good, ok = own, true
 	}
 
-	required := min(wantedReach(own), knownReach(sv, good))
+	required := min(wantedReach(own), max(knownReach(sv, good), seen))
 	if !ok || required <= checkedReach(own.Spec) {
 		return 0
 	}
@@ -72,9 +80,9 @@ func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) f
 }
 
 // checkReach returns an error if a new container, whose health check had the given result, is not reachable.
-func (c *Control) checkReach(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service, result error) error {
-	required := requiredReach(v, sv, row, c.cfg.Now())
-	if required == 0 {
+func (h *healthChecker) checkReach(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service,
+	result error) error {
+	if requiredReach(v, sv, row, fsm.ReachHTTP, h.cfg.Now()) == 0 { // whatever visitors have seen
 		return nil
 	}
 
@@ -83,7 +91,13 @@ func (c *Control) checkReach(ctx context.Context, v *fsm.State, row fsm.Containe
 		return nil
 	}
 
-	err := c.prober.probeReach(ctx, c.cfg.DialAddr(v, row), s, required)
+	seen := h.visitsOf(ctx, v, sv.Name, freshVisits).reach
+	required := requiredReach(v, sv, row, seen, h.cfg.Now())
+	if required == 0 {
+		return nil
+	}
+
+	err := h.prober.probeReach(ctx, h.pageTarget(ctx, v, row), required)
 	if err == nil {
 		return nil
 	}
@@ -91,11 +105,13 @@ func (c *Control) checkReach(ctx context.Context, v *fsm.State, row fsm.Containe
 	return fmt.Errorf("container_port %d does not answer: %w", s.ContainerPort, err)
 }
 
-func (p *prober) probeReach(ctx context.Context, addr string, s fsm.Spec, reach fsm.Reach) error {
+func (p *prober) probeReach(ctx context.Context, target pageTarget, reach fsm.Reach) error {
 	if reach == fsm.ReachPort {
-		return p.probeOpenPort(ctx, addr)
+		return p.probeOpenPort(ctx, target.addr)
 	}
-	_, err := p.probePage(ctx, addr, s, unknownPath, firstResponseTimeout)
+
+	target.mayClose = true // the path is a guess, even if the name is not
+	_, err := p.probePage(ctx, target, unknownPath, firstResponseTimeout)
 	return err
 }
 
@@ -108,20 +124,51 @@ func (h *healthChecker) startReachProbe(ctx context.Context, v *fsm.State, w *ro
 
 	sv, _ := v.Service(w.row.Service)
 	revision := sv.RevisionOf(w.row)
-	wanted := wantedReach(revision)
-	if knownReach(sv, revision) >= wanted {
+	if knownReach(sv, revision) >= wantedReach(revision) {
 		return
 	}
 
-	addr, s := h.cfg.DialAddr(v, w.row), revision.Spec
+	row := w.row
 	age := time.Duration(h.cfg.Now()-w.history.StreakSince) * time.Millisecond
-	w.reach.startIfDue(&h.tasks, now, age/4, func() fsm.Reach {
-		reach := wanted
-		for reach > 0 && h.prober.probeReach(ctx, addr, s, reach) != nil {
-			reach--
+	interval := min(age/4, maxReachInterval)
+	w.reach.startIfDue(&h.tasks, now, interval, func() fsm.Reach { return h.findReach(ctx, v, row, interval) })
+}
+
+// findReach returns how reachable a healthy row is, or 0 if there is nothing new. It prefers what costs the
+// application nothing, and requests a page only under a stated name: Django mails an error for any other.
+func (h *healthChecker) findReach(ctx context.Context, v *fsm.State, row fsm.Container, interval time.Duration) fsm.Reach {
+	sv, _ := v.Service(row.Service)
+	revision := sv.RevisionOf(row)
+	wanted := wantedReach(revision)
+	if h.visitsOf(ctx, v, sv.Name, max(interval, freshVisits)).reach >= wanted {
+		return wanted
+	}
+
+	mayProbe := hasJustStarted(sv, row, h.cfg.Now())
+	if mayProbe && wanted == fsm.ReachHTTP && statedHost(revision.Spec) != "" {
+		if h.prober.probeReach(ctx, h.pageTarget(ctx, v, row), wanted) == nil {
+			return wanted
 		}
-		return reach
-	})
+	}
+
+	if knownReach(sv, revision) >= fsm.ReachPort {
+		return 0
+	}
+	if h.isSeenListening(ctx, v, row, revision.Spec) {
+		return fsm.ReachPort
+	}
+	if mayProbe && h.prober.probeOpenPort(ctx, h.cfg.DialAddr(v, row)) == nil {
+		return fsm.ReachPort
+	}
+	return 0
+}
+
+// hasJustStarted goes by the row, so that a new leader does not begin again. Since alone would not do, because it
+// also restarts when an old container recovers.
+func hasJustStarted(sv fsm.Service, row fsm.Container, now int64) bool {
+	launched := max(row.Began, row.Restarts.At)
+	passed := min(row.Since, launched+(launchLimit+health.StartTimeout(sv, row)).Milliseconds())
+	return now-passed < reachProbeWindow.Milliseconds()
 }
 
 // planReach records one new result of startReachProbe. Its commit causes the next pass.

@@ -63,6 +63,7 @@ func TestOpenPortGetsNoRequestsUntilItResponds(t *testing.T) {
 	const loadTime = 10 * time.Second
 	withOneNode(t, func(c *fakeCluster) {
 		c.deploy(guessedWebSpec("web:1"))
+		c.visit("")
 		c.respondWith(func(container *fakeContainer, _ string) int {
 			<-time.After(time.Until(container.started.Add(loadTime)))
 			return http.StatusInternalServerError
@@ -75,6 +76,7 @@ func TestOpenPortGetsNoRequestsUntilItResponds(t *testing.T) {
 
 	withOneNode(t, func(c *fakeCluster) {
 		c.deploy(guessedWebSpec("web:1"))
+		c.visit("")
 		c.failChecks(frozen, everyContainer)
 
 		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 2})

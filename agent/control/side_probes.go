@@ -2,8 +2,6 @@ package control
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,7 +11,8 @@ import (
 )
 
 // A side probe finds out something about a container that its health check does not show. It runs in the
-// background, so that it delays no health check.
+// background, so that it delays no health check. It is sent only at a container's start or while its checks fail,
+// because applications log it.
 
 const (
 	sideProbeInterval = 5 * time.Second
@@ -93,14 +92,14 @@ func (h *healthChecker) startServingProbe(ctx context.Context, v *fsm.State, w *
 	}
 
 	w.serving.startIfDue(&h.tasks, now, interval, func() health.Serving {
-		return h.prober.probeServing(ctx, h.cfg.DialAddr(v, row), sv.SpecOf(row))
+		return h.prober.probeServing(ctx, h.pageTarget(ctx, v, row))
 	})
 }
 
 // probeServing tries two pages, because either may need the database. With plain TCP, only an open port can be seen.
-func (p *prober) probeServing(ctx context.Context, addr string, s fsm.Spec) health.Serving {
-	if s.Protocol == fsm.TCP {
-		if p.probeOpenPort(ctx, addr) != nil {
+func (p *prober) probeServing(ctx context.Context, target pageTarget) health.Serving {
+	if target.protocol == fsm.TCP {
+		if p.probeOpenPort(ctx, target.addr) != nil {
 			return health.ServesNothing
 		}
 		return health.ServesSomething
@@ -108,7 +107,7 @@ func (p *prober) probeServing(ctx context.Context, addr string, s fsm.Spec) heal
 
 	state := health.ServesNothing
 	for _, path := range []string{unknownPath, "/"} {
-		status, err := p.probePage(ctx, addr, s, path, servingTimeout)
+		status, err := p.probePage(ctx, target, path, servingTimeout)
 		if err != nil {
 			continue
 		}
@@ -122,24 +121,4 @@ func (p *prober) probeServing(ctx context.Context, addr string, s fsm.Spec) heal
 
 func (p *prober) probeOpenPort(ctx context.Context, addr string) error {
 	return p.probe(ctx, addr, fsm.Spec{Health: fsm.Health{Type: fsm.HealthTCP}}, servingTimeout)
-}
-
-// probePage requests a page on a new connection. It returns the status, which is 200 for any success, or an
-// *Unhealthy if there is no response.
-func (p *prober) probePage(ctx context.Context, addr string, s fsm.Spec, path string,
-	timeout time.Duration) (status int, err error) {
-	s.KeepAlive = new(false)
-	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: path, Host: s.Health.Host}
-	if s.Health.Host == "" && len(s.Hosts) > 0 { // applications reject or report other names
-		s.Health.Host = strings.Replace(s.Hosts[0], "*", "www", 1)
-	}
-
-	err = p.probe(ctx, addr, s, timeout)
-	if err == nil {
-		return 200, nil
-	}
-	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok && unhealthy.status != 0 {
-		return unhealthy.status, nil
-	}
-	return 0, err
 }

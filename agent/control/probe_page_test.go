@@ -1,0 +1,228 @@
+package control
+
+import (
+	"context"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+// visit makes the nodes report that the service has responded to a visitor.
+func (c *fakeCluster) visit(origin string) {
+	c.locked(func() { c.origins = map[string]string{"acts": origin} })
+}
+
+// logProbes makes every container respond with handler. take returns the probes since its last call, by origin.
+func (c *fakeCluster) logProbes(handler http.HandlerFunc) (take func() map[string]int) {
+	var mu sync.Mutex
+	probes := map[string]int{}
+	c.net.locked(func() {
+		c.net.application = func(_ *fakeContainer, w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/health" {
+				mu.Lock()
+				probes[r.Header.Get("X-Forwarded-Proto")+"://"+r.Host]++
+				mu.Unlock()
+			}
+			handler(w, r)
+		}
+	})
+
+	return func() map[string]int {
+		mu.Lock()
+		defer mu.Unlock()
+		defer clear(probes)
+		return maps.Clone(probes)
+	}
+}
+
+func closeConnection(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func neverRespond(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+
+func TestFirstDeploymentWithoutNameGetsNoProbe(t *testing.T) {
+	withOneNode(t, func(c *fakeCluster) {
+		take := c.logProbes(http.NotFound)
+		c.deploy(guessedWebSpec("web:1"))
+		c.holdsFor(5*time.Minute, "nothing is known", func(v *fsm.State) bool { return v.Services[0].ReachOf(1) == 0 })
+
+		c.visit("")
+		c.waitUntil(time.Minute, "the visit is recorded", func(v *fsm.State) bool {
+			return v.Services[0].ReachOf(1) == fsm.ReachHTTP
+		})
+		if probes := take(); len(probes) > 0 {
+			c.t.Errorf("probes = %v, want none", probes)
+		}
+	})
+}
+
+func TestHealthyContainerIsProbedOnlyAtItsStart(t *testing.T) {
+	put := guessedWebSpec("web:1")
+	put.Spec.Hosts = []string{"shop.example"}
+
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a")
+		defer c.startDefaultWorkers("a")()
+		_, stop := c.startLeader("a")
+		take := c.logProbes(neverRespond)
+		c.deploy(put)
+		if probes := take(); len(probes) == 0 {
+			t.Error("no probe at the start")
+		}
+
+		c.holdsFor(20*time.Minute, "it serves", allPass(1))
+		stop()
+		_, stop = c.startLeader("a")
+		defer stop()
+		c.holdsFor(time.Minute, "it serves under a new leader", allPass(1))
+		if probes := take(); len(probes) > 0 {
+			t.Errorf("probes = %v after the start, want none", probes)
+		}
+
+		addr := rowAddr(mustRow(t, c, 1))
+		c.net.stop(addr)
+		c.waitUntil(time.Minute, "out of rotation", func(v *fsm.State) bool { return !v.Containers[0].Status })
+		c.net.start(addr)
+		c.waitUntil(time.Minute, "back in rotation", allPass(1))
+		c.holdsFor(2*servingTimeout, "it serves again", allPass(1))
+		take() // those of its failure
+
+		c.holdsFor(time.Minute, "it serves after a failure", allPass(1))
+		if probes := take(); len(probes) > 0 {
+			t.Errorf("probes = %v after a recovery, want none", probes)
+		}
+	})
+}
+
+func TestProbesLookLikeVisitors(t *testing.T) {
+	for name, tt := range map[string]struct {
+		healthHost string
+		hosts      []string
+		visited    string
+		want       string
+	}{
+		"health.host":      {"inner.example", []string{"shop.example"}, "http://shop.example", "http://inner.example"},
+		"hosts":            {"", []string{"*.shop.example", "shop.example"}, "http://a.shop.example", "http://shop.example"},
+		"a certificate":    {"", []string{"secure.example"}, "", "https://secure.example"},
+		"TLS ends earlier": {"", []string{"shop.example"}, "https://shop.example", "https://shop.example"},
+		"a wildcard":       {"", []string{"*.shop.example"}, "http://a.shop.example", "http://a.shop.example"},
+		"only a wildcard":  {"", []string{"*.shop.example"}, "", "http://www.shop.example"},
+		"no name":          {"", nil, "https://shop.example:8443", "https://shop.example:8443"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := &fsm.State{
+				Nodes:        []fsm.Node{{ID: "a"}},
+				Certificates: []fsm.Certificate{{Names: []string{"secure.example"}, Pair: fsm.KeyPair{Chain: []byte{1}}}},
+				Services:     []fsm.Service{{Name: "acts", Spec: fsm.Spec{Hosts: tt.hosts, Health: fsm.Health{Host: tt.healthHost}}}},
+			}
+
+			withOneNode(t, func(c *fakeCluster) {
+				c.visit(tt.visited)
+				take := c.logProbes(http.NotFound)
+				row := fsm.Container{Service: "acts", Node: "a", Port: 80}
+				c.net.start(rowAddr(row))
+
+				h := newHealthChecker(&leaderTerm{Control: c.newControl("a")})
+				h.prober.probeServing(c.t.Context(), h.pageTarget(c.t.Context(), v, row))
+				if probes := take(); probes[tt.want] != 1 {
+					c.t.Errorf("probes = %v, want one for %s", probes, tt.want)
+				}
+			})
+		})
+	}
+}
+
+func TestUpdateAndFailureAreProbedUnderTheVisitorsName(t *testing.T) {
+	const origin = "https://shop.example"
+	wantOnlyOrigin := func(c *fakeCluster, probes map[string]int) {
+		if len(probes) != 1 || probes[origin] == 0 {
+			c.t.Errorf("probes = %v, want only some for %s", probes, origin)
+		}
+	}
+
+	withOneNode(t, func(c *fakeCluster) {
+		take := c.logProbes(http.NotFound)
+		c.deploy(guessedWebSpec("web:1"))
+		c.visit(origin)
+		c.deploy(guessedWebSpec("web:2"))
+		wantOnlyOrigin(c, take())
+	})
+
+	withOneNode(t, func(c *fakeCluster) {
+		c.deploy(fsm.PutService{Spec: webSpec(1)})
+		c.visit(origin)
+		take := c.logProbes(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
+		c.holdsFor(20*time.Second, "it serves", firstGenerationsServe(1))
+		wantOnlyOrigin(c, take())
+	})
+}
+
+func TestVisitorsNameIsInNoReason(t *testing.T) {
+	withOneNode(t, func(c *fakeCluster) {
+		c.deploy(guessedWebSpec("web:1"))
+		c.visit("http://stranger.example")
+		c.logProbes(neverRespond)
+
+		c.mustPropose(guessedWebSpec("web:2"))
+		c.holdsFor(time.Minute, "the old one serves", onlyFirstBuildServes)
+		if state := c.dump(); !strings.Contains(state, "does not answer") || strings.Contains(state, "stranger") {
+			c.t.Errorf("want a reason without the name:\n%s", state)
+		}
+	})
+}
+
+func TestOnlyValidNamesOfVisitorsAreUsed(t *testing.T) {
+	valid := []string{"shop.example", "Shop.example.:8080", "web:8000", "192.0.2.1", "[2001:db8::1]:80"}
+	invalid := []string{"", "*.example", "a b", "a\r\nb", "a@b", "a/b", "a:b", "a%41", "$(a)", strings.Repeat("a", 64)}
+
+	for _, host := range slices.Concat(valid, invalid) {
+		seen := mergeVisits(map[string]Report{"a": {Origins: map[string]string{"acts": "http://" + host}}}, "acts")
+		if isUsed := seen.host != ""; isUsed != slices.Contains(valid, host) {
+			t.Errorf("%q is used = %t", host, isUsed)
+		}
+	}
+}
+
+func TestServerThatClosesUnknownRequestsGoesLive(t *testing.T) {
+	for _, hosts := range [][]string{nil, {"shop.example"}} {
+		withOneNode(t, func(c *fakeCluster) {
+			put := guessedWebSpec("web:1")
+			put.Spec.Hosts = hosts
+			c.deploy(put)
+			c.visit("")
+
+			c.logProbes(closeConnection)
+			put.Spec.Image = "web:2"
+			c.deploy(put)
+		})
+	}
+}
+
+func TestUserlandProxyDoesNotCountAsAnswering(t *testing.T) {
+	closeAtOnce := func(conn net.Conn) { conn.Close() }
+	load := func(conn net.Conn) { io.Copy(io.Discard, conn) }
+
+	for name, afterFirst := range map[string]func(net.Conn){"nothing listens": closeAtOnce, "the port opens": load} {
+		synctest.Test(t, func(t *testing.T) {
+			serve := closeAtOnce
+			p := newProber(func(context.Context, string, string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				go serve(theirs)
+				serve = afterFirst
+				return ours, nil
+			})
+
+			if p.probeReach(t.Context(), pageTarget{addr: "a:80", mayClose: true}, fsm.ReachHTTP) == nil {
+				t.Errorf("%s: the container counts as reachable", name)
+			}
+		})
+	}
+}
