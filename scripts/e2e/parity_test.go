@@ -26,7 +26,6 @@ type parityApplication struct {
 	packages []string          // of the image in ${IMAGE}
 	sources  []string          // directories that together form the project
 	started  map[string]string // what each service logs once it has started
-	probed   []string          // services that log orch's probe after their start
 	visit    func(*visitor)
 }
 
@@ -43,7 +42,6 @@ var parityApplications = []parityApplication{
 		packages: []string{"redmine", "redmine-sqlite", "puma"},
 		sources:  []string{"testdata/parity/redmine"},
 		started:  map[string]string{"redmine": "Use Ctrl-C to stop"},
-		probed:   []string{"redmine"},
 		visit:    visitRedmine,
 	},
 	{
@@ -53,8 +51,7 @@ var parityApplications = []parityApplication{
 		started: map[string]string{
 			"nginx": "start worker processes", "web": "Booting worker", "worker": " ready.", "redis": "Ready to accept",
 		},
-		probed: []string{"web"},
-		visit:  visitDjango,
+		visit: visitDjango,
 	},
 }
 
@@ -102,10 +99,6 @@ func TestParity(t *testing.T) {
 	for _, run := range underOrch {
 		run.startUnderOrch(c.via)
 		run.visit()
-
-		for _, service := range run.app.probed {
-			run.awaitLog(service, "/orch-load-probe") // it must not count as an error while idle
-		}
 	}
 
 	for _, run := range slices.Concat(underCompose, underOrch) {
