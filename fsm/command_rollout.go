@@ -96,17 +96,20 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	r.Outcome = Rolling
 	d.carryOverReadiness(*s, r)
 
+	var firstResponse FirstResponse
 	s.Revisions = slices.Clone(s.Revisions)
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
 		old := &s.Revisions[n-1]
 		d.setOutcome(old, Replaced, "", fmt.Sprintf("by revision %d", r.Number))
 		if old.Build == r.Build { // the same update continues with other settings
 			r.Responses = old.Responses
+			firstResponse = old.FirstResponse
 		}
 	}
 
 	s.Revisions, s.ResponseReports = append(s.Revisions, r), nil
 	s.Spec = r.Spec
+	d.noteFirstResponse(s, firstResponse)
 	s.RolledBackImages = filter(s.RolledBackImages, func(i RolledBackImage) bool { return i.Key != r.ImageKey() })
 	if s.Manual != 0 {
 		s.Manual = min(max(s.Manual, s.Spec.Scale.Min), s.Spec.Scale.Max)

@@ -12,12 +12,14 @@ type ReportResponses struct {
 	Service  string     `json:"service"`
 	Revision uint64     `json:"revision"`
 	Total    Comparison `json:"total"`
+	// FirstResponse is set if the node knows more about it than the state does.
+	FirstResponse FirstResponse `json:"first_response,omitempty" level:"22"`
 }
 
 // Kind implements Command.
 func (ReportResponses) Kind() Kind { return KindReportResponses }
 
-// apply leaves Changed alone, like other request counts. The leader's next pass reads the result.
+// apply leaves Changed alone for totals, like other request counts. The leader's next pass reads the result.
 func (r ReportResponses) apply(d *draft) (any, error) {
 	s, err := d.editService(r.Service)
 	if err != nil {
@@ -27,13 +29,19 @@ func (r ReportResponses) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(r.Node))
 	}
 
-	previous := s.ReportedBy(r.Node)
 	switch newest := s.Newest(); {
 	case !r.Total.inRange():
 		return nil, fmt.Errorf("%w: impossible response counts %+v", ErrOutOfRange, r.Total)
+	case !r.FirstResponse.valid():
+		return nil, fmt.Errorf("%w: invalid first response %q", ErrOutOfRange, truncate(string(r.FirstResponse)))
 	case newest.Number != r.Revision || newest.Outcome != Rolling:
 		return nil, fmt.Errorf("%w: revision %d of %s is not being rolled out", ErrStale, r.Revision, r.Service)
-	case r.Total.New.Requests <= previous.New.Requests:
+	}
+
+	d.noteFirstResponse(s, r.FirstResponse)
+
+	previous := s.ReportedBy(r.Node)
+	if r.Total.New.Requests <= previous.New.Requests {
 		return nil, nil
 	}
 

@@ -152,7 +152,11 @@ func drawCommand(t *rapid.T, s *State) Command {
 		{1, func() Command {
 			if sv, _ := s.Service(service); s.AtLevel() >= TrafficLevel && drawUniform(t, 2) == 0 {
 				total := CompareWindow(ResponseCounts{Requests: oneOf[int64](t, 1, 50, 200), Failures: 2}, ResponseCounts{Requests: 100})
-				return ReportResponses{Node: node, Service: service, Revision: maybeStale(t, sv.Newest().Number), Total: total}
+				report := ReportResponses{Node: node, Service: service, Revision: maybeStale(t, sv.Newest().Number), Total: total}
+				if s.AtLevel() >= ExplicitSettingsLevel {
+					report.FirstResponse = oneOf(t, "", FirstResponseAwaited, FirstResponseSeen)
+				}
+				return report
 			}
 			if s.AtLevel() >= MemoryLevel && drawUniform(t, 3) == 0 {
 				return ReportMemory{Node: node, MemoryMiB: oneOf[int64](t, 0, 1024, 4096)}

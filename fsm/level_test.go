@@ -198,6 +198,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, hasLimit := maxInFlightSamples()[name]; hasLimit {
 			want.level, want.key = 22, "spec.max_in_flight"
 		}
+		if samples()[name] == Command(firstResponseSample()) {
+			want.level, want.key = 22, "first_response"
+		}
 		if _, hasCode := causeSamples()[name]; hasCode {
 			want.level, want.key = 19, "code"
 		}

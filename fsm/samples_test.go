@@ -257,6 +257,7 @@ func samples() map[string]Command {
 	maps.Copy(all, keptEnvSamples())
 	maps.Copy(all, resilienceSamples())
 	maps.Copy(all, maxInFlightSamples())
+	all["29-report-responses-level-22-first-response"] = firstResponseSample()
 	maps.Copy(all, standbyCheckSamples())
 	maps.Copy(all, checkpointSamples())
 	all["210-put-preview-level-19-rehearsal"] = rehearsalSample

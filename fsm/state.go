@@ -232,6 +232,10 @@ type Revision struct {
 	Ended   int64     `json:"ended,omitempty"` // timestamp of the outcome, ms
 	// Responses compares its build with the one that it replaced, while both were serving.
 	Responses Comparison `json:"responses,omitzero" level:"15"`
+	// FirstResponse is kept only with rollout.max_errors. While it is awaited, the update waits, for at most
+	// rollout.healthy_within from ResponseWaitFrom (ms).
+	FirstResponse    FirstResponse `json:"first_response,omitempty" level:"22"`
+	ResponseWaitFrom int64         `json:"response_wait_from,omitempty" level:"22"`
 	// Trial is set until the revision is good, if it changes the checks.
 	Trial *CheckTrial `json:"trial,omitempty" level:"19"`
 	Marks SpecMarks   `json:"marks,omitzero" level:"19"`
