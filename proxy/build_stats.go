@@ -17,6 +17,10 @@ type BuildResponses struct {
 	Requests uint64
 	Failures uint64        // 5xx responses, and attempts without a valid response
 	Latency  time.Duration // sum of the times until the response header or the failure
+
+	// Waited is true if a request has been late, and Responded if any has had a response. Both need WatchFirstResponse.
+	Waited    bool
+	Responded bool
 }
 
 type buildKey struct {
@@ -73,6 +77,7 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 	failed := raisesAlert(code)
 	rs.recordAttempt(u, failed)
 	rs.countAttempt(u, code)
+	rs.noteFirstResponse(u, code)
 	rs.releaseLimitAtHeader()
 	rs.sampleOrigin(code)
 

@@ -176,7 +176,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 
 		reused := !rc.fresh
 		c.attachUpstream(rc)
-		c.headerWait.begin(u)
+		c.headerWait.begin(u, c.bufs.state.lateWatcher(u))
 		result, noResponse := c.forward(u, rc, pump)
 		c.headerWait.end()
 

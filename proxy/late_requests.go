@@ -11,6 +11,7 @@ type headerWait struct {
 	state  atomic.Int32
 	sentAt atomic.Int64 // in registry milliseconds
 	row    *upstream
+	build  *buildStats // nil unless the row's build is told of a late request
 
 	mu      sync.Mutex
 	counter *atomic.Int64 // where it counts as late
@@ -25,8 +26,9 @@ const (
 )
 
 // begin is called before a request is sent to u.
-func (w *headerWait) begin(u *upstream) {
+func (w *headerWait) begin(u *upstream, build *buildStats) {
 	w.row = u
+	w.build = build
 	w.state.Store(sendingRequest)
 }
 
@@ -45,9 +47,14 @@ func (w *headerWait) countIfLate(cutoff int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.state.CompareAndSwap(awaitingHeader, headerIsLate) {
-		w.counter = w.row.late.Load()
-		w.counter.Add(1)
+	if !w.state.CompareAndSwap(awaitingHeader, headerIsLate) {
+		return
+	}
+
+	w.counter = w.row.late.Load()
+	w.counter.Add(1)
+	if w.build != nil {
+		w.build.noteLate(w.row.Node)
 	}
 }
 

@@ -258,7 +258,7 @@ func (e *httpExchange) roundTrip(r *http.Request, u *upstream) (*http.Response, 
 	}
 
 	wait := &headerWait{}
-	wait.begin(u)
+	wait.begin(u, e.state.lateWatcher(u))
 	defer wait.end()
 
 	clients := &e.proxy.clients

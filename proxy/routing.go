@@ -272,6 +272,7 @@ func sameService(a, b Service) bool {
 		a.FailsTogether == b.FailsTogether,
 		a.Preview == b.Preview,
 		a.CountBuilds == b.CountBuilds,
+		a.WatchFirstResponse == b.WatchFirstResponse,
 		a.SlowAfter == b.SlowAfter,
 		a.FirstStart == b.FirstStart,
 		a.NoKeepAlive == b.NoKeepAlive,

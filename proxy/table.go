@@ -85,6 +85,8 @@ type Service struct {
 
 	// CountBuilds turns on the counts that Proxy.BuildResponses returns.
 	CountBuilds bool `json:",omitzero"`
+	// WatchFirstResponse, with CountBuilds, also notes whether each build has kept a request waiting, and has responded.
+	WatchFirstResponse bool `json:",omitzero"`
 
 	// SlowAfter, if set, is the time to the response header beyond which RowResponses.Slow counts a request.
 	SlowAfter time.Duration `json:",omitzero"`

@@ -72,6 +72,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 		}
 
 		p.CountBuilds = sampling.CountsBuilds(v, s)
+		p.WatchFirstResponse = sampling.WatchesFirstResponse(v, s)
 		addReadiness(&p, v, s)
 		addPreview(&p, v, s)
 		t.Services = append(t.Services, p)

@@ -32,13 +32,17 @@ const (
 )
 
 // CountsBuilds reports whether the proxy should count a service's responses for each build. That
-// is while a build that has never been good replaces another.
+// is while a build that has never been good replaces another, or its first response is watched for.
 func CountsBuilds(v *fsm.State, s fsm.Service) bool {
 	newest := s.Newest()
 	servesRequests := s.Spec.Protocol != fsm.TCP && !s.Spec.RunOnce
 	if v.AtLevel() < fsm.TrafficLevel || !servesRequests {
 		return false
 	}
+	if WatchesFirstResponse(v, s) {
+		return true
+	}
+
 	rollsOutNewBuild := newest.Outcome == fsm.Rolling && !s.BuildWasGood(newest.Build)
 	return rollsOutNewBuild &&
 		slices.ContainsFunc(v.Rows(s.Name), func(c fsm.Container) bool { return c.Build != newest.Build })
@@ -160,19 +164,29 @@ func (r *ResponseReporter) Report(ctx context.Context) error {
 	}
 }
 
-// proposeTotals proposes the totals that the state lacks, and deletes those of finished rollouts.
+// proposeTotals proposes the totals and first responses that the state lacks, and forgets finished rollouts.
 func (r *ResponseReporter) proposeTotals(ctx context.Context, totals map[rolloutKey]fsm.Comparison) {
 	ctx, cancel := context.WithTimeout(ctx, responseReportTimeout)
 	defer cancel()
+
 	for key, total := range totals {
-		switch sv, _ := r.views.View().Service(key.service); {
-		case sv.Newest().Number != key.revision || sv.Newest().Outcome != fsm.Rolling:
+		v := r.views.View()
+		sv, _ := v.Service(key.service)
+		if sv.Newest().Number != key.revision || sv.Newest().Outcome != fsm.Rolling {
 			delete(totals, key)
-		case total.New.Requests > sv.ReportedBy(r.self).New.Requests:
-			c := fsm.ReportResponses{Node: r.self, Service: key.service, Revision: key.revision, Total: total}
-			if _, err := r.propose(ctx, c); err != nil {
-				r.log.Debug("failed to report responses", "service", key.service, "reason", err)
-			}
+			continue
+		}
+
+		first := unreportedFirstResponse(v, sv, r.counts)
+		if first == "" && total.New.Requests <= sv.ReportedBy(r.self).New.Requests {
+			continue
+		}
+
+		c := fsm.ReportResponses{
+			Node: r.self, Service: key.service, Revision: key.revision, Total: total, FirstResponse: first,
+		}
+		if _, err := r.propose(ctx, c); err != nil {
+			r.log.Debug("failed to report responses", "service", key.service, "reason", err)
 		}
 	}
 }

@@ -25,6 +25,7 @@ type responseFixture struct {
 	noLeader atomic.Bool
 	mu       sync.Mutex
 	counts   []proxy.BuildResponses
+	proxy    *proxy.Proxy // if set, it replaces counts
 	stop     func()
 }
 
@@ -47,6 +48,9 @@ func (f *responseFixture) start() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return slices.Clone(f.counts)
+	}
+	if f.proxy != nil {
+		r.counts = f.proxy.BuildResponses
 	}
 	r.ping = func(ctx context.Context, node string) error {
 		if node == "n3" {
