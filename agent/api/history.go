@@ -52,6 +52,8 @@ type RolloutResponses struct {
 	Old VersionResponses `json:"old"`
 	// TooFew is true if the rollout succeeded with too few requests to check rollout.max_errors.
 	TooFew bool `json:"too_few,omitempty"`
+	// NoResponse is true if it succeeded although the new version had responded to none of its requests.
+	NoResponse bool `json:"no_response,omitempty"`
 }
 
 // VersionResponses describes the responses of one version.
@@ -67,5 +69,6 @@ func responsesOf(r fsm.Revision) RolloutResponses {
 		return VersionResponses{c.Requests, c.Failures, float64(c.LatencyUS/max(1, c.Requests)) / 1000}
 	}
 	tooFew := r.Code.OrParsed(fsm.TextOfRevision, r.Reason) == fsm.CauseTooFewRequests
-	return RolloutResponses{version(r.Responses.New), version(r.Responses.Old), tooFew}
+	noResponse := tooFew && r.FirstResponse == fsm.FirstResponseAwaited
+	return RolloutResponses{version(r.Responses.New), version(r.Responses.Old), tooFew, noResponse}
 }

@@ -34,14 +34,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		s := replicaSetOf(v, sv, moves, now)
 		failedRequests := responseFailure(sv)
 		if failedRequests == "" && s.rolloutSucceeded(v, now) {
-			code := fsm.CauseOther
-			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
-			if sv.Completed() {
-				reason = "completed with exit code 0"
-			} else if hasTooFewRequests(sv) {
-				code, reason = fsm.CauseTooFewRequests, reason+fsm.ReasonTooFewRequests
-			}
-
+			code, reason := s.successReason()
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,
 				Outcome: fsm.Good, Reason: reason, Code: code}, reason})
 			continue
@@ -117,7 +110,7 @@ func (s replicaSet) rolloutSucceeded(v *fsm.State, now int64) bool {
 	if s.service.Completed() {
 		return true
 	}
-	return !s.service.Spec.RunOnce && s.rolledOut(v, now)
+	return !s.service.Spec.RunOnce && !awaitsResponse(s.service, now) && s.rolledOut(v, now)
 }
 
 // rolledOut reports whether the service has the wanted number of rows, all on the newest build and
@@ -314,6 +307,10 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	}
 	if reason := cmp.Or(s.replicaRolloutObstacle(v, now), s.readinessObstacle(), s.imageObstacle(v)); reason != "" {
 		p.Reason += "; " + reason
+	}
+	if awaitsResponse(sv, now) && now >= newest.ResponseWaitFrom {
+		p.Reason += "; " + noResponseReason + "; waiting for one, for at most rollout.healthy_within"
+		p.DueMS = responseDeadline(sv) - now
 	}
 
 	target, ok := rollbackTarget(v, sv)

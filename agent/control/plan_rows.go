@@ -194,6 +194,12 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 	if finishesInPlace(s.service, row, n, now) {
 		return true
 	}
+
+	servesOlderBuild := row.Status && row.Build != s.service.Newest().Build
+	if servesOlderBuild && awaitsResponse(s.service, now) {
+		return true
+	}
+
 	return s.replicated && s.awaitsSteadyReplica(v, row)
 }
 

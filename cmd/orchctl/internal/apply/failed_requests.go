@@ -18,10 +18,17 @@ const (
 )
 
 // warnOfFailedRequests names the way back from each version that failed most of its requests, if the old version did
-// not. That is no error, because a maintenance page is a valid deployment.
+// not, or that responded to none. That is no error, because a maintenance page or a long poll is valid.
 func (a *applier) warnOfFailedRequests(watches []*await.Rollout) {
 	for _, w := range watches {
 		r := a.compareVersions(w)
+		if r.NoResponse {
+			fmt.Fprintf(a.Stderr, "warning: the new version of %s has not responded to any of its requests, so it may hang\n",
+				w.Service)
+			a.suggestRollback(w.Service)
+			continue
+		}
+
 		if r.New.Failures < minFailuresToWarn || !failedMost(r.New) || failedMost(r.Old) {
 			continue
 		}
@@ -34,9 +41,13 @@ func (a *applier) warnOfFailedRequests(watches []*await.Rollout) {
 
 		fmt.Fprintf(a.Stderr, "warning: the new version of %s failed %d of %d requests, and the old one %d of %d\n",
 			w.Service, r.New.Failures, r.New.Requests, r.Old.Failures, r.Old.Requests)
-		if !a.target().isDisposable() {
-			fmt.Fprintf(a.Stderr, "    to return to the old version, run 'orchctl rollback %s'\n", w.Service)
-		}
+		a.suggestRollback(w.Service)
+	}
+}
+
+func (a *applier) suggestRollback(service string) {
+	if !a.target().isDisposable() {
+		fmt.Fprintf(a.Stderr, "    to return to the old version, run 'orchctl rollback %s'\n", service)
 	}
 }
 
@@ -44,7 +55,7 @@ func (a *applier) warnOfFailedRequests(watches []*await.Rollout) {
 // compared by the service's statistics. The result is zero if they cannot be read, because the apply has succeeded.
 func (a *applier) compareVersions(w *await.Rollout) api.RolloutResponses {
 	revision, ok := w.FinishedUpdate()
-	if !ok || revision.Responses.New.Requests > 0 {
+	if !ok || revision.Responses.New.Requests > 0 || revision.Responses.NoResponse {
 		return revision.Responses
 	}
 

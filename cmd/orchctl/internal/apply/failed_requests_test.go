@@ -59,6 +59,39 @@ func TestWaitWarnsOfAVersionThatFailsMostRequests(t *testing.T) {
 	}
 }
 
+func TestWaitWarnsOfAVersionThatHasNotResponded(t *testing.T) {
+	l := clitest.ServeActs(t)
+	clitest.Propose(t, l, fsm.SetLevel{Level: fsm.ExplicitSettingsLevel, Seen: 1 << 20})
+	if err := os.Symlink("run/node1/orchd.sock", "n1.sock"); err != nil {
+		t.Fatal(err)
+	}
+
+	spec, err := os.ReadFile("two.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile("two.yaml", append(spec, "\nrollout: {max_errors: 5%}\n"...), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	clitest.InterceptRequests(t, func(http.ResponseWriter, *http.Request) bool {
+		if newest := clitest.NewestOf(l, "acts"); newest.Number == 2 && newest.Outcome == fsm.Rolling {
+			clitest.Propose(t, l,
+				fsm.ReportResponses{Node: "n1", Service: "acts", Revision: 2, FirstResponse: fsm.FirstResponseAwaited})
+			clitest.Propose(t, l, fsm.EndRollout{
+				Service: "acts", Revision: 2, Outcome: fsm.Good, Reason: "healthy", Code: fsm.CauseTooFewRequests,
+			})
+		}
+		return false
+	})
+
+	const want = "warning: the new version of acts has not responded to any of its requests, so it may hang\n" +
+		"    to return to the old version, run 'orchctl rollback acts'\n"
+	if stderr := clitest.WarningsOf(t, "apply -f two.yaml --yes --wait 30s"); !strings.HasSuffix(stderr, want) {
+		t.Errorf("standard error = %q, want the warning %q", stderr, want)
+	}
+}
+
 func TestWaitComparesVersionsThatNeverServedTogether(t *testing.T) {
 	const warning = "warning: the new version of acts failed 4 of 4 requests"
 	const comparison = warning + ", and the old one 0 of 4\n" +

@@ -225,7 +225,9 @@ func printResponses(w io.Writer, service string, r api.RolloutResponses) {
 		fmt.Fprintf(w, "service %s: new: %s; old: %s\n", service, cli.DescribeResponses(r.New),
 			cli.DescribeResponses(r.Old))
 	}
-	if r.TooFew {
+	if r.NoResponse {
+		fmt.Fprintf(w, "service %s: the new version did not respond within rollout.healthy_within\n", service)
+	} else if r.TooFew {
 		fmt.Fprintf(w, "service %s: too few requests reached both versions to check rollout.max_errors\n", service)
 	}
 }

@@ -1,0 +1,157 @@
+package control
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+// The defaults of rollout.steady and rollout.healthy_within.
+const (
+	defaultSteady        = 10 * time.Second
+	defaultHealthyWithin = 30 * time.Second
+)
+
+// beginWatchedUpdate returns once the first container of revision 2 is healthy.
+func beginWatchedUpdate(c *fakeCluster, limit fsm.Percent, order string) {
+	c.mustPropose(fsm.SetLevel{Level: fsm.ExplicitSettingsLevel, Seen: c.View().Applied})
+	c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) {
+		s.Rollout = fsm.Rollout{
+			Parallel: 1, Order: order, MaxErrors: limit,
+			Steady: fsm.Duration(defaultSteady), HealthyWithin: fsm.Duration(defaultHealthyWithin),
+		}
+	})})
+
+	c.waitUntil(time.Minute, "a new container is healthy", func(v *fsm.State) bool { return countHealthyOfBuild(v, 2) > 0 })
+}
+
+func countHealthyOfBuild(v *fsm.State, build uint64) int {
+	isOther := func(row fsm.Container) bool { return row.Build != build }
+	return countHealthy(slices.DeleteFunc(slices.Clone(v.Rows("acts")), isOther))
+}
+
+func servesOldVersion(n int) func(*fsm.State) bool {
+	return func(v *fsm.State) bool { return countHealthyOfBuild(v, 1) == n && revisionIs(2, fsm.Rolling)(v) }
+}
+
+func reportFirstResponse(c *fakeCluster, node string, first fsm.FirstResponse) {
+	revision := c.View().Services[0].Newest().Number
+	c.mustPropose(fsm.ReportResponses{Node: node, Service: "acts", Revision: revision, FirstResponse: first})
+}
+
+// timeUpdate returns how long an update of three containers takes in virtual time, and its reason. The reports are
+// two seconds apart.
+func timeUpdate(
+	t *testing.T, limit fsm.Percent, order string, reports ...fsm.FirstResponse,
+) (took time.Duration, reason string) {
+	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
+		beginWatchedUpdate(c, limit, order)
+		began := time.Now()
+
+		for _, first := range reports {
+			reportFirstResponse(c, "a", first)
+			c.holdsFor(2*time.Second, "the update is under way", revisionIs(2, fsm.Rolling))
+		}
+
+		c.waitUntil(5*time.Minute, "the update is good", revisionIs(2, fsm.Good))
+		took = time.Since(began)
+		reason = c.View().Services[0].Newest().Reason
+	})
+	return took, reason
+}
+
+func TestWaitForFirstResponseIsBounded(t *testing.T) {
+	const awaited, seen = fsm.FirstResponseAwaited, fsm.FirstResponseSeen
+	const onePass = time.Second
+
+	for name, tc := range map[string]struct {
+		limit   fsm.Percent
+		order   string
+		reports []fsm.FirstResponse
+		waits   bool
+	}{
+		"ordinary traffic":       {"5%", "", []fsm.FirstResponse{seen}, false},
+		"a slow first response":  {"5%", "", []fsm.FirstResponse{awaited, seen}, false},
+		"a long poll after that": {"5%", "", []fsm.FirstResponse{seen, awaited}, false},
+		"no limit":               {"", "", []fsm.FirstResponse{awaited}, false},
+		"only long polls":        {"5%", "", []fsm.FirstResponse{awaited}, true},
+		"they stop first":        {"5%", fsm.StopFirst, []fsm.FirstResponse{awaited}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withoutTraffic, _ := timeUpdate(t, tc.limit, tc.order)
+			took, reason := timeUpdate(t, tc.limit, tc.order, tc.reports...)
+
+			var want time.Duration
+			if tc.waits {
+				want = defaultHealthyWithin
+			}
+			if delay := took - withoutTraffic; (delay - want).Abs() > onePass {
+				t.Errorf("the update was delayed by %v, want %v", delay, want)
+			}
+			if strings.Contains(reason, noResponseReason) != tc.waits {
+				t.Errorf("reason = %q, want a warning: %t", reason, tc.waits)
+			}
+		})
+	}
+}
+
+func TestHangingVersionIsRolledBackAcrossLeaders(t *testing.T) {
+	withDeployedService(t, 2, nil, func(c *fakeCluster, stop func()) {
+		beginWatchedUpdate(c, "5%", "")
+		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)
+		c.holdsFor(15*time.Second, "the old version serves", servesOldVersion(2))
+
+		pending := Upcoming(c.View(), nowMillis(), nil)
+		if len(pending) != 1 || !strings.Contains(pending[0].Reason, noResponseReason) || pending[0].DueMS == noDueTime {
+			t.Errorf("pending = %+v, want the wait for a response, with its end", pending)
+		}
+
+		stop()
+		_, stopNext := c.startLeader("b")
+		defer stopNext()
+		c.holdsFor(20*time.Second, "the old version serves until the requests time out", servesOldVersion(2))
+
+		reportFailures(c, "a", 2, 20, 20)
+		c.waitUntil(2*time.Second, "the update is rolled back", func(v *fsm.State) bool {
+			return v.Services[0].Newest().From == 1
+		})
+		c.waitUntil(5*time.Second, "only the old version runs", allRunning(2, "acts:1"))
+	})
+}
+
+func TestFirstResponseEndsTheWait(t *testing.T) {
+	withDeployedService(t, 1, nil, func(c *fakeCluster, _ func()) {
+		beginWatchedUpdate(c, "5%", "")
+		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)
+		c.holdsFor(15*time.Second, "the old version serves", servesOldVersion(1))
+
+		reportFirstResponse(c, "b", fsm.FirstResponseSeen)
+		c.waitUntil(2*time.Second, "the old container is replaced", servesOldVersion(0))
+	})
+}
+
+func TestFirstRequestHangsAfterTheLastReplacement(t *testing.T) {
+	withDeployedService(t, 1, nil, func(c *fakeCluster, _ func()) {
+		beginWatchedUpdate(c, "5%", "")
+		c.waitUntil(time.Minute, "the old container is replaced", servesOldVersion(0))
+
+		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)
+		c.holdsFor(defaultHealthyWithin-time.Second, "the update waits", revisionIs(2, fsm.Rolling))
+		c.waitUntil(3*time.Second, "the update goes on", revisionIs(2, fsm.Good))
+	})
+}
+
+func TestRollbackWaitsForNoResponse(t *testing.T) {
+	withDeployedService(t, 2, nil, func(c *fakeCluster, _ func()) {
+		beginWatchedUpdate(c, "5%", "")
+		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:3", func(s *fsm.Spec) { s.Rollout.MaxErrors = "5%" })})
+
+		c.mustPropose(fsm.RollBack{Service: "acts", Left: 3, To: 2, By: "alice"})
+		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)
+		c.waitUntil(defaultHealthyWithin, "the rollback is good", revisionIs(4, fsm.Good))
+	})
+}
