@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -91,6 +92,9 @@ func (u *watchedUpdate) newProxy(ctx context.Context, v *fsm.State) *proxy.Proxy
 
 // run sends requests at random times, and returns the revision as it is after defaultWait.
 func (u *watchedUpdate) run(t *testing.T) (revision fsm.Revision) {
+	// The race detector aborts if two threads use a bubble's timers; see https://github.com/golang/go/issues/78156.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+
 	synctest.Test(t, func(t *testing.T) {
 		var running sync.WaitGroup
 		ctx, cancel := context.WithTimeout(t.Context(), defaultWait)
