@@ -122,6 +122,30 @@ func TestHangingVersionIsRolledBackAcrossLeaders(t *testing.T) {
 	})
 }
 
+func TestQuietServiceIsRolledBackOnlyIfItsNewVersionAloneFails(t *testing.T) {
+	for name, tc := range map[string]struct {
+		first                    fsm.FirstResponse
+		newFailures, oldFailures int64
+		want                     fsm.Outcome
+	}{
+		"the long polls of one visitor": {fsm.FirstResponseAwaited, 4, 0, fsm.Good},
+		"long polls end on both":        {fsm.FirstResponseAwaited, 5, 1, fsm.Good},
+		"it has responded":              {fsm.FirstResponseSeen, 5, 0, fsm.Good},
+		"it hangs":                      {fsm.FirstResponseAwaited, 5, 0, fsm.Failed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDeployedService(t, 2, nil, func(c *fakeCluster, _ func()) {
+				beginWatchedUpdate(c, "5%", "")
+				total := fsm.CompareWindow(fsm.ResponseCounts{Requests: tc.newFailures, Failures: tc.newFailures},
+					fsm.ResponseCounts{Requests: 8, Failures: tc.oldFailures})
+				c.mustPropose(fsm.ReportResponses{Node: "a", Service: "acts", Revision: 2, Total: total, FirstResponse: tc.first})
+
+				c.waitUntil(5*time.Minute, "the update has ended as it should", revisionIs(2, tc.want))
+			})
+		})
+	}
+}
+
 func TestFirstResponseEndsTheWait(t *testing.T) {
 	withDeployedService(t, 1, nil, func(c *fakeCluster, _ func()) {
 		beginWatchedUpdate(c, "5%", "")

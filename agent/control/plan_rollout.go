@@ -32,7 +32,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		}
 
 		s := replicaSetOf(v, sv, moves, now)
-		failedRequests := responseFailure(sv)
+		failedRequests := responseFailure(sv, now)
 		if failedRequests == "" && s.rolloutSucceeded(v, now) {
 			code, reason := s.successReason()
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,

@@ -9,13 +9,23 @@ import (
 
 const noResponseReason = "the new version has not responded to any of its requests"
 
+// minHungRequests is how many requests must fail for the rollback of a version that has responded to none. Fewer
+// may be the long polls of one visitor.
+const minHungRequests = 5
+
 // responseFailure returns why the responses of the newest revision fail its rollout, or "".
-func responseFailure(sv fsm.Service) string {
+func responseFailure(sv fsm.Service, now int64) string {
 	responses, limit := sv.Newest().Responses, sv.Spec.Rollout.MaxErrors
-	if !sv.JudgedByResponses() || !responses.Exceeds(limit) {
-		return ""
+	if sv.JudgedByResponses() && responses.Exceeds(limit) {
+		return fmt.Sprintf("more failed requests than rollout.max_errors (%s) allows: %s", limit, responses.Summary())
 	}
-	return fmt.Sprintf("more failed requests than rollout.max_errors (%s) allows: %s", limit, responses.Summary())
+
+	// A quiet service never collects enough requests for that comparison.
+	failsAlone := responses.New.Failures >= minHungRequests && responses.Old.Failures == 0
+	if lacksResponse(sv) && now >= responseDeadline(sv) && failsAlone {
+		return noResponseReason + ": " + responses.Summary()
+	}
+	return ""
 }
 
 // hasTooFewRequests reports whether a rollout would succeed without a verdict on its responses.
