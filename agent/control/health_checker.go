@@ -212,11 +212,11 @@ func (h *healthChecker) describeCheck(v *fsm.State, w *rowWatch, r probeResult) 
 	return health.Check{
 		View: v, Service: sv, Row: w.row,
 		Result: resultOf(r.err), Unreachable: r.unreachable, Began: r.began, Ended: h.cfg.Now(),
-		IsLocal:      isLocal,
-		IsGuessed:    marksOf(sv.RevisionOf(w.row)).GuessedCheck,
-		MayBeAnother: isLocal && h.cfg.Reconciled != nil && !h.cfg.Reconciled(),
-		LastServed:   max(w.lastServed, h.successes.lastSuccess(w.row)), // a busy node may miss a poll
-		IsStuck:      w.stuck.latest(),
+		IsLocal:            isLocal,
+		IsGuessed:          marksOf(sv.RevisionOf(w.row)).GuessedCheck,
+		AddressMayBeReused: isLocal && h.cfg.Reconciled != nil && !h.cfg.Reconciled(),
+		LastServed:         max(w.lastServed, h.successes.lastSuccess(w.row)), // a busy node may miss a poll
+		IsStuck:            w.stuck.latest(),
 	}
 }
 

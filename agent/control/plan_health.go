@@ -49,7 +49,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service) {
 	switch {
 	case rule.State == fsm.RowStarting:
 		rp.showStartFailure(row, sv, rp.History(row))
-	case step == health.Record:
+	case step == health.SetState:
 		rp.recordState(row, sv, rule)
 	case step == health.Restart:
 		rp.restartByRule(row, sv, rule)
@@ -85,7 +85,7 @@ func (rp *repairPlanner) restartByRule(row fsm.Container, sv fsm.Service, rule h
 	case rule.Stop == health.Drain:
 		deadline := rp.now + splitRows(rp.v, sv).drainTime()
 		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: deadline, Reason: reason}, reason)
-	case rule.Stop == health.SignalIfData && hasDataToSave:
+	case rule.Stop == health.KillUnlessVolume && hasDataToSave:
 		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: rp.now, Reason: reason}, reason)
 	default:
 		rp.restart(row, fsm.CauseOther, reason)

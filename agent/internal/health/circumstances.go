@@ -125,9 +125,9 @@ func (s subject) failingRowServesBetter() bool {
 	})
 }
 
-// maySpare reports whether the row may be restarted while no container passes. Rows take turns, and the last
+// mayRestartNow reports whether the row may be restarted while no container passes. Rows take turns, and the last
 // one that answers stays for as long as a fresh one does not.
-func (s subject) maySpare() bool {
+func (s subject) mayRestartNow() bool {
 	if s.restarting[s.service.Name] {
 		return false
 	}

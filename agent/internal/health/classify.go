@@ -30,8 +30,8 @@ type Check struct {
 
 	IsLocal   bool // the row runs on the leader
 	IsGuessed bool // its Compose file has no check
-	// MayBeAnother is true while the row's address may still be that of another container.
-	MayBeAnother bool
+	// AddressMayBeReused is true while the row's address may still be that of another container.
+	AddressMayBeReused bool
 	// Unreachable says why the declared port of a new container does not answer, or is nil.
 	Unreachable error
 	// LastServed is when (ms) the container last served a request, as far as that is known.

@@ -46,7 +46,7 @@ func TestClassification(t *testing.T) {
 		busyStuck   = Check{Result: timeout.Result, LastServed: now - 1, IsStuck: true}
 		servedEarly = Check{Result: timeout.Result, LastServed: ago(5 * time.Second)}
 		unreachable = Check{Result: pass.Result, Unreachable: errors.New("refused")}
-		ofAnother   = Check{Result: pass.Result, MayBeAnother: true}
+		ofAnother   = Check{Result: pass.Result, AddressMayBeReused: true}
 	)
 	isNew := startedAgo(time.Second)
 	byConnection := withSpec(func(s *fsm.Spec) { s.Health.Type = fsm.HealthTCP })

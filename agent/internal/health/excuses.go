@@ -77,7 +77,7 @@ func (h *History) allowMissingDefaultPath(c Check, builds *PassedBuilds) Result 
 	s := c.spec()
 	if c.Result.Outcome == Succeeded {
 		h.lacksDefaultPath = false
-		if s.HealthType() == fsm.HealthHTTP && s.UsesDefaultHealthCheck() && !c.MayBeAnother {
+		if s.HealthType() == fsm.HealthHTTP && s.UsesDefaultHealthCheck() && !c.AddressMayBeReused {
 			builds.defaultPath.add(c.Row.Build)
 		}
 	}
@@ -154,7 +154,7 @@ func (c Check) commandNeverPassed(builds PassedBuilds) bool {
 	if HasFailingRow(c.View, c.Service) || (passedEarly && MayFailOpen(c.View, c.Service, row)) {
 		return false
 	}
-	return row.Status || milliseconds(c.Ended-row.Since) >= limit // Since restarts with Status
+	return row.Status || milliseconds(c.Ended-row.Since) >= limit // Since is reset whenever Status changes
 }
 
 // mayBeOverloaded leaves out a version on trial, which must pass its checks, and a replica, whose kill fences it.

@@ -17,7 +17,7 @@ type History struct {
 	WasHealthy bool
 	Failures   int // consecutive
 	// StreakSince is when (ms) the first of the consecutive passes or failures ended. CheckedAt is when the
-	// latest began. If that is later, the result is known to have held between the two.
+	// latest began. If CheckedAt is the later one, the result has held for the whole time between them.
 	StreakSince, CheckedAt int64
 
 	Doubt Doubt
@@ -79,7 +79,7 @@ func NewHistory(row fsm.Container) History {
 	return History{lacksDefaultPath: HasFailedCheck(row)} // the last leader saw no crash in it
 }
 
-// NoteRow takes over from a row that it has been healthy, possibly under an earlier leader.
+// NoteRow sets WasHealthy if the stored row shows it, as after an election.
 func (h *History) NoteRow(row fsm.Container) {
 	switch row.Health() {
 	case fsm.RowStarting, fsm.RowDown, fsm.RowBackingOff:

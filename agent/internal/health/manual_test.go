@@ -28,16 +28,14 @@ func inWords(d time.Duration) string {
 
 func waitInWords(rule Rule) string {
 	switch w := rule.wait; {
-	case rule.Stop == NoRestart:
-		return "never"
 	case w == atOnce:
-		return "no time"
+		return "0 s"
 	case w.fixed == 0:
 		return string(w.variable)
 	case w.variable == "":
 		return inWords(w.fixed)
 	default:
-		return inWords(w.fixed) + " and " + string(w.variable)
+		return inWords(w.fixed) + " plus " + string(w.variable)
 	}
 }
 
@@ -67,8 +65,10 @@ func TestManualHasTheOtherNumbers(t *testing.T) {
 		"restarted every " + inWords(sharedFailureWait),
 		"One starts after " + inWords(standInAfter),
 		"The " + inWords(noStandInWait) + " begin again",
-		"after " + inWords(warmUpTime) + " of failed checks if it answers, or after " + inWords(warmUpLimit),
+		"after " + inWords(warmUpTime) + " of failed checks if it answers",
+		"5xx is enough after " + inWords(warmUpLimit),
 		"most requests in the last " + inWords(SuccessWindow),
+		"with a timeout of " + inWords(SuccessWindow),
 	} {
 		if !strings.Contains(manual, want) {
 			t.Errorf("docs/reference/health.md does not say %q", want)

@@ -47,13 +47,13 @@ type Step int
 
 // The steps.
 const (
-	Wait    Step = iota
-	Record       // the rule's state and rotation
-	Restart      // as the rule's Stop says
+	Wait     Step = iota
+	SetState      // to the rule's, with its rotation
+	Restart       // as the rule's Stop says
 )
 
 // Decide returns the rule for a running row on a live node, and the next step. The rule is zero while the checks
-// show nothing certain.
+// show nothing certain. A restart after a wait takes two plans: the first stores the state, which starts the wait.
 func (p *Policy) Decide(sv fsm.Service, row fsm.Container) (Rule, Step) {
 	s := p.subject(sv, row)
 	state, isCertain := s.diagnose()
@@ -65,10 +65,10 @@ func (p *Policy) Decide(sv fsm.Service, row fsm.Container) (Rule, Step) {
 	isRecorded := row.Status == rule.InRotation && (row.Health() == state || state == fsm.RowDown)
 
 	switch {
-	case rule.Stop == Kill && rule.wait == atOnce:
+	case rule.wait == atOnce:
 		return rule, Restart
 	case !isRecorded:
-		return rule, Record
+		return rule, SetState
 	case rule.Stop == NoRestart, rule.Stop == Replace, !s.isDue(rule): // the plan for the rows replaces
 		return rule, Wait
 	}
@@ -88,9 +88,11 @@ func (s subject) diagnose() (state fsm.RowHealth, isCertain bool) {
 		return recorded, true
 	case h.Passes():
 		return fsm.RowHealthy, recorded != fsm.RowFailingCheck || h.Verdict == Excused || h.streakLength() >= recoveryTime
-	case !h.Fails(), s.spec().RunOnce: // that has no check, so a failure dates from when its node was down
+	case !h.Fails():
 		return "", false
-	case s.failsButAnswers() && s.hasFailedEnough():
+	case s.spec().RunOnce: // such a service has no check, so the failure dates from when its node was down
+		return "", false
+	case s.failsButAnswers() && s.entersFailingCheck():
 		return fsm.RowFailingCheck, true
 	case s.isStarting():
 		return fsm.RowStarting, true
@@ -150,9 +152,9 @@ func (s subject) failsButAnswers() bool {
 	return h.Serving == ServesSomething
 }
 
-// hasFailedEnough reports whether a row that fails but answers is RowFailingCheck by now. A new container becomes
+// entersFailingCheck reports whether a row that fails but answers is RowFailingCheck by now. A new container becomes
 // so only by joining a shared failure. Otherwise each restart would leave one fewer for the pages that work.
-func (s subject) hasFailedEnough() bool {
+func (s subject) entersFailingCheck() bool {
 	h := s.history
 	if h.WasHealthy {
 		return HasFailedCheck(s.row) || s.isFailureConfirmed()
@@ -176,7 +178,7 @@ func (s subject) isDue(rule Rule) bool {
 	if rule.State != fsm.RowFailingCheck {
 		return s.now >= due
 	}
-	return s.history.CheckedAt >= due && (!rule.InRotation || s.maySpare())
+	return s.history.CheckedAt >= due && (!rule.InRotation || s.mayRestartNow())
 }
 
 // restartTime returns when (ms) a rule restarts a row that is recorded in its state.

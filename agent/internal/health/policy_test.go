@@ -79,19 +79,19 @@ func TestDecide(t *testing.T) {
 	}{
 		"healthy":         {nil, fsm.RowHealthy, in, Wait},
 		"not checked yet": {with(fails(Unknown, 0)), "", out, Wait},
-		"first pass":      {with(startedAgo(s)), fsm.RowHealthy, in, Record},
+		"first pass":      {with(startedAgo(s)), fsm.RowHealthy, in, SetState},
 		"starting":        {with(startedAgo(14*s), fails(Refused, 9)), fsm.RowStarting, out, Wait},
 		"start timed out": {with(startedAgo(15*s), fails(Refused, 9)), down, out, Restart},
 
-		"fails alone":            {with(fails(Failed, 1)), check, out, Record},
+		"fails alone":            {with(fails(Failed, 1)), check, out, SetState},
 		"fails alone for 4 s":    {with(failingFor(4*s), outFor(4*s)), check, out, Wait},
 		"fails alone for 5 s":    {with(failingFor(5*s), outFor(5*s)), check, out, Restart},
-		"the other is unchecked": {with(fails(Failed, 1), otherUnchecked), check, in, Record},
+		"the other is unchecked": {with(fails(Failed, 1), otherUnchecked), check, in, SetState},
 		"passes for 2 s":         {with(failingFor(m), passingFor(2*s)), "", out, Wait},
-		"passes for 3 s":         {with(failingFor(m), passingFor(3*s)), fsm.RowHealthy, in, Record},
+		"passes for 3 s":         {with(failingFor(m), passingFor(3*s)), fsm.RowHealthy, in, SetState},
 
-		"all fail":                   {with(fails(Failed, 1), otherFails), check, in, Record},
-		"the other fails too now":    {with(failingFor(4*s), outFor(4*s), otherFails), check, in, Record},
+		"all fail":                   {with(fails(Failed, 1), otherFails), check, in, SetState},
+		"the other fails too now":    {with(failingFor(4*s), outFor(4*s), otherFails), check, in, SetState},
 		"all fail for 4 min":         {with(failingFor(4*m), otherFails), check, in, Wait},
 		"all fail for 5 min":         {with(failingFor(5*m), otherFails), check, in, Restart},
 		"it is the other's turn":     {with(failingFor(5*m), otherFails, otherFailsLonger), check, in, Wait},
@@ -103,17 +103,17 @@ func TestDecide(t *testing.T) {
 		"the database is just back":  {with(failingFor(2*m), otherFails, noStandIn, database(29*s)), check, in, Wait},
 		"the database is long back":  {with(failingFor(2*m), otherFails, noStandIn, database(30*s)), check, in, Restart},
 		"the database keeps leaving": {with(failingFor(5*m), otherFails, noStandIn, database(s)), check, in, Restart},
-		"joins a shared failure":     {with(startedAgo(6*s), fails(Failed, 5), serves, otherFails), check, in, Record},
+		"joins a shared failure":     {with(startedAgo(6*s), fails(Failed, 5), serves, otherFails), check, in, SetState},
 
 		"two timeouts":            {with(fails(Timeout, 2)), "", out, Wait},
-		"three timeouts":          {with(fails(Timeout, 3)), silent, out, Record},
-		"the only one times out":  {with(fails(Timeout, 3), otherStarts), silent, in, Record},
+		"three timeouts":          {with(fails(Timeout, 3)), silent, out, SetState},
+		"the only one times out":  {with(fails(Timeout, 3), otherStarts), silent, in, SetState},
 		"silent for 59 s":         {with(silentFor(59*s), outFor(59*s)), silent, out, Wait},
 		"silent for 60 s":         {with(silentFor(m), outFor(m)), silent, out, Restart},
-		"times out, but answers":  {with(fails(Timeout, 3), serves), check, out, Record},
+		"times out, but answers":  {with(fails(Timeout, 3), serves), check, out, SetState},
 		"so, but not for so long": {with(failingFor(59*s), outFor(59*s), fails(Timeout, 9), serves), check, out, Wait},
 
-		"port closes":           {with(fails(ClosedPort, 1)), closed, out, Record},
+		"port closes":           {with(fails(ClosedPort, 1)), closed, out, SetState},
 		"port closed for 4 min": {with(fails(ClosedPort, 9), outFor(4*m), portClosed), closed, out, Wait},
 		"port closed for 5 min": {with(fails(ClosedPort, 9), outFor(5*m), portClosed), closed, out, Restart},
 
@@ -123,10 +123,10 @@ func TestDecide(t *testing.T) {
 		"the failure is held":  {with(fails(Refused, 1), doubt(Doubt{Held: true})), "", out, Wait},
 		"its node disagrees":   {with(fails(Refused, 1), doubt(Doubt{NeedsOpinion: true, Owner: OwnerDisagrees})), "", out, Wait},
 		"its node agrees":      {with(fails(Refused, 1), doubt(Doubt{NeedsOpinion: true, Owner: OwnerAgrees})), down, out, Restart},
-		"its node is silent":   {with(fails(Refused, 1), doubt(Doubt{NeedsOpinion: true, Owner: OwnerUnreachable})), down, out, Record},
+		"its node is silent":   {with(fails(Refused, 1), doubt(Doubt{NeedsOpinion: true, Owner: OwnerUnreachable})), down, out, SetState},
 		"its node drains":      {with(fails(Refused, 9), outFor(time.Hour), leaving), down, out, Wait},
 		"in backoff":           {with(fails(Failed, 1), outFor(s), backoff), down, out, Restart},
-		"recovered in backoff": {with(fails(Failed, 1), otherFails, backoff), check, in, Record},
+		"recovered in backoff": {with(fails(Failed, 1), otherFails, backoff), check, in, SetState},
 	} {
 		sc := sceneWith(tt.scene)
 		rule, step := NewPolicy(sc.view, sc, now).Decide(*sc.service(), *sc.row)

@@ -9,18 +9,18 @@ import (
 // table says what follows from a state. The first rule that matches applies. A container that still answers is
 // stopped only if another does better, or after a wait, because most checks ask a database.
 var table = []Rule{
-	{fsm.RowStarting, always, outOfRotation, startTimeout, sinceStatusChange, Kill},
+	{fsm.RowStarting, always, outOfRotation, startTimeout, sinceStatusChange, Kill}, // by then it is RowDown
 	{fsm.RowHealthy, always, inRotation, never, nil, NoRestart},
 	{fsm.RowFailingRequests, always, inRotation, after(FailingReplaceInterval), sinceLastReplacement, Replace},
 
-	{fsm.RowFailingCheck, anotherPasses, outOfRotation, afterBackoffAnd(aloneWait), sinceStatusChange, Drain},
+	{fsm.RowFailingCheck, anotherPasses, outOfRotation, afterBackoffAnd(failsAloneWait), sinceStatusChange, Drain},
 	{fsm.RowFailingCheck, restartWasTried, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
 	{fsm.RowFailingCheck, standInPossible, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
 	{fsm.RowFailingCheck, dependencyDown, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
-	{fsm.RowFailingCheck, always, inRotation, after(noStandInWait), sinceFailureOrDependency, Drain},
+	{fsm.RowFailingCheck, always, inRotation, after(noStandInWait), sinceDependenciesUp, Drain},
 
-	{fsm.RowUnresponsive, anotherResponds, outOfRotation, silence, sinceTimeouts, SignalIfData},
-	{fsm.RowUnresponsive, always, inRotation, silence, sinceTimeouts, SignalIfData},
+	{fsm.RowUnresponsive, anotherResponds, outOfRotation, silence, sinceTimeouts, KillUnlessVolume},
+	{fsm.RowUnresponsive, always, inRotation, silence, sinceTimeouts, KillUnlessVolume},
 
 	{fsm.RowPortClosed, always, outOfRotation, after(ClosedPortLimit), sinceStatusChange, Kill},
 
@@ -31,7 +31,7 @@ var table = []Rule{
 
 // The waits of the table.
 const (
-	aloneWait         = 5 * time.Second
+	failsAloneWait    = 5 * time.Second
 	sharedFailureWait = 5 * time.Minute
 	// noStandInWait is short, because only a restart can show whether a fresh container works.
 	noStandInWait = 30 * time.Second
@@ -77,11 +77,11 @@ type Stop string
 
 // The kinds of Stop.
 const (
-	NoRestart    Stop = ""
-	Kill         Stop = "killed"
-	Drain        Stop = "drained and stopped"
-	SignalIfData Stop = "killed; with a volume, stopped"
-	Replace      Stop = "replaced as in an update"
+	NoRestart        Stop = ""
+	Kill             Stop = "killed"
+	Drain            Stop = "drained and stopped"
+	KillUnlessVolume Stop = "killed; with a volume, stopped"
+	Replace          Stop = "replaced as in an update"
 )
 
 // lookUp returns the rule for a state. The last rule of each state always applies.

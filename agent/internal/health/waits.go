@@ -17,14 +17,15 @@ type wait struct {
 type variableWait string
 
 const (
+	endless        variableWait = "never" // for a rule with NoRestart
 	ofStartTimeout variableWait = "`health.start_timeout`"
 	ofSilence      variableWait = "`health.silence`"
-	ofNextBackoff  variableWait = "its backoff"
+	ofNextBackoff  variableWait = "any backoff"
 	ofSetBackoff   variableWait = "its delay"
 )
 
 var (
-	never        = wait{} // the rule's Stop is NoRestart
+	never        = wait{variable: endless}
 	atOnce       = wait{}
 	startTimeout = wait{variable: ofStartTimeout}
 	silence      = wait{variable: ofSilence}
@@ -62,9 +63,9 @@ func sinceFailureOrRestart(s subject) int64 {
 	return max(s.row.UnhealthySince, s.service.UnhealthyRestartAt)
 }
 
-// sinceFailureOrDependency starts the wait again when a dependency returns, because the container has to notice
+// sinceDependenciesUp starts the wait again when a dependency returns, because the container has to notice
 // that. One that returns again and again delays the restart no longer than one that stays down.
-func sinceFailureOrDependency(s subject) int64 {
+func sinceDependenciesUp(s subject) int64 {
 	const maxDelay = sharedFailureWait - noStandInWait
 	upSince, _ := s.dependenciesUpSince()
 	failedAt := s.row.UnhealthySince
