@@ -150,7 +150,7 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 			h.spawn(v, w, func(row fsm.Container, sv fsm.Service) probeResult {
 				r := probeResult{key: rowKeyOf(row), began: h.cfg.Now()}
 				r.err = h.checkHealth(ctx, v, row, sv)
-				r.unreachable = h.checkReach(ctx, v, row, sv, r.err)
+				r.unreachable = h.checkReach(ctx, v, row, sv, r.err, &w.servingReach)
 				return r
 			})
 		}

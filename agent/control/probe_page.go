@@ -24,23 +24,23 @@ type pageTarget struct {
 	protocol string
 	host     string // if it is empty, addr is sent
 	https    bool
-	// mayClose is true if the server may refuse the request by closing the connection, as for a guessed name.
+	// mayClose is true if the name is a guess, which the server may refuse by closing the connection.
 	mayClose bool
 }
 
 func (h *healthChecker) pageTarget(ctx context.Context, v *fsm.State, row fsm.Container) pageTarget {
 	sv, _ := v.Service(row.Service)
 	s := sv.SpecOf(row)
-	seen := h.visitsOf(ctx, v, sv.Name, freshVisits)
+	seen := h.visitsOf(ctx, v, sv.Name)
 
-	stated := statedHost(s)
-	host := cmp.Or(stated, seen.host)
-	if host == "" && len(s.Hosts) > 0 {
+	host := cmp.Or(statedHost(s), seen.host)
+	isGuess := host == ""
+	if isGuess && len(s.Hosts) > 0 {
 		host = strings.Replace(s.Hosts[0], "*", "www", 1)
 	}
 
 	return pageTarget{
-		addr: h.cfg.DialAddr(v, row), protocol: s.Protocol, host: host, mayClose: stated == "",
+		addr: h.cfg.DialAddr(v, row), protocol: s.Protocol, host: host, mayClose: isGuess,
 		https: seen.https || hasCertificate(v, host),
 	}
 }

@@ -55,9 +55,7 @@ func TestFirstDeploymentWithoutNameGetsNoProbe(t *testing.T) {
 		c.holdsFor(5*time.Minute, "nothing is known", func(v *fsm.State) bool { return v.Services[0].ReachOf(1) == 0 })
 
 		c.visit("")
-		c.waitUntil(time.Minute, "the visit is recorded", func(v *fsm.State) bool {
-			return v.Services[0].ReachOf(1) == fsm.ReachHTTP
-		})
+		c.holdsFor(5*time.Minute, "it serves its visitors", allPass(1))
 		if probes := take(); len(probes) > 0 {
 			c.t.Errorf("probes = %v, want none", probes)
 		}
@@ -169,7 +167,8 @@ func TestVisitorsNameIsInNoReason(t *testing.T) {
 	withOneNode(t, func(c *fakeCluster) {
 		c.deploy(guessedWebSpec("web:1"))
 		c.visit("http://stranger.example")
-		c.logProbes(neverRespond)
+		isOld := currentContainers()
+		c.failChecks(frozen, func(container *fakeContainer) bool { return !isOld(container) })
 
 		c.mustPropose(guessedWebSpec("web:2"))
 		c.holdsFor(time.Minute, "the old one serves", onlyFirstBuildServes)
@@ -191,17 +190,47 @@ func TestOnlyValidNamesOfVisitorsAreUsed(t *testing.T) {
 	}
 }
 
-func TestServerThatClosesUnknownRequestsGoesLive(t *testing.T) {
-	for _, hosts := range [][]string{nil, {"shop.example"}} {
-		withOneNode(t, func(c *fakeCluster) {
-			put := guessedWebSpec("web:1")
-			put.Spec.Hosts = hosts
-			c.deploy(put)
-			c.visit("")
+func TestServerThatIgnoresUnknownPathsRestartsAndUpdates(t *testing.T) {
+	for _, ignore := range []http.HandlerFunc{neverRespond, closeConnection} {
+		for _, hosts := range [][]string{nil, {"shop.example"}} {
+			withOneNode(t, func(c *fakeCluster) {
+				c.logProbes(ignore)
+				put := guessedWebSpec("web:1")
+				put.Spec.Hosts = hosts
+				c.deploy(put)
+				c.visit("http://shop.example")
 
-			c.logProbes(closeConnection)
-			put.Spec.Image = "web:2"
-			c.deploy(put)
+				row := mustRow(c.t, c, 1)
+				c.mustPropose(fsm.Relaunch{Row: row.Row(), Node: row.Node, Port: row.Port})
+				c.waitUntil(time.Second, "it serves again", allPass(1))
+
+				put.Spec.Image = "web:2"
+				c.deploy(put)
+			})
+		}
+	}
+}
+
+func TestClosedConnectionIsAnAnswerOnlyForAGuessedName(t *testing.T) {
+	for origin, goesLive := range map[string]bool{"": true, "http://shop.example": false} {
+		withOneNode(t, func(c *fakeCluster) {
+			c.deploy(guessedWebSpec("web:1"))
+			c.visit(origin)
+
+			isOld := currentContainers()
+			c.respondWith(func(container *fakeContainer, _ string) int {
+				if !isOld(container) {
+					panic(http.ErrAbortHandler)
+				}
+				return http.StatusNotFound
+			})
+
+			if goesLive {
+				c.deploy(guessedWebSpec("web:2"))
+				return
+			}
+			c.mustPropose(guessedWebSpec("web:2"))
+			c.holdsFor(time.Minute, "the old one serves", onlyFirstBuildServes)
 		})
 	}
 }

@@ -3,6 +3,8 @@ package control
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"orch/agent/internal/health"
@@ -15,12 +17,8 @@ import (
 // firstResponseTimeout is long, because an abandoned request stays in the queue of a server that is loading.
 const firstResponseTimeout = 15 * time.Second
 
-const (
-	// reachProbeWindow is how long after its first passed check a container may be probed for its reach.
-	reachProbeWindow = time.Minute
-	// maxReachInterval is the longest time between the attempts to learn its reach in other ways.
-	maxReachInterval = 30 * time.Second
-)
+// reachProbeWindow is how long after its first passed check a container may be probed for its reach.
+const reachProbeWindow = time.Minute
 
 // wantedReach returns what a container of a revision should do before it gets requests.
 func wantedReach(r fsm.Revision) fsm.Reach {
@@ -53,8 +51,8 @@ func knownReach(sv fsm.Service, r fsm.Revision) fsm.Reach {
 	return max(checkedReach(r.Spec), sv.ReachOf(r.Build))
 }
 
-// requiredReach returns what a row has yet to show beyond its health check, or 0. seen is how far the
-// requests of visitors have got, which may not be recorded yet.
+// requiredReach returns what a row has yet to show beyond its health check, or 0. seen is how reachable
+// another of its service has just been.
 func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, seen fsm.Reach, now int64) fsm.Reach {
 	hasServed := row.Status || row.WasHealthy || health.HasFailedCheck(row)
 	if hasServed || v.AtLevel() < fsm.ResilienceLevel {
@@ -81,8 +79,9 @@ func requiredReach(v *fsm.State, sv fsm.Service, row fsm.Container, seen fsm.Rea
 
 // checkReach returns an error if a new container, whose health check had the given result, is not reachable.
 func (h *healthChecker) checkReach(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service,
-	result error) error {
-	if requiredReach(v, sv, row, fsm.ReachHTTP, h.cfg.Now()) == 0 { // whatever visitors have seen
+	result error, serving *servingReach) error {
+	most := requiredReach(v, sv, row, fsm.ReachHTTP, h.cfg.Now())
+	if most == 0 {
 		return nil
 	}
 
@@ -91,8 +90,11 @@ func (h *healthChecker) checkReach(ctx context.Context, v *fsm.State, row fsm.Co
 		return nil
 	}
 
-	seen := h.visitsOf(ctx, v, sv.Name, freshVisits).reach
-	required := requiredReach(v, sv, row, seen, h.cfg.Now())
+	required := requiredReach(v, sv, row, 0, h.cfg.Now())
+	if required < most {
+		serving.once.Do(func() { serving.reach = h.probeServingRow(ctx, v, sv) })
+		required = requiredReach(v, sv, row, serving.reach, h.cfg.Now())
+	}
 	if required == 0 {
 		return nil
 	}
@@ -105,12 +107,32 @@ func (h *healthChecker) checkReach(ctx context.Context, v *fsm.State, row fsm.Co
 	return fmt.Errorf("container_port %d does not answer: %w", s.ContainerPort, err)
 }
 
+// servingReach keeps the result of probeServingRow for the checks of one new container.
+type servingReach struct {
+	once  sync.Once
+	reach fsm.Reach
+}
+
+// probeServingRow returns ReachHTTP if a service has visitors, and a container that serves them answers the probe
+// that a new one would get. Visitors alone do not show that, because some servers ignore unknown paths.
+func (h *healthChecker) probeServingRow(ctx context.Context, v *fsm.State, sv fsm.Service) fsm.Reach {
+	rows := v.Rotation(sv.Name)
+	i := slices.IndexFunc(rows, fsm.Container.PassesCheck)
+	if i < 0 || !h.visitsOf(ctx, v, sv.Name).responded {
+		return 0
+	}
+
+	if _, err := h.prober.probePage(ctx, h.pageTarget(ctx, v, rows[i]), unknownPath, servingTimeout); err != nil {
+		return 0
+	}
+	return fsm.ReachHTTP
+}
+
 func (p *prober) probeReach(ctx context.Context, target pageTarget, reach fsm.Reach) error {
 	if reach == fsm.ReachPort {
 		return p.probeOpenPort(ctx, target.addr)
 	}
 
-	target.mayClose = true // the path is a guess, even if the name is not
 	_, err := p.probePage(ctx, target, unknownPath, firstResponseTimeout)
 	return err
 }
@@ -130,19 +152,15 @@ func (h *healthChecker) startReachProbe(ctx context.Context, v *fsm.State, w *ro
 
 	row := w.row
 	age := time.Duration(h.cfg.Now()-w.history.StreakSince) * time.Millisecond
-	interval := min(age/4, maxReachInterval)
-	w.reach.startIfDue(&h.tasks, now, interval, func() fsm.Reach { return h.findReach(ctx, v, row, interval) })
+	w.reach.startIfDue(&h.tasks, now, age/4, func() fsm.Reach { return h.findReach(ctx, v, row) })
 }
 
 // findReach returns how reachable a healthy row is, or 0 if there is nothing new. It prefers what costs the
 // application nothing, and requests a page only under a stated name: Django mails an error for any other.
-func (h *healthChecker) findReach(ctx context.Context, v *fsm.State, row fsm.Container, interval time.Duration) fsm.Reach {
+func (h *healthChecker) findReach(ctx context.Context, v *fsm.State, row fsm.Container) fsm.Reach {
 	sv, _ := v.Service(row.Service)
 	revision := sv.RevisionOf(row)
 	wanted := wantedReach(revision)
-	if h.visitsOf(ctx, v, sv.Name, max(interval, freshVisits)).reach >= wanted {
-		return wanted
-	}
 
 	mayProbe := hasJustStarted(sv, row, h.cfg.Now())
 	if mayProbe && wanted == fsm.ReachHTTP && statedHost(revision.Spec) != "" {

@@ -77,7 +77,8 @@ func TestOpenPortGetsNoRequestsUntilItResponds(t *testing.T) {
 	withOneNode(t, func(c *fakeCluster) {
 		c.deploy(guessedWebSpec("web:1"))
 		c.visit("")
-		c.failChecks(frozen, everyContainer)
+		isOld := currentContainers()
+		c.failChecks(frozen, func(container *fakeContainer) bool { return !isOld(container) })
 
 		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 2})
 		c.holdsFor(time.Minute, "a second container of the same version is loading", healthyRows(1))

@@ -46,6 +46,8 @@ type rowWatch struct {
 	stuck    sideProbe[bool]
 	loopback sideProbe[bool]
 	reach    sideProbe[fsm.Reach]
+
+	servingReach servingReach
 }
 
 // observation returns the history of the checks, with the results of the side probes.

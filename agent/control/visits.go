@@ -19,7 +19,7 @@ const freshVisits = time.Second
 
 // visits is what the proxies have seen of a service.
 type visits struct {
-	reach fsm.Reach // ReachHTTP if a request has had a response, and otherwise 0
+	responded bool // to any request, with any status
 	// host and https are those of a request that succeeded. A stranger may have chosen host, so no reason may quote it.
 	host  string
 	https bool
@@ -32,13 +32,13 @@ type originCache struct {
 	reports map[string]Report
 }
 
-// visitsOf queries the nodes, unless their reports are younger than maxAge.
-func (h *healthChecker) visitsOf(ctx context.Context, v *fsm.State, service string, maxAge time.Duration) visits {
+// visitsOf queries the nodes, unless their reports are fresh.
+func (h *healthChecker) visitsOf(ctx context.Context, v *fsm.State, service string) visits {
 	cache := &h.origins
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 
-	if time.Since(cache.at) >= maxAge {
+	if time.Since(cache.at) >= freshVisits {
 		cache.reports = h.collectReports(ctx, v)
 		cache.at = time.Now()
 	}
@@ -51,7 +51,7 @@ func mergeVisits(reports map[string]Report, service string) (seen visits) {
 	for _, r := range reports {
 		origin, responded := r.Origins[service]
 		if responded || len(r.SinceSuccess[service]) > 0 { // an earlier release reports no origins
-			seen.reach = fsm.ReachHTTP
+			seen.responded = true
 		}
 
 		scheme, host, _ := strings.Cut(origin, "://")
