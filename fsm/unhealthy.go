@@ -14,7 +14,7 @@ func (c Container) ExitedCleanly() bool {
 // FailsTogether reports whether a service is served by unhealthy containers, because none passes its check.
 func (s *State) FailsTogether(service string) bool {
 	rows := s.rows(service)
-	servesUnhealthy := slices.ContainsFunc(rows, func(c Container) bool { return c.isMarkedUnhealthy() && s.InRotation(c) })
+	servesUnhealthy := slices.ContainsFunc(rows, func(c Container) bool { return s.InRotation(c) && !c.IsHealthy() })
 	return servesUnhealthy && !slices.ContainsFunc(rows, Container.PassesCheck)
 }
 

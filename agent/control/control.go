@@ -57,7 +57,7 @@ type Report struct {
 	Trust    uint64 // Trust.Index of the keys in use
 	Loads    []Load
 	// SinceSuccess is how long ago each row last served one of its requests, by service and number. It need
-	// not go back further than SuccessWindow.
+	// not go back further than health.SuccessWindow.
 	SinceSuccess map[string]map[int]time.Duration
 	// Origins has the services that have responded to one of its requests. A value is the scheme and Host of a
 	// request that succeeded, such as "https://shop.example", or empty.

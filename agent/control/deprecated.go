@@ -1,6 +1,9 @@
 package control
 
-import "orch/fsm"
+import (
+	"orch/agent/internal/health"
+	"orch/fsm"
+)
 
 // ErrUnhealthy reports a failed health check. Peers.ProbeFrom may return or wrap it, and
 // errors.Is matches it with every *Unhealthy.
@@ -25,3 +28,8 @@ func ReplicaNotes(v *fsm.State) (notes []string) { return fsm.NoteMessages(repli
 
 // Deprecated: Use [StatusNotes].
 func MemoryNotes(v *fsm.State) (notes []string) { return fsm.NoteMessages(memoryNotes(v)) }
+
+// SuccessWindow is the longest time for which a served request excuses the timeouts of a health check.
+//
+// Deprecated: Report.SinceSuccess may go back any length of time.
+const SuccessWindow = health.SuccessWindow

@@ -15,7 +15,8 @@ const listeningCheck Check = "listening"
 
 // probeHealthPort runs the network health check s of a row. If a guessed check finds no socket, for whatever
 // reason, a connection decides.
-func (c *Control) probeHealthPort(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service, s fsm.Spec) error {
+func (c *Control) probeHealthPort(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service,
+	s fsm.Spec) error {
 	isGuess := s.HealthType() == fsm.HealthTCP && marksOf(sv.RevisionOf(row)).GuessedCheck
 	hasPassed := row.Status || row.WasHealthy
 	if isGuess && hasPassed && c.isSeenListening(ctx, v, row, s) {

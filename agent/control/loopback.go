@@ -39,7 +39,8 @@ func (c *Control) checkLoopback(ctx context.Context, row fsm.Container, s fsm.Sp
 // startLoopbackProbe asks the node of a starting container that does not answer where it listens.
 func (h *healthChecker) startLoopbackProbe(ctx context.Context, v *fsm.State, w *rowWatch, now time.Time) {
 	row := w.row
-	isDue := !w.history.WasHealthy && !w.history.Responded() && h.cfg.Now()-row.Since >= loopbackProbeAfter.Milliseconds()
+	neverResponded := !w.history.WasHealthy && !w.history.Responded()
+	isDue := neverResponded && h.cfg.Now()-row.Since >= loopbackProbeAfter.Milliseconds()
 	if !isDue || h.cfg.ListensOnLoopback == nil || v.AtLevel() < fsm.ResilienceLevel {
 		w.loopback = sideProbe[bool]{}
 		return

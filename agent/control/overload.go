@@ -12,9 +12,6 @@ import (
 // The health check of an overloaded container waits behind its requests, and times out like that of a hung
 // container. Only the overloaded container goes on serving requests, so the leader asks the proxies.
 
-// SuccessWindow is the longest time for which a served request excuses the timeouts of a health check.
-const SuccessWindow = health.SuccessWindow
-
 // successPoller fetches the nodes' reports in the background, so that a slow node delays no health check.
 type successPoller struct {
 	busy   atomic.Bool
@@ -81,8 +78,8 @@ func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *ro
 		return
 	}
 
-	w.stuck.startIfDue(&h.tasks, now, SuccessWindow, func() bool {
-		err := ignoreMissingDefaultPath(h.prober.probe(ctx, addr, s, SuccessWindow))
+	w.stuck.startIfDue(&h.tasks, now, health.SuccessWindow, func() bool {
+		err := ignoreMissingDefaultPath(h.prober.probe(ctx, addr, s, health.SuccessWindow))
 		if err == nil || isRateLimited(err) {
 			return false
 		}

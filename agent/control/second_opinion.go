@@ -14,7 +14,8 @@ import (
 // A check also fails if the leader cannot reach a container that works. So the row's own node is asked.
 
 // secondOpinion asks the owning node to probe a row. The leader probes its own rows again itself.
-func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) health.Opinion {
+func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm.Container,
+	sv fsm.Service) health.Opinion {
 	var err error
 	if row.Node == h.cfg.Node {
 		err = ignoreMissingDefaultPath(h.checkHealth(ctx, v, row, sv))

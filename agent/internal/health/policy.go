@@ -87,7 +87,8 @@ func (s subject) diagnose() (state fsm.RowHealth, isCertain bool) {
 	case h.Passes() && recorded == fsm.RowFailingRequests:
 		return recorded, true
 	case h.Passes():
-		return fsm.RowHealthy, recorded != fsm.RowFailingCheck || h.Verdict == Excused || h.streakLength() >= recoveryTime
+		hasRecovered := h.Verdict == Excused || h.streakLength() >= recoveryTime
+		return fsm.RowHealthy, recorded != fsm.RowFailingCheck || hasRecovered
 	case !h.Fails():
 		return "", false
 	case s.spec().RunOnce: // such a service has no check, so the failure dates from when its node was down
@@ -115,7 +116,7 @@ func (s subject) isStarting() bool {
 	if s.history.WasHealthy || s.row.Status || s.row.Health() == fsm.RowBackingOff {
 		return false
 	}
-	return milliseconds(s.now-s.row.Since) < StartTimeout(s.service, s.row)
+	return s.now < s.restartTime(lookUp(fsm.RowStarting, s.holds))
 }
 
 // isFailureConfirmed reports whether a row has been failing for long enough to act on.

@@ -26,7 +26,7 @@ var table = []Rule{
 
 	{fsm.RowDown, ownerCannotRestart, outOfRotation, never, nil, NoRestart},
 	{fsm.RowDown, always, outOfRotation, atOnce, sinceStatusChange, Kill},
-	{fsm.RowBackingOff, always, outOfRotation, backoffDelay, sinceStatusChange, Kill},
+	{fsm.RowBackingOff, always, outOfRotation, backoffDelay, sinceStatusChange, Kill}, // see control.restartOn
 }
 
 // The waits of the table.

@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/internal/certificates"
+	"orch/agent/internal/health"
 	"orch/agent/internal/network"
 	"orch/agent/internal/storage"
 	"orch/fsm"
@@ -86,7 +87,7 @@ func containersOfDeadNode(v *fsm.State, node string) string {
 // failingContainers reports the containers that pass their health checks but fail requests.
 func failingContainers(v *fsm.State) (out []api.Impairment) {
 	for _, row := range v.Containers {
-		if !row.IsFailing() || row.Health() == fsm.RowFailingCheck {
+		if !row.IsFailing() || health.HasFailedCheck(row) {
 			continue
 		}
 

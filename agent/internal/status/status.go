@@ -19,6 +19,7 @@ import (
 	"orch/agent/handover"
 	"orch/agent/images"
 	"orch/agent/internal/certificates"
+	"orch/agent/internal/health"
 	"orch/agent/internal/network"
 	"orch/agent/internal/plan"
 	"orch/agent/internal/reboot"
@@ -121,7 +122,7 @@ func (sr *Reporter) Report() api.Report {
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
 	r.EngineConfined = sr.EngineConfined != nil && sr.EngineConfined()
 	r.StateHashes = sr.stateHashes()
-	r.SinceSuccess = sr.Proxy.RecentSuccesses(control.SuccessWindow)
+	r.SinceSuccess = sr.Proxy.RecentSuccesses(health.SuccessWindow)
 	r.Origins = sr.Proxy.Origins()
 
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
