@@ -140,6 +140,12 @@ func TestQuietServiceIsRolledBackOnlyIfItsNewVersionAloneFails(t *testing.T) {
 					fsm.ResponseCounts{Requests: 8, Failures: tc.oldFailures})
 				c.mustPropose(fsm.ReportResponses{Node: "a", Service: "acts", Revision: 2, Total: total, FirstResponse: tc.first})
 
+				// A rollback may have to wait for the leader to confirm its image.
+				afterTheWait := planRows(c.View(), nowMillis()+time.Minute.Milliseconds())
+				if goesOn := len(afterTheWait) > 0; goesOn != (tc.want == fsm.Good) {
+					t.Errorf("plan after the wait = %+v, want a step only if the update goes on", afterTheWait)
+				}
+
 				c.waitUntil(5*time.Minute, "the update has ended as it should", revisionIs(2, tc.want))
 			})
 		})

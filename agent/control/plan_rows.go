@@ -196,7 +196,8 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 	}
 
 	servesOlderBuild := row.Status && row.Build != s.service.Newest().Build
-	if servesOlderBuild && awaitsResponse(s.service, now) {
+	mayBeRolledBack := awaitsResponse(s.service, now) || responseFailure(s.service, now) != ""
+	if servesOlderBuild && mayBeRolledBack {
 		return true
 	}
 
