@@ -31,6 +31,7 @@ type containerEngine interface {
 	Image(ctx context.Context, image string) (engine.Image, error)
 	Kill(ctx context.Context, id string) error
 	Stop(ctx context.Context, id string, grace time.Duration) error
+	StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
 	Logs(ctx context.Context, id string, o engine.Output, w io.Writer) error
 	Events(ctx context.Context, labels map[string]string) <-chan engine.Event
 	Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error)
@@ -118,6 +119,17 @@ func listenerDetector(eng containerEngine, clusterID func() string,
 
 	return func(ctx context.Context, row fsm.Container, port int) bool {
 		return listens(docker, ctx, worker.Name(clusterID(), row), port)
+	}
+}
+
+// socketObserver sees nothing of processes, which use the host's network.
+func socketObserver(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container) (bool, bool) {
+	return func(ctx context.Context, row fsm.Container) (listens, known bool) {
+		docker, ok := eng.(*engine.Docker)
+		if !ok {
+			return false, false
+		}
+		return docker.Listens(ctx, worker.Name(clusterID(), row))
 	}
 }
 

@@ -81,6 +81,7 @@ type Node struct {
 	certificates *certificates.Service
 	suspects     *probes.SuspectReporter
 	failing      probes.FailingReporter
+	listening    probes.ListeningReporter
 	sampler      *sampling.LoadSampler
 	stats        *sampling.Stats
 	requestLog   *logs.RequestLog
@@ -163,6 +164,10 @@ func (n *Node) wireContainers(eng containerEngine) {
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
 
 	n.volumes.Worker = n.worker
+	n.listening = probes.ListeningReporter{
+		Self: cfg.NodeID, View: m.Views.Committed, Listens: socketObserver(eng, m.Identity.ClusterID),
+		Propose: m.Proposer.Propose, Logger: n.log,
+	}
 	n.previews = previews.New(previews.Config{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
 	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker, Previews: n.previews}
 	n.control = control.New(control.Config{

@@ -79,6 +79,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"response sampling", n.responses.Sample},
 		{"response reports", n.responses.Report},
 		{"failing reports", n.failing.Run},
+		{"listening reports", n.listening.Run},
 		{"preview use", n.previews.Run},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},

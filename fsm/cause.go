@@ -32,6 +32,7 @@ const (
 	CauseLoopback      CauseCode = "loopback"       // the container listens only on its own loopback address
 	CauseHTTPSRedirect CauseCode = "https-redirect" // the health check is redirected to HTTPS
 	CauseExitZero      CauseCode = "exit-zero"      // the container has exited with code 0
+	CauseKilled        CauseCode = "killed"         // the container has outlasted its grace period
 
 	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
 	CauseTooFewRequests  CauseCode = "too-few-requests" // a rollout succeeded without a verdict on its responses

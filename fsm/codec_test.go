@@ -243,6 +243,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-20-atomic"] = atomicSnapshot()
 	snapshots["snapshot-level-21-failing"] = failingSnapshot()
 	snapshots["snapshot-level-22-max-in-flight"] = maxInFlightSnapshot()
+	snapshots["snapshot-level-22-worker"] = workerSnapshot()
 	snapshots["snapshot-level-22-first-response"] = firstResponseSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()

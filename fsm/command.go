@@ -150,6 +150,10 @@ const (
 	// Batches of turns use 165 and 166.
 	KindTakeTurnBatch Kind = 165
 
+	// Workers use 167 to 169.
+	KindReportListening Kind = 167
+	KindPauseWorker     Kind = 168
+
 	// Notifications use 160 to 163.
 	KindAddNotifyTarget    Kind = 160
 	KindRemoveNotifyTarget Kind = 161
@@ -321,6 +325,9 @@ var formats = [256]commandFormat{
 	KindMarkUnhealthy:    formatOf[MarkUnhealthy](1, allowedInRollback),
 	KindRestartUnhealthy: formatOf[RestartUnhealthy](1, allowedInRollback),
 	KindRecordReach:      formatOf[RecordReach](1, allowedInRollback),
+
+	KindReportListening: formatOf[ReportListening](1, allowedInRollback),
+	KindPauseWorker:     formatOf[PauseWorker](1, allowedInRollback),
 
 	KindRequestStandby: formatOf[RequestStandby](1, allowedInRollback),
 	KindBeginStandby:   formatOf[BeginStandby](1, allowedInRollback),

@@ -91,7 +91,7 @@ func (c AdvanceReboot) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// pauseForReboot pauses the rows on which no other running row of the node depends, and reports
+// pauseForReboot pauses the rows on which no other running row of the node depends, workers first. It reports
 // whether there were any.
 func (d *draft) pauseForReboot() bool {
 	rows, needed := filter(d.RowsOn(d.Reboot.Node()), func(row Container) bool { return row.Desired == Running }), map[string]string{}
@@ -102,6 +102,10 @@ func (d *draft) pauseForReboot() bool {
 	if first := filter(rows, func(row Container) bool { return needed[row.Service] == "" }); len(first) > 0 {
 		rows = first
 	}
+	if workers := filter(rows, d.isWorkerRow); len(workers) > 0 {
+		rows = workers
+	}
+
 	for _, row := range rows {
 		d.pause(row, fmt.Sprintf("node %s reboots", row.Node))
 	}

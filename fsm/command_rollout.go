@@ -219,8 +219,10 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 
 	s.Index = d.index
 	build, beforeFrom := s.rollbackBuild(to, spec)
+	marks := to.Marks
+	marks.AllowsWorker = marks.AllowsWorker || newest.Marks.AllowsWorker // to may be older than that mark
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: build, BeforeFrom: beforeFrom, Spec: spec,
-		Marks: to.Marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
+		Marks: marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
 		By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})
 	d.recordRolledBackImage(s, b, newest, to)
 

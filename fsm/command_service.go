@@ -170,7 +170,13 @@ func (p PutService) put(d *draft) (any, error) {
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	same = same && !d.StoppedByRollback(old)
-	if p.IfAbsent || (same && !old.Removing) {
+	if p.IfAbsent {
+		return nil, nil
+	}
+	if same && !old.Removing {
+		if p.Marks.AllowsWorker {
+			d.allowWorker(old.Name)
+		}
 		return nil, nil
 	}
 

@@ -272,7 +272,8 @@ func (d *draft) resume(r *Container) {
 	}
 
 	d.setHealthy(r, false)
-	r.Paused, r.Began = false, d.Stamp
+	r.Paused, r.PausedEarly = false, false
+	r.Began = d.Stamp
 	d.startGeneration(r, node, "", reason)
 	d.addEvent("resumed", r.Service, r.Number, r.Node, reason)
 }

@@ -86,6 +86,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < ExplicitSettingsLevel && put.Spec.Rollout.Order == StartFirst {
+		return ExplicitSettingsLevel, "spec.rollout.order: " + StartFirst
+	}
 	if put, ok := c.(PutService); ok && level < ProjectLevel && strings.Contains(strings.Join(sortedKeys(put.Spec.SecretArgs), ""), "@") {
 		return ProjectLevel, "spec.secrets with @ in a name"
 	}

@@ -195,6 +195,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofResilience := resilienceSamples()[name]; ofResilience {
 			want.level, want.key = 21, key
 		}
+		if _, ofWorkers := workerSamples()[name]; ofWorkers {
+			want.level, want.key = 22, key
+		}
 		if _, hasLimit := maxInFlightSamples()[name]; hasLimit {
 			want.level, want.key = 22, "spec.max_in_flight"
 		}

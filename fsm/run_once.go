@@ -69,6 +69,7 @@ func (s Spec) checkRunOnce(check func(ok bool, key string, value any, want strin
 		"restart", strconv.Quote(s.Restart), `"no", "on-failure" or a number of retries such as "on-failure:3", because of run_once`)
 	check(s.HealthType() == HealthNone && len(s.Health.Command) == 0, "health", "", runOnceConflict)
 	check(len(s.Ports) == 0, "ports", "", runOnceConflict)
+	check(s.Rollout.Order != StartFirst, "rollout.order", "", StartFirst+" "+runOnceConflict)
 	check(s.Scale.Max == s.Scale.Min, "scale.max", s.Scale.Max, "the value of scale.min; a service that runs once does not autoscale")
 }
 

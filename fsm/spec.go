@@ -167,6 +167,8 @@ type SpecMarks struct {
 	Compose bool `json:"compose,omitempty"` // it was converted from a Compose file
 	// GuessedCheck is set if the conversion, and not the file, decided whether the port is checked.
 	GuessedCheck bool `json:"guessed_check,omitempty"`
+	// AllowsWorker is set if the file does not ask for StartFirst, which earlier conversions left out of the spec.
+	AllowsWorker bool `json:"allows_worker,omitempty" level:"22"`
 }
 
 // The values of Spec.Pull; empty is PullMissing.
@@ -278,7 +280,8 @@ type Rollout struct {
 	// Steady is how long a new container must stay healthy before the update continues; see
 	// SteadyFor.
 	Steady Duration `json:"steady,omitempty" yaml:"steady,omitempty" level:"3"`
-	// Order is StopFirst, or empty to start the new container first where the volumes allow it.
+	// Order is StopFirst, StartFirst, or empty to start the new container first unless the service is a worker.
+	// Volumes may require StopFirst in any case.
 	Order string `json:"order,omitempty" yaml:"order,omitempty" level:"11"`
 	// Check is what an updated container must pass before the next one is replaced.
 	Check *Probe `json:"check,omitempty" yaml:"check,omitempty" level:"14"`

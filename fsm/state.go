@@ -183,6 +183,8 @@ type Service struct {
 	FailingReplacedAt int64 `json:"failing_replaced_at,omitempty" level:"21"`
 	// UnhealthyRestartAt is the time (ms) of the last RestartUnhealthy.
 	UnhealthyRestartAt int64 `json:"unhealthy_restart_at,omitempty" level:"21"`
+	// Listening is observed only while its spec MayBeWorker; see IsWorker.
+	Listening Listening `json:"listening,omitempty" level:"22"`
 }
 
 // Unfit is a node that could not run a build of a service.
@@ -296,6 +298,8 @@ type Container struct {
 	// Paused is true on a row whose container stops for the move of a volume or the reboot of its
 	// node. The row stays, and starts again afterwards.
 	Paused bool `json:"paused,omitempty" level:"11"`
+	// PausedEarly is true if PauseWorker has paused the row, ahead of the other users of its volume.
+	PausedEarly bool `json:"paused_early,omitempty" level:"22"`
 	// StandIn is true for a temporary row that serves while others are replaced. It is removed
 	// first.
 	StandIn bool      `json:"stand_in,omitempty"`

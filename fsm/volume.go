@@ -23,6 +23,9 @@ const (
 // StopFirst in Rollout.Order stops each container before its replacement starts.
 const StopFirst = "stop-first"
 
+// StartFirst in Rollout.Order treats a service as a server, even if it has never listened.
+const StartFirst = "start-first"
+
 // Errors of volume commands.
 var (
 	ErrNoSuchVolume = errors.New("no such volume")
@@ -198,8 +201,8 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 	}
 
 	s.checkBackups(check)
-	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order),
-		`"stop-first"; omit it to let the volumes decide`)
+	check(slices.Contains([]string{"", StopFirst, StartFirst}, s.Rollout.Order), "rollout.order",
+		fmt.Sprintf("%q", s.Rollout.Order), `"stop-first" or "start-first"; omit it to let orch decide`)
 }
 
 func findVolume(s []VolumeRecord, key string) (int, bool) {

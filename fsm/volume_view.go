@@ -61,7 +61,7 @@ func (s *State) SingleWriter(spec Spec) (volume string, single bool) {
 	return "", false
 }
 
-// StopsFirst reports whether each container of a spec ends before its replacement starts.
+// StopsFirst reports whether a spec demands that each container ends before its replacement starts.
 func (s *State) StopsFirst(spec Spec) bool {
 	_, waits := s.RequiredVolume(spec)
 	return waits || spec.Rollout.Order == StopFirst
@@ -242,7 +242,8 @@ func (s *State) mountSets() (sets [][]VolumeRecord) {
 // RowFrozen reports whether a row mounts a volume whose users have to be stopped for a move, or is
 // on a node that is being rebooted.
 func (s *State) RowFrozen(row Container) bool {
-	return s.Reboot.pauses(row.Node) || slices.ContainsFunc(s.RowVolumes(row), VolumeRecord.Frozen)
+	isFrozen := func(r VolumeRecord) bool { return r.Frozen() || (row.PausedEarly && s.awaitsFreeze(r)) }
+	return s.Reboot.pauses(row.Node) || slices.ContainsFunc(s.RowVolumes(row), isFrozen)
 }
 
 // VolumeTask returns a service whose before command is running with the key mounted, or "".

@@ -173,6 +173,9 @@ func encodeSource(q url.Values, spec fsm.Spec) {
 	if spec.Source.Marks.GuessedCheck {
 		q.Set("mark_guessed_check", "1")
 	}
+	if spec.Source.Marks.AllowsWorker {
+		q.Set("mark_allows_worker", "1")
+	}
 }
 
 func decodeSource(q url.Values) fsm.SpecSource {
@@ -183,6 +186,7 @@ func decodeSource(q url.Values) fsm.SpecSource {
 		DataFrom:      q.Get("data_from"),
 		Marks: fsm.SpecMarks{
 			Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1",
+			AllowsWorker: q.Get("mark_allows_worker") == "1",
 		},
 	}
 }

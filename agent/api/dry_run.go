@@ -43,6 +43,7 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 
 	if level >= fsm.DeploymentLevel {
 		c.Marks = spec.Source.Marks
+		c.Marks.AllowsWorker = c.Marks.AllowsWorker && level >= fsm.ExplicitSettingsLevel
 	}
 
 	return c

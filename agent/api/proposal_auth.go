@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"orch/agent/internal/scope"
@@ -71,6 +72,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.SuspectBackup:
 		return requireSelf(c.Node)
 	case fsm.ReportResponses:
+		return requireSelf(c.Node)
+	case fsm.ReportListening:
 		return requireSelf(c.Node)
 	case fsm.ReportFailing:
 		return requireSelf(c.Node)
@@ -144,7 +147,7 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		}
 		return requireSelf(c.Node.ID)
 	case fsm.Note:
-		if c.What == "died" || c.What == fsm.EventOOMKilled || c.What == "leader-restored" {
+		if slices.Contains([]string{"died", "stopped", fsm.EventOOMKilled, "leader-restored"}, c.What) {
 			return requireSelf(c.Node)
 		}
 	case fsm.Admit:

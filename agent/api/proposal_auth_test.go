@@ -23,7 +23,7 @@ var leaderCommands = []fsm.Kind{
 	fsm.KindFreezeMove, fsm.KindScheduleJob, fsm.KindBeginJob, fsm.KindSetReadiness, fsm.KindReportTrial, fsm.KindReportDNS,
 	fsm.KindBeginPreviewCopy, fsm.KindBeginStandby, fsm.KindFreezeStandby, fsm.KindDropStandby, fsm.KindFreezeRestore, fsm.KindBeginVerification, fsm.KindUpdateAlerts,
 	fsm.KindScheduleReadBack, fsm.KindBeginReadBack,
-	fsm.KindMarkUnhealthy, fsm.KindRestartUnhealthy, fsm.KindRecordReach,
+	fsm.KindMarkUnhealthy, fsm.KindRestartUnhealthy, fsm.KindRecordReach, fsm.KindPauseWorker,
 }
 
 // sampleCommands returns the fixtures of package fsm, which has one for every kind of command.

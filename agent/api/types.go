@@ -144,6 +144,8 @@ type ServiceStatus struct {
 	ContainerPort int `json:"container_port,omitempty"`
 	// Preview is set if its project is a preview, whose problems are not the cluster's.
 	Preview bool `json:"preview,omitempty"`
+	// Worker is set if it has never listened, and so never has more containers than replicas.
+	Worker bool `json:"worker,omitempty"`
 	// Blocked says which dependency it waits for, if the user has to act.
 	Blocked string `json:"blocked,omitempty"`
 	// Planned is set while it lacks containers because of a change that has neither failed nor is overdue.
@@ -344,6 +346,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
 			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: timeOf(s.Added),
 			Ready: len(slices.DeleteFunc(ready, v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
+			Worker: s.IsWorker(),
 		}.withLifecycle(v, s).withState(v, s, now))
 	}
 	return out

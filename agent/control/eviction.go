@@ -25,7 +25,7 @@ func replacementDue(n fsm.Node) int64 { return n.Since + replaceAfter.Millisecon
 
 // canReplaceUnstopped reports whether a container may be replaced although it cannot be stopped.
 // That requires that it has no data and that its service lets the old and the new container run at
-// the same time.
+// the same time. A worker is replaced too, because its jobs would otherwise wait for the node.
 func canReplaceUnstopped(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	return !hasData(v, sv.Spec) && !hasData(v, sv.SpecOf(row)) && !v.StopsFirst(sv.Spec)
 }
@@ -156,6 +156,9 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 	switch {
 	case awaitsNodeReason(v, sv, row) == "" && mustMove(v, sv, row, now):
 		reason := fmt.Sprintf("node %s is dead; a replacement on another node must become healthy first", n.ID)
+		if sv.IsWorker() {
+			reason = fmt.Sprintf("node %s is dead", n.ID)
+		}
 		if obstacle := replicaSetOf(v, sv, optionalMoves{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
 			reason = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
 		}

@@ -59,6 +59,7 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 	}
 	switch c := c.(type) {
 	case fsm.Place:
+		m.checkWorkerRows(c)
 		m.stats.checks[promiseStopped]++
 		if sv, _ := before.Service(c.Service); sv.Stopped {
 			m.fail(promiseStopped, "%s/%d is placed", c.Service, c.Number)
@@ -196,7 +197,7 @@ func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.S
 	rebooted := m.s.Reboot.Active() && slices.ContainsFunc(before.Rows(sv.Name), func(row fsm.Container) bool { // it cannot move
 		return isRebooting(m.s, row.Node) && !movesForReboot(before, row, m.now) || m.promises.bootedAt[row.Node] > row.Began
 	})
-	mayFail := m.s.StopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision)
+	mayFail := m.stopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision)
 	if len(m.s.Rotation(sv.Name)) > 0 || rebooted || mayFail {
 		delete(m.promises.awaited, sv.Name)
 		return
@@ -204,7 +205,7 @@ func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.S
 	if len(served) > 0 {
 		m.stats.checks[promiseServing]++
 		n, _ := before.Node(served[0].Node)
-		overlaps := !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return m.s.StopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 })
+		overlaps := !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return m.stopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 })
 		if overlaps && (n.DrainDeadline == 0 || m.now < n.DrainDeadline) {
 			m.fail(promiseServing, "%s stops the last container of %s", commandName(c), sv.Name)
 		}
@@ -254,6 +255,7 @@ func (m *clusterModel) checkStart(n *modelNode, c *modelContainer) {
 	m.checkSide(n, c)
 	if c.command == "" {
 		m.checkOneWriter(n, c)
+		m.checkWorkerContainers(c)
 		if len(c.spec.Before) > 0 {
 			if m.stats.checks[promiseMigration]++; !m.promises.migrated[c.spec.Image] {
 				m.fail(promiseMigration, "%s starts with %s", c, c.spec.Image)

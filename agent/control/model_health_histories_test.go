@@ -10,12 +10,16 @@ import (
 	"orch/scripts/testutil"
 )
 
-// historiesOf returns the history of a seed. Every fourth seed has a second history, about health checks.
+// historiesOf returns the history of a seed. Every fourth seed has a second history about health checks, and
+// as many have one about workers.
 func historiesOf(seed uint64) []history {
-	if seed%4 != 1 {
-		return []history{generateHistory(seed)}
+	switch seed % 4 {
+	case 1:
+		return []history{generateHistory(seed), generateHealthHistory(seed)}
+	case 3:
+		return []history{generateHistory(seed), generateWorkerHistory(seed)}
 	}
-	return []history{generateHistory(seed), generateHealthHistory(seed)}
+	return []history{generateHistory(seed)}
 }
 
 // generateHealthHistory makes dependencies fail and containers break, and puts other steps into each phase.

@@ -223,6 +223,10 @@ func (m *clusterModel) checkRestartIsDue(sv fsm.Service, row fsm.Container, afte
 		due = o.countsFrom + sharedFailureWait
 		path = "shared failure with a stand-in"
 	}
+	if sv.IsWorker() {
+		due = o.countsFrom + sharedFailureWait
+		path = "shared failure of a worker"
+	}
 	if sv.UnhealthyRestartAt >= row.UnhealthySince {
 		due = sv.UnhealthyRestartAt + sharedFailureWait
 		path = "second restart in a shared failure"
@@ -240,7 +244,7 @@ func (m *clusterModel) checkRestartIsDue(sv fsm.Service, row fsm.Container, afte
 // startsFirst reports whether every revision of a service can have a stand-in on any node.
 func (m *clusterModel) startsFirst(sv fsm.Service) bool {
 	return !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool {
-		return m.s.StopsFirst(r.Spec) || len(r.Spec.Volumes) > 0
+		return m.stopsFirst(r.Spec) || len(r.Spec.Volumes) > 0
 	})
 }
 

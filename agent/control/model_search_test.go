@@ -138,6 +138,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	}
 	for _, promise := range []string{promiseData, promiseOneWriter, promiseStandby, promiseFencing, promiseIsolation, promiseKeep, promiseInvariants,
 		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseStopped,
+		promiseWorkers,
 		promiseSide, promiseSetAside, promiseUndo, promiseCheckpoint, promiseSchedule, promiseRollback, promiseQuiet,
 		promiseHealthy, promiseFailover, promiseFinished, promiseCapacity, promiseSteady, promiseWayAccepted,
 		promiseWayCode, promiseWayData, promiseSuccessor, promiseLastCopy, promiseVariables, promiseAtomic,

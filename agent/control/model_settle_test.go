@@ -135,6 +135,8 @@ func (m *clusterModel) isRoutine(e, previous logEntry) bool {
 	switch c := e.command.(type) {
 	case fsm.BeginJob, fsm.BeginStandby, fsm.FreezeStandby:
 		return true
+	case fsm.PauseWorker:
+		row = c.Row
 	case fsm.Stop:
 		row = c.Row
 	case fsm.SetStatus:

@@ -119,7 +119,7 @@ func (m *clusterModel) runStep(line string) {
 		}
 		for i := range max(len(args), len(k.arguments)) {
 			choices := append(slices.Clip(k.arguments), k.options)[min(i, len(k.arguments))]
-			if i >= len(args) || !slices.Contains(choices, args[i]) {
+			if i >= len(args) || !slices.Contains(slices.Concat(choices, workerWords), args[i]) {
 				m.fail(promiseValidStep, "%q: expected one of %q as word %d", line, choices, i+2)
 			}
 			args[i] = m.nodeInRole(args[i])
@@ -146,7 +146,7 @@ func (m *clusterModel) runWait(verb string, args []string) {
 		m.fail(promiseValidStep, "%s %q: expected a duration or a command, and at most a number after it, as in 'wait 3s 17'", verb, args)
 	case verb == "wait":
 		m.wait(d, noise)
-	case !slices.Contains(commands, words[0]):
+	case !slices.Contains(slices.Concat(commands, workerWords), words[0]):
 		m.fail(promiseValidStep, "%s %q: expected one of %q", verb, words[0], commands)
 	default:
 		m.holds = verb == "hold"

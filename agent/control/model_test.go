@@ -10,6 +10,7 @@ package control
 //	rollbacks, settle                more promises
 //	recovery                         for how long a fault excuses an outage
 //	images, variables, health        their steps and promises
+//	workers                          the same for services that never listen
 //	releases, way_back, fork         what each deployment ran, and whether a rollback returns to that
 //	generator, search                making, running and shrinking histories
 

@@ -13,7 +13,7 @@ func (m *clusterModel) checkCapacity(sv fsm.Service, c fsm.Command, before *fsm.
 	if len(is) >= len(was) || m.promises.faulty || sv.Spec.RunOnce {
 		return
 	}
-	stopsFirst := func(r fsm.Revision) bool { return m.s.StopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 }
+	stopsFirst := func(r fsm.Revision) bool { return m.stopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 }
 	forced := func(row fsm.Container) bool {
 		n, _ := before.Node(row.Node)
 		after, _ := m.s.Container(row.Service, row.Number)

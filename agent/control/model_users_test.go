@@ -14,6 +14,7 @@ import (
 const (
 	modelProject   = "shop"
 	backupInterval = time.Minute
+	longJobTime    = 100 * time.Second
 )
 
 func isBadImage(image string) bool { return !strings.HasPrefix(image, "good") }
@@ -64,6 +65,14 @@ func (m *clusterModel) newSpec(project, service string, options []string) fsm.Sp
 			s.Scale.Min = 3
 		}
 		mount("etcd", fsm.ScopeReplica, true)
+	case "cron":
+		makeWorker(&s, 3)
+		if has("single") {
+			s.Scale.Min = 1
+		}
+	case "consumer":
+		makeWorker(&s, 1)
+		mount("files", fsm.ScopeCluster, false)
 	case "setup":
 		s.Protocol, s.RunOnce = "", true
 	}
@@ -82,6 +91,9 @@ func withBackup(v fsm.Volume, has func(string) bool) fsm.Volume {
 	v.Backup = &fsm.Backup{Every: fsm.Duration(backupInterval), Keep: "3"}
 	if has("frequent") {
 		v.Backup.Every = fsm.Duration(10 * time.Second)
+	}
+	if has("hourly") {
+		v.Backup.Every = fsm.Duration(time.Hour)
 	}
 	if has("keep-one") {
 		v.Backup.Keep = "1"
@@ -115,6 +127,12 @@ func setOption(s *fsm.Spec, option string) {
 		s.Ready = &fsm.Probe{Command: []string{"true"}}
 	case "stop-first":
 		s.Rollout.Order = fsm.StopFirst
+	case "start-first":
+		s.Rollout.Order = fsm.StartFirst
+	case "parallel":
+		s.Rollout.Parallel = 3
+	case "long-job": // see modelNode.stop
+		s.Grace = fsm.Duration(longJobTime)
 	case "large":
 		s.Resources.MemoryMiB = 1000
 	case "after-db":
@@ -130,7 +148,7 @@ func putCommand(v *fsm.State, spec fsm.Spec) (fsm.PutService, bool) {
 		return fsm.PutService{}, false
 	}
 	spec, err := plan.Resolve(v, spec, plan.ResolveOptions{KeepProject: true})
-	return resolved(fsm.PutService{Spec: spec, KeepProject: true}), err == nil
+	return resolved(fsm.PutService{Spec: spec, KeepProject: true, Marks: spec.Source.Marks}), err == nil
 }
 
 func (m *clusterModel) apply(args []string) {

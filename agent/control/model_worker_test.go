@@ -132,7 +132,8 @@ func (n *modelNode) kill(c *modelContainer, reason string) {
 func (n *modelNode) stop(c *modelContainer) bool {
 	if !c.exited && !c.stopped {
 		c.stopped, c.exitsAt, c.failure = true, n.m.now+shutdownTime, "stopped as requested"
-		if c.hung || n.m.draw(8, c.spec.Name, "ignores the signal") == 7 {
+		hasLongJob := time.Duration(c.spec.Grace) == longJobTime
+		if c.hung || hasLongJob || n.m.draw(8, c.spec.Name, "ignores the signal") == 7 {
 			c.exitsAt = n.m.now + time.Duration(c.spec.Grace).Milliseconds()
 		}
 	}
@@ -191,6 +192,7 @@ func (n *modelNode) pass() {
 	n.removeOrphans(first)
 	for _, row := range n.view.RowsOn(n.id) {
 		n.reconcileRow(row)
+		n.reportListening(row)
 	}
 	for _, c := range n.out {
 		if n.hasLeader() {

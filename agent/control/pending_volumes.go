@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +19,8 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 		switch {
 		case r.Moving():
 			reason := v.MoveProgress(r)
-			if obstacle := freezeObstacle(v, r.Move); r.Move.Phase == fsm.MoveCopied && obstacle != "" {
+			obstacle := cmp.Or(freezeObstacle(v, r.Move), stoppingWorker(v, moveRows(v, r.Move)))
+			if r.Move.Phase == fsm.MoveCopied && obstacle != "" {
 				reason += "; waiting: " + obstacle
 			}
 			out = append(out, pendingVolume("move", r.Key, " from "+r.Node+" to "+r.Move.To, reason, noDueTime))

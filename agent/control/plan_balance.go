@@ -120,7 +120,7 @@ func (s replicaSet) staysDuringRebalance(v *fsm.State) bool {
 func isRestartedByCopy(v *fsm.State, row fsm.Container, now int64) bool {
 	return slices.ContainsFunc(v.RowVolumes(row), func(r fsm.VolumeRecord) bool {
 		if row.Paused {
-			return r.StoppedForCopy
+			return r.StoppedForCopy || row.PausedEarly
 		}
 		crashed := row.Observed == fsm.Stopped || row.Restarts.At >= row.Began
 		if b, _ := v.BackupRecord(r.Key); crashed || !row.Proven || b.Standby.ID+b.Run.ID == 0 || now-row.Began > startLimit(v, row)+fsm.StableAfter {

@@ -84,17 +84,24 @@ func keepsOrder(v *fsm.State, h fsm.ProjectHistory, now int64) bool {
 	return now-since < rollbackPatience.Milliseconds()
 }
 
-// rollbackStops stops each service after those that depend on it.
+// rollbackStops stops the workers, and then each other service after those that depend on it.
 func rollbackStops(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Action) {
 	services := v.ProjectServices(h.Project)
+
+	var rows []fsm.Container
 	for _, sv := range services {
-		if sv.Stopped || sv.Removing {
+		rows = append(rows, v.Rows(sv.Name)...)
+	}
+	awaitsWorkers := len(unstoppedWorkers(v, rows)) > 0 && stuckWorker(v, rows, now) == ""
+
+	for _, sv := range services {
+		if sv.Stopped || sv.Removing || (awaitsWorkers && !sv.IsWorker()) {
 			continue
 		}
 		stillUsed := slices.ContainsFunc(services, func(other fsm.Service) bool {
 			return other.Spec.DependsOn[sv.Name] != "" && !v.ServiceAtRest(other)
 		})
-		if stillUsed && keepsOrder(v, h, now) {
+		if stillUsed && !sv.IsWorker() && keepsOrder(v, h, now) {
 			continue
 		}
 		stop := fsm.StopService{Service: sv.Name, Stopped: true, Rollback: h.Rollback.Index}

@@ -180,7 +180,8 @@ func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
 		return []Action{{fsm.AbortMove{ID: r.Move.ID, Reason: reason}, reason}}
 	}
 	if r.Move.Phase == fsm.MoveCopied && freezeObstacle(v, r.Move) == "" {
-		return []Action{{fsm.FreezeMove{ID: r.Move.ID}, "the first copy is complete"}}
+		freeze := Action{fsm.FreezeMove{ID: r.Move.ID}, "the first copy is complete"}
+		return freezeAfterWorkers(v, moveRows(v, r.Move), fmt.Sprintf("volume %s moves to %s", r.Key, r.Move.To), freeze)
 	}
 	return nil
 }
@@ -204,18 +205,22 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 		return fmt.Sprintf("volume %s is now mounted together with it, and has to move too", key)
 	}
 
+	if reason := stuckWorker(v, moveRows(v, r.Move), now); reason != "" && r.Move.Phase == fsm.MoveCopied {
+		return reason
+	}
+
 	lastProgress := r.Move.Since
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
 		revision := sv.RevisionOf(row)
 		if row.Paused { // the last round starts once it has stopped
-			lastProgress = max(lastProgress, row.DrainDeadline+time.Duration(revision.Spec.Grace).Milliseconds())
+			lastProgress = max(lastProgress, row.DrainDeadline+sv.GraceOf(row).Milliseconds())
 		}
 		if image, kept := v.Image(revision.ImageKey()); kept && !r.Frozen() && image.On(target.ID).Failed {
 			return fmt.Sprintf("node %s cannot pull image %s: %s", target.ID, row.Image, image.On(target.ID).Reason)
 		}
 
-		limit := time.Duration(revision.Spec.Grace) + freezeMargin
+		limit := sv.GraceOf(row) + freezeMargin
 		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
 			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, fsm.FormatDuration(limit))
 		}

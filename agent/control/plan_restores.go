@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +66,9 @@ func planRestores(v *fsm.State, now int64, watched func(lostOwner) time.Duration
 		if reason := restoreAbortReason(v, r, now); reason != "" {
 			plan = append(plan, Action{fsm.AbortRestore{ID: r.ID, Reason: reason}, reason})
 		} else if r.Phase == fsm.RestoreStaged && restoreObstacle(v, r) == "" {
-			plan = append(plan, Action{fsm.FreezeRestore{ID: r.ID}, "the new directories are complete"})
+			freeze := Action{fsm.FreezeRestore{ID: r.ID}, "the new directories are complete"}
+			cause := fmt.Sprintf("volume %s is being restored", r.Volumes[0].Key)
+			plan = append(plan, freezeAfterWorkers(v, restoreRows(v, r), cause, freeze)...)
 		}
 	}
 
@@ -142,6 +145,10 @@ func restoreAbortReason(v *fsm.State, r fsm.VolumeRestore, now int64) string {
 		return fmt.Sprintf("node %s is down", r.Node)
 	}
 
+	if reason := stuckWorker(v, restoreRows(v, r), now); reason != "" && r.Phase == fsm.RestoreStaged {
+		return reason
+	}
+
 	lastProgress := r.Since
 	for _, row := range restoreRows(v, r) {
 		sv, _ := v.Service(row.Service)
@@ -149,7 +156,7 @@ func restoreAbortReason(v *fsm.State, r fsm.VolumeRestore, now int64) string {
 		if image, kept := v.Image(revision.ImageKey()); kept && !frozen && row.Node != r.Node && image.On(r.Node).Failed {
 			return fmt.Sprintf("node %s cannot pull image %s: %s", r.Node, row.Image, image.On(r.Node).Reason)
 		}
-		lastProgress = max(lastProgress, row.DrainDeadline+time.Duration(revision.Spec.Grace).Milliseconds())
+		lastProgress = max(lastProgress, row.DrainDeadline+sv.GraceOf(row).Milliseconds())
 	}
 
 	switch {
@@ -197,7 +204,8 @@ func upcomingRestores(v *fsm.State, now int64) (out []Pending) {
 		}
 
 		reason := r.Progress()
-		if obstacle := restoreObstacle(v, r); obstacle != "" && r.Phase != fsm.RestoreFrozen {
+		obstacle := cmp.Or(restoreObstacle(v, r), stoppingWorker(v, restoreRows(v, r)))
+		if obstacle != "" && r.Phase != fsm.RestoreFrozen {
 			reason += "; waiting: " + obstacle
 		}
 

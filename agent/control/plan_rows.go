@@ -201,7 +201,7 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 		return true
 	}
 
-	return s.replicated && s.awaitsSteadyReplica(v, row)
+	return s.awaitsSteadyWorker(row) || (s.replicated && s.awaitsSteadyReplica(v, row))
 }
 
 // leavesNode reports whether a row is replaced on another node because its own is drained. A row

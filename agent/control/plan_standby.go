@@ -206,9 +206,22 @@ func advanceStandby(v *fsm.State, run fsm.StandbyRun, now int64) []Action {
 		return []Action{{fsm.AbortStandby{ID: run.ID, Reason: reason, Code: fsm.CauseOther}, reason}}
 	}
 	if run.Phase == fsm.StandbyCopied && standbyFreezeObstacle(v, run) == "" {
-		return []Action{{fsm.FreezeStandby{ID: run.ID, Deadline: now + freezeLimit(v, run).Milliseconds()}, "little is left to copy"}}
+		deadline := now + freezeLimit(v, run).Milliseconds()
+		freeze := Action{fsm.FreezeStandby{ID: run.ID, Deadline: deadline}, "little is left to copy"}
+		return freezeAfterWorkers(v, rowsStoppedByCopy(v, run), "its volume is copied", freeze)
 	}
 	return nil
+}
+
+// rowsStoppedByCopy returns the rows that the freeze of a copy stops. Only quiesce: stop has any.
+func rowsStoppedByCopy(v *fsm.State, run fsm.StandbyRun) (rows []fsm.Container) {
+	if run.Method != fsm.QuiesceStop {
+		return nil
+	}
+	for _, b := range v.StandbyRunOf(run.ID) {
+		rows = append(rows, v.VolumeRows(b.SourceKey())...)
+	}
+	return rows
 }
 
 func standbyAbortReason(v *fsm.State, run fsm.StandbyRun, now int64) string {
@@ -217,6 +230,11 @@ func standbyAbortReason(v *fsm.State, run fsm.StandbyRun, now int64) string {
 			return fmt.Sprintf("node %s is down", id)
 		}
 	}
+
+	if reason := stuckWorker(v, rowsStoppedByCopy(v, run), now); reason != "" && run.Phase == fsm.StandbyCopied {
+		return reason
+	}
+
 	switch {
 	case run.Phase == fsm.StandbyFrozen && now >= run.Deadline+confirmMargin.Milliseconds():
 		return fmt.Sprintf("the last round did not finish within %s", fsm.FormatDuration((time.Duration(run.Deadline-run.At) * time.Millisecond).Round(time.Second)))
@@ -267,11 +285,9 @@ func freezeLimit(v *fsm.State, run fsm.StandbyRun) time.Duration {
 		return maxPause
 	}
 	var stop time.Duration
-	for _, b := range v.StandbyRunOf(run.ID) {
-		for _, row := range v.VolumeRows(b.SourceKey()) {
-			spec := specOf(v, row)
-			stop = max(stop, spec.PauseDrain()+time.Duration(spec.Grace))
-		}
+	for _, row := range rowsStoppedByCopy(v, run) {
+		sv, _ := v.Service(row.Service)
+		stop = max(stop, sv.SpecOf(row).PauseDrain()+sv.GraceOf(row))
 	}
 	return stop + finalStallTimeout
 }

@@ -35,7 +35,7 @@ func (rp *repairPlanner) History(row fsm.Container) health.History {
 }
 
 func (rp *repairPlanner) MayHaveStandIn(sv fsm.Service) bool {
-	if rp.v.StopsFirst(sv.Spec) {
+	if rp.v.ServiceStopsFirst(sv) {
 		return false
 	}
 

@@ -53,6 +53,8 @@ type replicaSet struct {
 	awaitsTask bool
 	// stopFirst is true if rows get no stand-ins, and each stops before its replacement starts.
 	stopFirst bool
+	// worker is true if there must never be more containers than wanted; see fsm.Service.IsWorker.
+	worker bool
 	// singleWriter is true if a second container must not even exist while the first one drains.
 	singleWriter bool
 	// usedNumbers are the numbers of all rows. paused is true if some rows are waiting for a volume
@@ -63,6 +65,8 @@ type replicaSet struct {
 	finished int
 	// runStopping is true while a container that must not overlap with the next one is being stopped.
 	runStopping bool
+	// leaving counts the rows that are being removed.
+	leaving int
 	// readyCover limits the ready rows that may be stopped.
 	readyCover readyCover
 	// replicated is true if planned changes stop one row at a time; see fsm.State.Replicated.
@@ -72,7 +76,8 @@ type replicaSet struct {
 
 // splitRows returns a replicaSet in which the rows are only split into kept and extra.
 func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
-	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.StopsFirst(sv.Spec), usedNumbers: map[int]bool{}}
+	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.ServiceStopsFirst(sv), usedNumbers: map[int]bool{}}
+	s.worker = sv.IsWorker()
 	s.replicated = v.Replicated(sv.Spec)
 	_, awaitsData := v.RequiredVolume(sv.Spec)
 	_, hasSingleWriterVolume := v.SingleWriter(sv.Spec)
@@ -99,9 +104,11 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 		s.paused = s.paused || row.Paused
 		if row.Desired == fsm.Running || row.NextNode != "" {
 			rows = append(rows, row)
-		} else if sv.Spec.RunOnce || soleRowStopsFirst {
-			s.runStopping = true
+			continue
 		}
+
+		s.leaving++
+		s.runStopping = s.runStopping || sv.Spec.RunOnce || soleRowStopsFirst
 	}
 
 	// Scaling down must not leave only finished containers, if that stops one that still serves.
@@ -236,7 +243,11 @@ func (s replicaSet) freeNumbers() (numbers []int) {
 			}
 		}
 	default:
-		for i := range s.wanted + s.wantedStandIns() - len(s.kept) - len(s.standIns) {
+		missing := s.wanted + s.wantedStandIns() - len(s.kept) - len(s.standIns)
+		if s.worker {
+			missing -= s.leaving
+		}
+		for i := range missing {
 			numbers = append(numbers, s.highestNumber+1+i)
 		}
 	}

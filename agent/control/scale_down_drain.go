@@ -47,7 +47,7 @@ func hasScaledSinceUpdate(sv fsm.Service) bool {
 // growth of its service.
 func isStopAwaited(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	if n.Leaving() || isDown(n.Status) || v.RowFrozen(row) || v.StopsFirst(sv.Spec) {
+	if n.Leaving() || isDown(n.Status) || v.RowFrozen(row) || v.ServiceStopsFirst(sv) {
 		return true
 	}
 

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/docker/docker/api/types/container"
 )
 
 // tcpListen is the state of a listening socket in /proc/net/tcp.
@@ -44,17 +46,18 @@ func (d *Docker) ListensOnNetwork(ctx context.Context, id string, port int) bool
 }
 
 func (d *Docker) listenScope(ctx context.Context, id string, port int) listenScope {
-	pid, visible := d.findMainProcess(ctx, id)
+	process, visible := d.findMainProcess(ctx, id)
 	if !visible {
 		return listensNowhere
 	}
-	return readListenScope(fmt.Sprintf("/proc/%d", pid), port)
+	return readListenScope(fmt.Sprintf("/proc/%d", process.pid), port)
 }
 
 // mainProcess is the first process of a container.
 type mainProcess struct {
 	pid         int
 	containerID string
+	mounts      []container.MountPoint
 	wasVisible  bool
 	expiry      *time.Timer
 }
@@ -65,34 +68,34 @@ func (p *mainProcess) isVisible() bool {
 	return err == nil
 }
 
-// findMainProcess returns the PID of a running container, if this process can see it.
-func (d *Docker) findMainProcess(ctx context.Context, id string) (pid int, visible bool) {
+// findMainProcess returns the first process of a running container, if this process can see it.
+func (d *Docker) findMainProcess(ctx context.Context, id string) (process *mainProcess, visible bool) {
 	value, _ := d.processes.Load(id)
 	cached, found := value.(*mainProcess)
 	if found && !cached.wasVisible {
-		return 0, false
+		return nil, false
 	}
 	if found && cached.isVisible() {
 		cached.expiry.Reset(processCacheTime)
-		return cached.pid, true
+		return cached, true
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
 	if d.connect(ctx) != nil {
-		return 0, false
+		return nil, false
 	}
 	c, err := d.api().ContainerInspect(ctx, id)
 	if err != nil || c.State == nil || c.State.Pid == 0 {
-		return 0, false
+		return nil, false
 	}
 
-	p := &mainProcess{pid: c.State.Pid, containerID: c.ID}
+	p := &mainProcess{pid: c.State.Pid, containerID: c.ID, mounts: c.Mounts}
 	p.wasVisible = p.isVisible()
 	p.expiry = time.AfterFunc(processCacheTime, func() { d.processes.CompareAndDelete(id, p) })
 	d.processes.Store(id, p)
-	return p.pid, p.wasVisible
+	return p, p.wasVisible
 }
 
 // readListenScope reads the sockets of a network namespace from the directory of one of its processes.

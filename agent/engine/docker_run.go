@@ -216,6 +216,9 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	if s.Unpublished {
 		cfg.ExposedPorts = nil
 	}
+	if s.StopTimeout > 0 {
+		cfg.StopTimeout = new(wholeSeconds(s.StopTimeout))
+	}
 
 	if s.Attach != nil {
 		cfg.User = cmp.Or(s.Attach.User, s.User) // only here, so that volumes and files still belong to the service's user
@@ -306,20 +309,4 @@ func (d *Docker) waitForRemoval(ctx context.Context, id string) error {
 		case <-tick.C:
 		}
 	}
-}
-
-// Stop sends SIGTERM, then SIGKILL after grace (rounded up to seconds), and removes the container.
-// It succeeds if the container does not exist.
-func (d *Docker) Stop(ctx context.Context, id string, grace time.Duration) error {
-	stopCtx, cancel := context.WithTimeout(ctx, grace+changeTimeout)
-	defer cancel()
-	if err := d.connect(stopCtx); err != nil {
-		return err
-	}
-	seconds := int((grace + time.Second - 1) / time.Second)
-	err := d.api().ContainerStop(stopCtx, id, container.StopOptions{Timeout: &seconds})
-	if err != nil && !errdefs.IsNotFound(err) {
-		return fmt.Errorf("stop %.12s: %w", id, classify(err))
-	}
-	return d.Kill(ctx, id)
 }

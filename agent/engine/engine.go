@@ -81,6 +81,8 @@ type Spec struct {
 	CPUShares      int64  // its weight when the CPUs are busy; 0: the engine's default, which is 1024
 	// InfoLabels are further labels. Run does not compare them, so it adopts a container of an earlier release.
 	InfoLabels map[string]string
+	// StopTimeout is the grace period if the engine stops the container by itself, as at a shutdown; 0: its default.
+	StopTimeout time.Duration
 
 	// Talks is used if Attach is nil.
 	//

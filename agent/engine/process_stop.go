@@ -44,19 +44,27 @@ func (p *Process) kill(ctx context.Context, c *childProcess) error {
 // Stop sends SIGTERM, then SIGKILL after grace, and removes the container. It succeeds if the
 // container does not exist.
 func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) error {
+	_, err := p.StopOrKill(ctx, id, grace)
+	return err
+}
+
+// StopOrKill is Stop, and reports whether it came to SIGKILL.
+func (p *Process) StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
 	c, err := p.find(id)
 	if err != nil {
-		return nil
+		return false, nil
 	}
+
 	if proc, running := p.runningProcess(c); running {
 		proc.signal(syscall.SIGTERM)
 		proc.signal(syscall.SIGCONT) // a paused process cannot handle SIGTERM
-		p.waitForExit(ctx, c, grace)
+		killed = !p.waitForExit(ctx, c, grace)
 	}
 	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("stop %s: %w", c.Name, context.Cause(ctx))
+		return false, fmt.Errorf("stop %s: %w", c.Name, context.Cause(ctx))
 	}
-	return p.kill(ctx, c)
+
+	return killed, p.kill(ctx, c)
 }
 
 // runningProcess returns a container's process and whether it is running.

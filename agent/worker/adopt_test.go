@@ -119,24 +119,29 @@ func TestWorkerChangesNothingUntilCaughtUp(t *testing.T) {
 	})
 }
 
-func TestReadyWaitsForTheOrphans(t *testing.T) {
+func TestReadyWaitsBrieflyForOrphansInTheirGracePeriod(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
 		h.advance(soon)
 		h.stop()
-		h.engine.locked(func() { h.engine.ignoresStop[h.containerName(1)] = true })
+		orphan := h.containerName(1)
+		h.engine.locked(func() { h.engine.ignoresStop[orphan] = true })
 		h.relaunch(1, "n2", 8000)
 		h.start()
-		h.advance(time.Second) // an orphan's grace period is two seconds
+		h.advance(time.Second)
 		if h.w.Ready() {
-			t.Error("ready while an orphan runs")
+			t.Error("ready a second after an orphan's stop signal")
 		}
+
+		h.advance(8 * time.Second)
+		h.wantContainers(orphan + "=running")
+		if !h.w.Ready() {
+			t.Error("not ready until the orphan's grace period has ended")
+		}
+
 		h.advance(2 * time.Second)
 		h.wantContainers()
-		if !h.w.Ready() {
-			t.Error("not ready after the orphan has gone")
-		}
 	})
 }
 

@@ -8,7 +8,7 @@
 //   - An exited generation is never restarted, unless there is no leader to replace it.
 //   - Nothing is reported as stopped while the engine is unavailable.
 //   - Containers outlive the daemon and are adopted by their labels.
-//   - Containers without a row are stopped. At startup this happens before Ready.
+//   - Containers without a row are stopped. At startup they get their stop signal before Ready.
 //
 // Correctness relies on a full pass at every interval. Engine events and state changes only start a
 // pass early, which may list only the services that have changed.
@@ -23,7 +23,7 @@
 //  2. listing.go lists the containers, and labels.go groups them by row.
 //  3. reconcile.go compares them with the rows. row_state.go has what is remembered between passes.
 //  4. plan.go decides what each row needs, in a pure function.
-//  5. execute.go runs that action in the background, and reports the result.
+//  5. execute.go runs that action in the background, and reports the result. grace.go stops a container.
 //  6. To start a container, start.go resolves its image and runs the spec that spec.go builds.
 //     volume_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
 //

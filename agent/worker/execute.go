@@ -18,9 +18,6 @@ const (
 	killTimeout = 15 * time.Second
 	// imageWait is how long a start waits for its image before it lets other starts proceed.
 	imageWait = 2 * time.Second
-	// orphanGrace is the time between SIGTERM and SIGKILL for an orphan, which no longer gets
-	// requests.
-	orphanGrace = 2 * time.Second
 	// proposeTimeout limits one report to about three elections of the lan profile. A leader whose
 	// host is down never responds, and the next attempt reaches its successor.
 	proposeTimeout = 2 * time.Second
@@ -45,6 +42,9 @@ var errSuperseded = errors.New("superseded by a newer desired state")
 func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, snap passSnapshot, a rowAction) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	state.op = &rowOperation{verb: a.verb, starts: a.run, version: state.version, cancel: cancel}
+	if row == nil && len(a.stop) > 0 {
+		state.op.readyAfter = snap.now.Add(orphanReadyWait)
+	}
 	w.running++
 
 	if a.run {
@@ -118,15 +118,10 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 		observed = nil
 	}
 
-	grace := orphanGrace
-	if row != nil {
-		grace = time.Duration(revision.Spec.Grace)
-	}
-
 	var crashed []*crashedContainer
 	var clearErr error
 	var clearing sync.WaitGroup
-	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, state, row, a, grace) })
+	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, state, row, a) })
 
 	cleared := func() error { clearing.Wait(); return clearErr }
 	defer func() { // even if the replacement does not start
@@ -159,6 +154,9 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 	}
 
 	if observed != nil {
+		if a.verb == verbStop && state.exitReasonCode == fsm.CauseKilled {
+			observed.Reason, observed.Code = state.exitReason, state.exitReasonCode
+		}
 		if err := w.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
@@ -204,7 +202,7 @@ func (w *Worker) recordLocalRestart(state *rowState, row fsm.Container, observed
 // removeOldContainers kills and stops the containers that an action names, and returns those that
 // had crashed or were unhealthy.
 func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowState, row *fsm.Container,
-	a rowAction, grace time.Duration) (crashed []*crashedContainer, err error) {
+	a rowAction) (crashed []*crashedContainer, err error) {
 	logOnce := func(what string, c Container) {
 		if state.failures == 0 {
 			w.logRemoval(k, c, what, a.reason)
@@ -229,7 +227,7 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 			}
 		}
 
-		if err := w.stop(ctx, c, grace); err != nil {
+		if err := w.stopGracefully(ctx, k, state, row, c); err != nil {
 			return crashed, err
 		}
 	}
@@ -246,20 +244,6 @@ func (w *Worker) kill(ctx context.Context, c Container) error {
 	defer cancel()
 	if err := w.engine.Kill(ctx, c.ID); err != nil {
 		return fmt.Errorf("kill container %s: %w", c.Name, err)
-	}
-	return nil
-}
-
-func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) error {
-	done, err := w.gate.beginStop(ctx, c.ID)
-	if err != nil {
-		return err
-	}
-	defer done()
-	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
-	defer cancel()
-	if err := w.engine.Stop(ctx, c.ID, grace); err != nil {
-		return fmt.Errorf("stop container %s: %w", c.Name, err)
 	}
 	return nil
 }

@@ -271,6 +271,15 @@ func (fe *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) 
 	return nil
 }
 
+// killReportingEngine adds the optional method of real engines.
+type killReportingEngine struct{ *fakeEngine }
+
+func (e killReportingEngine) StopOrKill(ctx context.Context, id string, grace time.Duration) (bool, error) {
+	began := time.Now()
+	err := e.Stop(ctx, id, grace)
+	return time.Since(began) >= grace, err
+}
+
 func (fe *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
 	fe.mu.Lock()
 	b, busy := fe.containers[id], fe.logsDelay

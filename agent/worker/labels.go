@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"orch/fsm"
 )
@@ -83,6 +84,7 @@ func infoLabels(v *fsm.State, service string, revision fsm.Revision) map[string]
 	return map[string]string{
 		LabelProject: sv.Spec.Project, LabelProjectCreated: strconv.FormatUint(project.Created, 10),
 		LabelServiceAdded: strconv.FormatInt(sv.Added, 10), LabelRevision: strconv.FormatUint(first, 10),
+		labelGrace: time.Duration(revision.Spec.Grace).String(),
 	}
 }
 

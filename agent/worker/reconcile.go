@@ -27,7 +27,7 @@ type passSnapshot struct {
 	present     map[rowKey][]Container
 	neededPorts map[int]bool     // ports of this node's rows
 	portHolders map[int][]rowKey // of the live containers, by host port
-	hasOrphan   bool             // a live container has no row
+	hasOrphan   bool             // a live container has no row, and may have a volume
 	scope       listingScope
 	now         time.Time
 	// stopping are the before commands that are within their grace period.
@@ -144,7 +144,7 @@ func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 		}
 		k := rowKeyOf(c)
 		snap.portHolders[c.HostPort] = append(snap.portHolders[c.HostPort], k)
-		if _, hasRow := snap.rows[k]; !hasRow {
+		if _, hasRow := snap.rows[k]; !hasRow && mayMountVolumes(snap.view, k.service) {
 			snap.hasOrphan = true
 		}
 	}
@@ -191,7 +191,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		if state.op.superseded(row) {
 			state.op.cancel(errSuperseded)
 		}
-		return time.Time{}, !blocksReady(state.op.verb)
+		return time.Time{}, !state.op.delaysReady(snap.now)
 	}
 
 	if wasBusy {

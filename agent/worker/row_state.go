@@ -47,6 +47,8 @@ type rowOperation struct {
 	starts  bool
 	version rowVersion
 	cancel  context.CancelCauseFunc
+	// readyAfter is when it stops delaying Ready, or zero.
+	readyAfter time.Time
 }
 
 // syncWithRow resets the state if the row has a new version, and the backoff if its desired phase
@@ -70,6 +72,11 @@ func (o *rowOperation) superseded(row *fsm.Container) bool {
 	}
 	startsUnwantedRow := o.starts && row.Desired != fsm.Running
 	return o.version != versionOfRow(row) || startsUnwantedRow
+}
+
+// delaysReady reports whether Ready waits for the operation.
+func (o *rowOperation) delaysReady(now time.Time) bool {
+	return blocksReady(o.verb) && (o.readyAfter.IsZero() || now.Before(o.readyAfter))
 }
 
 // pruneRowStates drops the state of rows that are neither live nor busy.

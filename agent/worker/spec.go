@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"orch/fsm"
 )
@@ -47,6 +48,7 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 	sv, _ := v.Service(row.Service) // s may be from before a project adopted the service
 	project, _ := v.Project(cmp.Or(sv.Spec.Project, s.Project))
 	setPriority(&out, project)
+	out.StopTimeout = time.Duration(max(s.Grace, sv.Spec.Grace))
 
 	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
 		s.Hostname = ""

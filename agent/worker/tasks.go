@@ -20,7 +20,7 @@ import (
 // has no row.
 const LabelTask = "orch.task"
 
-// labelGrace holds the grace period of a before command, which may outlive its service.
+// labelGrace holds the grace period of a container, which may outlive its service.
 const labelGrace = "orch.grace"
 
 // taskKey identifies one attempt at a before command, or one run of a job.
@@ -306,7 +306,7 @@ func (w *Worker) stopTask(ctx context.Context, k taskKey) error {
 	}
 	w.log.Info("stopping "+k.describe()+" that is no longer needed", "service", k.service, "container", c.Name, "grace", grace)
 	finish := w.followTaskOutput(ctx, c)
-	err = w.stop(ctx, c, grace)
+	_, err = w.stop(ctx, c, grace)
 	w.saveTaskOutput(k, finish())
 	return err
 }

@@ -190,8 +190,8 @@ func (w *Worker) Run(ctx context.Context) error {
 	return nil
 }
 
-// Ready reports whether this process has adopted the existing containers and stopped those without
-// a row.
+// Ready reports whether this process has adopted the existing containers, and has stopped those without
+// a row or is waiting out their grace period.
 func (w *Worker) Ready() bool {
 	select {
 	case <-w.reconciled:

@@ -15,6 +15,7 @@ const (
 	always             circumstance = ""
 	anotherPasses      circumstance = "another container passes"
 	restartWasTried    circumstance = "a restart has not helped"
+	isWorker           circumstance = "it is a worker"
 	standInPossible    circumstance = "a stand-in is possible"
 	dependencyDown     circumstance = "a dependency is down"
 	anotherResponds    circumstance = "another container responds"
@@ -28,6 +29,8 @@ func (s subject) holds(c circumstance) bool {
 		return others == onePasses || (others == undecided && !s.row.Status)
 	case restartWasTried:
 		return !s.row.WasHealthy || s.service.UnhealthyRestartAt >= s.row.UnhealthySince
+	case isWorker:
+		return s.service.IsWorker()
 	case standInPossible:
 		return s.leader.MayHaveStandIn(s.service)
 	case dependencyDown:

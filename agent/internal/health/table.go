@@ -15,11 +15,13 @@ var table = []Rule{
 
 	{fsm.RowFailingCheck, anotherPasses, outOfRotation, afterBackoffAnd(failsAloneWait), sinceStatusChange, Drain},
 	{fsm.RowFailingCheck, restartWasTried, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
+	{fsm.RowFailingCheck, isWorker, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
 	{fsm.RowFailingCheck, standInPossible, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
 	{fsm.RowFailingCheck, dependencyDown, inRotation, after(sharedFailureWait), sinceFailureOrRestart, Drain},
 	{fsm.RowFailingCheck, always, inRotation, after(noStandInWait), sinceDependenciesUp, Drain},
 
 	{fsm.RowUnresponsive, anotherResponds, outOfRotation, silence, sinceTimeouts, KillUnlessVolume},
+	{fsm.RowUnresponsive, isWorker, inRotation, silenceOrMore, sinceTimeouts, Drain},
 	{fsm.RowUnresponsive, always, inRotation, silence, sinceTimeouts, KillUnlessVolume},
 
 	{fsm.RowPortClosed, always, outOfRotation, after(ClosedPortLimit), sinceStatusChange, Kill},

@@ -20,16 +20,18 @@ const (
 	endless        variableWait = "never" // for a rule with NoRestart
 	ofStartTimeout variableWait = "`health.start_timeout`"
 	ofSilence      variableWait = "`health.silence`"
+	ofLongSilence  variableWait = "`health.silence`, at least 5 min"
 	ofNextBackoff  variableWait = "any backoff"
 	ofSetBackoff   variableWait = "its delay"
 )
 
 var (
-	never        = wait{variable: endless}
-	atOnce       = wait{}
-	startTimeout = wait{variable: ofStartTimeout}
-	silence      = wait{variable: ofSilence}
-	backoffDelay = wait{variable: ofSetBackoff}
+	never         = wait{variable: endless}
+	atOnce        = wait{}
+	startTimeout  = wait{variable: ofStartTimeout}
+	silence       = wait{variable: ofSilence}
+	silenceOrMore = wait{variable: ofLongSilence}
+	backoffDelay  = wait{variable: ofSetBackoff}
 )
 
 func after(d time.Duration) wait           { return wait{fixed: d} }
@@ -41,6 +43,8 @@ func (w wait) of(s subject) time.Duration {
 		return w.fixed + StartTimeout(s.service, s.row)
 	case ofSilence:
 		return w.fixed + s.spec().SilentFor()
+	case ofLongSilence:
+		return w.fixed + max(s.spec().SilentFor(), sharedFailureWait)
 	case ofNextBackoff:
 		return w.fixed + RestartDelay(s.row.Failures, 0)
 	case ofSetBackoff:

@@ -29,7 +29,7 @@ func ToCreate(v *fsm.State, row fsm.Container) []fsm.Revision {
 // back to. It returns none once the rollout has ended and all containers run again, on whichever node.
 func ToKeep(v *fsm.State, service string) (revisions []fsm.Revision) {
 	sv, exists := v.Service(service)
-	if !exists || !staysRunning(sv) || !v.StopsFirst(sv.Spec) {
+	if !exists || !staysRunning(sv) || !v.ServiceStopsFirst(sv) {
 		return nil
 	}
 

@@ -22,7 +22,7 @@ func Try(v *fsm.State, c fsm.Command) (*fsm.State, error) {
 
 // StateWithSpec returns the state after applying spec, or v if the spec is refused.
 func StateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
-	next, _ := Try(v, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom})
+	next, _ := Try(v, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom, Marks: spec.Source.Marks})
 	return next
 }
 

@@ -94,7 +94,7 @@ func planRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (p
 	next, _ := after.Service(sv.Name) // it keeps some of the current settings
 	p.Update = rollbackUpdate(v, sv, next, parse)
 	p.Changes, p.NeedsConfirmation = p.Update.Changes, len(rollbackRisks(sv.Spec, next.Spec)) > 0
-	p.StopsFirst = next.Newest().Build != sv.Newest().Build && v.StopsFirst(next.Spec)
+	p.StopsFirst = next.Newest().Build != sv.Newest().Build && v.ServiceStopsFirst(next)
 	return p, nil
 }
 
@@ -103,6 +103,7 @@ func planRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (p
 func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan {
 	r := next.Newest()
 	image := fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint, Digest: r.Digest}
+	next.Spec.Source.Marks = r.Marks
 	p := Service(v, next.Spec, image, r.Build != sv.Newest().Build, parse)
 	p.Revision = r.Number
 	p.StartPending = false

@@ -47,6 +47,10 @@ type Plan struct {
 	// healthy. AvoidPause then names the keys that would avoid that.
 	Pause      bool   `json:"pause,omitempty"`
 	AvoidPause string `json:"avoid_pause,omitempty"`
+	// Worker is set if the service is a worker afterwards. It is replaced stop-first, and no request waits for that.
+	Worker bool `json:"worker,omitempty"`
+	// StoresMarks is set if the spec must be applied although it is unchanged; see fsm.SpecMarks.
+	StoresMarks bool `json:"stores_marks,omitempty"`
 	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
 	// StartPending is set if an interrupted apply has created the service, or a rollback has stopped it.
@@ -129,6 +133,10 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 		p.Revision, p.ImageWarning = base+1, rolledBackImageWarning(v, spec, image)
 	}
 
+	applied, _ := after.Service(spec.Name)
+	p.Worker = applied.IsWorker()
+	p.StoresMarks = p.Idle() && storesWorkerMark(v, spec)
+
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
 	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.runsBefore(), parse)...)
@@ -141,7 +149,7 @@ func (p *Plan) runsBefore() bool { return p.Before != nil && p.Before.Runs }
 // planRows describes what happens to the containers of an existing service. With renew, all are
 // replaced. Otherwise only those that have a published port are.
 func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
-	stopsFirst := after.StopsFirst(spec)
+	stopsFirst := p.Worker || after.StopsFirst(spec)
 	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest = max(highest, c.Number)
@@ -171,7 +179,8 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 		p.Rows = append(p.Rows, row)
 	}
 
-	if p.Pause = stopsFirst && !spec.RunOnce && pauses(spec, replaced, len(p.Rows)); p.Pause {
+	hasClients := !spec.RunOnce && !p.Worker
+	if p.Pause = stopsFirst && hasClients && pauses(spec, replaced, len(p.Rows)); p.Pause {
 		p.AvoidPause = avoidPause(after, spec, len(p.Rows))
 	}
 
@@ -226,6 +235,8 @@ func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fs
 		fsm.NewNotes("keep-alive", nil, keepAliveNote(spec, p)),
 		fsm.NewNotes("scale-target", nil, scaleTargetNote(spec, p)),
 		fsm.NewNotes("max-in-flight", nil, maxInFlightNote(v, spec, p)),
+		fsm.NewNotes("worker", nil, workerNote(v, spec, p)),
+		fsm.NewNotes("grace", nil, graceNote(v, spec, p)),
 		fsm.NewNotes("env-kept", nil, keptEnvNote(v, spec)),
 		fsm.NewNotes("env-set", nil, envSetNote(spec)), imageNotes)
 	if p.StartPending {

@@ -49,6 +49,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 		spec.Source.Marks = fsm.SpecMarks{Compose: true, GuessedCheck: guessed}
 	}
 
+	cr.markWorker(s, &spec)
 	cr.anonymousVolumes(s, spec, extension)
 	if spec.RunOnce {
 		exposure = "runs once"

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -8,9 +9,9 @@ import (
 	"orch/fsm"
 )
 
-// startFirst is the rollout.order with which x-orch undoes convertUpdateOrder. A spec leaves the key
-// out instead.
-const startFirst = "start-first"
+// startFirst is the rollout.order with which x-orch undoes convertUpdateOrder. Only the spec of a possible
+// worker keeps it, because it is the default of the others.
+const startFirst = fsm.StartFirst
 
 const startFirstCost = "the old and the new container run together in each update"
 
@@ -47,6 +48,21 @@ func (cr *converter) convertUpdateOrder(s types.ServiceConfig, d specDraft) {
 	if cr.stopsFirstForImage(s) {
 		d.set(cr.lines.lineOf("services", s.Name, "image"), fsm.StopFirst, "rollout", "order")
 	}
+}
+
+// markWorker lets a service become a worker, unless its file asks for startFirst.
+func (cr *converter) markWorker(s types.ServiceConfig, spec *fsm.Spec) {
+	if !spec.MayBeWorker() || cmp.Or(cr.cluster.Level, fsm.NewestLevel) < fsm.ExplicitSettingsLevel {
+		return
+	}
+
+	rollout, _ := extensionOf(s)["rollout"].(map[string]any)
+	if rollout["order"] == startFirst || writtenUpdateOrder(s) == startFirst {
+		spec.Rollout.Order = cmp.Or(spec.Rollout.Order, startFirst)
+		return
+	}
+
+	spec.Source.Marks.AllowsWorker = true
 }
 
 func mayHoldData(v types.ServiceVolumeConfig) bool {

@@ -42,6 +42,9 @@ func (a *applier) apply(c change) error {
 		if err == nil && !c.plans[i].Idle() {
 			err = a.applyPlan(c.specs, c.plans, i)
 		}
+		if err == nil && c.plans[i].StoresMarks {
+			err = a.storeMarks(c.specs, c.plans, i)
+		}
 	}
 	if err == nil && adopts {
 		err = a.defineNames(c.file, c.specs)
@@ -97,6 +100,18 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 		cli.PrintLine(a.Stdout, done, p.Service)
 	}
 
+	return nil
+}
+
+// storeMarks applies the i-th spec although it is unchanged. That makes no revision.
+func (a *applier) storeMarks(specs []fsm.Spec, plans []Result, i int) error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+
+	o := api.ApplyOptions{Base: plans[i].Base, KeepImage: true, KeepProject: true}
+	if err := a.client.Apply(ctx, specs[i], o); err != nil {
+		return fmt.Errorf("service %s: %w", plans[i].Service, err)
+	}
 	return nil
 }
 

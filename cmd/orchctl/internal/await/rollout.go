@@ -63,6 +63,8 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		return nil
 	}
 
+	defer warnOfKills(ctx, session, c, watches)
+
 	fetch := func(c *api.Client, ctx context.Context) (api.Overview, error) {
 		o, err := c.Overview(ctx)
 		// Dependencies come first and are read last, so that their own failure is the one reported.

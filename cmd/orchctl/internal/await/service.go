@@ -134,7 +134,8 @@ func isStarting(row api.Row) bool {
 }
 
 func hasCause(row api.Row) bool {
-	return !slices.Contains([]fsm.CauseCode{"", fsm.CauseOther, fsm.CauseRequested, fsm.CauseExitZero}, row.Code)
+	ordinary := []fsm.CauseCode{"", fsm.CauseOther, fsm.CauseRequested, fsm.CauseExitZero, fsm.CauseKilled}
+	return !slices.Contains(ordinary, row.Code)
 }
 
 // These remove the parts of a reason whose change is worth no line: the counts with which that of a rollout begins,

@@ -138,6 +138,9 @@ func withoutRestartSteps(events []api.Event) (kept []api.Event) {
 		key := container{e.Service, e.Number}
 		isStep := e.Kind == "renewing" || e.Kind == "stopping" || e.Kind == "stopped"
 		if isStep && nextKind[key] == "relaunched" {
+			if e.Code == fsm.CauseKilled { // the last event does not say that
+				kept = append(kept, e)
+			}
 			continue
 		}
 

@@ -172,10 +172,15 @@ func (d Service) writeConfig(w io.Writer) {
 		replicas += fmt.Sprintf(" (%d to %d; %s)", d.Min, d.Max, d.ScaleReason)
 	}
 
+	worker := ""
+	if d.Worker {
+		worker = "it has never listened, so it gets no extra container, unless rollout.order is start-first"
+	}
+
 	fmt.Fprintln(w)
 	for _, line := range [][2]string{{"project", d.Project}, {"image", d.Image},
 		{"address", strings.Join(cli.Addresses(d.ServiceStatus), ", ")}, {"replicas", replicas},
-		{"scaling", d.Scaling}} {
+		{"scaling", d.Scaling}, {"worker", worker}} {
 		if line[1] != "" {
 			cli.Fprintf(w, "%s:\t%s\n", line[0], cli.OneLine(line[1]))
 		}

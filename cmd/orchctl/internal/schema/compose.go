@@ -8,8 +8,6 @@ import (
 
 	composespec "github.com/compose-spec/compose-go/v2/schema"
 	"github.com/google/jsonschema-go/jsonschema"
-
-	"orch/fsm"
 )
 
 // variablePattern matches a string that refers to a variable, and so may become any value.
@@ -42,22 +40,13 @@ func extensionPlaces(spec *jsonschema.Schema) *jsonschema.Schema {
 		return &jsonschema.Schema{Properties: map[string]*jsonschema.Schema{"x-orch": extension}}
 	}
 	mount := place(mountExtension(spec), "orch's settings for a bind mount")
-	service := place(serviceExtension(spec), "keys of an orch spec, which override the rest of the service")
+	service := place(spec.CloneSchemas(), "keys of an orch spec, which override the rest of the service")
 	service.Properties["volumes"] = &jsonschema.Schema{Items: mount}
 	volume := place(volumeExtension(spec), "orch's settings for this volume")
 	file := place(projectExtension(spec), "orch's defaults for all volumes")
 	file.Properties["services"] = &jsonschema.Schema{AdditionalProperties: service}
 	file.Properties["volumes"] = &jsonschema.Schema{AdditionalProperties: volume}
 	return file
-}
-
-func serviceExtension(spec *jsonschema.Schema) *jsonschema.Schema {
-	s := spec.CloneSchemas()
-	rollout := s.Properties["rollout"].Properties
-	order := choiceOf(fsm.StopFirst, "start-first")
-	order.Description = rollout["order"].Description
-	rollout["order"] = order
-	return s
 }
 
 func volumeExtension(spec *jsonschema.Schema) *jsonschema.Schema {

@@ -29,7 +29,7 @@ var choices = map[string][]string{
 	"health.type":     {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthCommand, fsm.HealthImage, fsm.HealthNone},
 	"protocol":        {fsm.HTTP, fsm.HTTP2, fsm.TCP},
 	"pull":            {fsm.PullMissing, fsm.PullAlways, fsm.PullNever},
-	"rollout.order":   {fsm.StopFirst},
+	"rollout.order":   {fsm.StopFirst, fsm.StartFirst},
 	"scale.count":     {fsm.AllRequests},
 	"turn":            {"leased", "exact"},
 

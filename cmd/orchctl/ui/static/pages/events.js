@@ -14,6 +14,7 @@ export const loadEvents = () => load('events');
 /** @param {ClusterEvent} event @returns {Tone} */
 function tone({ kind, code }) {
   if (kind === 'died' && code === 'exit-zero') return 'idle'; // if it repeats at once, a back-off follows
+  if (code === 'killed') return 'warn';
   if (/failed|failing$|died|killed|dead|missing|timed-out|unhealthy|lost/.test(kind)) return 'bad';
   if (/suspect|back-off|unready|silent|rolled-back|port-taken|abandoned/.test(kind)) return 'warn';
   if (/healthy|ready|alive|passed|recovered|restored|completed|rolled-out/.test(kind)) return 'good';

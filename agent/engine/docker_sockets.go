@@ -1,0 +1,135 @@
+package engine
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+)
+
+// udpUnconnected is the state in /proc/net/udp of a socket that receives from anybody.
+const udpUnconnected = "07"
+
+// firstEphemeralPort begins the range from which Linux gives ports to clients. The UDP socket of a resolver or of a
+// statsd client differs from a server's only in that.
+const firstEphemeralPort = 32768
+
+// unixPathField is the number of fields before the path in /proc/net/unix.
+const unixPathField = 7
+
+// Listens reports whether other containers can connect to a container: by TCP or UDP beyond loopback, or through a Unix
+// socket in a mount. known is false if its sockets cannot be seen.
+func (d *Docker) Listens(ctx context.Context, id string) (listens, known bool) {
+	process, visible := d.findMainProcess(ctx, id)
+	if !visible {
+		return false, false
+	}
+
+	listens, err := hasServerSocket(fmt.Sprintf("/proc/%d", process.pid), process.mounts)
+	return listens, err == nil
+}
+
+// hasServerSocket reads the Unix sockets last, so that it fails if the process has exited meanwhile.
+func hasServerSocket(processDir string, mounts []container.MountPoint) (bool, error) {
+	for _, table := range []string{"net/tcp", "net/tcp6", "net/udp", "net/udp6"} {
+		found, err := hasNetworkServer(filepath.Join(processDir, table))
+		if found {
+			return true, nil
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a kernel may have no IPv6
+			return false, err
+		}
+	}
+
+	paths, err := readUnixSocketPaths(filepath.Join(processDir, "net/unix"))
+	isShared := func(socket string) bool {
+		return slices.ContainsFunc(mounts, func(m container.MountPoint) bool { return isSocketInMount(socket, m) })
+	}
+	return slices.ContainsFunc(paths, isShared), err
+}
+
+// hasNetworkServer reports whether a table of TCP or UDP sockets has a server beyond loopback.
+func hasNetworkServer(table string) (bool, error) {
+	file, err := os.Open(table)
+	if err != nil {
+		return false, err
+	}
+	defer file.Close()
+
+	isTCP := strings.HasPrefix(filepath.Base(table), "tcp")
+	lines := bufio.NewScanner(file)
+	lines.Scan() // the header
+
+	for lines.Scan() {
+		fields := strings.Fields(lines.Text()) // number, local address, remote address, state, and more
+		if len(fields) < 4 || (isTCP && fields[3] != tcpListen) {
+			break // the kernel lists TCP listeners first
+		}
+
+		addrText, portText, _ := strings.Cut(fields[1], ":")
+		addr, addrErr := parseSocketAddr(addrText)
+		port, portErr := strconv.ParseUint(portText, 16, 16)
+		if err := errors.Join(addrErr, portErr); err != nil {
+			return false, err
+		}
+
+		isServer := isTCP || (fields[3] == udpUnconnected && port < firstEphemeralPort)
+		if isServer && !addr.IsLoopback() {
+			return true, nil
+		}
+	}
+	return false, lines.Err()
+}
+
+// readUnixSocketPaths returns the paths that sockets are bound to, as their programs have spelled them.
+func readUnixSocketPaths(table string) (paths []string, err error) {
+	file, err := os.Open(table)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	lines := bufio.NewScanner(file)
+	lines.Scan() // the header
+
+	for lines.Scan() {
+		fields := strings.Fields(lines.Text())
+		if len(fields) <= unixPathField {
+			continue
+		}
+
+		socket := strings.Join(fields[unixPathField:], " ")
+		if isAbstract := strings.HasPrefix(socket, "@"); !isAbstract {
+			paths = append(paths, socket)
+		}
+	}
+	return paths, lines.Err()
+}
+
+// isSocketInMount reports whether a socket's file is in a mount that other containers may have too. Its path may be
+// relative or lead through a link, so its endings are also looked up in the mount's source.
+func isSocketInMount(socket string, m container.MountPoint) bool {
+	if m.Type == mount.TypeTmpfs || !m.RW {
+		return false
+	}
+	if path.IsAbs(socket) && isBelow(path.Clean(socket), withoutLinks(m.Destination)) {
+		return true
+	}
+
+	for ending := path.Clean("/" + socket)[1:]; ending != ""; _, ending, _ = strings.Cut(ending, "/") {
+		if info, err := os.Lstat(filepath.Join(m.Source, ending)); err == nil && info.Mode().Type() == fs.ModeSocket {
+			return true
+		}
+	}
+	return false
+}

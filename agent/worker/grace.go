@@ -1,0 +1,97 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+const (
+	// unlabeledOrphanGrace is for an orphan that an earlier release has started, and whose service is gone.
+	unlabeledOrphanGrace = 2 * time.Second
+	// orphanReadyWait is how long Ready waits for an orphan to stop. Its grace period may be minutes.
+	orphanReadyWait = 2 * time.Second
+)
+
+// killReporter is an Engine whose Stop can also tell whether the grace period ran out.
+type killReporter interface {
+	StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
+}
+
+// graceOf returns the grace period of a container. row is nil for an orphan.
+func graceOf(sv fsm.Service, row *fsm.Container, c Container) time.Duration {
+	if row != nil {
+		return sv.GraceOf(*row)
+	}
+
+	labeled, _ := time.ParseDuration(c.Labels[labelGrace])
+	return max(labeled, time.Duration(sv.Spec.Grace), unlabeledOrphanGrace)
+}
+
+// stopGracefully stops a container, and records it if that took a kill.
+func (w *Worker) stopGracefully(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, c Container) error {
+	v := w.views.View()
+	sv, _ := v.Service(k.service)
+	grace := graceOf(sv, row, c)
+
+	killed, err := w.stop(ctx, c, grace)
+	if err != nil || !killed {
+		return err
+	}
+
+	reason := killReason(sv, grace)
+	w.log.Warn("container killed", "service", k.service, "number", k.number, "container", c.Name, "reason", reason)
+
+	if row != nil && row.Desired == fsm.Stopped {
+		state.exitReason, state.exitReasonCode = reason, fsm.CauseKilled
+		return nil
+	}
+
+	if v.AtLevel() >= fsm.ExplicitSettingsLevel { // no report on a row will say so, and the log has it if this fails
+		_ = w.proposeNote(ctx, fsm.Note{What: "stopped", Service: k.service, Number: k.number, Node: w.cfg.Node,
+			Reason: reason, Code: fsm.CauseKilled})
+	}
+	return nil
+}
+
+// killReason names the key as the service's file spells it.
+func killReason(sv fsm.Service, grace time.Duration) string {
+	key := "grace"
+	if sv.Newest().Marks.Compose {
+		key = "stop_grace_period"
+	}
+	return fmt.Sprintf("killed, because it did not exit within %s of its stop signal: raise %s, or handle the signal",
+		fsm.FormatDuration(grace), key)
+}
+
+// stop gives a container its stop signal and grace period, and removes it.
+func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
+	done, err := w.gate.beginStop(ctx, c.ID)
+	if err != nil {
+		return false, err
+	}
+	defer done()
+
+	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
+	defer cancel()
+
+	if reporter, ok := w.engine.(killReporter); ok {
+		killed, err = reporter.StopOrKill(ctx, c.ID, grace)
+	} else {
+		err = w.engine.Stop(ctx, c.ID, grace)
+	}
+	if err != nil {
+		return false, fmt.Errorf("stop container %s: %w", c.Name, err)
+	}
+	return killed, nil
+}
+
+// mayMountVolumes reports whether an orphan of a service could still write to a volume.
+func mayMountVolumes(v *fsm.State, service string) bool {
+	sv, exists := v.Service(service)
+	hasVolumes := func(r fsm.Revision) bool { return len(r.Spec.Volumes) > 0 }
+	return !exists || slices.ContainsFunc(sv.Revisions, hasVolumes)
+}
