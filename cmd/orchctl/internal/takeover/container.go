@@ -47,6 +47,8 @@ type container struct {
 		Health     struct{ Status string }
 	}
 	Config struct {
+		Hostname, Domainname string
+
 		Image  string
 		Env    []string
 		Labels map[string]string

@@ -127,7 +127,9 @@ func (m *Move) Plan(ctx context.Context, file File) (*Plan, error) {
 	}
 	if !f.applied {
 		m.readServer()
-		m.measureSources(ctx, newPlan(*f))
+		draft := newPlan(*f)
+		m.measureSources(ctx, draft)
+		m.searchHostnames(ctx, draft)
 	}
 
 	m.plan = newPlan(*f)

@@ -21,8 +21,15 @@ const (
 	killedExitCode = 137
 )
 
-// Recheck reads the containers again, and returns an error if the plan no longer holds.
+// Recheck returns an error if the plan no longer holds. It searches for host names again, because a program may create
+// its files late, or only when it stops.
 func (m *Move) Recheck(ctx context.Context) error {
+	m.searchHostnames(ctx, m.plan)
+	return m.recheckContainers(ctx)
+}
+
+// recheckContainers reads the containers again, and returns the refusals of a new plan.
+func (m *Move) recheckContainers(ctx context.Context) error {
 	all, err := listContainers(ctx)
 	if err != nil {
 		return err
@@ -42,7 +49,7 @@ func (m *Move) Recheck(ctx context.Context) error {
 // CheckStopped returns an error if an old container runs, or has run since Stop.
 func (m *Move) CheckStopped(ctx context.Context) error {
 	stopped := lastStart(m.facts.old)
-	if err := m.Recheck(ctx); err != nil {
+	if err := m.recheckContainers(ctx); err != nil {
 		return err
 	}
 	for _, c := range m.facts.old {

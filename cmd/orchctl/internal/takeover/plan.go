@@ -59,6 +59,8 @@ type facts struct {
 	bootUnits     []string  // the enabled systemd units that run Compose for the project or its proxy
 	proxy         container // zero unless a container outside the project serves ports 80 and 443, or did so last
 
+	hostnameFiles map[hostnameSearch]searchResult
+
 	applied      bool // the cluster has a service of the project
 	volumes      []api.VolumeInfo
 	certificates []api.CertificateInfo
@@ -155,6 +157,7 @@ func newPlan(f facts) *Plan {
 	p.checkBusyPorts(f)
 	p.checkTargets(f)
 	p.checkReplicas(f)
+	p.checkHostnames(f)
 	p.checkOtherContainers(f)
 
 	for _, c := range f.old {
