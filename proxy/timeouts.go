@@ -414,13 +414,15 @@ func (r *connRegistry) drain(ctx context.Context, open *atomic.Int64) bool {
 			c.interrupt()
 		}
 	})
-	tick := time.NewTicker(sweepInterval / 5)
-	defer tick.Stop()
+
+	began := time.Now()
 	for open.Load() > 0 {
+		// After a handover the wait may last for weeks, so the checks become rarer.
+		interval := min(max(time.Since(began)/20, sweepInterval/5), idleSweepInterval)
 		select {
 		case <-ctx.Done():
 			return false
-		case <-tick.C:
+		case <-time.After(interval):
 		}
 	}
 	return true
