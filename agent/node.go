@@ -292,7 +292,8 @@ func (n *Node) wireProcess() {
 	n.systemd = &systemdNotifier{cfg: n.cfg, identity: n.member.Identity, ready: n.status.Ready, log: n.log}
 	n.successor = handover.NewSuccessor(n.ctx, handover.Config{
 		Proxy: n.proxy, Predecessor: n.predecessor, Sockets: n.cfg.Sockets, Listeners: n.systemd.publicListeners,
-		StopNode: n.stop, LongestDrain: n.longestDrain, Unreported: n.turns.UnreportedCounts, Logger: n.log,
+		StopNode: n.stop, LongestDrain: n.longestDrain, Unreported: n.turns.UnreportedCounts,
+		OpenCalls: n.network.OpenCalls, EndCalls: n.network.EndCalls, Logger: n.log,
 	})
 	n.systemd.successor = n.successor
 }
@@ -320,7 +321,7 @@ func (n *Node) newAPIServer() *api.Server {
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))
 }
 
-// longestDrain returns how long open connections get to finish after a handover.
+// longestDrain returns how long every open connection may last after a handover.
 func (n *Node) longestDrain() time.Duration {
 	longest := handover.DrainTimeout
 	for _, s := range n.member.Views.View().Services {

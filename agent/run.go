@@ -79,7 +79,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	}
 
 	networkConfig := cfg.networkConfig(eng)
-	networkConfig.Deferral = n.deferral
+	networkConfig.Deferral, networkConfig.Predecessor = n.deferral, n.predecessor
 	n.network = network.Open(networkConfig, n.member)
 	defer n.network.Discovery.Close()
 

@@ -100,6 +100,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		tasks = append(tasks, task{"predecessor", func(ctx context.Context) error {
 			return n.successor.RunUntilReplaced(ctx, func(ctx context.Context) error { return n.predecessor.Run(ctx, n.proxy) })
 		}})
+		tasks = append(tasks, task{"calls of the predecessor", n.network.RunPredecessorCalls})
 	}
 
 	return tasks

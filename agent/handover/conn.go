@@ -16,9 +16,17 @@ import (
 
 // Conn carries JSON messages between the two processes of a node.
 type Conn struct {
-	conn *net.UnixConn
+	conn unixConn
 	in   *json.Decoder
 	mu   sync.Mutex // serializes Send
+}
+
+// unixConn is a *net.UnixConn, except in tests that run in virtual time.
+type unixConn interface {
+	net.Conn
+	CloseWrite() error
+	ReadMsgUnix(b, oob []byte) (n, oobn, flags int, addr *net.UnixAddr, err error)
+	WriteMsgUnix(b, oob []byte, addr *net.UnixAddr) (n, oobn int, err error)
 }
 
 // messageTimeout bounds sending a message. A process that does not read for so long counts as dead.

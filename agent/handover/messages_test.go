@@ -23,10 +23,12 @@ func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 		Allow: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), {}}, BasicAuth: map[string]string{"bob": "!"}, RateLimit: proxy.RateLimit{Requests: 4, Per: 5},
 	}}}
 	remaining := inFlight{Index: 8, Loads: []proxy.RowLoad{{Service: "acts", Number: 1, Generation: 2, InFlight: 3}}, Served: map[string]uint64{"acts": 4}}
+	calls := []Call{{Caller: "web", Project: "shop", Callee: "db", Open: 3}}
 	for file, msg := range map[string]message{
 		"words.json":        {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &remaining},
 		"words-names.json":  {Table: &later},
 		"words-access.json": {Table: &restricted},
+		"words-calls.json":  {InFlight: &inFlight{Calls: calls}, Handovers: 2, EndCalls: calls},
 	} {
 		got, err := json.MarshalIndent(msg, "", "  ")
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"orch/agent/systemd"
@@ -24,7 +25,7 @@ const SocketSuffix = ".next"
 const inFlightInterval = 50 * time.Millisecond
 
 // Predecessor is the old orchd process, which this one has taken over from and which is still
-// finishing its connections. StopAccepting, SetTable and MergeLoads accept a nil Predecessor.
+// relaying its connections. All methods but Run and Close accept a nil Predecessor.
 type Predecessor struct {
 	// Sockets are the public sockets that it has passed on.
 	Sockets systemd.Sockets
@@ -76,19 +77,15 @@ var errPredecessorExited = errors.New("the old orchd exited during the handover"
 
 // Run receives the predecessor's reports until it exits, and passes the requests that it served to
 // p. When ctx is done it asks the predecessor to exit soon. If this process is itself being
-// replaced, the predecessor's connections get the full drain time.
+// replaced, the predecessor may stay as long as this process does.
 func (pr *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 	defer pr.conn.Close()
-	hangUp := func() {
-		pr.conn.CloseWrite()
-		time.AfterFunc(DrainTimeout+time.Second, func() { pr.conn.Close() })
-	}
 	defer context.AfterFunc(ctx, func() {
 		if r, ok := context.Cause(ctx).(proxy.TakenOver); ok {
-			context.AfterFunc(r.Until, hangUp)
+			context.AfterFunc(r.Until, pr.requestExit)
 			return
 		}
-		hangUp()
+		pr.requestExit()
 	})()
 
 	counted := map[string]uint64{}
@@ -114,6 +111,15 @@ func (pr *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 	}
 }
 
+// requestExit makes the predecessor exit within DrainTimeout, as the death of this process would.
+func (pr *Predecessor) requestExit() {
+	if pr == nil {
+		return
+	}
+	pr.conn.CloseWrite()
+	time.AfterFunc(DrainTimeout+time.Second, func() { pr.conn.Close() })
+}
+
 // Close closes the connection to the predecessor.
 func (pr *Predecessor) Close() error { return pr.conn.Close() }
 
@@ -133,9 +139,31 @@ func (pr *Predecessor) SetTable(t proxy.Table) {
 	}
 }
 
+// Calls returns the calls that all older processes still relay. The caller must not change them.
+func (pr *Predecessor) Calls() []Call {
+	if pr == nil {
+		return nil
+	}
+	if remaining := pr.remaining.Load(); remaining != nil {
+		return remaining.Calls
+	}
+	return nil
+}
+
+// EndCalls makes all older processes close the connections of some of their Calls.
+func (pr *Predecessor) EndCalls(calls []Call) {
+	if len(calls) > 0 {
+		pr.send(message{EndCalls: calls})
+	}
+}
+
 func (pr *Predecessor) send(msg message) {
-	if pr.conn.Send(msg) != nil {
-		pr.conn.Close() // it has exited or hangs
+	if pr == nil {
+		return
+	}
+	err := pr.conn.Send(msg)
+	if err != nil && !errors.Is(err, syscall.EPIPE) { // after requestExit, Run still waits for the exit
+		pr.conn.Close() // it hangs
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package handover replaces a running orchd with a new process without refusing or dropping a
 // connection. The new process inherits the public sockets and takes over the data directory, while
-// the old one finishes its open connections.
+// the old one relays its open connections for as long as they last.
 //
 // The steps are:
 //
@@ -13,6 +13,9 @@
 //     it serves requests, the old one stops accepting connections.
 //  5. Until the old process exits, the new one reports the requests of both and the older of their
 //     tables, so no container is stopped while the old process has a request on it.
+//
+// An old process passes on what it receives to the one before it, and stays as long as that one does. It
+// ends its connections at the third handover, and within DrainTimeout if the newest process exits.
 //
 // The two processes may be of different releases, so their messages never change.
 package handover

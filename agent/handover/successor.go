@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,11 +29,14 @@ type Config struct {
 	Listeners func() []net.Listener
 	// StopNode cancels the node's work.
 	StopNode func(cause error)
-	// LongestDrain returns how long open connections get once the successor serves.
+	// LongestDrain returns how long every open connection may last once the successor serves. Most last longer.
 	LongestDrain func() time.Duration
 	// Unreported returns, by service, the requests served since the Raft log was released.
 	Unreported func() map[string]uint64
-	Logger     *slog.Logger
+	// OpenCalls returns the calls that this process relays, and EndCalls closes some of them. Both may be nil.
+	OpenCalls func() []Call
+	EndCalls  func([]Call)
+	Logger    *slog.Logger
 }
 
 // Successor is the new orchd process that may take over from this one. In a handover this process
@@ -141,83 +142,4 @@ func (s *Successor) RunUntilReplaced(ctx context.Context, f func(context.Context
 	}
 	s.stopServing(context.Cause(ctx))
 	return <-done
-}
-
-// Finish completes the handover and returns when the last connection has closed. It cuts the drain
-// short if the successor exits or ctx is done.
-func (s *Successor) Finish(ctx context.Context) error {
-	systemd.SetMainPID(int(s.pid.Load()))
-	last := s.currentInFlight()
-	s.conn.Send(message{Released: true, InFlight: &last}) // if this fails the successor has exited, which readMessages detects
-
-	drainCtx, endDrain := context.WithCancel(context.Background())
-	defer endDrain()
-
-	endDrainSoon := func() { time.AfterFunc(DrainTimeout, endDrain) }
-	var reader sync.WaitGroup
-	reader.Go(func() {
-		s.readMessages(drainCtx, endDrain)
-		endDrainSoon() // nothing supervises this process any longer
-	})
-
-	defer context.AfterFunc(ctx, func() {
-		if s.servingCtx.Err() == nil { // the successor is not serving yet, and must stop too
-			s.conn.Close()
-		}
-		endDrainSoon()
-	})()
-
-	ended := make(chan error, 1)
-	go func() { ended <- s.tasks.Wait() }()
-	tick := time.NewTicker(inFlightInterval)
-	defer tick.Stop()
-
-	for {
-		var err error
-		running := true
-		select {
-		case err = <-ended:
-			running = false
-		case <-tick.C:
-		}
-
-		if now := s.currentInFlight(); !now.equal(last) {
-			last = now
-			s.conn.Send(message{InFlight: &now})
-		}
-
-		if !running {
-			s.cfg.Logger.Info("handover complete: old connections drained")
-			s.conn.Close()
-			reader.Wait()
-			return err
-		}
-	}
-}
-
-// readMessages acts on the successor's messages until it exits.
-func (s *Successor) readMessages(drainCtx context.Context, endDrain func()) {
-	defer s.stopServing(proxy.TakenOver{Until: drainCtx})
-	for {
-		var msg message
-		if s.conn.Receive(&msg, time.Time{}) != nil {
-			return
-		}
-		if msg.Table != nil && msg.Table.Index > s.cfg.Proxy.TableIndex() { // the successor may still be replaying its log
-			s.cfg.Proxy.Follow(*msg.Table)
-			s.cfg.Predecessor.SetTable(*msg.Table)
-		}
-		if msg.Serving {
-			time.AfterFunc(s.cfg.LongestDrain(), endDrain)
-			s.stopServing(proxy.TakenOver{Until: drainCtx})
-		}
-	}
-}
-
-// currentInFlight returns what this process and its own predecessor are still serving.
-func (s *Successor) currentInFlight() inFlight {
-	now := inFlight{Index: s.cfg.Proxy.TableIndex(), Loads: s.cfg.Proxy.InFlight(), Served: s.cfg.Unreported()}
-	now.Index, now.Loads = s.cfg.Predecessor.MergeLoads(now.Index, now.Loads)
-	slices.SortFunc(now.Loads, compareLoads)
-	return now
 }

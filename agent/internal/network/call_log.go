@@ -129,6 +129,17 @@ func (l *callLog) forgetRemoved(v *fsm.State) {
 	})
 }
 
+// countOpen returns the number of connections of each call that has any.
+func (l *callLog) countOpen() map[callKey]int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	open := map[callKey]int{}
+	for call := range l.conns {
+		open[call.callKey]++
+	}
+	return open
+}
+
 func (l *callLog) list() (calls []api.Call, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,6 +160,7 @@ func (l *callLog) list() (calls []api.Call, since time.Time) {
 // Calls implements api.CallReporter.
 func (n *Network) Calls(ctx context.Context, local bool) api.Calls {
 	own, since := n.calls.log.list()
+	own = append(own, n.predecessorCalls()...)
 	all := api.Calls{Calls: own, Since: map[string]time.Time{n.cfg.NodeID: since}}
 	var mu sync.Mutex
 	var requests sync.WaitGroup

@@ -182,12 +182,15 @@ func (n *Network) RunCalls(ctx context.Context) error {
 		}
 		if v := n.views.View(); v.Changed != checked && v.HasIsolatedProject() {
 			checked = v.Changed
-			n.calls.log.endForbidden(func(from caller, callee string) bool {
-				to, exists := v.Service(callee)
-				return !exists || v.MayCall(currentProject(v, from), &to.Spec)
-			})
+			n.calls.log.endForbidden(func(from caller, callee string) bool { return mayContinue(v, from, callee) })
 		}
 	}
+}
+
+// mayContinue reports whether a call that was admitted is still allowed.
+func mayContinue(v *fsm.State, from caller, callee string) bool {
+	to, exists := v.Service(callee)
+	return !exists || v.MayCall(currentProject(v, from), &to.Spec)
 }
 
 // currentProject returns a caller's project, which changes if its service is adopted.

@@ -11,6 +11,7 @@ import (
 	"orch/agent/discovery"
 	"orch/agent/engine"
 	"orch/agent/firewall"
+	"orch/agent/handover"
 	"orch/agent/wireguard"
 	"orch/fsm"
 	"orch/proxy"
@@ -25,6 +26,7 @@ type Config struct {
 	SubnetPools   []netip.Prefix // for the networks of projects; nil selects the default
 	HasTLSFiles   bool           // --tls-cert is set
 	Deferral      *PortDeferral
+	Predecessor   *handover.Predecessor // may be nil
 	FirewallOff   bool
 	AllowMetadata bool
 	Logger        *slog.Logger
