@@ -1,7 +1,8 @@
 // Command ports is a server with several ports, and a client for them.
 //
 // Each argument is a port. Port 3000 serves HTTP. The others send "$NAME:PORT", echo their input,
-// and send "bye" after the client has half-closed. "ports dial ADDR" prints such an exchange.
+// and send "bye" after the client has half-closed. "ports dial ADDR" prints such an exchange,
+// and "ports pipe ADDR" connects its input and output to ADDR until the connection ends.
 package main
 
 import (
@@ -18,6 +19,10 @@ func main() {
 	log.SetFlags(0)
 	if os.Args[1] == "dial" {
 		dial(os.Args[2])
+		return
+	}
+	if os.Args[1] == "pipe" {
+		pipe(os.Args[2])
 		return
 	}
 	for _, port := range os.Args[1:] {
@@ -68,4 +73,16 @@ func dial(addr string) {
 	if _, err := io.Copy(os.Stdout, conn); err != nil {
 		log.Fatal(err)
 	}
+}
+
+func pipe(addr string) {
+	conn, err := net.DialTimeout("tcp", addr, 30*time.Second)
+	if err != nil {
+		log.Fatal(err)
+	}
+	go func() {
+		io.Copy(conn, os.Stdin)
+		conn.Close()
+	}()
+	io.Copy(os.Stdout, conn)
 }
