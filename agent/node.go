@@ -293,7 +293,8 @@ func (n *Node) wireProcess() {
 	n.successor = handover.NewSuccessor(n.ctx, handover.Config{
 		Proxy: n.proxy, Predecessor: n.predecessor, Sockets: n.cfg.Sockets, Listeners: n.systemd.publicListeners,
 		StopNode: n.stop, LongestDrain: n.longestDrain, Unreported: n.turns.UnreportedCounts,
-		OpenCalls: n.network.OpenCalls, EndCalls: n.network.EndCalls, Logger: n.log,
+		OpenCalls: n.network.OpenCalls, EndCalls: n.network.EndCalls, CloseRevoked: n.member.Auth.CloseConnsOf,
+		Logger: n.log,
 	})
 	n.systemd.successor = n.successor
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime/pprof"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -101,6 +102,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 			return n.successor.RunUntilReplaced(ctx, func(ctx context.Context) error { return n.predecessor.Run(ctx, n.proxy) })
 		}})
 		tasks = append(tasks, task{"calls of the predecessor", n.network.RunPredecessorCalls})
+		tasks = append(tasks, task{"revocations for the predecessor", n.sendRevocations})
 	}
 
 	return tasks
@@ -161,6 +163,23 @@ func (n *Node) scheduleComparisons(ctx context.Context) error {
 		View: m.Views.Committed, IsLeader: m.Views.IsLeader, Now: m.Clock.Now, Propose: m.Proposer.ProposeHere,
 		Logger: n.log,
 	}.Run(ctx)
+}
+
+// sendRevocations tells older processes which nodes were removed, because they may still relay connections to them.
+func (n *Node) sendRevocations(ctx context.Context) error {
+	var sent []string
+	for sleep.For(ctx, time.Second) {
+		var keys []string
+		for _, r := range n.member.Views.Committed().Trust.Revoked {
+			keys = append(keys, r.Key)
+		}
+
+		if !slices.Equal(keys, sent) {
+			n.predecessor.CloseRevoked(keys)
+			sent = keys
+		}
+	}
+	return nil
 }
 
 // forgetInterval is how long a node may remember something that has been removed.

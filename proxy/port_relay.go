@@ -102,7 +102,7 @@ func (p *Proxy) RelayToContainer(ctx context.Context, to ContainerPort, accept f
 	}
 	defer peer.Close()
 
-	p.relay(p.relayContext(to), peer, container)
+	p.relay(p.relayCtx, peer, container)
 	return nil
 }
 

@@ -219,7 +219,7 @@ func (p *Proxy) dialTarget(ctx context.Context, service string, t Target, port i
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout+nodeDialTimeout)
 	defer cancel()
-	return p.dialNode(ctx, t.Node, ContainerPort{service, t.Number, t.Generation, port})
+	return p.cfg.Nodes.DialContainer(ctx, t.Node, ContainerPort{service, t.Number, t.Generation, port})
 }
 
 func (p *Proxy) dialBridge(ctx context.Context, ip netip.Addr, port int) (Stream, error) {

@@ -48,8 +48,6 @@ type Proxy struct {
 	heldSYNs        atomic.Int64    // connection attempts that may wait as planned
 	relayCtx        context.Context // done when the streams of other nodes must end
 	abortRelays     context.CancelFunc
-	undeclaredCtx   context.Context // like relayCtx, for undeclared ports
-	abortUndeclared context.CancelFunc
 
 	mu            sync.Mutex // serializes SetTable and guards the fields below
 	upstreams     map[rowKey]*upstream
@@ -72,7 +70,6 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{}, pendingCloses: map[containerKey]*pendingClose{},
 	}
 	p.relayCtx, p.abortRelays = context.WithCancel(context.Background())
-	p.undeclaredCtx, p.abortUndeclared = context.WithCancel(p.relayCtx)
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 
 	p.transport = &http.Transport{
@@ -224,10 +221,6 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 		interruptAccept(*l.(*net.Listener))
 	}
 	accepting.Wait() // accepted connections are always served
-
-	if takeover.UndeclaredUntil != nil {
-		defer context.AfterFunc(takeover.UndeclaredUntil, p.abortUndeclared)()
-	}
 
 	drain, cancel := takeover.Until, context.CancelFunc(func() {})
 	if !takenOver {

@@ -4,11 +4,7 @@ import "context"
 
 // TakenOver is the cancellation cause for a shutdown that clients should not notice, because
 // another process now serves the same ports. In-flight requests continue until Until is done.
-type TakenOver struct {
-	Until context.Context
-	// UndeclaredUntil, if not nil, ends the connections between nodes to undeclared ports earlier.
-	UndeclaredUntil context.Context
-}
+type TakenOver struct{ Until context.Context }
 
 func (TakenOver) Error() string { return "another process has taken over" }
 
@@ -29,32 +25,4 @@ func (p *Proxy) Follow(t Table) {
 		t.Names = r.table.Names
 	}
 	p.SetTable(t)
-}
-
-// relayContext returns the context that ends a connection between nodes.
-func (p *Proxy) relayContext(to ContainerPort) context.Context {
-	if s := p.routing.Load().services[to.Service]; s != nil && to.Port == s.Port {
-		return p.relayCtx
-	}
-	return p.undeclaredCtx
-}
-
-// dialNode connects to a container of another node. The stream is closed when its relayContext is done.
-func (p *Proxy) dialNode(ctx context.Context, node string, to ContainerPort) (Stream, error) {
-	stream, err := p.cfg.Nodes.DialContainer(ctx, node, to)
-	if err != nil {
-		return nil, err
-	}
-	return &nodeStream{stream, context.AfterFunc(p.relayContext(to), func() { stream.Close() })}, nil
-}
-
-// nodeStream is a stream that a context closes, unless it is closed first.
-type nodeStream struct {
-	Stream
-	stopWatching func() bool
-}
-
-func (s *nodeStream) Close() error {
-	s.stopWatching()
-	return s.Stream.Close()
 }

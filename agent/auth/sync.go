@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/api"
 	"orch/agent/pki"
 	"orch/fsm"
 )
@@ -54,6 +55,17 @@ func (m *Manager) closeRevokedConns() {
 	for _, peer := range m.conns.Recheck(m.CheckRevoked) {
 		m.log.Info("closed connections: the peer was revoked, or its certificate has expired or its CA was dropped", "peer", peer.String())
 	}
+}
+
+// CloseConnsOf closes the connections of the peers with these keys. It is for a process that has handed over, and
+// whose state no longer changes.
+func (m *Manager) CloseConnsOf(keys []string) {
+	m.conns.Recheck(func(peer pki.Identity) error {
+		if slices.Contains(keys, peer.Key) {
+			return api.ErrRemoved
+		}
+		return nil
+	})
 }
 
 const (

@@ -55,7 +55,8 @@ func freezeAfterWorkers(v *fsm.State, users []fsm.Container, cause string, freez
 // stoppingWorker describes a worker that a freeze waits for, or returns "".
 func stoppingWorker(v *fsm.State, users []fsm.Container) string {
 	for _, row := range unstoppedWorkers(v, users) {
-		if sv, _ := v.Service(row.Service); row.Desired != fsm.Running {
+		if row.Desired != fsm.Running {
+			sv, _ := v.Service(row.Service)
 			return fmt.Sprintf("%s/%d has up to %s to finish its work", row.Service, row.Number,
 				fsm.FormatDuration(sv.GraceOf(row)))
 		}

@@ -32,7 +32,7 @@ func newDrainLimits() *drainLimits {
 }
 
 func (d *drainLimits) takenOver() proxy.TakenOver {
-	return proxy.TakenOver{Until: d.all, UndeclaredUntil: d.longestDrain}
+	return proxy.TakenOver{Until: d.all}
 }
 
 // Finish completes the handover, and returns when the last connection has closed, in this process and in older
@@ -114,6 +114,8 @@ func (s *Successor) readMessages(limits *drainLimits) {
 			s.countHandovers(msg.Handovers, limits)
 		case len(msg.EndCalls) > 0:
 			s.endCalls(msg.EndCalls)
+		case len(msg.Revoked) > 0:
+			s.closeRevoked(msg.Revoked)
 		}
 	}
 }
@@ -166,6 +168,13 @@ func (s *Successor) endCalls(calls []Call) {
 		s.cfg.EndCalls(calls)
 	}
 	s.cfg.Predecessor.EndCalls(calls)
+}
+
+func (s *Successor) closeRevoked(keys []string) {
+	if s.cfg.CloseRevoked != nil {
+		s.cfg.CloseRevoked(keys)
+	}
+	s.cfg.Predecessor.CloseRevoked(keys)
 }
 
 // currentInFlight returns what this process and its own predecessor are still serving.

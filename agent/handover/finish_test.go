@@ -59,7 +59,6 @@ type process struct {
 	work            sync.WaitGroup
 	connection      context.Context
 	closeConnection context.CancelFunc
-	undeclared      context.Context // set when it stops accepting
 	exited          context.Context
 	markExited      context.CancelFunc
 }
@@ -88,6 +87,11 @@ func startProcess(t *testing.T, name string, predecessor *Predecessor) *process 
 				p.closeConnection()
 			}
 		},
+		CloseRevoked: func(keys []string) {
+			if slices.Contains(keys, name) {
+				p.closeConnection()
+			}
+		},
 	})
 
 	p.work.Go(func() { p.RunUntilReplaced(nodeCtx, p.relay) })
@@ -106,7 +110,6 @@ func startProcess(t *testing.T, name string, predecessor *Predecessor) *process 
 func (p *process) relay(ctx context.Context) error {
 	<-ctx.Done()
 	if takenOver, ok := context.Cause(ctx).(proxy.TakenOver); ok {
-		p.undeclared = takenOver.UndeclaredUntil
 		defer context.AfterFunc(takenOver.Until, p.closeConnection)()
 		<-p.connection.Done()
 	}
@@ -160,15 +163,7 @@ func TestOldProcessStaysUntilItsLastConnectionCloses(t *testing.T) {
 		b := a.reload("b")
 		b.closeConnection()
 		b.reload("c")
-		expectRunningAfter(t, testDrain-time.Second, []bool{true, true}, a, b)
-		if a.undeclared.Err() != nil {
-			t.Error("connections to undeclared ports ended before the longest drain")
-		}
-
 		expectRunningAfter(t, longTime, []bool{true, true}, a, b)
-		if a.undeclared.Err() == nil {
-			t.Error("connections to undeclared ports outlived the longest drain")
-		}
 
 		a.closeConnection()
 		expectRunningAfter(t, time.Second, []bool{false, false}, a, b)
@@ -263,6 +258,16 @@ func TestCallsOfOldProcessesAreListedAndEnded(t *testing.T) {
 		if got := newest.Calls(); !slices.Equal(got, calls[1:]) {
 			t.Errorf("calls = %+v, want %+v", got, calls[1:])
 		}
+	})
+}
+
+func TestOldestProcessLearnsOfRevokedNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := startProcess(t, "a", nil)
+		b := a.reload("b")
+
+		b.reload("c").cfg.Predecessor.CloseRevoked([]string{"a"})
+		expectRunningAfter(t, time.Second, []bool{false, true}, a, b)
 	})
 }
 

@@ -23,6 +23,8 @@ type message struct {
 
 	Handovers int    `json:"handovers,omitempty"` // how many have completed since the recipient was the newest process
 	EndCalls  []Call `json:"end_calls,omitempty"` // the calls that are no longer allowed
+
+	Revoked []string `json:"revoked,omitempty"` // the keys of the nodes that were removed
 }
 
 // Call stands for the open connections from one service to another, by name.

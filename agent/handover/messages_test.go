@@ -28,7 +28,7 @@ func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 		"words.json":        {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &remaining},
 		"words-names.json":  {Table: &later},
 		"words-access.json": {Table: &restricted},
-		"words-calls.json":  {InFlight: &inFlight{Calls: calls}, Handovers: 2, EndCalls: calls},
+		"words-calls.json":  {InFlight: &inFlight{Calls: calls}, Handovers: 2, EndCalls: calls, Revoked: []string{"k"}},
 	} {
 		got, err := json.MarshalIndent(msg, "", "  ")
 		if err != nil {

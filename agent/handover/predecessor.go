@@ -157,6 +157,13 @@ func (pr *Predecessor) EndCalls(calls []Call) {
 	}
 }
 
+// CloseRevoked makes all older processes close their connections to the nodes with these keys.
+func (pr *Predecessor) CloseRevoked(keys []string) {
+	if len(keys) > 0 {
+		pr.send(message{Revoked: keys})
+	}
+}
+
 func (pr *Predecessor) send(msg message) {
 	if pr == nil {
 		return

@@ -36,7 +36,9 @@ type Config struct {
 	// OpenCalls returns the calls that this process relays, and EndCalls closes some of them. Both may be nil.
 	OpenCalls func() []Call
 	EndCalls  func([]Call)
-	Logger    *slog.Logger
+	// CloseRevoked closes the connections to the nodes with these keys. It may be nil.
+	CloseRevoked func(keys []string)
+	Logger       *slog.Logger
 }
 
 // Successor is the new orchd process that may take over from this one. In a handover this process

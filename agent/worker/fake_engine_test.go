@@ -83,6 +83,12 @@ func newFakeEngine() *fakeEngine {
 	}
 }
 
+func allLabels(s worker.Spec) map[string]string {
+	labels := maps.Clone(s.Labels)
+	maps.Copy(labels, s.InfoLabels)
+	return labels
+}
+
 func hasLabels(have, want map[string]string) bool {
 	for k, v := range want {
 		if have[k] != v {
@@ -175,7 +181,7 @@ func (fe *fakeEngine) create(s worker.Spec) (string, error) {
 	fe.serial++
 	id := fmt.Sprintf("id%04d", fe.serial)
 	fe.containers[id] = &fakeContainer{Container: worker.Container{
-		ID: id, Name: s.Name, Image: s.Image, Labels: maps.Clone(s.Labels), State: "created",
+		ID: id, Name: s.Name, Image: s.Image, Labels: allLabels(s), State: "created",
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(),
 	}}
 	return id, nil

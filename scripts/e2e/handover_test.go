@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -120,6 +121,18 @@ func (c *cluster) expectOpen(when string, conns ...echoConn) {
 	}
 }
 
+func (c *cluster) expectOpenFor(d time.Duration, when string, conns ...echoConn) {
+	c.t.Helper()
+	began := time.Now()
+	c.await("the connections outlive the longest drain", func() error {
+		c.expectOpen(when, conns...)
+		if age := time.Since(began); age < d {
+			return fmt.Errorf("they have lasted only %s", age)
+		}
+		return nil
+	})
+}
+
 func (c *cluster) awaitEnd(conn echoConn) {
 	c.t.Helper()
 	c.await(conn.name+" ends", func() error {
@@ -130,7 +143,7 @@ func (c *cluster) awaitEnd(conn echoConn) {
 	})
 }
 
-// Connections to declared ports outlive two reloads of the caller's node and of the callee's, and drains still
+// Connections outlive two reloads of the caller's node and of the callee's, and drains still
 // wait for them. The third reload ends them, and no old process outlives the newest.
 func TestReloadCutsNoConnection(t *testing.T) {
 	runParallelIdle(t)
@@ -142,17 +155,14 @@ func TestReloadCutsNoConnection(t *testing.T) {
 	caller, callee := c.node(rows[0].Node), c.node(rows[1].Node)
 
 	conns := []echoConn{c.connectPublished(caller), c.connectPublished(caller), c.connectPublished(callee)}
-	for _, addr := range []string{"db:5432", "db:5432", "db-1:5432", "db-2:5432", "db-1:7000"} {
+	for _, addr := range []string{"db:5432", "db:5432", "db-1:5432", "db-2:5432", "db-1:7000", "db-2:7000"} {
 		conns = append(conns, c.connectFrom(rows[0], addr))
 	}
 	sessions := []*echoSession{startEchoSession(t, c.ctx, c, caller), startEchoSession(t, c.ctx, c, callee)}
 
 	for i, n := range []*testcluster.Node{callee, caller, callee, caller} {
-		undeclared := c.connectFrom(rows[0], "db-2:7000")
 		c.must(n.Reload())
-		c.awaitEnd(undeclared) // so the longest drain has passed
-
-		c.expectOpen(fmt.Sprintf("after reload %d, of %s", i+1, n.ID), conns...)
+		c.expectOpenFor(drain+2*time.Second, fmt.Sprintf("after reload %d, of %s", i+1, n.ID), conns...)
 		c.must(errors.Join(sessions[0].checkOpen(), sessions[1].checkOpen()))
 	}
 
@@ -214,17 +224,30 @@ func TestHandoverWithLastRelease(t *testing.T) {
 	conn := c.connectPublished(n)
 	n.Binary = released
 	c.must(n.Reload())
-	downgraded := time.Now()
-	c.await("the connection outlives the longest drain", func() error {
-		c.expectOpen("after the downgrade", conn)
-		if age := time.Since(downgraded); age < 2*handover.DrainTimeout {
-			return fmt.Errorf("it has lasted only %s", age)
-		}
-		return nil
-	})
+	c.expectOpenFor(2*handover.DrainTimeout, "after the downgrade", conn)
 
 	c.must(n.Stop(time.Minute))
 	c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
+}
+
+// The removed node is suspended, so only the old process of the other can end the connection.
+func TestOldProcessClosesConnectionsOfARemovedNode(t *testing.T) {
+	runParallelIdle(t)
+	c, rows := startHandoverCluster(t, 3, nil)
+	caller, callee := c.node(rows[0].Node), c.node(rows[1].Node)
+	c.via = callee
+
+	conn := c.connectFrom(rows[0], "db-2:7000")
+	c.must(callee.Reload())
+	c.expectOpenFor(2*handover.DrainTimeout, "after the reload", conn)
+
+	suspended, err := os.FindProcess(caller.Pid())
+	c.must(err)
+	c.must(suspended.Signal(syscall.SIGSTOP))
+	defer caller.Kill()
+
+	c.awaitSuccess("", "node", "rm", caller.ID, "--yes")
+	c.must(callee.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
 }
 
 // A call that an old process relays is listed, and ends when it is no longer allowed.

@@ -165,7 +165,7 @@ func TestEarlierServicesKeepTheirMounts(t *testing.T) {
 		t.Fatalf("before the upgrade: %s (%v), want %s", got, err, want)
 	}
 	after, err := readFor(t.Context(), file, content, nil, runningCluster(before, old.Level))
-	before.Specs[0].Source.Marks.Compose = true // not part of the stored spec
+	before.Specs[0].Source.Marks = fsm.SpecMarks{Compose: true, AllowsWorker: true} // not part of the stored spec
 	if err != nil || !reflect.DeepEqual(after.Specs, before.Specs) {
 		t.Errorf("after the upgrade: %s (%v), want no change", describeBinds(after), err)
 	}

@@ -40,12 +40,14 @@ func TestWrittenUpdateOrder(t *testing.T) {
 	}{
 		{fsm.StopFirst, "image: shop", 0, fsm.StopFirst, "a single container pauses"},
 		{fsm.StopFirst, "image: shop, x-orch: {rollout: {steady: 1s}}", 0, fsm.StopFirst, "a single container pauses"},
-		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 0, "", ""},
+		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 0, startFirst, ""},
+		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 21, "", ""},
+		{startFirst, "image: shop, ports: ['80:8000']", 0, "", "run together"},
 		{fsm.StopFirst, "image: shop", 10, "", applyAfterUpgrade},
-		{startFirst, "image: redis, volumes: ['/srv/conf:/conf:ro']", 0, "", "run together"},
+		{startFirst, "image: redis, volumes: ['/srv/conf:/conf:ro']", 0, startFirst, "run together"},
 		{startFirst, "image: redis", 0, "", "run together"},
 		{startFirst, "image: shop, x-orch: {rollout: {order: stop-first}}", 0, fsm.StopFirst, ""},
-		{startFirst, "image: shop, volumes: ['/srv/data:/data']", 0, "", "unless a volume requires"},
+		{startFirst, "image: shop, volumes: ['/srv/data:/data']", 0, startFirst, "unless a volume requires"},
 		{startFirst, "image: redis, volumes: ['/srv/data:/data']", 0, fsm.StopFirst, "could damage the data"},
 	} {
 		service := "a: {" + c.keys + ", deploy: {update_config: {order: " + c.written + "}}}"
