@@ -215,9 +215,12 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 
 	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
 		resp.Body = e.watchResponseBody(ctx, cancel, resp.Body)
-	} else if e.state.service.Readiness {
+	} else {
 		conn := resp.Body
-		context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
+		context.AfterFunc(ctx, e.proxy.closeWhenGone(u.container(), conn, nil))
+		if e.state.service.Readiness {
+			context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
+		}
 	}
 
 	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })

@@ -42,6 +42,7 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 		return false
 	}
 	defer tc.close()
+	defer p.closeWhenGone(tc.container, tc.stream, c.sock)()
 
 	if d.replica == 0 { // readiness does not apply to a replica's own address
 		c.attachTarget(tc)

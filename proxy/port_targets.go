@@ -123,9 +123,10 @@ func (ts *targetSet) candidates() (out []target) {
 
 // targetConn is a connection to a target. It holds a slot until it is closed.
 type targetConn struct {
-	stream Stream
-	slots  *upstream
-	lost   context.Context // for a replica: done when its node is lost
+	container placedContainer
+	stream    Stream
+	slots     *upstream
+	lost      context.Context // for a replica: done when its node is lost
 }
 
 func (tc *targetConn) close() {
@@ -200,7 +201,7 @@ func (p *Proxy) tryTargets(ctx context.Context, s *service, port int) (*targetCo
 		}
 		stream, err := p.dialTarget(ctx, s.Name, t.Target, port)
 		if err == nil {
-			return &targetConn{stream: stream, slots: t.slots}, nil
+			return &targetConn{container: t.container(s.Name), stream: stream, slots: t.slots}, nil
 		}
 		t.slots.release()
 		if failure == nil || !errors.Is(err, ErrPortClosed) {

@@ -44,6 +44,7 @@ type Proxy struct {
 	tlsEndpoint     atomic.Pointer[tlsEndpoint] // nil without a TLS listener
 	newListeners    chan net.Listener           // from AddListener to Run
 	prepared        preparedConns
+	relays          relayWatcher
 	plannedWaiters  atomic.Int64    // of all services
 	heldSYNs        atomic.Int64    // connection attempts that may wait as planned
 	relayCtx        context.Context // done when the streams of other nodes must end

@@ -109,7 +109,7 @@ func (p *Proxy) dialReplica(ctx context.Context, d destination, r *replica) (*ta
 		r.slots.release()
 		return nil, err
 	}
-	return &targetConn{stream: stream, slots: r.slots, lost: r.lost}, nil
+	return &targetConn{container: r.container(d.service), stream: stream, slots: r.slots, lost: r.lost}, nil
 }
 
 // localTarget returns the container of this node that another node wants to connect to.

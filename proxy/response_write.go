@@ -380,6 +380,7 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 	bufs.state.servedBy = bufs.state.upstream
 	c.closing = true
 	defer c.discardConn(rc)
+	defer c.proxy.closeWhenGone(rc.row.container(), rc, c.sock)()
 
 	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, thenKeepOpen)
 	bufs.respOut = append(bufs.respOut, bufs.respIn[bufs.respR:bufs.respW]...)

@@ -128,7 +128,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 
 	var fallbacks []*upstream
 	for _, r := range s.Rows {
-		k := rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}
+		k := rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct, r.Node}
 		u := p.upstreams[k]
 		if u == nil {
 			u = &upstream{Row: r, service: s.Name, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
@@ -183,7 +183,7 @@ func (p *Proxy) pruneUpstreams() {
 	known := map[rowKey]bool{}
 	for _, s := range p.routing.Load().table.Services {
 		for _, r := range s.Rows {
-			known[rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}] = true
+			known[rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct, r.Node}] = true
 		}
 	}
 	for k, u := range p.upstreams {

@@ -67,7 +67,9 @@ type Service struct {
 	// one of LostNodes.
 	Readiness bool          `json:",omitzero"`
 	Drain     time.Duration `json:",omitzero"`
-	LostNodes []string      `json:",omitempty"`
+	// LostNodes are dead or have left. With or without Readiness, a relayed connection is closed if its
+	// container is on one of them and not in rotation, or if it is none of Rows, Targets and Replicas.
+	LostNodes []string `json:",omitempty"`
 	// Replicas are the containers with addresses of their own, numbered from 1 without gaps.
 	Replicas []Replica `json:",omitempty"`
 

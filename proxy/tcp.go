@@ -74,6 +74,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 
 	state.servedBy = state.upstream
 	c.attachUpstream(rc) // so that a shutdown aborts both connections
+	defer p.closeWhenGone(rc.row.container(), rc, c.sock)()
 	c.copyBothWays(rc)
 }
 

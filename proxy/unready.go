@@ -9,7 +9,7 @@ import (
 
 // Connections to a container that stops being ready are closed after the service's drain time, and
 // at once if its node is lost. They are found by a scan of all clients, so that no connection has
-// to be registered in advance.
+// to be registered in advance. For a container that is gone, see gone.go.
 
 // containerKey identifies one generation of a row.
 type containerKey struct {

@@ -12,6 +12,7 @@ type rowKey struct {
 	generation uint64
 	addr       string // a row with a different address is a different upstream
 	direct     bool
+	node       string // an address may pass to another node
 }
 
 // upstream is one generation of a row and its in-flight requests. It outlives the tables that list

@@ -15,13 +15,19 @@ func addReadiness(p *proxy.Service, v *fsm.State, sv fsm.Service) {
 			p.Readiness, p.Targets[i].Unready = true, !sv.IsReady(c)
 		}
 	}
-	if p.Readiness = p.Readiness || sv.Spec.Ready != nil; !p.Readiness {
-		return
+
+	p.Readiness = p.Readiness || sv.Spec.Ready != nil
+	if p.Readiness {
+		p.Drain = time.Duration(sv.Spec.Drain)
 	}
-	p.Drain = time.Duration(sv.Spec.Drain)
+}
+
+// lostNodes returns the nodes that are dead or have left.
+func lostNodes(v *fsm.State) (ids []string) {
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {
-			p.LostNodes = append(p.LostNodes, n.ID)
+			ids = append(ids, n.ID)
 		}
 	}
+	return ids
 }

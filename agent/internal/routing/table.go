@@ -22,6 +22,7 @@ import (
 // Table builds the proxy's routing table from a state. routingSecrets must complete it.
 func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 	owners := v.RouteOwners()
+	lost := lostNodes(v)
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
 	t.BatchTurns = v.AtLevel() >= fsm.ResilienceLevel
 	for _, s := range v.Services {
@@ -36,7 +37,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
 			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), NoKeepAlive: !s.Spec.ReusesConnections(),
-			FailsTogether: v.FailsTogether(s.Name), MaxInFlight: s.Spec.MaxInFlight,
+			FailsTogether: v.FailsTogether(s.Name), MaxInFlight: s.Spec.MaxInFlight, LostNodes: lost,
 		}
 
 		if r := s.Spec.RateLimit; r != nil {
