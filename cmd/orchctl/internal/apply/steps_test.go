@@ -68,6 +68,9 @@ func TestWaitReportsOutcomeOfRolloutInProgress(t *testing.T) {
 					json.NewEncoder(w).Encode(api.Overview{})
 					return
 				}
+				if r.URL.Path == "/v1/events" {
+					return
+				}
 				revision := api.RevisionInfo{Revision: 2, Outcome: fsm.Rolling}
 				if polls.Add(1) > 1 {
 					revision.Outcome, revision.Reason = outcome, "exit code 1"
