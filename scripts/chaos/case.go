@@ -60,10 +60,13 @@ const (
 	OtherFollower
 	AllMachines
 	InitialLeader // the leader at the start of the case
+	redisMachine  // see redisShop
 )
 
 func (t Target) String() string {
-	return [...]string{"the leader", "a follower", "the other follower", "every machine", "the initial leader"}[t]
+	return [...]string{
+		"the leader", "a follower", "the other follower", "every machine", "the initial leader", "the machine of Redis",
+	}[t]
 }
 
 // Steps returns the schedule for a seed, sorted by time.

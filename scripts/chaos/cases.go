@@ -86,6 +86,7 @@ func followerCases() []Case {
 			at := firstFaultDelay(r)
 			return []Step{{at, Follower, machineKilled, 15 * time.Second}, {at, OtherFollower, machineKilled, 15 * time.Second}}
 		}, nil},
+		redisLostCase(),
 	}
 }
 

@@ -16,6 +16,8 @@ type fixture struct {
 	testBuild        bool     // copy the test build to each machine first
 	setUp, tearDown  string   // commands to run on each machine
 	specReplacements []string // old and new pairs to replace in the service's spec; the service is recreated
+
+	deploy, remove func(*Harness, context.Context) error // for further services
 }
 
 const (
@@ -106,6 +108,12 @@ func (h *Harness) withFixtures(ctx context.Context, all []*fixture, f func() err
 	if first.specReplacements != nil {
 		defer func() { err = errors.Join(err, recreateService()(h.Machines[0], teardownCtx)) }()
 		if err := recreateService(first.specReplacements...)(h.Machines[0], ctx); err != nil {
+			return err
+		}
+	}
+	if first.deploy != nil {
+		defer func() { err = errors.Join(err, first.remove(h, teardownCtx)) }()
+		if err := first.deploy(h, ctx); err != nil {
 			return err
 		}
 	}

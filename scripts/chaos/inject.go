@@ -64,6 +64,8 @@ func (r *caseRun) resolveTarget(t Target) ([]*machines.Machine, error) {
 	switch t {
 	case AllMachines:
 		return r.Machines, nil
+	case redisMachine:
+		return r.findRedis()
 	case Leader:
 		m, err := r.waitForLeader()
 		if err != nil {

@@ -21,6 +21,8 @@ type Measurements struct {
 	// CaughtUp is the time from reverting the first fault until the affected node has reached the
 	// index that the others had at that moment.
 	CaughtUp *float64 `json:"equal,omitempty"`
+	// ShopRecovered is the time from Redis being healthy elsewhere until the shop serves all visitors again.
+	ShopRecovered *float64 `json:"shop_recovered,omitempty"`
 }
 
 // Measure computes the measurements of a record.
@@ -74,6 +76,9 @@ func Measure(r *Record) Measurements {
 		m.NewLeader = after(won[0].At) // the journal is more precise than a sample
 	}
 	m.CaughtUp = catchUpTime(r, first)
+	if took, err := shopRecoveryTime(r); err == nil {
+		m.ShopRecovered = new(took.Seconds())
+	}
 	return m
 }
 

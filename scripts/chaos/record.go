@@ -31,6 +31,8 @@ type Record struct {
 	FinalStates []FinalState `json:"-"`
 
 	ComparisonError string `json:"comparison_error,omitempty"` // of the nodes' own comparison of their states
+
+	shopRequests []observed.Request // see redisShop
 }
 
 // Node holds the samples of one node.

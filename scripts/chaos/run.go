@@ -29,11 +29,12 @@ const (
 // caseRun is a case in progress.
 type caseRun struct {
 	*Harness
-	ctx      context.Context // of the case; reverts outlive it
-	logf     func(format string, args ...any)
-	targets  map[Target]*machines.Machine
-	watchers map[*machines.Machine]*toolStream[observed.Sample]
-	client   *toolStream[observed.Request]
+	ctx        context.Context // of the case; reverts outlive it
+	logf       func(format string, args ...any)
+	targets    map[Target]*machines.Machine
+	watchers   map[*machines.Machine]*toolStream[observed.Sample]
+	client     *toolStream[observed.Request]
+	shopClient *toolStream[observed.Request] // nil without redisShop
 
 	mu       sync.Mutex
 	record   *Record
@@ -78,6 +79,9 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	defer stopLoad()
 	r.record.Began = nowMicros()
 	r.client = startTool[observed.Request](loadCtx, h.Client, "visit", serviceHost)
+	if slices.Contains(requiredFixtures(c.Steps(seed)), redisShop) {
+		r.shopClient = startTool[observed.Request](loadCtx, h.Client, "visit", shopHost)
+	}
 	r.updateClients()
 	var operators []*toolStream[observed.Write]
 	for i, m := range h.Machines {
@@ -91,6 +95,9 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	}
 	stopLoad()
 	r.record.Requests = r.client.waitAll()
+	if r.shopClient != nil {
+		r.record.shopRequests = r.shopClient.waitAll()
+	}
 	r.record.Ended = nowMicros()
 	for _, o := range operators {
 		r.record.Writes = append(r.record.Writes, mergeWrites(o.waitAll())...)
@@ -98,6 +105,11 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	r.record.Ended = max(r.record.Ended, nowMicros())
 	if err := cmp.Or(scheduleErr, ctx.Err()); err != nil {
 		return nil, err
+	}
+	if r.shopClient != nil { // its pools keep their connections, which would count as a leak
+		if err := h.removeShop(ctx); err != nil {
+			return nil, err
+		}
 	}
 	r.collectFinalState(baseline)
 	r.compareStates()
@@ -210,6 +222,9 @@ func (r *caseRun) updateClients() {
 		}
 	}
 	r.client.send(strings.Join(reachable, " "))
+	if r.shopClient != nil {
+		r.shopClient.send(strings.Join(reachable, " "))
+	}
 }
 
 // waitForRecovery waits until the cluster is healthy and records the time.

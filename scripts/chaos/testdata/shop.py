@@ -1,0 +1,22 @@
+"""Counts its visitors in Redis, with redis-py's default pool, which has no timeouts."""
+import functools
+
+import redis
+
+THREADS = 4
+cache = redis.Redis(host="cache")
+
+
+@functools.cache
+def fill_pool():
+    """Opens a connection for each thread, as a busy hour would."""
+    pool = cache.connection_pool
+    for connection in [pool.get_connection("PING") for _ in range(THREADS)]:
+        pool.release(connection)
+
+
+def application(environ, start_response):
+    fill_pool()
+    body = b"%d\n" % cache.incr("visitors")
+    start_response("200 OK", [("Content-Length", str(len(body)))])
+    return [body]
