@@ -91,7 +91,7 @@ func (c AdvanceReboot) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// pauseForReboot pauses the rows on which no other running row of the node depends, workers first. It reports
+// pauseForReboot pauses the workers of the node, or else the rows on which no other running row depends. It reports
 // whether there were any.
 func (d *draft) pauseForReboot() bool {
 	rows, needed := filter(d.RowsOn(d.Reboot.Node()), func(row Container) bool { return row.Desired == Running }), map[string]string{}
@@ -99,11 +99,10 @@ func (d *draft) pauseForReboot() bool {
 		sv, _ := d.Service(row.Service)
 		maps.Copy(needed, sv.Spec.DependsOn)
 	}
-	if first := filter(rows, func(row Container) bool { return needed[row.Service] == "" }); len(first) > 0 {
-		rows = first
-	}
 	if workers := filter(rows, d.isWorkerRow); len(workers) > 0 {
 		rows = workers
+	} else if first := filter(rows, func(row Container) bool { return needed[row.Service] == "" }); len(first) > 0 {
+		rows = first
 	}
 
 	for _, row := range rows {

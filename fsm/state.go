@@ -183,7 +183,7 @@ type Service struct {
 	FailingReplacedAt int64 `json:"failing_replaced_at,omitempty" level:"21"`
 	// UnhealthyRestartAt is the time (ms) of the last RestartUnhealthy.
 	UnhealthyRestartAt int64 `json:"unhealthy_restart_at,omitempty" level:"21"`
-	// Listening is observed only while its spec MayBeWorker; see IsWorker.
+	// Listening is observed once its spec MayBeWorker; see IsWorker.
 	Listening Listening `json:"listening,omitempty" level:"22"`
 }
 

@@ -129,6 +129,8 @@ func setOption(s *fsm.Spec, option string) {
 		s.Rollout.Order = fsm.StopFirst
 	case "start-first":
 		s.Rollout.Order = fsm.StartFirst
+	case "after-consumer":
+		s.DependsOn = map[string]string{clusterName(s.Project, "consumer"): fsm.ConditionHealthy}
 	case "parallel":
 		s.Rollout.Parallel = 3
 	case "long-job": // see modelNode.stop

@@ -16,7 +16,9 @@ import (
 const promiseWorkers = "22: a worker has no more containers than replicas"
 
 // workerWords are valid in steps, but not among their choices, because those decide what the other seeds generate.
-var workerWords = []string{"cron", "consumer", "start-first", "parallel", "long-job", "hourly", "pauseworker"}
+var workerWords = []string{
+	"cron", "consumer", "start-first", "after-consumer", "parallel", "long-job", "hourly", "pauseworker",
+}
 
 func makeWorker(s *fsm.Spec, replicas int) {
 	s.Scale = fsm.Scale{Min: replicas, Max: 4}
@@ -294,5 +296,34 @@ func TestWorkerResumesWhenItsMoveIsAborted(t *testing.T) {
 		if rows := m.s.Rotation(clusterName(modelProject, "consumer")); len(rows) != 1 || rows[0].Generation != 2 {
 			t.Errorf("rows = %+v, want the worker's second container", rows)
 		}
+	}
+}
+
+func TestRebootStopsAWorkerBeforeTheSiteThatDependsOnIt(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply consumer long-job, wait 20s, apply files hourly after-consumer, wait 30s, "+
+		"reboot n1, wait 400s")
+
+	if outage := m.longestOutage(clusterName(modelProject, "files")); outage == 0 || outage >= longJobTime {
+		t.Errorf("the site paused for %s, want only the time of the boot", outage)
+	}
+}
+
+func TestWorkerThatNeverPassesBacksOffAndLeavesItsNode(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply cron, wait 90s, crash cron n1")
+	for range 2000 {
+		for _, c := range m.node("n1").containers {
+			c.hung = true
+		}
+		runWorkerSteps(t, m, "wait 200ms")
+	}
+
+	rows := m.s.Rotation(clusterName(modelProject, "cron"))
+	if len(rows) != 3 || len(m.s.RowsOn("n1")) > 0 {
+		t.Errorf("%d containers are healthy, want 3 and none on n1\n%s", len(rows), m.describe(30))
+	}
+	if countCommands(m, func(fsm.BackOff) bool { return true }) == 0 {
+		t.Error("the restarts had no backoff")
 	}
 }

@@ -93,6 +93,7 @@ func rollbackStops(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Action
 		rows = append(rows, v.Rows(sv.Name)...)
 	}
 	awaitsWorkers := len(unstoppedWorkers(v, rows)) > 0 && stuckWorker(v, rows, now) == ""
+	isOrdered := keepsOrder(v, h, now-longestWorkerGrace(services).Milliseconds())
 
 	for _, sv := range services {
 		if sv.Stopped || sv.Removing || (awaitsWorkers && !sv.IsWorker()) {
@@ -101,7 +102,7 @@ func rollbackStops(v *fsm.State, h fsm.ProjectHistory, now int64) (plan []Action
 		stillUsed := slices.ContainsFunc(services, func(other fsm.Service) bool {
 			return other.Spec.DependsOn[sv.Name] != "" && !v.ServiceAtRest(other)
 		})
-		if stillUsed && !sv.IsWorker() && keepsOrder(v, h, now) {
+		if stillUsed && !sv.IsWorker() && isOrdered {
 			continue
 		}
 		stop := fsm.StopService{Service: sv.Name, Stopped: true, Rollback: h.Rollback.Index}

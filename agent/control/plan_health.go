@@ -89,7 +89,7 @@ func (rp *repairPlanner) restartByRule(row fsm.Container, sv fsm.Service, rule h
 	case rule.Stop == health.Drain:
 		deadline := rp.now + splitRows(rp.v, sv).drainTime()
 		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: deadline, Reason: reason}, reason)
-	case rule.Stop == health.KillUnlessVolume && hasDataToSave, sv.IsWorker(): // a kill is not confirmed, and loses jobs
+	case rule.Stop == health.KillUnlessVolume && hasDataToSave:
 		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: rp.now, Reason: reason}, reason)
 	default:
 		rp.restart(row, fsm.CauseOther, reason)

@@ -83,7 +83,7 @@ func (rp *repairPlanner) restart(row fsm.Container, code fsm.CauseCode, reason s
 	switch node, fit, ok := rp.alternativeNode(row, code); {
 	case !ok:
 		rp.restartOn(row, row.Node, row.Port, code, reason)
-	case fit && code == fsm.CauseCannotRun:
+	case fit && code == fsm.CauseCannotRun, isRunningWorker(rp.v, row):
 		rp.relaunch(row, node, row.Port, row.Failures, code, reason)
 	case fit:
 		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Unfit: true,
@@ -123,6 +123,11 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, cod
 
 func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int,
 	code fsm.CauseCode, reason string) {
+	if isRunningWorker(rp.v, row) {
+		rp.add(restartWorker(rp.v, row, node, rp.now, reason), reason)
+		return
+	}
+
 	port = rp.portForRelaunch(row, port)
 	unfit := node != row.Node && code == fsm.CauseCannotRun && rp.v.AtLevel() >= 4
 	if code == fsm.CauseNoEngine { // otherwise it would look like a report from the next node

@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"orch/fsm"
 )
@@ -19,6 +20,33 @@ func (s replicaSet) awaitsSteadyWorker(row fsm.Container) bool {
 
 	isUpdated := func(other fsm.Container) bool { return other.Build == newest }
 	return s.renewing > 0 || slices.ContainsFunc(s.kept, isUpdated)
+}
+
+// isRunningWorker reports whether a row belongs to a worker, and has a container that its node can stop.
+func isRunningWorker(v *fsm.State, row fsm.Container) bool {
+	sv, _ := v.Service(row.Service)
+	n, _ := v.Node(row.Node)
+	return sv.IsWorker() && row.Observed == fsm.Running && !isDown(n.Status)
+}
+
+// restartWorker stands for a relaunch on node. That would kill the container with its jobs, and would not wait for
+// its end. Only the newest build moves, because a move also updates a row.
+func restartWorker(v *fsm.State, row fsm.Container, node string, now int64, reason string) fsm.Command {
+	sv, _ := v.Service(row.Service)
+	if node != row.Node && row.Build == sv.Newest().Build {
+		return fsm.Renew{Row: row.Row(), Node: node, Build: row.Build, Deadline: now, Reason: reason}
+	}
+	return fsm.RestartUnhealthy{Row: row.Row(), Deadline: now, Reason: reason}
+}
+
+// longestWorkerGrace returns how long the workers among services may take to stop.
+func longestWorkerGrace(services []fsm.Service) (grace time.Duration) {
+	for _, sv := range services {
+		if sv.IsWorker() {
+			grace = max(grace, time.Duration(sv.Spec.Grace))
+		}
+	}
+	return grace
 }
 
 // unstoppedWorkers returns the rows of workers that may still run, each once. Those of a node that is down cannot

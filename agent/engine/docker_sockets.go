@@ -24,8 +24,12 @@ const udpUnconnected = "07"
 // statsd client differs from a server's only in that.
 const firstEphemeralPort = 32768
 
-// unixPathField is the number of fields before the path in /proc/net/unix.
-const unixPathField = 7
+// The values in /proc/net/unix.
+const (
+	unixListenFlags  = "00010000"
+	unixDatagramType = "0002"
+	unixPathField    = 7
+)
 
 // Listens reports whether other containers can connect to a container: by TCP or UDP beyond loopback, or through a Unix
 // socket in a mount. known is false if its sockets cannot be seen.
@@ -91,7 +95,8 @@ func hasNetworkServer(table string) (bool, error) {
 	return false, lines.Err()
 }
 
-// readUnixSocketPaths returns the paths that sockets are bound to, as their programs have spelled them.
+// readUnixSocketPaths returns the paths of the servers, as their programs have spelled them. The table also has the
+// far end of each connection that the container has made, with the path of another container's server.
 func readUnixSocketPaths(table string) (paths []string, err error) {
 	file, err := os.Open(table)
 	if err != nil {
@@ -103,8 +108,8 @@ func readUnixSocketPaths(table string) (paths []string, err error) {
 	lines.Scan() // the header
 
 	for lines.Scan() {
-		fields := strings.Fields(lines.Text())
-		if len(fields) <= unixPathField {
+		fields := strings.Fields(lines.Text()) // number, references, protocol, flags, type, state, inode, path
+		if len(fields) <= unixPathField || (fields[3] != unixListenFlags && fields[4] != unixDatagramType) {
 			continue
 		}
 

@@ -45,7 +45,8 @@ func TestServerSockets(t *testing.T) {
 		"outside the mounts":      {"unix", unix("/run/application/supervisor.sock"), false},
 		"in a tmpfs":              {"unix", unix("/tmp/pymp/listener"), false},
 		"an abstract Unix socket": {"unix", unix("@/run/app/a.sock"), false},
-		"a Unix client":           {"unix", unix(""), false},
+		"a Unix client":           {"unix", "0: 00000003 00000000 00000000 0001 03 4711 /run/app/a.sock", false},
+		"a Unix datagram server":  {"unix", "0: 00000002 00000000 00000000 0002 01 4711 /run/app/log", true},
 	} {
 		files := fstest.MapFS{"net/unix": {Data: []byte("header\n")}}
 		files["net/"+x.table] = &fstest.MapFile{Data: []byte("header\n" + x.line + "\n")}

@@ -4,10 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/fsm"
 )
+
+// labelVolumes lists the volumes of a container, which may outlive its service.
+const labelVolumes = "orch.volumes"
 
 const (
 	// unlabeledOrphanGrace is for an orphan that an earlier release has started, and whose service is gone.
@@ -45,15 +49,17 @@ func (w *Worker) stopGracefully(ctx context.Context, k rowKey, state *rowState, 
 	reason := killReason(sv, grace)
 	w.log.Warn("container killed", "service", k.service, "number", k.number, "container", c.Name, "reason", reason)
 
+	if v.AtLevel() < fsm.ExplicitSettingsLevel {
+		return nil
+	}
 	if row != nil && row.Desired == fsm.Stopped {
 		state.exitReason, state.exitReasonCode = reason, fsm.CauseKilled
 		return nil
 	}
 
-	if v.AtLevel() >= fsm.ExplicitSettingsLevel { // no report on a row will say so, and the log has it if this fails
-		_ = w.proposeNote(ctx, fsm.Note{What: "stopped", Service: k.service, Number: k.number, Node: w.cfg.Node,
-			Reason: reason, Code: fsm.CauseKilled})
-	}
+	// No report on a row will say so. If the note fails, only the log has it.
+	_ = w.proposeNote(ctx, fsm.Note{What: "stopped", Service: k.service, Number: k.number, Node: w.cfg.Node,
+		Reason: reason, Code: fsm.CauseKilled})
 	return nil
 }
 
@@ -89,9 +95,19 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (ki
 	return killed, nil
 }
 
-// mayMountVolumes reports whether an orphan of a service could still write to a volume.
-func mayMountVolumes(v *fsm.State, service string) bool {
-	sv, exists := v.Service(service)
-	hasVolumes := func(r fsm.Revision) bool { return len(r.Spec.Volumes) > 0 }
-	return !exists || slices.ContainsFunc(sv.Revisions, hasVolumes)
+// volumeNames returns the value of labelVolumes.
+func volumeNames(s fsm.Spec) string {
+	var names []string
+	for _, v := range s.Volumes {
+		names = append(names, v.Name)
+	}
+	return strings.Join(names, " ")
+}
+
+// mayShareVolume reports whether an orphan could still write to a volume of a spec. The others must not hold it up for
+// their grace period.
+func mayShareVolume(orphan Container, s fsm.Spec) bool {
+	names, labeled := orphan.Labels[labelVolumes]
+	isMounted := func(v fsm.Volume) bool { return slices.Contains(strings.Fields(names), v.Name) }
+	return !labeled || slices.ContainsFunc(s.Volumes, isMounted)
 }

@@ -66,3 +66,27 @@ func TestOrphanOfARemovedServiceGetsItsGracePeriod(t *testing.T) {
 		h.wantKillEvents(1)
 	})
 }
+
+func TestOrphanHoldsUpOnlyTheUsersOfItsVolumes(t *testing.T) {
+	for volume, wantStarts := range map[string]int{"data": 1, "other": 2} {
+		withTestNode(t, func(h *testNode) {
+			h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: h.View().Applied})
+			h.place(1, "n1", 8000)
+			h.start()
+			h.advance(soon)
+
+			h.apply(fsm.RemoveService{Name: "acts"})
+			h.apply(fsm.Drain{Row: h.row(1).Row()})
+			h.apply(fsm.Forget{Row: h.row(1).Row()})
+
+			db := fsm.Spec{Name: "db", Image: "acts:1", Volumes: []fsm.Volume{{Name: volume, Target: "/data", IfLost: "wait"}}}
+			h.apply(fsm.PutService{Spec: db.WithDefaults()})
+			h.apply(fsm.Place{Service: "db", Number: 1, Node: "n1", Port: 8001})
+			h.advance(5 * time.Second)
+
+			if got := h.starts(); got != wantStarts {
+				t.Errorf("with volume %s, %d containers were started, want %d", volume, got, wantStarts)
+			}
+		})
+	}
+}

@@ -84,7 +84,7 @@ func infoLabels(v *fsm.State, service string, revision fsm.Revision) map[string]
 	return map[string]string{
 		LabelProject: sv.Spec.Project, LabelProjectCreated: strconv.FormatUint(project.Created, 10),
 		LabelServiceAdded: strconv.FormatInt(sv.Added, 10), LabelRevision: strconv.FormatUint(first, 10),
-		labelGrace: time.Duration(revision.Spec.Grace).String(),
+		labelGrace: time.Duration(revision.Spec.Grace).String(), labelVolumes: volumeNames(revision.Spec),
 	}
 }
 

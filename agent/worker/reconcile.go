@@ -27,7 +27,7 @@ type passSnapshot struct {
 	present     map[rowKey][]Container
 	neededPorts map[int]bool     // ports of this node's rows
 	portHolders map[int][]rowKey // of the live containers, by host port
-	hasOrphan   bool             // a live container has no row, and may have a volume
+	orphans     []Container      // the live containers without a row
 	scope       listingScope
 	now         time.Time
 	// stopping are the before commands that are within their grace period.
@@ -144,8 +144,8 @@ func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 		}
 		k := rowKeyOf(c)
 		snap.portHolders[c.HostPort] = append(snap.portHolders[c.HostPort], k)
-		if _, hasRow := snap.rows[k]; !hasRow && mayMountVolumes(snap.view, k.service) {
-			snap.hasOrphan = true
+		if _, hasRow := snap.rows[k]; !hasRow {
+			snap.orphans = append(snap.orphans, c)
 		}
 	}
 
@@ -177,7 +177,10 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 	}
 	sv, _ := s.view.Service(row.Service)
 	_, exclusive := s.view.RequiredVolume(sv.Spec)
-	if exclusive && (s.hasOrphan || s.taskMayWrite(sv)) {
+	orphanMayWrite := slices.ContainsFunc(s.orphans, func(c Container) bool {
+		return mayShareVolume(c, sv.Spec) || mayShareVolume(c, sv.SpecOf(*row))
+	})
+	if exclusive && (orphanMayWrite || s.taskMayWrite(sv)) {
 		return true
 	}
 	return slices.ContainsFunc(s.portHolders[row.Port], func(holder rowKey) bool { return holder != k })

@@ -48,7 +48,8 @@ func (r ListeningReporter) Run(ctx context.Context) error {
 }
 
 func isLookDue(sv fsm.Service, row fsm.Container, now int64, pass int) bool {
-	if sv.Listening == fsm.ListeningSeen || row.Observed != fsm.Running || !sv.Spec.MayBeWorker() {
+	isUndecided := sv.Listening == fsm.ListeningNever || (sv.Listening == "" && sv.Spec.MayBeWorker())
+	if !isUndecided || row.Observed != fsm.Running {
 		return false
 	}
 

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -100,10 +101,10 @@ func readEntries(path string, limit int) (entries []fs.DirEntry, readAll bool) {
 }
 
 // isNamedAfter reports whether a file name contains a host name that no letter or digit follows. A short host name
-// such as db is also an ordinary word, so it counts only as the whole name, or after an @ as in rabbit@db. A PID file
-// is not data.
+// such as db is also an ordinary word, so it counts only as the whole name, or after an @ as in rabbit@db. PID files
+// and logs are not data.
 func isNamedAfter(file, hostname string) bool {
-	if strings.HasSuffix(file, ".pid") {
+	if slices.Contains([]string{".pid", ".log", ".err"}, filepath.Ext(file)) {
 		return false
 	}
 

@@ -38,6 +38,7 @@ func TestFileIsNamedAfterHost(t *testing.T) {
 		{"shop_db_backup", "db", false},
 		{"rabbit@db2", "db", false},
 		{oldID + ".pid", oldID, false},
+		{"app-" + oldID + ".log", oldID, false},
 		{oldID + "cdef0123-json.log", oldID, false},
 		{"db", "db", true},
 		{"rabbit@db", "db", true},
