@@ -312,7 +312,7 @@ func TestRebootStopsAWorkerBeforeTheSiteThatDependsOnIt(t *testing.T) {
 func TestWorkerThatNeverPassesBacksOffAndLeavesItsNode(t *testing.T) {
 	m := newClusterModel(newModelStats())
 	runWorkerSteps(t, m, "apply cron, wait 90s, crash cron n1")
-	for range 2000 {
+	for range 12_000 {
 		for _, c := range m.node("n1").containers {
 			c.hung = true
 		}
@@ -325,5 +325,14 @@ func TestWorkerThatNeverPassesBacksOffAndLeavesItsNode(t *testing.T) {
 	}
 	if countCommands(m, func(fsm.BackOff) bool { return true }) == 0 {
 		t.Error("the restarts had no backoff")
+	}
+}
+
+func TestWorkerThatStartsWithoutItsQueueIsLeftAloneForFiveMinutes(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply cron single, wait 20s, lose-dependency cron blocks-start, wait 5s, crash cron n1, wait 290s")
+
+	if rows := m.s.Rows(clusterName(modelProject, "cron")); len(rows) != 1 || rows[0].Generation != 2 {
+		t.Errorf("rows = %+v, want the container that followed the crash", rows)
 	}
 }

@@ -109,5 +109,8 @@ func StartTimeout(sv fsm.Service, row fsm.Container) time.Duration {
 	if !wasGood {
 		return time.Duration(own)
 	}
+	if sv.IsWorker() { // it may only be waiting for its queue
+		return max(time.Duration(longest), sharedFailureWait)
+	}
 	return time.Duration(longest)
 }

@@ -174,7 +174,7 @@ func (d Service) writeConfig(w io.Writer) {
 
 	worker := ""
 	if d.Worker {
-		worker = "it has never listened, so it gets no extra container, unless rollout.order is start-first"
+		worker = "it has never listened, so it gets no extra container without x-orch: {rollout: {order: start-first}}"
 	}
 
 	fmt.Fprintln(w)
