@@ -1,5 +1,6 @@
 """Counts its visitors in Redis, with redis-py's default pool, which has no timeouts."""
 import functools
+from wsgiref.types import StartResponse, WSGIEnvironment
 
 import redis
 
@@ -8,14 +9,14 @@ cache = redis.Redis(host="cache")
 
 
 @functools.cache
-def fill_pool():
+def fill_pool() -> None:
     """Opens a connection for each thread, as a busy hour would."""
     pool = cache.connection_pool
     for connection in [pool.get_connection("PING") for _ in range(THREADS)]:
         pool.release(connection)
 
 
-def application(environ, start_response):
+def application(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
     fill_pool()
     body = b"%d\n" % cache.incr("visitors")
     start_response("200 OK", [("Content-Length", str(len(body)))])
