@@ -2,7 +2,7 @@
 import functools
 from wsgiref.types import StartResponse, WSGIEnvironment
 
-import redis
+import redis  # type: ignore[import]
 
 THREADS = 4
 cache = redis.Redis(host="cache")
