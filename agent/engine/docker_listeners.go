@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"net"
 	"os"
 	"path/filepath"
@@ -120,18 +121,12 @@ func readListenScope(processDir string, port int) listenScope {
 // readListeners returns the addresses that listen on a port. The kernel lists listeners first, so the
 // connections, of which there may be many thousands, are not read.
 func readListeners(table string, port int) (addrs []net.IP, err error) {
-	file, err := os.Open(table)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-
-	lines := bufio.NewScanner(file)
-	lines.Scan() // the header
 	portSuffix := fmt.Sprintf(":%04X", port)
 
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text()) // number, local address, remote address, state, and more
+	for fields, err := range readSocketTable(table) { // number, local address, remote address, state, and more
+		if err != nil {
+			return nil, err
+		}
 		if len(fields) < 4 || fields[3] != tcpListen {
 			break
 		}
@@ -144,7 +139,31 @@ func readListeners(table string, port int) (addrs []net.IP, err error) {
 			addrs = append(addrs, addr)
 		}
 	}
-	return addrs, lines.Err()
+	return addrs, nil
+}
+
+// readSocketTable yields the fields of each socket in a table of /proc/net, and then any error.
+func readSocketTable(table string) iter.Seq2[[]string, error] {
+	return func(yield func([]string, error) bool) {
+		file, err := os.Open(table)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer file.Close()
+
+		lines := bufio.NewScanner(file)
+		lines.Scan() // the header
+
+		for lines.Scan() {
+			if !yield(strings.Fields(lines.Text()), nil) {
+				return
+			}
+		}
+		if err := lines.Err(); err != nil {
+			yield(nil, err)
+		}
+	}
 }
 
 // parseSocketAddr parses an address that is printed as words of 32 bits in the byte order of the host.

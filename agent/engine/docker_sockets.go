@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -64,18 +63,12 @@ func hasServerSocket(processDir string, mounts []container.MountPoint) (bool, er
 
 // hasNetworkServer reports whether a table of TCP or UDP sockets has a server beyond loopback.
 func hasNetworkServer(table string) (bool, error) {
-	file, err := os.Open(table)
-	if err != nil {
-		return false, err
-	}
-	defer file.Close()
-
 	isTCP := strings.HasPrefix(filepath.Base(table), "tcp")
-	lines := bufio.NewScanner(file)
-	lines.Scan() // the header
 
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text()) // number, local address, remote address, state, and more
+	for fields, err := range readSocketTable(table) { // number, local address, remote address, state, and more
+		if err != nil {
+			return false, err
+		}
 		if len(fields) < 4 || (isTCP && fields[3] != tcpListen) {
 			break // the kernel lists TCP listeners first
 		}
@@ -92,23 +85,16 @@ func hasNetworkServer(table string) (bool, error) {
 			return true, nil
 		}
 	}
-	return false, lines.Err()
+	return false, nil
 }
 
 // readUnixSocketPaths returns the paths of the servers, as their programs have spelled them. The table also has the
 // far end of each connection that the container has made, with the path of another container's server.
 func readUnixSocketPaths(table string) (paths []string, err error) {
-	file, err := os.Open(table)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-
-	lines := bufio.NewScanner(file)
-	lines.Scan() // the header
-
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text()) // number, references, protocol, flags, type, state, inode, path
+	for fields, err := range readSocketTable(table) { // number, references, protocol, flags, type, state, inode, path
+		if err != nil {
+			return nil, err
+		}
 		if len(fields) <= unixPathField || (fields[3] != unixListenFlags && fields[4] != unixDatagramType) {
 			continue
 		}
@@ -118,7 +104,7 @@ func readUnixSocketPaths(table string) (paths []string, err error) {
 			paths = append(paths, socket)
 		}
 	}
-	return paths, lines.Err()
+	return paths, nil
 }
 
 // isSocketInMount reports whether a socket's file is in a mount that other containers may have too. Its path may be
