@@ -85,7 +85,8 @@ func projectInfo(v *fsm.State, name string) ProjectInfo {
 	for _, sv := range v.ProjectServices(name) {
 		rows := v.Rows(sv.Name)
 		s := ProjectService{Name: sv.Name, NameInFile: sv.Spec.NameInFile(), Aliases: sv.Spec.Aliases, SharedWith: sv.Spec.SharedWith,
-			DependsOn: slices.Sorted(maps.Keys(sv.Spec.DependsOn)), Removing: sv.Removing, StopsFirst: v.ServiceStopsFirst(sv)}
+			DependsOn: slices.Sorted(maps.Keys(sv.Spec.DependsOn)), Removing: sv.Removing,
+			StopsFirst: v.ServiceStopsFirst(sv)}
 		s.Unmoved = len(slices.DeleteFunc(slices.Clone(rows), func(row fsm.Container) bool { return !row.OnDefaultNetwork }))
 		info.Services = append(info.Services, s)
 	}

@@ -205,7 +205,9 @@ func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.S
 	if len(served) > 0 {
 		m.stats.checks[promiseServing]++
 		n, _ := before.Node(served[0].Node)
-		overlaps := !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return m.stopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 })
+		overlaps := !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool {
+			return m.stopsFirst(r.Spec) || len(r.Spec.Volumes) > 0
+		})
 		if overlaps && (n.DrainDeadline == 0 || m.now < n.DrainDeadline) {
 			m.fail(promiseServing, "%s stops the last container of %s", commandName(c), sv.Name)
 		}

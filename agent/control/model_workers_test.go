@@ -193,7 +193,8 @@ func TestBrokenUpdateStopsOnlyOneOfThreeWorkers(t *testing.T) {
 				t.Errorf("newest revision = %+v, want a finished rollback to 1", r)
 			}
 
-			untouched := slices.DeleteFunc(m.s.Rows(sv.Name), func(row fsm.Container) bool { return row.Generation > 1 })
+			wasReplaced := func(row fsm.Container) bool { return row.Generation > 1 }
+			untouched := slices.DeleteFunc(m.s.Rows(sv.Name), wasReplaced)
 			if len(untouched) != 2 {
 				t.Errorf("%d containers kept running, want 2\n%s", len(untouched), m.describe(30))
 			}

@@ -181,7 +181,8 @@ func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
 	}
 	if r.Move.Phase == fsm.MoveCopied && freezeObstacle(v, r.Move) == "" {
 		freeze := Action{fsm.FreezeMove{ID: r.Move.ID}, "the first copy is complete"}
-		return freezeAfterWorkers(v, moveRows(v, r.Move), fmt.Sprintf("volume %s moves to %s", r.Key, r.Move.To), freeze)
+		cause := fmt.Sprintf("volume %s moves to %s", r.Key, r.Move.To)
+		return freezeAfterWorkers(v, moveRows(v, r.Move), cause, freeze)
 	}
 	return nil
 }

@@ -76,7 +76,8 @@ type replicaSet struct {
 
 // splitRows returns a replicaSet in which the rows are only split into kept and extra.
 func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
-	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.ServiceStopsFirst(sv), usedNumbers: map[int]bool{}}
+	s := replicaSet{service: sv, wanted: sv.Decision.Desired, usedNumbers: map[int]bool{}}
+	s.stopFirst = v.ServiceStopsFirst(sv)
 	s.worker = sv.IsWorker()
 	s.replicated = v.Replicated(sv.Spec)
 	_, awaitsData := v.RequiredVolume(sv.Spec)

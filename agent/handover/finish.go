@@ -40,7 +40,9 @@ func (d *drainLimits) takenOver() proxy.TakenOver {
 func (s *Successor) Finish(ctx context.Context) error {
 	systemd.SetMainPID(int(s.pid.Load()))
 	last := s.currentInFlight()
-	s.conn.Send(message{Released: true, InFlight: &last}) // if this fails the successor has exited, which readMessages detects
+
+	// If this fails, the successor has exited, which readMessages detects.
+	s.conn.Send(message{Released: true, InFlight: &last})
 
 	limits := newDrainLimits()
 	defer limits.endAll()

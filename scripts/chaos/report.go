@@ -71,7 +71,8 @@ func PrintTable(w io.Writer, results []Result) error {
 			fmt.Fprintf(w, "%s: %d failed: %s\n", r.Case, r.Failed[cause], cause)
 		}
 		if r.ShopRecovered != nil {
-			fmt.Fprintf(w, "%s: the shop served again %s after Redis was healthy\n", r.Case, formatSeconds(r.ShopRecovered))
+			fmt.Fprintf(w, "%s: the shop served again %s after Redis was healthy\n",
+				r.Case, formatSeconds(r.ShopRecovered))
 		}
 		for _, f := range r.Findings {
 			fmt.Fprintf(w, "%s: FAIL: %s: %s\n", r.Case, f.Property, f.What)

@@ -20,7 +20,8 @@ const predecessorCallsInterval = time.Second
 func (n *Network) OpenCalls() (calls []handover.Call) {
 	for key, open := range n.calls.log.countOpen() {
 		if key.from != (caller{}) {
-			calls = append(calls, handover.Call{Caller: key.from.service, Project: key.from.project, Callee: key.callee, Open: open})
+			calls = append(calls, handover.Call{Caller: key.from.service, Project: key.from.project,
+				Callee: key.callee, Open: open})
 		}
 	}
 	return calls
@@ -29,7 +30,8 @@ func (n *Network) OpenCalls() (calls []handover.Call) {
 // EndCalls closes the connections of some of the OpenCalls.
 func (n *Network) EndCalls(calls []handover.Call) {
 	n.calls.log.endForbidden(func(from caller, callee string) bool {
-		return !slices.ContainsFunc(calls, func(c handover.Call) bool { return callerOf(c) == from && c.Callee == callee })
+		matches := func(c handover.Call) bool { return callerOf(c) == from && c.Callee == callee }
+		return !slices.ContainsFunc(calls, matches)
 	})
 }
 
@@ -55,7 +57,8 @@ func (n *Network) RunPredecessorCalls(ctx context.Context) error {
 // predecessorCalls returns the calls of older processes, for a listing.
 func (n *Network) predecessorCalls() (calls []api.Call) {
 	for _, c := range n.cfg.Predecessor.Calls() {
-		calls = append(calls, api.Call{Caller: c.Caller, CallerProject: c.Project, Callee: c.Callee, Last: time.Now(), Open: c.Open})
+		calls = append(calls, api.Call{Caller: c.Caller, CallerProject: c.Project, Callee: c.Callee,
+			Last: time.Now(), Open: c.Open})
 	}
 	return calls
 }

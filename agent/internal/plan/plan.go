@@ -22,7 +22,8 @@ func Try(v *fsm.State, c fsm.Command) (*fsm.State, error) {
 
 // StateWithSpec returns the state after applying spec, or v if the spec is refused.
 func StateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
-	next, _ := Try(v, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom, Marks: spec.Source.Marks})
+	c := fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom, Marks: spec.Source.Marks}
+	next, _ := Try(v, c)
 	return next
 }
 

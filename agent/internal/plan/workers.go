@@ -37,6 +37,6 @@ func graceNote(v *fsm.State, spec fsm.Spec, p Plan) string {
 		return ""
 	}
 
-	return fmt.Sprintf("when Docker shuts down, only new containers get %s to stop: 'orchctl restart %s' replaces the others",
-		fsm.FormatDuration(time.Duration(spec.Grace)), spec.Name)
+	return fmt.Sprintf("when Docker shuts down, only new containers get %s to stop: "+
+		"'orchctl restart %s' replaces the others", fsm.FormatDuration(time.Duration(spec.Grace)), spec.Name)
 }

@@ -70,7 +70,8 @@ func (r ListeningReporter) report(ctx context.Context, sv fsm.Service, row fsm.C
 		return
 	}
 
-	c := fsm.ReportListening{Node: r.Self, Service: row.Service, Number: row.Number, Created: row.Created, Listening: seen}
+	c := fsm.ReportListening{Node: r.Self, Service: row.Service, Number: row.Number, Created: row.Created,
+		Listening: seen}
 	if _, err := r.Propose(ctx, c); err != nil {
 		r.Logger.Debug("failed to report the sockets of a container", "service", row.Service, "reason", err)
 	}

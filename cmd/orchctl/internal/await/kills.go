@@ -38,7 +38,8 @@ func warnOfKills(ctx context.Context, session *cli.Session, c *api.Client, watch
 		if len(events) == 1 {
 			cli.PrintLine(session.Stderr, "warning: %s/%d was %s", w.Service, events[0].Number, events[0].Reason)
 		} else if len(events) > 1 {
-			cli.PrintLine(session.Stderr, "warning: %d containers of %s were each %s", len(events), w.Service, events[0].Reason)
+			cli.PrintLine(session.Stderr, "warning: %d containers of %s were each %s",
+				len(events), w.Service, events[0].Reason)
 		}
 	}
 }
