@@ -73,7 +73,8 @@ func TestGoldenCommands(t *testing.T) {
 // setByApply lists the fields that a command carries but apply overwrites.
 var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, reflect.TypeFor[User]().Name() + ".Since": true,
 	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true, "Node.Rebooting": true,
-	"Preview.NameWasListed": true, "Preview.Rehearsal": true, "Preview.OpenedBackup": true, "Node.Joined": true}
+	"Preview.NameWasListed": true, "Preview.Rehearsal": true, "Preview.OpenedBackup": true, "Node.Joined": true,
+	"Node.Impaired": true, "Node.SilentSince": true}
 
 // visitFields visits each field of a struct recursively, named as Type.Field.
 func visitFields(v reflect.Value, visit func(name string, zero bool)) {
@@ -244,6 +245,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-21-failing"] = failingSnapshot()
 	snapshots["snapshot-level-22-max-in-flight"] = maxInFlightSnapshot()
 	snapshots["snapshot-level-22-worker"] = workerSnapshot()
+	snapshots["snapshot-level-22-impaired"] = impairmentSnapshot()
 	snapshots["snapshot-level-22-first-response"] = firstResponseSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()

@@ -154,6 +154,10 @@ const (
 	KindReportListening Kind = 167
 	KindPauseWorker     Kind = 168
 
+	// Impaired nodes use 175 to 179.
+	KindSetNodeImpaired Kind = 175
+	KindSkipStop        Kind = 176
+
 	// Notifications use 160 to 163.
 	KindAddNotifyTarget    Kind = 160
 	KindRemoveNotifyTarget Kind = 161
@@ -328,6 +332,9 @@ var formats = [256]commandFormat{
 
 	KindReportListening: formatOf[ReportListening](1, allowedInRollback),
 	KindPauseWorker:     formatOf[PauseWorker](1, allowedInRollback),
+
+	KindSetNodeImpaired: formatOf[SetNodeImpaired](1, allowedInRollback),
+	KindSkipStop:        formatOf[SkipStop](1, allowedInRollback),
 
 	KindRequestStandby: formatOf[RequestStandby](1, allowedInRollback),
 	KindBeginStandby:   formatOf[BeginStandby](1, allowedInRollback),

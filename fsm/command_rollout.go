@@ -313,6 +313,9 @@ func (rw Renew) apply(d *draft) (any, error) {
 		}
 		s.FailingReplacedAt = d.Stamp
 	}
+	if rw.Failing && rw.Node != r.Node && d.AtLevel() >= ExplicitSettingsLevel {
+		d.recordFailedAlone(r)
+	}
 
 	r.Desired = Draining
 	r.DrainDeadline = rw.Deadline

@@ -16,6 +16,8 @@ type RestartUnhealthy struct {
 	Row      Row    `json:"row" level:"21"`
 	Deadline int64  `json:"deadline"` // drain deadline; a timestamp in ms
 	Reason   string `json:"reason,omitempty"`
+	// Node is where it restarts because it failed alone, or empty for its own; see Service.FailedAlone.
+	Node string `json:"node,omitempty" level:"22"`
 }
 
 func (MarkUnhealthy) Kind() Kind    { return KindMarkUnhealthy }
@@ -52,13 +54,21 @@ func (u RestartUnhealthy) apply(d *draft) (any, error) {
 	}
 
 	s.UnhealthyRestartAt = d.Stamp
+	r.NextNode = r.Node
+	if u.Node != "" {
+		if err := d.checkPlacement(u.Node, r.Port, r); err != nil {
+			return nil, err
+		}
+		r.NextNode = u.Node
+		d.recordFailedAlone(r)
+	}
+
 	d.setReason(r, CauseOther, u.Reason)
 	d.countRestart(r, u.Reason)
 
 	r.Recovering = true
 	r.Desired = Draining
 	r.DrainDeadline = u.Deadline
-	r.NextNode = r.Node
 	d.addEvent("renewing", r.Service, r.Number, r.Node, u.Reason)
 	return nil, nil
 }
@@ -77,13 +87,21 @@ func (d *draft) editRunningRow(row Row) (*Container, error) {
 
 // finishUnhealthyRestart starts the next generation of a row that RestartUnhealthy has stopped.
 func (d *draft) finishUnhealthyRestart(sv Service, r *Container) {
-	if d.claimVolumes(sv.SpecOf(*r), r.Number, r.Node) != nil {
+	node := r.Node
+	if n, ok := d.Node(r.NextNode); ok && !n.Status.gone() {
+		node = n.ID
+	}
+
+	if d.claimVolumes(sv.SpecOf(*r), r.Number, node) != nil {
 		d.removeRow(*r) // the leader places another one when the volumes allow it
 		return
 	}
+	if node != r.Node {
+		r.Began = d.Stamp
+	}
 
 	d.setHealthy(r, false)
-	d.startGeneration(r, r.Node, CauseOther, r.Restarts.Reason)
+	d.startGeneration(r, node, CauseOther, r.Restarts.Reason)
 	r.Failures++
 	d.addRowEvent("relaunched", r, CauseOther, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }

@@ -198,6 +198,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofWorkers := workerSamples()[name]; ofWorkers {
 			want.level, want.key = 22, key
 		}
+		if _, ofImpairments := impairmentSamples()[name]; ofImpairments {
+			want.level, want.key = 22, key
+		}
 		if _, hasLimit := maxInFlightSamples()[name]; hasLimit {
 			want.level, want.key = 22, "spec.max_in_flight"
 		}

@@ -258,6 +258,7 @@ func samples() map[string]Command {
 	maps.Copy(all, resilienceSamples())
 	maps.Copy(all, maxInFlightSamples())
 	maps.Copy(all, workerSamples())
+	maps.Copy(all, impairmentSamples())
 	all["29-report-responses-level-22-first-response"] = firstResponseSample()
 	maps.Copy(all, standbyCheckSamples())
 	maps.Copy(all, checkpointSamples())

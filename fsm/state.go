@@ -185,6 +185,9 @@ type Service struct {
 	UnhealthyRestartAt int64 `json:"unhealthy_restart_at,omitempty" level:"21"`
 	// Listening is observed once its spec MayBeWorker; see IsWorker.
 	Listening Listening `json:"listening,omitempty" level:"22"`
+	// FailedAlone is the last node that a row left because only it failed. That holds for every build. It is one
+	// node, so that a fault of the application cannot drive all replicas together.
+	FailedAlone Unfit `json:"failed_alone,omitzero" level:"22"`
 }
 
 // Unfit is a node that could not run a build of a service.
@@ -357,6 +360,9 @@ type Container struct {
 	// Recovering is true from RestartUnhealthy until the next generation passes its health check or ends.
 	// Any other restart of an unhealthy row sets it too, and it outlasts a pause.
 	Recovering bool `json:"recovering,omitempty" level:"21"`
+
+	// StopSkipped is true if its service has gone on without waiting for it to stop; see SkipStop.
+	StopSkipped bool `json:"stop_skipped,omitempty" level:"22"`
 }
 
 // Restarts counts the relaunches of a row after a crash or a failed health check.
@@ -408,6 +414,10 @@ type Node struct {
 	Rebooting bool `json:"rebooting,omitempty" level:"18"`
 	// Joined is when it first joined (ms), or 0 if that was below level 20.
 	Joined int64 `json:"joined,omitempty" level:"20"`
+	// Impaired is set while its engine or its network fails, although it is alive. It gets containers last.
+	Impaired bool `json:"impaired,omitempty" level:"22"`
+	// SilentSince is the time (ms) since which its engine or its API does not respond, so that it stops nothing.
+	SilentSince int64 `json:"silent_since,omitempty" level:"22"`
 }
 
 // Lease is the last range of turns that a node took for a service. It makes TakeTurns idempotent.

@@ -211,6 +211,8 @@ func (n Node) WithClusterFields(old Node) Node {
 	n.VolumesUnknown = old.VolumesUnknown
 	n.AbandonData = old.AbandonData
 	n.MemoryMiB = old.MemoryMiB // see ReportMemory
+	n.Impaired = old.Impaired
+	n.SilentSince = old.SilentSince
 	return n
 }
 
