@@ -33,7 +33,9 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 
 	runsService := map[string]bool{} // by node
 	for _, row := range v.Rows(sv.Name) {
-		runsService[row.Node] = true
+		n, _ := v.Node(row.Node)
+		willLeave := n.Impaired && maySkipStop(v, sv, row)
+		runsService[row.Node] = runsService[row.Node] || !willLeave
 	}
 
 	counts := schedulable
@@ -52,6 +54,10 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 		c := image.On(n.ID)
 		if c.Has {
 			s.available, s.failed = true, false
+			continue
+		}
+
+		if n.SilentSince != 0 && !runsService[n.ID] { // it will report neither success nor failure
 			continue
 		}
 

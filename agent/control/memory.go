@@ -90,6 +90,31 @@ func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 	return (m.kept[to]+limit)*m.total[from] <= m.kept[from]*m.total[to]
 }
 
+// nodeSizes has the memory of each node in whole GiB, so that machines of one kind are equal. It is nil if all nodes
+// count as equal.
+type nodeSizes map[string]int64
+
+// newNodeSizes waits for the upgrade to finish, because an older leader would move the containers back.
+func newNodeSizes(v *fsm.State) nodeSizes {
+	if v.AtLevel() < fsm.ExplicitSettingsLevel {
+		return nil
+	}
+
+	sizes := nodeSizes{}
+	for _, n := range v.Nodes {
+		if n.MemoryMiB == 0 && !isDown(n.Status) {
+			return nil
+		}
+		sizes[n.ID] = (n.MemoryMiB + 1023) / 1024
+	}
+	return sizes
+}
+
+// compareLoad compares two nodes by their containers for each GiB.
+func (s nodeSizes) compareLoad(a string, onA int, b string, onB int) int {
+	return cmp.Compare(int64(onA)*max(1, s[b]), int64(onB)*max(1, s[a]))
+}
+
 // nodeWithMoreMemory finds a node with capacity for a row whose update raises its memory limit
 // beyond what its current node has left. This is the only case in which memory moves a running
 // container.

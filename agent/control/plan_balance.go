@@ -20,8 +20,8 @@ func (m rebalanceMove) matches(row fsm.Container) bool {
 
 // nextRebalance picks the next row to move so that a node that has joined or come back gets its
 // share. It first spreads each service, by moving a row to a node that has at least two fewer of
-// that service. It then evens out the totals, using services that have more rows on the source than
-// on the target. A row never moves away from its data, nor to a node with less memory for it (see
+// that service. It then evens out the totals for each GiB, using services that have more rows on the
+// source than on the target. A row never moves away from its data, nor to a node with less memory for it (see
 // allowsRebalance). The only container of a Compose service stays where it is.
 //
 // Rows move one at a time, and only when every row has been healthy for a while, apart from pauses for
@@ -80,6 +80,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 
 	unfitAt := unfitNodes(v)
 	mismatch := labelMismatches(v)
+	sizes := newNodeSizes(v)
 	allowed := func(from, to, service string) bool {
 		at := nodeService{to, service}
 		leavesData := pinned[service] && !v.SameLocation(from, to)
@@ -93,8 +94,9 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		return perService[nodeService{from, service}]-perService[nodeService{to, service}] >= 2 && allowed(from, to, service)
 	}
 	unevenTotal := func(from, to, service string) bool {
-		return total[from]-total[to] >= 2 && perService[nodeService{from, service}] > perService[nodeService{to, service}] &&
-			allowed(from, to, service)
+		lowersLoad := sizes.compareLoad(to, total[to]+1, from, total[from]) < 0
+		keepsSpread := perService[nodeService{from, service}] > perService[nodeService{to, service}]
+		return lowersLoad && keepsSpread && allowed(from, to, service)
 	}
 
 	for _, uneven := range []func(from, to, service string) bool{unevenService, unevenTotal} {
@@ -131,12 +133,12 @@ func isRestartedByCopy(v *fsm.State, row fsm.Container, now int64) bool {
 	})
 }
 
-// stableNodes lists the schedulable nodes. stable is false if a node is suspect or has recently
+// stableNodes lists the schedulable nodes that work. stable is false if a node is suspect or has recently
 // become alive.
 func stableNodes(v *fsm.State, now int64) (nodes []string, stable bool) {
 	for _, n := range v.Nodes {
 		switch {
-		case n.Leaving() || isDown(n.Status):
+		case n.Leaving() || isDown(n.Status) || n.Impaired:
 		case n.Status != fsm.NodeAlive || now-n.Since < fsm.StableAfter:
 			return nil, false
 		default:

@@ -18,16 +18,20 @@ func (t *leaderTerm) drainLoop(ctx context.Context) error {
 		}
 
 		err := t.proposeAll(ctx, planDrain(v, t.collectReports(ctx, v), t.cfg.Now()))
-		if onlyExtendedDrains(v, t.cfg.Now()) {
+		if onlySlowDrains(v, t.cfg.Now()) {
 			return t.cfg.Interval, err
 		}
 		return drainInterval, err
 	})
 }
 
-// onlyExtendedDrains reports whether all rows that should stop are in the extension of drainDeadline.
-func onlyExtendedDrains(v *fsm.State, now int64) bool {
+// onlySlowDrains reports whether all rows that should stop are in the extension of drainDeadline, or wait for a
+// silent node.
+func onlySlowDrains(v *fsm.State, now int64) bool {
 	return !slices.ContainsFunc(v.Containers, func(row fsm.Container) bool {
+		if n, _ := v.Node(row.Node); n.SilentSince != 0 && row.Desired == fsm.Stopped {
+			return false
+		}
 		return row.Desired != fsm.Running && (now < row.DrainDeadline || now >= drainDeadline(v, row))
 	})
 }
@@ -106,6 +110,7 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 			reason := "node " + row.Node + " is down and cannot confirm that the container has stopped"
 			plan = append(plan, Action{fsm.Forget{Row: row.Row(), Reason: reason}, reason})
 		case row.Desired == fsm.Stopped:
+			plan = append(plan, planSkippedStop(v, row, now)...)
 		case row.Observed == fsm.Stopped:
 			stop(row.Reason, "container has exited")
 		case free:

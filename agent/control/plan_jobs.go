@@ -196,7 +196,9 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 
 	if len(revision.Spec.Volumes) == 0 {
 		for _, row := range v.Rotation(sv.Name) { // these nodes have the image
-			if n, _ := v.Node(row.Node); row.Build == revision.Build && schedulable(n) && n.ID != run.Node {
+			n, _ := v.Node(row.Node)
+			takesWork := schedulable(n) && !n.Impaired
+			if row.Build == revision.Build && takesWork && n.ID != run.Node {
 				return revision, n.ID, ""
 			}
 		}

@@ -105,7 +105,7 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		return obstacle
 	case fsm.RebootStopping:
 		for _, row := range v.RowsOn(n.ID) {
-			if row.Desired != fsm.Running && row.Observed != fsm.Stopped {
+			if row.Desired != fsm.Running && row.Observed != fsm.Stopped && !row.StopSkipped {
 				return fmt.Sprintf("%s/%d has not stopped", row.Service, row.Number)
 			}
 		}
@@ -193,7 +193,7 @@ func hasPendingMove(v *fsm.State, row fsm.Container, node string, now int64) boo
 	if row.NextNode == node {
 		return true
 	}
-	if row.Node != node {
+	if row.Node != node || row.StopSkipped { // the reboot ends such a container
 		return false
 	}
 	return row.Desired != fsm.Running || (row.Status && movesForReboot(v, row, now))

@@ -305,8 +305,10 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if reason := standInObstacle(sched, s); reason != "" && updated < s.wanted {
 		p.Reason += "; " + reason
 	}
-	if reason := cmp.Or(s.replicaRolloutObstacle(v, now), s.readinessObstacle(), s.imageObstacle(v)); reason != "" {
-		p.Reason += "; " + reason
+	obstacle := cmp.Or(s.silentNodeObstacle(v), s.replicaRolloutObstacle(v, now), s.readinessObstacle(),
+		s.imageObstacle(v))
+	if obstacle != "" {
+		p.Reason += "; " + obstacle
 	}
 	if awaitsResponse(sv, now) && now >= newest.ResponseWaitFrom {
 		p.Reason += "; " + noResponseReason + "; waiting for one, for at most rollout.healthy_within"

@@ -191,7 +191,7 @@ func (s *replicaSet) isRenewalForced(v *fsm.State, row fsm.Container, now int64)
 // rows cover for it.
 func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int64) bool {
 	n, _ := v.Node(row.Node)
-	if finishesInPlace(s.service, row, n, now) {
+	if finishesInPlace(s.service, row, n, now) || awaitsSilentNode(v, s.service, row) {
 		return true
 	}
 
@@ -245,6 +245,9 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 		return node, fmt.Sprintf("moving from node %s to %s, which has its volumes", row.Node, node), ok
 	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):
 		node, _ = p.pickNode(row.Node, row.Service)
+		if n.Impaired {
+			return node, fmt.Sprintf("%s; moving to %s because %s is impaired", reason, node, row.Node), true
+		}
 		return node, fmt.Sprintf("%s; moving to %s because %s could not run it", reason, node, row.Node), true
 	case rebalance.matches(row):
 		return rebalance.to, fmt.Sprintf("moving from node %s to %s to rebalance", row.Node, rebalance.to), true

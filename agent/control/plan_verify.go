@@ -117,6 +117,7 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 	// Only a node that never had the data proves that the repository is enough to get them back.
 	begin.Node = slices.MinFunc(candidates, func(a, b fsm.Node) int {
 		return cmp.Or(
+			compareBool(a.Impaired, b.Impaired),
 			compareBool(a.Leaving(), b.Leaving()),
 			compareBool(a.ID == owner.Node, b.ID == owner.Node),
 			compareBool(!revision.Spec.MatchesNode(a), !revision.Spec.MatchesNode(b)),

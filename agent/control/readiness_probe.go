@@ -62,6 +62,9 @@ func (c *Control) RunCheck(ctx context.Context, row fsm.Container, check Check) 
 	if check == listeningCheck {
 		return c.checkListening(ctx, row, sv.SpecOf(row))
 	}
+	if check == connectCheck {
+		return c.prober.probeOpenPort(ctx, c.cfg.DialAddr(v, row))
+	}
 	if isNew := check == newHealthCheck || check == newReadinessCheck; isNew && sv.RevisionOf(row).Trial == nil {
 		return fmt.Errorf("%w: service %s has no %q on this node yet", errProbeUnavailable, row.Service, check)
 	}

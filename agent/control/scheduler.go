@@ -19,6 +19,7 @@ type scheduler struct {
 	maxPerNode    map[string]int        // by service; 0 means no limit
 	reserved      map[nodeService][]int // the replicas that will get a row there; see reserveReplicaNodes
 	memory        memoryUse
+	sizes         nodeSizes
 	zone          map[string]string
 	zoneRows      map[nodeService]int // row count by zone and service
 	ports         map[int]bool        // used or reserved by a row, or published
@@ -51,6 +52,7 @@ func newScheduler(v *fsm.State) *scheduler {
 	}
 
 	sr.memory = newMemoryUse(v)
+	sr.sizes = newNodeSizes(v)
 	for _, sv := range v.Services {
 		sr.maxPerNode[sv.Name] = v.NodeLimit(sv.Spec)
 		sr.reserveReplicaNodes(sv)
@@ -94,9 +96,9 @@ func (sr *scheduler) atNodeLimit(at nodeService) bool {
 
 // pickNode returns the best schedulable node for a service, never except. It prefers, in this
 // order: the best fit for the memory limit, the zone with the fewest rows of the service, the node
-// with the fewest rows of the service, the node with the fewest rows overall, and the first name. A
-// node that has failed to run the service is picked only if there is no other, least recently tried
-// first.
+// with the fewest rows of the service, the node with the fewest rows for its memory, and the first
+// name. A node that has failed to run the service is picked only if there is no other, least recently
+// tried first, and an impaired node last of all.
 func (sr *scheduler) pickNode(except, service string) (string, bool) {
 	return sr.pickNodeExcluding(func(at nodeService) bool { return at.node == except || sr.atNodeLimit(at) }, service)
 }
@@ -135,7 +137,7 @@ func (sr *scheduler) prefers(a, b, service string, fit func(node string) memoryF
 		cmp.Compare(fit(a), fit(b)),
 		cmp.Compare(sr.zoneRows[nodeService{sr.zone[a], service}], sr.zoneRows[nodeService{sr.zone[b], service}]),
 		cmp.Compare(sr.serviceRows[nodeService{a, service}], sr.serviceRows[nodeService{b, service}]),
-		cmp.Compare(sr.rowsOnNode[a], sr.rowsOnNode[b]),
+		sr.sizes.compareLoad(a, sr.rowsOnNode[a]+1, b, sr.rowsOnNode[b]+1),
 		cmp.Compare(a, b)) < 0
 }
 

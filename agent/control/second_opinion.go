@@ -31,6 +31,14 @@ func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm
 	return health.OwnerAgrees
 }
 
+// connectCheck makes a row's node connect to it once.
+const connectCheck Check = "connect"
+
+// OwnerConnects reports whether a row's own node is known to be able to connect to it. Any node may ask.
+func (c *Control) OwnerConnects(ctx context.Context, row fsm.Container) bool {
+	return c.cfg.CheckFrom(ctx, row, connectCheck) == nil
+}
+
 // awaitsOpinion reports whether the next step for a row depends on a second opinion that has not been asked for.
 func (h *healthChecker) awaitsOpinion(v *fsm.State, sv fsm.Service, w *rowWatch) bool {
 	doubt := w.history.Doubt

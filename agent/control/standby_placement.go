@@ -58,6 +58,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 			n.Drained(),
 			slices.ContainsFunc(users, func(s fsm.Spec) bool { return !s.MatchesNode(n) }),
 			n.ID != b.Standby.Node,
+			n.Impaired,
 			n.ID != b.FailedOn, // it has a part of the copy
 			n.Zone() == source.Zone(),
 			hasOtherReplica(v, group, n.ID),

@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ const (
 )
 
 // unfitNodes returns the nodes that recently failed to run a service's newest build or lack its
-// image, with the time (ms) at which that was last seen.
+// image, with the time (ms) at which that was last seen. Impaired nodes come after all others.
 func unfitNodes(v *fsm.State) map[nodeService]int64 {
 	out := map[nodeService]int64{}
 	for _, sv := range v.Services {
@@ -29,9 +30,68 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 				out[nodeService{u.Node, sv.Name}] = u.At
 			}
 		}
+
+		if u := sv.FailedAlone; u.Node != "" && v.Stamp-u.At < unfitFor.Milliseconds() {
+			at := nodeService{u.Node, sv.Name}
+			out[at] = max(out[at], u.At)
+		}
 	}
+
+	for _, row := range v.Containers {
+		if failsAlone(v, row) {
+			out[nodeService{row.Node, row.Service}] = v.Stamp
+		}
+	}
+
 	addNodesWithoutImage(v, out)
+	addImpairedNodes(v, out)
 	return out
+}
+
+func addImpairedNodes(v *fsm.State, out map[nodeService]int64) {
+	for _, n := range v.Nodes {
+		if !n.Impaired {
+			continue
+		}
+		for _, sv := range v.Services {
+			out[nodeService{n.ID, sv.Name}] = math.MaxInt64
+		}
+	}
+}
+
+// failsAlone reports whether a container runs but fails, while the same build works on other nodes, and only there.
+// The cause may then be its node.
+func failsAlone(v *fsm.State, row fsm.Container) bool {
+	if row.Status && !row.IsFailing() { // nearly every row
+		return false
+	}
+
+	failing := []fsm.RowHealth{fsm.RowFailingRequests, fsm.RowFailingCheck, fsm.RowUnresponsive}
+	if row.Desired != fsm.Running || !slices.Contains(failing, row.Health()) {
+		return false
+	}
+
+	working := slices.DeleteFunc(slices.Clone(v.Rows(row.Service)), func(other fsm.Container) bool {
+		return other.Build != row.Build || other.Health() != fsm.RowHealthy
+	})
+	worksHere := slices.ContainsFunc(working, func(other fsm.Container) bool { return other.Node == row.Node })
+	return len(working) > 0 && !worksHere && v.AtLevel() >= fsm.ExplicitSettingsLevel
+}
+
+// nodeAfterFailingAlone picks another node for the restart of a row that fails alone.
+func (rp *repairPlanner) nodeAfterFailingAlone(row fsm.Container, sv fsm.Service) (node string, ok bool) {
+	if !failsAlone(rp.v, row) || !canReplaceUnstopped(rp.v, sv, row) || row.Build != sv.Newest().Build {
+		return "", false
+	}
+	return rp.otherFitNode(row)
+}
+
+// otherFitNode picks another node for a row, unless all are unfit.
+func (rp *repairPlanner) otherFitNode(row fsm.Container) (node string, ok bool) {
+	if !rp.scheduler().hasOtherCandidate(row.Node, row.Service) {
+		return "", false
+	}
+	return rp.scheduler().pickNode(row.Node, row.Service)
 }
 
 // alternativeNode picks another node for a row that its own node cannot run. fit is true if the new
