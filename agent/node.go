@@ -27,6 +27,7 @@ import (
 	"orch/agent/internal/logs"
 	"orch/agent/internal/mounts"
 	"orch/agent/internal/network"
+	"orch/agent/internal/nodehealth"
 	"orch/agent/internal/previews"
 	"orch/agent/internal/probes"
 	"orch/agent/internal/reboot"
@@ -59,6 +60,7 @@ type Node struct {
 	member  *cluster.Member
 	machine *reboot.Machine
 	reboots *reboot.Planner
+	monitor *nodehealth.Monitor
 
 	// Containers.
 	control  *control.Control
@@ -126,6 +128,31 @@ func (n *Node) wireMachine() {
 		Propose: m.Proposer.Propose, Now: m.Clock.Now, Logger: n.log,
 	}
 	n.reboots = &reboot.Planner{Member: m}
+
+	n.monitor = nodehealth.NewMonitor(nodehealth.Config{
+		Self: n.cfg.NodeID, View: m.Views.View, IsRunning: m.Gossip.Hears,
+		DialPeer: m.Auth.Dial, RowAddr: n.rowAddr,
+		OwnerConnects: func(ctx context.Context, row fsm.Container) bool { return n.control.OwnerConnects(ctx, row) },
+		EngineDown: func() time.Time {
+			_, since := n.worker.Impaired()
+			return since
+		},
+		DockerRulesGone: n.network.DockerRulesGone,
+		NeedsForwarding: n.network.NeedsForwarding, ForwardingFile: nodehealth.ForwardingFile,
+	})
+}
+
+// rowAddr returns the address at which this node reaches a row.
+func (n *Node) rowAddr(v *fsm.State, row fsm.Container) string {
+	addr, _ := routing.DialAddr(v, row, n.cfg.NodeID)
+	return addr
+}
+
+// measure returns what this node has measured, for status and notifications.
+func (n *Node) measure() api.Measurements {
+	measured := n.stats.Measure()
+	measured.Faults = n.monitor.Faults()
+	return measured
 }
 
 func (n *Node) wireContainers(eng containerEngine) {
@@ -177,11 +204,9 @@ func (n *Node) wireContainers(eng containerEngine) {
 		PeerDelay:         m.Timings.PeerDelay,
 		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnLoopback),
 		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnNetwork),
-		DialAddr: func(v *fsm.State, row fsm.Container) string {
-			addr, _ := routing.DialAddr(v, row, cfg.NodeID)
-			return addr
-		},
-		Dial: control.DialWith(n.network.Tunnel.Dial), Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),
+
+		DialAddr: n.rowAddr, Dial: control.DialWith(n.monitor.ObserveDials(n.network.Tunnel.Dial)),
+		Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 }
 
@@ -206,7 +231,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 
 	proxyConfig.RecordRequest = n.requestLog.Record
 	proxyConfig.Diverter = n.publicAPI
-	proxyConfig.Dial, proxyConfig.UsePreview = n.network.Tunnel.Dial, n.previews.Use
+	proxyConfig.Dial, proxyConfig.UsePreview = n.monitor.ObserveDials(n.network.Tunnel.Dial), n.previews.Use
 
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
@@ -275,7 +300,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, HTTPS: n.https, Worker: n.worker,
 		Proxy: n.proxy, Predecessor: n.predecessor, Images: n.images.Store, Backups: n.backups, Failover: n.failover,
 		DNSProvider: n.cloudflare.Impairments,
-		Measure:     n.stats.Measure,
+		Measure:     n.measure,
 		Hasher:      n.hasher,
 		Deferral:    n.deferral,
 		Locator:     m.Locator,

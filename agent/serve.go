@@ -131,7 +131,10 @@ func (n *Node) serveHTTPS(ctx context.Context) error {
 }
 
 func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
-	metrics := status.Metrics{Status: func() api.Status { return n.status.Status(ctx) }, View: n.member.Views.View, Now: n.member.Clock.Now}
+	metrics := status.Metrics{
+		Self: n.cfg.NodeID, View: n.member.Views.View, Now: n.member.Clock.Now,
+		Status: func() api.Status { return n.status.Status(ctx) },
+	}
 	for _, collector := range []prometheus.Collector{metrics, n.stats} {
 		if err := n.cfg.Registry.Register(collector); err != nil {
 			l.Close()

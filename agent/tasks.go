@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"orch/agent/internal/nodehealth"
 	"orch/agent/internal/sleep"
 	"orch/agent/internal/statehash"
 )
@@ -91,6 +92,8 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"forbidden calls", n.network.RunCalls},
 		{"forget removed", n.forgetRemoved},
 		{"state comparisons", n.scheduleComparisons},
+		{"node health", n.monitor.Run},
+		{"impaired nodes", n.markImpairedNodes},
 		{"notifications", n.notifications.Notifier.Run},
 		{"reboot", n.machine.Run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
@@ -162,6 +165,15 @@ func (n *Node) scheduleComparisons(ctx context.Context) error {
 	return statehash.Schedule{
 		View: m.Views.Committed, IsLeader: m.Views.IsLeader, Now: m.Clock.Now, Propose: m.Proposer.ProposeHere,
 		Logger: n.log,
+	}.Run(ctx)
+}
+
+// markImpairedNodes records in the state which nodes half work.
+func (n *Node) markImpairedNodes(ctx context.Context) error {
+	m := n.member
+	return nodehealth.Marker{
+		View: m.Views.Committed, IsLeader: m.Views.IsLeader, Reports: m.Peers.FetchReports, Now: m.Clock.Now,
+		Propose: m.Proposer.ProposeHere, Logger: n.log,
 	}.Run(ctx)
 }
 

@@ -36,6 +36,8 @@ type Measurements struct {
 	// Queueing has the services whose requests keep waiting in the node, and for how long they have. They
 	// wait there for the service's max_in_flight or the node's --max-in-flight; otherwise in the containers.
 	Queueing map[string]time.Duration `json:"queueing_ns,omitempty"`
+	// Faults are absent from an older node.
+	Faults []NodeFault `json:"faults,omitempty"`
 }
 
 // ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.

@@ -24,6 +24,7 @@ var leaderCommands = []fsm.Kind{
 	fsm.KindBeginPreviewCopy, fsm.KindBeginStandby, fsm.KindFreezeStandby, fsm.KindDropStandby, fsm.KindFreezeRestore, fsm.KindBeginVerification, fsm.KindUpdateAlerts,
 	fsm.KindScheduleReadBack, fsm.KindBeginReadBack,
 	fsm.KindMarkUnhealthy, fsm.KindRestartUnhealthy, fsm.KindRecordReach, fsm.KindPauseWorker,
+	fsm.KindSetNodeImpaired, fsm.KindSkipStop,
 }
 
 // sampleCommands returns the fixtures of package fsm, which has one for every kind of command.

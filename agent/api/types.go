@@ -37,6 +37,8 @@ type Row struct {
 	LastRestart Restart `json:"last_restart,omitzero"`
 	// ExactTurn is set if its service has 'turn: exact'. Only then does Turn mark the row of the next request.
 	ExactTurn bool `json:"exact_turn,omitempty"`
+	// StopSkipped is set if its node cannot stop it, and its service has gone on without waiting for that.
+	StopSkipped bool `json:"stop_skipped,omitempty"`
 	// RestartsUnknown is set by the client for a node that does not count them.
 	RestartsUnknown bool `json:"-"`
 }
@@ -180,6 +182,8 @@ type Impairment struct {
 	// Subject names what is affected, if there can be several. Together with What, it identifies
 	// the impairment while Reason changes.
 	Subject string `json:"subject,omitempty"`
+	// Node is set if the impairment is that of one machine.
+	Node string `json:"node,omitempty"`
 	// Expected is set on a rollback with data until it is overdue.
 	Expected bool `json:"expected,omitempty"`
 }
@@ -230,6 +234,8 @@ type Report struct {
 	PublicAPI []netip.AddrPort `json:"public_api,omitempty"`
 	// Impaired lists the leader duties that it cannot perform, now or if it is elected.
 	Impaired []Impairment `json:"impaired,omitempty"`
+	// Problems lists its other impairments. An older node shows those only in its own status.
+	Problems []Impairment `json:"problems,omitempty"`
 	// WireGuard is its problem with the tunnel between nodes, if any.
 	WireGuard []Impairment `json:"wireguard,omitempty"`
 	// Notes are its own lines for Status.Notes.
@@ -317,7 +323,7 @@ func rowOf(v *fsm.State, c fsm.Container, now int64) Row {
 	r := Row{
 		Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
 		Status: c.IsHealthy(), Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
-		Code: c.Cause().Code,
+		Code: c.Cause().Code, StopSkipped: c.StopSkipped,
 	}.withReadiness(v, c).withState(v, c, now)
 	if r.Degraded = v.Degraded(c); r.Degraded {
 		r.Code = fsm.CauseOther

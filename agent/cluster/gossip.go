@@ -193,6 +193,13 @@ func (g *Gossip) Members() []control.Member {
 	return out
 }
 
+// Hears reports whether gossip knows a node, and has not lost it.
+func (g *Gossip) Hears(node string) bool {
+	return slices.ContainsFunc(g.Members(), func(m control.Member) bool {
+		return m.ID == node && (m.Status == "alive" || m.Status == "suspect")
+	})
+}
+
 // Kick implements control.Members.
 func (g *Gossip) Kick() <-chan struct{} {
 	if list := g.list.Load(); list != nil {

@@ -47,6 +47,8 @@ type Problem struct {
 	// Expected problems follow from something else. They are not reported, but one that was reported
 	// before has not ended either.
 	Expected bool
+	// Confirmed problems are known to have lasted long enough, and are reported without a further wait.
+	Confirmed bool
 	// DeployedAt is the start (ms) of the latest deployment that is known to have the problem, or 0. If that
 	// is later than the start of an open alert, the problem is reported again.
 	DeployedAt int64
@@ -108,7 +110,7 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 		if a.Since == 0 {
 			a.Since = now
 		}
-		if elapsed(a.Since, now) >= reportAfter {
+		if p.Confirmed || elapsed(a.Since, now) >= reportAfter {
 			return fire(a, *p, now)
 		}
 	case a.ClearSince == 0:

@@ -242,10 +242,14 @@ func (w *Worker) logRemoval(k rowKey, c Container, what, reason string) {
 func (w *Worker) kill(ctx context.Context, c Container) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
-	if err := w.engine.Kill(ctx, c.ID); err != nil {
-		return fmt.Errorf("kill container %s: %w", c.Name, err)
+
+	err := w.engine.Kill(ctx, c.ID)
+	if err != nil {
+		err = fmt.Errorf("kill container %s: %w", c.Name, err)
 	}
-	return nil
+
+	w.failingStops.record(ctx, c.ID, err)
+	return err
 }
 
 // reportObserved proposes a report. A refusal means that the report is stale, and the view shows

@@ -90,9 +90,11 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (ki
 		err = w.engine.Stop(ctx, c.ID, grace)
 	}
 	if err != nil {
-		return false, fmt.Errorf("stop container %s: %w", c.Name, err)
+		err = fmt.Errorf("stop container %s: %w", c.Name, err)
 	}
-	return killed, nil
+
+	w.failingStops.record(ctx, c.ID, err)
+	return killed && err == nil, err
 }
 
 // volumeNames returns the value of labelVolumes.

@@ -48,6 +48,8 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 
+	w.failingStops.forgetEnded(list)
+
 	list, spares := withoutSpares(list)
 	list, pins := withoutPins(list)
 	w.sweepFiles(ctx, list, busy)

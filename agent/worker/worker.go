@@ -127,6 +127,7 @@ type Worker struct {
 	reconciled   chan struct{} // closed once this process has reconciled
 	ops          sync.WaitGroup
 	engineHealth engineHealth
+	failingStops failingStops
 	spares       spareTracker
 	pins         pinTracker
 	sweeper      volumeSweeper
@@ -334,7 +335,7 @@ func (w *Worker) Impaired() (reason string, since time.Time) {
 	w.engineHealth.mu.Lock()
 	defer w.engineHealth.mu.Unlock()
 	if w.engineHealth.reason == "" {
-		return "", time.Time{}
+		return w.failingStops.oldest()
 	}
 	return w.engineHealth.reason, w.engineHealth.since
 }

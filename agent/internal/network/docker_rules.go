@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"time"
 
 	"orch/agent/api"
 )
@@ -16,6 +17,17 @@ func (n *Network) WatchDockerRules(ctx context.Context) error {
 	return n.dockerRules.Run(ctx)
 }
 
+// NeedsForwarding reports whether the engine is known to depend on this kernel to forward its containers' packets.
+func (n *Network) NeedsForwarding(ctx context.Context) bool {
+	return n.cfg.Engine != nil && n.cfg.Engine.NeedsIptablesRules(ctx)
+}
+
+// DockerRulesGone returns since when Docker's own firewall rules are gone, or zero.
+func (n *Network) DockerRulesGone() time.Time {
+	since, _ := n.dockerRules.Missing()
+	return since
+}
+
 // ImpairedDockerRules returns an impairment if Docker's own firewall rules are gone.
 func (n *Network) ImpairedDockerRules() []api.Impairment {
 	since, missing := n.dockerRules.Missing()
@@ -23,7 +35,8 @@ func (n *Network) ImpairedDockerRules() []api.Impairment {
 		return nil
 	}
 	return []api.Impairment{{
-		What: "docker rules", Reason: "Docker's iptables rules are gone, as after a firewall reload", Since: since,
+		What: api.DockerRulesImpairment, Since: since,
+		Reason: "Docker's iptables rules are gone, as after a firewall reload",
 		Meaning: "containers may fail to start or to reach other machines; " +
 			"restart Docker on that node (systemctl restart docker)",
 	}}

@@ -155,13 +155,13 @@ func judgeRequests(
 		reason := describe(unserved.RecentProblems, unserved.what) + container
 		failing = alert(unserved.RecentProblems, reason, unserved.flag)
 		if unserved.mostlyWaited && container == "" { // an overload does not single out a container
-			explainWaiting(v, sv, failing)
+			explainWaiting(v, sv, impairedNode(v, nodes, now), failing)
 		}
 	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes): // older nodes report no outcomes
 		reason := fmt.Sprintf("no request succeeded in the last 2 minutes, and clients gave up %d after 10s or more",
 			sum.Abandoned.Count)
 		failing = alert(sum.Abandoned, reason, "--slow")
-		explainWaiting(v, sv, failing)
+		explainWaiting(v, sv, impairedNode(v, nodes, now), failing)
 	}
 
 	if limit := sv.Spec.Alert.MaxP95(); limit > 0 && share(sum.Slow) > stats.SlowShare {

@@ -2,7 +2,6 @@ package status
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -40,13 +39,13 @@ func (sr *Reporter) raftImpairments(leader string, voters []string, unhealthy ma
 	return out
 }
 
-// nodeImpairments returns the other impairments that only this node's status shows.
+// nodeImpairments returns the other impairments that only this node can observe.
 func (sr *Reporter) nodeImpairments(v *fsm.State) []api.Impairment {
 	return slices.Concat(sr.Auth.Impairments(v, time.Now()), sr.impairedComponents(), sr.HTTPS.Impairments(),
 		sr.Locator.Impairments())
 }
 
-// reportedImpairments returns the impairments of this node that every node's status shows.
+// reportedImpairments returns the impairments of this node for Report.Impaired.
 func (sr *Reporter) reportedImpairments() []api.Impairment {
 	var provider []api.Impairment
 	if sr.DNSProvider != nil {
@@ -169,8 +168,9 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 
 	if reason, since := sr.Worker.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
-			What: "engine", Reason: reason, Since: since,
-			Meaning: "running containers keep serving; none is started or stopped on this node until the engine responds (systemctl status docker)",
+			What: api.EngineImpairment, Reason: reason, Since: since,
+			Meaning: "running containers keep serving, but none is started or stopped on that node; " +
+				"see 'systemctl status docker' there, and restart Docker if it hangs",
 		})
 	}
 
@@ -226,21 +226,6 @@ func (sr *Reporter) impairedDNSFailover() []api.Impairment {
 		What: "name", Reason: sr.DNSName + ": " + reason, Since: since,
 		Meaning: "requests are served, but DNS keeps sending clients to failed nodes; fix the server or the key for --dns-name",
 	}}
-}
-
-// impairedReports returns one impairment of each kind from the nodes' reports. It prefers the
-// leader's, but any other node may be the next leader.
-func impairedReports(reports map[string]api.Report, leader string) (out []api.Impairment) {
-	ids := append([]string{leader}, slices.Sorted(maps.Keys(reports))...)
-	for _, id := range ids {
-		for _, i := range reports[id].Impaired {
-			if !slices.ContainsFunc(out, func(o api.Impairment) bool { return o.What == i.What }) {
-				i.Reason = "on " + id + ", " + i.Reason
-				out = append(out, i)
-			}
-		}
-	}
-	return out
 }
 
 // tunnelImpairments returns this node's problem with WireGuard, if any.

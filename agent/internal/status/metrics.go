@@ -20,6 +20,7 @@ var (
 
 // Metrics is a prometheus.Collector for the cluster's status. It does nothing between scrapes.
 type Metrics struct {
+	Self   string
 	Status func() api.Status
 	View   func() *fsm.State
 	Now    func() int64 // cluster time in ms
@@ -55,6 +56,11 @@ func (m Metrics) Collect(c chan<- prometheus.Metric) {
 
 	seen := map[[2]string]bool{} // a duplicate would fail the whole scrape
 	for _, i := range status.Impaired {
+		isOfOtherNode := i.Node != "" && i.Node != m.Self && i.What != api.NetworkImpairment
+		if isOfOtherNode { // that node exports it, and no label here would name it
+			continue
+		}
+
 		if labels := [2]string{i.What, i.Subject}; !seen[labels] {
 			seen[labels] = true
 			gauge(impairedDesc, 1, labels[:]...)

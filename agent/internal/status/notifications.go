@@ -49,6 +49,7 @@ func (s *Notifications) observe(ctx context.Context, v *fsm.State) notify.Observ
 	}
 	v, now := s.member.Views.View(), s.member.Clock.Now()
 	seen := observeProblems(v, nodes, now)
+	seen.Problems = addNodeFaults(v, measured, seen.Problems)
 	seen.Problems = append(seen.Problems, measuredProblems(v, measured, now)...)
 	seen.Problems = append(seen.Problems, overloadProblems(v, measured, now)...)
 	seen.Problems = foldSharedFailures(v, seen.Problems, now)
@@ -124,9 +125,8 @@ func (s *Notifications) TestTarget(ctx context.Context, t fsm.NotifyTarget) api.
 func (s *Notifications) NodeProblems() api.NodeProblems {
 	leader := s.member.Views.Leader()
 	return api.NodeProblems{
-		Impaired: slices.Concat(s.status.raftImpairments(leader, nil, nil), s.status.nodeImpairments(s.member.Views.View()),
-			s.status.tunnelImpairments(),
-			s.status.reportedImpairments()),
+		Impaired: slices.Concat(s.status.ownProblems(), s.status.tunnelImpairments(), s.status.reportedImpairments()),
+
 		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()),
 		Measurements: s.status.Measure(), StateHashes: s.status.stateHashes(),
 	}

@@ -34,6 +34,10 @@ func overloadProblems(v *fsm.State, nodes map[string]api.Measurements, now int64
 }
 
 func findOverloads(v *fsm.State, nodes map[string]api.Measurements, now int64) (out []overload) {
+	if impairedNode(v, nodes, now) != "" {
+		return nil // requests may wait because of that node, and more containers would not help
+	}
+
 	for _, sv := range v.Services {
 		if sv.Stopped || sv.Removing || v.IsPreview(sv.Spec.Project) {
 			continue
@@ -52,9 +56,14 @@ func findOverloads(v *fsm.State, nodes map[string]api.Measurements, now int64) (
 }
 
 // explainWaiting adds the possible causes and their remedies to an alert about requests that wait in vain.
-func explainWaiting(v *fsm.State, sv fsm.Service, alert *api.RequestAlert) {
+// impaired is the result of impairedNode.
+func explainWaiting(v *fsm.State, sv fsm.Service, impaired string, alert *api.RequestAlert) {
 	if len(v.Rotation(sv.Name)) == 0 {
 		return // they wait for a container, which is reported separately
+	}
+	if impaired != "" {
+		alert.Advice += "; the problem of node " + impaired + " may be the cause"
+		return
 	}
 
 	obstacle, advice := overloadAdvice(v, sv)

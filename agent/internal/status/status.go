@@ -21,6 +21,7 @@ import (
 	"orch/agent/internal/certificates"
 	"orch/agent/internal/health"
 	"orch/agent/internal/network"
+	"orch/agent/internal/nodehealth"
 	"orch/agent/internal/plan"
 	"orch/agent/internal/reboot"
 	"orch/agent/internal/statehash"
@@ -117,6 +118,7 @@ func (sr *Reporter) Report() api.Report {
 
 	r.TrustIndex, _, _ = sr.Auth.SyncStatus()
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
+	r.Problems = sr.ownProblems()
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
@@ -163,10 +165,12 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 
-	s.Impaired = append(s.Impaired, sr.raftImpairments(leader, voters, unhealthy)...)
+	s.Impaired = append(s.Impaired, onNode(sr.Self, sr.raftImpairments(leader, voters, unhealthy))...)
+	s.Impaired = append(s.Impaired, nodehealth.NetworkImpairments(v, nodehealth.Diagnose(v, measured))...)
 	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
 	s.Impaired = append(s.Impaired, down...)
-	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
+	s.Impaired = append(s.Impaired, onNode(sr.Self, sr.nodeImpairments(v))...)
+	s.Impaired = append(s.Impaired, problemsOfOthers(v, reports, sr.Self)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, statehash.Impairments(hashes)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)

@@ -225,6 +225,7 @@ func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version strin
 		err := m.checkHealth(ctx, version, r.down)
 		switch {
 		case err == nil:
+			r.warnOfImpairments(m)
 			r.progress(m, "healthy, runs orch "+printable(m.runningVersion()))
 			return nil
 		case time.Now().After(deadline):
@@ -250,7 +251,7 @@ func (m *machine) checkHealth(ctx context.Context, version string, down []string
 	if running := m.runningVersion(); version != "" && running != version {
 		return fmt.Errorf("it runs orch %q instead of %s: see 'journalctl -u orchd' there", running, version)
 	}
-	if onlyServicesDown(*m.status, down) {
+	if onlyServicesDown(*m.status, down, m.nodeID()) {
 		return nil
 	}
 	_, err := m.run(ctx, nil, orchctlScript+" >&2", "status", "--check")

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // noteDownServices records the services that have no healthy container. They do not stop the run,
@@ -25,10 +26,29 @@ func (r *runner) noteDownServices() {
 	}
 }
 
+// isBeyondNode reports whether an impairment is that of another node, or of the network. It does not hold up the
+// work on a node, because the run may be what repairs it.
+func isBeyondNode(i api.Impairment, node string) bool {
+	return i.What == api.NetworkImpairment || (i.Node != "" && i.Node != node)
+}
+
+// warnOfImpairments names the impairments that the run has not waited for.
+func (r *runner) warnOfImpairments(m *machine) {
+	for _, i := range m.status.Impaired {
+		if isBeyondNode(i, m.nodeID()) && cli.NeedsAttention(i) {
+			r.progress(m, "warning: "+printable(i.Reason)+"; continuing")
+		}
+	}
+}
+
 // onlyServicesDown reports whether all that 'orchctl status --check' would report is about the services
-// in down. The machine's own orchctl cannot decide that, because it may be an older release.
-func onlyServicesDown(s api.Status, down []string) bool {
+// in down, or beyond node. The machine's own orchctl cannot decide that, because it may be an older release.
+func onlyServicesDown(s api.Status, down []string, node string) bool {
 	for _, i := range s.Impaired {
+		if isBeyondNode(i, node) {
+			continue
+		}
+
 		service, _, _ := strings.Cut(i.Subject, "/")
 		switch i.What {
 		case "restarted", "slow disk":

@@ -88,14 +88,18 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		var unfinished []*Rollout
 		pending = nil
 		for _, w := range watches {
-			text, err := checkRollout(ctx, session, c, w, watchService(o, w.Service))
+			s := watchService(o, w.Service)
+			text, err := checkRollout(ctx, session, c, w, s.withoutSkippedStops())
 			if err != nil {
 				return "", fmt.Errorf("service %s: %w", w.Service, err)
 			}
-			if text != "" {
-				unfinished = append(unfinished, w)
-				pending = append(pending, progressLine{"service " + w.Service, text, w.state})
+			if text == "" {
+				warnOfSkippedStops(session, s)
+				continue
 			}
+
+			unfinished = append(unfinished, w)
+			pending = append(pending, progressLine{"service " + w.Service, text, w.state})
 		}
 
 		progress.update(pending)

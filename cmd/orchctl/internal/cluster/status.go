@@ -164,7 +164,7 @@ func healthSentence(s api.Status) string {
 	isImpaired := func(what, subject string) bool {
 		return slices.ContainsFunc(s.Impaired, func(i api.Impairment) bool { return i.What == what && i.Subject == subject })
 	}
-	if isImpaired("excluded", "") {
+	if isImpaired("excluded", "") { // no node shows that of another
 		return "This node is excluded from the cluster, and shows its last known state: follow the advice below."
 	}
 
@@ -188,6 +188,8 @@ func healthSentence(s api.Status) string {
 		advice = "follow the advice below"
 		if i.What == "node" && i.Subject != "" {
 			problems = append(problems, "node "+i.Subject+" is down")
+		} else if i.Node != "" {
+			problems = append(problems, cli.DisplayName(i.What)+" on "+i.Node+" has a problem")
 		} else {
 			problems = append(problems, strings.TrimSpace(cli.DisplayName(i.What)+" "+i.Subject)+" has a problem")
 		}

@@ -1,0 +1,107 @@
+package status
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/internal/nodehealth"
+	"orch/agent/notify"
+	"orch/agent/stats"
+	"orch/fsm"
+)
+
+// reportFaultAfter is how long a node's fault lasts before it is notified. With the time to find it, that is within
+// a minute.
+const reportFaultAfter = 30 * time.Second
+
+// ownProblems returns the impairments that only this node can observe, for the status of the others.
+func (sr *Reporter) ownProblems() []api.Impairment {
+	return slices.Concat(sr.raftImpairments(sr.Views.Leader(), nil, nil), sr.nodeImpairments(sr.Views.View()))
+}
+
+// onNode attributes impairments to the node that has observed them.
+func onNode(node string, impaired []api.Impairment) (out []api.Impairment) {
+	for _, i := range impaired {
+		if !concernsCluster(i) {
+			i.Node = node
+			i.Reason = "on " + node + ", " + i.Reason
+		}
+		out = append(out, i)
+	}
+	return out
+}
+
+// concernsCluster reports whether every node reports the same impairment.
+func concernsCluster(i api.Impairment) bool {
+	return i.What == "CA" || i.What == "no leader" || i.What == cluster.CloneImpairment
+}
+
+// problemsOfOthers returns the own problems of the nodes other than self, except those that a lost node explains.
+func problemsOfOthers(v *fsm.State, reports map[string]api.Report, self string) (out []api.Impairment) {
+	lacksNode := slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return n.Status == fsm.NodeDead })
+	isKnown := func(i api.Impairment) bool {
+		isMissed := i.What == "excluded" || (i.What == "gossip" && lacksNode)
+		return isMissed || concernsCluster(i)
+	}
+
+	for _, id := range slices.Sorted(maps.Keys(reports)) {
+		if id != self {
+			out = append(out, onNode(id, slices.DeleteFunc(slices.Clone(reports[id].Problems), isKnown))...)
+		}
+	}
+	return out
+}
+
+// impairedReports returns the impairments that all nodes report. Of a failure to update DNS, it keeps one. It prefers
+// the leader's, but any other node may be the next leader.
+func impairedReports(reports map[string]api.Report, leader string) (out []api.Impairment) {
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(reports)), func(id string) bool { return id == leader })
+	isAboutDNS := func(i api.Impairment) bool { return i.What == "name" }
+
+	for _, id := range append([]string{leader}, others...) {
+		for _, i := range onNode(id, reports[id].Impaired) {
+			if !isAboutDNS(i) || !slices.ContainsFunc(out, isAboutDNS) {
+				out = append(out, i)
+			}
+		}
+	}
+	return out
+}
+
+// addNodeFaults adds the findings about the network to problems, and marks all that need no further wait.
+func addNodeFaults(v *fsm.State, nodes map[string]api.Measurements, problems []notify.Problem) []notify.Problem {
+	findings := nodehealth.Diagnose(v, nodes)
+	for _, i := range nodehealth.NetworkImpairments(v, findings) {
+		problems = append(problems, notify.Problem{
+			Key: i.What + "@" + i.Node, Node: i.Node, Summary: i.What + ": " + i.Reason, Advice: i.Meaning,
+		})
+	}
+
+	for _, f := range findings {
+		i := slices.IndexFunc(problems, func(p notify.Problem) bool { return p.Key == f.What()+"@"+f.Node })
+		if i >= 0 && f.For >= reportFaultAfter {
+			problems[i].Confirmed = true
+		}
+	}
+	return problems
+}
+
+// impairedNode returns a node whose faults may be why the latest requests have waited, or "".
+func impairedNode(v *fsm.State, nodes map[string]api.Measurements, now int64) string {
+	if findings := nodehealth.Diagnose(v, nodes); len(findings) > 0 {
+		return findings[0].Node
+	}
+
+	for _, e := range slices.Backward(v.Events) {
+		if now-e.At > stats.AlertWindow.Milliseconds() {
+			break
+		}
+		if e.Kind == "node-recovered" {
+			return e.Node
+		}
+	}
+	return ""
+}
