@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// EventNodeRecovered is the kind of the event that ends a node's impairment.
+const EventNodeRecovered = "node-recovered"
+
 // SetNodeImpaired records whether a node that is alive can do its work. See Node.Impaired.
 type SetNodeImpaired struct {
 	Node        string `json:"node" level:"22"`
@@ -44,7 +47,7 @@ func (c SetNodeImpaired) apply(d *draft) (any, error) {
 	if c.Impaired {
 		d.addEvent("node-impaired", "", 0, c.Node, c.Reason)
 	} else {
-		d.addEvent("node-recovered", "", 0, c.Node, c.Reason)
+		d.addEvent(EventNodeRecovered, "", 0, c.Node, c.Reason)
 	}
 	return nil, nil
 }

@@ -18,6 +18,8 @@ type planModel struct {
 	*volumeModel
 	// fails selects the containers that exit right after starting.
 	fails func(fsm.Container) bool
+	// hungNode starts and stops nothing.
+	hungNode string
 }
 
 func newPlanModel(t rapid.TB, specs ...fsm.Spec) *planModel {
@@ -50,7 +52,7 @@ func (m *planModel) run(d time.Duration, checks ...func()) {
 			if row.Desired == fsm.Stopped || m.fails(row) {
 				observed.Phase, observed.Reason = fsm.Stopped, "exit code 1"
 			}
-			if m.isUp(row.Node) {
+			if m.isUp(row.Node) && row.Node != m.hungNode {
 				m.tryApply(observed)
 			}
 			observations[rowKeyOf(row)] = health.History{Verdict: health.Pass, WasHealthy: true}

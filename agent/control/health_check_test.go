@@ -53,7 +53,7 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 			return result, nil
 		})
 		c.waitUntil(aloneLimit+4*time.Second, "replaced", func(v *fsm.State) bool {
-			return v.RowsOn("b")[0].Generation == 2 && healthyRows(3)(v)
+			return mustRow(t, c, 2).Generation == 2 && healthyRows(3)(v)
 		})
 		if !strings.Contains(c.dump(), "health.command exited with code 2: no response") {
 			t.Error(c.dump())

@@ -146,7 +146,11 @@ func (f Finding) What() string {
 
 // Reason says what is wrong.
 func (f Finding) Reason() string {
-	peers := strings.Join(f.Peers, " and ")
+	peers := strings.Join(f.Peers, ", ")
+	link := f.Node + " and " + peers
+	if len(f.Peers) > 1 {
+		link = f.Node + " and its peers " + peers
+	}
 
 	switch f.Kind {
 	case api.FaultEngine:
@@ -156,9 +160,9 @@ func (f Finding) Reason() string {
 	case api.FaultForwarding:
 		return "IP forwarding is off on " + f.Node + ", so its containers are cut off from other machines"
 	case api.FaultNoConnection:
-		return fmt.Sprintf("connections between %s and %s fail, although their orchd runs", f.Node, peers)
+		return "connections between " + link + " fail, although orchd runs on both sides"
 	case api.FaultLargePackets:
-		return fmt.Sprintf("large packets are lost between %s and %s, while small ones arrive", f.Node, peers)
+		return "large packets are lost between " + link + ", while small ones arrive"
 	}
 
 	if f.Outbound {

@@ -23,8 +23,10 @@ const (
 	// A container is unreachable after minFailedDials in a row, over minDialOutage. Packet loss does not do that.
 	minFailedDials = 8
 	minDialOutage  = 15 * time.Second
-	// dialMemory is how long failures count without another. It outlasts the containers that failed, or their
-	// replacements would return to the node at once.
+	// maxDialGap ends a series of failures. The container may have worked in between.
+	maxDialGap = 30 * time.Second
+	// dialMemory is how long a fault lasts without another failure. It outlasts the containers that failed, or
+	// their replacements would return to the node at once.
 	dialMemory = 5 * time.Minute
 )
 
@@ -162,7 +164,7 @@ func (h *dialHistory) forget(rows map[string]fsm.Container, running map[string]b
 		maps.DeleteFunc(host.addrs, func(addr string, failing *failingAddr) bool {
 			row, runs := rows[addr]
 			wasReplaced := !failing.ownerConnected.IsZero() && !isSameContainer(row, failing.row)
-			return !runs || wasReplaced || time.Since(failing.last) >= dialMemory
+			return !runs || wasReplaced || time.Since(failing.last) >= maxDialGap
 		})
 	}
 

@@ -19,10 +19,16 @@ func TestStatusMetrics(t *testing.T) {
 	v.Services = append(v.Services, fsm.Service{Name: "migrate", Spec: fsm.Spec{RunOnce: true}})
 	status := api.Status{
 		Services: []api.ServiceStatus{{Name: "db", Healthy: 1, Desired: 2}, {Name: "migrate", Desired: 1}},
-		Impaired: []api.Impairment{{What: "node", Subject: "n2"}, {What: "disk"}, {What: "disk"}},
+		Impaired: []api.Impairment{{What: "node", Subject: "n2"}, {What: "disk"}, {What: "disk", Node: "n1"},
+			{What: "engine", Node: "n2"}},
 	}
 	r, w := prometheus.NewRegistry(), httptest.NewRecorder()
-	r.MustRegister(Metrics{func() api.Status { return status }, func() *fsm.State { return v }, func() int64 { return 91000 }})
+	r.MustRegister(Metrics{
+		Self:   "n1",
+		Status: func() api.Status { return status },
+		View:   func() *fsm.State { return v },
+		Now:    func() int64 { return 91000 },
+	})
 	promhttp.HandlerFor(r, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	const want = `orch_backup_age_seconds{stage="copy",volume="a"} 90
 orch_impaired{subject="",what="disk"} 1

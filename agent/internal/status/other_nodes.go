@@ -99,7 +99,7 @@ func impairedNode(v *fsm.State, nodes map[string]api.Measurements, now int64) st
 		if now-e.At > stats.AlertWindow.Milliseconds() {
 			break
 		}
-		if e.Kind == "node-recovered" {
+		if e.Kind == fsm.EventNodeRecovered {
 			return e.Node
 		}
 	}

@@ -39,6 +39,10 @@ func TestOnlyAServiceThatWasDownBeforeDoesNotStopTheRun(t *testing.T) {
 		"a node is dead too":         {status(2, down, api.Impairment{What: "node", Subject: "n2"}), false},
 		"another lacks a container":  {status(1, down), false},
 		"another went down just now": {status(0, down, api.Impairment{What: api.ServiceDownImpairment, Subject: "web"}), false},
+
+		"its own engine hangs":     {status(2, api.Impairment{What: api.EngineImpairment, Node: m.nodeID()}), false},
+		"another node's disk":      {status(2, api.Impairment{What: "disk", Node: "other"}), true},
+		"its network loses a part": {status(2, api.Impairment{What: api.NetworkImpairment, Node: m.nodeID()}), true},
 	} {
 		text, _ := json.Marshal(c.status)
 		t.Setenv("STATUS", string(text))
