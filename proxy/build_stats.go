@@ -75,6 +75,7 @@ func (p *Proxy) pruneBuildStats(r *routingTable) {
 // countResponse is called when u has sent its response header.
 func (rs *requestState) countResponse(u *upstream, code int) {
 	failed := raisesAlert(code)
+	rs.proxy.forgetFailedDials(u)
 	rs.recordAttempt(u, failed)
 	rs.countAttempt(u, code)
 	rs.noteFirstResponse(u, code)
@@ -118,6 +119,10 @@ func (rs *requestState) countAttempt(u *upstream, code int) {
 // is at fault.
 func (rs *requestState) countFailure(u *upstream, err error, sent sendState) {
 	if isNetworkUnreachable(err) || rs.isUploadStalled() {
+		return
+	}
+	if errors.Is(err, errDialTimeout) { // other nodes may reach the row, so only the client's wait is noted
+		rs.headerTime = time.Since(rs.start) - rs.upload.waited()
 		return
 	}
 

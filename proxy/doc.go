@@ -20,7 +20,8 @@
 //  3. route_match.go selects the service by host and then by longest route. access.go checks its rules.
 //  4. turns.go or turns_exact.go takes a turn, which selects the row.
 //  5. row_choice.go claims a slot on it, or on another row if it is draining, busy (late_requests.go),
-//     failing (failing_rows.go) or full (max_in_flight.go). Otherwise the request waits (row_wait.go).
+//     failing (failing_rows.go), unreachable (unreachable_rows.go) or full (max_in_flight.go). Otherwise
+//     the request waits (row_wait.go).
 //  6. forward.go sends the request with its forwarding_headers.go, and body_pump.go or splice.go its body.
 //  7. After a failure, retry.go decides whether to try another row, and local_response.go which
 //     error the client gets. During an update, assets.go looks for a missing static file on the other build.

@@ -42,7 +42,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		passedOver: d("passed_over_total",
 			"Total requests that passed over the container whose turn it was, by reason: busy or failing.",
 			"service", "reason"),
-		skipped:       d("skipped", "Number of failing containers that this node skips.", "service"),
+		skipped:       d("skipped", "Number of failing or unreachable containers that this node skips.", "service"),
 		retried:       d("retries_total", "Total request retries, on another container or on a new connection to the same one."),
 		ejectedDesc:   d("ejections_total", "Total times this node temporarily ejected a container after a failure."),
 		limitHitsDesc: d("limits_total", "Total requests and connections rejected, by the limit they hit.", "limit"),
@@ -109,7 +109,8 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 	for name, s := range p.routing.Load().services {
 		gauge(m.waiting, float64(s.queue.waiting.Load()+s.queue.planned.Load()), name)
 		gauge(m.throttled, 0, name)
-		gauge(m.skipped, float64(s.countRows((*upstream).isSkipped)), name)
+		skipped := s.countRows(func(u *upstream) bool { return u.isSkipped() || u.isUnreachable() })
+		gauge(m.skipped, float64(skipped), name)
 		count(m.passedOver, s.balancer.passedBusy.Load(), name, "busy")
 		count(m.passedOver, s.balancer.passedFailing.Load(), name, "failing")
 	}

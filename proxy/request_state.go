@@ -166,6 +166,9 @@ func (rs *requestState) releaseUpstream() {
 func (rs *requestState) reportFailure(u *upstream, err error) {
 	if u.eject(time.Now()) {
 		rs.proxy.metrics.ejections.Add(1)
+		if isPathFailure(err) {
+			rs.noteUnreached(u)
+		}
 	}
 	rs.proxy.suspects.Suspect(rs.service.Name, u.Number, u.Generation, err.Error())
 }

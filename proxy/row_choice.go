@@ -31,6 +31,12 @@ func (p *Proxy) setUpBalancing(s, previous *service) {
 		}
 	}
 
+	for _, u := range s.rowsWithTurns() {
+		if !known[u] {
+			p.forgetFailedDials(u)
+		}
+	}
+
 	if s.turnMode == leasedTurns && !s.TCP {
 		s.peers = map[uint64][]*upstream{}
 		for _, u := range s.rowsWithTurns() {
@@ -122,6 +128,9 @@ func (rs *requestState) claimBalanced(ctx context.Context) *upstream {
 	s := rs.service
 	rows := s.rowsWithTurns()
 	u := rows[rs.turn%uint64(len(rows))]
+	if u.isUnreachable() {
+		return rs.claimPastUnreachable(ctx, u)
+	}
 	if !u.isSkipped() && u.lateRequests() == 0 {
 		return nil
 	}

@@ -95,6 +95,7 @@ func (c *clientConn) dialAnyUpstream(state *requestState) (*upstreamConn, error)
 		rc, err := c.proxy.dial(c.ctx, state.upstream.Addr)
 		if err == nil {
 			rc.row = state.upstream
+			c.proxy.forgetFailedDials(rc.row)
 			return rc, nil
 		}
 		if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault

@@ -34,6 +34,7 @@ type upstream struct {
 	history attemptHistory               // of all requests
 	byKind  [contentKinds]attemptHistory
 	skip    skipState
+	reach   reachability
 	streams atomic.Int64 // see beginStream
 	// assetTurn spreads the requests for files that this row lacks over the rows of other builds.
 	assetTurn atomic.Uint64
@@ -117,9 +118,9 @@ func (u *upstream) eject(now time.Time) bool {
 	return u.state.Or(stateEjected)&stateEjected == 0
 }
 
-// readmit ends an ejection that has expired.
+// readmit ends an ejection that has expired, unless the row is unreachable.
 func (u *upstream) readmit(now time.Time) {
-	if u.state.Load()&stateEjected != 0 && u.ejectedUntil.Load() <= now.UnixNano() {
+	if u.state.Load()&stateEjected != 0 && u.ejectedUntil.Load() <= now.UnixNano() && !u.isUnreachable() {
 		u.state.And(^uint64(stateEjected))
 	}
 }

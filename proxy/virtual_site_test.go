@@ -32,6 +32,8 @@ type virtualSite struct {
 	patience time.Duration
 	// contentType, if set, returns the type of a container's response.
 	contentType func(container int, path string) string
+	// connect, if set, decides whether a dial succeeds. Connections are then not reused.
+	connect func(container int) error
 
 	mu         sync.Mutex
 	containers []*virtualContainer
@@ -129,8 +131,15 @@ func (s *virtualSite) setTables() {
 }
 
 func (s *virtualSite) dial(_ context.Context, _ net.Dialer, _, addr string) (net.Conn, error) {
+	number := int(netip.MustParseAddrPort(addr).Port())
+	if s.connect != nil {
+		if err := s.connect(number); err != nil {
+			return nil, err
+		}
+	}
+
 	near, far := net.Pipe()
-	go s.serve(far, int(netip.MustParseAddrPort(addr).Port()))
+	go s.serve(far, number)
 	return near, nil
 }
 
@@ -158,6 +167,9 @@ func (s *virtualSite) serve(conn net.Conn, number int) {
 		header := fmt.Sprintf("HTTP/1.1 %d X\r\nContent-Length: 0\r\nContainer: %d\r\n", status, number)
 		if s.contentType != nil {
 			header += "Content-Type: " + s.contentType(number, r.URL.Path) + "\r\n"
+		}
+		if s.connect != nil { // so that every request dials
+			header += "Connection: close\r\n"
 		}
 		io.WriteString(conn, header+"\r\n")
 	}
