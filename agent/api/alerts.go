@@ -42,9 +42,9 @@ type Measurements struct {
 
 // ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.
 type ResourceWarning struct {
-	// Code is "memory" or "disk-filling". Together with Subject it identifies the warning on its node.
+	// Code is "memory", "low-memory" or "disk-filling". Together with Subject it identifies the warning on its node.
 	Code    fsm.CauseCode `json:"code"`
-	Subject string        `json:"subject"` // a service, or a directory
+	Subject string        `json:"subject"` // a service, "machine", or a directory
 	Service string        `json:"service,omitempty"`
 	Reason  string        `json:"reason"`
 	Advice  string        `json:"advice"`

@@ -21,7 +21,8 @@ const (
 	memoryWarningAfter = 10 * time.Minute
 )
 
-// MemoryChecker warns of this node's containers that stay close to their memory limit.
+// MemoryChecker warns of this node's containers that stay close to their memory limit, and of a node
+// that is nearly out of memory.
 type MemoryChecker struct {
 	Self      string
 	File      string // keeps the findings over a restart, which would otherwise end a warning
@@ -33,6 +34,7 @@ type MemoryChecker struct {
 
 	warningList
 	high map[string]highMemory // by the container's name in the engine
+	node nodeMemory
 }
 
 type highMemory struct {
@@ -49,16 +51,20 @@ type memoryFindings struct {
 func (c *MemoryChecker) Run(ctx context.Context) error {
 	saved := loadJSON[memoryFindings](c.File)
 	c.high = saved.High
+	c.node.resume(saved.Warnings)
 	c.set(saved.Warnings)
+
 	for sleep.For(ctx, memoryCheckInterval) {
-		wasHigh := len(c.high) > 0
-		c.set(c.check(ctx))
-		if wasHigh || len(c.high) > 0 {
+		hadFindings := c.hasFindings()
+		c.set(slices.Concat(c.node.check(c.Self, c.Resources()), c.check(ctx)))
+		if hadFindings || c.hasFindings() {
 			saveJSON(c.File, memoryFindings{c.high, c.Warnings()})
 		}
 	}
 	return nil
 }
+
+func (c *MemoryChecker) hasFindings() bool { return len(c.high) > 0 || len(c.Warnings()) > 0 }
 
 func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarning) {
 	ctx, cancel := context.WithTimeout(ctx, memoryCheckInterval)
