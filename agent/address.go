@@ -2,18 +2,101 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"time"
 
+	"orch/agent/datadir"
 	"orch/agent/dns"
 	"orch/agent/engine"
 	"orch/agent/internal/network"
+	"orch/agent/internal/sleep"
 	"orch/agent/systemd"
 	"orch/proxy"
 )
 
 // addrAuto makes a node detect its own address.
 const addrAuto = "auto"
+
+// addrPollInterval is how often a member that waits for its address looks for it.
+const addrPollInterval = 250 * time.Millisecond
+
+// errStoppedWaiting means that the node was asked to stop before it had an address.
+var errStoppedWaiting = errors.New("stopped while waiting for an address")
+
+// detectAddr returns the address for addrAuto, or "". A member keeps its IP version, because the other nodes and
+// their firewalls know only that one, and because either version may come up first at boot.
+func (c Config) detectAddr() string {
+	if registered := c.registeredIP(); registered != nil {
+		return network.DefaultRouteAddrLike(registered)
+	}
+	return network.DefaultRouteAddr()
+}
+
+// registeredIP returns the address at which the node last ran as a member, or nil. It takes no lock, which another
+// orchd has during a handover.
+func (c Config) registeredIP() net.IP {
+	if c.APIAddr != "" { // the identity has the API's address, which then says nothing about Addr
+		return nil
+	}
+
+	dir := datadir.Dir{Path: c.DataDir}
+	identity, _, _ := dir.ReadIdentity("") // Run reports an unusable directory
+
+	registered := identity.RegisteredAddr
+	for _, peer := range identity.Peers {
+		if registered == "" && peer.ID == identity.NodeID { // it has just joined, or has run an older release
+			registered = peer.APIAddr
+		}
+	}
+
+	host, _, _ := net.SplitHostPort(registered)
+	return net.ParseIP(host)
+}
+
+// waitForAddr calls complete until a member with addrAuto has an address. It returns any other Config unchanged.
+//
+// Under systemd it fails after readyTimeout, so that neither the boot nor 'systemctl start' hangs. systemd then
+// starts the next attempt.
+func (c Config) waitForAddr(ctx context.Context, complete func(Config) Config) (Config, error) {
+	registered := c.registeredIP()
+	if c.Addr != addrAuto || registered == nil {
+		return c, nil
+	}
+
+	missing := missingAddrError(registered)
+	if c.Relieve { // the running orchd goes on serving
+		return c, missing
+	}
+
+	c.Logger.Warn("waiting for an address", "node", c.NodeID, "reason", missing)
+	systemd.Status("waiting for an address: " + missing.Error())
+
+	deadline := time.Now().Add(readyTimeout)
+	for sleep.For(ctx, addrPollInterval) {
+		if completed := complete(c); completed.Addr != addrAuto {
+			return completed, nil
+		}
+		if systemd.Supervised() && time.Now().After(deadline) {
+			return c, missing
+		}
+	}
+
+	return c, errStoppedWaiting
+}
+
+func missingAddrError(registered net.IP) error {
+	version := "IPv6"
+	if registered.To4() != nil {
+		version = "IPv4"
+	}
+
+	return fmt.Errorf("this machine has no %s address with a default route, and the cluster knows this node at %s: "+
+		"--addr auto never changes a member's IP version; to use another address, restart orchd with --addr IP "+
+		"(the package reads its flags from /etc/default/orchd)", version, registered)
+}
 
 // watchAddress stops a node whose detected address was replaced, as by DHCP, so that systemd restarts it
 // on the new one. Without systemd's supervision, nothing might start it again.

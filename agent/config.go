@@ -136,12 +136,12 @@ func Default() Config {
 // Complete fills in the settings that derive from others.
 func (c Config) Complete() Config {
 	if c.Addr == addrAuto {
-		c.Addr = cmp.Or(network.DefaultRouteAddr(), addrAuto)
+		c.Addr = cmp.Or(c.detectAddr(), addrAuto)
 		c.addrIsDetected = true
 	}
 
 	setDefault := func(p *string, port int) {
-		if *p == "" {
+		if *p == "" && c.Addr != addrAuto { // Run completes the rest once there is an address
 			*p = net.JoinHostPort(c.Addr, fmt.Sprint(port))
 		}
 	}

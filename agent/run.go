@@ -26,6 +26,13 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 func (n *Node) run(ctx context.Context, cfg Config) (err error) {
+	cfg, err = cfg.waitForAddr(ctx, Config.Complete)
+	if errors.Is(err, errStoppedWaiting) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
 	if err := cfg.Validate(); err != nil {
 		return err
 	}

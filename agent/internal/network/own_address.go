@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,21 +20,46 @@ const (
 	addressChecks = 3
 )
 
+// These destinations are documentation addresses (RFC 5737 and 3849), which only a default route matches.
+const (
+	beyondIPv4Gateway = "192.0.2.1:9"
+	beyondIPv6Gateway = "[2001:db8::1]:9"
+)
+
 // DefaultRouteAddr returns the address of the interface with the default route, or "" if there is
-// none. It sends no packets. The destinations are documentation addresses (RFC 5737 and 3849),
-// which only a default route matches.
+// none. It prefers IPv4, and sends no packets.
 func DefaultRouteAddr() string {
-	for _, to := range [...]string{"192.0.2.1:9", "[2001:db8::1]:9"} {
-		c, err := net.Dial("udp", to)
-		if err != nil {
-			continue
-		}
-		defer c.Close()
-		if from, ok := c.LocalAddr().(*net.UDPAddr); ok && !from.IP.IsLoopback() {
-			return from.IP.String()
-		}
+	return cmp.Or(sourceAddr(beyondIPv4Gateway), sourceAddr(beyondIPv6Gateway))
+}
+
+// DefaultRouteAddrLike is DefaultRouteAddr for a node that has had an address: it keeps to that IP version.
+// It also ignores a link-local address, which an interface may have while it waits for its real one.
+func DefaultRouteAddrLike(previous net.IP) string {
+	destination := beyondIPv6Gateway
+	if previous.To4() != nil {
+		destination = beyondIPv4Gateway
 	}
-	return ""
+
+	addr := sourceAddr(destination)
+	if net.ParseIP(addr).IsLinkLocalUnicast() && !previous.IsLinkLocalUnicast() {
+		return ""
+	}
+	return addr
+}
+
+// sourceAddr returns the address from which the machine would reach destination, or "".
+func sourceAddr(destination string) string {
+	c, err := net.Dial("udp", destination)
+	if err != nil {
+		return ""
+	}
+	defer c.Close()
+
+	from, ok := c.LocalAddr().(*net.UDPAddr)
+	if !ok || from.IP.IsLoopback() {
+		return ""
+	}
+	return from.IP.String()
 }
 
 // WatchAddress returns an error once the machine has another address in place of own, or nil when ctx is done.
@@ -70,11 +96,7 @@ func replacementFor(addr string) string {
 	if !errors.Is(err, syscall.EADDRNOTAVAIL) {
 		return ""
 	}
-	detected := DefaultRouteAddr()
-	if (net.ParseIP(detected).To4() == nil) != (net.ParseIP(addr).To4() == nil) {
-		return ""
-	}
-	return detected
+	return DefaultRouteAddrLike(net.ParseIP(addr))
 }
 
 // ExplainMissingAddress adds advice to the error of a listener whose address the machine does not have.
