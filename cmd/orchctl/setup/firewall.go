@@ -34,6 +34,17 @@ func (m *machine) checkFirewall() {
 	}
 }
 
+// checkNftables warns of a unit that removes Docker's rules, which only a restart of Docker restores.
+func (m *machine) checkNftables() {
+	if len(m.nftablesFlushes) == 0 {
+		return
+	}
+
+	m.warn("a restart, reload or upgrade of nftables can cut the containers off, because 'flush ruleset' in %s "+
+		"also removes Docker's rules: delete only your own tables there (docs/troubleshooting.md#flushed-docker-rules)",
+		strings.Join(m.nftablesFlushes, " and "))
+}
+
 var ufwRuleRE = regexp.MustCompile(`^(.*?) +(ALLOW|LIMIT|DENY|REJECT) IN +(\S+)`)
 
 // ufwCommand returns the command that opens a port, or "" if it is open to some clients. A rule

@@ -53,6 +53,7 @@ type facts struct {
 	ufw                                 []string // the lines of its status, if it is active
 	zone                                string   // of firewalld, if it filters the default interface
 	zonePorts                           []string
+	nftablesFlushes                     []string // the unit and its files, if they flush Docker's rules
 	defaultIP, defaultInterface         string
 	ips                                 []string
 	listeners                           []listener
@@ -98,13 +99,14 @@ func parseFacts(text string) (facts, error) {
 		defaultIP: one("default_ip"), ips: all["ip"], wireGuardSupport: one("wireguard"), options: strings.Trim(one("options"), `"'`),
 		services: all["service"], wanted: all["wanted"], restic: one("restic"), localRestic: one("local_restic") != "",
 		ufw: all["ufw"], zone: one("zone"), zonePorts: all["zone_ports"], defaultInterface: one("interface"),
-		portsDeferred:  one("ports_deferred") != "",
-		dockerSnap:     one("docker_snap") != "",
-		runsCompose:    one("compose") != "",
-		uncheckedDisks: all["unchecked_disk"],
-		arguments:      one("arguments"),
-		modulesMissing: one("modules_missing"),
-		plainOptions:   plainOptionsRE.MatchString(one("options")) && one("own_unit") == "",
+		portsDeferred:   one("ports_deferred") != "",
+		dockerSnap:      one("docker_snap") != "",
+		runsCompose:     one("compose") != "",
+		uncheckedDisks:  all["unchecked_disk"],
+		arguments:       one("arguments"),
+		modulesMissing:  one("modules_missing"),
+		nftablesFlushes: all["nftables_flush"],
+		plainOptions:    plainOptionsRE.MatchString(one("options")) && one("own_unit") == "",
 	}
 
 	seconds, err := strconv.ParseInt(one("time"), 10, 64)

@@ -80,6 +80,19 @@ if firewall-cmd -q --state; then
 	done | sed -n 's/^ *ports:/zone_ports=/p; s/.* port port="\([^"]*\)" protocol="tcp".* accept.*/zone_ports=\1/p'
 fi
 
+# Docker's rules are part of the nftables ruleset, unless it writes none, or uses the legacy backend of iptables.
+docker_uses_nftables() {
+	[[ $(iptables --version) != *legacy* ]] && ! grep -q '"iptables" *: *false' /etc/docker/daemon.json
+}
+nftables_is_on() { systemctl -q is-active nftables || [[ $(systemctl is-enabled nftables) == enabled* ]]; }
+if nftables_is_on && docker_uses_nftables; then
+	flush='flush\s+ruleset\s*([;#]|$)'
+	commands=$(systemctl show --value -p ExecStart -p ExecReload -p ExecStop -p ExecStopPost nftables)
+	grep -qE "$flush" <<<"$commands" && echo nftables_flush=nftables.service
+	sed -En 's/.* (-f|--file) ([^ ]+).*/\2/p' <<<"$commands" | sort -u | xargs -r grep -lE "^[^#]*$flush" |
+		sed 's/^/nftables_flush=/'
+fi
+
 if [ -d /sys/module/wireguard ] || modprobe -n wireguard; then
 	echo wireguard=ready
 elif (: <>/dev/net/tun); then

@@ -64,6 +64,7 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 	for i, m := range machines {
 		m.checkSystem(r)
 		m.checkDockerSnap()
+		m.checkNftables()
 		m.checkDisks()
 		m.checkNetwork(p.wireGuard)
 		m.checkMembership(first)
