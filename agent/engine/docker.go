@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -75,11 +76,27 @@ func NewDocker(host string) (*Docker, error) {
 	if host != "" {
 		opts = append(opts, client.WithHost(host))
 	}
+	opts = append(opts, disableKeepAlives)
+
 	cli, err := client.NewClientWithOpts(opts...)
 	if err != nil {
 		return nil, fmt.Errorf("docker client: %w", err)
 	}
 	return &Docker{opts: opts, cli: cli}, nil
+}
+
+// disableKeepAlives gives each request its own connection, so that none reaches an engine that is shutting down.
+//
+// Docker 20.10 serves its open connections while it stops the containers, so it would begin to start their
+// replacements. If it exits in the middle of a start, the next dockerd reserves that port for as long as it runs.
+func disableKeepAlives(c *client.Client) error {
+	transport, ok := c.HTTPClient().Transport.(*http.Transport)
+	if !ok {
+		return fmt.Errorf("disable keep-alives: unexpected transport %T", c.HTTPClient().Transport)
+	}
+
+	transport.DisableKeepAlives = true
+	return nil
 }
 
 // api returns the current client.
