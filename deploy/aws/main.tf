@@ -69,6 +69,13 @@ resource "aws_instance" "node" {
   primary_network_interface {
     network_interface_id = aws_network_interface.node[each.key].id
   }
+  # A throttled node could miss its heartbeats, so a busy one pays for more CPU; see "Costs" in docs/aws.md.
+  dynamic "credit_specification" {
+    for_each = data.aws_ec2_instance_type.size.burstable_performance_supported ? ["unlimited"] : []
+    content {
+      cpu_credits = credit_specification.value
+    }
+  }
   metadata_options {
     http_endpoint               = "enabled"
     http_tokens                 = "required"

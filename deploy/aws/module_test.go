@@ -133,6 +133,10 @@ func (m *module) checkBody(body *hclsyntax.Body, known map[string]any, also []st
 		}
 	}
 	for _, b := range body.Blocks {
+		if b.Type == "dynamic" && len(b.Labels) == 1 && len(b.Body.Blocks) == 1 {
+			b = &hclsyntax.Block{Type: b.Labels[0], TypeRange: b.TypeRange, Body: b.Body.Blocks[0].Body}
+		}
+
 		if inner, ok := known[b.Type].(map[string]any); ok {
 			m.checkBody(b.Body, inner, nil)
 		} else if !slices.Contains(also, b.Type) {
@@ -212,6 +216,7 @@ func TestModuleCheckDetectsErrors(t *testing.T) {
 		{"main.tf", "http_tokens ", "http_token  ", "no argument http_token"},
 		{"main.tf", "network_interface_id =", "network_interface =", "network_interface_id is missing"},
 		{"main.tf", "root_block_device", "root_device", "no block root_device"},
+		{"main.tf", "cpu_credits", "credits", "no argument credits"},
 		{"main.tf", "var.disk_gib", "var.disk", "var.disk is not declared"},
 		{"main.tf", "var.disk_gib", "10", "var.disk_gib is not used"},
 		{"outputs.tf", `].public_ip`, `].address`, "aws_eip.node.address has no such attribute"},

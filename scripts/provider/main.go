@@ -152,6 +152,8 @@ func (p *provider) fakeValue(name string, kind tftypes.Type) any {
 	switch {
 	case name == "supported_architectures":
 		return stringList("arm64")
+	case name == "burstable_performance_supported":
+		return true
 	case name == "default_vcpus":
 		return 2
 	case name == "value": // of a quota

@@ -46,6 +46,7 @@ resources:
     tags: map
     id: string=
     primary_network_interface: {network_interface_id: string!}
+    credit_specification: {cpu_credits: string}
     metadata_options: {http_endpoint: string, http_tokens: string, http_put_response_hop_limit: number}
     root_block_device: {volume_type: string, volume_size: number, encrypted: bool}
   aws_internet_gateway: {vpc_id: string, id: string=}
@@ -90,6 +91,10 @@ data:
   aws_ami: {owners: list, most_recent: bool, id: string=, filter: {name: string!, values: set!}}
   aws_availability_zones: {state: string, names: list=, filter: {name: string!, values: set!}}
   aws_caller_identity: {account_id: string=}
-  aws_ec2_instance_type: {instance_type: string!, default_vcpus: number=, supported_architectures: list=}
+  aws_ec2_instance_type:
+    instance_type: string!
+    default_vcpus: number=
+    supported_architectures: list=
+    burstable_performance_supported: bool=
   aws_ec2_instance_type_offerings: {location_type: string, locations: list=, filter: {name: string!, values: set!}}
   aws_servicequotas_service_quota: {service_code: string!, quota_code: string, value: number=}

@@ -78,7 +78,7 @@ run "another_architecture" {
   command = plan
   override_data {
     target = data.aws_ec2_instance_type.size
-    values = { supported_architectures = ["x86_64"], default_vcpus = 2 }
+    values = { supported_architectures = ["x86_64"], default_vcpus = 2, burstable_performance_supported = true }
   }
   expect_failures = [terraform_data.first_apply]
 }

@@ -22,6 +22,26 @@ run "three_machines" {
   }
 }
 
+run "burstable_machines_are_not_throttled" {
+  command = plan
+  assert {
+    condition     = alltrue([for i in aws_instance.node : i.credit_specification[0].cpu_credits == "unlimited"])
+    error_message = "the machines do not have unlimited CPU credits"
+  }
+}
+
+run "other_machines_have_no_credits" {
+  command = plan
+  override_data {
+    target = data.aws_ec2_instance_type.size
+    values = { supported_architectures = ["arm64"], default_vcpus = 2, burstable_performance_supported = false }
+  }
+  assert {
+    condition     = alltrue([for i in aws_instance.node : length(i.credit_specification) == 0])
+    error_message = "CPU credits are set for a type that has none"
+  }
+}
+
 run "acts_with_shared_data" {
   assert {
     condition     = yamldecode(aws_s3_object.acts[0].content).volumes[0].scope == "node" && startswith(yamldecode(aws_s3_object.acts[0].content).env.ACTS_PHOTOS, "s3://")

@@ -46,7 +46,7 @@ run "one_vcpu_fits_the_default_quota" {
   }
   override_data {
     target = data.aws_ec2_instance_type.size
-    values = { supported_architectures = ["arm64"], default_vcpus = 1 }
+    values = { supported_architectures = ["arm64"], default_vcpus = 1, burstable_performance_supported = true }
   }
   override_data {
     target = data.aws_servicequotas_service_quota.vcpus
