@@ -26,7 +26,7 @@ func TestWorkflowsPassActionlint(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "run", actionlint, path,
-		"../.github/workflows/ci.yml", "../.github/workflows/release.yml")
+		"../.github/workflows/ci.yml", "../.github/workflows/release.yml", "../.github/workflows/weekly.yml")
 	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("actionlint: %v\n%s", err, out)
