@@ -179,8 +179,7 @@ func TestFewUnresponsiveContainersAreRestarted(t *testing.T) {
 			c.cutLeaderLink(r, true)
 		}
 		c.waitUntil(6*time.Second, "relaunched", func(v *fsm.State) bool {
-			rows := v.RowsOn("b")
-			return rows[0].Generation == 2 && rows[1].Generation == 2
+			return mustRow(t, c, 2).Generation == 2 && mustRow(t, c, 5).Generation == 2
 		})
 	})
 }

@@ -54,7 +54,7 @@ func TestFallbackReplacesMissingHealthCommand(t *testing.T) {
 				c.waitUntil(5*time.Second, "healthy", healthyRows(2))
 				c.net.container("b:8001").setFaults(true, false)
 				c.waitUntil(2*aloneLimit, "the fallback finds a failure", func(v *fsm.State) bool {
-					return v.RowsOn("b")[0].Generation > 1
+					return mustRow(t, c, 2).Generation > 1
 				})
 			})
 		})

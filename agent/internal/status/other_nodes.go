@@ -95,6 +95,10 @@ func impairedNode(v *fsm.State, nodes map[string]api.Measurements, now int64) st
 		return findings[0].Node
 	}
 
+	if i := slices.IndexFunc(v.Nodes, isImpairedAndUp); i >= 0 { // the leader has yet to see that it has recovered
+		return v.Nodes[i].ID
+	}
+
 	for _, e := range slices.Backward(v.Events) {
 		if now-e.At > stats.AlertWindow.Milliseconds() {
 			break
@@ -104,4 +108,8 @@ func impairedNode(v *fsm.State, nodes map[string]api.Measurements, now int64) st
 		}
 	}
 	return ""
+}
+
+func isImpairedAndUp(n fsm.Node) bool {
+	return n.Impaired && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft
 }

@@ -55,6 +55,12 @@ func TestImpairedNodeSuspendsTheAdviceToScale(t *testing.T) {
 		t.Errorf("advice = %q, want the node instead of a key", alert.Advice)
 	}
 
+	v.Nodes[0].Impaired = true
+	if got := overloadProblems(v, queueingFor(time.Minute), 0); len(got) > 0 {
+		t.Errorf("problems = %+v, want none while n1 is still marked", got)
+	}
+
+	v.Nodes[0].Impaired = false
 	v.Events = []fsm.Event{{Kind: fsm.EventNodeRecovered, Node: "n1"}}
 	for ago, want := range map[time.Duration]int{time.Minute: 0, 3 * time.Minute: 1} {
 		if got := overloadProblems(v, queueingFor(time.Minute), ago.Milliseconds()); len(got) != want {
