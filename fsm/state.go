@@ -185,8 +185,7 @@ type Service struct {
 	UnhealthyRestartAt int64 `json:"unhealthy_restart_at,omitempty" level:"21"`
 	// Listening is observed once its spec MayBeWorker; see IsWorker.
 	Listening Listening `json:"listening,omitempty" level:"22"`
-	// FailedAlone is the last node that a row left because only it failed. That holds for every build. It is one
-	// node, so that a fault of the application cannot drive all replicas together.
+	// FailedAlone is the last node that a row left because only it failed. That holds for every build.
 	FailedAlone Unfit `json:"failed_alone,omitzero" level:"22"`
 }
 

@@ -91,7 +91,7 @@ func (rp *repairPlanner) leavesImpairedNode(row fsm.Container, sv fsm.Service) b
 		return false
 	}
 
-	node, ok := rp.otherFitNode(row)
+	node, ok := rp.scheduler().pickFitNode(row)
 	if ok {
 		rp.relaunch(row, node, row.Port, row.Failures, fsm.CauseNodeFault, "node "+n.ID+" is impaired")
 	}

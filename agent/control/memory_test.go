@@ -56,10 +56,10 @@ func TestDrainedContainerGoesWhereItsStandInIs(t *testing.T) {
 }
 
 func TestRaisedLimitMovesContainerToNodeWithFreeMemory(t *testing.T) {
-	m := sizedModel(t, 1000, 1000, 4000)
-	m.putServices(specWithMemory("web", 1, 500))
+	m := sizedModel(t, 2000, 2000, 4000)
+	m.putServices(specWithMemory("other", 1, 100), specWithMemory("web", 1, 500))
 	m.wantNodes("web", "a")
-	m.putServices(specWithMemory("web", 1, 2000))
+	m.putServices(specWithMemory("web", 1, 3000))
 	m.wantNodes("web", "c")
 }
 

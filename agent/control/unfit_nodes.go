@@ -31,9 +31,9 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 			}
 		}
 
-		if u := sv.FailedAlone; u.Node != "" && v.Stamp-u.At < unfitFor.Milliseconds() {
-			at := nodeService{u.Node, sv.Name}
-			out[at] = max(out[at], u.At)
+		if node := avoidedNode(v, sv); node != "" {
+			at := nodeService{node, sv.Name}
+			out[at] = max(out[at], sv.FailedAlone.At)
 		}
 	}
 
@@ -59,8 +59,16 @@ func addImpairedNodes(v *fsm.State, out map[nodeService]int64) {
 	}
 }
 
+// avoidedNode returns the node that a container of a service has lately left because it failed alone, or "".
+func avoidedNode(v *fsm.State, sv fsm.Service) string {
+	if v.Stamp-sv.FailedAlone.At >= unfitFor.Milliseconds() {
+		return ""
+	}
+	return sv.FailedAlone.Node
+}
+
 // failsAlone reports whether a container runs but fails, while the same build works on other nodes, and only there.
-// The cause may then be its node.
+// The cause may then be its node. If that has just happened on another node too, it is more likely the application.
 func failsAlone(v *fsm.State, row fsm.Container) bool {
 	if row.Status && !row.IsFailing() { // nearly every row
 		return false
@@ -68,6 +76,11 @@ func failsAlone(v *fsm.State, row fsm.Container) bool {
 
 	failing := []fsm.RowHealth{fsm.RowFailingRequests, fsm.RowFailingCheck, fsm.RowUnresponsive}
 	if row.Desired != fsm.Running || !slices.Contains(failing, row.Health()) {
+		return false
+	}
+
+	sv, _ := v.Service(row.Service)
+	if avoided := avoidedNode(v, sv); avoided != "" && avoided != row.Node {
 		return false
 	}
 
@@ -83,15 +96,28 @@ func (rp *repairPlanner) nodeAfterFailingAlone(row fsm.Container, sv fsm.Service
 	if !failsAlone(rp.v, row) || !canReplaceUnstopped(rp.v, sv, row) || row.Build != sv.Newest().Build {
 		return "", false
 	}
-	return rp.otherFitNode(row)
+	return rp.scheduler().pickFitNode(row)
 }
 
-// otherFitNode picks another node for a row, unless all are unfit.
-func (rp *repairPlanner) otherFitNode(row fsm.Container) (node string, ok bool) {
-	if !rp.scheduler().hasOtherCandidate(row.Node, row.Service) {
+// pickFitNode picks another node for a row, unless all are unfit. It prefers one on which a stand-in works.
+func (sr *scheduler) pickFitNode(row fsm.Container) (node string, ok bool) {
+	if !sr.hasOtherCandidate(row.Node, row.Service) {
 		return "", false
 	}
-	return rp.scheduler().pickNode(row.Node, row.Service)
+
+	proven := map[string]bool{}
+	for _, other := range sr.view.Rows(row.Service) {
+		proven[other.Node] = proven[other.Node] || (other.StandIn && other.PassesCheck())
+	}
+
+	node, ok = sr.pickNodeExcluding(func(at nodeService) bool {
+		isFit := at.node != row.Node && sr.unfit[at] == 0 && !sr.atNodeLimit(at)
+		return !isFit || !proven[at.node] || sr.standIns[at] == 0
+	}, row.Service)
+	if ok {
+		return node, true
+	}
+	return sr.pickNode(row.Node, row.Service)
 }
 
 // alternativeNode picks another node for a row that its own node cannot run. fit is true if the new

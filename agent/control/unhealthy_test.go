@@ -193,8 +193,8 @@ func TestContainerThatFailsAloneIsStoppedAndRestarted(t *testing.T) {
 			c.waitUntil(4*time.Second, "it is repaired", allPass(3))
 
 			c.wantRestarts(1)
-			if row := mustRow(c.t, c, 1); row.Node != before.Node || row.Restarts.Count != 1 || row.Recovering {
-				c.t.Errorf("row = %+v, want one finished restart on %s", row, before.Node)
+			if row := mustRow(c.t, c, 1); row.Node == before.Node || row.Restarts.Count != 1 || row.Recovering {
+				c.t.Errorf("row = %+v, want one finished restart, away from %s", row, before.Node)
 			}
 		})
 	}

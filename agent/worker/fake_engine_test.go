@@ -272,6 +272,9 @@ func (fe *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) 
 	if fe.down {
 		return errDown
 	}
+	if b != nil && fe.stuck[b.Name] {
+		return errStuck
+	}
 	fe.exit(id, 0, "")
 	fe.remove(id)
 	return nil
