@@ -172,8 +172,8 @@ func (n *Node) scheduleComparisons(ctx context.Context) error {
 func (n *Node) markImpairedNodes(ctx context.Context) error {
 	m := n.member
 	return nodehealth.Marker{
-		View: m.Views.Committed, IsLeader: m.Views.IsLeader, Reports: m.Peers.FetchReports, Now: m.Clock.Now,
-		Propose: m.Proposer.ProposeHere, Logger: n.log,
+		Self: n.cfg.NodeID, View: m.Views.Committed, IsLeader: m.Views.IsLeader, Reports: m.Peers.FetchReports,
+		Now: m.Clock.Now, Propose: m.Proposer.ProposeHere, StepDown: m.TransferLeadership, Logger: n.log,
 	}.Run(ctx)
 }
 

@@ -164,7 +164,7 @@ const (
 	KindUpdateAlerts       Kind = 162
 	KindReportDelivery     Kind = 163
 
-	// WireGuard uses 170 to 179.
+	// WireGuard uses 170 to 174.
 	KindSetWireGuard    Kind = 170
 	KindReportWireGuard Kind = 171
 

@@ -61,6 +61,8 @@ func (c SkipStop) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: nothing waits for %s/%d to stop", ErrStale, r.Service, r.Number)
 	}
 
+	needsReplacement := r.NextNode != "" && !r.StandIn
+
 	r.StopSkipped = true
 	r.NextNode = ""
 	r.NextPort = 0
@@ -68,7 +70,21 @@ func (c SkipStop) apply(d *draft) (any, error) {
 
 	d.setReason(r, CauseNodeFault, c.Reason)
 	d.addRowEvent("stop-skipped", r, CauseNodeFault, c.Reason)
+
+	if needsReplacement {
+		d.keepStandIn(r.Service)
+	}
 	return nil, nil
+}
+
+// keepStandIn makes the first running stand-in of a service an ordinary row, in the place of one that will not return.
+func (d *draft) keepStandIn(service string) {
+	i := slices.IndexFunc(d.Containers, func(row Container) bool {
+		return row.Service == service && row.StandIn && row.Desired == Running
+	})
+	if i >= 0 {
+		d.touchRow(i).StandIn = false
+	}
 }
 
 // recordFailedAlone notes that a row leaves its node because it failed there while another replica worked.

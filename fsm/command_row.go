@@ -47,8 +47,6 @@ type Relaunch struct {
 	// Unfit means that the row moves because its node could not run it. The service records that
 	// node.
 	Unfit bool `json:"unfit,omitempty" level:"4"`
-	// FailedAlone means that the row moves because it failed while another worked; see Service.FailedAlone.
-	FailedAlone bool `json:"failed_alone,omitempty" level:"22"`
 }
 
 // BackOff delays a row's next relaunch until RetryAt (ms).
@@ -282,9 +280,6 @@ func (rh Relaunch) apply(d *draft) (any, error) {
 			return nil, err
 		}
 		s.Unfit = append(slices.DeleteFunc(slices.Clone(s.Unfit), func(u Unfit) bool { return u.Node == r.Node }), Unfit{r.Node, r.Build, d.Stamp})
-	}
-	if rh.FailedAlone {
-		d.recordFailedAlone(r)
 	}
 	if r.Node != rh.Node && !rh.Unfit { // a failed node does not count against the build, but a build that no node can run does
 		r.Began = d.Stamp

@@ -12,7 +12,6 @@ func impairmentSamples() map[string]Command {
 		"175-set-node-impaired": SetNodeImpaired{Node: "n1", Impaired: true, SilentSince: 7, Reason: "its engine hangs"},
 		"176-skip-stop":         SkipStop{Row: row, Reason: "it may still run"},
 
-		"11-relaunch-level-22-failed-alone":   Relaunch{Row: row, Node: "n2", Port: 8000, FailedAlone: true},
 		"159-restart-unhealthy-level-22-node": RestartUnhealthy{Row: row, Deadline: 7, Node: "n2"},
 	}
 }

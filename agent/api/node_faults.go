@@ -22,6 +22,7 @@ type FaultKind string
 // The kinds of NodeFault. The last three have a Peer.
 const (
 	FaultEngine       FaultKind = "engine"
+	FaultStops        FaultKind = "stops"
 	FaultDockerRules  FaultKind = "docker-rules"
 	FaultForwarding   FaultKind = "forwarding"
 	FaultNoConnection FaultKind = "no-connection"

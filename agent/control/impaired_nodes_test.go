@@ -100,6 +100,9 @@ func TestUpdateGoesOnWithoutSilentNodeAfterTwoMinutes(t *testing.T) {
 				t.Fatalf("rows = %+v, want three new ones and the skipped one", m.s.Containers)
 			}
 
+			if slices.ContainsFunc(m.s.Containers, func(row fsm.Container) bool { return row.StandIn }) {
+				t.Errorf("rows = %+v, want the stand-in to have become an ordinary row", m.s.Containers)
+			}
 			m.run(time.Minute, m.checkUnchanged())
 
 			m.recoverNode("b")
@@ -157,6 +160,40 @@ func TestStopOfWorkerIsNeverSkipped(t *testing.T) {
 	}
 }
 
+func TestContainerThatCannotBeKilledHoldsUpOnlyItself(t *testing.T) {
+	db, web := dataSpec("db", fsm.ScopeCluster, 1, "data"), dataSpec("web", "", 3)
+	m := newPlanModel(t, db, web)
+	m.impair("a")
+
+	m.update(db)
+	m.run(time.Minute)
+	m.wantOutcome("db", fsm.Good)
+
+	m.hungNode = "a"
+	m.update(web)
+	m.run(skipStopAfter, m.checkServing("web", 3))
+	m.wantOutcome("web", fsm.Rolling)
+
+	m.run(2*time.Minute, m.checkServing("web", 3))
+	m.wantOutcome("web", fsm.Good)
+}
+
+func TestRebootRepairsSilentNode(t *testing.T) {
+	stopsFirst := dataSpec("cron", "", 3)
+	stopsFirst.Rollout.Order = fsm.StopFirst
+
+	m := newPlanModel(t, dataSpec("db", fsm.ScopeCluster, 1, "data"), dataSpec("web", "", 3), stopsFirst)
+	m.hangEngine("a")
+
+	reboot := withReboots(m.volumeModel, func() { m.run(time.Second) })
+	reboot.begin("a")
+	reboot.reach(fsm.RebootBooting, "")
+
+	m.recoverNode("a")
+	reboot.reach(fsm.RebootFinished, "")
+	m.run(time.Minute, m.checkServing("db", 1), m.checkServing("web", 3), m.checkServing("cron", 3))
+}
+
 func TestStoppedServiceWaitsForSilentNode(t *testing.T) {
 	m := newPlanModel(t, dataSpec("web", "", 3))
 	m.hangEngine("b")
@@ -165,7 +202,7 @@ func TestStoppedServiceWaitsForSilentNode(t *testing.T) {
 	m.run(10 * time.Minute)
 
 	m.wantNodes("web", "b")
-	m.wantUpcoming("stop web/2", "when b responds again")
+	m.wantUpcoming("stop web/2", "as soon as b can")
 }
 
 func TestSilentNodeDoesNotHoldUpTheImage(t *testing.T) {
@@ -197,7 +234,7 @@ func TestNewContainerLeavesNodeThatTurnsOutToBeImpaired(t *testing.T) {
 
 		c.mustPropose(fsm.SetNodeImpaired{Node: "c", Impaired: true})
 
-		c.waitUntil(time.Minute, "the version is good", withRowBounds(c.t, 2, 3, revisionIs(2, fsm.Good)))
+		c.waitUntil(time.Minute, "the version is good", withRowBounds(c.t, 2, 4, revisionIs(2, fsm.Good)))
 	})
 }
 
@@ -240,10 +277,24 @@ func TestFaultsOfApplicationDoNotDriveReplicasTogether(t *testing.T) {
 			c.failChecks(http.StatusServiceUnavailable, func(other *fakeContainer) bool { return other == broken })
 
 			c.waitUntil(time.Minute, "it is replaced", func(v *fsm.State) bool {
+				if len(rowsPerNode(v)) < 2 {
+					c.t.Fatalf("all replicas share a node:\n%s", c.dump())
+				}
 				return mustRow(c.t, c, row.Number).Generation > row.Generation && allRunning(3, "acts:1")(v)
 			})
 			c.holdsFor(time.Minute, "two nodes serve", func(v *fsm.State) bool { return len(rowsPerNode(v)) >= 2 })
 		}
+	})
+}
+
+func TestOneFailureLeavesAReplicaOnEachOfTwoNodes(t *testing.T) {
+	withRolledOutService(t, testSpec(2), func(c *fakeCluster, _ func(string)) {
+		c.mustPropose(fsm.DrainNode{ID: "c", Deadline: nowMillis() + 600_000})
+		broken := c.net.container(rowAddr(mustRow(c.t, c, 1)))
+		c.failChecks(http.StatusServiceUnavailable, func(other *fakeContainer) bool { return other == broken })
+
+		c.holdsFor(time.Minute, "both nodes have one", func(v *fsm.State) bool { return len(rowsPerNode(v)) == 2 })
+		c.wantRestarts(1)
 	})
 }
 

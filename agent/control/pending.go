@@ -99,8 +99,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 		return pendingRow("start", row, "", "when node "+n.ID+" has rebooted", noDueTime), true
 	case row.Desired != fsm.Running && isDown(n.Status) && stopUnconfirmed(v, row):
 		return pendingRow("stop", row, "", awaitsNodeReason(v, sv, row), noDueTime), true
-	case row.Desired == fsm.Stopped && n.SilentSince != 0 && !isDown(n.Status):
-		return upcomingSilentStop(v, sv, row, now), true
+	case row.Desired == fsm.Stopped && n.Impaired && !isDown(n.Status):
+		return upcomingImpairedStop(v, sv, row, now), true
 	case row.Desired == fsm.Stopped:
 		return Pending{}, false // its node is about to stop it
 	case row.Desired == fsm.Draining && row.NextNode != "":

@@ -25,11 +25,11 @@ func (t *leaderTerm) drainLoop(ctx context.Context) error {
 	})
 }
 
-// onlySlowDrains reports whether all rows that should stop are in the extension of drainDeadline, or wait for a
-// silent node.
+// onlySlowDrains reports whether all rows that should stop are in the extension of drainDeadline, or wait for an
+// impaired node.
 func onlySlowDrains(v *fsm.State, now int64) bool {
 	return !slices.ContainsFunc(v.Containers, func(row fsm.Container) bool {
-		if n, _ := v.Node(row.Node); n.SilentSince != 0 && row.Desired == fsm.Stopped {
+		if n, _ := v.Node(row.Node); n.Impaired && row.Desired == fsm.Stopped {
 			return false
 		}
 		return row.Desired != fsm.Running && (now < row.DrainDeadline || now >= drainDeadline(v, row))

@@ -86,19 +86,18 @@ func (rp *repairPlanner) recordState(row fsm.Container, sv fsm.Service, rule hea
 func (rp *repairPlanner) restartByRule(row fsm.Container, sv fsm.Service, rule health.Rule) {
 	reason := rp.restartReason(row, sv, rule.State)
 	hasDataToSave := len(sv.SpecOf(row).Volumes) > 0 && health.MayFailOpen(rp.v, sv, row)
-	node, moves := rp.nodeAfterFailingAlone(row, sv)
+
+	node, moves := "", false
+	if rule.Stop != health.Kill {
+		node, moves = rp.nodeAfterFailingAlone(row, sv)
+	}
 
 	switch {
 	case rule.Stop == health.Drain:
 		deadline := rp.now + splitRows(rp.v, sv).drainTime()
 		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: deadline, Reason: reason, Node: node}, reason)
-	case moves && sv.IsWorker(): // it must have ended before the next one starts
+	case moves, rule.Stop == health.KillUnlessVolume && hasDataToSave: // a move needs the old node to confirm the stop
 		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: rp.now, Reason: reason, Node: node}, reason)
-	case moves:
-		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: rp.portForRelaunch(row, row.Port),
-			Failures: row.Failures + 1, FailedAlone: true, Reason: reason, Code: fsm.CauseOther}, reason)
-	case rule.Stop == health.KillUnlessVolume && hasDataToSave:
-		rp.add(fsm.RestartUnhealthy{Row: row.Row(), Deadline: rp.now, Reason: reason}, reason)
 	default:
 		rp.restart(row, fsm.CauseOther, reason)
 	}

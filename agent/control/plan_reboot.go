@@ -105,7 +105,8 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		return obstacle
 	case fsm.RebootStopping:
 		for _, row := range v.RowsOn(n.ID) {
-			if row.Desired != fsm.Running && row.Observed != fsm.Stopped && !row.StopSkipped {
+			isStopping := row.Desired != fsm.Running && row.Observed != fsm.Stopped
+			if isStopping && !isStopOverdue(v, row, now) { // otherwise only the boot will end it
 				return fmt.Sprintf("%s/%d has not stopped", row.Service, row.Number)
 			}
 		}
@@ -190,11 +191,17 @@ func movesForReboot(v *fsm.State, row fsm.Container, now int64) bool {
 
 // hasPendingMove reports whether a row has yet to finish moving to or from a rebooting node.
 func hasPendingMove(v *fsm.State, row fsm.Container, node string, now int64) bool {
+	if isStopOverdue(v, row, now) {
+		return false
+	}
 	if row.NextNode == node {
 		return true
 	}
-	if row.Node != node || row.StopSkipped { // the reboot ends such a container
+	if row.Node != node {
 		return false
+	}
+	if sv, _ := v.Service(row.Service); row.Desired == fsm.Running && awaitsSilentNode(v, sv, row) {
+		return false // it is paused instead
 	}
 	return row.Desired != fsm.Running || (row.Status && movesForReboot(v, row, now))
 }

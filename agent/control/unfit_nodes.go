@@ -83,12 +83,21 @@ func failsAlone(v *fsm.State, row fsm.Container) bool {
 	if avoided := avoidedNode(v, sv); avoided != "" && avoided != row.Node {
 		return false
 	}
+	if row.Failures == 0 && wouldLoseSpread(v, sv) {
+		return false
+	}
 
 	working := slices.DeleteFunc(slices.Clone(v.Rows(row.Service)), func(other fsm.Container) bool {
 		return other.Build != row.Build || other.Health() != fsm.RowHealthy
 	})
 	worksHere := slices.ContainsFunc(working, func(other fsm.Container) bool { return other.Node == row.Node })
 	return len(working) > 0 && !worksHere && v.AtLevel() >= fsm.ExplicitSettingsLevel
+}
+
+// wouldLoseSpread reports whether the replicas of a service would all share one node if it avoided another.
+func wouldLoseSpread(v *fsm.State, sv fsm.Service) bool {
+	eligible := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool { return !isEligible(sv.Spec, n) })
+	return sv.Decision.Desired > 1 && len(eligible) <= 2
 }
 
 // nodeAfterFailingAlone picks another node for the restart of a row that fails alone.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// failingStopLimit is how long stopping a container must keep failing before the engine counts as impaired.
+// failingStopLimit is how long stopping a container must keep failing before that is reported.
 const failingStopLimit = 15 * time.Second
 
 // failingStops notices an engine that lists its containers but cannot end one, as when containerd hangs.
@@ -60,8 +60,10 @@ func (f *failingStops) forgetEnded(list []Container) {
 	})
 }
 
-// oldest returns the failure that has lasted longest, or "" if none has lasted for failingStopLimit.
-func (f *failingStops) oldest() (reason string, since time.Time) {
+// FailingStop returns why this node keeps failing to end a container, and since when. The reason is empty if it
+// does not.
+func (w *Worker) FailingStop() (reason string, since time.Time) {
+	f := &w.failingStops
 	f.mu.Lock()
 	defer f.mu.Unlock()
 

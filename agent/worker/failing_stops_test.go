@@ -16,18 +16,18 @@ func TestEngineThatCannotStopAContainerIsImpaired(t *testing.T) {
 		h.apply(fsm.Stop{Row: h.row(1).Row()})
 
 		h.advance(time.Minute)
-		if reason, _ := h.w.Impaired(); reason != "" {
+		if reason, _ := h.w.FailingStop(); reason != "" {
 			t.Errorf("impaired within the grace period: %s", reason)
 		}
 
 		h.advance(2 * time.Minute)
-		if reason, _ := h.w.Impaired(); !strings.Contains(reason, name) {
+		if reason, _ := h.w.FailingStop(); !strings.Contains(reason, name) {
 			t.Errorf("reason = %q, want it to name %s", reason, name)
 		}
 
 		h.engine.locked(func() { h.engine.stuck[name] = false })
 		h.advance(3 * time.Minute)
-		if reason, _ := h.w.Impaired(); reason != "" {
+		if reason, _ := h.w.FailingStop(); reason != "" {
 			t.Errorf("impaired after the container has stopped: %s", reason)
 		}
 	})

@@ -335,7 +335,7 @@ func (w *Worker) Impaired() (reason string, since time.Time) {
 	w.engineHealth.mu.Lock()
 	defer w.engineHealth.mu.Unlock()
 	if w.engineHealth.reason == "" {
-		return w.failingStops.oldest()
+		return "", time.Time{}
 	}
 	return w.engineHealth.reason, w.engineHealth.since
 }

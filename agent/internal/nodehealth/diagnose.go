@@ -33,7 +33,7 @@ var networkKinds = []api.FaultKind{
 func Diagnose(v *fsm.State, nodes map[string]api.Measurements) (findings []Finding) {
 	faults := relevantFaults(v, nodes)
 	for _, f := range faults {
-		if f.Kind == api.FaultEngine {
+		if f.Kind == api.FaultEngine || f.Kind == api.FaultStops {
 			findings = append(findings, Finding{Node: f.node, Kind: f.Kind, For: f.For})
 		}
 	}
@@ -136,7 +136,7 @@ func (f Finding) explains(other fault) bool {
 // What returns the Impairment.What under which a finding is shown.
 func (f Finding) What() string {
 	switch f.Kind {
-	case api.FaultEngine:
+	case api.FaultEngine, api.FaultStops:
 		return api.EngineImpairment
 	case api.FaultDockerRules:
 		return api.DockerRulesImpairment
@@ -155,6 +155,8 @@ func (f Finding) Reason() string {
 	switch f.Kind {
 	case api.FaultEngine:
 		return "the container engine of " + f.Node + " does not respond"
+	case api.FaultStops:
+		return "the container engine of " + f.Node + " cannot stop a container"
 	case api.FaultDockerRules:
 		return "Docker's iptables rules are gone on " + f.Node
 	case api.FaultForwarding:

@@ -114,6 +114,8 @@ func TestMarksChangeOnlyWithTheFindings(t *testing.T) {
 		"its engine still hangs":   {mark{true, 7}, mark{true, 7}, measured("n1 n2", "n3 engine")},
 		"its engine is unknown":    {mark{true, 7}, mark{true, 7}, measured("n1 n2")},
 		"its engine is back":       {mark{true, 7}, mark{}, measured("n1 n2 n3")},
+		"its witness is slow":      {mark{true, 0}, mark{true, 0}, measured("n1 n3")},
+		"one stop fails":           {mark{}, mark{true, 0}, measured("n1 n2", "n3 stops")},
 		"its API still responds":   {mark{}, mark{true, 0}, measured("n3", lostPackets...)},
 		"its API is cut off":       {mark{true, 0}, mark{true, 40_000}, measured("", lostPackets...)},
 		"only containers are lost": {mark{}, mark{true, 0}, measured("", "n1 containers n3")},
@@ -133,6 +135,21 @@ func TestMarksChangeOnlyWithTheFindings(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: marks = %+v, want %+v", name, got, want)
+		}
+	}
+}
+
+func TestOnlyALeaderThatLosesSeveralPeersStepsDown(t *testing.T) {
+	for faults, want := range map[string]bool{
+		"n1 large-packets n2, n1 large-packets n3": true,
+		"n2 no-connection n1":                      false,
+		"n2 containers n1, n3 containers n1":       false,
+		"n1 large-packets n3, n2 large-packets n3": false,
+		"n1 engine": false,
+	} {
+		findings := Diagnose(threeNodes(), measured("", strings.Split(faults, ", ")...))
+		if got := isCutOffFromPeers("n1", findings); got != want {
+			t.Errorf("%s: n1 steps down: %t, want %t", faults, got, want)
 		}
 	}
 }

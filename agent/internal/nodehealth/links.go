@@ -122,8 +122,8 @@ func (c *linkChecker) faults() (faults []api.NodeFault) {
 	return faults
 }
 
-// check records one exchange. An error that the peer has sent, such as a rejected certificate, shows that the
-// network works.
+// check records one exchange. A quick error from the peer, such as a rejected certificate, shows that the network
+// works. A late one may only be the peer giving up first.
 func (c *linkChecker) check(ctx context.Context, to endpoint, l *link) {
 	began := time.Now()
 	connected, err := c.exchange(ctx, to, l)
@@ -131,7 +131,8 @@ func (c *linkChecker) check(ctx context.Context, to endpoint, l *link) {
 		l.close()
 	}
 
-	if connected && !isTimeout(err) {
+	hasStalled := err != nil && (isTimeout(err) || time.Since(began) >= exchangeTimeout/2)
+	if connected && !hasStalled {
 		l.failures = 0
 		return
 	}

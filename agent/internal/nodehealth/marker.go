@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"orch/agent/api"
@@ -19,13 +20,16 @@ const (
 
 // Marker keeps fsm.Node.Impaired up to date while its node is the leader.
 type Marker struct {
+	Self     string
 	View     func() *fsm.State
 	IsLeader func() bool
 	// Reports leaves out the nodes that do not respond.
 	Reports func(context.Context, *fsm.State) map[string]api.Report
 	Now     func() int64 // cluster time, ms
 	Propose func(context.Context, fsm.Command) (any, error)
-	Logger  *slog.Logger
+	// StepDown transfers the leadership to another node.
+	StepDown func(context.Context)
+	Logger   *slog.Logger
 }
 
 // Run returns when ctx is done.
@@ -38,6 +42,10 @@ func (m Marker) Run(ctx context.Context) error {
 		nodes := m.measure(ctx)
 		for _, mark := range planMarks(m.View(), nodes, m.Now()) {
 			m.propose(ctx, mark)
+		}
+
+		if isCutOffFromPeers(m.Self, Diagnose(m.View(), nodes)) {
+			m.stepDown(ctx)
 		}
 	}
 	return nil
@@ -63,15 +71,36 @@ func (m Marker) propose(ctx context.Context, mark fsm.SetNodeImpaired) {
 	}
 }
 
+// stepDown is for a leader whose heartbeats arrive, but not its larger entries. Raft would never replace it.
+func (m Marker) stepDown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, markInterval)
+	defer cancel()
+	m.StepDown(ctx)
+}
+
+func isCutOffFromPeers(node string, findings []Finding) bool {
+	return slices.ContainsFunc(findings, func(f Finding) bool {
+		return f.Node == node && f.isBrokenLink() && len(f.Peers) > 1
+	})
+}
+
+func (f Finding) isBrokenLink() bool {
+	return f.Kind == api.FaultNoConnection || f.Kind == api.FaultLargePackets
+}
+
 // planMarks returns the marks that differ from the state. nodes has the measurements of the nodes that responded.
 func planMarks(v *fsm.State, nodes map[string]api.Measurements, now int64) (marks []fsm.SetNodeImpaired) {
 	findings := Diagnose(v, nodes)
+	lacksObserver := slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool {
+		_, responded := nodes[n.ID]
+		return !responded && isUp(n) && !n.Impaired
+	})
 
 	for _, n := range v.Nodes {
 		_, responded := nodes[n.ID]
 		mark := markOf(n, findings, responded, now)
 
-		isUnknown := !responded && !mark.Impaired // only the node itself sees some faults
+		isUnknown := !mark.Impaired && (!responded || lacksObserver) // a fault may have only one witness
 		hasChanged := mark.Impaired != n.Impaired || mark.SilentSince != n.SilentSince
 		if hasChanged && !isUnknown {
 			marks = append(marks, mark)
@@ -91,7 +120,7 @@ func markOf(n fsm.Node, findings []Finding, responded bool, now int64) fsm.SetNo
 		mark.Impaired = true
 		mark.Reason = cmp.Or(mark.Reason, f.Reason())
 
-		isCutOff := !responded && (f.Kind == api.FaultNoConnection || f.Kind == api.FaultLargePackets)
+		isCutOff := !responded && f.isBrokenLink()
 		if f.Kind == api.FaultEngine || isCutOff {
 			mark.SilentSince = cmp.Or(n.SilentSince, now-f.For.Milliseconds())
 		}

@@ -38,8 +38,9 @@ type Config struct {
 	// OwnerConnects reports whether a row's own node can connect to it.
 	OwnerConnects func(context.Context, fsm.Container) bool
 
-	// EngineDown and DockerRulesGone return since when that has been so, or zero.
-	EngineDown, DockerRulesGone func() time.Time
+	// These return since when that has been so, or zero.
+	EngineDown, StopFails func() (reason string, since time.Time)
+	DockerRulesGone       func() time.Time
 	// NeedsForwarding reports whether the engine is known to depend on this kernel to forward packets.
 	NeedsForwarding func(context.Context) bool
 	ForwardingFile  string
@@ -79,9 +80,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 
 // Faults returns what is wrong now.
 func (m *Monitor) Faults() (faults []api.NodeFault) {
-	if since := m.cfg.EngineDown(); !since.IsZero() && time.Since(since) >= minEngineOutage {
+	if _, since := m.cfg.EngineDown(); !since.IsZero() && time.Since(since) >= minEngineOutage {
 		faults = append(faults, api.NodeFault{Kind: api.FaultEngine, For: time.Since(since)})
+	} else if _, since := m.cfg.StopFails(); !since.IsZero() {
+		faults = append(faults, api.NodeFault{Kind: api.FaultStops, For: time.Since(since)})
 	}
+
 	if since := m.cfg.DockerRulesGone(); !since.IsZero() {
 		faults = append(faults, api.NodeFault{Kind: api.FaultDockerRules, For: time.Since(since)})
 	}

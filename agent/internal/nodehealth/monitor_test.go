@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/internal/sleep"
 	"orch/fsm"
 )
 
@@ -80,7 +81,8 @@ func withMonitor(t *testing.T, test func(*world)) {
 			View:            func() *fsm.State { return read(w, &w.view) },
 			IsRunning:       func(node string) bool { return node != "n3" || !read(w, &w.isLost) },
 			RowAddr:         func(_ *fsm.State, r fsm.Container) string { return fmt.Sprint(r.Node, ":", r.Port) },
-			EngineDown:      func() time.Time { return read(w, &w.engineDown) },
+			EngineDown:      func() (string, time.Time) { return "", read(w, &w.engineDown) },
+			StopFails:       func() (string, time.Time) { return "", time.Time{} },
 			DockerRulesGone: func() time.Time { return time.Time{} },
 			NeedsForwarding: func(context.Context) bool { return read(w, &w.hasBridge) },
 		})
@@ -112,6 +114,11 @@ func (w *world) dialPeer(ctx context.Context, addr, node string) (net.Conn, erro
 	httptrace.ContextClientTrace(ctx).ConnectDone("tcp", addr, nil)
 	if w.pathTo(node) == rejectsCertificate {
 		return nil, errors.New("remote error: tls: bad certificate")
+	}
+
+	if w.pathTo(node) == losesLargePackets { // the peer ends a handshake after 5 s
+		sleep.For(ctx, 5*time.Second)
+		return nil, io.EOF
 	}
 
 	client, server := net.Pipe()

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -168,9 +169,17 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 
 	if reason, since := sr.Worker.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
-			What: api.EngineImpairment, Reason: reason, Since: since,
+			What: api.EngineImpairment, Since: since,
+			Reason: "the container engine does not respond (" + innermostCause(reason) + ")",
 			Meaning: "running containers keep serving, but none is started or stopped on that node; " +
 				"see 'systemctl status docker' there, and restart Docker if it hangs",
+		})
+	} else if reason, since := sr.Worker.FailingStop(); reason != "" {
+		operation, _, _ := strings.Cut(reason, ": ")
+		out = append(out, api.Impairment{
+			What: api.EngineImpairment, Since: since,
+			Reason:  "the container engine fails to " + operation + " (" + innermostCause(reason) + ")",
+			Meaning: "see 'systemctl status docker containerd' there; if a process cannot be killed, reboot that node",
 		})
 	}
 
@@ -198,6 +207,12 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 	}
 
 	return out
+}
+
+// innermostCause shortens the text of a wrapped error for people. The log has all of it.
+func innermostCause(text string) string {
+	parts := strings.Split(text, ": ")
+	return parts[len(parts)-1]
 }
 
 // consensusAdvice explains the effect of a Raft impairment, and what to do.

@@ -55,6 +55,27 @@ func problemsOfOthers(v *fsm.State, reports map[string]api.Report, self string) 
 	return out
 }
 
+// unreportedMarks stands in for the impaired nodes that no other impairment names, because their reports are late.
+func unreportedMarks(v *fsm.State, reports map[string]api.Report, known []api.Impairment) (out []api.Impairment) {
+	for _, n := range v.Nodes {
+		_, responded := reports[n.ID]
+		isNamed := slices.ContainsFunc(known, func(i api.Impairment) bool { return i.Node == n.ID })
+		if responded || isNamed || !isImpairedAndUp(n) {
+			continue
+		}
+
+		what := api.NetworkImpairment
+		if n.SilentSince != 0 {
+			what = api.EngineImpairment
+		}
+		out = append(out, api.Impairment{
+			What: what, Node: n.ID, Reason: n.ID + " is impaired, and has not responded in time",
+			Meaning: "'orchctl events' has the cause; run 'orchctl status' again, or on that node",
+		})
+	}
+	return out
+}
+
 // impairedReports returns the impairments that all nodes report. Of a failure to update DNS, it keeps one. It prefers
 // the leader's, but any other node may be the next leader.
 func impairedReports(reports map[string]api.Report, leader string) (out []api.Impairment) {

@@ -45,8 +45,12 @@ func TestImpairedNodeSuspendsTheAdviceToScale(t *testing.T) {
 	v := scaledWeb(fsm.Scale{Min: 3, Max: 3})
 	forwarding := withFault(queueingFor(time.Minute), api.NodeFault{Kind: api.FaultForwarding})
 
-	if got := overloadProblems(v, forwarding, 0); len(got) > 0 {
-		t.Errorf("problems = %+v, want none while n1 is impaired", got)
+	if got := overloadNotes(v, forwarding, 0); len(got) > 0 {
+		t.Errorf("notes = %+v, want none while n1 is impaired", got)
+	}
+
+	if got := overloadProblems(v, forwarding, 0); len(got) != 1 || !got[0].Expected || got[0].Advice != "" {
+		t.Errorf("problems = %+v, want one that is neither sent nor resolved", got)
 	}
 
 	var alert api.RequestAlert
@@ -56,15 +60,15 @@ func TestImpairedNodeSuspendsTheAdviceToScale(t *testing.T) {
 	}
 
 	v.Nodes[0].Impaired = true
-	if got := overloadProblems(v, queueingFor(time.Minute), 0); len(got) > 0 {
-		t.Errorf("problems = %+v, want none while n1 is still marked", got)
+	if got := overloadNotes(v, queueingFor(time.Minute), 0); len(got) > 0 {
+		t.Errorf("notes = %+v, want none while n1 is still marked", got)
 	}
 
 	v.Nodes[0].Impaired = false
 	v.Events = []fsm.Event{{Kind: fsm.EventNodeRecovered, Node: "n1"}}
 	for ago, want := range map[time.Duration]int{time.Minute: 0, 3 * time.Minute: 1} {
-		if got := overloadProblems(v, queueingFor(time.Minute), ago.Milliseconds()); len(got) != want {
-			t.Errorf("%s after the recovery: problems = %+v, want %d", ago, got, want)
+		if got := overloadNotes(v, queueingFor(time.Minute), ago.Milliseconds()); len(got) != want {
+			t.Errorf("%s after the recovery: notes = %+v, want %d", ago, got, want)
 		}
 	}
 }
@@ -82,5 +86,16 @@ func TestFaultIsNotifiedOnceItHasLasted(t *testing.T) {
 				t.Errorf("after %s: problems = %+v, want %s with Confirmed %t", lasted, problems, key, want)
 			}
 		}
+	}
+}
+
+func TestMarkedNodeIsNamedWhileItsReportIsLate(t *testing.T) {
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive, Impaired: true, SilentSince: 1}}}
+
+	if got := unreportedMarks(v, nil, nil); len(got) != 1 || got[0].Node != "n1" || got[0].What != "engine" {
+		t.Errorf("impairments = %+v, want the engine of n1", got)
+	}
+	if got := unreportedMarks(v, map[string]api.Report{"n1": {}}, nil); len(got) > 0 {
+		t.Errorf("impairments = %+v, want none for a node that reports no problem", got)
 	}
 }

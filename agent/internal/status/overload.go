@@ -20,6 +20,10 @@ const overloadedAfter = 30 * time.Second
 type overload struct{ service, summary, advice string }
 
 func overloadNotes(v *fsm.State, nodes map[string]api.Measurements, now int64) (notes []fsm.CodedNote) {
+	if impairedNode(v, nodes, now) != "" {
+		return nil // requests may wait because of that node, and more containers would not help
+	}
+
 	for _, o := range findOverloads(v, nodes, now) {
 		notes = append(notes, fsm.NewNotes("overloaded", []fsm.Cause{{Service: o.service}}, o.summary+"; "+o.advice)...)
 	}
@@ -27,17 +31,19 @@ func overloadNotes(v *fsm.State, nodes map[string]api.Measurements, now int64) (
 }
 
 func overloadProblems(v *fsm.State, nodes map[string]api.Measurements, now int64) (problems []notify.Problem) {
+	mayBeNode := impairedNode(v, nodes, now) != ""
+
 	for _, o := range findOverloads(v, nodes, now) {
-		problems = append(problems, notify.Problem{Key: "overloaded:" + o.service, Summary: o.summary, Advice: o.advice})
+		p := notify.Problem{Key: "overloaded:" + o.service, Summary: o.summary, Advice: o.advice}
+		if mayBeNode {
+			p = notify.Problem{Key: p.Key, Expected: true}
+		}
+		problems = append(problems, p)
 	}
 	return problems
 }
 
 func findOverloads(v *fsm.State, nodes map[string]api.Measurements, now int64) (out []overload) {
-	if impairedNode(v, nodes, now) != "" {
-		return nil // requests may wait because of that node, and more containers would not help
-	}
-
 	for _, sv := range v.Services {
 		if sv.Stopped || sv.Removing || v.IsPreview(sv.Spec.Project) {
 			continue

@@ -172,6 +172,7 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, onNode(sr.Self, sr.nodeImpairments(v))...)
 	s.Impaired = append(s.Impaired, problemsOfOthers(v, reports, sr.Self)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
+	s.Impaired = append(s.Impaired, unreportedMarks(v, reports, s.Impaired)...)
 	s.Impaired = append(s.Impaired, statehash.Impairments(hashes)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
 	s.CodedNotes = slices.Concat(overloadNotes(v, measured, now), warningNotes(measured), sr.notes(v, reports))
