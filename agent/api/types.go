@@ -329,6 +329,10 @@ func rowOf(v *fsm.State, c fsm.Container, now int64) Row {
 		r.Code = fsm.CauseOther
 		r.Reason = fmt.Sprintf("orchd on %s is down: it cannot reach other services, and gets requests only when no other container can take them", c.Node)
 	}
+	if n.SilentSince != 0 && c.Desired == fsm.Stopped && c.Observed != fsm.Stopped && !c.StopSkipped {
+		r.Code = fsm.CauseNodeFault
+		r.Reason = c.Node + " cannot stop it now; 'orchctl status' shows why, and what happens next"
+	}
 	for _, volume := range v.RowVolumes(c) {
 		if volume.Moving() {
 			r.Code = fsm.CauseOther

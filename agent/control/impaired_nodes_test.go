@@ -90,11 +90,11 @@ func TestUpdateGoesOnWithoutSilentNodeAfterTwoMinutes(t *testing.T) {
 			m.run(knownAfter)
 			m.hangEngine("b")
 
-			m.run(skipStopAfter-5*time.Second, m.checkServing("web", 3))
+			m.run(skipStopAfter-knownAfter-5*time.Second, m.checkServing("web", 3))
 			m.wantOutcome("web", fsm.Rolling)
 			m.wantUpcoming("go on without web/2", "unless b can stop it")
 
-			m.run(time.Minute, m.checkServing("web", 3))
+			m.run(90*time.Second, m.checkServing("web", 3))
 			m.wantOutcome("web", fsm.Good)
 			if skipped := m.skippedRows(); len(skipped) != 1 || len(m.s.Containers) != 4 {
 				t.Fatalf("rows = %+v, want three new ones and the skipped one", m.s.Containers)

@@ -133,6 +133,11 @@ func (f Finding) explains(other fault) bool {
 	return !isLocal || (other.Kind == api.FaultContainers && other.Peer == f.Node)
 }
 
+// IsBrokenLink reports whether the daemons themselves cannot talk to each other.
+func (f Finding) IsBrokenLink() bool {
+	return f.Kind == api.FaultNoConnection || f.Kind == api.FaultLargePackets
+}
+
 // What returns the Impairment.What under which a finding is shown.
 func (f Finding) What() string {
 	switch f.Kind {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"orch/agent/api"
@@ -122,8 +123,8 @@ func (c *linkChecker) faults() (faults []api.NodeFault) {
 	return faults
 }
 
-// check records one exchange. A quick error from the peer, such as a rejected certificate, shows that the network
-// works. A late one may only be the peer giving up first.
+// check records one exchange. An error that the peer has sent, such as a rejected certificate, shows that the
+// network works.
 func (c *linkChecker) check(ctx context.Context, to endpoint, l *link) {
 	began := time.Now()
 	connected, err := c.exchange(ctx, to, l)
@@ -131,8 +132,7 @@ func (c *linkChecker) check(ctx context.Context, to endpoint, l *link) {
 		l.close()
 	}
 
-	hasStalled := err != nil && (isTimeout(err) || time.Since(began) >= exchangeTimeout/2)
-	if connected && !hasStalled {
+	if connected && !isStall(err) {
 		l.failures = 0
 		return
 	}
@@ -190,6 +190,12 @@ func (l *link) close() {
 		l.conn.Close()
 		l.conn = nil
 	}
+}
+
+// isStall includes a closed connection, because the peer may give up on a stalled handshake first.
+func isStall(err error) bool {
+	return isTimeout(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET)
 }
 
 func isTimeout(err error) bool {

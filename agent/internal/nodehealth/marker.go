@@ -80,12 +80,8 @@ func (m Marker) stepDown(ctx context.Context) {
 
 func isCutOffFromPeers(node string, findings []Finding) bool {
 	return slices.ContainsFunc(findings, func(f Finding) bool {
-		return f.Node == node && f.isBrokenLink() && len(f.Peers) > 1
+		return f.Node == node && f.IsBrokenLink() && len(f.Peers) > 1
 	})
-}
-
-func (f Finding) isBrokenLink() bool {
-	return f.Kind == api.FaultNoConnection || f.Kind == api.FaultLargePackets
 }
 
 // planMarks returns the marks that differ from the state. nodes has the measurements of the nodes that responded.
@@ -120,7 +116,7 @@ func markOf(n fsm.Node, findings []Finding, responded bool, now int64) fsm.SetNo
 		mark.Impaired = true
 		mark.Reason = cmp.Or(mark.Reason, f.Reason())
 
-		isCutOff := !responded && f.isBrokenLink()
+		isCutOff := !responded && f.IsBrokenLink()
 		if f.Kind == api.FaultEngine || isCutOff {
 			mark.SilentSince = cmp.Or(n.SilentSince, now-f.For.Milliseconds())
 		}

@@ -116,8 +116,8 @@ func (w *world) dialPeer(ctx context.Context, addr, node string) (net.Conn, erro
 		return nil, errors.New("remote error: tls: bad certificate")
 	}
 
-	if w.pathTo(node) == losesLargePackets { // the peer ends a handshake after 5 s
-		sleep.For(ctx, 5*time.Second)
+	if w.pathTo(node) == losesLargePackets { // a peer with many stalled handshakes soon ends the oldest
+		sleep.For(ctx, time.Second)
 		return nil, io.EOF
 	}
 

@@ -3,6 +3,7 @@ package status
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -106,8 +107,24 @@ func addNodeFaults(v *fsm.State, nodes map[string]api.Measurements, problems []n
 		if i >= 0 && f.For >= reportFaultAfter {
 			problems[i].Confirmed = true
 		}
+
+		expectLostPeers(f, problems)
 	}
 	return problems
+}
+
+// expectLostPeers marks the problems of the nodes that do not respond because of a finding. Most of them are well.
+func expectLostPeers(f nodehealth.Finding, problems []notify.Problem) {
+	if !f.IsBrokenLink() {
+		return
+	}
+
+	for i, p := range problems {
+		node, isLost := strings.CutPrefix(p.Key, "node:")
+		if isLost && (node == f.Node || slices.Contains(f.Peers, node)) {
+			problems[i].Expected = true
+		}
+	}
 }
 
 // impairedNode returns a node whose faults may be why the latest requests have waited, or "".

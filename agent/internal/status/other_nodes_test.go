@@ -99,3 +99,13 @@ func TestMarkedNodeIsNamedWhileItsReportIsLate(t *testing.T) {
 		t.Errorf("impairments = %+v, want none for a node that reports no problem", got)
 	}
 }
+
+func TestNodeBehindABrokenLinkIsNotNotifiedAsLost(t *testing.T) {
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}}}
+	nodes := withFault(queueingFor(0), api.NodeFault{Kind: api.FaultLargePackets, Peer: "n2"})
+
+	got := addNodeFaults(v, nodes, []notify.Problem{{Key: "node:n2"}, {Key: "node:n3"}})
+	if !got[0].Expected || got[1].Expected {
+		t.Errorf("problems = %+v, want only that of n2 to be expected", got)
+	}
+}
