@@ -132,9 +132,15 @@ func (n *Node) wireMachine() {
 	n.monitor = nodehealth.NewMonitor(nodehealth.Config{
 		Self: n.cfg.NodeID, View: m.Views.View, IsRunning: m.Gossip.Hears,
 		DialPeer: m.Auth.Dial, RowAddr: n.rowAddr,
-		OwnerConnects:   func(ctx context.Context, row fsm.Container) bool { return n.control.OwnerConnects(ctx, row) },
-		EngineDown:      func() (string, time.Time) { return n.worker.Impaired() },
-		StopFails:       func() (string, time.Time) { return n.worker.FailingStop() },
+		OwnerConnects: func(ctx context.Context, row fsm.Container) bool { return n.control.OwnerConnects(ctx, row) },
+		EngineDown: func() time.Time {
+			_, since := n.worker.Impaired()
+			return since
+		},
+		StopFails: func() time.Time {
+			_, _, since := n.worker.FailingStop()
+			return since
+		},
 		DockerRulesGone: n.network.DockerRulesGone,
 		NeedsForwarding: n.network.NeedsForwarding, ForwardingFile: nodehealth.ForwardingFile,
 	})

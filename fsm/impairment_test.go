@@ -80,7 +80,8 @@ func TestUnhealthyRowRestartsOnAnotherNode(t *testing.T) {
 	s = observeBeat(t, s, Stopped)
 
 	sv, _ := s.Service("beat")
-	if row := beatRow(s); row.Node != "n2" || row.Port != 8100 || row.Restarts.Count != 1 || sv.FailedAlone.Node != "n1" {
+	row := beatRow(s)
+	if row.Node != "n2" || row.Port != 8100 || row.Restarts.Count != 1 || sv.FailedAlone.Node != "n1" {
 		t.Errorf("row = %+v, failed alone on %q; want one restart, on n2 at port 8100", row, sv.FailedAlone.Node)
 	}
 }

@@ -244,12 +244,11 @@ func (w *Worker) kill(ctx context.Context, c Container) error {
 	defer cancel()
 
 	err := w.engine.Kill(ctx, c.ID)
+	w.failingStops.record(ctx, c, err)
 	if err != nil {
-		err = fmt.Errorf("kill container %s: %w", c.Name, err)
+		return fmt.Errorf("kill container %s: %w", c.Name, err)
 	}
-
-	w.failingStops.record(ctx, c.ID, err)
-	return err
+	return nil
 }
 
 // reportObserved proposes a report. A refusal means that the report is stale, and the view shows

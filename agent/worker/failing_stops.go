@@ -19,12 +19,12 @@ type failingStops struct {
 }
 
 type failingStop struct {
-	reason      string
-	first, last time.Time // when an attempt failed
+	name, reason string
+	first, last  time.Time // when an attempt failed
 }
 
 // record takes the result of an attempt to stop or kill a container.
-func (f *failingStops) record(ctx context.Context, id string, err error) {
+func (f *failingStops) record(ctx context.Context, c Container, err error) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return
 	}
@@ -33,21 +33,22 @@ func (f *failingStops) record(ctx context.Context, id string, err error) {
 	defer f.mu.Unlock()
 
 	if err == nil {
-		delete(f.byID, id)
+		delete(f.byID, c.ID)
 		return
 	}
 
 	if f.byID == nil {
 		f.byID = map[string]failingStop{}
 	}
-	stop, hasFailed := f.byID[id]
+	stop, hasFailed := f.byID[c.ID]
 	if !hasFailed {
 		stop.first = time.Now()
 	}
 
+	stop.name = c.Name
 	stop.reason = err.Error()
 	stop.last = time.Now()
-	f.byID[id] = stop
+	f.byID[c.ID] = stop
 }
 
 // forgetEnded keeps the containers that still run.
@@ -60,18 +61,18 @@ func (f *failingStops) forgetEnded(list []Container) {
 	})
 }
 
-// FailingStop returns why this node keeps failing to end a container, and since when. The reason is empty if it
-// does not.
-func (w *Worker) FailingStop() (reason string, since time.Time) {
+// FailingStop returns the name of a container that this node keeps failing to end, or "".
+func (w *Worker) FailingStop() (name, reason string, since time.Time) {
 	f := &w.failingStops
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	for _, stop := range f.byID {
 		hasLasted := stop.last.Sub(stop.first) >= failingStopLimit
-		if hasLasted && (reason == "" || stop.first.Before(since)) {
-			reason, since = stop.reason, stop.first
+		if hasLasted && (name == "" || stop.first.Before(since)) {
+			name, reason = stop.name, stop.reason
+			since = stop.first
 		}
 	}
-	return reason, since
+	return name, reason, since
 }

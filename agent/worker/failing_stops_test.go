@@ -1,7 +1,6 @@
 package worker_test
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -16,19 +15,19 @@ func TestEngineThatCannotStopAContainerIsImpaired(t *testing.T) {
 		h.apply(fsm.Stop{Row: h.row(1).Row()})
 
 		h.advance(time.Minute)
-		if reason, _ := h.w.FailingStop(); reason != "" {
-			t.Errorf("impaired within the grace period: %s", reason)
+		if got, _, _ := h.w.FailingStop(); got != "" {
+			t.Errorf("impaired within the grace period: %s", got)
 		}
 
 		h.advance(2 * time.Minute)
-		if reason, _ := h.w.FailingStop(); !strings.Contains(reason, name) {
-			t.Errorf("reason = %q, want it to name %s", reason, name)
+		if got, _, _ := h.w.FailingStop(); got != name {
+			t.Errorf("failing stop = %q, want %s", got, name)
 		}
 
 		h.engine.locked(func() { h.engine.stuck[name] = false })
 		h.advance(3 * time.Minute)
-		if reason, _ := h.w.FailingStop(); reason != "" {
-			t.Errorf("impaired after the container has stopped: %s", reason)
+		if got, _, _ := h.w.FailingStop(); got != "" {
+			t.Errorf("impaired after the container has stopped: %s", got)
 		}
 	})
 }

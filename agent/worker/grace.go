@@ -89,12 +89,12 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (ki
 	} else {
 		err = w.engine.Stop(ctx, c.ID, grace)
 	}
-	if err != nil {
-		err = fmt.Errorf("stop container %s: %w", c.Name, err)
-	}
 
-	w.failingStops.record(ctx, c.ID, err)
-	return killed && err == nil, err
+	w.failingStops.record(ctx, c, err)
+	if err != nil {
+		return false, fmt.Errorf("stop container %s: %w", c.Name, err)
+	}
+	return killed, nil
 }
 
 // volumeNames returns the value of labelVolumes.

@@ -126,7 +126,7 @@ func TestMarksChangeOnlyWithTheFindings(t *testing.T) {
 
 		var want []fsm.SetNodeImpaired
 		if c.want != c.before {
-			want = append(want, fsm.SetNodeImpaired{Node: "n3", Impaired: c.want.impaired, SilentSince: c.want.silentSince})
+			want = []fsm.SetNodeImpaired{{Node: "n3", Impaired: c.want.impaired, SilentSince: c.want.silentSince}}
 		}
 
 		got := planMarks(v, c.nodes, now)

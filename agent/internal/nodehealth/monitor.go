@@ -39,8 +39,7 @@ type Config struct {
 	OwnerConnects func(context.Context, fsm.Container) bool
 
 	// These return since when that has been so, or zero.
-	EngineDown, StopFails func() (reason string, since time.Time)
-	DockerRulesGone       func() time.Time
+	EngineDown, StopFails, DockerRulesGone func() time.Time
 	// NeedsForwarding reports whether the engine is known to depend on this kernel to forward packets.
 	NeedsForwarding func(context.Context) bool
 	ForwardingFile  string
@@ -80,9 +79,9 @@ func (m *Monitor) Run(ctx context.Context) error {
 
 // Faults returns what is wrong now.
 func (m *Monitor) Faults() (faults []api.NodeFault) {
-	if _, since := m.cfg.EngineDown(); !since.IsZero() && time.Since(since) >= minEngineOutage {
+	if since := m.cfg.EngineDown(); !since.IsZero() && time.Since(since) >= minEngineOutage {
 		faults = append(faults, api.NodeFault{Kind: api.FaultEngine, For: time.Since(since)})
-	} else if _, since := m.cfg.StopFails(); !since.IsZero() {
+	} else if since := m.cfg.StopFails(); !since.IsZero() {
 		faults = append(faults, api.NodeFault{Kind: api.FaultStops, For: time.Since(since)})
 	}
 

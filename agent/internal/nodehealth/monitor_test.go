@@ -23,6 +23,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/internal/sleep"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // path is what happens on the way from n1 to n3.
@@ -81,8 +82,8 @@ func withMonitor(t *testing.T, test func(*world)) {
 			View:            func() *fsm.State { return read(w, &w.view) },
 			IsRunning:       func(node string) bool { return node != "n3" || !read(w, &w.isLost) },
 			RowAddr:         func(_ *fsm.State, r fsm.Container) string { return fmt.Sprint(r.Node, ":", r.Port) },
-			EngineDown:      func() (string, time.Time) { return "", read(w, &w.engineDown) },
-			StopFails:       func() (string, time.Time) { return "", time.Time{} },
+			EngineDown:      func() time.Time { return read(w, &w.engineDown) },
+			StopFails:       func() time.Time { return time.Time{} },
 			DockerRulesGone: func() time.Time { return time.Time{} },
 			NeedsForwarding: func(context.Context) bool { return read(w, &w.hasBridge) },
 		})
@@ -232,6 +233,7 @@ func TestExchangeTellsStalledHandshakeFromRefusal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer listener.Close()
 	to := endpoint{"n3", listener.Addr().String()}
 
 	checker := linkChecker{dial: func(ctx context.Context, addr, node string) (net.Conn, error) {
@@ -250,7 +252,7 @@ func TestExchangeTellsStalledHandshakeFromRefusal(t *testing.T) {
 		t.Errorf("fault of a stalled handshake = %+v, want large packets", l.fault)
 	}
 
-	listener.Close()
+	to.addr = testutil.ReserveAddr()
 	if checker.check(t.Context(), to, &l); l.fault.kind != api.FaultNoConnection {
 		t.Errorf("fault of a closed port = %+v, want no connection", l.fault)
 	}

@@ -113,7 +113,9 @@ func missingImages(v *fsm.State) (out []api.Impairment) {
 			continue // it was pruned, as that of a completed migration may be
 		}
 		for _, c := range image.Copies {
-			if n, _ := v.Node(c.Node); c.Failed && !c.Removed && n.Status == fsm.NodeAlive {
+			n, _ := v.Node(c.Node)
+			responds := n.Status == fsm.NodeAlive && n.SilentSince == 0 // otherwise the node's own problem is the cause
+			if c.Failed && !c.Removed && responds {
 				out = append(out, api.Impairment{
 					What: "image", Subject: key + "@" + c.Node,
 					Reason: fmt.Sprintf("%s cannot get %s: %s", c.Node, image.Name, c.Reason), Since: time.UnixMilli(c.At),
@@ -174,11 +176,10 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 			Meaning: "running containers keep serving, but none is started or stopped on that node; " +
 				"see 'systemctl status docker' there, and restart Docker if it hangs",
 		})
-	} else if reason, since := sr.Worker.FailingStop(); reason != "" {
-		operation, _, _ := strings.Cut(reason, ": ")
+	} else if name, reason, since := sr.Worker.FailingStop(); name != "" {
 		out = append(out, api.Impairment{
 			What: api.EngineImpairment, Since: since,
-			Reason:  "the container engine fails to " + operation + " (" + innermostCause(reason) + ")",
+			Reason:  "the container engine cannot stop " + name + " (" + innermostCause(reason) + ")",
 			Meaning: "see 'systemctl status docker containerd' there; if a process cannot be killed, reboot that node",
 		})
 	}

@@ -40,7 +40,9 @@ func TestWarnsOfNftablesOnlyIfItFlushesDockersRules(t *testing.T) {
 		"only the reload": {changes: files{active: "", config: "", commands: flushingReload}, want: "nftables.service"},
 		"remedied":        {changes: files{active: "", config: ownTable, commands: dropIn}},
 		"one family":      {changes: files{active: "", config: "flush ruleset arp\n", commands: dropIn}},
-		"legacy iptables": {changes: files{active: "", "usr/bin/iptables": "#!/bin/sh\necho 'iptables v1.8.9 (legacy)'"}},
+		"legacy iptables": {changes: files{
+			active: "", "usr/bin/iptables": "#!/bin/sh\necho 'iptables v1.8.9 (legacy)'",
+		}},
 		"no Docker rules": {changes: files{active: "", "etc/docker/daemon.json": `{"iptables": false}`}},
 	} {
 		t.Run(name, func(t *testing.T) {
