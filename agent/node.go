@@ -131,7 +131,7 @@ func (n *Node) wireMachine() {
 
 	n.monitor = nodehealth.NewMonitor(nodehealth.Config{
 		Self: n.cfg.NodeID, View: m.Views.View, IsRunning: m.Gossip.Hears,
-		DialPeer: m.Auth.Dial, RowAddr: n.rowAddr,
+		DialPeer: m.Auth.Dial, Dial: n.network.Tunnel.Dial, RowAddr: n.rowAddr,
 		OwnerConnects: func(ctx context.Context, row fsm.Container) bool { return n.control.OwnerConnects(ctx, row) },
 		EngineDown: func() time.Time {
 			_, since := n.worker.Impaired()
@@ -209,7 +209,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnLoopback),
 		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnNetwork),
 
-		DialAddr: n.rowAddr, Dial: control.DialWith(n.monitor.ObserveDials(n.network.Tunnel.Dial)),
+		DialAddr: n.rowAddr, Dial: control.DialWith(n.monitor.Dial),
 		Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 }
@@ -235,7 +235,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 
 	proxyConfig.RecordRequest = n.requestLog.Record
 	proxyConfig.Diverter = n.publicAPI
-	proxyConfig.Dial, proxyConfig.UsePreview = n.monitor.ObserveDials(n.network.Tunnel.Dial), n.previews.Use
+	proxyConfig.Dial, proxyConfig.UsePreview = n.monitor.Dial, n.previews.Use
 
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall

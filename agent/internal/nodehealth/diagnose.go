@@ -190,10 +190,12 @@ func (f Finding) remedy(v *fsm.State) string {
 			"and let ICMP through the firewalls"
 	}
 
+	ports := "TCP ports 8000 to 8999"
 	if v.WireGuard.Mode == fsm.WireGuardOn {
-		return "check its firewall's FORWARD rules, and that UDP port 7484 is open between the nodes"
+		ports = "UDP port 7484"
 	}
-	return "check its firewall's FORWARD rules, and that TCP ports 8000 to 8999 are open between the nodes"
+	return "check its firewall's FORWARD rules, and " + ports + " between the nodes; " +
+		"if no container is left there to try, this is shown for " + fsm.FormatDuration(dialMemory) + " more"
 }
 
 // NetworkImpairments describes the findings about the network. A node lists the others among its own impairments.

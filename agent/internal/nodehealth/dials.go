@@ -14,24 +14,25 @@ import (
 	"orch/fsm"
 )
 
-// Requests and health checks show whether a node's containers can be reached, so nothing connects just to find out.
-// Connections also fail to a container that is starting, or whose backlog is full. Its own node cannot connect to
-// such a container either, so it is asked, and connects at most once.
+// Requests and health checks show whether a node's containers can be reached, so nothing connects to a container
+// until their dials have failed. They also fail to one that is starting, or whose backlog is full. But then its own
+// node cannot connect either.
 
 const (
 	dialReviewInterval = 5 * time.Second
-	// A container is unreachable after minFailedDials in a row, over minDialOutage. Packet loss does not do that.
-	minFailedDials = 8
-	minDialOutage  = 15 * time.Second
+	// A container is examined after minFailedDials in a row, over minDialOutage.
+	minFailedDials = 3
+	minDialOutage  = 6 * time.Second
 	// maxDialGap ends a series of failures. The container may have worked in between.
-	maxDialGap = 30 * time.Second
+	maxDialGap = time.Minute
+	// In each round of an examination the owner must connect, and this node fail to. redialTimeout allows for
+	// several retransmissions, so packet loss does not do that.
+	examinationRounds = 3
+	redialTimeout     = 4 * time.Second
 	// dialMemory is how long a fault lasts without another failure. It outlasts the containers that failed, or
 	// their replacements would return to the node at once.
 	dialMemory = 5 * time.Minute
 )
-
-// DialFunc connects to a container, with the settings of a dialer.
-type DialFunc = func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 
 // dialHistory has the failures since the last connection to each host.
 type dialHistory struct {
@@ -50,22 +51,17 @@ type failingHost struct {
 type failingAddr struct {
 	count       int
 	first, last time.Time
-	// row is the container that its own node could connect to, at ownerConnected.
-	row            fsm.Container
-	ownerConnected time.Time
 }
 
-// ObserveDials returns a DialFunc that records the results of dial.
-func (m *Monitor) ObserveDials(dial DialFunc) DialFunc {
-	return func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, d, network, addr)
-		if err == nil {
-			m.dials.recordSuccess(addr)
-		} else if !errors.Is(ctx.Err(), context.Canceled) && mayBeNetworkFault(err) {
-			m.dials.recordFailure(addr)
-		}
-		return conn, err
+// Dial is Config.Dial, and records the result.
+func (m *Monitor) Dial(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
+	conn, err := m.cfg.Dial(ctx, d, network, addr)
+	if err == nil {
+		m.dials.recordSuccess(addr)
+	} else if !errors.Is(ctx.Err(), context.Canceled) && mayBeNetworkFault(err) {
+		m.dials.recordFailure(addr)
 	}
+	return conn, err
 }
 
 // mayBeNetworkFault is false if this node lacks descriptors or ports. A firewall drops, refuses or denies.
@@ -141,18 +137,49 @@ func (m *Monitor) reviewDials(ctx context.Context) {
 
 	m.dials.forget(rows, running)
 
-	var questions sync.WaitGroup
-	for _, addr := range m.dials.review(rows) {
-		questions.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, dialReviewInterval)
-			defer cancel()
+	var examinations sync.WaitGroup
+	for _, s := range m.dials.suspects() {
+		row, runs := rows[s.addr]
+		if !runs { // it has failed since the rows were read
+			continue
+		}
 
-			if m.cfg.OwnerConnects(ctx, rows[addr]) {
-				m.dials.recordOwnerConnected(addr, rows[addr])
+		examinations.Go(func() {
+			if s.isCertain {
+				m.isOutOfReach(ctx, s.addr) // a success ends the fault
+				return
 			}
+			m.dials.recordVerdict(s.addr, row.Node, m.isReachableOnlyLocally(ctx, s.addr, row))
 		})
 	}
-	questions.Wait()
+	examinations.Wait()
+}
+
+func (m *Monitor) isReachableOnlyLocally(ctx context.Context, addr string, row fsm.Container) bool {
+	for range examinationRounds {
+		if !m.ownerConnects(ctx, row) || !m.isOutOfReach(ctx, addr) {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *Monitor) ownerConnects(ctx context.Context, row fsm.Container) bool {
+	ctx, cancel := context.WithTimeout(ctx, dialReviewInterval)
+	defer cancel()
+	return m.cfg.OwnerConnects(ctx, row)
+}
+
+// isOutOfReach dials once. Only a success is recorded, so that a fault does not keep itself alive.
+func (m *Monitor) isOutOfReach(ctx context.Context, addr string) bool {
+	conn, err := m.cfg.Dial(ctx, net.Dialer{Timeout: redialTimeout}, "tcp", addr)
+	if err != nil {
+		return mayBeNetworkFault(err)
+	}
+
+	conn.Close()
+	m.dials.recordSuccess(addr)
+	return false
 }
 
 // forget drops the failures that are old, or that a stopped container or node explains.
@@ -162,9 +189,9 @@ func (h *dialHistory) forget(rows map[string]fsm.Container, running map[string]b
 
 	for _, host := range h.hosts {
 		maps.DeleteFunc(host.addrs, func(addr string, failing *failingAddr) bool {
-			row, runs := rows[addr]
-			wasReplaced := !failing.ownerConnected.IsZero() && !isSameContainer(row, failing.row)
-			return !runs || wasReplaced || time.Since(failing.last) >= maxDialGap
+			_, runs := rows[addr]
+			hasEnded := host.fault.peer == "" && time.Since(failing.last) >= maxDialGap
+			return !runs || hasEnded
 		})
 	}
 
@@ -177,37 +204,33 @@ func (h *dialHistory) forget(rows map[string]fsm.Container, running map[string]b
 	h.hasFailures.Store(len(h.hosts) > 0)
 }
 
-func isSameContainer(a, b fsm.Container) bool {
-	return a.Created == b.Created && a.Generation == b.Generation
+// suspect is an address to examine, or to try again if its host's fault is certain.
+type suspect struct {
+	addr      string
+	isCertain bool
 }
 
-// review records the faults that are certain, and returns the addresses about which their nodes must be asked.
-func (h *dialHistory) review(rows map[string]fsm.Container) (uncertain []string) {
+// suspects returns at most one address of each host.
+func (h *dialHistory) suspects() (suspects []suspect) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	for _, host := range h.hosts {
-		for addr, failing := range host.addrs {
-			row, runs := rows[addr]
-			hasLasted := failing.count >= minFailedDials && failing.last.Sub(failing.first) >= minDialOutage
-			if !runs || !hasLasted || host.fault.peer != "" {
-				continue
-			}
+		isCertain := host.fault.peer != ""
 
-			if failing.ownerConnected.IsZero() {
-				uncertain = append(uncertain, addr)
-			} else if failing.isConfirmed() {
-				host.fault = peerFault{api.FaultContainers, row.Node, failing.first}
+		for addr, failing := range host.addrs {
+			hasLasted := failing.count >= minFailedDials && failing.last.Sub(failing.first) >= minDialOutage
+			if hasLasted || isCertain {
+				suspects = append(suspects, suspect{addr, isCertain})
+				break
 			}
 		}
 	}
-	return uncertain
+	return suspects
 }
 
-// isConfirmed reports whether dials kept failing after the owner connected: the port may only just have opened.
-func (f *failingAddr) isConfirmed() bool { return f.last.Sub(f.ownerConnected) >= 2*time.Second }
-
-func (h *dialHistory) recordOwnerConnected(addr string, row fsm.Container) {
+// recordVerdict takes the result of an examination. Without a fault, the failures are counted afresh.
+func (h *dialHistory) recordVerdict(addr, node string, isFault bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -216,8 +239,11 @@ func (h *dialHistory) recordOwnerConnected(addr string, row fsm.Container) {
 		return // a dial has succeeded meanwhile
 	}
 
-	host.addrs[addr].row = row
-	host.addrs[addr].ownerConnected = time.Now()
+	if isFault {
+		host.fault = peerFault{api.FaultContainers, node, host.addrs[addr].first}
+		return
+	}
+	delete(host.addrs, addr)
 }
 
 func (h *dialHistory) faults() (faults []api.NodeFault) {

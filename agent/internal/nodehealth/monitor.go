@@ -33,6 +33,8 @@ type Config struct {
 
 	// DialPeer opens a TLS connection to the API of a node.
 	DialPeer func(ctx context.Context, addr, node string) (net.Conn, error)
+	// Dial connects to a container, with the settings of d.
+	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 	// RowAddr returns the address at which this node reaches a row.
 	RowAddr func(*fsm.State, fsm.Container) string
 	// OwnerConnects reports whether a row's own node can connect to it.

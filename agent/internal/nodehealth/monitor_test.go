@@ -46,7 +46,9 @@ type world struct {
 	path          path
 	isLost        bool // to gossip
 	ownerConnects bool
-	ownerDials    int // that have reached the container
+	acceptsOnce   bool         // the owner's next connection succeeds
+	dialError     func() error // of this node's dials to containers
+	probes        int          // connections that have reached the container, and were nobody's request
 	engineDown    time.Time
 	hasBridge     bool
 }
@@ -63,10 +65,10 @@ func read[T any](w *world, value *T) T {
 	return *value
 }
 
-func viewWithContainer(generation uint64) *fsm.State {
+func viewWithContainer() *fsm.State {
 	v := threeNodes()
 	v.Containers = []fsm.Container{
-		{Service: "redis", Number: 1, Generation: generation, Node: "n3", Port: 8000, Observed: fsm.Running},
+		{Service: "redis", Number: 1, Node: "n3", Port: 8000, Observed: fsm.Running},
 	}
 	return v
 }
@@ -75,9 +77,10 @@ func withMonitor(t *testing.T, test func(*world)) {
 	forwardingFile := filepath.Join(t.TempDir(), "ip_forward")
 
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, view: viewWithContainer(1), ownerConnects: true, hasBridge: true}
+		w := &world{t: t, view: viewWithContainer(), ownerConnects: true, hasBridge: true}
 		w.monitor = NewMonitor(Config{
-			Self: "n1", DialPeer: w.dialPeer, OwnerConnects: w.askOwner, ForwardingFile: forwardingFile,
+			Self: "n1", DialPeer: w.dialPeer, Dial: w.dialContainer, OwnerConnects: w.askOwner,
+			ForwardingFile: forwardingFile,
 
 			View:            func() *fsm.State { return read(w, &w.view) },
 			IsRunning:       func(node string) bool { return node != "n3" || !read(w, &w.isLost) },
@@ -145,18 +148,40 @@ func (w *world) askOwner(context.Context, fsm.Container) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.ownerConnects {
-		w.ownerDials++
+	connects := w.ownerConnects || w.acceptsOnce
+	w.acceptsOnce = false
+	if connects {
+		w.probes++
 	}
-	return w.ownerConnects
+	return connects
 }
 
-func (w *world) dial(addr string, result error) {
-	dial := w.monitor.ObserveDials(func(context.Context, net.Dialer, string, string) (net.Conn, error) {
-		return nil, result
-	})
-	dial(w.t.Context(), net.Dialer{}, "tcp", addr)
+func (w *world) dialContainer(_ context.Context, d net.Dialer, _, _ string) (net.Conn, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	// Only the monitor's own dials have a timeout, within which the kernel tries three times.
+	err := w.dialError()
+	for retries := 2; d.Timeout != 0 && err != nil && retries > 0; retries-- {
+		err = w.dialError()
+	}
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Err: err}
+	}
+
+	if d.Timeout != 0 {
+		w.probes++
+	}
+	conn, _ := net.Pipe()
+	return conn, nil
 }
+
+func (w *world) failDials(err error) {
+	w.change(func() { w.dialError = func() error { return err } })
+}
+
+// request dials as the proxy does.
+func (w *world) request() { w.monitor.Dial(w.t.Context(), net.Dialer{}, "tcp", "n3:8000") }
 
 func (w *world) faults() string {
 	var faults []string
@@ -258,26 +283,42 @@ func TestExchangeTellsStalledHandshakeFromRefusal(t *testing.T) {
 	}
 }
 
-func TestUnreachableContainersAreFoundWithOneConnection(t *testing.T) {
+func TestUnreachableContainersAreFoundWithFewConnections(t *testing.T) {
 	for _, failure := range []error{os.ErrDeadlineExceeded, syscall.ECONNREFUSED, syscall.EHOSTUNREACH} {
 		withMonitor(t, func(w *world) {
-			fail := func() { w.dial("n3:8000", &net.OpError{Op: "dial", Err: failure}) }
+			w.failDials(failure)
 
-			w.run(30*time.Second, "containers n3", fail)
-			w.run(time.Hour, "containers n3", fail)
-			if got := read(w, &w.ownerDials); got != 1 {
-				t.Errorf("the container got %d connections from its node, want 1", got)
+			w.run(15*time.Second, "containers n3", w.request)
+			w.run(time.Hour, "containers n3", w.request)
+
+			w.failDials(nil)
+			w.run(2*dialReviewInterval, "", idle)
+			w.run(time.Hour, "", w.request)
+
+			if got := read(w, &w.probes); got != examinationRounds+1 {
+				t.Errorf("the container got %d probes, want %d", got, examinationRounds+1)
 			}
-
-			w.dial("n3:8001", nil)
-			w.run(time.Minute, "", idle)
 		})
 	}
 }
 
+// The proxy soon skips such a container, and then tries it only now and then.
+func TestFewFailedDialsAreEnough(t *testing.T) {
+	withMonitor(t, func(w *world) {
+		w.failDials(os.ErrDeadlineExceeded)
+		for range minFailedDials {
+			w.request()
+			time.Sleep(4 * time.Second)
+		}
+
+		w.run(dialReviewInterval, "containers n3", idle)
+	})
+}
+
 func TestFaultOutlastsItsContainersForAWhile(t *testing.T) {
 	withMonitor(t, func(w *world) {
-		w.run(30*time.Second, "containers n3", func() { w.dial("n3:8000", os.ErrDeadlineExceeded) })
+		w.failDials(os.ErrDeadlineExceeded)
+		w.run(30*time.Second, "containers n3", w.request)
 
 		w.change(func() { w.view = threeNodes() })
 		w.run(dialMemory-time.Minute, "containers n3", idle)
@@ -286,48 +327,45 @@ func TestFaultOutlastsItsContainersForAWhile(t *testing.T) {
 }
 
 func TestFailedDialsRaiseNoFalseAlarm(t *testing.T) {
-	fail := func(w *world) { w.dial("n3:8000", os.ErrDeadlineExceeded) }
 	loss := rand.New(rand.NewPCG(1, 2))
 
-	for name, step := range map[string]func(*world){
-		"the container's port is closed or its backlog full": func(w *world) {
-			w.change(func() { w.ownerConnects = false })
-			fail(w)
-		},
-		"another container there answers": func(w *world) {
-			fail(w)
-			w.dial("n3:8001", nil)
-		},
-		"the container is gone": func(w *world) { w.dial("n3:8005", syscall.ECONNREFUSED) },
-		"the node is down": func(w *world) {
-			w.change(func() { w.isLost = true })
-			fail(w)
-		},
-		"this node lacks descriptors": func(w *world) { w.dial("n3:8000", syscall.EMFILE) },
+	for name, prepare := range map[string]func(*world){
+		"its port is closed or its backlog full": func(w *world) { w.ownerConnects = false },
+		"the container is gone":                  func(w *world) { w.view = threeNodes() },
+		"the node is down":                       func(w *world) { w.isLost = true },
+		"this node lacks descriptors":            func(w *world) { w.dialError = func() error { return syscall.EMFILE } },
 		"15% of the packets are lost each way": func(w *world) {
-			if loss.Float64() < 1-0.85*0.85 {
-				fail(w)
-			} else {
-				w.dial("n3:8000", nil)
+			w.dialError = func() error {
+				if loss.Float64() < 1-0.85*0.85 {
+					return os.ErrDeadlineExceeded
+				}
+				return nil
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withMonitor(t, func(w *world) { w.run(time.Hour, "", func() { step(w) }) })
+			withMonitor(t, func(w *world) {
+				w.failDials(os.ErrDeadlineExceeded)
+				w.change(func() { prepare(w) })
+
+				for range 2000 {
+					w.request()
+					w.run(4*time.Second, "", idle)
+				}
+			})
 		})
 	}
 }
 
-func TestPortThatOpensLateRaisesNoFalseAlarm(t *testing.T) {
+func TestContainerThatAcceptsForAMomentRaisesNoFalseAlarm(t *testing.T) {
 	withMonitor(t, func(w *world) {
+		w.failDials(os.ErrDeadlineExceeded)
 		w.change(func() { w.ownerConnects = false })
-		w.run(time.Minute, "", func() { w.dial("n3:8000", syscall.ECONNREFUSED) })
 
-		w.change(func() { w.ownerConnects = true })
-		w.run(time.Minute, "", idle)
-
-		w.change(func() { w.ownerConnects = false })
-		w.run(time.Minute, "", func() { w.dial("n3:8000", syscall.ECONNREFUSED) })
+		for range 20 {
+			w.change(func() { w.acceptsOnce = true })
+			w.run(time.Minute, "", w.request)
+		}
 	})
 }
 

@@ -56,6 +56,14 @@ func problemsOfOthers(v *fsm.State, reports map[string]api.Report, self string) 
 	return out
 }
 
+// withoutGossipOfBrokenLinks removes the problems of gossip if they have a better explanation.
+func withoutGossipOfBrokenLinks(impaired []api.Impairment, findings []nodehealth.Finding) []api.Impairment {
+	if !slices.ContainsFunc(findings, nodehealth.Finding.IsBrokenLink) {
+		return impaired
+	}
+	return slices.DeleteFunc(impaired, func(i api.Impairment) bool { return i.What == "gossip" })
+}
+
 // unreportedMarks stands in for the impaired nodes that no other impairment names, because their reports are late.
 func unreportedMarks(v *fsm.State, reports map[string]api.Report, known []api.Impairment) (out []api.Impairment) {
 	for _, n := range v.Nodes {
@@ -121,7 +129,9 @@ func expectLostPeers(f nodehealth.Finding, problems []notify.Problem) {
 
 	for i, p := range problems {
 		node, isLost := strings.CutPrefix(p.Key, "node:")
-		if isLost && (node == f.Node || slices.Contains(f.Peers, node)) {
+		isLost = isLost && (node == f.Node || slices.Contains(f.Peers, node))
+
+		if isLost || p.Key == "gossip@"+p.Node {
 			problems[i].Expected = true
 		}
 	}

@@ -165,14 +165,16 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 
+	findings := nodehealth.Diagnose(v, measured)
 	s.Impaired = append(s.Impaired, onNode(sr.Self, sr.raftImpairments(leader, voters, unhealthy))...)
-	s.Impaired = append(s.Impaired, nodehealth.NetworkImpairments(v, nodehealth.Diagnose(v, measured))...)
+	s.Impaired = append(s.Impaired, nodehealth.NetworkImpairments(v, findings)...)
 	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
 	s.Impaired = append(s.Impaired, down...)
 	s.Impaired = append(s.Impaired, onNode(sr.Self, sr.nodeImpairments(v))...)
 	s.Impaired = append(s.Impaired, problemsOfOthers(v, reports, sr.Self)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, unreportedMarks(v, reports, s.Impaired)...)
+	s.Impaired = withoutGossipOfBrokenLinks(s.Impaired, findings)
 	s.Impaired = append(s.Impaired, statehash.Impairments(hashes)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
 	s.CodedNotes = slices.Concat(overloadNotes(v, measured, now), warningNotes(measured), sr.notes(v, reports))
