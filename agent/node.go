@@ -132,7 +132,7 @@ func (n *Node) wireMachine() {
 	n.monitor = nodehealth.NewMonitor(nodehealth.Config{
 		Self: n.cfg.NodeID, View: m.Views.View, IsRunning: m.Gossip.Hears,
 		DialPeer: m.Auth.Dial, Dial: n.network.Tunnel.Dial, RowAddr: n.rowAddr,
-		OwnerConnects: func(ctx context.Context, row fsm.Container) bool { return n.control.OwnerConnects(ctx, row) },
+		ConnectsFrom: m.Peers.ConnectsFrom,
 		EngineDown: func() time.Time {
 			_, since := n.worker.Impaired()
 			return since

@@ -260,6 +260,11 @@ func (p *Peers) CheckFrom(ctx context.Context, row fsm.Container, check control.
 	return p.probe(ctx, row.Node, row, check)
 }
 
+// ConnectsFrom reports whether a node is known to be able to connect to a row.
+func (p *Peers) ConnectsFrom(ctx context.Context, id string, row fsm.Container) bool {
+	return p.probe(ctx, id, row, control.ConnectCheck) == nil
+}
+
 func (p *Peers) probe(ctx context.Context, id string, row fsm.Container, check control.Check) error {
 	c, err := p.Client(id)
 	if err != nil {

@@ -62,7 +62,7 @@ func (c *Control) RunCheck(ctx context.Context, row fsm.Container, check Check) 
 	if check == listeningCheck {
 		return c.checkListening(ctx, row, sv.SpecOf(row))
 	}
-	if check == connectCheck {
+	if check == ConnectCheck {
 		return c.prober.probeOpenPort(ctx, c.cfg.DialAddr(v, row))
 	}
 	if isNew := check == newHealthCheck || check == newReadinessCheck; isNew && sv.RevisionOf(row).Trial == nil {

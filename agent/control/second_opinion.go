@@ -31,13 +31,8 @@ func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm
 	return health.OwnerAgrees
 }
 
-// connectCheck makes a row's node connect to it once.
-const connectCheck Check = "connect"
-
-// OwnerConnects reports whether a row's own node is known to be able to connect to it. Any node may ask.
-func (c *Control) OwnerConnects(ctx context.Context, row fsm.Container) bool {
-	return c.cfg.CheckFrom(ctx, row, connectCheck) == nil
-}
+// ConnectCheck makes a node connect to a row once. Unlike the other checks, it may run on any node.
+const ConnectCheck Check = "connect"
 
 // awaitsOpinion reports whether the next step for a row depends on a second opinion that has not been asked for.
 func (h *healthChecker) awaitsOpinion(v *fsm.State, sv fsm.Service, w *rowWatch) bool {

@@ -172,11 +172,16 @@ func (f Finding) Reason() string {
 		return "large packets are lost between " + link + ", while small ones arrive"
 	}
 
+	if f.isAboutOwnContainers() {
+		return f.Node + " cannot connect to its own containers, although other nodes can"
+	}
 	if f.Outbound {
 		return fmt.Sprintf("%s cannot connect to the containers on %s", f.Node, peers)
 	}
 	return fmt.Sprintf("%s cannot connect to the containers on %s, which answer there", peers, f.Node)
 }
+
+func (f Finding) isAboutOwnContainers() bool { return slices.Equal(f.Peers, []string{f.Node}) }
 
 // remedy says what is likely to repair a finding about the network.
 func (f Finding) remedy(v *fsm.State) string {
@@ -190,12 +195,15 @@ func (f Finding) remedy(v *fsm.State) string {
 			"and let ICMP through the firewalls"
 	}
 
-	ports := "TCP ports 8000 to 8999"
-	if v.WireGuard.Mode == fsm.WireGuardOn {
-		ports = "UDP port 7484"
+	rules := "FORWARD rules, and TCP ports 8000 to 8999 between the nodes"
+	if f.isAboutOwnContainers() {
+		rules = "INPUT and OUTPUT rules for Docker's bridges"
+	} else if v.WireGuard.Mode == fsm.WireGuardOn {
+		rules = "FORWARD rules, and UDP port 7484 between the nodes"
 	}
-	return "check its firewall's FORWARD rules, and " + ports + " between the nodes; " +
-		"if no container is left there to try, this is shown for " + fsm.FormatDuration(dialMemory) + " more"
+
+	return "check its firewall's " + rules + "; once those containers are gone, this is shown for another " +
+		fsm.FormatDuration(dialMemory)
 }
 
 // NetworkImpairments describes the findings about the network. A node lists the others among its own impairments.

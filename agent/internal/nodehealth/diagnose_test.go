@@ -61,6 +61,10 @@ func TestDiagnosisNamesTheNodeThatExplainsMostFaults(t *testing.T) {
 			[]string{"n1 containers n2", "n1 containers n3"},
 			[]string{"n1: n1 cannot connect to the containers on n2, n3"},
 		},
+		"a firewall in front of the bridge": {
+			[]string{"n2 containers n2", "n2 containers n2"},
+			[]string{"n2: n2 cannot connect to its own containers, although other nodes can"},
+		},
 		"two sick nodes": {
 			[]string{"n1 engine", "n2 docker-rules", "n2 forwarding"},
 			[]string{"n1: the container engine of n1 does not respond", "n2: Docker's iptables rules are gone on n2"},

@@ -15,8 +15,8 @@ import (
 )
 
 // Requests and health checks show whether a node's containers can be reached, so nothing connects to a container
-// until their dials have failed. They also fail to one that is starting, or whose backlog is full. But then its own
-// node cannot connect either.
+// until their dials have failed. They also fail to one that is starting, or whose backlog is full. But then a
+// witness cannot connect either: the container's own node or, on that node, another.
 
 const (
 	dialReviewInterval = 5 * time.Second
@@ -25,7 +25,7 @@ const (
 	minDialOutage  = 6 * time.Second
 	// maxDialGap ends a series of failures. The container may have worked in between.
 	maxDialGap = time.Minute
-	// In each round of an examination the owner must connect, and this node fail to. redialTimeout allows for
+	// In each round of an examination the witness must connect, and this node fail to. redialTimeout allows for
 	// several retransmissions, so packet loss does not do that.
 	examinationRounds = 3
 	redialTimeout     = 4 * time.Second
@@ -124,14 +124,15 @@ func (m *Monitor) reviewDials(ctx context.Context) {
 	}
 
 	v := m.cfg.View()
-	running := map[string]bool{}
-	rows := map[string]fsm.Container{} // by address
+	running := map[string]bool{m.cfg.Self: true}
 	for _, n := range m.runningPeers() {
 		running[n.ID] = true
-		for _, row := range v.RowsOn(n.ID) {
-			if row.Observed == fsm.Running {
-				rows[m.cfg.RowAddr(v, row)] = row
-			}
+	}
+
+	rows := map[string]fsm.Container{} // by address
+	for _, row := range v.Containers {
+		if running[row.Node] && row.Observed == fsm.Running {
+			rows[m.cfg.RowAddr(v, row)] = row
 		}
 	}
 
@@ -149,25 +150,34 @@ func (m *Monitor) reviewDials(ctx context.Context) {
 				m.isOutOfReach(ctx, s.addr) // a success ends the fault
 				return
 			}
-			m.dials.recordVerdict(s.addr, row.Node, m.isReachableOnlyLocally(ctx, s.addr, row))
+			m.dials.recordVerdict(s.addr, row.Node, m.isReachableOnlyByWitness(ctx, s.addr, row))
 		})
 	}
 	examinations.Wait()
 }
 
-func (m *Monitor) isReachableOnlyLocally(ctx context.Context, addr string, row fsm.Container) bool {
+func (m *Monitor) isReachableOnlyByWitness(ctx context.Context, addr string, row fsm.Container) bool {
 	for range examinationRounds {
-		if !m.ownerConnects(ctx, row) || !m.isOutOfReach(ctx, addr) {
+		if !m.witnessConnects(ctx, row) || !m.isOutOfReach(ctx, addr) {
 			return false
 		}
 	}
 	return true
 }
 
-func (m *Monitor) ownerConnects(ctx context.Context, row fsm.Container) bool {
+func (m *Monitor) witnessConnects(ctx context.Context, row fsm.Container) bool {
+	witness := row.Node
+	if witness == m.cfg.Self {
+		peers := m.runningPeers()
+		if len(peers) == 0 {
+			return false
+		}
+		witness = peers[0].ID
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, dialReviewInterval)
 	defer cancel()
-	return m.cfg.OwnerConnects(ctx, row)
+	return m.cfg.ConnectsFrom(ctx, witness, row)
 }
 
 // isOutOfReach dials once. Only a success is recorded, so that a fault does not keep itself alive.

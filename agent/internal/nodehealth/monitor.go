@@ -37,8 +37,8 @@ type Config struct {
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 	// RowAddr returns the address at which this node reaches a row.
 	RowAddr func(*fsm.State, fsm.Container) string
-	// OwnerConnects reports whether a row's own node can connect to it.
-	OwnerConnects func(context.Context, fsm.Container) bool
+	// ConnectsFrom reports whether another node can connect to a row.
+	ConnectsFrom func(ctx context.Context, node string, row fsm.Container) bool
 
 	// These return since when that has been so, or zero.
 	EngineDown, StopFails, DockerRulesGone func() time.Time

@@ -41,16 +41,16 @@ type world struct {
 	t       *testing.T
 	monitor *Monitor
 
-	mu            sync.Mutex
-	view          *fsm.State
-	path          path
-	isLost        bool // to gossip
-	ownerConnects bool
-	acceptsOnce   bool         // the owner's next connection succeeds
-	dialError     func() error // of this node's dials to containers
-	probes        int          // connections that have reached the container, and were nobody's request
-	engineDown    time.Time
-	hasBridge     bool
+	mu              sync.Mutex
+	view            *fsm.State
+	path            path
+	isLost          bool // to gossip
+	witnessConnects bool
+	acceptsOnce     bool         // the witness's next connection succeeds
+	dialError       func() error // of this node's dials to containers
+	probes          int          // connections that have reached the container, and were nobody's request
+	engineDown      time.Time
+	hasBridge       bool
 }
 
 func (w *world) change(f func()) {
@@ -77,9 +77,9 @@ func withMonitor(t *testing.T, test func(*world)) {
 	forwardingFile := filepath.Join(t.TempDir(), "ip_forward")
 
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, view: viewWithContainer(), ownerConnects: true, hasBridge: true}
+		w := &world{t: t, view: viewWithContainer(), witnessConnects: true, hasBridge: true}
 		w.monitor = NewMonitor(Config{
-			Self: "n1", DialPeer: w.dialPeer, Dial: w.dialContainer, OwnerConnects: w.askOwner,
+			Self: "n1", DialPeer: w.dialPeer, Dial: w.dialContainer, ConnectsFrom: w.askWitness,
 			ForwardingFile: forwardingFile,
 
 			View:            func() *fsm.State { return read(w, &w.view) },
@@ -144,11 +144,15 @@ func (w *world) serve(conn net.Conn, node string) {
 	}
 }
 
-func (w *world) askOwner(context.Context, fsm.Container) bool {
+func (w *world) askWitness(_ context.Context, node string, _ fsm.Container) bool {
+	if node == "n1" {
+		w.t.Error("n1 is its own witness")
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	connects := w.ownerConnects || w.acceptsOnce
+	connects := w.witnessConnects || w.acceptsOnce
 	w.acceptsOnce = false
 	if connects {
 		w.probes++
@@ -315,6 +319,17 @@ func TestFewFailedDialsAreEnough(t *testing.T) {
 	})
 }
 
+func TestOwnContainersAreExaminedWithAnotherNode(t *testing.T) {
+	withMonitor(t, func(w *world) {
+		v := viewWithContainer()
+		v.Containers[0].Node = "n1"
+		w.change(func() { w.view = v })
+		w.failDials(os.ErrDeadlineExceeded)
+
+		w.run(15*time.Second, "containers n1", func() { w.monitor.Dial(t.Context(), net.Dialer{}, "tcp", "n1:8000") })
+	})
+}
+
 func TestFaultOutlastsItsContainersForAWhile(t *testing.T) {
 	withMonitor(t, func(w *world) {
 		w.failDials(os.ErrDeadlineExceeded)
@@ -330,10 +345,12 @@ func TestFailedDialsRaiseNoFalseAlarm(t *testing.T) {
 	loss := rand.New(rand.NewPCG(1, 2))
 
 	for name, prepare := range map[string]func(*world){
-		"its port is closed or its backlog full": func(w *world) { w.ownerConnects = false },
+		"its port is closed or its backlog full": func(w *world) { w.witnessConnects = false },
 		"the container is gone":                  func(w *world) { w.view = threeNodes() },
 		"the node is down":                       func(w *world) { w.isLost = true },
-		"this node lacks descriptors":            func(w *world) { w.dialError = func() error { return syscall.EMFILE } },
+		"this node lacks descriptors": func(w *world) {
+			w.dialError = func() error { return syscall.EMFILE }
+		},
 		"15% of the packets are lost each way": func(w *world) {
 			w.dialError = func() error {
 				if loss.Float64() < 1-0.85*0.85 {
@@ -360,7 +377,7 @@ func TestFailedDialsRaiseNoFalseAlarm(t *testing.T) {
 func TestContainerThatAcceptsForAMomentRaisesNoFalseAlarm(t *testing.T) {
 	withMonitor(t, func(w *world) {
 		w.failDials(os.ErrDeadlineExceeded)
-		w.change(func() { w.ownerConnects = false })
+		w.change(func() { w.witnessConnects = false })
 
 		for range 20 {
 			w.change(func() { w.acceptsOnce = true })

@@ -75,10 +75,11 @@ type Service struct {
 // Suspect makes the leader check a row now.
 func (p *Service) Suspect(r api.RowRef) { p.Control.Suspect(r.Service, r.Number, r.Generation) }
 
-// Probe checks the health of a container on this node.
+// Probe checks the health of a container on this node, or that this node can connect to any container.
 func (p *Service) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, error) {
 	row, ok := p.Views.Committed().Container(r.Service, r.Number)
-	if !ok || row.Generation != r.Generation || row.Node != p.Views.Self {
+	mayRunHere := row.Node == p.Views.Self || control.Check(r.Check) == control.ConnectCheck
+	if !ok || row.Generation != r.Generation || !mayRunHere {
 		return api.ProbeResult{}, fmt.Errorf("%w: %s/%d generation %d on node %s",
 			fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.Views.Self)
 	}
