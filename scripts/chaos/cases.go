@@ -16,7 +16,7 @@ const (
 // Cases returns all cases, starting with those that affect the leader.
 func Cases() []Case {
 	return slices.Concat(leaderCases(), followerCases(), networkCases(), diskCases(), clockCases(), containerCases(), loadCases(),
-		operatorCases())
+		operatorCases(), impairedNodeCases(), falseAlarmCases())
 }
 
 func leaderCases() []Case {

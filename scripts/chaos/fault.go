@@ -23,11 +23,16 @@ type Fault struct {
 	// AddsLoad means that the fault sends extra requests. Overloads means that it sends more than
 	// the service can handle.
 	AddsLoad, Overloads bool
+	// DropsRequests means that requests between machines may fail for as long as the fault lasts.
+	DropsRequests bool
+	// Impairs is the kind of impairment for which the fault may get a node named, if any.
+	Impairs string
 
 	inject, revert action
-	fixture        *fixture // set up before the case and torn down after it
-	timed          bool     // the command records its own start and end times
-	writesLedger   bool     // writes to the ledger once
+	fixtures       []*fixture // set up before the case and torn down after it
+	timed          bool       // the command records its own start and end times
+	recorded       bool       // the command leaves its output in outputFile
+	writesLedger   bool       // writes to the ledger once
 }
 
 // action is an operation on a machine.
@@ -103,11 +108,33 @@ func timedFault(name, prepare, inject, revert string) Fault {
 	return f
 }
 
-// withFixture returns f with a required fixture.
-func (f Fault) withFixture(s *fixture) Fault { f.fixture = s; return f }
+// The output of a recorded command ends with a line that has its exit code.
+const (
+	outputFile    = "/run/recorded"
+	exitCodeLabel = "exit code "
+)
+
+// recordedCommand returns an operator's command whose output and exit code are left to a property.
+func recordedCommand(name, command string) Fault {
+	f := shellFault(name, "set +e; exec &>"+outputFile+"\n"+command+"\necho "+exitCodeLabel+"$?", "")
+	f.recorded = true
+	return f
+}
+
+// withFixture returns f with a further required fixture. Fixtures are set up in this order.
+func (f Fault) withFixture(s *fixture) Fault {
+	f.fixtures = append(slices.Clone(f.fixtures), s)
+	return f
+}
 
 // losesMachine marks a fault that makes the machine unreachable for clients. killsContainers and
 // hangsContainer mark faults that containers do not survive.
 func losesMachine(f Fault) Fault    { f.MachineLost, f.KillsContainers = true, true; return f }
 func killsContainers(f Fault) Fault { f.KillsContainers = true; return f }
 func hangsContainer(f Fault) Fault  { f.Hangs = true; return killsContainers(f) }
+
+// impairsEngine and impairsNetwork mark faults for which a node may be named.
+func impairsEngine(f Fault) Fault  { f.Impairs = impairedEngine; return f }
+func impairsNetwork(f Fault) Fault { f.Impairs = impairedNetwork; return f }
+
+func dropsRequests(f Fault) Fault { f.DropsRequests = true; return f }

@@ -16,11 +16,13 @@ var (
 	// The engine keeps an image while a container uses it, so orchd is paused until both are gone.
 	imageRemoved = killsContainers(shellFault("an image is removed, with its containers", "i="+containerImage+`; p=$(systemctl show -P MainPID orchd); trap "kill -CONT $p" EXIT; kill -STOP $p
 docker rm -f $(docker ps -aq --filter ancestor=$i); docker rmi -f $i; ! docker image inspect $i`, ""))
-	allRemoved      = killsContainers(shellFault("all containers are removed", "docker rm -f "+allContainers, ""))
-	engineStopped   = killsContainers(shellFault("the Docker Engine is stopped", "systemctl stop docker.socket docker", "systemctl start docker"))
-	engineRestarted = killsContainers(shellFault("the Docker Engine is restarted", "systemctl restart docker", ""))
+	allRemoved    = killsContainers(shellFault("all containers are removed", "docker rm -f "+allContainers, ""))
+	engineStopped = stopsEngine(shellFault("the Docker Engine is stopped",
+		"systemctl stop docker.socket docker", "systemctl start docker"))
+	engineRestarted = stopsEngine(shellFault("the Docker Engine is restarted", "systemctl restart docker", ""))
 	// The lab has only one Docker release, so the binaries are replaced with identical copies.
-	engineUpgraded = killsContainers(shellFault("the Docker Engine's binaries are replaced, and it is restarted with containerd",
+	engineUpgraded = stopsEngine(shellFault(
+		"the Docker Engine's binaries are replaced, and it is restarted with containerd",
 		"for p in $(which dockerd containerd containerd-shim-runc-v2 runc); do cp -p $p $p.new; mv $p.new $p; done; systemctl restart containerd docker", ""))
 	slowToStart  = replacementFault("its replacement hangs for 8 s at startup", "docker pause $c; sleep 8; docker unpause $c; break")
 	exitsAtStart = replacementFault("every replacement exits at startup", "docker kill $c")
@@ -45,6 +47,8 @@ echo 1000 >/proc/$p/oom_score_adj
 	logFlood = shellFault("a container floods its log", "p=$(docker inspect -f '{{.State.Pid}}' "+oneContainer+`)
 timeout 10 setpriv --reuid 10001 --regid 10001 --clear-groups --inh-caps=-all --bounding-set=-all bash -c "yes 'a line that floods the log' >/proc/$p/fd/1" || [ $? = 124 ]`, "")
 )
+
+func stopsEngine(f Fault) Fault { return impairsEngine(killsContainers(f)) }
 
 // replacementFault kills a container and runs a command for each container that starts afterwards,
 // with $c set to its ID.

@@ -12,8 +12,8 @@ import (
 var (
 	cpuStarved = shellFault("every core is busy",
 		backgroundCommand("busy")+"bash -c 'for i in $(seq $(nproc)); do while :; do :; done & done; wait'", "systemctl stop busy")
-	requestFlood = Fault{Name: "requests arrive at ten times the service's capacity", AddsLoad: true, Overloads: true, fixture: cpuLimited,
-		inject: runFlood}
+	requestFlood = Fault{Name: "requests arrive at ten times the service's capacity", AddsLoad: true, Overloads: true,
+		inject: runFlood}.withFixture(cpuLimited)
 	busyClients = stressFault("200 clients send requests as fast as they can", "requests")
 	idleClients = stressFault("10,000 clients hold idle connections", "idle")
 	slowClients = stressFault("1,000 clients send endless request bodies", "slow")

@@ -10,18 +10,20 @@ import (
 // Network faults. Clients can still reach a machine that is only partitioned from the other
 // machines.
 var (
-	disconnected    = losesMachine(Fault{Name: "the machine is disconnected", inject: (*machines.Machine).Disconnect, revert: (*machines.Machine).Reconnect})
-	partitioned     = killsContainers(dropPackets("the machine is partitioned from the others", "-s $PEERS", "-d $PEERS"))
-	inboundDropped  = killsContainers(dropPackets("the machine receives nothing from the others", "-s $PEERS", "-"))
-	outboundDropped = killsContainers(dropPackets("the others receive nothing from the machine", "-", "-d $PEERS"))
+	disconnected = impairsNetwork(losesMachine(Fault{Name: "the machine is disconnected",
+		inject: (*machines.Machine).Disconnect, revert: (*machines.Machine).Reconnect}))
+	partitioned     = breaksLinks(dropPackets("the machine is partitioned from the others", "-s $PEERS", "-d $PEERS"))
+	inboundDropped  = breaksLinks(dropPackets("the machine receives nothing from the others", "-s $PEERS", "-"))
+	outboundDropped = breaksLinks(dropPackets("the others receive nothing from the machine", "-", "-d $PEERS"))
 	raftBlocked     = dropPackets("Raft traffic is blocked", "-p tcp -m multiport --ports 7481", "-p tcp -m multiport --ports 7481")
 	gossipBlocked   = shellFault("gossip traffic is blocked",
 		"for p in tcp udp; do iptables -w -t raw -I PREROUTING -i eth0 -p $p -m multiport --ports 7482 -j DROP; iptables -w -t mangle -I POSTROUTING -o eth0 -p $p -m multiport --ports 7482 -j DROP; done",
 		"for p in tcp udp; do iptables -w -t raw -D PREROUTING -i eth0 -p $p -m multiport --ports 7482 -j DROP; iptables -w -t mangle -D POSTROUTING -o eth0 -p $p -m multiport --ports 7482 -j DROP; done")
-	linkCut             = killsContainers(dropPackets("the link to one other machine is cut", "-s $NEXT", "-d $NEXT"))
-	nextPeerDropped     = killsContainers(dropPackets("packets from the next machine are dropped", "-s $NEXT", "-"))
-	previousPeerDropped = killsContainers(dropPackets("packets from the previous machine are dropped", "-s $LAST", "-"))
-	containersBlocked   = killsContainers(dropPackets("the containers on the other machines are unreachable", "-", "-d $PEERS -p tcp --dport 8000:8999"))
+	linkCut             = breaksLinks(dropPackets("the link to one other machine is cut", "-s $NEXT", "-d $NEXT"))
+	nextPeerDropped     = breaksLinks(dropPackets("packets from the next machine are dropped", "-s $NEXT", "-"))
+	previousPeerDropped = breaksLinks(dropPackets("packets from the previous machine are dropped", "-s $LAST", "-"))
+	containersBlocked   = breaksLinks(dropPackets("the containers on the other machines are unreachable",
+		"-", "-d $PEERS -p tcp --dport 8000:8999"))
 	// netem is not used because some kernels lack it. The final ping confirms that packets are
 	// delayed.
 	packetDelay = shellFault("each packet takes 100 ms ± 50 ms",
@@ -51,3 +53,6 @@ func dropPackets(name, inbound, outbound string) Fault {
 	}
 	return shellFault(name, strings.Join(inject, "; "), strings.Join(revert, "; "))
 }
+
+// breaksLinks marks a fault that keeps some nodes from reaching each other, or each other's containers.
+func breaksLinks(f Fault) Fault { return impairsNetwork(killsContainers(f)) }

@@ -18,6 +18,7 @@ type fixture struct {
 	specReplacements []string // old and new pairs to replace in the service's spec; the service is recreated
 
 	deploy, remove func(*Harness, context.Context) error // for further services
+	visitsShop     bool                                  // clients also send requests to shopHost
 }
 
 const (
@@ -72,8 +73,10 @@ func recreateService(pairs ...string) action {
 // requiredFixtures returns the distinct fixtures that a schedule needs.
 func requiredFixtures(steps []Step) (all []*fixture) {
 	for _, s := range steps {
-		if need := s.Fault.fixture; need != nil && !slices.Contains(all, need) {
-			all = append(all, need)
+		for _, need := range s.Fault.fixtures {
+			if !slices.Contains(all, need) {
+				all = append(all, need)
+			}
 		}
 	}
 	return all

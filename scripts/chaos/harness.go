@@ -97,6 +97,7 @@ func (h *Harness) installTool(ctx context.Context, container string) error {
 type clusterStatus struct {
 	Quorum   bool
 	Nodes    []nodeStatus
+	Impaired []observed.Impairment
 	Services []struct {
 		Name             string
 		Desired, Healthy int
@@ -127,6 +128,11 @@ func (s clusterStatus) checkHealthy(nodes int) error {
 	for _, n := range s.Nodes {
 		if n.Status != "alive" || n.Role == "nonvoter" {
 			problems = append(problems, strings.Join([]string{n.ID, n.Status, n.Role}, " "))
+		}
+	}
+	for _, i := range s.Impaired {
+		if namesNode(i) {
+			problems = append(problems, i.Reason)
 		}
 	}
 	for _, v := range s.Services {

@@ -80,7 +80,8 @@ func (r *caseRun) resolveTarget(t Target) ([]*machines.Machine, error) {
 func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error, err error) {
 	r.logf("%5.1f s  %s: %s", r.elapsedSeconds(), m.Instance, f.Name)
 	injection := Injection{Fault: f.Name, Node: m.Instance, IP: m.IP, MachineLost: f.MachineLost, KillsContainers: f.KillsContainers,
-		Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, From: nowMicros()}
+		Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, DropsRequests: f.DropsRequests,
+		Impairs: f.Impairs, From: nowMicros()}
 	err = f.inject(m, r.ctx)
 	injection.Injected = nowMicros()
 	if f.timed && err == nil {
@@ -89,6 +90,9 @@ func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error
 			_, err = fmt.Sscan(text, &injection.From, &injection.Done)
 			injection.Injected = injection.Done + effectDelay.Microseconds()
 		}
+	}
+	if f.recorded && err == nil {
+		injection.Output, err = m.Exec(r.ctx, "cat "+outputFile)
 	}
 	r.mu.Lock()
 	if f.writesLedger {

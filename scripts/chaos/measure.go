@@ -23,6 +23,8 @@ type Measurements struct {
 	CaughtUp *float64 `json:"equal,omitempty"`
 	// ShopRecovered is the time from Redis being healthy elsewhere until the shop serves all visitors again.
 	ShopRecovered *float64 `json:"shop_recovered,omitempty"`
+	// Named has the seconds until each node, the dashboard and a notification named the node of the first fault.
+	Named map[string]float64 `json:"named,omitempty"`
 }
 
 // Measure computes the measurements of a record.
@@ -76,6 +78,7 @@ func Measure(r *Record) Measurements {
 		m.NewLeader = after(won[0].At) // the journal is more precise than a sample
 	}
 	m.CaughtUp = catchUpTime(r, first)
+	m.Named = namingTimes(r)
 	if took, err := shopRecoveryTime(r); err == nil {
 		m.ShopRecovered = new(took.Seconds())
 	}
@@ -115,7 +118,10 @@ const (
 	causeMachineLost = "sent to a lost machine"
 	causeInFlight    = "in flight on a failed container or node"
 	causeOverload    = "rejected or timed out under overload"
+	causeDropped     = "sent while the network dropped packets"
 )
+
+var acceptableCauses = []string{causeMachineLost, causeInFlight, causeOverload, causeDropped}
 
 // failureCause returns the injected fault that explains a failed request, or else the client's
 // error.
@@ -134,6 +140,9 @@ func failureCause(r *Record, q observed.Request) string {
 		if injection.Hangs && q.End() >= injection.From && q.Took >= observed.RequestTimeout.Microseconds() &&
 			q.At <= r.outOfRotationAfter(injection.From) {
 			return causeInFlight
+		}
+		if injection.DropsRequests && q.At <= injection.Reverted && q.End() >= injection.From {
+			return causeDropped
 		}
 		if injection.Overloads && q.At <= injection.Injected && q.End() >= injection.From &&
 			(q.Code == http.StatusServiceUnavailable || q.Took >= observed.RequestTimeout.Microseconds()) {

@@ -32,7 +32,10 @@ type Record struct {
 
 	ComparisonError string `json:"comparison_error,omitempty"` // of the nodes' own comparison of their states
 
-	shopRequests []observed.Request // see redisShop
+	Notifications []observed.Notification `json:"notifications,omitempty"` // see webhookTarget
+
+	shopRequests []observed.Request           // see redisShop
+	statuses     map[string][]observed.Status // by node, and of dashboardSource
 }
 
 // Node holds the samples of one node.
@@ -54,6 +57,9 @@ type Injection struct {
 	Hangs           bool   `json:"hangs,omitempty"`
 	AddsLoad        bool   `json:"presses,omitempty"`
 	Overloads       bool   `json:"overloads,omitempty"`
+	DropsRequests   bool   `json:"drops_requests,omitempty"`
+	Impairs         string `json:"impairs,omitempty"`
+	Output          string `json:"output,omitempty"` // of a recorded command
 	// The inject command ran from From to Injected, and the revert command from Reverting to
 	// Reverted (0 if there was none). Clients resumed at ClientsBack.
 	From        int64 `json:"from"`

@@ -17,6 +17,7 @@ import (
 // need a free thread, so no restart hides threads that hang.
 const (
 	shopHost  = "redis-shop.example.com"
+	shopName  = "redis-shop"
 	redisName = "cache"
 
 	redisSpec = `name: cache
@@ -48,7 +49,7 @@ var shopSource string
 const shopRecoveryLimit = 15 * time.Second
 
 var (
-	redisShop    = &fixture{deploy: (*Harness).deployShop, remove: (*Harness).removeShop}
+	redisShop    = &fixture{deploy: (*Harness).deployShop, remove: (*Harness).removeShop, visitsShop: true}
 	shopRecovers = property{"the shop serves again soon after Redis is healthy", checkShopRecovers}
 )
 
@@ -61,6 +62,10 @@ func redisLostCase() Case {
 }
 
 func (h *Harness) deployShop(ctx context.Context) error {
+	return h.deployWithShopImage(ctx, redisSpec, fmt.Sprintf(shopSpec, shopSource))
+}
+
+func (h *Harness) deployWithShopImage(ctx context.Context, specs ...string) error {
 	const load = `set -eo pipefail; image=$(scripts/chaos/redis-image)
 for machine; do
   docker exec $machine docker image inspect $image &>/dev/null ||
@@ -76,7 +81,7 @@ done`
 		return fmt.Errorf("load the image of Redis: %w\n%s", err, out)
 	}
 
-	for _, spec := range []string{redisSpec, fmt.Sprintf(shopSpec, shopSource)} {
+	for _, spec := range specs {
 		if _, err := h.Machines[0].Exec(ctx, "orchctl apply --yes --wait 5m -f - <<'END'\n"+spec+"END"); err != nil {
 			return err
 		}
@@ -86,7 +91,7 @@ done`
 
 // removeShop may be called twice.
 func (h *Harness) removeShop(ctx context.Context) (err error) {
-	for _, name := range []string{"redis-shop", redisName} {
+	for _, name := range []string{shopName, redisName} {
 		exists := "orchctl history " + name + " &>/dev/null"
 		remove := "if " + exists + "; then orchctl delete --yes " + name + "; fi; " + retryCommand("! "+exists)
 		err = errors.Join(err, shellAction(remove)(h.Machines[0], ctx))

@@ -74,6 +74,9 @@ func PrintTable(w io.Writer, results []Result) error {
 			fmt.Fprintf(w, "%s: the shop served again %s after Redis was healthy\n",
 				r.Case, formatSeconds(r.ShopRecovered))
 		}
+		for _, source := range slices.Sorted(maps.Keys(r.Named)) {
+			fmt.Fprintf(w, "%s: %s named the node after %.1f s\n", r.Case, source, r.Named[source])
+		}
 		for _, f := range r.Findings {
 			fmt.Fprintf(w, "%s: FAIL: %s: %s\n", r.Case, f.Property, f.What)
 		}

@@ -34,7 +34,8 @@ type caseRun struct {
 	targets    map[Target]*machines.Machine
 	watchers   map[*machines.Machine]*toolStream[observed.Sample]
 	client     *toolStream[observed.Request]
-	shopClient *toolStream[observed.Request] // nil without redisShop
+	shopClient *toolStream[observed.Request] // nil unless a fixture visits the shop
+	reports    reportWatchers
 
 	mu       sync.Mutex
 	record   *Record
@@ -70,6 +71,8 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	if err := r.chooseTargets(seed); err != nil {
 		return nil, err
 	}
+	fixtures := requiredFixtures(c.Steps(seed))
+	r.watchReports(watchCtx, fixtures)
 	baseline, err := r.baselineSamples()
 	if err != nil {
 		return nil, err
@@ -79,7 +82,7 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	defer stopLoad()
 	r.record.Began = nowMicros()
 	r.client = startTool[observed.Request](loadCtx, h.Client, "visit", serviceHost)
-	if slices.Contains(requiredFixtures(c.Steps(seed)), redisShop) {
+	if slices.ContainsFunc(fixtures, func(f *fixture) bool { return f.visitsShop }) {
 		r.shopClient = startTool[observed.Request](loadCtx, h.Client, "visit", shopHost)
 	}
 	r.updateClients()
@@ -91,6 +94,7 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	scheduleErr := r.runSchedule(c.Steps(seed))
 	if scheduleErr == nil {
 		r.waitForRecovery(c)
+		r.waitForReportsToEnd()
 		r.pause(trailingLoad)
 	}
 	stopLoad()
@@ -114,6 +118,8 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	r.collectFinalState(baseline)
 	r.compareStates()
 	stopWatchers()
+	r.reports.waitAll()
+	r.copyReports()
 	for i, m := range h.Machines {
 		r.record.Nodes[i].Samples = r.watchers[m].waitAll()
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"os/exec"
+	"slices"
 	"sync"
 	"time"
 )
@@ -98,6 +99,13 @@ func (s *toolStream[T]) send(command string) {
 func (s *toolStream[T]) waitAll() []T {
 	<-s.ended
 	return s.values
+}
+
+// all returns the values so far.
+func (s *toolStream[T]) all() []T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.values)
 }
 
 // last returns the most recent value.

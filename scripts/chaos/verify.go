@@ -24,6 +24,7 @@ var commonProperties = []property{
 	{"the nodes find their states equal", checkComparison},
 	{"state invariants hold", checkInvariants},
 	{"no volume is reported as gone back in time", checkNoOutdatedVolumes},
+	{"no node is named unless its network or engine is broken", checkNoFalseAlarms},
 	{"each turn is issued once", checkUniqueTurns},
 	{"writes are linearizable", checkLinearizable},
 	{"one leader per term", checkOneLeaderPerTerm},
@@ -183,7 +184,7 @@ func checkFailedRequests(r *Record) (violations []string) {
 		if !q.Failed() {
 			continue
 		}
-		if cause := failureCause(r, q); cause != causeMachineLost && cause != causeInFlight && cause != causeOverload {
+		if cause := failureCause(r, q); !slices.Contains(acceptableCauses, cause) {
 			violations = append(violations, fmt.Sprintf("request at %.2f s through %s failed after %.2f s: %s", float64(q.At-r.Began)/1e6, q.To, float64(q.Took)/1e6, cause))
 		}
 	}

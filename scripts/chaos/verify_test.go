@@ -110,6 +110,10 @@ func TestEveryPropertyCanFail(t *testing.T) {
 		{"no volume is reported as gone back in time", "n1: db went back", func(r *Record) {
 			r.FinalStates[0].State.Events = []fsm.Event{{Kind: fsm.EventVolumeOutdated, Reason: "db went back"}}
 		}},
+		{"no node is named unless its network or engine is broken", "n2 was marked: no response", func(r *Record) {
+			marked := fsm.Event{Index: 800, Kind: eventNodeImpaired, Node: "n2", Reason: "no response"}
+			r.FinalStates[0].State.Events = []fsm.Event{marked}
+		}},
 		{"state invariants hold", "share port 8201", func(r *Record) { r.FinalStates[0].State.Containers[1].Port = 8201 }},
 		{"each turn is issued once", "turn 5 went to chaos/1 through 10.0.0.2 and to chaos/2 through 10.0.0.3", func(r *Record) {
 			r.Requests = append(r.Requests, observed.Request{At: r.Began, To: "10.0.0.3", Code: 200, Container: "chaos/2", Turn: "5 exact"})

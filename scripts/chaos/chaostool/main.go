@@ -1,8 +1,9 @@
 // Command chaostool is the helper that package chaos runs on the machines of a lab.
 //
 // The subcommand "visit" sends requests, "watch" samples a node, and "write" updates a service
-// repeatedly. These three print their observations as JSON lines (see package observed). "press"
-// and "flood" generate heavy load. All five exit when standard input is closed. "delay" slows the
+// repeatedly. "status", "dashboard" and "webhook" follow what the cluster tells its users.
+// These six print their observations as JSON lines (see package observed). "press"
+// and "flood" generate heavy load. All eight exit when standard input is closed. "delay" slows the
 // network and "squat" occupies a port; both run as services until they are stopped. "compact"
 // shrinks a raft.db.
 package main
@@ -54,6 +55,12 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 		return runClients(ctx, args[1], commands, emit)
 	case len(args) == 1 && args[0] == "watch":
 		return watchNode(ctx, emit)
+	case len(args) == 1 && args[0] == "status":
+		return watchStatus(ctx, emit)
+	case len(args) == 1 && args[0] == "dashboard":
+		return watchDashboard(ctx, emit)
+	case len(args) == 1 && args[0] == "webhook":
+		return receiveNotifications(ctx, emit)
 	case len(args) == 2 && args[0] == "write":
 		return runWriter(ctx, args[1], emit)
 	case len(args) == 4 && args[0] == "flood":
@@ -73,7 +80,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 		}
 		return l.run(ctx, args[2], args[3], duration)
 	}
-	return errors.New("usage: chaostool visit HOST | watch | write NAME | press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR | compact FILE")
+	return errors.New("usage: chaostool visit HOST | watch | status | dashboard | webhook | write NAME | " +
+		"press LOAD ADDR HOST DURATION | flood ADDRS HOST DURATION | delay MEAN JITTER | squat ADDR | compact FILE")
 }
 
 // newEmitter returns a function that prints a value as a JSON line. It is safe for concurrent use.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -26,9 +25,7 @@ const (
 
 // watchNode samples this machine's node until ctx is done.
 func watchNode(ctx context.Context, emit func(any)) error {
-	api := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", apiSocket)
-	}}}
+	api := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: dialAPI}}
 	metricsClient := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableCompression: true}}
 	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()

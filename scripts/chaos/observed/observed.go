@@ -42,6 +42,8 @@ type Row struct {
 	Status     bool   `json:"status"`
 	Generation uint64 `json:"generation"`
 	Phase      string `json:"phase"`
+	// StopSkipped is set if an update went on although this container could not be stopped.
+	StopSkipped bool `json:"stop_skipped,omitempty"`
 }
 
 // Sample is a node's state at one moment. If the node did not respond, only At and Fault are set.
@@ -82,4 +84,31 @@ scale: {min: 1, max: 1}
 rollout: {steady: 1s, healthy_within: 2m}
 headers: {X-Line: %q}
 `, line)
+}
+
+// WebhookPort is where the lab's client receives notifications.
+const WebhookPort = "9099"
+
+// Status is what a node or the dashboard reports at one moment. If it did not respond, only At and Fault are set.
+type Status struct {
+	At       int64        `json:"at"`
+	Fault    string       `json:"fault,omitempty"`
+	Impaired []Impairment `json:"impaired,omitempty"`
+	Texts    []string     `json:"texts,omitempty"` // the notes, and the alerts about requests
+}
+
+// Impairment is a problem in a status.
+type Impairment struct {
+	What    string `json:"what"`
+	Node    string `json:"node,omitempty"`
+	Reason  string `json:"reason"`
+	Meaning string `json:"meaning"`
+}
+
+// Notification is a message that the webhook has received.
+type Notification struct {
+	At   int64  `json:"at"`
+	Type string `json:"type"`
+	Key  string `json:"key"`
+	Text string `json:"text"` // the summary and the advice
 }

@@ -5,6 +5,7 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 import redis  # type: ignore[import]
 
 THREADS = 4
+PAGE = b"x" * 4096  # needs full packets
 cache = redis.Redis(host="cache")
 
 
@@ -18,6 +19,7 @@ def fill_pool() -> None:
 
 def application(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
     fill_pool()
+    cache.echo(PAGE)
     body = b"%d\n" % cache.incr("visitors")
     start_response("200 OK", [("Content-Length", str(len(body)))])
     return [body]
