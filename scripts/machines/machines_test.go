@@ -98,6 +98,15 @@ func (s *scenario) waitForService() {
 	s.must(s.WaitForService(s.ctx))
 }
 
+// expectNoImpairedNode checks that no node was ever marked as half working, and that no status names one.
+func (s *scenario) expectNoImpairedNode() {
+	s.t.Helper()
+	for _, m := range s.Machines {
+		s.runOn(m, `reports=$(orchctl events; orchctl status)
+if grep -E 'node-impaired|IMPAIRED +(network|engine)' <<<"$reports" >&2; then exit 1; fi`)
+	}
+}
+
 // otherMachine returns a machine other than the given instance.
 func (s *scenario) otherMachine(instance string) *machines.Machine {
 	return s.Machines[slices.IndexFunc(s.Machines, func(m *machines.Machine) bool { return m.Instance != instance })]
@@ -200,6 +209,7 @@ func TestMachines(t *testing.T) {
 	s.logProgress("a machine is upgraded")
 	s.must(s.Machines[1].Reboot(s.ctx))
 	s.waitForCluster()
+	s.expectNoImpairedNode()
 	s.logProgress("a machine has rebooted")
 
 	disconnected := s.Machines[2]

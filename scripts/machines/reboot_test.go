@@ -58,6 +58,7 @@ func TestRollingReboot(t *testing.T) {
 		s.expectOutput(m, countBoots, "1")
 	}
 	d.waitForHealth()
+	s.expectNoImpairedNode()
 	s.expectOutput(owner, "grep -v wrote "+storeDir+"/log | cut -d' ' -f1 | xargs", "started stopping started")
 	s.logProgress(fmt.Sprintf("rebooted in %s: %d rows written, %d writes lost, longest gap %s", time.Since(start).Round(time.Second),
 		len(d.client.rows.since(start)), d.countLostWrites(first), d.client.rows.longestGap(start).Round(100*time.Millisecond)))
