@@ -153,7 +153,8 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest = max(highest, c.Number)
-		isSurplus := c.StandIn || c.StopSkipped || (c.Desired == fsm.Draining && c.NextNode == "" && !c.Paused)
+		isScaledIn := c.Desired == fsm.Draining && c.NextNode == "" && !c.Paused
+		isSurplus := c.StandIn || c.StopSkipped || isScaledIn
 		if isSurplus && c.Desired != fsm.Running { // it is only left to stop
 			continue
 		}
