@@ -244,6 +244,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-20-atomic"] = atomicSnapshot()
 	snapshots["snapshot-level-21-failing"] = failingSnapshot()
 	snapshots["snapshot-level-22-max-in-flight"] = maxInFlightSnapshot()
+	snapshots["snapshot-level-22-deny"] = denySnapshot()
 	snapshots["snapshot-level-22-worker"] = workerSnapshot()
 	snapshots["snapshot-level-22-impaired"] = impairmentSnapshot()
 	snapshots["snapshot-level-22-first-response"] = firstResponseSnapshot()

@@ -40,6 +40,7 @@ func (s Spec) containerConfig() Spec {
 	s.Page = ""
 	s.Compress = false
 	s.Sticky = false
+	s.Deny = DenyRules{}
 	s.Allow = nil
 	s.BasicAuth = nil
 	s.RateLimit = nil

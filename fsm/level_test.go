@@ -204,6 +204,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, hasLimit := maxInFlightSamples()[name]; hasLimit {
 			want.level, want.key = 22, "spec.max_in_flight"
 		}
+		if _, denies := denySamples()[name]; denies {
+			want.level, want.key = 22, "spec.deny"
+		}
 		if samples()[name] == Command(firstResponseSample()) {
 			want.level, want.key = 22, "first_response"
 		}

@@ -23,6 +23,9 @@ const (
 	maxBcryptCost = 14
 
 	tcpConflict = "has no effect on a TCP service: remove it, or set 'protocol: http' if the service speaks plain HTTP"
+
+	noOutsideClients = "has no effect without routes or published ports, because it never restricts other " +
+		"containers: remove it"
 )
 
 var (
@@ -45,7 +48,7 @@ func (r RateLimit) Period() time.Duration { return cmp.Or(time.Duration(r.Per), 
 // ReusesConnections returns KeepAlive, or its default.
 func (s Spec) ReusesConnections() bool { return s.KeepAlive == nil || *s.KeepAlive }
 
-// checkProxyOptions validates compress, sticky, allow, basic_auth, rate_limit, keep_alive and max_in_flight.
+// checkProxyOptions validates compress, sticky, the access rules, keep_alive and max_in_flight.
 func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want string)) {
 	if problem := s.externalHTTPProblem(); problem != "" {
 		check(!s.Compress, "compress", "", problem)
@@ -64,6 +67,8 @@ func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want 
 	if s.MaxInFlight != 0 {
 		s.checkMaxInFlight(check)
 	}
+
+	s.checkDeny(check)
 	if s.Allow != nil {
 		s.checkAllow(check)
 	}
@@ -106,8 +111,7 @@ func (s Spec) externalHTTPProblem() string {
 
 // checkAllow leaves the entries to specfile.Validate, because fsm imports no network package.
 func (s Spec) checkAllow(check func(ok bool, key string, value any, want string)) {
-	check(s.Public() || len(s.publishedPorts()) > 0, "allow", "",
-		"has no effect without routes or published ports, because it never restricts other containers: remove it")
+	check(s.Public() || len(s.publishedPorts()) > 0, "allow", "", noOutsideClients)
 	check(len(s.Allow) > 0, "allow", "", "is empty: list addresses or prefixes such as 10.0.0.0/8, or remove the key to allow everyone")
 	check(len(s.Allow) <= maxAllowEntries, "allow", len(s.Allow), fmt.Sprintf("at most %d entries", maxAllowEntries))
 }

@@ -257,6 +257,7 @@ func samples() map[string]Command {
 	maps.Copy(all, keptEnvSamples())
 	maps.Copy(all, resilienceSamples())
 	maps.Copy(all, maxInFlightSamples())
+	maps.Copy(all, denySamples())
 	maps.Copy(all, workerSamples())
 	maps.Copy(all, impairmentSamples())
 	all["29-report-responses-level-22-first-response"] = firstResponseSample()

@@ -133,6 +133,8 @@ type Spec struct {
 	KeepAlive *bool `json:"keep_alive,omitempty" yaml:"keep_alive,omitempty" level:"21"`
 	// MaxInFlight is how many requests each node sends to one container at a time; zero is no limit.
 	MaxInFlight int `json:"max_in_flight,omitempty" yaml:"max_in_flight,omitempty" level:"22"`
+	// Deny refuses clients before Allow and the other access rules are checked.
+	Deny DenyRules `json:"deny,omitzero" yaml:"deny,omitempty" level:"22"`
 
 	// Alert says when the service is reported as failing, slow or short of memory.
 	Alert AlertRules `json:"alert,omitzero" yaml:"alert,omitempty" level:"19"`

@@ -58,6 +58,7 @@ func LastGood(v *fsm.State) (*fsm.State, map[string]LeftOut) {
 		served = next
 		spec := &served.Services[i].Spec
 		if spec.Public() && sv.Spec.Public() { // the proxy has enforced these since the apply
+			spec.Deny = sv.Spec.Deny
 			spec.Allow = sv.Spec.Allow
 			spec.BasicAuth = sv.Spec.BasicAuth
 			spec.RateLimit = sv.Spec.RateLimit

@@ -12,15 +12,25 @@ import (
 	"orch/fsm"
 )
 
-// Validate is [fsm.Spec.Validate] with a check of the addresses in allow.
+// Validate is [fsm.Spec.Validate] with a check of the addresses in allow and deny.
 func Validate(s fsm.Spec) error {
 	var faults fsm.SpecError
 	if err := s.Validate(); err != nil && !errors.As(err, &faults) {
 		return err
 	}
 
-	for i, p := range AllowedPrefixes(s) {
-		f := fsm.Fault{Key: fmt.Sprintf("allow[%d]", i), Value: strconv.Quote(s.Allow[i])}
+	faults = append(faults, checkAddresses("allow", s.Allow)...)
+	faults = append(faults, checkAddresses("deny.addresses", s.Deny.Addresses)...)
+	if len(faults) == 0 {
+		return nil
+	}
+
+	return faults
+}
+
+func checkAddresses(key string, entries []string) (faults []fsm.Fault) {
+	for i, p := range parsePrefixes(entries) {
+		f := fsm.Fault{Key: fmt.Sprintf("%s[%d]", key, i), Value: strconv.Quote(entries[i])}
 		switch {
 		case !p.IsValid():
 			f.Want = "an IP address or a prefix, such as 192.0.2.7 or 10.0.0.0/8"
@@ -32,25 +42,25 @@ func Validate(s fsm.Spec) error {
 
 		faults = append(faults, f)
 	}
-
-	if len(faults) == 0 {
-		return nil
-	}
-
 	return faults
 }
 
 // AllowedPrefixes returns s.Allow as prefixes. An invalid entry becomes a prefix that contains no
 // address, because leaving it out could empty the list, which allows everyone.
-func AllowedPrefixes(s fsm.Spec) (prefixes []netip.Prefix) {
-	for _, entry := range s.Allow {
-		prefixes = append(prefixes, parseAllowEntry(entry))
+func AllowedPrefixes(s fsm.Spec) []netip.Prefix { return parsePrefixes(s.Allow) }
+
+// DeniedPrefixes returns s.Deny.Addresses as prefixes.
+func DeniedPrefixes(s fsm.Spec) []netip.Prefix { return parsePrefixes(s.Deny.Addresses) }
+
+func parsePrefixes(entries []string) (prefixes []netip.Prefix) {
+	for _, entry := range entries {
+		prefixes = append(prefixes, parsePrefix(entry))
 	}
 	return prefixes
 }
 
-// parseAllowEntry parses an address or a prefix, and converts an IPv4-mapped one to IPv4.
-func parseAllowEntry(entry string) netip.Prefix {
+// parsePrefix parses an address or a prefix, and converts an IPv4-mapped one to IPv4.
+func parsePrefix(entry string) netip.Prefix {
 	var p netip.Prefix
 	if strings.Contains(entry, "/") {
 		p, _ = netip.ParsePrefix(entry) // zero on error
@@ -67,6 +77,7 @@ func parseAllowEntry(entry string) netip.Prefix {
 var protectionExamples = map[string]string{
 	"allow":      "[10.0.0.0/8]",
 	"basic_auth": "{USER: HASH}",
+	"deny":       "{agents: [ExampleBot], addresses: [203.0.113.0/24]}",
 	"rate_limit": "{requests: 100, per: 1s}",
 
 	"rollout.max_errors": "5%",

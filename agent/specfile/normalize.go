@@ -16,6 +16,11 @@ func Normalize(spec fsm.Spec) fsm.Spec {
 		capabilities = append(capabilities, fsm.NormalCapability(c))
 	}
 	spec.Capabilities = capabilities
+
+	// An empty list denies nobody, like none, and must not need a state level.
+	spec.Deny.Addresses = append([]string(nil), spec.Deny.Addresses...)
+	spec.Deny.Agents = append([]string(nil), spec.Deny.Agents...)
+
 	switch spec.Protocol {
 	case fsm.HTTP:
 		spec.Protocol = ""

@@ -13,10 +13,13 @@ import (
 // AllowParser returns the allow list of a spec as prefixes. The syntax belongs to package specfile.
 type AllowParser func(fsm.Spec) []netip.Prefix
 
-// bypassWarnings names the published ports on which basic_auth and rate_limit do not apply. They are
+// bypassWarnings names the published ports on which the rules about requests do not apply. They are
 // not refused, because such a port often carries another protocol, such as SSH.
 func bypassWarnings(spec fsm.Spec) []string {
 	var keys, ports []string
+	if len(spec.Deny.Agents) > 0 {
+		keys = append(keys, "deny.agents")
+	}
 	if len(spec.BasicAuth) > 0 {
 		keys = append(keys, "basic_auth")
 	}
@@ -38,7 +41,8 @@ func bypassWarnings(spec fsm.Spec) []string {
 		subject = "ports " + strings.Join(ports, ", ") + " are"
 	}
 
-	return []string{fmt.Sprintf("%s forwarded as plain TCP, without %s; only allow applies there", subject, strings.Join(keys, " and "))}
+	return []string{fmt.Sprintf("%s forwarded as plain TCP, without %s; only allow and deny.addresses apply there",
+		subject, strings.Join(keys, " and "))}
 }
 
 // failedUpdateWarnings says which access rules of spec an automatic rollback would undo.
@@ -78,6 +82,10 @@ func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 	}
 
 	var changes []string
+	if lacksAny(target.Deny.Addresses, current.Deny.Addresses) || lacksAny(target.Deny.Agents, current.Deny.Agents) {
+		changes = append(changes, "lacks entries of deny")
+	}
+
 	allowed := parse(current)
 	isNew := func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(allowed, func(a netip.Prefix) bool { return a.Bits() <= p.Bits() && a.Contains(p.Addr()) })
@@ -108,4 +116,8 @@ func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 	}
 
 	return strings.Join(changes, " and ")
+}
+
+func lacksAny(list, entries []string) bool {
+	return slices.ContainsFunc(entries, func(entry string) bool { return !slices.Contains(list, entry) })
 }

@@ -66,3 +66,20 @@ func parseAllow(s fsm.Spec) (prefixes []netip.Prefix) {
 	}
 	return prefixes
 }
+
+func TestRevisionWithoutAnEntryOfDenyLoosensAccess(t *testing.T) {
+	current := fsm.DenyRules{Addresses: []string{"10.0.0.1"}, Agents: []string{"ExampleBot"}}
+	for _, c := range []struct {
+		target fsm.DenyRules
+		want   string
+	}{
+		{current, ""},
+		{fsm.DenyRules{Addresses: current.Addresses, Agents: []string{"OtherBot", "ExampleBot"}}, ""},
+		{fsm.DenyRules{Addresses: current.Addresses}, "lacks entries of deny"},
+		{fsm.DenyRules{Agents: current.Agents}, "lacks entries of deny"},
+	} {
+		if got := loosenedAccess(fsm.Spec{Deny: current}, fsm.Spec{Deny: c.target}, parseAllow); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.target, got, c.want)
+		}
+	}
+}

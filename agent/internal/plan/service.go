@@ -69,7 +69,7 @@ type Plan struct {
 	PortMoves []PlanPortMove `json:"port_moves,omitempty"`
 	// StaleAliases are the new aliases that running containers still resolve to another service.
 	StaleAliases []PlanStaleAlias `json:"stale_aliases,omitempty"`
-	// AccessWarnings say where or when allow, basic_auth and rate_limit would not protect the service.
+	// AccessWarnings say where or when the access rules would not protect the service.
 	AccessWarnings []string `json:"access_warnings,omitempty"`
 	// PlacementWarnings say why containers would not run, or not on a node with the required labels.
 	PlacementWarnings []string `json:"placement_warnings,omitempty"`
