@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"time"
 )
 
 var errNotAllowed = &localResponse{
@@ -28,7 +29,10 @@ func (s *service) setAccessRules(old *service) {
 	case len(s.BasicAuth) > 0:
 		s.auth = newBasicAuth(s.Name, s.BasicAuth)
 	}
-	s.restricted = len(s.Allow) > 0 || s.limiter != nil || s.auth != nil
+
+	s.deniedAgents = newAgentParts(s.DenyAgents)
+	hasLists := len(s.DenyAddresses)+len(s.DenyAgents)+len(s.Allow) > 0
+	s.restricted = hasLists || s.limiter != nil || s.auth != nil
 }
 
 // admit applies the service's access rules and redirects, reads the sticky cookie, and counts the
@@ -42,10 +46,13 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 	rs.inside = peer.inside
 	rs.header = h
 	rs.peer = peer
+	if !rs.inside {
+		rs.sender = senderOf(peer, h)
+	}
 
 	if rs.inside || !s.restricted {
 		err = rs.matchRedirect(target)
-	} else if err := rs.checkAccess(ctx, peer.clientAddr(h), h, target); err != nil {
+	} else if err := rs.checkAccess(ctx, h, target); err != nil {
 		return err // not counted, so that rejected clients cannot cause scaling
 	}
 
@@ -62,6 +69,25 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 	return err
 }
 
+// admitConnection applies the access rules to a connection from outside that the proxy does not read, and counts it.
+func (c *clientConn) admitConnection(s *service) bool {
+	p := c.proxy
+	refusal := s.refusalOf(c.peer.addr, "")
+	s.senders.add(time.Since(p.clients.start), requestSender{addr: c.peer.addr}, refusal != nil, 0)
+	if refusal == nil {
+		return true
+	}
+
+	p.metrics.countLimit(refusal.limit)
+	p.recordRefusal(refusal, RecordedRequest{Service: s.Name, Method: methodTCP})
+	return false
+}
+
+// isAccessRule reports whether a limit is one of the rules that say which clients a service accepts.
+func (l limitKind) isAccessRule() bool {
+	return l == limitDeny || l == limitAllow || l == limitRate || l == limitAuth
+}
+
 // matchRedirect returns the service's redirect for a request that a route selected, or nil.
 func (rs *requestState) matchRedirect(target string) error {
 	if rs.listenerService != "" {
@@ -72,10 +98,10 @@ func (rs *requestState) matchRedirect(target string) error {
 
 // checkAccess checks the password last, so that guessing is rate limited and a redirect does not
 // make a browser ask twice.
-func (rs *requestState) checkAccess(ctx context.Context, client netip.Addr, h headerEditor, target string) error {
-	s := rs.service
-	if !s.allows(client) {
-		return errNotAllowed
+func (rs *requestState) checkAccess(ctx context.Context, h headerEditor, target string) error {
+	s, client := rs.service, rs.sender.addr
+	if refusal := s.refusalOf(client, rs.sender.agent); refusal != nil {
+		return refusal
 	}
 
 	if s.limiter != nil {

@@ -40,6 +40,7 @@ func (p *Proxy) recordRequest(state *requestState, code int, method, target, pee
 	}
 	stats.record(code, took)
 	p.recordOutcome(state, &stats.outcomes, code, method, target, took)
+	state.countSender(took)
 
 	if p.cfg.AccessLog <= 0 || p.requestCount.Add(1)%uint64(p.cfg.AccessLog) != 0 {
 		return

@@ -17,7 +17,8 @@
 //  1. accept.go and client_conn.go serve a connection with one goroutine. HTTP/2 goes through
 //     net/http (http2.go) and then follows the same steps.
 //  2. request.go and header.go parse the header, and reject what two servers might read differently.
-//  3. route_match.go selects the service by host and then by longest route. access.go checks its rules.
+//  3. route_match.go selects the service by host and then by longest route. access.go checks its rules,
+//     first those of deny.go.
 //  4. turns.go or turns_exact.go takes a turn, which selects the row.
 //  5. row_choice.go claims a slot on it, or on another row if it is draining, busy (late_requests.go),
 //     failing (failing_rows.go), unreachable (unreachable_rows.go) or full (max_in_flight.go). Otherwise
@@ -27,6 +28,7 @@
 //     error the client gets. During an update, assets.go looks for a missing static file on the other build.
 //  8. response.go parses the response, response_repair.go repairs a malformed one, and response_write.go
 //     writes it. stats.go and access_log.go record the request, and reasons.go says why it was refused or cut.
+//     client_counts.go counts who has sent it.
 //
 // The package imports no other package of this project and knows nothing about Raft, Docker or
 // gossip.

@@ -109,6 +109,7 @@ func raisesAlert(code int) bool {
 // noteLocalResponse records the client's part in a response that the proxy generates.
 func (rs *requestState) noteLocalResponse(r *localResponse) {
 	rs.reason = r.operatorReason()
+	rs.isRefused = r.limit.isAccessRule()
 	impatient := r == errGRPCDeadline && time.Since(rs.start) < minGRPCDeadline
 	rs.gaveUp = r == errClientClosedRequest || r.limit == limitClientGone || impatient
 	rs.clientAtFault = rs.gaveUp || r.blamesClient() || (r != errCrashed && rs.isUploadStalled())

@@ -51,6 +51,8 @@ type requestState struct {
 	upload        *uploadClock  // nil unless the body is streamed
 	header        headerLookup  // nil until admit
 	peer          *peerInfo     // nil until admit
+	sender        requestSender // zero until admit, and for a call by name
+	isRefused     bool          // by an access rule
 }
 
 // begin resets the state and finds the service, or returns the response that rejects the request.

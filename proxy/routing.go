@@ -44,15 +44,17 @@ type service struct {
 	queue       *waitQueue
 	balancer    *balancer
 	origin      *originSample
+	senders     *clientCounter
 	headerLines []byte    // Headers in wire format
 	localStats  *rowStats // responses that the proxy generated itself
 	// localHeaderLines are the Headers for those responses, in wire format.
 	localHeaderLines string
 
-	restricted bool         // it has Allow, BasicAuth or RateLimit
-	limiter    *rateLimiter // nil if unused, like auth and sticky
-	auth       *basicAuth
-	sticky     *stickyCookies
+	restricted   bool // it has an access rule
+	deniedAgents agentParts
+	limiter      *rateLimiter // nil if unused, like auth and sticky
+	auth         *basicAuth
+	sticky       *stickyCookies
 }
 
 // SetTable installs a new table. After it returns, no new request claims a row that is absent or
@@ -170,6 +172,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	svc.notePauseEnd(previous, p.cfg.PlannedHold)
 	svc.noteOutage(previous)
 	svc.keepOrigin(previous)
+	svc.keepClients(previous)
 	svc.sticky = newStickyCookies(svc)
 	svc.setAccessRules(previous)
 	return svc
@@ -279,6 +282,8 @@ func sameService(a, b Service) bool {
 		a.MaxInFlight == b.MaxInFlight,
 		a.Compress == b.Compress,
 		slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal),
+		slices.Equal(a.DenyAddresses, b.DenyAddresses),
+		slices.Equal(a.DenyAgents, b.DenyAgents),
 		slices.Equal(a.Allow, b.Allow),
 		maps.Equal(a.BasicAuth, b.BasicAuth),
 		a.RateLimit == b.RateLimit,

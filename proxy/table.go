@@ -110,6 +110,10 @@ type Service struct {
 
 	// The remaining fields restrict clients. They do not apply to the service discovery address.
 
+	// DenyAddresses lists clients that are refused, also on published ports. DenyAgents lists parts of User-Agent,
+	// in any case. Both come before the other rules.
+	DenyAddresses []netip.Prefix `json:",omitempty"`
+	DenyAgents    []string       `json:",omitempty"`
 	// Allow lists the only clients that are served, also on published ports. Empty allows all.
 	Allow []netip.Prefix `json:",omitempty"`
 	// BasicAuth maps user names to bcrypt hashes. No password matches an invalid hash.

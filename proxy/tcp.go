@@ -19,9 +19,7 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 		return true
 	}
 
-	if !to.isHTTP(s) && !to.inside.IsValid() && !s.allows(c.peer.addr) {
-		c.proxy.metrics.countLimit(limitAllow)
-		c.proxy.recordRefusal(errNotAllowed, RecordedRequest{Service: s.Name, Method: methodTCP})
+	if !to.isHTTP(s) && !to.inside.IsValid() && !c.admitConnection(s) {
 		c.resetConn()
 		return true
 	}

@@ -35,6 +35,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
+			DenyAddresses: specfile.DeniedPrefixes(s.Spec), DenyAgents: s.Spec.Deny.Agents,
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
 			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), NoKeepAlive: !s.Spec.ReusesConnections(),
 			FailsTogether: v.FailsTogether(s.Name), MaxInFlight: s.Spec.MaxInFlight, LostNodes: lost,
