@@ -76,6 +76,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/projects/NAME/isolate": deploy, "GET /v1/calls": anyRole, "GET /v1/node/calls": nodes,
 		"GET /v1/audit": admin, "GET /v1/node/audit": nodes, "GET /v1/services/none/forward": deploy,
 		"GET /v1/logs/search": anyRole, "GET /v1/requests": anyRole, "GET /v1/node/logs": nodes,
+		"GET /v1/clients": anyRole, "POST /v1/node/clients": nodes,
 		"GET /v1/dns": admin, "POST /v1/dns": admin, "DELETE /v1/dns": admin, "POST /v1/nodes/n1/addresses": admin, "GET /v1/node/addresses": nodes,
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,

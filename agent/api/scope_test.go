@@ -67,7 +67,7 @@ var openToScopedUsers = []string{
 	"POST /v1/projects/{name}/deadline",
 	"POST /v1/projects/{name}/rehearsals/{preview}", "POST /v1/projects/{name}/rehearsed-services",
 	"POST /v1/projects/{name}/opened-backups/{preview}", "POST /v1/projects/{name}/opened-backups/{preview}/keep",
-	"POST /v1/projects/{name}/data-rollback", "GET /v1/requests", "GET /v1/stats/period",
+	"POST /v1/projects/{name}/data-rollback", "GET /v1/requests", "GET /v1/stats/period", "GET /v1/clients",
 	"GET /v1/env", "POST /v1/env",
 	"POST /v1/projects/{name}/env", "POST /v1/projects/{name}/env/rollback", "DELETE /v1/projects/{name}/env",
 }

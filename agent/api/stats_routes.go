@@ -36,6 +36,8 @@ type StatsSource struct {
 	Peer  func(id string) (*Client, error)
 	// PeerDelay is added to the timeout of a query to another node.
 	PeerDelay time.Duration
+	// Clients returns who has sent the requests of some services to this node. It may be nil.
+	Clients func(services []string) ClientCounts
 }
 
 var statsRoutes = []route{
@@ -43,6 +45,8 @@ var statsRoutes = []route{
 	{"GET /v1/stats/history", withStats((*Server).statsHistory), anyRole, serviceInQuery, read("stats")},
 	{"GET /v1/stats/period", withStats((*Server).statsPeriod), anyRole, filtered, read("stats")},
 	nodeRoute("POST /v1/node/stats", withStats((*Server).nodeStats)),
+	{"GET /v1/clients", withStats((*Server).clusterClients), anyRole, filtered, read("clients")},
+	nodeRoute("POST /v1/node/clients", withStats((*Server).nodeClients)),
 }
 
 func withStats(f func(*Server, http.ResponseWriter, *http.Request) (any, error)) routeHandler {
@@ -190,35 +194,51 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	if n.ID == c.Self {
 		return c.Local(q), nil
 	}
-	if n.Status == fsm.NodeDead {
-		return r, errors.New("it is dead")
-	}
-
-	peer, err := c.Peer(n.ID)
-	if err != nil {
-		return r, err
-	}
 
 	timeout := c.timeoutFor(n.ID)
 	if !q.Current && q.Step >= 60 {
 		timeout *= statsFileFactor
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, timeout+c.PeerDelay)
-	defer cancel()
-
-	err = peer.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
-	c.recordResult(n.ID, err)
+	err = c.callPeer(ctx, n, timeout, "/v1/node/stats", q, &r)
 	switch {
-	case errors.Is(err, ErrNoRoute), q.Totals && errors.Is(err, ErrBadRequest): // it refuses unknown keys
-		return r, errors.New("it runs an older release")
-	case errors.Is(err, ErrUnreachable), errors.Is(err, context.DeadlineExceeded):
-		return r, errors.New("it does not respond")
+	case q.Totals && errors.Is(err, ErrBadRequest): // it refuses unknown keys
+		return r, errOlderRelease
 	case err == nil && r.Node != n.ID:
 		return r, fmt.Errorf("node %q responded at its address", r.Node)
 	}
 
 	return r, err
+}
+
+var errOlderRelease = errors.New("it runs an older release")
+
+// callPeer posts a query to another node. Its error is the reason to show for that node's absence.
+func (c *statsCollector) callPeer(
+	ctx context.Context, n fsm.Node, timeout time.Duration, path string, query, result any,
+) error {
+	if n.Status == fsm.NodeDead {
+		return errors.New("it is dead")
+	}
+
+	peer, err := c.Peer(n.ID)
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout+c.PeerDelay)
+	defer cancel()
+
+	err = peer.call(ctx, http.MethodPost, path, query, result)
+	c.recordResult(n.ID, err)
+	switch {
+	case errors.Is(err, ErrNoRoute):
+		return errOlderRelease
+	case errors.Is(err, ErrUnreachable), errors.Is(err, context.DeadlineExceeded):
+		return errors.New("it does not respond")
+	}
+
+	return err
 }
 
 func (c *statsCollector) timeoutFor(id string) time.Duration {

@@ -59,7 +59,8 @@ func startStatsCluster(t *testing.T) *statsCluster {
 		in.Services, in.Machine = map[string]stats.Replicas{"web": {Healthy: 1, Desired: 2}}, stats.Usage{CPU: 1, Memory: 100, Disk: 7}
 		r := stats.NewRecorder(id, now, func() stats.Reading { return in })
 		go r.Run(t.Context())
-		source := StatsSource{id, now, r.Report, func(id string) (*Client, error) { return c.client(id), nil }, 0}
+		peer := func(id string) (*Client, error) { return c.client(id), nil }
+		source := StatsSource{Self: id, Now: now, Local: r.Report, Peer: peer}
 		c.nodes[id] = New(Backend{State: c, Stats: &source}, slog.New(slog.DiscardHandler),
 			WithIdentify(func(*http.Request) Identity { return Identity{Name: "node n1", Node: "n1"} })).routes()
 	}

@@ -43,6 +43,7 @@ func (f goFile) isTestOrFixture() bool { return f.test || slices.Contains(fixtur
 // lowInternal maps the internal packages that lie below the public ones to what they may import.
 var lowInternal = map[string][]string{
 	"agent/internal/backoff":  nil,
+	"agent/internal/clients":  nil,
 	"agent/internal/disk":     nil,
 	"agent/internal/health":   {"fsm", "agent/internal/backoff"},
 	"agent/internal/imagepin": {"fsm"},

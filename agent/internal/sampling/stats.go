@@ -99,6 +99,7 @@ func NewStats(c StatsConfig) *Stats {
 		Recorder: recorder, Resources: resources, Files: files, view: m.Views.View, proxy: c.Proxy,
 		Source: api.StatsSource{
 			Self: self, Now: m.Clock.Now, Local: files.Report, Peer: m.Peers.Client, PeerDelay: m.Timings.PeerDelay,
+			Clients: func(services []string) api.ClientCounts { return recentClients(c.Proxy, services) },
 		},
 		Memory: &MemoryChecker{
 			Self: self, ClusterID: m.Identity.ClusterID, View: m.Views.View, Resources: resources.Latest,

@@ -56,7 +56,7 @@ func findOverloads(v *fsm.State, nodes map[string]api.Measurements, now int64) (
 
 		obstacle, advice := overloadAdvice(v, sv)
 		summary := fmt.Sprintf("service %s may be overloaded: %s, and %s", sv.Name, symptom, obstacle)
-		out = append(out, overload{sv.Name, summary, waitingCauses(sv.Spec) + "; " + advice})
+		out = append(out, overload{sv.Name, summary, waitingCauses(sv.Spec) + "; " + advice + clientsAdvice(sv)})
 	}
 	return out
 }
@@ -74,7 +74,15 @@ func explainWaiting(v *fsm.State, sv fsm.Service, impaired string, alert *api.Re
 
 	obstacle, advice := overloadAdvice(v, sv)
 	alert.Reason += "; " + waitingCauses(sv.Spec)
-	alert.Advice += fmt.Sprintf("; %s (%s)", advice, obstacle)
+	alert.Advice += fmt.Sprintf("; %s (%s)", advice, obstacle) + clientsAdvice(sv)
+}
+
+// clientsAdvice is empty for a service that gets only calls by name, which that command leaves out.
+func clientsAdvice(sv fsm.Service) string {
+	if !sv.Spec.Public() && sv.Spec.PublicPort == 0 && len(sv.Spec.Ports) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; 'orchctl clients %s' shows who sends them", sv.Name)
 }
 
 // waitingCauses names the possible reasons for which the requests of a service wait.

@@ -119,6 +119,25 @@ func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
 	}
 }
 
+func TestWaitingRequestsNameTheCommandThatShowsTheirSenders(t *testing.T) {
+	for _, isPublic := range []bool{true, false} {
+		v := scaledWeb(fsm.Scale{Min: 2, Max: 3})
+		v.Services[0].Spec.Private = !isPublic
+
+		problems := slices.Concat(measuredProblems(v, givingUp(), alertTime.UnixMilli()),
+			overloadProblems(v, queueingFor(time.Minute), 0))
+		if len(problems) != 2 {
+			t.Fatalf("problems = %+v, want a failing and an overloaded service", problems)
+		}
+
+		for _, p := range problems {
+			if strings.Contains(p.Advice, "'orchctl clients web'") != isPublic {
+				t.Errorf("public: %t: advice = %q, want the command only for a public service", isPublic, p.Advice)
+			}
+		}
+	}
+}
+
 // Browsers wait longer than a spec's timeout, so they see an overload as 504.
 func TestTimeoutsGetTheAdviceForAnOverload(t *testing.T) {
 	each := stats.ContainerOutcomes{Failed: 20}

@@ -1,0 +1,83 @@
+package api
+
+import (
+	"errors"
+	"log/slog"
+	"net/http"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"orch/fsm"
+)
+
+// startClientsCluster serves n1 to a user, and n2 to n1. On each, a crawler has sent one request to every service.
+func startClientsCluster(v *fsm.State, user Identity) *statsCluster {
+	counts := func(services []string) ClientCounts {
+		load := ClientLoad{Requests: uint64(len(services))}
+		crawler := ClientEntry{Name: "ExampleBot", Load: load, Services: services}
+		return ClientCounts{Load: load, Agents: ClientRanking{Top: []ClientEntry{crawler}}}
+	}
+
+	c := &statsCluster{state: v, nodes: map[string]http.Handler{}}
+	peer := func(id string) (*Client, error) { return c.client(id), nil }
+	for id, caller := range map[string]Identity{"n1": user, "n2": {Name: "node n1", Node: "n1"}} {
+		source := &StatsSource{Self: id, Peer: peer, Clients: counts}
+		c.nodes[id] = New(Backend{State: c, Stats: source}, slog.New(slog.DiscardHandler),
+			WithIdentify(func(*http.Request) Identity { return caller })).routes()
+	}
+	return c
+}
+
+func TestClientsAreMergedAndMissingNodesAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := &fsm.State{Services: []fsm.Service{{Name: "other"}, {Name: "web"}}, Nodes: []fsm.Node{
+			{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}, {ID: "dead", Status: fsm.NodeDead},
+			{ID: "left", Status: fsm.NodeLeft}, {ID: "older", Status: fsm.NodeAlive}, {ID: "hung", Status: fsm.NodeAlive},
+		}}
+		c := startClientsCluster(v, Identity{Name: "node n1", Node: "n1"})
+		c.nodes["older"] = New(Backend{State: c}, slog.New(slog.DiscardHandler),
+			WithIdentify(func(*http.Request) Identity { return Identity{Name: "node n1", Node: "n1"} })).routes()
+		c.nodes["hung"] = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+
+		r, err := c.client("n1").Clients(t.Context(), ClientQuery{Service: "web"})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		top := r.Agents.Top
+		if r.Requests != 2 || len(top) != 1 || top[0].RequestShare != 1 || !slices.Equal(top[0].Services, []string{"web"}) {
+			t.Errorf("report = %+v, want the crawler with both requests to web", r)
+		}
+		missing := []MissingNode{
+			{"dead", "it is dead"}, {"older", "it runs an older release"}, {"hung", "it does not respond"},
+		}
+		if !slices.Equal(r.Missing, missing) {
+			t.Errorf("missing = %v, want %v", r.Missing, missing)
+		}
+	})
+}
+
+func TestScopedUserSeesOnlyTheClientsOfOwnServices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := *startTwoProjects(t).View()
+		v.Nodes = []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}}
+		c := startClientsCluster(&v, stagingAdmin).client("n1")
+
+		for _, q := range []ClientQuery{{}, {Project: "staging"}, {Service: "staging-db"}} {
+			r, err := c.Clients(t.Context(), q)
+			if err != nil || r.Requests != 2 || !slices.Equal(r.Agents.Top[0].Services, []string{"staging-db"}) {
+				t.Errorf("%+v: report = %+v, %v; want only staging-db, from both nodes", q, r, err)
+			}
+		}
+
+		for q, want := range map[ClientQuery]error{
+			{Project: "prod"}: ErrForbidden, {Project: "unknown"}: ErrForbidden,
+			{Service: "prod-db"}: fsm.ErrNoSuchService, {Service: "unknown"}: fsm.ErrNoSuchService,
+		} {
+			if _, err := c.Clients(t.Context(), q); !errors.Is(err, want) {
+				t.Errorf("%+v: error = %v, want %v", q, err, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,150 @@
+// Package clients adds up who has sent requests lately, over minutes, services and nodes. It is pure. The proxy does
+// the counting, and nothing of it is stored.
+package clients
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+const (
+	// NodeLimit is how many agents and networks a node reports, and ClusterLimit how many a user gets.
+	NodeLimit    = 200
+	ClusterLimit = 50
+
+	// With proxyShare of at least minProxyRequests, all clients look like one proxy.
+	proxyShare       = 0.95
+	minProxyRequests = 10
+)
+
+// Load is what some clients have sent.
+type Load struct {
+	Requests uint64 `json:"requests"`
+	// Refused counts the requests that an access rule has refused.
+	Refused uint64 `json:"refused"`
+	// TimeMS is the time that the requests have spent in containers, until their response headers.
+	TimeMS float64 `json:"time_ms"`
+}
+
+func (l *Load) add(other Load) {
+	l.Requests += other.Requests
+	l.Refused += other.Refused
+	l.TimeMS += other.TimeMS
+}
+
+// Entry is a user agent or a network.
+type Entry struct {
+	Name string `json:"name"` // empty if it is unknown
+	Load
+	// The shares are of the report's load, from 0 to 1.
+	RequestShare float64  `json:"request_share"`
+	TimeShare    float64  `json:"time_share"`
+	Services     []string `json:"services"`
+}
+
+// Ranking has the clients with the largest sum of their two shares first.
+type Ranking struct {
+	Top []Entry `json:"top"`
+	// Estimated means that there were too many clients to count them all. Each figure is then a lower bound.
+	Estimated bool `json:"estimated"`
+}
+
+// Report says who has sent the requests of some services. Its own Load is exact.
+type Report struct {
+	Load
+	// ViaUntrustedProxy counts the requests whose X-Forwarded-For was ignored.
+	ViaUntrustedProxy uint64  `json:"via_untrusted_proxy"`
+	Agents            Ranking `json:"agents"`
+	Networks          Ranking `json:"networks"`
+}
+
+// Merge returns the sum of reports.
+func Merge(reports []Report) (sum Report) {
+	var agents, networks []Ranking
+	for _, r := range reports {
+		sum.add(r.Load)
+		sum.ViaUntrustedProxy += r.ViaUntrustedProxy
+		agents = append(agents, r.Agents)
+		networks = append(networks, r.Networks)
+	}
+
+	sum.Agents = mergeRankings(agents, sum.Load)
+	sum.Networks = mergeRankings(networks, sum.Load)
+	return sum
+}
+
+func mergeRankings(rankings []Ranking, total Load) Ranking {
+	merged := Ranking{Top: []Entry{}}
+	positions := map[string]int{}
+	for _, ranking := range rankings {
+		merged.Estimated = merged.Estimated || ranking.Estimated
+
+		for _, entry := range ranking.Top {
+			i, isKnown := positions[entry.Name]
+			if !isKnown {
+				i = len(merged.Top)
+				positions[entry.Name] = i
+				merged.Top = append(merged.Top, Entry{Name: entry.Name})
+			}
+
+			merged.Top[i].add(entry.Load)
+			merged.Top[i].Services = append(merged.Top[i].Services, entry.Services...)
+		}
+	}
+
+	for i := range merged.Top {
+		entry := &merged.Top[i]
+		entry.RequestShare = share(float64(entry.Requests), float64(total.Requests))
+		entry.TimeShare = share(entry.TimeMS, total.TimeMS)
+		slices.Sort(entry.Services)
+		entry.Services = slices.Compact(entry.Services)
+	}
+
+	slices.SortFunc(merged.Top, func(a, b Entry) int {
+		return cmp.Or(cmp.Compare(b.RequestShare+b.TimeShare, a.RequestShare+a.TimeShare), cmp.Compare(a.Name, b.Name))
+	})
+	return merged
+}
+
+func share(part, whole float64) float64 {
+	if whole == 0 {
+		return 0
+	}
+	return min(part/whole, 1)
+}
+
+// CutForMerge shortens a node's report. Other nodes may list what it leaves out, so their sum is then an estimate.
+func (r Report) CutForMerge() Report {
+	r.Agents.Estimated = r.Agents.Estimated || len(r.Agents.Top) > NodeLimit
+	r.Networks.Estimated = r.Networks.Estimated || len(r.Networks.Top) > NodeLimit
+	return r.Cut(NodeLimit)
+}
+
+// Cut keeps the first agents and networks.
+func (r Report) Cut(limit int) Report {
+	r.Agents.Top = r.Agents.Top[:min(len(r.Agents.Top), limit)]
+	r.Networks.Top = r.Networks.Top[:min(len(r.Networks.Top), limit)]
+	return r
+}
+
+// BehindProxy reports whether all clients look like one proxy, and says what to do. One client's flood looks the
+// same, and anybody can send the header, so the advice has a condition.
+func (r Report) BehindProxy() (advice string, looksSo bool) {
+	if r.Requests < minProxyRequests {
+		return "", false
+	}
+
+	const remedy = "start orchd with its addresses in %s, or else denying a network refuses all visitors"
+	if share(float64(r.ViaUntrustedProxy), float64(r.Requests)) >= proxyShare {
+		return "all clients look like one proxy: their X-Forwarded-For is not trusted. If you use a load balancer or " +
+			"a CDN, " + fmt.Sprintf(remedy, "--trusted-proxies"), true
+	}
+
+	hasNearlyAll := func(e Entry) bool { return e.Name != "" && e.RequestShare >= proxyShare }
+	if i := slices.IndexFunc(r.Networks.Top, hasNearlyAll); i >= 0 {
+		return "all clients look like one proxy: they come from " + r.Networks.Top[i].Name + ". If that is your " +
+			"load balancer, " + fmt.Sprintf(remedy, "--trusted-proxies or --proxy-protocol-from"), true
+	}
+	return "", false
+}
