@@ -16,6 +16,7 @@ type bodyFormat func(w http.ResponseWriter, body []byte)
 var readRoutes = map[string]bodyFormat{
 	"/v1/backup":                      asJSON,
 	"/v1/certificates":                asJSON,
+	"/v1/clients":                     asJSON,
 	"/v1/env":                         asJSON,
 	"/v1/events":                      linesAsArray,
 	"/v1/jobs":                        asJSON,

@@ -73,6 +73,7 @@ var exitCases = map[string]exitCase{
 	"status":           {},
 	"ui":               {args: "--port -1", local: true},
 	"stats":            {},
+	"clients":          {args: "db", unknown: []string{"-p none"}},
 	"requests":         {args: "db", unknown: []string{"-p none"}},
 	"events":           {},
 	"notify add":       {args: "http://127.0.0.1:1/hook"},

@@ -52,6 +52,7 @@ var wrongDirectoryCases = map[string]struct{ refuses, asks, warns []string }{
 	"logs":     {warns: []string{"db"}},
 	"events":   {warns: []string{"db"}},
 	"stats":    {warns: []string{"db"}},
+	"clients":  {warns: []string{"db"}},
 	"requests": {warns: []string{"db"}},
 	"env ls":   {warns: []string{"--service db"}},
 	"job ls":   {warns: []string{"db"}},

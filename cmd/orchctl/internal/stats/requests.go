@@ -75,14 +75,26 @@ stands for COUNT similar requests.`,
 	})
 }
 
+// projectOrNone returns the project for a command without names. Rule.Whole would refuse to run without one.
+func (a invocation) projectOrNone(ctx context.Context, c *api.Client) (selection.Project, error) {
+	if _, given := a.ExplicitProject(); given {
+		return a.Project, nil
+	}
+
+	project, err := selection.Choose(ctx, a.Session, c)
+	if err != nil {
+		return project, err
+	}
+	if project.Name != "" || project.File.Fault != nil {
+		return project, project.Require()
+	}
+	return project, nil
+}
+
 // showRequests fails after its output if some requests could not be read.
 func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.RequestQuery) (err error) {
-	// Rule.Whole would refuse to run without a project.
-	if _, given := a.ExplicitProject(); len(q.Services) == 0 && !given {
-		if a.Project, err = selection.Choose(ctx, a.Session, c); err != nil {
-			return err
-		}
-		if err := a.Project.Require(); err != nil && (a.Project.Name != "" || a.Project.File.Fault != nil) {
+	if len(q.Services) == 0 {
+		if a.Project, err = a.projectOrNone(ctx, c); err != nil {
 			return err
 		}
 	}

@@ -69,6 +69,12 @@ interface RequestGroup {
   reason?: string; refusal?: boolean; host?: string;
 }
 interface RequestReport { count: number; groups: RequestGroup[]; notices: { notice: string; line: string }[] }
+interface ClientEntry { name: string; requests: number; refused: number; request_share: number; time_share: number }
+interface ClientRanking { top: ClientEntry[]; estimated: boolean }
+interface ClientReport {
+  requests: number; agents: ClientRanking; networks: ClientRanking; behind_proxy: boolean; advice?: string;
+  missing: MissingNode[];
+}
 
 interface ClusterEvent {
   index: number; at: string; kind: string; service: string; number: number; node: string; reason: string; by?: string;

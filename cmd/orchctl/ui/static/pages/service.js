@@ -3,6 +3,7 @@ import { actionButton } from '../actions.js';
 import {
   ago, badge, card, changeList, detail, empty, link, loaded, notice, pageHeader, problemList, prose,
 } from '../components.js';
+import { clientsCard } from '../clients.js';
 import { configurationCard } from '../configuration.js';
 import { containerTable } from '../container_table.js';
 import { OUTCOMES, deploymentsCard } from '../deployments.js';
@@ -92,6 +93,7 @@ export function servicePage(cluster, name) {
   const charts = ['requests', 'errors', 'latency', loadChart(service, settings?.scale), 'cpu', 'memory'];
   const hasOneImage = containers.every((c) => c.image === settings?.image); // the header names it
   const hasWindow = scalesOnRequests(service, settings);
+  const hasOutsideClients = !service.inside || Boolean(service.ports?.length);
   const acceptsChanges = !settings?.removing && !(settings?.stopped && service.planned);
   return [
     pageHeader([name, badge(...serviceState(cluster, service))], [facts.filter(Boolean).join(' · '), project],
@@ -106,6 +108,7 @@ export function servicePage(cluster, name) {
     historySection({ service: name }, charts,
       cluster.stats?.services.find((s) => s.name === name), markers(name, revisions)),
     requestsCard(cluster, name),
+    hasOutsideClients && clientsCard(name),
     !problem && crashCard(name),
     deploymentsCard(cluster, settings?.project),
     h('div.columns', {},
