@@ -116,6 +116,8 @@ var allCases = []benchCase{
 	withLimit(overloadCase("overload-path", checkServers, pathCheck)),
 	visitsCase(),
 	withLimit(visitsCase()),
+	crawlerCase(),
+	withLimit(crawlerCase()),
 	slowDependencyCase("slow-api", frontend, 10, 10, injectFault("slow")),
 	slowDependencyCase("slow-plugin", wordPress, 2, 5, injectFault("slow")),
 	callsItselfCase(),

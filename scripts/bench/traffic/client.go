@@ -25,7 +25,8 @@ type request struct {
 	method string
 	work   time.Duration
 	body   io.Reader
-	size   int64 // of the body
+	size   int64  // of the body
+	agent  string // instead of Go's
 
 	file          bool
 	needsDatabase bool
@@ -138,6 +139,9 @@ func (t *trial) send(ctx context.Context, client *http.Client, r request) error 
 		return err
 	}
 	req.Host = t.host()
+	if r.agent != "" {
+		req.Header.Set("User-Agent", r.agent)
+	}
 	if r.body != nil {
 		req.Body, req.ContentLength = io.NopCloser(io.LimitReader(r.body, r.size)), r.size
 	}

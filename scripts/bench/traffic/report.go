@@ -24,6 +24,7 @@ const visitsLegend = `
 A visit loads a page and its three files, and then sends a POST. The first 30 s are not scored.
 COMPLETED: both steps succeeded, each within 10 s. GOOD: each within 3 s. The workers suffice for 67% of the visits.
 MEDIAN: of the slower step of the completed visits.
+crawler: the workers suffice for the visits. A crawler is denied after 30 s, and the score begins 45 s later.
 `
 
 const dependencyLegend = `
@@ -170,6 +171,9 @@ func (t *trial) lastCells() []string {
 	}
 
 	notes := slices.Clone(t.notes)
+	if len(t.deniedAgents) > 0 {
+		notes = append(notes, t.describeDenial())
+	}
 	if t.source != "" {
 		notes = append(notes, t.source)
 	}

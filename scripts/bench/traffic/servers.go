@@ -84,6 +84,9 @@ func (t *trial) composeOverride() object {
 	if t.maxInFlight > 0 {
 		orch["max_in_flight"] = t.maxInFlight
 	}
+	if len(t.deniedAgents) > 0 {
+		orch["deny"] = object{"agents": t.deniedAgents}
+	}
 
 	if t.kind == autoscaling {
 		delete(web, "deploy")

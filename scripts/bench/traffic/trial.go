@@ -27,6 +27,8 @@ type trial struct {
 	urls    []string          // of the proxy on each node
 	version int               // of the service; an update raises it
 
+	deniedAgents []string
+
 	start     time.Time // of the traffic
 	outage    window    // of the database
 	samples   []sample
