@@ -1,7 +1,7 @@
 # `make help` lists the usual targets, and `make help-all` every one.
 
 # Variables that you can set on the command line.
-VERSION ?= $(shell test -e .git && git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION ?= $(shell scripts/version)
 OUT     ?= bin
 PREFIX  ?= /usr/local
 NODES   ?= 3
@@ -92,8 +92,8 @@ install: build ## Install binaries, man pages and systemd units (DESTDIR, PREFIX
 # The check comes before the binaries, which do not compile elsewhere.
 require-linux:
 	@test "$$(uname -s)" = Linux || { \
-		echo "make package needs Linux, but this is $$(uname -s): run it in a Linux container or virtual machine," \
-			"or download the packages of a release" >&2; exit 1; }
+		echo "make package needs Linux, but this is $$(uname -s): run it in a Linux container or virtual machine" >&2; \
+		exit 1; }
 
 package: export GOTOOLCHAIN = $(TOOLCHAIN)
 package: require-linux build $(OUT)/orchaws ## Build .deb, .rpm and orchctl, all in dist/ (ARCHS, MAC_ARCHS, VERSION)

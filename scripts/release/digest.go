@@ -14,7 +14,7 @@ import (
 // productionPaths are what ships, and what decides how it is built.
 var productionPaths = []string{
 	"acts", "agent", "cmd", "deploy", "fsm", "proxy", "go.mod", "go.sum", "LICENSE",
-	".dockerignore", "Makefile", "scripts/install", "scripts/package",
+	".dockerignore", "Makefile", "scripts/install", "scripts/package", "scripts/version",
 }
 
 func isTestOrDoc(path string) bool {

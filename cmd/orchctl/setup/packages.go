@@ -44,7 +44,7 @@ func defaultPackages() string {
 }
 
 func findRelease(dir string) (release, error) {
-	const advice = "download a release's packages into orchctl's directory, or run 'make package' in a clone and name its dist directory"
+	const advice = "run 'make package' in orch's source, and name its dist directory or copy its files into orchctl's directory"
 	r := release{files: map[platform]string{}}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
