@@ -136,6 +136,7 @@ func DataRollback(v *fsm.State, project string, number uint64, volumes []string,
 	p.warn(variablesWarning(v, h))
 	p.nameGaps(v, to, next.Pending, now)
 	p.warn(removedServicesWarning(slices.Concat(p.Absent, p.Readded)))
+	p.Warnings = append(p.Warnings, deadNodeWarnings(v, to, next.Running)...)
 	if to.ImageBeforeCheckpoint {
 		p.warn(fmt.Sprintf("%s, which may have migrated the data, so they may not fit the code of deployment %d",
 			lateCheckpoint, to.Number))
