@@ -52,9 +52,9 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 	return nil
 }
 
-// mayRetry is the only place that decides whether another row may get a request. Any method may be
+// mayRetry decides whether another row may get a request that has got no response. Any method may be
 // retried if nothing was sent, and otherwise only an idempotent one. A request whose body is partly
-// consumed is never retried.
+// consumed is never retried. For retries after a response, see afterServerError and assets.go.
 func mayRetry(method string, s sendState, replayable bool) bool {
 	return replayable && (s == sentNothing || isIdempotent(method))
 }

@@ -15,42 +15,18 @@ import (
 const applyHelp = `Create or update the services in spec files or Docker Compose files.
 
 Without -f, apply reads what 'docker compose up' reads: the files in $COMPOSE_FILE, or else the
-nearest compose.yaml or docker-compose.yml and its override file. Several Compose files are
-merged in the order of -f. Of several spec files, all services are applied.
+nearest compose.yaml or docker-compose.yml and its override file. Several Compose files are merged
+in the order of -f. Set orch's own keys under x-orch: in a Compose service. A service with build:
+is built by the docker command, pushed to the nodes, and updated only if its image has changed.
 
-The command first shows the plan for each container. New services are created immediately.
-Changes to running services need confirmation or --yes.
+The command first shows a plan. New services are created immediately, and changes need confirmation
+or --yes. They are applied as a rolling update, which is rolled back if it does not become healthy.
+A service whose volume allows only one writer is stopped first. Before a migration or a new image,
+apply takes a checkpoint of the volumes that have a backup, for 'orchctl rollback --with-data'.
 
-Changes are applied as a rolling update: a container of the new revision is healthy before an
-old one is drained and replaced. A revision that does not become healthy is rolled back
-automatically. A service whose volume allows only one writer is stopped first, and the plan
-shows when requests have to wait for that.
-
-Before a migration or a new image for any service, apply takes a checkpoint of the project's
-volumes that have a backup. Only 'orchctl rollback --with-data' returns to it; --atomic restores
-no data.
-
---rehearse runs the migrations and the new version on a copy of the project's volumes, where
-they can reach nothing else, and changes nothing. --rehearse-first then deploys them.
-
---take-over moves an application that Docker Compose runs on this machine, with its data and the
-exact images of its containers. Run it as root, in the application's directory. It stops the old
-containers, deletes nothing, and prints the way back. If it is interrupted, repeat it.
-
-A renamed service is a new one. It is refused while its old self has the same volume: remove
-that with --prune or 'orchctl service rm'.
-
-A Compose file is recognized by its services: key. Unsupported settings are reported with their
-line numbers. Use x-orch: in a Compose service to set orch spec keys.
-
-A service with build: is built by the docker command and pushed to the nodes. It is updated only
-if the image has changed. If it also has image:, that image is pulled if possible, unless it was
-built here before. A dry run builds nothing. With --images-from PROJECT, nothing is built either:
-each such service gets the image that it runs in that project, such as staging.
-
-In an isolated project, new services and volumes are called PROJECT-NAME. In an open one, if
-another project has a service or volume of the same name, apply asks whether to separate the
-two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
+--rehearse runs the migrations and the new version on a copy of the project's volumes, and changes
+nothing. --take-over moves an application that Docker Compose runs on this machine, with its data:
+run it as root in the application's directory, and repeat it if it is interrupted.`
 
 // notWithTakeOver are the flags that choose other images or data than the old application's, or need a running project.
 var notWithTakeOver = []string{"images-from", "import-data", "start-empty", "data-from", "use-volume", "adopt",

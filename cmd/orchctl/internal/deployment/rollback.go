@@ -35,8 +35,8 @@ data first, waits (30m by default), and prints how to undo it. If it is interrup
 
 With SERVICE, roll it back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
-during the rollback. A service that runs once runs that revision again, unless no later one
-has finished.
+during the rollback. A run_once service runs the earlier revision again if a later revision has
+finished.
 
 For a service, it first shows what changes. In a terminal, it asks for confirmation if volumes or
 secrets change. Without a terminal it warns and continues.
