@@ -15,10 +15,11 @@ const (
 
 // browserAgents have the words that most visitors send. They never change, so that a valid spec stays valid.
 var browserAgents = []string{
-	"Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Mobile Safari/537.36",
+	"Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 (KHTML, like Gecko) " +
+		"Chrome/140.0.0.0 Safari/537.36 Edg/140.0.0.0",
 	"Mozilla/5.0 (iPhone; CPU iPhone OS 18_6 like Mac OS X) AppleWebKit/605.1.15 (KHTML, like Gecko) " +
 		"Version/18.6 Mobile/15E148 Safari/604.1",
-	"Mozilla/5.0 (Windows NT 10.0; Win64; x64; rv:140.0) Gecko/20100101 Firefox/140.0",
+	"Mozilla/5.0 (Android 15; Mobile; rv:140.0) Gecko/140.0 Firefox/140.0",
 }
 
 // DenyRules name the clients that a service refuses.
@@ -62,15 +63,23 @@ func wantedOfDeniedAgent(agent string) string {
 
 	switch {
 	case strings.ContainsFunc(agent, isUnusual):
-		return "has a character that is not printable ASCII, such as a curly quote or a line break" + advice
+		return "has a character that is not printable ASCII, such as a curly quote or a line break: leave that part out"
 	case len(lower) < minDeniedAgentLen:
 		return fmt.Sprintf("has under %d characters, so it would refuse visitors", minDeniedAgentLen) + advice
 	case len(agent) > maxDeniedAgentLen:
 		return fmt.Sprintf("has over %d characters", maxDeniedAgentLen) + advice
 	case strings.ContainsAny(agent, `*|^\`):
 		return `looks like a pattern, but is matched as plain text: write an entry for each name, without * | ^ and \`
+	case lower == "(none)":
+		return "is no agent: clients without one can only be denied by their address"
 	case slices.ContainsFunc(browserAgents, hasIt):
 		return "is part of a common browser's user agent, so it would refuse visitors" + advice
+	case strings.Count(agent, "(") != strings.Count(agent, ")"):
+		return "has an unmatched parenthesis, as when YAML splits a whole agent at its comma" + advice
+	case strings.Contains(agent, ",") && !strings.Contains(agent, "("):
+		return "looks like a list: write an entry for each name"
+	case strings.Trim(agent, "0123456789./") == "":
+		return "has no name in it: an address belongs in deny.addresses"
 	}
 	return ""
 }

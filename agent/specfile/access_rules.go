@@ -80,6 +80,8 @@ var protectionExamples = map[string]string{
 	"deny":       "{agents: [ExampleBot], addresses: [203.0.113.0/24]}",
 	"rate_limit": "{requests: 100, per: 1s}",
 
+	"deny.addresses":     "[203.0.113.0/24]",
+	"deny.agents":        "[ExampleBot]",
 	"rollout.max_errors": "5%",
 }
 

@@ -14,7 +14,9 @@ import (
 const draft07 = "http://json-schema.org/draft-07/schema#"
 
 // keysWithoutNull need a value, because without one they would look like a protection and be none.
-var keysWithoutNull = []string{"allow", "basic_auth", "deny", "rate_limit", "rollout.max_errors", "volumes.backup"}
+var keysWithoutNull = []string{
+	"allow", "basic_auth", "deny", "deny.addresses", "deny.agents", "rate_limit", "rollout.max_errors", "volumes.backup",
+}
 
 // specSchema returns the schema of one document of a spec file.
 func specSchema() (*jsonschema.Schema, error) {
