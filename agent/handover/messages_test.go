@@ -22,12 +22,16 @@ func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 		Name: "shop", CountBuilds: true, Rows: []proxy.Row{{Number: 1, Build: 2}}, Compress: true, StickyKeys: [][]byte{{1, 2, 3}},
 		Allow: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), {}}, BasicAuth: map[string]string{"bob": "!"}, RateLimit: proxy.RateLimit{Requests: 4, Per: 5},
 	}}}
+	denying := proxy.Table{Index: 10, Services: []proxy.Service{{
+		Name: "shop", DenyAddresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, DenyAgents: []string{"ExampleBot"},
+	}}}
 	remaining := inFlight{Index: 8, Loads: []proxy.RowLoad{{Service: "acts", Number: 1, Generation: 2, InFlight: 3}}, Served: map[string]uint64{"acts": 4}}
 	calls := []Call{{Caller: "web", Project: "shop", Callee: "db", Open: 3}}
 	for file, msg := range map[string]message{
 		"words.json":        {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &remaining},
 		"words-names.json":  {Table: &later},
 		"words-access.json": {Table: &restricted},
+		"words-deny.json":   {Table: &denying},
 		"words-calls.json":  {InFlight: &inFlight{Calls: calls}, Handovers: 2, EndCalls: calls, Revoked: []string{"k"}},
 	} {
 		got, err := json.MarshalIndent(msg, "", "  ")

@@ -135,16 +135,18 @@ func (r Report) BehindProxy() (advice string, looksSo bool) {
 		return "", false
 	}
 
-	const remedy = "start orchd with its addresses in %s, or else denying a network refuses all visitors"
-	if share(float64(r.ViaUntrustedProxy), float64(r.Requests)) >= proxyShare {
-		return "all clients look like one proxy: their X-Forwarded-For is not trusted. If you use a load balancer or " +
-			"a CDN, " + fmt.Sprintf(remedy, "--trusted-proxies"), true
+	const format = "all clients look like one proxy: %.0f%% of the requests %s. That can also be one client's flood. " +
+		"If you do use a load balancer or a CDN, start orchd with its addresses in %s before you deny a network"
+
+	if forwarded := share(float64(r.ViaUntrustedProxy), float64(r.Requests)); forwarded >= proxyShare {
+		return fmt.Sprintf(format, 100*forwarded, "have an X-Forwarded-For that is not trusted", "--trusted-proxies"), true
 	}
 
-	hasNearlyAll := func(e Entry) bool { return e.Name != "" && e.RequestShare >= proxyShare }
-	if i := slices.IndexFunc(r.Networks.Top, hasNearlyAll); i >= 0 {
-		return "all clients look like one proxy: they come from " + r.Networks.Top[i].Name + ". If that is your " +
-			"load balancer, " + fmt.Sprintf(remedy, "--trusted-proxies or --proxy-protocol-from"), true
+	for _, network := range r.Networks.Top {
+		if network.Name != "" && network.RequestShare >= proxyShare {
+			const flags = "--trusted-proxies or --proxy-protocol-from"
+			return fmt.Sprintf(format, 100*network.RequestShare, "come from "+network.Name, flags), true
+		}
 	}
 	return "", false
 }

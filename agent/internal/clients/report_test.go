@@ -70,8 +70,8 @@ func TestBehindProxy(t *testing.T) {
 		"a few use a proxy":  {forwarded(30), ""},
 		"too few requests":   {reportOf(entry("10.0.0.0/24", "web", 9, 1)), ""},
 		"unknown networks":   {reportOf(entry("", "web", 100, 1)), ""},
-		"a CDN's many nodes": {forwarded(99), "X-Forwarded-For is not trusted"},
-		"one load balancer":  {reportOf(entry("10.0.0.0/24", "web", 100, 1)), "they come from 10.0.0.0/24"},
+		"a CDN's many nodes": {forwarded(99), "99% of the requests have an X-Forwarded-For that is not trusted"},
+		"one load balancer":  {reportOf(entry("10.0.0.0/24", "web", 100, 1)), "100% of the requests come from 10.0.0.0/24"},
 	} {
 		advice, looksSo := Merge([]Report{c.report}).BehindProxy()
 		if looksSo != (c.want != "") || !strings.Contains(advice, c.want) {

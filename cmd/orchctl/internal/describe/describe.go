@@ -93,9 +93,6 @@ func ConfigOf(s fsm.Spec) map[string][]string {
 	if s.MaxInFlight > 0 {
 		add("max_in_flight", fmt.Sprint(s.MaxInFlight))
 	}
-	for _, entry := range slices.Concat(s.Deny.Agents, s.Deny.Addresses) {
-		add("deny", entry)
-	}
 
 	alerts := map[string]string{"errors": string(s.Alert.Errors), "memory": string(s.Alert.Memory), "p95": s.Alert.P95}
 	for _, name := range slices.Sorted(maps.Keys(alerts)) {

@@ -22,8 +22,8 @@ func (a Commands) Clients() *cobra.Command {
 		Use: "clients [SERVICE]", Short: "Show who has sent the most requests lately", Args: cobra.MaximumNArgs(1),
 		Long: `Show the user agents and client networks that have sent the most in the last five minutes, to all
 nodes. SHARE is their part of the requests, and TIME their part of the time that requests have
-spent in containers. REFUSED counts what deny, allow, rate_limit and basic_auth have turned away.
-Calls between services are left out.
+spent in containers; rows are sorted by the sum of both. REFUSED counts what deny, allow, rate_limit
+and basic_auth have turned away. Calls between services are left out.
 
 Without a name it shows the whole project, or all services if no project is chosen.
 

@@ -72,8 +72,8 @@ interface RequestReport { count: number; groups: RequestGroup[]; notices: { noti
 interface ClientEntry { name: string; requests: number; refused: number; request_share: number; time_share: number }
 interface ClientRanking { top: ClientEntry[]; estimated: boolean }
 interface ClientReport {
-  requests: number; agents: ClientRanking; networks: ClientRanking; behind_proxy: boolean; advice?: string;
-  missing: MissingNode[];
+  requests: number; refused: number; time_ms: number; agents: ClientRanking; networks: ClientRanking;
+  behind_proxy: boolean; advice?: string; missing: MissingNode[];
 }
 
 interface ClusterEvent {
