@@ -8,7 +8,7 @@ import (
 
 var (
 	newestLevelRE   = regexp.MustCompile(`(?m)^const NewestLevel = (\d+)$`)
-	releasedLevelRE = regexp.MustCompile(`(?m)^## .*\(commit .* (\d+)\)$`)
+	releasedLevelRE = regexp.MustCompile(`(?m)^## [0-9a-f][0-9a-f.]+ \(.* (\d+)\)$`)
 )
 
 // checkOneLevelPerRelease allows one state level above that of the changelog's newest release.
@@ -18,7 +18,7 @@ func checkOneLevelPerRelease(t *sourceTree) []finding {
 	case newest == 0:
 		return []finding{{"fsm/level.go", 0, `expected the line "const NewestLevel = N"`}}
 	case released == 0:
-		return []finding{{"CHANGELOG.md", 0, `expected a heading such as "## First release (commit HASH, DATE, level 1)"`}}
+		return []finding{{"CHANGELOG.md", 0, `expected a heading such as "## 1.0.0 (level 22)"`}}
 	case newest > released+1:
 		return []finding{{"fsm/level.go", 0, fmt.Sprintf("level %d is not released yet; add to it instead of opening another", released+1)}}
 	}

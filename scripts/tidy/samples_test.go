@@ -201,11 +201,11 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		}, []string{"fsm/a_test.go:2"}},
 		{"one level per release", map[string]string{
 			"fsm/level.go": "package fsm\n\nconst NewestLevel = 5\n",
-			"CHANGELOG.md": "## Unreleased (level 4)\n## Second release (commit b, 2026-02-01, levels 2 to 3)\n",
+			"CHANGELOG.md": "## Unreleased (level 4)\n## 1.1.0 (levels 2 to 3)\n",
 		}, []string{"fsm/level.go:0"}},
 		{"one level per release", map[string]string{
 			"fsm/level.go": "package fsm\n\nconst NewestLevel = 1\n",
-			"CHANGELOG.md": "## First release\n",
+			"CHANGELOG.md": "## 1.0.0\n",
 		}, []string{"CHANGELOG.md:0"}},
 		{"gofmt", map[string]string{"fsm/a.go": "package fsm\n\nvar  a = 1\n"}, []string{"fsm/a.go:3"}},
 		{"small files", map[string]string{"fsm/a.go": "package fsm\n" + strings.Repeat("//\n", maxLines), "fsm/b.go": "package fsm\n" + strings.Repeat("//\n", maxLines-1)}, []string{fmt.Sprintf("fsm/a.go:%d", maxLines+1)}},
