@@ -12,7 +12,9 @@ import (
 
 // fileCounter counts the requests of all containers on one host. The count is an 8-byte file in the
 // shared data directory, which each process maps and increments atomically. Counting needs no
-// transaction, and every process sees the new value immediately.
+// transaction, and every process sees the new value immediately. A database row would cost a write
+// for every GET, and SQLite allows one writer at a time. A counter in each process would be lost in
+// a crash.
 type fileCounter struct {
 	mapped []byte
 	value  *atomic.Uint64

@@ -106,7 +106,8 @@ func (c *postgresCounter) mergeRows(ctx context.Context, process string, since t
 
 func (c *postgresCounter) add() { c.n.Add(1) }
 
-// waitForFlushes waits until every running process has had time to write its count.
+// waitForFlushes waits until every running process has had time to write its count. The latest
+// requests of a process that is suspended for longer are missing from the sum.
 func (c *postgresCounter) waitForFlushes(ctx context.Context) error {
 	if err := c.flush(ctx); err != nil {
 		return err

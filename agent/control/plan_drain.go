@@ -89,6 +89,10 @@ func routesToRow(reports map[string]Report, row fsm.Container) bool {
 // planDrain stops each draining row that every live node has released, whose deadline has passed,
 // or whose container has exited. It removes the rows whose node is down and cannot confirm the
 // stop.
+//
+// The deadline applies even if a live node has not released the row, or one unhealthy node would
+// block every rollout, drain and scale-down. If that node still sends a request to the container,
+// the connection is refused and the request goes to the next container.
 func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 	var plan []Action
 	busy := rowsWithRequests(v, reports)

@@ -51,7 +51,8 @@ const removingReason = "the service is being removed"
 
 // decideReplicas returns a service's desired replica count at now (ms). It scales up immediately,
 // and down only after the lower count has been sufficient for the whole cooldown. The result is the
-// maximum over the seconds of the cooldown, so no history is needed.
+// maximum over the seconds of the cooldown, computed from the request counts in the state, so a new
+// leader decides the same. A stored timer would not do: a slow decline would reset it at each step.
 func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 	d := fsm.Decision{At: now}
 	if sv.Removing {

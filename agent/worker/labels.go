@@ -50,7 +50,8 @@ func compareKeys(a, b rowKey) int {
 }
 
 // Name returns the name of a row's container: service, number, generation and a short hash of the
-// cluster ID. The name is deterministic.
+// cluster ID. The name is deterministic, so a repeated start finds the existing container. The hash
+// only keeps apart two clusters that share an engine; labels determine who owns a container.
 func Name(clusterID string, row fsm.Container) string {
 	sum := sha256.Sum256([]byte(clusterID))
 	return fmt.Sprintf("%s-%d-%d-%s", row.Service, row.Number, row.Generation, hex.EncodeToString(sum[:])[:suffixLen])
