@@ -157,7 +157,7 @@ func (c Check) commandNeverPassed(builds PassedBuilds) bool {
 	return row.Status || milliseconds(c.Ended-row.Since) >= limit // Since is reset whenever Status changes
 }
 
-// mayBeOverloaded leaves out a version on trial, which must pass its checks, and a replica, whose kill fences it.
+// mayBeOverloaded leaves out an unproven version, which must pass its checks, and a replica, whose kill fences it.
 func (c Check) mayBeOverloaded(h History) bool {
 	if !c.Result.isSlow() || !h.WasHealthy || c.nodeIsDown() {
 		return false

@@ -6,7 +6,7 @@ import (
 	"orch/fsm"
 )
 
-// MayFailOpen reports whether a row can become RowFailingCheck. A version on trial must pass its checks, and a
+// MayFailOpen reports whether a row can become RowFailingCheck. An unproven version must pass its checks, and a
 // replica is fenced by its kill.
 func MayFailOpen(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	isReplica := sv.SpecOf(row).HasScope(fsm.ScopeReplica)
