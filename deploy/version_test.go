@@ -98,7 +98,7 @@ func TestEachPackageUpgradesTheEarlierOnes(t *testing.T) {
 	} {
 		t.Run(program, func(t *testing.T) {
 			if _, err := exec.LookPath(program); err != nil {
-				testutil.Missing(t, "needs "+program)
+				testutil.Missing(t, "needs %s", program)
 			}
 
 			for i, older := range ascending[:len(ascending)-1] {
