@@ -71,6 +71,7 @@ func TestVersionOfEachKindOfBuild(t *testing.T) {
 		}
 	}
 
+	expect("a repository without commits", tree.run("scripts/version"), `\+[0-9.]+\.archive`)
 	expect("the release", tree.commit("2026-01-04T12:00:00Z", "release: "+tree.release), "")
 	expect("a changed release", tree.run("echo >>go.mod; scripts/version"), `\+20260104\.120000\.g[0-9a-f]{8}\.dirty`)
 	expect("a later commit", tree.commit("2026-02-01T23:30:00Z", "a: it's $(false)"), `\+20260201\.233000\.g[0-9a-f]{8}`)
