@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// deadNodeWarnings say which services a rollback with data cannot start, because they need a dead node. The rollback
-// is not refused: it may be what repairs the other services.
+// deadNodeWarnings say which services need a dead node after a rollback with data. The rollback is not
+// refused: it may be what repairs the other services.
 func deadNodeWarnings(v *fsm.State, to fsm.Deployment, running []string) (warnings []string) {
 	for _, r := range v.RevisionsToRun(to) {
 		sv, _ := v.Service(r.Spec.Name)
@@ -19,8 +19,8 @@ func deadNodeWarnings(v *fsm.State, to fsm.Deployment, running []string) (warnin
 
 		if nodes := deadNodesNeededBy(v, r.Spec); len(nodes) > 0 {
 			warnings = append(warnings, fmt.Sprintf(
-				"service %s needs node %s, which is dead and cannot confirm image %s: after the rollback, it waits until "+
-					"that node is back and has the image, and services that depend on it start up to 2 minutes late",
+				"service %s needs node %s, which is dead and cannot confirm image %s: after the rollback, "+
+					"a container that must run there waits until that node is back and has the image",
 				sv.Name, strings.Join(nodes, ", "), r.Spec.Image))
 		}
 	}
