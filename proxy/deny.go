@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// Both responses have one message, which does not tell a crawler what to change.
-var (
-	errDeniedAddress = deniedResponse("the client's address is denied (deny.addresses)")
-	errDeniedAgent   = deniedResponse("the client's user agent is denied (deny.agents)")
-)
+// deniedMessage does not tell a crawler what to change.
+const deniedMessage = "this service does not accept your requests"
 
-func deniedResponse(reason string) *localResponse {
-	return &localResponse{
-		status: http.StatusForbidden, message: "this service does not accept your requests",
-		limit: limitDeny, customPage: pageForbidden, reason: reason,
+var (
+	errDeniedAddress = &localResponse{
+		status: http.StatusForbidden, message: deniedMessage, limit: limitDeny, customPage: pageForbidden,
 	}
-}
+	errDeniedAgent = &localResponse{
+		status: http.StatusForbidden, message: deniedMessage, limit: limitDeny, customPage: pageForbidden,
+		reason: "the client's user agent is denied (deny.agents)",
+	}
+)
 
 // refusalOf applies the rules about addresses and agents, and returns nil if they admit the client.
 func (s *service) refusalOf(client netip.Addr, agent string) *localResponse {

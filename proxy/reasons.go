@@ -25,6 +25,7 @@ var limitReasons = [numLimits]string{
 	limitBodyTime:     "the client paused its upload for too long (--body-timeout)",
 	limitResponseTime: "the container did not respond in time (timeout)",
 	limitClientGone:   "the client closed its connection while it waited for a container (--hold)",
+	limitDeny:         "the client's address is denied (deny.addresses)",
 	limitAllow:        "the client's address is not listed (allow)",
 	limitAuth:         "the password is missing or wrong (basic_auth)",
 	limitHashing:      "too many passwords were being checked (basic_auth)",

@@ -54,6 +54,7 @@ func TestRefusalsNameTheirSetting(t *testing.T) {
 		service         string
 		edit            func(*Service)
 	}{
+		{"(deny.addresses)", "/", 403, "acts", func(s *Service) { s.DenyAddresses = parsePrefixes("127.0.0.0/8") }},
 		{"(allow)", "/", 403, "acts", func(s *Service) { s.Allow = elsewhere }},
 		{"(basic_auth)", "/", 401, "acts", func(s *Service) { s.BasicAuth = map[string]string{"ann": "x"} }},
 		{"(max_body)", "/", 413, "acts", func(s *Service) { s.MaxBody = 1 }},
