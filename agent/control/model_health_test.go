@@ -19,6 +19,7 @@ const (
 const (
 	sharedFailureWait = 300_000
 	noStandInWait     = 30_000
+	longestRepairWait = 600_000
 	// repairMargin is how long after its time in the table a container may still run: for an election, the
 	// checks and a drain.
 	repairMargin = 40_000
@@ -271,6 +272,9 @@ func (m *clusterModel) awaitRepairs() {
 		m.stats.checks[promiseRepaired]++
 		m.waitWhileBroken(n, c, m.now+repairMargin) // until the leader has found its case
 		due := m.restartTime(c)
+		if n.runsBroken(c) && due > m.now+longestRepairWait { // due comes from the code under test
+			m.fail(promiseRepaired, "%s is to be restarted in %d s, later than any line of the table", c, (due-m.now)/1000)
+		}
 		m.waitWhileBroken(n, c, due+repairMargin)
 
 		switch {

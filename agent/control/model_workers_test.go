@@ -36,7 +36,9 @@ func (n *modelNode) reportListening(row fsm.Container) {
 }
 
 // stopsFirst reports whether a revision may have to do without a stand-in.
-func (m *clusterModel) stopsFirst(s fsm.Spec) bool { return m.s.StopsFirst(s) || s.MayBeWorker() }
+func (m *clusterModel) stopsFirst(s fsm.Spec) bool {
+	return m.s.StopsFirst(s) || (s.MayBeWorker() && s.Rollout.Order != fsm.StartFirst)
+}
 
 // workerLimit returns the most replicas that a plan which is still on its way may have seen. ok is false if such a
 // plan may not have known that the service is a worker.
