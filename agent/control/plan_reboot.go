@@ -96,6 +96,7 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		maps.DeleteFunc(impairments, func(key, _ string) bool { // the reboot itself postpones these
 			return strings.HasPrefix(key, "job:") || strings.HasPrefix(key, "backup:") || strings.HasPrefix(key, "containers:")
 		})
+		delete(impairments, "engine@"+n.ID) // the drain may reveal a hung engine, which the reboot repairs
 
 		obstacle := cmp.Or(unfinishedWork(v, n.ID), unmovedRow(v, n.ID, now),
 			firstNew(missingContainers(v)), firstNew(rebootRisks(v, seen, n.ID)), firstNew(impairments))

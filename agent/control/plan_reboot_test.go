@@ -175,6 +175,16 @@ func TestRebootKeepsTheQuorum(t *testing.T) {
 	}
 }
 
+func TestRebootGoesOnIfItsDrainRevealsAHungEngine(t *testing.T) {
+	m := newRebootModel(t)
+	m.begin("a")
+	m.reach(fsm.RebootDraining, "")
+
+	m.impairments["engine@a"] = "the container engine of a cannot stop a container"
+
+	m.reach(fsm.RebootBooting, "")
+}
+
 func TestRebootAndJobsWaitForEachOther(t *testing.T) {
 	for _, service := range []int{0, 1} { // on the node, and on another one
 		specs := []fsm.Spec{dataSpec("db", fsm.ScopeCluster, 1, "db"), dataSpec("web", "", 1)}
