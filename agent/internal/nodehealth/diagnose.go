@@ -23,6 +23,9 @@ type Finding struct {
 	Outbound bool
 }
 
+// maxSuspectTime is how long gossip takes to declare a node dead with the slowest profile.
+const maxSuspectTime = 50 * time.Second
+
 // networkKinds are ordered so that a cause comes before what follows from it.
 var networkKinds = []api.FaultKind{
 	api.FaultDockerRules, api.FaultForwarding, api.FaultNoConnection, api.FaultLargePackets, api.FaultContainers,
@@ -69,12 +72,19 @@ func relevantFaults(v *fsm.State, nodes map[string]api.Measurements) (faults []f
 
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		for _, f := range nodes[id].Faults {
-			if shouldWork(id) && (f.Peer == "" || shouldWork(f.Peer)) {
+			isBetweenWorkingNodes := shouldWork(id) && (f.Peer == "" || shouldWork(f.Peer))
+			if isBetweenWorkingNodes && !mayBeCrash(v, f) {
 				faults = append(faults, fault{id, f})
 			}
 		}
 	}
 	return faults
+}
+
+// mayBeCrash reports whether gossip may still declare the peer dead.
+func mayBeCrash(v *fsm.State, f api.NodeFault) bool {
+	peer, _ := v.Node(f.Peer)
+	return f.Kind == api.FaultNoConnection && peer.Status == fsm.NodeSuspect && f.For < maxSuspectTime
 }
 
 func isBooting(v *fsm.State, node string) bool {

@@ -157,3 +157,17 @@ func TestOnlyALeaderThatLosesSeveralPeersStepsDown(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeThatMayHaveCrashedIsNotCalledImpaired(t *testing.T) {
+	v := threeNodes()
+	v.Nodes[2].Status = fsm.NodeSuspect
+
+	for lasted, want := range map[time.Duration]int{30 * time.Second: 0, time.Minute: 1} {
+		nodes := measured("n1 n2", "n1 no-connection n3")
+		nodes["n1"].Faults[0].For = lasted
+
+		if findings := Diagnose(v, nodes); len(findings) != want {
+			t.Errorf("after %v: findings = %+v, want %d", lasted, findings, want)
+		}
+	}
+}

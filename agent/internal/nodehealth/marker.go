@@ -16,6 +16,8 @@ const (
 	markInterval = 5 * time.Second
 	// markTimeout limits the query for the reports, and each proposal.
 	markTimeout = 2 * time.Second
+	// stepDownInterval ends the round of leaders that all blame themselves, because every link has the fault.
+	stepDownInterval = 10 * time.Minute
 )
 
 // Marker keeps fsm.Node.Impaired up to date while its node is the leader.
@@ -34,6 +36,7 @@ type Marker struct {
 
 // Run returns when ctx is done.
 func (m Marker) Run(ctx context.Context) error {
+	var steppedDown time.Time
 	for sleep.For(ctx, markInterval) {
 		if !m.IsLeader() || m.View().AtLevel() < fsm.ExplicitSettingsLevel {
 			continue
@@ -44,8 +47,13 @@ func (m Marker) Run(ctx context.Context) error {
 			m.propose(ctx, mark)
 		}
 
-		if isCutOffFromPeers(m.Self, Diagnose(m.View(), nodes)) {
-			m.stepDown(ctx)
+		if time.Since(steppedDown) < stepDownInterval || !isCutOffFromPeers(m.Self, Diagnose(m.View(), nodes)) {
+			continue
+		}
+
+		m.stepDown(ctx)
+		if !m.IsLeader() {
+			steppedDown = time.Now()
 		}
 	}
 	return nil
