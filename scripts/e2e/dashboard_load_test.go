@@ -39,7 +39,8 @@ func TestDashboardShowsLoad(t *testing.T) {
 	b.waitFor("document.querySelector('.two-axes .key.info b').textContent === '3'")
 	b.waitForText(".two-axes footer", "2 containers")
 
-	const shares = "[...document.querySelectorAll('[data-label^=Share]')].map((e) => e.textContent).join()"
+	const shares = "[...document.querySelectorAll('[data-label^=Share]:not(.client-ranking *)')]" +
+		".map((e) => e.textContent).join()"
 	c.await("equal shares", func() error {
 		for range 2 {
 			resp, err := http.Get(first.URL("/"))

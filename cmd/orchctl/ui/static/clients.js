@@ -35,8 +35,10 @@ const rankingTable = (report, { top, estimated }, title, unnamed) =>
     ['Refused', (c) => number(c.refused), 'num'],
   ]);
 
-/** @param {ClientReport} report */
+/** @param {ClientReport | null} report */
 function clientTables(report) {
+  if (!report) return h('div.body', {}, h('p.muted', {}, 'No figures: the node may need an upgrade.'));
+
   const { requests, agents, networks, behind_proxy: behindProxy, advice, missing } = report;
   const gaps = missing.map((m) => detail(`${m.node} is not included: ${m.reason}`));
   if (requests === 0) return h('div.body', {}, h('p.muted', {}, 'No requests came from outside.'), gaps);
@@ -53,6 +55,7 @@ function clientTables(report) {
 
 /** @param {string} service */
 export function clientsCard(service) {
+  /** @type {import('./resources.js').Resource<ClientReport>} */
   const report = load(`clients?${new URLSearchParams({ service })}`, { every: REFRESH_MS, version: 0 });
   const command = h('code', {}, `orchctl clients ${service}`);
   return card('Clients of the last 5 minutes', command, loaded(report, clientTables));
