@@ -37,6 +37,7 @@ export GORACE ?= atexit_sleep_ms=0
 
 BINARIES := $(OUT)/acts $(OUT)/orchd $(OUT)/orchctl
 SOURCES  := $(shell find cmd fsm proxy agent acts -type f -not -name '*_test.go' 2>/dev/null) go.mod go.sum
+SOURCES  += scripts/version # a release changes nothing else
 # Listed explicitly because ./... also walks dist/, which `make package` may be changing.
 GO_DIRS  := acts agent cmd deploy fsm proxy scripts
 
