@@ -16,9 +16,10 @@ import (
 // fakeCluster is a real state store behind an in-process log, with fake nodes, gossip and Raft. Use
 // it inside a synctest bubble.
 type fakeCluster struct {
-	t     *testing.T
-	store *fsm.Store
-	net   *fakeNetwork
+	t      *testing.T
+	store  *fsm.Store
+	net    *fakeNetwork
+	logger *slog.Logger
 
 	mu            sync.Mutex
 	index         uint64
@@ -51,6 +52,7 @@ func newFakeClusterAt(t *testing.T, level int, nodes ...string) *fakeCluster {
 		t: t, store: fsm.NewStore(), net: newFakeNetwork(), gossip: map[string]string{}, apiDown: map[string]bool{},
 		inFlight: map[string]map[rowKey]int{}, lag: map[string]uint64{}, voters: map[string]Voter{}, fenced: map[string]bool{}, heartbeatLost: map[string]bool{}, noLeader: map[string]bool{}, failChange: map[string]bool{}, stopped: map[rowKey]time.Time{},
 	}
+	c.logger = slog.New(slog.DiscardHandler)
 	c.mustPropose(fsm.InitCluster{ClusterID: "test", Level: level})
 	for _, id := range nodes {
 		c.join(id)
@@ -226,7 +228,7 @@ func rowAddr(row fsm.Container) string { return fmt.Sprintf("%s:%d", row.Node, r
 func (c *fakeCluster) newControl(node string) *Control {
 	return New(Config{
 		Node: node, DialAddr: func(_ *fsm.State, row fsm.Container) string { return rowAddr(row) }, Dial: c.net.dial,
-		Exec: c.execHealthCommand, Now: nowMillis, Jitter: func() float64 { return 0 }, Logger: slog.New(slog.DiscardHandler),
+		Exec: c.execHealthCommand, Now: nowMillis, Jitter: func() float64 { return 0 }, Logger: c.logger,
 	}, c, c, c, c, c)
 }
 

@@ -47,6 +47,11 @@ func (h *healthChecker) awaitsOpinion(v *fsm.State, sv fsm.Service, w *rowWatch)
 
 func (h *healthChecker) recordOpinion(w *rowWatch, opinion health.Opinion) {
 	w.history.Doubt.Owner = opinion
+
+	// A row with data can wait for a dead node for days, and that node is asked after every check.
+	if owner, _ := h.views.View().Node(w.row.Node); owner.Status == fsm.NodeDead {
+		return
+	}
 	h.cfg.Logger.Info("received second opinion on failed health check", "service", w.row.Service, "number", w.row.Number,
 		"owner", w.row.Node, "agrees", opinion == health.OwnerAgrees, "answered", opinion != health.OwnerUnreachable,
 		"reason", w.history.Reason)
