@@ -136,7 +136,7 @@ func (s leaseScenario) signalInFreeze(signal string) {
 	s.runOn(s.owner, "systemctl kill --signal CONT orchd || true; systemctl start orchd")
 	s.waitForCluster()
 	s.waitForSuccess(s.owner, storeHealthy)
-	s.expectOutput(s.owner, storeState, s.running)
+	s.waitForSuccess(s.owner, storeState+" | grep -x '"+s.running+"'") // the failed copy is repeated, and pauses it again
 }
 
 func (s leaseScenario) disconnectBriefly() {
