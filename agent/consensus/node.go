@@ -144,7 +144,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	n.trans = transport{commits: &n.commits, commitIndex: n.commitIndexInTerm, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.gate, MaxPool: poolSize, Timeout: cfg.Timings.RPC, Logger: n.raftLog.named("transport"),
 		MaxRPCsInFlight: 1, // no pipelining: it can deadlock (hashicorp/raft#612)
-	}), overrides: &n.overrides, mayRequestVotes: n.mayRequestVotes}
+	}), overrides: &n.overrides, requests: make(chan raft.RPC), mayRequestVotes: n.mayRequestVotes}
 
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.trans.NetworkTransport.Close())
@@ -156,6 +156,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stopMonitor = cancel
 	go n.runMonitor(ctx)
+	go n.forwardRequests()
 	return n, nil
 }
 

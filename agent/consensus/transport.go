@@ -24,9 +24,13 @@ type transport struct {
 	commits     *commitNotifier
 	commitIndex func(term uint64) uint64
 	overrides   *addressOverrides
+	requests    chan raft.RPC // from Node.forwardRequests
 
 	mayRequestVotes func() bool
 }
+
+// Consumer implements raft.Transport.
+func (t transport) Consumer() <-chan raft.RPC { return t.requests }
 
 // SetHeartbeatHandler does nothing, which disables the fast path.
 func (transport) SetHeartbeatHandler(func(raft.RPC)) {}
