@@ -81,7 +81,7 @@ func followerCases() []Case {
 			repeatedFault(8, 2500*time.Millisecond, Follower, daemonKilled, 0), []property{keepsServing}},
 		{"follower-wiped", diskWiped.Name + "; the node is removed and rejoins", longRecovery,
 			singleFault(Follower, diskWiped, 10*time.Second), nil},
-		{"follower-far-behind", logCompactedAway.Name, longRecovery, singleFault(Follower, logCompactedAway, 20*time.Second), nil},
+		{"follower-far-behind", logCompactedAway.Name, longRecovery, singleFault(Follower, logCompactedAway, 40*time.Second), nil},
 		{"quorum-lost", "both followers lose power for 15 s", longRecovery, func(r *rand.Rand) []Step {
 			at := firstFaultDelay(r)
 			return []Step{{at, Follower, machineKilled, 15 * time.Second}, {at, OtherFollower, machineKilled, 15 * time.Second}}

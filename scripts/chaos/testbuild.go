@@ -73,7 +73,7 @@ func writeOverlay(ctx context.Context, root, dir string) (string, error) {
 			"func Now() Time {\n\tsec, nsec, mono := runtimeNow()": adjustableClock + "func Now() Time {\nsec, nsec, mono := runtimeNow()\nsec += added.Load()",
 		},
 		filepath.Join(root, "agent/consensus/timings.go"): {
-			"return t, nil": "t.SnapshotThreshold, t.SnapshotInterval, t.TrailingLogs = 32, time.Second, 128\nreturn t, nil",
+			"return t, nil": "t.SnapshotThreshold, t.SnapshotInterval, t.TrailingLogs = 32, time.Second, 64\nreturn t, nil",
 		},
 	} {
 		files[path] = filepath.Join(dir, filepath.Base(path))
