@@ -96,8 +96,8 @@ func (m *monitorState) impairments() []Impairment {
 	return all
 }
 
-// runMonitor is the node's only long-running goroutine. It derives Leadership from Raft's state and
-// the fence, and detects the Raft bugs that only a restart fixes.
+// runMonitor derives Leadership from Raft's state and the fence, and detects the Raft bugs that only a
+// restart fixes.
 func (n *Node) runMonitor(ctx context.Context) {
 	defer close(n.monitorDone)
 	mon := &n.monitor

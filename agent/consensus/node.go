@@ -90,11 +90,12 @@ type Node struct {
 	jobs       chan monitorJob
 	storesMu   sync.RWMutex // held while ResetLog replaces the stores
 
-	closeOnce   sync.Once
-	closeErr    error
-	stopMonitor context.CancelFunc
-	monitorDone chan struct{}
-	closed      chan struct{} // closed when all of the node's goroutines have exited
+	closeOnce      sync.Once
+	closeErr       error
+	stopMonitor    context.CancelFunc
+	monitorDone    chan struct{}
+	stopForwarding func()
+	closed         chan struct{} // closed when all of the node's goroutines have exited
 }
 
 // Open verifies the data directory, restores the state and starts Raft. If the directory is damaged
@@ -156,7 +157,7 @@ func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stopMonitor = cancel
 	go n.runMonitor(ctx)
-	go n.forwardRequests()
+	n.stopForwarding = n.startForwarding()
 	return n, nil
 }
 
@@ -349,6 +350,7 @@ func (n *Node) close(ctx context.Context) error {
 		<-n.monitorDone
 		err := n.raft.Load().shutDown()
 		err = errors.Join(err, n.trans.NetworkTransport.Close())
+		n.stopForwarding()
 		done <- errors.Join(err, n.bolt.Close())
 	}()
 
