@@ -1,6 +1,7 @@
 package vm_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -150,8 +151,9 @@ func boot(t *testing.T, deb string) machine {
 		"SSH="+forwarded[0], "HTTP="+forwarded[1], "SECOND_HTTP="+forwarded[2]))
 	m.host.run(prepareHost)
 
-	// qemu uses the first accelerator that works. On a busy host, two cores would mostly wait for each other.
-	qemu := exec.Command("qemu-system-x86_64", "-accel", "kvm", "-accel", "tcg", "-smp", "1", "-m", "2048",
+	// qemu uses the first accelerator that opens. On a busy host, two cores would mostly wait for each other.
+	accelerator := cmp.Or(os.Getenv("ORCH_TEST_QEMU_ACCEL"), "kvm")
+	qemu := exec.Command("qemu-system-x86_64", "-accel", accelerator, "-accel", "tcg", "-smp", "1", "-m", "2048",
 		"-display", "none", "-serial", "file:"+dir+"/console", "-drive", "file=disk,format=raw,if=virtio,snapshot=on",
 		"-kernel", "kernel", "-initrd", "initrd", "-append", "root=/dev/vda rw console=ttyS0 mitigations=off init_on_alloc=0",
 		"-nic", fmt.Sprintf("user,model=virtio-net-pci,restrict=on,hostfwd=tcp:%s-%s:22,hostfwd=tcp:%s-%s:80,hostfwd=tcp:%s-%s:80",
