@@ -303,6 +303,11 @@ func (m *clusterModel) restartTime(c *modelContainer) int64 {
 	row, _ := m.s.Container(c.row.Service, c.row.Number)
 	sv, _ := m.s.Service(row.Service)
 	at, _ := newRepairPlanner(m.s, nil, m.now).policy.RestartTime(sv, row)
+
+	// A new leader has not seen a row pass that is down, and takes it for a starting one.
+	if row.Health() == fsm.RowDown && row.Observed == fsm.Running && row.Code == fsm.CauseSlowStart {
+		at = row.Since + health.StartTimeout(sv, row).Milliseconds()
+	}
 	return max(at, row.Since)
 }
 
