@@ -305,7 +305,7 @@ func (m *clusterModel) restartTime(c *modelContainer) int64 {
 	at, _ := newRepairPlanner(m.s, nil, m.now).policy.RestartTime(sv, row)
 
 	// A new leader has not seen a row pass that is down, and takes it for a starting one.
-	if row.Health() == fsm.RowDown && row.Observed == fsm.Running && row.Code == fsm.CauseSlowStart {
+	if row.Health() == fsm.RowDown && row.Code == fsm.CauseSlowStart && m.electedAt >= row.Since {
 		at = row.Since + health.StartTimeout(sv, row).Milliseconds()
 	}
 	return max(at, row.Since)
