@@ -56,6 +56,7 @@ func checkForgetting(t *testing.T, previews int, image string, configure func(*C
 	s.start()
 	s.waitUntilServed("shop.example.test")
 	s.churn(0, 1) // creates whatever is created at its first use
+	s.waitForSpare()
 	s.stopWhenSettled()
 	sizesBefore := walkObjects(s.node, keptFields).sizes
 	s.start()
@@ -135,6 +136,19 @@ func (f footprint) growthSince(before footprint, previews int) error {
 		return fmt.Errorf("%d file descriptors, from %d", f.descriptors, before.descriptors)
 	}
 	return nil
+}
+
+// waitForSpare waits for the spare of the service that stays, which would count as growth if it came later.
+func (s *shop) waitForSpare() {
+	if s.cfg.Engine != "docker" {
+		return
+	}
+
+	s.waitFor("shop-web has a spare", func(context.Context) error {
+		names := docker(s.t, "ps", "-a", "-f", "label=orch.node="+s.cfg.NodeID, "-f", "label=orch.service=shop-web",
+			"--format", "{{.Names}}")
+		return unless(strings.Contains(names, "-spare"))
+	})
 }
 
 // stopWhenSettled stops the node after each loop that forgets has had its turn.
