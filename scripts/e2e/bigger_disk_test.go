@@ -46,6 +46,7 @@ func TestVolumesMoveToABiggerDisk(t *testing.T) {
 			c.via.ExtraArgs = append(c.via.ExtraArgs, regexp.MustCompile(`--\S+`).FindString(comment))
 		case "systemctl start":
 			c.must(c.via.Start(c.ctx))
+			c.await("the node is ready", func() error { return c.via.Ready(c.ctx) }) // as Type=notify does
 		case "orchctl stop", "orchctl start":
 			c.ctl(words[1:]...)
 		default:
