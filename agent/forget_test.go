@@ -39,6 +39,9 @@ var keptFields = map[string]string{
 // keptFiles are those with a documented lifetime. A service's logs stay as long as its project.
 var keptFiles = regexp.MustCompile(`^(audit/|volumes/\.markers/|(logs|requests|last-words)/shop-jobs-)`)
 
+// lateFiles can appear at any time: statistics after a minute, and requests once one has failed or was slow.
+var lateFiles = regexp.MustCompile(`^(stats/|requests)`)
+
 func TestRemovedPreviewsAreForgotten(t *testing.T) {
 	testutil.SlowTier(t)
 	checkForgetting(t, 10, "busybox", func(c *Config) {
@@ -97,7 +100,7 @@ func (s *shop) measure() footprint {
 	s.must(err)
 	f := footprint{goroutines: runtime.NumGoroutine(), descriptors: len(descriptors)}
 	s.must(fs.WalkDir(os.DirFS(s.cfg.DataDir), ".", func(path string, _ fs.DirEntry, _ error) error {
-		isOfSurvivor := strings.HasPrefix(path, "stats/") && !hasRemovedMark(path) // these appear after a minute
+		isOfSurvivor := lateFiles.MatchString(path) && !hasRemovedMark(path)
 		if !keptFiles.MatchString(path) && !isOfSurvivor {
 			f.names = append(f.names, "file "+path)
 		}
