@@ -147,6 +147,9 @@ func (m *clusterModel) isRoutine(e, previous logEntry) bool {
 		row = c.Row
 	case fsm.BackOff:
 		row = c.Row
+	case fsm.RestartUnhealthy:
+		container, found := before.Container(c.Row.Service, c.Row.Number)
+		return found && isBadImage(container.Image) && isRunningWorker(before, container)
 	}
 	container, found := before.Container(row.Service, row.Number)
 	_, restarts := e.command.(fsm.Relaunch)
