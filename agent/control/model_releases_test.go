@@ -49,9 +49,10 @@ func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
 		_, listed := current.services[sv.Name]
 		isDue := isApplied || m.returnsWithData(sv.Name)
 		joins := begins || isDue || !sv.Stopped
+		isLeftOut := m.hasRestoredData() && sv.Stopped && !isDue
 		switch {
 		case sv.Removing && h.Latest().IsRemoval():
-		case sv.Removing, sv.StartPending && !isDue:
+		case sv.Removing, sv.StartPending && !isDue, isLeftOut:
 			delete(current.services, sv.Name)
 		case listed || joins:
 			current.services[sv.Name] = releasedService{spec: sv.Spec, revision: sv.Newest().Number}
@@ -69,12 +70,17 @@ func (m *clusterModel) followReleases(c fsm.Command, before *fsm.State) {
 // returnsWithData reports whether a rollback has restored all its data, and its target has a service. That service
 // belongs to the rollback even if an undo comes before its start.
 func (m *clusterModel) returnsWithData(name string) bool {
-	h := m.s.History(modelProject)
-	if h.Rollback.Phase != fsm.RollbackStarting || h.Latest().EndedEarly() {
+	if !m.hasRestoredData() {
 		return false
 	}
-	s, had := m.releases[h.Latest().To].services[name]
+	s, had := m.releases[m.s.History(modelProject).Latest().To].services[name]
 	return had && !s.removed
+}
+
+// hasRestoredData reports whether a rollback has restored all its data, and is starting the services.
+func (m *clusterModel) hasRestoredData() bool {
+	h := m.s.History(modelProject)
+	return h.Rollback.Phase == fsm.RollbackStarting && !h.Latest().EndedEarly()
 }
 
 func (m *clusterModel) hasService(name string) bool {
