@@ -228,7 +228,7 @@ func (m *clusterModel) takeWay(w modelWay) (obstacle string) {
 	if w.cancels() && slices.ContainsFunc(m.s.Services, isLost) { // or the project could not even be applied again
 		return "canceled after a prune"
 	}
-	m.awaitNone(promiseWayCode, m.containerDifference)
+	m.awaitNone(promiseWayCode, func() string { return m.containerDifference(w) })
 	hasFailed := func(sv fsm.Service) bool { return m.failedOnBadImage(w, sv) }
 	m.checkCodeOf(w, slices.DeleteFunc(slices.Clone(m.s.ProjectServices(modelProject)), hasFailed))
 	for _, key := range w.Volumes {
@@ -269,7 +269,8 @@ func (m *clusterModel) awaitNone(promise string, problem func() string) {
 }
 
 // containerDifference names a service of the project whose containers on the nodes do not run its spec.
-func (m *clusterModel) containerDifference() string {
+func (m *clusterModel) containerDifference(w modelWay) string {
+	stopsAll := w.withData && !w.cancels()
 	for _, sv := range m.s.ProjectServices(modelProject) {
 		var got, want []string
 		runsOnMember := false
@@ -285,7 +286,8 @@ func (m *clusterModel) containerDifference() string {
 			want = []string{sv.Spec.Image}
 		}
 		got = slices.Compact(got)
-		awaitsData := !runsOnMember && m.awaitsRemovedNode(sv)
+		keepsReplicas := !stopsAll && m.s.ReplicaOut(sv, 0) != "" // none stops while another is out
+		awaitsData := (!runsOnMember || keepsReplicas) && m.awaitsRemovedNode(sv)
 		if !slices.Equal(got, want) && !m.hasCauseBesideImage(sv) && !awaitsData {
 			return fmt.Sprintf("%s runs %q, want %q", sv.Name, got, want)
 		}
