@@ -24,6 +24,8 @@ const (
 	settleLimit = 12 * time.Minute
 	// maxSettleProposals ends a history early in which a plan proposes at every pass.
 	maxSettleProposals = 500
+	// previewRemovalTime is enough to drain a preview's containers and delete its volumes.
+	previewRemovalTime = 15 * time.Second
 )
 
 // settle ends the faults, and checks the cluster twice: as the history has left it, and after a user has
@@ -278,7 +280,7 @@ func (m *clusterModel) checkFinished() {
 		}
 	}
 	for _, p := range m.s.Projects {
-		if p.Preview.Removing || p.IsPreview() && m.now > p.Preview.Expires+quietTime.Milliseconds() {
+		if p.IsPreview() && m.now > p.Preview.Expires+quietTime.Milliseconds() {
 			left = append(left, "the removal of "+p.Name)
 		}
 	}
@@ -290,6 +292,22 @@ func (m *clusterModel) checkFinished() {
 	}
 	if len(left) > 0 {
 		m.fail(promiseFinished, "still waiting for %s", strings.Join(left, ", "))
+	}
+
+	m.checkRemovalsEnd()
+}
+
+// checkRemovalsEnd waits for the previews that are being removed, because one may have expired just now.
+func (m *clusterModel) checkRemovalsEnd() {
+	for _, p := range m.s.Projects {
+		if !p.Preview.Removing {
+			continue
+		}
+
+		m.wait(previewRemovalTime, 0)
+		if _, exists := m.s.Project(p.Name); exists {
+			m.fail(promiseFinished, "still waiting for the removal of %s", p.Name)
+		}
 	}
 }
 
