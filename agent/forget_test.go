@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/datadir"
 	"orch/fsm"
 	"orch/scripts/testutil"
 )
@@ -55,7 +56,8 @@ func TestRemovedPreviewsAreForgottenWithDocker(t *testing.T) {
 
 func checkForgetting(t *testing.T, previews int, image string, configure func(*Config)) {
 	s := startShop(t, image, configure)
-	s.stop() // both runs that are compared begin with a saved view
+	s.waitForSavedView() // both runs that are compared begin with one
+	s.stop()
 	s.start()
 	s.waitUntilServed("shop.example.test")
 	s.churn(0, 1) // creates whatever is created at its first use
@@ -139,6 +141,18 @@ func (f footprint) growthSince(before footprint, previews int) error {
 		return fmt.Errorf("%d file descriptors, from %d", f.descriptors, before.descriptors)
 	}
 	return nil
+}
+
+// waitForSavedView waits until the saved view has the service that stays. A view is saved only once a second.
+func (s *shop) waitForSavedView() {
+	dir := &datadir.Dir{Path: s.cfg.DataDir}
+	s.waitFor("the saved view has shop-web", func(context.Context) error {
+		v, err := dir.LoadView()
+		if err != nil {
+			return err
+		}
+		return unless(v != nil && len(v.Rows("shop-web")) > 0)
+	})
 }
 
 // waitForSpare waits for the spare of the service that stays, which would count as growth if it came later.
