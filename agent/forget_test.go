@@ -62,17 +62,20 @@ func checkForgetting(t *testing.T, previews int, image string, configure func(*C
 	s.waitUntilServed("shop.example.test")
 	s.churn(0, 1) // creates whatever is created at its first use
 	s.waitForSpare()
-	s.stopWhenSettled()
+	s.waitUntilSettled()
+	s.stop()
 	sizesBefore := walkObjects(s.node, keptFields).sizes
 	s.start()
 	s.waitUntilServed("shop.example.test")
+	s.waitUntilSettled() // a node can serve before its volume loops have started
 	before := s.measure()
 
 	s.churn(1, previews)
 	s.waitFor("it is back where it was", func(context.Context) error {
 		return s.measure().growthSince(before, previews)
 	})
-	s.stopWhenSettled()
+	s.waitUntilSettled()
+	s.stop()
 	after := walkObjects(s.node, keptFields)
 	for field, texts := range after.texts {
 		if i := slices.IndexFunc(texts, hasRemovedMark); i >= 0 {
@@ -168,13 +171,12 @@ func (s *shop) waitForSpare() {
 	})
 }
 
-// stopWhenSettled stops the node after each loop that forgets has had its turn.
-func (s *shop) stopWhenSettled() {
+// waitUntilSettled waits until each loop has started, and each that forgets has had its turn.
+func (s *shop) waitUntilSettled() {
 	since := time.Now()
 	s.waitFor("the intervals have passed", func(context.Context) error {
 		return unless(time.Since(since) > forgetInterval+2*time.Second)
 	})
-	s.stop()
 }
 
 // churn creates previews, uses them and removes them. Previews have no jobs, so the parent gets a service
