@@ -20,7 +20,7 @@ import (
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels. A release adds at most one level: until it is released, everything new goes into
 // this one (docs/develop.md, 'Change the replicated state').
-const NewestLevel = 22
+const NewestLevel = 23
 
 // ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
 // run once and containers without limits, and scheduled jobs.
@@ -53,6 +53,10 @@ const ResilienceLevel = 21
 // ExplicitSettingsLevel introduced the settings by which users state what orch cannot observe, such as how many
 // requests a container can take.
 const ExplicitSettingsLevel = 22
+
+// SafeDefaultsLevel introduced what keeps a cluster without settings from losing data, leaking it, or reporting a
+// success that is none.
+const SafeDefaultsLevel = 23
 
 // ErrLevel means that a command uses a feature that not every node supports yet.
 var ErrLevel = errors.New("not supported by every node of this cluster yet")
