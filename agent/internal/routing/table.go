@@ -3,6 +3,7 @@
 package routing
 
 import (
+	"cmp"
 	"maps"
 	"net"
 	"net/netip"
@@ -147,12 +148,8 @@ func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 				continue
 			}
 
-			unescaped := own.Path
-			if unescaped != "/" && strings.HasSuffix(r, "/") {
-				unescaped += "/" // matches what is below the path, not the path itself
-			}
-
-			for _, form := range [...]string{r, unescaped, (&url.URL{Path: unescaped}).EscapedPath()} {
+			written := cmp.Or(strings.TrimRight(r, "/"), "/") // /docs/ also serves /docs, which it owns
+			for _, form := range [...]string{written, own.Path, (&url.URL{Path: own.Path}).EscapedPath()} {
 				if form = own.Host + form; !slices.Contains(routes[first:], form) {
 					routes = append(routes, form)
 				}

@@ -86,7 +86,7 @@ func TestTableHasEachRouteOnce(t *testing.T) {
 	for _, sv := range Table(s.View(), "n1", NewLocalRestarts(func() {})).Services {
 		got[sv.Name] = sv.Routes
 	}
-	want := map[string][]string{"acts": {"/"}, "late": {}, "cafe": {"/caf%C3%A9", "/café", "/menu/"}}
+	want := map[string][]string{"acts": {"/"}, "late": {}, "cafe": {"/caf%C3%A9", "/café", "/menu"}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
@@ -110,7 +110,7 @@ func TestTableHasHosts(t *testing.T) {
 	for _, sv := range Table(s.View(), "n1", NewLocalRestarts(func() {})).Services {
 		got[sv.Name] = sv.Routes
 	}
-	want := map[string][]string{"acts": {"/"}, "shop": {"shop.example/", "shop.example/menu/", "*.example/", "*.example/menu/"}, "late": {"shop.example/late"}}
+	want := map[string][]string{"acts": {"/"}, "shop": {"shop.example/", "shop.example/menu", "*.example/", "*.example/menu"}, "late": {"shop.example/late"}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
