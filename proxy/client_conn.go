@@ -89,7 +89,9 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 		return
 	}
 
-	c.peer.trustedCaller = c.peer.inside && p.cfg.TrustsCall != nil && p.cfg.TrustsCall(peerIP, to.service)
+	if c.peer.inside {
+		c.peer.call = p.newTrustedCall(peerIP, to.service)
+	}
 	if isTLS && !c.handshake(secure, http2) {
 		return
 	}

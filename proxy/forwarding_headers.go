@@ -16,8 +16,8 @@ type peerInfo struct {
 	scheme    string
 	// trustedProxies is Config.TrustedProxies if the peer is one of them, and otherwise nil.
 	trustedProxies []netip.Prefix
-	inside         bool // it connected to a service discovery address
-	trustedCaller  bool // see Config.TrustsCall
+	inside         bool         // it connected to a service discovery address
+	call           *trustedCall // nil unless it was a trusted caller when it connected
 }
 
 func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {
@@ -80,7 +80,7 @@ func (id fieldID) isForwarding() bool { return id >= fieldForwarded && id <= fie
 
 // appendForwarding appends all forwarding headers of the request to send upstream.
 func (r *request) appendForwarding(b []byte, peer *peerInfo) []byte {
-	if peer.trustedCaller {
+	if peer.isTrustedCaller() {
 		// The caller may be the application's own proxy. Applications count hops, so this one adds none.
 		if own := r.appendCallerForwarding(b); len(own) > len(b) {
 			return own

@@ -58,7 +58,7 @@ func (rs *requestState) sampleOrigin(code int) {
 // isForwardedAsHTTPS reports whether the container was told that the client uses HTTPS.
 func (rs *requestState) isForwardedAsHTTPS() bool {
 	proto := rs.header.get("X-Forwarded-Proto")
-	if proto != "" && (rs.peer.isTrustedProxy() || rs.peer.trustedCaller) {
+	if proto != "" && (rs.peer.isTrustedProxy() || rs.peer.isTrustedCaller()) {
 		return equalFold(proto, "https")
 	}
 	return rs.peer.scheme == "https"
