@@ -81,6 +81,9 @@ func (rr *responseRecorder) WriteHeader(status int) {
 	if status >= 200 || status == http.StatusSwitchingProtocols {
 		rr.status = status
 	}
+	if h := rr.Header(); len(h["Content-Type"]) == 0 {
+		h["Content-Type"] = nil // net/http would guess it, which can turn a user's file into a page
+	}
 	rr.ResponseWriter.WriteHeader(status)
 	if status == http.StatusContinue && rr.onContinue != nil {
 		rr.onContinue()
