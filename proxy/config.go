@@ -62,6 +62,8 @@ type Config struct {
 	abandonAfter time.Duration
 	// lateAfter is how long a request waits for its response header before it counts as late.
 	lateAfter time.Duration
+	// uploadMemory is how many bytes the waiting HTTP/2 uploads may hold.
+	uploadMemory int
 	// MaxConns limits this node's client connections.
 	// The default is 20,000, which is 200 MiB at 10 KiB per idle connection.
 	MaxConns int
@@ -105,7 +107,7 @@ type Config struct {
 	// when the connection has ended; until then, conn may be shut down. If it is nil, all may.
 	AdmitCall func(conn *net.TCPConn, peer netip.Addr, service string) (closed func(), ok bool)
 	// TrustsCall reports whether an admitted caller's forwarding headers reach a service unchanged. If it is
-	// nil, they never do.
+	// nil, they never do. It is asked again for a trusted connection after each new table.
 	TrustsCall func(peer netip.Addr, service string) bool
 	// Diverter takes some connections of the TLS port. It may be nil.
 	Diverter Diverter
@@ -156,6 +158,7 @@ func (c Config) withDefaults() Config {
 	duration(&c.GoneAfter, 10*time.Second)
 	duration(&c.abandonAfter, 9800*time.Millisecond) // a client's timeout of 10 s starts before its request arrives
 	duration(&c.lateAfter, 100*time.Millisecond)
+	number(&c.uploadMemory, defaultUploadMemory)
 	number(&c.MinBodyRate, 256)
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -83,12 +84,12 @@ func (e *httpExchange) discardSmallUpload() {
 
 // delayStreamReset sends the response ahead of the reset that ends an unread upload. RFC 9113, 8.1
 // allows both at once, but curl 7.88 then drops the response.
-func (e *httpExchange) delayStreamReset() {
+func (e *httpExchange) delayStreamReset(stream context.Context) {
 	if e.out.FlushError() != nil {
 		return
 	}
 	select {
 	case <-time.After(streamResetDelay):
-	case <-e.in.Context().Done():
+	case <-stream.Done():
 	}
 }

@@ -14,6 +14,11 @@ import (
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e := &httpExchange{proxy: p, in: r, out: responseRecorder{ResponseWriter: w}}
 	e.identifyPeer()
+	if isLargeHTTP2Upload(r) {
+		var finish func()
+		e.in, finish = p.meterUpload(w, r)
+		defer finish()
+	}
 	if r.ProtoMajor > 1 {
 		e.out.writeTimeout = p.limitsFor(&e.peer).BodyTimeout
 		defer e.out.extendDeadline() // buffered output is written after the handler returns
@@ -27,7 +32,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	e.respond()
 	if e.leavesUploadUnread() {
-		e.delayStreamReset()
+		e.delayStreamReset(r.Context())
 	}
 }
 

@@ -185,6 +185,10 @@ func (r *localResponse) retryAfter() bool { return r.status == http.StatusServic
 
 // writeError writes the response for err on the net/http path.
 func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
+	if cause := context.Cause(e.in.Context()); errors.Is(cause, errUploadMemory) {
+		err = cause
+	}
+
 	r := responseFor(err)
 	e.proxy.metrics.countLimit(r.limit)
 	e.state.noteLocalResponse(r)

@@ -47,6 +47,7 @@ type Proxy struct {
 	relays          relayWatcher
 	plannedWaiters  atomic.Int64    // of all services
 	heldSYNs        atomic.Int64    // connection attempts that may wait as planned
+	uploadMemory    atomic.Int64    // bytes that waiting HTTP/2 uploads have reserved
 	relayCtx        context.Context // done when the streams of other nodes must end
 	abortRelays     context.CancelFunc
 
@@ -249,14 +250,6 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 }
 
 var errDraining = errors.New("the node is shutting down")
-
-// A request that waits for a row does not read its body. If such requests could fill the flow control window of
-// their HTTP/2 connection, the uploads that they wait for would never finish. So it has room for all of its streams.
-const (
-	maxHTTP2Streams   = 250
-	http2StreamWindow = 1 << 20
-	http2ConnWindow   = maxHTTP2Streams * http2StreamWindow
-)
 
 // newHTTPServer returns the server for HTTP/2 clients.
 func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
