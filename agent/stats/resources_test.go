@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 )
@@ -64,5 +65,49 @@ func TestMachineUsage(t *testing.T) {
 	used, total, err := m.measure()
 	if err != nil || used.CPU != 1.5 || total.CPU != 2 || used.Memory != 2048 || total.Memory != 8192 || used.Disk == 0 || used.Disk > total.Disk {
 		t.Errorf("got %+v of %+v, %v; want 1.5 of 2 cores, 2 of 8 KiB and a part of the disk", used, total, err)
+	}
+}
+
+func TestCacheOfZFSCountsAsAvailable(t *testing.T) {
+	const header = "9 1 0x01 147 39984 5 6\nname type data\n"
+	for name, x := range map[string]struct {
+		arcstats string
+		want     float32
+	}{
+		"above its minimum":    {"c_min 4 1024\nsize 4 5120\ndata_size 4 99\n", 3072},
+		"below its minimum":    {"c_min 4 1024\nsize 4 512\n", 7168},
+		"larger than all used": {"c_min 4 0\nsize 4 99999\n", 1},
+		"unreadable":           {"size 4 much\n", 7168},
+	} {
+		m := machineMeter{proc: t.TempDir(), dir: ".", busy: 1}
+		err := os.CopyFS(m.proc, fstest.MapFS{
+			"meminfo":                {Data: []byte("MemTotal: 8 kB\nMemAvailable: 1 kB\n")},
+			"stat":                   {Data: []byte("cpu 300 0 200 150 50\n")},
+			"spl/kstat/zfs/arcstats": {Data: []byte(header + x.arcstats)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if used, _, err := m.measure(); err != nil || used.Memory != x.want {
+			t.Errorf("%s: used memory = %v, %v, want %v", name, used.Memory, err, x.want)
+		}
+	}
+}
+
+func TestCacheOfTheHostIsNotAvailableToAnLXCContainer(t *testing.T) {
+	m := machineMeter{proc: t.TempDir()}
+	files := fstest.MapFS{"spl/kstat/zfs/arcstats": {Data: []byte("c_min 4 1024\nsize 4 5120\n")}}
+	if err := os.CopyFS(m.proc, files); err != nil {
+		t.Fatal(err)
+	}
+
+	// As with lxcfs, meminfo is on another file system.
+	if err := os.Symlink("/proc/meminfo", filepath.Join(m.proc, "meminfo")); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := m.reclaimableARC(); got != 0 {
+		t.Errorf("reclaimable cache = %d, want 0", got)
 	}
 }
