@@ -23,8 +23,11 @@ import (
 // large packets vanish, or where one link is cut.
 
 const (
-	// exchangeSize fills several packets. The peer's own exchange tests the other direction.
-	exchangeSize = 4 << 10
+	// exchangeSize exceeds a jumbo frame. The peer's own exchange tests the other direction.
+	exchangeSize = 12 << 10
+	// firstExchangeSize is for a new connection. crypto/tls begins with records of 1.2 KB, each in its own packet, and
+	// has sent 42 KiB by the end of the first record that exceeds a jumbo frame. The API allows 80 KiB of headers.
+	firstExchangeSize = 48 << 10
 	// exchangeTimeout allows for several retransmissions. It is also the interval after a failure.
 	exchangeTimeout = 6 * time.Second
 	// maxFailedExchanges is how many must fail in a row, so that packet loss alone is no fault.
@@ -153,6 +156,7 @@ func (c *linkChecker) exchange(ctx context.Context, to endpoint, l *link) (conne
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
 
+	size := exchangeSize
 	if l.conn == nil {
 		var accepted atomic.Bool
 		trace := &httptrace.ClientTrace{ConnectDone: func(_, _ string, err error) {
@@ -163,17 +167,17 @@ func (c *linkChecker) exchange(ctx context.Context, to endpoint, l *link) (conne
 		if err != nil {
 			return accepted.Load(), err
 		}
-		l.conn = conn
+		l.conn, size = conn, firstExchangeSize
 	}
 
 	conn := l.conn
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Now()) })()
-	return true, sendLargeRequest(conn)
+	return true, sendLargeRequest(conn, size)
 }
 
 // sendLargeRequest uses a route that every release has. Any response will do.
-func sendLargeRequest(conn net.Conn) error {
-	request := "GET /-/healthy HTTP/1.1\r\nHost: orchd\r\nPadding: " + strings.Repeat("x", exchangeSize) + "\r\n\r\n"
+func sendLargeRequest(conn net.Conn, size int) error {
+	request := "GET /-/healthy HTTP/1.1\r\nHost: orchd\r\nPadding: " + strings.Repeat("x", size) + "\r\n\r\n"
 	if _, err := io.WriteString(conn, request); err != nil {
 		return err
 	}
