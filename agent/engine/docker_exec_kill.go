@@ -180,8 +180,7 @@ func (e runningExec) processes(foreground int) (tree []procfs.ProcStat) {
 // pidInContainer returns a process's PID in its container's namespace. It fails for a remote engine
 // or one in a VM, whose PIDs do not exist here or belong to other processes.
 func pidInContainer(pid int, container string) (int, error) {
-	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-	if err != nil || !bytes.Contains(groups, []byte(container)) {
+	if !isInContainer(pid, container) {
 		return 0, fmt.Errorf("process %d does not belong to a container on this host", pid)
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -195,4 +194,10 @@ func pidInContainer(pid int, container string) (int, error) {
 		return 0, fmt.Errorf("process %d has no PID in its container", pid)
 	}
 	return strconv.Atoi(string(pids[len(pids)-1]))
+}
+
+// isInContainer reports whether a process of this host belongs to a container.
+func isInContainer(pid int, container string) bool {
+	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
+	return err == nil && bytes.Contains(groups, []byte(container))
 }

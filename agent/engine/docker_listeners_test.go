@@ -2,60 +2,132 @@ package engine
 
 import (
 	"net"
+	"net/netip"
 	"os"
 	"testing"
-	"testing/fstest"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"orch/scripts/testutil"
 )
 
-func TestListenScope(t *testing.T) {
-	const loopback6, any6 = "00000000000000000000000001000000", "00000000000000000000000000000000"
-	table := func(addr, state string) *fstest.MapFile {
-		line := "0: " + addr + " 00000000:0000 " + state + " 00000000:00000000 00:00000000 00000000 0 0 1 1\n"
-		return &fstest.MapFile{Data: []byte("header\n" + line)}
+// runningContainer has this process as its first. Its ID is empty, which every cgroup matches.
+func runningContainer(runtime string, sysctls map[string]string) container.InspectResponse {
+	return container.InspectResponse{
+		ContainerJSONBase: &container.ContainerJSONBase{
+			State:      &container.State{Pid: os.Getpid()},
+			HostConfig: &container.HostConfig{Runtime: runtime, Sysctls: sysctls},
+		},
+		Config: &container.Config{},
 	}
-	loopback, otherPort := table("0100007F:0050", "0A"), table("0100007F:0051", "0A")
+}
 
-	for name, x := range map[string]struct {
-		files fstest.MapFS
-		want  listenScope
-	}{
-		"IPv4":          {fstest.MapFS{"net/tcp": loopback}, listensOnLoopback},
-		"IPv6":          {fstest.MapFS{"net/tcp": otherPort, "net/tcp6": table(loopback6+":0050", "0A")}, listensOnLoopback},
-		"any address":   {fstest.MapFS{"net/tcp": table("00000000:0050", "0A")}, listensOnNetwork},
-		"both":          {fstest.MapFS{"net/tcp": loopback, "net/tcp6": table(any6+":0050", "0A")}, listensOnNetwork},
-		"another port":  {fstest.MapFS{"net/tcp": otherPort}, listensNowhere},
-		"not listening": {fstest.MapFS{"net/tcp": table("0100007F:0050", "06")}, listensNowhere},
-		"unreadable":    {fstest.MapFS{"net/tcp": loopback, "net/tcp6": table("?:0050", "0A")}, listensNowhere},
-		"exited":        {fstest.MapFS{}, listensNowhere},
-	} {
-		dir := t.TempDir()
-		if err := os.CopyFS(dir, x.files); err != nil {
+// process returns the first process of a container whose sockets are those of n.
+func (n fakeNamespace) process(c container.InspectResponse) *mainProcess {
+	p := new(Docker).newMainProcess(c)
+	p.sockets = n.socketTables
+	return p
+}
+
+// dockerWithProcess has already inspected the container "app".
+func dockerWithProcess(t *testing.T, p *mainProcess) *Docker {
+	p.wasVisible, p.expiry = true, time.NewTimer(processCacheTime)
+	t.Cleanup(func() { p.expiry.Stop() })
+
+	d := new(Docker)
+	d.processes.Store("app", p)
+	return d
+}
+
+func TestListeningCheckReadsNoTableAndCompletesNoConnection(t *testing.T) {
+	for _, host := range []string{"127.0.0.1", ""} { // the second also listens on IPv6
+		listener, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
 			t.Fatal(err)
 		}
+		defer listener.Close()
+		addr := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(listener.Addr().(*net.TCPAddr).Port))
 
-		if got := readListenScope(dir, 80); got != x.want {
-			t.Errorf("%s: scope = %d, want %d", name, got, x.want)
+		process := newFakeNamespace(t).process(runningContainer("runc", nil))
+		process.addr = addr.Addr()
+		d := dockerWithProcess(t, process)
+		testutil.WaitFor(t, "the listener is found without the tables", func() bool {
+			return d.ListensOnNetwork(t.Context(), "app", int(addr.Port()))
+		})
+
+		client, err := net.Dial("tcp", addr.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+
+		first, err := listener.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer first.Close()
+		if got, want := first.RemoteAddr().String(), client.LocalAddr().String(); got != want {
+			t.Errorf("the first connection came from %s, want the client at %s", got, want)
 		}
 	}
 }
 
-func TestListenerIsFoundAmongConnections(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+func TestListeningCheckNoticesAClosedListenerAtOnce(t *testing.T) {
+	addr := netip.MustParseAddrPort(testutil.ReserveAddr())
+	port := int(addr.Port())
+
+	n := newFakeNamespace(t)
+	n.setTable("tcp", listenerLine(any4, port))
+	process := n.process(runningContainer("runc", nil))
+	process.addr = addr.Addr()
+	d := dockerWithProcess(t, process)
+
+	if !d.ListensOnNetwork(t.Context(), "app", port) {
+		t.Error("a listener that does not answer was not found in the tables")
+	}
+
+	listener, err := net.Listen("tcp", addr.String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer listener.Close()
-
-	for range 50 {
-		conn, err := net.Dial("tcp", listener.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+	if !d.ListensOnNetwork(t.Context(), "app", port) {
+		t.Error("a listener that answers was not found")
 	}
 
-	port := listener.Addr().(*net.TCPAddr).Port
-	if got := readListenScope("/proc/self", port); got != listensOnLoopback {
-		t.Errorf("scope = %d, want loopback", got)
+	listener.Close()
+	n.setTable("tcp", listenerLine(loopback4, port)) // which leaves the counters as they were
+	if d.ListensOnNetwork(t.Context(), "app", port) || !d.ListensOnLoopback(t.Context(), "app", port) {
+		t.Error("a listener that has moved to loopback still counts as reachable")
+	}
+}
+
+func TestDockerFindsTheListenerOfAContainer(t *testing.T) {
+	for name, x := range map[string]struct {
+		listen string
+		want   listenScope
+	}{
+		"any":      {":8000", listensOnNetwork},
+		"loopback": {"127.0.0.1:8000", listensOnLoopback},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := dockerFixture(t)
+			d := f.engineUnderTest.(*Docker)
+			c := f.run(t, f.spec(t, "ACTS_LISTEN="+x.listen))
+
+			process, visible := d.findMainProcess(t.Context(), c.Name)
+			if !visible {
+				testutil.NotApplicable(t, "the engine's processes are not visible here")
+			}
+			testutil.WaitFor(t, "it listens", func() bool { return process.sockets.listenScope(8000) == x.want })
+
+			isServer := x.want == listensOnNetwork
+			if listens, known := d.Listens(t.Context(), c.Name); listens != isServer || !known {
+				t.Errorf("Listens = %t, %t, want %t, true", listens, known, isServer)
+			}
+			testutil.WaitFor(t, "only a server answers at the container's address", func() bool {
+				return answersSYN(netip.AddrPortFrom(process.addr, 8000)) == (isServer && !d.isRootless())
+			})
+		})
 	}
 }

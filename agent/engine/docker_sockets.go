@@ -5,23 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/go-connections/nat"
 )
 
 // udpUnconnected is the state in /proc/net/udp of a socket that receives from anybody.
 const udpUnconnected = "07"
 
-// firstEphemeralPort begins the range from which Linux gives ports to clients. The UDP socket of a resolver or of a
-// statsd client differs from a server's only in that.
-const firstEphemeralPort = 32768
+// Linux gives ports of this range to the clients in a new network namespace, whatever the host's own range is.
+const (
+	firstEphemeralPort = 32768
+	lastEphemeralPort  = 60999
+)
+
+// firstDynamicPort begins the range of RFC 6335, from which some resolvers choose their ports themselves.
+const firstDynamicPort = 49152
 
 // The values in /proc/net/unix.
 const (
@@ -34,18 +40,26 @@ const (
 // socket in a mount. known is false if its sockets cannot be seen.
 func (d *Docker) Listens(ctx context.Context, id string) (listens, known bool) {
 	process, visible := d.findMainProcess(ctx, id)
-	if !visible {
+	if !visible || process.isSandboxed {
 		return false, false
 	}
 
-	listens, err := hasServerSocket(fmt.Sprintf("/proc/%d", process.pid), process.mounts)
+	listens, err := process.hasServerSocket()
 	return listens, err == nil
 }
 
 // hasServerSocket reads the Unix sockets last, so that it fails if the process has exited meanwhile.
-func hasServerSocket(processDir string, mounts []container.MountPoint) (bool, error) {
-	for _, table := range []string{"net/tcp", "net/tcp6", "net/udp", "net/udp6"} {
-		found, err := hasNetworkServer(filepath.Join(processDir, table))
+func (p *mainProcess) hasServerSocket() (bool, error) {
+	listeners, err := p.sockets.tcpListeners()
+	if err != nil {
+		return false, err
+	}
+	if slices.ContainsFunc(listeners, func(l netip.AddrPort) bool { return !l.Addr().IsLoopback() }) {
+		return true, nil
+	}
+
+	for _, table := range []string{"udp", "udp6"} {
+		found, err := hasUDPServer(p.sockets.path(table), p.clientPorts)
 		if found {
 			return true, nil
 		}
@@ -54,38 +68,73 @@ func hasServerSocket(processDir string, mounts []container.MountPoint) (bool, er
 		}
 	}
 
-	paths, err := readUnixSocketPaths(filepath.Join(processDir, "net/unix"))
+	paths, err := readUnixSocketPaths(p.sockets.path("unix"))
 	isShared := func(socket string) bool {
-		return slices.ContainsFunc(mounts, func(m container.MountPoint) bool { return isSocketInMount(socket, m) })
+		return slices.ContainsFunc(p.mounts, func(m container.MountPoint) bool { return isSocketInMount(socket, m) })
 	}
 	return slices.ContainsFunc(paths, isShared), err
 }
 
-// hasNetworkServer reports whether a table of TCP or UDP sockets has a server beyond loopback.
-func hasNetworkServer(table string) (bool, error) {
-	isTCP := strings.HasPrefix(filepath.Base(table), "tcp")
-
+// hasUDPServer reports whether a table of UDP sockets has a server beyond loopback.
+func hasUDPServer(table string, clients clientPorts) (bool, error) {
 	for fields, err := range readSocketTable(table) { // number, local address, remote address, state, and more
 		if err != nil {
 			return false, err
 		}
-		if len(fields) < 4 || (isTCP && fields[3] != tcpListen) {
-			break // the kernel lists TCP listeners first
+		if len(fields) < 4 || fields[3] != udpUnconnected {
+			continue
 		}
 
-		addrText, portText, _ := strings.Cut(fields[1], ":")
-		addr, addrErr := parseSocketAddr(addrText)
-		port, portErr := strconv.ParseUint(portText, 16, 16)
-		if err := errors.Join(addrErr, portErr); err != nil {
+		local, err := parseSocketAddr(fields[1])
+		if err != nil {
 			return false, err
 		}
-
-		isServer := isTCP || (fields[3] == udpUnconnected && port < firstEphemeralPort)
-		if isServer && !addr.IsLoopback() {
+		if !local.Addr().IsLoopback() && !clients.contains(int(local.Port())) {
 			return true, nil
 		}
 	}
 	return false, nil
+}
+
+// clientPorts are the UDP ports that a container's clients may have. The socket of a resolver or of a statsd client
+// differs from a server's only in its port.
+type clientPorts struct {
+	ephemeral portRange
+	servers   []portRange // what the container has exposed or reserved
+}
+
+type portRange struct{ first, last int }
+
+func (r portRange) contains(port int) bool { return r.first <= port && port <= r.last }
+
+func (c clientPorts) contains(port int) bool {
+	if slices.ContainsFunc(c.servers, func(r portRange) bool { return r.contains(port) }) {
+		return false
+	}
+	return c.ephemeral.contains(port) || port >= firstDynamicPort
+}
+
+// clientPortsOf reads the sysctls of a running container, so the kernel has already accepted their values.
+func clientPortsOf(c container.InspectResponse) clientPorts {
+	sysctls := c.HostConfig.Sysctls
+	ports := clientPorts{ephemeral: portRange{firstEphemeralPort, lastEphemeralPort}}
+
+	// As in the kernel, a number that is missing keeps its default.
+	fmt.Sscan(sysctls["net.ipv4.ip_local_port_range"], &ports.ephemeral.first, &ports.ephemeral.last)
+
+	for text := range strings.SplitSeq(sysctls["net.ipv4.ip_local_reserved_ports"], ",") {
+		if first, last, err := nat.ParsePortRangeToInt(strings.TrimSpace(text)); err == nil && first > 0 {
+			ports.servers = append(ports.servers, portRange{first, last})
+		}
+	}
+
+	for exposed := range c.Config.ExposedPorts {
+		// A media server's range of thousands of ports would take in the ports of its clients too.
+		if port := exposed.Int(); exposed.Proto() == "udp" && port < firstEphemeralPort {
+			ports.servers = append(ports.servers, portRange{port, port})
+		}
+	}
+	return ports
 }
 
 // readUnixSocketPaths returns the paths of the servers, as their programs have spelled them. The table also has the

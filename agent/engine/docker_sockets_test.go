@@ -2,13 +2,13 @@ package engine
 
 import (
 	"net"
-	"os"
 	"path/filepath"
+	"slices"
 	"testing"
-	"testing/fstest"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/go-connections/nat"
 )
 
 func TestServerSockets(t *testing.T) {
@@ -48,43 +48,66 @@ func TestServerSockets(t *testing.T) {
 		"a Unix client":           {"unix", "0: 00000003 00000000 00000000 0001 03 4711 /run/app/a.sock", false},
 		"a Unix datagram server":  {"unix", "0: 00000002 00000000 00000000 0002 01 4711 /run/app/log", true},
 	} {
-		files := fstest.MapFS{"net/unix": {Data: []byte("header\n")}}
-		files["net/"+x.table] = &fstest.MapFile{Data: []byte("header\n" + x.line + "\n")}
+		n := newFakeNamespace(t)
+		n.setTable(x.table, x.line)
+		process := n.process(runningContainer("runc", nil))
+		process.mounts = mounts
 
-		dir := t.TempDir()
-		if err := os.CopyFS(dir, files); err != nil {
-			t.Fatal(err)
-		}
-
-		if got, err := hasServerSocket(dir, mounts); got != x.want || err != nil {
+		if got, err := process.hasServerSocket(); got != x.want || err != nil {
 			t.Errorf("%s: hasServerSocket = %t, %v, want %t", name, got, err, x.want)
 		}
 	}
 }
 
 func TestSocketsOfAnExitedProcessAreUnknown(t *testing.T) {
-	if _, err := hasServerSocket(t.TempDir(), nil); err == nil {
+	process := mainProcess{sockets: &socketTables{proc: t.TempDir(), pid: 1}}
+	if _, err := process.hasServerSocket(); err == nil {
 		t.Error("hasServerSocket returned no error, so the container would count as a worker")
 	}
 }
 
-func FuzzSocketTables(f *testing.F) {
-	f.Add("header\n0: 00000000:0050 00000000:0000 0A 0:0 0:0 0 /run/a.sock\n")
-	dir := f.TempDir()
-	mounts := []container.MountPoint{{Source: dir, Destination: "/run", RW: true}}
-	if err := os.Mkdir(filepath.Join(dir, "net"), 0o700); err != nil {
-		f.Fatal(err)
+func TestEmptyTablesOfASandboxAreUnknown(t *testing.T) {
+	for runtime, want := range map[string]bool{
+		"runc": true, "io.containerd.runc.v2": true, "crun": true, "nvidia": true,
+		"runsc": false, "io.containerd.runsc.v1": false, "io.containerd.kata.v2": false, "my-sandbox": false,
+	} {
+		d := dockerWithProcess(t, newFakeNamespace(t).process(runningContainer(runtime, nil)))
+		if listens, known := d.Listens(t.Context(), "app"); listens || known != want {
+			t.Errorf("%s: Listens = %t, %t, want false, %t", runtime, listens, known, want)
+		}
 	}
+}
 
-	f.Fuzz(func(t *testing.T, text string) {
-		for _, table := range []string{"tcp", "udp", "unix"} {
-			if err := os.WriteFile(filepath.Join(dir, "net", table), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
+func TestUDPClientsHaveThePortRangeOfTheirContainer(t *testing.T) {
+	for name, x := range map[string]struct {
+		ephemeral, reserved string
+		exposed             nat.Port
+		servers, clients    []int
+	}{
+		"the default":     {servers: []int{53, 32767}, clients: []int{32768, 65535}},
+		"a wide range":    {ephemeral: "1024 65000", servers: []int{1023}, clients: []int{1024, 8125, 65000}},
+		"a tab":           {ephemeral: "1024\t65000", servers: []int{1023}, clients: []int{1024}},
+		"one number":      {ephemeral: "2000", servers: []int{1999}, clients: []int{2000, 40000}},
+		"a low range":     {ephemeral: "10000 20000", servers: []int{9999, 20001, 40000}, clients: []int{20000, 50000}},
+		"an exposed port": {ephemeral: "1024 65000", exposed: "8125/udp", servers: []int{8125}, clients: []int{8126}},
+		"exposed for TCP": {ephemeral: "1024 65000", exposed: "8125/tcp", clients: []int{8125}},
+		"reserved ports": {
+			ephemeral: "1024 65000", reserved: "5353,8125-8127",
+			servers: []int{5353, 8125, 8127}, clients: []int{5354, 8128},
+		},
+	} {
+		c := runningContainer("runc", map[string]string{
+			"net.ipv4.ip_local_port_range": x.ephemeral, "net.ipv4.ip_local_reserved_ports": x.reserved,
+		})
+		c.Config.ExposedPorts = nat.PortSet{x.exposed: {}}
+		n := newFakeNamespace(t)
+
+		for _, port := range slices.Concat(x.servers, x.clients) {
+			n.setTable("udp", socketLine(any4, port, udpUnconnected))
+			want := slices.Contains(x.servers, port)
+			if got, err := n.process(c).hasServerSocket(); got != want || err != nil {
+				t.Errorf("%s: port %d: hasServerSocket = %t, %v, want %t", name, port, got, err, want)
 			}
 		}
-
-		if found, err := hasServerSocket(dir, mounts); found && len(text) < len("\n0 : 0 0A") {
-			t.Errorf("hasServerSocket found a server in %q: %v", text, err)
-		}
-	})
+	}
 }

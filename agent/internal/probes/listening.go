@@ -11,7 +11,7 @@ import (
 
 const (
 	listeningInterval = time.Second
-	// A look at the sockets costs milliseconds, so a container that has run for listeningStartPeriod gets one only
+	// A look at the sockets can cost milliseconds, so a container that has run for listeningStartPeriod gets one only
 	// in every listeningSlowdown passes.
 	listeningStartPeriod = 10 * time.Minute
 	listeningSlowdown    = 15
