@@ -360,7 +360,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 	@$(GO) run ./scripts/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-release bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
+.PHONY: bench bench-release bench-repair bench-idle bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
 
 bench: ## Benchmark the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -370,6 +370,9 @@ bench-release: ## Compare repairs, turns, idle cost, light traffic and photo rea
 
 bench-repair: build image ## Measure repair times and idle cost on three local nodes (ARGS='-profile cloud -runs 0')
 	@$(GO) run ./scripts/bench/repair $(ARGS)
+
+bench-idle: ## Compare the idle CPU of eight containers with the default check, with an HTTP check, and as workers
+	@BENCH_IDLE=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIdleContainerCost$$' ./scripts/e2e
 
 bench-isolation: ## Compare calls and repairs in an open and an isolated project, among 1 and 100 projects; needs root
 	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIsolationCost$$' ./scripts/e2e
