@@ -1,7 +1,6 @@
 package dns
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -19,23 +18,6 @@ type ResolvConf struct {
 // HostResolvConf returns the standard files of a Linux host.
 func HostResolvConf(self netip.Addr) ResolvConf {
 	return ResolvConf{[]string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"}, self}
-}
-
-// forward sends a query to each resolver in order until one responds.
-func (c ResolvConf) forward(q *dns.Msg, network string) *dns.Msg {
-	conf, err := dns.ClientConfigFromFile(c.Files[0])
-	if err == nil {
-		for _, server := range conf.Servers {
-			if server == c.Self.String() {
-				continue
-			}
-			client := dns.Client{Net: network, UDPSize: dns.MaxMsgSize}
-			if reply, _, err := client.Exchange(q, net.JoinHostPort(server, conf.Port)); err == nil {
-				return reply
-			}
-		}
-	}
-	return new(dns.Msg).SetRcode(q, dns.RcodeServerFailure)
 }
 
 // maxNameservers is the most nameservers that a resolv.conf can list.

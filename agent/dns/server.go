@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
@@ -24,22 +25,34 @@ type Server struct {
 	// LocalOnly reports whether a client's queries are never forwarded. It may be nil.
 	LocalOnly func(netip.Addr) bool
 	Conf      ResolvConf
+
+	forwarded atomic.Int32 // the queries that wait for a resolver
 }
 
 // responseTTL is the TTL in seconds. A service keeps its address for as long as it exists.
 const responseTTL = 30
 
+// shutdownGrace is how long a stopping server waits for resolvers. Clients retry interrupted queries.
+const shutdownGrace = 2 * time.Second
+
 // Serve serves DNS over UDP and TCP until ctx is done, and then closes both sockets.
 func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
-	var g errgroup.Group
+	forwarding, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	defer interrupt()
+	handler := dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) { s.handleQuery(forwarding, w, q) })
+
 	// Over UDP, the timeout only wakes the server, and a node may have one for each service.
-	for _, d := range []*dns.Server{{PacketConn: packets, ReadTimeout: time.Hour}, {Listener: stream}} {
+	udp := &dns.Server{PacketConn: packets, ReadTimeout: time.Hour, UDPSize: dns.DefaultMsgSize}
+
+	var g errgroup.Group
+	for _, d := range []*dns.Server{udp, {Listener: stream}} {
 		started := make(chan struct{})
-		d.Handler, d.NotifyStartedFunc = dns.HandlerFunc(s.handleQuery), func() { close(started) }
+		d.Handler, d.NotifyStartedFunc = handler, func() { close(started) }
 		g.Go(func() error {
 			defer context.AfterFunc(ctx, func() {
 				<-started
-				d.Shutdown() // clients retry interrupted queries
+				defer time.AfterFunc(shutdownGrace, interrupt).Stop()
+				d.Shutdown()
 			})()
 			return d.ActivateAndServe()
 		})
@@ -48,7 +61,7 @@ func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.L
 }
 
 // handleQuery responds to one query.
-func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
+func (s *Server) handleQuery(ctx context.Context, w dns.ResponseWriter, q *dns.Msg) {
 	from, err := netip.ParseAddrPort(w.RemoteAddr().String())
 	if err != nil || !s.May(from.Addr()) || len(q.Question) != 1 {
 		w.Close()
@@ -57,12 +70,13 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 
 	a, found, inZone := s.lookup(from.Addr().Unmap(), q.Question[0])
 	if !found && !inZone && (s.LocalOnly == nil || !s.LocalOnly(from.Addr())) {
-		w.WriteMsg(s.Conf.forward(q, w.RemoteAddr().Network()))
+		s.forwardQuery(ctx, w, q)
 		return
 	}
 
 	reply := new(dns.Msg).SetReply(q)
 	reply.Authoritative, reply.RecursionAvailable = true, true
+	reply.Compress = true // so that the longest name and its address fit in 512 bytes
 
 	switch {
 	case !found:
@@ -75,6 +89,23 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 	}
 
 	w.WriteMsg(reply)
+}
+
+// forwardQuery responds with the reply of the host's resolvers.
+func (s *Server) forwardQuery(ctx context.Context, w dns.ResponseWriter, q *dns.Msg) {
+	network := w.RemoteAddr().Network()
+
+	var reply []byte
+	if s.forwarded.Add(1) <= maxForwarded {
+		reply = s.Conf.forward(ctx, q, network)
+	}
+	s.forwarded.Add(-1)
+
+	if reply != nil {
+		w.Write(fitReply(q, reply, replyLimit(q, network)))
+	} else if ctx.Err() == nil {
+		w.WriteMsg(new(dns.Msg).SetRcode(q, dns.RcodeServerFailure))
+	}
 }
 
 // lookup returns the address that a client gets for a question, and whether its name is in the zone.
