@@ -110,7 +110,7 @@ func TestSubnetsAvoidWhatIsInUse(t *testing.T) {
 		for text := range strings.FieldsSeq(used) {
 			prefixes = append(prefixes, netip.MustParsePrefix(text))
 		}
-		if got, _ := firstFreeSubnet(defaultSubnetPools, prefixes); got.String() != want {
+		if got, _ := chooseSubnet(defaultSubnetPools, prefixes, 0); got.String() != want {
 			t.Errorf("subnet beside %q = %v, want %s", used, got, want)
 		}
 	}

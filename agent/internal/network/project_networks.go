@@ -135,7 +135,7 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 	cluster := pn.member.Identity.ClusterID()
 	labels := ownerLabels(cluster, pn.cfg.NodeID)
 	labels[labelProject] = project
-	for range createAttempts {
+	for attempt := range createAttempts {
 		existing, listErr := pn.cfg.Engine.Networks(ctx, labels)
 		if listErr != nil {
 			return network, listErr
@@ -149,7 +149,7 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 		}
 
 		network = engine.Network{Name: fmt.Sprintf("%s%s-%s-%.6s", engine.NetworkPrefix, project, pn.cfg.NodeID, cluster), Labels: labels}
-		if network.Subnet, err = pn.freeSubnet(ctx); err != nil {
+		if network.Subnet, err = pn.freeSubnet(ctx, attempt); err != nil {
 			return network, err
 		}
 

@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strings"
@@ -19,6 +20,8 @@ const (
 	siteBits = 16
 	// Shorter routes are a default route, which VPN clients split in halves.
 	minRouteBits = 8
+	// retrySubnets is the number of free subnets from which a repeated attempt picks one.
+	retrySubnets = 32
 )
 
 // defaultSubnetPools begin with the one part of 172.16.0.0/12 that Docker's pools leave out, because
@@ -37,8 +40,8 @@ func ParseSubnetPools(text string) (pools []netip.Prefix, err error) {
 	return pools, nil
 }
 
-// freeSubnet returns a subnet that hides nothing that this machine can reach.
-func (pn *projectNetworks) freeSubnet(ctx context.Context) (netip.Prefix, error) {
+// freeSubnet returns a subnet that hides nothing that this machine can reach. attempt counts from 0.
+func (pn *projectNetworks) freeSubnet(ctx context.Context, attempt int) (netip.Prefix, error) {
 	networks, err := pn.cfg.Engine.Networks(ctx, nil)
 	if err != nil {
 		return netip.Prefix{}, err
@@ -64,7 +67,7 @@ func (pn *projectNetworks) freeSubnet(ctx context.Context) (netip.Prefix, error)
 		used = append(used, site)
 	}
 
-	subnet, ok := firstFreeSubnet(pools, used)
+	subnet, ok := chooseSubnet(pools, used, attempt)
 	if !ok {
 		return subnet, fmt.Errorf("no subnet of %s is free for the project's network: start orchd with another --project-subnets", pools)
 	}
@@ -86,15 +89,32 @@ func routedPrefixes() (prefixes []netip.Prefix, err error) {
 	return prefixes, err
 }
 
-func firstFreeSubnet(pools, used []netip.Prefix) (netip.Prefix, bool) {
+// chooseSubnet returns the first free subnet, so that projects hide as little of the pools as possible.
+// Nodes that share an engine all choose that one, so a repeated attempt chooses at random.
+func chooseSubnet(pools, used []netip.Prefix, attempt int) (netip.Prefix, bool) {
+	free := freeSubnets(pools, used, retrySubnets)
+	if len(free) == 0 {
+		return netip.Prefix{}, false
+	}
+	if attempt == 0 {
+		return free[0], true
+	}
+	return free[rand.IntN(len(free))], true
+}
+
+// freeSubnets returns the first subnets of the pools that overlap none in used, up to limit.
+func freeSubnets(pools, used []netip.Prefix, limit int) (free []netip.Prefix) {
 	for _, pool := range pools {
 		first := pool.Addr().As4()
 		for i := range 1 << (subnetBits - pool.Bits()) {
 			subnet := netip.PrefixFrom(netip.AddrFrom4([4]byte{first[0], first[1] + byte(i>>8), first[2] + byte(i)}), subnetBits)
 			if !slices.ContainsFunc(used, subnet.Overlaps) {
-				return subnet, true
+				free = append(free, subnet)
+			}
+			if len(free) == limit {
+				return free
 			}
 		}
 	}
-	return netip.Prefix{}, false
+	return free
 }

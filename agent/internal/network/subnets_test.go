@@ -1,6 +1,7 @@
 package network
 
 import (
+	"net/netip"
 	"os"
 	"os/exec"
 	"strings"
@@ -40,7 +41,28 @@ func TestSubnetsAvoidTheRoutesOfAllTables(t *testing.T) {
 		t.Fatalf("ip: %v: %s", err, out)
 	}
 	used, err := routedPrefixes()
-	if got, _ := firstFreeSubnet(defaultSubnetPools, used); err != nil || got.String() != "172.16.4.0/24" {
+	if got, _ := chooseSubnet(defaultSubnetPools, used, 0); err != nil || got.String() != "172.16.4.0/24" {
 		t.Errorf("subnet beside %v = %v, %v, want 172.16.4.0/24", used, got, err)
+	}
+}
+
+// Nodes that share an engine do not see each other's networks until those are complete.
+func TestRepeatedAttemptsChooseDifferentSubnets(t *testing.T) {
+	used := []netip.Prefix{netip.MustParsePrefix("172.16.0.0/23")}
+	chosen := map[netip.Prefix]bool{}
+	for range 100 {
+		subnet, ok := chooseSubnet(defaultSubnetPools, used, 1)
+		if !ok || subnet.Overlaps(used[0]) || !subnet.Overlaps(defaultSubnetPools[0]) {
+			t.Fatalf("subnet = %v, want a free one of the first pool", subnet)
+		}
+		chosen[subnet] = true
+	}
+	if len(chosen) < 2 {
+		t.Errorf("100 nodes chose %v, want different subnets", chosen)
+	}
+
+	small := []netip.Prefix{netip.MustParsePrefix("172.16.1.0/24"), netip.MustParsePrefix("172.16.2.0/24")}
+	if subnet, _ := chooseSubnet(small, used, 1); subnet != small[1] {
+		t.Errorf("subnet = %v, want the only free one, %v", subnet, small[1])
 	}
 }
