@@ -37,7 +37,9 @@ func (c SetDNSLogin) author() string     { return c.By }
 func (c SetDNSAddresses) author() string { return c.By }
 
 func (c SetDNSLogin) apply(d *draft) (any, error) {
-	if c.Login.Token == d.DNS.Login.Token {
+	// Earlier levels ignore a login that has the stored token, whatever its zones.
+	keepsZones := d.AtLevel() < SafeDefaultsLevel || c.Login.HasZonesOf(d.DNS.Login)
+	if c.Login.Token == d.DNS.Login.Token && keepsZones {
 		return nil, nil
 	}
 

@@ -1,6 +1,9 @@
 package fsm
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // DNS is the cluster's login at a DNS provider, and the records that failover manages there.
 type DNS struct {
@@ -20,6 +23,19 @@ type DNSLogin struct {
 	URL      string    `json:"url"`   // of the API
 	Token    string    `json:"token"` // sealed; see agent/pki
 	Zones    []DNSZone `json:"zones"`
+}
+
+// HasZonesOf reports whether two logins have the same zones, in any order.
+func (l DNSLogin) HasZonesOf(other DNSLogin) bool {
+	for _, zone := range l.Zones {
+		isSame := func(z DNSZone) bool {
+			return z.ID == zone.ID && z.Name == zone.Name && slices.Equal(z.NameServers, zone.NameServers)
+		}
+		if !slices.ContainsFunc(other.Zones, isSame) {
+			return false
+		}
+	}
+	return len(l.Zones) == len(other.Zones)
 }
 
 // DNSZone is a zone that the token could edit at the time of the login.

@@ -54,3 +54,21 @@ func TestWildcardsAreOrderedOnlyInTheLoginsZones(t *testing.T) {
 		t.Error("a wildcard outside the zones was ordered")
 	}
 }
+
+func TestLoginWithTheStoredTokenFindsNewZonesFromLevel23(t *testing.T) {
+	a, b := DNSZone{ID: "1", Name: "a.example"}, DNSZone{ID: "2", Name: "b.example"}
+	login := func(zones ...DNSZone) SetDNSLogin {
+		return SetDNSLogin{Login: DNSLogin{Provider: "cloudflare", Token: "sealed:00", Zones: zones}, By: "alice"}
+	}
+	for level, want := range map[int]bool{SafeDefaultsLevel - 1: false, SafeDefaultsLevel: true} {
+		s := twoNodeCluster(t)
+		s.Level = level
+		s = mustApply(t, mustApply(t, s, login(a)), login(a, b))
+		if got := s.DNS.Login.Covers("www.b.example"); got != want {
+			t.Errorf("level %d: the new zone is covered = %t, want %t", level, got, want)
+		}
+		if again := mustApply(t, s, login(b, a)); again.Changed != s.Changed {
+			t.Errorf("level %d: a login with the same zones changed the state", level)
+		}
+	}
+}
