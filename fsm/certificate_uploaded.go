@@ -85,6 +85,15 @@ func (s *State) PreferredCertificate(name string, now int64) (best Certificate, 
 	return best, found
 }
 
+// hasLaterUpload reports whether another uploaded certificate lists a name of c, and does not rank below c.
+func (s *State) hasLaterUpload(c Certificate) bool {
+	isListed := func(name string) bool { return slices.Contains(c.Names, name) }
+	return slices.ContainsFunc(s.Certificates, func(other Certificate) bool {
+		isRival := other.Own && !slices.Equal(other.Names, c.Names) && slices.ContainsFunc(other.Names, isListed)
+		return isRival && other.Priority >= c.Priority
+	})
+}
+
 // nextCertificatePriority returns the priority of a newly uploaded certificate.
 func (s *State) nextCertificatePriority() (next uint64) {
 	if s.AtLevel() < certificatePriorityLevel {

@@ -28,6 +28,24 @@ func TestLatestUploadIsPreferredFromLevel12(t *testing.T) {
 	expect("after the newer one expired", 90, "old")
 }
 
+func TestRepeatedUploadIsPreferredFromLevel23(t *testing.T) {
+	first := PutCertificate{Names: []string{"a.example"}, Pair: KeyPair{Chain: []byte("1"), Key: "first", Until: 90}}
+	second := PutCertificate{Names: []string{"a.example", "b.example"}, Pair: KeyPair{Chain: []byte("2"), Key: "second", Until: 90}}
+	for level, want := range map[int]string{SafeDefaultsLevel - 1: "second", SafeDefaultsLevel: "first"} {
+		s := twoNodeCluster(t)
+		s.Level = level
+		for _, put := range []PutCertificate{first, second, first} {
+			s = mustApply(t, s, put)
+		}
+		if c, _ := s.PreferredCertificate("a.example", 1); c.Pair.Key != want {
+			t.Errorf("level %d: preferred = %q, want %q", level, c.Pair.Key, want)
+		}
+		if again := mustApply(t, s, first); again.Changed != s.Changed {
+			t.Errorf("level %d: repeating the latest upload changed the state", level)
+		}
+	}
+}
+
 func TestExpiringUploadGetsFallback(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1

@@ -103,7 +103,7 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	if old, ok := d.Certificate(c.Names...); ok && old.Own && old.Pair.equal(c.Pair) {
-		return nil, nil
+		return nil, d.preferCertificate(old)
 	}
 	if err := d.CheckHTTPSPort(); err != nil {
 		return nil, err
@@ -115,6 +115,22 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	*x = Certificate{Names: c.Names, Own: true, Pair: c.Pair, Since: d.Stamp, By: truncate(c.By), Priority: d.nextCertificatePriority()}
 	d.addEvent("certificate", "", 0, "", describeCertificate(c.Names, c.Pair))
 	return nil, nil
+}
+
+// preferCertificate makes a certificate that is uploaded again the latest upload for its names.
+func (d *draft) preferCertificate(c Certificate) error {
+	if d.AtLevel() < SafeDefaultsLevel || !d.hasLaterUpload(c) {
+		return nil
+	}
+
+	x, err := d.editCertificate(c.Names)
+	if err != nil {
+		return err
+	}
+
+	x.Priority = d.nextCertificatePriority()
+	d.addEvent("certificate", "", 0, "", describeCertificate(c.Names, c.Pair))
+	return nil
 }
 
 func (c RequestCertificate) apply(d *draft) (any, error) {
