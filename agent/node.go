@@ -301,12 +301,13 @@ func (n *Node) wireAPI(eng containerEngine) {
 	n.status = &status.Reporter{
 		Self: cfg.NodeID, Version: cfg.Version, PublicAddrs: cfg.clientAddrs(), DNSName: cfg.DNSName,
 		Identity: m.Identity, Views: m.Views, Peers: m.Peers, Quorum: m.Quorum, Keyring: m.Keyring, Auth: m.Auth, Machine: n.machine,
-		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, HTTPS: n.https, Worker: n.worker,
+		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, Worker: n.worker,
 		Proxy: n.proxy, Predecessor: n.predecessor, Images: n.images.Store, Backups: n.backups, Failover: n.failover,
 		DNSProvider: n.cloudflare.Impairments,
 		Measure:     n.measure,
 		Hasher:      n.hasher,
 		Deferral:    n.deferral,
+		HTTPS:       certificates.Reporter{Service: n.certificates, Listener: n.https},
 		Locator:     m.Locator,
 		BindAddr:    cfg.Addr,
 
@@ -339,7 +340,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Unsealer: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images, ImageChecker: n.images,
-		JobLogs: n.logs, ImageVolumes: n.images, Unplaced: n.status,
+		JobLogs: n.logs, ImageVolumes: n.images, Unplaced: n.status, Reports: m.Peers, Chains: n.certificates,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
 		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,

@@ -30,7 +30,8 @@ func TestLatestUploadIsPreferredFromLevel12(t *testing.T) {
 
 func TestRepeatedUploadIsPreferredFromLevel23(t *testing.T) {
 	first := PutCertificate{Names: []string{"a.example"}, Pair: KeyPair{Chain: []byte("1"), Key: "first", Until: 90}}
-	second := PutCertificate{Names: []string{"a.example", "b.example"}, Pair: KeyPair{Chain: []byte("2"), Key: "second", Until: 90}}
+	second := PutCertificate{Names: []string{"a.example", "b.example"},
+		Pair: KeyPair{Chain: []byte("2"), Key: "second", Until: 90}}
 	for level, want := range map[int]string{SafeDefaultsLevel - 1: "second", SafeDefaultsLevel: "first"} {
 		s := twoNodeCluster(t)
 		s.Level = level

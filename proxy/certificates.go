@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"net/http"
 	"net/netip"
@@ -144,6 +145,28 @@ func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, 
 	}
 
 	return first, nil
+}
+
+// ServedCertificateFile returns the certificate from the listener's files if it is served for one of
+// its names or addresses, and otherwise nil.
+func (p *Proxy) ServedCertificateFile() *x509.Certificate {
+	endpoint := p.tlsEndpoint.Load()
+	if endpoint == nil || endpoint.files == nil {
+		return nil
+	}
+	file, err := endpoint.files.get()
+	if err != nil {
+		return nil
+	}
+
+	isServedFor := func(name string) bool {
+		c, _ := p.selectCertificate(name, endpoint.files)
+		return c != nil && c.Leaf.Equal(file.Leaf)
+	}
+	if len(file.Leaf.IPAddresses) > 0 || slices.ContainsFunc(file.Leaf.DNSNames, isServedFor) {
+		return file.Leaf
+	}
+	return nil
 }
 
 // certIfMatches returns c if it covers name, and otherwise nil.

@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"os"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
@@ -26,6 +29,24 @@ func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
 		}
 		if got := c.Leaf.SerialNumber.Int64(); got != want {
 			t.Errorf("%s: certificate = %d, want %d", name, got, want)
+		}
+	}
+}
+
+func TestCertificateFilesThatKeepTheirTimeAreReloaded(t *testing.T) {
+	dir := t.TempDir()
+	files := &certFiles{}
+	for _, name := range []string{"old.test", "new.test"} {
+		files.certFile, files.keyFile = testutil.Certificate(t, dir, name)
+		for _, file := range []string{files.certFile, files.keyFile} {
+			if err := os.Chtimes(file, time.Unix(1, 0), time.Unix(1, 0)); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		files.checkedAt = time.Time{}
+		if c, err := files.get(); err != nil || c.Leaf.DNSNames[0] != name {
+			t.Errorf("the certificate for %s was not loaded: %v", name, err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ type certFiles struct {
 	mu        sync.Mutex
 	pair      *tls.Certificate
 	checkedAt time.Time
-	modTimes  [2]time.Time
+	contents  [2]string // of the files from which pair was loaded
 }
 
 // certReloadInterval is the minimum time between checks of the files.
@@ -72,25 +72,32 @@ func (c *certFiles) get() (*tls.Certificate, error) {
 	}
 	c.checkedAt = time.Now()
 
-	var modTimes [2]time.Time
-	for i, f := range [2]string{c.certFile, c.keyFile} {
-		if st, err := os.Stat(f); err == nil {
-			modTimes[i] = st.ModTime()
-		}
-	}
-
-	if c.pair != nil && modTimes == c.modTimes {
-		return c.pair, nil
-	}
-
-	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
-	switch {
-	case err == nil:
-		c.pair, c.modTimes = &pair, modTimes
-	case c.pair == nil:
+	if err := c.reload(); err != nil && c.pair == nil {
 		return nil, fmt.Errorf("read certificate %s and key %s: %w; expected a PEM certificate and its matching key",
 			c.certFile, c.keyFile, err)
 	}
 
 	return c.pair, nil
+}
+
+// reload compares the files by content, because a copy or a package may keep their modification times.
+func (c *certFiles) reload() error {
+	var contents [2]string
+	for i, name := range [2]string{c.certFile, c.keyFile} {
+		content, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		contents[i] = string(content)
+	}
+	if c.pair != nil && contents == c.contents {
+		return nil
+	}
+
+	pair, err := tls.X509KeyPair([]byte(contents[0]), []byte(contents[1]))
+	if err != nil {
+		return err
+	}
+	c.pair, c.contents = &pair, contents
+	return nil
 }

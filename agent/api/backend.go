@@ -67,6 +67,8 @@ type Backend struct {
 	ImageVolumes ImageVolumeReader
 	ImageChecker ImageChecker
 	Unplaced     UnplacedLister
+	Reports      ReportCollector
+	Chains       ChainChecker
 }
 
 // StateReader gives access to the replicated state.

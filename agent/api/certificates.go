@@ -43,14 +43,24 @@ type CertificateInfo struct {
 	Tried  time.Time `json:"tried,omitzero"`
 	Next   time.Time `json:"next,omitzero"` // earliest time of the next order
 	By     string    `json:"by,omitempty"`
-	// Overridden are the names that an uploaded certificate covers but is not served for.
+	// Overridden are the names that the certificate covers, but for which an uploaded one is served.
 	Overridden []CertificateOverride `json:"overridden,omitempty"`
+	// Unserved are the nodes that do not serve it. Reason has them as text.
+	Unserved []UnservedOn `json:"unserved,omitempty"`
+	// Node is set for the certificate that a node reads from --tls-cert.
+	Node string `json:"node,omitempty"`
+
+	// Only the response to an upload has these. Unconfirmed is as in CertificateList.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
+	Warning     string   `json:"warning,omitempty"`
 }
 
 // CertificateList describes the cluster's certificates, without their keys.
 type CertificateList struct {
 	ACME         *ACMEInfo         `json:"acme,omitempty"` // nil if ACME is disabled
 	Certificates []CertificateInfo `json:"certificates"`
+	// Unconfirmed are the nodes that have not reported what they serve.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 }
 
 // Certificates lists the certificates in a state, and the names that still need one.
@@ -149,6 +159,8 @@ var certificateRoutes = []route{
 func (s *Server) listCertificates(w http.ResponseWriter, r *http.Request) {
 	v := s.view()
 	list, filter := Certificates(v, time.Now()), filterOf(r, v)
+	s.markRejectedChains(list.Certificates, v)
+	s.collectServing(r.Context(), v, 0).addTo(&list, time.Now())
 	list.Certificates = slices.DeleteFunc(list.Certificates, filter.hidesCertificate)
 	writeJSON(w, http.StatusOK, list)
 }
@@ -161,30 +173,51 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Files [][]byte `json:"files"`
 	}
-	err := readJSON(w, r, &body)
-	var c fsm.PutCertificate
-	if err == nil {
-		c, err = s.backend.Certificates.Pair(body.Files)
+	if err := readJSON(w, r, &body); err != nil {
+		writeError(w, err)
+		return
 	}
-
-	c.By = s.callerName(r)
-	if err == nil {
-		err = s.commitCommand(r.Context(), idempotent, c)
-	}
-
-	var v *fsm.State
-	if err == nil {
-		v, err = stateAfterPut(s.view(), c)
-	}
+	c, err := s.backend.Certificates.Pair(body.Files)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
 
+	c.By = s.callerName(r)
+	i, err := s.storeCertificate(r.Context(), c)
+	if err == nil && s.backend.Chains != nil {
+		i.Warning = s.backend.Chains.ChainWarning(body.Files)
+	}
+	reply(w, i, err)
+}
+
+// storeCertificate commits an upload, and reports where it is served.
+func (s *Server) storeCertificate(ctx context.Context, c fsm.PutCertificate) (i CertificateInfo, err error) {
+	earlier, _ := s.view().Certificate(c.Names...)
+	if err := s.commitCommand(ctx, idempotent, c); err != nil {
+		return i, err
+	}
+	v, err := stateAfterPut(s.view(), c)
+	if err != nil {
+		return i, err
+	}
+
 	stored, _ := v.Certificate(c.Names...)
-	i := CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until), State: "valid", By: c.By}
+	i = CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until),
+		State: "valid", By: c.By}
 	i.Overridden = certificateOverrides(v, stored, time.Now().UnixMilli())
-	reply(w, i, checkServed(stored, i.Overridden))
+	if err := checkServed(stored, i.Overridden); err != nil {
+		return i, err
+	}
+
+	reports := s.awaitServing(ctx, v)
+	reports.markUnserved(&i)
+	i.Unconfirmed = reports.unconfirmed
+	if i.State == "failed" {
+		return i, fmt.Errorf("%w: the certificate is stored, but is %s", fsm.ErrExists, i.Reason)
+	}
+
+	return i, reports.checkRenewalServed(earlier.Pair, c.Pair)
 }
 
 func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {

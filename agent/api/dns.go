@@ -100,7 +100,21 @@ func (s *Server) dnsLogin(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: the token was not stored: %w", ErrBadRequest, err))
 		return
 	}
+	if err := checkZonesCanChange(s.view(), c.Login); err != nil {
+		writeError(w, err)
+		return
+	}
 	s.proposeAndReply(w, r, c)
+}
+
+// checkZonesCanChange refuses a login whose new zones the cluster would ignore.
+func checkZonesCanChange(v *fsm.State, login fsm.DNSLogin) error {
+	stored := v.DNS.Login
+	if v.AtLevel() >= fsm.SafeDefaultsLevel || login.Token != stored.Token || login.HasZonesOf(stored) {
+		return nil
+	}
+	return fmt.Errorf("%w: the zones of the stored token cannot change at state level %d: "+
+		"run 'orchctl upgrade --finish' or 'orchctl dns logout', and log in again", ErrBadRequest, v.AtLevel())
 }
 
 func (s *Server) assignAddresses(w http.ResponseWriter, r *http.Request) {

@@ -246,6 +246,8 @@ type Report struct {
 	EngineConfined bool   `json:"engine_confined,omitempty"`
 	// StateHashes are the newest hashes of its state, oldest first.
 	StateHashes []StateHash `json:"state_hashes,omitempty"`
+	// TLS is absent from an older node.
+	TLS *TLSReport `json:"tls,omitempty"`
 	// Measurements are absent from an older node.
 	Measurements Measurements `json:"measurements,omitzero"`
 	// SinceSuccess is how long ago each recently used row last served one of its requests, by service and number.

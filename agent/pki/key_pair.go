@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/x509"
 	"encoding/asn1"
@@ -19,6 +20,8 @@ import (
 type Pair struct {
 	Chain []*x509.Certificate // leaf first; each certificate is signed by the next
 	Key   crypto.Signer
+	// HasRoot is set if the files had the root at which the chain ends.
+	HasRoot bool
 }
 
 // ReadPair finds a certificate and its key in user-supplied files. They may be PEM or DER, in any
@@ -31,11 +34,14 @@ func ReadPair(now time.Time, files ...[]byte) (Pair, error) {
 			return Pair{}, err
 		}
 	}
-	p, err := f.findPair()
+	p, err := f.findPair(now)
 	if err != nil {
 		return Pair{}, err
 	}
-	return p, p.checkValidity(now)
+	if err := p.checkValidity(now); err != nil {
+		return Pair{}, err
+	}
+	return p, CheckChain(p.Chain, now)
 }
 
 // maxChain exceeds the length of any chain that a CA issues.
@@ -164,7 +170,7 @@ func parsePrivateKey(der []byte) crypto.Signer {
 }
 
 // findPair finds a key and its matching certificate, and builds that certificate's chain.
-func (f *parsedFiles) findPair() (Pair, error) {
+func (f *parsedFiles) findPair(now time.Time) (Pair, error) {
 	switch {
 	case len(f.certs) > maxChain || len(f.keys) > maxChain:
 		return Pair{}, fmt.Errorf("too many certificates (%d) or keys (%d): pass only the certificate for your names, its chain and its key", len(f.certs), len(f.keys))
@@ -176,11 +182,22 @@ func (f *parsedFiles) findPair() (Pair, error) {
 		return Pair{}, errors.New("found a key but no certificate: also pass the certificate file")
 	}
 
+	// A renewal may have been appended to the file of the certificate that it replaces.
+	candidates := slices.Clone(f.certs)
+	slices.SortStableFunc(candidates, func(a, b *x509.Certificate) int {
+		return cmp.Or(compareValidity(a, b, now), b.NotBefore.Compare(a.NotBefore), b.NotAfter.Compare(a.NotAfter))
+	})
+
 	for _, k := range f.keys {
-		for _, c := range f.certs {
+		var matching []*x509.Certificate
+		for _, c := range candidates {
 			if public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok && public.Equal(k.Public()) {
-				return Pair{f.buildChain(c), k}, nil
+				matching = append(matching, c)
 			}
+		}
+		if len(matching) > 0 {
+			hasNames := func(c *x509.Certificate) bool { return len(c.DNSNames) > 0 }
+			return f.pairOf(matching[max(slices.IndexFunc(matching, hasNames), 0)], k, now), nil
 		}
 	}
 
@@ -188,20 +205,12 @@ func (f *parsedFiles) findPair() (Pair, error) {
 		displayName(f.certs[0]))
 }
 
-// buildChain follows signatures from c towards the root. It omits the root, which clients already
-// have.
-func (f *parsedFiles) buildChain(c *x509.Certificate) []*x509.Certificate {
-	chain := []*x509.Certificate{c}
-	for {
-		i := slices.IndexFunc(f.certs, func(next *x509.Certificate) bool {
-			root := bytes.Equal(next.RawIssuer, next.RawSubject)
-			return !root && !slices.ContainsFunc(chain, next.Equal) && chain[len(chain)-1].CheckSignatureFrom(next) == nil
-		})
-		if i < 0 {
-			return chain
-		}
-		chain = append(chain, f.certs[i])
+func (f *parsedFiles) pairOf(leaf *x509.Certificate, k crypto.Signer, now time.Time) Pair {
+	chain, root := f.buildChain(leaf, now)
+	if len(chain) == 1 && root != nil && isFromPublicCA(leaf) {
+		chain = append(chain, root) // shows CheckChain that a private root has copied the marks of a public CA
 	}
+	return Pair{Chain: chain, Key: k, HasRoot: root != nil}
 }
 
 func (p Pair) checkValidity(now time.Time) error {
@@ -211,7 +220,7 @@ func (p Pair) checkValidity(now time.Time) error {
 			displayName(c))
 	case now.After(c.NotAfter):
 		return fmt.Errorf("certificate for %s expired on %s: renew it", displayName(c), c.NotAfter.Format(time.DateOnly))
-	case now.Before(c.NotBefore.Add(-2 * MaxSkew)):
+	case isPremature(c, now):
 		return fmt.Errorf("certificate for %s is not valid until %s: upload it then, or correct this host's clock",
 			displayName(c), c.NotBefore.Format(time.DateTime))
 	}

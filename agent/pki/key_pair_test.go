@@ -38,7 +38,7 @@ func newSignedPair(t testing.TB, name string, until time.Time, parent *Pair, hos
 	if c, err = x509.ParseCertificate(der); err != nil {
 		t.Fatal(err)
 	}
-	return Pair{[]*x509.Certificate{c}, k}
+	return Pair{Chain: []*x509.Certificate{c}, Key: k}
 }
 
 func certPEM(pairs ...Pair) (out []byte) {

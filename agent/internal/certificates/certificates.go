@@ -5,7 +5,6 @@ package certificates
 import (
 	"context"
 	"crypto"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"net/mail"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"orch/agent/acme"
@@ -20,7 +20,6 @@ import (
 	"orch/agent/control"
 	"orch/agent/pki"
 	"orch/fsm"
-	"orch/proxy"
 )
 
 // Service manages the TLS certificates of the public port. It encrypts and decrypts
@@ -33,58 +32,7 @@ type Service struct {
 	// PresentDNS publishes the response to a DNS-01 challenge. It always returns a cleanUp to call.
 	PresentDNS func(ctx context.Context, name, value string) (cleanUp func(), err error)
 
-	// The last result of ProxyCertificates, the records that it was built from, and the decrypted
-	// certificates by their encrypted key.
-	served    *proxy.TLSMaterial
-	rows      []fsm.Certificate
-	decrypted map[string]proxy.Certificate
-}
-
-// ProxyCertificates returns the proxy's TLS configuration for a state. It returns the same pointer
-// until the certificates change. It is not safe for concurrent use.
-func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
-	if next := v.Certificates; len(next) == len(c.rows) && (len(next) == 0 || &next[0] == &c.rows[0]) {
-		return c.served
-	}
-
-	decrypted := map[string]proxy.Certificate{}
-	material := &proxy.TLSMaterial{Answers: map[string]string{}}
-	add := func(x fsm.Certificate) {
-		if x.Pair.Key == "" {
-			return
-		}
-
-		served, ok := c.decrypted[x.Pair.Key]
-		if !ok {
-			pair, err := c.decryptPair(x)
-			if err != nil {
-				c.Logger.Warn("failed to load a TLS certificate", "names", x.Names, "reason", err)
-				return
-			}
-			served = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
-		}
-
-		served.Priority = x.Priority
-		decrypted[x.Pair.Key] = served
-		material.Certificates = append(material.Certificates, served)
-	}
-
-	for _, x := range v.Certificates {
-		if x.Token != "" {
-			material.Answers[x.Token] = x.Answer
-		}
-		add(x)
-		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
-	}
-
-	c.rows = v.Certificates
-	c.decrypted = decrypted
-	c.served = material
-	if len(v.Certificates) == 0 {
-		c.served = nil
-	}
-
-	return c.served
+	loaded atomic.Pointer[loadedCertificates] // nil without certificates
 }
 
 // CertificatePurpose binds a sealed private key to its names.
@@ -92,19 +40,6 @@ func CertificatePurpose(names []string) string { return "certificate " + strings
 
 // AccountPurpose binds a sealed account key to its ACME server.
 func AccountPurpose(directory string) string { return "acme " + directory }
-
-func (c *Service) decryptPair(x fsm.Certificate) (out tls.Certificate, err error) {
-	chain, err := x509.ParseCertificates(x.Pair.Chain)
-	if err != nil || len(chain) == 0 {
-		return out, fmt.Errorf("corrupt certificate: %w", err)
-	}
-	out.Leaf = chain[0]
-	for _, link := range chain {
-		out.Certificate = append(out.Certificate, link.Raw)
-	}
-	out.PrivateKey, err = c.decryptKey(CertificatePurpose(x.Names), x.Pair.Key)
-	return out, err
-}
 
 func (c *Service) decryptKey(purpose, sealed string) (crypto.Signer, error) {
 	der, err := pki.OpenText(c.ClusterKey(), purpose, sealed)
@@ -147,6 +82,9 @@ func (c *Service) encryptPair(names []string, chain []*x509.Certificate, k crypt
 func (c *Service) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	pair, err := pki.ReadPair(time.Now(), files...)
 	if err != nil {
+		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+	}
+	if err := pair.CheckIssuerAmong(storedIntermediates(c.State())); err != nil {
 		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 

@@ -50,7 +50,7 @@ type Reporter struct {
 	Network     *network.Network
 	Deferral    *network.PortDeferral
 	Volumes     *storage.Volumes
-	HTTPS       *certificates.Listener
+	HTTPS       certificates.Reporter
 	Machine     *reboot.Machine
 	Worker      *worker.Worker
 	Proxy       *proxy.Proxy
@@ -118,7 +118,7 @@ func (sr *Reporter) Report() api.Report {
 
 	r.TrustIndex, _, _ = sr.Auth.SyncStatus()
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
-	r.Problems = sr.ownProblems()
+	r.Problems, r.TLS = sr.ownProblems(), sr.HTTPS.Report()
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()

@@ -3,12 +3,12 @@
 package certificate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -144,11 +144,43 @@ func readEABKey(file string, stdin io.Reader) (string, error) {
 // describeOverrides lists the hosts for which another uploaded certificate is served. It is empty
 // if there are none.
 func describeOverrides(i api.CertificateInfo) string {
+	kind := "certificate"
+	if !i.Own {
+		kind = "uploaded certificate"
+	}
+
 	var parts []string
 	for _, o := range i.Overridden {
-		parts = append(parts, fmt.Sprintf("%s gets the certificate for %s", o.Name, strings.Join(o.By, ", ")))
+		parts = append(parts, fmt.Sprintf("%s gets the %s for %s", o.Name, kind, strings.Join(o.By, ", ")))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// describeUnconfirmed names the nodes that have not reported what they serve. It is empty if there are none.
+func describeUnconfirmed(nodes []string) string {
+	if len(nodes) == 0 {
+		return ""
+	}
+	return "not confirmed by " + strings.Join(nodes, ", ") + " (unreachable, behind, or of an older release)"
+}
+
+// describeUpload says where an uploaded certificate is served.
+func describeUpload(i api.CertificateInfo) string {
+	subject := fmt.Sprintf("the certificate for %s", strings.Join(i.Names, ", "))
+	if len(i.Unserved) > 0 || len(i.Unconfirmed) > 0 {
+		stored := fmt.Sprintf("stored %s, which expires at %s", subject, cli.FormatTime(i.Until))
+		return joinClauses(stored, i.Reason, describeUnconfirmed(i.Unconfirmed), describeOverrides(i))
+	}
+
+	served := fmt.Sprintf("every node serves %s until %s", subject, cli.FormatTime(i.Until))
+	if len(i.Overridden) > 0 {
+		return served + ", except that " + describeOverrides(i)
+	}
+	return served
+}
+
+func joinClauses(clauses ...string) string {
+	return strings.Join(slices.DeleteFunc(clauses, func(c string) bool { return c == "" }), "; ")
 }
 
 func (a Commands) certListCommand() *cobra.Command {
@@ -178,7 +210,12 @@ func certTable(w io.Writer, list api.CertificateList) {
 			state += " (uploaded)"
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			strings.Join(i.Names, ", "), state, cli.OrDash(i.Issuer), cli.FormatTime(i.Until), cli.FormatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
+			strings.Join(i.Names, ", "), state, cli.OrDash(i.Issuer), cli.FormatTime(i.Until), cli.FormatTime(i.Next),
+			joinClauses(i.Reason, describeOverrides(i)))
+	}
+
+	if len(list.Unconfirmed) > 0 {
+		cli.Fprintf(w, "\nThis list is %s.\n", describeUnconfirmed(list.Unconfirmed))
 	}
 
 	switch {
@@ -202,7 +239,8 @@ func (a Commands) certPutCommand() *cobra.Command {
 
 The certificate is served for the names that it lists, and takes precedence over ACME
 certificates. Files may be PEM or DER, in any order. The certificate, chain and key may be
-in one file or in separate files. The key is stored encrypted.
+in one file or in separate files. The key is stored encrypted. Include the intermediate
+certificates, as in fullchain.pem: clients reject a certificate without them.
 
 If several uploaded certificates list a name, the latest one is served. A wildcard does not
 replace a certificate that lists the name itself.`,
@@ -223,13 +261,10 @@ replace a certificate that lists the name itself.`,
 					return err
 				}
 
-				except := ""
-				if len(i.Overridden) > 0 {
-					except = ", except that " + describeOverrides(i)
+				if i.Warning != "" {
+					cli.Fprintf(a.Stderr, "warning: %s\n", i.Warning)
 				}
-
-				return a.PrintResult(i, "every node serves the certificate for %s until %s%s",
-					strings.Join(i.Names, ", "), cli.FormatTime(i.Until), except)
+				return a.PrintResult(i, "%s", describeUpload(i))
 			})
 		},
 	}
