@@ -46,8 +46,8 @@ type Docker struct {
 	rootless bool
 	desktop  bool // the engine is that of Docker Desktop
 	selinux  bool // the engine confines containers with SELinux
-	// iptablesBackend is false if the engine names another firewall backend, such as nftables.
-	iptablesBackend bool
+	// nftablesBackend is true if the engine keeps its rules in tables of its own, which Docker 29 can.
+	nftablesBackend bool
 	// containerdStore is true if the engine uses the containerd image store.
 	containerdStore bool
 	root            string // the engine's data directory
@@ -158,7 +158,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	d.apiVersion, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
 	d.desktop = strings.HasPrefix(info.OperatingSystem, "Docker Desktop")
 	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
-	d.iptablesBackend = info.FirewallBackend == nil || strings.HasPrefix(info.FirewallBackend.Driver, "iptables")
+	d.nftablesBackend = info.FirewallBackend != nil && strings.HasPrefix(info.FirewallBackend.Driver, "nftables")
 	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)
 	d.containerdStore = slices.ContainsFunc(info.DriverStatus, func(status [2]string) bool { return status[0] == "driver-type" })
 	d.containerdRoot = ""

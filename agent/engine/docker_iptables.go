@@ -13,9 +13,9 @@ import (
 // optionMasquerade is false on the default bridge of an engine that runs with iptables=false.
 const optionMasquerade = "com.docker.network.bridge.enable_ip_masquerade"
 
-// NeedsIptablesRules reports whether the engine is known to depend on iptables rules in this
+// NeedsFirewallRules reports whether the engine is known to depend on forwarding and on its firewall rules in this
 // process's network namespace. It is false while the engine does not respond.
-func (d *Docker) NeedsIptablesRules(ctx context.Context) bool {
+func (d *Docker) NeedsFirewallRules(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	socket, isLocal := strings.CutPrefix(d.api().DaemonHost(), "unix://")
@@ -28,7 +28,14 @@ func (d *Docker) NeedsIptablesRules(ctx context.Context) bool {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !d.rootless && d.iptablesBackend
+	return !d.rootless
+}
+
+// UsesNftables reports whether the engine had its nftables backend when it last responded.
+func (d *Docker) UsesNftables() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.nftablesBackend
 }
 
 // hasInterface reports whether a network's bridge is in this process's network namespace.

@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-func TestNeedsIptablesRules(t *testing.T) {
+func TestNeedsFirewallRules(t *testing.T) {
 	for name, c := range map[string]struct {
 		info, masquerade, bridge, subnet string
-		stops, want                      bool
+		stops, want, wantNftables        bool
 	}{
 		"default":          {want: true},
 		"firewalld":        {info: `"FirewallBackend": {"Driver": "iptables+firewalld"}`, want: true},
-		"nftables":         {info: `"FirewallBackend": {"Driver": "nftables"}`},
+		"nftables":         {info: `"FirewallBackend": {"Driver": "nftables"}`, want: true, wantNftables: true},
 		"rootless":         {info: `"SecurityOptions": ["name=rootless"]`},
 		"iptables=false":   {masquerade: "false"},
 		"bridge elsewhere": {bridge: "absent0"},
@@ -52,8 +52,11 @@ func TestNeedsIptablesRules(t *testing.T) {
 		if c.stops {
 			server.Close()
 		}
-		if got := d.NeedsIptablesRules(t.Context()); got != c.want {
-			t.Errorf("%s: NeedsIptablesRules = %v, want %v", name, got, c.want)
+		if got := d.NeedsFirewallRules(t.Context()); got != c.want {
+			t.Errorf("%s: NeedsFirewallRules = %v, want %v", name, got, c.want)
+		}
+		if got := d.UsesNftables(); got != c.wantNftables {
+			t.Errorf("%s: UsesNftables = %v, want %v", name, got, c.wantNftables)
 		}
 	}
 }

@@ -6,6 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
 	"orch/agent/internal/sleep"
 )
 
@@ -16,8 +19,10 @@ const dockerCheckInterval = 10 * time.Second
 // DockerRules notices when Docker's own rules are gone, as after a firewall reload. It changes no
 // rule, because only Docker can restore them.
 type DockerRules struct {
-	// Needed reports whether the engine is up, and depends on iptables rules in this network namespace.
+	// Needed reports whether the engine is up, and depends on its rules in this network namespace.
 	Needed func(context.Context) bool
+	// UsesNftables reports whether the engine has its nftables backend instead of iptables. It may be nil.
+	UsesNftables func() bool
 
 	lastListing  listingCache
 	firstMissed  time.Time // zero unless the last check missed the rules
@@ -55,6 +60,10 @@ func (d *DockerRules) check(ctx context.Context) {
 
 // areGone is false if the rules cannot be listed, as without root.
 func (d *DockerRules) areGone(ctx context.Context, generation uint32) bool {
+	if d.UsesNftables != nil && d.UsesNftables() {
+		return d.areNftablesRulesGone(generation)
+	}
+
 	out, err := runIptables(ctx, "", "iptables-save")
 	d.lastListing = listingCache{nftables: usesNftables(out)}
 	if err != nil {
@@ -71,6 +80,23 @@ func (d *DockerRules) areGone(ctx context.Context, generation uint32) bool {
 		}
 	}
 	return true
+}
+
+// dockerTable has the IPv4 rules of Docker's nftables backend.
+const dockerTable = "docker-bridges"
+
+// areNftablesRulesGone asks the kernel, so it needs no nft program. A table that is missing has no rules either.
+func (d *DockerRules) areNftablesRulesGone(generation uint32) bool {
+	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETRULE, unix.NLM_F_DUMP)
+	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.NFPROTO_IPV4, Version: unix.NFNETLINK_V0})
+	req.AddData(nl.NewRtAttr(unix.NFTA_RULE_TABLE, nl.ZeroTerminated(dockerTable)))
+	rules, err := req.Execute(unix.NETLINK_NETFILTER, unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_NEWRULE)
+
+	d.lastListing = listingCache{nftables: true}
+	if len(rules) > 0 {
+		d.lastListing.generation = generation
+	}
+	return err == nil && len(rules) == 0
 }
 
 // lacksDockerRules reports whether the nat or the filter table of a listing has no jump to Docker's chain.

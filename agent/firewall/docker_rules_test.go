@@ -2,7 +2,11 @@ package firewall
 
 import (
 	"context"
+	"fmt"
+	"os/exec"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 func TestMissingDockerRulesAreReported(t *testing.T) {
@@ -38,6 +42,40 @@ func TestMissingDockerRulesAreReported(t *testing.T) {
 				fakeCommands(t, map[string]string{"iptables-save": nat + filter})
 				check("after a restart of Docker", false)
 			}
+		})
+	}
+}
+
+func TestMissingRulesOfDockersNftablesBackendAreReported(t *testing.T) {
+	network := newTestNetwork(t)
+	if _, err := exec.LookPath("nft"); err != nil {
+		testutil.Missing(t, "needs nft (apt-get install nftables)")
+	}
+
+	table := func(name string) string {
+		return "table " + name + " {\nchain filter-FORWARD { type filter hook forward priority filter; counter; }\n}\n"
+	}
+	inPlace := table("ip docker-bridges")
+	rules := DockerRules{Needed: func(context.Context) bool { return true }, UsesNftables: func() bool { return true }}
+
+	for _, step := range []struct {
+		name, script string
+		want         bool
+	}{
+		{"no iptables rules", "flush ruleset\n" + inPlace, false},
+		{"flushed", "flush ruleset\n", true},
+		{"only other tables", table("ip other") + table("ip6 docker-bridges"), true},
+		{"restored", inPlace, false},
+		{"table emptied", "flush table ip docker-bridges\n", true},
+	} {
+		network.run("node", step.script, "nft", "-f", "-")
+		network.mustRunIn("node", func() error {
+			rules.check(t.Context())
+			rules.check(t.Context())
+			if _, got := rules.Missing(); got != step.want {
+				return fmt.Errorf("%s: missing = %v, want %v", step.name, got, step.want)
+			}
+			return nil
 		})
 	}
 }

@@ -13,13 +13,14 @@ func (n *Network) WatchDockerRules(ctx context.Context) error {
 	if n.cfg.Engine == nil {
 		return nil
 	}
-	n.dockerRules.Needed = n.cfg.Engine.NeedsIptablesRules
+	n.dockerRules.Needed = n.cfg.Engine.NeedsFirewallRules
+	n.dockerRules.UsesNftables = n.cfg.Engine.UsesNftables
 	return n.dockerRules.Run(ctx)
 }
 
 // NeedsForwarding reports whether the engine is known to depend on this kernel to forward its containers' packets.
 func (n *Network) NeedsForwarding(ctx context.Context) bool {
-	return n.cfg.Engine != nil && n.cfg.Engine.NeedsIptablesRules(ctx)
+	return n.cfg.Engine != nil && n.cfg.Engine.NeedsFirewallRules(ctx)
 }
 
 // DockerRulesGone returns since when Docker's own firewall rules are gone, or zero.
@@ -36,8 +37,9 @@ func (n *Network) ImpairedDockerRules() []api.Impairment {
 	}
 	return []api.Impairment{{
 		What: api.DockerRulesImpairment, Since: since,
-		Reason: "Docker's iptables rules are gone, as after a firewall reload",
+		Reason: "Docker's firewall rules are gone, as after a firewall reload",
 		Meaning: "containers may fail to start or to reach other machines; " +
-			"restart Docker on that node (systemctl restart docker)",
+			"restart Docker on that node (systemctl restart docker), but drain the node or stop its workers first, " +
+			"because no container starts until the slowest has stopped",
 	}}
 }

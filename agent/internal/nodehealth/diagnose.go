@@ -173,7 +173,7 @@ func (f Finding) Reason() string {
 	case api.FaultStops:
 		return "the container engine of " + f.Node + " cannot stop a container"
 	case api.FaultDockerRules:
-		return "Docker's iptables rules are gone on " + f.Node
+		return "Docker's firewall rules are gone on " + f.Node
 	case api.FaultForwarding:
 		return "IP forwarding is off on " + f.Node + ", so its containers are cut off from other machines"
 	case api.FaultNoConnection:

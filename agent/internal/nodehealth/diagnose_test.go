@@ -67,7 +67,7 @@ func TestDiagnosisNamesTheNodeThatExplainsMostFaults(t *testing.T) {
 		},
 		"two sick nodes": {
 			[]string{"n1 engine", "n2 docker-rules", "n2 forwarding"},
-			[]string{"n1: the container engine of n1 does not respond", "n2: Docker's iptables rules are gone on n2"},
+			[]string{"n1: the container engine of n1 does not respond", "n2: Docker's firewall rules are gone on n2"},
 		},
 		"a later release":     {faults: []string{"n1 new-kind n2"}},
 		"a node that is gone": {faults: []string{"n1 no-connection n9", "n9 engine"}},
