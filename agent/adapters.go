@@ -109,6 +109,15 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 	return docker.PinImage
 }
 
+// keepingStopper returns nil for processes, which are never taken for workers.
+func keepingStopper(eng containerEngine) func(context.Context, string, time.Duration) (bool, error) {
+	docker, ok := eng.(*engine.Docker)
+	if !ok {
+		return nil
+	}
+	return docker.StopAndKeep
+}
+
 // listenerDetector returns nil for processes, which use the host's network.
 func listenerDetector(eng containerEngine, clusterID func() string,
 	listens func(*engine.Docker, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {

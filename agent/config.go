@@ -23,6 +23,7 @@ import (
 
 	"orch/agent/backup"
 	"orch/agent/cluster"
+	"orch/agent/handover"
 	"orch/agent/internal/audit"
 	"orch/agent/internal/network"
 	"orch/agent/systemd"
@@ -102,6 +103,10 @@ type Config struct {
 
 	Relieve bool   // relieve: take over from the running orchd of this node
 	Started func() // called after systemd was notified of the start; may be nil
+
+	// StartFailed is called if the node has taken over, but then failed to start. The node has released its data
+	// directory and ports, and the old process still serves. Run returns the function's result. It may be nil.
+	StartFailed func(old *handover.Predecessor, cause error) error
 
 	// RequestRestart is called before Run returns if the node has stopped in order to leave as the only member. Its
 	// user is about to join another cluster, so the node should be run again. It may be nil.

@@ -54,8 +54,9 @@ type Node struct {
 	// ctx is done when the node stops. It is for work that outlives a request.
 	ctx  context.Context
 	stop context.CancelCauseFunc // cancels ctx
-	// stopRequested tells a clean stop from a failure, a handover or a leave.
-	stopRequested func() bool
+	// stopRequest is done at a clean stop, but not at a failure, a handover or a leave.
+	stopRequest context.Context
+	started     bool // the node has opened its log and ports
 
 	member  *cluster.Member
 	machine *reboot.Machine
@@ -188,7 +189,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
-		PinImage: imagePinner(eng),
+		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,

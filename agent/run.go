@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -39,19 +40,51 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 
 	n.log = cfg.Logger.With("node", cfg.NodeID)
 	n.deferral = network.LoadPortDeferral(cfg.DataDir)
-	if cfg.Relieve {
-		if n.predecessor, err = handover.TakeOver(ctx, cfg.Socket, cfg.wantedSockets(n.deferral)); err != nil {
-			return err
-		}
-		defer n.predecessor.Close()
-		cfg.Sockets = n.predecessor.Sockets
+	if !cfg.Relieve {
+		return n.startAndServe(ctx, cfg)
 	}
 
+	if err := cfg.checkKeyFiles(); err != nil {
+		return err
+	}
+	if n.predecessor, err = handover.TakeOver(ctx, cfg.Socket, cfg.wantedSockets(n.deferral)); err != nil {
+		return err
+	}
+	defer n.predecessor.Close()
+
+	cfg.Sockets = n.predecessor.Sockets
+	err = n.startAndServe(ctx, cfg)
+	if !n.started && ctx.Err() == nil && cfg.StartFailed != nil {
+		return cfg.StartFailed(n.predecessor, err)
+	}
+	return err
+}
+
+// checkKeyFiles finds faults that the running orchd tolerates, but that would keep any release from starting.
+func (c Config) checkKeyFiles() error {
+	if c.Requests.TLSCert != "" {
+		if _, err := tls.LoadX509KeyPair(c.Requests.TLSCert, c.Requests.TLSKey); err != nil {
+			return fmt.Errorf("--tls-cert, --tls-key: %w", err)
+		}
+	}
+
+	dir := datadir.Dir{Path: c.DataDir}
+	if _, _, err := dir.ReadIdentity(c.NodeID); err != nil {
+		return err
+	}
+	return dir.CheckPermissions()
+}
+
+// startAndServe opens the data directory and the ports, and runs the node's tasks.
+func (n *Node) startAndServe(ctx context.Context, cfg Config) error {
 	cfg.Sockets = cfg.Sockets.DropUnwanted(cfg.wantedSockets(n.deferral)...)
 	n.cfg = cfg
-	n.ctx, n.stop = context.WithCancelCause(ctx)
+
+	n.stopRequest = ctx
+	n.ctx, n.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	defer n.stop(nil)
-	n.stopRequested = func() bool { return ctx.Err() != nil }
+	endStartup := context.AfterFunc(ctx, func() { n.stop(context.Cause(ctx)) }) // afterwards, stopOnRequest does this
+	defer endStartup()
 
 	dir, err := datadir.Open(cfg.DataDir)
 	if err != nil {
@@ -102,6 +135,9 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 
 	n.log.Info("orchd started", "version", cfg.Version, "api", cfg.APIAddr, "proxy", cfg.ProxyAddr, "engine", eng.Name(),
 		"cluster", n.member.Identity.ClusterID())
+	n.started = true
+	endStartup()
+
 	err = n.runTasks(listeners)
 	n.audit.Close()
 	n.watchdog.Close() // before a successor gets the data directory

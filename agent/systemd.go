@@ -84,6 +84,35 @@ func (n *systemdNotifier) run(ctx context.Context) error {
 	}
 }
 
+// stopTimeout is the TimeoutStopSec of orchd.service.
+const stopTimeout = 15 * time.Second
+
+// stopOnRequest stops the node when that is requested. If the machine is shutting down, it first stops the
+// workers. Docker would signal them only after orchd has exited, when they can reach no other service.
+func (n *Node) stopOnRequest(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-n.stopRequest.Done():
+	}
+	defer n.stop(context.Cause(n.stopRequest))
+
+	limit := n.worker.WorkerStopLimit()
+	if limit == 0 {
+		return nil
+	}
+
+	shuttingDown, err := systemd.IsShuttingDown(ctx)
+	if err != nil {
+		n.log.Warn("leaving the workers running, because it is unknown whether the machine is shutting down", "reason", err)
+	}
+	if shuttingDown {
+		systemd.ExtendTimeout(limit + stopTimeout)
+		n.worker.StopWorkers(ctx)
+	}
+	return nil
+}
+
 // apiResponds reports whether this node's own API responds.
 func apiResponds(ctx context.Context, c *api.Client, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)

@@ -97,6 +97,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"notifications", n.notifications.Notifier.Run},
 		{"reboot", n.machine.Run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
+		{"stop request", n.stopOnRequest},
 		{"step down", n.stepDownOnStop},
 	}
 
@@ -153,7 +154,7 @@ func (n *Node) stepDownOnStop(ctx context.Context) error {
 	defer cancel()
 	hadLeader := n.member.Views.Leader() != ""
 	n.member.TransferLeadership(ctx)
-	if hadLeader && n.stopRequested() && !n.successor.TookOver() {
+	if hadLeader && n.stopRequest.Err() != nil && !n.successor.TookOver() {
 		n.volumes.CountBeforeStop()
 	}
 	return nil

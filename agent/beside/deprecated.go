@@ -15,8 +15,11 @@ import (
 // Deprecated: Use [handover.Spawn].
 func Begin(ctx context.Context) error { return handover.Spawn(ctx) }
 
-// Deprecated: Use [handover.Spawned].
-func Begun() (ready func(), ok bool) { return handover.Spawned() }
+// Deprecated: Use [handover.FindSpawner].
+func Begun() (ready func(), ok bool) {
+	spawner := handover.FindSpawner()
+	return spawner.ReportReady, spawner != nil
+}
 
 // Deprecated: Use [handover.AllowReexec].
 func Lasting(file string) string { return handover.AllowReexec(file) }

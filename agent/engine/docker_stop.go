@@ -22,6 +22,15 @@ func (d *Docker) Stop(ctx context.Context, id string, grace time.Duration) error
 
 // StopOrKill is Stop, and reports whether it came to SIGKILL.
 func (d *Docker) StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
+	killed, err = d.StopAndKeep(ctx, id, grace)
+	if err != nil {
+		return false, err
+	}
+	return killed, d.Kill(ctx, id)
+}
+
+// StopAndKeep is like StopOrKill, but does not remove the container.
+func (d *Docker) StopAndKeep(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
 	stopCtx, cancel := context.WithTimeout(ctx, grace+changeTimeout)
 	defer cancel()
 	if err := d.connect(stopCtx); err != nil {
@@ -39,7 +48,7 @@ func (d *Docker) StopOrKill(ctx context.Context, id string, grace time.Duration)
 		killed = err == nil && c.ExitCode == killedExitCode
 	}
 
-	return killed, d.Kill(ctx, id)
+	return killed, nil
 }
 
 // wholeSeconds rounds up.

@@ -78,6 +78,23 @@ func (c *Conn) CloseWrite() error { return c.conn.CloseWrite() }
 // Close closes both directions.
 func (c *Conn) Close() error { return c.conn.Close() }
 
+// peerPID returns the ID of the process at the other end.
+func (c *Conn) peerPID() (int, error) {
+	raw, err := c.conn.(*net.UnixConn).SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+
+	var peer *unix.Ucred
+	controlErr := raw.Control(func(fd uintptr) {
+		peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	})
+	if err := errors.Join(controlErr, err); err != nil {
+		return 0, err
+	}
+	return int(peer.Pid), nil
+}
+
 // maxGreeting bounds the first message, in bytes. Only that one carries files.
 const maxGreeting = 32 << 10
 

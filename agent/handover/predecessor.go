@@ -35,13 +35,16 @@ type Predecessor struct {
 	serving   atomic.Bool // this process accepts connections
 }
 
+// ErrNoPredecessor means that no orchd offers a handover: none runs, or it hangs, or its release is too old.
+var ErrNoPredecessor = errors.New("no running orchd to take over from")
+
 // TakeOver takes over from the running orchd of this node. It returns when that process has
 // released everything but its connections. If the handover is rejected, the old process continues
 // unchanged.
 func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predecessor, error) {
 	conn, err := Dial(socket + SocketSuffix)
 	if err != nil {
-		return nil, fmt.Errorf("no running orchd to take over from: %w; start it with 'systemctl restart orchd'", err)
+		return nil, fmt.Errorf("%w: %w; start it with 'systemctl restart orchd'", ErrNoPredecessor, err)
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 
@@ -49,7 +52,7 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 	fds, err := conn.ReceiveGreeting(&offer)
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("take over from the running orchd: %w", err)
+		return nil, fmt.Errorf("%w: it does not respond: %w; run 'systemctl restart orchd'", ErrNoPredecessor, err)
 	}
 
 	sockets := systemd.SocketsFromFDs(fds, offer.SocketNames)

@@ -14,6 +14,8 @@
 //  5. Until the old process exits, the new one reports the requests of both and the older of their
 //     tables, so no container is stopped while the old process has a request on it.
 //
+// If the new process fails to start in step 4, it starts the old one's program again, which takes over in its place.
+//
 // An old process passes on what it receives to the one before it, and stays as long as that one does. It
 // ends its connections at the third handover, and within DrainTimeout if the newest process exits.
 //
@@ -27,69 +29,105 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// readyFDEnv names the file descriptor on which a spawned process reports that it is ready.
+// readyFDEnv names the file descriptor on which a spawned process reports how its start went.
 const readyFDEnv = "ORCHD_BEGUN_BY"
 
-// errExited does not give the cause, because the new process has logged it.
-var errExited = errors.New("the new process exited before it was ready: see its log")
+// A spawned process reports one of these bytes. After any other failure it reports nothing.
+const (
+	reportReady         = 1
+	reportNoPredecessor = 2
+)
+
+// errNotStarted does not give the cause, because the new process has logged it.
+var errNotStarted = errors.New("the new process failed to start: see its log")
 
 // Spawn starts this binary again with the same arguments. It returns when the new process is ready,
-// or with an error if that exits. The process becomes a child of this one's parent, so that the
-// service manager sees it exit.
+// or with an error if that fails to start. The error is ErrNoPredecessor if only a restart can help.
 func Spawn(ctx context.Context) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
 	}
 
-	ready, readyPipe, err := os.Pipe()
+	report, err := startSibling(exec.Command(binary, os.Args[1:]...))
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
 	}
-	defer ready.Close()
-
-	cmd := exec.Command(binary, os.Args[1:]...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.ExtraFiles = []*os.File{readyPipe}
-	cmd.Env = append(os.Environ(), readyFDEnv+"=3")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_PARENT, Setsid: true}
-	err = cmd.Start() // no Wait, because it is not this process's child
-	readyPipe.Close()
-	if err != nil {
-		return fmt.Errorf("start the new process: %w", err)
-	}
-
-	stop := context.AfterFunc(ctx, func() { ready.Close() })
-	defer stop()
-
-	if n, _ := ready.Read(make([]byte, 1)); n == 0 {
-		if ctx.Err() != nil {
-			return fmt.Errorf("wait for the new process: %w", context.Cause(ctx))
-		}
-		return errExited
-	}
-
-	return nil
+	return waitUntilReady(ctx, report)
 }
 
-// Spawned reports whether Spawn started this process, and returns the function that reports
-// readiness. Call it only once.
-func Spawned() (ready func(), ok bool) {
+// startSibling starts cmd as a child of this process's parent, so that the service manager sees it exit.
+// It returns the pipe on which the process reports.
+func startSibling(cmd *exec.Cmd) (*os.File, error) {
+	report, childEnd, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer childEnd.Close()
+
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.ExtraFiles = []*os.File{childEnd}
+	cmd.Env = append(cmd.Environ(), readyFDEnv+"=3")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_PARENT, Setsid: true}
+	if err := cmd.Start(); err != nil { // no Wait, because it is not this process's child
+		report.Close()
+		return nil, err
+	}
+	return report, nil
+}
+
+// waitUntilReady reads the report of a spawned process, and closes the pipe.
+func waitUntilReady(ctx context.Context, report *os.File) error {
+	defer report.Close()
+	defer context.AfterFunc(ctx, func() { report.Close() })()
+
+	var outcome [1]byte
+	report.Read(outcome[:]) // it stays 0 after an error
+
+	switch {
+	case outcome[0] == reportReady:
+		return nil
+	case outcome[0] == reportNoPredecessor:
+		return ErrNoPredecessor
+	case ctx.Err() != nil:
+		return fmt.Errorf("wait for the new process: %w", context.Cause(ctx))
+	}
+	return errNotStarted
+}
+
+// Spawner is the process that waits in Spawn for this one. Only the first report counts. The methods do nothing
+// for a nil Spawner.
+type Spawner struct{ pipe *os.File }
+
+// FindSpawner returns nil unless Spawn started this process. Call it only once.
+func FindSpawner() *Spawner {
 	fd, err := strconv.Atoi(os.Getenv(readyFDEnv))
 	os.Unsetenv(readyFDEnv)
 	if err != nil {
-		return func() {}, false
+		return nil
 	}
+
 	unix.CloseOnExec(fd)
-	readyPipe := os.NewFile(uintptr(fd), "ready")
-	return sync.OnceFunc(func() {
-		readyPipe.Write([]byte{1}) // the parent may have stopped waiting
-		readyPipe.Close()
-	}), true
+	return &Spawner{os.NewFile(uintptr(fd), "ready")}
+}
+
+// ReportReady makes Spawn succeed.
+func (s *Spawner) ReportReady() { s.report(reportReady) }
+
+// ReportNoPredecessor makes Spawn return ErrNoPredecessor.
+func (s *Spawner) ReportNoPredecessor() { s.report(reportNoPredecessor) }
+
+// ReportFailure makes Spawn fail, as the exit of this process does.
+func (s *Spawner) ReportFailure() { s.report() }
+
+func (s *Spawner) report(outcome ...byte) {
+	if s != nil {
+		s.pipe.Write(outcome) // the spawner may have stopped waiting
+		s.pipe.Close()
+	}
 }

@@ -80,7 +80,7 @@ func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 		}
 
 		peer := NewConn(conn.(*net.UnixConn))
-		pid, err := s.offerSockets(peer)
+		pid, err := offerSockets(peer, s.cfg.Sockets, s.cfg.Listeners()...)
 		if err != nil {
 			peer.Close()
 			s.cfg.Logger.Warn("handover to another orchd failed", "reason", err)
@@ -100,8 +100,8 @@ func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 }
 
 // offerSockets sends the public sockets to a new process, and returns its PID if it takes over.
-func (s *Successor) offerSockets(conn *Conn) (pid int, err error) {
-	sockets, done, err := s.cfg.Sockets.WithListeners(s.cfg.Listeners()...)
+func offerSockets(conn *Conn, inherited systemd.Sockets, opened ...net.Listener) (pid int, err error) {
+	sockets, done, err := inherited.WithListeners(opened...)
 	defer done()
 	if err != nil {
 		return 0, err

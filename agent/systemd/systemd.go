@@ -154,6 +154,11 @@ func Status(status string) { notify("STATUS=" + singleLine(status)) }
 // Stopping notifies systemd that the service is shutting down.
 func Stopping() { notify(daemon.SdNotifyStopping) }
 
+// ExtendTimeout asks systemd to wait at least d from now before it kills a service that is stopping.
+func ExtendTimeout(d time.Duration) {
+	notify("EXTEND_TIMEOUT_USEC=" + strconv.FormatInt(d.Microseconds(), 10))
+}
+
 // PingWatchdog notifies systemd that the service is responsive. Call it at least once per
 // WatchdogTimeout.
 func PingWatchdog() { notify(daemon.SdNotifyWatchdog) }

@@ -29,5 +29,6 @@
 //
 // Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
 // one_off.go for one-off commands, spare.go for containers that are created in advance, and
-// image_pins.go for containers that keep an image from being pruned.
+// image_pins.go for containers that keep an image from being pruned. shutdown.go stops queue workers when the
+// machine shuts down.
 package worker

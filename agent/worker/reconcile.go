@@ -219,6 +219,10 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		return a.recheckAt, true
 	}
 
+	if w.isHeldForShutdown(k, a, snap.view) {
+		return time.Time{}, true
+	}
+
 	if snap.now.Before(state.notBefore) {
 		return state.notBefore, a.verb != verbReap
 	}

@@ -91,6 +91,8 @@ type Config struct {
 	Spare func(ctx context.Context, name string, s Spec) error
 	// PinImage creates a container that only keeps an image in use. It may be nil, and otherwise needs Image.
 	PinImage func(ctx context.Context, name, imageID string, labels map[string]string) error
+	// StopAndKeep stops a container without removing it. If it is nil, StopWorkers does nothing.
+	StopAndKeep func(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
 	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
 	Pauser   Pauser
 	Watchdog Watchdog
@@ -146,6 +148,8 @@ type Worker struct {
 	oomKills    map[oomSource]int    // not reported yet; each key has a running reportOOMKills
 	running     int                  // operations in progress
 	starts      int                  // how many of them are starts
+
+	shuttingDown bool // StopWorkers has been called
 }
 
 // New returns a worker that does nothing until Run.

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent"
+	"orch/agent/auth"
 	"orch/agent/datadir"
 	"orch/agent/handover"
 	"orch/agent/systemd"
@@ -34,9 +35,23 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
-		fmt.Fprintln(os.Stderr, "orchd:", strings.ReplaceAll(err.Error(), "\n", "\norchd: "))
-		os.Exit(1)
+		printError(os.Stderr, err)
+		os.Exit(exitCode(err))
 	}
+}
+
+func printError(w io.Writer, err error) {
+	fmt.Fprintln(w, "orchd:", strings.ReplaceAll(err.Error(), "\n", "\norchd: "))
+}
+
+// exitNoPredecessor tells the package's postinstall.sh that a reload needs a restart instead. It is EX_UNAVAILABLE.
+const exitNoPredecessor = 69
+
+func exitCode(err error) int {
+	if errors.Is(err, handover.ErrNoPredecessor) {
+		return exitNoPredecessor
+	}
+	return 1
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -66,8 +81,8 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			}
 
 			handover.WaitForParent()
-			ready, spawned := handover.Spawned()
-			if cfg.Relieve && !spawned { // the new process must be a child of the service manager
+			spawner := handover.FindSpawner()
+			if cfg.Relieve && spawner == nil { // the new process must be a child of the service manager
 				return handover.Spawn(cmd.Context())
 			}
 
@@ -76,12 +91,22 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			}
 
 			cfg.Logger = log
-			cfg.Started = ready
+			cfg.Started = spawner.ReportReady
+			cfg.StartFailed = func(old *handover.Predecessor, cause error) error {
+				printError(stderr, cause)
+				log.Warn("failed to start, so the previous orchd takes over again")
+				return handBack(cmd.Context(), old, cfg.Socket, spawner)
+			}
 			cfg.Watchdog = watchdogConfig(format)
 			cfg.AllowReboot = os.Getenv("ORCHD_ALLOW_REBOOT") == "yes"
 			cfg.Sockets = systemd.InheritedSockets()
 			proxy.Tune()
-			return runNode(cmd.Context(), cfg.Complete())
+
+			err = runNode(cmd.Context(), cfg.Complete())
+			if errors.Is(err, handover.ErrNoPredecessor) {
+				spawner.ReportNoPredecessor()
+			}
+			return err
 		},
 	}
 
@@ -119,6 +144,15 @@ func runNode(ctx context.Context, cfg agent.Config) error {
 		}
 		cfg.Relieve, cfg.Sockets = false, nil // they were for the first run
 	}
+}
+
+// handBack keeps the previous release running after a failed reload, and then lets the reload fail.
+func handBack(ctx context.Context, old *handover.Predecessor, socket string, spawner *handover.Spawner) error {
+	l, err := auth.ListenSocket(socket+handover.SocketSuffix, "")
+	if err != nil {
+		return err
+	}
+	return old.HandBack(ctx, l, spawner.ReportFailure)
 }
 
 func checkEngineCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
