@@ -287,6 +287,7 @@ test-backup-open: ## Copy deleted orders of a Django shop back from opened backu
 test-rehearsal: ## Rehearse bad and good releases of a Django shop on three machines under load
 test-reboot: ## Reboot three machines one at a time under load
 test-take-over: ## Move a shop and WordPress from Docker Compose and back, with kills and reboots (CASE=same-server)
+test-lifecycle: ## Reboot a machine during a job, and upgrade, remove and reinstall its package
 test-addresses: ## Give one, two and all three machines new IP addresses, with WireGuard and a volume
 test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and check their output
 test-postgres: ## Update PostgreSQL on three nodes, add databases, and recover them in new clusters; needs root
@@ -302,7 +303,8 @@ chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
 	test-backup-open test-miniflux test-parity \
 	test-rollback test-requests test-rehearsal test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres \
-	chaos-power test-postgres-archive chaos-backups test-recovery test-take-over test-addresses test-vm chaos
+	chaos-power test-postgres-archive chaos-backups test-recovery test-take-over test-addresses test-vm chaos \
+	test-lifecycle
 .PHONY: $(PROOF_TARGETS)
 $(PROOF_TARGETS): release-runner
 	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))

@@ -18,6 +18,7 @@ overrides:
     # apt installs the first one unless another is installed. The others conflict with docker.io,
     # and apt may remove one that is not listed.
     recommends: ["docker.io | docker-ce | docker-ce-cli | moby-engine | podman-docker", restic]
+    scripts: {preinstall: package/preinstall.sh}
   rpm:
     depends: [iptables, shadow-utils]
     recommends: ["(moby-engine or docker-ce or docker)", restic]

@@ -106,6 +106,8 @@ func scenarios() []proof {
 			usesPackage: true, needs: lab},
 		{name: "reboot", dir: machines, tests: []string{"TestRollingReboot"}, timeout: "40m",
 			usesPackage: true, needs: lab},
+		{name: "lifecycle", dir: machines, tests: []string{"TestPackageLifecycle"}, timeout: "40m",
+			usesPackage: true, needs: []requirement{root, docker, program("mmdebstrap"), busybox}},
 		{name: "addresses", dir: machines, tests: []string{"TestNewAddresses"}, timeout: "40m",
 			usesPackage: true, needs: []requirement{root, docker, program("mmdebstrap"), busybox}},
 		{name: "tutorial", dir: machines, tests: []string{"TestTutorial"}, timeout: "40m",

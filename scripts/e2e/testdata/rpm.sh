@@ -28,6 +28,15 @@ in_root getent group orch || fail "the group orch is missing"
 install -d -m 700 var/lib/orchd var/lib/orchd/volumes
 rpm -U --replacepkgs --nodeps /tmp/orch.rpm
 check_install upgraded
+in_root systemctl disable orchd
+rpm -U --replacepkgs --nodeps /tmp/orch.rpm
+[ "$(in_root systemctl is-enabled orchd)" = disabled ] || fail "an upgrade has enabled orchd"
+
+in_root systemctl enable acts-save.timer
+rpm -e orch
+rpm -i --nodeps /tmp/orch.rpm
+check_install "installed again"
+[ "$(in_root systemctl is-enabled acts-save.timer)" = enabled ] || fail "installed again: the nightly backup is off"
 rpm -e orch
 left=$(cd "$top/changed" && find . \( -name '*orch*' -o -lname '*orch*' \) -prune)
 [ "$left" = ./var/lib/orchd ] && [ -d var/lib/orchd/volumes ] || fail "files left after removal: $left"
