@@ -21,6 +21,8 @@ import (
 const (
 	// imageTimeout is how long an engine may take to respond to a ping before it counts as down.
 	imageTimeout = 3 * time.Second
+	// lastPingTimeout replaces imageTimeout where the spec would be refused, because the engine may only be busy.
+	lastPingTimeout = 10 * time.Second
 	// resolveTimeout is below orchctl's own timeout, so that the user sees the error.
 	resolveTimeout = 8 * time.Second
 )
@@ -28,7 +30,7 @@ const (
 var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine is down,
-// the result has what the state knows, and the spec can still be applied.
+// only an image that the state knows is accepted.
 func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (resolved api.ResolvedImage, err error) {
 	if s.docker == nil {
 		return resolved, nil
@@ -43,11 +45,6 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 		return imageByKey(v, key)
 	}
 
-	local, engineUp, err := s.inspectLocal(ctx, spec.Image)
-	if v.IsForeignImage(spec, local.Fingerprint) {
-		local = engine.Image{}
-	}
-
 	_, pushed := v.PushedImage(spec.Image)
 	if _, own := v.ProjectImage(spec.Project, spec.Image); own {
 		pushed = true
@@ -55,8 +52,17 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 
 	knownWithoutEngine := cmp.Or(name.Digest, digest) != "" || (pushed && spec.Pull != fsm.PullAlways)
 	needsEngine := v.AtLevel() < 5 || !knownWithoutEngine
+	pingTimeout := imageTimeout
+	if needsEngine && !canKeepImage(v, spec) {
+		pingTimeout = lastPingTimeout
+	}
+
+	local, engineUp, err := s.inspectLocal(ctx, spec.Image, pingTimeout)
 	if err != nil && needsEngine {
 		return s.lookupFailed(v, spec, engineUp, err)
+	}
+	if v.IsForeignImage(spec, local.Fingerprint) {
+		local = engine.Image{}
 	}
 
 	err = nil
@@ -127,8 +133,10 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 
 // inspectLocal looks up an image in this node's engine. The ping tells an engine that is down,
 // which must not hold up an apply, from one that is slow and is worth waiting for.
-func (s *Service) inspectLocal(ctx context.Context, name string) (local engine.Image, engineUp bool, err error) {
-	pingCtx, cancel := context.WithTimeout(ctx, imageTimeout)
+func (s *Service) inspectLocal(
+	ctx context.Context, name string, pingTimeout time.Duration,
+) (local engine.Image, engineUp bool, err error) {
+	pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	if err := s.docker.Ping(pingCtx); err != nil {
 		return local, false, err
@@ -137,15 +145,23 @@ func (s *Service) inspectLocal(ctx context.Context, name string) (local engine.I
 	return local, true, err
 }
 
-// lookupFailed is the result of Image if the engine did not describe the image. A service that
-// already uses the name would keep its old image, which is accepted only if the engine is down.
+// lookupFailed is the result of Image if the engine did not describe the image. If the engine is down,
+// a service keeps the image that it has under that name. A new name is refused, because nobody could
+// tell whether its image has to be pushed.
 func (s *Service) lookupFailed(v *fsm.State, spec fsm.Spec, engineUp bool, err error) (api.ResolvedImage, error) {
 	s.log.Warn("failed to inspect the image", "image", spec.Image, "reason", err)
 	note := fmt.Sprintf("the container engine of %s did not describe image %s: %v", s.node, spec.Image, err)
-	if engineUp && usesImageName(v, spec) {
+	if engineUp || !canKeepImage(v, spec) {
 		return api.ResolvedImage{}, fmt.Errorf("%w: %s; apply again, or through another node with --addr", api.ErrBadRequest, note)
 	}
-	return api.ResolvedImage{Note: note, Unchecked: usesImageName(v, spec)}, nil
+	return api.ResolvedImage{Note: note, Unchecked: true}, nil
+}
+
+// canKeepImage reports whether the spec's service has an image under the spec's name, and may stay on it.
+func canKeepImage(v *fsm.State, spec fsm.Spec) bool {
+	sv, _ := v.Service(spec.Name)
+	wasResolved := sv.Newest().ImageKey() != "" || sv.Newest().ImageID != ""
+	return usesImageName(v, spec) && wasResolved && spec.Pull != fsm.PullAlways
 }
 
 // usesImageName reports whether the spec's service already exists with the same image name.
@@ -241,7 +257,7 @@ func previousDigest(v *fsm.State, spec fsm.Spec) (digest string) {
 // identifyBuild adds the ID and fingerprint to an image whose digest is the ID of a pushed or deployed
 // build. The containerd store would run that build, so the check of a scope has to know.
 func (s *Service) identifyBuild(ctx context.Context, v *fsm.State, image *fsm.Image) error {
-	found, engineUp, err := s.inspectLocal(ctx, image.Digest)
+	found, engineUp, err := s.inspectLocal(ctx, image.Digest, imageTimeout)
 	if err != nil && engineUp {
 		return fmt.Errorf("look up image %s on %s: %w", image.Digest, s.node, err)
 	}

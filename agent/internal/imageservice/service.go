@@ -28,6 +28,9 @@ const imageStagingDir = "images"
 // loginTimeout bounds the check of a registry password.
 const loginTimeout = 15 * time.Second
 
+// layerQueryTimeout keeps a frozen node from holding up a push. That node fetches the image later.
+const layerQueryTimeout = 10 * time.Second
+
 // Service resolves image names, and connects the image store to the engine, the registries and
 // the other nodes.
 type Service struct {
@@ -312,6 +315,10 @@ func (s *Service) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageUp
 		if err != nil {
 			return images.Machine{}, err
 		}
+
+		ctx, cancel := context.WithTimeout(ctx, layerQueryTimeout)
+		defer cancel()
+
 		m, err := c.NodeImageInfo(ctx, o.Layers)
 		return images.Machine(m), err
 	})

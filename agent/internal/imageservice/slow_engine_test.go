@@ -84,9 +84,6 @@ func TestFailedImageLookupIsNotReadAsUnchanged(t *testing.T) {
 	if m, err := s.Image(t.Context(), deployed.Spec, ""); err != nil || !m.Unchecked || m.RegistryDown {
 		t.Errorf("an engine that is down: %+v, %v; want an unchecked image", m, err)
 	}
-	if m, err := s.Image(t.Context(), fsm.Spec{Name: "shop", Image: "shop:2"}, ""); err != nil || m.Unchecked {
-		t.Errorf("another name while the engine is down: %+v, %v; want no objection", m, err)
-	}
 	c.commit(fsm.KeepImage{Key: "1:ab", Name: "shop:1"})
 	if m, err := s.Image(t.Context(), deployed.Spec, ""); err != nil || m.Unchecked || m.Fingerprint != "1:ab" {
 		t.Errorf("a pushed image while the engine is down: %+v, %v; want the pushed one", m, err)
