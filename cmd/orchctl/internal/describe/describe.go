@@ -13,7 +13,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/internal/credentials"
 	"orch/fsm"
 )
 
@@ -38,71 +37,6 @@ type Service struct {
 	LastCrash  *api.CrashLog       `json:"last_crash,omitempty"`
 	// Warnings say why LastCrash may not be the latest.
 	Warnings []string `json:"warnings,omitempty"`
-}
-
-// ConfigOf returns the settings that people look for first, by their keys in a spec.
-func ConfigOf(s fsm.Spec) map[string][]string {
-	s.Env, s.SecretEnv = maps.Clone(s.Env), maps.Clone(s.SecretEnv)
-	for name := range s.EnvSet { // the file's value is not in force
-		delete(s.Env, name)
-		delete(s.SecretEnv, name)
-	}
-
-	config := map[string][]string{"secret_env": slices.Sorted(maps.Keys(s.SecretEnv)),
-		"env_set": slices.Sorted(maps.Keys(s.EnvSet)), "jobs": slices.Sorted(maps.Keys(s.Jobs))}
-	add := func(key, value string) {
-		if value != "" {
-			config[key] = append(config[key], value)
-		}
-	}
-
-	for key, pairs := range map[string]map[string]string{"env": s.Env, "depends_on": s.DependsOn, "nodes": s.Nodes} {
-		for _, name := range slices.Sorted(maps.Keys(pairs)) {
-			add(key, name+"="+pairs[name])
-		}
-	}
-
-	for i, value := range config["env"] {
-		config["env"][i] = credentials.Hide(value)
-	}
-
-	add("command", credentials.HideInCommand(slices.Concat(s.Entrypoint, s.Command)))
-	add("before", credentials.HideInCommand(s.Before))
-
-	check := s.Health.Command
-	if s.HealthType() == fsm.HealthHTTP {
-		check = []string{s.Health.Path}
-	}
-	add("health", credentials.HideInCommand(append([]string{s.HealthType()}, check...)))
-
-	for _, v := range s.Volumes {
-		add("volumes", v.Name+":"+v.Target)
-	}
-
-	for _, m := range s.Mounts {
-		add("mounts", m.Source+":"+m.Target)
-	}
-
-	if s.Resources.MemoryMiB > 0 {
-		add("resources", fmt.Sprintf("memory_mib=%d", s.Resources.MemoryMiB))
-	}
-	if s.Resources.CPUs > 0 {
-		add("resources", fmt.Sprintf("cpus=%g", s.Resources.CPUs))
-	}
-
-	if s.MaxInFlight > 0 {
-		add("max_in_flight", fmt.Sprint(s.MaxInFlight))
-	}
-
-	alerts := map[string]string{"errors": string(s.Alert.Errors), "memory": string(s.Alert.Memory), "p95": s.Alert.P95}
-	for _, name := range slices.Sorted(maps.Keys(alerts)) {
-		if alerts[name] != "" {
-			add("alert", name+"="+alerts[name])
-		}
-	}
-
-	maps.DeleteFunc(config, func(_ string, values []string) bool { return len(values) == 0 })
-	return config
 }
 
 // SetCrashLogs keeps the latest of the crash logs that the nodes have sent, unless it is of an earlier service of that name.
@@ -188,6 +122,10 @@ func (d Service) writeConfig(w io.Writer) {
 
 	shortened := false
 	for _, key := range slices.Sorted(maps.Keys(d.Config)) {
+		if key == otherKeys {
+			continue
+		}
+
 		values := d.Config[key]
 		var items []string
 		for _, value := range values[:min(len(values), maxItems)] {
@@ -202,6 +140,11 @@ func (d Service) writeConfig(w io.Writer) {
 			items, shortened = append(items, fmt.Sprintf("and %d more", more)), true
 		}
 		cli.Fprintf(w, "%s:\t%s\n", key, strings.Join(items, ", "))
+	}
+
+	if others := d.Config[otherKeys]; len(others) > 0 {
+		cli.Fprintf(w, "%s:\t%s\n", otherKeys, strings.Join(others, ", "))
+		shortened = true
 	}
 
 	if d.Config == nil {

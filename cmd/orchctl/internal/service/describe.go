@@ -26,7 +26,8 @@ func (a Commands) Describe(connector *connection.Connector) *cobra.Command {
 last changes and events, and the output of its last crash.
 
 Secrets are shown only by name, and what looks like a credential in other settings is hidden.
-The command, environment, volumes and limits need the deploy role.`,
+other_keys names the further keys that are set; 'orchctl get' prints their values.
+The command, environment, access rules, volumes and limits need the deploy role.`,
 		Args: cobra.ExactArgs(1), Example: "  orchctl describe web\n  orchctl describe web -o json | jq -r .last_crash.text",
 	}
 
