@@ -19,8 +19,10 @@ const (
 
 // effectRecorder collects the effects of the commands that are proposed or sent with a context.
 type effectRecorder struct {
-	seen     atomic.Uint32
-	response http.Header // nil in a client
+	seen atomic.Uint32
+	// committed is set once a write of the request has succeeded, whatever its effect.
+	committed atomic.Bool
+	response  http.Header // nil in a client
 }
 
 type effectKey struct{}
@@ -29,6 +31,18 @@ func recordEffect(ctx context.Context, effect uint32) {
 	if r, ok := ctx.Value(effectKey{}).(*effectRecorder); ok {
 		r.seen.Or(effect)
 	}
+}
+
+func recordCommit(ctx context.Context) {
+	if r, ok := ctx.Value(effectKey{}).(*effectRecorder); ok {
+		r.committed.Store(true)
+	}
+}
+
+// hasCommitted reports whether an earlier write of the request has succeeded.
+func hasCommitted(ctx context.Context) bool {
+	r, ok := ctx.Value(effectKey{}).(*effectRecorder)
+	return ok && r.committed.Load()
 }
 
 // result returns whether any command has changed the state, and whether that is known.

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"orch/fsm"
@@ -22,6 +23,9 @@ type Client struct {
 	http *http.Client
 	base string
 	name string // for error messages
+
+	sequence    *Sequence              // nil if each request is sent once
+	replacement atomic.Pointer[Client] // set by the sequence after the node has stopped responding
 }
 
 // NewClient returns a client for the node at addr, which is host:port or the path of a Unix socket.
@@ -31,19 +35,20 @@ func NewClient(addr string, transport *http.Transport) *Client {
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", addr)
 		}
-		return &Client{&http.Client{Transport: &http.Transport{DialContext: dial, IdleConnTimeout: time.Second}}, "http://" + socketHost, addr}
+		transport = &http.Transport{DialContext: dial, IdleConnTimeout: time.Second}
+		return &Client{http: &http.Client{Transport: transport}, base: "http://" + socketHost, name: addr}
 	}
 	if transport == nil {
 		transport = &http.Transport{IdleConnTimeout: time.Second}
 	}
-	return &Client{&http.Client{Transport: transport}, "http://" + addr, addr}
+	return &Client{http: &http.Client{Transport: transport}, base: "http://" + addr, name: addr}
 }
 
 // Addr returns the address or socket path of the node.
 func (c *Client) Addr() string { return c.name }
 
 // Close closes idle connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() { c.currentNode().http.CloseIdleConnections() }
 
 // Limits of responses that are not streamed, in bytes. No list is larger than the state that it is made of.
 const (
@@ -87,7 +92,7 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	return resp.Body, nil
 }
 
-// request returns the node's response, whatever its status.
+// request returns the node's response, also for a status that means an error.
 func (c *Client) request(ctx context.Context, method, path string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
@@ -98,6 +103,13 @@ func (c *Client) request(ctx context.Context, method, path string, header http.H
 	setDeploymentHeader(ctx, header)
 	setProjectsHeader(ctx, header)
 
+	if c.sequence != nil {
+		return c.sequence.do(c, req)
+	}
+	return c.roundTrip(req)
+}
+
+func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := c.http.Do(req)
 	if withURL := (*url.Error)(nil); errors.As(err, &withURL) {
 		err = withURL.Err // the URL means nothing to a user

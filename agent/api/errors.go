@@ -20,6 +20,8 @@ var (
 	// ErrUnknown means that the command may or may not have been committed. Check the state and
 	// retry.
 	ErrUnknown = errors.New("outcome unknown")
+	// ErrNotReady means that this node cannot respond yet, as while it catches up. Nothing was written.
+	ErrNotReady = errors.New("not ready")
 	// ErrNotMember means that this node has not joined a cluster.
 	ErrNotMember = errors.New("this node is not in a cluster yet")
 	// ErrMember means that this node has already joined a cluster.
@@ -102,6 +104,7 @@ var errorCodes = []struct {
 	{"outcome_unknown", ErrUnknown, http.StatusServiceUnavailable,
 		"check with 'orchctl events' whether it took effect before you repeat it"},
 	{"no_leader", ErrNoLeader, http.StatusServiceUnavailable, "see 'orchctl status'"},
+	{"not_ready", ErrNotReady, http.StatusServiceUnavailable, ""},
 	{"not_member", ErrNotMember, http.StatusConflict, ""},
 	{"member", ErrMember, http.StatusConflict, ""},
 	{"unborne", ErrUnsafeFault, http.StatusConflict, ""},

@@ -36,6 +36,11 @@ func retryFor(
 	var lastUnknownErr error // the last error with an unknown outcome
 	for {
 		err := f(ctx, lastUnknownErr != nil)
+		if err == nil {
+			recordCommit(ctx)
+			return nil
+		}
+
 		unknown := errors.Is(err, ErrUnknown)
 		if unknown {
 			lastUnknownErr = err
@@ -56,6 +61,10 @@ func retryFor(
 
 		if lastUnknownErr != nil { // we cannot claim that nothing was changed
 			return lastUnknownErr
+		}
+		if hasCommitted(ctx) { // a client takes ErrNoLeader to mean that it can send the request again
+			return fmt.Errorf("%w: the leader was lost when only a part of the request had been carried out: "+
+				"run 'orchctl status' to find the missing nodes, and 'orchctl events' to see what was done", ErrUnknown)
 		}
 
 		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)",

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -25,6 +26,8 @@ type Session struct {
 	Connect func(context.Context) (*api.Client, error)
 	// Reconnect replaces a client whose node has stopped responding, or returns it if there is no other.
 	Reconnect func(context.Context, *api.Client) *api.Client
+	// Requests is the sequence that the clients of Connect and Reconnect belong to.
+	Requests *api.Sequence
 
 	project projectFlag
 }
@@ -110,4 +113,10 @@ func Show[T any](s *Session, fetch func(*api.Client, context.Context) (T, error)
 		}
 		return s.Print(v, func(w io.Writer) { table(w, v) })
 	})
+}
+
+// IsOutage reports whether err means that the cluster takes no change now, so that a further request is in vain.
+func IsOutage(err error) bool {
+	nodeFailed := errors.Is(err, api.ErrUnreachable) && !errors.As(err, new(*api.Error))
+	return nodeFailed || errors.Is(err, api.ErrNoLeader) || errors.Is(err, api.ErrNotReady)
 }

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/connection"
 )
@@ -47,8 +49,35 @@ func Command(version string, stdout, stderr io.Writer) *cobra.Command {
 	return root
 }
 
+// useConnector makes all requests of the command one sequence.
+func (a *app) useConnector() {
+	var reconnecting sync.Mutex // the renewal of a lock runs beside the other requests
+	reconnect := func(ctx context.Context, c *api.Client) *api.Client {
+		reconnecting.Lock()
+		defer reconnecting.Unlock()
+		return a.connector.Reconnect(ctx, c)
+	}
+	a.Requests = &api.Sequence{Reconnect: reconnect}
+
+	a.Connect = func(ctx context.Context) (*api.Client, error) {
+		c, err := a.connector.Connect(ctx)
+		if err == nil {
+			a.Requests.Add(c)
+		}
+		return c, err
+	}
+
+	a.Reconnect = func(ctx context.Context, c *api.Client) *api.Client {
+		other := reconnect(ctx, c)
+		if other != c {
+			a.Requests.Add(other)
+		}
+		return other
+	}
+}
+
 func (a *app) rootCommand() *cobra.Command {
-	a.Connect, a.Reconnect = a.connector.Connect, a.connector.Reconnect
+	a.useConnector()
 	root := &cobra.Command{
 		Use:   "orchctl",
 		Short: "Manage an orch cluster",
