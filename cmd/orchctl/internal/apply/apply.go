@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
@@ -88,10 +89,15 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 		o.Digest = p.Digest
 		o.Stopped = startsLate(specs, plans, i)
 		o.StartPending = o.Stopped
+		o.Restart = o.Restart && p.Base != 0 // a new service has nothing to restart
 		err = a.client.Apply(ctx, specs[i], o)
+		if errors.Is(err, api.ErrUnknown) && errors.Is(err, fsm.ErrStale) && a.findsApplied(specs, *p, i) {
+			err = nil
+		}
 		p.createdStopped = o.Stopped && mayHaveSucceeded(err)
 	}
 	if err != nil {
+		p.mayBeApplied = mayHaveSucceeded(err)
 		return fmt.Errorf("service %s: %w", p.Service, err)
 	}
 
@@ -101,6 +107,18 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	}
 
 	return nil
+}
+
+// findsApplied reports whether the i-th spec has become the revision that p has planned. A restart that is sent
+// again after a lost response is refused as stale if the first attempt has succeeded.
+func (a *applier) findsApplied(specs []fsm.Spec, p Result, i int) bool {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+
+	o := a.options(specs, i)
+	o.Restart, o.Digest = false, p.Digest
+	now, err := a.client.Plan(ctx, specs[i], o)
+	return err == nil && now.Idle() && now.Base == p.Revision
 }
 
 // storeMarks applies the i-th spec although it is unchanged. That makes no revision.
@@ -172,21 +190,73 @@ func mayHaveSucceeded(err error) bool {
 // startLateServices starts the services that this apply or an interrupted one has created stopped, even
 // if the command has failed or was interrupted since.
 func (a *applier) startLateServices(plans []Result) error {
+	late := slices.DeleteFunc(slices.Clone(plans), func(p Result) bool { return !p.StartPending && !p.createdStopped })
+
 	var errs []error
-	for _, p := range plans {
-		start := a.client.StartService
-		if p.StartPending {
-			start = a.client.StartPendingService
-		} else if !p.createdStopped {
-			continue
+	for i, p := range late {
+		err := a.startLateService(p)
+		if cli.IsOutage(err) { // each of the others would wait as long
+			names := strings.Join(servicesOf(late[i:]), ", ")
+			return errors.Join(append(errs, fmt.Errorf("not started yet: %s: %w", names, err))...)
 		}
-		startCtx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), a.Timeout)
-		if err := start(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
+		if err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
 			errs = append(errs, fmt.Errorf("service %s was not started: %w; run 'orchctl start %[1]s'", p.Service, err))
 		}
-		cancel()
 	}
 	return errors.Join(errs...)
+}
+
+func (a *applier) startLateService(p Result) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), a.Timeout)
+	defer cancel()
+
+	if p.StartPending {
+		return a.client.StartPendingService(ctx, p.Service)
+	}
+	return a.client.StartService(ctx, p.Service)
+}
+
+func servicesOf(plans []Result) (names []string) {
+	for _, p := range plans {
+		names = append(names, p.Service)
+	}
+	return names
+}
+
+// explainPartialApply adds to the error of apply which services it has changed, and which it has not.
+func (a *applier) explainPartialApply(plans []Result, err error) error {
+	if err == nil || cli.IsInterrupted(a.ctx) { // see explainEarlyEnd
+		return err
+	}
+
+	var applied, unknown, remaining []string
+	for _, p := range plans {
+		switch {
+		case p.Applied:
+			applied = append(applied, p.Service)
+		case p.mayBeApplied:
+			unknown = append(unknown, p.Service)
+		case !p.Idle():
+			remaining = append(remaining, p.Service)
+		}
+	}
+	if len(applied)+len(unknown) == 0 && !cli.IsOutage(err) {
+		return err
+	}
+
+	addLine := func(label string, services []string) {
+		if len(services) > 0 {
+			err = fmt.Errorf("%w\n%s: %s", err, label, strings.Join(services, ", "))
+		}
+	}
+	addLine("changed", applied)
+	addLine("may have been changed", unknown)
+	addLine("not changed", remaining)
+
+	if a.atomic { // see handleFailure
+		return err
+	}
+	return fmt.Errorf("%w\nrepeat the command to finish the rest", err)
 }
 
 // printOutcome prints the plans as JSON, even after the error err, or else advice on watching the

@@ -88,7 +88,7 @@ func (a *applier) clearDeadline(c change) error {
 // explainEarlyEnd says what goes on and what does not, after Ctrl-C or the loss of the lock.
 func (a *applier) explainEarlyEnd(specs []fsm.Spec, plans []Result, err error) error {
 	if a.lostLock(err) {
-		err = context.Cause(a.ctx)
+		err = a.explainPartialApply(plans, context.Cause(a.ctx))
 	}
 	var remaining []string
 	for _, p := range plans {

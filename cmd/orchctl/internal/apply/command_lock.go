@@ -33,6 +33,7 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 	parent := cmd.Context()
 	a := &applier{Session: session, ctx: parent, client: c, locks: &projectLocks{id: rand.Text()}}
 	a.lockTimeout = timeout
+	a.Requests.RideOutElections(parent)
 
 	err := a.waitForLocks([]string{project})
 	release := a.holdLocks()

@@ -36,6 +36,7 @@ type Result struct {
 	nameInFile     string   // of a service that is dropped
 	reminders      []string // the parts of Note that are printed once
 	dataNotes      []string // the parts of Note that end the plan
+	mayBeApplied   bool     // its request has failed with an unknown outcome
 	createdStopped bool     // the service is, or may be, waiting for startLateServices
 	lostWrites     []compose.LostWrite
 }

@@ -382,9 +382,13 @@ func RemovePreview(ctx context.Context, session *cli.Session, c *api.Client, par
 	}
 	fetch, pending := (*api.Client).PreviewsAndRehearsals, name+" is being removed: "
 	return await.Poll(ctx, session, c, limit, fetch, func(list []api.PreviewInfo) (string, error) {
-		if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }); i >= 0 {
-			return strings.TrimSuffix(pending+list[i].Cause, ": "), nil
+		i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name })
+		switch {
+		case i < 0:
+			return "", nil
+		case list[i].State != api.StateRemoving:
+			return "", await.Undonef("%s was removed, but another command has created it again", name)
 		}
-		return "", nil
+		return strings.TrimSuffix(pending+list[i].Cause, ": "), nil
 	})
 }

@@ -75,6 +75,10 @@ type applier struct {
 // run carries out the steps of an apply: lock, convert, check, build, plan, confirm, checkpoint, apply
 // and wait. Each is in the file of its name, and target has those that differ in a preview or a rehearsal.
 func (a *applier) run(input compose.Input) (err error) {
+	if !a.dry {
+		a.Requests.RideOutElections(a.ctx)
+	}
+
 	unlock, err := a.lock(input)
 	defer func() { err = unlock(err) }()
 	if err != nil {

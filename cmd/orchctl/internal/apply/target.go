@@ -99,7 +99,7 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 	}
 
 	a.deploying = true
-	err = a.printOutcome(c.plans, a.apply(c))
+	err = a.printOutcome(c.plans, a.explainPartialApply(c.plans, a.apply(c)))
 	applied()
 
 	if hadDeadline && !a.atomic {

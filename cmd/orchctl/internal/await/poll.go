@@ -65,6 +65,7 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 	defer func() { c.Close() }()
 
 	pending, responding := "the node has not responded", true
+	wasUndone := false // in the last poll, with a leader
 	start := time.Now()
 	for {
 		attempt, cancelAttempt := context.WithTimeout(ctx, session.Timeout)
@@ -72,10 +73,17 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 		cancelAttempt()
 		switch {
 		case err == nil:
-			if pending, err = check(value); err != nil || pending == "" {
-				return err
+			var checkErr error
+			pending, checkErr = check(value)
+			isUndone := errors.As(checkErr, new(undoneError))
+			if isUndone && !wasUndone { // the node may lack the command's change, so look again with a leader
+				pending, checkErr = "the node has not confirmed the change yet", nil
 			}
-		case errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrNotMember):
+			if checkErr != nil || pending == "" {
+				return checkErr
+			}
+			wasUndone = isUndone && !lacksLeader(ctx, c, session.Timeout)
+		case errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrNotMember) && !errors.Is(err, api.ErrNotReady):
 			return err
 		case ctx.Err() == nil:
 			pending = err.Error()

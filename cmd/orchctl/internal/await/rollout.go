@@ -87,10 +87,12 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 	err := pollQuietly(ctx, session, c, time.Now().Add(limit), limit, fetch, func(o api.Overview) (string, error) {
 		var unfinished []*Rollout
 		pending = nil
-		for _, w := range watches {
+		for i, w := range watches {
 			s := watchService(o, w.Service)
 			text, err := checkRollout(ctx, session, c, w, s.withoutSkippedStops())
-			if err != nil {
+			if err != nil { // the poll may look again, and must not report a finished rollout twice
+				watches = append(unfinished, watches[i:]...)
+				pending = append(pending, progressLine{text: "the node has not confirmed the change yet"})
 				return "", fmt.Errorf("service %s: %w", w.Service, err)
 			}
 			if text == "" {

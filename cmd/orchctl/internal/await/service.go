@@ -2,7 +2,6 @@ package await
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -30,7 +29,7 @@ func watchService(o api.Overview, name string) watchedService {
 	return s
 }
 
-var errRemovedMeanwhile = errors.New("another command has removed it")
+var errRemovedMeanwhile = Undonef("another command has removed it")
 
 // intent is the state in which a command wants a service.
 type intent int
@@ -48,9 +47,9 @@ func (s watchedService) checkIntent(want intent) error {
 	case !exists || settings.Removing:
 		return errRemovedMeanwhile
 	case want == wantRunning && settings.Stopped:
-		return fmt.Errorf("it has been stopped; 'orchctl start %s' starts it", s.name)
+		return Undonef("it has been stopped; 'orchctl start %s' starts it", s.name)
 	case want == wantStopped && !settings.Stopped:
-		return errors.New("another command has started it again")
+		return Undonef("another command has started it again")
 	}
 	return nil
 }

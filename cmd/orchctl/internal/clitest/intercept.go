@@ -20,12 +20,7 @@ func InterceptRequests(t *testing.T, intercept func(http.ResponseWriter, *http.R
 	if err != nil {
 		t.Fatal(err)
 	}
-	proxy := &httputil.ReverseProxy{
-		Rewrite:  func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host },
-		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
-		Transport: &http.Transport{DisableKeepAlives: true,
-			DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }},
-	}
+	proxy := NodeProxy()
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !intercept(w, r) {
 			proxy.ServeHTTP(w, r)
@@ -34,6 +29,16 @@ func InterceptRequests(t *testing.T, intercept func(http.ResponseWriter, *http.R
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
 	t.Setenv("ORCH_ADDR", "./proxy.sock")
+}
+
+// NodeProxy passes requests on to n1.
+func NodeProxy() http.Handler {
+	return &httputil.ReverseProxy{
+		Rewrite:  func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host },
+		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
+		Transport: &http.Transport{DisableKeepAlives: true,
+			DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }},
+	}
 }
 
 // RespondAt returns an interceptor that answers one path with a fixed body.

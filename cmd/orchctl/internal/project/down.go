@@ -185,22 +185,7 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	stages := a.Project.Stages()
 	slices.Reverse(stages)
 
-	err := selection.UntilFailure(stages, "removed", func(services []string) error {
-		err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
-			if err := c.Delete(ctx, name); !errors.Is(err, fsm.ErrNoSuchService) {
-				return err
-			}
-			return nil
-		})
-		if errors.Is(err, fsm.ErrProjectConflict) { // none is being removed
-			return err
-		}
-		return errors.Join(err, a.waitUntilGone(cmd, services, wait))
-	})
-	if err == nil { // an earlier command may have begun to remove some
-		err = a.waitUntilGone(cmd, plan.Services, wait)
-	}
-	if err != nil {
+	if err := a.removeServices(cmd, stages, plan.Services, wait); err != nil {
 		return err
 	}
 
@@ -208,14 +193,19 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 		return a.PrintResult(plan, "the services of project %s are being removed; watch them with 'orchctl ps -p %[1]s'", plan.Project)
 	}
 
-	for _, name := range plan.Volumes {
+	var err error
+	for i, name := range plan.Volumes {
+		if cli.IsOutage(err) {
+			err = fmt.Errorf("%w\nnot attempted: %s", err, strings.Join(plan.Volumes[i:], ", "))
+			break
+		}
 		err = errors.Join(err, a.deleteVolume(cmd, name, wait))
 	}
 	if err == nil && plan.dropsKeptEnv { // data that remain may need their passwords
 		err = a.deleteVariables(cmd, plan)
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("%w\nthe services are removed; repeat the command to finish the rest", err)
 	}
 
 	removed := cli.Plural(len(plan.Services), "service") + " and " + cli.Plural(len(plan.Volumes), "volume")
@@ -226,22 +216,42 @@ func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duratio
 	return a.PrintResult(plan, "project %s: removed %s", plan.Project, removed)
 }
 
+// removeServices removes the stages in turn, and then waits for all services, because an earlier command may have
+// begun to remove some.
+func (a invocation) removeServices(cmd *cobra.Command, stages [][]string, all []string, wait time.Duration) error {
+	var requested []string
+	err := selection.UntilFailure(stages, "removed", func(services []string) error {
+		err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+			if err := c.Delete(ctx, name); err != nil && !errors.Is(err, fsm.ErrNoSuchService) {
+				return err
+			}
+			requested = append(requested, name)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+
+		// An earlier stage that is back would lose the services that it depends on.
+		return a.waitUntilGone(cmd, requested, wait)
+	})
+	if err == nil {
+		return a.waitUntilGone(cmd, all, wait)
+	}
+
+	if len(requested) == 0 || cmd.Context().Err() != nil {
+		return err
+	}
+	return fmt.Errorf("%w\nthe removal was requested for: %s; repeat the command to finish the rest",
+		err, strings.Join(requested, ", "))
+}
+
 func (a invocation) waitUntilGone(cmd *cobra.Command, services []string, wait time.Duration) error {
 	if wait == 0 {
 		return nil
 	}
 	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
-		progress := func(o api.Overview) (string, error) {
-			left := slices.DeleteFunc(slices.Clone(services), func(name string) bool {
-				_, exists := o.Services[name]
-				return !exists
-			})
-			if len(left) == 0 {
-				return "", nil
-			}
-			return "still draining " + strings.Join(left, ", "), nil
-		}
-		return await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Overview, progress)
+		return await.Removed(cmd.Context(), a.Session, c, services, wait)
 	})
 }
 

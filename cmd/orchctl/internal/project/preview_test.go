@@ -60,3 +60,16 @@ func TestPreviewSettingsAreSetAndRestored(t *testing.T) {
 		t.Errorf("settings = %+v, want none", got)
 	}
 }
+
+func TestPreviewRemoveFailsIfThePreviewIsCreatedAgain(t *testing.T) {
+	clitest.NewVolumeCluster(t).Key = pki.NewSealKey()
+	clitest.MustRun(t, "project", "create", "shop", "--preview-domain", "pre.example")
+	clitest.WriteTestFile(t, "app.yaml", clitest.WebAndDB)
+	clitest.MustRun(t, strings.Fields("preview up pr-1 -p shop -f app.yaml --wait 0")...)
+
+	// To the wait, this is a preview that was removed and created again between two polls.
+	const listed = `[{"name": "pr-1", "parent": "shop", "project": "shop-pr-1", "state": "healthy"}]`
+	clitest.InterceptRequests(t, clitest.RespondAt("/v1/previews", listed))
+	_, err := clitest.Run(t, strings.Fields("preview rm pr-1 -p shop --yes --wait 1m")...)
+	clitest.WantError(t, err, "another command has created it again")
+}

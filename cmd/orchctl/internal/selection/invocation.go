@@ -72,11 +72,12 @@ func (a Invocation) StagesOf(cmd *cobra.Command, named []string, verb string) ([
 		fmt.Sprintf("%s all services of project %s (%s)?", verb, a.Project.Name, strings.Join(slices.Concat(stages...), ", ")))
 }
 
-// ForEachService calls f for each service, even after an error. With several, errors name theirs.
+// ForEachService calls f for each service, even after an error, unless that is an outage. With several, errors
+// name theirs.
 func (a Invocation) ForEachService(cmd *cobra.Command, services []string,
 	f func(ctx context.Context, c *api.Client, name string) error) error {
 	return a.WithClient(cmd, func(_ context.Context, c *api.Client) (errs error) {
-		for _, name := range services {
+		for i, name := range services {
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 			err := f(ctx, c, name)
 			cancel()
@@ -84,6 +85,10 @@ func (a Invocation) ForEachService(cmd *cobra.Command, services []string,
 				err = NameService(name, err)
 			}
 			errs = errors.Join(errs, err)
+
+			if rest := services[i+1:]; cli.IsOutage(err) && len(rest) > 0 {
+				return fmt.Errorf("%w\nnot attempted: %s", errs, strings.Join(rest, ", "))
+			}
 		}
 		return errs
 	})

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/deployment"
 	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
@@ -118,6 +119,9 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
 	})
+	if cli.IsOutage(err) { // a wait would be in vain
+		return err
+	}
 
 	return errors.Join(err, deployment.WaitForRollouts(a.Invocation, cmd, rollouts, wait))
 }

@@ -4,7 +4,6 @@ package service
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -64,20 +63,13 @@ such as in a script, it does not ask.`,
 		}
 
 		deployment.GroupChanges(cmd, fsm.CommandRemove, "")
-		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-			var errs []error
-			for _, name := range args {
-				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.Delete(ctx, name) })
-				if err == nil {
-					err = a.PrintState(unchanged, map[string]string{"deleted": name},
-						"service %s is draining; it will be removed when its last request has finished", name)
-				} else if len(args) > 1 {
-					err = fmt.Errorf("service %s: %w", name, err)
-				}
-				errs = append(errs, err)
+		return a.ForEachService(cmd, args, func(ctx context.Context, c *api.Client, name string) error {
+			unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.Delete(ctx, name) })
+			if err != nil {
+				return err
 			}
-
-			return errors.Join(errs...)
+			return a.PrintState(unchanged, map[string]string{"deleted": name},
+				"service %s is draining; it will be removed when its last request has finished", name)
 		})
 	})
 }

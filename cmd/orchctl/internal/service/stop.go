@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/selection"
 )
 
@@ -56,6 +57,9 @@ func (a invocation) changeServices(
 	if len(requested) == 0 {
 		return err
 	}
+	if cli.IsOutage(err) { // a wait would be in vain
+		return fmt.Errorf("%w\nrequested, and continues in the cluster: %s", err, strings.Join(requested, ", "))
+	}
 	return errors.Join(err, a.ForEachService(cmd, requested, func(_ context.Context, c *api.Client, name string) error {
 		return finish(c, name, unchanged[name])
 	}))
@@ -97,7 +101,11 @@ that it depends on. A service that has completed does not run again.`,
 				return errors.Join(err, fmt.Errorf("interrupted before all services were started; not started: %s",
 					strings.Join(slices.Concat(stages[i:]...), ", ")))
 			}
+
 			err = errors.Join(err, a.startServices(cmd, services, wait))
+			if rest := slices.Concat(stages[i+1:]...); cli.IsOutage(err) && len(rest) > 0 {
+				return fmt.Errorf("%w\nnot started: %s", err, strings.Join(rest, ", "))
+			}
 		}
 
 		return err
