@@ -5,8 +5,15 @@ import (
 	"time"
 )
 
-// CPUTime returns the CPU time that a container has used since it started.
+// CPUTime returns the CPU time that a container has used since it started. It reads the container's cgroup if that is
+// visible from here, because autoscaling asks each second.
 func (d *Docker) CPUTime(ctx context.Context, id string) (time.Duration, error) {
+	if process, visible := d.findMainProcess(ctx, id); visible {
+		if cpu, _, err := process.readUsage(ctx); err == nil {
+			return cpu, nil
+		}
+	}
+
 	if err := d.connect(ctx); err != nil {
 		return 0, err
 	}

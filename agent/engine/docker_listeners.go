@@ -49,17 +49,19 @@ func (d *Docker) ListensOnNetwork(ctx context.Context, id string, port int) bool
 	return visible && process.listensOnNetwork(port)
 }
 
-// mainProcess is the first process of a container.
+// mainProcess is the first process of a container, with what repeated checks need to know of the container.
 type mainProcess struct {
-	pid         int
-	containerID string
-	addr        netip.Addr // invalid if this host cannot reach the container directly
-	mounts      []container.MountPoint
-	clientPorts clientPorts
-	sockets     *socketTables
-	isSandboxed bool
-	wasVisible  bool
-	expiry      *time.Timer
+	pid           int
+	containerID   string
+	addr          netip.Addr // invalid if this host cannot reach the container directly
+	mounts        []container.MountPoint
+	clientPorts   clientPorts
+	sockets       *socketTables
+	readUsage     UsageReader
+	healthCommand []string
+	isSandboxed   bool
+	wasVisible    bool
+	expiry        *time.Timer
 }
 
 // listensOnNetwork reads the kernel's tables only if the much cheaper SYN has no answer, as from a server whose
@@ -95,7 +97,7 @@ func (d *Docker) findMainProcess(ctx context.Context, id string) (process *mainP
 		return nil, false
 	}
 	c, err := d.api().ContainerInspect(ctx, id)
-	if err != nil || c.State == nil || c.State.Pid == 0 {
+	if err != nil || c.State == nil || c.State.Pid == 0 || c.Config == nil || c.HostConfig == nil {
 		return nil, false
 	}
 
@@ -111,6 +113,7 @@ func (d *Docker) newMainProcess(c container.InspectResponse) *mainProcess {
 		pid: c.State.Pid, containerID: c.ID, mounts: c.Mounts, clientPorts: clientPortsOf(c),
 		sockets:     &socketTables{proc: procfs.DefaultMountPoint, pid: c.State.Pid},
 		isSandboxed: !slices.Contains(hostKernelRuntimes, c.HostConfig.Runtime),
+		readUsage:   openCgroupUsage(c.State.Pid, c.ID), healthCommand: healthCommandOf(c.Config),
 	}
 
 	if c.NetworkSettings != nil {

@@ -131,3 +131,29 @@ func TestDockerFindsTheListenerOfAContainer(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedChecksDoNotQueryTheEngine(t *testing.T) {
+	f := dockerFixture(t)
+	c := f.run(t, f.spec(t))
+
+	forwarder := newSocketForwarder(t)
+	forwarder.listen(t, forwarder.forward)
+	d := forwarder.client(t)
+
+	process, visible := d.findMainProcess(t.Context(), c.Name)
+	if !visible {
+		testutil.NotApplicable(t, "the engine's processes are not visible here")
+	}
+	if _, _, err := process.readUsage(t.Context()); err != nil {
+		testutil.NotApplicable(t, "the container's cgroup is not visible here: %v", err)
+	}
+	forwarder.cut()
+
+	testutil.WaitFor(t, "it listens", func() bool { return d.ListensOnNetwork(t.Context(), c.Name, 8000) })
+	if cpu, err := d.CPUTime(t.Context(), c.Name); cpu == 0 || err != nil {
+		t.Errorf("CPUTime = %v, %v, want some", cpu, err)
+	}
+	if command, err := d.HealthCommand(t.Context(), c.Name); command != nil || err != nil {
+		t.Errorf("HealthCommand = %q, %v, want none", command, err)
+	}
+}

@@ -36,12 +36,9 @@ func (d *Docker) OpenUsage(ctx context.Context, id string) (UsageReader, error) 
 		return nil, fmt.Errorf("%w: %.64s is not running", ErrNotFound, id)
 	}
 
-	if proc, err := procfs.NewProc(c.State.Pid); err == nil {
-		groups, _ := proc.Cgroups() // without any, the first read fails
-		read := cgroupUsage(os.DirFS("/sys/fs/cgroup"), groups, c.ID)
-		if _, _, err := read(ctx); err == nil {
-			return read, nil
-		}
+	read := openCgroupUsage(c.State.Pid, c.ID)
+	if _, _, err := read(ctx); err == nil {
+		return read, nil
 	}
 
 	return func(ctx context.Context) (time.Duration, uint64, error) { return d.queryUsage(ctx, c.ID) }, nil
@@ -82,6 +79,15 @@ func (d *Docker) queryUsage(ctx context.Context, id string) (time.Duration, uint
 	m := stats.MemoryStats
 	cache := max(m.Stats["total_inactive_file"], m.Stats["inactive_file"])
 	return time.Duration(stats.CPUStats.CPUUsage.TotalUsage), m.Usage - min(m.Usage, cache), nil
+}
+
+// openCgroupUsage returns a reader for the cgroup of a container's process. The reader fails if that is not visible.
+func openCgroupUsage(pid int, id string) UsageReader {
+	var groups []procfs.Cgroup
+	if proc, err := procfs.NewProc(pid); err == nil {
+		groups, _ = proc.Cgroups()
+	}
+	return cgroupUsage(os.DirFS("/sys/fs/cgroup"), groups, id)
 }
 
 // cgroupUsage returns a reader for cgroup v1 or v2. Only a group that is named after the container
