@@ -82,6 +82,8 @@ type Node struct {
 	inflight  inflightRequests
 	overrides addressOverrides
 
+	memberChanges memberChanges
+
 	movedCandidateAllowed atomic.Bool
 
 	leadership chan bool // capacity 1; holds the latest value
@@ -259,11 +261,13 @@ func (n *Node) snapshotTerm(index uint64) (term uint64, ok bool) {
 
 // start starts Raft on the stores. The state machine must already hold the latest snapshot.
 func (n *Node) start() error {
-	r, err := raft.NewRaft(n.raftConfig(), n.fsm, n.logs, n.stable, n.snaps, n.trans)
+	n.memberChanges.latest.Store(0)
+	logs, snaps := watchedLogs{n.logs, &n.memberChanges}, watchedSnapshots{n.snaps, &n.memberChanges}
+	r, err := raft.NewRaft(n.raftConfig(), n.fsm, logs, n.stable, snaps, n.trans)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.raft.Store(&raftInstance{Raft: r, stopped: make(chan struct{})})
+	n.raft.Store(&raftInstance{Raft: r, stopped: make(chan struct{}), startIndex: r.LastIndex()})
 	n.monitor.observe(r)
 	return nil
 }

@@ -13,6 +13,8 @@ type raftInstance struct {
 	*raft.Raft
 	stopped  chan struct{} // closed when it has shut down
 	stopOnce sync.Once
+
+	startIndex uint64 // the end of the log when it started
 }
 
 func (r *raftInstance) shutDown() error {
