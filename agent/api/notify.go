@@ -51,6 +51,7 @@ type NodeProblems struct {
 	Outage    Outage       `json:"outage,omitzero"`
 
 	StateHashes  []StateHash  `json:"state_hashes,omitempty"`
+	MemberList   MemberList   `json:"member_list,omitzero"`
 	Measurements Measurements `json:"measurements,omitzero"`
 }
 

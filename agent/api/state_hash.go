@@ -7,3 +7,12 @@ type StateHash struct {
 	Term    uint64 `json:"term"`
 	Hash    string `json:"hash"`
 }
+
+// MemberList is a hash of the Raft members that a node knows. They were the members at every committed entry from
+// First to Last. It is zero while they are changing, and for an older node.
+type MemberList struct {
+	Term  uint64 `json:"term"`
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+	Hash  string `json:"hash"`
+}

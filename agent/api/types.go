@@ -248,6 +248,8 @@ type Report struct {
 	StateHashes []StateHash `json:"state_hashes,omitempty"`
 	// TLS is absent from an older node.
 	TLS *TLSReport `json:"tls,omitempty"`
+	// MemberList identifies its list of Raft members.
+	MemberList MemberList `json:"member_list,omitzero"`
 	// Measurements are absent from an older node.
 	Measurements Measurements `json:"measurements,omitzero"`
 	// SinceSuccess is how long ago each recently used row last served one of its requests, by service and number.

@@ -16,31 +16,44 @@ const (
 	manualSection  = "(docs/troubleshooting.md, 'Different states')"
 )
 
-// comparison has the hashes that the nodes of one version made at one log entry.
+// comparison has the nodes' hashes at one log entry.
 type comparison struct {
 	index, term uint64
 	hashes      map[string]string // by node
 }
 
+// NodeHashes is what one node contributes to the comparisons.
+type NodeHashes struct {
+	States  []api.StateHash
+	Members api.MemberList
+}
+
 // Impairments compares the hashes of the nodes, which are given by node ID.
-func Impairments(hashes map[string][]api.StateHash) (out []api.Impairment) {
-	byVersion := groupHashes(hashes)
+func Impairments(nodes map[string]NodeHashes) (out []api.Impairment) {
+	byVersion := groupHashes(nodes)
 	for _, version := range slices.Sorted(maps.Keys(byVersion)) {
-		// The number of nodes counts first, so that the result does not change while the next hashes arrive.
-		best := slices.MaxFunc(byVersion[version], func(a, b comparison) int {
-			return cmp.Or(cmp.Compare(len(a.hashes), len(b.hashes)),
-				cmp.Compare(a.term, b.term), cmp.Compare(a.index, b.index))
-		})
-		out = append(out, best.impairments()...)
+		out = append(out, widest(byVersion[version]).stateImpairments()...)
+	}
+	if lists := groupMemberLists(nodes); len(lists) > 0 {
+		out = append(out, widest(lists).memberImpairments()...)
 	}
 	return out
 }
 
+// widest returns the comparison with the most nodes, so that the result does not change while the next hashes
+// arrive. Among equals it returns the newest.
+func widest(all []comparison) comparison {
+	return slices.MaxFunc(all, func(a, b comparison) int {
+		return cmp.Or(cmp.Compare(len(a.hashes), len(b.hashes)),
+			cmp.Compare(a.term, b.term), cmp.Compare(a.index, b.index))
+	})
+}
+
 // groupHashes returns the comparisons of each version.
-func groupHashes(hashes map[string][]api.StateHash) map[string][]comparison {
+func groupHashes(nodes map[string]NodeHashes) map[string][]comparison {
 	byVersion := map[string][]comparison{}
-	for node, list := range hashes {
-		for _, h := range list {
+	for node, hashes := range nodes {
+		for _, h := range hashes.States {
 			all := byVersion[h.Version]
 			i := slices.IndexFunc(all, func(c comparison) bool { return c.index == h.Index && c.term == h.Term })
 			if i < 0 {
@@ -68,7 +81,7 @@ func (c comparison) majority() []string {
 	return nil
 }
 
-func (c comparison) impairments() (out []api.Impairment) {
+func (c comparison) stateImpairments() (out []api.Impairment) {
 	nodes, majority := slices.Sorted(maps.Keys(c.hashes)), c.majority()
 	if majority == nil {
 		return []api.Impairment{{

@@ -1,4 +1,4 @@
-// Package statehash notices when nodes that have applied the same log have different states.
+// Package statehash notices when nodes that have applied the same log have different states or member lists.
 //
 // Every node hashes its state at the same log indexes, and keeps its newest hashes in memory. The status and
 // the notifier collect and compare them, so the result does not depend on a state that may be wrong. The

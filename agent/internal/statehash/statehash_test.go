@@ -34,16 +34,51 @@ func TestImpairmentsNameTheMinority(t *testing.T) {
 		"the next is incomplete":  {[]string{"v15a v16c", "v15b", "v15a v16c"}, "n2"},
 		"equal again":             {[]string{"v15a v16c", "v15b v16c", "v15a v16c"}, ""},
 	} {
-		hashes := map[string][]api.StateHash{}
+		hashes := map[string]NodeHashes{}
 		for i, list := range c.nodes {
 			id := "n" + string(rune('1'+i))
 			for h := range strings.FieldsSeq(list) {
 				hash := api.StateHash{Version: h[:1], Term: uint64(h[1]), Index: uint64(h[2]), Hash: h[3:]}
-				hashes[id] = append(hashes[id], hash)
+				hashes[id] = NodeHashes{States: append(hashes[id].States, hash)}
 			}
 		}
 		var named []string
 		for _, i := range Impairments(hashes) {
+			named = append(named, i.Subject)
+		}
+		if got := strings.Join(named, " "); got != c.want {
+			t.Errorf("%s: named %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestImpairmentsNameAWrongMemberList(t *testing.T) {
+	// A list is written as its term, first index, last index and hash, one character each.
+	for name, c := range map[string]struct {
+		nodes []string
+		want  string
+	}{
+		"equal":                       {[]string{"139a", "138a", "159a"}, ""},
+		"one differs":                 {[]string{"139a", "138b", "159a"}, "n2"},
+		"one differs, and others lag": {[]string{"139a", "138b", "135a", "112c", "112c"}, "n2"},
+		"one lags behind a change":    {[]string{"159b", "114a", "159b"}, ""},
+		"only one knows of a change":  {[]string{"199b", "118a", "118a"}, ""},
+		"an older release":            {[]string{"139a", "", "139a"}, ""},
+		"only older releases":         {[]string{"", "", ""}, ""},
+		"left out of a recovery":      {[]string{"259b", "139a", "259b"}, ""},
+		"a tie":                       {[]string{"139a", "", "139b"}, "n1,n3"},
+	} {
+		nodes := map[string]NodeHashes{}
+		for i, l := range c.nodes {
+			var list api.MemberList
+			if l != "" {
+				list = api.MemberList{Term: uint64(l[0]), First: uint64(l[1]), Last: uint64(l[2]), Hash: l[3:]}
+			}
+			nodes["n"+string(rune('1'+i))] = NodeHashes{Members: list}
+		}
+
+		var named []string
+		for _, i := range Impairments(nodes) {
 			named = append(named, i.Subject)
 		}
 		if got := strings.Join(named, " "); got != c.want {

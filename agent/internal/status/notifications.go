@@ -128,7 +128,7 @@ func (s *Notifications) NodeProblems() api.NodeProblems {
 		Impaired: slices.Concat(s.status.ownProblems(), s.status.tunnelImpairments(), s.status.reportedImpairments()),
 
 		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()),
-		Measurements: s.status.Measure(), StateHashes: s.status.stateHashes(),
+		Measurements: s.status.Measure(), StateHashes: s.status.stateHashes(), MemberList: s.status.memberList(),
 	}
 }
 

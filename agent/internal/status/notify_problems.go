@@ -92,11 +92,11 @@ func problemsOfNode(v *fsm.State, node string, impaired []api.Impairment) (out [
 	return out
 }
 
-// differentStates lists the nodes whose state is not that of the others.
+// differentStates lists the nodes whose state or member list is not that of the others.
 func differentStates(nodes map[string]api.NodeProblems) (out []notify.Problem) {
-	hashes := map[string][]api.StateHash{}
+	hashes := map[string]statehash.NodeHashes{}
 	for id, n := range nodes {
-		hashes[id] = n.StateHashes
+		hashes[id] = statehash.NodeHashes{States: n.StateHashes, Members: n.MemberList}
 	}
 	for _, i := range statehash.Impairments(hashes) {
 		p := problemOf(i)

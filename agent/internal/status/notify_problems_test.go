@@ -52,6 +52,17 @@ func TestDifferentStateIsNotified(t *testing.T) {
 	}
 }
 
+func TestDifferentMemberListIsNotified(t *testing.T) {
+	nodes := map[string]api.NodeProblems{}
+	for id, hash := range map[string]string{"n1": "a", "n2": "b", "n3": "a"} {
+		nodes[id] = api.NodeProblems{MemberList: api.MemberList{First: 5, Last: 9, Hash: hash}}
+	}
+	got := observeProblems(&fsm.State{}, nodes, 0).Problems
+	if len(got) != 1 || got[0].Key != "members:n2" || got[0].Node != "n2" {
+		t.Errorf("problems = %+v, want only members:n2", got)
+	}
+}
+
 func TestCopyErrorIsNotMistakenForAnInterruption(t *testing.T) {
 	for err, want := range map[error]bool{
 		storage.FreezeFailure(engine.ErrNotFound):                          true,

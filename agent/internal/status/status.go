@@ -123,7 +123,7 @@ func (sr *Reporter) Report() api.Report {
 	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
 	r.EngineConfined = sr.EngineConfined != nil && sr.EngineConfined()
-	r.StateHashes = sr.stateHashes()
+	r.StateHashes, r.MemberList = sr.stateHashes(), sr.memberList()
 	r.SinceSuccess = sr.Proxy.RecentSuccesses(health.SuccessWindow)
 	r.Origins = sr.Proxy.Origins()
 
@@ -139,6 +139,8 @@ func (sr *Reporter) Report() api.Report {
 
 func (sr *Reporter) stateHashes() []api.StateHash { return sr.Hasher.Hashes(sr.Auth.ClusterKey()) }
 
+func (sr *Reporter) memberList() api.MemberList { return api.MemberList(sr.Views.Raft.MemberList()) }
+
 // Status returns the cluster status as this node sees it.
 func (sr *Reporter) Status(ctx context.Context) api.Status {
 	v, raft := sr.Views.View(), sr.Views.Raft.Status()
@@ -148,10 +150,10 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	voters, unhealthy, _ := sr.Quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	services, down := describeServices(v, now)
 	measured := map[string]api.Measurements{}
-	hashes := map[string][]api.StateHash{}
+	hashes := map[string]statehash.NodeHashes{}
 	for id, r := range reports {
 		measured[id] = r.Measurements
-		hashes[id] = r.StateHashes
+		hashes[id] = statehash.NodeHashes{States: r.StateHashes, Members: r.MemberList}
 	}
 
 	for i, sv := range v.Services {
