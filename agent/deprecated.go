@@ -39,7 +39,7 @@ func (n *Node) View() *fsm.State { return n.member.Views.View() }
 func (n *Node) Barrier(ctx context.Context) error { return n.member.Proposer.Barrier(ctx) }
 
 // Deprecated: Use [api.Client].
-func (n *Node) CatchUp(ctx context.Context) { n.member.Proposer.CatchUp(ctx) }
+func (n *Node) CatchUp(ctx context.Context) error { return n.member.Proposer.CatchUp(ctx) }
 
 // Deprecated: Use [api.Client].
 func (n *Node) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, error) {

@@ -336,8 +336,8 @@ func (n *Node) newAPIServer() *api.Server {
 	backend := api.Backend{
 		State: m.Views, Proposer: m.Proposer, Upgrader: m.Proposer,
 		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer, Reboots: n.reboots,
-		Locator: m.Locator,
-		Status:  n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
+		Locator: m.Locator, Lag: m.Peers,
+		Status: n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Unsealer: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images, ImageChecker: n.images,

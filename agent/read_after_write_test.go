@@ -78,3 +78,55 @@ func TestFollowerCatchesUpBeforeItRejectsACommand(t *testing.T) {
 		})
 	}
 }
+
+// The leader's pauses between its attempts to send entries to a node grow while that node is down.
+func TestRestartedNodeGivesNoOutdatedResponse(t *testing.T) {
+	testutil.SlowTier(t)
+	nodes := startCluster(t, "n1", "n2", "n3")
+	waitForSameMembers(nodes)
+	one, away := nodes[0], nodes[2]
+	away.stop()
+	if err := one.CreateProject(t.Context(), api.NewProject{Name: "shop"}); err != nil {
+		t.Fatal(err)
+	}
+	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
+
+	away.start()
+	away.waitFor("it lists the project", func(ctx context.Context) error {
+		list, err := away.Projects(ctx)
+		if err == nil && len(list) != 1 {
+			t.Fatalf("projects = %+v, want shop or ErrNotReady", list)
+		}
+		return err
+	})
+}
+
+func TestRestartedNodeRespondsWithoutAQuorum(t *testing.T) {
+	testutil.SlowTier(t)
+	nodes := startCluster(t, "n1", "n2", "n3")
+	waitForSameMembers(nodes)
+	one := nodes[0]
+	if err := one.CreateProject(t.Context(), api.NewProject{Name: "shop"}); err != nil {
+		t.Fatal(err)
+	}
+	nodes[2].stop()
+	nodes[1].stop()
+	one.stop()
+
+	one.start()
+	if s, err := one.Status(t.Context()); err != nil || s.Quorum {
+		t.Errorf("status: quorum = %t, %v; want a status without a quorum", s.Quorum, err)
+	}
+	if _, err := one.PS(t.Context()); err != nil {
+		t.Errorf("ps: %v", err)
+	}
+	if _, err := one.Recovery(t.Context()); err != nil {
+		t.Errorf("recover: %v", err)
+	}
+	if _, err := one.Deployments(t.Context(), "shop"); err != nil {
+		t.Errorf("history of a project that it knows: %v", err)
+	}
+	if _, err := one.Deployments(t.Context(), "blog"); !errors.Is(err, api.ErrNoLeader) {
+		t.Errorf("history of a project that it does not know: error = %v, want ErrNoLeader", err)
+	}
+}

@@ -99,7 +99,7 @@ func (n *fakeNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return n.ProposeHere(ctx, c)
 }
 
-func (n *fakeNode) CatchUp(context.Context) {}
+func (n *fakeNode) CatchUp(context.Context) error { return nil }
 
 func (n *fakeNode) Init(context.Context, string) (Admission, error) {
 	return Admission{ClusterID: "c1", Nodes: n.View().Nodes}, nil

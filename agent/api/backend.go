@@ -62,6 +62,7 @@ type Backend struct {
 	Exports    ClusterRestorer
 	Ports      PortOpener
 	Locator    Locator
+	Lag        LagWaiter
 
 	JobLogs      JobLogReader
 	ImageVolumes ImageVolumeReader
@@ -88,8 +89,9 @@ type Proposer interface {
 	Propose(ctx context.Context, c fsm.Command) (any, error)
 	// ProposeHere commits a command if this node is the leader, and otherwise returns ErrNoLeader.
 	ProposeHere(ctx context.Context, c fsm.Command) (any, error)
-	// CatchUp waits briefly until this node has applied everything that the leader has.
-	CatchUp(ctx context.Context)
+	// CatchUp waits briefly until this node has applied everything that the leader has. It returns
+	// ErrNotReady if the node is still behind, and ErrNoLeader if no leader has responded.
+	CatchUp(ctx context.Context) error
 	// Unconfirmed returns the nodes that do not promptly confirm that they have applied everything
 	// that this node has.
 	Unconfirmed(ctx context.Context) []string

@@ -8,7 +8,11 @@ import (
 )
 
 func (s *Server) listNextCheckpoints(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	writeJSON(w, http.StatusOK, plan.NextCheckpoints(s.wholeView(), s.ownProjects()))
 }
 

@@ -122,7 +122,9 @@ func (s *Server) checkRepository(w http.ResponseWriter, r *http.Request, check R
 
 // repositoryView returns the current state, if its level has backups.
 func (s *Server) repositoryView(ctx context.Context) (*fsm.State, error) {
-	s.backend.Proposer.CatchUp(ctx)
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
 	switch v := s.view(); {
 	case v.ClusterID == "":
 		return nil, ErrNotMember

@@ -34,7 +34,7 @@ func (p *proposalScript) Propose(ctx context.Context, _ fsm.Command) (any, error
 	return nil, nil
 }
 
-func (p *proposalScript) CatchUp(context.Context) {}
+func (p *proposalScript) CatchUp(context.Context) error { return nil }
 
 func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
 	for proposals, want := range map[string]string{

@@ -119,7 +119,11 @@ func awaitsReadBack(e fsm.ExportRecord) bool {
 }
 
 func (s *Server) getExport(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	writeJSON(w, http.StatusOK, exportStatus(s.view()))
 }
 

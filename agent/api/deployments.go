@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -34,16 +35,26 @@ var deploymentRoutes = []route{
 // withHistory refuses a request unless the cluster records deployments, and has the project.
 func withHistory(next routeHandler) routeHandler {
 	return func(s *Server, w http.ResponseWriter, r *http.Request) {
-		s.backend.Proposer.CatchUp(r.Context())
-		v, name := s.view(), r.PathValue("name")
-		if v.AtLevel() < fsm.DeploymentLevel {
-			writeError(w, levelError(v, "the deployments of projects", fsm.DeploymentLevel))
-		} else if _, exists := v.Project(name); !exists {
-			writeError(w, fmt.Errorf("%w: %.80q", fsm.ErrNoSuchProject, name))
-		} else {
-			next(s, w, r)
+		lagErr := s.backend.Proposer.CatchUp(r.Context())
+		refusal := checkHistory(s.view(), r.PathValue("name"))
+
+		// An apply takes no checkpoint after a refusal, so only a node with the leader's state may give one.
+		if refusal != nil || errors.Is(lagErr, ErrNotReady) {
+			writeError(w, cmp.Or(lagErr, refusal))
+			return
 		}
+		next(s, w, r)
 	}
+}
+
+func checkHistory(v *fsm.State, project string) error {
+	if v.AtLevel() < fsm.DeploymentLevel {
+		return levelError(v, "the deployments of projects", fsm.DeploymentLevel)
+	}
+	if _, exists := v.Project(project); !exists {
+		return fmt.Errorf("%w: %.80q", fsm.ErrNoSuchProject, project)
+	}
+	return nil
 }
 
 // now returns the cluster time (ms).

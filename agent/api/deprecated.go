@@ -112,7 +112,7 @@ type Table interface {
 type Writer interface {
 	Propose(ctx context.Context, c fsm.Command) (any, error)
 	ProposeHere(ctx context.Context, c fsm.Command) (any, error)
-	CatchUp(ctx context.Context)
+	CatchUp(ctx context.Context) error
 }
 
 // Operator is a part of Node.

@@ -53,7 +53,11 @@ type EnvVariable struct {
 
 // listEnv lists absent services only on request. An older client would take one for another project's of that name.
 func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	state, list := s.view(), []EnvVariable{}
 	caller := s.callerName(r)
 	listsAll := r.URL.Query().Get("absent") == "1"
@@ -202,7 +206,11 @@ func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.A
 }
 
 func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvRequest) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	req.Project = r.PathValue("name")
 	req.Attachment.ScopedBy = "" // only the node sets it
 

@@ -14,7 +14,11 @@ import (
 
 func withKeptEnv(next routeHandler) routeHandler {
 	return func(s *Server, w http.ResponseWriter, r *http.Request) {
-		s.backend.Proposer.CatchUp(r.Context())
+		if err := s.catchUp(r.Context()); err != nil {
+			writeError(w, err)
+			return
+		}
+
 		if v := s.view(); v.AtLevel() < fsm.IntegrityLevel {
 			writeError(w, levelError(v, "'env rollback' and the variables of absent services", fsm.IntegrityLevel))
 			return

@@ -68,8 +68,11 @@ func (s *Server) authorize(route route) http.Handler {
 			return
 		}
 
-		a, caller := route.access, s.identify(r)
+		a := route.access
+		caller, err := s.identifyWhenCurrent(r, route)
 		switch {
+		case err != nil:
+			writeError(w, err)
 		case caller.Refused != nil:
 			writeError(w, caller.Refused)
 		case caller.Projects != "" && !route.allowsScopedUsers():

@@ -115,7 +115,11 @@ func (s *Server) serviceWithJob(r *http.Request) (fsm.Service, error) {
 }
 
 func (s *Server) runJob(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context()) // the job may just have been applied through another node
+	if err := s.catchUp(r.Context()); err != nil { // the job may just have been applied through another node
+		writeError(w, err)
+		return
+	}
+
 	sv, err := s.serviceWithJob(r)
 	if err == nil && sv.Stopped {
 		err = fmt.Errorf("%w: service %s is stopped and runs no jobs: run 'orchctl start %[2]s' first", ErrBadRequest, sv.Name)

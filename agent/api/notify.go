@@ -107,7 +107,11 @@ func (s *Server) listNotifyTargets(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request, request NotifyRequest) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	c, secret, err := s.backend.Notifier.PrepareTarget(s.view(), request)
 	c.By = s.callerName(r)
 	if err == nil {
@@ -119,7 +123,11 @@ func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request, request
 // requestedNotifyTarget writes an error if there is no such target. It does not quote the name,
 // because users may give the URL instead.
 func (s *Server) requestedNotifyTarget(w http.ResponseWriter, r *http.Request) (fsm.NotifyTarget, bool) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return fsm.NotifyTarget{}, false
+	}
+
 	t, ok := s.view().Notifications.Target(r.PathValue("name"))
 	if !ok {
 		writeError(w, fmt.Errorf("%w: no notification target has this name: 'orchctl notify ls' lists the names", ErrBadRequest))

@@ -51,7 +51,9 @@ func (s *Server) checkOpenedBackups(r *http.Request, subjects ...projectLookup) 
 	caughtUp := false
 	for _, lookUp := range subjects {
 		if _, found := lookUp(s.view()); !found && !caughtUp { // the handler may get a newer state
-			s.backend.Proposer.CatchUp(r.Context())
+			if err := s.catchUp(r.Context()); err != nil {
+				return err
+			}
 			caughtUp = true
 		}
 		v := s.view()

@@ -96,7 +96,12 @@ func OwnersOf(v *fsm.State) Owners {
 }
 
 func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context()) // another project may have been applied a moment ago, through any node
+	// Another project may have been applied a moment ago, through any node.
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	writeJSON(w, http.StatusOK, OwnersOf(s.view()))
 }
 

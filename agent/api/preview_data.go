@@ -66,7 +66,9 @@ func (s *Server) getPreviewData(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, specs []fsm.Spec) (PreviewDataResponse, error) {
-	s.backend.Proposer.CatchUp(ctx)
+	if err := s.catchUp(ctx); err != nil {
+		return PreviewDataResponse{}, err
+	}
 	v := s.wholeView() // the parent may be outside the scope
 	if v.AtLevel() < fsm.ProjectLevel {
 		return PreviewDataResponse{}, levelError(v, "previews", fsm.ProjectLevel)

@@ -161,7 +161,11 @@ var projectKeys = []string{"hosts", "ports", "call_all", "previews.domain", "pre
 
 func atProjectLevel(next routeHandler) routeHandler {
 	return func(s *Server, w http.ResponseWriter, r *http.Request) {
-		s.backend.Proposer.CatchUp(r.Context())
+		if err := s.catchUp(r.Context()); err != nil {
+			writeError(w, err)
+			return
+		}
+
 		if v := s.view(); v.AtLevel() < fsm.ProjectLevel {
 			writeError(w, levelError(v, "the records of projects", fsm.ProjectLevel))
 			return

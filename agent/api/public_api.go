@@ -63,7 +63,11 @@ var publicAPIRoutes = []route{
 }
 
 func (s *Server) getPublicAPI(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context())
+	if err := s.catchUp(r.Context()); err != nil {
+		writeError(w, err)
+		return
+	}
+
 	writeJSON(w, http.StatusOK, s.publicAPIStatus(r.Context()))
 }
 

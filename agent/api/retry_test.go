@@ -255,7 +255,7 @@ func (n *laggingNode) staleIfLagging() error {
 	return nil
 }
 
-func (n *laggingNode) CatchUp(context.Context)             { n.lag.Add(-1) }
+func (n *laggingNode) CatchUp(context.Context) error       { n.lag.Add(-1); return nil }
 func (n *laggingNode) Leave(context.Context, string) error { return n.staleIfLagging() }
 func (n *laggingNode) RemoveNode(context.Context, string, bool, string) error {
 	return n.staleIfLagging()

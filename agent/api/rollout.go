@@ -42,7 +42,11 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 		return spec, err
 	}
 
-	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
+	// Defaults and scopes depend on what was applied a moment ago, through any node.
+	if err := s.catchUp(r.Context()); err != nil {
+		return spec, err
+	}
+
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
 	spec, err = plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
 	if err == nil && !restored {

@@ -32,7 +32,9 @@ func (s *Server) checkScope(ctx context.Context, check func(scope.Access) error)
 	if s.scope == nil || check(s.scope.access()) == nil {
 		return nil
 	}
-	s.backend.Proposer.CatchUp(ctx)
+	if err := s.catchUp(ctx); err != nil {
+		return err
+	}
 	return check(s.scope.access())
 }
 

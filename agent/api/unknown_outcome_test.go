@@ -34,10 +34,11 @@ func (n *lostRollbackNode) Propose(_ context.Context, c fsm.Command) (any, error
 	return nil, n.retryErr
 }
 
-func (n *lostRollbackNode) CatchUp(ctx context.Context) {
+func (n *lostRollbackNode) CatchUp(ctx context.Context) error {
 	if n.pending != nil {
 		n.ProposeHere(ctx, n.pending) // only the first takes effect
 	}
+	return nil
 }
 
 func rollBackWithLostResponse(t *testing.T, retryErr error) error {

@@ -54,7 +54,9 @@ func (s *Server) volumeView(ctx context.Context, key, node string) (*fsm.State, 
 	if err := plan.CheckVolumeName(key); err != nil {
 		return nil, err
 	}
-	s.backend.Proposer.CatchUp(ctx)
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
 	v := s.view()
 	if err := requireVolumeLevel(v); err != nil {
 		return nil, err

@@ -186,6 +186,8 @@ func (m *Member) OpenLog() (err error) {
 	machine.lastTerm.Store(atStart.Term)
 	machine.lastIndex.Store(atStart.LastIndex)
 	m.Views.Raft = raft
+	m.Peers.electionTime = max(leaderlessGrace, 3*m.Timings.Election)
+	m.Peers.markBehind()
 	m.Auth.SetLeaderSource(func() string { id, _ := raft.Leader(); return id })
 	return nil
 }

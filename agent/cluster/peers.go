@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"orch/agent/api"
@@ -25,6 +26,13 @@ type Peers struct {
 	localReport func() api.Report // this node's own report
 	transport   *http.Transport
 	delay       time.Duration // the profile's PeerDelay
+
+	// electionTime is how long a node waits for a leader before it assumes that there is no quorum.
+	electionTime time.Duration
+	// behindAt is when this node started, or was last found to be behind the leader.
+	behindAt atomic.Pointer[time.Time]
+	// caughtUpAt is when this node last had the leader's state. It is nil after a start, and while it is behind.
+	caughtUpAt atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	clients map[string]*api.Client // by API address

@@ -129,17 +129,22 @@ func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 	}
 }
 
-// CatchUp waits until this node has applied what was just committed through it. The leader always
-// has. A follower that takes too long continues with the state that it has.
-func (p *Proposer) CatchUp(ctx context.Context) {
+// CatchUp waits until this node has applied what was just committed. The leader always has. A follower that takes
+// too long returns api.ErrNotReady, or api.ErrNoLeader if it cannot tell whether it is behind.
+func (p *Proposer) CatchUp(ctx context.Context) error {
 	if p.views.IsLeader() {
-		return
+		return nil
 	}
+
 	ctx, cancel := p.peers.WithTimeout(ctx, CatchUpTimeout)
 	defer cancel()
-	if err := p.peers.WaitCaughtUp(ctx); err != nil {
-		p.log.Info("a command was committed, but this node has not applied it yet", "reason", err)
+	deadline, _ := ctx.Deadline()
+
+	err := p.peers.catchUp(ctx, deadline)
+	if err != nil {
+		p.log.Info("this node may not have the newest state", "reason", err)
 	}
+	return err
 }
 
 // CatchUpTimeout allows for four elections in the lan profile, in case the leader has just failed.

@@ -83,6 +83,7 @@ type Node struct {
 	overrides addressOverrides
 
 	memberChanges memberChanges
+	contact       leaderContact
 
 	movedCandidateAllowed atomic.Bool
 

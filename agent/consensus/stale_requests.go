@@ -34,6 +34,7 @@ func (n *Node) forwardRequests(ctx context.Context) {
 	for {
 		select {
 		case rpc := <-n.trans.NetworkTransport.Consumer():
+			n.contact.record(rpc, n.cfg.Timings.Heartbeat)
 			n.forward(ctx, rpc)
 		case <-ctx.Done():
 			return

@@ -204,7 +204,7 @@ func (n *testNode) Status(context.Context) api.Status {
 
 func (n *testNode) Report() api.Report                                    { return api.Report{Node: fmt.Sprint("n", n.number)} }
 func (n *testNode) Ready() error                                          { return nil }
-func (n *testNode) CatchUp(context.Context)                               {}
+func (n *testNode) CatchUp(context.Context) error                         { return nil }
 func (n *testNode) LeaderView(context.Context) (*fsm.State, error)        { return n.View(), nil }
 func (n *testNode) Propose(_ context.Context, c fsm.Command) (any, error) { return nil, n.tryCommit(c) }
 

@@ -71,7 +71,7 @@ func writeError(w http.ResponseWriter, err error) {
 		status = http.StatusUnauthorized
 	case "forbidden", "removed":
 		status = http.StatusForbidden
-	case "unreachable", "unsupported", "timeout", "no_leader", "outcome_unknown", "internal":
+	case "unreachable", "unsupported", "timeout", "no_leader", "not_ready", "outcome_unknown", "internal":
 		status = http.StatusBadGateway
 	}
 	writeJSON(w, status, map[string]*api.Error{"error": e})

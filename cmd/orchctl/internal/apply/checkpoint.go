@@ -139,7 +139,8 @@ func (a *applier) printCheckpoint(d *deployment) {
 	a.warnOfCheckpoint(a.Stdout, d)
 }
 
-// takeCheckpoints returns once the volumes have been copied. It fails only for a required checkpoint.
+// takeCheckpoints returns once the volumes have been copied. It fails for a required checkpoint, and if the
+// cluster cannot be asked for one.
 func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 	for _, d := range a.deployments {
 		if len(d.checkpoint.Volumes) == 0 || a.noCheckpoint {
@@ -153,6 +154,8 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 		switch {
 		case a.ctx.Err() != nil:
 			return errors.New("the wait was interrupted, and nothing was changed; only the checkpoint may go on")
+		case errors.Is(err, api.ErrNotReady), errors.Is(err, api.ErrNoLeader): // it could be taken a moment later
+			return fmt.Errorf("take the checkpoint of project %s: %w", d.project, err)
 		case err != nil && d.checkpoint.Required:
 			return requiredCheckpointError(fmt.Errorf("project %s has no checkpoint: %w", d.project, err))
 		case err != nil:

@@ -2,12 +2,14 @@ package apply_test
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
 
+	"orch/agent/api"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
 )
@@ -94,6 +96,34 @@ func TestFileThatAddsABackupGetsItsCheckpoint(t *testing.T) {
 	c.CopyForCheckpoint()
 	if out, err := result(); err != nil || c.LatestDeployment().Request.Checkpoint != checkpoint.ID {
 		t.Errorf("error = %v, deployment = %+v, want checkpoint %d:\n%s", err, c.LatestDeployment(), checkpoint.ID, out)
+	}
+}
+
+func TestNodeThatIsNotReadyCostsNoCheckpoint(t *testing.T) {
+	for name, failsPlan := range map[string]bool{"in the plan": true, "when it is taken": false} {
+		t.Run(name, func(t *testing.T) {
+			c := clitest.ServeRelease(t, ", backup: {}")
+			writeWorkerRelease(t, ", backup: {}")
+			before := c.LatestDeployment().Number
+
+			clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+				body, _ := io.ReadAll(r.Body)
+				r.Body = io.NopCloser(bytes.NewReader(body))
+				isPlan := bytes.Contains(body, []byte(`"dry":true`))
+				if !strings.HasSuffix(r.URL.Path, "/checkpoints") || isPlan != failsPlan {
+					return false
+				}
+
+				w.WriteHeader(http.StatusServiceUnavailable)
+				io.WriteString(w, `{"error":{"code":"not_ready","message":"n1 is still catching up"}}`)
+				return true
+			})
+
+			out, err := c.RunInBackground("apply -f shop.yaml --yes --timeout 3s")()
+			if !errors.Is(err, api.ErrNotReady) || c.LatestDeployment().Number != before {
+				t.Errorf("error = %v, deployment = %+v; want ErrNotReady and none:\n%s", err, c.LatestDeployment(), out)
+			}
+		})
 	}
 }
 

@@ -33,7 +33,7 @@ type lockCluster struct {
 }
 
 func (c *lockCluster) LeaderView(context.Context) (*fsm.State, error) { return c.View(), nil }
-func (c *lockCluster) CatchUp(context.Context)                        {}
+func (c *lockCluster) CatchUp(context.Context) error                  { return nil }
 
 func (c *lockCluster) Propose(_ context.Context, command fsm.Command) (any, error) {
 	c.mu.Lock()

@@ -58,7 +58,7 @@ func (l *FakeLeader) ProposeHere(_ context.Context, c fsm.Command) (any, error) 
 	return result, nil
 }
 
-func (l *FakeLeader) CatchUp(context.Context) {}
+func (l *FakeLeader) CatchUp(context.Context) error { return nil }
 
 func (l *FakeLeader) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return l.ProposeHere(ctx, c)
