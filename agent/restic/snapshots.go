@@ -40,6 +40,9 @@ type Snapshot struct {
 	// marks the checkpoint that a rollback with data took.
 	Checkpoint    uint64
 	BeforeRestore bool
+	// Deployment is the number of the project's deployment that the data are from, and DeploymentIndex its index in
+	// the cluster's log. With BeforeRestore, they are those of the rollback. Earlier releases store neither.
+	Deployment, DeploymentIndex uint64
 }
 
 // SameVolume reports whether both are backups of one volume, and not merely of one name.
@@ -61,6 +64,9 @@ func (s Snapshot) tags() string {
 	}
 	if s.BeforeRestore {
 		tags += ",before-restore"
+	}
+	if s.Deployment != 0 {
+		tags += fmt.Sprintf(",deployment=%d,deployment-index=%d", s.Deployment, s.DeploymentIndex)
 	}
 	return tags
 }
@@ -102,6 +108,10 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 				s.Checkpoint, _ = strconv.ParseUint(value, 10, 64)
 			case "before-restore":
 				s.BeforeRestore = true
+			case "deployment":
+				s.Deployment, _ = strconv.ParseUint(value, 10, 64)
+			case "deployment-index":
+				s.DeploymentIndex, _ = strconv.ParseUint(value, 10, 64)
 			}
 		}
 

@@ -52,6 +52,10 @@ type DeploymentInfo struct {
 	Deadline time.Time `json:"deadline,omitzero"`
 	// Progress is set while it is an unfinished rollback with data.
 	Progress string `json:"progress,omitempty"`
+	// ExportPending is set for a rollback with data until an export has its specs. ExportError is why the last
+	// attempt failed, unless another has been requested.
+	ExportPending bool   `json:"export_pending,omitempty"`
+	ExportError   string `json:"export_error,omitempty"`
 	// DataAdvice is set for the latest deployment; see FailureAdvice.
 	DataAdvice string `json:"data_advice,omitempty"`
 }
@@ -112,6 +116,10 @@ func Deployments(v *fsm.State, project string, now Now) []DeploymentInfo {
 
 		if d.RestoresData() && isUndoKept(v, h, d, now) {
 			info.Undo = v.DataRollbackCommand(project, d.Undo, d.Volumes)
+		}
+
+		if d.RestoresData() {
+			info.describeExport(v, h)
 		}
 
 		saved, _ := h.Checkpoint(d.Request.Checkpoint)

@@ -36,9 +36,4 @@ func TestRestoreIsOneDeploymentOfEachProject(t *testing.T) {
 	if v, err := fsm.ReadSnapshot(&saved); err != nil || !reflect.DeepEqual(v.Histories, old.Histories) {
 		t.Errorf("saved view = %+v, %v; want the histories %+v", v, err, old.Histories)
 	}
-	bare := *old.State
-	bare.Histories = nil
-	if got, want := exportOf(old.State), exportOf(&bare); !reflect.DeepEqual(got, want) {
-		t.Errorf("export = %+v, want it as without histories: %+v", got, want)
-	}
 }

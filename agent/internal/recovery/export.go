@@ -59,7 +59,8 @@ type export struct {
 
 type exportedProject struct {
 	fsm.Project
-	Separated fsm.Separated `json:"separated,omitzero"`
+	Separated  fsm.Separated      `json:"separated,omitzero"`
+	Deployment exportedDeployment `json:"deployment,omitzero"`
 }
 
 type exportedService struct {
@@ -90,6 +91,8 @@ type exportedVolume struct {
 	// copies after the index Since.
 	Series uint64 `json:"series,omitempty"`
 	Since  uint64 `json:"since,omitempty"`
+
+	RolledBack volumeRollback `json:"rolled_back,omitzero"`
 }
 
 func (v exportedVolume) name() string { return fsm.VolumeRecord{Key: v.Key}.Name() }
@@ -117,7 +120,9 @@ func exportOf(v *fsm.State) export {
 
 	for _, p := range v.Projects {
 		if !p.IsPreview() {
-			e.Projects = append(e.Projects, exportedProject{p, v.SeparatedNames(p.Name)})
+			e.Projects = append(e.Projects, exportedProject{
+				Project: p, Separated: v.SeparatedNames(p.Name), Deployment: exportDeployment(v.History(p.Name)),
+			})
 		}
 	}
 
@@ -134,7 +139,11 @@ func exportOf(v *fsm.State) export {
 	for _, r := range v.Volumes {
 		b, _ := v.BackupRecord(v.BackupKey(r.Key))
 		owner, _ := v.VolumeOwner(r.Name())
-		e.Volumes = append(e.Volumes, exportedVolume{r.Key, owner, r.State == fsm.VolumeNew, b.History.Series, cmp.Or(r.FirstEpoch, r.Epoch, r.Index)})
+		e.Volumes = append(e.Volumes, exportedVolume{
+			Key: r.Key, Project: owner, Empty: r.State == fsm.VolumeNew,
+			Series: b.History.Series, Since: cmp.Or(r.FirstEpoch, r.Epoch, r.Index),
+			RolledBack: exportVolumeRollback(v.History(owner), r.Key),
+		})
 	}
 
 	for _, i := range v.Images {
@@ -163,7 +172,7 @@ func exportOf(v *fsm.State) export {
 
 func exportService(v *fsm.State, sv fsm.Service, leftOut statebackup.LeftOut) exportedService {
 	r := sv.Newest()
-	s := exportedService{Spec: sv.Spec, Manual: sv.Manual, Stopped: sv.Stopped && !sv.StartPending, LeftOut: leftOut}
+	s := exportedService{Spec: sv.Spec, Manual: sv.Manual, Stopped: staysStopped(v, sv), LeftOut: leftOut}
 	if _, single := v.SingleWriter(s.Spec); single { // a new service with the stored scale would be refused
 		s.Spec.Scale.Min, s.Spec.Scale.Max = 1, 1
 	}

@@ -35,18 +35,22 @@ const (
 	keySize     = 32
 )
 
-var errExportObsolete = errors.New("the repository has changed")
+var errExportObsolete = errors.New("the repository has changed, or a project was rolled back")
 
 // Run stores exports while this node is the leader. It returns when ctx is done.
 func (s *Service) Run(ctx context.Context) error {
 	views := s.Member.Views
 	var deletedAt time.Time
+	var triedRollback int64
 	for tried := uint64(0); ctx.Err() == nil; {
 		waiting, cancel := context.WithTimeout(ctx, exportInterval)
 		_ = views.WaitFor(waiting, func(v *fsm.State) bool { // or until the interval has passed
 			hasNewRequest := v.Export.Pending() && v.Export.Requested > tried
 			neverTried := v.Export.Index+tried == 0
-			return v.StoresExports() && (hasNewRequest || neverTried) && views.IsLeader()
+			if !v.StoresExports() || !views.IsLeader() {
+				return false
+			}
+			return hasNewRequest || neverTried || hasRollbackSince(v, triedRollback)
 		})
 
 		cancel()
@@ -54,8 +58,11 @@ func (s *Service) Run(ctx context.Context) error {
 		if ctx.Err() != nil || !v.StoresExports() || !views.IsLeader() {
 			continue
 		}
-		if e := exportOf(v); exportDue(v.Export, e.digest(), s.Member.Clock.Now()) {
-			tried = v.Applied
+
+		e := exportOf(v)
+		rolledBack, latestRollback := unexportedRollbacks(v)
+		if len(rolledBack) > 0 || exportDue(v.Export, e.digest(), s.Member.Clock.Now()) {
+			tried, triedRollback = v.Applied, latestRollback
 			s.exportAndReport(ctx, v, e, &deletedAt)
 		}
 	}
@@ -80,18 +87,24 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 	watched := make(chan struct{})
 	defer func() { cancel(); <-watched }()
 
+	_, latestRollback := unexportedRollbacks(v)
 	go func() {
 		defer close(watched)
 		_ = s.Member.Views.WaitFor(ctx, func(now *fsm.State) bool { // or until the attempt has ended
-			return !now.StoresExports() || now.BackupRepository.ID != v.BackupRepository.ID
+			if !now.StoresExports() || now.BackupRepository.ID != v.BackupRepository.ID {
+				return true
+			}
+			return hasRollbackSince(now, latestRollback) // this attempt has the specs that were rolled back
 		})
 		stop(errExportObsolete)
 	}()
 
-	report := fsm.ReportExport{Node: s.Member.Views.Self, Repository: v.BackupRepository.ID, Index: v.Applied, At: s.Member.Clock.Now(), Digest: e.digest()}
+	report := fsm.ReportExport{Node: s.Member.Views.Self, Repository: v.BackupRepository.ID, Index: v.Applied,
+		At: max(s.Member.Clock.Now(), v.Stamp), Digest: e.digest()}
+	var isInterim bool
 	repository, err := s.Storage.OpenRepository(ctx, *v.BackupRepository)
 	if err == nil {
-		err = s.storeExport(ctx, repository, v.Export, e, &report)
+		isInterim, err = s.storeExport(ctx, repository, v, e, &report)
 	}
 
 	if parent.Err() != nil || context.Cause(ctx) == errExportObsolete {
@@ -104,8 +117,14 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 		s.Logger.Info("stored the export", "id", report.ID)
 	}
 
+	// The request comes first, so that 'backup now' goes on waiting for the whole export.
+	if isInterim && s.commit(parent, fsm.RequestExport{}) != nil {
+		return
+	}
+
 	_ = s.commit(parent, report) // if it is lost, the next pass stores the export again
-	if report.ID != "" && time.Since(*deletedAt) >= refreshInterval && !s.Member.Views.Committed().IsOpeningBackup() {
+	isWhole := report.ID != "" && !isInterim
+	if isWhole && time.Since(*deletedAt) >= refreshInterval && !s.Member.Views.Committed().IsOpeningBackup() {
 		*deletedAt = time.Now()
 		err := storage.PruneUntilOpened(ctx, s.Member.Views, func(ctx context.Context) error {
 			return deleteExpired(ctx, repository, e.Cluster, time.UnixMilli(report.At))
@@ -117,11 +136,12 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 }
 
 // storeExport sets report.ID if it has stored the export, which it also does without an attachment that
-// it cannot get.
-func (s *Service) storeExport(ctx context.Context, repository restic.Repository, last fsm.ExportRecord, e export, report *fsm.ReportExport) error {
+// it cannot get. After a rollback with data it may store an interim export, which the whole one has to follow.
+func (s *Service) storeExport(ctx context.Context, repository restic.Repository, v *fsm.State, e export,
+	report *fsm.ReportExport) (isInterim bool, err error) {
 	inventory, err := listAll(ctx, repository)
 	if err != nil {
-		return err
+		return false, err
 	}
 
 	var previous export
@@ -131,36 +151,64 @@ func (s *Service) storeExport(ctx context.Context, repository restic.Repository,
 		previous.dropMissingAttachments(inventory.Streams)
 	}
 
-	snapshot := restic.Stream{At: time.UnixMilli(report.At)}
-	incomplete := s.attach(ctx, repository, &e, previous.Attachments, snapshot)
-	sameSnapshot := func(a, b attachment) bool { return a.Snapshot == b.Snapshot }
-	if incomplete != nil && report.Digest == last.Digest && previous.Cluster != "" && maps.EqualFunc(e.Attachments, previous.Attachments, sameSnapshot) {
-		return incomplete // a retry that has gained nothing
+	var postponed map[string]bool
+	rolledBack, _ := unexportedRollbacks(v)
+	if len(rolledBack) > 0 {
+		postponed = e.postponedAttachments(previous.Attachments, rolledBack)
 	}
 
+	isInterim = len(postponed) > 0
+	if isInterim {
+		if opened, err := previous.resealed(previous.Key, s.Member.Auth.ClusterKey()); err == nil {
+			e = e.interim(opened, postponed)
+		}
+		postponed = e.postponedAttachments(previous.Attachments, rolledBack)
+		report.Digest = "" // it is not the export of any state
+	}
+
+	snapshot := restic.Stream{At: time.UnixMilli(report.At)}
+	incomplete := s.attach(ctx, repository, &e, previous.Attachments, postponed, snapshot)
+	sameSnapshot := func(a, b attachment) bool { return a.Snapshot == b.Snapshot }
+	isRetry := report.Digest == v.Export.Digest && previous.Cluster != "" && len(rolledBack) == 0
+	if incomplete != nil && isRetry && maps.EqualFunc(e.Attachments, previous.Attachments, sameSnapshot) {
+		return false, incomplete // it has gained nothing
+	}
+
+	report.ID, err = s.writeExport(ctx, repository, e, report.Index, snapshot)
+	return isInterim && err == nil, cmp.Or(err, incomplete)
+}
+
+// writeExport stores an export whose attachments are stored, with a key of its own, and returns its ID.
+func (s *Service) writeExport(ctx context.Context, repository restic.Repository, e export, index uint64,
+	snapshot restic.Stream) (id string, err error) {
 	key := make([]byte, keySize)
 	rand.Read(key)
 	if e, err = e.resealed(s.Member.Auth.ClusterKey(), key); err != nil {
-		return err
+		return "", err
 	}
 
-	e.Key, snapshot.Tags = key, []string{fmt.Sprintf("%s=%d", indexTag, report.Index)}
+	e.Key, snapshot.Tags = key, []string{fmt.Sprintf("%s=%d", indexTag, index)}
 	for _, a := range e.Attachments {
 		snapshot.Tags = append(snapshot.Tags, attachmentTag+"="+a.Snapshot)
 	}
 
-	id, err := repository.StoreStream(ctx, exportFile, e.Cluster, snapshot, func(w io.Writer) error { return json.NewEncoder(w).Encode(e) })
-	if err == nil {
-		report.ID = id
+	write := func(w io.Writer) error { return json.NewEncoder(w).Encode(e) }
+	if id, err = repository.StoreStream(ctx, exportFile, e.Cluster, snapshot, write); err != nil {
+		return "", err
 	}
-
-	return cmp.Or(err, incomplete)
+	return id, nil
 }
 
-// attach stores the images and bundles of an export that are not stored yet. It returns the first failure.
-func (s *Service) attach(ctx context.Context, repository restic.Repository, e *export, stored map[string]attachment, snapshot restic.Stream) (failure error) {
+// attach stores the images and bundles of an export that are neither stored yet nor postponed. It returns the
+// first failure.
+func (s *Service) attach(ctx context.Context, repository restic.Repository, e *export, stored map[string]attachment,
+	postponed map[string]bool, snapshot restic.Stream) (failure error) {
 	e.Attachments = map[string]attachment{}
 	add := func(key, what string, open func() (attachment, func(io.Writer) error, error)) {
+		if postponed[key] {
+			return
+		}
+
 		a, found := e.Attachments[key]
 		if !found {
 			a, found = stored[key]
@@ -222,14 +270,18 @@ func listAll(ctx context.Context, repository restic.Repository) (restic.Inventor
 	return repository.Inventory(ctx, "")
 }
 
+// indexOf returns the index of the state that an export has.
+func indexOf(s restic.Stream) uint64 {
+	n, _ := strconv.ParseUint(strings.Join(s.Values(indexTag), ""), 10, 64)
+	return n
+}
+
 // exportsOf returns the exports of a cluster, newest first.
 func exportsOf(streams []restic.Stream, cluster string) []restic.Stream {
-	index := func(s restic.Stream) uint64 {
-		n, _ := strconv.ParseUint(strings.Join(s.Values(indexTag), ""), 10, 64)
-		return n
-	}
 	exports := slices.DeleteFunc(slices.Clone(streams), func(s restic.Stream) bool { return !s.Has(exportFile, cluster) })
-	slices.SortFunc(exports, func(a, b restic.Stream) int { return cmp.Or(cmp.Compare(index(b), index(a)), b.At.Compare(a.At)) })
+	slices.SortFunc(exports, func(a, b restic.Stream) int {
+		return cmp.Or(cmp.Compare(indexOf(b), indexOf(a)), b.At.Compare(a.At))
+	})
 	return exports
 }
 

@@ -35,7 +35,7 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 		steps = append(steps, api.NextStep{What: "Repeat the command without -p for the other projects: " + strings.Join(p.omitted, ", ") + "."})
 	}
 
-	steps = slices.Concat(steps, p.continuations(), p.reminders)
+	steps = slices.Concat(steps, p.mismatchSteps(), p.continuations(), p.reminders)
 	if hosts := p.hosts(); len(hosts) > 0 {
 		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records of %s to the new nodes (%s; behind NAT, their public addresses).",
 			strings.Join(hosts, ", "), strings.Join(addrs, ", "))})

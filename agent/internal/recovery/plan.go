@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/internal/plan"
+	"orch/agent/restic"
 	"orch/fsm"
 )
 
@@ -41,6 +42,9 @@ type restorePlan struct {
 
 	// holds has the services that stay stopped.
 	holds map[string]*hold
+	// returning has the backup that each volume's data are from, and mismatches the projects that stay stopped.
+	returning  map[string]restic.Snapshot
+	mismatches map[string]mismatch
 	// omitted are the projects that were not asked for.
 	omitted   []string
 	reminders []api.NextStep
@@ -61,6 +65,8 @@ type hold struct {
 func (p *restorePlan) make() error {
 	p.after = p.before
 	p.holds = map[string]*hold{}
+	p.returning = map[string]restic.Snapshot{}
+	p.mismatches = map[string]mismatch{}
 	p.projects = map[string]*api.RestoredProject{}
 	p.report = api.ClusterRestoreReport{Cluster: p.Cluster, Exported: p.exported, At: p.exported, Settings: []string{}, Warnings: []string{}}
 	p.allServices = p.Services
@@ -76,6 +82,7 @@ func (p *restorePlan) make() error {
 	volumes := p.expectVolumes()
 	p.planServices()
 	p.planVolumes(volumes)
+	p.holdMismatchedProjects()
 	p.planStarts()
 	p.planImageNames()
 	p.planSettings()

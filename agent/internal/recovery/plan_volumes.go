@@ -181,6 +181,8 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 
 	record, _ := p.before.Volume(v.Key)
 	last, known := p.before.LastRestore(v.Key)
+	p.noteReturning(v, p.restoredSource(v, last, b))
+
 	var hint dumpHint
 	commands := []string{fmt.Sprintf("%s volume restore %s --from %.8s", command, b.Key, b.ID)}
 	if b.Dump {
@@ -203,6 +205,17 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 	}
 }
 
+// restoredSource returns the backup from which a restore of this cluster has filled a volume, or else the newest.
+func (p *restorePlan) restoredSource(v exportedVolume, r fsm.VolumeRestore, newest restic.Snapshot) restic.Snapshot {
+	for _, b := range p.backups {
+		isSource := func(restored fsm.RestoredVolume) bool { return restored.From.Backup == b.ID }
+		if r.Phase == fsm.RestoreDone && p.belongsTo(v, b) && slices.ContainsFunc(r.Volumes, isSource) {
+			return b
+		}
+	}
+	return newest
+}
+
 // loadDump returns the restore_hint for a dump, if there is one, and the general commands that load it.
 func (p *restorePlan) loadDump(v exportedVolume, b restic.Snapshot) (hint dumpHint, commands []string) {
 	write := fmt.Sprintf("%s volume restore %s --from %.8s --stdout", command, b.Key, b.ID)
@@ -222,6 +235,7 @@ func (p *restorePlan) noteRestoredBackup(v exportedVolume, b restic.Snapshot) {
 	if project := p.project(v.Project); project.Data.IsZero() || b.At.Before(project.Data) {
 		project.Data = b.At
 	}
+	p.noteReturning(v, b)
 	p.noteBackup(v, b)
 }
 

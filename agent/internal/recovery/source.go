@@ -33,8 +33,11 @@ type source struct {
 	export
 	// exported is the time of the export. It is zero if export was derived from the backups.
 	exported time.Time
-	backups  []restic.Snapshot // of any cluster, newest first
-	damage   error
+	// index is that of the exported state.
+	index uint64
+	// backups and checkpoints are of any cluster, newest first.
+	backups, checkpoints []restic.Snapshot
+	damage               error
 }
 
 // loadSource reads the export that a request means, and seals its secrets with this cluster's key.
@@ -51,7 +54,12 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 	}
 
 	tooNew := func(at time.Time) bool { return !request.At.IsZero() && at.After(request.At) }
-	src = source{backups: slices.DeleteFunc(inventory.Backups, func(b restic.Snapshot) bool { return tooNew(b.At) }), damage: inventory.Damage}
+	isLater := func(b restic.Snapshot) bool { return tooNew(b.At) }
+	src = source{
+		backups:     slices.DeleteFunc(inventory.Backups, isLater),
+		checkpoints: slices.DeleteFunc(inventory.Checkpoints, isLater),
+		damage:      inventory.Damage,
+	}
 
 	exports := exportsOf(inventory.Streams, cluster)
 	var newest export
@@ -70,6 +78,7 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 		}
 
 		src.exported = exports[i].At.UTC()
+		src.index = indexOf(exports[i])
 		src.dropMissingAttachments(inventory.Streams)
 		if src.export, err = src.resealed(src.Key, s.Member.Auth.ClusterKey()); err != nil {
 			return src, err
@@ -171,14 +180,19 @@ func (v exportedVolume) matchesSeries(b restic.Snapshot) bool {
 	return v.Series == 0 && b.Copy > v.Since && cmp.Or(b.Project, v.Project) == v.Project
 }
 
-// backupsOf returns the backups of a volume, newest first.
+// belongsTo reports whether a backup or checkpoint is of a volume.
+func (s source) belongsTo(v exportedVolume, b restic.Snapshot) bool {
+	return b.Cluster == s.Cluster && v.matchesKey(b) && v.matchesSeries(b)
+}
+
+// backupsOf returns the backups from which a volume can return, newest first.
 func (s source) backupsOf(v exportedVolume) (list []restic.Snapshot) {
 	for _, b := range s.backups {
-		if b.Cluster == s.Cluster && v.matchesKey(b) && v.matchesSeries(b) {
+		if s.belongsTo(v, b) {
 			list = append(list, b)
 		}
 	}
-	return list
+	return s.withoutRolledBackData(v, list)
 }
 
 // checkClusterGone fails if one of the addresses presents the certificate of a node of that cluster. A new

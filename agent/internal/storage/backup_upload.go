@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"orch/agent/internal/backoff"
+	"orch/agent/internal/plan"
 	"orch/agent/restic"
 	"orch/agent/volumes"
 	"orch/fsm"
@@ -310,6 +311,13 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 		Checkpoint: id.checkpoint, BeforeRestore: checkpoint.BeforeRestore,
 	}
 	s.Project, s.NameInFile = volumeOrigin(v, key)
+
+	history := v.History(s.Project)
+	deployment := plan.DeploymentOfCopy(history, key, standby)
+	if s.BeforeRestore {
+		deployment = plan.RollbackOfCheckpoint(history, s.Checkpoint)
+	}
+	s.Deployment, s.DeploymentIndex = deployment.Number, deployment.Index
 
 	if s.ID, err = repository.Backup(ctx, dir, s); err != nil {
 		return s, fsm.StoredBackup{}, err

@@ -215,7 +215,55 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 		}
 	}
 
+	if d.ExportPending {
+		if err := r.waitForExport(d.Number); err != nil {
+			return fmt.Errorf("%s, but the export with its specs is not stored: %w\n"+
+				"a recovery from the repository would lack the rollback; see 'orchctl backup status', "+
+				"and repeat this command, which then only waits for the export%s", result, err, advice)
+		}
+		d.ExportPending, d.ExportError = false, ""
+	}
+
 	return r.PrintState(unchanged, d, "%s%s", result, advice)
+}
+
+// waitForExport waits until the repository has the specs of a rollback with data, or an attempt has failed.
+func (r projectRollback) waitForExport(number uint64) error {
+	// The request ends the wait after an earlier failure. A scoped user may not make it, and sees that failure.
+	requested := false
+	fetch := func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
+		if !requested {
+			_, err := c.RequestExport(ctx)
+			if err == nil {
+				_, err = c.Export(ctx) // it returns once the node has applied the request
+			}
+			requested = err == nil || errors.Is(err, api.ErrForbidden)
+		}
+		return r.fetchDeployments(c, ctx)
+	}
+
+	check := func(list []api.DeploymentInfo) (pending string, err error) {
+		i := slices.IndexFunc(list, func(d api.DeploymentInfo) bool { return d.Number == number })
+		switch {
+		case i < 0 || list[i].InProgress():
+			return fmt.Sprintf("this node does not have the end of deployment %d yet", number), nil
+		case !list[i].ExportPending:
+			return "", nil
+		case list[i].ExportError != "" && requested:
+			return "", errors.New(list[i].ExportError)
+		}
+		return "the leader is storing the export, so that a recovery has the rollback", nil
+	}
+
+	return await.Poll(r.cmd.Context(), r.Session, r.client, r.wait, fetch, check)
+}
+
+func (r projectRollback) fetchDeployments(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
+	list, err := c.Deployments(ctx, r.Project.Name)
+	if errors.Is(err, fsm.ErrLevel) || errors.Is(err, fsm.ErrNoSuchProject) || errors.Is(err, api.ErrNoLeader) {
+		return nil, nil // a node that has restarted is still reading its log
+	}
+	return list, err
 }
 
 // restoredResult says what a finished rollback with data has brought back.
@@ -265,14 +313,6 @@ func (r projectRollback) waitForServices(p api.ProjectRollbackPlan, d api.Deploy
 func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.DeploymentInfo, unchanged bool,
 	err error) {
 	number := NumberToFollow(p)
-	fetch := func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
-		list, err := c.Deployments(ctx, p.Project)
-		if errors.Is(err, fsm.ErrLevel) || errors.Is(err, fsm.ErrNoSuchProject) || errors.Is(err, api.ErrNoLeader) {
-			return nil, nil // a node that has restarted is still reading its log
-		}
-		return list, err
-	}
-
 	unchanged = p.Idle
 	check := func(list []api.DeploymentInfo) (pending string, err error) {
 		if len(list) == 0 || list[0].Number < number {
@@ -294,6 +334,6 @@ func (r projectRollback) waitForDeployment(p api.ProjectRollbackPlan) (d api.Dep
 		return "", nil
 	}
 
-	err = await.Poll(r.cmd.Context(), r.Session, r.client, r.wait, fetch, check)
+	err = await.Poll(r.cmd.Context(), r.Session, r.client, r.wait, r.fetchDeployments, check)
 	return d, unchanged, err
 }

@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/clitest"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 const (
@@ -273,6 +274,41 @@ func TestRollbackWithData(t *testing.T) {
 			}
 			clitest.WantOutput(t, "history -p shop", "rollback to 1 with data db,-web")
 		})
+	}
+}
+
+func TestRollbackWithDataSucceedsOnlyOnceItIsExported(t *testing.T) {
+	c := serveDeployedShop(t)
+	repository := *c.View().BackupRepository
+	exporting := repository
+	exporting.Export = true
+	c.Commit(fsm.SetBackupRepository{Repository: exporting, Replaces: repository})
+	c.storeCheckpoint()
+	c.Commit(fsm.BeginDataRollback{Project: "shop", To: 1, Base: 2})
+	c.finishRollback()
+	c.endRollouts(fsm.Good, "db")
+
+	export := func(report fsm.ReportExport) (string, error) {
+		result := c.RunInBackground(rollbackWithData)
+		testutil.WaitFor(t, "orchctl has requested an export", func() bool { return c.View().Export.Pending() })
+		report.Node, report.Repository = "n1", "r1"
+		report.Index, report.At = c.View().Applied, c.View().Stamp
+		c.Commit(report)
+		return result()
+	}
+
+	_, err := export(fsm.ReportExport{Error: "the bucket is gone"})
+	clitest.WantError(t, err, "export with its specs is not stored: the bucket is gone",
+		"repeat this command", undoWithData)
+
+	if out, err := export(fsm.ReportExport{ID: "e1"}); err != nil {
+		t.Errorf("the repeat returned %v, want success:\n%s", err, out)
+	}
+
+	c.Commit(fsm.ReportExport{Node: "n1", Repository: "r1", Index: c.View().Applied, Error: "a later failure"})
+	clitest.WantOutput(t, rollbackWithData, "nothing changed")
+	if got := len(c.history().Deployments); got != 3 {
+		t.Errorf("the project has %d deployments, want 3", got)
 	}
 }
 

@@ -31,7 +31,8 @@ successful one that differs from what runs. No migration runs, and services that
 are stopped. The command shows a plan, and needs confirmation or --yes.
 
 Only --with-data restores data, from the first checkpoint after that deployment. It saves the present
-data first, waits (30m by default), and prints how to undo it. If it is interrupted, repeat it.
+data first, waits (30m by default) until the services run and the export is stored, and prints how
+to undo it. If it is interrupted, repeat it.
 
 With SERVICE, roll it back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
