@@ -104,7 +104,8 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 
 	shuttingDown, err := systemd.IsShuttingDown(ctx)
 	if err != nil {
-		n.log.Warn("leaving the workers running, because it is unknown whether the machine is shutting down", "reason", err)
+		n.log.Warn("leaving the workers running, because it is unknown whether the machine is shutting down",
+			"reason", err)
 	}
 	if shuttingDown {
 		systemd.ExtendTimeout(limit + stopTimeout)
