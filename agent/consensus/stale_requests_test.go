@@ -61,7 +61,8 @@ func delayedEntries(t *testing.T, leader, to *testNode, prev uint64) (send func(
 	return func() {
 		var resp raft.AppendEntriesResponse
 		id := raft.ServerID(to.cfg.ID)
-		err := leader.trans.NetworkTransport.AppendEntries(id, addressWithID(id, raft.ServerAddress(to.Addr())), req, &resp)
+		addr := addressWithID(id, raft.ServerAddress(to.Addr()))
+		err := leader.trans.NetworkTransport.AppendEntries(id, addr, req, &resp)
 		if err != nil || !resp.Success {
 			t.Errorf("delayed entries: success = %t, %v; want them acknowledged", resp.Success, err)
 		}
