@@ -154,7 +154,7 @@ func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
 		switch {
 		case a.ctx.Err() != nil:
 			return errors.New("the wait was interrupted, and nothing was changed; only the checkpoint may go on")
-		case errors.Is(err, api.ErrNotReady), errors.Is(err, api.ErrNoLeader): // it could be taken a moment later
+		case cli.IsOutage(err), errors.Is(err, api.ErrUnknown): // it could be taken a moment later
 			return fmt.Errorf("take the checkpoint of project %s: %w", d.project, err)
 		case err != nil && d.checkpoint.Required:
 			return requiredCheckpointError(fmt.Errorf("project %s has no checkpoint: %w", d.project, err))

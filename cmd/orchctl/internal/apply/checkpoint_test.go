@@ -127,6 +127,29 @@ func TestNodeThatIsNotReadyCostsNoCheckpoint(t *testing.T) {
 	}
 }
 
+func TestLostResponseCostsNoCheckpoint(t *testing.T) {
+	c := clitest.ServeRelease(t, ", backup: {}")
+	writeWorkerRelease(t, ", backup: {}")
+	before := c.LatestDeployment().Number
+
+	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if !strings.HasSuffix(r.URL.Path, "/checkpoints") || bytes.Contains(body, []byte(`"dry":true`)) {
+			return false
+		}
+
+		w.WriteHeader(http.StatusServiceUnavailable)
+		io.WriteString(w, `{"error":{"code":"outcome_unknown","message":"the leader was lost"}}`)
+		return true
+	})
+
+	out, err := clitest.Run(t, "apply", "-f", "shop.yaml", "--yes")
+	if !errors.Is(err, api.ErrUnknown) || c.LatestDeployment().Number != before {
+		t.Errorf("error = %v, deployment = %+v; want ErrUnknown and none:\n%s", err, c.LatestDeployment(), out)
+	}
+}
+
 func TestCheckpointOnAnOlderNode(t *testing.T) {
 	clitest.ServeRelease(t, ", backup: {}")
 	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
