@@ -19,7 +19,7 @@ import (
 )
 
 // releases are the commits whose API must keep working. Add each new release.
-var releases = []string{"5c3e340", "d53ce8a", "dff53afc", "de7fde66", "06819e3a", "3315cd66", "79387f95"}
+var releases = []string{"5c3e340", "d53ce8a", "dff53afc", "de7fde66", "06819e3a", "3315cd66", "79387f95", "09212ff3"}
 
 //go:embed allowed.txt
 var allowList string

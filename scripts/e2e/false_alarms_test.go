@@ -102,9 +102,17 @@ func TestIdleClusterWritesNothingToItsLog(t *testing.T) {
 	c.expectNoImpairedNode()
 }
 
-// The last release does not know the exchange between nodes, and reports nothing about it.
+// The seventh release does not know the exchange between nodes, and reports nothing about it.
+func TestNoFalseAlarmBesideSeventhRelease(t *testing.T) {
+	testNoFalseAlarmBeside(t, seventhRelease)
+}
+
 func TestNoFalseAlarmBesideLastRelease(t *testing.T) {
-	released := buildRelease(t, lastRelease)
+	testNoFalseAlarmBeside(t, lastRelease)
+}
+
+func testNoFalseAlarmBeside(t *testing.T, release string) {
+	released := buildRelease(t, release)
 	runParallelIdle(t)
 	c, ctx := startClusterWith(t, 3, actsSpec(3, 3), func(n *testcluster.Node) {
 		n.Binary, n.ExtraArgs = released, []string{"--registries=off"}

@@ -200,9 +200,17 @@ func TestOldProcessesExitWhenTheNewestIsKilled(t *testing.T) {
 	c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
 }
 
-// The last release takes over from this one, which keeps its connections, and hands over to it.
+func TestHandoverWithSeventhRelease(t *testing.T) {
+	testHandoverWithRelease(t, seventhRelease)
+}
+
 func TestHandoverWithLastRelease(t *testing.T) {
-	released := buildRelease(t, lastRelease)
+	testHandoverWithRelease(t, lastRelease)
+}
+
+// A release hands over to this code, and takes over from it again.
+func testHandoverWithRelease(t *testing.T, release string) {
+	released := buildRelease(t, release)
 	runParallelIdle(t)
 	if os.Geteuid() != 0 {
 		testutil.Missing(t, "service addresses need root")
@@ -218,7 +226,12 @@ func TestHandoverWithLastRelease(t *testing.T) {
 	ofRelease := c.connectPublished(n)
 	n.Binary = ""
 	c.must(n.Reload())
-	c.awaitEnd(ofRelease) // the release ends its connections after the longest drain
+	if release == seventhRelease {
+		c.awaitEnd(ofRelease) // that release ends its connections after the longest drain
+	} else {
+		c.expectOpenFor(2*handover.DrainTimeout, "after the upgrade", ofRelease)
+		c.must(ofRelease.out.(net.Conn).Close())
+	}
 	c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
 
 	conn := c.connectPublished(n)

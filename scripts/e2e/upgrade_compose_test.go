@@ -135,8 +135,12 @@ func TestUpgradeFromSixthRelease(t *testing.T) {
 	testUpgradeWithHistory(t, sixthRelease, 20)
 }
 
+func TestUpgradeFromSeventhRelease(t *testing.T) {
+	testUpgradeWithHistory(t, seventhRelease, 21)
+}
+
 func TestUpgradeFromLastRelease(t *testing.T) {
-	testUpgradeWithHistory(t, lastRelease, 21)
+	testUpgradeWithHistory(t, lastRelease, 22)
 }
 
 // Nodes of a release and of this code keep one history, and each can roll back what the other has deployed.

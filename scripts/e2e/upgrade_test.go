@@ -15,13 +15,14 @@ import (
 
 // The commits of the releases. The first one has no levels.
 const (
-	firstRelease  = "5c3e340"
-	secondRelease = "d53ce8a"
-	thirdRelease  = "dff53afc"
-	fourthRelease = "de7fde66"
-	fifthRelease  = "06819e3a"
-	sixthRelease  = "3315cd66"
-	lastRelease   = "79387f95"
+	firstRelease   = "5c3e340"
+	secondRelease  = "d53ce8a"
+	thirdRelease   = "dff53afc"
+	fourthRelease  = "de7fde66"
+	fifthRelease   = "06819e3a"
+	sixthRelease   = "3315cd66"
+	seventhRelease = "79387f95"
+	lastRelease    = "09212ff3"
 )
 
 // Nodes of the first release and this one share a log and send each other snapshots. New features
