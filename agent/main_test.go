@@ -14,6 +14,9 @@ import (
 const watchdogArg = "watchdog"
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == testutil.RecordedSite {
+		testutil.ServeRecordedSite()
+	}
 	if len(os.Args) != 2 || os.Args[1] != watchdogArg {
 		os.Exit(testutil.RunWithLeakCheck(m))
 	}

@@ -1,10 +1,13 @@
 package agent
 
 import (
+	"archive/zip"
 	"bytes"
 	"context"
-	"flag"
+	"fmt"
+	"io"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,29 +18,13 @@ import (
 	"orch/scripts/testutil"
 )
 
-var update = flag.Bool("update", false, "rewrite the data directory fixture; never for a released one")
-
 // releaseFixture is a data directory of the first release: a snapshot, later log entries, and the
 // state that they produce.
 const releaseFixture = "testdata/release-1"
 
 func TestReadsTheDataDirOfARelease(t *testing.T) {
-	if *update {
-		writeRelease(t)
-	}
 	dir := t.TempDir()
-	if err := os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(releaseFixture)); err != nil {
-		t.Fatal(err)
-	}
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error { // git does not store directory modes
-		if err == nil && d.IsDir() {
-			return os.Chmod(path, 0o700)
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	copyPrivately(t, filepath.Join(dir, "raft"), os.DirFS(releaseFixture))
 	want, err := os.ReadFile(filepath.Join(releaseFixture, "state.golden"))
 	if err != nil {
 		t.Fatal(err)
@@ -56,13 +43,154 @@ func TestReadsTheDataDirOfARelease(t *testing.T) {
 	}
 }
 
+// recordedResponses are what the services of scripts/record-release serve: two variables, and a file of their volume.
+var recordedResponses = map[string]string{
+	"gallery": "two recorded-secret a photo",
+	"shop":    "compose recorded-default a photo",
+}
+
+// forEachRecordedRelease passes a directory with the data and the volumes of a release's node, and its state.
+func forEachRecordedRelease(t *testing.T, test func(t *testing.T, dir string, state []byte)) {
+	recordings, err := filepath.Glob("testdata/releases/*.zip")
+	if err != nil || len(recordings) == 0 {
+		t.Fatalf("recordings = %v, %v; want one for each release", recordings, err)
+	}
+
+	for _, recording := range recordings {
+		t.Run(filepath.Base(recording), func(t *testing.T) {
+			t.Parallel()
+			archive, err := zip.OpenReader(recording)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer archive.Close()
+
+			dir := testutil.TempDir(t)
+			copyPrivately(t, dir, archive)
+			state, err := os.ReadFile(filepath.Join(dir, "state.bin"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			test(t, dir, state)
+		})
+	}
+}
+
+func TestLogOfEachReleaseGivesItsState(t *testing.T) {
+	forEachRecordedRelease(t, func(t *testing.T, dir string, want []byte) {
+		index := wantIndex(t, want)
+		if snapshot := snapshotIndex(t, dir); snapshot >= index {
+			t.Errorf("the snapshot ends at index %d, want later entries up to %d", snapshot, index)
+		}
+
+		store := fsm.NewStore()
+		node := openLog(t, filepath.Join(dir, "data"), store)
+		defer closeLog(t, node)
+
+		testutil.WaitFor(t, "the log is applied", func() bool {
+			if err := store.Fatal(); err != nil {
+				t.Fatal(err)
+			}
+			return store.View().Applied >= index
+		})
+		if got := stateBytes(t, store.View()); !bytes.Equal(got, want) {
+			t.Errorf("state =\n%s\nwant\n%s", got, want)
+		}
+	})
+}
+
+func snapshotIndex(t *testing.T, dir string) uint64 {
+	t.Helper()
+	snapshots, err := filepath.Glob(filepath.Join(dir, "data", "snapshots", "*", "state.bin"))
+	if err != nil || len(snapshots) != 1 {
+		t.Fatalf("snapshots = %v, %v; want one", snapshots, err)
+	}
+
+	state, err := os.ReadFile(snapshots[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return wantIndex(t, state)
+}
+
+func TestNodeOfEachReleaseServesItsSecretsAndVolumes(t *testing.T) {
+	forEachRecordedRelease(t, func(t *testing.T, dir string, encoded []byte) {
+		recorded, err := fsm.ReadSnapshot(bytes.NewReader(encoded))
+		if err != nil {
+			t.Fatal(err)
+		}
+		site, err := os.Executable()
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		n := startNode(t, "n1", nextLoopback(), func(c *Config) {
+			c.DataDir, c.VolumeDir = filepath.Join(dir, "data"), filepath.Join(dir, "volumes")
+			c.ProcessImages = map[string]string{testutil.RecordedSite: site}
+		})
+		t.Cleanup(func() {
+			n.stop()
+			if _, _, err := Purge(context.Background(), n.runConfig()); err != nil {
+				t.Error(err)
+			}
+		})
+
+		n.timeout = 4 * testTimeout
+		for _, service := range recorded.Services {
+			route := service.Spec.Routes[0]
+			n.waitFor("the response of "+route, func(ctx context.Context) error {
+				return expectResponse(ctx, "http://"+n.cfg.ProxyAddr+route, recordedResponses[route[1:]])
+			})
+		}
+	})
+}
+
+func expectResponse(ctx context.Context, url, want string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+
+	got, err := io.ReadAll(resp.Body)
+	if err != nil || string(got) != want {
+		return fmt.Errorf("response = %q, %v; want %q", got, err, want)
+	}
+	return nil
+}
+
+// copyPrivately copies a fixture, which has no file modes, with those of a data directory.
+func copyPrivately(t *testing.T, dir string, fixture fs.FS) {
+	t.Helper()
+	if err := os.CopyFS(dir, fixture); err != nil {
+		t.Fatal(err)
+	}
+
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() {
+			return os.Chmod(path, 0o700)
+		}
+		return os.Chmod(path, 0o600)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func openLog(t *testing.T, dir string, store *fsm.Store) *consensus.Node {
 	t.Helper()
 	timings, err := consensus.Profile("lan")
 	if err != nil {
 		t.Fatal(err)
 	}
-	timings.SnapshotThreshold, timings.SnapshotInterval, timings.TrailingLogs = 6, 5*time.Millisecond, 2
 
 	cfg := consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: timings, VerifyCommand: fsm.VerifyChecksum}
 	n, err := consensus.Open(cfg, store)
@@ -97,61 +225,4 @@ func wantIndex(t *testing.T, golden []byte) uint64 {
 		t.Fatal(err)
 	}
 	return v.Applied
-}
-
-// writeRelease writes the fixture: enough commands for a snapshot, and some more.
-func writeRelease(t *testing.T) {
-	t.Helper()
-	dir := t.TempDir()
-	store := fsm.NewStore()
-	n := openLog(t, dir, store)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	if err := n.Bootstrap(ctx); err != nil {
-		t.Fatal(err)
-	}
-	<-n.Leadership()
-	spec := fsm.Spec{Name: "acts", Image: "acts:1", Routes: []string{"/"}, Env: map[string]string{"A": "1"}, SecretEnv: map[string]string{"B": "sealed:01"}}.WithDefaults()
-	node := func(id string) fsm.Node {
-		return fsm.Node{ID: id, Addr: "10.0.0." + id[1:], APIAddr: "10.0.0." + id[1:] + ":7480", RaftAddr: "10.0.0." + id[1:] + ":7481", GossipAddr: "10.0.0." + id[1:] + ":7482", ProxyAddr: "10.0.0." + id[1:] + ":80", Version: "v1", Key: "k" + id}
-	}
-	commands := []fsm.Command{
-		fsm.InitCluster{ClusterID: "0123456789abcdef0123456789abcdef", Authority: &fsm.Authority{Digest: "ca1", Cert: []byte{1}, Key: []byte{2}}, Gossip: &fsm.GossipKey{ID: "g1", Key: []byte{3}},
-			Token: &fsm.JoinToken{Digest: "t1", Secret: []byte{4}, Expires: 2_000_000, Uses: 2}, By: "root on n1"},
-		fsm.PutNode{Node: node("n1")}, fsm.Admit{Node: node("n2"), Token: "t1"}, fsm.Grant{Person: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: "kb", By: "root on n1"}},
-		fsm.PutService{Spec: spec}, fsm.ManualScale{Service: "acts", Count: 2}, fsm.Place{Service: "acts", Number: 1, Node: "n1", Port: 8000},
-		fsm.Place{Service: "acts", Number: 2, Node: "n2", Port: 8001}, fsm.Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: fsm.Running},
-		fsm.Note{ID: "x", What: "noted", Reason: "a word"}, fsm.Observe{Node: "n2", Service: "acts", Number: 2, Generation: 1, Phase: fsm.Running},
-		fsm.ManualScale{Service: "acts"},
-	}
-	for i, c := range commands {
-		data, err := fsm.Encode(int64(1_000_000+i), c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, _, err := n.Propose(ctx, data); err != nil {
-			t.Fatalf("%T: %v", c, err)
-		}
-		if i == len(commands)-3 { // wait for a snapshot, so that the rest stays in the log
-			for {
-				if found, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*", "meta.json")); len(found) > 0 {
-					break
-				}
-				if ctx.Err() != nil {
-					t.Fatal("no snapshot was made")
-				}
-			}
-		}
-	}
-	golden := stateBytes(t, store.View())
-	closeLog(t, n)
-	if err := os.RemoveAll(releaseFixture); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(releaseFixture, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(releaseFixture, "state.golden"), golden, 0o644); err != nil {
-		t.Fatal(err)
-	}
 }

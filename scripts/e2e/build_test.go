@@ -107,44 +107,14 @@ func buildRelease(t *testing.T, commit string) string {
 	return buildReleasedProgram(t, commit, "orchd")
 }
 
-// buildReleasedProgram keeps the binary for later runs, because a release does not change.
 func buildReleasedProgram(t *testing.T, commit, program string) string {
 	t.Helper()
 	if _, err := runCommand("git", "cat-file", "-e", commit+"^{commit}"); err != nil {
 		testutil.Missing(t, "this checkout does not have the release %s (git fetch --unshallow): %v", commit, err)
 	}
 	return buildOnce(t, program+" of "+commit, func() (string, error) {
-		cache, err := os.UserCacheDir()
-		if err != nil {
-			return "", err
-		}
-		binary := filepath.Join(cache, "orch-tests", "releases", commit, program)
-		if _, err := os.Stat(binary); err == nil {
-			return binary, nil
-		}
-		return binary, compileRelease(commit, program, binary)
+		return testcluster.ReleasedProgram("../..", commit, program)
 	})
-}
-
-func compileRelease(commit, program, binary string) error {
-	if err := os.MkdirAll(filepath.Dir(binary), 0o755); err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp(filepath.Dir(binary), "sources")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	if err := runBuild("../..", "git", "archive", "-o", filepath.Join(dir, "sources.tar"), commit); err != nil {
-		return err
-	}
-	if err := runBuild(dir, "tar", "-xf", "sources.tar"); err != nil {
-		return err
-	}
-	if err := runBuild(dir, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", "built", "./cmd/"+program); err != nil {
-		return err
-	}
-	return os.Rename(filepath.Join(dir, "built"), binary) // another run must not find half a binary
 }
 
 // baseImages are the names of the images that TestMain removes.

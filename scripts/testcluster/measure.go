@@ -104,5 +104,5 @@ func (n *Node) followNewEvents(ctx context.Context) (io.ReadCloser, error) {
 	for _, e := range past {
 		last = max(last, e.Index)
 	}
-	return n.open(ctx, fmt.Sprint("/v1/events?follow=1&since=", last))
+	return n.Open(ctx, fmt.Sprint("/v1/events?follow=1&since=", last))
 }

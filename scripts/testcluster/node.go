@@ -290,8 +290,8 @@ func (n *Node) JoinWithToken(ctx context.Context, via *Node, token string) (stri
 	return string(out), err
 }
 
-// open returns the body of a successful GET request to the node's API.
-func (n *Node) open(ctx context.Context, path string) (io.ReadCloser, error) {
+// Open returns the body of a successful GET request to the node's API.
+func (n *Node) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", n.Socket)
 	}
@@ -315,7 +315,7 @@ func (n *Node) open(ctx context.Context, path string) (io.ReadCloser, error) {
 func (n *Node) get(ctx context.Context, path string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	body, err := n.open(ctx, path)
+	body, err := n.Open(ctx, path)
 	if err != nil {
 		return err
 	}
