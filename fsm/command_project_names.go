@@ -19,6 +19,8 @@ type DefineNames struct {
 	// Volumes are names in the file of new volumes of an isolated project. It reserves their
 	// PROJECT-NAME, so that it can import data before a service mounts them.
 	Volumes []string `json:"volumes,omitempty"`
+	// Originals replace the entries of Project.OriginalNames that have the same kind and name.
+	Originals []OriginalName `json:"originals,omitempty" level:"23"`
 }
 
 // Kind implements Command.
@@ -29,6 +31,11 @@ func (n DefineNames) author() string { return n.By }
 func (n DefineNames) apply(d *draft) (any, error) {
 	if n.Project == "" || max(len(n.Names), len(n.Deletable), len(n.Volumes)) > MaxProjectNames {
 		return nil, fmt.Errorf("%w: expected a project and at most %d names, got %d", ErrOutOfRange, MaxProjectNames, max(len(n.Names), len(n.Deletable), len(n.Volumes)))
+	}
+	for _, o := range n.Originals {
+		if err := o.Validate(); err != nil {
+			return nil, err
+		}
 	}
 	if err := n.reserveVolumes(d); err != nil {
 		return nil, err
@@ -67,7 +74,10 @@ func (n DefineNames) apply(d *draft) (any, error) {
 		}
 	}
 
-	if existed && slices.Equal(old.Names, p.Names) && slices.Equal(old.OutsideNames, p.OutsideNames) && slices.Equal(old.DeletableVolumes, p.DeletableVolumes) {
+	p.recordOriginals(n.Originals)
+
+	sameNames := slices.Equal(old.Names, p.Names) && slices.Equal(old.OutsideNames, p.OutsideNames)
+	if existed && sameNames && slices.Equal(old.OriginalNames, p.OriginalNames) && slices.Equal(old.DeletableVolumes, p.DeletableVolumes) {
 		d.Changed = changed // every apply sends this command
 	}
 

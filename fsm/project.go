@@ -8,6 +8,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // The errors of projects.
@@ -21,6 +22,8 @@ var (
 const (
 	// MaxProjects limits the records of projects. It equals the limit of services.
 	MaxProjects = MaxServiceAddress
+	// MaxProjectLength limits the name of a project.
+	MaxProjectLength = 63
 	// maxProjectEntries limits each list in the settings of a project, and shared_with.
 	maxProjectEntries = 100
 )
@@ -51,6 +54,8 @@ type Project struct {
 	// DeletableVolumes may be deleted with the project, if it owns them: its files define them, and
 	// they are neither external nor made from directories. Oldest first.
 	DeletableVolumes []string `json:"deletable_volumes,omitempty"`
+	// OriginalNames are what its name, and those of its services and volumes, were converted from. Oldest first.
+	OriginalNames []OriginalName `json:"original_names,omitempty" level:"23"`
 
 	Preview Preview `json:"preview,omitzero"`
 }
@@ -111,6 +116,14 @@ func hostCovers(pattern, host string) bool {
 
 const expectedProjectName = "a name of lower-case letters, digits, dashes and underscores, such as shop"
 
+// expectedOfProject says what an invalid name of a project lacks.
+func expectedOfProject(name string) string {
+	if length := utf8.RuneCountInString(name); length > MaxProjectLength {
+		return fmt.Sprintf("a name of at most %d characters; this one has %d", MaxProjectLength, length)
+	}
+	return expectedProjectName
+}
+
 // ValidateProject returns the faults of a project's name and settings, or nil.
 func ValidateProject(name string, s ProjectSettings) error {
 	var errs []error
@@ -120,7 +133,7 @@ func ValidateProject(name string, s ProjectSettings) error {
 		}
 	}
 
-	check(projectRE.MatchString(name), "project", fmt.Sprintf("%.80q", name), expectedProjectName)
+	check(projectRE.MatchString(name), "project", fmt.Sprintf("%.80q", name), expectedOfProject(name))
 	check(len(s.Hosts) <= maxProjectEntries, "hosts", len(s.Hosts), fmt.Sprintf("at most %d entries", maxProjectEntries))
 	check(len(s.Ports) <= maxProjectEntries, "ports", len(s.Ports), fmt.Sprintf("at most %d entries", maxProjectEntries))
 

@@ -255,6 +255,7 @@ func samples() map[string]Command {
 	}
 	maps.Copy(all, restoreOriginSamples())
 	maps.Copy(all, keptEnvSamples())
+	maps.Copy(all, originalNameSamples())
 	maps.Copy(all, resilienceSamples())
 	maps.Copy(all, maxInFlightSamples())
 	maps.Copy(all, denySamples())

@@ -61,7 +61,7 @@ func (s Spec) Validate() error {
 		"a lower-case letter followed by up to 30 lower-case letters, digits and dashes")
 	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image),
 		"an image reference such as acts:latest")
-	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), expectedProjectName)
+	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), expectedOfProject(s.Project))
 	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull),
 		`"missing", "always" or "never"`)
 	checkRange("container_port", int64(s.ContainerPort), 1, 65535, "")

@@ -140,6 +140,9 @@ func (s *State) Usages() Usages {
 	for _, p := range s.Projects {
 		names := len(p.Names) + len(p.OutsideNames) + len(p.KeptServices) + len(p.KeptVolumes) + len(p.DeletableVolumes)
 		addRoom(p.Name, recordRoom+names*entryRoom+len(p.Settings.Hosts)*nameRoom)
+		for _, o := range p.OriginalNames {
+			addRoom(p.Name, entryRoom+len(o.Original)+len(o.Key))
+		}
 	}
 
 	for _, p := range s.Separated {

@@ -72,7 +72,7 @@ func (u *UserScope) UnmarshalJSON(data []byte) error {
 	}
 	for _, name := range projects {
 		if !projectRE.MatchString(strings.TrimPrefix(name, PreviewsPrefix)) { // an empty name would mean the whole cluster
-			return fmt.Errorf("invalid project %.80q: expected %s", name, expectedProjectName)
+			return fmt.Errorf("invalid project %.80q: expected %s", name, expectedOfProject(name))
 		}
 	}
 	*u = NewUserScope(projects...)

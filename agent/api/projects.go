@@ -31,6 +31,8 @@ type ProjectInfo struct {
 	OpenedBackup bool `json:"opened_backup,omitempty"`
 	// OutsideNames are names of its file that have led to another project since before the upgrade.
 	OutsideNames []string `json:"outside_names,omitempty"`
+	// OriginalNames are what orchctl has converted into its name, and into those of its services and volumes.
+	OriginalNames []fsm.OriginalName `json:"original_names,omitempty"`
 	// Scoped is set if the caller is a scoped user, who is shown only their own projects.
 	Scoped bool `json:"scoped,omitempty"`
 	// Share is the most that scoped users may take; see fsm.State.Share. Only the list of projects has these two.
@@ -80,7 +82,7 @@ func projectsOf(v *fsm.State) []ProjectInfo {
 func projectInfo(v *fsm.State, name string) ProjectInfo {
 	p, _ := v.Project(name)
 	info := ProjectInfo{Name: name, Isolated: p.Isolated, PreviewOf: p.Preview.Parent, ProjectSettings: withoutHashes(p.Settings), OutsideNames: p.OutsideNames,
-		Rehearsal: p.Preview.Rehearsal, OpenedBackup: p.Preview.OpenedBackup,
+		Rehearsal: p.Preview.Rehearsal, OpenedBackup: p.Preview.OpenedBackup, OriginalNames: p.OriginalNames,
 		Services: []ProjectService{}, Volumes: []ProjectVolume{}}
 	for _, sv := range v.ProjectServices(name) {
 		rows := v.Rows(sv.Name)
@@ -130,6 +132,8 @@ type ProjectNames struct {
 	Deletable map[string]bool `json:"deletable,omitempty"`
 	// Volumes are new volumes, by their names in the file, that an isolated project reserves.
 	Volumes []string `json:"volumes,omitempty"`
+	// Originals are stored from fsm.SafeDefaultsLevel on.
+	Originals []fsm.OriginalName `json:"original_names,omitempty"`
 }
 
 var projectRoutes = []route{
@@ -228,8 +232,8 @@ func (s *Server) changeProject(r *http.Request, edit func(*fsm.PutProject)) erro
 }
 
 func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body ProjectNames) {
-	if n := max(len(body.Names), len(body.Deletable), len(body.Volumes)); n > fsm.MaxProjectNames {
-		writeError(w, fmt.Errorf("%w: names, deletable and volumes: expected at most %d names in each, got %d",
+	if n := max(len(body.Names), len(body.Deletable), len(body.Volumes), len(body.Originals)); n > fsm.MaxProjectNames {
+		writeError(w, fmt.Errorf("%w: names, deletable, volumes and original_names: expected at most %d names in each, got %d",
 			fsm.ErrOutOfRange, fsm.MaxProjectNames, n))
 		return
 	}
@@ -246,7 +250,8 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 		}
 	}
 
-	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, Volumes: body.Volumes, By: s.callerName(r)}
+	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, Volumes: body.Volumes,
+		Originals: body.Originals, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
@@ -266,7 +271,7 @@ func hasNames(v *fsm.State, c fsm.DefineNames) bool {
 	sameNames := slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames)
 	sameVolumes := slices.Equal(before.DeletableVolumes, after.DeletableVolumes) &&
 		maps.Equal(v.SeparatedNames(c.Project).Volumes, next.SeparatedNames(c.Project).Volumes)
-	return sameNames && sameVolumes
+	return sameNames && sameVolumes && slices.Equal(before.OriginalNames, after.OriginalNames)
 }
 
 func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {

@@ -24,7 +24,11 @@ import (
 
 // Project is a converted Compose file.
 type Project struct {
-	Name  string
+	Name string
+	// Origin is what Name was converted from, and VolumeOrigins the same for the volumes of Specs.
+	Origin        ProjectOrigin
+	VolumeOrigins []VolumeOrigin
+
 	Specs []fsm.Spec // in dependency order
 	// Skipped names the services that are in the file but not in Specs, because their profiles are
 	// not active or they have no replicas.
@@ -61,12 +65,16 @@ type Project struct {
 // Origin is what the spec of a service does not say about its containers under Compose.
 type Origin struct {
 	Name      string   // the key in the file
+	Original  string   // what the spec's name was converted from; empty if x-orch gives that name
 	Restart   string   // the value of restart, unless deploy.restart_policy overrides it
 	DependsOn []string // keys in the file
 }
 
 func originOf(s types.ServiceConfig) Origin {
 	o := Origin{Name: s.Name, DependsOn: slices.Sorted(maps.Keys(s.DependsOn))}
+	if extensionOf(s)["name"] == nil {
+		o.Original = storableOriginal(s.Name)
+	}
 	if s.Deploy == nil || s.Deploy.RestartPolicy == nil {
 		o.Restart = s.Restart
 	}
@@ -182,6 +190,7 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	out.ExternalVolumes = r.externalVolumes()
 	out.Dir, out.Origins = r.project.WorkingDir, map[string]Origin{}
 	r.planNetworking()
+	out.Origin, out.VolumeOrigins = projectOrigin(r.givenProjectName(), out.Dir), r.volumeOrigins()
 
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {

@@ -88,7 +88,7 @@ func (cr *converter) parse(ctx context.Context, dir string) (project *types.Proj
 
 	return loader.LoadWithContext(ctx, details, func(o *loader.Options) {
 		name := cmp.Or(cr.input.ProjectName, env["COMPOSE_PROJECT_NAME"])
-		o.SetProjectName(cmp.Or(name, projectName(dir)), name != "")
+		o.SetProjectName(cmp.Or(name, projectOrigin("", dir).Name), name != "")
 		if o.Profiles = cr.input.Profiles; len(o.Profiles) == 0 {
 			o.Profiles = splitList(env["COMPOSE_PROFILES"], ",")
 		}
@@ -110,13 +110,6 @@ func splitList(list, separator string) (items []string) {
 func isFile(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && info.Mode().IsRegular()
-}
-
-func projectName(dir string) string {
-	if name := loader.NormalizeProjectName(filepath.Base(dir)); name != "" {
-		return name
-	}
-	return "orch"
 }
 
 // parserLogMu guards the global logger that the parser writes its warnings to.

@@ -50,11 +50,12 @@ type nameClaim struct {
 
 // planNames gives each service its aliases.
 func (cr *converter) planNames() {
+	cr.checkSkippedNames()
+
 	claims, specNames := map[string][]nameClaim{}, map[string]string{}
 	for _, n := range cr.network {
 		if other, taken := specNames[n.name]; taken {
-			cr.addError(fmt.Sprintf("its name in the cluster would be %s, like that of %s; rename one, or set x-orch: {name: …}",
-				n.name, cr.place("services", other)), n.at()...)
+			cr.refuseSameName(n, other)
 		}
 		specNames[n.name] = n.Name
 		cr.collectNames(n, func(name string, c nameClaim) {

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/loader"
 	"gopkg.in/yaml.v3"
 )
 
@@ -16,6 +15,7 @@ import (
 type Outline struct {
 	File    string
 	Project string
+	Origin  ProjectOrigin // of the file's own project, which x-orch may override
 	// Services maps each service's name and aliases, in lower case, to the name of its spec.
 	Services map[string]string
 	// Volumes maps each volume's key, and its name in specs, to that name.
@@ -95,23 +95,14 @@ func (cr *converter) keysAt(at ...string) (keys []string) {
 }
 
 func (cr *converter) outlineProject(o *Outline) {
-	var name string
-	for _, s := range cr.lines.sources[:len(cr.input.Files)] { // an included file does not name the project
-		if m := projectKeyRE.FindSubmatch(s.content); m != nil && s.documents == nil {
-			name = string(m[1])
-		}
-		for _, document := range s.documents {
-			if n := cr.lines.child(document, "name"); n != nil {
-				name = n.Value
-			}
-		}
-	}
-	if name = cmp.Or(cr.variables.all["COMPOSE_PROJECT_NAME"], cr.variables.expand(name)); strings.Contains(name, "$") {
+	name := cr.givenProjectName()
+	if strings.Contains(name, "$") {
 		o.Fault = cmp.Or(o.Fault, fmt.Errorf("%s: the project's name %s needs a variable that is not set", cr.file, name))
 		return
 	}
 	dir, _ := filepath.Abs(filepath.Dir(cr.file))
-	o.Project = cmp.Or(loader.NormalizeProjectName(name), projectName(dir))
+	o.Origin = projectOrigin(name, dir)
+	o.Project = o.Origin.Name
 }
 
 func (cr *converter) outlineServices(o *Outline) {

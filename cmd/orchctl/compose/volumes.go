@@ -44,12 +44,7 @@ func (cr *converter) readVolumes() (owned []string) {
 
 	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
 		declared := cr.project.Volumes[key]
-		// The parser prefixes the project name, which changes if the directory is renamed.
-		name, unnamed := declared.Name, declared.Name == cr.project.Name+"_"+key
-		if unnamed {
-			name = key
-		}
-		name = volumeName(name)
+		name, unnamed := volumeName(cr.originalVolumeName(key)), declared.Name == cr.project.Name+"_"+key
 		if unnamed && !bool(declared.External) {
 			owned = append(owned, name)
 		} else {

@@ -32,9 +32,12 @@ type specFile struct {
 	// projectGiven is set if the project of native specs comes from the command line.
 	projectGiven bool
 
-	// dir and origins are those of a compose.Project.
-	dir     string
-	origins map[string]compose.Origin
+	// running is compose.Cluster.Running, and the others are those of a compose.Project.
+	running       map[string]fsm.Spec
+	origin        compose.ProjectOrigin
+	volumeOrigins []compose.VolumeOrigin
+	dir           string
+	origins       map[string]compose.Origin
 
 	builds []compose.Build
 	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
@@ -55,6 +58,9 @@ func (f specFile) mayAddProject(spec fsm.Spec) bool { return !spec.Source.Compos
 // dependencies first.
 func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, err error) {
 	if file, err = a.parseForCluster(in); err != nil {
+		return file, nil, err
+	}
+	if err = a.checkProjectOrigin(file); err != nil {
 		return file, nil, err
 	}
 	if err = a.offerIsolation(file); err != nil {
@@ -106,7 +112,7 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 		}
 		return cluster
 	})
-	if err = cmp.Or(err, clusterErr); err == nil {
+	if err = cmp.Or(err, checkProjectLength(parsed), clusterErr); err == nil {
 		err = a.target().adapt(&parsed)
 	}
 	return parsed, err
@@ -157,10 +163,10 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
 
-	running := 0
+	var running map[string]fsm.Spec
 	p, err := compose.ReadFiles(a.ctx, in, func(specs []fsm.Spec) compose.Cluster {
 		cluster := readCluster(specs)
-		running = len(cluster.Running)
+		running = cluster.Running
 		return cluster
 	})
 
@@ -182,7 +188,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 	if !a.reported {
 		a.report = newComposeReport(&p, in.Files)
 	}
-	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
+	if len(p.Specs) == 0 || len(running) < len(p.Specs) { // a new service is certainly a change, and may need a prompt
 		a.printReport(withNotes)
 	}
 
@@ -192,7 +198,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
 		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80,
-		dir: p.Dir, origins: p.Origins}, nil
+		dir: p.Dir, origins: p.Origins, origin: p.Origin, volumeOrigins: p.VolumeOrigins, running: running}, nil
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files. Unless project is

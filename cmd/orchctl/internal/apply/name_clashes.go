@@ -67,6 +67,10 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) 
 		}
 	}
 
+	if err := a.checkOriginalNames(file, named.specs, owners); err != nil {
+		return nil, err
+	}
+
 	lines := named.notes
 	if !a.target().isDisposable() { // all names of a preview differ, and it adopts nothing
 		lines = slices.Concat(lines, describeNames(file, named, owners, a.clash.adopt))

@@ -245,10 +245,10 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
-	return selection.PreviewParent(ctx, a.Session, a.client, func() string {
+	return selection.PreviewParent(ctx, a.Session, a.client, func() compose.Outline {
 		if isCompose, _ := in.IsCompose(); !isCompose {
 			file, _ := parseNativeFiles(in.Files, "") // convert reports the faults
-			return cmp.Or(projectsOf(file.specs)...)
+			return compose.Outline{Project: cmp.Or(projectsOf(file.specs)...)}
 		}
 
 		env := maps.Clone(in.Env) // as apply does, this reads COMPOSE_PROJECT_NAME from .env
@@ -259,9 +259,9 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 
 		outline := compose.ReadOutline(env)
 		if slices.Contains(a.files, "-") {
-			return ""
+			return compose.Outline{}
 		}
-		return outline.Project
+		return outline
 	})
 }
 

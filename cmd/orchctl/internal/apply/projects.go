@@ -27,6 +27,8 @@ type projectState struct {
 	toIsolate []string
 	// adoptedFrom are the projects whose services or volumes the file takes over.
 	adoptedFrom []string
+	// originals are the original names that defineNames records, by project.
+	originals map[string][]fsm.OriginalName
 }
 
 func (p projectState) userIsScoped() bool { return len(p.list) > 0 && p.list[0].Scoped }
@@ -187,6 +189,9 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 			Deletable: a.deletableVolumes(file, specs, project)})
 		if err != nil {
 			return fmt.Errorf("record the names of project %s: %w", project, err)
+		}
+		if err := a.recordOriginalNames(ctx, project); err != nil {
+			return fmt.Errorf("record the original names of project %s: %w", project, err)
 		}
 		if len(p.OutsideNames) > 0 {
 			fmt.Fprintf(a.Stderr, "warning: in project %s, these names of its file still lead to another project, as they did before the upgrade: %s; 'orchctl project isolate %[1]s' ends that\n",

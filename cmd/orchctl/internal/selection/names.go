@@ -176,6 +176,10 @@ func (p Project) describeFault() string {
 // outside handles a name that looks like one of the directory's project, but has its meaning in the
 // cluster. own is the project's service or volume of that name, if the file no longer defines it.
 func (p Project) outside(kind, name, own string, owner api.ProjectInfo) (Target, error) {
+	if p.collision != nil {
+		return Target{}, p.collision
+	}
+
 	reason := fmt.Sprintf("project %s (%s) has no %s %s", p.Name, p.Origin, kind, name)
 	switch {
 	case own != "":

@@ -38,7 +38,8 @@ func (p Project) previewWith(service string) string {
 
 // PreviewParent returns the project whose previews a command means: that of --project or
 // $ORCH_PROJECT, else the only one of a scoped user, else that of the file.
-func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofFile func() string) (string, error) {
+func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client,
+	ofFile func() compose.Outline) (string, error) {
 	if name, _ := session.ExplicitProject(); name != "" {
 		return name, nil
 	}
@@ -55,20 +56,25 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofF
 	if len(parents) == 1 {
 		return strings.TrimPrefix(parents[0], fsm.PreviewsPrefix), nil
 	}
-	if name := ofFile(); name != "" {
-		return name, nil
-	}
 
-	return "", errors.New("cannot tell which project the preview is of: name it with -p PROJECT")
+	file := ofFile()
+	if file.Project == "" {
+		return "", errors.New("cannot tell which project the preview is of: name it with -p PROJECT")
+	}
+	all, err := c.ProjectMembers(ctx, file.Project)
+	if err != nil {
+		return "", err
+	}
+	return file.Project, checkOutline(file, all)
 }
 
-// ProjectOfDirectory returns the project of the Compose file that apply would read, or "" if it is
-// not certain.
-func ProjectOfDirectory() string {
+// ProjectOfDirectory returns the outline of the Compose file that apply would read, or the zero value if its
+// project is not certain.
+func ProjectOfDirectory() compose.Outline {
 	if outline := compose.ReadOutline(Environment()); outline.Fault == nil {
-		return outline.Project
+		return outline
 	}
-	return ""
+	return compose.Outline{}
 }
 
 // PreviewCommandLine returns the command 'orchctl preview VERB' for a project that is a preview.
@@ -111,10 +117,7 @@ func PreviewName(stderr io.Writer, parent, arg string) string {
 	return name
 }
 
-const (
-	maxProjectLength  = 63
-	maxReadableLength = 20
-)
+const maxReadableLength = 20
 
 var (
 	previewNameRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
@@ -124,7 +127,7 @@ var (
 // derivePreviewName returns a valid name as it is. Any other gets a hash, because its readable part may
 // also be that of another branch. The results must never change, or pipelines would lose their previews.
 func derivePreviewName(parent, branch string) string {
-	room := maxProjectLength - len(fsm.PreviewProject(parent, ""))
+	room := fsm.MaxProjectLength - len(fsm.PreviewProject(parent, ""))
 	if previewNameRE.MatchString(branch) && len(branch) <= room {
 		return branch
 	}

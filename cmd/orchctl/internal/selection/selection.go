@@ -32,6 +32,8 @@ type Project struct {
 	File compose.Outline
 
 	all []api.ProjectInfo
+	// collision is set if the directory's name leads to the project of another application.
+	collision error
 	// directoryServices is File.Services even if -p names another project, to which that file may be applied.
 	directoryServices map[string]string
 }
@@ -60,6 +62,11 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 		p.Origin = "your only project"
 	default:
 		name, p.Origin = p.File.Project, "from "+p.File.File
+		p.collision = checkOutline(p.File, p.all)
+	}
+
+	if p.collision != nil { // like a directory that was never applied
+		return p, nil
 	}
 
 	if p.ProjectInfo, p.Exists = p.find(func(other api.ProjectInfo) bool { return other.Name == name }); !p.Exists {
@@ -103,6 +110,8 @@ func Environment() map[string]string {
 // Require returns an error unless a project was chosen for certain, and the cluster has it.
 func (p Project) Require() error {
 	switch {
+	case p.collision != nil:
+		return p.collision
 	case !p.Strict && p.File.Fault != nil:
 		return fmt.Errorf("cannot tell which project is meant; name it with -p PROJECT, or correct the file:\n%w", p.File.Fault)
 	case p.Name == "":
