@@ -24,6 +24,7 @@ type documentChecker struct {
 	faults   Error
 	lines    map[string]int
 	faulty   map[string]bool // keys that already have a fault
+	total    *Size           // of the included files
 }
 
 func newDocumentChecker(file string) *documentChecker {

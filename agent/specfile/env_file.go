@@ -33,10 +33,20 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 			continue
 		}
 
+		if c.total.Fault() != "" {
+			return
+		}
+
 		content, _, fault := ReadInclude(c.file, n.Value)
+		if fault == "" {
+			fault = c.total.AddEnvFile(content)
+		}
+
 		var fileValues map[string]string
 		if fault == "" {
-			fileValues, fault = parseEnvFile(content)
+			var expansion Expansion
+			fileValues, fault = parseEnvFile(content, &expansion)
+			c.total.Bytes += expansion.total
 		}
 		if fault != "" {
 			c.rejectValue(n, "env_file", "", displayValue(n)+": "+fault)
@@ -69,7 +79,7 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 		addKey(env, name, values[name], lines[name])
 	}
 
-	if faults := checkEntries(c.file, env, "env with env_file"); faults != nil {
+	if faults := checkEntries(c.file, env, "env with env_file", 1); faults != nil {
 		c.faults, env.Content = append(c.faults, faults...), nil
 	}
 }
@@ -106,13 +116,12 @@ const (
 
 // parseEnvFile reads KEY=value lines as Docker Compose does. A value may refer only to variables in
 // the same file, so that the file means the same wherever it is applied.
-func parseEnvFile(content []byte) (values map[string]string, fault string) {
+func parseEnvFile(content []byte, expansion *Expansion) (values map[string]string, fault string) {
 	if !utf8.Valid(content) {
 		return nil, "the file is not valid UTF-8: save it as UTF-8"
 	}
 
 	referenced := map[string]bool{}
-	var expansion Expansion
 	parse := func(mode lookupMode) error {
 		values = map[string]string{}
 		lookup := expansion.LimitEnvFile(func(name string) (string, bool) {

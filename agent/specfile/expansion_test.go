@@ -11,7 +11,7 @@ func FuzzParseEnvFile(f *testing.F) {
 	f.Add("A=x\n" + strings.Repeat("A=$A$A\n", 60))
 	f.Add("A=x\n" + strings.Repeat("A=\"${B:-$A}${A:+$A}\"\n", 60))
 	f.Fuzz(func(t *testing.T, content string) {
-		values, _ := parseEnvFile([]byte(content))
+		values, _ := parseEnvFile([]byte(content), &Expansion{})
 		for name, value := range values {
 			if len(value) > len(content)+MaxSize {
 				t.Errorf("%s has %d bytes, from a file of %d", name, len(value), len(content))

@@ -28,7 +28,7 @@ func (c *documentChecker) resolveIncludes(root *yaml.Node) {
 		}
 	}
 	if page := mappingValue(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
-		b, _, fault := ReadInclude(c.file, page.Value)
+		b, _, fault := c.readInclude(page.Value)
 		if fault == "" && !utf8.Valid(b) {
 			fault = "the file is not valid UTF-8: save it as UTF-8"
 		}
@@ -54,7 +54,7 @@ func (c *documentChecker) readSource(item *yaml.Node, path string) {
 	case content != nil:
 		c.rejectValue(source, path+".source", "", "cannot be combined with content: remove one of them")
 	default:
-		b, executable, fault := ReadInclude(c.file, source.Value)
+		b, executable, fault := c.readInclude(source.Value)
 		if source.Kind != yaml.ScalarNode {
 			c.rejectValue(source, path+".source", displayValue(source), "a file name")
 			break
@@ -76,6 +76,17 @@ func (c *documentChecker) readSource(item *yaml.Node, path string) {
 	}
 
 	removeKey(item, "source")
+}
+
+// readInclude is ReadInclude within the limit of all included files.
+func (c *documentChecker) readInclude(name string) (content []byte, executable bool, fault string) {
+	if fault := c.total.Fault(); fault != "" {
+		return nil, false, fault
+	}
+
+	content, executable, fault = ReadInclude(c.file, name)
+	c.total.Bytes += len(content)
+	return content, executable, fault
 }
 
 // ReadInclude reads a small file whose path is relative to another file. If it cannot, fault says

@@ -41,10 +41,26 @@ func (f Fault) String() string {
 // Error lists all problems in a file, one per line.
 type Error []Fault
 
+// The limits of an Error's text, in bytes. A generated file can have thousands of faults, which may quote long values.
+const (
+	maxFaultText = 2 << 10
+	maxErrorText = 12 << 10
+)
+
 func (e Error) Error() string {
-	lines := make([]string, len(e))
+	var lines []string
+	length := 0
 	for i, f := range e {
-		lines[i] = f.String()
+		if length > maxErrorText {
+			lines = append(lines, fmt.Sprintf("and %d more", len(e)-i))
+			break
+		}
+
+		line := f.String()
+		if len(line) > maxFaultText { // the advice is at the end
+			line = strings.ToValidUTF8(line[:maxFaultText/2]+"…"+line[len(line)-maxFaultText/2:], "")
+		}
+		lines, length = append(lines, line), length+len(line)
 	}
 	return strings.Join(lines, "\n")
 }
@@ -59,6 +75,7 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 
 	var specs []fsm.Spec
 	var faults Error
+	var total Size
 	names := map[string]int{} // service name to line number
 	for d := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var doc yaml.Node
@@ -81,8 +98,15 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 			return nil, append(faults, Fault{file, root.Line, kubernetesFault})
 		}
 
-		line, text := FindTextFault(nil, doc.Content, nil) // before ParseDocument removes what is invalid
-		spec, invalid := ParseDocument(file, doc.Content[0])
+		if len(specs) == MaxServices {
+			return nil, Error{{file, doc.Content[0].Line, TooManyServices}}
+		}
+
+		line, text := FindTextFault(nil, doc.Content, nil) // before parseDocument removes what is invalid
+		spec, invalid := parseDocument(file, doc.Content[0], &total)
+		if text := total.Fault(); text != "" {
+			return nil, Error{{file, doc.Content[0].Line, text}}
+		}
 		if line > 0 && len(invalid) > 0 {
 			invalid = append(Error{{file, line, text}}, invalid...)
 		}
@@ -109,12 +133,21 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 // ParseDocument reads one YAML document. It removes invalid parts from root, so that the rest can
 // be checked too.
 func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
+	return parseDocument(file, root, &Size{})
+}
+
+// parseDocument adds the files that the document includes to total, and reads none once that exceeds a limit.
+func parseDocument(file string, root *yaml.Node, total *Size) (spec fsm.Spec, faults Error) {
 	if faults := CheckEntries(file, root); faults != nil {
 		return spec, faults
 	}
 
 	c := newDocumentChecker(file)
+	c.total = total
 	c.resolveIncludes(root)
+	if text := total.Fault(); text != "" {
+		return spec, Error{{file, root.Line, text}}
+	}
 	c.checkValue(root, c.defaults, "")
 
 	if root.Kind != yaml.MappingNode {

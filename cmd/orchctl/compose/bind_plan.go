@@ -227,22 +227,34 @@ func (cr *converter) chosenKind(v types.ServiceVolumeConfig, at []string) string
 	return as
 }
 
-// runsWithVolume reports whether a service of the file already mounts a volume of the project.
-func (cr *converter) runsWithVolume(name string) bool {
-	return slices.ContainsFunc(cr.project.ServiceNames(), func(service string) bool {
-		spec, _ := cr.runningSpec(service)
-		_, mounted := spec.Volume(cmp.Or(spec.Separated.Volumes[name], name))
-		return mounted
-	})
+// runningWithVolumes returns the current specs of the file's services that have volumes.
+func (cr *converter) runningWithVolumes() (specs []fsm.Spec) {
+	for _, name := range cr.project.ServiceNames() {
+		if spec, ok := cr.runningSpec(name); ok && len(spec.Volumes) > 0 {
+			specs = append(specs, spec)
+		}
+	}
+	return specs
 }
+
+// runningMounts returns the mounts of a volume of the project by the file's running services.
+func (cr *converter) runningMounts(name string) (mounts []fsm.Volume) {
+	for i := range cr.withVolumes {
+		spec := &cr.withVolumes[i]
+		inCluster := cmp.Or(spec.Separated.Volumes[name], name)
+		if j := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Name == inCluster }); j >= 0 {
+			mounts = append(mounts, spec.Volumes[j])
+		}
+	}
+	return mounts
+}
+
+// runsWithVolume reports whether a service of the file already mounts a volume of the project.
+func (cr *converter) runsWithVolume(name string) bool { return len(cr.runningMounts(name)) > 0 }
 
 // writesToVolume reports whether a running service can write to the volume.
 func (cr *converter) writesToVolume(name string) bool {
-	return slices.ContainsFunc(cr.project.ServiceNames(), func(service string) bool {
-		spec, _ := cr.runningSpec(service)
-		v, mounted := spec.Volume(cmp.Or(spec.Separated.Volumes[name], name))
-		return mounted && !v.ReadOnly
-	})
+	return slices.ContainsFunc(cr.runningMounts(name), func(v fsm.Volume) bool { return !v.ReadOnly })
 }
 
 // runsWithCopy reports whether a service already has a copy of the directory.
@@ -265,7 +277,7 @@ func hasBundleAt(spec fsm.Spec, target string) bool {
 // replace it with a link to any path of the node.
 func (cr *converter) volumesIn(dir *plannedDir) (paths []string) {
 	for p, sub := range cr.binds.dirs {
-		if sub.as == asVolume && isInside(dir.path, p) {
+		if sub.as == asVolume && strings.HasPrefix(p, dir.path) && isInside(dir.path, p) {
 			paths = append(paths, p)
 		}
 	}

@@ -52,6 +52,11 @@ type BuildOption struct {
 // addBuild records the build of a service after those that it needs. Waiting are the services
 // whose builds need this one.
 func (cr *converter) addBuild(s types.ServiceConfig, waiting []string) {
+	if cr.built[s.Name] { // many builds may need the same one
+		return
+	}
+	defer func() { cr.built[s.Name] = true }()
+
 	at := []string{"services", s.Name, "build"}
 	b := Build{Image: cr.imageName(s), Tags: s.Build.Tags, At: cr.place(at...), Optional: !cr.isOnlyBuilt(s), Recipe: cr.buildRecipe(s)}
 	for _, name := range slices.Sorted(maps.Keys(s.Build.AdditionalContexts)) {

@@ -137,9 +137,10 @@ type converter struct {
 	notes   []note
 	noted   map[string]bool // file-wide notes that were already added
 
-	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
-	anonymous []AnonymousVolume
-	binds     bindPlan
+	volumes     map[string]fsm.Volume // top-level volumes, by their key in the file
+	withVolumes []fsm.Spec            // see runningWithVolumes
+	anonymous   []AnonymousVolume
+	binds       bindPlan
 
 	backups           map[string]*declaredBackup // by the volume's name in specs
 	defaultBackup     *fsm.Backup
@@ -151,9 +152,13 @@ type converter struct {
 
 	input     Input
 	variables variables
+	work      workload
 	builds    []Build
+	// built has the services whose builds were added.
+	built map[string]bool
 	// faultyLines have an error from loading. Further errors on them would follow from that one.
 	faultyLines map[int]bool
+	textUses    map[string][]textUse // see markUses
 }
 
 // Read converts a Compose file. Variables are taken from env and from the .env file in its
@@ -175,7 +180,8 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 		return Project{}, errors.New("no Compose file was given")
 	}
 
-	r := &converter{file: in.Files[0].Name, input: in, noted: map[string]bool{}, faultyLines: map[int]bool{}}
+	r := &converter{file: in.Files[0].Name, input: in, noted: map[string]bool{}, built: map[string]bool{},
+		faultyLines: map[int]bool{}}
 	if !r.load(ctx) {
 		return Project{}, r.reportErrors()
 	}
@@ -185,6 +191,7 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	skipped, skippedNames := r.skippedServices()
 	r.omitServicesWithoutReplicas()
 	r.dropPortsOfRunOnce()
+	r.withVolumes = r.runningWithVolumes()
 
 	out := Project{Name: r.project.Name, Skipped: skipped, SkippedNames: skippedNames, OwnVolumes: r.readVolumes()}
 	out.ExternalVolumes = r.externalVolumes()

@@ -20,7 +20,8 @@ import (
 // but it stops at the first fault, reads only UTF-8, and does not tell where a value came from.
 func (cr *converter) resolveEnvironment() {
 	projectEnv, v := cr.project.Environment, cr.variables
-	for name, s := range cr.project.Services {
+	for _, name := range cr.project.ServiceNames() {
+		s := cr.project.Services[name]
 		s.Environment = s.Environment.Resolve(projectEnv.Resolve)
 		values := s.Environment.ToMapping()
 		if cr.input.Preview {
@@ -28,12 +29,25 @@ func (cr *converter) resolveEnvironment() {
 		}
 
 		for i := range s.EnvFiles {
-			cr.readServiceEnvFile(s, i, values)
+			if len(values) <= specfile.MaxEntries && !cr.gaveUp() {
+				cr.readServiceEnvFile(s, i, values)
+			}
 		}
 
 		s.Environment = values.ToMappingWithEquals().OverrideBy(s.Environment)
+		cr.checkServiceSize(s)
+		if cr.gaveUp() {
+			return
+		}
+
 		for variable, value := range s.Environment {
-			if passed, ok := projectEnv[variable]; ok && value != nil && *value == passed && v.isFromFile(variable) {
+			passed, ok := projectEnv[variable]
+			if !ok || value == nil || *value != passed {
+				continue
+			}
+
+			cr.addWork(cr.lines.lineOf("services", name), specfile.Size{Bytes: len(passed)})
+			if v.isFromFile(variable) {
 				v.pass(name, passed)
 			}
 		}
@@ -74,6 +88,11 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 		return
 	}
 
+	cr.work.total.Entries += len(values) / copiesPerEntry
+	if !cr.addEnvFileWork(File{envFile.Path, content}) {
+		return
+	}
+
 	var used []string
 	fromProject := v.trackLookups(cr.project.Environment.Resolve, &used)
 	lookup := func(name string) (string, bool) {
@@ -94,6 +113,7 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 	before := values.Clone()
 	cr.errs = append(cr.errs, parseEnvFile(File{envFile.Path, content}, envFile.Format, values, lookup, v.expansion)...)
 
+	used = slices.Compact(slices.Sorted(slices.Values(used)))
 	isProjectFile := slices.ContainsFunc(v.files, func(file string) bool { return samePath(file, envFile.Path) })
 	for name, value := range values {
 		if value != before[name] && (isProjectFile || containsAny(value, used)) {
@@ -139,6 +159,10 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 // not to the caller's environment. A reference to any other needs a default, because it is often a $ in a password.
 func ParseEnvFile(f File) (map[string]string, error) {
 	f.Content = append(slices.Clip(normalizeText(f.Content)), '\n') // else a last line without = is read as a value
+	if text := new(specfile.Size).AddEnvFile(f.Content); text != "" {
+		return nil, specfile.Error{{File: f.Name, Text: text}}
+	}
+
 	content := string(f.Content)
 	var faults specfile.Error
 	refuse := func(offset int, advice string) {

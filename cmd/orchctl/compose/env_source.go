@@ -98,11 +98,16 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 		}
 	}
 
+	var total specfile.Size
 	for _, file := range v.files {
 		content, err := readTextFile(file)
 		if err != nil {
 			faults = append(faults, specfile.Fault{File: "--env-file", Text: err.Error()})
 			continue
+		}
+		if text := total.AddEnvFile(normalizeText(content)); text != "" {
+			faults = append(faults, specfile.Fault{File: file, Text: text})
+			break
 		}
 		faults = append(faults,
 			parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve, v.expansion)...)
@@ -159,6 +164,10 @@ func containsAny(s string, parts []string) bool {
 
 // expand interpolates a string without recording anything. An invalid one is returned as it is.
 func (v variables) expand(text string) string {
+	if !strings.Contains(text, "$") {
+		return text
+	}
+
 	expanded, err := template.SubstituteWithOptions(text, v.quietExpansion.LimitValue(func(name string) (string, bool) {
 		if v.missing[name] {
 			return placeholderValue, true
@@ -177,7 +186,7 @@ func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir st
 	v := cr.variables
 	var files []string
 	for _, file := range listItems(cr.lines.child(entry, "env_file")) {
-		files = append(files, joinPath(dir, v.expand(file.Value)))
+		files = append(files, joinPath(dir, v.expand(resolveAlias(file).Value)))
 	}
 	if len(files) == 0 {
 		files = []string{filepath.Join(includedDir, ".env")}
@@ -189,6 +198,9 @@ func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir st
 		if err != nil {
 			cr.addLoadError(entry.Line, err.Error())
 		}
+		if !cr.addEnvFileWork(File{file, content}) {
+			break
+		}
 
 		lookup := v.expansion.LimitEnvFile(v.all.Resolve, values)
 		// The parser stops at the same fault, and reports it.
@@ -198,5 +210,6 @@ func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir st
 		}
 	}
 
+	cr.addWork(entry.Line, specfile.Size{Entries: len(v.all) / copiesPerEntry})
 	return v.all.Clone().Merge(values)
 }

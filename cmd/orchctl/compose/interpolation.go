@@ -33,6 +33,10 @@ func (cr *converter) substitute(text string, lookup template.Mapping) (string, e
 	var used, missing []string
 	expansion := cr.variables.expansion
 	for {
+		if len(cr.errs) >= maxFaults {
+			return "", errReported
+		}
+
 		tracked := cr.variables.trackLookups(expansion.LimitValue(lookup), &used)
 		result, err := template.Substitute(text, func(name string) (string, bool) {
 			if slices.Contains(missing, name) {
@@ -68,9 +72,33 @@ func (cr *converter) substitute(text string, lookup template.Mapping) (string, e
 	}
 }
 
-// markUses is markLines for the strings that equal text.
+// textUse is a string of the files, with its key.
+type textUse struct {
+	line int
+	key  string
+}
+
+// markUses is markLines for the strings that equal text. It has an index, because every string may need it.
 func (cr *converter) markUses(text string) (line int, at string) {
-	return cr.markLines(func(value string) bool { return value == text })
+	if cr.textUses == nil {
+		cr.textUses = map[string][]textUse{}
+		cr.lines.walkAll(func(n *yaml.Node, at []string) {
+			if n.Kind == yaml.ScalarNode && strings.Contains(n.Value, "$") {
+				cr.textUses[n.Value] = append(cr.textUses[n.Value], textUse{n.Line, dottedPath(at)})
+			}
+		})
+	}
+
+	uses := cr.textUses[text]
+	if len(uses) == 0 {
+		return 0, ""
+	}
+
+	for _, use := range uses {
+		cr.faultyLines[use.line] = true
+	}
+	cr.textUses[text] = uses[:1] // the others need not be marked again
+	return uses[0].line, uses[0].key
 }
 
 // markLines marks the lines of all matching strings as faulty, and returns the line and key of the

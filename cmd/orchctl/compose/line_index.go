@@ -1,11 +1,14 @@
 package compose
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"gopkg.in/yaml.v3"
+
+	"orch/agent/specfile"
 )
 
 // lineIndex maps the keys of a project's files to lines, which the Compose parser discards. Lines
@@ -17,8 +20,10 @@ type lineIndex struct {
 	// directories has the directory at which the relative paths of each root and base start.
 	directories map[*yaml.Node]string
 	// bases has the services that an extends key refers to, by the value of that key.
-	bases   map[*yaml.Node]*yaml.Node
-	indexes map[*yaml.Node]keyIndex
+	bases map[*yaml.Node]*yaml.Node
+	// baseFileEntries has the size of the file that an extends key names, by the value of that key.
+	baseFileEntries map[*yaml.Node]int
+	indexes         map[*yaml.Node]keyIndex
 }
 
 // position returns the file that has a line of the index, and the line's number in that file.
@@ -73,7 +78,7 @@ func (l lineIndex) findChildren(parents []*yaml.Node, at []string) (children []k
 		}
 	}
 	for _, parent := range parents {
-		if c, ok := l.findChild(parent, key, 0); ok {
+		if c, ok := l.findChild(parent, key); ok {
 			if c.value.Tag == "!override" || c.value.Tag == "!reset" {
 				children = nil
 			}
@@ -85,7 +90,7 @@ func (l lineIndex) findChildren(parents []*yaml.Node, at []string) (children []k
 
 // extendedServices returns the services that a service extends, the most distant first.
 func (l lineIndex) extendedServices(service *yaml.Node) (bases []*yaml.Node) {
-	for range maxMergeDepth {
+	for range maxExtendsDepth {
 		if service = l.bases[l.child(service, "extends")]; service == nil {
 			break
 		}
@@ -142,14 +147,29 @@ func (l lineIndex) child(n *yaml.Node, key string) *yaml.Node {
 	if n == nil {
 		return nil
 	}
-	if c, ok := l.findChild(n, key, 0); ok {
+	if c, ok := l.findChild(n, key); ok {
 		return resolveAlias(c.value)
 	}
 	return nil
 }
 
-// maxMergeDepth bounds how deep merge keys are followed, because they may be recursive.
-const maxMergeDepth = 16
+// keysOf returns the keys of a mapping, with those of its merge keys, sorted.
+func (l lineIndex) keysOf(n *yaml.Node) (keys []string) {
+	if n == nil || n.Kind != yaml.MappingNode {
+		return nil
+	}
+
+	index := l.indexOf(n)
+	keys = slices.Collect(maps.Keys(index.entries))
+	for _, merged := range index.merged {
+		keys = append(keys, l.keysOf(resolveAlias(merged))...)
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// maxExtendsDepth bounds how deep extends is followed, because it may be recursive.
+const maxExtendsDepth = specfile.MaxDepth
 
 // keyIndex finds the keys of one mapping, or the items of one list, without a search.
 type keyIndex struct {
@@ -192,16 +212,13 @@ func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
 	return index
 }
 
-func (l lineIndex) findChild(n *yaml.Node, key string, depth int) (keyPosition, bool) {
-	if depth > maxMergeDepth {
-		return keyPosition{}, false
-	}
+func (l lineIndex) findChild(n *yaml.Node, key string) (keyPosition, bool) {
 	index := l.indexOf(resolveAlias(n))
 	if at, ok := index.entries[key]; ok {
 		return at, true
 	}
 	for _, m := range index.merged {
-		if at, ok := l.findChild(m, key, depth+1); ok {
+		if at, ok := l.findChild(m, key); ok {
 			return at, true
 		}
 	}

@@ -41,10 +41,12 @@ func (cr *converter) load(ctx context.Context) bool {
 		cr.checkUnknownKeys()
 
 		// The parser stops at the first fault, so each faulty key is disabled for the next round.
-		for range maxParseRounds {
+		before := cr.work.total
+		for range cr.work.parseRounds() {
+			cr.work.total = before
 			*cr.variables.expansion = specfile.Expansion{}
 			cr.project, err = cr.parse(ctx, dir)
-			if err == nil || cr.variables.expansion.Fault != "" || !cr.recordParseError(err) {
+			if err == nil || cr.gaveUp() || !cr.recordParseError(err) {
 				break
 			}
 		}
@@ -53,19 +55,17 @@ func (cr *converter) load(ctx context.Context) bool {
 		}
 	})
 
-	if cr.project == nil || cr.variables.expansion.Fault != "" {
+	if cr.project == nil || cr.gaveUp() {
 		return false
-	}
-
-	for _, name := range cr.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
-		if n := len(cr.project.Services[name].Environment); n > specfile.MaxEntries {
-			cr.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, specfile.MaxEntries), "services", name)
-			return false
-		}
 	}
 
 	cr.noteUnsetVariables(warnings)
 	return true
+}
+
+// gaveUp reports whether a limit has ended the loading.
+func (cr *converter) gaveUp() bool {
+	return cr.work.exceeded || cr.variables.expansion.Fault != "" || len(cr.errs) >= maxFaults
 }
 
 // parse runs the Compose parser on the files, without their disabled keys.
@@ -86,7 +86,7 @@ func (cr *converter) parse(ctx context.Context, dir string) (project *types.Proj
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: s.name, Content: content})
 	}
 
-	return loader.LoadWithContext(ctx, details, func(o *loader.Options) {
+	configure := func(o *loader.Options) {
 		name := cmp.Or(cr.input.ProjectName, env["COMPOSE_PROJECT_NAME"])
 		o.SetProjectName(cmp.Or(name, projectOrigin("", dir).Name), name != "")
 		if o.Profiles = cr.input.Profiles; len(o.Profiles) == 0 {
@@ -94,7 +94,19 @@ func (cr *converter) parse(ctx context.Context, dir string) (project *types.Proj
 		}
 		o.Interpolate.Substitute = cr.substitute
 		o.SkipResolveEnvironment = true
-	})
+	}
+
+	model, err := loader.LoadModelWithContext(ctx, details, configure)
+	if err != nil {
+		return nil, err
+	}
+	if err := cr.checkModel(model); err != nil {
+		return nil, err
+	}
+
+	options := loader.ToOptions(&details, []func(*loader.Options){configure})
+	options.SetProjectName(details.Environment["COMPOSE_PROJECT_NAME"], true) // the first step has set that
+	return loader.ModelToProject(model, options, details)
 }
 
 // splitList returns the items of a list that are not empty.
@@ -105,6 +117,11 @@ func splitList(list, separator string) (items []string) {
 		}
 	}
 	return items
+}
+
+func exists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
 }
 
 func isFile(name string) bool {

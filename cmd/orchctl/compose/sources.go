@@ -3,6 +3,7 @@ package compose
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -17,17 +18,25 @@ import (
 	"orch/agent/specfile"
 )
 
-// maxSources limits the files of one project, with those of include and extends.
-const maxSources = 1000
+const (
+	// maxSources limits the files of one project, with those of include and extends.
+	maxSources = 1000
+	// maxDocuments limits the YAML documents of one file.
+	maxDocuments = 100
+)
 
 // source is one YAML file of a project.
 type source struct {
 	name      string
+	path      string // absolute
 	content   []byte
 	documents []*yaml.Node
 	// Its lines are offset+1 to offset+lines in the lineIndex.
 	offset, lines int
 	edited        bool // documents differ from content
+
+	size     specfile.Size // with aliases written out
+	extended bool          // a service has a base in it
 }
 
 // currentContent returns the file with its edits.
@@ -48,12 +57,14 @@ func (s *source) currentContent() ([]byte, error) {
 
 // readSources indexes the given files, and those that they include or extend.
 func (cr *converter) readSources() {
-	cr.lines = lineIndex{directories: map[*yaml.Node]string{}, bases: map[*yaml.Node]*yaml.Node{}, indexes: map[*yaml.Node]keyIndex{}}
+	cr.lines = lineIndex{directories: map[*yaml.Node]string{}, bases: map[*yaml.Node]*yaml.Node{}, indexes: map[*yaml.Node]keyIndex{},
+		baseFileEntries: map[*yaml.Node]int{}}
+	cr.work.included = map[string]int{}
 	for _, f := range cr.input.Files {
 		cr.addSource(f)
 	}
 	for _, s := range cr.lines.sources[:len(cr.input.Files)] {
-		cr.addToProject(s, filepath.Dir(cr.file))
+		cr.addToProject(s, filepath.Dir(cr.file), 0)
 	}
 }
 
@@ -61,6 +72,7 @@ func (cr *converter) readSources() {
 // fault has no documents.
 func (cr *converter) addSource(f File) *source {
 	s := &source{name: f.Name, content: normalizeText(f.Content)}
+	s.path, _ = filepath.Abs(f.Name) // load has reported an error
 	s.lines = bytes.Count(s.content, []byte("\n")) + 1
 	if n := len(cr.lines.sources); n > 0 {
 		s.offset = cr.lines.sources[n-1].offset + cr.lines.sources[n-1].lines
@@ -82,16 +94,27 @@ func (cr *converter) addSource(f File) *source {
 		return s
 	}
 
+	if len(documents) > maxDocuments {
+		cr.addLoadError(s.offset+documents[maxDocuments].Line, fmt.Sprintf("the file has more than %d documents: merge them", maxDocuments))
+		return s
+	}
+
 	for _, document := range documents {
-		walk(document, nil, func(n *yaml.Node, _ []string) { n.Line += s.offset })
-		if faults := specfile.CheckEntries(cr.file, document); faults != nil {
-			cr.errs = append(cr.errs, faults...)
+		if faults := specfile.CheckEntries(f.Name, document); faults != nil {
+			cr.addLoadError(s.offset+faults[0].Line, faults[0].Text)
 			return s
 		}
+
+		walk(document, nil, func(n *yaml.Node, _ []string) { n.Line += s.offset })
 		if line := findRecursiveAlias(document, nil); line > 0 {
 			cr.addLoadError(line, "this alias refers to a value that contains it: write the value out")
 			return s
 		}
+		if faults := cr.work.sizes.Measure(cr.file, document); faults != nil {
+			cr.exceedLimit(faults[0])
+			return s
+		}
+		s.size = s.size.Plus(cr.work.sizes.Of(document))
 	}
 
 	s.documents = documents
@@ -121,8 +144,9 @@ func (l lineIndex) syntaxFault(file, text string) specfile.Fault {
 }
 
 func (l lineIndex) sourceOf(file string) *source {
+	path, _ := filepath.Abs(file) // load has reported an error
 	for _, s := range l.sources {
-		if samePath(s.name, file) {
+		if s.path == path {
 			return s
 		}
 	}
@@ -136,48 +160,93 @@ func samePath(a, b string) bool {
 }
 
 // addToProject adds the documents of a file after those that they include. Its relative paths
-// start at dir.
-func (cr *converter) addToProject(s *source, dir string) {
+// start at dir, and depth counts the includes that have led to it.
+func (cr *converter) addToProject(s *source, dir string, depth int) {
 	for _, document := range s.documents {
-		for _, entry := range listItems(cr.lines.child(document, "include")) {
-			paths := []*yaml.Node{entry}
-			if entry.Kind == yaml.MappingNode {
-				paths = listItems(cr.lines.child(entry, "path"))
-			}
-
-			includedDir := ""
-			if own := cr.lines.child(entry, "project_directory"); own != nil {
-				includedDir = joinPath(dir, cr.variables.expand(own.Value))
-			}
-
-			for _, path := range paths {
-				included, isNew := cr.readReferencedFile(path, dir)
-				if included == nil {
-					continue
-				}
-
-				includedDir = cmp.Or(includedDir, filepath.Dir(included.name))
-				outer, inner := cr.variables.all, cr.withIncludedVariables(entry, dir, includedDir)
-				if isNew {
-					cr.variables.all = inner
-					cr.addToProject(included, includedDir)
-					cr.variables.all = outer
-				}
-			}
+		if !cr.addDocumentWork(document) {
+			return
 		}
 
-		cr.lines.roots, cr.lines.directories[document] = append(cr.lines.roots, document), dir
+		for _, entry := range listItems(cr.lines.child(document, "include")) {
+			cr.addInclude(resolveAlias(entry), dir, depth+1)
+		}
+
+		if !slices.Contains(cr.lines.roots, document) { // it may be included again with other variables
+			cr.lines.roots, cr.lines.directories[document] = append(cr.lines.roots, document), dir
+		}
 	}
 
-	cr.indexExtends(s, dir)
+	for _, document := range s.documents {
+		cr.indexExtends(document, s, dir)
+		cr.addServicesWork(document)
+	}
 }
 
-// indexExtends finds the services that those of a file extend.
-func (cr *converter) indexExtends(s *source, dir string) {
-	for _, document := range s.documents {
-		services := cr.lines.child(document, "services")
-		for i := 1; services != nil && i < len(services.Content); i += 2 {
-			cr.indexBase(services.Content[i], s, dir)
+// addInclude adds the files of one entry of include.
+func (cr *converter) addInclude(entry *yaml.Node, dir string, depth int) {
+	if depth > specfile.MaxDepth {
+		cr.exceedLimitAt(entry.Line, fmt.Sprintf("include is nested more than %d deep: include the files directly", specfile.MaxDepth))
+	}
+
+	paths := []*yaml.Node{entry}
+	if entry.Kind == yaml.MappingNode {
+		paths = listItems(cr.lines.child(entry, "path"))
+	}
+
+	includedDir := ""
+	if own := cr.lines.child(entry, "project_directory"); own != nil {
+		includedDir = joinPath(dir, cr.variables.expand(own.Value))
+	}
+
+	var files []*source
+	for _, path := range paths {
+		if included := cr.readReferencedFile(resolveAlias(path), dir); included != nil {
+			files = append(files, included)
+		}
+	}
+	if len(files) == 0 || cr.work.exceeded {
+		return
+	}
+
+	includedDir = cmp.Or(includedDir, filepath.Dir(files[0].name))
+	outer := cr.variables.all
+	cr.variables.all = cr.withIncludedVariables(entry, dir, includedDir)
+	defer func() { cr.variables.all = outer }()
+
+	// As in the parser, the same project is read once and then copied.
+	key := includeKey(files, includedDir, cr.variables.all)
+	if entries, seen := cr.work.included[key]; seen {
+		cr.addWork(entry.Line, specfile.Size{Entries: 1 + entries/validationsPerEntry})
+		return
+	}
+
+	// An included project is validated by itself, and then as a part of the one that includes it.
+	merged := cr.work.merged
+	cr.work.included[key], cr.work.merged = 0, 0
+	for _, included := range files {
+		cr.addToProject(included, includedDir, depth)
+	}
+	cr.work.included[key] = cr.work.merged
+	cr.addWork(entry.Line, specfile.Size{Entries: cr.work.merged / validationsPerEntry})
+	cr.work.merged += merged
+}
+
+// includeKey identifies what an entry of include yields.
+func includeKey(files []*source, dir string, variables map[string]string) string {
+	hash := sha256.New()
+	for _, s := range files {
+		fmt.Fprintf(hash, "%q", s.name)
+	}
+	fmt.Fprintf(hash, "%q%q", dir, variables)
+	return string(hash.Sum(nil))
+}
+
+// indexExtends finds the services that those of a document of file s extend.
+func (cr *converter) indexExtends(document *yaml.Node, s *source, dir string) {
+	for _, key := range []string{"services", "jobs"} {
+		services := cr.lines.child(document, key)
+		for _, name := range cr.lines.keysOf(services) {
+			cr.indexBase(cr.lines.child(services, name), s, dir)
 		}
 	}
 }
@@ -197,10 +266,19 @@ func (cr *converter) indexBase(service *yaml.Node, s *source, dir string) {
 	}
 
 	if file := cr.lines.child(extends, "file"); file != nil {
-		if s, _ = cr.readReferencedFile(file, dir); s == nil {
+		if s = cr.readReferencedFile(file, dir); s == nil {
 			return
 		}
+
 		dir = filepath.Dir(s.name)
+		cr.lines.baseFileEntries[extends] = s.size.Entries
+		if !s.extended {
+			s.extended = true
+			cr.addWork(file.Line, s.size)
+			for _, document := range s.documents { // the parser expands the ports of all its services
+				cr.addServicesWork(document)
+			}
+		}
 	}
 
 	for _, document := range s.documents {
@@ -212,21 +290,32 @@ func (cr *converter) indexBase(service *yaml.Node, s *source, dir string) {
 }
 
 // readReferencedFile returns the file that a value of include or extends names, or nil.
-func (cr *converter) readReferencedFile(path *yaml.Node, dir string) (s *source, isNew bool) {
-	name := joinPath(dir, cr.variables.expand(path.Value))
-	if s := cr.lines.sourceOf(name); s != nil || path.Kind != yaml.ScalarNode || len(cr.lines.sources) >= maxSources {
-		return s, false
+func (cr *converter) readReferencedFile(path *yaml.Node, dir string) *source {
+	if path.Kind != yaml.ScalarNode || cr.work.exceeded {
+		return nil
 	}
+
+	name := joinPath(dir, cr.variables.expand(path.Value))
+	if s := cr.lines.sourceOf(name); s != nil {
+		return s
+	}
+	if len(cr.lines.sources) >= maxSources {
+		cr.exceedLimitAt(path.Line, fmt.Sprintf("the project has more than %d Compose files: merge some", maxSources))
+		return nil
+	}
+
 	content, err := readTextFile(name)
 	switch {
+	case err == nil && cr.addWork(path.Line, specfile.Size{Bytes: len(content)}):
+		return cr.addSource(File{name, content})
 	case err == nil:
-		return cr.addSource(File{name, content}), true
+		return nil
 	case strings.Contains(path.Value, "://") || strings.HasPrefix(path.Value, "git@"):
 		cr.addLoadError(path.Line, "remote Compose files are not supported: download the file and give its path")
-	case !strings.Contains(path.Value, "$"): // an included project may have variables of its own
+	case !strings.Contains(path.Value, "$") || exists(name): // the parser reports a variable that is not set
 		cr.addLoadError(path.Line, err.Error())
 	}
-	return nil, false
+	return nil
 }
 
 // readTextFile reads a regular file of limited size.
