@@ -27,6 +27,10 @@ func FindTextFault(content []byte, documents []*yaml.Node, parseErr error) (line
 		return documents[0].Line, kubernetesFault
 	}
 	if parseErr != nil {
+		// The YAML parser has a higher limit of its own, and its errors have no types.
+		if f := syntaxFault("", parseErr); strings.Contains(f.Text, "exceeded max depth") {
+			return max(1, f.Line), tooDeep
+		}
 		if line, text := findFlowVariable(content); line > 0 {
 			return line, text
 		}

@@ -35,7 +35,10 @@ func (cr *converter) resolveEnvironment() {
 		}
 
 		s.Environment = values.ToMappingWithEquals().OverrideBy(s.Environment)
-		cr.checkServiceSize(s)
+		if n := len(s.Environment); n > specfile.MaxEntries { // env_file, extends and merge keys add entries
+			cr.exceedLimitAt(cr.lines.lineOf("services", name),
+				fmt.Sprintf("services.%s: has %d variables; at most %d are allowed", name, n, specfile.MaxEntries))
+		}
 		if cr.gaveUp() {
 			return
 		}
@@ -52,6 +55,10 @@ func (cr *converter) resolveEnvironment() {
 			}
 		}
 		cr.project.Services[name] = s
+	}
+
+	for _, name := range cr.project.ServiceNames() {
+		cr.checkServiceSize(cr.project.Services[name])
 	}
 
 	for _, config := range cr.project.Configs {
@@ -82,7 +89,11 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 		}
 
 		if at := []string{"services", s.Name, "env_file", strconv.Itoa(i)}; !cr.faultyLines[cr.lines.lineOf(at...)] {
-			cr.addError(err.Error()+": create it, or set required: false", at...)
+			text := err.Error()
+			if !isFile(envFile.Path) {
+				text += ": create it, or set required: false"
+			}
+			cr.addError(text, at...)
 		}
 
 		return

@@ -206,7 +206,7 @@ func countChains(services map[string]any, name string, known map[string]int) int
 }
 
 // checkServiceSize refuses a service that is far too large for a spec, before its texts are searched for secrets and
-// addresses. env_file, extends and merge keys may have added to it since the files were checked.
+// addresses.
 func (cr *converter) checkServiceSize(s types.ServiceConfig) {
 	bytes := 0
 	for _, text := range slices.Concat(s.Command, s.Entrypoint) {
@@ -218,15 +218,10 @@ func (cr *converter) checkServiceSize(s types.ServiceConfig) {
 		}
 	}
 
-	line := cr.lines.lineOf("services", s.Name)
-	count := len(s.Environment)
-	switch {
-	case count > specfile.MaxEntries:
-		cr.exceedLimitAt(line, fmt.Sprintf("services.%s: has %d variables; at most %d are allowed",
-			s.Name, count, specfile.MaxEntries))
-	case bytes > maxServiceText:
-		cr.exceedLimitAt(line, fmt.Sprintf("services.%s: its variables, labels and command have %d KiB, and a spec can "+
-			"have at most %d KiB: move them into a mounted file", s.Name, bytes>>10, fsm.MaxCommand>>10))
+	if bytes > maxServiceText {
+		cr.exceedLimitAt(cr.lines.lineOf("services", s.Name), fmt.Sprintf("services.%s: its variables, labels and command "+
+			"have %d KiB, and a spec can have at most %d KiB: move them into a mounted file",
+			s.Name, bytes>>10, fsm.MaxCommand>>10))
 	}
 }
 

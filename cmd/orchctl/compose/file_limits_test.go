@@ -27,6 +27,7 @@ func oversizedTexts() map[string][2]string {
 		"doubling merges":      {"x-0: &a0 {A: b}\n" + repeatf(30, "x-%[1]d: &a%[1]d {<<: [*a%[2]d, *a%[2]d, *a%[2]d]}\n") + oneService, entries},
 		"many aliases":         {"x-0: &a x\nx-1: [" + strings.Repeat("*a,", 9000) + "]\n" + oneService, "more than 5000 aliases"},
 		"deep mappings":        {oneService + "    labels: " + strings.Repeat("{a: ", 9000) + strings.Repeat("}", 9000), "nested more than 32 deep"},
+		"deep lists":           {oneService + "    command: " + strings.Repeat("[", 20_000), "nested more than 32 deep"},
 		"deep aliases":         {"x-0: &a0 [x]\n" + repeatf(100, "x-%[1]d: &a%[1]d [*a%[2]d]\n") + oneService, "nested more than 32 deep"},
 		"deep defaults":        {oneService + "    user: " + deepDefaults, "more than 250 variables"},
 		"long defaults":        {oneService + "    user: " + strings.Repeat("${A:-}", 200) + strings.Repeat("x", 900_000), text},

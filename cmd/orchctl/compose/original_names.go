@@ -93,7 +93,7 @@ func (cr *converter) givenProjectName() string {
 type VolumeOrigin struct {
 	Service string // the name in Project.Specs
 	Target  string
-	// Identity differs between mounts that share no data under Compose.
+	// Identity differs between mounts that share no data under Compose. For a volume, it is Docker's name.
 	Identity string
 	// Original and Key are those of an fsm.OriginalName.
 	Original, Key string

@@ -101,6 +101,15 @@ func findDockerVolume(inDocker []string, file specFile, spec fsm.Spec, volume st
 			inFile = key
 		}
 	}
+
+	// Several of Docker's volumes may have the same name in the cluster, so the exact name comes first.
+	mount, _ := spec.Volume(volume)
+	for _, o := range file.volumeOrigins {
+		if o.Service == spec.NameInFile() && o.Target == mount.Target && slices.Contains(inDocker, o.Identity) {
+			return o.Identity
+		}
+	}
+
 	dashes := strings.NewReplacer("_", "-", ".", "-") // as in the conversion of the file
 	for _, name := range inDocker {
 		key, inProject := strings.CutPrefix(name, spec.Project+"_")
