@@ -73,7 +73,8 @@ func checkEntries(file string, n *yaml.Node, name string, depth int) Error {
 }
 
 // TooManyServices is the fault of files that exceed MaxServices.
-var TooManyServices = fmt.Sprintf("there are more than %d services, which no cluster can run: define fewer", MaxServices)
+var TooManyServices = fmt.Sprintf("there are more than %d services, which no cluster can run: define fewer",
+	MaxServices)
 
 var tooDeep = fmt.Sprintf("mappings and lists are nested more than %d deep: use fewer levels", MaxDepth)
 
@@ -117,7 +118,8 @@ func (s *Sizes) measure(n *yaml.Node) (size nodeSize, fault *Fault) {
 	if n.Kind == yaml.AliasNode {
 		s.aliases++
 		if s.aliases > maxAliases {
-			return size, &Fault{Line: n.Line, Text: fmt.Sprintf("the file has more than %d aliases: use fewer", maxAliases)}
+			return size, &Fault{Line: n.Line,
+				Text: fmt.Sprintf("the file has more than %d aliases: use fewer", maxAliases)}
 		}
 		return s.known[n.Alias], nil // an anchor comes before its aliases
 	}

@@ -126,9 +126,10 @@ func (cr *converter) addServiceWork(service *yaml.Node) {
 	}
 
 	line, seen := service.Line, []*yaml.Node{}
-	for ; service != nil && !slices.Contains(seen, service); service = cr.lines.bases[cr.lines.child(service, "extends")] {
+	for service != nil && !slices.Contains(seen, service) { // the parser reports a cycle
 		if len(seen) > specfile.MaxDepth {
-			cr.exceedLimitAt(line, fmt.Sprintf("extends is nested more than %d deep: extend the base directly", specfile.MaxDepth))
+			cr.exceedLimitAt(line, fmt.Sprintf("extends is nested more than %d deep: extend the base directly",
+				specfile.MaxDepth))
 			return
 		}
 		if len(seen) > 0 {
@@ -136,9 +137,10 @@ func (cr *converter) addServiceWork(service *yaml.Node) {
 		}
 
 		// The parser copies all services of the file that has the base.
-		cr.addWork(line, specfile.Size{Entries: cr.lines.baseFileEntries[cr.lines.child(service, "extends")] / copiesPerEntry})
+		extends := cr.lines.child(service, "extends")
+		cr.addWork(line, specfile.Size{Entries: cr.lines.baseFileEntries[extends] / copiesPerEntry})
 		cr.addPortsWork(cr.lines.child(service, "ports"))
-		seen = append(seen, service) // the parser reports a cycle
+		seen, service = append(seen, service), cr.lines.bases[extends]
 	}
 }
 
@@ -153,8 +155,8 @@ func (cr *converter) addPortsWork(ports *yaml.Node) {
 
 		cr.work.ports += int(last - first + 1)
 		if cr.work.ports > maxPorts {
-			cr.exceedLimitAt(item.Line, fmt.Sprintf("ports: the project has more than %d ports, and a service can publish "+
-				"at most %d: use smaller ranges", maxPorts, maxMappings))
+			cr.exceedLimitAt(item.Line, fmt.Sprintf("ports: the project has more than %d ports, and a service "+
+				"can publish at most %d: use smaller ranges", maxPorts, maxMappings))
 		}
 	}
 }
@@ -170,8 +172,9 @@ func (cr *converter) checkModel(model map[string]any) error {
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		total += countChains(services, name, chains)
 		if total > maxDependencyChains {
-			cr.exceedLimitAt(cr.lines.lineOf("services", name, "depends_on"), fmt.Sprintf("depends_on: the services form more "+
-				"than %d chains of dependencies: leave out those that follow from others", maxDependencyChains))
+			cr.exceedLimitAt(cr.lines.lineOf("services", name, "depends_on"),
+				fmt.Sprintf("depends_on: the services form more than %d chains of dependencies: "+
+					"leave out those that follow from others", maxDependencyChains))
 		}
 		if cr.work.exceeded {
 			return errReported
@@ -219,8 +222,8 @@ func (cr *converter) checkServiceSize(s types.ServiceConfig) {
 	}
 
 	if bytes > maxServiceText {
-		cr.exceedLimitAt(cr.lines.lineOf("services", s.Name), fmt.Sprintf("services.%s: its variables, labels and command "+
-			"have %d KiB, and a spec can have at most %d KiB: move them into a mounted file",
+		cr.exceedLimitAt(cr.lines.lineOf("services", s.Name), fmt.Sprintf("services.%s: its variables, labels and "+
+			"command have %d KiB, and a spec can have at most %d KiB: move them into a mounted file",
 			s.Name, bytes>>10, fsm.MaxCommand>>10))
 	}
 }

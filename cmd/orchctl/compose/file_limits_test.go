@@ -22,21 +22,29 @@ func oversizedTexts() map[string][2]string {
 	const entries, text = "more than 200000 entries", "more than 16 MiB of text"
 	large := "x-0: &a\n  image: x\n  environment:\n" + repeatf(2000, "    V%[1]d: x\n")
 	return map[string][2]string{
-		"aliases of a text":    {"x-0: &a " + strings.Repeat("x", 900_000) + "\n" + oneService + "    command: [" + strings.Repeat("*a,", 900) + "]", text},
+		"aliases of a text": {
+			"x-0: &a " + strings.Repeat("x", 900_000) + "\n" + oneService + "    command: [" + strings.Repeat("*a,", 900) + "]", text},
 		"aliases of a service": {large + "services:\n" + repeatf(900, "  s%[1]d: *a\n"), entries},
-		"doubling merges":      {"x-0: &a0 {A: b}\n" + repeatf(30, "x-%[1]d: &a%[1]d {<<: [*a%[2]d, *a%[2]d, *a%[2]d]}\n") + oneService, entries},
-		"many aliases":         {"x-0: &a x\nx-1: [" + strings.Repeat("*a,", 9000) + "]\n" + oneService, "more than 5000 aliases"},
-		"deep mappings":        {oneService + "    labels: " + strings.Repeat("{a: ", 9000) + strings.Repeat("}", 9000), "nested more than 32 deep"},
-		"deep lists":           {oneService + "    command: " + strings.Repeat("[", 20_000), "nested more than 32 deep"},
-		"deep aliases":         {"x-0: &a0 [x]\n" + repeatf(100, "x-%[1]d: &a%[1]d [*a%[2]d]\n") + oneService, "nested more than 32 deep"},
-		"deep defaults":        {oneService + "    user: " + deepDefaults, "more than 250 variables"},
-		"long defaults":        {oneService + "    user: " + strings.Repeat("${A:-}", 200) + strings.Repeat("x", 900_000), text},
-		"deep extends":         {oneService + repeatf(900, "  s%[1]d: {extends: s%[2]d}\n"), "extends is nested more than 32 deep"},
-		"wide extends":         {large + "services:\n  s0: *a\n" + repeatf(900, "  s%[1]d: {extends: s0}\n"), entries},
-		"many services":        {oneService + repeatf(9000, "  s%[1]d: {image: x}\n"), "more than 1000 services"},
-		"port ranges":          {oneService + "    ports: [" + strings.Repeat("'1-${LAST:-65535}/tcp',", 100) + "]", "more than 20000 ports"},
-		"many documents":       {oneService + strings.Repeat("---\n{}\n", 9000), "more than 100 documents"},
-		"many resets":          {oneService + "    labels:\n" + repeatf(9000, "      a%[1]d: !reset x\n"), entries},
+		"doubling merges": {
+			"x-0: &a0 {A: b}\n" + repeatf(30, "x-%[1]d: &a%[1]d {<<: [*a%[2]d, *a%[2]d, *a%[2]d]}\n") + oneService, entries},
+		"many aliases": {
+			"x-0: &a x\nx-1: [" + strings.Repeat("*a,", 9000) + "]\n" + oneService, "more than 5000 aliases"},
+		"deep mappings": {
+			oneService + "    labels: " + strings.Repeat("{a: ", 9000) + strings.Repeat("}", 9000), "nested more than 32 deep"},
+		"deep lists": {oneService + "    command: " + strings.Repeat("[", 20_000), "nested more than 32 deep"},
+		"deep aliases": {
+			"x-0: &a0 [x]\n" + repeatf(100, "x-%[1]d: &a%[1]d [*a%[2]d]\n") + oneService, "nested more than 32 deep"},
+		"deep defaults": {oneService + "    user: " + deepDefaults, "more than 250 variables"},
+		"long defaults": {
+			oneService + "    user: " + strings.Repeat("${A:-}", 200) + strings.Repeat("x", 900_000), text},
+		"deep extends": {
+			oneService + repeatf(900, "  s%[1]d: {extends: s%[2]d}\n"), "extends is nested more than 32 deep"},
+		"wide extends":  {large + "services:\n  s0: *a\n" + repeatf(900, "  s%[1]d: {extends: s0}\n"), entries},
+		"many services": {oneService + repeatf(9000, "  s%[1]d: {image: x}\n"), "more than 1000 services"},
+		"port ranges": {
+			oneService + "    ports: [" + strings.Repeat("'1-${LAST:-65535}/tcp',", 100) + "]", "more than 20000 ports"},
+		"many documents": {oneService + strings.Repeat("---\n{}\n", 9000), "more than 100 documents"},
+		"many resets":    {oneService + "    labels:\n" + repeatf(9000, "      a%[1]d: !reset x\n"), entries},
 	}
 }
 
@@ -93,18 +101,25 @@ func TestOversizedProjectIsRefused(t *testing.T) {
 		"deep includes":     {deep, "include is nested more than 32 deep"},
 		"doubling includes": {doubling, entries},
 		"dependencies":      {map[string]string{"compose.yaml": dependencies}, "more than 1000000 chains"},
-		"large include": {map[string]string{"compose.yaml": "include: ['${A:-a}.yaml']", "a.yaml": strings.Repeat("#", 2<<20)},
+		"large include": {
+			map[string]string{"compose.yaml": "include: ['${A:-a}.yaml']", "a.yaml": strings.Repeat("#", 2<<20)},
 			"longer than 1048576 bytes"},
-		"env file in many services": {map[string]string{"compose.yaml": oneService + repeatf(300, "  s%[1]d: {image: x, env_file: e}\n"),
-			"e": variables}, entries},
-		"comments in many services": {map[string]string{"compose.yaml": oneService + repeatf(300, "  s%[1]d: {image: x, env_file: e}\n"),
-			"e": strings.Repeat("#", 900_000)}, "more than 16 MiB"},
-		"passed variable": {map[string]string{"compose.yaml": oneService + repeatf(300, "  s%[1]d: {image: x, environment: [A]}\n"),
-			".env": "A='" + strings.Repeat("x", 200_000) + "'"}, "more than 16 MiB"},
-		"large service": {map[string]string{"compose.yaml": oneService + "    command: [" + strings.Repeat("x", 900_000) + "]"},
+		"env file in many services": {
+			map[string]string{"compose.yaml": oneService + repeatf(300, "  s%[1]d: {image: x, env_file: e}\n"),
+				"e": variables}, entries},
+		"comments in many services": {
+			map[string]string{"compose.yaml": oneService + repeatf(300, "  s%[1]d: {image: x, env_file: e}\n"),
+				"e": strings.Repeat("#", 900_000)}, "more than 16 MiB"},
+		"passed variable": {
+			map[string]string{"compose.yaml": oneService + repeatf(300, "  s%[1]d: {image: x, environment: [A]}\n"),
+				".env": "A='" + strings.Repeat("x", 200_000) + "'"}, "more than 16 MiB"},
+		"large service": {
+			map[string]string{"compose.yaml": oneService + "    command: [" + strings.Repeat("x", 900_000) + "]"},
 			"a spec can have at most 64 KiB"},
-		"defaults in .env": {map[string]string{"compose.yaml": oneService, ".env": "A=" + deepDefaults}, "more than 250 variables"},
-		"defaults in env_file": {map[string]string{"compose.yaml": oneService + "    env_file: e", "e": "A=" + deepDefaults},
+		"defaults in .env": {
+			map[string]string{"compose.yaml": oneService, ".env": "A=" + deepDefaults}, "more than 250 variables"},
+		"defaults in env_file": {
+			map[string]string{"compose.yaml": oneService + "    env_file: e", "e": "A=" + deepDefaults},
 			"more than 250 variables"},
 		"label_file": {map[string]string{"compose.yaml": oneService + "    label_file: e", "e": exponentialEnvFile()},
 			"cannot expand variable A4"},

@@ -153,8 +153,10 @@ func (cr *converter) checkSkippedNames() {
 		}
 
 		n := cr.network[i]
-		runsAsSkipped := slices.Contains(n.running.Aliases, strings.ToLower(skipped)) ||
-			(skipped == name && !slices.Contains(n.running.Aliases, strings.ToLower(n.Name)) && !strings.EqualFold(n.Name, name))
+		runsAsSkipped := slices.Contains(n.running.Aliases, strings.ToLower(skipped))
+		if skipped == name { // that name needs no alias, unlike the other
+			runsAsSkipped = !slices.Contains(n.running.Aliases, strings.ToLower(n.Name)) && !strings.EqualFold(n.Name, name)
+		}
 		if n.running.Name == "" || runsAsSkipped {
 			cr.refuseSameName(n, skipped)
 		}
@@ -162,6 +164,6 @@ func (cr *converter) checkSkippedNames() {
 }
 
 func (cr *converter) refuseSameName(n *serviceNetwork, other string) {
-	cr.addError(fmt.Sprintf("its name in the cluster would be %s, like that of %s; rename one, or set x-orch: {name: …}",
-		n.name, cr.place("services", other)), n.at()...)
+	cr.addError(fmt.Sprintf("its name in the cluster would be %s, like that of %s; "+
+		"rename one, or set x-orch: {name: …}", n.name, cr.place("services", other)), n.at()...)
 }

@@ -57,8 +57,8 @@ func (s *source) currentContent() ([]byte, error) {
 
 // readSources indexes the given files, and those that they include or extend.
 func (cr *converter) readSources() {
-	cr.lines = lineIndex{directories: map[*yaml.Node]string{}, bases: map[*yaml.Node]*yaml.Node{}, indexes: map[*yaml.Node]keyIndex{},
-		baseFileEntries: map[*yaml.Node]int{}}
+	cr.lines = lineIndex{directories: map[*yaml.Node]string{}, bases: map[*yaml.Node]*yaml.Node{},
+		indexes: map[*yaml.Node]keyIndex{}, baseFileEntries: map[*yaml.Node]int{}}
 	cr.work.included = map[string]int{}
 	for _, f := range cr.input.Files {
 		cr.addSource(f)
@@ -95,7 +95,8 @@ func (cr *converter) addSource(f File) *source {
 	}
 
 	if len(documents) > maxDocuments {
-		cr.addLoadError(s.offset+documents[maxDocuments].Line, fmt.Sprintf("the file has more than %d documents: merge them", maxDocuments))
+		cr.addLoadError(s.offset+documents[maxDocuments].Line,
+			fmt.Sprintf("the file has more than %d documents: merge them", maxDocuments))
 		return s
 	}
 
@@ -185,7 +186,8 @@ func (cr *converter) addToProject(s *source, dir string, depth int) {
 // addInclude adds the files of one entry of include.
 func (cr *converter) addInclude(entry *yaml.Node, dir string, depth int) {
 	if depth > specfile.MaxDepth {
-		cr.exceedLimitAt(entry.Line, fmt.Sprintf("include is nested more than %d deep: include the files directly", specfile.MaxDepth))
+		cr.exceedLimitAt(entry.Line, fmt.Sprintf("include is nested more than %d deep: include the files directly",
+			specfile.MaxDepth))
 	}
 
 	paths := []*yaml.Node{entry}

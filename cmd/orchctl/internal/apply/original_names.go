@@ -220,7 +220,7 @@ func (m volumeMount) means(r fsm.OriginalName) bool {
 
 // isRunning reports whether a service already has the data of what m is in the file.
 func isRunning(m volumeMount, mounts []volumeMount) bool {
-	return slices.ContainsFunc(mounts, func(other volumeMount) bool { return other.running && other.Identity == m.Identity })
+	return slices.ContainsFunc(mounts, func(o volumeMount) bool { return o.running && o.Identity == m.Identity })
 }
 
 func (c *originChecker) volumeRecords(project, volume string) []fsm.OriginalName {
@@ -277,9 +277,6 @@ func (c *originChecker) mayBeMergedInParent(m volumeMount, parent api.ProjectInf
 	})
 }
 
-// maxOriginalsPerRequest keeps a command below its size limit, even with the longest names.
-const maxOriginalsPerRequest = 50
-
 // recordOriginalNames stores the original names that the project lacks.
 func (a *applier) recordOriginalNames(ctx context.Context, project string) error {
 	stored, wanted := a.projects.find(project).OriginalNames, a.projects.originals[project]
@@ -290,23 +287,5 @@ func (a *applier) recordOriginalNames(ctx context.Context, project string) error
 		return len(all) == len(recordsOf(stored, o.Kind, o.Name)) && !slices.ContainsFunc(all, isMissing)
 	}
 
-	// A request replaces all originals of a name, so those of one name go together.
-	var batch []fsm.OriginalName
-	for i, o := range wanted {
-		if !isStored(o) {
-			batch = append(batch, o)
-		}
-
-		isLast := i == len(wanted)-1
-		isFull := !isLast && len(batch) >= maxOriginalsPerRequest && wanted[i+1].Name != o.Name
-		if len(batch) > 0 && (isLast || isFull) {
-			_, err := a.client.DefineNames(ctx, project, api.ProjectNames{Originals: batch})
-			if err != nil && !errors.Is(err, fsm.ErrLimit) { // a project without room can still be updated
-				return err
-			}
-			batch = nil
-		}
-	}
-
-	return nil
+	return selection.RecordOriginalNames(ctx, a.client, project, slices.DeleteFunc(slices.Clone(wanted), isStored))
 }

@@ -44,7 +44,9 @@ func checkOutline(file compose.Outline, all []api.ProjectInfo) error {
 	}
 
 	project := all[i]
-	resembles := slices.ContainsFunc(project.Services, func(s api.ProjectService) bool { return file.Services[s.NameInFile] != "" })
+	resembles := slices.ContainsFunc(project.Services, func(s api.ProjectService) bool {
+		return file.Services[s.NameInFile] != ""
+	})
 	if len(project.Services) == 0 {
 		resembles = slices.ContainsFunc(project.Volumes, func(v api.ProjectVolume) bool {
 			return file.Volumes[v.NameInFile] != "" || generatedSuffixRE.MatchString(v.NameInFile)

@@ -122,6 +122,9 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 		if err == nil { // this also creates an open project
 			_, err = c.DefineNames(ctx, p.Name, names)
 		}
+		if err == nil && len(now.OriginalNames) == 0 && r.cluster.AtLevel() >= fsm.SafeDefaultsLevel {
+			err = selection.RecordOriginalNames(ctx, c, p.Name, p.OriginalNames)
+		}
 		if s := p.Settings; err == nil && !s.Equal(now.Settings) {
 			hosts, ports := append([]string{}, s.Hosts...), append([]int{}, s.Ports...) // null would keep the current ones
 			change := api.ProjectChange{Hosts: &hosts, Ports: &ports, CallAll: &s.CallAll,
