@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/go-connections/nat"
 	"gopkg.in/yaml.v3"
 
+	"orch/agent/bundles"
 	"orch/agent/specfile"
 	"orch/fsm"
 )
@@ -27,6 +30,8 @@ const (
 	maxPorts = 20_000
 	// maxServiceText is so far above the limit of a spec that x-orch would not bring a service below that.
 	maxServiceText = 4 * fsm.MaxCommand
+	// maxFileObjectBytes limits the files of configs and secrets, counted once for each use.
+	maxFileObjectBytes = 4 * bundles.MaxSize
 	// maxParsedEntries limits how much is parsed again to find further faults.
 	maxParsedEntries = 50_000
 )
@@ -225,6 +230,34 @@ func (cr *converter) checkServiceSize(s types.ServiceConfig) {
 		cr.exceedLimitAt(cr.lines.lineOf("services", s.Name), fmt.Sprintf("services.%s: its variables, labels and "+
 			"command have %d KiB, and a spec can have at most %d KiB: move them into a mounted file",
 			s.Name, bytes>>10, fsm.MaxCommand>>10))
+	}
+}
+
+// checkFileObjects refuses configs and secrets by their sizes, before any is read. Each use is read by itself.
+func (cr *converter) checkFileObjects() {
+	var total int64
+	check := func(file string, at ...string) {
+		info, err := os.Stat(file)
+		if err != nil { // the conversion reports that
+			return
+		}
+
+		total += info.Size()
+		if info.Size() > bundles.MaxSize {
+			cr.exceedLimitAt(cr.lines.lineOf(at...), dottedPath(at)+": "+describePackError(file, bundles.ErrTooLarge))
+		} else if total > maxFileObjectBytes {
+			cr.exceedLimitAt(cr.lines.lineOf(at...), fmt.Sprintf("%s: the configs and secrets of all services have more "+
+				"than %d MiB: put the large ones into the image", dottedPath(at), maxFileObjectBytes>>20))
+		}
+	}
+
+	for _, name := range cr.project.ServiceNames() {
+		for i, c := range cr.project.Services[name].Configs {
+			check(cr.project.Configs[c.Source].File, "services", name, "configs", strconv.Itoa(i))
+		}
+		for i, c := range cr.project.Services[name].Secrets {
+			check(cr.project.Secrets[c.Source].File, "services", name, "secrets", strconv.Itoa(i))
+		}
 	}
 }
 

@@ -1,7 +1,10 @@
 package compose
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -125,6 +128,22 @@ func TestOversizedProjectIsRefused(t *testing.T) {
 			"cannot expand variable A4"},
 	} {
 		t.Run(name, func(t *testing.T) { wantLimit(t, c.files, c.want) })
+	}
+}
+
+func TestLargeConfigsAreRefusedByTheirSize(t *testing.T) {
+	for size, want := range map[int64]string{
+		100 << 20: "is larger than 64 MiB",
+		60 << 20:  "services.s0.configs[4]: the configs and secrets of all services have more than 256 MiB",
+	} {
+		file := filepath.Join(t.TempDir(), "large")
+		if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Truncate(file, size)); err != nil {
+			t.Fatal(err)
+		}
+
+		uses := repeatf(100, "{source: c, target: /c%[1]d},")
+		content := oneService + "    configs: [" + uses + "]\nconfigs: {c: {file: " + file + "}}"
+		wantLimit(t, map[string]string{"compose.yaml": content}, want)
 	}
 }
 

@@ -51,6 +51,7 @@ func (cr *converter) load(ctx context.Context) bool {
 			}
 		}
 		if cr.project != nil {
+			cr.checkFileObjects()
 			cr.resolveEnvironment()
 		}
 	})
