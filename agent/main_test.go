@@ -15,7 +15,8 @@ const watchdogArg = "watchdog"
 
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == testutil.RecordedSite {
-		testutil.ServeRecordedSite()
+		fmt.Fprintln(os.Stderr, testutil.ServeRecordedSite())
+		os.Exit(1)
 	}
 	if len(os.Args) != 2 || os.Args[1] != watchdogArg {
 		os.Exit(testutil.RunWithLeakCheck(m))

@@ -25,14 +25,18 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: record-release COMMIT")
 		os.Exit(2)
 	}
-	if os.Args[1] == testutil.RecordedSite {
-		testutil.ServeRecordedSite()
-	}
 
-	if err := record(os.Args[1]); err != nil {
+	if err := run(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "record-release:", err)
 		os.Exit(1)
 	}
+}
+
+func run(arg string) error {
+	if arg == testutil.RecordedSite { // a node starts this program as its container
+		return testutil.ServeRecordedSite()
+	}
+	return record(arg)
 }
 
 func record(commit string) (err error) {

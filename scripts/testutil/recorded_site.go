@@ -11,9 +11,9 @@ import (
 // RecordedSite is the image and the only argument of the services in the recorded data directories of releases.
 const RecordedSite = "site"
 
-// ServeRecordedSite serves as such a service on the process engine, and never returns. It responds with the
+// ServeRecordedSite serves as such a service on the process engine, until it fails. It responds with the
 // variables VERSION and PASSWORD, and with the file in its volume that PUT has written.
-func ServeRecordedSite() {
+func ServeRecordedSite() error {
 	file := filepath.Join(os.Getenv("DATA"), "photo")
 	http.HandleFunc("PUT /", func(w http.ResponseWriter, r *http.Request) {
 		content, err := io.ReadAll(r.Body)
@@ -29,6 +29,5 @@ func ServeRecordedSite() {
 		fmt.Fprintf(w, "%s %s %s", os.Getenv("VERSION"), os.Getenv("PASSWORD"), content)
 	})
 
-	fmt.Fprintln(os.Stderr, http.ListenAndServe(os.Getenv("ACTS_LISTEN"), nil))
-	os.Exit(1)
+	return http.ListenAndServe(os.Getenv("ACTS_LISTEN"), nil)
 }
