@@ -114,7 +114,7 @@ func (s *Server) awaitServing(ctx context.Context, v *fsm.State) servingReports 
 	defer tick.Stop()
 
 	for {
-		reports := s.collectServing(ctx, v, v.Applied)
+		reports := s.collectServing(ctx, v, v.Changed) // a proxy gets no table for later entries, such as turns
 		if reports.isSettled || time.Now().After(deadline) {
 			return reports
 		}

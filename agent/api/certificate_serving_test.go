@@ -12,7 +12,7 @@ import (
 )
 
 func stateWithNodes(ids ...string) *fsm.State {
-	v := &fsm.State{Applied: 7}
+	v := &fsm.State{Changed: 7, Applied: 20} // the later entries are turns, for which no proxy gets a table
 	for _, id := range ids {
 		v.Nodes = append(v.Nodes, fsm.Node{ID: id, Status: fsm.NodeAlive})
 	}
