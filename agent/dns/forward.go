@@ -15,8 +15,8 @@ const (
 	// nextResolverDelay is how long a resolver may be silent before the next one is queried too.
 	nextResolverDelay = 2 * time.Second
 	// nameErrorDelay is how long NXDOMAIN waits for an earlier resolver, which may know private names.
-	// Docker waits as long for each resolver, and most clients give up after five seconds.
-	nameErrorDelay = 4 * time.Second
+	// The queries of an isolated project come through Docker's resolver, which gives up after four seconds.
+	nameErrorDelay = 3800 * time.Millisecond
 	// maxForwarded limits the queries for which one server waits, because each holds sockets.
 	maxForwarded = 1024
 )

@@ -188,6 +188,8 @@ func TestSlowAndFailingResolvers(t *testing.T) {
 	const (
 		none   = -1
 		second = time.Second
+
+		beforeDockerGivesUp = 3800 * time.Millisecond
 	)
 	good, unknown := resolver{0, dns.RcodeSuccess}, resolver{0, dns.RcodeNameError}
 	silent, down := resolver{time.Hour, none}, resolver{0, none}
@@ -209,7 +211,7 @@ func TestSlowAndFailingResolvers(t *testing.T) {
 		"only the slow one knows it":    {[]resolver{slow, unknown, unknown}, 0, slow.delay},
 		"silent, then good":             {[]resolver{silent, good}, 1, 2 * second},
 		"two silent, then good":         {[]resolver{silent, silent, good}, 2, 4 * second},
-		"silent, then no such name":     {[]resolver{silent, unknown, good}, 1, 4 * second},
+		"silent, then no such name":     {[]resolver{silent, unknown, good}, 1, beforeDockerGivesUp},
 		"down, then no such name":       {[]resolver{down, unknown}, 1, 0},
 		"failing, refusing, then good":  {[]resolver{failing, refusing, good}, 2, 0},
 		"the only reply is the refusal": {[]resolver{refusing, down}, 0, 0},
