@@ -66,10 +66,14 @@ func RollbackOfCheckpoint(h fsm.ProjectHistory, checkpoint uint64) fsm.Deploymen
 }
 
 // CompletedDataRollbacks returns the rollbacks that have restored their volumes and revisions, oldest first.
-func CompletedDataRollbacks(h fsm.ProjectHistory) []fsm.Deployment {
-	return slices.DeleteFunc(slices.Clone(settledDeployments(h)), func(d fsm.Deployment) bool {
-		return !d.RestoresData()
-	})
+// The leader calls it for every project after every log entry, so it copies no other deployment.
+func CompletedDataRollbacks(h fsm.ProjectHistory) (rollbacks []fsm.Deployment) {
+	for _, d := range settledDeployments(h) {
+		if d.RestoresData() {
+			rollbacks = append(rollbacks, d)
+		}
+	}
+	return rollbacks
 }
 
 // UnexportedRollback is a rollback with data whose specs the newest export lacks.

@@ -72,3 +72,10 @@ func TestInterimExportWaitsOnlyForTheImagesOfItsProject(t *testing.T) {
 	}
 	wantText(t, "the plan", p.report.Projects, "image wiki:1 is not in the repository")
 }
+
+func TestLookingForRollbacksAllocatesNothingWithoutOne(t *testing.T) {
+	v := &fsm.State{Histories: []fsm.ProjectHistory{{Project: "shop", Deployments: make([]fsm.Deployment, 20)}}}
+	if n := testing.AllocsPerRun(10, func() { hasRollbackSince(v, 0) }); n != 0 {
+		t.Errorf("%v allocations, want none, because the leader looks after every log entry", n)
+	}
+}
