@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -57,12 +58,17 @@ func (p *Peers) catchUp(ctx context.Context, searchEnd time.Time) error {
 
 // waitForIndex waits for the index that the leader had applied when it was asked.
 func (p *Peers) waitForIndex(ctx context.Context, index uint64, asked time.Time) error {
+	before := p.views.Store.View().Applied
 	if p.views.WaitFor(ctx, func(*fsm.State) bool { return p.views.newestIndex() >= index }) == nil {
 		p.caughtUpAt.Store(&asked)
 		return nil
 	}
 
 	p.markBehind()
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) && p.views.Store.View().Applied == before {
+		p.logStalled.Store(true) // a log that is only slow needs no further load
+	}
+
 	return fmt.Errorf("%w: node %s is still catching up with the cluster (at log index %d of %d): "+
 		"try again in a few seconds, or use another node", api.ErrNotReady, p.views.Self, p.views.newestIndex(), index)
 }

@@ -33,6 +33,8 @@ type Peers struct {
 	behindAt atomic.Pointer[time.Time]
 	// caughtUpAt is when this node last had the leader's state. It is nil after a start, and while it is behind.
 	caughtUpAt atomic.Pointer[time.Time]
+	// logStalled asks the stateRelay for the leader's state, because a request has waited for the log in vain.
+	logStalled atomic.Bool
 
 	mu      sync.Mutex
 	clients map[string]*api.Client // by API address

@@ -19,7 +19,8 @@ import (
 // A node whose disk is not writable, or whose Raft port is blocked, receives no log entries. It
 // still proxies requests and owns containers, and with an old state it would route to containers
 // that should stop and never stop them. So it fetches the state from the leader's API and uses that
-// until its log has caught up.
+// until its log has caught up. So does a node that hears the leader but gets no entries, as when a
+// snapshot does not fit on its disk. It would otherwise refuse even 'orchctl status' as not ready.
 
 // relayedState is a state that was fetched from a leader.
 type relayedState struct {
@@ -59,12 +60,13 @@ func (r *stateRelay) run(ctx context.Context) error {
 
 		next := time.Now().Add(relayInterval)
 		applied := r.views.Store.View().Applied
+		stalled := r.peers.logStalled.Swap(false)
 		switch since, old := r.views.Raft.LeaderlessSince(), r.views.relayed.Load(); {
 		case since.IsZero() && old != nil && applied >= old.view.Applied:
 			if r.views.relayed.CompareAndSwap(old, nil) {
 				r.log.Info("the log has caught up; no longer fetching the state from the leader", "index", applied)
 			}
-		case old != nil, !since.IsZero() && time.Since(since) >= RelayAfter: // also while the log catches up
+		case old != nil, stalled, !since.IsZero() && time.Since(since) >= RelayAfter: // also while the log catches up
 			r.refresh(ctx)
 		case since.IsZero(): // even if the leader fails now, no fetch is due before then
 			next = time.Now().Add(RelayAfter)
@@ -122,7 +124,8 @@ func (r *stateRelay) refresh(ctx context.Context) {
 		return // the cluster was recovered meanwhile, so the state may be obsolete
 	}
 	if old == nil {
-		r.log.Warn("no Raft contact with the leader; using the state from its API", "leader", current.leader, "index", current.view.Applied)
+		r.log.Warn("Raft delivers no entries from the leader; using the state from its API",
+			"leader", current.leader, "index", current.view.Applied)
 	}
 	if old == nil || current.view.Applied != old.view.Applied {
 		r.views.Store.Poke()
