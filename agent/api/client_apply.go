@@ -16,6 +16,8 @@ type ApplyOptions struct {
 	Why     string
 	Digest  string // the image digest from the plan
 	Stopped bool   // create a new service in the stopped state
+	// PlannedImage, from the plan, refuses an apply that would bring another image.
+	PlannedImage string
 	// StartPending, with Stopped, lets the next apply start the service if this one does not.
 	StartPending bool
 	// Shadowed is set for a restore. It accepts routes that belong to another service, which keeps
@@ -60,7 +62,8 @@ func (o ApplyOptions) query() url.Values {
 		v["own_volume"] = strings.Split(o.OwnVolumes, ",")
 	}
 
-	for name, value := range map[string]string{"digest": o.Digest, "why": o.Why, "image_key": o.ImageKey} {
+	for name, value := range map[string]string{"digest": o.Digest, "why": o.Why, "image_key": o.ImageKey,
+		"planned_image": o.PlannedImage} {
 		if value != "" {
 			v.Set(name, value)
 		}
@@ -76,7 +79,13 @@ func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
 }
 
 // Plan returns what applying a spec would do.
-func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
+func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (Plan, error) {
+	p, err := c.PlanWithImage(ctx, s, o)
+	return p.Plan, err
+}
+
+// PlanWithImage is Plan for a caller that goes on to apply the spec.
+func (c *Client) PlanWithImage(ctx context.Context, s fsm.Spec, o ApplyOptions) (p PlanWithImage, err error) {
 	notes, err := c.sendSpec(ctx, "/v1/plan", s, o, &p)
 	p.SetNotes(append(p.CodedNotes, fsm.NewNotes("key-ignored", nil, notes...)...))
 	return p, err

@@ -36,6 +36,8 @@ func complete(response any) {
 		for i := range *r {
 			completeRow(&(*r)[i])
 		}
+	case *PlanWithImage:
+		complete(&r.Plan)
 	case *Plan:
 		if r.CodedNotes == nil {
 			for part := range strings.SplitSeq(r.Note, "; ") {

@@ -114,7 +114,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
 	p.SetNotes(plan.Notes(v, spec, p, append(fsm.NewNotes("image-volume", nil, warnings...), image.notes()...)))
 	p.PlacementWarnings = s.placementWarnings(r.Context(), v, spec)
-	writeJSON(w, http.StatusOK, p)
+	writeJSON(w, http.StatusOK, PlanWithImage{p, plannedImageOf(image.Image)})
 }
 
 // apply creates or updates a service. The base parameter is the revision that the plan was based
@@ -136,7 +136,8 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		err = s.checkImageKnown(spec, image)
 	}
 	if err == nil {
-		err = checkUnchangedSpec(s.view(), spec, image)
+		v := s.view()
+		err = cmp.Or(checkUnchangedSpec(v, spec, image), checkPlannedImage(v, spec, image, r.URL.Query()))
 	}
 	if err != nil {
 		writeError(w, err)

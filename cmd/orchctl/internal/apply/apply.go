@@ -86,7 +86,7 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	} else {
 		o := a.options(specs, i)
 		o.Base = p.Base
-		o.Digest = p.Digest
+		o.Digest, o.PlannedImage = p.Digest, p.plannedImage
 		o.Stopped = startsLate(specs, plans, i)
 		o.StartPending = o.Stopped
 		o.Restart = o.Restart && p.Base != 0 // a new service has nothing to restart

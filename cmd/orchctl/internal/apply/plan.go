@@ -34,6 +34,7 @@ type Result struct {
 	TakeOver *takeover.Plan `json:"take_over,omitempty"`
 
 	nameInFile     string   // of a service that is dropped
+	plannedImage   string   // see api.PlanWithImage
 	reminders      []string // the parts of Note that are printed once
 	dataNotes      []string // the parts of Note that end the plan
 	mayBeApplied   bool     // its request has failed with an unknown outcome
@@ -97,7 +98,7 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 		if err != nil {
 			return nil, fmt.Errorf("service %s: %w", s.Name, err)
 		}
-		plans[i].Plan = p
+		plans[i].Plan, plans[i].plannedImage = p.Plan, p.PlannedImage
 	}
 
 	involvesSeveralServices := len(specs) > 1 || (len(specs) == 1 && len(specs[0].DependsOn) > 0)
@@ -112,14 +113,14 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 
 // planInFile plans the i-th service of a file. It may take port 80 from an earlier one that gives
 // it up. Each plan has its own timeout, because a node may wait for its engine in each.
-func (a *applier) planInFile(specs []fsm.Spec, i int) (api.Plan, error) {
+func (a *applier) planInFile(specs []fsm.Spec, i int) (api.PlanWithImage, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	o := a.options(specs, i)
-	p, err := a.client.Plan(ctx, specs[i], o)
+	p, err := a.client.PlanWithImage(ctx, specs[i], o)
 	if errors.Is(err, fsm.ErrRouteTaken) && i > 0 && servesPort80(specs[i]) && a.client.CheckTogether(ctx, specs) == nil {
 		o.RoutesFreed = true
-		return a.client.Plan(ctx, specs[i], o)
+		return a.client.PlanWithImage(ctx, specs[i], o)
 	}
 	return p, err
 }
