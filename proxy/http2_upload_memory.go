@@ -41,7 +41,7 @@ type meteredUpload struct {
 
 	mu       sync.Mutex
 	source   io.Reader
-	timer    *time.Timer // runs between reads
+	timer    *time.Timer // fires when a read, or the time between two, has lasted uploadWaitsAfter
 	reserved int64
 	reading  bool
 	finished bool // net/http buffers nothing more for it
@@ -51,7 +51,7 @@ type meteredUpload struct {
 func (p *Proxy) meterUpload(w http.ResponseWriter, r *http.Request) (metered *http.Request, finish func()) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	u := &meteredUpload{proxy: p, in: r, out: w, cancel: cancel, source: r.Body}
-	u.timer = time.AfterFunc(uploadWaitsAfter, u.beginWaiting)
+	u.timer = time.AfterFunc(uploadWaitsAfter, u.onDelay)
 
 	metered = r.WithContext(ctx)
 	metered.Body = u
@@ -66,7 +66,7 @@ func isLargeHTTP2Upload(r *http.Request) bool {
 func (u *meteredUpload) Read(b []byte) (int, error) {
 	u.mu.Lock()
 	u.reading = true
-	u.timer.Stop()
+	u.restartTimer()
 	source := u.source
 	u.mu.Unlock()
 
@@ -79,19 +79,27 @@ func (u *meteredUpload) Read(b []byte) (int, error) {
 	if n < len(b) { // the buffer is empty
 		u.release()
 	}
+	u.restartTimer()
+	return n, err
+}
+
+func (u *meteredUpload) restartTimer() {
 	if !u.finished {
 		u.timer.Reset(uploadWaitsAfter)
 	}
-	return n, err
 }
 
 // Close implements io.Closer.
 func (u *meteredUpload) Close() error { return u.in.Body.Close() }
 
-func (u *meteredUpload) beginWaiting() {
+func (u *meteredUpload) onDelay() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.reading || u.finished || u.reserved > 0 || u.reserve() {
+	if u.reading { // it is the client that is slow
+		u.release()
+		return
+	}
+	if u.finished || u.reserved > 0 || u.reserve() {
 		return
 	}
 

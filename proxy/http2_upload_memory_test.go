@@ -181,3 +181,19 @@ func TestSlowClientsReserveNoMemory(t *testing.T) {
 		s.wantResults(clients, "4")
 	})
 }
+
+func TestSilentUploadReleasesItsMemoryAfterThePause(t *testing.T) {
+	forEachHTTP2Path(t, func(t *testing.T, pp protocolPair) {
+		s := startUploadSite(t, pp, echoBodySize)
+		body, sender := io.Pipe()
+		defer sender.Close()
+		s.upload(body)
+		s.wantReserved(1)
+
+		s.proxy.SetTable(s.serving)
+		s.wantReserved(0)
+
+		sender.Close()
+		s.wantResults(1, "0")
+	})
+}
