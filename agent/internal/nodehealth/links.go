@@ -186,8 +186,13 @@ func sendLargeRequest(conn net.Conn, size int) error {
 	if err != nil {
 		return err
 	}
+	if response.Close { // as after the 431 of a release that allows smaller headers
+		return errPeerCloses
+	}
 	return response.Body.Close()
 }
+
+var errPeerCloses = errors.New("the peer has responded, and closes the connection")
 
 func (l *link) close() {
 	if l.conn != nil {
