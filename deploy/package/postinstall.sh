@@ -70,7 +70,10 @@ getent group orch >/dev/null || groupadd --system orch
 exit_code=0
 case "$1:$2" in
 configure: | 1: | abort-remove:*) enable_and_start ;;
-configure:*) if [ -e $units_to_enable ]; then enable_and_start; else upgrade; fi ;;
+configure:*)
+	upgrade # an orchd may be running, even if the package was removed at some time
+	if [ -e $units_to_enable ]; then enable_and_start; fi
+	;;
 abort-*) ;; # the installed release stays as it is
 *) upgrade ;;
 esac
