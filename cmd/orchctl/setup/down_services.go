@@ -26,10 +26,10 @@ func (r *runner) noteDownServices() {
 	}
 }
 
-// isBeyondNode reports whether an impairment is that of another node, or of the network. It does not hold up the
-// work on a node, because the run may be what repairs it.
+// isBeyondNode reports whether an impairment is that of another node, of the network or of a certificate. It does not
+// hold up the work on a node, because the run may be what repairs it, or what first reports it.
 func isBeyondNode(i api.Impairment, node string) bool {
-	return i.What == api.NetworkImpairment || (i.Node != "" && i.Node != node)
+	return i.What == api.NetworkImpairment || i.What == "https" || (i.Node != "" && i.Node != node)
 }
 
 // warnOfImpairments names the impairments that the run has not waited for.

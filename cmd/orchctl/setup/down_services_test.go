@@ -42,6 +42,7 @@ func TestOnlyAServiceThatWasDownBeforeDoesNotStopTheRun(t *testing.T) {
 
 		"its own engine hangs":     {status(2, api.Impairment{What: api.EngineImpairment, Node: m.nodeID()}), false},
 		"another node's disk":      {status(2, api.Impairment{What: "disk", Node: "other"}), true},
+		"a chain is incomplete":    {status(2, api.Impairment{What: "https", Subject: "shop.test/chain"}), true},
 		"its network loses a part": {status(2, api.Impairment{What: api.NetworkImpairment, Node: m.nodeID()}), true},
 	} {
 		text, _ := json.Marshal(c.status)
