@@ -135,6 +135,9 @@ func TestNodeOfEachReleaseServesItsSecretsAndVolumes(t *testing.T) {
 			}
 		})
 
+		if _, ok := recorded.Service("gallery"); !ok {
+			t.Fatalf("services = %+v, want gallery among them", recorded.Services)
+		}
 		n.timeout = 4 * testTimeout
 		for _, service := range recorded.Services {
 			route := service.Spec.Routes[0]
