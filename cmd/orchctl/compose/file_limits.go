@@ -26,8 +26,9 @@ const (
 	maxFaults = 100
 	// maxDependencyChains limits the paths through depends_on, each of which the parser follows to find a cycle.
 	maxDependencyChains = 1_000_000
-	// maxPorts limits the ports of all ranges. It leaves room for those of a media server in an inactive profile.
-	maxPorts = 20_000
+	// maxPorts limits the ports of all ranges, counted each time that the parser writes them out. It leaves room for
+	// the 16,384 of a media server in an inactive profile, also with extends and an override.
+	maxPorts = 50_000
 	// maxServiceText is so far above the limit of a spec that x-orch would not bring a service below that.
 	maxServiceText = 4 * fsm.MaxCommand
 	// maxFileObjectBytes limits the files of configs and secrets, counted once for each use.
@@ -246,8 +247,8 @@ func (cr *converter) checkFileObjects() {
 		if info.Size() > bundles.MaxSize {
 			cr.exceedLimitAt(cr.lines.lineOf(at...), dottedPath(at)+": "+describePackError(file, bundles.ErrTooLarge))
 		} else if total > maxFileObjectBytes {
-			cr.exceedLimitAt(cr.lines.lineOf(at...), fmt.Sprintf("%s: the configs and secrets of all services have more "+
-				"than %d MiB: put the large ones into the image", dottedPath(at), maxFileObjectBytes>>20))
+			cr.exceedLimitAt(cr.lines.lineOf(at...), fmt.Sprintf("%s: the configs and secrets of all services "+
+				"have more than %d MiB: put the large ones into the image", dottedPath(at), maxFileObjectBytes>>20))
 		}
 	}
 

@@ -45,7 +45,7 @@ func oversizedTexts() map[string][2]string {
 		"wide extends":  {large + "services:\n  s0: *a\n" + repeatf(900, "  s%[1]d: {extends: s0}\n"), entries},
 		"many services": {oneService + repeatf(9000, "  s%[1]d: {image: x}\n"), "more than 1000 services"},
 		"port ranges": {
-			oneService + "    ports: [" + strings.Repeat("'1-${LAST:-65535}/tcp',", 100) + "]", "more than 20000 ports"},
+			oneService + "    ports: [" + strings.Repeat("'1-${LAST:-65535}/tcp',", 100) + "]", "more than 50000 ports"},
 		"many documents": {oneService + strings.Repeat("---\n{}\n", 9000), "more than 100 documents"},
 		"many resets":    {oneService + "    labels:\n" + repeatf(9000, "      a%[1]d: !reset x\n"), entries},
 	}
@@ -170,6 +170,18 @@ func TestLargeProjectIsWithinTheLimits(t *testing.T) {
 	})
 	if len(p.Specs) != 71 {
 		t.Errorf("%d services, want 71", len(p.Specs))
+	}
+}
+
+func TestPortRangeOfAMediaServerMayBeRepeated(t *testing.T) {
+	const ports = "ports: ['49152-65535:49152-65535/udp']"
+	p := mustReadFound(t, Input{}, map[string]string{
+		"compose.yaml":          oneService + "  turn: {extends: {file: base.yaml, service: turn}, profiles: [turn]}",
+		"compose.override.yaml": "services: {turn: {" + ports + "}}",
+		"base.yaml":             "services: {turn: {image: coturn, " + ports + "}}",
+	})
+	if len(p.Specs) != 1 {
+		t.Errorf("%d services, want 1", len(p.Specs))
 	}
 }
 
