@@ -131,7 +131,7 @@ func TestAdviceImportsADockerVolume(t *testing.T) {
 
 func TestDockerVolumeIsFoundByItsComposeName(t *testing.T) {
 	clitest.NewVolumeCluster(t)
-	listDockerVolumes(t, "db_data db-data other_db_data shop_Old.data legacy_data")
+	listDockerVolumes(t, "db_data db-data other_db_data shop_db-data shop_Old.data legacy_data Absent")
 	for declaration, want := range map[string]string{
 		"": "", "{name: absent}": "", "{name: legacy_data}": "legacy_data", "{external: true}": "db_data",
 		"{name: shop_Old.data}": "shop_Old.data", "{name: legacy_data, x-orch: {scope: node}}": "",

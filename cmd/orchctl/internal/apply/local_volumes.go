@@ -3,7 +3,6 @@ package apply
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"orch/agent/api"
@@ -95,28 +94,19 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 
 // findDockerVolume returns the name under which Compose has created a volume of the cluster, or "".
 func findDockerVolume(inDocker []string, file specFile, spec fsm.Spec, volume string) string {
-	inFile := volume
-	for key, name := range spec.Separated.Volumes {
-		if name == volume {
-			inFile = key
-		}
-	}
-
-	// Several of Docker's volumes may have the same name in the cluster, so the exact name comes first.
 	mount, _ := spec.Volume(volume)
 	for _, o := range file.volumeOrigins {
-		if o.Service == spec.NameInFile() && o.Target == mount.Target && slices.Contains(inDocker, o.Identity) {
+		if o.Service != spec.NameInFile() || o.Target != mount.Target {
+			continue
+		}
+		if slices.Contains(inDocker, o.Identity) {
 			return o.Identity
 		}
-	}
 
-	dashes := strings.NewReplacer("_", "-", ".", "-") // as in the conversion of the file
-	for _, name := range inDocker {
-		key, inProject := strings.CutPrefix(name, spec.Project+"_")
-		isNamed := !file.ownsVolume(inFile) && dashes.Replace(strings.ToLower(name)) == inFile
-		isPrefixed := inProject && dashes.Replace(strings.ToLower(key)) == inFile
-		if isNamed || isPrefixed {
-			return name
+		// Compose may run the file as another project than the one that the parser was given.
+		prefixed := spec.Project + "_" + o.Original
+		if o.Created && o.Key == "" && slices.Contains(inDocker, prefixed) {
+			return prefixed
 		}
 	}
 	return ""
