@@ -233,8 +233,8 @@ func (s *Server) changeProject(r *http.Request, edit func(*fsm.PutProject)) erro
 
 func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body ProjectNames) {
 	if n := max(len(body.Names), len(body.Deletable), len(body.Volumes), len(body.Originals)); n > fsm.MaxProjectNames {
-		writeError(w, fmt.Errorf("%w: names, deletable, volumes and original_names: expected at most %d names in each, got %d",
-			fsm.ErrOutOfRange, fsm.MaxProjectNames, n))
+		writeError(w, fmt.Errorf("%w: names, deletable, volumes and original_names: "+
+			"expected at most %d names in each, got %d", fsm.ErrOutOfRange, fsm.MaxProjectNames, n))
 		return
 	}
 
@@ -250,8 +250,8 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 		}
 	}
 
-	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, Volumes: body.Volumes,
-		Originals: body.Originals, By: s.callerName(r)}
+	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable,
+		Volumes: body.Volumes, Originals: body.Originals, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}

@@ -142,8 +142,7 @@ func (cr *converter) originalVolumeName(key string) string {
 	return key
 }
 
-// checkSkippedNames refuses a service that would replace one of an inactive profile, or be replaced by it. A
-// service that already runs under its name keeps it.
+// checkSkippedNames refuses a service that would replace a running service of an inactive profile.
 func (cr *converter) checkSkippedNames() {
 	for _, skipped := range cr.project.DisabledServiceNames() {
 		name := defaultServiceName(skipped)
@@ -153,11 +152,12 @@ func (cr *converter) checkSkippedNames() {
 		}
 
 		n := cr.network[i]
-		runsAsSkipped := slices.Contains(n.running.Aliases, strings.ToLower(skipped))
+		hasAlias := func(alias string) bool { return slices.Contains(n.running.Aliases, strings.ToLower(alias)) }
+		runsAsSkipped := hasAlias(skipped)
 		if skipped == name { // that name needs no alias, unlike the other
-			runsAsSkipped = !slices.Contains(n.running.Aliases, strings.ToLower(n.Name)) && !strings.EqualFold(n.Name, name)
+			runsAsSkipped = !hasAlias(n.Name) && !strings.EqualFold(n.Name, name)
 		}
-		if n.running.Name == "" || runsAsSkipped {
+		if n.running.Name != "" && runsAsSkipped {
 			cr.refuseSameName(n, skipped)
 		}
 	}

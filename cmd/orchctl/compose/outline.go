@@ -18,11 +18,19 @@ type Outline struct {
 	Origin  ProjectOrigin // of the file's own project, which x-orch may override
 	// Services maps each service's name and aliases, in lower case, to the name of its spec.
 	Services map[string]string
+	// Images has the image of each service of Project that needs no profile, by the name of its spec.
+	Images map[string]OutlineImage
 	// Volumes maps each volume's key, and its name in specs, to that name.
 	Volumes  map[string]string
 	External map[string]bool // by the name in specs
 	// Fault is set if the files could not be read. Project is then a guess, and names are missing.
 	Fault error
+}
+
+// OutlineImage is the image of a service. Name may lack its tag, and is not valid if it depends on a variable.
+type OutlineImage struct {
+	Name  string
+	Built bool
 }
 
 // projectKeyRE finds the project's name in a file that has a syntax error.
@@ -111,6 +119,7 @@ func (cr *converter) outlineServices(o *Outline) {
 		return cmp.Or(cr.textAt("services", service, "x-orch", "name"), defaultServiceName(service))
 	}
 
+	o.Images = map[string]OutlineImage{}
 	for _, service := range services {
 		aliases := []string{cr.textAt("services", service, "container_name"), cr.textAt("services", service, "hostname")}
 		for _, network := range cr.keysAt("services", service, "networks") {
@@ -124,7 +133,12 @@ func (cr *converter) outlineServices(o *Outline) {
 		for _, alias := range aliases {
 			o.Services[strings.ToLower(alias)] = specName(service)
 		}
-		projects[cmp.Or(cr.textAt("services", service, "x-orch", "project"), o.Project)] = true
+
+		project := cmp.Or(cr.textAt("services", service, "x-orch", "project"), o.Project)
+		projects[project] = true
+		if project == o.Project && cr.nodesAt("services", service, "profiles") == nil {
+			o.Images[specName(service)] = cr.outlineImage(o.Project, service)
+		}
 	}
 
 	for _, service := range services { // these take precedence over aliases
@@ -137,6 +151,20 @@ func (cr *converter) outlineServices(o *Outline) {
 			o.Project = project
 		}
 	}
+}
+
+// outlineImage expands no variables, because only apply may be given their values.
+func (cr *converter) outlineImage(project, service string) OutlineImage {
+	image := OutlineImage{Built: cr.nodesAt("services", service, "build") != nil}
+	if image.Built {
+		image.Name = project + "-" + service
+	}
+
+	written := append(cr.nodesAt("services", service, "image"), cr.nodesAt("services", service, "x-orch", "image")...)
+	for _, n := range written {
+		image.Name, _, _ = strings.Cut(n.Value, ":$")
+	}
+	return image
 }
 
 func (cr *converter) outlineVolumes(o *Outline) {

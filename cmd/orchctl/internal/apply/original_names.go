@@ -48,23 +48,34 @@ func (a *applier) checkProjectOrigin(file specFile) error {
 			"write a name at the top of the Compose file, as in 'name: my-app', or pass one with -p", file.origin)
 	}
 
-	return selection.CheckOrigin(file.origin, project, file.resembles(project))
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	return selection.CheckOrigin(ctx, a.client, file.outline(), a.projects.list)
 }
 
-// resembles reports whether a file has services of a project, and keeps their programs. Without services, the
-// project's volumes decide.
-func (f specFile) resembles(project api.ProjectInfo) bool {
-	if len(project.Services) == 0 {
-		return slices.ContainsFunc(project.Volumes, func(v api.ProjectVolume) bool {
-			mounts := func(s fsm.Spec) bool { _, ok := s.Volume(v.NameInFile); return ok }
-			return f.ownsVolume(v.NameInFile) || slices.ContainsFunc(f.specs, mounts)
-		})
+// outline returns the names that a Compose file has in its own project.
+func (f specFile) outline() compose.Outline {
+	o := compose.Outline{Project: f.origin.Name, Origin: f.origin, Services: map[string]string{},
+		Images: map[string]compose.OutlineImage{}, Volumes: map[string]string{}}
+	for _, name := range f.skipped {
+		o.Services[name] = name
+	}
+	for _, name := range f.ownVolumes {
+		o.Volumes[name] = name
 	}
 
-	return len(f.running) > 0 && !slices.ContainsFunc(f.specs, func(spec fsm.Spec) bool {
-		running, ok := f.running[spec.Name]
-		return ok && !sameProgram(spec, running, imageBuilds(f.builds).makes(spec.Image))
-	})
+	for _, spec := range f.specs {
+		if spec.Project != o.Project {
+			continue
+		}
+
+		o.Services[spec.Name] = spec.Name
+		o.Images[spec.Name] = compose.OutlineImage{Name: spec.Image, Built: imageBuilds(f.builds).makes(spec.Image)}
+		for _, v := range spec.Volumes {
+			o.Volumes[v.Name] = v.Name
+		}
+	}
+	return o
 }
 
 // originChecker compares the original names of one file with each other, and with the cluster's records.
@@ -84,10 +95,8 @@ func (a *applier) checkOriginalNames(file specFile, specs []fsm.Spec, owners api
 	c := originChecker{file: file, specs: specs, owners: owners, projects: a.projects, prune: a.prune,
 		records: map[string][]fsm.OriginalName{}}
 
-	// An explicit name may be used beside the directory, which must go on working.
-	origin := file.origin
-	if file.usesOwnProject() && (!origin.IsExplicit() || selection.IsEmpty(a.projects.find(origin.Name))) {
-		c.record(origin.Name, fsm.OriginalName{Kind: fsm.OriginalProject, Name: origin.Name, Original: origin.Original})
+	if file.usesOwnProject() {
+		c.records[file.origin.Name] = selection.OriginsAfterApply(file.origin, a.projects.find(file.origin.Name))
 	}
 
 	c.checkServices()
@@ -182,7 +191,7 @@ func (c *originChecker) checkVolume(mounts []volumeMount) {
 	for _, m := range mounts {
 		if m.Identity != first.Identity && !(c.isStoredMerge(m, mounts) && c.isStoredMerge(first, mounts)) {
 			c.refusef("%s: %s would share its data with %s, because both are called %s in the cluster: "+
-				"give %[2]s another name, or mount the same one in both places",
+				"mount %[3]s in both places to share its data, or rename %[2]s to start it empty",
 				m.At, m.Description, first.Description, m.volume)
 			return
 		}
@@ -198,6 +207,11 @@ func (c *originChecker) checkVolume(mounts []volumeMount) {
 
 	if len(recorded) == 0 && c.isMountedOutsideFile(first.volume) {
 		return // the record would lack the names by which those services know it
+	}
+
+	isUnrecorded := func(m volumeMount) bool { return !slices.Contains(recorded, m.recordFor(m.volume)) }
+	if len(c.volumeRecords(first.project, first.volume)) > 1 && !slices.ContainsFunc(mounts, isUnrecorded) {
+		return // the other names of a stored merge may be in an inactive profile or another file
 	}
 
 	for _, m := range mounts {

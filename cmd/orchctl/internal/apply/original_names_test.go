@@ -95,7 +95,7 @@ func TestStoredFallbackProjectKeepsWorking(t *testing.T) {
 	clitest.WantNoChange(t, l, "compose.yaml")
 
 	enter("博客", strings.Replace(webWithData, "shop", "blog", 1))
-	clitest.WantRejectedWithoutChange(t, l, "apply --yes", "has other services or volumes than this file")
+	clitest.WantRejectedWithoutChange(t, l, "apply --yes", "gives the project name orch, but that project")
 
 	clitest.SetLevelTo(t, l, fsm.SafeDefaultsLevel)
 	enter("商店", strings.Replace(webWithData, "shop", "'shop:2'", 1))
@@ -104,6 +104,91 @@ func TestStoredFallbackProjectKeepsWorking(t *testing.T) {
 
 	enter("博客", webWithData)
 	clitest.WantRejectedWithoutChange(t, l, "apply --yes", `was applied as "商店"`)
+}
+
+const shopWithDatabase = "services:\n  web: {image: shop}\n  db: {image: postgres, volumes: ['data:/data']}\n"
+
+// serveStoredProject returns a cluster that had shopWithDatabase in a project before it reached a level.
+func serveStoredProject(t *testing.T, project string, level int) (*clitest.FakeLeader, func(dir, services string)) {
+	l, enter := serveForDirectories(t, fsm.ExplicitSettingsLevel)
+	enterWithVolume := func(dir, services string) { enter(dir, services+"volumes: {data: }\n") }
+	enterWithVolume("stored", shopWithDatabase)
+	clitest.MustRun(t, "apply", "-p", project)
+	clitest.SetLevelTo(t, l, level)
+	return l, enterWithVolume
+}
+
+func TestStoredProjectRefusesAnotherApplication(t *testing.T) {
+	for dir, project := range map[string]string{"My.App": "myapp", "MyApp": "myapp", "博客": "orch"} {
+		t.Run(dir, func(t *testing.T) {
+			l, enter := serveStoredProject(t, project, fsm.SafeDefaultsLevel)
+			for _, services := range []string{
+				strings.Replace(shopWithDatabase, "web: {image: shop}", "blog: {image: blog}", 1),
+				strings.Replace(shopWithDatabase, "image: shop", "image: blog", 1),
+				strings.Replace(shopWithDatabase, "image: shop", "build: {dockerfile_inline: FROM x}", 1),
+				"services:\n  blog: {image: blog, volumes: ['data:/data']}\n",
+			} {
+				enter(dir, services)
+				for _, command := range []string{"apply --dry-run", "down --volumes --yes"} {
+					clitest.WantRejectedWithoutChange(t, l, command, "gives the project name "+project)
+				}
+			}
+		})
+	}
+}
+
+func TestStoredProjectAcceptsChangesOfItsApplication(t *testing.T) {
+	const worker, tool = "  worker: {image: worker}\n", "  tool: {image: tool, profiles: [tools]}\n"
+	for name, services := range map[string]string{
+		"no change":       shopWithDatabase,
+		"new service":     shopWithDatabase + worker,
+		"new tag":         strings.Replace(shopWithDatabase, "shop", "'docker.io/library/shop:2'", 1),
+		"variable":        strings.Replace(shopWithDatabase, "shop", "'${NO_REGISTRY-}shop:${NO_TAG-2}'", 1),
+		"removed service": strings.Replace(shopWithDatabase, "  web: {image: shop}\n", tool, 1),
+		"skipped service": strings.Replace(shopWithDatabase, "shop", "shop, profiles: [web]", 1) + worker,
+	} {
+		for _, level := range []int{fsm.ExplicitSettingsLevel, fsm.SafeDefaultsLevel} {
+			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
+				_, enter := serveStoredProject(t, "myapp", level)
+				enter("MyApp", services)
+				clitest.MustRun(t, "stop", "db")
+				clitest.MustRun(t, "apply", "--yes")
+				clitest.MustRun(t, "down", "--yes")
+				clitest.MustRun(t, "apply", "--yes")
+			})
+		}
+	}
+}
+
+func TestDirectoriesKeepSharingAStoredProject(t *testing.T) {
+	l, enter := serveStoredProject(t, "shop", fsm.SafeDefaultsLevel)
+	other := strings.Replace(shopWithDatabase, "shop", "other", 1)
+	enter("Shop", shopWithDatabase)
+	clitest.MustRun(t, "apply")
+
+	enter("shop", other)
+	clitest.WantRejectedWithoutChange(t, l, "apply --yes", "runs shop as service web")
+	enter("shop", shopWithDatabase)
+	clitest.MustRun(t, "apply")
+
+	enter("Shop", other) // a directory on record may change anything
+	clitest.MustRun(t, "apply", "--yes")
+	enter("shop", shopWithDatabase)
+	clitest.MustRun(t, "apply", "--yes")
+}
+
+func TestMergedVolumesOutlastAnApplyWithoutOneOfThem(t *testing.T) {
+	l, enter := serveForDirectories(t, fsm.ExplicitSettingsLevel)
+	merged := strings.Replace(withVolumes("app_data", "app-data"), "b: {", "b: {profiles: [b], ", 1)
+	enter("shop", strings.Replace(merged, "app-data:/", "app_data:/", 1)) // the specs that 1.0.0 made of merged
+	clitest.MustRun(t, "apply", "--profile", "b")
+	clitest.SetLevelTo(t, l, fsm.SafeDefaultsLevel)
+
+	enter("shop", merged)
+	clitest.MustRun(t, "apply", "--profile", "b")
+	clitest.MustRun(t, "apply")
+	clitest.MustRun(t, "apply", "--profile", "b")
+	clitest.WantServices(t, l, "shop/a:app-data shop/b:app-data")
 }
 
 func TestVolumesOfOneFileStayApart(t *testing.T) {
@@ -170,13 +255,14 @@ func TestServicesOfDifferentProfilesStayApart(t *testing.T) {
 	l, enter := serveForDirectories(t, fsm.ExplicitSettingsLevel)
 	const first, second = "services:\n  my_db: {image: x, profiles: [a]}\n", "  my-db: {image: y, profiles: [b]}\n"
 	enter("shop", first+second)
-	clitest.WantRejectedWithoutChange(t, l, "apply --profile a", "its name in the cluster would be my-db")
 
-	enter("shop", first)
-	clitest.MustRun(t, "apply", "--profile", "a")
-	enter("shop", first+second)
-	clitest.MustRun(t, "apply", "--profile", "a")
-	clitest.WantRejectedWithoutChange(t, l, "apply --profile b --yes", "its name in the cluster would be my-db")
+	for _, profiles := range [][2]string{{"a", "b"}, {"b", "a"}} {
+		clitest.MustRun(t, "apply", "--profile", profiles[0])
+		clitest.MustRun(t, "apply", "--profile", profiles[0])
+		clitest.WantRejectedWithoutChange(t, l, "apply --yes --profile "+profiles[1],
+			"its name in the cluster would be my-db")
+		clitest.MustRun(t, "down", "--yes")
+	}
 }
 
 func TestIsolatedProjectsWithTheSamePrefixStayApart(t *testing.T) {

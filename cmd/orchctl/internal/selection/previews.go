@@ -65,7 +65,7 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client,
 	if err != nil {
 		return "", err
 	}
-	return file.Project, checkOutline(file, all)
+	return file.Project, CheckOrigin(ctx, c, file, all)
 }
 
 // ProjectOfDirectory returns the outline of the Compose file that apply would read, or the zero value if its

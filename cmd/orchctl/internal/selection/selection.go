@@ -62,7 +62,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 		p.Origin = "your only project"
 	default:
 		name, p.Origin = p.File.Project, "from "+p.File.File
-		p.collision = checkOutline(p.File, p.all)
+		p.collision = CheckOrigin(ctx, c, p.File, p.all)
 	}
 
 	if p.collision != nil { // like a directory that was never applied
