@@ -77,7 +77,8 @@ func (n DefineNames) apply(d *draft) (any, error) {
 	p.recordOriginals(n.Originals)
 
 	sameNames := slices.Equal(old.Names, p.Names) && slices.Equal(old.OutsideNames, p.OutsideNames)
-	if existed && sameNames && slices.Equal(old.OriginalNames, p.OriginalNames) && slices.Equal(old.DeletableVolumes, p.DeletableVolumes) {
+	sameOriginals := slices.Equal(old.OriginalNames, p.OriginalNames)
+	if existed && sameNames && sameOriginals && slices.Equal(old.DeletableVolumes, p.DeletableVolumes) {
 		d.Changed = changed // every apply sends this command
 	}
 

@@ -27,6 +27,9 @@ type OriginalName struct {
 	Original string `json:"original"`
 	// Key is a volume's key in its Compose file, if the file gives it a name that other projects can use too.
 	Key string `json:"key,omitempty"`
+	// Shared marks the name of a project that is older than its first record. Other directories may have used such a
+	// project all along.
+	Shared bool `json:"shared,omitempty"`
 }
 
 // Validate returns an error unless the state can hold the record.

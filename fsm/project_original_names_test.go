@@ -8,7 +8,9 @@ import (
 	"testing"
 )
 
-var sampleOriginals = []OriginalName{{OriginalProject, "shop", "Shop", ""}, {OriginalVolume, "app-data", "app_data", "data"}}
+var sampleOriginals = []OriginalName{
+	{OriginalProject, "shop", "Shop", "", true}, {OriginalVolume, "app-data", "app_data", "data", false},
+}
 
 func originalNameSamples() map[string]Command {
 	return map[string]Command{
@@ -30,21 +32,21 @@ func TestOriginalNamesAreReplacedAndBounded(t *testing.T) {
 	}
 
 	record(sampleOriginals...)
-	merged := []OriginalName{{OriginalVolume, "app-data", "App.Data", ""}, {OriginalVolume, "app-data", "app-data", ""}}
+	merged := []OriginalName{{OriginalVolume, "app-data", "App.Data", "", false}, {OriginalVolume, "app-data", "app-data", "", false}}
 	if got, want := record(merged...), slices.Concat(sampleOriginals[:1], merged); !slices.Equal(got, want) {
 		t.Errorf("records = %v, want %v", got, want)
 	}
 
 	var many []OriginalName
 	for i := range maxOriginalNames {
-		many = append(many, OriginalName{OriginalService, fmt.Sprint("s", i), fmt.Sprint("S", i), ""})
+		many = append(many, OriginalName{OriginalService, fmt.Sprint("s", i), fmt.Sprint("S", i), "", false})
 	}
 	record(many[:MaxProjectNames]...)
 	if got := record(many[MaxProjectNames:]...); !slices.Equal(got, slices.Concat(sampleOriginals[:1], many[1:])) {
 		t.Errorf("%d records begin with %v, want the project's and the newest others", len(got), got[:2])
 	}
 
-	tooLong := OriginalName{OriginalProject, "shop", strings.Repeat("x", MaxOriginalLength+1), ""}
+	tooLong := OriginalName{OriginalProject, "shop", strings.Repeat("x", MaxOriginalLength+1), "", false}
 	if err := applyError(s, DefineNames{Project: "shop", Originals: []OriginalName{tooLong}}); !errors.Is(err, ErrOutOfRange) {
 		t.Errorf("a long original: error = %v, want %v", err, ErrOutOfRange)
 	}

@@ -86,6 +86,12 @@ func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (Plan, er
 
 // PlanWithImage is Plan for a caller that goes on to apply the spec.
 func (c *Client) PlanWithImage(ctx context.Context, s fsm.Spec, o ApplyOptions) (p PlanWithImage, err error) {
+	if o.OwnVolumes != "" { // a node refuses thousands of them in the query before it reads the spec
+		if err := checkSubmittedSize(s); err != nil {
+			return p, err
+		}
+	}
+
 	notes, err := c.sendSpec(ctx, "/v1/plan", s, o, &p)
 	p.SetNotes(append(p.CodedNotes, fsm.NewNotes("key-ignored", nil, notes...)...))
 	return p, err

@@ -12,13 +12,16 @@ import (
 // validSpec normalizes and validates a submitted spec. It checks the size first, because a body can be much larger
 // than a spec, and validation compares the entries of lists with each other.
 func validSpec(spec fsm.Spec) (fsm.Spec, error) {
-	stored := spec
-	stored.Separated.Services = nil // an isolated project stores only one of these
-	if err := checkSize(fsm.PutService{Spec: stored}); err != nil {
+	if err := checkSubmittedSize(spec); err != nil {
 		return spec, err
 	}
 	spec = specfile.Normalize(spec)
 	return spec, specfile.Validate(spec)
+}
+
+func checkSubmittedSize(spec fsm.Spec) error {
+	spec.Separated.Services = nil // an isolated project stores only one of these
+	return checkSize(fsm.PutService{Spec: spec})
 }
 
 // specList has an entry for each service. It is counted before it is decoded, because even an empty spec takes

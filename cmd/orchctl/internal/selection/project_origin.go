@@ -14,10 +14,6 @@ import (
 	"orch/fsm"
 )
 
-// sharedKey is the Key of a project's original name if the project is older than its first record. Other directories
-// may have used such a project all along.
-const sharedKey = "shared"
-
 // IsEmpty reports whether a project has nothing that a file could replace or read.
 func IsEmpty(p api.ProjectInfo) bool { return len(p.Services)+len(p.Volumes) == 0 }
 
@@ -41,7 +37,7 @@ func OriginsAfterApply(origin compose.ProjectOrigin, project api.ProjectInfo) []
 	case origin.IsExplicit(): // it may be used beside the directory, which must go on working
 		return originRecords(project)
 	case !origin.LosesLetters():
-		record.Key = sharedKey
+		record.Shared = true
 	}
 	return append(originRecords(project), record)
 }
@@ -61,7 +57,7 @@ func CheckOrigin(ctx context.Context, c *api.Client, file compose.Outline, all [
 	if origin.IsExplicit() || isUnconverted || isRecorded(origin, project) || IsEmpty(project) {
 		return nil
 	}
-	if len(records) > 0 && (records[0].Key != sharedKey || origin.LosesLetters()) {
+	if len(records) > 0 && (!records[0].Shared || origin.LosesLetters()) {
 		return collisionError(origin, fmt.Sprintf("was applied as %q", records[0].Original))
 	}
 
