@@ -10,7 +10,8 @@ import (
 
 // fixtureDirs hold samples of what the releases have stored or sent.
 var fixtureDirs = []string{
-	"fsm/testdata", "agent/testdata", "agent/handover/testdata", "agent/internal/recovery/testdata",
+	"fsm/testdata", "agent/testdata/release-1", "agent/testdata/releases", "agent/handover/testdata",
+	"agent/internal/recovery/testdata",
 }
 
 func TestEveryReleaseHasARecordedDataDirectory(t *testing.T) {
