@@ -53,6 +53,7 @@ func (s *uploadSite) upload(body io.Reader) {
 		s.t.Fatal(err)
 	}
 	transport := s.transport.Clone()
+	transport.TLSClientConfig.NextProtos = nil // clones share it, and each writes to it
 	s.t.Cleanup(transport.CloseIdleConnections)
 
 	go func() {
