@@ -41,7 +41,7 @@ SOURCES  += scripts/version # a release changes nothing else
 # Listed explicitly because ./... also walks dist/, which `make package` may be changing.
 GO_DIRS  := acts agent cmd deploy fsm proxy scripts
 
-LAST_RELEASE = $(shell sed -n 's/^var releases = .*"\(.*\)"}$$/\1/p' scripts/apicheck/main.go)
+LAST_RELEASE = $(shell sed -n 's/^var releases = .*"\(.*\)"}$$/\1/p' scripts/check/released/fixtures_test.go)
 
 # The Go release that we test and publish with.
 TOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
@@ -137,7 +137,7 @@ test: ## Run every package's fast tests, and a cluster of three nodes
 
 # The stages without deadlines run beside the others, in the time in which those wait.
 gate: ## Run what CI runs after make test: lint, and the main slow tests
-	@$(STAGES) -beside 'lint check-api gate-model' build gate-race gate-engine gate-acts gate-e2e
+	@$(STAGES) -beside 'lint gate-model' build gate-race gate-engine gate-acts gate-e2e
 
 test-all: test test-slow ## Run the fast tier and the whole slow tier
 
@@ -146,7 +146,7 @@ test-slow: ## Run the slow tier: lint, the race detector, and the tests that nee
 	if [ "$$CI" != true ] && ! { [ "$$(id -u)" = 0 ] && docker version && command -v mmdebstrap; } >/dev/null 2>&1; then \
 		echo "Skipping $$machines: they need root, a Docker Engine and mmdebstrap."; machines=; \
 	fi; \
-	$(STAGES) -beside 'lint check-api check-macos' build test-race test-programs test-e2e $$machines
+	$(STAGES) -beside 'lint check-macos' build test-race test-programs test-e2e $$machines
 
 with-summary: REPORTS = $(CURDIR)/artifacts/reports/$(or $(STAGE),$(error name a target, as in STAGE=test-e2e))
 with-summary: $(if $(STAGE),gotestsum) ## Run one target, and list its skipped and its slowest tests (STAGE=test-e2e)
@@ -188,7 +188,7 @@ require-test = $(if $(shell grep -lw '^func $(2)' $(1)/*_test.go),,$(error $(1) 
 test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
 	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m $(call named,scripts/e2e,$(SMOKE_TESTS))
 
-##@ Parts of the gate, beside lint and check-api; the slow tier has all of their tests
+##@ Parts of the gate, beside lint; the slow tier has all of their tests
 .PHONY: gate-race gate-model gate-engine gate-acts gate-e2e
 
 # The packages in which many goroutines share memory, the slowest first.
@@ -216,15 +216,12 @@ gate-e2e: ## Run the end-to-end tests of the guarantees in docs/architecture.md,
 	$(GO_TEST_E2E) -timeout 40m $(call named,scripts/e2e,$(GUARANTEE_TESTS) TestDashboard)
 
 ##@ Parts of the slow tier
-.PHONY: lint check-api check-macos test-race test-programs test-e2e test-machines test-installed
+.PHONY: lint check-macos test-race test-programs test-e2e test-machines test-installed
 
 lint: ## Run gofmt, go vet and staticcheck
 	@test -z "$$(gofmt -l $(GO_DIRS))" || { echo 'These files need gofmt:'; gofmt -l $(GO_DIRS); exit 1; }
 	$(GO) vet $(GO_DIRS:%=./%/...)
 	$(GO) tool staticcheck $(GO_DIRS:%=./%/...)
-
-check-api: ## Compare the exported Go API with that of the releases
-	$(GO) run ./scripts/apicheck
 
 check-macos: ## Compile orchctl for macOS
 	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/orchctl

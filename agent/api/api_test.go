@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -162,9 +161,9 @@ func (n *fakeNode) Suspect(r RowRef) {
 }
 
 // serve runs a server of n and returns a client of its socket.
-func serve(t *testing.T, n Node) *Client { return serveAs(t, n, asAdmin) }
+func serve(t *testing.T, n wholeNode) *Client { return serveAs(t, n, asAdmin) }
 
-func serveAs(t *testing.T, n Node, caller Option) *Client {
+func serveAs(t *testing.T, n wholeNode, caller Option) *Client {
 	t.Helper()
 
 	path := filepath.Join(t.TempDir(), "s")
@@ -173,12 +172,12 @@ func serveAs(t *testing.T, n Node, caller Option) *Client {
 		t.Fatal(err)
 	}
 	c := NewClient(path, nil)
-	runServer(t, NewServer(n, slog.New(slog.DiscardHandler), caller), l, c)
+	runServer(t, newTestServer(n, caller), l, c)
 	return c
 }
 
 // serveInMemory is like serve, for tests in virtual time, which stands still while a real socket is read.
-func serveInMemory(t *testing.T, n Node) *Client {
+func serveInMemory(t *testing.T, n wholeNode) *Client {
 	t.Helper()
 	const addr = "10.0.0.1:7480"
 	network := memnet.New()
@@ -190,7 +189,7 @@ func serveInMemory(t *testing.T, n Node) *Client {
 	}
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
 	c := NewClient(addr, &http.Transport{DialContext: dial})
-	runServer(t, NewServer(n, slog.New(slog.DiscardHandler), asAdmin), l, c)
+	runServer(t, newTestServer(n, asAdmin), l, c)
 	return c
 }
 
@@ -333,7 +332,7 @@ func TestEventsAreFollowed(t *testing.T) {
 // Bad requests get the standard error format, and change nothing.
 func TestBadRequests(t *testing.T) {
 	n, _ := startLeader(t)
-	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
+	h := newTestServer(n, asAdmin).routes()
 	before := n.View().Applied
 	for _, c := range []struct {
 		method, path, body string
@@ -366,7 +365,7 @@ func TestBadRequests(t *testing.T) {
 // These are the requests that a page in a local browser could send.
 func TestWebPagesAreRefused(t *testing.T) {
 	n, _ := startLeader(t)
-	h := rejectBrowsers(NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes())
+	h := rejectBrowsers(newTestServer(n, asAdmin).routes())
 	for _, c := range []struct {
 		host, origin string
 		want         int

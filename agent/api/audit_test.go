@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -53,7 +52,7 @@ func auditedServer(n *fakeNode) (*Server, *auditSpy) {
 		"": {Name: "dan", Role: fsm.RoleDeploy}, "ann": {Name: "ann", Role: fsm.RoleRead}, "eve": {Name: "eve", Role: fsm.RoleAdmin},
 		"ci": stagingAdmin, "node": {Name: "node n2", Node: "n2"}, "revoked": {Name: "bob", Refused: ErrRemoved}, "anonymous": {Key: "k"},
 	}
-	s := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(r *http.Request) Identity { return callers[r.Header.Get("Who")] }))
+	s := newTestServer(n, WithIdentify(func(r *http.Request) Identity { return callers[r.Header.Get("Who")] }))
 	spy := &auditSpy{}
 	s.backend.Audit = spy
 	return s, spy

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -27,7 +26,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"removed": {Name: "node n9", Node: "n9", Role: fsm.RoleAdmin, Refused: fmt.Errorf("%w: node n9", ErrRemoved)},
 	}
 	identify := func(r *http.Request) Identity { return callers[r.Header.Get("Who")] }
-	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify), WithVolumePeer(idleVolumePeer{}))
+	server := newTestServer(n, WithIdentify(identify), withVolumePeer(idleVolumePeer{}))
 	server.backend.Upgrader = fixedLevel{n}
 	h, covered := server.routes(), map[string]bool{}
 	const (
@@ -150,7 +149,7 @@ func (idleVolumePeer) OpenCopy(context.Context, string, CopyRequest) (sendCopy, 
 
 func TestAnonymousBodyIsLimited(t *testing.T) {
 	n, _ := startLeader(t)
-	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return Identity{Key: "k"} })).routes()
+	h := newTestServer(n, WithIdentify(func(*http.Request) Identity { return Identity{Key: "k"} })).routes()
 	for size, want := range map[int]int{100: http.StatusConflict, maxAdmitBody + 1: http.StatusRequestEntityTooLarge} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/admit", strings.NewReader(`{"protocol":1}`+strings.Repeat(" ", size-14))))
@@ -163,7 +162,7 @@ func TestAnonymousBodyIsLimited(t *testing.T) {
 // Each attempt that is let through is counted once, with its result.
 func TestRateLimitedJoinIsRefusedBeforeReading(t *testing.T) {
 	n, _ := startLeader(t)
-	h := NewServer(n, slog.New(slog.DiscardHandler)).routes()
+	h := newTestServer(n).routes()
 	post := func(body string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/admit", strings.NewReader(body)))
@@ -187,7 +186,7 @@ func FuzzJoinBody(f *testing.F) {
 	f.Add([]byte(`{"node":{"id":"n2","raft_addr":"10.0.0.2:7481"},"secret":"AAAA","request":"AAAA","now":1,"protocol":1}`))
 	f.Add([]byte(`{"protocol":1e99}`))
 	n := &fakeNode{Store: fsm.NewStore()}
-	h := NewServer(n, slog.New(slog.DiscardHandler)).routes()
+	h := newTestServer(n).routes()
 	f.Fuzz(func(t *testing.T, body []byte) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/admit", bytes.NewReader(body)))
@@ -266,7 +265,7 @@ func TestProposalAuthorization(t *testing.T) {
 		}
 	}
 	// The route enforces it too.
-	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller })).routes()
+	h := newTestServer(n, WithIdentify(func(*http.Request) Identity { return caller })).routes()
 	data, err := fsm.Encode(0, grant("root on n1"))
 	if err != nil {
 		t.Fatal(err)
@@ -295,7 +294,7 @@ func TestRefusalNamesTheRole(t *testing.T) {
 	n, _ := startLeader(t)
 	identify := func(*http.Request) Identity { return Identity{Name: "ann", Role: fsm.RoleRead} }
 	w := httptest.NewRecorder()
-	NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/services/acts", nil))
+	newTestServer(n, WithIdentify(identify)).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/services/acts", nil))
 	for _, want := range []string{"ann has the role read, but this requires deploy", "orchctl grant ann --role deploy"} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("no %q in %s", want, w.Body)

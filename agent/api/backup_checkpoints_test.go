@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -17,7 +16,7 @@ func TestRollbackStopsNothingForACheckpointThatIsGone(t *testing.T) {
 	id := shop.TakeCheckpoint()
 	shop.FailMigration(id)
 	node := &fakeNode{Store: shop.Store, isLeader: true, index: shop.View().Applied}
-	s := NewServer(node, slog.New(slog.DiscardHandler))
+	s := newTestServer(node)
 	var checked uint64
 	s.backend.Backups = &BackupAccess{CheckCheckpoint: func(_ context.Context, id uint64) error {
 		checked = id

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -14,7 +13,7 @@ import (
 func TestChaosRequestsAreValidated(t *testing.T) {
 	n, _ := startLeader(t)
 	identify := func(*http.Request) Identity { return Identity{Name: "eve", Role: fsm.RoleAdmin} }
-	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes()
+	h := newTestServer(n, WithIdentify(identify)).routes()
 	for body, want := range map[string]string{
 		`{"fault":"flood"}`:                                  "expected leader, crash or pause",
 		`{"fault":"pause"}`:                                  "expected 1 to 60000",

@@ -32,7 +32,7 @@ func startShop(t *testing.T, role fsm.Role) *shopServer {
 		fsm.Grant{Person: fsm.User{Name: "ci", Role: role, Key: "k", Projects: "shop"}})
 	n := &fakeNode{Store: s.Store, isLeader: true}
 	identify := WithIdentify(func(*http.Request) Identity { n.index = n.View().Applied; return s.caller })
-	s.Server = httptest.NewServer(NewServer(n, slog.New(slog.DiscardHandler), identify).routes())
+	s.Server = httptest.NewServer(newTestServer(n, identify).routes())
 	s.Client = NewClient(s.Listener.Addr().String(), nil)
 	t.Cleanup(func() { s.Client.Close(); s.Server.Close() })
 	return s
@@ -214,7 +214,7 @@ func TestDeploymentsNeedTheirLevel(t *testing.T) {
 	if err = errors.Join(err, rollbackErr, c.Delete(ctx, "web")); err != nil || len(n.View().Histories) > 0 {
 		t.Errorf("changes with the header: %v, and histories %+v; want neither", err, n.View().Histories)
 	}
-	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
+	h := newTestServer(n, asAdmin).routes()
 	for _, request := range projectRequests {
 		if body := requestAs(h, "", fmt.Sprintf(request, "shop")).Body.String(); !strings.Contains(body, `"level"`) {
 			t.Errorf("%s: %s, want the code level", request, body)

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,7 +60,7 @@ func TestForwardWaitsDuringAPlannedPause(t *testing.T) {
 				defer time.AfterFunc(5*time.Second, replace).Stop()
 				defer time.AfterFunc(c.healthyAfter, func() { propose(fsm.SetStatus{Row: row(), Status: true}) }).Stop()
 
-				s, began := NewServer(n, slog.New(slog.DiscardHandler)), time.Now()
+				s, began := newTestServer(n), time.Now()
 				s.backend.Forwarder = forwarderFunc(func() error {
 					if time.Since(began) < listensAfter {
 						return ErrPortClosed

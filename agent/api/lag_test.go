@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -39,7 +38,7 @@ func errorCodeOf(s *Server, pattern string) string {
 }
 
 func serverOf(n *outdatedNode, identify Identify) *Server {
-	s := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify))
+	s := newTestServer(n, WithIdentify(identify))
 	s.backend.Lag = n
 	return s
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -29,7 +28,7 @@ func (s scopeEcho) SearchNodeLogs(ctx context.Context, q LogSearch, projects []s
 
 func TestLogSearchCarriesTheCallersScope(t *testing.T) {
 	clientOf := func(caller Identity) *Client {
-		s := NewServer(startTwoProjects(t), slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller }))
+		s := newTestServer(startTwoProjects(t), WithIdentify(func(*http.Request) Identity { return caller }))
 		s.backend.LogSearch = scopeEcho{}
 		server := httptest.NewServer(s.routes())
 		t.Cleanup(server.Close)

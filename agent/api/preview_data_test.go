@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -38,7 +37,7 @@ func TestPreviewDataRoutes(t *testing.T) {
 
 	room := map[string]int64{"n1": 2 << 20, "n2": 1 << 20}
 	serverOf := func(node string, caller Identity) *Server {
-		s := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller }))
+		s := newTestServer(n, WithIdentify(func(*http.Request) Identity { return caller }))
 		s.backend.Volumes = &VolumeAccess{Node: node, Store: pathsOnly{}, Room: func() (int64, error) { return room[node], nil },
 			Usage: func(_ context.Context, dir string) (int64, int64, error) {
 				return map[string]int64{"/volumes/staging-db": 3 << 20}[dir], 1, nil

@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -77,7 +76,7 @@ func TestPreviewRoutes(t *testing.T) {
 		{pr, "DELETE " + previews + "a", "", "{}"},
 		{pr, "GET /v1/previews", "", `"state":"removing"`},
 	} {
-		server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return step.caller }))
+		server := newTestServer(n, WithIdentify(func(*http.Request) Identity { return step.caller }))
 		server.backend.Keys, server.backend.Unsealer = markingKeys{}, markingKeys{}
 		method, path, _ := strings.Cut(step.route, " ")
 		w := httptest.NewRecorder()

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -14,7 +13,7 @@ import (
 func TestHTTPSPortRefusesJoinsAndRequestsWhileOff(t *testing.T) {
 	n, _ := startLeader(t)
 	admin := func(*http.Request) Identity { return Identity{Name: "eve", Role: fsm.RoleAdmin} }
-	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(admin)).routes()
+	h := newTestServer(n, WithIdentify(admin)).routes()
 	for route, want := range map[string]string{"POST /v1/admit": "cannot join", "GET /v1/ps": "api public on"} {
 		method, path, _ := strings.Cut(route, " ")
 		w := httptest.NewRecorder()

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -38,7 +37,7 @@ func TestRoleReadGetsNoValuesOfASpec(t *testing.T) {
 	}
 	var caller Identity
 	identify := WithIdentify(func(*http.Request) Identity { return caller })
-	server := NewServer(n, slog.New(slog.DiscardHandler), identify)
+	server := newTestServer(n, identify)
 	handler := server.routes()
 	get := func(path string) string {
 		w := httptest.NewRecorder()

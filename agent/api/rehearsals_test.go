@@ -3,7 +3,6 @@ package api
 import (
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -31,7 +30,7 @@ type closerFunc func() error
 func (f closerFunc) CheckClosable() error { return f() }
 
 func rehearsalServer(n *fakeNode, caller Identity) *Server {
-	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller }))
+	server := newTestServer(n, WithIdentify(func(*http.Request) Identity { return caller }))
 	server.backend.Keys, server.backend.Unsealer = sealOnceKeys{}, sealOnceKeys{}
 	return server
 }

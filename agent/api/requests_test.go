@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"net/http"
 	"regexp"
 	"slices"
@@ -38,7 +37,7 @@ func (s *storedRequests) SearchLogs(
 }
 
 func (s *storedRequests) client(n *fakeNode, caller Identity) *Client {
-	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller }))
+	server := newTestServer(n, WithIdentify(func(*http.Request) Identity { return caller }))
 	server.backend.LogSearch = s
 	return &Client{http: &http.Client{Transport: statsTransport{server.routes()}}, base: "http://n1"}
 }

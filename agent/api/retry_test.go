@@ -6,7 +6,6 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -157,7 +156,7 @@ func TestForcedRemovalHasLongerTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for query, want := range map[string]int{"": http.StatusGatewayTimeout, "?force=1": http.StatusOK} {
 			w := httptest.NewRecorder()
-			NewServer(&slowRemovalNode{}, slog.New(slog.DiscardHandler), asAdmin).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/nodes/n8"+query, nil))
+			newTestServer(&slowRemovalNode{}, asAdmin).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/nodes/n8"+query, nil))
 			if w.Code != want {
 				t.Errorf("%q: %d %s, want %d", query, w.Code, w.Body, want)
 			}
@@ -232,7 +231,7 @@ func FuzzPropose(f *testing.F) {
 	}
 	f.Add(data)
 	n := &fakeNode{Store: fsm.NewStore(), isLeader: true}
-	h := NewServer(n, slog.New(slog.DiscardHandler), asAdmin).routes()
+	h := newTestServer(n, asAdmin).routes()
 	f.Fuzz(func(t *testing.T, body []byte) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/propose", bytes.NewReader(body)))

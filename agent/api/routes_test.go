@@ -50,7 +50,7 @@ func TestScopedRequestBuildsNoRouteTable(t *testing.T) {
 	testutil.WithoutRace(t)
 	n := startTwoProjects(t)
 	var caller Identity
-	s := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return caller }))
+	s := newTestServer(n, WithIdentify(func(*http.Request) Identity { return caller }))
 	handler, r := s.routes(), httptest.NewRequest(http.MethodGet, "/v1/restores", nil)
 	countAllocations := func(projects fsm.UserScope) int {
 		caller = Identity{Name: "ci", Role: fsm.RoleAdmin, Projects: projects}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
@@ -19,7 +18,7 @@ func TestNoRouteShowsTheParentToAUserOfItsPreviews(t *testing.T) {
 	}
 
 	identify := WithIdentify(func(*http.Request) Identity { return user })
-	server := NewServer(n, slog.New(slog.DiscardHandler), identify, WithVolumePeer(idleVolumePeer{}))
+	server := newTestServer(n, identify, withVolumePeer(idleVolumePeer{}))
 	names := strings.NewReplacer("projects/{name}", "projects/prod", "{name}", "prod-db", "{key}", "prod-db")
 	// The user knows their own scope, and so the name of its isolated parent.
 	withoutKnown := strings.NewReplacer(string(user.Projects), "", `"isolated":{"prod":[]}`, "")

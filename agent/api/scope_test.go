@@ -75,7 +75,7 @@ var openToScopedUsers = []string{
 func TestNoRouteLeaksAnotherProject(t *testing.T) {
 	n := startTwoProjects(t)
 	identify := WithIdentify(func(*http.Request) Identity { return stagingAdmin })
-	server := NewServer(n, slog.New(slog.DiscardHandler), identify, WithVolumePeer(idleVolumePeer{}))
+	server := newTestServer(n, identify, withVolumePeer(idleVolumePeer{}))
 	handler, before, unseen := server.routes(), n.View(), slices.Clone(openToScopedUsers)
 	wildcard, denial := regexp.MustCompile(`\{\w+\}`), scopeDenial(stagingAdmin).Error()
 	for _, route := range server.routeTable() {
@@ -228,7 +228,7 @@ func TestScopedUserRunsNoCommandNextToAHostPath(t *testing.T) {
 	if _, err := n.ProposeHere(t.Context(), fsm.PutService{Spec: sv.Spec}); err != nil {
 		t.Fatal(err)
 	}
-	server := NewServer(n, slog.New(slog.DiscardHandler)).scopedTo(stagingAdmin)
+	server := newTestServer(n).scopedTo(stagingAdmin)
 	for _, own := range []bool{false, true} {
 		if _, err := server.execInScope(t.Context(), ExecRequest{Service: sv.Name, Own: own}, ExecStreams{}); !errors.Is(err, ErrForbidden) {
 			t.Errorf("in a new container: %t: error = %v, want it forbidden", own, err)
@@ -238,7 +238,7 @@ func TestScopedUserRunsNoCommandNextToAHostPath(t *testing.T) {
 
 func TestOpenRequestLosesAProjectWithItsUser(t *testing.T) {
 	n := startTwoProjects(t)
-	server := NewServer(n, slog.New(slog.DiscardHandler)).scopedTo(stagingAdmin)
+	server := newTestServer(n).scopedTo(stagingAdmin)
 	before := len(server.view().Services)
 	if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k2", Projects: "prod"}}); err != nil {
 		t.Fatal(err)

@@ -84,7 +84,6 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 	}
 
 	b := &s.backend
-	b.findOptionalMethods()
 	b.Volumes = cmp.Or(b.Volumes, &VolumeAccess{})
 	b.Backups = cmp.Or(b.Backups, &BackupAccess{})
 	b.Restores = cmp.Or(b.Restores, &RestoreAccess{})

@@ -16,7 +16,6 @@ import (
 // code. The container is killed when ctx is done. It runs the spec's command and ignores the
 // session's.
 func (d *Docker) RunOnce(ctx context.Context, s Spec) (code int, err error) {
-	s = s.withDeprecatedFields()
 	code, err = d.runOnce(ctx, s)
 	if d.dropInit(&s, err) {
 		return d.runOnce(ctx, s)

@@ -27,7 +27,6 @@ const tmpfsOptions = "rw,noexec,nosuid,nodev,size=64m"
 func (d *Docker) Run(ctx context.Context, s Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	s = s.withDeprecatedFields()
 	c, err := d.run(ctx, s)
 	if errors.Is(err, errStartedEarly) { // recreate it, because the engine may not fully undo a failed start
 		s.WaitForSlot, s.StartWhenPortFree = nil, false

@@ -10,7 +10,7 @@ import (
 // CreateSpare creates a container for s under a different name, and does not start it. A later Run
 // of an identical spec starts this container instead of creating one. Kill removes it by name.
 func (d *Docker) CreateSpare(ctx context.Context, name string, s Spec) error {
-	if err := d.createSpare(ctx, name, s.withDeprecatedFields()); err != nil {
+	if err := d.createSpare(ctx, name, s); err != nil {
 		return fmt.Errorf("create %s: %w", name, err)
 	}
 	return nil

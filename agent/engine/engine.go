@@ -83,19 +83,6 @@ type Spec struct {
 	InfoLabels map[string]string
 	// StopTimeout is the grace period if the engine stops the container by itself, as at a shutdown; 0: its default.
 	StopTimeout time.Duration
-
-	// Talks is used if Attach is nil.
-	//
-	// Deprecated: Use Attach.
-	Talks *Session
-	// Room is used if WaitForSlot is nil.
-	//
-	// Deprecated: Use WaitForSlot.
-	Room func() error
-	// Heir has the same effect as StartWhenPortFree.
-	//
-	// Deprecated: Use StartWhenPortFree.
-	Heir bool
 }
 
 // Ulimit is a per-process resource limit. -1 means unlimited.

@@ -21,7 +21,7 @@ import (
 // Run starts a container, or adopts a running one with the same name and all the labels. If such a
 // container exists but is not running, it is removed and recreated.
 func (p *Process) Run(ctx context.Context, s Spec) (Container, error) {
-	c, err := p.run(ctx, s.withDeprecatedFields())
+	c, err := p.run(ctx, s)
 	if err != nil {
 		return Container{}, fmt.Errorf("run %s: %w", s.Name, err)
 	}

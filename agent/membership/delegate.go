@@ -56,7 +56,6 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 // NotifyConflict is called when two addresses claim the same node ID.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.log.Debug("two addresses claim the same node ID", "id", existing.Name, "addr", existing.Address(), "other", other.Address())
-	d.publishConflict(Conflict{ID: existing.Name, Addr: existing.Address(), Other: other.Address()})
 	if existing.Name == d.cfg.ID {
 		select {
 		case d.idClaims <- other.Address():

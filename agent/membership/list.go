@@ -62,7 +62,6 @@ type List struct {
 	table          *memberTable
 	keys           *memberlist.Keyring // nil without encryption
 	idClaims       chan string         // capacity 1; an address that claims this node's ID
-	conflicts      chan Conflict       // capacity 1; see Conflicts
 	ready          chan struct{}
 	metaChanged    chan struct{} // capacity 1
 	loggedClaimant string        // the last claimant of this node's ID that Run has logged
@@ -103,8 +102,8 @@ func New(cfg Config) (*List, error) {
 
 	l := &List{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), table: newMemberTable(),
-		idClaims: make(chan string, 1), conflicts: make(chan Conflict, 1),
-		ready: make(chan struct{}), metaChanged: make(chan struct{}, 1),
+		idClaims: make(chan string, 1),
+		ready:    make(chan struct{}), metaChanged: make(chan struct{}, 1),
 	}
 	if len(cfg.Keys) > 0 {
 		var err error

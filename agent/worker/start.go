@@ -24,7 +24,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
 	}
 	if err == nil {
-		setSlot(&spec, waitForSlot, whenPortFree)
+		spec.WaitForSlot, spec.StartWhenPortFree = waitForSlot, whenPortFree
 		c, err = w.runContainer(ctx, row, spec)
 		started()
 	}

@@ -46,7 +46,6 @@ func partsOfTestAll() []proof {
 
 	parts := []proof{
 		{name: "lint", command: []string{"make", "lint"}},
-		{name: "api", command: []string{"make", "check-api"}},
 		{name: "macos", command: []string{"make", "check-macos"}},
 		{name: "fast", command: []string{"make", "test"}, needs: nodes},
 		{name: "race", command: []string{"make", "test-race"}, needs: []requirement{root, program("gcc")}},
