@@ -193,7 +193,7 @@ test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling a
 
 # The packages in which many goroutines share memory, the slowest first.
 CONCURRENT_PACKAGES := agent/control proxy agent agent/volumecopy agent/consensus agent/api agent/worker \
-	agent/auth agent/cluster agent/engine agent/handover agent/images agent/membership agent/watchdog \
+	agent/auth agent/cluster agent/engine agent/handover agent/images/imagestore agent/membership agent/watchdog \
 	agent/internal/logs agent/internal/network agent/internal/routing agent/internal/storage cmd/orchctl/ui
 
 gate-race: ## Run the fast tests of the concurrent packages with the race detector
@@ -314,7 +314,7 @@ CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.g
 test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testing for the newest; STORE=classic)
 	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
 	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m \
-		./agent/engine ./agent/images ./agent/internal/imageservice
+		./agent/engine ./agent/images/imagestore ./agent/internal/imageservice
 	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m $(call named,scripts/e2e,$(CONTAINERD_TESTS))
 
 ##@ Further checks

@@ -15,7 +15,7 @@ const (
 	promiseLastCopy  = "no node leaves with the last copy of an image or a checkpoint"
 )
 
-// The times of agent/images, in ms.
+// The times of agent/images/imagestore, in ms.
 const (
 	imageCheckInterval = 30_000
 	imageFetchPatience = 2000 // until a node reports a failure
@@ -28,7 +28,7 @@ const (
 
 var errNoImage = errors.New("no node has the image")
 
-// modelImages are a node's images, by name. The node follows the rules of agent/images.
+// modelImages are a node's images, by name. The node follows the rules of agent/images/imagestore.
 type modelImages struct {
 	engine map[string]bool
 	pins   map[modelPin]bool

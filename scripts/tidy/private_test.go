@@ -12,7 +12,7 @@ var publicPackages = []string{
 	"acts", "acts/contract", "acts/gps", "acts/scaled", "agent", "agent/acme", "agent/api", "agent/atomicfile", "agent/auth",
 	"agent/autojoin", "agent/aws", "agent/aws/objects", "agent/backup", "agent/beside", "agent/bundles", "agent/cluster",
 	"agent/consensus", "agent/control", "agent/datadir", "agent/discovery", "agent/dns", "agent/engine", "agent/failover",
-	"agent/firewall", "agent/gather", "agent/handover", "agent/images", "agent/inside", "agent/membership", "agent/notify",
+	"agent/firewall", "agent/gather", "agent/handover", "agent/images/imagestore", "agent/inside", "agent/membership", "agent/notify",
 	"agent/pki", "agent/registry", "agent/restic", "agent/signpost", "agent/specfile", "agent/stats", "agent/systemd",
 	"agent/volumecopy", "agent/volumes", "agent/watchdog", "agent/whole", "agent/wireguard", "agent/worker", "cmd/manual",
 	"cmd/orchctl/compose", "cmd/orchctl/logline", "cmd/orchctl/setup", "cmd/orchctl/ui", "fsm", "proxy",

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/fsm"
 )
 

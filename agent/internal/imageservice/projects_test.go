@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/agent/internal/scope"
 	"orch/agent/registry"
 	"orch/fsm"

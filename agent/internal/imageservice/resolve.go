@@ -12,7 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/engine"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/agent/registry"
 	"orch/fsm"
 )

@@ -15,7 +15,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/engine"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/agent/internal/disk"
 	"orch/agent/pki"
 	"orch/agent/registry"

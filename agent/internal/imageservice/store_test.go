@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
 	"orch/agent/api"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/agent/registry"
 	"orch/fsm"
 	"orch/scripts/testutil"

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/agent/internal/sleep"
 	"orch/agent/restic"
 	"orch/fsm"

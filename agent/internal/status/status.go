@@ -17,7 +17,7 @@ import (
 	"orch/agent/datadir"
 	"orch/agent/failover"
 	"orch/agent/handover"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/agent/internal/certificates"
 	"orch/agent/internal/health"
 	"orch/agent/internal/network"

@@ -14,7 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/engine"
-	"orch/agent/images"
+	"orch/agent/images/imagestore"
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
