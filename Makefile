@@ -113,24 +113,24 @@ down: build ## Stop and remove the local cluster
 	@bin/orchctl dev down
 
 load: ## Send simulated user traffic to 127.0.0.1 (ARGS=-help)
-	@$(GO) run ./scripts/load $(ARGS)
+	@$(GO) run ./scripts/bench/load $(ARGS)
 
 lab: export ARCHS = $(HOST_ARCH)
 lab: package ## Boot three machines as deploy/aws does, as containers with systemd
-	@$(GO) run ./scripts/machines/lab up dist/orch_*_$(ARCHS).deb
+	@$(GO) run ./scripts/test/machines/lab up dist/orch_*_$(ARCHS).deb
 
 lab-bare: export ARCHS = $(HOST_ARCH)
 lab-bare: package ## Boot three machines with sshd and without orch, to try orchctl setup
-	@$(GO) run ./scripts/machines/lab bare dist/orch_*_$(ARCHS).deb
+	@$(GO) run ./scripts/test/machines/lab bare dist/orch_*_$(ARCHS).deb
 
 lab-down: ## Remove those machines, but keep their image (docker images orch-machine)
-	@$(GO) run ./scripts/machines/lab down
+	@$(GO) run ./scripts/test/machines/lab down
 
 ##@ Tests
 .PHONY: test gate test-all test-slow with-summary ci-prepare gotestsum
 
 # It runs targets one after the other, and ends with the time and CPU time of each.
-STAGES = go run ./scripts/stages
+STAGES = go run ./scripts/run/stages
 
 test: ## Run every package's fast tests, and a cluster of three nodes
 	@$(STAGES) build test-packages test-smoke
@@ -164,14 +164,14 @@ gotestsum:
 .PHONY: test-packages test-smoke
 
 # The slowest packages come first, so that they start first.
-PACKAGES = ./proxy ./acts $$(go list $(GO_DIRS:%=./%/...) | grep -vE '/scripts/(e2e|machines|tidy|vm)$$')
+PACKAGES = ./proxy ./acts $$(go list $(GO_DIRS:%=./%/...) | grep -vE '/scripts/(test/(e2e|machines|vm)|check/tidy)$$')
 PARALLEL := -p 4 -parallel 4 -timeout 20m
 
 # Property tests use a fixed seed, so that they cannot fail at random on an unrelated change.
 # `make fuzz` tries new cases.
 test-packages gate-race test-race test-programs: export RAPID_SEED ?= 1
 test-packages: ## Run the fast tests of every package
-	$(GO_TEST) $(PARALLEL) -short $(PACKAGES) ./scripts/tidy
+	$(GO_TEST) $(PARALLEL) -short $(PACKAGES) ./scripts/check/tidy
 
 # End-to-end tests make the binaries themselves, which the test cache cannot see. They also limit their
 # own parallelism, and choose whether their nodes have the race detector.
@@ -186,15 +186,15 @@ require-test = $(if $(shell grep -lw '^func $(2)' $(1)/*_test.go),,$(error $(1) 
 
 # The race detector would compile everything once more. test-e2e repeats these tests with it.
 test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
-	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m $(call named,scripts/e2e,$(SMOKE_TESTS))
+	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m $(call named,scripts/test/e2e,$(SMOKE_TESTS))
 
 ##@ Parts of the gate, beside lint; the slow tier has all of their tests
 .PHONY: gate-race gate-model gate-engine gate-acts gate-e2e
 
 # The packages in which many goroutines share memory, the slowest first.
-CONCURRENT_PACKAGES := agent/control proxy agent agent/volumecopy agent/consensus agent/api agent/worker \
-	agent/auth agent/cluster agent/engine agent/handover agent/images/imagestore agent/membership agent/watchdog \
-	agent/internal/logs agent/internal/network agent/internal/routing agent/internal/storage cmd/orchctl/ui
+CONCURRENT_PACKAGES := agent/control proxy agent agent/storage/volumecopy agent/cluster/consensus agent/api agent/runner \
+	agent/cluster/auth agent/cluster agent/runner/engine agent/host/handover agent/images/imagestore agent/cluster/membership agent/host/watchdog \
+	agent/ops/logs agent/network agent/network/routing agent/storage cmd/orchctl/ui
 
 gate-race: ## Run the fast tests of the concurrent packages with the race detector
 	$(GO_TEST_RACE) $(PARALLEL) -short $(CONCURRENT_PACKAGES:%=./%)
@@ -204,16 +204,16 @@ gate-model: ## Run the model of the control plane on its fixed seeds
 	$(GO_TEST) -timeout 60m $(call named,agent/control,TestModelKeepsItsPromises)
 
 gate-engine: ## Test the engine's contract on Docker and on processes
-	$(GO_TEST_RACE) -count=1 $(call named,agent/engine,TestContract)
+	$(GO_TEST_RACE) -count=1 $(call named,agent/runner/engine,TestContract)
 
 gate-acts: ## Visit acts in a browser
 	$(GO_TEST) -count=1 $(call named,acts,TestPageFirstVisit)
 
-GUARANTEE_TESTS = $(or $(shell grep -F '| `scripts/e2e` |' docs/architecture.md | cut -d '|' -f 4 | grep -oE '\w+'), \
+GUARANTEE_TESTS = $(or $(shell grep -F '| `scripts/test/e2e` |' docs/architecture.md | cut -d '|' -f 4 | grep -oE '\w+'), \
 	$(error docs/architecture.md has no table of end-to-end tests))
 
 gate-e2e: ## Run the end-to-end tests of the guarantees in docs/architecture.md, and one of the dashboard
-	$(GO_TEST_E2E) -timeout 40m $(call named,scripts/e2e,$(GUARANTEE_TESTS) TestDashboard)
+	$(GO_TEST_E2E) -timeout 40m $(call named,scripts/test/e2e,$(GUARANTEE_TESTS) TestDashboard)
 
 ##@ Parts of the slow tier
 .PHONY: lint check-macos test-race test-programs test-e2e test-machines test-installed
@@ -243,24 +243,24 @@ test-programs: test-packages ## Run the long tests, and those that need Docker, 
 	$(GO_TEST) $(PARALLEL) $(call deferred,slow)
 
 test-e2e: ## Run all end-to-end tests
-	$(GO_TEST_E2E) -timeout 90m ./scripts/e2e
+	$(GO_TEST_E2E) -timeout 90m ./scripts/test/e2e
 
 test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases
-	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST) -count=1 -timeout 25m ./scripts/machines
+	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST) -count=1 -timeout 25m ./scripts/test/machines
 
 test-installed: ## Test installing the .deb and .rpm in dist/; run `make package` first
-	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_E2E) -timeout 25m -run TestInstalled ./scripts/e2e
+	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_E2E) -timeout 25m -run TestInstalled ./scripts/test/e2e
 
 ##@ Release check (not in CI)
 .PHONY: release-check release-status release-runner
 
-# scripts/release/proofs.go lists the proofs. With go run, the runner would not get the signals that make gets.
+# scripts/run/release/proofs.go lists the proofs. With go run, the runner would not get the signals that make gets.
 RELEASE = GOTOOLCHAIN=$(TOOLCHAIN) exec bin/release \
 	-case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)' -cuts '$(CUTS)'
 
 release-runner:
-	@$(GO) build -o bin/release ./scripts/release
+	@$(GO) build -o bin/release ./scripts/run/release
 
 release-check: release-runner ## Run the proofs that have not yet passed for this code (PROOFS='reboot watchdog' for some)
 	@$(RELEASE) $(PROOFS)
@@ -306,26 +306,26 @@ PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog te
 $(PROOF_TARGETS): release-runner
 	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))
 
-WITH_ENGINE = $(GO) run ./scripts/with-engine -debian '$(DEBIAN)' -store '$(STORE)'
+WITH_ENGINE = $(GO) run ./scripts/run/with-engine -debian '$(DEBIAN)' -store '$(STORE)'
 # All end-to-end tests of images, and one of volumes.
-CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/e2e/image*_test.go) TestVolumeScopes
+CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/test/e2e/image*_test.go) TestVolumeScopes
 
 .PHONY: test-containerd
 test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testing for the newest; STORE=classic)
 	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
 	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m \
-		./agent/engine ./agent/images/imagestore ./agent/internal/imageservice
-	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m $(call named,scripts/e2e,$(CONTAINERD_TESTS))
+		./agent/runner/engine ./agent/images/imagestore ./agent/images
+	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m $(call named,scripts/test/e2e,$(CONTAINERD_TESTS))
 
 ##@ Further checks
 .PHONY: check-vulnerabilities fuzz simulate-faults soak
 
 check-vulnerabilities: ## Run govulncheck on the programs that ship; it downloads Go's vulnerability database
-	@GOTOOLCHAIN=$(TOOLCHAIN) scripts/check-vulnerabilities $(ARGS)
+	@GOTOOLCHAIN=$(TOOLCHAIN) scripts/check/vulnerabilities $(ARGS)
 
 .PHONY: lint-parity-apps lint-traffic-apps
 lint-parity-apps: ## Lint the Python, Ruby and PHP of test-parity; needs Docker and mmdebstrap
-	@scripts/e2e/testdata/parity/lint
+	@scripts/test/e2e/testdata/parity/lint
 
 lint-traffic-apps: ## Lint the Python, Ruby, PHP and JavaScript of bench-traffic; needs Docker and mmdebstrap
 	@scripts/bench/traffic/lint
@@ -344,7 +344,7 @@ fuzz: ## Try new cases: property tests (CASES=10000), then fuzz targets
 simulate-faults: ## Run new histories of commands and faults on the model of the control plane (MINUTES=10; SEED=N for the first)
 	MODEL_MINUTES='$(or $(MINUTES),10)' MODEL_SEED='$(SEED)' $(GO_TEST) -v -count=1 -timeout 0 -run '^TestModelOnNewSeeds$$' ./agent/control
 
-CHAOS = $(GO) run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)'
+CHAOS = $(GO) run ./scripts/test/chaos/run -case '$(CASE)' -seed '$(SEED)'
 
 .PHONY: chaos-cases
 chaos-cases: ## List the cases of make chaos, with their faults and checks
@@ -356,13 +356,13 @@ soak: ## Run random chaos cases for a long time (HOURS=1)
 .PHONY: soak-operator
 soak-operator: export ARCHS = $(HOST_ARCH)
 soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults on three machines (SEED=7 MINUTES=30, or STEPS='…'; PACKAGE=FILE)
-	@$(GO) run ./scripts/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
+	@$(GO) run ./scripts/test/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
 .PHONY: bench bench-release bench-repair bench-idle bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
 
 bench: ## Benchmark the proxy, the state machine and the engine
-	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
+	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/runner/engine
 
 bench-release: ## Compare repairs, turns, idle cost, light traffic and photo reads with the last release (AGAINST=dff53afc,de7fde66)
 	@$(GO) run ./scripts/bench/release -against '$(or $(AGAINST),$(LAST_RELEASE))' $(ARGS)
@@ -371,16 +371,16 @@ bench-repair: build image ## Measure repair times and idle cost on three local n
 	@$(GO) run ./scripts/bench/repair $(ARGS)
 
 bench-idle: ## Compare the idle CPU of eight containers with the default check, with an HTTP check, and as workers
-	@BENCH_IDLE=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIdleContainerCost$$' ./scripts/e2e
+	@BENCH_IDLE=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIdleContainerCost$$' ./scripts/test/e2e
 
 bench-isolation: ## Compare calls and repairs in an open and an isolated project, among 1 and 100 projects; needs root
-	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIsolationCost$$' ./scripts/e2e
+	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIsolationCost$$' ./scripts/test/e2e
 
 bench-logs: ## Compare a search of 1 GiB of kept logs with gzip and grep, and repairs with and without kept logs
-	@BENCH_LOGS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(LogSearchCost|RepairCostOfLogs)$$' ./scripts/e2e
+	@BENCH_LOGS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(LogSearchCost|RepairCostOfLogs)$$' ./scripts/test/e2e
 
 bench-previews: ## Compare waking a preview with compose up, and the idle CPU with 100 sleeping previews and with none
-	@BENCH_PREVIEWS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(WakeCost|SleepCost)$$' ./scripts/e2e
+	@BENCH_PREVIEWS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(WakeCost|SleepCost)$$' ./scripts/test/e2e
 
 bench-chaos: ## Measure repair times on three machines under load (RUNS=10 PROFILE=lan CASE=timed-kill)
 	@$(CHAOS) -profile '$(or $(PROFILE),lan)' -runs '$(or $(RUNS),10)'
@@ -392,13 +392,13 @@ bench-images: ## Compare image distribution to three nodes with docker save and 
 	@$(GO) run ./scripts/bench/images
 
 bench-volumes: ## Compare copying a volume with rsync -a (ARGS='-memory-files 1000000')
-	@$(GO) run ./scripts/bench/volumes $(ARGS)
+	@$(GO) run ./scripts/bench/volumecopy $(ARGS)
 
 bench-freeze: ## Measure how long a standby copy of 1 GiB pauses its container; needs root
-	BENCH_FREEZE=1 $(GO_TEST) -count=1 -v -timeout 20m -run '^TestMeasureFreeze$$' ./scripts/e2e
+	BENCH_FREEZE=1 $(GO_TEST) -count=1 -v -timeout 20m -run '^TestMeasureFreeze$$' ./scripts/test/e2e
 
 bench-checkpoints: ## Measure what a checkpoint of 1 GiB adds to an apply, and a rollback with data; needs root and restic
-	@BENCH_CHECKPOINTS=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestCheckpointCost$$' ./scripts/e2e
+	@BENCH_CHECKPOINTS=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestCheckpointCost$$' ./scripts/test/e2e
 
 bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (ARGS='-loads small -rounds 5')
 	@$(GO) run ./scripts/bench/proxy $(ARGS)
@@ -410,10 +410,10 @@ bench-traffic: ## Compare real servers under bad traffic with nginx and HAProxy 
 		-case '$(CASE)' -server '$(SERVER)' -proxy '$(PROXY)' $(ARGS)
 
 bench-stats: ## Measure the disk, memory and query time of 30 days of statistics for 80 busy services
-	$(GO_TEST) -run '^$$' -bench MonthOfStatistics -benchtime 5x ./agent/stats
+	$(GO_TEST) -run '^$$' -bench MonthOfStatistics -benchtime 5x ./agent/api/stats
 
 bench-wireguard: ## Compare a connection through the WireGuard tunnel with a plain one (needs root)
-	$(GO_TEST) -run '^$$' -bench Tunnel -benchtime 3s -count 3 ./agent/wireguard
+	$(GO_TEST) -run '^$$' -bench Tunnel -benchtime 3s -count 3 ./agent/network/wireguard
 
 simulate: ## Measure the leader with 100 simulated nodes and 1,000 containers (ARGS='-span 20s')
 	@$(GO) run ./scripts/bench/leader $(ARGS)

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // maxImageSize is the size limit of the container image in bytes. The image is FROM scratch and

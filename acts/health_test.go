@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // getHealth returns the status of one health check. It verifies that a success has no body, and

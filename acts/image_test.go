@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // orientedJPEG returns a JPEG with EXIF orientation o. As stored, its top-left quarter is red and

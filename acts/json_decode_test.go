@@ -17,7 +17,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestIgnoredJSONIsNotAllocated(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // maxPeakMemory is the limit on a process's peak resident memory, in KiB.

@@ -9,7 +9,7 @@ import (
 	"github.com/chromedp/cdproto/accessibility"
 	"github.com/chromedp/chromedp"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // auditScript inspects the open dialog, or else the whole page, and returns its accessibility

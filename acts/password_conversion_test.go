@@ -19,7 +19,7 @@ import (
 	"github.com/pressly/goose/v3"
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // releasedSchemas has the last migration of each released database.

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/aws/objects"
+	"orch/agent/lib/objects"
 )
 
 // photoStore stores photos in a directory, a bucket or PostgreSQL. In a directory or bucket it uses

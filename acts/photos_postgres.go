@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"orch/agent/aws/objects"
+	"orch/agent/lib/objects"
 )
 
 // PhotosInDatabase is the value of --photos that stores photos in PostgreSQL.

@@ -5,7 +5,7 @@ import (
 	"database/sql"
 	"io"
 
-	"orch/agent/aws/objects"
+	"orch/agent/lib/objects"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 
 	"github.com/pressly/goose/v3"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // testPhotoLifecycle stores photos of all sizes, reads them whole and in ranges, deletes some with

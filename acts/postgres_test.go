@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // postgresServer is a PostgreSQL server started for one test.

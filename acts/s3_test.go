@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestPhotosInS3 runs the photo lifecycle and the contract, with two processes, against a real S3

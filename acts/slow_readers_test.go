@@ -27,7 +27,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // startSlowReader sends a GET request and does not read the response. Its socket buffers are small,

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestSpoolErrorIsPermanent checks that a spool keeps failing after space is freed, because its

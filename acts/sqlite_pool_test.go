@@ -10,7 +10,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // delayedConnector does not open its second connection until its pool is closed.

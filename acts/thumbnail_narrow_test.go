@@ -9,7 +9,7 @@ import (
 	"image/jpeg"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestThumbnailsOfNarrowPhotos covers photos that are narrow as stored or after rotation. They are

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"orch/agent/cluster"
-	"orch/agent/consensus"
+	"orch/agent/cluster/consensus"
 	"orch/agent/control"
-	"orch/agent/engine"
-	"orch/agent/internal/network"
-	"orch/agent/volumes"
-	"orch/agent/worker"
+	"orch/agent/network"
+	"orch/agent/runner"
+	"orch/agent/runner/engine"
+	"orch/agent/storage/volumedir"
 	"orch/fsm"
 )
 

@@ -8,12 +8,12 @@ import (
 	"net/netip"
 	"time"
 
-	"orch/agent/datadir"
-	"orch/agent/dns"
-	"orch/agent/engine"
-	"orch/agent/internal/network"
-	"orch/agent/internal/sleep"
-	"orch/agent/systemd"
+	"orch/agent/cluster/datadir"
+	"orch/agent/host/systemd"
+	"orch/agent/lib/sleep"
+	"orch/agent/network"
+	"orch/agent/network/dns"
+	"orch/agent/runner/engine"
 	"orch/proxy"
 )
 

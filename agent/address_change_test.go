@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/consensus"
+	"orch/agent/cluster/consensus"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // restartAt stops all the nodes, and starts each on its IP address.

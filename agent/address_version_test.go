@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // memberConfig returns the Config, with addrAuto, of a member that last ran at an API address.

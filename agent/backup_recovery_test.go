@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/restic"
-	"orch/scripts/testutil"
+	"orch/agent/storage/restic"
+	"orch/scripts/testkit/testutil"
 )
 
 // backUpNow does what `orchctl volume backup db` does.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // startSFTP starts OpenSSH's server on loopback. It returns a URL that an absolute path completes, the

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/restic"
+	"orch/agent/storage/restic"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // addBackedUpVolume adds the volume db with one file, and a stopped service that keeps two backups.

@@ -10,7 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestCloneWaitsForJoinAcrossRestarts(t *testing.T) {

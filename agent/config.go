@@ -21,12 +21,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"orch/agent/backup"
 	"orch/agent/cluster"
-	"orch/agent/handover"
-	"orch/agent/internal/audit"
-	"orch/agent/internal/network"
-	"orch/agent/systemd"
+	"orch/agent/cluster/snapshot"
+	"orch/agent/host/handover"
+	"orch/agent/host/systemd"
+	"orch/agent/network"
+	"orch/agent/ops/audit"
 	"orch/fsm"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/internal/network"
+	"orch/agent/network"
 )
 
 func TestValidateNamesEveryInvalidFlag(t *testing.T) {

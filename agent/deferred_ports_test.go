@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
-	"orch/agent/internal/network"
+	"orch/agent/cluster/datadir"
+	"orch/agent/network"
 	"orch/fsm"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/sleep"
-	"orch/scripts/testutil"
+	"orch/agent/lib/sleep"
+	"orch/scripts/testkit/testutil"
 )
 
 // delayedWriter makes each write wait for a round trip.

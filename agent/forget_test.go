@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // removedMark is in the name of every project, service, host and volume that the test removes.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"orch/agent/handover"
+	"orch/agent/host/handover"
 )
 
 // HandOver starts a new run that takes over from the current one, and waits until that has exited.

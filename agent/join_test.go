@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // A new node never shows or acts on the old states in the log that it replays.

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"testing"
 
-	"orch/agent/datadir"
-	"orch/scripts/testutil"
+	"orch/agent/cluster/datadir"
+	"orch/scripts/testkit/testutil"
 )
 
 // A node that stops while it replays the log has saved a state from before its admission.

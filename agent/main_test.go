@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // watchdogArg makes the test binary run as a node's watchdog.

@@ -17,12 +17,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/api"
-	"orch/agent/auth"
 	"orch/agent/cluster"
-	"orch/agent/datadir"
-	"orch/agent/internal/fixture"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/fixture"
+	"orch/scripts/testkit/testutil"
 )
 
 // Without a quorum a node serves from its saved view and reports what is impaired. It is ready only

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 var describedRE = regexp.MustCompile(`fqName: "([^"]+)".*constLabels: \{(?:([a-z]+)=[^}]*)?\}, variableLabels: \{([^}]*)\}`)

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/api"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // testNode is a complete node in this process, on its own loopback address.

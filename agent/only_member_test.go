@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 )
 
 // mustJoin joins the cluster of member by its IP address alone.

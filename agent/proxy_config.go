@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/handover"
+	"orch/agent/host/handover"
 	"orch/fsm"
 	"orch/proxy"
 )

@@ -6,11 +6,11 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"orch/agent/datadir"
-	"orch/agent/internal/imageservice"
-	"orch/agent/internal/network"
-	"orch/agent/wireguard"
-	"orch/agent/worker"
+	"orch/agent/cluster/datadir"
+	"orch/agent/images"
+	"orch/agent/network"
+	"orch/agent/network/wireguard"
+	"orch/agent/runner"
 )
 
 // CheckEngine returns an error if the container engine does not respond.

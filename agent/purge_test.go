@@ -14,11 +14,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/datadir"
-	"orch/agent/internal/fixture"
-	"orch/agent/internal/network"
+	"orch/agent/cluster/datadir"
+	"orch/agent/network"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/fixture"
+	"orch/scripts/testkit/testutil"
 )
 
 // purgeConfig returns the configuration of 'orchd purge --data-dir DIR --engine process'. DIR

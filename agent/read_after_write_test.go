@@ -8,7 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // A follower's next response includes what was committed through it, even while the leader changes.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/consensus"
+	"orch/agent/cluster/consensus"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // releaseFixture is a data directory of the first release: a snapshot, later log entries, and the
@@ -43,7 +43,7 @@ func TestReadsTheDataDirOfARelease(t *testing.T) {
 	}
 }
 
-// recordedResponses are what the services of scripts/record-release serve: two variables, and a file of their volume.
+// recordedResponses are what the services of scripts/run/record-release serve: two variables, and a file of their volume.
 var recordedResponses = map[string]string{
 	"gallery": "two recorded-secret a photo",
 	"shop":    "compose recorded-default a photo",

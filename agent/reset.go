@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"orch/agent/cluster"
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 )
 
 // resetLockTimeout is how long ResetState waits for the data directory. systemd restarts a failing

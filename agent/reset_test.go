@@ -13,8 +13,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
-	"orch/scripts/testutil"
+	"orch/agent/cluster/datadir"
+	"orch/scripts/testkit/testutil"
 )
 
 // Running the reset on one node too many must lose nothing.

@@ -9,12 +9,12 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster"
-	"orch/agent/datadir"
-	"orch/agent/handover"
-	"orch/agent/internal/imageservice"
-	"orch/agent/internal/network"
-	"orch/agent/internal/statehash"
-	"orch/agent/wireguard"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/statehash"
+	"orch/agent/host/handover"
+	"orch/agent/images"
+	"orch/agent/network"
+	"orch/agent/network/wireguard"
 )
 
 // transferTimeout bounds a leadership transfer, and the closing of the Raft log.

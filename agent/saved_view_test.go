@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/agent/datadir"
-	"orch/scripts/testutil"
+	"orch/agent/cluster/datadir"
+	"orch/scripts/testkit/testutil"
 )
 
 // The saved view must not be overwritten while the log is behind it.

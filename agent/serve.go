@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"orch/agent/api"
-	"orch/agent/auth"
-	"orch/agent/handover"
-	"orch/agent/internal/network"
-	"orch/agent/internal/status"
+	"orch/agent/cluster/auth"
+	"orch/agent/host/handover"
+	"orch/agent/network"
+	"orch/agent/ops/status"
 )
 
 // nodeListeners are opened at startup. The proxy's is opened when there is something to serve.

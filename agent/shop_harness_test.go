@@ -17,7 +17,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // shop is a node with the project shop, whose service web stays.

@@ -10,7 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // A dead node is not reported as a gossip problem, and the status shows how many more voters may

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
-	"orch/agent/handover"
-	"orch/agent/systemd"
+	"orch/agent/cluster/datadir"
+	"orch/agent/host/handover"
+	"orch/agent/host/systemd"
 )
 
 // notifyInterval is how often the status for systemd is checked.

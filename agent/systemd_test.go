@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/systemd"
-	"orch/scripts/testutil"
+	"orch/agent/host/systemd"
+	"orch/scripts/testkit/testutil"
 )
 
 // startFakeSystemd makes the test's nodes notify a stand-in for systemd.

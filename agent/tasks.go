@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"orch/agent/internal/nodehealth"
-	"orch/agent/internal/sleep"
-	"orch/agent/internal/statehash"
+	"orch/agent/cluster/statehash"
+	"orch/agent/lib/sleep"
+	"orch/agent/ops/nodehealth"
 )
 
 // task is a long-running goroutine of a node. An error from any task stops the node.

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"orch/agent/engine"
-	"orch/agent/watchdog"
+	"orch/agent/host/watchdog"
+	"orch/agent/runner/engine"
 )
 
 // watchdogSuffix names the watchdog's directory after the admin socket, which is usually in /run.

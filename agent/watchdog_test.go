@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/engine"
-	"orch/agent/watchdog"
-	"orch/agent/worker"
-	"orch/scripts/testutil"
+	"orch/agent/host/watchdog"
+	"orch/agent/runner"
+	"orch/agent/runner/engine"
+	"orch/scripts/testkit/testutil"
 )
 
 // The watchdog is a real process here, and finds the process engine's containers by their records.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestAlertRulesPassPromtool(t *testing.T) {

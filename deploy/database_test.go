@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestDatabaseScript runs the database script against Debian's PostgreSQL, with its own network,

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // A unit is named in up to five places. If one is missed, only an upgraded or uninstalled machine

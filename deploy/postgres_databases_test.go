@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // serverScript starts an empty server with the access rules of patroni.yml, as a first member does.
@@ -43,7 +43,7 @@ func startImageContainer(t *testing.T, dockerFlags ...string) imageContainer {
 	if _, err := exec.LookPath("mmdebstrap"); err != nil || exec.CommandContext(t.Context(), "docker", "info").Run() != nil {
 		testutil.Missing(t, "requires a Docker Engine and mmdebstrap")
 	}
-	start := exec.CommandContext(t.Context(), "sh", "-ec", `image=$(../scripts/machines/postgres-image)
+	start := exec.CommandContext(t.Context(), "sh", "-ec", `image=$(../scripts/test/machines/postgres-image)
 docker run -d --rm --init --network none --read-only --tmpfs /tmp --tmpfs /databases:mode=1777 -e PGDATA=/tmp/pg "$@" "$image" sleep 1200`, "sh")
 	start.Args = append(start.Args, dockerFlags...)
 	var log strings.Builder

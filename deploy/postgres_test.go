@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // runWithPrograms runs a script with programs, given as shell code, in place of the installed ones.
@@ -70,7 +70,7 @@ func TestOldPatroniIsRefused(t *testing.T) {
 		testutil.Missing(t, "requires dpkg, as in the image")
 	}
 	for version, accepted := range map[string]bool{"3.0.2": false, "4.0.6": false, "4.0.7": true, "4.0.10": true, "4.1.0": true} {
-		out, err := runWithPrograms(t, map[string]string{"python3": "echo " + version}, "../cmd/orchctl/internal/postgres/image/member", "check-patroni")
+		out, err := runWithPrograms(t, map[string]string{"python3": "echo " + version}, "../cmd/orchctl/postgres/image/member", "check-patroni")
 		if (err == nil) != accepted || !accepted && !strings.Contains(out, "has Patroni "+version) {
 			t.Errorf("Patroni %s: %v %s, want accepted = %t", version, err, out, accepted)
 		}

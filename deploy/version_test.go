@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // versionedTree is a Git repository with the files that decide the version.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // actionlint is run by its version, like the tools of scripts/package, so it is no dependency of orch.

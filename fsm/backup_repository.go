@@ -10,7 +10,7 @@ type BackupRepository struct {
 	// Location is a directory, an S3 bucket or an SFTP URL, as restic takes it.
 	Location string `json:"location"`
 	Region   string `json:"region,omitempty"`
-	// Password is sealed; see agent/pki.
+	// Password is sealed; see agent/cluster/pki.
 	Password string `json:"password"`
 	// Credentials are the sealed S3 or SSH keys. Without them a node uses its instance role.
 	Credentials string `json:"credentials,omitempty"`

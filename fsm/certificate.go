@@ -35,7 +35,7 @@ type Certificate struct {
 // KeyPair is a certificate chain with its private key.
 type KeyPair struct {
 	Chain  []byte `json:"chain"` // concatenated DER certificates, leaf first
-	Key    string `json:"key"`   // PKCS #8, sealed; see agent/pki
+	Key    string `json:"key"`   // PKCS #8, sealed; see agent/cluster/pki
 	Issuer string `json:"issuer"`
 	From   int64  `json:"from"`  // ms since the Unix epoch
 	Until  int64  `json:"until"` // ms since the Unix epoch

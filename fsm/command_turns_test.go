@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // drawTurnBatch draws new, repeated and stale entries, for services that may not exist.

@@ -21,7 +21,7 @@ type DNS struct {
 type DNSLogin struct {
 	Provider string    `json:"provider"`
 	URL      string    `json:"url"`   // of the API
-	Token    string    `json:"token"` // sealed; see agent/pki
+	Token    string    `json:"token"` // sealed; see agent/cluster/pki
 	Zones    []DNSZone `json:"zones"`
 }
 

@@ -50,7 +50,7 @@ func FileOf(target string, content []byte) File {
 	return File{Target: target, Content: base64.StdEncoding.EncodeToString(content), Encoding: Base64}
 }
 
-// sealedPrefix starts the content of a file that orch/agent/pki has sealed.
+// sealedPrefix starts the content of a file that orch/agent/cluster/pki has sealed.
 const sealedPrefix = "sealed:"
 
 // encodedSize returns the file's size in the log, in bytes. Sealing doubles it.

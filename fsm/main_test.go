@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestMain makes garbage collections rarer. The tests keep little memory and copy a state for each command, so

@@ -48,7 +48,7 @@ const (
 type NotifyTarget struct {
 	Name   string       `json:"name"`
 	Format NotifyFormat `json:"format"`
-	// URL and SigningSecret are sealed; see agent/pki.
+	// URL and SigningSecret are sealed; see agent/cluster/pki.
 	URL           string `json:"url"`
 	SigningSecret string `json:"signing_secret,omitempty"`
 	// Created is the index that added it.

@@ -9,7 +9,7 @@ import (
 type Registry struct {
 	Host string `json:"host"`
 	User string `json:"user"`
-	// Secret is the password, sealed; see agent/pki.
+	// Secret is the password, sealed; see agent/cluster/pki.
 	Secret string `json:"secret"`
 	Since  int64  `json:"since"` // timestamp, ms
 	By     string `json:"by,omitempty"`

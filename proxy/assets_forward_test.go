@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // These tests check on real connections that each request path follows the rules of assets_test.go.

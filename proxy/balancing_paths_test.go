@@ -6,7 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 	"sync/atomic"
 	"testing"
 	"time"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestCertificateWithHighestPriorityIsServed(t *testing.T) {

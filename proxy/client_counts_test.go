@@ -14,7 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // sumClients adds up minutes, because a test can run across the end of one.

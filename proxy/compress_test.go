@@ -12,7 +12,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 var compressibleText = strings.Repeat("x", minCompressedLength)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // fakeLeader changes rows as the leader would. It stops a row only after the proxy has a table in

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 	"slices"
 	"strings"
 	"sync/atomic"

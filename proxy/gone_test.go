@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 type closeRecorder struct{ closed atomic.Bool }

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/interop/grpc_testing"
 	grpcstatus "google.golang.org/grpc/status"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestGRPCRetriesOnNextRow uses a row that refuses connections, and so has received nothing of the

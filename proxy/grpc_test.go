@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 	"slices"
 	"strings"
 	"sync"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 
 	"github.com/prometheus/client_golang/prometheus"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // roomForUploads is how many uploads of a whole window may wait in these tests.

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/test/bufconn"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestQuietGRPCCallSurvivesThePings uses grpc-go's default policy, which ends a connection at the third early ping.

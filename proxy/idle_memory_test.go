@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestIdleConnectionsStayUnderMemoryLimit checks that a thousand idle keep-alive connections use

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestLingeringCloseIsBounded checks that a rejected client cannot keep its connection by never

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // These tests check on real connections that each request path feeds the queue of queue_order_test.go.

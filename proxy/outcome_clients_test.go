@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 const testAbandonAfter = 20 * time.Millisecond

@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func withExpected(table Table) Table {

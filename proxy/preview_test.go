@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func previewTable(noRoom string, rows ...Row) Table {

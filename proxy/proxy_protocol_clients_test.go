@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // skipUnlessInstalled needs a program that has the name of its Debian package.

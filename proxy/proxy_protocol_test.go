@@ -17,7 +17,7 @@ import (
 
 	"github.com/pires/go-proxyproto"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 const (

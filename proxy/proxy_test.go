@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // recordsOf makes a proxy send its records to the result.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestRemovedServiceLeavesTheMetricsAfterItsLastRequest(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // tableWithRoutes returns a table with one service per list of routes. Service i has one row with

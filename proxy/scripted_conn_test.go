@@ -4,7 +4,7 @@ import (
 	"bufio"
 	"io"
 	"net"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 	"strings"
 	"sync"
 	"testing"

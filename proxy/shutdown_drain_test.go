@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 
 	"golang.org/x/net/http2"
 )

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestStalledShutdownCompletesHandshake checks that time in which the node is stalled does not

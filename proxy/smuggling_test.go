@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // smuggled is a request hidden in what might be read as a body. No backend may ever see it as a

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 
 	"golang.org/x/sys/unix"
 )

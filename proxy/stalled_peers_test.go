@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // startStickyRows starts two rows that respond with their number. A request for /hold never ends.

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestTimeoutFiresAfterIdleSweep checks that the first client wakes an idle sweep, so that its

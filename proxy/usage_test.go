@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestOnlyAPIRequestsCountForScaling checks that API paths count regardless of their status, unless

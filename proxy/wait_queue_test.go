@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestQueuedRequestUsesNewRow(t *testing.T) { onBothPaths(t, testQueuedRequestUsesNewRow) }

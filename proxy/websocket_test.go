@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 
 	"github.com/coder/websocket"
 )

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"orch/agent/stats"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 

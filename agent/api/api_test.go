@@ -20,7 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"orch/fsm"
-	"orch/scripts/memnet"
+	"orch/scripts/testkit/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

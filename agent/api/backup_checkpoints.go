@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 )
 
 func (s *Server) listNextCheckpoints(w http.ResponseWriter, r *http.Request) {

@@ -7,7 +7,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"orch/agent/internal/plan/shoptest"
+	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
 )
 

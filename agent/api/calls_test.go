@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

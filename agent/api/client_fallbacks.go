@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

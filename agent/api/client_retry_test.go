@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/memnet"
+	"orch/scripts/testkit/memnet"
 )
 
 var errDropConnection = errors.New("drop the connection")

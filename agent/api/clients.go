@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"orch/agent/internal/clients"
+	"orch/agent/api/clients"
 	"orch/fsm"
 )
 

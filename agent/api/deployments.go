@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/plan/shoptest"
+	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"orch/agent/internal/plan"
-	"orch/agent/internal/scope"
+	"orch/agent/api/plan"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"orch/agent/internal/scope"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

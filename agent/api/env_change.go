@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"slices"
 
-	"orch/agent/internal/scope"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"strings"
 
-	"orch/agent/internal/plan"
-	"orch/agent/internal/scope"
+	"orch/agent/api/plan"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

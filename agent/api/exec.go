@@ -15,8 +15,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"orch/agent/internal/plan"
-	"orch/agent/specfile"
+	"orch/agent/api/plan"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 func TestSpecWithTooManyVariablesIsRefused(t *testing.T) {

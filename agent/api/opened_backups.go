@@ -13,7 +13,7 @@ import (
 
 	"github.com/docker/go-units"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

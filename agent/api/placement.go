@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

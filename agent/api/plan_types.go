@@ -3,8 +3,8 @@ package api
 import (
 	"time"
 
-	"orch/agent/internal/plan"
-	"orch/agent/specfile"
+	"orch/agent/api/plan"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

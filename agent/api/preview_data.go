@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"sync"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

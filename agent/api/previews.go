@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/internal/plan"
-	"orch/agent/specfile"
+	"orch/agent/api/plan"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

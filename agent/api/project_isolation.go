@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
-	"orch/agent/internal/plan"
-	"orch/agent/internal/scope"
-	"orch/agent/specfile"
+	"orch/agent/api/plan"
+	"orch/agent/api/scope"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/internal/scope"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

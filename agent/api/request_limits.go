@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

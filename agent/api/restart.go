@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

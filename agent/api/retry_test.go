@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // Nothing was sent, so nothing was changed, and the follower retries until there is a new leader.

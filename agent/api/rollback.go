@@ -8,9 +8,9 @@ import (
 	"net/url"
 	"slices"
 
-	"orch/agent/internal/plan"
-	"orch/agent/internal/scope"
-	"orch/agent/specfile"
+	"orch/agent/api/plan"
+	"orch/agent/api/scope"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

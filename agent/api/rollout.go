@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

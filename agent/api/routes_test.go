@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestEveryRouteDeclaresItsRules(t *testing.T) {

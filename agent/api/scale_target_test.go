@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

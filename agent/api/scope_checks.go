@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 
-	"orch/agent/internal/scope"
-	"orch/agent/stats"
+	"orch/agent/api/scope"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"orch/agent/internal/scope"
+	"orch/agent/api/scope"
 )
 
 // scopeRule says when a scoped user may call a route. The handler then runs on the server of scopedTo,

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"orch/agent/internal/plan"
-	"orch/agent/internal/scope"
+	"orch/agent/api/plan"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

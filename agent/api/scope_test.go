@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/stats"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"orch/agent/stats"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 

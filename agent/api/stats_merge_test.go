@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"orch/agent/stats"
+	"orch/agent/api/stats"
 )
 
 func TestInFlightIsTheSumOfTheNodesMeans(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/stats"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 

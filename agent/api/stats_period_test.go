@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/agent/stats"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

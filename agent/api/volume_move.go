@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"time"
 
-	"orch/agent/internal/plan"
-	"orch/agent/internal/scope"
+	"orch/agent/api/plan"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/auth"
-	"orch/agent/datadir"
-	"orch/agent/pki"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
-	"orch/agent/pki"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net"
 	"net/netip"
 
-	"orch/agent/consensus"
+	"orch/agent/cluster/consensus"
 )
 
 // advertised returns the host:port at which other nodes reach a port that listens on addr.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"orch/agent/api"
-	"orch/agent/auth"
-	"orch/agent/datadir"
-	"orch/agent/pki"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 )
 

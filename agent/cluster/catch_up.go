@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/internal/sleep"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
+	"orch/agent/cluster/consensus"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // newFollowerBehind returns a member at index 3 that knows of a leader at index 4.

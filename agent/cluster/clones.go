@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 )
 
 // A process at a new address that has met its living original is a clone. It records that, and stays out of the

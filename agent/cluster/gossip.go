@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/auth"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/membership"
 	"orch/agent/control"
-	"orch/agent/datadir"
-	"orch/agent/internal/sleep"
-	"orch/agent/membership"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

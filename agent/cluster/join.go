@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/auth"
-	"orch/agent/datadir"
-	"orch/agent/internal/sleep"
-	"orch/agent/pki"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/pki"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

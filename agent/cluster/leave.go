@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
 )
 

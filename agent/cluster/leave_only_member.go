@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

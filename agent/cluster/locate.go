@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
-	"orch/agent/datadir"
-	"orch/agent/internal/sleep"
+	"orch/agent/cluster/consensus"
+	"orch/agent/cluster/datadir"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

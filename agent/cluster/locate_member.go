@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/membership"
-	"orch/agent/pki"
+	"orch/agent/cluster/membership"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 )
 

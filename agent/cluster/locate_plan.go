@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
+	"orch/agent/cluster/consensus"
 	"orch/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestMain(m *testing.M) { os.Exit(testutil.RunWithLeakCheck(m)) }

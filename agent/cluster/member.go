@@ -18,9 +18,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/api"
-	"orch/agent/auth"
-	"orch/agent/consensus"
-	"orch/agent/datadir"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/consensus"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
 )
 

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/auth"
-	"orch/agent/consensus"
-	"orch/agent/datadir"
-	"orch/agent/pki"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/consensus"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 )
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/auth"
+	"orch/agent/cluster/auth"
 	"orch/agent/control"
-	"orch/agent/internal/sleep"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/internal/sleep"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
-	"orch/agent/internal/sleep"
+	"orch/agent/cluster/consensus"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
-	"orch/agent/datadir"
+	"orch/agent/cluster/consensus"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // testQuorum is three Raft voters, each with a stopped Member and an API whose report the test

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
-	"orch/agent/datadir"
+	"orch/agent/cluster/consensus"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // A cluster is never recovered while it has a quorum, or from an older log than another survivor's.

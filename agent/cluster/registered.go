@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 
-	"orch/agent/internal/sleep"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/auth"
+	"orch/agent/cluster/auth"
 	"orch/fsm"
 )
 

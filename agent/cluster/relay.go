@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/auth"
-	"orch/agent/internal/sleep"
+	"orch/agent/cluster/auth"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

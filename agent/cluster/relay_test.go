@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/datadir"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 
-	"orch/agent/auth"
-	"orch/agent/datadir"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/auth"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/pki"
 	"orch/agent/control"
-	"orch/agent/internal/sleep"
-	"orch/agent/pki"
+	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 

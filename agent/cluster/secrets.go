@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"orch/agent/api"
-	"orch/agent/pki"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/consensus"
-	"orch/agent/datadir"
+	"orch/agent/cluster/consensus"
+	"orch/agent/cluster/datadir"
 	"orch/fsm"
 )
 

@@ -3,7 +3,7 @@ package control
 import (
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

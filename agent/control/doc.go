@@ -14,7 +14,7 @@
 // Read these files first:
 //
 //  1. term.go runs a term, and lists its loops. action.go proposes the actions of a plan.
-//  2. health_checker.go checks every container. Package agent/internal/health classifies each result
+//  2. health_checker.go checks every container. Package agent/control/health classifies each result
 //     (classify.go), derives a state (policy.go) and looks up what follows (table.go). plan_health.go
 //     proposes that: a change of the rotation, or a restart.
 //  3. plan_scale.go decides how many replicas each service needs.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

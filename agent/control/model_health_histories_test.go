@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // historiesOf returns the history of a seed. Every fourth seed has a second history about health checks, and

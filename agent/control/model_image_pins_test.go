@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"orch/agent/internal/imagepin"
+	"orch/agent/runner/imagepin"
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // modelPin is a created container that keeps an image in use.

@@ -15,8 +15,8 @@ var (
 	errDataMissing = errors.New("the data of the volume are missing")
 )
 
-// modelStorage is a node's volume directory. The node follows the rules of agent/volumes and
-// agent/internal/storage.
+// modelStorage is a node's volume directory. The node follows the rules of agent/storage/volumedir and
+// agent/storage.
 type modelStorage struct {
 	directories map[string]*modelDirectory
 	markers     map[string]uint64

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/internal/plan"
+	"orch/agent/api/plan"
 	"orch/fsm"
 )
 

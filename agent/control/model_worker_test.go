@@ -22,7 +22,7 @@ const (
 	aloneAfter       = 5000
 )
 
-// modelNode is a machine, and the daemon on it. The daemon follows the rules of agent/worker.
+// modelNode is a machine, and the daemon on it. The daemon follows the rules of agent/runner.
 type modelNode struct {
 	m  *clusterModel
 	id string

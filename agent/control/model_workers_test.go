@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // The model has two workers: "cron" has no volume, and "consumer" shares that of "files".

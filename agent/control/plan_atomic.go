@@ -3,7 +3,7 @@ package control
 import (
 	"fmt"
 
-	"orch/agent/internal/scope"
+	"orch/agent/api/scope"
 	"orch/fsm"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/internal/backoff"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 

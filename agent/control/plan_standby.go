@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/internal/backoff"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

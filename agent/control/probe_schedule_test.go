@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 )
 
 func TestStartingContainerIsProbedOften(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestProbeReasonsHaveNoSecretsOrEscapes(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // probeTimeoutFor returns a short timeout if the expected result is a timeout, and otherwise one that

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

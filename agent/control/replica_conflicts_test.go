@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

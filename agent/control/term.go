@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/internal/backoff"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 
 	"golang.org/x/sync/errgroup"

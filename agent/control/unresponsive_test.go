@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/agent/internal/health"
+	"orch/agent/control/health"
 	"orch/fsm"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/autojoin"
-	"orch/agent/aws"
+	"orch/cmd/orchaws/autojoin"
+	"orch/cmd/orchaws/aws"
 )
 
 // Objects in the bucket of the auto-join records. The first one contains passwords.

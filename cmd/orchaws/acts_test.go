@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/aws"
-	"orch/scripts/testutil"
+	"orch/cmd/orchaws/aws"
+	"orch/scripts/testkit/testutil"
 )
 
 // TestApplyActs checks the commands that are run, using fake docker and orchctl scripts. The spec

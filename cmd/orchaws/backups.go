@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/autojoin"
-	"orch/agent/aws"
+	"orch/cmd/orchaws/autojoin"
+	"orch/cmd/orchaws/aws"
 	"orch/fsm"
 )
 

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/autojoin"
-	"orch/agent/aws"
-	"orch/scripts/testutil"
+	"orch/cmd/orchaws/autojoin"
+	"orch/cmd/orchaws/aws"
+	"orch/scripts/testkit/testutil"
 )
 
-// fakeBackupCluster is a leader that records its requests; scripts/machines uses a real one.
+// fakeBackupCluster is a leader that records its requests; scripts/test/machines uses a real one.
 type fakeBackupCluster struct {
 	id, repository string
 	requests       []api.BackupInitRequest

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/aws"
-	"orch/agent/failover"
+	"orch/agent/network/failover"
+	"orch/cmd/orchaws/aws"
 	"orch/fsm"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // This is the default configuration of deploy/aws.

@@ -17,10 +17,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"orch/agent/autojoin"
-	"orch/agent/aws"
-	"orch/agent/systemd"
-	"orch/cmd/manual"
+	"orch/agent/host/systemd"
+	"orch/agent/lib/manpage"
+	"orch/cmd/orchaws/autojoin"
+	"orch/cmd/orchaws/aws"
 )
 
 // version is set at build time (-ldflags -X).

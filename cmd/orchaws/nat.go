@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/aws"
+	"orch/cmd/orchaws/aws"
 )
 
 // natComment marks the iptables rules that orchaws owns.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/aws"
-	"orch/scripts/testutil"
+	"orch/cmd/orchaws/aws"
+	"orch/scripts/testkit/testutil"
 )
 
 // natNetwork sets up the test's network namespace as an instance in a VPC, with one container. The

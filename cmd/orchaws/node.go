@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/autojoin"
-	"orch/agent/pki"
+	"orch/agent/cluster/pki"
+	"orch/cmd/orchaws/autojoin"
 	"orch/fsm"
 )
 

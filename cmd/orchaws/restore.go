@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/agent/autojoin"
-	"orch/agent/aws"
-	"orch/agent/backup"
+	"orch/agent/cluster/snapshot"
+	"orch/cmd/orchaws/autojoin"
+	"orch/cmd/orchaws/aws"
 )
 
 func restoreCmd(s *settings, stdout io.Writer) *cobra.Command {

@@ -13,8 +13,8 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/aws"
-	"orch/agent/backup"
+	"orch/agent/cluster/snapshot"
+	"orch/cmd/orchaws/aws"
 )
 
 // settings come from flags, with defaults from a file. The file gives a user who runs `orchaws

@@ -10,8 +10,8 @@ import (
 	"os/signal"
 	"syscall"
 
-	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/internal/root"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/root"
 	"orch/fsm"
 )
 

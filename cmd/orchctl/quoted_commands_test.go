@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"orch/cmd/orchctl/internal/clitest"
+	"orch/cmd/orchctl/root/clitest"
 )
 
 // TestQuotedCommandsExist checks the subcommands, the flags and the number of arguments of every orchctl

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"orch/cmd/manual"
+	"orch/agent/lib/manpage"
 )
 
 // flagGroups are the sections of flags in --help and in the man page, in order. Every flag of

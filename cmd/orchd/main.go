@@ -19,10 +19,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent"
-	"orch/agent/auth"
-	"orch/agent/datadir"
-	"orch/agent/handover"
-	"orch/agent/systemd"
+	"orch/agent/cluster/auth"
+	"orch/agent/cluster/datadir"
+	"orch/agent/host/handover"
+	"orch/agent/host/systemd"
 	"orch/proxy"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/agent/restic"
+	"orch/agent/storage/restic"
 )
 
 // restoreHelperCommand is what orchd-restore@.service runs, with orchd's connection as standard input.

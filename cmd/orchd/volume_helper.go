@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/agent/volumecopy"
+	"orch/agent/storage/volumecopy"
 )
 
 // volumeHelperCommand is what orchd-volumes@.service runs, with orchd's connection as standard input.

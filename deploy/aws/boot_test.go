@@ -45,7 +45,7 @@ func renderUserData(t *testing.T, values map[string]string) string {
 }
 
 // TestFirstBoot runs the user data in a temporary directory. apt-get, systemctl and aws are fakes
-// that record their arguments; the tests in scripts/machines use the real ones.
+// that record their arguments; the tests in scripts/test/machines use the real ones.
 func TestFirstBoot(t *testing.T) {
 	web := httptest.NewServer(http.FileServerFS(os.DirFS("testdata")))
 	defer web.Close()

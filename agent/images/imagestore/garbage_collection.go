@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/go-units"
 
-	"orch/agent/internal/disk"
+	"orch/agent/lib/disk"
 	"orch/fsm"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
 
-	"orch/agent/internal/disk"
+	"orch/agent/lib/disk"
 )
 
 // Limits of the layer cache.

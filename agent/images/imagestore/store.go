@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/internal/backoff"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 

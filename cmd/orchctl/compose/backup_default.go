@@ -8,7 +8,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/bundles"
+	"orch/agent/runner/bundles"
 )
 
 // This file judges what a bind-mounted path is for, from its names and its content.

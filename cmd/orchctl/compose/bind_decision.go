@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/bundles"
+	"orch/agent/runner/bundles"
 	"orch/fsm"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/bundles"
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
+	"orch/agent/runner/bundles"
 	"orch/fsm"
 )
 

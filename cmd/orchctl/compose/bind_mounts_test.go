@@ -12,7 +12,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/bundles"
+	"orch/agent/runner/bundles"
 	"orch/fsm"
 )
 

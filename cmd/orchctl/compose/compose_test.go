@@ -11,7 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

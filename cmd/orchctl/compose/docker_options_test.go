@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

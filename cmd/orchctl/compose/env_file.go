@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // resolveEnvironment adds each service's env_file to its environment. The parser would do the same,

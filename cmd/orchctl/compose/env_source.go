@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // variables are the values that a project is interpolated with, and where they came from.

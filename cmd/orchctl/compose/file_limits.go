@@ -13,8 +13,8 @@ import (
 	"github.com/docker/go-connections/nat"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/bundles"
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
+	"orch/agent/runner/bundles"
 	"orch/fsm"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // The names that Compose looks for, in the order of its preference.

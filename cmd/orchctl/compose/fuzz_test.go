@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // FuzzRead checks that Read returns either valid specs or a specfile.Error, and never panics.

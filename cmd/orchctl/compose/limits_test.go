@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 func manyVariables(n int, format string) []byte {

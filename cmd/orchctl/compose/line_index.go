@@ -8,7 +8,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // lineIndex maps the keys of a project's files to lines, which the Compose parser discards. Lines

@@ -14,7 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // maxParseRounds limits how often the files are parsed again to find a further fault.

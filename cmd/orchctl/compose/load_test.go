@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

@@ -3,7 +3,7 @@ package compose
 import (
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"gopkg.in/yaml.v3"
 	"pgregory.net/rapid"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 type object = map[string]any

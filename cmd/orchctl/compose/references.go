@@ -13,7 +13,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // references are the names and addresses that occur in the settings and files of one service.

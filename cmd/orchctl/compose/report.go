@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 // maxListedPlaces limits the further places that a grouped note names.

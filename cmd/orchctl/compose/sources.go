@@ -15,7 +15,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/specfile"
+	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 

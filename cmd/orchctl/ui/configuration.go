@@ -12,7 +12,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/credentials"
+	"orch/cmd/orchctl/cli/credentials"
 	"orch/fsm"
 )
 

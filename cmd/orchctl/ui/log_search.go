@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/logline"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/logline"
 	"orch/fsm"
 )
 

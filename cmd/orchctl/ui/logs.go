@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/logline"
+	"orch/cmd/orchctl/cli/logline"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/cli"
 	"orch/fsm"
 )
 

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/apply"
-	"orch/cmd/orchctl/internal/backup"
+	"orch/cmd/orchctl/apply"
+	"orch/cmd/orchctl/data/backup"
 	"orch/fsm"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/credentials"
-	"orch/cmd/orchctl/internal/deployment"
+	"orch/cmd/orchctl/app/deployment"
+	"orch/cmd/orchctl/cli/credentials"
 	"orch/fsm"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/internal/credentials"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/credentials"
 )
 
 // service is a service in the overview. Its settings are zero if the node is too old to send them.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // fewRows is the smaller of the two sizes that are compared. It is large enough that the constant

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 // peerProxy is a proxy that the benchmark can measure.

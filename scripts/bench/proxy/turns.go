@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/scripts/testcluster"
+	"orch/scripts/testkit/testcluster"
 )
 
 // turnConns is the number of client connections across all nodes.

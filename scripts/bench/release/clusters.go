@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"orch/scripts/testcluster"
+	"orch/scripts/testkit/testcluster"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"orch/scripts/testcluster"
+	"orch/scripts/testkit/testcluster"
 )
 
 const (

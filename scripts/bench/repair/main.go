@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"orch/agent/consensus"
-	"orch/scripts/testcluster"
+	"orch/agent/cluster/consensus"
+	"orch/scripts/testkit/testcluster"
 )
 
 const actsSpec = `name: acts

@@ -11,8 +11,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"orch/scripts/load/arrivals"
-	"orch/scripts/testcluster"
+	"orch/scripts/bench/load/arrivals"
+	"orch/scripts/testkit/testcluster"
 )
 
 // injectFault gives the first container one of the faults of its server. A replacement does not inherit it.

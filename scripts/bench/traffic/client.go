@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/scripts/load/arrivals"
+	"orch/scripts/bench/load/arrivals"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/scripts/load/arrivals"
+	"orch/scripts/bench/load/arrivals"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"orch/scripts/load/arrivals"
-	"orch/scripts/testcluster"
+	"orch/scripts/bench/load/arrivals"
+	"orch/scripts/testkit/testcluster"
 )
 
 // django is the Compose project in apps/ that has a PostgreSQL. /page?N occupies a thread for N milliseconds.

@@ -195,7 +195,7 @@ func buildImages(ctx context.Context, trials []*trial) (map[string]string, error
 
 		cmd := exec.CommandContext(ctx, filepath.Join(sourceDir, "image"))
 		if t.server == wordPress {
-			cmd = exec.CommandContext(ctx, "scripts/machines/wordpress-image")
+			cmd = exec.CommandContext(ctx, "scripts/test/machines/wordpress-image")
 		}
 		cmd.Stderr = os.Stderr
 

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"orch/scripts/testcluster"
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testcluster"
+	"orch/scripts/testkit/testutil"
 )
 
 // isPeer reports whether a proxy is another product, for which orch only starts the containers.

@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"orch/scripts/testcluster"
+	"orch/scripts/testkit/testcluster"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"orch/scripts/load/arrivals"
+	"orch/scripts/bench/load/arrivals"
 )
 
 const (

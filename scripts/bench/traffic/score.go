@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/scripts/testcluster"
+	"orch/scripts/testkit/testcluster"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testcluster"
+	"orch/scripts/testkit/testcluster"
 )
 
 func TestScoreCountsQuickRequestsOfItsPhase(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"orch/scripts/load/arrivals"
+	"orch/scripts/bench/load/arrivals"
 )
 
 // These Compose projects in apps/ never run out of workers. They serve files at once, but every page, also a

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testutil"
+	"orch/scripts/testkit/testutil"
 )
 
 const root = "../../.."
@@ -21,8 +21,10 @@ var fixtureDirs = []struct{ released, current string }{
 	{"fsm/testdata", "fsm/testdata"},
 	{"agent/testdata/release-1", "agent/testdata/release-1"},
 	{"agent/testdata/releases", "agent/testdata/releases"},
-	{"agent/handover/testdata", "agent/handover/testdata"},
-	{"agent/internal/recovery/testdata", "agent/internal/recovery/testdata"},
+	{"agent/handover/testdata", "agent/host/handover/testdata"},
+	{"agent/host/handover/testdata", "agent/host/handover/testdata"},
+	{"agent/internal/recovery/testdata", "agent/storage/export/testdata"},
+	{"agent/storage/export/testdata", "agent/storage/export/testdata"},
 }
 
 // git runs a command at the top of the repository, and returns its output.
@@ -51,7 +53,7 @@ func requireCommit(t *testing.T, commit string) {
 func TestEveryReleaseHasARecordedDataDirectory(t *testing.T) {
 	for _, commit := range releases {
 		if _, err := os.Stat(root + "/agent/testdata/releases/" + commit + ".zip"); err != nil {
-			t.Errorf("%v: go run ./scripts/record-release %s", err, commit)
+			t.Errorf("%v: go run ./scripts/run/record-release %s", err, commit)
 		}
 	}
 }

@@ -1,0 +1,10 @@
+package datadir
+
+import (
+	"os"
+	"testing"
+
+	"orch/scripts/testkit/testutil"
+)
+
+func TestMain(m *testing.M) { os.Exit(testutil.RunWithLeakCheck(m)) }

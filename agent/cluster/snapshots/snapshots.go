@@ -1,0 +1,66 @@
+// Package snapshots writes the cluster's state as a snapshot file, on request and on a schedule.
+// Backups of volumes are in package storage.
+package snapshots
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/cluster/datadir"
+	"orch/agent/cluster/snapshot"
+	"orch/fsm"
+)
+
+// Service writes the whole state as a snapshot file.
+type Service struct {
+	Version  string // of this binary
+	Identity *datadir.IdentityStore
+	Views    *cluster.Views
+	Peers    *cluster.Peers
+}
+
+// Archive returns the current state as a snapshot file. With stale set it returns this node's copy
+// without catching up with the leader.
+func (s *Service) Archive(ctx context.Context, stale bool) ([]byte, error) {
+	if s.Identity.ClusterID() == "" {
+		return nil, api.ErrNotMember
+	}
+	v := s.Views.View()
+	if !stale {
+		if id, _ := s.Views.Raft.Leader(); id == "" {
+			return nil, fmt.Errorf("%w is known, so this node may be behind: use --stale to save its local copy", api.ErrNoLeader)
+		}
+		if err := s.Peers.WaitCaughtUp(ctx); err != nil {
+			return nil, err
+		}
+		v = s.Views.Store.View()
+	}
+	var b bytes.Buffer
+	_, err := backup.Write(&b, v, s.Views.Self, s.Version, time.Now())
+	return b.Bytes(), err
+}
+
+// backupSource adapts this node to the snapshot schedule.
+type backupSource struct{ *Service }
+
+func (s backupSource) Leads() bool { return s.Views.IsLeader() }
+
+func (s backupSource) View(ctx context.Context) (*fsm.State, error) {
+	if err := s.Peers.WaitCaughtUp(ctx); err != nil {
+		return nil, err
+	}
+	return s.Views.Store.View(), nil
+}
+
+// NewSchedule returns nil if c has no destination.
+func (s *Service) NewSchedule(c backup.Config) *backup.Schedule {
+	if c.To == "" {
+		return nil
+	}
+	c.Node, c.Version = s.Views.Self, s.Version
+	return backup.NewSchedule(c, backupSource{s})
+}

@@ -1,0 +1,61 @@
+package imageservice
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"orch/agent/api"
+	"orch/agent/runner/engine"
+	"orch/fsm"
+)
+
+func TestFrozenEngineResolvesOnlyWhatTheStateKnows(t *testing.T) {
+	c := newImageCluster(t)
+	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:1"}.WithDefaults(), ImageID: "a", Fingerprint: "1:aa"})
+	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "blog", Image: "blog:1", Private: true}.WithDefaults()})
+	c.commit(fsm.KeepImage{Key: "1:bb", Name: "pushed:1"})
+
+	for name, tt := range map[string]struct {
+		spec    fsm.Spec
+		refused bool
+	}{
+		"a new service":              {fsm.Spec{Name: "new", Image: "new:1"}, true},
+		"a new tag":                  {fsm.Spec{Name: "shop", Image: "shop:2"}, true},
+		"a name that was missing":    {fsm.Spec{Name: "blog", Image: "blog:1"}, true},
+		"pull: always":               {fsm.Spec{Name: "shop", Image: "shop:1", Pull: fsm.PullAlways}, true},
+		"the image of its service":   {fsm.Spec{Name: "shop", Image: "shop:1"}, false},
+		"an image that was uploaded": {fsm.Spec{Name: "new", Image: "pushed:1"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			// The engine never responds, and the look-up runs out of time as soon as it waits.
+			ctx, expire := context.WithCancel(t.Context())
+			defer expire()
+			frozen := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				expire()
+				<-r.Context().Done()
+			}))
+			defer frozen.Close()
+
+			docker, err := engine.NewDocker("tcp://" + frozen.Listener.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer docker.Close()
+
+			s := &Service{node: "n1", docker: docker, state: c.View, log: slog.New(slog.DiscardHandler)}
+			image, err := s.Image(ctx, tt.spec, "")
+			if tt.refused && !errors.Is(err, api.ErrBadRequest) {
+				t.Errorf("image = %+v, error = %v; want a refusal", image, err)
+			}
+
+			isKnown := image.Unchecked || image.Fingerprint == "1:bb"
+			if !tt.refused && (err != nil || !isKnown) {
+				t.Errorf("image = %+v, error = %v; want the image that the state has", image, err)
+			}
+		})
+	}
+}

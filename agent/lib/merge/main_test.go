@@ -1,0 +1,12 @@
+package merge
+
+import (
+	"testing"
+
+	"orch/scripts/testkit/testutil"
+)
+
+func TestMain(m *testing.M) {
+	testutil.FixPropertyCases()
+	m.Run()
+}

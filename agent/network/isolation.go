@@ -1,0 +1,129 @@
+package network
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	"orch/agent/network/firewall"
+	"orch/agent/runner/engine"
+	"orch/fsm"
+)
+
+// isolation returns what the firewall enforces of fsm.State.MayCall, or nil if no project is isolated.
+func (n *Network) isolation() *firewall.Isolation {
+	v := n.views.View()
+	if !v.HasIsolatedProject() {
+		return nil
+	}
+	iso := isolationOf(v, n.cfg.NodeID, n.projects.known.Load().byProject, n.Discovery.Address)
+	own, _ := netip.ParseAddr(n.cfg.Addr) // behind NAT, the state has another address
+	iso.Nodes, iso.DefaultSubnets = append(n.Firewall.peerAddrs(), own), bridgeSubnets("docker0")
+	iso.Open = append(n.cfg.daemonPorts(), iso.Open...)
+	return iso
+}
+
+func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, address func(number int) netip.Addr) *firewall.Isolation {
+	iso := &firewall.Isolation{}
+	allowed := map[string][]netip.Addr{} // by calling project, if that is isolated
+	for i := range v.Services {
+		sv := &v.Services[i]
+		var addrs []netip.Addr
+		for _, number := range append([]int{sv.Inside}, sv.ReplicaAddresses...) {
+			if a := address(number); a.IsValid() {
+				addrs = append(addrs, a)
+			}
+		}
+
+		for _, project := range append([]string{sv.Spec.Project}, sv.Spec.SharedWith...) {
+			if p, _ := v.Project(project); project == sv.Spec.Project || !p.Preview.NameWasListed {
+				allowed[project] = append(allowed[project], addrs...)
+			}
+		}
+
+		if v.IsIsolated(sv.Spec.Project) {
+			iso.Services = append(iso.Services, addrs...)
+		}
+	}
+
+	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
+	for _, project := range slices.Sorted(maps.Keys(networks)) {
+		network := networks[project]
+		if p, _ := v.Project(project); p.IsPreview() && !p.Preview.Rehearsal {
+			allowed[project] = append(allowed[project], allowed[fsm.PreviewsPrefix+p.Preview.Parent]...)
+		}
+		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
+	}
+
+	published := v.PortOwners()
+	for _, row := range v.Containers {
+		sv, _ := v.Service(row.Service)
+		isolated := v.IsIsolated(sv.Spec.Project)
+		for _, port := range []int{row.Port, row.NextPort} {
+			delete(published, port) // until that container has moved, the port leads to it
+			if isolated && port != 0 {
+				iso.Ports = append(iso.Ports, uint16(port))
+			}
+			if port != 0 && v.IsRehearsal(sv.Spec.Project) {
+				iso.ClosedPorts = append(iso.ClosedPorts, uint16(port))
+			}
+		}
+
+		if row.Node != self || isolated {
+			continue
+		}
+
+		if a, err := netip.ParseAddrPort(row.LocalAddr); err == nil && a.Addr().Is4() && callsAll(sv.Spec.Project) {
+			iso.Callers = append(iso.Callers, firewall.Caller{Subnet: netip.PrefixFrom(a.Addr(), 32), All: true})
+		}
+	}
+
+	for _, port := range slices.Sorted(maps.Keys(published)) {
+		iso.Open = append(iso.Open, uint16(port))
+	}
+
+	return iso
+}
+
+// bridgeSubnets runs after every change of the state. It avoids net.InterfaceByName, which reads the
+// interfaces of all containers and networks.
+func bridgeSubnets(name string) (subnets []netip.Prefix) {
+	bridge, err := netlink.LinkByName(name)
+	if err != nil {
+		return nil
+	}
+	addrs, _ := netlink.AddrList(bridge, netlink.FAMILY_V4) // empty if the interface was just removed
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.IPNet.String()); err == nil {
+			subnets = append(subnets, p.Masked())
+		}
+	}
+	return subnets
+}
+
+// IsolationNotes says what stays open between projects if this node cannot set firewall rules by
+// design.
+func (n *Network) IsolationNotes() []string {
+	reason := n.withoutRules()
+	if reason == "" || !n.views.View().HasIsolatedProject() {
+		return nil
+	}
+	return []string{n.cfg.NodeID + " " + reason + ", so " + openHostPorts}
+}
+
+// withoutRules says why this node sets no firewall rules for projects, or returns "".
+func (n *Network) withoutRules() string {
+	switch {
+	case n.cfg.Engine == nil:
+		return "runs plain processes"
+	case n.Redirect == nil:
+		return "has no service addresses, which need root"
+	case n.cfg.FirewallOff:
+		return "runs with --firewall off"
+	}
+	return ""
+}
+
+const openHostPorts = "its containers can reach those of isolated projects through the host ports 8000-8999"

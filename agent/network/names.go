@@ -1,0 +1,183 @@
+package network
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"orch/agent/network/discovery"
+	"orch/agent/network/dns"
+	"orch/fsm"
+)
+
+// ContainerDNS returns the DNS servers, search domains and hosts entries for a container, or
+// nothing without service discovery.
+func (n *Network) ContainerDNS(spec fsm.Spec) (servers, search, hosts []string) {
+	if !n.Discovery.Block().IsValid() {
+		return nil, nil, nil
+	}
+	names := nodeNames{n.Discovery, n.views.View(), n.cfg.NodeID}
+	servers, search = dns.HostResolvConf(names.resolver(spec)).ForContainer(discovery.Zone)
+	return servers, search, names.allHosts(spec)
+}
+
+// resolve answers a query to the DNS server at an address, and records a name that isolation refuses.
+func (n *Network) resolve(server, client netip.Addr, name string) (netip.Addr, bool) {
+	names := nodeNames{n.Discovery, n.views.View(), n.cfg.NodeID}
+	project, _ := n.projects.projectAt(client)
+	addr, found, refusedBy := names.resolveIn(project, server, client, name)
+	if refusedBy != "" {
+		from, _ := names.clientSpec(server, client)
+		n.calls.log.refuse(caller{from.Name, cmp.Or(project, from.Project)}, refusedBy)
+	}
+	return addr, found
+}
+
+// hasOwnResolver reports whether a service's containers get a DNS server of their own, which tells
+// their queries from those of other projects. Its project may get aliases at any time.
+func hasOwnResolver(v *fsm.State, sv fsm.Service) bool {
+	return v.AtLevel() >= fsm.ComposeLevel && slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Spec.Project != "" })
+}
+
+// nodeNames decides what names mean in the containers of one node.
+type nodeNames struct {
+	discovery *discovery.Discovery
+	view      *fsm.State
+	node      string
+}
+
+// resolver returns the address of the DNS server for a container.
+func (nn nodeNames) resolver(spec fsm.Spec) netip.Addr {
+	sv, _ := nn.view.Service(spec.Name)
+	if a := nn.discovery.Address(sv.Inside); a.IsValid() && hasOwnResolver(nn.view, sv) {
+		return a
+	}
+	return nn.discovery.Resolver(spec.Name, spec.Separated.Services)
+}
+
+// allHosts returns a container's /etc/hosts. Whether it may call another project can change, so such
+// names are left to DNS if either project is isolated.
+func (nn nodeNames) allHosts(spec fsm.Spec) []string {
+	if sv, _ := nn.view.Service(spec.Name); nn.view.IsIsolated(sv.Spec.Project) {
+		spec.Project = sv.Spec.Project // an old revision may be from before an adoption
+	}
+	spec = nn.view.WithProjectNames(spec)
+	return slices.DeleteFunc(append(nn.replicaHosts(spec), nn.hosts(spec)...), func(entry string) bool {
+		name, address, _ := strings.Cut(entry, ":")
+		addr, _ := netip.ParseAddr(address)
+		to := serviceAt(nn.view, nn.discovery.Address, addr)
+		if to == nil || to.Spec.Project == spec.Project {
+			return false
+		}
+		isolated := nn.view.IsIsolated(spec.Project) || nn.view.IsIsolated(to.Spec.Project)
+		leftToDNS := isolated && nn.discovery.ServesDNS()
+		return leftToDNS || !nn.view.MayCall(spec.Project, &to.Spec) ||
+			nn.view.NameStaysInside(spec.Project, strings.TrimSuffix(name, "."+discovery.Zone))
+	})
+}
+
+// hosts returns the entries for a container's /etc/hosts: the services and its project's aliases.
+// Other projects' aliases are left to DNS, because they may become ambiguous.
+func (nn nodeNames) hosts(spec fsm.Spec) []string {
+	overrides := map[string]string{}
+	for _, sv := range nn.view.Services {
+		for _, alias := range sv.Spec.Aliases {
+			if sv.Spec.Project == spec.Project && nn.view.AliasOwner(spec, alias) == sv.Name {
+				overrides[alias] = sv.Name
+			}
+		}
+	}
+	maps.Copy(overrides, spec.Separated.Services)
+	omitted := nn.omittedHosts(spec, overrides)
+	return slices.DeleteFunc(nn.discovery.HostsFor(overrides), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, ":")
+		return omitted[name]
+	})
+}
+
+// omittedHosts returns the names that must not be in a container's /etc/hosts. Their forms with the
+// zone stay there.
+func (nn nodeNames) omittedHosts(spec fsm.Spec, overrides map[string]string) map[string]bool {
+	omitted := map[string]bool{}
+	if spec.HostnameIsOwnName() {
+		omitted[strings.ToLower(spec.Hostname)] = true // the engine adds it, with the container's address
+	}
+
+	if own, _ := nn.view.Service(spec.Name); !hasOwnResolver(nn.view, own) || !nn.discovery.ServesDNS() {
+		return omitted
+	}
+
+	if spec.HostnameIsOwnName() {
+		for _, name := range spec.OwnNames() {
+			omitted[name] = true // see resolve
+		}
+	}
+
+	for _, sv := range nn.view.Services {
+		if sv.Spec.Project != spec.Project && overrides[sv.Name] == "" && spec.ResolvesOtherProjectsByDNS() {
+			omitted[sv.Name] = true
+		}
+	}
+
+	return omitted
+}
+
+// resolveIn returns the address that a client of the DNS server at the given address gets for a name.
+// project is that of the client's network, if it has its own. refusedBy is the service that the name
+// would lead to if the client's project could call it.
+//
+// If a container's host name is a name of its service, all those names lead to the container itself,
+// so that it can bind to them.
+func (nn nodeNames) resolveIn(project string, server, client netip.Addr, name string) (addr netip.Addr, found bool, refusedBy string) {
+	from, ownResolver := nn.clientSpec(server, client)
+	if project != "" && from.Project != project { // it has asked another project's server
+		from, server = fsm.Spec{Project: project}, nn.discovery.DNSAddress()
+	}
+	if ownResolver && from.HostnameIsOwnName() && slices.Contains(from.OwnNames(), name) && client.Is4() {
+		return client, true, ""
+	}
+	addr, found = nn.find(nn.view.WithProjectNames(from), server, name)
+	switch to := serviceAt(nn.view, nn.discovery.Address, addr); {
+	case !found || to == nil || to.Spec.Project == from.Project:
+	case nn.view.NameStaysInside(from.Project, name):
+		return netip.Addr{}, false, ""
+	case !nn.view.MayCall(from.Project, &to.Spec):
+		return netip.Addr{}, false, to.Name
+	}
+	return addr, found, ""
+}
+
+// find returns the address that a name has in a container of the spec from, in whichever project.
+func (nn nodeNames) find(from fsm.Spec, server netip.Addr, name string) (netip.Addr, bool) {
+	if number := nn.view.ReplicaAddress(from, name); number != 0 {
+		return nn.discovery.Address(number), true
+	}
+	if owner := nn.view.AliasOwner(from, name); owner != "" {
+		return nn.discovery.Find(owner)
+	}
+	if separated, ok := from.Separated.Services[name]; ok && nn.view.IsIsolated(from.Project) {
+		return nn.discovery.Find(separated)
+	}
+	return nn.discovery.FindAt(server, name)
+}
+
+// clientSpec returns the spec of the service whose container sent a query. On the node's shared
+// server, it recognizes containers that were created before their service had its own by their
+// addresses. Other clients get the zero spec, which has no project.
+func (nn nodeNames) clientSpec(server, client netip.Addr) (spec fsm.Spec, ownResolver bool) {
+	for i := range nn.view.Services {
+		if sv := &nn.view.Services[i]; nn.discovery.Address(sv.Inside) == server {
+			return sv.Spec, true
+		}
+	}
+	prefix := client.String() + ":"
+	for _, row := range nn.view.Containers {
+		if row.Node == nn.node && row.Observed == fsm.Running && strings.HasPrefix(row.LocalAddr, prefix) {
+			sv, _ := nn.view.Service(row.Service)
+			return sv.Spec, false
+		}
+	}
+	return fsm.Spec{}, false
+}

@@ -1,0 +1,234 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/lib/atomicfile"
+	"orch/agent/runner/engine"
+	"orch/fsm"
+)
+
+// Limits of the crash logs.
+const (
+	crashLogLines = 1000
+	crashLogSize  = 256 << 10 // bytes per container, and the rest of the first line
+	maxCrashLogs  = 100       // the oldest are removed first
+	// crashLogTimeout limits reading a log, because the replacement waits for that if the port is
+	// still held. A busy engine takes seconds, as it does for a kill or a start.
+	crashLogTimeout = 5 * time.Second
+)
+
+// CrashLog is the last output of a failed container, and how it exited. It is stored only on the
+// node that ran the container, because it may contain secrets.
+type CrashLog struct {
+	Service    string    `json:"service"`
+	Number     int       `json:"number"`
+	Generation uint64    `json:"generation"`
+	Node       string    `json:"node"`
+	Ended      time.Time `json:"ended"`
+	How        string    `json:"how"`
+	Text       string    `json:"text"`
+}
+
+// crashedContainer is a container that has exited, or is being replaced because it is unhealthy.
+type crashedContainer struct {
+	container Container
+	died      bool // it exited on its own, as far as is known
+	stopped   bool // it gets its stop signal, so an exit code of its own is no crash
+	killed    time.Time
+	log       CrashLog
+}
+
+// captureCrashLog reads a container's last output before it is removed. It returns nil for a
+// container that is only being stopped on request, or has completed.
+func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
+	if completed := w.saveFinishedOutput(ctx, k, c); completed {
+		return nil
+	}
+
+	crashed := &crashedContainer{container: c,
+		died: hasExited(c) && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
+	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,
+		Node: w.cfg.Node, Ended: crashed.killed}
+	if !crashed.died && stopsAsUnhealthy(row) {
+		crashed.stopped = true
+		crashed.log.How = row.Restarts.Reason
+	} else if !crashed.died {
+		if row == nil || row.Desired != fsm.Running || !isNewer(versionOfRow(row), versionOf(c)) {
+			return nil
+		}
+		crashed.log.How = row.Reason
+	}
+
+	if w.cfg.WordsDir == "" {
+		return crashed
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
+	defer cancel()
+
+	var text tailBuffer
+	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
+		w.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
+	}
+
+	crashed.log.Text = text.String()
+	return crashed
+}
+
+// stopsAsUnhealthy reports whether a row drains or stops because of RestartUnhealthy.
+func stopsAsUnhealthy(row *fsm.Container) bool {
+	return row != nil && row.Recovering && row.NextNode != ""
+}
+
+// lastBytes returns the lines that have the last n bytes of text. It cuts only a line that exceeds the
+// engine's limit.
+func lastBytes(text string, n int) string {
+	if len(text) <= n {
+		return text
+	}
+	start := strings.LastIndexByte(text[:len(text)-n], '\n') + 1
+	return text[max(start, len(text)-n-engine.MaxLogLine):]
+}
+
+// recordCrash saves the crash log of a removed container and reports its exit in an event. By now
+// it is known whether the container exited before it was killed.
+func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, crashed *crashedContainer) {
+	w.mu.Lock()
+	exit := w.exits[crashed.container.ID]
+	w.mu.Unlock()
+
+	if !crashed.died && !crashed.stopped && exit.exitedBefore(crashed.killed) {
+		crashed.container, crashed.died = w.witness.withKillHint(exit.applyTo(crashed.container)), true
+	}
+
+	if crashed.died {
+		crashed.log.How = exitReason(crashed.container)
+		if state.exitReported != versionOf(crashed.container) {
+			w.reportExit(ctx, k, crashed.container)
+		}
+	}
+
+	if w.cfg.WordsDir == "" {
+		return
+	}
+
+	if err := w.saveCrashLog(crashed.log); err != nil {
+		w.log.Warn("failed to save crash log", "service", k.service, "number", k.number, "reason", err)
+	}
+}
+
+func (w *Worker) saveCrashLog(l CrashLog) error {
+	b, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(w.cfg.WordsDir, 0o700); err != nil {
+		return err
+	}
+	path := filepath.Join(w.cfg.WordsDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
+	if err := atomicfile.WriteFile(path, b); err != nil {
+		return err
+	}
+	return w.pruneCrashLogs()
+}
+
+// pruneCrashLogs removes the oldest files beyond maxCrashLogs.
+func (w *Worker) pruneCrashLogs() error {
+	list, err := os.ReadDir(w.cfg.WordsDir)
+	list = slices.DeleteFunc(list, os.DirEntry.IsDir) // see sweepJobOutput
+	if err != nil || len(list) <= maxCrashLogs {
+		return err
+	}
+
+	modTime := func(e os.DirEntry) int64 {
+		info, err := e.Info()
+		if err != nil {
+			return 0 // removed in the meantime
+		}
+		return info.ModTime().UnixNano()
+	}
+	slices.SortFunc(list, func(a, b os.DirEntry) int { return cmp.Compare(modTime(a), modTime(b)) })
+
+	for _, e := range list[:len(list)-maxCrashLogs] {
+		if err := os.Remove(filepath.Join(w.cfg.WordsDir, e.Name())); err != nil && !os.IsNotExist(err) {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// CrashLogs returns a service's crash logs on this node, sorted by container number. If number is
+// not 0, it returns only that container's log. tail limits the lines of each log, and 0 means all.
+func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error) {
+	list, err := os.ReadDir(w.cfg.WordsDir)
+	if err != nil && !os.IsNotExist(err) {
+		return nil, fmt.Errorf("read crash logs: %w", err)
+	}
+
+	var out []CrashLog
+	for _, e := range list {
+		if !strings.HasPrefix(e.Name(), service+"-") || !strings.HasSuffix(e.Name(), ".json") {
+			continue
+		}
+
+		b, err := os.ReadFile(filepath.Join(w.cfg.WordsDir, e.Name()))
+		if os.IsNotExist(err) {
+			continue
+		}
+
+		var l CrashLog
+		if err == nil {
+			err = json.Unmarshal(b, &l)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read crash log %s: %w", e.Name(), err)
+		}
+
+		if l.Service == service && (number == 0 || l.Number == number) {
+			l.Text = lastLines(l.Text, tail)
+			out = append(out, l)
+		}
+	}
+
+	slices.SortFunc(out, func(a, b CrashLog) int { return cmp.Compare(a.Number, b.Number) })
+	return out, nil
+}
+
+// lastLines returns the last n lines of text, or all of it if n is 0.
+func lastLines(text string, n int) string {
+	lines := strings.SplitAfter(text, "\n")
+	if last := len(lines) - 1; lines[last] == "" {
+		lines = lines[:last]
+	}
+	if n <= 0 || len(lines) <= n {
+		return text
+	}
+	return strings.Join(lines[len(lines)-n:], "")
+}
+
+// reportExit records an event for the exit of a container that the leader has already replaced. In
+// that case the leader noticed first, and knows only that the health check failed. An earlier run
+// of the daemon may have recorded the event already.
+func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
+	for _, e := range w.views.View().Events {
+		sameRow := e.Service == k.service && e.Number == k.number && e.Node == w.cfg.Node
+		if e.Kind == "died" && sameRow && e.At >= c.Created.UnixMilli() {
+			return
+		}
+	}
+	reason := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
+	if err := w.proposeNote(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service,
+		Number: k.number, Node: w.cfg.Node, Reason: reason, Code: causeOfExit(c)}); err != nil {
+		w.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
+	}
+}

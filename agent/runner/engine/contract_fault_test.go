@@ -1,0 +1,45 @@
+package engine
+
+import (
+	"errors"
+	"testing"
+
+	"orch/scripts/testkit/testutil"
+)
+
+func testPauseAndResume(t *testing.T, b engineFixture) {
+	s := b.spec(t)
+	c := b.run(t, s)
+	waitForHello(t, s.addr(), s.Name)
+	for range 2 { // pausing twice succeeds
+		if err := b.Pause(t.Context(), c.ID); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testutil.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
+	for range 2 {
+		if err := b.Resume(t.Context(), s.Name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testutil.WaitFor(t, "state running", func() bool { return b.state(t, c.ID) == "running" })
+	waitForHello(t, s.addr(), s.Name)
+}
+
+func testCrashLeavesContainer(t *testing.T, b engineFixture) {
+	c := b.run(t, b.spec(t))
+	for range 2 { // crashing twice succeeds
+		if err := b.Crash(t.Context(), c.ID); err != nil {
+			t.Fatal(err)
+		}
+		testutil.WaitFor(t, "state exited", func() bool { return b.state(t, c.ID) == "exited" })
+	}
+	if now, err := b.Inspect(t.Context(), c.ID); err != nil || now.ExitCode != 137 {
+		t.Fatalf("after a crash: %+v, %v; want exit code 137", now, err)
+	}
+	b.kill(t, c.ID)
+	if err := errors.Join(b.Pause(t.Context(), c.ID), b.Resume(t.Context(), c.ID),
+		b.Crash(t.Context(), c.ID)); !errors.Is(err, ErrNotFound) {
+		t.Fatalf("removed container: err = %v, want ErrNotFound", err)
+	}
+}

@@ -1,0 +1,96 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/client"
+
+	"orch/agent/lib/sleep"
+)
+
+// Exec runs a command in a running container, with the container's environment and working
+// directory. When ctx is done, the command's process group is killed.
+func (d *Docker) Exec(ctx context.Context, id string, command []string) (ExecResult, error) {
+	var out tailBuffer
+	code, killed, err := d.runExec(ctx, id, Session{Command: command, Out: &out, Err: &out})
+	if err != nil {
+		return ExecResult{}, err
+	}
+	result := ExecResult{Code: code, Output: out.String(), Late: killed}
+	if code != 0 && !killed {
+		result.Output = strings.TrimSpace(result.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
+	}
+	return result, nil
+}
+
+// runExec runs a command until it exits. killed is true if it had to be killed.
+func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, killed bool, err error) {
+	if err := d.connect(ctx); err != nil {
+		return 0, false, err
+	}
+
+	cli := d.api()
+	s.Out = &startFailureWriter{session: s}
+
+	created, err := d.createExec(ctx, id, s.execOptions())
+	if errdefs.IsInvalidArgument(err) { // newer releases of Docker look up the user here, and older ones at the start
+		if reason := s.explainMissingAccount(err.Error()); reason != "" {
+			fmt.Fprint(s.Err, reason, s.lineEnd())
+			return exitCodeNotStarted, false, nil
+		}
+	}
+	if err != nil {
+		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
+	}
+	defer d.ownExecs.Delete(created.ID)
+
+	// Closing the connection ends the command's input, so it stays open until the command is killed.
+	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
+	defer detach()
+
+	streamDone := make(chan error, 1) // buffered, so that a hung engine blocks only the goroutine
+	go func() { streamDone <- s.startExec(attachCtx, cli, created.ID) }()
+
+	select {
+	case err = <-streamDone:
+	case <-ctx.Done():
+	}
+	if err != nil && ctx.Err() == nil {
+		if errors.Is(err, errStreamFailed) {
+			err = errors.Join(err, d.killExec(cli, id, created.ID, s.User))
+		}
+		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
+	}
+
+	code, exited, err := waitForExec(ctx, cli, created.ID)
+	engineFailed := err != nil && ctx.Err() == nil // after a cancellation, the command must still be killed
+	if exited || engineFailed {
+		return code, false, err
+	}
+	if err := d.killExec(cli, id, created.ID, s.User); err != nil {
+		return 0, true, fmt.Errorf("kill a command in %.12s: %w", id, err)
+	}
+
+	return 128 + int(syscall.SIGKILL), true, nil
+}
+
+// waitForExec waits for a command that has closed its output to exit.
+func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, exited bool, err error) {
+	for {
+		i, err := cli.ContainerExecInspect(ctx, id)
+		if err != nil {
+			return 0, false, fmt.Errorf("get exit code of command: %w", classify(err))
+		}
+		if !i.Running {
+			return i.ExitCode, true, nil
+		}
+		if !sleep.For(ctx, execPollInterval) {
+			return 0, false, nil
+		}
+	}
+}

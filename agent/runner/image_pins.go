@@ -1,0 +1,128 @@
+package worker
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/runner/imagepin"
+	"orch/fsm"
+)
+
+const (
+	// pinSuffix ends the name of a pin; see package imagepin.
+	pinSuffix = "-pin"
+	// pinTimeout limits creating a pin. A stop waits for that, and goes ahead if it fails.
+	pinTimeout = 3 * time.Second
+	// pinRetry is the time between two attempts to create or to remove a pin.
+	pinRetry = 30 * time.Second
+	// maxPinOperations limits how many pins are created or removed at once.
+	maxPinOperations = 8
+)
+
+// pinOperation is the creation or the removal of a pin. A removal has the container's ID, and a creation has none.
+type pinOperation struct{ service, name, id string }
+
+// pinTracker is the worker's state for pins. w.mu guards it.
+type pinTracker struct {
+	running map[pinOperation]bool
+	ended   map[pinOperation]time.Time // within pinRetry
+}
+
+func newPinTracker() pinTracker {
+	return pinTracker{running: map[pinOperation]bool{}, ended: map[pinOperation]time.Time{}}
+}
+
+// withoutPins splits a listing into pins and other containers.
+func withoutPins(list []Container) (others, pins []Container) {
+	for _, c := range list {
+		if strings.HasSuffix(c.Name, pinSuffix) {
+			pins = append(pins, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	return others, pins
+}
+
+// pinName differs between nodes, because they may share an engine.
+func (w *Worker) pinName(service string, r fsm.Revision) string {
+	sum := sha256.Sum256([]byte(w.cfg.ClusterID() + " " + w.cfg.Node + " " + r.ImageKey()))
+	return fmt.Sprintf("%s-%.6x%s", service, sum, pinSuffix)
+}
+
+// reconcilePins creates and removes pins, and returns the services that still wait for a pin. The caller holds w.mu.
+func (w *Worker) reconcilePins(ctx context.Context, snap passSnapshot, existing []Container) map[string]bool {
+	if w.cfg.PinImage == nil {
+		return nil
+	}
+
+	maps.DeleteFunc(w.pins.ended, func(_ pinOperation, at time.Time) bool { return snap.now.Sub(at) >= pinRetry })
+
+	waiting := map[string]bool{}
+	for _, row := range snap.rows {
+		for _, revision := range imagepin.ToCreate(snap.view, row) {
+			op := pinOperation{service: row.Service, name: w.pinName(row.Service, revision)}
+			exists := slices.ContainsFunc(existing, func(c Container) bool { return c.Name == op.name })
+			if _, tried := w.pins.ended[op]; exists || tried {
+				continue
+			}
+
+			waiting[row.Service] = true
+			w.startPinOperation(op, func() error { return w.createPin(ctx, op, revision) })
+		}
+	}
+
+	for _, c := range existing {
+		op := pinOperation{service: c.Labels[LabelService], name: c.Name, id: c.ID}
+		delete(w.pins.ended, pinOperation{service: op.service, name: op.name}) // the next update may need it again
+
+		isPinOf := func(r fsm.Revision) bool { return w.pinName(op.service, r) == c.Name }
+		isKept := slices.ContainsFunc(imagepin.ToKeep(snap.view, op.service), isPinOf)
+		if _, tried := w.pins.ended[op]; !isKept && !tried {
+			w.startPinOperation(op, func() error { return w.kill(ctx, c) })
+		}
+	}
+
+	return waiting
+}
+
+// startPinOperation does nothing at the limit, because the end of an operation triggers the next pass.
+func (w *Worker) startPinOperation(op pinOperation, do func() error) {
+	if w.pins.running[op] || len(w.pins.running) >= maxPinOperations {
+		return
+	}
+
+	w.pins.running[op] = true
+	w.ops.Go(func() {
+		if err := do(); err != nil {
+			w.log.Warn("failed to pin or unpin an image", "service", op.service, "container", op.name, "reason", err)
+		}
+
+		w.mu.Lock()
+		defer w.mu.Unlock()
+
+		delete(w.pins.running, op)
+		w.pins.ended[op] = time.Now()
+		w.wakeFor(op.service)
+	})
+}
+
+// createPin outlasts a shutdown, because Docker completes a canceled creation, which a purge could then miss.
+func (w *Worker) createPin(ctx context.Context, op pinOperation, revision fsm.Revision) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pinTimeout)
+	defer cancel()
+
+	var spec Spec
+	if err := w.resolveImage(ctx, &spec, revision); err != nil {
+		return err
+	}
+
+	labels := w.nodeLabels()
+	labels[LabelService] = op.service
+	return w.cfg.PinImage(ctx, op.name, spec.ImageID, labels)
+}

@@ -1,0 +1,174 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/sleep"
+	"orch/agent/runner/engine"
+	"orch/fsm"
+)
+
+// tailBuffer keeps the lines that have the last crashLogSize bytes written to it.
+type tailBuffer struct{ data []byte }
+
+func (b *tailBuffer) Write(p []byte) (int, error) {
+	if b.data = append(b.data, p...); len(b.data) > 2*(crashLogSize+engine.MaxLogLine) {
+		b.data = append(b.data[:0], b.String()...)
+	}
+	return len(p), nil
+}
+
+func (b *tailBuffer) String() string { return lastBytes(string(b.data), crashLogSize) }
+
+// readTaskOutput returns the tail of a container's output, with timestamps.
+func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
+	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
+	defer cancel()
+	var out tailBuffer
+	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
+		w.log.Warn("failed to read container output", "container", c.Name, "reason", err)
+	}
+	return out.String()
+}
+
+// followTaskOutput reads the output of a container that is about to be stopped and removed. Call
+// finish after that.
+func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func() string) {
+	soFar := w.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
+	if k, isTask := taskKeyOf(c); isTask {
+		w.saveTaskOutput(k, soFar) // for TaskLogs, while the engine removes the container
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	var out tailBuffer
+	go func() {
+		defer close(done)
+		_ = w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true, Follow: true}, &out)
+	}()
+
+	return func() string {
+		defer cancel()
+		defer time.AfterFunc(crashLogTimeout, cancel).Stop()
+		<-done
+		if len(out.data) == 0 {
+			return soFar
+		}
+		return out.String()
+	}
+}
+
+// taskOutputPath returns the file that holds a task's label on its first line, followed by its
+// output. The before commands of a service share one file.
+func (w *Worker) taskOutputPath(k taskKey) string {
+	if k.job != "" {
+		return filepath.Join(w.jobOutputDir(), k.service+"."+k.label())
+	}
+	return filepath.Join(w.cfg.WordsDir, k.service+".before")
+}
+
+func (w *Worker) saveTaskOutput(k taskKey, text string) {
+	if w.cfg.WordsDir == "" {
+		return
+	}
+	path := w.taskOutputPath(k)
+	err := os.MkdirAll(filepath.Dir(path), 0o700)
+	if err == nil {
+		err = atomicfile.WriteFile(path, []byte(k.label()+"\n"+text))
+	}
+	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
+		w.log.Warn("failed to save output of "+k.describe(), "service", k.service, "reason", err)
+	}
+}
+
+// TaskLogs copies the output of a service's last before command to out, if that ran on this node.
+func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.Writer) error {
+	sv, _ := w.views.View().Service(service)
+	k := currentTask(sv)
+	return w.copyTaskOutput(ctx, k, o, out, func(sv fsm.Service) (here, active bool) {
+		return currentTask(sv) == k && sv.Task.Node == w.cfg.Node, sv.Task.Phase == fsm.Running
+	})
+}
+
+// copyTaskOutput copies a task's output from its container or its file. state reports whether the
+// task belongs to this node, and whether it has yet to end.
+func (w *Worker) copyTaskOutput(ctx context.Context, k taskKey, o Output, out io.Writer, state func(fsm.Service) (here, active bool)) error {
+	for {
+		sv, _ := w.views.View().Service(k.service)
+		if here, active := state(sv); !here {
+			return nil
+		} else if !active {
+			return w.savedTaskOutput(k, o, out)
+		}
+		found, err := w.taskContainers(ctx, k)
+		switch {
+		case err != nil:
+			return err
+		case len(found) > 0 && found[0].State != stateCreated:
+			return w.liveTaskOutput(ctx, k, found[0], o, out)
+		case !o.Follow || !sleep.For(ctx, taskInterval):
+			return w.savedTaskOutput(k, o, out) // its container may just have been removed
+		}
+	}
+}
+
+// liveTaskOutput falls back to the saved output of a command that is being stopped, because Docker
+// refuses the logs of a container while it removes it.
+func (w *Worker) liveTaskOutput(ctx context.Context, k taskKey, c Container, o Output, out io.Writer) error {
+	tracked := &trackingWriter{Writer: out}
+	err := w.engine.Logs(ctx, c.ID, o, tracked)
+	if _, _, wanted := w.taskState(k); err != nil && (!wanted || w.markedTimedOut(k)) && !tracked.written {
+		return w.savedTaskOutput(k, o, out)
+	}
+	return err
+}
+
+// trackingWriter records whether anything was written to it.
+type trackingWriter struct {
+	io.Writer
+	written bool
+}
+
+func (t *trackingWriter) Write(p []byte) (int, error) {
+	t.written = true
+	return t.Writer.Write(p)
+}
+
+func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
+	content, err := os.ReadFile(w.taskOutputPath(k))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read the output of the %s: %w", k.describe(), err)
+	}
+	label, text, _ := strings.Cut(string(content), "\n")
+	if label != k.label() {
+		return nil
+	}
+	return writeSavedOutput(text, o, out)
+}
+
+// writeSavedOutput writes the part of text, whose lines have timestamps, that o selects.
+func writeSavedOutput(text string, o Output, out io.Writer) error {
+	for line := range strings.Lines(lastLines(text, o.Lines)) {
+		timestamp, rest, _ := strings.Cut(line, " ")
+		at, err := time.Parse(time.RFC3339Nano, timestamp)
+		if err == nil && at.Before(o.Since) {
+			continue
+		}
+		if err == nil && !o.Times {
+			line = rest
+		}
+		if _, err := io.WriteString(out, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package worker
+
+import (
+	"errors"
+	"testing"
+
+	"orch/agent/lib/disk"
+	"orch/fsm"
+)
+
+func TestTaskOfAnEarlierBootMayHaveLostItsWrites(t *testing.T) {
+	w := &Worker{cfg: Config{VolumeDir: t.TempDir()}}
+	writable := fsm.Volume{Name: "data"}
+	readOnly := fsm.Volume{Name: "data", ReadOnly: true}
+	for name, c := range map[string]struct {
+		labels map[string]string
+		volume fsm.Volume
+		want   error
+	}{
+		"this boot":        {map[string]string{labelBoot: disk.BootID("/")}, writable, nil},
+		"earlier boot":     {map[string]string{labelBoot: "earlier"}, writable, errRebootedBeforeSync},
+		"read-only volume": {map[string]string{labelBoot: "earlier"}, readOnly, nil},
+		"earlier release":  {nil, writable, nil},
+	} {
+		err := w.syncTaskVolumes(Container{Labels: c.labels}, fsm.Spec{Volumes: []fsm.Volume{c.volume}})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: error = %v, want %v", name, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,345 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"orch/agent/lib/backoff"
+	"orch/agent/lib/sleep"
+	"orch/fsm"
+)
+
+// Defaults and limits of the worker's loop.
+const (
+	// DefaultInterval is the time between full passes, and so the longest delay that a lost event
+	// causes.
+	DefaultInterval = 2 * time.Second
+	// DefaultStopOrphansAfter is how long a container without a row keeps running, so that its last
+	// requests can finish.
+	DefaultStopOrphansAfter = 10 * time.Second
+	// passGap is the minimum time between passes, so that a storm of events causes at most a
+	// hundred listings per second.
+	passGap = 10 * time.Millisecond
+	// joinPollInterval is how often the worker checks at startup whether the node has joined a
+	// cluster.
+	joinPollInterval = 100 * time.Millisecond
+	// minRetryDelay and maxRetryDelay bound the backoff when the engine or the leader does not
+	// respond. It grows from half an election to one interval.
+	minRetryDelay = 150 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+)
+
+// Config configures a Worker.
+type Config struct {
+	Node   string // ID of this node, as in the rows
+	HostIP string // address that containers are published on
+	Proxy  string // host:port of this node's proxy, passed to containers
+	// IsRegistered reports whether the state has this process's address for the node. Only then are containers
+	// replaced that are published on another address than HostIP. If it is nil, they never are.
+	IsRegistered func(*fsm.State) bool
+	// Allowed are the only host paths that containers may mount. Paths below them are not allowed,
+	// because a container that can write there could replace them with links.
+	Allowed []string
+	// Names returns the DNS servers, search domains and extra hosts for service discovery. If it is
+	// nil, the engine's defaults apply.
+	Names func() (servers, search, hosts []string)
+	// NamesFor is like Names for the containers of one spec, and takes precedence over it.
+	NamesFor func(fsm.Spec) (servers, search, hosts []string)
+	// JoinNetwork chooses the network for a container of a service, and may wait until it is ready. It
+	// may be nil.
+	JoinNetwork func(ctx context.Context, service string, container *Spec) error
+	VolumeDir   string // absolute; each volume is a subdirectory
+	FilesDir    string // absolute; each container's files are in a subdirectory
+	// PrepareVolumes returns an error if the container with this spec and number must not mount its
+	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
+	PrepareVolumes func(spec fsm.Spec, number int) error
+	// HasData reports whether containers have written to a replica's volume. It may be nil.
+	HasData func(key string) bool
+	// ExtractBundle creates a copy of a bundle at dest, unless dest exists, and reports whether some
+	// of it is not readable by everyone. It may be nil if no spec has bundles.
+	ExtractBundle func(ctx context.Context, digest, dest string) (private bool, err error)
+	// WordsDir is the directory for crash logs. If it is empty, none are saved.
+	WordsDir string
+	// ClusterID returns "" until this node has joined a cluster.
+	ClusterID func() string
+	// CaughtUp returns once the view includes everything that was committed before the call. The
+	// worker changes nothing until then.
+	CaughtUp func(context.Context) error
+	// Reveal decrypts the secrets of a spec. It may be nil if no spec has secrets.
+	Reveal func(fsm.Spec) (fsm.Spec, error)
+	// Image returns the ID of a revision's image in this engine, and waits while it is being
+	// pulled. reason is set if the image cannot be obtained. If Image is nil, the row's image is
+	// used as is.
+	Image func(ctx context.Context, r fsm.Revision) (id, reason string, err error)
+	// Alone reports whether there has been no leader for a while. The worker then restarts exited
+	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.
+	Alone func() bool
+	Moved func(row fsm.Container, addr string)
+	// RoutedView returns the state by which this node routes requests. It may be nil, and otherwise
+	// needs Moved: while the worker cannot correct that state, it calls Moved repeatedly, with "" for
+	// a stopped container.
+	RoutedView func() *fsm.State
+	// Spare creates a container with the given name for a later Run of s. It is nil for engines
+	// that do not benefit from this.
+	Spare func(ctx context.Context, name string, s Spec) error
+	// PinImage creates a container that only keeps an image in use. It may be nil, and otherwise needs Image.
+	PinImage func(ctx context.Context, name, imageID string, labels map[string]string) error
+	// StopAndKeep stops a container without removing it. If it is nil, StopWorkers does nothing.
+	StopAndKeep func(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
+	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
+	Pauser   Pauser
+	Watchdog Watchdog
+	// Classify returns the cause of an engine error.
+	Classify func(error) Cause
+
+	StopOrphansAfter time.Duration // 0: DefaultStopOrphansAfter
+	Interval         time.Duration // 0: DefaultInterval
+	Logger           *slog.Logger
+	Registry         prometheus.Registerer // nil: no metrics
+}
+
+// Views provides the latest state and notifies subscribers when it changes.
+type Views interface {
+	View() *fsm.State
+	Subscribe() (<-chan struct{}, func())
+}
+
+// Proposer commits a command, forwarding it to the leader if necessary.
+type Proposer interface {
+	Propose(ctx context.Context, c fsm.Command) (any, error)
+}
+
+// Worker reconciles this node's containers with its rows.
+type Worker struct {
+	cfg      Config
+	views    Views
+	proposer Proposer
+	engine   Engine
+	log      *slog.Logger
+	metrics  *metrics
+
+	wakeup       chan struct{} // 1-buffered
+	reconciled   chan struct{} // closed once this process has reconciled
+	ops          sync.WaitGroup
+	engineHealth engineHealth
+	failingStops failingStops
+	spares       spareTracker
+	pins         pinTracker
+	sweeper      volumeSweeper
+	witness      exitWitness
+	gate         volumeGate
+	changed      changedServices
+	lastListing  fullListing
+	hints        map[string]string // by ID of an exited container; used by passes only
+	sweepFailed  bool              // the last pass failed to remove files; used by passes only
+
+	mu          sync.Mutex
+	rowStates   map[rowKey]*rowState
+	activeTasks map[taskKey]bool     // before commands in progress
+	oneOffs     map[string]string    // service of each one-off container, by LabelTask
+	exits       map[string]exitEvent // by container ID
+	oomKills    map[oomSource]int    // not reported yet; each key has a running reportOOMKills
+	running     int                  // operations in progress
+	starts      int                  // how many of them are starts
+
+	shuttingDown bool // StopWorkers has been called
+}
+
+// New returns a worker that does nothing until Run.
+func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
+	if cfg.Interval <= 0 {
+		cfg.Interval = DefaultInterval
+	}
+	if cfg.StopOrphansAfter <= 0 {
+		cfg.StopOrphansAfter = DefaultStopOrphansAfter
+	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	w := &Worker{
+		cfg: cfg, views: views, proposer: propose, engine: engine,
+		log:    cfg.Logger.With("node", cfg.Node),
+		wakeup: make(chan struct{}, 1), reconciled: make(chan struct{}),
+		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
+	}
+	w.pins = newPinTracker()
+	w.spares.due, w.oomKills = map[string]spareDue{}, map[oomSource]int{}
+	w.metrics = newMetrics(w)
+	return w
+}
+
+// Run reconciles until ctx is done, and returns nil once all its goroutines have exited. Containers
+// keep running. Run may be called only once.
+func (w *Worker) Run(ctx context.Context) error {
+	if err := w.metrics.register(w.cfg.Registry); err != nil {
+		return err
+	}
+	defer w.metrics.unregister(w.cfg.Registry)
+	ctx, cancel := context.WithCancel(ctx)
+	changes, unsubscribe := w.views.Subscribe()
+	defer unsubscribe()
+	if !w.waitForCluster(ctx) {
+		cancel()
+		return nil
+	}
+	w.witness.begin(time.Now(), bootTime())
+	w.ops.Go(func() { w.watchEvents(ctx) })
+	w.loop(ctx, changes)
+	cancel()
+	w.ops.Wait()
+	return nil
+}
+
+// Ready reports whether this process has adopted the existing containers, and has stopped those without
+// a row or is waiting out their grace period.
+func (w *Worker) Ready() bool {
+	select {
+	case <-w.reconciled:
+		return true
+	default:
+		return false
+	}
+}
+
+// Reconciled returns a channel that is closed when Ready becomes true.
+func (w *Worker) Reconciled() <-chan struct{} { return w.reconciled }
+
+// waitForCluster waits until this node is in a cluster and has its latest state. It returns false
+// if ctx is done first.
+func (w *Worker) waitForCluster(ctx context.Context) bool {
+	for w.cfg.ClusterID() == "" {
+		if !sleep.For(ctx, joinPollInterval) {
+			return false
+		}
+	}
+
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { w.watchAddresses(watchCtx) })
+	defer watching.Wait()
+	defer stopWatching()
+
+	for n := 1; ; n++ {
+		err := w.cfg.CaughtUp(ctx)
+		if err == nil {
+			return true
+		}
+
+		if n == 1 && ctx.Err() == nil {
+			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
+		}
+		if !sleep.For(ctx, retryDelay(n)) {
+			return false
+		}
+	}
+}
+
+func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
+	failures := 0
+	var last time.Time
+	for ctx.Err() == nil {
+		if gap := passGap - time.Since(last); gap > 0 {
+			sleep.For(ctx, gap)
+		}
+
+		wait, err := w.pass(ctx)
+		w.engineHealth.update(ctx, w.log, err)
+		if err != nil {
+			failures++
+			w.reportEngineDown(ctx)
+			sleep.For(ctx, retryDelay(failures))
+			continue
+		}
+
+		failures, last = 0, time.Now()
+		timer := time.NewTimer(wait)
+		select {
+		case <-ctx.Done():
+		case <-changes:
+		case <-w.wakeup:
+		case <-timer.C:
+		}
+
+		timer.Stop()
+	}
+}
+
+// watchEvents triggers a pass for each engine event. When the stream ends, it reopens it and
+// triggers a pass to catch any lost events.
+func (w *Worker) watchEvents(ctx context.Context) {
+	for n := 1; ctx.Err() == nil; n++ {
+		for e := range w.engine.Events(ctx, w.nodeLabels()) {
+			n = 1
+			w.recordEvent(e)
+			w.gate.recordEvent(e)
+			if e.Kind == "oom" {
+				w.countOOMKill(ctx, e)
+			}
+			w.wakeFor(e.Labels[LabelService])
+		}
+		sleep.For(ctx, retryDelay(n))
+		w.wake()
+	}
+}
+
+// wake starts a full pass early.
+func (w *Worker) wake() { w.wakeFor(allServices) }
+
+// wakeFor starts a pass early, which lists at least the containers of a service.
+func (w *Worker) wakeFor(service string) {
+	w.changed.add(service)
+	select {
+	case w.wakeup <- struct{}{}:
+	default:
+	}
+}
+
+// retryDelay returns the jittered wait after the nth consecutive failure, counting from 1.
+func retryDelay(n int) time.Duration {
+	d := backoff.Doubled(minRetryDelay, n-1, maxRetryDelay)
+	return d/2 + rand.N(d/2+1)
+}
+
+// engineHealth records why the engine is unavailable, and since when.
+type engineHealth struct {
+	mu     sync.Mutex
+	reason string
+	since  time.Time
+}
+
+// update records the result of a call to the engine and logs changes. A canceled call is not an
+// engine failure.
+func (h *engineHealth) update(ctx context.Context, log *slog.Logger, err error) {
+	if err != nil && ctx.Err() != nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case err != nil && h.reason == "":
+		h.since = time.Now()
+		log.Error("container engine is not responding, leaving containers unchanged: start it or check its log", "reason", err)
+	case err == nil && h.reason != "":
+		log.Info("container engine is responding again", "after", time.Since(h.since).Round(time.Millisecond))
+	}
+	h.reason = ""
+	if err != nil {
+		h.reason = fmt.Sprint(err)
+	}
+}
+
+// Impaired returns why this node cannot manage its containers, and since when. The reason is empty
+// if it can.
+func (w *Worker) Impaired() (reason string, since time.Time) {
+	w.engineHealth.mu.Lock()
+	defer w.engineHealth.mu.Unlock()
+	if w.engineHealth.reason == "" {
+		return "", time.Time{}
+	}
+	return w.engineHealth.reason, w.engineHealth.since
+}

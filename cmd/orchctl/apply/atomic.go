@@ -1,0 +1,176 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli/await"
+	"orch/fsm"
+)
+
+const defaultAtomicWait = 30 * time.Minute
+
+// checkAtomic refuses --atomic unless one rollback could undo the whole apply.
+func (a *applier) checkAtomic(specs []fsm.Spec) error {
+	if !a.atomic {
+		return nil
+	}
+	projects := projectsOf(specs)
+	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+		return errors.New("--atomic rolls back one project, which all services must be in: set project, or pass -p")
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	_, err := a.client.Deployments(ctx, projects[0])
+	if predatesDeployments(err) {
+		return fmt.Errorf("--atomic needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
+	} else if errors.Is(err, fsm.ErrNoSuchProject) {
+		return nil
+	}
+	return err
+}
+
+// handleFailure rolls back with --atomic, and adds to the error what has stayed.
+func (a *applier) handleFailure(specs []fsm.Spec, plans []Result, err error) error {
+	if err == nil {
+		return nil
+	}
+	if a.ctx.Err() != nil {
+		return a.explainEarlyEnd(specs, plans, err)
+	}
+	if !a.waits() {
+		return err
+	}
+	if a.atomic {
+		err = a.rollBack(specs[0].Project, plans, err)
+	}
+	return await.WithDataAdvice(a.ctx, a.Session, a.client, err, projectsOf(specs)...)
+}
+
+// rollBack undoes the command's deployment, and returns its failure with the outcome. Each step polls, because the
+// node that the apply began with may have died since.
+func (a *applier) rollBack(project string, plans []Result, failure error) error {
+	// The lock comes first. While the command has it, neither the leader nor another apply changes the deployment.
+	_, lockErr := withAnyNode(a, func(c *api.Client, ctx context.Context) (struct{}, error) {
+		return struct{}{}, c.LockProject(ctx, project, a.locks.id, true)
+	})
+
+	notRolledBack := func(cause error) error {
+		return fmt.Errorf("%w\n--atomic could not roll back project %s: %w", failure, project, cause)
+	}
+
+	leftToCluster := func(cause error) error {
+		return fmt.Errorf("%w\norchctl could not finish the rollback: %w\n%s", failure, cause,
+			a.atomicOutlook(project, plans))
+	}
+
+	if errors.Is(lockErr, await.ErrTimedOut) {
+		return leftToCluster(lockErr)
+	}
+
+	d, err := a.latestDeployment(project)
+	if err != nil {
+		return leftToCluster(err)
+	}
+
+	if !a.isOwnDeployment(d, plans) {
+		if !slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }) {
+			return failure
+		}
+		return notRolledBack(fmt.Errorf("another command has changed it; see 'orchctl history -p %s'", project))
+	}
+
+	if d.RollbackType() == fsm.RollbackAfterFailure {
+		return a.followLeaderRollback(project, d)
+	}
+	if lockErr != nil {
+		return leftToCluster(lockErr)
+	}
+
+	p, err := a.requestRollback(project, api.ProjectRollbackRequest{Base: d.Number, Why: "rolled back by --atomic"})
+	if err != nil && (mayHaveSucceeded(err) || errors.Is(err, api.ErrNoLeader)) {
+		return leftToCluster(err)
+	} else if err != nil {
+		return notRolledBack(err)
+	}
+
+	return errors.Join(failure, a.followRollback(p))
+}
+
+func (a *applier) requestRollback(project string, r api.ProjectRollbackRequest) (api.ProjectRollbackPlan, error) {
+	r.Atomic = true
+	return withAnyNode(a, func(c *api.Client, ctx context.Context) (api.ProjectRollbackPlan, error) {
+		return c.RollBackProject(ctx, project, r)
+	})
+}
+
+// followLeaderRollback is for a command that was suspended or cut off for longer than its lock lasts. It reports
+// the leader's reason, because the failure that the command saw may be only a result of the rollback.
+func (a *applier) followLeaderRollback(project string, d api.DeploymentInfo) error {
+	left, _ := a.requestRollback(project, api.ProjectRollbackRequest{Dry: true}) // only a remark needs it
+	p := api.ProjectRollbackPlan{Project: project, To: d.To, Stop: d.Dropped, Upgraded: left.Upgraded}
+	return errors.Join(fmt.Errorf("deployment %d: %s", d.Number, d.Reason), a.followRollback(p))
+}
+
+// followRollback waits for a rollback, and returns its outcome as an error.
+func (a *applier) followRollback(p api.ProjectRollbackPlan) error {
+	project := p.Project
+	a.locks.waiting.Store(true)
+	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
+	outcome := fmt.Sprintf("project %s was rolled back to deployment %d", project, p.To)
+	err := await.ProjectRollback(a.ctx, a.Session, a.client, p, a.waitLimit)
+	if err != nil && a.ctx.Err() != nil {
+		outcome = fmt.Sprintf("the wait was interrupted; the rollback to deployment %d continues in the cluster", p.To)
+	} else if err != nil {
+		outcome = fmt.Sprintf("the rollback of project %s to deployment %d has not succeeded: %v", project, p.To, err)
+	}
+	if len(p.Upgraded) > 0 {
+		outcome += "\nleft on the new image, which may have upgraded the files: " + strings.Join(p.Upgraded, ", ")
+	}
+	if len(p.Stop) > 0 {
+		outcome += "\nstopped, because that deployment did not have them: " + strings.Join(p.Stop, ", ")
+	}
+	return errors.New(outcome)
+}
+
+// withAnyNode sends a request that is safe to repeat, through another node if that one does not respond.
+func withAnyNode[T any](a *applier, request func(*api.Client, context.Context) (T, error)) (result T, err error) {
+	limit := max(a.waitLimit, a.Timeout)
+	err = await.Poll(a.ctx, a.Session, a.client, limit, request, func(response T) (string, error) {
+		result = response
+		return "", nil
+	})
+	return result, err
+}
+
+// latestDeployment returns the zero value if the project has none.
+func (a *applier) latestDeployment(project string) (api.DeploymentInfo, error) {
+	return withAnyNode(a, func(c *api.Client, ctx context.Context) (api.DeploymentInfo, error) {
+		return fetchLatestDeployment(ctx, c, project)
+	})
+}
+
+func fetchLatestDeployment(ctx context.Context, c *api.Client, project string) (api.DeploymentInfo, error) {
+	list, err := c.Deployments(ctx, project)
+	if errors.Is(err, fsm.ErrNoSuchProject) {
+		return api.DeploymentInfo{}, nil
+	}
+	if err != nil || len(list) == 0 {
+		return api.DeploymentInfo{}, err
+	}
+	return list[0], nil
+}
+
+// isOwnDeployment reports whether the command has made a change of a deployment, or repeats it.
+func (a *applier) isOwnDeployment(d api.DeploymentInfo, plans []Result) bool {
+	hasChange := slices.ContainsFunc(plans, func(p Result) bool {
+		stoppedByRollback := p.Applied && d.To != 0 && slices.Contains(d.Dropped, p.Service)
+		return stoppedByRollback || (!p.Idle() && d.Revisions[p.Service] == p.Revision)
+	})
+	return d.Command == fsm.CommandApply && (hasChange || d.Number == a.repeated)
+}

@@ -1,0 +1,94 @@
+package apply
+
+import (
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/fsm"
+)
+
+// confirm shows the plans, and asks for confirmation if a running service changes. In a terminal,
+// it also asks before anything is shared with another project, or with a writer outside the file. As
+// JSON, the plans are printed only with their outcome.
+func (a *applier) confirm(plans []Result) error {
+	if err := a.showPlans(plans); err != nil {
+		return err
+	}
+	a.printDataWarnings()
+
+	shares := !a.share && a.hasTerminal() &&
+		slices.ContainsFunc(plans, func(p Result) bool { return len(p.SharedUses)+len(p.OtherWriters) > 0 })
+	needsConsent := changesRunningService(plans) || shares
+	if a.dry || !needsConsent {
+		return nil
+	}
+	return a.askToConfirm("Apply these changes?")
+}
+
+// showPlans prints the plans, except for their warnings of lost data, which it leaves to printDataWarnings.
+func (a *applier) showPlans(plans []Result) error {
+	a.warnOfPrunedWayBack(plans)
+
+	if a.Output == "json" {
+		for _, d := range a.deployments {
+			a.warnOfCheckpoint(a.Stderr, d)
+		}
+		a.warnOfLostWrites(plans)
+		return nil
+	}
+
+	for _, d := range a.deployments {
+		a.readShownNotes(d.project)
+	}
+
+	if err := a.printPlans(plans); err != nil {
+		return err
+	}
+
+	for _, p := range plans { // below all plans, where they are seen at the prompt
+		if len(p.NotInFile) > 0 {
+			cli.PrintLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
+				strings.Join(p.NotInFile, ", "))
+		}
+
+		for _, use := range p.SharedUses {
+			cli.PrintLine(a.Stdout, "warning: service %s shares with another project: %s", p.Service, use)
+		}
+
+		for _, warning := range slices.Concat(p.dataRisks(), p.BackupLosses, p.OtherWriters) {
+			a.warnOfData("%s", warning)
+		}
+	}
+
+	for _, d := range a.deployments {
+		a.printCheckpoint(d)
+	}
+
+	a.warnOfLostWrites(plans)
+	return nil
+}
+
+// changesRunningService reports whether any plan changes an existing service.
+func changesRunningService(plans []Result) bool {
+	return slices.ContainsFunc(plans, func(p Result) bool {
+		updates := p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan)
+		return updates || p.pausesAnotherService() || len(p.BackupLosses) > 0
+	})
+}
+
+// onlyRelaxesDependencies reports whether a plan does no more than an unchanged Compose file with
+// required: false does at fsm.ProjectLevel. A script must be able to apply such a file as before.
+func onlyRelaxesDependencies(p api.Plan) bool {
+	return len(p.Changes) > 0 && !slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool { return r.Action != "keep" && r.Action != "place" }) &&
+		!slices.ContainsFunc(p.Changes, func(c api.Change) bool {
+			nowOptional := strings.HasPrefix(c.Key, "depends_on.") && strings.Replace(c.To, fsm.OptionalSuffix, "", 1) == c.From
+			return !nowOptional && (c.Key != "health.ignore_after" || c.From != "")
+		})
+}
+
+// pausesAnotherService reports whether a plan takes a port from a service that is down meanwhile.
+func (r Result) pausesAnotherService() bool {
+	return slices.ContainsFunc(r.PortMoves, func(m api.PlanPortMove) bool { return m.Pause })
+}

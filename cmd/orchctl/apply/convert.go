@@ -1,0 +1,234 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"orch/agent/api"
+	"orch/agent/api/specfile"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// specFile holds the services of a file, under the names that the file gives them.
+type specFile struct {
+	specs []fsm.Spec
+	// skipped names the services that a Compose file has but does not start.
+	skipped []string
+	// skippedNames has their names and aliases, by project.
+	skippedNames map[string][]string
+	// Only a Compose file says which volumes belong to its project, or has volumes without a name.
+	ownVolumes      []string
+	externalVolumes []string
+	anonymous       []compose.AnonymousVolume
+	binds           compose.Binds
+	// volumeChoices has the user's choice among restored volumes, by the name in the file.
+	volumeChoices map[string]string
+
+	// projectGiven is set if the project of native specs comes from the command line.
+	projectGiven bool
+
+	// running is compose.Cluster.Running, and the others are those of a compose.Project.
+	running       map[string]fsm.Spec
+	origin        compose.ProjectOrigin
+	volumeOrigins []compose.VolumeOrigin
+	dir           string
+	origins       map[string]compose.Origin
+
+	builds []compose.Build
+	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
+	unaskedPort80 string
+}
+
+// ownsVolume reports whether a volume belongs to the file's project alone.
+func (f specFile) ownsVolume(name string) bool {
+	return slices.Contains(f.ownVolumes, name) ||
+		slices.ContainsFunc(f.anonymous, func(a compose.AnonymousVolume) bool { return a.Volume.Name == name })
+}
+
+// mayAddProject reports whether a spec may give its project to a running service that has none.
+// With -p, the spec is a copy of that service.
+func (f specFile) mayAddProject(spec fsm.Spec) bool { return !spec.Source.Compose && !f.projectGiven }
+
+// convert returns what the files contain, and their specs with the names that they have in the cluster,
+// dependencies first.
+func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, err error) {
+	if file, err = a.parseForCluster(in); err != nil {
+		return file, nil, err
+	}
+	if err = a.checkProjectOrigin(file); err != nil {
+		return file, nil, err
+	}
+	if err = a.offerIsolation(file); err != nil {
+		return file, nil, err
+	}
+
+	convertAgain := func() {
+		if file, err = a.parseForCluster(in); err == nil {
+			specs, err = a.nameSpecs(file, neverPrompt)
+		}
+	}
+
+	adoptedByFlag := a.clash.adopt
+	specs, err = a.nameSpecs(file, promptIfPossible)
+	if err == nil && a.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
+		convertAgain() // the services that were adopted at the prompt are running, which changes their conversion
+	}
+	if err == nil && a.declinesPort80(file) {
+		in.DeclinePort80 = true
+		convertAgain()
+	}
+	if err == nil {
+		specs, err = orderByDependencies(specs)
+	}
+
+	return file, specs, err
+}
+
+// declinesPort80 asks in a terminal whether a new service may have port 80, which its file does not
+// ask for. Scripts go on, as they always have.
+func (a *applier) declinesPort80(file specFile) bool {
+	if file.unaskedPort80 == "" || !a.canPrompt() {
+		return false
+	}
+	question := fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? "+
+		"Otherwise only the file's ports are published.", file.unaskedPort80)
+	return a.askToConfirm(question) != nil && a.ctx.Err() == nil
+}
+
+// parseForCluster connects, and parses files for that cluster. Faults of the files are
+// reported even if the cluster cannot be reached.
+func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
+	var clusterErr error
+	parsed, err := a.parseSpecFiles(in, func(services []fsm.Spec) (cluster compose.Cluster) {
+		if clusterErr = a.connect(); clusterErr == nil && len(services) > 0 {
+			ctx, cancel := a.requestContext()
+			defer cancel()
+			cluster, clusterErr = readComposeCluster(ctx, a.client, services, a.clash.adopt)
+		}
+		return cluster
+	})
+	if err = cmp.Or(err, checkProjectLength(parsed), clusterErr); err == nil {
+		err = a.target().adapt(&parsed)
+	}
+	return parsed, err
+}
+
+// readComposeCluster returns the cluster's level, and the specs that applying the given services
+// would replace. A service of another project is only replaced by adopting it.
+func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec, adopt bool) (compose.Cluster, error) {
+	owners, err := c.Owners(ctx)
+	if err != nil {
+		return compose.Cluster{}, err
+	}
+
+	// Older nodes do not report a level, and 0 would mean the newest.
+	cluster := compose.Cluster{Level: max(owners.Level, 1), Running: map[string]fsm.Spec{},
+		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS,
+		Volumes: slices.Collect(maps.Keys(owners.Volumes))}
+	for i, named := range resolveNames(specFile{specs: services}, owners, adopt).specs {
+		if _, exists := owners.Services[named.Name]; !exists {
+			continue
+		}
+
+		spec, err := c.Spec(ctx, named.Name, 0)
+		switch {
+		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
+		case err != nil:
+			return compose.Cluster{}, fmt.Errorf("service %s: %w", named.Name, err)
+		default:
+			spec.DefaultsLevel = owners.DefaultsLevels[named.Name]
+			cluster.Running[services[i].Name] = spec
+		}
+	}
+
+	return cluster, nil
+}
+
+// parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
+// stderr how each service is exposed and which settings are ignored, unless all of them are running.
+// A scoped user's project is only known after readCluster, so the files are then parsed again.
+func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
+	if isCompose, err := in.IsCompose(); err != nil {
+		return specFile{}, err
+	} else if !isCompose {
+		if file, err := parseNativeFiles(in.Files, in.ProjectName); err != nil {
+			return file, err
+		}
+		readCluster(nil)
+		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
+	}
+
+	var running map[string]fsm.Spec
+	p, err := compose.ReadFiles(a.ctx, in, func(specs []fsm.Spec) compose.Cluster {
+		cluster := readCluster(specs)
+		running = cluster.Running
+		return cluster
+	})
+
+	if project := a.scopedProject(); project != "" && project != in.ProjectName {
+		in.ProjectName = project
+		return a.parseSpecFiles(in, readCluster)
+	}
+
+	if override := in.UnreadOverrideFile(); override != "" && !a.reported {
+		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
+	}
+	if err != nil {
+		return specFile{}, err
+	}
+
+	if in.Preview { // it is exposed in another way
+		p.Chosen = nil
+	}
+	if !a.reported {
+		a.report = newComposeReport(&p, in.Files)
+	}
+	if len(p.Specs) == 0 || len(running) < len(p.Specs) { // a new service is certainly a change, and may need a prompt
+		a.printReport(withNotes)
+	}
+
+	for i := range p.Specs {
+		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
+	}
+
+	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
+		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80,
+		dir: p.Dir, origins: p.Origins, origin: p.Origin, volumeOrigins: p.VolumeOrigins, running: running}, nil
+}
+
+// parseNativeFiles returns the services of all files, or the faults of all files. Unless project is
+// empty, they belong to it.
+func parseNativeFiles(files []compose.File, project string) (all specFile, err error) {
+	if project != "" {
+		err = fsm.ValidateProject(project, fsm.ProjectSettings{})
+	}
+
+	definedIn := map[string]string{}
+	for _, f := range files {
+		specs, fileErr := specfile.Parse(f.Name, f.Content)
+		err = errors.Join(err, fileErr)
+
+		for i, spec := range specs {
+			if project != "" && spec.Project == "" {
+				specs[i].Project, all.projectGiven = project, true
+			} else if project != "" && spec.Project != project {
+				err = errors.Join(err, fmt.Errorf("%s: service %s has 'project: %s', but the command is for project %s: remove that line, or apply with '-p %[3]s'",
+					f.Name, spec.Name, spec.Project, project))
+			}
+
+			if first, ok := definedIn[spec.Name]; ok {
+				err = errors.Join(err, fmt.Errorf("%s: service %s is also defined in %s: only Compose files are merged", f.Name, spec.Name, first))
+			}
+			definedIn[spec.Name] = f.Name
+		}
+
+		all.specs = append(all.specs, specs...)
+	}
+
+	return all, err
+}

@@ -1,0 +1,164 @@
+// Package docker builds images with the Docker installation of this machine, and pushes them to a
+// cluster. It uses the engine that the docker command would use.
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"orch/agent/api"
+	"orch/agent/images/imagestore"
+	"orch/agent/runner/engine"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
+	"orch/fsm"
+)
+
+// An interrupted push is attempted up to maxPushAttempts times, pushRetryDelay apart.
+const (
+	maxPushAttempts = 5
+	pushRetryDelay  = time.Second
+)
+
+// PushResult is the JSON output of 'orchctl push'.
+type PushResult struct {
+	Image string `json:"image"`
+	Key   string `json:"key"`
+	Sent  int64  `json:"sent"` // bytes of uncompressed layers
+	// Project is the isolated project that has the name, if any.
+	Project string `json:"project,omitempty"`
+}
+
+// OpenImage connects to the local Docker Engine and looks up an image in it.
+func OpenImage(ctx context.Context, name string) (*engine.Docker, engine.Image, error) {
+	d, err := connect()
+	if err != nil {
+		return nil, engine.Image{}, err
+	}
+	i, err := d.Image(ctx, name)
+	if err == nil && i.ID == "" {
+		err = fmt.Errorf("image %s not found in the local Docker Engine: build it ('docker build -t %s .'), or select another engine with $DOCKER_HOST",
+			name, name)
+	}
+	if err != nil {
+		d.Close()
+		return nil, i, err
+	}
+	return d, i, nil
+}
+
+// HasImage reports whether the local Docker Engine responds and has an image.
+func HasImage(ctx context.Context, name string) bool {
+	d, _, err := OpenImage(ctx, name)
+	if err == nil {
+		d.Close()
+	}
+	return err == nil
+}
+
+// Push uploads the parts of an image that the cluster lacks. It gets a name in the whole cluster, or
+// in an isolated project.
+func Push(ctx context.Context, session *cli.Session, c *api.Client, local string, as fsm.ProjectImageName) (PushResult, error) {
+	d, image, err := OpenImage(ctx, local)
+	if err != nil {
+		return PushResult{}, err
+	}
+	defer d.Close()
+
+	o := api.ImageOffer{Name: as.Name, Project: as.Project, Key: image.Fingerprint, Layers: image.Layers, Platform: image.Platform, Size: image.Size}
+	out := PushResult{Image: as.Name, Project: as.Project, Key: o.Key}
+	for attempt := 1; ; attempt++ {
+		plan, err := c.OfferImage(ctx, o)
+		if err == nil && !plan.Has {
+			o.Config, err = sendLayers(ctx, session, c, d, image.ID, o, plan.Layers, &out.Sent)
+		}
+		if err == nil {
+			err = c.PushImage(ctx, o)
+		}
+		if err == nil || errors.As(err, new(*api.Error)) || ctx.Err() != nil || attempt == maxPushAttempts {
+			return out, err
+		}
+
+		fmt.Fprintf(session.Stderr, "%v; resuming the upload\n", err)
+		await.Sleep(ctx, pushRetryDelay) // the next attempt reports an interruption
+	}
+}
+
+// sendLayers exports the image and uploads the wanted layers, each from its resume offset.
+func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *engine.Docker, id string, o api.ImageOffer, offsets map[string]int64, sent *int64) ([]byte, error) {
+	dir, err := createLayerDir()
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+
+	archive, err := d.Save(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	defer archive.Close()
+
+	done := 0
+	return images.Unpack(archive, dir, o.Layers, func(layer, file string, size int64) error {
+		defer os.Remove(file)
+		from, wanted := offsets[layer]
+		if !wanted {
+			return nil
+		}
+
+		f, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+
+		if _, err := f.Seek(from, io.SeekStart); err != nil {
+			return err
+		}
+
+		done++
+		bar := &progressBar{out: session.Stderr, show: cli.IsTerminal(session.Stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from,
+			total: size}
+		defer bar.clear()
+
+		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
+			return err
+		}
+
+		*sent += size - from
+		return nil
+	})
+}
+
+// redrawInterval is the shortest time between two updates of a progress bar.
+const redrawInterval = 250 * time.Millisecond
+
+// progressBar shows the progress of a transfer on one terminal line.
+type progressBar struct {
+	out         io.Writer
+	show        bool
+	label       string
+	done, total int64
+	lastDrawn   time.Time
+}
+
+func (p *progressBar) Write(b []byte) (int, error) {
+	p.done += int64(len(b))
+	if now := time.Now(); p.show && now.Sub(p.lastDrawn) > redrawInterval {
+		p.lastDrawn = now
+		fmt.Fprintf(p.out, "\r%s: %s of %s   ", p.label, units.HumanSize(float64(p.done)), units.HumanSize(float64(p.total)))
+	}
+	return len(b), nil
+}
+
+func (p *progressBar) clear() {
+	if p.show && !p.lastDrawn.IsZero() {
+		fmt.Fprint(p.out, "\r\033[K")
+	}
+}

@@ -1,0 +1,88 @@
+package apply
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
+	"orch/fsm"
+)
+
+// maxLiveAddresses is how many addresses of a service are shown. 'orchctl describe' has all.
+const maxLiveAddresses = 3
+
+// printLive says where the services that were rolled out are reached. The apply has succeeded even if it cannot.
+func (a *applier) printLive(watches []*await.Rollout) {
+	watches = slices.DeleteFunc(slices.Clone(watches), func(w *await.Rollout) bool {
+		endsTakeOver := a.takeOver && w.Earlier // the interrupted command did not print it
+		return !w.Finished() && !endsTakeOver
+	})
+	if len(watches) == 0 || a.Output == "json" || a.target().isDisposable() { // a preview prints its own URL
+		return
+	}
+
+	ctx, cancel := a.requestContext()
+	defer cancel()
+
+	status, _ := a.client.Status(ctx)
+	certificates, _ := a.client.Certificates(ctx)
+	for _, s := range status.Services {
+		if !slices.ContainsFunc(watches, func(w *await.Rollout) bool { return w.Service == s.Name }) {
+			continue
+		}
+
+		isEarlier := func(w *await.Rollout) bool {
+			return w.Service == s.Name && !w.Finished() // it may have completed
+		}
+
+		list := LiveAddresses(s, status.Nodes, certificates.Certificates)
+		if more := len(list) - maxLiveAddresses; more > 0 {
+			list = append(list[:maxLiveAddresses], fmt.Sprintf("and %d more", more))
+		}
+
+		if len(list) > 0 {
+			cli.Fprintf(a.Stdout, "service %s is live at %s\n", s.Name, strings.Join(list, ", "))
+		} else if !slices.ContainsFunc(watches, isEarlier) { // a worker may not listen on its port
+			cli.Fprintf(a.Stdout, "service %s is live, inside the cluster\n", s.Name)
+		}
+	}
+}
+
+// LiveAddresses is cli.Addresses with URLs. They begin with http until a certificate has arrived.
+func LiveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api.CertificateInfo) (list []string) {
+	hosts := s.Hosts
+	alive := slices.IndexFunc(nodes, func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive && !n.PortsDeferred })
+	if alive < 0 && slices.ContainsFunc(nodes, func(n api.NodeInfo) bool { return n.PortsDeferred }) {
+		hosts = nil // their URLs still lead to Docker's containers
+	}
+	if len(hosts) == 0 && alive >= 0 { // it serves any host
+		_, port, _ := net.SplitHostPort(nodes[alive].ProxyAddr) // its host may stand for all addresses
+		hosts = []string{strings.TrimSuffix(net.JoinHostPort(nodes[alive].Addr, cmp.Or(port, "80")), ":80")}
+	}
+
+	for _, host := range hosts {
+		scheme := "http://"
+		if slices.ContainsFunc(certificates, func(c api.CertificateInfo) bool {
+			return c.State == "valid" && fsm.Certificate{Names: c.Names}.Covers(host)
+		}) {
+			scheme = "https://"
+		}
+
+		for _, route := range s.Routes {
+			if !s.Inside {
+				list = append(list, scheme+host+strings.TrimSuffix(route, "/"))
+			}
+		}
+	}
+
+	for _, p := range s.Ports {
+		list = append(list, fmt.Sprintf("port %d of %s", p.Public, cmp.Or(p.Address, "every node")))
+	}
+
+	return list
+}

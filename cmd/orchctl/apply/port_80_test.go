@@ -1,0 +1,99 @@
+package apply_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"orch/cmd/orchctl/root/clitest"
+	"orch/fsm"
+)
+
+func port80Owner(l *clitest.FakeLeader) string {
+	return l.View().RouteOwners()[fsm.NormalRoute("", "/")]
+}
+
+func TestUnaskedPort80IsPlannedAndAsked(t *testing.T) {
+	for name, c := range map[string]struct{ answer, flag, owner string }{
+		"script": {owner: "web"},
+		"--yes":  {"n\n", "--yes", "web"},
+		"yes":    {"y\n", "", "web"},
+		"no":     {"n\n", "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := clitest.ServeImageVolumes(t, fsm.NewestLevel)
+			if c.answer != "" {
+				if _, err := clitest.OpenPseudoTerminal(t).WriteString(c.answer); err != nil {
+					t.Fatal(err)
+				}
+			}
+			clitest.WriteTestFile(t, "compose.yaml", "services: {web: {image: plain, ports: ['3000:3000']}}\n")
+			out := clitest.MustRun(t, strings.Fields("apply "+c.flag)...)
+			if port80Owner(l) != c.owner || strings.Contains(out, "\n  port 80:") != (c.owner != "") || l.View().PortOwner(3000) != "web" {
+				t.Errorf("port 80 belongs to %q, want %q and a line in the plan if it is opened:\n%s", port80Owner(l), c.owner, out)
+			}
+			if out := clitest.MustRun(t, "apply"); port80Owner(l) != c.owner || !strings.Contains(out, "nothing changes") {
+				t.Errorf("after a second apply, port 80 belongs to %q, want %q:\n%s", port80Owner(l), c.owner, out)
+			}
+		})
+	}
+}
+
+func TestAdviceFreesPort80(t *testing.T) {
+	const site = "  site: {image: plain, ports: ['80:80']}\n"
+	for _, port := range []string{"3000:3000", "3000"} {
+		for _, sameFile := range []bool{true, false} {
+			t.Run(port, func(t *testing.T) {
+				l := clitest.ServeImageVolumes(t, fsm.NewestLevel)
+				holder := "  web: {image: plain, ports: ['" + port + "']"
+				apply := func(project, services string) error {
+					clitest.WriteTestFile(t, "compose.yaml", "name: "+project+"\nservices:\n"+services)
+					_, err := clitest.Run(t, "apply", "--yes")
+					return err
+				}
+				if err := apply("shop", holder+"}\n"); err != nil {
+					t.Fatal(err)
+				}
+				applySite := func(extension string) error {
+					if sameFile {
+						return apply("shop", site+holder+extension+"}\n")
+					}
+					if err := apply("shop", holder+extension+"}\n"); err != nil {
+						t.Fatal(err)
+					}
+					return apply("blog", site)
+				}
+				if err := applySite(""); err == nil || !strings.Contains(err.Error(), "routes: []") || port80Owner(l) != "web" {
+					t.Errorf("error = %v, owner = %q; want advice, and no change", err, port80Owner(l))
+				}
+				if err := applySite(", x-orch: {routes: []}"); err != nil || port80Owner(l) != "site" || l.View().PortOwner(3000) != "web" {
+					t.Errorf("after the advice: error = %v, owner = %q; want site, and web on port 3000", err, port80Owner(l))
+				}
+			})
+		}
+	}
+}
+
+func TestPlanThatMovesPort80ShowsChangesOfBackups(t *testing.T) {
+	clitest.ServeImageVolumes(t, fsm.NewestLevel)
+	const file = "services:\n  web: {image: plain, %s}\n  site: {image: plain, volumes: ['data:/data'], %s}\nvolumes: {data: {x-orch: {backup: {every: %s}}}}\n"
+	clitest.WriteTestFile(t, "compose.yaml", fmt.Sprintf(file, "ports: ['80:80']", "expose: [80]", "1h"))
+	clitest.MustRun(t, "apply")
+	clitest.WriteTestFile(t, "compose.yaml", fmt.Sprintf(file, "expose: [80], x-orch: {routes: []}", "ports: ['80:80']", "7h"))
+	clitest.WantOutput(t, "apply --dry-run", "volumes.data.backup.every:", "7h")
+}
+
+func TestUnreadDatabaseImageWithoutVolumeIsNoted(t *testing.T) {
+	clitest.ServeImageVolumes(t, fsm.NewestLevel)
+	for keys, want := range map[string]bool{
+		"image: 'postgres:16'": true,
+		"image: mariadb, volumes: ['named:/docker-entrypoint-initdb.d']":    true,
+		"image: 'postgres:16', volumes: ['named:/var/lib/postgresql/data']": false,
+		"image: unknown": false,
+	} {
+		clitest.WriteTestFile(t, "compose.yaml", "services: {db: {"+keys+"}}\nvolumes: {named: }\n")
+		if out := clitest.MustRun(t, "apply", "--dry-run"); strings.Contains(out, "has no volume") != want {
+			t.Errorf("%s: want a note: %t\n%s", keys, want, out)
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package await
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+)
+
+// WithDataAdvice ends the error of a failed wait with what the failure has left in the data of the projects,
+// and how to undo that. It returns nil for nil, and adds nothing if the cluster cannot say.
+func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, err error, projects ...string) error {
+	for _, project := range slices.Compact(slices.Sorted(slices.Values(projects))) {
+		if err == nil || project == "" {
+			continue
+		}
+
+		_ = Poll(ctx, session, c, session.Timeout,
+			func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
+				list, err := c.Deployments(ctx, project)
+				if errors.Is(err, api.ErrNoRoute) { // Poll would take an older node for a dead one
+					return nil, nil
+				}
+				return list, err
+			},
+			func(list []api.DeploymentInfo) (string, error) {
+				if len(list) > 0 && list[0].DataAdvice != "" {
+					err = fmt.Errorf("%w\n%s", err, strings.ReplaceAll(list[0].DataAdvice, "; ", ";\n"))
+				}
+				return "", nil
+			})
+	}
+
+	return err
+}

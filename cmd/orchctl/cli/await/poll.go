@@ -1,0 +1,117 @@
+// Package await polls the cluster until an operation has finished, and shows what is pending
+// meanwhile. A wait that ends early leaves the operation running.
+package await
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/fsm"
+)
+
+// PollInterval is short, because a script often has a service stopped while it waits.
+// It grows to maxPollInterval during a long wait.
+const (
+	PollInterval    = 100 * time.Millisecond
+	maxPollInterval = 500 * time.Millisecond
+)
+
+// ErrTimedOut is wrapped in the error of a poll that has reached its limit.
+var ErrTimedOut = errors.New("timed out")
+
+// AddFlag adds --wait to a command. Its help ends with until.
+func AddFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
+	cmd.Flags().DurationVar(wait, "wait", defaultWait, "How long to wait until "+until+" (0 to return immediately)")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if *wait < 0 {
+			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", fsm.FormatDuration(*wait))
+		}
+		return nil
+	}
+}
+
+// Poll calls fetch until check returns an error or reports nothing pending, and shows what is
+// pending on stderr. If the node stops responding, it retries, through another node of the context if
+// there is one.
+func Poll[T any](parent context.Context, session *cli.Session, c *api.Client, limit time.Duration,
+	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
+	return PollUntil(parent, session, c, time.Now().Add(limit), limit, fetch, check)
+}
+
+// PollUntil is Poll for a command that has already used a part of its limit.
+func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Client, deadline time.Time, limit time.Duration,
+	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
+	progress := NewProgress(session)
+	return pollQuietly(parent, session, c, deadline, limit, fetch, func(value T) (string, error) {
+		pending, err := check(value)
+		if err == nil && pending != "" {
+			progress.Show(pending)
+		}
+		return pending, err
+	})
+}
+
+// pollQuietly is PollUntil for a check that shows the progress itself.
+func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Client, deadline time.Time,
+	limit time.Duration, fetch func(*api.Client, context.Context) (T, error), check func(T) (string, error)) error {
+	ctx, cancel := context.WithDeadline(parent, deadline)
+	defer cancel()
+	defer func() { c.Close() }()
+
+	pending, responding := "the node has not responded", true
+	wasUndone := false // in the last poll, with a leader
+	start := time.Now()
+	for {
+		attempt, cancelAttempt := context.WithTimeout(ctx, session.Timeout)
+		value, err := fetch(c, attempt)
+		cancelAttempt()
+		switch {
+		case err == nil:
+			var checkErr error
+			pending, checkErr = check(value)
+			isUndone := errors.As(checkErr, new(undoneError))
+			if isUndone && !wasUndone { // the node may lack the command's change, so look again with a leader
+				pending, checkErr = "the node has not confirmed the change yet", nil
+			}
+			if checkErr != nil || pending == "" {
+				return checkErr
+			}
+			wasUndone = isUndone && !lacksLeader(ctx, c, session.Timeout)
+		case errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrNotMember) && !errors.Is(err, api.ErrNotReady):
+			return err
+		case ctx.Err() == nil:
+			pending = err.Error()
+			if responding {
+				fmt.Fprintln(session.Stderr, "still waiting:", pending)
+			}
+			c = session.Reconnect(ctx, c)
+		}
+
+		responding = err == nil
+		select {
+		case <-time.After(min(PollInterval+time.Since(start)/20, maxPollInterval)):
+		case <-ctx.Done():
+			if parent.Err() != nil {
+				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
+			}
+			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)",
+				ErrTimedOut, fsm.FormatDuration(limit), pending)
+		}
+	}
+}
+
+// Sleep waits for d, or until ctx is canceled.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -1,0 +1,241 @@
+package await
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/fsm"
+)
+
+// Rollout follows one revision of a service.
+type Rollout struct {
+	Service  string
+	Revision uint64
+	// Earlier is set if an earlier command has created the revision.
+	Earlier bool
+	// Revived is set for a service that was being deleted. It may be kept without a new revision, or be new.
+	Revived bool
+	// Temporary is set for a service that is removed afterwards, so that no command can be suggested for it.
+	Temporary bool
+	// Atomic is set if a timeout is followed by a rollback.
+	Atomic bool
+
+	history  []api.RevisionInfo // newest first; nil if the service is gone
+	rolling  bool               // it was seen in progress
+	finished bool
+	state    progressState
+	cause    failureCause
+	crashes  crashWatch // set if the service must not be crashing, whatever its revision's outcome
+}
+
+// Finished reports whether Revisions has said that the rollout finished.
+func (w *Rollout) Finished() bool { return w.finished }
+
+// FinishedUpdate returns the revision, if its rollout has Finished and was an update from another build.
+func (w *Rollout) FinishedUpdate() (api.RevisionInfo, bool) {
+	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
+	if !w.finished || i < 0 {
+		return api.RevisionInfo{}, false
+	}
+
+	for _, earlier := range w.history[i+1:] {
+		if earlier.Build != w.history[i].Build {
+			return w.history[i], true
+		}
+		if earlier.Outcome == fsm.Good {
+			break // the build was already rolled out
+		}
+	}
+
+	return api.RevisionInfo{}, false
+}
+
+// Revisions waits until every revision is rolled out. It fails as soon as one cannot be.
+func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
+	if len(watches) == 0 {
+		return nil
+	}
+
+	defer warnOfKills(ctx, session, c, watches)
+
+	fetch := func(c *api.Client, ctx context.Context) (api.Overview, error) {
+		o, err := c.Overview(ctx)
+		// Dependencies come first and are read last, so that their own failure is the one reported.
+		for _, w := range slices.Backward(watches) {
+			if err != nil {
+				break
+			}
+			if w.history, err = c.History(ctx, w.Service); errors.Is(err, fsm.ErrNoSuchService) {
+				err = nil
+			}
+		}
+
+		return o, err
+	}
+
+	progress, session := newProgressInPlace(session)
+	defer progress.erase()
+
+	pending := []progressLine{{text: "the node has not responded"}}
+	err := pollQuietly(ctx, session, c, time.Now().Add(limit), limit, fetch, func(o api.Overview) (string, error) {
+		var unfinished []*Rollout
+		pending = nil
+		for i, w := range watches {
+			s := watchService(o, w.Service)
+			text, err := checkRollout(ctx, session, c, w, s.withoutSkippedStops())
+			if err != nil { // the poll may look again, and must not report a finished rollout twice
+				watches = append(unfinished, watches[i:]...)
+				pending = append(pending, progressLine{text: "the node has not confirmed the change yet"})
+				return "", fmt.Errorf("service %s: %w", w.Service, err)
+			}
+			if text == "" {
+				warnOfSkippedStops(session, s)
+				continue
+			}
+
+			unfinished = append(unfinished, w)
+			pending = append(pending, progressLine{"service " + w.Service, text, w.state})
+		}
+
+		progress.update(pending)
+		watches = unfinished
+		if len(pending) == 0 {
+			return "", nil
+		}
+
+		return pending[0].text, nil
+	})
+	if errors.Is(err, ErrTimedOut) && watches[0].crashes != nil && pending[0].state.trouble == api.StateCrashing {
+		return fmt.Errorf("service %s is still crashing after --wait %s (%s); see 'orchctl logs %[1]s --previous'",
+			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
+	}
+
+	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 &&
+		watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
+		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
+			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
+	}
+	if errors.Is(err, ErrTimedOut) {
+		reason := fmt.Sprintf("service %s: revision %d was not rolled out within --wait %s (%s)",
+			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0].text)
+		if watches[0].Temporary || watches[0].Atomic {
+			return errors.New(reason)
+		}
+		return errors.New(reason + "; the rolling update continues, and 'orchctl status' shows its progress")
+	}
+
+	return err
+}
+
+// checkRollout returns what a revision is waiting for, or "" after printing its success. It returns an
+// error if the revision cannot succeed unless the user acts, even if that was so before this command.
+func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *Rollout, s watchedService) (pending string, err error) {
+	if err := s.checkIntent(wantRunning); err != nil || len(w.history) == 0 {
+		return "", fmt.Errorf("revision %d was not rolled out: %w", w.Revision, cmp.Or(err, errRemovedMeanwhile))
+	}
+
+	if w.Revived {
+		w.Revision = min(w.Revision, w.history[0].Revision)
+	}
+
+	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
+	if i < 0 && w.history[0].Revision > w.Revision {
+		return "", fmt.Errorf("revision %d was replaced by revision %d", w.Revision, w.history[0].Revision)
+	} else if i < 0 {
+		return fmt.Sprintf("this node does not have revision %d of %s yet", w.Revision, w.Service), nil
+	}
+
+	r := w.history[i]
+	down := s.status.Desired > 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Status })
+	if w.crashes != nil && w.crashes.isCrashing(s) {
+		down = true
+	}
+	if r.Outcome != fsm.Good || down {
+		r.Reason = w.showCause(ctx, session, c, r, s)
+	}
+
+	switch {
+	case r.Blocked:
+		return "", fmt.Errorf("revision %d is %s", r.Revision, r.Waiting)
+	case r.RunFailed:
+		return "", w.failure(r.Reason, "see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'")
+	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
+		w.rolling = true
+		pending, w.state = s.rolloutProgress(r)
+		return pending, nil
+	case r.Outcome == fsm.Good && w.Earlier && !w.rolling:
+		return "", nil // the plan has said that nothing changes
+	}
+
+	w.finished = r.Outcome == fsm.Good && !r.Completed
+	return "", w.reportOutcome(session, r)
+}
+
+// failure returns an error with a line of advice, in which %s is the service.
+func (w *Rollout) failure(reason, advice string) error {
+	if w.Temporary {
+		return errors.New(reason)
+	}
+	return fmt.Errorf("%s\n%s", reason, fmt.Sprintf(advice, w.Service))
+}
+
+// recovers reports whether a failed revision has become healthy since, so that the leader is about to
+// mark it as good. That is only known if no containers of an earlier revision can be the healthy ones.
+func (w *Rollout) recovers(s watchedService) bool {
+	newest := w.history[0]
+	if !w.Earlier || newest.Revision != w.Revision {
+		return false
+	}
+	isFailedUpdate := newest.Outcome == fsm.Failed && newest.From == 0
+	isHealthy := s.status.Healthy >= max(1, s.status.Desired)
+	hasGoodRevision := slices.ContainsFunc(w.history, func(r api.RevisionInfo) bool { return r.Outcome == fsm.Good })
+	return isFailedUpdate && isHealthy && !hasGoodRevision
+}
+
+// reportOutcome prints how a rollout has ended, or returns why it has not succeeded.
+func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error {
+	out, service := session.Stdout, w.Service
+	if session.Output == "json" {
+		out = io.Discard
+	}
+	printResponses(out, service, r.Responses)
+
+	switch {
+	case r.Outcome != fsm.Good:
+		outcome := string(r.Outcome)
+		if r.Outcome == fsm.Replaced {
+			outcome = "was replaced"
+		}
+		advice := "run 'orchctl history %s' to see the current revision"
+		if next := w.history[0]; next.Revision == r.Revision+1 && next.From != 0 {
+			advice = fmt.Sprintf("it is rolled back to revision %d; see 'orchctl history %%s'", next.From)
+		}
+		return w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, outcome, r.Reason), advice)
+	case r.Completed:
+		fmt.Fprintf(out, "service %s: revision %d has completed\n", service, r.Revision)
+	default:
+		fmt.Fprintf(out, "service %s: the rollout of revision %d finished\n", service, r.Revision)
+	}
+
+	return nil
+}
+
+// printResponses prints the responses of a rollout that has ended, for apply --wait.
+func printResponses(w io.Writer, service string, r api.RolloutResponses) {
+	if r.New.Requests > 0 {
+		fmt.Fprintf(w, "service %s: new: %s; old: %s\n", service, cli.DescribeResponses(r.New),
+			cli.DescribeResponses(r.Old))
+	}
+	if r.NoResponse {
+		fmt.Fprintf(w, "service %s: the new version did not respond within rollout.healthy_within\n", service)
+	} else if r.TooFew {
+		fmt.Fprintf(w, "service %s: too few requests reached both versions to check rollout.max_errors\n", service)
+	}
+}

@@ -1,0 +1,170 @@
+package e2e
+
+import (
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+	"orch/scripts/testkit/testcluster"
+)
+
+// upgradedProject has what level 18 converts differently for a new service: checks that orch
+// guesses, an optional dependency, and a word of .env in another service's command.
+const upgradedProject = `name: shop
+services:
+  db:
+    image: IMAGE
+    command: [serve, shop]
+    environment: {TENANT: "${TENANT}"}
+    expose: [8000]
+    volumes: ["data:/data"]
+    x-orch: {rollout: {steady: 1s, healthy_within: 5m}, health: {failures: 10}}
+  client:
+    image: IMAGE
+    command: [idle]
+    expose: [8000]
+    depends_on: {db: {condition: service_started, required: false}}
+    x-orch: {rollout: {steady: 1s, healthy_within: 5m}}
+volumes: {data: }
+`
+
+// releasedProject is upgradedProject, deployed to two nodes by the programs of a release.
+type releasedProject struct {
+	*cluster
+	orchctl, file string
+	applyArgs     []string
+	before        map[string]string // its containers
+}
+
+func deployWithRelease(t *testing.T, release string) *releasedProject {
+	t.Helper()
+	orchd, orchctl := buildRelease(t, release), buildReleasedProgram(t, release, "orchctl")
+	runParallelIdle(t)
+	image := testdataImage(t, "owner")
+	c, _ := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = orchd, []string{"--registries=off"} })
+	p := &releasedProject{cluster: c, orchctl: orchctl}
+	var err error
+	p.file, err = c.WriteSpec("shop", strings.ReplaceAll(upgradedProject, "IMAGE", image))
+	p.must(err)
+	p.must(os.WriteFile(filepath.Join(filepath.Dir(p.file), ".env"), []byte("TENANT=idle\n"), 0o600))
+	p.applyArgs = []string{"apply", "--yes", "--wait", "2m", "-f", p.file}
+	p.applyAsReleased()
+	p.before = p.describeContainers(2)
+	return p
+}
+
+func (p *releasedProject) applyAsReleased() {
+	p.t.Helper()
+	cmd := exec.CommandContext(p.ctx, p.orchctl, append([]string{"--addr", p.via.Socket}, p.applyArgs...)...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		p.t.Fatalf("the released orchctl: %v\n%s", err, out)
+	}
+}
+
+// upgradeFirstNode leaves a new node and an old one, through which the file changes nothing.
+func (p *releasedProject) upgradeFirstNode() {
+	p.t.Helper()
+	p.upgradeNode(p.Nodes[0])
+	for _, n := range p.Nodes {
+		p.on(n).expectOutput("nothing changes", p.applyArgs...)
+	}
+}
+
+func (p *releasedProject) finishUpgrade() {
+	p.t.Helper()
+	p.upgradeFromSnapshot(p.Nodes[1])
+	p.awaitSuccess("upgrade finished", "upgrade", "--finish")
+	p.expectEqualStates()
+}
+
+func (p *releasedProject) checkSameContainers() {
+	p.t.Helper()
+	if after := p.describeContainers(2); !maps.Equal(after, p.before) {
+		p.t.Errorf("containers = %v, want %v as before the upgrade", after, p.before)
+	}
+}
+
+// A project that the third release deployed keeps its containers through the upgrade, whichever
+// orchctl applies the unchanged file through whichever node.
+func TestUpgradeKeepsComposeProject(t *testing.T) {
+	p := deployWithRelease(t, thirdRelease)
+	p.upgradeFirstNode()
+	suspended, err := p.WriteSpec("report", "name: report\nimage: IMAGE\nprivate: true\njobs: {a: {schedule: '@daily', command: [a], suspend: true}}\n")
+	p.must(err)
+	p.expectRejected("suspend needs state level 18", "apply", "--yes", "-f", suspended)
+
+	p.finishUpgrade()
+	p.expectOutput("service client", p.applyArgs...)
+	p.applyAsReleased()
+	p.checkSameContainers()
+}
+
+// The same holds for the fourth release, and its containers then survive a mistake in their checks.
+func TestUpgradeFromFourthRelease(t *testing.T) {
+	p := deployWithRelease(t, fourthRelease)
+	p.upgradeFirstNode()
+	for i, remedy := range []string{"upgrade", "version of orchd"} { // the new node, and the old one
+		p.on(p.Nodes[i]).expectRejected(remedy, "history", "-p", "shop")
+		p.on(p.Nodes[i]).expectRejected(remedy, "rollback", "-p", "shop", "--yes")
+	}
+	p.finishUpgrade()
+	p.awaitSuccess(`"command": "upgrade"`, "history", "-p", "shop", "-o", "json")
+	p.expectOutput("nothing changes", p.applyArgs...)
+	p.applyAsReleased()
+
+	file, err := os.ReadFile(p.file)
+	p.must(err)
+	mistake := strings.Replace(string(file), "health: {failures: 10}", "health: {failures: 10}, ready: {port: 8001}", 1)
+	p.must(os.WriteFile(p.file, []byte(mistake), 0o600))
+	p.expectRejected("did not pass the new readiness check", p.applyArgs...)
+	if events := p.expectOutput("rolled-back", "events"); strings.Contains(events, "unready") {
+		t.Errorf("a container lost its traffic:\n%s", events)
+	}
+	p.checkSameContainers()
+}
+
+func TestUpgradeFromFifthRelease(t *testing.T) {
+	testUpgradeWithHistory(t, fifthRelease, 19)
+}
+
+func TestUpgradeFromSixthRelease(t *testing.T) {
+	testUpgradeWithHistory(t, sixthRelease, 20)
+}
+
+func TestUpgradeFromSeventhRelease(t *testing.T) {
+	testUpgradeWithHistory(t, seventhRelease, 21)
+}
+
+func TestUpgradeFromLastRelease(t *testing.T) {
+	testUpgradeWithHistory(t, lastRelease, 22)
+}
+
+// Nodes of a release and of this code keep one history, and each can roll back what the other has deployed.
+func testUpgradeWithHistory(t *testing.T, release string, releasedLevel int) {
+	p := deployWithRelease(t, release)
+	p.upgradeFirstNode()
+	p.checkSameContainers()
+
+	file, err := os.ReadFile(p.file)
+	p.must(err)
+	changed := strings.Replace(string(file), "command: [idle]", "command: [idle]\n    environment: {VERSION: two}", 1)
+	p.must(os.WriteFile(p.file, []byte(changed), 0o600))
+	newNode, oldNode := p.Nodes[0], p.Nodes[1]
+	p.on(oldNode).expectOutput("service client", p.applyArgs...)
+	p.on(newNode).expectOutput("deployment 1", "rollback", "-p", "shop", "--yes", "--wait", "2m")
+	p.on(oldNode).expectOutput("rollback to 1", "history", "-p", "shop")
+	p.applyAsReleased()
+	p.on(oldNode).expectOutput("deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
+
+	if releasedLevel < fsm.NewestLevel {
+		p.on(newNode).expectRejected("node "+oldNode.ID+" still runs orchd", "upgrade", "--finish")
+	}
+	p.finishUpgrade()
+	for _, n := range p.Nodes {
+		p.on(n).expectOutput("rollback to 3", "history", "-p", "shop")
+	}
+}
