@@ -67,8 +67,8 @@ func newDocker(c Config) (containerEngine, error) {
 	if err != nil {
 		return nil, err
 	}
-	store := volumes.Store{Dir: c.Complete().VolumeDir}
-	docker.ConfigureVolumes(engine.VolumeConfig{Dir: store.Dir, KeepIn: worker.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
+	store := volumedir.Store{Dir: c.Complete().VolumeDir}
+	docker.ConfigureVolumes(engine.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
 	return docker, nil
 }
 
@@ -92,7 +92,7 @@ func (e workerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error 
 }
 
 // spareCreator returns nil for the process engine, which cannot create a container ahead of time.
-func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec) error {
+func spareCreator(eng containerEngine) func(context.Context, string, runner.Spec) error {
 	docker, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
@@ -127,7 +127,7 @@ func listenerDetector(eng containerEngine, clusterID func() string,
 	}
 
 	return func(ctx context.Context, row fsm.Container, port int) bool {
-		return listens(docker, ctx, worker.Name(clusterID(), row), port)
+		return listens(docker, ctx, runner.Name(clusterID(), row), port)
 	}
 }
 
@@ -138,7 +138,7 @@ func socketObserver(eng containerEngine, clusterID func() string) func(context.C
 		if !ok {
 			return false, false
 		}
-		return docker.Listens(ctx, worker.Name(clusterID(), row))
+		return docker.Listens(ctx, runner.Name(clusterID(), row))
 	}
 }
 
@@ -161,18 +161,18 @@ func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, no
 	return nil
 }
 
-func classifyEngineError(err error) worker.Cause {
+func classifyEngineError(err error) runner.Cause {
 	switch {
 	case errors.Is(err, engine.ErrPortTaken):
-		return worker.PortTaken
+		return runner.PortTaken
 	case errors.Is(err, engine.ErrNoImage):
-		return worker.NoImage
+		return runner.NoImage
 	case errors.Is(err, engine.ErrNameTaken):
-		return worker.NameTaken
-	case errors.Is(err, engine.ErrUnavailable), errors.Is(err, volumes.ErrNotYet):
-		return worker.Unavailable
+		return runner.NameTaken
+	case errors.Is(err, engine.ErrUnavailable), errors.Is(err, volumedir.ErrNotYet):
+		return runner.Unavailable
 	}
-	return worker.Other
+	return runner.Other
 }
 
 // raftVoters exposes the Raft configuration to package control.

@@ -267,7 +267,7 @@ func (c Config) Validate() error {
 	}
 
 	if c.SnapshotTo != "" {
-		if err := backup.ValidateDestination(c.SnapshotTo); err != nil {
+		if err := snapshot.ValidateDestination(c.SnapshotTo); err != nil {
 			report("snapshot-to", c.SnapshotTo, "expected the absolute path of a directory, or s3://BUCKET?region=REGION")
 		}
 		if c.SnapshotEvery < minSnapshotEvery {

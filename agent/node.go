@@ -65,8 +65,8 @@ type Node struct {
 
 	// Containers.
 	control  *control.Control
-	worker   *worker.Worker
-	images   *imageservice.Service
+	worker   *runner.Worker
+	images   *images.Service
 	volumes  *storage.Volumes
 	mounts   *mounts.Service
 	previews *previews.Reporter
@@ -82,9 +82,9 @@ type Node struct {
 	publicAPI    *auth.PublicAPI
 	https        *certificates.Listener
 	certificates *certificates.Service
-	suspects     *probes.SuspectReporter
-	failing      probes.FailingReporter
-	listening    probes.ListeningReporter
+	suspects     *remotecheck.SuspectReporter
+	failing      remotecheck.FailingReporter
+	listening    remotecheck.ListeningReporter
 	sampler      *sampling.LoadSampler
 	stats        *sampling.Stats
 	requestLog   *logs.RequestLog
@@ -99,11 +99,11 @@ type Node struct {
 	history   *logs.History
 	audit     *audit.Log
 	exec      *exec.Service
-	probes    *probes.Service
+	probes    *remotecheck.Service
 	faults    *chaos.Injector
 	snapshots *snapshots.Service
-	recovery  *recovery.Service
-	backups   *backup.Schedule // nil without --snapshot-to
+	recovery  *export.Service
+	backups   *snapshot.Schedule // nil without --snapshot-to
 
 	notifications *status.Notifications
 
@@ -163,7 +163,7 @@ func (n *Node) measure() api.Measurements {
 func (n *Node) wireContainers(eng containerEngine) {
 	cfg := n.cfg
 	m := n.member
-	n.images = imageservice.New(n.ctx, imageservice.Config{
+	n.images = images.New(n.ctx, images.Config{
 		DataDir: cfg.DataDir, UseRegistries: cfg.Registries != registriesOff, Member: m, Engine: eng,
 		Settled: func() bool { return n.worker.Ready() }, Logger: n.log,
 	})
@@ -183,7 +183,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Dir: cfg.VolumeDir, Member: m, Engine: eng, Watchdog: n.watchdog, RemoveAll: workerEngine.RemoveAll, Logger: n.log,
 	})
 	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
-	n.worker = worker.New(worker.Config{
+	n.worker = runner.New(runner.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.network.ContainerDNS, Allowed: cfg.AllowMounts,
 		JoinNetwork: n.network.JoinNetwork, IsRegistered: m.IsRegistered,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
@@ -196,7 +196,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
 
 	n.volumes.Worker = n.worker
-	n.listening = probes.ListeningReporter{
+	n.listening = remotecheck.ListeningReporter{
 		Self: cfg.NodeID, View: m.Views.Committed, Listens: socketObserver(eng, m.Identity.ClusterID),
 		Propose: m.Proposer.Propose, Logger: n.log,
 	}
@@ -217,8 +217,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 
 func (n *Node) wireRequests(eng containerEngine) {
 	cfg, m := n.cfg, n.member
-	n.probes = &probes.Service{Views: m.Views, Control: n.control}
-	n.suspects = probes.NewSuspectReporter(n.probes, m.Peers, n.log)
+	n.probes = &remotecheck.Service{Views: m.Views, Control: n.control}
+	n.suspects = remotecheck.NewSuspectReporter(n.probes, m.Peers, n.log)
 	n.turns = routing.NewTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
 
 	proxyConfig := cfg.Requests.proxyConfig()
@@ -255,7 +255,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.https = &certificates.Listener{Addr: cfg.Requests.clusterTLSAddr(), Sockets: cfg.Sockets, Views: m.Views, Proxy: n.proxy, Logger: n.log}
 	n.failover = network.NewDNSFailover(cfg.DNSName, cfg.DNSServer, cfg.DNSKey, m.Views, m.Peers, n.log)
 	n.responses = sampling.NewResponseReporter(m, n.proxy, n.log)
-	n.failing = probes.FailingReporter{
+	n.failing = remotecheck.FailingReporter{
 		Self: cfg.NodeID, View: m.Views.View, FailingRows: n.proxy.FailingRows, Propose: m.Proposer.Propose,
 		Logger: n.log,
 	}
@@ -275,10 +275,10 @@ func (n *Node) wireRequests(eng containerEngine) {
 func (n *Node) wireAPI(eng containerEngine) {
 	cfg, m := n.cfg, n.member
 	n.snapshots = &snapshots.Service{Version: cfg.Version, Identity: m.Identity, Views: m.Views, Peers: m.Peers}
-	n.backups = n.snapshots.NewSchedule(backup.Config{
+	n.backups = n.snapshots.NewSchedule(snapshot.Config{
 		To: cfg.SnapshotTo, Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Logger: n.log, Registry: cfg.Registry,
 	})
-	n.recovery = recovery.New(recovery.Config{Member: m, Storage: n.volumes, ImageService: n.images, Bundles: n.mounts, Logger: n.log})
+	n.recovery = export.New(export.Config{Member: m, Storage: n.volumes, ImageService: n.images, Bundles: n.mounts, Logger: n.log})
 	n.logs = &logs.Service{Self: cfg.NodeID, Views: m.Views, Peers: m.Peers, Worker: n.worker}
 
 	n.history = logs.NewHistory(logs.Config{

@@ -58,7 +58,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	}
 	defer e.Close()
 
-	list, err := e.List(ctx, map[string]string{worker.LabelCluster: id.ClusterID, worker.LabelNode: id.NodeID})
+	list, err := e.List(ctx, map[string]string{runner.LabelCluster: id.ClusterID, runner.LabelNode: id.NodeID})
 	if err != nil {
 		return id.NodeID, 0, err
 	}
@@ -75,7 +75,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := removeProjectNetworks(ctx, e, id.ClusterID, id.NodeID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	if err := imageservice.RemoveAll(ctx, e, id.ClusterID); err != nil {
+	if err := images.RemoveAll(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
 

@@ -193,7 +193,7 @@ func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	if err := removeProjectNetworks(context.WithoutCancel(n.ctx), eng, clusterID, n.cfg.NodeID); err != nil {
 		n.log.Warn("failed to remove the networks of projects", "reason", err)
 	}
-	if err := imageservice.RemoveAll(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
+	if err := images.RemoveAll(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}
 

@@ -29,7 +29,7 @@ func TestWatchdogActsOnProcessesWithoutTheDaemon(t *testing.T) {
 	eng, err := newEngine(cfg)
 	must(err)
 	defer eng.Close()
-	users := watchdog.Users{Labels: map[string]string{worker.LabelNode: "n1"}, Dirs: []string{filepath.Join(dir, "data")}}
+	users := watchdog.Users{Labels: map[string]string{runner.LabelNode: "n1"}, Dirs: []string{filepath.Join(dir, "data")}}
 	c, err := eng.Run(t.Context(), engine.Spec{
 		Name: "db", Image: "sleep", Command: []string{"600"}, Labels: users.Labels, HostIP: nextLoopback(), HostPort: 8000,
 		ContainerPort: 8000, Mounts: []engine.Mount{{Source: users.Dirs[0], Target: "/data"}},

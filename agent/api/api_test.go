@@ -30,8 +30,8 @@ type fakeNode struct {
 	*fsm.Store
 	Recoverer // covered by the end-to-end tests, as are the next three
 	noImages
-	Certifier
-	Breaker
+	CertificateService
+	FaultInjector
 	mu           sync.Mutex
 	index        uint64
 	isLeader     bool

@@ -95,14 +95,14 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 			containers += spec.Scale.Min
 		}
 		m.run(15 * time.Second)
-		overcommitted := func() bool { return strings.Contains(fmt.Sprint(MemoryNotes(m.s)), "add up to more") }
+		overcommitted := func() bool { return strings.Contains(fmt.Sprint(fsm.NoteMessages(memoryNotes(m.s))), "add up to more") }
 		before := overcommitted()
 		m.tryApply(fsm.DrainNode{ID: lateNode})
 		m.run(100 * time.Second)
 		m.run(20*time.Second, m.checkUnchanged())
 		if countHealthy(m.s.Containers) != containers || overcommitted() && !before {
 			t.Fatalf("containers = %+v, notes = %q; want %d healthy and no new overcommitment",
-				m.s.Containers, MemoryNotes(m.s), containers)
+				m.s.Containers, fsm.NoteMessages(memoryNotes(m.s)), containers)
 		}
 	})
 }
@@ -123,7 +123,7 @@ func TestMemoryNotes(t *testing.T) {
 	} {
 		m := sizedModel(t, c.nodes...)
 		m.putServices(c.spec)
-		notes := MemoryNotes(m.s)
+		notes := fsm.NoteMessages(memoryNotes(m.s))
 		if len(notes) != len(c.want) {
 			t.Fatalf("%s: notes = %q, want %q", name, notes, c.want)
 		}

@@ -230,8 +230,8 @@ func TestReplicasThatShareANodeStayAfterUpgrade(t *testing.T) {
 	before := m.s.Containers
 	m.tryApply(fsm.SetLevel{Level: fsm.BackupLevel, Seen: m.s.Applied})
 	m.run(60)
-	if !slices.Equal(m.s.Containers, before) || len(ReplicaNotes(m.s)) != 1 {
-		t.Fatalf("want no change and one note, got the notes %q\n%s", ReplicaNotes(m.s), m.dump())
+	if !slices.Equal(m.s.Containers, before) || len(replicaNotes(m.s)) != 1 {
+		t.Fatalf("want no change and one note, got the notes %v\n%s", replicaNotes(m.s), m.dump())
 	}
 	m.tryApply(fsm.StopService{Service: "db", Stopped: true})
 	m.runUntil("it has stopped", func() bool { return len(m.s.Containers) == 0 })

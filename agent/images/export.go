@@ -1,4 +1,4 @@
-package imageservice
+package images
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 
 // Locate describes a kept image, and returns a function that writes its archive, from this node or else
 // from another that has it.
-func (s *Service) Locate(ctx context.Context, key string) (about images.LocalImage, write func(io.Writer) error, err error) {
+func (s *Service) Locate(ctx context.Context, key string) (about imagestore.LocalImage, write func(io.Writer) error, err error) {
 	if about, err = s.Store.About(ctx, key); err == nil {
 		return about, func(w io.Writer) error { return s.Store.Send(ctx, key, 0, w) }, nil
 	}

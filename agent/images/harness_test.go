@@ -1,4 +1,4 @@
-package imageservice
+package images
 
 import (
 	"bytes"
@@ -82,7 +82,7 @@ func (c *imageCluster) node(id string) *imageNode {
 	return c.nodes[id]
 }
 
-func (c *imageCluster) About(ctx context.Context, node, key string) (images.LocalImage, error) {
+func (c *imageCluster) About(ctx context.Context, node, key string) (imagestore.LocalImage, error) {
 	return c.node(node).Store.About(ctx, key)
 }
 
@@ -107,12 +107,12 @@ func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 		password := n.password.Load().(string)
 		return "ann", password, password != "", nil
 	})
-	cfg := images.Config{
+	cfg := imagestore.Config{
 		Node: id, Dir: filepath.Join(t.TempDir(), imageStagingDir), Logger: n.log, Life: t.Context(), Disks: func() []string { return nil },
 		Settled: func() bool { return true }, Repository: func() string { return clusterRepository("c1") },
 	}
 	store := n.useDocker(d, &cfg)
-	n.Store = images.New(cfg, c, c, store, n.Service, c)
+	n.Store = imagestore.New(cfg, c, c, store, n.Service, c)
 	c.mu.Lock()
 	c.nodes[id] = n
 	c.mu.Unlock()

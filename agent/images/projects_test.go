@@ -1,4 +1,4 @@
-package imageservice
+package images
 
 import (
 	"cmp"
@@ -51,7 +51,7 @@ func TestUploadIsVerifiedAndStaysInItsProject(t *testing.T) {
 	layers, _ := image.Layers()
 	config, _ := image.RawConfigFile()
 	upload := func(key string) error {
-		o := images.Offer{Name: "app:1", Key: key, Layers: built.Layers, Platform: built.Platform, Size: built.Size}
+		o := imagestore.Offer{Name: "app:1", Key: key, Layers: built.Layers, Platform: built.Platform, Size: built.Size}
 		r, _ := layers[0].Uncompressed()
 		layer, _ := io.ReadAll(r)
 		plan, err := n.Store.PrepareUpload(ctx, o, nil)
@@ -66,7 +66,7 @@ func TestUploadIsVerifiedAndStaysInItsProject(t *testing.T) {
 			t.Errorf("tags = %v, %v; want %d, and no temporary one", tags, err, want)
 		}
 	}
-	if err := upload("1:abcd"); !errors.Is(err, images.ErrUploadRejected) {
+	if err := upload("1:abcd"); !errors.Is(err, imagestore.ErrUploadRejected) {
 		t.Errorf("upload with a wrong key: error = %v, want a rejection", err)
 	}
 	wantTags(0)

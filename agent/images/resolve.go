@@ -1,4 +1,4 @@
-package imageservice
+package images
 
 import (
 	"cmp"
@@ -186,7 +186,7 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 	switch kept, err := s.Store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); {
 	case err == nil:
 		return s.docker.ImageVolumes(ctx, kept.ID)
-	case !errors.Is(err, images.ErrImageNotFound) && image.Digest == "":
+	case !errors.Is(err, imagestore.ErrImageNotFound) && image.Digest == "":
 		return nil, err
 	}
 

@@ -1,6 +1,6 @@
-// Package imageservice resolves image names, and connects the image store to the engine, the
+// Package images resolves image names, and connects the image store to the engine, the
 // registries and the other nodes.
-package imageservice
+package images
 
 import (
 	"cmp"
@@ -38,7 +38,7 @@ type Service struct {
 	useRegistries bool           // false with --registries=off
 	docker        *engine.Docker // nil with the process engine
 	credentials   *registry.Keychain
-	Store         *images.Store
+	Store         *imagestore.Store
 	state         func() *fsm.State
 	clusterKey    func() []byte
 	peers         *cluster.Peers
@@ -63,26 +63,26 @@ func New(life context.Context, c Config) *Service {
 	}
 	s.credentials = registry.NewKeychain(s.registryPassword)
 
-	cfg := images.Config{
+	cfg := imagestore.Config{
 		Node: s.node, Dir: filepath.Join(c.DataDir, imageStagingDir), Logger: c.Logger, Life: life,
 		Disks:      func() []string { return []string{c.DataDir} },
 		Settled:    c.Settled,
 		Repository: func() string { return clusterRepository(m.Identity.ClusterID()) },
 	}
 
-	var store images.Engine
+	var store imagestore.Engine
 	switch eng := c.Engine.(type) {
 	case *engine.Docker:
 		store = s.useDocker(eng, &cfg)
 	case *engine.Process:
 		cfg.Programs, store = true, processImages{eng}
 	}
-	s.Store = images.New(cfg, cluster.CommittedViews{Views: m.Views}, m.Proposer, store, s, s)
+	s.Store = imagestore.New(cfg, cluster.CommittedViews{Views: m.Views}, m.Proposer, store, s, s)
 	return s
 }
 
 // useDocker adds what depends on a Docker Engine to the image store's configuration.
-func (s *Service) useDocker(d *engine.Docker, cfg *images.Config) images.Engine {
+func (s *Service) useDocker(d *engine.Docker, cfg *imagestore.Config) imagestore.Engine {
 	s.docker = d
 	ownDisks := cfg.Disks
 	cfg.Disks = func() []string { return append(ownDisks(), d.DataDirs()...) }
@@ -131,12 +131,12 @@ func (d dockerImages) Stack(ctx context.Context, layers []string) (int, error) {
 	return d.Docker.Stack(ctx, layers)
 }
 
-func (d dockerImages) Image(ctx context.Context, name string) (images.LocalImage, error) {
+func (d dockerImages) Image(ctx context.Context, name string) (imagestore.LocalImage, error) {
 	if err := d.arrivals.checkName(ctx, name); err != nil {
-		return images.LocalImage{}, err
+		return imagestore.LocalImage{}, err
 	}
 	i, err := d.Docker.Image(ctx, name)
-	return images.LocalImage(i), err
+	return imagestore.LocalImage(i), err
 }
 
 // Untag also checks the result, because the engine succeeds whether or not it deleted the image.
@@ -149,10 +149,10 @@ func (d dockerImages) Untag(ctx context.Context, name string) error {
 		return err
 	}
 	if named, err := d.HasImage(ctx, name); err != nil || named {
-		return cmp.Or(err, images.ErrInUse)
+		return cmp.Or(err, imagestore.ErrInUse)
 	}
 	if present, err := d.HasImage(ctx, before.ID); err != nil || present {
-		return cmp.Or(err, images.ErrOnlyUntagged)
+		return cmp.Or(err, imagestore.ErrOnlyUntagged)
 	}
 	return nil
 }
@@ -163,11 +163,11 @@ type processImages struct{ *engine.Process }
 
 var errProcessEngine = errors.New("this node uses the process engine, which has no images")
 
-func (p processImages) Image(ctx context.Context, name string) (i images.LocalImage, err error) {
+func (p processImages) Image(ctx context.Context, name string) (i imagestore.LocalImage, err error) {
 	if exists, err := p.HasImage(ctx, name); !exists {
 		return i, err
 	}
-	return images.LocalImage{ID: name}, nil
+	return imagestore.LocalImage{ID: name}, nil
 }
 
 func (processImages) Tag(context.Context, string, string) error       { return errProcessEngine }
@@ -248,7 +248,7 @@ func (s *Service) Pull(ctx context.Context, name, digest string, progress func(d
 		return s.credentials.CheckRateLimit(ctx, n.Pinned(digest), registry.ExplainError(n.Registry, s.docker.Pull(ctx, n.Pinned(digest), auth, progress)))
 	})
 	if l := (*registry.RateLimitError)(nil); errors.As(err, &l) {
-		return images.RetryLaterError{Reason: err, At: l.Until}
+		return imagestore.RetryLaterError{Reason: err, At: l.Until}
 	}
 	return err
 }
@@ -266,13 +266,13 @@ func (s *Service) download(ctx context.Context, name, digest string, w io.Writer
 }
 
 // About implements images.Peers.
-func (s *Service) About(ctx context.Context, node, key string) (images.LocalImage, error) {
+func (s *Service) About(ctx context.Context, node, key string) (imagestore.LocalImage, error) {
 	c, err := s.peers.Client(node)
 	if err != nil {
-		return images.LocalImage{}, err
+		return imagestore.LocalImage{}, err
 	}
 	about, err := c.ImageDetails(ctx, key)
-	return images.LocalImage(about), err
+	return imagestore.LocalImage(about), err
 }
 
 // Fetch implements images.Peers.
@@ -301,8 +301,8 @@ func (s *Service) Machine(ctx context.Context, layers []string) (api.NodeImageIn
 	return api.NodeImageInfo(m), imageAPIError(err)
 }
 
-func toImageOffer(o api.ImageOffer) images.Offer {
-	return images.Offer{Name: o.Name, Key: o.Key, Layers: o.Layers, Platform: o.Platform, Size: o.Size, Project: o.Project}
+func toImageOffer(o api.ImageOffer) imagestore.Offer {
+	return imagestore.Offer{Name: o.Name, Key: o.Key, Layers: o.Layers, Platform: o.Platform, Size: o.Size, Project: o.Project}
 }
 
 // OfferImage starts a push, and returns what has to be uploaded.
@@ -310,17 +310,17 @@ func (s *Service) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageUp
 	if _, err := registry.Parse(o.Name); err != nil {
 		return api.ImageUploadPlan{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	wants, err := s.Store.PrepareUpload(ctx, toImageOffer(o), func(ctx context.Context, node string) (images.Machine, error) {
+	wants, err := s.Store.PrepareUpload(ctx, toImageOffer(o), func(ctx context.Context, node string) (imagestore.Machine, error) {
 		c, err := s.peers.Client(node)
 		if err != nil {
-			return images.Machine{}, err
+			return imagestore.Machine{}, err
 		}
 
 		ctx, cancel := context.WithTimeout(ctx, layerQueryTimeout)
 		defer cancel()
 
 		m, err := c.NodeImageInfo(ctx, o.Layers)
-		return images.Machine(m), err
+		return imagestore.Machine(m), err
 	})
 	return api.ImageUploadPlan(wants), imageAPIError(err)
 }
@@ -336,7 +336,7 @@ func (s *Service) PushImage(ctx context.Context, o api.ImageOffer) error {
 }
 
 func imageAPIError(err error) error {
-	if errors.Is(err, images.ErrUploadRejected) || errors.Is(err, images.ErrImageNotFound) {
+	if errors.Is(err, imagestore.ErrUploadRejected) || errors.Is(err, imagestore.ErrImageNotFound) {
 		return fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	return err

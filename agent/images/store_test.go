@@ -1,4 +1,4 @@
-package imageservice
+package images
 
 import (
 	"cmp"
@@ -166,13 +166,13 @@ func TestPulledImagesAreDeleted(t *testing.T) {
 				t.Fatalf("names = %q, %v; want one", names, err)
 			}
 			store := dockerImages{n.docker, &arrivals{dir: t.TempDir(), docker: n.docker, log: n.log}}
-			if err := store.Untag(t.Context(), names[0]); !errors.Is(err, images.ErrInUse) {
-				t.Errorf("untag with a container = %v, want %v", err, images.ErrInUse)
+			if err := store.Untag(t.Context(), names[0]); !errors.Is(err, imagestore.ErrInUse) {
+				t.Errorf("untag with a container = %v, want %v", err, imagestore.ErrInUse)
 			}
 			n.run(t, "rm", container)
 			n.run(t, "tag", id, "second:1")
-			if err := store.Untag(t.Context(), "second:1"); !errors.Is(err, images.ErrOnlyUntagged) {
-				t.Errorf("untag of a second name = %v, want %v", err, images.ErrOnlyUntagged)
+			if err := store.Untag(t.Context(), "second:1"); !errors.Is(err, imagestore.ErrOnlyUntagged) {
+				t.Errorf("untag of a second name = %v, want %v", err, imagestore.ErrOnlyUntagged)
 			}
 
 			r.publish(t, tag, withRandomLayer(t, nil))

@@ -47,10 +47,10 @@ func (g *callGuard) rowAt(v *fsm.State, addr netip.Addr) (caller, bool) {
 func (g *callGuard) askEngine(addr netip.Addr) (from caller, ok bool) {
 	project, onOwnNetwork := g.projects.projectAt(addr)
 	labels, err := g.cfg.Engine.LabelsAt(g.projects.known.Load().byProject[project].ID, addr)
-	if labels[worker.LabelCluster] != g.member.Identity.ClusterID() {
+	if labels[runner.LabelCluster] != g.member.Identity.ClusterID() {
 		return caller{project: project}, err == nil || onOwnNetwork
 	}
-	sv, exists := g.views.View().Service(labels[worker.LabelService])
+	sv, exists := g.views.View().Service(labels[runner.LabelService])
 	if !onOwnNetwork {
 		project = sv.Spec.Project
 	}

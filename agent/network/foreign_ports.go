@@ -46,7 +46,7 @@ func (fp *foreignPorts) list() []uint16 { return *fp.ports.Load() }
 
 // refresh keeps the last result while the engine does not respond.
 func (fp *foreignPorts) refresh(ctx context.Context) {
-	ports, err := fp.cfg.Engine.ForeignPorts(ctx, fp.addr, worker.LabelCluster)
+	ports, err := fp.cfg.Engine.ForeignPorts(ctx, fp.addr, runner.LabelCluster)
 	if err != nil {
 		fp.cfg.Logger.Debug("failed to list the ports of other containers", "reason", err)
 		return
@@ -69,7 +69,7 @@ func (fp *foreignPorts) watch(ctx context.Context, events <-chan engine.Event) {
 			if !open {
 				return
 			}
-			if e.Labels[worker.LabelCluster] == "" {
+			if e.Labels[runner.LabelCluster] == "" {
 				fp.refresh(ctx)
 			}
 		}

@@ -88,7 +88,7 @@ func (pn *projectNetworks) dirOf(project string) string {
 }
 
 func ownerLabels(cluster, node string) map[string]string {
-	return map[string]string{worker.LabelCluster: cluster, worker.LabelNode: node}
+	return map[string]string{runner.LabelCluster: cluster, runner.LabelNode: node}
 }
 
 // JoinNetwork makes a container of an isolated project use that project's network. For any
@@ -212,7 +212,7 @@ func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spe
 		return nil
 	}
 	content := "search " + strings.Join(container.Search, " ") + "\nnameserver " + strings.Join(container.DNS, "\nnameserver ") + "\n"
-	name := resolvPrefix + container.Labels[worker.LabelService] + resolvSuffix
+	name := resolvPrefix + container.Labels[runner.LabelService] + resolvSuffix
 	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), name))
 	if old, _ := os.ReadFile(path); err == nil && string(old) != content {
 		err = atomicfile.WriteFile(path, []byte(content))

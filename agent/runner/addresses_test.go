@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ import (
 // watchAddresses makes the next worker report addresses, and returns a check of the last one of a row.
 func (tn *testNode) watchAddresses() (want func(number int, addr string)) {
 	addrs := map[int]string{}
-	tn.edit = func(cfg *worker.Config) {
+	tn.edit = func(cfg *runner.Config) {
 		cfg.RoutedView = tn.View
 		cfg.Moved = func(row fsm.Container, addr string) {
 			tn.mu.Lock()
@@ -48,7 +48,7 @@ func TestAddressOfStoppedContainerIsWithdrawnBeforeCatchingUp(t *testing.T) {
 		wantAddr(2, "")
 		wantAddr(3, h.row(3).LocalAddr)
 		h.engine.crash(h.containerName(3), 137, "")
-		h.advance(worker.DefaultInterval)
+		h.advance(runner.DefaultInterval)
 		wantAddr(3, "")
 	})
 }

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"fmt"
@@ -203,14 +203,14 @@ func TestContainerOfRemovedRowIsStopped(t *testing.T) {
 
 func TestForeignContainersAreLeftAlone(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
-		other := map[string]string{worker.LabelCluster: "c-2", worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelNumber: "1"}
-		peer := map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n2", worker.LabelService: "acts",
-			worker.LabelNumber: "9"}
-		broken := map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelNumber: "x"}
-		h.engine.addExternal(worker.Container{Name: "other", State: "running", Labels: other})
-		h.engine.addExternal(worker.Container{Name: "peer", State: "running", Labels: peer})
-		h.engine.addExternal(worker.Container{Name: "broken", State: "running", Labels: broken})
-		h.engine.addExternal(worker.Container{Name: "plain", State: "exited"})
+		other := map[string]string{runner.LabelCluster: "c-2", runner.LabelNode: "n1", runner.LabelService: "acts", runner.LabelNumber: "1"}
+		peer := map[string]string{runner.LabelCluster: clusterID, runner.LabelNode: "n2", runner.LabelService: "acts",
+			runner.LabelNumber: "9"}
+		broken := map[string]string{runner.LabelCluster: clusterID, runner.LabelNode: "n1", runner.LabelNumber: "x"}
+		h.engine.addExternal(runner.Container{Name: "other", State: "running", Labels: other})
+		h.engine.addExternal(runner.Container{Name: "peer", State: "running", Labels: peer})
+		h.engine.addExternal(runner.Container{Name: "broken", State: "running", Labels: broken})
+		h.engine.addExternal(runner.Container{Name: "plain", State: "exited"})
 		h.start()
 		h.advance(time.Minute)
 		h.wantContainers("other=running", "peer=running", "plain=exited") // "broken" has our labels but no row, so it is an orphan
@@ -225,10 +225,10 @@ func TestStaleContainerWithSameNameIsReplaced(t *testing.T) {
 			withTestNode(t, func(h *testNode) {
 				h.place(1, "n1", 8000)
 				name := h.containerName(1)
-				h.engine.addExternal(worker.Container{Name: name, State: state, HostIP: "127.0.0.2",
+				h.engine.addExternal(runner.Container{Name: name, State: state, HostIP: "127.0.0.2",
 					HostPort: 8000, Labels: map[string]string{
-						worker.LabelCluster: clusterID, worker.LabelNode: node, worker.LabelService: "acts",
-						worker.LabelNumber: "1", worker.LabelGeneration: "1", worker.LabelCreated: "1",
+						runner.LabelCluster: clusterID, runner.LabelNode: node, runner.LabelService: "acts",
+						runner.LabelNumber: "1", runner.LabelGeneration: "1", runner.LabelCreated: "1",
 					}})
 				h.start()
 				h.advance(soon)
@@ -247,9 +247,9 @@ func TestNewerContainerWithSameNameIsKept(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		name := h.containerName(1)
-		h.engine.addExternal(worker.Container{Name: name, State: "running", Labels: map[string]string{
-			worker.LabelCluster: clusterID, worker.LabelNode: "n2", worker.LabelService: "acts",
-			worker.LabelNumber: "1", worker.LabelGeneration: "1", worker.LabelCreated: "999",
+		h.engine.addExternal(runner.Container{Name: name, State: "running", Labels: map[string]string{
+			runner.LabelCluster: clusterID, runner.LabelNode: "n2", runner.LabelService: "acts",
+			runner.LabelNumber: "1", runner.LabelGeneration: "1", runner.LabelCreated: "999",
 		}})
 		h.start()
 		h.advance(soon)
@@ -270,10 +270,10 @@ func TestUnkillableContainerBlocksOnlyReady(t *testing.T) {
 		h.engine.locked(func() { h.engine.stuck[old] = true })
 		h.relaunch(1, "n1", 8001)
 		now := h.row(1)
-		h.engine.addExternal(worker.Container{Name: h.containerName(1), State: "running", HostIP: "127.0.0.1",
+		h.engine.addExternal(runner.Container{Name: h.containerName(1), State: "running", HostIP: "127.0.0.1",
 			HostPort: 8001, Labels: map[string]string{
-				worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelNumber: "1",
-				worker.LabelGeneration: fmt.Sprint(now.Generation), worker.LabelCreated: fmt.Sprint(now.Created),
+				runner.LabelCluster: clusterID, runner.LabelNode: "n1", runner.LabelService: "acts", runner.LabelNumber: "1",
+				runner.LabelGeneration: fmt.Sprint(now.Generation), runner.LabelCreated: fmt.Sprint(now.Created),
 			}})
 		h.start()
 		h.advance(10 * time.Second)

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"strings"
@@ -109,7 +109,7 @@ func TestOutputOutlivesFinishedContainer(t *testing.T) {
 			h.stop()
 			h.start()
 			var out strings.Builder
-			if err := h.w.Logs(h.t.Context(), "acts", 1, worker.Output{Lines: 1}, &out); err != nil || out.String() != "two\n" {
+			if err := h.w.Logs(h.t.Context(), "acts", 1, runner.Output{Lines: 1}, &out); err != nil || out.String() != "two\n" {
 				t.Errorf("exit code %d: logs = %q, %v; want the last line", code, out.String(), err)
 			}
 			if logs, err := h.w.CrashLogs("acts", 1, 0); err != nil || len(logs) != wantCrashLogs {

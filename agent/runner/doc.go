@@ -1,4 +1,4 @@
-// Package worker reconciles this node's containers with the rows assigned to it. The rows are the
+// Package runner reconciles this node's containers with the rows assigned to it. The rows are the
 // only instruction: the leader never calls a node to start or stop anything. The worker owns every
 // container that has this cluster's and this node's labels, and reports their state with Observe
 // commands.
@@ -31,4 +31,4 @@
 // one_off.go for one-off commands, spare.go for containers that are created in advance, and
 // image_pins.go for containers that keep an image from being pruned. shutdown.go stops queue workers when the
 // machine shuts down.
-package worker
+package runner

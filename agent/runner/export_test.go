@@ -1,4 +1,4 @@
-package worker
+package runner
 
 // RowStateCount returns the number of rows that the worker keeps state for.
 func (w *Worker) RowStateCount() int {

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -41,7 +41,7 @@ func TestStartIsRetriedWhenPortBecomesFree(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.engine.locked(func() { h.engine.taken["127.0.0.1:8000"] = true })
 		h.engine.locked(func() {
-			h.engine.startDelay[worker.Name(clusterID, fsm.Container{Service: "acts", Number: 1, Generation: 1})] = 2 * time.Second
+			h.engine.startDelay[runner.Name(clusterID, fsm.Container{Service: "acts", Number: 1, Generation: 1})] = 2 * time.Second
 		})
 		h.place(1, "n1", 8000)
 		h.start()
@@ -62,7 +62,7 @@ func TestStartIsRetriedWhenPortBecomesFree(t *testing.T) {
 // not retry until the next generation.
 func TestFailedStartIsReportedOnce(t *testing.T) {
 	foreign := func(h *testNode) {
-		h.engine.addExternal(worker.Container{Name: h.containerName(1), State: "running", Labels: map[string]string{"owner": "other"}})
+		h.engine.addExternal(runner.Container{Name: h.containerName(1), State: "running", Labels: map[string]string{"owner": "other"}})
 	}
 	for _, c := range []struct {
 		what   string
@@ -152,11 +152,11 @@ func TestEngineOutageReportsNothingAsStopped(t *testing.T) {
 // midStartFailureEngine goes down in the middle of a start and returns an unrelated error.
 type midStartFailureEngine struct{ *fakeEngine }
 
-func (e midStartFailureEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e midStartFailureEngine) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	c, err := e.fakeEngine.Run(ctx, s)
 	if err == nil {
 		e.setDown(true)
-		return worker.Container{}, errors.New("unexpected EOF")
+		return runner.Container{}, errors.New("unexpected EOF")
 	}
 	return c, err
 }

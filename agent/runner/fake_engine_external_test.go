@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"fmt"
@@ -46,7 +46,7 @@ func (fe *fakeEngine) setState(name, state string) {
 }
 
 // addExternal adds a container that the worker did not create.
-func (fe *fakeEngine) addExternal(c worker.Container) {
+func (fe *fakeEngine) addExternal(c runner.Container) {
 	fe.locked(func() {
 		fe.serial++
 		c.ID, c.Created = fmt.Sprintf("id%04d", fe.serial), time.Now()

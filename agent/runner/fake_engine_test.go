@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"cmp"
@@ -23,18 +23,18 @@ var (
 	errStart = errors.New("exec: no such file")
 )
 
-func classify(err error) worker.Cause {
+func classify(err error) runner.Cause {
 	switch {
 	case errors.Is(err, errPort):
-		return worker.PortTaken
+		return runner.PortTaken
 	case errors.Is(err, errImage):
-		return worker.NoImage
+		return runner.NoImage
 	case errors.Is(err, errName):
-		return worker.NameTaken
+		return runner.NameTaken
 	case errors.Is(err, errDown):
-		return worker.Unavailable
+		return runner.Unavailable
 	}
-	return worker.Other
+	return runner.Other
 }
 
 // fakeEngine is an in-memory engine. It enforces names, ports, images and states as a real one
@@ -64,14 +64,14 @@ type fakeEngine struct {
 }
 
 type fakeContainer struct {
-	worker.Container
+	runner.Container
 	log         string
 	listedUntil time.Time // it has exited, but is listed as running and holds its port until then
 }
 
 type eventSubscriber struct {
 	labels map[string]string
-	out    chan worker.Event
+	out    chan runner.Event
 	stop   context.CancelFunc
 }
 
@@ -83,7 +83,7 @@ func newFakeEngine() *fakeEngine {
 	}
 }
 
-func allLabels(s worker.Spec) map[string]string {
+func allLabels(s runner.Spec) map[string]string {
 	labels := maps.Clone(s.Labels)
 	maps.Copy(labels, s.InfoLabels)
 	return labels
@@ -98,18 +98,18 @@ func hasLabels(have, want map[string]string) bool {
 	return true
 }
 
-func holdsPort(c worker.Container) bool {
+func holdsPort(c runner.Container) bool {
 	return c.State == "running" || c.State == "paused" || c.State == "removing"
 }
 
-func (fe *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (fe *fakeEngine) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	id, err := fe.create(s)
 	if err != nil {
-		return worker.Container{}, err
+		return runner.Container{}, err
 	}
 	if s.WaitForSlot != nil {
 		if err := s.WaitForSlot(); err != nil {
-			return worker.Container{}, errors.Join(err, fe.Kill(ctx, id))
+			return runner.Container{}, errors.Join(err, fe.Kill(ctx, id))
 		}
 	}
 	fe.mu.Lock()
@@ -118,7 +118,7 @@ func (fe *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container,
 	if wait > 0 {
 		select {
 		case <-ctx.Done():
-			return worker.Container{}, ctx.Err() // it stays in state created
+			return runner.Container{}, ctx.Err() // it stays in state created
 		case <-time.After(wait):
 		}
 	}
@@ -126,7 +126,7 @@ func (fe *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container,
 	defer fe.mu.Unlock()
 	b := fe.containers[id]
 	if b == nil {
-		return worker.Container{}, errStart
+		return runner.Container{}, errStart
 	}
 	if b.State == "running" {
 		return copyContainer(b), nil
@@ -147,17 +147,17 @@ func (fe *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container,
 	}
 	if err != nil {
 		delete(fe.containers, id)
-		return worker.Container{}, err
+		return runner.Container{}, err
 	}
 	b.State, b.Addr = "running", fmt.Sprintf("172.17.0.%d:%d", fe.serial%250+2, s.ContainerPort)
 	b.log, b.Exposes = "started "+s.Name+"\n", fe.exposes
 	fe.starts++
-	fe.started[s.Name+" "+s.Labels[worker.LabelCreated]]++
+	fe.started[s.Name+" "+s.Labels[runner.LabelCreated]]++
 	fe.publish(b, "start")
 	return copyContainer(b), nil
 }
 
-func (fe *fakeEngine) create(s worker.Spec) (string, error) {
+func (fe *fakeEngine) create(s runner.Spec) (string, error) {
 	fe.mu.Lock()
 	defer fe.mu.Unlock()
 	switch {
@@ -180,20 +180,20 @@ func (fe *fakeEngine) create(s worker.Spec) (string, error) {
 	}
 	fe.serial++
 	id := fmt.Sprintf("id%04d", fe.serial)
-	fe.containers[id] = &fakeContainer{Container: worker.Container{
+	fe.containers[id] = &fakeContainer{Container: runner.Container{
 		ID: id, Name: s.Name, Image: s.Image, Labels: allLabels(s), State: "created",
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(),
 	}}
 	return id, nil
 }
 
-func copyContainer(b *fakeContainer) worker.Container {
+func copyContainer(b *fakeContainer) runner.Container {
 	c := b.Container
 	c.Labels = maps.Clone(c.Labels)
 	return c
 }
 
-func (fe *fakeEngine) List(_ context.Context, labels map[string]string) ([]worker.Container, error) {
+func (fe *fakeEngine) List(_ context.Context, labels map[string]string) ([]runner.Container, error) {
 	out, lag, err := fe.snapshot(labels)
 	if lag > 0 {
 		virtualSleep(lag) // the result is stale by the time it is returned
@@ -201,14 +201,14 @@ func (fe *fakeEngine) List(_ context.Context, labels map[string]string) ([]worke
 	return out, err
 }
 
-func (fe *fakeEngine) snapshot(labels map[string]string) ([]worker.Container, time.Duration, error) {
+func (fe *fakeEngine) snapshot(labels map[string]string) ([]runner.Container, time.Duration, error) {
 	fe.mu.Lock()
 	defer fe.mu.Unlock()
 	fe.lists++
 	if fe.down {
 		return nil, fe.listDelay, errDown
 	}
-	var out []worker.Container
+	var out []runner.Container
 	for _, id := range slices.Sorted(maps.Keys(fe.containers)) {
 		if hasLabels(fe.containers[id].Labels, labels) {
 			c := copyContainer(fe.containers[id])
@@ -289,7 +289,7 @@ func (e killReportingEngine) StopOrKill(ctx context.Context, id string, grace ti
 	return time.Since(began) >= grace, err
 }
 
-func (fe *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
+func (fe *fakeEngine) Logs(ctx context.Context, id string, _ runner.Output, w io.Writer) error {
 	fe.mu.Lock()
 	b, busy := fe.containers[id], fe.logsDelay
 	fe.mu.Unlock()
@@ -307,10 +307,10 @@ func (fe *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io
 	return err
 }
 
-func (fe *fakeEngine) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
+func (fe *fakeEngine) Events(ctx context.Context, labels map[string]string) <-chan runner.Event {
 	ctx, stop := context.WithCancel(ctx)
-	r := &eventSubscriber{labels: labels, out: make(chan worker.Event, 64), stop: stop}
-	out := make(chan worker.Event)
+	r := &eventSubscriber{labels: labels, out: make(chan runner.Event, 64), stop: stop}
+	out := make(chan runner.Event)
 	fe.mu.Lock()
 	if fe.down {
 		stop()
@@ -352,7 +352,7 @@ func (fe *fakeEngine) publish(b *fakeContainer, kind string) {
 			continue
 		}
 		select {
-		case r.out <- worker.Event{Name: b.Name, ID: b.ID, Kind: kind, Labels: labels, At: time.Now().Add(fe.eventSkew)}:
+		case r.out <- runner.Event{Name: b.Name, ID: b.ID, Kind: kind, Labels: labels, At: time.Now().Add(fe.eventSkew)}:
 		default:
 		}
 	}

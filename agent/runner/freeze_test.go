@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -21,11 +21,11 @@ type fakeGuard struct {
 	stopReasons          map[string]string
 }
 
-func (g *fakeGuard) VolumeUsers(ctx context.Context, labels map[string]string, _ []string) (users []worker.VolumeUser, err error) {
+func (g *fakeGuard) VolumeUsers(ctx context.Context, labels map[string]string, _ []string) (users []runner.VolumeUser, err error) {
 	list, err := g.List(ctx, labels)
 	for _, c := range list {
 		if holdsPort(c) {
-			users = append(users, worker.VolumeUser{ID: c.ID, Name: c.Name, Paused: c.State == "paused"})
+			users = append(users, runner.VolumeUser{ID: c.ID, Name: c.Name, Paused: c.State == "paused"})
 		}
 	}
 	return users, err
@@ -74,7 +74,7 @@ func (g *fakeGuard) StopReason(id string) (reason string) {
 	return reason
 }
 
-func (g *fakeGuard) container(name string) (c worker.Container) {
+func (g *fakeGuard) container(name string) (c runner.Container) {
 	g.locked(func() {
 		if found := g.find(name); found != nil {
 			c = found.Container
@@ -87,7 +87,7 @@ func (g *fakeGuard) container(name string) (c worker.Container) {
 func withGuardedRow(t *testing.T, f func(h *testNode, g *fakeGuard)) {
 	withTestNode(t, func(h *testNode) {
 		g := &fakeGuard{fakeEngine: h.engine, stopReasons: map[string]string{}}
-		h.edit = func(c *worker.Config) { c.Pauser, c.Watchdog = g, g }
+		h.edit = func(c *runner.Config) { c.Pauser, c.Watchdog = g, g }
 		h.start()
 		h.place(1, "n1", 8001)
 		h.advance(soon)
@@ -162,7 +162,7 @@ func TestFreezeRetriesFailedPause(t *testing.T) {
 
 func TestFreezeWaitsForStartsAndStopsInProgress(t *testing.T) {
 	withGuardedRow(t, func(h *testNode, g *fakeGuard) {
-		stopping, starting := h.containerName(1), worker.Name(clusterID, fsm.Container{Service: "acts", Number: 2, Generation: 1})
+		stopping, starting := h.containerName(1), runner.Name(clusterID, fsm.Container{Service: "acts", Number: 2, Generation: 1})
 		h.engine.locked(func() {
 			h.engine.ignoresStop[stopping], h.engine.startDelay[starting] = true, 5*time.Second
 		})
@@ -184,18 +184,18 @@ func TestFreezeWaitsForStartsAndStopsInProgress(t *testing.T) {
 }
 
 func TestThawFailsIfTheFreezeWasBroken(t *testing.T) {
-	for want, disturb := range map[string]func(h *testNode, g *fakeGuard, c worker.Container){
-		"resumed at the deadline": func(h *testNode, g *fakeGuard, _ worker.Container) {
+	for want, disturb := range map[string]func(h *testNode, g *fakeGuard, c runner.Container){
+		"resumed at the deadline": func(h *testNode, g *fakeGuard, _ runner.Container) {
 			h.advance(time.Minute)
 			h.wantState(g, 1, "running")
 		},
-		"exited during the copy": func(_ *testNode, g *fakeGuard, c worker.Container) { g.crash(c.Name, 137, "") },
-		"ran during the copy": func(h *testNode, g *fakeGuard, c worker.Container) {
+		"exited during the copy": func(_ *testNode, g *fakeGuard, c runner.Container) { g.crash(c.Name, 137, "") },
+		"ran during the copy": func(h *testNode, g *fakeGuard, c runner.Container) {
 			g.Resume(h.t.Context(), c.ID)
 			g.Pause(h.t.Context(), c.ID)
 		},
-		"stranger ran during": func(_ *testNode, g *fakeGuard, _ worker.Container) {
-			g.addExternal(worker.Container{Name: "stranger", State: "running", Labels: map[string]string{worker.LabelCluster: clusterID}})
+		"stranger ran during": func(_ *testNode, g *fakeGuard, _ runner.Container) {
+			g.addExternal(runner.Container{Name: "stranger", State: "running", Labels: map[string]string{runner.LabelCluster: clusterID}})
 		},
 	} {
 		withGuardedRow(t, func(h *testNode, g *fakeGuard) {
@@ -239,7 +239,7 @@ func TestNothingStartsWithoutALease(t *testing.T) {
 		g.locked(func() { g.noLease, g.stopReasons[c.ID] = noLease, "the lease expired" })
 		g.crash(c.Name, 0, "")
 		h.advance(time.Minute)
-		_, err := h.w.RunOneOff(t.Context(), h.row(1), []string{"sh"}, func(worker.Spec) (int, error) {
+		_, err := h.w.RunOneOff(t.Context(), h.row(1), []string{"sh"}, func(runner.Spec) (int, error) {
 			t.Error("a one-off container was started")
 			return 0, nil
 		})

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -13,13 +13,13 @@ import (
 
 // startPinnedUpdate runs acts/1, and asks it to stop for a new image. Creating a pin takes pinTime.
 func startPinnedUpdate(h *testNode, order string, pinTime time.Duration) {
-	h.edit = func(c *worker.Config) {
+	h.edit = func(c *runner.Config) {
 		c.Image = func(_ context.Context, r fsm.Revision) (string, string, error) { return r.ImageKey(), "", nil }
 		c.PinImage = func(ctx context.Context, name, _ string, labels map[string]string) error {
 			if !sleep.For(ctx, pinTime) {
 				return ctx.Err()
 			}
-			h.engine.addExternal(worker.Container{Name: name, Labels: labels, State: "created"})
+			h.engine.addExternal(runner.Container{Name: name, Labels: labels, State: "created"})
 			return nil
 		}
 	}

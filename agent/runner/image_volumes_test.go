@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -34,7 +34,7 @@ func (a *slowAdopter) Kill(ctx context.Context, id string) error {
 	return a.fakeEngine.Kill(ctx, id)
 }
 
-func (a *slowAdopter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (a *slowAdopter) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	a.runs.Add(1)
 	return a.fakeEngine.Run(ctx, s)
 }
@@ -87,8 +87,8 @@ func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
 	volumes := t.TempDir()
 	withTestNode(t, func(h *testNode) {
 		create := func(node, number, content string) string {
-			labels := map[string]string{worker.LabelNode: node, worker.LabelService: "acts", worker.LabelNumber: number}
-			dir := filepath.Join(volumes, worker.ImageVolumeDir(labels), "store")
+			labels := map[string]string{runner.LabelNode: node, runner.LabelService: "acts", runner.LabelNumber: number}
+			dir := filepath.Join(volumes, runner.ImageVolumeDir(labels), "store")
 			if err := os.MkdirAll(filepath.Join(dir, content), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -108,7 +108,7 @@ func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(removed, "1", "store"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		h.edit = func(c *worker.Config) { c.VolumeDir, c.Interval = volumes, 10*time.Minute }
+		h.edit = func(c *runner.Config) { c.VolumeDir, c.Interval = volumes, 10*time.Minute }
 		h.place(1, "n1", 8000)
 		h.start()
 		h.advance(time.Second)
@@ -125,8 +125,8 @@ func TestImageVolumesAreFreedADayAfterTheirRow(t *testing.T) {
 }
 
 func TestOneOffContainersKeepNoImageVolumes(t *testing.T) {
-	labels := map[string]string{worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelTask: "3-1"}
-	if dir := worker.ImageVolumeDir(labels); dir != "" {
+	labels := map[string]string{runner.LabelNode: "n1", runner.LabelService: "acts", runner.LabelTask: "3-1"}
+	if dir := runner.ImageVolumeDir(labels); dir != "" {
 		t.Errorf("ImageVolumeDir = %q, want none", dir)
 	}
 }

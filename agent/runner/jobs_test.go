@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"bytes"
@@ -39,8 +39,8 @@ func (tn *testNode) beginRun() {
 	tn.apply(fsm.BeginJob{Service: "shop", Job: "backup", Seen: tn.job().Index, Node: "n1", Revision: 1})
 }
 
-func (tn *testNode) jobContainers() []worker.Container {
-	list, _ := tn.engine.List(tn.t.Context(), map[string]string{worker.LabelService: "shop"})
+func (tn *testNode) jobContainers() []runner.Container {
+	list, _ := tn.engine.List(tn.t.Context(), map[string]string{runner.LabelService: "shop"})
 	return list
 }
 
@@ -75,10 +75,10 @@ func TestJobSurvivesRestartAndDeploys(t *testing.T) {
 }
 
 func TestLostRunIsNotStartedAgain(t *testing.T) {
-	for name, lose := range map[string]func(h *testNode, c worker.Container){
-		"removed":       func(h *testNode, c worker.Container) { h.engine.forceRemove(c.Name) },
-		"rebooted":      func(h *testNode, c worker.Container) { h.engine.exit(c.ID, 255, "") },
-		"never started": func(h *testNode, c worker.Container) { h.engine.setState(c.Name, "created") },
+	for name, lose := range map[string]func(h *testNode, c runner.Container){
+		"removed":       func(h *testNode, c runner.Container) { h.engine.forceRemove(c.Name) },
+		"rebooted":      func(h *testNode, c runner.Container) { h.engine.exit(c.ID, 255, "") },
+		"never started": func(h *testNode, c runner.Container) { h.engine.setState(c.Name, "created") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withJob(t, 0, func(h *testNode) {
@@ -96,11 +96,11 @@ func TestLostRunIsNotStartedAgain(t *testing.T) {
 // unconfirmedEngine starts a container that exits at once, and reports that it is unavailable.
 type unconfirmedEngine struct{ *fakeEngine }
 
-func (e unconfirmedEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e unconfirmedEngine) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	if _, err := e.fakeEngine.Run(ctx, s); err == nil {
 		e.forceRemove(s.Name)
 	}
-	return worker.Container{}, context.DeadlineExceeded
+	return runner.Container{}, context.DeadlineExceeded
 }
 
 func TestUnconfirmedStartIsNotRepeated(t *testing.T) {
@@ -170,7 +170,7 @@ func TestJobOutputIsKeptForTheLastRuns(t *testing.T) {
 		}
 		h.wantRun(fsm.JobRunning, 9)
 		var out bytes.Buffer
-		if err := h.w.JobLogs(t.Context(), "shop", "backup", h.job().Runs[0].ID, worker.Output{}, &out); err != nil || out.Len() == 0 {
+		if err := h.w.JobLogs(t.Context(), "shop", "backup", h.job().Runs[0].ID, runner.Output{}, &out); err != nil || out.Len() == 0 {
 			t.Errorf("output of the oldest run = %q, %v", &out, err)
 		}
 		files, _ := filepath.Glob(filepath.Join(h.crashLogDir, "jobs", "*"))

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -17,7 +17,7 @@ func TestSlowListingIsNotMistakenForExit(t *testing.T) {
 		h.engine.listDelay = 40 * time.Millisecond
 		h.start()
 		for n := range 8 {
-			name := worker.Name(clusterID, fsm.Container{Service: "acts", Number: n + 1, Generation: 1})
+			name := runner.Name(clusterID, fsm.Container{Service: "acts", Number: n + 1, Generation: 1})
 			h.engine.locked(func() { h.engine.startDelay[name] = time.Duration(5+n*7) * time.Millisecond })
 			h.place(n+1, "n1", 8000+n)
 			h.advance(time.Duration(n*11) * time.Millisecond)
@@ -130,17 +130,17 @@ func TestLaggingViewRepeatsNothing(t *testing.T) {
 func TestLogsReadsNewestContainer(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		labels := func(created, generation string) map[string]string {
-			return map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelService: "acts",
-				worker.LabelNumber: "1", worker.LabelGeneration: generation, worker.LabelCreated: created}
+			return map[string]string{runner.LabelCluster: clusterID, runner.LabelNode: "n1", runner.LabelService: "acts",
+				runner.LabelNumber: "1", runner.LabelGeneration: generation, runner.LabelCreated: created}
 		}
-		h.engine.addExternal(worker.Container{Name: "a", State: "exited", Labels: labels("7", "9")})
-		h.engine.addExternal(worker.Container{Name: "b", State: "running", Labels: labels("8", "2")})
-		h.engine.addExternal(worker.Container{Name: "c", State: "exited", Labels: labels("8", "1")})
+		h.engine.addExternal(runner.Container{Name: "a", State: "exited", Labels: labels("7", "9")})
+		h.engine.addExternal(runner.Container{Name: "b", State: "running", Labels: labels("8", "2")})
+		h.engine.addExternal(runner.Container{Name: "c", State: "exited", Labels: labels("8", "1")})
 		h.engine.locked(func() { h.engine.find("b").log = "newest" })
 		h.caughtUp = make(chan struct{})
 		h.start()
 		var b strings.Builder
-		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil || b.String() != "newest" {
+		if err := h.w.Logs(context.Background(), "acts", 1, runner.Output{}, &b); err != nil || b.String() != "newest" {
 			t.Errorf("logs %q, %v", b.String(), err)
 		}
 	})
@@ -154,12 +154,12 @@ func TestLogsOfExitedContainer(t *testing.T) {
 		h.engine.crash(h.containerName(1), 1, "")
 		h.advance(soon)
 		var b strings.Builder
-		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil ||
+		if err := h.w.Logs(context.Background(), "acts", 1, runner.Output{}, &b); err != nil ||
 			b.String() != "started "+h.containerName(1)+"\n" {
 			t.Errorf("logs of an ended container: %q, %v", b.String(), err)
 		}
-		err := h.w.Logs(context.Background(), "acts", 2, worker.Output{}, &b)
-		if !errors.Is(err, worker.ErrNoContainer) || !strings.Contains(err.Error(), "acts/2 on n1") {
+		err := h.w.Logs(context.Background(), "acts", 2, runner.Output{}, &b)
+		if !errors.Is(err, runner.ErrNoContainer) || !strings.Contains(err.Error(), "acts/2 on n1") {
 			t.Errorf("logs of none: %v", err)
 		}
 	})
@@ -171,7 +171,7 @@ type blockingStartEngine struct {
 	release chan struct{}
 }
 
-func (e blockingStartEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e blockingStartEngine) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	<-e.release
 	return e.fakeEngine.Run(context.WithoutCancel(ctx), s)
 }
@@ -200,7 +200,7 @@ func TestRunWaitsForOperationsInProgress(t *testing.T) {
 // hungListEngine is an engine whose listings block until they are canceled.
 type hungListEngine struct{ *fakeEngine }
 
-func (e hungListEngine) List(ctx context.Context, _ map[string]string) ([]worker.Container, error) {
+func (e hungListEngine) List(ctx context.Context, _ map[string]string) ([]runner.Container, error) {
 	<-ctx.Done()
 	return nil, errDown
 }

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -17,7 +17,7 @@ type countingEngine struct {
 	listed atomic.Int64
 }
 
-func (e *countingEngine) List(ctx context.Context, labels map[string]string) ([]worker.Container, error) {
+func (e *countingEngine) List(ctx context.Context, labels map[string]string) ([]runner.Container, error) {
 	list, err := e.fakeEngine.List(ctx, labels)
 	e.listed.Add(int64(len(list)))
 	return list, err
@@ -77,7 +77,7 @@ func loseCrashEvent(h *testNode) (sendNeighborEvent func()) {
 	h.engine.locked(func() { h.engine.dropEvents = false })
 	neighbor, _ := h.View().Container("web0", 1)
 	return func() {
-		h.engine.locked(func() { h.engine.publish(h.engine.find(worker.Name(clusterID, neighbor)), "exec") })
+		h.engine.locked(func() { h.engine.publish(h.engine.find(runner.Name(clusterID, neighbor)), "exec") })
 		h.advance(soon)
 	}
 }
@@ -85,10 +85,10 @@ func loseCrashEvent(h *testNode) (sendNeighborEvent func()) {
 func TestEventsDoNotPostponeFullPass(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		sendNeighborEvent := loseCrashEvent(h)
-		for range worker.DefaultInterval / 2 / soon {
+		for range runner.DefaultInterval / 2 / soon {
 			sendNeighborEvent()
 		}
-		h.advance(worker.DefaultInterval / 2)
+		h.advance(runner.DefaultInterval / 2)
 		h.wantRow(1, fsm.Stopped, "exit code 1")
 	})
 }

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"strings"
@@ -27,7 +27,7 @@ func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 				return
 			}
 			if got := spy.last().Mounts; len(got) != 1 ||
-				got[0] != (worker.Mount{Source: source, Target: "/a", There: true, ReadOnly: true}) {
+				got[0] != (runner.Mount{Source: source, Target: "/a", There: true, ReadOnly: true}) {
 				t.Errorf("%s: mounts = %+v, reason = %q; want one read-only mount", source, got, row.Reason)
 			}
 		})

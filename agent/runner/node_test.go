@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -42,8 +42,8 @@ type testNode struct {
 	leaderless  bool     // there has been no leader for a while
 	movedAddrs  []string // addresses of containers that were restarted without a leader
 
-	edit func(*worker.Config)
-	w    *worker.Worker
+	edit func(*runner.Config)
+	w    *runner.Worker
 	stop func()
 }
 
@@ -148,8 +148,8 @@ func (tn *testNode) freezeView(on bool) {
 // start starts a new worker. h.stop stops it.
 func (tn *testNode) start() { tn.startWith(tn.engine) }
 
-func (tn *testNode) startWith(e worker.Engine) {
-	cfg := worker.Config{
+func (tn *testNode) startWith(e runner.Engine) {
+	cfg := runner.Config{
 		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: tn.crashLogDir, FilesDir: tn.filesDir, Allowed: []string{"/srv/pictures"}, Reveal: fakeReveal,
 		ClusterID: func() string { return tn.View().ClusterID },
 		CaughtUp: func(ctx context.Context) error {
@@ -171,7 +171,7 @@ func (tn *testNode) startWith(e worker.Engine) {
 	if tn.edit != nil {
 		tn.edit(&cfg)
 	}
-	tn.w = worker.New(cfg, tn, tn, e)
+	tn.w = runner.New(cfg, tn, tn, e)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- tn.w.Run(ctx) }()
@@ -221,7 +221,7 @@ func (tn *testNode) relaunch(number int, node string, port int) {
 }
 
 // containerName returns the name of a row's current container.
-func (tn *testNode) containerName(number int) string { return worker.Name(clusterID, tn.row(number)) }
+func (tn *testNode) containerName(number int) string { return runner.Name(clusterID, tn.row(number)) }
 
 func (tn *testNode) wantRow(number int, phase fsm.Phase, reason string) {
 	tn.t.Helper()
@@ -280,11 +280,11 @@ func (l *logBuffer) count(s string) int {
 type spyEngine struct {
 	*fakeEngine
 	mu   sync.Mutex
-	spec worker.Spec
+	spec runner.Spec
 	n    int
 }
 
-func (s *spyEngine) Run(ctx context.Context, spec worker.Spec) (worker.Container, error) {
+func (s *spyEngine) Run(ctx context.Context, spec runner.Spec) (runner.Container, error) {
 	s.mu.Lock()
 	s.spec = spec
 	s.n++
@@ -292,7 +292,7 @@ func (s *spyEngine) Run(ctx context.Context, spec worker.Spec) (worker.Container
 	return s.fakeEngine.Run(ctx, spec)
 }
 
-func (s *spyEngine) last() worker.Spec {
+func (s *spyEngine) last() runner.Spec {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.spec

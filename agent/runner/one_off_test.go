@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"errors"
@@ -23,7 +23,7 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 		h.start()
 		h.advance(time.Second)
 		row := h.View().Rows("shop")[0]
-		code, err := h.w.RunOneOff(t.Context(), row, []string{"ls", "-l"}, func(s worker.Spec) (int, error) {
+		code, err := h.w.RunOneOff(t.Context(), row, []string{"ls", "-l"}, func(s runner.Spec) (int, error) {
 			if len(s.Entrypoint) != 1 || s.Entrypoint[0] != "ls" || len(s.Command) != 1 || !s.Unpublished || s.Env[0] != "A=1" {
 				t.Errorf("the engine got %+v", s)
 			}
@@ -45,7 +45,7 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 			t.Errorf("code %d, %v", code, err)
 		}
 		h.advance(time.Minute)
-		if list, _ := h.engine.List(t.Context(), map[string]string{worker.LabelService: "shop"}); len(list) != 1 {
+		if list, _ := h.engine.List(t.Context(), map[string]string{runner.LabelService: "shop"}); len(list) != 1 {
 			t.Errorf("%d containers are left, want the service's", len(list))
 		}
 		row.Build = 99

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"fmt"
@@ -142,9 +142,9 @@ func TestOOMKillInAJobIsReportedUnlessItsFailureSaysSo(t *testing.T) {
 	} {
 		withRunningReplica(t, fsm.DeploymentLevel, func(h *testNode) {
 			h.engine.locked(func() {
-				h.engine.publish(&fakeContainer{Container: worker.Container{ID: "job", Labels: map[string]string{
-					worker.LabelCluster: clusterID, worker.LabelNode: "n1",
-					worker.LabelService: "acts", worker.LabelTask: "7-1-mail",
+				h.engine.publish(&fakeContainer{Container: runner.Container{ID: "job", Labels: map[string]string{
+					runner.LabelCluster: clusterID, runner.LabelNode: "n1",
+					runner.LabelService: "acts", runner.LabelTask: "7-1-mail",
 				}}}, "oom")
 			})
 			h.advance(soon)

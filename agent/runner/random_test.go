@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -21,9 +21,9 @@ type invariantEngine struct {
 	h *testNode
 }
 
-func (e invariantEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e invariantEngine) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	for _, r := range e.h.store.View().Containers {
-		same := worker.Name(clusterID, r) == s.Name && s.Labels[worker.LabelCreated] == fmt.Sprint(r.Created)
+		same := runner.Name(clusterID, r) == s.Name && s.Labels[runner.LabelCreated] == fmt.Sprint(r.Created)
 		if same && r.Observed != fsm.Pending && r.Observed != fsm.Starting {
 			e.h.t.Errorf("%s is started after it was reported as %s", s.Name, r.Observed)
 		}
@@ -36,7 +36,7 @@ func (e invariantEngine) check() {
 	defer e.mu.Unlock()
 	live := map[string]string{}
 	for _, b := range e.containers {
-		id := b.Labels[worker.LabelNumber]
+		id := b.Labels[runner.LabelNumber]
 		if other, twice := live[id]; twice && holdsPort(b.Container) {
 			e.h.t.Errorf("number %s is held by %s and %s", id, other, b.Name)
 		}
@@ -84,7 +84,7 @@ func (tn *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 	port := 8000 + r.IntN(6)
 	container := func(do func(id string)) {
 		tn.engine.locked(func() {
-			if b := tn.engine.find(worker.Name(clusterID, row)); exists && b != nil {
+			if b := tn.engine.find(runner.Name(clusterID, row)); exists && b != nil {
 				do(b.ID)
 			}
 		})
@@ -115,7 +115,7 @@ func (tn *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 	case 12:
 		tn.engine.locked(func() {
 			tn.engine.dropEvents = r.IntN(2) == 0
-			tn.engine.startDelay[worker.Name(clusterID, row)] = 3 * time.Second
+			tn.engine.startDelay[runner.Name(clusterID, row)] = 3 * time.Second
 		})
 	case 13:
 		tn.engine.locked(func() {
@@ -124,7 +124,7 @@ func (tn *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 		})
 	case 14:
 		tn.engine.locked(func() {
-			tn.engine.ignoresStop[worker.Name(clusterID, row)] = true
+			tn.engine.ignoresStop[runner.Name(clusterID, row)] = true
 			tn.engine.taken[fmt.Sprintf("127.0.0.1:%d", port)] = r.IntN(2) == 0
 		})
 	}
@@ -140,7 +140,7 @@ func (tn *testNode) wantContainersMatchRows() {
 		case row.Desired == fsm.Stopped:
 			tn.t.Errorf("acts/%d was not stopped", row.Number)
 		case row.Observed == fsm.Running:
-			want = append(want, worker.Name(clusterID, row)+"=running")
+			want = append(want, runner.Name(clusterID, row)+"=running")
 		case row.Observed != fsm.Stopped:
 			tn.t.Errorf("acts/%d is still %s", row.Number, row.Observed)
 		}

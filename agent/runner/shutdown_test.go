@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -21,7 +21,7 @@ type shutdownNode struct {
 func withShutdownNode(t *testing.T, f func(h *shutdownNode)) {
 	withTestNode(t, func(tn *testNode) {
 		h := &shutdownNode{testNode: tn}
-		h.edit = func(cfg *worker.Config) { cfg.StopAndKeep = h.stopAndKeep }
+		h.edit = func(cfg *runner.Config) { cfg.StopAndKeep = h.stopAndKeep }
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: h.View().Applied})
 		h.place(1, "n1", 8000)
 
@@ -55,7 +55,7 @@ func (h *shutdownNode) placeJob(number int) string {
 	h.apply(fsm.ReportListening{
 		Node: "n1", Service: "jobs", Number: number, Created: row.Created, Listening: fsm.ListeningNever,
 	})
-	return worker.Name(clusterID, row)
+	return runner.Name(clusterID, row)
 }
 
 func (h *shutdownNode) jobRow(number int) fsm.Container {

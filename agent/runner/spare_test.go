@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 )
 
 // enableSpares makes the next worker create spares, and returns a channel with their specs.
-func enableSpares(h *testNode) chan worker.Spec {
-	specs := make(chan worker.Spec, 10)
-	h.edit = func(c *worker.Config) {
+func enableSpares(h *testNode) chan runner.Spec {
+	specs := make(chan runner.Spec, 10)
+	h.edit = func(c *runner.Config) {
 		c.Image = func(context.Context, fsm.Revision) (string, string, error) { return "sha256:1", "", nil }
-		c.Spare = func(ctx context.Context, name string, s worker.Spec) error {
+		c.Spare = func(ctx context.Context, name string, s runner.Spec) error {
 			h.engine.Kill(ctx, name)
-			h.engine.addExternal(worker.Container{Name: name, Labels: s.Labels, State: "created"})
+			h.engine.addExternal(runner.Container{Name: name, Labels: s.Labels, State: "created"})
 			specs <- s
 			return nil
 		}
@@ -28,7 +28,7 @@ func enableSpares(h *testNode) chan worker.Spec {
 
 // startWithSpare runs acts/1 until it has a spare. It returns the spare's name and a channel with
 // the specs of all spares created.
-func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worker.Spec) {
+func startWithSpare(h *testNode, e runner.Engine) (name string, specs chan runner.Spec) {
 	specs = enableSpares(h)
 	h.place(1, "n1", 8000)
 	h.startWith(e)
@@ -39,7 +39,7 @@ func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worke
 	h.advance(5 * time.Minute)
 	next := h.row(1)
 	next.Generation++
-	name = worker.Name(clusterID, next) + "-spare"
+	name = runner.Name(clusterID, next) + "-spare"
 	h.wantContainers(h.containerName(1)+"=running", name+"=created")
 	if len(specs) != 1 {
 		h.t.Fatalf("%d spares were created, want 1", len(specs))
@@ -51,10 +51,10 @@ func startWithSpare(h *testNode, e worker.Engine) (name string, specs chan worke
 // call.
 type recordingEngine struct {
 	*fakeEngine
-	onRun func(worker.Spec, []string)
+	onRun func(runner.Spec, []string)
 }
 
-func (e recordingEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e recordingEngine) Run(ctx context.Context, s runner.Spec) (runner.Container, error) {
 	virtualSleep(soon)
 	e.onRun(s, e.names())
 	return e.fakeEngine.Run(ctx, s)
@@ -62,18 +62,18 @@ func (e recordingEngine) Run(ctx context.Context, s worker.Spec) (worker.Contain
 
 func TestSpareMatchesSpecOfRestart(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
-		var ran worker.Spec
+		var ran runner.Spec
 		var existing string
-		name, specs := startWithSpare(h, recordingEngine{h.engine, func(s worker.Spec, names []string) { ran, existing = s, strings.Join(names, " ") }})
+		name, specs := startWithSpare(h, recordingEngine{h.engine, func(s runner.Spec, names []string) { ran, existing = s, strings.Join(names, " ") }})
 		var logs strings.Builder
-		if err := h.w.Logs(h.t.Context(), "acts", 1, worker.Output{}, &logs); err != nil || strings.Contains(logs.String(), "planted") {
+		if err := h.w.Logs(h.t.Context(), "acts", 1, runner.Output{}, &logs); err != nil || strings.Contains(logs.String(), "planted") {
 			h.t.Errorf("the logs are those of the spare: %q, %v", logs.String(), err)
 		}
 		h.engine.crash(h.containerName(1), 1, "")
 		h.advance(soon)
 		h.relaunch(1, "n1", 8000)
 		h.advance(time.Second)
-		ran.WaitForSlot, ran.StartWhenPortFree, ran.Room, ran.Heir = nil, false, nil, false
+		ran.WaitForSlot, ran.StartWhenPortFree = nil, false
 		if spare := <-specs; !reflect.DeepEqual(ran, spare) || !strings.Contains(existing, name) {
 			h.t.Errorf("containers: %s\nran   %+v\nspare %+v", existing, ran, spare)
 		}
@@ -90,9 +90,9 @@ func TestEarlyStartRequiresSamePortOrExit(t *testing.T) {
 	}{"runs on its port": {false, 8000, true}, "runs on another": {false, 8007, false}, "dead on another": {true, 8007, true}} {
 		t.Run(name, func(t *testing.T) {
 			withTestNode(t, func(h *testNode) {
-				var ran worker.Spec
+				var ran runner.Spec
 				h.place(1, "n1", 8000)
-				h.startWith(recordingEngine{h.engine, func(s worker.Spec, _ []string) { ran = s }})
+				h.startWith(recordingEngine{h.engine, func(s runner.Spec, _ []string) { ran = s }})
 				h.advance(time.Minute)
 				if c.dead {
 					h.engine.crash(h.containerName(1), 1, "")
@@ -102,9 +102,6 @@ func TestEarlyStartRequiresSamePortOrExit(t *testing.T) {
 				h.advance(time.Second)
 				if ran.Name != h.containerName(1) || ran.StartWhenPortFree != c.want {
 					h.t.Errorf("%s: StartWhenPortFree = %t, want %t", ran.Name, ran.StartWhenPortFree, c.want)
-				}
-				if ran.Room == nil || ran.Heir != c.want {
-					h.t.Errorf("deprecated fields: Room set = %t, Heir = %t; want copies of the new fields", ran.Room != nil, ran.Heir)
 				}
 			})
 		})

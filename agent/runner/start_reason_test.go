@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -17,8 +17,8 @@ func (explainedError) Reason() string { return "the image has no user web" }
 
 type explainingEngine struct{ *fakeEngine }
 
-func (explainingEngine) Run(_ context.Context, s worker.Spec) (worker.Container, error) {
-	return worker.Container{}, fmt.Errorf("run %s: start: %w", s.Name, explainedError{})
+func (explainingEngine) Run(_ context.Context, s runner.Spec) (runner.Container, error) {
+	return runner.Container{}, fmt.Errorf("run %s: start: %w", s.Name, explainedError{})
 }
 
 func TestFailedStartReportsTheEnginesShortReason(t *testing.T) {

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func (r *slowRemover) Stop(ctx context.Context, id string, grace time.Duration) 
 	return r.fakeEngine.Stop(ctx, id, grace)
 }
 
-func (r *slowRemover) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
+func (r *slowRemover) Logs(ctx context.Context, id string, o runner.Output, w io.Writer) error {
 	if r.removing.Load() {
 		return errors.New("can not get logs from container which is dead or marked for removal")
 	}
@@ -40,7 +40,7 @@ func TestBeforeOutputWhileItsContainerIsRemoved(t *testing.T) {
 		h.apply(fsm.TimeOutTask{Service: "shop", Build: 1, Attempt: 1})
 		h.advance(shopGrace / 2)
 		var out strings.Builder
-		if err := h.w.TaskLogs(h.t.Context(), "shop", worker.Output{}, &out); err != nil || out.String() != "table 1 of 2\n" {
+		if err := h.w.TaskLogs(h.t.Context(), "shop", runner.Output{}, &out); err != nil || out.String() != "table 1 of 2\n" {
 			t.Errorf("output = %q, %v; want the command's line", out.String(), err)
 		}
 	})

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"strings"
@@ -30,8 +30,8 @@ func runTaskIgnoringStop(h *testNode, level int, spec fsm.Spec) {
 	h.engine.containers[c.ID].log = "2030-01-01T00:00:00Z table 1 of 2\n"
 }
 
-func shopContainers(h *testNode) []worker.Container {
-	list, _ := h.engine.List(h.t.Context(), map[string]string{worker.LabelService: "shop"})
+func shopContainers(h *testNode) []runner.Container {
+	list, _ := h.engine.List(h.t.Context(), map[string]string{runner.LabelService: "shop"})
 	return list
 }
 
@@ -69,7 +69,7 @@ func TestNodeRunsOneBeforeAtATime(t *testing.T) {
 		h.apply(fsm.BeginTask{Service: "shop", Build: 2, Node: "n1"})
 		for _, want := range []string{"1-1", "2-1"} {
 			h.advance(shopGrace - time.Second)
-			if list := shopContainers(h); len(list) != 1 || list[0].Labels[worker.LabelTask] != want {
+			if list := shopContainers(h); len(list) != 1 || list[0].Labels[runner.LabelTask] != want {
 				t.Fatalf("containers = %+v, want only that of task %s", list, want)
 			}
 		}
@@ -86,7 +86,7 @@ func TestSingleWriterWaitsForStoppingBefore(t *testing.T) {
 		h.apply(fsm.Place{Service: "shop", Number: 1, Node: "n1", Port: 8500})
 		for _, want := range []string{"1-1", ""} {
 			h.advance(shopGrace - time.Second)
-			if list := shopContainers(h); len(list) != 1 || list[0].Labels[worker.LabelTask] != want {
+			if list := shopContainers(h); len(list) != 1 || list[0].Labels[runner.LabelTask] != want {
 				t.Fatalf("containers = %+v, want only one, with task label %q", list, want)
 			}
 		}
@@ -100,7 +100,7 @@ func TestBeforeOutputOutlivesItsContainer(t *testing.T) {
 	} {
 		withTestNode(t, func(h *testNode) {
 			h.crashLogDir = t.TempDir()
-			logs := func(o worker.Output) string {
+			logs := func(o runner.Output) string {
 				var out strings.Builder
 				if err := h.w.TaskLogs(h.t.Context(), "shop", o, &out); err != nil {
 					t.Fatal(err)
@@ -108,17 +108,17 @@ func TestBeforeOutputOutlivesItsContainer(t *testing.T) {
 				return out.String()
 			}
 			runTaskIgnoringStop(h, fsm.TaskLevel, shopSpec("acts:1"))
-			if got := logs(worker.Output{}); !strings.Contains(got, "table 1 of 2") {
+			if got := logs(runner.Output{}); !strings.Contains(got, "table 1 of 2") {
 				t.Errorf("%s: output while it runs = %q", name, got)
 			}
 			end(h)
 			h.advance(2 * shopGrace)
 			h.stop()
 			h.start()
-			if got := logs(worker.Output{}); got != "table 1 of 2\n" || len(taskContainers(h)) != 0 {
+			if got := logs(runner.Output{}); got != "table 1 of 2\n" || len(taskContainers(h)) != 0 {
 				t.Errorf("%s: output after its end = %q, with %d containers", name, got, len(taskContainers(h)))
 			}
-			if got := logs(worker.Output{Since: time.Date(2031, 1, 1, 0, 0, 0, 0, time.UTC)}); got != "" {
+			if got := logs(runner.Output{Since: time.Date(2031, 1, 1, 0, 0, 0, 0, time.UTC)}); got != "" {
 				t.Errorf("%s: output since a later time = %q, want none", name, got)
 			}
 		})

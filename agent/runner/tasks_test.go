@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"strings"
@@ -17,8 +17,8 @@ func beginTask(h *testNode, before ...string) {
 }
 
 // taskContainers returns the containers of that command.
-func taskContainers(h *testNode) []worker.Container {
-	list, _ := h.engine.List(h.t.Context(), map[string]string{worker.LabelService: "shop", worker.LabelTask: "1-1"})
+func taskContainers(h *testNode) []runner.Container {
+	list, _ := h.engine.List(h.t.Context(), map[string]string{runner.LabelService: "shop", runner.LabelTask: "1-1"})
 	return list
 }
 

@@ -362,7 +362,7 @@ func (u *backupUploader) hold(id uploadID, up *upload) (dir string, c fsm.Standb
 	}
 
 	slot, err := u.Store.ReadStandby(v.ClusterID, id.key, volume.Copy)
-	if errors.Is(err, volumes.ErrMissing) {
+	if errors.Is(err, volumedir.ErrMissing) {
 		err = errCheckpointLost
 	}
 	if err != nil {

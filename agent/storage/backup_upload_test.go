@@ -30,7 +30,7 @@ func TestUploadsYieldToStandbyCopies(t *testing.T) {
 	v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{
 		record("a", "n1", 9, 8), record("b", "n1", 9, 2), record("c", "n1", 9, 0), record("elsewhere", "n2", 9, 0), record("stored", "n1", 1, 1),
 	}}
-	u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
+	u := &backupUploader{Volumes: &Volumes{Store: volumedir.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
 	var cause error
 	start := time.Unix(1e9, 0)
 	expect := func(after time.Duration, wantCause error, want ...string) {
@@ -68,7 +68,7 @@ func TestOnlyARequestedCopyEndsTheRetryDelay(t *testing.T) {
 	} {
 		v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{{Key: "db", Standby: fsm.StandbyCopy{ID: c.copyID, Node: "n1"}}},
 			Events: []fsm.Event{{Index: c.requestedAt, Kind: "backup-requested", Reason: c.requested}}}
-		u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}},
+		u := &backupUploader{Volumes: &Volumes{Store: volumedir.Store{Node: "n1"}},
 			uploads: map[uploadID]*upload{
 				{key: "db"}: {repository: repository, began: 10, retryAt: now.Add(maxUploadRetry)},
 			}}
@@ -95,7 +95,7 @@ func TestNothingIsUploadedFromADamagedSlot(t *testing.T) {
 		{Key: "damaged", Standby: fsm.StandbyCopy{ID: 9, Node: "n1"}, Damage: [2]fsm.SlotDamage{{Index: 10}}},
 		{Key: "other-slot", Standby: fsm.StandbyCopy{ID: 9, Node: "n1"}, Damage: [2]fsm.SlotDamage{1: {Index: 10}}},
 	}}
-	u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
+	u := &backupUploader{Volumes: &Volumes{Store: volumedir.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
 	if got := uploadNames(u.plan(v, time.Time{})); !slices.Equal(got, []string{"other-slot"}) {
 		t.Errorf("starts %v, want only other-slot", got)
 	}

@@ -64,7 +64,7 @@ func TestUploadPlanWithCheckpoints(t *testing.T) {
 			Backups: []fsm.BackupRecord{{Key: "a", Standby: standby}, {Key: "b", Standby: standby},
 				{Key: "db", Standby: standby, History: fsm.BackupHistory{Series: 1, Newest: fsm.StoredBackup{Copy: 5}}}},
 		}
-		u := &backupUploader{Volumes: &Volumes{Store: volumes.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
+		u := &backupUploader{Volumes: &Volumes{Store: volumedir.Store{Node: "n1"}}, uploads: map[uploadID]*upload{}}
 		var cause error
 		c.change(world{v, &v.Histories[0].Checkpoints[0], &v.Backups[2], u.uploads, func(id uploadID) *upload {
 			u.uploads[id] = &upload{repository: repository, cancel: func(err error) { cause = err }}

@@ -37,7 +37,7 @@ func (nv *Volumes) runDump(ctx context.Context, key string, stdout io.Writer) er
 		}
 	}
 	// The container may be paused for the copy of another volume.
-	if err := nv.Worker.AwaitThaw(ctx, worker.Name(nv.commands.clusterID(), rows[i])); err != nil {
+	if err := nv.Worker.AwaitThaw(ctx, runner.Name(nv.commands.clusterID(), rows[i])); err != nil {
 		return err
 	}
 	sv, volume, _ := v.BackupOwner(key)
@@ -53,7 +53,7 @@ func (b backupCommands) dump(ctx context.Context, row fsm.Container, sv fsm.Serv
 
 	redact, stalls := b.redactor(sv), &stallDetector{to: stdout}
 	out, stderr := &dumpOutput{to: stalls}, &outputTail{}
-	code, err := b.engine.Attach(ctx, worker.Name(b.clusterID(), row), engine.Session{Command: spec.ExpandSecrets(command), Out: out, Err: stderr})
+	code, err := b.engine.Attach(ctx, runner.Name(b.clusterID(), row), engine.Session{Command: spec.ExpandSecrets(command), Out: out, Err: stderr})
 	what := fmt.Sprintf("the dump in %s/%d", row.Service, row.Number)
 	switch {
 	case ctx.Err() != nil:

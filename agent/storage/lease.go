@@ -184,7 +184,7 @@ func (lr *LeaseRenewer) isUnused(ctx context.Context, l watchdog.Lease) bool {
 func (lr *LeaseRenewer) newLease(clusterID, key string, delay time.Duration, from watchdog.Instant) watchdog.Lease {
 	return watchdog.Lease{
 		Users: watchdog.Users{
-			Labels: map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: lr.self}, Dirs: []string{filepath.Join(lr.volumeDir, key)},
+			Labels: map[string]string{runner.LabelCluster: clusterID, runner.LabelNode: lr.self}, Dirs: []string{filepath.Join(lr.volumeDir, key)},
 		},
 		Expires: from.Add(delay / 2), Grace: delay / graceDivisor,
 		Reason: fmt.Sprintf("the lease of volume %s expired: %s had no contact with a leader for %s (if_lost: restore)", key, lr.self, fsm.FormatDuration(delay/2)),

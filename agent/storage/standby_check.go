@@ -19,7 +19,7 @@ import (
 // maxCheckYield limits each wait of a check for other copies, so that it ends even if they never do.
 const maxCheckYield = time.Second
 
-func checkedCopy(slot *volumes.StandbySlot) volumecopy.Checked {
+func checkedCopy(slot *volumedir.StandbySlot) volumecopy.Checked {
 	return volumecopy.Checked{Dir: slot.Dir(), StateDir: slot.StateDir()}
 }
 
@@ -73,9 +73,9 @@ func (nv *Volumes) checkStandby(ctx context.Context, v *fsm.State, b fsm.BackupR
 
 		now, _ := nv.views.Committed().BackupRecord(b.Key)
 		switch {
-		case errors.Is(err, volumes.ErrMissing) && slot == now.Standby.Slot:
+		case errors.Is(err, volumedir.ErrMissing) && slot == now.Standby.Slot:
 			return err // observeStandbys reports that, and the next copy is checked
-		case errors.Is(err, volumes.ErrMissing): // it was never filled, or its last copy failed
+		case errors.Is(err, volumedir.ErrMissing): // it was never filled, or its last copy failed
 		case err != nil:
 			reason := fmt.Sprintf("%s could not check its standby copy of %s: %v", end.Node, b.Key, err)
 			end.Error = fsm.ShortenReason(reason, 0)
@@ -132,10 +132,10 @@ func (nv *Volumes) hasNoCopyRunning(v *fsm.State) bool {
 }
 
 // awaitSlot locks a slot for reading, after the copy that is being written to it has ended.
-func (nv *Volumes) awaitSlot(ctx context.Context, cluster, key string, number int) (*volumes.StandbySlot, error) {
+func (nv *Volumes) awaitSlot(ctx context.Context, cluster, key string, number int) (*volumedir.StandbySlot, error) {
 	for {
 		slot, err := nv.Store.ReadSlot(cluster, key, number)
-		if !errors.Is(err, volumes.ErrBusy) || !sleep.For(ctx, slotRetry) {
+		if !errors.Is(err, volumedir.ErrBusy) || !sleep.For(ctx, slotRetry) {
 			return slot, err
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 func TestDamageEndsAnExportBeforeTheUpgradeIsFinished(t *testing.T) {
 	nv := &Volumes{
-		Store: volumes.Store{Dir: t.TempDir(), Node: "n1"},
+		Store: volumedir.Store{Dir: t.TempDir(), Node: "n1"},
 		views: &cluster.Views{Store: fsm.NewStore()},
 		log:   slog.New(slog.DiscardHandler),
 	}

@@ -11,7 +11,7 @@ import (
 
 // heldStandby is a last good copy whose slot is locked for reading.
 type heldStandby struct {
-	*volumes.StandbySlot
+	*volumedir.StandbySlot
 	key  string
 	copy fsm.StandbyCopy
 }

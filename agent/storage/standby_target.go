@@ -90,7 +90,7 @@ type standbyTarget struct {
 	*Volumes
 	run     fsm.StandbyRun
 	records []fsm.BackupRecord
-	slots   []*volumes.StandbySlot
+	slots   []*volumedir.StandbySlot
 	bytes   []atomic.Int64
 	active  atomic.Bool // there was progress since the last report
 }
@@ -168,10 +168,10 @@ func (t *standbyTarget) fillSlots(ctx context.Context, cluster string) error {
 	return nil
 }
 
-func (t *standbyTarget) lockSlot(ctx context.Context, cluster string, b fsm.BackupRecord) (*volumes.StandbySlot, error) {
+func (t *standbyTarget) lockSlot(ctx context.Context, cluster string, b fsm.BackupRecord) (*volumedir.StandbySlot, error) {
 	for {
 		slot, err := t.Store.WriteStandby(cluster, b.Key, b.Run)
-		if !errors.Is(err, volumes.ErrBusy) {
+		if !errors.Is(err, volumedir.ErrBusy) {
 			return slot, err
 		}
 		t.active.Store(true) // an upload or a restore is reading the copy before the last

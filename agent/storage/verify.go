@@ -154,7 +154,7 @@ func (nv *Volumes) hasExpired(ctx context.Context, key, backup string) bool {
 
 func (nv *Volumes) runVerifyCommand(ctx context.Context, sv fsm.Service, revision fsm.Revision, volume fsm.Volume, dir string) error {
 	output := &outputTail{}
-	code, err := nv.Worker.RunVerification(ctx, revision, volume, dir, func(spec worker.Spec) (int, error) {
+	code, err := nv.Worker.RunVerification(ctx, revision, volume, dir, func(spec runner.Spec) (int, error) {
 		spec.Attach = &engine.Session{Out: output, Err: output}
 		return nv.commands.engine.RunOnce(ctx, spec)
 	})

@@ -42,13 +42,13 @@ const (
 // Volumes makes this node's volume directory match the state, reports what is in it, and takes
 // part in moves.
 type Volumes struct {
-	Store    volumes.Store
+	Store    volumedir.Store
 	copier   volumecopy.Copier
 	views    *cluster.Views
 	peers    *cluster.Peers
 	proposer *cluster.Proposer
 	clock    *cluster.Clock
-	Worker   *worker.Worker
+	Worker   *runner.Worker
 	Leases   *LeaseRenewer
 	commands backupCommands
 	backups  *backupService
@@ -84,7 +84,7 @@ type Engine interface {
 func New(c Config) *Volumes {
 	m := c.Member
 	nv := &Volumes{
-		Store:  volumes.Store{Dir: c.Dir, Node: m.Views.Self},
+		Store:  volumedir.Store{Dir: c.Dir, Node: m.Views.Self},
 		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
 		views:  m.Views, peers: m.Peers, proposer: m.Proposer, clock: m.Clock, log: c.Logger,
 		commands:   backupCommands{engine: c.Engine, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal},
@@ -111,7 +111,7 @@ func (nv *Volumes) Prepare(spec fsm.Spec, number int) error {
 		ctx, cancel := context.WithTimeout(context.Background(), catchUpWait)
 		defer cancel()
 		if nv.WaitCaughtUp(ctx) != nil {
-			return fmt.Errorf("%w: node %s has not reached a leader since it started", volumes.ErrNotYet, nv.Store.Node)
+			return fmt.Errorf("%w: node %s has not reached a leader since it started", volumedir.ErrNotYet, nv.Store.Node)
 		}
 	}
 	return nv.Store.Prepare(nv.views.Committed(), spec, number)

@@ -71,7 +71,7 @@ that do not serve requests. It also sets up the backup repository that deploy/aw
 
 	f.DurationVar(&s.Patience, "patience", s.Patience,
 		"how long to wait for another node to create the cluster before assuming that it has failed")
-	root.AddCommand(restoreCmd(s, stdout), actsCmd(s, stdout), manual.Command("8"))
+	root.AddCommand(restoreCmd(s, stdout), actsCmd(s, stdout), manpage.Command("8"))
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)

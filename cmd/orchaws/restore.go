@@ -140,7 +140,7 @@ func (r *restorer) newestSnapshot(ctx context.Context, cluster string) (string, 
 	if r.settings.Snapshots == "" {
 		return "", errors.New("--snapshots is required: set it to the value of orchd's --snapshot-to")
 	}
-	dest, err := backup.OpenDestination(ctx, r.settings.Snapshots)
+	dest, err := snapshot.OpenDestination(ctx, r.settings.Snapshots)
 	if err != nil {
 		return "", err
 	}
@@ -213,7 +213,7 @@ func (r *restorer) restoreSnapshot(ctx context.Context, old autojoin.Record) err
 }
 
 func (r *restorer) fetchSnapshot(ctx context.Context, name string) ([]byte, error) {
-	dest, err := backup.OpenDestination(ctx, r.settings.Snapshots)
+	dest, err := snapshot.OpenDestination(ctx, r.settings.Snapshots)
 	if err != nil {
 		return nil, fmt.Errorf("--snapshots: %w", err)
 	}

@@ -72,7 +72,7 @@ func (s *settings) loadAndValidate(explicit bool) error {
 	if s.region, err = aws.CheckBucket(s.Notices); err != nil {
 		errs = append(errs, fmt.Errorf("--notices %w", err))
 	}
-	if s.Snapshots != "" && backup.ValidateDestination(s.Snapshots) != nil {
+	if s.Snapshots != "" && snapshot.ValidateDestination(s.Snapshots) != nil {
 		errs = append(errs, fmt.Errorf("--snapshots %q: expected s3://BUCKET?region=REGION, as for orchd's --snapshot-to", s.Snapshots))
 	}
 	if s.Patience < minPatience {

@@ -87,7 +87,7 @@ func printUsage(cmd *cobra.Command) error {
 // manCommand writes the man pages. Cobra can only print flags as one sorted list, so orchd(8)
 // gets the groups as part of its description, and the flags are then hidden from cobra.
 func manCommand() *cobra.Command {
-	man := manual.Command("8")
+	man := manpage.Command("8")
 	man.PreRun = func(cmd *cobra.Command, _ []string) {
 		root := cmd.Root()
 		addManOptions(root)

@@ -1,11 +1,11 @@
-// Package backup stores the replicated state outside the cluster. It defines the snapshot file
+// Package snapshot stores the replicated state outside the cluster. It defines the snapshot file
 // format, the destinations for such files, and the schedule that writes them.
 //
 // A snapshot file is a tar archive of meta.json, state.bin (as written by fsm.WriteSnapshot) and
 // their SHA256SUMS, so tar and sha256sum are enough to inspect and verify it. Read rejects any
 // truncated or modified file. The file contains the whole state, including specs and their
 // environment variables, but no service's own data.
-package backup
+package snapshot
 
 import (
 	"archive/tar"

@@ -40,7 +40,7 @@ func (s *Service) Archive(ctx context.Context, stale bool) ([]byte, error) {
 		v = s.Views.Store.View()
 	}
 	var b bytes.Buffer
-	_, err := backup.Write(&b, v, s.Views.Self, s.Version, time.Now())
+	_, err := snapshot.Write(&b, v, s.Views.Self, s.Version, time.Now())
 	return b.Bytes(), err
 }
 
@@ -57,10 +57,10 @@ func (s backupSource) View(ctx context.Context) (*fsm.State, error) {
 }
 
 // NewSchedule returns nil if c has no destination.
-func (s *Service) NewSchedule(c backup.Config) *backup.Schedule {
+func (s *Service) NewSchedule(c snapshot.Config) *snapshot.Schedule {
 	if c.To == "" {
 		return nil
 	}
 	c.Node, c.Version = s.Views.Self, s.Version
-	return backup.NewSchedule(c, backupSource{s})
+	return snapshot.NewSchedule(c, backupSource{s})
 }

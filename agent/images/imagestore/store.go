@@ -1,11 +1,11 @@
-// Package images distributes the cluster's images. It fetches each image that this node needs from
+// Package imagestore distributes the cluster's images. It fetches each image that this node needs from
 // its registry, or else from a node that has it, and serves this node's images to the others.
 //
 // It owns the tags under which the engine stores fetched images, and a directory for transfers in
 // progress. Each image is fetched once, however many containers need it. A failed transfer leaves
 // nothing behind. An image that a user has tagged is never removed. The package never decides which
 // image a service runs, and never resolves a tag at a registry.
-package images
+package imagestore
 
 import (
 	"cmp"

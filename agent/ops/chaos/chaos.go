@@ -189,7 +189,7 @@ func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) erro
 		return nil
 	}
 
-	name := worker.Name(i.Identity.ClusterID(), row)
+	name := runner.Name(i.Identity.ClusterID(), row)
 	if req.Fault == api.ContainerCrashed {
 		return i.Engine.Crash(ctx, name)
 	}

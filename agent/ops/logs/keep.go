@@ -84,12 +84,12 @@ func describeContainer(v *fsm.State, c engine.Container) (archive.Container, boo
 	}
 
 	sv := archive.Service{
-		Name: c.Labels[worker.LabelService], Added: int64(number(worker.LabelServiceAdded)),
-		Project: c.Labels[worker.LabelProject], ProjectCreated: number(worker.LabelProjectCreated),
+		Name: c.Labels[runner.LabelService], Added: int64(number(runner.LabelServiceAdded)),
+		Project: c.Labels[runner.LabelProject], ProjectCreated: number(runner.LabelProjectCreated),
 	}
-	if _, labeled := c.Labels[worker.LabelServiceAdded]; !labeled { // an earlier release started it
+	if _, labeled := c.Labels[runner.LabelServiceAdded]; !labeled { // an earlier release started it
 		current, _ := v.Service(sv.Name)
-		hasRow := slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool { return row.Created == number(worker.LabelCreated) })
+		hasRow := slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool { return row.Created == number(runner.LabelCreated) })
 		if hasRow || c.Created.Add(time.Minute).UnixMilli() >= current.Added { // otherwise the name has been given to another service
 			sv.Added = current.Added
 		}
@@ -97,7 +97,7 @@ func describeContainer(v *fsm.State, c engine.Container) (archive.Container, boo
 
 	sv, _, drop := currentOwner(v, sv)
 	kept := archive.Container{
-		Service: sv, ID: c.ID[:min(len(c.ID), shortID)], Replica: worker.ReplicaOf(c), Revision: number(worker.LabelRevision), Created: c.Created,
+		Service: sv, ID: c.ID[:min(len(c.ID), shortID)], Replica: runner.ReplicaOf(c), Revision: number(runner.LabelRevision), Created: c.Created,
 	}
 
 	// The names become those of files.

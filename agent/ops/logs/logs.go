@@ -27,7 +27,7 @@ type Service struct {
 	Self   string
 	Views  *cluster.Views
 	Peers  *cluster.Peers
-	Worker *worker.Worker
+	Worker *runner.Worker
 }
 
 // Logs writes the logs of the matching containers to w. With q.Follow it also includes containers
@@ -166,9 +166,9 @@ func (s *Service) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container
 	if row.Node == s.Self {
 		out := lines.prefixed(fmt.Sprintf("%s/%d | ", row.Service, row.Number))
 		defer out.flush()
-		options := worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}
+		options := runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}
 		err := s.Worker.Logs(ctx, row.Service, row.Number, options, out)
-		if errors.Is(err, worker.ErrNoContainer) && !q.Follow { // no output is missing, so the query has not failed
+		if errors.Is(err, runner.ErrNoContainer) && !q.Follow { // no output is missing, so the query has not failed
 			_, err = fmt.Fprintln(lines.prefixed("orchd: "), err)
 		}
 		return err
@@ -199,7 +199,7 @@ func (s *Service) taskLogs(ctx context.Context, q api.LogQuery, node string, lin
 	if node == s.Self {
 		out := lines.prefixed(q.Service + "/before | ")
 		defer out.flush()
-		return s.Worker.TaskLogs(ctx, q.Service, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		return s.Worker.TaskLogs(ctx, q.Service, runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
 	c, err := s.Peers.Client(node)
 	if err != nil {
@@ -212,11 +212,11 @@ func (s *Service) taskLogs(ctx context.Context, q api.LogQuery, node string, lin
 }
 
 // SavedOutput implements Config.Saved.
-func (s *Service) SavedOutput(ctx context.Context, service string, number int, o worker.Output, w io.Writer) error {
+func (s *Service) SavedOutput(ctx context.Context, service string, number int, o runner.Output, w io.Writer) error {
 	if number == 0 {
 		return s.Worker.TaskLogs(ctx, service, o, w)
 	}
-	if err := s.Worker.Logs(ctx, service, number, o, w); !errors.Is(err, worker.ErrNoContainer) {
+	if err := s.Worker.Logs(ctx, service, number, o, w); !errors.Is(err, runner.ErrNoContainer) {
 		return err
 	}
 	return nil
@@ -227,7 +227,7 @@ func (s *Service) JobLogs(ctx context.Context, q api.JobLogQuery, node string, w
 	if node == s.Self {
 		out := (&lineWriter{w: w}).prefixed("")
 		defer out.flush()
-		return s.Worker.JobLogs(ctx, q.Service, q.Job, q.Run, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		return s.Worker.JobLogs(ctx, q.Service, q.Job, q.Run, runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
 	if n, member := s.Views.View().Node(node); q.Local || !member || n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {
 		return fmt.Errorf("%w from node %s, which has the output", api.ErrUnreachable, node)

@@ -31,16 +31,16 @@ func TestLogLinesAreNotInterleaved(t *testing.T) {
 }
 
 // engineWithoutContainers is an engine before it has created a row's container.
-type engineWithoutContainers struct{ worker.Engine }
+type engineWithoutContainers struct{ runner.Engine }
 
-func (engineWithoutContainers) List(context.Context, map[string]string) ([]worker.Container, error) {
+func (engineWithoutContainers) List(context.Context, map[string]string) ([]runner.Container, error) {
 	return nil, nil
 }
 
 // orchctl fails if a stream reports an error, which must mean that output is missing.
 func TestLogsOfAPendingContainerAreNoFailure(t *testing.T) {
-	cfg := worker.Config{Node: "n1", ClusterID: func() string { return "c1" }}
-	s := &Service{Self: "n1", Worker: worker.New(cfg, fsm.NewStore(), nil, engineWithoutContainers{})}
+	cfg := runner.Config{Node: "n1", ClusterID: func() string { return "c1" }}
+	s := &Service{Self: "n1", Worker: runner.New(cfg, fsm.NewStore(), nil, engineWithoutContainers{})}
 	var out bytes.Buffer
 	err := s.rowLogs(t.Context(), api.LogQuery{Service: "acts"}, fsm.Container{Service: "acts", Number: 1, Node: "n1"}, &lineWriter{w: &out})
 	if want := "orchd: no such container on this node: acts/1"; err != nil || !strings.HasPrefix(out.String(), want) {

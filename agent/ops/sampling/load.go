@@ -85,7 +85,7 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 				continue
 			}
 
-			name := worker.Name(l.ClusterID(), row)
+			name := runner.Name(l.ClusterID(), row)
 			timeoutCtx, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
 			sum, err := l.Engine.CPUTime(timeoutCtx, name)
 			cancel()

@@ -76,7 +76,7 @@ func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarni
 	c.high = map[string]highMemory{}
 	for _, row := range v.RowsOn(c.Self) {
 		sv, _ := v.Service(row.Service)
-		limit, name := float64(memoryLimit(sv.SpecOf(row))), worker.Name(c.ClusterID(), row)
+		limit, name := float64(memoryLimit(sv.SpecOf(row))), runner.Name(c.ClusterID(), row)
 		threshold := limit * sv.Spec.Alert.MemoryShare()
 		total := usage[stats.Container{Service: row.Service, Number: row.Number}].Memory
 		knownToBeLow := total > 0 && float64(total) <= threshold

@@ -36,7 +36,7 @@ type StatsConfig struct {
 	MaxSize   int64 // of the files, in bytes
 	Member    *cluster.Member
 	Proxy     *proxy.Proxy
-	Worker    *worker.Worker
+	Worker    *runner.Worker
 	OpenUsage func(ctx context.Context, id string) (engine.UsageReader, error)
 	Logger    *slog.Logger
 
@@ -50,7 +50,7 @@ func NewStats(c StatsConfig) *Stats {
 		names := map[string]stats.Container{}
 		for _, row := range v.RowsOn(self) {
 			if row.Observed == fsm.Running {
-				names[worker.Name(m.Identity.ClusterID(), row)] = stats.Container{Service: row.Service, Number: row.Number}
+				names[runner.Name(m.Identity.ClusterID(), row)] = stats.Container{Service: row.Service, Number: row.Number}
 			}
 		}
 		return names

@@ -52,13 +52,13 @@ type Reporter struct {
 	Volumes     *storage.Volumes
 	HTTPS       certificates.Reporter
 	Machine     *reboot.Machine
-	Worker      *worker.Worker
+	Worker      *runner.Worker
 	Proxy       *proxy.Proxy
 	Predecessor *handover.Predecessor
-	Images      *images.Store
+	Images      *imagestore.Store
 	Hasher      *statehash.Hasher
-	Backups     *backup.Schedule  // nil without --snapshot-to
-	Failover    *failover.Updater // nil without --dns-name
+	Backups     *snapshot.Schedule // nil without --snapshot-to
+	Failover    *failover.Updater  // nil without --dns-name
 
 	DNSProvider    func() []api.Impairment // may be nil
 	Measure        func() api.Measurements

@@ -23,7 +23,7 @@ type Service struct {
 	Views    *cluster.Views
 	Peers    *cluster.Peers
 	Engine   Engine
-	Worker   *worker.Worker
+	Worker   *runner.Worker
 	Previews api.PreviewWaker
 
 	OneOffs OneOffCounter
@@ -104,7 +104,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	}
 
 	if !req.Own {
-		name := worker.Name(e.Identity.ClusterID(), row)
+		name := runner.Name(e.Identity.ClusterID(), row)
 		if err := e.Worker.AwaitThaw(ctx, name); err != nil {
 			return 0, err
 		}
@@ -122,7 +122,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 		stop(errRolledBack)
 	}()
 
-	code, err := e.Worker.RunOneOff(running, row, req.Command, func(spec worker.Spec) (int, error) {
+	code, err := e.Worker.RunOneOff(running, row, req.Command, func(spec runner.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(running, spec)
 	})

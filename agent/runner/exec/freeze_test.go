@@ -20,13 +20,13 @@ import (
 // pausableEngine has one container. Like Docker, it starts no command there while that is paused.
 type pausableEngine struct {
 	Engine
-	worker.Watchdog
+	runner.Watchdog
 	name   string
 	paused atomic.Bool
 }
 
-func (e *pausableEngine) VolumeUsers(context.Context, map[string]string, []string) ([]worker.VolumeUser, error) {
-	return []worker.VolumeUser{{ID: "id", Name: e.name, Paused: e.paused.Load()}}, nil
+func (e *pausableEngine) VolumeUsers(context.Context, map[string]string, []string) ([]runner.VolumeUser, error) {
+	return []runner.VolumeUser{{ID: "id", Name: e.name, Paused: e.paused.Load()}}, nil
 }
 
 func (e *pausableEngine) Pause(context.Context, string) error  { e.paused.Store(true); return nil }
@@ -60,8 +60,8 @@ func newPausableService(t *testing.T, from, until time.Duration) (s *Service, ro
 	store := fixture.NewStore(t)
 	identity := datadir.NewIdentityStore(nil, store.Poke)
 	row, _ = store.View().Container("acts", 1)
-	eng := &pausableEngine{name: worker.Name(identity.ClusterID(), row)}
-	w := worker.New(worker.Config{ClusterID: identity.ClusterID, Pauser: eng, Watchdog: eng}, nil, nil, nil)
+	eng := &pausableEngine{name: runner.Name(identity.ClusterID(), row)}
+	w := runner.New(runner.Config{ClusterID: identity.ClusterID, Pauser: eng, Watchdog: eng}, nil, nil, nil)
 	s = &Service{Self: row.Node, Identity: identity, Views: &cluster.Views{Store: store}, Engine: eng, Worker: w}
 	began := time.Now()
 	t.Cleanup(func() { time.Sleep(until) })

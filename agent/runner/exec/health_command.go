@@ -24,7 +24,7 @@ func (e *Service) HealthCommandRunner(unseal func(fsm.Spec) (fsm.Spec, error)) h
 // runUnlessFrozen makes a check wait for a freeze to end. A failure that overlaps with a freeze becomes
 // an error, which says nothing about the container.
 func (e *Service) runUnlessFrozen(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-	name, began := worker.Name(e.Identity.ClusterID(), row), time.Now()
+	name, began := runner.Name(e.Identity.ClusterID(), row), time.Now()
 	if err := e.Worker.AwaitThaw(ctx, name); err != nil {
 		return control.ExecResult{}, err
 	}

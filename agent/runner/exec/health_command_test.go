@@ -17,7 +17,7 @@ func TestHealthCommandOutputHasNoSecretsOrEscapes(t *testing.T) {
 	v := &fsm.State{}
 	v.Services = []fsm.Service{{Name: row.Service, Spec: spec, Revisions: []fsm.Revision{{Spec: spec}}}}
 	run := withSecrets(func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-		return (&Service{Engine: eng}).runHealthCommand(ctx, worker.Name("c", row), command)
+		return (&Service{Engine: eng}).runHealthCommand(ctx, runner.Name("c", row), command)
 	}, func() *fsm.State { return v }, func(s fsm.Spec) (fsm.Spec, error) { return s, nil })
 	for script, want := range map[string]string{
 		`printf '\033[2Jbad correct-horse-battery\033]0;title\007'`: "bad (secret)",
@@ -39,7 +39,7 @@ func TestReadinessCheckKeepsItsSecretsDuringATrial(t *testing.T) {
 			Trial: &fsm.CheckTrial{ReadyPending: true, Ready: old}},
 	}}}
 	run := withSecrets(func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-		return (&Service{Engine: eng}).runHealthCommand(ctx, worker.Name("c", row), command)
+		return (&Service{Engine: eng}).runHealthCommand(ctx, runner.Name("c", row), command)
 	}, func() *fsm.State { return v }, func(s fsm.Spec) (fsm.Spec, error) { return s, nil })
 	if result, err := run(t.Context(), row, old.Command); err != nil || result.Code != 0 {
 		t.Errorf("result = %+v, error = %v, want the old check to pass", result, err)

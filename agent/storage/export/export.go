@@ -1,4 +1,4 @@
-package recovery
+package export
 
 import (
 	"cmp"
@@ -231,7 +231,7 @@ func (e export) resealed(from, to []byte) (export, error) {
 		c.Pair.Key, c.Fallback.Key = reseal(purpose, c.Pair.Key), reseal(purpose, c.Fallback.Key)
 	})
 
-	e.Registries = mapSlice(e.Registries, func(r *fsm.Registry) { r.Secret = reseal(imageservice.RegistryPurpose(r.Host), r.Secret) })
+	e.Registries = mapSlice(e.Registries, func(r *fsm.Registry) { r.Secret = reseal(images.RegistryPurpose(r.Host), r.Secret) })
 	e.Targets = mapSlice(e.Targets, func(t *fsm.NotifyTarget) {
 		*t, _ = status.MapTargetSecrets(nil, *t, func(_ []byte, purpose, sealed string) (string, error) { return reseal(purpose, sealed), nil })
 	})

@@ -1,4 +1,4 @@
-package recovery
+package export
 
 import (
 	"context"
@@ -207,7 +207,7 @@ func (r *restorer) importImage(ctx context.Context, key, name string) error {
 	if _, err := r.ImageService.Store.About(ctx, key); err == nil { // it has not reported that yet
 		return nil
 	}
-	offer := images.Offer{Name: name, Key: key, Layers: stored.Layers, Platform: stored.Platform, Size: stored.Size}
+	offer := imagestore.Offer{Name: name, Key: key, Layers: stored.Layers, Platform: stored.Platform, Size: stored.Size}
 	return r.repository.ReadStream(ctx, stored.Snapshot, attachmentFile, func(archive io.Reader) error { return r.ImageService.Store.Import(ctx, offer, archive) })
 }
 

@@ -1,10 +1,10 @@
-// Package recovery lets a cluster survive the loss of all its machines. The leader keeps an export of the
+// Package export lets a cluster survive the loss of all its machines. The leader keeps an export of the
 // projects, specs and settings in the backup repository, and a new cluster restores that together with the
 // backups of the volumes.
 //
 // An export never holds a key that opens the cluster. A restore adds what is missing and replaces nothing,
 // so it can be repeated after any step, and it does not write to the repository.
-package recovery
+package export
 
 import (
 	"log/slog"
@@ -27,7 +27,7 @@ const (
 type Config struct {
 	Member       *cluster.Member
 	Storage      *storage.Volumes
-	ImageService *imageservice.Service
+	ImageService *images.Service
 	Bundles      api.BundleStore
 	Logger       *slog.Logger
 }

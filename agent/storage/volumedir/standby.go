@@ -1,4 +1,4 @@
-package volumes
+package volumedir
 
 import (
 	"cmp"

@@ -1,11 +1,11 @@
-// Package volumes owns a node's volume directory: the volumes in it, their markers, the copies
+// Package volumedir owns a node's volume directory: the volumes in it, their markers, the copies
 // that are staged for a move or an import, and the directories that were set aside.
 //
 // It guarantees that a container mounts a recorded volume only if the marker has the record's
 // epoch and count, that a volume with data is never created again, and that nothing is deleted unless the
 // replicated state says that it was removed or replaced. Every step may be interrupted and
 // repeated, also by another node that shares the directory. It never reads the files in a volume.
-package volumes
+package volumedir
 
 import (
 	"cmp"

@@ -50,7 +50,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	containers := container.Commands{Session: s}
 	statistics := stats.Commands{Session: s}
 	projects := project.Commands{Session: s}
-	images := image.Commands{Session: s}
+	images := images.Commands{Session: s}
 	clusters := cluster.Commands{Session: s}
 	nodes := node.Commands{Session: s}
 	users := access.Commands{Session: s, Connector: &a.connector}
@@ -81,7 +81,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		sameAs("node undrain", nodes.Undrain()), sameAs("node rm", nodes.Remove()))
 	addGroup("Access and certificates", users.Login(), users.Context(), users.Grant(), users.Revoke(), users.API(),
 		users.Audit(), users.Token(), users.Trust(), users.CA(), users.Gossip(),
-		certificate.Commands{Session: s}.Cert(), dns.Commands{Session: s}.DNS())
+		cert.Commands{Session: s}.Cert(), dns.Commands{Session: s}.DNS())
 
 	const other = "Other commands"
 	addGroup(other, dev.Command(s), chaos.Commands{Session: s}.Chaos(), schema.Command(),

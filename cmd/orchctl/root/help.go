@@ -24,7 +24,7 @@ func connectionTopic() *cobra.Command {
 
 // manCommand writes the man pages. Cobra skips help topics, so orchctl(1) gets the topic in its description.
 func manCommand() *cobra.Command {
-	man := manual.Command("1")
+	man := manpage.Command("1")
 	man.PreRun = func(cmd *cobra.Command, _ []string) { cmd.Root().Long = cmd.Root().Short + ".\n\n" + connectionHelp }
 	return man
 }

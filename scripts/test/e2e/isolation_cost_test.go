@@ -87,7 +87,7 @@ func (c *cluster) timeOutsideDocker(service string, repair time.Duration) time.D
 	healthy := time.Now()
 	out, err := testcluster.Docker(c.ctx, "events", "--format", "{{.Action}} {{.TimeNano}}",
 		"--since", healthy.Add(-repair).Format(time.RFC3339Nano), "--until", healthy.Format(time.RFC3339Nano),
-		"--filter", "label="+worker.LabelService+"="+service,
+		"--filter", "label="+runner.LabelService+"="+service,
 		"--filter", "event=die", "--filter", "event=rename", "--filter", "event=start")
 	c.must(err)
 	var exited, renamed, started int64
@@ -149,7 +149,7 @@ func (c *cluster) timePlainRestart(service string) time.Duration {
 func timeRepair(t *testing.T, ctx context.Context, n *testcluster.Node, service string) time.Duration {
 	awaitSpare(t, ctx, service)
 	// A full pass has just created the spare, and a real crash may come at any time between two of them.
-	<-stepContext(t, ctx, rand.N(worker.DefaultInterval)).Done()
+	<-stepContext(t, ctx, rand.N(runner.DefaultInterval)).Done()
 	old := waitForRow(t, n, ctx, service, func(testcluster.Row) error { return nil })
 	took, err := n.TimeRepair(ctx, old)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package certificate implements 'orchctl cert', which manages the TLS certificates of the services'
+// Package cert implements 'orchctl cert', which manages the TLS certificates of the services'
 // hosts. The cluster's own certificate authority is in package access.
-package certificate
+package cert
 
 import (
 	"context"

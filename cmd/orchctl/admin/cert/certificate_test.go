@@ -1,4 +1,4 @@
-package certificate_test
+package cert_test
 
 import (
 	"bytes"

@@ -1,6 +1,6 @@
-// Package image has the commands that list, push and prune images, and that store the credentials of
+// Package images has the commands that list, push and prune images, and that store the credentials of
 // registries. Package docker builds and uploads the images.
-package image
+package images
 
 import (
 	"cmp"

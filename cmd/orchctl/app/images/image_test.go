@@ -1,4 +1,4 @@
-package image_test
+package images_test
 
 import (
 	"strings"

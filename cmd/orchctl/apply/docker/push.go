@@ -105,7 +105,7 @@ func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *eng
 	defer archive.Close()
 
 	done := 0
-	return images.Unpack(archive, dir, o.Layers, func(layer, file string, size int64) error {
+	return imagestore.Unpack(archive, dir, o.Layers, func(layer, file string, size int64) error {
 		defer os.Remove(file)
 		from, wanted := offsets[layer]
 		if !wanted {

@@ -59,12 +59,12 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 					return err
 				}
 
-				_, current, err := backup.Read(&archive)
+				_, current, err := snapshot.Read(&archive)
 				if err != nil {
 					return err
 				}
 
-				v, leftOut := backup.LastGood(v)
+				v, leftOut := snapshot.LastGood(v)
 				if v, err = decryptSecrets(a.withoutPreviews(v), current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
@@ -133,7 +133,7 @@ func (a Commands) snapshotRestoreCommand() *cobra.Command {
 }
 
 func (a Commands) printRestorePlan(
-	m backup.Meta, cluster string, plan []restoreStep, projects projectRestore, volumes volumeRestore,
+	m snapshot.Meta, cluster string, plan []restoreStep, projects projectRestore, volumes volumeRestore,
 ) error {
 	if a.Output == "json" {
 		projects.describe(a.Stderr)
@@ -257,12 +257,12 @@ type restoreStep struct {
 	Image   string `json:"image"`
 	Stopped bool   `json:"stopped,omitempty"`
 
-	LeftOut *backup.LeftOut `json:"left_out,omitempty"`
+	LeftOut *snapshot.LeftOut `json:"left_out,omitempty"`
 	image   imageChoice
 }
 
 func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State,
-	leftOut map[string]backup.LeftOut) ([]restoreStep, error) {
+	leftOut map[string]snapshot.LeftOut) ([]restoreStep, error) {
 	plan := []restoreStep{}
 	for _, s := range from.ByAge() { // oldest first, so that a contested route goes to the same service as before
 		if s.Removing {

@@ -16,7 +16,7 @@ type imageChoice struct {
 }
 
 // chooseImage takes a service of a snapshot, and the cluster's service of that name, if any.
-func chooseImage(s, old fsm.Service, update backup.LeftOut) imageChoice {
+func chooseImage(s, old fsm.Service, update snapshot.LeftOut) imageChoice {
 	good := s.Newest()
 	hasImage := func(r fsm.Revision) bool { return r.Spec.Image == good.Spec.Image && r.ImageKey() == good.ImageKey() }
 	isGood := func(r fsm.Revision) bool { return r.Number == update.Good && hasImage(r) }

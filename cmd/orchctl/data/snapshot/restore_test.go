@@ -11,7 +11,7 @@ func TestLeftOutUpdateIsNotPulledByItsTag(t *testing.T) {
 	withDigest := func(digest string) fsm.Service {
 		return fsm.Service{Revisions: []fsm.Revision{{Spec: fsm.Spec{Image: "shop:latest"}, Digest: digest}}}
 	}
-	update := backup.LeftOut{Revision: 2, Image: "shop:latest", Good: 1}
+	update := snapshot.LeftOut{Revision: 2, Image: "shop:latest", Good: 1}
 	for name, old := range map[string]fsm.Service{"a new cluster": {}, "the same cluster": withDigest("sha256:02")} {
 		if got := chooseImage(withDigest("sha256:01"), old, update); got != (imageChoice{digest: "sha256:01"}) {
 			t.Errorf("in %s: %+v, want the digest of the good revision", name, got)

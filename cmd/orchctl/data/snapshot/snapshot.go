@@ -42,7 +42,7 @@ func (a Commands) snapshotSaveCommand() *cobra.Command {
 				return err
 			}
 
-			m, _, err := backup.Read(bytes.NewReader(b.Bytes()))
+			m, _, err := snapshot.Read(bytes.NewReader(b.Bytes()))
 			if err != nil {
 				return fmt.Errorf("the node sent a damaged snapshot: %w", err)
 			}
@@ -92,13 +92,13 @@ func writeNewFile(path string, content []byte) (err error) {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-func readArchive(path string) (backup.Meta, *fsm.State, error) {
+func readArchive(path string) (snapshot.Meta, *fsm.State, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return backup.Meta{}, nil, err
+		return snapshot.Meta{}, nil, err
 	}
 	defer f.Close()
-	m, v, err := backup.Read(f)
+	m, v, err := snapshot.Read(f)
 	if err != nil {
 		return m, nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -107,7 +107,7 @@ func readArchive(path string) (backup.Meta, *fsm.State, error) {
 
 // snapshotSummary is the output of `snapshot inspect`.
 type snapshotSummary struct {
-	backup.Meta
+	snapshot.Meta
 	Services []snapshotService `json:"services"`
 	Nodes    []string          `json:"nodes"`
 	Rows     int               `json:"rows"`
@@ -119,7 +119,7 @@ type snapshotService struct {
 	Scale string `json:"scale"`
 }
 
-func summarizeSnapshot(m backup.Meta, v *fsm.State) snapshotSummary {
+func summarizeSnapshot(m snapshot.Meta, v *fsm.State) snapshotSummary {
 	c := snapshotSummary{Meta: m, Services: []snapshotService{}, Nodes: []string{}, Rows: len(v.Containers)}
 	for _, s := range v.Services {
 		scale := fmt.Sprintf("%d-%d", s.Spec.Scale.Min, s.Spec.Scale.Max)

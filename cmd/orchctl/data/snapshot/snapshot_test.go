@@ -32,7 +32,7 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 		t.Errorf("existing file: error = %v, want a rejection", err)
 	}
 	var c struct {
-		backup.Meta
+		snapshot.Meta
 		Services []struct{ Scale string }
 	}
 	if err := json.Unmarshal([]byte(clitest.MustRun(t, "snapshot", "inspect", "monday.snap", "-o", "json")), &c); err != nil || len(c.Services) != 2 || c.Services[0].Scale != "4 by hand" || c.Index != 5 {

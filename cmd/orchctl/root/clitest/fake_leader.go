@@ -102,7 +102,7 @@ func (l *FakeLeader) Archive(_ context.Context, stale bool) ([]byte, error) {
 		return nil, api.ErrNoLeader
 	}
 	var b bytes.Buffer
-	_, err := backup.Write(&b, l.View(), "n1", "v9", time.Unix(1e9, 0))
+	_, err := snapshot.Write(&b, l.View(), "n1", "v9", time.Unix(1e9, 0))
 	return b.Bytes(), err
 }
 

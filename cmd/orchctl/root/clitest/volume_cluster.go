@@ -24,7 +24,7 @@ import (
 type VolumeCluster struct {
 	*FakeLeader
 	T       *testing.T
-	Stores  map[string]volumes.Store
+	Stores  map[string]volumedir.Store
 	OneOffs atomic.Uint64
 	// ProposeHook, if set, intercepts the servers' proposals.
 	ProposeHook atomic.Pointer[func(fsm.Command) error]
@@ -199,7 +199,7 @@ func NewVolumeCluster(t *testing.T) *VolumeCluster {
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "./n1.sock")
 	c := &VolumeCluster{FakeLeader: &FakeLeader{Store: fsm.NewStore(), IsLeader: true, LeaderName: "n1"}, T: t,
-		Stores: map[string]volumes.Store{}}
+		Stores: map[string]volumedir.Store{}}
 	c.Commit(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -207,7 +207,7 @@ func NewVolumeCluster(t *testing.T) *VolumeCluster {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		c.Commit(fsm.PutNode{Node: fsm.Node{ID: id, Addr: "10.0.0." + id[1:], RaftAddr: id + ":1", APIAddr: id + ":2"}})
 		c.ClusterStatus.Nodes = append(c.ClusterStatus.Nodes, api.NodeInfo{ID: id})
-		c.Stores[id] = volumes.Store{Dir: t.TempDir(), Node: id}
+		c.Stores[id] = volumedir.Store{Dir: t.TempDir(), Node: id}
 		peers[id] = api.NewClient("./"+id+".sock", nil)
 	}
 	for id := range peers {

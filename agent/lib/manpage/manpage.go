@@ -1,5 +1,5 @@
-// Package manual generates a command's man pages from its help texts.
-package manual
+// Package manpage generates a command's man pages from its help texts.
+package manpage
 
 import (
 	"github.com/spf13/cobra"

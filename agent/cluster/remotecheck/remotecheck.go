@@ -1,6 +1,6 @@
-// Package probes carries health checks between nodes: the leader's requests to check a container, the
+// Package remotecheck carries health checks between nodes: the leader's requests to check a container, the
 // proxy's hints that one has failed, and its reports of containers that pass their checks but fail requests.
-package probes
+package remotecheck
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package worker_test
+package runner_test
 
 import (
 	"slices"
@@ -226,7 +226,7 @@ func TestLostEventDelaysReportByOneInterval(t *testing.T) {
 		h.advance(soon)
 		h.engine.locked(func() { h.engine.dropEvents = true })
 		h.engine.crash(h.containerName(1), 1, "")
-		h.advance(worker.DefaultInterval + soon)
+		h.advance(runner.DefaultInterval + soon)
 		h.wantRow(1, fsm.Stopped, "exit code 1")
 	})
 }
@@ -361,7 +361,7 @@ func TestContainerSpecHasEnvLimitsAndLabels(t *testing.T) {
 			s.LogMaxSize != "10m" || s.LogMaxFiles != 3 {
 			t.Errorf("limits: %+v", s)
 		}
-		if want := (worker.Mount{Source: "/var/lib/orchd/volumes/data", Target: "/data"}); len(s.Mounts) != 1 || s.Mounts[0] != want {
+		if want := (runner.Mount{Source: "/var/lib/orchd/volumes/data", Target: "/data"}); len(s.Mounts) != 1 || s.Mounts[0] != want {
 			t.Errorf("mounts %v, want %v", s.Mounts, want)
 		}
 		if s.HostIP != "127.0.0.1" || s.HostPort != 8000 || s.ContainerPort != 8000 || s.Image != "acts:1" {
