@@ -10,7 +10,7 @@ import (
 
 	"orch/agent/cluster/datadir"
 	"orch/agent/host/systemd"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/network"
 	"orch/agent/network/dns"
 	"orch/agent/runner/engine"
@@ -75,7 +75,7 @@ func (c Config) waitForAddr(ctx context.Context, complete func(Config) Config) (
 	systemd.Status("waiting for an address: " + missing.Error())
 
 	deadline := time.Now().Add(readyTimeout)
-	for sleep.For(ctx, addrPollInterval) {
+	for backoff.Sleep(ctx, addrPollInterval) {
 		if completed := complete(c); completed.Addr != addrAuto {
 			return completed, nil
 		}

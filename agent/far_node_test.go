@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -18,7 +18,7 @@ type delayedWriter struct {
 }
 
 func (w delayedWriter) Write(b []byte) (int, error) {
-	sleep.For(w.ctx, 550*time.Millisecond) // longer than a dial or a report may take on one network
+	backoff.Sleep(w.ctx, 550*time.Millisecond) // longer than a dial or a report may take on one network
 	return w.to.Write(b)
 }
 

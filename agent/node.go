@@ -16,7 +16,6 @@ import (
 	"orch/agent/cluster/reboot"
 	"orch/agent/cluster/remotecheck"
 	"orch/agent/cluster/snapshot"
-	"orch/agent/cluster/snapshots"
 	"orch/agent/cluster/statehash"
 	"orch/agent/control"
 	"orch/agent/host/handover"
@@ -26,7 +25,6 @@ import (
 	"orch/agent/network/certificates"
 	"orch/agent/network/cloudflare"
 	"orch/agent/network/failover"
-	"orch/agent/network/previews"
 	"orch/agent/network/routing"
 	"orch/agent/ops/audit"
 	"orch/agent/ops/chaos"
@@ -69,7 +67,7 @@ type Node struct {
 	images   *images.Service
 	volumes  *storage.Volumes
 	mounts   *mounts.Service
-	previews *previews.Reporter
+	previews *routing.PreviewReporter
 	restarts *routing.LocalRestarts
 	watchdog *watchdog.Client
 	network  *network.Network
@@ -101,7 +99,7 @@ type Node struct {
 	exec      *exec.Service
 	probes    *remotecheck.Service
 	faults    *chaos.Injector
-	snapshots *snapshots.Service
+	snapshots *cluster.Snapshots
 	recovery  *export.Service
 	backups   *snapshot.Schedule // nil without --snapshot-to
 
@@ -200,7 +198,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Self: cfg.NodeID, View: m.Views.Committed, Listens: socketObserver(eng, m.Identity.ClusterID),
 		Propose: m.Proposer.Propose, Logger: n.log,
 	}
-	n.previews = previews.New(previews.Config{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
+	n.previews = routing.NewPreviewReporter(routing.PreviewConfig{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
 	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker, Previews: n.previews}
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
@@ -274,7 +272,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 
 func (n *Node) wireAPI(eng containerEngine) {
 	cfg, m := n.cfg, n.member
-	n.snapshots = &snapshots.Service{Version: cfg.Version, Identity: m.Identity, Views: m.Views, Peers: m.Peers}
+	n.snapshots = &cluster.Snapshots{Version: cfg.Version, Identity: m.Identity, Views: m.Views, Peers: m.Peers}
 	n.backups = n.snapshots.NewSchedule(snapshot.Config{
 		To: cfg.SnapshotTo, Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Logger: n.log, Registry: cfg.Registry,
 	})

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/cluster/statehash"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/ops/nodehealth"
 )
 
@@ -181,7 +181,7 @@ func (n *Node) markImpairedNodes(ctx context.Context) error {
 // sendRevocations tells older processes which nodes were removed, because they may still relay connections to them.
 func (n *Node) sendRevocations(ctx context.Context) error {
 	var sent []string
-	for sleep.For(ctx, time.Second) {
+	for backoff.Sleep(ctx, time.Second) {
 		var keys []string
 		for _, r := range n.member.Views.Committed().Trust.Revoked {
 			keys = append(keys, r.Key)
@@ -200,7 +200,7 @@ const forgetInterval = 5 * time.Second
 
 // forgetRemoved cleans up for the components that have no loop of their own to do so.
 func (n *Node) forgetRemoved(ctx context.Context) error {
-	for sleep.For(ctx, forgetInterval) {
+	for backoff.Sleep(ctx, forgetInterval) {
 		if !n.worker.Ready() { // until then, the view may lack services that exist
 			continue
 		}

@@ -8,16 +8,16 @@ import (
 	"slices"
 	"sync"
 
-	"orch/agent/api/clients"
+	"orch/agent/api/stats"
 	"orch/fsm"
 )
 
 // The parts of a ClientReport.
 type (
-	ClientCounts  = clients.Report
-	ClientRanking = clients.Ranking
-	ClientEntry   = clients.Entry
-	ClientLoad    = clients.Load
+	ClientCounts  = stats.ClientReport
+	ClientRanking = stats.ClientRanking
+	ClientEntry   = stats.ClientEntry
+	ClientLoad    = stats.ClientLoad
 )
 
 // ClientQuery selects services. Its zero value selects all that the caller may see.
@@ -63,7 +63,7 @@ func (s *Server) clusterClients(_ http.ResponseWriter, r *http.Request) (any, er
 
 	counts, missing := s.stats.collectClients(r.Context(), v.Nodes, nodeClientQuery{services})
 
-	report := ClientReport{ClientCounts: clients.Merge(counts).Cut(clients.ClusterLimit), Missing: missing}
+	report := ClientReport{ClientCounts: stats.MergeClients(counts).Cut(stats.ClusterLimit), Missing: missing}
 	report.Advice, report.BehindProxy = report.ClientCounts.BehindProxy()
 	return report, nil
 }

@@ -15,8 +15,8 @@ import (
 func startClientsCluster(v *fsm.State, user Identity) *statsCluster {
 	counts := func(services []string) ClientCounts {
 		load := ClientLoad{Requests: uint64(len(services))}
-		crawler := ClientEntry{Name: "ExampleBot", Load: load, Services: services}
-		return ClientCounts{Load: load, Agents: ClientRanking{Top: []ClientEntry{crawler}}}
+		crawler := ClientEntry{Name: "ExampleBot", ClientLoad: load, Services: services}
+		return ClientCounts{ClientLoad: load, Agents: ClientRanking{Top: []ClientEntry{crawler}}}
 	}
 
 	c := &statsCluster{state: v, nodes: map[string]http.Handler{}}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -50,7 +50,7 @@ func (p *Peers) catchUp(ctx context.Context, searchEnd time.Time) error {
 			return p.waitForIndex(ctx, index, asked)
 		}
 
-		if time.Now().After(searchEnd) || !sleep.For(ctx, leaderRetryInterval) {
+		if time.Now().After(searchEnd) || !backoff.Sleep(ctx, leaderRetryInterval) {
 			return fmt.Errorf("%w has responded to node %s, so its state may be out of date", api.ErrNoLeader, p.views.Self)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/consensus"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -95,7 +95,7 @@ func (q *Quorum) forceStepDown(ctx context.Context, id, to string) error {
 		if leader := q.views.Leader(); leader != "" && leader != id {
 			return nil
 		}
-		if !sleep.For(ctx, leaderRetryInterval) {
+		if !backoff.Sleep(ctx, leaderRetryInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"orch/agent/cluster/datadir"
 	"orch/agent/cluster/membership"
 	"orch/agent/control"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -53,7 +53,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 // waitForIdentity returns false if ctx is done before the identity meets the condition.
 func (g *Gossip) waitForIdentity(ctx context.Context, condition func(datadir.Identity) bool) bool {
 	for ctx.Err() == nil && !condition(g.identity.Get()) {
-		sleep.For(ctx, checkInterval)
+		backoff.Sleep(ctx, checkInterval)
 	}
 	return ctx.Err() == nil
 }

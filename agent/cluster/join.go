@@ -13,7 +13,7 @@ import (
 	"orch/agent/cluster/auth"
 	"orch/agent/cluster/datadir"
 	"orch/agent/cluster/pki"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -106,7 +106,7 @@ func (j *Joiner) waitForAdmission(ctx context.Context, addr string, token pki.To
 			return a, err
 		}
 
-		if !sleep.For(ctx, admissionRetryInterval) {
+		if !backoff.Sleep(ctx, admissionRetryInterval) {
 			return a, addrInUse
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster/consensus"
 	"orch/agent/cluster/datadir"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -74,7 +74,7 @@ type localView struct {
 // Run searches for moved members until ctx is done.
 func (l *Locator) Run(ctx context.Context) error {
 	failing := false
-	for sleep.For(ctx, checkInterval) {
+	for backoff.Sleep(ctx, checkInterval) {
 		err := l.pass(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			l.log.Warn("failed to update the addresses of nodes; retrying", "reason", err)

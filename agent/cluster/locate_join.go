@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -65,7 +65,7 @@ func (l *Locator) introduce(ctx context.Context, addr string) ([]string, error) 
 			l.confirmFound(ctx, s)
 		}
 
-		if !sleep.For(ctx, introduceInterval) {
+		if !backoff.Sleep(ctx, introduceInterval) {
 			return nil, fmt.Errorf("%w has recorded the new addresses yet, although node %s responds at %s: "+
 				"check that the nodes' ports are open between the new addresses, and run the command again",
 				api.ErrNoLeader, other.ID, addr)

@@ -13,7 +13,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster/auth"
 	"orch/agent/control"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -189,7 +189,7 @@ func (p *Peers) WaitCaughtUp(ctx context.Context) error {
 		if err == nil {
 			return p.views.WaitFor(ctx, func(v *fsm.State) bool { return v.Applied >= index })
 		}
-		if !sleep.For(ctx, leaderRetryInterval) {
+		if !backoff.Sleep(ctx, leaderRetryInterval) {
 			return fmt.Errorf("catch up with the leader: %w", context.Cause(ctx))
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -57,6 +57,6 @@ func (p *Proposer) Unconfirmed(ctx context.Context) []string {
 		if len(behind) == 0 || ctx.Err() != nil {
 			return slices.Sorted(slices.Values(append(unreachable, behind...)))
 		}
-		sleep.For(ctx, pollInterval)
+		backoff.Sleep(ctx, pollInterval)
 	}
 }

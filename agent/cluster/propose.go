@@ -11,7 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/consensus"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -123,7 +123,7 @@ func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 		if !errors.Is(err, api.ErrNoLeader) {
 			return err
 		}
-		if !sleep.For(ctx, 20*time.Millisecond) {
+		if !backoff.Sleep(ctx, 20*time.Millisecond) {
 			return err
 		}
 	}

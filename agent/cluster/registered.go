@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -27,7 +27,7 @@ func (m *Member) WaitRegistered(ctx context.Context) error {
 // returns finds its own address in its saved state, and learns of the clone's only later.
 func (r *registration) runAndReclaim(ctx context.Context) error {
 	err := r.run(ctx)
-	for err == nil && sleep.For(ctx, checkInterval) {
+	for err == nil && backoff.Sleep(ctx, checkInterval) {
 		recorded, _ := r.currentRecord()
 		if recorded.Status == fsm.NodeDead && recorded.APIAddr != r.desiredRecord().APIAddr {
 			err = r.run(ctx)

@@ -12,7 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/auth"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -54,7 +54,7 @@ func (r *stateRelay) run(ctx context.Context) error {
 	}
 
 	for wait := relayInterval; ; {
-		if !sleep.For(ctx, wait) {
+		if !backoff.Sleep(ctx, wait) {
 			return nil
 		}
 
@@ -147,7 +147,7 @@ func waitForLeaderState(ctx context.Context, keys *auth.Manager, self string, no
 		if err == nil {
 			return current, nil
 		}
-		if !sleep.For(ctx, relayInterval) {
+		if !backoff.Sleep(ctx, relayInterval) {
 			return nil, err
 		}
 	}

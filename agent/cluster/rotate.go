@@ -11,7 +11,7 @@ import (
 	"orch/agent/cluster/auth"
 	"orch/agent/cluster/pki"
 	"orch/agent/control"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -108,7 +108,7 @@ func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
 		if !behind {
 			return
 		}
-		if !sleep.For(ctx, pollInterval) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return
 		}
 	}

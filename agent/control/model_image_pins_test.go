@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"orch/agent/runner/imagepin"
+	"orch/agent/runner"
 	"orch/fsm"
 	"orch/scripts/testkit/testutil"
 )
@@ -17,7 +17,7 @@ type modelPin struct{ service, image string }
 // pinImages is the worker's reconcilePins.
 func (n *modelNode) pinImages() {
 	for _, row := range n.view.RowsOn(n.id) {
-		for _, r := range imagepin.ToCreate(n.view, row) {
+		for _, r := range runner.PinsToCreate(n.view, row) {
 			if n.images.engine[r.Spec.Image] {
 				n.images.pins[modelPin{row.Service, r.Spec.Image}] = true
 			}
@@ -26,7 +26,7 @@ func (n *modelNode) pinImages() {
 
 	maps.DeleteFunc(n.images.pins, func(pin modelPin, _ bool) bool {
 		hasImage := func(r fsm.Revision) bool { return r.Spec.Image == pin.image }
-		return !slices.ContainsFunc(imagepin.ToKeep(n.view, pin.service), hasImage)
+		return !slices.ContainsFunc(runner.PinsToKeep(n.view, pin.service), hasImage)
 	})
 }
 

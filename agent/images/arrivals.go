@@ -14,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/lib/atomicfile"
 	"orch/agent/lib/disk"
 	"orch/agent/runner/engine"
 )
@@ -95,7 +94,7 @@ func (a *arrivals) begin(names []string) (arrival, error) {
 	}
 	path := filepath.Join(a.dir, rand.Text())
 	content := a.boot + "\n" + strings.Join(names, "\n") + "\n"
-	if err := atomicfile.WriteFile(path, []byte(content)); err != nil {
+	if err := disk.WriteAtomically(path, []byte(content)); err != nil {
 		return arrival{}, err
 	}
 	return readArrival(path)

@@ -13,7 +13,6 @@ import (
 	"sync"
 
 	"orch/agent/cluster/datadir"
-	"orch/agent/lib/atomicfile"
 	"orch/agent/lib/disk"
 	"orch/fsm"
 )
@@ -77,7 +76,7 @@ func (d *PortDeferral) End(check, open func() error) error {
 		return fmt.Errorf("remove %s: %w", d.file, err)
 	}
 	if err := open(); err != nil {
-		return errors.Join(err, atomicfile.WriteFile(d.file, nil)) // Compose keeps the ports, also after a reboot
+		return errors.Join(err, disk.WriteAtomically(d.file, nil)) // Compose keeps the ports, also after a reboot
 	}
 
 	close(d.ended)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"orch/agent/cluster/datadir"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
@@ -90,7 +90,7 @@ func (f *firewallSync) checkNotForeign(ctx context.Context, port int) error {
 		return nil
 	}
 	for f.rules.Load() == nil {
-		if !sleep.For(ctx, isolationPollInterval) {
+		if !backoff.Sleep(ctx, isolationPollInterval) {
 			return fmt.Errorf("wait for the firewall: %w", ctx.Err())
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/host/handover"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // After a handover, the old process goes on relaying calls but no longer has the state. So it reports
@@ -37,7 +37,7 @@ func (n *Network) EndCalls(calls []handover.Call) {
 
 // RunPredecessorCalls is like RunCalls, for the connections of older processes.
 func (n *Network) RunPredecessorCalls(ctx context.Context) error {
-	for sleep.For(ctx, predecessorCallsInterval) {
+	for backoff.Sleep(ctx, predecessorCallsInterval) {
 		v := n.views.View()
 		if !v.HasIsolatedProject() {
 			continue

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 const (
@@ -74,7 +74,7 @@ func WatchAddress(ctx context.Context, own string) error {
 // waitForNewAddress returns the result of replacement once that has lasted, or "" when ctx is done.
 func waitForNewAddress(ctx context.Context, replacement func() string) string {
 	checks := 0
-	for sleep.For(ctx, addressCheckInterval) {
+	for backoff.Sleep(ctx, addressCheckInterval) {
 		addr := replacement()
 		checks++
 		if addr == "" {

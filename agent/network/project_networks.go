@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/agent/network/firewall"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
@@ -195,7 +195,7 @@ func (pn *projectNetworks) remember(project string, network engine.Network) erro
 		return nil
 	}
 	data, _ := json.Marshal(network) // it has only strings
-	if err := errors.Join(os.MkdirAll(pn.dirOf(project), 0o700), atomicfile.WriteFile(filepath.Join(pn.dirOf(project), networkFile), data)); err != nil {
+	if err := errors.Join(os.MkdirAll(pn.dirOf(project), 0o700), disk.WriteAtomically(filepath.Join(pn.dirOf(project), networkFile), data)); err != nil {
 		return fmt.Errorf("save the network of project %s: %w", project, err)
 	}
 	all[project] = network
@@ -215,7 +215,7 @@ func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spe
 	name := resolvPrefix + container.Labels[runner.LabelService] + resolvSuffix
 	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), name))
 	if old, _ := os.ReadFile(path); err == nil && string(old) != content {
-		err = atomicfile.WriteFile(path, []byte(content))
+		err = disk.WriteAtomically(path, []byte(content))
 	}
 	if err = errors.Join(err, os.Chmod(path, 0o644)); err != nil { // for the container's user; the directory is private
 		return fmt.Errorf("write resolv.conf: %w", err)

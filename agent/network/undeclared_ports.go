@@ -11,7 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/cluster/datadir"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/network/discovery"
 	"orch/agent/network/firewall"
 	"orch/fsm"
@@ -88,7 +88,7 @@ const isolationPollInterval = 10 * time.Millisecond
 // missing after a reboot, and when the first project has just been isolated.
 func (r *portRedirect) waitForIsolation(ctx context.Context) error {
 	for r != nil && r.rules != nil && !r.rules.Isolating() && r.views.View().HasIsolatedProject() {
-		if !sleep.For(ctx, isolationPollInterval) {
+		if !backoff.Sleep(ctx, isolationPollInterval) {
 			return fmt.Errorf("wait for the firewall rules that isolate projects: %w", ctx.Err())
 		}
 	}

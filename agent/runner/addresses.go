@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -43,7 +43,7 @@ func (w *Worker) watchAddresses(ctx context.Context) {
 		if list, err := w.listContainers(ctx); err == nil {
 			w.reportAddresses(list, nil)
 		}
-		if !sleep.For(ctx, w.cfg.Interval) {
+		if !backoff.Sleep(ctx, w.cfg.Interval) {
 			return
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/agent/runner/engine"
 	"orch/fsm"
 )
@@ -135,7 +135,7 @@ func (w *Worker) saveCrashLog(l CrashLog) error {
 		return err
 	}
 	path := filepath.Join(w.cfg.WordsDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
-	if err := atomicfile.WriteFile(path, b); err != nil {
+	if err := disk.WriteAtomically(path, b); err != nil {
 		return err
 	}
 	return w.pruneCrashLogs()

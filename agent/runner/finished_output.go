@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/fsm"
 )
 
@@ -46,7 +46,7 @@ func (w *Worker) saveFinishedOutput(ctx context.Context, k rowKey, c Container) 
 	}
 	err := os.MkdirAll(w.cfg.WordsDir, 0o700)
 	if err == nil {
-		err = atomicfile.WriteFile(w.finishedOutputPath(k), []byte(finishedLabel(f)+"\n"+w.readTaskOutput(ctx, c)))
+		err = disk.WriteAtomically(w.finishedOutputPath(k), []byte(finishedLabel(f)+"\n"+w.readTaskOutput(ctx, c)))
 	}
 	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
 		w.log.Warn("failed to save output of finished container", "service", k.service, "number", k.number, "reason", err)

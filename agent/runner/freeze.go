@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -128,7 +128,7 @@ func (fr *freezer) pauseContainer(ctx context.Context, id string) error {
 	for attempt := 1; ; attempt++ {
 		// The engine would finish a canceled pause, possibly after the resume.
 		err := fr.cfg.Pauser.Pause(context.WithoutCancel(ctx), id)
-		if err == nil || attempt == pauseAttempts || !sleep.For(ctx, pauseRetry) {
+		if err == nil || attempt == pauseAttempts || !backoff.Sleep(ctx, pauseRetry) {
 			return err
 		}
 	}
@@ -156,7 +156,7 @@ func (fr *freezer) settledUsers(ctx context.Context) ([]VolumeUser, error) {
 			}
 		}
 
-		if !sleep.For(ctx, settleInterval) {
+		if !backoff.Sleep(ctx, settleInterval) {
 			return nil, fmt.Errorf("container %s is still starting, stopping or paused for another copy: %w", busy, ctx.Err())
 		}
 	}

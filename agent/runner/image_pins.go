@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/runner/imagepin"
 	"orch/fsm"
 )
 
@@ -65,7 +64,7 @@ func (w *Worker) reconcilePins(ctx context.Context, snap passSnapshot, existing 
 
 	waiting := map[string]bool{}
 	for _, row := range snap.rows {
-		for _, revision := range imagepin.ToCreate(snap.view, row) {
+		for _, revision := range PinsToCreate(snap.view, row) {
 			op := pinOperation{service: row.Service, name: w.pinName(row.Service, revision)}
 			exists := slices.ContainsFunc(existing, func(c Container) bool { return c.Name == op.name })
 			if _, tried := w.pins.ended[op]; exists || tried {
@@ -82,7 +81,7 @@ func (w *Worker) reconcilePins(ctx context.Context, snap passSnapshot, existing 
 		delete(w.pins.ended, pinOperation{service: op.service, name: op.name}) // the next update may need it again
 
 		isPinOf := func(r fsm.Revision) bool { return w.pinName(op.service, r) == c.Name }
-		isKept := slices.ContainsFunc(imagepin.ToKeep(snap.view, op.service), isPinOf)
+		isKept := slices.ContainsFunc(PinsToKeep(snap.view, op.service), isPinOf)
 		if _, tried := w.pins.ended[op]; !isKept && !tried {
 			w.startPinOperation(op, func() error { return w.kill(ctx, c) })
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/fsm"
 )
@@ -16,7 +16,7 @@ func startPinnedUpdate(h *testNode, order string, pinTime time.Duration) {
 	h.edit = func(c *runner.Config) {
 		c.Image = func(_ context.Context, r fsm.Revision) (string, string, error) { return r.ImageKey(), "", nil }
 		c.PinImage = func(ctx context.Context, name, _ string, labels map[string]string) error {
-			if !sleep.For(ctx, pinTime) {
+			if !backoff.Sleep(ctx, pinTime) {
 				return ctx.Err()
 			}
 			h.engine.addExternal(runner.Container{Name: name, Labels: labels, State: "created"})

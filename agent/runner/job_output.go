@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/fsm"
 )
 
@@ -22,7 +22,7 @@ func (w *Worker) markTimedOut(k taskKey) {
 	if w.cfg.WordsDir == "" {
 		return
 	}
-	err := errors.Join(os.MkdirAll(w.jobOutputDir(), 0o700), atomicfile.WriteFile(w.taskOutputPath(k)+timedOutSuffix, nil))
+	err := errors.Join(os.MkdirAll(w.jobOutputDir(), 0o700), disk.WriteAtomically(w.taskOutputPath(k)+timedOutSuffix, nil))
 	if err != nil {
 		w.log.Warn("failed to record the timeout of a job", "service", k.service, "job", k.job, "reason", err)
 	}

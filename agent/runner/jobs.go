@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -113,7 +113,7 @@ func (s *jobSupervisor) awaitResult(ctx context.Context) (fsm.JobStatus, string,
 			continue
 		}
 
-		if !sleep.For(ctx, interval) {
+		if !backoff.Sleep(ctx, interval) {
 			return "", "", context.Cause(ctx)
 		}
 	}

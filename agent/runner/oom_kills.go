@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -39,7 +39,7 @@ func (w *Worker) countOOMKill(ctx context.Context, e Event) {
 
 // reportOOMKills records events until the kills have stopped. seen is the index at the first kill.
 func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number int, seen uint64) {
-	for wait := oomReportDelay; sleep.For(ctx, wait); {
+	for wait := oomReportDelay; backoff.Sleep(ctx, wait); {
 		w.mu.Lock()
 		count := w.oomKills[source]
 		w.oomKills[source] = 0
@@ -75,7 +75,7 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 			note.Reason += fmt.Sprintf(", about %d times", count)
 		}
 
-		for w.proposeNote(ctx, note) != nil && sleep.For(ctx, maxRetryDelay) { // until there is a leader
+		for w.proposeNote(ctx, note) != nil && backoff.Sleep(ctx, maxRetryDelay) { // until there is a leader
 		}
 	}
 }

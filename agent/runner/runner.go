@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/lib/backoff"
-	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 
@@ -213,7 +212,7 @@ func (w *Worker) Reconciled() <-chan struct{} { return w.reconciled }
 // if ctx is done first.
 func (w *Worker) waitForCluster(ctx context.Context) bool {
 	for w.cfg.ClusterID() == "" {
-		if !sleep.For(ctx, joinPollInterval) {
+		if !backoff.Sleep(ctx, joinPollInterval) {
 			return false
 		}
 	}
@@ -233,7 +232,7 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 		if n == 1 && ctx.Err() == nil {
 			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
 		}
-		if !sleep.For(ctx, retryDelay(n)) {
+		if !backoff.Sleep(ctx, retryDelay(n)) {
 			return false
 		}
 	}
@@ -244,7 +243,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 	var last time.Time
 	for ctx.Err() == nil {
 		if gap := passGap - time.Since(last); gap > 0 {
-			sleep.For(ctx, gap)
+			backoff.Sleep(ctx, gap)
 		}
 
 		wait, err := w.pass(ctx)
@@ -252,7 +251,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 		if err != nil {
 			failures++
 			w.reportEngineDown(ctx)
-			sleep.For(ctx, retryDelay(failures))
+			backoff.Sleep(ctx, retryDelay(failures))
 			continue
 		}
 
@@ -282,7 +281,7 @@ func (w *Worker) watchEvents(ctx context.Context) {
 			}
 			w.wakeFor(e.Labels[LabelService])
 		}
-		sleep.For(ctx, retryDelay(n))
+		backoff.Sleep(ctx, retryDelay(n))
 		w.wake()
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -88,7 +88,7 @@ func (w *Worker) isHeldForShutdown(k rowKey, a rowAction, v *fsm.State) bool {
 func (w *Worker) stopWorker(ctx context.Context, sv fsm.Service, row fsm.Container) error {
 	// A container that is starting is not listed yet, and one that is stopping must not get a second signal.
 	for w.isChanging(rowKey{row.Service, row.Number}) {
-		if !sleep.For(ctx, operationPollInterval) {
+		if !backoff.Sleep(ctx, operationPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -146,7 +146,7 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 	reportCtx, cancelReport := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
-		if row.Observed == fsm.Pending && sleep.For(reportCtx, slowStart) {
+		if row.Observed == fsm.Pending && backoff.Sleep(reportCtx, slowStart) {
 			// A failure does not matter, because the next report supersedes this one.
 			_, _ = w.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service,
 				Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})

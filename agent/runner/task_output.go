@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/lib/atomicfile"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
+	"orch/agent/lib/disk"
 	"orch/agent/runner/engine"
 	"orch/fsm"
 )
@@ -83,7 +83,7 @@ func (w *Worker) saveTaskOutput(k taskKey, text string) {
 	path := w.taskOutputPath(k)
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
-		err = atomicfile.WriteFile(path, []byte(k.label()+"\n"+text))
+		err = disk.WriteAtomically(path, []byte(k.label()+"\n"+text))
 	}
 	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
 		w.log.Warn("failed to save output of "+k.describe(), "service", k.service, "reason", err)
@@ -115,7 +115,7 @@ func (w *Worker) copyTaskOutput(ctx context.Context, k taskKey, o Output, out io
 			return err
 		case len(found) > 0 && found[0].State != stateCreated:
 			return w.liveTaskOutput(ctx, k, found[0], o, out)
-		case !o.Follow || !sleep.For(ctx, taskInterval):
+		case !o.Follow || !backoff.Sleep(ctx, taskInterval):
 			return w.savedTaskOutput(k, o, out) // its container may just have been removed
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/lib/backoff"
 	"orch/agent/lib/disk"
-	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 
@@ -166,7 +166,7 @@ func (w *Worker) reportTaskEnd(ctx context.Context, k taskKey, end fsm.Command) 
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			w.log.Debug("failed to report result of "+k.describe(), "service", k.service, "reason", err)
 		}
-		sleep.For(ctx, retryDelay(n))
+		backoff.Sleep(ctx, retryDelay(n))
 	}
 }
 
@@ -179,7 +179,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 		if n == 1 {
 			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", w.redactSecrets(k.service, err.Error()))
 		}
-		sleep.For(ctx, retryDelay(n))
+		backoff.Sleep(ctx, retryDelay(n))
 	}
 }
 
@@ -226,7 +226,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			continue
 		}
 
-		if !sleep.For(ctx, taskInterval) {
+		if !backoff.Sleep(ctx, taskInterval) {
 			return false, context.Cause(ctx)
 		}
 	}

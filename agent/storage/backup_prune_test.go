@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -14,7 +14,7 @@ import (
 type laterState struct{ *fsm.State }
 
 func (s laterState) WaitFor(ctx context.Context, condition func(*fsm.State) bool) error {
-	if !sleep.For(ctx, time.Minute) || !condition(s.State) {
+	if !backoff.Sleep(ctx, time.Minute) || !condition(s.State) {
 		<-ctx.Done()
 	}
 	return ctx.Err()
@@ -38,7 +38,7 @@ func TestRunningPruneYields(t *testing.T) {
 			v := &fsm.State{Nodes: []fsm.Node{{ID: "n1"}}, BackupRepository: &fsm.BackupRepository{ID: "r"},
 				Histories: []fsm.ProjectHistory{tt.history}}
 			err := pruneUntilNeeded(t.Context(), laterState{v}, func(ctx context.Context) error {
-				sleep.For(ctx, time.Hour)
+				backoff.Sleep(ctx, time.Hour)
 				return ctx.Err()
 			})
 			if err != tt.want {
@@ -53,7 +53,7 @@ func TestPruneYieldsToAnOpenedBackup(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			v := &fsm.State{Restores: []fsm.VolumeRestore{{ID: 7, Phase: phase, OpenedBackup: "shop-b"}}}
 			prune := func(ctx context.Context) error {
-				sleep.For(ctx, time.Hour)
+				backoff.Sleep(ctx, time.Hour)
 				return ctx.Err()
 			}
 			if err := pruneUntilNeeded(t.Context(), laterState{v}, prune); err != want {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/storage/volumecopy"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
@@ -135,7 +135,7 @@ func (nv *Volumes) hasNoCopyRunning(v *fsm.State) bool {
 func (nv *Volumes) awaitSlot(ctx context.Context, cluster, key string, number int) (*volumedir.StandbySlot, error) {
 	for {
 		slot, err := nv.Store.ReadSlot(cluster, key, number)
-		if !errors.Is(err, volumedir.ErrBusy) || !sleep.For(ctx, slotRetry) {
+		if !errors.Is(err, volumedir.ErrBusy) || !backoff.Sleep(ctx, slotRetry) {
 			return slot, err
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -29,7 +29,7 @@ func (nv *Volumes) countPeriodically(ctx context.Context) error {
 			nv.count(ctx, countTimeout)
 			wait = countInterval
 		}
-		if !sleep.For(ctx, wait) {
+		if !backoff.Sleep(ctx, wait) {
 			return nil
 		}
 	}

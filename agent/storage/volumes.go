@@ -20,7 +20,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/host/watchdog"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/agent/storage/volumecopy"
@@ -185,7 +185,7 @@ func (nv *Volumes) runPeriodically(ctx context.Context, what string, pass func(c
 		}
 
 		failing = err != nil
-		if !sleep.For(ctx, volumePassGap) {
+		if !backoff.Sleep(ctx, volumePassGap) {
 			return nil
 		}
 

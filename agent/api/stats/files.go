@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/lib/atomicfile"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
+	"orch/agent/lib/disk"
 )
 
 const (
@@ -51,7 +51,7 @@ func (f *Files) Report(q Query) Report { return f.Recorder.report(q, f) }
 // Run saves each minute when it has ended, and the unfinished one when ctx is done.
 func (f *Files) Run(ctx context.Context) error {
 	defer f.save(allMinutes)
-	for pruned := int64(0); sleep.For(ctx, saveInterval); {
+	for pruned := int64(0); backoff.Sleep(ctx, saveInterval); {
 		f.save(finishedMinutes)
 		added, current := f.Services()
 		if !current {
@@ -206,7 +206,7 @@ func compact(path string, start int64) {
 			content = appendLine(content, timedSample{start + int64(i)*hour, s})
 		}
 	}
-	if len(content) > 0 && atomicfile.WriteFile(path+hoursSuffix, content) == nil {
+	if len(content) > 0 && disk.WriteAtomically(path+hoursSuffix, content) == nil {
 		os.Remove(path + minutesSuffix) // the next pass tries again
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 const (
@@ -119,7 +119,7 @@ func NewRecorder(self string, now func() int64, read func() Reading) *Recorder {
 // Run takes samples until ctx is done.
 func (r *Recorder) Run(ctx context.Context) error {
 	for {
-		if !sleep.For(ctx, time.Duration(1000-r.now()%1000)*time.Millisecond) {
+		if !backoff.Sleep(ctx, time.Duration(1000-r.now()%1000)*time.Millisecond) {
 			return nil
 		}
 		r.mu.Lock()

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 const (
@@ -83,7 +83,7 @@ func (s *ResourceSampler) Run(ctx context.Context) error {
 		s.latest, s.expires = next, time.Now().Add(pause+2*resourceTimeout)
 		s.mu.Unlock()
 
-		if !sleep.For(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return nil
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/cluster/pki"
-	"orch/agent/lib/atomicfile"
 	"orch/agent/lib/disk"
 	"orch/fsm"
 )
@@ -171,7 +170,7 @@ func (d *Dir) SaveIdentity(id Identity) error {
 // writeFile replaces a file atomically, even if the power fails.
 func (d *Dir) writeFile(name string, content []byte) error {
 	path := filepath.Join(d.Path, name)
-	if err := atomicfile.WriteFile(path, content); err != nil {
+	if err := disk.WriteAtomically(path, content); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
@@ -189,7 +188,7 @@ func (d *Dir) SetAside(clusterID string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := atomicfile.WriteFile(filepath.Join(to, incompleteFile), nil); err != nil {
+	if err := disk.WriteAtomically(filepath.Join(to, incompleteFile), nil); err != nil {
 		return "", fmt.Errorf("move the cluster's data aside: %w", err)
 	}
 

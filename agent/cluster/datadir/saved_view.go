@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -82,7 +82,7 @@ func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Log
 			}
 		}
 
-		if !sleep.For(ctx, viewSaveInterval) {
+		if !backoff.Sleep(ctx, viewSaveInterval) {
 			return nil
 		}
 

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/api"
+	"orch/agent/lib/backoff"
 	"orch/agent/lib/disk"
-	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 
@@ -74,7 +74,7 @@ func (m *Machine) Run(ctx context.Context) error {
 		}
 
 		cancel()
-		if !sleep.For(ctx, checkInterval) {
+		if !backoff.Sleep(ctx, checkInterval) {
 			return nil
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -29,7 +29,7 @@ type FailingReporter struct {
 
 // Run reports until ctx is done.
 func (r FailingReporter) Run(ctx context.Context) error {
-	for sleep.For(ctx, failingReportInterval) {
+	for backoff.Sleep(ctx, failingReportInterval) {
 		r.report(ctx)
 	}
 	return nil

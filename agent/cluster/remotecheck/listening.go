@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -32,7 +32,7 @@ type ListeningReporter struct {
 
 // Run reports until ctx is done.
 func (r ListeningReporter) Run(ctx context.Context) error {
-	for pass := 0; sleep.For(ctx, listeningInterval); pass++ {
+	for pass := 0; backoff.Sleep(ctx, listeningInterval); pass++ {
 		v := r.View()
 		if v.AtLevel() < fsm.ExplicitSettingsLevel {
 			continue

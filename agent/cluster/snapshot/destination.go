@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/agent/lib/objects"
 )
 
@@ -152,7 +152,7 @@ func putFile(dir, name string, body []byte) error {
 			return err
 		}
 	}
-	return atomicfile.WriteFile(filepath.Join(dir, name), body)
+	return disk.WriteAtomically(filepath.Join(dir, name), body)
 }
 
 // maxClockSkew is how far another node's clock may be ahead. A file dated further in the future was

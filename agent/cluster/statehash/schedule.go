@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -27,7 +27,7 @@ type Schedule struct {
 
 // Run returns when ctx is done.
 func (s Schedule) Run(ctx context.Context) error {
-	for sleep.For(ctx, checkInterval) {
+	for backoff.Sleep(ctx, checkInterval) {
 		now := s.Now()
 		if !s.IsLeader() || !isDue(s.View(), now) {
 			continue

@@ -1,5 +1,5 @@
-// Package backoff computes how long to wait before a retry. It reads no clock and adds no jitter,
-// so pure plans can use it.
+// Package backoff computes how long to wait before a retry, and waits. Only Sleep uses the clock, and nothing adds
+// jitter, so pure plans can use the delays.
 package backoff
 
 import (

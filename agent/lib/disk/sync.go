@@ -1,5 +1,5 @@
-// Package disk makes what other programs have written survive a power cut, and identifies the boot, so
-// that files which were never synced are not trusted after one. For a single file, use atomicfile.
+// Package disk makes files survive a power cut, and identifies the boot, so
+// that files which were never synced are not trusted after one.
 package disk
 
 import (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -116,12 +116,12 @@ func waitForTXT(ctx context.Context, servers []string, query func(server string)
 			} else if late {
 				break
 			}
-			if !sleep.For(ctx, time.Second) {
+			if !backoff.Sleep(ctx, time.Second) {
 				return context.Cause(ctx)
 			}
 		}
 	}
-	if !sleep.For(ctx, propagationMargin) {
+	if !backoff.Sleep(ctx, propagationMargin) {
 		return context.Cause(ctx)
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 )
 
 // The blocks span 169.254.32.0 to 169.254.159.255. The range is link-local, so routers do not
@@ -71,7 +71,7 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 			if previous >= 0 {
 				b.lost = blockPrefix(previous)
 			}
-			if err := atomicfile.WriteFile(file, []byte(strconv.Itoa(number)+"\n")); err != nil {
+			if err := disk.WriteAtomically(file, []byte(strconv.Itoa(number)+"\n")); err != nil {
 				b.release()
 				return nil, fmt.Errorf("save service address block: %w", err)
 			}

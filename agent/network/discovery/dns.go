@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/netip"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // Zone is the DNS zone of service names.
@@ -19,7 +19,7 @@ const dnsFaultKey = "DNS"
 func (d *Discovery) runDNS(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.setFault(dnsFaultKey, d.serveDNS(ctx, net.JoinHostPort(d.block.firstAddr().String(), "53")))
-		sleep.For(ctx, listenRetryInterval)
+		backoff.Sleep(ctx, listenRetryInterval)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // A DNS query does not identify the container that sent it. The containers of a service whose
@@ -117,7 +117,7 @@ func (d *Discovery) runResolver(ctx context.Context, r serviceResolver) {
 	defer d.setFault(r.faultKey(), nil)
 	for ctx.Err() == nil {
 		d.setFault(r.faultKey(), d.serveResolver(ctx, r))
-		sleep.For(ctx, listenRetryInterval)
+		backoff.Sleep(ctx, listenRetryInterval)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // dockerCheckInterval is also the time that Docker gets to restore its rules, as it does when it
@@ -31,7 +31,7 @@ type DockerRules struct {
 
 // Run checks the rules until ctx is done.
 func (d *DockerRules) Run(ctx context.Context) error {
-	for sleep.For(ctx, dockerCheckInterval) {
+	for backoff.Sleep(ctx, dockerCheckInterval) {
 		d.check(ctx)
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -85,7 +85,7 @@ func (t *TurnSource) sendBatch(ctx context.Context, batch *turnBatch) ([]fsm.Tur
 	select {
 	case t.batchSlot <- struct{}{}:
 		defer func() { <-t.batchSlot }()
-		sleep.For(ctx, batchDelay)
+		backoff.Sleep(ctx, batchDelay)
 	case <-ctx.Done():
 	}
 

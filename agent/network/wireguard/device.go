@@ -13,7 +13,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/fsm"
 )
 
@@ -34,7 +34,7 @@ func loadKey(dir string) (wgtypes.Key, error) {
 	if key, err = wgtypes.GeneratePrivateKey(); err != nil {
 		return key, err
 	}
-	return key, atomicfile.WriteFile(path, []byte(key.String()))
+	return key, disk.WriteAtomically(path, []byte(key.String()))
 }
 
 // wantedPeers returns the entries of the other members, including dead ones.

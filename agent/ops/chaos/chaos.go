@@ -18,7 +18,7 @@ import (
 	"orch/agent/cluster/datadir"
 	"orch/agent/host/handover"
 	"orch/agent/host/systemd"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
@@ -197,7 +197,7 @@ func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) erro
 		return err
 	}
 
-	sleep.For(ctx, time.Duration(req.PauseMS)*time.Millisecond)
+	backoff.Sleep(ctx, time.Duration(req.PauseMS)*time.Millisecond)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
 

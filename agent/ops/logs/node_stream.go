@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -112,7 +112,7 @@ func (n *nodeStream) run(ctx context.Context) {
 		if !q.Follow || hasLeft {
 			return
 		}
-		if !sleep.For(ctx, logResumeInterval) {
+		if !backoff.Sleep(ctx, logResumeInterval) {
 			return
 		}
 

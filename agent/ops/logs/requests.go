@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/ops/logs/archive"
 	"orch/fsm"
 	"orch/proxy"
@@ -150,7 +150,7 @@ func (l *RequestLog) Run(ctx context.Context) error {
 	var flushing sync.WaitGroup
 	defer flushing.Wait()
 	flushing.Go(func() {
-		for sleep.For(ctx, requestFlushInterval) {
+		for backoff.Sleep(ctx, requestFlushInterval) {
 			l.flush()
 		}
 		l.flush()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -54,7 +54,7 @@ func (l *resumingLog) follow(ctx context.Context) {
 
 func (l *resumingLog) waitToResume(ctx context.Context) bool {
 	for exists := true; exists; {
-		if !sleep.For(ctx, logResumeInterval) {
+		if !backoff.Sleep(ctx, logResumeInterval) {
 			return false
 		}
 		exists = false

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -66,7 +66,7 @@ func (c *linkChecker) run(ctx context.Context, peers func() []fsm.Node) {
 	defer func() { keepLinks(links, nil) }()
 
 	wait := checkInterval
-	for sleep.For(ctx, wait) {
+	for backoff.Sleep(ctx, wait) {
 		began := time.Now()
 		links = keepLinks(links, peers())
 

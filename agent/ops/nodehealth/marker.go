@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -37,7 +37,7 @@ type Marker struct {
 // Run returns when ctx is done.
 func (m Marker) Run(ctx context.Context) error {
 	var steppedDown time.Time
-	for sleep.For(ctx, markInterval) {
+	for backoff.Sleep(ctx, markInterval) {
 		if !m.IsLeader() || m.View().AtLevel() < fsm.ExplicitSettingsLevel {
 			continue
 		}

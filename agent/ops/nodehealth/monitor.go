@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -66,12 +66,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { m.links.run(ctx, m.runningPeers) })
 	loops.Go(func() {
-		for sleep.For(ctx, dialReviewInterval) {
+		for backoff.Sleep(ctx, dialReviewInterval) {
 			m.reviewDials(ctx)
 		}
 	})
 
-	for sleep.For(ctx, checkInterval) {
+	for backoff.Sleep(ctx, checkInterval) {
 		m.checkForwarding(ctx)
 	}
 

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 	"orch/scripts/testkit/testutil"
 )
@@ -121,7 +121,7 @@ func (w *world) dialPeer(ctx context.Context, addr, node string) (net.Conn, erro
 	}
 
 	if w.pathTo(node) == losesLargePackets { // a peer with many stalled handshakes soon ends the oldest
-		sleep.For(ctx, time.Second)
+		backoff.Sleep(ctx, time.Second)
 		return nil, io.EOF
 	}
 

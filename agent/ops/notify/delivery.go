@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"orch/agent/lib/backoff"
-	"orch/agent/lib/sleep"
 	"orch/fsm"
 )
 
@@ -66,7 +65,7 @@ func (n *Notifier) deliver(ctx context.Context, target fsm.NotifyTarget) error {
 				return err
 			}
 		}
-		if err != nil || !sleep.For(ctx, pause) {
+		if err != nil || !backoff.Sleep(ctx, pause) {
 			return nil
 		}
 	}

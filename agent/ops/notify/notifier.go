@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"orch/agent/api/plan"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
@@ -82,7 +82,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if len(n.state.View().Notifications.Targets) > 0 {
 			n.runPass(ctx)
-			sleep.For(ctx, passInterval)
+			backoff.Sleep(ctx, passInterval)
 			continue
 		}
 		select {

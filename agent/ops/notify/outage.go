@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/fsm"
 )
 
@@ -191,7 +191,7 @@ func (n *Notifier) saveOutage(o Outage) {
 	if o.ID == "" {
 		err = os.Remove(n.cfg.OutageFile)
 	} else if err == nil {
-		err = atomicfile.WriteFile(n.cfg.OutageFile, data)
+		err = disk.WriteAtomically(n.cfg.OutageFile, data)
 	}
 	if err != nil {
 		n.cfg.Logger.Warn("failed to save the outage; a restart may repeat its notification", "reason", err)

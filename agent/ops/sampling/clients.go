@@ -3,34 +3,34 @@ package sampling
 import (
 	"time"
 
-	"orch/agent/api/clients"
+	"orch/agent/api/stats"
 	"orch/proxy"
 )
 
 // recentClients returns who has sent the requests of some services to this node.
-func recentClients(p *proxy.Proxy, services []string) clients.Report {
-	var minutes []clients.Report
+func recentClients(p *proxy.Proxy, services []string) stats.ClientReport {
+	var minutes []stats.ClientReport
 	for _, service := range services {
 		for _, counts := range p.Clients(service) {
-			minutes = append(minutes, clients.Report{
-				Load: clientLoad(counts.Total), ViaUntrustedProxy: counts.ViaUntrustedProxy,
+			minutes = append(minutes, stats.ClientReport{
+				ClientLoad: clientLoad(counts.Total), ViaUntrustedProxy: counts.ViaUntrustedProxy,
 				Agents: clientRanking(service, counts.Agents), Networks: clientRanking(service, counts.Networks),
 			})
 		}
 	}
-	return clients.Merge(minutes).CutForMerge()
+	return stats.MergeClients(minutes).CutForMerge()
 }
 
-func clientRanking(service string, top proxy.TopClients) clients.Ranking {
+func clientRanking(service string, top proxy.TopClients) stats.ClientRanking {
 	services := []string{service}
 
-	ranking := clients.Ranking{Estimated: top.Estimated}
+	ranking := stats.ClientRanking{Estimated: top.Estimated}
 	for name, load := range top.Loads {
-		ranking.Top = append(ranking.Top, clients.Entry{Name: name, Load: clientLoad(load), Services: services})
+		ranking.Top = append(ranking.Top, stats.ClientEntry{Name: name, ClientLoad: clientLoad(load), Services: services})
 	}
 	return ranking
 }
 
-func clientLoad(l proxy.ClientLoad) clients.Load {
-	return clients.Load{Requests: l.Requests, Refused: l.Refused, TimeMS: float64(l.Time) / float64(time.Millisecond)}
+func clientLoad(l proxy.ClientLoad) stats.ClientLoad {
+	return stats.ClientLoad{Requests: l.Requests, Refused: l.Refused, TimeMS: float64(l.Time) / float64(time.Millisecond)}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/docker/go-units"
 
 	"orch/agent/api"
+	"orch/agent/lib/backoff"
 	"orch/agent/lib/disk"
-	"orch/agent/lib/sleep"
 	"orch/agent/storage/volumecopy"
 	"orch/fsm"
 )
@@ -84,7 +84,7 @@ func (c *DiskChecker) checkRepeatedly(ctx context.Context) {
 		c.readDisk = readDiskUsage
 	}
 	c.history = loadJSON[[]diskMeasurement](c.File)
-	for wait := time.Duration(0); sleep.For(ctx, wait); wait = diskCheckInterval {
+	for wait := time.Duration(0); backoff.Sleep(ctx, wait); wait = diskCheckInterval {
 		c.set(c.check(ctx))
 		if ctx.Err() == nil { // otherwise the directory may belong to the next process
 			saveJSON(c.File, c.history)

@@ -10,7 +10,7 @@ import (
 
 	"orch/agent/cluster"
 	"orch/agent/host/handover"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
@@ -151,7 +151,7 @@ func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Durat
 
 		last = now
 		f(services, span)
-		if !sleep.For(ctx, interval) {
+		if !backoff.Sleep(ctx, interval) {
 			return nil
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/api/stats"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/fsm"
 )
@@ -54,7 +54,7 @@ func (c *MemoryChecker) Run(ctx context.Context) error {
 	c.node.resume(saved.Warnings)
 	c.set(saved.Warnings)
 
-	for sleep.For(ctx, memoryCheckInterval) {
+	for backoff.Sleep(ctx, memoryCheckInterval) {
 		hadFindings := c.hasFindings()
 		c.set(slices.Concat(c.node.check(c.Self, c.Resources()), c.check(ctx)))
 		if hadFindings || c.hasFindings() {

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"orch/agent/api"
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 )
 
 // warningList holds the result of the last check.
@@ -33,6 +33,6 @@ func loadJSON[T any](path string) (value T) {
 // saveJSON keeps what a check must remember over a restart. If that fails, the check only starts afresh.
 func saveJSON(path string, value any) {
 	if content, err := json.Marshal(value); err == nil && os.MkdirAll(filepath.Dir(path), 0o700) == nil {
-		_ = atomicfile.WriteFile(path, content)
+		_ = disk.WriteAtomically(path, content)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/client"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // Docker runs containers on a Docker Engine. The client library is frozen upstream, so only the
@@ -207,7 +207,7 @@ func (d *Docker) connect(ctx context.Context) error {
 	}
 	var err error
 	for try := range connectTries {
-		if try > 0 && !sleep.For(ctx, connectRetryDelay) {
+		if try > 0 && !backoff.Sleep(ctx, connectRetryDelay) {
 			return err
 		}
 		if err = d.Ping(ctx); err == nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/events"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // eventsRetryDelay is the wait before a broken event stream is reopened.
@@ -26,7 +26,7 @@ func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan Ev
 			since = d.streamEvents(ctx, labels, since, gap, out)
 			gap = true
 			d.recordDisconnect()
-			sleep.For(ctx, eventsRetryDelay)
+			backoff.Sleep(ctx, eventsRetryDelay)
 		}
 	}()
 	return out

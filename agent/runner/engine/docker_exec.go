@@ -10,7 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // Exec runs a command in a running container, with the container's environment and working
@@ -89,7 +89,7 @@ func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, 
 		if !i.Running {
 			return i.ExitCode, true, nil
 		}
-		if !sleep.For(ctx, execPollInterval) {
+		if !backoff.Sleep(ctx, execPollInterval) {
 			return 0, false, nil
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // A pause that freezes a command while runc is starting it deadlocks the shim of containerd 1.6.20,
@@ -66,7 +66,7 @@ func (d *Docker) awaitExecStarts(ctx context.Context, id string) error {
 		if starting, err := d.isExecStarting(ctx, id); err != nil || !starting {
 			return err
 		}
-		if !sleep.For(ctx, pauseRetryInterval) {
+		if !backoff.Sleep(ctx, pauseRetryInterval) {
 			return fmt.Errorf("wait for a command in it to start: %w", ctx.Err())
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // Pause freezes a container's process group. It succeeds if the container is already paused.
@@ -26,7 +26,7 @@ func (p *Process) Pause(ctx context.Context, id string) error {
 			p.refreshState(c)
 			return nil
 		}
-		if !sleep.For(ctx, exitPollInterval) {
+		if !backoff.Sleep(ctx, exitPollInterval) {
 			return fmt.Errorf("pause %s: %w", c.Name, context.Cause(ctx))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 )
 
 // containerRecord is the persistent state of one container, stored in its own file.
@@ -62,7 +62,7 @@ func (c *childProcess) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("encode container record: %w", err)
 	}
-	if err := atomicfile.WriteFile(c.path(dir), data); err != nil {
+	if err := disk.WriteAtomically(c.path(dir), data); err != nil {
 		return fmt.Errorf("write container record: %w", err)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/images/imagestore"
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 	"orch/agent/storage/restic"
 	"orch/fsm"
 )
@@ -267,7 +267,7 @@ func (s *Service) commit(ctx context.Context, c fsm.Command) error {
 			s.Member.Proposer.CatchUp(ctx)
 			return err
 		}
-		if !sleep.For(ctx, commitRetry) {
+		if !backoff.Sleep(ctx, commitRetry) {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/fsm"
 )
 
@@ -70,7 +70,7 @@ func (s Store) RecordSeed(path, files string) error {
 	if err := os.MkdirAll(filepath.Join(s.Dir, seedsDir), 0o700); err != nil {
 		return err
 	}
-	return atomicfile.WriteFile(filepath.Join(s.Dir, seedsDir, key), content)
+	return disk.WriteAtomically(filepath.Join(s.Dir, seedsDir, key), content)
 }
 
 // HasData reports whether a replica's volume has files other than those from its image. A

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/lib/atomicfile"
 	"orch/agent/lib/disk"
 	"orch/fsm"
 )
@@ -44,7 +43,7 @@ func (s *StandbySlot) StateDir() string { return filepath.Join(s.path, ".state")
 
 // Complete records that Dir, which must have been synced, is the copy with that ID.
 func (s *StandbySlot) Complete(id uint64) error {
-	if err := atomicfile.WriteFile(filepath.Join(s.path, standbyIDFile), strconv.AppendUint(nil, id, 10)); err != nil {
+	if err := disk.WriteAtomically(filepath.Join(s.path, standbyIDFile), strconv.AppendUint(nil, id, 10)); err != nil {
 		return err
 	}
 	return disk.SyncDir(s.path)

@@ -20,7 +20,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/lib/atomicfile"
 	"orch/agent/lib/disk"
 	"orch/fsm"
 )
@@ -222,7 +221,7 @@ func (s Store) saveMarker(key string, m marker) error {
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.WriteFile(filepath.Join(s.Dir, markersDir, key), content); err != nil {
+	if err := disk.WriteAtomically(filepath.Join(s.Dir, markersDir, key), content); err != nil {
 		return err
 	}
 	return disk.SyncDir(s.Dir)

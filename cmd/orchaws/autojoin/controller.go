@@ -17,7 +17,7 @@ import (
 	"slices"
 	"time"
 
-	"orch/agent/lib/sleep"
+	"orch/agent/lib/backoff"
 )
 
 // Orchd is the local daemon.
@@ -107,7 +107,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		if c.reconcile(ctx) {
 			wait = 0
 		}
-		if !sleep.For(ctx, wait) {
+		if !backoff.Sleep(ctx, wait) {
 			return nil
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/cli/credentials"
+	"orch/cmd/orchctl/cli"
 	"orch/fsm"
 )
 
@@ -40,13 +40,13 @@ func readConfiguration(ctx context.Context, s state, r *http.Request) ([]setting
 // listSettings returns the limits of a spec and the keys that differ from their defaults, without secrets
 // and internal keys.
 func listSettings(spec fsm.Spec) (settings []setting, err error) {
-	spec, _ = spec.MapSecrets(func(_, _, _ string) (string, error) { return credentials.Hidden, nil }) // copies Files
+	spec, _ = spec.MapSecrets(func(_, _, _ string) (string, error) { return cli.HiddenCredential, nil }) // copies Files
 	for i := range spec.Files {
-		spec.Files[i].Content, spec.Files[i].Encoding = credentials.Hidden, ""
+		spec.Files[i].Content, spec.Files[i].Encoding = cli.HiddenCredential, ""
 	}
 
 	if spec.Page != "" {
-		spec.Page = credentials.Hidden
+		spec.Page = cli.HiddenCredential
 	}
 	if spec.Hostname == spec.NameInFile() { // every Compose service gets that
 		spec.Hostname = ""
@@ -87,7 +87,7 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 // formatBundles returns the paths of the uploaded directories, without their digests.
 func formatBundles(bundles []fsm.Bundle) (lines []string) {
 	for _, b := range bundles {
-		line := "target: " + credentials.Hide(b.Target)
+		line := "target: " + cli.HideCredentials(b.Target)
 		if b.Writable {
 			line += ", writable: true"
 		}
@@ -128,11 +128,11 @@ func formatLines(n *yaml.Node) (lines []string) {
 		for _, item := range n.Content {
 			words = append(words, item.Value)
 		}
-		lines = []string{credentials.HideInCommand(words)}
+		lines = []string{cli.HideCredentialsInCommand(words)}
 	case n.Tag == "!!int" && n.Value == strconv.Itoa(fsm.Unlimited):
 		lines = []string{"unlimited"}
 	default:
-		lines = []string{credentials.Hide(n.Value)}
+		lines = []string{cli.HideCredentials(n.Value)}
 	}
 
 	return lines
@@ -145,7 +145,7 @@ func asRevisions(w http.ResponseWriter, body []byte) {
 		return
 	}
 	for _, r := range revisions {
-		credentials.HideInChanges(r.Changes)
+		cli.HideCredentialsInChanges(r.Changes)
 	}
 	writeJSON(w, http.StatusOK, revisions)
 }

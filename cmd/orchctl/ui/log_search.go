@@ -10,7 +10,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/cmd/orchctl/cli/logline"
 	"orch/fsm"
 )
 
@@ -95,7 +94,7 @@ func (f *logSearcher) run(ctx context.Context, m *monitor) (supported bool) {
 func (f *logSearcher) copyStream(ctx context.Context, s state) error {
 	resumed := f.progress.Following
 	q, each := f.progress.Resume(f.query, func(e api.LogEntry) error {
-		entry := logEntry{logline.Line{Service: e.Service, Number: e.Number, Before: e.Before, Line: e.Line}, e.Job, e.Notice != "", e.Notice}
+		entry := logEntry{cli.LogLine{Service: e.Service, Number: e.Number, Before: e.Before, Line: e.Line}, e.Job, e.Notice != "", e.Notice}
 		if !e.At.IsZero() && !(e.Untimed && f.progress.Following) {
 			entry.At = &e.At
 		}

@@ -44,7 +44,7 @@ func (c *testCluster) openLog(query string) (expect func(want ...string)) {
 		for _, text := range want {
 			var e logEntry
 			err := entries.Decode(&e)
-			if got := fmt.Sprint(e.Kind, " ", e.Line.Line, " ", err); !strings.Contains(got, text) {
+			if got := fmt.Sprint(e.Kind, " ", e.LogLine.Line, " ", err); !strings.Contains(got, text) {
 				c.t.Fatalf("entry = %q, want %q", got, text)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/cli/logline"
+	"orch/cmd/orchctl/cli"
 )
 
 const (
@@ -31,7 +31,7 @@ const (
 
 // logEntry is a line of a container's output, or a notice from orch.
 type logEntry struct {
-	logline.Line
+	cli.LogLine
 	Job    string        `json:"job,omitempty"`
 	Notice bool          `json:"notice,omitempty"`
 	Kind   api.LogNotice `json:"kind,omitempty"` // of a notice
@@ -167,12 +167,12 @@ func (f *logFollower) copyStream(ctx context.Context, s state) error {
 			f.notify(ctx, "the log was interrupted, and continues through node "+s.overview.Node)
 		}
 
-		switch line := logline.Parse(string(text)); {
+		switch line := cli.ParseLogLine(string(text)); {
 		case line.Service == "":
 			f.notify(ctx, line.Line)
 		case line.At == nil:
-			f.out.send(ctx, logEntry{Line: line})
-		case line.At.After(alreadySent[line.Number]) && f.out.send(ctx, logEntry{Line: line}):
+			f.out.send(ctx, logEntry{LogLine: line})
+		case line.At.After(alreadySent[line.Number]) && f.out.send(ctx, logEntry{LogLine: line}):
 			f.newest[line.Number] = *line.At
 		}
 	}
@@ -186,7 +186,7 @@ func (f *logFollower) notify(ctx context.Context, text string) {
 type logSink chan<- logEntry
 
 func (out logSink) notify(ctx context.Context, kind api.LogNotice, service, text string) {
-	out.send(ctx, logEntry{Line: logline.Line{Service: service, Line: text}, Notice: true, Kind: kind})
+	out.send(ctx, logEntry{LogLine: cli.LogLine{Service: service, Line: text}, Notice: true, Kind: kind})
 }
 
 func (out logSink) send(ctx context.Context, entry logEntry) (sent bool) {

@@ -8,7 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/app/deployment"
-	"orch/cmd/orchctl/cli/credentials"
+	"orch/cmd/orchctl/cli"
 	"orch/fsm"
 )
 
@@ -167,7 +167,7 @@ func (p *preview) describeProjectRollback(plan api.ProjectRollbackPlan) {
 
 func (p *preview) describeServiceRollback(plan api.RollbackPlan) {
 	p.effect("Service %s returns to revision %d.", plan.Service, plan.To)
-	credentials.HideInChanges(plan.Changes)
+	cli.HideCredentialsInChanges(plan.Changes)
 	for _, change := range plan.Changes {
 		p.Changes = append(p.Changes, serviceChange{plan.Service, change})
 	}

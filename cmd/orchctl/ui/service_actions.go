@@ -9,7 +9,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/cmd/orchctl/cli/credentials"
 )
 
 // service is a service in the overview. Its settings are zero if the node is too old to send them.
@@ -117,7 +116,7 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 		return err
 	}
 
-	credentials.HideInChanges(plan.Changes)
+	cli.HideCredentialsInChanges(plan.Changes)
 	target := "the previous good revision"
 	p.args = []string{"rollback", sv.Name}
 	if plan.To != 0 {

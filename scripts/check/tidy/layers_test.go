@@ -22,7 +22,7 @@ func checkTopLevel(t *sourceTree) (found []finding) {
 // These packages import nothing from this module. Any code may import a shared library, and any
 // test a test library.
 var (
-	sharedLibraries = []string{"agent/lib/atomicfile", "agent/lib/objects"}
+	sharedLibraries = []string{"agent/lib/disk", "agent/lib/objects"}
 	testLibraries   = []string{"scripts/testkit/memnet", "scripts/testkit/testutil"}
 )
 
@@ -42,14 +42,14 @@ func (f goFile) isTestOrFixture() bool { return f.test || slices.Contains(fixtur
 
 // lowInternal maps the internal packages that lie below the public ones to what they may import.
 var lowInternal = map[string][]string{
-	"agent/lib/backoff":     nil,
-	"agent/api/clients":     nil,
-	"agent/lib/disk":        nil,
-	"agent/control/health":  {"fsm", "agent/lib/backoff"},
-	"agent/runner/imagepin": {"fsm"},
-	"agent/api/plan":        {"fsm"},
-	"agent/api/scope":       {"fsm"},
-	"agent/lib/sleep":       nil,
+	"agent/lib/backoff":    nil,
+	"agent/api/stats":      nil,
+	"agent/lib/disk":       nil,
+	"agent/control/health": {"fsm", "agent/lib/backoff"},
+	"agent/runner":         {"fsm"},
+	"agent/api/plan":       {"fsm"},
+	"agent/api/scope":      {"fsm"},
+	"agent/lib/backoff":    nil,
 }
 
 // extraImports are the exceptions for leaf packages.

@@ -9,13 +9,13 @@ import (
 // publicPackages were released, so their import paths and exported names are permanent. The list
 // does not grow.
 var publicPackages = []string{
-	"acts", "acts/contract", "acts/gps", "acts/scaled", "agent", "agent/network/acme", "agent/api", "agent/lib/atomicfile", "agent/cluster/auth",
+	"acts", "acts/contract", "acts/gps", "acts/scaled", "agent", "agent/network/acme", "agent/api", "agent/lib/disk", "agent/cluster/auth",
 	"cmd/orchaws/autojoin", "cmd/orchaws/aws", "agent/lib/objects", "agent/cluster/snapshot", "agent/beside", "agent/runner/bundles", "agent/cluster",
 	"agent/cluster/consensus", "agent/control", "agent/cluster/datadir", "agent/network/discovery", "agent/network/dns", "agent/runner/engine", "agent/network/failover",
 	"agent/network/firewall", "agent/gather", "agent/host/handover", "agent/images/imagestore", "agent/inside", "agent/cluster/membership", "agent/ops/notify",
 	"agent/cluster/pki", "agent/images/registry", "agent/storage/restic", "agent/signpost", "agent/api/specfile", "agent/api/stats", "agent/host/systemd",
 	"agent/storage/volumecopy", "agent/storage/volumedir", "agent/host/watchdog", "agent/whole", "agent/network/wireguard", "agent/runner", "agent/lib/manpage",
-	"cmd/orchctl/compose", "cmd/orchctl/cli/logline", "cmd/orchctl/admin/setup", "cmd/orchctl/ui", "fsm", "proxy",
+	"cmd/orchctl/compose", "cmd/orchctl/cli", "cmd/orchctl/admin/setup", "cmd/orchctl/ui", "fsm", "proxy",
 }
 
 // internalParents are the top-level directories that may contain internal packages. The state

@@ -12,7 +12,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 )
 
 const (
@@ -123,7 +123,7 @@ func (l *logCopy) waitForTurn() error {
 
 // store writes the lines so far as one file.
 func (l *logCopy) store() {
-	if err := l.archive.writeFile(l.file, l.text.Bytes(), atomicfile.WriteFile); err != nil {
+	if err := l.archive.writeFile(l.file, l.text.Bytes(), disk.WriteAtomically); err != nil {
 		l.archive.recordMissing(l.file.Service, l.file.Last)
 	}
 	l.text.Reset()

@@ -16,7 +16,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 )
 
 // serviceFile holds the Service of a directory.
@@ -53,7 +53,7 @@ func (a *Archive) saveService(dir string) error {
 	}
 	content, err := json.Marshal(sv)
 	if err = cmp.Or(err, os.MkdirAll(filepath.Join(a.cfg.Dir, dir), 0o700)); err == nil {
-		err = atomicfile.WriteFile(filepath.Join(a.cfg.Dir, dir, serviceFile), content)
+		err = disk.WriteAtomically(filepath.Join(a.cfg.Dir, dir, serviceFile), content)
 	}
 	if err == nil {
 		a.saved[dir] = sv

@@ -17,7 +17,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/pki"
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/connection"
 	"orch/fsm"
@@ -120,7 +120,7 @@ func (a Commands) grant(cmd *cobra.Command, name string, o grantOptions) error {
 			_, err := a.Stdout.Write(append(content, '\n'))
 			return err
 		}
-		if err := atomicfile.WriteFile(out, append(content, '\n')); err != nil {
+		if err := disk.WriteAtomically(out, append(content, '\n')); err != nil {
 			return fmt.Errorf("--out %q: %w", out, err)
 		}
 

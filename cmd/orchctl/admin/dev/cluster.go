@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/cluster/pki"
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
 )
 
@@ -68,7 +68,7 @@ func (d *devCluster) readSetting(file string) string {
 }
 
 func (d *devCluster) writeSetting(file, value string) error {
-	return atomicfile.WriteFile(filepath.Join(d.dir, file), []byte(value+"\n"))
+	return disk.WriteAtomically(filepath.Join(d.dir, file), []byte(value+"\n"))
 }
 
 // lockDir locks the cluster's directory against concurrent commands and loads its settings. It

@@ -16,7 +16,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/cmd/orchctl/cli/logline"
 	"orch/cmd/orchctl/cli/selection"
 )
 
@@ -65,7 +64,7 @@ func (a invocation) showCurrentLogs(cmd *cobra.Command, c *api.Client, search ap
 
 func (a invocation) printLogLine(line []byte) error {
 	if a.Output == "json" {
-		return a.PrintJSONLine(logline.Parse(string(line)))
+		return a.PrintJSONLine(cli.ParseLogLine(string(line)))
 	}
 	_, err := fmt.Fprintf(a.Stdout, "%s\n", line)
 	return err

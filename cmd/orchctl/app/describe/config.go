@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/cli/credentials"
+	"orch/cmd/orchctl/cli"
 	"orch/fsm"
 )
 
@@ -48,17 +48,17 @@ func ConfigOf(s fsm.Spec) map[string][]string {
 	}
 
 	for i, value := range config["env"] {
-		config["env"][i] = credentials.Hide(value)
+		config["env"][i] = cli.HideCredentials(value)
 	}
 
-	add("command", credentials.HideInCommand(slices.Concat(s.Entrypoint, s.Command)))
-	add("before", credentials.HideInCommand(s.Before))
+	add("command", cli.HideCredentialsInCommand(slices.Concat(s.Entrypoint, s.Command)))
+	add("before", cli.HideCredentialsInCommand(s.Before))
 
 	check := s.Health.Command
 	if s.HealthType() == fsm.HealthHTTP {
 		check = []string{s.Health.Path}
 	}
-	add("health", credentials.HideInCommand(append([]string{s.HealthType()}, check...)))
+	add("health", cli.HideCredentialsInCommand(append([]string{s.HealthType()}, check...)))
 
 	for _, v := range s.Volumes {
 		add("volumes", v.Name+":"+v.Target)

@@ -15,7 +15,6 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
-	"orch/cmd/orchctl/cli/logline"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
 )
@@ -257,7 +256,7 @@ func (a invocation) printRunOutput(
 	out := a.Stdout
 	if q.Times {
 		out = &cli.LineWriter{Each: func(line []byte) error {
-			at, text := logline.CutTimestamp(string(line))
+			at, text := cli.CutTimestamp(string(line))
 			return a.PrintJSONLine(jobLogLine{at, run.ID, text})
 		}}
 	} else {

@@ -12,8 +12,8 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/app/describe"
+	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/connection"
-	"orch/cmd/orchctl/cli/credentials"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
 )
@@ -67,7 +67,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	}
 
 	for _, r := range d.Revisions {
-		credentials.HideInChanges(r.Changes)
+		cli.HideCredentialsInChanges(r.Changes)
 	}
 
 	if user == nil || user.Role != fsm.RoleRead { // the refusal would be in the audit log

@@ -69,7 +69,7 @@ func writeClients(w io.Writer, r api.ClientReport, q api.ClientQuery) {
 	if r.Requests == 0 {
 		cli.Fprintf(w, "no requests came %s in the last 5 minutes\n", subject)
 	} else {
-		table := clientTable{w: w, total: r.Load, hasServices: q.Service == ""}
+		table := clientTable{w: w, total: r.ClientLoad, hasServices: q.Service == ""}
 		table.write(r.Agents, "USER AGENT", "(none)")
 		table.write(r.Networks, "NETWORK", "(unknown)")
 		cli.Fprintf(w, "%s came %s in the last 5 minutes\n", cli.Plural(int(r.Requests), "request"), subject)
@@ -101,7 +101,7 @@ func (t clientTable) write(ranking api.ClientRanking, title, unnamed string) {
 
 	others := t.total
 	for _, e := range ranking.Top[:min(len(ranking.Top), maxClientRows)] {
-		t.writeRow(e.Load, e.Services, cmp.Or(e.Name, unnamed))
+		t.writeRow(e.ClientLoad, e.Services, cmp.Or(e.Name, unnamed))
 
 		others.Requests -= e.Requests
 		others.Refused -= e.Refused

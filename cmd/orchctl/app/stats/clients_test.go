@@ -10,7 +10,7 @@ import (
 )
 
 func clientEntry(name string, requests uint64, timeMS float64, services ...string) api.ClientEntry {
-	return api.ClientEntry{Name: name, Load: api.ClientLoad{Requests: requests, TimeMS: timeMS}, Services: services}
+	return api.ClientEntry{Name: name, ClientLoad: api.ClientLoad{Requests: requests, TimeMS: timeMS}, Services: services}
 }
 
 func TestClientsTables(t *testing.T) {
@@ -19,7 +19,7 @@ func TestClientsTables(t *testing.T) {
 	crawler.Refused = 300
 	report := api.ClientReport{
 		ClientCounts: api.ClientCounts{
-			Load: api.ClientLoad{Requests: 1000, Refused: 300, TimeMS: 500},
+			ClientLoad: api.ClientLoad{Requests: 1000, Refused: 300, TimeMS: 500},
 			Agents: api.ClientRanking{Top: []api.ClientEntry{
 				crawler, clientEntry("", 150, 25, "a"), clientEntry("a\x1b[2J\u009b\a\n\tb", 50, 25, "a"),
 			}},

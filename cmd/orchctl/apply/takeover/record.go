@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
 )
 
@@ -97,5 +97,5 @@ func (r record) write(path string) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.WriteFile(path, content)
+	return disk.WriteAtomically(path, content)
 }

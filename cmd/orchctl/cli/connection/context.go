@@ -14,7 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/pki"
-	"orch/agent/lib/atomicfile"
+	"orch/agent/lib/disk"
 )
 
 // contextsDir returns the directory that stores the contexts, each in a file of mode 0600.
@@ -98,7 +98,7 @@ func SetCurrentContext(name string) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.WriteFile(filepath.Join(dir, CurrentFile), []byte(name+"\n"))
+	return disk.WriteAtomically(filepath.Join(dir, CurrentFile), []byte(name+"\n"))
 }
 
 // RemoveContext deletes a context. If it was the current one, none is.
@@ -138,7 +138,7 @@ func (b *Bundle) store() error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.WriteFile(filepath.Join(dir, b.Context+".json"), content)
+	return disk.WriteAtomically(filepath.Join(dir, b.Context+".json"), content)
 }
 
 // StoreRenewedCertificate stores the certificate that the new CA issued for this context.

@@ -1,4 +1,4 @@
-package atomicfile
+package disk
 
 import (
 	"os"
@@ -12,7 +12,7 @@ func TestWriteFileReplacesAtomically(t *testing.T) {
 	if err := os.WriteFile(path, []byte("the old content is longer"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := WriteFile(path, []byte("new")); err != nil {
+	if err := WriteAtomically(path, []byte("new")); err != nil {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "new" {
@@ -25,7 +25,7 @@ func TestWriteFileReplacesAtomically(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{filepath.Join(dir, "directory"), filepath.Join(dir, "none", "file")} {
-		if err := WriteFile(path, nil); err == nil {
+		if err := WriteAtomically(path, nil); err == nil {
 			t.Errorf("writing %s succeeded, want an error", path)
 		}
 	}

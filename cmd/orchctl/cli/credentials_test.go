@@ -1,4 +1,4 @@
-package credentials
+package cli
 
 import "testing"
 
@@ -21,7 +21,7 @@ func TestHideCredentials(t *testing.T) {
 		if want == "" {
 			want = text
 		}
-		if got := Hide(text); got != want {
+		if got := HideCredentials(text); got != want {
 			t.Errorf("Hide(%q) = %q, want %q", text, got, want)
 		}
 	}

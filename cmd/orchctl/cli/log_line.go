@@ -1,5 +1,4 @@
-// Package logline parses the lines of a node's log stream. It accepts any text.
-package logline
+package cli
 
 import (
 	"strconv"
@@ -7,8 +6,8 @@ import (
 	"time"
 )
 
-// Line is a line of output as JSON.
-type Line struct {
+// LogLine is a line of output as JSON.
+type LogLine struct {
 	At      *time.Time `json:"at,omitempty"`
 	Service string     `json:"service,omitempty"`
 	Number  int        `json:"number,omitempty"`
@@ -16,17 +15,17 @@ type Line struct {
 	Line    string     `json:"line"`
 }
 
-// Parse parses "acts/3 | TIME line". The time is optional, because the process engine
+// ParseLogLine parses "acts/3 | TIME line". The time is optional, because the process engine
 // records none.
-func Parse(s string) Line {
+func ParseLogLine(s string) LogLine {
 	from, text, ok := strings.Cut(s, " | ")
 	service, number, hasNumber := strings.Cut(from, "/")
 	n, err := strconv.Atoi(number)
 	namesContainer := hasNumber && (err == nil || number == "before")
 	if !ok || !namesContainer {
-		return Line{Line: s} // a message from the node itself
+		return LogLine{Line: s} // a message from the node itself
 	}
-	l := Line{Service: service, Number: n, Before: number == "before", Line: text}
+	l := LogLine{Service: service, Number: n, Before: number == "before", Line: text}
 	if at, rest := CutTimestamp(text); !at.IsZero() {
 		l.At, l.Line = &at, rest
 	}

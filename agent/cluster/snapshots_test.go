@@ -1,4 +1,4 @@
-package snapshots
+package cluster
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/cluster"
 	"orch/agent/cluster/consensus"
 	"orch/fsm"
 	"orch/scripts/testkit/fixture"
@@ -34,7 +33,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := fixture.OpenDir(t, filepath.Join(t.TempDir(), "data"))
-	n, err := cluster.Load(t.Context(), dir, cluster.Config{NodeID: "n1", Logger: slog.New(slog.DiscardHandler)})
+	n, err := Load(t.Context(), dir, Config{NodeID: "n1", Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +52,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	if err := n.Views.Raft.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
-	s := backupSource{&Service{Views: n.Views, Peers: n.Peers}}
+	s := scheduleSource{&Snapshots{Views: n.Views, Peers: n.Peers}}
 	testutil.WaitFor(t, "the node is the leader", s.Leads)
 	if err := n.Views.Raft.Barrier(ctx); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,4 @@
-// Package previews reports the use of previews on this node, which keeps them awake or wakes them. It
-// proposes at most one report in each interval for a preview that is awake, and one at once for one that sleeps.
-package previews
+package routing
 
 import (
 	"context"
@@ -23,8 +21,8 @@ const (
 	wakeTimeout = 5 * time.Minute
 )
 
-// Config is what a Reporter needs.
-type Config struct {
+// PreviewConfig is what a Reporter needs.
+type PreviewConfig struct {
 	Node      string
 	View      func() *fsm.State
 	Subscribe func() (<-chan struct{}, func())
@@ -32,16 +30,16 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// Reporter counts the uses of previews, and reports them.
-type Reporter struct {
-	cfg  Config
+// PreviewReporter counts the uses of previews, and reports them.
+type PreviewReporter struct {
+	cfg  PreviewConfig
 	kick chan struct{}
 
 	mu     sync.Mutex
-	usages map[string]*usage // by project
+	usages map[string]*previewUsage // by project
 }
 
-type usage struct {
+type previewUsage struct {
 	open    int  // uses that have not ended
 	pending bool // there has been a use since the last report
 
@@ -50,19 +48,19 @@ type usage struct {
 	wokenFrom int64     // LastUsed of the sleep that has been answered, which the view may still show
 }
 
-// New returns a Reporter, which reports nothing before Run.
-func New(cfg Config) *Reporter {
-	return &Reporter{cfg: cfg, kick: make(chan struct{}, 1), usages: map[string]*usage{}}
+// NewPreviewReporter returns a Reporter, which reports nothing before Run.
+func NewPreviewReporter(cfg PreviewConfig) *PreviewReporter {
+	return &PreviewReporter{cfg: cfg, kick: make(chan struct{}, 1), usages: map[string]*previewUsage{}}
 }
 
 // Use counts a preview as used until end is called. It does not block.
-func (r *Reporter) Use(project string) (end func()) {
+func (r *PreviewReporter) Use(project string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	u := r.usages[project]
 	if u == nil {
-		u = &usage{}
+		u = &previewUsage{}
 		r.usages[project] = u
 	}
 
@@ -82,7 +80,7 @@ func (r *Reporter) Use(project string) (end func()) {
 }
 
 // Run reports uses until ctx is done.
-func (r *Reporter) Run(ctx context.Context) error {
+func (r *PreviewReporter) Run(ctx context.Context) error {
 	changed, unsubscribe := r.cfg.Subscribe()
 	defer unsubscribe()
 
@@ -106,7 +104,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 }
 
 // report proposes the reports that are due, and returns the time until the next.
-func (r *Reporter) report(ctx context.Context) (wait time.Duration, err error) {
+func (r *PreviewReporter) report(ctx context.Context) (wait time.Duration, err error) {
 	for {
 		p, u, wait := r.takeDue(r.cfg.View())
 		if u == nil {
@@ -130,7 +128,7 @@ func (r *Reporter) report(ctx context.Context) (wait time.Duration, err error) {
 }
 
 // takeDue returns a preview whose use must be reported now, or else the time until there may be one.
-func (r *Reporter) takeDue(v *fsm.State) (_ fsm.Project, _ *usage, wait time.Duration) {
+func (r *PreviewReporter) takeDue(v *fsm.State) (_ fsm.Project, _ *previewUsage, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -157,7 +155,7 @@ func (r *Reporter) takeDue(v *fsm.State) (_ fsm.Project, _ *usage, wait time.Dur
 
 // Wake counts the preview of a service as used until end is called, and waits until it is up. It does
 // nothing for other services.
-func (r *Reporter) Wake(ctx context.Context, service string) (end func(), err error) {
+func (r *PreviewReporter) Wake(ctx context.Context, service string) (end func(), err error) {
 	sv, _ := r.cfg.View().Service(service)
 	project := sv.Spec.Project
 	if !r.cfg.View().IsPreview(project) {

@@ -1,6 +1,4 @@
-// Package atomicfile writes files atomically and durably, even across a power failure. It imports no
-// other package of this project, so any package may use it.
-package atomicfile
+package disk
 
 import (
 	"errors"
@@ -9,10 +7,10 @@ import (
 	"syscall"
 )
 
-// WriteFile atomically replaces the file at path. When it returns nil, the new content is durable.
+// WriteAtomically atomically replaces the file at path. When it returns nil, the new content is durable.
 // The file is never readable by other users. An interrupted process leaves a file .NAME-*.tmp in
 // the same directory.
-func WriteFile(path string, content []byte) error {
+func WriteAtomically(path string, content []byte) error {
 	dir, name := filepath.Dir(path), filepath.Base(path)
 	f, err := os.CreateTemp(dir, "."+name+"-*.tmp") // creates the file with mode 0600
 	if err != nil {

@@ -1,6 +1,4 @@
-// Package snapshots writes the cluster's state as a snapshot file, on request and on a schedule.
-// Backups of volumes are in package storage.
-package snapshots
+package cluster
 
 import (
 	"bytes"
@@ -9,23 +7,22 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/cluster"
 	"orch/agent/cluster/datadir"
 	"orch/agent/cluster/snapshot"
 	"orch/fsm"
 )
 
-// Service writes the whole state as a snapshot file.
-type Service struct {
+// Snapshots writes the whole state as a snapshot file.
+type Snapshots struct {
 	Version  string // of this binary
 	Identity *datadir.IdentityStore
-	Views    *cluster.Views
-	Peers    *cluster.Peers
+	Views    *Views
+	Peers    *Peers
 }
 
 // Archive returns the current state as a snapshot file. With stale set it returns this node's copy
 // without catching up with the leader.
-func (s *Service) Archive(ctx context.Context, stale bool) ([]byte, error) {
+func (s *Snapshots) Archive(ctx context.Context, stale bool) ([]byte, error) {
 	if s.Identity.ClusterID() == "" {
 		return nil, api.ErrNotMember
 	}
@@ -44,12 +41,12 @@ func (s *Service) Archive(ctx context.Context, stale bool) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// backupSource adapts this node to the snapshot schedule.
-type backupSource struct{ *Service }
+// scheduleSource adapts this node to the snapshot schedule.
+type scheduleSource struct{ *Snapshots }
 
-func (s backupSource) Leads() bool { return s.Views.IsLeader() }
+func (s scheduleSource) Leads() bool { return s.Views.IsLeader() }
 
-func (s backupSource) View(ctx context.Context) (*fsm.State, error) {
+func (s scheduleSource) View(ctx context.Context) (*fsm.State, error) {
 	if err := s.Peers.WaitCaughtUp(ctx); err != nil {
 		return nil, err
 	}
@@ -57,10 +54,10 @@ func (s backupSource) View(ctx context.Context) (*fsm.State, error) {
 }
 
 // NewSchedule returns nil if c has no destination.
-func (s *Service) NewSchedule(c snapshot.Config) *snapshot.Schedule {
+func (s *Snapshots) NewSchedule(c snapshot.Config) *snapshot.Schedule {
 	if c.To == "" {
 		return nil
 	}
 	c.Node, c.Version = s.Views.Self, s.Version
-	return snapshot.NewSchedule(c, backupSource{s})
+	return snapshot.NewSchedule(c, scheduleSource{s})
 }

@@ -1,4 +1,4 @@
-package clients
+package stats
 
 import (
 	"fmt"
@@ -7,14 +7,14 @@ import (
 	"testing"
 )
 
-func entry(name, service string, requests uint64, timeMS float64) Entry {
-	return Entry{Name: name, Load: Load{Requests: requests, TimeMS: timeMS}, Services: []string{service}}
+func entry(name, service string, requests uint64, timeMS float64) ClientEntry {
+	return ClientEntry{Name: name, ClientLoad: ClientLoad{Requests: requests, TimeMS: timeMS}, Services: []string{service}}
 }
 
 // reportOf lists the entries as agents and as networks.
-func reportOf(entries ...Entry) (r Report) {
+func reportOf(entries ...ClientEntry) (r ClientReport) {
 	for _, e := range entries {
-		r.add(e.Load)
+		r.add(e.ClientLoad)
 	}
 	r.Agents.Top, r.Networks.Top = entries, entries
 	return r
@@ -24,7 +24,7 @@ func TestMergeRanksByRequestsAndTime(t *testing.T) {
 	estimated := reportOf(entry("crawler", "shop", 30, 100), entry("exporter", "shop", 5, 700))
 	estimated.Networks.Estimated = true
 
-	sum := Merge([]Report{
+	sum := MergeClients([]ClientReport{
 		reportOf(entry("browser", "shop", 25, 100), entry("crawler", "shop", 20, 50)),
 		reportOf(entry("crawler", "blog", 20, 50)),
 		estimated,
@@ -45,7 +45,7 @@ func TestMergeRanksByRequestsAndTime(t *testing.T) {
 
 func TestCutReportOfANodeIsAnEstimate(t *testing.T) {
 	for count, want := range map[int]bool{NodeLimit: false, NodeLimit + 1: true} {
-		cut := reportOf(slices.Repeat([]Entry{entry("a", "web", 1, 1)}, count)...).CutForMerge()
+		cut := reportOf(slices.Repeat([]ClientEntry{entry("a", "web", 1, 1)}, count)...).CutForMerge()
 
 		if len(cut.Agents.Top) != NodeLimit || cut.Agents.Estimated != want || cut.Networks.Estimated != want {
 			t.Errorf("%d clients: %d are left, estimated: %t; want %d, %t",
@@ -56,14 +56,14 @@ func TestCutReportOfANodeIsAnEstimate(t *testing.T) {
 
 func TestBehindProxy(t *testing.T) {
 	spread := reportOf(entry("192.0.2.0/24", "web", 60, 1), entry("203.0.113.0/24", "web", 40, 1))
-	forwarded := func(count uint64) Report {
+	forwarded := func(count uint64) ClientReport {
 		r := spread
 		r.ViaUntrustedProxy = count
 		return r
 	}
 
 	for name, c := range map[string]struct {
-		report Report
+		report ClientReport
 		want   string
 	}{
 		"several networks":   {spread, ""},
@@ -73,7 +73,7 @@ func TestBehindProxy(t *testing.T) {
 		"a CDN's many nodes": {forwarded(99), "99% of the requests have an X-Forwarded-For that is not trusted"},
 		"one load balancer":  {reportOf(entry("10.0.0.0/24", "web", 100, 1)), "100% of the requests come from 10.0.0.0/24"},
 	} {
-		advice, looksSo := Merge([]Report{c.report}).BehindProxy()
+		advice, looksSo := MergeClients([]ClientReport{c.report}).BehindProxy()
 		if looksSo != (c.want != "") || !strings.Contains(advice, c.want) {
 			t.Errorf("%s: advice = %q, %t; want %q", name, advice, looksSo, c.want)
 		}

@@ -1,6 +1,4 @@
-// Package clients adds up who has sent requests lately, over minutes, services and nodes. It is pure. The proxy does
-// the counting, and nothing of it is stored.
-package clients
+package stats
 
 import (
 	"cmp"
@@ -18,8 +16,8 @@ const (
 	minProxyRequests = 10
 )
 
-// Load is what some clients have sent.
-type Load struct {
+// ClientLoad is what some clients have sent.
+type ClientLoad struct {
 	Requests uint64 `json:"requests"`
 	// Refused counts the requests that an access rule has refused.
 	Refused uint64 `json:"refused"`
@@ -27,55 +25,55 @@ type Load struct {
 	TimeMS float64 `json:"time_ms"`
 }
 
-func (l *Load) add(other Load) {
+func (l *ClientLoad) add(other ClientLoad) {
 	l.Requests += other.Requests
 	l.Refused += other.Refused
 	l.TimeMS += other.TimeMS
 }
 
-// Entry is a user agent or a network.
-type Entry struct {
+// ClientEntry is a user agent or a network.
+type ClientEntry struct {
 	Name string `json:"name"` // empty if it is unknown
-	Load
+	ClientLoad
 	// The shares are of the report's load, from 0 to 1.
 	RequestShare float64  `json:"request_share"`
 	TimeShare    float64  `json:"time_share"`
 	Services     []string `json:"services"`
 }
 
-// Ranking has the clients with the largest sum of their two shares first.
-type Ranking struct {
-	Top []Entry `json:"top"`
+// ClientRanking has the clients with the largest sum of their two shares first.
+type ClientRanking struct {
+	Top []ClientEntry `json:"top"`
 	// Estimated means that there were too many clients to count them all. Each figure is then a lower bound.
 	Estimated bool `json:"estimated"`
 }
 
-// Report says who has sent the requests of some services. Its own Load is exact.
-type Report struct {
-	Load
+// ClientReport says who has sent the requests of some services. Its own Load is exact.
+type ClientReport struct {
+	ClientLoad
 	// ViaUntrustedProxy counts the requests whose X-Forwarded-For was ignored.
-	ViaUntrustedProxy uint64  `json:"via_untrusted_proxy"`
-	Agents            Ranking `json:"agents"`
-	Networks          Ranking `json:"networks"`
+	ViaUntrustedProxy uint64        `json:"via_untrusted_proxy"`
+	Agents            ClientRanking `json:"agents"`
+	Networks          ClientRanking `json:"networks"`
 }
 
-// Merge returns the sum of reports.
-func Merge(reports []Report) (sum Report) {
-	var agents, networks []Ranking
+// MergeClients returns the sum of reports.
+func MergeClients(reports []ClientReport) (sum ClientReport) {
+	var agents, networks []ClientRanking
 	for _, r := range reports {
-		sum.add(r.Load)
+		sum.add(r.ClientLoad)
 		sum.ViaUntrustedProxy += r.ViaUntrustedProxy
 		agents = append(agents, r.Agents)
 		networks = append(networks, r.Networks)
 	}
 
-	sum.Agents = mergeRankings(agents, sum.Load)
-	sum.Networks = mergeRankings(networks, sum.Load)
+	sum.Agents = mergeRankings(agents, sum.ClientLoad)
+	sum.Networks = mergeRankings(networks, sum.ClientLoad)
 	return sum
 }
 
-func mergeRankings(rankings []Ranking, total Load) Ranking {
-	merged := Ranking{Top: []Entry{}}
+func mergeRankings(rankings []ClientRanking, total ClientLoad) ClientRanking {
+	merged := ClientRanking{Top: []ClientEntry{}}
 	positions := map[string]int{}
 	for _, ranking := range rankings {
 		merged.Estimated = merged.Estimated || ranking.Estimated
@@ -85,10 +83,10 @@ func mergeRankings(rankings []Ranking, total Load) Ranking {
 			if !isKnown {
 				i = len(merged.Top)
 				positions[entry.Name] = i
-				merged.Top = append(merged.Top, Entry{Name: entry.Name})
+				merged.Top = append(merged.Top, ClientEntry{Name: entry.Name})
 			}
 
-			merged.Top[i].add(entry.Load)
+			merged.Top[i].add(entry.ClientLoad)
 			merged.Top[i].Services = append(merged.Top[i].Services, entry.Services...)
 		}
 	}
@@ -101,7 +99,7 @@ func mergeRankings(rankings []Ranking, total Load) Ranking {
 		entry.Services = slices.Compact(entry.Services)
 	}
 
-	slices.SortFunc(merged.Top, func(a, b Entry) int {
+	slices.SortFunc(merged.Top, func(a, b ClientEntry) int {
 		return cmp.Or(cmp.Compare(b.RequestShare+b.TimeShare, a.RequestShare+a.TimeShare), cmp.Compare(a.Name, b.Name))
 	})
 	return merged
@@ -115,14 +113,14 @@ func share(part, whole float64) float64 {
 }
 
 // CutForMerge shortens a node's report. Other nodes may list what it leaves out, so their sum is then an estimate.
-func (r Report) CutForMerge() Report {
+func (r ClientReport) CutForMerge() ClientReport {
 	r.Agents.Estimated = r.Agents.Estimated || len(r.Agents.Top) > NodeLimit
 	r.Networks.Estimated = r.Networks.Estimated || len(r.Networks.Top) > NodeLimit
 	return r.Cut(NodeLimit)
 }
 
 // Cut keeps the first agents and networks.
-func (r Report) Cut(limit int) Report {
+func (r ClientReport) Cut(limit int) ClientReport {
 	r.Agents.Top = r.Agents.Top[:min(len(r.Agents.Top), limit)]
 	r.Networks.Top = r.Networks.Top[:min(len(r.Networks.Top), limit)]
 	return r
@@ -130,7 +128,7 @@ func (r Report) Cut(limit int) Report {
 
 // BehindProxy reports whether all clients look like one proxy, and says what to do. One client's flood looks the
 // same, and anybody can send the header, so the advice has a condition.
-func (r Report) BehindProxy() (advice string, looksSo bool) {
+func (r ClientReport) BehindProxy() (advice string, looksSo bool) {
 	if r.Requests < minProxyRequests {
 		return "", false
 	}

@@ -1,5 +1,4 @@
-// Package credentials hides what looks like a credential in settings that are not declared as secrets.
-package credentials
+package cli
 
 import (
 	"regexp"
@@ -10,8 +9,8 @@ import (
 	"orch/agent/api"
 )
 
-// Hidden replaces a value that is not shown.
-const Hidden = "(hidden)"
+// HiddenCredential replaces a value that is not shown.
+const HiddenCredential = "(hidden)"
 
 var (
 	// userInfoRE matches the credentials in a URL, and in user:password@tcp(host).
@@ -25,32 +24,32 @@ var (
 
 const credentialWords = `(?:pass|pwd|secret|token|key|auth|credential|signature|\bsig)`
 
-// Hide removes what looks like a credential from a command or a URL.
-func Hide(text string) string {
-	return credentialRE.ReplaceAllString(userInfoRE.ReplaceAllString(text, "${1}"+Hidden+"${2}${3}"), "${1} "+Hidden)
+// HideCredentials removes what looks like a credential from a command or a URL.
+func HideCredentials(text string) string {
+	return credentialRE.ReplaceAllString(userInfoRE.ReplaceAllString(text, "${1}"+HiddenCredential+"${2}${3}"), "${1} "+HiddenCredential)
 }
 
-// HideInCommand returns a command as one line, with quotes around arguments that need them.
-func HideInCommand(args []string) string {
+// HideCredentialsInCommand returns a command as one line, with quotes around arguments that need them.
+func HideCredentialsInCommand(args []string) string {
 	words := slices.Clone(args)
 	for i, word := range words {
 		if word == "" || strings.ContainsAny(word, " \n") {
 			words[i] = strconv.Quote(word)
 		}
 	}
-	return Hide(strings.Join(words, " "))
+	return HideCredentials(strings.Join(words, " "))
 }
 
-// HideInChanges applies the same rules to the differences between two revisions. It only keeps
+// HideCredentialsInChanges applies the same rules to the differences between two revisions. It only keeps
 // credentials off the screen of a user who may read specs: for other roles, the nodes hide the values.
-func HideInChanges(changes []api.Change) {
+func HideCredentialsInChanges(changes []api.Change) {
 	for i, c := range changes {
 		key, _, _ := strings.Cut(c.Key, ".")
 		for _, value := range []*string{&changes[i].From, &changes[i].To} {
 			if *value != "" && (key == "labels" || key == "headers" || key == "page") {
-				*value = Hidden
+				*value = HiddenCredential
 			}
-			*value = Hide(*value)
+			*value = HideCredentials(*value)
 		}
 	}
 }

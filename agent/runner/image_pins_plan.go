@@ -1,7 +1,4 @@
-// Package imagepin decides which images a node protects from 'docker image prune -a' while a stop-first service has
-// no container that uses them. A pin is a container that is created and never started. The package does no I/O, so
-// that the worker and the model of the control plane follow the same rule.
-package imagepin
+package runner
 
 import (
 	"slices"
@@ -9,9 +6,9 @@ import (
 	"orch/fsm"
 )
 
-// ToCreate returns a revision for each image that a row's node pins before it stops the row's container.
+// PinsToCreate returns a revision for each image that a row's node pins before it stops the row's container.
 // A crash gets no pin, because that would delay it, and the exited container keeps its image in use.
-func ToCreate(v *fsm.State, row fsm.Container) []fsm.Revision {
+func PinsToCreate(v *fsm.State, row fsm.Container) []fsm.Revision {
 	sv, _ := v.Service(row.Service)
 	awaitsUpdate := sv.Newest().Outcome == fsm.Rolling && row.Build != sv.Newest().Build
 	restartsAfterStop := row.NextNode != "" || row.Paused
@@ -19,15 +16,15 @@ func ToCreate(v *fsm.State, row fsm.Container) []fsm.Revision {
 		return nil
 	}
 
-	return slices.DeleteFunc(ToKeep(v, row.Service), func(r fsm.Revision) bool {
+	return slices.DeleteFunc(PinsToKeep(v, row.Service), func(r fsm.Revision) bool {
 		image, _ := v.Image(r.ImageKey())
 		return !image.On(row.Node).Has
 	})
 }
 
-// ToKeep returns a revision for each image whose pins stay: what a service runs, is updated to, or would be rolled
+// PinsToKeep returns a revision for each image whose pins stay: what a service runs, is updated to, or would be rolled
 // back to. It returns none once the rollout has ended and all containers run again, on whichever node.
-func ToKeep(v *fsm.State, service string) (revisions []fsm.Revision) {
+func PinsToKeep(v *fsm.State, service string) (revisions []fsm.Revision) {
 	sv, exists := v.Service(service)
 	if !exists || !staysRunning(sv) || !v.ServiceStopsFirst(sv) {
 		return nil

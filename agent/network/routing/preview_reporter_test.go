@@ -1,4 +1,4 @@
-package previews
+package routing
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 
 const project, service = "shop-a", "shop-a-web"
 
-// cluster is a real state machine whose leader can be lost, and whose log reaches the node late.
-type cluster struct {
-	*Reporter
+// previewCluster is a real state machine whose leader can be lost, and whose log reaches the node late.
+type previewCluster struct {
+	*PreviewReporter
 	t     *testing.T
 	store *fsm.Store
 
@@ -26,20 +26,20 @@ type cluster struct {
 	uses       int
 }
 
-func startCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, store: fsm.NewStore()}
+func startPreviewCluster(t *testing.T) *previewCluster {
+	c := &previewCluster{t: t, store: fsm.NewStore()}
 	spec := fsm.Spec{Name: service, Project: project, Private: true, Scale: fsm.Scale{Max: 1}, Resources: fsm.Resources{MemoryMiB: 64},
 		Separated: fsm.Separated{Services: map[string]string{"web": service}}}.WithDefaults()
 	c.commit(fsm.InitCluster{ClusterID: "c", Level: fsm.ProjectLevel}, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "10.0.0.1:7481", APIAddr: "10.0.0.1:7480"}},
 		fsm.PutProject{Name: "shop", Isolated: true, Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "preview.example"}}},
 		fsm.PutPreview{Parent: "shop", Name: "a", Expires: 1e15}, fsm.PutService{Spec: spec}, fsm.EndRollout{Service: service, Revision: 1, Outcome: fsm.Good})
-	c.Reporter = New(Config{Node: "n1", View: c.store.View, Subscribe: c.store.Subscribe, Propose: c.propose, Logger: slog.New(slog.DiscardHandler)})
+	c.PreviewReporter = NewPreviewReporter(PreviewConfig{Node: "n1", View: c.store.View, Subscribe: c.store.Subscribe, Propose: c.propose, Logger: slog.New(slog.DiscardHandler)})
 	go c.Run(t.Context())
 	time.Sleep(time.Second)
 	return c
 }
 
-func (c *cluster) commit(commands ...fsm.Command) {
+func (c *previewCluster) commit(commands ...fsm.Command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, command := range commands {
@@ -53,7 +53,7 @@ func (c *cluster) commit(commands ...fsm.Command) {
 	}
 }
 
-func (c *cluster) propose(_ context.Context, command fsm.Command) (any, error) {
+func (c *previewCluster) propose(_ context.Context, command fsm.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.leaderless {
@@ -64,18 +64,18 @@ func (c *cluster) propose(_ context.Context, command fsm.Command) (any, error) {
 	return nil, nil
 }
 
-func (c *cluster) setLeaderless(lost bool) {
+func (c *previewCluster) setLeaderless(lost bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaderless = lost
 }
 
-func (c *cluster) sleep() {
+func (c *previewCluster) sleep() {
 	p, _ := c.store.View().Project(project)
 	c.commit(fsm.SleepPreview{Project: project, LastUsed: p.Preview.Sleep.LastUsed})
 }
 
-func (c *cluster) after(d time.Duration, wantUses int, wantAsleep bool) {
+func (c *previewCluster) after(d time.Duration, wantUses int, wantAsleep bool) {
 	c.t.Helper()
 	time.Sleep(d)
 	c.mu.Lock()
@@ -87,7 +87,7 @@ func (c *cluster) after(d time.Duration, wantUses int, wantAsleep bool) {
 
 func TestManyRequestsWakeWithOneReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+		c := startPreviewCluster(t)
 		c.sleep()
 		for range 50 {
 			defer c.Use(project)()
@@ -99,7 +99,7 @@ func TestManyRequestsWakeWithOneReport(t *testing.T) {
 
 func TestLongUseIsReportedAtABoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+		c := startPreviewCluster(t)
 		end := c.Use(project)
 		c.after(61*time.Second, 4, false)
 		end()
@@ -111,7 +111,7 @@ func TestLongUseIsReportedAtABoundedRate(t *testing.T) {
 
 func TestUseWhileFallingAsleepWakesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+		c := startPreviewCluster(t)
 		defer c.Use(project)()
 		c.after(time.Second, 1, false)
 		c.sleep()
@@ -121,7 +121,7 @@ func TestUseWhileFallingAsleepWakesAtOnce(t *testing.T) {
 
 func TestReportOutlastsAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+		c := startPreviewCluster(t)
 		c.sleep()
 		c.setLeaderless(true)
 		c.Use(project)()
@@ -133,7 +133,7 @@ func TestReportOutlastsAnElection(t *testing.T) {
 
 func TestWakeWaitsForTheContainerOrARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+		c := startPreviewCluster(t)
 		c.sleep()
 		time.AfterFunc(time.Second, func() { c.commit(fsm.SetPreviewRoom{Project: project, NoRoom: "no room for web"}) })
 		if _, err := c.Wake(t.Context(), service); err == nil || !strings.Contains(err.Error(), "no room for web") {

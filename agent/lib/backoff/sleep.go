@@ -1,0 +1,16 @@
+package backoff
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits for d. It returns false if ctx is done first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
