@@ -138,3 +138,11 @@ func checkNotifications(s *State) error {
 	}
 	return nil
 }
+
+// MapTargetSecrets applies a function such as pki.SealText or pki.OpenText to the secrets of a target.
+func MapTargetSecrets(key []byte, t NotifyTarget, f func(key []byte, purpose, text string) (string, error)) (_ NotifyTarget, err error) {
+	if t.URL, err = f(key, "notify url "+t.Name, t.URL); err == nil && t.SigningSecret != "" {
+		t.SigningSecret, err = f(key, "notify secret "+t.Name, t.SigningSecret)
+	}
+	return t, err
+}

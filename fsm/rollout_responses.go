@@ -54,3 +54,26 @@ func (s Spec) checkMaxErrors(check func(ok bool, key string, value any, want str
 	}
 	check(s.Protocol != TCP, key, "", "cannot be set for a TCP service, whose responses the proxy does not read: use rollout.check instead")
 }
+
+// CountsBuilds reports whether the proxy should count a service's responses for each build. That
+// is while a build that has never been good replaces another, or its first response is watched for.
+func CountsBuilds(v *State, s Service) bool {
+	newest := s.Newest()
+	servesRequests := s.Spec.Protocol != TCP && !s.Spec.RunOnce
+	if v.AtLevel() < TrafficLevel || !servesRequests {
+		return false
+	}
+	if WatchesFirstResponse(v, s) {
+		return true
+	}
+
+	rollsOutNewBuild := newest.Outcome == Rolling && !s.BuildWasGood(newest.Build)
+	return rollsOutNewBuild &&
+		slices.ContainsFunc(v.Rows(s.Name), func(c Container) bool { return c.Build != newest.Build })
+}
+
+// WatchesFirstResponse reports whether the proxy should look for the first response of a service's newest build.
+func WatchesFirstResponse(v *State, s Service) bool {
+	return v.AtLevel() >= ExplicitSettingsLevel && s.JudgedByResponses() &&
+		s.Newest().FirstResponse != FirstResponseSeen
+}

@@ -15,7 +15,6 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/agent/network/wireguard"
-	"orch/agent/ops/sampling"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -74,8 +73,8 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			p.Rows = append(p.Rows, row)
 		}
 
-		p.CountBuilds = sampling.CountsBuilds(v, s)
-		p.WatchFirstResponse = sampling.WatchesFirstResponse(v, s)
+		p.CountBuilds = fsm.CountsBuilds(v, s)
+		p.WatchFirstResponse = fsm.WatchesFirstResponse(v, s)
 		addReadiness(&p, v, s)
 		addPreview(&p, v, s)
 		t.Services = append(t.Services, p)

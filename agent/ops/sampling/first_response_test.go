@@ -75,7 +75,7 @@ func (u *watchedUpdate) newProxy(ctx context.Context, v *fsm.State) *proxy.Proxy
 
 	service := proxy.Service{
 		Name: "web", Routes: []string{"/"}, Timeout: 30 * time.Second, MaxInFlight: u.maxInFlight,
-		CountBuilds: CountsBuilds(v, v.Services[0]), WatchFirstResponse: WatchesFirstResponse(v, v.Services[0]),
+		CountBuilds: fsm.CountsBuilds(v, v.Services[0]), WatchFirstResponse: fsm.WatchesFirstResponse(v, v.Services[0]),
 	}
 	for number := 1; number <= u.oldRows+u.newRows; number++ {
 		row := proxy.Row{Number: number, Generation: 1, Build: 1, Node: "n1", Addr: fmt.Sprint("127.0.0.1:", number), Direct: true}
@@ -171,7 +171,7 @@ func TestFirstResponseIsWatchedOnlyIfItCanHoldUpAnUpdate(t *testing.T) {
 	} {
 		v := watchedState()
 		change(v)
-		if WatchesFirstResponse(v, v.Services[0]) {
+		if fsm.WatchesFirstResponse(v, v.Services[0]) {
 			t.Errorf("%s: the first response is watched for", name)
 		}
 	}

@@ -31,23 +31,6 @@ const (
 	maxNodePings    = 16
 )
 
-// CountsBuilds reports whether the proxy should count a service's responses for each build. That
-// is while a build that has never been good replaces another, or its first response is watched for.
-func CountsBuilds(v *fsm.State, s fsm.Service) bool {
-	newest := s.Newest()
-	servesRequests := s.Spec.Protocol != fsm.TCP && !s.Spec.RunOnce
-	if v.AtLevel() < fsm.TrafficLevel || !servesRequests {
-		return false
-	}
-	if WatchesFirstResponse(v, s) {
-		return true
-	}
-
-	rollsOutNewBuild := newest.Outcome == fsm.Rolling && !s.BuildWasGood(newest.Build)
-	return rollsOutNewBuild &&
-		slices.ContainsFunc(v.Rows(s.Name), func(c fsm.Container) bool { return c.Build != newest.Build })
-}
-
 // ResponseReporter compares the old and the new version of each rolling update, as this node's
 // proxy sees them, and reports the totals. Sampling and reporting are separate tasks, so that a
 // slow leader does not make a window longer.
@@ -104,7 +87,7 @@ func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due b
 
 	next := map[rolloutKey]windowStart{}
 	for sv := range v.AwakeServices {
-		if !CountsBuilds(v, sv) {
+		if !fsm.CountsBuilds(v, sv) {
 			continue
 		}
 

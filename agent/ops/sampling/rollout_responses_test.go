@@ -162,7 +162,7 @@ func TestResponsesAreCountedOnlyDuringAnUpdate(t *testing.T) {
 		"no old container": func(v *fsm.State) { v.Containers[0].Build = 3 },
 	} {
 		v := stateDuringRollout()
-		if change(v); CountsBuilds(v, v.Services[0]) {
+		if change(v); fsm.CountsBuilds(v, v.Services[0]) {
 			t.Errorf("%s: responses are counted", name)
 		}
 	}

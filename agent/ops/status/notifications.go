@@ -73,16 +73,8 @@ func (s *Notifications) Problems(ctx context.Context, v *fsm.State) map[string]s
 	return problems
 }
 
-// MapTargetSecrets applies a function such as pki.SealText or pki.OpenText to the secrets of a target.
-func MapTargetSecrets(key []byte, t fsm.NotifyTarget, f func(key []byte, purpose, text string) (string, error)) (_ fsm.NotifyTarget, err error) {
-	if t.URL, err = f(key, "notify url "+t.Name, t.URL); err == nil && t.SigningSecret != "" {
-		t.SigningSecret, err = f(key, "notify secret "+t.Name, t.SigningSecret)
-	}
-	return t, err
-}
-
 func (s *Notifications) unseal(t fsm.NotifyTarget) (fsm.NotifyTarget, error) {
-	return MapTargetSecrets(s.member.Auth.ClusterKey(), t, pki.OpenText)
+	return fsm.MapTargetSecrets(s.member.Auth.ClusterKey(), t, pki.OpenText)
 }
 
 // PrepareTarget implements api.Notifier.
@@ -104,7 +96,7 @@ func (s *Notifications) PrepareTarget(v *fsm.State, r api.NotifyRequest) (c fsm.
 		}
 	}
 
-	t, err := MapTargetSecrets(s.member.Auth.ClusterKey(), plain, pki.SealText)
+	t, err := fsm.MapTargetSecrets(s.member.Auth.ClusterKey(), plain, pki.SealText)
 	if err != nil {
 		return c, "", fmt.Errorf("encrypt the URL: %w", err)
 	}

@@ -13,7 +13,6 @@ import (
 	"orch/agent/images"
 	"orch/agent/network/certificates"
 	"orch/agent/network/cloudflare"
-	"orch/agent/ops/status"
 	"orch/agent/storage/restic"
 	"orch/fsm"
 )
@@ -233,7 +232,7 @@ func (e export) resealed(from, to []byte) (export, error) {
 
 	e.Registries = mapSlice(e.Registries, func(r *fsm.Registry) { r.Secret = reseal(images.RegistryPurpose(r.Host), r.Secret) })
 	e.Targets = mapSlice(e.Targets, func(t *fsm.NotifyTarget) {
-		*t, _ = status.MapTargetSecrets(nil, *t, func(_ []byte, purpose, sealed string) (string, error) { return reseal(purpose, sealed), nil })
+		*t, _ = fsm.MapTargetSecrets(nil, *t, func(_ []byte, purpose, sealed string) (string, error) { return reseal(purpose, sealed), nil })
 	})
 
 	e.ACME.Key = reseal(certificates.AccountPurpose(e.ACME.Directory), e.ACME.Key)

@@ -49,7 +49,6 @@ var lowInternal = map[string][]string{
 	"agent/runner":         {"fsm"},
 	"agent/api/plan":       {"fsm"},
 	"agent/api/scope":      {"fsm"},
-	"agent/lib/backoff":    nil,
 }
 
 // extraImports are the exceptions for leaf packages.
