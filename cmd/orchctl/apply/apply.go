@@ -14,53 +14,97 @@ import (
 	"orch/fsm"
 )
 
-// apply uploads the local files and data, and then carries out the plans until one fails.
+// apply makes the changes, and then starts the services that had to be created stopped. It starts them
+// after a failure too, unless another command or the leader may be changing them.
 func (a *applier) apply(c change) error {
-	err := a.confirmLocks()
-	if err != nil {
+	if err := a.confirmLocks(); err != nil {
 		return err
 	}
 
-	if len(a.projects.toIsolate) > 0 {
-		if err = a.createProjects(); err == nil {
-			_, err = a.planSpecs(c.specs) // so far, the cluster has checked them as those of an open project
-		}
+	err := a.makeChanges(c)
+	if a.lostLock(err) {
+		return cmp.Or(err, errLockLost) // the new holder starts the late services
+	}
+	if a.leaderMayRollBack(err) {
+		return err // a start could come after the rollback
+	}
+
+	return errors.Join(err, a.startLateServices(c.plans))
+}
+
+// makeChanges uploads the local files and data, and then carries out the plans. It stops at the first failure.
+func (a *applier) makeChanges(c change) error {
+	if err := a.isolateProjects(c.specs); err != nil {
+		return err
 	}
 
 	// While services move into a project, their names must still lead to the former one.
 	adopts := len(a.projects.adoptedFrom) > 0
-	if err == nil && !adopts {
-		err = a.defineNames(c.file, c.specs)
-	}
-	if err == nil {
-		err = uploadBundles(a.ctx, a.client, c.file.binds.Bundles, c.specs)
-	}
-	if err == nil {
-		err = a.target().fillVolumes(c)
-	}
-
-	for _, i := range deletionsFirst(c.plans) {
-		if err == nil && !c.plans[i].Idle() {
-			err = a.applyPlan(c.specs, c.plans, i)
-		}
-		if err == nil && c.plans[i].StoresMarks {
-			err = a.storeMarks(c.specs, c.plans, i)
+	if !adopts {
+		if err := a.defineNames(c.file, c.specs); err != nil {
+			return err
 		}
 	}
-	if err == nil && adopts {
-		err = a.defineNames(c.file, c.specs)
+
+	if err := uploadBundles(a.ctx, a.client, c.file.binds.Bundles, c.specs); err != nil {
+		return err
 	}
-	if err == nil && a.atomic { // the leader may have rolled back while this process was suspended
-		err = a.confirmLocks()
+	if err := a.target().fillVolumes(c); err != nil {
+		return err
 	}
-	if a.lostLock(err) {
-		return cmp.Or(err, errLockLost) // the new holder starts the late services
-	}
-	if err != nil && a.atomic && (a.ctx.Err() != nil || errors.Is(err, fsm.ErrStale)) {
-		return err // a start could come after the leader's rollback
+	if err := a.applyPlans(c.specs, c.plans); err != nil {
+		return err
 	}
 
-	return errors.Join(err, a.startLateServices(c.plans))
+	if adopts {
+		if err := a.defineNames(c.file, c.specs); err != nil {
+			return err
+		}
+	}
+
+	if a.atomic { // the leader may have rolled back while this process was suspended
+		return a.confirmLocks()
+	}
+	return nil
+}
+
+// leaderMayRollBack reports whether err has ended an atomic apply in a way that leaves the rollback to the leader.
+func (a *applier) leaderMayRollBack(err error) bool {
+	if err == nil || !a.atomic {
+		return false
+	}
+	return a.ctx.Err() != nil || errors.Is(err, fsm.ErrStale)
+}
+
+// isolateProjects creates the projects that are to be isolated, and has the cluster check the specs again.
+// So far, it has checked them as those of an open project.
+func (a *applier) isolateProjects(specs []fsm.Spec) error {
+	if len(a.projects.toIsolate) == 0 {
+		return nil
+	}
+	if err := a.createProjects(); err != nil {
+		return err
+	}
+
+	_, err := a.planSpecs(specs)
+	return err
+}
+
+// applyPlans carries out the plans until one fails.
+func (a *applier) applyPlans(specs []fsm.Spec, plans []Result) error {
+	for _, i := range deletionsFirst(plans) {
+		if !plans[i].Idle() {
+			if err := a.applyPlan(specs, plans, i); err != nil {
+				return err
+			}
+		}
+		if plans[i].StoresMarks {
+			if err := a.storeMarks(specs, plans, i); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // applyPlan carries out the i-th plan, and records the result in it.

@@ -125,14 +125,16 @@ func (a *applier) applyInput(input compose.Input) error {
 	}
 
 	plans, imports, err := a.plan(file, specs, volumes, draft)
-	if err == nil {
-		err = a.planDeployments(input, specs, plans)
-	}
-	if err == nil && a.atomic { // later, it would undo a deployment that has not failed
-		err = uncheckedImagesError(plans)
-	}
 	if err != nil {
 		return err
+	}
+	if err := a.planDeployments(input, specs, plans); err != nil {
+		return err
+	}
+	if a.atomic { // later, the error would undo a deployment that has not failed
+		if err := uncheckedImagesError(plans); err != nil {
+			return err
+		}
 	}
 
 	a.warnOfUnlistedHosts(specs)
