@@ -19,7 +19,7 @@ type proxyMetrics struct {
 	accepted    atomic.Uint64
 	droppedLogs atomic.Uint64
 
-	requests, seconds, turns, lease, inFlight, waiting, throttled               *prometheus.Desc
+	requests, seconds, turns, lease, inFlight, waiting                          *prometheus.Desc
 	retried, ejectedDesc, limitHitsDesc, open, acceptedDesc, limitDesc, dropped *prometheus.Desc
 	passedOver, skipped                                                         *prometheus.Desc
 }
@@ -37,8 +37,6 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		lease:    d("lease_size", "Number of turns in the most recent lease.", "service"),
 		inFlight: d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
 		waiting:  d("waiting", "Number of requests waiting for a container to start or to have spare capacity.", "service"),
-		throttled: d("throttled",
-			"Deprecated: always 0, because no container is throttled. See orch_proxy_waiting.", "service"),
 		passedOver: d("passed_over_total",
 			"Total requests that passed over the container whose turn it was, by reason: busy or failing.",
 			"service", "reason"),
@@ -56,7 +54,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 // Describe implements prometheus.Collector.
 func (m *proxyMetrics) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc,
+		m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.retried, m.ejectedDesc,
 		m.limitHitsDesc, m.open, m.acceptedDesc, m.limitDesc, m.dropped, m.passedOver, m.skipped,
 	} {
 		c <- d
@@ -108,7 +106,6 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 
 	for name, s := range p.routing.Load().services {
 		gauge(m.waiting, float64(s.queue.waiting.Load()+s.queue.planned.Load()), name)
-		gauge(m.throttled, 0, name)
 		skipped := s.countRows(func(u *upstream) bool { return u.isSkipped() || u.isUnreachable() })
 		gauge(m.skipped, float64(skipped), name)
 		count(m.passedOver, s.balancer.passedBusy.Load(), name, "busy")
