@@ -57,7 +57,7 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEdito
 	}
 
 	if rs.counts {
-		s.turns.served.Add(1)
+		s.turns.AddServed(1)
 	}
 	if s.Preview.Project != "" && err == nil && !rs.inside {
 		err = rs.usePreview(h)

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // accessLogEntry is one line of the access log.
@@ -13,7 +15,7 @@ type accessLogEntry struct {
 	number, code                          int
 	took                                  time.Duration
 	turn                                  uint64
-	source                                Source
+	source                                turns.Source
 }
 
 const (

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -106,9 +107,10 @@ func allocsPerRun(runs int, f func()) float64 {
 func TestPickAllocatesNothing(t *testing.T) {
 	testutil.WithoutRace(t) // the race detector allocates
 	s := newThreeRowService()
+	s.turns = runAllocator(t)
 	s.rows[1].drain()
 	if n := allocsPerRun(100_000, func() {
-		turn, _ := s.turns.spend()
+		turn, _ := s.turns.Take(t.Context(), turns.LeasedMode)
 		s.pick(turn, nil, "", unlimited).release()
 	}); n > 0.01 {
 		t.Errorf("%v allocations per pick, want none", n)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 const pageTime = 50 * time.Millisecond
@@ -196,7 +198,7 @@ func TestBadBuildStaysVisible(t *testing.T) {
 
 func TestExactTurnsPassOverNothing(t *testing.T) {
 	withSite(t, 3, func(t *testing.T, s *virtualSite) {
-		s.service.Mode = string(Exact)
+		s.service.Mode = string(turns.Exact)
 		s.add(1, asynchronous, failing)
 		s.add(1, asynchronous, hanging)
 		s.add(2, asynchronous, working)

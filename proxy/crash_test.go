@@ -9,10 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
+
+	"orch/proxy/turns"
 )
 
 // TestCrashFailsNoGET crashes a row under load. It must leave the rotation without any GET failing.
@@ -151,37 +152,12 @@ func awaitCount(t *testing.T, n *atomic.Int64, want int64) {
 // blockedTurns is a turn source that never responds.
 type blockedTurns struct{}
 
-func (blockedTurns) Take(ctx context.Context, _ TakeRequest) (uint64, error) {
+func (blockedTurns) Take(ctx context.Context, _ turns.TakeRequest) (uint64, error) {
 	<-ctx.Done()
 	return 0, ctx.Err()
 }
 
 func (blockedTurns) Suspect(string, int, uint64, string) {}
-
-func TestBlockedTurnSourceDelaysOnlyFirstRequest(t *testing.T) {
-	for _, mode := range []string{"leased", "exact"} {
-		synctest.Test(t, func(t *testing.T) {
-			turns := newTurnAllocator("acts", "n1", blockedTurns{}, new(atomic.Uint64))
-			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan struct{})
-			go func() { defer close(done); turns.runRefiller(ctx) }()
-			if _, source := turns.take(ctx, mode == "exact"); source != Local {
-				t.Errorf("%s: source = %s, want local", mode, source)
-			}
-			start := time.Now()
-			for range 1000 {
-				if _, source := turns.take(ctx, mode == "exact"); source != Local {
-					t.Errorf("%s: source = %s, want local", mode, source)
-				}
-			}
-			if took := time.Since(start); took != 0 {
-				t.Errorf("%s: 1000 further turns waited %v, want no wait", mode, took)
-			}
-			cancel()
-			<-done
-		})
-	}
-}
 
 // TestWebSocketWorksDuringShutdown checks that the connection lasts until the row closes it.
 func TestWebSocketWorksDuringShutdown(t *testing.T) {

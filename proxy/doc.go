@@ -19,7 +19,7 @@
 //  2. request.go and header.go parse the header, and reject what two servers might read differently.
 //  3. route_match.go selects the service by host and then by longest route. access.go checks its rules,
 //     first those of deny.go.
-//  4. turns.go or turns_exact.go takes a turn, which selects the row.
+//  4. The package turns hands out a turn, which selects the row.
 //  5. row_choice.go claims a slot on it, or on another row if it is draining, busy (late_requests.go),
 //     failing (failing_rows.go), unreachable (unreachable_rows.go) or full (max_in_flight.go). Otherwise
 //     the request waits (row_wait.go).
@@ -30,6 +30,5 @@
 //     writes it. stats.go and access_log.go record the request, and reasons.go says why it was refused or cut.
 //     client_counts.go counts who has sent it.
 //
-// The package imports no other package of this project and knows nothing about Raft, Docker or
-// gossip.
+// The package knows nothing about Raft, Docker or gossip.
 package proxy

@@ -8,11 +8,14 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/coder/websocket"
+
+	"orch/proxy/turns"
 )
 
 // rawStatusLine sends raw bytes and returns the response's status line.
@@ -352,23 +355,38 @@ func testRunDrains(t *testing.T, via requestPath) {
 	testClient(t).CloseIdleConnections()
 }
 
-// newThreeRowService returns a service with three rows and a practically unlimited lease.
+// newThreeRowService returns a service with three rows.
 func newThreeRowService() *service {
-	s := &service{turns: newTurnAllocator("acts", "n1", nil, new(atomic.Uint64))}
+	s := &service{}
 	for i := range 3 {
 		s.rows = append(s.rows, &upstream{Row: Row{Number: i + 1}, limit: 1024})
 	}
-	s.turns.current.Store(&turnLease{end: 1 << 62, half: 1 << 61})
 	return s
+}
+
+// runAllocator returns an allocator that takes long leases until the test ends.
+func runAllocator(t testing.TB) *turns.Allocator {
+	allocator := turns.NewAllocator(turns.Config{
+		Service: "acts", Node: "n1", Counter: nodeTurns{&turnCounter{}, "n1"}, Seq: new(atomic.Uint64),
+	})
+	allocator.SetBatched(true)
+
+	var running sync.WaitGroup
+	running.Go(func() { allocator.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	return allocator
 }
 
 // BenchmarkPick measures taking a turn, and claiming and releasing a row.
 func BenchmarkPick(b *testing.B) {
 	s := newThreeRowService()
+	s.turns = runAllocator(b)
+	ctx := b.Context()
+
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			turn, _ := s.turns.spend()
+			turn, _ := s.turns.Take(ctx, turns.LeasedMode)
 			s.pick(turn, nil, "", unlimited).release()
 		}
 	})

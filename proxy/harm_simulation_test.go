@@ -18,6 +18,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // This file simulates services and their clients in virtual time. Each request carries the seed of its random
@@ -81,10 +83,10 @@ func simulate(t *testing.T, balancer simBalancer, scenario func(*simulation)) ma
 }
 
 func (s *simulation) startNodes(count int) {
-	turns := &turnCounter{}
+	counter := &turnCounter{}
 	for i := range count {
 		cfg := Config{Node: fmt.Sprint("n", i+1), Dial: s.dial}
-		p := New(cfg, nodeTurns{turns, cfg.Node}, &suspectRecorder{})
+		p := New(cfg, nodeTurns{counter, cfg.Node}, &suspectRecorder{})
 		idle, _ := net.Pipe()
 		p.clients.add(&clientConn{proxy: p, conn: idle}) // without a client, the sweep slows down
 
@@ -135,7 +137,7 @@ func (s *simulation) configure(name string, change func(*Service)) {
 
 	if s.findService(name) == nil {
 		s.services = append(s.services, Service{
-			Name: name, Routes: []string{name + "/"}, Mode: string(Leased),
+			Name: name, Routes: []string{name + "/"}, Mode: string(turns.Leased),
 			Timeout: time.Hour, HealthTimeout: 750 * time.Millisecond,
 		})
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"orch/proxy/turns"
 )
 
 // proxyMetrics is the proxy's prometheus.Collector. Values are read at collection time.
@@ -98,10 +100,10 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 	}
 
 	for name, t := range p.turns {
-		for _, s := range sources {
-			count(m.turns, t.spent(s), name, string(s))
+		for _, s := range []turns.Source{turns.Leased, turns.Exact, turns.Local} {
+			count(m.turns, t.Spent(s), name, string(s))
 		}
-		gauge(m.lease, float64(t.leaseSize.Load()), name)
+		gauge(m.lease, float64(t.LeaseSize()), name)
 	}
 
 	for name, s := range p.routing.Load().services {

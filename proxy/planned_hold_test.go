@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -55,7 +56,7 @@ func TestPlannedHoldFollowsTheTable(t *testing.T) {
 				p := New(Config{}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 				c.then.Services = append([]Service(nil), c.then.Services...)
 				for i := range c.then.Services {
-					c.then.Services[i].Mode = string(Local)
+					c.then.Services[i].Mode = string(turns.Local)
 				}
 				p.SetTable(c.first)
 				time.AfterFunc(c.at, func() { p.SetTable(c.then) })

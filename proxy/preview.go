@@ -50,16 +50,6 @@ func (rs *requestState) usePreview(h headerLookup) error {
 	return nil
 }
 
-// setAsleep turns the periodic reports of a service off or on.
-func (t *turnAllocator) setAsleep(asleep bool) {
-	if t.asleep.Swap(asleep) != asleep {
-		select {
-		case t.wakeup <- struct{}{}:
-		default:
-		}
-	}
-}
-
 // checkPreviewWait returns the response for a request that should not wait for a preview any longer, or nil.
 func (rs *requestState) checkPreviewWait() error {
 	switch reason := rs.service.Preview.NoRoom; {

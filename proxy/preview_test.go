@@ -9,13 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
 
 func previewTable(noRoom string, rows ...Row) Table {
 	table := actsTable(1, rows...)
 	s := &table.Services[0]
-	s.Preview, s.Expected, s.Mode = Preview{Project: "shop-a", NoRoom: noRoom}, len(rows) == 0, string(Local)
+	s.Preview, s.Expected, s.Mode = Preview{Project: "shop-a", NoRoom: noRoom}, len(rows) == 0, string(turns.Local)
 	return table
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"orch/proxy/turns"
 )
 
 // Proxy serves requests on one node.
@@ -20,7 +22,7 @@ type Proxy struct {
 	grpcCfg         Config       // cfg for gRPC calls, whose requests may be idle as long as responses
 	callCfg         Config       // cfg for calls by name, which have no limits on slow clients
 	limits          headerLimits // for request headers
-	source          Turns
+	counter         turns.Counter
 	suspects        Suspects
 	dialer          net.Dialer
 	transport       *http.Transport
@@ -55,19 +57,19 @@ type Proxy struct {
 	upstreams     map[rowKey]*upstream
 	targetSlots   map[rowKey]*upstream // connections that bypass the rotation
 	pendingCloses map[containerKey]*pendingClose
-	turns         map[string]*turnAllocator
+	turns         map[string]*turns.Allocator
 	queues        map[string]*waitQueue
 	stats         map[statsKey]*rowStats
 	builds        map[buildKey]*buildStats
-	startRefiller func(*turnAllocator) // starts a service's lease refiller; nil before Run
+	startRefiller func(*turns.Allocator) // starts a service's lease refiller; nil before Run
 }
 
 // New returns a Proxy. Call Run to start it.
-func New(cfg Config, source Turns, suspects Suspects) *Proxy {
+func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 	cfg = cfg.withDefaults()
 	p := &Proxy{
-		cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{},
-		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{},
+		cfg: cfg, counter: counter, suspects: suspects, upstreams: map[rowKey]*upstream{},
+		turns: map[string]*turns.Allocator{}, queues: map[string]*waitQueue{},
 		stats: map[statsKey]*rowStats{}, builds: map[buildKey]*buildStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
 		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{}, pendingCloses: map[containerKey]*pendingClose{},
 	}
@@ -128,7 +130,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 
 	var refillers sync.WaitGroup
 	p.mu.Lock()
-	p.startRefiller = func(t *turnAllocator) { refillers.Go(func() { t.runRefiller(refillCtx) }) }
+	p.startRefiller = func(t *turns.Allocator) { refillers.Go(func() { t.Run(refillCtx) }) }
 	for _, t := range p.turns {
 		p.startRefiller(t)
 	}
@@ -139,7 +141,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 	stopAccessLog()
 
 	p.mu.Lock()
-	p.startRefiller = func(*turnAllocator) {}
+	p.startRefiller = func(*turns.Allocator) {}
 	p.mu.Unlock()
 
 	stop()
@@ -280,7 +282,7 @@ func wrapServeError(err error) error {
 // Mode is the source of turns that a service currently uses.
 type Mode struct {
 	Service string
-	Source  Source
+	Source  turns.Source
 	Since   time.Time // when it fell back to local turns; zero otherwise
 }
 
@@ -289,9 +291,9 @@ func (p *Proxy) Status() []Mode {
 	var out []Mode
 	r := p.routing.Load()
 	for _, s := range r.table.Services {
-		m := Mode{Service: s.Name, Source: Source(s.Mode)}
-		if since := r.services[s.Name].turns.localSince.Load(); since != 0 {
-			m.Source, m.Since = Local, time.Unix(0, since)
+		m := Mode{Service: s.Name, Source: turns.Source(s.Mode)}
+		if since, ok := r.services[s.Name].turns.LocalSince(); ok {
+			m.Source, m.Since = turns.Local, since
 		}
 		out = append(out, m)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -56,7 +57,7 @@ type nodeTurns struct {
 	name string
 }
 
-func (n nodeTurns) Take(ctx context.Context, r TakeRequest) (uint64, error) {
+func (n nodeTurns) Take(ctx context.Context, r turns.TakeRequest) (uint64, error) {
 	if n.failing.Load() {
 		return 0, errors.New("no quorum")
 	}
@@ -280,7 +281,7 @@ func testLocalTurnsWithoutQuorum(t *testing.T, via requestPath) {
 	if !strings.HasSuffix(last, "local") {
 		t.Errorf("turn = %q without a quorum, want a local one", last)
 	}
-	if s := p.Status(); len(s) != 1 || s[0].Source != Local || s[0].Since.IsZero() {
+	if s := p.Status(); len(s) != 1 || s[0].Source != turns.Local || s[0].Since.IsZero() {
 		t.Errorf("Status = %+v, want local turns", s)
 	}
 	source.failing.Store(false)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // fullService is a service in virtual time whose two rows have all their slots claimed.
@@ -26,7 +28,7 @@ func withFullService(t *testing.T, cfg Config, test func(*testing.T, *fullServic
 		p.SetTable(untimedTable(Row{Number: 1}, Row{Number: 2}))
 
 		s := &fullService{service: p.routing.Load().services["acts"], proxy: p, ctx: t.Context()}
-		s.turns.fallBackToLocal()
+		s.turns.Take(s.ctx, turns.LeasedMode) // no lease arrives, so later requests take local turns at once
 		for _, u := range s.rows {
 			u.state.Store(u.limit)
 		}

@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // requestState is the routing and retry state of one request. Both request paths use it.
@@ -23,25 +25,25 @@ type requestState struct {
 	responseDeadline time.Time  // when the response must have started; zero means no limit
 	waitedUntil      time.Time  // end of the last wait for a row; zero if there was none
 	turn             uint64
-	source           Source      // "" until a turn has been taken
-	upstream         *upstream   // the currently claimed row
-	servedBy         *upstream   // the row that responded
-	trialOf          *upstream   // the skipped row whose trial request this is
-	holdsLimit       bool        // it counts for the MaxInFlight of upstream
-	isStream         bool        // see beginStream
-	tried            []*upstream // each row is tried at most once
-	delivered        bool        // a container received the request but did not respond
-	retriedAsset     bool        // it was also sent to another build; see assetRetry
-	avoidNode        string      // node of the last row that failed
-	lastErr          error       // error for the client if no other row is left
-	counts           bool        // it counts for autoscaling, once it is admitted
-	redial           bool        // the next attempt must wait; see mayRedial
-	inside           bool        // it arrived on a service discovery address
-	secure           bool        // the client uses TLS; only set if it may get a cookie
-	endUse           func()      // nil unless it counts as the use of a preview
-	mayReload        bool        // a browser loads a page of a preview
-	cookie           string      // value of the sticky cookie
-	loginFields      string      // header lines that checkLogin adds to the response
+	source           turns.Source // "" until a turn has been taken
+	upstream         *upstream    // the currently claimed row
+	servedBy         *upstream    // the row that responded
+	trialOf          *upstream    // the skipped row whose trial request this is
+	holdsLimit       bool         // it counts for the MaxInFlight of upstream
+	isStream         bool         // see beginStream
+	tried            []*upstream  // each row is tried at most once
+	delivered        bool         // a container received the request but did not respond
+	retriedAsset     bool         // it was also sent to another build; see assetRetry
+	avoidNode        string       // node of the last row that failed
+	lastErr          error        // error for the client if no other row is left
+	counts           bool         // it counts for autoscaling, once it is admitted
+	redial           bool         // the next attempt must wait; see mayRedial
+	inside           bool         // it arrived on a service discovery address
+	secure           bool         // the client uses TLS; only set if it may get a cookie
+	endUse           func()       // nil unless it counts as the use of a preview
+	mayReload        bool         // a browser loads a page of a preview
+	cookie           string       // value of the sticky cookie
+	loginFields      string       // header lines that checkLogin adds to the response
 
 	headerTime    time.Duration // from start to the response header of servedBy, without the wait for the client
 	clientAtFault bool          // the proxy's own response is no failure of the service

@@ -94,7 +94,7 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 		})
 
 		for k, s := range p.stats {
-			if t := p.turns[k.service]; t == nil || !t.asleep.Load() {
+			if t := p.turns[k.service]; t == nil || !t.IsAsleep() {
 				read(k, &s.outcomes)
 			}
 		}

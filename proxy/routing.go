@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // routingTable is a Table indexed for request lookups.
@@ -39,8 +41,8 @@ type service struct {
 	// downSince is when it lost its last row, unless it has one or one is Expected.
 	downSince time.Time
 
-	turnMode    turnMode
-	turns       *turnAllocator
+	turnMode    turns.Mode
+	turns       *turns.Allocator
 	queue       *waitQueue
 	balancer    *balancer
 	origin      *originSample
@@ -79,8 +81,8 @@ func (p *Proxy) SetTable(t Table) {
 	keep := map[rowKey]bool{}
 	for _, s := range t.Services {
 		svc := p.buildService(s, keep)
-		svc.turns.batched.Store(t.BatchTurns && svc.turnMode == leasedTurns)
-		svc.turns.roundSize.Store(uint64(len(svc.rowsWithTurns())))
+		svc.turns.SetBatched(t.BatchTurns && svc.turnMode == turns.LeasedMode)
+		svc.turns.SetRoundSize(len(svc.rowsWithTurns()))
 		next.services[s.Name] = svc
 		if s.Inside.IsValid() {
 			next.byAddr[s.Inside] = addressOwner{service: s.Name}
@@ -107,7 +109,7 @@ func (p *Proxy) SetTable(t Table) {
 
 	for name, t := range p.turns {
 		if next.services[name] == nil {
-			t.stop()
+			t.Stop()
 			delete(p.turns, name)
 			delete(p.queues, name)
 		}
@@ -122,10 +124,10 @@ func (p *Proxy) SetTable(t Table) {
 // buildService builds the routing state for s and marks its rows in keep. p.mu must be held.
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	svc := &service{
-		Service: s, turnMode: turnModeOf(s.Mode), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
+		Service: s, turnMode: turns.ModeOf(s.Mode), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
 		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers), localHeaderLines: encodeLocalHeaders(s.Headers),
 	}
-	svc.turns.setAsleep(s.Preview.Asleep)
+	svc.turns.SetAsleep(s.Preview.Asleep)
 	svc.Redirects = sortRedirects(s.Redirects)
 
 	var fallbacks []*upstream
@@ -294,13 +296,12 @@ func sameService(a, b Service) bool {
 }
 
 // turnsOf returns a service's turn allocator, creating it if needed. p.mu must be held.
-func (p *Proxy) turnsOf(service string) *turnAllocator {
+func (p *Proxy) turnsOf(service string) *turns.Allocator {
 	t := p.turns[service]
 	if t == nil {
-		t = newTurnAllocator(service, p.cfg.Node, p.source, &p.turnSeq)
-		if p.cfg.ClusterTime != nil {
-			t.clusterTime = p.cfg.ClusterTime
-		}
+		t = turns.NewAllocator(turns.Config{
+			Service: service, Node: p.cfg.Node, Counter: p.counter, Seq: &p.turnSeq, ClusterTime: p.cfg.ClusterTime,
+		})
 		p.turns[service] = t
 		p.queues[service] = newWaitQueue(p.cfg.MaxQueue)
 		if p.startRefiller != nil {
@@ -354,7 +355,6 @@ func (p *Proxy) AddLoad(service string, busy, worked uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.turns[service]; t != nil {
-		t.busy.Add(busy)
-		t.worked.Add(worked)
+		t.AddLoad(busy, worked)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // This file chooses the row for a request. If none can be claimed, row_wait.go waits for one.
@@ -37,7 +39,7 @@ func (p *Proxy) setUpBalancing(s, previous *service) {
 		}
 	}
 
-	if s.turnMode == leasedTurns && !s.TCP {
+	if s.turnMode == turns.LeasedMode && !s.TCP {
 		s.peers = map[uint64][]*upstream{}
 		for _, u := range s.rowsWithTurns() {
 			s.peers[u.Build] = append(s.peers[u.Build], u)
@@ -87,7 +89,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 	}
 
 	if rs.source == "" {
-		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.turnMode)
+		rs.turn, rs.source = rs.service.turns.Take(ctx, rs.service.turnMode)
 		rs.upstream = rs.claimBalanced(ctx)
 	}
 	if rs.upstream == nil {
@@ -197,7 +199,7 @@ func (rs *requestState) nextPeer(ctx context.Context, peers []*upstream) *upstre
 		return peers[s.balancer.buildTurn.Add(1)%uint64(len(peers))]
 	}
 
-	rs.turn, rs.source = s.turns.take(ctx, leasedTurns)
+	rs.turn, rs.source = s.turns.Take(ctx, turns.LeasedMode)
 	return peers[rs.turn%uint64(len(peers))]
 }
 

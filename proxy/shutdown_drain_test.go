@@ -230,7 +230,6 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					// its clock does not advance without Run
 					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 					p.SetTable(actsTable(1, startBackend(t, 1, nil)))
-					p.routing.Load().services["acts"].turns.spare.Store(&turnLease{end: 1, half: 1})
 					defer p.transport.CloseIdleConnections()
 					c := &clientConn{proxy: p, ctx: t.Context(), conn: conn}
 					if s, ok := conn.(*tlsConn); ok {

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"net/netip"
 	"time"
 )
@@ -137,30 +136,11 @@ type Table struct {
 	Index    uint64
 	Services []Service
 	Away     bool // this node should get no new clients
-	// BatchTurns is true if the cluster accepts TakeRequest.Batched. Leases are then long.
+	// BatchTurns is true if the cluster accepts turns.TakeRequest.Batched. Leases are then long.
 	BatchTurns bool `json:",omitempty"`
 	// Names holds the TLS material, or nil if there is none. Changes are detected by comparing
 	// pointers.
 	Names *TLSMaterial `json:"-"` // contains private keys
-}
-
-// TakeRequest requests turns and reports usage. A repeated request with the same Seq is counted
-// once and returns the same turns.
-type TakeRequest struct {
-	Service string
-	Count   int           // number of turns wanted; 0 only reports usage
-	Served  uint64        // requests that count for autoscaling, since the last report
-	Busy    uint64        // milliseconds that requests were in flight since the last report; see AddLoad
-	Worked  uint64        // milliseconds of CPU time
-	Ago     time.Duration // age of Served, Busy and Worked, if they had to wait for a leader
-	Seq     uint64
-	// Batched lets the request wait briefly, to share a command with those of other services.
-	Batched bool
-}
-
-// Turns allocates turns from the replicated counter.
-type Turns interface {
-	Take(ctx context.Context, r TakeRequest) (from uint64, err error)
 }
 
 // Suspects is notified of rows that failed a request. It must not block.

@@ -14,7 +14,7 @@ func (p *Proxy) AddServed(service string, n uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.turns[service]; t != nil {
-		t.served.Add(n)
+		t.AddServed(n)
 	}
 }
 

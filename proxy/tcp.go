@@ -51,7 +51,7 @@ func (c *clientConn) proxyTCP(state *requestState) {
 	p := c.proxy
 	state.refresh()
 	if s := state.service; s.CountAll {
-		s.turns.served.Add(1)
+		s.turns.AddServed(1)
 	}
 
 	code := http.StatusOK

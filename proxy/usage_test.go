@@ -3,7 +3,10 @@ package proxy
 import (
 	"net/http"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -57,4 +60,28 @@ func testCountAllIncludesPages(t *testing.T, via requestPath) {
 	if source.served != 3 {
 		t.Errorf("%d requests counted, want 3", source.served)
 	}
+}
+
+func TestBatchIsTimedByTheClusterClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		counter := &turnCounter{}
+		cfg := Config{ClusterTime: func() time.Time { return time.UnixMilli(7_300) }}
+		p := New(cfg, nodeTurns{counter, "n1"}, &suspectRecorder{})
+		p.SetTable(Table{BatchTurns: true, Services: []Service{{Name: "web", Mode: string(turns.Leased)}}})
+		p.AddServed("web", 1)
+		go p.Run(t.Context())
+
+		const due = 550 * time.Millisecond // 150 ms before the cluster's second ends
+		time.Sleep(due - time.Nanosecond)
+		synctest.Wait()
+		if n := counter.servedCount(); n != 0 {
+			t.Errorf("%d requests reported before %v, want none", n, due)
+		}
+
+		time.Sleep(time.Nanosecond)
+		synctest.Wait()
+		if n := counter.servedCount(); n != 1 {
+			t.Errorf("%d requests reported after %v, want 1", n, due)
+		}
+	})
 }

@@ -19,6 +19,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"orch/proxy/turns"
 )
 
 // virtualSite is one service behind several proxies, in virtual time and on in-memory connections.
@@ -74,16 +76,16 @@ func withSite(t *testing.T, nodes int, test func(*testing.T, *virtualSite)) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s := &virtualSite{ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), patience: 10 * time.Second}
 		s.service = Service{
-			Name: "web", Routes: []string{"/"}, Mode: string(Leased),
+			Name: "web", Routes: []string{"/"}, Mode: string(turns.Leased),
 			Timeout: 30 * time.Second, HealthTimeout: 750 * time.Millisecond,
 		}
 		defer s.running.Wait()
 		defer cancel()
 
-		turns := &turnCounter{}
+		counter := &turnCounter{}
 		for i := range nodes {
 			cfg := Config{Node: fmt.Sprint("n", i+1), Dial: s.dial, Logger: slog.New(slog.NewTextHandler(s, nil))}
-			p := New(cfg, nodeTurns{turns, cfg.Node}, &suspectRecorder{})
+			p := New(cfg, nodeTurns{counter, cfg.Node}, &suspectRecorder{})
 			idle, _ := net.Pipe()
 			p.clients.add(&clientConn{proxy: p, conn: idle}) // without a client, the sweep slows down
 

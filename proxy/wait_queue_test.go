@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -134,7 +135,7 @@ type seqCheckingTurns struct {
 	seq uint64
 }
 
-func (t *seqCheckingTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
+func (t *seqCheckingTurns) Take(_ context.Context, r turns.TakeRequest) (uint64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r.Seq < t.seq {
@@ -158,14 +159,14 @@ func TestRecreatedServiceGetsClusterTurns(t *testing.T) {
 	}()
 	for range 3 {
 		p.SetTable(actsTable(1, row))
-		turns := p.routing.Load().services["acts"].turns
+		allocator := p.routing.Load().services["acts"].turns
 		for range 50 {
-			if _, source := turns.take(ctx, exactTurns); source != Exact {
+			if _, source := allocator.Take(ctx, turns.ExactMode); source != turns.Exact {
 				t.Fatalf("source = %s, want exact", source)
 			}
 		}
 		p.SetTable(Table{Index: 2})
-		testutil.WaitFor(t, "the refiller stops", turns.stopped)
+		testutil.WaitFor(t, "the refiller stops", allocator.IsStopped)
 	}
 	if !slices.Equal(p.Status(), nil) {
 		t.Errorf("Status = %+v, want no services", p.Status())

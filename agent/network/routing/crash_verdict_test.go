@@ -12,12 +12,13 @@ import (
 	"orch/agent/control/health"
 	"orch/fsm"
 	"orch/proxy"
+	"orch/proxy/turns"
 )
 
 // proxyCluster gives a proxy its turns, and notes whether it has reported a row.
 type proxyCluster struct{ suspected atomic.Bool }
 
-func (*proxyCluster) Take(context.Context, proxy.TakeRequest) (uint64, error) { return 0, nil }
+func (*proxyCluster) Take(context.Context, turns.TakeRequest) (uint64, error) { return 0, nil }
 func (c *proxyCluster) Suspect(string, int, uint64, string)                   { c.suspected.Store(true) }
 
 // proxySeesCrash reports whether a proxy blames a row for a 500, if the checks of all rows give a status.

@@ -7,7 +7,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
-	"orch/proxy"
+	"orch/proxy/turns"
 )
 
 const (
@@ -30,7 +30,7 @@ type turnBatch struct {
 }
 
 // takeInBatch is Take for a request that may share its command.
-func (t *TurnSource) takeInBatch(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
+func (t *TurnSource) takeInBatch(ctx context.Context, r turns.TakeRequest) (uint64, error) {
 	for ctx.Err() == nil {
 		batch, position := t.addToBatch(r)
 		if position == 0 {
@@ -63,7 +63,7 @@ func (b *turnBatch) result(position int) (uint64, error) {
 	return b.grants[position].From, nil
 }
 
-func (t *TurnSource) addToBatch(r proxy.TakeRequest) (batch *turnBatch, position int) {
+func (t *TurnSource) addToBatch(r turns.TakeRequest) (batch *turnBatch, position int) {
 	t.batchMu.Lock()
 	defer t.batchMu.Unlock()
 

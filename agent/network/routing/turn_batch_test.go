@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/proxy"
+	"orch/proxy/turns"
 )
 
 func withBatches(t *testing.T, services int, test func(*testing.T, *turnCluster)) {
@@ -117,7 +117,7 @@ func TestRemovedServiceAffectsNoOther(t *testing.T) {
 
 		c.checkCounts()
 		for _, mode := range c.proxies[0].Status() {
-			if isRemoved := mode.Service == c.names[1]; isRemoved != (mode.Source == proxy.Local) {
+			if isRemoved := mode.Service == c.names[1]; isRemoved != (mode.Source == turns.Local) {
 				t.Errorf("%s has %s turns, want local ones only for the removed service", mode.Service, mode.Source)
 			}
 		}
@@ -169,10 +169,10 @@ func TestBatchOutlivesItsSender(t *testing.T) {
 	withBatches(t, 2, func(t *testing.T, c *turnCluster) {
 		sender, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(batchDelay/2, cancel)
-		go c.sources[0].Take(sender, proxy.TakeRequest{Service: c.names[0], Seq: 1, Batched: true})
+		go c.sources[0].Take(sender, turns.TakeRequest{Service: c.names[0], Seq: 1, Batched: true})
 		synctest.Wait()
 
-		other := proxy.TakeRequest{Service: c.names[1], Seq: 2, Batched: true}
+		other := turns.TakeRequest{Service: c.names[1], Seq: 2, Batched: true}
 		if _, err := c.sources[0].Take(t.Context(), other); err != nil {
 			t.Errorf("Take = %v, want success", err)
 		}
@@ -183,7 +183,7 @@ func TestBatchesResumeAfterTheClockWentBack(t *testing.T) {
 	withBatches(t, 1, func(t *testing.T, c *turnCluster) {
 		c.mustApply(fsm.TakeTurns{Service: c.names[0], Node: "n1", Epoch: math.MaxInt64, Seq: 9, Count: 5})
 
-		r := proxy.TakeRequest{Service: c.names[0], Count: 5, Seq: 1, Batched: true}
+		r := turns.TakeRequest{Service: c.names[0], Count: 5, Seq: 1, Batched: true}
 		if _, err := c.sources[0].Take(t.Context(), r); !errors.Is(err, fsm.ErrStale) {
 			t.Fatalf("Take with an older epoch = %v, want ErrStale", err)
 		}
@@ -196,7 +196,7 @@ func TestBatchesResumeAfterTheClockWentBack(t *testing.T) {
 func TestLargestEntriesAreSplitToFitIntoCommands(t *testing.T) {
 	withBatches(t, 0, func(t *testing.T, c *turnCluster) {
 		for range maxBatchEntries + 1 {
-			go c.sources[0].Take(t.Context(), proxy.TakeRequest{
+			go c.sources[0].Take(t.Context(), turns.TakeRequest{
 				Service: strings.Repeat("s", 128), Count: math.MaxInt32, Seq: math.MaxUint64, Batched: true,
 				Served: math.MaxUint64, Busy: math.MaxUint64, Worked: math.MaxUint64, Ago: math.MaxInt64,
 			})

@@ -11,7 +11,7 @@ import (
 
 	"orch/agent/host/handover"
 	"orch/fsm"
-	"orch/proxy"
+	"orch/proxy/turns"
 )
 
 // takeTimeout bounds one command, and allows for elections in the lan profile. The proxy
@@ -50,8 +50,8 @@ func NewTurnSource(node string, now time.Time, propose func(context.Context, fsm
 	return t
 }
 
-// Take implements proxy.Turns.
-func (t *TurnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
+// Take implements turns.Counter.
+func (t *TurnSource) Take(ctx context.Context, r turns.TakeRequest) (uint64, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 
@@ -119,7 +119,7 @@ func (t *TurnSource) UnreportedCounts() map[string]uint64 {
 
 // record counts served requests, and a repeated report only once. It grants no turns, so the proxy
 // falls back to local ones.
-func (u *unreportedRequests) record(r proxy.TakeRequest) error {
+func (u *unreportedRequests) record(r turns.TakeRequest) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if r.Seq > u.seqs[r.Service] {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/proxy"
+	"orch/proxy/turns"
 	"orch/scripts/testkit/fixture"
 )
 
@@ -29,18 +29,18 @@ func TestTurnsResumeAfterTheClockWentBack(t *testing.T) {
 	}
 	now := time.Now()
 	first := NewTurnSource("n1", now, propose, s.View)
-	if from, err := first.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
+	if from, err := first.Take(t.Context(), turns.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
 		t.Fatalf("first run from %d: %v", from, err)
 	}
-	if from, err := first.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
+	if from, err := first.Take(t.Context(), turns.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
 		t.Errorf("the same again from %d: %v", from, err)
 	}
 	restarted := NewTurnSource("n1", now.Add(-time.Hour), propose, s.View)
-	_, err := restarted.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1})
+	_, err := restarted.Take(t.Context(), turns.TakeRequest{Service: "acts", Count: 5, Seq: 1})
 	if !errors.Is(err, fsm.ErrStale) {
 		t.Fatalf("an older epoch took turns: %v", err)
 	}
-	if from, err := restarted.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 5 {
+	if from, err := restarted.Take(t.Context(), turns.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 5 {
 		t.Errorf("after the refusal, from %d: %v; want 5", from, err)
 	}
 }
@@ -54,12 +54,12 @@ func TestLateRequestsCountWhenTheyWereServed(t *testing.T) {
 		s := fixture.NewStore(t)
 		fixture.Apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: level, Seen: 1 << 20})
 		v := s.View()
-		turns := NewTurnSource("n1", time.Now(), func(_ context.Context, c fsm.Command) (result any, err error) {
+		source := NewTurnSource("n1", time.Now(), func(_ context.Context, c fsm.Command) (result any, err error) {
 			v, result, err = fsm.Apply(v, v.Applied+1, 1, 100_000, c)
 			return result, err
 		}, s.View)
 		for i, ago := range []time.Duration{30, 0, 5, 30} {
-			if _, err := turns.Take(t.Context(), proxy.TakeRequest{Service: "acts", Served: 3, Ago: ago * time.Second, Seq: uint64(i + 1)}); err != nil {
+			if _, err := source.Take(t.Context(), turns.TakeRequest{Service: "acts", Served: 3, Ago: ago * time.Second, Seq: uint64(i + 1)}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -20,6 +20,7 @@ import (
 
 	"orch/fsm"
 	"orch/proxy"
+	"orch/proxy/turns"
 )
 
 // defaultWait is rollout.steady and rollout.healthy_within, for which the old version stays at most.
@@ -36,7 +37,7 @@ type watchedUpdate struct {
 	turn atomic.Uint64
 }
 
-func (u *watchedUpdate) Take(_ context.Context, r proxy.TakeRequest) (uint64, error) {
+func (u *watchedUpdate) Take(_ context.Context, r turns.TakeRequest) (uint64, error) {
 	return u.turn.Add(uint64(r.Count)) - uint64(r.Count), nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/proxy"
+	"orch/proxy/turns"
 )
 
 // fakeLeader hands out turns with the latency of a Raft commit on three nodes.
@@ -20,8 +21,8 @@ type fakeLeader struct{ turn atomic.Uint64 }
 // commitLatency is the duration of one Apply on three voters with fsync.
 const commitLatency = 1100 * time.Microsecond
 
-// Take implements proxy.Turns.
-func (l *fakeLeader) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
+// Take implements turns.Counter.
+func (l *fakeLeader) Take(ctx context.Context, r turns.TakeRequest) (uint64, error) {
 	select {
 	case <-time.After(commitLatency):
 	case <-ctx.Done():
@@ -65,7 +66,7 @@ func runProxy(ctx context.Context, o options) error {
 	if secure, err = proxy.NewTLSListener(secure, o.cert, o.cert); err != nil {
 		return err
 	}
-	s := proxy.Service{Name: "bench", Routes: []string{"/"}, Mode: string(proxy.Leased), Timeout: 30 * time.Second, MaxBody: 16 << 20}
+	s := proxy.Service{Name: "bench", Routes: []string{"/"}, Mode: string(turns.Leased), Timeout: 30 * time.Second, MaxBody: 16 << 20}
 	for i, a := range addrs[1:] {
 		s.Rows = append(s.Rows, proxy.Row{Number: i + 1, Generation: 1, Node: "n1", Addr: a, Direct: true})
 	}

@@ -1,9 +1,28 @@
-package proxy
+package turns
 
 import (
 	"slices"
 	"time"
 )
+
+// AddServed adds requests that count for autoscaling to the next report.
+func (a *Allocator) AddServed(requests uint64) { a.served.Add(requests) }
+
+// AddLoad adds to the next report how long requests were in flight, and how much CPU time the containers used.
+// Both are in milliseconds.
+func (a *Allocator) AddLoad(busy, worked uint64) {
+	a.busy.Add(busy)
+	a.worked.Add(worked)
+}
+
+// takeSample returns and resets the usage since the previous sample.
+func (a *Allocator) takeSample() usageSample {
+	return usageSample{time.Now(), a.served.Swap(0), a.busy.Swap(0), a.worked.Swap(0)}
+}
+
+func (a *Allocator) hasUnreported() bool {
+	return a.served.Load() > 0 || a.busy.Load() > 0 || a.worked.Load() > 0
+}
 
 // usageSample is a service's usage around one point in time.
 type usageSample struct {

@@ -1,17 +1,14 @@
-package proxy
+package turns
 
-import (
-	"sync/atomic"
-	"testing"
-)
+import "testing"
 
 // TestExactQueueIsBounded checks that a request falls back to a leased turn if the queue is full.
 func TestExactQueueIsBounded(t *testing.T) {
-	turns := newTurnAllocator("acts", "n1", blockedTurns{}, new(atomic.Uint64))
-	turns.spare.Store(&turnLease{end: 10, half: 5})
+	turns := newTestAllocator(blockedCounter{})
+	turns.spare.Store(&lease{end: 10, half: 5})
 	turns.waiting = make([]chan uint64, maxWaiting)
 	for want := range uint64(3) {
-		if turn, source := turns.take(t.Context(), exactTurns); turn != want || source != Leased {
+		if turn, source := turns.Take(t.Context(), ExactMode); turn != want || source != Leased {
 			t.Errorf("request %d: take = %d, %s, want the next leased turn", want, turn, source)
 		}
 	}

@@ -1,19 +1,41 @@
-package proxy
+package turns
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
 	"pgregory.net/rapid"
+
+	"orch/scripts/testkit/testutil"
 )
+
+func TestMain(m *testing.M) {
+	testutil.FixPropertyCases()
+	goleak.VerifyTestMain(m)
+}
+
+func newTestAllocator(counter Counter) *Allocator {
+	return NewAllocator(Config{Service: "acts", Node: "n1", Counter: counter, Seq: new(atomic.Uint64)})
+}
+
+// blockedCounter never responds.
+type blockedCounter struct{}
+
+func (blockedCounter) Take(ctx context.Context, _ TakeRequest) (uint64, error) {
+	<-ctx.Done()
+	return 0, ctx.Err()
+}
 
 // Leases begin anywhere, and may arrive after the node has used local turns.
 func TestRoundContinuesAcrossLeasesAndLocalTurns(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		turns := newTurnAllocator("acts", "n1", nil, new(atomic.Uint64))
+		turns := newTestAllocator(nil)
 		turns.batched.Store(true)
 
 		var next uint64
@@ -30,7 +52,7 @@ func TestRoundContinuesAcrossLeasesAndLocalTurns(t *testing.T) {
 			turns.roundSize.Store(rows)
 			turns.fallBackToLocal()
 			for range rapid.IntRange(0, 15).Draw(t, "requests") {
-				turn, _ := turns.take(t.Context(), leasedTurns)
+				turn, _ := turns.Take(t.Context(), LeasedMode)
 				skipsRow := len(taken) > 0 && turn%rows != (taken[len(taken)-1]+1)%rows
 				if skipsRow || slices.Contains(taken, turn) {
 					t.Fatalf("turn %d follows %v, want a new one for the next of %d rows", turn, taken, rows)
@@ -39,7 +61,7 @@ func TestRoundContinuesAcrossLeasesAndLocalTurns(t *testing.T) {
 			}
 		}
 
-		if spent := turns.spent(Leased) + turns.spent(Local); spent != uint64(len(taken)) {
+		if spent := turns.Spent(Leased) + turns.Spent(Local); spent != uint64(len(taken)) {
 			t.Fatalf("%d turns count as spent, want %d", spent, len(taken))
 		}
 	})
@@ -47,7 +69,7 @@ func TestRoundContinuesAcrossLeasesAndLocalTurns(t *testing.T) {
 
 func TestConcurrentRequestsGetEqualShares(t *testing.T) {
 	const rows, share = 7, 5000
-	turns := newTurnAllocator("acts", "n1", nil, new(atomic.Uint64))
+	turns := newTestAllocator(nil)
 	turns.batched.Store(true)
 	turns.roundSize.Store(rows)
 
@@ -77,11 +99,27 @@ func TestConcurrentRequestsGetEqualShares(t *testing.T) {
 	}
 }
 
-func TestBatchIsTimedByTheClusterClock(t *testing.T) {
-	p := New(Config{ClusterTime: func() time.Time { return time.UnixMilli(7_300) }}, blockedTurns{}, &suspectRecorder{})
-	p.SetTable(Table{BatchTurns: true, Services: []Service{{Name: "web", Mode: string(Leased)}}})
-
-	if got, want := p.turns["web"].untilNextReport(), 700*time.Millisecond-batchReportLead; got != want {
-		t.Errorf("next report in %v, want %v", got, want)
+func TestBlockedTurnSourceDelaysOnlyFirstRequest(t *testing.T) {
+	for _, mode := range []string{"leased", "exact"} {
+		synctest.Test(t, func(t *testing.T) {
+			turns := newTestAllocator(blockedCounter{})
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan struct{})
+			go func() { defer close(done); turns.Run(ctx) }()
+			if _, source := turns.Take(ctx, ModeOf(mode)); source != Local {
+				t.Errorf("%s: source = %s, want local", mode, source)
+			}
+			start := time.Now()
+			for range 1000 {
+				if _, source := turns.Take(ctx, ModeOf(mode)); source != Local {
+					t.Errorf("%s: source = %s, want local", mode, source)
+				}
+			}
+			if took := time.Since(start); took != 0 {
+				t.Errorf("%s: 1000 further turns waited %v, want no wait", mode, took)
+			}
+			cancel()
+			<-done
+		})
 	}
 }

@@ -1,23 +1,22 @@
-package proxy
+package turns
 
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// outageTurns is a turn source that has no leader until from. It records the second to which each
+// outageCounter has no leader until from. It records the second to which each
 // request is attributed.
-type outageTurns struct {
+type outageCounter struct {
 	from     time.Time
 	seconds  map[int64]uint64
 	commands int
 }
 
-func (t *outageTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
+func (t *outageCounter) Take(_ context.Context, r TakeRequest) (uint64, error) {
 	if time.Now().Before(t.from) {
 		return 0, errors.New("no quorum")
 	}
@@ -29,15 +28,15 @@ func (t *outageTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
 func TestUsageDuringOutageIsNotReportedAsBurst(t *testing.T) {
 	for _, outage := range []time.Duration{30 * time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			source := &outageTurns{from: time.Now().Add(outage), seconds: map[int64]uint64{}}
-			turns := newTurnAllocator("acts", "n1", source, new(atomic.Uint64))
-			go turns.runRefiller(t.Context())
+			source := &outageCounter{from: time.Now().Add(outage), seconds: map[int64]uint64{}}
+			turns := newTestAllocator(source)
+			go turns.Run(t.Context())
 			sent := uint64(0)
 			for ; time.Since(source.from) < 2*time.Second; sent++ {
-				turns.served.Add(1)
+				turns.AddServed(1)
 				time.Sleep(100 * time.Millisecond)
 			}
-			turns.stop()
+			turns.Stop()
 			synctest.Wait()
 			counted := uint64(0)
 			for second, n := range source.seconds {

@@ -1,4 +1,4 @@
-package proxy
+package turns
 
 import (
 	"context"
@@ -15,72 +15,99 @@ const (
 
 // leaseRefiller acquires a service's turns and reports its usage, one command at a time.
 type leaseRefiller struct {
-	*turnAllocator
+	*Allocator
 	size        float64   // size of the next lease
 	last        time.Time // when the last lease was taken
 	spentAtLast uint64    // leased and local turns spent by then
 	backlog     usageBacklog
 }
 
-// runRefiller runs until ctx is done or the service is removed, and then sends a final report.
-func (t *turnAllocator) runRefiller(ctx context.Context) {
-	refiller := &leaseRefiller{turnAllocator: t, size: 1, last: time.Now()}
-	report := time.NewTimer(t.untilNextReport())
+// Run takes turns from the counter and reports usage until ctx is done or Stop is called. It then sends a final report.
+func (a *Allocator) Run(ctx context.Context) {
+	refiller := &leaseRefiller{Allocator: a, size: 1, last: time.Now()}
+	report := time.NewTimer(a.untilNextReport())
 	defer report.Stop()
 
 	for {
 		due, ticks := false, report.C
-		if t.asleep.Load() {
+		if a.asleep.Load() {
 			ticks = nil // a timer that nobody waits for costs nothing
 		}
 
 		select {
 		case <-ctx.Done():
-		case <-t.quit:
-		case <-t.wakeup:
+		case <-a.quit:
+		case <-a.wakeup:
 		case <-ticks:
 			due = true
-			report.Reset(t.untilNextReport())
+			report.Reset(a.untilNextReport())
 		}
 
-		stopping := ctx.Err() != nil || t.stopped()
-		req := TakeRequest{Service: t.name, Batched: t.batched.Load()}
+		stopping := ctx.Err() != nil || a.IsStopped()
+		req := TakeRequest{Service: a.cfg.Service, Batched: a.batched.Load()}
 		var waiting []chan uint64
 		if !stopping {
-			waiting = t.takeWaiters()
+			waiting = a.takeWaiters()
 			req.Count = len(waiting)
-			if t.wantsLease(due && req.Batched) {
+			if a.wantsLease(due && req.Batched) {
 				req.Count += refiller.nextLeaseSize(time.Now(), req.Batched)
 			}
 		}
 
-		mustReport := (due || stopping) && t.hasUnreported()
+		mustReport := (due || stopping) && a.hasUnreported()
 		if req.Count > 0 || mustReport || len(refiller.backlog) > 0 {
-			req.Seq = t.seq.Add(1)
+			req.Seq = a.cfg.Seq.Add(1)
 			refiller.propose(ctx, req, refiller.nextSample(due, stopping), waiting)
 		}
 
 		if stopping {
-			t.failWaiters(t.takeWaiters())
+			a.failWaiters(a.takeWaiters())
 			return
 		}
 
 		if len(refiller.backlog) > 0 {
-			select {
-			case t.wakeup <- struct{}{}:
-			default:
-			}
+			a.wakeRefiller()
 		}
 	}
 }
 
+// Stop ends Run, for a service that has been removed. It must be called at most once.
+func (a *Allocator) Stop() { close(a.quit) }
+
+// IsStopped reports whether Stop has been called.
+func (a *Allocator) IsStopped() bool {
+	select {
+	case <-a.quit:
+		return true
+	default:
+		return false
+	}
+}
+
+// SetAsleep turns the periodic reports off or on. A sleeping preview needs none.
+func (a *Allocator) SetAsleep(asleep bool) {
+	if a.asleep.Swap(asleep) != asleep {
+		a.wakeRefiller()
+	}
+}
+
+// IsAsleep reports whether the periodic reports are off.
+func (a *Allocator) IsAsleep() bool { return a.asleep.Load() }
+
+func (a *Allocator) wakeRefiller() {
+	select {
+	case a.wakeup <- struct{}{}:
+	default:
+	}
+}
+
 // untilNextReport is the same for all services, so that they share a batch, and wake an idle node only once.
-func (t *turnAllocator) untilNextReport() time.Duration {
+func (a *Allocator) untilNextReport() time.Duration {
 	lead := reportLead
-	if t.batched.Load() {
+	if a.batched.Load() {
 		lead = batchReportLead
 	}
-	return reportInterval - (time.Duration(t.clusterTime().UnixNano())+lead)%reportInterval
+	return reportInterval - (time.Duration(a.cfg.ClusterTime().UnixNano())+lead)%reportInterval
 }
 
 // nextSample returns the usage for the next command. Commands other than periodic reports carry a
@@ -96,34 +123,16 @@ func (l *leaseRefiller) nextSample(due, last bool) usageSample {
 	return sample
 }
 
-// takeSample returns and resets the usage since the previous sample.
-func (t *turnAllocator) takeSample() usageSample {
-	return usageSample{time.Now(), t.served.Swap(0), t.busy.Swap(0), t.worked.Swap(0)}
-}
-
-func (t *turnAllocator) hasUnreported() bool {
-	return t.served.Load() > 0 || t.busy.Load() > 0 || t.worked.Load() > 0
-}
-
-func (t *turnAllocator) stopped() bool {
-	select {
-	case <-t.quit:
-		return true
-	default:
-		return false
-	}
-}
-
 // wantsLease reports whether to request a lease now, which is when the last one is half spent. A
 // periodic batch requests it earlier, so that steady traffic needs no other command.
-func (t *turnAllocator) wantsLease(inPeriodicBatch bool) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (a *Allocator) wantsLease(inPeriodicBatch bool) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	requested := t.needsLease.Swap(false)
-	current := t.current.Load()
+	requested := a.needsLease.Swap(false)
+	current := a.current.Load()
 	switch {
-	case t.spare.Load() != nil:
+	case a.spare.Load() != nil:
 		return false
 	case current.end == 0:
 		return requested
@@ -136,7 +145,7 @@ func (t *turnAllocator) wantsLease(inPeriodicBatch bool) bool {
 // nextLeaseSize returns enough turns for the span of a lease, at the rate since the previous lease. That
 // is at least half of that lease, and no fewer than the waiting requests.
 func (l *leaseRefiller) nextLeaseSize(now time.Time, batched bool) int {
-	spent := l.spent(Leased) + l.spent(Local)
+	spent := l.Spent(Leased) + l.Spent(Local)
 	used := float64(spent - l.spentAtLast)
 	elapsed := now.Sub(l.last)
 	waiters := float64(l.leaseWaiters.Load())
@@ -167,14 +176,14 @@ func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usa
 
 	for {
 		req.Ago = time.Since(sample.at)
-		c, last := ctx, ctx.Err() != nil || l.stopped()
+		c, last := ctx, ctx.Err() != nil || l.IsStopped()
 		if last {
 			var cancel context.CancelFunc
 			c, cancel = context.WithTimeout(context.WithoutCancel(ctx), reportInterval)
 			defer cancel()
 		}
 
-		from, err := l.source.Take(c, req)
+		from, err := l.cfg.Counter.Take(c, req)
 		if err == nil {
 			l.distribute(from, req.Count, waiting)
 			return
@@ -197,34 +206,34 @@ func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usa
 }
 
 // distribute gives new turns to the waiting requests, and stores the rest as the spare lease.
-func (t *turnAllocator) distribute(from uint64, count int, waiting []chan uint64) {
+func (a *Allocator) distribute(from uint64, count int, waiting []chan uint64) {
 	for i, w := range waiting {
 		w <- from + uint64(i)
 	}
 	if n := uint64(count - len(waiting)); n > 0 {
 		from += uint64(len(waiting))
-		r := &turnLease{end: from + n, half: from + n/2}
+		r := &lease{end: from + n, half: from + n/2}
 		r.next.Store(from)
 
-		t.mu.Lock()
-		t.issued += n
-		t.spare.Store(r)
-		t.mu.Unlock()
+		a.mu.Lock()
+		a.issued += n
+		a.spare.Store(r)
+		a.mu.Unlock()
 	}
-	t.localSince.Store(0)
-	t.wakeWaiters()
+	a.localSince.Store(0)
+	a.wakeWaiters()
 }
 
-func (t *turnAllocator) failWaiters(waiting []chan uint64) {
+func (a *Allocator) failWaiters(waiting []chan uint64) {
 	for _, w := range waiting {
 		close(w)
 	}
-	t.wakeWaiters()
+	a.wakeWaiters()
 }
 
-func (t *turnAllocator) wakeWaiters() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	close(t.commandDone)
-	t.commandDone = make(chan struct{})
+func (a *Allocator) wakeWaiters() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	close(a.commandDone)
+	a.commandDone = make(chan struct{})
 }
