@@ -1,7 +1,7 @@
 package specfile
 
 import (
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"orch/fsm"
 )

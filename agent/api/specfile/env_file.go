@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // readEnvFiles adds the variables from env_file to env. Values in the document take precedence,

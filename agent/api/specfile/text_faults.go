@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 const noBreakSpaceFault = "this line has a no-break space (U+00A0), as text copied from a web page often has: replace it with a normal space"

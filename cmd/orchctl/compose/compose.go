@@ -16,7 +16,7 @@ import (
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
 	"orch/fsm"

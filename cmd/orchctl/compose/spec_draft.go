@@ -3,7 +3,7 @@ package compose
 import (
 	"slices"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // specDraft is a spec under construction: a YAML document in the native format. Its nodes carry the

@@ -6,7 +6,7 @@ toolchain go1.26.12
 
 require (
 	github.com/hashicorp/terraform-plugin-go v0.31.0
-	gopkg.in/yaml.v3 v3.0.1
+	go.yaml.in/yaml/v3 v3.0.5
 )
 
 require (
