@@ -15,6 +15,7 @@ import (
 	"orch/agent/cluster/pki"
 	"orch/cmd/orchctl/admin/setup"
 	"orch/cmd/orchctl/cli/connection"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 // renewLoginWithin is how long before its expiry setup replaces a login.
@@ -25,10 +26,10 @@ func (a Commands) loginThroughSSH(ctx context.Context, c setup.Cluster, grant fu
 	b := findSSHContext(c.Status.ClusterID)
 	if b == nil {
 		name := newUserName()
-		b = &connection.Bundle{Name: name, Context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]setup.Route{}}
+		b = &connection.Bundle{Name: name, Context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]ssh.Route{}}
 	}
 
-	maps.DeleteFunc(b.SSH, func(addr string, _ setup.Route) bool { // ssh takes long to give up on an old address
+	maps.DeleteFunc(b.SSH, func(addr string, _ ssh.Route) bool { // ssh takes long to give up on an old address
 		host, _, _ := net.SplitHostPort(addr)
 		return !slices.ContainsFunc(c.Status.Nodes, func(n api.NodeInfo) bool { return n.Addr == host })
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/cli/ssh"
 	"orch/fsm"
 )
 
@@ -19,7 +20,7 @@ import (
 var installScript string
 
 func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
-	c := Cluster{Routes: map[string]Route{}, WireGuard: p.wireGuard, Public: p.public}
+	c := Cluster{Routes: map[string]ssh.Route{}, WireGuard: p.wireGuard, Public: p.public}
 	r.noteDownServices()
 
 	for _, m := range p.upgrade {
@@ -44,7 +45,7 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	}
 
 	for _, m := range r.machines {
-		c.Routes[m.peerIP()+apiPort] = Route{m.target, m.bindIP() + apiPort}
+		c.Routes[m.peerIP()+apiPort] = ssh.Route{m.target, m.bindIP() + apiPort}
 		if m.runsCompose || m.deferPorts {
 			c.ComposeTargets = append(c.ComposeTargets, m.target)
 		}
@@ -226,7 +227,7 @@ func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version strin
 		switch {
 		case err == nil:
 			r.warnOfImpairments(m)
-			r.progress(m, "healthy, runs orch "+printable(m.runningVersion()))
+			r.progress(m, "healthy, runs orch "+ssh.Printable(m.runningVersion()))
 			return nil
 		case time.Now().After(deadline):
 			return fmt.Errorf("%s: not healthy after %s: %w", m.target, fsm.FormatDuration(r.cfg.Wait), err)

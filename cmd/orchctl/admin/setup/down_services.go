@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 // noteDownServices records the services that have no healthy container. They do not stop the run,
@@ -21,7 +22,7 @@ func (r *runner) noteDownServices() {
 		}
 		r.down = append(r.down, s.Name)
 		if s.Desired > 0 {
-			r.progress(first, "warning: service "+printable(s.Name)+" has no healthy container; continuing")
+			r.progress(first, "warning: service "+ssh.Printable(s.Name)+" has no healthy container; continuing")
 		}
 	}
 }
@@ -36,7 +37,7 @@ func isBeyondNode(i api.Impairment, node string) bool {
 func (r *runner) warnOfImpairments(m *machine) {
 	for _, i := range m.status.Impaired {
 		if isBeyondNode(i, m.nodeID()) && cli.NeedsAttention(i) {
-			r.progress(m, "warning: "+printable(i.Reason)+"; continuing")
+			r.progress(m, "warning: "+ssh.Printable(i.Reason)+"; continuing")
 		}
 	}
 }

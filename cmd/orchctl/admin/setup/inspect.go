@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 //go:embed inspect.sh
@@ -83,7 +84,7 @@ var plainOptionsRE = regexp.MustCompile(`^("[^"'\\]*"|'[^"'\\]*'|[^"'\\]*)$`)
 // parseLines returns the values of KEY=VALUE lines.
 func parseLines(text string) map[string][]string {
 	all := map[string][]string{}
-	for line := range strings.Lines(printable(text)) {
+	for line := range strings.Lines(ssh.Printable(text)) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		all[key] = append(all[key], value)
 	}
@@ -181,7 +182,7 @@ func (m *machine) connect(ctx context.Context) bool {
 	m.unprivileged = !m.sudo && string(out) != "root\n"
 	if m.unprivileged {
 		m.report(`this user cannot use sudo without a password: connect as root, or as root run 'echo "%s ALL=(ALL) NOPASSWD: ALL" >>/etc/sudoers.d/orch'`,
-			strings.TrimSpace(printable(string(out))))
+			strings.TrimSpace(ssh.Printable(string(out))))
 	}
 	return true
 }

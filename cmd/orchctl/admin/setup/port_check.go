@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 var (
@@ -60,7 +62,7 @@ func probeName(from, to *machine, port string) string {
 // listen opens ports on the machine. stop closes them and returns the datagrams that arrived.
 func (m *machine) listen(ctx context.Context, ports []string) (stop func() []byte, err error) {
 	cmd, script := m.command(ctx, listenScript, append([]string{m.bindIP()}, ports...)...)
-	var stderr output
+	var stderr ssh.Output
 	cmd.Stderr = &stderr
 
 	stdin, err := cmd.StdinPipe()
@@ -83,11 +85,11 @@ func (m *machine) listen(ctx context.Context, ports []string) (stop func() []byt
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if lines.Text() == "orch-setup-ready" {
 			return func() []byte {
-				var datagrams output
+				var datagrams ssh.Output
 				stdin.Close()
 				io.Copy(&datagrams, stdout)
 				cmd.Wait()
-				return datagrams.data
+				return datagrams.Data
 			}, nil
 		}
 	}

@@ -1,5 +1,4 @@
-// Package setup installs, extends and upgrades a cluster through the system's ssh, and connects to
-// a node's API the same way.
+// Package setup installs, extends and upgrades a cluster through the system's ssh.
 //
 // It changes nothing but package caches until all machines have passed their checks, and it never
 // removes a node's data. It keeps no state: each run works from what it finds, so an interrupted
@@ -23,6 +22,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 // Config describes one run.
@@ -40,7 +40,7 @@ type Config struct {
 // Cluster is the result of a run.
 type Cluster struct {
 	Status    api.Status
-	Routes    map[string]Route // by the API address that the node announces
+	Routes    map[string]ssh.Route // by the API address that the node announces
 	WireGuard bool
 	Public    bool // some nodes reach each other at public addresses
 	// ComposeTargets are the machines on which Docker Compose runs an application.
@@ -68,7 +68,7 @@ func (c Config) validate() error {
 	}
 
 	for _, target := range c.Targets {
-		errs = append(errs, checkTarget(target))
+		errs = append(errs, ssh.CheckTarget(target))
 	}
 
 	if !slices.Contains([]string{"auto", "on", "off"}, c.WireGuard) {

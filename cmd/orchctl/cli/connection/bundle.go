@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"orch/agent/cluster/pki"
-	"orch/cmd/orchctl/admin/setup"
+	"orch/cmd/orchctl/cli/ssh"
 	"orch/fsm"
 )
 
@@ -27,7 +27,7 @@ type Bundle struct {
 	// PublicAddrs are where the API is served on the HTTPS port. Earlier releases ignore them.
 	PublicAddrs []string `json:"public_addrs,omitempty"`
 	// SSH has the routes to the nodes, by API address. If it is set, all connections use ssh.
-	SSH map[string]setup.Route `json:"ssh,omitempty"`
+	SSH map[string]ssh.Route `json:"ssh,omitempty"`
 
 	// Context is the name of the context that it is stored as; empty for $ORCH_BUNDLE.
 	Context string   `json:"-"`

@@ -17,8 +17,8 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/pki"
-	"orch/cmd/orchctl/admin/setup"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 // Connector connects to the node that the flags and the environment select.
@@ -150,7 +150,7 @@ func (b *Bundle) checkHealth(ctx context.Context, c *api.Client) error {
 	if len(b.SSH) == 0 && b.proxy == nil {
 		return cli.CheckHealth(ctx, c)
 	}
-	ctx, cancel := context.WithTimeout(ctx, setup.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ssh.DialTimeout)
 	defer cancel()
 	return c.Healthy(ctx)
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/cmd/orchctl/admin/setup"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 func TestUnreachableNodeIsExplainedByItsUnit(t *testing.T) {
@@ -23,7 +23,7 @@ func TestUnreachableNodeIsExplainedByItsUnit(t *testing.T) {
 		}
 	}
 
-	b := Bundle{SSH: map[string]setup.Route{"n1:7480": {Target: "root@n1"}}}
+	b := Bundle{SSH: map[string]ssh.Route{"n1:7480": {Target: "root@n1"}}}
 	b.Addrs = []string{"n1:7480"}
 	for state, want := range map[string]string{
 		"activating": "not running on root@n1: it exited with: port 80 is in use",

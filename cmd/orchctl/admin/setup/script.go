@@ -10,58 +10,12 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode"
+
+	"orch/cmd/orchctl/cli/ssh"
 )
-
-// targetRE excludes what ssh would read as an option, or a ProxyCommand's shell would expand.
-var targetRE = regexp.MustCompile(`^(\w[\w.@-]*|(\w[\w.-]*@)?[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*|ssh://\w[\w.@-]*(:\d+)?)$`)
-
-func checkTarget(target string) error {
-	if !targetRE.MatchString(target) {
-		return fmt.Errorf("invalid machine %q: expected USER@HOST, ssh://USER@HOST:PORT, or a host of your ssh configuration", target)
-	}
-	return nil
-}
-
-// sshCommand leaves authentication and host key checking to the user's configuration.
-func sshCommand(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "ssh", append([]string{"-T", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=10",
-		"-o", "ClearAllForwardings=yes", "-o", "RemoteCommand=none"}, args...)...)
-	cmd.WaitDelay = time.Second // a jump host's ssh may keep the pipes open
-	return cmd
-}
 
 // quote makes s one word for a POSIX shell.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
-
-// maxOutput is how many bytes are kept of each output stream of ssh.
-const maxOutput = 4 << 20
-
-// output collects a stream up to maxOutput.
-type output struct{ data []byte }
-
-func (o *output) Write(b []byte) (int, error) {
-	o.data = append(o.data, b[:min(len(b), maxOutput-len(o.data))]...)
-	return len(b), nil
-}
-
-// maxErrorLines is enough for ssh's warning about a changed host key.
-const maxErrorLines = 20
-
-// lastLines returns the end of the output, without control characters.
-func (o *output) lastLines() string {
-	lines := strings.Split(strings.TrimSpace(printable(string(o.data))), "\n")
-	return strings.Join(lines[max(0, len(lines)-maxErrorLines):], "\n    ")
-}
-
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) && r != '\n' {
-			return -1
-		}
-		return r
-	}, s)
-}
 
 // outputMarker separates a script's output from whatever the user's login scripts print.
 const outputMarker = "orch-setup-output"
@@ -81,7 +35,7 @@ func (m *machine) command(ctx context.Context, script string, args ...string) (*
 		header += " " + quote(arg)
 	}
 	// All scripts share one connection, so the user authenticates once.
-	cmd := sshCommand(ctx, "-o", "ControlMaster=auto", "-o", "ControlPersist=300", "-S", m.controlPath, "--", m.target, shell)
+	cmd := ssh.Command(ctx, "-o", "ControlMaster=auto", "-o", "ControlPersist=300", "-S", m.controlPath, "--", m.target, shell)
 	return cmd, strings.NewReader(header + "\n" + script + "\x00")
 }
 
@@ -95,14 +49,14 @@ func (m *machine) run(ctx context.Context, input io.Reader, script string, args 
 		stdin = io.MultiReader(stdin, input)
 	}
 
-	var stdout, stderr output
+	var stdout, stderr ssh.Output
 	cmd.Stdin = stdin
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
 
 	err := cmd.Run()
-	_, result, started := bytes.Cut(stdout.data, []byte(outputMarker+"\n"))
-	failedWithoutOutput := err != nil && len(stdout.data) == 0
+	_, result, started := bytes.Cut(stdout.Data, []byte(outputMarker+"\n"))
+	failedWithoutOutput := err != nil && len(stdout.Data) == 0
 	switch {
 	case started && (err == nil || errors.Is(err, exec.ErrWaitDelay)):
 		return result, nil
@@ -112,12 +66,12 @@ func (m *machine) run(ctx context.Context, input io.Reader, script string, args 
 		return nil, sshError(err, &stderr)
 	}
 
-	if user := otherUserRE.FindSubmatch(stdout.data); user != nil {
+	if user := otherUserRE.FindSubmatch(stdout.Data); user != nil {
 		return nil, fmt.Errorf("the machine refuses this user: name it as %s", targetUserRE.ReplaceAllString(m.target, "${1}"+string(user[1])+"@"))
 	}
 
-	stdout.Write(stderr.data)
-	return nil, fmt.Errorf("this user cannot run commands: %s", stdout.lastLines())
+	stdout.Write(stderr.Data)
+	return nil, fmt.Errorf("this user cannot run commands: %s", stdout.LastLines())
 }
 
 var (
@@ -138,12 +92,12 @@ func exitCode(err error) int {
 }
 
 // sshError leaves out what login scripts have printed before a script started.
-func sshError(err error, stderr *output) error {
-	_, own, started := bytes.Cut(stderr.data, []byte(outputMarker+"\n"))
+func sshError(err error, stderr *ssh.Output) error {
+	_, own, started := bytes.Cut(stderr.Data, []byte(outputMarker+"\n"))
 	if started {
-		stderr = &output{own}
+		stderr = &ssh.Output{own}
 	}
-	switch text := strings.TrimPrefix(stderr.lastLines(), "orchctl: "); {
+	switch text := strings.TrimPrefix(stderr.LastLines(), "orchctl: "); {
 	case exitCode(err) == exitSSHFailed && (started || text == ""):
 		return errors.New(strings.TrimSuffix("the ssh connection was lost: "+text, ": "))
 	case exitCode(err) == exitLocked:
@@ -165,5 +119,5 @@ func (m *machine) orchctl(ctx context.Context, input io.Reader, args ...string) 
 func (m *machine) disconnect() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	sshCommand(ctx, "-S", m.controlPath, "-O", "exit", "--", m.target).Run()
+	ssh.Command(ctx, "-S", m.controlPath, "-O", "exit", "--", m.target).Run()
 }

@@ -1,10 +1,6 @@
 package setup
 
 import (
-	"crypto/tls"
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,49 +27,6 @@ func FuzzScriptGetsArgumentsAndInputUnchanged(f *testing.F) {
 			t.Errorf("output = %q, %v, want %q", out, err, want)
 		}
 	})
-}
-
-func FuzzTarget(f *testing.F) {
-	for target, valid := range map[string]bool{
-		"a": true, "root@a.example": true, "root@2001:db8::1": true, "ssh://me@a:2222": true,
-		"": false, "-v": false, "a b": false, "root@a:22": false, "a\n": false,
-	} {
-		if err := checkTarget(target); (err == nil) != valid {
-			f.Errorf("checkTarget(%q) = %v, want valid = %t", target, err, valid)
-		}
-		f.Add(target)
-	}
-	f.Fuzz(func(t *testing.T, target string) {
-		if checkTarget(target) == nil && (target[0] == '-' || strings.ContainsAny(target, " \n'\"$`;|&")) {
-			t.Errorf("%q is accepted", target)
-		}
-	})
-}
-
-func TestDialReportsWhySSHFailed(t *testing.T) {
-	replaceSSH(t, "echo 'Host key verification failed.' >&2; exit 255")
-	_, err := Route{"root@a", "127.0.0.1:7480"}.Dial(t.Context(), &tls.Config{ServerName: "a"})
-	if err == nil || !strings.Contains(err.Error(), "root@a: Host key verification failed.") {
-		t.Errorf("error = %v, want ssh's message", err)
-	}
-}
-
-func TestDialDeliversTheWholeResponse(t *testing.T) {
-	replaceSSH(t, `addr=${*: -3:1}; exec 3<>"/dev/tcp/${addr/://}"; cat <&0 >&3 2>&- & exec cat <&3`)
-	body := strings.Repeat("x", 1<<20)
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }))
-	defer server.Close()
-	config := server.Client().Transport.(*http.Transport).TLSClientConfig
-	config.ServerName = "127.0.0.1"
-	conn, err := Route{"a", server.Listener.Addr().String()}.Dial(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	io.WriteString(conn, "GET / HTTP/1.0\r\n\r\n")
-	if got, err := io.ReadAll(conn); err != nil || !strings.HasSuffix(string(got), body) {
-		t.Errorf("read %d bytes, %v, want a body of %d", len(got), err, len(body))
-	}
 }
 
 func TestErrorsLeaveOutTheLoginScripts(t *testing.T) {

@@ -1,4 +1,4 @@
-package setup
+package ssh
 
 import (
 	"context"
@@ -21,14 +21,14 @@ const DialTimeout = 30 * time.Second
 
 // Dial opens a TLS connection through `ssh -W`. ctx bounds only the handshake.
 func (r Route) Dial(ctx context.Context, config *tls.Config) (*tls.Conn, error) {
-	if err := checkTarget(r.Target); err != nil {
+	if err := CheckTarget(r.Target); err != nil {
 		return nil, err
 	}
 
 	lifetime, stop := context.WithCancel(context.WithoutCancel(ctx))
 	local, remote := net.Pipe()
-	var stderr output
-	cmd := sshCommand(lifetime, "-W", r.Addr, "--", r.Target)
+	var stderr Output
+	cmd := Command(lifetime, "-W", r.Addr, "--", r.Target)
 	cmd.Stderr = &stderr
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
@@ -66,7 +66,9 @@ func (r Route) Dial(ctx context.Context, config *tls.Config) (*tls.Conn, error) 
 		stdout.Close()
 		<-exited
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
-			err = sshError(err, &stderr)
+			if text := stderr.LastLines(); text != "" {
+				err = errors.New(text)
+			}
 		}
 		return nil, &net.OpError{Op: "dial", Net: "ssh", Err: fmt.Errorf("%s: %w", r.Target, err)}
 	}
