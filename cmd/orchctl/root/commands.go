@@ -9,9 +9,9 @@ import (
 	"orch/cmd/orchctl/admin/cluster"
 	"orch/cmd/orchctl/admin/dev"
 	"orch/cmd/orchctl/admin/dns"
-	"orch/cmd/orchctl/admin/install"
 	"orch/cmd/orchctl/admin/node"
 	"orch/cmd/orchctl/admin/notify"
+	"orch/cmd/orchctl/admin/setup"
 	"orch/cmd/orchctl/app/container"
 	"orch/cmd/orchctl/app/deployment"
 	"orch/cmd/orchctl/app/images"
@@ -26,7 +26,7 @@ import (
 	"orch/cmd/orchctl/data/snapshot"
 	"orch/cmd/orchctl/data/volume"
 	"orch/cmd/orchctl/postgres"
-	"orch/cmd/orchctl/ui/dashboard"
+	"orch/cmd/orchctl/ui"
 )
 
 // addCommands adds every command to root, in the groups that `orchctl help` shows.
@@ -68,14 +68,14 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Services and projects", services.Service(), services.Get(), services.Scale(), services.Restart(),
 		services.Stop(), services.Start(), job.Commands{Session: s}.Job(), containers.Run(), projects.Project(),
 		projects.Down(), sameAs("service rm", services.Delete()))
-	addGroup("Troubleshooting", dashboard.Commands{Session: s, Connector: &a.connector}.UI(), containers.PS(),
+	addGroup("Troubleshooting", ui.Commands{Session: s, Connector: &a.connector}.UI(), containers.PS(),
 		containers.Forward(), statistics.Stats(), statistics.Requests(), statistics.Clients(),
 		services.Events(), projects.Calls(),
 		notify.Commands{Session: s}.Notify())
 	addGroup("Data and images", volume.Commands{Session: s}.Volume(), backup.Commands{Session: s}.Backup(),
 		snapshot.Commands{Session: s}.Snapshot(), postgres.Command(s), images.Images(), images.Push(),
 		images.Registry())
-	addGroup("Cluster and nodes", install.Commands{Session: s, Connector: &a.connector}.Setup(), nodes.Init(),
+	addGroup("Cluster and nodes", setup.Commands{Session: s, Connector: &a.connector}.Setup(), nodes.Init(),
 		clusters.WireGuard(), clusters.Upgrade(), clusters.Recover(), nodes.Transfer(), nodes.Node(), nodes.Join(),
 		nodes.Leave(), nodes.Label(), sameAs("node ls", nodes.List()), sameAs("node drain", nodes.Drain()),
 		sameAs("node undrain", nodes.Undrain()), sameAs("node rm", nodes.Remove()))

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/app/describe"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/connection"
 	"orch/cmd/orchctl/cli/selection"
@@ -44,7 +43,7 @@ The command, environment, access rules, volumes and limits need the deploy role.
 }
 
 func (a invocation) readDescription(ctx context.Context, c *api.Client, user *connection.Bundle,
-	name string) (d describe.Service, err error) {
+	name string) (d description, err error) {
 	s, err := c.Status(ctx)
 	if err != nil {
 		return d, err
@@ -75,7 +74,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 			if spec.EnvSet, err = envSetNames(ctx, c, name); err != nil {
 				return d, err
 			}
-			d.Config = describe.ConfigOf(spec)
+			d.Config = describedConfig(spec)
 		} else if !errors.Is(err, api.ErrForbidden) {
 			return d, err
 		}
@@ -91,7 +90,7 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	}
 
 	// This asks every node, and one that is down must not hide the rest.
-	d.SetCrashLogs(c.CrashLogs(ctx, api.LogQuery{Service: name, Tail: describe.CrashLines, Redact: true}))
+	d.SetCrashLogs(c.CrashLogs(ctx, api.LogQuery{Service: name, Tail: crashLines, Redact: true}))
 	return d, nil
 }
 

@@ -15,6 +15,7 @@ import (
 // targetRE excludes what ssh would read as an option, or a ProxyCommand's shell would expand.
 var targetRE = regexp.MustCompile(`^(\w[\w.@-]*|(\w[\w.-]*@)?[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*|ssh://\w[\w.@-]*(:\d+)?)$`)
 
+// CheckTarget refuses a destination that is not safe to pass to ssh.
 func CheckTarget(target string) error {
 	if !targetRE.MatchString(target) {
 		return fmt.Errorf("invalid machine %q: expected USER@HOST, ssh://USER@HOST:PORT, or a host of your ssh configuration", target)
@@ -50,6 +51,7 @@ func (o *Output) LastLines() string {
 // maxErrorLines is enough for ssh's warning about a changed host key.
 const maxErrorLines = 20
 
+// Printable removes the control characters of a text, except for its line ends.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) && r != '\n' {

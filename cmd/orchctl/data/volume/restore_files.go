@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/data/unpack"
 	"orch/fsm"
 )
 
@@ -50,7 +49,7 @@ func (a invocation) restoreFiles(cmd *cobra.Command, c *api.Client, volume, from
 		names, result.Written = append(names, name), append(result.Written, filepath.Join(dir, name))
 	}
 
-	err = unpack.Into(dir, names, func(w io.Writer) error {
+	err = unpackInto(dir, names, func(w io.Writer) error {
 		return c.DownloadFiles(cmd.Context(), volume, cmp.Or(result.From.Backup, api.FromStandby), paths, w)
 	})
 	if err != nil {

@@ -1,4 +1,4 @@
-package describe
+package service
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ func TestAccessRulesAreShownWithoutPasswords(t *testing.T) {
 	}
 
 	var out strings.Builder
-	Service{Config: ConfigOf(spec.WithDefaults())}.Write(&out, false)
+	description{Config: describedConfig(spec.WithDefaults())}.Write(&out, false)
 
 	for _, line := range []string{
 		"allow:\t10.0.0.0/8", "deny.addresses:\t10.0.0.7", "deny.agents:\tExampleBot", "basic_auth:\tann, bob",
@@ -40,7 +40,7 @@ func TestAccessRulesAreShownWithoutPasswords(t *testing.T) {
 }
 
 func TestDefaultsAreNotListedAsOtherKeys(t *testing.T) {
-	if others := ConfigOf(fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults())[otherKeys]; others != nil {
+	if others := describedConfig(fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults())[otherKeys]; others != nil {
 		t.Errorf("other keys = %q, want none", others)
 	}
 }
@@ -52,7 +52,7 @@ func TestEveryKeyThatIsSetShows(t *testing.T) {
 	}
 	notKeys := map[string]bool{"Source": true, "DefaultsLevel": true}
 	spec := fsm.Spec{}.WithDefaults()
-	plain := fmt.Sprint(ConfigOf(spec))
+	plain := fmt.Sprint(describedConfig(spec))
 
 	var checkFields func(prefix string, v reflect.Value)
 	checkFields = func(prefix string, v reflect.Value) {
@@ -68,7 +68,7 @@ func TestEveryKeyThatIsSetShows(t *testing.T) {
 
 			old := reflect.ValueOf(field.Interface())
 			field.Set(sampleOf(field.Type()))
-			if fmt.Sprint(ConfigOf(spec)) == plain {
+			if fmt.Sprint(describedConfig(spec)) == plain {
 				t.Errorf("the description does not change with Spec.%s", name)
 			}
 			field.Set(old)

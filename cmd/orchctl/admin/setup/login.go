@@ -1,4 +1,4 @@
-package install
+package setup
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/pki"
-	"orch/cmd/orchctl/admin/setup"
 	"orch/cmd/orchctl/cli/connection"
 	"orch/cmd/orchctl/cli/ssh"
 )
@@ -22,7 +21,7 @@ import (
 const renewLoginWithin = 30 * 24 * time.Hour
 
 // loginThroughSSH creates or updates the context for a cluster, and checks that it works.
-func (a Commands) loginThroughSSH(ctx context.Context, c setup.Cluster, grant func(user string) ([]byte, error)) error {
+func (a Commands) loginThroughSSH(ctx context.Context, c Cluster, grant func(user string) ([]byte, error)) error {
 	b := findSSHContext(c.Status.ClusterID)
 	if b == nil {
 		name := newUserName()

@@ -1,6 +1,4 @@
-// Package unpack writes a downloaded tar archive into a directory of the user's machine. It trusts no
-// name or link in the archive, replaces nothing, and leaves nothing behind if the download fails.
-package unpack
+package volume
 
 import (
 	"archive/tar"
@@ -28,9 +26,9 @@ type unpacker struct {
 	dirs      []*tar.Header     // their metadata are set last, because they may forbid writing
 }
 
-// Into creates dir if need be, and unpacks the archive that download writes, which must have exactly
+// unpackInto creates dir if need be, and unpacks the archive that download writes, which must have exactly
 // these top-level names. Files, directories and links keep their modes and times, and for root their owners.
-func Into(dir string, names []string, download func(io.Writer) error) (err error) {
+func unpackInto(dir string, names []string, download func(io.Writer) error) (err error) {
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}

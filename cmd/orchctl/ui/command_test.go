@@ -1,4 +1,4 @@
-package dashboard_test
+package ui_test
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/connection"
 	"orch/cmd/orchctl/root/clitest"
-	"orch/cmd/orchctl/ui/dashboard"
+	"orch/cmd/orchctl/ui"
 )
 
 func TestUIPrintsNewLinkOnEnter(t *testing.T) {
@@ -43,7 +43,7 @@ func TestUIKnowsAllNodesOfDevCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for socket, want := range map[string]bool{"run/node1/orchd.sock": true, "run/orchd/orchd.sock": false} {
-		cfg, err := dashboard.Commands{Session: &cli.Session{}, Connector: &connection.Connector{Addr: socket}}.Config(t.Context())
+		cfg, err := ui.Commands{Session: &cli.Session{}, Connector: &connection.Connector{Addr: socket}}.Config(t.Context())
 		if err != nil || cfg.Addrs[0] != socket || slices.Contains(cfg.Addrs, "run/node2/orchd.sock") != want {
 			t.Errorf("%s: addresses = %v, %v; want node2: %t", socket, cfg.Addrs, err, want)
 		}

@@ -1,6 +1,4 @@
-// Package describe lays out what 'orchctl describe' shows of a service. It fits on one screen, and
-// its settings name secrets without their values.
-package describe
+package service
 
 import (
 	"cmp"
@@ -18,7 +16,7 @@ import (
 
 // How much of each list fits on the screen. JSON has the whole lists.
 const (
-	CrashLines    = 10
+	crashLines    = 10
 	maxContainers = 6
 	maxRevisions  = 3
 	maxEvents     = 6
@@ -26,8 +24,8 @@ const (
 	maxItemLength = 60 // in characters
 )
 
-// Service is the description of a service.
-type Service struct {
+// description is the description of a service.
+type description struct {
 	api.ServiceStatus
 	// Config is absent if the user's role may not read the spec.
 	Config     map[string][]string `json:"config,omitempty"`
@@ -40,7 +38,7 @@ type Service struct {
 }
 
 // SetCrashLogs keeps the latest of the crash logs that the nodes have sent, unless it is of an earlier service of that name.
-func (d *Service) SetCrashLogs(logs []api.CrashLog, err error) {
+func (d *description) SetCrashLogs(logs []api.CrashLog, err error) {
 	if err != nil {
 		d.Warnings = append(d.Warnings, "cannot read the crash logs: "+err.Error())
 	}
@@ -54,7 +52,7 @@ func (d *Service) SetCrashLogs(logs []api.CrashLog, err error) {
 }
 
 // Write prints the description to a tabwriter. A failing service begins with the cause and its last output.
-func (d Service) Write(w io.Writer, wide bool) {
+func (d description) Write(w io.Writer, wide bool) {
 	state := cli.ServiceState(d.ServiceStatus, " and ")
 	headline := fmt.Sprintf("%s is %s (%d of %d ready)", d.Name, state, d.Ready, d.Desired)
 	if d.State == api.StateFailed || d.State == api.StateCompleted {
@@ -98,7 +96,7 @@ func (d Service) Write(w io.Writer, wide bool) {
 	}
 }
 
-func (d Service) writeConfig(w io.Writer) {
+func (d description) writeConfig(w io.Writer) {
 	replicas := fmt.Sprint(d.Desired)
 	if d.Scaling != "" {
 		replicas += fmt.Sprintf(" (%d to %d)", d.Min, d.Max)
@@ -154,7 +152,7 @@ func (d Service) writeConfig(w io.Writer) {
 	}
 }
 
-func (d Service) writeContainers(w io.Writer, wide cli.TableWidth) {
+func (d description) writeContainers(w io.Writer, wide cli.TableWidth) {
 	var failing, healthy []api.Row
 	for _, r := range d.Containers {
 		if r.State == api.StateHealthy {
@@ -170,7 +168,7 @@ func (d Service) writeContainers(w io.Writer, wide cli.TableWidth) {
 	}
 }
 
-func (d Service) writeRevisions(w io.Writer) {
+func (d description) writeRevisions(w io.Writer) {
 	fmt.Fprintln(w, "\nREVISION\tAT\tBY\tOUTCOME\tCHANGE")
 	for _, r := range d.Revisions[:min(len(d.Revisions), maxRevisions)] {
 		var changes []string
@@ -195,7 +193,7 @@ func (d Service) writeRevisions(w io.Writer) {
 	}
 }
 
-func (d Service) writeLastCrash(w io.Writer) {
+func (d description) writeLastCrash(w io.Writer) {
 	if l := d.LastCrash; l != nil {
 		cli.Fprintf(w, "\nLast crash: %s/%d on %s, %s ago: %s\n", l.Service, l.Number, l.Node, cli.Age(l.Ended), cli.OneLine(l.How))
 		for line := range strings.Lines(cmp.Or(fsm.PlainText(l.Text), "(no output)")) {

@@ -1,6 +1,4 @@
-// Package install implements 'orchctl setup': its flags, the login to the new cluster, and the next
-// steps that it prints. Package setup does the work on the machines.
-package install
+package setup
 
 import (
 	"context"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/cmd/orchctl/admin/setup"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/connection"
 )
@@ -26,7 +23,7 @@ type Commands struct {
 
 // Setup returns 'orchctl setup'.
 func (a Commands) Setup() *cobra.Command {
-	cfg := setup.Config{Progress: a.Stderr, Login: a.loginThroughSSH}
+	cfg := Config{Progress: a.Stderr, Login: a.loginThroughSSH}
 	cmd := &cobra.Command{
 		Use: "setup USER@HOST…", Short: "Install, extend or upgrade a cluster over ssh", Args: cobra.MinimumNArgs(1),
 		Long: `Install, extend or upgrade a cluster over ssh, and log in to it.
@@ -44,7 +41,7 @@ password. Later commands also connect through ssh, so no other port has to be op
 				return fmt.Errorf("--addr and --context do not apply to setup: the first machine, %s, determines the cluster", args[0])
 			}
 			cfg.Targets = args
-			c, err := setup.Run(cmd.Context(), cfg)
+			c, err := Run(cmd.Context(), cfg)
 			if err != nil {
 				return err
 			}
@@ -61,7 +58,7 @@ password. Later commands also connect through ssh, so no other port has to be op
 	return cmd
 }
 
-func (a Commands) printSetupResult(ctx context.Context, c setup.Cluster) error {
+func (a Commands) printSetupResult(ctx context.Context, c Cluster) error {
 	b := a.Connector.ActiveBundle
 	text := fmt.Sprintf("\nCluster %s is healthy and has %s. You are logged in with context %s until %s.\n",
 		b.ClusterID, cli.Plural(len(c.Status.Nodes), "node"), b.Context, b.Until.Local().Format(time.DateOnly))

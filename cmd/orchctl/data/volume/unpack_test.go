@@ -1,4 +1,4 @@
-package unpack
+package volume
 
 import (
 	"archive/tar"
@@ -45,7 +45,7 @@ var tree = []tar.Header{
 
 func TestMetadataAreKeptAndNothingIsReplaced(t *testing.T) {
 	dir, download := filepath.Join(t.TempDir(), "new"), downloadOf(archiveOf(t, tree...), nil)
-	if err := Into(dir, []string{"d"}, download); err != nil {
+	if err := unpackInto(dir, []string{"d"}, download); err != nil {
 		t.Fatal(err)
 	}
 	for name, mode := range map[string]fs.FileMode{"d": fs.ModeDir | 0o750, "d/file": 0o640, "d/hard": 0o640, "d/link": fs.ModeSymlink | 0o777} {
@@ -53,7 +53,7 @@ func TestMetadataAreKeptAndNothingIsReplaced(t *testing.T) {
 			t.Errorf("%s = %+v, %v; want mode %v and the archive's time", name, info, err, mode)
 		}
 	}
-	if err := Into(dir, []string{"d"}, download); err == nil || !strings.Contains(err.Error(), "d exists") {
+	if err := unpackInto(dir, []string{"d"}, download); err == nil || !strings.Contains(err.Error(), "d exists") {
 		t.Errorf("second time: %v, want a refusal", err)
 	}
 }
@@ -76,7 +76,7 @@ func TestFailureLeavesNothing(t *testing.T) {
 		"hard link outside":   with(tar.Header{Name: "d/x", Typeflag: tar.TypeLink, Linkname: "../x"}),
 	} {
 		dir := t.TempDir()
-		err := Into(dir, []string{"d"}, download)
+		err := unpackInto(dir, []string{"d"}, download)
 		if left, _ := os.ReadDir(dir); err == nil || len(left) > 0 {
 			t.Errorf("%s: error %v and entries %v, want an error and none", name, err, left)
 		}
@@ -89,7 +89,7 @@ func FuzzOnlyTheRequestedNameIsWritten(f *testing.F) {
 	f.Fuzz(func(t *testing.T, link, target, name string, kind byte) {
 		outer := t.TempDir()
 		dir := filepath.Join(outer, "dir")
-		err := Into(dir, []string{"d"}, func(w io.Writer) error {
+		err := unpackInto(dir, []string{"d"}, func(w io.Writer) error {
 			out := tar.NewWriter(w)
 			return errors.Join(out.WriteHeader(&tree[0]), out.WriteHeader(&tar.Header{Name: link, Typeflag: tar.TypeSymlink, Linkname: target}),
 				out.WriteHeader(&tar.Header{Name: name, Typeflag: kind, Linkname: link, Mode: 0o700}), out.Close())

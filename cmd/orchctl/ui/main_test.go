@@ -1,4 +1,4 @@
-package dashboard
+package ui
 
 import (
 	"testing"

@@ -1,6 +1,4 @@
-// Package dashboard implements 'orchctl ui': it chooses the cluster, prints the link and opens the
-// browser. Package ui is the server.
-package dashboard
+package ui
 
 import (
 	"bufio"
@@ -22,7 +20,6 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/connection"
-	"orch/cmd/orchctl/ui"
 	"orch/fsm"
 )
 
@@ -60,7 +57,7 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 			}
 			defer listener.Close()
 
-			server := ui.New(cfg, listener)
+			server := New(cfg, listener)
 			printLink := func() {
 				link := server.NewLink()
 				a.PrintResult(map[string]string{"url": link}, "Dashboard: %s", link)
@@ -83,14 +80,14 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 }
 
 // Config selects the cluster as every command does, and lists all the ways to reach it.
-func (a Commands) Config(ctx context.Context) (ui.Config, error) {
+func (a Commands) Config(ctx context.Context) (Config, error) {
 	c, err := a.Connector.Connect(ctx)
 	if err != nil {
-		return ui.Config{}, err
+		return Config{}, err
 	}
 
 	c.Close()
-	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()},
+	cfg := Config{Timeout: a.Timeout, Addrs: []string{c.Addr()},
 		Context: a.Connector.Context, ByAddr: a.Connector.Addr != ""}
 	if b := a.Connector.ActiveBundle; b != nil {
 		cfg.Addrs = append(cfg.Addrs, b.Addrs...)
@@ -127,7 +124,7 @@ func devSockets(socket string) (sockets []string) {
 	return sockets
 }
 
-func (a Commands) openBrowser(server *ui.Server) {
+func (a Commands) openBrowser(server *Server) {
 	opener := browserCommand(server)
 	if opener == nil {
 		return

@@ -1,4 +1,4 @@
-package dashboard_test
+package ui_test
 
 import (
 	"bufio"

@@ -1,4 +1,4 @@
-package describe
+package service
 
 import (
 	"fmt"
@@ -23,9 +23,9 @@ var shownKeys = []string{
 	"allow", "deny", "basic_auth", "rate_limit", "private", "shared_with",
 }
 
-// ConfigOf returns the settings that people look for first, by their keys in a spec. Under otherKeys, it names
+// describedConfig returns the settings that people look for first, by their keys in a spec. Under otherKeys, it names
 // every further key that does not have its default.
-func ConfigOf(s fsm.Spec) map[string][]string {
+func describedConfig(s fsm.Spec) map[string][]string {
 	others := otherKeysOf(s)
 	s.Env, s.SecretEnv = maps.Clone(s.Env), maps.Clone(s.SecretEnv)
 	for name := range s.EnvSet { // the file's value is not in force
